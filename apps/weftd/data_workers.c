@@ -57,8 +57,8 @@ static int attach(void *argument)
 					      .idle = place ? place->idle : WEFT_IDLE_LINGER,
 					      .link_idle_ns = LINK_IDLE_NS,
 					      .initial_memory_bytes = 1 << 20,
-.within = data->within,
-.first_address = first_address(data)};
+					      .within = data->within,
+					      .first_address = first_address(data)};
 	char name[16];
 
 	snprintf(name, sizeof name, "data%u", data->index);

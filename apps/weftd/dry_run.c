@@ -112,7 +112,8 @@ static int print_json(const struct setup *setup, const struct cores *cores, cons
 		failed |= json_array_append_new(degraded, json_string(reason->text));
 	all = json_pack("{so s{ss ss ss} so so so so}", "settings", settings, "control", "cpus", control, "idle",
 			idle_names[setup->node.idle], "listen", setup->node.listen, "workers", workers, "degraded",
-			degraded, "overlay", overlay_json(setup, cores, control), "data", data_json(setup, cores, control));
+			degraded, "overlay", overlay_json(setup, cores, control), "data",
+			data_json(setup, cores, control));
 	failed = failed || json_dumpf(all, stdout, JSON_INDENT(2)) < 0 || puts("") < 0;
 	json_decref(all);
 	return failed ? weft_set_error(WEFT_EINVAL, "the plan cannot be written as JSON: is each setting UTF-8?") : 0;

@@ -321,8 +321,9 @@ static const char *listen_on_shares(struct setup *setup)
 	for (struct share *share = setup->shares + 1; share < setup->shares + setup->share_count; share++) {
 		struct own_address own, first;
 
-		if (count == WEFT_PEER_ADDRESSES_MAX || *setup->advertise || check_names_host(setup, share->address) < 0 ||
-		    read_address(share->address, &own) < 0 || read_address(setup->shares[0].address, &first) < 0 ||
+		if (count == WEFT_PEER_ADDRESSES_MAX || *setup->advertise ||
+		    check_names_host(setup, share->address) < 0 || read_address(share->address, &own) < 0 ||
+		    read_address(setup->shares[0].address, &first) < 0 ||
 		    own.net->is_loopback(&own.parsed) != first.net->is_loopback(&first.parsed))
 			continue;
 		at = stpcpy(stpcpy(at, ",member:@"), share->name);
@@ -347,7 +348,8 @@ static int fill_node(struct setup *setup)
 	node->peers = node->share = "none";
 	node->allowed_uids = setup->uids;
 	if (fill_security(setup) < 0 || take_list(setup, SETTING_SHARE, take_share) < 0 ||
-	    check_data_workers(setup) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 || take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
+	    check_data_workers(setup) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 ||
+	    take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
 	    take_list(setup, SETTING_LISTEN, check_names_host) < 0 ||
 	    take_list(setup, SETTING_ADVERTISE, take_advertised) < 0 ||
 	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||

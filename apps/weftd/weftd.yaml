@@ -3,7 +3,7 @@
 cluster: weft
 data_dir: /var/lib/weft
 
-# A worker moves the packets of this network, for the machine's processes and for the member itself.
+# Data workers move the packets of this network, for the machine's processes and for the member itself.
 share: udp:10.0.0.1:7000
 # The same file on every machine, made by `weft pki key`, and readable only by weftd's user.
 key_file: /etc/weft/cluster.key
@@ -48,6 +48,7 @@ discovery:
 
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
+# data_workers: 4
 # worker_cores: 2-7
 # worker_idle: spin
 # devices: eth0

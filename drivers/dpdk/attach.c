@@ -182,8 +182,7 @@ struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net
 	uint8_t *to;
 
 	/* Check sums go by pairs of bytes. */
-	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 ||
-	    !is_reached(port, last->buf))
+	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 || !is_reached(port, last->buf))
 		return NULL;
 	frame = rte_pktmbuf_alloc(device->pool);
 	if (!frame || !(frame->next = refer(port, last))) {

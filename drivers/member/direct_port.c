@@ -58,7 +58,8 @@ unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_t
 	unsigned int taken = card->driver->commit(card, first);
 
 	/* Of a burst that is cut short, the bytes are an estimate. */
-	count_sent(port, taken, port->reserved.count, (uint64_t)port->reserved.len_bytes * taken / port->reserved.count);
+	count_sent(port, taken, port->reserved.count,
+		   (uint64_t)port->reserved.len_bytes * taken / port->reserved.count);
 	return taken;
 }
 

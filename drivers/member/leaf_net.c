@@ -253,7 +253,8 @@ const struct weft_net_driver weft__member_driver = {
 	.route_close = weft__leaf_route_close,
 	.arm = port_arm,
 	.describe = port_describe,
-	.copies = "each packet out of shared memory, and into it unless encryption does that, besides what the member's network copies",
+	.copies =
+		"each packet out of shared memory, and into it unless encryption does that, besides what the member's network copies",
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,

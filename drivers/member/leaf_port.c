@@ -37,8 +37,8 @@ static unsigned int burst_length(const struct weft_net_tx *packets, unsigned int
 		*piece_count += packets[n].piece_count;
 		*len_bytes += len;
 	} while (++n < count && len == each && (len = member_packet_bytes(&packets[n])) <= each &&
-		 len >= WEFT_NET_STEER_BYTES && *len_bytes + len <= BURST_BYTES && packets[n].route == packets[0].route &&
-		 packets[n].ecn == packets[0].ecn);
+		 len >= WEFT_NET_STEER_BYTES && *len_bytes + len <= BURST_BYTES &&
+		 packets[n].route == packets[0].route && packets[n].ecn == packets[0].ecn);
 	return n;
 }
 
@@ -116,7 +116,8 @@ unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_ne
 		reserved.len_bytes += lens[n++];
 	while (n < MIN(count, MEMBER_BURST_PACKETS) && lens[n - 1] == lens[0] && lens[n] <= lens[0] &&
 	       reserved.len_bytes + lens[n] <= BURST_BYTES);
-	if ((count == 1 && lens[0] <= port->shm->inline_max) || weft_pool_get(port->pool, reserved.len_bytes, &reserved.buf) < 0)
+	if ((count == 1 && lens[0] <= port->shm->inline_max) ||
+	    weft_pool_get(port->pool, reserved.len_bytes, &reserved.buf) < 0)
 		return 0;
 	for (unsigned int i = 0; i < n; i++)
 		buffers[i] = reserved.buf->data + (size_t)i * lens[0];
@@ -129,13 +130,16 @@ unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net
 {
 	struct leaf_port *port = leaf_port_of(base);
 	const struct leaf_reserved *reserved = &port->reserved;
-	struct member_meta meta = {.kind = MEMBER_PACKETS, .ecn = first->ecn, .packet_bytes = (uint16_t)reserved->packet_bytes};
+	struct member_meta meta = {.kind = MEMBER_PACKETS,
+				   .ecn = first->ecn,
+				   .packet_bytes = (uint16_t)reserved->packet_bytes};
 	unsigned int taken;
 
 	if (port->queue)
 		return weft__direct_commit(port, first);
 	meta.route = WEFT_CONTAINER_OF(first->route, struct leaf_route, base)->id;
-	taken = count_sent(port, weft__member_lend(port->line, meta, reserved->buf, reserved->buf->data, reserved->len_bytes),
+	taken = count_sent(port,
+			   weft__member_lend(port->line, meta, reserved->buf, reserved->buf->data, reserved->len_bytes),
 			   reserved->count, reserved->len_bytes, false);
 	weft_buf_put(reserved->buf);
 	port->stats.tx_full += !taken;
@@ -163,7 +167,10 @@ int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *
 		free(port);
 		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
 	}
-	port->base = (struct weft_net_port){.tx = port_tx, .rx = weft__leaf_rx, .reap = port_reap, .max_burst = MEMBER_BURST};
+	port->base = (struct weft_net_port){.tx = port_tx,
+					    .rx = weft__leaf_rx,
+					    .reap = port_reap,
+					    .max_burst = MEMBER_BURST};
 	port->base.steer = (uint16_t)(atomic_load_explicit(&net->slot, memory_order_relaxed) * MEMBER_STRIDE +
 				      opts->index);
 	port->base.index = opts->index;

@@ -27,7 +27,7 @@
 #define MEMBER_BURST 32u
 #define MEMBER_BURST_BYTES 65536u /* of the packets in one frame, */
 #define MEMBER_BURST_PACKETS 64u  /* and how many a leaf may put there */
-#define MEMBER_ROOM_BYTES 8984u /* of a packet at the most: that of the longest frames of Ethernet, in whole words */
+#define MEMBER_ROOM_BYTES 8984u   /* of a packet at the most: that of the longest frames of Ethernet, in whole words */
 /* And of one to a leaf. Who sends it knows nothing of members, and on this machine's own network packets are that long. */
 #define MEMBER_TAKES_BYTES WEFT_NET_PAYLOAD_MAX
 #define MEMBER_ROOM_LEAST 1200u /* passes everywhere, while nothing is known of a way (as in RFC 9000, section 14) */
@@ -78,7 +78,8 @@ struct member_meta {
 		uint16_t features;
 	};
 	union {
-		uint16_t delay_us; /* of a packet to a leaf: how long it may have waited for the member; saturates; 0: unknown */
+		uint16_t
+			delay_us; /* of a packet to a leaf: how long it may have waited for the member; saturates; 0: unknown */
 		uint16_t packet_bytes;
 	};
 };

@@ -141,8 +141,10 @@ static int allocate(struct weft_switch *sw)
 	for (unsigned int i = 0; i <= opts->more_worker_count; i++) {
 		const struct weft_switch_worker *own = i ? &opts->more_workers[i - 1] : &first;
 
-		sw->queues[sw->queue_count++] =
-			(struct weft_switch_queue){.sw = sw, .worker = own->worker, .pool = own->pool, .user = own->user};
+		sw->queues[sw->queue_count++] = (struct weft_switch_queue){.sw = sw,
+									   .worker = own->worker,
+									   .pool = own->pool,
+									   .user = own->user};
 		weft_list_init(&sw->queues[i].ended);
 	}
 	return 0;

@@ -24,7 +24,7 @@ void weft_switch_queue_describe(const struct weft_switch_queue *queue, struct we
 						.rx_packets = net.rx_packets,
 						.rx_bytes = net.rx_bytes,
 						.copied_bytes = counts.copied_bytes,
-.handoffs = counts.handoffs};
+						.handoffs = counts.handoffs};
 }
 
 static void add_queue(struct weft_net_stats *sum, const struct weft_switch_queue *queue)

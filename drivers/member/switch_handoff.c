@@ -72,7 +72,8 @@ void weft__switch_handoff_send(struct weft_switch_queue *queue, struct weft_swit
 	}
 }
 
-unsigned int weft__switch_handoff_receive(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max)
+unsigned int weft__switch_handoff_receive(struct weft_switch_queue *queue, struct weft_net_rx *packets,
+					  unsigned int max)
 {
 	struct switch_handoff *handoff = &queue->handoff;
 	struct weft_list *link;

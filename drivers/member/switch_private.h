@@ -123,8 +123,9 @@ struct weft_switch {
 	struct switch_rate resets_received;
 
 	pthread_mutex_t lock;
-	const struct leaf_net *direct_net; /* the only one with direct ports, since the NIC numbers regions as its node does */
-	struct switch_leaf *leaves;                 /* MEMBER_SLOTS of them */
+	const struct leaf_net
+		*direct_net;        /* the only one with direct ports, since the NIC numbers regions as its node does */
+	struct switch_leaf *leaves; /* MEMBER_SLOTS of them */
 	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of those with a door, to find one by; 0: none */
 };
 
@@ -159,7 +160,8 @@ int weft__switch_handoff_init(struct weft_switch_queue *queue);
 void weft__switch_handoff_send(struct weft_switch_queue *queue, struct weft_switch_queue *to,
 			       const struct weft_net_rx *packet);
 /* As the rx of a port. */
-unsigned int weft__switch_handoff_receive(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max);
+unsigned int weft__switch_handoff_receive(struct weft_switch_queue *queue, struct weft_net_rx *packets,
+					  unsigned int max);
 
 /* ---- switch_rx.c ---- */
 void weft__switch_hand_over(struct switch_line *line, const struct weft_net_rx *packet);

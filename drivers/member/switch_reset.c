@@ -26,7 +26,8 @@ static bool is_within(struct switch_rate *rate, uint64_t now_ns)
 	return rate->count++ < RESETS_A_SPAN;
 }
 
-void weft__switch_reset_send(struct weft_switch_queue *queue, const struct switch_leaf *leaf, const struct weft_net_rx *packet)
+void weft__switch_reset_send(struct weft_switch_queue *queue, const struct switch_leaf *leaf,
+			     const struct weft_net_rx *packet)
 {
 	struct weft_switch *sw = queue->sw;
 	unsigned char reset[WEFT_SWITCH_RESET_MAX];

@@ -100,7 +100,8 @@ static unsigned int burst_length(const struct weft_net_rx *packets, unsigned int
 
 	while (n < count && packets[n - 1].len_bytes == each && packets[n].len_bytes <= each &&
 	       (n + 1) * each <= MEMBER_BURST_BYTES && steer_of(&packets[n]) == steer_of(packets) &&
-	       packets[n].ecn == packets[0].ecn && memcmp(&packets[n].from, &packets[0].from, sizeof packets->from) == 0 &&
+	       packets[n].ecn == packets[0].ecn &&
+	       memcmp(&packets[n].from, &packets[0].from, sizeof packets->from) == 0 &&
 	       memcmp(&packets[n].to, &packets[0].to, sizeof packets->to) == 0)
 		n++;
 	return n;
@@ -192,7 +193,7 @@ static unsigned int receive(struct weft_switch_queue *queue, struct weft_net_rx 
 {
 	struct weft_net_port *card = queue->card;
 	unsigned int count = WEFT_UNLIKELY(queue->handoff.is_due) ? weft__switch_handoff_receive(queue, packets, max)
-								   : 0;
+								  : 0;
 
 	if (count)
 		return count;

@@ -181,6 +181,7 @@ static void port_arm(struct weft_net_port *base, bool on)
 {
 	struct udp_port *port = weft__udp_port_of(base);
 
+	port->is_about_to_sleep = on;
 	if (!on)
 		return;
 	port->armed = true;

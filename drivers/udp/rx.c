@@ -280,6 +280,9 @@ static bool receive(struct udp_port *port)
 	struct udp_rx *rx = &port->rx;
 	int got;
 
+	if (WEFT_UNLIKELY(port->is_about_to_sleep) &&
+	    port->watched) /* then the sleep ends at once if there is a packet */
+		return false;
 	for (unsigned int i = 0; i < rx->message_count; i++) {
 		rx->headers[i].msg_hdr.msg_namelen = sizeof rx->from[i];
 		rx->headers[i].msg_hdr.msg_controllen = sizeof rx->controls[i];

@@ -35,10 +35,10 @@ struct udp_port;
 
 struct udp_net {
 	struct weft_net_address address;
-	int family;                /* of the sockets */
-	bool dual;                 /* they take IPv4 too */
-	bool wildcard;             /* they take what comes to any address of this machine */
-	bool takes_all;            /* its ports are queues, for whatever index a packet has; one more socket sends to port 0 */
+	int family;     /* of the sockets */
+	bool dual;      /* they take IPv4 too */
+	bool wildcard;  /* they take what comes to any address of this machine */
+	bool takes_all; /* its ports are queues, for whatever index a packet has; one more socket sends to port 0 */
 	unsigned int queue_count;  /* of such a net */
 	bool any_index;            /* WEFT_NET_ANY_INDEX */
 	bool segments_tx;          /* the kernel cuts packets out of one long one */
@@ -121,6 +121,7 @@ struct udp_port {
 	struct udp_sender *knock_sender;
 	struct udp_sender senders[2]; /* the first is that of fd */
 	bool watched, watch_failed;
+	bool is_about_to_sleep;
 	bool armed;       /* slept, perhaps, since something came */
 	unsigned int got; /* calls that brought something since it last slept */
 	bool segments_rx; /* its socket takes packets that were put together */

@@ -78,7 +78,7 @@ struct weft__context {
 	struct weft_port *ports[WEFT__RAILS_MAX]; /* one per rail; NULL for a moment after a rail is added */
 	struct weft_node_stats stats;             /* one writer: this worker */
 	unsigned int index;                       /* in the node's contexts */
-	unsigned int first_address; /* see weft_attach_opts */
+	unsigned int first_address;               /* see weft_attach_opts */
 	char name[WEFT_NAME_MAX + 1];             /* "" for the node's own workers */
 	struct weft__retry retry;
 	struct weft__memory memory;

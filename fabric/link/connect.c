@@ -216,10 +216,7 @@ static bool try_next_candidate(struct weft__link *link, int error)
 	link->connect.ip.index = link->connect.ip.has_next ? link->connect.ip.index + 1 : 0;
 	if (!link->connect.ip.has_next)
 		link->connect.candidate++;
-	if (link->connect.candidate <
-		    weft__link_candidates(link)
-			    .count &&
-	    weft__link_connect(link) == 0)
+	if (link->connect.candidate < weft__link_candidates(link).count && weft__link_connect(link) == 0)
 		return true;
 	link->connect.candidate = 0;
 	return false;

@@ -51,8 +51,7 @@ static void connect_by(struct weft__link *link, unsigned int candidate)
 static void try_next(struct weft__link *link)
 {
 	struct weft__failover *failover = link->failover;
-	unsigned int count =
-		weft__link_candidates(link).count;
+	unsigned int count = weft__link_candidates(link).count;
 
 	while (failover->tried < count) {
 		unsigned int candidate = (failover->current + ++failover->tried) % count;

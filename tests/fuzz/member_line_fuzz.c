@@ -204,7 +204,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	at = data;
 	end = data + len_bytes;
 	loan_count = 0;
-	sw = (struct weft_switch){.opts.driver = &net_driver, .shm = &shm_driver, .leaves = leaves, .queues = &queue, .queue_count = 1};
+	sw = (struct weft_switch){
+		.opts.driver = &net_driver, .shm = &shm_driver, .leaves = leaves, .queues = &queue, .queue_count = 1};
 	queue = (struct weft_switch_queue){.sw = &sw, .card = &the_card, .port = &the_port};
 	pthread_mutex_init(&sw.lock, NULL);
 	weft_list_init(&queue.ended);

@@ -111,7 +111,7 @@ WEFT_API struct weft_switch_queue *weft_switch_queue_at(struct weft_switch *sw, 
 
 struct weft_switch_queue_stats {
 	uint64_t tx_packets, tx_bytes, rx_packets, rx_bytes; /* on the network */
-	uint64_t copied_bytes; /* received, and copied to pass them on */
+	uint64_t copied_bytes;                               /* received, and copied to pass them on */
 	uint64_t handoffs;                                   /* packets that it received for another queue */
 };
 /* Thread: any; counters may be some turns old. */

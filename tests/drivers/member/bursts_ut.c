@@ -51,7 +51,9 @@ static void send_burst(struct weft_net_port *port, const struct weft_net_address
 
 	CU_ASSERT_EQUAL_FATAL(port->driver->route_open(port, to, &route), 0);
 	for (unsigned int i = 0; i < BURST; i++)
-		packets[i] = (struct weft_net_tx){.route = route, .pieces = {{bytes[i], write_packet(i, steer), NULL}}, .piece_count = 1};
+		packets[i] = (struct weft_net_tx){.route = route,
+						  .pieces = {{bytes[i], write_packet(i, steer), NULL}},
+						  .piece_count = 1};
 	(void)port->tx(port, packets, BURST);
 	port->driver->route_close(&route);
 }
@@ -135,17 +137,62 @@ static void each_leaf_gets_a_queue_and_its_packets_from_the_other(void)
 	other_open(&other);
 	leaves->port->driver->address(leaves->net, &own);
 	for (unsigned int i = 0; i < 2; i++)
-		CU_ASSERT_TRUE(PATIENCE_UNTIL(send_burst(other.port, &own, leaves[i].port->steer), receive_numbers(leaves[i].worker, leaves[i].port)));
+		CU_ASSERT_TRUE(PATIENCE_UNTIL(send_burst(other.port, &own, leaves[i].port->steer),
+					      receive_numbers(leaves[i].worker, leaves[i].port)));
 	for (unsigned int i = 0; i < 2; i++)
 		CU_ASSERT_TRUE(queue_stats(i).rx_packets > 0 && queue_stats(i).handoffs == 0);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(
-		(send_mixed(leaves),
-		 seen[0] |= receive_numbers(leaves[0].worker, leaves[0].port),
-		 seen[1] |= receive_numbers(leaves[1].worker, leaves[1].port)),
-		(seen[0] | seen[1]) == (1u << BURST) - 1 && queue_stats(0).handoffs + queue_stats(1).handoffs > 0));
+	CU_ASSERT_TRUE(PATIENCE_UNTIL((send_mixed(leaves), seen[0] |= receive_numbers(leaves[0].worker, leaves[0].port),
+				       seen[1] |= receive_numbers(leaves[1].worker, leaves[1].port)),
+				      (seen[0] | seen[1]) == (1u << BURST) - 1 &&
+					      queue_stats(0).handoffs + queue_stats(1).handoffs > 0));
 	other_close(&other);
 	leaf_close(&leaves[0]);
 	leaf_close(&leaves[1]);
+	hub_remove(&hub);
+}
+
+static bool is_any_source(const struct weft_net_route *route, const struct weft_net_address *from)
+{
+	(void)route;
+	(void)from;
+	return true;
+}
+
+static bool comes_from(struct leaf *leaf, const struct weft_net_address *from)
+{
+	struct weft_net_rx packet;
+
+	weft_worker_poll(leaf->worker);
+	return leaf->port->rx(leaf->port, &packet, 1) && memcmp(&packet.from, from, sizeof *from) == 0;
+}
+
+/* As when a DPDK peer chooses its source port to reach a queue. */
+static void a_leaf_sees_its_peers_own_address_whatever_the_source_port(void)
+{
+	struct weft_net_driver driver = *weft_net_driver_find("udp");
+	struct weft_net_tx packet = {.pieces = {{bytes[0], write_packet(0, 3), NULL}}, .piece_count = 1};
+	struct other peer, other_port;
+	struct weft_net_address own;
+	struct leaf leaf;
+
+	driver.is_also_from = is_any_source;
+	hub.driver = &driver;
+	hub.has_two_queues = true;
+	hub_open(&hub);
+	leaf_open(&leaf, &hub, "leaf");
+	other_open(&peer);
+	other_open(&other_port);
+	leaf.port->driver->address(leaf.net, &own);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(send_burst(other_port.port, &own, leaf.port->steer),
+				      comes_from(&leaf, &other_port.address)));
+	CU_ASSERT_EQUAL_FATAL(leaf.port->driver->route_open(leaf.port, &peer.address, &packet.route), 0);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(((void)leaf.port->tx(leaf.port, &packet, 1),
+				       send_burst(other_port.port, &own, leaf.port->steer)),
+				      comes_from(&leaf, &peer.address)));
+	leaf.port->driver->route_close(&packet.route);
+	other_close(&other_port);
+	other_close(&peer);
+	leaf_close(&leaf);
 	hub_remove(&hub);
 }
 
@@ -154,6 +201,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(bursts_cross_the_switch_by_reference),
 		SUITE_CASE(each_leaf_gets_a_queue_and_its_packets_from_the_other),
+		SUITE_CASE(a_leaf_sees_its_peers_own_address_whatever_the_source_port),
 	};
 
 	return suite_main("bursts and queues of a switch", cases, SUITE_COUNT(cases), argc, argv);

@@ -103,7 +103,7 @@ void hub_open(struct hub *hub)
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&worker_opts, &inside->runner), 0);
 	weft_switch_opts_init(&opts, sizeof opts);
-	opts.driver = udp;
+	opts.driver = hub->driver ?: udp;
 	opts.address = *hub->address ? hub->address : "127.0.0.1:0";
 	opts.runtime_dir = hub->directory;
 	opts.runner = inside->runner;

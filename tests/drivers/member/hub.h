@@ -18,6 +18,7 @@ struct hub {
 	const char *leaf_driver; /* by which leaves are opened; NULL: "member" */
 	bool for_one; /* its only leaf is HUB_ONE: all knocks are for that, and it waits for none of before */
 	bool has_two_queues;
+	const struct weft_net_driver *driver; /* NULL: udp */
 	void *inside;
 };
 

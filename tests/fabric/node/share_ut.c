@@ -212,17 +212,21 @@ static void nested_workers_each_receive_on_their_queue_without_a_copy(void)
 		CU_ASSERT_EQUAL(attach_nested(&nested[i]), -WEFT_EINVAL); /* from the wrong thread */
 		CU_ASSERT_EQUAL_FATAL(weft_work_call(nested[i].outer, attach_nested, &nested[i]), 0);
 		snprintf(to, sizeof to, "sharing/%s", nested[i].name);
-		CU_ASSERT_EQUAL_FATAL(weft_sender_open(weft_node_worker(far.node, 0), far.channel, to, NULL, &sender), 0);
+		CU_ASSERT_EQUAL_FATAL(weft_sender_open(weft_node_worker(far.node, 0), far.channel, to, NULL, &sender),
+				      0);
 		for (unsigned int j = 0; j < MESSAGES; j++)
-			CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(&far), weft_send(sender, message, sizeof message) == 0));
+			CU_ASSERT_TRUE_FATAL(
+				PATIENCE_UNTIL(turn(&far), weft_send(sender, message, sizeof message) == 0));
 		CU_ASSERT_TRUE(PATIENCE_UNTIL(turn(&far), got == (i + 1) * MESSAGES));
 		weft_sender_close(&sender);
 	}
 	weft_node_close(&far.node);
 	for (unsigned int i = 0; i < QUEUES; i++) {
-		weft_work_call(nested[i].outer, describe_queue, (void *[]){weft_switch_queue_at(weft_node_switch(member), i), &stats});
+		weft_work_call(nested[i].outer, describe_queue,
+			       (void *[]){weft_switch_queue_at(weft_node_switch(member), i), &stats});
 		CU_ASSERT_TRUE(stats.rx_bytes > (uint64_t)MESSAGES * MESSAGE_BYTES);
-		CU_ASSERT_TRUE(stats.copied_bytes < MESSAGE_BYTES && stats.handoffs == 0); /* only handshakes are copied */
+		CU_ASSERT_TRUE(stats.copied_bytes < MESSAGE_BYTES &&
+			       stats.handoffs == 0); /* only handshakes are copied */
 		weft_work_call(nested[i].outer, detach_nested, &nested[i]);
 	}
 	weft_node_close(&sharing.node);
