@@ -167,8 +167,11 @@ def scale(build: Path) -> Iterator[Result]:
     with Group(build) as group:
         start_time = time.monotonic()
         members = group.start_cluster(256, *UNPINNED, batch=16)
-        yield Result("256 weftd, started 16 at a time, all serve", time.monotonic() - start_time, "s")
+        yield Result("256 weftd, started 16 at a time, all serve", time.monotonic() - start_time, "s", at_most=30)
         group.await_members(list(range(256)))
+        start_time = time.monotonic()
+        group.run("weft", "top", "--json", host=0)
+        yield Result("  weft top", time.monotonic() - start_time, "s")
         victims = {0, *random.Random(1).sample(range(3, 256), 25)}  # of the three voters, only one may go
         survivors = [host for host in range(256) if host not in victims]
         for host in victims:
