@@ -121,7 +121,7 @@ static int plan_workers(struct cores *cores, const struct setup *setup)
 {
 	unsigned int given = (unsigned int)setup->settings->of[SETTING_DATA_WORKERS].number;
 	unsigned int networks = MAX(setup->share_count, 1);
-	bool has_network = setup->share_count || *setup->node.listen;
+	bool has_network = setup->share_count || *setup->node.listen, has_overlay_core;
 	int rc;
 
 	cores->worker_count = setup->share_count || setup->has_overlay ? networks * MAX(given, 1) : 0;
@@ -129,12 +129,16 @@ static int plan_workers(struct cores *cores, const struct setup *setup)
 	rc = make_plan(cores, setup, cores->placed_count, &cores->plan);
 	if (rc < 0 || !cores->worker_count)
 		return rc;
-	for (unsigned int n = given || !has_network ? 0 : default_workers(cores, setup); n > 0; n--)
-		if (n * networks == cores->placed_count || try_plan(cores, setup, n * networks)) {
+	/* The first data worker comes before the overlay, and the overlay before further ones. */
+	if (!cores->placed_count && has_network)
+		try_plan(cores, setup, 1);
+	has_overlay_core = setup->has_overlay && try_plan(cores, setup, cores->placed_count + 1);
+	for (unsigned int n = given || !has_network ? 1 : default_workers(cores, setup); n > 1; n--)
+		if (try_plan(cores, setup, n * networks + has_overlay_core)) {
 			cores->worker_count = n * networks;
 			break;
 		}
-	if (setup->has_overlay && try_plan(cores, setup, cores->placed_count + 1))
+	if (has_overlay_core)
 		cores->overlay = weft_plan_find(cores->plan, WEFT_ROLE_WORKER, --cores->placed_count);
 	return 0;
 }

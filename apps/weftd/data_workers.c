@@ -35,17 +35,21 @@ struct data_workers {
 /* Bulk data prefers RDMA, and otherwise the worker's own network. Other hosts list their addresses in the same order. */
 static unsigned int first_address(const struct data_worker *data)
 {
-	const struct setup *setup = data->all->setup;
-	unsigned int rdma[WEFT_PEER_ADDRESSES_MAX], count = 0;
+	const struct data_workers *all = data->all;
+	unsigned int rdma[WEFT_PEER_ADDRESSES_MAX], rdma_count = 0, own = 0;
+	struct weft_switch_stats share = {.address = ":"};
 	char address[ITEM_BYTES];
 
-	for (unsigned int i = 0; i < WEFT_PEER_ADDRESSES_MAX; i++)
-		if (weft_node_address(data->all->node, i, address, sizeof address) == 0 &&
-		    strncmp(address, "verbs:", strlen("verbs:")) == 0)
-			rdma[count++] = i;
-	if (count)
-		return rdma[data->index % count];
-	return setup->share_count ? setup->shares[data->index % setup->share_count].address_index : 0;
+	if (data->within)
+		weft_switch_describe(weft_node_switch(all->cores->shares[data->index % all->setup->share_count]),
+				     &share);
+	for (unsigned int i = 0;
+	     i < WEFT_PEER_ADDRESSES_MAX && weft_node_address(all->node, i, address, sizeof address) == 0; i++)
+		if (strncmp(address, "verbs:", strlen("verbs:")) == 0)
+			rdma[rdma_count++] = i;
+		else if (strcmp(strchr(address, ':'), strchr(share.address, ':')) == 0)
+			own = i;
+	return rdma_count ? rdma[data->index % rdma_count] : own;
 }
 
 /* On the worker's thread, so that its memory is on that thread's NUMA node. */

@@ -74,7 +74,8 @@ static int take_listen(struct setup *setup, const char *text)
 
 	if (check_address(setup, text, &own) < 0)
 		return -WEFT_EINVAL;
-	if (!own.has_datagrams) /* verbs has an address for each NIC */
+	if (!own.has_datagrams ||
+	    strstr(text, ":@")) /* verbs has an address for each NIC, and so have shared networks */
 		return 0;
 	for (unsigned int i = 0; i < setup->listened_count; i++)
 		if (setup->listened[i] == own.net)
@@ -312,22 +313,25 @@ int setup_check_credentials(const struct setup *setup, bool is_dry_run)
 		      : 0;
 }
 
-/* The first shared network, and others that other hosts can send to. Advertised addresses would not say which is which. */
+/*
+ * The first shared network, and others that other hosts can send to. Advertised addresses would not say which is which, and without
+ * keys a further network may not be trusted with the cluster.
+ */
 static const char *listen_on_shares(struct setup *setup)
 {
 	unsigned int count = 1;
 	char *at = stpcpy(setup->shared_listen, "member:");
 
-	for (struct share *share = setup->shares + 1; share < setup->shares + setup->share_count; share++) {
+	for (const struct share *share = setup->shares + 1; share < setup->shares + setup->share_count; share++) {
 		struct own_address own, first;
 
-		if (count == WEFT_PEER_ADDRESSES_MAX || *setup->advertise ||
+		if (count == WEFT_PEER_ADDRESSES_MAX || *setup->advertise || !setup->node.members_only ||
 		    check_names_host(setup, share->address) < 0 || read_address(share->address, &own) < 0 ||
 		    read_address(setup->shares[0].address, &first) < 0 ||
 		    own.net->is_loopback(&own.parsed) != first.net->is_loopback(&first.parsed))
 			continue;
 		at = stpcpy(stpcpy(at, ",member:@"), share->name);
-		share->address_index = count++;
+		count++;
 	}
 	return setup->shared_listen;
 }

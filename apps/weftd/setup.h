@@ -27,7 +27,6 @@ struct origins {
 struct share {
 	char name[WEFT_NAME_MAX + 1], address[ITEM_BYTES];
 	const struct weft_net_driver *net;
-	unsigned int address_index; /* among the member's addresses; 0 if it is not one of them */
 };
 
 /* It points into itself. */

@@ -138,7 +138,8 @@ static bool is_reached(const struct dpdk_port *port, const struct weft_buf *buf)
 
 	if (!buf->pool && buf->capacity_bytes < EXTERNAL_BYTES)
 		return false;
-	if (buf->pool && buf->pool != port->pool) /* of a direct port's node, whose arena is not mapped */
+	/* A direct port's buffers are of another node, whose segments are not mapped. */
+	if (port->net->takes_all && buf->pool != port->pool && (buf->pool || region >= WEFT_BUF_REGIONS))
 		return memory->reach == REACH_ANY;
 	return memory->reach == REACH_ANY ||
 	       ((region < WEFT_BUF_REGIONS ? memory->regions[region] : weft__dpdk_is_mapped(memory, buf->segment_id)) &&

@@ -10,10 +10,14 @@
 #include <weft/assert.h>
 #include <weft/errors.h>
 
-/* Leaves go first when the NIC has been full, or this port would take all the room that it makes. */
-static bool must_wait(const struct weft_switch_queue *queue)
+/* What the NIC has not taken from leaves goes first, and then it is this port's turn. */
+static bool must_wait(struct weft_switch_queue *queue)
 {
-	return queue->batch_sent < queue->batch_count;
+	if (WEFT_LIKELY(queue->batch_sent == queue->batch_count))
+		return false;
+	queue->direct.is_waiting = true;
+	queue->direct.skipped_turns = 0;
+	return true;
 }
 
 static void count_sent(struct leaf_port *port, unsigned int taken, unsigned int count, uint64_t len_bytes)
@@ -22,6 +26,7 @@ static void count_sent(struct leaf_port *port, unsigned int taken, unsigned int 
 
 	port->stats.tx_packets = queue->direct.counts.tx_packets += taken;
 	port->stats.tx_bytes = queue->direct.counts.tx_bytes += len_bytes;
+	queue->direct.is_waiting &= !taken;
 	port->stats.tx_full += taken < count;
 	port->base.reap_due = queue->card->reap_due;
 }

@@ -61,6 +61,8 @@ struct switch_direct {
 	uint16_t steer; /* 0: there is none */
 	struct switch_leaf *leaf;
 	unsigned int done; /* in turns that it has made for the queue, and that the queue's worker has not heard of */
+	bool is_waiting;   /* it was refused for the leaves' batch, and has sent nothing since */
+	unsigned int skipped_turns;
 	struct switch_counts counts;
 };
 

@@ -136,8 +136,8 @@ static void forward_burst(struct switch_line *line, const struct weft_net_rx *pa
 			 : weft__member_lend_copy(line->path, queue->pool, meta, pieces, count);
 	if (rc == 0)
 		count_received(line, packets, count, !buf);
-	else
-		line->counts.rx_dropped += count;
+	for (unsigned int i = 0; rc < 0 && i < count; i++) /* short ones need neither a buffer nor quota */
+		weft__switch_hand_over(line, &packets[i]);
 }
 
 /* Returns how many packets it has dealt with. */

@@ -11,6 +11,8 @@
 
 /* Frames that one poll takes while they hold bursts, so that a quiet leaf soon has its turn. */
 #define BURST_FRAMES 4u
+/* How long leaves wait for a direct port that was refused, in case it has nothing to send any more. */
+#define DIRECT_WAIT_TURNS 256u
 
 /* ---- ways that leaves have asked for ---- */
 
@@ -234,20 +236,36 @@ void weft__switch_forget(const struct switch_line *line)
 	queue->batch_count = kept;
 }
 
+static bool receive_frames(struct weft_switch_queue *queue)
+{
+	unsigned int count;
+
+	queue->frame_at = queue->frame_count = 0;
+	count = queue->port->rx(queue->port, queue->frames, queue->had_bursts ? BURST_FRAMES : MEMBER_BURST);
+	for (unsigned int i = 0; i < count; i++) {
+		const struct switch_line *line = queue->frames[i].path->user;
+
+		if (!line || !line->up) /* it has ended inside rx, and is freed in the next turn */
+			queue->frames[i].path = NULL;
+	}
+	queue->had_bursts &= !count;
+	queue->frame_count = count;
+	return count;
+}
+
 static unsigned int from_leaves(struct weft_switch_queue *queue)
 {
 	unsigned int first;
 
 	if (!send_batch(queue))
 		return 1;
-	if (queue->frame_at == queue->frame_count) {
-		queue->frame_at = queue->frame_count = 0;
-		queue->frame_count = queue->port->rx(queue->port, queue->frames,
-						     queue->had_bursts ? BURST_FRAMES : MEMBER_BURST);
-		if (!queue->frame_count)
-			return 0;
-		queue->had_bursts = false;
+	if (WEFT_UNLIKELY(
+		    queue->direct.is_waiting)) { /* a full NIC takes turns between the leaves and the direct port */
+		queue->direct.is_waiting = queue->direct.skipped_turns++ < DIRECT_WAIT_TURNS;
+		return 1;
 	}
+	if (queue->frame_at == queue->frame_count && !receive_frames(queue))
+		return 0;
 	first = queue->frame_at;
 	while (queue->frame_at < queue->frame_count && queue->batch_count + MEMBER_BURST_PACKETS <= SWITCH_BATCH)
 		take(queue, &queue->frames[queue->frame_at++]);

@@ -235,6 +235,8 @@ static __attribute__((noinline)) unsigned int update_cadence(struct weft__contex
 	uint64_t until_ns = weft__cadence_update(&worker->cadence, now_ns);
 	unsigned int count = done;
 
+	if (worker->nest.outer) /* its polls of the network may serve other processes too */
+		worker->cadence.is_network_idle = false;
 	while (has_skipped_networks || (done && worker->cadence.updated_ns < until_ns)) {
 		has_skipped_networks = false;
 		done = turn(context, true);

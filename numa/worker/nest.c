@@ -77,6 +77,7 @@ void weft__nest_close(struct weft__nest *nest)
 {
 	if (!nest->outer)
 		return;
+	weft_worker_disarm(nest->outer); /* inner may go on polling what they share */
 	weft_worker_remove_poller(nest->outer, &nest->poller);
 	weft_worker_remove_fd(nest->outer, &nest->watch);
 	nest->outer = NULL;

@@ -38,6 +38,11 @@ def test_the_default_suits_the_host(host, cores, workers):
     assert not chosen["degraded"]
 
 
+def test_the_overlay_gets_a_core_before_a_second_worker_does(host):
+    chosen = plan(host, {"HWLOC_SYNTHETIC": "package:2 numa:1 core:16 pu:1"}, *SHARE, "--worker-cores", "2-3")
+    assert len(chosen["workers"]) == 1 and chosen["overlay"]["own_core"]
+
+
 def test_workers_run_on_the_numa_nodes_of_their_nics(host):
     chosen = plan(host, {"HWLOC_XMLFILE": f"{SOURCE}/tests/numa/topo/two_nodes.xml"}, "--security", "none",
                   "--share", "udp:10.0.0.1:7000,second=udp:10.1.0.1:7000", "--devices", "eth1,eth0",
@@ -65,8 +70,9 @@ def test_each_worker_receives_its_share_on_its_own_queue(cluster, driver):
 
 
 @pytest.mark.full
-def test_two_shared_networks_carry_data_and_either_may_fail(cluster):
-    first, second = hosts = cluster.create(2, voters=1)
+@pytest.mark.parametrize("security, options", [("key", ()), ("none", ("--listen", "member:,member:@second"))])
+def test_two_shared_networks_carry_data_and_either_may_fail(cluster, security, options):
+    first, second = hosts = cluster.create(2, *options, voters=1, security=security)
     first.run("ip", "link", "add", "eth1", "type", "veth", "peer", "name", "eth1", "netns", second.pid)
     for number, host in enumerate(hosts, 1):
         host.run("ip", "-batch", "-", input=f"addr add 10.78.0.{number}/24 dev eth1\nlink set eth1 up\n")

@@ -52,7 +52,7 @@ struct weft_switch_opts {
 	struct weft_arena *arena;
 	uint64_t incarnation;      /* the arena's */
 	struct weft_pool *pool;    /* the worker's, for what goes to leaves */
-	uint64_t leaf_quota_bytes; /* of the pool that one leaf may hold; default 4 MiB */
+	uint64_t leaf_quota_bytes; /* of packets that one leaf may hold, on each queue; default 4 MiB */
 	weft_switch_wanted_fn *wanted;
 	void (*more_memory)(void *user, size_t len_bytes); /* the pool lacked so much. May be NULL */
 	void *user;
