@@ -19,8 +19,10 @@ discovery:
   - static udp:10.0.0.1:7000 udp:10.0.0.2:7000 udp:10.0.0.3:7000
 
 # It serves its own user: `sudo -u weft weft status`. Others, root too, must stand here, and set
-# WEFT_ALLOWED_UIDS=$(id -u weft) themselves. That does not go with runtime_dir.
+# WEFT_ALLOWED_UIDS=$(id -u weft) themselves.
 # allowed_uids: [0, 1000]
+# For containers, which mount it. All programs then set WEFT_RUNTIME_DIR instead of WEFT_ALLOWED_UIDS.
+# runtime_dir: /run/weft
 # What those users may read and write; without rules, everything.
 # rules: /etc/weft/rules.yaml
 

@@ -2,6 +2,8 @@
 /*
  * Listening on a local socket, and the runtime directory.
  */
+#include "shared_dir.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
@@ -11,10 +13,10 @@
 #include <weft/driver.h>
 #include <weft/errors.h>
 #include <weft/os.h>
-#include <weft_internal/local_socket.h>
 
 #define LOCK_PAUSE_NS 1000000
 #define LOCK_TRIES 3000
+#define SHARING_HINT "; weftd's directory admits its allowed_uids, if it is mounted or in /run"
 
 int weft__local_socket(void)
 {
@@ -39,15 +41,16 @@ static int open_dir(const char *dir, enum weft__local_dir kind)
 			"directory %s cannot be created: %m; choose one whose parent exists and is writable", dir);
 	fd = WEFT_CLOSE_ON_FORK(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC | (is_readable ? 0 : O_NOFOLLOW)));
 	if (fd < 0)
-		return weft_set_error(weft_error_from_errno(errno), "directory %s: %m", dir);
+		return weft_set_error(weft_error_from_errno(errno), "directory %s: %m%s", dir,
+				      errno == EACCES ? SHARING_HINT : "");
 	if (kind == WEFT__LOCAL_DIR_EXISTING ||
 	    (fstat(fd, &info) == 0 && info.st_uid == geteuid() && !(info.st_mode & 022)))
 		return fd;
 	close(fd);
 	return weft_set_error(
 		WEFT_EACCES,
-		"directory %s must belong to user %u and be writable by nobody else: run as its owner, or name one that is for this alone",
-		dir, geteuid());
+		"directory %s must belong to user %u and be writable by nobody else: run as its owner, or name one that is for this alone%s",
+		dir, geteuid(), SHARING_HINT);
 }
 
 int weft__local_lock(const char *dir, enum weft__local_dir kind, bool may_wait, int *lock)
@@ -121,7 +124,8 @@ int weft__local_listen(struct weft__local_name *name, int backlog)
 	fd = weft__local_socket();
 	if (fd < 0)
 		return fd;
-	if (bind(fd, (const struct sockaddr *)&name->address, name->len) == 0 && listen(fd, backlog) == 0) {
+	if (bind(fd, (const struct sockaddr *)&name->address, name->len) == 0 && weft__local_set_access(name) == 0 &&
+	    listen(fd, backlog) == 0) {
 		name->inode = inode_of(name);
 		return fd;
 	}

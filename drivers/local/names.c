@@ -100,6 +100,13 @@ int weft__local_users_from_environment(uint32_t **uids, unsigned int *count)
 					 : weft_parse_list(text, ',', parse_user, &(struct local_users){uids, count});
 }
 
+int weft__local_users_add_owner(const char *dir, uint32_t **uids, unsigned int *count)
+{
+	struct weft__local_user_dir own;
+
+	return weft__local_find_user_dir(dir, &own) ? add_user(uids, count, own.owner_uid) : 0;
+}
+
 bool weft__local_peer(int fd, const uint32_t *uids, unsigned int count, struct ucred *peer)
 {
 	socklen_t len = sizeof *peer;

@@ -43,6 +43,7 @@ static int copy_opts(struct shm_device *device, const struct weft_device_opts *o
 		return weft_set_error(WEFT_ENOMEM, "no memory for a device");
 	if (opts->allowed_uid_count)
 		memcpy(device->allowed_uids, opts->allowed_uids, opts->allowed_uid_count * sizeof *opts->allowed_uids);
+	weft__local_find_user_dir(device->runtime_dir, &device->user_dir);
 	return 0;
 }
 

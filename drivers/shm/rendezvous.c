@@ -23,17 +23,27 @@
 #define SO_PEERPIDFD 77
 #endif
 
+static const char *own_dir(const struct shm_device *device)
+{
+	return *device->user_dir.path ? device->user_dir.path : device->runtime_dir;
+}
+
 /* ---- listening ---- */
 
 static int open_listener(struct shm_device *device, int *out)
 {
 	struct weft__local_name *name = &device->socket_name;
+	const char *dir = own_dir(device);
 	int lock, fd;
 
-	name->len = weft__local_address(&name->address, device->runtime_dir, geteuid(), "%s", device->name);
+	name->is_in_user_dir = *device->user_dir.path;
+	name->uids = device->allowed_uids;
+	name->uid_count = device->opts.allowed_uid_count;
+	name->len = weft__local_address(&name->address, dir, geteuid(), "%s", device->name);
 	if (!name->len)
 		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", device->runtime_dir);
-	fd = weft__local_lock(device->runtime_dir, WEFT__LOCAL_DIR_PRIVATE, true, &lock)
+	fd = weft__local_lock(dir, name->is_in_user_dir ? WEFT__LOCAL_DIR_EXISTING : WEFT__LOCAL_DIR_PRIVATE, true,
+			      &lock)
 		     ?: weft__local_listen(name, BACKLOG);
 	weft__local_unlock(lock);
 	if (fd == -WEFT_EADDRINUSE)
@@ -123,7 +133,7 @@ void shm_rendezvous_close(struct shm_device *device)
 
 /* ---- connecting ---- */
 
-/* Whether the socket is of the user after whom it is named: any user can bind any abstract name. */
+/* Whether the socket is of the user after whom it is named: any user can bind any abstract name, or link to any socket. */
 static int check_owner(const char *to, uint32_t uid, int fd)
 {
 	struct ucred cred;
@@ -139,30 +149,53 @@ static int check_owner(const char *to, uint32_t uid, int fd)
 	return -WEFT_EACCES;
 }
 
-static int connect_as(struct shm_device *device, const char *to, uint32_t uid, int fd)
+static int connect_as(const char *dir, const char *to, uint32_t uid, int fd)
 {
 	struct sockaddr_un address;
-	socklen_t len = weft__local_address(&address, device->runtime_dir, uid, "%s", to);
+	socklen_t len = weft__local_address(&address, dir, uid, "%s", to);
 
 	if (!len)
 		return -WEFT_EINVAL;
 	if (connect(fd, (struct sockaddr *)&address, len) == 0)
-		return device->runtime_dir ? 0 : check_owner(to, uid, fd);
+		return dir ? 0 : check_owner(to, uid, fd);
 	if (errno == ENOENT || errno == ECONNREFUSED)
 		return -WEFT_ECONNREFUSED;
 	return errno == EAGAIN ? -WEFT_EBUSY : -weft_error_from_errno(errno);
 }
 
+/* Another user's socket that does not admit us counts as absent: a later user, or a network, may lead to that node. */
+static int connect_in(const char *dir, const char *to, uint32_t uid, int fd)
+{
+	struct sockaddr_un address;
+	socklen_t len = weft__local_address(&address, dir, uid, "%s", to);
+
+	if (len && connect(fd, (struct sockaddr *)&address, len) == 0)
+		return check_owner(to, uid, fd);
+	return len && errno == EAGAIN ? -WEFT_EBUSY : -WEFT_ECONNREFUSED;
+}
+
+static int connect_as_allowed(const struct shm_device *device, const char *to, uint32_t uid, int fd)
+{
+	char dir[WEFT__LOCAL_PATH_BYTES];
+
+	if (!device->runtime_dir)
+		return connect_as(NULL, to, uid, fd);
+	weft__local_user_path(dir, device->runtime_dir, uid);
+	return connect_in(dir, to, uid, fd);
+}
+
 int shm_rendezvous_connect(struct shm_device *device, const char *to, int *out)
 {
+	unsigned int allowed_count = *device->user_dir.path ? 0 : device->opts.allowed_uid_count;
 	int fd = weft__local_socket(), rc;
 
 	if (fd < 0)
 		return fd;
-	rc = connect_as(device, to, geteuid(), fd);
-	for (unsigned int i = 0; rc == -WEFT_ECONNREFUSED && !device->runtime_dir && i < device->opts.allowed_uid_count;
-	     i++)
-		rc = connect_as(device, to, device->allowed_uids[i], fd);
+	rc = connect_as(own_dir(device), to, geteuid(), fd);
+	if (rc == -WEFT_ECONNREFUSED && *device->user_dir.path)
+		rc = connect_in(device->runtime_dir, to, device->user_dir.owner_uid, fd);
+	for (unsigned int i = 0; rc == -WEFT_ECONNREFUSED && i < allowed_count; i++)
+		rc = connect_as_allowed(device, to, device->allowed_uids[i], fd);
 	if (rc < 0) {
 		shm_foreign_hang_up(fd, 0);
 		return weft_set_error(rc, "node \"%s\" cannot be reached: %s", to, weft_error_text(rc));
@@ -180,6 +213,8 @@ int shm_rendezvous_peer(struct shm_device *device, int fd, struct weft_peer_iden
 
 	if (cred.uid == UINT32_MAX)
 		return weft_set_error(WEFT_EIO, "no credentials of a peer: %s", strerror(errno));
+	/* In a user namespace other users may have the owner's id, but they cannot reach this user's sockets. */
+	is_listed |= *device->user_dir.path && cred.uid == device->user_dir.owner_uid;
 	if (!is_listed && cred.uid != geteuid()) {
 		weft_log(WEFT_LOG_WARN, "shm", "refused uid %u pid %d action add it to allowed_uids", cred.uid,
 			 cred.pid);

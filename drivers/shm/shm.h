@@ -225,6 +225,7 @@ struct shm_port {
 struct shm_device {
 	struct weft_device_opts opts;
 	char *name, *runtime_dir;
+	struct weft__local_user_dir user_dir; /* if runtime_dir is another user's */
 	uint32_t *allowed_uids;
 	int listen_fd;
 	struct weft__local_name socket_name;

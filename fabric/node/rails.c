@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/local_socket.h>
 
 /* ---- one rail ---- */
 
@@ -111,6 +112,8 @@ static int open_own(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	const char *name = weft__option_or_environment(opts ? opts->driver : NULL, "WEFT_DRIVER");
 	struct weft__rail *rail = &node->core.rails[0];
+	const char *dir = weft__option_or_environment(node->core.opts.runtime_dir, "WEFT_RUNTIME_DIR");
+	struct weft__local_user_dir user_dir;
 	size_t len = strlen(node->core.name);
 	int rc;
 
@@ -118,8 +121,11 @@ static int open_own(struct weft_node *node, const struct weft_node_opts *opts)
 	if (!rail->driver)
 		return -WEFT_ENODEV;
 	node->core.rail_count = 1;
-	rc = rail_open(rail, node, opts, NULL);
-	if (rc != -WEFT_EADDRINUSE || (opts && opts->name))
+	if (opts && opts->name)
+		return rail_open(rail, node, opts, NULL);
+	/* Other users' sockets are in other subdirectories, where a name that is taken would go unnoticed. */
+	rc = weft__local_find_user_dir(dir, &user_dir) ? -WEFT_EADDRINUSE : rail_open(rail, node, opts, NULL);
+	if (rc != -WEFT_EADDRINUSE)
 		return rc;
 	/* Processes in different PID namespaces have the same default name. */
 	snprintf(node->core.name + len, sizeof node->core.name - len, "-%06x",

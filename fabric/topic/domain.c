@@ -42,6 +42,12 @@ int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topic
 	snprintf(name, sizeof name, "%s/%s", cluster, member);
 	domain->id = weft_siphash((const uint64_t[2]){0}, name, strlen(name));
 	rc = weft__local_users(opts->allowed_uids, opts->allowed_uid_count, &domain->uids, &domain->uid_count);
+	if (rc == 0 && weft__local_find_user_dir(dir, &domain->user_dir)) {
+		/* The bridge forwards between sessions that refuse each other's user. It cannot interpret a container's ids. */
+		domain->uids[0] = UINT32_MAX;
+		domain->uid_count = 1;
+		return 0;
+	}
 	return rc < 0 || opts->allowed_uids ? rc
 					    : weft__local_users_from_environment(&domain->uids, &domain->uid_count);
 }
@@ -49,9 +55,19 @@ int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topic
 /* Beside the sockets of nodes, whose names have no '@'. */
 static struct weft__local_name slot_name(const struct topic_domain *domain, uint32_t uid, unsigned int slot)
 {
-	struct weft__local_name name = {0};
+	struct weft__local_name name = {.is_in_user_dir = *domain->user_dir.path};
+	const char *dir = name.is_in_user_dir && slot != TOPIC_BRIDGE_SLOT ? domain->user_dir.path : domain->dir;
+	char other_dir[WEFT__LOCAL_PATH_BYTES];
 
-	name.len = weft__local_address(&name.address, domain->dir, uid, "@%016" PRIx64 "@%u", domain->id, slot);
+	if (*dir && !name.is_in_user_dir && uid != domain->uids[0]) {
+		weft__local_user_path(other_dir, dir, uid);
+		dir = other_dir;
+	}
+	if (slot == TOPIC_BRIDGE_SLOT) {
+		name.uids = domain->uids;
+		name.uid_count = domain->uid_count;
+	}
+	name.len = weft__local_address(&name.address, dir, uid, "@%016" PRIx64 "@%u", domain->id, slot);
 	return name;
 }
 
@@ -83,6 +99,8 @@ static int take_slot(struct topic_domain *domain, bool is_bridge)
 	for (unsigned int slot = 0; slot < slots && (*domain->dir || fd == -WEFT_EADDRINUSE); slot++) {
 		struct weft__local_name name = slot_name(domain, geteuid(), slot);
 
+		if (slot == TOPIC_BRIDGE_SLOT && name.is_in_user_dir)
+			continue;
 		if (fd != -WEFT_EADDRINUSE || (slot == TOPIC_BRIDGE_SLOT && !is_bridge)) {
 			weft__local_remove_stale(&name);
 			continue;
@@ -103,7 +121,8 @@ static int take_slot(struct topic_domain *domain, bool is_bridge)
 
 int weft__topic_domain_listen(struct topic_domain *domain, bool is_bridge)
 {
-	int lock, fd = weft__local_lock(domain->dir, WEFT__LOCAL_DIR_EXISTING, !domain->has_tried, &lock)
+	const char *dir = *domain->user_dir.path ? domain->user_dir.path : domain->dir;
+	int lock, fd = weft__local_lock(dir, WEFT__LOCAL_DIR_EXISTING, !domain->has_tried, &lock)
 			       ?: take_slot(domain, is_bridge);
 
 	weft__local_unlock(lock);
@@ -117,8 +136,10 @@ int weft__topic_domain_listen(struct topic_domain *domain, bool is_bridge)
 int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(int fd, unsigned int slot, void *user),
 			       void *user)
 {
-	unsigned int count = TOPIC_SLOTS * (*domain->dir ? 1 : domain->uid_count);
+	/* In a runtime directory, sessions of different users meet only through the bridge. */
+	unsigned int count = TOPIC_SLOTS * (*domain->dir && domain->slot != TOPIC_BRIDGE_SLOT ? 1 : domain->uid_count);
 	int fd = -1, rc = 0;
+	struct ucred peer;
 
 	for (unsigned int i = 0; rc == 0 && i < count; i++) {
 		struct weft__local_name name = slot_name(domain, domain->uids[i / TOPIC_SLOTS], i % TOPIC_SLOTS);
@@ -127,10 +148,13 @@ int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(i
 			continue;
 		if (fd < 0 && (fd = weft__local_socket()) < 0)
 			return fd;
-		if (connect(fd, (struct sockaddr *)&name.address, name.len) == 0) {
+		if (connect(fd, (struct sockaddr *)&name.address, name.len) < 0)
+			continue;
+		if (*domain->dir && i >= TOPIC_SLOTS && !weft__local_peer(fd, &domain->uids[i / TOPIC_SLOTS], 1, &peer))
+			close(fd); /* a link to another user's socket */
+		else
 			rc = found(fd, i % TOPIC_SLOTS, user);
-			fd = -1;
-		}
+		fd = -1;
 	}
 	if (fd >= 0)
 		close(fd);
@@ -161,7 +185,9 @@ int64_t weft__topic_domain_bridge_user(const struct topic_domain *domain)
 pid_t weft__topic_domain_peer(const struct topic_domain *domain, int fd, uint32_t *uid)
 {
 	struct ucred peer;
-	bool is_allowed = weft__local_peer(fd, domain->uids, domain->uid_count, &peer);
+	const uint32_t own_and_owner[] = {geteuid(), domain->user_dir.owner_uid};
+	bool is_allowed = *domain->user_dir.path ? weft__local_peer(fd, own_and_owner, 2, &peer)
+						 : weft__local_peer(fd, domain->uids, domain->uid_count, &peer);
 
 	*uid = peer.uid;
 	return is_allowed ? peer.pid : -1;

@@ -14,9 +14,10 @@
 #define TOPIC_DIR_BYTES 86 /* leaves room in a socket's path for "/@0123456789abcdef@256" */
 
 struct topic_domain {
-	uint64_t id;               /* of the cluster's and the member's name */
-	char dir[TOPIC_DIR_BYTES]; /* "": abstract sockets */
-	uint32_t *uids;            /* ours first */
+	uint64_t id;                          /* of the cluster's and the member's name */
+	char dir[TOPIC_DIR_BYTES];            /* "": abstract sockets */
+	struct weft__local_user_dir user_dir; /* if dir is another user's */
+	uint32_t *uids;                       /* ours first */
 	unsigned int uid_count;
 	int fd; /* listens; -1 before weft__topic_domain_listen */
 	unsigned int slot;

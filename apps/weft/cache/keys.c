@@ -3,11 +3,21 @@
  * The cache's keys in the cluster's configuration: cluster-wide pins, and this host's copy of a name.
  */
 #include "cache/cache.h"
+#include "host/machine.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include <weft/config.h>
+#include <weft_internal/local_socket.h>
+
+/* The cache knows users by their ids on the host, which a container may number differently. */
+static uint32_t host_uid(void)
+{
+	struct weft__local_user_dir user_dir;
+
+	return weft__local_find_user_dir(machine_runtime_dir(), &user_dir) ? user_dir.host_uid : geteuid();
+}
 
 static char *translate(char to[WEFT_CACHE_NAME_MAX + 1], const char *text, char old, char new)
 {
@@ -57,7 +67,7 @@ static int find_key(struct invocation *in, const char *argument, char path[WEFT_
 		return 0;
 	}
 	rc = cache_read_name(in, argument, &name);
-	if (rc == 0 && geteuid() != 0 && name.owner != geteuid())
+	if (rc == 0 && host_uid() != 0 && name.owner != host_uid())
 		return weft_set_error(WEFT_EACCES, "the name %s belongs to user %u", argument, name.owner);
 	translate(path, argument, '/', '%');
 	return rc == -WEFT_ENOENT && !in->copies ? 0 : rc;
@@ -68,7 +78,7 @@ int cache_pin_in_cluster(struct invocation *in, const char *argument)
 	const struct weft_field fields[] = {{"copies", in->copies == WEFT_CACHE_ALL_HOSTS
 							       ? weft_value_string("all")
 							       : weft_value_integer(in->copies)},
-					    {"owner", weft_value_integer(geteuid())}};
+					    {"owner", weft_value_integer(host_uid())}};
 	char path[WEFT_CACHE_NAME_MAX + 1];
 	struct weft_value *value = NULL;
 	int rc = find_key(in, argument, path) ?: connect_once(in, cache_deadline(in));

@@ -16,6 +16,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/local_socket.h>
 
 static void nofile(const struct machine *machine, struct finding *out)
 {
@@ -111,6 +112,7 @@ static bool may_be_made(const char *directory)
 /* Owner, mode and length of the path, as nodes want it. */
 static void judge_directory(const char *directory, struct finding *out)
 {
+	struct weft__local_user_dir user_dir;
 	struct sockaddr_un address;
 	struct stat info;
 
@@ -134,7 +136,9 @@ static void judge_directory(const char *directory, struct finding *out)
 		return;
 	}
 	measured(out, ": mode %04o of user %u", (unsigned int)info.st_mode & 07777, (unsigned int)info.st_uid);
-	if (!S_ISDIR(info.st_mode) || info.st_uid != geteuid() || info.st_mode & 022)
+	if (weft__local_find_user_dir(directory, &user_dir))
+		measured(out, ", shared with user %u of the host", user_dir.host_uid);
+	else if (!S_ISDIR(info.st_mode) || info.st_uid != geteuid() || info.st_mode & 022)
 		worsen(out, SEVERITY_FAIL);
 }
 

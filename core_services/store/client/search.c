@@ -140,8 +140,7 @@ static void note_nobody(struct weft_control *control)
 			    "WEFT_ALLOWED_UIDS";
 
 	if (doors->uid_count > 1 && *doors->dir)
-		users = "this user: start one with weftd or weft up; another user's cannot be reached with a runtime "
-			"directory";
+		users = "this user: start one with weftd or weft up; another user's must list this one in allowed_uids";
 	else if (doors->uid_count > 1)
 		users = "this user or the allowed ones: start one with weftd or weft up";
 	note(control, -WEFT_ECONNREFUSED, "no member %s%sof cluster \"%s\" runs on this machine for %s",
@@ -182,7 +181,8 @@ static bool knock_at(struct weft_control *control, unsigned int index, int fd)
 	if (knock->ready || (control->line && control->line->door_index == index))
 		return false;
 	if (connect(fd, (struct sockaddr *)&address, len) < 0) {
-		if (errno != ENOENT && errno != ECONNREFUSED)
+		/* EACCES: a starting member has yet to open its socket to other users. */
+		if (errno != ENOENT && errno != ECONNREFUSED && (errno != EACCES || !*control->doors.dir))
 			note(control, errno == EAGAIN ? -WEFT_EBUSY : -weft_error_from_errno(errno),
 			     "a member of cluster \"%s\" takes no connection: %s", control->doors.cluster,
 			     strerror(errno));

@@ -24,7 +24,8 @@ int weft__doors_init(struct doors *doors, const char *cluster, const char *dir, 
 		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", dir);
 	strcpy(doors->cluster, cluster);
 	strcpy(doors->dir, dir);
-	return weft__local_users(allowed_uids, allowed_uid_count, &doors->uids, &doors->uid_count);
+	return weft__local_users(allowed_uids, allowed_uid_count, &doors->uids, &doors->uid_count)
+		       ?: weft__local_users_add_owner(dir, &doors->uids, &doors->uid_count);
 }
 
 void weft__doors_add_named(struct doors *doors, const char *member)

@@ -30,6 +30,30 @@ int weft__local_users_from_environment(uint32_t **uids, unsigned int *count);
 /* Who is at the other end, and whether that is one of these users. The uid is UINT32_MAX if it is unknown. */
 bool weft__local_peer(int fd, const uint32_t *uids, unsigned int count, struct ucred *peer);
 
+/* ---- a runtime directory for several users ---- */
+
+/*
+ * The owner's sockets are in DIR. Each allowed user's are in DIR/@users/UID, which only that user and the owner can enter. So a
+ * socket's place says whose it is, also in a user namespace that has no id for the other side.
+ */
+#define WEFT__LOCAL_PATH_BYTES sizeof((struct sockaddr_un){0}.sun_path)
+#define WEFT__LOCAL_SHARED_DIR_MAX_BYTES 64 /* leaves room for the subdirectory and a topic session's socket */
+
+struct weft__local_user_dir {
+	char path[WEFT__LOCAL_PATH_BYTES]; /* "": there is none */
+	uint32_t host_uid;                 /* of this user, as the owner sees it */
+	uint32_t owner_uid;                /* as this process sees it */
+};
+
+/* For the owner, who holds the lock: lets these users in, and no others. uids are from weft__local_users; one alone changes nothing. */
+int weft__local_share(const char *dir, const uint32_t *uids, unsigned int count);
+/* For the owner: where a user's sockets are. A path that does not fit is cut, and then too long for weft__local_address. */
+void weft__local_user_path(char out[WEFT__LOCAL_PATH_BYTES], const char *dir, uint32_t uid);
+/* Whether another user shares dir with this one, and can be trusted. dir may be NULL. */
+bool weft__local_find_user_dir(const char *dir, struct weft__local_user_dir *out);
+/* If so, adds the owner to a list from weft__local_users. -WEFT_ENOMEM. */
+int weft__local_users_add_owner(const char *dir, uint32_t **uids, unsigned int *count);
+
 /* ---- sockets ---- */
 
 /* Returns a non-blocking packet socket that no child process inherits, or an error. */
@@ -53,6 +77,9 @@ struct weft__local_name {
 	struct sockaddr_un address;
 	socklen_t len;
 	ino_t inode; /* of the file that weft__local_listen has created */
+	bool is_in_user_dir;
+	const uint32_t *uids; /* in the owner's directory: the users who may connect; borrowed */
+	unsigned int uid_count;
 };
 
 /* Returns a listening socket, which replaces a stale file. -WEFT_EADDRINUSE, or the system's error. */

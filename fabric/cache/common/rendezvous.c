@@ -32,6 +32,8 @@ int weft__rendezvous_init(struct cache_rendezvous *rendezvous, const char *clust
 	rc = weft__local_users(uids, uid_count, &rendezvous->uids, &rendezvous->uid_count);
 	if (rc == 0 && !uids)
 		rc = weft__local_users_from_environment(&rendezvous->uids, &rendezvous->uid_count);
+	if (rc == 0)
+		rc = weft__local_users_add_owner(dir, &rendezvous->uids, &rendezvous->uid_count);
 	if (rc < 0)
 		weft__rendezvous_fini(rendezvous);
 	return rc;

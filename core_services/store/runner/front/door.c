@@ -118,8 +118,12 @@ void weft__front_door_resume(struct front *front)
 static int take_slot(struct front *front)
 {
 	struct weft__local_name *name = &front->socket_name;
-	int lock, fd = weft__local_lock(front->doors.dir, WEFT__LOCAL_DIR_EXISTING, true, &lock) ?: -WEFT_EADDRINUSE;
+	int lock, fd = weft__local_lock(front->doors.dir, WEFT__LOCAL_DIR_PRIVATE, true, &lock) ?: -WEFT_EADDRINUSE;
 
+	name->uids = front->doors.uids;
+	name->uid_count = front->doors.uid_count;
+	if (lock >= 0 && weft__local_share(front->doors.dir, name->uids, name->uid_count) < 0)
+		weft_log(WEFT_LOG_ERROR, "member", "%s", weft_last_error());
 	weft__doors_add_named(&front->doors, weft_node_name(front->node));
 	for (unsigned int slot = 0; fd == -WEFT_EADDRINUSE && slot < weft__doors_slots(&front->doors); slot++) {
 		name->inode = 0;

@@ -1,0 +1,181 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Programs in containers use their host's weftd through its runtime directory (docs/operate/deploy.md)."""
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from cluster import ask
+from harness import BUILD, eventually
+
+pytestmark = [pytest.mark.full, pytest.mark.skipif(os.stat("/").st_uid != os.geteuid(),
+                                                   reason="only root can be other users")]
+
+WEFTD, SHOP, BANK, STRANGER = 60000, 60001, 60002, 60003
+RULES = f"""rules:
+  - users: [{SHOP}]
+    write: [config:shop, config:weft.cache.pins, "registry:*", "topic:open.>", "topic:shop.>", cache:shop/*,
+            event:shop.*]
+  - users: [{BANK}]
+    write: [config:bank, "registry:*", "topic:open.>"]
+"""
+SHARED = "/run/shared"
+
+
+def as_user(uid):
+    return "setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups"
+
+
+class Container:
+    """User, PID, network, IPC and mount namespaces. Each command is PID 1, and sees weftd's user as 65534."""
+
+    def __init__(self, host, uid, inner_uid=0):
+        self.host = host
+        script = f'mount --bind {SHARED} /run/mnt && exec unshare --map-user={inner_uid} "$@"'
+        self.words = (*as_user(uid), "unshare", "--map-root-user", "--pid", "--net", "--ipc", "--mount", "--mount-proc",
+                      "--fork", "--kill-child", "env", "WEFT_RUNTIME_DIR=/run/mnt", "sh", "-c", script, "-")
+
+    def run(self, *command, **options):
+        return self.host.run(*self.words, *command, **options)
+
+    def start(self, *command, **options):
+        return self.host.start(*self.words, *command, **options)
+
+    def refuses(self, *command, **options):
+        done = self.run(*command, check=False, **options)
+        assert done.returncode, command
+        return done.stderr
+
+
+@pytest.fixture
+def hosts(cluster):
+    """The first host's weftd has a user of its own, and shares its directory with SHOP and BANK."""
+    near, far = cluster.create(2, voters=1)
+    (cluster.directory / "rules.yaml").write_text(RULES)
+    # Other users may be unable to reach the build where it is.
+    near.run("sh", "-ec", f"""mount -t tmpfs -o mode=755 run /run
+                              mkdir /run/mnt /run/build
+                              mount --bind {BUILD} /run/build
+                              install -d -m 700 -o {WEFTD} {SHARED}""")
+    near.env.update(PATH=f"/run/build/apps/weft:/run/build/apps/weftd:/run/build/apps/examples:{os.environ['PATH']}",
+                    LD_LIBRARY_PATH="/run/build", WEFT_MODULE_PATH="/run/build", WEFT_RUNTIME_DIR=SHARED)
+    cluster.start(far)
+    shutil.copy(cluster.directory / "h2.key", cluster.directory / "h1.key")
+    os.chown(cluster.directory / "h1.key", WEFTD, WEFTD)
+    cluster.start(near, "--allowed-uids", f"0,{SHOP},{BANK}", "--rules", "rules.yaml", "--grace", "1s",
+                  weftd=(*as_user(WEFTD), "weftd"))
+    cluster.await_ready()
+    return near, far
+
+
+def delivers(publisher, subscriber, topic):
+    listener = subscriber.start("weft", "sub", "-n", 1, topic)
+    publisher.run("weft", "pub", "--wait", 1, topic, input="hello\n")
+    return listener.wait() == 0 and listener.stdout == "hello\n"
+
+
+@pytest.mark.parametrize("inner_uid", [0, 65534])
+def test_a_container_uses_every_service(hosts, inner_uid):
+    near, far = hosts
+    shop = Container(near, SHOP, inner_uid)
+    assert ask(shop, "status")["leader"] == "h1"
+    shop.run("weft", "config", "set", "-n", "shop", "key", "value")
+    assert far.run("weft", "config", "get", "-n", "shop", "key").stdout == "value\n"
+    assert f"uid {SHOP} on h1" in far.run("weft", "config", "history", "-n", "shop", "key").stdout
+    assert shop.run("weft", "lock", "stock", "--", "echo", "held").stdout == "held\n"
+    shop.run("weft", "events", "emit", "shop.opened")
+    assert "shop.opened" in shop.run("weft", "events", "query", "shop.opened").stdout
+    assert delivers(shop, far, "shop.out") and delivers(far, shop, "shop.in")
+    blob = shop.run("weft", "cache", "put", "--name", "shop/model", "-", input="model" * 100_000).stdout.split()[0]
+    assert shop.run("weft", "cache", "get", blob).stdout == "model" * 100_000
+    shop.run("weft", "cache", "pin", "--copies", 2, "shop/model")
+    blob = far.run("weft", "cache", "put", "--shared", "-", input="remote").stdout.strip()
+    assert shop.run("weft", "cache", "get", blob).stdout == "remote"
+    assert "shared with user 60001" in shop.run("weft", "doctor", check=False).stdout
+
+
+def test_containers_talk_over_the_shared_nic_and_to_each_other(hosts):
+    near, far = hosts
+    shop, bank = Container(near, SHOP), Container(near, BANK)
+    shop.start("service", "shop")
+    bank.start("service", "bank")
+    far.start(BUILD / "apps/examples/service", "far")
+
+    def answerer(caller, name):
+        line = caller.run(BUILD / "apps/examples/caller" if caller is far else "caller", name, 1).stdout
+        assert "answered" in line
+        return line.split()[0]
+    assert answerer(far, "shop") != answerer(far, "bank")
+    assert answerer(shop, "far") == answerer(far, "far")
+    for name in "shop", "bank":
+        assert answerer(shop, name) == answerer(bank, name) == answerer(far, name)
+    owner = Container(near, WEFTD)
+    for publisher, subscriber in (shop, bank), (shop, shop), (owner, shop), (shop, owner):
+        assert delivers(publisher, subscriber, "open.news")
+
+
+def test_the_death_of_a_container_is_noticed(hosts):
+    near, _ = hosts
+    shop, bank = Container(near, SHOP), Container(near, BANK)
+    holder = shop.start("weft", "lock", "stock", "--", "sh", "-c", "echo held; exec sleep infinity")
+    holder.expect("held")
+    holder.kill()
+    bank.run("weft", "lock", "stock", "--", "true")
+
+    receiver = shop.start("weft", "recv", "inbox")
+    with shop.start("weft", "send", "--wait", "inbox", stdin=subprocess.PIPE).popen as sender:
+        sender.stdin.write(b"first line\n")
+        sender.stdin.flush()
+        try:
+            receiver.expect("first line")
+        finally:
+            os.killpg(sender.pid, signal.SIGKILL)
+    assert receiver.wait() == 1
+
+
+def test_users_are_refused_and_kept_apart(hosts):
+    near, _ = hosts
+    shop, bank = Container(near, SHOP), Container(near, BANK)
+    shop.start("weft", "sub", "shop.secret")
+    assert "config:shop" in bank.refuses("weft", "config", "set", "-n", "shop", "key", "value")
+    assert "shop.secret" in bank.refuses("weft", "pub", "--wait", 1, "shop.secret", input="hello\n")
+    assert "allowed_uids" in Container(near, STRANGER).refuses("weft", "status")
+
+    receiver = shop.start("weft", "recv", "inbox")
+    socket = f"/run/mnt/@users/{SHOP}/inbox"
+    eventually(lambda: shop.run("test", "-S", socket, check=False).returncode == 0, "the receiver's socket")
+    bank.refuses("weft", "send", "inbox", input="from the bank")
+    for command in ("rm", "-f", socket), ("rm", "-f", "/run/mnt/weft@0"), ("touch", "/run/mnt/weft@1"), \
+                   ("touch", "/run/mnt/@users/1"), ("flock", "/run/mnt", "true"):
+        assert "Permission denied" in bank.refuses(*command, env={"LC_ALL": "C"})
+    shop.run("weft", "send", "--wait", "inbox", input="from the shop")
+    assert receiver.wait() == 0 and receiver.stdout == "from the shop"
+
+
+def test_a_directory_that_anybody_could_have_made_is_not_trusted(hosts, scratch):
+    near, _ = hosts
+    near.run(*as_user(SHOP), "weft", "status")
+    near.run("cp", "-a", SHARED, scratch / "planted")
+    planted = {"WEFT_RUNTIME_DIR": f"{scratch}/planted"}
+    done = near.run(*as_user(SHOP), "weft", "recv", "inbox", env=planted, check=False)
+    assert done.returncode and "if it is mounted" in done.stderr
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+def test_containers_outlast_a_restart_of_weftd(cluster, hosts, how):
+    near, far = hosts
+    shop, bank = Container(near, SHOP), Container(near, BANK)
+    shop.start("service", "shop")
+    subscriber = shop.start("weft", "sub", "shop.news")
+    far.run("weft", "pub", "--wait", 1, "shop.news", input="before\n")
+    subscriber.expect("before")
+    cluster.restart(near, "--allowed-uids", f"0,{SHOP}", how=how)
+
+    def hears():
+        far.run("weft", "pub", "shop.news", input="after\n")
+        return "after" in subscriber.stdout
+    eventually(hears, "a message after the restart")
+    eventually(lambda: "answered" in far.run(BUILD / "apps/examples/caller", "shop", 1, check=False).stdout, "a reply")
+    assert "allowed_uids" in bank.refuses("weft", "status")
