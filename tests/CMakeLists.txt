@@ -5,6 +5,7 @@ pkg_check_modules(CUNIT REQUIRED IMPORTED_TARGET cunit)
 
 # The labels that decide where a test runs are listed in CONTRIBUTING.md.
 add_custom_target(integration_tests) # what the release build needs in tests/run
+add_custom_target(unit_tests)        # what the build with AddressSanitizer needs
 add_custom_target(threaded_tests)    # what the build with ThreadSanitizer needs
 # A test that starts threads is labelled threaded by itself. These test threads that the library starts.
 set(WEFT_THREADED_TESTS
@@ -81,6 +82,7 @@ add_subdirectory(packages)
 function(weft_sort_targets directory)
   get_directory_property(targets DIRECTORY "${directory}" BUILDSYSTEM_TARGETS)
   cmake_path(IS_PREFIX CMAKE_CURRENT_SOURCE_DIR "${directory}" is_test)
+  file(RELATIVE_PATH relative "${PROJECT_SOURCE_DIR}" "${directory}")
   foreach(target ${targets})
     get_target_property(type ${target} TYPE)
     get_target_property(labels ${target} WEFT_TEST_LABELS)
@@ -88,6 +90,11 @@ function(weft_sort_targets directory)
       add_dependencies(product ${target})
     elseif("threaded" IN_LIST labels)
       add_dependencies(threaded_tests ${target})
+    endif()
+    # Unit tests load the libraries and modules by name, but run no command or binding.
+    if((is_test AND NOT type STREQUAL "UTILITY" AND NOT labels MATCHES "simulation")
+       OR (type MATCHES "SHARED|MODULE" AND NOT relative MATCHES "^(apps|perf)"))
+      add_dependencies(unit_tests ${target})
     endif()
     if(is_test AND type STREQUAL "EXECUTABLE" AND NOT labels MATCHES "unit|fuzz")
       add_dependencies(integration_tests ${target})

@@ -8,7 +8,7 @@ endforeach()
 set_tests_properties(namespaces_test partition_test three_hosts_test PROPERTIES SKIP_RETURN_CODE 77)
 # Without any right, as most users are.
 add_test(NAME partition_as_nobody_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/as_nobody" --root "${CMAKE_CURRENT_SOURCE_DIR}/partition_test")
-set_tests_properties(partition_as_nobody_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;once"
+set_tests_properties(partition_as_nobody_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;once;full"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 # Hundreds of commands. COST: seconds, about: the longest begin first.
 set_tests_properties(usage_test PROPERTIES TIMEOUT 600 COST 50 LABELS "apps;once")

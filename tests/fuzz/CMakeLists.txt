@@ -13,6 +13,8 @@ if(share EQUAL 0) # which libFuzzer takes for no limit
   set(share 1)
 endif()
 add_custom_target(fuzzers)
+add_library(weft_fuzz_replay OBJECT replay.c)
+target_link_libraries(weft_fuzz_replay PRIVATE weft_base)
 
 # weft_fuzzer(NAME LAYER [SOURCES file...]): a fuzzer from NAME_fuzz.c, which defines LLVMFuzzerTestOneInput.
 function(weft_fuzzer name layer)
@@ -33,7 +35,7 @@ function(weft_fuzzer name layer)
     add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz -max_total_time=${seconds} -timeout=5 -rss_limit_mb=1024
              -seed=${WEFT_FUZZ_SEED} -print_final_stats=1 "${grown}" "${corpus}")
   else()
-    target_sources(${name}_fuzz PRIVATE replay.c)
+    target_link_libraries(${name}_fuzz PRIVATE weft_fuzz_replay)
     add_test(NAME ${name}_fuzz COMMAND ${name}_fuzz "${corpus}")
   endif()
   math(EXPR timeout "${seconds} + 300")

@@ -293,7 +293,7 @@ def test_a_member_that_another_user_runs_on_the_host_exchanges_no_blobs(host, sc
         path = random_file(scratch, size)
         blob = eventually(lambda: cache(host, "put", path, "--member", source, check=False).stdout.strip())
         assert cache(host, "get", blob, "--member", source, "-o", "copy").returncode == 0
-        assert cache(host, "get", blob, "--member", target, "-o", "copy", check=False).returncode != 0
+        assert cache(host, "get", blob, "--member", target, "-o", "copy", "--timeout", "3s", check=False).returncode
 
 
 def test_a_copy_is_shared_only_by_the_user_who_shared_it(cluster, scratch):

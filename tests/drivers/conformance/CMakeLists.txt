@@ -18,5 +18,6 @@ set_target_properties(conformance_ut PROPERTIES ENABLE_EXPORTS ON)
 add_dependencies(threaded_tests conformance_ut)
 foreach(driver ${WEFT_CONFORMING_DRIVERS})
   add_test(NAME conformance_${driver} COMMAND conformance_ut ${driver})
-  set_tests_properties(conformance_${driver} PROPERTIES TIMEOUT 300 LABELS "unit;threaded")
+  set_tests_properties(conformance_${driver} PROPERTIES TIMEOUT 300 LABELS unit COST 15)
 endforeach()
+set_property(TEST conformance_shm APPEND PROPERTY LABELS threaded) # fault+shm has the same threads

@@ -21,7 +21,7 @@ target_link_libraries(path_conformance_ut PRIVATE ${WEFT_TEST_LAYERS_fabric} wef
 target_include_directories(path_conformance_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/tests/drivers/conformance")
 foreach(net udp member)
   add_test(NAME path_conformance_${net} COMMAND path_conformance_ut ${net})
-  set_tests_properties(path_conformance_${net} PROPERTIES TIMEOUT 300 LABELS unit)
+  set_tests_properties(path_conformance_${net} PROPERTIES TIMEOUT 300 LABELS unit COST 25)
 endforeach()
 set_property(TEST path_conformance_udp APPEND PROPERTY LABELS threaded)
 add_dependencies(threaded_tests path_conformance_ut)
