@@ -222,6 +222,7 @@ static int make_environment(struct process *process, const struct model_slot *sl
 				     {"HOME", account->home},
 				     {"USER", account->name},
 				     {"WEFT_CLUSTER", getenv("WEFT_CLUSTER")},
+				     {"WEFT_RUNTIME_DIR", getenv("WEFT_RUNTIME_DIR")},
 				     {"WEFT_ALLOWED_UIDS", getenv("WEFT_ALLOWED_UIDS") ?: uid},
 				     {"WEFT_SERVICE", slot->name.service},
 				     {"WEFT_SERVICE_PROCESS", slot->name.process},
