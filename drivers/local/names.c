@@ -2,6 +2,8 @@
 /*
  * The names of local sockets, and the users who are trusted at them.
  */
+#include "shared_dir.h"
+
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -10,7 +12,6 @@
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/parse.h>
-#include <weft_internal/local_socket.h>
 
 #define NAME_LETTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 
@@ -47,7 +48,7 @@ socklen_t weft__local_address(struct sockaddr_un *out, const char *dir, uint32_t
 	return (size_t)len < room_bytes ? (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)len) : 0;
 }
 
-static bool has_user(const uint32_t *uids, unsigned int count, uint32_t uid)
+bool weft__local_has_user(const uint32_t *uids, unsigned int count, uint32_t uid)
 {
 	for (unsigned int i = 0; i < count; i++)
 		if (uids[i] == uid)
@@ -59,7 +60,7 @@ static int add_user(uint32_t **uids, unsigned int *count, uint32_t uid)
 {
 	uint32_t *grown;
 
-	if (has_user(*uids, *count, uid))
+	if (weft__local_has_user(*uids, *count, uid))
 		return 0;
 	grown = reallocarray(*uids, *count + 1, sizeof *grown);
 	if (!grown)
@@ -112,5 +113,5 @@ bool weft__local_peer(int fd, const uint32_t *uids, unsigned int count, struct u
 	socklen_t len = sizeof *peer;
 
 	*peer = (struct ucred){.uid = UINT32_MAX};
-	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &len) == 0 && has_user(uids, count, peer->uid);
+	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, peer, &len) == 0 && weft__local_has_user(uids, count, peer->uid);
 }

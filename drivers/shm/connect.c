@@ -5,6 +5,7 @@
 #include "shm/attach.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
 #include <weft/assert.h>
@@ -128,12 +129,25 @@ static int send_attach(struct shm_attach *attach, const struct weft_hello *mine)
 	return rc < 0 ? rc : shm_half_send(attach->fd, &wire, fds);
 }
 
+/* Takes the user off "UID/NAME", and returns it. */
+static uint32_t split_uid(const char **to)
+{
+	char *end;
+	unsigned long uid = strtoul(*to, &end, 10);
+
+	if (end == *to || *end != '/' || uid >= SHM_ANY_UID)
+		return SHM_ANY_UID;
+	*to = end + 1;
+	return (uint32_t)uid;
+}
+
 int shm_attach_connect(struct weft_port *base, const char *to, const struct weft_hello *mine, void *request)
 {
 	struct shm_port *port = WEFT_CONTAINER_OF(base, struct shm_port, base);
 	struct shm_device *device = port->device;
 	struct weft_peer_identity peer;
 	struct shm_attach *attach;
+	uint32_t uid = split_uid(&to);
 	int64_t who = 0;
 	int fd, rc;
 
@@ -141,7 +155,7 @@ int shm_attach_connect(struct weft_port *base, const char *to, const struct weft
 	if (shm_foreign_is_full())
 		return weft_set_error(WEFT_EAGAIN,
 				      "no connection to \"%s\": too much that peers sent waits to be closed", to);
-	rc = shm_rendezvous_connect(device, to, &fd);
+	rc = shm_rendezvous_connect(device, to, uid, &fd);
 	if (rc < 0)
 		return weft__put_off(&device->put_offs, port, to, rc);
 	rc = shm_rendezvous_peer(device, fd, &peer);

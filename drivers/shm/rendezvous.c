@@ -163,28 +163,38 @@ static int connect_as(const char *dir, const char *to, uint32_t uid, int fd)
 	return errno == EAGAIN ? -WEFT_EBUSY : -weft_error_from_errno(errno);
 }
 
-/* Another user's socket that does not admit us counts as absent: a later user, or a network, may lead to that node. */
-static int connect_in(const char *dir, const char *to, uint32_t uid, int fd)
+/* A socket that does not admit us counts as absent: a network may lead to that node. */
+static int connect_to_owner(const struct shm_device *device, const char *to, int fd)
 {
 	struct sockaddr_un address;
-	socklen_t len = weft__local_address(&address, dir, uid, "%s", to);
+	socklen_t len = weft__local_address(&address, device->runtime_dir, 0, "%s", to);
 
 	if (len && connect(fd, (struct sockaddr *)&address, len) == 0)
-		return check_owner(to, uid, fd);
+		return check_owner(to, device->user_dir.owner_uid, fd);
 	return len && errno == EAGAIN ? -WEFT_EBUSY : -WEFT_ECONNREFUSED;
 }
 
-static int connect_as_allowed(const struct shm_device *device, const char *to, uint32_t uid, int fd)
+/* Whatever is wrong in a user's subdirectory, even a full backlog, must not end the search. May replace *fd. */
+static int connect_to_user(const struct shm_device *device, const char *to, uint32_t uid, int *fd)
 {
 	char dir[WEFT__LOCAL_PATH_BYTES];
+	struct sockaddr_un address;
+	int fresh;
 
-	if (!device->runtime_dir)
-		return connect_as(NULL, to, uid, fd);
 	weft__local_user_path(dir, device->runtime_dir, uid);
-	return connect_in(dir, to, uid, fd);
+	if (!weft__local_address(&address, dir, uid, "%s", to) || !weft__local_connect_nofollow(*fd, address.sun_path))
+		return -WEFT_ECONNREFUSED;
+	if (check_owner(to, uid, *fd) == 0)
+		return 0;
+	fresh = weft__local_socket();
+	if (fresh < 0)
+		return fresh;
+	shm_foreign_hang_up(*fd, 0);
+	*fd = fresh;
+	return -WEFT_ECONNREFUSED;
 }
 
-int shm_rendezvous_connect(struct shm_device *device, const char *to, int *out)
+int shm_rendezvous_connect(struct shm_device *device, const char *to, uint32_t uid, int *out)
 {
 	unsigned int allowed_count = *device->user_dir.path ? 0 : device->opts.allowed_uid_count;
 	int fd = weft__local_socket(), rc;
@@ -193,9 +203,13 @@ int shm_rendezvous_connect(struct shm_device *device, const char *to, int *out)
 		return fd;
 	rc = connect_as(own_dir(device), to, geteuid(), fd);
 	if (rc == -WEFT_ECONNREFUSED && *device->user_dir.path)
-		rc = connect_in(device->runtime_dir, to, device->user_dir.owner_uid, fd);
-	for (unsigned int i = 0; rc == -WEFT_ECONNREFUSED && i < allowed_count; i++)
-		rc = connect_as_allowed(device, to, device->allowed_uids[i], fd);
+		rc = connect_to_owner(device, to, fd);
+	for (unsigned int i = 0; rc == -WEFT_ECONNREFUSED && i < allowed_count; i++) {
+		if (!device->runtime_dir)
+			rc = connect_as(NULL, to, device->allowed_uids[i], fd);
+		else if (uid == SHM_ANY_UID || uid == device->allowed_uids[i])
+			rc = connect_to_user(device, to, device->allowed_uids[i], &fd);
+	}
 	if (rc < 0) {
 		shm_foreign_hang_up(fd, 0);
 		return weft_set_error(rc, "node \"%s\" cannot be reached: %s", to, weft_error_text(rc));

@@ -420,8 +420,10 @@ void shm_rendezvous_close(struct shm_device *device);
 /* Nobody can be accepted for lack of descriptors or memory (an errno), or until some are closed (0, and that was said): tries
  * again a little later. */
 void shm_rendezvous_pause(struct shm_device *device, int error);
-/* A non-blocking socket connected to the device named to; -WEFT_ECONNREFUSED when nobody listens. */
-int shm_rendezvous_connect(struct shm_device *device, const char *to, int *fd);
+#define SHM_ANY_UID UINT32_MAX
+/* A non-blocking socket connected to the device named to; -WEFT_ECONNREFUSED when nobody listens.
+ * Of the users' subdirectories in a runtime directory, it searches only that of uid, unless that is SHM_ANY_UID. */
+int shm_rendezvous_connect(struct shm_device *device, const char *to, uint32_t uid, int *fd);
 /* Who is at the other end; -WEFT_EACCES when we do not talk with that user. */
 int shm_rendezvous_peer(struct shm_device *device, int fd, struct weft_peer_identity *out);
 /* A descriptor that tells when the process at the other end ends; -1 when it cannot be had. */

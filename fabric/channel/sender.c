@@ -44,6 +44,8 @@ static int init_selector(struct weft__selector *selector, struct weft__node_core
 			 const struct weft_sender_opts *opts)
 {
 	*selector = (struct weft__selector){.id = opts->peer_id};
+	selector->has_uid = opts->has_peer_uid && opts->peer_id && !opts->addresses;
+	selector->uid = selector->has_uid ? opts->peer_uid : 0;
 	if (!opts->addresses)
 		return 0;
 	/* Named after the addresses, so that all nodes behind a shared network take one entry, however often they restart. */

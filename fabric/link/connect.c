@@ -25,6 +25,13 @@ static void connect_refused(struct weft_work_item *item, unsigned int error)
 				  weft_error_text(-(int)error));
 }
 
+/* Whether the link accepts no other local user than selector.uid, which by default is root: see is_peer_of. */
+static bool is_for_one_user(const struct weft__link *link)
+{
+	return link->selector.has_uid ||
+	       (link->context->node->opts.members_only && (!link->selector.id || *link->selector.address_key));
+}
+
 static bool may_be_local(const struct weft__link *link)
 {
 	const struct weft__node_core *node = link->context->node;
@@ -55,6 +62,9 @@ static int connect_by(struct weft__link *link, unsigned int candidate, const str
 		return rc;
 	if (node->rails[address.rail].datagrams) { /* several nodes may be at an address */
 		snprintf(named, sizeof named, "%s/%s", to, link->peer_node);
+		to = named;
+	} else if (!candidate && is_for_one_user(link) && strcmp(node->rails[0].driver->name, "shm") == 0) {
+		snprintf(named, sizeof named, "%u/%s", link->selector.uid, to);
 		to = named;
 	}
 	return node->rails[address.rail].driver->connect(link->context->ports[address.rail], to, hello, link);

@@ -196,6 +196,8 @@ static bool is_peer_of(const struct weft__link *link, const struct weft_path *pa
 {
 	if (is_untrusted_user(link->context, &path->peer) && (!link->selector.id || *link->selector.address_key))
 		return false;
+	if (link->selector.has_uid && path->peer.uid != UINT32_MAX && path->peer.uid != link->selector.uid)
+		return false;
 	return strcmp(hello->node, link->peer_node) == 0 &&
 	       weft__selector_accepts(&link->selector, path->peer.incarnation, link->context->node->incarnation);
 }

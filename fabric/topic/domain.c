@@ -143,15 +143,17 @@ int weft__topic_domain_connect(const struct topic_domain *domain, int (*found)(i
 
 	for (unsigned int i = 0; rc == 0 && i < count; i++) {
 		struct weft__local_name name = slot_name(domain, domain->uids[i / TOPIC_SLOTS], i % TOPIC_SLOTS);
+		bool is_other_user = *domain->dir && i >= TOPIC_SLOTS;
 
 		if (i == domain->slot)
 			continue;
 		if (fd < 0 && (fd = weft__local_socket()) < 0)
 			return fd;
-		if (connect(fd, (struct sockaddr *)&name.address, name.len) < 0)
+		if (is_other_user ? !weft__local_connect_nofollow(fd, name.address.sun_path)
+				  : connect(fd, (struct sockaddr *)&name.address, name.len) < 0)
 			continue;
-		if (*domain->dir && i >= TOPIC_SLOTS && !weft__local_peer(fd, &domain->uids[i / TOPIC_SLOTS], 1, &peer))
-			close(fd); /* a link to another user's socket */
+		if (is_other_user && !weft__local_peer(fd, &domain->uids[i / TOPIC_SLOTS], 1, &peer))
+			close(fd); /* a hard link to another user's socket */
 		else
 			rc = found(fd, i % TOPIC_SLOTS, user);
 		fd = -1;

@@ -26,6 +26,8 @@ static int open_sender(struct connection *connection)
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_sender_event;
 	opts.user = connection;
+	opts.has_peer_uid = endpoint->core.is_bridge;
+	opts.peer_uid = connection->peer.uid;
 	opts.wait_for_peer = true; /* a stopped process outlasts the handshake's timeout */
 	opts.peer_id = connection->node_id;
 	rc = weft_sender_open(endpoint->worker, endpoint->channel, connection->name, &opts, &connection->sender);

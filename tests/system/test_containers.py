@@ -9,9 +9,9 @@ import pytest
 
 from cluster import ask
 from harness import BUILD, eventually
+from supervision_helpers import NOBODY, apply, service, shell, supervise
 
-pytestmark = [pytest.mark.full, pytest.mark.skipif(os.stat("/").st_uid != os.geteuid(),
-                                                   reason="only root can be other users")]
+pytestmark = pytest.mark.skipif(os.stat("/").st_uid != os.geteuid(), reason="only root can be other users")
 
 WEFTD, SHOP, BANK, STRANGER = 60000, 60001, 60002, 60003
 RULES = f"""rules:
@@ -22,6 +22,15 @@ RULES = f"""rules:
     write: [config:bank, "registry:*", "topic:open.>"]
 """
 SHARED = "/run/shared"
+LISTEN = """import os, socket, sys
+listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+listener.bind(sys.argv[1])
+os.chmod(sys.argv[1], 0o666)
+listener.listen()
+print("listening", flush=True)
+connection = listener.accept()
+print("connected", flush=True)
+"""
 
 
 def as_user(uid):
@@ -49,18 +58,22 @@ class Container:
         return done.stderr
 
 
+def make_shared_dir(host):
+    # Other users may be unable to reach the build where it is.
+    host.run("sh", "-ec", f"""mount -t tmpfs -o mode=755 run /run
+                              mkdir /run/mnt /run/build
+                              mount --bind {BUILD} /run/build
+                              install -d -m 700 -o {WEFTD} {SHARED}""")
+    host.env.update(PATH=f"/run/build/apps/weft:/run/build/apps/weftd:/run/build/apps/examples:{os.environ['PATH']}",
+                    LD_LIBRARY_PATH="/run/build", WEFT_MODULE_PATH="/run/build", WEFT_RUNTIME_DIR=SHARED)
+
+
 @pytest.fixture
 def hosts(cluster):
     """The first host's weftd has a user of its own, and shares its directory with SHOP and BANK."""
     near, far = cluster.create(2, voters=1)
     (cluster.directory / "rules.yaml").write_text(RULES)
-    # Other users may be unable to reach the build where it is.
-    near.run("sh", "-ec", f"""mount -t tmpfs -o mode=755 run /run
-                              mkdir /run/mnt /run/build
-                              mount --bind {BUILD} /run/build
-                              install -d -m 700 -o {WEFTD} {SHARED}""")
-    near.env.update(PATH=f"/run/build/apps/weft:/run/build/apps/weftd:/run/build/apps/examples:{os.environ['PATH']}",
-                    LD_LIBRARY_PATH="/run/build", WEFT_MODULE_PATH="/run/build", WEFT_RUNTIME_DIR=SHARED)
+    make_shared_dir(near)
     cluster.start(far)
     shutil.copy(cluster.directory / "h2.key", cluster.directory / "h1.key")
     os.chown(cluster.directory / "h1.key", WEFTD, WEFTD)
@@ -70,12 +83,48 @@ def hosts(cluster):
     return near, far
 
 
+def listen(host, uid, path):
+    """A socket that is not weft's, and reports its first connection."""
+    listener = host.start(*as_user(uid), "/usr/bin/python3", "-Ic", LISTEN, path)
+    listener.expect("listening")
+    return listener
+
+
 def delivers(publisher, subscriber, topic):
     listener = subscriber.start("weft", "sub", "-n", 1, topic)
     publisher.run("weft", "pub", "--wait", 1, topic, input="hello\n")
     return listener.wait() == 0 and listener.stdout == "hello\n"
 
 
+def test_only_listed_users_enter_and_only_their_own_subdirectory(host):
+    def start_weftd(*options):
+        weftd = host.start(*as_user(WEFTD), "weftd", "--name", "h0", "--founders", 1, *options)
+        eventually(lambda: succeeds(WEFTD, "weft", "status"), "weftd serves")
+        return weftd
+
+    def succeeds(uid, *command):
+        return host.run(*as_user(uid), *command, check=False).returncode == 0
+
+    def mode(path):
+        return host.run("stat", "-c", "%a", path).stdout.strip()
+    make_shared_dir(host)
+    shop_dir = f"{SHARED}/@users/{SHOP}"
+    weftd = start_weftd("--allowed-uids", f"{SHOP},{BANK}")
+    host.run(*as_user(SHOP), "weft", "status", "--timeout", "60s")
+    assert succeeds(SHOP, "touch", f"{shop_dir}/file")
+    assert not succeeds(BANK, "ls", shop_dir) and not succeeds(BANK, "touch", f"{SHARED}/file")
+    assert not succeeds(STRANGER, "test", "-x", SHARED)
+
+    host.run("rm", "-r", shop_dir)
+    eventually(lambda: succeeds(SHOP, "touch", f"{shop_dir}/file"), "the subdirectory is recreated")
+
+    assert weftd.stop() == 0
+    start_weftd()
+    assert not succeeds(SHOP, "test", "-x", SHARED)
+    assert mode(SHARED) == mode(f"{SHARED}/@users") == mode(shop_dir) == "700"
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("inner_uid", [0, 65534])
 def test_a_container_uses_every_service(hosts, inner_uid):
     near, far = hosts
@@ -96,6 +145,7 @@ def test_a_container_uses_every_service(hosts, inner_uid):
     assert "shared with user 60001" in shop.run("weft", "doctor", check=False).stdout
 
 
+@pytest.mark.full
 def test_containers_talk_over_the_shared_nic_and_to_each_other(hosts):
     near, far = hosts
     shop, bank = Container(near, SHOP), Container(near, BANK)
@@ -116,6 +166,7 @@ def test_containers_talk_over_the_shared_nic_and_to_each_other(hosts):
         assert delivers(publisher, subscriber, "open.news")
 
 
+@pytest.mark.full
 def test_the_death_of_a_container_is_noticed(hosts):
     near, _ = hosts
     shop, bank = Container(near, SHOP), Container(near, BANK)
@@ -135,6 +186,7 @@ def test_the_death_of_a_container_is_noticed(hosts):
     assert receiver.wait() == 1
 
 
+@pytest.mark.full
 def test_users_are_refused_and_kept_apart(hosts):
     near, _ = hosts
     shop, bank = Container(near, SHOP), Container(near, BANK)
@@ -154,6 +206,7 @@ def test_users_are_refused_and_kept_apart(hosts):
     assert receiver.wait() == 0 and receiver.stdout == "from the shop"
 
 
+@pytest.mark.full
 def test_a_directory_that_anybody_could_have_made_is_not_trusted(hosts, scratch):
     near, _ = hosts
     near.run(*as_user(SHOP), "weft", "status")
@@ -163,6 +216,7 @@ def test_a_directory_that_anybody_could_have_made_is_not_trusted(hosts, scratch)
     assert done.returncode and "if it is mounted" in done.stderr
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
 def test_containers_outlast_a_restart_of_weftd(cluster, hosts, how):
     near, far = hosts
@@ -179,3 +233,33 @@ def test_containers_outlast_a_restart_of_weftd(cluster, hosts, how):
     eventually(hears, "a message after the restart")
     eventually(lambda: "answered" in far.run(BUILD / "apps/examples/caller", "shop", 1, check=False).stdout, "a reply")
     assert "allowed_uids" in bank.refuses("weft", "status")
+
+
+@pytest.mark.full
+def test_weftd_is_not_misled_by_names_in_another_users_subdirectory(cluster, hosts):
+    near, far = hosts
+    subscriber = Container(near, BANK).start("weft", "sub", "open.news")
+    far.run("weft", "pub", "--wait", 1, "open.news", input="before\n")
+    subscriber.expect("before")
+    slot, node = sorted(near.run("ls", f"{SHARED}/@users/{BANK}").stdout.split(), key=lambda name: name[0] != "@")
+    shop_dir = f"{SHARED}/@users/{SHOP}"
+    listeners = [listen(near, SHOP, f"{shop_dir}/{name}") for name in (node, far.name, "target")]
+    near.run(*as_user(SHOP), "ln", "-s", "target", f"{shop_dir}/{slot}")
+    cluster.restart(near)
+
+    def hears():
+        far.run("weft", "pub", "open.news", input="after\n")
+        return "after" in subscriber.stdout
+    eventually(hears, "a message after the restart")
+    assert [listener.stdout for listener in listeners] == ["listening\n"] * 3
+
+
+@pytest.mark.full
+def test_a_supervised_service_finds_weftd(host):
+    make_shared_dir(host)
+    host.start(*as_user(WEFTD), "weftd", "--name", "h0", "--founders", 1, "--allowed-uids", f"0,{NOBODY}")
+    host.await_cluster()
+    supervise(host)
+    script = "/run/build/apps/weft/weft status --timeout 60s && echo reached; exec sleep 600"
+    apply(host, shell("web", script, env={"LD_LIBRARY_PATH": "/run/build"}))
+    eventually(lambda: "reached" in service(host, "logs", "s", "web").stdout, "the service reaches weftd")

@@ -45,8 +45,13 @@ struct weft__local_user_dir {
 	uint32_t owner_uid;                /* as this process sees it */
 };
 
-/* For the owner, who holds the lock: lets these users in, and no others. uids are from weft__local_users; one alone changes nothing. */
+/* For the owner: lets these users in, and no others. uids are from weft__local_users. With no other user, a directory that
+ * is not shared stays as it is. */
 int weft__local_share(const char *dir, const uint32_t *uids, unsigned int count);
+/* For the owner: whether dir is shared, but the subdirectory of one of these users has been removed. */
+bool weft__local_has_lost_user_dir(const char *dir, const uint32_t *uids, unsigned int count);
+/* For the owner: connects to a socket in a user's subdirectory, where a symbolic link could lead to any socket of the host. */
+bool weft__local_connect_nofollow(int fd, const char *path);
 /* For the owner: where a user's sockets are. A path that does not fit is cut, and then too long for weft__local_address. */
 void weft__local_user_path(char out[WEFT__LOCAL_PATH_BYTES], const char *dir, uint32_t uid);
 /* Whether another user shares dir with this one, and can be trusted. dir may be NULL. */

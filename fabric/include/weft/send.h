@@ -54,6 +54,10 @@ struct weft_sender_opts {
 	/* With addresses: if the node with this weft_rx.peer_incarnation has opened a link to this worker, and nothing is sent on
 	 * it yet, take that link instead of opening a second one. Default 0: never */
 	uint64_t inbound_incarnation;
+	/* With peer_id and without addresses: on this machine, only a node of the user peer_uid is accepted. In a shared runtime
+	 * directory, several users can have a node with one name. Default false */
+	bool has_peer_uid;
+	uint32_t peer_uid;
 };
 /* Fills in the defaults. Thread: any. */
 WEFT_API void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size);

@@ -57,7 +57,7 @@ static int connect_to(uint32_t listens_as)
 	uint32_t uids[] = {OTHER};
 	struct shm_device device = {.allowed_uids = uids, .opts.allowed_uid_count = 1};
 	pid_t listener = start_listener(listens_as);
-	int fd = -1, rc = shm_rendezvous_connect(&device, name, &fd);
+	int fd = -1, rc = shm_rendezvous_connect(&device, name, SHM_ANY_UID, &fd);
 
 	if (rc == 0)
 		close(fd);

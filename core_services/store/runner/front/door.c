@@ -170,6 +170,19 @@ void weft__front_door_shut(struct front *front)
 		close_socket(front, &front->socket_name);
 }
 
+static void restore_user_dirs(struct front *front)
+{
+	const struct doors *doors = &front->doors;
+
+	if (!weft__local_has_lost_user_dir(doors->dir, doors->uids, doors->uid_count))
+		return;
+	if (weft__local_share(doors->dir, doors->uids, doors->uid_count) < 0)
+		weft__front_complain(front, &(struct ucred){0}, weft_last_error());
+	else
+		weft_log(WEFT_LOG_WARN, "member", "recreated a user's subdirectory of %s, which had been removed",
+			 doors->dir);
+}
+
 /* The node recreates the directory, and says so if it cannot. */
 void weft__front_restore_socket(struct front *front, uint64_t now_ns)
 {
@@ -179,8 +192,10 @@ void weft__front_restore_socket(struct front *front, uint64_t now_ns)
 	if (!*front->doors.dir || front->door.fd < 0 || now_ns < front->file_check_ns)
 		return;
 	front->file_check_ns = now_ns + FILE_CHECK_NS;
-	if (!weft__local_has_lost_file(&front->socket_name) || lstat(front->doors.dir, &dir) < 0 ||
-	    dir.st_uid != geteuid() || dir.st_mode & 022)
+	if (lstat(front->doors.dir, &dir) < 0 || dir.st_uid != geteuid() || dir.st_mode & 022)
+		return;
+	restore_user_dirs(front);
+	if (!weft__local_has_lost_file(&front->socket_name))
 		return;
 	fd = take_slot(front);
 	if (fd < 0) {
