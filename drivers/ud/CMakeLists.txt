@@ -11,8 +11,8 @@ if(NOT IBVERBS_FOUND)
   return()
 endif()
 
-add_library(weft_ud MODULE desk.c device.c net.c port.c route.c rx.c tx.c wire.c ../ip/address.c ../verbs/error.c
-                           ../verbs/wanted.c)
+add_library(weft_ud MODULE desk.c device.c net.c port.c region.c route.c rx.c tx.c wire.c ../ip/address.c
+                           ../verbs/error.c ../verbs/wanted.c)
 target_include_directories(weft_ud PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_ud PRIVATE weft PkgConfig::IBVERBS Threads::Threads)
 weft_link_time_optimise(weft_ud)

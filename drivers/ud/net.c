@@ -124,7 +124,7 @@ static bool is_loopback(const struct weft_net_address *address)
 static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "ud",
-	.caps = WEFT_NET_WAKES | WEFT_NET_CHECKSUM | WEFT_NET_TAKES_ALL | WEFT_NET_UDP_SOCKET,
+	.caps = WEFT_NET_WAKES | WEFT_NET_CHECKSUM | WEFT_NET_REFERS | WEFT_NET_TAKES_ALL | WEFT_NET_UDP_SOCKET,
 	.timing = {.granularity_ns = 100000, .ack_delay_ns = 50000, .probe_floor_ns = 1000000, .first_rtt_ns = 1000000},
 	.open = net_open,
 	.close = net_close,
@@ -139,10 +139,13 @@ static const struct weft_net_driver driver = {
 	.route_close = weft__ud_route_close,
 	.arm = port_arm,
 	.describe = port_describe,
-	.copies = "each packet into memory of the device's, also one that a leaf has lent; none on its way in",
+	.copies =
+		"each packet into memory of the device's, also one that a leaf has lent, but no payload in a region; none on its way in",
 	.is_host = weft__ip_address_is_host,
 	.payload_least = UD_PAYLOAD_LEAST,
 	.route_refresh = weft__ud_route_refresh,
+	.region_open = weft__ud_region_open,
+	.region_close = weft__ud_region_close,
 };
 
 WEFT_NET_DRIVER_MODULE(driver);

@@ -80,7 +80,7 @@ static int make_queue_pair(struct ud_port *port)
 					.recv_cq = port->rx_queue,
 					.cap = {.max_send_wr = port->tx_count,
 						.max_recv_wr = port->rx_count + 1, /* and the mark */
-						.max_send_sge = 1,
+						.max_send_sge = port->net->attr.max_sge < 2 ? 1 : 2,
 						.max_recv_sge = 1}};
 	struct ibv_qp *qp = weft__verbs_create_qp(port->net->domain, &opts, 0);
 
@@ -265,6 +265,7 @@ void weft__ud_port_close(struct weft_net_port **out)
 	/* A healthy queue pair keeps running, as irdma could not restart it. Pending sends use the address handles freed below. */
 	if (port->broken || port->sent < port->posted)
 		(void)stop(port, IBV_QPS_ERR);
+	weft__ud_bufs_put(port, port->posted);
 	weft__ud_routes_end(port);
 	*out = NULL;
 }

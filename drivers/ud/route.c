@@ -278,7 +278,8 @@ void weft__ud_reap(struct weft_net_port *base)
 		weft_list_remove(at);
 		weft__ud_peer_free(peer);
 	}
-	base->reap_due = !weft_list_empty(&port->asks) || !weft_list_empty(&port->parted);
+	weft__ud_bufs_put(port, port->sent);
+	base->reap_due = !weft_list_empty(&port->asks) || !weft_list_empty(&port->parted) || port->bufs.count;
 }
 
 void weft__ud_routes_end(struct ud_port *port)

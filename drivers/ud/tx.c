@@ -2,6 +2,7 @@
 /*
  * Sending: each packet is copied into a slot of the port's; those of a burst go to the device together, and it tells only of
  * the last one that it has gone. So a member sends what its leaves have lent, too, whose memory no device may read.
+ * Only a payload in a region stays where it is (region.c).
  */
 #include "ud/ud.h"
 
@@ -64,6 +65,8 @@ static bool has_room(struct ud_port *port)
 bool weft__ud_lay_out(struct ud_port *port, const struct ud_peer *peer, uint32_t number,
 		      const struct weft_net_piece *pieces, unsigned int piece_count)
 {
+	const struct weft_net_piece *last = &pieces[piece_count - 1];
+	const struct ibv_mr *region = piece_count > 1 ? weft__ud_region_of(port, last) : NULL;
 	struct ud_batch *batch = &port->batch;
 	unsigned char *slot, *to;
 	unsigned int at;
@@ -72,20 +75,26 @@ bool weft__ud_lay_out(struct ud_port *port, const struct ud_peer *peer, uint32_t
 		return false;
 	at = batch->count;
 	slot = to = port->tx_slots + port->posted % port->tx_count * port->stride_bytes;
-	for (unsigned int i = 0; i < piece_count; i++) {
+	for (unsigned int i = 0; i < piece_count - (region != NULL); i++) {
 		memcpy(to, pieces[i].data, pieces[i].len_bytes);
 		to += pieces[i].len_bytes;
 	}
-	batch->pieces[at] = (struct ibv_sge){(uintptr_t)slot, (uint32_t)(to - slot), port->region->lkey};
+	batch->pieces[at][0] = (struct ibv_sge){(uintptr_t)slot, (uint32_t)(to - slot), port->region->lkey};
 	batch->requests[at] =
 		(struct ibv_send_wr){.wr_id = ++port->posted,
 				     .next = &batch->requests[at + 1],
-				     .sg_list = &batch->pieces[at],
+				     .sg_list = batch->pieces[at],
 				     .num_sge = 1,
 				     .opcode = IBV_WR_SEND_WITH_IMM,
-				     .send_flags = batch->pieces[at].length <= port->inline_max ? IBV_SEND_INLINE : 0,
+				     .send_flags = to - slot <= port->inline_max ? IBV_SEND_INLINE : 0,
 				     .imm_data = htonl(weft__ip_address_port(&port->net->address)),
 				     .wr.ud = {.ah = peer->way, .remote_qpn = number, .remote_qkey = peer->key}};
+	if (region) {
+		batch->pieces[at][1] = (struct ibv_sge){(uintptr_t)last->data, last->len_bytes, region->lkey};
+		batch->requests[at].num_sge = 2;
+		batch->requests[at].send_flags = 0;
+		weft__ud_buf_hold(port, last->buf);
+	}
 	if (++batch->count == UD_BURST)
 		weft__ud_ring(port);
 	return true;
@@ -119,6 +128,7 @@ static bool names_no_port(const struct ud_peer *peer, const struct weft_net_tx *
 static bool send_one(struct ud_port *port, const struct weft_net_tx *packet)
 {
 	struct ud_route *route = weft__ud_route_of(packet->route);
+	const struct weft_net_piece *last = &packet->pieces[packet->piece_count - 1];
 	uint32_t len = length_of(packet), number;
 
 	if (len > route->base.payload_max || names_no_port(route->peer, packet) || port->broken) {
@@ -133,7 +143,10 @@ static bool send_one(struct ud_port *port, const struct weft_net_tx *packet)
 		return false;
 	port->stats.tx_packets++;
 	port->stats.tx_bytes += len;
-	port->stats.copies++;
+	if (number && packet->piece_count > 1 && weft__ud_region_of(port, last))
+		len -= last->len_bytes;
+	else
+		port->stats.copies++;
 	port->stats.copied_bytes += len;
 	return true;
 }

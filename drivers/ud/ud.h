@@ -135,13 +135,23 @@ struct ud_net {
 	bool served;        /* all this stands */
 
 	struct ud_port *ports[WEFT_NET_PORTS_MAX];
+	struct ibv_mr *regions[WEFT_BUF_REGIONS]; /* a worker reads one only for a loan, which keeps it open */
 };
 
 /* Packets that go out together. */
 struct ud_batch {
 	unsigned int count;
 	struct ibv_send_wr requests[UD_BURST];
-	struct ibv_sge pieces[UD_BURST];
+	struct ibv_sge pieces[UD_BURST][2]; /* its slot, and a payload in a region */
+};
+
+/* The buffers that packets in flight are read from, oldest first. */
+struct ud_bufs {
+	unsigned int first, count;
+	struct {
+		struct weft_buf *buf;
+		uint64_t posted; /* of the port, with its packet */
+	} at[UD_TX_SLOTS];
 };
 
 struct ud_port {
@@ -162,6 +172,7 @@ struct ud_port {
 	uint64_t mended_ns;
 	uint64_t posted, sent; /* packets */
 	struct ud_batch batch;
+	struct ud_bufs bufs;
 	uint16_t spent[UD_BURST]; /* slots of what the last rx handed up */
 	unsigned int spent_count;
 	struct weft_list asks, parted; /* of struct ud_ask, struct ud_peer */
@@ -233,6 +244,18 @@ void weft__ud_port_close(struct weft_net_port **port);
 void weft__ud_port_free(struct ud_port *port);
 /* Starts its queue pair anew, with nothing in it. */
 int weft__ud_port_start(struct ud_port *port);
+
+/* ---- region.c ---- */
+
+/* See weft/net.h. */
+int weft__ud_region_open(struct weft_net *net, const struct weft_driver_region *region);
+void weft__ud_region_close(struct weft_net *net, const struct weft_driver_region *region);
+/* The region from which the NIC shall read a packet's last piece; NULL: that is copied. Thread: worker, as those that follow. */
+const struct ibv_mr *weft__ud_region_of(const struct ud_port *port, const struct weft_net_piece *piece);
+/* Takes a reference for the packet that was posted last. */
+void weft__ud_buf_hold(struct ud_port *port, struct weft_buf *buf);
+/* Drops those of the first `sent` packets. */
+void weft__ud_bufs_put(struct ud_port *port, uint64_t sent);
 
 /* ---- tx.c and rx.c. Thread: worker ---- */
 

@@ -23,3 +23,13 @@ int weft__verbs_error(const char *what)
 			what, (unsigned long long)limit.rlim_cur / 1024);
 	return weft_set_error(weft_error_from_errno(error), "verbs: %s: %s", what, strerror(error));
 }
+
+int weft__verbs_region_error(bool needs_writing)
+{
+	if (errno != EFAULT)
+		return weft__verbs_error("a region cannot be registered");
+	return weft_set_error(WEFT_EINVAL, "verbs: a region cannot be registered: %s",
+			      needs_writing
+				      ? "its memory is not mapped writable"
+				      : "it is not mapped, or is a read-only shared mapping, which needs Linux 6.2");
+}

@@ -8,8 +8,6 @@
  */
 #include "verbs/verbs.h"
 
-#include <errno.h>
-#include <weft/errors.h>
 #include <weft/random.h>
 
 #define RANDOM_ADDRESS_MASK UINT64_C(0x3fffffffffe00000) /* keeps the offset in a huge page */
@@ -26,16 +24,6 @@ static struct ibv_mr *register_at(struct verbs_device *device, const struct weft
 			       (uintptr_t)region->data + address_shift, access | IBV_ACCESS_RELAXED_ORDERING);
 }
 
-static int refused(bool needs_writing)
-{
-	if (errno != EFAULT)
-		return weft__verbs_error("a region cannot be registered");
-	return weft_set_error(WEFT_EINVAL, "verbs: a region cannot be registered: %s",
-			      needs_writing
-				      ? "its memory is not mapped writable"
-				      : "it is not mapped, or is a read-only shared mapping, which needs Linux 6.2");
-}
-
 static int open_send(struct verbs_device *device, const struct weft_driver_region *region, struct verbs_region *own)
 {
 	uint64_t drawn = 0;
@@ -49,7 +37,7 @@ static int open_send(struct verbs_device *device, const struct weft_driver_regio
 	own->send = register_at(device, region, own->address_shift,
 				own->has_windows ? IBV_ACCESS_MW_BIND | IBV_ACCESS_LOCAL_WRITE
 						 : IBV_ACCESS_REMOTE_READ);
-	return own->send ? 0 : refused(own->has_windows);
+	return own->send ? 0 : weft__verbs_region_error(own->has_windows);
 }
 
 static void publish(struct verbs_region *own, uintptr_t begin, size_t len_bytes, uint32_t key)
@@ -69,7 +57,7 @@ static int open_receive(struct verbs_device *device, const struct weft_driver_re
 	own->receive = own->send && own->has_windows ? own->send
 						     : register_at(device, region, 0, IBV_ACCESS_LOCAL_WRITE);
 	if (!own->receive)
-		return refused(true);
+		return weft__verbs_region_error(true);
 	publish(own, (uintptr_t)region->data, region->len_bytes, own->receive->lkey);
 	while (count <= region->index &&
 	       !atomic_compare_exchange_weak(&regions->search_count, &count, region->index + 1))

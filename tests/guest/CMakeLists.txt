@@ -75,6 +75,8 @@ if(TARGET weft_ud AND TARGET weft_verbs)
                     -f $<TARGET_FILE:weft_secure> -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/security_check"
                     --each "${module} security_check")
   endif()
+  weft_guest_test(rdma_datagram_regions -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -w $<TARGET_FILE:region_ut> --each
+                  "${module} WEFT_SECURITY=none REGION_NEAR=ud:10.77.0.1:0 REGION_FAR=ud:10.77.0.2:0 region_ut own_memory closing")
   add_executable(closing ../system/programs/closing.c)
   target_link_libraries(closing PRIVATE weft::weft)
   weft_guest_test(rdma_closing -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:closing>
