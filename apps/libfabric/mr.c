@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Memory regions. Nothing is pinned: a region is the permission for peers' RMA and atomic requests, which are checked here.
+ * Memory regions. Registering pins nothing: a region is the permission for peers' RMA and atomic requests, which are checked here.
  */
 #include "provider.h"
 
@@ -44,6 +44,7 @@ static int close_mr(struct fid *fid)
 	if (mr->cntr)
 		mr->cntr->wait.users--;
 	explicit_bzero(&mr->serial, sizeof mr->serial);
+	wfi_region_revoke(mr);
 	mr->domain->users--;
 	wfi_leave(mr->domain);
 	free(mr);

@@ -89,6 +89,7 @@ int wfi_node_open(struct wfi_ep *ep)
 		rc = weft_channel_open(ep->node, WFI_CHANNEL, &opts, &ep->channel);
 	if (rc == 0) {
 		ep->worker = weft_node_worker(ep->node, 0);
+		ep->has_verbs = wfi_node_has_verbs(ep->node);
 		if (epoll_ctl(ep->domain->epoll_fd, EPOLL_CTL_ADD, weft_worker_fd(ep->worker),
 			      &(struct epoll_event){.events = EPOLLIN}) < 0)
 			rc = weft_set_error(weft_error_from_errno(errno), "epoll_ctl: %s", fi_strerror(errno));
@@ -122,9 +123,11 @@ static void print_stats(struct wfi_ep *ep)
 	/* Newer glibc writes to stderr in pieces of 128 bytes, between which other ranks print. */
 	dprintf(STDERR_FILENO,
 		"weft-fi: node %s listen %s shm_peers %u network_peers %u sent_messages %" PRIu64 " sent_bytes %" PRIu64
-		" received_messages %" PRIu64 " received_bytes %" PRIu64 " single_copy_bytes %" PRIu64 "\n",
+		" received_messages %" PRIu64 " received_bytes %" PRIu64 " single_copy_bytes %" PRIu64
+		" copied_bytes %" PRIu64 "\n",
 		weft_node_name(ep->node), *networks ? networks : "none", peers[0], peers[1], stats.sent_messages,
-		stats.sent_bytes, stats.received_messages, stats.received_bytes, ep->single_copy_bytes);
+		stats.sent_bytes, stats.received_messages, stats.received_bytes, ep->single_copy_bytes,
+		stats.copied_bytes);
 }
 
 /* Acknowledgements and injected data may still be queued, and the application takes them for sent. */

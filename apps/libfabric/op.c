@@ -124,6 +124,11 @@ void wfi_op_put(struct wfi_ep *ep, struct wfi_op *op)
 	weft_list_push_front(&ep->free_ops, &op->link);
 }
 
+struct wfi_op *wfi_op_at(const struct wfi_ep *ep, size_t index)
+{
+	return &ep->ops[index / BLOCK][index % BLOCK];
+}
+
 struct wfi_op *wfi_op_find(struct wfi_peer *peer, uint64_t id)
 {
 	size_t index = (uint32_t)id;
@@ -176,6 +181,8 @@ void wfi_op_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
 		weft_list_remove(&op->link);
 		return;
 	}
+	if (WEFT_UNLIKELY(op->direct.region != NULL) && !wfi_region_end(op, error))
+		return;
 	if (op->kind & FI_RECV && !ep->closing) {
 		wfi_receive_finish(ep, op, error);
 		return;

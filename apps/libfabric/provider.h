@@ -8,6 +8,7 @@
 #define WFI_PROVIDER_H
 
 #include "address.h"
+#include "region.h"
 #include "wire.h"
 
 #include <pthread.h>
@@ -139,6 +140,7 @@ struct wfi_mr {
 	uint64_t access;
 	uint64_t serial; /* erased on closing, which a peer that reads the region directly checks for */
 	struct wfi_cntr *cntr;
+	bool was_lent; /* see region.c */
 };
 
 /* A peer's queues, in the order in which they are served. Only requests keep their order. */
@@ -198,6 +200,7 @@ struct wfi_op {
 	unsigned char small[64];
 	struct weft_list in_peer;   /* of an unexpected message */
 	struct fi_rma_iov location; /* of a single-copy read; `tag` has the serial number of the region */
+	struct wfi_direct direct;
 };
 
 enum wfi_counter { WFI_SENT, WFI_RECEIVED, WFI_READS, WFI_WRITES, WFI_REMOTE_READS, WFI_REMOTE_WRITES, WFI_COUNTERS };
@@ -218,7 +221,7 @@ struct wfi_ep {
 	struct fid_ep fid;
 	struct wfi_domain *domain;
 	struct weft_worker *worker;
-	bool shares_nic;
+	bool shares_nic, has_verbs;
 	struct wfi_contention contention;
 	uint64_t caps;
 	bool enabled;
@@ -336,6 +339,8 @@ struct wfi_op *wfi_op_get(struct wfi_ep *ep, const struct iovec *iov, size_t cou
 /* Allocates op->copy. */
 bool wfi_op_allocate(struct wfi_op *op, size_t len_bytes);
 void wfi_op_put(struct wfi_ep *ep, struct wfi_op *op);
+/* index is below ep->op_count. */
+struct wfi_op *wfi_op_at(const struct wfi_ep *ep, size_t index);
 /* The operation with this id if it waits for this peer, else NULL. */
 struct wfi_op *wfi_op_find(struct wfi_peer *peer, uint64_t id);
 /* Reports the end of any operation to the application, and frees it. */

@@ -129,12 +129,14 @@ static __attribute__((noinline)) void begin_rendezvous(struct wfi_ep *ep, struct
 {
 	memcpy(&op->header, header, wfi_header_bytes(header));
 	weft_list_remove(&op->link);
-	if (!op->len_bytes)
+	if (!op->len_bytes) {
 		finish_copy(ep, op);
-	else if (op->peer->pid && header->range_count)
+	} else if (op->peer->pid && header->range_count) {
 		weft_list_push_back(&ep->copies, &op->link);
-	else
+	} else {
+		wfi_region_begin_receive(op->peer, op);
 		wfi_transmit(op->peer, op, WFI_RESPONSES);
+	}
 }
 
 /* A receive for the next len_bytes of a multi-receive buffer. NULL: out of memory. */

@@ -90,6 +90,7 @@ void wfi_on_read(struct wfi_peer *peer, const struct wfi_message *message)
 	op->header.type = WFI_DATA;
 	op->header.flags = 0;
 	op->header.tag = header->id;
+	wfi_region_begin_send(peer, op, regions[0]);
 	wfi_transmit(peer, op, WFI_BULK);
 }
 
@@ -143,6 +144,8 @@ static int post(struct wfi_ep *ep, const struct fi_msg_rma *msg, uint64_t direct
 	if (direction == FI_READ && peer->pid && header.range_count == 1 && header.len > WFI_EAGER_LOCAL)
 		header.flags = WFI_EXTENDED;
 	op->header = header;
+	if (direction == FI_READ)
+		wfi_region_begin_receive(peer, op);
 	return wfi_request(peer, op, FI_RMA | direction, flags, msg->context);
 }
 

@@ -71,7 +71,7 @@ static int send_next(struct wfi_peer *peer, struct wfi_op *op)
 
 	switch (header->type) {
 	case WFI_DATA:
-		rc = send_data(peer, op);
+		rc = op->direct.region && !op->direct.is_revoked ? wfi_region_send(op) : send_data(peer, op);
 		return rc < 0 ? rc : op->done_bytes < op->len_bytes;
 	case WFI_WRITE:
 		header->tag = op->done_bytes;
@@ -358,6 +358,7 @@ bool wfi_on_cts(struct wfi_peer *peer, const struct wfi_message *message)
 	op->header.type = WFI_DATA;
 	op->header.tag = message->header.tag;
 	op->len_bytes = message->header.len;
+	wfi_region_begin_send(peer, op, NULL);
 	wfi_transmit(peer, op, WFI_BULK);
 	return true;
 }

@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Large messages and RMA reads over verbs, which the receiver's NIC reads from the send buffer straight into the receive buffer. Both are
+ * registered for one message only, so nothing goes stale when the application frees or remaps memory. A buffer that cannot be
+ * registered, such as a read-only one, is copied as on other networks.
+ */
+#include "provider.h"
+
+#include <weft/region.h>
+
+#define REGISTER_BYTES (256u << 10) /* shorter messages are copied sooner than registered */
+
+bool wfi_node_has_verbs(struct weft_node *node)
+{
+	char address[WFI_ADDRESS_TEXT];
+
+	for (unsigned int i = 0; weft_node_address(node, i, address, sizeof address) == 0; i++)
+		if (strncmp(address, "verbs:", strlen("verbs:")) == 0)
+			return true;
+	return false;
+}
+
+static bool begin(struct wfi_peer *peer, struct wfi_op *op, unsigned int flags)
+{
+	if (!peer->ep->has_verbs || !peer->remote || op->len_bytes < REGISTER_BYTES || op->iov->iov_len < op->len_bytes)
+		return false;
+	if (weft_region_open(peer->ep->node, op->iov->iov_base, op->len_bytes, flags, &op->direct.region) < 0)
+		FI_INFO(&wfi_provider, FI_LOG_EP_DATA, "a message is copied: %s\n", weft_last_error());
+	return op->direct.region;
+}
+
+void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op)
+{
+	(void)begin(peer, op, WEFT_REGION_RECEIVE);
+}
+
+void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr)
+{
+	/* A counter of remote reads says that the memory may be changed, as soon as the last chunk has been sent. */
+	if ((mr && peer->ep->counters[WFI_REMOTE_READS]) || !begin(peer, op, WEFT_REGION_SEND) || !mr)
+		return;
+	op->direct.mr = mr;
+	mr->was_lent = true;
+}
+
+/* Revokes the responses that read the memory region; true if there are none. */
+static bool revoke_all(void *argument)
+{
+	const struct wfi_mr *mr = argument;
+	bool is_unused = true;
+
+	WEFT_LIST_FOR_EACH(link, &mr->domain->endpoints) {
+		struct wfi_ep *ep = WEFT_CONTAINER_OF(link, struct wfi_ep, in_domain);
+
+		for (size_t i = 0; i < ep->op_count; i++) {
+			struct wfi_direct *direct = &wfi_op_at(ep, i)->direct;
+
+			direct->is_revoked |= direct->mr == mr;
+			is_unused &= direct->mr != mr;
+		}
+	}
+	return is_unused;
+}
+
+void wfi_region_revoke(struct wfi_mr *mr)
+{
+	if (mr->was_lent)
+		(void)wfi_block(mr->domain, revoke_all, mr, -1);
+}
+
+static void on_chunk_done(void *user)
+{
+	struct wfi_op *op = user;
+
+	if (!--op->direct.loan_count && op->direct.has_ended)
+		wfi_op_finish(op->peer->ep, op, op->error);
+}
+
+static size_t next_chunk_bytes(const struct wfi_op *op)
+{
+	size_t left_bytes = op->len_bytes - op->done_bytes;
+
+	if (left_bytes <= WFI_PLACED_CHUNK)
+		return left_bytes;
+	/* The receiver would copy a last chunk of up to WFI_CHUNK. */
+	return left_bytes <= WFI_PLACED_CHUNK + WFI_CHUNK ? left_bytes / 2 : WFI_PLACED_CHUNK;
+}
+
+int wfi_region_send(struct wfi_op *op)
+{
+	struct weft_send_opts how = {.size = sizeof how,
+				     .has_header = true,
+				     .tag = op->header.tag,
+				     .immediate = wfi_immediate(WFI_DATA, 0, op->done_bytes)};
+	size_t len_bytes = next_chunk_bytes(op);
+	int rc;
+
+	if (!op->direct.unsent) {
+		rc = weft_loan_wrap(op->peer->ep->worker, op->direct.region, (char *)op->iov->iov_base + op->done_bytes,
+				    len_bytes, on_chunk_done, op, &op->direct.unsent);
+		if (rc < 0)
+			return rc;
+		op->direct.loan_count++;
+	}
+	rc = weft_send_loan(op->peer->sender, op->direct.unsent, &how);
+	if (rc != -WEFT_EAGAIN)
+		op->direct.unsent = NULL;
+	if (rc == 0)
+		op->done_bytes += len_bytes;
+	return rc;
+}
+
+bool wfi_region_end(struct wfi_op *op, int error)
+{
+	if (op->direct.unsent)
+		weft_loan_release(op->direct.unsent);
+	op->direct.unsent = NULL;
+	if (!op->direct.loan_count) {
+		(void)weft_region_close(&op->direct.region); /* only loans can prevent that */
+		if (op->direct.is_revoked)
+			wfi_wake(op->peer->ep->domain);
+		op->direct = (struct wfi_direct){0};
+		return true;
+	}
+	op->direct.has_ended = true;
+	op->error = error;
+	op->waiting = false;
+	weft_list_remove(&op->link);
+	return false;
+}
