@@ -13,7 +13,7 @@
 #define RANGES 32u /* DPDK's table of external memory is small, and segments need it too */
 
 /* Whole pages that are mapped, for any NIC of the process. Ranges are equal or disjoint, since vfio maps a page only once. */
-static struct range {
+static struct dpdk_range {
 	struct weft_segment pages;
 	unsigned int count;
 } ranges[RANGES];
@@ -29,12 +29,12 @@ static struct weft_segment pages_of(const struct weft_driver_region *region)
 }
 
 /* The range of these pages, or an unused one. NULL: they overlap other mapped memory, or all are in use. */
-static struct range *range_of(const struct weft_segment *pages)
+static struct dpdk_range *range_of(const struct weft_segment *pages)
 {
 	uintptr_t begin = (uintptr_t)pages->base;
-	struct range *unused = NULL;
+	struct dpdk_range *unused = NULL;
 
-	for (struct range *range = ranges; range < ranges + RANGES; range++) {
+	for (struct dpdk_range *range = ranges; range < ranges + RANGES; range++) {
 		uintptr_t other = (uintptr_t)range->pages.base;
 
 		if (!range->count)
@@ -50,7 +50,7 @@ int weft__dpdk_region_open(struct weft_net *base, const struct weft_driver_regio
 	struct dpdk_net *net = (struct dpdk_net *)(void *)base;
 	struct dpdk_memory *memory = &net->device.memory;
 	struct weft_segment pages = pages_of(region);
-	struct range *range;
+	struct dpdk_range *range;
 
 	if (!region->sends || memory->reach != REACH_MAPPED || !memory->store->pieces)
 		return 0;
@@ -76,7 +76,7 @@ void weft__dpdk_region_close(struct weft_net *base, const struct weft_driver_reg
 {
 	struct dpdk_memory *memory = &((struct dpdk_net *)(void *)base)->device.memory;
 	struct weft_segment pages = pages_of(region);
-	struct range *range;
+	struct dpdk_range *range;
 
 	if (!memory->regions[region->index])
 		return;

@@ -237,6 +237,26 @@ static void the_loss_of_the_peer_completes_a_loan_in_flight(void)
 	}
 }
 
+/* The link waits for the borrowed loan, which waits for the link's path. */
+static void a_loan_that_is_sent_back_to_a_lost_peer_is_released(void)
+{
+	struct weft_sender *back;
+	struct source source;
+
+	begin(0);
+	back = connect_back();
+	source_open(&source, WEFT_REGION_SEND);
+	send_loan(pair.sender, source_wrap(&source), 0);
+	expect_kept(0, LARGE);
+	send_loan(back, take_kept(), WEFT_ZERO_COPY);
+	CU_ASSERT_EQUAL(weft_node_set_peer_timeout(pair.far, 100000000), 0);
+	weft_node_close(&pair.near);
+	source.region = NULL;
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, weft__context_of(pair.far_worker)->ops.free_count == WEFT__OPS));
+	source_close(&source);
+	fixture_close();
+}
+
 static void failover_sends_again_from_the_same_memory(void)
 {
 	struct source source;
@@ -344,6 +364,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(own_memory_can_be_a_reply),
 		SUITE_CASE(retransmits_end_before_the_completion),
 		SUITE_CASE(the_loss_of_the_peer_completes_a_loan_in_flight),
+		SUITE_CASE(a_loan_that_is_sent_back_to_a_lost_peer_is_released),
 		SUITE_CASE(failover_sends_again_from_the_same_memory),
 		SUITE_CASE(failover_copies_for_a_path_that_cannot_lend),
 		SUITE_CASE(closing_the_node_completes_what_is_in_flight_or_held),

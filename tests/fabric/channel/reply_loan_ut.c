@@ -107,7 +107,7 @@ static void answers_of_every_size_are_handed_over_and_come_home(void)
 	pair_close(&pair);
 }
 
-static void a_received_loan_is_answered_with_as_a_copy(void)
+static void a_received_loan_as_the_answer_is_copied_only_on_one_host(void)
 {
 	static char data[LARGE_BYTES];
 	struct pair pair;
@@ -121,7 +121,7 @@ static void a_received_loan_is_answered_with_as_a_copy(void)
 	ask(&pair, data, sizeof data);
 	CU_ASSERT_EQUAL(talk.got_bytes, sizeof data);
 	CU_ASSERT_TRUE(talk.whole);
-	CU_ASSERT_TRUE(stats_of(pair.far).copied_bytes >= sizeof data);
+	CU_ASSERT_EQUAL(stats_of(pair.far).copied_bytes >= sizeof data, !pair_is_apart());
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, stats_of(pair.near).loans_out == 0 && stats_of(pair.far).loans_out == 0));
 	pair_close(&pair);
 }
@@ -157,7 +157,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(answers_of_every_size_are_handed_over_and_come_home),
-		SUITE_CASE(a_received_loan_is_answered_with_as_a_copy),
+		SUITE_CASE(a_received_loan_as_the_answer_is_copied_only_on_one_host),
 		SUITE_CASE(what_is_no_request_is_not_answered_and_the_loan_stays),
 	};
 
