@@ -353,6 +353,23 @@ def test_a_released_host_keeps_a_counter_and_a_blob_across_a_restart(versions, c
 
 
 @ONLY_LATER
+def test_blobs_travel_between_a_released_host_and_one_with_data_workers(versions, cluster, scratch):
+    old, = cluster.up(1, voters=1, weftd=versions["old"].weftd)
+    new = cluster.join("--data-workers", 2, weftd=versions["new"].weftd)
+    cluster.await_ready()
+    for source, target in (old, new), (new, old):
+        for command in "get", "broadcast":
+            content = os.urandom((9 << 20) + 1)
+            (scratch / "blob").write_bytes(content)
+            blob = succeed(source, "cache", "put", "blob").strip()
+            if command == "broadcast":
+                source.run("weft", "cache", "broadcast", blob, "--timeout", "60s")
+            target.run("weft", "cache", "get", blob, "-o", "copy", "--timeout", "60s")
+            assert (scratch / "copy").read_bytes() == content
+    assert not any("malformed" in host.member.stderr for host in (old, new))
+
+
+@ONLY_LATER
 def test_a_released_host_submits_fast_tasks_under_rules_until_it_is_removed(versions, cluster):
     (cluster.directory / "rules").write_text("rules: []")
     new, = cluster.up(1, "--rules", "rules", voters=1)

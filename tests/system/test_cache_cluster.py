@@ -16,7 +16,7 @@ NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "env", 
 
 
 @pytest.mark.parametrize("kind", NETWORKS)
-def test_real_files_are_fetched_with_one_copy_on_each_side(cluster, scratch, kind):
+def test_real_files_are_fetched_with_one_copy(cluster, scratch, kind):
     source, target = cluster.up(2, *PATIENT, voters=1, **kind)
     files = sorted({path.resolve() for path in Path("/usr/lib").glob("*/lib[cm]*.so.*") if path.exists()},
                    key=lambda path: path.stat().st_size)
@@ -26,7 +26,8 @@ def test_real_files_are_fetched_with_one_copy_on_each_side(cluster, scratch, kin
         assert_gets(target, put(source, path), path)
     total = sum(path.stat().st_size for path in files)
     eventually(lambda: counter(source, "served_bytes") == total)
-    assert [counter(host, "transfer_copied_bytes") for host in (source, target)] == [total, total]
+    short = sum(tail for tail in (path.stat().st_size % MIB for path in files) if tail <= 64 << 10)
+    assert [counter(host, "transfer_copied_bytes") for host in (source, target)] == [short, total]
 
     missing = cache(target, "get", "ab" * 32, check=False)
     assert missing.returncode != 0 and "no host has" in missing.stderr and "2 of 2 members" in missing.stderr

@@ -1,11 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
-"""How chunks travel between hosts: over which workers, and through which members."""
+"""How chunks travel between hosts: with how many copies, over which workers, and through which members."""
 import pytest
 
 from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, put, random_file
+from cluster import NEEDS_DPDK, ask
 from harness import eventually
 
 pytestmark = pytest.mark.full
+
+
+def transport_bytes(host, kind):
+    return sum(series["value"] for series in ask(host, "stats", f"weft_worker_{kind}_bytes_total")["series"])
+
+
+@pytest.mark.parametrize("driver", ["udp", pytest.param("dpdk", marks=NEEDS_DPDK)])
+@pytest.mark.parametrize("security", ["none", "key"])
+def test_chunks_are_sent_from_the_blob_and_land_in_the_blob(cluster, scratch, driver, security):
+    hosts = cluster.up(2, *PATIENT, voters=1, mode="listen", driver=driver, security=security)
+    for source, target in hosts, hosts[::-1]:
+        path = random_file(scratch, 16 * MIB)
+        assert_gets(target, put(source, path), path)
+    # Metrics are sampled. h2 has sent after receiving, so its sample covers both.
+    for host in hosts:
+        eventually(lambda: transport_bytes(host, "lent") >= 16 * MIB)
+        assert transport_bytes(host, "copied") < MIB  # beside the one copy from the packets
+        assert counter(host, "transfer_copied_bytes") == 16 * MIB
 
 
 @pytest.mark.parametrize("counts", [(2, 2), (1, 2), (2, 1)])

@@ -76,6 +76,7 @@ int weft__file_adopt(struct weft_cache_holder *holder, struct cache_user *user, 
 	file->serial = ++holder->clock;
 	file->numa_node = WEFT_CACHE_NUMA_ANY;
 	weft_list_init(&file->blobs);
+	weft_list_init(&file->regions);
 	weft_list_init(&file->sparse_link);
 	weft__file_charge(file, user, size_bytes);
 	holder->stats.files++;
@@ -228,11 +229,32 @@ void weft__file_submit(struct cache_file *file, int (*step)(struct cache_job *jo
 	weft__background_submit(&file->holder->background, &file->job);
 }
 
+struct cache_file *weft__mapping_retain(const struct cache_ref *ref)
+{
+	atomic_fetch_add_explicit(&ref->file->mapping_holds, 1, memory_order_relaxed);
+	return ref->file;
+}
+
+void weft__mapping_release(struct cache_file *file)
+{
+	/* The last reference counts as one more hold. acq_rel: the last one frees; pairs with the same line on other threads. */
+	if (atomic_fetch_sub_explicit(&file->mapping_holds, 1, memory_order_acq_rel) > 0)
+		return;
+	weft__cache_unmap(file->data, file->mapped_bytes);
+	free(file->digests);
+	free(file);
+}
+
 static int close_step(struct cache_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 
-	weft__cache_unmap(file->data, file->mapped_bytes);
+	weft__regions_free(file);
+	/* acquire: pairs with weft__mapping_release. */
+	if (!atomic_load_explicit(&file->mapping_holds, memory_order_acquire)) {
+		weft__cache_unmap(file->data, file->mapped_bytes);
+		file->data = NULL;
+	}
 	weft__cache_unmap(file->writable, file->mapped_bytes);
 	if (file->write_fd >= 0)
 		close(file->write_fd);
@@ -246,8 +268,7 @@ static void closed(struct cache_job *job, int status)
 
 	if (status < 0) /* the step has not run */
 		close_step(job);
-	free(file->digests);
-	free(file);
+	weft__mapping_release(file);
 }
 
 void weft__file_unref(struct cache_file *file)
@@ -257,6 +278,7 @@ void weft__file_unref(struct cache_file *file)
 	if (--file->refs > 0)
 		return;
 	weft__slab_close(file);
+	weft__regions_detach(file);
 	weft_list_remove(&file->sparse_link);
 	set_charge(file, file->user, 0);
 	holder->stats.files--;

@@ -155,6 +155,7 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out)
 	held->digest = blob->digest;
 	held->ref = (struct cache_ref){.id = blob->id,
 				       .size_bytes = blob->size_bytes,
+				       .file = blob->file,
 				       .data = file->data + blob->offset,
 				       .digests = file->digests ? file->digests : &held->digest,
 				       .access = {.owner = blob->owners[0].user->uid,

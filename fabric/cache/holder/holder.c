@@ -148,7 +148,7 @@ static int init_tables(struct weft_cache_holder *holder, const struct weft_cache
 {
 	struct weft_list *lists[] = {&holder->users,       &holder->clients,  &holder->tasks,   &holder->orphans,
 				     &holder->offers,      &holder->watches,  &holder->recalls, &holder->sparse_slabs,
-				     &holder->directories, &holder->retained, &holder->bases};
+				     &holder->directories, &holder->retained, &holder->bases,   &holder->regions};
 	int rc = weft_random_system(&holder->blobs.key[0]);
 
 	if (rc == 0)
@@ -160,6 +160,7 @@ static int init_tables(struct weft_cache_holder *holder, const struct weft_cache
 	weft__s3fifo_init(&holder->fifo);
 	holder->wake.run = run_tasks;
 	weft_timer_init(&holder->recall_timer, weft__recalls_expire, holder);
+	weft_timer_init(&holder->region_timer, weft__regions_expire, holder);
 	weft_timer_init(&holder->retain_timer, weft__retained_release, holder);
 	holder->backend.size = sizeof holder->backend;
 	holder->backend_user = opts->names ? opts->names_user : holder;
@@ -247,6 +248,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	WEFT_ASSERT(holder->stats.files == 0 && holder->stats.used_bytes == 0 && holder->stats.pinned_bytes == 0);
 	weft_work_cancel(holder->worker, &holder->wake);
 	weft_timer_cancel(holder->worker, &holder->recall_timer);
+	weft_timer_cancel(holder->worker, &holder->region_timer);
 	weft_timer_cancel(holder->worker, &holder->join_timer);
 	weft__name_table_fini(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->users)

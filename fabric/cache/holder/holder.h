@@ -14,6 +14,7 @@
 #include "holder/remote.h"
 #include "holder/s3fifo.h"
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <weft_internal/hash_table.h>
 #include <weft_internal/metrics.h>
@@ -52,6 +53,10 @@ struct cache_file {
 	unsigned int extent_count;
 	bool keep_writable;
 	void *job_user;
+	/* region.c */
+	struct weft_list regions;
+	void (*on_unregistered)(struct cache_file *file); /* set while it must have none */
+	atomic_uint mapping_holds;                        /* that keep data, and this struct, past the last reference */
 	/* slab.c */
 	bool is_slab, shared;
 	uint64_t fill_bytes, live_bytes, recalled_at;
@@ -174,6 +179,9 @@ struct weft_cache_holder {
 	struct weft_list retained;
 	struct weft_timer retain_timer;
 	bool knows_pins;
+	struct weft_list regions;
+	struct weft_timer region_timer;
+	bool has_warned_of_copies[2]; /* for sending, for receiving */
 };
 
 /* holder.c */
@@ -259,6 +267,14 @@ int weft__file_hash_step(struct cache_job *job);
 /* memory.c */
 /* Gives the file its size and its pages. Leaves it mapped if keep_writable is set. */
 int weft__file_allocate_step(struct cache_job *job);
+
+/* region.c */
+weft_timer_fn weft__regions_expire;
+/* Closes the file's regions as they fall idle, and calls done, perhaps at once. None opens until on_unregistered is cleared. */
+void weft__regions_drain(struct cache_file *file, void (*done)(struct cache_file *file));
+/* For a file without references: the first on the worker, and then the second on any thread. */
+void weft__regions_detach(struct cache_file *file);
+void weft__regions_free(struct cache_file *file);
 
 /* slab.c */
 uint64_t weft__slab_footprint(uint64_t size_bytes);

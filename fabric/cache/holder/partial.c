@@ -54,6 +54,7 @@ static void on_sealed(struct cache_job *job, int status)
 				    .is_part = partial->ref.access.is_part};
 	struct cache_blob *blob;
 
+	file->on_unregistered = NULL;
 	if (!partial->closed) {
 		if (status == 0)
 			status = weft__blob_add(file, 0, file->size_bytes, &partial->ref.id, owner, &blob);
@@ -64,12 +65,18 @@ static void on_sealed(struct cache_job *job, int status)
 	unref(partial);
 }
 
+static void seal(struct cache_file *file)
+{
+	weft__file_submit(file, weft__file_seal_step, on_sealed, file->job_user);
+}
+
 static void seal_if_complete(struct cache_partial *partial)
 {
 	if (partial->closed || partial->missing)
 		return;
 	partial->refs++;
-	weft__file_submit(partial->file, weft__file_seal_step, on_sealed, partial);
+	partial->file->job_user = partial;
+	weft__regions_drain(partial->file, seal); /* pinned pages prevent sealing */
 }
 
 /* Ends after each step, so that chunks can arrive while the rest is allocated. */
@@ -134,6 +141,7 @@ static void allocate(struct cache_task *task)
 	} else if (rc != 0) {
 		partial->ops->ready(partial->user, rc, 0);
 	} else {
+		partial->ref.file = partial->file;
 		partial->file->digests = partial->digests;
 		partial->file->keep_writable = true;
 		partial->is_allocating = true;
@@ -167,7 +175,7 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 		memcpy(copy, digests, count * sizeof *copy);
 	*partial = (struct cache_partial){.task = {.run = allocate, .started_at = ++holder->clock},
 					  .holder = holder,
-					  .ref = {*id, size_bytes, NULL, copy, access},
+					  .ref = {*id, size_bytes, NULL, copy, access, NULL},
 					  .digests = copy,
 					  .ops = ops,
 					  .user = user,

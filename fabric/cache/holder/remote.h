@@ -11,6 +11,7 @@
 #include "common/protocol.h"
 
 #include <weft/cache_holder.h>
+#include <weft/region.h>
 
 /* Who owns a blob, and whether other users may read it. */
 struct cache_access {
@@ -39,6 +40,8 @@ struct cache_remote_ops {
 	void (*broadcast)(void *user, struct cache_remote_request *request);
 	/* The client has gone or given up. Forget the request, and do not call done. */
 	void (*cancel)(void *user, struct cache_remote_request *request);
+	/* weft__region_acquire may succeed now. Must not call the holder. */
+	void (*resume)(void *user);
 	/* A blob has become available here, or no longer is. May be NULL. Must not call the holder. */
 	void (*changed)(void *user, const struct weft_blob_id *id, bool present);
 };
@@ -71,12 +74,16 @@ struct cache_ref {
 	const uint8_t *data;
 	const struct cache_digest *digests; /* one per chunk */
 	struct cache_access access;
+	struct cache_file *file; /* the holder's */
 };
 
 /* -WEFT_ENOENT if there is no complete blob that uid may read; -WEFT_ENOMEM. */
 int weft__holder_acquire(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
 			 struct cache_ref **out);
 void weft__holder_release(struct cache_ref *ref);
+/* Keeps a referenced blob's data mapped, even past the holder's close. Any thread may release it. */
+struct cache_file *weft__mapping_retain(const struct cache_ref *ref);
+void weft__mapping_release(struct cache_file *file);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
 
@@ -103,6 +110,20 @@ struct cache_ownership {
 typedef void cache_owner_fn(const struct cache_ownership *owned, void *user);
 /* Visits each owner of each blob, and returns their number. visit may be NULL, and must not call the holder. */
 size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_fn *visit, void *user);
+
+/* ---- RDMA ---- */
+
+struct cache_region;
+
+/*
+ * Registers a chunk of a complete or partial blob with the node's NICs. Keep the blob until the release. Gives NULL if the chunk
+ * has to be copied: node is NULL, the chunk is short, or a NIC refuses. -WEFT_EAGAIN until resume.
+ */
+int weft__region_acquire(struct weft_node *node, const struct cache_ref *blob, uint64_t index, bool is_for_receiving,
+			 struct cache_region **out);
+/* Both take NULL. The second sets *region to NULL. */
+struct weft_region *weft__region_handle(const struct cache_region *region);
+void weft__region_release(struct cache_region **region);
 
 /* ---- writing ---- */
 

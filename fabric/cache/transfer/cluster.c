@@ -154,6 +154,11 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 	weft__transfer_wake(cluster);
 }
 
+static void resume(void *cluster)
+{
+	weft__transfer_wake(cluster);
+}
+
 static void on_writable(void *cluster)
 {
 	if (((const struct weft_cache_cluster *)cluster)->queued_count)
@@ -299,6 +304,16 @@ static void close_channels(struct weft_cache_cluster *cluster)
 		weft__transfer_call(cluster, cluster->data_workers[i], do_nothing, NULL);
 }
 
+static bool listens_on_rdma(const struct weft_node *node)
+{
+	char address[256];
+
+	for (unsigned int i = 0; weft_node_address(node, i, address, sizeof address) == 0; i++)
+		if (transfer_is_rdma(address))
+			return true;
+	return false;
+}
+
 static int take_data_workers(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_opts *given)
 {
 	struct weft_cache_cluster_opts opts;
@@ -339,7 +354,8 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 {
 	static const struct cache_remote_ops ops = {.fetch = weft__cache_get_start,
 						    .broadcast = weft__cache_broadcast_start,
-						    .cancel = cancel};
+						    .cancel = cancel,
+						    .resume = resume};
 	struct weft_mesh_service service = {.size = sizeof service,
 					    .on_message = on_overlay_message,
 					    .on_member = on_member,
@@ -356,6 +372,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 	if (!cluster)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the cache's transfers");
 	*cluster = (struct weft_cache_cluster){.worker = worker,
+					       .rdma_node = listens_on_rdma(node) ? node : NULL,
 					       .mesh = mesh,
 					       .holder = holder,
 					       .self = weft_overlay_id(weft_node_name(node)),

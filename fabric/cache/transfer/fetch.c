@@ -278,7 +278,8 @@ static bool request_piece(const struct weft__slot *slot, void *user)
 		return true;
 	request.flags |= request_flags(fetch, slot);
 	request.tag = weft__receive_expect(fetch, slot);
-	if (!weft__peers_send(fetch->cluster, slot->source->member, &request) && weft__receive_withdraw(fetch, slot))
+	if (!request.tag ||
+	    (!weft__peers_send(fetch->cluster, slot->source->member, &request) && weft__receive_withdraw(fetch, slot)))
 		return false;
 	fetch->is_sharing = !fetch->has_trees;
 	return true;

@@ -63,7 +63,7 @@ void weft__fetch_close(struct weft_cache_cluster *cluster);
 int weft__receive_open(struct weft_cache_cluster *cluster);
 /* Sets the index of a new fetch. */
 void weft__receive_add_fetch(struct cache_fetch *fetch);
-/* Lets any worker receive the slot's piece, and returns the tag to request it with. */
+/* Lets any worker receive the slot's piece, and returns the tag to request it with. 0: try again in a later step. */
 uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot *slot);
 /* Undoes that, unless the piece has begun to arrive. */
 bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *slot);

@@ -24,6 +24,7 @@ struct piece_arrival {
 	uint64_t tag;
 	uint8_t *chunk; /* NULL for a manifest */
 	size_t len_bytes;
+	struct cache_region *region;
 	/* Set by who has claimed it */
 	struct weft_work_item item;
 	int worker; /* the index of the data worker, or -1 */
@@ -115,11 +116,19 @@ static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, co
 		weft__fetch_end(fetch, rc);
 }
 
-static void count_chunk(const struct weft_cache_cluster *cluster, const struct piece_arrival *arrival)
+static void check_rdma(const struct weft_overlay_member *member, void *is_rdma)
+{
+	*(bool *)is_rdma = transfer_is_rdma(member->addresses);
+}
+
+static void count_chunk(const struct weft_cache_cluster *cluster, const struct piece_arrival *arrival, uint64_t source)
 {
 	struct cache_transfer_stats *stats = weft__holder_transfer_stats(cluster->holder);
+	bool is_rdma = false;
 
-	weft__holder_stats(cluster->holder)->transfer_copied_bytes += arrival->len_bytes;
+	if (arrival->region && !arrival->relayed_bytes)
+		weft_mesh_find(cluster->mesh, source, check_rdma, &is_rdma);
+	weft__holder_stats(cluster->holder)->transfer_copied_bytes += is_rdma ? 0 : arrival->len_bytes;
 	stats->relayed_bytes += arrival->relayed_bytes;
 	if (arrival->worker >= 0)
 		stats->data_workers[arrival->worker].received_bytes += arrival->len_bytes;
@@ -145,7 +154,7 @@ static void take_piece(const struct piece_arrival *arrival, struct weft__slot *s
 	} else if (slot->piece == 0) {
 		take_manifest(fetch, slot, arrival->manifest, arrival->len_bytes);
 	} else {
-		count_chunk(fetch->cluster, arrival);
+		count_chunk(fetch->cluster, arrival, slot->source->member);
 		weft__partial_verify(fetch->partial, slot->piece - 1);
 	}
 }
@@ -154,6 +163,7 @@ static void release(struct piece_arrival *arrival)
 {
 	free(arrival->manifest);
 	arrival->manifest = NULL;
+	weft__region_release(&arrival->region);
 	arrival->tag = 0;
 	arrival->fetch->users--;
 }
@@ -264,6 +274,9 @@ uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot
 	struct piece_arrival *arrival = arrival_of(fetch, slot);
 
 	WEFT_ASSERT(!arrival->tag);
+	if (slot->piece && weft__region_acquire(fetch->cluster->rdma_node, weft__partial_ref(fetch->partial),
+						slot->piece - 1, true, &arrival->region) < 0)
+		return 0;
 	arrival->table = table;
 	arrival->fetch = fetch;
 	arrival->tag = weft__transfer_unique(fetch->cluster) * ARRIVALS + (uint64_t)(arrival - table->entries);

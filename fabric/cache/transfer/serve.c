@@ -32,6 +32,7 @@ struct piece_request {
 	/* What is sent from: one of them, or neither yet */
 	struct cache_ref *blob;
 	struct cache_fetch *fetch;
+	struct cache_region *region;
 	size_t chunk_bytes;
 	uint8_t header[MANIFEST_HEADER_BYTES];
 };
@@ -90,6 +91,7 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 
 static void release(struct piece_request *request)
 {
+	weft__region_release(&request->region);
 	if (request->blob)
 		weft__holder_release(request->blob);
 	if (request->fetch)
@@ -114,6 +116,7 @@ static void on_sent(struct piece_send *send, int status)
 	struct piece_request *request = WEFT_CONTAINER_OF(send, struct piece_request, send);
 	struct weft_cache_cluster *cluster = request->cluster;
 
+	weft__holder_stats(cluster->holder)->transfer_copied_bytes += send->is_copied ? request->chunk_bytes : 0;
 	if (status == 0) {
 		weft__holder_stats(cluster->holder)->served_bytes += request->chunk_bytes;
 		weft__holder_transfer_stats(cluster->holder)->data_workers[worker_of(request)].sent_bytes +=
@@ -164,6 +167,7 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 {
 	struct weft_cache_cluster *cluster = request->cluster;
 	struct transfer_stream *stream;
+	uint64_t full;
 
 	if (request->piece > cache_chunk_count(blob->size_bytes))
 		return -WEFT_ERANGE;
@@ -173,11 +177,18 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 		return weft__relay_send(cluster, request->member, request->tag, request->send.iov,
 					request->send.iov_count, &request->relayed_bytes);
 	}
-	stream = weft__peers_stream(cluster, request->member, request->peer_workers,
-				    full_stripes(cluster, request->member), &request->stripe);
-	if (!stream)
+	full = full_stripes(cluster, request->member);
+	if (full == UINT64_MAX || (request->piece && weft__region_acquire(cluster->rdma_node, blob, request->piece - 1,
+									  false, &request->region) < 0))
 		return -WEFT_EAGAIN;
+	stream = weft__peers_stream(cluster, request->member, request->peer_workers, full, &request->stripe);
+	if (!stream) {
+		weft__region_release(&request->region);
+		return -WEFT_EAGAIN;
+	}
 	describe_piece(request, blob);
+	request->send.may_lend = request->chunk_bytes > CACHE_SMALL_BYTES; /* a shorter one may lie in a slab */
+	request->send.region = weft__region_handle(request->region);
 	request->send.immediate = transfer_stripe_count(cluster, request->peer_workers);
 	weft__stream_send(stream, &request->send);
 	return 0;
@@ -253,7 +264,6 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			weft__holder_transfer_stats(cluster->holder)->relayed_bytes += request->chunk_bytes;
 			dequeue(request);
 		} else if (rc == 0) {
-			weft__holder_stats(cluster->holder)->transfer_copied_bytes += request->chunk_bytes;
 			weft_list_remove(at);
 			weft_list_push_back(&cluster->sending, at);
 			cluster->queued_count--;
@@ -298,6 +308,9 @@ void weft__serve_close(struct weft_cache_cluster *cluster)
 	WEFT_LIST_FOR_EACH(at, &cluster->sending) {
 		struct piece_request *request = REQUEST_OF(at);
 
+		if (request->send.may_lend) /* a retransmit may still read it */
+			request->send.mapping = weft__mapping_retain(
+				request->blob ?: weft__partial_ref(request->fetch->partial));
 		release(request);
 		weft__transfer_call(cluster, cluster->data_workers[worker_of(request)], weft__stream_abandon,
 				    &request->send);

@@ -27,19 +27,36 @@ static void run_done(struct weft_work_item *item, unsigned int events)
 
 /* ---- on the data worker ---- */
 
+static void free_send(struct piece_send *send)
+{
+	if (send->mapping)
+		weft__mapping_release(send->mapping);
+	free(send);
+}
+
+static void complete(void *user)
+{
+	struct piece_send *send = user;
+
+	if (--send->pending_count)
+		return;
+	if (send->is_abandoned) {
+		free_send(send);
+		return;
+	}
+	send->item = (struct weft_work_item){.run = run_done};
+	weft_work_post(send->mesh_worker, &send->item, 1);
+}
+
 static void finish(struct weft_op *op, int status, void *user)
 {
 	struct piece_send *send = user;
 
 	(void)op;
-	if (send->is_abandoned) {
-		free(send);
-		return;
-	}
+	if (send->loan)
+		weft_loan_release(send->loan);
 	send->status = status;
-	send->is_finished = true;
-	send->item = (struct weft_work_item){.run = run_done};
-	weft_work_post(send->mesh_worker, &send->item, 1);
+	complete(send);
 }
 
 static void disconnect(struct transfer_stream *stream, int why)
@@ -53,15 +70,27 @@ static void disconnect(struct transfer_stream *stream, int why)
 
 static int transmit(struct transfer_stream *stream, struct piece_send *send)
 {
-	const struct weft_send_opts how = {.size = sizeof how,
-					   .has_header = true,
-					   .tag = send->tag,
-					   .immediate = send->immediate,
-					   .completion = WEFT_DELIVERED,
-					   .done = finish,
-					   .user = send};
+	struct weft_send_opts how = {.size = sizeof how,
+				     .has_header = true,
+				     .tag = send->tag,
+				     .immediate = send->immediate,
+				     .completion = WEFT_DELIVERED,
+				     .done = finish,
+				     .user = send};
+	int rc;
 
-	return weft_sendv(stream->sender, send->iov, send->iov_count, &how);
+	if (send->loan) {
+		how.flags = WEFT_ZERO_COPY;
+		rc = weft_send_loan(stream->sender, send->loan, &how);
+		if (rc != -WEFT_EAGAIN)
+			send->loan = NULL;
+		if (rc != -WEFT_EDEGRADED)
+			return rc;
+		how.flags = 0;
+	}
+	rc = weft_sendv(stream->sender, send->iov, send->iov_count, &how); /* it copies between other work */
+	send->is_copied = rc == 0;
+	return rc;
 }
 
 static void flush(struct transfer_stream *stream)
@@ -96,6 +125,10 @@ static void run_send(struct weft_work_item *item, unsigned int events)
 			 : weft_sender_open(stream->worker, stream->channel, stream->peer, &opts, &stream->sender);
 
 	(void)events;
+	send->pending_count = 1;
+	if (send->may_lend && weft_loan_wrap(stream->worker, send->region, send->iov[0].iov_base, send->iov[0].iov_len,
+					     complete, send, &send->loan) == 0)
+		send->pending_count++;
 	weft_list_push_back(&stream->queue, &send->link);
 	if (rc < 0)
 		disconnect(stream, rc);
@@ -117,9 +150,9 @@ int weft__stream_abandon(void *argument)
 	struct piece_send *send = argument;
 
 	send->is_abandoned = true;
-	if (send->is_finished) {
+	if (!send->pending_count) {
 		weft_work_cancel(send->mesh_worker, &send->item);
-		free(send);
+		free_send(send);
 	}
 	return 0;
 }

@@ -15,14 +15,19 @@ struct piece_send {
 	uint64_t tag, immediate;
 	struct iovec iov[2];
 	unsigned int iov_count;
+	bool may_lend;                                     /* its only iovec */
+	struct weft_region *region;                        /* that this lies in, or NULL */
 	void (*done)(struct piece_send *send, int status); /* on the mesh's worker, when the memory is free */
 
 	struct weft_work_item item; /* goes to the data worker, and comes back */
 	struct weft_list link;
 	struct transfer_stream *stream;
 	struct weft_worker *mesh_worker;
+	struct weft_loan *loan;     /* until the sender has taken it */
+	unsigned int pending_count; /* completions: of the message, and of the loan */
 	int status;
-	bool is_finished, is_abandoned;
+	bool is_copied, is_abandoned;
+	struct cache_file *mapping; /* set it before abandoning a piece that may be lent */
 };
 
 /* Connects at the first piece, and again after a failure. remote_worker may be "". NULL without memory. */

@@ -25,6 +25,7 @@ enum weft__transfer_channel {
 struct weft_cache_cluster {
 	struct weft_worker *worker;
 	char worker_name[WEFT_NAME_MAX + 1];
+	struct weft_node *rdma_node; /* NULL unless the node listens on verbs */
 	struct weft_mesh *mesh;
 	struct weft_cache_holder *holder; /* may be NULL */
 	struct weft_channel *channels[TRANSFER_CHANNELS];
@@ -66,6 +67,12 @@ struct weft__member_list {
 static inline bool weft__transfer_is_running(const struct weft_overlay_member *member)
 {
 	return member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
+}
+
+/* Only verbs needs blobs to be registered. DPDK cannot map sealed memory for a NIC. */
+static inline bool transfer_is_rdma(const char *address)
+{
+	return strncmp(address, "verbs:", strlen("verbs:")) == 0;
 }
 
 /* Borrows a member's addresses. */
