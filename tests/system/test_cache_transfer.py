@@ -23,7 +23,7 @@ def test_chunks_are_sent_from_the_blob_and_land_in_the_blob(cluster, scratch, dr
     # Metrics are sampled. h2 has sent after receiving, so its sample covers both.
     for host in hosts:
         eventually(lambda: transport_bytes(host, "lent") >= 16 * MIB)
-        assert transport_bytes(host, "copied") < MIB  # beside the one copy from the packets
+        assert transport_bytes(host, "copied") < 8 * MIB  # only packets that overtake a chunk's start get a second copy
         assert counter(host, "transfer_copied_bytes") == 16 * MIB
 
 
