@@ -10,20 +10,56 @@
 #include <weft/assert.h>
 #include <weft/errors.h>
 
+/* Leaves go first when the NIC has been full, or this port would take all the room that it makes. */
+static bool must_wait(const struct weft_switch_queue *queue)
+{
+	return queue->batch_sent < queue->batch_count;
+}
+
+static void count_sent(struct leaf_port *port, unsigned int taken, unsigned int count, uint64_t len_bytes)
+{
+	struct weft_switch_queue *queue = port->queue;
+
+	port->stats.tx_packets = queue->direct.counts.tx_packets += taken;
+	port->stats.tx_bytes = queue->direct.counts.tx_bytes += len_bytes;
+	port->stats.tx_full += taken < count;
+	port->base.reap_due = queue->card->reap_due;
+}
+
 static unsigned int direct_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct leaf_port *port = leaf_port_of(base);
-	struct weft_switch_queue *queue = port->queue;
-	/* Leaves go first when the NIC has been full, or this port would take all the room that it makes. */
-	unsigned int taken = queue->batch_sent < queue->batch_count ? 0 : queue->card->tx(queue->card, packets, count);
+	struct weft_net_port *card = port->queue->card;
+	unsigned int taken = must_wait(port->queue) ? 0 : card->tx(card, packets, count);
+	uint64_t len_bytes = 0;
 
 	for (unsigned int i = 0; i < taken; i++)
-		queue->direct.counts.tx_bytes += member_packet_bytes(&packets[i]);
-	queue->direct.counts.tx_packets += taken;
-	port->stats.tx_packets = queue->direct.counts.tx_packets;
-	port->stats.tx_bytes = queue->direct.counts.tx_bytes;
-	port->stats.tx_full += taken < count;
-	base->reap_due = queue->card->reap_due;
+		len_bytes += member_packet_bytes(&packets[i]);
+	count_sent(port, taken, count, len_bytes);
+	return taken;
+}
+
+unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				  void **buffers, unsigned int count)
+{
+	struct weft_net_port *card = port->queue->card;
+
+	if (!card->driver->reserve || must_wait(port->queue))
+		return 0;
+	port->reserved = (struct leaf_reserved){.count = card->driver->reserve(card, first, lens, buffers, count)};
+	for (unsigned int i = 0; i < port->reserved.count; i++)
+		port->reserved.len_bytes += lens[i];
+	return port->reserved.count;
+}
+
+unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_tx *first)
+{
+	struct weft_net_port *card = port->queue->card;
+	unsigned int taken = card->driver->commit(card, first);
+
+	/* Of a burst that is cut short, the bytes are an estimate. */
+	count_sent(port, taken, port->reserved.count,
+		   (uint64_t)port->reserved.len_bytes * taken / port->reserved.count);
 	return taken;
 }
 
@@ -51,11 +87,17 @@ static void direct_reap(struct weft_net_port *base)
 
 bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue)
 {
-	const struct weft_net_driver *driver = queue ? queue->card->driver : NULL;
+	const struct weft_net_driver *driver = queue->card->driver;
+	bool fits;
 	unsigned int slot = atomic_load_explicit(&net->slot, memory_order_relaxed);
 
-	return queue && !queue->direct.steer && strcmp(net->member, queue->sw->name) == 0 &&
-	       queue->sw->leaves[slot].is_own && (!(driver->caps & WEFT_NET_REFERS) || driver->release_buffers);
+	if (strcmp(net->member, queue->sw->name) != 0 || (driver->caps & WEFT_NET_REFERS && !driver->release_buffers))
+		return false;
+	pthread_mutex_lock(&queue->sw->lock);
+	fits = queue->sw->leaves[slot].is_own && !queue->direct.steer &&
+	       (!queue->sw->direct_net || queue->sw->direct_net == net);
+	pthread_mutex_unlock(&queue->sw->lock);
+	return fits;
 }
 
 /* One of the slot's indexes that no line can have, and that the network steers to this queue. */
@@ -87,11 +129,14 @@ int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts
 	port->worker = opts->worker;
 	port->queue = queue;
 	pthread_mutex_lock(&queue->sw->lock);
+	queue->sw->direct_net = net;
 	queue->direct = (struct switch_direct){.steer = port->base.steer, .leaf = &queue->sw->leaves[slot]};
 	pthread_mutex_unlock(&queue->sw->lock);
 	pthread_mutex_lock(&net->lock);
 	weft_list_push_back(&net->ports, &port->in_net);
 	pthread_mutex_unlock(&net->lock);
+	/* release: pairs with the acquire of switch_of */
+	atomic_store_explicit(&net->own_switch, queue->sw, memory_order_release);
 	*out = port;
 	return 0;
 }
@@ -118,4 +163,25 @@ int weft__direct_route_open(struct leaf_port *port, const struct weft_net_addres
 
 	card->leaf = port->base.steer / MEMBER_STRIDE;
 	return card->driver->route_open(card, to, out);
+}
+
+static struct weft_switch *switch_of(struct weft_net *net)
+{
+	/* acquire: pairs with the release of weft__direct_port_open */
+	return atomic_load_explicit(&((struct leaf_net *)(void *)net)->own_switch, memory_order_acquire);
+}
+
+int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region)
+{
+	struct weft_switch *sw = switch_of(net);
+
+	return sw && sw->opts.driver->region_open ? sw->opts.driver->region_open(sw->net, region) : 0;
+}
+
+void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region)
+{
+	struct weft_switch *sw = switch_of(net);
+
+	if (sw && sw->opts.driver->region_close)
+		sw->opts.driver->region_close(sw->net, region);
 }

@@ -23,6 +23,7 @@ void weft_switch_queue_describe(const struct weft_switch_queue *queue, struct we
 						.tx_bytes = net.tx_bytes,
 						.rx_packets = net.rx_packets,
 						.rx_bytes = net.rx_bytes,
+						.copied_bytes = counts.copied_bytes,
 						.handoffs = counts.handoffs};
 }
 

@@ -103,7 +103,7 @@ void hub_open(struct hub *hub)
 	weft_worker_opts_init(&worker_opts, sizeof worker_opts);
 	CU_ASSERT_EQUAL_FATAL(weft_worker_open(&worker_opts, &inside->runner), 0);
 	weft_switch_opts_init(&opts, sizeof opts);
-	opts.driver = udp;
+	opts.driver = hub->driver ?: udp;
 	opts.address = *hub->address ? hub->address : "127.0.0.1:0";
 	opts.runtime_dir = hub->directory;
 	opts.runner = inside->runner;
@@ -111,6 +111,8 @@ void hub_open(struct hub *hub)
 	opts.arena = inside->own.arena;
 	opts.incarnation = inside->own.incarnation;
 	opts.pool = inside->own.pool;
+	opts.more_workers = &(struct weft_switch_worker){opts.worker, opts.pool, NULL};
+	opts.more_worker_count = hub->has_two_queues; /* on the same worker, so that tests turn only one */
 	opts.wanted = hub->for_one ? one_wanted : wanted;
 	CU_ASSERT_EQUAL_FATAL(weft_switch_open(&opts, &hub->sw), 0);
 	if (hub->for_one)
