@@ -7,6 +7,7 @@ import json
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from runner import SWITCH, Group, address_of, expect, make_parser, run_benchmark
 
@@ -62,8 +63,14 @@ def measure_broadcast(group: Group, hosts: list[int], size_mib: int) -> dict[str
     before = served()
     broadcast = seconds(group, 0, "weft", "cache", "broadcast", put_random(group, size_mib))
     busiest = max(after - first for after, first in zip(served(), before))
+    blob = put_random(group, size_mib)
+    start = time.monotonic()
+    with ThreadPoolExecutor(len(hosts)) as pool:
+        list(pool.map(lambda host: group.run("weft", "cache", "run", blob, "--", "true", host=host), hosts[1:]))
+    gets = time.monotonic() - start
     return {"one transfer (s)": single, f"broadcast to {len(hosts) - 1} hosts (s)": broadcast,
-            "broadcast / one transfer (target: at most 1.5)": broadcast / single,
+            "broadcast / one transfer (target: at most 1.2)": broadcast / single,
+            "gets at once / one transfer (target: at most 1.2)": gets / single,
             "sent by the busiest host (copies)": busiest / (size_mib * MIB)}
 
 
@@ -77,7 +84,7 @@ def measure(arguments: argparse.Namespace) -> None:
             figures = (measure_broadcast(group, hosts, arguments.broadcast_mib) if is_broadcast
                        else measure_fetch(group, arguments.fetch_mib))
         for name, value in figures.items():
-            print(f"{name:<48} {value:9.2f}")
+            print(f"{name:<50} {value:9.2f}")
 
 
 def main() -> int:

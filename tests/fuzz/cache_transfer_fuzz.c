@@ -11,16 +11,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	struct weft__transfer_message message;
 	uint8_t again[TRANSFER_MESSAGE_MAX];
-	struct weft__fragment fragment;
+	struct weft__piece_fragment fragment;
 	struct cache_ref blob;
 
 	if (weft__transfer_decode(data, len_bytes, &message) &&
 	    (weft__transfer_encode(&message, again) != len_bytes || memcmp(again, data, len_bytes) != 0))
 		abort();
-	if (weft__fragment_decode(data, len_bytes, &fragment) &&
+	if (weft__piece_fragment_decode(data, len_bytes, &fragment) &&
 	    (fragment.offset + fragment.len_bytes > fragment.total_bytes ||
 	     (len_bytes <= sizeof again &&
-	      (weft__fragment_encode(&fragment, again) != len_bytes || memcmp(again, data, len_bytes) != 0))))
+	      (weft__piece_fragment_encode(&fragment, again) != len_bytes || memcmp(again, data, len_bytes) != 0))))
 		abort();
 	if (weft__manifest_decode(data, len_bytes, &blob)) {
 		weft__manifest_encode(&blob, again);

@@ -210,10 +210,10 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 {
 	struct weft_cache_cluster *cluster = user;
 	struct weft__transfer_message message;
-	struct weft__fragment fragment;
+	struct weft__piece_fragment fragment;
 	char name[WEFT_NAME_MAX + 1];
 
-	if (weft__fragment_decode(received->data, received->len_bytes, &fragment))
+	if (weft__piece_fragment_decode(received->data, received->len_bytes, &fragment))
 		weft__receive_on_fragment(cluster, received->origin, &fragment);
 	else if (!weft__transfer_decode(received->data, received->len_bytes, &message))
 		count_malformed(cluster);

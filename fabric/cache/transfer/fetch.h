@@ -71,7 +71,7 @@ bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *
 weft_place_fn weft__receive_place;
 void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct weft__transfer_message *reply);
 void weft__receive_on_fragment(struct weft_cache_cluster *cluster, uint64_t from,
-			       const struct weft__fragment *fragment);
+			       const struct weft__piece_fragment *fragment);
 /* Before the data channel is closed, and after it is closed on all workers. */
 void weft__receive_stop(struct weft_cache_cluster *cluster);
 void weft__receive_close(struct weft_cache_cluster *cluster);

@@ -45,7 +45,7 @@ bool weft__transfer_decode(const void *data, size_t len_bytes, struct weft__tran
 	return out->type != TRANSFER_REQUEST || out->member_count == 1;
 }
 
-size_t weft__fragment_encode(const struct weft__fragment *fragment, uint8_t *buffer)
+size_t weft__piece_fragment_encode(const struct weft__piece_fragment *fragment, uint8_t *buffer)
 {
 	buffer[0] = TRANSFER_VERSION;
 	buffer[1] = TRANSFER_FRAGMENT;
@@ -56,17 +56,17 @@ size_t weft__fragment_encode(const struct weft__fragment *fragment, uint8_t *buf
 	return FRAGMENT_HEADER_BYTES + fragment->len_bytes;
 }
 
-bool weft__fragment_decode(const void *data, size_t len_bytes, struct weft__fragment *out)
+bool weft__piece_fragment_decode(const void *data, size_t len_bytes, struct weft__piece_fragment *out)
 {
 	const uint8_t *bytes = data;
 
 	if (len_bytes <= FRAGMENT_HEADER_BYTES || bytes[0] != TRANSFER_VERSION || bytes[1] != TRANSFER_FRAGMENT)
 		return false;
-	*out = (struct weft__fragment){.offset = cache_get_le(bytes + 2, 4),
-				       .total_bytes = cache_get_le(bytes + 6, 4),
-				       .tag = cache_get_le(bytes + 10, 8),
-				       .data = bytes + FRAGMENT_HEADER_BYTES,
-				       .len_bytes = len_bytes - FRAGMENT_HEADER_BYTES};
+	*out = (struct weft__piece_fragment){.offset = cache_get_le(bytes + 2, 4),
+					     .total_bytes = cache_get_le(bytes + 6, 4),
+					     .tag = cache_get_le(bytes + 10, 8),
+					     .data = bytes + FRAGMENT_HEADER_BYTES,
+					     .len_bytes = len_bytes - FRAGMENT_HEADER_BYTES};
 	return out->offset <= out->total_bytes && out->len_bytes <= out->total_bytes - out->offset;
 }
 

@@ -66,7 +66,7 @@ static inline int transfer_report_status(const struct weft__transfer_message *re
 }
 
 /* A part of a piece that is relayed. */
-struct weft__fragment {
+struct weft__piece_fragment {
 	uint64_t tag;               /* of the request */
 	size_t offset, total_bytes; /* in the piece, and of it */
 	const uint8_t *data;
@@ -74,9 +74,9 @@ struct weft__fragment {
 };
 
 /* Writes the header and the data, and returns their length. */
-size_t weft__fragment_encode(const struct weft__fragment *fragment, uint8_t *buffer);
+size_t weft__piece_fragment_encode(const struct weft__piece_fragment *fragment, uint8_t *buffer);
 /* The result points into data. False if it is no fragment, or does not lie within its piece. */
-bool weft__fragment_decode(const void *data, size_t len_bytes, struct weft__fragment *out);
+bool weft__piece_fragment_decode(const void *data, size_t len_bytes, struct weft__piece_fragment *out);
 
 /* A manifest is this header and the blob's digests. */
 void weft__manifest_encode(const struct cache_ref *blob, uint8_t header[MANIFEST_HEADER_BYTES]);

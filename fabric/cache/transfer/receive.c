@@ -288,7 +288,7 @@ uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot
 	arrival->has_wrong_size = false;
 	arrival->relayed_bytes = 0;
 	fetch->users++;
-	/* release: publishes the above to claim. */
+	/* release: pairs with claim. */
 	atomic_store_explicit(&arrival->unclaimed_tag, arrival->tag, memory_order_release);
 	return arrival->tag;
 }
@@ -337,7 +337,8 @@ void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct wef
 	}
 }
 
-void weft__receive_on_fragment(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__fragment *fragment)
+void weft__receive_on_fragment(struct weft_cache_cluster *cluster, uint64_t from,
+			       const struct weft__piece_fragment *fragment)
 {
 	struct piece_arrival *arrival = find_request(cluster, fragment->tag);
 

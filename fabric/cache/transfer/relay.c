@@ -29,7 +29,7 @@ void weft__relay_on_probe(struct weft_cache_cluster *cluster, uint64_t from, con
 int weft__relay_send(struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag, const struct iovec *iov,
 		     unsigned int iov_count, size_t *sent_bytes)
 {
-	struct weft__fragment fragment = {.tag = tag};
+	struct weft__piece_fragment fragment = {.tag = tag};
 	uint8_t buffer[WEFT_OVERLAY_MESSAGE_MAX];
 	size_t start = 0;
 
@@ -44,7 +44,7 @@ int weft__relay_send(struct weft_cache_cluster *cluster, uint64_t member, uint64
 			fragment.len_bytes = MIN(start + iov[i].iov_len - fragment.offset,
 						 sizeof buffer - FRAGMENT_HEADER_BYTES);
 			rc = weft_mesh_send(cluster->mesh, member, WEFT_CACHE_MESH_SERVICE, buffer,
-					    weft__fragment_encode(&fragment, buffer));
+					    weft__piece_fragment_encode(&fragment, buffer));
 			if (rc < 0)
 				return rc;
 			*sent_bytes += fragment.len_bytes;
