@@ -63,7 +63,7 @@ void weft__fetch_close(struct weft_cache_cluster *cluster);
 int weft__receive_open(struct weft_cache_cluster *cluster);
 /* Sets the index of a new fetch. */
 void weft__receive_add_fetch(struct cache_fetch *fetch);
-/* Lets any worker receive the slot's piece, and returns the tag to request it with. */
+/* Lets any worker receive the slot's piece, and returns the tag to request it with. 0: try again in a later step. */
 uint64_t weft__receive_expect(struct cache_fetch *fetch, const struct weft__slot *slot);
 /* Undoes that, unless the piece has begun to arrive. */
 bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *slot);
@@ -71,7 +71,7 @@ bool weft__receive_withdraw(struct cache_fetch *fetch, const struct weft__slot *
 weft_place_fn weft__receive_place;
 void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct weft__transfer_message *reply);
 void weft__receive_on_fragment(struct weft_cache_cluster *cluster, uint64_t from,
-			       const struct weft__fragment *fragment);
+			       const struct weft__piece_fragment *fragment);
 /* Before the data channel is closed, and after it is closed on all workers. */
 void weft__receive_stop(struct weft_cache_cluster *cluster);
 void weft__receive_close(struct weft_cache_cluster *cluster);
