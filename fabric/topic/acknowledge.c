@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the receiving side of a hop tells its upstream, and when.
+ * Acknowledgements: what the receiving side of a hop tells its upstream and when, and what that does with them.
  */
 #include "topic/protocol.h"
 
-#define ACK_MESSAGES (TOPIC_QUEUE_ENTRIES / 8)
+#define ACK_MESSAGES (TOPIC_QUEUE_MESSAGES / 8)
 #define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
 #define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
+#define LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define END_DELAY_NS UINT64_C(500000000)
 
 /* A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. */
@@ -33,7 +34,7 @@ static unsigned int depth_of(const struct topic_stream *stream)
 			return 0;
 		deepest = (unsigned int)topic_max(deepest, reader->depth);
 	}
-	return deepest < TOPIC_QUEUE_ENTRIES ? deepest : 0;
+	return deepest < TOPIC_QUEUE_MESSAGES ? deepest : 0;
 }
 
 static bool has_news(const struct topic_stream *stream, const struct topic_ack *ack)
@@ -49,15 +50,31 @@ static bool is_urgent(const struct topic_stream *stream, const struct topic_ack 
 {
 	const struct topic_ack *last = &stream->last_ack;
 
-	return stream->is_seek_due || stream->end || ack->subscribers != last->subscribers ||
+	return stream->is_ack_due || stream->is_seek_due || stream->end || ack->subscribers != last->subscribers ||
+	       (last->acked < stream->flush_end && ack->acked >= stream->flush_end) ||
 	       ack->acked - last->acked >= ACK_MESSAGES || stream->unacked_frames >= ACK_FRAMES ||
 	       (stream->unacked_bytes >= ACK_BYTES && ack->acked != last->acked) ||
 	       (ack->depth && stream->fresh_bytes >= TOPIC_WINDOW_BYTES / 2);
 }
 
+/* A bridge waits longer than its subscribers, so that one acknowledgement covers both the arrival and their progress. */
+static uint64_t delay_for(const struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)
+{
+	const struct topic_ack *last = &stream->last_ack;
+
+	if (!stream->is_lazy || last->acked < stream->flush_end || ack->owed != last->owed || ack->depth != last->depth)
+		return TOPIC_ACK_DELAY_NS;
+	if (!core->is_bridge)
+		return LAZY_DELAY_NS;
+	return ack->acked != last->acked && weft__topic_stream_acked(stream, true) != UINT64_MAX ? TOPIC_ACK_DELAY_NS
+												 : 2 * LAZY_DELAY_NS;
+}
+
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)
 {
+	const struct topic_route route = {stream->upstream, stream->upstream_worker, 0, stream->has_priority};
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
+	bool is_incomplete = core->is_incomplete && route.peer->zone == TOPIC_ZONE_HOSTS;
 
 	weft__encode_uint(&out, stream->is_seek_due ? stream->next : 0, 8);
 	weft__encode_uint(&out, stream->assembled, 4);
@@ -67,7 +84,9 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_uint(&out, ack->depth, 2);
 	weft__encode_uint(&out, ack->blocker.pid, 4);
 	weft__encode_text(&out, ack->blocker.host);
-	return topic_send_for(stream, stream->upstream)(stream->upstream, out.buffer, out.len_bytes);
+	weft__encode_uint(&out, TOPIC_ACK_BLOCKS | (is_incomplete ? TOPIC_ACK_INCOMPLETE : 0), 1);
+	weft__encode_uint(&out, core->data_worker, 1);
+	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
@@ -80,14 +99,16 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		.depth = depth_of(stream),
 		.blocker = weft__topic_blocker(stream),
 	};
+	uint64_t deadline_ns;
 
-	if (stream->ack_ns == WEFT_NEVER) {
-		if (!has_news(stream, &ack))
+	if (stream->news_ns == WEFT_NEVER) {
+		if (!stream->is_ack_due && !has_news(stream, &ack))
 			return;
-		stream->ack_ns = core->now_ns + TOPIC_ACK_DELAY_NS;
+		stream->news_ns = core->now_ns;
 	}
-	if (core->now_ns < stream->ack_ns && !is_urgent(stream, &ack)) {
-		topic_wake_at(core, stream, stream->ack_ns);
+	deadline_ns = stream->news_ns + delay_for(core, stream, &ack);
+	if (core->now_ns < deadline_ns && !is_urgent(stream, &ack)) {
+		topic_wake_at(core, stream, deadline_ns);
 		return;
 	}
 	if (send_ack(core, stream, &ack) < 0) {
@@ -95,14 +116,115 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
 		return;
 	}
-	stream->unacked_bytes = stream->queue.small_bytes + stream->queue.loan_bytes;
+	stream->unacked_bytes = stream->queue.small_bytes + stream->queue.large_bytes;
 	stream->last_ack = ack;
 	stream->unacked_frames = 0;
 	stream->fresh_bytes = 0;
-	stream->ack_ns = WEFT_NEVER;
+	stream->news_ns = WEFT_NEVER;
+	stream->is_ack_due = false;
 	if (stream->is_seek_due)
 		stream->sought = (struct topic_position){stream->next, stream->assembled};
 	stream->is_seek_due = false;
 	if (stream->end && ack.acked > stream->end)
 		weft__topic_stream_detach(core, stream);
+}
+
+/* Whether a recovering peer has found the subscribers that its predecessor had. */
+static bool has_found_all(const struct topic_reader *reader)
+{
+	if (reader->awaited == TOPIC_AWAITED_UNKNOWN)
+		return reader->subscribers && !topic_can_complete(reader->peer);
+	return reader->subscribers >= reader->awaited;
+}
+
+static void accept_ack(struct topic_reader *reader, uint64_t acked)
+{
+	struct topic_stream *stream = reader->stream;
+
+	if (acked > reader->acked)
+		reader->heartbeat_ns = 0;
+	reader->acked = acked;
+	reader->was_blocking &= acked < stream->next;
+	if (!reader->awaited && (acked > reader->owed || acked >= topic_head(stream)))
+		reader->owed = 0;
+	stream->hold = topic_min(stream->hold, acked);
+}
+
+/* The fields of an acknowledgement. Older versions send fewer, and the others are 0. */
+struct received_ack {
+	struct topic_ack ack;
+	struct topic_position seek;
+	uint64_t received;
+	uint8_t flags, data_worker;
+};
+
+static bool decode_ack(struct weft__decoder *in, struct received_ack *out)
+{
+	out->seek.sequence = weft__decode_uint(in, 8);
+	out->seek.offset = (uint32_t)weft__decode_uint(in, 4);
+	out->ack.subscribers = (uint32_t)weft__decode_uint(in, 4);
+	if (in->left_bytes) {
+		out->ack.owed = weft__decode_uint(in, 8);
+		out->received = weft__decode_uint(in, 8);
+		out->ack.depth = (uint32_t)weft__decode_uint(in, 2);
+	}
+	if (in->left_bytes) {
+		out->ack.blocker.pid = (uint32_t)weft__decode_uint(in, 4);
+		weft__decode_text(in, out->ack.blocker.host, sizeof out->ack.blocker.host);
+	}
+	if (in->left_bytes) {
+		out->flags = (uint8_t)weft__decode_uint(in, 1);
+		out->data_worker = topic_decode_worker(in);
+	}
+	return !in->failed && out->seek.sequence <= TOPIC_SEQUENCE_MAX;
+}
+
+bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
+			     struct weft__decoder *in)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
+	struct received_ack fields = {0};
+	uint64_t seek;
+
+	if (!decode_ack(in, &fields))
+		return false;
+	seek = fields.seek.sequence;
+	/* Offers that were queued behind the last data make a peer that has finished ask for the stream again. */
+	if (!reader || (seek && stream->end && reader->acked > stream->end)) {
+		weft__topic_send_close(core, (struct topic_route){.peer = peer, .data_worker = fields.data_worker}, id);
+		return true;
+	}
+	if (!seek && reader->base == UINT64_MAX) /* meant for an earlier reader */
+		return true;
+	if (seek && seek < reader->base) {
+		weft__topic_stream_rewind(stream, seek);
+		reader->base = seek;
+	}
+	if (seek)
+		weft__topic_reader_seek(reader, seek, fields.seek.offset);
+	/* It was not told of a flush while it was not known to delay acknowledgements. */
+	reader->is_offer_due |= !reader->accepts_blocks && fields.flags & TOPIC_ACK_BLOCKS && acked < stream->flush_end;
+	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
+	reader->data_worker = fields.data_worker;
+	stream->is_denied &= !peer->is_bridge; /* its rules have changed */
+	reader->base = topic_max(reader->base, acked);
+	reader->subscribers = fields.ack.subscribers;
+	reader->owed_downstream = fields.ack.owed;
+	reader->received = fields.received;
+	reader->depth = fields.ack.depth;
+	reader->blocker = fields.ack.blocker;
+	reader->unacked_frames = 0;
+	if (peer->unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
+		weft__topic_writable(core);
+	peer->unacked_bytes -= reader->unacked_bytes;
+	reader->unacked_bytes = 0;
+	reader->heard_ns = core->now_ns;
+	if (reader->awaited && has_found_all(reader))
+		weft__topic_reader_release(core, reader);
+	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
+	if (!topic_is_held(reader) && !(fields.flags & TOPIC_ACK_INCOMPLETE && peer->is_complete))
+		accept_ack(reader, acked);
+	topic_touch(core, stream);
+	return true;
 }

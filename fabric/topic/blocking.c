@@ -114,8 +114,7 @@ void weft__topic_report_blocking(struct topic_core *core, struct topic_stream *s
 		stream->metrics->subscribers = weft__topic_stream_subscribers(stream);
 		stream->metrics->lag = stream->next - topic_min(needed, stream->next);
 	}
-	if (stream->end ? needed <= stream->end
-			: topic_queue_is_full(&stream->queue) && needed <= topic_queue_at(&stream->queue, 0)->sequence)
+	if (stream->end ? needed <= stream->end : topic_queue_is_full(&stream->queue) && needed <= stream->queue.first)
 		blocked_at = needed;
 	if (blocked_at != stream->blocked_at) {
 		stream->blocked_at = blocked_at;

@@ -35,30 +35,31 @@ struct weft_topic_bridge {
 	struct topic_endpoint endpoint;
 };
 
-static int send_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
 	const struct host *host = WEFT_CONTAINER_OF(peer, struct host, peer);
 
 	return weft_mesh_send(host->bridge->mesh, host->id, MESH_SERVICE, frame, len_bytes);
 }
 
-static int send_priority_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
-	const struct host *host = WEFT_CONTAINER_OF(peer, struct host, peer);
+	const struct host *host = WEFT_CONTAINER_OF(route->peer, struct host, peer);
 
+	if (!route->has_priority)
+		return send_control(route->peer, frame, len_bytes);
 	return weft__mesh_send_priority(host->bridge->mesh, host->id, MESH_SERVICE, frame, len_bytes);
 }
 
-static int broadcast_frame(struct topic_peer *any, const void *frame, size_t len_bytes)
+static int broadcast_frame(const struct topic_route *any, const void *frame, size_t len_bytes)
 {
-	return weft_mesh_broadcast(WEFT_CONTAINER_OF(any, struct host, peer)->bridge->mesh, MESH_SERVICE, frame,
+	return weft_mesh_broadcast(WEFT_CONTAINER_OF(any->peer, struct host, peer)->bridge->mesh, MESH_SERVICE, frame,
 				   len_bytes);
 }
 
 static const struct topic_transport transport = {.send = send_frame,
-						 .send_control = send_frame,
-						 .broadcast = broadcast_frame,
-						 .send_priority = send_priority_frame};
+						 .send_control = send_control,
+						 .broadcast = broadcast_frame};
 
 static struct host *find(const struct weft_topic_bridge *bridge, uint64_t id)
 {

@@ -81,6 +81,7 @@ static void on_frame(struct weft_rx *rx, void *user)
 {
 	struct topic_endpoint *endpoint = user;
 	struct connection *connection = rx->worker == endpoint->worker ? find(endpoint, rx->peer_incarnation) : NULL;
+	struct iovec data = {NULL, rx->len_bytes};
 	struct weft_loan *loan = NULL;
 	uint32_t uid;
 
@@ -93,8 +94,9 @@ static void on_frame(struct weft_rx *rx, void *user)
 		weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, rx->data, rx->len_bytes);
 		return;
 	}
-	(void)weft_rx_keep(rx, &loan); /* without a loan it is asked for again */
-	weft__topic_receive_loan(topic_endpoint_core(endpoint), &connection->peer, rx->tag, rx->immediate, loan);
+	if (weft_rx_keep(rx, &loan) == 0) /* else it is asked for again */
+		data.iov_base = weft_loan_data(loan);
+	weft__topic_receive_block(topic_endpoint_core(endpoint), &connection->peer, rx->tag, rx->immediate, data, loan);
 }
 
 static void drain_and_close(struct topic_endpoint *endpoint, struct connection *connection)

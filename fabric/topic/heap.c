@@ -9,7 +9,7 @@
  */
 #include "topic/protocol.h"
 
-#define SHRUNK_BYTES ((size_t)32 << 10) /* or one message */
+#define SHRUNK_BYTES ((size_t)32 << 10) /* or one block */
 #define REFETCH_MIN_NS UINT64_C(100000000)
 #define REFETCH_MAX_NS UINT64_C(3200000000)
 
@@ -50,17 +50,17 @@ void weft__topic_heap_count(struct topic_core *core, struct topic_stream *stream
 	stream->heap_bytes = bytes;
 }
 
-/* How many of its oldest or newest messages a shrunk queue keeps. */
+/* How many of its oldest or newest blocks a shrunk queue keeps. */
 static uint32_t shrunk_count(const struct topic_queue *queue, bool keeps_newest)
 {
 	size_t bytes = 0;
 	uint32_t count = 0;
 
 	for (; count < queue->count; count++) {
-		const struct topic_entry *entry = topic_queue_at(queue,
+		const struct topic_block *block = topic_queue_at(queue,
 								 keeps_newest ? queue->count - 1 - count : count);
 
-		bytes += sizeof *entry + entry->len_bytes;
+		bytes += sizeof *block + block->len_bytes;
 		if (count && bytes > SHRUNK_BYTES)
 			break;
 	}
@@ -80,7 +80,7 @@ static void discard_newest(struct topic_core *core, struct topic_stream *stream,
 	if (kept == stream->queue.count)
 		return;
 	stream->live = topic_head(stream);
-	weft__topic_stream_seek(stream, topic_queue_at(&stream->queue, kept)->sequence);
+	weft__topic_stream_seek(stream, kept ? topic_queue_at(&stream->queue, kept)->sequence : stream->queue.first);
 	weft__topic_queue_truncate(&stream->queue, kept);
 	stream->is_stalled = true;
 	stream->paused_at = stream->next + !kept;
@@ -103,7 +103,7 @@ static void shrink(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_stream_trim(stream, hold);
 		discard_newest(core, stream, keeps_none ? 0 : shrunk_count(&stream->queue, false));
 	}
-	weft__topic_queue_release_pages(&stream->queue);
+	weft__topic_queue_compact(&stream->queue);
 	move_to(&core->shrunk, stream);
 	topic_touch(core, stream);
 }

@@ -169,7 +169,7 @@ static void answer(struct topic_core *core, struct topic_peer *peer)
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		if (TOPIC_STREAM(at)->upstream == peer) {
-			TOPIC_STREAM(at)->ack_ns = 0;
+			TOPIC_STREAM(at)->is_ack_due = true;
 			topic_touch(core, TOPIC_STREAM(at));
 		}
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * All streams share the worker's loans and the pools that their buffers come from. So that stalled streams cannot use these up,
- * the stream that has stood still longest gives up its history and moves its other large messages to the heap.
+ * the stream that has stood still longest moves its blocks to the heap. If it has large messages, it first gives up its history.
  */
 #include "topic/protocol.h"
 
@@ -26,7 +26,8 @@ static void charge(struct topic_core *core, struct topic_stream *stream)
 
 static void evict(struct topic_core *core, struct topic_stream *stream)
 {
-	weft__topic_stream_trim_history(core, stream, UINT64_MAX);
+	if (stream->queue.large)
+		weft__topic_stream_trim_history(core, stream, UINT64_MAX);
 	weft__topic_queue_spill(&stream->queue);
 	weft__topic_heap_count(core, stream);
 	weft_list_remove(&stream->in_budget);
@@ -67,7 +68,7 @@ void weft__topic_memory_short(struct topic_core *core, size_t wanted_bytes)
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 
-		if (stream->queue.loans == stream->queue.spilled)
+		if (!stream->queue.loans || !stream->queue.large)
 			continue;
 		if (weft_list_empty(&stream->in_budget)) /* what is left is too large to copy */
 			weft__topic_stream_trim(stream, weft__topic_stream_hold(core, stream));
@@ -85,27 +86,65 @@ int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_
 	return rc;
 }
 
-void weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, struct weft_loan *loan)
+bool weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, uint32_t count, struct weft_loan *loan)
 {
+	const struct topic_block block = {.sequence = stream->next,
+					  .data = weft_loan_data(loan),
+					  .storage.loan = loan,
+					  .len_bytes = (uint32_t)weft_loan_len(loan),
+					  .count = (uint16_t)(count ?: 1),
+					  .is_large = !count};
+
 	reclaim(core);
+	if (!weft__topic_queue_reserve(&stream->queue)) {
+		weft_loan_release(loan);
+		return false;
+	}
 	charge(core, stream);
-	topic_queue_push(&stream->queue, stream->next++, NULL, weft_loan_len(loan), loan);
+	weft__topic_queue_push(&stream->queue, &block);
+	stream->next += block.count;
+	return true;
 }
 
-int weft__topic_restore(struct topic_core *core, struct topic_stream *stream, uint64_t sequence)
+bool weft__topic_open_block(struct topic_core *core, struct topic_stream *stream, size_t len_bytes, size_t loan_bytes)
 {
-	const struct topic_entry *entry;
+	struct weft_loan *loan = NULL;
+	struct weft_error_scope scope;
+
+	if (loan_bytes) {
+		reclaim(core);
+		weft_error_scope_begin(&scope);
+		if (weft_loan_get(core->worker, loan_bytes, &loan) == 0)
+			charge(core, stream);
+		weft_error_scope_end(&scope, 0);
+	}
+	return weft__topic_queue_open_block(&stream->queue, stream->next, len_bytes, loan);
+}
+
+static struct topic_block *spilled_at_cursor(struct topic_reader *reader)
+{
+	uint64_t sequence = reader->cursor;
+	struct topic_block *block = topic_queue_find(&reader->stream->queue, &sequence, &reader->bookmark);
+
+	return block && sequence == reader->cursor && block->is_large && !block->storage.loan ? block : NULL;
+}
+
+int weft__topic_restore(struct topic_core *core, struct topic_reader *reader)
+{
+	struct topic_block *block;
 	struct weft_loan *loan;
 	int rc;
 
-	reclaim(core);
-	entry = topic_queue_find(&stream->queue, sequence);
-	if (!entry || entry->sequence != sequence || !topic_entry_is_spilled(entry))
+	if (!spilled_at_cursor(reader))
 		return 0;
-	rc = weft__topic_loan_get(core, entry->len_bytes, &loan);
+	reclaim(core); /* which may trim this queue */
+	block = spilled_at_cursor(reader);
+	if (!block)
+		return 0;
+	rc = weft__topic_loan_get(core, block->len_bytes, &loan);
 	if (rc < 0)
 		return rc;
-	charge(core, stream);
-	weft__topic_queue_restore(&stream->queue, entry, loan);
+	charge(core, reader->stream);
+	weft__topic_queue_restore(&reader->stream->queue, block, loan);
 	return 0;
 }

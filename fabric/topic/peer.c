@@ -159,6 +159,8 @@ static void restart_reader(struct topic_reader *reader)
 	if (!reader->awaited)
 		reader->awaited = reader->acked && reader->subscribers ? reader->subscribers : TOPIC_AWAITED_UNKNOWN;
 	reader->subscribers = 0;
+	reader->accepts_blocks = false;
+	reader->data_worker = 0;
 	/* Its successor does not know of the loss, so it can neither report nor repair it. */
 	reader->stream->owed = topic_max(reader->stream->owed, reader->owed_downstream);
 	reader->base = UINT64_MAX;

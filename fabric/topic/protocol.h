@@ -145,10 +145,13 @@ void weft__topic_memory_poll(struct topic_core *core);
 void weft__topic_memory_short(struct topic_core *core, size_t wanted_bytes);
 /* Errors as weft_loan_get. */
 int weft__topic_loan_get(struct topic_core *core, size_t len_bytes, struct weft_loan **out);
-/* Takes the loan, and appends it to a queue with room. */
-void weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, struct weft_loan *loan);
-/* Gives the message a loan again, if it is spilled. Errors as weft_loan_get. */
-int weft__topic_restore(struct topic_core *core, struct topic_stream *stream, uint64_t sequence);
+/* Takes the loan, and appends it to a queue with room: count small messages, or a large one if 0. False without memory. */
+bool weft__topic_push_loan(struct topic_core *core, struct topic_stream *stream, uint32_t count,
+			   struct weft_loan *loan);
+/* Starts a block for len_bytes: in a loan of loan_bytes if that is not 0 and there is one, else on the heap. False without memory. */
+bool weft__topic_open_block(struct topic_core *core, struct topic_stream *stream, size_t len_bytes, size_t loan_bytes);
+/* Gives the reader's next message a loan again, if it is large and on the heap. Errors as weft_loan_get. */
+int weft__topic_restore(struct topic_core *core, struct topic_reader *reader);
 
 /* ---- heap.c ---- */
 
@@ -158,40 +161,54 @@ void weft__topic_heap_remove(struct topic_stream *stream);
 /* Discards received messages until they are within the limit. It may move any stream's next back. */
 void weft__topic_heap_limit(struct topic_core *core);
 
-/* ---- transmit.c ---- */
+/* ---- publish.c ---- */
 
 int weft__topic_publisher_open(struct topic_core *core, const char *topic, struct topic_stream **out);
-/* Appends data, or a loan that it takes, to a queue with room. */
-void weft__topic_publish(struct topic_core *core, struct topic_stream *stream, const void *data, size_t len_bytes,
-			 struct weft_loan *loan);
+/* Appends data, or a loan that it takes, to a queue with room. -WEFT_ENOMEM. */
+int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, const void *data, size_t len_bytes,
+			struct weft_loan *loan);
+/* At each poll. */
+void weft__topic_burst_end(const struct topic_core *core, struct topic_stream *stream);
+/* Asks for prompt acknowledgements of the messages below end. */
+void weft__topic_stream_flush(struct topic_core *core, struct topic_stream *stream, uint64_t end);
 /* No message has a number from end on. A publisher's stream stays until has_publisher is cleared and its readers are done. */
 void weft__topic_stream_end(struct topic_core *core, struct topic_stream *stream, uint64_t end);
+
+/* ---- transmit.c ---- */
+
+/* One step for each reader, without waiting for the poll. */
+void weft__topic_send_now(struct topic_core *core, struct topic_stream *stream);
 /* Leaves the end and the newest messages of a stream with a peer that has never answered. */
 void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
+/* False: the transport took nothing. */
+bool weft__topic_send_close(struct topic_core *core, struct topic_route route, uint64_t id);
+/* Its peer wants to continue there. */
+void weft__topic_reader_seek(struct topic_reader *reader, uint64_t sequence, uint32_t offset);
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
-bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
-			     struct weft__decoder *in);
 
 /* ---- receive.c ---- */
 
+/* Of an offer's body. False: it is malformed. */
+bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out);
 /* Counts and drops what is malformed. */
 void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes);
-/* Takes the loan; NULL if the message could not be kept. */
-void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t sequence,
-			      struct weft_loan *loan);
+/* A block with its topic_block_word. Takes the loan that data is; without one it copies. data NULL: it could not be kept. */
+void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t word,
+			       struct iovec data, struct weft_loan *loan);
 /* Tries again what lacked memory or room. */
 void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- acknowledge.c ---- */
 
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream);
+bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
+			     struct weft__decoder *in);
 
 /* ---- traces.c ---- */
 
 void weft__topic_trace_keep(struct topic_stream *stream, uint64_t sequence, const struct weft_trace_context *context);
 /* Sends the context of the message that the reader is about to get, if it has one. Errors as send. */
-int weft__topic_trace_send(const struct topic_reader *reader,
-			   int (*send)(struct topic_peer *peer, const void *frame, size_t len_bytes));
+int weft__topic_trace_send(const struct topic_reader *reader, topic_send_fn *send);
 bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t sequence,
 			       struct weft__decoder *in);
 
@@ -214,16 +231,6 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader *reader);
 /* The next message or report, valid until the next call; NULL if there is none. */
 const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription);
-
-static inline uint64_t topic_min(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
-}
-
-static inline uint64_t topic_max(uint64_t a, uint64_t b)
-{
-	return a > b ? a : b;
-}
 
 static inline uint64_t topic_after(uint64_t now_ns, uint64_t delay_ns)
 {
@@ -308,11 +315,31 @@ static inline bool topic_prefers_broadcast(const struct topic_core *core, unsign
 	return hosts >= 8 && hosts >= core->host_count / 8;
 }
 
-static inline topic_send_fn *topic_send_for(const struct topic_stream *stream, const struct topic_peer *peer)
+static inline struct topic_route topic_route_to(const struct topic_reader *reader)
 {
-	const struct topic_transport *transport = peer->transport;
+	return (struct topic_route){reader->peer, reader->data_worker, reader->stream->lane,
+				    reader->stream->has_priority};
+}
 
-	return stream->has_priority && transport->send_priority ? transport->send_priority : transport->send;
+/* A number that this version cannot address counts as none. */
+static inline uint8_t topic_decode_worker(struct weft__decoder *in)
+{
+	uint64_t number = weft__decode_uint(in, 1);
+
+	return number <= TOPIC_DATA_WORKERS_MAX ? (uint8_t)number : 0;
+}
+
+/* What travels with a lent block besides its stream's id. */
+static inline uint64_t topic_block_word(const struct topic_block *block)
+{
+	return (uint64_t)(block->is_large ? 0 : block->count) << TOPIC_TYPE_SHIFT | block->sequence;
+}
+
+/* A message with a trace context starts a block, because the context has to be sent before it. */
+static inline bool topic_may_extend(const struct topic_stream *stream, uint32_t count, size_t len_bytes)
+{
+	return topic_queue_fits(&stream->queue, stream->next, count, len_bytes) &&
+	       !topic_trace_of(stream, stream->next);
 }
 
 /* Starts a frame in core->frame. */

@@ -35,6 +35,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	publisher->topics = topics;
 	publisher->opts = *opts;
 	publisher->stream->block_limit_ns = opts->block_limit_ns;
+	publisher->stream->is_lazy = !opts->block_limit_ns; /* which needs to see progress at once */
 	publisher->stream->history = opts->history;
 	publisher->stream->has_priority = opts->high_priority;
 	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,
@@ -171,8 +172,7 @@ static bool is_held_by_own_subscriber(const struct topic_stream *stream)
 {
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->subscription && TOPIC_READER(at)->is_blocking &&
-		    topic_queue_is_full(&stream->queue) &&
-		    TOPIC_READER(at)->acked <= topic_queue_at(&stream->queue, 0)->sequence)
+		    topic_queue_is_full(&stream->queue) && TOPIC_READER(at)->acked <= stream->queue.first)
 			return true;
 	return false;
 }
@@ -188,10 +188,14 @@ static bool may_stop_waiting(const void *argument)
 static int back_off(struct weft_publisher *publisher)
 {
 	struct weft_topics *topics = publisher->topics;
+	struct topic_stream *stream = publisher->stream;
 	uint64_t timeout_ns = publisher->opts.timeout_ns ?: WEFT_NEVER;
 	int rc;
 
 	publisher->metrics->backpressure++;
+	stream->batch_until_ns = WEFT_NEVER;
+	if (stream->flush_end <= stream->queue.first)
+		weft__topic_stream_flush(&topics->endpoint.core, stream, stream->next);
 	topic_enlist(&topics->blocked, &publisher->in_blocked);
 	if (!topics->own_node)
 		return weft_set_error_static(WEFT_EAGAIN,
@@ -265,14 +269,19 @@ static __attribute__((noinline)) void trace_next(struct topic_stream *stream)
 	weft__span_finish(&span, 0);
 }
 
-static inline void append(struct weft_publisher *publisher, const void *data, size_t len_bytes, struct weft_loan *loan)
+static inline int append(struct weft_publisher *publisher, const void *data, size_t len_bytes, struct weft_loan *loan)
 {
+	int rc;
+
 	if (weft__trace_is_on() && !weft__trace_skip())
 		trace_next(publisher->stream);
-	weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
+	rc = weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
+	if (rc < 0)
+		return rc;
 	publisher->metrics->messages++;
 	publisher->metrics->bytes += len_bytes;
-	publisher->metrics->queue = publisher->stream->queue.count;
+	publisher->metrics->queue = publisher->stream->queue.messages;
+	return 0;
 }
 
 static int publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
@@ -284,8 +293,7 @@ static int publish(struct weft_publisher *publisher, const void *data, size_t le
 		return rc;
 	if (loan)
 		memcpy(weft_loan_data(loan), data, len_bytes);
-	append(publisher, data, len_bytes, loan);
-	return 0;
+	return append(publisher, data, len_bytes, loan);
 }
 
 int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
@@ -360,9 +368,11 @@ int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan)
 
 	topic_enter(publisher->topics);
 	rc = make_room(publisher);
+	if (rc == 0 && !is_small)
+		return topic_leave(publisher->topics, append(publisher, NULL, len_bytes, loan));
 	if (rc == 0)
-		append(publisher, weft_loan_data(loan), len_bytes, is_small ? NULL : loan);
-	if (rc == 0 ? is_small : rc != -WEFT_EAGAIN)
+		rc = append(publisher, weft_loan_data(loan), len_bytes, NULL);
+	if (rc != -WEFT_EAGAIN)
 		weft_loan_release(loan);
 	return topic_leave(publisher->topics, rc);
 }
@@ -448,8 +458,13 @@ static bool take_loss(struct topic_stream *stream)
 
 static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 {
-	int rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
+	struct topic_core *core = &publisher->topics->endpoint.core;
+	int rc;
 
+	weft__topic_stream_flush(core, publisher->stream, publisher->stream->next);
+	WEFT_LIST_FOR_EACH(at, &publisher->children)
+		weft__topic_stream_flush(core, CHILD(at)->stream, CHILD(at)->stream->next);
+	rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
 	if (rc == -WEFT_ETIMEDOUT)
 		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
 			       pending_topic(publisher, is_flushed));

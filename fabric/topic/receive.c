@@ -6,6 +6,7 @@
 #include "topic/protocol.h"
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
+#define LENT_MIN_BYTES 1024u             /* a bridge copies shorter batches to the heap, where they are joined */
 #define BACKLOG_FRAMES 1024u             /* of a stream */
 #define BACKLOG_BYTES (16 * OVERLAY_MIB) /* of all streams */
 
@@ -44,17 +45,37 @@ static bool accepts(struct topic_core *core, struct topic_stream *stream, uint64
 	return true;
 }
 
+/* A bridge puts them into a loan, so that it copies nothing more for its readers. */
+static void append_copy(struct topic_core *core, struct topic_stream *stream, const uint8_t *data, size_t len_bytes,
+			uint32_t count)
+{
+	bool is_lent = core->is_bridge && len_bytes >= LENT_MIN_BYTES;
+
+	if ((is_lent || !topic_may_extend(stream, count, len_bytes)) &&
+	    !weft__topic_open_block(core, stream, len_bytes, is_lent ? len_bytes : 0)) {
+		stream->is_stalled = true;
+		return;
+	}
+	memcpy(topic_queue_extend(&stream->queue, count, (uint32_t)len_bytes), data, len_bytes);
+	stream->next += count;
+}
+
 static bool receive_batch(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
 			  struct weft__decoder *in)
 {
-	for (; in->left_bytes && sequence <= stream->next; sequence++) {
-		size_t len_bytes = weft__decode_uint(in, 2);
-		const void *data = weft__decode_bytes(in, len_bytes);
+	while (in->left_bytes && sequence <= stream->next) {
+		bool is_new = sequence == stream->next && sequence != stream->end;
+		uint64_t limit = is_new ? (stream->end ?: UINT64_MAX) : stream->next;
+		size_t len_bytes = topic_min(in->left_bytes, TOPIC_BLOCK_BYTES);
+		uint32_t count = weft__topic_measure(in->next, &len_bytes,
+						     topic_min(topic_max(limit - sequence, 1), TOPIC_BLOCK_MESSAGES));
+		const uint8_t *data = weft__decode_bytes(in, len_bytes);
 
-		if (in->failed || len_bytes > TOPIC_SMALL_MAX_BYTES)
+		if (!count)
 			return false;
 		if (!stream->assembly && accepts(core, stream, sequence))
-			topic_queue_push(&stream->queue, stream->next++, data, len_bytes, NULL);
+			append_copy(core, stream, data, len_bytes, count);
+		sequence += count;
 	}
 	if (sequence > stream->next)
 		ask_again(core, stream);
@@ -97,7 +118,7 @@ static bool receive_fragment(struct topic_core *core, struct topic_stream *strea
 	memcpy((uint8_t *)weft_loan_data(stream->assembly) + offset, in->next, in->left_bytes);
 	stream->assembled += (uint32_t)in->left_bytes;
 	if (stream->assembled == total_bytes) {
-		weft__topic_push_loan(core, stream, stream->assembly);
+		stream->is_stalled |= !weft__topic_push_loan(core, stream, 0, stream->assembly);
 		stream->assembly = NULL;
 		stream->assembled = 0;
 	}
@@ -120,8 +141,7 @@ static bool receive_gap(struct topic_core *core, struct topic_stream *stream, ui
 /* Makes peer the stream's upstream: for the first time, or after the route was lost or has changed. */
 static void attach(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer, uint64_t start)
 {
-	if (!weft__topic_queue_reserve(&stream->queue))
-		return;
+	stream->queue.slack_bytes = TOPIC_BLOCK_BYTES; /* its oldest block may be acknowledged in part */
 	topic_leave_idle(stream);
 	if (weft_list_empty(&stream->readers) && stream->next != stream->end) /* nobody needs what came between */
 		stream->next = stream->floor = topic_max(start, stream->next);
@@ -143,25 +163,44 @@ static void note_lag(struct topic_stream *stream)
 	stream->lagged = position_of(stream);
 }
 
+bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
+{
+	const void *bytes;
+	size_t len;
+
+	*out = (struct topic_offer){.sent = weft__decode_uint(in, 8)};
+	out->end = weft__decode_uint(in, 8);
+	out->age_ns = weft__decode_uint(in, 8);
+	len = weft__decode_uint(in, 1);
+	bytes = weft__decode_bytes(in, len);
+	if (in->failed || out->end > TOPIC_SEQUENCE_MAX || !weft__topic_is_valid(memcpy(out->topic, bytes, len), false))
+		return false;
+	/* Those that are missing are 0. */
+	out->flags = (uint8_t)weft__decode_uint(in, 1);
+	out->block_limit_ns = weft__decode_uint(in, 8);
+	out->flush_end = weft__decode_uint(in, 8);
+	out->data_worker = topic_decode_worker(in);
+	return true;
+}
+
 static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t start,
 			  struct weft__decoder *in)
 {
-	uint64_t sent = weft__decode_uint(in, 8), end = weft__decode_uint(in, 8), age_ns = weft__decode_uint(in, 8);
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
-	size_t len = weft__decode_uint(in, 1);
-	const void *bytes = weft__decode_bytes(in, len);
-	char topic[WEFT_TOPIC_NAME_MAX + 1] = "";
+	struct topic_offer offer;
+	uint64_t end;
+	bool is_flush;
 
-	if (in->failed || !start || end > TOPIC_SEQUENCE_MAX || (end && end < start) ||
-	    !weft__topic_is_valid(memcpy(topic, bytes, len), false))
+	if (!weft__topic_offer_decode(in, &offer) || !start || (offer.end && offer.end < start))
 		return false;
+	end = offer.end;
 	if (stream && (stream->zone == TOPIC_ZONE_NONE || (end && end < topic_max(stream->next, stream->live))))
 		return false;
 	if ((!stream || stream->upstream != peer || stream->is_unconfirmed) &&
-	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : topic))
+	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : offer.topic))
 		return true;
 	if (!stream) {
-		int rc = weft__topic_stream_open(core, id, topic, &stream);
+		int rc = weft__topic_stream_open(core, id, offer.topic, &stream);
 
 		if (rc < 0 && !core->is_refusing)
 			weft_log(WEFT_LOG_ERROR, "topic", "cannot receive from a publisher: %s", weft_last_error());
@@ -169,17 +208,22 @@ static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint
 		if (rc < 0) /* the offer is repeated */
 			return true;
 		stream->next = stream->floor = start;
-		stream->opened_ns = core->now_ns - age_ns; /* may wrap: only ages are compared */
-		stream->has_priority = in->left_bytes && weft__decode_uint(in, 1) & TOPIC_OFFER_PRIORITY;
-		stream->block_limit_ns = weft__decode_uint(in, 8); /* 0 if it is missing */
+		stream->opened_ns = core->now_ns - offer.age_ns; /* may wrap: only ages are compared */
+		stream->has_priority = offer.flags & TOPIC_OFFER_PRIORITY;
+		stream->block_limit_ns = offer.block_limit_ns;
 	}
+	is_flush = offer.flush_end > stream->flush_end; /* and not a heartbeat, which wants an answer at once */
+	stream->is_lazy = offer.flags & TOPIC_OFFER_LAZY;
+	stream->upstream_worker = offer.data_worker;
 	if (stream->upstream != peer || stream->is_unconfirmed)
 		attach(core, stream, peer, start);
-	else if (sent == UINT64_MAX || (sent > stream->next && !stream->is_stalled && !stream->wanted_bytes))
+	else if (offer.sent == UINT64_MAX ||
+		 (offer.sent > stream->next && !is_flush && !stream->is_stalled && !stream->wanted_bytes))
 		note_lag(stream);
+	weft__topic_stream_flush(core, stream, offer.flush_end);
 	if (end && !stream->end)
 		weft__topic_stream_end(core, stream, end);
-	stream->ack_ns = 0;
+	stream->is_ack_due |= !is_flush || stream->last_ack.acked >= offer.flush_end;
 	topic_touch(core, stream);
 	return true;
 }
@@ -279,21 +323,65 @@ void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const
 	core->malformed += !dispatch(core, peer, &(struct weft__decoder){.next = frame, .left_bytes = len_bytes});
 }
 
-void weft__topic_receive_loan(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t sequence,
-			      struct weft_loan *loan)
+/* False without memory. */
+static bool copy_large(struct topic_core *core, struct topic_stream *stream, struct iovec data)
 {
-	struct topic_stream *stream = stream_from(core, peer, id, loan ? weft_loan_len(loan) : 0);
+	struct topic_block block = {stream->next, .len_bytes = (uint32_t)data.iov_len, .count = 1, .is_large = true};
+	struct weft_loan *loan;
+
+	if (weft__topic_loan_get(core, data.iov_len, &loan) == 0) {
+		memcpy(weft_loan_data(loan), data.iov_base, data.iov_len);
+		return weft__topic_push_loan(core, stream, 0, loan);
+	}
+	if (!weft__topic_queue_reserve(&stream->queue) ||
+	    !(block.storage.buffer = weft__topic_buffer_new(data.iov_len)))
+		return false;
+	block.data = memcpy(block.storage.buffer->bytes, data.iov_base, data.iov_len);
+	weft__topic_queue_push(&stream->queue, &block);
+	stream->next++;
+	return true;
+}
+
+/* Takes the loan if it returns true. */
+static bool append_block(struct topic_core *core, struct topic_stream *stream, uint64_t sequence, uint32_t count,
+			 struct iovec data, struct weft_loan *loan)
+{
+	if (stream->wanted_bytes && sequence > stream->next) { /* it follows the frames of the backlog */
+		stream->is_stalled = true;
+	} else if (sequence < stream->next && sequence + count > stream->next) {
+		core->malformed += !receive_batch(core, stream, sequence,
+						  &(struct weft__decoder){data.iov_base, data.iov_len, false});
+	} else if (accepts(core, stream, sequence)) {
+		weft__topic_stream_seek(stream, sequence); /* its fragments may have begun to come by another route */
+		if (loan)
+			stream->is_stalled |= !weft__topic_push_loan(core, stream, count, loan);
+		else if (count)
+			append_copy(core, stream, data.iov_base, data.iov_len, count);
+		else
+			stream->is_stalled |= !copy_large(core, stream, data);
+		return true;
+	}
+	return false;
+}
+
+void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t word,
+			       struct iovec data, struct weft_loan *loan)
+{
+	struct topic_stream *stream = stream_from(core, peer, id, data.iov_len);
+	uint32_t count = (uint32_t)(word >> TOPIC_TYPE_SHIFT);
+	uint64_t sequence = word - ((uint64_t)count << TOPIC_TYPE_SHIFT);
+	bool is_valid = count ? data.iov_len >= count * TOPIC_LENGTH_BYTES && data.iov_len <= TOPIC_BLOCK_BYTES
+			      : data.iov_len > TOPIC_SMALL_MAX_BYTES && data.iov_len <= TOPIC_MESSAGE_MAX_BYTES;
 
 	if (peer->missed_heartbeats)
 		weft__topic_peer_heard(core, peer);
-	if (loan && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES) {
+	if (!is_valid || sequence + count > (stream && stream->end ? stream->end : TOPIC_SEQUENCE_MAX)) {
 		core->malformed++;
-	} else if (stream && !loan) {
+	} else if (stream && !data.iov_base) {
 		weft__topic_memory_short(core, 0);
 		stream->is_stalled = true;
 		stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
-	} else if (stream && !stream->assembly && accepts(core, stream, sequence)) {
-		weft__topic_push_loan(core, stream, loan);
+	} else if (stream && append_block(core, stream, sequence, count, data, loan)) {
 		return;
 	}
 	if (loan)

@@ -103,16 +103,13 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 				      topic, TOPIC_STREAMS_MAX);
 	stream = calloc(1, sizeof *stream + topic_bytes);
 	if (!stream || !weft_hash_table_reserve(&core->by_id, core->by_id.count + 1) ||
-	    !weft__topic_queue_reserve(&stream->queue) ||
 	    !(stream->node = weft__topic_index_add(&core->index, topic))) {
-		if (stream)
-			weft__topic_queue_free(&stream->queue);
 		free(stream);
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
 	}
 	stream->id = id;
 	stream->zone = TOPIC_ZONE_NONE;
-	stream->ack_ns = WEFT_NEVER;
+	stream->news_ns = WEFT_NEVER;
 	memcpy(stream->topic, topic, topic_bytes);
 	weft_list_init(&stream->readers);
 	weft_list_init(&stream->in_dirty);
@@ -223,16 +220,19 @@ uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct top
 
 bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *stream)
 {
-	while (topic_queue_is_full(&stream->queue)) {
-		uint64_t oldest = topic_queue_at(&stream->queue, 0)->sequence;
+	struct topic_queue *queue = &stream->queue;
 
-		if (oldest >= stream->hold) {
+	while (topic_queue_is_full(queue)) {
+		uint64_t end = topic_block_end(topic_queue_at(queue, 0));
+
+		if (queue->messages >= TOPIC_QUEUE_MESSAGES)
+			end = topic_min(end, queue->first + queue->messages - TOPIC_QUEUE_MESSAGES + 1);
+		if (end > stream->hold)
 			stream->hold = weft__topic_stream_hold(core, stream);
-			if (oldest >= stream->hold)
-				return false;
-		}
-		topic_queue_pop(&stream->queue);
-		stream->floor = oldest + 1;
+		if (queue->first >= stream->hold)
+			return false;
+		stream->floor = topic_min(end, stream->hold);
+		weft__topic_queue_trim(queue, stream->floor);
 	}
 	return true;
 }
@@ -291,7 +291,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 	if (!stream->has_all && stream->next == stream->end)
 		stream->ended_ns = core->now_ns;
 	stream->has_all = stream->next == stream->end;
-	stream->burst = 0;
+	weft__topic_burst_end(core, stream);
 	stream->was_refused = stream->has_filled = false;
 	if (stream->block_limit_ns)
 		weft__topic_limit_blocking(core, stream);

@@ -53,16 +53,6 @@ bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *s
 	return true;
 }
 
-static void release(struct topic_subscription *subscription)
-{
-	if (subscription->loan)
-		weft_loan_release(subscription->loan);
-	if (subscription->large)
-		free(subscription->large);
-	subscription->loan = NULL;
-	subscription->large = NULL;
-}
-
 void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription *subscription)
 {
 	WEFT_LIST_FOR_EACH(at, &subscription->readers) {
@@ -71,7 +61,7 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 		topic_touch(core, reader->stream);
 		weft__topic_reader_close(reader);
 	}
-	release(subscription);
+	weft__topic_storage_release(&subscription->storage);
 	weft_list_remove(&subscription->link);
 	weft_list_remove(&subscription->in_ready);
 	weft__topic_interest_unlink(core, &subscription->interest);
@@ -102,25 +92,58 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 	}
 }
 
-static void hand_over(struct topic_reader *reader, const struct topic_entry *entry)
+static void hold(struct topic_subscription *subscription, const struct topic_storage *storage)
+{
+	if (subscription->storage.loan == storage->loan && subscription->storage.buffer == storage->buffer)
+		return;
+	weft__topic_storage_release(&subscription->storage);
+	subscription->storage = *storage;
+	if (storage->loan)
+		weft_loan_share(storage->loan);
+	else
+		storage->buffer->holds++;
+}
+
+/* Points the message at the reader's next one, in place. False: the block is malformed. */
+static bool locate(struct topic_reader *reader, const struct topic_block *block, struct weft_topic_message *message)
+{
+	struct topic_bookmark *bookmark = &reader->bookmark;
+	size_t len_bytes;
+
+	if (block->is_large) {
+		message->data = block->data;
+		message->len_bytes = block->len_bytes;
+		return true;
+	}
+	if ((bookmark->block != block->sequence || bookmark->sequence != reader->cursor ||
+	     bookmark->offset > block->len_bytes) &&
+	    !weft__topic_block_seek(block, reader->cursor, bookmark))
+		return false;
+	len_bytes = topic_length_at(block->data + bookmark->offset, block->len_bytes - bookmark->offset);
+	if (len_bytes == SIZE_MAX)
+		return false;
+	message->data = block->data + bookmark->offset + TOPIC_LENGTH_BYTES;
+	message->len_bytes = len_bytes;
+	bookmark->offset += TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
+	bookmark->sequence++;
+	return true;
+}
+
+static void hand_over(struct topic_reader *reader, const struct topic_block *block)
 {
 	struct topic_subscription *subscription = reader->subscription;
-	const struct weft_trace_context *trace = topic_trace_of(reader->stream, entry->sequence);
+	const struct weft_trace_context *trace = topic_trace_of(reader->stream, reader->cursor);
 
+	if (!locate(reader, block, &subscription->message)) {
+		subscription->message.missed = topic_block_end(block) - reader->cursor;
+		reader->start = reader->cursor = topic_block_end(block);
+		return;
+	}
 	if (trace) {
 		subscription->trace = *trace;
 		subscription->message.trace = &subscription->trace;
 	}
-	if (topic_entry_is_spilled(entry)) {
-		subscription->message.data = memcpy(subscription->large, entry->spilled, entry->len_bytes);
-	} else if (entry->loan) {
-		weft_loan_share(subscription->loan = entry->loan);
-		subscription->message.data = weft_loan_data(entry->loan);
-	} else {
-		subscription->message.data = memcpy(subscription->small, reader->stream->queue.ring + entry->offset,
-						    entry->len_bytes);
-	}
-	subscription->message.len_bytes = entry->len_bytes;
+	hold(subscription, &block->storage);
 	reader->start = reader->cursor++; /* from here on every gap is reported, in the history too */
 }
 
@@ -132,21 +155,16 @@ static bool read_next(struct topic_reader *reader)
 	struct topic_stream *stream = reader->stream;
 	const struct topic_queue *queue = &stream->queue;
 	uint64_t wanted = reader->cursor;
-	const struct topic_entry *entry;
+	const struct topic_block *block;
 
-	if (subscription->depth && queue->count > subscription->depth)
-		wanted = topic_max(wanted, topic_queue_at(queue, queue->count - subscription->depth)->sequence);
-	entry = topic_queue_find(queue, wanted);
+	if (subscription->depth && queue->messages > subscription->depth)
+		wanted = topic_max(wanted, weft__topic_queue_newest(queue, subscription->depth));
+	block = topic_queue_find(queue, &wanted, &reader->bookmark);
 	*message = (struct weft_topic_message){.topic = subscription->topic,
 					       .publisher = stream->id,
 					       .sequence = reader->cursor};
-	if (entry && entry->sequence == reader->cursor) {
-		if (topic_entry_is_spilled(entry) && !(subscription->large = malloc(entry->len_bytes))) {
-			message->missed = 1;
-			reader->start = reader->cursor++;
-			return true;
-		}
-		hand_over(reader, entry);
+	if (block && wanted == reader->cursor) {
+		hand_over(reader, block);
 		return true;
 	}
 	message->sequence = topic_max(reader->cursor, reader->start);
@@ -156,14 +174,13 @@ static bool read_next(struct topic_reader *reader)
 		message->missed = WEFT_TOPIC_MISSED_UNKNOWN;
 		return true;
 	}
-	reader->cursor = entry ? entry->sequence : stream->next;
+	reader->cursor = block ? wanted : stream->next;
 	message->missed = reader->cursor - message->sequence;
 	return reader->cursor > message->sequence;
 }
 
 const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
 {
-	release(subscription);
 	while (!weft_list_empty(&subscription->ready)) {
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
 								in_ready);
@@ -189,5 +206,6 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 		if (has_message)
 			return &subscription->message;
 	}
+	weft__topic_storage_release(&subscription->storage);
 	return NULL;
 }

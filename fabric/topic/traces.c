@@ -17,10 +17,10 @@ void weft__topic_trace_keep(struct topic_stream *stream, uint64_t sequence, cons
 		stream->traces[sequence % TOPIC_TRACE_SLOTS] = (struct topic_trace){sequence, *context};
 }
 
-int weft__topic_trace_send(const struct topic_reader *reader,
-			   int (*send)(struct topic_peer *peer, const void *frame, size_t len_bytes))
+int weft__topic_trace_send(const struct topic_reader *reader, topic_send_fn *send)
 {
 	const struct weft_trace_context *context = topic_trace_of(reader->stream, reader->cursor);
+	const struct topic_route route = topic_route_to(reader);
 	uint8_t frame[STATE_OFFSET + WEFT_TRACESTATE_BYTES];
 	struct weft__encoder out = WEFT__ENCODER(frame);
 
@@ -29,7 +29,7 @@ int weft__topic_trace_send(const struct topic_reader *reader,
 	weft__encode_uint(&out, reader->stream->id, 8);
 	weft__encode_uint(&out, (uint64_t)TOPIC_TRACE << TOPIC_TYPE_SHIFT | reader->cursor, 8);
 	weft__trace_encode(context, frame + TOPIC_HEADER_BYTES);
-	return send(reader->peer, frame, STATE_OFFSET + weft__tracestate_load(context, frame + STATE_OFFSET));
+	return send(&route, frame, STATE_OFFSET + weft__tracestate_load(context, frame + STATE_OFFSET));
 }
 
 bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t sequence,
@@ -42,7 +42,7 @@ bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer 
 	if (!bytes || !weft__trace_decode(bytes, &context))
 		return false;
 	weft__tracestate_append(&context, in->next, in->left_bytes);
-	if (stream && stream->upstream == peer && sequence - stream->next < TOPIC_TRACE_SLOTS - TOPIC_QUEUE_ENTRIES)
+	if (stream && stream->upstream == peer && sequence - stream->next < TOPIC_TRACE_SLOTS - TOPIC_QUEUE_MESSAGES)
 		weft__topic_trace_keep(stream, sequence, &context);
 	return true;
 }

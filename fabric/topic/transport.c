@@ -37,18 +37,18 @@ static int open_sender(struct connection *connection)
 	return rc;
 }
 
-static int send_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
-	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
+	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
 	int rc = open_sender(connection);
 
 	return rc < 0 ? rc : weft_send(connection->sender, frame, len_bytes);
 }
 
-static int send_loan(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan)
+static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
 {
-	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
-	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = id, .immediate = sequence};
+	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
+	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = id, .immediate = word};
 	int rc = open_sender(connection);
 
 	if (rc < 0)

@@ -22,11 +22,16 @@
 #define TOPIC_HEADER_BYTES 16u
 #define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
 #define TOPIC_STREAMS_MAX 16384u
-#define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_ENTRIES) /* for the queue, and for messages on their way */
+#define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_MESSAGES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
-#define TOPIC_STATUS_QUERY 1u   /* in the flags of a status: reply with yours */
+#define TOPIC_OFFER_BLOCKS 2u   /* the sender lends blocks, and knows data workers */
+#define TOPIC_OFFER_LAZY 4u     /* the publisher asks when it waits for an acknowledgement */
+#define TOPIC_ACK_BLOCKS 1u     /* in the flags that may end an acknowledgement */
+#define TOPIC_ACK_INCOMPLETE 2u
+#define TOPIC_DATA_WORKERS_MAX 32u
+#define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
 #define TOPIC_STATUS_STARTING 8u
@@ -36,6 +41,7 @@
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
+#define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
@@ -64,19 +70,25 @@ enum topic_zone {
 
 struct topic_peer;
 
-typedef int topic_send_fn(struct topic_peer *peer, const void *frame, size_t len_bytes);
+/* How the frames of one stream reach a peer. */
+struct topic_route {
+	struct topic_peer *peer;
+	uint8_t data_worker; /* the peer's that has the stream, counted from 1; 0: none, or unknown */
+	uint8_t lane;        /* 0 for acknowledgements */
+	bool has_priority;
+};
+
+typedef int topic_send_fn(const struct topic_route *route, const void *frame, size_t len_bytes);
 
 /* The sends return 0 or an error; after an error they are tried again at weft__topic_writable, or after a heartbeat. */
 struct topic_transport {
-	int (*send)(struct topic_peer *peer, const void *frame, size_t len_bytes);
+	topic_send_fn *send;
 	/* Needs no link, and works while the peer is stopped. Not in order with the other sends. */
 	int (*send_control)(struct topic_peer *peer, const void *frame, size_t len_bytes);
-	/* Borrows the loan. NULL: large messages go as fragments. */
-	int (*send_loan)(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan);
+	/* Shares the loan; word is topic_block_word. NULL, or -WEFT_ENOTSUP: the block has to go as frames. */
+	int (*send_loan)(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan);
 	/* To every peer of TOPIC_ZONE_HOSTS; NULL in other zones. */
-	int (*broadcast)(struct topic_peer *any, const void *frame, size_t len_bytes);
-	/* Overtakes the frames of send. May be NULL. */
-	topic_send_fn *send_priority;
+	topic_send_fn *broadcast;
 };
 
 /* Ordered. The values are those of TOPIC_CHANGES. */
@@ -164,14 +176,12 @@ struct topic_subscription {
 	unsigned int history;
 	bool has_manual_ack;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
-	/* What was taken last. It is a copy, because the queue moves on while the application reads it. */
+	/* What was taken last. */
 	struct weft_topic_message message;
 	struct weft_trace_context trace;
-	struct weft_loan *loan;
-	void *large;       /* a copy of a spilled message */
-	uint64_t topic_of; /* the stream whose name is in topic */
+	struct topic_storage storage; /* of its data, because the queue moves on while the application reads it */
+	uint64_t topic_of;            /* the stream whose name is in topic */
 	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
-	_Alignas(16) uint8_t small[TOPIC_SMALL_MAX_BYTES];
 };
 
 /* The process of the slowest blocking subscriber. */
@@ -186,6 +196,7 @@ struct topic_reader {
 	uint64_t start;  /* the first message that it is owed; earlier ones are history */
 	uint64_t cursor; /* the next to send or take */
 	uint64_t acked;  /* it needs nothing below. The stream's end counts as one more message */
+	struct topic_bookmark bookmark;
 	bool is_blocking;
 	bool is_overrun; /* it would block, but has exceeded the publisher's limit */
 	bool is_waited_for;
@@ -210,9 +221,11 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
-	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
-	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
-	uint64_t owed;     /* its blocking subscribers were given up at this message; 0: not so, or repaired */
+	bool accepts_blocks;
+	uint8_t data_worker; /* as in topic_route */
+	bool was_blocking;   /* and has not caught up since: its next acknowledgements tell why it stopped */
+	uint32_t awaited;    /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
+	uint64_t owed;       /* its blocking subscribers were given up at this message; 0: not so, or repaired */
 	struct topic_blocker blocker; /* behind a bridge or a host */
 	uint64_t owed_downstream;     /* the peer's weft__topic_stream_owed */
 };
@@ -226,6 +239,12 @@ struct topic_ack {
 	uint64_t acked, owed;
 	uint32_t subscribers, depth;
 	struct topic_blocker blocker;
+};
+
+struct topic_offer {
+	uint64_t sent, end, age_ns, block_limit_ns, flush_end;
+	uint8_t flags, data_worker;
+	char topic[WEFT_TOPIC_NAME_MAX + 1];
 };
 
 struct topic_trace {
@@ -266,14 +285,20 @@ struct topic_stream {
 	bool has_publisher, has_priority, had_reader;
 	bool has_all; /* next was at the end in the last poll */
 	bool was_refused,
-		has_filled;     /* in this poll: a link took nothing from it; a link took its data until it was full */
-	bool is_reported;       /* closing the publisher has failed, so closing the session need not */
-	bool is_denied;         /* by a bridge's rules */
-	unsigned int burst;     /* messages published since the last poll */
-	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
-	uint64_t reported_owed; /* by the last flush */
+		has_filled; /* in this poll: a link took nothing from it; a link took its data until it was full */
+	bool is_reported;   /* closing the publisher has failed, so closing the session need not */
+	bool is_denied;     /* by a bridge's rules */
+	bool is_lazy;       /* TOPIC_OFFER_LAZY */
+	bool is_batching;   /* this burst waits for the next poll */
+	uint8_t lane;
+	unsigned int burst;      /* messages published since the last poll */
+	uint64_t batch_until_ns; /* a burst that begins before this is batched from its first message */
+	uint64_t flush_end;      /* the publisher waits until the messages below are acknowledged */
+	uint64_t owed;           /* blocking subscribers may lack this message for good; 0: none */
+	uint64_t reported_owed;  /* by the last flush */
 
 	struct topic_peer *upstream; /* NULL: published here, or lost */
+	uint8_t upstream_worker;     /* as in topic_route */
 	struct weft_loan *assembly;  /* the message at next, of which assembled bytes have come */
 	uint32_t assembled;
 	uint32_t wanted_bytes;            /* of a buffer that could not be had */
@@ -283,7 +308,9 @@ struct topic_stream {
 	uint32_t unacked_frames;
 	size_t unacked_bytes, fresh_bytes; /* fresh: since the last acknowledgement */
 	struct topic_ack last_ack;
-	uint64_t ack_ns, seek_after_ns;
+	uint64_t news_ns; /* since when it has something to acknowledge; WEFT_NEVER: it has not */
+	uint64_t seek_after_ns;
+	bool is_ack_due;
 	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
 	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
 
@@ -297,11 +324,12 @@ struct topic_stream {
 };
 
 struct topic_core {
-	struct weft_worker *worker; /* for its loans only */
+	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
 	uint64_t deadline_ns;       /* when to poll, though nothing is dirty */
 	uint64_t peers_deadline_ns;
 	uint64_t grace_ns;
+	uint8_t data_worker; /* that it runs on, as in topic_route */
 	bool is_incomplete;  /* a session that was there first has not told its interest */
 	bool is_discovering; /* not all peers are known, so publishers drop nothing */
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;

@@ -6,6 +6,7 @@
 #include "fuzz.h"
 #include "topic/protocol.h"
 
+#include <weft/hash.h>
 #include <weft/simulation.h>
 
 #define PEERS 3
@@ -16,14 +17,20 @@ static struct weft_clock *virtual_clock;
 static struct weft_node *node;
 static struct topic_core core;
 
-static int send_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
 	(void)peer, (void)frame;
 	WEFT_ASSERT(len_bytes >= TOPIC_HEADER_BYTES && len_bytes <= TOPIC_FRAME_MAX_BYTES);
 	return weft_random_below(&core.random, 8) ? 0 : -WEFT_EAGAIN;
 }
 
-static const struct topic_transport transport = {.send = send_frame, .send_control = send_frame};
+static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	WEFT_ASSERT(route->data_worker <= TOPIC_DATA_WORKERS_MAX);
+	return send_control(route->peer, frame, len_bytes);
+}
+
+static const struct topic_transport transport = {.send = send_frame, .send_control = send_control};
 
 /* Only its loans are used. */
 static void open_node(void)
@@ -56,12 +63,37 @@ static void take_all(struct topic_subscription *subscription, uint64_t next[4])
 	const struct weft_topic_message *message;
 
 	while ((message = weft__topic_take(&core, subscription))) {
+		if (!message->missed) /* so that a sanitizer checks its bounds */
+			(void)weft_hash_bytes(message->data, message->len_bytes);
 		if (message->publisher >= 4)
 			continue;
 		WEFT_ASSERT(message->sequence >= next[message->publisher]);
 		if (message->missed != WEFT_TOPIC_MISSED_UNKNOWN)
 			next[message->publisher] = message->sequence + (message->missed ? message->missed : 1);
 	}
+}
+
+/* The frame's header is that of the block. It comes in a loan, or is to be copied. */
+static void receive_block(struct topic_peer *peer, bool is_lent, const uint8_t *frame, size_t len_bytes)
+{
+	struct weft__decoder in = {.next = frame, .left_bytes = len_bytes};
+	uint64_t id = weft__decode_uint(&in, 8), word = weft__decode_uint(&in, 8);
+	struct iovec data = {(void *)(uintptr_t)in.next, in.left_bytes};
+	struct weft_loan *loan = NULL;
+
+	if (in.failed)
+		return;
+	if (is_lent && data.iov_len && weft_loan_get(core.worker, data.iov_len, &loan) == 0)
+		data.iov_base = memcpy(weft_loan_data(loan), in.next, data.iov_len);
+	weft__topic_receive_block(&core, peer, id, word, data, loan);
+}
+
+static void receive(uint8_t action, struct topic_peer *peer, const uint8_t *frame, size_t len_bytes)
+{
+	if (action & 0x80)
+		receive_block(peer, action & 0x40, frame, len_bytes);
+	else
+		weft__topic_receive(&core, peer, frame, len_bytes);
 }
 
 static void act(uint8_t action, struct topic_peer *peer, struct topic_stream *published, const uint8_t *frame,
@@ -71,11 +103,11 @@ static void act(uint8_t action, struct topic_peer *peer, struct topic_stream *pu
 
 	switch (action >> 2 & 3) {
 	case 0:
-		weft__topic_receive(&core, peer, frame, len_bytes);
+		receive(action, peer, frame, len_bytes);
 		break;
 	case 1: /* long enough to complete a fragmented message */
 		memset(padded, 0, sizeof padded);
-		weft__topic_receive(&core, peer, memcpy(padded, frame, len_bytes), len_bytes + TOPIC_SMALL_MAX_BYTES);
+		receive(action, peer, memcpy(padded, frame, len_bytes), len_bytes + TOPIC_SMALL_MAX_BYTES);
 		break;
 	case 2:
 		if (weft__topic_stream_make_room(&core, published))

@@ -9,7 +9,7 @@ struct net net;
 struct frame {
 	struct weft_list link;
 	struct weft_loan *loan;
-	uint64_t id, sequence;
+	uint64_t id, word;
 	size_t len_bytes;
 	uint8_t bytes[];
 };
@@ -47,8 +47,10 @@ static void transmit(struct net_link *link, const void *bytes, size_t len_bytes)
 	}
 }
 
-static int send_frame(struct topic_peer *peer, const void *bytes, size_t len_bytes)
+static int send_frame(const struct topic_route *route, const void *bytes, size_t len_bytes)
 {
+	struct topic_peer *peer = route->peer;
+
 	if (LINK_OF(peer)->queued >= LINK_FRAMES)
 		return -WEFT_EAGAIN;
 	net.direct_bytes += peer->zone == TOPIC_ZONE_HOSTS ? len_bytes : 0;
@@ -64,8 +66,9 @@ static int send_control(struct topic_peer *peer, const void *bytes, size_t len_b
 	return 0;
 }
 
-static int send_loan(struct topic_peer *peer, uint64_t id, uint64_t sequence, struct weft_loan *loan)
+static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
 {
+	struct topic_peer *peer = route->peer;
 	struct frame *frame;
 
 	if (LINK_OF(peer)->queued >= LINK_FRAMES)
@@ -73,13 +76,13 @@ static int send_loan(struct topic_peer *peer, uint64_t id, uint64_t sequence, st
 	frame = enqueue(LINK_OF(peer), "", 0);
 	weft_loan_share(frame->loan = loan);
 	frame->id = id;
-	frame->sequence = sequence;
+	frame->word = word;
 	return 0;
 }
 
-static int broadcast(struct topic_peer *any, const void *bytes, size_t len_bytes)
+static int broadcast(const struct topic_route *any, const void *bytes, size_t len_bytes)
 {
-	struct net_link *links = net.links[LINK_OF(any)->from];
+	struct net_link *links = net.links[LINK_OF(any->peer)->from];
 
 	for (unsigned int to = 0; to < net.hosts; to++)
 		if (links[to].is_up && links[to].queued >= LINK_FRAMES)
@@ -111,8 +114,10 @@ static void deliver(struct net_link *link, uint64_t count)
 			continue;
 		}
 		if (back->is_up && frame->loan)
-			weft__topic_receive_loan(net.cores[link->to], &back->peer, frame->id, frame->sequence,
-						 frame->loan);
+			weft__topic_receive_block(net.cores[link->to], &back->peer, frame->id, frame->word,
+						  (struct iovec){weft_loan_data(frame->loan),
+								 weft_loan_len(frame->loan)},
+						  frame->loan);
 		else if (back->is_up)
 			weft__topic_receive(net.cores[link->to], &back->peer, frame->bytes, frame->len_bytes);
 		else if (frame->loan)

@@ -204,6 +204,7 @@ static void a_callback_can_close_its_subscriber_and_a_node_can_open_another_sess
 			UNTIL(weft_publish(publisher, "x", 1) == 0);
 		CU_ASSERT(side->messages == 300 && !side->subscriber);
 		OK(weft_publisher_close(&publisher));
+		UNTIL(weft_topics_drain(sides[0].topics, 0) == 0); /* or the next session could get its last messages */
 		OK(weft_topics_close(&side->topics));
 		OK(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &side->topics));
 	}
