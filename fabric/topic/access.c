@@ -54,7 +54,8 @@ void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer,
 	char prefix[WEFT_TOPIC_NAME_MAX + 1];
 	size_t len = strcspn(pattern, "*>");
 
-	if (!core->authorize || peer->member) /* another host's patterns are those of all its users */
+	/* Another host's patterns are those of all its users. */
+	if (!core->authorize || peer->member || core->data_worker)
 		return;
 	snprintf(prefix, sizeof prefix, "%.*s", (int)len, pattern);
 	if (!allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,

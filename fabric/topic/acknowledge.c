@@ -62,7 +62,8 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 {
 	const struct topic_ack *last = &stream->last_ack;
 
-	if (!stream->is_lazy || last->acked < stream->flush_end || ack->owed != last->owed || ack->depth != last->depth)
+	if (!stream->is_lazy || stream->block_limit_ns || last->acked < stream->flush_end || ack->owed != last->owed ||
+	    ack->depth != last->depth)
 		return TOPIC_ACK_DELAY_NS;
 	if (!core->is_bridge)
 		return LAZY_DELAY_NS;

@@ -268,7 +268,7 @@ void weft__topic_interest_poll(struct topic_core *core)
 
 	WEFT_LIST_FOR_EACH(at, &core->groups)
 		commit(core, GROUP(at));
-	if (core->is_interest_due) {
+	if (core->is_interest_due && !core->data_worker) {
 		struct hosts_status hosts = {0};
 
 		if (core->is_bridge)

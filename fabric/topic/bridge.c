@@ -3,11 +3,10 @@
  * The bridge between a host's sessions and the overlay. To the protocol each
  * other member is a peer, like a local session.
  */
+#include "topic/bridge.h"
 #include "mesh/mesh.h"
-#include "topic/endpoint.h"
 
-#include <stdio.h>
-#include <weft/mesh.h>
+#include <unistd.h>
 #include <weft/opts.h>
 #include <weft_internal/mesh_services.h>
 
@@ -15,45 +14,21 @@
 #define QUERIED_NEIGHBOURS 3
 #define QUERY_ALL_NS UINT64_C(500000000)
 #define QUERY_TIMEOUT_NS UINT64_C(3000000000) /* a host of version 0.1.0 without subscribers never replies */
-
-struct host {
-	struct topic_peer peer;
-	struct weft_topic_bridge *bridge;
-	struct weft_hash_node by_id;
-	uint64_t id, boot_id;
-	uint64_t queried_ns; /* for its interest, while catching up; 0: not yet */
-	bool is_added;       /* the protocol knows the peer */
-	char name[WEFT_NAME_MAX + 1];
-};
-
-struct weft_topic_bridge {
-	struct weft_mesh *mesh;
-	struct weft_hash_table hosts;
-	uint64_t own_id;
-	uint64_t first_query_ns;
-	bool is_handing_over;
-	struct topic_endpoint endpoint;
-};
+#define REVIEW_NS UINT64_C(200000000)
 
 static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
-	const struct host *host = WEFT_CONTAINER_OF(peer, struct host, peer);
-
-	return weft_mesh_send(host->bridge->mesh, host->id, MESH_SERVICE, frame, len_bytes);
+	return weft__topic_host_send(TOPIC_HOST(peer), false, frame, len_bytes);
 }
 
 static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
-	const struct host *host = WEFT_CONTAINER_OF(route->peer, struct host, peer);
-
-	if (!route->has_priority)
-		return send_control(route->peer, frame, len_bytes);
-	return weft__mesh_send_priority(host->bridge->mesh, host->id, MESH_SERVICE, frame, len_bytes);
+	return weft__topic_host_send(TOPIC_HOST(route->peer), route->has_priority, frame, len_bytes);
 }
 
 static int broadcast_frame(const struct topic_route *any, const void *frame, size_t len_bytes)
 {
-	return weft_mesh_broadcast(WEFT_CONTAINER_OF(any->peer, struct host, peer)->bridge->mesh, MESH_SERVICE, frame,
+	return weft_mesh_broadcast(TOPIC_HOST(any->peer)->table->endpoint->bridge->mesh, MESH_SERVICE, frame,
 				   len_bytes);
 }
 
@@ -61,101 +36,101 @@ static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
 						 .broadcast = broadcast_frame};
 
-static struct host *find(const struct weft_topic_bridge *bridge, uint64_t id)
+static void discard_outboxes(struct topic_host *host)
 {
-	struct weft_hash_node *node = weft_hash_table_first(&bridge->hosts, id);
-
-	return node ? WEFT_CONTAINER_OF(node, struct host, by_id) : NULL;
+	weft__topic_outbox_discard(&host->outboxes[0]);
+	weft__topic_outbox_discard(&host->outboxes[1]);
 }
 
-static struct host *find_or_add(struct weft_topic_bridge *bridge, uint64_t id)
+static void review_host(const struct weft_overlay_member *member, void *user)
 {
-	struct host *host = find(bridge, id);
+	struct weft_topic_bridge *bridge = user;
+	struct topic_host *host = weft__topic_host_find(&bridge->hosts, member->id);
+	enum topic_reach reach = TOPIC_REACH_EXCLUDED;
 
-	if (host)
-		return host;
-	host = calloc(1, sizeof *host);
-	if (!host || !weft_hash_table_reserve(&bridge->hosts, bridge->hosts.count + 1)) {
-		weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
-		free(host);
-		return NULL;
-	}
-	*host = (struct host){.peer = {.transport = &transport, .zone = TOPIC_ZONE_HOSTS}, .bridge = bridge, .id = id};
-	weft_hash_table_insert(&bridge->hosts, &host->by_id, id);
-	return host;
+	if (!weft__mesh_excludes(bridge->mesh, member->id))
+		reach = weft__route_may_use(bridge->mesh->overlay.router, member->id) ? TOPIC_REACH_DIRECT
+										      : TOPIC_REACH_ROUTED;
+	if (!host || !host->is_added || host->reach == reach)
+		return;
+	host->reach = reach;
+	weft__topic_shards_reach(bridge, host);
 }
 
-static void host_free(struct weft_hash_node *node)
+/* The mesh does not report which links it allows, so this repeats while shards have streams. */
+static void review(struct weft_timer *timer, void *user)
 {
-	struct host *host = WEFT_CONTAINER_OF(node, struct host, by_id);
+	struct weft_topic_bridge *bridge = user;
+	bool has_streams;
 
-	if (host->is_added)
-		weft__topic_peer_remove(topic_endpoint_core(&host->bridge->endpoint), &host->peer);
-	free(host);
+	weft_mesh_members(bridge->mesh, review_host, bridge);
+	pthread_mutex_lock(&bridge->lock);
+	has_streams = bridge->assignments.count;
+	pthread_mutex_unlock(&bridge->lock);
+	if (has_streams)
+		weft_timer_set(bridge->endpoint.worker, timer,
+			       (weft_worker_now(bridge->endpoint.worker) / REVIEW_NS + 1) * REVIEW_NS);
 }
 
-static bool is_up(const struct host *host)
+static void start_reviews(struct weft_work_item *item, unsigned int events)
 {
-	return host && host->is_added && !host->peer.is_away;
+	struct weft_topic_bridge *bridge = WEFT_CONTAINER_OF(item, struct weft_topic_bridge, review_item);
+
+	(void)events;
+	if (!weft_timer_is_set(&bridge->review_timer))
+		review(&bridge->review_timer, bridge);
 }
 
 static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
-	struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
-	struct host *host = member->id == bridge->own_id ? NULL : find_or_add(bridge, member->id);
-	bool is_live = member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
 
-	if (!host)
+	if (member->id == bridge->own_id)
 		return;
-	if (member->reason == WEFT_OVERLAY_EXPIRED) {
-		weft_hash_table_remove(&bridge->hosts, &host->by_id);
-		host_free(&host->by_id);
-		return;
-	}
-	if (host->is_added && (!is_live || host->boot_id != member->boot_id))
-		weft__topic_peer_suspend(core, &host->peer);
-	if (!is_live || is_up(host))
-		return;
-	snprintf(host->name, sizeof host->name, "%s", member->name);
-	host->peer.member = host->name;
-	if (host->is_added)
-		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);
-	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))
-		weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
-	host->boot_id = member->boot_id;
+	weft__topic_shards_member(bridge, member);
+	weft__topic_hosts_update(&bridge->hosts, member);
+	review_host(member, bridge);
+}
+
+static void resync(struct weft_topic_bridge *bridge, struct topic_host *host)
+{
+	weft__topic_shards_resync(bridge, host);
+	weft__topic_peer_resync(topic_endpoint_core(&bridge->endpoint), &host->peer);
 }
 
 static void on_message(const struct weft_overlay_message *message, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
-	struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
-	struct host *host = find_or_add(bridge, message->origin);
+	struct topic_host *host = weft__topic_host_add(&bridge->hosts, message->origin);
 
 	if (!host)
 		return;
-	if (!is_up(host) || host->boot_id != message->origin_boot_id) {
+	if (!topic_host_is_up(host) || host->boot_id != message->origin_boot_id) {
 		host->peer.is_query_due = true; /* once the member table has caught up */
 		return;
 	}
 	if (message->missed)
-		weft__topic_peer_resync(core, &host->peer);
-	weft__topic_receive(core, &host->peer, message->data, message->len_bytes);
+		resync(bridge, host);
+	weft__topic_bridge_receive(&bridge->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
+				   message->data, message->len_bytes);
 }
 
 static void on_writable(void *user)
 {
-	weft__topic_writable(&((struct weft_topic_bridge *)user)->endpoint.core);
+	struct weft_topic_bridge *bridge = user;
+
+	weft__topic_outboxes_drain(bridge);
+	weft__topic_writable(&bridge->endpoint.core);
 }
 
 static void on_undelivered(uint64_t member, uint64_t count, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
-	struct host *host = find(bridge, member);
+	struct topic_host *host = weft__topic_host_find(&bridge->hosts, member);
 
 	(void)count;
-	if (is_up(host))
-		weft__topic_peer_resync(topic_endpoint_core(&bridge->endpoint), &host->peer);
+	if (topic_host_is_up(host))
+		resync(bridge, host);
 }
 
 static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts *opts)
@@ -170,7 +145,10 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 	int rc;
 
 	endpoint->core.is_bridge = true;
-	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, weft_node_name(endpoint->node));
+	endpoint->core.grace_ns = opts->grace_ns;
+	rc = weft__topic_shards_open(bridge, opts->data_workers, opts->data_worker_count);
+	if (rc == 0)
+		rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, weft_node_name(endpoint->node));
 	if (rc < 0)
 		return rc;
 	/* Of several members on a host, one also serves the programs that name none. */
@@ -182,8 +160,17 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 
 static void bridge_free(struct weft_topic_bridge *bridge)
 {
-	weft_hash_table_fini(&bridge->hosts, host_free);
+	weft__topic_shards_stop(bridge);
+	weft__topic_hosts_clear(&bridge->hosts);
+	weft__topic_outbox_discard(&bridge->broadcasts);
 	weft__topic_endpoint_close(&bridge->endpoint);
+	weft_channel_close(&bridge->channels[0]);
+	weft_channel_close(&bridge->channels[1]);
+	weft__topic_shards_close(bridge);
+	weft_work_cancel(bridge->endpoint.worker, &bridge->review_item);
+	weft_timer_cancel(bridge->endpoint.worker, &bridge->review_timer);
+	weft_hash_table_fini(&bridge->assignments, NULL);
+	pthread_mutex_destroy(&bridge->lock);
 	free(bridge);
 }
 
@@ -206,6 +193,17 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	}
 	bridge->mesh = mesh;
 	bridge->own_id = weft_overlay_id(weft_node_name(node));
+	bridge->boot_id = mesh->overlay.context.boot_id;
+	bridge->uid = geteuid();
+	bridge->endpoint.bridge = bridge;
+	bridge->hosts = (struct topic_hosts){.endpoint = &bridge->endpoint,
+					     .transport = &transport,
+					     .on_down = discard_outboxes};
+	bridge->review_item.run = start_reviews;
+	weft_timer_init(&bridge->review_timer, review, bridge);
+	topic_outbox_init(&bridge->broadcasts);
+	weft_list_init(&bridge->outboxes);
+	pthread_mutex_init(&bridge->lock, NULL);
 	rc = start(bridge, &full);
 	if (rc < 0) {
 		bridge_free(bridge);
@@ -216,9 +214,20 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	return 0;
 }
 
+static int authorize_shard(void *argument)
+{
+	struct topic_shard *shard = argument;
+	const struct topic_core *source = &shard->bridge->endpoint.core;
+
+	weft__topic_set_authorizer(topic_endpoint_core(&shard->endpoint), source->authorize, source->authorize_user);
+	return 0;
+}
+
 void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft_authorize_fn *authorize, void *user)
 {
 	weft__topic_set_authorizer(topic_endpoint_core(&bridge->endpoint), authorize, user);
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		weft_work_call(bridge->shards[i].endpoint.worker, authorize_shard, &bridge->shards[i]);
 }
 
 struct interest_survey {
@@ -232,10 +241,10 @@ static void survey_host(const struct weft_overlay_member *member, void *user)
 {
 	struct interest_survey *survey = user;
 	struct weft_topic_bridge *bridge = survey->bridge;
-	struct host *host = find(bridge, member->id);
+	struct topic_host *host = weft__topic_host_find(&bridge->hosts, member->id);
 	bool is_sample = member->is_neighbour && survey->neighbours < QUERIED_NEIGHBOURS, is_known;
 
-	if (!is_up(host))
+	if (!topic_host_is_up(host))
 		return;
 	is_known = host->peer.version != 0;
 	bridge->first_query_ns = bridge->first_query_ns ?: survey->now_ns;
@@ -273,25 +282,36 @@ void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready
 }
 
 /* Publishers keep what blocking readers lack. For the others, the bridge may have the only copy. */
-int weft_topic_bridge_hand_over(struct weft_topic_bridge *bridge)
+static int count_unpassed(void *argument)
 {
-	int rc = 0;
+	struct topic_endpoint *endpoint = argument;
+	int count = 0;
 
-	WEFT_LIST_FOR_EACH(at, &bridge->endpoint.core.streams) {
+	WEFT_LIST_FOR_EACH(at, &endpoint->core.streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 
-		if (!bridge->is_handing_over)
+		if (!endpoint->bridge->is_handing_over)
 			stream->hand_over_end = stream->next;
+		weft__topic_stream_flush(&endpoint->core, stream, stream->hand_over_end);
 		WEFT_LIST_FOR_EACH(link, &stream->readers) {
 			const struct topic_reader *reader = TOPIC_READER(link);
 
 			if (!reader->is_blocking && !reader->is_closing && !topic_is_gone(reader->peer) &&
 			    topic_max(reader->acked, reader->start) < stream->hand_over_end)
-				rc = -WEFT_EAGAIN;
+				count++;
 		}
 	}
+	return count;
+}
+
+int weft_topic_bridge_hand_over(struct weft_topic_bridge *bridge)
+{
+	int count = count_unpassed(&bridge->endpoint);
+
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		count += weft_work_call(bridge->shards[i].endpoint.worker, count_unpassed, &bridge->shards[i].endpoint);
 	bridge->is_handing_over = true;
-	return rc;
+	return count ? -WEFT_EAGAIN : 0;
 }
 
 void weft_topic_bridge_close(struct weft_topic_bridge **bridge)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Connections to the other sessions of the host, and the channel that carries their streams.
+ * Connections to the other sessions of the host, and the protocol's place on a worker.
  */
 #include "topic/endpoint.h"
 
-#include "topic/connection.h"
+#include "topic/bridge.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -60,7 +60,7 @@ static void remove_peer(struct connection *connection)
 	core->has_lost_bridge = true;
 }
 
-static void connection_close(struct connection *connection)
+void weft__topic_connection_close(struct connection *connection)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 
@@ -70,63 +70,25 @@ static void connection_close(struct connection *connection)
 				connection_free(CONNECTION(at));
 		remove_peer(connection);
 		weft_hash_table_remove(&endpoint->peers, &connection->by_incarnation);
-		weft_sender_close(&connection->sender);
+		for (unsigned int i = 0; i <= TOPIC_DATA_WORKERS_MAX; i++)
+			weft_sender_close(&connection->senders[i]);
+		if (endpoint->bridge && !endpoint->core.data_worker)
+			weft__topic_shards_session_end(connection);
 	}
 	connection_free(connection);
 }
 
-/* ---- the channel ---- */
-
-static void on_frame(struct weft_rx *rx, void *user)
+void weft__topic_connection_drain_and_close(struct connection *connection)
 {
-	struct topic_endpoint *endpoint = user;
-	struct connection *connection = rx->worker == endpoint->worker ? find(endpoint, rx->peer_incarnation) : NULL;
-	struct iovec data = {NULL, rx->len_bytes};
-	struct weft_loan *loan = NULL;
-	uint32_t uid;
-
-	/* Without its link the user is unknown, but a session that has ended may have left frames. */
-	if (!connection ||
-	    (weft_rx_uid(rx, &uid) == 0 ? !topic_is_user_of(&connection->peer, uid) : !connection->has_sent))
-		return;
-	connection->has_sent = true;
-	if (!rx->has_header) {
-		weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, rx->data, rx->len_bytes);
-		return;
-	}
-	if (weft_rx_keep(rx, &loan) == 0) /* else it is asked for again */
-		data.iov_base = weft_loan_data(loan);
-	weft__topic_receive_block(topic_endpoint_core(endpoint), &connection->peer, rx->tag, rx->immediate, data, loan);
-}
-
-static void drain_and_close(struct topic_endpoint *endpoint, struct connection *connection)
-{
+	struct topic_endpoint *endpoint = connection->endpoint;
 	ssize_t len;
 
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		while (CONNECTION(at)->first == connection && CONNECTION(at)->watch.fd >= 0 &&
 		       (len = weft__topic_domain_read(CONNECTION(at)->watch.fd, endpoint->input,
 						      sizeof endpoint->input)) > 0)
-			weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, endpoint->input,
-					    (size_t)len);
-	connection_close(connection);
-}
-
-static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
-{
-	struct topic_endpoint *endpoint = user;
-	struct connection *connection = peer->worker == endpoint->worker ? find(endpoint, peer->incarnation) : NULL;
-
-	if (!connection || event == WEFT_PEER_CAME || !connection->has_sent ||
-	    !topic_is_user_of(&connection->peer, peer->uid))
-		return;
-	/* If only the link broke, the senders reconnect. A closed sender may be that for our previous session. */
-	if (is_alive(connection)) {
-		connection->has_sent = false;
-		weft__topic_peer_resync(&endpoint->core, &connection->peer);
-		return;
-	}
-	drain_and_close(endpoint, connection);
+			weft__topic_local_receive(connection, endpoint->input, (size_t)len);
+	weft__topic_connection_close(connection);
 }
 
 /* ---- the sockets ---- */
@@ -147,7 +109,7 @@ static bool add_peer(struct connection *connection)
 	struct connection *previous = connection->peer.is_bridge ? find_dead_bridge(endpoint) : NULL;
 
 	if (previous)
-		drain_and_close(endpoint, previous);
+		weft__topic_connection_drain_and_close(previous);
 	if (!connection->peer.is_bridge || !endpoint->absent_bridge.is_away)
 		return weft__topic_peer_add(&endpoint->core, &connection->peer);
 	endpoint->core.has_lost_bridge = false;
@@ -162,6 +124,7 @@ static bool accept_hello(struct connection *connection, struct weft__decoder *in
 	uint64_t magic = weft__decode_uint(in, 4), incarnation = weft__decode_uint(in, 8);
 	struct connection *first = find(endpoint, incarnation);
 
+	connection->incarnation = incarnation;
 	connection->node_id = weft__decode_uint(in, 8);
 	connection->peer.is_bridge = weft__decode_uint(in, 1);
 	weft__decode_text(in, connection->name, sizeof connection->name);
@@ -176,11 +139,13 @@ static bool accept_hello(struct connection *connection, struct weft__decoder *in
 		return true;
 	}
 	if (first) /* it has opened a new session on the same node */
-		drain_and_close(endpoint, first);
+		weft__topic_connection_drain_and_close(first);
 	if (!add_peer(connection))
 		return false;
 	connection->first = connection;
 	weft_hash_table_insert(&endpoint->peers, &connection->by_incarnation, incarnation);
+	if (endpoint->bridge)
+		weft__topic_shards_session(connection);
 	return true;
 }
 
@@ -208,8 +173,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 	if (len < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (len > 0 && connection->first)
-		weft__topic_receive(topic_endpoint_core(endpoint), &connection->first->peer, endpoint->input,
-				    (size_t)len);
+		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
 	else if (len > 0 && !receive_hello(connection, (size_t)len))
 		len = 0;
 	if (len > 0)
@@ -217,7 +181,7 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 	else if (connection->has_sent)
 		hang_up(connection); /* on_peer follows its last frame */
 	else
-		connection_close(connection);
+		weft__topic_connection_close(connection);
 }
 
 /* Takes fd. slot: as in struct connection. */
@@ -338,6 +302,8 @@ int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone z
 	uint64_t now_ns = weft_worker_renew_now(endpoint->worker);
 
 	endpoint->core.grace_ns = opts->grace_ns;
+	if (zone == TOPIC_ZONE_LOCAL)
+		weft__topic_local_listen(endpoint);
 	if (opts->discovery_timeout_ns >= TOPIC_DISCOVERY_NS) /* else the program is in a hurry */
 		endpoint->bridge_deadline_ns = topic_after(now_ns, opts->grace_ns);
 	if (rc == 0)
@@ -362,6 +328,8 @@ static unsigned int poll_endpoint(void *user)
 	if (!topic_has_work(core) && weft_list_empty(&core->ready) && !endpoint->is_due)
 		return 0;
 	endpoint->is_due = false;
+	if (endpoint->prepare)
+		endpoint->prepare(endpoint);
 	if (core->is_interest_stale && !core->is_bridge)
 		weft__topic_snapshot_write(endpoint);
 	count = weft__topic_poll(topic_endpoint_core(endpoint));
@@ -390,7 +358,6 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 {
 	bool is_first = worker == weft_node_worker(node, 0);
 	struct weft_channel_opts opts;
-	uint64_t seed;
 	int rc = weft_worker_check_owner(worker, "weft_topics_open");
 
 	for (unsigned int i = 0; rc == 0 && weft_node_worker(node, 1) && weft_node_worker(node, i); i++)
@@ -404,8 +371,6 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 	opts.window_bytes = (size_t)64 << 30;
 	opts.tolerates_loss = true;
 	if (rc == 0)
-		rc = weft_random_system(&seed);
-	if (rc == 0)
 		rc = weft_channel_open(node, CHANNEL, &opts, &endpoint->channel);
 	if (rc < 0)
 		return rc;
@@ -413,6 +378,20 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 	endpoint->worker = worker;
 	snprintf(endpoint->name, sizeof endpoint->name, "%s%s%s", weft_node_name(node), is_first ? "" : "/",
 		 is_first ? "" : weft_worker_name(worker));
+	rc = weft__topic_endpoint_start(endpoint);
+	if (rc < 0)
+		weft_channel_close(&endpoint->channel);
+	return rc;
+}
+
+int weft__topic_endpoint_start(struct topic_endpoint *endpoint)
+{
+	struct weft_worker *worker = endpoint->worker;
+	uint64_t seed;
+	int rc = weft_random_system(&seed);
+
+	if (rc < 0)
+		return rc;
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++)
 		endpoint->listeners[zone] = (struct topic_listener){.endpoint = endpoint,
 								    .domain.fd = -1,
@@ -429,18 +408,16 @@ int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node 
 	weft_timer_init(&endpoint->listen_timer, maintain_listeners, endpoint);
 	endpoint->poller = (struct weft_poller){poll_endpoint, do_nothing, do_nothing, endpoint, {NULL, NULL}};
 	weft_worker_add_poller(worker, &endpoint->poller);
-	weft_channel_on_peer(endpoint->channel, on_peer, endpoint);
-	weft_channel_handle(endpoint->channel, on_frame, endpoint);
 	return 0;
 }
 
-void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
+void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 {
 	struct weft_list *link;
 
 	endpoint->is_closing = true;
 	while ((link = weft_list_pop_front(&endpoint->connections)))
-		connection_close(CONNECTION(link));
+		weft__topic_connection_close(CONNECTION(link));
 	if (endpoint->absent_bridge.is_away)
 		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
@@ -457,5 +434,10 @@ void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
 	weft_timer_cancel(endpoint->worker, &endpoint->startup_timer);
 	weft__topic_snapshot_close(endpoint);
 	weft_worker_remove_poller(endpoint->worker, &endpoint->poller);
+}
+
+void weft__topic_endpoint_close(struct topic_endpoint *endpoint)
+{
+	weft__topic_endpoint_stop(endpoint);
 	weft_channel_close(&endpoint->channel);
 }

@@ -32,6 +32,7 @@ struct topic_endpoint {
 	struct weft_node *node;
 	struct weft_worker *worker;
 	struct weft_channel *channel;
+	struct weft_topic_bridge *bridge; /* that it is part of; NULL in a session */
 	struct weft_poller poller;
 	struct weft_timer timer, discovery_timer, probe_timer, listen_timer, startup_timer;
 	enum topic_startup startup;
@@ -46,6 +47,8 @@ struct topic_endpoint {
 	unsigned int unanswered_count;   /* the same, without a time limit */
 	uint64_t bridge_deadline_ns;     /* of its discovery */
 	struct topic_peer absent_bridge; /* the state of a session's bridge, while is_away */
+	/* Runs before each poll of the protocol. May be NULL. */
+	void (*prepare)(struct topic_endpoint *endpoint);
 	/* Runs after each poll of the protocol, and while there is a subscription on core.ready. May be NULL. */
 	unsigned int (*deliver)(struct topic_endpoint *endpoint);
 	char name[2 * WEFT_NAME_MAX + 2]; /* of the worker, for senders */
@@ -56,6 +59,9 @@ struct topic_endpoint {
 /* Takes a zeroed endpoint. After an error there is nothing to close. */
 int weft__topic_endpoint_open(struct topic_endpoint *endpoint, struct weft_node *node, struct weft_worker *worker);
 void weft__topic_endpoint_close(struct topic_endpoint *endpoint);
+/* The same without the channel, for an endpoint whose node, worker and channel are set. */
+int weft__topic_endpoint_start(struct topic_endpoint *endpoint);
+void weft__topic_endpoint_stop(struct topic_endpoint *endpoint);
 /* Joins the domain of member, which may be NULL, as that zone. After -WEFT_EADDRINUSE it keeps trying. */
 int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone zone,
 			      const struct weft_topics_opts *opts, const char *member);

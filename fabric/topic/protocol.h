@@ -192,6 +192,8 @@ void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
 bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out);
 /* Counts and drops what is malformed. */
 void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes);
+void weft__topic_receive_body(struct topic_core *core, struct topic_peer *peer, const struct topic_header *header,
+			      struct weft__decoder *in);
 /* A block with its topic_block_word. Takes the loan that data is; without one it copies. data NULL: it could not be kept. */
 void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t word,
 			       struct iovec data, struct weft_loan *loan);
@@ -340,6 +342,16 @@ static inline bool topic_may_extend(const struct topic_stream *stream, uint32_t 
 {
 	return topic_queue_fits(&stream->queue, stream->next, count, len_bytes) &&
 	       !topic_trace_of(stream, stream->next);
+}
+
+static inline struct topic_header topic_decode_header(struct weft__decoder *in)
+{
+	uint64_t id = weft__decode_uint(in, 8), word = weft__decode_uint(in, 8);
+	const struct topic_header header = {id, word & ((UINT64_C(1) << TOPIC_TYPE_SHIFT) - 1),
+					    (unsigned int)(word >> TOPIC_TYPE_SHIFT)};
+
+	in->failed |= header.sequence > TOPIC_SEQUENCE_MAX;
+	return header;
 }
 
 /* Starts a frame in core->frame. */

@@ -16,7 +16,7 @@ int weft__topic_publisher_open(struct topic_core *core, const char *topic, struc
 		return rc;
 	(*out)->next = (*out)->floor = 1;
 	(*out)->opened_ns = core->now_ns;
-	(*out)->has_publisher = true;
+	(*out)->has_publisher = (*out)->is_lazy = true;
 	weft__topic_stream_match(core, *out);
 	return 0;
 }

@@ -35,7 +35,6 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	publisher->topics = topics;
 	publisher->opts = *opts;
 	publisher->stream->block_limit_ns = opts->block_limit_ns;
-	publisher->stream->is_lazy = !opts->block_limit_ns; /* which needs to see progress at once */
 	publisher->stream->history = opts->history;
 	publisher->stream->has_priority = opts->high_priority;
 	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,

@@ -243,7 +243,8 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 }
 
 /* The first buffer of a size takes a moment to allocate. Dropping frames meanwhile would have a whole window sent twice. */
-static void defer(struct topic_core *core, struct topic_stream *stream, const struct weft__decoder *frame)
+static void defer(struct topic_core *core, struct topic_stream *stream, const struct topic_header *header,
+		  const struct weft__decoder *body)
 {
 	struct weft__message_log *backlog = &stream->backlog;
 	size_t total_bytes = 0;
@@ -254,10 +255,10 @@ static void defer(struct topic_core *core, struct topic_stream *stream, const st
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		total_bytes += weft__log_bytes_from(&TOPIC_STREAM(at)->backlog, 0);
 	if (total_bytes < BACKLOG_BYTES && backlog->next - backlog->first < BACKLOG_FRAMES &&
-	    frame->left_bytes <= TOPIC_FRAME_MAX_BYTES)
-		copy = weft__log_append(backlog, frame->left_bytes, 0, 0);
+	    body->left_bytes <= TOPIC_FRAME_MAX_BYTES)
+		copy = weft__log_append(backlog, sizeof *header + body->left_bytes, 0, 0);
 	if (copy)
-		memcpy(copy, frame->next, frame->left_bytes);
+		memcpy(mempcpy(copy, header, sizeof *header), body->next, body->left_bytes);
 	else
 		stream->is_stalled = true;
 }
@@ -272,15 +273,13 @@ static bool receive_data(struct topic_core *core, struct topic_stream *stream, u
 	return receive_gap(core, stream, sequence, in);
 }
 
-static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in)
+static bool dispatch(struct topic_core *core, struct topic_peer *peer, const struct topic_header *header,
+		     struct weft__decoder *in)
 {
-	const struct weft__decoder frame = *in;
-	uint64_t id = weft__decode_uint(in, 8), word = weft__decode_uint(in, 8);
-	uint64_t type = word >> TOPIC_TYPE_SHIFT, sequence = word - (type << TOPIC_TYPE_SHIFT);
+	const struct weft__decoder body = *in;
+	uint64_t id = header->id, sequence = header->sequence, type = header->type;
 	struct topic_stream *stream;
 
-	if (in->failed || sequence > TOPIC_SEQUENCE_MAX)
-		return false;
 	switch (type) {
 	case TOPIC_BATCH:
 	case TOPIC_FRAGMENT:
@@ -289,7 +288,7 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 		if (stream && !stream->wanted_bytes && !receive_data(core, stream, type, sequence, in))
 			return false;
 		if (stream && stream->wanted_bytes) /* also if this very frame began the wait */
-			defer(core, stream, &frame);
+			defer(core, stream, header, &body);
 		return true;
 	case TOPIC_CLOSE:
 		stream = stream_from(core, peer, id, 0);
@@ -316,11 +315,20 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, struct we
 	}
 }
 
-void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes)
+void weft__topic_receive_body(struct topic_core *core, struct topic_peer *peer, const struct topic_header *header,
+			      struct weft__decoder *in)
 {
 	if (peer->missed_heartbeats)
 		weft__topic_peer_heard(core, peer);
-	core->malformed += !dispatch(core, peer, &(struct weft__decoder){.next = frame, .left_bytes = len_bytes});
+	core->malformed += in->failed || !dispatch(core, peer, header, in);
+}
+
+void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	struct weft__decoder in = {.next = frame, .left_bytes = len_bytes};
+	const struct topic_header header = topic_decode_header(&in);
+
+	weft__topic_receive_body(core, peer, &header, &in);
 }
 
 /* False without memory. */
@@ -399,8 +407,11 @@ static void retry_assembly(struct topic_core *core, struct topic_stream *stream)
 	stream->backlog = (struct weft__message_log){0};
 	for (uint64_t i = backlog.first; i < backlog.next; i++) {
 		const struct weft__log_entry *entry = weft__log_entry(&backlog, i);
+		struct weft__decoder in = {backlog.data + entry->offset, entry->len_bytes, false};
+		struct topic_header header;
 
-		weft__topic_receive(core, stream->upstream, backlog.data + entry->offset, entry->len_bytes);
+		memcpy(&header, weft__decode_bytes(&in, sizeof header), sizeof header);
+		weft__topic_receive_body(core, stream->upstream, &header, &in);
 	}
 	weft__log_clear(&backlog);
 }

@@ -120,6 +120,8 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	weft_list_push_back(&core->streams, &stream->link);
 	weft_list_push_back(&stream->node->streams, &stream->in_node);
 	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
+	if (core->on_stream)
+		core->on_stream(core, stream, true);
 	*out = stream;
 	return 0;
 }
@@ -136,6 +138,8 @@ void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next)
 
 static void stream_close(struct topic_core *core, struct topic_stream *stream)
 {
+	if (core->on_stream)
+		core->on_stream(core, stream, false);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		weft__topic_reader_close(TOPIC_READER(at));
 	weft__topic_stream_seek(stream, stream->next);

@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Sending to another session of the host: streams over the channel, control frames over its socket.
+ * The transport between the sessions of a host: streams over the channel, control frames over the socket.
  */
-#include "topic/connection.h"
+#include "topic/bridge.h"
+
+#include <stdio.h>
+
+/* ---- sending ---- */
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
 {
@@ -15,20 +19,30 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 		weft__topic_peer_resync(&connection->endpoint->core, &connection->peer);
 }
 
-static int open_sender(struct connection *connection)
+static int sender_for(const struct topic_route *route, struct weft_sender **out)
 {
+	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
+	struct weft_sender **sender = &connection->senders[route->data_worker];
 	struct topic_endpoint *endpoint = connection->endpoint;
+	char name[sizeof connection->name];
 	struct weft_sender_opts opts;
 	int rc;
 
-	if (connection->sender)
+	*out = *sender;
+	if (*sender)
 		return 0;
+	if (route->data_worker)
+		snprintf(name, sizeof name, "%.*s/" TOPIC_DATA_WORKER_NAME,
+			 (int)topic_min(strcspn(connection->name, "/"), WEFT_NAME_MAX), connection->name,
+			 route->data_worker - 1u);
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_sender_event;
 	opts.user = connection;
 	opts.wait_for_peer = true; /* a stopped process outlasts the handshake's timeout */
 	opts.peer_id = connection->node_id;
-	rc = weft_sender_open(endpoint->worker, endpoint->channel, connection->name, &opts, &connection->sender);
+	rc = weft_sender_open(endpoint->worker, endpoint->channel, route->data_worker ? name : connection->name, &opts,
+			      sender);
+	*out = *sender;
 	if (rc < 0 && rc != -WEFT_EAGAIN && !connection->has_failed) {
 		weft_log(WEFT_LOG_ERROR, "topic", "cannot send to process %d: %s", (int)connection->pid,
 			 weft_last_error());
@@ -37,27 +51,31 @@ static int open_sender(struct connection *connection)
 	return rc;
 }
 
-static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
+int weft__topic_local_send(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
-	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
-	int rc = open_sender(connection);
+	struct weft_sender *sender;
 
-	return rc < 0 ? rc : weft_send(connection->sender, frame, len_bytes);
+	return sender_for(route, &sender) ?: weft_send(sender, frame, len_bytes);
 }
 
-static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
+int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id, uint64_t word, struct weft_loan *loan)
 {
-	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
-	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = id, .immediate = word};
-	int rc = open_sender(connection);
+	const struct weft_send_opts how = {
+		.size = sizeof how, .has_header = true, .tag = id, .immediate = word, .partition_key = lane};
+	int rc;
 
-	if (rc < 0)
-		return rc;
 	weft_loan_share(loan);
-	rc = weft_send_loan(connection->sender, loan, &how);
+	rc = weft_send_loan(sender, loan, &how);
 	if (rc == -WEFT_EAGAIN)
 		weft_loan_release(loan);
 	return rc;
+}
+
+int weft__topic_local_send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
+{
+	struct weft_sender *sender;
+
+	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, id, word, loan);
 }
 
 static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
@@ -67,6 +85,80 @@ static int send_control(struct topic_peer *peer, const void *frame, size_t len_b
 	return fd < 0 || send(fd, frame, len_bytes, MSG_NOSIGNAL) >= 0 ? 0 : -WEFT_EAGAIN;
 }
 
-const struct topic_transport weft__topic_local_transport = {.send = send_frame,
+const struct topic_transport weft__topic_local_transport = {.send = weft__topic_local_send,
 							    .send_control = send_control,
-							    .send_loan = send_loan};
+							    .send_loan = weft__topic_local_send_loan};
+
+/* ---- receiving ---- */
+
+void weft__topic_local_receive(struct connection *connection, const void *frame, size_t len_bytes)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+
+	if (endpoint->bridge)
+		weft__topic_bridge_receive(endpoint, &connection->peer,
+					   (struct topic_peer_key){connection->incarnation, false}, frame, len_bytes);
+	else
+		weft__topic_receive(topic_endpoint_core(endpoint), &connection->peer, frame, len_bytes);
+}
+
+/* The channel's callbacks come on every worker of the node. NULL if that one has no endpoint, or no such session. */
+static struct connection *session_on(struct topic_endpoint *endpoint, const struct weft_worker *worker,
+				     uint64_t incarnation)
+{
+	struct topic_shard *shard;
+
+	if (worker == endpoint->worker)
+		return find(endpoint, incarnation);
+	shard = endpoint->bridge ? topic_shard_on(endpoint->bridge, worker) : NULL;
+	return shard && shard->is_running ? find(&shard->endpoint, incarnation) : NULL;
+}
+
+static void on_frame(struct weft_rx *rx, void *user)
+{
+	struct connection *connection = session_on(user, rx->worker, rx->peer_incarnation);
+	struct iovec data = {NULL, rx->len_bytes};
+	struct weft_loan *loan = NULL;
+	uint32_t uid;
+
+	/* Without its link the user is unknown, but a session that has ended may have left frames. */
+	if (!connection ||
+	    (weft_rx_uid(rx, &uid) == 0 ? !topic_is_user_of(&connection->peer, uid) : !connection->has_sent))
+		return;
+	connection->has_sent = true;
+	if (!rx->has_header) {
+		weft__topic_local_receive(connection, rx->data, rx->len_bytes);
+		return;
+	}
+	if (weft_rx_keep(rx, &loan) == 0) /* else it is asked for again */
+		data.iov_base = weft_loan_data(loan);
+	weft__topic_receive_block(topic_endpoint_core(connection->endpoint), &connection->peer, rx->tag, rx->immediate,
+				  data, loan);
+}
+
+static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
+{
+	struct connection *connection = session_on(user, peer->worker, peer->incarnation);
+
+	if (!connection || !topic_is_user_of(&connection->peer, peer->uid))
+		return;
+	if (event == WEFT_PEER_CAME)
+		connection->inbound_links++;
+	else if (connection->inbound_links)
+		connection->inbound_links--;
+	if (event == WEFT_PEER_CAME || !connection->has_sent)
+		return;
+	/* If only the link broke, the senders reconnect. A closed sender may be that for our previous session. */
+	if (connection->endpoint->core.data_worker ? !connection->has_ended : is_alive(connection)) {
+		connection->has_sent = connection->inbound_links;
+		weft__topic_peer_resync(&connection->endpoint->core, &connection->peer);
+	} else if (!connection->inbound_links) {
+		weft__topic_connection_drain_and_close(connection);
+	}
+}
+
+void weft__topic_local_listen(struct topic_endpoint *endpoint)
+{
+	weft_channel_on_peer(endpoint->channel, on_peer, endpoint);
+	weft_channel_handle(endpoint->channel, on_frame, endpoint);
+}

@@ -31,6 +31,7 @@
 #define TOPIC_ACK_BLOCKS 1u     /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_DATA_WORKERS_MAX 32u
+#define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
@@ -58,6 +59,11 @@ enum topic_frame_type {
 	TOPIC_TRACE,
 	TOPIC_STATUS,
 	TOPIC_CHANGES,
+};
+
+struct topic_header {
+	uint64_t id, sequence;
+	unsigned int type;
 };
 
 /* Peers of one zone reach each other directly, unless their users keep them apart. Only a bridge has several. */
@@ -329,7 +335,7 @@ struct topic_core {
 	uint64_t deadline_ns;       /* when to poll, though nothing is dirty */
 	uint64_t peers_deadline_ns;
 	uint64_t grace_ns;
-	uint8_t data_worker; /* that it runs on, as in topic_route */
+	uint8_t data_worker; /* that it runs on, as in topic_route. Not 0: it is a shard, and announces nothing */
 	bool is_incomplete;  /* a session that was there first has not told its interest */
 	bool is_discovering; /* not all peers are known, so publishers drop nothing */
 	bool is_bridge, is_interest_stale, is_interest_due, is_interest_blocked;
@@ -360,6 +366,8 @@ struct topic_core {
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);
 	/* Before a stream that was published here is freed. May be NULL. */
 	void (*on_finished)(struct topic_core *core, struct topic_stream *stream);
+	/* After a stream is opened, and before it is freed. May be NULL. */
+	void (*on_stream)(struct topic_core *core, struct topic_stream *stream, bool is_open);
 	weft_authorize_fn *authorize; /* of a bridge; may be NULL */
 	void *authorize_user;
 	uint64_t malformed;

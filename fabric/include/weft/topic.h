@@ -52,6 +52,12 @@ struct weft_topics_opts {
 	uint64_t linger_ns;
 	/* How long a weftd that restarts or is unreachable may hold publishers up. A session adopts its weftd's. Default 5 s */
 	uint64_t grace_ns;
+	/*
+	 * For a bridge: up to 32 workers of its node, attached as "data0", "data1" and so on, which other threads run until it
+	 * is closed. They carry the streams, over direct links where they can. Default none: the mesh carries all
+	 */
+	struct weft_worker *const *data_workers;
+	unsigned int data_worker_count;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -169,7 +175,7 @@ enum weft_topic_policy {
 /* A message, or a report of missed ones. Read-only. Fields may be added at the end. */
 struct weft_topic_message {
 	const char *topic;
-	const void *data; /* NULL in a report */
+	const void *data; /* NULL in a report. Up to 4 KiB it is not aligned */
 	size_t len_bytes;
 	uint64_t publisher;
 	uint64_t sequence; /* each publisher counts from 1 */
@@ -233,7 +239,8 @@ WEFT_API int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *
 				    const struct weft_topics_opts *opts, struct weft_topic_bridge **out);
 /*
  * Has the bridge ask authorize before it carries a publisher's messages from or to a session or a member; NULL allows all. It
- * applies to current publishers too, so call it again when its answers change. Keeps user. Thread: owner.
+ * applies to current publishers too, so call it again when its answers change. Data workers call it too. Keeps user.
+ * Thread: owner.
  */
 WEFT_API void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft_authorize_fn *authorize, void *user);
 /*
@@ -252,7 +259,7 @@ WEFT_API void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool
  * closing, with a time limit, since a subscriber may be stopped. Thread: owner.
  */
 WEFT_API int weft_topic_bridge_hand_over(struct weft_topic_bridge *bridge);
-/* Does not wait. Call it before closing the mesh. Sets *bridge to NULL. Thread: owner. */
+/* Waits for no peer. Call it before closing the mesh. Sets *bridge to NULL. Thread: owner. */
 WEFT_API void weft_topic_bridge_close(struct weft_topic_bridge **bridge);
 
 WEFT_END_DECLS

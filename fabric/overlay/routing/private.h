@@ -130,8 +130,6 @@ void weft__route_encode_header(struct weft__encoder *out, uint64_t source_boot_i
 /* False unless the path leads from the frame's sender to this member. */
 bool weft__route_decode_header(const struct weft__router *router, struct weft__overlay_frame *frame,
 			       struct weft__route_header *header);
-/* Whether frames may be sent straight to this member. */
-bool weft__route_may_use(const struct weft__router *router, uint64_t id);
 /* As weft__overlay_emit, or -WEFT_EUNREACHABLE if the member is not in the table. */
 int weft__route_emit(struct weft__router *router, uint64_t to, unsigned int type, const struct weft__encoder *fields,
 		     const void *payload, size_t len_bytes);

@@ -34,6 +34,8 @@ static int open_bridge(struct weftd_service *service)
 	opts.runtime_dir = setup->node.runtime_dir;
 	opts.allowed_uids = setup->node.allowed_uids;
 	opts.allowed_uid_count = setup->node.allowed_uid_count;
+	opts.data_workers = context->data_workers;
+	opts.data_worker_count = context->data_worker_count;
 	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);
 	authorize_topics(service);
 	if (rc == 0)

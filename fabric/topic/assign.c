@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Which shard has which stream, and the tasks that bring a shard what arrives elsewhere. A stream's first offer comes to the
+ * mesh's thread and goes to the shard with the fewest streams. Its acknowledgement names the data worker, so the rest comes there
+ * directly. Streams from version 0.1, which cannot address a data worker, stay on the mesh's thread.
+ */
+#include "topic/bridge.h"
+
+#define PENDING_MAX_BYTES ((size_t)64 << 20) /* beyond it, frames of streams are dropped and retransmitted */
+
+struct assignment {
+	struct weft_hash_node by_stream;
+	struct topic_shard *shard;
+	unsigned int holds; /* the stream, and the frames on their way to it */
+};
+
+static struct assignment *find_assignment(const struct weft_topic_bridge *bridge, uint64_t stream)
+{
+	struct weft_hash_node *node = weft_hash_table_first(&bridge->assignments, stream);
+
+	return node ? WEFT_CONTAINER_OF(node, struct assignment, by_stream) : NULL;
+}
+
+static struct assignment *assign(struct weft_topic_bridge *bridge, uint64_t stream, struct topic_shard *shard)
+{
+	struct assignment *assignment;
+
+	if (!weft_hash_table_reserve(&bridge->assignments, bridge->assignments.count + 1))
+		return NULL;
+	assignment = calloc(1, sizeof *assignment);
+	if (!assignment)
+		return NULL;
+	assignment->shard = shard ?: bridge->shards;
+	for (unsigned int i = 1; !shard && i < bridge->shard_count; i++)
+		if (bridge->shards[i].assigned < assignment->shard->assigned)
+			assignment->shard = &bridge->shards[i];
+	assignment->shard->assigned++;
+	if (!bridge->assignments.count)
+		weft_work_post(bridge->endpoint.worker, &bridge->review_item, 1);
+	weft_hash_table_insert(&bridge->assignments, &assignment->by_stream, stream);
+	return assignment;
+}
+
+/* The stream's shard, or NULL. If it has none and may_assign, that is the preferred one, or without one the least busy. */
+static struct topic_shard *hold(struct weft_topic_bridge *bridge, uint64_t stream, bool may_assign,
+				struct topic_shard *preferred)
+{
+	struct assignment *assignment;
+
+	pthread_mutex_lock(&bridge->lock);
+	assignment = find_assignment(bridge, stream);
+	if (!assignment && may_assign)
+		assignment = assign(bridge, stream, preferred);
+	if (assignment)
+		assignment->holds++;
+	pthread_mutex_unlock(&bridge->lock);
+	return assignment ? assignment->shard : NULL;
+}
+
+static void release(struct weft_topic_bridge *bridge, uint64_t stream)
+{
+	struct assignment *assignment;
+
+	pthread_mutex_lock(&bridge->lock);
+	assignment = find_assignment(bridge, stream);
+	WEFT_ASSERT(assignment && assignment->holds);
+	if (--assignment->holds == 0) {
+		assignment->shard->assigned--;
+		weft_hash_table_remove(&bridge->assignments, &assignment->by_stream);
+		free(assignment);
+	}
+	pthread_mutex_unlock(&bridge->lock);
+}
+
+/* Streams on different lanes do not queue behind each other for a link. */
+void weft__topic_shard_on_stream(struct topic_core *core, struct topic_stream *stream, bool is_open)
+{
+	struct topic_shard *shard = WEFT_CONTAINER_OF(core, struct topic_shard, endpoint.core);
+	const struct topic_shard *owner;
+
+	if (!is_open) {
+		shard->lane_streams[stream->lane]--;
+		release(shard->bridge, stream->id);
+		return;
+	}
+	owner = hold(shard->bridge, stream->id, false, NULL);
+	WEFT_ASSERT(owner == shard); /* the offer holds it */
+	stream->lane = 1;
+	for (uint8_t lane = 2; lane < TOPIC_LANES; lane++)
+		if (shard->lane_streams[lane] < shard->lane_streams[stream->lane])
+			stream->lane = lane;
+	shard->lane_streams[stream->lane]++;
+}
+
+/* ---- tasks ---- */
+
+struct topic_task *weft__topic_task_new(const struct topic_task *task, const void *data, size_t len_bytes)
+{
+	struct topic_task *copy = malloc(sizeof *copy + len_bytes);
+
+	if (!copy)
+		return NULL;
+	*copy = *task;
+	copy->len_bytes = len_bytes;
+	if (len_bytes)
+		memcpy(copy->data, data, len_bytes);
+	return copy;
+}
+
+static void run_task(struct weft_work_item *item, unsigned int events)
+{
+	struct topic_task *task = WEFT_CONTAINER_OF(item, struct topic_task, item);
+	struct topic_shard *shard = task->shard;
+
+	(void)events;
+	atomic_fetch_sub(&shard->pending_bytes, sizeof *task + task->len_bytes);
+	if (shard->is_running)
+		task->run(shard, task);
+	if (task->is_assigned)
+		release(shard->bridge, task->header.id);
+	free(task);
+}
+
+void weft__topic_task_post(struct topic_task *task)
+{
+	struct topic_shard *shard = task->shard;
+
+	task->item = (struct weft_work_item){.run = run_task, .group = shard};
+	atomic_fetch_add(&shard->pending_bytes, sizeof *task + task->len_bytes);
+	weft_work_post(shard->endpoint.worker, &task->item, 1);
+}
+
+bool weft__topic_task_post_all(struct weft_topic_bridge *bridge, const struct topic_task *task, const void *data,
+			       size_t len_bytes)
+{
+	bool has_all = true;
+
+	for (unsigned int i = 0; i < bridge->shard_count; i++) {
+		struct topic_task *copy = weft__topic_task_new(task, data, len_bytes);
+
+		has_all &= copy != NULL;
+		if (!copy)
+			continue;
+		copy->shard = &bridge->shards[i];
+		weft__topic_task_post(copy);
+	}
+	return has_all;
+}
+
+void weft__topic_tasks_run(struct topic_shard *shard)
+{
+	size_t left_bytes = atomic_load(&shard->pending_bytes); /* a bound, since more may keep coming */
+	struct weft_work_item *item;
+	unsigned int events;
+
+	while (left_bytes && (item = weft_work_take(shard->endpoint.worker, shard, &events))) {
+		const struct topic_task *task = WEFT_CONTAINER_OF(item, struct topic_task, item);
+
+		left_bytes -= topic_min(left_bytes, sizeof *task + task->len_bytes);
+		run_task(item, events);
+	}
+}
+
+/* ---- frames ---- */
+
+static void receive_posted(struct topic_shard *shard, const struct topic_task *task)
+{
+	struct topic_host *host = task->peer.is_host ? weft__topic_host_find(&shard->hosts, task->peer.id) : NULL;
+	struct connection *session = task->peer.is_host ? NULL : find(&shard->endpoint, task->peer.id);
+
+	if (session || topic_host_is_up(host))
+		weft__topic_receive_body(topic_endpoint_core(&shard->endpoint), session ? &session->peer : &host->peer,
+					 &task->header, &(struct weft__decoder){task->data, task->len_bytes, false});
+}
+
+/* False: no shard has the stream, or is to have it. own: the shard that the frame came to, or NULL. */
+static bool pass_on(struct weft_topic_bridge *bridge, struct topic_shard *own, struct topic_task task, bool may_assign,
+		    const struct weft__decoder *body)
+{
+	struct topic_task *copy = NULL;
+
+	task.shard = hold(bridge, task.header.id, may_assign, own);
+	task.is_assigned = true;
+	if (!task.shard)
+		return may_assign;
+	if (atomic_load(&task.shard->pending_bytes) < PENDING_MAX_BYTES)
+		copy = weft__topic_task_new(&task, body->next, body->left_bytes);
+	if (copy)
+		weft__topic_task_post(copy);
+	else
+		release(bridge, task.header.id);
+	return true;
+}
+
+void weft__topic_bridge_receive(struct topic_endpoint *endpoint, struct topic_peer *peer, struct topic_peer_key key,
+				const void *frame, size_t len_bytes)
+{
+	struct weft_topic_bridge *bridge = endpoint->bridge;
+	struct topic_core *core = topic_endpoint_core(endpoint);
+	struct topic_shard *own = core->data_worker ? TOPIC_SHARD(endpoint) : NULL;
+	struct weft__decoder in = {.next = frame, .left_bytes = len_bytes};
+	const struct topic_header header = topic_decode_header(&in);
+	const struct topic_task task = {.run = receive_posted, .peer = key, .header = header};
+	struct topic_offer offer;
+
+	if (in.failed || len_bytes > TOPIC_FRAME_MAX_BYTES) {
+		core->malformed++;
+		return;
+	}
+	if (header.type == TOPIC_INTEREST || header.type == TOPIC_CHANGES || header.type == TOPIC_STATUS) {
+		if (own) /* these come only through the mesh's thread, so that all shards see them in one order */
+			return;
+		if (!weft__topic_task_post_all(bridge, &task, in.next, in.left_bytes))
+			peer->is_query_due = core->is_interest_due = true;
+	} else if (bridge->shard_count && !weft__topic_stream_find(core, header.id)) {
+		struct weft__decoder body = in;
+		bool may_assign = header.type == TOPIC_OFFER && (own || (weft__topic_offer_decode(&body, &offer) &&
+									 offer.flags & TOPIC_OFFER_BLOCKS));
+
+		if (pass_on(bridge, own, task, may_assign, &in))
+			return;
+	}
+	weft__topic_receive_body(core, peer, &header, &in);
+}

@@ -1,0 +1,205 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The parts of a bridge. The mesh's thread meets sessions and hosts, and exchanges interest with them. Each data worker runs a
+ * shard: another instance of the protocol, which is told the same about all peers, announces nothing, and carries some of the
+ * streams. The threads share only the table of assignments, and otherwise post tasks to each other.
+ */
+#ifndef WEFT_TOPIC_BRIDGE_H
+#define WEFT_TOPIC_BRIDGE_H
+
+#include "topic/connection.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <weft/mesh.h>
+
+#define TOPIC_LANES WEFT_CHANNEL_LANES_MAX
+#define TOPIC_PLACEMENTS 32u
+#define TOPIC_ADDRESSES_BYTES 256u
+
+enum topic_reach {
+	TOPIC_REACH_ROUTED,
+	TOPIC_REACH_DIRECT, /* the topology allows a link to it */
+	TOPIC_REACH_EXCLUDED,
+};
+
+/* Frames of the shards that wait for room in the router. */
+struct topic_outbox {
+	struct weft_list tasks;
+	struct weft_list link; /* the bridge's list of those that have any */
+};
+
+struct topic_host {
+	struct topic_peer peer;
+	struct topic_hosts *table;
+	struct weft_hash_node by_id;
+	uint64_t id, boot_id;
+	bool is_added; /* the protocol knows the peer */
+	enum topic_reach reach;
+	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
+
+	/* On the mesh's thread. */
+	uint64_t queried_ns;             /* for its interest, while catching up; 0: not yet */
+	struct topic_outbox outboxes[2]; /* by priority */
+
+	/* In a shard. */
+	struct weft_list links;
+	uint64_t incarnation;   /* of its node; 0: it has sent nothing directly */
+	size_t routed_bytes[2]; /* on their way to its outboxes, or in them */
+};
+
+struct topic_hosts {
+	struct weft_hash_table by_id;
+	struct topic_endpoint *endpoint;
+	const struct topic_transport *transport;
+	void (*on_down)(struct topic_host *host); /* before it is suspended or freed */
+};
+
+/* A large message that is arriving in its loan. */
+struct topic_placement {
+	struct topic_shard *shard;
+	struct weft_loan *loan; /* NULL: the slot is free */
+	uint64_t host;
+};
+
+struct topic_shard {
+	struct weft_topic_bridge *bridge;
+	struct topic_hosts hosts;
+	_Atomic size_t pending_bytes; /* of the tasks that were posted to it */
+	unsigned int assigned;        /* streams, under the bridge's lock */
+	unsigned int lane_streams[TOPIC_LANES];
+	size_t broadcast_bytes, control_bytes; /* as routed_bytes */
+	bool is_running;
+	struct topic_placement placements[TOPIC_PLACEMENTS];
+	struct topic_endpoint endpoint;
+};
+
+struct weft_topic_bridge {
+	struct weft_mesh *mesh;
+	struct topic_hosts hosts;
+	uint64_t own_id, boot_id;
+	uint32_t uid;
+	uint64_t first_query_ns;
+	bool is_handing_over;
+	bool is_incomplete; /* as the shards were told */
+
+	struct topic_shard *shards;
+	unsigned int shard_count;
+	struct weft_channel *channels[2]; /* between hosts, by priority */
+	pthread_mutex_t lock;
+	struct weft_hash_table assignments; /* under the lock */
+	struct weft_work_item review_item;  /* of the hosts' reach */
+	struct weft_timer review_timer;
+	struct topic_outbox broadcasts;
+	struct weft_list outboxes;
+
+	struct topic_endpoint endpoint;
+};
+
+/* A peer, in a form that holds on every thread. */
+struct topic_peer_key {
+	uint64_t id; /* of a host, or a session's incarnation */
+	bool is_host;
+};
+
+struct topic_task;
+typedef void topic_task_fn(struct topic_shard *shard, const struct topic_task *task);
+
+struct topic_task {
+	struct weft_work_item item;
+	struct weft_list link; /* in an outbox */
+	struct topic_shard *shard;
+	topic_task_fn *run;
+	struct topic_peer_key peer;
+	uint64_t value;
+	struct topic_header header; /* of a received frame, whose body is data */
+	bool is_assigned;           /* it holds the assignment of that frame's stream */
+	bool has_priority;
+	size_t len_bytes;
+	_Alignas(8) uint8_t data[];
+};
+
+/* ---- hosts.c ---- */
+
+struct topic_host *weft__topic_host_find(const struct topic_hosts *hosts, uint64_t id);
+/* NULL without memory. */
+struct topic_host *weft__topic_host_add(struct topic_hosts *hosts, uint64_t id);
+/* Follows the member table. */
+void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member);
+void weft__topic_hosts_clear(struct topic_hosts *hosts);
+
+/* ---- shard.c, on the mesh's thread ---- */
+
+/* Call close even after an error. */
+int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker *const *workers, unsigned int count);
+/* They drop all state, and post nothing more. */
+void weft__topic_shards_stop(struct weft_topic_bridge *bridge);
+/* After the channels have closed. */
+void weft__topic_shards_close(struct weft_topic_bridge *bridge);
+void weft__topic_shards_member(struct weft_topic_bridge *bridge, const struct weft_overlay_member *member);
+void weft__topic_shards_reach(struct weft_topic_bridge *bridge, const struct topic_host *host);
+void weft__topic_shards_resync(struct weft_topic_bridge *bridge, const struct topic_host *host);
+/* A session has said hello, or has ended. */
+void weft__topic_shards_session(const struct connection *connection);
+void weft__topic_shards_session_end(const struct connection *connection);
+
+/* ---- assign.c, on any of the bridge's threads ---- */
+
+/* A copy of the task and its data. NULL without memory. */
+struct topic_task *weft__topic_task_new(const struct topic_task *task, const void *data, size_t len_bytes);
+/* Takes the task, and runs it on its shard. */
+void weft__topic_task_post(struct topic_task *task);
+/* Posts a copy to each shard. False: one had no memory. */
+bool weft__topic_task_post_all(struct weft_topic_bridge *bridge, const struct topic_task *task, const void *data,
+			       size_t len_bytes);
+/* On the shard's thread: runs the tasks that are pending. */
+void weft__topic_tasks_run(struct topic_shard *shard);
+/* Hands a frame to the protocol of that endpoint, or to the shard that has its stream. */
+void weft__topic_bridge_receive(struct topic_endpoint *endpoint, struct topic_peer *peer, struct topic_peer_key key,
+				const void *frame, size_t len_bytes);
+/* A shard has opened or closes a stream. */
+void weft__topic_shard_on_stream(struct topic_core *core, struct topic_stream *stream, bool is_open);
+
+/* ---- routed.c ---- */
+
+/* On a shard: these pass the frame to the mesh's thread, which has the router and the sessions' sockets. -WEFT_EAGAIN. */
+topic_send_fn weft__topic_routed_send, weft__topic_routed_broadcast;
+int weft__topic_routed_control(struct topic_peer *peer, const void *frame, size_t len_bytes);
+/* On the mesh's thread. Errors as weft_mesh_send. */
+int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes);
+void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge);
+void weft__topic_outbox_discard(struct topic_outbox *outbox);
+
+/* ---- direct.c ---- */
+
+extern const struct topic_transport weft__topic_direct_transport;
+int weft__topic_direct_open(struct weft_topic_bridge *bridge);
+/* Starts to receive, once the shards are there. */
+void weft__topic_direct_listen(struct weft_topic_bridge *bridge);
+void weft__topic_direct_disconnect(struct topic_host *host);
+
+#define TOPIC_HOST(at) WEFT_CONTAINER_OF(at, struct topic_host, peer)
+#define TOPIC_SHARD(at) WEFT_CONTAINER_OF(at, struct topic_shard, endpoint)
+
+static inline bool topic_host_is_up(const struct topic_host *host)
+{
+	return host && host->is_added && !host->peer.is_away;
+}
+
+static inline void topic_outbox_init(struct topic_outbox *outbox)
+{
+	weft_list_init(&outbox->tasks);
+	weft_list_init(&outbox->link);
+}
+
+/* NULL if the worker runs none. */
+static inline struct topic_shard *topic_shard_on(const struct weft_topic_bridge *bridge,
+						 const struct weft_worker *worker)
+{
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		if (bridge->shards[i].endpoint.worker == worker)
+			return &bridge->shards[i];
+	return NULL;
+}
+
+#endif

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Channels between the data workers of two hosts. Blocks go to the network where they lie. While a link cannot be had, frames
+ * take the router instead, and the protocol repairs what is lost or reordered by the change.
+ */
+#include "topic/bridge.h"
+
+#include <stdio.h>
+
+#define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
+#define FRAME_WORD UINT64_MAX               /* in place of a block's word; the tag is then the sender's boot id */
+#define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
+#define BACKOFF_MIN_NS UINT64_C(1000000000)
+#define BACKOFF_MAX_NS UINT64_C(30000000000)
+
+struct direct_link {
+	struct weft_list link;
+	struct topic_host *host;
+	struct weft_sender *sender;
+	uint8_t data_worker;
+	bool has_priority;
+	uint64_t wait_until_ns, retry_ns;
+	uint64_t backoff_ns; /* 0: the last attempt has not failed */
+};
+
+#define DIRECT_LINK(at) WEFT_CONTAINER_OF(at, struct direct_link, link)
+
+/* ---- sending ---- */
+
+static void fail(struct direct_link *link, uint64_t now_ns)
+{
+	weft_sender_close(&link->sender);
+	link->backoff_ns = topic_min(topic_max(2 * link->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
+	link->retry_ns = now_ns + link->backoff_ns;
+}
+
+static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct direct_link *link = user;
+	struct topic_core *core = topic_endpoint_core(link->host->table->endpoint);
+
+	(void)sender, (void)cause;
+	if (event == WEFT_SENDER_READY)
+		link->backoff_ns = 0;
+	else if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
+		fail(link, core->now_ns);
+	if (event == WEFT_SENDER_LOST)
+		weft__topic_peer_resync(core, &link->host->peer);
+	weft__topic_writable(core);
+}
+
+static void open_sender(struct direct_link *link, uint64_t now_ns)
+{
+	const struct topic_host *host = link->host;
+	const struct topic_endpoint *endpoint = host->table->endpoint;
+	struct weft_sender_opts opts = {.size = sizeof opts, .on_event = on_sender_event, .user = link};
+	char name[2 * WEFT_NAME_MAX + 2];
+
+	snprintf(name, sizeof name, "%s/" TOPIC_DATA_WORKER_NAME, host->name, link->data_worker - 1u);
+	if (*host->addresses) {
+		opts.addresses = host->addresses;
+		opts.peer_id = WEFT_ANY_PEER_ID;
+		opts.inbound_incarnation = host->incarnation;
+	}
+	link->wait_until_ns = link->backoff_ns ? 0 : now_ns + CONNECT_NS;
+	if (weft_sender_open(endpoint->worker, endpoint->bridge->channels[link->has_priority], name, &opts,
+			     &link->sender) < 0)
+		fail(link, now_ns);
+}
+
+/* NULL without memory. */
+static struct direct_link *link_for(const struct topic_route *route)
+{
+	struct topic_host *host = TOPIC_HOST(route->peer);
+	struct direct_link *link;
+
+	WEFT_LIST_FOR_EACH(at, &host->links)
+		if (DIRECT_LINK(at)->data_worker == route->data_worker &&
+		    DIRECT_LINK(at)->has_priority == route->has_priority)
+			return DIRECT_LINK(at);
+	link = malloc(sizeof *link);
+	if (!link)
+		return NULL;
+	*link = (struct direct_link){.host = host,
+				     .data_worker = route->data_worker,
+				     .has_priority = route->has_priority};
+	weft_list_push_back(&host->links, &link->link);
+	return link;
+}
+
+/* -WEFT_EAGAIN: it is connecting. -WEFT_ENOTSUP: use the router. */
+static int sender_for(const struct topic_route *route, struct weft_sender **out)
+{
+	const struct topic_host *host = TOPIC_HOST(route->peer);
+	uint64_t now_ns = host->table->endpoint->core.now_ns;
+	struct direct_link *link = route->data_worker && host->reach == TOPIC_REACH_DIRECT ? link_for(route) : NULL;
+
+	if (link && !link->sender && now_ns >= link->retry_ns)
+		open_sender(link, now_ns);
+	if (!link || !link->sender)
+		return -WEFT_ENOTSUP;
+	*out = link->sender;
+	if (weft_sender_status(link->sender) == 0)
+		return 0;
+	return now_ns < link->wait_until_ns ? -WEFT_EAGAIN : -WEFT_ENOTSUP;
+}
+
+static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .flags = WEFT_MORE,
+					   .has_header = true,
+					   .tag = TOPIC_HOST(route->peer)->table->endpoint->bridge->boot_id,
+					   .immediate = FRAME_WORD,
+					   .partition_key = route->lane};
+	struct weft_sender *sender;
+	int rc = sender_for(route, &sender);
+
+	if (rc == -WEFT_ENOTSUP)
+		return weft__topic_routed_send(route, frame, len_bytes);
+	return rc ?: weft_send_with(sender, frame, len_bytes, &how);
+}
+
+static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	return weft__topic_routed_send(&(struct topic_route){.peer = peer}, frame, len_bytes);
+}
+
+static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
+{
+	struct weft_sender *sender;
+	int rc = weft_loan_len(loan) <= MESSAGE_MAX_BYTES ? sender_for(route, &sender) : -WEFT_ENOTSUP;
+
+	if (rc == 0)
+		rc = weft__topic_lend(sender, route->lane, id, word, loan);
+	return rc == -WEFT_ENOMEM ? -WEFT_ENOTSUP : rc; /* fragments need no buffer of its size */
+}
+
+const struct topic_transport weft__topic_direct_transport = {.send = send_frame,
+							     .send_control = send_control,
+							     .send_loan = send_loan,
+							     .broadcast = weft__topic_routed_broadcast};
+
+void weft__topic_direct_disconnect(struct topic_host *host)
+{
+	struct weft_list *at;
+
+	while ((at = weft_list_pop_front(&host->links))) {
+		weft_sender_close(&DIRECT_LINK(at)->sender);
+		free(DIRECT_LINK(at));
+	}
+	host->incarnation = 0;
+}
+
+/* ---- receiving ---- */
+
+static struct topic_host *admitted(struct topic_shard *shard, uint64_t id)
+{
+	struct topic_host *host = shard->is_running ? weft__topic_host_find(&shard->hosts, id) : NULL;
+
+	return topic_host_is_up(host) && host->reach != TOPIC_REACH_EXCLUDED ? host : NULL;
+}
+
+/* As in the mesh, other users of this host may use the node but cannot be members. */
+static struct topic_host *sender_of(struct topic_shard *shard, const struct weft_rx *rx)
+{
+	uint32_t uid;
+
+	if (!shard || !rx->has_header || weft_rx_uid(rx, &uid) < 0 ||
+	    (uid != UINT32_MAX && uid != 0 && uid != shard->bridge->uid))
+		return NULL;
+	return admitted(shard, weft_overlay_id(rx->peer));
+}
+
+/*
+ * A block is copied, since a kept one would use the lane's window, and could not be lent to subscribers. It needs no boot id:
+ * unlike an acknowledgement, it means the same whichever process of that host has sent it.
+ */
+static void on_message(struct weft_rx *rx, void *user)
+{
+	struct topic_shard *shard = topic_shard_on(user, rx->worker);
+	struct topic_host *host = sender_of(shard, rx);
+
+	if (host && rx->immediate != FRAME_WORD) {
+		weft__topic_receive_block(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, rx->immediate,
+					  (struct iovec){(void *)(uintptr_t)rx->data, rx->len_bytes}, NULL);
+	} else if (host && rx->tag == host->boot_id) {
+		host->incarnation = rx->peer_incarnation;
+		weft__topic_bridge_receive(&shard->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
+					   rx->data, rx->len_bytes);
+	}
+}
+
+static void on_placed(struct weft_op *op, int status, const struct weft_received *received, void *user)
+{
+	struct topic_placement *slot = user;
+	struct topic_host *host = status == 0 ? admitted(slot->shard, slot->host) : NULL;
+	struct weft_loan *loan = slot->loan;
+
+	(void)op;
+	slot->loan = NULL;
+	if (host)
+		weft__topic_receive_block(topic_endpoint_core(&slot->shard->endpoint), &host->peer, received->tag,
+					  received->immediate,
+					  (struct iovec){weft_loan_data(loan), weft_loan_len(loan)}, loan);
+	else
+		weft_loan_release(loan);
+}
+
+/* A large message goes from its packets into the loan that subscribers borrow. One that is whole would be placed out of order. */
+static int place(const struct weft_rx *rx, size_t total_bytes, struct weft_placement *out, void *user)
+{
+	struct topic_shard *shard = rx->len_bytes < total_bytes ? topic_shard_on(user, rx->worker) : NULL;
+	const struct topic_host *host = sender_of(shard, rx);
+
+	if (!host || rx->immediate == FRAME_WORD)
+		return -WEFT_EAGAIN;
+	for (struct topic_placement *slot = shard->placements; slot < shard->placements + TOPIC_PLACEMENTS; slot++) {
+		if (slot->loan)
+			continue;
+		if (weft_loan_get(rx->worker, total_bytes, &slot->loan) < 0)
+			break;
+		slot->shard = shard;
+		slot->host = host->id;
+		*out = (struct weft_placement){.buffer = weft_loan_data(slot->loan), .done = on_placed, .user = slot};
+		return 0;
+	}
+	return -WEFT_EAGAIN;
+}
+
+int weft__topic_direct_open(struct weft_topic_bridge *bridge)
+{
+	struct weft_channel_opts opts;
+	int rc;
+
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.lanes = TOPIC_LANES;
+	opts.max_message_bytes = MESSAGE_MAX_BYTES;
+	opts.tolerates_loss = true;
+	rc = weft_channel_open(bridge->endpoint.node, "weft.topic.hosts", &opts, &bridge->channels[0]);
+	opts.priority = WEFT_PRIORITY_HIGH;
+	return rc ?: weft_channel_open(bridge->endpoint.node, "weft.topic.priority", &opts, &bridge->channels[1]);
+}
+
+void weft__topic_direct_listen(struct weft_topic_bridge *bridge)
+{
+	for (unsigned int i = 0; i < 2; i++) {
+		weft_channel_place(bridge->channels[i], place, bridge);
+		weft_channel_handle(bridge->channels[i], on_message, bridge);
+	}
+}

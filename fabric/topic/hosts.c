@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The other members, as peers of the protocol.
+ */
+#include "topic/bridge.h"
+
+#include <stdio.h>
+
+#define NO_MEMORY "no memory for a member; topics do not reach it"
+
+struct topic_host *weft__topic_host_find(const struct topic_hosts *hosts, uint64_t id)
+{
+	struct weft_hash_node *node = weft_hash_table_first(&hosts->by_id, id);
+
+	return node ? WEFT_CONTAINER_OF(node, struct topic_host, by_id) : NULL;
+}
+
+struct topic_host *weft__topic_host_add(struct topic_hosts *hosts, uint64_t id)
+{
+	struct topic_host *host = weft__topic_host_find(hosts, id);
+
+	if (host)
+		return host;
+	host = malloc(sizeof *host);
+	if (!host || !weft_hash_table_reserve(&hosts->by_id, hosts->by_id.count + 1)) {
+		weft_log(WEFT_LOG_ERROR, "topic", NO_MEMORY);
+		free(host);
+		return NULL;
+	}
+	*host = (struct topic_host){.peer = {.transport = hosts->transport, .zone = TOPIC_ZONE_HOSTS},
+				    .table = hosts,
+				    .id = id};
+	topic_outbox_init(&host->outboxes[0]);
+	topic_outbox_init(&host->outboxes[1]);
+	weft_list_init(&host->links);
+	weft_hash_table_insert(&hosts->by_id, &host->by_id, id);
+	return host;
+}
+
+static void host_free(struct weft_hash_node *node)
+{
+	struct topic_host *host = WEFT_CONTAINER_OF(node, struct topic_host, by_id);
+
+	host->table->on_down(host);
+	if (host->is_added)
+		weft__topic_peer_remove(topic_endpoint_core(host->table->endpoint), &host->peer);
+	free(host);
+}
+
+void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member)
+{
+	struct topic_core *core = topic_endpoint_core(hosts->endpoint);
+	struct topic_host *host = weft__topic_host_add(hosts, member->id);
+	bool is_live = member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
+
+	if (!host)
+		return;
+	if (member->reason == WEFT_OVERLAY_EXPIRED) {
+		weft_hash_table_remove(&hosts->by_id, &host->by_id);
+		host_free(&host->by_id);
+		return;
+	}
+	if (host->is_added && (!is_live || host->boot_id != member->boot_id)) {
+		hosts->on_down(host);
+		weft__topic_peer_suspend(core, &host->peer);
+	}
+	snprintf(host->addresses, sizeof host->addresses, "%s", member->addresses);
+	if (!is_live || topic_host_is_up(host))
+		return;
+	snprintf(host->name, sizeof host->name, "%s", member->name);
+	host->peer.member = host->name;
+	if (host->is_added)
+		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);
+	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))
+		weft_log(WEFT_LOG_ERROR, "topic", NO_MEMORY);
+	host->boot_id = member->boot_id;
+}
+
+void weft__topic_hosts_clear(struct topic_hosts *hosts)
+{
+	weft_hash_table_fini(&hosts->by_id, host_free);
+}

@@ -1,0 +1,182 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Frames that a shard sends through the mesh's thread: to the router, to the broadcast tree, or to a session's socket. Each task
+ * returns to its shard once it has left, which limits how many can wait.
+ */
+#include "mesh/mesh.h"
+#include "topic/bridge.h"
+
+#define CREDIT_BYTES (256u << 10)
+#define CONTROL_CREDIT_BYTES (16u << 20) /* for all sessions; these never wait in an outbox */
+
+int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes)
+{
+	struct weft_mesh *mesh = host->table->endpoint->bridge->mesh;
+
+	return (has_priority ? weft__mesh_send_priority : weft_mesh_send)(mesh, host->id, WEFT__MESH_TOPICS, frame,
+									  len_bytes);
+}
+
+/* ---- on the mesh's thread ---- */
+
+static struct topic_task *task_of(struct weft_work_item *item)
+{
+	return WEFT_CONTAINER_OF(item, struct topic_task, item);
+}
+
+/* NULL if the host that the frame was meant for is not up. */
+static struct topic_host *host_of(const struct topic_task *task)
+{
+	struct topic_host *host = weft__topic_host_find(&task->shard->bridge->hosts, task->peer.id);
+
+	return topic_host_is_up(host) && host->boot_id == task->value ? host : NULL;
+}
+
+/* After any other error than a full router, a heartbeat finds that the frame is missing. */
+static void drain(struct weft_topic_bridge *bridge, struct topic_outbox *outbox)
+{
+	while (!weft_list_empty(&outbox->tasks)) {
+		struct topic_task *task = WEFT_CONTAINER_OF(outbox->tasks.next, struct topic_task, link);
+		const struct topic_host *host = task->peer.is_host ? host_of(task) : NULL;
+		int rc = 0;
+
+		if (outbox == &bridge->broadcasts)
+			rc = weft_mesh_broadcast(bridge->mesh, WEFT__MESH_TOPICS, task->data, task->len_bytes);
+		else if (host)
+			rc = weft__topic_host_send(host, task->has_priority, task->data, task->len_bytes);
+		if (rc == -WEFT_EAGAIN) {
+			topic_enlist(&bridge->outboxes, &outbox->link);
+			return;
+		}
+		weft_list_remove(&task->link);
+		weft__topic_task_post(task);
+	}
+	weft_list_remove(&outbox->link);
+}
+
+void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge)
+{
+	WEFT_LIST_FOR_EACH(at, &bridge->outboxes)
+		drain(bridge, WEFT_CONTAINER_OF(at, struct topic_outbox, link));
+}
+
+void weft__topic_outbox_discard(struct topic_outbox *outbox)
+{
+	struct weft_list *link;
+
+	while ((link = weft_list_pop_front(&outbox->tasks)))
+		weft__topic_task_post(WEFT_CONTAINER_OF(link, struct topic_task, link));
+	weft_list_remove(&outbox->link);
+}
+
+static void enqueue(struct topic_outbox *outbox, struct topic_task *task)
+{
+	weft_list_push_back(&outbox->tasks, &task->link);
+	if (weft_list_empty(&outbox->link))
+		drain(task->shard->bridge, outbox);
+}
+
+static void run_send(struct weft_work_item *item, unsigned int events)
+{
+	struct topic_task *task = task_of(item);
+	struct topic_host *host = host_of(task);
+
+	(void)events;
+	if (host)
+		enqueue(&host->outboxes[task->has_priority], task);
+	else
+		weft__topic_task_post(task);
+}
+
+static void run_broadcast(struct weft_work_item *item, unsigned int events)
+{
+	(void)events;
+	enqueue(&task_of(item)->shard->bridge->broadcasts, task_of(item));
+}
+
+static void run_control(struct weft_work_item *item, unsigned int events)
+{
+	struct topic_task *task = task_of(item);
+	struct connection *session = find(&task->shard->bridge->endpoint, task->peer.id);
+
+	(void)events;
+	if (session && session->peer.transport->send_control(&session->peer, task->data, task->len_bytes) < 0 &&
+	    task->data[TOPIC_HEADER_BYTES - 1] == TOPIC_OFFER)
+		weft_log(WEFT_LOG_WARN, "fallback", "a stopped subscriber cannot be told what it missed of a topic");
+	weft__topic_task_post(task);
+}
+
+/* ---- on a shard ---- */
+
+static void return_credit(struct topic_shard *shard, size_t *used_bytes, const struct topic_task *task)
+{
+	bool was_full = *used_bytes >= CREDIT_BYTES;
+
+	*used_bytes -= topic_min(*used_bytes, sizeof *task + task->len_bytes); /* the host may be a new entry */
+	if (was_full && *used_bytes < CREDIT_BYTES)
+		weft__topic_writable(&shard->endpoint.core);
+}
+
+static void on_sent(struct topic_shard *shard, const struct topic_task *task)
+{
+	struct topic_host *host = weft__topic_host_find(&shard->hosts, task->peer.id);
+
+	if (host)
+		return_credit(shard, &host->routed_bytes[task->has_priority], task);
+}
+
+static void on_broadcast(struct topic_shard *shard, const struct topic_task *task)
+{
+	return_credit(shard, &shard->broadcast_bytes, task);
+}
+
+static void on_control(struct topic_shard *shard, const struct topic_task *task)
+{
+	return_credit(shard, &shard->control_bytes, task);
+}
+
+static int post(struct topic_task task, size_t *used_bytes, size_t limit_bytes, const void *frame, size_t len_bytes)
+{
+	struct weft_topic_bridge *bridge = task.shard->bridge;
+	struct topic_task *copy = *used_bytes < limit_bytes ? weft__topic_task_new(&task, frame, len_bytes) : NULL;
+
+	if (!copy)
+		return -WEFT_EAGAIN;
+	*used_bytes += sizeof *copy + len_bytes;
+	copy->item.group = bridge;
+	weft_work_post(bridge->endpoint.worker, &copy->item, 1);
+	return 0;
+}
+
+int weft__topic_routed_send(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	struct topic_host *host = TOPIC_HOST(route->peer);
+	const struct topic_task task = {.item.run = run_send,
+					.shard = TOPIC_SHARD(host->table->endpoint),
+					.run = on_sent,
+					.peer = {host->id, true},
+					.value = host->boot_id,
+					.has_priority = route->has_priority};
+
+	return post(task, &host->routed_bytes[route->has_priority], CREDIT_BYTES, frame, len_bytes);
+}
+
+int weft__topic_routed_broadcast(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	struct topic_shard *shard = TOPIC_SHARD(TOPIC_HOST(route->peer)->table->endpoint);
+	const struct topic_task task = {.item.run = run_broadcast, .shard = shard, .run = on_broadcast};
+
+	return post(task, &shard->broadcast_bytes, CREDIT_BYTES, frame, len_bytes);
+}
+
+int weft__topic_routed_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	const struct connection *session = WEFT_CONTAINER_OF(peer, struct connection, peer);
+	struct topic_shard *shard = TOPIC_SHARD(session->endpoint);
+	const struct topic_task task = {.item.run = run_control,
+					.shard = shard,
+					.run = on_control,
+					.peer.id = session->incarnation};
+
+	return post(task, &shard->control_bytes, CONTROL_CREDIT_BYTES, frame, len_bytes);
+}

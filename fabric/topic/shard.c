@@ -1,0 +1,262 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Starting and stopping the shards, and keeping their peers in step with those of the mesh's thread.
+ */
+#include "topic/bridge.h"
+
+#include <stdio.h>
+
+static void tell(struct weft_topic_bridge *bridge, const struct topic_task *task, const void *data, size_t len_bytes)
+{
+	if (!weft__topic_task_post_all(bridge, task, data, len_bytes))
+		weft_log(WEFT_LOG_ERROR, "topic", "no memory to tell a data worker of a peer; topics may not reach it");
+}
+
+/* ---- hosts ---- */
+
+struct member_copy {
+	struct weft_overlay_member member;
+	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
+};
+
+static void on_member(struct topic_shard *shard, const struct topic_task *task)
+{
+	const struct member_copy *copy = (const void *)task->data;
+	struct weft_overlay_member member = copy->member;
+
+	member.name = copy->name;
+	member.addresses = copy->addresses;
+	weft__topic_hosts_update(&shard->hosts, &member);
+}
+
+void weft__topic_shards_member(struct weft_topic_bridge *bridge, const struct weft_overlay_member *member)
+{
+	struct member_copy copy = {
+		{.id = member->id, .boot_id = member->boot_id, .state = member->state, .reason = member->reason},
+		"",
+		""};
+
+	snprintf(copy.name, sizeof copy.name, "%s", member->name);
+	snprintf(copy.addresses, sizeof copy.addresses, "%s", member->addresses);
+	tell(bridge, &(struct topic_task){.run = on_member}, &copy, sizeof copy);
+}
+
+static void on_reach(struct topic_shard *shard, const struct topic_task *task)
+{
+	struct topic_host *host = weft__topic_host_find(&shard->hosts, task->peer.id);
+
+	if (!host)
+		return;
+	host->reach = (enum topic_reach)task->value;
+	if (host->reach != TOPIC_REACH_DIRECT)
+		weft__topic_direct_disconnect(host);
+	weft__topic_writable(&shard->endpoint.core);
+}
+
+void weft__topic_shards_reach(struct weft_topic_bridge *bridge, const struct topic_host *host)
+{
+	tell(bridge, &(struct topic_task){.run = on_reach, .peer.id = host->id, .value = host->reach}, NULL, 0);
+}
+
+static void on_resync(struct topic_shard *shard, const struct topic_task *task)
+{
+	struct topic_host *host = weft__topic_host_find(&shard->hosts, task->peer.id);
+
+	if (topic_host_is_up(host))
+		weft__topic_peer_resync(topic_endpoint_core(&shard->endpoint), &host->peer);
+}
+
+void weft__topic_shards_resync(struct weft_topic_bridge *bridge, const struct topic_host *host)
+{
+	tell(bridge, &(struct topic_task){.run = on_resync, .peer.id = host->id}, NULL, 0);
+}
+
+/* ---- sessions ---- */
+
+static const struct topic_transport session_transport = {.send = weft__topic_local_send,
+							 .send_control = weft__topic_routed_control,
+							 .send_loan = weft__topic_local_send_loan};
+
+/* The task's data is the connection, and then the users that it allows. */
+static void on_session(struct topic_shard *shard, const struct topic_task *task)
+{
+	const struct connection *original = (const void *)task->data;
+	struct connection *previous = find(&shard->endpoint, original->incarnation), *session;
+
+	if (previous)
+		weft__topic_connection_close(previous);
+	session = malloc(sizeof *session);
+	if (session) {
+		*session = *original;
+		session->endpoint = &shard->endpoint;
+		session->peer.allowed_uids = (struct weft__decoder){task->data + sizeof *original,
+								    task->len_bytes - sizeof *original, false};
+	}
+	if (session && weft_hash_table_reserve(&shard->endpoint.peers, shard->endpoint.peers.count + 1) &&
+	    weft__topic_peer_add(&shard->endpoint.core, &session->peer)) {
+		session->first = session;
+		weft_list_push_back(&shard->endpoint.connections, &session->link);
+		weft_hash_table_insert(&shard->endpoint.peers, &session->by_incarnation, session->incarnation);
+		return;
+	}
+	weft_log(WEFT_LOG_ERROR, "topic", "no memory for process %d; topics do not reach it", (int)original->pid);
+	free(session);
+}
+
+static void on_session_end(struct topic_shard *shard, const struct topic_task *task)
+{
+	struct connection *session = find(&shard->endpoint, task->peer.id);
+
+	if (session && session->has_sent) /* on_peer follows its last frame */
+		session->has_ended = true;
+	else if (session)
+		weft__topic_connection_close(session);
+}
+
+void weft__topic_shards_session(const struct connection *connection)
+{
+	const struct topic_peer *peer = &connection->peer;
+	struct topic_endpoint *endpoint = connection->endpoint;
+	struct connection copy = {.peer = {.transport = &session_transport,
+					   .zone = peer->zone,
+					   .uid = peer->uid,
+					   .pid = peer->pid,
+					   .is_bridge = peer->is_bridge},
+				  .watch.fd = -1,
+				  .incarnation = connection->incarnation,
+				  .node_id = connection->node_id,
+				  .pid = connection->pid};
+	struct weft__encoder out = WEFT__ENCODER(endpoint->core.frame);
+
+	memcpy(copy.name, connection->name, sizeof copy.name);
+	weft__encode_bytes(&out, &copy, sizeof copy);
+	weft__encode_bytes(&out, peer->allowed_uids.next, peer->allowed_uids.left_bytes);
+	tell(endpoint->bridge, &(struct topic_task){.run = on_session}, out.buffer, out.len_bytes);
+}
+
+void weft__topic_shards_session_end(const struct connection *connection)
+{
+	tell(connection->endpoint->bridge,
+	     &(struct topic_task){.run = on_session_end, .peer.id = connection->incarnation}, NULL, 0);
+}
+
+static void on_completeness(struct topic_shard *shard, const struct topic_task *task)
+{
+	shard->endpoint.core.is_incomplete = task->value;
+}
+
+/* Before a poll, which may send a status that says so. */
+static void share_completeness(struct topic_endpoint *endpoint)
+{
+	struct weft_topic_bridge *bridge = endpoint->bridge;
+
+	if (bridge->is_incomplete == endpoint->core.is_incomplete)
+		return;
+	bridge->is_incomplete = endpoint->core.is_incomplete;
+	tell(bridge, &(struct topic_task){.run = on_completeness, .value = bridge->is_incomplete}, NULL, 0);
+}
+
+/* ---- starting and stopping ---- */
+
+/* Peers may have been told of an interest already, so it must count in what this poll acknowledges. */
+static void catch_up(struct topic_endpoint *endpoint)
+{
+	weft__topic_tasks_run(TOPIC_SHARD(endpoint));
+}
+
+static int start(void *argument)
+{
+	struct topic_shard *shard = argument;
+	struct topic_endpoint *endpoint = &shard->endpoint;
+	const struct weft_topic_bridge *bridge = shard->bridge;
+	unsigned int index = (unsigned int)(shard - bridge->shards);
+	char name[WEFT_NAME_MAX + 1];
+	int rc;
+
+	snprintf(name, sizeof name, TOPIC_DATA_WORKER_NAME, index);
+	if (strcmp(weft_worker_name(endpoint->worker), name) != 0)
+		return weft_set_error(WEFT_EINVAL, "topics: data worker %u must be attached as \"%s\"", index, name);
+	rc = weft__topic_endpoint_start(endpoint);
+	if (rc < 0)
+		return rc;
+	endpoint->prepare = catch_up;
+	endpoint->core.is_bridge = true;
+	endpoint->core.data_worker = (uint8_t)(index + 1);
+	endpoint->core.grace_ns = bridge->endpoint.core.grace_ns;
+	endpoint->core.heap_limit_bytes /= bridge->shard_count;
+	endpoint->core.on_stream = weft__topic_shard_on_stream;
+	shard->is_running = true;
+	return 0;
+}
+
+int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker *const *workers, unsigned int count)
+{
+	int rc;
+
+	if (count > TOPIC_DATA_WORKERS_MAX || (count && !workers))
+		return weft_set_error(WEFT_EINVAL, "topics: give 0 to %u data workers", TOPIC_DATA_WORKERS_MAX);
+	for (unsigned int i = 0; i < count; i++)
+		if (!workers[i] || weft_worker_is_owner(workers[i]))
+			return weft_set_error(WEFT_EINVAL, "topics: data worker %u must run on a thread of its own", i);
+	if (!count)
+		return 0;
+	bridge->shards = calloc(count, sizeof *bridge->shards);
+	if (!bridge->shards)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the topic bridge");
+	bridge->shard_count = count;
+	bridge->endpoint.prepare = share_completeness;
+	rc = weft__topic_direct_open(bridge);
+	for (unsigned int i = 0; i < count; i++) {
+		struct topic_shard *shard = &bridge->shards[i];
+
+		shard->bridge = shard->endpoint.bridge = bridge;
+		shard->endpoint.node = bridge->endpoint.node;
+		shard->endpoint.worker = workers[i];
+		shard->endpoint.channel = bridge->endpoint.channel;
+		shard->hosts = (struct topic_hosts){.endpoint = &shard->endpoint,
+						    .transport = &weft__topic_direct_transport,
+						    .on_down = weft__topic_direct_disconnect};
+		rc = rc ?: weft_work_call(workers[i], start, shard);
+	}
+	if (rc == 0)
+		weft__topic_direct_listen(bridge);
+	return rc;
+}
+
+static int stop(void *argument)
+{
+	struct topic_shard *shard = argument;
+
+	if (!shard->is_running)
+		return 0;
+	shard->is_running = false;
+	weft__topic_hosts_clear(&shard->hosts);
+	weft__topic_endpoint_stop(&shard->endpoint);
+	return 0;
+}
+
+void weft__topic_shards_stop(struct weft_topic_bridge *bridge)
+{
+	struct weft_work_item *item;
+	unsigned int events;
+
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		weft_work_call(bridge->shards[i].endpoint.worker, stop, &bridge->shards[i]);
+	while ((item = weft_work_take(bridge->endpoint.worker, bridge, &events)))
+		item->run(item, events);
+}
+
+static int finish(void *shard)
+{
+	weft__topic_tasks_run(shard);
+	return 0;
+}
+
+/* A call runs after all that was posted before it, and so after the channels have left the worker. */
+void weft__topic_shards_close(struct weft_topic_bridge *bridge)
+{
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		weft_work_call(bridge->shards[i].endpoint.worker, finish, &bridge->shards[i]);
+	WEFT_ASSERT(!bridge->assignments.count);
+	free(bridge->shards);
+}

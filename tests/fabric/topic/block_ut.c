@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Blocks, and when they are acknowledged. By seed, in virtual time.
+ */
+#include "protocol_world.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+
+/* Its pool has grown, and its last burst is long past. */
+static void open_warm_world(void)
+{
+	open_world(2, 0);
+	large_every = UINT32_MAX;
+	publish(1000);
+	step(500);
+}
+
+/* Returns the block of its last messages, which is still unsent. */
+static struct topic_block *publish_burst(void)
+{
+	struct topic_block *block;
+
+	for (unsigned int i = 0; i < 60; i++)
+		CU_ASSERT_FATAL(try_publish());
+	block = topic_queue_at(&stream->queue, stream->queue.count - 1);
+	CU_ASSERT_FATAL(block->storage.loan && block->count > 10);
+	return block;
+}
+
+static void a_subscriber_reads_a_burst_where_the_publisher_wrote_it(void)
+{
+	const struct weft_topic_message *message;
+	struct topic_block block;
+
+	open_warm_world();
+	block = *publish_burst();
+	sinks[0].pace = 0;
+	step(20);
+	do {
+		message = weft__topic_take(net.cores[sinks[0].node], &sinks[0].subscription);
+		CU_ASSERT_FATAL(message && message->sequence == sinks[0].next++);
+	} while (message->sequence != block.sequence);
+	CU_ASSERT_PTR_EQUAL(message->data, block.data + TOPIC_LENGTH_BYTES);
+	sinks[0].pace = 500;
+	close_world();
+}
+
+/* Host 0 borrows the block, and host 1 gets it in a frame. */
+static void the_rest_of_a_malformed_block_is_reported_as_missed(void)
+{
+	static const uint16_t lengths[] = {UINT16_MAX, TOPIC_SMALL_MAX_BYTES};
+
+	for (unsigned int run = 0; run < SUITE_COUNT(lengths); run++) {
+		struct topic_bookmark bookmark = {0};
+		const struct topic_block *block;
+
+		open_warm_world();
+		block = publish_burst();
+		CU_ASSERT_FATAL(weft__topic_block_seek(block, topic_block_end(block) - 3, &bookmark));
+		block->data[bookmark.offset] = (uint8_t)lengths[run];
+		block->data[bookmark.offset + 1] = (uint8_t)(lengths[run] >> 8);
+		step(20);
+		publish(100);
+		close_world();
+		CU_ASSERT(sinks[0].missed == 3 && sinks[1].missed == 3);
+	}
+}
+
+static void lone_messages_share_acknowledgements(void)
+{
+	uint64_t before;
+
+	open_warm_world();
+	before = net.host_frames;
+	for (unsigned int i = 0; i < 100; i++) {
+		CU_ASSERT_FATAL(try_publish());
+		step(10);
+	}
+	CU_ASSERT(all_got_everything() && net.host_frames - before <= 125);
+	step(500);
+	before = net.host_frames;
+	CU_ASSERT_FATAL(try_publish());
+	step(1000);
+	CU_ASSERT(net.host_frames - before == 2 && weft__topic_stream_acked(stream, true) == stream->next);
+	close_world();
+}
+
+static void a_flush_is_acknowledged_at_once(void)
+{
+	open_warm_world();
+	for (unsigned int i = 0; i < 10; i++) {
+		CU_ASSERT_FATAL(try_publish());
+		step(i);
+		weft__topic_stream_flush(net.cores[NET_PUBLISHER], stream, stream->next);
+		step(15);
+		CU_ASSERT_EQUAL(weft__topic_stream_acked(stream, true), stream->next);
+	}
+	close_world();
+}
+
+static void a_quiet_stream_takes_little_memory_and_no_loan(void)
+{
+	open_world(2, 0);
+	publish(1);
+	step(500);
+	for (unsigned int node = 0; node < NET_NODES; node++) {
+		const struct topic_stream *each = net.cores[node] ? weft__topic_stream_find(net.cores[node], stream->id)
+								  : NULL;
+
+		CU_ASSERT(!each || (!each->queue.loans && !each->queue.spare &&
+				    sizeof *each + each->queue.capacity * sizeof *each->queue.blocks +
+						    each->queue.tail->size_bytes <
+					    1280));
+	}
+	close_world();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(a_subscriber_reads_a_burst_where_the_publisher_wrote_it),
+		SUITE_CASE(the_rest_of_a_malformed_block_is_reported_as_missed),
+		SUITE_CASE(lone_messages_share_acknowledgements),
+		SUITE_CASE(a_flush_is_acknowledged_at_once),
+		SUITE_CASE(a_quiet_stream_takes_little_memory_and_no_loan),
+	};
+
+	seed = suite_seed();
+	return suite_main("topic blocks", cases, SUITE_COUNT(cases), argc, argv);
+}

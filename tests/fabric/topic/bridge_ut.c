@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Two bridges with data workers on threads of their own, and a session at each. All else runs on the main thread.
+ */
+#include "patience.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+#include <semaphore.h>
+#include <stdio.h>
+#include <unistd.h>
+#include <weft/assert.h>
+#include <weft/mesh.h>
+#include <weft/os.h>
+#include <weft/topic.h>
+
+#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
+#define UNTIL(condition) CU_ASSERT_FATAL(PATIENCE_UNTIL(turn(), condition))
+#define WORKERS 2u
+#define STREAMS 4u
+
+static struct member {
+	struct weft_node *node, *session_node;
+	struct weft_mesh *mesh;
+	struct weft_topic_bridge *bridge;
+	struct weft_topics *topics;
+	struct weft_worker *workers[WORKERS];
+	pthread_t threads[WORKERS];
+	unsigned int worker_count;
+} members[2];
+static struct weft_publisher *publishers[STREAMS];
+static uint64_t sent[STREAMS], received[STREAMS];
+static struct weft_topics_opts opts;
+static sem_t attached;
+
+static void turn(void)
+{
+	for (struct member *member = members; member < members + 2; member++) {
+		weft_worker_poll(weft_node_worker(member->node, 0));
+		weft_worker_poll(weft_node_worker(member->session_node, 0));
+	}
+}
+
+static void *run_worker(void *argument)
+{
+	struct member *member = argument;
+	struct weft_worker **worker = &member->workers[member->worker_count];
+	char name[16];
+
+	snprintf(name, sizeof name, "data%u", member->worker_count);
+	WEFT_ASSERT(weft_attach(member->node, name, worker) == 0);
+	sem_post(&attached);
+	weft_worker_run(*worker);
+	return NULL;
+}
+
+static int open_bridge(struct member *member, struct weft_worker *const *workers, unsigned int count)
+{
+	struct weft_topics_opts own = opts;
+
+	own.data_workers = workers;
+	own.data_worker_count = count;
+	return weft_topic_bridge_open(member->node, weft_node_worker(member->node, 0), member->mesh, &own,
+				      &member->bridge);
+}
+
+static void open_member(struct member *member, unsigned int worker_count)
+{
+	struct weft_topics_opts own = opts;
+	struct weft_node_opts node_opts;
+
+	*member = (struct member){0};
+	weft_node_opts_init(&node_opts, sizeof node_opts);
+	node_opts.worker_count = 0;
+	node_opts.linger_ns = 1;
+	node_opts.idle = WEFT_IDLE_BLOCK;
+	OK(weft_node_open(&node_opts, &member->node));
+	OK(weft_node_open(&node_opts, &member->session_node));
+	OK(weft_mesh_open(member->node, weft_node_worker(member->node, 0), NULL, &member->mesh));
+	for (; member->worker_count < worker_count; member->worker_count++) {
+		OK(weft_thread_start(run_worker, member, 0, &member->threads[member->worker_count]));
+		while (sem_wait(&attached) < 0)
+			continue;
+	}
+	OK(open_bridge(member, member->workers, worker_count));
+	own.member = weft_node_name(member->node);
+	OK(weft_topics_open(member->session_node, weft_node_worker(member->session_node, 0), &own, &member->topics));
+}
+
+static void close_members(void)
+{
+	for (struct member *member = members; member < members + 2; member++) {
+		weft_topic_bridge_close(&member->bridge);
+		weft_topics_close(&member->topics);
+		weft_mesh_close(&member->mesh);
+		for (unsigned int i = 0; i < member->worker_count; i++) {
+			weft_worker_stop(member->workers[i]);
+			pthread_join(member->threads[i], NULL);
+			weft_detach(member->node, &member->workers[i]);
+		}
+		weft_node_close(&member->session_node);
+		weft_node_close(&member->node);
+	}
+}
+
+static size_t length_of(uint64_t sequence)
+{
+	return sequence % 250 ? sequence % 100 + 1 : 100000;
+}
+
+static void on_message(const struct weft_topic_message *message, void *user)
+{
+	const uint8_t *bytes = message->data;
+
+	(void)user;
+	CU_ASSERT_FATAL(!message->missed && message->sequence == ++received[message->topic[2] - '0']);
+	CU_ASSERT(message->len_bytes == length_of(message->sequence) &&
+		  bytes[message->len_bytes - 1] == (uint8_t)message->sequence);
+}
+
+static void open_members(unsigned int first_workers, unsigned int second_workers)
+{
+	struct weft_subscriber_opts subscriber_opts;
+	struct weft_subscriber *subscriber;
+
+	open_member(&members[0], first_workers);
+	open_member(&members[1], second_workers);
+	OK(weft_mesh_join(members[1].mesh, weft_node_name(members[0].node)));
+	weft_subscriber_opts_init(&subscriber_opts, sizeof subscriber_opts);
+	subscriber_opts.on_message = on_message;
+	OK(weft_subscriber_open(members[1].topics, "t.*", &subscriber_opts, &subscriber));
+	for (unsigned int i = 0; i < STREAMS; i++) {
+		OK(weft_publisher_open(members[0].topics, (char[]){'t', '.', (char)('0' + i), 0}, NULL,
+				       &publishers[i]));
+		UNTIL(weft_publisher_subscribers(publishers[i]) == 1);
+		sent[i] = received[i] = 0;
+	}
+}
+
+static void publish(unsigned int count)
+{
+	static uint8_t message[100000];
+
+	for (unsigned int i = 0; i < count * STREAMS; i++) {
+		size_t len_bytes = length_of(++sent[i % STREAMS]);
+
+		message[len_bytes - 1] = (uint8_t)sent[i % STREAMS];
+		UNTIL(weft_publish(publishers[i % STREAMS], message, len_bytes) == 0);
+	}
+}
+
+static void await_delivery(void)
+{
+	for (unsigned int i = 0; i < STREAMS; i++)
+		UNTIL(weft_publisher_flush(publishers[i], 0) == 0 && received[i] == sent[i]);
+}
+
+static void streams_cross_between_any_numbers_of_data_workers(void)
+{
+	static const unsigned int counts[][2] = {{2, 1}, {0, 2}, {1, 0}};
+
+	for (unsigned int run = 0; run < SUITE_COUNT(counts); run++) {
+		open_members(counts[run][0], counts[run][1]);
+		publish(1000);
+		await_delivery();
+		publish(300); /* so that closing finds frames on their way */
+		turn();
+		close_members();
+	}
+}
+
+static void data_workers_must_have_their_names_and_threads(void)
+{
+	struct member *member = &members[0];
+
+	open_member(member, WORKERS);
+	open_member(&members[1], 0);
+	weft_topic_bridge_close(&member->bridge);
+	CU_ASSERT_EQUAL(open_bridge(member, (struct weft_worker *[]){member->workers[0], member->workers[0]}, 2),
+			-WEFT_EINVAL);
+	CU_ASSERT_EQUAL(open_bridge(member, (struct weft_worker *[]){weft_node_worker(member->node, 0)}, 1),
+			-WEFT_EINVAL);
+	CU_ASSERT_EQUAL(open_bridge(member, NULL, 1), -WEFT_EINVAL);
+	OK(open_bridge(member, member->workers, WORKERS));
+	close_members();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(streams_cross_between_any_numbers_of_data_workers),
+		SUITE_CASE(data_workers_must_have_their_names_and_threads),
+	};
+	static char cluster[32];
+
+	sem_init(&attached, 0, 0);
+	snprintf(cluster, sizeof cluster, "bridge-ut-%d", (int)getpid());
+	weft_topics_opts_init(&opts, sizeof opts);
+	opts.cluster = cluster;
+	opts.linger_ns = 0; /* one thread turns all sessions, so nobody could answer */
+	opts.grace_ns = opts.discovery_timeout_ns = WEFT_NEVER;
+	return suite_main("topic bridges", cases, SUITE_COUNT(cases), argc, argv);
+}
