@@ -91,7 +91,7 @@ struct dpdk_door {
 struct dpdk_net {
 	struct weft_net_address address;
 	bool any_index;            /* WEFT_NET_ANY_INDEX */
-	bool takes_all;            /* port 0, which is not the runner's then */
+	bool takes_all;            /* its ports, from 0 on, are the queues of a switch */
 	unsigned int worker_count; /* 0: not known */
 	unsigned int checked;      /* enum frame_checked: by whoever receives */
 	struct frame_end own;
@@ -166,6 +166,12 @@ struct dpdk_port {
 	struct weft_pool *pool;   /* its worker's */
 	struct dpdk_holds *holds; /* NULL: it copies all */
 };
+
+/* The index of the port that a packet is for. */
+static inline unsigned int weft__dpdk_port_for(const struct dpdk_net *net, const uint8_t *packet)
+{
+	return net->takes_all ? weft_net_queue_of(weft__get16(packet), net->worker_count) : weft__get16(packet);
+}
 
 /* ---- eal.c ---- */
 /* Starts DPDK, once for the process, or adopts what the application has started. */
@@ -287,6 +293,9 @@ void weft__dpdk_door_knock(struct dpdk_net *net);
 
 /* ---- prepared.c ---- */
 unsigned int weft__dpdk_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
+unsigned int weft__dpdk_reserve(struct weft_net_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+				void **buffers, unsigned int count);
+unsigned int weft__dpdk_commit(struct weft_net_port *port, const struct weft_net_tx *first);
 /* Has the device find out now how much room it has, which the prepared frame would wait for. */
 void weft__dpdk_warm_up(struct dpdk_port *port);
 /* Lets go of the prepared frame, if there is one. */

@@ -10,13 +10,14 @@
 #include "link/table.h"
 #include "node/metrics.h"
 #include "node/node_private.h"
+#include "node/share.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft_internal/idle.h>
 
-int weft__context_open_port(struct weft__context *context, unsigned int rail)
+static int open_port(struct weft__context *context, unsigned int rail, struct weft_switch_queue *queue)
 {
 	struct weft_node *node = weft__node_of(context->node);
 	struct weft_port_opts opts;
@@ -27,19 +28,26 @@ int weft__context_open_port(struct weft__context *context, unsigned int rail)
 	opts.pool = context->pool;
 	opts.loan_quota_bytes = context->node->opts.memory_max_bytes / 4;
 	opts.user = context;
+	opts.queue = queue;
 	rc = weft_port_open(node->core.rails[rail].driver, node->core.rails[rail].device, &opts, &context->ports[rail]);
 	if (rc == 0 && node->core.rails[rail].datagrams)
 		weft__direct_enable(context->ports[rail], WEFT__LARGE_BYTES);
 	return rc;
 }
 
-static int open_ports(struct weft__context *context)
+int weft__context_open_port(struct weft__context *context, unsigned int rail)
 {
+	return open_port(context, rail, NULL);
+}
+
+static int open_ports(struct weft__context *context, struct weft_worker *within)
+{
+	struct weft_switch_queue *queue = within ? weft__share_queue(weft__context_of(within)) : NULL;
 	int rc = 0;
 
 	context->port_count = context->node->rail_count;
 	for (unsigned int i = 0; rc == 0 && i < context->port_count; i++)
-		rc = weft__context_open_port(context, i);
+		rc = open_port(context, i, queue);
 	context->has_networks = context->port_count > 1 || context->node->rails[0].datagrams;
 	return rc;
 }
@@ -82,6 +90,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	context->node = &node->core;
 	context->memory.numa = numa;
 	worker->channels.links.idle_ns = attach ? attach->link_idle_ns : node->core.opts.link_idle_ns;
+	context->first_address = attach ? (unsigned int)attach->first_address : 0;
 	strcpy(context->name, name);
 	label_worker(context);
 	opts.user = context;
@@ -96,7 +105,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 		rc = weft__context_open_pool(context, attach ? attach->initial_memory_bytes
 							     : node->core.opts.initial_memory_bytes);
 	if (rc == 0)
-		rc = open_ports(context);
+		rc = open_ports(context, attach ? attach->within : NULL);
 	if (rc == 0)
 		rc = weft__loan_slots_init(context, node->join.is_allowed);
 	if (rc == 0)

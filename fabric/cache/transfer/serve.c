@@ -4,23 +4,31 @@
  * limits on pieces in flight bound the memory that serving takes, however many members ask.
  */
 #include "transfer/fetch.h"
+#include "transfer/stream.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #define QUEUED_MAX 4096
-#define SENDING_MAX 16
+#define SENDING_PER_WORKER 16
 #define KEEPALIVE_NS (1000 * TRANSFER_MS) /* tells a requester that waits that this member has not stalled */
 #define EXPECTED_NS (3000 * TRANSFER_MS)
 
 struct piece_request {
+	struct piece_send send; /* first: freeing it frees all */
 	struct weft_list link;
-	struct weft_cache_cluster *cluster; /* NULL after close */
+	struct weft_cache_cluster *cluster;
 	uint64_t member, tag;
 	struct weft_blob_id id;
 	uint32_t uid, piece;
+	unsigned int peer_workers, stripe;
 	uint64_t keepalive_ns, expected_until_ns;
-	bool is_broadcast; /* others get only complete blobs, or two fetches could wait for each other */
+	unsigned int flags;
+	uint64_t ancestors[SCHEDULER_ANCESTORS_MAX]; /* to redirect it to */
+	unsigned int ancestor_count;
 	int refusal;
+	bool is_relayed; /* it stays queued until the overlay has taken all fragments */
+	size_t relayed_bytes;
 	/* What is sent from: one of them, or neither yet */
 	struct cache_ref *blob;
 	struct cache_fetch *fetch;
@@ -30,21 +38,27 @@ struct piece_request {
 
 #define REQUEST_OF(at) WEFT_CONTAINER_OF(at, struct piece_request, link)
 
-static bool reply(struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag, int status)
+static bool reply(const struct piece_request *request, int status)
 {
-	return weft__peers_send(cluster, member,
-				&(struct weft__transfer_message){.type = TRANSFER_REPLY, .tag = tag, .status = status});
+	const struct weft__transfer_message message = {.type = TRANSFER_REPLY, .tag = request->tag, .status = status};
+
+	return (request->is_relayed ? weft__transfer_send : weft__peers_send)(request->cluster, request->member,
+									      &message);
 }
 
 void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *message,
-			    bool is_trusted)
+			    bool is_trusted, bool is_relayed)
 {
 	struct piece_request *request = cluster->holder && cluster->queued_count < QUEUED_MAX ? malloc(sizeof *request)
 											      : NULL;
 	uint64_t now_ns = weft_worker_now(cluster->worker);
 
 	if (!request) {
-		reply(cluster, message->members[0], message->tag, cluster->holder ? -WEFT_EBUSY : -WEFT_ENOTSUP);
+		reply(&(struct piece_request){.cluster = cluster,
+					      .member = message->members[0],
+					      .tag = message->tag,
+					      .is_relayed = is_relayed},
+		      cluster->holder ? -WEFT_EBUSY : -WEFT_ENOTSUP);
 		return;
 	}
 	*request = (struct piece_request){.cluster = cluster,
@@ -53,7 +67,10 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 					  .id = message->id,
 					  .uid = message->uid,
 					  .piece = message->number,
-					  .is_broadcast = message->flags & TRANSFER_EXPECTED,
+					  .peer_workers = MIN(message->flags >> TRANSFER_WORKERS_SHIFT,
+							      WEFT_CACHE_DATA_WORKERS_MAX),
+					  .flags = message->flags,
+					  .is_relayed = is_relayed,
 					  .keepalive_ns = now_ns + KEEPALIVE_NS,
 					  .expected_until_ns = message->flags & TRANSFER_EXPECTED ? now_ns + EXPECTED_NS
 												  : 0};
@@ -63,8 +80,12 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 		request->blob = NULL;
 	weft_list_push_back(&cluster->queued, &request->link);
 	cluster->queued_count++;
-	if (request->blob)
-		weft__hand_over_on_request(cluster, message);
+	if (!request->blob)
+		return;
+	weft__hand_over_on_request(cluster, message);
+	weft__sharing_keep(cluster, &request->id);
+	if (request->flags & TRANSFER_SHARING && !is_relayed && request->blob->size_bytes >= WEFT_BLOB_CHUNK_BYTES)
+		request->ancestor_count = weft__sharing_join(cluster, message, request->ancestors);
 }
 
 static void release(struct piece_request *request)
@@ -83,73 +104,100 @@ static void dequeue(struct piece_request *request)
 	free(request);
 }
 
-static void on_sent(struct weft_op *op, int status, void *user)
+static unsigned int worker_of(const struct piece_request *request)
 {
-	struct piece_request *request = user;
-	struct weft_cache_cluster *cluster = request->cluster;
-
-	(void)op;
-	if (cluster) {
-		weft__holder_stats(cluster->holder)->served_bytes += status == 0 ? request->chunk_bytes : 0;
-		if (status == -WEFT_ENOMEM || status == -WEFT_EMSGSIZE)
-			reply(cluster, request->member, request->tag, status);
-		cluster->sending_count--;
-		release(request);
-		weft__transfer_wake(cluster);
-	}
-	free(request);
+	return request->stripe % request->cluster->data_worker_count;
 }
 
-static bool has_room(const struct weft_cache_cluster *cluster, uint64_t member)
+static void on_sent(struct piece_send *send, int status)
 {
-	unsigned int count = 0;
+	struct piece_request *request = WEFT_CONTAINER_OF(send, struct piece_request, send);
+	struct weft_cache_cluster *cluster = request->cluster;
 
-	if (cluster->sending_count == SENDING_MAX)
-		return false;
+	if (status == 0) {
+		weft__holder_stats(cluster->holder)->served_bytes += request->chunk_bytes;
+		weft__holder_transfer_stats(cluster->holder)->data_workers[worker_of(request)].sent_bytes +=
+			request->chunk_bytes;
+	} else if (status != -WEFT_ECLOSED) {
+		reply(request, status == -WEFT_EAGAIN ? -WEFT_EBUSY : status);
+	}
+	cluster->sending_count--;
+	release(request);
+	free(request);
+	weft__transfer_wake(cluster);
+}
+
+/* A stripe gets a piece whenever it has finished one, so a faster one carries more. */
+static uint64_t full_stripes(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	unsigned int counts[WEFT_CACHE_DATA_WORKERS_MAX] = {0};
+	uint64_t full = 0;
+
+	if (cluster->sending_count >= SENDING_PER_WORKER * cluster->data_worker_count)
+		return UINT64_MAX;
 	WEFT_LIST_FOR_EACH(at, &cluster->sending)
-		count += REQUEST_OF(at)->member == member;
-	return count < SCHEDULER_SOURCE_WINDOW;
+		if (REQUEST_OF(at)->member == member && ++counts[REQUEST_OF(at)->stripe] == SCHEDULER_SOURCE_WINDOW)
+			full |= UINT64_C(1) << REQUEST_OF(at)->stripe;
+	return full;
+}
+
+static void describe_piece(struct piece_request *request, const struct cache_ref *blob)
+{
+	size_t digests_bytes = cache_chunk_count(blob->size_bytes) * sizeof *blob->digests;
+	struct piece_send *send = &request->send;
+
+	*send = (struct piece_send){.tag = request->tag, .iov_count = 1, .done = on_sent};
+	if (request->piece == 0) {
+		weft__manifest_encode(blob, request->header);
+		send->iov[0] = (struct iovec){request->header, sizeof request->header};
+		send->iov[1] = (struct iovec){(void *)(uintptr_t)blob->digests, digests_bytes};
+		send->iov_count += digests_bytes > 0;
+	} else {
+		request->chunk_bytes = cache_chunk_bytes(blob->size_bytes, request->piece - 1);
+		send->iov[0] = (struct iovec){(void *)(uintptr_t)(blob->data +
+								  (request->piece - 1) * WEFT_BLOB_CHUNK_BYTES),
+					      request->chunk_bytes};
+	}
 }
 
 static int send_piece(struct piece_request *request, const struct cache_ref *blob)
 {
-	const struct weft_send_opts how = {.size = sizeof how,
-					   .has_header = true,
-					   .tag = request->tag,
-					   .completion = WEFT_DELIVERED,
-					   .done = on_sent,
-					   .user = request};
-	uint64_t chunk_count = cache_chunk_count(blob->size_bytes);
-	struct iovec iov[] = {{request->header, sizeof request->header},
-			      {(void *)(uintptr_t)blob->digests, chunk_count * sizeof *blob->digests}};
-	struct weft_sender *sender = weft__peers_sender(request->cluster, request->member, TRANSFER_DATA);
+	struct weft_cache_cluster *cluster = request->cluster;
+	struct transfer_stream *stream;
 
-	if (request->piece > chunk_count)
+	if (request->piece > cache_chunk_count(blob->size_bytes))
 		return -WEFT_ERANGE;
-	if (!sender)
-		return -WEFT_EAGAIN;
-	if (request->piece == 0) {
-		weft__manifest_encode(blob, request->header);
-		return weft_sendv(sender, iov, chunk_count ? 2 : 1, &how);
+	request->is_relayed |= weft__peers_is_relayed(cluster, request->member);
+	if (request->is_relayed) {
+		describe_piece(request, blob);
+		return weft__relay_send(cluster, request->member, request->tag, request->send.iov,
+					request->send.iov_count, &request->relayed_bytes);
 	}
-	request->chunk_bytes = cache_chunk_bytes(blob->size_bytes, request->piece - 1);
-	iov[0] = (struct iovec){(void *)(uintptr_t)(blob->data + (request->piece - 1) * WEFT_BLOB_CHUNK_BYTES),
-				request->chunk_bytes};
-	return weft_sendv(sender, iov, 1, &how);
+	stream = weft__peers_stream(cluster, request->member, request->peer_workers,
+				    full_stripes(cluster, request->member), &request->stripe);
+	if (!stream)
+		return -WEFT_EAGAIN;
+	describe_piece(request, blob);
+	request->send.immediate = transfer_stripe_count(cluster, request->peer_workers);
+	weft__stream_send(stream, &request->send);
+	return 0;
 }
 
 /* -WEFT_EAGAIN: it has to wait. */
 static int serve(struct weft_cache_cluster *cluster, struct piece_request *request, uint64_t now_ns)
 {
-	struct cache_fetch *fetch = request->blob || !request->is_broadcast
-					    ? NULL
-					    : weft__fetch_find(cluster, &request->id, request->uid);
+	/* Other requests get only complete blobs, or two fetches could wait for each other. */
+	struct cache_fetch *fetch = !request->blob && request->flags & (TRANSFER_EXPECTED | TRANSFER_PARTIAL)
+					    ? weft__fetch_find(cluster, &request->id, request->uid)
+					    : NULL;
 	int rc;
 
 	if (fetch) {
 		request->expected_until_ns = 0;
-		if (!weft__scheduler_has(&fetch->scheduler, request->piece) || !has_room(cluster, request->member))
-			return -WEFT_EAGAIN;
+		if (!weft__scheduler_has(&fetch->scheduler, request->piece))
+			return request->flags & TRANSFER_PARTIAL && now_ns > fetch->progress_ns + SCHEDULER_STALL_NS
+				       ? -WEFT_ETIMEDOUT /* the requester has other sources */
+				       : -WEFT_EAGAIN;
 		rc = send_piece(request, weft__partial_ref(fetch->partial));
 		if (rc == 0) {
 			request->fetch = fetch;
@@ -164,7 +212,26 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 			return -WEFT_EAGAIN;
 		return now_ns < request->expected_until_ns ? -WEFT_EAGAIN : rc;
 	}
-	return has_room(cluster, request->member) ? send_piece(request, request->blob) : -WEFT_EAGAIN;
+	return send_piece(request, request->blob);
+}
+
+static void keep_alive(struct piece_request *request, uint64_t now_ns)
+{
+	if (now_ns >= request->keepalive_ns && reply(request, -WEFT_EAGAIN))
+		request->keepalive_ns = now_ns + KEEPALIVE_NS;
+}
+
+static void redirect(struct piece_request *request)
+{
+	struct weft__transfer_message message = {.type = TRANSFER_REPLY,
+						 .flags = TRANSFER_SHARING,
+						 .status = -WEFT_EBUSY,
+						 .tag = request->tag,
+						 .member_count = request->ancestor_count};
+
+	memcpy(message.members, request->ancestors, sizeof request->ancestors);
+	if (weft__peers_send(request->cluster, request->member, &message))
+		dequeue(request);
 }
 
 void weft__serve_step(struct weft_cache_cluster *cluster)
@@ -173,9 +240,19 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 
 	WEFT_LIST_FOR_EACH(at, &cluster->queued) {
 		struct piece_request *request = REQUEST_OF(at);
-		int rc = request->refusal ?: serve(cluster, request, now_ns);
+		int rc;
 
-		if (rc == 0) {
+		if (request->ancestor_count) {
+			redirect(request);
+			continue;
+		}
+		rc = request->refusal ?: serve(cluster, request, now_ns);
+		if (rc == 0 && request->is_relayed) {
+			weft__holder_stats(cluster->holder)->served_bytes += request->chunk_bytes;
+			weft__holder_stats(cluster->holder)->transfer_copied_bytes += request->chunk_bytes;
+			weft__holder_transfer_stats(cluster->holder)->relayed_bytes += request->chunk_bytes;
+			dequeue(request);
+		} else if (rc == 0) {
 			weft__holder_stats(cluster->holder)->transfer_copied_bytes += request->chunk_bytes;
 			weft_list_remove(at);
 			weft_list_push_back(&cluster->sending, at);
@@ -183,28 +260,46 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			cluster->sending_count++;
 		} else if (rc != -WEFT_EAGAIN) {
 			request->refusal = rc;
-			if (reply(cluster, request->member, request->tag, rc))
+			if (reply(request, rc))
 				dequeue(request);
-		} else if (now_ns >= request->keepalive_ns && reply(cluster, request->member, request->tag, rc)) {
-			request->keepalive_ns = now_ns + KEEPALIVE_NS;
+		} else {
+			keep_alive(request, now_ns);
 		}
 	}
+	WEFT_LIST_FOR_EACH(at, &cluster->sending) /* the data worker may still be connecting */
+		keep_alive(REQUEST_OF(at), now_ns);
+}
+
+bool weft__serve_has_request(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id)
+{
+	const struct weft_list *lists[] = {&cluster->sending, &cluster->queued};
+
+	for (size_t i = 0; i < 2; i++)
+		WEFT_LIST_FOR_EACH(at, lists[i])
+			if (cache_id_equal(&REQUEST_OF(at)->id, id))
+				return true;
+	return false;
 }
 
 void weft__serve_requester_lost(struct weft_cache_cluster *cluster, uint64_t member)
 {
+	enum weft_overlay_state state = weft__transfer_state(cluster, member);
+	bool is_running = state == WEFT_OVERLAY_ALIVE || state == WEFT_OVERLAY_SUSPECT;
+
 	WEFT_LIST_FOR_EACH(at, &cluster->queued)
-		if (REQUEST_OF(at)->member == member)
+		if (REQUEST_OF(at)->member == member && !(REQUEST_OF(at)->is_relayed && is_running))
 			dequeue(REQUEST_OF(at));
 }
 
-/* After the senders are closed, which ends their reading. What was being sent is freed by its callback, in a later turn. */
 void weft__serve_close(struct weft_cache_cluster *cluster)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->queued)
 		dequeue(REQUEST_OF(at));
 	WEFT_LIST_FOR_EACH(at, &cluster->sending) {
-		release(REQUEST_OF(at));
-		REQUEST_OF(at)->cluster = NULL;
+		struct piece_request *request = REQUEST_OF(at);
+
+		release(request);
+		weft__transfer_call(cluster, cluster->data_workers[worker_of(request)], weft__stream_abandon,
+				    &request->send);
 	}
 }
