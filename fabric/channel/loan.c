@@ -10,6 +10,7 @@
 #include "context/memory.h"
 #include "link/promise.h"
 #include "link/rx.h"
+#include "path/direct.h"
 #include "path/limits.h"
 #include "path/table.h"
 #include "wire/meta.h"
@@ -261,5 +262,33 @@ int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out)
 			return rc;
 	}
 	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_KEPT;
+	return 0;
+}
+
+static bool is_reassembled(const struct weft__context *context, const struct weft_rx_frame *frame)
+{
+	for (unsigned int i = 0; frame && frame->loan_data && i < context->port_count; i++)
+		if (context->ports[i] == frame->path->port)
+			return context->node->rails[i].datagrams;
+	return false;
+}
+
+int weft_rx_adopt(struct weft_rx *rx, struct weft_loan **out)
+{
+	const struct weft_rx_frame *frame = (const struct weft_rx_frame *)(uintptr_t)rx->reserved[WEFT__RX_FRAME];
+	struct weft__context *context = weft__context_of(rx->worker);
+	struct weft_loan *loan;
+
+	WEFT__ASSERT_OWNER(context);
+	if (!is_reassembled(context, frame))
+		return weft_set_error_static(WEFT_ENOTSUP, "the message has no buffer in this worker's pool: copy it");
+	loan = weft__loans_spare(context) ? weft__loan_alloc(context) : NULL;
+	if (!loan)
+		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
+	loan->buf = weft__direct_buffer(frame);
+	weft_buf_ref(loan->buf);
+	loan->data = loan->buf->data;
+	loan->len_bytes = rx->len_bytes;
+	*out = loan;
 	return 0;
 }

@@ -37,6 +37,12 @@ struct weft_rx {
  * Thread: owner, inside the callback.
  */
 WEFT_API int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out);
+/*
+ * Makes a message that was reassembled from datagrams a read-only loan of the worker's own, without a copy. Unlike a kept one, it
+ * can be lent to peers on this host, and counts against no window or quota of its sender, so the caller has to limit how many it
+ * holds. Gives. -WEFT_ENOTSUP for any other message, -WEFT_EAGAIN while all loans are in use. Thread: owner, inside the callback.
+ */
+WEFT_API int weft_rx_adopt(struct weft_rx *rx, struct weft_loan **out);
 
 /*
  * The user of the sending process, as the kernel reports it, or UINT32_MAX for a message from a network. -WEFT_EPEERRESET if the

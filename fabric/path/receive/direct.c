@@ -91,3 +91,11 @@ uint64_t weft__direct_withdraw(struct weft__target *target)
 	part(target);
 	return move(incoming, incoming->buf->data, target->buffer);
 }
+
+struct weft_buf *weft__direct_buffer(const struct weft_rx_frame *frame)
+{
+	const struct weft__incoming *incoming = &weft__port_of(frame->path->port)->incoming.table[frame->loan_id];
+
+	WEFT_ASSERT(incoming->lent && incoming->buf->data == frame->loan_data);
+	return incoming->buf;
+}

@@ -54,6 +54,7 @@ void on_message(struct weft_rx *rx, void *user)
 	messages++;
 	(void)weft_rx_shun(rx, false);
 	(void)weft_rx_uid(rx, &uid);
+	REQUIRE(weft_rx_adopt(rx, &loan) == -WEFT_ENOTSUP);
 	REQUIRE(weft_rx_auth(rx, &auth, sizeof auth) == 0 && auth.method == WEFT_AUTH_LOCAL && auth.uid == uid);
 	if (!rx->is_request) {
 		if (how_to_receive == KEEP)
