@@ -5,6 +5,7 @@
 #include "topic/protocol.h"
 
 #include <stdio.h>
+#include <unistd.h>
 #include <weft_internal/grants.h>
 #include <weft_internal/replay_topics.h>
 
@@ -39,6 +40,13 @@ bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer
 {
 	return allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,
 		      (struct weft_access_request){.name = topic, .is_filter = true});
+}
+
+/* Root and our own user can read our memory anyway. */
+bool weft__topic_is_restricted(const struct topic_core *core, const struct topic_peer *peer)
+{
+	return core->authorize && !peer->member && peer->uid != 0 && peer->uid != geteuid() &&
+	       !weft__topic_may_read(core, peer, ">");
 }
 
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)
@@ -100,6 +108,8 @@ void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *auth
 {
 	core->authorize = authorize;
 	core->authorize_user = user;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		TOPIC_PEER(at)->is_restricted = weft__topic_is_restricted(core, TOPIC_PEER(at));
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 

@@ -14,7 +14,6 @@
 #include <weft/mesh.h>
 
 #define TOPIC_LANES WEFT_CHANNEL_LANES_MAX
-#define TOPIC_PLACEMENTS 32u
 #define TOPIC_ADDRESSES_BYTES 256u
 
 enum topic_reach {
@@ -55,22 +54,14 @@ struct topic_hosts {
 	void (*on_down)(struct topic_host *host); /* before it is suspended or freed */
 };
 
-/* A large message that is arriving in its loan. */
-struct topic_placement {
-	struct topic_shard *shard;
-	struct weft_loan *loan; /* NULL: the slot is free */
-	uint64_t host;
-};
-
 struct topic_shard {
 	struct weft_topic_bridge *bridge;
 	struct topic_hosts hosts;
 	_Atomic size_t pending_bytes; /* of the tasks that were posted to it */
 	unsigned int assigned;        /* streams, under the bridge's lock */
 	unsigned int lane_streams[TOPIC_LANES];
-	size_t broadcast_bytes, control_bytes; /* as routed_bytes */
+	size_t broadcast_bytes; /* as routed_bytes */
 	bool is_running;
-	struct topic_placement placements[TOPIC_PLACEMENTS];
 	struct topic_endpoint endpoint;
 };
 
@@ -162,9 +153,8 @@ void weft__topic_shard_on_stream(struct topic_core *core, struct topic_stream *s
 
 /* ---- routed.c ---- */
 
-/* On a shard: these pass the frame to the mesh's thread, which has the router and the sessions' sockets. -WEFT_EAGAIN. */
+/* On a shard: these pass the frame to the mesh's thread, which has the router. -WEFT_EAGAIN. */
 topic_send_fn weft__topic_routed_send, weft__topic_routed_broadcast;
-int weft__topic_routed_control(struct topic_peer *peer, const void *frame, size_t len_bytes);
 /* On the mesh's thread. Errors as weft_mesh_send. */
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes);
 void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge);

@@ -14,11 +14,13 @@ struct connection {
 	struct weft_list link;
 	struct weft_hash_node by_incarnation;
 	struct weft_fd_watch watch; /* fd -1: it has hung up, and its last frames are still to come */
+	struct weft_fd_watch room;  /* fd -1 unless a send waits for room in the socket */
+	int socket_fd;              /* to send on: that of watch, or a shard's duplicate of it */
 	struct connection *first;   /* after its hello: the connection that stands for its session */
 	struct weft_sender *senders[1 + TOPIC_DATA_WORKERS_MAX]; /* by topic_route's data_worker */
 	uint64_t incarnation, node_id;
 	unsigned int inbound_links; /* a bridge has one for each worker that sends to us */
-	bool has_ended;             /* in a shard, which has no socket: as fd -1 */
+	bool has_ended;             /* in a shard, which watches no socket: it has hung up */
 	pid_t pid;
 	unsigned int slot; /* that we connected to; TOPIC_SLOTS: it connected to us */
 	char *snapshot;    /* of its patterns, while it has not answered */
@@ -38,8 +40,10 @@ void weft__topic_connection_drain_and_close(struct connection *connection);
 /* ---- transport.c ---- */
 
 extern const struct topic_transport weft__topic_local_transport;
-topic_send_fn weft__topic_local_send;
-int weft__topic_local_send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan);
+/* Another descriptor of its socket, or -1. */
+int weft__topic_socket_copy(const struct connection *connection);
+/* Stops waiting for room in its socket. */
+void weft__topic_local_unwatch(struct connection *connection);
 /* Sends a block on any channel, and shares the loan. Errors as weft_send_loan. */
 int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id, uint64_t word, struct weft_loan *loan);
 /* Of a connection that stands for its session. */

@@ -154,78 +154,38 @@ void weft__topic_direct_disconnect(struct topic_host *host)
 
 /* ---- receiving ---- */
 
-static struct topic_host *admitted(struct topic_shard *shard, uint64_t id)
-{
-	struct topic_host *host = shard->is_running ? weft__topic_host_find(&shard->hosts, id) : NULL;
-
-	return topic_host_is_up(host) && host->reach != TOPIC_REACH_EXCLUDED ? host : NULL;
-}
-
 /* As in the mesh, other users of this host may use the node but cannot be members. */
 static struct topic_host *sender_of(struct topic_shard *shard, const struct weft_rx *rx)
 {
+	struct topic_host *host;
 	uint32_t uid;
 
-	if (!shard || !rx->has_header || weft_rx_uid(rx, &uid) < 0 ||
+	if (!shard || !shard->is_running || !rx->has_header || weft_rx_uid(rx, &uid) < 0 ||
 	    (uid != UINT32_MAX && uid != 0 && uid != shard->bridge->uid))
 		return NULL;
-	return admitted(shard, weft_overlay_id(rx->peer));
+	host = weft__topic_host_find(&shard->hosts, weft_overlay_id(rx->peer));
+	return topic_host_is_up(host) && host->reach != TOPIC_REACH_EXCLUDED ? host : NULL;
 }
 
 /*
- * A block is copied, since a kept one would use the lane's window, and could not be lent to subscribers. It needs no boot id:
+ * A block is adopted or copied, because a kept one would let a stalled stream use up its lane's window. It needs no boot id:
  * unlike an acknowledgement, it means the same whichever process of that host has sent it.
  */
 static void on_message(struct weft_rx *rx, void *user)
 {
 	struct topic_shard *shard = topic_shard_on(user, rx->worker);
 	struct topic_host *host = sender_of(shard, rx);
+	struct weft_loan *loan = NULL;
 
 	if (host && rx->immediate != FRAME_WORD) {
+		(void)weft_rx_adopt(rx, &loan);
 		weft__topic_receive_block(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, rx->immediate,
-					  (struct iovec){(void *)(uintptr_t)rx->data, rx->len_bytes}, NULL);
+					  (struct iovec){(void *)(uintptr_t)rx->data, rx->len_bytes}, loan);
 	} else if (host && rx->tag == host->boot_id) {
 		host->incarnation = rx->peer_incarnation;
 		weft__topic_bridge_receive(&shard->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 					   rx->data, rx->len_bytes);
 	}
-}
-
-static void on_placed(struct weft_op *op, int status, const struct weft_received *received, void *user)
-{
-	struct topic_placement *slot = user;
-	struct topic_host *host = status == 0 ? admitted(slot->shard, slot->host) : NULL;
-	struct weft_loan *loan = slot->loan;
-
-	(void)op;
-	slot->loan = NULL;
-	if (host)
-		weft__topic_receive_block(topic_endpoint_core(&slot->shard->endpoint), &host->peer, received->tag,
-					  received->immediate,
-					  (struct iovec){weft_loan_data(loan), weft_loan_len(loan)}, loan);
-	else
-		weft_loan_release(loan);
-}
-
-/* A large message goes from its packets into the loan that subscribers borrow. One that is whole would be placed out of order. */
-static int place(const struct weft_rx *rx, size_t total_bytes, struct weft_placement *out, void *user)
-{
-	struct topic_shard *shard = rx->len_bytes < total_bytes ? topic_shard_on(user, rx->worker) : NULL;
-	const struct topic_host *host = sender_of(shard, rx);
-
-	if (!host || rx->immediate == FRAME_WORD)
-		return -WEFT_EAGAIN;
-	for (struct topic_placement *slot = shard->placements; slot < shard->placements + TOPIC_PLACEMENTS; slot++) {
-		if (slot->loan)
-			continue;
-		if (weft_loan_get(rx->worker, total_bytes, &slot->loan) < 0)
-			break;
-		slot->shard = shard;
-		slot->host = host->id;
-		*out = (struct weft_placement){.buffer = weft_loan_data(slot->loan), .done = on_placed, .user = slot};
-		return 0;
-	}
-	return -WEFT_EAGAIN;
 }
 
 int weft__topic_direct_open(struct weft_topic_bridge *bridge)
@@ -244,8 +204,6 @@ int weft__topic_direct_open(struct weft_topic_bridge *bridge)
 
 void weft__topic_direct_listen(struct weft_topic_bridge *bridge)
 {
-	for (unsigned int i = 0; i < 2; i++) {
-		weft_channel_place(bridge->channels[i], place, bridge);
-		weft_channel_handle(bridge->channels[i], on_message, bridge);
-	}
+	weft_channel_handle(bridge->channels[0], on_message, bridge);
+	weft_channel_handle(bridge->channels[1], on_message, bridge);
 }

@@ -31,13 +31,16 @@ static void hang_up(struct connection *connection)
 	weft_worker_remove_fd(connection->endpoint->worker, &connection->watch);
 	shutdown(connection->watch.fd, SHUT_RDWR); /* a forked child may have the socket too */
 	close(connection->watch.fd);
-	connection->watch.fd = -1;
+	connection->watch.fd = connection->socket_fd = -1;
 	weft__topic_discovered(connection);
 }
 
 static void connection_free(struct connection *connection)
 {
 	hang_up(connection);
+	weft__topic_local_unwatch(connection);
+	if (connection->socket_fd >= 0)
+		close(connection->socket_fd);
 	weft_list_remove(&connection->link);
 	free(connection->snapshot);
 	free(connection);
@@ -216,6 +219,8 @@ static int connection_open(struct topic_listener *listener, int fd, unsigned int
 				 .is_undiscovered = is_ours},
 			.endpoint = endpoint,
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
+			.room.fd = -1,
+			.socket_fd = fd,
 			.pid = pid,
 			.is_awaited = is_ours && !endpoint->core.is_bridge,
 			.is_unanswered = is_ours,

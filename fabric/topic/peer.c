@@ -23,6 +23,7 @@ bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 	peer->group = weft__topic_group_join(core, peer);
 	if (!peer->group)
 		return false;
+	peer->is_restricted = weft__topic_is_restricted(core, peer);
 	peer->grace_ns = core->grace_ns;
 	peer->deadline_ns = WEFT_NEVER;
 	weft_list_init(&peer->interests);

@@ -22,6 +22,7 @@ bool weft__topic_matches(const char *pattern, const char *topic);
 /* ---- access.c ---- */
 
 bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic);
+bool weft__topic_is_restricted(const struct topic_core *core, const struct topic_peer *peer);
 /* Both tell the peer if it is denied: a pattern is, if it can match no topic that the peer may read. */
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic);
 void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);

@@ -1,13 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Frames that a shard sends through the mesh's thread: to the router, to the broadcast tree, or to a session's socket. Each task
+ * Frames that a shard sends through the mesh's thread: to the router or to the broadcast tree. Each task
  * returns to its shard once it has left, which limits how many can wait.
  */
 #include "mesh/mesh.h"
 #include "topic/bridge.h"
 
 #define CREDIT_BYTES (256u << 10)
-#define CONTROL_CREDIT_BYTES (16u << 20) /* for all sessions; these never wait in an outbox */
 
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes)
 {
@@ -94,18 +93,6 @@ static void run_broadcast(struct weft_work_item *item, unsigned int events)
 	enqueue(&task_of(item)->shard->bridge->broadcasts, task_of(item));
 }
 
-static void run_control(struct weft_work_item *item, unsigned int events)
-{
-	struct topic_task *task = task_of(item);
-	struct connection *session = find(&task->shard->bridge->endpoint, task->peer.id);
-
-	(void)events;
-	if (session && session->peer.transport->send_control(&session->peer, task->data, task->len_bytes) < 0 &&
-	    task->data[TOPIC_HEADER_BYTES - 1] == TOPIC_OFFER)
-		weft_log(WEFT_LOG_WARN, "fallback", "a stopped subscriber cannot be told what it missed of a topic");
-	weft__topic_task_post(task);
-}
-
 /* ---- on a shard ---- */
 
 static void return_credit(struct topic_shard *shard, size_t *used_bytes, const struct topic_task *task)
@@ -130,15 +117,10 @@ static void on_broadcast(struct topic_shard *shard, const struct topic_task *tas
 	return_credit(shard, &shard->broadcast_bytes, task);
 }
 
-static void on_control(struct topic_shard *shard, const struct topic_task *task)
-{
-	return_credit(shard, &shard->control_bytes, task);
-}
-
-static int post(struct topic_task task, size_t *used_bytes, size_t limit_bytes, const void *frame, size_t len_bytes)
+static int post(struct topic_task task, size_t *used_bytes, const void *frame, size_t len_bytes)
 {
 	struct weft_topic_bridge *bridge = task.shard->bridge;
-	struct topic_task *copy = *used_bytes < limit_bytes ? weft__topic_task_new(&task, frame, len_bytes) : NULL;
+	struct topic_task *copy = *used_bytes < CREDIT_BYTES ? weft__topic_task_new(&task, frame, len_bytes) : NULL;
 
 	if (!copy)
 		return -WEFT_EAGAIN;
@@ -158,7 +140,7 @@ int weft__topic_routed_send(const struct topic_route *route, const void *frame, 
 					.value = host->boot_id,
 					.has_priority = route->has_priority};
 
-	return post(task, &host->routed_bytes[route->has_priority], CREDIT_BYTES, frame, len_bytes);
+	return post(task, &host->routed_bytes[route->has_priority], frame, len_bytes);
 }
 
 int weft__topic_routed_broadcast(const struct topic_route *route, const void *frame, size_t len_bytes)
@@ -166,17 +148,5 @@ int weft__topic_routed_broadcast(const struct topic_route *route, const void *fr
 	struct topic_shard *shard = TOPIC_SHARD(TOPIC_HOST(route->peer)->table->endpoint);
 	const struct topic_task task = {.item.run = run_broadcast, .shard = shard, .run = on_broadcast};
 
-	return post(task, &shard->broadcast_bytes, CREDIT_BYTES, frame, len_bytes);
-}
-
-int weft__topic_routed_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
-{
-	const struct connection *session = WEFT_CONTAINER_OF(peer, struct connection, peer);
-	struct topic_shard *shard = TOPIC_SHARD(session->endpoint);
-	const struct topic_task task = {.item.run = run_control,
-					.shard = shard,
-					.run = on_control,
-					.peer.id = session->incarnation};
-
-	return post(task, &shard->control_bytes, CONTROL_CREDIT_BYTES, frame, len_bytes);
+	return post(task, &shard->broadcast_bytes, frame, len_bytes);
 }

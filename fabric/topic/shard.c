@@ -5,6 +5,7 @@
 #include "topic/bridge.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 static void tell(struct weft_topic_bridge *bridge, const struct topic_task *task, const void *data, size_t len_bytes)
 {
@@ -73,11 +74,7 @@ void weft__topic_shards_resync(struct weft_topic_bridge *bridge, const struct to
 
 /* ---- sessions ---- */
 
-static const struct topic_transport session_transport = {.send = weft__topic_local_send,
-							 .send_control = weft__topic_routed_control,
-							 .send_loan = weft__topic_local_send_loan};
-
-/* The task's data is the connection, and then the users that it allows. */
+/* The task's data is the connection, with a descriptor of its own, and then the users that it allows. */
 static void on_session(struct topic_shard *shard, const struct topic_task *task)
 {
 	const struct connection *original = (const void *)task->data;
@@ -100,6 +97,7 @@ static void on_session(struct topic_shard *shard, const struct topic_task *task)
 		return;
 	}
 	weft_log(WEFT_LOG_ERROR, "topic", "no memory for process %d; topics do not reach it", (int)original->pid);
+	close(original->socket_fd);
 	free(session);
 }
 
@@ -116,22 +114,34 @@ static void on_session_end(struct topic_shard *shard, const struct topic_task *t
 void weft__topic_shards_session(const struct connection *connection)
 {
 	const struct topic_peer *peer = &connection->peer;
-	struct topic_endpoint *endpoint = connection->endpoint;
-	struct connection copy = {.peer = {.transport = &session_transport,
+	struct weft_topic_bridge *bridge = connection->endpoint->bridge;
+	size_t len_bytes = sizeof *connection + peer->allowed_uids.left_bytes;
+	struct connection copy = {.peer = {.transport = &weft__topic_local_transport,
 					   .zone = peer->zone,
 					   .uid = peer->uid,
 					   .pid = peer->pid,
 					   .is_bridge = peer->is_bridge},
 				  .watch.fd = -1,
+				  .room.fd = -1,
 				  .incarnation = connection->incarnation,
 				  .node_id = connection->node_id,
 				  .pid = connection->pid};
-	struct weft__encoder out = WEFT__ENCODER(endpoint->core.frame);
 
 	memcpy(copy.name, connection->name, sizeof copy.name);
-	weft__encode_bytes(&out, &copy, sizeof copy);
-	weft__encode_bytes(&out, peer->allowed_uids.next, peer->allowed_uids.left_bytes);
-	tell(endpoint->bridge, &(struct topic_task){.run = on_session}, out.buffer, out.len_bytes);
+	for (unsigned int i = 0; i < bridge->shard_count; i++) {
+		struct topic_task *task = malloc(sizeof *task + len_bytes);
+
+		copy.socket_fd = task ? weft__topic_socket_copy(connection) : -1;
+		if (copy.socket_fd < 0) {
+			weft_log(WEFT_LOG_ERROR, "topic",
+				 "no memory or descriptor for process %d; topics may not reach it", (int)copy.pid);
+			free(task);
+			continue;
+		}
+		*task = (struct topic_task){.shard = &bridge->shards[i], .run = on_session, .len_bytes = len_bytes};
+		memcpy(mempcpy(task->data, &copy, sizeof copy), peer->allowed_uids.next, peer->allowed_uids.left_bytes);
+		weft__topic_task_post(task);
+	}
 }
 
 void weft__topic_shards_session_end(const struct connection *connection)

@@ -1,10 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The transport between the sessions of a host: streams over the channel, control frames over the socket.
+ *
+ * A peer can read all of a segment that it has borrowed from, and the rings next to its own. So a bridge with access rules puts no
+ * message into a ring, and lends nothing to a user who may not read every topic: that user's streams go over the socket too.
  */
 #include "topic/bridge.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+#include <weft/os.h>
 
 /* ---- sending ---- */
 
@@ -51,11 +59,79 @@ static int sender_for(const struct topic_route *route, struct weft_sender **out)
 	return rc;
 }
 
-int weft__topic_local_send(const struct topic_route *route, const void *frame, size_t len_bytes)
+int weft__topic_socket_copy(const struct connection *connection)
 {
-	struct weft_sender *sender;
+	return WEFT_CLOSE_ON_FORK(fcntl(connection->socket_fd, F_DUPFD_CLOEXEC, 0));
+}
 
-	return sender_for(route, &sender) ?: weft_send(sender, frame, len_bytes);
+void weft__topic_local_unwatch(struct connection *connection)
+{
+	if (connection->room.fd < 0)
+		return;
+	weft_worker_remove_fd(connection->endpoint->worker, &connection->room);
+	close(connection->room.fd);
+	connection->room.fd = -1;
+}
+
+static void on_room(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	struct connection *connection = user;
+
+	(void)watch, (void)events;
+	weft__topic_local_unwatch(connection);
+	weft__topic_writable(&connection->endpoint->core);
+}
+
+static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	int fd = WEFT_CONTAINER_OF(peer, struct connection, peer)->socket_fd;
+
+	return fd < 0 || send(fd, frame, len_bytes, MSG_NOSIGNAL) >= 0 ? 0 : -WEFT_EAGAIN;
+}
+
+/* If it cannot watch for room, the next heartbeat tries again. */
+static int send_on_socket(struct connection *connection, const void *frame, size_t len_bytes)
+{
+	int rc = send_control(&connection->peer, frame, len_bytes);
+
+	if (rc == 0 || errno != EAGAIN || connection->room.fd >= 0)
+		return rc;
+	connection->room = (struct weft_fd_watch){weft__topic_socket_copy(connection), EPOLLOUT, on_room, connection,
+						  .lazy = false};
+	if (connection->room.fd >= 0 && weft_worker_add_fd(connection->endpoint->worker, &connection->room) < 0) {
+		close(connection->room.fd);
+		connection->room.fd = -1;
+	}
+	return rc;
+}
+
+static int send_in_loan(struct weft_sender *sender, struct weft_worker *worker, const void *frame, size_t len_bytes)
+{
+	struct weft_loan *loan;
+	int rc = weft_loan_get(worker, len_bytes, &loan);
+
+	if (rc < 0)
+		return rc;
+	memcpy(weft_loan_data(loan), frame, len_bytes);
+	rc = weft_send_loan(sender, loan, NULL);
+	if (rc == -WEFT_EAGAIN)
+		weft_loan_release(loan);
+	return rc;
+}
+
+static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
+	const struct topic_core *core = &connection->endpoint->core;
+	struct weft_sender *sender;
+	int rc;
+
+	if (route->peer->is_restricted)
+		return send_on_socket(connection, frame, len_bytes);
+	rc = sender_for(route, &sender);
+	if (rc == 0 && core->authorize && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1] <= TOPIC_FRAGMENT)
+		return send_in_loan(sender, core->worker, frame, len_bytes);
+	return rc ?: weft_send(sender, frame, len_bytes);
 }
 
 int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id, uint64_t word, struct weft_loan *loan)
@@ -71,23 +147,18 @@ int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id,
 	return rc;
 }
 
-int weft__topic_local_send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
+static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
 {
 	struct weft_sender *sender;
 
+	if (route->peer->is_restricted)
+		return -WEFT_ENOTSUP;
 	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, id, word, loan);
 }
 
-static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
-{
-	int fd = WEFT_CONTAINER_OF(peer, struct connection, peer)->watch.fd;
-
-	return fd < 0 || send(fd, frame, len_bytes, MSG_NOSIGNAL) >= 0 ? 0 : -WEFT_EAGAIN;
-}
-
-const struct topic_transport weft__topic_local_transport = {.send = weft__topic_local_send,
+const struct topic_transport weft__topic_local_transport = {.send = send_frame,
 							    .send_control = send_control,
-							    .send_loan = weft__topic_local_send_loan};
+							    .send_loan = send_loan};
 
 /* ---- receiving ---- */
 

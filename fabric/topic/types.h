@@ -139,6 +139,7 @@ struct topic_peer {
 	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
 	struct weft__decoder allowed_uids;
 	bool is_bridge;       /* a weftd, whose end does not end the subscribers behind it */
+	bool is_restricted;   /* a bridge's session whose user may not read every topic */
 	bool is_undiscovered; /* it was there before us and has not told its interest yet, so it is owed everything */
 	bool has_lost_frames; /* so offers are repeated, as they are to other hosts */
 	struct weft_list link;
