@@ -1,0 +1,124 @@
+# SPDX-License-Identifier: Apache-2.0
+"""How topic messages travel between hosts: their copies, their workers and their routes."""
+import array
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from access_helpers import NOBODY, USER
+from cluster import ask
+from harness import SOURCE, compile_c, eventually
+from topic_helpers import numbers, subscribe
+
+pytestmark = pytest.mark.full
+PATIENT = "--probe-interval", "1s", "--grace", "10m"
+COUNTER_BYTES = 4096 * 64  # as in copies.c
+
+
+class Load:
+    """topic_load on two hosts."""
+
+    def __init__(self, program, source, target, topics, size, env=None):
+        self.subscriber = target.start(program("topic_load"), "sub", env=env)
+        self.publisher = source.start(program("topic_load"), "pub", topics, size, stdin=subprocess.PIPE, env=env)
+        self.rounds = 0
+
+    def send(self, count):
+        """Returns when the subscriber has them all."""
+        self.rounds += 1
+        self.publisher.popen.stdin.write(b"%d\n" % count)
+        self.publisher.popen.stdin.flush()
+        self.publisher.expect(f"round {self.rounds}\n")
+        assert self.subscriber.popen.poll() is None
+
+
+def direct_bytes(host, direction):
+    """By data worker."""
+    series = ask(host, "stats", "--by", "worker,channel", f"weft_channel_{direction}_bytes_total").get("series", [])
+    return {each["labels"]["worker"]: each["value"] for each in series
+            if each["labels"]["channel"] == "weft.topic.hosts" and each["value"]}
+
+
+def routed_bytes(host):
+    return ask(host, "overlay", "status")["counters"]["sent_bytes"]
+
+
+@pytest.mark.parametrize("mode", ["share", "listen"])
+@pytest.mark.parametrize("size, count", [(64, 100_000), (1 << 20, 32)], ids=["64B", "1MiB"])
+def test_a_message_is_copied_three_times_between_hosts(cluster, scratch, program, mode, size, count):
+    """Into its block, into packets and out of them. The count includes headers and all else that the processes copy."""
+    counters = scratch / "copies"
+    counters.write_bytes(bytes(COUNTER_BYTES))
+    library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC")
+    env = {"LD_PRELOAD": str(library), "COPIES_FILE": str(counters)}
+    load = Load(program, *cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env), 1, size, env)
+
+    def copied_bytes():
+        return sum(array.array("Q", counters.read_bytes())[8::8])
+
+    def is_within_limit():
+        before = copied_bytes()
+        load.send(count)
+        copies = (copied_bytes() - before) / (size * count)
+        print(f"{copies:.2f} copies")
+        return 1 < copies < 3.4
+
+    eventually(is_within_limit)  # the first rounds also open links and grow pools
+
+
+@pytest.mark.parametrize("workers", [(2, 2), (1, 2)], ids=str)
+def test_streams_are_spread_over_the_data_workers(cluster, program, workers):
+    first, second = hosts = cluster.up(2, *PATIENT, voters=1, host_options={
+        name: ("--data-workers", count) for name, count in zip(("h1", "h2"), workers)})
+    load = Load(program, first, second, 8, 1000)
+
+    def is_spread():
+        load.send(500)
+        counts = [direct_bytes(host, direction) for host, direction in zip(hosts, ("sent", "received"))]
+        return all(sum(count.values()) > 4_000_000 and len(count) == expected and
+                   min(count.values()) > 0.35 * sum(count.values()) for count, expected in zip(counts, workers))
+
+    eventually(is_spread)
+
+
+@pytest.mark.parametrize("size", [1000, 100_000, 5_000_000])
+def test_a_stream_takes_a_relay_while_its_direct_link_is_cut(cluster, network, program, size):
+    _, first, second = cluster.up(3, *PATIENT, voters=1)
+    load, count = Load(program, first, second, 1, size), 5_000_000 // size
+
+    def is_direct():
+        before = routed_bytes(first)
+        load.send(count)
+        return routed_bytes(first) - before < size * count / 2
+
+    eventually(is_direct)
+    network.block((first, second))
+    assert not is_direct()
+    network.block()
+    eventually(is_direct)
+
+
+def shared_memory(process):
+    """The content of the segments that it has mapped."""
+    with open(f"/proc/{process.pid}/mem", "rb", buffering=0) as memory:
+        for line in Path(f"/proc/{process.pid}/maps").read_text().splitlines():
+            if "memfd:" in line and line.split()[1].startswith("r"):
+                start, end = (int(address, 16) for address in line.split()[0].split("-"))
+                yield os.pread(memory.fileno(), end - start, start)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+def test_a_restricted_user_maps_no_memory_that_holds_other_topics(cluster, scratch):
+    (scratch / "rules").write_text(f'rules: [{{users: [{USER}], read: ["topic:public"]}}]')
+    first, second = cluster.up(2, *PATIENT, "--data-workers", 1, voters=1,
+                               host_options={"h2": ("--rules", "rules", "--allowed-uids", USER)})
+    public, secret = numbers(5000) + "x" * 1_000_000 + "\n", "classified\n" * 5000 + "classified" * 100_000 + "\n"
+    restricted, trusted = second.start(*NOBODY, "sub", "public"), subscribe(second, "secret")
+    first.run("weft", "pub", "--wait", 1, "public", input=public)
+    for text in secret, "classified\n":
+        first.run("weft", "pub", "--wait", 1, "secret", input=text)
+    eventually(lambda: restricted.stdout == public)
+    assert any(b"classified" in segment for segment in shared_memory(trusted))
+    assert not any(b"classified" in segment for segment in shared_memory(restricted))
