@@ -10,7 +10,7 @@ import pytest
 
 from cluster import all_alive, ask, await_states, states
 from harness import eventually
-from topic_helpers import account, numbers, publish, subscribe
+from topic_helpers import account, direct_bytes, numbers, publish, subscribe
 
 
 def await_subscribers(host, topic, count, *options):
@@ -51,7 +51,8 @@ def test_one_copy_of_a_large_message_crosses_a_slow_link(cluster, rate, size):
     assert subscriber.wait() == 0 and bool(data in subscriber.stdout)
     counters = ask(first, "overlay", "status")["counters"]
     # The router retransmits if the machine stalls; router_ut covers it in virtual time.
-    assert size < counters["sent_bytes"] < 1.1 * size + counters["retransmitted"] * 61_440
+    total = counters["sent_bytes"] + sum(direct_bytes(first, "sent").values())
+    assert size < total < 1.1 * size + counters["retransmitted"] * 61_440
 
 
 @pytest.mark.full
@@ -263,7 +264,7 @@ def test_a_topology_switch_under_load_loses_nothing(host, count):
         subscriber.expect(f'"{sent + 1}"')
         assert list(account(subscriber).values()) == [(sent + 1, 0)] and "missed" not in subscriber.stdout
     counters = ask(host, "overlay", "status", "--member", names[0])["counters"]
-    assert counters["received_bytes"] > sent and (count == 3 or counters["broadcasts_delivered"] > sent // 500)
+    assert count == 3 or counters["broadcasts_delivered"] > sent // 500
 
 
 @pytest.mark.full

@@ -10,7 +10,7 @@ import pytest
 from access_helpers import NOBODY, USER
 from cluster import ask
 from harness import SOURCE, compile_c, eventually
-from topic_helpers import numbers, subscribe
+from topic_helpers import direct_bytes, numbers, subscribe
 
 pytestmark = pytest.mark.full
 PATIENT = "--probe-interval", "1s", "--grace", "10m"
@@ -32,13 +32,6 @@ class Load:
         self.publisher.popen.stdin.flush()
         self.publisher.expect(f"round {self.rounds}\n")
         assert self.subscriber.popen.poll() is None
-
-
-def direct_bytes(host, direction):
-    """By data worker."""
-    series = ask(host, "stats", "--by", "worker,channel", f"weft_channel_{direction}_bytes_total").get("series", [])
-    return {each["labels"]["worker"]: each["value"] for each in series
-            if each["labels"]["channel"] == "weft.topic.hosts" and each["value"]}
 
 
 def routed_bytes(host):

@@ -4,6 +4,8 @@ import json
 import subprocess
 import threading
 
+from cluster import ask
+
 
 def numbers(last, first=1):
     return "".join(f"{number}\n" for number in range(first, last + 1))
@@ -43,3 +45,10 @@ def account(subscriber):
             assert message["data"] == str(message["sequence"])
         totals[message["publisher"]] = (received + ("data" in message), missed + (message.get("missed") or 0))
     return totals
+
+
+def direct_bytes(host, direction):
+    """Between hosts, by data worker."""
+    series = ask(host, "stats", "--by", "worker,channel", f"weft_channel_{direction}_bytes_total").get("series", [])
+    return {each["labels"]["worker"]: each["value"] for each in series
+            if each["labels"]["channel"] == "weft.topic.hosts" and each["value"]}
