@@ -138,7 +138,8 @@ static bool is_reached(const struct dpdk_port *port, const struct weft_buf *buf)
 
 	if (!buf->pool && buf->capacity_bytes < EXTERNAL_BYTES)
 		return false;
-	if (buf->pool && buf->pool != port->pool) /* of a direct port's node, whose arena is not mapped */
+	/* A direct port's buffers are of another node, whose segments are not mapped. */
+	if (port->net->takes_all && buf->pool != port->pool && (buf->pool || region >= WEFT_BUF_REGIONS))
 		return memory->reach == REACH_ANY;
 	return memory->reach == REACH_ANY ||
 	       ((region < WEFT_BUF_REGIONS ? memory->regions[region] : weft__dpdk_is_mapped(memory, buf->segment_id)) &&
@@ -182,8 +183,7 @@ struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net
 	uint8_t *to;
 
 	/* Check sums go by pairs of bytes. */
-	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 ||
-	    !is_reached(port, last->buf))
+	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 || !is_reached(port, last->buf))
 		return NULL;
 	frame = rte_pktmbuf_alloc(device->pool);
 	if (!frame || !(frame->next = refer(port, last))) {
