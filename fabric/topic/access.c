@@ -5,6 +5,7 @@
 #include "topic/protocol.h"
 
 #include <stdio.h>
+#include <unistd.h>
 #include <weft_internal/grants.h>
 #include <weft_internal/replay_topics.h>
 
@@ -41,6 +42,13 @@ bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer
 		      (struct weft_access_request){.name = topic, .is_filter = true});
 }
 
+/* Root and our own user can read our memory anyway. */
+bool weft__topic_is_restricted(const struct topic_core *core, const struct topic_peer *peer)
+{
+	return core->authorize && !peer->member && peer->uid != 0 && peer->uid != geteuid() &&
+	       !weft__topic_may_read(core, peer, ">");
+}
+
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)
 {
 	if (allows(core, peer, TOPIC_ACCESS_PUBLISH, (struct weft_access_request){.name = topic}))
@@ -54,7 +62,8 @@ void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer,
 	char prefix[WEFT_TOPIC_NAME_MAX + 1];
 	size_t len = strcspn(pattern, "*>");
 
-	if (!core->authorize || peer->member) /* another host's patterns are those of all its users */
+	/* Another host's patterns are those of all its users. */
+	if (!core->authorize || peer->member || core->data_worker)
 		return;
 	snprintf(prefix, sizeof prefix, "%.*s", (int)len, pattern);
 	if (!allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,
@@ -99,6 +108,8 @@ void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *auth
 {
 	core->authorize = authorize;
 	core->authorize_user = user;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		TOPIC_PEER(at)->is_restricted = weft__topic_is_restricted(core, TOPIC_PEER(at));
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 

@@ -23,6 +23,7 @@ bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 	peer->group = weft__topic_group_join(core, peer);
 	if (!peer->group)
 		return false;
+	peer->is_restricted = weft__topic_is_restricted(core, peer);
 	peer->grace_ns = core->grace_ns;
 	peer->deadline_ns = WEFT_NEVER;
 	weft_list_init(&peer->interests);
@@ -159,6 +160,8 @@ static void restart_reader(struct topic_reader *reader)
 	if (!reader->awaited)
 		reader->awaited = reader->acked && reader->subscribers ? reader->subscribers : TOPIC_AWAITED_UNKNOWN;
 	reader->subscribers = 0;
+	reader->accepts_blocks = false;
+	reader->data_worker = 0;
 	/* Its successor does not know of the loss, so it can neither report nor repair it. */
 	reader->stream->owed = topic_max(reader->stream->owed, reader->owed_downstream);
 	reader->base = UINT64_MAX;
