@@ -4,7 +4,7 @@
  */
 #include "crc32c_private.h"
 
-#include <weft/crc32c.h>
+#include <weft_internal/crc32c.h>
 
 #include <endian.h>
 #include <stdatomic.h>
@@ -62,47 +62,65 @@ static way_fn *find_way(void)
 	return weft__crc32c_has_hardware() ? weft__crc32c_hardware : weft__crc32c_tables;
 }
 
-static __attribute__((noinline)) uint32_t by_best_way(uint32_t state, const void *data, size_t len_bytes)
-{
-	static _Atomic(way_fn *) known;
-	way_fn *best = atomic_load_explicit(&known, memory_order_relaxed);
+static uint32_t choose(uint32_t state, const void *data, size_t len_bytes);
 
-	if (!best) {
-		best = find_way();
-		atomic_store_explicit(&known, best, memory_order_relaxed);
-	}
-	return best(state, data, len_bytes);
+static _Atomic(way_fn *) best = choose;
+
+static uint32_t choose(uint32_t state, const void *data, size_t len_bytes)
+{
+	atomic_store_explicit(&best, find_way(), memory_order_relaxed);
+	return find_way()(state, data, len_bytes);
+}
+
+static uint32_t by_best_way(uint32_t state, const void *data, size_t len_bytes)
+{
+	return atomic_load_explicit(&best, memory_order_relaxed)(state, data, len_bytes);
 }
 
 #if defined(__x86_64__)
 #define SHORT_BYTES 256u
 
 /* Written out: with the intrinsic this could not become a part of its callers, which are compiled for any processor. */
-static inline uint64_t words(uint64_t state, const unsigned char *bytes, size_t len_bytes)
+static inline uint64_t add_word(uint64_t state, const unsigned char *bytes)
 {
-#pragma GCC unroll 8
-	for (size_t at = 0; at < len_bytes; at += sizeof state) {
-		uint64_t word;
+	uint64_t word;
 
-		memcpy(&word, bytes + at, sizeof word);
-		__asm__ __volatile__("crc32q %1, %0" : "+r"(state) : "rm"(word));
-	}
+	memcpy(&word, bytes, sizeof word);
+	__asm__ __volatile__("crc32q %1, %0" : "+r"(state) : "rm"(word));
 	return state;
 }
 
-/* Short packets are whole words, and take less time than the calls that lead to the best way. */
+/* The last n words, as cases that run into each other. */
+#define LAST_1(n)                                                  \
+	case (n):                                                  \
+		state = add_word(state, end - sizeof state * (n)); \
+		__attribute__((fallthrough))
+#define LAST_4(n)      \
+	LAST_1(n);     \
+	LAST_1((n)-1); \
+	LAST_1((n)-2); \
+	LAST_1((n)-3)
+#define LAST_16(n)     \
+	LAST_4(n);     \
+	LAST_4((n)-4); \
+	LAST_4((n)-8); \
+	LAST_4((n)-12)
+
+/* Short packets are whole words, and take less time than the calls that lead to the best way, or than a loop. */
 uint32_t weft_crc32c(uint32_t crc, const void *data, size_t len_bytes)
 {
-	const unsigned char *bytes = data;
+	const unsigned char *end;
 	uint64_t state = ~crc;
 
 	if ((len_bytes - sizeof state) & ~(size_t)(SHORT_BYTES - sizeof state) || !__builtin_cpu_supports("sse4.2"))
 		return ~by_best_way(~crc, data, len_bytes);
-	for (const unsigned char *end = bytes + (len_bytes & ~(size_t)63); bytes != end; bytes += 64)
-		state = words(state, bytes, 64);
-#pragma GCC unroll 1
-	for (const unsigned char *end = bytes + len_bytes % 64; bytes != end; bytes += sizeof state)
-		state = words(state, bytes, sizeof state);
+	end = (const unsigned char *)data + len_bytes;
+	switch (len_bytes / sizeof state) {
+		LAST_16(32);
+		LAST_16(16);
+	default:
+		break;
+	}
 	return ~(uint32_t)state;
 }
 #else
@@ -111,3 +129,15 @@ uint32_t weft_crc32c(uint32_t crc, const void *data, size_t len_bytes)
 	return ~by_best_way(~crc, data, len_bytes);
 }
 #endif
+
+uint32_t weft__crc32c_copy(uint32_t crc, void *to, const void *from, size_t len_bytes)
+{
+#if defined(__x86_64__)
+	if (atomic_load_explicit(&best, memory_order_relaxed) == weft__crc32c_hardware &&
+	    __builtin_cpu_supports("avx2"))
+		return ~weft__crc32c_fused(~crc, to, from, len_bytes);
+#endif
+	crc = weft_crc32c(crc, from, len_bytes);
+	memcpy(to, from, len_bytes);
+	return crc;
+}

@@ -16,8 +16,7 @@ static inline uint64_t word_at(const unsigned char *bytes)
 }
 
 #if defined(__x86_64__)
-#include <nmmintrin.h>
-#include <wmmintrin.h>
+#include <immintrin.h>
 
 bool weft__crc32c_has_hardware(void)
 {
@@ -40,6 +39,7 @@ static const struct lanes {
 	{448, 0x68bce87a, 0x1b03397f}, /* nearly all of a packet of Ethernet */
 	{128, (int)0xb9e02b86, 0x0d3b6092},
 };
+#define PACKET_BYTES (3 * lanes[1].lane_bytes)
 
 WITH_INSTRUCTIONS static uint64_t times(uint64_t state, int power)
 {
@@ -48,17 +48,28 @@ WITH_INSTRUCTIONS static uint64_t times(uint64_t state, int power)
 	return (uint64_t)_mm_cvtsi128_si64(product);
 }
 
-WITH_INSTRUCTIONS static uint64_t three_lanes(uint64_t state, const unsigned char *bytes, const struct lanes *of)
+WITH_INSTRUCTIONS static inline uint64_t join(const uint64_t states[3], const struct lanes *of)
 {
-	uint64_t second = 0, third = 0;
+	return states[2] ^ _mm_crc32_u64(0, times(states[0], of->far) ^ times(states[1], of->near));
+}
 
-#pragma GCC unroll 8
-	for (const unsigned char *end = bytes + of->lane_bytes; bytes < end; bytes += 8) {
-		state = _mm_crc32_u64(state, word_at(bytes));
-		second = _mm_crc32_u64(second, word_at(bytes + of->lane_bytes));
-		third = _mm_crc32_u64(third, word_at(bytes + 2 * of->lane_bytes));
-	}
-	return third ^ _mm_crc32_u64(0, times(state, of->far) ^ times(second, of->near));
+WITH_INSTRUCTIONS static inline void step(uint64_t states[3], const unsigned char *bytes, const struct lanes *of)
+{
+	states[0] = _mm_crc32_u64(states[0], word_at(bytes));
+	states[1] = _mm_crc32_u64(states[1], word_at(bytes + of->lane_bytes));
+	states[2] = _mm_crc32_u64(states[2], word_at(bytes + 2 * of->lane_bytes));
+}
+
+WITH_INSTRUCTIONS static inline __attribute__((always_inline)) uint64_t three_lanes(uint64_t state,
+										    const unsigned char *bytes,
+										    const struct lanes *of)
+{
+	uint64_t states[3] = {state};
+
+#pragma GCC unroll 64
+	for (size_t at = 0; at < of->lane_bytes; at += 8)
+		step(states, bytes + at, of);
+	return join(states, of);
 }
 
 WITH_INSTRUCTIONS static inline uint64_t words(uint64_t state, const unsigned char *bytes, unsigned int len_bytes)
@@ -84,6 +95,9 @@ WITH_INSTRUCTIONS static inline uint32_t one_lane(uint64_t state, const unsigned
 WITH_INSTRUCTIONS static __attribute__((noinline)) uint32_t in_lanes(uint64_t state, const unsigned char *bytes,
 								     size_t len_bytes)
 {
+	if (len_bytes == PACKET_BYTES)
+		return (uint32_t)three_lanes(state, bytes, &lanes[1]);
+#pragma GCC unroll 3
 	for (unsigned int i = 0; i < sizeof lanes / sizeof *lanes; i++) {
 		size_t step_bytes = 3 * lanes[i].lane_bytes;
 
@@ -97,6 +111,30 @@ WITH_INSTRUCTIONS uint32_t weft__crc32c_hardware(uint32_t state, const void *dat
 {
 	return len_bytes < 3 * lanes[2].lane_bytes ? one_lane(state, data, len_bytes)
 						   : in_lanes(state, data, len_bytes);
+}
+
+/* The checksum takes a cycle for each word, in which the copy is free. */
+__attribute__((target("avx2,sse4.2,pclmul"))) uint32_t weft__crc32c_fused(uint32_t state, void *to, const void *from,
+									  size_t len_bytes)
+{
+	const unsigned char *bytes = from;
+	__m256i *vectors = to;
+
+	for (; len_bytes >= PACKET_BYTES; bytes += PACKET_BYTES, len_bytes -= PACKET_BYTES) {
+		uint64_t states[3] = {state};
+
+#pragma GCC unroll 64
+		for (size_t word = 0; word < lanes[1].lane_bytes / 8; word++) {
+			step(states, bytes + 8 * word, &lanes[1]);
+			if (word % 4) { /* three vectors for each four steps */
+				size_t at = (word - word / 4 - 1) * sizeof *vectors;
+
+				_mm256_storeu_si256(vectors++, _mm256_loadu_si256((const void *)(bytes + at)));
+			}
+		}
+		state = (uint32_t)join(states, &lanes[1]);
+	}
+	return len_bytes ? weft__crc32c_hardware(state, memcpy(vectors, bytes, len_bytes), len_bytes) : state;
 }
 
 #elif defined(__aarch64__) && defined(__linux__)

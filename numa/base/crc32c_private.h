@@ -18,5 +18,9 @@ bool weft__crc32c_has_hardware(void);
 /* By wide registers, if it has those. */
 uint32_t weft__crc32c_wide(uint32_t state, const void *data, size_t len_bytes);
 bool weft__crc32c_has_wide(void);
+#if defined(__x86_64__)
+/* By the instruction, while it copies. It needs AVX2 too. */
+uint32_t weft__crc32c_fused(uint32_t state, void *to, const void *from, size_t len_bytes);
+#endif
 
 #endif
