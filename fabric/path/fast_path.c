@@ -36,6 +36,13 @@ bool weft__fast_path_refresh(struct weft__path *path)
 	return path->fast.is_clear;
 }
 
+/* The same, after a packet that leaves nothing queued. */
+static bool stays_clear(const struct weft__path *path)
+{
+	return has_window(path, path->route->payload_max) && !weft__scheduler_is_far_ahead(path, 1) &&
+	       path->tx.pace_at_ns <= weft_worker_now(weft__path_port(path)->worker);
+}
+
 /* ---- receiving ---- */
 
 /* Whether the packet is in order, follows no recent loss, and needs no immediate ACK. */
@@ -79,7 +86,7 @@ bool weft__fast_path_receive(struct weft__path_port *port, struct weft_rx_frame 
 			  !weft__path_is_next_in_stream(path, &fast.message) || !weft__packet_open(path, packet) ||
 			  !weft__ack_defer(path, fast.ack, WEFT__ACK_MIN)))
 		return false;
-	(void)weft__ranges_add(&path->ack.received, fast.number);
+	path->ack.received.at[0].last = fast.number;
 	note_arrival(path);
 	port->ack.fast_path_bytes = packet->len_bytes;
 	path->rx.next[fast.message.stream]++;
@@ -97,27 +104,106 @@ void weft__fast_path_timestamp(struct weft__path_port *port)
 	port->fast.untimed = NULL;
 }
 
-/* Records a packet that was sent from buf, with its frame at offset `at`. */
-static __attribute__((noinline, flatten)) void record_sent(struct weft__path *path, enum weft_class class_,
-							   uint8_t stream, struct weft_buf *buf, uint32_t at,
-							   uint32_t data_bytes)
+/* Out of line, to keep its callers short. */
+static __attribute__((noinline)) void schedule(struct weft__path *path)
+{
+	weft__path_schedule(path);
+}
+
+/* In a ping-pong the timer is mostly set already, and sooner than this packet's probe could be. */
+static void schedule_probe(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	uint32_t frame_bytes = weft__frame_padded(WEFT__MESSAGE_HEADER + data_bytes), len_bytes = at + frame_bytes;
+	const struct weft_timer *timer = &path->lifecycle.timer;
+	uint64_t now_ns = weft_worker_now(port->worker);
+
+	if (WEFT_LIKELY(path->fast.is_clear && weft_timer_is_set(timer) &&
+			timer->deadline_ns <= now_ns + path->recovery.timing.probe_floor_ns))
+		port->lifecycle.early = path;
+	else
+		schedule(path);
+}
+
+static void count_sent(struct weft__path *path, uint8_t stream, uint32_t data_bytes, uint32_t len_bytes)
+{
+	uint64_t now_ns = weft_worker_now(weft__path_port(path)->worker);
+
+	(void)weft__path_count_message(path, stream, data_bytes);
+	path->tx.bytes_since_ack_now += len_bytes;
+	if (path->tx.pace_at_ns <= now_ns) /* else it is urgent, and is not paced */
+		path->tx.pace_at_ns = weft__pace_after(path, now_ns, len_bytes);
+	weft__path_ack_sent(path);
+}
+
+static __attribute__((noinline, flatten)) void record_in_new_unit(struct weft__path *path, enum weft_class class_,
+								  uint8_t stream, struct weft_buf *buf, uint32_t at,
+								  uint32_t data_bytes)
+{
+	uint32_t frame_bytes = weft__frame_padded(WEFT__MESSAGE_HEADER + data_bytes);
+	bool was_clear = path->fast.is_clear;
 	struct weft__unit *unit = weft__unit_adopt(path, class_, buf, at, frame_bytes);
+
+	unit->messages = 1;
+	weft__unit_mark_data(unit);
+	count_sent(path, stream, data_bytes, at + frame_bytes);
+	weft__scheduler_first_send(unit);
+	weft__path_sent(path, unit, at + frame_bytes);
+	path->fast.is_clear = was_clear && stays_clear(path);
+	schedule_probe(path);
+}
+
+/*
+ * In a ping-pong, the deferred ACK frees the path's only unit just as this packet needs one. So both are done at once, and the unit
+ * stays where it is. False: it is not so.
+ */
+static bool record_in_place(struct weft__path *path, enum weft_class class_, uint8_t stream, struct weft_buf *buf,
+			    uint32_t at, uint32_t data_bytes)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft__recovery *recovery = &path->recovery;
+	uint32_t frame_bytes = weft__frame_padded(WEFT__MESSAGE_HEADER + data_bytes), acked_bytes;
+	struct weft__unit *unit;
+	bool may_fill;
+
+	if (port->ack.deferred_path != path || !path->fast.is_clear || !(unit = weft__unit_to_refill(path, class_)) ||
+	    !weft__recovery_is_routine(recovery, &port->ack.deferred))
+		return false;
+	port->ack.deferred_path = NULL;
+	weft__unit_refill(unit, buf, at, frame_bytes);
+	count_sent(path, stream, data_bytes, at + frame_bytes);
+	port->path_stats.tx_packets++;
+	path->lifecycle.last_tx_ns = weft_worker_now(port->worker);
+	path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;
+	acked_bytes = unit->yield_bytes;
+	path->yield.bytes_in_flight = class_ == WEFT_CLASS_NORMAL ? WEFT__PACKET_HEADER + WEFT__ACK_MIN + frame_bytes
+								  : 0;
+	unit->yield_bytes = (uint16_t)path->yield.bytes_in_flight;
+	may_fill = at + frame_bytes > recovery->bytes_in_flight || path->tx.pace_at_ns > path->lifecycle.last_tx_ns;
+	weft__ack_note_port(path);
+	if (weft__recovery_replace(recovery, &port->ack.deferred, path->lifecycle.last_rx_ns,
+				   path->lifecycle.last_tx_ns, at + frame_bytes) ||
+	    may_fill)
+		path->fast.is_clear = stays_clear(path);
+	weft__yield_on_ack(&path->yield, recovery, acked_bytes + path->yield.bytes_in_flight);
+	if (port->ack.fast_path_bytes)
+		weft__budget_on_packets(path, port->ack.fast_path_bytes, 1);
+	schedule_probe(path);
+	return true;
+}
+
+/* Records a packet that was sent from buf, with its frame at offset `at`. */
+static void record_sent(struct weft__path *path, enum weft_class class_, uint8_t stream, struct weft_buf *buf,
+			uint32_t at, uint32_t data_bytes)
+{
+	struct weft__path_port *port = weft__path_port(path);
 
 	if (port->fast.untimed == path) { /* it was sent before this reading, so its RTT would look too short */
 		weft__fast_path_timestamp(port);
 		weft__recovery_time_from(&path->recovery, path->recovery.next_number + 1);
+		port->base.flush_due = !weft_list_empty(&port->tx.dirty) || port->rx.clock_is_new;
 	}
-	(void)weft__unit_count_message(unit, stream, data_bytes);
-	weft__scheduler_first_send(unit);
-	path->tx.bytes_since_ack_now += len_bytes;
-	if (path->tx.pace_at_ns <= weft_worker_now(port->worker)) /* else it is urgent, and is not paced */
-		path->tx.pace_at_ns = weft__pace_after(path, weft_worker_now(port->worker), len_bytes);
-	weft__path_sent(path, unit, len_bytes);
-	weft__path_ack_sent(path);
-	weft__path_schedule(path);
+	if (!record_in_place(path, class_, stream, buf, at, data_bytes))
+		record_in_new_unit(path, class_, stream, buf, at, data_bytes);
 }
 
 /* ---- sending ---- */

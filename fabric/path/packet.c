@@ -323,6 +323,26 @@ bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, stru
 	return chunk->kind == WEFT__FRAME_CHUNK && chunk->len_bytes == left_bytes - WEFT__CHUNK_HEADER;
 }
 
+#define OFFSET_AT (WEFT__PACKET_HEADER + 16)
+
+bool weft__chunk_packet_follows(const unsigned char *packet, const unsigned char *last, uint32_t len_bytes)
+{
+	return get32(packet) == get32(last) && get64(packet + PATH_AT) == get64(last + PATH_AT) &&
+	       get64(packet + NUMBER_AT) == get64(last + NUMBER_AT) + 1 &&
+	       get64(packet + WEFT__PACKET_HEADER) == get64(last + WEFT__PACKET_HEADER) &&
+	       get64(packet + WEFT__PACKET_HEADER + 8) == get64(last + WEFT__PACKET_HEADER + 8) &&
+	       get64(packet + OFFSET_AT) == get64(last + OFFSET_AT) + len_bytes;
+}
+
+void weft__chunk_packet_write_next(unsigned char *to, const unsigned char *last, uint32_t len_bytes)
+{
+	put64(to, get32(last));
+	put64(to + PATH_AT, get64(last + PATH_AT));
+	put64(to + NUMBER_AT, get64(last + NUMBER_AT) + 1);
+	memcpy(to + WEFT__PACKET_HEADER, last + WEFT__PACKET_HEADER, OFFSET_AT - WEFT__PACKET_HEADER);
+	put64(to + OFFSET_AT, get64(last + OFFSET_AT) + len_bytes);
+}
+
 int weft__frame_read(const unsigned char *packet, uint32_t len_bytes, uint32_t *at, struct weft__frame *frame,
 		     struct weft__ack *ack)
 {

@@ -73,6 +73,7 @@ enum weft__frame_kind {
 #define WEFT__MESSAGE_HEADER 16u
 #define WEFT__LARGE_HEADER 24u
 #define WEFT__CHUNK_HEADER 24u
+#define WEFT__CHUNK_AT (WEFT__PACKET_HEADER + WEFT__CHUNK_HEADER) /* in a packet with no other frame */
 #define WEFT__GRANT_BYTES 16u
 #define WEFT__ALLOW_BYTES 16u
 #define WEFT__ACK_MAX (32u + 8u * (WEFT__ACK_RANGES_MAX - 1))
@@ -155,6 +156,10 @@ bool weft__message_read(const unsigned char *packet, uint32_t len_bytes, uint32_
 bool weft__fast_packet_read(const unsigned char *packet, uint32_t len_bytes, struct weft__fast_packet *fast);
 /* Reads a frame if it is a chunk that ends its packet; false: it is something else, or nothing. */
 bool weft__last_chunk_read(const unsigned char *frame, uint32_t left_bytes, struct weft__frame *chunk);
+/* For packets of nothing but a chunk: whether the headers of one are those of `last`, but for the tag, the next number and the
+ * offset that is len_bytes further; and writes such headers, from `last` without a tag. */
+bool weft__chunk_packet_follows(const unsigned char *packet, const unsigned char *last, uint32_t len_bytes);
+void weft__chunk_packet_write_next(unsigned char *to, const unsigned char *last, uint32_t len_bytes);
 /*
  * Reads the frame at *at of a packet and moves *at behind it: 1, 0 at the end of the packet, -WEFT_EPROTO for what is no
  * frame. ack is filled in for WEFT__FRAME_ACK.

@@ -18,6 +18,9 @@ void weft__checksum_write(struct weft_net_tx *packet);
 unsigned char *weft__packet_gather(struct weft_net_tx *packet, unsigned char *to);
 /* False: the packet is damaged. It must be at least as long as its header. Thread: any. */
 bool weft__checksum_is_valid(const struct weft_net_rx *packet);
+/* The same two for a packet with nothing but a chunk of len_bytes, which they copy on the way. The first takes a NULL copy. */
+void weft__chunk_checksum_write(unsigned char *headers, const void *chunk, uint32_t len_bytes, void *copy);
+bool weft__chunk_copy_is_valid(const unsigned char *packet, uint32_t len_bytes, void *copy);
 
 /* The same for a contiguous packet without a path. Thread: any. */
 static inline void weft__stateless_seal(void *packet, size_t len_bytes)

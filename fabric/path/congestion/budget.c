@@ -110,7 +110,7 @@ static __attribute__((noinline)) void adapt(struct weft__path_port *port)
 	begin_round(port);
 }
 
-void weft__budget_on_packet(struct weft__path *path, uint32_t len_bytes, bool marked)
+__attribute__((noinline)) void weft__budget_on_packet(struct weft__path *path, uint32_t len_bytes, bool marked)
 {
 	struct weft__path_port *port = weft__path_port(path);
 
@@ -126,6 +126,24 @@ void weft__budget_on_packet(struct weft__path *path, uint32_t len_bytes, bool ma
 	port->budget.round_marked += marked && port->budget.other_marked;
 	if (port->budget.round_bytes >= port->budget.bytes)
 		adapt(port);
+}
+
+void weft__budget_on_packets(struct weft__path *path, uint32_t len_bytes, unsigned int count)
+{
+	struct weft__port_budget *budget = &weft__path_port(path)->budget;
+	uint64_t round_bytes = budget->round_bytes + (uint64_t)count * len_bytes;
+
+	/* Mostly they bring no sample, ask for none, and end no round. */
+	if (WEFT_LIKELY(path->source == budget->last_source && path->recovery.waited_at_ns == path->budget.sampled_ns &&
+			round_bytes < budget->bytes &&
+			round_bytes - budget->asked_bytes <= budget->bytes / ASKED_A_ROUND)) {
+		budget->last_marked = false;
+		budget->round_bytes = round_bytes;
+		budget->round_packets += count * budget->has_other;
+		return;
+	}
+	while (count--)
+		weft__budget_on_packet(path, len_bytes, false);
 }
 
 /* ---- accounting ---- */
@@ -192,7 +210,8 @@ void weft__budget_on_data(struct weft__incoming *incoming, uint64_t bytes)
 	if (incoming->told_bytes < incoming->received_bytes)
 		incoming->told_bytes = incoming->received_bytes;
 	if (incoming->path->budget.proven_bytes < WEFT__WINDOW_BYTES)
-		incoming->path->budget.proven_bytes += (uint32_t)bytes;
+		incoming->path->budget.proven_bytes = (uint32_t)smaller(incoming->path->budget.proven_bytes + bytes,
+									WEFT__WINDOW_BYTES);
 	if (incoming->received_bytes == incoming->told_bytes)
 		set_slow(incoming, false);
 	count(incoming, true);

@@ -44,6 +44,8 @@ struct weft__port_budget {
 void weft__budget_init(struct weft__path_port *port);
 /* Counts a received packet; marked: with ECN-CE. */
 void weft__budget_on_packet(struct weft__path *path, uint32_t len_bytes, bool marked);
+/* The same for count unmarked ones of one length. */
+void weft__budget_on_packets(struct weft__path *path, uint32_t len_bytes, unsigned int count);
 /* The sender of a message knows that it may send up to told_bytes: without a grant, or by one. */
 void weft__budget_expect(struct weft__incoming *incoming, uint64_t told_bytes);
 void weft__budget_grant(struct weft__incoming *incoming, uint64_t told_bytes);

@@ -30,10 +30,11 @@ static void none_init(struct weft__congestion *congestion)
 	congestion->at.window_bytes = WEFT__CONGESTION_NONE_BYTES;
 }
 
-static void none_acked(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns, uint32_t bytes,
+static bool none_acked(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns, uint32_t bytes,
 		       uint32_t bytes_in_flight, uint64_t smoothed_rtt_ns)
 {
 	(void)congestion, (void)now_ns, (void)sent_ns, (void)bytes, (void)bytes_in_flight, (void)smoothed_rtt_ns;
+	return false;
 }
 
 static void none_congested(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns)

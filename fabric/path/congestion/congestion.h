@@ -22,9 +22,9 @@ struct weft__congestion_control {
 	void (*init)(struct weft__congestion *congestion);
 	/*
 	 * A packet sent at sent_ns is acknowledged. bytes_in_flight is the value from before the ACK, which may cover
-	 * many packets.
+	 * many packets. False: more such calls for this ACK would change nothing.
 	 */
-	void (*acked)(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns, uint32_t bytes,
+	bool (*acked)(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns, uint32_t bytes,
 		      uint32_t bytes_in_flight, uint64_t smoothed_rtt_ns);
 	/* A packet sent at sent_ns is lost or ECN-marked. Counts once per round trip. */
 	void (*congested)(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns);

@@ -55,7 +55,8 @@ static double curve(const struct weft__congestion *congestion, uint64_t after_ns
 	return congestion->at.origin_bytes + SPEED * congestion->packet_bytes * t * t * t;
 }
 
-static void avoid_congestion(struct weft__congestion *congestion, uint64_t now_ns, uint32_t bytes, uint64_t rtt_ns)
+static __attribute__((noinline)) void avoid_congestion(struct weft__congestion *congestion, uint64_t now_ns,
+						       uint32_t bytes, uint64_t rtt_ns)
 {
 	struct weft__congestion_point *at = &congestion->at;
 	double window = (double)at->window_bytes + at->fraction_bytes, target;
@@ -75,7 +76,7 @@ static void avoid_congestion(struct weft__congestion *congestion, uint64_t now_n
 	at->fraction_bytes = window - (double)at->window_bytes;
 }
 
-static void cubic_acked(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns, uint32_t bytes,
+static bool cubic_acked(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns, uint32_t bytes,
 			uint32_t bytes_in_flight, uint64_t smoothed_rtt_ns)
 {
 	struct weft__congestion_point *at = &congestion->at;
@@ -85,14 +86,15 @@ static void cubic_acked(struct weft__congestion *congestion, uint64_t now_ns, ui
 	if (!was_full(congestion, bytes_in_flight)) {
 		if (at->epoch_ns)
 			at->epoch_ns += since_ns; /* application-limited time does not count */
-		return;
+		return false;
 	}
 	if (sent_ns < at->recovery_start_ns)
-		return;
+		return false;
 	if (at->window_bytes >= at->slow_start_until_bytes)
 		avoid_congestion(congestion, now_ns, bytes, smoothed_rtt_ns);
 	else if (at->window_bytes + bytes <= WEFT__CONGESTION_MAX_BYTES)
 		at->window_bytes += bytes;
+	return true;
 }
 
 static void cubic_congested(struct weft__congestion *congestion, uint64_t now_ns, uint64_t sent_ns)

@@ -10,7 +10,6 @@
 #include <sys/param.h>
 #include <time.h>
 
-#define STANDING_BYTES 32768u /* so few of a path's own bytes in a queue are not congestion */
 #define PERIOD_MIN_NS (UINT64_C(1) << 26)
 #define PERIOD_RTTS 16u /* a drain costs about one */
 
@@ -28,8 +27,8 @@ bool weft__queue_is_standing(const struct weft__recovery *recovery)
 {
 	double delay_ns = (double)recovery->queue.least_ns;
 
-	return recovery->bytes_in_flight > STANDING_BYTES && recovery->queue.least_ns > tolerated_ns(recovery) &&
-	       recovery->bytes_in_flight * delay_ns / (delay_ns + (double)recovery->min_rtt_ns) > STANDING_BYTES;
+	return recovery->bytes_in_flight > WEFT__STANDING_BYTES && recovery->queue.least_ns > tolerated_ns(recovery) &&
+	       recovery->bytes_in_flight * delay_ns / (delay_ns + (double)recovery->min_rtt_ns) > WEFT__STANDING_BYTES;
 }
 
 uint64_t weft__queue_phase_ns(const struct weft_clock *clock)

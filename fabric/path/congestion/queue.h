@@ -10,7 +10,8 @@
 #include <stdint.h>
 #include <weft/clock.h>
 
-#define WEFT__QUEUE_CATCH_UPS 6u /* after the first loss, and after backing off for a standing queue */
+#define WEFT__STANDING_BYTES 32768u /* so few of a path's own bytes in a queue are not congestion */
+#define WEFT__QUEUE_CATCH_UPS 6u    /* after the first loss, and after backing off for a standing queue */
 
 struct weft__recovery;
 

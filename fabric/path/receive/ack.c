@@ -13,8 +13,7 @@
 
 /* ---- when to send one ---- */
 
-/* Whether a gap lies within the last few packets, whose ACKs tell the sender of the loss. */
-static bool follows_a_gap(const struct weft__path *path)
+bool weft__ack_follows_a_gap(const struct weft__path *path)
 {
 	return path->ack.received.count > 1 &&
 	       path->ack.received.at[0].last - path->ack.received.at[0].first < GAP_PACKETS;
@@ -52,7 +51,7 @@ void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool a
 	if (!path->ack.pending++)
 		path->ack.due_ns = now_ns + path->recovery.timing.ack_delay_ns;
 	/* Loss, an ECN mark or the ACK-now bit calls for an immediate ACK. */
-	if (signals_congestion || follows_a_gap(path) || (ack_now && !can_piggyback(path, now_ns))) {
+	if (signals_congestion || weft__ack_follows_a_gap(path) || (ack_now && !can_piggyback(path, now_ns))) {
 		path->ack.immediate = true;
 		path->ack.extra_threshold /= 2;
 	} else if (path->ack.pending >= WEFT__ACK_PACKETS + path->ack.extra_threshold && !path->ack.immediate) {
@@ -67,15 +66,29 @@ void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool a
 
 /* ---- received ones ---- */
 
-/* False: the path has ended, or may have been freed. */
-static __attribute__((noinline)) bool process(struct weft__path *path, const struct weft__ack *ack)
+void weft__ack_note_port(struct weft__path *path)
 {
-	struct weft__path_port *port = weft__path_port(path);
-	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
+	const struct weft__path_port *port = weft__path_port(path);
 
 	path->recovery.unseen_ns = port->rx.unseen_ns;
 	path->recovery.rx_wait_ns = port->rx.wait_ns;
 	path->recovery.is_low_latency = weft__port_is_low_latency(port);
+}
+
+static __attribute__((noinline)) void resume(struct weft__path *path)
+{
+	if (!weft__fast_path_refresh(path) && weft__scheduler_has_work(path))
+		weft__path_dirty(path); /* the window has opened */
+	else
+		weft__path_schedule(path);
+}
+
+/* False: the path has ended, or may have been freed. */
+static __attribute__((noinline)) bool process(struct weft__path *path, const struct weft__ack *ack)
+{
+	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
+
+	weft__ack_note_port(path);
 	if (weft__recovery_acknowledged(&path->recovery, path->lifecycle.last_rx_ns, ack) < 0) {
 		weft__path_violation(path, "an acknowledgement of what was never sent");
 		return false;
@@ -89,21 +102,42 @@ static __attribute__((noinline)) bool process(struct weft__path *path, const str
 	} else {
 		path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;
 	}
-	if (!weft__fast_path_refresh(path) && weft__scheduler_has_work(path))
-		weft__path_dirty(path); /* the window has opened */
-	else
-		weft__path_schedule(path);
+	resume(path);
 	return true;
 }
 
-static __attribute__((noinline)) void process_deferred(struct weft__path_port *port)
+/* On a path with nothing queued, a routine ACK frees one unit and changes nothing else. False: it is for process. */
+static bool process_routine(struct weft__path *path, const struct weft__ack *ack)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
+	void *handle;
+
+	if (!path->fast.is_clear || path->state != WEFT__PATH_UP ||
+	    !(handle = weft__recovery_acknowledged_oldest(&path->recovery, path->lifecycle.last_rx_ns, ack)))
+		return false;
+	weft__unit_acked_when_clear(path, handle);
+	path->recovery.is_low_latency = weft__port_is_low_latency(port);
+	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
+	path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;
+	if (WEFT_UNLIKELY(!path->fast.is_clear))
+		resume(path);
+	else if (path->ack.pending)
+		weft__path_wake_by(path, path->ack.due_ns);
+	else
+		port->lifecycle.early = path;
+	return true;
+}
+
+static __attribute__((noinline, flatten)) void process_deferred(struct weft__path_port *port)
 {
 	struct weft__path *path = port->ack.deferred_path;
 
 	port->ack.deferred_path = NULL;
 	if (port->ack.fast_path_bytes)
-		weft__budget_on_packet(path, port->ack.fast_path_bytes, false);
-	(void)process(path, &port->ack.deferred);
+		weft__budget_on_packets(path, port->ack.fast_path_bytes, 1);
+	if (!process_routine(path, &port->ack.deferred))
+		(void)process(path, &port->ack.deferred);
 }
 
 void weft__ack_process_deferred(struct weft__path_port *port)

@@ -29,9 +29,13 @@ struct weft__port_ack {
 	struct weft__ack deferred;
 };
 
+/* Whether a gap lies within the last few packets, whose ACKs tell the sender of the loss. */
+bool weft__ack_follows_a_gap(const struct weft__path *path);
 /* An ack-eliciting packet was accepted. signals_congestion: it came out of order or with an ECN mark. */
 void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool ack_now);
 
+/* Tells loss recovery what it needs to know of the port, before it gets an ACK. */
+void weft__ack_note_port(struct weft__path *path);
 /* Processes an ACK of a path that has not ended. False: the path has ended or was freed. */
 bool weft__ack_receive(struct weft__path *path, const struct weft__ack *ack);
 /* Defers the frame if it is an ACK with one range. The path must be up. Returns the frame's length, or 0. */

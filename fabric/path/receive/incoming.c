@@ -149,19 +149,28 @@ static void mark(struct weft__incoming *incoming, uint64_t offset_bytes, uint32_
 	incoming->base_bytes = pass_grains(bits, base) * WEFT__GRAIN_BYTES;
 }
 
-static void store(struct weft__incoming *incoming, uint64_t at, uint64_t end, const unsigned char *from)
+static char *bytes_of(const struct weft__incoming *incoming)
+{
+	return incoming->target ? incoming->target->buffer : incoming->buf->data;
+}
+
+static void count_stored(struct weft__incoming *incoming, uint64_t at, uint64_t end, unsigned int chunks)
 {
 	struct weft__path_port *port = weft__path_port(incoming->path);
-	char *to = incoming->target ? incoming->target->buffer : incoming->buf->data;
 
 	WEFT_DASSERT(at < end && end <= incoming->granted_bytes && end <= incoming->room_bytes);
 	if (incoming->reached_bytes < end)
 		incoming->reached_bytes = end;
-	port->stats.copies++;
+	port->stats.copies += chunks;
 	port->stats.copied_bytes += end - at;
 	port->grants.due = true;
 	port->incoming.filling = incoming;
-	memcpy(to + at, from, end - at);
+}
+
+static void store(struct weft__incoming *incoming, uint64_t at, uint64_t end, const unsigned char *from)
+{
+	count_stored(incoming, at, end, 1);
+	memcpy(bytes_of(incoming) + at, from, end - at);
 }
 
 static int take_chunk(struct weft__incoming *incoming, const struct weft__frame *frame)
@@ -256,6 +265,13 @@ static bool follows(const struct weft__incoming *incoming, const struct weft__fr
 	       chunk->offset_bytes == incoming->reached_bytes;
 }
 
+/* One that is ripe, but behind another in its stream, is offered when that is delivered. */
+static bool may_be_offered(const struct weft__incoming *incoming)
+{
+	return is_to_offer(incoming) &&
+	       (!is_ripe(incoming) || incoming->sequence == incoming->path->rx.next[incoming->stream]);
+}
+
 bool weft__incoming_append(struct weft__path *path, const struct weft__frame *chunk)
 {
 	struct weft__incoming *incoming = weft__path_port(path)->incoming.filling;
@@ -263,12 +279,29 @@ bool weft__incoming_append(struct weft__path *path, const struct weft__frame *ch
 
 	/* No grant is beyond the message: so this is not its last. */
 	if (!incoming || incoming->path != path || !follows(incoming, chunk) || end >= incoming->granted_bytes ||
-	    !chunk->len_bytes || chunk->len_bytes % WEFT__GRAIN_BYTES || chunk->wants || is_to_offer(incoming))
+	    !chunk->len_bytes || chunk->len_bytes % WEFT__GRAIN_BYTES || chunk->wants || may_be_offered(incoming))
 		return false;
 	incoming->base_bytes = end;
 	weft__budget_on_data(incoming, chunk->len_bytes);
 	store(incoming, chunk->offset_bytes, end, chunk->data);
 	return true;
+}
+
+char *weft__incoming_room(const struct weft__incoming *incoming, uint64_t *room_bytes)
+{
+	WEFT_DASSERT(incoming->base_bytes == incoming->reached_bytes &&
+		     incoming->granted_bytes <= incoming->room_bytes);
+	*room_bytes = incoming->granted_bytes - incoming->base_bytes - 1; /* the last chunk is not appended */
+	return bytes_of(incoming) + incoming->base_bytes;
+}
+
+void weft__incoming_appended(struct weft__incoming *incoming, uint32_t len_bytes, unsigned int count)
+{
+	uint64_t at = incoming->base_bytes, bytes = (uint64_t)count * len_bytes;
+
+	incoming->base_bytes += bytes;
+	weft__budget_on_data(incoming, bytes);
+	count_stored(incoming, at, at + bytes, count);
 }
 
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence)

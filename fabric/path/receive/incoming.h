@@ -72,6 +72,9 @@ struct weft__port_incoming {
 int weft__incoming_take(struct weft__path *path, const struct weft__frame *frame);
 /* Takes a chunk that follows the last one and completes nothing. False: it is for weft__incoming_take. */
 bool weft__incoming_append(struct weft__path *path, const struct weft__frame *chunk);
+/* After that: where more chunks go, and how many bytes of them at most; and counts those that were put there. */
+char *weft__incoming_room(const struct weft__incoming *incoming, uint64_t *room_bytes);
+void weft__incoming_appended(struct weft__incoming *incoming, uint32_t len_bytes, unsigned int count);
 /* That message if it is complete, or NULL. */
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence);
 /* Offers the stream's next message, which is incomplete, if enough of it has arrived. */

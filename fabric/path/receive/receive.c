@@ -331,6 +331,7 @@ static unsigned int take_in_order(struct weft__path_port *port, struct weft_rx_f
 	while (count < max && port->rx.packet_at < port->rx.packet_count && !port->rx.ready_path) {
 		struct weft_net_rx *packet = &port->rx.packets[port->rx.packet_at];
 		struct weft__path *path = port->rx.packet_path;
+		bool has_chunk;
 
 		if (!path && !(path = port->rx.packet_path = packet_begin(port, packet))) {
 			port->rx.packet_at++;
@@ -341,10 +342,13 @@ static unsigned int take_in_order(struct weft__path_port *port, struct weft_rx_f
 		port->rx.frame_at += weft__ack_defer(path, (const unsigned char *)packet->data + port->rx.frame_at,
 						     packet->len_bytes - port->rx.frame_at);
 		count += take_messages(path, packet, frames + count, max - count);
-		if (port->rx.frame_at < packet->len_bytes && !take_next_chunk(path, packet))
+		has_chunk = port->rx.frame_at < packet->len_bytes;
+		if (has_chunk && !take_next_chunk(path, packet))
 			break;
 		packet_end(port, path, packet);
 		packet_leave(port);
+		if (has_chunk && port->rx.frame_at == WEFT__PACKET_HEADER)
+			weft__series_receive(path);
 	}
 	return count;
 }

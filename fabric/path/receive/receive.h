@@ -45,6 +45,8 @@ struct weft__port_rx {
 unsigned int weft__path_rx(struct weft_port *port, struct weft_rx_frame *frames, unsigned int max);
 /* Processes ACKs and control frames, up to the first message to deliver. */
 void weft__path_process_control(struct weft__path_port *port);
+/* The last packet had nothing but a chunk, which was appended: takes those that continue it (series.c). */
+void weft__series_receive(struct weft__path *path);
 /* Reads the clock for the burst just received: a round trip may be shorter than the worker's clock interval. */
 void weft__port_time_arrival(struct weft__path_port *port);
 

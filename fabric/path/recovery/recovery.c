@@ -17,7 +17,6 @@
 #define CHANCE_SHARE 3277u /* and the loss rate, of 65536, up to which it does */
 #define SHARE_OF 256u      /* packets over which the loss rate is averaged */
 #define COLLAPSE_PROBES 3u /* PTOs without progress, for persistent congestion */
-#define DRAIN_PACKETS 4u   /* in flight, so few that they build no queue */
 #define RECOUNT_MAX 16u    /* packets in flight, up to which a debug build recounts them on every ACK */
 #define NEVER UINT64_MAX
 
@@ -243,28 +242,6 @@ static void undo(struct weft__recovery *recovery, struct weft__sent *sent)
 
 /* ---- packets go out and arrive ---- */
 
-static uint32_t room_within(struct weft__recovery *recovery, uint64_t more_bytes)
-{
-	uint64_t window = recovery->congestion.at.window_bytes;
-
-	if (recovery->anew.left || recovery->queue.drain_from)
-		window = min_of(window, (uint64_t)DRAIN_PACKETS * recovery->congestion.packet_bytes);
-	window += more_bytes;
-	if (window <= recovery->bytes_in_flight || !weft__sent_reserve(&recovery->sent, WEFT__RECOVERY_BURST))
-		return 0;
-	return (uint32_t)min_of(window - recovery->bytes_in_flight, UINT32_MAX);
-}
-
-uint32_t weft__recovery_room(struct weft__recovery *recovery)
-{
-	return room_within(recovery, 0);
-}
-
-uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery)
-{
-	return room_within(recovery, WEFT__URGENT_BYTES);
-}
-
 uint64_t weft__recovery_sent(struct weft__recovery *recovery, uint64_t now_ns, uint32_t len_bytes, void *unit)
 {
 	uint64_t number = recovery->next_number++;
@@ -312,22 +289,52 @@ struct ack_summary {
 	bool any;
 };
 
-static void arrived(struct weft__recovery *recovery, struct ack_summary *summary, struct weft__sent *sent)
+/* Takes count packets of one burst out of flight, from `sent` on. The caller marks the others. */
+static inline void count_arrived(struct weft__recovery *recovery, const struct ack_summary *summary,
+				 struct weft__sent *sent, unsigned int count)
 {
 	struct weft__congestion *congestion = &recovery->congestion;
+
+	remove_from_flight(recovery, sent, WEFT__SENT_ACKED);
+	recovery->bytes_in_flight -= (count - 1) * sent->len_bytes;
+	recovery->packets_in_flight -= count - 1;
+	weft__mtu_arrived(&recovery->mtu, sent->len_bytes);
+	for (unsigned int i = 0; i < count && recovery->loss_share >= SHARE_OF; i++)
+		recovery->loss_share -= recovery->loss_share / SHARE_OF;
+	while (count-- && congestion->control->acked(congestion, summary->now_ns, sent->sent_ns, sent->len_bytes,
+						     summary->bytes_in_flight, recovery->smoothed_rtt_ns))
+		;
+}
+
+/* The packet at that position, and those of its burst that are in flight, up to number `last`. */
+static void burst_arrived(struct weft__recovery *recovery, const struct ack_summary *summary, uint32_t at,
+			  uint64_t last)
+{
+	const struct weft__sent_queue queue = recovery->sent;
+	struct weft__sent *sent = weft__sent_at(&queue, at);
+	unsigned int count = 1, most = 1 + (unsigned int)min_of(sent->followers, last - sent->number);
+
+	for (; count < most && weft__sent_at(&queue, at + count)->state == WEFT__SENT_IN_FLIGHT; count++)
+		weft__sent_at(&queue, at + count)->state = WEFT__SENT_ACKED;
+	sent->run = (uint16_t)count;
+	count_arrived(recovery, summary, sent, count);
+	recovery->events->burst_acked(recovery->user, sent->unit, count);
+}
+
+static void arrived(struct weft__recovery *recovery, struct ack_summary *summary, uint32_t at, uint64_t last)
+{
+	struct weft__sent *sent = weft__sent_at(&recovery->sent, at);
 
 	summary->any = true;
 	summary->sent_ns = sent->sent_ns;
 	if (sent->state == WEFT__SENT_LOST) {
 		undo(recovery, sent);
-		return;
+	} else if (sent->followers) {
+		burst_arrived(recovery, summary, at, last);
+	} else {
+		count_arrived(recovery, summary, sent, 1);
+		recovery->events->acked(recovery->user, sent->unit);
 	}
-	remove_from_flight(recovery, sent, WEFT__SENT_ACKED);
-	weft__mtu_arrived(&recovery->mtu, sent->len_bytes);
-	recovery->loss_share -= recovery->loss_share / SHARE_OF;
-	congestion->control->acked(congestion, summary->now_ns, sent->sent_ns, sent->len_bytes,
-				   summary->bytes_in_flight, recovery->smoothed_rtt_ns);
-	recovery->events->acked(recovery->user, sent->unit);
 }
 
 static void range_arrived(struct weft__recovery *recovery, struct ack_summary *summary, uint64_t first, uint64_t last)
@@ -339,7 +346,7 @@ static void range_arrived(struct weft__recovery *recovery, struct ack_summary *s
 		struct weft__sent *sent = weft__sent_at(queue, at);
 
 		if (sent->state != WEFT__SENT_ACKED)
-			arrived(recovery, summary, sent);
+			arrived(recovery, summary, at, last);
 		at += sent->run;
 	}
 	if (at != begin) /* later ACKs repeat the range, and skip it in one step */
@@ -391,6 +398,61 @@ int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns
 	detect_losses(recovery, now_ns, false);
 	WEFT_DASSERT(recovery->packets_in_flight > RECOUNT_MAX || flight_adds_up(recovery));
 	return 0;
+}
+
+bool weft__recovery_is_routine(const struct weft__recovery *recovery, const struct weft__ack *ack)
+{
+	const struct weft__sent_queue *queue = &recovery->sent;
+	const struct weft__sent *head = weft__sent_at(queue, queue->head);
+	const struct weft__sent *sent = weft__sent_at(queue, queue->oldest_in_flight);
+
+	WEFT_DASSERT(recovery->packets_in_flight && ack->range_count == 1 &&
+		     ack->ranges[0].first <= ack->ranges[0].last);
+	return sent->number == ack->ranges[0].last && recovery->largest_acked < sent->number &&
+	       ack->ce_count <= recovery->ce_count && !recovery->probes && recovery->mtu.probe_number == UINT64_MAX &&
+	       (queue->head == queue->oldest_in_flight ||
+		(head->state == WEFT__SENT_ACKED && queue->head + head->run == queue->oldest_in_flight));
+}
+
+static void oldest_arrived(struct weft__recovery *recovery, uint64_t now_ns, struct weft__sent *sent)
+{
+	struct ack_summary summary = {.now_ns = now_ns, .bytes_in_flight = recovery->bytes_in_flight};
+
+	recovery->largest_acked = sent->number;
+	recovery->lost_since_ns = NEVER;
+	recovery->sent.head = recovery->sent.oldest_in_flight;
+	count_arrived(recovery, &summary, sent, 1);
+}
+
+void *weft__recovery_acknowledged_oldest(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack)
+{
+	struct weft__sent *sent = weft__sent_oldest(&recovery->sent);
+
+	if (!sent || sent->number >= recovery->timed_from || recovery->bytes_in_flight > WEFT__STANDING_BYTES ||
+	    !weft__recovery_is_routine(recovery, ack))
+		return NULL;
+	oldest_arrived(recovery, now_ns, sent);
+	recovery->sent.head = ++recovery->sent.oldest_in_flight; /* no later packet is acknowledged, so none is lost */
+	return sent->unit;
+}
+
+bool weft__recovery_replace(struct weft__recovery *recovery, const struct weft__ack *ack, uint64_t acked_ns,
+			    uint64_t now_ns, uint32_t len_bytes)
+{
+	struct weft__sent *sent = weft__sent_at(&recovery->sent, recovery->sent.oldest_in_flight);
+	bool is_timed = sent->number >= recovery->timed_from && sent->sent_ns <= acked_ns;
+
+	WEFT_DASSERT(recovery->packets_in_flight == 1 && flight_adds_up(recovery));
+	recovery->next_number++;
+	if (WEFT_UNLIKELY(is_timed))
+		weft__rtt_sample(recovery, acked_ns, sent, ack);
+	oldest_arrived(recovery, acked_ns, sent);
+	sent->number = recovery->next_number - 1;
+	sent->sent_ns = recovery->last_eliciting_ns = now_ns;
+	sent->len_bytes = recovery->bytes_in_flight = len_bytes;
+	sent->state = WEFT__SENT_IN_FLIGHT;
+	recovery->packets_in_flight = 1;
+	return is_timed;
 }
 
 /* ---- the timer ---- */

@@ -22,6 +22,7 @@
 #define WEFT__ACK_RANGES_MAX 32u
 /* Packets that may be sent after one call of weft__recovery_room; more if there are free slots. */
 #define WEFT__RECOVERY_BURST 16u
+#define WEFT__BURST_UNIT_STEP 65536u
 #define WEFT__URGENT_BYTES 16384u
 #define WEFT__HOST_DELAY_MAX 127u /* stands for any longer delay too */
 
@@ -45,6 +46,8 @@ struct weft__recovery_events {
 	void (*lost)(void *user, void *unit);
 	/* The loss was spurious: the unit needs no retransmission. */
 	void (*undone)(void *user, void *unit);
+	/* In place of acked, for count packets of a burst, from this one on. May be NULL if there are no bursts. */
+	void (*burst_acked)(void *user, void *unit, unsigned int count);
 };
 
 enum weft__recovery_due { WEFT__DUE_NOTHING, WEFT__DUE_PROBE };
@@ -121,6 +124,9 @@ uint32_t weft__recovery_urgent_room(struct weft__recovery *recovery);
  * which probes may exceed. If the ring is full, the oldest packet is declared lost.
  */
 uint64_t weft__recovery_sent(struct weft__recovery *recovery, uint64_t now_ns, uint32_t len_bytes, void *unit);
+/* The same for a burst of count packets, for which there are free slots. Each one's unit is WEFT__BURST_UNIT_STEP above the last. */
+void weft__recovery_sent_burst(struct weft__recovery *recovery, uint64_t now_ns, uint32_t len_bytes, void *unit,
+			       unsigned int count);
 /* Packets below that number give no RTT sample, since their timestamps are inexact. */
 static inline void weft__recovery_time_from(struct weft__recovery *recovery, uint64_t number)
 {
@@ -128,6 +134,16 @@ static inline void weft__recovery_time_from(struct weft__recovery *recovery, uin
 }
 /* -WEFT_EPROTO, and nothing has changed: it acknowledges what was never sent, or is no list of ranges. */
 int weft__recovery_acknowledged(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack);
+/*
+ * Shortcuts for a ping-pong, without events. With packets in flight: whether a sound ACK of one range adds only the oldest, while
+ * nothing is lost, probed or marked.
+ */
+bool weft__recovery_is_routine(const struct weft__recovery *recovery, const struct weft__ack *ack);
+/* Takes a routine ACK that can neither lower the window nor bring a deadline forward, and returns its unit. Else NULL. */
+void *weft__recovery_acknowledged_oldest(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack);
+/* Takes a routine ACK of the only packet in flight, and records the next with the same unit. True: it gave an RTT sample. */
+bool weft__recovery_replace(struct weft__recovery *recovery, const struct weft__ack *ack, uint64_t acked_ns,
+			    uint64_t now_ns, uint32_t len_bytes);
 /* When weft__recovery_due wants to be called, which may have passed already; UINT64_MAX: never. */
 uint64_t weft__recovery_deadline(const struct weft__recovery *recovery);
 /*

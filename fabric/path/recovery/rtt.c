@@ -87,8 +87,8 @@ static bool is_pause(const struct weft__recovery *recovery, uint64_t rtt_ns, uin
 	       rtt_ns > 2 * weft__rtt_probe_ns(recovery);
 }
 
-void weft__rtt_sample(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__sent *sent,
-		      const struct weft__ack *ack)
+__attribute__((noinline)) void weft__rtt_sample(struct weft__recovery *recovery, uint64_t now_ns,
+						const struct weft__sent *sent, const struct weft__ack *ack)
 {
 	uint64_t rtt_ns = now_ns - sent->sent_ns;
 	uint64_t host_ns = MAX(recovery->rx_wait_ns, recovery->unseen_ns) + ack->delay_ns +

@@ -26,9 +26,12 @@ struct weft__sent {
 		uint32_t len_bytes; /* in flight */
 		uint32_t congested; /* lost: the number of its congestion event (recovery.h) */
 	};
-	uint16_t run;   /* acked: the length of the acknowledged range from here on. Otherwise 1 */
-	uint8_t state;  /* enum weft__sent_state */
-	bool by_chance; /* lost at random, not by congestion */
+	uint16_t run;  /* acked: the length of the acknowledged range from here on. Otherwise 1 */
+	uint8_t state; /* enum weft__sent_state */
+	union {
+		uint8_t followers; /* in flight: the packets of its burst after it */
+		bool by_chance;    /* lost: at random, not by congestion */
+	};
 };
 
 struct weft__sent_queue {

@@ -6,7 +6,7 @@
  */
 #include "path/transmit/packetize.h"
 
-#define HEADERS_BYTES (WEFT__PACKET_HEADER + WEFT__CHUNK_HEADER)
+#define HEADERS_BYTES WEFT__CHUNK_AT
 
 static bool has_room(struct weft__path *path, uint32_t burst_bytes)
 {
@@ -25,32 +25,50 @@ static bool is_held_back(const struct weft__path *path, uint64_t now_ns, uint32_
 	       weft__pace_after(path, now_ns, burst_bytes) > now_ns + weft__pace_ahead_ns(path);
 }
 
-static void build(const struct weft__outgoing *outgoing, uint32_t chunk_bytes, struct weft_net_tx *burst)
+enum form { ENCRYPTED, IN_PIECES, CONTIGUOUS };
+
+/* Inlined, so that each form has a loop of its own. */
+static inline __attribute__((always_inline)) void build_as(enum form form, const struct weft__outgoing *outgoing,
+							   uint32_t chunk_bytes, struct weft_net_tx *burst)
 {
 	struct weft__path *path = outgoing->path;
-	const char *bytes = outgoing->buf->data + outgoing->offset_bytes;
-	unsigned char *staging = weft__path_port(path)->tx.staging;
-	uint64_t at = outgoing->sent_bytes;
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft_net_route *route = path->route;
+	struct weft_buf *buf = outgoing->buf;
+	const char *chunk = buf->data + outgoing->offset_bytes + outgoing->sent_bytes;
+	unsigned char *header = form == CONTIGUOUS ? port->tx.staging : (unsigned char *)port->tx.headers;
+	size_t stride = HEADERS_BYTES + (form == CONTIGUOUS ? chunk_bytes : 0);
 
-	for (unsigned int i = 0; i < WEFT__TX_BURST; i++, at += chunk_bytes) {
-		unsigned char *header = weft__path_port(path)->tx.headers[i];
-		struct weft_net_tx *tx = &burst[i];
-
-		if (i + 1 < WEFT__TX_BURST && !path->keys)
-			weft__chunk_fetch(bytes + at + chunk_bytes, chunk_bytes);
-		weft__path_write_header(path, path->recovery.next_number + i, header);
-		weft__chunk_write(header + WEFT__PACKET_HEADER, outgoing->stream, outgoing->sequence,
-				  outgoing->total_bytes, at, chunk_bytes, false);
-		tx->route = path->route;
+	weft__path_write_header(path, path->recovery.next_number, header);
+	weft__chunk_write(header + WEFT__PACKET_HEADER, outgoing->stream, outgoing->sequence, outgoing->total_bytes,
+			  outgoing->sent_bytes, chunk_bytes, false);
+	for (struct weft_net_tx *tx = burst; tx < burst + WEFT__TX_BURST;
+	     tx++, header += stride, chunk += chunk_bytes) {
+		if (tx + 1 < burst + WEFT__TX_BURST) {
+			weft__chunk_packet_write_next(header + stride, header, chunk_bytes);
+			if (form != ENCRYPTED)
+				weft__chunk_fetch(chunk + chunk_bytes, chunk_bytes);
+		}
+		if (form != ENCRYPTED)
+			weft__chunk_checksum_write(header, chunk, chunk_bytes,
+						   form == CONTIGUOUS ? header + HEADERS_BYTES : NULL);
+		tx->route = route;
+		tx->piece_count = form == CONTIGUOUS ? 1 : 2;
 		tx->ecn = WEFT_ECN_ECT0;
-		tx->piece_count = 2;
 		tx->is_awaited = false;
-		tx->pieces[0] = (struct weft_net_piece){.data = header, .len_bytes = HEADERS_BYTES};
-		tx->pieces[1] = (struct weft_net_piece){.data = bytes + at,
-							.len_bytes = chunk_bytes,
-							.buf = outgoing->buf};
-		weft__burst_seal(path, tx, &staging);
+		tx->pieces[0] = (struct weft_net_piece){.data = header, .len_bytes = (uint32_t)stride};
+		tx->pieces[1] = (struct weft_net_piece){.data = chunk, .len_bytes = chunk_bytes, .buf = buf};
 	}
+}
+
+static void build(const struct weft__outgoing *outgoing, uint32_t chunk_bytes, struct weft_net_tx *burst)
+{
+	if (outgoing->path->keys)
+		build_as(ENCRYPTED, outgoing, chunk_bytes, burst);
+	else if (outgoing->path->route->port->driver->caps & WEFT_NET_CONTIGUOUS)
+		build_as(CONTIGUOUS, outgoing, chunk_bytes, burst);
+	else
+		build_as(IN_PIECES, outgoing, chunk_bytes, burst);
 }
 
 static void sent(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned int count, uint64_t now_ns)
@@ -65,8 +83,7 @@ static void sent(struct weft__outgoing *outgoing, uint32_t chunk_bytes, unsigned
 	path->tx.bytes_since_ack_now += count * len_bytes;
 	path->tx.pace_at_ns = weft__pace_after(path, now_ns, count * len_bytes);
 	weft__path_port(path)->path_stats.tx_packets += count;
-	for (unsigned int i = 0; i < count; i++)
-		(void)weft__recovery_sent(&path->recovery, now_ns, len_bytes, weft__unit_handle_in_burst(handle, i));
+	weft__recovery_sent_burst(&path->recovery, now_ns, len_bytes, handle, count);
 }
 
 __attribute__((noinline, flatten)) unsigned int weft__burst_send(struct weft__path *path, int32_t *may_bytes,

@@ -7,7 +7,7 @@
 
 #include "path/path_private.h"
 
-#define WEFT__FETCHED_BYTES 2048u
+#define WEFT__FETCHED_BYTES 1344u /* a chunk at MTU 1500 */
 
 /* Writes an ACK frame into a packet that has used_bytes without it, and returns its length. */
 uint32_t weft__path_write_ack(struct weft__path *path, unsigned char *to, uint32_t used_bytes);
@@ -60,10 +60,10 @@ static inline void weft__path_write_header(const struct weft__path *path, uint64
 /* The checksum is the first to read a chunk, in an order that the hardware prefetcher cannot predict. */
 static inline void weft__chunk_fetch(const char *chunk, uint32_t len_bytes)
 {
-	size_t end = len_bytes < WEFT__FETCHED_BYTES ? len_bytes : WEFT__FETCHED_BYTES;
-
-#pragma GCC unroll 4
-	for (size_t at = 0; at < end; at += WEFT_CACHE_LINE)
+	if (len_bytes < WEFT__FETCHED_BYTES / 2)
+		return;
+#pragma GCC unroll 32
+	for (size_t at = 0; at < WEFT__FETCHED_BYTES; at += WEFT_CACHE_LINE)
 		__builtin_prefetch(chunk + at);
 }
 
@@ -105,9 +105,11 @@ static inline uint64_t weft__pace_rtt_ns(const struct weft__recovery *recovery)
 /* The pacer's next deadline, if len_bytes are sent now. */
 static inline uint64_t weft__pace_after(const struct weft__path *path, uint64_t now_ns, uint32_t len_bytes)
 {
-	uint64_t rate = weft__congestion_pace(&path->recovery.congestion, weft__pace_rtt_ns(&path->recovery));
-	uint64_t slack_ns = path->recovery.timing.granularity_ns, at_ns = path->tx.pace_at_ns;
+	uint64_t slack_ns = path->recovery.timing.granularity_ns, at_ns = path->tx.pace_at_ns, rate;
 
+	if (path->recovery.congestion.at.slow_start_until_bytes == UINT64_MAX)
+		return at_ns;
+	rate = weft__congestion_pace(&path->recovery.congestion, weft__pace_rtt_ns(&path->recovery));
 	if (!rate)
 		return at_ns;
 	if (at_ns + slack_ns < now_ns)

@@ -6,10 +6,7 @@
 
 #include "path/path_private.h"
 
-/*
- * Whether more small messages could overflow the receiver's reorder queue, behind ones that are still unacknowledged.
- */
-static bool is_far_ahead(const struct weft__path *path, uint32_t messages)
+bool weft__scheduler_is_far_ahead(const struct weft__path *path, uint32_t messages)
 {
 	const struct weft__unit *oldest;
 
@@ -22,7 +19,7 @@ static bool is_far_ahead(const struct weft__path *path, uint32_t messages)
 static bool is_held_back(const struct weft__unit *unit)
 {
 	return unit->messages && weft_list_empty(&unit->in_sent) &&
-	       (is_far_ahead(unit->path, unit->messages) || weft__outgoing_holds_up(unit));
+	       (weft__scheduler_is_far_ahead(unit->path, unit->messages) || weft__outgoing_holds_up(unit));
 }
 
 /*
@@ -156,11 +153,12 @@ bool weft__scheduler_has_only_bulk(const struct weft__path *path)
 bool weft__scheduler_is_idle(const struct weft__path *path)
 {
 	return !path->outgoing.count && !weft__scheduler_has_urgent(path) && !has_unit(path, WEFT_CLASS_NORMAL) &&
-	       !is_far_ahead(path, 1);
+	       !weft__scheduler_is_far_ahead(path, 1);
 }
 
 bool weft__scheduler_admits_urgent(const struct weft__path *path)
 {
 	return !weft__scheduler_has_urgent(path) && !weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) &&
-	       !is_far_ahead(path, 1) && !weft__outgoing_is_far_behind(path, path->units.small_number + 1);
+	       !weft__scheduler_is_far_ahead(path, 1) &&
+	       !weft__outgoing_is_far_behind(path, path->units.small_number + 1);
 }

@@ -43,5 +43,7 @@ struct weft__unit *weft__scheduler_bypass(const struct weft__unit *stuck, uint64
 void weft__scheduler_requeue(struct weft__unit *unit);
 /* Records the first transmission of a unit with small messages. */
 void weft__scheduler_first_send(struct weft__unit *unit);
+/* Whether more small messages could overflow the receiver's reorder queue, behind ones that are still unacknowledged. */
+bool weft__scheduler_is_far_ahead(const struct weft__path *path, uint32_t messages);
 
 #endif

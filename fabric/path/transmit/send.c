@@ -131,19 +131,23 @@ void weft__path_write_message(unsigned char *to, enum weft_class class_, uint8_t
 	copy(to + WEFT__MESSAGE_HEADER + frame->head_len_bytes, frame->data, frame->data_len_bytes);
 }
 
-uint32_t weft__unit_count_message(struct weft__unit *unit, uint8_t stream, uint32_t len_bytes)
+uint32_t weft__path_count_message(struct weft__path *path, uint8_t stream, uint32_t len_bytes)
 {
-	struct weft__path *path = unit->path;
 	struct weft__path_port *port = weft__path_port(path);
 
-	if (!unit->messages++)
-		weft__unit_mark_data(unit);
 	path->units.small_number++;
 	port->stats.tx_frames++;
 	port->stats.tx_inline_bytes += len_bytes;
 	port->stats.copies++;
 	port->stats.copied_bytes += len_bytes;
 	return path->send.next[stream]++;
+}
+
+static uint32_t count_in_unit(struct weft__unit *unit, uint8_t stream, uint32_t len_bytes)
+{
+	if (!unit->messages++)
+		weft__unit_mark_data(unit);
+	return weft__path_count_message(unit->path, stream, len_bytes);
 }
 
 /* Into a unit: 0, -WEFT_EAGAIN. */
@@ -162,7 +166,7 @@ static int put_message(struct weft__path *path, enum weft_class class_, const st
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
-	sequence = weft__unit_count_message(unit, stream, length_of(frame));
+	sequence = count_in_unit(unit, stream, length_of(frame));
 	weft__path_write_message(append(unit, padded), class_, stream, sequence, frame);
 	return 0;
 }
@@ -216,7 +220,7 @@ static __attribute__((flatten, noinline)) int send_more(struct weft__path *path,
 
 	if (WEFT_UNLIKELY(class_ != WEFT_CLASS_NORMAL || !joins_last(path, meta, len_bytes)))
 		return send_data(path, class_, meta, data, len_bytes, flags);
-	sequence = weft__unit_count_message(unit, stream, len_bytes);
+	sequence = count_in_unit(unit, stream, len_bytes);
 	to = append(unit, padded);
 	pad(to, padded);
 	weft__message_write(to, class_, stream, sequence, meta, len_bytes);

@@ -10,7 +10,6 @@
 #include <weft/driver.h>
 
 struct weft__path;
-struct weft__unit;
 
 struct weft__path_send {
 	uint32_t last_meta[WEFT_CLASS_COUNT];  /* of the last small message: the bits that select its stream */
@@ -27,8 +26,8 @@ uint64_t weft__path_unacked_bytes(struct weft_path *path);
 
 /* Space for a control frame in a unit, which is retransmitted like any other; NULL: no slot or no memory now. */
 unsigned char *weft__control_frame_reserve(struct weft__path *path, uint32_t len_bytes);
-/* Counts one more small message in a unit, and returns its sequence number. */
-uint32_t weft__unit_count_message(struct weft__unit *unit, uint8_t stream, uint32_t len_bytes);
+/* Counts one more small message, and returns its sequence number. */
+uint32_t weft__path_count_message(struct weft__path *path, uint8_t stream, uint32_t len_bytes);
 /* Writes the frame of a small message, with its padding. */
 void weft__path_write_message(unsigned char *to, enum weft_class class_, uint8_t stream, uint32_t sequence,
 			      const struct weft_tx_frame *frame);

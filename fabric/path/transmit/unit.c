@@ -25,6 +25,7 @@
 #define CLEARED_FROM offsetof(struct weft__unit, outgoing)
 
 _Static_assert(WEFT__TX_BURST <= 1u << HANDLE_BURST_BITS, "each packet of a run has a name");
+_Static_assert(WEFT__BURST_UNIT_STEP == 1u << HANDLE_SLOT_BITS, "loss recovery counts the index in the burst");
 
 static uint32_t room_of(const struct weft__unit *unit)
 {
@@ -41,11 +42,6 @@ void *weft__unit_handle(const struct weft__unit *unit)
 	size_t index = (size_t)(unit - weft__path_port(unit->path)->units.table);
 
 	return (void *)(uintptr_t)(unit->generation << HANDLE_GENERATION_AT | (index + 1));
-}
-
-void *weft__unit_handle_in_burst(void *handle, unsigned int i)
-{
-	return (void *)((uintptr_t)handle | i << HANDLE_SLOT_BITS);
 }
 
 struct weft__unit *weft__unit_from_handle(struct weft__path_port *port, void *handle)
@@ -123,6 +119,21 @@ static struct weft_buf *buffer_of(struct weft__path_port *port, uint32_t room_by
 	return buf;
 }
 
+/* The buffer becomes the port's spare one, unless a driver still reads it. */
+static void put_buffer(struct weft__unit *unit)
+{
+	struct weft__path_port *port = weft__path_port(unit->path);
+	struct weft_buf *buf = unit->buf;
+
+	if (!buf)
+		return;
+	unit->buf = NULL;
+	if (!port->units.spare && buf->refs == 1 && buf->capacity_bytes < LARGE_BUFFER_BYTES)
+		port->units.spare = buf;
+	else
+		weft_buf_put(buf);
+}
+
 static struct weft__unit *unit_new(struct weft__path *path, unsigned int queue, enum rank rank, uint32_t room_bytes)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -160,13 +171,41 @@ struct weft_buf *weft__unit_buffer(struct weft__path *path)
 struct weft__unit *weft__unit_adopt(struct weft__path *path, enum weft_class class_, struct weft_buf *buf, uint32_t at,
 				    uint32_t len_bytes)
 {
+	struct weft__path_port *port = weft__path_port(path);
 	struct weft__unit *unit = unit_in(path, class_, buf, false);
 
 	unit->at = (uint16_t)at;
 	unit->len_bytes = len_bytes;
-	weft__path_port(path)->units.spare = from_pool(weft__path_port(path), SMALL_BUFFER_BYTES);
+	if (port->ack.deferred_path != path) /* else that ACK is about to free one */
+		port->units.spare = from_pool(port, SMALL_BUFFER_BYTES);
 	append_in_order(unit);
 	return unit;
+}
+
+struct weft__unit *weft__unit_to_refill(const struct weft__path *path, enum weft_class class_)
+{
+	struct weft__unit *unit = WEFT_CONTAINER_OF(path->units.small.next, struct weft__unit, in_order);
+
+	if (path->units.count != 1 || path->recovery.packets_in_flight != 1 || weft_list_empty(&path->units.small))
+		return NULL;
+	return unit->packets == 1 && unit->queue == class_ && !unit->rest_bytes ? unit : NULL;
+}
+
+void weft__unit_refill(struct weft__unit *unit, struct weft_buf *buf, uint32_t at, uint32_t len_bytes)
+{
+	struct weft__path *path = unit->path;
+
+	WEFT_DASSERT(unit->state == WEFT__UNIT_IN_FLIGHT && unit->has_data && !weft_list_empty(&unit->in_sent));
+	put_buffer(unit);
+	unit->buf = buf;
+	unit->at = (uint16_t)at;
+	unit->len_bytes = len_bytes;
+	unit->messages = 1;
+	unit->controls = 0;
+	unit->losses = 0;
+	unit->large_before = path->outgoing.next_number;
+	unit->small_before = path->units.small_number;
+	unit->sent_before = path->scheduler.small_sent_count++;
 }
 
 struct weft__unit *weft__unit_for_chunk(struct weft__path *path, enum weft_class class_)
@@ -256,8 +295,7 @@ static void unit_free(struct weft__unit *unit)
 {
 	struct weft__path_port *port = weft__path_port(unit->path);
 
-	if (unit->buf)
-		weft_buf_put(unit->buf);
+	put_buffer(unit);
 	if (unit->has_data && !unit->arrived)
 		unit->path->units.data_count--;
 	weft_list_remove(&unit->link);
@@ -311,9 +349,7 @@ static void arrived(struct weft__unit *unit)
 		weft__unit_dequeue(unit);
 		unit->state = WEFT__UNIT_IN_FLIGHT;
 	}
-	if (unit->buf)
-		weft_buf_put(unit->buf);
-	unit->buf = NULL;
+	put_buffer(unit);
 	unit->outgoing = NULL;
 	if (outgoing)
 		weft__outgoing_arrived(outgoing, unit->chunk_len_bytes, unit->tells);
@@ -325,11 +361,13 @@ static void arrived(struct weft__unit *unit)
 }
 
 /* Once all its packets are resolved, the chunks that were not split off are acknowledged. */
-static void resolve_in_burst(struct weft__unit *burst)
+static void resolve_in_burst(struct weft__unit *burst, unsigned int count)
 {
-	WEFT_DASSERT(burst->packets && burst->path->yield.bytes_in_flight >= weft__unit_packet_bytes(burst));
-	burst->path->yield.bytes_in_flight -= weft__unit_packet_bytes(burst);
-	if (--burst->packets)
+	WEFT_DASSERT(burst->packets >= count &&
+		     burst->path->yield.bytes_in_flight >= count * weft__unit_packet_bytes(burst));
+	burst->path->yield.bytes_in_flight -= count * weft__unit_packet_bytes(burst);
+	burst->packets = (uint16_t)(burst->packets - count);
+	if (burst->packets)
 		return;
 	weft__outgoing_arrived(burst->outgoing, burst->burst_chunks * burst->chunk_len_bytes, false);
 	unit_free(burst);
@@ -345,11 +383,11 @@ static struct weft__unit *take_out_of_burst(struct weft__unit *burst, void *hand
 	count_slots(burst->path, -1);
 	unit = chunk_in_flight(burst->outgoing, burst->chunk_offset + i * burst->chunk_len_bytes,
 			       burst->chunk_len_bytes);
-	resolve_in_burst(burst);
+	resolve_in_burst(burst, 1);
 	return unit;
 }
 
-static void on_acked(void *user, void *handle)
+static __attribute__((noinline)) void on_acked(void *user, void *handle)
 {
 	struct weft__path *path = user;
 	struct weft__unit *unit = resolve(path, handle);
@@ -357,7 +395,7 @@ static void on_acked(void *user, void *handle)
 	if (!unit)
 		return;
 	if (unit->burst_chunks) {
-		resolve_in_burst(unit);
+		resolve_in_burst(unit, 1);
 		return;
 	}
 	unit->packets--;
@@ -368,6 +406,27 @@ static void on_acked(void *user, void *handle)
 	arrived(unit);
 	if (!unit->packets)
 		unit_free(unit);
+}
+
+static void on_burst_acked(void *user, void *handle, unsigned int count)
+{
+	struct weft__unit *burst = resolve(user, handle);
+
+	if (burst)
+		resolve_in_burst(burst, count);
+}
+
+void weft__unit_acked_when_clear(struct weft__path *path, void *handle)
+{
+	struct weft__unit *unit = resolve(path, handle);
+
+	WEFT_DASSERT(path->fast.is_clear && !path->outgoing.count);
+	if (WEFT_UNLIKELY(!unit || unit->packets != 1 || unit->rest_bytes)) {
+		on_acked(path, handle);
+		return;
+	}
+	unit_free(unit);
+	path->fast.is_clear = true;
 }
 
 static void on_lost(void *user, void *handle)
@@ -419,4 +478,7 @@ static void on_undone(void *user, void *handle)
 		unit_free(unit);
 }
 
-const struct weft__recovery_events weft__unit_events = {.acked = on_acked, .lost = on_lost, .undone = on_undone};
+const struct weft__recovery_events weft__unit_events = {.acked = on_acked,
+							.lost = on_lost,
+							.undone = on_undone,
+							.burst_acked = on_burst_acked};

@@ -72,6 +72,9 @@ struct weft__unit *weft__unit_open(struct weft__path *path, unsigned int queue);
 struct weft_buf *weft__unit_buffer(struct weft__path *path);
 struct weft__unit *weft__unit_adopt(struct weft__path *path, enum weft_class class_, struct weft_buf *buf, uint32_t at,
 				    uint32_t len_bytes);
+/* In place of the second step: the path's only unit, if that can take the message once it is acknowledged, or NULL; and does so. */
+struct weft__unit *weft__unit_to_refill(const struct weft__path *path, enum weft_class class_);
+void weft__unit_refill(struct weft__unit *unit, struct weft_buf *buf, uint32_t at, uint32_t len_bytes);
 /* Queues the open unit of a queue, if there is one. */
 void weft__unit_finish(struct weft__path *path, unsigned int queue);
 void weft__unit_dequeue(struct weft__unit *unit);
@@ -88,11 +91,11 @@ void weft__units_drop(struct weft__path *path);
 
 /* Loss recovery remembers a unit by a handle, which may outlive it. */
 void *weft__unit_handle(const struct weft__unit *unit);
-/* The handle of the i-th packet of a burst. */
-void *weft__unit_handle_in_burst(void *handle, unsigned int i);
 /* NULL: the unit is gone. */
 struct weft__unit *weft__unit_from_handle(struct weft__path_port *port, void *handle);
 extern const struct weft__recovery_events weft__unit_events;
+/* As the event `acked`, on a path with fast.is_clear, which it keeps unless something may have been queued. */
+void weft__unit_acked_when_clear(struct weft__path *path, void *handle);
 
 /* Shortens a unit that is not in flight to the path's MTU (split.c). */
 void weft__unit_split(struct weft__unit *unit);

@@ -218,6 +218,37 @@ static void what_stands_in_all_versions_of_a_knock_is_read(void)
 	CU_ASSERT_EQUAL(read.hello.len_bytes, 0);
 }
 
+static void write_chunk_packet(unsigned char *packet, uint64_t i)
+{
+	weft__packet_header_write(&(struct weft__packet_header){.steer = 3, .path = 77, .number = 255 + i}, packet);
+	weft__chunk_write(packet + WEFT__PACKET_HEADER, 7, 42, 1 << 20, 64 * i, 64, false);
+}
+
+static void the_next_chunk_is_recognised_and_any_altered_bit_is_seen(void)
+{
+	unsigned char last[WEFT__CHUNK_AT], packet[WEFT__CHUNK_AT + 64], next[WEFT__CHUNK_AT], copy[64];
+	unsigned int wrong = 0;
+
+	memset(packet, 0x5a, sizeof packet);
+	write_chunk_packet(last, 0);
+	write_chunk_packet(packet, 1);
+	weft__chunk_packet_write_next(next, last, 64);
+	CU_ASSERT_EQUAL(memcmp(next, packet, sizeof next), 0);
+	weft__chunk_checksum_write(packet, packet + WEFT__CHUNK_AT, 64, NULL);
+	CU_ASSERT_TRUE(weft__stateless_open(packet, sizeof packet));
+	CU_ASSERT_TRUE(weft__chunk_packet_follows(packet, last, 64) && weft__chunk_copy_is_valid(packet, 64, copy));
+	CU_ASSERT_EQUAL(memcmp(copy, packet + WEFT__CHUNK_AT, sizeof copy), 0);
+	for (unsigned int bit = 0; bit < 8 * sizeof packet; bit++) {
+		bool is_compared = bit / 32 != 1 && bit / 8 < WEFT__CHUNK_AT;
+
+		packet[bit / 8] ^= (unsigned char)(1u << bit % 8);
+		wrong += weft__chunk_packet_follows(packet, last, 64) == is_compared;
+		wrong += weft__chunk_copy_is_valid(packet, 64, copy);
+		packet[bit / 8] ^= (unsigned char)(1u << bit % 8);
+	}
+	CU_ASSERT_EQUAL(wrong, 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -225,6 +256,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_packet_can_say_that_its_sender_waits),
 		SUITE_CASE(one_bit_that_was_altered_is_seen),
 		SUITE_CASE(a_seal_is_the_same_in_one_piece_and_in_three),
+		SUITE_CASE(the_next_chunk_is_recognised_and_any_altered_bit_is_seen),
 		SUITE_CASE(every_frame_is_read_as_it_was_written),
 		SUITE_CASE(acknowledgements_keep_the_newest_ranges_that_fit),
 		SUITE_CASE(what_is_no_frame_is_refused),

@@ -258,7 +258,7 @@ static void check_the_end(void)
 
 static void run(const struct channel_opts *opts, uint64_t seed)
 {
-	static const struct weft__recovery_events events = {on_acked, on_lost, on_undone};
+	static const struct weft__recovery_events events = {on_acked, on_lost, on_undone, NULL};
 	static const struct weft_net_timing timing = {.granularity_ns = 1 * MS,
 						      .ack_delay_ns = 500 * US,
 						      .probe_floor_ns = 5 * MS,

@@ -35,7 +35,7 @@ static void on_undone(void *user, void *parcel)
 
 void sender_begin(void)
 {
-	static const struct weft__recovery_events events = {on_acked, on_lost, on_undone};
+	static const struct weft__recovery_events events = {on_acked, on_lost, on_undone, NULL};
 
 	sender_end();
 	memset(&sender, 0, sizeof sender);

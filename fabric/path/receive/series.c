@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The packets of a burst of chunks differ only in their numbers and offsets. Once receive.c has taken one, those that continue it
+ * are recognised by comparison, checked while they are copied, and counted together. The bytes of a damaged one lie beyond all that
+ * has arrived, where its retransmission overwrites them.
+ */
+#include "path/receive/deliver.h"
+
+#include <sys/param.h>
+
+static bool continues(const struct weft_net_rx *packet, uint32_t len_bytes)
+{
+	return packet->len_bytes == WEFT__CHUNK_AT + len_bytes && packet->ecn != WEFT_ECN_CE &&
+	       weft__chunk_packet_follows(packet->data, packet[-1].data, len_bytes) &&
+	       memcmp(&packet->from, &packet[-1].from, sizeof packet->from) == 0;
+}
+
+/* Returns how many of the count packets it has copied. */
+static unsigned int copy_chunks(const struct weft_net_rx *packets, unsigned int count, uint32_t len_bytes,
+				bool is_verified, char *to)
+{
+	const struct weft_net_rx *packet = packets;
+
+	for (; packet < packets + count && continues(packet, len_bytes); packet++, to += len_bytes) {
+		if (is_verified)
+			memcpy(to, (const char *)packet->data + WEFT__CHUNK_AT, len_bytes);
+		else if (!weft__chunk_copy_is_valid(packet->data, len_bytes, to))
+			break;
+	}
+	return (unsigned int)(packet - packets);
+}
+
+__attribute__((noinline, flatten)) void weft__series_receive(struct weft__path *path)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	const struct weft_net_rx *packets = &port->rx.packets[port->rx.packet_at];
+	uint32_t len_bytes = packets[-1].len_bytes - WEFT__CHUNK_AT;
+	unsigned int count = port->rx.packet_count - port->rx.packet_at;
+	uint64_t room_bytes;
+	char *to;
+
+	/* Each of the others would need an ACK of its own. */
+	if (port->rx.ack_now || port->rx.packet_number != path->ack.received.at[0].last ||
+	    port->rx.packet_number >= UINT64_MAX - count || weft__ack_follows_a_gap(path))
+		return;
+	to = weft__incoming_room(port->incoming.filling, &room_bytes);
+	count = copy_chunks(packets, (unsigned int)MIN(count, room_bytes / len_bytes), len_bytes, path->keys, to);
+	if (!count)
+		return;
+	weft__incoming_appended(port->incoming.filling, len_bytes, count);
+	port->rx.packet_at += count;
+	port->path_stats.rx_packets += count;
+	path->ack.received.at[0].last += count;
+	weft__budget_on_packets(path, WEFT__CHUNK_AT + len_bytes, count);
+	path->ack.pending += count - 1;
+	weft__ack_schedule(path, false, false);
+}
