@@ -33,6 +33,7 @@
 #define DPDK_ALL_WAITING_MAX (8 * DPDK_WAITING_MAX) /* of all routes of a port */
 #define DPDK_ANSWER_TURNS 2u /* after an awaited packet, in which a port looks for its answer more than once */
 #define DPDK_DEGRADED_MAX 5u
+#define DPDK_HEADS_BYTES RTE_ALIGN(FRAME_HEAD_MAX + sizeof(struct rte_vlan_hdr), 16) /* covers any frame's headers */
 
 /* In front of the bytes of each buffer: who sent what is in it. */
 struct dpdk_meta {
@@ -132,17 +133,35 @@ struct dpdk_route {
 	struct rte_mbuf *keeper;   /* a buffer that is nobody's packet. An idle route has none */
 };
 
+/* All that a PMD reads of a buffer that is sent, but for where its bytes are. */
+struct dpdk_fields {
+	uint8_t from_data_off[32];
+	uint64_t tx_offload;
+};
+
 /* A frame that lacks nothing but the bytes of a short packet, and their sum. All 0: none. */
 struct dpdk_prepared {
 	struct rte_mbuf *mbuf;
 	uint8_t *payload;
 	uint64_t heads_sum;
 	/* what the packet must be like */
-	const struct weft_net_route *route;
+	struct weft_net_route *route;
 	uint64_t place; /* of its neighbour */
 	uint32_t len_bytes;
 	uint16_t steer;
 	uint8_t ecn;
+	/* for the next one like it */
+	bool is_pattern;
+	uint16_t head_bytes;
+	uint8_t heads[DPDK_HEADS_BYTES];
+	struct dpdk_fields fields;
+};
+
+/* The last plain frame that was received. One with the same headers needs no more checks. */
+struct dpdk_predicted {
+	uint8_t heads[FRAME_V4_HEAD_BYTES - sizeof(uint16_t)]; /* without UDP's checksum */
+	uint32_t frame_bytes;                                  /* 0: none */
+	struct weft_net_rx packet;
 };
 
 struct dpdk_port {
@@ -152,11 +171,15 @@ struct dpdk_port {
 	struct rte_ring *ring;
 	uint16_t queue; /* its own, or another worker's */
 	bool owns_queue;
-	uint16_t other;             /* of the others, the next to look into */
-	struct weft_list waiting;   /* routes */
-	unsigned int waiting_count; /* their packets */
+	struct dpdk_turn *rx_turn, *tx_turn; /* of that queue */
+	uint64_t now_ns;                     /* the worker's, at the last rx */
+	uint16_t other;                      /* of the others, the next to look into */
+	struct weft_list waiting;            /* routes */
+	unsigned int waiting_count;          /* their packets */
 	unsigned int held_count;
 	struct rte_mbuf *held[DPDK_BURST]; /* handed up by the last rx */
+	struct rte_mbuf *spare;            /* one of those, as if it were in the pool; may be NULL */
+	struct dpdk_predicted predicted;
 	struct dpdk_prepared prepared;
 	unsigned int answer_turns; /* of DPDK_ANSWER_TURNS, that are left */
 	unsigned int batch_count;

@@ -234,6 +234,8 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 	port->queue = (uint16_t)((opts->index ? opts->index - 1 : 0) % net->device.queue_count);
 	port->owns_queue = opts->index && opts->index <= net->device.queue_count;
 	port->other = port->queue;
+	port->rx_turn = &net->device.rx[port->queue];
+	port->tx_turn = &net->device.tx[port->queue];
 	weft_list_init(&port->waiting);
 	port->base.tx = weft__dpdk_tx;
 	port->base.rx = weft__dpdk_rx;

@@ -29,6 +29,7 @@ static __attribute__((flatten, noinline)) bool prepare(struct dpdk_port *port, c
 {
 	struct dpdk_net *net = port->net;
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
+	bool is_pattern = !route->from_own_port;
 	const struct frame_template *template = weft__dpdk_template_for(net, packet);
 	uint32_t len = packet->pieces[0].len_bytes, head_bytes;
 	struct dpdk_prepared *next = &port->prepared;
@@ -47,14 +48,34 @@ static __attribute__((flatten, noinline)) bool prepare(struct dpdk_port *port, c
 	if (net->device.sums_tx)
 		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
 	weft__dpdk_tag(&net->device, mbuf);
-	*next = (struct dpdk_prepared){.mbuf = mbuf,
-				       .route = packet->route,
-				       .place = route->template_place,
-				       .payload = frame + head_bytes,
-				       .heads_sum = weft__frame_heads_sum(template, len),
-				       .len_bytes = len,
-				       .steer = weft__get16(packet->pieces[0].data),
-				       .ecn = packet->ecn};
+	next->mbuf = mbuf;
+	next->route = packet->route;
+	next->place = route->template_place;
+	next->payload = frame + head_bytes;
+	next->heads_sum = weft__frame_heads_sum(template, len);
+	next->len_bytes = len;
+	next->steer = weft__get16(packet->pieces[0].data);
+	next->ecn = packet->ecn;
+	next->is_pattern = is_pattern;
+	next->head_bytes = (uint16_t)(mbuf->data_len - len);
+	weft__dpdk_get_fields(&next->fields, mbuf);
+	memcpy(next->heads, rte_pktmbuf_mtod(mbuf, const void *), sizeof next->heads);
+	return true;
+}
+
+/* The same for a packet like the last, by copying. A buffer that was just received into is at hand, and in the cache. */
+static bool prepare_again(struct dpdk_port *port)
+{
+	struct dpdk_prepared *next = &port->prepared;
+	struct rte_mbuf *mbuf = port->spare;
+
+	if (WEFT_UNLIKELY(!mbuf || !next->is_pattern || weft__dpdk_route_of(next->route)->from_own_port))
+		return false;
+	port->spare = NULL;
+	weft__dpdk_set_fields(mbuf, &next->fields);
+	next->mbuf = mbuf;
+	next->payload = (uint8_t *)memcpy(rte_pktmbuf_mtod(mbuf, void *), next->heads, sizeof next->heads) +
+			next->head_bytes;
 	return true;
 }
 
@@ -80,18 +101,19 @@ static bool is_prepared(const struct dpdk_prepared *next, const struct weft_net_
 }
 
 /* All that can wait until it has gone. */
-static __attribute__((flatten, noinline)) unsigned int sent_short(struct dpdk_port *port,
-								  const struct weft_net_tx *packet)
+static unsigned int sent_short(struct dpdk_port *port, const struct weft_net_tx *packet)
 {
 	uint32_t len = packet->pieces[0].len_bytes;
 
 	weft__dpdk_count_sent(port, len);
 	weft__dpdk_count_device(port, len);
 	port->answer_turns = DPDK_ANSWER_TURNS;
-	port->prepared.mbuf = NULL;
-	port->prepared.route = NULL;
-	(void)prepare(port, packet);
-	weft__dpdk_ask(port, weft__dpdk_route_of(packet->route), weft_worker_now(port->worker));
+	if (!prepare_again(port)) {
+		port->prepared.mbuf = NULL;
+		port->prepared.route = NULL;
+		(void)prepare(port, packet);
+	}
+	weft__dpdk_ask(port, weft__dpdk_route_of(packet->route), port->now_ns);
 	return 1;
 }
 
@@ -101,15 +123,27 @@ static __attribute__((noinline, cold)) unsigned int not_sent(struct dpdk_port *p
 	return 0;
 }
 
+/* The first word goes last and in halves, since a wider load would wait for the store of the packet's own checksum. */
+static void copy_packet(uint8_t *to, const uint8_t *from, size_t len_bytes)
+{
+	memcpy(to + WORD, from + WORD, len_bytes - WORD);
+	memcpy(to, from, WORD / 2);
+	__asm__ volatile("" ::: "memory");
+	memcpy(to + WORD / 2, from + WORD / 2, WORD / 2);
+}
+
 static inline unsigned int send_prepared(struct dpdk_port *port, const struct weft_net_tx *packet)
 {
 	struct dpdk_prepared *next = &port->prepared;
-	uint64_t sum = weft__frame_copy_words(next->payload, packet->pieces[0].data, next->len_bytes);
 
 	port->stats.copies++;
 	port->stats.copied_bytes += next->len_bytes;
-	if (WEFT_LIKELY(!port->net->device.sums_tx))
-		weft__frame_put_udp_sum(next->payload, next->heads_sum + sum);
+	if (port->net->device.sums_tx)
+		copy_packet(next->payload, packet->pieces[0].data, next->len_bytes);
+	else
+		weft__frame_put_udp_sum(next->payload,
+					next->heads_sum + weft__frame_copy_words(next->payload, packet->pieces[0].data,
+										 next->len_bytes));
 	return weft__dpdk_give_to_device(port, &next->mbuf, 1) ? sent_short(port, packet) : not_sent(port);
 }
 

@@ -147,22 +147,47 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 	return true;
 }
 
+static bool is_predicted(const struct dpdk_predicted *predicted, const uint8_t *bytes, uint32_t len_bytes)
+{
+	return len_bytes == predicted->frame_bytes && len_bytes &&
+	       memcmp(bytes, predicted->heads, sizeof predicted->heads) == 0 &&
+	       weft__get16(bytes + sizeof predicted->heads);
+}
+
+/* False: the frame is not a plain one. */
+static __attribute__((noinline, flatten)) bool predict(struct dpdk_port *port, const uint8_t *bytes,
+						       uint32_t frame_bytes)
+{
+	struct weft_net_rx *packet = &port->predicted.packet;
+	const uint8_t *ip = bytes + FRAME_ETHER_BYTES;
+	uint32_t len_bytes = port->net->reads_plain ? weft__frame_plain_read(bytes, frame_bytes, &port->net->plain) : 0;
+
+	if (len_bytes < WEFT_NET_STEER_BYTES)
+		return false;
+	memcpy(port->predicted.heads, bytes, sizeof port->predicted.heads);
+	port->predicted.frame_bytes = frame_bytes;
+	packet->len_bytes = len_bytes;
+	packet->ecn = ip[V4_TOS] & WEFT_ECN_CE;
+	weft__ip_address_join(4, ip + V4_FROM, weft__get16(ip + V4_BYTES + UDP_FROM), &packet->from);
+	return true;
+}
+
 /* The same of a plain frame for this port. False: it is for take_frame. */
 static bool take_plain(struct dpdk_port *port, struct rte_mbuf *mbuf, struct weft_net_rx *packet)
 {
 	const uint8_t *bytes = rte_pktmbuf_mtod(mbuf, const uint8_t *), *payload = bytes + FRAME_V4_HEAD_BYTES;
-	const uint8_t *ip = bytes + FRAME_ETHER_BYTES;
 	const struct dpdk_net *net = port->net;
-	uint32_t len_bytes = WEFT_LIKELY(net->reads_plain) ? weft__frame_plain_read(bytes, mbuf->data_len, &net->plain)
-							   : 0;
 
-	if (WEFT_UNLIKELY(len_bytes < WEFT_NET_STEER_BYTES || (uintptr_t)payload % WORD) ||
+	if (WEFT_UNLIKELY(!is_predicted(&port->predicted, bytes, mbuf->data_len)) &&
+	    !predict(port, bytes, mbuf->data_len))
+		return false;
+	if (WEFT_UNLIKELY((uintptr_t)payload % WORD) ||
 	    (WEFT_UNLIKELY(weft__get16(payload) != port->base.index) && !net->takes_all))
 		return false;
 	packet->data = payload;
-	packet->len_bytes = len_bytes;
-	packet->ecn = ip[V4_TOS] & WEFT_ECN_CE;
-	weft__ip_address_join(4, ip + V4_FROM, weft__get16(ip + V4_BYTES + UDP_FROM), &packet->from);
+	packet->len_bytes = port->predicted.packet.len_bytes;
+	packet->ecn = port->predicted.packet.ecn;
+	packet->from = port->predicted.packet.from;
 	hand_up(port, mbuf, packet);
 	return true;
 }
@@ -181,71 +206,100 @@ static __attribute__((noinline, flatten)) unsigned int take_frames(struct dpdk_p
  * Whether somebody has to look into a queue. Another worker's is left to him while he looks himself: who is stopped by the
  * system in the middle of a look, as a runner is that shares a core with a worker, would keep him out for long.
  */
-static bool needs_look(struct dpdk_port *port, uint16_t queue)
+static bool needs_look(struct dpdk_port *port, struct dpdk_turn *turn, bool is_own)
 {
-	struct dpdk_turn *turn = &port->net->device.rx[queue];
-	uint64_t now_ns = weft_worker_now(port->worker);
-
+	port->now_ns = weft_worker_now(port->worker);
 	/* relaxed: nothing else is read by it. */
-	if (port->owns_queue && queue == port->queue) {
-		atomic_store_explicit(&turn->looked_ns, now_ns, memory_order_relaxed);
+	if (WEFT_LIKELY(is_own)) {
+		atomic_store_explicit(&turn->looked_ns, port->now_ns, memory_order_relaxed);
 		return true;
 	}
-	return now_ns > atomic_load_explicit(&turn->looked_ns, memory_order_relaxed) + OTHERS_NS;
+	return port->now_ns > atomic_load_explicit(&turn->looked_ns, memory_order_relaxed) + OTHERS_NS;
 }
 
-static unsigned int look_into(struct dpdk_port *port, uint16_t queue, unsigned int looks, struct weft_net_rx *packets,
-			      unsigned int max)
+static unsigned int look_once(struct dpdk_device *device, uint16_t queue, struct rte_mbuf **mbufs, unsigned int max)
 {
-	struct dpdk_device *device = &port->net->device;
-	struct rte_mbuf *mbufs[DPDK_BURST];
+	return weft__dpdk_line_is_open(device) ? rte_eth_rx_burst(device->id, queue, mbufs, (uint16_t)max) : 0;
+}
+
+/* An answer that is on its way is met sooner here than after another whole turn. */
+static __attribute__((noinline)) unsigned int look_for_answer(struct dpdk_port *port, struct rte_mbuf **mbufs,
+							      unsigned int max)
+{
 	unsigned int count = 0;
 
-	if (!needs_look(port, queue) || !weft__dpdk_take(&device->rx[queue]))
+	if (port->net->device.calls_system)
+		return 0;
+	if (port->answer_turns-- == DPDK_ANSWER_TURNS)
+		weft__dpdk_warm_up(port);
+	for (unsigned int looks = 1; !count && looks < ANSWER_LOOKS; looks++)
+		count = look_once(&port->net->device, port->queue, mbufs, max);
+	return count;
+}
+
+/* Into port->queue, or else port->other. */
+static unsigned int look_into(struct dpdk_port *port, bool is_other, struct weft_net_rx *packets, unsigned int max)
+{
+	struct dpdk_turn *turn = is_other ? &port->net->device.rx[port->other] : port->rx_turn;
+	struct rte_mbuf *mbufs[DPDK_BURST];
+	unsigned int count;
+
+	if (!needs_look(port, turn, !is_other && port->owns_queue) || !weft__dpdk_take(turn))
 		return 0;
 	/* Under the turn, since a device that is started again is nobody's. */
-	while (!count && looks-- && weft__dpdk_line_is_open(device))
-		count = rte_eth_rx_burst(device->id, queue, mbufs, (uint16_t)max);
-	weft__dpdk_leave(&device->rx[queue]);
-	if (count)
-		port->answer_turns = 0;
+	count = look_once(&port->net->device, is_other ? port->other : port->queue, mbufs, max);
+	if (!count && !is_other && port->answer_turns)
+		count = look_for_answer(port, mbufs, max);
+	weft__dpdk_leave(turn);
+	if (!count)
+		return 0;
+	port->answer_turns = 0;
 	if (WEFT_LIKELY(count == 1 && take_plain(port, mbufs[0], packets)))
 		return 1;
-	return count ? take_frames(port, mbufs, count, packets) : 0;
+	return take_frames(port, mbufs, count, packets);
 }
 
 static __attribute__((noinline, flatten)) unsigned int look_into_another(struct dpdk_port *port,
 									 struct weft_net_rx *packets, unsigned int max)
 {
 	port->other = (uint16_t)((port->other + 1) % port->net->device.queue_count);
-	return port->other != port->queue ? look_into(port, port->other, 1, packets, max) : 0;
-}
-
-/* An answer that is on its way is met sooner here than after another whole turn. */
-static unsigned int count_looks(struct dpdk_port *port)
-{
-	if (!port->answer_turns || port->net->device.calls_system)
-		return 1;
-	if (port->answer_turns-- == DPDK_ANSWER_TURNS)
-		weft__dpdk_warm_up(port);
-	return ANSWER_LOOKS;
+	return port->other != port->queue ? look_into(port, true, packets, max) : 0;
 }
 
 static unsigned int look_into_queues(struct dpdk_port *port, struct weft_net_rx *packets, unsigned int max)
 {
-	unsigned int count = look_into(port, port->queue, count_looks(port), packets, max);
+	unsigned int count = look_into(port, false, packets, max);
 
 	if (WEFT_UNLIKELY(port->net->device.queue_count > 1) && count < max)
 		count += look_into_another(port, packets + count, max - count);
 	return count;
 }
 
+/* Whether it can go back into that pool as it is, as nearly all that were received can. */
+static bool is_simple(const struct rte_mbuf *mbuf, const struct rte_mempool *pool)
+{
+	return mbuf->pool == pool && mbuf->nb_segs == 1 && rte_mbuf_refcnt_read(mbuf) == 1 && RTE_MBUF_DIRECT(mbuf);
+}
+
+static __attribute__((noinline)) void free_held(struct dpdk_port *port)
+{
+	struct rte_mempool *pool = port->net->device.pool;
+	unsigned int count = port->held_count, simple = 0;
+
+	while (simple < count && is_simple(port->held[simple], pool))
+		simple++;
+	if (simple == count)
+		rte_mempool_put_bulk(pool, (void **)port->held, count);
+	else
+		rte_pktmbuf_free_bulk(port->held, count);
+}
+
 static void release(struct dpdk_port *port)
 {
-	if (port->held_count == 1)
-		rte_pktmbuf_free(port->held[0]);
+	if (port->held_count == 1 && !port->spare && is_simple(port->held[0], port->net->device.pool))
+		port->spare = port->held[0];
 	else if (port->held_count)
-		rte_pktmbuf_free_bulk(port->held, port->held_count);
+		free_held(port);
 	port->held_count = 0;
 }
 
@@ -285,19 +339,14 @@ static __attribute__((noinline, cold)) unsigned int take_few(struct dpdk_port *p
 	return take_handed_over(port, packets, max);
 }
 
-__attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, struct weft_net_rx *packets,
-						    unsigned int max)
+static __attribute__((noinline, flatten)) unsigned int take_any(struct dpdk_port *port, struct weft_net_rx *packets,
+								unsigned int max)
 {
-	struct dpdk_port *port = weft__dpdk_port_of(base);
 	unsigned int count = 0;
 
-	weft__dpdk_join();
-	release(port);
-	if (WEFT_UNLIKELY(max < VECTOR || max > DPDK_BURST)) {
-		if (max < VECTOR)
-			return take_few(port, packets, max);
-		max = DPDK_BURST;
-	}
+	if (max < VECTOR)
+		return take_few(port, packets, max);
+	max = RTE_MIN(max, DPDK_BURST);
 	if (!rte_ring_empty(port->ring)) {
 		count = take_handed_over(port, packets, max);
 		port->answer_turns = 0;
@@ -307,12 +356,26 @@ __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, 
 	return count;
 }
 
+__attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, struct weft_net_rx *packets,
+						    unsigned int max)
+{
+	struct dpdk_port *port = weft__dpdk_port_of(base);
+
+	weft__dpdk_join();
+	release(port);
+	if (WEFT_UNLIKELY(max < DPDK_BURST || !rte_ring_empty(port->ring)))
+		return take_any(port, packets, max);
+	return look_into_queues(port, packets, DPDK_BURST);
+}
+
 void weft__dpdk_rx_forget(struct dpdk_port *port)
 {
 	struct rte_mbuf *mbufs[DPDK_BURST];
 	unsigned int count;
 
 	release(port);
+	rte_pktmbuf_free(port->spare);
+	port->spare = NULL;
 	while ((count = rte_ring_dequeue_burst(port->ring, (void **)mbufs, DPDK_BURST, NULL)) > 0)
 		rte_pktmbuf_free_bulk(mbufs, count);
 }

@@ -131,10 +131,10 @@ unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf *
 	struct dpdk_device *device = &port->net->device;
 	unsigned int sent;
 
-	if (WEFT_UNLIKELY(!weft__dpdk_take(&device->tx[port->queue])))
+	if (WEFT_UNLIKELY(!weft__dpdk_take(port->tx_turn)))
 		return 0;
 	sent = weft__dpdk_line_is_open(device) ? rte_eth_tx_burst(device->id, port->queue, mbufs, (uint16_t)count) : 0;
-	weft__dpdk_leave(&device->tx[port->queue]);
+	weft__dpdk_leave(port->tx_turn);
 	return sent;
 }
 
@@ -161,21 +161,23 @@ static uint32_t payload_of(const struct rte_mbuf *mbuf, const struct dpdk_net *n
 /* Sends the batch; how many of it had to be left, which have then never been. */
 static unsigned int send_batch(struct dpdk_port *port)
 {
-	unsigned int count = port->batch_count, sent = 0;
-	uint32_t lens[DPDK_BURST];
+	unsigned int count = port->batch_count, sent, copies = port->net->device.copies;
+	uint64_t bytes = 0;
 
 	if (!count)
 		return 0;
 	/* The device frees what it has taken. */
 	for (unsigned int i = 0; i < count; i++)
-		lens[i] = payload_of(port->batch[i], port->net);
+		bytes += payload_of(port->batch[i], port->net);
 	sent = weft__dpdk_give_to_device(port, port->batch, count);
-	for (unsigned int i = 0; i < sent; i++) {
-		weft__dpdk_count_sent(port, lens[i]);
-		weft__dpdk_count_device(port, lens[i]);
+	for (unsigned int i = sent; i < count; i++) {
+		bytes -= payload_of(port->batch[i], port->net);
+		rte_pktmbuf_free(port->batch[i]);
 	}
-	if (sent < count)
-		rte_pktmbuf_free_bulk(port->batch + sent, count - sent);
+	port->stats.tx_packets += sent;
+	port->stats.tx_bytes += bytes;
+	port->stats.copies += (uint64_t)copies * sent;
+	port->stats.copied_bytes += copies * bytes;
 	port->batch_count = 0;
 	return count - sent;
 }
@@ -361,6 +363,8 @@ __attribute__((flatten, noinline)) unsigned int weft__dpdk_send_all(struct dpdk_
 		if (len <= packet->route->payload_max && is_ready(port, weft__dpdk_route_of(packet->route))) {
 			if (!add_to_batch(port, packet, len))
 				break;
+			if (port->batch[port->batch_count - 1]->next)
+				done += weft__dpdk_add_series(port, packet, count - done);
 			left = port->batch_count == DPDK_BURST ? send_batch(port) : 0;
 		} else {
 			left = send_batch(port);

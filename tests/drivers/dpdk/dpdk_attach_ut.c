@@ -273,6 +273,35 @@ static void long_pieces_are_not_copied_and_others_are(void)
 	}
 }
 
+static void a_burst_from_one_buffer_holds_it_until_the_last_has_gone(void)
+{
+	enum { COUNT = 40, HEADS = 48 };
+	const struct node_port *to = &sides[1].node.ports[0];
+	struct weft_net_port *port;
+	struct weft_net_tx packets[COUNT];
+	struct weft_buf *buf;
+	uint64_t got;
+
+	begin();
+	port = sides[0].route->port;
+	got = to->got;
+	CU_ASSERT_EQUAL_FATAL(weft_pool_get(node_pool, (size_t)COUNT * LONG, &buf), 0);
+	for (size_t i = 0; i < COUNT; i++) {
+		uint32_t len_bytes = LONG - (i == 5);
+		unsigned char *bytes = node_packet((unsigned char *)buf->data + i * LONG, len_bytes, 1, ++number);
+
+		packets[i] = (struct weft_net_tx){.route = sides[0].route, .piece_count = 2};
+		packets[i].pieces[0] = (struct weft_net_piece){bytes, HEADS, NULL};
+		packets[i].pieces[1] = (struct weft_net_piece){bytes + HEADS, len_bytes - HEADS, buf};
+	}
+	CU_ASSERT_EQUAL(port->tx(port, packets, COUNT), COUNT);
+	CU_ASSERT_TRUE(buf->refs > 1 && buf->refs < COUNT / 4);
+	weft_buf_put(buf);
+	CU_ASSERT_TRUE_FATAL(NODES_UNTIL(to->got == got + COUNT));
+	CU_ASSERT_TRUE(!to->wrong && out() == 1);
+	all_come_home();
+}
+
 static void an_idle_device_gives_all_back_and_is_then_left_alone(void)
 {
 	uint64_t dropped;
@@ -414,6 +443,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_card_without_a_link_gives_all_back_and_works_again),
 		SUITE_CASE(packets_come_into_a_segment_that_nobody_is_lent),
 		SUITE_CASE(long_pieces_are_not_copied_and_others_are),
+		SUITE_CASE(a_burst_from_one_buffer_holds_it_until_the_last_has_gone),
 		SUITE_CASE(an_idle_device_gives_all_back_and_is_then_left_alone),
 		SUITE_CASE(a_device_is_urged_early_only_when_memory_is_short),
 		SUITE_CASE(what_another_port_pushes_out_is_put_by_its_owner),

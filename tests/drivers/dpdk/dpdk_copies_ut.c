@@ -9,6 +9,7 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <weft/weft.h>
 
@@ -33,7 +34,7 @@ static void poll_both(void)
 	weft_worker_poll(weft_node_worker(nodes[1], 0));
 }
 
-static void open_node(unsigned int i, const char *listen)
+static void open_node(unsigned int i, const char *listen, bool is_encrypted)
 {
 	static const uint8_t key[WEFT_KEY_BYTES] = "0123456789abcdefghijklmnopqrstu";
 	struct weft_node_opts opts;
@@ -43,7 +44,8 @@ static void open_node(unsigned int i, const char *listen)
 	opts.worker_count = 0;
 	opts.listen = listen;
 	opts.peers_elsewhere = true;
-	opts.key = key;
+	opts.key = is_encrypted ? key : NULL;
+	opts.security = is_encrypted ? "key" : "none";
 	OK(weft_node_open(&opts, &nodes[i]));
 	OK(weft_channel_open(nodes[i], "test", NULL, &channels[i]));
 	weft_channel_handle(channels[i], on_message, NULL);
@@ -56,14 +58,58 @@ static void carry(size_t len_bytes)
 	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(poll_both(), got_bytes == len_bytes));
 }
 
+/* Port 0 is shared memory. */
+static struct weft__path_port *port_of(unsigned int i)
+{
+	return weft__port_of(weft__core_of(nodes[i])->contexts[0]->ports[1]);
+}
+
 static struct weft_net_stats sender_stats(void)
 {
-	/* Port 0 is shared memory. */
-	struct weft_net_port *port = weft__port_of(weft__core_of(nodes[0])->contexts[0]->ports[1])->net;
 	struct weft_net_stats stats;
 
-	port->driver->describe(port, &stats);
+	port_of(0)->net->driver->describe(port_of(0)->net, &stats);
 	return stats;
+}
+
+static void open_both(bool is_encrypted)
+{
+	for (size_t i = 0; i < sizeof data; i++)
+		data[i] = (unsigned char)(i % 251);
+	CU_ASSERT_TRUE_FATAL(nic_model_use("i40e"));
+	open_node(0, "dpdk:10.9.0.1:7000", is_encrypted);
+	open_node(1, "dpdk:10.9.0.2:7000", is_encrypted);
+	OK(weft_node_set_peer(nodes[0], "receiver", "dpdk:10.9.0.2:7000"));
+	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], "receiver", NULL, &sender));
+	carry(64);
+}
+
+static void close_both(void)
+{
+	CU_ASSERT_EQUAL(port_of(1)->path_stats.bad_packets, 0);
+	weft_node_close(&nodes[0]);
+	weft_node_close(&nodes[1]);
+}
+
+static uint64_t copied_of_a_large_message(void)
+{
+	uint64_t before = sender_stats().copied_bytes;
+
+	carry(sizeof data);
+	return sender_stats().copied_bytes - before;
+}
+
+/* Once the runner has mapped the message's memory. */
+static void only_the_headers_of_plain_chunks_are_copied(void)
+{
+	static const char *const vlans[] = {"7", ""};
+
+	for (size_t i = 0; i < RTE_DIM(vlans); i++) {
+		setenv("WEFT_DPDK_VLAN", vlans[i], 1);
+		open_both(false);
+		CU_ASSERT_TRUE(PATIENCE_UNTIL(poll_both(), copied_of_a_large_message() < sizeof data / 10));
+		close_both();
+	}
 }
 
 static void encrypted_packets_are_not_copied(void)
@@ -71,14 +117,7 @@ static void encrypted_packets_are_not_copied(void)
 	static const size_t lens[] = {64, 64, 1000, 20000, sizeof data, sizeof data};
 	struct weft_net_stats before, after;
 
-	for (size_t i = 0; i < sizeof data; i++)
-		data[i] = (unsigned char)(i % 251);
-	CU_ASSERT_TRUE_FATAL(nic_model_use("i40e"));
-	open_node(0, "dpdk:10.9.0.1:7000");
-	open_node(1, "dpdk:10.9.0.2:7000");
-	OK(weft_node_set_peer(nodes[0], "receiver", "dpdk:10.9.0.2:7000"));
-	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], "receiver", NULL, &sender));
-	carry(64);
+	open_both(true);
 	before = sender_stats();
 	for (size_t i = 0; i < RTE_DIM(lens); i++)
 		carry(lens[i]);
@@ -86,13 +125,13 @@ static void encrypted_packets_are_not_copied(void)
 	CU_ASSERT_TRUE(after.tx_bytes - before.tx_bytes > 2 * sizeof data);
 	CU_ASSERT_EQUAL(after.copies, before.copies);
 	CU_ASSERT_EQUAL(after.copied_bytes, before.copied_bytes);
-	weft_node_close(&nodes[0]);
-	weft_node_close(&nodes[1]);
+	close_both();
 }
 
 int main(int argc, char **argv)
 {
-	static const struct suite_case cases[] = {SUITE_CASE(encrypted_packets_are_not_copied)};
+	static const struct suite_case cases[] = {SUITE_CASE(encrypted_packets_are_not_copied),
+						  SUITE_CASE(only_the_headers_of_plain_chunks_are_copied)};
 
 	return suite_main("copies over dpdk", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -114,7 +114,7 @@ static void refill(struct nic_queue *queue)
 	}
 }
 
-static uint16_t receive(void *user, struct rte_mbuf **mbufs, uint16_t max)
+static uint16_t nic_receive(void *user, struct rte_mbuf **mbufs, uint16_t max)
 {
 	struct nic_queue *queue = user;
 	uint16_t count = 0;
@@ -148,7 +148,7 @@ static bool offload(const struct nic *nic, const struct rte_mbuf *mbuf, uint8_t 
 	return true;
 }
 
-static uint16_t transmit(void *user, struct rte_mbuf **mbufs, uint16_t count)
+static uint16_t nic_transmit(void *user, struct rte_mbuf **mbufs, uint16_t count)
 {
 	static uint8_t frame[UINT16_MAX];
 	struct nic_queue *queue = user;
@@ -182,8 +182,8 @@ void nic_start_queues(struct nic *nic)
 		nic->queues[i].nic = nic;
 		refill(&nic->queues[i]);
 	}
-	ops->rx_pkt_burst = receive;
-	ops->tx_pkt_burst = transmit;
+	ops->rx_pkt_burst = nic_receive;
+	ops->tx_pkt_burst = nic_transmit;
 	ops->rxq.data = ops->txq.data = nic->queue_data;
 	nic->started = true;
 	pthread_mutex_unlock(&nic_lock);
