@@ -21,9 +21,9 @@
 #include <string.h>
 #if defined(__SSE2__)
 #include <emmintrin.h>
-#include <xmmintrin.h>
 #endif
 
+#define SHM_PAIR_DATA (SHM_LINE_DATA + SHM_SLOT_BYTES) /* of a message of two lines */
 #define SHM_STAGE_UNITS 256u
 #define SHM_AHEAD_MAX 128u
 #define SHM_FETCH_UNITS 64u
@@ -35,6 +35,7 @@ struct shm_stage {
 	struct shm_tx *tx; /* whose, while there is something in it */
 	uint32_t count;    /* units in it */
 	uint32_t last;     /* where the last message begins */
+	uint32_t limit;    /* count may grow to this without a look at the ring; 0 while the stage is empty */
 	_Alignas(64) struct shm_unit units[SHM_STAGE_UNITS];
 };
 
@@ -110,25 +111,46 @@ static inline uint32_t shm_start_lines(uint64_t start)
 static inline __attribute__((always_inline)) void shm_copy_16(unsigned char *to, const unsigned char *from)
 {
 #if defined(__SSE2__)
-	__m128 low = _mm_castsi128_ps(_mm_loadl_epi64((const __m128i *)(const void *)from));
+	__m128d low = _mm_castsi128_pd(_mm_loadl_epi64((const __m128i *)(const void *)from));
+	double high;
 
-	_mm_storeu_ps((float *)(void *)to, _mm_loadh_pi(low, (const __m64 *)(const void *)(from + 8)));
+	memcpy(&high, from + 8, sizeof high);
+	__asm__("" : "+x"(low)); /* keeps the compiler from merging the loads */
+	_mm_storeu_pd((double *)(void *)to, (__m128d){low[0], high});
 #else
 	memcpy(to, from, 16);
 #endif
+}
+
+static inline __attribute__((always_inline)) void shm_copy_64(unsigned char *to, const unsigned char *from)
+{
+	shm_copy_16(to, from);
+	shm_copy_16(to + 16, from + 16);
+	shm_copy_16(to + 32, from + 32);
+	shm_copy_16(to + 48, from + 48);
 }
 
 /* Copies without a call and without reading beyond: pieces of 16, 8, 4, 2 bytes that may overlap. */
 static inline __attribute__((always_inline)) void shm_copy(unsigned char *to, const unsigned char *from,
 							   uint32_t len_bytes)
 {
-	if (len_bytes >= 16) {
-		const unsigned char *last = from + len_bytes - 16;
-		unsigned char *last_to = to + len_bytes - 16;
+	if (__builtin_constant_p(len_bytes) && len_bytes == 8) {
+		memcpy(to, from, 8);
+	} else if (len_bytes >= 16) {
+		size_t left = len_bytes;
 
-		for (; from < last; from += 16, to += 16)
+		for (; WEFT_UNLIKELY(left >= 80); left -= 64, from += 64, to += 64)
+			shm_copy_64(to, from);
+		if (left > 16) {
 			shm_copy_16(to, from);
-		shm_copy_16(last_to, last);
+			if (left > 32)
+				shm_copy_16(to + 16, from + 16);
+			if (left > 48)
+				shm_copy_16(to + 32, from + 32);
+			if (left > 64)
+				shm_copy_16(to + 48, from + 48);
+		}
+		shm_copy_16(to + left - 16, from + left - 16);
 	} else if (len_bytes >= 8) {
 		memcpy(to, from, 8);
 		memcpy(to + len_bytes - 8, from + len_bytes - 8, 8);
@@ -143,19 +165,22 @@ static inline __attribute__((always_inline)) void shm_copy(unsigned char *to, co
 	}
 }
 
-/* Data of a message, the polled line last: written before the others, it would be taken back by who polls it while they are
- * still on their way, and fetched once more for the header. */
-static inline __attribute__((always_inline)) void shm_copy_lines(unsigned char *to, const unsigned char *from,
-								 uint32_t len_bytes)
+/* Head and data of a message, the polled line last: written before the others, it would be taken back by who polls it while they
+ * are still on their way, and fetched once more for the header. head_len is a constant of at most 16. */
+static inline __attribute__((always_inline)) void shm_copy_lines(unsigned char *to, const void *head, uint32_t head_len,
+								 const unsigned char *from, uint32_t len_bytes)
 {
-	if (len_bytes <= SHM_LINE_DATA) {
-		shm_copy(to, from, len_bytes);
+	uint32_t first = SHM_LINE_DATA - head_len;
+
+	if (len_bytes <= first) {
+		shm_copy(to, head, head_len);
+		shm_copy(to + head_len, from, len_bytes);
 		return;
 	}
-	shm_copy(to + SHM_LINE_DATA, from + SHM_LINE_DATA, len_bytes - SHM_LINE_DATA);
+	shm_copy(to + SHM_LINE_DATA, from + first, len_bytes - first);
 	atomic_signal_fence(memory_order_acq_rel); /* pairs with nothing: the compiler keeps the order of lines */
-	for (uint32_t at = 0; at < SHM_LINE_DATA; at += SHM_UNIT_BYTES)
-		shm_copy_16(to + at, from + at);
+	shm_copy(to, head, head_len);
+	shm_copy(to + head_len, from, first);
 }
 
 /* ---- the producer ---- */
@@ -240,32 +265,47 @@ static inline void shm_prefetch_own(const void *line)
 /* The lines of a later message are made ours while nobody polls them: the next one finds them there. */
 static inline void shm_tx_prefetch(const struct shm_tx *tx, uint32_t begin, uint32_t end)
 {
-	for (uint32_t at = begin + tx->ahead; at != end + tx->ahead; at += SHM_LINE_UNITS)
-		shm_prefetch_own(&tx->units[at & tx->mask]);
+	const struct shm_unit *first = &tx->units[(begin + tx->ahead) & tx->mask];
+
+	/* Two lines are an aligned pair, which the ring's end does not split. */
+	if (end - begin == 2 * SHM_LINE_UNITS) {
+		shm_prefetch_own(first);
+		shm_prefetch_own(first + SHM_LINE_UNITS);
+		return;
+	}
+	for (uint32_t i = 0; i < end - begin; i += SHM_LINE_UNITS)
+		shm_prefetch_own(&tx->units[(begin + tx->ahead + i) & tx->mask]);
 }
 
-/* Publishes it. */
-static inline void shm_tx_finish(struct shm_tx *tx, uint32_t end, enum shm_kind kind, uint64_t meta, uint32_t len_bytes)
+/* Publishes the message at tail, whose data is where shm_tx_begin said. */
+static inline __attribute__((always_inline)) void shm_tx_commit(struct shm_tx *tx, unsigned char *data, uint32_t tail,
+								uint32_t end, enum shm_kind kind, uint64_t meta,
+								uint32_t len_bytes)
 {
-	uint32_t tail = tx->tail, limit = tx->limit;
-	struct shm_unit *unit = &tx->units[tail & tx->mask];
+	struct shm_unit *unit = (struct shm_unit *)(void *)data - 1;
 
 	unit->meta = meta;
 	/* release: pairs with the acquire in shm_rx_start(); everything written before is visible with it. */
 	atomic_store_explicit(&unit->start, shm_start(tail, kind, end - tail, len_bytes), memory_order_release);
 	tx->tail = end;
 	shm_tx_prefetch(tx, tail, end);
-	if (WEFT_UNLIKELY(end == limit))
+	if (WEFT_UNLIKELY(end == tx->limit))
 		shm_tx_relimit(tx, end + 1);
+}
+
+/* The same for a caller that has not kept those. */
+static inline void shm_tx_finish(struct shm_tx *tx, uint32_t end, enum shm_kind kind, uint64_t meta, uint32_t len_bytes)
+{
+	shm_tx_commit(tx, (unsigned char *)&tx->units[(tx->tail & tx->mask) + 1], tx->tail, end, kind, meta, len_bytes);
 }
 
 /* Where a message of len_bytes that begins at a line ends. One of several lines leaves the next one a pair of lines, which
  * processors fetch together. */
 static inline uint32_t shm_tx_end(uint32_t tail, uint32_t len_bytes)
 {
-	uint32_t end = shm_line_end(tail + shm_units_for(len_bytes));
-
-	return end - tail > SHM_LINE_UNITS ? (end + 2 * SHM_LINE_UNITS - 1) & ~(2 * SHM_LINE_UNITS - 1) : end;
+	if (len_bytes <= SHM_LINE_DATA)
+		return tail + SHM_LINE_UNITS;
+	return (tail + shm_units_for(len_bytes) + 2 * SHM_LINE_UNITS - 1) & ~(2 * SHM_LINE_UNITS - 1);
 }
 
 /* Whether a message may take so many units for its data: it leaves no more empty than the end of a line, or of a pair. */
@@ -306,12 +346,21 @@ static inline bool shm_stage_fits(const struct shm_stage *stage, const struct sh
 	return stage->tx == tx && all <= SHM_STAGE_UNITS && shm_line_end(tx->tail + all) - tx->head <= tx->mask + 1;
 }
 
+/* Call it after a message was added. */
+static inline void shm_stage_relimit(struct shm_stage *stage, const struct shm_tx *tx)
+{
+	uint32_t room = (tx->head + tx->mask + 1 - tx->tail) & ~(SHM_LINE_UNITS - 1);
+
+	stage->limit = room < SHM_STAGE_UNITS ? room : SHM_STAGE_UNITS;
+}
+
 /* Publishes what is staged, as one: the consumer sees all of it when it sees the first. */
 static inline void shm_stage_publish(struct shm_stage *stage)
 {
 	struct shm_tx *tx = stage->tx;
 	uint32_t count = stage->count, begin, end, index, first_part;
-	struct shm_unit *unit, *last = &stage->units[stage->last];
+	struct shm_unit *unit, *to, *last = &stage->units[stage->last];
+	const struct shm_unit *from = stage->units + SHM_LINE_UNITS;
 	uint64_t start;
 
 	if (!count)
@@ -330,11 +379,15 @@ static inline void shm_stage_publish(struct shm_stage *stage)
 	first_part = tx->mask + 1 - index < count ? tx->mask + 1 - index : count;
 	if (count > first_part)
 		memcpy(tx->units, stage->units + first_part, (size_t)(count - first_part) * SHM_UNIT_BYTES);
-	/* One store per line first, so that all lines are requested at once. Zen 4 ignores prefetchw for a shared line. */
-	for (uint32_t i = SHM_LINE_UNITS; i < first_part; i += SHM_LINE_UNITS)
-		__atomic_store_n(&unit[i].meta, 0, __ATOMIC_RELAXED);
-	for (uint32_t i = SHM_LINE_UNITS; i < first_part; i++)
-		shm_copy_16((unsigned char *)(unit + i), (const unsigned char *)(stage->units + i));
+		/* One store per line first, so that all lines are requested at once. Zen 4 ignores prefetchw for a shared line. */
+#pragma GCC unroll 4
+	for (to = unit + SHM_LINE_UNITS; to < unit + first_part; to += SHM_LINE_UNITS)
+		__atomic_store_n(&to->meta, 0, __ATOMIC_RELAXED);
+	for (to = unit + SHM_LINE_UNITS; to < unit + (first_part & ~(SHM_LINE_UNITS - 1));
+	     to += SHM_LINE_UNITS, from += SHM_LINE_UNITS)
+		shm_copy_64((unsigned char *)to, (const unsigned char *)from);
+	for (; to < unit + first_part; to++, from++)
+		shm_copy_16((unsigned char *)to, (const unsigned char *)from);
 	atomic_signal_fence(memory_order_acq_rel); /* pairs with nothing: the compiler keeps the order of lines */
 	for (uint32_t i = 1; i < SHM_LINE_UNITS && i < first_part; i++)
 		shm_copy_16((unsigned char *)(unit + i), (const unsigned char *)(stage->units + i));
@@ -343,7 +396,7 @@ static inline void shm_stage_publish(struct shm_stage *stage)
 		(uint64_t)((end - begin) / SHM_LINE_UNITS - 1) << 56;
 	/* release: pairs with the acquire in shm_rx_start(); everything written before is visible with it. */
 	atomic_store_explicit(&unit->start, start, memory_order_release);
-	stage->count = 0;
+	stage->count = stage->limit = 0;
 	if ((begin ^ end) & ~(tx->mask >> 2))
 		shm_tx_look(tx);
 }
@@ -363,7 +416,7 @@ static inline bool shm_rx_ready(const struct shm_rx *rx, uint64_t start)
 }
 
 /* Copies count units of data behind the header at index, or more of what follows them, at least the first line's: to has
- * room for SHM_LINE_DATA. */
+ * room for SHM_INLINE_MAX. */
 static inline __attribute__((always_inline)) void shm_rx_read(const struct shm_rx *rx, uint32_t index,
 							      unsigned char *to, uint32_t count)
 {
@@ -374,8 +427,8 @@ static inline __attribute__((always_inline)) void shm_rx_read(const struct shm_r
 		const struct shm_unit *from = &units[index + 1];
 
 		memcpy(to, from, SHM_LINE_DATA);
-		for (uint32_t i = SHM_LINE_UNITS - 1; i < count; i++)
-			memcpy(to + (size_t)i * SHM_UNIT_BYTES, from + i, SHM_UNIT_BYTES);
+		for (size_t at = SHM_LINE_DATA; at < (size_t)count * SHM_UNIT_BYTES; at += 2 * sizeof *from)
+			memcpy(to + at, (const unsigned char *)from + at, 2 * sizeof *from);
 		return;
 	}
 	for (uint32_t i = 0; i < count; i++)

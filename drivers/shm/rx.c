@@ -4,16 +4,78 @@
  */
 #include "shm/shm.h"
 
+#include <sys/param.h>
 #include <weft/assert.h>
 
-/* What is not small data, now in scratch: 1 a frame for the layer above, 0 a message for this driver, -1 nonsense. */
-static __attribute__((noinline)) int take_other(struct shm_path *path, struct shm_rx *rx, enum shm_kind kind,
-						uint32_t len_bytes, const unsigned char *scratch,
-						struct weft_rx_frame *frame)
+static inline __attribute__((always_inline)) void fill(struct weft_rx_frame *frame, struct shm_path *path,
+						       const struct shm_unit *header, const unsigned char *scratch,
+						       uint32_t len_bytes)
 {
+	frame->path = &path->base;
+	frame->meta = __atomic_load_n(&header->meta, __ATOMIC_RELAXED);
+	frame->data = scratch;
+	frame->len_bytes = len_bytes;
+	frame->loan_data = NULL;
+}
+
+/* Copies at least len_bytes and at most SHM_PAIR_DATA from behind a header. */
+static inline __attribute__((always_inline)) void copy_short(unsigned char *to, const struct shm_unit *header,
+							     uint32_t len_bytes)
+{
+	memcpy(to, header + 1, SHM_LINE_DATA);
+	if (len_bytes > SHM_LINE_DATA)
+		memcpy(to + SHM_LINE_DATA, header + SHM_LINE_UNITS, SHM_UNIT_BYTES);
+	if (len_bytes > SHM_LINE_DATA + SHM_UNIT_BYTES)
+		memcpy(to + SHM_LINE_DATA + SHM_UNIT_BYTES, header + SHM_LINE_UNITS + 1, SHM_LINE_DATA);
+}
+
+/*
+ * Copies out the message at the head, whose header was seen; false if that is nonsense. What the peer can still change is read
+ * once: the header into locals, the data into scratch, and only copies are looked at. The caller advances the head.
+ */
+static inline __attribute__((always_inline)) bool take(struct shm_path *path, const struct shm_rx *rx, uint64_t start,
+						       unsigned char *scratch, struct weft_rx_frame *frame)
+{
+	const struct shm_rx ring = {.units = rx->units, .mask = rx->mask}; /* no store can alias it */
+	uint32_t len = shm_start_len(start), data_units = shm_units_for(len) - 1, index = rx->head & ring.mask;
+
+	if (WEFT_UNLIKELY(len > SHM_INLINE_MAX || !shm_units_fit(shm_start_units(start), data_units)))
+		return false;
+	fill(frame, path, &ring.units[index], scratch, len);
+	shm_rx_read(&ring, index, scratch, data_units);
+	return true;
+}
+
+static inline bool is_small(uint64_t start)
+{
+	return shm_start_kind(start) == SHM_INLINE;
+}
+
+/* Whether it is small data that was published on its own, in the one or two lines that shm_tx_end gives it. */
+static inline bool is_alone(uint64_t start)
+{
+	uint32_t len = shm_start_len(start), rest = (uint32_t)(start >> 32) & 0xff00ffff; /* kind, units and lines */
+
+	if (len <= SHM_LINE_DATA)
+		return rest == (SHM_INLINE | SHM_LINE_UNITS << 8);
+	return len <= SHM_PAIR_DATA && (rest & ~(SHM_LINE_UNITS << 8)) == (SHM_INLINE | 2 * SHM_LINE_UNITS << 8);
+}
+
+/* Seldom, for it takes the line from the producer, which never needs the last part of the ring to go on. */
+static inline void publish_head(struct shm_rx *rx, uint32_t after)
+{
+	if (WEFT_UNLIKELY(rx->head - rx->published > after))
+		shm_rx_publish(rx);
+}
+
+/* What is not small data, now in scratch: 1 a frame for the layer above, 0 a message for this driver, -1 nonsense. */
+static __attribute__((noinline)) int take_other(struct shm_path *path, struct shm_rx *rx, uint64_t start,
+						const unsigned char *scratch, struct weft_rx_frame *frame)
+{
+	uint32_t len_bytes = shm_start_len(start);
 	struct shm_loan loan;
 
-	switch (kind) {
+	switch (shm_start_kind(start)) {
 	case SHM_LOAN:
 		if (len_bytes < sizeof loan || len_bytes > sizeof loan + SHM_LOAN_HEAD_MAX)
 			return -1;
@@ -34,35 +96,44 @@ static __attribute__((noinline)) int take_other(struct shm_path *path, struct sh
 }
 
 /*
- * Takes the message at the head, whose header was seen: 1 a frame, 0 a message for this driver, -1 nonsense. What the peer
- * can still change is read once: the header into locals, the data into scratch, and only copies are looked at.
+ * A burst mostly repeats one length. `start` is the header of small data of at most SHM_PAIR_DATA that was just taken, so one
+ * comparison checks each next header that differs from it only by its position. Returns how many such it has taken.
  */
-static inline __attribute__((always_inline)) int take(struct shm_path *path, struct shm_rx *rx, uint64_t start,
-						      unsigned char *scratch, struct weft_rx_frame *frame)
+static __attribute__((noinline)) unsigned int take_alike(struct shm_path *path, struct shm_rx *rx, uint64_t start,
+							 unsigned char *scratch, struct weft_rx_frame *frames,
+							 unsigned int max)
 {
-	uint32_t len = shm_start_len(start), units = shm_start_units(start), data_units = shm_units_for(len) - 1;
-	uint32_t index = rx->head & rx->mask;
+	uint32_t len = shm_start_len(start), units = shm_start_units(start), index = rx->head & rx->mask;
+	uint32_t to_end = rx->mask + 1 - index, published = rx->fetch_end - rx->head, count;
+	const struct shm_unit *header = &rx->units[index], *fetch_last;
+	struct weft_rx_frame *frame = frames, *end;
 
-	frame->path = &path->base;
-	frame->meta = __atomic_load_n(&rx->units[index].meta, __ATOMIC_RELAXED);
-	frame->len_bytes = len;
-	frame->data = scratch;
-	frame->loan_data = NULL;
-	if (WEFT_UNLIKELY(len > SHM_INLINE_MAX || !shm_units_fit(units, data_units)))
-		return -1;
-	shm_rx_read(rx, index, scratch, data_units);
-	rx->head += units;
-	if (WEFT_UNLIKELY(shm_start_kind(start) != SHM_INLINE))
-		return take_other(path, rx, shm_start_kind(start), len, scratch, frame);
-	path->port->stats.rx_inline_bytes += len;
-	return 1;
-}
+	if (to_end < 4 * SHM_LINE_UNITS)
+		return 0;
+	end = frames + MIN(max, (to_end - 2 * SHM_LINE_UNITS) / units); /* copy_short stays within the ring */
+	published = published <= SHM_STAGE_UNITS ? MIN(published, to_end) : 0;
+	fetch_last = header + (published ? published - 1 : 0);
+	start = shm_start(rx->head, SHM_INLINE, units, len);
+	/* acquire: pairs with the release of whoever publishes, as in shm_rx_start(). */
+	while (frame != end && atomic_load_explicit(&header->start, memory_order_acquire) == start) {
+		const struct shm_unit *ahead = fetch_last - header > SHM_FETCH_UNITS ? header + SHM_FETCH_UNITS
+										     : fetch_last;
 
-/* Seldom, for it takes the line from the producer, which never needs the last part of the ring to go on. */
-static inline void publish_head(struct shm_rx *rx, uint32_t after)
-{
-	if (WEFT_UNLIKELY(rx->head - rx->published > after))
-		shm_rx_publish(rx);
+		__builtin_prefetch(ahead, 0, 3);
+		if (units > SHM_LINE_UNITS && published > SHM_LINE_UNITS)
+			__builtin_prefetch(ahead - SHM_LINE_UNITS, 0, 3);
+		fill(frame++, path, header, scratch, len);
+		copy_short(scratch, header, len);
+		scratch += SHM_SCRATCH_BYTES;
+		header += units;
+		start += units;
+	}
+	count = (uint32_t)(frame - frames);
+	rx->head += count * units;
+	if (published && count)
+		rx->fetched = shm_line_end(rx->head);
+	path->port->stats.rx_inline_bytes += (uint64_t)count * len;
+	return count;
 }
 
 /* All that one ring has, at most max, from the header that was seen. Returns the frames. */
@@ -70,28 +141,39 @@ static __attribute__((noinline)) unsigned int drain(struct shm_path *path, struc
 						    struct weft_rx_frame *frames, unsigned int max)
 {
 	unsigned char(*scratch)[SHM_SCRATCH_BYTES] = &path->port->scratch[path->port->burst];
-	struct weft_rx_frame *frame = frames;
+	unsigned int count = 0;
 
 	/* Bounded by messages, not by frames: releases make none, and a peer could send them for ever. */
-	for (unsigned int looks = 0; looks < SHM_DRAIN_MAX && frame - frames != max; looks++) {
-		int taken;
+	for (unsigned int looks = 0; looks < SHM_DRAIN_MAX && count < max; looks++) {
+		uint64_t before = start;
+		int taken = -1;
 
 		shm_rx_together(rx, start);
 		shm_rx_fetch(rx);
-		taken = take(path, rx, start, *scratch, frame);
+		if (WEFT_LIKELY(take(path, rx, start, scratch[count], &frames[count]))) {
+			rx->head += shm_start_units(start);
+			taken = is_small(start) ? 1 : take_other(path, rx, start, scratch[count], &frames[count]);
+		}
 		if (WEFT_UNLIKELY(taken < 0)) {
 			shm_path_down(path, WEFT_DOWN_VIOLATION);
 			break;
 		}
-		frame += taken;
-		scratch += taken;
-		publish_head(rx, rx->mask / 4);
+		count += (unsigned int)taken;
 		start = shm_rx_start(rx);
+		if (is_small(before)) {
+			path->port->stats.rx_inline_bytes += shm_start_len(before);
+			if (start >> 32 == (before >> 32 & 0xffffff) && shm_start_len(before) <= SHM_PAIR_DATA &&
+			    count < max) {
+				count += take_alike(path, rx, before, scratch[count], frames + count, max - count);
+				start = shm_rx_start(rx);
+			}
+		}
+		publish_head(rx, rx->mask / 4);
 		if (!shm_rx_ready(rx, start))
 			break;
 	}
-	path->port->burst += (unsigned int)(frame - frames);
-	return (unsigned int)(frame - frames);
+	path->port->burst += count;
+	return count;
 }
 
 /* Both rings of a path, express first. */
@@ -107,24 +189,44 @@ static __attribute__((noinline)) unsigned int drain_both(struct shm_path *path, 
 	return count;
 }
 
-/* One ring, in which mostly a single small message stands: that one takes the straight way. */
+/*
+ * Takes such a message, whose header is at index of the normal ring, and puts the next header into *start. Returns whether
+ * a message stands there; -1 if it has taken nothing.
+ */
+static inline __attribute__((always_inline)) int take_alone(struct shm_path *path, struct shm_port *port,
+							    const struct shm_unit *header, uint32_t index,
+							    uint64_t *start, unsigned char *scratch,
+							    struct weft_rx_frame *frame)
+{
+	struct shm_rx *rx = &path->rx[WEFT_CLASS_NORMAL];
+	uint32_t len = shm_start_len(*start), head;
+
+	if (WEFT_UNLIKELY(!is_alone(*start) || index + (len <= SHM_LINE_DATA ? 1 : 2) * SHM_LINE_UNITS - 1 > rx->mask))
+		return -1;
+	copy_short(scratch, header, len);
+	fill(frame, path, header, scratch, len);
+	port->stats.rx_inline_bytes += len;
+	head = rx->head += shm_start_units(*start);
+	/* Rather with the next empty look: an answer to this message would wait in the store buffer behind the line. */
+	publish_head(rx, rx->mask / 2);
+	*start = shm_rx_start(rx);
+	return (uint32_t)*start == head + 1;
+}
+
+/* One ring, in which mostly a single small message stands. */
 static inline __attribute__((always_inline)) unsigned int drain_normal(struct shm_path *path, uint64_t start,
 								       struct weft_rx_frame *frames, unsigned int max)
 {
 	struct shm_rx *rx = &path->rx[WEFT_CLASS_NORMAL];
 	struct shm_port *port = path->port;
+	uint32_t index = rx->head & rx->mask;
+	int more = max ? take_alone(path, port, &rx->units[index], index, &start, port->scratch[port->burst], frames)
+		       : -1;
 
-	if (WEFT_UNLIKELY(shm_start_kind(start) != SHM_INLINE || shm_start_lines(start) || !max))
+	if (WEFT_UNLIKELY(more < 0))
 		return drain(path, rx, start, frames, max);
-	if (WEFT_UNLIKELY(take(path, rx, start, port->scratch[port->burst], frames) < 0)) {
-		shm_path_down(path, WEFT_DOWN_VIOLATION);
-		return 0;
-	}
 	port->burst++;
-	/* Rather with the next empty look: an answer to this message would wait in the store buffer behind the line. */
-	publish_head(rx, rx->mask / 2);
-	start = shm_rx_start(rx);
-	return WEFT_UNLIKELY(shm_rx_ready(rx, start)) ? 1 + drain(path, rx, start, frames + 1, max - 1) : 1;
+	return WEFT_UNLIKELY(more) ? 1 + drain(path, rx, start, frames + 1, max - 1) : 1;
 }
 
 /* What a path has; appends to the burst of this turn. */
@@ -269,13 +371,79 @@ static __attribute__((noinline)) unsigned int poll_paths(struct shm_port *port, 
 	return count;
 }
 
-/* A worker all of whose peers are on other machines comes by in each turn, too. */
+/* The only busy path has nothing. */
+static __attribute__((noinline)) unsigned int found_nothing(struct shm_port *port, struct weft_rx_frame *frames,
+							    struct shm_path *path)
+{
+	struct shm_rx *normal = &path->rx[WEFT_CLASS_NORMAL];
+	unsigned int count;
+
+	publish_head(normal, normal->mask / 4);
+	path->empty_looks += SHM_LOOKS;
+	if (WEFT_UNLIKELY(path->empty_looks > path->empty_limit))
+		path_idle(path);
+	if (!port->quiet_count)
+		return 0;
+	port->burst = port->passed_over = 0;
+	count = poll_quiet(port, frames, 0, SHM_BURST);
+	port->stats.rx_frames += count;
+	return count;
+}
+
+/* It has more than the `count` messages that were taken. */
+static __attribute__((noinline)) unsigned int found_more(struct shm_port *port, struct weft_rx_frame *frames,
+							 struct shm_path *path, uint64_t start, unsigned int count)
+{
+	port->burst = count;
+	count = drain(path, &path->rx[WEFT_CLASS_NORMAL], start, frames + count, SHM_BURST - count);
+	port->stats.rx_frames += count;
+	return port->burst;
+}
+
+static __attribute__((noinline)) unsigned int found_one(struct shm_port *port, struct weft_rx_frame *frames,
+							struct shm_path *path, uint64_t start,
+							const struct shm_unit *header, uint32_t index)
+{
+	int more = take_alone(path, port, header, index, &start, port->scratch[0], frames);
+
+	path->empty_looks = 0;
+	if (WEFT_UNLIKELY(more < 0))
+		return found_more(port, frames, path, start, 0);
+	port->stats.rx_frames++;
+	return WEFT_UNLIKELY(more) ? found_more(port, frames, path, start, 1) : 1;
+}
+
+/* As poll_paths where one path is busy, and nothing else is due. */
+static inline unsigned int poll_one(struct shm_port *port, struct weft_rx_frame *frames, struct shm_path *path)
+{
+#pragma GCC unroll 4
+	for (unsigned int looks = 0; looks < SHM_LOOKS; looks++) {
+		struct shm_rx ring = path->rx[WEFT_CLASS_EXPRESS]; /* a copy is not read again after the acquire */
+		uint64_t start;
+
+		if (WEFT_UNLIKELY(shm_rx_ready(&ring, shm_rx_start(&ring))))
+			return poll_paths(port, frames, SHM_BURST);
+		ring = path->rx[WEFT_CLASS_NORMAL];
+		start = shm_rx_start(&ring);
+		if (shm_rx_ready(&ring, start))
+			return found_one(port, frames, path, start, &ring.units[ring.head & ring.mask],
+					 ring.head & ring.mask);
+	}
+	return found_nothing(port, frames, path);
+}
+
 unsigned int shm_port_rx(struct weft_port *base, struct weft_rx_frame *frames, unsigned int max)
 {
 	struct shm_port *port = WEFT_CONTAINER_OF(base, struct shm_port, base);
+	struct weft_list *first = port->busy.next;
 
-	return !weft_list_empty(&port->busy) || port->quiet_count || port->any_doomed ? poll_paths(port, frames, max)
-										      : 0;
+	/* A worker all of whose peers are on other machines comes by in each turn, too. */
+	if (first == &port->busy)
+		return port->quiet_count || port->any_doomed ? poll_paths(port, frames, max) : 0;
+	if (first != port->busy.prev || max < SHM_BURST || port->is_fair | port->any_doomed ||
+	    (port->quiet_count && ++port->passed_over >= SHM_PASS_OVER))
+		return poll_paths(port, frames, max);
+	return poll_one(port, frames, WEFT_CONTAINER_OF(first, struct shm_path, in_polled));
 }
 
 void shm_port_arm(struct weft_port *base, bool on)

@@ -4,7 +4,11 @@
  */
 #include "shm/shm.h"
 
+#include <sys/param.h>
 #include <weft/errors.h>
+
+/* Each common case has a function of its own, which then has constants to fold and few registers to save. */
+#define APART __attribute__((noinline))
 
 static __attribute__((noinline)) int wake_sleeper(struct shm_path *path, uint32_t epoch)
 {
@@ -66,7 +70,7 @@ void shm_stage_drop(struct shm_path *path)
 		shm_tx_bar(&path->tx[i]);
 	if (path->port->staging != path)
 		return;
-	path->port->stage.count = 0;
+	path->port->stage.count = path->port->stage.limit = 0;
 	path->port->stage.tx = NULL;
 	path->port->staging = NULL;
 }
@@ -123,6 +127,7 @@ static inline __attribute__((always_inline)) int stage_inline(struct shm_path *p
 		shm_copy(shm_stage_data(stage), head, head_len);
 	shm_copy(shm_stage_data(stage) + head_len, data, data_len);
 	shm_stage_add(stage, tx, SHM_INLINE, meta, head_len + data_len);
+	shm_stage_relimit(stage, tx);
 	return 0;
 }
 
@@ -192,62 +197,93 @@ static inline bool may_go(struct shm_path *path, struct shm_tx *tx, uint32_t end
 	return WEFT_LIKELY(shm_tx_within(tx, end)) || may_go_further(path, tx, end);
 }
 
-/* Small data that ends before the limit, straight into the ring. */
-static inline __attribute__((always_inline)) int send_direct(struct shm_path *path, struct shm_tx *tx, uint32_t end,
-							     uint64_t meta, const void *data, uint32_t len_bytes)
+/* Small data straight into the ring, if `end` is within the limit. head_len is a constant. */
+static inline __attribute__((always_inline)) bool put_direct(struct shm_path *path, struct shm_tx *tx, uint32_t end,
+							     uint64_t meta, const void *head, uint32_t head_len,
+							     const void *data, uint32_t len_bytes)
 {
-	shm_copy_lines(shm_tx_begin(tx, end), data, len_bytes);
-	shm_tx_finish(tx, end, SHM_INLINE, meta, len_bytes);
-	count_inline(path->port, len_bytes);
-	return wake_peer(path);
+	uint32_t tail = tx->tail;
+	unsigned char *to;
+
+	if (WEFT_UNLIKELY(!shm_tx_within(tx, end)))
+		return false;
+	to = shm_tx_begin(tx, end);
+	shm_copy_lines(to, head, head_len, data, len_bytes);
+	shm_tx_commit(tx, to, tail, end, SHM_INLINE, meta, head_len + len_bytes);
+	count_inline(path->port, head_len + len_bytes);
+	return true;
+}
+
+/* The same if it fits one or two lines. The ends are those of shm_tx_end, as constants. */
+static inline __attribute__((always_inline)) bool try_direct(struct shm_path *path, struct shm_tx *tx, uint64_t meta,
+							     const void *head, uint32_t head_len, const void *data,
+							     uint32_t len_bytes)
+{
+	if (len_bytes <= SHM_LINE_DATA - head_len)
+		return put_direct(path, tx, tx->tail + SHM_LINE_UNITS, meta, head, head_len, data, len_bytes);
+	if (WEFT_UNLIKELY(len_bytes > SHM_PAIR_DATA - head_len))
+		return false;
+	if (WEFT_UNLIKELY(tx->tail & SHM_LINE_UNITS))
+		return put_direct(path, tx, tx->tail + 3 * SHM_LINE_UNITS, meta, head, head_len, data, len_bytes);
+	return put_direct(path, tx, tx->tail + 2 * SHM_LINE_UNITS, meta, head, head_len, data, len_bytes);
+}
+
+/* Adds small data to a burst that has begun, so the path is up and a flush is due. head_len is a constant. */
+static inline __attribute__((always_inline)) bool try_stage(struct shm_port *port, const struct shm_tx *tx,
+							    uint64_t meta, const void *head, uint32_t head_len,
+							    const void *data, uint32_t len_bytes)
+{
+	unsigned char *to = shm_stage_data(&port->stage);
+
+	if (WEFT_UNLIKELY(port->stage.tx != tx || len_bytes > SHM_INLINE_MAX - head_len ||
+			  port->stage.count + shm_units_for(head_len + len_bytes) > port->stage.limit))
+		return false;
+	shm_stage_add(&port->stage, tx, SHM_INLINE, meta, head_len + len_bytes);
+	count_inline(port, head_len + len_bytes);
+	shm_copy(to, head, head_len);
+	shm_copy(to + head_len, data, len_bytes);
+	return true;
 }
 
 /* What does not fit right here. */
-static __attribute__((noinline)) int send_slow(struct shm_path *path, enum weft_class class_, uint64_t meta,
-					       const void *data, uint32_t len_bytes, unsigned int flags)
+static APART int send_slow(struct shm_path *path, struct shm_tx *tx, uint64_t meta, const void *data,
+			   uint32_t len_bytes, unsigned int flags)
 {
-	struct shm_tx *tx = &path->tx[class_];
 	uint32_t end;
 
 	if (WEFT_UNLIKELY(path->hot.state == SHM_HOT_MADE))
 		shm_hot_move(path);
 	end = shm_tx_end(tx->tail, len_bytes);
-	if (flags & WEFT_TX_MORE || len_bytes > SHM_INLINE_MAX || !may_go_further(path, tx, end))
+	if (flags & WEFT_TX_MORE || len_bytes > SHM_INLINE_MAX || !may_go(path, tx, end) ||
+	    !put_direct(path, tx, end, meta, NULL, 0, data, len_bytes))
 		return send_staged(path, tx, meta, data, len_bytes, flags);
-	return send_direct(path, tx, end, meta, data, len_bytes);
+	return wake_peer(path);
 }
 
-/* The rest of a burst: a stage that is not empty belongs to a path that is up. */
-static __attribute__((noinline)) int send_more(struct shm_path *path, enum weft_class class_, uint64_t meta,
-					       const void *data, uint32_t len_bytes)
+static APART int send_more(struct shm_path *path, struct shm_tx *tx, uint64_t meta, const void *data,
+			   uint32_t len_bytes)
 {
-	struct shm_port *port = path->port;
-	struct shm_tx *tx = &path->tx[class_];
-	unsigned char *to = shm_stage_data(&port->stage);
-
-	if (!port->stage.count || len_bytes > SHM_INLINE_MAX ||
-	    !shm_stage_fits(&port->stage, tx, shm_units_for(len_bytes)))
-		return send_slow(path, class_, meta, data, len_bytes, WEFT_TX_MORE);
-	shm_stage_add(&port->stage, tx, SHM_INLINE, meta, len_bytes);
-	shm_copy(to, data, len_bytes);
-	count_inline(port, len_bytes);
-	port->base.flush_due = true;
-	return 0;
+	if (try_stage(path->port, tx, meta, NULL, 0, data, len_bytes))
+		return 0;
+	return send_slow(path, tx, meta, data, len_bytes, WEFT_TX_MORE);
 }
 
-/* Small data on its own, that fits right here, goes straight into the ring. */
+static APART int send_last(struct shm_path *path, struct shm_tx *tx, uint64_t meta, const void *data,
+			   uint32_t len_bytes)
+{
+	if (try_direct(path, tx, meta, NULL, 0, data, len_bytes))
+		return wake_peer(path);
+	return send_slow(path, tx, meta, data, len_bytes, 0);
+}
+
 int shm_port_send(struct weft_path *base, enum weft_class class_, uint64_t meta, const void *data, uint32_t len_bytes,
 		  unsigned int flags)
 {
 	struct shm_path *path = WEFT_CONTAINER_OF(base, struct shm_path, base);
-	struct shm_tx *tx = &path->tx[class_];
-	uint32_t end = shm_tx_end(tx->tail, len_bytes);
 
 	if (WEFT_UNLIKELY(flags & WEFT_TX_MORE))
-		return send_more(path, class_, meta, data, len_bytes);
-	if (WEFT_UNLIKELY(len_bytes > SHM_INLINE_MAX || !shm_tx_within(tx, end)))
-		return send_slow(path, class_, meta, data, len_bytes, flags);
-	return send_direct(path, tx, end, meta, data, len_bytes);
+		return send_more(path, &path->tx[class_], meta, data, len_bytes);
+	return send_last(path, &path->tx[class_], meta, data, len_bytes);
 }
 
 static int stage_frame(struct shm_path *path, struct shm_tx *tx, const struct weft_tx_frame *frame)
@@ -311,26 +347,35 @@ static inline int tx_direct(struct shm_path *path, struct shm_tx *tx, const stru
 	return rc;
 }
 
-/* Small data with a head of a word, in a burst: so go requests and answers. False: it is not as simple as that. */
-static inline bool stage_one(struct shm_path *path, struct shm_tx *tx, const struct weft_tx_frame *frame)
+/* As try_stage, for the first frames that are plain small data of one length, and fit. Returns how many. */
+static APART unsigned int stage_run(struct shm_port *port, const struct weft_tx_frame *frames, unsigned int count)
 {
-	struct shm_stage *stage = &path->port->stage;
-	uint32_t data_len = frame->data_len_bytes, len = (uint32_t)sizeof(uint64_t) + data_len;
-	unsigned char *to = shm_stage_data(stage);
+	struct shm_stage *stage = &port->stage;
+	uint32_t len = frames->data_len_bytes, units = shm_units_for(len);
+	uint64_t start = shm_start(0, SHM_INLINE, units, len) - 1;
+	uint32_t sequence = stage->tx->tail + stage->count + 1;
+	struct shm_unit *unit = &stage->units[stage->count];
+	const struct weft_tx_frame *frame = frames, *end;
 
-	if (WEFT_UNLIKELY(frame->loan || frame->head_len_bytes != sizeof(uint64_t) ||
-			  data_len > SHM_INLINE_MAX - sizeof(uint64_t) || path->state != SHM_PATH_UP ||
-			  path->hot.state == SHM_HOT_MADE || !shm_stage_fits(stage, tx, shm_units_for(len))))
-		return false;
-	shm_stage_add(stage, tx, SHM_INLINE, frame->meta, len);
-	memcpy(to, frame->head, sizeof(uint64_t));
-	shm_copy(to + sizeof(uint64_t), frame->data, data_len);
-	count_inline(path->port, len);
-	return true;
+	if (len > SHM_INLINE_MAX || stage->count + units > stage->limit)
+		return 0;
+	end = frames + MIN(count, (stage->limit - stage->count) / units);
+	for (; frame != end && !frame->loan && !frame->head_len_bytes && frame->data_len_bytes == len; frame++) {
+		atomic_store_explicit(&unit->start, start | sequence, memory_order_relaxed);
+		unit->meta = frame->meta;
+		shm_copy((unsigned char *)(unit + 1), frame->data, len);
+		unit += units;
+		sequence += units;
+	}
+	count = (unsigned int)(frame - frames);
+	stage->count += count * units;
+	stage->last = count ? stage->count - units : stage->last;
+	port->stats.tx_inline_bytes += (uint64_t)count * len;
+	return count;
 }
 
 /* Whatever it is. */
-static __attribute__((noinline)) unsigned int tx_any(struct shm_path *path, enum weft_class class_,
+static __attribute__((noinline)) unsigned int tx_any(struct shm_path *path, struct shm_tx *tx,
 						     const struct weft_tx_frame *frames, unsigned int count,
 						     unsigned int flags, int *why)
 {
@@ -341,13 +386,14 @@ static __attribute__((noinline)) unsigned int tx_any(struct shm_path *path, enum
 	if (WEFT_UNLIKELY(path->hot.state == SHM_HOT_MADE))
 		shm_hot_move(path);
 	if (count == 1 && rc == 0 && !(flags & WEFT_TX_MORE)) {
-		rc = tx_direct(path, &path->tx[class_], frames);
+		rc = tx_direct(path, tx, frames);
 		if (WEFT_LIKELY(rc > 0))
 			return 1;
 	}
 	while (taken < count && rc == 0) {
-		rc = stage_frame(path, &path->tx[class_], &frames[taken]);
-		taken += rc == 0;
+		rc = stage_frame(path, tx, &frames[taken]);
+		if (rc == 0 && ++taken < count)
+			taken += stage_run(port, frames + taken, count - taken);
 	}
 	port->stats.tx_frames += taken;
 	if (flags & WEFT_TX_MORE)
@@ -363,20 +409,52 @@ static __attribute__((noinline)) unsigned int tx_any(struct shm_path *path, enum
 	return taken;
 }
 
+/* One frame of small data, whose head has the constant length head_len. */
+static inline __attribute__((always_inline)) unsigned int tx_last(struct shm_path *path, struct shm_tx *tx,
+								  const struct weft_tx_frame *frame, uint32_t head_len,
+								  int *why)
+{
+	if (!try_direct(path, tx, frame->meta, frame->head, head_len, frame->data, frame->data_len_bytes))
+		return tx_any(path, tx, frame, 1, 0, why);
+	wake_peer(path);
+	return 1;
+}
+
+static APART unsigned int tx_more_8(struct shm_path *path, struct shm_tx *tx, const struct weft_tx_frame *frame,
+				    int *why)
+{
+	if (try_stage(path->port, tx, frame->meta, frame->head, 8, frame->data, frame->data_len_bytes))
+		return 1;
+	return tx_any(path, tx, frame, 1, WEFT_TX_MORE, why);
+}
+
+static APART unsigned int tx_last_8(struct shm_path *path, struct shm_tx *tx, const struct weft_tx_frame *frame,
+				    int *why)
+{
+	return tx_last(path, tx, frame, 8, why);
+}
+
+static APART unsigned int tx_last_16(struct shm_path *path, struct shm_tx *tx, const struct weft_tx_frame *frame,
+				     int *why)
+{
+	return tx_last(path, tx, frame, 16, why);
+}
+
+/* Requests and replies have a head of 8 bytes, and messages with a header one of 16. */
 unsigned int shm_port_tx(struct weft_path *base, enum weft_class class_, const struct weft_tx_frame *frames,
 			 unsigned int count, unsigned int flags, int *why)
 {
 	struct shm_path *path = WEFT_CONTAINER_OF(base, struct shm_path, base);
+	struct shm_tx *tx = &path->tx[class_];
 
-	if (count == 1 && (flags & WEFT_TX_MORE || path->port->stage.count) &&
-	    stage_one(path, &path->tx[class_], frames)) {
-		if (flags & WEFT_TX_MORE)
-			path->port->base.flush_due = true;
-		else
-			publish_staged(path->port);
-		return 1;
+	if (WEFT_LIKELY(count == 1 && !frames->loan)) {
+		if (frames->head_len_bytes == 8)
+			return flags & WEFT_TX_MORE ? tx_more_8(path, tx, frames, why)
+						    : tx_last_8(path, tx, frames, why);
+		if (frames->head_len_bytes == 16 && !(flags & WEFT_TX_MORE))
+			return tx_last_16(path, tx, frames, why);
 	}
-	return tx_any(path, class_, frames, count, flags, why);
+	return tx_any(path, tx, frames, count, flags, why);
 }
 
 void shm_port_flush(struct weft_port *base)

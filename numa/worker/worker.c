@@ -167,9 +167,10 @@ static __attribute__((noinline)) unsigned int tick(struct weft_worker *worker)
 
 static unsigned int poll_all(struct weft_worker *worker)
 {
-	struct weft__walk walk = {.outer = worker->walks};
+	struct weft__walk walk; /* next is set before each poller runs */
 	unsigned int done = 0;
 
+	walk.outer = worker->walks;
 	worker->walks = &walk;
 	for (struct weft_list *link = worker->pollers.next; link != &worker->pollers; link = walk.next) {
 		struct weft_poller *poller = WEFT_CONTAINER_OF(link, struct weft_poller, link);
@@ -200,20 +201,30 @@ bool weft_worker_in_callback(const struct weft_worker *worker)
 	return worker->walks != NULL || worker->fetching || worker->bursts > 0;
 }
 
-unsigned int weft_worker_poll(struct weft_worker *worker)
+static inline unsigned int count_turn(struct weft_worker *worker, unsigned int done)
 {
-	unsigned int done = 0;
-
-	WEFT_DASSERT(weft_worker_is_owner(worker));
-	worker->turn_count++;
-	if (WEFT_UNLIKELY(weft__mpsc_has(worker->mailbox)))
-		done += drain(worker);
-	if (WEFT_UNLIKELY(worker->countdown-- == 0))
-		done += tick(worker);
-	done += poll_all(worker);
 	if (done > 0)
 		weft__count(&worker->counters.busy_turns, 1);
 	return done;
+}
+
+static __attribute__((noinline)) unsigned int poll_with_mail_or_tick(struct weft_worker *worker)
+{
+	unsigned int done = weft__mpsc_has(worker->mailbox) ? drain(worker) : 0;
+
+	if (worker->countdown-- == 0)
+		done += tick(worker);
+	return count_turn(worker, done + poll_all(worker));
+}
+
+unsigned int weft_worker_poll(struct weft_worker *worker)
+{
+	WEFT_DASSERT(weft_worker_is_owner(worker));
+	worker->turn_count++;
+	if (WEFT_UNLIKELY(weft__mpsc_has(worker->mailbox) || worker->countdown == 0))
+		return poll_with_mail_or_tick(worker);
+	worker->countdown--;
+	return count_turn(worker, poll_all(worker));
 }
 
 unsigned int weft_worker_turn(struct weft_worker *worker, uint64_t deadline_ns)
