@@ -68,7 +68,7 @@ struct weft__call_table {
 
 /* receive.c: the frames being handled. */
 struct weft__rx_burst {
-	unsigned int count, next;
+	const struct weft_rx_frame *next; /* the one after the request that is being handled; NULL: none */
 	struct weft_rx_frame frames[WEFT__RX_BURST];
 };
 

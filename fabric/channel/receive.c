@@ -5,6 +5,7 @@
 #include "channel/receive.h"
 
 #include "channel/arriving.h"
+#include "channel/channels.h"
 #include "channel/deliver.h"
 #include "channel/request.h"
 #include "channel/traced.h"
@@ -59,12 +60,13 @@ _Static_assert(offsetof(struct weft_rx, worker) - offsetof(struct weft_rx, peer)
 	       "the origin stands in weft_rx as it stands in the lane");
 
 /* From whom and to whom it is. */
-static inline void address(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
+static inline void address(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
+			   const struct weft_rx_frame *frame)
 {
 	memcpy((void *)&rx->peer, &lane->origin, sizeof lane->origin);
 	rx->reserved[WEFT__RX_LANE] = (uintptr_t)lane;
 	rx->reserved[WEFT__RX_FRAME] = (uintptr_t)frame;
-	rx->reserved[WEFT__RX_LINK] = (uintptr_t)lane->link;
+	rx->reserved[WEFT__RX_LINK] = (uintptr_t)link;
 	rx->reserved[WEFT__RX_LOAN] = 0;
 }
 
@@ -109,15 +111,16 @@ static inline void count_received(struct weft__link *link, struct weft__endpoint
 				  size_t len_bytes)
 {
 	struct weft_node_stats *stats = &link->context->stats;
+	struct weft__link_metrics *of_link = link->metrics;
+	struct weft__channel_metrics *of_channel = endpoint ? endpoint->metrics
+							    : &link->context->metrics.unused.channel;
 
 	stats->received_messages += count;
+	of_link->received_messages += count;
+	of_channel->received_messages += count;
 	stats->received_bytes += count * len_bytes;
-	link->metrics->received_messages += count;
-	link->metrics->received_bytes += count * len_bytes;
-	if (WEFT_LIKELY(endpoint)) {
-		endpoint->metrics->received_messages += count;
-		endpoint->metrics->received_bytes += count * len_bytes;
-	}
+	of_link->received_bytes += count * len_bytes;
+	of_channel->received_bytes += count * len_bytes;
 }
 
 static inline void move_on(struct weft__rx_lane *lane, size_t len_bytes)
@@ -144,7 +147,7 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 		drop(frame); /* sent before the sender could know of the close */
 		return;
 	}
-	address(lane, &rx, frame);
+	address(link, lane, &rx, frame);
 	deliver(lane, &rx, frame);
 	if (frame->loan_data && !(rx.reserved[WEFT__RX_STATE] & WEFT__RX_BORROWED))
 		drop(frame);
@@ -152,13 +155,42 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 		weft__rx_lane_credit(lane, flags & WEFT__ACK_NOW);
 }
 
-static void receive_traced(struct weft__link *link, const struct weft_rx_frame *frame)
+/*
+ * As receive_message for small data that is within its credit and goes straight to a handler. For anything else it does nothing,
+ * and returns false. The last two arguments are constants.
+ */
+static inline __attribute__((always_inline)) bool receive_small(struct weft__link *link,
+								const struct weft_rx_frame *frame, unsigned int flags,
+								bool is_request)
+{
+	struct weft__rx_lane *lane = lane_of(link, frame);
+	struct weft__endpoint *endpoint;
+	size_t len_bytes;
+	struct weft_rx rx;
+
+	if (WEFT_UNLIKELY(frame->loan_data || !lane || !(endpoint = lane->endpoint) || !endpoint->handler_only ||
+			  !admit(lane, frame, flags, is_request, &rx) || (is_request && link->context->closing)))
+		return false;
+	WEFT_DASSERT(weft__endpoint_is_handler_only(endpoint));
+	len_bytes = rx.len_bytes;
+	move_on(lane, len_bytes);
+	address(link, lane, &rx, frame);
+	rx.reserved[WEFT__RX_STATE] = 0;
+	count_received(link, endpoint, 1, len_bytes);
+	endpoint->calls.handler(&rx, endpoint->calls.handler_user);
+	if (WEFT_LIKELY(link->state == WEFT__LINK_UP))
+		weft__rx_lane_credit(lane, false);
+	return true;
+}
+
+static __attribute__((noinline)) void receive_any_request(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	receive_message(link, frame, weft__meta_flags(frame->meta), true);
 }
 
 /* With tracing on, nearly all requests are unsampled, so that case costs only the two stores. */
-static __attribute__((noinline)) void receive_request(struct weft__link *link, const struct weft_rx_frame *frame)
+static inline __attribute__((always_inline)) void receive_request(struct weft__link *link,
+								  const struct weft_rx_frame *frame)
 {
 	unsigned int flags = weft__meta_flags(frame->meta);
 	uint8_t *state = NULL;
@@ -166,22 +198,18 @@ static __attribute__((noinline)) void receive_request(struct weft__link *link, c
 	if (weft__trace_is_on()) {
 		state = &weft__trace_this_thread()->current.state;
 		if (!(flags & WEFT__UNSAMPLED) || *state != WEFT_TRACE_NONE) {
-			weft__serve_traced(link, frame, receive_traced);
+			weft__serve_traced(link, frame, receive_any_request);
 			return;
 		}
 		*state = WEFT_TRACE_UNSAMPLED;
 	} else if (WEFT_UNLIKELY(flags & (WEFT__TRACED | WEFT__UNSAMPLED))) {
-		weft__serve_traced(link, frame, receive_traced);
+		weft__serve_traced(link, frame, receive_any_request);
 		return;
 	}
-	receive_message(link, frame, flags, true);
+	if (WEFT_UNLIKELY(flags & ~WEFT__UNSAMPLED || !receive_small(link, frame, 0, true)))
+		receive_any_request(link, frame);
 	if (state)
 		*state = WEFT_TRACE_NONE;
-}
-
-static __attribute__((noinline)) void receive_flagged(struct weft__link *link, const struct weft_rx_frame *frame)
-{
-	receive_message(link, frame, weft__meta_flags(frame->meta), false);
 }
 
 static bool admit_series(const struct weft__rx_lane *lane, uint32_t sequence, const struct weft__series *series)
@@ -209,7 +237,7 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 		return;
 	}
 	count_received(link, lane->endpoint, series.count, series.len_bytes);
-	address(lane, &rx, &frame);
+	address(link, lane, &rx, &frame);
 	rx.len_bytes = series.len_bytes;
 	for (; at < end; at += weft__series_stride(series.len_bytes)) {
 		rx.data = at;
@@ -220,6 +248,70 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 			return;
 	}
 	weft__rx_lane_credit(lane, false);
+}
+
+/* Whether the next frame is the lane's next message, with the same kind, flags and length, and without a loan. */
+static inline bool is_followed(const struct weft_rx_frame *frame)
+{
+	return frame[1].meta == frame->meta + weft__meta(0, 0, 0, 1) && frame[1].path == frame->path &&
+	       frame[1].len_bytes == frame->len_bytes && !frame[1].loan_data;
+}
+
+/* Delivers a run that was admitted. Returns the last frame that it has handled. is_request is a constant. */
+static inline __attribute__((always_inline)) const struct weft_rx_frame *deliver_run(struct weft__rx_lane *lane,
+										     const struct weft_rx_frame *frame,
+										     const struct weft_rx_frame *last,
+										     bool is_request)
+{
+	struct weft__link *link = lane->link;
+	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
+	struct weft_rx rx = {.len_bytes = frame->len_bytes - (is_request ? WEFT__REQUEST_ID_BYTES : 0),
+			     .is_request = is_request};
+
+	address(link, lane, &rx, frame);
+	for (;; frame++) {
+		if (is_request) {
+			memcpy(&rx.reserved[WEFT__RX_REQUEST_ID], frame->data, WEFT__REQUEST_ID_BYTES);
+			burst->next = frame != last ? frame + 1 : NULL;
+		}
+		rx.data = is_request ? (const char *)frame->data + WEFT__REQUEST_ID_BYTES : frame->data;
+		rx.reserved[WEFT__RX_FRAME] = (uintptr_t)frame;
+		move_on(lane, rx.len_bytes);
+		if (WEFT_LIKELY(lane->endpoint && !(is_request && link->context->closing)))
+			deliver(lane, &rx, frame);
+		if (WEFT_UNLIKELY(frame->path->user != link || link->state != WEFT__LINK_UP))
+			break;
+		if (frame == last) {
+			weft__rx_lane_credit(lane, false);
+			break;
+		}
+	}
+	burst->next = NULL;
+	return frame;
+}
+
+/* Checks and counts such frames as one series. Returns the last that it has handled, or NULL if it leaves the first alone. */
+static __attribute__((noinline)) const struct weft_rx_frame *receive_run(struct weft__link *link,
+									 const struct weft_rx_frame *frame,
+									 const struct weft_rx_frame *end)
+{
+	bool is_request = weft__meta_kind(frame->meta) == WEFT__REQUEST;
+	struct weft__series series = {.len_bytes = frame->len_bytes};
+	struct weft__rx_lane *lane = lane_of(link, frame);
+	const struct weft_rx_frame *last = frame + 1;
+
+	if (!lane || frame->loan_data ||
+	    (is_request ? weft__trace_is_on() || frame->len_bytes < WEFT__REQUEST_ID_BYTES
+			: weft__meta_kind(frame->meta) != WEFT__DATA))
+		return NULL;
+	while (last + 1 != end && is_followed(last))
+		last++;
+	series.count = (uint32_t)(last - frame) + 1;
+	series.len_bytes -= is_request ? WEFT__REQUEST_ID_BYTES : 0;
+	if (!admit_series(lane, weft__meta_sequence(frame->meta), &series))
+		return NULL;
+	count_received(link, lane->endpoint, series.count, series.len_bytes);
+	return is_request ? deliver_run(lane, frame, last, true) : deliver_run(lane, frame, last, false);
 }
 
 /* NULL: none. What is wrong with a message is said when it is whole. */
@@ -269,18 +361,89 @@ static __attribute__((noinline)) void receive_other(struct weft__link *link, con
 	}
 }
 
-void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame)
+__attribute__((noinline)) void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	unsigned int kind = weft__meta_kind(frame->meta);
 
-	if (WEFT_LIKELY(kind == WEFT__DATA && !weft__meta_flags(frame->meta)))
-		receive_message(link, frame, 0, false);
-	else if (kind == WEFT__DATA)
-		receive_flagged(link, frame);
-	else if (kind == WEFT__REQUEST)
-		receive_request(link, frame);
-	else if (kind == WEFT__REPLY)
-		weft__request_reply(link, frame);
+	if (kind == WEFT__DATA)
+		receive_message(link, frame, weft__meta_flags(frame->meta), false);
 	else
 		receive_other(link, frame);
+}
+
+/* Whether it has handled the frame. */
+static inline __attribute__((always_inline)) bool receive_small_data(struct weft__link *link,
+								     const struct weft_rx_frame *frame)
+{
+	uint16_t kind_and_flags = (uint16_t)frame->meta;
+
+	if (kind_and_flags == weft__meta(WEFT__DATA, 0, 0, 0))
+		return receive_small(link, frame, 0, false);
+	return kind_and_flags == weft__meta(WEFT__DATA, WEFT__HAS_HEADER, 0, 0) &&
+	       receive_small(link, frame, WEFT__HAS_HEADER, false);
+}
+
+/* NULL: a frame before this one has ended the link. */
+static inline struct weft__link *link_of(const struct weft_rx_frame *frame)
+{
+	struct weft__link *link = frame->path->user;
+
+	return WEFT_LIKELY(link && link->state == WEFT__LINK_UP) ? link : NULL;
+}
+
+/* Returns the last frame that it has handled. */
+static inline __attribute__((always_inline)) const struct weft_rx_frame *receive_next(struct weft__link *link,
+										      const struct weft_rx_frame *frame,
+										      const struct weft_rx_frame *end)
+{
+	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
+	unsigned int kind = weft__meta_kind(frame->meta);
+	const struct weft_rx_frame *last;
+
+	if (kind == WEFT__REPLY) {
+		weft__request_reply(link, frame);
+		return frame;
+	}
+	if (frame + 1 != end && !weft__meta_flags(frame->meta) && is_followed(frame) &&
+	    (last = receive_run(link, frame, end)))
+		return last;
+	if (kind == WEFT__REQUEST) {
+		burst->next = frame + 1 != end ? frame + 1 : NULL;
+		receive_request(link, frame);
+		burst->next = NULL;
+	} else if (!receive_small_data(link, frame)) {
+		weft__receive(link, frame);
+	}
+	return frame;
+}
+
+static __attribute__((noinline)) unsigned int receive_frames(struct weft__context *context, unsigned int rail,
+							     unsigned int count)
+{
+	struct weft__channels *channels = weft__channels(context);
+	const struct weft_rx_frame *end = channels->burst.frames + count;
+
+	for (const struct weft_rx_frame *frame = channels->burst.frames; frame != end; frame++) {
+		struct weft__link *link = link_of(frame);
+
+		if (link)
+			frame = receive_next(link, frame, end);
+	}
+	if (WEFT_UNLIKELY(channels->replies.is_flush_due)) {
+		channels->replies.is_flush_due = false;
+		channels->replies.batch_count = 0;
+		context->ports[rail]->flush(context->ports[rail]);
+	}
+	return count;
+}
+
+/* A lone message needs no loop, and no reply can be held back for it. */
+unsigned int weft__receive_burst(struct weft__context *context, unsigned int rail, unsigned int count)
+{
+	const struct weft_rx_frame *frame = weft__channels(context)->burst.frames;
+	struct weft__link *link;
+
+	if (WEFT_LIKELY(count == 1 && (link = link_of(frame)) && receive_small_data(link, frame)))
+		return 1;
+	return count ? receive_frames(context, rail, count) : 0;
 }

@@ -20,8 +20,10 @@ enum weft__rx_slot {
 #define WEFT__RX_ANSWERED 2
 #define WEFT__RX_BORROWED 4 /* kept where it lies: the frame's loan is given back later */
 
-/* Handles one frame of a link that is up. */
+/* Handles one frame of a link that is up, other than a request or reply. */
 void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame);
+/* Handles the count frames that a rail's port has put into the context's burst. Returns count. */
+unsigned int weft__receive_burst(struct weft__context *context, unsigned int rail, unsigned int count);
 /* Answers the offer of a port over datagrams (path/direct.h); false if it has none. */
 bool weft__receive_offer(struct weft__context *context, struct weft_port *port);
 

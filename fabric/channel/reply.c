@@ -21,10 +21,9 @@
 /* Whether what is handled next is another request over the same path. */
 static bool another_request_is_here(const struct weft__context *context, const struct weft_path *path)
 {
-	struct weft__rx_burst *burst = &weft__channels(context)->burst;
-	const struct weft_rx_frame *next = &burst->frames[burst->next];
+	const struct weft_rx_frame *next = weft__channels(context)->burst.next;
 
-	return burst->next < burst->count && next->path == path && weft__meta_kind(next->meta) == WEFT__REQUEST;
+	return next && next->path == path && weft__meta_kind(next->meta) == WEFT__REQUEST;
 }
 
 /* An answer that is not urgent waits for the next, if that is certain to come at once: what goes out together takes fewer
@@ -44,12 +43,14 @@ static unsigned int tx_flags(const struct weft__reply_to *to)
 	return WEFT_TX_MORE;
 }
 
-static bool tx_small(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes)
+static inline __attribute__((always_inline)) bool tx_small(const struct weft__reply_to *to, bool is_error,
+							   const void *data, size_t len_bytes)
 {
+	uint64_t request_id = to->request_id; /* so that *to can stay in registers */
 	struct weft_tx_frame frame = {
 		.meta = weft__meta(WEFT__REPLY, is_error ? WEFT__IS_ERROR : 0, to->lane, 0),
-		.head = &to->request_id,
-		.head_len_bytes = sizeof to->request_id,
+		.head = &request_id,
+		.head_len_bytes = sizeof request_id,
 		.data = data,
 		.data_len_bytes = (uint32_t)len_bytes,
 	};
@@ -172,16 +173,11 @@ static __attribute__((noinline)) int reply_by_buffer(const struct weft__reply_to
 	return send_buf(to, buf, len_bytes, is_error);
 }
 
-static inline int reply_copy(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes)
+int weft__reply_copy(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes)
 {
 	if (is_small(to->link, len_bytes) && !others_wait(to) && tx_small(to, is_error, data, len_bytes))
 		return 0;
 	return reply_by_buffer(to, is_error, data, len_bytes);
-}
-
-int weft__reply_copy(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes)
-{
-	return reply_copy(to, is_error, data, len_bytes);
 }
 
 int weft__reply_error_info(const struct weft__reply_to *to, const struct weft_error_info *error)
@@ -221,25 +217,32 @@ void weft__replies_drop(struct weft__link *link)
 
 /* ---- the application's side ---- */
 
-static inline int reply_to(struct weft_rx *rx, struct weft__reply_to *to)
+static inline bool may_answer(const struct weft_rx *rx)
 {
-	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
-	struct weft__rx_lane *lane = (struct weft__rx_lane *)(uintptr_t)rx->reserved[WEFT__RX_LANE];
+	return rx->is_request && !(rx->reserved[WEFT__RX_STATE] & WEFT__RX_ANSWERED);
+}
 
-	WEFT__ASSERT_OWNER(weft__context_of(rx->worker));
-	if (!rx->is_request || rx->reserved[WEFT__RX_STATE] & WEFT__RX_ANSWERED)
-		return weft_set_error(WEFT_EINVAL, "this message is not a request, or was answered already");
-	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_ANSWERED;
-	if (!link || !link->path) /* or its path broke, and whoever asked does not wait for the answer any more */
-		return weft_set_error(WEFT_EPEERRESET, "\"%s\", which asked, is gone", rx->peer);
-	*to = (struct weft__reply_to){link, rx->reserved[WEFT__RX_REQUEST_ID], lane->id,
-				      weft__class_of((enum weft_priority)lane->terms.priority)};
-	return 0;
+static inline struct weft__reply_to destination_of(const struct weft_rx *rx)
+{
+	const struct weft__rx_lane *lane = (struct weft__rx_lane *)(uintptr_t)rx->reserved[WEFT__RX_LANE];
+
+	return (struct weft__reply_to){(struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK],
+				       rx->reserved[WEFT__RX_REQUEST_ID], lane->id,
+				       weft__class_of((enum weft_priority)lane->terms.priority)};
 }
 
 int weft__reply_to(struct weft_rx *rx, struct weft__reply_to *to)
 {
-	return reply_to(rx, to);
+	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
+
+	WEFT__ASSERT_OWNER(weft__context_of(rx->worker));
+	if (!may_answer(rx))
+		return weft_set_error(WEFT_EINVAL, "this message is not a request, or was answered already");
+	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_ANSWERED;
+	if (!link || !link->path) /* or its path broke, and whoever asked does not wait for the answer any more */
+		return weft_set_error(WEFT_EPEERRESET, "\"%s\", which asked, is gone", rx->peer);
+	*to = destination_of(rx);
+	return 0;
 }
 
 int weft__answered(struct weft_rx *rx, int rc)
@@ -249,12 +252,28 @@ int weft__answered(struct weft_rx *rx, int rc)
 	return rc;
 }
 
+static __attribute__((noinline)) int reply_any(struct weft_rx *rx, const void *data, size_t len_bytes)
+{
+	struct weft__reply_to to = {0};
+	int rc = weft__reply_to(rx, &to);
+
+	return rc < 0 ? rc : weft__answered(rx, weft__reply_copy(&to, false, data, len_bytes));
+}
+
 int weft_reply(struct weft_rx *rx, const void *data, size_t len_bytes)
 {
+	struct weft__link *link = (struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
 	struct weft__reply_to to;
-	int rc = reply_to(rx, &to);
 
-	return rc < 0 ? rc : weft__answered(rx, reply_copy(&to, false, data, len_bytes));
+	WEFT__ASSERT_OWNER(weft__context_of(rx->worker));
+	if (WEFT_UNLIKELY(!may_answer(rx) || !link || !link->path || link->users.reply_count ||
+			  !is_small(link, len_bytes)))
+		return reply_any(rx, data, len_bytes);
+	to = destination_of(rx);
+	if (WEFT_UNLIKELY(!tx_small(&to, false, data, len_bytes)))
+		return reply_any(rx, data, len_bytes);
+	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_ANSWERED;
+	return 0;
 }
 
 int weft_reply_error(struct weft_rx *rx, int status)

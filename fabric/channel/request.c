@@ -47,21 +47,25 @@ static int make_table(struct weft_sender *sender)
 }
 
 /* A slot and an operation for a request, or NULL when the window or the table of operations is used up. */
-static struct weft_op *take_slot(struct weft_sender *sender)
+static inline __attribute__((always_inline)) struct weft_op *take_slot(struct weft_sender *sender)
 {
-	uint32_t slot = sender->request_free;
+	struct weft__request_set *requests = &weft__channels(sender->context)->requests;
+	uint32_t index = sender->request_free, generation;
+	struct weft__request_slot *slot;
 	struct weft_op *op;
 
-	if (slot == NO_SLOT || !(op = weft__op_get(sender->context, WEFT__OP_REQUEST)))
+	if (index == NO_SLOT || !(op = weft__op_get(sender->context, WEFT__OP_REQUEST)))
 		return NULL;
-	sender->request_free = sender->requests[slot].next_free;
-	sender->requests[slot].op = op;
-	sender->requests[slot].generation = ++weft__channels(sender->context)->requests.generation;
+	slot = &sender->requests[index];
+	generation = ++requests->generation;
+	sender->request_free = slot->next_free;
+	slot->op = op;
+	slot->generation = generation;
 	op->as.request.sender = sender;
-	op->as.request.slot = slot;
-	op->as.request.generation = sender->requests[slot].generation;
+	op->as.request.slot = index;
+	op->as.request.generation = generation;
 	if (!sender->requests_out++)
-		weft_list_push_back(&weft__channels(sender->context)->requests.senders, &sender->in_requesters);
+		weft_list_push_back(&requests->senders, &sender->in_requesters);
 	return op;
 }
 
@@ -69,11 +73,12 @@ static struct weft_op *take_slot(struct weft_sender *sender)
 static void free_slot(struct weft_op *op)
 {
 	struct weft_sender *sender = op->as.request.sender;
-	uint32_t slot = op->as.request.slot;
+	uint32_t index = op->as.request.slot;
+	struct weft__request_slot *slot = &sender->requests[index];
 
-	sender->requests[slot].op = NULL;
-	sender->requests[slot].next_free = sender->request_free;
-	sender->request_free = slot;
+	slot->next_free = sender->request_free;
+	sender->request_free = index;
+	slot->op = NULL;
 	if (!--sender->requests_out)
 		weft_list_remove(&sender->in_requesters);
 }

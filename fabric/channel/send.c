@@ -186,6 +186,8 @@ int weft__lane_refuses(struct weft_sender *sender, const struct weft__tx_lane *l
 	return 0;
 }
 
+static int send_any(struct weft_sender *sender, const void *data, size_t len_bytes, const struct weft_send_opts *how);
+
 int weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
 {
 	struct weft__tx_lane *lane = sender->lane0;
@@ -193,7 +195,7 @@ int weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
 	WEFT__ASSERT_OWNER(sender->context);
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, 0);
-	return weft_send_with(sender, data, len_bytes, NULL);
+	return send_any(sender, data, len_bytes, NULL);
 }
 
 int weft_send_more(struct weft_sender *sender, const void *data, size_t len_bytes)
@@ -204,7 +206,7 @@ int weft_send_more(struct weft_sender *sender, const void *data, size_t len_byte
 	WEFT__ASSERT_OWNER(sender->context);
 	if (is_quick(sender, lane, len_bytes))
 		return send_quick(sender, lane, data, len_bytes, WEFT_TX_MORE);
-	return weft_send_with(sender, data, len_bytes, &more);
+	return send_any(sender, data, len_bytes, &more);
 }
 
 void weft_sender_flush(struct weft_sender *sender)
@@ -265,8 +267,8 @@ int weft__would_copy(const struct weft_sender *sender, size_t len_bytes)
 }
 
 /* Not inlined: the quick sends end in it, and shall not save registers for it. */
-__attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const void *data, size_t len_bytes,
-					     const struct weft_send_opts *how)
+static __attribute__((noinline)) int send_any(struct weft_sender *sender, const void *data, size_t len_bytes,
+					      const struct weft_send_opts *how)
 {
 	static const struct weft_send_opts plain = WEFT_SEND_OPTS_INIT;
 	struct weft_send_opts full;
@@ -274,7 +276,6 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 	const char *before;
 	int rc;
 
-	WEFT__ASSERT_OWNER(sender->context);
 	if (!how)
 		how = &plain;
 	if (WEFT_UNLIKELY(how->size != sizeof *how) && !(how = weft__send_opts_widen(how, &full)))
@@ -294,6 +295,31 @@ __attribute__((noinline)) int weft_send_with(struct weft_sender *sender, const v
 	if (rc == 0)
 		weft__latest_drop(lane, -WEFT_ECANCELED); /* an older one is not to come after it */
 	return rc;
+}
+
+_Static_assert(offsetof(struct weft_send_opts, immediate) - offsetof(struct weft_send_opts, tag) == sizeof(uint64_t),
+	       "the options hold the header as it is sent");
+
+int weft_send_with(struct weft_sender *sender, const void *data, size_t len_bytes, const struct weft_send_opts *how)
+{
+	struct weft__tx_lane *lane = sender->lane0;
+	struct weft_tx_frame frame;
+
+	WEFT__ASSERT_OWNER(sender->context);
+	if (!how || how->size != sizeof *how || !how->has_header || how->flags & ~(unsigned int)WEFT_MORE ||
+	    how->partition_key || how->completion != WEFT_ACCEPTED || !is_quick(sender, lane, len_bytes) ||
+	    len_bytes + WEFT__HEADER_BYTES > sender->inline_max)
+		return send_any(sender, data, len_bytes, how);
+	frame = (struct weft_tx_frame){.meta = weft__meta(WEFT__DATA, WEFT__HAS_HEADER, lane->id, lane->next_sequence),
+				       .head = &how->tag,
+				       .head_len_bytes = WEFT__HEADER_BYTES,
+				       .data = data,
+				       .data_len_bytes = (uint32_t)len_bytes};
+	if (WEFT_UNLIKELY(!weft__tx_one(sender->path, (enum weft_class)sender->class_, &frame,
+					how->flags & WEFT_MORE ? WEFT_TX_MORE : 0, NULL)))
+		return weft__sender_again(sender, true);
+	weft__lane_count_sent(lane, 1, len_bytes);
+	return 0;
 }
 
 size_t weft_inject_max(const struct weft_sender *sender)

@@ -9,6 +9,7 @@
 
 /* Two fill a packet of Ethernet, where one that fits any packet would leave a fifth of it empty. */
 #define SERIES_MAX_BYTES 680u
+#define FRAMES_MAX 32u
 #define DATA_MAX_BYTES (SERIES_MAX_BYTES - WEFT__SERIES_HEAD_BYTES)
 
 /* What is kept for another path is kept message by message, so the sender must be a quick one. */
@@ -97,6 +98,40 @@ static unsigned int send_series(struct weft_sender *sender, const struct iovec *
 	return series.count;
 }
 
+/* As send_series, but a frame for each, and all in one call of the driver. */
+static unsigned int send_frames(struct weft_sender *sender, const struct iovec *messages, unsigned int count)
+{
+	struct weft__tx_lane *lane = sender->lane0;
+	int32_t credit = (int32_t)(lane->limit_sequence - lane->next_sequence);
+	uint64_t meta = weft__meta(WEFT__DATA, 0, lane->id, lane->next_sequence), bytes = 0;
+	struct weft_tx_frame frames[FRAMES_MAX], *frame = frames;
+	const struct iovec *next = messages;
+	unsigned int most, made, taken;
+
+	if (!sender->quick || lane->staged_count || credit <= 0 || lane->sent_bytes > lane->limit_bytes)
+		return 0;
+	most = (unsigned int)smaller(smaller(count, FRAMES_MAX), (uint32_t)credit);
+	for (; frame != frames + most && next->iov_len <= sender->quick_max; frame++, next++) {
+		*frame = (struct weft_tx_frame){.meta = meta,
+						.data = next->iov_base,
+						.data_len_bytes = (uint32_t)next->iov_len};
+		meta += weft__meta(0, 0, 0, 1);
+		bytes += next->iov_len;
+	}
+	made = (unsigned int)(frame - frames);
+	while (bytes > lane->limit_bytes - lane->sent_bytes)
+		bytes -= messages[--made].iov_len;
+	if (made < 2)
+		return 0;
+	taken = sender->path->port->tx(sender->path, (enum weft_class)sender->class_, frames, made,
+				       made < count ? WEFT_TX_MORE : 0, NULL);
+	while (made > taken)
+		bytes -= messages[--made].iov_len;
+	if (taken)
+		weft__lane_count_sent(lane, taken, bytes);
+	return taken;
+}
+
 int weft_send_many(struct weft_sender *sender, const struct iovec *messages, unsigned int count, unsigned int *sent)
 {
 	const char *before = weft_last_error();
@@ -108,7 +143,8 @@ int weft_send_many(struct weft_sender *sender, const struct iovec *messages, uns
 	in_series = may_send_series(sender);
 	while (done < count && rc == 0) {
 		const struct iovec *next = &messages[done];
-		unsigned int gone = in_series ? send_series(sender, next, count - done) : 0;
+		unsigned int gone = in_series ? send_series(sender, next, count - done)
+					      : send_frames(sender, next, count - done);
 
 		if (!gone) {
 			rc = done + 1 < count ? weft_send_more(sender, next->iov_base, next->iov_len)

@@ -80,34 +80,17 @@ static size_t copy_budget(struct weft__context *context)
 	return CALM_BUDGET_BYTES;
 }
 
-static inline __attribute__((always_inline)) unsigned int receive_from(struct weft__context *context,
-								       struct weft_port *port)
+static inline __attribute__((always_inline)) unsigned int receive_from(struct weft__context *context, unsigned int rail)
 {
-	struct weft__channels *channels = weft__channels(context);
-	unsigned int count = port->rx(port, channels->burst.frames, WEFT__RX_BURST);
+	struct weft_port *port = context->ports[rail];
+	unsigned int count = port->rx(port, weft__channels(context)->burst.frames, WEFT__RX_BURST);
 
-	channels->burst.count = count;
-	for (unsigned int i = 0; i < count; i++) {
-		const struct weft_rx_frame *frame = &channels->burst.frames[i];
-		struct weft__link *link = frame->path->user;
-
-		channels->burst.next = i + 1;
-		/* A frame before this one may have ended the link. */
-		if (link && link->state == WEFT__LINK_UP)
-			weft__receive(link, frame);
-	}
-	channels->burst.count = 0;
-	if (WEFT_UNLIKELY(channels->replies.is_flush_due)) {
-		channels->replies.is_flush_due = false;
-		channels->replies.batch_count = 0;
-		port->flush(port);
-	}
-	return count;
+	return weft__receive_burst(context, rail, count);
 }
 
 static __attribute__((noinline)) unsigned int receive_from_network(struct weft__context *context, unsigned int rail)
 {
-	unsigned int count = receive_from(context, context->ports[rail]);
+	unsigned int count = receive_from(context, rail);
 
 	return count + (context->node->rails[rail].datagrams && weft__receive_offer(context, context->ports[rail]));
 }
@@ -123,22 +106,37 @@ static __attribute__((noinline)) unsigned int send_and_copy(struct weft__context
 	return count + weft__links_flush(context, copy_budget(context));
 }
 
+static inline bool has_rare_work(struct weft__context *context)
+{
+	struct weft__channels *channels = weft__channels(context);
+	struct weft__links *links = weft__links(context);
+
+	return WEFT_UNLIKELY(context->ops.lent_count | links->promises.feed_left) ||
+	       WEFT_UNLIKELY(links->table.reap_due | channels->endpoints.is_due) ||
+	       WEFT_UNLIKELY(!weft_list_empty(&context->ops.finished)) ||
+	       WEFT_UNLIKELY(!weft_list_empty(&channels->senders.events));
+}
+
+static inline bool has_sends_or_copies(struct weft__context *context)
+{
+	return WEFT_UNLIKELY(!weft_list_empty(&weft__links(context)->busy)) ||
+	       WEFT_UNLIKELY(!weft_list_empty(&weft__channels(context)->placing));
+}
+
 /* What follows receiving `count` frames. Sets *has_copied if a large message has advanced. */
 static inline __attribute__((always_inline)) unsigned int finish_turn(struct weft__context *context, unsigned int count,
 								      bool with_networks, bool *has_copied)
 {
-	struct weft__channels *channels = weft__channels(context);
 	struct weft__links *links = weft__links(context);
-	struct weft_port *own = context->ports[0];
+	struct weft_port *own;
 
-	if (WEFT_UNLIKELY(context->ops.lent_count | links->table.reap_due | channels->endpoints.is_due |
-			  !weft_list_empty(&context->ops.finished) | !weft_list_empty(&channels->senders.events) |
-			  (links->promises.feed_left > 0)))
+	if (WEFT_UNLIKELY(has_rare_work(context)))
 		count += poll_seldom(context, with_networks);
-	if (WEFT_UNLIKELY(!weft_list_empty(&links->busy) || !weft_list_empty(&channels->placing))) {
+	if (has_sends_or_copies(context)) {
 		*has_copied = send_and_copy(context, count);
 		count += *has_copied;
 	}
+	own = context->ports[0];
 	if (own->flush_due)
 		own->flush(own);
 	return count + (links->promises.feed_left > 0); /* then there is work for the next turn */
@@ -164,10 +162,13 @@ static inline bool flush_networks(struct weft__context *context)
 	return true;
 }
 
-/* A verbs port is always polled: that makes no system call, and its reads progress without a frame to show for it. */
-static inline __attribute__((always_inline)) unsigned int turn(struct weft__context *context, bool with_networks)
+/*
+ * What follows receiving `count` frames from the first port. A verbs port is always polled: that makes no system call, and its
+ * reads progress without a frame to show for it.
+ */
+static inline __attribute__((always_inline)) unsigned int continue_turn(struct weft__context *context,
+									unsigned int count, bool with_networks)
 {
-	unsigned int count = receive_from(context, context->ports[0]);
 	bool has_copied;
 
 	if (count)
@@ -235,7 +236,7 @@ static __attribute__((noinline)) unsigned int update_cadence(struct weft__contex
 
 	while (has_skipped_networks || (done && worker->cadence.updated_ns < until_ns)) {
 		has_skipped_networks = false;
-		done = turn(context, true);
+		done = continue_turn(context, receive_from(context, 0), true);
 		count += done;
 		if (until_ns)
 			worker->cadence.updated_ns = weft_worker_renew_now(context->worker);
@@ -246,11 +247,9 @@ static __attribute__((noinline)) unsigned int update_cadence(struct weft__contex
 	return count;
 }
 
-static __attribute__((noinline)) unsigned int poll_with_networks(struct weft__context *context)
+static inline unsigned int check_cadence(struct weft__context *context, unsigned int count, bool is_network_idle)
 {
 	struct weft__worker *worker = weft__worker_of(context);
-	bool is_network_idle = worker->cadence.is_network_idle;
-	unsigned int count = turn(context, !is_network_idle);
 
 	/* The caller of a busy turn may have a reply to send, which should not wait for the clock. */
 	worker->has_skipped_clock = count && !worker->has_skipped_clock && !worker->cadence.rare_score;
@@ -259,18 +258,61 @@ static __attribute__((noinline)) unsigned int poll_with_networks(struct weft__co
 	return count;
 }
 
-static unsigned int context_poll(void *user)
+static __attribute__((noinline)) unsigned int finish_network_turn(struct weft__context *context, unsigned int count)
 {
-	struct weft__context *context = user;
-	bool has_copied = false;
-	unsigned int count;
+	bool is_network_idle = weft__worker_of(context)->cadence.is_network_idle;
 
-	if (WEFT_UNLIKELY(context->has_networks))
-		return poll_with_networks(context);
-	count = finish_turn(context, receive_from(context, context->ports[0]), true, &has_copied);
+	return check_cadence(context, continue_turn(context, count, !is_network_idle), is_network_idle);
+}
+
+static inline bool has_work(struct weft__context *context)
+{
+	return has_rare_work(context) || has_sends_or_copies(context) || WEFT_UNLIKELY(context->ports[0]->flush_due);
+}
+
+/* Whether a turn would do nothing for the networks. */
+static inline bool are_networks_idle(struct weft__context *context)
+{
+	uint64_t packet_count = 0;
+
+	if (!weft__worker_of(context)->cadence.is_network_idle || context->node->rails[0].datagrams)
+		return false;
+	for (size_t i = 1; i < context->port_count; i++) {
+		if (!context->node->rails[i].datagrams || context->ports[i]->flush_due)
+			return false;
+		packet_count += weft__path_packet_count(context->ports[i]);
+	}
+	return packet_count == weft__worker_of(context)->packet_count;
+}
+
+static __attribute__((noinline)) unsigned int finish_with_networks(struct weft__context *context, unsigned int count)
+{
+	if (!are_networks_idle(context) || has_work(context))
+		return finish_network_turn(context, count);
+	if (count)
+		weft__worker_of(context)->cadence.has_local_traffic = true;
+	return check_cadence(context, count, true);
+}
+
+static __attribute__((noinline)) unsigned int finish_local_turn(struct weft__context *context, unsigned int count)
+{
+	bool has_copied = false;
+
+	count = finish_turn(context, count, true, &has_copied);
 	if (WEFT_UNLIKELY(has_copied) && is_update_due(weft__worker_of(context)))
 		return update_cadence(context, count, false);
 	return count;
+}
+
+/* Flattened, so that a lone message is received without another call. */
+static __attribute__((flatten)) unsigned int context_poll(void *user)
+{
+	struct weft__context *context = user;
+	unsigned int count = receive_from(context, 0);
+
+	if (WEFT_UNLIKELY(context->has_networks))
+		return finish_with_networks(context, count);
+	return has_work(context) ? finish_local_turn(context, count) : count;
 }
 
 static void context_arm(void *user)

@@ -172,7 +172,7 @@ static int measure_rate(struct perf_side *side, struct perf_result *result)
 {
 	const struct perf_opts *opts = side->opts;
 
-	if (!opts->network || opts->window == 1 || opts->window * opts->len_bytes > BATCH_BYTES)
+	if (opts->window == 1 || opts->window * opts->len_bytes > BATCH_BYTES)
 		return measure_with(side, result, send_burst);
 	for (unsigned int i = 0; i < opts->window; i++)
 		batch.messages[i] = (struct iovec){batch.bytes + i * opts->len_bytes, opts->len_bytes};
