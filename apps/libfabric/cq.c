@@ -43,42 +43,62 @@ struct wfi_completion *wfi_cq_add(struct wfi_cq *cq)
 	return at(cq, cq->tail++);
 }
 
+struct wfi_completion *wfi_cq_try_add(struct wfi_cq *cq)
+{
+	if (cq->wait.armed || cq->wait.domain->sleepers || cq->tail - cq->head == cq->capacity)
+		return NULL;
+	return at(cq, cq->tail++);
+}
+
 /* Each entry format is a prefix of the tagged one. */
 static ssize_t take(struct wfi_cq *cq, char *buf, size_t count, fi_addr_t *sources)
 {
-	size_t taken;
+	size_t taken = 0, head = cq->head, entry_bytes = cq->entry_bytes;
 
-	if (cq->head == cq->tail)
+	if (head == cq->tail)
 		return cq->overrun ? -FI_EOVERRUN : -FI_EAGAIN;
-	if (at(cq, cq->head)->error)
+	if (at(cq, head)->error)
 		return -FI_EAVAIL;
-	for (taken = 0; taken < count && cq->head != cq->tail && !at(cq, cq->head)->error; taken++) {
-		const struct wfi_completion *completion = at(cq, cq->head++);
+	count = MIN(count, cq->tail - head);
+	for (; taken < count && !at(cq, head + taken)->error; taken++, buf += entry_bytes) {
+		const struct wfi_completion *completion = at(cq, head + taken);
 
-		if (cq->entry_bytes == sizeof completion->entry)
-			((struct fi_cq_tagged_entry *)buf)[taken] = completion->entry;
+		if (entry_bytes == sizeof(struct fi_cq_tagged_entry))
+			memcpy(buf, &completion->entry, sizeof(struct fi_cq_tagged_entry));
+		else if (entry_bytes == sizeof(struct fi_cq_entry))
+			memcpy(buf, &completion->entry, sizeof(struct fi_cq_entry));
+		else if (entry_bytes == sizeof(struct fi_cq_msg_entry))
+			memcpy(buf, &completion->entry, sizeof(struct fi_cq_msg_entry));
 		else
-			memcpy(buf + taken * cq->entry_bytes, &completion->entry, cq->entry_bytes);
+			memcpy(buf, &completion->entry, sizeof(struct fi_cq_data_entry));
 		if (sources)
 			sources[taken] = completion->source;
 	}
+	cq->head = head + taken;
 	return (ssize_t)taken;
 }
 
 static ssize_t readfrom(struct fid_cq *fid, void *buf, size_t count, fi_addr_t *sources)
 {
 	struct wfi_cq *cq = cq_of(fid);
+	struct wfi_domain *domain = cq->wait.domain;
 	ssize_t rc;
 
-	wfi_enter(cq->wait.domain);
-	if (cq->head == cq->tail || !count)
-		wfi_progress(cq->wait.domain);
+	wfi_enter(domain);
+	if (cq->head == cq->tail || !count) {
+		/* Many callers read until the queue is empty. A poll so soon after the last would only delay their answer. */
+		bool polls = !domain->has_just_delivered || !count;
+
+		if (polls)
+			wfi_progress_inline(domain);
+		domain->has_just_delivered = polls && cq->head != cq->tail;
+	}
 	rc = take(cq, buf, count, sources);
-	wfi_leave(cq->wait.domain);
+	wfi_leave(domain);
 	return rc;
 }
 
-static ssize_t read_entries(struct fid_cq *fid, void *buf, size_t count)
+static WFI_HOT ssize_t read_entries(struct fid_cq *fid, void *buf, size_t count)
 {
 	return readfrom(fid, buf, count, NULL);
 }

@@ -95,7 +95,6 @@ static int enable(struct wfi_ep *ep)
 		return -FI_ENOCQ;
 	if (!ep->enabled) {
 		weft_channel_on_peer(ep->channel, wfi_on_peer, ep);
-		weft_channel_place(ep->channel, wfi_on_place, ep);
 		weft_channel_handle(ep->channel, wfi_on_message, ep);
 	}
 	ep->enabled = true;
@@ -274,7 +273,6 @@ int wfi_ep_open(struct fid_domain *domain, struct fi_info *info, struct fid_ep *
 	weft_list_init(&ep->backlog);
 	weft_list_init(&ep->copies);
 	weft_list_init(&ep->paused);
-	weft_list_init(&ep->free_ops);
 	wfi_ompi_configure(ep);
 	wfi_mpich_configure();
 	wfi_domain_count(ep->domain, 1);

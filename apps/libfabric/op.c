@@ -76,8 +76,10 @@ static __attribute__((noinline)) bool grow(struct wfi_ep *ep)
 	blocks[ep->op_count / BLOCK] = block;
 	for (unsigned int i = 0; i < BLOCK; i++) {
 		block[i].id = GENERATION + ep->op_count++;
-		weft_list_push_back(&ep->free_ops, &block[i].link);
+		block[i].parent = i + 1 < BLOCK ? &block[i + 1] : NULL;
+		weft_list_init(&block[i].link);
 	}
+	ep->free_ops = block;
 	return true;
 }
 
@@ -85,9 +87,10 @@ struct wfi_op *wfi_op_get(struct wfi_ep *ep, const struct iovec *iov, size_t cou
 {
 	struct wfi_op *op;
 
-	if (WEFT_UNLIKELY(weft_list_empty(&ep->free_ops)) && !grow(ep))
+	if (WEFT_UNLIKELY(!ep->free_ops) && !grow(ep))
 		return NULL;
-	op = wfi_op_of(weft_list_pop_front(&ep->free_ops));
+	op = ep->free_ops;
+	ep->free_ops = op->parent;
 	op->parent = NULL;
 	op->context = NULL;
 	op->flags = op->kind = 0;
@@ -110,18 +113,24 @@ bool wfi_op_allocate(struct wfi_op *op, size_t len_bytes)
 	return op->copy;
 }
 
+void wfi_op_recycle(struct wfi_ep *ep, struct wfi_op *op)
+{
+	op->peer = NULL;
+	op->id += GENERATION;
+	weft_list_remove(&op->link);
+	op->parent = ep->free_ops;
+	ep->free_ops = op;
+}
+
 void wfi_op_put(struct wfi_ep *ep, struct wfi_op *op)
 {
 	if (op->copy && op->copy != op->small)
 		free(op->copy);
 	if (op->outstanding)
 		op->peer->outstanding--;
-	op->peer = NULL;
 	op->copy = NULL;
 	op->waiting = op->outstanding = false;
-	op->id += GENERATION;
-	weft_list_remove(&op->link);
-	weft_list_push_front(&ep->free_ops, &op->link);
+	wfi_op_recycle(ep, op);
 }
 
 struct wfi_op *wfi_op_find(struct wfi_peer *peer, uint64_t id)
@@ -168,7 +177,7 @@ void wfi_report_transmit(struct wfi_ep *ep, void *context, uint64_t kind, uint64
 	wfi_cntr_count(ep->counters[kind & FI_SEND ? WFI_SENT : kind & FI_READ ? WFI_READS : WFI_WRITES], error);
 }
 
-void wfi_op_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
+WFI_RARE void wfi_op_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
 {
 	if (op->placing) {
 		op->error = error ?: FI_EIO;

@@ -127,19 +127,28 @@ struct wfi_peer *wfi_peer_at(struct wfi_ep *ep, fi_addr_t addr)
 	return WEFT_LIKELY(addr < ep->by_addr_count && ep->by_addr[addr]) ? ep->by_addr[addr] : resolve(ep, addr);
 }
 
-fi_addr_t wfi_peer_source(struct wfi_peer *peer)
+static WFI_RARE void find_address(struct wfi_peer *peer)
 {
 	const struct wfi_av *av = peer->ep->av;
 
-	if (!(peer->ep->caps & FI_SOURCE))
-		return FI_ADDR_NOTAVAIL;
-	if (peer->av_version != av->version && (peer->addr >= av->count || av->table[peer->addr].id != peer->id)) {
-		peer->addr = FI_ADDR_NOTAVAIL;
-		for (size_t i = 0; i < av->count && peer->addr == FI_ADDR_NOTAVAIL; i++)
-			if (av->table[i].id == peer->id)
-				peer->addr = i;
-	}
 	peer->av_version = av->version;
+	if (peer->addr < av->count && av->table[peer->addr].id == peer->id)
+		return;
+	peer->addr = FI_ADDR_NOTAVAIL;
+	for (size_t i = 0; i < av->count && peer->addr == FI_ADDR_NOTAVAIL; i++)
+		if (av->table[i].id == peer->id)
+			peer->addr = i;
+}
+
+bool wfi_peer_source_is_stale(const struct wfi_ep *ep, const struct wfi_peer *peer)
+{
+	return ep->caps & FI_SOURCE && peer->av_version != ep->av->version;
+}
+
+fi_addr_t wfi_peer_source(struct wfi_peer *peer)
+{
+	if (wfi_peer_source_is_stale(peer->ep, peer))
+		find_address(peer);
 	return peer->addr;
 }
 
@@ -290,7 +299,7 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 	free_if_unused(peer);
 }
 
-int wfi_peer_connect(struct wfi_peer *peer)
+WFI_RARE int wfi_peer_connect(struct wfi_peer *peer)
 {
 	bool needs_handshake = !peer->remote && !peer->sends_to_us;
 	struct weft_sender_opts opts;
@@ -336,6 +345,11 @@ void wfi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *
 	peer->died = false;
 	peer->remote = who->uid == UINT32_MAX;
 	peer->pid = ep->use_single_copy && !peer->remote ? (pid_t)who->pid : 0;
+	/* Only peers on other hosts send chunks that are placed, and a hook is asked about every message. */
+	if (peer->remote && !ep->has_place_hook) {
+		ep->has_place_hook = true;
+		weft_channel_place(ep->channel, wfi_on_place, ep);
+	}
 }
 
 static bool dispatch(struct wfi_peer *peer, const struct wfi_message *message)
@@ -377,14 +391,26 @@ static struct wfi_peer *sender_of(struct wfi_ep *ep, const struct weft_rx *rx)
 	return ep->closing ? NULL : *cached;
 }
 
-/* Takes every message at once, so that one which nobody expects never holds up those behind it. */
-void wfi_on_message(struct weft_rx *rx, void *user)
+static WFI_RARE void on_any_message(struct weft_rx *rx, struct wfi_ep *ep)
 {
-	struct wfi_peer *peer = sender_of(user, rx);
+	struct wfi_peer *peer = sender_of(ep, rx);
 	struct wfi_message message;
 
 	if (peer && (!wfi_decode(rx, &message) || !dispatch(peer, &message)))
 		wfi_peer_fail(peer, -WEFT_EPROTO);
+}
+
+/* Takes every message at once, so that one which nobody expects never holds up those behind it. */
+WFI_HOT void wfi_on_message(struct weft_rx *rx, void *user)
+{
+	struct wfi_ep *ep = user;
+	struct wfi_peer *peer = ep->by_incarnation[rx->peer_incarnation % WFI_BUCKETS];
+	struct wfi_message message;
+
+	if (!rx->has_header || !peer || peer->incarnation != rx->peer_incarnation || ep->closing ||
+	    !wfi_decode(rx, &message) || message.header.type != WFI_SEND ||
+	    !wfi_on_short_send(ep, peer, &message.header, message.payload))
+		on_any_message(rx, ep);
 }
 
 int wfi_on_place(const struct weft_rx *rx, size_t len_bytes, struct weft_placement *out, void *user)

@@ -16,10 +16,12 @@
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
+#include <sys/timerfd.h>
 #include <weft/os.h>
 
 #define MS UINT64_C(1000000)
-#define SPIN_NS 50000 /* before a blocking call sleeps */
+#define SPIN_NS 50000  /* before a blocking call sleeps */
+#define HOLD_NS 100000 /* after which the progress thread flushes a burst */
 
 static struct wfi_ep *ep_at(struct weft_list *link)
 {
@@ -59,25 +61,44 @@ static void disarm(struct wfi_domain *domain)
 	domain->armed = false;
 }
 
+/* 0 stops it. */
+static WFI_RARE void set_hold_timer(struct wfi_domain *domain, long delay_ns)
+{
+	timerfd_settime(domain->hold_fd, 0, &(struct itimerspec){.it_value.tv_nsec = delay_ns}, NULL);
+}
+
+/* What an endpoint does besides polling its worker. busy says whether that did anything. */
+static WFI_RARE bool do_own_work(struct wfi_ep *ep, bool by_application, bool busy)
+{
+	if (!weft_list_empty(&ep->paused))
+		wfi_flow_poll(ep, by_application);
+	if (!weft_list_empty(&ep->backlog))
+		busy |= wfi_transmit_backlog(ep);
+	if (!weft_list_empty(&ep->copies)) {
+		wfi_copy_step(ep);
+		busy = true;
+	}
+	if (ep->shares_nic && by_application)
+		busy |= wfi_contention_wait(ep, busy);
+	return busy;
+}
+
 static bool poll_endpoints(struct wfi_domain *domain, bool by_application)
 {
 	bool busy = false;
 
-	WEFT_LIST_FOR_EACH(link, &domain->endpoints) {
+	for (struct weft_list *link = domain->endpoints.next; link != &domain->endpoints; link = link->next) {
 		struct wfi_ep *ep = ep_at(link);
 
 		busy |= weft_worker_poll(ep->worker) > 0;
 		ep->unpolled_bytes = 0;
-		if (!weft_list_empty(&ep->paused))
-			wfi_flow_poll(ep, by_application);
-		if (!weft_list_empty(&ep->backlog))
-			busy |= wfi_transmit_backlog(ep);
-		if (!weft_list_empty(&ep->copies)) {
-			wfi_copy_step(ep);
-			busy = true;
-		}
-		if (ep->shares_nic && by_application)
-			busy |= wfi_contention_wait(ep, busy);
+		if (WEFT_UNLIKELY(!weft_list_empty(&ep->paused) || !weft_list_empty(&ep->backlog) ||
+				  !weft_list_empty(&ep->copies) || ep->shares_nic))
+			busy = do_own_work(ep, by_application, busy);
+	}
+	if (WEFT_UNLIKELY(atomic_load_explicit(&domain->holds_sends, memory_order_relaxed))) {
+		atomic_store_explicit(&domain->holds_sends, false, memory_order_relaxed);
+		set_hold_timer(domain, 0);
 	}
 	return busy;
 }
@@ -114,7 +135,7 @@ void wfi_enter(struct wfi_domain *domain)
 }
 
 /* Asks the progress thread to take over without waiting for its period. */
-static void hand_over(struct wfi_domain *domain)
+static WFI_RARE void hand_over(struct wfi_domain *domain)
 {
 	atomic_store_explicit(&domain->wanted, true, memory_order_relaxed);
 	eventfd_write(domain->wake_fd, 1);
@@ -132,14 +153,27 @@ void wfi_leave(struct wfi_domain *domain)
 		hand_over(domain);
 }
 
-void wfi_progress(struct wfi_domain *domain)
+void wfi_progress_inline(struct wfi_domain *domain)
 {
 	atomic_store_explicit(&domain->polls, atomic_load_explicit(&domain->polls, memory_order_relaxed) + 1,
 			      memory_order_relaxed);
 	poll_endpoints(domain, true);
 }
 
-void wfi_wake(struct wfi_domain *domain)
+WFI_RARE void wfi_progress(struct wfi_domain *domain)
+{
+	wfi_progress_inline(domain);
+}
+
+void wfi_flush_soon(struct wfi_domain *domain)
+{
+	if (atomic_load_explicit(&domain->holds_sends, memory_order_relaxed))
+		return;
+	atomic_store_explicit(&domain->holds_sends, true, memory_order_relaxed);
+	set_hold_timer(domain, HOLD_NS);
+}
+
+WFI_RARE void wfi_wake(struct wfi_domain *domain)
 {
 	atomic_fetch_add_explicit(&domain->events, 1, memory_order_release); /* pairs with the load in wfi_block */
 	syscall(SYS_futex, &domain->events, FUTEX_WAKE_PRIVATE, INT_MAX, NULL, NULL, 0);
@@ -225,32 +259,55 @@ idle:
 	return next_ns > at_ns ? (int)((next_ns - at_ns + MS - 1) / MS) : 0;
 }
 
+/* The application has not polled since it began a burst. */
+static void flush_held(struct wfi_domain *domain)
+{
+	if (!atomic_load_explicit(&domain->background, memory_order_relaxed))
+		take_over(domain);
+	if (!atomic_load_explicit(&domain->background, memory_order_relaxed)) {
+		set_hold_timer(domain, HOLD_NS);
+		return;
+	}
+	take_workers(domain);
+	poll_endpoints(domain, false);
+}
+
 static void *run(void *argument)
 {
 	struct wfi_domain *domain = argument;
+	bool stays = false; /* it has not taken the domain just to flush, which is not worth spinning and arming for */
 	uint64_t polls = 0;
 
 	pthread_mutex_lock(&domain->lock);
 	while (!domain->stop) {
-		bool serving = atomic_load_explicit(&domain->background, memory_order_relaxed);
-		struct pollfd fds[] = {{domain->wake_fd, POLLIN, 0}, {domain->epoll_fd, POLLIN, 0}};
+		bool serving = stays && atomic_load_explicit(&domain->background, memory_order_relaxed);
+		struct pollfd fds[] = {{domain->wake_fd, POLLIN, 0},
+				       {domain->hold_fd, POLLIN, 0},
+				       {domain->epoll_fd, POLLIN, 0}};
 		int timeout_ms = serving ? serve(domain) : domain->period_ms;
 		uint64_t before = polls;
 		eventfd_t count;
+		bool has_expired;
 
 		if (!timeout_ms && !atomic_load_explicit(&domain->contenders, memory_order_relaxed))
 			continue;
 		pthread_mutex_unlock(&domain->lock);
 		/* A call that waits for the lock gets it now. */
-		poll(fds, serving && timeout_ms ? 2 : 1, timeout_ms ?: domain->period_ms);
+		poll(fds, serving && timeout_ms ? 3 : 2, timeout_ms ?: domain->period_ms);
 		if (fds[0].revents)
 			eventfd_read(domain->wake_fd, &count);
+		has_expired = fds[1].revents && read(domain->hold_fd, &count, sizeof count) > 0;
 		polls = atomic_load_explicit(&domain->polls, memory_order_relaxed);
 		pthread_mutex_lock(&domain->lock);
-		if ((atomic_exchange_explicit(&domain->wanted, false, memory_order_relaxed) ||
-		     (!serving && polls == before)) &&
-		    !atomic_load_explicit(&domain->background, memory_order_relaxed))
-			take_over(domain);
+		stays = stays && atomic_load_explicit(&domain->background, memory_order_relaxed);
+		if (atomic_exchange_explicit(&domain->wanted, false, memory_order_relaxed) ||
+		    (!serving && !fds[1].revents && polls == before)) {
+			stays = true;
+			if (!atomic_load_explicit(&domain->background, memory_order_relaxed))
+				take_over(domain);
+		}
+		if (has_expired && atomic_load_explicit(&domain->holds_sends, memory_order_relaxed))
+			flush_held(domain);
 	}
 	pthread_mutex_unlock(&domain->lock);
 	return NULL;
@@ -273,11 +330,18 @@ int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *a
 		error = errno;
 		goto close_wake;
 	}
+	domain->hold_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+	if (domain->hold_fd < 0) {
+		error = errno;
+		goto close_epoll;
+	}
 	error = wfi_error_of(weft_thread_start(run, domain, 0, &domain->thread));
 	if (!error) {
 		pthread_setname_np(domain->thread, "weft-progress");
 		return 0;
 	}
+	close(domain->hold_fd);
+close_epoll:
 	close(domain->epoll_fd);
 close_wake:
 	close(domain->wake_fd);
@@ -292,6 +356,7 @@ void wfi_progress_stop(struct wfi_domain *domain)
 	hand_over(domain);
 	pthread_join(domain->thread, NULL);
 	pthread_mutex_destroy(&domain->lock);
+	close(domain->hold_fd);
 	close(domain->epoll_fd);
 	close(domain->wake_fd);
 }

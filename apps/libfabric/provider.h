@@ -27,6 +27,7 @@
 #define WFI_BUCKETS 1024
 #define WFI_EAGER_LOCAL (16u << 10) /* above this, one copy by the kernel beats two through shared memory */
 #define WFI_HELD_LOCKS 16
+#define WFI_HELD_BYTES 1024 /* the longest message that may wait to share a packet */
 
 #define WFI_ACKED_LEVELS (FI_TRANSMIT_COMPLETE | FI_DELIVERY_COMPLETE | FI_MATCH_COMPLETE)
 #define WFI_TX_FLAGS (FI_COMPLETION | FI_INJECT | FI_INJECT_COMPLETE | WFI_ACKED_LEVELS)
@@ -46,6 +47,10 @@
 extern struct fi_provider wfi_provider;
 /* For failures. libfabric's log is off by default, and an application gets only an error number. */
 #define WFI_WARN(...) weft_log_print("weft-fi: " __VA_ARGS__)
+
+/* The entry points for small messages inline all that they call, and so fold their constants, except for what is rare. */
+#define WFI_HOT __attribute__((flatten))
+#define WFI_RARE __attribute__((noinline))
 
 /* Fills the slots of calls that the provider lacks: libfabric calls through them without a check. */
 ssize_t wfi_enosys(void);
@@ -67,7 +72,8 @@ struct wfi_domain {
 	int mr_mode;
 	struct weft_list endpoints;
 	struct wfi_mr *regions[WFI_BUCKETS];
-	uint64_t last_serial; /* of a region; starts at random */
+	uint64_t last_serial;    /* of a region; starts at random */
+	bool has_just_delivered; /* fi_cq_read has polled and found entries, and nothing was posted since */
 
 	/* progress.c */
 	bool serialized;                 /* FI_THREAD_DOMAIN: the application's calls need no lock */
@@ -81,7 +87,8 @@ struct wfi_domain {
 	unsigned int armed_waits;        /* wait objects that the application may be sleeping on */
 	_Atomic unsigned int contenders; /* application threads that wait for the lock */
 	bool armed, was_busy, stop;      /* under the lock */
-	int period_ms, wake_fd, epoll_fd;
+	_Atomic bool holds_sends;        /* which the next poll flushes, at the latest when hold_fd expires */
+	int period_ms, wake_fd, hold_fd, epoll_fd;
 	pthread_mutex_t lock;
 	pthread_t thread;
 };
@@ -144,6 +151,12 @@ struct wfi_mr {
 /* A peer's queues, in the order in which they are served. Only requests keep their order. */
 enum wfi_queue { WFI_RESPONSES, WFI_REQUESTS, WFI_BULK, WFI_QUEUE_COUNT };
 
+/* The latest run of sends to a peer. */
+struct wfi_burst {
+	uint64_t polls, last_ns; /* at the last send */
+	unsigned int count;
+};
+
 struct wfi_peer {
 	struct weft_sender *sender; /* opened at first use */
 	bool connected, sends_to_us, remote;
@@ -165,6 +178,8 @@ struct wfi_peer {
 	struct weft_list in_backlog;
 	/* Its share of the endpoint's lists, so that a directed receive need not search other peers' messages. */
 	struct weft_list unexpected[2];
+
+	struct wfi_burst burst;
 
 	/* flow.c */
 	bool paused_us;
@@ -218,7 +233,7 @@ struct wfi_ep {
 	struct fid_ep fid;
 	struct wfi_domain *domain;
 	struct weft_worker *worker;
-	bool shares_nic;
+	bool shares_nic, has_place_hook;
 	struct wfi_contention contention;
 	uint64_t caps;
 	bool enabled;
@@ -235,7 +250,8 @@ struct wfi_ep {
 	struct weft_list paused;                   /* peers that were told to pause */
 	size_t unexpected_bytes;
 	size_t unpolled_bytes; /* sent eagerly since the last poll */
-	struct weft_list free_ops, in_domain;
+	struct weft_list in_domain;
+	struct wfi_op *free_ops; /* a stack, linked by `parent` */
 	struct wfi_op **ops;
 	size_t op_count;
 	size_t min_multi_recv;
@@ -274,6 +290,11 @@ uint64_t wfi_implied_caps(uint64_t caps);
 /* Counts an object of the domain, which cannot be closed while it has any. */
 void wfi_domain_count(struct wfi_domain *domain, int change);
 
+/* ---- burst.c ---- */
+
+/* Counts a send, and returns whether it should wait for the next ones. polls is the domain's counter. */
+bool wfi_burst_continues(struct wfi_burst *burst, uint64_t polls, uint64_t now_ns);
+
 /* ---- contention.c ---- */
 
 /* Call it after each poll by the application. It may wait briefly for work, and returns whether it did any. */
@@ -286,6 +307,10 @@ void wfi_progress_stop(struct wfi_domain *domain);
 void wfi_enter(struct wfi_domain *domain);
 void wfi_leave(struct wfi_domain *domain);
 void wfi_progress(struct wfi_domain *domain);
+/* The same, for the caller in which it is not rare. */
+void wfi_progress_inline(struct wfi_domain *domain);
+/* Call it after a send with WEFT_MORE, so that it goes out even if the application makes no more calls. */
+void wfi_flush_soon(struct wfi_domain *domain);
 /* Makes progress, or sleeps, until is_ready(argument). False after timeout_ms, unless that is negative. */
 bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argument, int timeout_ms);
 /* Wakes the threads in wfi_block. Needs no wfi_enter. */
@@ -302,6 +327,8 @@ void wfi_wait_notify(struct wfi_wait *wait);
 int wfi_cq_open(struct fid_domain *domain, struct fi_cq_attr *attr, struct fid_cq **out, void *context);
 /* The next entry, for the caller to fill before it leaves the domain. NULL: out of memory, which the reader is told. */
 struct wfi_completion *wfi_cq_add(struct wfi_cq *cq);
+/* The same if the queue has room and nobody has to be woken; otherwise NULL. */
+struct wfi_completion *wfi_cq_try_add(struct wfi_cq *cq);
 int wfi_cq_trywait(struct fid *fid);
 int wfi_cntr_open(struct fid_domain *domain, struct fi_cntr_attr *attr, struct fid_cntr **out, void *context);
 /* cntr may be NULL. */
@@ -336,6 +363,8 @@ struct wfi_op *wfi_op_get(struct wfi_ep *ep, const struct iovec *iov, size_t cou
 /* Allocates op->copy. */
 bool wfi_op_allocate(struct wfi_op *op, size_t len_bytes);
 void wfi_op_put(struct wfi_ep *ep, struct wfi_op *op);
+/* The same for one that has no copy, and has not been sent. */
+void wfi_op_recycle(struct wfi_ep *ep, struct wfi_op *op);
 /* The operation with this id if it waits for this peer, else NULL. */
 struct wfi_op *wfi_op_find(struct wfi_peer *peer, uint64_t id);
 /* Reports the end of any operation to the application, and frees it. */
@@ -348,6 +377,8 @@ void wfi_ops_free(struct wfi_ep *ep);
 
 /* NULL if the address is not in the endpoint's vector, or memory is short. */
 struct wfi_peer *wfi_peer_at(struct wfi_ep *ep, fi_addr_t addr);
+/* Whether wfi_peer_source has to search the address vector. */
+bool wfi_peer_source_is_stale(const struct wfi_ep *ep, const struct wfi_peer *peer);
 /* The peer's address for a completion: FI_ADDR_NOTAVAIL without FI_SOURCE. */
 fi_addr_t wfi_peer_source(struct wfi_peer *peer);
 void wfi_peer_forget(struct wfi_ep *ep, fi_addr_t addr);
@@ -402,6 +433,8 @@ void wfi_ompi_track_lock(struct wfi_peer *peer, const struct wfi_message *messag
 
 ssize_t wfi_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags);
 void wfi_on_send(struct wfi_peer *peer, const struct wfi_message *message);
+/* As wfi_on_send for a message in the short form, if the oldest receive simply takes it. Otherwise it returns false. */
+bool wfi_on_short_send(struct wfi_ep *ep, struct wfi_peer *peer, const struct wfi_header *header, const void *payload);
 void wfi_receive_finish(struct wfi_ep *ep, struct wfi_op *op, int error);
 int wfi_receive_cancel(struct wfi_ep *ep, void *context);
 void wfi_receives_fail(struct wfi_peer *peer);

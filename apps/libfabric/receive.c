@@ -11,6 +11,19 @@
 
 /* ---- completion ---- */
 
+static void describe(struct fi_cq_tagged_entry *entry, const struct wfi_op *op, const struct wfi_header *header,
+		     size_t len_bytes)
+{
+	*entry = (struct fi_cq_tagged_entry){
+		.op_context = op->context,
+		.flags = op->kind | (header->flags & WFI_HAS_DATA ? FI_REMOTE_CQ_DATA : 0),
+		.len = len_bytes,
+		.buf = op->iov_count ? op->iov->iov_base : NULL,
+		.data = header->data,
+		.tag = header->tag,
+	};
+}
+
 /* len_bytes is what the application gets of the message that `header` describes. */
 static void report(struct wfi_ep *ep, const struct wfi_op *op, const struct wfi_header *header, size_t len_bytes,
 		   uint64_t released, int error)
@@ -24,12 +37,8 @@ static void report(struct wfi_ep *ep, const struct wfi_op *op, const struct wfi_
 	if (!ep->rx.cq || !(error || released || (op->flags | ep->rx.always) & (FI_COMPLETION | FI_PEEK)) ||
 	    !(completion = wfi_cq_add(ep->rx.cq)))
 		return;
-	completion->entry.op_context = op->context;
-	completion->entry.flags = op->kind | released | (header->flags & WFI_HAS_DATA ? FI_REMOTE_CQ_DATA : 0);
-	completion->entry.len = len_bytes;
-	completion->entry.buf = op->iov_count ? op->iov->iov_base : NULL;
-	completion->entry.data = header->data;
-	completion->entry.tag = header->tag;
+	describe(&completion->entry, op, header, len_bytes);
+	completion->entry.flags |= released;
 	completion->source = op->peer ? wfi_peer_source(op->peer) : FI_ADDR_NOTAVAIL;
 	completion->overflow_bytes = error == FI_ETRUNC ? header->len - len_bytes : 0;
 	completion->error = error;
@@ -53,7 +62,7 @@ void wfi_receive_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
 }
 
 /* Ends a receive that has no message. */
-static void abandon(struct wfi_ep *ep, struct wfi_op *op, int error)
+static WFI_RARE void abandon(struct wfi_ep *ep, struct wfi_op *op, int error)
 {
 	report(ep, op, &(struct wfi_header){.tag = op->tag}, 0, op->children ? 0 : op->flags & FI_MULTI_RECV, error);
 	op->posted = false;
@@ -241,6 +250,34 @@ void wfi_on_send(struct wfi_peer *peer, const struct wfi_message *message)
 	}
 }
 
+bool wfi_on_short_send(struct wfi_ep *ep, struct wfi_peer *peer, const struct wfi_header *header, const void *payload)
+{
+	struct weft_list *posted = &ep->posted[header->flags & WFI_TAGGED];
+	struct wfi_op *op = wfi_op_of(posted->next);
+	struct wfi_cntr *cntr = ep->counters[WFI_RECEIVED];
+	struct wfi_completion *completion;
+
+	if (weft_list_empty(posted) || !matches(op, peer, header->tag) || op->iov_count != 1 ||
+	    op->len_bytes < header->len ||
+	    ((op->flags | ep->rx.always) & (FI_COMPLETION | FI_MULTI_RECV)) != FI_COMPLETION)
+		return false;
+	/* These would need a call, for which every message would pay in saved registers. */
+	if ((cntr && cntr->wait.armed) || wfi_peer_source_is_stale(ep, peer) || !ep->rx.cq ||
+	    !(completion = wfi_cq_try_add(ep->rx.cq)))
+		return false;
+	if (cntr)
+		cntr->value++;
+	describe(&completion->entry, op, header, header->len);
+	completion->source = peer->addr;
+	completion->overflow_bytes = 0;
+	completion->error = 0;
+	wfi_op_recycle(ep, op);
+	/* Last, as a tail call. The application cannot see the completion before the poll has ended. */
+	if (header->len)
+		memcpy(op->iov->iov_base, payload, header->len);
+	return true;
+}
+
 /* The oldest unexpected message for a receive, or the one that was claimed with its context. */
 static struct wfi_op *find_unexpected(struct wfi_ep *ep, const struct wfi_op *receive)
 {
@@ -276,7 +313,7 @@ static void inspect(struct wfi_ep *ep, struct wfi_op *op, struct wfi_op *message
 	wfi_op_put(ep, op);
 }
 
-static void match_or_post(struct wfi_ep *ep, struct wfi_op *op)
+static WFI_RARE void match_or_post(struct wfi_ep *ep, struct wfi_op *op)
 {
 	struct wfi_op *message;
 
@@ -313,6 +350,7 @@ static int post_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint
 	struct wfi_peer *peer = NULL;
 	struct wfi_op *op;
 
+	ep->domain->has_just_delivered = false;
 	if (!ep->enabled)
 		return -FI_EOPBADSTATE;
 	if (WEFT_UNLIKELY(flags & (FI_PEEK | FI_CLAIM | FI_DISCARD)) &&
@@ -332,7 +370,13 @@ static int post_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint
 	op->flags = flags;
 	op->tag = msg->tag;
 	op->ignore = msg->ignore;
-	match_or_post(ep, op);
+	if (WEFT_UNLIKELY(flags & (FI_PEEK | FI_CLAIM) || (peer && peer->died) ||
+			  !weft_list_empty(&(peer ? peer->unexpected : ep->unexpected)[!!(kind & FI_TAGGED)]))) {
+		match_or_post(ep, op);
+		return 0;
+	}
+	op->posted = true;
+	weft_list_push_back(&ep->posted[!!(kind & FI_TAGGED)], &op->link);
 	return 0;
 }
 

@@ -9,15 +9,17 @@
 
 /* ---- one weft message; errors are weft's ---- */
 
-static int send_short(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data, size_t len_bytes)
+static int send_short(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data, size_t len_bytes,
+		      unsigned int flags)
 {
-	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = tag, .immediate = immediate};
+	struct weft_send_opts how = {
+		.size = sizeof how, .flags = flags, .has_header = true, .tag = tag, .immediate = immediate};
 
 	return weft_send_with(peer->sender, data, len_bytes, &how);
 }
 
-static int send_long(struct wfi_peer *peer, const struct wfi_header *header, const struct iovec *iov, size_t count,
-		     size_t offset_bytes, size_t len_bytes)
+static WFI_RARE int send_long(struct wfi_peer *peer, const struct wfi_header *header, const struct iovec *iov,
+			      size_t count, size_t offset_bytes, size_t len_bytes)
 {
 	size_t total_bytes = wfi_header_bytes(header) + len_bytes;
 	unsigned char stack[STACK_BYTES];
@@ -53,7 +55,8 @@ static int send_data(struct wfi_peer *peer, struct wfi_op *op)
 	}
 	if (!wfi_slice(op->iov, op->iov_count, op->done_bytes, MIN(op->len_bytes - op->done_bytes, chunk_bytes), parts))
 		return -WEFT_EINVAL;
-	rc = send_short(peer, wfi_immediate(WFI_DATA, 0, op->done_bytes), header->tag, parts->iov_base, parts->iov_len);
+	rc = send_short(peer, wfi_immediate(WFI_DATA, 0, op->done_bytes), header->tag, parts->iov_base, parts->iov_len,
+			0);
 	if (rc < 0)
 		return rc;
 	op->done_bytes += parts->iov_len;
@@ -219,6 +222,7 @@ int wfi_transmit_begin(struct wfi_ep *ep, fi_addr_t addr, uint64_t flags, size_t
 	struct wfi_peer *peer;
 	int rc;
 
+	ep->domain->has_just_delivered = false;
 	if (!ep->enabled)
 		return -FI_EOPBADSTATE;
 	if (flags & (FI_COMMIT_COMPLETE | FI_TRIGGER | FI_MULTICAST))
@@ -268,21 +272,37 @@ int wfi_request(struct wfi_peer *peer, struct wfi_op *op, uint64_t kind, uint64_
 	return 0;
 }
 
-static __attribute__((noinline)) int queue_send(struct wfi_peer *peer, const struct fi_msg_tagged *msg, uint64_t kind,
-						uint64_t flags, bool is_eager, unsigned int wire_flags)
+/* msg is passed by value so that the caller need not build it in memory. */
+static WFI_RARE int queue_send(struct wfi_peer *peer, struct fi_msg_tagged msg, uint64_t kind, uint64_t flags,
+			       bool is_eager, unsigned int wire_flags)
 {
-	struct wfi_op *op = wfi_op_get(peer->ep, msg->msg_iov, msg->iov_count);
+	struct wfi_op *op = wfi_op_get(peer->ep, msg.msg_iov, msg.iov_count);
 
 	if (!op)
 		return -FI_ENOMEM;
 	op->header = (struct wfi_header){
 		.type = is_eager && !(flags & FI_MATCH_COMPLETE) ? WFI_SEND : WFI_RTS,
 		.flags = (uint8_t)(wire_flags | (flags & WFI_ACKED_LEVELS ? WFI_WANTS_ACK : 0)),
-		.tag = msg->tag,
-		.data = wire_flags & WFI_HAS_DATA ? msg->data : 0,
+		.tag = msg.tag,
+		.data = wire_flags & WFI_HAS_DATA ? msg.data : 0,
 		.len = op->len_bytes,
 	};
-	return wfi_request(peer, op, kind, flags, msg->context);
+	return wfi_request(peer, op, kind, flags, msg.context);
+}
+
+/* A small message in a burst waits for the next ones, to share their packet. */
+static WFI_RARE int send_remote(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data,
+				size_t len_bytes)
+{
+	struct wfi_domain *domain = peer->ep->domain;
+	bool waits = len_bytes <= WFI_HELD_BYTES &&
+		     wfi_burst_continues(&peer->burst, atomic_load_explicit(&domain->polls, memory_order_relaxed),
+					 weft_worker_renew_now(peer->ep->worker));
+	int rc = send_short(peer, immediate, tag, data, len_bytes, waits ? WEFT_MORE : 0);
+
+	if (waits)
+		wfi_flush_soon(domain);
+	return rc;
 }
 
 /* Sends an eager message of one buffer if nothing has to go before it. Errors are weft's. */
@@ -293,9 +313,12 @@ static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsi
 
 	if (WEFT_UNLIKELY(!peer->connected || peer->paused_us || !weft_list_empty(&peer->queues[WFI_REQUESTS])))
 		return -WEFT_EAGAIN;
-	if (WEFT_LIKELY(wfi_data_is_short(data)))
-		return send_short(peer, wfi_immediate(WFI_SEND, wire_flags, data), msg->tag, iov->iov_base,
-				  iov->iov_len);
+	if (WEFT_LIKELY(wfi_data_is_short(data))) {
+		uint64_t immediate = wfi_immediate(WFI_SEND, wire_flags, data);
+
+		return peer->remote ? send_remote(peer, immediate, msg->tag, iov->iov_base, iov->iov_len)
+				    : send_short(peer, immediate, msg->tag, iov->iov_base, iov->iov_len, 0);
+	}
 	return send_long(peer,
 			 &(struct wfi_header){.type = WFI_SEND,
 					      .flags = (uint8_t)wire_flags,
@@ -332,7 +355,7 @@ static int post_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_
 			return -wfi_error_of(rc);
 		}
 	}
-	return queue_send(peer, msg, kind, flags, is_eager, wire_flags);
+	return queue_send(peer, *msg, kind, flags, is_eager, wire_flags);
 }
 
 ssize_t wfi_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_t kind, uint64_t flags)

@@ -15,6 +15,8 @@ set_tests_properties(provider_udp_ut PROPERTIES TIMEOUT 600 LABELS unit
 set_property(TEST provider_ut provider_two_copies_ut provider_udp_ut APPEND PROPERTY ENVIRONMENT
              "FI_PROVIDER_PATH=$<TARGET_FILE_DIR:weft_fi>" FI_PROVIDER=weft)
 
-weft_unit_test(contention_ut base SOURCES "${PROJECT_SOURCE_DIR}/apps/libfabric/contention.c" LABELS sequential)
-target_include_directories(contention_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/libfabric"
-                           $<TARGET_PROPERTY:weft_fi,INCLUDE_DIRECTORIES>)
+foreach(name burst contention)
+  weft_unit_test(${name}_ut base SOURCES "${PROJECT_SOURCE_DIR}/apps/libfabric/${name}.c" LABELS sequential)
+  target_include_directories(${name}_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/libfabric"
+                             $<TARGET_PROPERTY:weft_fi,INCLUDE_DIRECTORIES>)
+endforeach()

@@ -377,3 +377,25 @@ void a_removed_peer_leaves_its_messages(void)
 		close_sides();
 	}
 }
+
+void a_burst_of_messages_needs_no_further_call(void)
+{
+	const size_t count = 40, len = 50;
+	struct fi_cq_tagged_entry entry;
+
+	open_sides(make_hints(), 0);
+	POST(fi_tinject(a.ep, out, 0, PEER, UINT64_MAX)); /* connects */
+	for (size_t i = 0; i < count; i++)
+		MUST(fi_trecv(b.ep, in + i * len, len, NULL, PEER, i, 0, in + i));
+	for (size_t i = 0; i < count; i++)
+		MUST(fi_tsenddata(a.ep, out + i * len, i, NULL, i + 7, PEER, i, NULL));
+	for (size_t i = 0; i < count; i++) {
+		fi_addr_t source;
+
+		CU_ASSERT_FATAL(fi_cq_sreadfrom(b.cq, &entry, 1, &source, NULL, 60000) == 1);
+		CU_ASSERT(entry.op_context == in + i && entry.flags == (FI_TAGGED | FI_RECV | FI_REMOTE_CQ_DATA));
+		CU_ASSERT(entry.len == i && entry.tag == i && entry.data == i + 7 && source == PEER);
+		CU_ASSERT(!memcmp(in + i * len, out + i * len, i) && !in[i * len + i]);
+	}
+	close_sides();
+}

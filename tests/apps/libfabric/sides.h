@@ -61,6 +61,7 @@ void catch_up(void);
 	X(messages_are_peeked_claimed_and_discarded)              \
 	X(messages_share_a_multi_receive_buffer)                  \
 	X(injected_messages_count_but_do_not_complete)            \
+	X(a_burst_of_messages_needs_no_further_call)              \
 	X(unexpected_messages_never_block_a_later_one)            \
 	X(a_flood_of_messages_pauses_until_a_later_one_is_wanted) \
 	X(a_removed_peer_leaves_its_messages)                     \

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * MPI libraries do not say when more sends follow, and a packet for each small message costs a system call. So a burst is
+ * recognised by its timing. Its first sends go out at once, which leaves a ping-pong or a halo exchange alone.
+ */
+#include "provider.h"
+
+#define IMMEDIATE_SENDS 2u
+#define GAP_MAX_NS 20000u /* includes the system call of the send before */
+
+bool wfi_burst_continues(struct wfi_burst *burst, uint64_t polls, uint64_t now_ns)
+{
+	if (polls != burst->polls || now_ns - burst->last_ns > GAP_MAX_NS)
+		burst->count = 0;
+	burst->polls = polls;
+	burst->last_ns = now_ns;
+	if (burst->count == IMMEDIATE_SENDS)
+		return true;
+	burst->count++;
+	return false;
+}

@@ -1,0 +1,45 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Proves that only sends in a burst wait for the next ones.
+ */
+#include "provider.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+
+/* Of ten sends. */
+static unsigned int count_held(uint64_t gap_ns, unsigned int sends_per_poll)
+{
+	struct wfi_burst burst = {0};
+	unsigned int held = 0;
+
+	for (unsigned int i = 0; i < 10; i++)
+		held += wfi_burst_continues(&burst, i / sends_per_poll, 1000000000 + i * gap_ns);
+	return held;
+}
+
+static void all_but_the_first_two_of_a_burst_wait(void)
+{
+	CU_ASSERT_EQUAL(count_held(1000, 10), 8);
+}
+
+static void a_poll_ends_a_burst(void)
+{
+	CU_ASSERT_EQUAL(count_held(1000, 1), 0);
+	CU_ASSERT_EQUAL(count_held(1000, 2), 0);
+	CU_ASSERT_EQUAL(count_held(1000, 5), 6);
+}
+
+static void sends_with_pauses_between_them_do_not_wait(void)
+{
+	CU_ASSERT_EQUAL(count_held(50000, 10), 0);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {SUITE_CASE(all_but_the_first_two_of_a_burst_wait),
+						  SUITE_CASE(a_poll_ends_a_burst),
+						  SUITE_CASE(sends_with_pauses_between_them_do_not_wait)};
+
+	return suite_main("bursts", cases, SUITE_COUNT(cases), argc, argv);
+}
