@@ -24,9 +24,11 @@ WORKLOADS = {
     "shm request": ["shm", "request"],
     "udp round trip": ["udp", "message"],
 }
+# Per message or request, of 32 that are sent together.
+BURSTS = {"shm burst": ["shm", "burst"], "shm send_many": ["shm", "many"], "shm 32 requests": ["shm", "requests"]}
 # For a request with tracing on but nothing sampled. Plain messages are never traced.
 TRACING_LIMIT = 1.05
-RUNS = [*((name, name, arguments, LIMIT) for name, arguments in WORKLOADS.items()),
+RUNS = [*((name, name, arguments, LIMIT) for name, arguments in (WORKLOADS | BURSTS).items()),
         ("tracing request", "shm request", ["shm", "request", "1e-9"], TRACING_LIMIT)]
 PUTS = 10000
 PUT_LIMIT = 2.5
@@ -46,6 +48,38 @@ def count(program: Path, arguments: list[str]) -> int:
     if done.returncode != 0 or not totals:
         raise RuntimeError(f"{program} {' '.join(arguments)} gave no counts: {done.stderr.strip()}")
     return round(min(totals) / int(done.stdout))
+
+
+def count_mpi(build: Path, pml: str) -> int:
+    """Instructions of MPI_Send and MPI_Recv for 8 B, with Open MPI's. Timed work is left out: callgrind inflates it."""
+    with Group(build) as group:
+        program, counts = group.directory / "mpi-bench", group.directory / "trip"
+        group.run("mpicc.openmpi", "-O2", "-rdynamic", "-o", program, HERE / "mpi_bench.c")
+        settings = json.loads(group.run("weft", "mpi-env", "--json", "--iface=lo", f"--pml={pml}"))
+        toggles = "PMPI_Send", "PMPI_Recv", "tick*", "update_cadence*", "wake_sleeper*"
+        group.run("mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "--bind-to", "none",
+                  "--mca", "mpi_yield_when_idle", "0", "-n", 1, "valgrind", "--quiet", "--tool=callgrind",
+                  "--separate-threads=yes", "--compress-strings=no", *(f"--toggle-collect={name}" for name in toggles),
+                  "--zero-before=counted_trip", "--dump-after=counted_trip", f"--callgrind-out-file={counts}",
+                  program, "count", ":", "-n", 1, program, "count", env=settings)
+        trips = [file.read_text() for file in group.directory.glob("trip.*-01")]
+    totals = [int(total) for trip in trips if "change_owner" not in trip  # else the progress thread did a part
+              for total in re.findall(r"^totals: (\d+)", trip, re.MULTILINE)]
+    if not totals:
+        raise RuntimeError("the machine is too busy to count MPI")
+    return min(totals)
+
+
+def check_mpi(build: Path, stored: dict[str, int]) -> bool:
+    """Whether one is above the limit."""
+    is_over = False
+    for pml in "ob1", "cm":
+        name = f"MPI, pml {pml}"
+        counted = count_mpi(build, pml)
+        verdict = f"  above the limit of {LIMIT - 1:.0%}" if counted > stored[name] * LIMIT else ""
+        print(f"{name:16} {counted:12} {stored[name]:8} {counted / stored[name] - 1:+8.1%}{verdict}")
+        is_over |= bool(verdict)
+    return is_over
 
 
 def count_put(build: Path, overlay: str) -> int:
@@ -93,7 +127,7 @@ def main() -> int:
         verdict = f"  above the limit of {limit - 1:.0%}" if is_over else ""
         print(f"{label:16} {counted:12} {stored[name]:8} {counted / stored[name] - 1:+8.1%}{verdict}")
     try:
-        return status | check_put(build)
+        return status | check_mpi(build, stored) | check_put(build)
     except FAILURES as error:
         print(f"{parser.prog}: {error}", file=sys.stderr)
         return 2

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Two MPI ranks measure latency, message rate and bandwidth, in the manner of the OSU benchmarks; mpi.py builds and runs it.
- * Each figure is the median of several batches.
+ * Each figure is the median of several batches. With the argument `count`, it is the MPI workload of instructions.py.
  */
 #include <dlfcn.h>
 #include <mpi.h>
@@ -9,10 +9,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define WINDOW 64
 #define BATCHES 9
 #define BATCH_SECONDS 0.003
+#define COUNTED_TRIPS 61
 
 static int rank;
 static char *out, *in;
@@ -125,6 +127,44 @@ static void share_line(void)
 	MPI_Barrier(host);
 }
 
+/* Each rank waits outside MPI until its message is there, so that no call polls in vain. */
+static void ping_pong_in_step(void)
+{
+	static long turn;
+
+	turn++;
+	if (rank == 0) {
+		MPI_Send(out, 8, MPI_BYTE, 1, 0, MPI_COMM_WORLD);
+		line[0] = turn;
+	}
+	while (line[rank ? 0 : 32] != turn)
+		usleep(20);
+	MPI_Recv(in, 8, MPI_BYTE, !rank, 0, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+	if (rank == 1) {
+		MPI_Send(out, 8, MPI_BYTE, 0, 0, MPI_COMM_WORLD);
+		line[32] = turn;
+	}
+}
+
+static __attribute__((noinline, used)) void counted_trip(void)
+{
+	ping_pong_in_step();
+	__asm__ volatile(""); /* not a tail call */
+}
+
+static int run_counted(void)
+{
+	ping_pong(8); /* connects */
+	for (int i = 0; i < COUNTED_TRIPS; i++) {
+		/* While callgrind writes a count, the provider's progress thread takes over. These trips undo that. */
+		for (int j = 0; j < 12; j++)
+			ping_pong_in_step();
+		counted_trip();
+	}
+	MPI_Win_free(&window);
+	return MPI_Finalize();
+}
+
 int main(int argc, char **argv)
 {
 	const int large = 1 << 20;
@@ -137,6 +177,8 @@ int main(int argc, char **argv)
 		return MPI_Abort(MPI_COMM_WORLD, 1);
 	in = (char *)memset(out, 1, 2 * (size_t)large) + large;
 	share_line();
+	if (line && argc > 1 && strcmp(argv[1], "count") == 0)
+		return run_counted();
 	before_ns = line_round_trip_ns();
 	latency = seconds_per_step(ping_pong, 8) / 2;
 	rate = WINDOW / seconds_per_step(stream, 64);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The workload that perf/instructions.py counts: round trips of 64 B between two nodes. One thread polls both, in a fixed order,
- * so that nobody spins and the count doesn't depend on the scheduler.
+ * so that nobody spins and the count doesn't depend on the scheduler. The other workloads send 32 messages or requests at a time.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +12,7 @@
 #define WARM_UP 2000u
 #define BATCH 64u
 #define BATCHES 101u
+#define WINDOW 32u
 
 struct end {
 	struct weft_node *node;
@@ -23,6 +24,7 @@ struct end {
 static struct end client, server;
 static const char payload[64];
 static bool is_request, is_answered;
+static unsigned int pending; /* of a window */
 
 static void check(int rc)
 {
@@ -100,10 +102,61 @@ static void round_trips(unsigned int count)
 	}
 }
 
+static void count_message(struct weft_rx *rx, void *user)
+{
+	(void)rx, (void)user;
+	pending--;
+}
+
+static void count_reply(struct weft_rx *reply, int status, void *user)
+{
+	check(status);
+	count_message(reply, user);
+}
+
+static void send_more(void)
+{
+	for (unsigned int i = 1; i < WINDOW; i++)
+		check(weft_send_more(client.sender, payload, sizeof payload));
+	check(weft_send(client.sender, payload, sizeof payload));
+}
+
+static void send_many(void)
+{
+	static struct iovec messages[WINDOW];
+
+	for (unsigned int i = 0; !messages[WINDOW - 1].iov_len; i++)
+		messages[i] = (struct iovec){(void *)payload, sizeof payload};
+	for (unsigned int at = 0, sent = 0; at < WINDOW; at += sent)
+		check(weft_send_many(client.sender, messages + at, WINDOW - at, &sent));
+}
+
+static void request_more(void)
+{
+	for (unsigned int i = 1; i < WINDOW; i++)
+		check(weft_request_more(client.sender, payload, 32, WEFT_NEVER, count_reply, NULL, NULL));
+	check(weft_request(client.sender, payload, 32, WEFT_NEVER, count_reply, NULL, NULL));
+}
+
+static void (*send_window)(void); /* NULL: one round trip at a time */
+
+static void run(unsigned int count)
+{
+	if (!send_window) {
+		round_trips(count);
+		return;
+	}
+	for (unsigned int i = 0; i < count / WINDOW; i++) {
+		send_window();
+		for (pending = WINDOW; pending;)
+			poll_both();
+	}
+}
+
 /* callgrind counts inside this function, and writes a result each time it returns. */
 static __attribute__((noinline, used)) void counted_batch(void)
 {
-	round_trips(BATCH);
+	run(BATCH);
 	__asm__ volatile(""); /* not a tail call */
 }
 
@@ -113,20 +166,26 @@ int main(int argc, char **argv)
 	bool over_udp;
 
 	if (argc != 3 && argc != 4) {
-		fprintf(stderr, "Usage: %s shm|udp message|request [SAMPLE-RATIO]\n", argv[0]);
+		fprintf(stderr, "Usage: %s shm|udp message|request|burst|many|requests [SAMPLE-RATIO]\n", argv[0]);
 		return 2;
 	}
 	if (argc == 4)
 		check(weft_trace_record(strtod(argv[3], NULL), discard));
 	over_udp = strcmp(argv[1], "udp") == 0;
 	is_request = strcmp(argv[2], "request") == 0;
+	if (strcmp(argv[2], "burst") == 0)
+		send_window = send_more;
+	else if (strcmp(argv[2], "many") == 0)
+		send_window = send_many;
+	else if (strcmp(argv[2], "requests") == 0)
+		send_window = request_more;
 	snprintf(names[0], sizeof names[0], "client-%07d", (int)getpid());
 	snprintf(names[1], sizeof names[1], "server-%07d", (int)getpid());
 	open_end(&client, names[0], over_udp, on_answer);
-	open_end(&server, names[1], over_udp, echo);
+	open_end(&server, names[1], over_udp, send_window && send_window != request_more ? count_message : echo);
 	connect_to(&client, &server);
 	connect_to(&server, &client);
-	round_trips(WARM_UP);
+	run(WARM_UP);
 	for (unsigned int i = 0; i < BATCHES; i++)
 		counted_batch();
 	printf("%u\n", BATCH);
