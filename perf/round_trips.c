@@ -2,6 +2,7 @@
 /*
  * The workload that perf/instructions.py counts: round trips of 64 B between two nodes. One thread polls both, in a fixed order,
  * so that nobody spins and the count doesn't depend on the scheduler. With "bulk", it is a stream of 1 MiB loans instead.
+ * The other workloads send 32 messages or requests at a time.
  */
 #include "stepped_clock.h"
 
@@ -20,6 +21,7 @@
 #define BULK_BATCH 16u
 #define BULK_BATCHES 8u
 #define CHUNK_BYTES 1344u /* in a packet, at MTU 1500 */
+#define WINDOW 32u
 
 struct end {
 	struct weft_node *node;
@@ -32,6 +34,7 @@ static struct end client, server;
 static const char payload[64];
 static bool is_request, is_answered;
 static unsigned int bulk_in_flight;
+static unsigned int pending; /* of a window */
 
 static void check(int rc)
 {
@@ -158,6 +161,53 @@ static void map_memory(void)
 	}
 }
 
+static void count_message(struct weft_rx *rx, void *user)
+{
+	(void)rx, (void)user;
+	pending--;
+}
+
+static void count_reply(struct weft_rx *reply, int status, void *user)
+{
+	check(status);
+	count_message(reply, user);
+}
+
+static void send_more(void)
+{
+	for (unsigned int i = 1; i < WINDOW; i++)
+		check(weft_send_more(client.sender, payload, sizeof payload));
+	check(weft_send(client.sender, payload, sizeof payload));
+}
+
+static void send_many(void)
+{
+	static struct iovec messages[WINDOW];
+
+	for (unsigned int i = 0; !messages[WINDOW - 1].iov_len; i++)
+		messages[i] = (struct iovec){(void *)payload, sizeof payload};
+	for (unsigned int at = 0, sent = 0; at < WINDOW; at += sent)
+		check(weft_send_many(client.sender, messages + at, WINDOW - at, &sent));
+}
+
+static void request_more(void)
+{
+	for (unsigned int i = 1; i < WINDOW; i++)
+		check(weft_request_more(client.sender, payload, 32, WEFT_NEVER, count_reply, NULL, NULL));
+	check(weft_request(client.sender, payload, 32, WEFT_NEVER, count_reply, NULL, NULL));
+}
+
+static void (*send_window)(void);
+
+static void windows(unsigned int count)
+{
+	for (unsigned int i = 0; i < count / WINDOW; i++) {
+		send_window();
+		for (pending = WINDOW; pending;)
+			poll_both();
+	}
+}
+
 static void (*workload)(unsigned int count) = round_trips;
 static unsigned int batch = BATCH;
 
@@ -175,7 +225,8 @@ int main(int argc, char **argv)
 	bool is_bulk, is_stepped;
 
 	if (argc != 3 && argc != 4) {
-		fprintf(stderr, "Usage: %s shm|udp|dpdk message|request|bulk [SAMPLE-RATIO]\n", argv[0]);
+		fprintf(stderr, "Usage: %s shm|udp|dpdk message|request|bulk|burst|many|requests [SAMPLE-RATIO]\n",
+			argv[0]);
 		return 2;
 	}
 	is_stepped = strcmp(argv[1], "shm") != 0 && stepped_clock_prepare();
@@ -186,11 +237,22 @@ int main(int argc, char **argv)
 	if (strcmp(argv[1], "dpdk") == 0)
 		listen[0] = "dpdk:10.9.0.1:7000", listen[1] = "dpdk:10.9.0.2:7000";
 	is_request = strcmp(argv[2], "request") == 0;
+	if (strcmp(argv[2], "burst") == 0)
+		send_window = send_more;
+	else if (strcmp(argv[2], "many") == 0)
+		send_window = send_many;
+	else if (strcmp(argv[2], "requests") == 0)
+		send_window = request_more;
+	if (send_window)
+		workload = windows;
 	is_bulk = strcmp(argv[2], "bulk") == 0;
 	snprintf(names[0], sizeof names[0], "client-%07d", (int)getpid());
 	snprintf(names[1], sizeof names[1], "server-%07d", (int)getpid());
 	open_end(&client, names[0], listen[0], on_answer);
-	open_end(&server, names[1], listen[1], is_bulk ? on_bulk : echo);
+	open_end(&server, names[1], listen[1],
+		 is_bulk                                      ? on_bulk
+		 : send_window && send_window != request_more ? count_message
+							      : echo);
 	connect_to(&client, &server);
 	connect_to(&server, &client);
 	if (is_stepped)
