@@ -100,7 +100,8 @@ void weft__member_announce(struct weft_path *line)
 {
 	struct member_meta meta = {.kind = MEMBER_FEATURES, .features = MEMBER_FEATURE_BURSTS};
 
-	(void)weft__member_put(line, NULL, meta, NULL, 0); /* if the line is full, packets go one by one */
+	/* If the line is full, packets go one by one. */
+	(void)line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), "", 0, WEFT_TX_MORE);
 }
 
 int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
