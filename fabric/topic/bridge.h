@@ -130,8 +130,8 @@ void weft__topic_shards_close(struct weft_topic_bridge *bridge);
 void weft__topic_shards_member(struct weft_topic_bridge *bridge, const struct weft_overlay_member *member);
 void weft__topic_shards_reach(struct weft_topic_bridge *bridge, const struct topic_host *host);
 void weft__topic_shards_resync(struct weft_topic_bridge *bridge, const struct topic_host *host);
-/* A session has said hello, or has ended. */
-void weft__topic_shards_session(const struct connection *connection);
+/* A session has said hello, or has ended. False: a shard cannot serve it. */
+bool weft__topic_shards_session(const struct connection *connection);
 void weft__topic_shards_session_end(const struct connection *connection);
 
 /* ---- assign.c, on any of the bridge's threads ---- */

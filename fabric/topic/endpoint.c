@@ -147,9 +147,7 @@ static bool accept_hello(struct connection *connection, struct weft__decoder *in
 		return false;
 	connection->first = connection;
 	weft_hash_table_insert(&endpoint->peers, &connection->by_incarnation, incarnation);
-	if (endpoint->bridge)
-		weft__topic_shards_session(connection);
-	return true;
+	return !endpoint->bridge || weft__topic_shards_session(connection);
 }
 
 /* Works on a copy, since draining a previous connection reuses the input buffer. */

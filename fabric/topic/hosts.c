@@ -6,7 +6,10 @@
 
 #include <stdio.h>
 
-#define NO_MEMORY "no memory for a member; topics do not reach it"
+static void log_no_memory(void)
+{
+	weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
+}
 
 struct topic_host *weft__topic_host_find(const struct topic_hosts *hosts, uint64_t id)
 {
@@ -23,7 +26,7 @@ struct topic_host *weft__topic_host_add(struct topic_hosts *hosts, uint64_t id)
 		return host;
 	host = malloc(sizeof *host);
 	if (!host || !weft_hash_table_reserve(&hosts->by_id, hosts->by_id.count + 1)) {
-		weft_log(WEFT_LOG_ERROR, "topic", NO_MEMORY);
+		log_no_memory();
 		free(host);
 		return NULL;
 	}
@@ -72,7 +75,7 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	if (host->is_added)
 		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);
 	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))
-		weft_log(WEFT_LOG_ERROR, "topic", NO_MEMORY);
+		log_no_memory();
 	host->boot_id = member->boot_id;
 }
 

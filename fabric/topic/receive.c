@@ -378,7 +378,7 @@ void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer,
 	struct topic_stream *stream = stream_from(core, peer, id, data.iov_len);
 	uint32_t count = (uint32_t)(word >> TOPIC_TYPE_SHIFT);
 	uint64_t sequence = word - ((uint64_t)count << TOPIC_TYPE_SHIFT);
-	bool is_valid = count ? data.iov_len >= count * TOPIC_LENGTH_BYTES && data.iov_len <= TOPIC_BLOCK_BYTES
+	bool is_valid = count ? data.iov_len >= (size_t)count * TOPIC_LENGTH_BYTES && data.iov_len <= TOPIC_BLOCK_BYTES
 			      : data.iov_len > TOPIC_SMALL_MAX_BYTES && data.iov_len <= TOPIC_MESSAGE_MAX_BYTES;
 
 	if (peer->missed_heartbeats)

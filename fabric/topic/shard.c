@@ -7,10 +7,15 @@
 #include <stdio.h>
 #include <unistd.h>
 
+static void log_failure(void)
+{
+	weft_log(WEFT_LOG_ERROR, "topic", "no memory or descriptor for a peer; topics may not reach it");
+}
+
 static void tell(struct weft_topic_bridge *bridge, const struct topic_task *task, const void *data, size_t len_bytes)
 {
 	if (!weft__topic_task_post_all(bridge, task, data, len_bytes))
-		weft_log(WEFT_LOG_ERROR, "topic", "no memory to tell a data worker of a peer; topics may not reach it");
+		log_failure();
 }
 
 /* ---- hosts ---- */
@@ -96,7 +101,7 @@ static void on_session(struct topic_shard *shard, const struct topic_task *task)
 		weft_hash_table_insert(&shard->endpoint.peers, &session->by_incarnation, session->incarnation);
 		return;
 	}
-	weft_log(WEFT_LOG_ERROR, "topic", "no memory for process %d; topics do not reach it", (int)original->pid);
+	log_failure();
 	close(original->socket_fd);
 	free(session);
 }
@@ -111,7 +116,7 @@ static void on_session_end(struct topic_shard *shard, const struct topic_task *t
 		weft__topic_connection_close(session);
 }
 
-void weft__topic_shards_session(const struct connection *connection)
+bool weft__topic_shards_session(const struct connection *connection)
 {
 	const struct topic_peer *peer = &connection->peer;
 	struct weft_topic_bridge *bridge = connection->endpoint->bridge;
@@ -133,15 +138,15 @@ void weft__topic_shards_session(const struct connection *connection)
 
 		copy.socket_fd = task ? weft__topic_socket_copy(connection) : -1;
 		if (copy.socket_fd < 0) {
-			weft_log(WEFT_LOG_ERROR, "topic",
-				 "no memory or descriptor for process %d; topics may not reach it", (int)copy.pid);
+			log_failure();
 			free(task);
-			continue;
+			return false;
 		}
 		*task = (struct topic_task){.shard = &bridge->shards[i], .run = on_session, .len_bytes = len_bytes};
 		memcpy(mempcpy(task->data, &copy, sizeof copy), peer->allowed_uids.next, peer->allowed_uids.left_bytes);
 		weft__topic_task_post(task);
 	}
+	return true;
 }
 
 void weft__topic_shards_session_end(const struct connection *connection)
