@@ -13,6 +13,7 @@ import re
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
 from runner import FAILURES, Group, expect
@@ -32,20 +33,40 @@ PUTS = 10000
 PUT_LIMIT = 2.5
 
 
-def count(program: Path, arguments: list[str]) -> int:
-    """Instructions of both ends for one round trip, in the cheapest batch: timers only ever add some."""
+def cheapest_batch(program: Path, arguments: list[str], options: Sequence[str]) -> tuple[int, str, int]:
+    """Its instructions, its profile and its length. Timers only ever add instructions."""
     environment = {key: value for key, value in os.environ.items() if not key.startswith("WEFT_")}
     with tempfile.TemporaryDirectory() as directory:
         done = subprocess.run(["valgrind", "--quiet", "--tool=callgrind", "--toggle-collect=counted_batch",
                                "--dump-after=counted_batch", f"--callgrind-out-file={directory}/batch",
-                               str(program), *arguments],
+                               *options, str(program), *arguments],
                               env={**environment, "WEFT_PEER_TIMEOUT": "1m"}, capture_output=True, text=True,
                               timeout=300)
-        totals = [int(total) for file in Path(directory).glob("batch.*")
-                  for total in re.findall(r"^totals: (\d+)", file.read_text(), re.MULTILINE)]
+        totals = [(int(total), text) for text in map(Path.read_text, Path(directory).glob("batch.*"))
+                  for total in re.findall(r"^totals: (\d+)", text, re.MULTILINE)]
     if done.returncode != 0 or not totals:
         raise RuntimeError(f"{program} {' '.join(arguments)} gave no counts: {done.stderr.strip()}")
-    return round(min(totals) / int(done.stdout))
+    return *min(totals), int(done.stdout)
+
+
+def count(program: Path, arguments: list[str], options: Sequence[str] = ()) -> int:
+    """Instructions of both ends for one round trip."""
+    total, _, length = cheapest_batch(program, arguments, options)
+    return round(total / length)
+
+
+def count_dpdk(build: Path) -> dict[str, int]:
+    """Per round trip, and per packet of a stream, on the model of an i40e NIC. The model's own work is not counted."""
+    program = build / "perf/round-trips-i40e"
+    if not program.exists():
+        return {}
+    model = ["--toggle-collect=nic_receive", "--toggle-collect=nic_transmit", "--compress-strings=no"]
+    both, batch, packets = cheapest_batch(program, ["dpdk", "bulk"], model)
+    receiver = sum(int(cost) for cost in re.findall(r"^cfn=receiver_turns\n.*\n\S+ (\d+)", batch, re.MULTILINE))
+    if not receiver:
+        raise RuntimeError(f"{program} gave no count for the receiver")
+    return {"dpdk round trip": count(program, ["dpdk", "message"], model),
+            "dpdk sender": round((both - receiver) / packets), "dpdk receiver": round(receiver / packets)}
 
 
 def count_put(build: Path, overlay: str) -> int:
@@ -82,12 +103,13 @@ def main() -> int:
     stored = json.loads((HERE / "instructions.json").read_text())
     status = 0
     print(f"{'workload':16} {'instructions':>12} {'stored':>8} {'change':>8}")
-    for label, name, arguments, limit in RUNS:
-        try:
-            counted = count(program, arguments)
-        except (OSError, RuntimeError, subprocess.TimeoutExpired) as error:
-            print(f"{parser.prog}: {error}", file=sys.stderr)
-            return 2
+    try:
+        rows = [(label, name, count(program, arguments), limit) for label, name, arguments, limit in RUNS]
+        rows += [(name, name, counted, LIMIT) for name, counted in count_dpdk(build).items()]
+    except (OSError, RuntimeError, subprocess.TimeoutExpired) as error:
+        print(f"{parser.prog}: {error}", file=sys.stderr)
+        return 2
+    for label, name, counted, limit in rows:
         is_over = counted > stored[name] * limit
         status |= is_over
         verdict = f"  above the limit of {limit - 1:.0%}" if is_over else ""

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The workload that perf/instructions.py counts: round trips of 64 B between two nodes. One thread polls both, in a fixed order,
- * so that nobody spins and the count doesn't depend on the scheduler.
+ * so that nobody spins and the count doesn't depend on the scheduler. With "bulk", it is a stream of 1 MiB loans instead.
  */
+#include "stepped_clock.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +14,12 @@
 #define WARM_UP 2000u
 #define BATCH 64u
 #define BATCHES 101u
+#define TURN_NS UINT64_C(1000)
+#define BULK_BYTES (1u << 20)
+#define BULK_IN_FLIGHT 2u
+#define BULK_BATCH 16u
+#define BULK_BATCHES 8u
+#define CHUNK_BYTES 1344u /* in a packet, at MTU 1500 */
 
 struct end {
 	struct weft_node *node;
@@ -23,6 +31,7 @@ struct end {
 static struct end client, server;
 static const char payload[64];
 static bool is_request, is_answered;
+static unsigned int bulk_in_flight;
 
 static void check(int rc)
 {
@@ -54,14 +63,14 @@ static void discard(const struct weft_span *span)
 	(void)span;
 }
 
-static void open_end(struct end *end, const char *name, bool over_udp, weft_rx_fn *handler)
+static void open_end(struct end *end, const char *name, const char *listen, weft_rx_fn *handler)
 {
 	struct weft_node_opts opts;
 
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = name;
 	opts.worker_count = 0;
-	opts.listen = over_udp ? "udp:127.0.0.1:0" : "none";
+	opts.listen = listen;
 	opts.peers_elsewhere = true;
 	check(weft_node_open(&opts, &end->node));
 	check(weft_channel_open(end->node, "count", NULL, &end->channel));
@@ -89,6 +98,12 @@ static void connect_to(struct end *from, const struct end *to)
 	check(weft_sender_status(from->sender));
 }
 
+static void pass_time(uint64_t span_ns)
+{
+	if (stepped_clock_ns)
+		stepped_clock_ns += span_ns;
+}
+
 static void round_trips(unsigned int count)
 {
 	while (count--) {
@@ -100,36 +115,105 @@ static void round_trips(unsigned int count)
 	}
 }
 
+static __attribute__((flatten)) void stepped_round_trips(unsigned int count)
+{
+	while (count--) {
+		pass_time(2 * TURN_NS);
+		round_trips(1);
+	}
+}
+
+static void on_bulk(struct weft_rx *rx, void *user)
+{
+	(void)rx, (void)user;
+	bulk_in_flight--;
+}
+
+/* Its share of a batch is counted separately. */
+static __attribute__((noinline, used)) void receiver_turns(void)
+{
+	for (unsigned int i = 0; i < 12; i++) { /* for as many packets as the sender's turn has */
+		pass_time(TURN_NS);
+		weft_worker_poll(server.worker);
+	}
+	__asm__ volatile("");
+}
+
+static void stream(unsigned int count)
+{
+	while (count || bulk_in_flight) {
+		struct weft_loan *loan;
+
+		if (count && bulk_in_flight < BULK_IN_FLIGHT && weft_loan_get(client.worker, BULK_BYTES, &loan) == 0) {
+			check(weft_send_loan(client.sender, loan, NULL));
+			bulk_in_flight++;
+			count--;
+		}
+		weft_worker_poll(client.worker);
+		receiver_turns();
+	}
+}
+
+/* A NIC reads only memory that the node's runner has mapped for it, which it does within 100 ms of its first use. */
+static void map_memory(void)
+{
+	stream(BULK_BATCH);
+	for (unsigned int i = 0; i < 300; i++) {
+		pass_time(1000000);
+		usleep(1000);
+		poll_both();
+	}
+}
+
+static void (*workload)(unsigned int count) = round_trips;
+static unsigned int batch = BATCH;
+
 /* callgrind counts inside this function, and writes a result each time it returns. */
 static __attribute__((noinline, used)) void counted_batch(void)
 {
-	round_trips(BATCH);
+	workload(batch);
 	__asm__ volatile(""); /* not a tail call */
 }
 
 int main(int argc, char **argv)
 {
 	char names[2][32];
-	bool over_udp;
+	const char *listen[2] = {"none", "none"};
+	bool is_bulk, is_stepped;
 
 	if (argc != 3 && argc != 4) {
-		fprintf(stderr, "Usage: %s shm|udp message|request [SAMPLE-RATIO]\n", argv[0]);
+		fprintf(stderr, "Usage: %s shm|udp|dpdk message|request|bulk [SAMPLE-RATIO]\n", argv[0]);
 		return 2;
 	}
+	is_stepped = strcmp(argv[1], "shm") != 0 && stepped_clock_prepare();
 	if (argc == 4)
 		check(weft_trace_record(strtod(argv[3], NULL), discard));
-	over_udp = strcmp(argv[1], "udp") == 0;
+	if (strcmp(argv[1], "udp") == 0)
+		listen[0] = listen[1] = "udp:127.0.0.1:0";
+	if (strcmp(argv[1], "dpdk") == 0)
+		listen[0] = "dpdk:10.9.0.1:7000", listen[1] = "dpdk:10.9.0.2:7000";
 	is_request = strcmp(argv[2], "request") == 0;
+	is_bulk = strcmp(argv[2], "bulk") == 0;
 	snprintf(names[0], sizeof names[0], "client-%07d", (int)getpid());
 	snprintf(names[1], sizeof names[1], "server-%07d", (int)getpid());
-	open_end(&client, names[0], over_udp, on_answer);
-	open_end(&server, names[1], over_udp, echo);
+	open_end(&client, names[0], listen[0], on_answer);
+	open_end(&server, names[1], listen[1], is_bulk ? on_bulk : echo);
 	connect_to(&client, &server);
 	connect_to(&server, &client);
-	round_trips(WARM_UP);
-	for (unsigned int i = 0; i < BATCHES; i++)
+	if (is_stepped) {
+		stepped_clock_ns = weft_clock_now(weft_clock_real());
+		workload = stepped_round_trips;
+	}
+	if (is_bulk) {
+		workload = stream;
+		batch = BULK_BATCH;
+		map_memory();
+	}
+	workload(is_bulk ? BULK_BATCH : WARM_UP);
+	for (unsigned int i = 0; i < (is_bulk ? BULK_BATCHES : BATCHES); i++)
 		counted_batch();
-	printf("%u\n", BATCH);
+	printf("%u\n", is_bulk ? BULK_BATCH * BULK_BYTES / CHUNK_BYTES : BATCH);
+	stepped_clock_ns = 0;
 	weft_node_close(&client.node);
 	weft_node_close(&server.node);
 	return 0;

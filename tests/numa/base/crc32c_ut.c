@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <weft/crc32c.h>
 #include <weft/random.h>
+#include <weft_internal/crc32c.h>
 
 static unsigned char bytes[16384];
 
@@ -71,6 +71,7 @@ static void all_ways_give_what_the_definition_gives(void)
 		uint32_t state = (uint32_t)weft_random_next(&random);
 		uint32_t right = divide(state, bytes + at, len_bytes);
 
+		wrong += weft_crc32c(~state, bytes + at, len_bytes) != ~right;
 		wrong += weft__crc32c_tables(state, bytes + at, len_bytes) != right;
 		if (weft__crc32c_has_hardware())
 			wrong += weft__crc32c_hardware(state, bytes + at, len_bytes) != right;
@@ -101,6 +102,30 @@ static void pieces_give_what_the_whole_gives(void)
 	CU_ASSERT_EQUAL(wrong, 0);
 }
 
+static void a_copy_has_the_same_bytes_and_checksum(void)
+{
+	static const size_t lens[] = {0, 1, 64, 1343, 1344, 1345, 2688, 8896};
+	static unsigned char copy[sizeof bytes];
+	struct weft_random random;
+
+	fill_bytes(&random);
+	for (size_t i = 0; i < sizeof lens / sizeof *lens; i++) {
+		uint32_t right = ~divide(~7u, bytes + i, lens[i]);
+
+		CU_ASSERT_EQUAL(weft_crc32c(7, bytes + i, lens[i]), right);
+		memset(copy, 0, sizeof copy);
+		CU_ASSERT_EQUAL(weft__crc32c_copy(7, copy + 1, bytes + i, lens[i]), right);
+		CU_ASSERT_TRUE(memcmp(copy + 1, bytes + i, lens[i]) == 0 && !copy[0] && !copy[1 + lens[i]]);
+#if defined(__x86_64__)
+		if (!weft__crc32c_has_hardware() || !__builtin_cpu_supports("avx2"))
+			continue;
+		memset(copy, 0, sizeof copy);
+		CU_ASSERT_EQUAL(weft__crc32c_fused(~7u, copy + 1, bytes + i, lens[i]), ~right);
+		CU_ASSERT_TRUE(memcmp(copy + 1, bytes + i, lens[i]) == 0 && !copy[0] && !copy[1 + lens[i]]);
+#endif
+	}
+}
+
 static void a_changed_bit_is_seen(void)
 {
 	uint32_t before;
@@ -122,6 +147,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(it_gives_the_values_of_rfc_3720),
 		SUITE_CASE(all_ways_give_what_the_definition_gives),
 		SUITE_CASE(pieces_give_what_the_whole_gives),
+		SUITE_CASE(a_copy_has_the_same_bytes_and_checksum),
 		SUITE_CASE(a_changed_bit_is_seen),
 	};
 
