@@ -110,12 +110,19 @@ static void pass_time(uint64_t span_ns)
 static void round_trips(unsigned int count)
 {
 	while (count--) {
-		pass_time(2 * TURN_NS);
 		check(is_request
 			      ? weft_request(client.sender, payload, sizeof payload, WEFT_NEVER, on_reply, NULL, NULL)
 			      : weft_send(client.sender, payload, sizeof payload));
 		for (is_answered = false; !is_answered;)
 			poll_both();
+	}
+}
+
+static __attribute__((flatten)) void stepped_round_trips(unsigned int count)
+{
+	while (count--) {
+		pass_time(2 * TURN_NS);
+		round_trips(1);
 	}
 }
 
@@ -255,12 +262,15 @@ int main(int argc, char **argv)
 							      : echo);
 	connect_to(&client, &server);
 	connect_to(&server, &client);
-	if (is_stepped)
+	if (is_stepped) {
 		stepped_clock_ns = weft_clock_now(weft_clock_real());
-	if (is_bulk)
-		workload = stream, batch = BULK_BATCH;
-	if (is_bulk)
+		workload = stepped_round_trips;
+	}
+	if (is_bulk) {
+		workload = stream;
+		batch = BULK_BATCH;
 		map_memory();
+	}
 	workload(is_bulk ? BULK_BATCH : WARM_UP);
 	for (unsigned int i = 0; i < (is_bulk ? BULK_BATCHES : BATCHES); i++)
 		counted_batch();
