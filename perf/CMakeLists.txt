@@ -53,6 +53,7 @@ if(TARGET weft_dpdk AND BUILD_TESTING)
   add_dependencies(round-trips-i40e weft_dpdk)
   # The stored counts are those of this build.
   if(WEFT_LTO AND CMAKE_BUILD_TYPE STREQUAL Release AND CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+    enable_testing()
     add_test(NAME instruction_counts COMMAND "${PROJECT_SOURCE_DIR}/tests/lint/expected-version" gcc
              "${CMAKE_CURRENT_SOURCE_DIR}/instructions.py" "${PROJECT_BINARY_DIR}")
     set_tests_properties(instruction_counts PROPERTIES LABELS "full;once" SKIP_RETURN_CODE 77 TIMEOUT 1200 RUN_SERIAL ON)

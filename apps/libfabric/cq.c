@@ -78,6 +78,13 @@ static ssize_t take(struct wfi_cq *cq, char *buf, size_t count, fi_addr_t *sourc
 	return (ssize_t)taken;
 }
 
+/* A program that has read a send's completion may exit. */
+static inline void flush_held_sends(struct wfi_domain *domain)
+{
+	if (WEFT_UNLIKELY(atomic_load_explicit(&domain->holds_sends, memory_order_relaxed)))
+		wfi_progress(domain);
+}
+
 static ssize_t readfrom(struct fid_cq *fid, void *buf, size_t count, fi_addr_t *sources)
 {
 	struct wfi_cq *cq = cq_of(fid);
@@ -86,13 +93,14 @@ static ssize_t readfrom(struct fid_cq *fid, void *buf, size_t count, fi_addr_t *
 
 	wfi_enter(domain);
 	if (cq->head == cq->tail || !count) {
-		/* Many callers read until the queue is empty. A poll so soon after the last would only delay their answer. */
+		/* Many callers read until the queue is empty. A poll for that last read would only delay their answer. */
 		bool polls = !domain->has_just_delivered || !count;
 
 		if (polls)
 			wfi_progress_inline(domain);
 		domain->has_just_delivered = polls && cq->head != cq->tail;
 	}
+	flush_held_sends(domain);
 	rc = take(cq, buf, count, sources);
 	wfi_leave(domain);
 	return rc;
@@ -156,6 +164,7 @@ static ssize_t sreadfrom(struct fid_cq *fid, void *buf, size_t count, fi_addr_t 
 		return -FI_EINVAL;
 	wfi_enter(cq->wait.domain);
 	wfi_block(cq->wait.domain, has_entries_or_signal, cq, timeout_ms);
+	flush_held_sends(cq->wait.domain);
 	rc = take(cq, buf, count, sources);
 	if (rc == -FI_EAGAIN)
 		atomic_store_explicit(&cq->signaled, false, memory_order_relaxed);

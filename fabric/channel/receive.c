@@ -241,6 +241,7 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 	rx.len_bytes = series.len_bytes;
 	for (; at < end; at += weft__series_stride(series.len_bytes)) {
 		rx.data = at;
+		rx.channel = lane->origin.channel; /* a handler may have closed and reopened it */
 		move_on(lane, series.len_bytes);
 		if (WEFT_LIKELY(lane->endpoint))
 			deliver(lane, &rx, &frame);
@@ -275,6 +276,7 @@ static inline __attribute__((always_inline)) const struct weft_rx_frame *deliver
 			burst->next = frame != last ? frame + 1 : NULL;
 		}
 		rx.data = is_request ? (const char *)frame->data + WEFT__REQUEST_ID_BYTES : frame->data;
+		rx.channel = lane->origin.channel; /* as in receive_series */
 		rx.reserved[WEFT__RX_FRAME] = (uintptr_t)frame;
 		move_on(lane, rx.len_bytes);
 		if (WEFT_LIKELY(lane->endpoint && !(is_request && link->context->closing)))
