@@ -95,3 +95,15 @@ def test_hosts_without_a_direct_link_exchange_blobs_through_a_relay(cluster, net
         cache(target, "get", put(source, random_file(scratch, 1000)), "-o", "copy")
         return counter(target, "data0_received_bytes")
     eventually(is_direct_again)
+
+
+def test_a_relayed_broadcast_outlasts_the_limit_on_unanswered_pushes(cluster, network, scratch):
+    _, source, target = cluster.up(3, *PATIENT, "--topology", "static:h1+h2,h1+h3", voters=1)
+    network.block((source, target))
+    path = random_file(scratch, 1000)
+    assert_gets(target, put(source, path), path)  # both now use the relay
+    path = random_file(scratch, 26 * MIB)
+    blob = put(source, path)
+    limit(source, "8mbit")  # at least 27 s
+    cache(source, "broadcast", blob, "--to", "h3", timeout=120)
+    assert_gets(target, blob, path, "--local")

@@ -199,7 +199,7 @@ void weft__cache_broadcast_member_restarted(struct weft_cache_cluster *cluster, 
 	}
 }
 
-static void push(struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast, size_t index)
+static bool push(struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast, size_t index)
 {
 	struct weft__transfer_message message = {.type = TRANSFER_PUSH,
 						 .flags = broadcast->request->pin ? TRANSFER_PIN : 0,
@@ -212,7 +212,7 @@ static void push(struct weft_cache_cluster *cluster, const struct cache_broadcas
 	message.number = weft__tree_ancestors(broadcast->ids, broadcast->count, index, 0, message.members);
 	message.member_count = message.number + weft__tree_ancestors(broadcast->ids, broadcast->count, index, 1,
 								     message.members + message.number);
-	weft__transfer_send(cluster, broadcast->ids[index], &message);
+	return weft__transfer_send(cluster, broadcast->ids[index], &message);
 }
 
 _Static_assert(WEFT_OVERLAY_MEMBERS_MAX < 1 << TRANSFER_MEMBERS_MAX / 2, "a push has room for all ancestors");
@@ -239,8 +239,8 @@ static void conclude(const struct weft_cache_cluster *cluster, struct cache_broa
 	finish(broadcast, status, done);
 }
 
-/* Pushes again, or gives the receiver up. */
-static void retry(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast, size_t index)
+/* Pushes again, or gives the receiver up. False: the overlay has no room for the push. */
+static bool retry(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast, size_t index)
 {
 	struct broadcast_receiver *receiver = &broadcast->receivers[index];
 	enum weft_overlay_state state = weft__transfer_state(cluster, broadcast->ids[index]);
@@ -251,10 +251,14 @@ static void retry(struct weft_cache_cluster *cluster, struct cache_broadcast *br
 		receiver->status = -WEFT_ENOTSUP;
 	else if (state == WEFT_OVERLAY_LEFT || state == WEFT_OVERLAY_DEAD)
 		receiver->status = -WEFT_EUNREACHABLE;
-	else if (++receiver->unanswered > UNANSWERED_MAX)
+	else if (receiver->unanswered >= UNANSWERED_MAX)
 		receiver->status = -WEFT_ETIMEDOUT;
-	if (receiver->status == -WEFT_EAGAIN)
-		push(cluster, broadcast, index);
+	if (receiver->status != -WEFT_EAGAIN || state == WEFT_OVERLAY_LEFT || state == WEFT_OVERLAY_DEAD)
+		return true;
+	if (!push(cluster, broadcast, index))
+		return false;
+	receiver->unanswered++;
+	return true;
 }
 
 static void report_progress(const struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast)
@@ -283,10 +287,8 @@ static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *bro
 	for (size_t i = 0; i < broadcast->count; i++) {
 		struct broadcast_receiver *receiver = &broadcast->receivers[i];
 
-		if (receiver->status == -WEFT_EAGAIN && now_ns >= receiver->push_ns) {
+		if (receiver->status == -WEFT_EAGAIN && now_ns >= receiver->push_ns && retry(cluster, broadcast, i))
 			receiver->push_ns = now_ns + PUSH_INTERVAL_NS + broadcast->count * PUSH_INTERVAL_PER_HOST_NS;
-			retry(cluster, broadcast, i);
-		}
 		is_pending |= receiver->status == -WEFT_EAGAIN;
 	}
 	if (!is_pending)

@@ -37,9 +37,9 @@ static void step(struct weft_work_item *item, unsigned int events)
 	weft__search_step(cluster);
 	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
 	weft__fetch_step(cluster);
-	weft__serve_step(cluster);
-	weft__sharing_step(cluster);
 	weft__cache_broadcast_step(cluster);
+	weft__serve_step(cluster); /* after all who send: relayed fragments fill the overlay's window */
+	weft__sharing_step(cluster);
 	if (!weft_timer_is_set(&cluster->tick) &&
 	    (cluster->search_count || cluster->fetch_count || cluster->queued_count ||
 	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->retrievals) ||
@@ -147,6 +147,8 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 	note_member(member, cluster);
 	if (weft__transfer_is_running(member) && member->reason != WEFT_OVERLAY_RESTARTED)
 		return;
+	if (member->state != WEFT_OVERLAY_LEFT) /* one that leaves closes its links itself */
+		weft__peers_abort(cluster, member->id);
 	weft__peers_lost(cluster, member->id, -WEFT_EPEERRESET);
 	weft__search_member_lost(cluster, member->id);
 	if (member->reason == WEFT_OVERLAY_RESTARTED)

@@ -19,6 +19,7 @@ struct transfer_peer {
 	unsigned int worker_count, stripe;                            /* of the peer; the last that was used */
 	int error;       /* kept until the next step, which tells those who use the peer */
 	bool is_relayed; /* while the sender keeps trying */
+	bool is_dead;    /* its streams wait for the next step, which aborts their links */
 };
 
 static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
@@ -60,20 +61,23 @@ static void open_stream(const struct weft_overlay_member *member, void *user)
 				  peer->worker_count ? name : cluster->worker_name);
 }
 
-static void close_streams(struct transfer_peer *peer)
+static void close_streams(struct transfer_peer *peer, bool should_abort)
 {
 	for (unsigned int i = 0; i < WEFT_CACHE_DATA_WORKERS_MAX; i++) {
 		if (peer->streams[i])
-			weft__stream_close(peer->streams[i]);
+			weft__stream_close(peer->streams[i], should_abort);
 		peer->streams[i] = NULL;
 	}
 }
 
 static struct transfer_peer *find(const struct weft_cache_cluster *cluster, uint64_t member)
 {
-	WEFT_LIST_FOR_EACH(at, &cluster->peers)
-		if (WEFT_CONTAINER_OF(at, struct transfer_peer, link)->member == member)
-			return WEFT_CONTAINER_OF(at, struct transfer_peer, link);
+	WEFT_LIST_FOR_EACH(at, &cluster->peers) {
+		struct transfer_peer *peer = WEFT_CONTAINER_OF(at, struct transfer_peer, link);
+
+		if (peer->member == member && !peer->is_dead)
+			return peer;
+	}
 	return NULL;
 }
 
@@ -115,7 +119,7 @@ struct transfer_stream *weft__peers_stream(struct weft_cache_cluster *cluster, u
 	if (!peer || !(~full_stripes & ((UINT64_C(1) << count) - 1)))
 		return NULL;
 	if (peer->worker_count != peer_workers) /* it is new, or has restarted */
-		close_streams(peer);
+		close_streams(peer, false);
 	peer->worker_count = peer_workers;
 	do
 		peer->stripe = (peer->stripe + 1) % count;
@@ -138,7 +142,7 @@ bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member, const
 
 static void drop(struct transfer_peer *peer)
 {
-	close_streams(peer);
+	close_streams(peer, false);
 	weft_sender_close(&peer->sender);
 	weft_list_remove(&peer->link);
 	free(peer);
@@ -162,6 +166,16 @@ bool weft__peers_is_relayed(const struct weft_cache_cluster *cluster, uint64_t m
 	return peer && peer->is_relayed;
 }
 
+void weft__peers_abort(struct weft_cache_cluster *cluster, uint64_t member)
+{
+	struct transfer_peer *peer = find(cluster, member);
+
+	if (!peer)
+		return;
+	peer->is_dead = true;
+	weft_sender_close(&peer->sender);
+}
+
 void weft__peers_lost(struct weft_cache_cluster *cluster, uint64_t member, int why)
 {
 	struct transfer_peer *peer = find(cluster, member);
@@ -177,7 +191,10 @@ void weft__peers_step(struct weft_cache_cluster *cluster)
 	WEFT_LIST_FOR_EACH(at, &cluster->peers) {
 		struct transfer_peer *peer = WEFT_CONTAINER_OF(at, struct transfer_peer, link);
 
-		if (peer->error) {
+		if (peer->is_dead) {
+			close_streams(peer, true);
+			drop(peer);
+		} else if (peer->error) {
 			weft__relay_probe(cluster, peer->member);
 			weft__peers_lost(cluster, peer->member, peer->error);
 		} else if (weft_worker_now(cluster->worker) > peer->used_ns + UNUSED_NS && !cluster->fetch_count &&

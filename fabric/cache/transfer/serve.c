@@ -23,6 +23,7 @@ struct piece_request {
 	uint32_t uid, piece;
 	unsigned int peer_workers, stripe;
 	uint64_t keepalive_ns, expected_until_ns;
+	uint64_t stall_ns; /* when its stream counts as stalled, unless that completes a piece */
 	unsigned int flags;
 	uint64_t ancestors[SCHEDULER_ANCESTORS_MAX]; /* to redirect it to */
 	unsigned int ancestor_count;
@@ -111,6 +112,15 @@ static unsigned int worker_of(const struct piece_request *request)
 	return request->stripe % request->cluster->data_worker_count;
 }
 
+static void note_progress(const struct piece_request *sent)
+{
+	uint64_t now_ns = weft_worker_now(sent->cluster->worker);
+
+	WEFT_LIST_FOR_EACH(at, &sent->cluster->sending)
+		if (REQUEST_OF(at)->member == sent->member && REQUEST_OF(at)->stripe == sent->stripe)
+			REQUEST_OF(at)->stall_ns = now_ns + SCHEDULER_STALL_NS;
+}
+
 static void on_sent(struct piece_send *send, int status)
 {
 	struct piece_request *request = WEFT_CONTAINER_OF(send, struct piece_request, send);
@@ -118,6 +128,7 @@ static void on_sent(struct piece_send *send, int status)
 
 	weft__holder_stats(cluster->holder)->transfer_copied_bytes += send->is_copied ? request->chunk_bytes : 0;
 	if (status == 0) {
+		note_progress(request);
 		weft__holder_stats(cluster->holder)->served_bytes += request->chunk_bytes;
 		weft__holder_transfer_stats(cluster->holder)->data_workers[worker_of(request)].sent_bytes +=
 			request->chunk_bytes;
@@ -130,13 +141,18 @@ static void on_sent(struct piece_send *send, int status)
 	weft__transfer_wake(cluster);
 }
 
+static bool is_at_limit(const struct weft_cache_cluster *cluster)
+{
+	return cluster->sending_count >= SENDING_PER_WORKER * cluster->data_worker_count;
+}
+
 /* A stripe gets a piece whenever it has finished one, so a faster one carries more. */
 static uint64_t full_stripes(const struct weft_cache_cluster *cluster, uint64_t member)
 {
 	unsigned int counts[WEFT_CACHE_DATA_WORKERS_MAX] = {0};
 	uint64_t full = 0;
 
-	if (cluster->sending_count >= SENDING_PER_WORKER * cluster->data_worker_count)
+	if (is_at_limit(cluster))
 		return UINT64_MAX;
 	WEFT_LIST_FOR_EACH(at, &cluster->sending)
 		if (REQUEST_OF(at)->member == member && ++counts[REQUEST_OF(at)->stripe] == SCHEDULER_SOURCE_WINDOW)
@@ -226,9 +242,22 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 	return send_piece(request, request->blob);
 }
 
+/* Whether its stream has stalled or, while it is queued, all streams that it could be waiting for. */
+static bool is_stalled(const struct piece_request *request, uint64_t now_ns)
+{
+	uint64_t stall_ns = request->stall_ns;
+
+	if (!stall_ns && !request->is_relayed)
+		WEFT_LIST_FOR_EACH(at, &request->cluster->sending)
+			if (REQUEST_OF(at)->member == request->member || is_at_limit(request->cluster))
+				stall_ns = MAX(stall_ns, REQUEST_OF(at)->stall_ns);
+	return stall_ns && now_ns >= stall_ns;
+}
+
+/* Silence makes the requester turn to another source. */
 static void keep_alive(struct piece_request *request, uint64_t now_ns)
 {
-	if (now_ns >= request->keepalive_ns && reply(request, -WEFT_EAGAIN))
+	if (now_ns >= request->keepalive_ns && (is_stalled(request, now_ns) || reply(request, -WEFT_EAGAIN)))
 		request->keepalive_ns = now_ns + KEEPALIVE_NS;
 }
 
@@ -245,10 +274,25 @@ static void redirect(struct piece_request *request)
 		dequeue(request);
 }
 
+static void send_due_replies(struct weft_cache_cluster *cluster, uint64_t now_ns)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->sending) /* the data worker may still be connecting */
+		keep_alive(REQUEST_OF(at), now_ns);
+	WEFT_LIST_FOR_EACH(at, &cluster->queued) {
+		struct piece_request *request = REQUEST_OF(at);
+
+		if (!request->refusal)
+			keep_alive(request, now_ns);
+		else if (reply(request, request->refusal))
+			dequeue(request);
+	}
+}
+
 void weft__serve_step(struct weft_cache_cluster *cluster)
 {
 	uint64_t now_ns = weft_worker_now(cluster->worker);
 
+	send_due_replies(cluster, now_ns); /* first: relayed fragments fill the overlay's window */
 	WEFT_LIST_FOR_EACH(at, &cluster->queued) {
 		struct piece_request *request = REQUEST_OF(at);
 		int rc;
@@ -264,6 +308,7 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			weft__holder_transfer_stats(cluster->holder)->relayed_bytes += request->chunk_bytes;
 			dequeue(request);
 		} else if (rc == 0) {
+			request->stall_ns = now_ns + SCHEDULER_STALL_NS;
 			weft_list_remove(at);
 			weft_list_push_back(&cluster->sending, at);
 			cluster->queued_count--;
@@ -272,12 +317,8 @@ void weft__serve_step(struct weft_cache_cluster *cluster)
 			request->refusal = rc;
 			if (reply(request, rc))
 				dequeue(request);
-		} else {
-			keep_alive(request, now_ns);
 		}
 	}
-	WEFT_LIST_FOR_EACH(at, &cluster->sending) /* the data worker may still be connecting */
-		keep_alive(REQUEST_OF(at), now_ns);
 }
 
 bool weft__serve_has_request(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id)

@@ -8,6 +8,7 @@ struct transfer_stream {
 	struct weft_worker *worker, *mesh_worker;
 	struct weft_channel *channel;
 	struct weft_work_item close;
+	bool should_abort;
 	/* The data worker's */
 	struct weft_sender *sender;
 	struct weft_list queue;
@@ -141,6 +142,8 @@ static void run_close(struct weft_work_item *item, unsigned int events)
 	struct transfer_stream *stream = WEFT_CONTAINER_OF(item, struct transfer_stream, close);
 
 	(void)events;
+	if (stream->should_abort && stream->sender)
+		weft_sender_abort_peer(stream->sender);
 	disconnect(stream, -WEFT_ECLOSED);
 	free(stream);
 }
@@ -194,7 +197,8 @@ void weft__stream_send(struct transfer_stream *stream, struct piece_send *send)
 	submit(stream, &send->item);
 }
 
-void weft__stream_close(struct transfer_stream *stream)
+void weft__stream_close(struct transfer_stream *stream, bool should_abort)
 {
+	stream->should_abort = should_abort;
 	submit(stream, &stream->close);
 }

@@ -35,8 +35,11 @@ struct transfer_stream *weft__stream_open(struct weft_cache_cluster *cluster, st
 					  const struct weft_overlay_member *member, const char *remote_worker);
 /* Keeps send until its done. */
 void weft__stream_send(struct transfer_stream *stream, struct piece_send *send);
-/* Pieces that are left end with an error. */
-void weft__stream_close(struct transfer_stream *stream);
+/*
+ * Pieces that are left end with an error. Over verbs, a lent one ends only when the peer has read it or the link has ended:
+ * should_abort ends the link, and must not be set inside a link's callback.
+ */
+void weft__stream_close(struct transfer_stream *stream, bool should_abort);
 /* For weft__transfer_call on its data worker: frees a piece_send from malloc, now or when it ends, instead of its done. */
 int weft__stream_abandon(void *send);
 

@@ -154,6 +154,8 @@ bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member,
 /* That member takes requests through the overlay: they go there until a direct link works again. */
 void weft__peers_use_relay(struct weft_cache_cluster *cluster, uint64_t member);
 bool weft__peers_is_relayed(const struct weft_cache_cluster *cluster, uint64_t member);
+/* The member's process is dead or replaced. The next step ends its data links, and with them the loans that it has not read. */
+void weft__peers_abort(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__peers_lost(struct weft_cache_cluster *cluster, uint64_t member, int why);
 void weft__peers_step(struct weft_cache_cluster *cluster);
 void weft__peers_close(struct weft_cache_cluster *cluster);
