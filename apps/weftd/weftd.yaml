@@ -3,7 +3,7 @@
 cluster: weft
 data_dir: /var/lib/weft
 
-# A worker moves the packets of this network, for the machine's processes and for the member itself.
+# Data workers move the packets of this network, for the machine's processes and for the member itself.
 share: udp:10.0.0.1:7000
 # The same file on every machine, made by `weft pki key`, and readable only by weftd's user.
 key_file: /etc/weft/cluster.key
@@ -19,8 +19,10 @@ discovery:
   - static udp:10.0.0.1:7000 udp:10.0.0.2:7000 udp:10.0.0.3:7000
 
 # It serves its own user: `sudo -u weft weft status`. Others, root too, must stand here, and set
-# WEFT_ALLOWED_UIDS=$(id -u weft) themselves. That does not go with runtime_dir.
+# WEFT_ALLOWED_UIDS=$(id -u weft) themselves.
 # allowed_uids: [0, 1000]
+# For containers, which mount it. All programs then set WEFT_RUNTIME_DIR instead of WEFT_ALLOWED_UIDS.
+# runtime_dir: /run/weft
 # What those users may read and write; without rules, everything.
 # rules: /etc/weft/rules.yaml
 
@@ -48,6 +50,7 @@ discovery:
 
 # With cores set aside; `weftd --dry-run` shows what is chosen otherwise.
 # control_cores: 1
+# data_workers: 4
 # worker_cores: 2-7
 # worker_idle: spin
 # devices: eth0

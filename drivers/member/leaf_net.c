@@ -172,6 +172,8 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		return weft_set_error(WEFT_EEXIST, "member: port %u of this net is open already", opts->index);
 	if (opts->index == 0)
 		net->door_taken = true;
+	else if (opts->queue && weft__direct_port_fits(net, opts->queue))
+		rc = weft__direct_port_open(net, opts, &port);
 	else
 		rc = weft__leaf_port_make(net, opts, &port);
 	if (rc < 0)
@@ -187,6 +189,8 @@ static void port_close(struct weft_net_port **out)
 
 	if (port == port->net->door)
 		port->net->door_taken = false;
+	else if (port->queue)
+		weft__direct_port_close(port);
 	else
 		weft__leaf_port_free(port);
 	*out = NULL;
@@ -196,7 +200,8 @@ static void port_arm(struct weft_net_port *base, bool on)
 {
 	struct weft_port *shm = leaf_port_of(base)->shm;
 
-	shm->driver->arm(shm, on);
+	if (shm) /* a direct port is armed with its queue */
+		shm->driver->arm(shm, on);
 }
 
 static void port_describe(struct weft_net_port *base, struct weft_net_stats *out)
@@ -205,14 +210,16 @@ static void port_describe(struct weft_net_port *base, struct weft_net_stats *out
 	struct weft_driver_stats line;
 
 	weft__counters_read(&port->stats, out, sizeof *out);
+	if (!port->shm)
+		return;
 	port->shm->driver->describe(port->shm, &line);
 	out->wakes = line.wakes;
 }
 
-/* "" is what the member has. */
+/* "" and "@NAME" are what the member has. */
 static int address_read(const char *text, struct weft_net_address *out)
 {
-	if (*text)
+	if (*text && *text != '@')
 		return weft__ip_address_read(text, out);
 	memset(out, 0, sizeof *out);
 	return 0;
@@ -246,9 +253,14 @@ const struct weft_net_driver weft__member_driver = {
 	.route_close = weft__leaf_route_close,
 	.arm = port_arm,
 	.describe = port_describe,
-	.copies = "each packet into shared memory and out of it, besides what the member's network copies",
+	.copies =
+		"each packet out of shared memory, and into it unless encryption does that, besides what the member's network copies",
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,
 	.relay_delay_ns = relay_delay_ns,
+	.reserve = weft__leaf_reserve,
+	.commit = weft__leaf_commit,
+	.region_open = weft__direct_region_open,
+	.region_close = weft__direct_region_close,
 };

@@ -25,6 +25,13 @@ static void connect_refused(struct weft_work_item *item, unsigned int error)
 				  weft_error_text(-(int)error));
 }
 
+/* Whether the link accepts no other local user than selector.uid, which by default is root: see is_peer_of. */
+static bool is_for_one_user(const struct weft__link *link)
+{
+	return link->selector.has_uid ||
+	       (link->context->node->opts.members_only && (!link->selector.id || *link->selector.address_key));
+}
+
 static bool may_be_local(const struct weft__link *link)
 {
 	const struct weft__node_core *node = link->context->node;
@@ -33,6 +40,31 @@ static bool may_be_local(const struct weft__link *link)
 		return link->selector.id; /* which tells it from a local node with its name */
 	return !node->opts.peers_elsewhere ||
 	       weft__address_table_candidates(&node->addresses, link->peer_node).count == 1;
+}
+
+/* By how many places the worker rotates a peer's addresses. */
+static unsigned int rotation(const struct weft__link *link, unsigned int address_count)
+{
+	return link->context->first_address < address_count ? link->context->first_address : 0;
+}
+
+struct weft__candidates weft__link_candidates(const struct weft__link *link)
+{
+	struct weft__candidates all = weft__address_table_candidates(&link->context->node->addresses,
+								     weft__link_address_key(link));
+	unsigned int count = all.count - 1, by = rotation(link, count), bits = all.connections >> 1;
+
+	all.connections = ((bits >> by | bits << (count - by)) & ((1u << count) - 1)) << 1;
+	return all;
+}
+
+bool weft__link_address(const struct weft__link *link, unsigned int candidate, struct weft__address *out)
+{
+	unsigned int count = weft__link_candidates(link).count - 1;
+
+	return candidate <= count &&
+	       weft__address_table_get(&link->context->node->addresses, weft__link_address_key(link),
+				       (candidate - 1 + rotation(link, count)) % count, out);
 }
 
 static int connect_by(struct weft__link *link, unsigned int candidate, const struct weft_hello *hello)
@@ -45,8 +77,7 @@ static int connect_by(struct weft__link *link, unsigned int candidate, const str
 
 	if (!candidate && !may_be_local(link))
 		return -WEFT_ECONNREFUSED;
-	if (candidate &&
-	    !weft__address_table_get(&node->addresses, weft__link_address_key(link), candidate - 1, &address))
+	if (candidate && !weft__link_address(link, candidate, &address))
 		return -WEFT_EUNREACHABLE; /* forgotten since the worker looked */
 	if (!link->context->ports[address.rail])
 		return -WEFT_EAGAIN; /* the rail is being added */
@@ -55,6 +86,9 @@ static int connect_by(struct weft__link *link, unsigned int candidate, const str
 		return rc;
 	if (node->rails[address.rail].datagrams) { /* several nodes may be at an address */
 		snprintf(named, sizeof named, "%s/%s", to, link->peer_node);
+		to = named;
+	} else if (!candidate && is_for_one_user(link) && strcmp(node->rails[0].driver->name, "shm") == 0) {
+		snprintf(named, sizeof named, "%u/%s", link->selector.uid, to);
 		to = named;
 	}
 	return node->rails[address.rail].driver->connect(link->context->ports[address.rail], to, hello, link);
@@ -192,10 +226,7 @@ static bool try_next_candidate(struct weft__link *link, int error)
 	link->connect.ip.index = link->connect.ip.has_next ? link->connect.ip.index + 1 : 0;
 	if (!link->connect.ip.has_next)
 		link->connect.candidate++;
-	if (link->connect.candidate <
-		    weft__address_table_candidates(&link->context->node->addresses, weft__link_address_key(link))
-			    .count &&
-	    weft__link_connect(link) == 0)
+	if (link->connect.candidate < weft__link_candidates(link).count && weft__link_connect(link) == 0)
 		return true;
 	link->connect.candidate = 0;
 	return false;

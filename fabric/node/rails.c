@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/local_socket.h>
 
 /* ---- one rail ---- */
 
@@ -111,6 +112,8 @@ static int open_own(struct weft_node *node, const struct weft_node_opts *opts)
 {
 	const char *name = weft__option_or_environment(opts ? opts->driver : NULL, "WEFT_DRIVER");
 	struct weft__rail *rail = &node->core.rails[0];
+	const char *dir = weft__option_or_environment(node->core.opts.runtime_dir, "WEFT_RUNTIME_DIR");
+	struct weft__local_user_dir user_dir;
 	size_t len = strlen(node->core.name);
 	int rc;
 
@@ -118,8 +121,11 @@ static int open_own(struct weft_node *node, const struct weft_node_opts *opts)
 	if (!rail->driver)
 		return -WEFT_ENODEV;
 	node->core.rail_count = 1;
-	rc = rail_open(rail, node, opts, NULL);
-	if (rc != -WEFT_EADDRINUSE || (opts && opts->name))
+	if (opts && opts->name)
+		return rail_open(rail, node, opts, NULL);
+	/* Other users' sockets are in other subdirectories, where a name that is taken would go unnoticed. */
+	rc = weft__local_find_user_dir(dir, &user_dir) ? -WEFT_EADDRINUSE : rail_open(rail, node, opts, NULL);
+	if (rc != -WEFT_EADDRINUSE)
 		return rc;
 	/* Processes in different PID namespaces have the same default name. */
 	snprintf(node->core.name + len, sizeof node->core.name - len, "-%06x",
@@ -176,8 +182,8 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 		rc = weft__network_find(opening->node, name, &network);
 	if (rc < 0)
 		return rc;
-	/* Where each address has a card of its own a node may have several. */
-	if (!network.driver->near && rail_of(opening->node, &network))
+	/* Where each address has a card of its own a node may have several, as it may of the host's shared networks. */
+	if (!network.driver->near && *address != '@' && rail_of(opening->node, &network))
 		return weft_set_error(WEFT_EINVAL, "listen: %s is named twice, a node has one address on each network",
 				      name);
 	rc = weft__host_resolve_own(network.net, address, numeric);
@@ -304,6 +310,16 @@ int weft__rail_network(const struct weft__opening *opening, const char *name, st
 				      node->core.name, name);
 	*out = (struct weft__network){found->driver, found->net, found->driver->name, found->datagrams};
 	return 0;
+}
+
+unsigned int weft__rail_nth_shared(const struct weft_node *node, unsigned int first, unsigned int n)
+{
+	const struct weft__rail *rails = node->core.rails;
+
+	for (unsigned int i = first; rails[first].net->caps & WEFT_NET_SINGLE && i < node->core.rail_count; i++)
+		if (rails[i].driver == rails[first].driver && n-- == 0)
+			return i;
+	return first;
 }
 
 int weft__rail_to(const struct weft__opening *opening, const struct weft__network *network, const char *address)

@@ -8,7 +8,7 @@
 #ifndef CACHE_HOLDER_REMOTE_H
 #define CACHE_HOLDER_REMOTE_H
 
-#include "common/id.h"
+#include "common/protocol.h"
 
 #include <weft/cache_holder.h>
 
@@ -50,6 +50,7 @@ void weft__holder_joined(struct weft_cache_holder *holder);
 struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder);
 /* For adding to served_bytes and transfer_copied_bytes. The holder counts the rest. */
 struct weft_cache_stats *weft__holder_stats(struct weft_cache_holder *holder);
+struct cache_transfer_stats *weft__holder_transfer_stats(struct weft_cache_holder *holder);
 
 #define REMOTE_WAIT_BYTES 512
 
@@ -128,7 +129,7 @@ void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
 void weft__partial_find_base(struct cache_partial *partial, uint32_t uid);
 /* Such a chunk need not be written: verifying it copies it from the base. */
 bool weft__partial_is_in_base(const struct cache_partial *partial, uint64_t index);
-/* Hashes a written chunk on a background thread; verified follows. */
+/* Hashes a written chunk in the thread pool; verified follows. */
 void weft__partial_verify(struct cache_partial *partial, uint64_t index);
 bool weft__partial_has(const struct cache_partial *partial, uint64_t index);
 /* For serving valid chunks. Its data is set from ready on, and stays valid until close, also after complete. Borrowed. */
