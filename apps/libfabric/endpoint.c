@@ -273,6 +273,7 @@ int wfi_ep_open(struct fid_domain *domain, struct fi_info *info, struct fid_ep *
 	}
 	weft_list_init(&ep->backlog);
 	weft_list_init(&ep->copies);
+	weft_list_init(&ep->region_waiters);
 	weft_list_init(&ep->paused);
 	weft_list_init(&ep->free_ops);
 	wfi_ompi_configure(ep);

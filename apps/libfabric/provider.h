@@ -235,6 +235,7 @@ struct wfi_ep {
 	struct weft_list posted[2], unexpected[2]; /* [1]: tagged */
 	struct weft_list backlog;                  /* peers with something queued */
 	struct weft_list copies;                   /* receives and reads that copy from their peer's memory */
+	struct weft_list region_waiters;           /* ended receives whose regions another one is placed into */
 	struct weft_list paused;                   /* peers that were told to pause */
 	size_t unexpected_bytes;
 	size_t unpolled_bytes; /* sent eagerly since the last poll */

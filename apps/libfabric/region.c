@@ -31,7 +31,7 @@ static bool begin(struct wfi_peer *peer, struct wfi_op *op, unsigned int flags)
 
 void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op)
 {
-	(void)begin(peer, op, WEFT_REGION_RECEIVE);
+	op->direct.receives = begin(peer, op, WEFT_REGION_RECEIVE);
 }
 
 void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr)
@@ -110,12 +110,42 @@ int wfi_region_send(struct wfi_op *op)
 	return rc;
 }
 
+/* The driver places a chunk by whichever region contains it, so one may be in use for another receive into the same memory. */
+static bool is_placed_into(const struct wfi_op *op)
+{
+	const struct wfi_ep *ep = op->peer->ep;
+	uintptr_t begin = (uintptr_t)op->iov->iov_base, end = begin + op->iov->iov_len;
+
+	for (size_t i = 0; op->direct.receives && i < ep->op_count; i++) {
+		const struct wfi_op *other = wfi_op_at(ep, i);
+
+		for (unsigned int part = 0; other->placing && part < other->iov_count; part++)
+			if ((uintptr_t)other->iov[part].iov_base < end &&
+			    (uintptr_t)other->iov[part].iov_base + other->iov[part].iov_len > begin)
+				return true;
+	}
+	return false;
+}
+
+void wfi_region_on_placed(struct wfi_ep *ep)
+{
+	struct weft_list *at = ep->region_waiters.next;
+
+	while (at != &ep->region_waiters) {
+		struct wfi_op *op = wfi_op_of(at);
+
+		at = at->next;
+		if (!is_placed_into(op))
+			wfi_op_finish(ep, op, op->error);
+	}
+}
+
 bool wfi_region_end(struct wfi_op *op, int error)
 {
 	if (op->direct.unsent)
 		weft_loan_release(op->direct.unsent);
 	op->direct.unsent = NULL;
-	if (!op->direct.loan_count) {
+	if (!op->direct.loan_count && !is_placed_into(op)) {
 		(void)weft_region_close(&op->direct.region); /* only loans can prevent that */
 		if (op->direct.is_revoked)
 			wfi_wake(op->peer->ep->domain);
@@ -126,5 +156,7 @@ bool wfi_region_end(struct wfi_op *op, int error)
 	op->error = error;
 	op->waiting = false;
 	weft_list_remove(&op->link);
+	if (op->direct.receives)
+		weft_list_push_back(&op->peer->ep->region_waiters, &op->link);
 	return false;
 }

@@ -7,6 +7,7 @@
 
 #include <weft/send.h>
 
+struct wfi_ep;
 struct wfi_mr;
 struct wfi_op;
 struct wfi_peer;
@@ -16,6 +17,7 @@ struct wfi_direct {
 	struct weft_region *region; /* its buffer; NULL: it is copied */
 	struct weft_loan *unsent;   /* the next chunk, which waits for credit */
 	struct wfi_mr *mr;          /* that a response reads */
+	bool receives;              /* region is for receiving */
 	bool is_revoked;            /* mr is being closed */
 	unsigned int loan_count;    /* chunks that weft may still read */
 	bool has_ended;             /* and waits only for those */
@@ -29,7 +31,9 @@ void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_
 void wfi_region_revoke(struct wfi_mr *mr);
 /* Sends the next chunk of an operation that has a region and is not revoked. Errors are weft's. */
 int wfi_region_send(struct wfi_op *op);
-/* Unregisters the buffer. False: it is still being read, and wfi_op_finish will be called again with this error. */
+/* A chunk has been placed: finishes the receives that only kept their regions open for it. */
+void wfi_region_on_placed(struct wfi_ep *ep);
+/* Unregisters the buffer. False: it is still in use, and wfi_op_finish will be called again with this error. */
 bool wfi_region_end(struct wfi_op *op, int error);
 
 #endif

@@ -417,6 +417,7 @@ static void on_placed(struct weft_op *handle, int status, const struct weft_rece
 
 	(void)handle;
 	op->placing--;
+	wfi_region_on_placed(op->peer->ep);
 	/* The peer may have closed meanwhile, which does no harm if all its chunks have arrived. */
 	if (status < 0 || (!count_data(op, received->len_bytes) && op->error))
 		wfi_op_finish(op->peer->ep, op, op->error ?: wfi_error_of(status));
