@@ -21,6 +21,7 @@
 #define FILLERS_MAX (4 * DPDK_HOLDS) /* where so many did not help, more do not */
 #define FILLER_BYTES 60u
 #define CLOSE_BURSTS 200u
+#define EXTERNAL_CLOSE_BURSTS 10000u /* about 1 s, with the timer's slack */
 
 static struct dpdk_hold *hold_at(struct dpdk_holds *holds, unsigned int i)
 {
@@ -228,6 +229,15 @@ int weft__dpdk_attach_open(struct dpdk_port *port, const struct weft_net_port_op
 	return 0;
 }
 
+/* The application may reuse such memory as soon as it is put. */
+static bool holds_external(struct dpdk_holds *holds)
+{
+	for (unsigned int i = 0; i < holds->count; i++)
+		if (hold_at(holds, i)->buf && !hold_at(holds, i)->buf->pool)
+			return true;
+	return false;
+}
+
 /* What a device that hangs still has afterwards lies in a pool that ends with the port, and in segments that outlive the net. */
 void weft__dpdk_attach_close(struct dpdk_port *port)
 {
@@ -235,7 +245,9 @@ void weft__dpdk_attach_close(struct dpdk_port *port)
 
 	if (!port->holds)
 		return;
-	for (unsigned int i = 0; i < CLOSE_BURSTS && collect(port->holds); i++) {
+	for (unsigned int i = 0; i < EXTERNAL_CLOSE_BURSTS && collect(port->holds); i++) {
+		if (i >= CLOSE_BURSTS && !holds_external(port->holds))
+			break;
 		fill(port);
 		nanosleep(&pause, NULL);
 	}

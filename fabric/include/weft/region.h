@@ -53,7 +53,8 @@ typedef void weft_loan_done_fn(void *user);
  * Makes a loan of len_bytes of the application's own memory, which may be read-only. region is the one for sending that it lies in,
  * or NULL. Gives; the loan is shared, sliced, sent and released like any other. Keeps the memory, which must stay mapped and
  * unchanged until done is called: when the last hold has ended, and no NIC, retransmit or failover can read it any more. That says
- * nothing about delivery.
+ * nothing about delivery. The one exception is a DPDK NIC that has stopped transmitting: a worker that closes waits about 1 s for
+ * it and then calls done, so the NIC may still read the memory if it resumes.
  *
  * done may be NULL. It is called once, from the worker's turn, or at the latest while the worker is detached or its node closes;
  * never if this call fails. A peer on this host gets one counted copy. -WEFT_EINVAL, -WEFT_EMSGSIZE beyond 1 GiB, -WEFT_EAGAIN
