@@ -80,6 +80,7 @@ void weft__loan_free(struct weft_loan *loan)
 		if (loan->from->state == WEFT__LINK_UP)
 			loan->from->path->port->release(loan->from->path, loan->loan_id);
 		links->table.reap_due |= loan->from->state == WEFT__LINK_DOWN;
+		loan->from = NULL; /* for those who search the table */
 	}
 	weft_list_push_front(&weft__channels(context)->loans.free, &loan->link);
 	links->promises.free_loans++;

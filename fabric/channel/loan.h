@@ -51,6 +51,11 @@ void weft__loans_forget_lane(struct weft__context *context, const struct weft__r
 struct weft_buf *weft__loan_lendable(struct weft_loan *loan, const struct weft_path *path);
 /* Ends that reference. If it is the last, the operation is free at once, so that a caller who retries cannot use them all up. */
 void weft__loan_unlend(struct weft_buf *buf);
+/*
+ * While external buffers exist, makes loans that came over an ended network link hold their receive buffers themselves. Its path can
+ * then be disconnected, which releases what it was sending, and frees no bytes that another path still sends.
+ */
+void weft__loans_leave_ended_links(struct weft__context *context);
 /* Runs the completions of all application memory, once the worker's ports are closed. */
 void weft__loans_complete(struct weft__context *context);
 

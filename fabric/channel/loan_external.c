@@ -3,6 +3,7 @@
  * Loans over memory that is not a pool buffer of their own: the application's, or a part of another loan. An operation holds the
  * buffer's descriptor, and finishes when the last driver or replay buffer has dropped its reference.
  */
+#include "channel/channels.h"
 #include "channel/loan.h"
 #include "context/op.h"
 #include "context/region.h"
@@ -35,6 +36,7 @@ static void give_back(struct weft_op *op)
 
 static void end(struct weft_op *op)
 {
+	op->context->ops.external_count--;
 	if (op->as.external.parent)
 		weft_loan_release(op->as.external.parent);
 	give_back(op);
@@ -46,6 +48,7 @@ static struct weft_op *external_new(struct weft__context *context, const void *d
 
 	if (!op)
 		return NULL;
+	context->ops.external_count++;
 	op->end = end;
 	weft__external_buf_init(&op->as.external.buf, data, len_bytes, release);
 	op->as.external.parent = NULL;
@@ -65,6 +68,7 @@ static struct weft_buf *part_of(struct weft_loan *loan, size_t offset_bytes, siz
 	WEFT_DASSERT(loan->holds > 0 && offset_bytes + len_bytes <= loan->len_bytes);
 	loan->holds++;
 	op->as.external.parent = loan;
+	op->as.external.buf.is_borrowed = loan->from || (loan->buf && weft__buf_is_borrowed(loan->buf));
 	buf = &op->as.external.buf.buf;
 	if (loan->buf) {
 		buf->segment_id = loan->buf->segment_id;
@@ -165,6 +169,24 @@ int weft_loan_wrap(struct weft_worker *worker, struct weft_region *region, const
 	}
 	*out = loan_of(context, &op->as.external.buf.buf);
 	return 0;
+}
+
+void weft__loans_leave_ended_links(struct weft__context *context)
+{
+	for (unsigned int i = 0; context->ops.external_count && i < WEFT__LOANS; i++) {
+		struct weft_loan *loan = &weft__channels(context)->loans.table[i];
+		struct weft__link *link = loan->from;
+
+		if (!link || link->state != WEFT__LINK_DOWN)
+			continue;
+		loan->buf = weft__pool_buf_at(context->pool, loan->data);
+		if (!loan->buf) /* it lies in a local peer's memory */
+			continue;
+		weft_buf_ref(loan->buf);
+		loan->from = NULL;
+		link->users.kept_loans--;
+		link->users.kept_bytes -= loan->len_bytes;
+	}
 }
 
 void weft__loans_complete(struct weft__context *context)

@@ -83,7 +83,7 @@ static inline int send_by(struct weft_sender *sender, struct weft_loan *loan, st
 	return rc;
 }
 
-/* A loan that is borrowed, empty or outside the arena. */
+/* A loan that is borrowed, empty, a slice, or the application's memory. */
 static __attribute__((noinline)) int send_other(struct weft_sender *sender, struct weft_loan *loan,
 						const struct weft_send_opts *how)
 {
@@ -118,7 +118,7 @@ int weft_send_loan(struct weft_sender *sender, struct weft_loan *loan, const str
 		weft_loan_release(loan);
 		return -WEFT_EINVAL;
 	}
-	if (WEFT_UNLIKELY(!loan->buf || !loan->len_bytes || loan->buf->segment_id >= WEFT_BUF_FIRST_REGION))
+	if (WEFT_UNLIKELY(!loan->buf || !loan->len_bytes || !loan->buf->pool))
 		return send_other(sender, loan, how);
 	return send_by(sender, loan, loan->buf, how);
 }

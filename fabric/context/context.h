@@ -16,9 +16,10 @@
 
 /* op.c: pending operations. */
 struct weft__op_table {
-	struct weft_list finished; /* their callbacks are due */
-	unsigned int lent_count;   /* buffers lent to a driver that an operation waits for */
-	unsigned int free_count;   /* those in free, and those at the end of the table that were never used */
+	struct weft_list finished;   /* their callbacks are due */
+	unsigned int lent_count;     /* buffers lent to a driver that an operation waits for */
+	unsigned int external_count; /* of kind WEFT__OP_EXTERNAL, until they have ended */
+	unsigned int free_count;     /* those in free, and those at the end of the table that were never used */
 	struct weft_list free;
 	struct weft_op *table;
 };

@@ -4,6 +4,7 @@
  * the runner, which is running.
  */
 #include "channel/endpoint.h"
+#include "channel/loan.h"
 #include "context/memory.h"
 #include "node/node_private.h"
 #include "node/worker.h"
@@ -34,13 +35,27 @@ static int open_context(void *argument)
 	return weft__context_open(attach->node, attach->name, attach->numa, &opts, attach->opts, &attach->context);
 }
 
+static void take_workers(struct attach *attach)
+{
+	weft_worker_take(attach->context->worker); /* its thread waits for us */
+	if (attach->within)
+		weft_worker_take(attach->within);
+}
+
+static int close_ports(void *argument)
+{
+	struct attach *attach = argument;
+
+	take_workers(attach);
+	weft__context_close_ports(attach->context);
+	return 0;
+}
+
 static int close_context(void *argument)
 {
 	struct attach *attach = argument;
 
-	weft_worker_take(attach->context->worker); /* its thread waits for us */
-	if (attach->within)
-		weft_worker_take(attach->within);
+	take_workers(attach);
 	weft__context_close(&attach->context);
 	return 0;
 }
@@ -195,7 +210,12 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 		}
 	node->leaving |= leaving; /* until channels know it no more */
 	pthread_mutex_unlock(&node->core.lock);
-	weft__context_end(attach.context); /* here, since callbacks are the owner's */
+	weft__context_end(attach.context);        /* here, since callbacks are the owner's */
+	if (attach.context->ops.external_count) { /* so are the completions of loans, which wait for the ports */
+		call_runner(&attach, close_ports);
+		weft_worker_take(attach.context->worker);
+		weft__loans_complete(attach.context);
+	}
 	call_runner(&attach, close_context);
 	pthread_mutex_lock(&node->core.lock);
 	node->leaving &= ~leaving;

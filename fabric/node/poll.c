@@ -2,6 +2,7 @@
 /*
  * The fabric's share of a turn: it polls the ports, handles their frames, runs the callbacks that are due, and sends what is due.
  */
+#include "channel/loan.h"
 #include "channel/placing.h"
 #include "channel/receive.h"
 #include "channel/sender.h"
@@ -61,8 +62,10 @@ static __attribute__((noinline)) unsigned int poll_seldom(struct weft__context *
 		count += weft__senders_run_events(context, CALLBACKS_A_TURN);
 	if (weft__channels(context)->endpoints.is_due)
 		count += weft__endpoints_run(context, CALLBACKS_A_TURN);
-	if (weft__links(context)->table.reap_due)
+	if (weft__links(context)->table.reap_due) {
+		weft__loans_leave_ended_links(context);
 		weft__links_reap(context);
+	}
 	if (weft__links(context)->promises.feed_left)
 		count += weft__promises_feed(context);
 	return count;

@@ -120,7 +120,7 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	return 0;
 }
 
-void weft__context_end(struct weft__context *context)
+static void end_all(struct weft__context *context)
 {
 	weft__context_stop_accepting(context);
 	weft__context_drain(context); /* the items hold references */
@@ -128,7 +128,29 @@ void weft__context_end(struct weft__context *context)
 		weft__endpoint_drop(WEFT_CONTAINER_OF(weft__channels(context)->endpoints.all.next,
 						      struct weft__endpoint, in_context));
 	weft__links_end(context);
+}
+
+void weft__context_end(struct weft__context *context)
+{
+	end_all(context);
 	weft__ops_run_finished(context, WEFT__OPS);
+}
+
+void weft__context_close_ports(struct weft__context *context)
+{
+	struct weft__worker *worker = weft__worker_of(context);
+
+	if (worker->are_ports_closed)
+		return;
+	worker->are_ports_closed = true;
+	end_all(context); /* the runner may have posted more */
+	weft__context_metrics_close(context);
+	if (worker->poller.poll)
+		weft_worker_remove_poller(context->worker, &worker->poller);
+	weft__loans_leave_ended_links(context);
+	for (unsigned int i = WEFT__RAILS_MAX; i-- > 0;)
+		if (context->ports[i])
+			context->ports[i]->driver->port_close(&context->ports[i]);
 }
 
 void weft__context_close(struct weft__context **context_ptr)
@@ -137,12 +159,7 @@ void weft__context_close(struct weft__context **context_ptr)
 	struct weft__worker *worker = weft__worker_of(context);
 
 	weft__context_end(context);
-	weft__context_metrics_close(context);
-	if (worker->poller.poll)
-		weft_worker_remove_poller(context->worker, &worker->poller);
-	for (unsigned int i = WEFT__RAILS_MAX; i-- > 0;)
-		if (context->ports[i])
-			context->ports[i]->driver->port_close(&context->ports[i]);
+	weft__context_close_ports(context);
 	weft__loans_complete(context);
 	weft__links_fini(context);
 	weft__channels_fini(context);

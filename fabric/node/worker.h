@@ -26,6 +26,7 @@ struct weft__worker {
 	struct weft__nest nest; /* see `within` in weft_attach_opts */
 	struct weft_sampler sampler;
 	struct weft__worker_metrics *metrics;
+	bool are_ports_closed;
 };
 
 static inline struct weft__worker *weft__worker_of(struct weft__context *context)
@@ -40,6 +41,8 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 int weft__context_open_port(struct weft__context *context, unsigned int rail);
 /* Ends everything that is open on it, and runs the callbacks. Thread: owner. */
 void weft__context_end(struct weft__context *context);
+/* The first step of closing, after which nothing reads a loan. Runs no completion. Threads: as for weft__context_close. */
+void weft__context_close_ports(struct weft__context *context);
 /* Both sides' threads must be quiet, or be the caller. Ends it first, if that has not been done. */
 void weft__context_close(struct weft__context **context);
 

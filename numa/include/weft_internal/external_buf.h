@@ -11,6 +11,7 @@
 struct weft__external_buf {
 	struct weft_buf buf;
 	void (*release)(struct weft__external_buf *external); /* called by the last weft_buf_put */
+	bool is_borrowed;                                     /* it keeps a peer's window in use */
 };
 
 /* With one reference, and WEFT_BUF_UNREGISTERED as its segment. */
@@ -18,5 +19,7 @@ void weft__external_buf_init(struct weft__external_buf *external, const void *da
 			     void (*release)(struct weft__external_buf *external));
 /* Sets the buffer's segment and offset if it lies in one of the pool's segments. Thread: the pool's owner. */
 void weft__external_buf_locate(struct weft__external_buf *external, const struct weft_pool *pool);
+/* The buffer in use that begins at data, or NULL if the pool has none. Borrowed. Thread: the pool's owner. */
+struct weft_buf *weft__pool_buf_at(const struct weft_pool *pool, const void *data);
 
 #endif

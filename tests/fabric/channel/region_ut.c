@@ -7,12 +7,15 @@
  */
 #include "fabric/channel/region_fixture.h"
 
+#include "channel/loan.h"
 #include "channel/sender.h"
 #include "path/path.h"
 #include "suite.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+#include <weft_internal/external_buf.h>
 
 static struct weft_loan *kept;
 
@@ -175,6 +178,31 @@ static void a_borrowed_loan_and_its_slice_go_on_uncopied(void)
 	fixture_close();
 }
 
+static void a_slice_of_a_borrowed_loan_is_copied_for_this_host(void)
+{
+	struct weft_send_opts how = {.size = sizeof how, .flags = WEFT_ZERO_COPY};
+	struct weft_loan *slice, *inner;
+	struct weft_sender *local;
+	struct source source;
+
+	begin(0);
+	CU_ASSERT_EQUAL_FATAL(weft_sender_open(pair.far_worker, pair.far_channel, "far", NULL, &local), 0);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, weft_sender_status(local) == 0));
+	source_open(&source, WEFT_REGION_SEND);
+	send_loan(pair.sender, source_wrap(&source), 0);
+	expect_kept(0, LARGE);
+	CU_ASSERT_EQUAL_FATAL(weft_loan_slice(kept, 90, 60000, &slice), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_loan_slice(slice, 9, 50000, &inner), 0);
+	weft_loan_release(take_kept());
+	CU_ASSERT_EQUAL(weft_send_loan(local, slice, &how), -WEFT_EDEGRADED);
+	send_loan(local, inner, 0);
+	expect_kept(99, 50000);
+	CU_ASSERT_EQUAL(stats_of(pair.far).copied_bytes, 50000);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, source.completions));
+	source_close(&source);
+	fixture_close();
+}
+
 static void reply_with_source(struct weft_rx *rx, void *source)
 {
 	CU_ASSERT_EQUAL(weft_reply_loan(rx, source_wrap(source)), 0);
@@ -257,6 +285,78 @@ static void a_loan_that_is_sent_back_to_a_lost_peer_is_released(void)
 	fixture_close();
 }
 
+static void a_kept_loan_does_not_delay_completions_on_its_ended_link(void)
+{
+	static const size_t lengths[] = {3000, 50000, 200000, LARGE}; /* of each kind of pool buffer */
+	struct weft_loan *loans[4];
+	struct weft_sender *back;
+	struct source source;
+
+	begin(0);
+	back = connect_back();
+	for (unsigned int i = 0; i < 4; i++) {
+		CU_ASSERT_EQUAL_FATAL(weft_loan_wrap(pair.far_worker, NULL, pattern, lengths[i], NULL, NULL, &loans[i]),
+				      0);
+		send_loan(back, loans[i], 0);
+		expect_kept(0, lengths[i]);
+		loans[i] = take_kept();
+	}
+	source_open(&source, WEFT_REGION_SEND);
+	send_loan(pair.sender, source_wrap(&source), WEFT_ZERO_COPY);
+	weft_sender_abort_peer(pair.sender);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, source.completions));
+	for (unsigned int i = 0; i < 4; i++) {
+		CU_ASSERT_PTR_NULL(loans[i]->from);
+		CU_ASSERT_EQUAL(memcmp(weft_loan_data(loans[i]), pattern, lengths[i]), 0);
+		weft_loan_release(loans[i]);
+	}
+	source_close(&source);
+	fixture_close();
+}
+
+struct forwarded {
+	const void *data;
+	void (*port_close)(struct weft_port **port);
+	bool is_held;
+};
+static struct forwarded forwarded;
+
+static void close_port_and_look(struct weft_port **port)
+{
+	struct weft__context *context = (*port)->user;
+
+	forwarded.port_close(port);
+	forwarded.is_held = weft__pool_buf_at(context->pool, forwarded.data);
+}
+
+/* Other paths drain meanwhile, and may still send from it. */
+static void closing_a_port_does_not_free_a_forwarded_loan(void)
+{
+	static struct weft__path_over watched;
+	struct weft_sender *back;
+	struct weft_port *port;
+	struct source source;
+
+	if (fixture_is_rdma())
+		return;
+	begin(0);
+	back = connect_back();
+	source_open(&source, WEFT_REGION_SEND);
+	send_loan(pair.sender, source_wrap(&source), 0);
+	expect_kept(0, LARGE);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, source.completions));
+	port = back->path->port;
+	forwarded = (struct forwarded){weft_loan_data(kept), port->driver->port_close, false};
+	watched = *WEFT_CONTAINER_OF(port->driver, const struct weft__path_over, driver);
+	watched.driver.port_close = close_port_and_look;
+	port->driver = &watched.driver;
+	send_loan(back, take_kept(), WEFT_ZERO_COPY);
+	weft_node_close(&pair.far);
+	CU_ASSERT_TRUE(forwarded.is_held);
+	source_close(&source);
+	fixture_close();
+}
+
 static void failover_sends_again_from_the_same_memory(void)
 {
 	struct source source;
@@ -316,6 +416,25 @@ static void closing_the_node_completes_what_is_in_flight_or_held(void)
 	fixture_close();
 }
 
+static void note_thread(void *thread_id)
+{
+	*(pid_t *)thread_id = gettid();
+}
+
+static void detaching_completes_loans_on_the_owners_thread(void)
+{
+	struct weft_worker *worker;
+	struct weft_loan *loan;
+	pid_t thread_id = 0;
+
+	begin(FIXTURE_LOCAL);
+	CU_ASSERT_EQUAL_FATAL(weft_attach(pair.near, "guest", &worker), 0);
+	CU_ASSERT_EQUAL(weft_loan_wrap(worker, NULL, pattern, LARGE, note_thread, &thread_id, &loan), 0);
+	weft_detach(pair.near, &worker);
+	CU_ASSERT_EQUAL(thread_id, gettid());
+	fixture_close();
+}
+
 /* ---- bad arguments and limits ---- */
 
 static void bad_regions_and_loans_are_refused(void)
@@ -361,13 +480,17 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_slice_holds_its_loan_until_it_has_arrived),
 		SUITE_CASE(a_slice_of_a_pool_loan_is_lent_on_this_host),
 		SUITE_CASE(a_borrowed_loan_and_its_slice_go_on_uncopied),
+		SUITE_CASE(a_slice_of_a_borrowed_loan_is_copied_for_this_host),
 		SUITE_CASE(own_memory_can_be_a_reply),
 		SUITE_CASE(retransmits_end_before_the_completion),
 		SUITE_CASE(the_loss_of_the_peer_completes_a_loan_in_flight),
 		SUITE_CASE(a_loan_that_is_sent_back_to_a_lost_peer_is_released),
+		SUITE_CASE(a_kept_loan_does_not_delay_completions_on_its_ended_link),
+		SUITE_CASE(closing_a_port_does_not_free_a_forwarded_loan),
 		SUITE_CASE(failover_sends_again_from_the_same_memory),
 		SUITE_CASE(failover_copies_for_a_path_that_cannot_lend),
 		SUITE_CASE(closing_the_node_completes_what_is_in_flight_or_held),
+		SUITE_CASE(detaching_completes_loans_on_the_owners_thread),
 		SUITE_CASE(bad_regions_and_loans_are_refused),
 	};
 
