@@ -272,6 +272,7 @@ int wfi_ep_open(struct fid_domain *domain, struct fi_info *info, struct fid_ep *
 	}
 	weft_list_init(&ep->backlog);
 	weft_list_init(&ep->copies);
+	weft_list_init(&ep->region_waiters);
 	weft_list_init(&ep->paused);
 	wfi_ompi_configure(ep);
 	wfi_mpich_configure();
