@@ -6,7 +6,7 @@
  */
 #include "topic/bridge.h"
 
-#define PENDING_MAX_BYTES ((size_t)64 << 20) /* beyond it, frames of streams are dropped and retransmitted */
+#define PENDING_MAX_BYTES ((size_t)64 << 20) /* beyond it, data from hosts is dropped, and retransmitted */
 
 struct assignment {
 	struct weft_hash_node by_stream;
@@ -177,13 +177,14 @@ static void receive_posted(struct topic_shard *shard, const struct topic_task *t
 static bool pass_on(struct weft_topic_bridge *bridge, struct topic_shard *own, struct topic_task task, bool may_assign,
 		    const struct weft__decoder *body)
 {
+	bool may_drop = task.peer.is_host && (task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT);
 	struct topic_task *copy = NULL;
 
 	task.shard = hold(bridge, task.header.id, may_assign, own);
 	task.is_assigned = true;
 	if (!task.shard)
 		return may_assign;
-	if (atomic_load(&task.shard->pending_bytes) < PENDING_MAX_BYTES)
+	if (!may_drop || atomic_load(&task.shard->pending_bytes) < PENDING_MAX_BYTES)
 		copy = weft__topic_task_new(&task, body->next, body->left_bytes);
 	if (copy)
 		weft__topic_task_post(copy);
