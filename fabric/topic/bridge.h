@@ -155,6 +155,8 @@ void weft__topic_shard_on_stream(struct topic_core *core, struct topic_stream *s
 
 /* On a shard: these pass the frame to the mesh's thread, which has the router. -WEFT_EAGAIN. */
 topic_send_fn weft__topic_routed_send, weft__topic_routed_broadcast;
+/* On a shard, after frames to the host may have been lost. */
+void weft__topic_routed_resync(struct topic_host *host);
 /* On the mesh's thread. Errors as weft_mesh_send. */
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes);
 void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge);

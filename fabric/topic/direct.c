@@ -45,7 +45,7 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 	else if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
 		fail(link, core->now_ns);
 	if (event == WEFT_SENDER_LOST)
-		weft__topic_peer_resync(core, &link->host->peer);
+		weft__topic_routed_resync(link->host);
 	weft__topic_writable(core);
 }
 

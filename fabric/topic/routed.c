@@ -93,6 +93,17 @@ static void run_broadcast(struct weft_work_item *item, unsigned int events)
 	enqueue(&task_of(item)->shard->bridge->broadcasts, task_of(item));
 }
 
+static void run_query(struct weft_work_item *item, unsigned int events)
+{
+	struct topic_task *task = task_of(item);
+	struct topic_host *host = host_of(task);
+
+	(void)events;
+	if (host)
+		host->peer.is_query_due = task->shard->bridge->endpoint.core.is_interest_due = true;
+	free(task);
+}
+
 /* ---- on a shard ---- */
 
 static void return_credit(struct topic_shard *shard, size_t *used_bytes, const struct topic_task *task)
@@ -149,4 +160,19 @@ int weft__topic_routed_broadcast(const struct topic_route *route, const void *fr
 	const struct topic_task task = {.item.run = run_broadcast, .shard = shard, .run = on_broadcast};
 
 	return post(task, &shard->broadcast_bytes, frame, len_bytes);
+}
+
+/* A query makes the host acknowledge its streams, which repairs a lost close. Only the mesh's thread sends queries. */
+void weft__topic_routed_resync(struct topic_host *host)
+{
+	struct topic_shard *shard = TOPIC_SHARD(host->table->endpoint);
+	const struct topic_task task = {.item = {.run = run_query, .group = shard->bridge},
+					.shard = shard,
+					.peer = {host->id, true},
+					.value = host->boot_id};
+	struct topic_task *copy = weft__topic_task_new(&task, NULL, 0);
+
+	weft__topic_peer_resync(topic_endpoint_core(&shard->endpoint), &host->peer);
+	if (copy)
+		weft_work_post(shard->bridge->endpoint.worker, &copy->item, 1);
 }

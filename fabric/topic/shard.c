@@ -49,8 +49,11 @@ static void on_reach(struct topic_shard *shard, const struct topic_task *task)
 	if (!host)
 		return;
 	host->reach = (enum topic_reach)task->value;
-	if (host->reach != TOPIC_REACH_DIRECT)
+	if (host->reach != TOPIC_REACH_DIRECT) {
+		if (!weft_list_empty(&host->links)) /* what is still on them may not arrive */
+			weft__topic_routed_resync(host);
 		weft__topic_direct_disconnect(host);
+	}
 	weft__topic_writable(&shard->endpoint.core);
 }
 
