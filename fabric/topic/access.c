@@ -42,11 +42,20 @@ bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer
 		      (struct weft_access_request){.name = topic, .is_filter = true});
 }
 
+/* The data workers' pools also hold chunks of any blob that the cache transfers. */
+static bool may_read_all_blobs(const struct topic_core *core, const struct topic_peer *peer)
+{
+	const struct weft__grant grant = WEFT__GRANT_READ(CACHE, ALL);
+
+	return weft__grant_check(grant, (struct weft_access_request){.uid = peer->uid, .is_filter = true},
+				 core->authorize, core->authorize_user) == 0;
+}
+
 /* Root and our own user can read our memory anyway. */
 bool weft__topic_is_restricted(const struct topic_core *core, const struct topic_peer *peer)
 {
 	return core->authorize && !peer->member && peer->uid != 0 && peer->uid != geteuid() &&
-	       !weft__topic_may_read(core, peer, ">");
+	       !(weft__topic_may_read(core, peer, ">") && may_read_all_blobs(core, peer));
 }
 
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)

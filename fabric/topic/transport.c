@@ -3,14 +3,16 @@
  * The transport between the sessions of a host: streams over the channel, control frames over the socket.
  *
  * A peer can read all of a segment that it has borrowed from, and the rings next to its own. So a bridge with access rules puts no
- * message into a ring, and lends nothing to a user who may not read every topic: that user's streams go over the socket too.
+ * message into a ring, and lends nothing to a user who may not read every topic and blob: that user's streams go over the socket too.
  */
 #include "topic/bridge.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/sockios.h>
 #include <stdio.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include <weft/os.h>
 
@@ -89,12 +91,29 @@ static int send_control(struct topic_peer *peer, const void *frame, size_t len_b
 	return fd < 0 || send(fd, frame, len_bytes, MSG_NOSIGNAL) >= 0 ? 0 : -WEFT_EAGAIN;
 }
 
-/* If it cannot watch for room, the next heartbeat tries again. */
+static unsigned int type_of(const void *frame)
+{
+	return ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1];
+}
+
+/* A socket is writable again when it is a quarter full, so waiting for room after this does not spin. */
+static bool is_half_full(int fd)
+{
+	int queued_bytes, size_bytes;
+	socklen_t len = sizeof size_bytes;
+
+	return ioctl(fd, SIOCOUTQ, &queued_bytes) == 0 &&
+	       getsockopt(fd, SOL_SOCKET, SO_SNDBUF, &size_bytes, &len) == 0 && queued_bytes > size_bytes / 2;
+}
+
+/* Data leaves room for a stopped subscriber's end, tail and close. If it cannot watch for room, the next heartbeat tries again. */
 static int send_on_socket(struct connection *connection, const void *frame, size_t len_bytes)
 {
-	int rc = send_control(&connection->peer, frame, len_bytes);
+	bool is_data = type_of(frame) <= TOPIC_GAP || type_of(frame) == TOPIC_TRACE;
+	bool must_wait = is_data && is_half_full(connection->socket_fd);
+	int rc = must_wait ? -WEFT_EAGAIN : send_control(&connection->peer, frame, len_bytes);
 
-	if (rc == 0 || errno != EAGAIN || connection->room.fd >= 0)
+	if (rc == 0 || (!must_wait && errno != EAGAIN) || connection->room.fd >= 0)
 		return rc;
 	connection->room = (struct weft_fd_watch){weft__topic_socket_copy(connection), EPOLLOUT, on_room, connection,
 						  .lazy = false};
@@ -105,11 +124,13 @@ static int send_on_socket(struct connection *connection, const void *frame, size
 	return rc;
 }
 
-static int send_in_loan(struct weft_sender *sender, struct weft_worker *worker, const void *frame, size_t len_bytes)
+static int send_in_loan(struct weft_sender *sender, struct topic_core *core, const void *frame, size_t len_bytes)
 {
 	struct weft_loan *loan;
-	int rc = weft_loan_get(worker, len_bytes, &loan);
+	int rc = weft_loan_get(core->worker, len_bytes, &loan);
 
+	if (rc == -WEFT_EAGAIN) /* no event says when there is a buffer */
+		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + TOPIC_ACK_DELAY_NS);
 	if (rc < 0)
 		return rc;
 	memcpy(weft_loan_data(loan), frame, len_bytes);
@@ -122,15 +143,15 @@ static int send_in_loan(struct weft_sender *sender, struct weft_worker *worker, 
 static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
 	struct connection *connection = WEFT_CONTAINER_OF(route->peer, struct connection, peer);
-	const struct topic_core *core = &connection->endpoint->core;
+	struct topic_core *core = &connection->endpoint->core;
 	struct weft_sender *sender;
 	int rc;
 
 	if (route->peer->is_restricted)
 		return send_on_socket(connection, frame, len_bytes);
 	rc = sender_for(route, &sender);
-	if (rc == 0 && core->authorize && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1] <= TOPIC_FRAGMENT)
-		return send_in_loan(sender, core->worker, frame, len_bytes);
+	if (rc == 0 && core->authorize && type_of(frame) <= TOPIC_FRAGMENT)
+		return send_in_loan(sender, core, frame, len_bytes);
 	return rc ?: weft_send(sender, frame, len_bytes);
 }
 
@@ -149,9 +170,11 @@ int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id,
 
 static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
 {
+	const struct topic_core *core = &WEFT_CONTAINER_OF(route->peer, struct connection, peer)->endpoint->core;
 	struct weft_sender *sender;
 
-	if (route->peer->is_restricted)
+	/* The channel copies a borrowed block, and would put a short one into the ring. */
+	if (route->peer->is_restricted || (core->authorize && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES))
 		return -WEFT_ENOTSUP;
 	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, id, word, loan);
 }
