@@ -151,6 +151,19 @@ static void accept_ack(struct topic_reader *reader, uint64_t acked)
 	stream->hold = topic_min(stream->hold, acked);
 }
 
+/* Counts a round trip's blocks at a time, so that it needs no list of those in flight. */
+static void count_arrived_blocks(struct topic_reader *reader)
+{
+	uint32_t arrived = reader->received >= reader->cursor ? reader->lent_blocks : reader->marked_blocks;
+
+	if (reader->received < reader->mark)
+		return;
+	reader->peer->lent_blocks -= arrived;
+	reader->lent_blocks -= arrived;
+	reader->marked_blocks = reader->lent_blocks;
+	reader->mark = reader->cursor;
+}
+
 /* The fields of an acknowledgement. Older versions send fewer, and the others are 0. */
 struct received_ack {
 	struct topic_ack ack;
@@ -213,6 +226,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->subscribers = fields.ack.subscribers;
 	reader->owed_downstream = fields.ack.owed;
 	reader->received = fields.received;
+	count_arrived_blocks(reader);
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.ack.blocker;
 	reader->unacked_frames = 0;

@@ -73,8 +73,10 @@ void weft__topic_reader_close(struct topic_reader *reader)
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
-	if (reader->peer)
+	if (reader->peer) {
 		reader->peer->unacked_bytes -= reader->unacked_bytes;
+		reader->peer->lent_blocks -= reader->lent_blocks;
+	}
 	if (reader->partial)
 		weft_loan_release(reader->partial);
 	weft_list_remove(&reader->link);

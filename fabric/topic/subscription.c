@@ -104,6 +104,16 @@ static void hold(struct topic_subscription *subscription, const struct topic_sto
 		storage->buffer->holds++;
 }
 
+static void copy_aligned(struct topic_subscription *subscription)
+{
+	size_t len_bytes = subscription->message.len_bytes;
+
+	__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
+	subscription->message.data = memcpy(subscription->small, subscription->message.data, len_bytes);
+	if (subscription->storage.loan || subscription->storage.buffer)
+		weft__topic_storage_release(&subscription->storage);
+}
+
 /* Points the message at the reader's next one, in place. False: the block is malformed. */
 static bool locate(struct topic_reader *reader, const struct topic_block *block, struct weft_topic_message *message)
 {
@@ -143,7 +153,10 @@ static void hand_over(struct topic_reader *reader, const struct topic_block *blo
 		subscription->trace = *trace;
 		subscription->message.trace = &subscription->trace;
 	}
-	hold(subscription, &block->storage);
+	if (block->is_large || subscription->is_in_place)
+		hold(subscription, &block->storage);
+	else
+		copy_aligned(subscription);
 	reader->start = reader->cursor++; /* from here on every gap is reported, in the history too */
 }
 

@@ -5,6 +5,8 @@
 #include "topic/step.h"
 
 #define FRAMES_PER_POLL 16u /* for each reader */
+/* A link keeps a block until it has arrived, and a publisher can lend only 1024. Beyond this, a host gets copies. */
+#define HOST_LENT_BLOCKS_MAX 256u
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
 #define LOSSY_FIRST_ANSWER_NS UINT64_C(3000000000)
@@ -31,6 +33,8 @@ static void advance(struct topic_reader *reader, const struct topic_step *step)
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
 	reader->peer->unacked_bytes += len_bytes;
+	reader->lent_blocks += step->block != NULL;
+	reader->peer->lent_blocks += step->block != NULL;
 }
 
 /* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
@@ -55,6 +59,12 @@ static bool may_send(const struct topic_reader *reader)
 {
 	return reader->peer && !reader->peer->is_away && reader->base != UINT64_MAX && !reader->is_closing &&
 	       reader->cursor < reader->stream->next && has_window(reader);
+}
+
+static bool may_lend(const struct topic_peer *peer)
+{
+	return peer->transport->send_loan &&
+	       (peer->zone != TOPIC_ZONE_HOSTS || peer->lent_blocks < HOST_LENT_BLOCKS_MAX);
 }
 
 /* Sends the step's block, or replaces the step by a frame if it cannot be lent. */
@@ -84,7 +94,7 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 		     next - reader->cursor > reader->depth;
 	struct topic_step step = skips ? weft__topic_step_gap(core, reader->stream, reader->cursor,
 							      next - reader->depth)
-				       : weft__topic_step_next(core, reader, transport->send_loan);
+				       : weft__topic_step_next(core, reader, may_lend(reader->peer));
 
 	if (step.lacks_memory || (reader->stream->traces && weft__topic_trace_send(reader, transport->send) < 0) ||
 	    (step.block && lend(core, reader, &route, &step) < 0) ||

@@ -139,7 +139,7 @@ struct topic_peer {
 	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
 	struct weft__decoder allowed_uids;
 	bool is_bridge;       /* a weftd, whose end does not end the subscribers behind it */
-	bool is_restricted;   /* a bridge's session whose user may not read every topic */
+	bool is_restricted;   /* a bridge's session whose user may not read all that its pools hold */
 	bool is_undiscovered; /* it was there before us and has not told its interest yet, so it is owed everything */
 	bool has_lost_frames; /* so offers are repeated, as they are to other hosts */
 	struct weft_list link;
@@ -169,6 +169,7 @@ struct topic_peer {
 	unsigned int missed_heartbeats;            /* since its last frame */
 	uint64_t grace_ns, deadline_ns, heartbeat_ns;
 	size_t unacked_bytes; /* of all its readers */
+	uint32_t lent_blocks; /* likewise */
 };
 
 struct topic_subscription {
@@ -181,7 +182,7 @@ struct topic_subscription {
 	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
-	bool has_manual_ack;
+	bool has_manual_ack, is_in_place;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. */
 	struct weft_topic_message message;
@@ -189,6 +190,7 @@ struct topic_subscription {
 	struct topic_storage storage; /* of its data, because the queue moves on while the application reads it */
 	uint64_t topic_of;            /* the stream whose name is in topic */
 	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
+	_Alignas(16) uint8_t small[TOPIC_SMALL_MAX_BYTES]; /* its data, unless is_in_place */
 };
 
 /* The process of the slowest blocking subscriber. */
@@ -222,6 +224,8 @@ struct topic_reader {
 	uint32_t subscribers;
 	uint32_t unacked_frames; /* the window of a reader that does not block */
 	size_t unacked_bytes;
+	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
+	uint64_t mark;
 	uint64_t heartbeat_ns, heard_ns;
 	unsigned int depth;        /* it keeps only so many of the newest messages; 0: all */
 	uint64_t received, window; /* the first message that has not arrived, and the first of the current window */

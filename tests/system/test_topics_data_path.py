@@ -1,8 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """How topic messages travel between hosts: their copies, their workers and their routes."""
 import array
+import json
 import os
+import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -10,9 +13,10 @@ import pytest
 from access_helpers import NOBODY, USER
 from cluster import ask
 from harness import SOURCE, compile_c, eventually
-from topic_helpers import direct_bytes, numbers, subscribe
+from topic_helpers import direct_bytes, numbers, publish, subscribe
 
 pytestmark = pytest.mark.full
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
 PATIENT = "--probe-interval", "1s", "--grace", "10m"
 COUNTER_BYTES = 4096 * 64  # as in copies.c
 
@@ -20,8 +24,8 @@ COUNTER_BYTES = 4096 * 64  # as in copies.c
 class Load:
     """topic_load on two hosts."""
 
-    def __init__(self, program, source, target, topics, size, env=None):
-        self.subscriber = target.start(program("topic_load"), "sub", env=env)
+    def __init__(self, program, source, target, topics, size, env=None, options=()):
+        self.subscriber = target.start(program("topic_load"), "sub", *options, env=env)
         self.publisher = source.start(program("topic_load"), "pub", topics, size, stdin=subprocess.PIPE, env=env)
         self.rounds = 0
 
@@ -39,14 +43,16 @@ def routed_bytes(host):
 
 
 @pytest.mark.parametrize("mode", ["share", "listen"])
-@pytest.mark.parametrize("size, count", [(64, 100_000), (1 << 20, 32)], ids=["64B", "1MiB"])
-def test_a_message_is_copied_three_times_between_hosts(cluster, scratch, program, mode, size, count):
-    """Into its block, into packets and out of them. The count includes headers and all else that the processes copy."""
+@pytest.mark.parametrize("size, count, options, expected", [
+    (64, 100_000, (), 4), (64, 100_000, ("in-place",), 3), (1 << 20, 32, (), 3)], ids=["64B", "64B-in-place", "1MiB"])
+def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, size, count, options, expected):
+    """Into its block, into packets, out of them, and to align a small one. The count includes headers and all other copying."""
     counters = scratch / "copies"
     counters.write_bytes(bytes(COUNTER_BYTES))
     library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC")
     env = {"LD_PRELOAD": str(library), "COPIES_FILE": str(counters)}
-    load = Load(program, *cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env), 1, size, env)
+    load = Load(program, *cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env), 1, size, env,
+                options)
 
     def copied_bytes():
         return sum(array.array("Q", counters.read_bytes())[8::8])
@@ -56,7 +62,7 @@ def test_a_message_is_copied_three_times_between_hosts(cluster, scratch, program
         load.send(count)
         copies = (copied_bytes() - before) / (size * count)
         print(f"{copies:.2f} copies")
-        return 1 < copies < 3.4
+        return 1 < copies < expected + 0.4
 
     eventually(is_within_limit)  # the first rounds also open links and grow pools
 
@@ -93,6 +99,23 @@ def test_a_stream_takes_a_relay_while_its_direct_link_is_cut(cluster, network, p
     eventually(is_direct)
 
 
+def test_a_subscriber_hears_of_a_dead_publisher_although_the_direct_link_is_cut(cluster, network):
+    _, first, second = cluster.up(3, *PATIENT, voters=1)
+    subscriber, publisher = subscribe(second, "t"), publish(first, "t", "--wait", 1)
+
+    def is_direct():
+        publisher.send(1, 1000)
+        return sum(direct_bytes(second, "received").values()) > 10_000
+
+    eventually(is_direct)
+    publisher.send(0, 0)
+    subscriber.expect("t 0\n")
+    time.sleep(0.5)  # until it is acknowledged, so that only the close is lost
+    network.block((first, second))
+    publisher.popen.kill()
+    subscriber.expect("lost contact")
+
+
 def shared_memory(process):
     """The content of the segments that it has mapped."""
     with open(f"/proc/{process.pid}/mem", "rb", buffering=0) as memory:
@@ -102,11 +125,17 @@ def shared_memory(process):
                 yield os.pread(memory.fileno(), end - start, start)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
-def test_a_restricted_user_maps_no_memory_that_holds_other_topics(cluster, scratch):
-    (scratch / "rules").write_text(f'rules: [{{users: [{USER}], read: ["topic:public"]}}]')
-    first, second = cluster.up(2, *PATIENT, "--data-workers", 1, voters=1,
-                               host_options={"h2": ("--rules", "rules", "--allowed-uids", USER)})
+def up_with_rules(cluster, scratch, *grants):
+    (scratch / "rules").write_text(json.dumps({"rules": [{"users": [USER], "read": grants}]}))
+    return cluster.up(2, *PATIENT, "--data-workers", 1, voters=1,
+                      host_options={"h2": ("--rules", "rules", "--allowed-uids", USER)})
+
+
+@needs_root
+@pytest.mark.parametrize("grants, is_lent", [
+    (["topic:public", "cache:*"], False), (["topic:>", "cache:some"], False), (["topic:>", "cache:*"], True)], ids=str)
+def test_only_a_user_who_may_read_all_topics_and_blobs_maps_the_pools(cluster, scratch, grants, is_lent):
+    first, second = up_with_rules(cluster, scratch, *grants)
     public, secret = numbers(5000) + "x" * 1_000_000 + "\n", "classified\n" * 5000 + "classified" * 100_000 + "\n"
     restricted, trusted = second.start(*NOBODY, "sub", "public"), subscribe(second, "secret")
     first.run("weft", "pub", "--wait", 1, "public", input=public)
@@ -114,4 +143,21 @@ def test_a_restricted_user_maps_no_memory_that_holds_other_topics(cluster, scrat
         first.run("weft", "pub", "--wait", 1, "secret", input=text)
     eventually(lambda: restricted.stdout == public)
     assert any(b"classified" in segment for segment in shared_memory(trusted))
-    assert not any(b"classified" in segment for segment in shared_memory(restricted))
+    assert any(b"xxxxxxxxxx" * 1000 in segment for segment in shared_memory(restricted)) == is_lent
+    assert is_lent or not any(b"classified" in segment for segment in shared_memory(restricted))
+
+
+@needs_root
+def test_a_stopped_restricted_subscriber_gets_the_last_message(cluster, scratch):
+    first, second = up_with_rules(cluster, scratch, "topic:t")
+    subscriber = second.start(*NOBODY, "sub", "--policy", "drop-oldest", "t")
+    publisher = publish(first, "t", "--wait", 1)
+    publisher.send(1, 1)
+    subscriber.expect("1\n")
+    subscriber.popen.send_signal(signal.SIGSTOP)
+    publisher.popen.stdin.write((b"x" * 4000 + b"\n") * 1000)
+    publisher.finish(777, 777)
+    assert publisher.wait() == 0
+    time.sleep(3)  # so that weftd gives it up, and leaves the tail in its socket
+    subscriber.popen.send_signal(signal.SIGCONT)
+    subscriber.expect("777\n")

@@ -56,7 +56,7 @@ struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority prior
                            size_t max_message_bytes, window_bytes; unsigned int window_messages; ...; };
 struct weft_sender_opts { bool wait_for_peer; ...; };
 struct weft_topics_opts { uint64_t linger_ns; ...; };
-struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int history; ...; };
+struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int history; bool in_place; ...; };
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
 struct weft_replay_opts { bool last; uint64_t since_ns, recorder; const char *cursor; ...; };
 struct weft_blob_id { ...; };

@@ -252,6 +252,7 @@ int command_sub(int argc, char **argv)
 	int rc;
 
 	weft_subscriber_opts_init(&sub.opts, sizeof sub.opts);
+	sub.opts.in_place = true;
 	weft_replay_opts_init(&sub.replay_opts, sizeof sub.replay_opts);
 	parse_arguments(&argp, argc, argv, &sub);
 	if (sub.has_depth && sub.opts.policy != WEFT_TOPIC_DROP_OLDEST)

@@ -175,7 +175,7 @@ enum weft_topic_policy {
 /* A message, or a report of missed ones. Read-only. Fields may be added at the end. */
 struct weft_topic_message {
 	const char *topic;
-	const void *data; /* NULL in a report. Up to 4 KiB it is not aligned */
+	const void *data; /* NULL in a report. Aligned to 16 bytes, unless in_place is set */
 	size_t len_bytes;
 	uint64_t publisher;
 	uint64_t sequence; /* each publisher counts from 1 */
@@ -197,6 +197,8 @@ struct weft_subscriber_opts {
 	void *user;
 	/* With WEFT_TOPIC_BLOCK: publishers count a message as taken only after weft_subscriber_ack */
 	bool manual_ack;
+	/* Saves a copy of each message of up to 4 KiB, whose data is then not aligned */
+	bool in_place;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -36,6 +36,7 @@ static void a_subscriber_reads_a_burst_where_the_publisher_wrote_it(void)
 	open_warm_world();
 	block = *publish_burst();
 	sinks[0].pace = 0;
+	sinks[0].subscription.is_in_place = true;
 	step(20);
 	do {
 		message = weft__topic_take(net.cores[sinks[0].node], &sinks[0].subscription);
@@ -116,6 +117,64 @@ static void a_quiet_stream_takes_little_memory_and_no_loan(void)
 	close_world();
 }
 
+static unsigned int lent_count;
+
+static int count_loan(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan)
+{
+	(void)route, (void)id, (void)word, (void)loan;
+	lent_count++;
+	return 0;
+}
+
+/* The link loses its blocks, so the host acknowledges none until it gets copies. */
+static void a_stalled_host_is_lent_a_limited_number_of_blocks(void)
+{
+	struct topic_peer *host = &net.links[NET_BRIDGE(0)][NET_BRIDGE(1)].peer;
+	struct topic_subscription subscription = {.pattern = "b"};
+	const struct topic_transport *overlay;
+	struct topic_transport direct;
+	struct topic_stream *streams[3];
+	unsigned int taken = 0;
+	struct topic_core *core;
+
+	open_world(2, 0);
+	core = net.cores[NET_BRIDGE(0)];
+	publish(1);
+	weft__topic_subscribe(net.cores[NET_APP(1)], &subscription);
+	for (unsigned int i = 0; i < SUITE_COUNT(streams); i++)
+		CU_ASSERT_EQUAL_FATAL(weft__topic_publisher_open(core, "b", &streams[i]), 0);
+	step(500);
+	overlay = host->transport;
+	direct = *overlay;
+	direct.send_loan = count_loan;
+	host->transport = &direct;
+	net.is_stopped[NET_BRIDGE(1)] = true;
+	for (unsigned int i = 0; i < 300; i++) {
+		struct weft_loan *loan;
+
+		while (weft_loan_get(core->worker, 5000, &loan) < 0)
+			step(1);
+		memset(weft_loan_data(loan), 0, 5000);
+		CU_ASSERT_EQUAL_FATAL(weft__topic_publish(core, streams[i % 3], NULL, 5000, loan), 0);
+	}
+	step(50);
+	CU_ASSERT_EQUAL(lent_count, 256);
+	host->transport = overlay;
+	net.is_stopped[NET_BRIDGE(1)] = false;
+	for (unsigned int i = 0; i < 2000; i++) {
+		step(1);
+		while (weft__topic_take(net.cores[NET_APP(1)], &subscription))
+			taken++;
+	}
+	CU_ASSERT(taken == 300 && host->lent_blocks == 0);
+	weft__topic_unsubscribe(net.cores[NET_APP(1)], &subscription);
+	for (unsigned int i = 0; i < SUITE_COUNT(streams); i++) {
+		weft__topic_stream_end(core, streams[i], streams[i]->next);
+		streams[i]->has_publisher = false;
+	}
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -124,6 +183,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(lone_messages_share_acknowledgements),
 		SUITE_CASE(a_flush_is_acknowledged_at_once),
 		SUITE_CASE(a_quiet_stream_takes_little_memory_and_no_loan),
+		SUITE_CASE(a_stalled_host_is_lent_a_limited_number_of_blocks),
 	};
 
 	seed = suite_seed();

@@ -114,6 +114,7 @@ static void on_message(const struct weft_topic_message *message, void *user)
 
 	(void)user;
 	CU_ASSERT_FATAL(!message->missed && message->sequence == ++received[message->topic[2] - '0']);
+	CU_ASSERT((uintptr_t)bytes % 16 == 0);
 	CU_ASSERT(message->len_bytes == length_of(message->sequence) &&
 		  bytes[message->len_bytes - 1] == (uint8_t)message->sequence);
 }

@@ -73,6 +73,7 @@ static void check(struct sink *sink, const struct weft_topic_message *message)
 	} else {
 		CU_ASSERT_FATAL(message->len_bytes == length_of(sink->next) &&
 				memcmp(message->data, content_of(sink->next), message->len_bytes) == 0);
+		CU_ASSERT_FATAL(sink->subscription.is_in_place || (uintptr_t)message->data % 16 == 0);
 		check_trace(message);
 		sink->received++;
 		sink->next++;

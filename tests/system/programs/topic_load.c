@@ -2,7 +2,7 @@
 /*
  * topic_load pub TOPICS BYTES  for each number on standard input, publishes so many messages on each of the topics load.0,
  *                              load.1 and so on, waits until a subscriber has taken them, and prints how often it has done so
- * topic_load sub               takes these messages, and fails if one is missing or wrong
+ * topic_load sub [in-place]    takes these messages, and fails if one is missing or wrong
  *
  * It turns its worker only when it has to wait, so its bursts do not depend on its speed.
  */
@@ -14,6 +14,7 @@
 #define TOPICS_MAX 16
 
 static struct weft_worker *worker;
+static size_t alignment;
 
 static void check(int rc)
 {
@@ -26,18 +27,21 @@ static void on_message(const struct weft_topic_message *message, void *user)
 	const uint8_t *bytes = message->data;
 
 	(void)user;
-	if (message->missed || bytes[0] != (uint8_t)message->sequence || bytes[message->len_bytes - 1] != bytes[0])
+	if (message->missed || bytes[0] != (uint8_t)message->sequence || bytes[message->len_bytes - 1] != bytes[0] ||
+	    (uintptr_t)bytes % alignment)
 		check(weft_set_error(WEFT_EIO, "message %llu is missing or wrong",
 				     (unsigned long long)message->sequence));
 }
 
-static void subscribe(struct weft_topics *topics)
+static void subscribe(struct weft_topics *topics, bool in_place)
 {
 	struct weft_subscriber *subscriber;
 	struct weft_subscriber_opts opts;
 
 	weft_subscriber_opts_init(&opts, sizeof opts);
 	opts.on_message = on_message;
+	opts.in_place = in_place;
+	alignment = in_place ? 1 : 16;
 	check(weft_subscriber_open(topics, "load.*", &opts, &subscriber));
 	weft_worker_run(worker);
 }
@@ -93,7 +97,7 @@ int main(int argc, char **argv)
 	if (argc == 4)
 		publish(topics, strtoul(argv[2], NULL, 10), strtoul(argv[3], NULL, 10));
 	else
-		subscribe(topics);
+		subscribe(topics, argc == 3);
 	check(weft_topics_close(&topics));
 	weft_node_close(&node);
 	return 0;
