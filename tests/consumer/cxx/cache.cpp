@@ -101,7 +101,7 @@ static void call_client(const char *cluster)
 	auto visit = [](const struct weft_blob_info *info, void *) {
 		return info->pinned && !weft_blob_info_is_directory(info) ? 7 : 0;
 	};
-	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1};
+	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1, 1, 1, {}};
 	struct weft_cache_broadcast_opts broadcast_opts;
 	struct weft_cache_get_opts get_opts;
 	struct weft_cache_stats stats;
