@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Measures what weftd's data workers cost the control plane: an idle member's CPU time and system calls, and durable puts
-while the workers are saturated. Three members in network namespaces run the shipped weftd.yaml. Needs strace.
+"""Measures what weftd's data workers cost the control plane: an idle member's CPU time and system calls, and durable
+puts while the workers are saturated. Three members in network namespaces run the shipped weftd.yaml. Needs strace.
 """
 import argparse
 import json
