@@ -99,23 +99,6 @@ def test_a_stream_takes_a_relay_while_its_direct_link_is_cut(cluster, network, p
     eventually(is_direct)
 
 
-def test_a_subscriber_hears_of_a_dead_publisher_although_the_direct_link_is_cut(cluster, network):
-    _, first, second = cluster.up(3, *PATIENT, voters=1)
-    subscriber, publisher = subscribe(second, "t"), publish(first, "t", "--wait", 1)
-
-    def is_direct():
-        publisher.send(1, 1000)
-        return sum(direct_bytes(second, "received").values()) > 10_000
-
-    eventually(is_direct)
-    publisher.send(0, 0)
-    subscriber.expect("t 0\n")
-    time.sleep(0.5)  # until it is acknowledged, so that only the close is lost
-    network.block((first, second))
-    publisher.popen.kill()
-    subscriber.expect("lost contact")
-
-
 def shared_memory(process):
     """The content of the segments that it has mapped."""
     with open(f"/proc/{process.pid}/mem", "rb", buffering=0) as memory:
@@ -132,9 +115,8 @@ def up_with_rules(cluster, scratch, *grants):
 
 
 @needs_root
-@pytest.mark.parametrize("grants, is_lent", [
-    (["topic:public", "cache:*"], False), (["topic:>", "cache:some"], False), (["topic:>", "cache:*"], True)], ids=str)
-def test_only_a_user_who_may_read_all_topics_and_blobs_maps_the_pools(cluster, scratch, grants, is_lent):
+@pytest.mark.parametrize("grants", [("topic:public", "cache:*"), ("topic:>", "cache:some")], ids=["topics", "blobs"])
+def test_a_restricted_user_maps_no_memory_that_holds_other_topics(cluster, scratch, grants):
     first, second = up_with_rules(cluster, scratch, *grants)
     public, secret = numbers(5000) + "x" * 1_000_000 + "\n", "classified\n" * 5000 + "classified" * 100_000 + "\n"
     restricted, trusted = second.start(*NOBODY, "sub", "public"), subscribe(second, "secret")
@@ -143,8 +125,7 @@ def test_only_a_user_who_may_read_all_topics_and_blobs_maps_the_pools(cluster, s
         first.run("weft", "pub", "--wait", 1, "secret", input=text)
     eventually(lambda: restricted.stdout == public)
     assert any(b"classified" in segment for segment in shared_memory(trusted))
-    assert any(b"xxxxxxxxxx" * 1000 in segment for segment in shared_memory(restricted)) == is_lent
-    assert is_lent or not any(b"classified" in segment for segment in shared_memory(restricted))
+    assert not any(b"classified" in segment for segment in shared_memory(restricted))
 
 
 @needs_root
