@@ -435,7 +435,8 @@ void call_workers()
 
 static const struct weft_driver nothing = {sizeof nothing, "nothing", 0,       nullptr, nullptr, nullptr, nullptr,
 					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr, nullptr,
-					   nullptr,        nullptr,   nullptr, nullptr, nullptr};
+					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr, nullptr,
+					   nullptr,        nullptr,   nullptr, nullptr};
 WEFT_DRIVER_MODULE(nothing);
 
 void call_drivers()
