@@ -118,7 +118,8 @@ class Node(Handle):
     def subscribe(self, pattern: str, *, policy: Literal["block", "drop_oldest", "latest"] = "block",
                   history: int = 0) -> Subscriber:
         """Subscribes to the topics that match a pattern. The policy applies when the subscriber falls behind."""
-        opts = options("subscriber", policy=choice("WEFT_TOPIC_", policy, "block drop_oldest latest"), history=history)
+        opts = options("subscriber", policy=choice("WEFT_TOPIC_", policy, "block drop_oldest latest"), history=history,
+                       in_place=True)
         return self._loop.call(lambda: Subscriber(self, self._session(), pattern, opts))
 
     def replay(self, pattern: str, since: Literal["start", "last"] | datetime | float = "start", *,

@@ -64,7 +64,6 @@ class Subscriber(Handle):
     def __init__(self, node: Handle, session: Any, pattern: str, opts: Any) -> None:
         self._node, self._loop = node, node._loop
         self._subscriber = subscriber = ffi.new("struct weft_subscriber **")
-        opts.in_place = True  # the data is copied into bytes anyway
         check(lib.weft_subscriber_open(session, encode(pattern), opts, subscriber))
         patterns = self._loop.blocking_patterns
         if opts.policy == lib.WEFT_TOPIC_BLOCK:
