@@ -133,7 +133,7 @@ def test_a_container_uses_every_service(hosts, inner_uid):
     shop.run("weft", "config", "set", "-n", "shop", "key", "value")
     assert far.run("weft", "config", "get", "-n", "shop", "key").stdout == "value\n"
     assert f"uid {SHOP} on h1" in far.run("weft", "config", "history", "-n", "shop", "key").stdout
-    assert shop.run("weft", "lock", "stock", "--", "echo", "held").stdout == "held\n"
+    assert shop.run("weft", "lock", "stock", "--", "/bin/echo", "held").stdout == "held\n"
     shop.run("weft", "events", "emit", "shop.opened")
     assert "shop.opened" in shop.run("weft", "events", "query", "shop.opened").stdout
     assert delivers(shop, far, "shop.out") and delivers(far, shop, "shop.in")
