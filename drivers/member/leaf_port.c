@@ -116,8 +116,7 @@ unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_ne
 		reserved.len_bytes += lens[n++];
 	while (n < MIN(count, MEMBER_BURST_PACKETS) && lens[n - 1] == lens[0] && lens[n] <= lens[0] &&
 	       reserved.len_bytes + lens[n] <= BURST_BYTES);
-	if ((count == 1 && lens[0] <= port->shm->inline_max) ||
-	    weft_pool_get(port->pool, reserved.len_bytes, &reserved.buf) < 0)
+	if (weft_pool_get(port->pool, reserved.len_bytes, &reserved.buf) < 0)
 		return 0;
 	for (unsigned int i = 0; i < n; i++)
 		buffers[i] = reserved.buf->data + (size_t)i * lens[0];
@@ -126,21 +125,31 @@ unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_ne
 	return n;
 }
 
+/* A short packet goes faster through the ring. */
+static int put_reserved(struct leaf_port *port, const struct weft_net_tx *first, bool is_inline)
+{
+	const struct leaf_reserved *reserved = &port->reserved;
+	struct weft_net_piece piece = {.data = reserved->buf->data, .len_bytes = reserved->len_bytes};
+	struct member_meta meta = {.kind = is_inline ? MEMBER_PACKET : MEMBER_PACKETS,
+				   .ecn = first->ecn,
+				   .route = WEFT_CONTAINER_OF(first->route, struct leaf_route, base)->id,
+				   .packet_bytes = (uint16_t)reserved->packet_bytes};
+
+	return is_inline ? weft__member_put(port->line, NULL, meta, &piece, 1)
+			 : weft__member_lend(port->line, meta, reserved->buf, piece.data, piece.len_bytes);
+}
+
 unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net_tx *first)
 {
 	struct leaf_port *port = leaf_port_of(base);
 	const struct leaf_reserved *reserved = &port->reserved;
-	struct member_meta meta = {.kind = MEMBER_PACKETS,
-				   .ecn = first->ecn,
-				   .packet_bytes = (uint16_t)reserved->packet_bytes};
 	unsigned int taken;
+	bool is_inline;
 
 	if (port->queue)
 		return weft__direct_commit(port, first);
-	meta.route = WEFT_CONTAINER_OF(first->route, struct leaf_route, base)->id;
-	taken = count_sent(port,
-			   weft__member_lend(port->line, meta, reserved->buf, reserved->buf->data, reserved->len_bytes),
-			   reserved->count, reserved->len_bytes, false);
+	is_inline = reserved->count == 1 && reserved->len_bytes <= port->shm->inline_max;
+	taken = count_sent(port, put_reserved(port, first, is_inline), reserved->count, reserved->len_bytes, is_inline);
 	weft_buf_put(reserved->buf);
 	port->stats.tx_full += !taken;
 	weft__member_turn(port->shm);
