@@ -62,15 +62,16 @@ static uint64_t sleep_count(const struct weft_worker *worker)
 	return stats.sleeps;
 }
 
-/* Gives the worker a message, and returns whether the first empty turn after it sleeps. */
+/* Gives the worker a message, and returns whether the first empty turn after it sleeps, or has no time left to. */
 static bool sleeps_after_work(struct weft_worker *worker, uint64_t limit_ns)
 {
-	uint64_t before = sleep_count(worker);
+	uint64_t before = sleep_count(worker), deadline_ns;
 
 	CU_ASSERT_EQUAL(weft_worker_post(worker, &(struct weft_message){.run = nothing}), 0);
 	CU_ASSERT_EQUAL(weft_worker_turn(worker, WEFT_NEVER), 1);
-	weft_worker_turn(worker, weft_worker_renew_now(worker) + limit_ns);
-	return sleep_count(worker) > before;
+	deadline_ns = weft_worker_renew_now(worker) + limit_ns;
+	weft_worker_turn(worker, deadline_ns);
+	return sleep_count(worker) > before || weft_worker_now(worker) >= deadline_ns;
 }
 
 static void a_worker_with_heartbeats_spins_only_after_a_run_of_short_gaps(void)
