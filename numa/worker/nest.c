@@ -7,14 +7,19 @@
 #include <weft/assert.h>
 #include <weft_internal/nest.h>
 
+/* The idle strategy counts empty turns before it yields a shared core, and one of a node's worker lasts as long as this many. */
+#define INNER_TURNS 4u
+
 static unsigned int poll_inner(void *user)
 {
 	struct weft__nest *nest = user;
 	struct weft_worker *inner = nest->inner;
 	uint64_t next_ns;
 
-	if (WEFT_LIKELY(!nest->outer->armed))
+	if (WEFT_LIKELY(!nest->outer->armed)) {
+		nest->outer->idle.turns += nest->outer->idle.turns ? INNER_TURNS : 0;
 		return weft_worker_poll(inner);
+	}
 	/* The last turn before a sleep. */
 	if (!weft_worker_arm(inner))
 		return 1;
