@@ -107,13 +107,22 @@ static unsigned int burst_length(const struct weft_net_rx *packets, unsigned int
 	return n;
 }
 
-/* The buffer of the queue's pool in which the packets lie back to back, or NULL. */
+/* How many packets from the first on lie back to back. */
+static unsigned int contiguous_length(const struct weft_net_rx *packets, unsigned int count)
+{
+	unsigned int n = 1;
+
+	while (n < count && packets[n].data == (const char *)packets[n - 1].data + packets[n - 1].len_bytes)
+		n++;
+	return n;
+}
+
+/* The buffer of the queue's pool that holds the packets, or NULL. */
 static struct weft_buf *buffer_of(struct weft_net_port *card, const struct weft_net_rx *packets, unsigned int count)
 {
-	for (unsigned int i = 1; i < count; i++)
-		if (packets[i].data != (const char *)packets[i - 1].data + packets[i - 1].len_bytes)
-			return NULL;
-	return card->driver->rx_buffer ? card->driver->rx_buffer(card, packets[0].data) : NULL;
+	if (!card->driver->rx_buffer || contiguous_length(packets, count) < count)
+		return NULL;
+	return card->driver->rx_buffer(card, packets[0].data);
 }
 
 static void forward_burst(struct switch_line *line, const struct weft_net_rx *packets, unsigned int count)
@@ -143,11 +152,16 @@ static void forward_burst(struct switch_line *line, const struct weft_net_rx *pa
 /* Returns how many packets it has dealt with. */
 static unsigned int forward(struct switch_line *line, const struct weft_net_rx *packets, unsigned int count)
 {
+	unsigned int contiguous;
+
 	if (!line->takes_bursts || packets[0].len_bytes > MEMBER_TAKES_BYTES) {
 		weft__switch_hand_over(line, packets);
 		return 1;
 	}
 	count = burst_length(packets, count);
+	contiguous = contiguous_length(packets, count);
+	if (contiguous > 1 || (packets[0].len_bytes >= LEND_MIN_BYTES && line->queue->card->driver->rx_buffer))
+		count = contiguous; /* the next datagram is in another buffer */
 	if (count > 1 || packets[0].len_bytes >= LEND_MIN_BYTES)
 		forward_burst(line, packets, count);
 	else

@@ -40,7 +40,7 @@ int weft__udp_rx_init(struct udp_rx *rx)
 
 void weft__udp_rx_fini(struct udp_rx *rx)
 {
-	for (unsigned int i = 0; i < UDP_RX_LONG; i++)
+	for (unsigned int i = 0; i < UDP_RX_MESSAGES; i++)
 		if (rx->bufs[i])
 			weft_buf_put(rx->bufs[i]);
 	free(rx->bytes);
@@ -58,7 +58,7 @@ struct weft_buf *weft__udp_rx_buffer(struct weft_net_port *base, const void *dat
 	struct udp_port *port = weft__udp_port_of(base);
 
 	port->rx.pool = port->pool;
-	for (unsigned int i = 0; i < UDP_RX_LONG; i++) {
+	for (unsigned int i = 0; i < UDP_RX_MESSAGES; i++) {
 		struct weft_buf *buf = port->rx.bufs[i];
 
 		if (buf && (uintptr_t)data - (uintptr_t)buf->data < buf->capacity_bytes)
@@ -70,7 +70,7 @@ struct weft_buf *weft__udp_rx_buffer(struct weft_net_port *base, const void *dat
 /* Replaces those of the last call's buffers that are lent. */
 static __attribute__((noinline)) void renew_buffers(struct udp_rx *rx)
 {
-	for (unsigned int i = 0; i < rx->message_count && i < UDP_RX_LONG; i++) {
+	for (unsigned int i = 0; i < rx->message_count; i++) {
 		if (rx->bufs[i] && rx->bufs[i]->refs == 1)
 			continue;
 		if (rx->bufs[i])

@@ -78,11 +78,11 @@ struct udp_rx {
 	struct iovec pieces[UDP_RX_MESSAGES];
 	union ip_sockaddr from[UDP_RX_MESSAGES];
 	_Alignas(struct cmsghdr) unsigned char controls[UDP_RX_MESSAGES][128];
-	unsigned char *bytes;                /* UDP_RX_BYTES for each message */
-	struct weft_pool *pool;              /* NULL until a caller of rx_buffer wants to lend what comes */
-	struct weft_buf *bufs[UDP_RX_LONG];  /* of that pool, in place of the first messages' own bytes; or NULL */
-	unsigned int asked;                  /* for so many, in one call */
-	unsigned int message, message_count; /* the next one to hand up, and how many came */
+	unsigned char *bytes;                   /* UDP_RX_BYTES for each message */
+	struct weft_pool *pool;                 /* NULL until a caller of rx_buffer wants to lend what comes */
+	struct weft_buf *bufs[UDP_RX_MESSAGES]; /* of that pool, in place of the messages' own bytes; or NULL */
+	unsigned int asked;                     /* for so many, in one call */
+	unsigned int message, message_count;    /* the next one to hand up, and how many came */
 	/* of the message that is being handed up */
 	const unsigned char *at;
 	unsigned int packets_left;
