@@ -17,7 +17,7 @@ struct weft__connect_attempt {
 	struct weft__handshake handshake; /* what is sent */
 	struct weft_timer timer;
 	struct weft__path_device *device;
-	uint64_t wait_ns, give_up_ns;
+	uint64_t wait_ns, timeout_ns, give_up_ns;
 	int error;
 	const char *why;
 
@@ -29,7 +29,7 @@ struct weft__connect_attempt {
 	bool had_timeout; /* then packets have the minimum length, in case long ones are dropped */
 };
 
-/* Sends the attempt's message, and retransmits it until there is a reply. */
+/* Sends the attempt's next message, and retransmits it until there is a reply or the timeout has passed. */
 void weft__attempt_send(struct weft__connect_attempt *attempt);
 /* why is a static string. May free the attempt. */
 void weft__attempt_end(struct weft__connect_attempt *attempt, int error, const char *why);

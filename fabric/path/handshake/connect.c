@@ -77,6 +77,8 @@ static void send_request(struct weft__connect_attempt *attempt)
 
 void weft__attempt_send(struct weft__connect_attempt *attempt)
 {
+	/* Each step has the whole timeout: starting again would only add to the work of a peer that is slow. */
+	attempt->give_up_ns = weft__device_now(attempt->device) + attempt->timeout_ns;
 	attempt->wait_ns = attempt->device->driver->timing.probe_floor_ns * 4;
 	send_request(attempt);
 }
@@ -130,7 +132,7 @@ static void attempt_begin(struct weft__path_device *device, struct weft__connect
 	attempt->handshake.features |= WEFT__FEATURES | weft__device_mode(device);
 	attempt->handshake.code = weft__net_port_steer(device->listener);
 	*(device->opts.security ? &attempt->hello : &attempt->handshake.hello) = *mine;
-	attempt->give_up_ns = weft__device_now(device) + timeout_ns;
+	attempt->timeout_ns = timeout_ns;
 	weft_timer_init(&attempt->timer, on_timer, attempt);
 	weft_list_push_back(&device->connects, &attempt->link);
 	weft__attempt_send(attempt);
@@ -204,6 +206,21 @@ static struct weft__connect_attempt *find_attempt(struct weft__path_device *devi
 	return NULL;
 }
 
+/* A slow listener answers each retransmission with another cookie, so only the first one is answered at once. */
+static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__handshake *reply)
+{
+	bool is_first = !attempt->handshake.has_cookie;
+
+	attempt->handshake.has_cookie = reply->has_cookie;
+	memcpy(attempt->handshake.cookie, reply->cookie, WEFT__COOKIE_BYTES);
+	if (!is_first || !reply->has_cookie)
+		return;
+	if (attempt->handshake.features & WEFT__FEATURE_MODES && !attempt->session)
+		weft__tls_client_begin(attempt, reply);
+	else
+		weft__attempt_send(attempt);
+}
+
 void weft__connect_on_reply(struct weft__path_device *device, const struct weft__handshake *handshake,
 			    const struct weft_net_rx *packet)
 {
@@ -213,15 +230,7 @@ void weft__connect_on_reply(struct weft__path_device *device, const struct weft_
 		return;
 	switch (handshake->form) {
 	case WEFT__FORM_COOKIE:
-		if (attempt->handshake.has_cookie &&
-		    memcmp(attempt->handshake.cookie, handshake->cookie, WEFT__COOKIE_BYTES) == 0)
-			return; /* a duplicate */
-		attempt->handshake.has_cookie = handshake->has_cookie;
-		memcpy(attempt->handshake.cookie, handshake->cookie, WEFT__COOKIE_BYTES);
-		if (attempt->handshake.features & WEFT__FEATURE_MODES && !attempt->session)
-			weft__tls_client_begin(attempt, handshake);
-		else
-			weft__handshake_send(device, attempt->route, attempt->listener_steer, &attempt->handshake);
+		on_cookie(attempt, handshake);
 		break;
 	case WEFT__FORM_TLS:
 	case WEFT__FORM_ACCEPT:

@@ -248,6 +248,30 @@ static void hosts_that_fill_the_table_of_handshakes_keep_nobody_out(void)
 	finish();
 }
 
+static unsigned int requests;
+
+static enum fate count_tls_requests(struct packet *packet)
+{
+	requests += packet->header.form == WEFT__FORM_TLS && is_to(packet, "b");
+	return PASS;
+}
+
+/* Its three round trips take longer than the timeout, and each retransmitted request gets another cookie. */
+static void a_slow_listener_is_awaited_and_not_flooded(void)
+{
+	struct weft_sim_opts opts;
+
+	begin(1472, 0, NULL);
+	end_open(&test.c, "c", "1", NULL);
+	weft_sim_opts_init(&opts, sizeof opts);
+	opts.link.delay_ns = 1000 * MS;
+	OK(weft_sim_set_link(weft_simulation_network(test.simulation), "b", "c", &opts.link));
+	test.tap = count_tls_requests;
+	CU_ASSERT_EQUAL(weft_sender_wait(sender_open(&test.c, "b", NULL), WEFT_NEVER), 0);
+	CU_ASSERT_TRUE(requests <= 20); /* two messages, each retransmitted by its timer alone */
+	finish();
+}
+
 static unsigned int renewals;
 
 /* In place of each packet to b, a reset for it goes to a. */
@@ -408,6 +432,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_node_without_the_key_gets_no_state_and_no_longer_reply),
 		SUITE_CASE(a_burst_of_handshakes_is_bounded_and_keeps_nobody_out),
 		SUITE_CASE(hosts_that_fill_the_table_of_handshakes_keep_nobody_out),
+		SUITE_CASE(a_slow_listener_is_awaited_and_not_flooded),
 		SUITE_CASE(a_forged_reset_is_ignored_and_a_restart_is_noticed),
 		SUITE_CASE(a_key_rotates_under_traffic_and_the_link_still_fails_over),
 		SUITE_CASE(a_peer_whose_key_was_removed_is_cut_off_even_if_it_evades_the_handshake),
