@@ -20,6 +20,7 @@
 #define WEFT__AHEAD_LARGE_FAR 1024u /* on a long path */
 #define WEFT__PORT_WINDOWS 256u     /* large messages of which some is missing */
 #define WEFT__PATH_WINDOWS 32u
+#define WEFT__PATH_WINDOWS_RESERVED 4u /* for streams that have no other large message in flight */
 #define WEFT__PORT_SLOTS 65536u
 #define WEFT__SOURCE_PATHS (WEFT__PORT_SLOTS / 2) /* of one address */
 #define WEFT__SOURCES 4096u

@@ -27,12 +27,19 @@ static unsigned int scale_of(const struct weft__path *path)
 	return scale < SCALE_MAX ? (unsigned int)scale : SCALE_MAX;
 }
 
-static unsigned int outgoing_max(const struct weft__path *path, enum weft_class class_)
+/* A busy stream leaves some slots to the others. */
+static unsigned int reserved_from(const struct weft__path *path, uint8_t stream)
+{
+	return path->outgoing.begun_in[stream] ? WEFT__PATH_WINDOWS_RESERVED : 0;
+}
+
+static unsigned int outgoing_max(const struct weft__path *path, enum weft_class class_, uint8_t stream)
 {
 	unsigned int most = WEFT__PATH_OUTGOING * scale_of(path);
 
 	most = most < WEFT__PATH_OUTGOING_FAR ? most : WEFT__PATH_OUTGOING_FAR;
-	return most + (class_ == WEFT_CLASS_EXPRESS ? WEFT__PATH_OUTGOING_EXPRESS : 0);
+	return most + (class_ == WEFT_CLASS_EXPRESS ? WEFT__PATH_OUTGOING_EXPRESS : 0) + WEFT__PATH_WINDOWS_RESERVED -
+	       reserved_from(path, stream);
 }
 
 static uint32_t ahead_max(const struct weft__path *path)
@@ -151,19 +158,49 @@ bool weft__outgoing_holds_up(const struct weft__unit *unit)
 void weft__outgoing_begin(struct weft__path *path)
 {
 	for (unsigned int class_ = 0; class_ < WEFT_CLASS_COUNT; class_++)
-		while (path->outgoing.begun_count < WEFT__PATH_WINDOWS &&
-		       !weft_list_empty(&path->outgoing.queued[class_])) {
+		while (!weft_list_empty(&path->outgoing.queued[class_])) {
 			struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(path->outgoing.queued[class_].next,
 									    struct weft__outgoing, link);
 
-			if (ahead(outgoing) >= ahead_max(path))
+			if (path->outgoing.begun_count + reserved_from(path, outgoing->stream) >= WEFT__PATH_WINDOWS ||
+			    ahead(outgoing) >= ahead_max(path))
 				break;
 			weft_list_remove(&outgoing->link);
 			path->outgoing.begun_count++;
+			path->outgoing.begun_in[outgoing->stream]++;
 			outgoing->begun = true;
 			take_allowance(outgoing);
 			join_turns(outgoing);
 		}
+}
+
+/* The first queued message of a stream with none in flight overtakes those of streams that have some. */
+static void promote(struct weft__path *path, enum weft_class class_, uint8_t stream)
+{
+	struct weft_list *busy = NULL;
+
+	if (path->outgoing.begun_in[stream])
+		return;
+	WEFT_LIST_FOR_EACH(at, &path->outgoing.queued[class_]) {
+		const struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(at, struct weft__outgoing, link);
+
+		if (!busy && path->outgoing.begun_in[outgoing->stream])
+			busy = at;
+		if (outgoing->stream != stream)
+			continue;
+		if (busy && ahead(outgoing) < ahead_max(path)) { /* else it would block those that it waits for */
+			weft_list_remove(at);
+			weft_list_push_back(busy, at);
+		}
+		return;
+	}
+}
+
+static void release_slot(struct weft__outgoing *outgoing)
+{
+	outgoing->path->outgoing.begun_count -= outgoing->begun;
+	outgoing->path->outgoing.begun_in[outgoing->stream] -= outgoing->begun;
+	outgoing->begun = false;
 }
 
 int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
@@ -177,7 +214,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		return -WEFT_EMSGSIZE;
 	if (path->state != WEFT__PATH_UP)
 		return -WEFT_EAGAIN;
-	if (path->outgoing.count >= outgoing_max(path, class_) ||
+	if (path->outgoing.count >= outgoing_max(path, class_, stream) ||
 	    (!weft__share_left(path, WEFT__TABLE_OUTGOING) &&
 	     !weft__share_is_assured(path, WEFT__TABLE_OUTGOING, path->outgoing.count)) ||
 	    port->outgoing.completion_count >= WEFT__PORT_OUTGOING) {
@@ -211,6 +248,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 	port->stats.tx_loans++;
 	port->stats.loan_bytes += total_bytes;
 	port->stats.loans_out++;
+	promote(path, class_, stream);
 	weft__outgoing_begin(path);
 	return 0;
 }
@@ -229,7 +267,7 @@ static void outgoing_free(struct weft__outgoing *outgoing)
 	path->outgoing.unscheduled_bytes -= outgoing->unscheduled_bytes;
 	path->outgoing.count--;
 	weft__share_count(port, path->source, WEFT__TABLE_OUTGOING, -1);
-	path->outgoing.begun_count -= outgoing->begun;
+	release_slot(outgoing);
 	port->stats.loans_out--;
 	weft_list_remove(&outgoing->link);
 	weft_list_remove(&outgoing->in_path);
@@ -239,6 +277,7 @@ static void outgoing_free(struct weft__outgoing *outgoing)
 void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes, bool head)
 {
 	struct weft__path *path = outgoing->path;
+	uint8_t class_ = outgoing->class_, stream = outgoing->stream;
 
 	outgoing->arrived_bytes += len_bytes;
 	WEFT_DASSERT(outgoing->arrived_bytes <= outgoing->sent_bytes);
@@ -246,6 +285,7 @@ void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes,
 	if (!outgoing->head_arrived || outgoing->arrived_bytes != outgoing->total_bytes)
 		return;
 	outgoing_free(outgoing);
+	promote(path, class_, stream);
 	weft__outgoing_begin(path);
 }
 
@@ -369,8 +409,8 @@ __attribute__((noinline, flatten)) struct weft__unit *weft__outgoing_next(struct
 		weft_list_remove(&outgoing->link);
 	take_turns(turn, unit->chunk_len_bytes);
 	if (!has_work(outgoing) && is_pipelined(outgoing)) {
-		outgoing->begun = false;
-		path->outgoing.begun_count--;
+		release_slot(outgoing);
+		promote(path, class_, outgoing->stream);
 		weft__outgoing_begin(path);
 	}
 	return unit;

@@ -41,7 +41,8 @@ struct weft__path_outgoing {
 	struct weft_list ready[WEFT_CLASS_COUNT];  /* with something to send, round robin */
 	struct weft_list queued[WEFT_CLASS_COUNT]; /* the receiver has no slot for them yet */
 	unsigned int count;
-	unsigned int begun_count; /* that the receiver is reassembling, or is about to */
+	unsigned int begun_count;        /* that the receiver is reassembling, or is about to */
+	uint8_t begun_in[WEFT__STREAMS]; /* the same for each stream */
 	uint32_t next_number;
 	uint32_t unscheduled_bytes; /* sent without a grant, of unfinished messages */
 	uint32_t allowance_bytes;   /* the receiver's limit on that */

@@ -87,12 +87,12 @@ static struct weft__unit *take_of_class(struct weft__path *path, enum weft_class
 
 	if (unit)
 		return unit;
-	if (path->scheduler.large_next && weft__outgoing_ready(path, class_) &&
+	if (path->scheduler.large_next[class_] && weft__outgoing_ready(path, class_) &&
 	    (unit = weft__outgoing_next(path, class_))) {
-		path->scheduler.large_next = false;
+		path->scheduler.large_next[class_] = false;
 		return unit;
 	}
-	path->scheduler.large_next = true;
+	path->scheduler.large_next[class_] = true;
 	unit = take_waiting(path, class_);
 	if (!unit && weft__outgoing_ready(path, class_))
 		unit = weft__outgoing_next(path, class_);

@@ -19,11 +19,11 @@ struct weft__path_scheduler {
 	struct weft_list waiting[WEFT__QUEUES];
 	struct weft_list retransmit[WEFT__QUEUES]; /* lost units, in order of loss; they go before waiting */
 	struct weft__unit *open[WEFT__QUEUES];     /* being filled; may be NULL */
-	struct weft_list small_sent;    /* unacknowledged units with small messages, in order of first transmission */
-	uint32_t small_sent_count;      /* small messages sent so far */
-	unsigned int chunks_behind;     /* units with is_chunk_behind */
-	bool large_next;                /* small messages and chunks alternate */
-	bool filled_last[WEFT__QUEUES]; /* the last unit filled up, so the next gets a large buffer */
+	struct weft_list small_sent; /* unacknowledged units with small messages, in order of first transmission */
+	uint32_t small_sent_count;   /* small messages sent so far */
+	unsigned int chunks_behind;  /* units with is_chunk_behind */
+	bool large_next[WEFT_CLASS_COUNT]; /* small messages and chunks alternate */
+	bool filled_last[WEFT__QUEUES];    /* the last unit filled up, so the next gets a large buffer */
 };
 
 bool weft__scheduler_has_work(const struct weft__path *path);

@@ -12,7 +12,7 @@
 #define MS UINT64_C(1000000)
 #define QUOTA_BYTES (UINT64_C(512) << 10)
 #define STREAMS 4u
-#define MESSAGES 40u
+#define MESSAGES (WEFT__PATH_WINDOWS - WEFT__PATH_WINDOWS_RESERVED + 8)
 #define KEPT_MAX 64u
 
 static struct {
