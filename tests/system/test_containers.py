@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from cluster import ask
-from harness import BUILD, eventually
+from harness import BUILD, SOURCE, compile_c, eventually
 from supervision_helpers import NOBODY, apply, service, shell, supervise
 
 pytestmark = pytest.mark.skipif(os.stat("/").st_uid != os.geteuid(), reason="only root can be other users")
@@ -164,6 +164,22 @@ def test_containers_talk_over_the_shared_nic_and_to_each_other(hosts):
     owner = Container(near, WEFTD)
     for publisher, subscriber in (shop, bank), (shop, shop), (owner, shop), (shop, owner):
         assert delivers(publisher, subscriber, "open.news")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("owner, other", [(SHOP, BANK), (BANK, SHOP)])
+def test_health_probes_skip_another_users_node_with_the_same_name(hosts, scratch, owner, other):
+    near, far = hosts
+    near.run("cp", compile_c(SOURCE / "tests/system/programs/service.c", scratch / "service"), "/run/twin")
+    Container(near, other).start("/run/twin", "answer", "other", "polled", "twin")
+    eventually(lambda: "twin" in near.run("ls", f"{SHARED}/@users/{other}").stdout, "the other node")
+    instance = Container(near, owner).start("/run/twin", "serve", "owner", "polled", "twin")
+
+    def states():
+        return [each["state"] for each in ask(far, "registry", "ls")]
+    eventually(lambda: states() == ["available"], "an available instance")
+    os.killpg(instance.popen.pid, signal.SIGSTOP)
+    eventually(lambda: states() == ["unhealthy"], "an unhealthy instance")
 
 
 @pytest.mark.full

@@ -108,6 +108,21 @@ static void stir_all(struct weft_timer *timer, void *user)
 		guest_stir(WEFT_CONTAINER_OF(at, struct guest, link));
 }
 
+static bool user_of(const struct probes *probes, uint64_t session, uint32_t *uid)
+{
+	struct front *front = WEFT_CONTAINER_OF(probes, struct front, probes);
+
+	WEFT_LIST_FOR_EACH(at, &front->guests) {
+		const struct guest *guest = WEFT_CONTAINER_OF(at, struct guest, link);
+
+		if (guest->session == session) {
+			*uid = guest->who.uid;
+			return true;
+		}
+	}
+	return false;
+}
+
 static void start(struct front *front)
 {
 	weft_list_init(&front->guests);
@@ -122,6 +137,7 @@ static void start(struct front *front)
 	front->poller = (struct weft_poller){.poll = turn, .arm = arm, .user = front};
 	weft_worker_add_poller(front->worker, &front->poller);
 	weft__probes_open(&front->probes, front->replica, front->node);
+	front->probes.user_of = user_of;
 	front->probes.needs_peer_id = front->opts->node->members_only;
 	weft__credentials_open(front);
 	weft__front_changed(front);

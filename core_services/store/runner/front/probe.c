@@ -29,6 +29,7 @@ struct probe {
 	struct probes *probes; /* NULL: it has ended, and the end of its request frees it */
 	struct name name;
 	uint64_t token;
+	uint64_t session, node_id; /* of the record; the id is 0 if it names the node of another process */
 	enum { RESTING, CONNECTING, ASKING } phase;
 	struct weft_timer timer;
 	uint64_t deadline_ns;
@@ -112,6 +113,8 @@ static uint64_t read_record(struct probe *probe, struct weft_instance *out)
 
 	if (!record || !weft__record_decode(version_value(record), record->value_bytes, out) || !*out->probe)
 		return 0;
+	probe->session = record->owner;
+	probe->node_id = weft__record_node_id(version_value(record));
 	return record->owner;
 }
 
@@ -228,7 +231,9 @@ static int connect_to(struct probe *probe, const struct weft_instance *instance)
 	if (rc < 0)
 		return rc;
 	if (probe->probes->needs_peer_id || is_named_like_a_member(probe, instance->peer))
-		opts.peer_id = WEFT_ANY_PEER_ID; /* keeps it off the link to that member */
+		opts.peer_id = probe->node_id ?: WEFT_ANY_PEER_ID; /* keeps it off the link to that member */
+	/* In a shared runtime directory, another user may have a node with the same name. */
+	opts.has_peer_uid = probe->node_id && probe->probes->user_of(probe->probes, probe->session, &opts.peer_uid);
 	return weft_sender_open(probe->probes->worker, probe->over->channel, instance->peer, &opts, &probe->sender);
 }
 

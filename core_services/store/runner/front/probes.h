@@ -24,7 +24,9 @@ struct probes {
 	struct prefixes by_key; /* of their records */
 	unsigned int channel_count, verdict_count;
 	bool needs_peer_id; /* to reach other users' nodes: see members_only */
-	bool crowded;       /* an instance has found no room since the last sweep began */
+	/* The user whose process has the session; false: it is not connected. */
+	bool (*user_of)(const struct probes *probes, uint64_t session, uint32_t *uid);
+	bool crowded; /* an instance has found no room since the last sweep began */
 
 	uint64_t next_change; /* of the history */
 	bool sweeping;        /* through all records, where the history does not tell of them */
