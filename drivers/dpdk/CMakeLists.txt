@@ -20,7 +20,7 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
 endif()
 set_target_properties(PkgConfig::WEFT_DPDK PROPERTIES INTERFACE_COMPILE_OPTIONS "${options}")
 
-add_library(weft_dpdk MODULE apart.c attach.c configure.c control.c device.c dma.c door.c eal.c interface.c isolate.c line.c memif_part.c neighbour_socket.c net.c pool.c prepared.c region.c rights.c route.c rx.c series.c socket.c tx.c vlan.c xdp.c ../ip/address.c ${WEFT_DPDK_PURE})
+add_library(weft_dpdk MODULE apart.c attach.c configure.c control.c device.c dma.c door.c eal.c interface.c isolate.c line.c memif_part.c neighbour_socket.c net.c pool.c prepared.c region.c rights.c route.c rx.c series.c socket.c tx.c vfio.c vlan.c xdp.c ../ip/address.c ${WEFT_DPDK_PURE})
 target_include_directories(weft_dpdk PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_dpdk PRIVATE weft PkgConfig::WEFT_DPDK Threads::Threads)
 weft_link_time_optimise(weft_dpdk)

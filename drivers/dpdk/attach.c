@@ -140,11 +140,11 @@ static bool is_reached(const struct dpdk_port *port, const struct weft_buf *buf)
 	if (!buf->pool && buf->capacity_bytes < EXTERNAL_BYTES)
 		return false;
 	/* A direct port's buffers are of another node, whose segments are not mapped. */
-	if (port->net->takes_all && buf->pool != port->pool && (buf->pool || region >= WEFT_BUF_REGIONS))
+	if (port->net->takes_all && buf->pool != port->pool && (buf->pool || region >= DPDK_REGIONS))
 		return memory->reach == REACH_ANY;
-	return memory->reach == REACH_ANY ||
-	       ((region < WEFT_BUF_REGIONS ? memory->regions[region] : weft__dpdk_is_mapped(memory, buf->segment_id)) &&
-		!atomic_load_explicit(&memory->paused, memory_order_relaxed));
+	return memory->reach == REACH_ANY || ((region < DPDK_REGIONS ? memory->regions[region] != NULL
+								     : weft__dpdk_is_mapped(memory, buf->segment_id)) &&
+					      !atomic_load_explicit(&memory->paused, memory_order_relaxed));
 }
 
 static struct rte_mbuf *refer(struct dpdk_port *port, const struct weft_net_piece *piece)
@@ -238,7 +238,7 @@ static bool holds_external(struct dpdk_holds *holds)
 	return false;
 }
 
-/* What a device that hangs still has afterwards lies in a pool that ends with the port, and in segments that outlive the net. */
+/* A device that hangs is left only with pool buffers: their pool ends with the port, and their segments outlive the net. */
 void weft__dpdk_attach_close(struct dpdk_port *port)
 {
 	struct timespec pause = {.tv_nsec = FILL_NS};
@@ -251,6 +251,8 @@ void weft__dpdk_attach_close(struct dpdk_port *port)
 		fill(port);
 		nanosleep(&pause, NULL);
 	}
+	if (collect(port->holds) && holds_external(port->holds))
+		weft__dpdk_stop_hung(port->net);
 	for (unsigned int i = 0; i < port->holds->count; i++)
 		put(hold_at(port->holds, i));
 }

@@ -77,7 +77,7 @@ struct dpdk_device {
 	struct dpdk_memory memory;
 	uint16_t port_mtu;        /* at least mtu: an isolated port keeps the kernel's */
 	unsigned int start_lcore; /* whose list has the PMD's timers */
-	_Atomic bool reset_asked; /* by the PMD, in any thread */
+	_Atomic bool reset_asked; /* by the PMD or a closing port, in any thread */
 	bool resetting;           /* until that has succeeded; the runner's */
 };
 
@@ -280,6 +280,8 @@ void weft__dpdk_line_init(struct dpdk_net *net);
 int weft__dpdk_line_start(struct dpdk_net *net);
 /* Waits until a NIC has a link, or WEFT_DPDK_LINK_TIMEOUT has passed, which is no error. -WEFT_EINVAL. */
 int weft__dpdk_await_link(const struct dpdk_net *net);
+/* Stops a device that no longer transmits, and has the runner reset it. Thread: any that has no queue at the moment. */
+void weft__dpdk_stop_hung(struct dpdk_net *net);
 /* Harmless when it was not started. */
 void weft__dpdk_line_end(struct dpdk_net *net);
 bool weft__dpdk_line_is_up(const struct dpdk_device *device);

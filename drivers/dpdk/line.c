@@ -156,6 +156,17 @@ static void empty(struct dpdk_net *net)
 	leave_all(device);
 }
 
+void weft__dpdk_stop_hung(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+
+	while (!take_all(device))
+		usleep(LINK_POLL_US);
+	weft__dpdk_apart(device, stop);
+	atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
+	leave_all(device);
+}
+
 /* Thread: the PMD's choice. It may hold locks, so the runner does the work. */
 static int on_reset(uint16_t id, enum rte_eth_event_type event, void *user, void *detail)
 {

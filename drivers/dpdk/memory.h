@@ -12,10 +12,12 @@
 
 #define DPDK_SEGMENTS 1024u /* of an arena, by their ids; what lies in later ones is copied */
 #define DPDK_HOLDS 2048u    /* pieces of one port that a device may have: more than its queue takes */
+#define DPDK_REGIONS (WEFT_BUF_REGIONS + WEFT_NET_LEAF_REGIONS)
 
 struct dpdk_device;
 struct dpdk_net;
 struct dpdk_port;
+struct dpdk_range;
 
 /* Which memory a device can use. */
 enum dpdk_reach {
@@ -64,7 +66,8 @@ struct dpdk_memory {
 	struct dpdk_store *store;
 	_Atomic bool asked;                      /* for one of these: */
 	_Atomic uint8_t segments[DPDK_SEGMENTS]; /* enum mapping of dma.c */
-	bool regions[WEFT_BUF_REGIONS]; /* which are mapped; a worker reads one only for a loan, which keeps it open */
+	struct dpdk_range
+		*regions[DPDK_REGIONS]; /* NULL: not mapped. A worker reads one only for a loan, which keeps it open */
 	bool has_unmapped_region;
 };
 
@@ -89,11 +92,21 @@ void weft__dpdk_unmap_arena(struct dpdk_memory *memory);
 /* ---- region.c: see weft/net.h ---- */
 int weft__dpdk_region_open(struct weft_net *net, const struct weft_driver_region *region);
 void weft__dpdk_region_close(struct weft_net *net, const struct weft_driver_region *region);
+/* Unmaps those that are still open, as when a switch closes before the node that uses it. */
+void weft__dpdk_unmap_regions(struct dpdk_memory *memory);
+
+/* ---- vfio.c: read-only DMA mappings, for all NICs of vfio at once. Slow ---- */
+/* The descriptor of DPDK's container; borrowed. -1: there is none, or it cannot be told from others. */
+int weft__vfio_container(void);
+/* Whether the process can write to none of these pages. */
+bool weft__is_read_only(const struct weft_segment *pages);
+bool weft__vfio_map_read_only(int container_fd, const struct weft_segment *pages);
+void weft__vfio_unmap(int container_fd, const struct weft_segment *pages);
 
 /* ---- attach.c ---- */
 /* Lets a port attach buffers of this pool, if its device can. -WEFT_ENOMEM. */
 int weft__dpdk_attach_open(struct dpdk_port *port, const struct weft_net_port_opts *opts);
-/* Puts all buffers. */
+/* Puts all buffers. Stops a device that still holds memory with a completion. */
 void weft__dpdk_attach_close(struct dpdk_port *port);
 /* A packet of len_bytes behind room for its headers, its last piece where it lies; NULL: it has to be copied. Gives. */
 struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len_bytes,

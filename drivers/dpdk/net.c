@@ -296,7 +296,7 @@ static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "dpdk",
 	.caps = WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_REFERS | WEFT_NET_KNOCKS | WEFT_NET_TAKES_ALL |
-		WEFT_NET_OWNS | WEFT_NET_QUEUES,
+		WEFT_NET_OWNS | WEFT_NET_QUEUES | WEFT_NET_LEAF_MEMORY,
 	.timing = {.granularity_ns = 50000, .ack_delay_ns = 25000, .probe_floor_ns = 500000, .first_rtt_ns = 200000},
 	.open = net_open,
 	.close = net_close,

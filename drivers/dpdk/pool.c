@@ -248,6 +248,7 @@ void weft__dpdk_pool_unmap(struct dpdk_device *device)
 	if (!device->memory.card)
 		return;
 	weft__dpdk_unmap_arena(&device->memory);
+	weft__dpdk_unmap_regions(&device->memory);
 	for (struct dpdk_store *store = stores[device->id]; store; store = store->next)
 		if (!is_needed(device, store))
 			unmap(&device->memory, store);

@@ -142,7 +142,7 @@ static struct fault_net_driver *compose(const struct weft_net_driver *below)
 	made->driver = (struct weft_net_driver){
 		.size = sizeof made->driver,
 		.name = made->name,
-		.caps = (below->caps & ~(uint32_t)WEFT_NET_RELAYED) | WEFT_NET_FAULTS,
+		.caps = (below->caps & ~(uint32_t)(WEFT_NET_RELAYED | WEFT_NET_LEAF_MEMORY)) | WEFT_NET_FAULTS,
 		.timing = below->timing,
 		.open = net_open,
 		.close = net_close,

@@ -56,7 +56,12 @@ enum weft_net_caps {
 	WEFT_NET_RELAYED = 1 << 11,      /* another thread of this host forwards its packets; it has relay_delay_ns */
 	WEFT_NET_UDP_SOCKET = 1 << 12,   /* its address is that of a kernel UDP socket, which closes with the process */
 	WEFT_NET_QUEUES = 1 << 13,       /* a net that takes all may have worker_count ports: see weft_net_queue_of */
+	WEFT_NET_LEAF_MEMORY =
+		1 << 14, /* with release_buffers: sends from the memory of a switch's leaves; see below */
 };
+
+/* With WEFT_NET_LEAF_MEMORY, so many more regions have the indexes from WEFT_BUF_REGIONS on. They are leaves' segments. */
+#define WEFT_NET_LEAF_REGIONS 1024u
 
 #define WEFT_NET_QUEUES_MAX 32u
 #define WEFT_NET_LEAF_STRIDE 128u /* between the steering bytes of two leaves of a shared net */
@@ -252,7 +257,8 @@ struct weft_net_driver {
 	/* The buffer of the port's pool that holds this packet of the last rx, or NULL. The driver does not write to it again while the
 	 * caller has a reference. It may start to receive into the pool only when it is first asked. May be NULL. Thread: owner. */
 	struct weft_buf *(*rx_buffer)(struct weft_net_port *port, const void *data);
-	/* With WEFT_NET_REFERS: waits briefly for the device, then puts all buffers that tx keeps. May be NULL. Thread: owner. */
+	/* With WEFT_NET_REFERS: waits briefly for the device, stops one that hangs, and puts all buffers that tx keeps. May be NULL.
+	 * Thread: owner. */
 	void (*release_buffers)(struct weft_net_port *port);
 	/* As in weft_driver. With WEFT_NET_REFERS, a driver that has them also gets pieces whose buffers lie outside the arena
 	 * (weft/pool.h), registered or not. Thread: any, also several at once. */

@@ -22,7 +22,7 @@ enum weft_region_flags {
 	/* The same for memory that may be read-only or sealed. RDMA NICs cannot grant access to a part of such memory, so a peer
 	 * that was sent one loan of it can read the whole region until that is closed. For RDMA, a read-only MAP_SHARED mapping needs
 	 * Linux 6.2, and the kernel copies the pages of a MAP_PRIVATE one. A writable mapping that was made before
-	 * F_SEAL_FUTURE_WRITE has neither drawback, and is the only kind that DPDK can map for a NIC */
+	 * F_SEAL_FUTURE_WRITE has neither drawback, and is the only kind that DPDK can map for an mlx5 NIC */
 	WEFT_REGION_SEND_READ_ONLY = 1 << 1,
 	/* Over verbs, a message of more than 64 KiB is read straight into it, if a place hook or a posted receive names a buffer
 	 * that lies in it. Such regions must not overlap */
@@ -53,8 +53,8 @@ typedef void weft_loan_done_fn(void *user);
  * Makes a loan of len_bytes of the application's own memory, which may be read-only. region is the one for sending that it lies in,
  * or NULL. Gives; the loan is shared, sliced, sent and released like any other. Keeps the memory, which must stay mapped and
  * unchanged until done is called: when the last hold has ended, and no NIC, retransmit or failover can read it any more. That says
- * nothing about delivery. The one exception is a DPDK NIC that has stopped transmitting: a worker that closes waits about 1 s for
- * it and then calls done, so the NIC may still read the memory if it resumes.
+ * nothing about delivery. If a DPDK NIC has stopped transmitting, a worker that closes waits about 1 s for it, and then resets
+ * it.
  *
  * done may be NULL. It is called once, from the worker's turn, or at the latest while the worker is detached or its node closes;
  * never if this call fails. A peer on this host gets one counted copy. -WEFT_EINVAL, -WEFT_EMSGSIZE beyond 1 GiB, -WEFT_EAGAIN
