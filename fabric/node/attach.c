@@ -9,6 +9,7 @@
 #include "node/node_private.h"
 #include "node/worker.h"
 
+#include <stdatomic.h>
 #include <string.h>
 #include <weft/opts.h>
 #include <weft/topology.h>
@@ -111,6 +112,26 @@ static int enlist(struct weft_node *node, struct weft__context *context)
 	return rc;
 }
 
+static int open_nest(struct weft__context *inner, struct weft_worker *outer)
+{
+	int rc = weft__nest_open(&weft__worker_of(inner)->nest, outer, inner->worker);
+
+	if (rc == 0)
+		atomic_fetch_add_explicit(&weft__worker_of(weft__context_of(outer))->inner_count, 1,
+					  memory_order_relaxed);
+	return rc;
+}
+
+static void close_nest(struct weft__context *inner)
+{
+	struct weft_worker *outer = weft__worker_of(inner)->nest.outer;
+
+	weft__nest_close(&weft__worker_of(inner)->nest);
+	if (outer)
+		atomic_fetch_sub_explicit(&weft__worker_of(weft__context_of(outer))->inner_count, 1,
+					  memory_order_relaxed);
+}
+
 static int attach_thread(struct weft_node *node, const char *name, const struct weft_attach_opts *opts,
 			 struct weft_worker **out)
 {
@@ -133,11 +154,11 @@ static int attach_thread(struct weft_node *node, const char *name, const struct 
 		return rc;
 	weft_worker_take(attach.context->worker);
 	if (opts->within)
-		rc = weft__nest_open(&weft__worker_of(attach.context)->nest, opts->within, attach.context->worker);
+		rc = open_nest(attach.context, opts->within);
 	if (rc == 0)
 		rc = enlist(node, attach.context);
 	if (rc < 0) {
-		weft__nest_close(&weft__worker_of(attach.context)->nest);
+		close_nest(attach.context);
 		call_runner(&attach, close_context);
 		return rc;
 	}
@@ -194,12 +215,18 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 	if (!*worker)
 		return;
 	attach.context = weft__context_of(*worker);
+	if (!weft__node_forked(&node->core) &&
+	    atomic_load_explicit(&weft__worker_of(attach.context)->inner_count, memory_order_relaxed)) {
+		weft_set_error(WEFT_EBUSY, "worker %s is not detached: first detach the workers within it",
+			       attach.context->name);
+		return;
+	}
 	*worker = NULL;
 	if (weft__node_forked(&node->core))
 		return;
 	weft_worker_take(attach.context->worker);
 	attach.within = weft__worker_of(attach.context)->nest.outer;
-	weft__nest_close(&weft__worker_of(attach.context)->nest);
+	close_nest(attach.context);
 	if (!node->core.simulation)
 		weft__contexts_linger(node, &attach.context, 1);
 	pthread_mutex_lock(&node->core.lock);

@@ -335,6 +335,19 @@ static void close_node(struct weft_node *node)
 	free(node);
 }
 
+/* Whether one of its workers runs within another node's, or the other way round. Each points to the other. */
+static bool has_nested_worker(struct weft_node *node)
+{
+	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++) {
+		const struct weft__worker *worker = node->core.contexts[i] ? weft__worker_of(node->core.contexts[i])
+									   : NULL;
+
+		if (worker && (worker->nest.outer || atomic_load_explicit(&worker->inner_count, memory_order_relaxed)))
+			return true;
+	}
+	return false;
+}
+
 void weft_node_close(struct weft_node **node_ptr)
 {
 	struct weft_node *node = *node_ptr;
@@ -343,6 +356,12 @@ void weft_node_close(struct weft_node **node_ptr)
 	*node_ptr = NULL;
 	if (!node || (node->core.runner && weft__node_forked(&node->core)))
 		return;
+	if (has_nested_worker(node)) {
+		weft_set_error(WEFT_EBUSY, "node %s is not closed: first detach the workers that run within another",
+			       node->core.name);
+		*node_ptr = node;
+		return;
+	}
 	weft_error_scope_begin(&scope); /* callers close first and report their error then */
 	close_node(node);
 	weft_error_scope_end(&scope, 0);

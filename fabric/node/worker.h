@@ -23,7 +23,8 @@ struct weft__worker {
 	_Atomic bool owned;         /* its own thread has taken the worker */
 	uint64_t room_asked_ns;     /* the runner's: when it last asked the worker to close an idle link */
 	struct weft_work_item adopt_port;
-	struct weft__nest nest; /* see `within` in weft_attach_opts */
+	struct weft__nest nest;           /* see `within` in weft_attach_opts */
+	_Atomic unsigned int inner_count; /* workers that run within this one */
 	struct weft_sampler sampler;
 	struct weft__worker_metrics *metrics;
 	bool are_ports_closed;

@@ -198,8 +198,9 @@ struct weft_attach_opts {
 	 * in a node with a network */
 	size_t initial_memory_bytes;
 	/* A worker of another node of this process, on whose thread weft_attach_with and weft_detach are called. Its turns then include
-	 * those of the new worker, which nobody else polls and whose node must be closed first. If it serves a queue of a network that both
-	 * nodes share, the new worker sends and receives on that queue without a copy. Default NULL */
+	 * those of the new worker, which nobody else polls. Until the new worker is detached, weft_node_close refuses both nodes and
+	 * weft_detach refuses the outer worker: they set the last error and leave their argument unchanged. If the outer worker serves
+	 * a queue of a network that both nodes share, the new one sends and receives on that queue without a copy. Default NULL */
 	struct weft_worker *within;
 	/* Which of a peer's addresses its links prefer, from 0 on, so that workers can use different networks. The others follow in
 	 * rotation. Ignored for a peer with fewer addresses. Default 0 */
