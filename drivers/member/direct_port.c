@@ -10,6 +10,9 @@
 #include <weft/assert.h>
 #include <weft/errors.h>
 
+/* Guards own_switch and direct_net, which point at each other until either side closes. */
+static pthread_mutex_t pairing_lock = PTHREAD_MUTEX_INITIALIZER;
+
 /* What the NIC has not taken from leaves goes first, and then it is this port's turn. */
 static bool must_wait(struct weft_switch_queue *queue)
 {
@@ -99,9 +102,11 @@ bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch
 	if (strcmp(net->member, queue->sw->name) != 0 || (driver->caps & WEFT_NET_REFERS && !driver->release_buffers))
 		return false;
 	pthread_mutex_lock(&queue->sw->lock);
-	fits = queue->sw->leaves[slot].is_own && !queue->direct.steer &&
-	       (!queue->sw->direct_net || queue->sw->direct_net == net);
+	fits = queue->sw->leaves[slot].is_own && !queue->direct.steer;
 	pthread_mutex_unlock(&queue->sw->lock);
+	pthread_mutex_lock(&pairing_lock);
+	fits &= queue->sw->direct_net ? queue->sw->direct_net == net : !net->own_switch;
+	pthread_mutex_unlock(&pairing_lock);
 	return fits;
 }
 
@@ -134,14 +139,15 @@ int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts
 	port->worker = opts->worker;
 	port->queue = queue;
 	pthread_mutex_lock(&queue->sw->lock);
-	queue->sw->direct_net = net;
 	queue->direct = (struct switch_direct){.steer = port->base.steer, .leaf = &queue->sw->leaves[slot]};
 	pthread_mutex_unlock(&queue->sw->lock);
 	pthread_mutex_lock(&net->lock);
 	weft_list_push_back(&net->ports, &port->in_net);
 	pthread_mutex_unlock(&net->lock);
-	/* release: pairs with the acquire of switch_of */
-	atomic_store_explicit(&net->own_switch, queue->sw, memory_order_release);
+	pthread_mutex_lock(&pairing_lock);
+	queue->sw->direct_net = net;
+	net->own_switch = queue->sw;
+	pthread_mutex_unlock(&pairing_lock);
 	*out = port;
 	return 0;
 }
@@ -170,23 +176,43 @@ int weft__direct_route_open(struct leaf_port *port, const struct weft_net_addres
 	return card->driver->route_open(card, to, out);
 }
 
-static struct weft_switch *switch_of(struct weft_net *net)
-{
-	/* acquire: pairs with the release of weft__direct_port_open */
-	return atomic_load_explicit(&((struct leaf_net *)(void *)net)->own_switch, memory_order_acquire);
-}
-
 int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region)
 {
-	struct weft_switch *sw = switch_of(net);
+	struct weft_switch *sw;
+	int rc = 0;
 
-	return sw && sw->opts.driver->region_open ? sw->opts.driver->region_open(sw->net, region) : 0;
+	pthread_mutex_lock(&pairing_lock);
+	sw = ((struct leaf_net *)(void *)net)->own_switch;
+	if (sw && sw->opts.driver->region_open)
+		rc = sw->opts.driver->region_open(sw->net, region);
+	pthread_mutex_unlock(&pairing_lock);
+	return rc;
 }
 
 void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region)
 {
-	struct weft_switch *sw = switch_of(net);
+	struct weft_switch *sw;
 
+	pthread_mutex_lock(&pairing_lock);
+	sw = ((struct leaf_net *)(void *)net)->own_switch;
 	if (sw && sw->opts.driver->region_close)
 		sw->opts.driver->region_close(sw->net, region);
+	pthread_mutex_unlock(&pairing_lock);
+}
+
+void weft__direct_net_close(struct leaf_net *net)
+{
+	pthread_mutex_lock(&pairing_lock);
+	if (net->own_switch)
+		net->own_switch->direct_net = NULL;
+	pthread_mutex_unlock(&pairing_lock);
+}
+
+/* The NIC's driver ends the regions that are still open. */
+void weft__direct_switch_close(struct weft_switch *sw)
+{
+	pthread_mutex_lock(&pairing_lock);
+	if (sw->direct_net)
+		sw->direct_net->own_switch = NULL;
+	pthread_mutex_unlock(&pairing_lock);
 }

@@ -24,11 +24,13 @@ struct leaf_route {
 /* Frames from the member, which may hold more packets than one rx returns. */
 struct leaf_rx {
 	struct weft_rx_frame frames[MEMBER_BURST];
-	unsigned int at, count;
-	uint32_t offset; /* in the current frame */
+	unsigned int released, at, count; /* the caller may still read the frames from released to at */
+	uint32_t offset;                  /* in the current frame */
 	unsigned int empty_polls;
-	struct member_ends ends; /* of the current burst */
-	unsigned char *bytes;    /* of the packets that the last rx returned */
+	struct member_ends ends;  /* of the current burst */
+	unsigned char *bytes;     /* of the packets that the last rx copied */
+	struct weft_path *lender; /* whose memory holds its other packets, or NULL */
+	bool has_lender_ended;    /* the next rx disconnects it */
 };
 
 struct leaf_port {
@@ -53,7 +55,11 @@ struct leaf_port {
 		uint32_t packet_bytes, len_bytes;
 		unsigned int count;
 	} reserved;
-	bool sends_bursts; /* the member takes them */
+	bool sends_bursts;            /* the member takes them */
+	bool splits_bursts;           /* and takes their payloads by reference */
+	bool trusts_member;           /* not to change a packet while we read it */
+	uint32_t generation;          /* of the connection to the member */
+	int64_t waiting_adjust_bytes; /* see weft__leaf_count_waiting */
 	struct leaf_rx rx;
 	uint16_t relay_delay_us; /* of the last packet received */
 	struct weft_net_stats stats;
@@ -78,7 +84,8 @@ struct leaf_net {
 	pthread_mutex_t lock; /* of ports, which any thread opens */
 	struct weft_list ports;
 	struct weft_timer again;
-	struct weft_switch *_Atomic own_switch; /* from the first direct port on */
+	struct weft_switch
+		*own_switch; /* from the first direct port on, until it closes; see direct_port.c for its lock */
 };
 
 /* ---- leaf_line.c: how ports find the member, and find it again ---- */
@@ -87,6 +94,8 @@ extern const struct weft_device_events weft__leaf_events;
 void weft__leaf_ask(struct leaf_port *port);
 /* Leaves the line of before, of which nothing is in hand any more. Thread: the port's owner. */
 void weft__leaf_leave_ended(struct leaf_port *port);
+/* The packets of the last rx are no longer read. Thread: the port's owner. */
+void weft__leaf_leave_lender(struct leaf_port *port);
 void weft__leaf_look(struct weft_timer *timer, void *net);
 
 /* ---- leaf_route.c ---- */
@@ -104,6 +113,8 @@ void weft__leaf_port_free(struct leaf_port *port);
 unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_net_tx *first, const uint32_t *lens,
 				void **buffers, unsigned int count);
 unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net_tx *first);
+/* Updates base.waiting_bytes. */
+void weft__leaf_count_waiting(struct leaf_port *port);
 
 /* ---- leaf_rx.c ---- */
 unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max);
@@ -119,14 +130,10 @@ unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_t
 /* Application memory is registered with the NIC that direct ports use. */
 int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region);
 void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region);
+/* The switch forgets the net, which has no direct ports any more. */
+void weft__direct_net_close(struct leaf_net *net);
 /* The route is one of the queue's own port. */
 int weft__direct_route_open(struct leaf_port *port, const struct weft_net_address *to, struct weft_net_route **out);
-
-/* The member gives a packet back when its network has taken it. */
-static inline void leaf_count_waiting(struct leaf_port *port)
-{
-	port->base.waiting_bytes = port->line ? (uint32_t)port->shm->driver->lent_bytes(port->line) : 0;
-}
 
 static inline struct leaf_port *leaf_port_of(struct weft_net_port *base)
 {

@@ -5,6 +5,8 @@
  */
 #include "member/leaf.h"
 
+#include <sys/auxv.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
@@ -123,6 +125,12 @@ static void tell_if_shorter(const struct leaf_net *net, const struct member_term
 		 net->member + 1, least_of(terms->payload_least));
 }
 
+/* Root and our own user can write to this process anyway, unless it was started with more privileges. */
+static bool is_trusted(const struct weft_peer_identity *member)
+{
+	return member->uid == 0 || (member->uid == geteuid() && !getauxval(AT_SECURE));
+}
+
 static void path_up(void *user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
 	struct leaf_port *port = request;
@@ -140,9 +148,12 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	weft__leaf_leave_ended(port);
 	port->line = path;
 	path->user = port;
-	port->sends_bursts = false;
+	port->sends_bursts = port->splits_bursts = false;
+	port->trusts_member = is_trusted(&path->peer);
+	port->generation++;
+	port->waiting_adjust_bytes = 0;
 	if (port->pool)
-		weft__member_announce(path);
+		weft__member_announce(path, MEMBER_FEATURE_BURSTS);
 	__atomic_store_n(&port->base.steer, (uint16_t)(terms.slot * MEMBER_STRIDE + port->base.index),
 			 __ATOMIC_RELAXED);
 	atomic_store_explicit(&net->slot, terms.slot, memory_order_relaxed);
@@ -168,16 +179,30 @@ static void connect_failed(void *user, void *request, int error, const char *why
 	want(port, AGAIN_NS);
 }
 
+/* On the runner a port is being closed, which ends its lines, too. */
+static bool is_closing(const struct leaf_port *port)
+{
+	return port->worker != port->net->runner && weft_worker_is_owner(port->net->runner);
+}
+
+void weft__leaf_leave_lender(struct leaf_port *port)
+{
+	if (port->rx.has_lender_ended && !is_closing(port))
+		port->net->shm->disconnect(port->rx.lender);
+	port->rx.lender = NULL;
+	port->rx.has_lender_ended = false;
+}
+
 void weft__leaf_leave_ended(struct leaf_port *port)
 {
-	/* On the runner a port is being closed, which ends its lines, too. */
-	if (port->worker != port->net->runner && weft_worker_is_owner(port->net->runner))
+	if (is_closing(port) || !port->ended)
 		return;
-	if (!port->ended)
-		return;
-	port->net->shm->disconnect(port->ended);
+	if (port->ended == port->rx.lender) /* the caller of rx may still read its memory */
+		port->rx.has_lender_ended = true;
+	else
+		port->net->shm->disconnect(port->ended);
 	port->ended = NULL;
-	port->rx.at = port->rx.count = port->rx.offset = 0;
+	port->rx.released = port->rx.at = port->rx.count = port->rx.offset = 0;
 }
 
 /* Frames of it may be in hand: it is left in the next turn. */

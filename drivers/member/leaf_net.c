@@ -85,6 +85,7 @@ static void net_close(struct weft_net **out)
 {
 	struct leaf_net *net = net_of(*out);
 
+	weft__direct_net_close(net);
 	if (net->door)
 		weft__leaf_port_free(net->door);
 	weft_timer_cancel(net->runner, &net->again);
@@ -254,7 +255,8 @@ const struct weft_net_driver weft__member_driver = {
 	.arm = port_arm,
 	.describe = port_describe,
 	.copies =
-		"each packet out of shared memory, and into it unless encryption does that, besides what the member's network copies",
+		"each packet into shared memory, unless encryption does that or the member's NIC reads it in place, and out of "
+		"it if the member is another user's; besides what the member's network copies",
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,

@@ -7,8 +7,11 @@
 #include <stdlib.h>
 #include <sys/param.h>
 #include <weft/errors.h>
+#include <weft_internal/external_buf.h>
 
 #define BURST_BYTES WEFT_NET_PAYLOAD_MAX /* what udp sends as one datagram for the kernel to cut */
+#define SPLIT_MIN_BYTES 2048u            /* less is not worth a second loan */
+#define REAP_MAX 64u
 
 /* ---- sending ---- */
 
@@ -58,7 +61,107 @@ static unsigned int count_sent(struct leaf_port *port, int rc, unsigned int coun
 	return count;
 }
 
-/* Sends one packet or burst. Returns as above. */
+/* ---- bursts whose payloads are lent in place ---- */
+
+static uint64_t cookie_for(const struct leaf_port *port, int32_t adjust_bytes)
+{
+	return (uint64_t)port->generation << 32 | (uint32_t)adjust_bytes;
+}
+
+/*
+ * The member returns a loan when its NIC has taken the packets, but payloads only when the NIC frees them, which can be much later.
+ * So their bytes count as part of their headers' loan. The cookies of the two loans undo that adjustment.
+ */
+void weft__leaf_count_waiting(struct leaf_port *port)
+{
+	uint64_t cookies[REAP_MAX];
+	unsigned int count;
+
+	while ((count = port->shm->reap(port->shm, cookies, REAP_MAX)))
+		for (unsigned int i = 0; i < count; i++)
+			if (cookies[i] >> 32 == port->generation)
+				port->waiting_adjust_bytes -= (int32_t)cookies[i];
+	port->base.waiting_bytes = port->line ? (uint32_t)((int64_t)port->shm->driver->lent_bytes(port->line) +
+							   port->waiting_adjust_bytes)
+					      : 0;
+}
+
+static bool continues(const struct weft_net_tx *packet, const struct weft_net_tx *first, uint32_t offset_bytes)
+{
+	return packet->piece_count == 2 && packet->route == first->route && packet->ecn == first->ecn &&
+	       packet->pieces[0].len_bytes == first->pieces[0].len_bytes &&
+	       packet->pieces[1].buf == first->pieces[1].buf &&
+	       packet->pieces[1].data == (const char *)first->pieces[1].data + offset_bytes &&
+	       packet->pieces[1].len_bytes && packet->pieces[1].len_bytes <= first->pieces[1].len_bytes &&
+	       offset_bytes + packet->pieces[1].len_bytes <= BURST_BYTES;
+}
+
+/* How many packets from the first on are a header and the next part of one buffer. 0: too few. */
+static unsigned int split_length(const struct weft_net_tx *packets, unsigned int count)
+{
+	uint32_t len_bytes = 0;
+	unsigned int n = 0;
+
+	if (packets->piece_count != 2 || !packets->pieces[1].buf)
+		return 0;
+	while (n < count && len_bytes == n * packets->pieces[1].len_bytes && continues(&packets[n], packets, len_bytes))
+		len_bytes += packets[n++].pieces[1].len_bytes;
+	return len_bytes >= SPLIT_MIN_BYTES ? n : 0;
+}
+
+/* The member maps only the arena, and must not hold up a peer whose loan we forward. */
+static bool is_lendable(struct weft_buf *buf)
+{
+	return buf->segment_id < WEFT_BUF_FIRST_REGION &&
+	       (buf->pool || !WEFT_CONTAINER_OF(buf, struct weft__external_buf, buf)->is_borrowed);
+}
+
+/* If the headers do not follow, the member returns the payloads when it gets any other frame. */
+static unsigned int send_split(struct leaf_port *port, struct member_meta meta, const struct weft_net_tx *packets,
+			       unsigned int count)
+{
+	struct weft_net_piece headers[MEMBER_BURST_PACKETS], payloads = packets->pieces[1];
+	uint32_t headers_bytes = count * packets->pieces[0].len_bytes;
+	bool is_copied = !is_lendable(payloads.buf);
+	int32_t len_bytes;
+	int rc;
+
+	meta.kind = MEMBER_PAYLOADS;
+	meta.packet_bytes = (uint16_t)payloads.len_bytes;
+	payloads.len_bytes = (count - 1) * payloads.len_bytes + packets[count - 1].pieces[1].len_bytes;
+	len_bytes = (int32_t)payloads.len_bytes;
+	rc = is_copied
+		     ? weft__member_lend_copy(port->line, port->pool, meta, &payloads, 1, cookie_for(port, -len_bytes))
+		     : weft__member_lend(port->line, meta, payloads.buf, payloads.data, payloads.len_bytes,
+					 cookie_for(port, -len_bytes));
+	if (rc < 0)
+		return count_sent(port, rc, count, 0, false);
+	port->waiting_adjust_bytes -= len_bytes;
+	for (unsigned int i = 0; i < count; i++)
+		headers[i] = packets[i].pieces[0];
+	meta.kind = MEMBER_HEADERS;
+	meta.packet_bytes = (uint16_t)packets->pieces[0].len_bytes;
+	rc = weft__member_lend_copy(port->line, port->pool, meta, headers, count, cookie_for(port, len_bytes));
+	if (rc == 0) {
+		port->waiting_adjust_bytes += len_bytes;
+		port->stats.copied_bytes += is_copied ? 0 : headers_bytes;
+	}
+	return count_sent(port, rc, count, headers_bytes + payloads.len_bytes, is_copied);
+}
+
+/* How many packets come before the next such burst. */
+static unsigned int count_before_split(const struct weft_net_tx *packets, unsigned int count)
+{
+	unsigned int n = 0;
+
+	while (n < count && !split_length(packets + n, count - n))
+		n++;
+	return n;
+}
+
+/* ---- any packets ---- */
+
+/* Sends one packet or burst. Returns as count_sent does. */
 static unsigned int send(struct leaf_port *port, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct leaf_route *route = WEFT_CONTAINER_OF(packets->route, struct leaf_route, base);
@@ -71,11 +174,18 @@ static unsigned int send(struct leaf_port *port, const struct weft_net_tx *packe
 	if (rc == 0 && each > route->base.payload_max)
 		rc = -WEFT_EMSGSIZE;
 	count = rc == 0 && port->sends_bursts && port->pool ? MIN(count, MEMBER_BURST_PACKETS) : 1;
+	if (rc == 0 && port->splits_bursts) {
+		unsigned int before = count_before_split(packets, count);
+
+		if (!before)
+			return send_split(port, meta, packets, split_length(packets, count));
+		count = before;
+	}
 	count = burst_length(packets, count, pieces, &piece_count, &len_bytes);
 	if (count > 1) {
 		meta.kind = MEMBER_PACKETS;
 		meta.packet_bytes = (uint16_t)each;
-		rc = weft__member_lend_copy(port->line, port->pool, meta, pieces, piece_count);
+		rc = weft__member_lend_copy(port->line, port->pool, meta, pieces, piece_count, 0);
 	} else if (rc == 0) {
 		rc = weft__member_put(port->line, port->pool, meta, pieces, piece_count);
 	}
@@ -95,7 +205,7 @@ static unsigned int port_tx(struct weft_net_port *base, const struct weft_net_tx
 		taken += sent;
 	port->stats.tx_full += taken < count;
 	weft__member_turn(port->shm);
-	leaf_count_waiting(port);
+	weft__leaf_count_waiting(port);
 	return taken;
 }
 
@@ -136,7 +246,7 @@ static int put_reserved(struct leaf_port *port, const struct weft_net_tx *first,
 				   .packet_bytes = (uint16_t)reserved->packet_bytes};
 
 	return is_inline ? weft__member_put(port->line, NULL, meta, &piece, 1)
-			 : weft__member_lend(port->line, meta, reserved->buf, piece.data, piece.len_bytes);
+			 : weft__member_lend(port->line, meta, reserved->buf, piece.data, piece.len_bytes, 0);
 }
 
 unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net_tx *first)
@@ -153,7 +263,7 @@ unsigned int weft__leaf_commit(struct weft_net_port *base, const struct weft_net
 	weft_buf_put(reserved->buf);
 	port->stats.tx_full += !taken;
 	weft__member_turn(port->shm);
-	leaf_count_waiting(port);
+	weft__leaf_count_waiting(port);
 	return taken;
 }
 

@@ -1,35 +1,45 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a leaf receives from the member. Packets are copied, since the member could change them while they are read.
+ * What a leaf receives from the member. Lent packets are read in place if the member is trusted. Otherwise they are copied, since
+ * it could change them while they are parsed.
  */
 #include "member/leaf.h"
 
 #include <sys/param.h>
 
-/* Fills one packet of the caller's, whose bytes go to *to. False: it is dropped. */
-static bool copy_packet(struct leaf_port *port, const unsigned char *bytes, uint64_t len_bytes, uint8_t ecn,
+#define ALIGN_BYTES 8u /* as weft_net_rx promises */
+
+/* Fills one packet of the caller's, from the current frame. A copy goes to *to. False: it is dropped. */
+static bool take_packet(struct leaf_port *port, const unsigned char *bytes, uint64_t len_bytes, uint8_t ecn,
 			unsigned char **to, struct weft_net_rx *packet)
 {
+	const struct weft_rx_frame *frame = &port->rx.frames[port->rx.at];
+	bool is_copied = !frame->loan_data || !port->trusts_member || (uintptr_t)bytes % ALIGN_BYTES;
 	unsigned int steer;
 
 	if (len_bytes < WEFT_NET_STEER_BYTES || len_bytes > MEMBER_TAKES_BYTES) {
 		port->stats.rx_dropped++;
 		return false;
 	}
-	memcpy(*to, bytes, len_bytes);
-	steer = (unsigned int)((*to)[0] << 8 | (*to)[1]);
+	if (is_copied)
+		bytes = memcpy(*to, bytes, len_bytes);
+	steer = (unsigned int)(bytes[0] << 8 | bytes[1]);
 	if (steer != port->base.steer && (steer || port->base.index)) {
 		port->stats.rx_dropped++; /* it was for this slot's former leaf, or for ours of before */
 		return false;
 	}
-	*packet = (struct weft_net_rx){.data = *to,
+	*packet = (struct weft_net_rx){.data = bytes,
 				       .len_bytes = (uint32_t)len_bytes,
 				       .ecn = ecn,
 				       .from = port->rx.ends.from,
 				       .to = port->rx.ends.to};
-	*to += roundup(len_bytes, WEFT_CACHE_LINE);
 	port->stats.rx_packets++;
 	port->stats.rx_bytes += len_bytes;
+	if (!is_copied) {
+		port->rx.lender = frame->path;
+		return true;
+	}
+	*to += roundup(len_bytes, WEFT_CACHE_LINE);
 	port->stats.copies++;
 	port->stats.copied_bytes += len_bytes;
 	return true;
@@ -52,7 +62,7 @@ static bool read_frame(struct leaf_port *port, unsigned char **to, struct weft_n
 		port->relay_delay_us = meta.delay_us;
 		memcpy(&rx->ends, bytes, sizeof rx->ends);
 		return meta.kind == MEMBER_PACKET &&
-		       copy_packet(port, bytes + sizeof rx->ends, len_bytes - sizeof rx->ends, meta.ecn, to, packet);
+		       take_packet(port, bytes + sizeof rx->ends, len_bytes - sizeof rx->ends, meta.ecn, to, packet);
 	case MEMBER_PACKETS:
 		if (meta.packet_bytes < WEFT_NET_STEER_BYTES || len_bytes > MEMBER_BURST_BYTES)
 			break;
@@ -60,18 +70,31 @@ static bool read_frame(struct leaf_port *port, unsigned char **to, struct weft_n
 		bytes += rx->offset;
 		rx->offset += (uint32_t)each;
 		*is_done = rx->offset == len_bytes;
-		return copy_packet(port, bytes, each, meta.ecn, to, packet);
+		return take_packet(port, bytes, each, meta.ecn, to, packet);
 	case MEMBER_ROOM:
 		weft__leaf_room_learn(port, frame, meta.room_bytes);
 		return false;
 	case MEMBER_FEATURES:
 		port->sends_bursts = meta.features & MEMBER_FEATURE_BURSTS;
+		port->splits_bursts = port->sends_bursts && port->pool && meta.features & MEMBER_FEATURE_SPLIT;
 		return false;
 	default:
 		return false;
 	}
 	port->stats.rx_dropped++;
 	return false;
+}
+
+static void release_frames(struct leaf_port *port)
+{
+	struct leaf_rx *rx = &port->rx;
+
+	for (; rx->released < rx->at; rx->released++) {
+		const struct weft_rx_frame *frame = &rx->frames[rx->released];
+
+		if (frame->loan_data && port->line == frame->path)
+			port->shm->release(frame->path, frame->loan_id);
+	}
 }
 
 static unsigned int read_frames(struct leaf_port *port, struct weft_net_rx *packets, unsigned int max)
@@ -81,17 +104,16 @@ static unsigned int read_frames(struct leaf_port *port, struct weft_net_rx *pack
 	unsigned int taken = 0;
 
 	while (taken < max && rx->at < rx->count) {
-		const struct weft_rx_frame *frame = &rx->frames[rx->at];
 		bool is_done = true;
 
 		taken += read_frame(port, &to, &packets[taken], &is_done);
 		if (!is_done)
 			continue;
-		if (frame->loan_data && port->line == frame->path)
-			port->shm->release(frame->path, frame->loan_id);
 		rx->at++;
 		rx->offset = 0;
 	}
+	if (!rx->lender)
+		release_frames(port);
 	return taken;
 }
 
@@ -101,6 +123,10 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 	struct leaf_rx *rx = &port->rx;
 	unsigned int taken;
 
+	if (rx->lender) {
+		release_frames(port);
+		weft__leaf_leave_lender(port);
+	}
 	if (WEFT_UNLIKELY(!port->line)) {
 		weft__leaf_leave_ended(port);
 		if (!port->asked)
@@ -110,7 +136,7 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 	/* Frames without packets must not look like an empty line. */
 	do {
 		if (rx->at == rx->count) {
-			rx->at = rx->count = 0;
+			rx->released = rx->at = rx->count = 0;
 			rx->count = port->shm->rx(port->shm, rx->frames, max);
 		}
 		taken = read_frames(port, packets, max);
@@ -118,6 +144,6 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 	if (rx->count || port->shm->flush_due)
 		weft__member_turn(port->shm);
 	if (base->waiting_bytes)
-		leaf_count_waiting(port);
+		weft__leaf_count_waiting(port);
 	return taken;
 }

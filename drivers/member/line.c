@@ -8,8 +8,6 @@
 #include <stdio.h>
 #include <weft/errors.h>
 
-#define REAP_MAX 64u
-
 void weft__member_name(const char *name, char out[WEFT_SWITCH_NAME_MAX + 2])
 {
 	snprintf(out, WEFT_SWITCH_NAME_MAX + 2, ".%s", name);
@@ -59,12 +57,13 @@ static int put_parts(struct weft_path *line, struct member_meta meta, const stru
 }
 
 int weft__member_lend(struct weft_path *line, struct member_meta meta, struct weft_buf *buf, const void *data,
-		      uint32_t len_bytes)
+		      uint32_t len_bytes, uint64_t cookie)
 {
 	struct weft_tx_frame frame = {.meta = member_meta_pack(meta),
 				      .loan = buf,
 				      .loan_offset_bytes = (uint64_t)((const char *)data - buf->data),
-				      .loan_len_bytes = len_bytes};
+				      .loan_len_bytes = len_bytes,
+				      .cookie = cookie};
 	int why = 0;
 
 	if (line->port->tx(line, WEFT_CLASS_NORMAL, &frame, 1, WEFT_TX_MORE, &why))
@@ -84,21 +83,21 @@ static uint32_t length_of(const struct weft_net_piece *pieces, unsigned int coun
 }
 
 int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
-			   const struct weft_net_piece *pieces, unsigned int count)
+			   const struct weft_net_piece *pieces, unsigned int count, uint64_t cookie)
 {
 	struct weft_buf *buf;
 	int rc;
 
 	if (weft_pool_get(pool, length_of(pieces, count), &buf) < 0)
 		return -WEFT_EAGAIN;
-	rc = weft__member_lend(line, meta, buf, buf->data, gather((unsigned char *)buf->data, pieces, count));
+	rc = weft__member_lend(line, meta, buf, buf->data, gather((unsigned char *)buf->data, pieces, count), cookie);
 	weft_buf_put(buf);
 	return rc;
 }
 
-void weft__member_announce(struct weft_path *line)
+void weft__member_announce(struct weft_path *line, uint16_t features)
 {
-	struct member_meta meta = {.kind = MEMBER_FEATURES, .features = MEMBER_FEATURE_BURSTS};
+	struct member_meta meta = {.kind = MEMBER_FEATURES, .features = features};
 
 	/* If the line is full, packets go one by one. */
 	(void)line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), "", 0, WEFT_TX_MORE);
@@ -115,7 +114,7 @@ int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct memb
 		return line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), bytes, len, WEFT_TX_MORE);
 	}
 	if (pool)
-		return weft__member_lend_copy(line, pool, meta, pieces, count);
+		return weft__member_lend_copy(line, pool, meta, pieces, count, 0);
 	return len <= MEMBER_PARTS_BYTES ? put_parts(line, meta, pieces, count) : -WEFT_EMSGSIZE;
 }
 
@@ -135,10 +134,6 @@ bool weft__member_part(struct member_parts *parts, const struct weft_rx_frame *f
 
 void weft__member_turn(struct weft_port *port)
 {
-	uint64_t cookies[REAP_MAX];
-
-	while (port->reap(port, cookies, REAP_MAX) == REAP_MAX)
-		;
 	if (port->flush_due)
 		port->flush(port);
 }

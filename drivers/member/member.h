@@ -62,9 +62,15 @@ enum member_kind {
 	MEMBER_FEATURES,   /* from a leaf when its line is up, and in answer to that */
 	MEMBER_PACKETS,    /* a lent burst: packets of packet_bytes back to back, of which the last may be shorter */
 	MEMBER_BURST_ENDS, /* to a leaf: the addresses and the delay of the burst that follows */
+	/* From a leaf, with MEMBER_FEATURE_SPLIT: a burst as two loans, in consecutive frames. */
+	MEMBER_PAYLOADS, /* payloads of packet_bytes back to back, of which the last may be shorter */
+	MEMBER_HEADERS,  /* a header of packet_bytes for each of them; this frame has the route and the mark */
 };
 
-enum member_feature { MEMBER_FEATURE_BURSTS = 1 << 0 };
+enum member_feature {
+	MEMBER_FEATURE_BURSTS = 1 << 0,
+	MEMBER_FEATURE_SPLIT = 1 << 1, /* of the member: its NIC sends payloads straight from a leaf's memory */
+};
 
 /* The 64 bits beside each frame. */
 struct member_meta {
@@ -134,17 +140,18 @@ struct member_parts {
  */
 int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
 		     const struct weft_net_piece *pieces, unsigned int count);
-/* Lends a part of a buffer, to which the line takes a reference of its own. Results and thread as above. */
+/* Lends a part of a buffer, to which the line takes a reference of its own. The port's reap returns a cookie that is not 0.
+ * Results and thread as above. */
 int weft__member_lend(struct weft_path *line, struct member_meta meta, struct weft_buf *buf, const void *data,
-		      uint32_t len_bytes);
+		      uint32_t len_bytes, uint64_t cookie);
 /* The same with a copy of the pieces. */
 int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
-			   const struct weft_net_piece *pieces, unsigned int count);
+			   const struct weft_net_piece *pieces, unsigned int count, uint64_t cookie);
 /* Tells the other end our features. */
-void weft__member_announce(struct weft_path *line);
+void weft__member_announce(struct weft_path *line, uint16_t features);
 /* Adds a part; true when it was the last of a packet that is whole. */
 bool weft__member_part(struct member_parts *parts, const struct weft_rx_frame *frame, struct member_meta meta);
-/* Brings home what was lent, and commits what is staged. */
+/* Commits what is staged. */
 void weft__member_turn(struct weft_port *port);
 /* The name under which the member listens on the machine: no node has one like it. */
 void weft__member_name(const char *name, char out[WEFT_SWITCH_NAME_MAX + 2]);

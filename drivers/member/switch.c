@@ -146,6 +146,7 @@ static int allocate(struct weft_switch *sw)
 									   .pool = own->pool,
 									   .user = own->user};
 		weft_list_init(&sw->queues[i].ended);
+		weft_list_init(&sw->queues[i].draining);
 	}
 	return 0;
 }
@@ -165,6 +166,7 @@ int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **
 	sw->opened_ns = weft_clock_now(weft_worker_clock(opts->runner));
 	sw->shm = weft_driver_find("shm");
 	pthread_mutex_init(&sw->lock, NULL);
+	sw->region_work.run = weft__switch_region_work;
 	weft_timer_init(&sw->grace, weft__switch_grace_tick, sw);
 	rc = allocate(sw) ?: open_network(sw) ?: listen_for_leaves(sw);
 	for (unsigned int i = 0; rc == 0 && i < sw->queue_count; i++)
@@ -191,9 +193,36 @@ static void free_leaves(struct weft_switch *sw)
 				if (line->routes[k])
 					sw->opts.driver->route_close(&line->routes[k]);
 			if (line)
-				weft__switch_line_free(line);
+				free(line->routes);
+			free(line);
 		}
 	free(sw->leaves);
+}
+
+/* Ends the ports of leaves whose memory is registered or borrowed. */
+static void end_borrowers(struct weft_switch *sw)
+{
+	for (unsigned int i = 1; sw->leaves && i < MEMBER_SLOTS; i++)
+		for (unsigned int j = 0; j < WEFT_NET_PORTS_MAX; j++) {
+			struct switch_line *line = sw->leaves[i].lines[j];
+
+			if (line && (line->region_count || line->loan_count))
+				weft__switch_events.path_down(line->queue, line->path, WEFT_DOWN_CLOSED);
+		}
+}
+
+/* Leaves' memory is unmapped with the shm port, so the NIC must let go of it first. */
+static void take_from_nic(struct weft_switch_queue *queue)
+{
+	struct weft_switch *sw = queue->sw;
+
+	if (queue->loan_count)
+		queue->card->driver->release_buffers(queue->card);
+	weft__switch_region_work(&sw->region_work, 0); /* finishes those that are opening */
+	weft__switch_leave_ended(queue);
+	weft__switch_region_work(&sw->region_work, 0);
+	weft__switch_leave_ended(queue);
+	WEFT_ASSERT(weft_list_empty(&queue->draining));
 }
 
 static void close_lines(struct weft_switch_queue *queue)
@@ -203,7 +232,7 @@ static void close_lines(struct weft_switch_queue *queue)
 		weft_worker_remove_poller(queue->worker, &queue->poller);
 	if (queue->timed.poll)
 		weft_worker_remove_poller(queue->worker, &queue->timed);
-	weft__switch_leave_ended(queue);
+	take_from_nic(queue);
 	if (queue->port)
 		queue->sw->shm->port_close(&queue->port);
 }
@@ -225,8 +254,11 @@ void weft_switch_close(struct weft_switch **out)
 
 	*out = NULL;
 	weft_timer_cancel(sw->opts.runner, &sw->grace);
+	weft__direct_switch_close(sw);
+	end_borrowers(sw);
 	for (unsigned int i = 0; i < sw->queue_count; i++)
 		close_lines(&sw->queues[i]);
+	weft_work_cancel(sw->opts.runner, &sw->region_work);
 	if (sw->device)
 		sw->shm->device_close(&sw->device);
 	free_leaves(sw);

@@ -271,13 +271,6 @@ static void line_up(void *user, struct weft_path *path, const struct weft_hello 
 			 (long long)path->peer.pid);
 }
 
-void weft__switch_line_free(struct switch_line *line)
-{
-	atomic_fetch_sub_explicit(&line->leaf->line_count, 1, memory_order_relaxed);
-	free(line->routes);
-	free(line);
-}
-
 void weft__switch_leave_ended(struct weft_switch_queue *queue)
 {
 	struct weft_list *first;
@@ -285,8 +278,19 @@ void weft__switch_leave_ended(struct weft_switch_queue *queue)
 	while ((first = weft_list_pop_front(&queue->ended))) {
 		struct switch_line *line = WEFT_CONTAINER_OF(first, struct switch_line, link);
 
+		/* Its name and slot are free at once, so that a slow NIC does not hold up a restart. */
+		atomic_fetch_sub_explicit(&line->leaf->line_count, 1, memory_order_relaxed);
+		weft_list_push_back(&queue->draining, first);
+	}
+	WEFT_LIST_FOR_EACH(at, &queue->draining) {
+		struct switch_line *line = WEFT_CONTAINER_OF(at, struct switch_line, link);
+
+		if (!weft__switch_drain(line))
+			continue;
+		weft_list_remove(at);
 		queue->sw->shm->disconnect(line->path);
-		weft__switch_line_free(line);
+		free(line->routes);
+		free(line);
 	}
 }
 

@@ -9,11 +9,27 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <weft_internal/external_buf.h>
 
 #define SWITCH_KNOCKS_MAX 16u /* that leaves hear of in a millisecond */
 
 #define SWITCH_SOURCES 64u
 #define SWITCH_BATCH (2 * MEMBER_BURST_PACKETS)
+#define SWITCH_NIC_LOANS 256u   /* that a queue's NIC may hold; more are copied */
+#define SWITCH_PORT_REGIONS 32u /* segments that are registered for one port of a leaf */
+
+/* A leaf's payloads, as a buffer to which the batch and the NIC hold references. */
+struct switch_loan {
+	struct weft__external_buf external;
+	struct switch_line *line;
+	uint32_t id;
+};
+
+/* A leaf's segment, registered with the NIC. The state says whether a queue's worker or the runner has it. */
+struct switch_region {
+	_Atomic unsigned int state;
+	struct weft_driver_region registered;
+};
 
 /* One thread writes them. */
 struct switch_counts {
@@ -34,6 +50,11 @@ struct switch_line {
 	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source address: the route that it last matched */
 	struct switch_counts counts;
 	struct member_parts parts;
+	struct weft_rx_frame payloads; /* that wait for their headers, if loan_data is set */
+	unsigned int loan_count;       /* of struct switch_loan */
+	struct switch_region *regions[SWITCH_PORT_REGIONS];
+	unsigned int region_count;
+	uint64_t region_bytes;
 };
 
 /* A process with a slot. With the switch's lock, but for what is the worker's. */
@@ -99,11 +120,15 @@ struct weft_switch_queue {
 	/* To the network, in this order; what it did not take yet goes first in the next turn. */
 	struct weft_net_tx batch[SWITCH_BATCH];
 	struct switch_line *batch_lines[SWITCH_BATCH];
-	uint32_t batch_loans[SWITCH_BATCH]; /* id + 1, at a loan's last packet; else 0 */
+	uint32_t batch_loans[SWITCH_BATCH];            /* id + 1, at a loan's last packet; else 0 */
+	struct weft_buf *batch_payloads[SWITCH_BATCH]; /* at the last packet of a split burst; else NULL */
 	unsigned int batch_count, batch_sent;
 	struct weft_net_route *retired[MEMBER_BURST]; /* which the batch may use */
 	unsigned int retired_count;
-	struct weft_list ended; /* lines to be left in the next turn */
+	struct weft_list ended;                                    /* lines to be left in the next turn */
+	struct weft_list draining;                                 /* ended ones whose memory the NIC may still read */
+	struct switch_loan loans[SWITCH_NIC_LOANS + SWITCH_BATCH]; /* free if they have no line */
+	unsigned int loan_count, next_loan;
 };
 
 struct weft_switch {
@@ -124,8 +149,11 @@ struct weft_switch {
 	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
 	struct switch_rate resets_received;
 
+	struct weft_work_item region_work; /* the runner's */
+	struct switch_region regions[WEFT_NET_LEAF_REGIONS];
+
 	pthread_mutex_t lock;
-	const struct leaf_net
+	struct leaf_net
 		*direct_net;        /* the only one with direct ports, since the NIC numbers regions as its node does */
 	struct switch_leaf *leaves; /* MEMBER_SLOTS of them */
 	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of those with a door, to find one by; 0: none */
@@ -146,7 +174,14 @@ extern const struct weft_device_events weft__switch_events;
 /* The leaf with that name has a door; NULL: nobody has it. Thread: the first queue's. */
 struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name);
 void weft__switch_leave_ended(struct weft_switch_queue *queue);
-void weft__switch_line_free(struct switch_line *line);
+
+/* ---- switch_loans.c ---- */
+/* Makes a buffer of line->payloads; its last put returns the loan. *is_for_nic: the NIC may keep references. Gives. */
+struct weft_buf *weft__switch_borrow(struct switch_line *line, bool *is_for_nic);
+/* Registers and unregisters what the queues have asked for. Thread: runner, or any when nothing runs. */
+void weft__switch_region_work(struct weft_work_item *item, unsigned int events);
+/* Whether the NIC has no more access to the memory of a leaf's port that has ended. Ask again until it has none. */
+bool weft__switch_drain(struct switch_line *line);
 
 /* ---- switch_reset.c ---- */
 /* Counts the time after opening in which no reset is sent. Thread: runner, or init for the first call. */
@@ -164,6 +199,10 @@ void weft__switch_handoff_send(struct weft_switch_queue *queue, struct weft_swit
 /* As the rx of a port. */
 unsigned int weft__switch_handoff_receive(struct weft_switch_queue *queue, struct weft_net_rx *packets,
 					  unsigned int max);
+
+/* ---- direct_port.c ---- */
+/* The net that had direct ports no longer uses the switch. */
+void weft__direct_switch_close(struct weft_switch *sw);
 
 /* ---- switch_rx.c ---- */
 void weft__switch_hand_over(struct switch_line *line, const struct weft_net_rx *packet);

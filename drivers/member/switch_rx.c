@@ -141,8 +141,8 @@ static void forward_burst(struct switch_line *line, const struct weft_net_rx *pa
 	for (unsigned int i = 0; i < count; i++)
 		pieces[i] = (struct weft_net_piece){.data = packets[i].data, .len_bytes = packets[i].len_bytes};
 	if (rc == 0)
-		rc = buf ? weft__member_lend(line->path, meta, buf, packets[0].data, len_bytes)
-			 : weft__member_lend_copy(line->path, queue->pool, meta, pieces, count);
+		rc = buf ? weft__member_lend(line->path, meta, buf, packets[0].data, len_bytes, 0)
+			 : weft__member_lend_copy(line->path, queue->pool, meta, pieces, count, 0);
 	if (rc == 0)
 		count_received(line, packets, count, !buf);
 	for (unsigned int i = 0; rc < 0 && i < count; i++) /* short ones need neither a buffer nor quota */

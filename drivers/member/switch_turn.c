@@ -149,9 +149,51 @@ static bool add(struct weft_switch_queue *queue, struct switch_line *line, const
 			.ecn = meta.ecn & WEFT_ECN_CE,
 		};
 		queue->batch_lines[queue->batch_count] = line;
+		queue->batch_payloads[queue->batch_count] = NULL;
 		queue->batch_loans[queue->batch_count++] = 0;
 	}
 	queue->batch_loans[queue->batch_count - 1] = frame->loan_data ? frame->loan_id + 1 : 0;
+	return true;
+}
+
+static uint16_t features_of(const struct weft_switch_queue *queue)
+{
+	return MEMBER_FEATURE_BURSTS | (queue->card->driver->caps & WEFT_NET_LEAF_MEMORY ? MEMBER_FEATURE_SPLIT : 0);
+}
+
+/* The same for the headers of line->payloads. */
+static bool add_split(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
+		      struct member_meta meta)
+{
+	struct weft_net_route *route = route_of(line, meta.route);
+	uint64_t len_bytes = line->payloads.loan_len_bytes;
+	uint32_t each = member_meta_unpack(line->payloads.meta).packet_bytes, header_bytes = meta.packet_bytes;
+	uint64_t count = line->payloads.loan_data && each ? howmany(len_bytes, each) : 0;
+	struct weft_buf *buf;
+	bool is_for_nic;
+
+	if (!count || count > MEMBER_BURST_PACKETS || header_bytes < WEFT_NET_STEER_BYTES || !frame->loan_data ||
+	    frame->loan_len_bytes != count * header_bytes || !fits(line, route, header_bytes + each)) {
+		line->counts.tx_dropped += count ?: 1;
+		return false;
+	}
+	buf = weft__switch_borrow(line, &is_for_nic);
+	for (uint64_t i = 0; i < count; i++) {
+		queue->batch[queue->batch_count] = (struct weft_net_tx){
+			.route = route,
+			.pieces = {{.data = (const char *)frame->loan_data + i * header_bytes,
+				    .len_bytes = header_bytes},
+				   {.data = buf->data + i * each,
+				    .len_bytes = (uint32_t)MIN(each, len_bytes - i * each),
+				    .buf = is_for_nic ? buf : NULL}},
+			.piece_count = 2,
+			.ecn = meta.ecn & WEFT_ECN_CE,
+		};
+		queue->batch_lines[queue->batch_count] = line;
+		queue->batch_payloads[queue->batch_count] = i + 1 == count ? buf : NULL;
+		queue->batch_loans[queue->batch_count++] = i + 1 == count ? frame->loan_id + 1 : 0;
+	}
+	queue->had_bursts = true;
 	return true;
 }
 
@@ -162,7 +204,18 @@ static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *fr
 
 	if (!line || !line->up)
 		return;
+	if (meta.kind == MEMBER_HEADERS && add_split(queue, line, frame, meta))
+		return;
+	if (WEFT_UNLIKELY(line->payloads.loan_data)) { /* their headers have not come */
+		queue->port->release(line->path, line->payloads.loan_id);
+		line->payloads.loan_data = NULL;
+	}
 	switch (meta.kind) {
+	case MEMBER_PAYLOADS:
+		if (!(features_of(queue) & MEMBER_FEATURE_SPLIT))
+			break;
+		line->payloads = *frame;
+		return;
 	case MEMBER_PACKET:
 	case MEMBER_PACKETS:
 		queue->had_bursts |= meta.kind == MEMBER_PACKETS && frame->loan_len_bytes > meta.packet_bytes;
@@ -178,7 +231,7 @@ static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *fr
 		break;
 	case MEMBER_FEATURES:
 		line->takes_bursts = meta.features & MEMBER_FEATURE_BURSTS;
-		weft__member_announce(line->path);
+		weft__member_announce(line->path, features_of(queue));
 		break;
 	case MEMBER_ROUTE_END:
 		retire(queue, line, meta.route);
@@ -195,7 +248,9 @@ static void done_with(struct weft_switch_queue *queue, unsigned int i, bool sent
 	if (!line)
 		return;
 	if (sent)
-		count_sent(line, queue->batch[i].pieces[0].len_bytes);
+		count_sent(line, queue->batch[i].pieces[0].len_bytes + queue->batch[i].pieces[1].len_bytes);
+	if (queue->batch_payloads[i])
+		weft_buf_put(queue->batch_payloads[i]);
 	if (queue->batch_loans[i])
 		queue->port->release(line->path, queue->batch_loans[i] - 1);
 }
@@ -227,10 +282,14 @@ void weft__switch_forget(const struct switch_line *line)
 		if (queue->frames[i].path == line->path)
 			queue->frames[i].path = NULL;
 	for (unsigned int i = queue->batch_sent; i < queue->batch_count; i++) {
-		if (queue->batch_lines[i] == line)
+		if (queue->batch_lines[i] == line) {
+			if (queue->batch_payloads[i])
+				weft_buf_put(queue->batch_payloads[i]);
 			continue;
+		}
 		queue->batch[kept] = queue->batch[i];
 		queue->batch_lines[kept] = queue->batch_lines[i];
+		queue->batch_payloads[kept] = queue->batch_payloads[i];
 		queue->batch_loans[kept++] = queue->batch_loans[i];
 	}
 	queue->batch_count = kept;
@@ -278,7 +337,7 @@ unsigned int weft__switch_serve(struct weft_switch_queue *queue, struct weft_net
 {
 	unsigned int count;
 
-	if (!weft_list_empty(&queue->ended))
+	if (!weft_list_empty(&queue->ended) || !weft_list_empty(&queue->draining))
 		weft__switch_leave_ended(queue);
 	count = weft__switch_from_network(queue, packets, max, direct_count);
 	count += from_leaves(queue);

@@ -191,6 +191,7 @@ const struct weft_driver weft__shm_driver = {
 	.connect = shm_attach_connect,
 	.disconnect = shm_path_disconnect,
 	.share = shm_path_share,
+	.mapping_of = shm_path_mapping_of,
 	.arm = shm_port_arm,
 	.describe = describe,
 	.copies = "none of what is lent; small messages into the ring, and out of it for the reader",

@@ -65,3 +65,15 @@ const struct weft_mapping *shm_shares_find(struct shm_path *path, uint32_t segme
 	/* acquire: pairs with the release in shm_shares_add(). */
 	return atomic_load_explicit(&shares->by_id[segment_id], memory_order_acquire);
 }
+
+const struct weft_mapping *shm_path_mapping_of(struct weft_path *base, const void *loan_data)
+{
+	for (uint32_t id = 0; id < SHM_SEGMENTS; id++) {
+		const struct weft_mapping *mapping = shm_shares_find(WEFT_CONTAINER_OF(base, struct shm_path, base),
+								     id);
+
+		if (mapping && (uintptr_t)loan_data - (uintptr_t)mapping->base < mapping->len_bytes)
+			return mapping;
+	}
+	return NULL;
+}

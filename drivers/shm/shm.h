@@ -357,6 +357,7 @@ void shm_mappings_free(struct shm_path *path);
 int shm_shares_add(struct shm_path *path, uint32_t segment_id, int fd);
 /* The segment, or NULL if the peer has not shared it; if found, path->books is there. On the worker. */
 const struct weft_mapping *shm_shares_find(struct shm_path *path, uint32_t segment_id);
+const struct weft_mapping *shm_path_mapping_of(struct weft_path *path, const void *loan_data);
 
 /* ---- pause.c: descriptors that are not looked at for a while; on the runner ---- */
 /* Takes the watch away and adds it again a little later. */

@@ -16,6 +16,7 @@
 #define LOANS 4096u
 #define INLINE_MAX 240u
 #define ROOM_BYTES 1400u
+#define HELD 8u
 
 static const uint8_t *at, *end;
 static struct weft_switch sw;
@@ -27,7 +28,8 @@ static struct {
 	void *data;
 } loans[LOANS];
 static uint32_t loan_count;
-static unsigned int open_routes;
+static unsigned int open_routes, open_regions;
+static struct weft_worker *runner;
 
 static unsigned int take_byte(void)
 {
@@ -61,19 +63,43 @@ static void route_close(struct weft_net_route **route)
 	open_routes--;
 }
 
+static void read_all(const struct weft_net_piece *piece)
+{
+	volatile unsigned char sum = 0;
+
+	for (uint32_t i = 0; i < piece->len_bytes; i++)
+		sum = (unsigned char)(sum + ((const unsigned char *)piece->data)[i]);
+}
+
+/* As a NIC does, it reads a payload late, and lets go of it when it needs the place. */
+static void hold(const struct weft_net_piece *piece)
+{
+	static struct weft_net_piece held[HELD];
+	static unsigned int next;
+	struct weft_net_piece *place = &held[next++ % HELD];
+
+	if (place->buf) {
+		read_all(place);
+		weft_buf_put(place->buf);
+	}
+	*place = *piece;
+	if (piece->buf)
+		weft_buf_ref(piece->buf);
+}
+
 static unsigned int card_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count)
 {
 	unsigned int taken = at < end ? take_byte() % (count + 1) : count;
-	volatile unsigned char sum = 0;
 
 	for (unsigned int i = 0; i < taken; i++) {
 		const struct weft_net_piece *piece = packets[i].pieces;
 
-		if (packets[i].route->port != port || piece->len_bytes > ROOM_BYTES ||
-		    piece->len_bytes < WEFT_NET_STEER_BYTES || packets[i].piece_count != 1)
+		if (packets[i].route->port != port || member_packet_bytes(&packets[i]) > ROOM_BYTES ||
+		    piece->len_bytes < WEFT_NET_STEER_BYTES || packets[i].piece_count > 2)
 			abort();
-		for (uint32_t j = 0; j < piece->len_bytes; j++)
-			sum = (unsigned char)(sum + ((const unsigned char *)piece->data)[j]);
+		for (unsigned int j = 0; j < packets[i].piece_count; j++)
+			read_all(&piece[j]);
+		hold(&piece[packets[i].piece_count - 1]);
 	}
 	return taken;
 }
@@ -86,7 +112,26 @@ static unsigned int card_rx(struct weft_net_port *port, struct weft_net_rx *pack
 	return 0;
 }
 
-static const struct weft_net_driver net_driver = {.route_open = route_open, .route_close = route_close};
+static int region_open(struct weft_net *net, const struct weft_driver_region *region)
+{
+	(void)net;
+	(void)region;
+	open_regions++;
+	return 0;
+}
+
+static void region_close(struct weft_net *net, const struct weft_driver_region *region)
+{
+	(void)net;
+	(void)region;
+	open_regions--;
+}
+
+static const struct weft_net_driver net_driver = {.caps = WEFT_NET_LEAF_MEMORY,
+						  .route_open = route_open,
+						  .route_close = route_close,
+						  .region_open = region_open,
+						  .region_close = region_close};
 static struct weft_net_port the_card = {.tx = card_tx, .rx = card_rx, .driver = &net_driver};
 
 /* ---- the lines ---- */
@@ -151,7 +196,7 @@ static unsigned int line_rx(struct weft_port *port, struct weft_rx_frame *frames
 		*frame = (struct weft_rx_frame){.path = paths[how % LINES], .data = bytes[got]};
 		take_bytes(&frame->meta, sizeof frame->meta);
 		if (how & 2) {
-			lend(frame, len * 8 + 1);
+			lend(frame, how & 4 ? len + 1 : len * 8 + 1);
 		} else {
 			frame->len_bytes = len < INLINE_MAX ? len : INLINE_MAX;
 			take_bytes(bytes[got], frame->len_bytes);
@@ -162,21 +207,19 @@ static unsigned int line_rx(struct weft_port *port, struct weft_rx_frame *frames
 	return got;
 }
 
-static unsigned int reap(struct weft_port *port, uint64_t *cookies, unsigned int max)
+/* Loans lie anywhere in the heap, so a segment is the GiB around one. */
+static const struct weft_mapping *mapping_of(struct weft_path *path, const void *loan_data)
 {
-	(void)port;
-	(void)cookies;
-	(void)max;
-	return 0;
+	static struct weft_mapping mapping = {.len_bytes = (size_t)1 << 30};
+
+	(void)path;
+	mapping.base = (const char *)((uintptr_t)loan_data & ~(uintptr_t)(mapping.len_bytes - 1));
+	return &mapping;
 }
 
-static const struct weft_driver shm_driver = {.disconnect = disconnect};
-static struct weft_port the_port = {.send = line_send,
-				    .rx = line_rx,
-				    .release = release,
-				    .reap = reap,
-				    .inline_max = INLINE_MAX,
-				    .driver = &shm_driver};
+static const struct weft_driver shm_driver = {.disconnect = disconnect, .mapping_of = mapping_of};
+static struct weft_port the_port = {
+	.send = line_send, .rx = line_rx, .release = release, .inline_max = INLINE_MAX, .driver = &shm_driver};
 
 static void begin_line(unsigned int i)
 {
@@ -199,22 +242,37 @@ static void end_line(unsigned int i)
 	begin_line(i);
 }
 
+static void turn(void)
+{
+	weft__switch_turn(&queue);
+	if (weft_work_cancel(runner, &sw.region_work))
+		weft__switch_region_work(&sw.region_work, 0);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
+	struct weft_worker_opts opts;
+
+	weft_worker_opts_init(&opts, sizeof opts);
+	if (!runner && weft_worker_open(&opts, &runner) < 0)
+		exit(1);
 	at = data;
 	end = data + len_bytes;
 	loan_count = 0;
 	sw = (struct weft_switch){
 		.opts.driver = &net_driver, .shm = &shm_driver, .leaves = leaves, .queues = &queue, .queue_count = 1};
+	sw.opts.runner = runner;
+	sw.region_work.run = weft__switch_region_work;
 	queue = (struct weft_switch_queue){.sw = &sw, .card = &the_card, .port = &the_port};
 	pthread_mutex_init(&sw.lock, NULL);
 	weft_list_init(&queue.ended);
+	weft_list_init(&queue.draining);
 	memset(&leaves[1], 0, sizeof leaves[1]);
 	leaves[1].incarnation = 1;
 	for (unsigned int i = 0; i < LINES; i++)
 		begin_line(i);
 	while (at < end) {
-		weft__switch_turn(&queue);
+		turn();
 		if (end - at > 1 && *at == 0xee) { /* between two turns, too, when the network has not taken all */
 			end_line(at[1] % LINES);
 			at += 2;
@@ -223,9 +281,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	/* Lines end, and with them all that was theirs. */
 	for (unsigned int i = 0; i < LINES; i++)
 		weft__switch_events.path_down(&queue, paths[i], WEFT_DOWN_CLOSED);
-	weft__switch_turn(&queue);
-	weft__switch_turn(&queue);
-	if (open_routes || atomic_load_explicit(&leaves[1].line_count, memory_order_relaxed) ||
+	for (unsigned int i = 0; i < HELD; i++)
+		hold(&(struct weft_net_piece){0});
+	turn();
+	turn();
+	if (open_routes || open_regions || queue.loan_count || !weft_list_empty(&queue.draining) ||
+	    atomic_load_explicit(&leaves[1].line_count, memory_order_relaxed) ||
 	    atomic_load_explicit(&leaves[1].route_count, memory_order_relaxed))
 		abort();
 	pthread_mutex_destroy(&sw.lock);

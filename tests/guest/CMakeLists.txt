@@ -102,6 +102,7 @@ endif()
 if(TARGET dpdk_attach_ut)
   weft_guest_test(cards -n 1 -m 768 -p 96 -t 240 -e virtio-net-pci -e e1000e -f $<TARGET_FILE:weft_dpdk> -w $<TARGET_FILE:weft_cli>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/cards_check" -w $<TARGET_FILE:dpdk_attach_ut>
+                  -w $<TARGET_FILE:real_nic_lending_ut>
                   env "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}" cards_check)
   weft_guest_test(cards_without_iommu -n 1 -m 768 -p 192 -t 240 -u -e virtio-net-pci -e e1000e -f $<TARGET_FILE:weft_dpdk>
                   -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/cards_check"
@@ -116,4 +117,5 @@ set_tests_properties(guest_runner PROPERTIES PROCESSORS 1 COST 23)
 set_tests_properties(two_numa_nodes unit_tests_on_two_nodes PROPERTIES PROCESSORS 1 COST 13)
 if(TARGET dpdk_attach_ut)
   set_tests_properties(cards cards_without_iommu PROPERTIES PROCESSORS 1 COST 14)
+  set_tests_properties(cards PROPERTIES COST 25)
 endif()

@@ -343,6 +343,9 @@ struct weft_driver {
 	bool (*offer)(struct weft_port *port, struct weft_rx_frame *frame, size_t *first_bytes);
 	bool (*place)(struct weft_port *port, uint32_t loan_id, void *buffer);
 	uint64_t (*withdraw)(struct weft_port *port, uint32_t loan_id, const void *buffer);
+	/* The peer's segment that holds this byte of a received loan. Borrowed until disconnect. May be NULL. Thread: the port's
+	 * worker. */
+	const struct weft_mapping *(*mapping_of)(struct weft_path *path, const void *loan_data);
 };
 
 /*

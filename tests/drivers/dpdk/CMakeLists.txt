@@ -54,6 +54,20 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     set_tests_properties(dpdk_copies_ut PROPERTIES ENVIRONMENT
                          "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_HUGE_PAGES=no")
   endif()
+  weft_unit_test(dpdk_lending_ut fabric LABELS dpdk once full)
+  target_link_libraries(dpdk_lending_ut PRIVATE weft_nic_model)
+  set_tests_properties(dpdk_lending_ut PROPERTIES ENVIRONMENT
+                       "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_HUGE_PAGES=no")
+  # For the guest, without the model, which takes the place of ethdev's functions.
+  add_executable(real_nic_lending_ut dpdk_lending_ut.c)
+  target_compile_definitions(real_nic_lending_ut PRIVATE REAL_NICS)
+  target_link_libraries(real_nic_lending_ut PRIVATE ${WEFT_TEST_LAYERS_fabric} weft_test_support PkgConfig::CUNIT
+                        PkgConfig::WEFT_DPDK)
+  foreach(name dpdk_lending_ut real_nic_lending_ut)
+    target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/drivers" "${PROJECT_SOURCE_DIR}/fabric")
+    set_target_properties(${name} PROPERTIES ENABLE_EXPORTS ON)
+    add_dependencies(${name} weft_dpdk)
+  endforeach()
   function(weft_nic_test name family)
     add_test(NAME ${name} COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/../net/over_veth" af_packet ${ARGN})
     set_tests_properties(${name} PROPERTIES TIMEOUT 120 SKIP_RETURN_CODE 77 LABELS "unit;dpdk;once"

@@ -51,6 +51,7 @@ struct nic {
 	unsigned int interface;
 	struct rte_ether_addr mac;
 	bool exists, configured, started, isolated, all_multicast, hashes, failed;
+	bool is_hung; /* it keeps the frames that it holds and drops new ones, until stopped; a test may set it */
 	uint64_t tx_offloads;
 	uint8_t key[NIC_KEY_BYTES];
 	uint16_t table[NIC_TABLE];

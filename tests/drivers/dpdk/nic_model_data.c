@@ -155,7 +155,9 @@ static uint16_t nic_transmit(void *user, struct rte_mbuf **mbufs, uint16_t count
 	struct nic *nic = queue->nic;
 
 	pthread_mutex_lock(&nic_lock);
-	for (uint16_t i = 0; i < count; i++) {
+	if (nic->is_hung)
+		rte_pktmbuf_free_bulk(mbufs, count);
+	for (uint16_t i = 0; i < count && !nic->is_hung; i++) {
 		struct rte_mbuf **slot = &queue->tx[queue->sent++ % nic_family->kept];
 		uint32_t len = 0;
 
@@ -192,7 +194,7 @@ void nic_start_queues(struct nic *nic)
 void nic_stop_queues(struct nic *nic)
 {
 	pthread_mutex_lock(&nic_lock);
-	nic->started = false;
+	nic->started = nic->is_hung = false;
 	for (struct nic_queue *queue = nic->queues; queue < nic->queues + nic->queue_count; queue++) {
 		while (queue->taken != queue->posted)
 			rte_pktmbuf_free(queue->rx[queue->taken++ % NIC_SLOTS]);

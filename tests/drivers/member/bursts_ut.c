@@ -122,6 +122,57 @@ static void bursts_cross_the_switch_by_reference(void)
 	hub_remove(&hub);
 }
 
+/* Whether a packet that is too long for the ring comes up, and how often the leaf has copied it. */
+static bool receives_one(struct other *other, struct leaf *leaf, struct weft_net_rx *packet, uint64_t *copies)
+{
+	uint64_t before = leaf_port_of(leaf->port)->stats.copies;
+	struct weft_net_address own;
+	bool has_come;
+
+	leaf->port->driver->address(leaf->net, &own);
+	send_burst(other->port, &own, leaf->port->steer);
+	weft_worker_poll(leaf->worker);
+	has_come = leaf->port->rx(leaf->port, packet, 1) && packet->len_bytes == EACH;
+	*copies = leaf_port_of(leaf->port)->stats.copies - before;
+	return has_come;
+}
+
+static void a_trusted_members_packets_are_read_in_place_even_across_its_restart(void)
+{
+	unsigned char expected[EACH];
+	struct weft_net_rx packet;
+	struct leaf_port *port;
+	struct other other;
+	struct leaf leaf;
+	uint64_t copies;
+
+	hub_open(&hub);
+	leaf_open(&leaf, &hub, "leaf");
+	other_open(&other);
+	port = leaf_port_of(leaf.port);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(turn(leaf.worker, leaf.port), port->sends_bursts));
+	CU_ASSERT_TRUE(port->trusts_member);
+	for (unsigned int is_trusted = 0; is_trusted < 2; is_trusted++) {
+		port->trusts_member = is_trusted;
+		CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL((void)0, receives_one(&other, &leaf, &packet, &copies)));
+		CU_ASSERT_EQUAL(copies, !is_trusted);
+	}
+	memcpy(expected, packet.data, EACH);
+	hub_close(&hub);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL((weft_worker_poll(leaf.worker),
+					     port->shm->rx(port->shm, (struct weft_rx_frame[1]){0}, 1)),
+					    !port->line));
+	hub_open(&hub);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(weft_worker_poll(leaf.worker), port->line != NULL));
+	CU_ASSERT_TRUE(port->rx.has_lender_ended);
+	CU_ASSERT_EQUAL(memcmp(packet.data, expected, EACH), 0);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL((void)0, receives_one(&other, &leaf, &packet, &copies)));
+	CU_ASSERT_FALSE(port->rx.has_lender_ended);
+	other_close(&other);
+	leaf_close(&leaf);
+	hub_remove(&hub);
+}
+
 /* The kernel steers a coalesced burst by its first packet. */
 static void each_leaf_gets_a_queue_and_its_packets_from_the_other(void)
 {
@@ -200,6 +251,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(bursts_cross_the_switch_by_reference),
+		SUITE_CASE(a_trusted_members_packets_are_read_in_place_even_across_its_restart),
 		SUITE_CASE(each_leaf_gets_a_queue_and_its_packets_from_the_other),
 		SUITE_CASE(a_leaf_sees_its_peers_own_address_whatever_the_source_port),
 	};

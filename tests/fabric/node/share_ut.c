@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/region.h>
 #include <weft/weft.h>
 
 static char here[] = "/tmp/weft-share-XXXXXX", elsewhere[] = "/tmp/weft-share-XXXXXX";
@@ -233,6 +234,66 @@ static void nested_workers_each_receive_on_their_queue_without_a_copy(void)
 	weft_node_close(&member);
 }
 
+static void nested_nodes_refuse_to_close_and_then_close_in_any_order(void)
+{
+	static char memory[4096];
+
+	for (unsigned int outer_first = 0; outer_first < 2; outer_first++) {
+		struct weft_node_opts opts;
+		struct weft_region *region;
+		struct weft_node *member;
+		struct nested nested = {.name = "inner"};
+
+		begin(&opts, "member", here);
+		opts.role = WEFT_NODE_MEMBER;
+		opts.share = "udp:127.0.0.1:0";
+		opts.worker_count = 1;
+		CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &member), 0);
+		begin(&opts, "sharing", here);
+		opts.listen = "member:";
+		CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &nested.node), 0);
+		nested.outer = weft_node_worker(member, 0);
+		CU_ASSERT_EQUAL_FATAL(weft_work_call(nested.outer, attach_nested, &nested), 0);
+		CU_ASSERT_EQUAL_FATAL(weft_region_open(nested.node, memory, sizeof memory, WEFT_REGION_SEND, &region),
+				      0);
+		weft_node_close(&member);
+		weft_node_close(&nested.node);
+		CU_ASSERT_TRUE_FATAL(member && nested.node);
+		CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "first detach"));
+		weft_work_call(nested.outer, detach_nested, &nested);
+		if (outer_first) {
+			weft_node_close(&member);
+			CU_ASSERT_EQUAL(weft_region_close(&region), 0);
+			CU_ASSERT_EQUAL(weft_region_open(nested.node, memory, sizeof memory, WEFT_REGION_SEND, &region),
+					0);
+		}
+		weft_node_close(&nested.node);
+		weft_node_close(&member);
+		CU_ASSERT_TRUE(!member && !nested.node);
+	}
+}
+
+static void a_worker_with_another_within_it_refuses_to_detach(void)
+{
+	struct nested nested = {.name = "inner"};
+	struct weft_node_opts opts;
+	struct weft_node *node;
+
+	begin(&opts, "outer", here);
+	CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &node), 0);
+	begin(&opts, "inner", here);
+	CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &nested.node), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_attach(node, "outer", &nested.outer), 0);
+	CU_ASSERT_EQUAL_FATAL(attach_nested(&nested), 0);
+	weft_detach(node, &nested.outer);
+	CU_ASSERT_PTR_NOT_NULL_FATAL(nested.outer);
+	detach_nested(&nested);
+	weft_detach(node, &nested.outer);
+	CU_ASSERT_PTR_NULL(nested.outer);
+	weft_node_close(&node);
+	weft_node_close(&nested.node);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -240,6 +301,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_program_and_its_neighbour_send_by_the_network_that_it_shares),
 		SUITE_CASE(a_name_that_is_taken_is_said_to_be_that_of_the_network),
 		SUITE_CASE(nested_workers_each_receive_on_their_queue_without_a_copy),
+		SUITE_CASE(nested_nodes_refuse_to_close_and_then_close_in_any_order),
+		SUITE_CASE(a_worker_with_another_within_it_refuses_to_detach),
 	};
 	int status;
 
