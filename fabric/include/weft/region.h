@@ -54,7 +54,7 @@ typedef void weft_loan_done_fn(void *user);
  * or NULL. Gives; the loan is shared, sliced, sent and released like any other. Keeps the memory, which must stay mapped and
  * unchanged until done is called: when the last hold has ended, and no NIC, retransmit or failover can read it any more. That says
  * nothing about delivery. If a DPDK NIC has stopped transmitting, a worker that closes waits about 1 s for it, and then resets
- * it.
+ * it. A virtio device keeps its queue through that, and can read the memory until its region is closed.
  *
  * done may be NULL. It is called once, from the worker's turn, or at the latest while the worker is detached or its node closes;
  * never if this call fails. A peer on this host gets one counted copy. -WEFT_EINVAL, -WEFT_EMSGSIZE beyond 1 GiB, -WEFT_EAGAIN
