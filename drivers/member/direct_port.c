@@ -93,7 +93,7 @@ static void direct_reap(struct weft_net_port *base)
 	base->reap_due = card->reap_due;
 }
 
-bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue)
+bool weft__direct_pair(struct leaf_net *net, const struct weft_switch_queue *queue)
 {
 	const struct weft_net_driver *driver = queue->card->driver;
 	bool fits;
@@ -106,6 +106,10 @@ bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch
 	pthread_mutex_unlock(&queue->sw->lock);
 	pthread_mutex_lock(&pairing_lock);
 	fits &= queue->sw->direct_net ? queue->sw->direct_net == net : !net->own_switch;
+	if (fits) {
+		queue->sw->direct_net = net;
+		net->own_switch = queue->sw;
+	}
 	pthread_mutex_unlock(&pairing_lock);
 	return fits;
 }
@@ -144,10 +148,6 @@ int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts
 	pthread_mutex_lock(&net->lock);
 	weft_list_push_back(&net->ports, &port->in_net);
 	pthread_mutex_unlock(&net->lock);
-	pthread_mutex_lock(&pairing_lock);
-	queue->sw->direct_net = net;
-	net->own_switch = queue->sw;
-	pthread_mutex_unlock(&pairing_lock);
 	*out = port;
 	return 0;
 }

@@ -121,7 +121,7 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 
 /* ---- direct_port.c ---- */
 /* Whether a port of this net can use the queue. */
-bool weft__direct_port_fits(const struct leaf_net *net, const struct weft_switch_queue *queue);
+bool weft__direct_pair(struct leaf_net *net, const struct weft_switch_queue *queue);
 int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
 void weft__direct_port_close(struct leaf_port *port);
 unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_tx *first, const uint32_t *lens,

@@ -173,7 +173,7 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		return weft_set_error(WEFT_EEXIST, "member: port %u of this net is open already", opts->index);
 	if (opts->index == 0)
 		net->door_taken = true;
-	else if (opts->queue && weft__direct_port_fits(net, opts->queue))
+	else if (opts->queue && weft__direct_pair(net, opts->queue))
 		rc = weft__direct_port_open(net, opts, &port);
 	else
 		rc = weft__leaf_port_make(net, opts, &port);
