@@ -18,6 +18,7 @@ struct weft__connect_attempt {
 	struct weft_timer timer;
 	struct weft__path_device *device;
 	uint64_t wait_ns, timeout_ns, give_up_ns;
+	unsigned int steps; /* messages sent, without retransmissions */
 	int error;
 	const char *why;
 

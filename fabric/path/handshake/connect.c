@@ -12,6 +12,7 @@
 #include <weft/hash.h>
 
 #define GIVE_UP_NS UINT64_C(2000000000)
+#define TIMED_STEPS_MAX 4u /* the rest share the last timeout, so that a peer cannot draw a handshake out */
 #define WAIT_MAX_NS UINT64_C(500000000)
 
 static void attempt_drop(struct weft__connect_attempt *attempt)
@@ -78,7 +79,8 @@ static void send_request(struct weft__connect_attempt *attempt)
 void weft__attempt_send(struct weft__connect_attempt *attempt)
 {
 	/* Each step has the whole timeout: starting again would only add to the work of a peer that is slow. */
-	attempt->give_up_ns = weft__device_now(attempt->device) + attempt->timeout_ns;
+	if (attempt->steps++ < TIMED_STEPS_MAX)
+		attempt->give_up_ns = weft__device_now(attempt->device) + attempt->timeout_ns;
 	attempt->wait_ns = attempt->device->driver->timing.probe_floor_ns * 4;
 	send_request(attempt);
 }
@@ -211,9 +213,11 @@ static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__
 {
 	bool is_first = !attempt->handshake.has_cookie;
 
-	attempt->handshake.has_cookie = reply->has_cookie;
+	if (!reply->has_cookie)
+		return;
+	attempt->handshake.has_cookie = true;
 	memcpy(attempt->handshake.cookie, reply->cookie, WEFT__COOKIE_BYTES);
-	if (!is_first || !reply->has_cookie)
+	if (!is_first)
 		return;
 	if (attempt->handshake.features & WEFT__FEATURE_MODES && !attempt->session)
 		weft__tls_client_begin(attempt, reply);
