@@ -230,7 +230,7 @@ static int connect_to(struct probe *probe, const struct weft_instance *instance)
 	rc = probe->over ? 0 : take_channel(probe, instance->probe);
 	if (rc < 0)
 		return rc;
-	if (probe->probes->needs_peer_id || is_named_like_a_member(probe, instance->peer))
+	if (probe->node_id || probe->probes->needs_peer_id || is_named_like_a_member(probe, instance->peer))
 		opts.peer_id = probe->node_id ?: WEFT_ANY_PEER_ID; /* keeps it off the link to that member */
 	/* In a shared runtime directory, another user may have a node with the same name. */
 	opts.has_peer_uid = probe->node_id && probe->probes->user_of(probe->probes, probe->session, &opts.peer_uid);
