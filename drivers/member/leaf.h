@@ -120,7 +120,7 @@ void weft__leaf_count_waiting(struct leaf_port *port);
 unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max);
 
 /* ---- direct_port.c ---- */
-/* Whether a port of this net can use the queue. */
+/* Whether a port of this net can use the queue. If so, the net is paired with its switch until either closes. */
 bool weft__direct_pair(struct leaf_net *net, const struct weft_switch_queue *queue);
 int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts *opts, struct leaf_port **out);
 void weft__direct_port_close(struct leaf_port *port);
