@@ -12,14 +12,26 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/hash.h>
 #include <weft/opts.h>
+#include <weft/os.h>
 
 #define PACK_MEAN_BYTES (UINT64_C(2) << 20)
 #define PACK_MAX_BYTES (UINT64_C(8) << 20)
 #define PACK_ALIGNMENT 64 /* like a blob's data */
+
+struct full_pack {
+	uint8_t *data;
+	uint64_t size_bytes;
+	uint32_t index;
+	pthread_t thread;
+	bool has_thread;
+	int status;
+	char error[512];
+};
 
 struct tree_writer {
 	struct weft_cache *cache;
@@ -38,7 +50,8 @@ struct tree_writer {
 
 	uint8_t *pack;
 	uint64_t pack_bytes;
-	uint32_t pack_index; /* if pack_bytes is not 0 */
+	uint32_t pack_index;   /* if pack_bytes is not 0 */
+	struct full_pack full; /* the previous one */
 };
 
 static int cannot_read(const struct tree_writer *writer)
@@ -88,18 +101,51 @@ static int hold_part(struct tree_writer *writer, uint32_t index)
 	return 0;
 }
 
-static int flush_pack(struct tree_writer *writer)
+static void *store_pack(void *argument)
 {
+	struct tree_writer *writer = argument;
 	struct weft_cache_put_opts opts = writer->part_opts;
+	struct full_pack *pack = &writer->full;
 	int rc;
 
-	if (!writer->pack_bytes)
-		return 0;
 	opts.on_progress = NULL; /* its files were counted as they were read */
-	rc = weft__client_put(writer->cache, writer->pack, writer->pack_bytes, &opts, CACHE_F_PART, writer->deadline_ns,
-			      &writer->parts[writer->pack_index].id);
+	rc = weft__client_put(writer->cache, pack->data, pack->size_bytes, &opts, CACHE_F_PART, writer->deadline_ns,
+			      &writer->parts[pack->index].id);
+	pack->status = rc < 0 ? rc : hold_part(writer, pack->index);
+	if (pack->status < 0)
+		snprintf(pack->error, sizeof pack->error, "%s", weft_last_error());
+	return NULL;
+}
+
+static void join_pack(struct full_pack *pack)
+{
+	if (pack->has_thread)
+		pthread_join(pack->thread, NULL);
+	pack->has_thread = false;
+}
+
+static int await_pack(struct full_pack *pack)
+{
+	join_pack(pack);
+	return pack->status < 0 ? weft_set_error(-pack->status, "%s", pack->error) : 0;
+}
+
+/* A thread waits for the holder to allocate and hash this pack, while the caller reads the next. */
+static int flush_pack(struct tree_writer *writer)
+{
+	struct full_pack *pack = &writer->full;
+	uint8_t *spare = pack->data;
+	int rc = await_pack(pack);
+
+	if (rc < 0 || !writer->pack_bytes)
+		return rc;
+	*pack = (struct full_pack){.data = writer->pack, .size_bytes = writer->pack_bytes, .index = writer->pack_index};
+	writer->pack = spare;
 	writer->pack_bytes = 0;
-	return rc < 0 ? rc : hold_part(writer, writer->pack_index);
+	pack->has_thread = weft_thread_start(store_pack, writer, 0, &pack->thread) == 0;
+	if (!pack->has_thread)
+		store_pack(writer);
+	return 0;
 }
 
 /* Depends on this file alone, so a change elsewhere in the tree leaves most packs as they are. */
@@ -110,7 +156,19 @@ static bool ends_pack(const char *path, uint64_t size_bytes)
 	return weft_siphash(key, path, strlen(path)) % PACK_MEAN_BYTES < size_bytes;
 }
 
-static int store_small(struct tree_writer *writer, int fd, struct directory_entry *entry)
+/* One system call, unless the size has changed or the file system returns less than it has. */
+static ssize_t read_small(const struct tree_writer *writer, int fd, uint8_t *buffer, uint64_t expected_bytes)
+{
+	ssize_t got = read(fd, buffer, DIRECTORY_LARGE_BYTES), more;
+
+	if (got == (ssize_t)expected_bytes)
+		return got;
+	got = MAX(got, 0);
+	more = weft__client_read(fd, buffer + got, DIRECTORY_LARGE_BYTES - (size_t)got, writer->deadline_ns);
+	return more < 0 ? more : got + more;
+}
+
+static int store_small(struct tree_writer *writer, int fd, uint64_t size_bytes, struct directory_entry *entry)
 {
 	int rc = writer->pack_bytes + DIRECTORY_LARGE_BYTES > PACK_MAX_BYTES ? flush_pack(writer) : 0;
 	uint64_t padding = -writer->pack_bytes % PACK_ALIGNMENT, offset = writer->pack_bytes + padding;
@@ -118,7 +176,7 @@ static int store_small(struct tree_writer *writer, int fd, struct directory_entr
 
 	if (rc < 0)
 		return rc;
-	got = weft__client_read(fd, writer->pack + offset, DIRECTORY_LARGE_BYTES, writer->deadline_ns);
+	got = read_small(writer, fd, writer->pack + offset, size_bytes);
 	if (got <= 0)
 		return (int)got;
 	if (got == DIRECTORY_LARGE_BYTES)
@@ -136,7 +194,7 @@ static int store_small(struct tree_writer *writer, int fd, struct directory_entr
 
 static int store_large(struct tree_writer *writer, int fd, struct directory_entry *entry)
 {
-	int rc = add_part(writer, &entry->part);
+	int rc = await_pack(&writer->full) ?: add_part(writer, &entry->part);
 
 	if (rc == 0)
 		rc = weft__client_put_fd(writer->cache, fd, &writer->part_opts, CACHE_F_PART, writer->deadline_ns,
@@ -149,14 +207,15 @@ static int store_large(struct tree_writer *writer, int fd, struct directory_entr
 	return rc;
 }
 
-static int store_file(struct tree_writer *writer, int parent, const char *name, bool is_large,
+static int store_file(struct tree_writer *writer, int parent, const char *name, uint64_t size_bytes,
 		      struct directory_entry *entry)
 {
 	int fd = openat(parent, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY), rc;
 
 	if (fd < 0)
 		return cannot_read(writer);
-	rc = (is_large ? store_large : store_small)(writer, fd, entry);
+	rc = size_bytes >= DIRECTORY_LARGE_BYTES ? store_large(writer, fd, entry)
+						 : store_small(writer, fd, size_bytes, entry);
 	close(fd);
 	if (rc < 0)
 		return weft_set_error(-rc, "cannot store %.150s: %s", writer->path, weft_last_error());
@@ -185,9 +244,7 @@ static int store_entry(struct tree_writer *writer, int parent, const char *name,
 					  .mode = info->st_mode & (S_IFMT | ACCESSPERMS)};
 	if (!entry->path || (*target && !entry->target))
 		return weft__client_no_memory();
-	return S_ISREG(info->st_mode)
-		       ? store_file(writer, parent, name, (uint64_t)info->st_size >= DIRECTORY_LARGE_BYTES, entry)
-		       : 0;
+	return S_ISREG(info->st_mode) ? store_file(writer, parent, name, (uint64_t)info->st_size, entry) : 0;
 }
 
 static int check_limits(struct tree_writer *writer, unsigned int depth, const char *target)
@@ -304,9 +361,11 @@ static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 	int rc;
 
 	writer->pack = malloc(PACK_MAX_BYTES);
-	rc = writer->pack ? walk_root(writer) : weft__client_no_memory();
+	writer->full.data = malloc(PACK_MAX_BYTES);
+	rc = writer->pack && writer->full.data ? walk_root(writer) : weft__client_no_memory();
 	if (rc == 0)
-		rc = flush_pack(writer);
+		rc = flush_pack(writer) ?: await_pack(&writer->full);
+	join_pack(&writer->full); /* after an error */
 	if (rc == 0)
 		rc = store_manifest(writer, out);
 	for (uint32_t i = 0; i < writer->part_count; i++)
@@ -318,6 +377,7 @@ static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 	}
 	free(writer->entries);
 	free(writer->pack);
+	free(writer->full.data);
 	return rc;
 }
 
