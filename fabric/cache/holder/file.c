@@ -75,6 +75,7 @@ int weft__file_adopt(struct weft_cache_holder *holder, struct cache_user *user, 
 	file->inode = info.st_ino;
 	file->serial = ++holder->clock;
 	file->numa_node = WEFT_CACHE_NUMA_ANY;
+	file->near_node = -1;
 	weft_list_init(&file->blobs);
 	weft_list_init(&file->regions);
 	weft_list_init(&file->sparse_link);

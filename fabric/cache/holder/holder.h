@@ -41,6 +41,7 @@ struct cache_file {
 	uint64_t mapped_bytes;
 	bool in_use; /* no longer a reservation */
 	int numa_node;
+	int near_node; /* with WEFT_CACHE_NUMA_ANY: where the pool allocates it, if it has CPUs there; or -1 */
 	uint64_t huge_bytes, misplaced_bytes;
 	struct cache_digest *digests; /* NULL if the blob was put into a slab */
 	struct weft_blob_id id;       /* the result of hashing */

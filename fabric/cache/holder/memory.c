@@ -120,8 +120,10 @@ static int allocate_extent(struct cache_job *job, uint64_t index)
 	struct node_set nodes = {{0}};
 	int node = file->numa_node, rc;
 
-	if (node == WEFT_CACHE_NUMA_ANY)
+	if (node == WEFT_CACHE_NUMA_ANY) { /* by first touch, so that a policy from numactl still holds */
+		weft__background_move_to_node(file->near_node);
 		return populate_extent(file, index, node);
+	}
 	rc = allowed_nodes(node, &nodes);
 	if (rc < 0)
 		return rc;

@@ -28,6 +28,7 @@ struct cache_partial {
 	struct partial_chunk *chunks;
 	uint64_t missing, ready_count, wanted_count; /* chunks */
 	unsigned int refs;                           /* the caller's, and one for each job */
+	int near_node;
 	bool closed, is_allocating;
 };
 
@@ -144,6 +145,7 @@ static void allocate(struct cache_task *task)
 		partial->ref.file = partial->file;
 		partial->file->digests = partial->digests;
 		partial->file->keep_writable = true;
+		partial->file->near_node = partial->near_node;
 		partial->is_allocating = true;
 		partial->refs++;
 		weft__file_submit(partial->file, allocate_step, on_allocated, partial);
@@ -180,12 +182,19 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 					  .ops = ops,
 					  .user = user,
 					  .missing = count,
+					  .near_node = -1,
 					  .refs = 1};
 	weft_list_init(&partial->task.link);
 	weft__holder_wait(holder, &partial->task);
 	weft__holder_wake(holder);
 	*out = partial;
 	return 0;
+}
+
+void weft__partial_prefer_node(struct cache_partial *partial, int numa_node)
+{
+	WEFT_ASSERT(!partial->file);
+	partial->near_node = numa_node;
 }
 
 static bool is_in_state(const struct cache_partial *partial, uint64_t index, enum chunk_state state)

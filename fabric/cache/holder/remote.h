@@ -144,6 +144,8 @@ struct cache_partial_ops {
 int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint64_t size_bytes,
 		       const struct cache_digest *digests, struct cache_access access,
 		       const struct cache_partial_ops *ops, void *user, struct cache_partial **out);
+/* Straight after the open: allocates on that NUMA node if the pool has CPUs there, or with -1 on any. */
+void weft__partial_prefer_node(struct cache_partial *partial, int numa_node);
 /* Where to write a chunk. NULL until it is ready, and while it is being verified or is valid: do not write to it then. */
 void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
 /* After ready: takes the blob that uid may read and that has the most chunks in common, at the same positions, as the base. */

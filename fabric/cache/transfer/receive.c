@@ -7,6 +7,7 @@
  */
 #include "transfer/fetch.h"
 
+#include <sched.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/param.h>
@@ -29,6 +30,7 @@ struct piece_arrival {
 	struct weft_work_item item;
 	int worker; /* the index of the data worker, or -1 */
 	uint8_t *manifest;
+	int numa_node; /* of the worker that has received the manifest */
 	uint64_t stripe_count;
 	int status;
 	bool has_wrong_size;
@@ -97,23 +99,25 @@ static void on_verified(void *user, uint64_t index, bool valid)
 
 /* ---- pieces that have arrived ---- */
 
-static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, const void *data, size_t len_bytes)
+static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, const struct piece_arrival *arrival)
 {
 	static const struct cache_partial_ops ops = {on_ready, on_verified, on_complete};
 	struct cache_ref blob;
 	int rc = -WEFT_EPROTO;
 
-	if (weft__manifest_decode(data, len_bytes, &blob)) {
+	if (weft__manifest_decode(arrival->manifest, arrival->len_bytes, &blob)) {
 		blob.access.is_part = fetch->is_part;
 		rc = weft__partial_open(fetch->cluster->holder, &fetch->id, blob.size_bytes, blob.digests, blob.access,
 					&ops, fetch, &fetch->partial);
 	}
-	if (rc == 0)
+	if (rc == 0) {
+		weft__partial_prefer_node(fetch->partial, arrival->numa_node); /* the chunks arrive there too */
 		weft__scheduler_verified(&fetch->scheduler, slot, true);
-	else if (rc == -WEFT_EPROTO)
+	} else if (rc == -WEFT_EPROTO) {
 		reject(fetch, slot);
-	else
+	} else {
 		weft__fetch_end(fetch, rc);
+	}
 }
 
 static void check_rdma(const struct weft_overlay_member *member, void *is_rdma)
@@ -152,7 +156,7 @@ static void take_piece(const struct piece_arrival *arrival, struct weft__slot *s
 	} else if (arrival->status < 0) {
 		weft__fetch_blame(fetch, slot->source->member, arrival->status);
 	} else if (slot->piece == 0) {
-		take_manifest(fetch, slot, arrival->manifest, arrival->len_bytes);
+		take_manifest(fetch, slot, arrival);
 	} else {
 		count_chunk(fetch->cluster, arrival, slot->source->member);
 		weft__partial_verify(fetch->partial, slot->piece - 1);
@@ -215,13 +219,17 @@ static void on_placed(struct weft_op *op, int status, const struct weft_received
 /* Finds room for a claimed piece. */
 static int prepare(struct piece_arrival *arrival, size_t len_bytes)
 {
+	unsigned int cpu, numa_node;
+
 	arrival->has_wrong_size = arrival->chunk ? len_bytes != arrival->len_bytes : len_bytes > MANIFEST_MAX_BYTES;
 	if (arrival->has_wrong_size)
 		return -WEFT_EPROTO;
 	arrival->len_bytes = len_bytes;
-	if (!arrival->chunk)
-		arrival->manifest = malloc(len_bytes ?: 1);
-	return arrival->chunk || arrival->manifest ? 0 : -WEFT_ENOMEM;
+	if (arrival->chunk)
+		return 0;
+	arrival->numa_node = getcpu(&cpu, &numa_node) == 0 ? (int)numa_node : -1;
+	arrival->manifest = malloc(len_bytes ?: 1);
+	return arrival->manifest ? 0 : -WEFT_ENOMEM;
 }
 
 int weft__receive_place(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user)

@@ -12,9 +12,11 @@ foreach(test cache_background_ut s3fifo_ut cache_ut cache_directory_ut)
   target_link_libraries(${test} PRIVATE weft_test_cache)
 endforeach()
 
-add_test(NAME cache_on_two_nodes COMMAND "${PROJECT_SOURCE_DIR}/tests/guest/run" -n 2 -t 240 -w $<TARGET_FILE:weft_cli>
-         "${CMAKE_CURRENT_SOURCE_DIR}/guest_check")
-set_tests_properties(cache_on_two_nodes PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
+if(TARGET weftd)
+  add_test(NAME cache_on_two_nodes COMMAND "${PROJECT_SOURCE_DIR}/tests/guest/run" -n 2 -t 240 -w $<TARGET_FILE:weft_cli>
+           -w $<TARGET_FILE:weftd> "${CMAKE_CURRENT_SOURCE_DIR}/guest_check")
+  set_tests_properties(cache_on_two_nodes PROPERTIES TIMEOUT 300 PROCESSORS 2 SKIP_RETURN_CODE 77 LABELS "once;guest;full")
+endif()
 
 if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/transfer/CMakeLists.txt")
   add_subdirectory(transfer)
