@@ -97,13 +97,17 @@ def test_hosts_without_a_direct_link_exchange_blobs_through_a_relay(cluster, net
     eventually(is_direct_again)
 
 
-def test_a_relayed_broadcast_outlasts_the_limit_on_unanswered_pushes(cluster, network, scratch):
+def test_opposite_relayed_broadcasts_outlast_the_limit_on_unanswered_pushes(cluster, network, scratch):
     _, source, target = cluster.up(3, *PATIENT, "--topology", "static:h1+h2,h1+h3", voters=1)
     network.block((source, target))
     path = random_file(scratch, 1000)
     assert_gets(target, put(source, path), path)  # both now use the relay
     path = random_file(scratch, 26 * MIB)
     blob = put(source, path)
-    limit(source, "8mbit")  # at least 27 s
-    cache(source, "broadcast", blob, "--to", "h3", timeout=120)
+    opposite = put(target, random_file(scratch, 26 * MIB + 1))
+    for host in source, target:
+        limit(host, "8mbit")  # at least 27 s, in which chunks fill the windows that the reports need
+    other = target.start("weft", "cache", "broadcast", opposite, "--to", "h2")
+    cache(source, "broadcast", blob, "--to", "h3", timeout=240)
+    assert other.wait() == 0, other.stderr
     assert_gets(target, blob, path, "--local")

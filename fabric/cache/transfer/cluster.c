@@ -33,6 +33,7 @@ static void step(struct weft_work_item *item, unsigned int events)
 	struct weft_cache_cluster *cluster = WEFT_CONTAINER_OF(item, struct weft_cache_cluster, step);
 
 	(void)events;
+	weft__backlog_flush(cluster);
 	weft__peers_step(cluster);
 	weft__search_step(cluster);
 	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
@@ -41,7 +42,7 @@ static void step(struct weft_work_item *item, unsigned int events)
 	weft__serve_step(cluster); /* after all who send: relayed fragments fill the overlay's window */
 	weft__sharing_step(cluster);
 	if (!weft_timer_is_set(&cluster->tick) &&
-	    (cluster->search_count || cluster->fetch_count || cluster->queued_count ||
+	    (cluster->search_count || cluster->fetch_count || cluster->queued_count || cluster->backlog_count ||
 	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->retrievals) ||
 	     !weft_list_empty(&cluster->broadcasts) || !weft_list_empty(&cluster->groups)))
 		weft_timer_set(cluster->worker, &cluster->tick, weft_worker_now(cluster->worker) + TICK_NS);
@@ -58,15 +59,6 @@ static void on_tick(struct weft_timer *timer, void *user)
 uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster)
 {
 	return weft_hash_u64(++cluster->unique) | 1;
-}
-
-bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
-			 const struct weft__transfer_message *message)
-{
-	uint8_t buffer[TRANSFER_MESSAGE_MAX];
-	size_t len_bytes = weft__transfer_encode(message, buffer);
-
-	return weft_mesh_send(cluster->mesh, member, WEFT_CACHE_MESH_SERVICE, buffer, len_bytes) == 0;
 }
 
 struct member_filter {
@@ -161,9 +153,11 @@ static void resume(void *cluster)
 	weft__transfer_wake(cluster);
 }
 
-static void on_writable(void *cluster)
+static void on_writable(void *user)
 {
-	if (((const struct weft_cache_cluster *)cluster)->queued_count)
+	struct weft_cache_cluster *cluster = user;
+
+	if (cluster->queued_count || cluster->backlog_count)
 		weft__transfer_wake(cluster);
 }
 
@@ -393,6 +387,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 	weft_list_init(&cluster->groups);
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
+	weft_list_init(&cluster->backlog);
 	rc = take_data_workers(cluster, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
 		?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
 	if (rc < 0) {
@@ -430,6 +425,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__search_close(cluster);
 	weft__hand_over_close(cluster);
 	weft__absence_close(cluster);
+	weft__backlog_close(cluster);
 	weft_mesh_serve(cluster->mesh, WEFT_CACHE_MESH_SERVICE, NULL);
 	if (cluster->holder)
 		weft__holder_set_remote(cluster->holder, NULL, NULL);

@@ -41,7 +41,8 @@ struct weft_cache_cluster {
 	struct cache_audit *audit;        /* NULL without names to check */
 	struct arrival_table *arrivals;   /* pieces that are requested or being received */
 	struct weft_list queued, sending; /* other members' requests */
-	unsigned int search_count, fetch_count, queued_count, sending_count;
+	struct weft_list backlog;         /* messages that the overlay has no room for yet */
+	unsigned int search_count, fetch_count, queued_count, sending_count, backlog_count;
 
 	uint64_t recent_queries[TRANSFER_RECENT_QUERIES];
 	unsigned int query_count;
@@ -98,9 +99,6 @@ void weft__transfer_call(const struct weft_cache_cluster *cluster, struct weft_w
 			 void *argument);
 /* A tag that no member has used. */
 uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster);
-/* Through the overlay. False: it was not accepted. */
-bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
-			 const struct weft__transfer_message *message);
 /* The other members of that kind, but for `except`. False without memory. */
 bool weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft__member_kind kind, uint64_t except,
 			    struct weft__member_list *out);
@@ -110,6 +108,14 @@ enum weft_overlay_state weft__transfer_state(const struct weft_cache_cluster *cl
 bool weft__transfer_trusts(const struct weft_rx *rx);
 /* Returns name, which is "?" for an unknown member. */
 char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1]);
+
+/* ---- backlog.c ---- */
+
+/* Through the overlay, now or when the window has room. False: the member is unreachable, or the backlog is full. */
+bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
+			 const struct weft__transfer_message *message);
+void weft__backlog_flush(struct weft_cache_cluster *cluster);
+void weft__backlog_close(struct weft_cache_cluster *cluster);
 
 /* ---- absence.c ---- */
 

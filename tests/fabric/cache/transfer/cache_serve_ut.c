@@ -14,7 +14,7 @@
 
 static struct weft_cache_cluster cluster;
 static struct weft_send_opts sends[REQUESTS];
-static unsigned int keepalives[REQUESTS], window, sent_count, ended_count;
+static unsigned int keepalives[REQUESTS], window, sent_count, ended_count, report_count;
 static uint64_t now_ns;
 
 static void end_send(int status)
@@ -24,12 +24,18 @@ static void end_send(int status)
 	send->done(NULL, status, send->user);
 }
 
-static void count_keepalive(const void *data, size_t len_bytes)
+static void count_message(const void *data, size_t len_bytes)
 {
 	struct weft__transfer_message message;
 
-	if (weft__transfer_decode(data, len_bytes, &message) && message.status == -WEFT_EAGAIN)
+	if (!weft__transfer_decode(data, len_bytes, &message))
+		return;
+	if (message.type == TRANSFER_REPORT) {
+		CU_ASSERT_EQUAL(message.tag, report_count);
+		report_count++;
+	} else if (message.status == -WEFT_EAGAIN) {
 		keepalives[message.tag]++;
+	}
 }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
@@ -94,14 +100,14 @@ int __wrap_weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int 
 	if (!window)
 		return -WEFT_EAGAIN;
 	window--;
-	count_keepalive(data, len_bytes);
+	count_message(data, len_bytes);
 	return 0;
 }
 
 int __wrap_weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
 {
 	(void)sender;
-	count_keepalive(data, len_bytes);
+	count_message(data, len_bytes);
 	return 0;
 }
 
@@ -155,7 +161,8 @@ static void begin(bool is_relayed)
 	weft_list_init(&cluster.groups);
 	weft_list_init(&cluster.queued);
 	weft_list_init(&cluster.sending);
-	window = sent_count = ended_count = 0;
+	weft_list_init(&cluster.backlog);
+	window = sent_count = ended_count = report_count = 0;
 	for (uint64_t tag = 0; tag < REQUESTS; tag++)
 		weft__serve_on_request(&cluster,
 				       &(struct weft__transfer_message){.number = 1, .tag = tag, .members = {MEMBER}},
@@ -167,6 +174,7 @@ static void end(void)
 {
 	weft__peers_close(&cluster);
 	weft__serve_close(&cluster);
+	weft__backlog_close(&cluster);
 	while (ended_count < sent_count)
 		end_send(-WEFT_ECLOSED);
 }
@@ -179,6 +187,7 @@ static unsigned int run_for(uint64_t seconds)
 	while (seconds--) {
 		memset(keepalives, 0, sizeof keepalives);
 		now_ns += SECOND_NS;
+		weft__backlog_flush(&cluster);
 		weft__serve_step(&cluster);
 	}
 	for (unsigned int i = 0; i < REQUESTS; i++)
@@ -191,6 +200,18 @@ static void keepalives_go_before_relayed_fragments(void)
 	begin(true);
 	window = REQUESTS;
 	CU_ASSERT_EQUAL(run_for(1), REQUESTS);
+	end();
+}
+
+static void reports_wait_in_order_while_relayed_fragments_fill_the_window(void)
+{
+	begin(true);
+	cluster.is_draining = true; /* so that a push needs no holder */
+	weft__push_receive(&cluster, MEMBER, &(struct weft__transfer_message){.tag = 0});
+	window = 2;
+	weft__push_receive(&cluster, MEMBER, &(struct weft__transfer_message){.tag = 1});
+	run_for(1);
+	CU_ASSERT_EQUAL(report_count, 2);
 	end();
 }
 
@@ -219,6 +240,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(keepalives_go_before_relayed_fragments),
+		SUITE_CASE(reports_wait_in_order_while_relayed_fragments_fill_the_window),
 		SUITE_CASE(keepalives_stop_while_the_stream_completes_nothing),
 		SUITE_CASE(the_death_of_a_member_frees_its_pieces_in_flight),
 	};
