@@ -61,6 +61,16 @@ def test_eight_gets_at_once_share_their_chunks(cluster, scratch):
     assert max(served) <= 1.2 * 32 * MIB, served
 
 
+def test_a_large_broadcast_to_few_hosts_follows_a_chain(cluster, scratch):
+    origin, *others = cluster.up(5, *PATIENT, voters=1)
+    path = random_file(scratch, 16 * MIB)
+    blob = put(origin, path)
+    cache(origin, "broadcast", blob)
+    for host in others:
+        assert_gets(host, blob, path, "--local")
+    eventually(lambda: sorted(counter(host, "served_bytes") for host in cluster.hosts) == [0] + [16 * MIB] * 4)
+
+
 def test_a_get_goes_on_when_the_host_before_it_gives_up(cluster, scratch):
     origin, first, second = cluster.up(3, *PATIENT, voters=1)
     path = random_file(scratch, 64 * MIB)

@@ -11,7 +11,8 @@
 
 #define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
 #define PUSH_INTERVAL_PER_HOST_NS (2 * TRANSFER_MS)
-#define UNANSWERED_MAX 20 /* pushes, after which a receiver is given up */
+#define UNANSWERED_MAX 20                                /* pushes, after which a receiver is given up */
+#define CHAIN_BYTES_PER_HOST (4 * WEFT_BLOB_CHUNK_BYTES) /* each hop delays the last host by a chunk */
 
 struct broadcast_receiver {
 	int status; /* -WEFT_EAGAIN until it is known */
@@ -199,6 +200,13 @@ void weft__cache_broadcast_member_restarted(struct weft_cache_cluster *cluster, 
 	}
 }
 
+/* A chain has one flow on each link where the trees have two that compete, but it is deeper. */
+static bool uses_chain(const struct cache_broadcast *broadcast)
+{
+	return broadcast->count <= SCHEDULER_CHAIN_LENGTH &&
+	       broadcast->retrieval.total_bytes >= broadcast->count * CHAIN_BYTES_PER_HOST;
+}
+
 static bool push(struct weft_cache_cluster *cluster, const struct cache_broadcast *broadcast, size_t index)
 {
 	struct weft__transfer_message message = {.type = TRANSFER_PUSH,
@@ -209,9 +217,16 @@ static bool push(struct weft_cache_cluster *cluster, const struct cache_broadcas
 
 	if (broadcast->retrieval.parts)
 		message.flags |= TRANSFER_DIRECTORY;
-	message.number = weft__tree_ancestors(broadcast->ids, broadcast->count, index, 0, message.members);
-	message.member_count = message.number + weft__tree_ancestors(broadcast->ids, broadcast->count, index, 1,
-								     message.members + message.number);
+	if (uses_chain(broadcast)) {
+		message.flags |= TRANSFER_CHAIN;
+		for (size_t at = index; at > 0 && message.number < SCHEDULER_ANCESTORS_MAX; at--)
+			message.members[message.number++] = broadcast->ids[at - 1];
+		message.member_count = message.number;
+	} else {
+		message.number = weft__tree_ancestors(broadcast->ids, broadcast->count, index, 0, message.members);
+		message.member_count = message.number + weft__tree_ancestors(broadcast->ids, broadcast->count, index, 1,
+									     message.members + message.number);
+	}
 	return weft__transfer_send(cluster, broadcast->ids[index], &message);
 }
 

@@ -255,6 +255,8 @@ static void reuse_chunks(struct cache_fetch *fetch, uint64_t now_ns)
 
 static unsigned int request_flags(const struct cache_fetch *fetch, const struct weft__slot *slot)
 {
+	if (fetch->is_chain) /* PARTIAL times out, which breaks a cycle with the trees of another broadcast */
+		return slot->source->rank ? TRANSFER_EXPECTED | TRANSFER_PARTIAL : 0;
 	if (fetch->has_trees)
 		return slot->source->rank ? TRANSFER_EXPECTED : 0;
 	if (fetch->is_redirected)

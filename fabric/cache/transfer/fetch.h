@@ -20,7 +20,7 @@ struct cache_fetch {
 	bool has_ended;
 
 	struct weft_list waiters; /* struct fetch_waiter; it ends with the last */
-	bool has_trees;           /* of a broadcast */
+	bool has_trees, is_chain; /* of a broadcast; whether its trees are a single chain */
 	bool is_sharing; /* it has asked to be redirected. It takes no trees then: the two could form a cycle */
 	bool is_redirected;
 	uint64_t progress_ns; /* when it started, or last verified a chunk */

@@ -57,8 +57,11 @@ static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *w
 	weft_list_push_back(&fetch->waiters, &waiter->link);
 	if (push && !fetch->has_trees && !fetch->is_sharing && fetch->uid == retrieval->uid) {
 		fetch->has_trees = true;
+		fetch->is_chain = push->flags & TRANSFER_CHAIN;
 		weft__scheduler_add_trees(&fetch->scheduler, retrieval->origin, push->members, push->number,
 					  push->member_count);
+		if (fetch->is_chain)
+			weft__scheduler_redirect(&fetch->scheduler, push->members, push->member_count);
 	}
 	return -WEFT_EAGAIN;
 }
