@@ -83,7 +83,8 @@ _weft_cache_options()
 	get) echo "--output= --local" ;;
 	run) echo "--local" ;;
 	ls) echo "--names --pins" ;;
-	rm | name) echo "--if-version=" ;;
+	rm) echo "--if-version= --everywhere" ;;
+	name) echo "--if-version=" ;;
 	pin) echo "--undo --copies=" ;;
 	watch) echo "--count=" ;;
 	broadcast) echo "--to= --pin" ;;

@@ -76,6 +76,21 @@ def test_copies_pass_over_hosts_without_room_and_replace_a_lost_host(cluster):
     eventually(lambda: pinners([lost], blob) and not shows(leader, "fewer than"))
 
 
+def test_a_blob_is_removed_everywhere_unless_the_cluster_pins_it(cluster):
+    hosts = first, second, small = cluster.up(3, *PATIENT, voters=1, host_options={"h3": ("--cache-budget", "4M")})
+    blob = put(first, b"content")
+    cache(first, "broadcast", blob, "--pin")
+    cache(first, "rm", blob, "--everywhere", "--timeout", "60s")
+    assert [ask(host, "cache", "stat")["blobs"] for host in hosts] == [0, 0, 0]
+
+    blob = put(first, os.urandom(5 * MIB))
+    succeed(first, "cache", "pin", blob, "--copies", "all")
+    eventually(lambda: pinners(hosts, blob) == [first, second])
+    refused = cache(small, "rm", blob, "--everywhere", "--timeout", "60s", check=False)
+    assert refused.returncode == 5 and all(text in refused.stderr for text in ("cannot remove", "h1 (", "h2 ("))
+    assert cache(first, "rm", "name", "--everywhere", check=False).returncode == 2
+
+
 def test_a_name_or_pin_without_its_blob_is_a_problem(cluster):
     first, second = cluster.up(2, *PATIENT, voters=1)
     put(second, b"present", "--name", "healthy-model")

@@ -35,13 +35,14 @@ static uint32_t parse_copies(const char *text)
 
 static bool parse_flag(struct invocation *in, int key)
 {
-	bool *flag = key == OPTION_SHARED  ? &in->shared
-		     : key == OPTION_PIN   ? &in->pin
-		     : key == OPTION_LOCAL ? &in->local
-		     : key == OPTION_UNDO  ? &in->undo
-		     : key == OPTION_NAMES ? &in->names
-		     : key == OPTION_PINS  ? &in->pins
-					   : NULL;
+	bool *flag = key == OPTION_SHARED       ? &in->shared
+		     : key == OPTION_PIN        ? &in->pin
+		     : key == OPTION_LOCAL      ? &in->local
+		     : key == OPTION_UNDO       ? &in->undo
+		     : key == OPTION_NAMES      ? &in->names
+		     : key == OPTION_PINS       ? &in->pins
+		     : key == OPTION_EVERYWHERE ? &in->everywhere
+						: NULL;
 
 	if (flag)
 		*flag = true;

@@ -28,6 +28,7 @@ enum {
 	OPTION_COPIES,
 	OPTION_PINS,
 	OPTION_DIR,
+	OPTION_EVERYWHERE,
 };
 
 /* clang-format off */
@@ -48,7 +49,7 @@ struct invocation {
 	const char *name, *output, *members, *disk_dir;
 	uint64_t if_version, count, budget_bytes, share_bytes;
 	int numa_node;
-	bool shared, pin, local, undo, names, pins, has_copies;
+	bool shared, pin, local, undo, names, pins, everywhere, has_copies;
 	uint32_t copies;
 	uint64_t deadline_ns; /* for transferring data */
 	struct weft_cache *cache;

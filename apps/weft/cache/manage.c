@@ -28,10 +28,14 @@ static int for_each_argument(struct invocation *in, int (*apply)(struct invocati
 static int remove_one(struct invocation *in, const char *argument)
 {
 	struct weft_blob_id id;
-	int rc = weft_blob_id_parse(argument, &id) == 0
-			 ? weft_cache_remove(in->cache, &id, cache_deadline(in))
-			 : weft_cache_name_set(in->cache, argument, NULL, in->if_version, cache_deadline(in), NULL);
+	int rc;
 
+	if (weft_blob_id_parse(argument, &id) < 0)
+		rc = weft_cache_name_set(in->cache, argument, NULL, in->if_version, cache_deadline(in), NULL);
+	else if (in->everywhere)
+		rc = weft_cache_remove_everywhere(in->cache, &id, cache_deadline(in));
+	else
+		rc = weft_cache_remove(in->cache, &id, cache_deadline(in));
 	if (rc == 0 && in->cluster.json)
 		print_json_line(json_pack("{s:s}", "removed", argument));
 	return rc;
@@ -39,11 +43,18 @@ static int remove_one(struct invocation *in, const char *argument)
 
 static int run_rm(struct invocation *in)
 {
+	struct weft_blob_id id;
+
+	for (int i = 0; in->everywhere && i < in->argument_count; i++)
+		if (weft_blob_id_parse(in->arguments[i], &id) < 0)
+			usage_error("--everywhere takes ids; `weft cache name NAME` prints the id of a name");
 	return for_each_argument(in, remove_one);
 }
 
 static const struct argp_option rm_options[] = {{"if-version", OPTION_IF_VERSION, "N", 0,
 						 "remove a name only if it has this version", 0},
+						{"everywhere", OPTION_EVERYWHERE, NULL, 0,
+						 "remove the blobs from all hosts", 0},
 						CACHE_OPTIONS};
 const struct subcommand cache_rm = {
 	rm_options, "ID|NAME...", "Remove blobs from this host, or remove names but not their blobs.", 1, INT_MAX,

@@ -23,6 +23,18 @@ int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, u
 	return weft__client_call(cache, &call, deadline_ns);
 }
 
+int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns)
+{
+	struct cache_call call = {.request = {.type = CACHE_REMOVE, .id = *id, .flags = CACHE_F_ALL}};
+	int rc = weft__client_call(cache, &call, deadline_ns);
+
+	/* An older holder ignores the flag, and only it reports a missing blob. */
+	if (rc == -WEFT_ENOENT || (rc == 0 && !(call.reply.flags & CACHE_F_ALL)))
+		return weft_set_error(WEFT_EVERSION,
+				      "the cache's holder is too old to remove a blob from other hosts; restart it");
+	return rc;
+}
+
 void weft_cache_broadcast_opts_init(struct weft_cache_broadcast_opts *opts, size_t size)
 {
 	static const struct weft_cache_broadcast_opts defaults;

@@ -37,7 +37,7 @@ enum cache_type {
 	CACHE_OFFER,   /* id, SHARED; the descriptor of a blob from an earlier holder -> a hold */
 	CACHE_GET, /* id, LOCAL, FILE -> a hold: descriptor, size, offset, file_bytes, SHARED, FILE; value: the file */
 	CACHE_PIN, /* id, PIN */
-	CACHE_REMOVE,     /* id */
+	CACHE_REMOVE,     /* id, ALL: on other hosts too -> ALL */
 	CACHE_BROADCAST,  /* id, PIN; payload: members -> value: hosts */
 	CACHE_LIST,       /* id or ALL -> a descriptor with value records of size bytes, each a cache_blob_record */
 	CACHE_STATS,      /* -> payload: cache_stats_record */

@@ -15,7 +15,8 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 							.uid = request->client->user->uid,
 							.members = request->payload,
 							.pin = request->header.flags & CACHE_F_PIN,
-							.is_broadcast = request->header.type == CACHE_BROADCAST,
+							.is_broadcast = request->header.type != CACHE_GET,
+							.is_removal = request->header.type == CACHE_REMOVE,
 							.with_parts = request->header.flags & CACHE_F_DIRECTORY};
 	ask(request->holder->remote_user, &request->remote);
 	return CACHE_PENDING;
@@ -173,16 +174,15 @@ int weft__handle_pin(struct cache_request *request)
 				request->header.flags & CACHE_F_PIN);
 }
 
-int weft__handle_remove(struct cache_request *request)
+int weft__holder_remove(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
 {
-	struct cache_blob *blob = weft__blob_find(request->holder, &request->header.id);
-	uint32_t uid = request->client->user->uid;
+	struct cache_blob *blob = weft__blob_find(holder, id);
 	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
 
-	if (weft__holder_is_loading(request->holder, &request->header.id, uid))
+	if (weft__holder_is_loading(holder, id, uid))
 		return -WEFT_EAGAIN;
-	if (!owner && !(blob && weft__holder_is_admin(request->holder, uid)))
-		return weft__blob_find_readable(request->holder, &request->header.id, uid)
+	if (!owner && !(blob && weft__holder_is_admin(holder, uid)))
+		return weft__blob_find_readable(holder, id, uid)
 			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
 			       : -WEFT_ENOENT;
 	for (unsigned int i = 0; i < blob->owner_count; i++)
@@ -202,4 +202,20 @@ int weft__handle_remove(struct cache_request *request)
 	else
 		weft__blob_remove(blob, false);
 	return 0;
+}
+
+int weft__handle_remove(struct cache_request *request)
+{
+	struct weft_cache_holder *holder = request->holder;
+	int rc;
+
+	request->reply.flags = request->header.flags & CACHE_F_ALL;
+	if (request->step)
+		return 0;
+	if (request->header.flags & CACHE_F_ALL && weft_timer_is_set(&holder->join_timer))
+		return -WEFT_EAGAIN;
+	rc = weft__holder_remove(holder, &request->header.id, request->client->user->uid);
+	if (!(request->header.flags & CACHE_F_ALL) || (rc < 0 && rc != -WEFT_ENOENT))
+		return rc;
+	return holder->remote ? ask_remote(request, holder->remote->broadcast) : 0;
 }

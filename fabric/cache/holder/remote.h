@@ -22,13 +22,14 @@ struct cache_access {
 
 /* ---- requests of local clients ---- */
 
-/* A get that missed, or a broadcast. The holder owns it; it is valid until it is done or cancelled. */
+/* A get that missed, a broadcast or a removal. The holder owns it; it is valid until it is done or cancelled. */
 struct cache_remote_request {
 	struct weft_blob_id id;
 	uint32_t uid;        /* who asks */
 	const char *members; /* broadcast: names separated by commas, unchecked; "" for all */
 	bool pin;            /* broadcast */
 	bool is_broadcast;
+	bool is_removal; /* broadcast: the other hosts remove the blob instead */
 	bool with_parts; /* get: if it is a directory */
 	void *user;      /* the remote's */
 };
@@ -86,6 +87,8 @@ struct cache_file *weft__mapping_retain(const struct cache_ref *ref);
 void weft__mapping_release(struct cache_file *file);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
+/* As weft_cache_remove by that user. -WEFT_EAGAIN while the blob is being loaded from disk. */
+int weft__holder_remove(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 
 /* Whether uid may read the blob and, if it is a directory, all its parts. */
 bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);

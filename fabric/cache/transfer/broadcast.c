@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The origin of a broadcast. It tells each receiver whom to fetch from, and repeats that until the receiver reports a result.
+ * A removal from all hosts collects its results in the same way.
  */
 #include "transfer/retrieval.h"
 #include "transfer/scheduler.h"
@@ -26,7 +27,7 @@ struct cache_broadcast {
 	struct weft_list link;
 	struct cache_remote_request *request;
 	struct cache_retrieval retrieval;
-	bool has_blob;
+	bool is_ready; /* it has the blob, or needs none */
 	uint64_t tag;
 	bool includes_self;
 	size_t count;
@@ -54,7 +55,8 @@ void weft__cache_broadcast_cancel(struct cache_remote_request *request)
 {
 	struct cache_broadcast *broadcast = request->user;
 
-	weft__retrieval_close(&broadcast->retrieval);
+	if (!request->is_removal)
+		weft__retrieval_close(&broadcast->retrieval);
 	weft_list_remove(&broadcast->link);
 	free(broadcast->ids);
 	free(broadcast->receivers);
@@ -139,7 +141,7 @@ static void on_retrieval(struct cache_retrieval *retrieval, int status)
 
 	if (status == 0 && request->pin && broadcast->includes_self)
 		status = weft__holder_pin(retrieval->cluster->holder, &request->id, request->uid, true);
-	broadcast->has_blob = status == 0;
+	broadcast->is_ready = status == 0;
 	if (status == -WEFT_EAGAIN)
 		weft__retrieval_report(retrieval, request);
 	else if (status < 0)
@@ -164,7 +166,9 @@ void weft__cache_broadcast_start(void *user, struct cache_remote_request *reques
 							.uid = request->uid,
 							.with_parts = true,
 							.update = on_retrieval};
-	weft__retrieval_open(cluster, &broadcast->retrieval);
+	broadcast->is_ready = request->is_removal;
+	if (!request->is_removal)
+		weft__retrieval_open(cluster, &broadcast->retrieval);
 	rc = choose_receivers(cluster, broadcast);
 	if (rc < 0)
 		finish(broadcast, rc, 0);
@@ -217,7 +221,10 @@ static bool push(struct weft_cache_cluster *cluster, const struct cache_broadcas
 
 	if (broadcast->retrieval.parts)
 		message.flags |= TRANSFER_DIRECTORY;
-	if (uses_chain(broadcast)) {
+	if (broadcast->request->is_removal) {
+		message.type = TRANSFER_QUERY;
+		message.flags = TRANSFER_REMOVE;
+	} else if (uses_chain(broadcast)) {
 		message.flags |= TRANSFER_CHAIN;
 		for (size_t at = index; at > 0 && message.number < SCHEDULER_ANCESTORS_MAX; at--)
 			message.members[message.number++] = broadcast->ids[at - 1];
@@ -248,7 +255,9 @@ static void conclude(const struct weft_cache_cluster *cluster, struct cache_broa
 		status = status ?: result;
 		weft__name_list_add(&failed, cluster, broadcast->ids[i], weft_error_text(result));
 	}
-	if (failed.count)
+	if (failed.count && broadcast->request->is_removal)
+		weft_set_error(-status, "cannot remove the blob from %s", failed.text);
+	else if (failed.count)
 		weft_set_error(-status, "the blob reached %zu of %zu hosts; it is missing on %s", done,
 			       done + failed.count, failed.text);
 	finish(broadcast, status, done);
@@ -291,7 +300,8 @@ static void report_progress(const struct weft_cache_cluster *cluster, const stru
 				      ? MIN(receiver->piece_count * WEFT_BLOB_CHUNK_BYTES, size_bytes)
 				      : size_bytes;
 	}
-	snprintf(text, sizeof text, "waiting for the receivers, which go on fetching: %s", pending.text);
+	snprintf(text, sizeof text, "waiting for %s%s",
+		 broadcast->request->is_removal ? "" : "the receivers, which go on fetching: ", pending.text);
 	weft__remote_request_progress(broadcast->request, done_bytes / MAX(broadcast->count, 1), size_bytes, text);
 }
 
@@ -315,7 +325,7 @@ static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *bro
 void weft__cache_broadcast_step(struct weft_cache_cluster *cluster)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->broadcasts)
-		if (BROADCAST_OF(at)->has_blob)
+		if (BROADCAST_OF(at)->is_ready)
 			step(cluster, BROADCAST_OF(at), weft_worker_now(cluster->worker));
 }
 

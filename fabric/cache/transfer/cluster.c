@@ -183,6 +183,15 @@ static void on_report(struct weft_cache_cluster *cluster, uint64_t from, const s
 	weft__hand_over_on_report(cluster, from, report);
 }
 
+static void on_search_answer(struct weft_cache_cluster *cluster, uint64_t from,
+			     const struct weft__transfer_message *answer)
+{
+	/* Only a member that has taken a removal for a search answers with that tag. */
+	weft__cache_broadcast_on_report(cluster, from,
+					&(struct weft__transfer_message){.tag = answer->tag, .status = -WEFT_EVERSION});
+	weft__search_on_answer(cluster, from, answer);
+}
+
 /* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
 static bool may_fetch(const struct weft_cache_cluster *cluster, const char *member,
 		      const struct weft__transfer_message *request)
@@ -222,6 +231,8 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 		weft__pins_on_query(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_SEARCHED && message.flags & TRANSFER_KEPT)
 		weft__pins_on_answer(cluster, received->origin, &message);
+	else if (message.type == TRANSFER_QUERY && message.flags & TRANSFER_REMOVE)
+		weft__push_remove(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_QUERY)
 		weft__search_on_query(cluster, received->origin, &message);
 	else if (message.type == TRANSFER_PUSH)
@@ -229,7 +240,7 @@ static void on_overlay_message(const struct weft_overlay_message *received, void
 	else if (message.type == TRANSFER_REPORT)
 		on_report(cluster, received->origin, &message);
 	else
-		weft__search_on_answer(cluster, received->origin, &message);
+		on_search_answer(cluster, received->origin, &message);
 	weft__transfer_wake(cluster);
 }
 

@@ -38,6 +38,7 @@ enum weft__transfer_flags {
 	TRANSFER_PARTIAL = 1 << 5, /* request: I was redirected to you, so wait for your own fetch */
 	TRANSFER_RELAYED = 1 << 6, /* query: do you take requests through the overlay? searched: yes */
 	TRANSFER_CHAIN = 1 << 7,   /* push: the ancestors for even pieces have the odd ones too */
+	TRANSFER_REMOVE = 1 << 8,  /* query: remove it, and report. Version 0.1 answers it as a search instead */
 };
 
 /* The upper byte of a request's flags counts the requester's data workers. With 0, the piece goes to its mesh's worker. */

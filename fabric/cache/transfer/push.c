@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The receiver of a broadcast or hand-over. The origin repeats its push until it has the result, so any report may be lost.
+ * The receiver of a broadcast, hand-over or removal. The origin repeats its push until it has the result, so any report may be lost.
  */
 #include "transfer/retrieval.h"
 
@@ -43,16 +43,22 @@ static void update(struct cache_retrieval *retrieval, int status)
 	free(push);
 }
 
+static bool may_write(const struct weft_cache_cluster *cluster, uint64_t origin)
+{
+	char name[WEFT_NAME_MAX + 1];
+
+	return weft__holder_authorize_member(cluster->holder, weft__transfer_name(cluster, origin, name), true) == 0;
+}
+
 static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 		       const struct weft__transfer_message *message, uint64_t *done_bytes)
 {
 	struct accepted_push *push;
-	char name[WEFT_NAME_MAX + 1];
 	size_t count = 0;
 
 	if (!cluster->holder || cluster->is_draining) /* a broadcast to all skips it */
 		return -WEFT_ENOTSUP;
-	if (weft__holder_authorize_member(cluster->holder, weft__transfer_name(cluster, origin, name), true) < 0)
+	if (!may_write(cluster, origin))
 		return -WEFT_EACCES;
 	WEFT_LIST_FOR_EACH(at, &cluster->pushes) {
 		push = WEFT_CONTAINER_OF(at, struct accepted_push, link);
@@ -86,4 +92,14 @@ void weft__push_receive(struct weft_cache_cluster *cluster, uint64_t origin, con
 	int status = accept_push(cluster, origin, push, &done_bytes);
 
 	report(cluster, origin, push, status, done_bytes);
+}
+
+void weft__push_remove(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query)
+{
+	int status = 0;
+
+	if (cluster->holder)
+		status = may_write(cluster, origin) ? weft__holder_remove(cluster->holder, &query->id, query->uid)
+						    : -WEFT_EACCES;
+	report(cluster, origin, query, status == -WEFT_ENOENT ? 0 : status, 0);
 }

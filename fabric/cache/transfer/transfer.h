@@ -218,6 +218,7 @@ void weft__cache_get_cancel(struct cache_remote_request *request);
 /* ---- push.c ---- */
 
 void weft__push_receive(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push);
+void weft__push_remove(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query);
 
 /* ---- broadcast.c ---- */
 

@@ -151,6 +151,12 @@ WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id 
  * pinned directory, or pinned cluster-wide). Thread: any.
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
+/*
+ * The same on this host and then on all others that are running. A host without the blob is no error. The errors of
+ * weft_cache_remove, with the hosts' names in the message; -WEFT_EVERSION (a holder is too old), -WEFT_EUNREACHABLE. Thread: any.
+ */
+WEFT_API int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id,
+					  uint64_t deadline_ns);
 
 struct weft_cache_broadcast_opts {
 	size_t size;

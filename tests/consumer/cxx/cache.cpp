@@ -125,6 +125,7 @@ static void call_client(const char *cluster)
 	REQUIRE(weft_cache_list(cache, &id, visit, nullptr, WEFT_NEVER) == 7);
 	REQUIRE(weft_cache_broadcast(cache, &id, &broadcast_opts, WEFT_NEVER, nullptr) == 0);
 	REQUIRE(weft_cache_remove(cache, &id, WEFT_NEVER) == 0);
+	REQUIRE(weft_cache_remove_everywhere(cache, &id, WEFT_NEVER) == 0);
 	REQUIRE(weft_cache_describe(cache, WEFT_NEVER, &stats, sizeof stats) == 0 && stats.duplicates == 2);
 	REQUIRE(weft_cache_describe_storage(cache, WEFT_NEVER, &storage) == 0);
 	REQUIRE(storage.disk_bytes == 0 && storage.reused_bytes == 0);
