@@ -86,8 +86,10 @@ if(TARGET weft_ud AND TARGET weft_verbs)
   weft_guest_test(rdma_stall -n 1 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:stalling>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/stall_check" --each "${module} stall_check")
   if(TARGET weftd)
-    weft_guest_test(rdma_cache -n 1 -m 1024 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weftd>
-                    -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/cache_check" --each "${module} cache_check")
+    set(guest -n 1 -m 1024 -r -t 240 -f $<TARGET_FILE:weft_ud> -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weftd>
+              -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/cache_check")
+    weft_guest_test(rdma_cache ${guest} --each "${module} cache_check verbs ud")
+    weft_guest_test(rdma_cache_beside_udp ${guest} --each "${module} cache_check udp")
   endif()
   if(TARGET weft_fi)
     add_test(NAME rdma_mpi COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/mpi_test" "${PROJECT_BINARY_DIR}")

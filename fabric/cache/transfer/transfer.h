@@ -70,10 +70,10 @@ static inline bool weft__transfer_is_running(const struct weft_overlay_member *m
 	return member->state == WEFT_OVERLAY_ALIVE || member->state == WEFT_OVERLAY_SUSPECT;
 }
 
-/* Only verbs needs blobs to be registered. DPDK cannot map sealed memory for a NIC. */
-static inline bool transfer_is_rdma(const char *address)
+/* Only verbs needs blobs to be registered. Data workers prefer it, wherever it is in a member's addresses. */
+static inline bool transfer_is_rdma(const char *addresses)
 {
-	return strncmp(address, "verbs:", strlen("verbs:")) == 0;
+	return strncmp(addresses, "verbs:", strlen("verbs:")) == 0 || strstr(addresses, "+verbs:");
 }
 
 /* Borrows a member's addresses. */
