@@ -321,7 +321,8 @@ static bool listens_on_rdma(const struct weft_node *node)
 	return false;
 }
 
-static int take_data_workers(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_opts *given)
+static int take_opts(struct weft_cache_cluster *cluster, struct weft_node *node,
+		     const struct weft_cache_cluster_opts *given)
 {
 	struct weft_cache_cluster_opts opts;
 	int rc = WEFT_OPTS_TAKE(weft_cache_cluster_opts, &opts, given);
@@ -339,6 +340,7 @@ static int take_data_workers(struct weft_cache_cluster *cluster, const struct we
 	if (!opts.data_worker_count)
 		cluster->data_workers[0] = cluster->worker;
 	cluster->data_worker_count = opts.data_worker_count ?: 1;
+	cluster->send_node = opts.registers_chunks ? node : cluster->rdma_node;
 	return 0;
 }
 
@@ -399,7 +401,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 	weft_list_init(&cluster->queued);
 	weft_list_init(&cluster->sending);
 	weft_list_init(&cluster->backlog);
-	rc = take_data_workers(cluster, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
+	rc = take_opts(cluster, node, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
 		?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
 	if (rc < 0) {
 		close_channels(cluster);

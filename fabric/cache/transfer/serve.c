@@ -194,7 +194,7 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 					request->send.iov_count, &request->relayed_bytes);
 	}
 	full = full_stripes(cluster, request->member);
-	if (full == UINT64_MAX || (request->piece && weft__region_acquire(cluster->rdma_node, blob, request->piece - 1,
+	if (full == UINT64_MAX || (request->piece && weft__region_acquire(cluster->send_node, blob, request->piece - 1,
 									  false, &request->region) < 0))
 		return -WEFT_EAGAIN;
 	stream = weft__peers_stream(cluster, request->member, request->peer_workers, full, &request->stripe);

@@ -26,6 +26,7 @@ struct weft_cache_cluster {
 	struct weft_worker *worker;
 	char worker_name[WEFT_NAME_MAX + 1];
 	struct weft_node *rdma_node; /* NULL unless the node listens on verbs */
+	struct weft_node *send_node; /* NULL unless chunks are sent from regions */
 	struct weft_mesh *mesh;
 	struct weft_cache_holder *holder; /* may be NULL */
 	struct weft_channel *channels[TRANSFER_CHANNELS];

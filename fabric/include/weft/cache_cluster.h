@@ -30,6 +30,8 @@ struct weft_cache_cluster_opts {
 	 * them until weft_cache_cluster_close has returned, and never wait for the mesh's worker. Default: that worker does it */
 	struct weft_worker *const *data_workers;
 	unsigned int data_worker_count; /* up to WEFT_CACHE_DATA_WORKERS_MAX */
+	/* Chunks are sent from regions (weft/region.h), which saves a DPDK NIC a copy. With verbs they always are. Default false */
+	bool registers_chunks;
 };
 
 /* As weft_cache_cluster_open; opts may be NULL. Copies opts and keeps the workers. Thread: the worker's owner. */

@@ -6,6 +6,7 @@
 #include "service.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <weft/cache_cluster.h>
 #include <weft/log.h>
 #include <weft/members.h>
@@ -71,12 +72,26 @@ static int cache_open(struct weftd_service *service)
 	return 0;
 }
 
+/* With keys, the NIC reads encryption's output and not the blob. */
+static bool sends_plain_over_dpdk(const struct setup *setup)
+{
+	bool has_dpdk = false;
+
+	for (unsigned int i = 0; i < setup->share_count; i++)
+		has_dpdk |= strcmp(setup->shares[i].net->name, "dpdk") == 0;
+	for (unsigned int i = 0; i < setup->listened_count; i++)
+		has_dpdk |= strcmp(setup->listened[i]->name, "dpdk") == 0;
+	return has_dpdk && strcmp(setup->security, "none") == 0;
+}
+
 static int cache_attach(struct weftd_service *service)
 {
 	struct daemon_cache *cache = service->state;
 	const struct weft_cache_cluster_opts opts = {.size = sizeof opts,
 						     .data_workers = service->context->data_workers,
-						     .data_worker_count = service->context->data_worker_count};
+						     .data_worker_count = service->context->data_worker_count,
+						     .registers_chunks = sends_plain_over_dpdk(
+							     service->context->setup)};
 	int rc = weft_cache_cluster_open_with(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
 					      cache->holder, &opts, &cache->cluster);
 
