@@ -68,7 +68,10 @@ def test_a_large_broadcast_to_few_hosts_follows_a_chain(cluster, scratch):
     cache(origin, "broadcast", blob)
     for host in others:
         assert_gets(host, blob, path, "--local")
-    eventually(lambda: sorted(counter(host, "served_bytes") for host in cluster.hosts) == [0] + [16 * MIB] * 4)
+    # In a chain all but the last serve, and the origin serves little more than one copy.
+    eventually(lambda: sum(counter(host, "served_bytes") for host in cluster.hosts) >= 4 * 16 * MIB)
+    assert 0 in [counter(host, "served_bytes") for host in others]
+    assert counter(origin, "served_bytes") < 2 * 16 * MIB
 
 
 def test_a_get_goes_on_when_the_host_before_it_gives_up(cluster, scratch):

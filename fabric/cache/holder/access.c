@@ -41,3 +41,10 @@ int weft__holder_authorize_member(const struct weft_cache_holder *holder, const 
 				 (struct weft_access_request){.member = member}, holder->authorize,
 				 holder->authorize_user);
 }
+
+bool weft__holder_member_may_remove(const struct weft_cache_holder *holder, const char *member)
+{
+	return weft__grant_check((struct weft__grant)WEFT__GRANT_WRITE(CACHE, ALL),
+				 (struct weft_access_request){.member = member}, holder->authorize,
+				 holder->authorize_user) == 0;
+}

@@ -174,7 +174,7 @@ int weft__handle_pin(struct cache_request *request)
 				request->header.flags & CACHE_F_PIN);
 }
 
-int weft__holder_remove(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+static int remove_blob(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
 {
 	struct cache_blob *blob = weft__blob_find(holder, id);
 	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
@@ -204,6 +204,15 @@ int weft__holder_remove(struct weft_cache_holder *holder, const struct weft_blob
 	return 0;
 }
 
+int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find(holder, id);
+
+	if (weft__holder_is_loading(holder, id, uid))
+		return -WEFT_EAGAIN;
+	return blob && weft__blob_owner(blob, uid) ? remove_blob(holder, id, uid) : 0;
+}
+
 int weft__handle_remove(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
@@ -212,10 +221,12 @@ int weft__handle_remove(struct cache_request *request)
 	request->reply.flags = request->header.flags & CACHE_F_ALL;
 	if (request->step)
 		return 0;
-	if (request->header.flags & CACHE_F_ALL && weft_timer_is_set(&holder->join_timer))
+	if (!(request->header.flags & CACHE_F_ALL))
+		return remove_blob(holder, &request->header.id, request->client->user->uid);
+	if (weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;
-	rc = weft__holder_remove(holder, &request->header.id, request->client->user->uid);
-	if (!(request->header.flags & CACHE_F_ALL) || (rc < 0 && rc != -WEFT_ENOENT))
+	rc = weft__holder_remove_own(holder, &request->header.id, request->client->user->uid);
+	if (rc < 0)
 		return rc;
 	return holder->remote ? ask_remote(request, holder->remote->broadcast) : 0;
 }

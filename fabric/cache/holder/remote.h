@@ -87,8 +87,8 @@ struct cache_file *weft__mapping_retain(const struct cache_ref *ref);
 void weft__mapping_release(struct cache_file *file);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
-/* As weft_cache_remove by that user. -WEFT_EAGAIN while the blob is being loaded from disk. */
-int weft__holder_remove(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* Removes that user's copy, if any, so it may be repeated. -WEFT_EBUSY; -WEFT_EAGAIN while the blob is loaded from disk. */
+int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 
 /* Whether uid may read the blob and, if it is a directory, all its parts. */
 bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
@@ -165,5 +165,7 @@ void weft__partial_close(struct cache_partial *partial);
 
 /* Whether the access rules let that member broadcast to this host, or else fetch from it. 0 or -WEFT_EACCES. */
 int weft__holder_authorize_member(const struct weft_cache_holder *holder, const char *member, bool is_broadcast);
+/* A member names the user itself, so it needs write on all names. */
+bool weft__holder_member_may_remove(const struct weft_cache_holder *holder, const char *member);
 
 #endif

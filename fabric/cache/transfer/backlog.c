@@ -11,7 +11,7 @@
 
 struct waiting_message {
 	struct weft_list link;
-	uint64_t member;
+	uint64_t member, tag;
 	size_t len_bytes;
 	uint8_t data[TRANSFER_MESSAGE_MAX];
 };
@@ -35,7 +35,7 @@ static bool has_backlog(const struct weft_cache_cluster *cluster, uint64_t membe
 bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
 			 const struct weft__transfer_message *message)
 {
-	struct waiting_message encoded = {.member = member}, *copy;
+	struct waiting_message encoded = {.member = member, .tag = message->tag}, *copy;
 	int rc;
 
 	encoded.len_bytes = weft__transfer_encode(message, encoded.data);
@@ -63,6 +63,21 @@ void weft__backlog_flush(struct weft_cache_cluster *cluster)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->backlog)
 		if (transmit(cluster, WAITING_OF(at)) != -WEFT_EAGAIN)
+			drop(cluster, WAITING_OF(at));
+}
+
+bool weft__backlog_has(const struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->backlog)
+		if (WAITING_OF(at)->member == member && WAITING_OF(at)->tag == tag)
+			return true;
+	return false;
+}
+
+void weft__backlog_cancel(struct weft_cache_cluster *cluster, uint64_t tag)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->backlog)
+		if (WAITING_OF(at)->tag == tag)
 			drop(cluster, WAITING_OF(at));
 }
 

@@ -25,6 +25,7 @@ struct broadcast_receiver {
 
 struct cache_broadcast {
 	struct weft_list link;
+	struct weft_cache_cluster *cluster;
 	struct cache_remote_request *request;
 	struct cache_retrieval retrieval;
 	bool is_ready; /* it has the blob, or needs none */
@@ -57,6 +58,7 @@ void weft__cache_broadcast_cancel(struct cache_remote_request *request)
 
 	if (!request->is_removal)
 		weft__retrieval_close(&broadcast->retrieval);
+	weft__backlog_cancel(broadcast->cluster, broadcast->tag);
 	weft_list_remove(&broadcast->link);
 	free(broadcast->ids);
 	free(broadcast->receivers);
@@ -159,6 +161,7 @@ void weft__cache_broadcast_start(void *user, struct cache_remote_request *reques
 		return;
 	}
 	request->user = broadcast;
+	broadcast->cluster = cluster;
 	broadcast->request = request;
 	broadcast->tag = weft__transfer_unique(cluster);
 	weft_list_push_back(&cluster->broadcasts, &broadcast->link);
@@ -279,7 +282,7 @@ static bool retry(struct weft_cache_cluster *cluster, struct cache_broadcast *br
 		receiver->status = -WEFT_ETIMEDOUT;
 	if (receiver->status != -WEFT_EAGAIN || state == WEFT_OVERLAY_LEFT || state == WEFT_OVERLAY_DEAD)
 		return true;
-	if (!push(cluster, broadcast, index))
+	if (weft__backlog_has(cluster, broadcast->ids[index], broadcast->tag) || !push(cluster, broadcast, index))
 		return false;
 	receiver->unanswered++;
 	return true;

@@ -94,12 +94,19 @@ void weft__push_receive(struct weft_cache_cluster *cluster, uint64_t origin, con
 	report(cluster, origin, push, status, done_bytes);
 }
 
+static int remove_copy(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query)
+{
+	char name[WEFT_NAME_MAX + 1];
+
+	if (!weft__holder_member_may_remove(cluster->holder, weft__transfer_name(cluster, origin, name)))
+		return -WEFT_EACCES;
+	WEFT_LIST_FOR_EACH(at, &cluster->pushes) /* it would bring the blob back */
+		if (cache_id_equal(&WEFT_CONTAINER_OF(at, struct accepted_push, link)->message.id, &query->id))
+			return -WEFT_EAGAIN;
+	return weft__holder_remove_own(cluster->holder, &query->id, query->uid);
+}
+
 void weft__push_remove(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query)
 {
-	int status = 0;
-
-	if (cluster->holder)
-		status = may_write(cluster, origin) ? weft__holder_remove(cluster->holder, &query->id, query->uid)
-						    : -WEFT_EACCES;
-	report(cluster, origin, query, status == -WEFT_ENOENT ? 0 : status, 0);
+	report(cluster, origin, query, cluster->holder ? remove_copy(cluster, origin, query) : 0, 0);
 }

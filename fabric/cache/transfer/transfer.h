@@ -116,6 +116,8 @@ char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t mem
 bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
 			 const struct weft__transfer_message *message);
 void weft__backlog_flush(struct weft_cache_cluster *cluster);
+bool weft__backlog_has(const struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag);
+void weft__backlog_cancel(struct weft_cache_cluster *cluster, uint64_t tag);
 void weft__backlog_close(struct weft_cache_cluster *cluster);
 
 /* ---- absence.c ---- */

@@ -152,7 +152,7 @@ WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id 
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 /*
- * The same on this host and then on all others that are running. A host without the blob is no error. The errors of
+ * Removes the caller's own copies, here and then on all other running hosts. A host without one is no error. The errors of
  * weft_cache_remove, with the hosts' names in the message; -WEFT_EVERSION (a holder is too old), -WEFT_EUNREACHABLE. Thread: any.
  */
 WEFT_API int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id,

@@ -118,7 +118,8 @@ static bool cache_hand_over(struct weftd_service *service)
 	while (cache->cluster && (rc = weft_cache_cluster_hand_over(cache->cluster, named, count)) == -WEFT_EAGAIN)
 		weft_worker_turn(cache->worker, weft_worker_renew_now(cache->worker) + HAND_OVER_POLL_NS);
 	if (rc < 0)
-		weft_log(WEFT_LOG_WARN, "cache", "blobs that only this host has are lost: %s", weft_last_error());
+		weft_log(WEFT_LOG_WARN, "cache", "blobs that only this host has, and not on disk, are lost: %s",
+			 weft_last_error());
 	free(named);
 	return true;
 }
