@@ -66,9 +66,13 @@ struct weft__call_table {
 	struct weft_hash_table callers;
 };
 
-/* receive.c: the frames being handled. */
+/* receive.c: the frames being handled. A handler that polls takes over the rest of them, and leaves `at` NULL. */
 struct weft__rx_burst {
-	const struct weft_rx_frame *next; /* the one after the request that is being handled; NULL: none */
+	const struct weft_rx_frame *at, *end; /* at: the one being handled */
+	bool is_serving;                      /* it is a request */
+	bool is_in_series;                    /* it has more messages */
+	unsigned int rail;
+	unsigned int depth; /* of nested bursts, whose links must not be freed */
 	struct weft_rx_frame frames[WEFT__RX_BURST];
 };
 

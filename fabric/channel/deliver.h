@@ -9,6 +9,25 @@
 #include "context/op.h"
 #include "link/link.h"
 
+static inline struct weft__channel_metrics *weft__lane_metrics(const struct weft__rx_lane *lane)
+{
+	return lane->endpoint ? lane->endpoint->metrics : &lane->link->context->metrics.unused.channel;
+}
+
+static inline void weft__count_received(struct weft__link *link, struct weft__channel_metrics *of_channel,
+					uint32_t count, size_t len_bytes)
+{
+	struct weft_node_stats *stats = &link->context->stats;
+	struct weft__link_metrics *of_link = link->metrics;
+
+	stats->received_messages += count;
+	of_link->received_messages += count;
+	of_channel->received_messages += count;
+	stats->received_bytes += count * len_bytes;
+	of_link->received_bytes += count * len_bytes;
+	of_channel->received_bytes += count * len_bytes;
+}
+
 /* Hands one message to its channel. */
 void weft__deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame);
 /* A message as a loan that waits in its lane, inside its sender's window; NULL without memory. */

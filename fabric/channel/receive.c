@@ -107,22 +107,6 @@ static inline struct weft__rx_lane *lane_of(const struct weft__link *link, const
 	return weft__rx_lane_at(link, weft__meta_lane(frame->meta));
 }
 
-static inline void count_received(struct weft__link *link, struct weft__endpoint *endpoint, uint32_t count,
-				  size_t len_bytes)
-{
-	struct weft_node_stats *stats = &link->context->stats;
-	struct weft__link_metrics *of_link = link->metrics;
-	struct weft__channel_metrics *of_channel = endpoint ? endpoint->metrics
-							    : &link->context->metrics.unused.channel;
-
-	stats->received_messages += count;
-	of_link->received_messages += count;
-	of_channel->received_messages += count;
-	stats->received_bytes += count * len_bytes;
-	of_link->received_bytes += count * len_bytes;
-	of_channel->received_bytes += count * len_bytes;
-}
-
 static inline void move_on(struct weft__rx_lane *lane, size_t len_bytes)
 {
 	lane->next_sequence++;
@@ -134,15 +118,17 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 								  bool is_request)
 {
 	struct weft__rx_lane *lane = lane_of(link, frame);
+	struct weft_rx_frame own = *frame; /* a handler that polls overwrites the burst */
 	struct weft_rx rx;
 
+	frame = &own;
 	if (WEFT_UNLIKELY(!lane || !admit(lane, frame, flags, is_request, &rx))) {
 		drop(frame);
 		weft__link_violation(link, "a message out of sequence, beyond its credit, too long or malformed");
 		return;
 	}
 	move_on(lane, rx.len_bytes);
-	count_received(link, lane->endpoint, 1, rx.len_bytes);
+	weft__count_received(link, weft__lane_metrics(lane), 1, rx.len_bytes);
 	if (WEFT_UNLIKELY(!lane->endpoint || (is_request && link->context->closing))) {
 		drop(frame); /* sent before the sender could know of the close */
 		return;
@@ -176,7 +162,7 @@ static inline __attribute__((always_inline)) bool receive_small(struct weft__lin
 	move_on(lane, len_bytes);
 	address(link, lane, &rx, frame);
 	rx.reserved[WEFT__RX_STATE] = 0;
-	count_received(link, endpoint, 1, len_bytes);
+	weft__count_received(link, endpoint->metrics, 1, len_bytes);
 	endpoint->calls.handler(&rx, endpoint->calls.handler_user);
 	if (WEFT_LIKELY(link->state == WEFT__LINK_UP))
 		weft__rx_lane_credit(lane, false);
@@ -212,43 +198,61 @@ static inline __attribute__((always_inline)) void receive_request(struct weft__l
 		*state = WEFT_TRACE_NONE;
 }
 
-static bool admit_series(const struct weft__rx_lane *lane, uint32_t sequence, const struct weft__series *series)
+static bool admit_series(const struct weft__rx_lane *lane, uint32_t sequence, uint32_t count, uint32_t len_bytes)
 {
-	return sequence == lane->next_sequence &&
-	       (int32_t)(lane->limit_sequence - sequence) >= (int32_t)series->count &&
-	       series->len_bytes <= lane->max_message_bytes &&
-	       lane->received_bytes + (uint64_t)series->count * series->len_bytes <= lane->limit_bytes;
+	return sequence == lane->next_sequence && (int32_t)(lane->limit_sequence - sequence) >= (int32_t)count &&
+	       len_bytes <= lane->max_message_bytes &&
+	       lane->received_bytes + (uint64_t)count * len_bytes <= lane->limit_bytes;
 }
 
-/* Checked as one, and each of its messages delivered as if it had come by itself. */
+/* Delivers the next message of a series or run. Returns whether the one after it may follow. */
+static inline __attribute__((always_inline)) bool deliver_next(struct weft__link *link, struct weft__rx_lane *lane,
+							       struct weft_rx *rx, const struct weft_rx_frame *frame,
+							       const struct weft__rx_burst *burst, bool is_request)
+{
+	rx->channel = lane->origin.channel; /* a handler may have closed and reopened it */
+	move_on(lane, rx->len_bytes);
+	if (WEFT_LIKELY(lane->endpoint && !(is_request && link->context->closing)))
+		deliver(lane, rx, frame);
+	return WEFT_LIKELY(burst->at && frame->path->user == link && link->state == WEFT__LINK_UP);
+}
+
+/* Checked as one, delivered one by one, and counted before the last message or when the series is cut short. */
 static __attribute__((noinline, flatten)) void receive_series(struct weft__link *link,
 							      const struct weft_rx_frame *whole)
 {
+	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
 	struct weft__rx_lane *lane = lane_of(link, whole);
 	struct weft_rx_frame frame = {.path = whole->path, .meta = WEFT__DATA};
-	const char *at = (const char *)whole->data + WEFT__SERIES_HEAD_BYTES;
-	const char *end = (const char *)whole->data + whole->len_bytes;
+	uint32_t sequence = weft__meta_sequence(whole->meta), count = 0;
+	uint32_t skipped = lane && burst->is_in_series ? lane->next_sequence - sequence : 0;
+	struct weft__channel_metrics *metrics;
 	struct weft__series series;
 	struct weft_rx rx = {0};
+	bool goes_on = true;
+	const char *at;
 
+	burst->is_in_series = false;
 	if (!lane || weft__meta_flags(whole->meta) || weft__series_decode(whole->data, whole->len_bytes, &series) < 0 ||
-	    !admit_series(lane, weft__meta_sequence(whole->meta), &series)) {
+	    skipped >= series.count ||
+	    !admit_series(lane, sequence + skipped, series.count - skipped, series.len_bytes)) {
 		weft__link_violation(link, "a series out of sequence, beyond its credit, too long or malformed");
 		return;
 	}
-	count_received(link, lane->endpoint, series.count, series.len_bytes);
+	metrics = weft__lane_metrics(lane);
 	address(link, lane, &rx, &frame);
 	rx.len_bytes = series.len_bytes;
-	for (; at < end; at += weft__series_stride(series.len_bytes)) {
+	at = (const char *)whole->data + WEFT__SERIES_HEAD_BYTES + skipped * weft__series_stride(series.len_bytes);
+	burst->is_in_series = true;
+	for (; goes_on && count + 1 < series.count - skipped; count++, at += weft__series_stride(series.len_bytes)) {
 		rx.data = at;
-		rx.channel = lane->origin.channel; /* a handler may have closed and reopened it */
-		move_on(lane, series.len_bytes);
-		if (WEFT_LIKELY(lane->endpoint))
-			deliver(lane, &rx, &frame);
-		if (WEFT_UNLIKELY(link->state != WEFT__LINK_UP))
-			return;
+		goes_on = deliver_next(link, lane, &rx, &frame, burst, false);
 	}
-	weft__rx_lane_credit(lane, false);
+	burst->is_in_series = false;
+	weft__count_received(link, metrics, count + goes_on, series.len_bytes);
+	rx.data = at;
+	if (goes_on && deliver_next(link, lane, &rx, &frame, burst, false))
+		weft__rx_lane_credit(lane, false);
 }
 
 /* Whether the next frame is the lane's next message, with the same kind, flags and length, and without a loan. */
@@ -258,62 +262,64 @@ static inline bool is_followed(const struct weft_rx_frame *frame)
 	       frame[1].len_bytes == frame->len_bytes && !frame[1].loan_data;
 }
 
-/* Delivers a run that was admitted. Returns the last frame that it has handled. is_request is a constant. */
-static inline __attribute__((always_inline)) const struct weft_rx_frame *deliver_run(struct weft__rx_lane *lane,
-										     const struct weft_rx_frame *frame,
-										     const struct weft_rx_frame *last,
-										     bool is_request)
+static inline __attribute__((always_inline)) void point_at(struct weft__rx_burst *burst, struct weft_rx *rx,
+							   const struct weft_rx_frame *frame, bool is_request)
+{
+	burst->at = frame;
+	if (is_request)
+		memcpy(&rx->reserved[WEFT__RX_REQUEST_ID], frame->data, WEFT__REQUEST_ID_BYTES);
+	rx->data = is_request ? (const char *)frame->data + WEFT__REQUEST_ID_BYTES : frame->data;
+	rx->reserved[WEFT__RX_FRAME] = (uintptr_t)frame;
+}
+
+/* Delivers and counts a run that was admitted, as receive_series does. is_request is a constant. */
+static inline __attribute__((always_inline)) void deliver_run(struct weft__rx_lane *lane,
+							      const struct weft_rx_frame *first,
+							      const struct weft_rx_frame *last, bool is_request)
 {
 	struct weft__link *link = lane->link;
 	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
-	struct weft_rx rx = {.len_bytes = frame->len_bytes - (is_request ? WEFT__REQUEST_ID_BYTES : 0),
-			     .is_request = is_request};
+	struct weft__channel_metrics *metrics = weft__lane_metrics(lane);
+	size_t len_bytes = first->len_bytes - (is_request ? WEFT__REQUEST_ID_BYTES : 0);
+	struct weft_rx rx = {.len_bytes = len_bytes, .is_request = is_request};
+	const struct weft_rx_frame *frame = first;
 
 	address(link, lane, &rx, frame);
-	for (;; frame++) {
-		if (is_request) {
-			memcpy(&rx.reserved[WEFT__RX_REQUEST_ID], frame->data, WEFT__REQUEST_ID_BYTES);
-			burst->next = frame != last ? frame + 1 : NULL;
-		}
-		rx.data = is_request ? (const char *)frame->data + WEFT__REQUEST_ID_BYTES : frame->data;
-		rx.channel = lane->origin.channel; /* as in receive_series */
-		rx.reserved[WEFT__RX_FRAME] = (uintptr_t)frame;
-		move_on(lane, rx.len_bytes);
-		if (WEFT_LIKELY(lane->endpoint && !(is_request && link->context->closing)))
-			deliver(lane, &rx, frame);
-		if (WEFT_UNLIKELY(frame->path->user != link || link->state != WEFT__LINK_UP))
+	do {
+		point_at(burst, &rx, frame, is_request);
+		if (!deliver_next(link, lane, &rx, frame, burst, is_request))
 			break;
-		if (frame == last) {
-			weft__rx_lane_credit(lane, false);
-			break;
-		}
-	}
-	burst->next = NULL;
-	return frame;
+	} while (++frame != last);
+	weft__count_received(link, metrics, (uint32_t)(frame - first) + 1, len_bytes);
+	if (frame != last)
+		return;
+	point_at(burst, &rx, last, is_request);
+	if (deliver_next(link, lane, &rx, last, burst, is_request))
+		weft__rx_lane_credit(lane, false);
 }
 
-/* Checks and counts such frames as one series. Returns the last that it has handled, or NULL if it leaves the first alone. */
-static __attribute__((noinline)) const struct weft_rx_frame *receive_run(struct weft__link *link,
-									 const struct weft_rx_frame *frame,
-									 const struct weft_rx_frame *end)
+/* Checks such frames as one series. False: it leaves the first alone. */
+static __attribute__((noinline)) bool receive_run(struct weft__link *link, const struct weft_rx_frame *frame,
+						  const struct weft_rx_frame *end)
 {
 	bool is_request = weft__meta_kind(frame->meta) == WEFT__REQUEST;
-	struct weft__series series = {.len_bytes = frame->len_bytes};
 	struct weft__rx_lane *lane = lane_of(link, frame);
 	const struct weft_rx_frame *last = frame + 1;
 
 	if (!lane || frame->loan_data ||
 	    (is_request ? weft__trace_is_on() || frame->len_bytes < WEFT__REQUEST_ID_BYTES
 			: weft__meta_kind(frame->meta) != WEFT__DATA))
-		return NULL;
+		return false;
 	while (last + 1 != end && is_followed(last))
 		last++;
-	series.count = (uint32_t)(last - frame) + 1;
-	series.len_bytes -= is_request ? WEFT__REQUEST_ID_BYTES : 0;
-	if (!admit_series(lane, weft__meta_sequence(frame->meta), &series))
-		return NULL;
-	count_received(link, lane->endpoint, series.count, series.len_bytes);
-	return is_request ? deliver_run(lane, frame, last, true) : deliver_run(lane, frame, last, false);
+	if (!admit_series(lane, weft__meta_sequence(frame->meta), (uint32_t)(last - frame) + 1,
+			  frame->len_bytes - (is_request ? WEFT__REQUEST_ID_BYTES : 0)))
+		return false;
+	if (is_request)
+		deliver_run(lane, frame, last, true);
+	else
+		deliver_run(lane, frame, last, false);
+	return true;
 }
 
 /* NULL: none. What is wrong with a message is said when it is whole. */
@@ -407,59 +413,86 @@ static inline struct weft__link *link_of(const struct weft_rx_frame *frame)
 	return WEFT_LIKELY(link && link->state == WEFT__LINK_UP) ? link : NULL;
 }
 
-/* Returns the last frame that it has handled. */
-static inline __attribute__((always_inline)) const struct weft_rx_frame *receive_next(struct weft__link *link,
-										      const struct weft_rx_frame *frame,
-										      const struct weft_rx_frame *end)
+/* Handles the burst's current frame, or the run that begins there. */
+static inline __attribute__((always_inline)) void receive_next(struct weft__link *link, struct weft__rx_burst *burst)
 {
-	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
+	const struct weft_rx_frame *frame = burst->at;
 	unsigned int kind = weft__meta_kind(frame->meta);
-	const struct weft_rx_frame *last;
 
 	if (kind == WEFT__REPLY) {
 		weft__request_reply(link, frame);
-		return frame;
+		return;
 	}
-	if (frame + 1 != end && !weft__meta_flags(frame->meta) && is_followed(frame) &&
-	    (last = receive_run(link, frame, end)))
-		return last;
-	if (kind == WEFT__REQUEST) {
-		burst->next = frame + 1 != end ? frame + 1 : NULL;
-		receive_request(link, frame);
-		burst->next = NULL;
-	} else if (!receive_small_data(link, frame)) {
-		weft__receive(link, frame);
+	burst->is_serving = kind == WEFT__REQUEST;
+	if (frame + 1 == burst->end || weft__meta_flags(frame->meta) || !is_followed(frame) ||
+	    !receive_run(link, frame, burst->end)) {
+		if (kind == WEFT__REQUEST)
+			receive_request(link, frame);
+		else if (!receive_small_data(link, frame))
+			weft__receive(link, frame);
 	}
-	return frame;
+	burst->is_serving = false;
 }
 
-static __attribute__((noinline)) unsigned int receive_frames(struct weft__context *context, unsigned int rail,
-							     unsigned int count)
+static __attribute__((noinline)) void receive_frames(struct weft__context *context, const struct weft_rx_frame *frame)
 {
 	struct weft__channels *channels = weft__channels(context);
-	const struct weft_rx_frame *end = channels->burst.frames + count;
+	struct weft__rx_burst *burst = &channels->burst;
 
-	for (const struct weft_rx_frame *frame = channels->burst.frames; frame != end; frame++) {
+	burst->depth++;
+	for (; frame != burst->end; frame = burst->at + 1) {
 		struct weft__link *link = link_of(frame);
 
+		burst->at = frame;
 		if (link)
-			frame = receive_next(link, frame, end);
+			receive_next(link, burst);
+		if (WEFT_UNLIKELY(!burst->at))
+			break;
 	}
+	burst->at = NULL;
+	burst->depth--;
 	if (WEFT_UNLIKELY(channels->replies.is_flush_due)) {
 		channels->replies.is_flush_due = false;
 		channels->replies.batch_count = 0;
-		context->ports[rail]->flush(context->ports[rail]);
+		context->ports[burst->rail]->flush(context->ports[burst->rail]);
 	}
-	return count;
 }
 
-/* A lone message needs no loop, and no reply can be held back for it. */
-unsigned int weft__receive_burst(struct weft__context *context, unsigned int rail, unsigned int count)
+void weft__receive_rest(struct weft__context *context)
+{
+	struct weft__rx_burst *burst = &weft__channels(context)->burst;
+
+	burst->is_serving = false;
+	burst->is_in_series = burst->is_in_series && link_of(burst->at);
+	receive_frames(context, burst->at + !burst->is_in_series);
+}
+
+void weft__receive_burst(struct weft__context *context, unsigned int rail, unsigned int count)
+{
+	struct weft__rx_burst *burst = &weft__channels(context)->burst;
+
+	burst->end = burst->frames + count;
+	burst->rail = rail;
+	receive_frames(context, burst->frames);
+}
+
+static __attribute__((noinline)) bool receive_lone_call(struct weft__link *link, const struct weft_rx_frame *frame)
+{
+	unsigned int kind = weft__meta_kind(frame->meta);
+
+	if (kind == WEFT__REQUEST)
+		receive_request(link, frame);
+	else if (kind == WEFT__REPLY)
+		weft__request_reply(link, frame);
+	else
+		return false;
+	return true;
+}
+
+bool weft__receive_lone(struct weft__context *context)
 {
 	const struct weft_rx_frame *frame = weft__channels(context)->burst.frames;
-	struct weft__link *link;
+	struct weft__link *link = link_of(frame);
 
-	if (WEFT_LIKELY(count == 1 && (link = link_of(frame)) && receive_small_data(link, frame)))
-		return 1;
-	return count ? receive_frames(context, rail, count) : 0;
+	return WEFT_LIKELY(link && receive_small_data(link, frame)) || !link || receive_lone_call(link, frame);
 }

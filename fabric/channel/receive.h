@@ -22,8 +22,12 @@ enum weft__rx_slot {
 
 /* Handles one frame of a link that is up, other than a request or reply. */
 void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame);
-/* Handles the count frames that a rail's port has put into the context's burst. Returns count. */
-unsigned int weft__receive_burst(struct weft__context *context, unsigned int rail, unsigned int count);
+/* Handles a burst of one frame, if that is small data, a request or a reply. No reply can be held back for it. */
+bool weft__receive_lone(struct weft__context *context);
+/* Handles the count frames that a rail's port has put into the context's burst. */
+void weft__receive_burst(struct weft__context *context, unsigned int rail, unsigned int count);
+/* For a poll inside a handler: handles the rest of the burst, which receiving again would overwrite. */
+void weft__receive_rest(struct weft__context *context);
 /* Answers the offer of a port over datagrams (path/direct.h); false if it has none. */
 bool weft__receive_offer(struct weft__context *context, struct weft_port *port);
 /* The same for a driver that places messages by itself. Returns how many it offered. */

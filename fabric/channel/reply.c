@@ -21,9 +21,10 @@
 /* Whether what is handled next is another request over the same path. */
 static bool another_request_is_here(const struct weft__context *context, const struct weft_path *path)
 {
-	const struct weft_rx_frame *next = weft__channels(context)->burst.next;
+	const struct weft__rx_burst *burst = &weft__channels(context)->burst;
 
-	return next && next->path == path && weft__meta_kind(next->meta) == WEFT__REQUEST;
+	return burst->is_serving && burst->at + 1 != burst->end && burst->at[1].path == path &&
+	       weft__meta_kind(burst->at[1].meta) == WEFT__REQUEST;
 }
 
 /* An answer that is not urgent waits for the next, if that is certain to come at once: what goes out together takes fewer

@@ -242,6 +242,8 @@ static void answer(struct weft__link *link, struct weft_op *op, const struct wef
 {
 	weft_reply_fn *on_reply = op->as.request.on_reply;
 	struct weft_sender *sender = op->as.request.sender;
+	struct weft_path *lender = frame->loan_data ? frame->path : NULL; /* a callback that polls overwrites frame */
+	uint32_t loan_id = frame->loan_id;
 	void *user = op->user;
 	struct weft_rx rx;
 
@@ -263,8 +265,8 @@ static void answer(struct weft__link *link, struct weft_op *op, const struct wef
 	if (sender->wants_writable)
 		weft__sender_event(sender, WEFT_SENDER_WRITABLE, 0);
 	on_reply(&rx, 0, user);
-	if (frame->loan_data && !(rx.reserved[WEFT__RX_STATE] & WEFT__RX_BORROWED))
-		frame->path->port->release(frame->path, frame->loan_id);
+	if (lender && !(rx.reserved[WEFT__RX_STATE] & WEFT__RX_BORROWED))
+		lender->port->release(lender, loan_id);
 }
 
 const struct weft_error_info *weft_request_error(void)

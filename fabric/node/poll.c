@@ -62,7 +62,7 @@ static __attribute__((noinline)) unsigned int poll_seldom(struct weft__context *
 		count += weft__senders_run_events(context, CALLBACKS_A_TURN);
 	if (weft__channels(context)->endpoints.is_due)
 		count += weft__endpoints_run(context, CALLBACKS_A_TURN);
-	if (weft__links(context)->table.reap_due) {
+	if (weft__links(context)->table.reap_due && !weft__channels(context)->burst.depth) {
 		weft__loans_leave_ended_links(context);
 		weft__links_reap(context);
 	}
@@ -83,12 +83,33 @@ static size_t copy_budget(struct weft__context *context)
 	return CALM_BUDGET_BYTES;
 }
 
+static unsigned int context_poll(void *user);
+
+/* Replaces context_poll during a burst, so that ordinary turns need not check for a handler that polls. */
+static unsigned int nested_poll(void *user)
+{
+	weft__receive_rest(user);
+	weft__worker_of(user)->poller.poll = context_poll;
+	return 1 + context_poll(user);
+}
+
+static __attribute__((noinline)) unsigned int receive_burst(struct weft__context *context, unsigned int rail,
+							    unsigned int count)
+{
+	weft__worker_of(context)->poller.poll = nested_poll;
+	weft__receive_burst(context, rail, count);
+	weft__worker_of(context)->poller.poll = context_poll;
+	return count;
+}
+
 static inline __attribute__((always_inline)) unsigned int receive_from(struct weft__context *context, unsigned int rail)
 {
 	struct weft_port *port = context->ports[rail];
 	unsigned int count = port->rx(port, weft__channels(context)->burst.frames, WEFT__RX_BURST);
 
-	return weft__receive_burst(context, rail, count);
+	if (WEFT_LIKELY(count == 1 && weft__receive_lone(context)))
+		return 1;
+	return count ? receive_burst(context, rail, count) : 0;
 }
 
 static __attribute__((noinline)) unsigned int receive_from_network(struct weft__context *context, unsigned int rail)
@@ -312,7 +333,7 @@ static __attribute__((noinline)) unsigned int finish_local_turn(struct weft__con
 }
 
 /* Flattened, so that a lone message is received without another call. */
-static __attribute__((flatten)) unsigned int context_poll(void *user)
+static __attribute__((flatten, noinline)) unsigned int context_poll(void *user)
 {
 	struct weft__context *context = user;
 	unsigned int count = receive_from(context, 0);

@@ -15,7 +15,7 @@
 
 WEFT_BEGIN_DECLS
 
-/* A message, during its callback only. Read-only. */
+/* A message, until its callback returns or polls the worker. Read-only. */
 struct weft_rx {
 	const void *data;
 	size_t len_bytes;

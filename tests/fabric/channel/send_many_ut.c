@@ -2,6 +2,7 @@
 /*
  * Proves that messages that are sent in one call arrive as if each had had its own, whether they share frames or not.
  */
+#include "channel/receive.h"
 #include "channel/sender.h"
 #include "fabric/pair.h"
 #include "suite.h"
@@ -261,6 +262,47 @@ static void over_networks_they_share_frames_if_the_peer_knows_that(void)
 	pair_close(&pair);
 }
 
+static void check_and_poll(struct weft_rx *rx, void *user)
+{
+	check(rx, user);
+	for (unsigned int i = 0; got % 23 == 2 && i < 3; i++)
+		weft_worker_poll(pair.far_worker);
+}
+
+static void a_handler_may_poll_its_own_worker(void)
+{
+	struct weft_node_stats far;
+
+	open_with(check_and_poll, NULL);
+	lay_out(64, 0);
+	all_arrive(MOST);
+	lay_out(LONGEST_BYTES, 0);
+	all_arrive(MOST);
+	weft_node_describe(pair.far, &far);
+	CU_ASSERT_TRUE(far.received_messages == UINT64_C(2) * MOST && !far.violations);
+	pair_close(&pair);
+}
+
+static void end_link_at_second(struct weft_rx *rx, void *user)
+{
+	(void)user;
+	if (++got == 2)
+		weft__link_violation((struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK], "a test");
+}
+
+static void those_behind_the_end_of_their_link_are_not_counted(void)
+{
+	struct weft_node_stats far;
+
+	open_with(end_link_at_second, NULL);
+	lay_out(64, 0);
+	send_all(8);
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got >= 2));
+	weft_node_describe(pair.far, &far);
+	CU_ASSERT_TRUE(far.received_messages == got && far.received_bytes == UINT64_C(64) * got);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -272,6 +314,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_receive_that_is_posted_meanwhile_takes_the_next),
 		SUITE_CASE(those_behind_a_handler_that_steps_down_wait_for_the_next),
 		SUITE_CASE(over_networks_they_share_frames_if_the_peer_knows_that),
+		SUITE_CASE(a_handler_may_poll_its_own_worker),
+		SUITE_CASE(those_behind_the_end_of_their_link_are_not_counted),
 	};
 
 	return suite_main("send many", cases, SUITE_COUNT(cases), argc, argv);
