@@ -260,6 +260,7 @@ struct wfi_ep {
 	size_t op_count;
 	size_t min_multi_recv;
 	bool use_shm, use_single_copy;
+	bool is_mpi;                           /* an MPI library opened it */
 	bool is_ompi_btl, has_recursive_locks; /* open_mpi.c */
 	struct {
 		struct weft_timer timer;
@@ -296,6 +297,7 @@ void wfi_domain_count(struct wfi_domain *domain, int change);
 
 /* ---- burst.c ---- */
 
+bool wfi_is_mpi_library(const void *code);
 /* Counts a send, and returns whether it should wait for the next ones. polls is the domain's counter. */
 bool wfi_burst_continues(struct wfi_burst *burst, uint64_t polls, uint64_t now_ns);
 

@@ -292,12 +292,13 @@ static WFI_RARE int queue_send(struct wfi_peer *peer, struct fi_msg_tagged msg, 
 
 /* A small message in a burst waits for the next ones, to share their packet. */
 static WFI_RARE int send_remote(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data,
-				size_t len_bytes)
+				size_t len_bytes, bool has_more)
 {
 	struct wfi_domain *domain = peer->ep->domain;
+	uint64_t polls = atomic_load_explicit(&domain->polls, memory_order_relaxed);
 	bool waits = len_bytes <= WFI_HELD_BYTES &&
-		     wfi_burst_continues(&peer->burst, atomic_load_explicit(&domain->polls, memory_order_relaxed),
-					 weft_worker_renew_now(peer->ep->worker));
+		     (has_more || (peer->ep->is_mpi &&
+				   wfi_burst_continues(&peer->burst, polls, weft_worker_renew_now(peer->ep->worker))));
 	int rc = send_short(peer, immediate, tag, data, len_bytes, waits ? WEFT_MORE : 0);
 
 	if (waits)
@@ -306,7 +307,7 @@ static WFI_RARE int send_remote(struct wfi_peer *peer, uint64_t immediate, uint6
 }
 
 /* Sends an eager message of one buffer if nothing has to go before it. Errors are weft's. */
-static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsigned int wire_flags)
+static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsigned int wire_flags, bool has_more)
 {
 	uint64_t data = wire_flags & WFI_HAS_DATA ? msg->data : 0;
 	const struct iovec *iov = msg->msg_iov;
@@ -316,7 +317,7 @@ static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsi
 	if (WEFT_LIKELY(wfi_data_is_short(data))) {
 		uint64_t immediate = wfi_immediate(WFI_SEND, wire_flags, data);
 
-		return peer->remote ? send_remote(peer, immediate, msg->tag, iov->iov_base, iov->iov_len)
+		return peer->remote ? send_remote(peer, immediate, msg->tag, iov->iov_base, iov->iov_len, has_more)
 				    : send_short(peer, immediate, msg->tag, iov->iov_base, iov->iov_len, 0);
 	}
 	return send_long(peer,
@@ -345,7 +346,7 @@ static int post_send(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint64_
 	is_eager = len_bytes <= (peer->remote ? WFI_CHUNK : WFI_EAGER_LOCAL);
 	ep->unpolled_bytes += sizeof(struct wfi_op) + (is_eager ? (size_t)len_bytes : 0);
 	if (WEFT_LIKELY(is_eager && msg->iov_count == 1 && !(flags & (WFI_ACKED_LEVELS | FI_FENCE)))) {
-		rc = send_now(peer, msg, wire_flags);
+		rc = send_now(peer, msg, wire_flags, flags & FI_MORE);
 		if (WEFT_LIKELY(rc == 0)) {
 			wfi_report_transmit(ep, msg->context, kind, flags, 0);
 			return 0;

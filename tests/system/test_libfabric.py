@@ -170,6 +170,12 @@ def test_a_native_program_gets_an_error_under_the_settings_for_open_mpi(host):
     assert done.stdout == "refused\n" and "FI_WEFT_IFACE" in done.stderr
 
 
+@pytest.mark.full
+def test_injected_messages_arrive_although_their_sender_exits_at_once(host):
+    program = compile_c(SOURCE / "tests/system/programs/fi_inject.c", host.directory / "fi_inject", "-lfabric")
+    assert host.run(program, env={**settings(host, "--iface=lo"), "FI_WEFT_SHM": "0"}).stdout == "received 40\n"
+
+
 def test_mpi_env_creates_one_private_key(host):
     key = host.directory / "weft/mpi.key"
     assert "WEFT_KEY_FILE" not in mpi_env(host, "--security=none").stdout and not key.exists()

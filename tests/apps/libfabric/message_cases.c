@@ -388,7 +388,10 @@ void a_burst_of_messages_needs_no_further_call(void)
 	for (size_t i = 0; i < count; i++)
 		MUST(fi_trecv(b.ep, in + i * len, len, NULL, PEER, i, 0, in + i));
 	for (size_t i = 0; i < count; i++)
-		MUST(fi_tsenddata(a.ep, out + i * len, i, NULL, i + 7, PEER, i, NULL));
+		MUST(fi_tsendmsg(a.ep,
+				 &(struct fi_msg_tagged){&(struct iovec){out + i * len, i}, NULL, 1, PEER, i,
+							 .data = i + 7},
+				 FI_REMOTE_CQ_DATA | FI_MORE));
 	for (size_t i = 0; i < count; i++) {
 		fi_addr_t source;
 
