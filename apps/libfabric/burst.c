@@ -10,7 +10,7 @@
 #include <dlfcn.h>
 
 #define IMMEDIATE_SENDS 2u
-#define GAP_MAX_NS 20000u /* includes the system call of the send before */
+#define GAP_MAX_NS 20000u
 
 bool wfi_is_mpi_library(const void *code)
 {

@@ -117,7 +117,10 @@ static int domain_open(struct fid_fabric *fabric, struct fi_info *info, struct f
 	if (domain->mr_mode == WFI_MR_BASIC)
 		domain->mr_mode = FI_MR_VIRT_ADDR | FI_MR_PROV_KEY;
 	weft_list_init(&domain->endpoints);
-	rc = weft_random_system(&domain->last_serial) < 0 ? -FI_EIO : wfi_progress_start(domain, info->domain_attr);
+	rc = weft_random_system(&domain->last_serial) < 0
+		     ? -FI_EIO
+		     : wfi_progress_start(domain, info->domain_attr,
+					  wfi_ompi_is_serialized(__builtin_return_address(0)));
 	if (rc < 0) {
 		free(domain);
 		return rc;

@@ -82,7 +82,7 @@ int wfi_node_open(struct wfi_ep *ep)
 	int rc = check_launcher() ?: open_node(ep);
 
 	weft_channel_opts_init(&opts, sizeof opts);
-	opts.max_message_bytes = WFI_PLACED_CHUNK;
+	opts.max_message_bytes = WFI_LENT_CHUNK;
 	if (rc == 0)
 		rc = wfi_address_publish(&ep->address, ep->node);
 	if (rc == 0)

@@ -190,7 +190,7 @@ WFI_RARE void wfi_op_finish(struct wfi_ep *ep, struct wfi_op *op, int error)
 		weft_list_remove(&op->link);
 		return;
 	}
-	if (WEFT_UNLIKELY(op->direct.region != NULL) && !wfi_region_end(op, error))
+	if (WEFT_UNLIKELY(op->direct.is_used) && !wfi_region_end(op, error))
 		return;
 	if (op->kind & FI_RECV && !ep->closing) {
 		wfi_receive_finish(ep, op, error);

@@ -117,6 +117,18 @@ bool wfi_ompi_is_finalizing(const struct wfi_ep *ep)
 	return ep->is_ompi_btl && mpi_finalized && mpi_finalized(&flag) == 0 && flag;
 }
 
+bool wfi_ompi_is_serialized(const void *caller)
+{
+	const char *name = wfi_is_mpi_library(caller) ? loaded_library("/libmpi.so") : NULL;
+	void *libmpi = name ? dlopen(name, RTLD_LAZY) : NULL;
+	/* With sessions, which version 5 added, the level can rise later. */
+	const bool *is_multiple = libmpi && !dlsym(libmpi, "PMPI_Session_init")
+					  ? dlsym(libmpi, "ompi_mpi_thread_multiple")
+					  : NULL;
+
+	return is_multiple && !*is_multiple;
+}
+
 void wfi_ompi_configure(struct wfi_ep *ep)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;

@@ -340,6 +340,7 @@ void wfi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *
 		return;
 	}
 	peer->sends_to_us = true;
+	peer->takes_bare = false;
 	peer->incarnation = who->incarnation;
 	peer->error = 0;
 	peer->died = false;
@@ -407,7 +408,7 @@ WFI_HOT void wfi_on_message(struct weft_rx *rx, void *user)
 	struct wfi_peer *peer = ep->by_incarnation[rx->peer_incarnation % WFI_BUCKETS];
 	struct wfi_message message;
 
-	if (!rx->has_header || !peer || peer->incarnation != rx->peer_incarnation || ep->closing ||
+	if (wfi_is_long(rx) || !peer || peer->incarnation != rx->peer_incarnation || ep->closing ||
 	    !wfi_decode(rx, &message) || message.header.type != WFI_SEND ||
 	    !wfi_on_short_send(ep, peer, &message.header, message.payload))
 		on_any_message(rx, ep);

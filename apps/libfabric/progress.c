@@ -22,6 +22,7 @@
 #define MS UINT64_C(1000000)
 #define SPIN_NS 50000  /* before a blocking call sleeps */
 #define HOLD_NS 100000 /* after which the progress thread flushes a burst */
+#define RENEW_NS 80000 /* after which a sender that is still at it does so, which saves a wake-up */
 
 static struct wfi_ep *ep_at(struct weft_list *link)
 {
@@ -107,9 +108,11 @@ static bool poll_endpoints(struct wfi_domain *domain, bool by_application)
 
 static __attribute__((noinline)) void enter_locked(struct wfi_domain *domain)
 {
-	atomic_fetch_add_explicit(&domain->contenders, 1, memory_order_relaxed);
-	pthread_mutex_lock(&domain->lock);
-	atomic_fetch_sub_explicit(&domain->contenders, 1, memory_order_relaxed);
+	if (pthread_mutex_trylock(&domain->lock) != 0) {
+		atomic_fetch_add_explicit(&domain->contenders, 1, memory_order_relaxed);
+		pthread_mutex_lock(&domain->lock);
+		atomic_fetch_sub_explicit(&domain->contenders, 1, memory_order_relaxed);
+	}
 	atomic_store_explicit(&domain->background, false, memory_order_relaxed);
 	take_workers(domain);
 	if (domain->armed) /* the progress thread sleeps on the workers, and has to go back to watching the application */
@@ -165,12 +168,17 @@ WFI_RARE void wfi_progress(struct wfi_domain *domain)
 	wfi_progress_inline(domain);
 }
 
-void wfi_flush_soon(struct wfi_domain *domain)
+bool wfi_flush_soon(struct wfi_domain *domain, uint64_t at_ns)
 {
-	if (atomic_load_explicit(&domain->holds_sends, memory_order_relaxed))
-		return;
+	bool was_holding = atomic_load_explicit(&domain->holds_sends, memory_order_relaxed);
+
+	/* The caller flushes only its own endpoint. */
+	if (was_holding && (at_ns - domain->held_ns < RENEW_NS || domain->endpoints.next != domain->endpoints.prev))
+		return false;
 	atomic_store_explicit(&domain->holds_sends, true, memory_order_relaxed);
+	domain->held_ns = at_ns;
 	set_hold_timer(domain, HOLD_NS);
+	return was_holding;
 }
 
 WFI_RARE void wfi_wake(struct wfi_domain *domain)
@@ -313,11 +321,11 @@ static void *run(void *argument)
 	return NULL;
 }
 
-int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr)
+int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr, bool is_serialized)
 {
 	int error;
 
-	domain->serialized = attr->threading == FI_THREAD_DOMAIN &&
+	domain->serialized = (is_serialized || attr->threading == FI_THREAD_DOMAIN) &&
 			     syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0) == 0;
 	domain->owner = UINT64_MAX;
 	domain->period_ms = attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10;

@@ -24,6 +24,7 @@
 #define WFI_INJECT_MAX 4096
 #define WFI_CHUNK (64u << 10)         /* the most payload in an eager message, or in a chunk that the handler copies */
 #define WFI_PLACED_CHUNK (256u << 10) /* between hosts: weft puts such a chunk into place from its packets */
+#define WFI_LENT_CHUNK (1u << 20)     /* the same from a lent buffer, where the peer takes it */
 #define WFI_QUEUE_SIZE 4096           /* operations that may wait for credit from one peer */
 #define WFI_BUCKETS 1024
 #define WFI_EAGER_LOCAL (16u << 10) /* above this, one copy by the kernel beats two through shared memory */
@@ -89,6 +90,7 @@ struct wfi_domain {
 	_Atomic unsigned int contenders; /* application threads that wait for the lock */
 	bool armed, was_busy, stop;      /* under the lock */
 	_Atomic bool holds_sends;        /* which the next poll flushes, at the latest when hold_fd expires */
+	uint64_t held_ns;                /* when hold_fd was set */
 	int period_ms, wake_fd, hold_fd, epoll_fd;
 	pthread_mutex_t lock;
 	pthread_t thread;
@@ -162,6 +164,8 @@ struct wfi_burst {
 struct wfi_peer {
 	struct weft_sender *sender; /* opened at first use */
 	bool connected, sends_to_us, remote;
+	bool refuses_lent_chunks; /* version 0.1 */
+	bool takes_bare;          /* see WFI_TAKES_BARE */
 	bool in_handshake;        /* counted in the endpoint's handshakes */
 	bool removed;             /* from the address vector */
 	bool died;                /* rather than closed its endpoint */
@@ -308,15 +312,15 @@ bool wfi_contention_wait(struct wfi_ep *ep, bool was_busy);
 
 /* ---- progress.c ---- */
 
-int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr);
+int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr, bool is_serialized);
 void wfi_progress_stop(struct wfi_domain *domain);
 void wfi_enter(struct wfi_domain *domain);
 void wfi_leave(struct wfi_domain *domain);
 void wfi_progress(struct wfi_domain *domain);
 /* The same, for the caller in which it is not rare. */
 void wfi_progress_inline(struct wfi_domain *domain);
-/* Call it after a send with WEFT_MORE, so that it goes out even if the application makes no more calls. */
-void wfi_flush_soon(struct wfi_domain *domain);
+/* Call it for a send that may wait, so that it goes out even without further calls. True: flush it now instead. */
+bool wfi_flush_soon(struct wfi_domain *domain, uint64_t at_ns);
 /* Makes progress, or sleeps, until is_ready(argument). False after timeout_ms, unless that is negative. */
 bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argument, int timeout_ms);
 /* Wakes the threads in wfi_block. Needs no wfi_enter. */
@@ -431,6 +435,8 @@ void wfi_flow_poll(struct wfi_ep *ep, bool by_application);
 
 /* ---- open_mpi.c ---- */
 
+/* Whether the caller is an Open MPI without MPI_THREAD_MULTIPLE. Version 4.1 asks for locks even then. */
+bool wfi_ompi_is_serialized(const void *caller);
 void wfi_ompi_configure(struct wfi_ep *ep);
 /* Whether the endpoint is btl/ofi's, and the rank has reached MPI_Finalize. */
 bool wfi_ompi_is_finalizing(const struct wfi_ep *ep);

@@ -269,6 +269,8 @@ bool wfi_on_short_send(struct wfi_ep *ep, struct wfi_peer *peer, const struct wf
 		return false;
 	if (cntr)
 		cntr->value++;
+	if (header->data == WFI_TAKES_BARE && !(header->flags & WFI_HAS_DATA))
+		peer->takes_bare = true;
 	describe(&completion->entry, op, header, header->len);
 	completion->source = peer->addr;
 	completion->overflow_bytes = 0;
@@ -378,7 +380,10 @@ static int post_receive(struct wfi_ep *ep, const struct fi_msg_tagged *msg, uint
 		return 0;
 	}
 	op->posted = true;
-	weft_list_push_back(&ep->posted[!!(kind & FI_TAGGED)], &op->link);
+	if (kind & FI_MSG && ep->is_ompi_btl) /* its buffers are all alike, and the last one is in the cache */
+		weft_list_push_front(&ep->posted[0], &op->link);
+	else
+		weft_list_push_back(&ep->posted[!!(kind & FI_TAGGED)], &op->link);
 	return 0;
 }
 

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Large messages and RMA reads over verbs, which the receiver's NIC reads from the send buffer straight into the receive buffer. Both are
- * registered for one message only, so nothing goes stale when the application frees or remaps memory. A buffer that cannot be
- * registered, such as a read-only one, is copied as on other networks.
+ * Large messages and RMA reads between hosts, whose buffers are lent to weft instead of copied. Over verbs the receiver's NIC reads
+ * from the send buffer straight into the receive buffer. Both are registered for one message only, so nothing goes stale when the
+ * application frees or remaps memory. A buffer that cannot be registered, such as a read-only one, is copied.
  */
 #include "provider.h"
 
 #include <weft/region.h>
 
-#define REGISTER_BYTES (256u << 10) /* shorter messages are copied sooner than registered */
+#define DIRECT_BYTES (256u << 10) /* shorter messages are copied sooner than registered or acknowledged */
+/* A tail that fits one packet would overtake the chunks, and fewer of those would be placed. */
+#define TAIL_BYTES 2048u
 
 bool wfi_node_has_verbs(struct weft_node *node)
 {
@@ -22,8 +24,10 @@ bool wfi_node_has_verbs(struct weft_node *node)
 
 static bool begin(struct wfi_peer *peer, struct wfi_op *op, unsigned int flags)
 {
-	if (!peer->ep->has_verbs || !peer->remote || op->len_bytes < REGISTER_BYTES || op->iov->iov_len < op->len_bytes)
+	if (!peer->remote || op->len_bytes < DIRECT_BYTES || op->iov->iov_len < op->len_bytes)
 		return false;
+	if (!peer->ep->has_verbs)
+		return flags == WEFT_REGION_SEND;
 	if (weft_region_open(peer->ep->node, op->iov->iov_base, op->len_bytes, flags, &op->direct.region) < 0)
 		FI_INFO(&wfi_provider, FI_LOG_EP_DATA, "a message is copied: %s\n", weft_last_error());
 	return op->direct.region;
@@ -31,13 +35,14 @@ static bool begin(struct wfi_peer *peer, struct wfi_op *op, unsigned int flags)
 
 void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op)
 {
-	op->direct.receives = begin(peer, op, WEFT_REGION_RECEIVE);
+	op->direct.is_used = op->direct.receives = begin(peer, op, WEFT_REGION_RECEIVE);
 }
 
 void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr)
 {
 	/* A counter of remote reads says that the memory may be changed, as soon as the last chunk has been sent. */
-	if ((mr && peer->ep->counters[WFI_REMOTE_READS]) || !begin(peer, op, WEFT_REGION_SEND) || !mr)
+	op->direct.is_used = !(mr && peer->ep->counters[WFI_REMOTE_READS]) && begin(peer, op, WEFT_REGION_SEND);
+	if (!op->direct.is_used || !mr)
 		return;
 	op->direct.mr = mr;
 	mr->was_lent = true;
@@ -72,18 +77,32 @@ static void on_chunk_done(void *user)
 {
 	struct wfi_op *op = user;
 
-	if (!--op->direct.loan_count && op->direct.has_ended)
+	if (--op->direct.loan_count)
+		return;
+	if (op->direct.has_ended)
 		wfi_op_finish(op->peer->ep, op, op->error);
+	else if (op->direct.holds_tail && !op->peer->ep->node_closing && wfi_region_end(op, 0))
+		wfi_transmit(op->peer, op, WFI_RESPONSES);
+}
+
+/*
+ * Once a read has completed, its target may unmap the memory, which a retransmit would still read. So a response keeps its last
+ * bytes until the others have been acknowledged.
+ */
+static size_t lent_bytes(const struct wfi_op *op)
+{
+	return op->len_bytes - (op->direct.mr && !op->direct.region ? TAIL_BYTES : 0);
 }
 
 static size_t next_chunk_bytes(const struct wfi_op *op)
 {
-	size_t left_bytes = op->len_bytes - op->done_bytes;
+	size_t most_bytes = op->direct.region || op->peer->refuses_lent_chunks ? WFI_PLACED_CHUNK : WFI_LENT_CHUNK;
+	size_t left_bytes = lent_bytes(op) - op->done_bytes;
 
-	if (left_bytes <= WFI_PLACED_CHUNK)
+	if (left_bytes <= most_bytes)
 		return left_bytes;
 	/* The receiver would copy a last chunk of up to WFI_CHUNK. */
-	return left_bytes <= WFI_PLACED_CHUNK + WFI_CHUNK ? left_bytes / 2 : WFI_PLACED_CHUNK;
+	return left_bytes <= most_bytes + WFI_CHUNK ? left_bytes / 2 : most_bytes;
 }
 
 int wfi_region_send(struct wfi_op *op)
@@ -93,8 +112,11 @@ int wfi_region_send(struct wfi_op *op)
 				     .tag = op->header.tag,
 				     .immediate = wfi_immediate(WFI_DATA, 0, op->done_bytes)};
 	size_t len_bytes = next_chunk_bytes(op);
+	bool is_last = op->done_bytes + len_bytes == lent_bytes(op);
 	int rc;
 
+	if (is_last && !op->direct.region)
+		how.completion = WEFT_DELIVERED; /* for a prompt acknowledgement */
 	if (!op->direct.unsent) {
 		rc = weft_loan_wrap(op->peer->ep->worker, op->direct.region, (char *)op->iov->iov_base + op->done_bytes,
 				    len_bytes, on_chunk_done, op, &op->direct.unsent);
@@ -105,9 +127,15 @@ int wfi_region_send(struct wfi_op *op)
 	rc = weft_send_loan(op->peer->sender, op->direct.unsent, &how);
 	if (rc != -WEFT_EAGAIN)
 		op->direct.unsent = NULL;
-	if (rc == 0)
-		op->done_bytes += len_bytes;
-	return rc;
+	if (rc == -WEFT_EMSGSIZE && len_bytes > WFI_PLACED_CHUNK) {
+		op->peer->refuses_lent_chunks = true;
+		return 0;
+	}
+	if (rc < 0)
+		return rc;
+	op->done_bytes += len_bytes;
+	op->direct.holds_tail = is_last && op->done_bytes < op->len_bytes;
+	return 0;
 }
 
 /* The driver places a chunk by whichever region contains it, so one may be in use for another receive into the same memory. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Large messages over verbs without a copy.
+ * Large messages between hosts without a copy.
  */
 #ifndef WFI_REGION_H
 #define WFI_REGION_H
@@ -14,22 +14,24 @@ struct wfi_peer;
 
 /* Of a send, a receive, an RMA read or the response to one. */
 struct wfi_direct {
-	struct weft_region *region; /* its buffer; NULL: it is copied */
+	bool is_used;               /* else its buffer is copied */
+	struct weft_region *region; /* its buffer, over verbs */
 	struct weft_loan *unsent;   /* the next chunk, which waits for credit */
 	struct wfi_mr *mr;          /* that a response reads */
 	bool receives;              /* region is for receiving */
 	bool is_revoked;            /* mr is being closed */
 	unsigned int loan_count;    /* chunks that weft may still read */
 	bool has_ended;             /* and waits only for those */
+	bool holds_tail;            /* a response waits for those before it sends its last bytes */
 };
 
 bool wfi_node_has_verbs(struct weft_node *node);
-/* These register the operation's buffer for a transfer that is about to begin, where that pays. mr: of a response; else NULL. */
+/* These lend or register the operation's buffer for a transfer that is about to begin, where that pays. mr: of a response; else NULL. */
 void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op);
 void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr);
 /* Stops the responses that read a memory region, and waits until no peer reads their chunks any more. */
 void wfi_region_revoke(struct wfi_mr *mr);
-/* Sends the next chunk of an operation that has a region and is not revoked. Errors are weft's. */
+/* Sends the next chunk of an operation that lends its buffer and is not revoked. Errors are weft's. */
 int wfi_region_send(struct wfi_op *op);
 /* A chunk has been placed: finishes the receives that only kept their regions open for it. */
 void wfi_region_on_placed(struct wfi_ep *ep);

@@ -74,8 +74,8 @@ static int send_next(struct wfi_peer *peer, struct wfi_op *op)
 
 	switch (header->type) {
 	case WFI_DATA:
-		rc = op->direct.region && !op->direct.is_revoked ? wfi_region_send(op) : send_data(peer, op);
-		return rc < 0 ? rc : op->done_bytes < op->len_bytes;
+		rc = op->direct.is_used && !op->direct.is_revoked ? wfi_region_send(op) : send_data(peer, op);
+		return rc < 0 ? rc : op->done_bytes < op->len_bytes && !op->direct.holds_tail;
 	case WFI_WRITE:
 		header->tag = op->done_bytes;
 		rc = send_long(peer, header, op->iov, op->iov_count, op->done_bytes, len_bytes);
@@ -109,6 +109,11 @@ static void after_sending(struct wfi_peer *peer, struct wfi_op *op)
 	uint8_t type = op->header.type;
 
 	peer->queued--;
+	if (op->direct.holds_tail) {
+		weft_list_remove(&op->link);
+		weft_list_push_back(&peer->waiting, &op->link);
+		return;
+	}
 	if (!op->kind || ((type == WFI_SEND || type == WFI_DATA) && !(op->header.flags & WFI_WANTS_ACK))) {
 		wfi_op_finish(peer->ep, op, 0);
 		return;
@@ -294,26 +299,35 @@ static WFI_RARE int queue_send(struct wfi_peer *peer, struct fi_msg_tagged msg, 
 static WFI_RARE int send_remote(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data,
 				size_t len_bytes, bool has_more)
 {
-	struct wfi_domain *domain = peer->ep->domain;
-	uint64_t polls = atomic_load_explicit(&domain->polls, memory_order_relaxed);
-	bool waits = len_bytes <= WFI_HELD_BYTES &&
-		     (has_more || (peer->ep->is_mpi &&
-				   wfi_burst_continues(&peer->burst, polls, weft_worker_renew_now(peer->ep->worker))));
-	int rc = send_short(peer, immediate, tag, data, len_bytes, waits ? WEFT_MORE : 0);
+	struct wfi_ep *ep = peer->ep;
+	uint64_t polls = atomic_load_explicit(&ep->domain->polls, memory_order_relaxed), now_ns;
+	bool waits;
+	int rc;
 
+	if (len_bytes > WFI_HELD_BYTES || !(has_more || ep->is_mpi))
+		return send_short(peer, immediate, tag, data, len_bytes, 0);
+	now_ns = weft_worker_renew_now(ep->worker);
+	waits = has_more || wfi_burst_continues(&peer->burst, polls, now_ns);
+	rc = send_short(peer, immediate, tag, data, len_bytes, waits ? WEFT_MORE : 0);
+	if (waits && !wfi_flush_soon(ep->domain, now_ns))
+		return rc;
 	if (waits)
-		wfi_flush_soon(domain);
+		weft_sender_flush(peer->sender);
+	peer->burst.last_ns = weft_worker_renew_now(ep->worker); /* a slow system call does not end the burst */
 	return rc;
 }
 
 /* Sends an eager message of one buffer if nothing has to go before it. Errors are weft's. */
 static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsigned int wire_flags, bool has_more)
 {
-	uint64_t data = wire_flags & WFI_HAS_DATA ? msg->data : 0;
+	bool may_be_bare = wire_flags == WFI_EXTENDED && peer->ep->is_ompi_btl;
+	uint64_t data = wire_flags & WFI_HAS_DATA ? msg->data : may_be_bare ? WFI_TAKES_BARE : 0;
 	const struct iovec *iov = msg->msg_iov;
 
 	if (WEFT_UNLIKELY(!peer->connected || peer->paused_us || !weft_list_empty(&peer->queues[WFI_REQUESTS])))
 		return -WEFT_EAGAIN;
+	if (may_be_bare && peer->takes_bare && iov->iov_len < WFI_HEADER_MIN && !peer->remote)
+		return weft_send(peer->sender, iov->iov_base, iov->iov_len);
 	if (WEFT_LIKELY(wfi_data_is_short(data))) {
 		uint64_t immediate = wfi_immediate(WFI_SEND, wire_flags, data);
 

@@ -65,8 +65,6 @@ static bool decode_long(const struct weft_rx *rx, struct wfi_message *out)
 	struct wfi_header *header = &out->header;
 	const unsigned char *bytes = rx->data;
 
-	if (rx->len_bytes < WFI_HEADER_MIN)
-		return false;
 	memcpy(header, bytes, WFI_HEADER_MIN);
 	if (header->range_count > WFI_IOV_MAX || rx->len_bytes < wfi_header_bytes(header) ||
 	    header->len > WFI_MESSAGE_MAX)
@@ -79,17 +77,18 @@ static bool decode_long(const struct weft_rx *rx, struct wfi_message *out)
 
 bool wfi_decode(const struct weft_rx *rx, struct wfi_message *out)
 {
+	uint64_t immediate = rx->has_header ? rx->immediate : wfi_immediate(WFI_SEND, WFI_EXTENDED, 0);
 	struct wfi_header *header = &out->header;
 
-	if (!rx->has_header)
+	if (wfi_is_long(rx))
 		return decode_long(rx, out);
-	header->type = rx->immediate & 15;
-	header->flags = rx->immediate >> 4 & 15;
+	header->type = immediate & 15;
+	header->flags = immediate >> 4 & 15;
 	header->datatype = header->operation = 0;
 	header->range_count = 0;
 	header->id = 0;
 	header->tag = rx->tag;
-	header->data = rx->immediate >> 8;
+	header->data = immediate >> 8;
 	header->len = rx->len_bytes;
 	out->payload = rx->data;
 	out->payload_bytes = rx->len_bytes;

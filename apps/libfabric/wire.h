@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What endpoints send each other; docs/guide/libfabric.md describes the protocol. Fields are little-endian.
+ * What endpoints send each other; docs/internals/libfabric.md describes the protocol. Fields are little-endian.
  *
  * The short form fits into weft's own header: `tag`, and type, flags and 56 bits of `data` in the immediate value. The long
- * form has no weft header, and starts with a struct wfi_header that ends after the ranges in use.
+ * form has no weft header, and starts with a struct wfi_header that ends after the ranges in use. The bare form is an
+ * untagged message with no header at all, and too short for the long form. It fits one cache line of a shared-memory ring.
  */
 #ifndef WFI_WIRE_H
 #define WFI_WIRE_H
@@ -12,6 +13,7 @@
 #include <weft/receive.h>
 
 #define WFI_CHANNEL "libfabric.1" /* the number is the protocol's version */
+#define WFI_TAKES_BARE 1          /* as `data` of a short send without WFI_HAS_DATA: its sender reads the bare form */
 #define WFI_IOV_MAX 4
 #define WFI_MESSAGE_MAX ((uint64_t)1 << 46)
 #define WFI_ATOMIC_MAX 4096 /* bytes of the target that one atomic operation covers */
@@ -63,6 +65,11 @@ static inline size_t wfi_header_bytes(const struct wfi_header *header)
 static inline bool wfi_data_is_short(uint64_t data)
 {
 	return data >> 56 == 0;
+}
+
+static inline bool wfi_is_long(const struct weft_rx *rx)
+{
+	return !rx->has_header && rx->len_bytes >= WFI_HEADER_MIN;
 }
 
 static inline uint64_t wfi_immediate(enum wfi_type type, unsigned int flags, uint64_t data)

@@ -27,6 +27,8 @@ def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
     seen = counters(done.stderr)
     assert done.stdout.count("done") == 2
     assert seen["received_bytes"] >= 8 << 20 and seen["network_peers"] == 2 and seen["single_copy_bytes"] == 0
+    ranks = [counters(line) for line in done.stderr.splitlines() if line.startswith("weft-fi: node")]
+    assert max(ranks, key=lambda rank: rank["sent_bytes"])["copied_bytes"] < 1 << 20
 
 
 def test_a_killed_rank_fails_the_receive_that_waits_for_it(host, scenes):
