@@ -45,9 +45,11 @@ add_executable(round-trips round_trips.c stepped_clock.c)
 target_link_libraries(round-trips PRIVATE weft::weft)
 if(TARGET weft_dpdk AND BUILD_TESTING)
   set(model "${PROJECT_SOURCE_DIR}/tests/drivers/dpdk")
-  add_executable(round-trips-i40e round_trips.c stepped_clock.c ${model}/nic_model.c ${model}/nic_model_data.c
-                 ${model}/use_i40e.c)
-  target_include_directories(round-trips-i40e PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
+  add_executable(round-trips-i40e round_trips.c cipher_cost.c stepped_clock.c ${model}/nic_model.c
+                 ${model}/nic_model_data.c ${model}/use_i40e.c)
+  target_compile_definitions(round-trips-i40e PRIVATE HAS_NIC_MODEL)
+  target_include_directories(round-trips-i40e PRIVATE "${PROJECT_SOURCE_DIR}/drivers"
+                             "${PROJECT_SOURCE_DIR}/drivers/include")
   target_link_libraries(round-trips-i40e PRIVATE weft::weft PkgConfig::WEFT_DPDK)
   set_target_properties(round-trips-i40e PROPERTIES ENABLE_EXPORTS ON)
   add_dependencies(round-trips-i40e weft_dpdk)

@@ -16,7 +16,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from runner import FAILURES, Group, expect
+from runner import FAILURES, Env, Group, expect
 
 HERE = Path(__file__).resolve().parent
 LIMIT = 1.03
@@ -31,19 +31,21 @@ BURSTS = {"shm burst": ["shm", "burst"], "shm send_many": ["shm", "many"], "shm 
 TRACING_LIMIT = 1.05
 RUNS = [*((name, name, arguments, LIMIT) for name, arguments in (WORKLOADS | BURSTS).items()),
         ("tracing request", "shm request", ["shm", "request", "1e-9"], TRACING_LIMIT)]
+WITHOUT_MODEL = "--toggle-collect=nic_receive", "--toggle-collect=nic_transmit", "--compress-strings=no"
 PUTS = 10000
 PUT_LIMIT = 2.5
 
 
-def cheapest_batch(program: Path, arguments: list[str], options: Sequence[str]) -> tuple[int, str, int]:
+def cheapest_batch(program: Path, arguments: list[str], options: Sequence[str],
+                   settings: Env | None = None) -> tuple[int, str, int]:
     """Its instructions, its profile and its length. Timers only ever add instructions."""
     environment = {key: value for key, value in os.environ.items() if not key.startswith("WEFT_")}
     with tempfile.TemporaryDirectory() as directory:
         done = subprocess.run(["valgrind", "--quiet", "--tool=callgrind", "--toggle-collect=counted_batch",
                                "--dump-after=counted_batch", f"--callgrind-out-file={directory}/batch",
                                *options, str(program), *arguments],
-                              env={**environment, "WEFT_PEER_TIMEOUT": "1m"}, capture_output=True, text=True,
-                              timeout=300)
+                              env={**environment, "WEFT_PEER_TIMEOUT": "1m", "WEFT_CONNECT_TIMEOUT": "1m",
+                                   **(settings or {})}, capture_output=True, text=True, timeout=300)
         totals = [(int(total), text) for text in map(Path.read_text, Path(directory).glob("batch.*"))
                   for total in re.findall(r"^totals: (\d+)", text, re.MULTILINE)]
     if done.returncode != 0 or not totals:
@@ -62,12 +64,11 @@ def count_dpdk(build: Path) -> dict[str, int]:
     program = build / "perf/round-trips-i40e"
     if not program.exists():
         return {}
-    model = ["--toggle-collect=nic_receive", "--toggle-collect=nic_transmit", "--compress-strings=no"]
-    both, batch, packets = cheapest_batch(program, ["dpdk", "bulk"], model)
+    both, batch, packets = cheapest_batch(program, ["dpdk", "bulk"], WITHOUT_MODEL)
     receiver = sum(int(cost) for cost in re.findall(r"^cfn=receiver_turns\n.*\n\S+ (\d+)", batch, re.MULTILINE))
     if not receiver:
         raise RuntimeError(f"{program} gave no count for the receiver")
-    return {"dpdk round trip": count(program, ["dpdk", "message"], model),
+    return {"dpdk round trip": count(program, ["dpdk", "message"], WITHOUT_MODEL),
             "dpdk sender": round((both - receiver) / packets), "dpdk receiver": round(receiver / packets)}
 
 

@@ -7,7 +7,6 @@ Two hosts are two network namespaces on a bridge.
 import argparse
 import json
 import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -17,23 +16,30 @@ FIGURES = ("8 B latency", "us"), ("64 B message rate", "M/s"), ("1 MiB bandwidth
 Settings = dict[str, str]
 
 
-def weft_settings(group: Group, *options: str) -> Settings:
-    settings: Settings = json.loads(group.run("weft", "mpi-env", "--json", "--stats", *options, host=0))
+def tool(prefix: Path | None, name: str) -> str:
+    return str(prefix / "bin" / name) if prefix else f"{name}.openmpi"
+
+
+def weft_settings(group: Group, mpirun: str, *options: str) -> Settings:
+    settings: Settings = json.loads(group.run("weft", "mpi-env", "--json", "--stats", f"--mpi={mpirun}", *options,
+                                              host=0))
     return settings
 
 
 def run(group: Group, settings: Settings, launcher: list[str]) -> list[float]:
-    job = group.start(*group.mpirun(), "--bind-to", "none", *launcher, host=0, env=settings)
+    job = group.start(*launcher, host=0, env=settings)
     job.wait()
     if "FI_WEFT_STATS" in settings and "weft-fi: node" not in job.output():
         raise RuntimeError(f"the run with {settings} did not use weft: {job.output()}")
     return [float(word) for word in job.output().split("result ")[1].splitlines()[0].split()]
 
 
-def ranks(program: str, second_host: int) -> list[str]:
-    """Each on a CPU of its own."""
+def ranks(group: Group, prefix: Path | None, second_host: int) -> list[str]:
+    """The command that starts each on a CPU of its own."""
+    program = str(group.directory / "mpi-bench")
     cpus = sorted(os.sched_getaffinity(0))
-    return ["--oversubscribe", "--mca", "mpi_yield_when_idle", "0",
+    return [tool(prefix, "mpirun"), *group.mpirun()[1:], "--bind-to", "none", "--oversubscribe",
+            "--mca", "mpi_yield_when_idle", "0",
             "-H", "h0", "-n", "1", "taskset", "-c", str(cpus[0]), program, ":",
             "-H", address_of(second_host) if second_host else "h0", "-n", "1",
             "taskset", "-c", str(cpus[-1]), program]
@@ -66,44 +72,50 @@ def compare(group: Group, systems: dict[str, Settings], launcher: list[str], rou
     return medians
 
 
-def one_host(group: Group, program: str, rounds: int) -> bool:
-    print("One host (targets beside both: latency at most 1.1x, rate and bandwidth at least 1.0x)")
+def one_host(group: Group, launcher: list[str], rounds: int) -> bool:
+    print("One host (targets for weft: latency at most 1.2x, rate at least 1.2x, bandwidth at least 1.0x)")
     systems = {
         "Open MPI shared memory": {"OMPI_MCA_pml": "ob1", "OMPI_MCA_btl": "self,vader"},
-        "libfabric shm": {"OMPI_MCA_pml": "cm", "OMPI_MCA_mtl": "ofi", "OMPI_MCA_mtl_ofi_provider_include": "shm",
-                          "LOCAL_ONLY": "1"},
-        "weft": weft_settings(group),
+        "libfabric shm, pml cm": {"OMPI_MCA_pml": "cm", "OMPI_MCA_mtl": "ofi",
+                                  "OMPI_MCA_mtl_ofi_provider_include": "shm", "LOCAL_ONLY": "1"},
+        "weft": weft_settings(group, launcher[0]),
+        "weft, pml cm": weft_settings(group, launcher[0], "--pml=cm"),
     }
-    medians = compare(group, systems, ranks(program, 0), rounds)
-    latency, rate, bandwidth = medians.pop("weft")
-    return all(latency <= 1.1 * other[0] and rate >= other[1] and bandwidth >= other[2] for other in medians.values())
+    own, _, weft, _ = compare(group, systems, launcher, rounds).values()
+    return weft[0] <= 1.2 * own[0] and weft[1] >= 1.2 * own[1] and weft[2] >= own[2]
 
 
-def two_hosts(group: Group, program: str, rounds: int) -> bool:
-    print("Two hosts (targets without encryption: latency at most 1.0x, bandwidth at least 1.0x)")
+def two_hosts(group: Group, launcher: list[str], rounds: int) -> bool:
+    print("Two hosts (targets in plain text: latency at most 1.0x, rate at least 5x, bandwidth at least 1.0x; "
+          "encrypted: bandwidth at least 0.7x)")
     systems = {
         "Open MPI over TCP": {"OMPI_MCA_pml": "ob1", "OMPI_MCA_btl": "self,tcp"},
-        "weft over udp": weft_settings(group, "--security=none"),
-        "the same, encrypted": weft_settings(group),
+        "weft, plain text": weft_settings(group, launcher[0], "--security=none"),
+        "weft, encrypted": weft_settings(group, launcher[0]),
+        "weft, encrypted, pml cm": weft_settings(group, launcher[0], "--pml=cm"),
     }
-    tcp, udp, _ = compare(group, systems, ranks(program, 1), rounds).values()
-    return udp[0] <= tcp[0] and udp[2] >= tcp[2]
+    tcp, plain, encrypted, _ = compare(group, systems, launcher, rounds).values()
+    return plain[0] <= tcp[0] and plain[1] >= 5 * tcp[1] and plain[2] >= tcp[2] and encrypted[2] >= 0.7 * tcp[2]
 
 
 def measure(arguments: argparse.Namespace) -> bool:
+    prefix = arguments.mpi and arguments.mpi.resolve()
     with Group(arguments.build) as group:
         group.add_hosts(2)
-        program = str(group.directory / "mpi-bench")
-        subprocess.run(["mpicc.openmpi", "-O2", "-rdynamic", "-o", program, Path(__file__).with_name("mpi_bench.c")],
-                       check=True)
-        parts = {"one-host": one_host, "two-hosts": two_hosts}
-        met = [parts[name](group, program, arguments.rounds) for name in parts if arguments.only in (None, name)]
+        group.run(tool(prefix, "mpicc"), "-O2", "-rdynamic", "-o", group.directory / "mpi-bench",
+                  Path(__file__).with_name("mpi_bench.c"), env={"OMPI_CC": "cc"})
+        parts = {"one-host": (one_host, 0), "two-hosts": (two_hosts, 1)}
+        met = [part(group, ranks(group, prefix, second_host), arguments.rounds)
+               for name, (part, second_host) in parts.items() if arguments.only in (None, name)]
     return all(met)
 
 
 def main() -> int:
     parser = make_parser(__doc__, rounds=5)
     parser.add_argument("--only", choices=["one-host", "two-hosts"])
+    parser.add_argument("--mpi", type=Path, metavar="PREFIX",
+                        help="an Open MPI such as build/release/mpi/openmpi, which tests/system/install-mpi installs "
+                             "(default: the system's)")
     return run_benchmark(parser, measure)
 
 

@@ -2,8 +2,10 @@
 /*
  * The workload that perf/instructions.py counts: round trips of 64 B between two nodes. One thread polls both, in a fixed order,
  * so that nobody spins and the count doesn't depend on the scheduler. With "bulk", it is a stream of 1 MiB loans instead.
- * The other workloads send 32 messages or requests at a time.
+ * On the NIC model, "cipher" encrypts the packets of that stream without sending them, and "times" times both. The other
+ * workloads send 32 messages or requests at a time.
  */
+#include "cipher_cost.h"
 #include "stepped_clock.h"
 
 #include <stdio.h>
@@ -16,11 +18,9 @@
 #define BATCH 64u
 #define BATCHES 101u
 #define TURN_NS UINT64_C(1000)
-#define BULK_BYTES (1u << 20)
 #define BULK_IN_FLIGHT 2u
 #define BULK_BATCH 16u
 #define BULK_BATCHES 8u
-#define CHUNK_BYTES 1344u /* in a packet, at MTU 1500 */
 #define WINDOW 32u
 
 struct end {
@@ -33,7 +33,7 @@ struct end {
 static struct end client, server;
 static const char payload[64];
 static bool is_request, is_answered;
-static unsigned int bulk_in_flight;
+static unsigned int batch = BATCH, bulk_in_flight;
 static unsigned int pending; /* of a window */
 
 static void check(int rc)
@@ -160,7 +160,7 @@ static void stream(unsigned int count)
 /* A NIC reads only memory that the node's runner has mapped for it, which it does within 100 ms of its first use. */
 static void map_memory(void)
 {
-	stream(BULK_BATCH);
+	stream(batch);
 	for (unsigned int i = 0; i < 300; i++) {
 		pass_time(1000000);
 		usleep(1000);
@@ -216,13 +216,27 @@ static void windows(unsigned int count)
 }
 
 static void (*workload)(unsigned int count) = round_trips;
-static unsigned int batch = BATCH;
 
 /* callgrind counts inside this function, and writes a result each time it returns. */
 static __attribute__((noinline, used)) void counted_batch(void)
 {
 	workload(batch);
 	__asm__ volatile(""); /* not a tail call */
+}
+
+/* Returns whether it has done all that was asked for. */
+static bool prepare_bulk(const char *name)
+{
+	workload = stream;
+	batch = getenv("WEFT_KEY_FILE") ? 2 : BULK_BATCH; /* callgrind emulates AES slowly */
+	map_memory();
+#ifdef HAS_NIC_MODEL
+	if (strcmp(name, "cipher") == 0)
+		workload = cipher_alone;
+	if (strcmp(name, "times") == 0)
+		cipher_print_times(stream);
+#endif
+	return strcmp(name, "times") == 0;
 }
 
 int main(int argc, char **argv)
@@ -232,7 +246,8 @@ int main(int argc, char **argv)
 	bool is_bulk, is_stepped;
 
 	if (argc != 3 && argc != 4) {
-		fprintf(stderr, "Usage: %s shm|udp|dpdk message|request|bulk|burst|many|requests [SAMPLE-RATIO]\n",
+		fprintf(stderr,
+			"Usage: %s shm|udp|dpdk message|request|bulk|cipher|times|burst|many|requests [SAMPLE-RATIO]\n",
 			argv[0]);
 		return 2;
 	}
@@ -252,7 +267,7 @@ int main(int argc, char **argv)
 		send_window = request_more;
 	if (send_window)
 		workload = windows;
-	is_bulk = strcmp(argv[2], "bulk") == 0;
+	is_bulk = strcmp(argv[2], "bulk") == 0 || strcmp(argv[2], "cipher") == 0 || strcmp(argv[2], "times") == 0;
 	snprintf(names[0], sizeof names[0], "client-%07d", (int)getpid());
 	snprintf(names[1], sizeof names[1], "server-%07d", (int)getpid());
 	open_end(&client, names[0], listen[0], on_answer);
@@ -266,15 +281,12 @@ int main(int argc, char **argv)
 		stepped_clock_ns = weft_clock_now(weft_clock_real());
 		workload = stepped_round_trips;
 	}
-	if (is_bulk) {
-		workload = stream;
-		batch = BULK_BATCH;
-		map_memory();
+	if (!is_bulk || !prepare_bulk(argv[2])) {
+		workload(is_bulk ? batch : WARM_UP);
+		for (unsigned int i = 0; i < (is_bulk ? BULK_BATCHES : BATCHES); i++)
+			counted_batch();
+		printf("%u\n", is_bulk ? batch * BULK_BYTES / CHUNK_BYTES : BATCH);
 	}
-	workload(is_bulk ? BULK_BATCH : WARM_UP);
-	for (unsigned int i = 0; i < (is_bulk ? BULK_BATCHES : BATCHES); i++)
-		counted_batch();
-	printf("%u\n", is_bulk ? BULK_BATCH * BULK_BYTES / CHUNK_BYTES : BATCH);
 	stepped_clock_ns = 0;
 	weft_node_close(&client.node);
 	weft_node_close(&server.node);

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 import instructions
-from runner import Group, compare, expect, make_parser, run_benchmark
+from runner import Group, compare, expect, make_parser, run_benchmark, show
 
-PARTS = "udp", "dpdk", "throughput", "first", "instructions"
+PARTS = "udp", "dpdk", "throughput", "cipher", "first", "instructions"
 MODES = {"none": {"WEFT_SECURITY": "none"}, "key": {"WEFT_KEY_FILE": "key"}, "tls": {"WEFT_TLS_DIR": "bench"}}
 
 
@@ -54,6 +54,21 @@ def throughput(group: Group, mtu: int, rounds: int) -> bool:
     return key >= 0.75 * none and key >= tcp
 
 
+def beside_cipher(group: Group, rounds: int) -> bool:
+    """Both ends together, without the work of the NIC model. The cipher alone has its data in the cache."""
+    program, settings = group.build / "perf/round-trips-i40e", {"WEFT_SECURITY": "key", **MODES["key"]}
+    runs = [[float(word) for word in group.run(program, "dpdk", "times", env=settings).split()] for _ in range(rounds)]
+    cipher, stream = show("CPU time per packet of encrypted DPDK bulk (target: at most 1.4x)", "ns",
+                          {"cipher alone": [run[1] for run in runs], "weft": [run[0] for run in runs]})
+    counts = {}
+    for label, workload in ("cipher alone", "cipher"), ("weft", "bulk"):
+        total, _, packets = instructions.cheapest_batch(program, ["dpdk", workload], instructions.WITHOUT_MODEL,
+                                                        settings)
+        counts[label] = [total / packets]
+    show("Instructions per packet", "", counts)
+    return stream <= 1.4 * cipher
+
+
 def first_message(group: Group, rounds: int) -> bool:
     def of(mode: str) -> Callable[[], float]:
         command = group.build / "perf/security-driver", "first"
@@ -90,6 +105,8 @@ def measure(build: Path, parts: list[str], rounds: int, baseline: Path | None) -
             met.append(key <= none + 0.4)
         if "throughput" in parts:
             met += [throughput(group, mtu, rounds) for mtu in (1500, 9000)]
+        if "cipher" in parts:
+            met.append(beside_cipher(group, rounds))
         if "first" in parts:
             met.append(first_message(group, rounds))
         if "instructions" in parts:
