@@ -312,7 +312,9 @@ static __attribute__((noinline)) bool receive_error(struct weft_op *op, const st
 	return is_bare || has_chain;
 }
 
-void weft__request_reply(struct weft__link *link, const struct weft_rx_frame *frame)
+/* Link-time optimisation puts it into the loop over a burst. */
+inline __attribute__((always_inline)) void weft__request_reply(struct weft__link *link,
+							       const struct weft_rx_frame *frame)
 {
 	struct weft_op *op;
 	uint64_t id;
