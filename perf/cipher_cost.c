@@ -12,8 +12,7 @@
 #define HEADER_BYTES 24u /* of a packet, which is only authenticated, and of a chunk */
 #define PLAIN_BYTES (HEADER_BYTES + CHUNK_BYTES)
 #define MESSAGE_PACKETS (BULK_BYTES / CHUNK_BYTES)
-#define BATCH 4u
-#define BATCHES 40u
+#define MESSAGES 100u
 
 static eth_rx_burst_t model_receive;
 static eth_tx_burst_t model_transmit;
@@ -65,13 +64,14 @@ static uint16_t timed_transmit(void *queue, struct rte_mbuf **mbufs, uint16_t co
 
 static double ns_per_packet(void (*workload)(unsigned int count))
 {
+	const unsigned int packets = MESSAGE_PACKETS;
 	uint64_t start_ns = now_ns() - model_ns;
 
-	workload(BATCH);
-	return (double)(now_ns() - model_ns - start_ns) / (BATCH * MESSAGE_PACKETS);
+	workload(1);
+	return (double)(now_ns() - model_ns - start_ns) / packets;
 }
 
-/* The fastest batch counts: the others were interrupted. */
+/* The fastest message counts: the others were interrupted. */
 void cipher_print_times(void (*stream)(unsigned int count))
 {
 	double stream_ns = 1e9, cipher_ns = 1e9;
@@ -82,7 +82,7 @@ void cipher_print_times(void (*stream)(unsigned int count))
 		rte_eth_fp_ops[id].rx_pkt_burst = timed_receive;
 		rte_eth_fp_ops[id].tx_pkt_burst = timed_transmit;
 	}
-	for (unsigned int i = 0; i < BATCHES; i++) {
+	for (unsigned int i = 0; i < MESSAGES; i++) {
 		double ns = ns_per_packet(stream);
 
 		stream_ns = MIN(stream_ns, ns);
