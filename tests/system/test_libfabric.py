@@ -27,6 +27,8 @@ def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
     seen = counters(done.stderr)
     assert done.stdout.count("done") == 2
     assert seen["received_bytes"] >= 8 << 20 and seen["network_peers"] == 2 and seen["single_copy_bytes"] == 0
+    ranks = [counters(line) for line in done.stderr.splitlines() if line.startswith("weft-fi: node")]
+    assert max(ranks, key=lambda rank: rank["sent_bytes"])["copied_bytes"] < 1 << 20
 
 
 def test_a_killed_rank_fails_the_receive_that_waits_for_it(host, scenes):
@@ -168,6 +170,12 @@ def test_a_native_program_gets_an_error_under_the_settings_for_open_mpi(host):
     program = compile_c(SOURCE / "tests/system/programs/fi_endpoint.c", host.directory / "fi_endpoint", "-lfabric")
     done = host.run(program, env=settings(host, "--iface=missing"))
     assert done.stdout == "refused\n" and "FI_WEFT_IFACE" in done.stderr
+
+
+@pytest.mark.full
+def test_injected_messages_arrive_although_their_sender_exits_at_once(host):
+    program = compile_c(SOURCE / "tests/system/programs/fi_inject.c", host.directory / "fi_inject", "-lfabric")
+    assert host.run(program, env={**settings(host, "--iface=lo"), "FI_WEFT_SHM": "0"}).stdout == "received 40\n"
 
 
 def test_mpi_env_creates_one_private_key(host):
