@@ -60,7 +60,8 @@ static void record(struct topic_group *group, const char *pattern, enum topic_de
 	if (before == after)
 		return;
 	group->list_bytes = group->list_bytes + (after ? len_bytes : 0) - (before ? len_bytes : 0);
-	group->blocking = group->blocking + (after == TOPIC_DEMAND_BLOCKING) - (before == TOPIC_DEMAND_BLOCKING);
+	group->patterns[before] -= before != TOPIC_DEMAND_NONE;
+	group->patterns[after] += after != TOPIC_DEMAND_NONE;
 	encode_pattern(&group->changes, after, pattern);
 }
 
@@ -84,9 +85,11 @@ void weft__topic_interest_set(struct topic_core *core, struct topic_interest *in
 /* Starts a new version if the list has changed. One that exceeds a frame is replaced by ">", and we filter here. */
 static void commit(struct topic_core *core, struct topic_group *group)
 {
-	enum topic_demand all = group->blocking ? TOPIC_DEMAND_BLOCKING : TOPIC_DEMAND_DROPPING;
-	enum topic_demand wildcard = group->list_bytes > TOPIC_INTEREST_MAX_BYTES ? all : TOPIC_DEMAND_NONE;
+	enum topic_demand wildcard = group->list_bytes > TOPIC_INTEREST_MAX_BYTES ? TOPIC_DEMAND_REQUIRED
+										  : TOPIC_DEMAND_NONE;
 
+	while (wildcard && !group->patterns[wildcard])
+		wildcard--;
 	if (wildcard != group->wildcard || (!wildcard && (group->changes.len_bytes || group->changes.failed))) {
 		group->version++;
 		core->is_interest_due = true;
@@ -139,7 +142,7 @@ struct topic_group *weft__topic_group_join(struct topic_core *core, const struct
 	forget_changes(group);
 	WEFT_LIST_FOR_EACH(at, &core->index.patterns)
 		record(group, PATTERN(at)->name, TOPIC_DEMAND_NONE,
-		       demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_BLOCKING));
+		       demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_REQUIRED));
 	weft_list_push_back(&core->groups, &group->link);
 	core->is_interest_stale = true;
 	return group;
@@ -184,14 +187,14 @@ static size_t list_frame(struct topic_core *core, const struct topic_peer *peer)
 
 	weft__encode_uint(&out, peer->is_query_due, 1);
 	if (group->wildcard) {
-		encode_pattern(&out, group->wildcard == TOPIC_DEMAND_BLOCKING, ">");
+		encode_pattern(&out, group->wildcard - TOPIC_DEMAND_DROPPING, ">");
 		return out.len_bytes;
 	}
 	WEFT_LIST_FOR_EACH(at, &core->index.patterns) {
-		enum topic_demand demand = demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_BLOCKING);
+		enum topic_demand demand = demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_REQUIRED);
 
 		if (demand)
-			encode_pattern(&out, demand == TOPIC_DEMAND_BLOCKING, PATTERN(at)->name);
+			encode_pattern(&out, demand - TOPIC_DEMAND_DROPPING, PATTERN(at)->name);
 	}
 	WEFT_ASSERT(!out.failed);
 	return out.len_bytes;

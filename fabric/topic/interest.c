@@ -189,7 +189,7 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 		return true;
 	while (decode_pattern(in, &blocks, pattern))
 		if (!receive_pattern(core, peer, version, pattern,
-				     blocks ? TOPIC_DEMAND_BLOCKING : TOPIC_DEMAND_DROPPING))
+				     topic_min(TOPIC_DEMAND_DROPPING + blocks, TOPIC_DEMAND_REQUIRED)))
 			return true;
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		if (OF_PEER(at)->version != version)
@@ -206,7 +206,7 @@ bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *pee
 	char pattern[WEFT_TOPIC_NAME_MAX + 1];
 	unsigned int demand;
 
-	if (!is_valid(*in, TOPIC_DEMAND_BLOCKING))
+	if (!is_valid(*in, TOPIC_DEMAND_REQUIRED))
 		return false;
 	if (version <= peer->version)
 		return true;
@@ -216,7 +216,7 @@ bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *pee
 		return true;
 	}
 	while (decode_pattern(in, &demand, pattern))
-		if (!receive_pattern(core, peer, version, pattern, topic_min(demand, TOPIC_DEMAND_BLOCKING)))
+		if (!receive_pattern(core, peer, version, pattern, topic_min(demand, TOPIC_DEMAND_REQUIRED)))
 			return true;
 	peer->version = version;
 	weft__topic_peer_review(core, peer);

@@ -40,8 +40,9 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 {
 	struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 	enum topic_demand demand = demand_of(core, stream, peer);
+	bool is_new = !reader;
 
-	if (!reader) {
+	if (is_new) {
 		if (!demand || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
 			return;
 		reader->peer = peer;
@@ -51,12 +52,16 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->awaited = peer->is_recovering && !peer->is_timed_out ? TOPIC_AWAITED_UNKNOWN : 0;
 		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;
-	} else if ((reader->is_blocking || reader->is_overrun) == (demand == TOPIC_DEMAND_BLOCKING) &&
-		   reader->is_closing == !demand) {
-		return;
 	}
+	/* After a timeout the subscriber may still be there, and the history may repair the loss. */
+	if (demand != TOPIC_DEMAND_REQUIRED && !peer->is_timed_out)
+		weft__topic_reader_abandon(reader);
+	reader->is_required = demand == TOPIC_DEMAND_REQUIRED;
+	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
+	    reader->is_closing == !demand)
+		return;
 	reader->was_blocking |= reader->is_blocking && peer->is_bridge;
-	reader->is_blocking = demand == TOPIC_DEMAND_BLOCKING;
+	reader->is_blocking = demand >= TOPIC_DEMAND_BLOCKING;
 	reader->is_overrun = reader->is_waited_for = false;
 	reader->is_closing = !demand;
 	stream->hold = 0;

@@ -124,6 +124,8 @@ void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence);
 
 struct topic_reader *weft__topic_reader_open(struct topic_stream *stream);
 struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer);
+/* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
+void weft__topic_reader_abandon(const struct topic_reader *reader);
 void weft__topic_reader_close(struct topic_reader *reader);
 /* Sets next, and drops the message that is being assembled. */
 void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);

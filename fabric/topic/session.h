@@ -12,7 +12,8 @@
 #include <weft_internal/metrics.h>
 
 #define TOPIC_UNDELIVERED_TEXT \
-	"a weftd stayed away beyond its grace time, so messages may not have reached subscribers; publish them again"
+	"messages may not have reached subscribers: a recorder or other required subscriber has gone, or a weftd " \
+	"stayed away beyond its grace time; publish them again"
 #define TOPIC_DENIED_TEXT "weftd's rules deny it, so it is limited to this host; weftd's log has the details"
 
 /* The thread that turns a blocking session's worker while the application is elsewhere. */

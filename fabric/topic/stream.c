@@ -68,6 +68,14 @@ uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
 	return owed;
 }
 
+void weft__topic_reader_abandon(const struct topic_reader *reader)
+{
+	uint64_t first = topic_max(reader->acked, reader->start);
+
+	if (reader->is_required && first < topic_head(reader->stream))
+		reader->stream->owed = topic_max(reader->stream->owed, first);
+}
+
 void weft__topic_reader_close(struct topic_reader *reader)
 {
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));

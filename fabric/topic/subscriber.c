@@ -54,6 +54,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	subscriber->opts = *opts;
 	subscriber->subscription.history = opts->history;
 	subscriber->subscription.has_manual_ack = opts->manual_ack && opts->policy == WEFT_TOPIC_BLOCK;
+	subscriber->subscription.is_required = opts->required && opts->policy == WEFT_TOPIC_BLOCK;
 	subscriber->subscription.is_in_place = opts->in_place;
 	if (opts->policy != WEFT_TOPIC_BLOCK)
 		subscriber->subscription.depth = opts->policy == WEFT_TOPIC_LATEST ? 1 : opts->depth;

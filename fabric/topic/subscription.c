@@ -26,6 +26,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->subscribers = 1;
 	reader->depth = subscription->depth;
 	reader->is_blocking = !subscription->depth;
+	reader->is_required = subscription->is_required;
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
 	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
 		reader->start = 1;
@@ -37,6 +38,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription)
 {
 	struct topic_node *node = weft__topic_index_add(&core->index, subscription->pattern);
+	enum topic_demand blocking = subscription->is_required ? TOPIC_DEMAND_REQUIRED : TOPIC_DEMAND_BLOCKING;
 
 	if (!node)
 		return false;
@@ -47,8 +49,7 @@ bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *s
 	weft_list_init(&subscription->readers);
 	subscription->interest = (struct topic_interest){.subscription = subscription};
 	weft__topic_interest_link(core, &subscription->interest, node);
-	weft__topic_interest_set(core, &subscription->interest,
-				 subscription->depth ? TOPIC_DEMAND_DROPPING : TOPIC_DEMAND_BLOCKING);
+	weft__topic_interest_set(core, &subscription->interest, subscription->depth ? TOPIC_DEMAND_DROPPING : blocking);
 	weft__topic_interest_match(core, &subscription->interest);
 	return true;
 }
@@ -59,6 +60,7 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
 
 		topic_touch(core, reader->stream);
+		weft__topic_reader_abandon(reader);
 		weft__topic_reader_close(reader);
 	}
 	weft__topic_storage_release(&subscription->storage);

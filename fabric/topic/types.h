@@ -102,6 +102,7 @@ enum topic_demand {
 	TOPIC_DEMAND_NONE,
 	TOPIC_DEMAND_DROPPING,
 	TOPIC_DEMAND_BLOCKING,
+	TOPIC_DEMAND_REQUIRED, /* it blocks, and publishers fail if it ends with messages unacknowledged */
 };
 
 /* A peer or a subscription wants a pattern. */
@@ -124,7 +125,7 @@ struct topic_group {
 	unsigned int peers;
 	uint64_t version; /* 1: the list has always been empty */
 	size_t list_bytes;
-	unsigned int blocking;        /* patterns */
+	unsigned int patterns[TOPIC_DEMAND_REQUIRED + 1]; /* by demand */
 	enum topic_demand wildcard;   /* of the ">" that replaces a list that is too long */
 	struct weft__encoder changes; /* since the previous version; failed: send the whole list */
 	uint8_t change_bytes[8192];
@@ -182,7 +183,7 @@ struct topic_subscription {
 	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
-	bool has_manual_ack, is_in_place;
+	bool has_manual_ack, is_in_place, is_required;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. */
 	struct weft_topic_message message;
@@ -206,7 +207,7 @@ struct topic_reader {
 	uint64_t cursor; /* the next to send or take */
 	uint64_t acked;  /* it needs nothing below. The stream's end counts as one more message */
 	struct topic_bookmark bookmark;
-	bool is_blocking;
+	bool is_blocking, is_required;
 	bool is_overrun; /* it would block, but has exceeded the publisher's limit */
 	bool is_waited_for;
 	uint64_t waited_at, waited_ns; /* acked, and since when messages have waited there */

@@ -212,6 +212,7 @@ static int subscribe(struct weft_recorder *recorder, const char *pattern, const 
 	requests.history = 1;
 	messages.history = WEFT_TOPIC_HISTORY_MAX;
 	messages.manual_ack = true;
+	messages.required = true;
 	messages.in_place = true;
 	rc = weft_topics_open(NULL, NULL, &opts, &server->topics);
 	rc = rc ?: weft__replay_subscribe(server->topics, REPLAY_REQUESTS, 0, pattern, &requests, &recorder->requests);

@@ -58,6 +58,8 @@ struct weft_topics_opts {
 	 */
 	struct weft_worker *const *data_workers;
 	unsigned int data_worker_count;
+	/* For a session: log a warning if no weftd is running. Default false: only if there is a sign that one is missing */
+	bool expects_weftd;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -118,7 +120,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
 /*
  * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
  * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if blocking subscribers may lack
- * messages because a weftd stayed away beyond grace_ns. A subscriber that exits or dies is no error. Thread: session.
+ * messages because a weftd stayed away beyond grace_ns. A subscriber that exits or dies is no error, unless it is `required` and
+ * lacks messages. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
@@ -154,8 +157,7 @@ WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int 
 WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns);
 /*
  * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above, and
- * -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss on another host, and for as long as this host's weftd is away.
- * Thread: session.
+ * -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss, and for as long as this host's weftd is away. Thread: session.
  */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
 /* The same with a deadline. Thread: session. */
@@ -199,6 +201,8 @@ struct weft_subscriber_opts {
 	bool manual_ack;
 	/* Saves a copy of each message of up to 4 KiB, whose data is then not aligned */
 	bool in_place;
+	/* With WEFT_TOPIC_BLOCK: if it closes or dies, publishers whose messages it has not acknowledged get -WEFT_EUNREACHABLE */
+	bool required;
 };
 
 /* Fills in the defaults. Thread: any. */
