@@ -163,6 +163,7 @@ void weft__endpoint_drop(struct weft__endpoint *endpoint)
 		weft_work_cancel(endpoint->context->worker, &endpoint->arrival);
 	endpoint->channel->endpoints[endpoint->context->index] = NULL;
 	weft__channel_unref(endpoint->channel);
+	weft__metrics_close(endpoint->blocked_by.series);
 	weft__metrics_close(endpoint->metrics);
 	free(endpoint);
 }

@@ -58,6 +58,11 @@ struct weft__endpoint {
 	struct {
 		uint32_t send_queue, receive_queue, blocked;
 	} sampled; /* node/metrics.c sums the lanes here, over several calls */
+	struct {
+		struct weft_metric *series; /* NULL unless it is blocked */
+		uint64_t incarnation;       /* of the peer that the series names */
+		uint64_t sent_messages;     /* at the last sample */
+	} blocked_by;
 };
 
 /* Whether the next message can go straight to the handler. */

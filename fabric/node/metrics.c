@@ -13,6 +13,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <weft/metrics.h>
 
 #define LINKS_PER_CALL 16
 
@@ -71,6 +72,51 @@ static void sample_link(struct weft__link *link)
 		weft__path_sample(link->path, link->path_metrics);
 }
 
+static const struct weft__link *blocking_link(const struct weft__endpoint *endpoint)
+{
+	if (!endpoint->sampled.blocked || endpoint->metrics->sent_messages != endpoint->blocked_by.sent_messages)
+		return NULL;
+	WEFT_LIST_FOR_EACH(at, &endpoint->senders) {
+		const struct weft_sender *sender = WEFT_CONTAINER_OF(at, struct weft_sender, in_endpoint);
+
+		if (sender->wants_writable && sender->link && sender->link->state == WEFT__LINK_UP)
+			return sender->link;
+	}
+	return NULL;
+}
+
+static void open_blocked_by(struct weft__endpoint *endpoint, const struct weft__link *link)
+{
+	char pid[12] = "";
+	const struct weft_label labels[] = {{"node", link->context->node->name},
+					    {"worker", link->context->metrics.label},
+					    {"channel", endpoint->channel->name},
+					    {"peer", link->peer},
+					    {"peer_pid", pid}};
+	const struct weft_metric_opts opts = {sizeof opts, "weft_channel_blocked_by",
+					      .label_count = sizeof labels / sizeof *labels, .labels = labels};
+	struct weft_error_scope scope;
+
+	if (link->path->peer.pid > 0) /* it is on this host */
+		snprintf(pid, sizeof pid, "%d", (int)link->path->peer.pid);
+	endpoint->blocked_by.incarnation = link->peer_incarnation;
+	weft_error_scope_begin(&scope);
+	if (weft_metric_open(&opts, &endpoint->blocked_by.series) == 0)
+		weft_metric_set(endpoint->blocked_by.series, 1);
+	weft_error_scope_end(&scope, 0);
+}
+
+static void sample_blocker(struct weft__endpoint *endpoint)
+{
+	const struct weft__link *link = blocking_link(endpoint);
+
+	endpoint->blocked_by.sent_messages = endpoint->metrics->sent_messages;
+	if (!link || link->peer_incarnation != endpoint->blocked_by.incarnation)
+		weft_metric_close(&endpoint->blocked_by.series);
+	if (link && !endpoint->blocked_by.series)
+		open_blocked_by(endpoint, link);
+}
+
 static void sample_channels(struct weft__context *context)
 {
 	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->endpoints.all) {
@@ -79,6 +125,7 @@ static void sample_channels(struct weft__context *context)
 		endpoint->metrics->send_queue = endpoint->sampled.send_queue;
 		endpoint->metrics->receive_queue = endpoint->sampled.receive_queue;
 		endpoint->metrics->blocked = endpoint->sampled.blocked;
+		sample_blocker(endpoint);
 		memset(&endpoint->sampled, 0, sizeof endpoint->sampled);
 	}
 }

@@ -47,12 +47,16 @@ def test_a_stopped_process_is_read_and_a_killed_one_leaves_nothing(host, start):
 
 
 def test_a_stalled_receiver_shows_on_its_channel(host, start, program):
-    start(host, "hoard", "sink")
+    sink = start(host, "hoard", "sink")
     host.start(program("metrics_user"), "send", "source", 10**6, "sink")
     eventually(lambda: values(host, "weft_channel_blocked_senders", "node").get("source") == 1)
     eventually(lambda: values(host, "weft_channel_receive_queue_messages", "node")["sink"] ==
                values(host, "weft_channel_sent_messages_total", "node")["source"] > 0)
     assert values(host, "weft_link_backpressure_total", "peer")["sink"] > 0
+    eventually(lambda: f"process {sink.pid} (node sink) takes nothing from node source" in
+               host.run("weft", "top", "--local", "--json", "-n", 1, "-i", "600ms").stdout)
+    sink.kill()
+    eventually(lambda: not values(host, "weft_channel_blocked_by", "peer"))
 
 
 def test_loss_shows_on_the_link_that_has_it(network, start):

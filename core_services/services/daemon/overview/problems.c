@@ -60,13 +60,15 @@ static void check_link(json_t *view, json_t *link)
 
 static void check_flow(json_t *view, json_t *flow, const char *kind)
 {
+	const char *blocker = row_text(flow, "blocked_by");
 	char subject[600];
 
 	snprintf(subject, sizeof subject, "%s on %s", row_text(flow, "name"), row_text(flow, "host"));
 	if (flow_is_internal(flow))
 		json_object_set(flow, "internal", json_true());
 	if (flow_is_blocked(flow))
-		overview_report(view, flow, false, kind, subject, "is blocked: the receiver takes nothing from node %s",
+		overview_report(view, flow, false, kind, subject, "is blocked: %s takes nothing from node %s",
+				*blocker ? blocker : "the receiver", 
 				row_text(flow, "node"));
 	else if (row_number(flow, "recent_drops") > 0)
 		overview_report(view, flow, false, kind, subject, "has recently dropped %.0f messages at node %s",

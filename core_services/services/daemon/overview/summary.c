@@ -186,6 +186,14 @@ static void add_problem(struct summary_sample *sample, const struct weft_series 
 					      strcmp(weft_series_label(series, "level"), "critical") == 0));
 }
 
+static void add_blocker(const struct summary_sample *sample, const struct weft_series *series)
+{
+	const char *peer = weft_series_label(series, "peer"), *pid = weft_series_label(series, "peer_pid");
+
+	json_object_set_new(find_row(sample, CHANNELS, series), "blocked_by",
+			    *pid ? json_sprintf("process %s (node %s)", pid, peer) : json_sprintf("node %s", peer));
+}
+
 static void add_series(struct summary_sample *sample, const struct weft_series *series)
 {
 	char key[KEY_BYTES];
@@ -193,6 +201,8 @@ static void add_series(struct summary_sample *sample, const struct weft_series *
 
 	if (strcmp(series->name, "weft_problem") == 0)
 		add_problem(sample, series);
+	if (strcmp(series->name, "weft_channel_blocked_by") == 0)
+		add_blocker(sample, series);
 	if (strcmp(weft_series_label(series, "reason"), "superseded") == 0)
 		return; /* that is what a latest-value channel is for */
 	for (const struct summary_column *column = columns; column < columns + sizeof columns / sizeof *columns;

@@ -218,7 +218,9 @@
 	X(OTHER, certificate_expiry, "weft_certificate_expiry_time_seconds", "", \
 	  "When the certificate in a directory, or a CA above it, expires, in Unix time.") \
 	X(OTHER, dropped_spans, "weft_trace_dropped_spans_total", "", \
-	  "Spans and error reports that were not exported, by destination.")
+	  "Spans and error reports that were not exported, by destination.") \
+	X(OTHER, blocked_by, "weft_channel_blocked_by", "", \
+	  "1 while a channel sends nothing and waits for a peer, by node, worker, channel, peer and peer_pid.")
 
 /* Exact. */
 #define WEFT__GUARD_METRICS(X) \
