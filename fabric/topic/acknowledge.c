@@ -10,15 +10,33 @@
 #define LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define END_DELAY_NS UINT64_C(500000000)
 
+/* Such a host could not report the stream as lost if this bridge were killed. */
+static bool has_unreached_host(const struct topic_stream *stream, bool counts_gone)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+
+		if (reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS && !reader->has_answered &&
+		    !reader->is_closing && reader->start < stream->next &&
+		    (counts_gone || !topic_is_gone(reader->peer)))
+			return true;
+	}
+	return false;
+}
+
 /* A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. */
 static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *stream)
 {
+	uint64_t deadline_ns;
+
 	if (stream->next != stream->end)
 		return false;
-	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end ||
-	    core->now_ns >= stream->ended_ns + END_DELAY_NS)
+	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end)
 		return true;
-	topic_wake_at(core, stream, stream->ended_ns + END_DELAY_NS);
+	deadline_ns = stream->ended_ns + (has_unreached_host(stream, false) ? TOPIC_FIRST_ANSWER_NS : END_DELAY_NS);
+	if (core->now_ns >= deadline_ns)
+		return true;
+	topic_wake_at(core, stream, deadline_ns);
 	return false;
 }
 
@@ -75,8 +93,10 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 {
 	const struct topic_route route = {stream->upstream, stream->upstream_worker, 0, stream->has_priority};
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
-	bool is_incomplete = core->is_incomplete && route.peer->zone == TOPIC_ZONE_HOSTS;
+	unsigned int flags = TOPIC_ACK_BLOCKS;
 
+	flags |= core->is_incomplete && route.peer->zone == TOPIC_ZONE_HOSTS ? TOPIC_ACK_INCOMPLETE : 0;
+	flags |= stream->end && ack->acked > stream->end && has_unreached_host(stream, true) ? TOPIC_ACK_UNREACHED : 0;
 	weft__encode_uint(&out, stream->is_seek_due ? stream->next : 0, 8);
 	weft__encode_uint(&out, stream->assembled, 4);
 	weft__encode_uint(&out, ack->subscribers, 4);
@@ -85,7 +105,7 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_uint(&out, ack->depth, 2);
 	weft__encode_uint(&out, ack->blocker.pid, 4);
 	weft__encode_text(&out, ack->blocker.host);
-	weft__encode_uint(&out, TOPIC_ACK_BLOCKS | (is_incomplete ? TOPIC_ACK_INCOMPLETE : 0), 1);
+	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, core->data_worker, 1);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
@@ -220,7 +240,9 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	/* It was not told of a flush while it was not known to delay acknowledgements. */
 	reader->is_offer_due |= !reader->accepts_blocks && fields.flags & TOPIC_ACK_BLOCKS && acked < stream->flush_end;
 	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
+	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
+	stream->is_unreached |= fields.flags & TOPIC_ACK_UNREACHED;
 	stream->is_denied &= !peer->is_bridge; /* its rules have changed */
 	reader->base = topic_max(reader->base, acked);
 	reader->subscribers = fields.ack.subscribers;

@@ -88,9 +88,10 @@ static int open_node(const struct weft_topics_opts *given, struct weft_node **ou
 	return weft_node_open(&opts, out);
 }
 
-/* Having no weftd is normal, unless the program names one or the host has one that is out of reach. True: it warned. */
-static bool warn_of_missing_bridge(const struct topic_domain *domain, const char *member)
+/* Having no weftd is normal, unless the program expects one or the host has one that is out of reach. True: it warned. */
+static bool warn_of_missing_bridge(const struct topic_domain *domain, const struct weft_topics_opts *opts)
 {
+	const char *member = opts->member;
 	int64_t uid = weft__topic_domain_bridge_user(domain);
 	bool is_foreign = uid >= 0;
 
@@ -104,7 +105,10 @@ static bool warn_of_missing_bridge(const struct topic_domain *domain, const char
 		weft_log(WEFT_LOG_WARN, "fallback",
 			 "member %s is not running here, or has no overlay; messages stay on this host until it starts",
 			 member);
-	return is_foreign || (member && *member);
+	else if (opts->expects_weftd)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "weftd is not running here, so topics stay on this host; start it to reach other hosts");
+	return is_foreign || (member && *member) || opts->expects_weftd;
 }
 
 static int start(struct weft_topics *topics, struct weft_node *node, struct weft_worker *worker,
@@ -123,7 +127,7 @@ static int start(struct weft_topics *topics, struct weft_node *node, struct weft
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, opts->member);
 	if (rc == 0 && !endpoint->is_bridge_accounted_for)
 		endpoint->is_bridge_accounted_for =
-			warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts->member);
+			warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts);
 	if (rc == 0 && topics->own_node)
 		rc = weft__topic_progress_start(topics);
 	if (rc < 0)

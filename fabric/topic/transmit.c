@@ -9,7 +9,6 @@
 #define HOST_LENT_BLOCKS_MAX 256u
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
-#define LOSSY_FIRST_ANSWER_NS UINT64_C(3000000000)
 
 static void advance(struct topic_reader *reader, const struct topic_step *step)
 {
@@ -235,7 +234,7 @@ void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream
 static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
-	uint64_t patience_ns = reader->base == UINT64_MAX ? LOSSY_FIRST_ANSWER_NS : LOSSY_LINGER_NS;
+	uint64_t patience_ns = reader->base == UINT64_MAX ? TOPIC_FIRST_ANSWER_NS : LOSSY_LINGER_NS;
 	bool is_cut_off = topic_is_orphan(stream) && stream->next != stream->end;
 
 	if (stream->end && reader->acked > stream->end)
@@ -268,6 +267,9 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 	struct topic_stream *stream = reader->stream;
 
 	if (is_finished(core, reader)) {
+		/* The bridge was given up before it confirmed that it has passed the stream on. */
+		stream->is_unreached |= reader->peer->is_bridge && !reader->is_closing && reader->acked <= stream->end &&
+					reader->start < stream->next;
 		weft__topic_reader_close(reader);
 		return;
 	}

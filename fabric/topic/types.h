@@ -30,6 +30,7 @@
 #define TOPIC_OFFER_LAZY 4u     /* the publisher asks when it waits for an acknowledgement */
 #define TOPIC_ACK_BLOCKS 1u     /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
+#define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
@@ -41,6 +42,7 @@
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
+#define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
@@ -233,7 +235,7 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
-	bool accepts_blocks;
+	bool has_answered, accepts_blocks;
 	uint8_t data_worker; /* as in topic_route */
 	bool was_blocking;   /* and has not caught up since: its next acknowledgements tell why it stopped */
 	uint32_t awaited;    /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
@@ -300,6 +302,7 @@ struct topic_stream {
 		has_filled; /* in this poll: a link took nothing from it; a link took its data until it was full */
 	bool is_reported;   /* closing the publisher has failed, so closing the session need not */
 	bool is_denied;     /* by a bridge's rules */
+	bool is_unreached;  /* subscribers behind a bridge may miss it without being told */
 	bool is_lazy;       /* TOPIC_OFFER_LAZY */
 	bool is_batching;   /* this burst waits for the next poll */
 	uint8_t lane;

@@ -151,6 +151,7 @@ int command_pub(int argc, char **argv)
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = pub.cluster.name;
 	opts.member = pub.cluster.member;
+	opts.expects_weftd = true;
 	if (pub.cluster.timeout_ns)
 		opts.linger_ns = pub.cluster.timeout_ns;
 	pub.opts.timeout_ns = pub.cluster.timeout_ns;
