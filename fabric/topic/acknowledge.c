@@ -239,6 +239,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 		weft__topic_reader_seek(reader, seek, fields.seek.offset);
 	/* It was not told of a flush while it was not known to delay acknowledgements. */
 	reader->is_offer_due |= !reader->accepts_blocks && fields.flags & TOPIC_ACK_BLOCKS && acked < stream->flush_end;
+	reader->is_offer_due |= seek && stream->end && peer->is_bridge; /* it may have dropped the end */
 	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;

@@ -6,8 +6,6 @@
  */
 #include "topic/bridge.h"
 
-#define PENDING_MAX_BYTES ((size_t)64 << 20) /* beyond it, data from hosts is dropped, and retransmitted */
-
 struct assignment {
 	struct weft_hash_node by_stream;
 	struct topic_shard *shard;
@@ -161,7 +159,42 @@ void weft__topic_tasks_run(struct topic_shard *shard)
 	}
 }
 
+static bool is_behind(const struct topic_shard *shard)
+{
+	return atomic_load(&shard->pending_bytes) >= shard->bridge->pending_limit_bytes;
+}
+
+bool weft__topic_shards_are_behind(const struct weft_topic_bridge *bridge)
+{
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		if (is_behind(&bridge->shards[i]))
+			return true;
+	return false;
+}
+
 /* ---- frames ---- */
+
+static void resync_sessions(struct topic_shard *shard, const struct topic_task *task)
+{
+	(void)task;
+	atomic_store(&shard->is_resync_due, false);
+	WEFT_LIST_FOR_EACH(at, &shard->endpoint.connections)
+		weft__topic_peer_resync(topic_endpoint_core(&shard->endpoint), &CONNECTION(at)->peer);
+}
+
+/* A session repeats nothing by itself, so the shard asks again once it has caught up. */
+static void request_resync(struct topic_shard *shard)
+{
+	struct topic_task *task;
+
+	if (atomic_exchange(&shard->is_resync_due, true))
+		return;
+	task = weft__topic_task_new(&(struct topic_task){.shard = shard, .run = resync_sessions}, NULL, 0);
+	if (task)
+		weft__topic_task_post(task);
+	else
+		atomic_store(&shard->is_resync_due, false);
+}
 
 static void receive_posted(struct topic_shard *shard, const struct topic_task *task)
 {
@@ -177,19 +210,22 @@ static void receive_posted(struct topic_shard *shard, const struct topic_task *t
 static bool pass_on(struct weft_topic_bridge *bridge, struct topic_shard *own, struct topic_task task, bool may_assign,
 		    const struct weft__decoder *body)
 {
-	bool may_drop = task.peer.is_host && (task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT);
+	bool may_drop = !task.peer.is_host || task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT;
 	struct topic_task *copy = NULL;
 
 	task.shard = hold(bridge, task.header.id, may_assign, own);
 	task.is_assigned = true;
 	if (!task.shard)
 		return may_assign;
-	if (!may_drop || atomic_load(&task.shard->pending_bytes) < PENDING_MAX_BYTES)
+	if (!may_drop || !is_behind(task.shard))
 		copy = weft__topic_task_new(&task, body->next, body->left_bytes);
-	if (copy)
+	if (copy) {
 		weft__topic_task_post(copy);
-	else
-		release(bridge, task.header.id);
+		return true;
+	}
+	release(bridge, task.header.id);
+	if (!task.peer.is_host)
+		request_resync(task.shard);
 	return true;
 }
 
@@ -208,7 +244,7 @@ void weft__topic_bridge_receive(struct topic_endpoint *endpoint, struct topic_pe
 		core->malformed++;
 		return;
 	}
-	if (header.type == TOPIC_INTEREST || header.type == TOPIC_CHANGES || header.type == TOPIC_STATUS) {
+	if (topic_is_peer_frame(header.type)) {
 		if (own) /* these come only through the mesh's thread, so that all shards see them in one order */
 			return;
 		if (!weft__topic_task_post_all(bridge, &task, in.next, in.left_bytes))

@@ -58,6 +58,7 @@ struct topic_shard {
 	struct weft_topic_bridge *bridge;
 	struct topic_hosts hosts;
 	_Atomic size_t pending_bytes; /* of the tasks that were posted to it */
+	_Atomic bool is_resync_due;   /* a session's frame was dropped, and a task that repairs it is pending */
 	unsigned int assigned;        /* streams, under the bridge's lock */
 	unsigned int lane_streams[TOPIC_LANES];
 	size_t broadcast_bytes; /* as routed_bytes */
@@ -76,6 +77,7 @@ struct weft_topic_bridge {
 
 	struct topic_shard *shards;
 	unsigned int shard_count;
+	size_t pending_limit_bytes; /* of each shard's tasks */
 	struct weft_channel *channels[2]; /* between hosts, by priority */
 	pthread_mutex_t lock;
 	struct weft_hash_table assignments; /* under the lock */
@@ -145,6 +147,8 @@ bool weft__topic_task_post_all(struct weft_topic_bridge *bridge, const struct to
 			       size_t len_bytes);
 /* On the shard's thread: runs the tasks that are pending. */
 void weft__topic_tasks_run(struct topic_shard *shard);
+/* Whether a shard's pending tasks have reached their limit. */
+bool weft__topic_shards_are_behind(const struct weft_topic_bridge *bridge);
 /* Hands a frame to the protocol of that endpoint, or to the shard that has its stream. */
 void weft__topic_bridge_receive(struct topic_endpoint *endpoint, struct topic_peer *peer, struct topic_peer_key key,
 				const void *frame, size_t len_bytes);

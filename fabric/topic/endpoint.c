@@ -164,13 +164,27 @@ static bool receive_hello(struct connection *connection, size_t len_bytes)
 	return is_accepted;
 }
 
+/* Until maintain_listeners resumes it. */
+static void pause_watch(struct topic_endpoint *endpoint, struct weft_fd_watch *watch)
+{
+	weft_worker_change_fd(endpoint->worker, watch, 0);
+	if (!weft_timer_is_set(&endpoint->listen_timer))
+		weft_timer_set(endpoint->worker, &endpoint->listen_timer,
+			       weft_worker_now(endpoint->worker) + LISTEN_RETRY_NS);
+}
+
 static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	struct connection *connection = user;
 	struct topic_endpoint *endpoint = connection->endpoint;
-	ssize_t len = weft__topic_domain_read(connection->watch.fd, endpoint->input, sizeof endpoint->input);
+	ssize_t len;
 
-	(void)watch, (void)events;
+	/* Every shard gets a copy of a session's interest, and none may miss it. */
+	if (endpoint->bridge && !(events & (EPOLLHUP | EPOLLERR)) && weft__topic_shards_are_behind(endpoint->bridge)) {
+		pause_watch(endpoint, watch);
+		return;
+	}
+	len = weft__topic_domain_read(watch->fd, endpoint->input, sizeof endpoint->input);
 	if (len < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
 	if (len > 0 && connection->first)
@@ -248,17 +262,13 @@ static int on_found(int fd, unsigned int slot, void *user)
 static void on_connection(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	struct topic_listener *listener = user;
-	struct topic_endpoint *endpoint = listener->endpoint;
 	int fd = WEFT_CLOSE_ON_FORK(accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK));
 
 	(void)events;
-	if (fd >= 0) {
+	if (fd >= 0)
 		connection_open(listener, fd, TOPIC_SLOTS);
-	} else if (errno != EAGAIN && errno != EINTR) { /* out of descriptors: the listener would stay readable */
-		weft_worker_change_fd(endpoint->worker, watch, 0);
-		weft_timer_set(endpoint->worker, &endpoint->listen_timer,
-			       weft_worker_now(endpoint->worker) + LISTEN_RETRY_NS);
-	}
+	else if (errno != EAGAIN && errno != EINTR) /* out of descriptors: the listener would stay readable */
+		pause_watch(listener->endpoint, watch);
 }
 
 static int start_listening(struct topic_listener *listener)
@@ -277,11 +287,14 @@ static int start_listening(struct topic_listener *listener)
 	return rc;
 }
 
-/* Resumes accepting, recreates socket files that were removed, and takes over from a bridge that has gone. */
+/* Resumes paused sockets, recreates socket files that were removed, and takes over from a bridge that has gone. */
 static void maintain_listeners(struct weft_timer *timer, void *user)
 {
 	struct topic_endpoint *endpoint = user;
 
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
+		if (CONNECTION(at)->watch.fd >= 0 && !CONNECTION(at)->watch.events)
+			weft_worker_change_fd(endpoint->worker, &CONNECTION(at)->watch, EPOLLIN);
 	for (struct topic_listener *each = endpoint->listeners; each < endpoint->listeners + TOPIC_ZONE_HOSTS; each++) {
 		if (!each->domain.uids)
 			continue;

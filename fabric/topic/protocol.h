@@ -357,6 +357,12 @@ static inline struct topic_header topic_decode_header(struct weft__decoder *in)
 	return header;
 }
 
+/* Whether frames of this type describe their sender, and not a stream. */
+static inline bool topic_is_peer_frame(unsigned int type)
+{
+	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS;
+}
+
 /* Starts a frame in core->frame. */
 static inline struct weft__encoder topic_frame(struct topic_core *core, enum topic_frame_type type, uint64_t id,
 					       uint64_t sequence)

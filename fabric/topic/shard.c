@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#define PENDING_LIMIT_BYTES ((size_t)64 << 20)
+
 static void log_failure(void)
 {
 	weft_log(WEFT_LOG_ERROR, "topic", "no memory or descriptor for a peer; topics may not reach it");
@@ -222,6 +224,7 @@ int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker
 	if (!bridge->shards)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the topic bridge");
 	bridge->shard_count = count;
+	bridge->pending_limit_bytes = PENDING_LIMIT_BYTES;
 	bridge->endpoint.prepare = share_completeness;
 	rc = weft__topic_direct_open(bridge);
 	for (unsigned int i = 0; i < count; i++) {

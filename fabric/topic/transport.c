@@ -223,7 +223,11 @@ static void on_frame(struct weft_rx *rx, void *user)
 		return;
 	connection->has_sent = true;
 	if (!rx->has_header) {
-		weft__topic_local_receive(connection, rx->data, rx->len_bytes);
+		/* These belong on the socket, where a bridge can push back. */
+		if (rx->len_bytes >= TOPIC_HEADER_BYTES && topic_is_peer_frame(type_of(rx->data)))
+			connection->endpoint->core.malformed++;
+		else
+			weft__topic_local_receive(connection, rx->data, rx->len_bytes);
 		return;
 	}
 	if (weft_rx_keep(rx, &loan) == 0) /* else it is asked for again */
