@@ -107,7 +107,7 @@ bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer
 		weft_log(WEFT_LOG_WARN, "topic", "the rules of %s deny publishing on %s", peer->member ?: "weftd",
 			 stream->topic);
 	stream->is_denied = true;
-	weft__topic_reader_close(reader);
+	weft__topic_reader_close(core, reader);
 	stream->hold = 0;
 	topic_touch(core, stream);
 	return true;

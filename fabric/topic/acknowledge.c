@@ -172,14 +172,13 @@ static void accept_ack(struct topic_reader *reader, uint64_t acked)
 }
 
 /* Counts a round trip's blocks at a time, so that it needs no list of those in flight. */
-static void count_arrived_blocks(struct topic_reader *reader)
+static void count_arrived_blocks(struct topic_core *core, struct topic_reader *reader)
 {
 	uint32_t arrived = reader->received >= reader->cursor ? reader->lent_blocks : reader->marked_blocks;
 
 	if (reader->received < reader->mark)
 		return;
-	reader->peer->lent_blocks -= arrived;
-	reader->lent_blocks -= arrived;
+	topic_count_lent(core, reader, -(int32_t)arrived);
 	reader->marked_blocks = reader->lent_blocks;
 	reader->mark = reader->cursor;
 }
@@ -249,7 +248,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->subscribers = fields.ack.subscribers;
 	reader->owed_downstream = fields.ack.owed;
 	reader->received = fields.received;
-	count_arrived_blocks(reader);
+	count_arrived_blocks(core, reader);
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.ack.blocker;
 	reader->unacked_frames = 0;

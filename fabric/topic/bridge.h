@@ -44,6 +44,7 @@ struct topic_host {
 	/* In a shard. */
 	struct weft_list links;
 	uint64_t incarnation;   /* of its node; 0: it has sent nothing directly */
+	uint64_t received;      /* messages that have come directly */
 	size_t routed_bytes[2]; /* on their way to its outboxes, or in them */
 };
 

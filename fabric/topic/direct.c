@@ -10,8 +10,16 @@
 #define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
 #define FRAME_WORD UINT64_MAX               /* in place of a block's word; the tag is then the sender's boot id */
 #define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
+#define QUIET_NS UINT64_C(150000000)        /* without an answer, before a link is probed */
+#define PROBE_TIMEOUT_NS UINT64_C(400000000)
 #define BACKOFF_MIN_NS UINT64_C(1000000000)
 #define BACKOFF_MAX_NS UINT64_C(30000000000)
+
+/* An empty message whose delivery shows that the link works. It may outlive the link. */
+struct direct_probe {
+	struct direct_link *link;
+	uint64_t sent_ns;
+};
 
 struct direct_link {
 	struct weft_list link;
@@ -20,16 +28,40 @@ struct direct_link {
 	uint8_t data_worker;
 	bool has_priority;
 	uint64_t wait_until_ns, retry_ns;
-	uint64_t backoff_ns; /* 0: the last attempt has not failed */
+	uint64_t backoff_ns;         /* 0: the last attempt has not failed */
+	uint64_t received, quiet_ns; /* the host's count, and our first send since it changed; 0: none */
+	struct direct_probe *probe;
+	struct weft_timer probe_timer;
+	uint64_t slack_ns; /* added to a probe's timeout, for a link with a long round trip */
 };
 
 #define DIRECT_LINK(at) WEFT_CONTAINER_OF(at, struct direct_link, link)
 
 /* ---- sending ---- */
 
+static struct weft_worker *worker_of(const struct direct_link *link)
+{
+	return link->host->table->endpoint->worker;
+}
+
+static void end_probe(struct direct_link *link)
+{
+	if (link->probe)
+		link->probe->link = NULL;
+	link->probe = NULL;
+	link->quiet_ns = 0;
+	weft_timer_cancel(worker_of(link), &link->probe_timer);
+}
+
+static void close_sender(struct direct_link *link)
+{
+	end_probe(link);
+	weft_sender_close(&link->sender);
+}
+
 static void fail(struct direct_link *link, uint64_t now_ns)
 {
-	weft_sender_close(&link->sender);
+	close_sender(link);
 	link->backoff_ns = topic_min(topic_max(2 * link->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
 	link->retry_ns = now_ns + link->backoff_ns;
 }
@@ -68,6 +100,64 @@ static void open_sender(struct direct_link *link, uint64_t now_ns)
 		fail(link, now_ns);
 }
 
+static void on_probe_done(struct weft_op *op, int status, void *user)
+{
+	struct direct_probe *probe = user;
+	struct direct_link *link = probe->link;
+
+	(void)op;
+	if (link && status == 0)
+		link->slack_ns = 4 * (weft_worker_now(worker_of(link)) - probe->sent_ns);
+	if (link)
+		end_probe(link);
+	free(probe);
+}
+
+static void on_probe_timeout(struct weft_timer *timer, void *user)
+{
+	struct direct_link *link = user;
+
+	(void)timer;
+	if (link->received != link->host->received) {
+		end_probe(link);
+		return;
+	}
+	link->slack_ns = topic_min(2 * link->slack_ns + PROBE_TIMEOUT_NS, BACKOFF_MAX_NS); /* it may only be slow */
+	fail(link, weft_worker_now(worker_of(link)));
+	weft__topic_routed_resync(link->host);
+}
+
+/* On the lane of acknowledgements, where no data is ahead of it. The receiver ignores it, because it lacks a header. */
+static void send_probe(struct direct_link *link, uint64_t now_ns)
+{
+	struct direct_probe *probe = malloc(sizeof *probe);
+	const struct weft_send_opts how = {
+		.size = sizeof how, .completion = WEFT_DELIVERED, .done = on_probe_done, .user = probe};
+
+	if (!probe || weft_send_with(link->sender, "", 0, &how) < 0) {
+		free(probe);
+		return;
+	}
+	*probe = (struct direct_probe){link, now_ns};
+	link->probe = probe;
+	weft_timer_set(worker_of(link), &link->probe_timer, now_ns + PROBE_TIMEOUT_NS + link->slack_ns);
+}
+
+/* Before each send, heartbeats included. If a third host could relay, a silent link is given up long before the peer timeout. */
+static void check_liveness(struct direct_link *link, uint64_t now_ns)
+{
+	const struct topic_host *host = link->host;
+
+	if (link->probe)
+		return;
+	if (!link->quiet_ns || link->received != host->received) {
+		link->received = host->received;
+		link->quiet_ns = now_ns;
+	}
+	if (now_ns >= link->quiet_ns + QUIET_NS && host->table->endpoint->core.host_count > 1)
+		send_probe(link, now_ns);
+}
+
 /* NULL without memory. */
 static struct direct_link *link_for(const struct topic_route *route)
 {
@@ -84,6 +174,7 @@ static struct direct_link *link_for(const struct topic_route *route)
 	*link = (struct direct_link){.host = host,
 				     .data_worker = route->data_worker,
 				     .has_priority = route->has_priority};
+	weft_timer_init(&link->probe_timer, on_probe_timeout, link);
 	weft_list_push_back(&host->links, &link->link);
 	return link;
 }
@@ -100,9 +191,10 @@ static int sender_for(const struct topic_route *route, struct weft_sender **out)
 	if (!link || !link->sender)
 		return -WEFT_ENOTSUP;
 	*out = link->sender;
-	if (weft_sender_status(link->sender) == 0)
-		return 0;
-	return now_ns < link->wait_until_ns ? -WEFT_EAGAIN : -WEFT_ENOTSUP;
+	if (weft_sender_status(link->sender) < 0)
+		return now_ns < link->wait_until_ns ? -WEFT_EAGAIN : -WEFT_ENOTSUP;
+	check_liveness(link, now_ns);
+	return 0;
 }
 
 static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
@@ -146,7 +238,7 @@ void weft__topic_direct_disconnect(struct topic_host *host)
 	struct weft_list *at;
 
 	while ((at = weft_list_pop_front(&host->links))) {
-		weft_sender_close(&DIRECT_LINK(at)->sender);
+		close_sender(DIRECT_LINK(at));
 		free(DIRECT_LINK(at));
 	}
 	host->incarnation = 0;
@@ -177,11 +269,14 @@ static void on_message(struct weft_rx *rx, void *user)
 	struct topic_host *host = sender_of(shard, rx);
 	struct weft_loan *loan = NULL;
 
-	if (host && rx->immediate != FRAME_WORD) {
+	if (!host)
+		return;
+	host->received++;
+	if (rx->immediate != FRAME_WORD) {
 		(void)weft_rx_adopt(rx, &loan);
 		weft__topic_receive_block(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, rx->immediate,
 					  (struct iovec){(void *)(uintptr_t)rx->data, rx->len_bytes}, loan);
-	} else if (host && rx->tag == host->boot_id) {
+	} else if (rx->tag == host->boot_id) {
 		host->incarnation = rx->peer_incarnation;
 		weft__topic_bridge_receive(&shard->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 					   rx->data, rx->len_bytes);

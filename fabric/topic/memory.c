@@ -8,6 +8,7 @@
 #define LOANS_MAX 1536u /* three quarters of a worker's */
 /* Received messages are often borrowed, and a link lends at most 1024 buffers and a quarter of the sender's memory. */
 #define RECEIVED_LOANS_MAX 768u
+#define BORROWED_MAX 960u /* with those that only links to other hosts still hold */
 #define RECEIVED_BYTES_MAX ((size_t)32 << 20)
 /* Once the worker is short, histories give way beyond these: half of its loans, a quarter of a node's default memory. */
 #define SHORT_LOANS_MAX 1024u
@@ -44,7 +45,9 @@ static void evict_stalled(struct topic_core *core, struct topic_budget *budget, 
 
 static void reclaim(struct topic_core *core)
 {
-	while (core->received.loans >= RECEIVED_LOANS_MAX && !weft_list_empty(&core->received.holders))
+	size_t limit = topic_min(RECEIVED_LOANS_MAX, BORROWED_MAX - topic_min(core->lent_blocks, TOPIC_HOSTS_LENT_MAX));
+
+	while (core->received.loans >= limit && !weft_list_empty(&core->received.holders))
 		evict(core, HOLDER(core->received.holders.next));
 	while (core->published.loans + core->received.loans >= LOANS_MAX && !weft_list_empty(&core->published.holders))
 		evict(core, HOLDER(core->published.holders.next));

@@ -49,7 +49,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 			if (peer->is_bridge || peer->zone == TOPIC_ZONE_HOSTS) /* its subscribers outlive it */
 				give_up(reader);
 			weft__topic_reader_abandon(reader);
-			weft__topic_reader_close(reader);
+			weft__topic_reader_close(core, reader);
 			topic_touch(core, stream);
 		}
 		if (stream->upstream == peer)

@@ -126,7 +126,7 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream);
 struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer);
 /* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
 void weft__topic_reader_abandon(const struct topic_reader *reader);
-void weft__topic_reader_close(struct topic_reader *reader);
+void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader);
 /* Sets next, and drops the message that is being assembled. */
 void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);
 /* Fetches the stream again from sequence, if the queue starts later and there is an upstream. */
@@ -318,6 +318,13 @@ static inline bool topic_is_awaited(const struct topic_core *core, const struct 
 static inline bool topic_prefers_broadcast(const struct topic_core *core, unsigned int hosts)
 {
 	return hosts >= 8 && hosts >= core->host_count / 8;
+}
+
+static inline void topic_count_lent(struct topic_core *core, struct topic_reader *reader, int32_t change)
+{
+	reader->lent_blocks += (uint32_t)change;
+	reader->peer->lent_blocks += (uint32_t)change;
+	core->lent_blocks += (uint32_t)change;
 }
 
 static inline struct topic_route topic_route_to(const struct topic_reader *reader)

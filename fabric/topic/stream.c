@@ -76,14 +76,14 @@ void weft__topic_reader_abandon(const struct topic_reader *reader)
 		reader->stream->owed = topic_max(reader->stream->owed, first);
 }
 
-void weft__topic_reader_close(struct topic_reader *reader)
+void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
 	if (reader->peer) {
 		reader->peer->unacked_bytes -= reader->unacked_bytes;
-		reader->peer->lent_blocks -= reader->lent_blocks;
+		topic_count_lent(core, reader, -(int32_t)reader->lent_blocks);
 	}
 	if (reader->partial)
 		weft_loan_release(reader->partial);
@@ -151,7 +151,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	if (core->on_stream)
 		core->on_stream(core, stream, false);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		weft__topic_reader_close(TOPIC_READER(at));
+		weft__topic_reader_close(core, TOPIC_READER(at));
 	weft__topic_stream_seek(stream, stream->next);
 	weft__topic_queue_free(&stream->queue);
 	topic_leave_idle(stream);

@@ -61,7 +61,7 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 
 		topic_touch(core, reader->stream);
 		weft__topic_reader_abandon(reader);
-		weft__topic_reader_close(reader);
+		weft__topic_reader_close(core, reader);
 	}
 	weft__topic_storage_release(&subscription->storage);
 	weft_list_remove(&subscription->link);
@@ -90,7 +90,7 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 		topic_enlist(&reader->subscription->ready, &reader->in_ready);
 		topic_enlist(&core->ready, &reader->subscription->in_ready);
 	} else if (stream->end && reader->acked >= stream->end) {
-		weft__topic_reader_close(reader);
+		weft__topic_reader_close(core, reader);
 	}
 }
 

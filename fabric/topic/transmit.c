@@ -5,8 +5,7 @@
 #include "topic/step.h"
 
 #define FRAMES_PER_POLL 16u /* for each reader */
-/* A link keeps a block until it has arrived, and a publisher can lend only 1024. Beyond this, a host gets copies. */
-#define HOST_LENT_BLOCKS_MAX 256u
+#define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
 
@@ -32,8 +31,6 @@ static void advance(struct topic_reader *reader, const struct topic_step *step)
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
 	reader->peer->unacked_bytes += len_bytes;
-	reader->lent_blocks += step->block != NULL;
-	reader->peer->lent_blocks += step->block != NULL;
 }
 
 /* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
@@ -60,10 +57,14 @@ static bool may_send(const struct topic_reader *reader)
 	       reader->cursor < reader->stream->next && has_window(reader);
 }
 
-static bool may_lend(const struct topic_peer *peer)
+/*
+ * A link keeps a block until it has arrived. A host may hold only as many as are left of the common limit, so stalled hosts leave
+ * some for the others. Beyond that it gets copies.
+ */
+static bool may_lend(const struct topic_core *core, const struct topic_peer *peer)
 {
 	return peer->transport->send_loan &&
-	       (peer->zone != TOPIC_ZONE_HOSTS || peer->lent_blocks < HOST_LENT_BLOCKS_MAX);
+	       (peer->zone != TOPIC_ZONE_HOSTS || peer->lent_blocks + core->lent_blocks < TOPIC_HOSTS_LENT_MAX);
 }
 
 /* Sends the step's block, or replaces the step by a frame if it cannot be lent. */
@@ -93,12 +94,14 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 		     next - reader->cursor > reader->depth;
 	struct topic_step step = skips ? weft__topic_step_gap(core, reader->stream, reader->cursor,
 							      next - reader->depth)
-				       : weft__topic_step_next(core, reader, may_lend(reader->peer));
+				       : weft__topic_step_next(core, reader, may_lend(core, reader->peer));
 
 	if (step.lacks_memory || (reader->stream->traces && weft__topic_trace_send(reader, transport->send) < 0) ||
 	    (step.block && lend(core, reader, &route, &step) < 0) ||
 	    (!step.block && transport->send(&route, core->frame, step.frame_bytes) < 0))
 		return false;
+	if (step.block && reader->peer->zone == TOPIC_ZONE_HOSTS)
+		topic_count_lent(core, reader, (int32_t)(1 + step.block->len_bytes / LENT_UNIT_BYTES));
 	advance(reader, &step);
 	return true;
 }
@@ -270,7 +273,7 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 		/* The bridge was given up before it confirmed that it has passed the stream on. */
 		stream->is_unreached |= reader->peer->is_bridge && !reader->is_closing && reader->acked <= stream->end &&
 					reader->start < stream->next;
-		weft__topic_reader_close(reader);
+		weft__topic_reader_close(core, reader);
 		return;
 	}
 	if (reader->peer->is_away)

@@ -45,6 +45,7 @@
 #define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
+#define TOPIC_HOSTS_LENT_MAX 512u /* blocks: half of what a session can lend to a bridge */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
@@ -172,7 +173,7 @@ struct topic_peer {
 	unsigned int missed_heartbeats;            /* since its last frame */
 	uint64_t grace_ns, deadline_ns, heartbeat_ns;
 	size_t unacked_bytes; /* of all its readers */
-	uint32_t lent_blocks; /* likewise */
+	uint32_t lent_blocks; /* likewise, of a host */
 };
 
 struct topic_subscription {
@@ -364,6 +365,7 @@ struct topic_core {
 	struct weft_hash_table by_id;
 	struct topic_stream *last; /* that received a frame */
 	unsigned int host_count;
+	uint32_t lent_blocks; /* of all hosts */
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while is_denied */
 	bool has_lost_bridge;
