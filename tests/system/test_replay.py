@@ -7,6 +7,7 @@ import random
 import signal
 import struct
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -270,6 +271,23 @@ def test_a_replay_on_another_host_joins_the_live_stream(cluster):
     assert (reader.wait(), list(account(reader).values())) == (0, [(30000, 0)])
     assert publisher.wait() == 0
     assert json.loads(replay(first, 1, "--from", "last", "--json"))["data"] == "30000"
+
+
+def test_publishers_on_any_host_fail_if_the_recorder_dies_without_their_messages(cluster):
+    hosts = cluster.up(2, voters=1)
+    recorder, witness = record(hosts[0]), subscribe(hosts[0], "t.>")
+    publishers = [publish(host, f"t.{host.name}", "--wait", 2) for host in hosts]
+    for host, publisher in zip(hosts, publishers):
+        publisher.send(1, 1)
+        witness.expect(f"t.{host.name} 1\n")
+    recorder.popen.send_signal(signal.SIGSTOP)
+    eventually(lambda: Path(f"/proc/{recorder.pid}/stat").read_text().split()[2] == "T")
+    for host, publisher in zip(hosts, publishers):
+        publisher.finish(2, 2)
+        witness.expect(f"t.{host.name} 2\n")
+    recorder.kill()
+    for publisher in publishers:
+        assert publisher.wait() == 1 and "a recorder" in publisher.stderr
 
 
 def test_a_publisher_on_another_host_waits_until_its_messages_are_durable(cluster):

@@ -130,24 +130,26 @@ def test_a_subscriber_that_is_stopped_for_the_publishers_whole_life_gets_the_end
 def test_a_stopped_process_does_not_hold_up_publishers_of_other_topics(host):
     stopped, running = subscribe(host, "other.*"), subscribe(host, "t", "--json", "--count", 10000)
     stopped.popen.send_signal(signal.SIGSTOP)
-    assert host.run("weft", "pub", "t", input=numbers(10000)).stderr == ""  # a wait ends with a warning
+    assert "does not answer" not in host.run("weft", "pub", "t", input=numbers(10000)).stderr  # as after a wait
     assert running.wait() == 0 and list(account(running).values()) == [(10000, 0)]
     stopped.kill()
 
 
-def test_a_publisher_warns_of_a_missing_weftd_only_if_it_is_missed(host):
-    def warns():
-        return "weftd is not running" in host.run("weft", "pub", "t", input="x\n").stderr
+def test_pub_warns_of_a_missing_weftd_and_a_program_only_if_it_is_missed(host):
+    def warns(*command):
+        return "weftd is not running" in host.run(*command, input="x\n").stderr
 
-    assert warns()
-    subscriber = subscribe(host, "t")
-    assert not warns()
+    pub, example = ("weft", "pub", "t"), (BUILD / "apps/examples/publisher", "x")
+    assert warns(*pub) and warns(*example)
+    subscriber = subscribe(host, ">")
+    assert warns(*pub) and not warns(*example)
     up = host.start("weft", "up", "--members", 1)
     up.expect("is up")
     host.run("weft", "pub", "--member", "weft-1", "--wait", 1, "t")
+    eventually(lambda: not warns(*pub))
     up.stop()
     subscriber.expect("weftd has gone")
-    eventually(warns)
+    eventually(lambda: warns(*example))
 
 
 @pytest.mark.full
@@ -193,11 +195,11 @@ def test_other_users_meet_only_if_both_allow_it(host):
 
 def test_a_weftd_of_another_user_is_reported(host):
     nobody = ["setpriv", "--reuid", 65534, "--regid", 65534, "--clear-groups", "weft", "pub", "t"]
-    assert host.run(*nobody).stderr == ""
+    assert "weftd is not running" in host.run(*nobody).stderr
     host.start("weft", "up", "--members", 1).expect("is up")
     eventually(lambda: "weftd runs as user 0" in host.run(*nobody).stderr)
     eventually(lambda: "weftd refuses user 65534" in host.run(*nobody, env={"WEFT_ALLOWED_UIDS": "0"}).stderr)
-    assert host.run(*nobody, "--cluster", "other").stderr == ""
+    assert "weftd is not running" in host.run(*nobody, "--cluster", "other").stderr
 
 
 def test_a_session_does_not_take_the_name_of_a_member(host):

@@ -99,6 +99,14 @@ def test_a_stream_takes_a_relay_while_its_direct_link_is_cut(cluster, network, p
     eventually(is_direct)
 
 
+def test_a_silent_link_is_given_up_before_the_peer_timeout(cluster, network, program):
+    _, first, second = cluster.up(3, *PATIENT, voters=1, env={"WEFT_PEER_TIMEOUT": "10m"})
+    load = Load(program, first, second, 1, 1000)
+    eventually(lambda: load.send(1000) or sum(direct_bytes(first, "sent").values()) > 1_000_000)
+    network.block((first, second))
+    load.send(1000)
+
+
 def shared_memory(process):
     """The content of the segments that it has mapped."""
     with open(f"/proc/{process.pid}/mem", "rb", buffering=0) as memory:

@@ -126,29 +126,39 @@ static int count_loan(const struct topic_route *route, uint64_t id, uint64_t wor
 	return 0;
 }
 
-/* The link loses its blocks, so the host acknowledges none until it gets copies. */
-static void a_stalled_host_is_lent_a_limited_number_of_blocks(void)
+static void set_hosts(unsigned int hosts, const struct topic_transport *transport, bool are_stopped)
 {
-	struct topic_peer *host = &net.links[NET_BRIDGE(0)][NET_BRIDGE(1)].peer;
-	struct topic_subscription subscription = {.pattern = "b"};
+	for (unsigned int host = 1; host <= hosts; host++) {
+		net.links[NET_BRIDGE(0)][NET_BRIDGE(host)].peer.transport = transport;
+		net.is_stopped[NET_BRIDGE(host)] = are_stopped;
+	}
+}
+
+/* The links lose their blocks, so the hosts acknowledge none until they get copies. Returns how many were lent. */
+static unsigned int lend_to_stalled_hosts(unsigned int hosts)
+{
+	static struct topic_subscription subscriptions[NET_HOSTS_MAX];
 	const struct topic_transport *overlay;
 	struct topic_transport direct;
 	struct topic_stream *streams[3];
 	unsigned int taken = 0;
 	struct topic_core *core;
 
-	open_world(2, 0);
+	open_world(1 + hosts, 0);
 	core = net.cores[NET_BRIDGE(0)];
 	publish(1);
-	weft__topic_subscribe(net.cores[NET_APP(1)], &subscription);
+	for (unsigned int host = 1; host <= hosts; host++) {
+		subscriptions[host] = (struct topic_subscription){.pattern = "b"};
+		weft__topic_subscribe(net.cores[NET_APP(host)], &subscriptions[host]);
+	}
 	for (unsigned int i = 0; i < SUITE_COUNT(streams); i++)
 		CU_ASSERT_EQUAL_FATAL(weft__topic_publisher_open(core, "b", &streams[i]), 0);
 	step(500);
-	overlay = host->transport;
+	overlay = net.links[NET_BRIDGE(0)][NET_BRIDGE(1)].peer.transport;
 	direct = *overlay;
 	direct.send_loan = count_loan;
-	host->transport = &direct;
-	net.is_stopped[NET_BRIDGE(1)] = true;
+	set_hosts(hosts, &direct, true);
+	lent_count = 0;
 	for (unsigned int i = 0; i < 300; i++) {
 		struct weft_loan *loan;
 
@@ -158,21 +168,28 @@ static void a_stalled_host_is_lent_a_limited_number_of_blocks(void)
 		CU_ASSERT_EQUAL_FATAL(weft__topic_publish(core, streams[i % 3], NULL, 5000, loan), 0);
 	}
 	step(50);
-	CU_ASSERT_EQUAL(lent_count, 256);
-	host->transport = overlay;
-	net.is_stopped[NET_BRIDGE(1)] = false;
+	set_hosts(hosts, overlay, false);
 	for (unsigned int i = 0; i < 2000; i++) {
 		step(1);
-		while (weft__topic_take(net.cores[NET_APP(1)], &subscription))
-			taken++;
+		for (unsigned int host = 1; host <= hosts; host++)
+			while (weft__topic_take(net.cores[NET_APP(host)], &subscriptions[host]))
+				taken++;
 	}
-	CU_ASSERT(taken == 300 && host->lent_blocks == 0);
-	weft__topic_unsubscribe(net.cores[NET_APP(1)], &subscription);
+	CU_ASSERT(taken == 300 * hosts && core->lent_blocks == 0);
+	for (unsigned int host = 1; host <= hosts; host++)
+		weft__topic_unsubscribe(net.cores[NET_APP(host)], &subscriptions[host]);
 	for (unsigned int i = 0; i < SUITE_COUNT(streams); i++) {
 		weft__topic_stream_end(core, streams[i], streams[i]->next);
 		streams[i]->has_publisher = false;
 	}
 	close_world();
+	return lent_count;
+}
+
+static void stalled_hosts_are_lent_a_limited_number_of_blocks(void)
+{
+	CU_ASSERT_EQUAL(lend_to_stalled_hosts(1), 256);
+	CU_ASSERT(lend_to_stalled_hosts(4) < TOPIC_HOSTS_LENT_MAX);
 }
 
 int main(int argc, char **argv)
@@ -183,7 +200,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(lone_messages_share_acknowledgements),
 		SUITE_CASE(a_flush_is_acknowledged_at_once),
 		SUITE_CASE(a_quiet_stream_takes_little_memory_and_no_loan),
-		SUITE_CASE(a_stalled_host_is_lent_a_limited_number_of_blocks),
+		SUITE_CASE(stalled_hosts_are_lent_a_limited_number_of_blocks),
 	};
 
 	seed = suite_seed();

@@ -4,6 +4,7 @@
  */
 #include "patience.h"
 #include "suite.h"
+#include "topic/bridge.h"
 
 #include <CUnit/CUnit.h>
 #include <semaphore.h>
@@ -31,7 +32,7 @@ static struct member {
 static struct weft_publisher *publishers[STREAMS];
 static uint64_t sent[STREAMS], received[STREAMS];
 static struct weft_topics_opts opts;
-static sem_t attached;
+static sem_t attached, resumed;
 
 static void turn(void)
 {
@@ -170,6 +171,57 @@ static void streams_cross_between_any_numbers_of_data_workers(void)
 	}
 }
 
+static void stall(struct weft_work_item *item, unsigned int events)
+{
+	(void)item, (void)events;
+	sem_post(&attached);
+	while (sem_wait(&resumed) < 0)
+		continue;
+}
+
+static void count_message(const struct weft_topic_message *message, void *count)
+{
+	CU_ASSERT(!message->missed);
+	++*(unsigned int *)count;
+}
+
+static void a_session_cannot_flood_a_stalled_data_worker_and_loses_nothing(void)
+{
+	struct weft_work_item item = {.run = stall};
+	struct weft_subscriber_opts subscriber_opts;
+	struct weft_subscriber *subscriber;
+	struct weft_topic_bridge *bridge;
+	unsigned int count = 0;
+
+	open_members(1, 1);
+	bridge = members[0].bridge;
+	weft_subscriber_opts_init(&subscriber_opts, sizeof subscriber_opts);
+	subscriber_opts.on_message = count_message;
+	subscriber_opts.user = &count;
+	OK(weft_subscriber_open(members[1].topics, "brief", &subscriber_opts, &subscriber));
+	OK(weft_publisher_open(members[0].topics, "brief", NULL, &publishers[0]));
+	UNTIL(weft_publisher_subscribers(publishers[0]) == 1);
+	weft_work_post(members[0].workers[0], &item, 1);
+	while (sem_wait(&attached) < 0)
+		continue;
+	bridge->pending_limit_bytes = 4096;
+	for (unsigned int i = 0; i < 200; i++) {
+		OK(weft_publish(publishers[0], "x", 1));
+		OK(weft_publisher_close(&publishers[0]));
+		OK(weft_publisher_open(members[0].topics, "brief", NULL, &publishers[0]));
+		OK(weft_subscriber_open(members[0].topics, "other", NULL, &subscriber));
+		turn();
+		weft_subscriber_close(&subscriber);
+		turn();
+	}
+	CU_ASSERT(atomic_load(&bridge->shards[0].pending_bytes) < 4 * bridge->pending_limit_bytes);
+	bridge->pending_limit_bytes = SIZE_MAX;
+	sem_post(&resumed);
+	UNTIL(count == 200);
+	UNTIL(weft_topics_pending(members[0].topics) == 0);
+	close_members();
+}
+
 static void data_workers_must_have_their_names_and_threads(void)
 {
 	struct member *member = &members[0];
@@ -190,11 +242,13 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(streams_cross_between_any_numbers_of_data_workers),
+		SUITE_CASE(a_session_cannot_flood_a_stalled_data_worker_and_loses_nothing),
 		SUITE_CASE(data_workers_must_have_their_names_and_threads),
 	};
 	static char cluster[32];
 
 	sem_init(&attached, 0, 0);
+	sem_init(&resumed, 0, 0);
 	snprintf(cluster, sizeof cluster, "bridge-ut-%d", (int)getpid());
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = cluster;

@@ -326,6 +326,84 @@ static void neither_a_slow_subscriber_nor_a_paused_publisher_gives_up_the_bridge
 	CU_ASSERT(all_got_everything());
 }
 
+static struct sink *replace_sink(unsigned int host, unsigned int depth, bool is_required)
+{
+	struct sink *sink = &sinks[host];
+
+	weft__topic_unsubscribe(net.cores[sink->node], &sink->subscription);
+	sink->subscription.depth = depth;
+	sink->subscription.is_required = is_required;
+	weft__topic_subscribe(net.cores[sink->node], &sink->subscription);
+	step(100);
+	return sink;
+}
+
+static void lose_subscriber(unsigned int host, bool is_required, bool is_behind, bool is_killed)
+{
+	struct sink *sink;
+
+	open_world(host + 1, 0);
+	sink = replace_sink(host, 0, is_required);
+	publish(10);
+	step(500);
+	net.is_stopped[sink->node] = is_killed;
+	sink->pace = 0;
+	publish(is_behind ? 10 : 0);
+	step(100);
+	for (unsigned int other = 0; is_killed && other < NET_NODES; other++)
+		net_set_link(other, sink->node, false);
+	weft__topic_unsubscribe(net.cores[sink->node], &sinks[--sink_count].subscription);
+	step(100);
+	close_publisher();
+	await_publisher(1000);
+	CU_ASSERT_EQUAL(has_failed(), is_required && is_behind);
+	close_world();
+}
+
+static void only_a_required_subscriber_that_ends_behind_fails_the_publisher(void)
+{
+	for (unsigned int run = 0; run < 16; run++)
+		lose_subscriber(run & 1, run & 2, run & 4, run & 8);
+}
+
+static void a_required_subscriber_is_owed_what_has_not_reached_its_host(void)
+{
+	struct sink *sink;
+
+	open_world(2, 0);
+	sink = replace_sink(1, 0, true);
+	net.steps_per_frame = STEPS_MAX;
+	publish(3);
+	step(100);
+	weft__topic_unsubscribe(net.cores[sink->node], &sinks[--sink_count].subscription);
+	step(100);
+	CU_ASSERT_EQUAL(weft__topic_stream_owed(stream), 1);
+	net.steps_per_frame = 0;
+	close_world();
+}
+
+static void closing_waits_until_a_host_has_heard_of_the_stream_or_says_that_it_has_not(void)
+{
+	for (unsigned int returns = 0; returns < 2; returns++) {
+		open_world(2, 0);
+		replace_sink(1, 100, false);
+		close_publisher();
+		await_publisher(1000);
+		begin(PARTITION, 1);
+		CU_ASSERT_EQUAL_FATAL(weft__topic_publisher_open(net.cores[NET_PUBLISHER], "a.b", &stream), 0);
+		publish(3);
+		weft__topic_stream_end(net.cores[NET_PUBLISHER], stream, stream->next);
+		step(2000);
+		CU_ASSERT(!weft_list_empty(&stream->readers));
+		if (returns)
+			end(PARTITION, 1);
+		step(1500);
+		CU_ASSERT(weft_list_empty(&stream->readers) && stream->is_unreached == !returns);
+		end(PARTITION, 1);
+		close_world();
+	}
+}
+
 static void changes_cannot_grow_a_peers_patterns_beyond_the_limit(void)
 {
 	char pattern[WEFT_TOPIC_NAME_MAX + 1];
@@ -367,6 +445,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_publisher_gives_up_its_stopped_bridge_and_both_sides_are_told),
 		SUITE_CASE(the_history_repairs_a_long_stop_of_the_bridge),
 		SUITE_CASE(neither_a_slow_subscriber_nor_a_paused_publisher_gives_up_the_bridge),
+		SUITE_CASE(only_a_required_subscriber_that_ends_behind_fails_the_publisher),
+		SUITE_CASE(a_required_subscriber_is_owed_what_has_not_reached_its_host),
+		SUITE_CASE(closing_waits_until_a_host_has_heard_of_the_stream_or_says_that_it_has_not),
 		SUITE_CASE(changes_cannot_grow_a_peers_patterns_beyond_the_limit),
 	};
 
