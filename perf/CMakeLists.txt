@@ -66,7 +66,7 @@ if(TARGET weft_secure)
 endif()
 
 add_executable(topic-driver topic_driver.c)
-target_link_libraries(topic-driver PRIVATE weft::weft)
+target_link_libraries(topic-driver PRIVATE weft::control)
 pkg_check_modules(NATS QUIET IMPORTED_TARGET libnats)
 if(NATS_FOUND)
   if(NATS_VERSION VERSION_GREATER_EQUAL 3.4)

@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One end of perf/topics.py: topic-driver SYSTEM COUNT GAP_US [SUBSCRIBERS]. With SUBSCRIBERS it publishes COUNT messages of 64
- * bytes, GAP_US apart, and prints when it began. Otherwise it subscribes, and prints when it had all and the median latency.
+ * One end of perf/topics.py: topic-driver SYSTEM BYTES COUNT GAP_US [SUBSCRIBERS]. With SUBSCRIBERS it publishes COUNT messages,
+ * GAP_US apart, and prints when it began. Otherwise it subscribes, and prints when it had all and the median latency.
+ *
+ * topic-driver publish|wildcard|subscribe PREFIX COUNT handles one message on each of the topics PREFIX.0, PREFIX.1 and so on.
+ * It starts at a line of input, prints "done", and stays.
  */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include <weft/registry.h>
+#include <weft/route.h>
 #include <weft/weft.h>
 #ifdef HAS_NATS
 #include <nats/nats.h>
@@ -15,11 +20,13 @@
 
 #define NAME "benchmark"
 
+/* The start of each message. */
 struct payload {
-	uint64_t number, sent_ns, padding[6];
+	uint64_t number, sent_ns;
 };
 
 static uint64_t count, gap_us, received, *latencies_ns;
+static size_t message_bytes;
 static unsigned int subscribers;
 static struct weft_node *node;
 static struct weft_worker *worker;
@@ -52,7 +59,7 @@ static void receive(const void *data, size_t len_bytes)
 {
 	struct payload payload;
 
-	if (len_bytes != sizeof payload || (memcpy(&payload, data, sizeof payload), payload.number != received))
+	if (len_bytes != message_bytes || (memcpy(&payload, data, sizeof payload), payload.number != received))
 		check(weft_set_error(WEFT_EPROTO, "message %llu is missing", (unsigned long long)received));
 	if (gap_us)
 		latencies_ns[received] = now_ns() - payload.sent_ns;
@@ -80,20 +87,23 @@ static void pause_for_gap(void)
 /* Inlined, so that no system pays for an indirect call. */
 static inline __attribute__((always_inline)) void send_all(int (*send)(void *, const struct payload *), void *to)
 {
-	struct payload payload = {0};
+	struct payload *payload = calloc(1, message_bytes);
 
+	if (!payload)
+		exit(weft_fail("no memory for a message"));
 	say("start", now_ns());
-	for (; payload.number < count; payload.number++) {
+	for (; payload->number < count; payload->number++) {
 		int rc;
 
 		if (gap_us) {
 			pause_for_gap();
-			payload.sent_ns = now_ns();
+			payload->sent_ns = now_ns();
 		}
-		while ((rc = send(to, &payload)) == -WEFT_EAGAIN)
+		while ((rc = send(to, payload)) == -WEFT_EAGAIN)
 			weft_worker_turn(worker, WEFT_NEVER);
 		check(rc);
 	}
+	free(payload);
 }
 
 static void open_node(const char *name)
@@ -116,7 +126,7 @@ static void turn_until_received(void)
 
 static int send_on_channel(void *sender, const struct payload *payload)
 {
-	return weft_send(sender, payload, sizeof *payload);
+	return weft_send(sender, payload, message_bytes);
 }
 
 static void on_rx(struct weft_rx *rx, void *user)
@@ -125,27 +135,49 @@ static void on_rx(struct weft_rx *rx, void *user)
 	receive(rx->data, rx->len_bytes);
 }
 
-static void run_channel(void)
+static struct weft_sender *connect_to_receiver(struct weft_control *control, struct weft_channel *channel)
 {
-	struct weft_channel *channel;
 	struct weft_sender *sender;
+	struct weft_route *route;
+
+	if (control) {
+		check(weft_route_open(control, channel, NAME, NULL, &route));
+		check(weft_route_wait(route, WEFT_NEVER));
+		check(weft_route_pick(route, &sender, NULL));
+	} else {
+		check(weft_sender_open(worker, channel, NAME, NULL, &sender));
+		check(weft_sender_wait(sender, WEFT_NEVER));
+	}
+	return sender;
+}
+
+/* Through the registry, it uses weftd's network as a topic does. Both ends stay until they are killed. */
+static void run_channel(bool uses_registry)
+{
+	struct weft_control *control = NULL;
+	struct weft_control_opts opts;
+	struct weft_channel *channel;
 
 	open_node(subscribers ? NULL : NAME);
 	check(weft_channel_open(node, NAME, NULL, &channel));
+	weft_control_opts_init(&opts, sizeof opts);
+	opts.node = node;
+	if (uses_registry)
+		check(weft_control_open(&opts, WEFT_NEVER, &control));
 	if (subscribers) {
-		check(weft_sender_open(worker, channel, NAME, NULL, &sender));
-		check(weft_sender_wait(sender, WEFT_NEVER));
-		send_all(send_on_channel, sender);
+		send_all(send_on_channel, connect_to_receiver(control, channel));
 	} else {
 		weft_channel_handle(channel, on_rx, NULL);
+		if (control)
+			check(weft_registry_register(control, NAME, NULL, WEFT_NEVER, NULL));
 		turn_until_received();
 	}
-	weft_node_close(&node);
+	weft_worker_run(worker);
 }
 
 static int send_on_topic(void *publisher, const struct payload *payload)
 {
-	return weft_publish(publisher, payload, sizeof *payload);
+	return weft_publish(publisher, payload, message_bytes);
 }
 
 static void on_message(const struct weft_topic_message *message, void *user)
@@ -183,6 +215,43 @@ static void run_topic(bool is_blocking)
 	weft_node_close(&node);
 }
 
+static void handle_topics(const char *role, const char *prefix, struct weft_topics *topics)
+{
+	const struct weft_topic_message *message;
+	struct weft_subscriber *subscriber = NULL;
+	struct weft_publisher *publisher = NULL;
+	struct weft_subscriber_opts opts;
+	char name[WEFT_TOPIC_NAME_MAX + 1];
+
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.history = 1;
+	snprintf(name, sizeof name, "%s.>", prefix);
+	if (strcmp(role, "wildcard") == 0)
+		check(weft_subscriber_open(topics, name, &opts, &subscriber));
+	else if (strcmp(role, "publish") == 0)
+		check(weft_publisher_open(topics, prefix, NULL, &publisher));
+	for (uint64_t i = 0; i < count; i++) {
+		snprintf(name, sizeof name, "%s.%llu", prefix, (unsigned long long)i);
+		if (strcmp(role, "subscribe") == 0)
+			check(weft_subscriber_open(topics, name, &opts, &subscriber));
+		check(publisher ? weft_publish_to(publisher, name, (char[64]){0}, 64, WEFT_NEVER)
+				: weft_subscriber_next(subscriber, WEFT_NEVER, &message));
+	}
+}
+
+static void run_many_topics(const char *role, const char *prefix)
+{
+	struct weft_topics *topics;
+
+	check(weft_topics_open(NULL, NULL, NULL, &topics));
+	say("ready", 0);
+	if (getchar() == EOF)
+		return;
+	handle_topics(role, prefix, topics);
+	say("done", 0);
+	pause();
+}
+
 #ifdef HAS_NATS
 static int nats_error(natsStatus status)
 {
@@ -191,7 +260,7 @@ static int nats_error(natsStatus status)
 
 static int send_on_nats(void *connection, const struct payload *payload)
 {
-	return nats_error(natsConnection_Publish(connection, NAME, payload, sizeof *payload));
+	return nats_error(natsConnection_Publish(connection, NAME, payload, (int)message_bytes));
 }
 
 static void on_nats_message(natsConnection *connection, natsSubscription *subscription, natsMsg *message, void *user)
@@ -211,7 +280,9 @@ static void run_nats(void)
 	natsOptions *opts;
 
 	check(nats_error(natsOptions_Create(&opts)));
-	check(nats_error(natsOptions_SetURL(opts, "nats://127.0.0.1:4222")));
+	check(nats_error(natsOptions_SetURL(opts, getenv("NATS_URL"))));
+	check(nats_error(natsOptions_SetSecure(opts, true)));
+	check(nats_error(natsOptions_SkipServerVerification(opts, true)));
 	check(nats_error(natsOptions_SetSendAsap(opts, gap_us != 0)));
 	check(nats_error(natsConnection_Connect(&connection, opts)));
 	if (subscribers) {
@@ -230,14 +301,21 @@ static void run_nats(void)
 int main(int argc, char **argv)
 {
 	if (argc < 4)
-		check(weft_set_error(WEFT_EINVAL, "usage: channel|topic|blocking|nats COUNT GAP_US [SUBSCRIBERS]"));
-	count = strtoull(argv[2], NULL, 10);
-	gap_us = strtoull(argv[3], NULL, 10);
-	subscribers = argc > 4 ? (unsigned int)strtoul(argv[4], NULL, 10) : 0;
+		check(weft_set_error(WEFT_EINVAL, "usage: see perf/topic_driver.c"));
+	count = strtoull(argv[3], NULL, 10);
+	if (argc == 4) {
+		run_many_topics(argv[1], argv[2]);
+		return 0;
+	}
+	message_bytes = strtoull(argv[2], NULL, 10);
+	gap_us = strtoull(argv[4], NULL, 10);
+	subscribers = argc > 5 ? (unsigned int)strtoul(argv[5], NULL, 10) : 0;
+	if (message_bytes < sizeof(struct payload))
+		check(weft_set_error(WEFT_EINVAL, "a message has at least %zu bytes", sizeof(struct payload)));
 	if (gap_us && !(latencies_ns = calloc(count, sizeof *latencies_ns)))
-		check(weft_set_error(WEFT_ENOMEM, "no memory for %s samples", argv[2]));
-	if (strcmp(argv[1], "channel") == 0)
-		run_channel();
+		check(weft_set_error(WEFT_ENOMEM, "no memory for %s samples", argv[3]));
+	if (strcmp(argv[1], "channel") == 0 || strcmp(argv[1], "registry") == 0)
+		run_channel(strcmp(argv[1], "registry") == 0);
 	else if (strcmp(argv[1], "topic") == 0 || strcmp(argv[1], "blocking") == 0)
 		run_topic(strcmp(argv[1], "blocking") == 0);
 #ifdef HAS_NATS

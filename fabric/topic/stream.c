@@ -106,11 +106,12 @@ struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t i
 int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, struct topic_stream **out)
 {
 	size_t topic_bytes = strlen(topic) + 1;
+	unsigned int limit = core->is_bridge ? TOPIC_BRIDGE_STREAMS_MAX : TOPIC_STREAMS_MAX;
 	struct topic_stream *stream;
 
-	if (core->by_id.count - core->finished.count - core->lost.count >= TOPIC_STREAMS_MAX)
+	if (core->by_id.count - core->finished.count - core->lost.count >= limit)
 		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session handles at most %u publishers at once",
-				      topic, TOPIC_STREAMS_MAX);
+				      topic, limit);
 	stream = calloc(1, sizeof *stream + topic_bytes);
 	if (!stream || !weft_hash_table_reserve(&core->by_id, core->by_id.count + 1) ||
 	    !(stream->node = weft__topic_index_add(&core->index, topic))) {

@@ -22,6 +22,7 @@
 #define TOPIC_HEADER_BYTES 16u
 #define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
 #define TOPIC_STREAMS_MAX 16384u
+#define TOPIC_BRIDGE_STREAMS_MAX 131072u
 #define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_MESSAGES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
