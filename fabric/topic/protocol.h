@@ -354,6 +354,31 @@ static inline bool topic_may_extend(const struct topic_stream *stream, uint32_t 
 	       !topic_trace_of(stream, stream->next);
 }
 
+/*
+ * The common case of weft__topic_stream_make_room and weft__topic_publish: a burst goes on in its block. False: it did nothing.
+ * A block has room only if the queue had some when it was opened, so the limits on large messages need no check.
+ */
+static inline bool topic_continue_burst(struct topic_stream *stream, const void *data, size_t len_bytes)
+{
+	struct topic_queue *queue = &stream->queue;
+	uint32_t entry_bytes = TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
+
+	if (stream->burst <= TOPIC_BURST_MESSAGES || len_bytes > TOPIC_SMALL_MAX_BYTES ||
+	    entry_bytes > queue->room_bytes || stream->traces || queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES ||
+	    topic_queue_at(queue, queue->count - 1)->count == TOPIC_BLOCK_MESSAGES)
+		return false;
+	if (queue->messages == TOPIC_QUEUE_MESSAGES) {
+		if (queue->first >= stream->hold || queue->first + 1 == topic_block_end(topic_queue_at(queue, 0)))
+			return false;
+		stream->floor = ++queue->first;
+		queue->messages--;
+	}
+	stream->next++;
+	stream->burst++;
+	topic_write_entry(topic_queue_extend(queue, 1, entry_bytes), data, len_bytes);
+	return true;
+}
+
 static inline struct topic_header topic_decode_header(struct weft__decoder *in)
 {
 	uint64_t id = weft__decode_uint(in, 8), word = weft__decode_uint(in, 8);

@@ -5,7 +5,6 @@
  */
 #include "topic/protocol.h"
 
-#define BURST_MESSAGES 16u        /* sent one by one between polls */
 #define BURST_NS UINT64_C(200000) /* after a longer burst, within which the next one continues it */
 
 int weft__topic_publisher_open(struct topic_core *core, const char *topic, struct topic_stream **out)
@@ -32,19 +31,13 @@ static bool has_borrower(const struct topic_stream *stream)
 static int append(struct topic_core *core, struct topic_stream *stream, const void *data, size_t len_bytes)
 {
 	uint32_t entry_bytes = TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
-	uint8_t *to;
 
 	WEFT_DASSERT(len_bytes <= TOPIC_SMALL_MAX_BYTES);
 	if (WEFT_UNLIKELY(!topic_may_extend(stream, 1, entry_bytes)) &&
 	    !weft__topic_open_block(core, stream, entry_bytes,
 				    stream->is_batching && has_borrower(stream) ? TOPIC_BLOCK_BYTES : 0))
 		return weft_set_error_static(WEFT_ENOMEM, "no memory for a message");
-	to = topic_queue_extend(&stream->queue, 1, entry_bytes);
-	to[0] = (uint8_t)len_bytes;
-	to[1] = (uint8_t)(len_bytes >> 8);
-	__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
-	if (len_bytes)
-		memcpy(to + TOPIC_LENGTH_BYTES, data, len_bytes);
+	topic_write_entry(topic_queue_extend(&stream->queue, 1, entry_bytes), data, len_bytes);
 	stream->next++;
 	return 0;
 }
@@ -65,7 +58,7 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 {
 	int rc = 0;
 
-	if (!stream->burst || stream->burst == BURST_MESSAGES)
+	if (!stream->burst || stream->burst == TOPIC_BURST_MESSAGES)
 		choose_batching(core, stream);
 	if (!loan)
 		rc = append(core, stream, data, len_bytes);
@@ -74,7 +67,7 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 	if (rc < 0)
 		return rc;
 	stream->burst++;
-	if (!stream->is_batching || (loan && stream->burst <= BURST_MESSAGES))
+	if (!stream->is_batching || (loan && stream->burst <= TOPIC_BURST_MESSAGES))
 		weft__topic_send_now(core, stream);
 	return 0;
 }
@@ -82,7 +75,7 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 void weft__topic_burst_end(const struct topic_core *core, struct topic_stream *stream)
 {
 	if (stream->burst)
-		stream->batch_until_ns = stream->burst > BURST_MESSAGES ? core->now_ns + BURST_NS : 0;
+		stream->batch_until_ns = stream->burst > TOPIC_BURST_MESSAGES ? core->now_ns + BURST_NS : 0;
 	stream->burst = 0;
 }
 

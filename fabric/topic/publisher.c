@@ -275,15 +275,12 @@ static inline int append(struct weft_publisher *publisher, const void *data, siz
 	if (weft__trace_is_on() && !weft__trace_skip())
 		trace_next(publisher->stream);
 	rc = weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);
-	if (rc < 0)
-		return rc;
-	publisher->metrics->messages++;
-	publisher->metrics->bytes += len_bytes;
-	publisher->metrics->queue = publisher->stream->queue.messages;
-	return 0;
+	if (rc == 0)
+		topic_count_published(publisher, len_bytes);
+	return rc;
 }
 
-static int publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
+static __attribute__((noinline)) int publish_any(struct weft_publisher *publisher, const void *data, size_t len_bytes)
 {
 	struct weft_loan *loan = NULL;
 	int rc = len_bytes > TOPIC_SMALL_MAX_BYTES ? get_loan(publisher, len_bytes, &loan) : make_room(publisher);
@@ -293,6 +290,14 @@ static int publish(struct weft_publisher *publisher, const void *data, size_t le
 	if (loan)
 		memcpy(weft_loan_data(loan), data, len_bytes);
 	return append(publisher, data, len_bytes, loan);
+}
+
+static inline int publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)
+{
+	if (weft__trace_is_on() || !topic_continue_burst(publisher->stream, data, len_bytes))
+		return publish_any(publisher, data, len_bytes);
+	topic_count_published(publisher, len_bytes);
+	return 0;
 }
 
 int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes)

@@ -126,6 +126,15 @@ static inline size_t topic_length_at(const volatile uint8_t *data, size_t left_b
 												  : SIZE_MAX;
 }
 
+static inline void topic_write_entry(uint8_t *to, const void *data, size_t len_bytes)
+{
+	to[0] = (uint8_t)len_bytes;
+	to[1] = (uint8_t)(len_bytes >> 8);
+	__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
+	if (len_bytes)
+		memcpy(to + TOPIC_LENGTH_BYTES, data, len_bytes);
+}
+
 static inline struct topic_block *topic_queue_at(const struct topic_queue *queue, uint32_t index)
 {
 	return &queue->blocks[(queue->head + index) & (queue->capacity - 1)];

@@ -58,6 +58,13 @@ struct weft_subscriber {
 	struct topic_subscription subscription;
 };
 
+static inline void topic_count_published(struct weft_publisher *publisher, size_t len_bytes)
+{
+	publisher->metrics->messages++;
+	publisher->metrics->bytes += len_bytes;
+	publisher->metrics->queue = publisher->stream->queue.messages;
+}
+
 /* ---- progress.c ---- */
 
 int weft__topic_progress_start(struct weft_topics *topics);

@@ -106,7 +106,7 @@ static void hold(struct topic_subscription *subscription, const struct topic_sto
 		storage->buffer->holds++;
 }
 
-static void copy_aligned(struct topic_subscription *subscription)
+static inline void copy_aligned(struct topic_subscription *subscription)
 {
 	size_t len_bytes = subscription->message.len_bytes;
 
@@ -194,7 +194,8 @@ static bool read_next(struct topic_reader *reader)
 	return reader->cursor > message->sequence;
 }
 
-const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
+static __attribute__((noinline)) const struct weft_topic_message *take_any(struct topic_core *core,
+									   struct topic_subscription *subscription)
 {
 	while (!weft_list_empty(&subscription->ready)) {
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
@@ -223,4 +224,54 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 	}
 	weft__topic_storage_release(&subscription->storage);
 	return NULL;
+}
+
+/* The block at the reader's bookmark, if its next message is there and needs no more than to be handed over. */
+static inline const struct topic_block *current_block(const struct topic_reader *reader)
+{
+	const struct topic_queue *queue = &reader->stream->queue;
+	const struct topic_bookmark *bookmark = &reader->bookmark;
+	uint32_t index = bookmark->number - queue->head;
+	const struct topic_block *block;
+
+	if (index >= queue->count || bookmark->sequence != reader->cursor || reader->cursor < queue->first ||
+	    reader->depth || reader->stream->traces)
+		return NULL;
+	block = topic_queue_at(queue, index);
+	return bookmark->block == block->sequence && reader->cursor - block->sequence < block->count &&
+			       !block->is_large && bookmark->offset <= block->len_bytes
+		       ? block
+		       : NULL;
+}
+
+/* It handles the common case itself: only one publisher has news, and that continues the block of the last message. */
+const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
+{
+	struct weft_list *first = subscription->ready.next;
+	struct topic_reader *reader = WEFT_CONTAINER_OF(first, struct topic_reader, in_ready);
+	struct weft_topic_message *message = &subscription->message;
+	const struct topic_block *block;
+	const uint8_t *entry;
+	size_t len_bytes;
+
+	if (first == &subscription->ready || first->next != &subscription->ready || !message->data ||
+	    message->trace || message->publisher != reader->stream->id || !(block = current_block(reader)))
+		return take_any(core, subscription);
+	entry = block->data + reader->bookmark.offset;
+	len_bytes = topic_length_at(entry, block->len_bytes - reader->bookmark.offset);
+	if (len_bytes == SIZE_MAX)
+		return take_any(core, subscription);
+	topic_touch(core, reader->stream);
+	reader->bookmark.offset += TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
+	message->sequence = reader->start = reader->cursor;
+	reader->bookmark.sequence = ++reader->cursor;
+	if (!subscription->has_manual_ack)
+		reader->acked = reader->cursor;
+	message->data = entry + TOPIC_LENGTH_BYTES;
+	message->len_bytes = len_bytes;
+	if (subscription->is_in_place)
+		hold(subscription, &block->storage);
+	else
+		copy_aligned(subscription);
+	return message;
 }

@@ -47,6 +47,7 @@
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
 #define TOPIC_HOSTS_LENT_MAX 512u /* blocks: half of what a session can lend to a bridge */
+#define TOPIC_BURST_MESSAGES 16u /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
