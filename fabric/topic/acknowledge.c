@@ -7,7 +7,6 @@
 #define ACK_MESSAGES (TOPIC_QUEUE_MESSAGES / 8)
 #define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
 #define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
-#define LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define END_DELAY_NS UINT64_C(500000000)
 
 /* Such a host could not report the stream as lost if this bridge were killed. */
@@ -64,11 +63,13 @@ static bool has_news(const struct topic_stream *stream, const struct topic_ack *
 	       ack->blocker.pid != last->blocker.pid || strcmp(ack->blocker.host, last->blocker.host) != 0;
 }
 
+/* A lone message's acknowledgement is urgent because it can then share a packet with the transport's own. */
 static bool is_urgent(const struct topic_stream *stream, const struct topic_ack *ack)
 {
 	const struct topic_ack *last = &stream->last_ack;
 
 	return stream->is_ack_due || stream->is_seek_due || stream->end || ack->subscribers != last->subscribers ||
+	       (stream->is_lone && ack->acked == stream->next) ||
 	       (last->acked < stream->flush_end && ack->acked >= stream->flush_end) ||
 	       ack->acked - last->acked >= ACK_MESSAGES || stream->unacked_frames >= ACK_FRAMES ||
 	       (stream->unacked_bytes >= ACK_BYTES && ack->acked != last->acked) ||
@@ -84,9 +85,9 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 	    ack->depth != last->depth)
 		return TOPIC_ACK_DELAY_NS;
 	if (!core->is_bridge)
-		return LAZY_DELAY_NS;
+		return TOPIC_LAZY_DELAY_NS;
 	return ack->acked != last->acked && weft__topic_stream_acked(stream, true) != UINT64_MAX ? TOPIC_ACK_DELAY_NS
-												 : 2 * LAZY_DELAY_NS;
+												 : 2 * TOPIC_LAZY_DELAY_NS;
 }
 
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)

@@ -235,6 +235,8 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 
 	if (!stream || stream->upstream != peer || stream->is_unconfirmed)
 		return NULL;
+	stream->is_lone = core->now_ns - stream->arrived_ns >= TOPIC_LAZY_DELAY_NS;
+	stream->arrived_ns = core->now_ns;
 	stream->unacked_frames++;
 	stream->unacked_bytes += len_bytes;
 	stream->fresh_bytes += len_bytes;

@@ -302,6 +302,7 @@ static void take_turn(struct topic_core *core, struct topic_stream *stream)
 
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	weft_list_remove(&stream->in_waiting); /* whatever it still waits for puts it back */
 	/* The end may be known long before the last message arrives, and readers get their time from then on. */
 	if (!stream->has_all && stream->next == stream->end)
 		stream->ended_ns = core->now_ns;
@@ -384,6 +385,8 @@ unsigned int weft__topic_poll(struct topic_core *core)
 		weft__topic_interest_poll(core);
 	for (; count < STREAMS_PER_POLL && (link = weft_list_pop_front(&core->dirty)); count++)
 		stream_poll(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_dirty));
+	if (weft_list_empty(&core->waiting) && weft_list_empty(&core->starved) && !core->is_interest_blocked)
+		core->deadline_ns = core->peers_deadline_ns;
 	weft__topic_memory_poll(core);
 	return count;
 }

@@ -43,6 +43,7 @@
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
+#define TOPIC_LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
@@ -326,6 +327,8 @@ struct topic_stream {
 	uint32_t unacked_frames;
 	size_t unacked_bytes, fresh_bytes; /* fresh: since the last acknowledgement */
 	struct topic_ack last_ack;
+	uint64_t arrived_ns; /* of the last frame */
+	bool is_lone;        /* that came after a pause, so no other is likely to share its acknowledgement */
 	uint64_t news_ns; /* since when it has something to acknowledge; WEFT_NEVER: it has not */
 	uint64_t seek_after_ns;
 	bool is_ack_due;
