@@ -96,11 +96,9 @@ static bool start_assembly(struct topic_core *core, struct topic_stream *stream,
 	return rc == 0;
 }
 
-static bool receive_fragment(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
-			     struct weft__decoder *in)
+static bool append_fragment(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
+			    uint32_t total_bytes, uint32_t offset, const struct weft__decoder *in)
 {
-	uint32_t total_bytes = (uint32_t)weft__decode_uint(in, 4), offset = (uint32_t)weft__decode_uint(in, 4);
-
 	if (in->failed || total_bytes <= TOPIC_SMALL_MAX_BYTES || total_bytes > TOPIC_MESSAGE_MAX_BYTES ||
 	    offset > total_bytes || in->left_bytes > total_bytes - offset)
 		return false;
@@ -123,6 +121,14 @@ static bool receive_fragment(struct topic_core *core, struct topic_stream *strea
 		stream->assembled = 0;
 	}
 	return true;
+}
+
+static bool receive_fragment(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
+			     struct weft__decoder *in)
+{
+	uint32_t total_bytes = (uint32_t)weft__decode_uint(in, 4), offset = (uint32_t)weft__decode_uint(in, 4);
+
+	return append_fragment(core, stream, sequence, total_bytes, offset, in);
 }
 
 static bool receive_gap(struct topic_core *core, struct topic_stream *stream, uint64_t from, struct weft__decoder *in)
@@ -374,6 +380,33 @@ static bool append_block(struct topic_core *core, struct topic_stream *stream, u
 	return false;
 }
 
+/* A lent fragment lacks the total, which the first one has told. False: it is malformed. */
+static bool receive_slice(struct topic_core *core, struct topic_stream *stream, uint64_t word, struct iovec data)
+{
+	const uint64_t modulus = TOPIC_SLICE_WORD >> TOPIC_SLICE_OFFSET_BITS;
+	uint64_t ahead = ((word >> TOPIC_SLICE_OFFSET_BITS) - stream->next) % modulus;
+	uint32_t offset = word % (1u << TOPIC_SLICE_OFFSET_BITS);
+	struct weft__encoder body = WEFT__ENCODER(core->frame);
+
+	if (ahead >= modulus / 2 || !data.iov_base) /* a duplicate, or as good as lost */
+		return true;
+	if (!ahead && stream->assembly)
+		return append_fragment(core, stream, stream->next, (uint32_t)weft_loan_len(stream->assembly), offset,
+				       &(struct weft__decoder){data.iov_base, data.iov_len, false});
+	if (ahead || !stream->wanted_bytes) {
+		stream->is_stalled |= stream->wanted_bytes != 0;
+		ask_again(core, stream);
+		return true;
+	}
+	weft__encode_uint(&body, stream->wanted_bytes, 4);
+	weft__encode_uint(&body, offset, 4);
+	weft__encode_bytes(&body, data.iov_base, data.iov_len);
+	if (!body.failed)
+		defer(core, stream, &(struct topic_header){stream->id, stream->next, TOPIC_FRAGMENT},
+		      &(struct weft__decoder){body.buffer, body.len_bytes, false});
+	return !body.failed;
+}
+
 void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t word,
 			       struct iovec data, struct weft_loan *loan)
 {
@@ -385,7 +418,9 @@ void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer,
 
 	if (peer->missed_heartbeats)
 		weft__topic_peer_heard(core, peer);
-	if (!is_valid || sequence + count > (stream && stream->end ? stream->end : TOPIC_SEQUENCE_MAX)) {
+	if (!count && word & TOPIC_SLICE_WORD) {
+		core->malformed += stream && !receive_slice(core, stream, word, data);
+	} else if (!is_valid || sequence + count > (stream && stream->end ? stream->end : TOPIC_SEQUENCE_MAX)) {
 		core->malformed++;
 	} else if (stream && !data.iov_base) {
 		weft__topic_memory_short(core, 0);

@@ -43,22 +43,26 @@ static struct topic_step batch(struct topic_core *core, struct topic_reader *rea
 	return (struct topic_step){.frame_bytes = out.len_bytes, .cursor = cursor};
 }
 
-static struct topic_step fragment(struct topic_core *core, const struct topic_reader *reader, struct weft_loan *loan)
+static struct topic_step fragment(struct topic_core *core, const struct topic_reader *reader, struct weft_loan *loan,
+				  bool may_lend)
 {
 	struct weft__encoder out = topic_frame(core, TOPIC_FRAGMENT, reader->stream->id, reader->cursor);
 	size_t total_bytes = weft_loan_len(loan);
 	size_t offset = reader->offset < total_bytes ? reader->offset : 0;
 	size_t len_bytes = topic_min(total_bytes - offset, FRAGMENT_MAX_BYTES);
+	struct topic_step step = {.partial = loan, .cursor = reader->cursor, .offset = (uint32_t)(offset + len_bytes)};
 
+	if (step.offset == total_bytes)
+		step = (struct topic_step){.cursor = reader->cursor + 1};
+	if (may_lend && offset) { /* the first fragment has told the total */
+		step.slice_bytes = (uint32_t)len_bytes;
+		return step;
+	}
 	weft__encode_uint(&out, total_bytes, 4);
 	weft__encode_uint(&out, offset, 4);
 	weft__encode_bytes(&out, (const uint8_t *)weft_loan_data(loan) + offset, len_bytes);
-	if (offset + len_bytes == total_bytes)
-		return (struct topic_step){.frame_bytes = out.len_bytes, .cursor = reader->cursor + 1};
-	return (struct topic_step){.frame_bytes = out.len_bytes,
-				   .partial = loan,
-				   .cursor = reader->cursor,
-				   .offset = (uint32_t)(offset + len_bytes)};
+	step.frame_bytes = out.len_bytes;
+	return step;
 }
 
 /* A borrower may keep the block, so nothing more is appended to it. */
@@ -78,7 +82,7 @@ struct topic_step weft__topic_step_next(struct topic_core *core, struct topic_re
 	int rc;
 
 	if (reader->partial) /* finished even if the queue has dropped it, or a slow reader would never get one whole */
-		return fragment(core, reader, reader->partial);
+		return fragment(core, reader, reader->partial, may_lend && reader->data_worker && reader->peer->member);
 	rc = stream->queue.large ? weft__topic_restore(core, reader) : 0;
 	if (rc == -WEFT_EAGAIN) {
 		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
@@ -90,7 +94,7 @@ struct topic_step weft__topic_step_next(struct topic_core *core, struct topic_re
 	if (!block || sequence != reader->cursor)
 		return weft__topic_step_gap(core, stream, reader->cursor, block ? sequence : stream->next);
 	if (block->is_large)
-		return may_lend ? lend(&stream->queue, block) : fragment(core, reader, block->storage.loan);
+		return may_lend ? lend(&stream->queue, block) : fragment(core, reader, block->storage.loan, false);
 	if (may_lend && reader->accepts_blocks && block->storage.loan && sequence == block->sequence)
 		return lend(&stream->queue, block);
 	return batch(core, reader, block);

@@ -11,6 +11,7 @@
 struct topic_step {
 	size_t frame_bytes;              /* 0: lend the block instead */
 	const struct topic_block *block; /* valid until a queue changes */
+	uint32_t slice_bytes;            /* not 0: lend so much of the reader's partial message instead */
 	struct weft_loan *partial;       /* the message at cursor, if offset is not 0 */
 	uint64_t cursor;
 	uint32_t offset;

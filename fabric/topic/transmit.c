@@ -12,7 +12,7 @@
 static void advance(struct topic_reader *reader, const struct topic_step *step)
 {
 	struct weft_loan *previous = reader->partial;
-	size_t len_bytes = step->block ? step->block->len_bytes : step->frame_bytes;
+	size_t len_bytes = step->block ? step->block->len_bytes : step->frame_bytes + step->slice_bytes;
 
 	if (!previous && reader->window_bytes >= TOPIC_WINDOW_BYTES) {
 		reader->window = reader->cursor;
@@ -84,6 +84,24 @@ static int lend(struct topic_core *core, struct topic_reader *reader, const stru
 	return 0;
 }
 
+/* The same for a fragment. */
+static int lend_slice(struct topic_core *core, struct topic_reader *reader, const struct topic_route *route,
+		      struct topic_step *step)
+{
+	uint64_t word = TOPIC_SLICE_WORD | (reader->cursor << TOPIC_SLICE_OFFSET_BITS | reader->offset) % TOPIC_SLICE_WORD;
+	struct weft_loan *slice;
+	int rc = -WEFT_ENOTSUP;
+
+	if (weft_loan_slice(reader->partial, reader->offset, step->slice_bytes, &slice) == 0) {
+		rc = reader->peer->transport->send_loan(route, reader->stream->id, word, slice);
+		weft_loan_release(slice);
+	}
+	if (rc != -WEFT_ENOTSUP)
+		return rc;
+	*step = weft__topic_step_next(core, reader, false);
+	return 0;
+}
+
 /* False: the transport took nothing. */
 static bool send_step(struct topic_core *core, struct topic_reader *reader)
 {
@@ -98,7 +116,8 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 
 	if (step.lacks_memory || (reader->stream->traces && weft__topic_trace_send(reader, transport->send) < 0) ||
 	    (step.block && lend(core, reader, &route, &step) < 0) ||
-	    (!step.block && transport->send(&route, core->frame, step.frame_bytes) < 0))
+	    (step.slice_bytes && lend_slice(core, reader, &route, &step) < 0) ||
+	    (!step.block && !step.slice_bytes && transport->send(&route, core->frame, step.frame_bytes) < 0))
 		return false;
 	if (step.block && reader->peer->zone == TOPIC_ZONE_HOSTS)
 		topic_count_lent(core, reader, (int32_t)(1 + step.block->len_bytes / LENT_UNIT_BYTES));

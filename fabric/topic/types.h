@@ -26,6 +26,9 @@
 #define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_MESSAGES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
+/* Marks a lent fragment's word, which has the low bits of its sequence number and then its offset. */
+#define TOPIC_SLICE_WORD TOPIC_SEQUENCE_MAX
+#define TOPIC_SLICE_OFFSET_BITS 30
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
 #define TOPIC_OFFER_BLOCKS 2u   /* the sender lends blocks, and knows data workers */
 #define TOPIC_OFFER_LAZY 4u     /* the publisher asks when it waits for an acknowledgement */

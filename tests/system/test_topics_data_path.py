@@ -44,9 +44,10 @@ def routed_bytes(host):
 
 @pytest.mark.parametrize("mode", ["share", "listen"])
 @pytest.mark.parametrize("size, count, options, expected", [
-    (64, 100_000, (), 4), (64, 100_000, ("in-place",), 3), (1 << 20, 32, (), 3)], ids=["64B", "64B-in-place", "1MiB"])
+    (64, 100_000, (), 4), (64, 100_000, ("in-place",), 3), (1 << 20, 32, (), 3),
+    (8 << 20, 4, (), 4)], ids=["64B", "64B-in-place", "1MiB", "8MiB"])
 def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, size, count, options, expected):
-    """Into its block, into packets, out of them, and to align a small one. The count includes all headers."""
+    """Into its block, into packets, out of them, and to align a small one or join fragments. The count includes all headers."""
     counters = scratch / "copies"
     counters.write_bytes(bytes(COUNTER_BYTES))
     library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC")
