@@ -86,8 +86,9 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 		return TOPIC_ACK_DELAY_NS;
 	if (!core->is_bridge)
 		return TOPIC_LAZY_DELAY_NS;
-	return ack->acked != last->acked && weft__topic_stream_acked(stream, true) != UINT64_MAX ? TOPIC_ACK_DELAY_NS
-												 : 2 * TOPIC_LAZY_DELAY_NS;
+	return ack->acked != last->acked && weft__topic_stream_acked(stream, true) != UINT64_MAX
+		       ? TOPIC_ACK_DELAY_NS
+		       : 2 * TOPIC_LAZY_DELAY_NS;
 }
 
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)

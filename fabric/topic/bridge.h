@@ -78,7 +78,7 @@ struct weft_topic_bridge {
 
 	struct topic_shard *shards;
 	unsigned int shard_count;
-	size_t pending_limit_bytes; /* of each shard's tasks */
+	size_t pending_limit_bytes;       /* of each shard's tasks */
 	struct weft_channel *channels[2]; /* between hosts, by priority */
 	pthread_mutex_t lock;
 	struct weft_hash_table assignments; /* under the lock */

@@ -131,8 +131,10 @@ static void on_probe_timeout(struct weft_timer *timer, void *user)
 static void send_probe(struct direct_link *link, uint64_t now_ns)
 {
 	struct direct_probe *probe = malloc(sizeof *probe);
-	const struct weft_send_opts how = {
-		.size = sizeof how, .completion = WEFT_DELIVERED, .done = on_probe_done, .user = probe};
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .completion = WEFT_DELIVERED,
+					   .done = on_probe_done,
+					   .user = probe};
 
 	if (!probe || weft_send_with(link->sender, "", 0, &how) < 0) {
 		free(probe);

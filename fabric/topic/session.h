@@ -11,7 +11,7 @@
 #include <stdatomic.h>
 #include <weft_internal/metrics.h>
 
-#define TOPIC_UNDELIVERED_TEXT \
+#define TOPIC_UNDELIVERED_TEXT                                                                                     \
 	"messages may not have reached subscribers: a recorder or other required subscriber has gone, or a weftd " \
 	"stayed away beyond its grace time; publish them again"
 #define TOPIC_DENIED_TEXT "weftd's rules deny it, so it is limited to this host; weftd's log has the details"

@@ -325,9 +325,10 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		core->has_undelivered |= stream->owed && !stream->is_reported;
 		core->has_denied |= stream->is_denied && !stream->is_reported;
 		if (stream->is_unreached && !stream->owed && !stream->is_denied)
-			weft_log(WEFT_LOG_WARN, "fallback",
-				 "a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
-				 stream->topic);
+			weft_log(
+				WEFT_LOG_WARN, "fallback",
+				"a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
+				stream->topic);
 		if (core->on_finished)
 			core->on_finished(core, stream);
 		stream_close(core, stream);

@@ -3,6 +3,7 @@
  * Subscribers.
  */
 #include "topic/connection.h"
+#include "topic/run.h"
 #include "topic/session.h"
 
 #include <weft/opts.h>
@@ -158,6 +159,29 @@ static const struct weft_topic_message *take_counted(struct weft_subscriber *sub
 	return message;
 }
 
+/* Delivers the rest of the last message's block, which it holds because a callback may change the queue. Returns how many. */
+static unsigned int deliver_run(struct weft_subscriber *subscriber, unsigned int count_max)
+{
+	struct topic_subscription *subscription = &subscriber->subscription;
+	struct weft_topics *topics = subscriber->topics;
+	struct topic_storage storage;
+	unsigned int count = 0;
+	struct topic_run run;
+
+	if (!topic_run_find(&topics->endpoint.core, subscription, &run))
+		return 0;
+	storage = topic_storage_share(run.block.storage);
+	for (; count < count_max && topics->delivering && topic_run_next(subscription, &run); count++) {
+		if (!subscription->is_in_place)
+			topic_align_message(subscription);
+		subscriber->metrics->messages++;
+		subscriber->metrics->bytes += subscription->message.len_bytes;
+		subscriber->opts.on_message(&subscription->message, subscriber->opts.user);
+	}
+	weft__topic_storage_release(&storage);
+	return count;
+}
+
 unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 {
 	struct topic_core *core = &topics->endpoint.core;
@@ -175,7 +199,9 @@ unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 				receive_traced(subscriber);
 			else
 				subscriber->opts.on_message(message, subscriber->opts.user);
-			if (++count == MESSAGES_PER_TURN && topics->delivering) {
+			if (++count < MESSAGES_PER_TURN && topics->delivering)
+				count += deliver_run(subscriber, MESSAGES_PER_TURN - count);
+			if (count == MESSAGES_PER_TURN && topics->delivering) {
 				topic_enlist(&core->ready, &subscriber->subscription.in_ready);
 				break;
 			}

@@ -2,7 +2,7 @@
 /*
  * Subscriptions: readers that hand messages, and reports of missed ones, to the application.
  */
-#include "topic/protocol.h"
+#include "topic/run.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -94,24 +94,17 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 	}
 }
 
-static void hold(struct topic_subscription *subscription, const struct topic_storage *storage)
+static void hold(struct topic_subscription *subscription, struct topic_storage storage)
 {
-	if (subscription->storage.loan == storage->loan && subscription->storage.buffer == storage->buffer)
+	if (subscription->storage.loan == storage.loan && subscription->storage.buffer == storage.buffer)
 		return;
 	weft__topic_storage_release(&subscription->storage);
-	subscription->storage = *storage;
-	if (storage->loan)
-		weft_loan_share(storage->loan);
-	else
-		storage->buffer->holds++;
+	subscription->storage = topic_storage_share(storage);
 }
 
 static inline void copy_aligned(struct topic_subscription *subscription)
 {
-	size_t len_bytes = subscription->message.len_bytes;
-
-	__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
-	subscription->message.data = memcpy(subscription->small, subscription->message.data, len_bytes);
+	topic_align_message(subscription);
 	if (subscription->storage.loan || subscription->storage.buffer)
 		weft__topic_storage_release(&subscription->storage);
 }
@@ -156,7 +149,7 @@ static void hand_over(struct topic_reader *reader, const struct topic_block *blo
 		subscription->message.trace = &subscription->trace;
 	}
 	if (block->is_large || subscription->is_in_place)
-		hold(subscription, &block->storage);
+		hold(subscription, block->storage);
 	else
 		copy_aligned(subscription);
 	reader->start = reader->cursor++; /* from here on every gap is reported, in the history too */
@@ -226,52 +219,15 @@ static __attribute__((noinline)) const struct weft_topic_message *take_any(struc
 	return NULL;
 }
 
-/* The block at the reader's bookmark, if its next message is there and needs no more than to be handed over. */
-static inline const struct topic_block *current_block(const struct topic_reader *reader)
-{
-	const struct topic_queue *queue = &reader->stream->queue;
-	const struct topic_bookmark *bookmark = &reader->bookmark;
-	uint32_t index = bookmark->number - queue->head;
-	const struct topic_block *block;
-
-	if (index >= queue->count || bookmark->sequence != reader->cursor || reader->cursor < queue->first ||
-	    reader->depth || reader->stream->traces)
-		return NULL;
-	block = topic_queue_at(queue, index);
-	return bookmark->block == block->sequence && reader->cursor - block->sequence < block->count &&
-			       !block->is_large && bookmark->offset <= block->len_bytes
-		       ? block
-		       : NULL;
-}
-
-/* It handles the common case itself: only one publisher has news, and that continues the block of the last message. */
 const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
 {
-	struct weft_list *first = subscription->ready.next;
-	struct topic_reader *reader = WEFT_CONTAINER_OF(first, struct topic_reader, in_ready);
-	struct weft_topic_message *message = &subscription->message;
-	const struct topic_block *block;
-	const uint8_t *entry;
-	size_t len_bytes;
+	struct topic_run run;
 
-	if (first == &subscription->ready || first->next != &subscription->ready || !message->data ||
-	    message->trace || message->publisher != reader->stream->id || !(block = current_block(reader)))
+	if (!topic_run_find(core, subscription, &run) || !topic_run_next(subscription, &run))
 		return take_any(core, subscription);
-	entry = block->data + reader->bookmark.offset;
-	len_bytes = topic_length_at(entry, block->len_bytes - reader->bookmark.offset);
-	if (len_bytes == SIZE_MAX)
-		return take_any(core, subscription);
-	topic_touch(core, reader->stream);
-	reader->bookmark.offset += TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
-	message->sequence = reader->start = reader->cursor;
-	reader->bookmark.sequence = ++reader->cursor;
-	if (!subscription->has_manual_ack)
-		reader->acked = reader->cursor;
-	message->data = entry + TOPIC_LENGTH_BYTES;
-	message->len_bytes = len_bytes;
 	if (subscription->is_in_place)
-		hold(subscription, &block->storage);
+		hold(subscription, run.block.storage);
 	else
 		copy_aligned(subscription);
-	return message;
+	return &subscription->message;
 }

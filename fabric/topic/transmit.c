@@ -4,7 +4,7 @@
  */
 #include "topic/step.h"
 
-#define FRAMES_PER_POLL 16u /* for each reader */
+#define FRAMES_PER_POLL 16u          /* for each reader */
 #define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
@@ -88,7 +88,8 @@ static int lend(struct topic_core *core, struct topic_reader *reader, const stru
 static int lend_slice(struct topic_core *core, struct topic_reader *reader, const struct topic_route *route,
 		      struct topic_step *step)
 {
-	uint64_t word = TOPIC_SLICE_WORD | (reader->cursor << TOPIC_SLICE_OFFSET_BITS | reader->offset) % TOPIC_SLICE_WORD;
+	uint64_t word = TOPIC_SLICE_WORD |
+			(reader->cursor << TOPIC_SLICE_OFFSET_BITS | reader->offset) % TOPIC_SLICE_WORD;
 	struct weft_loan *slice;
 	int rc = -WEFT_ENOTSUP;
 
@@ -290,8 +291,8 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 
 	if (is_finished(core, reader)) {
 		/* The bridge was given up before it confirmed that it has passed the stream on. */
-		stream->is_unreached |= reader->peer->is_bridge && !reader->is_closing && reader->acked <= stream->end &&
-					reader->start < stream->next;
+		stream->is_unreached |= reader->peer->is_bridge && !reader->is_closing &&
+					reader->acked <= stream->end && reader->start < stream->next;
 		weft__topic_reader_close(core, reader);
 		return;
 	}

@@ -50,8 +50,8 @@
 #define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
-#define TOPIC_HOSTS_LENT_MAX 512u /* blocks: half of what a session can lend to a bridge */
-#define TOPIC_BURST_MESSAGES 16u /* sent one by one between polls */
+#define TOPIC_HOSTS_LENT_MAX 512u                  /* blocks: half of what a session can lend to a bridge */
+#define TOPIC_BURST_MESSAGES 16u                   /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
@@ -135,8 +135,8 @@ struct topic_group {
 	uint64_t version; /* 1: the list has always been empty */
 	size_t list_bytes;
 	unsigned int patterns[TOPIC_DEMAND_REQUIRED + 1]; /* by demand */
-	enum topic_demand wildcard;   /* of the ">" that replaces a list that is too long */
-	struct weft__encoder changes; /* since the previous version; failed: send the whole list */
+	enum topic_demand wildcard;                       /* of the ">" that replaces a list that is too long */
+	struct weft__encoder changes;                     /* since the previous version; failed: send the whole list */
 	uint8_t change_bytes[8192];
 };
 
@@ -332,7 +332,7 @@ struct topic_stream {
 	struct topic_ack last_ack;
 	uint64_t arrived_ns; /* of the last frame */
 	bool is_lone;        /* that came after a pause, so no other is likely to share its acknowledgement */
-	uint64_t news_ns; /* since when it has something to acknowledge; WEFT_NEVER: it has not */
+	uint64_t news_ns;    /* since when it has something to acknowledge; WEFT_NEVER: it has not */
 	uint64_t seek_after_ns;
 	bool is_ack_due;
 	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */

@@ -68,8 +68,7 @@ static void check_flow(json_t *view, json_t *flow, const char *kind)
 		json_object_set(flow, "internal", json_true());
 	if (flow_is_blocked(flow))
 		overview_report(view, flow, false, kind, subject, "is blocked: %s takes nothing from node %s",
-				*blocker ? blocker : "the receiver", 
-				row_text(flow, "node"));
+				*blocker ? blocker : "the receiver", row_text(flow, "node"));
 	else if (row_number(flow, "recent_drops") > 0)
 		overview_report(view, flow, false, kind, subject, "has recently dropped %.0f messages at node %s",
 				row_number(flow, "recent_drops"), row_text(flow, "node"));
