@@ -162,7 +162,7 @@ static bool push(struct weft__tx_lane *lane)
 		rc = weft__send_inline(sender, lane, flags, head, head_len, latest->buf->data, latest->len_bytes, 0);
 	else
 		rc = weft__send_buf(sender, lane, WEFT__DATA, flags, head, head_len, latest->buf, 0, latest->len_bytes,
-				    lent ? latest->op : NULL);
+				    lent ? latest->op : NULL, 0);
 	if (rc < 0)
 		return false;
 	if (!latest->is_loan) {

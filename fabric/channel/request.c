@@ -149,7 +149,7 @@ static inline __attribute__((always_inline)) int send_request(struct weft_sender
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
 	memcpy(buf->data, data, len_bytes);
 	rc = weft__send_buf(sender, lane, WEFT__REQUEST, meta_flags, (const unsigned char *)&id, sizeof id, buf, 0,
-			    len_bytes, NULL);
+			    len_bytes, NULL, 0);
 	weft_buf_put(buf);
 	return rc;
 }

@@ -74,16 +74,17 @@ static int send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum
 
 int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum weft__kind kind, unsigned int flags,
 		   const unsigned char *head, uint32_t head_len_bytes, struct weft_buf *buf, size_t offset_bytes,
-		   size_t len_bytes, struct weft_op *op)
+		   size_t len_bytes, struct weft_op *op, unsigned int tx_flags)
 {
 	int rc;
 
 	if (weft__path_can_lend(sender->path, buf))
-		return send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, offset_bytes, len_bytes, op, 0);
+		return send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, offset_bytes, len_bytes, op,
+				tx_flags);
 	/* A latest message, whose path has changed while it waited. */
 	if (weft__lend_copy(sender->context, buf, offset_bytes, len_bytes, &buf) < 0)
 		return weft__sender_again(sender, true);
-	rc = send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, 0, len_bytes, op, 0);
+	rc = send_buf(sender, lane, kind, flags, head, head_len_bytes, buf, 0, len_bytes, op, tx_flags);
 	weft_buf_put(buf);
 	return rc;
 }

@@ -32,7 +32,7 @@ uint32_t weft__head_make(unsigned char head[24], bool has_header, uint64_t tag, 
 /* Sends part of a buffer on a lane if credit and driver allow: 0, -WEFT_EAGAIN. Cookie: an op or NULL. */
 int weft__send_buf(struct weft_sender *sender, struct weft__tx_lane *lane, enum weft__kind kind, unsigned int flags,
 		   const unsigned char *head, uint32_t head_len_bytes, struct weft_buf *buf, size_t offset_bytes,
-		   size_t len_bytes, struct weft_op *op);
+		   size_t len_bytes, struct weft_op *op, unsigned int tx_flags);
 /* The same for small data: one frame, no memory. */
 int weft__send_inline(struct weft_sender *sender, struct weft__tx_lane *lane, unsigned int meta_flags,
 		      const unsigned char *head, uint32_t head_len_bytes, const void *data, size_t len_bytes,

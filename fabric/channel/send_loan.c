@@ -45,7 +45,7 @@ static int lend(struct weft_sender *sender, struct weft__tx_lane *lane, struct w
 		op->lane = lane;
 	}
 	rc = weft__send_buf(sender, lane, WEFT__DATA, flags, head, head_len, buf, 0, len_bytes,
-			    op && op->kind == WEFT__OP_LENT ? op : NULL);
+			    op && op->kind == WEFT__OP_LENT ? op : NULL, how->flags & WEFT_MORE ? WEFT_TX_MORE : 0);
 	if (rc < 0) {
 		if (op)
 			weft__op_put(op);

@@ -193,7 +193,7 @@ static int lend_copy(struct weft_op *op, unsigned int flags, const unsigned char
 	if (weft__is_large(len_bytes) && !(lane->link->path->port->driver->caps & WEFT_DRIVER_SHARES))
 		lent = weft__op_get(op->context, WEFT__OP_LENT); /* if there is none, credit is the only limit */
 	rc = weft__send_buf(lane->sender, lane, WEFT__DATA, flags, head, head_len_bytes, op->as.staged.buf, 0,
-			    len_bytes, lent);
+			    len_bytes, lent, 0);
 	if (!lent)
 		return rc;
 	if (rc < 0) {

@@ -45,7 +45,8 @@ int weft__topic_socket_copy(const struct connection *connection);
 /* Stops waiting for room in its socket. */
 void weft__topic_local_unwatch(struct connection *connection);
 /* Sends a block on any channel, and shares the loan. Errors as weft_send_loan. */
-int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id, uint64_t word, struct weft_loan *loan);
+int weft__topic_lend(struct weft_sender *sender, unsigned int lane, unsigned int flags, uint64_t id, uint64_t word,
+		     struct weft_loan *loan);
 /* Of a connection that stands for its session. */
 void weft__topic_local_receive(struct connection *connection, const void *frame, size_t len_bytes);
 /* Starts to receive on the channel. */

@@ -226,7 +226,7 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	int rc = weft_loan_len(loan) <= MESSAGE_MAX_BYTES ? sender_for(route, &sender) : -WEFT_ENOTSUP;
 
 	if (rc == 0)
-		rc = weft__topic_lend(sender, route->lane, id, word, loan);
+		rc = weft__topic_lend(sender, route->lane, WEFT_MORE, id, word, loan);
 	return rc == -WEFT_ENOMEM ? -WEFT_ENOTSUP : rc; /* fragments need no buffer of its size */
 }
 

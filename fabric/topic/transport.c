@@ -157,10 +157,15 @@ static int send_frame(const struct topic_route *route, const void *frame, size_t
 	return rc ?: weft_send(sender, frame, len_bytes);
 }
 
-int weft__topic_lend(struct weft_sender *sender, unsigned int lane, uint64_t id, uint64_t word, struct weft_loan *loan)
+int weft__topic_lend(struct weft_sender *sender, unsigned int lane, unsigned int flags, uint64_t id, uint64_t word,
+		     struct weft_loan *loan)
 {
-	const struct weft_send_opts how = {
-		.size = sizeof how, .has_header = true, .tag = id, .immediate = word, .partition_key = lane};
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .flags = flags,
+					   .has_header = true,
+					   .tag = id,
+					   .immediate = word,
+					   .partition_key = lane};
 	int rc;
 
 	weft_loan_share(loan);
@@ -178,7 +183,7 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	/* The channel copies a borrowed block, and would put a short one into the ring. */
 	if (route->peer->is_restricted || (core->authorize && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES))
 		return -WEFT_ENOTSUP;
-	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, id, word, loan);
+	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, 0, id, word, loan);
 }
 
 const struct topic_transport weft__topic_local_transport = {.send = send_frame,
