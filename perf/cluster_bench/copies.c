@@ -2,6 +2,8 @@
 /*
  * Preloaded, this counts the bytes that memcpy and memmove copy, in the file $COPIES_FILE. Each thread has a cache line
  * there, so a call costs only a few more instructions. The first line counts the threads.
+ *
+ * Built with -DPAYLOAD_BYTE=N, it counts only the bytes of that value, which leaves headers out.
  */
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -34,6 +36,20 @@ static __attribute__((constructor)) void map_slots(void)
 	close(fd);
 }
 
+static size_t counted(const void *from, size_t len_bytes)
+{
+#ifdef PAYLOAD_BYTE
+	size_t count = 0;
+
+	for (size_t i = 0; i < len_bytes; i++)
+		count += ((const uint8_t *)from)[i] == PAYLOAD_BYTE;
+	return count;
+#else
+	(void)from;
+	return len_bytes;
+#endif
+}
+
 /* Other libraries' constructors may get here before ours has run. */
 static __attribute__((noinline)) void *first_copy(void *to, const void *from, size_t len_bytes)
 {
@@ -41,7 +57,7 @@ static __attribute__((noinline)) void *first_copy(void *to, const void *from, si
 		real_memmove = (copy_fn *)dlsym(RTLD_NEXT, "memmove");
 	if (slots) {
 		own = &slots[1 + atomic_fetch_add_explicit(&slots->count, 1, memory_order_relaxed) % (SLOTS - 1)];
-		atomic_fetch_add_explicit(&own->count, len_bytes, memory_order_relaxed);
+		atomic_fetch_add_explicit(&own->count, counted(from, len_bytes), memory_order_relaxed);
 	}
 	return real_memmove(to, from, len_bytes);
 }
@@ -50,7 +66,8 @@ static void *copy(void *to, const void *from, size_t len_bytes)
 {
 	if (!own)
 		return first_copy(to, from, len_bytes);
-	atomic_store_explicit(&own->count, atomic_load_explicit(&own->count, memory_order_relaxed) + len_bytes,
+	atomic_store_explicit(&own->count,
+			      atomic_load_explicit(&own->count, memory_order_relaxed) + counted(from, len_bytes),
 			      memory_order_relaxed);
 	return real_memmove(to, from, len_bytes);
 }

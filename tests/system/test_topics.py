@@ -135,21 +135,19 @@ def test_a_stopped_process_does_not_hold_up_publishers_of_other_topics(host):
     stopped.kill()
 
 
-def test_pub_warns_of_a_missing_weftd_and_a_program_only_if_it_is_missed(host):
-    def warns(*command):
-        return "weftd is not running" in host.run(*command, input="x\n").stderr
+def test_pub_warns_of_a_missing_weftd_and_sub_only_if_it_is_missed(host):
+    def warns():
+        return "weftd is not running" in host.run("weft", "pub", "t", input="x\n").stderr
 
-    pub, example = ("weft", "pub", "t"), (BUILD / "apps/examples/publisher", "x")
-    assert warns(*pub) and warns(*example)
-    subscriber = subscribe(host, ">")
-    assert warns(*pub) and not warns(*example)
+    subscriber = subscribe(host, "t")
+    assert warns() and "weftd" not in subscriber.stderr
     up = host.start("weft", "up", "--members", 1)
     up.expect("is up")
     host.run("weft", "pub", "--member", "weft-1", "--wait", 1, "t")
-    eventually(lambda: not warns(*pub))
+    eventually(lambda: not warns())
     up.stop()
     subscriber.expect("weftd has gone")
-    eventually(lambda: warns(*example))
+    subscribe(host, "other").expect("other programs have seen it go")
 
 
 @pytest.mark.full

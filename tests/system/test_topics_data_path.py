@@ -47,10 +47,11 @@ def routed_bytes(host):
     (64, 100_000, (), 4), (64, 100_000, ("in-place",), 3), (1 << 20, 32, (), 3),
     (8 << 20, 4, (), 4)], ids=["64B", "64B-in-place", "1MiB", "8MiB"])
 def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, size, count, options, expected):
-    """Into its block, into packets, out of them, and to align a small one or join fragments. The count includes all headers."""
+    """Into its block, into packets, out of them, and to align a small one or join fragments. Without headers."""
     counters = scratch / "copies"
     counters.write_bytes(bytes(COUNTER_BYTES))
-    library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC")
+    library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC", "-O3",
+                        "-DPAYLOAD_BYTE=0xa5")  # as in topic_load.c
     env = {"LD_PRELOAD": str(library), "COPIES_FILE": str(counters)}
     load = Load(program, *cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env), 1, size, env,
                 options)
@@ -61,9 +62,9 @@ def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, 
     def is_within_limit():
         before = copied_bytes()
         load.send(count)
-        copies = (copied_bytes() - before) / (size * count)
-        print(f"{copies:.2f} copies")
-        return 1 < copies < expected + 0.4
+        copies = (copied_bytes() - before) / ((size - 2) * count)
+        print(f"{copies:.3f} copies")
+        return 1 <= copies < expected + 0.2
 
     eventually(is_within_limit)  # the first rounds also open links and grow pools
 

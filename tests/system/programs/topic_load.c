@@ -12,6 +12,7 @@
 #include <weft/weft.h>
 
 #define TOPICS_MAX 16
+#define PAYLOAD_BYTE 0xa5 /* between the first and the last */
 
 static struct weft_worker *worker;
 static size_t alignment;
@@ -64,6 +65,7 @@ static void publish(struct weft_topics *topics, unsigned long count, size_t len_
 
 	if (count > TOPICS_MAX || !len_bytes || len_bytes > sizeof message)
 		check(weft_set_error(WEFT_EINVAL, "too many topics or bytes"));
+	memset(message, PAYLOAD_BYTE, len_bytes);
 	for (unsigned long i = 0; i < count; i++) {
 		snprintf(text, sizeof text, "load.%lu", i);
 		check(weft_publisher_open(topics, text, NULL, &publishers[i]));
