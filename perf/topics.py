@@ -139,6 +139,8 @@ class Benchmark:
         def complete(*processes: Process) -> None:
             for process in processes:
                 process.write("\n")
+                if process is not processes[-1]:
+                    time.sleep(0.2)  # so that publishers know of their subscribers
             expect(processes, "done")
 
         def cpu() -> float:
