@@ -143,8 +143,12 @@ class Benchmark:
                     time.sleep(0.2)  # so that publishers know of their subscribers
             expect(processes, "done")
 
-        def cpu() -> float:
-            return sum(map(cpu_seconds, self.group.pids_on_hosts()))
+        def cost_of(work: Callable[[], None]) -> tuple[float, float]:
+            """CPU time of all hosts, and elapsed time."""
+            pids = self.group.pids_on_hosts()
+            cpu, began = sum(map(cpu_seconds, pids)), time.monotonic()
+            work()
+            return sum(map(cpu_seconds, pids)) - cpu, time.monotonic() - began
 
         sessions, each = 100_000 // SESSION_TOPICS, math.ceil(SESSION_TOPICS * self.scale)
         parts = {"publishers": start("publish", 0, sessions, each), "their weftd": self.members[:1],
@@ -157,9 +161,9 @@ class Benchmark:
         title = f"{sessions * each:,} topics"
         verdicts = [check(f"{title}, memory for each in {name}", (sum(process.memory_mib() for process in part) -
                           before[name]) * 1024 / (sessions * each), " KiB", most=2) for name, part in parts.items()]
-        start_seconds = cpu()
-        complete(*late)
-        cost_ms = 1e3 * (cpu() - start_seconds) / min(SUBSCRIPTIONS, each)
+        idle_cpu, idle_seconds = cost_of(partial(time.sleep, 1))
+        busy_cpu, busy_seconds = cost_of(partial(complete, *late))
+        cost_ms = 1e3 * max(0, busy_cpu - idle_cpu * busy_seconds / idle_seconds) / min(SUBSCRIPTIONS, each)
         return [*verdicts, check(f"{title}, CPU of all hosts for one more subscription", cost_ms, " ms", most=1)]
 
 
