@@ -124,7 +124,9 @@ void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence);
 
 struct topic_reader *weft__topic_reader_open(struct topic_stream *stream);
 struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer);
-void weft__topic_reader_close(struct topic_reader *reader);
+/* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
+void weft__topic_reader_abandon(const struct topic_reader *reader);
+void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader);
 /* Sets next, and drops the message that is being assembled. */
 void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);
 /* Fetches the stream again from sequence, if the queue starts later and there is an upstream. */
@@ -318,6 +320,13 @@ static inline bool topic_prefers_broadcast(const struct topic_core *core, unsign
 	return hosts >= 8 && hosts >= core->host_count / 8;
 }
 
+static inline void topic_count_lent(struct topic_core *core, struct topic_reader *reader, int32_t change)
+{
+	reader->lent_blocks += (uint32_t)change;
+	reader->peer->lent_blocks += (uint32_t)change;
+	core->lent_blocks += (uint32_t)change;
+}
+
 static inline struct topic_route topic_route_to(const struct topic_reader *reader)
 {
 	return (struct topic_route){reader->peer, reader->data_worker, reader->stream->lane,
@@ -345,6 +354,31 @@ static inline bool topic_may_extend(const struct topic_stream *stream, uint32_t 
 	       !topic_trace_of(stream, stream->next);
 }
 
+/*
+ * The common case of weft__topic_stream_make_room and weft__topic_publish: a burst goes on in its block. False: it did nothing.
+ * A block has room only if the queue had some when it was opened, so the limits on large messages need no check.
+ */
+static inline bool topic_continue_burst(struct topic_stream *stream, const void *data, size_t len_bytes)
+{
+	struct topic_queue *queue = &stream->queue;
+	uint32_t entry_bytes = TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
+
+	if (stream->burst <= TOPIC_BURST_MESSAGES || len_bytes > TOPIC_SMALL_MAX_BYTES ||
+	    entry_bytes > queue->room_bytes || stream->traces || queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES ||
+	    topic_queue_at(queue, queue->count - 1)->count == TOPIC_BLOCK_MESSAGES)
+		return false;
+	if (queue->messages == TOPIC_QUEUE_MESSAGES) {
+		if (queue->first >= stream->hold || queue->first + 1 == topic_block_end(topic_queue_at(queue, 0)))
+			return false;
+		stream->floor = ++queue->first;
+		queue->messages--;
+	}
+	stream->next++;
+	stream->burst++;
+	topic_write_entry(topic_queue_extend(queue, 1, entry_bytes), data, len_bytes);
+	return true;
+}
+
 static inline struct topic_header topic_decode_header(struct weft__decoder *in)
 {
 	uint64_t id = weft__decode_uint(in, 8), word = weft__decode_uint(in, 8);
@@ -353,6 +387,12 @@ static inline struct topic_header topic_decode_header(struct weft__decoder *in)
 
 	in->failed |= header.sequence > TOPIC_SEQUENCE_MAX;
 	return header;
+}
+
+/* Whether frames of this type describe their sender, and not a stream. */
+static inline bool topic_is_peer_frame(unsigned int type)
+{
+	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS;
 }
 
 /* Starts a frame in core->frame. */

@@ -11,8 +11,9 @@
 #include <stdatomic.h>
 #include <weft_internal/metrics.h>
 
-#define TOPIC_UNDELIVERED_TEXT \
-	"a weftd stayed away beyond its grace time, so messages may not have reached subscribers; publish them again"
+#define TOPIC_UNDELIVERED_TEXT                                                                                     \
+	"messages may not have reached subscribers: a recorder or other required subscriber has gone, or a weftd " \
+	"stayed away beyond its grace time; publish them again"
 #define TOPIC_DENIED_TEXT "weftd's rules deny it, so it is limited to this host; weftd's log has the details"
 
 /* The thread that turns a blocking session's worker while the application is elsewhere. */
@@ -56,6 +57,13 @@ struct weft_subscriber {
 	struct weft__subscriber_metrics *metrics, unused; /* as for a publisher */
 	struct topic_subscription subscription;
 };
+
+static inline void topic_count_published(struct weft_publisher *publisher, size_t len_bytes)
+{
+	publisher->metrics->messages++;
+	publisher->metrics->bytes += len_bytes;
+	publisher->metrics->queue = publisher->stream->queue.messages;
+}
 
 /* ---- progress.c ---- */
 

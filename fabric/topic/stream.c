@@ -68,14 +68,22 @@ uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
 	return owed;
 }
 
-void weft__topic_reader_close(struct topic_reader *reader)
+void weft__topic_reader_abandon(const struct topic_reader *reader)
+{
+	uint64_t first = topic_max(reader->acked, reader->start);
+
+	if (reader->is_required && first < topic_head(reader->stream))
+		reader->stream->owed = topic_max(reader->stream->owed, first);
+}
+
+void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
 	if (reader->peer) {
 		reader->peer->unacked_bytes -= reader->unacked_bytes;
-		reader->peer->lent_blocks -= reader->lent_blocks;
+		topic_count_lent(core, reader, -(int32_t)reader->lent_blocks);
 	}
 	if (reader->partial)
 		weft_loan_release(reader->partial);
@@ -98,11 +106,12 @@ struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t i
 int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, struct topic_stream **out)
 {
 	size_t topic_bytes = strlen(topic) + 1;
+	unsigned int limit = core->is_bridge ? TOPIC_BRIDGE_STREAMS_MAX : TOPIC_STREAMS_MAX;
 	struct topic_stream *stream;
 
-	if (core->by_id.count - core->finished.count - core->lost.count >= TOPIC_STREAMS_MAX)
+	if (core->by_id.count - core->finished.count - core->lost.count >= limit)
 		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session handles at most %u publishers at once",
-				      topic, TOPIC_STREAMS_MAX);
+				      topic, limit);
 	stream = calloc(1, sizeof *stream + topic_bytes);
 	if (!stream || !weft_hash_table_reserve(&core->by_id, core->by_id.count + 1) ||
 	    !(stream->node = weft__topic_index_add(&core->index, topic))) {
@@ -143,7 +152,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	if (core->on_stream)
 		core->on_stream(core, stream, false);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		weft__topic_reader_close(TOPIC_READER(at));
+		weft__topic_reader_close(core, TOPIC_READER(at));
 	weft__topic_stream_seek(stream, stream->next);
 	weft__topic_queue_free(&stream->queue);
 	topic_leave_idle(stream);
@@ -293,6 +302,7 @@ static void take_turn(struct topic_core *core, struct topic_stream *stream)
 
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	weft_list_remove(&stream->in_waiting); /* whatever it still waits for puts it back */
 	/* The end may be known long before the last message arrives, and readers get their time from then on. */
 	if (!stream->has_all && stream->next == stream->end)
 		stream->ended_ns = core->now_ns;
@@ -314,6 +324,11 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 			return;
 		core->has_undelivered |= stream->owed && !stream->is_reported;
 		core->has_denied |= stream->is_denied && !stream->is_reported;
+		if (stream->is_unreached && !stream->owed && !stream->is_denied)
+			weft_log(
+				WEFT_LOG_WARN, "fallback",
+				"a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
+				stream->topic);
 		if (core->on_finished)
 			core->on_finished(core, stream);
 		stream_close(core, stream);
@@ -371,6 +386,8 @@ unsigned int weft__topic_poll(struct topic_core *core)
 		weft__topic_interest_poll(core);
 	for (; count < STREAMS_PER_POLL && (link = weft_list_pop_front(&core->dirty)); count++)
 		stream_poll(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_dirty));
+	if (weft_list_empty(&core->waiting) && weft_list_empty(&core->starved) && !core->is_interest_blocked)
+		core->deadline_ns = core->peers_deadline_ns;
 	weft__topic_memory_poll(core);
 	return count;
 }

@@ -2,7 +2,7 @@
 /*
  * Subscriptions: readers that hand messages, and reports of missed ones, to the application.
  */
-#include "topic/protocol.h"
+#include "topic/run.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -26,6 +26,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->subscribers = 1;
 	reader->depth = subscription->depth;
 	reader->is_blocking = !subscription->depth;
+	reader->is_required = subscription->is_required;
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
 	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
 		reader->start = 1;
@@ -37,6 +38,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *subscription)
 {
 	struct topic_node *node = weft__topic_index_add(&core->index, subscription->pattern);
+	enum topic_demand blocking = subscription->is_required ? TOPIC_DEMAND_REQUIRED : TOPIC_DEMAND_BLOCKING;
 
 	if (!node)
 		return false;
@@ -47,8 +49,7 @@ bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *s
 	weft_list_init(&subscription->readers);
 	subscription->interest = (struct topic_interest){.subscription = subscription};
 	weft__topic_interest_link(core, &subscription->interest, node);
-	weft__topic_interest_set(core, &subscription->interest,
-				 subscription->depth ? TOPIC_DEMAND_DROPPING : TOPIC_DEMAND_BLOCKING);
+	weft__topic_interest_set(core, &subscription->interest, subscription->depth ? TOPIC_DEMAND_DROPPING : blocking);
 	weft__topic_interest_match(core, &subscription->interest);
 	return true;
 }
@@ -59,7 +60,8 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
 
 		topic_touch(core, reader->stream);
-		weft__topic_reader_close(reader);
+		weft__topic_reader_abandon(reader);
+		weft__topic_reader_close(core, reader);
 	}
 	weft__topic_storage_release(&subscription->storage);
 	weft_list_remove(&subscription->link);
@@ -88,28 +90,21 @@ void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader 
 		topic_enlist(&reader->subscription->ready, &reader->in_ready);
 		topic_enlist(&core->ready, &reader->subscription->in_ready);
 	} else if (stream->end && reader->acked >= stream->end) {
-		weft__topic_reader_close(reader);
+		weft__topic_reader_close(core, reader);
 	}
 }
 
-static void hold(struct topic_subscription *subscription, const struct topic_storage *storage)
+static void hold(struct topic_subscription *subscription, struct topic_storage storage)
 {
-	if (subscription->storage.loan == storage->loan && subscription->storage.buffer == storage->buffer)
+	if (subscription->storage.loan == storage.loan && subscription->storage.buffer == storage.buffer)
 		return;
 	weft__topic_storage_release(&subscription->storage);
-	subscription->storage = *storage;
-	if (storage->loan)
-		weft_loan_share(storage->loan);
-	else
-		storage->buffer->holds++;
+	subscription->storage = topic_storage_share(storage);
 }
 
-static void copy_aligned(struct topic_subscription *subscription)
+static inline void copy_aligned(struct topic_subscription *subscription)
 {
-	size_t len_bytes = subscription->message.len_bytes;
-
-	__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
-	subscription->message.data = memcpy(subscription->small, subscription->message.data, len_bytes);
+	topic_align_message(subscription);
 	if (subscription->storage.loan || subscription->storage.buffer)
 		weft__topic_storage_release(&subscription->storage);
 }
@@ -154,7 +149,7 @@ static void hand_over(struct topic_reader *reader, const struct topic_block *blo
 		subscription->message.trace = &subscription->trace;
 	}
 	if (block->is_large || subscription->is_in_place)
-		hold(subscription, &block->storage);
+		hold(subscription, block->storage);
 	else
 		copy_aligned(subscription);
 	reader->start = reader->cursor++; /* from here on every gap is reported, in the history too */
@@ -192,7 +187,8 @@ static bool read_next(struct topic_reader *reader)
 	return reader->cursor > message->sequence;
 }
 
-const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
+static __attribute__((noinline)) const struct weft_topic_message *take_any(struct topic_core *core,
+									   struct topic_subscription *subscription)
 {
 	while (!weft_list_empty(&subscription->ready)) {
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
@@ -221,4 +217,17 @@ const struct weft_topic_message *weft__topic_take(struct topic_core *core, struc
 	}
 	weft__topic_storage_release(&subscription->storage);
 	return NULL;
+}
+
+const struct weft_topic_message *weft__topic_take(struct topic_core *core, struct topic_subscription *subscription)
+{
+	struct topic_run run;
+
+	if (!topic_run_find(core, subscription, &run) || !topic_run_next(subscription, &run))
+		return take_any(core, subscription);
+	if (subscription->is_in_place)
+		hold(subscription, run.block.storage);
+	else
+		copy_aligned(subscription);
+	return &subscription->message;
 }

@@ -4,17 +4,15 @@
  */
 #include "topic/step.h"
 
-#define FRAMES_PER_POLL 16u /* for each reader */
-/* A link keeps a block until it has arrived, and a publisher can lend only 1024. Beyond this, a host gets copies. */
-#define HOST_LENT_BLOCKS_MAX 256u
+#define FRAMES_PER_POLL 16u          /* for each reader */
+#define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
-#define LOSSY_FIRST_ANSWER_NS UINT64_C(3000000000)
 
 static void advance(struct topic_reader *reader, const struct topic_step *step)
 {
 	struct weft_loan *previous = reader->partial;
-	size_t len_bytes = step->block ? step->block->len_bytes : step->frame_bytes;
+	size_t len_bytes = step->block ? step->block->len_bytes : step->frame_bytes + step->slice_bytes;
 
 	if (!previous && reader->window_bytes >= TOPIC_WINDOW_BYTES) {
 		reader->window = reader->cursor;
@@ -33,8 +31,6 @@ static void advance(struct topic_reader *reader, const struct topic_step *step)
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
 	reader->peer->unacked_bytes += len_bytes;
-	reader->lent_blocks += step->block != NULL;
-	reader->peer->lent_blocks += step->block != NULL;
 }
 
 /* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
@@ -61,10 +57,14 @@ static bool may_send(const struct topic_reader *reader)
 	       reader->cursor < reader->stream->next && has_window(reader);
 }
 
-static bool may_lend(const struct topic_peer *peer)
+/*
+ * A link keeps a block until it has arrived. A host may hold only as many as are left of the common limit, so stalled hosts leave
+ * some for the others. Beyond that it gets copies.
+ */
+static bool may_lend(const struct topic_core *core, const struct topic_peer *peer)
 {
 	return peer->transport->send_loan &&
-	       (peer->zone != TOPIC_ZONE_HOSTS || peer->lent_blocks < HOST_LENT_BLOCKS_MAX);
+	       (peer->zone != TOPIC_ZONE_HOSTS || peer->lent_blocks + core->lent_blocks < TOPIC_HOSTS_LENT_MAX);
 }
 
 /* Sends the step's block, or replaces the step by a frame if it cannot be lent. */
@@ -84,6 +84,25 @@ static int lend(struct topic_core *core, struct topic_reader *reader, const stru
 	return 0;
 }
 
+/* The same for a fragment. */
+static int lend_slice(struct topic_core *core, struct topic_reader *reader, const struct topic_route *route,
+		      struct topic_step *step)
+{
+	uint64_t word = TOPIC_SLICE_WORD |
+			(reader->cursor << TOPIC_SLICE_OFFSET_BITS | reader->offset) % TOPIC_SLICE_WORD;
+	struct weft_loan *slice;
+	int rc = -WEFT_ENOTSUP;
+
+	if (weft_loan_slice(reader->partial, reader->offset, step->slice_bytes, &slice) == 0) {
+		rc = reader->peer->transport->send_loan(route, reader->stream->id, word, slice);
+		weft_loan_release(slice);
+	}
+	if (rc != -WEFT_ENOTSUP)
+		return rc;
+	*step = weft__topic_step_next(core, reader, false);
+	return 0;
+}
+
 /* False: the transport took nothing. */
 static bool send_step(struct topic_core *core, struct topic_reader *reader)
 {
@@ -94,12 +113,15 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 		     next - reader->cursor > reader->depth;
 	struct topic_step step = skips ? weft__topic_step_gap(core, reader->stream, reader->cursor,
 							      next - reader->depth)
-				       : weft__topic_step_next(core, reader, may_lend(reader->peer));
+				       : weft__topic_step_next(core, reader, may_lend(core, reader->peer));
 
 	if (step.lacks_memory || (reader->stream->traces && weft__topic_trace_send(reader, transport->send) < 0) ||
 	    (step.block && lend(core, reader, &route, &step) < 0) ||
-	    (!step.block && transport->send(&route, core->frame, step.frame_bytes) < 0))
+	    (step.slice_bytes && lend_slice(core, reader, &route, &step) < 0) ||
+	    (!step.block && !step.slice_bytes && transport->send(&route, core->frame, step.frame_bytes) < 0))
 		return false;
+	if (step.block && reader->peer->zone == TOPIC_ZONE_HOSTS)
+		topic_count_lent(core, reader, (int32_t)(1 + step.block->len_bytes / LENT_UNIT_BYTES));
 	advance(reader, &step);
 	return true;
 }
@@ -235,7 +257,7 @@ void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream
 static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
-	uint64_t patience_ns = reader->base == UINT64_MAX ? LOSSY_FIRST_ANSWER_NS : LOSSY_LINGER_NS;
+	uint64_t patience_ns = reader->base == UINT64_MAX ? TOPIC_FIRST_ANSWER_NS : LOSSY_LINGER_NS;
 	bool is_cut_off = topic_is_orphan(stream) && stream->next != stream->end;
 
 	if (stream->end && reader->acked > stream->end)
@@ -268,7 +290,10 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 	struct topic_stream *stream = reader->stream;
 
 	if (is_finished(core, reader)) {
-		weft__topic_reader_close(reader);
+		/* The bridge was given up before it confirmed that it has passed the stream on. */
+		stream->is_unreached |= reader->peer->is_bridge && !reader->is_closing &&
+					reader->acked <= stream->end && reader->start < stream->next;
+		weft__topic_reader_close(core, reader);
 		return;
 	}
 	if (reader->peer->is_away)

@@ -22,14 +22,19 @@
 #define TOPIC_HEADER_BYTES 16u
 #define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
 #define TOPIC_STREAMS_MAX 16384u
+#define TOPIC_BRIDGE_STREAMS_MAX 131072u
 #define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_MESSAGES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
+/* Marks a lent fragment's word, which has the low bits of its sequence number and then its offset. */
+#define TOPIC_SLICE_WORD TOPIC_SEQUENCE_MAX
+#define TOPIC_SLICE_OFFSET_BITS 30
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
 #define TOPIC_OFFER_BLOCKS 2u   /* the sender lends blocks, and knows data workers */
 #define TOPIC_OFFER_LAZY 4u     /* the publisher asks when it waits for an acknowledgement */
 #define TOPIC_ACK_BLOCKS 1u     /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
+#define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
@@ -41,8 +46,12 @@
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
+#define TOPIC_LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
+#define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
+#define TOPIC_HOSTS_LENT_MAX 512u                  /* blocks: half of what a session can lend to a bridge */
+#define TOPIC_BURST_MESSAGES 16u                   /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
@@ -102,6 +111,7 @@ enum topic_demand {
 	TOPIC_DEMAND_NONE,
 	TOPIC_DEMAND_DROPPING,
 	TOPIC_DEMAND_BLOCKING,
+	TOPIC_DEMAND_REQUIRED, /* it blocks, and publishers fail if it ends with messages unacknowledged */
 };
 
 /* A peer or a subscription wants a pattern. */
@@ -124,9 +134,9 @@ struct topic_group {
 	unsigned int peers;
 	uint64_t version; /* 1: the list has always been empty */
 	size_t list_bytes;
-	unsigned int blocking;        /* patterns */
-	enum topic_demand wildcard;   /* of the ">" that replaces a list that is too long */
-	struct weft__encoder changes; /* since the previous version; failed: send the whole list */
+	unsigned int patterns[TOPIC_DEMAND_REQUIRED + 1]; /* by demand */
+	enum topic_demand wildcard;                       /* of the ">" that replaces a list that is too long */
+	struct weft__encoder changes;                     /* since the previous version; failed: send the whole list */
 	uint8_t change_bytes[8192];
 };
 
@@ -169,7 +179,7 @@ struct topic_peer {
 	unsigned int missed_heartbeats;            /* since its last frame */
 	uint64_t grace_ns, deadline_ns, heartbeat_ns;
 	size_t unacked_bytes; /* of all its readers */
-	uint32_t lent_blocks; /* likewise */
+	uint32_t lent_blocks; /* likewise, of a host */
 };
 
 struct topic_subscription {
@@ -182,7 +192,7 @@ struct topic_subscription {
 	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
-	bool has_manual_ack, is_in_place;
+	bool has_manual_ack, is_in_place, is_required;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. */
 	struct weft_topic_message message;
@@ -206,7 +216,7 @@ struct topic_reader {
 	uint64_t cursor; /* the next to send or take */
 	uint64_t acked;  /* it needs nothing below. The stream's end counts as one more message */
 	struct topic_bookmark bookmark;
-	bool is_blocking;
+	bool is_blocking, is_required;
 	bool is_overrun; /* it would block, but has exceeded the publisher's limit */
 	bool is_waited_for;
 	uint64_t waited_at, waited_ns; /* acked, and since when messages have waited there */
@@ -232,7 +242,7 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
-	bool accepts_blocks;
+	bool has_answered, accepts_blocks;
 	uint8_t data_worker; /* as in topic_route */
 	bool was_blocking;   /* and has not caught up since: its next acknowledgements tell why it stopped */
 	uint32_t awaited;    /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
@@ -299,6 +309,7 @@ struct topic_stream {
 		has_filled; /* in this poll: a link took nothing from it; a link took its data until it was full */
 	bool is_reported;   /* closing the publisher has failed, so closing the session need not */
 	bool is_denied;     /* by a bridge's rules */
+	bool is_unreached;  /* subscribers behind a bridge may miss it without being told */
 	bool is_lazy;       /* TOPIC_OFFER_LAZY */
 	bool is_batching;   /* this burst waits for the next poll */
 	uint8_t lane;
@@ -319,7 +330,9 @@ struct topic_stream {
 	uint32_t unacked_frames;
 	size_t unacked_bytes, fresh_bytes; /* fresh: since the last acknowledgement */
 	struct topic_ack last_ack;
-	uint64_t news_ns; /* since when it has something to acknowledge; WEFT_NEVER: it has not */
+	uint64_t arrived_ns; /* of the last frame */
+	bool is_lone;        /* that came after a pause, so no other is likely to share its acknowledgement */
+	uint64_t news_ns;    /* since when it has something to acknowledge; WEFT_NEVER: it has not */
 	uint64_t seek_after_ns;
 	bool is_ack_due;
 	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
@@ -360,6 +373,7 @@ struct topic_core {
 	struct weft_hash_table by_id;
 	struct topic_stream *last; /* that received a frame */
 	unsigned int host_count;
+	uint32_t lent_blocks; /* of all hosts */
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while is_denied */
 	bool has_lost_bridge;

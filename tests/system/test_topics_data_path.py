@@ -44,12 +44,14 @@ def routed_bytes(host):
 
 @pytest.mark.parametrize("mode", ["share", "listen"])
 @pytest.mark.parametrize("size, count, options, expected", [
-    (64, 100_000, (), 4), (64, 100_000, ("in-place",), 3), (1 << 20, 32, (), 3)], ids=["64B", "64B-in-place", "1MiB"])
+    (64, 100_000, (), 4), (64, 100_000, ("in-place",), 3), (1 << 20, 32, (), 3),
+    (8 << 20, 4, (), 4)], ids=["64B", "64B-in-place", "1MiB", "8MiB"])
 def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, size, count, options, expected):
-    """Into its block, into packets, out of them, and to align a small one. The count includes all headers."""
+    """Into its block, into packets, out of them, and to align a small one or join fragments. Without headers."""
     counters = scratch / "copies"
     counters.write_bytes(bytes(COUNTER_BYTES))
-    library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC")
+    library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC", "-O3",
+                        "-DPAYLOAD_BYTE=0xa5")  # as in topic_load.c
     env = {"LD_PRELOAD": str(library), "COPIES_FILE": str(counters)}
     load = Load(program, *cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env), 1, size, env,
                 options)
@@ -60,9 +62,9 @@ def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, 
     def is_within_limit():
         before = copied_bytes()
         load.send(count)
-        copies = (copied_bytes() - before) / (size * count)
-        print(f"{copies:.2f} copies")
-        return 1 < copies < expected + 0.4
+        copies = (copied_bytes() - before) / ((size - 2) * count)
+        print(f"{copies:.3f} copies")
+        return 1 <= copies < expected + 0.2
 
     eventually(is_within_limit)  # the first rounds also open links and grow pools
 
@@ -97,6 +99,14 @@ def test_a_stream_takes_a_relay_while_its_direct_link_is_cut(cluster, network, p
     assert not is_direct()
     network.block()
     eventually(is_direct)
+
+
+def test_a_silent_link_is_given_up_before_the_peer_timeout(cluster, network, program):
+    _, first, second = cluster.up(3, *PATIENT, voters=1, env={"WEFT_PEER_TIMEOUT": "10m"})
+    load = Load(program, first, second, 1, 1000)
+    eventually(lambda: load.send(1000) or sum(direct_bytes(first, "sent").values()) > 1_000_000)
+    network.block((first, second))
+    load.send(1000)
 
 
 def shared_memory(process):
