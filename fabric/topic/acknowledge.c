@@ -160,6 +160,19 @@ static bool has_found_all(const struct topic_reader *reader)
 	return reader->subscribers >= reader->awaited;
 }
 
+/* What was in flight when it was given up may still arrive. The loss is repaired only once it has all that it missed since. */
+static void settle_owed(struct topic_reader *reader)
+{
+	uint64_t head = topic_head(reader->stream);
+
+	if (!reader->is_blocking || !reader->owed_end)
+		reader->owed_end = reader->is_blocking ? head : 0;
+	if (reader->acked >= (reader->owed_end ?: head))
+		reader->owed = reader->owed_end = 0;
+	else
+		reader->owed = topic_max(reader->owed, reader->acked);
+}
+
 static void accept_ack(struct topic_reader *reader, uint64_t acked)
 {
 	struct topic_stream *stream = reader->stream;
@@ -168,8 +181,8 @@ static void accept_ack(struct topic_reader *reader, uint64_t acked)
 		reader->heartbeat_ns = 0;
 	reader->acked = acked;
 	reader->was_blocking &= acked < stream->next;
-	if (!reader->awaited && (acked > reader->owed || acked >= topic_head(stream)))
-		reader->owed = 0;
+	if (reader->owed && !reader->awaited)
+		settle_owed(reader);
 	stream->hold = topic_min(stream->hold, acked);
 }
 

@@ -37,6 +37,7 @@ static void give_up(struct topic_reader *reader)
 {
 	if (reader->is_blocking && !reader->owed)
 		reader->owed = topic_max(reader->acked, reader->start);
+	reader->owed_end = 0;
 }
 
 void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)

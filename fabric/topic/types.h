@@ -248,6 +248,7 @@ struct topic_reader {
 	uint32_t awaited;    /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
 	uint64_t owed;       /* its blocking subscribers were given up at this message; 0: not so, or repaired */
 	struct topic_blocker blocker; /* behind a bridge or a host */
+	uint64_t owed_end;            /* the head when it began to block again; 0: it has not */
 	uint64_t owed_downstream;     /* the peer's weft__topic_stream_owed */
 };
 

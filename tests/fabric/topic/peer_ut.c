@@ -161,6 +161,29 @@ static void a_long_outage_is_an_error_only_if_the_history_cannot_repair_it(void)
 	}
 }
 
+/* The subscriber takes a few messages that its host already had, which must not count as a repair. */
+static void progress_after_a_long_outage_does_not_hide_the_loss(void)
+{
+	for (unsigned int run = 0; run < 4; run++) {
+		open_world(HOSTS, run);
+		publish(100);
+		step(100);
+		net.is_stopped[NET_APP(1)] = true;
+		publish(100);
+		step(100);
+		begin(PARTITION, 1);
+		net.is_stopped[NET_APP(1)] = false;
+		publish(6000);
+		step(GRACE_STEPS + 100);
+		end(PARTITION, 1);
+		step(1000);
+		close_publisher();
+		await_publisher(500);
+		CU_ASSERT(has_failed() && sinks[1].missed > 0);
+		close_world();
+	}
+}
+
 static void a_host_hears_of_a_publisher_that_came_and_went_while_it_was_gone(void)
 {
 	struct topic_stream *unused;
@@ -436,6 +459,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_last_messages_outlast_an_outage),
 		SUITE_CASE(beyond_the_grace_time_both_sides_are_told),
 		SUITE_CASE(a_long_outage_is_an_error_only_if_the_history_cannot_repair_it),
+		SUITE_CASE(progress_after_a_long_outage_does_not_hide_the_loss),
 		SUITE_CASE(a_host_hears_of_a_publisher_that_came_and_went_while_it_was_gone),
 		SUITE_CASE(a_subscriber_that_exits_during_a_restart_is_no_error),
 		SUITE_CASE(a_subscriber_that_a_new_bridge_cannot_find_fails_the_publisher),
