@@ -14,6 +14,14 @@ static inline struct weft__channel_metrics *weft__lane_metrics(const struct weft
 	return lane->endpoint ? lane->endpoint->metrics : &lane->link->context->metrics.unused.channel;
 }
 
+/* For after a handler, which may have closed the lane or its channel. */
+static inline struct weft__channel_metrics *weft__lane_metrics_at(const struct weft__link *link, unsigned int id)
+{
+	const struct weft__rx_lane *lane = weft__rx_lane_at(link, id);
+
+	return lane ? weft__lane_metrics(lane) : &link->context->metrics.unused.channel;
+}
+
 static inline void weft__count_received(struct weft__link *link, struct weft__channel_metrics *of_channel,
 					uint32_t count, size_t len_bytes)
 {

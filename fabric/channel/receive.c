@@ -137,7 +137,7 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 	deliver(lane, &rx, frame);
 	if (frame->loan_data && !(rx.reserved[WEFT__RX_STATE] & WEFT__RX_BORROWED))
 		drop(frame);
-	if (link->state == WEFT__LINK_UP)
+	if (link->state == WEFT__LINK_UP && lane_of(link, frame) == lane)
 		weft__rx_lane_credit(lane, flags & WEFT__ACK_NOW);
 }
 
@@ -163,9 +163,8 @@ static inline __attribute__((always_inline)) bool receive_small(struct weft__lin
 	address(link, lane, &rx, frame);
 	rx.reserved[WEFT__RX_STATE] = 0;
 	weft__count_received(link, endpoint->metrics, 1, len_bytes);
+	weft__rx_lane_credit(lane, false); /* sent after the handler, which may free the lane and link by polling */
 	endpoint->calls.handler(&rx, endpoint->calls.handler_user);
-	if (WEFT_LIKELY(link->state == WEFT__LINK_UP))
-		weft__rx_lane_credit(lane, false);
 	return true;
 }
 
@@ -224,9 +223,8 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
 	struct weft__rx_lane *lane = lane_of(link, whole);
 	struct weft_rx_frame frame = {.path = whole->path, .meta = WEFT__DATA};
-	uint32_t sequence = weft__meta_sequence(whole->meta), count = 0;
+	uint32_t sequence = weft__meta_sequence(whole->meta), count = 0, id;
 	uint32_t skipped = lane && burst->is_in_series ? lane->next_sequence - sequence : 0;
-	struct weft__channel_metrics *metrics;
 	struct weft__series series;
 	struct weft_rx rx = {0};
 	bool goes_on = true;
@@ -239,7 +237,7 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 		weft__link_violation(link, "a series out of sequence, beyond its credit, too long or malformed");
 		return;
 	}
-	metrics = weft__lane_metrics(lane);
+	id = lane->id;
 	address(link, lane, &rx, &frame);
 	rx.len_bytes = series.len_bytes;
 	at = (const char *)whole->data + WEFT__SERIES_HEAD_BYTES + skipped * weft__series_stride(series.len_bytes);
@@ -249,7 +247,7 @@ static __attribute__((noinline, flatten)) void receive_series(struct weft__link 
 		goes_on = deliver_next(link, lane, &rx, &frame, burst, false);
 	}
 	burst->is_in_series = false;
-	weft__count_received(link, metrics, count + goes_on, series.len_bytes);
+	weft__count_received(link, weft__lane_metrics_at(link, id), count + goes_on, series.len_bytes);
 	rx.data = at;
 	if (goes_on && deliver_next(link, lane, &rx, &frame, burst, false))
 		weft__rx_lane_credit(lane, false);
@@ -279,7 +277,7 @@ static inline __attribute__((always_inline)) void deliver_run(struct weft__rx_la
 {
 	struct weft__link *link = lane->link;
 	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
-	struct weft__channel_metrics *metrics = weft__lane_metrics(lane);
+	unsigned int id = lane->id;
 	size_t len_bytes = first->len_bytes - (is_request ? WEFT__REQUEST_ID_BYTES : 0);
 	struct weft_rx rx = {.len_bytes = len_bytes, .is_request = is_request};
 	const struct weft_rx_frame *frame = first;
@@ -290,7 +288,7 @@ static inline __attribute__((always_inline)) void deliver_run(struct weft__rx_la
 		if (!deliver_next(link, lane, &rx, frame, burst, is_request))
 			break;
 	} while (++frame != last);
-	weft__count_received(link, metrics, (uint32_t)(frame - first) + 1, len_bytes);
+	weft__count_received(link, weft__lane_metrics_at(link, id), (uint32_t)(frame - first) + 1, len_bytes);
 	if (frame != last)
 		return;
 	point_at(burst, &rx, last, is_request);
@@ -478,15 +476,16 @@ void weft__receive_burst(struct weft__context *context, unsigned int rail, unsig
 
 static __attribute__((noinline)) bool receive_lone_call(struct weft__link *link, const struct weft_rx_frame *frame)
 {
+	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
 	unsigned int kind = weft__meta_kind(frame->meta);
 
+	burst->depth++;
 	if (kind == WEFT__REQUEST)
 		receive_request(link, frame);
 	else if (kind == WEFT__REPLY)
 		weft__request_reply(link, frame);
-	else
-		return false;
-	return true;
+	burst->depth--;
+	return kind == WEFT__REQUEST || kind == WEFT__REPLY;
 }
 
 bool weft__receive_lone(struct weft__context *context)

@@ -283,6 +283,29 @@ static void a_handler_may_poll_its_own_worker(void)
 	pair_close(&pair);
 }
 
+static void close_sender_and_poll(struct weft_rx *rx, void *user)
+{
+	(void)rx, (void)user;
+	weft_sender_close(&pair.sender);
+	for (unsigned int i = 0; i < 1000; i++) {
+		weft_worker_poll(pair.near_worker);
+		weft_worker_poll(pair.far_worker);
+	}
+	got++;
+}
+
+/* The sanitizers see a use of the freed lane. */
+static void a_lane_may_close_while_its_handler_polls(void)
+{
+	for (size_t len_bytes = 64; len_bytes <= LONGEST_BYTES; len_bytes += LONGEST_BYTES - 64) {
+		open_with(close_sender_and_poll, NULL);
+		lay_out(len_bytes, 0);
+		send_all(1);
+		CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got == 1));
+		pair_close(&pair);
+	}
+}
+
 static void end_link_at_second(struct weft_rx *rx, void *user)
 {
 	(void)user;
@@ -315,6 +338,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(those_behind_a_handler_that_steps_down_wait_for_the_next),
 		SUITE_CASE(over_networks_they_share_frames_if_the_peer_knows_that),
 		SUITE_CASE(a_handler_may_poll_its_own_worker),
+		SUITE_CASE(a_lane_may_close_while_its_handler_polls),
 		SUITE_CASE(those_behind_the_end_of_their_link_are_not_counted),
 	};
 
