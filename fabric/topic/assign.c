@@ -210,7 +210,8 @@ static void receive_posted(struct topic_shard *shard, const struct topic_task *t
 static bool pass_on(struct weft_topic_bridge *bridge, struct topic_shard *own, struct topic_task task, bool may_assign,
 		    const struct weft__decoder *body)
 {
-	bool may_drop = !task.peer.is_host || task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT;
+	/* Data is sent again. A session that has gone cannot repeat its last offer or acknowledgement. */
+	bool may_drop = task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT;
 	struct topic_task *copy = NULL;
 
 	task.shard = hold(bridge, task.header.id, may_assign, own);

@@ -107,7 +107,8 @@ static void on_probe_done(struct weft_op *op, int status, void *user)
 
 	(void)op;
 	if (link && status == 0)
-		link->slack_ns = 4 * (weft_worker_now(worker_of(link)) - probe->sent_ns);
+		link->slack_ns = topic_max(link->slack_ns - link->slack_ns / 8,
+					   4 * (weft_worker_now(worker_of(link)) - probe->sent_ns));
 	if (link)
 		end_probe(link);
 	free(probe);

@@ -59,6 +59,11 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 	WEFT_LIST_FOR_EACH(at, &subscription->readers) {
 		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
 
+		if (reader->is_required &&
+		    reader->stream->upstream) { /* or what it has acknowledged would count as lost */
+			reader->stream->is_ack_due = true;
+			weft__topic_acknowledge(core, reader->stream);
+		}
 		topic_touch(core, reader->stream);
 		weft__topic_reader_abandon(reader);
 		weft__topic_reader_close(core, reader);

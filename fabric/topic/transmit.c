@@ -8,6 +8,7 @@
 #define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
+#define OFFER_BACKOFF_MAX_NS (5 * TOPIC_HEARTBEAT_NS)
 
 static void advance(struct topic_reader *reader, const struct topic_step *step)
 {
@@ -217,10 +218,20 @@ static void send_offer(struct topic_core *core, struct topic_reader *reader)
 {
 	const struct topic_route route = topic_route_to(reader);
 
-	if (reader->peer->transport->send(&route, core->frame, offer(core, reader)) == 0)
+	if (reader->peer->transport->send(&route, core->frame, offer(core, reader)) == 0) {
 		reader->is_offer_due = false;
-	else
+		reader->offered_ns = core->now_ns;
+	} else {
 		reader->stream->was_refused = true;
+	}
+}
+
+/* Unanswered offers back off, or those of many new streams would bury a slow peer in their repetitions. */
+static bool may_repeat_offer(const struct topic_core *core, const struct topic_reader *reader)
+{
+	uint64_t silent_ns = reader->offered_ns - topic_min(reader->offered_ns, reader->heard_ns);
+
+	return core->now_ns - reader->offered_ns >= topic_min(silent_ns, OFFER_BACKOFF_MAX_NS);
 }
 
 bool weft__topic_send_close(struct topic_core *core, struct topic_route route, uint64_t id)
@@ -305,7 +316,7 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 	}
 	if (core->now_ns >= reader->heartbeat_ns) {
 		/* Only the overlay and broken links lose frames, but any peer may have had no room for a new stream. */
-		reader->is_offer_due |= reader->heartbeat_ns &&
+		reader->is_offer_due |= reader->heartbeat_ns && may_repeat_offer(core, reader) &&
 					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->peer->has_lost_frames ||
 					 reader->base == UINT64_MAX);
 		if (reader->heartbeat_ns && reader->peer->is_bridge && !core->is_bridge)
