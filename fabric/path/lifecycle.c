@@ -313,8 +313,9 @@ void weft__paths_before_sleep(struct weft__path_port *port)
 	struct weft__path *path = port->lifecycle.early;
 
 	port->lifecycle.early = NULL;
-	/* With more in flight, is_dead relies on the early timer. */
-	if (!path || path->state != WEFT__PATH_UP || path->recovery.packets_in_flight > DEAD_PROBES)
+	/* With more in flight, is_dead relies on the early timer. So does paced data whose time has just come. */
+	if (!path || path->state != WEFT__PATH_UP || path->recovery.packets_in_flight > DEAD_PROBES ||
+	    weft__scheduler_has_work(path))
 		return;
 	weft_timer_cancel(port->worker, &path->lifecycle.timer);
 	weft__path_schedule(path);

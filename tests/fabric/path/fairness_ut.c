@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A stream of large messages fills a slow link. Messages of another channel of the same class must not wait for it.
+ * What waits on a slow link: a message must wait neither for the large messages of another channel, nor beyond its pacing.
  */
 #include "encrypted_nodes.h"
 
@@ -87,6 +87,28 @@ static void blocks_pass_many_large_ones(void)
 	send_beside(4000, 60000);
 }
 
+static void paced_data_is_sent_though_its_time_comes_as_the_worker_goes_to_sleep(void)
+{
+	struct weft__path *path;
+
+	begin(1472, 0, NULL);
+	pass(100 * MS);
+	path = path_of(&test.a);
+	path->tx.pace_at_ns = weft_clock_now(test.clock) + 5 * MS;
+	memset(data, FILLER, 64);
+	memset(data, 0, sizeof test.got);
+	OK(weft_send_more(test.sender, data, 64));
+	pass(MS);
+	CU_ASSERT_EQUAL_FATAL(test.got, 0);
+	weft__path_schedule(path);
+	weft_clock_virtual_set(test.clock, path->tx.pace_at_ns);
+	weft_worker_renew_now(port_of(&test.a)->worker);
+	weft__paths_before_sleep(port_of(&test.a));
+	pass(10 * MS);
+	CU_ASSERT_EQUAL(test.got, 1);
+	finish();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -94,6 +116,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(small_messages_pass_many_large_ones),
 		SUITE_CASE(blocks_pass_large_ones),
 		SUITE_CASE(blocks_pass_many_large_ones),
+		SUITE_CASE(paced_data_is_sent_though_its_time_comes_as_the_worker_goes_to_sleep),
 	};
 
 	return suite_main("fairness", cases, SUITE_COUNT(cases), argc, argv);
