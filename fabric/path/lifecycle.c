@@ -334,10 +334,7 @@ static bool is_dead(const struct weft__path *path, uint64_t now_ns, bool probe_i
 	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > weft__path_timeout_ns(path);
 }
 
-/*
- * Called when a ping is due. A net whose link is down may take no packet; then nothing is in flight, and no probe times
- * out.
- */
+/* When a ping is due. A net whose link is down may take no packet; then nothing is in flight, and no probe times out. */
 static bool stays_stuck(struct weft__path *path)
 {
 	if (path->recovery.packets_in_flight || path->lifecycle.last_rx_ns >= path->lifecycle.last_tx_ns)
