@@ -210,8 +210,9 @@ static void receive_posted(struct topic_shard *shard, const struct topic_task *t
 static bool pass_on(struct weft_topic_bridge *bridge, struct topic_shard *own, struct topic_task task, bool may_assign,
 		    const struct weft__decoder *body)
 {
-	/* Data is sent again. A session that has gone cannot repeat its last offer or acknowledgement. */
-	bool may_drop = task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT;
+	/* A session that has gone cannot repeat its last frames, and its socket bounds them. */
+	bool may_drop = task.peer.is_host ? task.header.type == TOPIC_BATCH || task.header.type == TOPIC_FRAGMENT
+					  : own || !bridge->endpoint.is_draining;
 	struct topic_task *copy = NULL;
 
 	task.shard = hold(bridge, task.header.id, may_assign, own);

@@ -86,11 +86,13 @@ void weft__topic_connection_drain_and_close(struct connection *connection)
 	struct topic_endpoint *endpoint = connection->endpoint;
 	ssize_t len;
 
+	endpoint->is_draining = true;
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
 		while (CONNECTION(at)->first == connection && CONNECTION(at)->watch.fd >= 0 &&
 		       (len = weft__topic_domain_read(CONNECTION(at)->watch.fd, endpoint->input,
 						      sizeof endpoint->input)) > 0)
 			weft__topic_local_receive(connection, endpoint->input, (size_t)len);
+	endpoint->is_draining = false;
 	weft__topic_connection_close(connection);
 }
 
@@ -187,10 +189,12 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 	len = weft__topic_domain_read(watch->fd, endpoint->input, sizeof endpoint->input);
 	if (len < 0 && (errno == EAGAIN || errno == EINTR))
 		return;
+	endpoint->is_draining = events & EPOLLHUP;
 	if (len > 0 && connection->first)
 		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
 	else if (len > 0 && !receive_hello(connection, (size_t)len))
 		len = 0;
+	endpoint->is_draining = false;
 	if (len > 0)
 		weft__topic_discovery_note(connection->first);
 	else if (connection->has_sent)

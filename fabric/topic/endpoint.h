@@ -35,6 +35,7 @@ struct topic_endpoint {
 	struct weft_topic_bridge *bridge; /* that it is part of; NULL in a session */
 	struct weft_poller poller;
 	struct weft_timer timer, discovery_timer, probe_timer, listen_timer, startup_timer;
+	bool is_draining; /* it is reading the socket of a peer that has hung up */
 	enum topic_startup startup;
 	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
 	bool is_due; /* the timer has fired */

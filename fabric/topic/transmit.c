@@ -8,6 +8,7 @@
 #define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
+#define OFFER_BACKOFF_STREAMS 1024u /* fewer resume faster without it */
 #define OFFER_BACKOFF_MAX_NS (5 * TOPIC_HEARTBEAT_NS)
 
 static void advance(struct topic_reader *reader, const struct topic_step *step)
@@ -226,12 +227,13 @@ static void send_offer(struct topic_core *core, struct topic_reader *reader)
 	}
 }
 
-/* Unanswered offers back off, or those of many new streams would bury a slow peer in their repetitions. */
+/* First offers back off, or those of many new streams would bury a slow peer in their repetitions. */
 static bool may_repeat_offer(const struct topic_core *core, const struct topic_reader *reader)
 {
 	uint64_t silent_ns = reader->offered_ns - topic_min(reader->offered_ns, reader->heard_ns);
 
-	return core->now_ns - reader->offered_ns >= topic_min(silent_ns, OFFER_BACKOFF_MAX_NS);
+	return reader->has_answered || core->by_id.count < OFFER_BACKOFF_STREAMS ||
+	       core->now_ns - reader->offered_ns >= topic_min(silent_ns, OFFER_BACKOFF_MAX_NS);
 }
 
 bool weft__topic_send_close(struct topic_core *core, struct topic_route route, uint64_t id)
