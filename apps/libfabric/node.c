@@ -89,7 +89,8 @@ int wfi_node_open(struct wfi_ep *ep)
 		rc = weft_channel_open(ep->node, WFI_CHANNEL, &opts, &ep->channel);
 	if (rc == 0) {
 		ep->worker = weft_node_worker(ep->node, 0);
-		ep->has_verbs = wfi_node_has_verbs(ep->node);
+		ep->has_verbs = wfi_node_listens_on(ep->node, "verbs:");
+		ep->has_ud = wfi_node_listens_on(ep->node, "ud:");
 		if (epoll_ctl(ep->domain->epoll_fd, EPOLL_CTL_ADD, weft_worker_fd(ep->worker),
 			      &(struct epoll_event){.events = EPOLLIN}) < 0)
 			rc = weft_set_error(weft_error_from_errno(errno), "epoll_ctl: %s", fi_strerror(errno));

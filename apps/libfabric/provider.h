@@ -240,7 +240,7 @@ struct wfi_ep {
 	struct fid_ep fid;
 	struct wfi_domain *domain;
 	struct weft_worker *worker;
-	bool shares_nic, has_verbs, has_place_hook;
+	bool shares_nic, has_verbs, has_ud, has_place_hook;
 	struct wfi_contention contention;
 	uint64_t caps;
 	bool enabled;

@@ -12,12 +12,12 @@
 /* A tail that fits one packet would overtake the chunks, and fewer of those would be placed. */
 #define TAIL_BYTES 2048u
 
-bool wfi_node_has_verbs(struct weft_node *node)
+bool wfi_node_listens_on(struct weft_node *node, const char *prefix)
 {
 	char address[WFI_ADDRESS_TEXT];
 
 	for (unsigned int i = 0; weft_node_address(node, i, address, sizeof address) == 0; i++)
-		if (strncmp(address, "verbs:", strlen("verbs:")) == 0)
+		if (strncmp(address, prefix, strlen(prefix)) == 0)
 			return true;
 	return false;
 }
@@ -27,7 +27,7 @@ static bool begin(struct wfi_peer *peer, struct wfi_op *op, unsigned int flags)
 	if (!peer->remote || op->len_bytes < DIRECT_BYTES || op->iov->iov_len < op->len_bytes)
 		return false;
 	if (!peer->ep->has_verbs)
-		return flags == WEFT_REGION_SEND;
+		return flags == WEFT_REGION_SEND && !peer->ep->has_ud;
 	if (weft_region_open(peer->ep->node, op->iov->iov_base, op->len_bytes, flags, &op->direct.region) < 0)
 		FI_INFO(&wfi_provider, FI_LOG_EP_DATA, "a message is copied: %s\n", weft_last_error());
 	return op->direct.region;

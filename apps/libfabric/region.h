@@ -25,7 +25,7 @@ struct wfi_direct {
 	bool holds_tail;            /* a response waits for those before it sends its last bytes */
 };
 
-bool wfi_node_has_verbs(struct weft_node *node);
+bool wfi_node_listens_on(struct weft_node *node, const char *prefix);
 /* These lend or register the operation's buffer for a transfer that is about to begin, where that pays. mr: of a response; else NULL. */
 void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op);
 void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr);
