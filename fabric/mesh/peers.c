@@ -134,6 +134,19 @@ static bool transmit(struct mesh_queue *queue, const void *data, size_t len_byte
 	return rc == 0;
 }
 
+static void report_writable(struct mesh_queue *queue)
+{
+	struct weft_mesh *mesh = queue->peer->mesh;
+
+	if (!queue->is_full)
+		return;
+	queue->is_full = false;
+	if (queue == &queue->peer->queues[OVERLAY_PRIORITY])
+		mesh->overlay.context.io.on_writable(mesh);
+	else
+		weft__overlay_writable(&mesh->overlay, queue->peer->id);
+}
+
 static void drain(struct mesh_queue *queue)
 {
 	while (!weft_list_empty(&queue->frames)) {
@@ -145,15 +158,7 @@ static void drain(struct mesh_queue *queue)
 		weft_list_remove(&frame->link);
 		free(frame);
 	}
-	if (queue->is_full) {
-		struct weft_mesh *mesh = queue->peer->mesh;
-
-		queue->is_full = false;
-		if (queue == &queue->peer->queues[OVERLAY_PRIORITY])
-			mesh->overlay.context.io.on_writable(mesh);
-		else
-			weft__overlay_writable(&mesh->overlay, queue->peer->id);
-	}
+	report_writable(queue);
 }
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
@@ -333,12 +338,10 @@ int weft__mesh_peers_exclude(struct weft_mesh *mesh, const uint64_t *members, si
 
 static void report_down(struct mesh_peer *peer)
 {
-	bool was_full = peer->queues[OVERLAY_CONTROL].is_full || peer->queues[OVERLAY_DATA].is_full;
-
-	peer->is_down = peer->queues[OVERLAY_CONTROL].is_full = peer->queues[OVERLAY_DATA].is_full = false;
+	peer->is_down = false;
 	weft__overlay_link_down(&peer->mesh->overlay, peer->id);
-	if (was_full)
-		weft__overlay_writable(&peer->mesh->overlay, peer->id);
+	for (unsigned int i = 0; i < OVERLAY_CLASS_COUNT; i++)
+		report_writable(&peer->queues[i]);
 }
 
 static bool is_idle(const struct mesh_queue *queue)
@@ -351,12 +354,13 @@ void weft__mesh_peers_tick(struct weft_mesh *mesh)
 	WEFT_LIST_FOR_EACH(at, &mesh->peers) {
 		struct mesh_peer *peer = WEFT_CONTAINER_OF(at, struct mesh_peer, link);
 		const struct mesh_queue *control = &peer->queues[OVERLAY_CONTROL], *data = &peer->queues[OVERLAY_DATA];
+		const struct mesh_queue *priority = &peer->queues[OVERLAY_PRIORITY];
 
 		if (peer->is_down)
 			report_down(peer);
 		else if ((control->len_bytes && is_idle(control)) || (data->len_bytes && is_idle(data)))
 			fail_to_connect(peer, -WEFT_ETIMEDOUT);
-		else if (is_idle(control) && is_idle(data) && is_idle(&peer->queues[OVERLAY_PRIORITY]))
+		else if (is_idle(control) && is_idle(data) && is_idle(priority) && !priority->is_full)
 			drop(peer);
 		else
 			connect_when_due(peer);
