@@ -11,6 +11,7 @@
 
 #define BURST_BYTES WEFT_NET_PAYLOAD_MAX /* what udp sends as one datagram for the kernel to cut */
 #define SPLIT_MIN_BYTES 2048u            /* less is not worth a second loan */
+#define WHOLE_MIN_BYTES 16384u           /* a NIC can hold a buffer for long, so small bursts are copied */
 #define REAP_MAX 64u
 
 /* ---- sending ---- */
@@ -235,6 +236,27 @@ unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_ne
 	return n;
 }
 
+/* For the NIC to read in place. The second loan comes back when the NIC has taken the packets, as their headers would. */
+static int lend_whole(struct leaf_port *port, struct member_meta meta)
+{
+	const struct leaf_reserved *reserved = &port->reserved;
+	int32_t len_bytes = (int32_t)reserved->len_bytes;
+	int rc;
+
+	meta.kind = MEMBER_PAYLOADS;
+	rc = weft__member_lend(port->line, meta, reserved->buf, reserved->buf->data, reserved->len_bytes,
+			       cookie_for(port, -len_bytes));
+	if (rc < 0)
+		return rc;
+	meta.kind = MEMBER_HEADERS;
+	meta.packet_bytes = 0;
+	rc = weft__member_lend_copy(port->line, port->pool, meta, &(struct weft_net_piece){.data = "", .len_bytes = 1},
+				    1, cookie_for(port, len_bytes));
+	if (rc < 0)
+		port->waiting_adjust_bytes -= len_bytes;
+	return rc;
+}
+
 /* A short packet goes faster through the ring. */
 static int put_reserved(struct leaf_port *port, const struct weft_net_tx *first, bool is_inline)
 {
@@ -245,6 +267,8 @@ static int put_reserved(struct leaf_port *port, const struct weft_net_tx *first,
 				   .route = WEFT_CONTAINER_OF(first->route, struct leaf_route, base)->id,
 				   .packet_bytes = (uint16_t)reserved->packet_bytes};
 
+	if (port->splits_bursts && reserved->len_bytes >= WHOLE_MIN_BYTES)
+		return lend_whole(port, meta);
 	return is_inline ? weft__member_put(port->line, NULL, meta, &piece, 1)
 			 : weft__member_lend(port->line, meta, reserved->buf, piece.data, piece.len_bytes, 0);
 }

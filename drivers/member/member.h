@@ -64,7 +64,8 @@ enum member_kind {
 	MEMBER_BURST_ENDS, /* to a leaf: the addresses and the delay of the burst that follows */
 	/* From a leaf, with MEMBER_FEATURE_SPLIT: a burst as two loans, in consecutive frames. */
 	MEMBER_PAYLOADS, /* payloads of packet_bytes back to back, of which the last may be shorter */
-	MEMBER_HEADERS,  /* a header of packet_bytes for each of them; this frame has the route and the mark */
+	/* The route, the mark, and a header of packet_bytes for each. 0: they are whole packets, and this loan is one unused byte. */
+	MEMBER_HEADERS,
 };
 
 enum member_feature {

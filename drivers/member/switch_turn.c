@@ -13,6 +13,8 @@
 #define BURST_FRAMES 4u
 /* How long leaves wait for a direct port that was refused, in case it has nothing to send any more. */
 #define DIRECT_WAIT_TURNS 256u
+/* Of a whole packet, what is copied in front of the part that the NIC reads in place. Drivers are fastest with a path's length. */
+#define PREFIX_BYTES 48u
 
 /* ---- ways that leaves have asked for ---- */
 
@@ -161,7 +163,19 @@ static uint16_t features_of(const struct weft_switch_queue *queue)
 	return MEMBER_FEATURE_BURSTS | (queue->card->driver->caps & WEFT_NET_LEAF_MEMORY ? MEMBER_FEATURE_SPLIT : 0);
 }
 
-/* The same for the headers of line->payloads. */
+/* Of a packet that is all in its second piece. */
+static void split_prefix(struct weft_net_tx *packet)
+{
+	struct weft_net_piece *rest = &packet->pieces[1];
+	uint32_t len_bytes = MIN(PREFIX_BYTES, rest->len_bytes);
+
+	packet->pieces[0] = (struct weft_net_piece){.data = rest->data, .len_bytes = len_bytes};
+	rest->data = (const char *)rest->data + len_bytes;
+	rest->len_bytes -= len_bytes;
+	packet->piece_count = rest->len_bytes ? 2 : 1;
+}
+
+/* As add, for the headers of line->payloads. */
 static bool add_split(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
 		      struct member_meta meta)
 {
@@ -172,8 +186,9 @@ static bool add_split(struct weft_switch_queue *queue, struct switch_line *line,
 	struct weft_buf *buf;
 	bool is_for_nic;
 
-	if (!count || count > MEMBER_BURST_PACKETS || header_bytes < WEFT_NET_STEER_BYTES || !frame->loan_data ||
-	    frame->loan_len_bytes != count * header_bytes || !fits(line, route, header_bytes + each)) {
+	if (!count || count > MEMBER_BURST_PACKETS ||
+	    (header_bytes ?: (len_bytes - 1) % each + 1) < WEFT_NET_STEER_BYTES || !frame->loan_data ||
+	    frame->loan_len_bytes != (count * header_bytes ?: 1) || !fits(line, route, header_bytes + each)) {
 		line->counts.tx_dropped += count ?: 1;
 		return false;
 	}
@@ -189,6 +204,8 @@ static bool add_split(struct weft_switch_queue *queue, struct switch_line *line,
 			.piece_count = 2,
 			.ecn = meta.ecn & WEFT_ECN_CE,
 		};
+		if (!header_bytes)
+			split_prefix(&queue->batch[queue->batch_count]);
 		queue->batch_lines[queue->batch_count] = line;
 		queue->batch_payloads[queue->batch_count] = i + 1 == count ? buf : NULL;
 		queue->batch_loans[queue->batch_count++] = i + 1 == count ? frame->loan_id + 1 : 0;

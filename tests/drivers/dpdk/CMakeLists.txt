@@ -58,6 +58,10 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   target_link_libraries(dpdk_lending_ut PRIVATE weft_nic_model)
   set_tests_properties(dpdk_lending_ut PROPERTIES ENVIRONMENT
                        "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_HUGE_PAGES=no")
+  if(TARGET weft_secure)
+    target_compile_definitions(dpdk_lending_ut PRIVATE HAS_SECURITY)
+    add_dependencies(dpdk_lending_ut weft_secure)
+  endif()
   # For the guest, without the model, which takes the place of ethdev's functions.
   add_executable(real_nic_lending_ut dpdk_lending_ut.c)
   target_compile_definitions(real_nic_lending_ut PRIVATE REAL_NICS)

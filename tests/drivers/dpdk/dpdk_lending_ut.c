@@ -34,6 +34,7 @@ static struct weft_worker *attached;
 static struct weft_sender *sender;
 static unsigned char pattern[MESSAGE_BYTES];
 static unsigned int received, completions;
+static const uint8_t *key; /* NULL: unencrypted */
 
 static void on_message(struct weft_rx *rx, void *user)
 {
@@ -62,7 +63,8 @@ static struct weft_node_opts options(const struct host *host, const char *name)
 	opts.name = name;
 	opts.runtime_dir = host->directory;
 	opts.worker_count = 0;
-	opts.security = "none";
+	opts.key = key;
+	opts.security = key ? "key" : "none";
 	opts.linger_ns = 1; /* nobody polls the peer while this node closes */
 	opts.peer_timeout_ns = opts.connect_timeout_ns = PATIENCE_NS;
 	return opts;
@@ -161,6 +163,19 @@ static void sharing_both_nics_adds_one_copy(void)
 	await_copies(NULL, pattern, 2.25); /* the member cannot map this, so the leaf copies it */
 	close_hosts();
 }
+
+#ifdef HAS_SECURITY
+/* Encryption reads the message where it is, so the application's own memory costs no copy either. */
+static void with_encryption_sharing_adds_one_copy_too(void)
+{
+	key = pattern;
+	open_hosts(true);
+	await_copies(NULL, NULL, 1.25);
+	await_copies(NULL, pattern, 1.25);
+	close_hosts();
+	key = NULL;
+}
+#endif
 
 static void sealed_memory_is_not_copied(void)
 {
@@ -273,6 +288,9 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(sharing_both_nics_adds_one_copy),
+#ifdef HAS_SECURITY
+		SUITE_CASE(with_encryption_sharing_adds_one_copy_too),
+#endif
 		SUITE_CASE(sealed_memory_is_not_copied),
 #ifndef REAL_NICS
 		SUITE_CASE(a_leafs_memory_stays_mapped_while_the_nic_holds_it),
