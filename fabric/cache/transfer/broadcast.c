@@ -102,13 +102,18 @@ static int select_named(const struct weft_cache_cluster *cluster, struct cache_b
 	return 0;
 }
 
-/* A member that has stopped takes part only if it is named. */
+/* Whether a member that has stopped counts. After a removal, it would restore its copy from disk. */
+static bool needs_stopped(const struct cache_broadcast *broadcast)
+{
+	return *broadcast->request->members || broadcast->request->is_removal;
+}
+
 static void select_all(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
 {
 	size_t kept = 0;
 
 	for (size_t i = 0; i < broadcast->count; i++)
-		if (weft__absence_of(cluster, broadcast->ids[i]) != ABSENCE_STOPPED)
+		if (needs_stopped(broadcast) || weft__absence_of(cluster, broadcast->ids[i]) != ABSENCE_STOPPED)
 			broadcast->ids[kept++] = broadcast->ids[i];
 	broadcast->count = kept;
 	broadcast->includes_self = true;
@@ -274,7 +279,7 @@ static bool retry(struct weft_cache_cluster *cluster, struct cache_broadcast *br
 
 	if (weft__absence_of(cluster, broadcast->ids[index]))
 		receiver->unanswered = 0;
-	else if (state == WEFT_OVERLAY_LEFT && !*broadcast->request->members)
+	else if (state == WEFT_OVERLAY_LEFT && !needs_stopped(broadcast))
 		receiver->status = -WEFT_ENOTSUP;
 	else if (state == WEFT_OVERLAY_LEFT || state == WEFT_OVERLAY_DEAD)
 		receiver->status = -WEFT_EUNREACHABLE;
