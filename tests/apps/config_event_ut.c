@@ -34,7 +34,14 @@ static void it_writes_what_jansson_would(void)
 	check_text("", "");
 	check_text("caf\xc3\xa9", "caf\xc3\xa9");
 	for (int letter = 1; letter < 0x80; letter++)
-		check_text((char[]){'a', (char)letter, 0}, (char[]){'a', (char)letter, 0});
+		for (size_t len = 1; len < 20; len++)
+			for (size_t at = 0; at < len; at++) {
+				char text[20] = "";
+
+				memset(text, 'a', len);
+				text[at] = (char)letter;
+				check_text(text, text);
+			}
 }
 
 static void a_change_that_no_program_made_has_no_author(void)

@@ -3,6 +3,7 @@
 
 #include <jansson.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define PUT_LITERAL(at, text) ((char *)memcpy(at, text, sizeof(text) - 1) + sizeof(text) - 1)
 
@@ -33,13 +34,30 @@ static char *put_escaped(char *at, const char *text, size_t len)
 	return written ? at + written : PUT_LITERAL(at, "null");
 }
 
+/* Whether it is ASCII that JSON takes as it is. Eight bytes at a time: each term sets the top bit of a byte that is not. */
+static bool is_plain(const char *text, size_t len)
+{
+	const uint64_t ones = UINT64_MAX / 255;
+	uint64_t found = 0;
+
+	for (size_t i = 0; i < len; i += sizeof found) {
+		uint64_t word = 'a' * ones;
+
+		if (len >= sizeof word)
+			memcpy(&word, text + MIN(i, len - sizeof word), sizeof word);
+		else
+			memcpy(&word, text, len);
+		found |= word | (word - ' ' * ones) | ((word ^ '"' * ones) - ones) | ((word ^ '\\' * ones) - ones);
+	}
+	return !(found & 0x80 * ones);
+}
+
 static char *put_string(char *at, const char *text)
 {
 	size_t len = strnlen(text, CONFIG_EVENT_TEXT_MAX);
 
-	for (size_t i = 0; i < len; i++)
-		if ((signed char)text[i] < ' ' || text[i] == '"' || text[i] == '\\')
-			return put_escaped(at, text, len);
+	if (!is_plain(text, len))
+		return put_escaped(at, text, len);
 	*at++ = '"';
 	at = mempcpy(at, text, len);
 	*at++ = '"';

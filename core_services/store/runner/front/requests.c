@@ -3,6 +3,7 @@
  * What a guest asks for, checked and handed to whom it concerns.
  */
 #include "runner/front/front_private.h"
+#include "state/plain_put.h"
 
 #include <unistd.h>
 
@@ -39,7 +40,10 @@ static void on_barrier(int status, const void *data, size_t len_bytes, void *use
 /* The very bytes that pass go into the log. */
 static int admit_command(struct guest *guest, const uint8_t *body, size_t len_bytes)
 {
-	Pb__Command *command = pb__command__unpack(weft__scratch_reset(&guest->front->scratch), len_bytes, body);
+	struct plain_put room;
+	const Pb__Command *command = weft__plain_put_unpack(body, len_bytes, &room)
+					     ?: pb__command__unpack(weft__scratch_reset(&guest->front->scratch),
+								    len_bytes, body);
 	int rc;
 
 	if (!command)
