@@ -19,7 +19,6 @@
 #endif
 
 #define NAME "benchmark"
-#define TOPICS_AT_ONCE 1000u
 
 /* The start of each message. */
 struct payload {
@@ -237,8 +236,6 @@ static void handle_topics(const char *role, const char *prefix, struct weft_topi
 			check(weft_subscriber_open(topics, name, &opts, &subscriber));
 		check(publisher ? weft_publish_to(publisher, name, (char[64]){0}, 64, WEFT_NEVER)
 				: weft_subscriber_next(subscriber, WEFT_NEVER, &message));
-		if (publisher && i % TOPICS_AT_ONCE == 0)
-			check(weft_publisher_flush(publisher, WEFT_NEVER));
 	}
 }
 
