@@ -22,8 +22,13 @@ static bool is_listed(const char *list, const char *name, bool as_patterns)
 	char item[2 * WEFT_METRIC_NAME_MAX];
 
 	for (size_t len; *list; list += len + (list[len] == ',')) {
-		len = strcspn(list, ",");
-		if (len >= sizeof item)
+		size_t same = 0;
+
+		while (list[same] && list[same] != ',' && list[same] == name[same])
+			same++;
+		len = same + strcspn(list + same, ",");
+		/* Most items differ from the name before any wildcard, and fnmatch is slow. */
+		if (len >= sizeof item || strcspn(list, ",*?[\\") > same)
 			continue;
 		*(char *)mempcpy(item, list, len) = '\0';
 		if ((as_patterns ? fnmatch(item, name, 0) : strcmp(item, name)) == 0)
