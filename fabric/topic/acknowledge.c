@@ -4,6 +4,8 @@
  */
 #include "topic/protocol.h"
 
+#include <weft/hash.h>
+
 #define ACK_MESSAGES (TOPIC_QUEUE_MESSAGES / 8)
 #define ACK_FRAMES (TOPIC_LOSSY_WINDOW_FRAMES / 2)
 #define ACK_BYTES (TOPIC_QUEUE_SMALL_BYTES / 4)
@@ -60,7 +62,7 @@ static bool has_news(const struct topic_stream *stream, const struct topic_ack *
 
 	return stream->unacked_frames || stream->is_seek_due || ack->acked != last->acked || ack->owed != last->owed ||
 	       ack->subscribers != last->subscribers || ack->depth != last->depth ||
-	       ack->blocker.pid != last->blocker.pid || strcmp(ack->blocker.host, last->blocker.host) != 0;
+	       ack->blocker_hash != last->blocker_hash;
 }
 
 /* A lone message's acknowledgement is urgent because it can then share a packet with the transport's own. */
@@ -91,7 +93,8 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 		       : 2 * TOPIC_LAZY_DELAY_NS;
 }
 
-static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)
+static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack,
+		    const struct topic_blocker *blocker)
 {
 	const struct topic_route route = {stream->upstream, stream->upstream_worker, 0, stream->has_priority};
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
@@ -105,8 +108,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_uint(&out, ack->owed, 8);
 	weft__encode_uint(&out, stream->next, 8);
 	weft__encode_uint(&out, ack->depth, 2);
-	weft__encode_uint(&out, ack->blocker.pid, 4);
-	weft__encode_text(&out, ack->blocker.host);
+	weft__encode_uint(&out, blocker->pid, 4);
+	weft__encode_text(&out, blocker->host);
 	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, core->data_worker, 1);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
@@ -114,13 +117,14 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
 {
+	const struct topic_blocker blocker = weft__topic_blocker(stream);
 	const struct topic_ack ack = {
 		.acked = topic_min(weft__topic_stream_acked(stream, true),
 				   stream->next + may_acknowledge_end(core, stream)),
 		.owed = weft__topic_stream_owed(stream),
 		.subscribers = weft__topic_stream_subscribers(stream),
 		.depth = depth_of(stream),
-		.blocker = weft__topic_blocker(stream),
+		.blocker_hash = blocker.pid + (*blocker.host ? weft_hash_string(blocker.host) : 0),
 	};
 	uint64_t deadline_ns;
 
@@ -134,7 +138,7 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		topic_wake_at(core, stream, deadline_ns);
 		return;
 	}
-	if (send_ack(core, stream, &ack) < 0) {
+	if (send_ack(core, stream, &ack, &blocker) < 0) {
 		stream->was_refused = true;
 		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
 		return;
@@ -201,6 +205,7 @@ static void count_arrived_blocks(struct topic_core *core, struct topic_reader *r
 /* The fields of an acknowledgement. Older versions send fewer, and the others are 0. */
 struct received_ack {
 	struct topic_ack ack;
+	struct topic_blocker blocker;
 	struct topic_position seek;
 	uint64_t received;
 	uint8_t flags, data_worker;
@@ -217,8 +222,8 @@ static bool decode_ack(struct weft__decoder *in, struct received_ack *out)
 		out->ack.depth = (uint32_t)weft__decode_uint(in, 2);
 	}
 	if (in->left_bytes) {
-		out->ack.blocker.pid = (uint32_t)weft__decode_uint(in, 4);
-		weft__decode_text(in, out->ack.blocker.host, sizeof out->ack.blocker.host);
+		out->blocker.pid = (uint32_t)weft__decode_uint(in, 4);
+		weft__decode_text(in, out->blocker.host, sizeof out->blocker.host);
 	}
 	if (in->left_bytes) {
 		out->flags = (uint8_t)weft__decode_uint(in, 1);
@@ -265,7 +270,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->received = fields.received;
 	count_arrived_blocks(core, reader);
 	reader->depth = fields.ack.depth;
-	reader->blocker = fields.ack.blocker;
+	reader->blocker = fields.blocker;
 	reader->unacked_frames = 0;
 	if (peer->unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
 		weft__topic_writable(core);

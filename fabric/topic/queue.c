@@ -7,8 +7,8 @@
 
 #include <stdlib.h>
 
-#define BLOCKS_MIN 2u
-#define BUFFER_MIN_BYTES 128u
+#define BLOCKS_MIN 1u
+#define BUFFER_MIN_BYTES 32u
 
 struct topic_buffer *weft__topic_buffer_new(size_t size_bytes)
 {

@@ -8,7 +8,6 @@
 #define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
-#define OFFER_BACKOFF_STREAMS 1024u /* fewer resume faster without it */
 #define OFFER_BACKOFF_MAX_NS (5 * TOPIC_HEARTBEAT_NS)
 
 static void advance(struct topic_reader *reader, const struct topic_step *step)
@@ -232,7 +231,7 @@ static bool may_repeat_offer(const struct topic_core *core, const struct topic_r
 {
 	uint64_t silent_ns = reader->offered_ns - topic_min(reader->offered_ns, reader->heard_ns);
 
-	return reader->has_answered || core->by_id.count < OFFER_BACKOFF_STREAMS ||
+	return reader->has_answered || core->by_id.count < TOPIC_MANY_STREAMS ||
 	       core->now_ns - reader->offered_ns >= topic_min(silent_ns, OFFER_BACKOFF_MAX_NS);
 }
 

@@ -23,6 +23,7 @@
 #define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
 #define TOPIC_STREAMS_MAX 16384u
 #define TOPIC_BRIDGE_STREAMS_MAX 131072u
+#define TOPIC_MANY_STREAMS 1024u /* from here on, saving work and memory counts more than one stream's latency */
 #define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_MESSAGES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
 #define TOPIC_SEQUENCE_MAX (UINT64_C(1) << 55)
@@ -260,7 +261,7 @@ struct topic_position {
 struct topic_ack {
 	uint64_t acked, owed;
 	uint32_t subscribers, depth;
-	struct topic_blocker blocker;
+	uint64_t blocker_hash; /* every stream keeps its last acknowledgement, and the name is long */
 };
 
 struct topic_offer {
