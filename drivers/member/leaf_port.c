@@ -250,8 +250,7 @@ static int lend_whole(struct leaf_port *port, struct member_meta meta)
 		return rc;
 	meta.kind = MEMBER_HEADERS;
 	meta.packet_bytes = 0;
-	rc = weft__member_lend_copy(port->line, port->pool, meta, &(struct weft_net_piece){.data = "", .len_bytes = 1},
-				    1, cookie_for(port, len_bytes));
+	rc = weft__member_lend(port->line, meta, reserved->buf, reserved->buf->data, 1, cookie_for(port, len_bytes));
 	if (rc < 0)
 		port->waiting_adjust_bytes -= len_bytes;
 	return rc;
