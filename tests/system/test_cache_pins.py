@@ -98,7 +98,7 @@ def test_a_removal_waits_for_a_restarting_host_and_names_it(cluster):
     cluster.stop(second)
     late = cache(first, "rm", blob, "--everywhere", "--timeout", "2s", check=False)
     assert late.returncode != 0 and "h2 (stopped)" in late.stderr
-    removal = first.start("weft", "cache", "rm", blob, "--everywhere", "--timeout", "60s")
+    removal = first.start("weft", "cache", "rm", blob, "--everywhere")
     cluster.start(second)
     assert removal.wait() == 0, removal.stderr
     assert ask(second, "cache", "stat")["blobs"] == 0

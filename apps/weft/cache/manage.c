@@ -33,7 +33,7 @@ static int remove_one(struct invocation *in, const char *argument)
 	if (weft_blob_id_parse(argument, &id) < 0)
 		rc = weft_cache_name_set(in->cache, argument, NULL, in->if_version, cache_deadline(in), NULL);
 	else if (in->everywhere)
-		rc = weft_cache_remove_everywhere(in->cache, &id, cache_deadline(in));
+		rc = weft_cache_remove_everywhere(in->cache, &id, in->deadline_ns);
 	else
 		rc = weft_cache_remove(in->cache, &id, cache_deadline(in));
 	if (rc == 0 && in->cluster.json)

@@ -152,9 +152,9 @@ WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id 
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 /*
- * Removes the caller's own copies, here and then on all other hosts. It waits for those that restart. A host without a copy is no
- * error. The errors of weft_cache_remove, with the hosts' names in the message; -WEFT_EVERSION (a holder is too old),
- * -WEFT_EUNREACHABLE. Thread: any.
+ * Removes the caller's own copies, here and then on the other members. It waits for one that was seen to stop or fail in the last
+ * 30 s. A host without a copy is no error. The errors of weft_cache_remove, with the hosts' names in the message; -WEFT_EVERSION
+ * (a holder is too old), -WEFT_EUNREACHABLE. Thread: any.
  */
 WEFT_API int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id,
 					  uint64_t deadline_ns);
