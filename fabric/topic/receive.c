@@ -6,6 +6,7 @@
 #include "topic/protocol.h"
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
+#define QUIET_NS UINT64_C(10000000000)
 #define LENT_MIN_BYTES 1024u             /* a bridge copies shorter batches to the heap, where they are joined */
 #define BACKLOG_FRAMES 1024u             /* of a stream */
 #define BACKLOG_BYTES (16 * OVERLAY_MIB) /* of all streams */
@@ -242,6 +243,7 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 	if (!stream || stream->upstream != peer || stream->is_unconfirmed)
 		return NULL;
 	stream->is_lone = core->now_ns - stream->arrived_ns >= TOPIC_LAZY_DELAY_NS;
+	stream->is_quiet = !stream->arrived_ns || core->now_ns - stream->arrived_ns >= QUIET_NS;
 	stream->arrived_ns = core->now_ns;
 	stream->unacked_frames++;
 	stream->unacked_bytes += len_bytes;

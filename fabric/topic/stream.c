@@ -340,7 +340,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_acknowledge(core, stream);
 		take_turn(core, stream);
 	}
-	if (stream->is_lone && !stream->queue.count && core->by_id.count >= TOPIC_MANY_STREAMS)
+	if (stream->is_quiet && !stream->queue.count && core->by_id.count >= TOPIC_MANY_STREAMS)
 		weft__topic_queue_compact(&stream->queue);
 	weft__topic_heap_count(core, stream);
 	if (stream->upstream)

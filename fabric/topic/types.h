@@ -334,6 +334,7 @@ struct topic_stream {
 	struct topic_ack last_ack;
 	uint64_t arrived_ns; /* of the last frame */
 	bool is_lone;        /* that came after a pause, so no other is likely to share its acknowledgement */
+	bool is_quiet;       /* it was the first, or came after so long that buffers are not worth keeping */
 	uint64_t news_ns;    /* since when it has something to acknowledge; WEFT_NEVER: it has not */
 	uint64_t seek_after_ns;
 	bool is_ack_due;

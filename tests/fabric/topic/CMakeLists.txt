@@ -9,6 +9,8 @@ weft_unit_test(peer_ut fabric SOURCES protocol_net.c protocol_world.c LABELS seq
 target_include_directories(peer_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(sharing_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
 target_include_directories(sharing_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(many_topics_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
+target_include_directories(many_topics_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(publisher_ut fabric LABELS threaded)
 weft_unit_test(block_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
 target_include_directories(block_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

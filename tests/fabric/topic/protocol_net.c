@@ -53,6 +53,7 @@ static int send_frame(const struct topic_route *route, const void *bytes, size_t
 
 	if (LINK_OF(peer)->queued >= LINK_FRAMES)
 		return -WEFT_EAGAIN;
+	net.offers += ((const uint8_t *)bytes)[TOPIC_HEADER_BYTES - 1] == TOPIC_OFFER;
 	net.host_frames += peer->zone == TOPIC_ZONE_HOSTS;
 	net.direct_bytes += peer->zone == TOPIC_ZONE_HOSTS ? len_bytes : 0;
 	transmit(LINK_OF(peer), bytes, len_bytes);

@@ -37,7 +37,7 @@ struct net {
 	unsigned int starts[NET_NODES];
 	struct net_link links[NET_NODES][NET_NODES];
 	uint64_t direct_bytes, broadcast_bytes; /* sent by bridges */
-	uint64_t control_bytes, host_frames;
+	uint64_t control_bytes, host_frames, offers;
 	unsigned int steps, steps_per_frame; /* not 0: links from the first bridge to the others are that slow */
 	enum topic_frame_type lost_type;     /* no such frame arrives */
 };
