@@ -82,20 +82,21 @@ struct weft__rx_lane {
 	uint32_t limit_sequence;  /* the largest ever granted, even by an earlier channel of this name, whose
 * messages may still be in flight */
 	uint32_t credit_sequence; /* new credit is due at this message, or at these bytes */
+	uint32_t target_loan_id;  /* that target_port fills it with; here to save padding */
 	uint64_t credit_bytes;
 	uint64_t received_bytes;
 	uint64_t limit_bytes;       /* likewise the largest ever granted */
 	uint64_t max_message_bytes; /* likewise: ours, or the peer's if that is less */
 	uint32_t told_delivered;    /* in the last credit */
 	uint32_t any_sequence;      /* this message may exceed the limit of bytes, if any_size */
-	bool any_size;
+	uint32_t generation;
 	uint32_t held_messages; /* received, and not given back: unexpected or kept */
 	uint64_t held_bytes;
-	uint32_t generation;
 	uint16_t id;
-	bool reset_due;  /* WEFT__LANE_RESET is to be sent, before to_tell */
 	uint16_t resets; /* how many were sent */
+	bool reset_due;  /* WEFT__LANE_RESET is to be sent, before to_tell */
 	uint8_t to_tell; /* WEFT__CREDIT, WEFT__LANE_WAITING or 0 */
+	bool any_size;
 	struct weft__link *link;
 	struct weft__endpoint *endpoint; /* NULL: there is no such channel (yet) */
 	struct weft__rx_origin origin;
@@ -108,9 +109,7 @@ struct weft__rx_lane {
 	/* For the next message (channel/arriving.c): the hook's answer, and the operation being filled. NULL: none. */
 	struct weft_op *answer, *filled;
 	struct weft__target target;
-	struct weft_port *
-		target_port; /* whose driver fills the target with loan target_loan_id; NULL: path/ does, if anything */
-	uint32_t target_loan_id;
+	struct weft_port *target_port; /* whose driver fills the target; NULL: path/ does, if anything */
 	struct weft__lane_terms terms;
 	struct weft__note *last_note; /* allocated in advance, so that the peer's end is always reported */
 	/* channel/traced.c: the trace context of the request with this sequence number. */
