@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import BUILD, SOURCE, eventually
+from harness import BUILD, PATIENCE, SOURCE, eventually
 from slurm import TWO_BY_TWO, documented_script, require, slurm_fixture, two_nodes_fixture  # noqa: F401
 
 MIB = 1 << 20
@@ -64,8 +64,8 @@ def assert_carried(output, network, ranks, least_bytes):
             assert int(counters["network_peers"]) > 0 and counters["listen"].split(":")[0] == network, counters
 
 
-def run(slurm, network, ranks, least_bytes, *command):
-    done = slurm.login.run(*launcher(network, ranks), *command, env=weft_env(slurm, network))
+def run(slurm, network, ranks, least_bytes, *command, **options):
+    done = slurm.login.run(*launcher(network, ranks), *command, env=weft_env(slurm, network), **options)
     assert_carried(done.stderr, network, ranks, least_bytes)
     assert "abort" not in done.stderr
     slurm.assert_clean()
@@ -117,7 +117,7 @@ def test_hpcc_passes_its_residual_checks(slurm, network):
     (slurm.directory / "hpccinf.txt").write_text("\n".join(lines) + "\n")
     output = slurm.directory / "hpccoutf.txt"
     output.unlink(missing_ok=True)  # hpcc appends
-    run(slurm, network, ranks, MIB, "hpcc")
+    run(slurm, network, ranks, MIB, "hpcc", timeout=5 * PATIENCE)  # its spinning ranks crawl beside other tests
     results = dict(re.findall(r"^(\w+)=(\S+)$", output.read_text(), re.MULTILINE))
     assert results["Success"] == "1" and results["CommWorldProcs"] == str(ranks)
     assert results["PTRANS_residual"] == results["MPIRandomAccess_Errors"] == "0"
