@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 
-#define ALIGN_BYTES 8u
+#define ALIGN_BYTES ((size_t)8) /* roundup masks with this type, so a narrower one would cut a size */
 #define KEPT_BYTES ((size_t)8 << 20)
 
 /* The topic follows with a zero, and then the data. Each is padded to ALIGN_BYTES. */
