@@ -166,7 +166,7 @@ def test_limits_and_wrong_settings_are_explained(host, program, variable, value,
 
 
 def test_the_documented_list_is_the_table(host):
-    assert host.run("weft", "stats", "--list").stdout in (SOURCE / "docs/observe/metrics.md").read_text()
+    assert host.run("weft", "stats", "--list").stdout in (SOURCE / "docs/reference/metrics.md").read_text()
 
 
 @pytest.mark.skipif(not Path("/usr/include/sys/sdt.h").exists() and not list(Path("/usr/include").glob("*/sys/sdt.h")),

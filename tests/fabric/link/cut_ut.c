@@ -25,7 +25,7 @@ static struct weft_channel *near_channel, *far_channel;
 static struct weft_sender *sender;
 static uint32_t arrived, wrong;
 
-/* Lines of the log, as docs/operate/troubleshooting.md has them. */
+/* Lines of the log, as docs/reference/log-messages.md has them. */
 enum line { NEAR_DOWN, FAR_DOWN, CUT_OFF, BROKEN, ON_UDP, FALLBACK, NEAR_UP, FAR_UP, ON_DPDK, LINES };
 static const struct {
 	enum weft_log_level level;
