@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 # SPDX-License-Identifier: Apache-2.0
-"""Runs COMMAND... HOSTS whenever the number of hosts that a scaling rule needs changes (docs/observe/scaling.md).
+"""Runs COMMAND... HOSTS whenever the number of hosts that a scaling rule needs changes (docs/observe/adaptive.md).
 
     weft events tail weft.adaptive.scale --json --cursor hosts.cursor | scale_hosts.py shop/web /opt/site/resize-pool
 """

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The policy "scale": the leader reads the rules, measures each one's load, and sets its count (docs/observe/scaling.md).
+ * The policy "scale": the leader reads the rules, measures each one's load, and sets its count (docs/observe/adaptive.md).
  */
 #include "adaptive.h"
 #include "scale_rule.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads a scaling rule from the configuration (docs/observe/scaling.md).
+ * Reads a scaling rule from the configuration (docs/observe/adaptive.md).
  */
 #ifndef WEFTD_SCALE_RULE_H
 #define WEFTD_SCALE_RULE_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Chooses the number of instances of one supervised process from its present and forecast load (docs/observe/scaling.md). Pure.
+ * Chooses the number of instances of one supervised process from its present and forecast load (docs/observe/adaptive.md). Pure.
  */
 #ifndef WEFT_ADAPTIVE_SCALE_H
 #define WEFT_ADAPTIVE_SCALE_H

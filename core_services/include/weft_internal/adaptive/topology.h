@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Chooses the overlay's topology, one step per round (docs/observe/adaptive-topology.md). It leaves HyParView while another topology
+ * Chooses the overlay's topology, one step per round (docs/observe/adaptive.md). It leaves HyParView while another topology
  * suits the broadcast traffic, and returns when that ends or the switch has made things worse.
  */
 #ifndef WEFT_ADAPTIVE_TOPOLOGY_H
