@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a leaf receives from the member. Lent packets are read in place if the member is trusted. Otherwise they are copied, since
- * it could change them while they are parsed.
+ * What a leaf receives from the member. Lent packets are read in place. A member that is not trusted could change them
+ * while they are parsed, so they are then copied, unless the port's owner is prepared for that.
  */
 #include "member/leaf.h"
 
@@ -14,7 +14,8 @@ static bool take_packet(struct leaf_port *port, const unsigned char *bytes, uint
 			unsigned char **to, struct weft_net_rx *packet)
 {
 	const struct weft_rx_frame *frame = &port->rx.frames[port->rx.at];
-	bool is_copied = !frame->loan_data || !port->trusts_member || (uintptr_t)bytes % ALIGN_BYTES;
+	bool is_copied = !frame->loan_data || !(port->trusts_member || port->base.accepts_shared_rx) ||
+			 (uintptr_t)bytes % ALIGN_BYTES;
 	unsigned int steer;
 
 	if (len_bytes < WEFT_NET_STEER_BYTES || len_bytes > MEMBER_TAKES_BYTES) {
@@ -37,6 +38,7 @@ static bool take_packet(struct leaf_port *port, const unsigned char *bytes, uint
 	port->stats.rx_bytes += len_bytes;
 	if (!is_copied) {
 		port->rx.lender = frame->path;
+		port->base.is_rx_shared = !port->trusts_member;
 		return true;
 	}
 	*to += roundup(len_bytes, WEFT_CACHE_LINE);
@@ -124,6 +126,7 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 	unsigned int taken;
 
 	if (rx->lender) {
+		base->is_rx_shared = false;
 		release_frames(port);
 		weft__leaf_leave_lender(port);
 	}

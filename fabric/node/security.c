@@ -246,6 +246,7 @@ static int import(struct weft_node *node, const unsigned char *from, size_t len_
 				    node->core.name);
 	} else {
 		rc = open_credentials(security, &source);
+		security->is_imported = rc == 0;
 	}
 	if (rc < 0)
 		return rc;

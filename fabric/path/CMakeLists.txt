@@ -8,7 +8,7 @@ target_sources(weft_fabric PRIVATE
                transmit/burst.c transmit/control_frames.c transmit/outgoing.c transmit/scheduler.c transmit/send.c
                transmit/split.c transmit/transmit.c transmit/unit.c
                receive/ack.c receive/direct.c receive/incoming.c receive/ranges.c receive/reassembly.c receive/receive.c
-               receive/reorder.c receive/series.c
+               receive/reorder.c receive/series.c receive/shared.c
                recovery/mtu.c recovery/recovery.c recovery/rtt.c recovery/sent.c recovery/window.c
                congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c
                congestion/queue.c congestion/yield.c)

@@ -23,6 +23,7 @@
 #include "path/receive/reassembly.h"
 #include "path/receive/receive.h"
 #include "path/receive/reorder.h"
+#include "path/receive/shared.h"
 #include "path/recovery/recovery.h"
 #include "path/seal.h"
 #include "path/secure/keys.h"
@@ -82,6 +83,7 @@ struct weft__path_port {
 	struct weft_driver_stats stats;
 	struct weft__path_stats path_stats;
 	struct weft__port_secure secure;
+	struct weft__port_shared shared;
 	struct weft__port_fast fast;
 	struct weft__port_tx tx;
 	struct weft__port_units units;

@@ -156,6 +156,7 @@ static void tables_free(struct weft__path_port *port)
 	weft__table_free(port->tx.headers, WEFT__TX_BURST, sizeof *port->tx.headers);
 	weft__table_free(port->tx.staging, 1, WEFT__STAGING_BYTES);
 	weft__port_secure_fini(port);
+	weft__shared_fini(port);
 	free(port);
 }
 
@@ -230,6 +231,8 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 		tables_free(port);
 		return rc;
 	}
+	weft__shared_init(port);
+	port->rx.prepares_bursts = port->secure.buffers || port->shared.copies;
 	port->base.inline_max = inline_max(port->net);
 	port->rx.full_count = device->driver->caps & WEFT_NET_SHORT_BURSTS
 				      ? 1

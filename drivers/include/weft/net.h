@@ -126,7 +126,8 @@ struct weft_net_port {
 	void (*reap)(struct weft_net_port *port);
 
 	void *user;
-	bool reap_due; /* the driver's: reap has something to do */
+	bool reap_due;     /* the driver's: reap has something to do */
+	bool is_rx_shared; /* the driver's: the last rx returned such packets as accepts_shared_rx allows */
 	struct weft_net *net;
 	const struct weft_net_driver *driver;
 	unsigned int index; /* which of the net's ports it is */
@@ -136,6 +137,8 @@ struct weft_net_port {
 	uint16_t steer;
 	/* The owner's: the route that it opens now is for one answer to a stranger, who may be refused when many knock. */
 	bool answers;
+	/* The owner's, with WEFT_NET_RELAYED: rx may return packets that another user can still change. */
+	bool accepts_shared_rx;
 	/* The driver's: how much of what tx has taken still waits on this machine, where nothing can overtake it. It falls in rx.
 	 * 0 where that is not known. */
 	uint32_t waiting_bytes;

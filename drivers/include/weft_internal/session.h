@@ -21,6 +21,7 @@
 struct weft__security {
 	const struct weft__secure *module;
 	struct weft__credentials *credentials;
+	bool is_imported;                          /* from the host's member, which can therefore pose as any peer */
 	bool certificates;                         /* else shared keys */
 	_Atomic bool allow_plaintext, allow_verbs; /* an import may change them */
 	_Atomic bool is_withdrawn;                 /* imported credentials are void, so no peer is accepted */

@@ -2,7 +2,7 @@
 /*
  * The packets of a burst of chunks differ only in their numbers and offsets. Once receive.c has taken one, those that continue it
  * are recognised by comparison, checked while they are copied, and counted together. The bytes of a damaged one lie beyond all that
- * has arrived, where its retransmission overwrites them.
+ * has arrived, where its retransmission overwrites them. They may be shared (shared.h), so no length or offset is read from them.
  */
 #include "path/receive/deliver.h"
 

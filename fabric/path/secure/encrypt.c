@@ -192,6 +192,18 @@ static inline __attribute__((always_inline)) void prefetch_destination(const str
 			       len_bytes);
 }
 
+/* Whether a packet that was not decrypted is for a path without keys. A shared one may have changed since we last looked. */
+static bool keeps_as_plain_text(struct weft__path_port *port, struct weft_net_rx *packet)
+{
+	struct weft__packet_header header;
+	const struct weft__path *path;
+
+	if (port->shared.next)
+		weft__shared_copy(port, packet);
+	return weft__any_header_read(packet->data, packet->len_bytes, &header) &&
+	       (path = weft__path_by_id(port, header.path)) && !path->keys;
+}
+
 __attribute__((noinline)) void weft__decrypt_burst(struct weft__path_port *port)
 {
 	unsigned char *to = port->secure.buffers->rx;
@@ -208,12 +220,12 @@ __attribute__((noinline)) void weft__decrypt_burst(struct weft__path_port *port)
 		if (packet->len_bytes >= WEFT__PACKET_HEADER &&
 		    weft__any_header_read(memcpy(to, packet->data, WEFT__PACKET_HEADER), WEFT__PACKET_HEADER, &header))
 			path = weft__path_by_id(port, header.path);
-		if (WEFT_UNLIKELY(!path || (path->keys && !decrypt(path, packet, to)))) {
+		if (WEFT_LIKELY(path && path->keys && decrypt(path, packet, to))) {
+			to += weft__frame_padded(packet->len_bytes);
+		} else if (!keeps_as_plain_text(port, packet)) {
 			weft__packet_reject(port, packet);
 			continue;
 		}
-		if (path->keys)
-			to += weft__frame_padded(packet->len_bytes);
 		if (kept != i)
 			port->rx.packets[kept] = *packet;
 		kept++;

@@ -4,6 +4,7 @@
  * NIC holds it. Over the model of an i40e; with REAL_NICS, over those of WEFT_DPDK_DEVICE.
  */
 #include "context/context.h"
+#include "member/leaf.h"
 #include "member/switch_private.h"
 #include "nic_model.h"
 #include "path/device.h"
@@ -35,6 +36,8 @@ static struct weft_sender *sender;
 static unsigned char pattern[MESSAGE_BYTES];
 static unsigned int received, completions;
 static const uint8_t *key; /* NULL: unencrypted */
+/* The members' key file, from which the nodes get their credentials; NULL: each has its own. */
+static const char *key_file;
 
 static void on_message(struct weft_rx *rx, void *user)
 {
@@ -64,10 +67,21 @@ static struct weft_node_opts options(const struct host *host, const char *name)
 	opts.runtime_dir = host->directory;
 	opts.worker_count = 0;
 	opts.key = key;
-	opts.security = key ? "key" : "none";
+	opts.key_file = key_file;
+	opts.security = key || key_file ? "key" : "none";
 	opts.linger_ns = 1; /* nobody polls the peer while this node closes */
 	opts.peer_timeout_ns = opts.connect_timeout_ns = PATIENCE_NS;
 	return opts;
+}
+
+static void join(struct host *host)
+{
+	static unsigned char credentials[WEFT_CREDENTIALS_MAX_BYTES];
+	size_t len_bytes;
+
+	OK(weft_node_export_credentials(host->member, credentials, sizeof credentials, &len_bytes));
+	OK(weft_node_import_credentials(host->node, credentials, len_bytes));
+	UNTIL(weft_node_join_network(host->node, WEFT_SWITCH_NAME) == 0);
 }
 
 static void open_node(struct host *host)
@@ -75,7 +89,11 @@ static void open_node(struct host *host)
 	struct weft_node_opts opts = options(host, host->name);
 
 	opts.listen = host->member ? "member:" : host->address;
+	if (key_file)
+		opts.listen = opts.security = opts.key_file = NULL;
 	UNTIL(weft_node_open(&opts, &host->node) == 0);
+	if (key_file)
+		join(host);
 	OK(weft_channel_open(host->node, "test", NULL, &host->channel));
 	weft_channel_handle(host->channel, on_message, NULL);
 }
@@ -93,6 +111,7 @@ static void open_hosts(bool is_shared)
 
 		opts.role = WEFT_NODE_MEMBER;
 		opts.share = host->address;
+		opts.members_only = key_file;
 		if (is_shared)
 			OK(weft_node_open(&opts, &host->member));
 		open_node(host);
@@ -108,13 +127,18 @@ static void close_hosts(void)
 	}
 }
 
-/* By the network drivers and the switches of both hosts. */
+static struct weft__path_port *port_of(const struct host *host)
+{
+	return weft__port_of(weft__core_of(host->node)->contexts[0]->ports[1]);
+}
+
+/* By the network drivers and the switches of both hosts, and by the receiver beyond putting each message together. */
 static uint64_t copied_bytes(void)
 {
-	uint64_t sum = 0;
+	uint64_t sum = port_of(&hosts[1])->stats.copied_bytes - port_of(&hosts[1])->stats.rx_loans * MESSAGE_BYTES;
 
 	for (const struct host *host = hosts; host < hosts + 2; host++) {
-		struct weft_net_port *port = weft__port_of(weft__core_of(host->node)->contexts[0]->ports[1])->net;
+		struct weft_net_port *port = port_of(host)->net;
 		struct weft_switch_stats shared = {0};
 		struct weft_net_stats own;
 
@@ -164,7 +188,50 @@ static void sharing_both_nics_adds_one_copy(void)
 	close_hosts();
 }
 
+/* As if the receiver's member ran as another user. Returns the copies of the parser, for one message. */
+static uint64_t await_copies_without_trust(double most)
+{
+	struct weft__path_port *port;
+	uint64_t before;
+
+	open_hosts(true);
+	await_copies(NULL, NULL, 1.25);
+	port = port_of(&hosts[1]);
+	leaf_port_of(port->net)->trusts_member = false;
+	await_copies(NULL, NULL, most);
+	before = port->stats.copied_bytes;
+	copies_of(NULL, NULL, NULL, NULL);
+	return port->stats.copied_bytes - before - MESSAGE_BYTES;
+}
+
+static void another_users_member_adds_copies_of_what_is_parsed_only(void)
+{
+	CU_ASSERT_TRUE(await_copies_without_trust(1.25) > 0);
+	close_hosts();
+}
+
 #ifdef HAS_SECURITY
+static void ciphertext_is_read_in_place_only_from_the_member_that_gave_the_key(void)
+{
+	char path[] = "/tmp/weft-lending-XXXXXX";
+	int fd = mkstemp(path);
+
+	CU_ASSERT_EQUAL_FATAL(dprintf(fd, "%s%s\n", "8f3a61c09d5e47b2a1f60c7d39e8b524",
+				      "6b09e2d7c4185fa3907e1bc6d2a84f35"),
+			      65);
+	close(fd);
+	key_file = path;
+	CU_ASSERT_EQUAL(await_copies_without_trust(1.25), 0);
+	close_hosts();
+	unlink(path);
+	key_file = NULL;
+	key = pattern;
+	await_copies_without_trust(2.25);
+	CU_ASSERT_TRUE(copies_of(NULL, NULL, NULL, NULL) > 2);
+	close_hosts();
+	key = NULL;
+}
+
 /* Encryption reads the message where it is, so the application's own memory costs no copy either. */
 static void with_encryption_sharing_adds_one_copy_too(void)
 {
@@ -288,7 +355,9 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(sharing_both_nics_adds_one_copy),
+		SUITE_CASE(another_users_member_adds_copies_of_what_is_parsed_only),
 #ifdef HAS_SECURITY
+		SUITE_CASE(ciphertext_is_read_in_place_only_from_the_member_that_gave_the_key),
 		SUITE_CASE(with_encryption_sharing_adds_one_copy_too),
 #endif
 		SUITE_CASE(sealed_memory_is_not_copied),

@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "path/receive/shared.h"
+
+#include "path/device.h"
+#include "path/receive/deliver.h"
+#include "path/table.h"
+
+#include <weft_internal/session.h>
+
+/* A packet is begun again if its path ends meanwhile. Pages that are never used cost nothing. */
+#define ROOM_BYTES ((size_t)2 * WEFT__NET_BURST * (UINT16_MAX + 1))
+
+void weft__shared_init(struct weft__path_port *port)
+{
+	const struct weft__security *security = port->device->opts.security;
+
+	if ((port->net->driver->caps & WEFT_NET_RELAYED) &&
+	    (!security || (security->is_imported && !security->allow_plaintext)))
+		port->shared.copies = weft__table_new(1, ROOM_BYTES);
+	port->net->accepts_shared_rx = port->shared.copies;
+}
+
+void weft__shared_fini(struct weft__path_port *port)
+{
+	weft__table_free(port->shared.copies, 1, ROOM_BYTES);
+}
+
+__attribute__((noinline)) void weft__shared_copy(struct weft__path_port *port, struct weft_net_rx *packet)
+{
+	unsigned char *to = port->shared.next;
+
+	WEFT_ASSERT(packet->len_bytes <= (size_t)(port->shared.copies + ROOM_BYTES - to));
+	packet->data = memcpy(to, packet->data, packet->len_bytes);
+	port->shared.next += weft__frame_padded(packet->len_bytes);
+	port->stats.copies++;
+	port->stats.copied_bytes += packet->len_bytes;
+}
