@@ -22,15 +22,16 @@ if(WEFT_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
 endif()
 
-# Link-time optimisation is for what gets installed and measured. gcc writes ordinary code beside it into each object,
-# so that tests link fast, and only the targets given to weft_link_time_optimise() use it.
+# Link-time optimisation is for the libraries that get installed and measured: give weft_link_time_optimise() each of them,
+# and its object libraries. In a build with tests, gcc also writes ordinary code into those objects, so that tests link fast.
 set(WEFT_LTO_ACTIVE OFF)
 if(WEFT_LTO AND NOT WEFT_SANITIZE AND CMAKE_BUILD_TYPE STREQUAL "Release")
   if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
     set(WEFT_LTO_ACTIVE ON)
-    add_compile_options(-flto=auto -ffat-lto-objects)
+    set(is_optimised "$<BOOL:$<TARGET_PROPERTY:WEFT_LTO>>")
+    add_compile_options("$<${is_optimised}:-flto=auto>" "$<$<AND:${is_optimised},$<BOOL:${WEFT_TESTS_ACTIVE}>>:-ffat-lto-objects>")
     # One or the other: a -flto=auto does not take back a -fno-lto before it.
-    add_link_options("$<IF:$<BOOL:$<TARGET_PROPERTY:WEFT_LTO>>,-flto=auto,-fno-lto>")
+    add_link_options("$<IF:${is_optimised},-flto=auto,-fno-lto>")
   elseif(CMAKE_C_COMPILER_ID MATCHES "Clang")
     include(CheckLinkerFlag)
     check_linker_flag(C -fuse-ld=lld WEFT_HAVE_LLD)
@@ -43,8 +44,8 @@ if(WEFT_LTO AND NOT WEFT_SANITIZE AND CMAKE_BUILD_TYPE STREQUAL "Release")
     endif()
   endif()
 endif()
-function(weft_link_time_optimise target)
-  set_target_properties(${target} PROPERTIES WEFT_LTO ON)
+function(weft_link_time_optimise)
+  set_target_properties(${ARGN} PROPERTIES WEFT_LTO ON)
 endfunction()
 
 # weft_layer(NAME USES LAYER... HEADERS FILE...): an object library that is one layer. Its public headers are the

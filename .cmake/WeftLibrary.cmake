@@ -21,7 +21,7 @@ set_target_properties(weft PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 0 LIN
 if(NOT WEFT_SANITIZE)
   target_link_options(weft PRIVATE "LINKER:--no-undefined")
 endif()
-weft_link_time_optimise(weft)
+weft_link_time_optimise(weft ${WEFT_LAYERS})
 
 # libweft.so looks for driver modules beside itself, also where a parent project has chosen its directory.
 foreach(module weft_dpdk weft_secure weft_ud weft_verbs)
@@ -45,7 +45,7 @@ function(weft_library_above name objects description)
   if(NOT WEFT_SANITIZE)
     target_link_options(weft_${name} PRIVATE "LINKER:--no-undefined")
   endif()
-  weft_link_time_optimise(weft_${name})
+  weft_link_time_optimise(weft_${name} ${objects})
   install(TARGETS weft_${name} EXPORT weft-targets LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}")
   configure_file("${PROJECT_SOURCE_DIR}/.cmake/weft-above.pc.in" weft-${name}.pc @ONLY)
   install(FILES "${PROJECT_BINARY_DIR}/weft-${name}.pc" DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")

@@ -30,7 +30,7 @@ endif()
 
 add_library(weft_secure MODULE)
 target_link_libraries(weft_secure PRIVATE weft weft_secure_objects weft_secure_files)
-weft_link_time_optimise(weft_secure)
+weft_link_time_optimise(weft_secure weft_secure_objects)
 if(NOT WEFT_SANITIZE)
   target_link_options(weft_secure PRIVATE "LINKER:--no-undefined")
 endif()
