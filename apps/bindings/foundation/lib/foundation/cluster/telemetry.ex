@@ -77,7 +77,7 @@ defmodule Foundation.Cluster.Telemetry do
 
   The counter `[:web, :requests]` becomes `foundation_web_requests_total`, the gauge `[:web, :queue]` becomes
   `foundation_web_queue`, and another measurement the mean of its new samples, as in `foundation_web_stop_duration`.
-  Values are rounded to integers.
+  Values are rounded to integers, except those whose names end in `_seconds` or `_seconds_total`.
   """
   @spec enable_predictive_monitoring([atom() | [atom()]]) :: :ok | Cluster.error()
   def enable_predictive_monitoring(names \\ []) when is_list(names) do

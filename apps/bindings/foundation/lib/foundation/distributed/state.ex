@@ -2,7 +2,8 @@
 defmodule Foundation.Distributed.State do
   @moduledoc """
   Registers, maps, sets and counters (CRDTs) that any host can change, even in a partition. The copies converge, and
-  the last writer wins. They are kept only in memory. An object gets its type from its first change.
+  the last writer wins. Each weftd writes them to its data directory, if it has one. An object gets its type from its
+  first change.
 
   Values are terms. Map keys and set elements are strings; atoms are converted.
   """
