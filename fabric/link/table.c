@@ -46,12 +46,12 @@ struct weft__link *weft__link_new(struct weft__context *context, const char *pee
 {
 	struct weft__link_table *table = &weft__links(context)->table;
 	size_t name_bytes = strlen(peer) + 1, node_len = strcspn(peer, "/");
-	struct weft__link *link = calloc(1, sizeof *link + name_bytes + node_len + 1);
+	struct weft__link *link = calloc(1, sizeof *link + name_bytes + (peer[node_len] ? node_len + 1 : 0));
 
 	if (!link)
 		return NULL;
 	memcpy(link->peer, peer, name_bytes);
-	link->peer_node = memcpy(link->peer + name_bytes, peer, node_len);
+	link->peer_node = peer[node_len] ? memcpy(link->peer + name_bytes, peer, node_len) : link->peer;
 	link->peer_worker = link->peer + node_len + (peer[node_len] == '/');
 	link->context = context;
 	link->metrics = weft__context_record(context, WEFT__GROUP_LINK, sizeof *link->metrics, peer);
