@@ -23,13 +23,13 @@ if(WEFT_FUZZ)
 endif()
 
 # Link-time optimisation is for the libraries that get installed and measured: give weft_link_time_optimise() each of them,
-# and its object libraries. In a build with tests, gcc also writes ordinary code into those objects, so that tests link fast.
+# and the object libraries that no program links. In a build with tests those are fat LTO objects, so that tests link fast.
 set(WEFT_LTO_ACTIVE OFF)
 if(WEFT_LTO AND NOT WEFT_SANITIZE AND CMAKE_BUILD_TYPE STREQUAL "Release")
   if(CMAKE_C_COMPILER_ID STREQUAL "GNU")
     set(WEFT_LTO_ACTIVE ON)
     set(is_optimised "$<BOOL:$<TARGET_PROPERTY:WEFT_LTO>>")
-    add_compile_options("$<${is_optimised}:-flto=auto>" "$<$<AND:${is_optimised},$<BOOL:${WEFT_TESTS_ACTIVE}>>:-ffat-lto-objects>")
+    add_compile_options("$<IF:${is_optimised},-flto=auto,-fno-lto>" "$<$<AND:${is_optimised},$<BOOL:${WEFT_TESTS_ACTIVE}>>:-ffat-lto-objects>")
     # One or the other: a -flto=auto does not take back a -fno-lto before it.
     add_link_options("$<IF:${is_optimised},-flto=auto,-fno-lto>")
   elseif(CMAKE_C_COMPILER_ID MATCHES "Clang")

@@ -21,7 +21,7 @@ if(PROJECT_IS_TOP_LEVEL)
 endif()
 
 option(WEFT_WERROR "Treat warnings as errors, for contributors and CI" OFF)
-option(WEFT_LTO "Optimise libweft.so and programs at link time, in Release builds" ON)
+option(WEFT_LTO "Optimise the libraries at link time, in Release builds" ON)
 option(WEFT_FUZZ "Build the fuzzers with libFuzzer (clang only)" OFF)
 set(WEFT_SANITIZE "" CACHE STRING "Sanitizers for the whole build: address,undefined or thread")
 set(WEFT_CONTROL_PLANE ${control_plane_default} CACHE STRING

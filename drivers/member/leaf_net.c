@@ -256,7 +256,7 @@ const struct weft_net_driver weft__member_driver = {
 	.describe = port_describe,
 	.copies =
 		"each packet into shared memory, unless encryption does that or the member's NIC reads it in place, and out of "
-		"it if the member is another user's; besides what the member's network copies",
+		"it if the member is another user's, except most bulk data; besides what the member's network copies",
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,

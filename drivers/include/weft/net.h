@@ -127,7 +127,7 @@ struct weft_net_port {
 
 	void *user;
 	bool reap_due;     /* the driver's: reap has something to do */
-	bool is_rx_shared; /* the driver's: the last rx returned such packets as accepts_shared_rx allows */
+	bool is_rx_shared; /* the driver's: another user can still write the packets of the last rx */
 	struct weft_net *net;
 	const struct weft_net_driver *driver;
 	unsigned int index; /* which of the net's ports it is */

@@ -271,7 +271,8 @@ WEFT_API int weft_node_export_credentials(struct weft_node *node, void *buffer, 
 /*
  * Gives a node without security settings these credentials and their mode. Call it before weft_node_join_network, and again
  * whenever they change. Copies. -WEFT_EEXIST (the node has settings of its own, or is on a network without keys already),
- * -WEFT_EINVAL, -WEFT_ENODEV (no module). Thread: any.
+ * -WEFT_EINVAL, -WEFT_ENODEV (no module). They must come from the process that shares the node's network, or from one that trusts
+ * it: that process can then alter what the node receives. Thread: any.
  */
 WEFT_API int weft_node_import_credentials(struct weft_node *node, const void *credentials, size_t len_bytes);
 /* Voids imported credentials until the next import: their links end within seconds, and no new ones open. Thread: any. */

@@ -7,7 +7,7 @@
 
 #include <weft_internal/session.h>
 
-/* A packet is begun again if its path ends meanwhile. Pages that are never used cost nothing. */
+/* A packet is begun again if its path ends meanwhile. Only the pages in use become resident. */
 #define ROOM_BYTES ((size_t)2 * WEFT__NET_BURST * (UINT16_MAX + 1))
 
 void weft__shared_init(struct weft__path_port *port)

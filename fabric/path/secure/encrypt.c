@@ -193,7 +193,7 @@ static inline __attribute__((always_inline)) void prefetch_destination(const str
 }
 
 /* Whether a packet that was not decrypted is for a path without keys. A shared one may have changed since we last looked. */
-static bool keeps_as_plain_text(struct weft__path_port *port, struct weft_net_rx *packet)
+static bool is_plaintext(struct weft__path_port *port, struct weft_net_rx *packet)
 {
 	struct weft__packet_header header;
 	const struct weft__path *path;
@@ -222,7 +222,7 @@ __attribute__((noinline)) void weft__decrypt_burst(struct weft__path_port *port)
 			path = weft__path_by_id(port, header.path);
 		if (WEFT_LIKELY(path && path->keys && decrypt(path, packet, to))) {
 			to += weft__frame_padded(packet->len_bytes);
-		} else if (!keeps_as_plain_text(port, packet)) {
+		} else if (!is_plaintext(port, packet)) {
 			weft__packet_reject(port, packet);
 			continue;
 		}
