@@ -37,7 +37,7 @@ BENCHMARKS = {
                           + shlex.join(CLUSTER_ROWS)], 400, "--seconds 0.15"),
     "host": Benchmark(["perf/compare {build} --rounds {rounds} --output {output} "
                        + repeated("--only", "weft", "weft-loan", *HOST_PEERS)], 200, "--seconds 0.05"),
-    "network": Benchmark(["perf/bars {build} --rounds {rounds} " + repeated("--only", "n1", "n2", "n3", "n4", "n12")],
+    "network": Benchmark(["perf/bars {build} --rounds {rounds} " + repeated("--only", "n1", "n2", "n3", "n4")],
                          120, "--seconds 0.2"),
     "control": Benchmark(["perf/bars {build} --rounds {rounds} " + repeated("--only", "c1", "c2", "c3")],
                          70, "--seconds 0.2"),

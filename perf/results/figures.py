@@ -88,12 +88,12 @@ def cluster(run: Run) -> Tables:
     records = {record["name"]: record for record in read_json(run, "cluster.json").get("rows", [])}
 
     def figure(row: str, label: str, unit: str, peer: str) -> Figure:
-        if not (record := records.get(row)):
+        if not (record := records.get(row)) or record["status"] == "not measured":
             return Figure(label, unit, None, 0, peer)
         if record["weft"]["collapse"]:
             return Figure(label, unit, None, 0, peer, failure=COLLAPSED)
         ours, theirs = record["weft"]["samples"], record["peer"]["samples"]
-        return Figure(label, unit, value_of(ours), min(len(ours), len(theirs)) // 3, peer, value_of(theirs))
+        return Figure(label, unit, value_of(ours), run.rounds, peer, value_of(theirs))
 
     def table(network: str, load: str, mpi: str) -> Table:
         return {name: figure(f"{name}/{network}/{load}", *rest) for name, *rest in (
@@ -160,10 +160,7 @@ def network(run: Run) -> Tables:
         bar(run, "1 MiB over udp", "1 MiB throughput, udp", "iperf3 over TCP"),
         *(bar(run, f"64 B round trip over dpdk/{device}", f"64 B round-trip time, DPDK {device}", "bare ping-pong",
               is_time=True, is_baseline=True) for device in ("memif", "af_packet", "af_xdp")),
-        bar(run, "64 B messages over dpdk/memif", "64 B message rate, DPDK memif", "`dpdk-testpmd`", is_baseline=True),
-        bar(run, "a core each (modelled): 1 floods", "request rate on a disturbed shared NIC", "undisturbed",
-            is_baseline=True),
-        bar(run, "a core each (modelled): their p99", "p99 latency there", "undisturbed", is_baseline=True))}
+        bar(run, "64 B messages over dpdk/memif", "64 B message rate, DPDK memif", "`dpdk-testpmd`", is_baseline=True))}
 
 
 def control(run: Run) -> Tables:

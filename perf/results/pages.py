@@ -34,9 +34,9 @@ set title 'Between hosts with the shipped settings: above 1, weft is faster than
 set datafile separator '|'
 set logscale y 2
 set offsets 0.5, 0.5, graph 0.05, graph 0.05
-set format y '%gx'
+set format y '%.3gx'
 set grid
-set key below
+set key below Left reverse samplen 1
 $speed <<END
 {rows}
 END

@@ -34,9 +34,9 @@ def render(scratch):
 
 
 def test_results_reach_both_pages_although_other_benchmarks_failed(scratch):
-    rows = [{"name": "request/udp/idle", "weft": {"samples": [90] * 9, "collapse": None},
+    rows = [{"name": "request/udp/idle", "status": "ok", "weft": {"samples": [90] * 9, "collapse": None},
              "peer": {"samples": [45] * 9}},
-            {"name": "stream/udp/idle", "weft": {"samples": [], "collapse": "exited"}, "peer": {"samples": [600]}}]
+            {"name": "stream/udp/idle", "status": "collapsed", "weft": {"samples": [], "collapse": "exited"}}]
     keep(scratch, "cluster", json.dumps({"rows": rows}), "cluster.json")
     keep(scratch, "host", '{"rows": [', "compare.json")
     keep(scratch, "locks", "".join(map(LOCKS.format, (7000, 4000, 3000))))
