@@ -31,6 +31,7 @@ struct leaf_rx {
 	unsigned char *bytes;     /* of the packets that the last rx copied */
 	struct weft_path *lender; /* whose memory holds its other packets, or NULL */
 	bool has_lender_ended;    /* the next rx disconnects it */
+	bool is_shared;           /* the lender is not trusted */
 };
 
 struct leaf_port {
@@ -58,6 +59,7 @@ struct leaf_port {
 	bool sends_bursts;            /* the member takes them */
 	bool splits_bursts;           /* and takes their payloads by reference */
 	bool trusts_member;           /* not to change a packet while we read it */
+	bool accepts_shared_rx;       /* as in weft_net_port_opts */
 	uint32_t generation;          /* of the connection to the member */
 	int64_t waiting_adjust_bytes; /* see weft__leaf_count_waiting */
 	struct leaf_rx rx;

@@ -231,6 +231,11 @@ static uint64_t relay_delay_ns(struct weft_net_port *port)
 	return leaf_port_of(port)->relay_delay_us * UINT64_C(1000);
 }
 
+static bool is_rx_shared(struct weft_net_port *port)
+{
+	return leaf_port_of(port)->rx.is_shared;
+}
+
 const struct weft_net_driver weft__member_driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "member",
@@ -261,6 +266,7 @@ const struct weft_net_driver weft__member_driver = {
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,
 	.relay_delay_ns = relay_delay_ns,
+	.is_rx_shared = is_rx_shared,
 	.reserve = weft__leaf_reserve,
 	.commit = weft__leaf_commit,
 	.region_open = weft__direct_region_open,

@@ -319,6 +319,7 @@ int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *
 	port->net = net;
 	port->worker = opts->worker;
 	port->pool = opts->pool;
+	port->accepts_shared_rx = opts->accepts_shared_rx;
 	weft_port_opts_init(&shm_opts, sizeof shm_opts);
 	shm_opts.worker = opts->worker;
 	shm_opts.pool = opts->pool;

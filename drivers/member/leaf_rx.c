@@ -14,7 +14,7 @@ static bool take_packet(struct leaf_port *port, const unsigned char *bytes, uint
 			unsigned char **to, struct weft_net_rx *packet)
 {
 	const struct weft_rx_frame *frame = &port->rx.frames[port->rx.at];
-	bool is_copied = !frame->loan_data || !(port->trusts_member || port->base.accepts_shared_rx) ||
+	bool is_copied = !frame->loan_data || !(port->trusts_member || port->accepts_shared_rx) ||
 			 (uintptr_t)bytes % ALIGN_BYTES;
 	unsigned int steer;
 
@@ -38,7 +38,7 @@ static bool take_packet(struct leaf_port *port, const unsigned char *bytes, uint
 	port->stats.rx_bytes += len_bytes;
 	if (!is_copied) {
 		port->rx.lender = frame->path;
-		port->base.is_rx_shared = !port->trusts_member;
+		port->rx.is_shared = !port->trusts_member;
 		return true;
 	}
 	*to += roundup(len_bytes, WEFT_CACHE_LINE);
@@ -126,7 +126,7 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 	unsigned int taken;
 
 	if (rx->lender) {
-		base->is_rx_shared = false;
+		rx->is_shared = false;
 		release_frames(port);
 		weft__leaf_leave_lender(port);
 	}

@@ -221,6 +221,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 		net_opts.pool = opts->pool;
 		net_opts.index = port->index;
 		net_opts.queue = opts->queue;
+		net_opts.accepts_shared_rx = !opts->queue && weft__shared_init(port);
 		rc = weft_net_port_open(device->driver, device->net, &net_opts, &port->net);
 	}
 	if (rc < 0) {
@@ -231,7 +232,6 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 		tables_free(port);
 		return rc;
 	}
-	weft__shared_init(port);
 	port->rx.prepares_bursts = port->secure.buffers || port->shared.copies;
 	port->base.inline_max = inline_max(port->net);
 	port->rx.full_count = device->driver->caps & WEFT_NET_SHORT_BURSTS

@@ -126,8 +126,7 @@ struct weft_net_port {
 	void (*reap)(struct weft_net_port *port);
 
 	void *user;
-	bool reap_due;     /* the driver's: reap has something to do */
-	bool is_rx_shared; /* the driver's: another user can still write the packets of the last rx */
+	bool reap_due; /* the driver's: reap has something to do */
 	struct weft_net *net;
 	const struct weft_net_driver *driver;
 	unsigned int index; /* which of the net's ports it is */
@@ -137,8 +136,6 @@ struct weft_net_port {
 	uint16_t steer;
 	/* The owner's: the route that it opens now is for one answer to a stranger, who may be refused when many knock. */
 	bool answers;
-	/* The owner's, with WEFT_NET_RELAYED: rx may return packets that another user can still change. */
-	bool accepts_shared_rx;
 	/* The driver's: how much of what tx has taken still waits on this machine, where nothing can overtake it. It falls in rx.
 	 * 0 where that is not known. */
 	uint32_t waiting_bytes;
@@ -192,6 +189,7 @@ struct weft_net_port_opts {
 	unsigned int index;         /* 0: the runner's. Each at most once at a time */
 	void *user;
 	struct weft_switch_queue *queue; /* as in weft_port_opts */
+	bool accepts_shared_rx;          /* rx may return packets that another user can still write: see is_rx_shared */
 };
 
 struct weft_net_stats {
@@ -278,6 +276,8 @@ struct weft_net_driver {
 				void **buffers, unsigned int count);
 	/* Sends the reserved packets; `first` is the same. Returns as tx does, and takes all buffers back. Thread: the port's owner. */
 	unsigned int (*commit)(struct weft_net_port *port, const struct weft_net_tx *first);
+	/* Whether another user can still write the packets of the last rx. NULL: never. Thread: the port's owner. */
+	bool (*is_rx_shared)(struct weft_net_port *port);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

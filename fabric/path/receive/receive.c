@@ -384,7 +384,9 @@ static void note_unseen(struct weft__path_port *port, uint64_t since_ns)
 /* Leaves shared.next set only if packet_begin has to copy. */
 static __attribute__((noinline)) void prepare_burst(struct weft__path_port *port)
 {
-	port->shared.next = port->shared.copies && port->net->is_rx_shared ? port->shared.copies : NULL;
+	bool is_shared = port->shared.copies && port->net->driver->is_rx_shared(port->net);
+
+	port->shared.next = is_shared ? port->shared.copies : NULL;
 	if (port->secure.buffers)
 		weft__decrypt_burst(port);
 	else if (port->rx.packet_count > 1)

@@ -10,14 +10,13 @@
 /* A packet is begun again if its path ends meanwhile. Only the pages in use become resident. */
 #define ROOM_BYTES ((size_t)2 * WEFT__NET_BURST * (UINT16_MAX + 1))
 
-void weft__shared_init(struct weft__path_port *port)
+bool weft__shared_init(struct weft__path_port *port)
 {
 	const struct weft__security *security = port->device->opts.security;
 
-	if ((port->net->driver->caps & WEFT_NET_RELAYED) &&
-	    (!security || (security->is_imported && !security->allow_plaintext)))
+	if (port->device->driver->is_rx_shared && (!security || (security->is_imported && !security->allow_plaintext)))
 		port->shared.copies = weft__table_new(1, ROOM_BYTES);
-	port->net->accepts_shared_rx = port->shared.copies;
+	return port->shared.copies;
 }
 
 void weft__shared_fini(struct weft__path_port *port)

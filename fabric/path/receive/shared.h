@@ -17,8 +17,8 @@ struct weft__port_shared {
 	unsigned char *next; /* where the next copy goes; NULL: the burst is private. Copies last until the next poll */
 };
 
-/* Tells the open net whether the port accepts shared packets. Without memory, it does not. */
-void weft__shared_init(struct weft__path_port *port);
+/* Returns whether the port accepts shared packets. Without memory, it does not. */
+bool weft__shared_init(struct weft__path_port *port);
 void weft__shared_fini(struct weft__path_port *port);
 /* Makes a packet of the current burst private. Only while shared.next is set. */
 void weft__shared_copy(struct weft__path_port *port, struct weft_net_rx *packet);
