@@ -66,23 +66,31 @@ static json_t *measure_here(struct perf *perf, const struct perf_sweep *sweep)
 static void stop_child(int number)
 {
 	caught_signal = number;
-	kill(measuring_child, SIGKILL);
+	if (measuring_child)
+		kill(measuring_child, SIGKILL);
 }
 
-/* Meanwhile SIGINT and SIGTERM end only the child, so that the results so far are still printed. Gives. */
-static json_t *read_result(pid_t child, int fd)
+/* During a sweep SIGINT and SIGTERM end only the child, so that the results so far are still printed. */
+static void handle_interrupts(sighandler_t handler)
 {
 	static const int signals[2] = {SIGINT, SIGTERM};
-	sighandler_t before[2];
-	json_t *result;
+
+	for (unsigned int i = 0; i < 2; i++)
+		if (signal(signals[i], handler) == SIG_IGN) /* as in a script's background job */
+			signal(signals[i], SIG_IGN);
+}
+
+/* Gives. */
+static json_t *read_result(pid_t child, int fd)
+{
+	json_t *result = NULL;
 
 	measuring_child = child;
-	for (unsigned int i = 0; i < 2; i++)
-		if ((before[i] = signal(signals[i], stop_child)) == SIG_IGN) /* as in a script's background job */
-			signal(signals[i], SIG_IGN);
-	result = json_loadfd(fd, JSON_DISABLE_EOF_CHECK, NULL);
-	for (unsigned int i = 0; i < 2; i++)
-		signal(signals[i], before[i]);
+	if (caught_signal) /* between two measurements */
+		kill(child, SIGKILL);
+	else
+		result = json_loadfd(fd, JSON_DISABLE_EOF_CHECK, NULL);
+	measuring_child = 0;
 	return result;
 }
 
@@ -96,8 +104,10 @@ static int measure_in_child(struct perf *perf, const struct perf_sweep *sweep, j
 	if (pipe2(fds, O_CLOEXEC) < 0 || (child = floor_fork()) < 0)
 		return command_error("cannot start a measurement: %s", strerror(errno));
 	if (child == 0) {
-		json_t *result = measure_here(perf, sweep);
+		json_t *result;
 
+		handle_interrupts(SIG_DFL);
+		result = measure_here(perf, sweep);
 		status = !result || json_dumpfd(result, fds[1], JSON_COMPACT) < 0;
 		json_decref(result);
 		_exit(flush_output(status));
@@ -224,7 +234,10 @@ int perf_sweep_run(struct perf *perf, const struct perf_sweep *sweep)
 	noisy_hosts = json_object();
 	document = json_pack("{s:o, s:i, s:s, s:s, s:[]}", "noisy_hosts", noisy_hosts, "version", PERF_SWEEP_VERSION,
 			     "test", perf->test->name, "started", TIME_TEXT(wall_now_ns(), 0), "results");
+	if (perf_sweep_is_wanted(sweep))
+		handle_interrupts(stop_child);
 	status = measure_all(perf, sweep, document);
+	handle_interrupts(SIG_DFL);
 	points = perf_points(json_object_get(document, "results"));
 	json_object_set_new(document, "complete", json_boolean(status == 0));
 	json_object_set_new(document, "knees", perf_knees(points));
