@@ -11,6 +11,9 @@ add_custom_target(threaded_tests)    # what the build with ThreadSanitizer needs
 set(WEFT_THREADED_TESTS
     accept_ut bell_ut client_config_ut discovery_ut hot_ut idle_ut kill_ut large_ut link_idle_ut link_ut log_ut member_ut
     flush_ut own_workers_ut read_ahead_ut request_ut ring_ut runner_ut send_ut sender_ut share_ut shares_ut worker_ut)
+# These simulations take several times as long under the sanitizers, so only --full runs them there.
+set(WEFT_LONG_SIMULATIONS
+    broadcast_ut crdt_ut lossy_ut membership_links_ut membership_ut mirror_ut mtu_ut protocol_ut simulation_ut timer_wheel_ut)
 
 add_subdirectory(support)
 
@@ -33,7 +36,9 @@ function(weft_unit_test name layer)
   target_link_libraries(${name} PRIVATE ${WEFT_TEST_LAYERS_${layer}} weft_test_support PkgConfig::CUNIT
                         Threads::Threads)
   add_test(NAME ${name} COMMAND ${name})
-  if(NOT "simulation" IN_LIST arg_LABELS)
+  if(name IN_LIST WEFT_LONG_SIMULATIONS)
+    list(APPEND arg_LABELS simulation)
+  elseif(NOT "simulation" IN_LIST arg_LABELS)
     list(APPEND arg_LABELS unit)
   endif()
   file(STRINGS ${name}.c starts_threads REGEX "pthread_create|weft_thread_start|weft_attach|worker_count = [1-9]")

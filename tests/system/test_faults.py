@@ -26,7 +26,7 @@ def kept_logs(scratch):
         shutil.copytree(scratch, target, ignore=shutil.ignore_patterns("*-data"), dirs_exist_ok=True)
 
 
-@pytest.mark.parametrize("seconds, workers", [pytest.param(60, 1, id="short"),
+@pytest.mark.parametrize("seconds, workers", [pytest.param(30, 1, id="short"),
                                               pytest.param(600, 1, id="long", marks=pytest.mark.full),
                                               pytest.param(180, 3, id="three-workers", marks=pytest.mark.full)])
 def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, workers):

@@ -25,7 +25,7 @@ endforeach()
 # And the same where neither has a network of its own.
 foreach(name placing_ut request_ut send_many_ut send_ut)
   add_test(NAME ${name}_over_member COMMAND ${name})
-  set_tests_properties(${name}_over_member PROPERTIES TIMEOUT 600 LABELS "unit;once" ENVIRONMENT "PAIR_NET=member")
+  set_tests_properties(${name}_over_member PROPERTIES TIMEOUT 600 LABELS "unit;once;full" ENVIRONMENT "PAIR_NET=member")
 endforeach()
 # And with encryption.
 if(TARGET weft_secure)

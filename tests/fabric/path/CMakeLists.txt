@@ -25,7 +25,7 @@ foreach(net udp member)
 endforeach()
 set_property(TEST path_conformance_udp APPEND PROPERTY LABELS threaded)
 add_dependencies(threaded_tests path_conformance_ut)
-set_tests_properties(path_conformance_member PROPERTIES LABELS "unit;once")
+set_tests_properties(path_conformance_member PROPERTIES LABELS "unit;once;full")
 # The program is the library, for modules that it loads.
 set_target_properties(path_conformance_ut PROPERTIES ENABLE_EXPORTS ON)
 if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
