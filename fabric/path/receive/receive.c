@@ -381,21 +381,6 @@ static void note_unseen(struct weft__path_port *port, uint64_t since_ns)
 		port->rx.awake_ns = now_ns;
 }
 
-/* Leaves shared.next set only if packet_begin has to copy. */
-static __attribute__((noinline)) void prepare_burst(struct weft__path_port *port)
-{
-	bool is_shared = port->shared.copies && port->net->driver->is_rx_shared(port->net);
-
-	port->shared.next = is_shared ? port->shared.copies : NULL;
-	if (port->secure.buffers)
-		weft__decrypt_burst(port);
-	else if (port->rx.packet_count > 1)
-		return;
-	else if (port->shared.next) /* for the fast path */
-		weft__shared_copy(port, port->rx.packets);
-	port->shared.next = NULL;
-}
-
 static inline __attribute__((always_inline)) void poll_net(struct weft__path_port *port)
 {
 	if (WEFT_UNLIKELY(port->fast.untimed))
@@ -410,7 +395,7 @@ static inline __attribute__((always_inline)) void poll_net(struct weft__path_por
 	port->rx.packet_count = port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);
 	port->rx.is_drained = port->rx.packet_count < port->rx.full_count;
 	if (port->rx.packet_count && WEFT_UNLIKELY(port->rx.prepares_bursts))
-		prepare_burst(port);
+		weft__prepare_burst(port);
 }
 
 __attribute__((noinline)) void weft__port_time_arrival(struct weft__path_port *port)

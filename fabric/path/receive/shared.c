@@ -34,3 +34,17 @@ __attribute__((noinline)) void weft__shared_copy(struct weft__path_port *port, s
 	port->stats.copies++;
 	port->stats.copied_bytes += packet->len_bytes;
 }
+
+__attribute__((noinline)) void weft__prepare_burst(struct weft__path_port *port)
+{
+	bool is_shared = port->shared.copies && port->net->driver->is_rx_shared(port->net);
+
+	port->shared.next = is_shared ? port->shared.copies : NULL;
+	if (port->secure.buffers)
+		weft__decrypt_burst(port);
+	else if (port->rx.packet_count > 1)
+		return;
+	else if (port->shared.next) /* for the fast path */
+		weft__shared_copy(port, port->rx.packets);
+	port->shared.next = NULL;
+}
