@@ -194,7 +194,9 @@ rename_while_connecting() ->
     Round = fun(N) ->
                 ?assertMatch({ok, _}, net_kernel:start([Name("renamed", N), shortnames])),
                 [erlang:monitor_node(Name("absent", I), true) || I <- lists:seq(1, 50)],
-                ok = net_kernel:stop()
+                ok = net_kernel:stop(),
+                %% These outlive their supervisor if that is killed for stopping too slowly.
+                until(fun() -> lists:all(fun(Server) -> whereis(Server) =:= undefined end, [auth, net_kernel, erl_epmd]) end)
             end,
     run(Peer, fun() -> lists:foreach(Round, lists:seq(1, 10)) end),
     peer:stop(Peer).
