@@ -10,10 +10,10 @@
 WEFT_BEGIN_DECLS
 
 #define WEFT_VERSION_MAJOR 0
-#define WEFT_VERSION_MINOR 2
+#define WEFT_VERSION_MINOR 3
 #define WEFT_VERSION_PATCH 0
 
-/* Version of the library in use, such as "0.2.0"; may differ from the headers'. Gives a static string. Thread: any. */
+/* Version of the library in use, such as "0.3.0"; may differ from the headers'. Gives a static string. Thread: any. */
 WEFT_API const char *weft_version(void);
 
 WEFT_END_DECLS
