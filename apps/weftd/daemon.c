@@ -208,7 +208,7 @@ static int serve(struct daemon *daemon)
 		weft_worker_turn(worker, WEFT_NEVER);
 		if (weft_member_phase(daemon->member) != daemon->phase)
 			enter_phase(daemon);
-		if (daemon->starting && !daemon->stopping_ns)
+		if (!daemon->stopping_ns)
 			follow_services(daemon);
 	}
 	weft_timer_cancel(worker, &daemon->report);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The overlay's thread, and what the runner passes to it: the cluster's id, seeds and the configured topology.
+ * The overlay's thread, and what the runner passes to it: the cluster's id, its roster, seeds and the configured topology.
  */
 #include "overlay.h"
 
 #include "data_workers.h"
 #include "overlay_seeds.h"
+#include "roster.h"
 #include "service_table.h"
 
 #include <semaphore.h>
@@ -22,6 +23,7 @@
 #define POLL_NS UINT64_C(100000000)
 #define ADMISSION_WAIT_NS UINT64_C(5000000000)
 #define RESTART_WAIT_NS UINT64_C(2000000000) /* for a member to learn that it was removed while it was down */
+#define MIRRORS_POLL_NS UINT64_C(1000000000)
 #define LEAVE_TIMEOUT_NS UINT64_C(2000000000)
 #define LEAVE_POLL_NS UINT64_C(5000000)
 #define LINK_IDLE_NS UINT64_C(5000000000)
@@ -42,12 +44,17 @@ struct overlay {
 	/* The runner's: what it has passed on. */
 	struct weft_timer poll;
 	struct weft_work_item stop, reload;
-	uint64_t group, peers_hash, topology_revision;
-	uint64_t start_ns; /* from when it runs even if the member does not serve */
+	uint64_t group, peers_hash, roster_hash, topology_revision;
+	uint64_t start_ns;                     /* from when it runs even if the member does not serve */
+	uint64_t outage_ns;                    /* from when it runs without an admission; see is_admitted */
+	uint64_t mirrors_revision, mirrors_ns; /* of the store when the mirrors were read, and when to look again */
+	json_t *mirrors;
+	const char *refusal; /* why this host takes no part in the overlay, or NULL */
 	bool is_leaving;
 
 	/* The thread's. */
 	struct overlay_seeds seeds;
+	json_t *roster; /* an array of names */
 };
 
 /* ---- on the overlay's thread ---- */
@@ -65,6 +72,27 @@ static void reload(struct weft_work_item *item, unsigned int events)
 {
 	(void)events;
 	service_table_reload(WEFT_CONTAINER_OF(item, struct overlay, reload)->services);
+}
+
+static void pass_roster(struct overlay *overlay)
+{
+	size_t count = json_array_size(overlay->roster);
+	const char **names = calloc(count + 1, sizeof *names);
+
+	for (size_t i = 0; names && i < count; i++)
+		names[i] = json_string_value(json_array_get(overlay->roster, i));
+	if (overlay->context.mesh &&
+	    (!names || weft_mesh_set_roster(overlay->context.mesh, names, count, overlay->context.grace_ns) < 0))
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "memory", WEFT_NEVER,
+				   "was too short for the roster: restart weftd");
+	free(names);
+}
+
+static void apply_roster(struct overlay *overlay, json_t *roster)
+{
+	json_decref(overlay->roster);
+	overlay->roster = json_incref(roster);
+	pass_roster(overlay);
 }
 
 static void apply_group(struct overlay *overlay, json_t *group)
@@ -89,6 +117,7 @@ static void apply_group(struct overlay *overlay, json_t *group)
 				   "failed to start: %s; restart weftd", weft_last_error());
 		return;
 	}
+	pass_roster(overlay);
 	service_table_attach(overlay->services);
 	overlay_seeds_attach(&overlay->seeds, overlay->context.worker, overlay->context.mesh);
 }
@@ -227,6 +256,46 @@ static void list_peer(const char *name, const char *address, bool has_overlay, v
 	json_object_set_new(peers, name, json_pack("{ss sb}", "addresses", address, "has_overlay", has_overlay));
 }
 
+static void list_host(const char *name, const char *address, bool has_overlay, void *names)
+{
+	(void)address;
+	if (has_overlay)
+		json_array_append_new(names, json_string(name));
+}
+
+/* False: they are as before. */
+static bool read_mirrors(struct overlay *overlay, uint64_t now_ns)
+{
+	uint64_t revision = weft_member_changes(overlay->context.member, 0, NULL, NULL);
+	json_t *previous = overlay->mirrors;
+	bool has_changed;
+
+	if (overlay->group && (revision == overlay->mirrors_revision || now_ns < overlay->mirrors_ns))
+		return false;
+	overlay->mirrors = roster_mirrors(overlay->context.member);
+	overlay->mirrors_revision = revision;
+	overlay->mirrors_ns = now_ns + MIRRORS_POLL_NS;
+	has_changed = !json_equal(previous, overlay->mirrors);
+	json_decref(previous);
+	return has_changed;
+}
+
+static void update_roster(struct overlay *overlay, uint64_t now_ns)
+{
+	uint64_t hash = 1;
+	const char *name;
+	json_t *names, *address;
+
+	weft_member_peers(overlay->context.member, hash_peer, &hash);
+	if (!read_mirrors(overlay, now_ns) && hash == overlay->roster_hash)
+		return;
+	names = json_array();
+	weft_member_peers(overlay->context.member, list_host, names);
+	json_object_foreach(overlay->mirrors, name, address)
+		list_host(name, NULL, true, names);
+	overlay->roster_hash = post(overlay, apply_roster, names) ? hash : 0;
+}
+
 static void update_peers(struct overlay *overlay)
 {
 	uint64_t hash = 1; /* so that an empty list is passed on too */
@@ -264,7 +333,30 @@ static void update_topology(struct overlay *overlay)
 	overlay->topology_revision = entry.revision;
 }
 
-/* A new member is admitted first. Hosts that start together would otherwise compete with their own admission for CPU. */
+/*
+ * A mirror that restarts while there is no leader cannot be admitted again, and nobody answers it. A duplicate is answered and
+ * refused, so a member that remembers its cluster takes silence for an outage.
+ */
+static bool is_admitted(struct overlay *overlay, uint64_t now_ns)
+{
+	const struct weft_member *member = overlay->context.member;
+	enum weft_member_admission admission = weft_member_admission(member);
+
+	overlay->refusal = roster_refuses(member, weft_node_name(overlay->context.node))
+				   ? "another mirror has this name: give this one another"
+				   : NULL;
+	if (admission == WEFT_ADMISSION_REFUSED || overlay->refusal) {
+		overlay->outage_ns = WEFT_NEVER;
+		return false;
+	}
+	if (overlay->group || admission == WEFT_ADMITTED_TO_RAFT)
+		return true;
+	if (admission == WEFT_ADMITTED_AS_MIRROR) /* only then has it read whom the roster gives its name to */
+		return weft_member_phase(member) == WEFT_MEMBER_SERVING;
+	return now_ns >= overlay->outage_ns;
+}
+
+/* A new member catches up first. Hosts that start together would otherwise compete with their own admission for CPU. */
 static bool may_start(struct overlay *overlay, uint64_t now_ns)
 {
 	if (!weft_member_group(overlay->context.member))
@@ -283,7 +375,9 @@ void overlay_update(struct overlay *overlay)
 	/* Aligned, to share a wake-up with the member's own timer. */
 	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
 	service_table_update(overlay->services);
-	group = weft_member_is_removed(overlay->context.member) ? 0 : weft_member_group(overlay->context.member);
+	group = is_admitted(overlay, weft_worker_now(runner)) ? weft_member_group(overlay->context.member) : 0;
+	if (group) /* first, so that a mesh never runs without it */
+		update_roster(overlay, weft_worker_now(runner));
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {
 		overlay->group = group;
@@ -315,7 +409,9 @@ void overlay_reload(struct overlay *overlay)
 
 const char *overlay_unready_reason(struct overlay *overlay, bool is_serving)
 {
-	return overlay ? service_table_unready_reason(overlay->services, is_serving) : NULL;
+	const char *reason = overlay ? service_table_unready_reason(overlay->services, is_serving) : NULL;
+
+	return overlay && overlay->refusal ? overlay->refusal : reason;
 }
 
 bool overlay_has_handed_over(const struct overlay *overlay)
@@ -338,6 +434,8 @@ static void free_overlay(struct overlay *overlay)
 	data_workers_close(&overlay->data_workers);
 	service_table_fini(&overlay->services);
 	json_decref(overlay->context.raft_members);
+	json_decref(overlay->mirrors);
+	json_decref(overlay->roster);
 	overlay_seeds_fini(&overlay->seeds);
 	sem_destroy(&overlay->started);
 	free(overlay);
@@ -357,6 +455,8 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .stop.run = stop,
 				    .reload.run = reload};
 	overlay->start_ns = weft_worker_renew_now(weft_member_worker(member)) + RESTART_WAIT_NS;
+	overlay->outage_ns = weft_member_group(member) ? overlay->start_ns + RESTART_WAIT_NS : WEFT_NEVER;
+	overlay->context.grace_ns = setup->member.grace_ns;
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	overlay_seeds_init(&overlay->seeds, weft_node_incarnation(overlay->context.node));

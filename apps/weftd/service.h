@@ -20,6 +20,7 @@ struct service_context {
 	struct weft_node *node;
 	struct weft_member *member; /* the runner's */
 	struct queries *queries;    /* add kinds in init */
+	uint64_t grace_ns;
 
 	/*
 	 * For bulk data. Peers reach them as MEMBER/data0, MEMBER/data1 and so on. They run from before init until after close. The

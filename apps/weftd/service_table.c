@@ -20,6 +20,8 @@
 
 #define POLL_NS UINT64_C(5000000)
 #define JOINING_POLL_NS UINT64_C(50000000)
+#define HEALTH_POLL_NS UINT64_C(500000000)
+#define STUCK_UPDATES 50u /* of the runner, which are 100 ms apart; a pause of the whole process counts as one */
 #define SUBSCRIBERS_NS UINT64_C(5000000000) /* one may be stopped, or never catch up */
 
 #define DECLARE(name) extern const struct service_ops name##_service;
@@ -35,22 +37,77 @@ struct service_table {
 	struct weftd_service services[SERVICE_COUNT];
 	size_t init_count, open_count;
 	struct weft_timer readiness;
+	const char *failure; /* why a service does not run on the current mesh, or NULL */
 
 	/* Between the two threads. They guard no other data, so relaxed. */
 	const char *_Atomic unready_reason;
 	_Atomic bool is_member_serving, has_handed_over;
+	_Atomic uint64_t leader;            /* its id in the overlay; 0: none */
+	_Atomic unsigned int updates_since; /* the last check of readiness */
 };
 
 #define CALL(table, index, callback) (ops[index]->callback ? ops[index]->callback(&(table)->services[index]) : (void)0)
 
 /* ---- on the overlay's thread ---- */
 
+struct reach {
+	uint64_t leader;
+	unsigned int hosts, reached;
+	bool lacks_leader;
+};
+
+static void count_host(const struct weft_mesh_host *host, void *user)
+{
+	struct reach *reach = user;
+
+	reach->hosts++;
+	reach->reached += host->state != WEFT_MESH_GONE;
+	reach->lacks_leader |= host->id == reach->leader && host->state == WEFT_MESH_GONE && !host->has_stopped;
+}
+
+static void note_state(const struct weft_overlay_member *member, void *state)
+{
+	*(enum weft_overlay_state *)state = member->state;
+}
+
+/* What keeps the services from working, although Raft may. If most hosts are reached, the fault is the leader's. */
+static const char *find_fault(const struct service_table *table)
+{
+	const struct service_context *context = table->context;
+	struct reach reach = {.leader = atomic_load_explicit(&table->leader, memory_order_relaxed)};
+	enum weft_overlay_state own = WEFT_OVERLAY_ALIVE;
+
+	if (!context->mesh)
+		return service_joining;
+	weft_mesh_find(context->mesh, weft_overlay_id(weft_node_name(context->node)), note_state, &own);
+	if (own == WEFT_OVERLAY_LEFT)
+		return "another host has taken this one's name in the overlay: restart it under its own";
+	weft_mesh_roster(context->mesh, count_host, &reach);
+	if (reach.lacks_leader && 2 * reach.reached <= reach.hosts)
+		return "cut off in the overlay: check the topology and the network";
+	return table->failure;
+}
+
+static void report(struct service_table *table, const char *reason, uint64_t again_ns)
+{
+	struct weft_worker *worker = table->context->worker;
+
+	atomic_store_explicit(&table->unready_reason, reason, memory_order_relaxed);
+	atomic_store_explicit(&table->updates_since, 0, memory_order_relaxed);
+	weft_timer_set(worker, &table->readiness, weft_worker_now(worker) + again_ns);
+}
+
+static void poll_health(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	report(user, find_fault(user), HEALTH_POLL_NS);
+}
+
 static void poll_readiness(struct weft_timer *timer, void *user)
 {
 	struct service_table *table = user;
-	struct weft_worker *worker = table->context->worker;
 	bool is_serving = atomic_load_explicit(&table->is_member_serving, memory_order_relaxed);
-	const char *reason = is_serving ? NULL : service_joining;
+	const char *reason = is_serving && table->context->mesh ? NULL : service_joining;
 
 	for (size_t i = 0; i < SERVICE_COUNT; i++) {
 		const char *own = ops[i]->catch_up ? ops[i]->catch_up(&table->services[i], is_serving) : NULL;
@@ -58,12 +115,14 @@ static void poll_readiness(struct weft_timer *timer, void *user)
 		if (own && (own != service_joining || !reason))
 			reason = own;
 	}
-	for (size_t i = 0; !reason && i < SERVICE_COUNT; i++)
+	if (reason) {
+		report(table, reason, reason == service_joining ? JOINING_POLL_NS : POLL_NS);
+		return;
+	}
+	for (size_t i = 0; i < SERVICE_COUNT; i++)
 		CALL(table, i, ready);
-	atomic_store_explicit(&table->unready_reason, reason, memory_order_relaxed);
-	if (reason)
-		weft_timer_set(worker, timer,
-			       weft_worker_now(worker) + (reason == service_joining ? JOINING_POLL_NS : POLL_NS));
+	weft_timer_init(timer, poll_health, table);
+	poll_health(timer, table);
 }
 
 int service_table_open(struct service_table *table)
@@ -82,10 +141,12 @@ int service_table_open(struct service_table *table)
 void service_table_attach(struct service_table *table)
 {
 	WEFT_ASSERT(table->open_count == SERVICE_COUNT && table->context->mesh);
+	table->failure = NULL;
 	for (size_t i = 0; i < SERVICE_COUNT; i++) {
 		if (!ops[i]->attach || ops[i]->attach(&table->services[i]) == 0)
 			continue;
 		WEFT_ASSERT(ops[i]->attach_failure.subject);
+		table->failure = "a service has failed to start: see the log, and restart weftd";
 		weft_log(WEFT_LOG_ERROR, ops[i]->attach_failure.component, "%s until a restart: %s",
 			 ops[i]->attach_failure.consequence, weft_last_error());
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", ops[i]->attach_failure.subject, WEFT_NEVER,
@@ -176,6 +237,10 @@ int service_table_init(struct service_context *context, struct service_table **o
 
 void service_table_update(struct service_table *table)
 {
+	const char *leader = weft_member_leader_name(table->context->member);
+
+	atomic_store_explicit(&table->leader, leader ? weft_overlay_id(leader) : 0, memory_order_relaxed);
+	atomic_fetch_add_explicit(&table->updates_since, 1, memory_order_relaxed);
 	for (size_t i = 0; i < SERVICE_COUNT; i++)
 		CALL(table, i, update);
 }
@@ -205,6 +270,8 @@ void service_table_fini(struct service_table **table_ptr)
 const char *service_table_unready_reason(struct service_table *table, bool is_member_serving)
 {
 	atomic_store_explicit(&table->is_member_serving, is_member_serving, memory_order_relaxed);
+	if (atomic_load_explicit(&table->updates_since, memory_order_relaxed) > STUCK_UPDATES)
+		return "the overlay's thread does not respond";
 	return atomic_load_explicit(&table->unready_reason, memory_order_relaxed);
 }
 

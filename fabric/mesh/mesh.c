@@ -11,6 +11,7 @@
 
 #define ADDRESS_COUNT_MAX 4
 #define WINDOW_BYTES (1u << 20)
+#define GRACE_NS (5000 * OVERLAY_MS)
 
 /* Inside a callback the overlay is in the middle of an input, whose time stays as it is. */
 void weft__mesh_begin(struct weft_mesh *mesh)
@@ -170,6 +171,8 @@ int weft_mesh_open(struct weft_node *node, struct weft_worker *worker, const str
 	snprintf(mesh->worker_name, sizeof mesh->worker_name, "%s", full.worker_name ?: "");
 	weft_list_init(&mesh->peers);
 	weft_list_init(&mesh->seeds);
+	weft_list_init(&mesh->roster.entries);
+	mesh->roster.grace_ns = GRACE_NS;
 	weft_timer_init(&mesh->timer, on_timer, mesh);
 	for (unsigned int i = 0; rc == 0 && i < OVERLAY_CLASS_COUNT; i++)
 		rc = open_channel(mesh, i);
@@ -200,6 +203,7 @@ void weft_mesh_close(struct weft_mesh **mesh_ptr)
 	weft__overlay_fini(&mesh->overlay);
 	weft__mesh_seeds_close(mesh);
 	weft__mesh_peers_close(mesh);
+	weft__mesh_roster_close(mesh);
 	for (unsigned int i = 0; i < OVERLAY_CLASS_COUNT; i++)
 		weft_channel_close(&mesh->channels[i]);
 	weft_timer_cancel(mesh->worker, &mesh->timer);

@@ -18,6 +18,13 @@
 #define MESH_SERVICE_SLOTS (WEFT_OVERLAY_SERVICES + WEFT__MESH_EXTENDED_COUNT)
 #define MESH_TRACESTATES 256
 
+struct mesh_roster {
+	struct weft_hash_table by_id;
+	struct weft_list entries;
+	uint64_t version; /* counts the lists that were set */
+	uint64_t grace_ns;
+};
+
 struct weft_mesh {
 	struct weft__overlay overlay;
 	struct weft_node *node;
@@ -38,6 +45,7 @@ struct weft_mesh {
 	unsigned int seed_count;
 	uint64_t *excluded; /* sorted */
 	size_t excluded_count;
+	struct mesh_roster roster;
 
 	struct weft_sampler sampler;
 	struct weft__overlay_metrics *metrics; /* NULL until it is sampled */
@@ -75,6 +83,9 @@ int weft__mesh_peers_exclude(struct weft_mesh *mesh, const uint64_t *members, si
 bool weft__mesh_excludes(const struct weft_mesh *mesh, uint64_t member);
 void weft__mesh_peers_tick(struct weft_mesh *mesh);
 void weft__mesh_peers_close(struct weft_mesh *mesh);
+
+void weft__mesh_roster_update(struct weft_mesh *mesh, const struct weft_overlay_member *member);
+void weft__mesh_roster_close(struct weft_mesh *mesh);
 
 int weft__mesh_seeds_add(struct weft_mesh *mesh, const char *text);
 void weft__mesh_seeds_tick(struct weft_mesh *mesh);

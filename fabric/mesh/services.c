@@ -68,6 +68,7 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_mesh *mesh = user;
 
+	weft__mesh_roster_update(mesh, member);
 	if (member->reason == WEFT_OVERLAY_RESTARTED)
 		weft__mesh_peers_restarted(mesh, member);
 	for (unsigned int i = 0; i < MESH_SERVICE_SLOTS; i++)

@@ -46,6 +46,12 @@ void weft_timer_cancel(struct weft_worker *worker, struct weft_timer *timer)
 		last_timer = NULL;
 }
 
+void weft_mesh_roster(const struct weft_mesh *mesh, weft_mesh_host_fn *visit, void *user)
+{
+	(void)mesh;
+	visit(&(struct weft_mesh_host){.id = 1, .name = "m"}, user);
+}
+
 bool weft_mesh_find(const struct weft_mesh *mesh, uint64_t member, weft_overlay_member_fn *visit, void *user)
 {
 	(void)mesh;

@@ -175,7 +175,7 @@ def test_ending_either_side_of_a_fetch_frees_its_memory(cluster, scratch):
 
 @pytest.mark.full
 def test_gets_and_broadcasts_wait_for_a_stalled_host_and_name_it(cluster, scratch):
-    target, source = cluster.up(2, voters=1)
+    target, source = cluster.up(2, "--grace", "1m", voters=1)
     path, small = random_file(scratch, 8 * MIB), random_file(scratch, 1000)
     blob, other, own = put(source, path), put(source, small), put(target, random_file(scratch, 2000))
     limit(source, "8mbit")

@@ -80,11 +80,11 @@ def test_a_stopping_member_hands_over_what_only_it_has(cluster):
 
 
 @pytest.mark.full
-def test_a_member_that_has_flapped_waits_to_hand_over(cluster):
+def test_a_member_that_has_flapped_hands_over(cluster):
     staying, leaving = cluster.up(2, voters=1)
 
     def is_damped():
-        return "h2 is dead reason damped" in staying.member.stderr
+        return "h2 is alive reason damped" in staying.member.stderr
 
     def flap():
         leaving.member.popen.send_signal(signal.SIGSTOP)

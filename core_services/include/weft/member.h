@@ -106,6 +106,15 @@ WEFT_API uint64_t weft_member_group(const struct weft_member *member);
 /* Whether it has learned that it was removed from the cluster, and has not been added again. Thread: owner. */
 WEFT_API bool weft_member_is_removed(const struct weft_member *member);
 
+enum weft_member_admission {
+	WEFT_ADMISSION_PENDING, /* also for a mirror that has restarted and finds no leader */
+	WEFT_ADMITTED_TO_RAFT,
+	WEFT_ADMITTED_AS_MIRROR,
+	WEFT_ADMISSION_REFUSED, /* it was removed, or another member has its name */
+};
+/* Whether the cluster has accepted it, as far as it knows. Thread: owner. */
+WEFT_API enum weft_member_admission weft_member_admission(const struct weft_member *member);
+
 /* address is "" for a member that has no network. has_overlay: it has announced a version with the overlay and mirrors. */
 typedef void weft_member_peer_fn(const char *name, const char *address, bool has_overlay, void *user);
 /* Calls visit for each other member of Raft that it knows, also on a mirror. The strings are borrowed. Thread: owner. */
@@ -116,6 +125,15 @@ typedef void weft_member_host_fn(const char *name, bool is_removed, void *user);
  * member and live mirror. A name can be among both. The strings are borrowed. Thread: owner.
  */
 WEFT_API void weft_member_hosts(const struct weft_member *member, weft_member_host_fn *visit, void *user);
+/* Borrowed for the callback. Fields may be added at the end. */
+struct weft_member_mirror {
+	const char *name, *address;
+	bool is_running;
+	bool is_duplicate; /* it came while another of that name was running */
+};
+typedef void weft_member_mirror_fn(const struct weft_member_mirror *mirror, void *user);
+/* On the leader, calls visit for each mirror that it has heard in the last minute. Borrows user. Thread: owner. */
+WEFT_API void weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user);
 /*
  * Reads its own copy of the configuration, like weft_config_get with WEFT_CONFIG_STALE. Copies the value to buffer, which must
  * not be NULL; *out keeps buffer and path. -WEFT_ENOENT, -WEFT_ETRUNCATED, -WEFT_EINVAL. Thread: owner.

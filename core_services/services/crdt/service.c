@@ -21,7 +21,7 @@
 #include <weft_internal/grants.h>
 
 #define ABSENT_WAIT_NS (5000 * CRDT_MS)  /* for a host to return and take the only copy */
-#define DAMPED_WAIT_NS (35000 * CRDT_MS) /* hosts refuse a neighbour that has flapped for up to 30 s */
+#define DAMPED_WAIT_NS (35000 * CRDT_MS) /* hosts of version 0.2 refuse a flapping neighbour for up to 30 s */
 #define WAKE_DELAY_NS (2 * CRDT_MS)
 #define WAIT_MAX_NS (2000 * CRDT_MS) /* so that watches notice a stalled weftd, and dead ones are forgotten */
 

@@ -55,6 +55,20 @@ void weft_member_hosts(const struct weft_member *member, weft_member_host_fn *vi
 			visit(mirror->member.name, false, user);
 }
 
+void weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user)
+{
+	const struct replica *replica = &member->replica;
+	const struct mirror_record *record;
+
+	if (!weft__replica_leads(replica))
+		return;
+	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
+		visit(&(struct weft_member_mirror){record->member.name, record->member.address,
+						   !mirror_record_is_silent(record, weft_worker_now(replica->worker)),
+						   record->is_duplicate},
+		      user);
+}
+
 int weft_member_config_get(const struct weft_member *member, const char *ns, const char *path, void *buffer,
 			   size_t size_bytes, struct weft_config_entry *out)
 {
@@ -111,6 +125,19 @@ static const struct raft_member *find_member(const struct weft_member *member, u
 	const struct raft_membership *membership = weft__replica_membership(&member->replica);
 
 	return membership ? weft__raft_membership_find(membership, id) : NULL;
+}
+
+enum weft_member_admission weft_member_admission(const struct weft_member *member)
+{
+	const struct replica *replica = &member->replica;
+
+	if (replica->joining.is_removed || (replica->joining.is_duplicate && !replica->current))
+		return WEFT_ADMISSION_REFUSED;
+	if (replica->mirroring.is_mirror)
+		return WEFT_ADMITTED_AS_MIRROR;
+	/* A leader sends Raft's messages only to those in its list. */
+	return replica->status.leader || find_member(member, replica->self.id) ? WEFT_ADMITTED_TO_RAFT
+									       : WEFT_ADMISSION_PENDING;
 }
 
 const char *weft_member_leader_name(const struct weft_member *member)

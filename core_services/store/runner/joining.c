@@ -140,6 +140,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	bool heard_all, is_over = weft__joining_is_over(replica);
 
 	joining->is_removed &= !replica->current;
+	joining->is_duplicate &= !replica->current;
 	if (is_over || now_ns > joining->hindered_ns + HINDERED_NS)
 		joining->hindrance[0] = 0;
 	if (is_over) {

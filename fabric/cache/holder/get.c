@@ -78,6 +78,9 @@ int weft__handle_get(struct cache_request *request)
 	holder->stats.misses += is_missing && !request->step;
 	if (is_missing && may_fetch && holder->remote)
 		return ask_remote(request, holder->remote->fetch);
+	if (!blob && may_fetch && holder->expects_cluster)
+		return weft_set_error(WEFT_EUNREACHABLE,
+				      "cannot ask other hosts: this one is in no cluster; see weft status");
 	if (!blob)
 		return -WEFT_ENOENT;
 	if (must_unpack(request, blob->file))

@@ -202,6 +202,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	}
 	weft__background_init(&holder->background, worker, opts.pool_cpus, CACHE_THREADS_MAX);
 	weft_timer_init(&holder->join_timer, on_join_timeout, holder);
+	holder->expects_cluster = opts.join_timeout_ns;
 	if (opts.join_timeout_ns) {
 		uint64_t now_ns = weft_worker_renew_now(worker);
 

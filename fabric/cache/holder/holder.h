@@ -165,6 +165,7 @@ struct weft_cache_holder {
 	struct weft_work_item wake;
 	struct weft_timer recall_timer, listen_timer;
 	struct weft_timer join_timer; /* set while requests for other hosts wait */
+	bool expects_cluster;
 	struct weft_hash_table blobs, holds, names;
 	struct s3fifo fifo;
 	struct cache_rendezvous rendezvous;

@@ -75,11 +75,25 @@ enum weft__absence weft__absence_of(const struct weft_cache_cluster *cluster, ui
 	return current(cluster, find(cluster, member));
 }
 
-void weft__absence_list_unreachable(const struct weft_cache_cluster *cluster, struct weft__name_list *list)
+struct host_filter {
+	const struct weft_cache_cluster *cluster;
+	enum weft_mesh_host_state state;
+	struct weft__name_list *list;
+};
+
+static void list_host(const struct weft_mesh_host *host, void *user)
 {
-	WEFT_LIST_FOR_EACH(at, &cluster->absences)
-		if (current(cluster, ABSENCE_OF(at)) == ABSENCE_UNREACHABLE)
-			weft__name_list_add(list, cluster, ABSENCE_OF(at)->member, NULL);
+	const struct host_filter *filter = user;
+
+	if (host->state == filter->state)
+		weft__name_list_add(filter->list, filter->cluster, host->id,
+				    host->has_stopped ? "stopped" : "unreachable");
+}
+
+void weft__absence_list(const struct weft_cache_cluster *cluster, enum weft_mesh_host_state state,
+			struct weft__name_list *list)
+{
+	weft_mesh_roster(cluster->mesh, list_host, &(struct host_filter){cluster, state, list});
 }
 
 void weft__absence_close(struct weft_cache_cluster *cluster)

@@ -66,7 +66,7 @@ void weft__audit_searched(struct weft_cache_cluster *cluster, uint64_t tag, bool
 	/* The problem lasts for two passes, and so ends by itself once the name is removed. */
 	if (is_found)
 		weft_problem_clear(PROBLEM, audit->current.subject);
-	else if (weft__transfer_members(cluster, MEMBERS_NOT_GONE, 0, &members) && reached > members.count)
+	else if (weft__transfer_members(cluster, MEMBERS_ROSTER, 0, &members) && reached > members.count)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, PROBLEM, audit->current.subject,
 				   2 * (PAUSE_NS + 2 * audit->count * STEP_NS),
 				   "points to a blob that no host has: put it again, or remove the name");

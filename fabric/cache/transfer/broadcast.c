@@ -102,29 +102,12 @@ static int select_named(const struct weft_cache_cluster *cluster, struct cache_b
 	return 0;
 }
 
-/* Whether a member that has stopped counts. After a removal, it would restore its copy from disk. */
-static bool needs_stopped(const struct cache_broadcast *broadcast)
-{
-	return *broadcast->request->members || broadcast->request->is_removal;
-}
-
-static void select_all(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
-{
-	size_t kept = 0;
-
-	for (size_t i = 0; i < broadcast->count; i++)
-		if (needs_stopped(broadcast) || weft__absence_of(cluster, broadcast->ids[i]) != ABSENCE_STOPPED)
-			broadcast->ids[kept++] = broadcast->ids[i];
-	broadcast->count = kept;
-	broadcast->includes_self = true;
-}
-
 static int choose_receivers(const struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast)
 {
 	struct weft__member_list members;
 	int rc = 0;
 
-	if (weft__transfer_members(cluster, MEMBERS_NOT_GONE, 0, &members)) {
+	if (weft__transfer_members(cluster, MEMBERS_ROSTER, 0, &members)) {
 		broadcast->ids = members.ids;
 		broadcast->count = members.count;
 		broadcast->receivers = calloc(members.count + 1, sizeof *broadcast->receivers);
@@ -135,7 +118,7 @@ static int choose_receivers(const struct weft_cache_cluster *cluster, struct cac
 	if (*broadcast->request->members)
 		rc = select_named(cluster, broadcast);
 	else
-		select_all(cluster, broadcast);
+		broadcast->includes_self = true;
 	for (size_t i = 0; i < broadcast->count; i++)
 		broadcast->receivers[i].status = -WEFT_EAGAIN;
 	return rc;
@@ -271,16 +254,37 @@ static void conclude(const struct weft_cache_cluster *cluster, struct cache_broa
 	finish(broadcast, status, done);
 }
 
+struct awaited_host {
+	uint64_t id;
+	bool is_awaited;
+};
+
+static void note_awaited(const struct weft_mesh_host *host, void *user)
+{
+	struct awaited_host *wanted = user;
+
+	wanted->is_awaited |= host->id == wanted->id && host->state == WEFT_MESH_UNREACHABLE;
+}
+
+static bool is_awaited(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	struct awaited_host wanted = {.id = member};
+
+	weft_mesh_roster(cluster->mesh, note_awaited, &wanted);
+	return wanted.is_awaited;
+}
+
 /* Pushes again, or gives the receiver up. False: the overlay has no room for the push. */
 static bool retry(struct weft_cache_cluster *cluster, struct cache_broadcast *broadcast, size_t index)
 {
 	struct broadcast_receiver *receiver = &broadcast->receivers[index];
 	enum weft_overlay_state state = weft__transfer_state(cluster, broadcast->ids[index]);
 
-	if (weft__absence_of(cluster, broadcast->ids[index]))
+	if (weft__absence_of(cluster, broadcast->ids[index]) &&
+	    (receiver->has_accepted || broadcast->request->is_removal))
 		receiver->unanswered = 0;
-	else if (state == WEFT_OVERLAY_LEFT && !needs_stopped(broadcast))
-		receiver->status = -WEFT_ENOTSUP;
+	else if (state != WEFT_OVERLAY_ALIVE && is_awaited(cluster, broadcast->ids[index]))
+		return true;
 	else if (state == WEFT_OVERLAY_LEFT || state == WEFT_OVERLAY_DEAD)
 		receiver->status = -WEFT_EUNREACHABLE;
 	else if (receiver->unanswered >= UNANSWERED_MAX)

@@ -85,16 +85,37 @@ static void list_member(const struct weft_overlay_member *member, void *user)
 	list->count++;
 }
 
+static void list_host(const struct weft_mesh_host *host, void *user)
+{
+	const struct member_filter *filter = user;
+	struct weft__member_list *list = filter->list;
+
+	list->running_count += host->state == WEFT_MESH_REACHABLE;
+	if (host->id == filter->cluster->self || host->id == filter->except)
+		return;
+	if (list->ids)
+		list->ids[list->count] = host->id;
+	list->count++;
+}
+
+static void list_members(struct member_filter *filter)
+{
+	if (filter->kind == MEMBERS_ROSTER)
+		weft_mesh_roster(filter->cluster->mesh, list_host, filter);
+	else
+		weft_mesh_members(filter->cluster->mesh, list_member, filter);
+}
+
 bool weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft__member_kind kind, uint64_t except,
 			    struct weft__member_list *out)
 {
 	struct member_filter filter = {out, cluster, except, kind};
 
 	*out = (struct weft__member_list){0};
-	weft_mesh_members(cluster->mesh, list_member, &filter);
+	list_members(&filter);
 	*out = (struct weft__member_list){.ids = calloc(out->count + 1, sizeof *out->ids)};
 	if (out->ids)
-		weft_mesh_members(cluster->mesh, list_member, &filter);
+		list_members(&filter);
 	return out->ids != NULL;
 }
 
@@ -103,10 +124,24 @@ static void copy_name(const struct weft_overlay_member *member, void *name)
 	snprintf(name, WEFT_NAME_MAX + 1, "%s", member->name);
 }
 
+struct host_name {
+	uint64_t id;
+	char *name;
+};
+
+static void copy_host_name(const struct weft_mesh_host *host, void *user)
+{
+	const struct host_name *wanted = user;
+
+	if (host->id == wanted->id)
+		snprintf(wanted->name, WEFT_NAME_MAX + 1, "%s", host->name);
+}
+
 char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1])
 {
+	memcpy(name, "?", 2);
 	if (!weft_mesh_find(cluster->mesh, member, copy_name, name))
-		memcpy(name, "?", 2);
+		weft_mesh_roster(cluster->mesh, copy_host_name, &(struct host_name){member, name});
 	return name;
 }
 

@@ -142,8 +142,19 @@ static int explain(const struct cache_fetch *fetch, uint32_t reached, size_t mem
 {
 	char id[WEFT_BLOB_ID_TEXT_BYTES], name[WEFT_NAME_MAX + 1];
 	int failure = fetch->failure ?: -WEFT_ETIMEDOUT;
+	struct weft__name_list gone = {0};
 
 	weft_blob_id_format(&fetch->id, id);
+	weft__absence_list(fetch->cluster, WEFT_MESH_GONE, &gone);
+	if (gone.count && (!fetch->scheduler.source_count || failure != -WEFT_EPROTO))
+		return weft_set_error(
+			WEFT_EUNREACHABLE,
+			"cannot find blob %s: %s did not answer and may have it; bring each back, or remove it", id,
+			gone.text);
+	if (reached < member_count && (!fetch->scheduler.source_count || failure == -WEFT_ENOENT))
+		return weft_set_error(WEFT_EUNREACHABLE,
+				      "cannot find blob %s: only %u of %zu hosts answered; try again", id, reached,
+				      member_count);
 	if (!fetch->scheduler.source_count)
 		return weft_set_error(WEFT_ENOENT,
 				      "no host has a blob %s that this user may read (%u of %zu members answered)", id,
@@ -163,17 +174,18 @@ static int explain(const struct cache_fetch *fetch, uint32_t reached, size_t mem
 							  : weft_error_text(failure));
 }
 
-/* Any unreachable member may have the blob. One that restarts is awaited only if it had it. */
+/* Any host may have the blob, and is awaited for the grace time. One that was a source is awaited for longer. */
 static void list_awaited(const struct cache_fetch *fetch, struct weft__name_list *list)
 {
-	weft__absence_list_unreachable(fetch->cluster, list);
 	for (unsigned int i = 0; i < fetch->scheduler.source_count; i++) {
 		uint64_t member = fetch->scheduler.sources[i].member;
 		enum weft__absence absence = weft__absence_of(fetch->cluster, member);
 
-		if (absence == ABSENCE_STOPPED || absence == ABSENCE_RESTARTED)
+		if (absence)
 			weft__name_list_add(list, fetch->cluster, member, NULL);
 	}
+	if (!list->count)
+		weft__absence_list(fetch->cluster, WEFT_MESH_UNREACHABLE, list);
 }
 
 void weft__fetch_describe(const struct cache_fetch *fetch, char text[REMOTE_WAIT_BYTES])
@@ -206,7 +218,7 @@ void weft__fetch_searched(struct weft_cache_cluster *cluster, const struct weft_
 		return;
 	fetch->search.tag = 0;
 	if (fetch->search.has_found || !weft__scheduler_needs_sources(&fetch->scheduler) ||
-	    !weft__transfer_members(cluster, MEMBERS_NEIGHBOURS, 0, &members))
+	    !weft__transfer_members(cluster, MEMBERS_ROSTER, 0, &members))
 		return;
 	free(members.ids);
 	list_awaited(fetch, &awaited);

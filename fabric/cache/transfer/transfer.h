@@ -58,6 +58,7 @@ enum weft__member_kind {
 	MEMBERS_RUNNING,
 	MEMBERS_NEIGHBOURS, /* that are running */
 	MEMBERS_NOT_GONE,   /* running, or absent within their grace period */
+	MEMBERS_ROSTER,     /* all that belong to the cluster, whatever their state */
 };
 
 struct weft__member_list {
@@ -137,7 +138,9 @@ struct weft__name_list {
 
 void weft__absence_update(struct weft_cache_cluster *cluster, const struct weft_overlay_member *member);
 enum weft__absence weft__absence_of(const struct weft_cache_cluster *cluster, uint64_t member);
-void weft__absence_list_unreachable(const struct weft_cache_cluster *cluster, struct weft__name_list *list);
+/* Lists the hosts of the roster that are in that state. */
+void weft__absence_list(const struct weft_cache_cluster *cluster, enum weft_mesh_host_state state,
+			struct weft__name_list *list);
 void weft__absence_close(struct weft_cache_cluster *cluster);
 /* Appends "NAME (NOTE)". A NULL note stands for the member's absence, if any. */
 void weft__name_list_add(struct weft__name_list *list, const struct weft_cache_cluster *cluster, uint64_t member,

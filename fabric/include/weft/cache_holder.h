@@ -47,7 +47,8 @@ struct weft_cache_holder_opts {
 	uint64_t share_bytes;  /* the most that one user may have; default: the whole budget */
 	const struct weft_cache_name_backend *names; /* default: a table in the holder's memory */
 	void *names_user;                            /* kept */
-	/* How long after the start misses and broadcasts wait for weft_cache_cluster_open and a second member; default 0 */
+	/* How long after the start misses and broadcasts wait for weft_cache_cluster_open and a second member; default 0.
+	 * If it is set, a miss without weft_cache_cluster_open is -WEFT_EUNREACHABLE */
 	uint64_t join_timeout_ns;
 	weft_authorize_fn *authorize; /* asked for each use of a name; default: all are allowed */
 	void *authorize_user;         /* kept */

@@ -51,6 +51,31 @@ WEFT_API bool weft_mesh_find(const struct weft_mesh *mesh, uint64_t member, weft
  * runs, but has no worker named worker_name. Thread: owner. */
 WEFT_API int weft_mesh_link_error(const struct weft_mesh *mesh, uint64_t member);
 
+enum weft_mesh_host_state {
+	WEFT_MESH_REACHABLE,
+	WEFT_MESH_UNREACHABLE, /* it is suspect, dead, stopped or not yet heard of, for less than the grace time */
+	WEFT_MESH_GONE,        /* for longer. It may still return with what it has on disk */
+};
+
+/* A host of the roster. Read-only, and borrowed for the callback that gets it. Fields may be added at the end. */
+struct weft_mesh_host {
+	uint64_t id;
+	const char *name;
+	enum weft_mesh_host_state state;
+	bool has_stopped; /* gracefully */
+};
+typedef void weft_mesh_host_fn(const struct weft_mesh_host *host, void *user);
+
+/* Names the hosts that belong to the cluster, instead of those of the last call. Copies. -WEFT_EINVAL, -WEFT_ENOMEM.
+ * Thread: owner. */
+WEFT_API int weft_mesh_set_roster(struct weft_mesh *mesh, const char *const *names, size_t count, uint64_t grace_ns);
+/*
+ * Calls visit for each host that an answer about all hosts must cover: this one, the named ones, and other members until they
+ * leave or are gone. Hosts that are excluded or run no overlay are left out. Without weft_mesh_set_roster, the grace time is 5 s,
+ * and a dead member counts for as long as it is in the table. Borrows user. Thread: owner.
+ */
+WEFT_API void weft_mesh_roster(const struct weft_mesh *mesh, weft_mesh_host_fn *visit, void *user);
+
 #define WEFT_MESH_AVOIDED_MAX 8
 /*
  * For duration_ns, routes messages around the direct links to these members, instead of those of the last call. A link is still

@@ -32,7 +32,7 @@ enum weft_overlay_reason {
 	WEFT_OVERLAY_TIMED_OUT,    /* it did not */
 	WEFT_OVERLAY_RECOVERED,    /* it came back after being declared dead */
 	WEFT_OVERLAY_SHUT_DOWN,    /* it left gracefully */
-	WEFT_OVERLAY_DAMPED,       /* it flaps, and counts as dead until it is stable */
+	WEFT_OVERLAY_DAMPED,       /* as recovered, but it flaps, so others relay little through it */
 	WEFT_OVERLAY_EXPIRED,      /* it has been dead or gone for so long that it is removed from the table */
 };
 

@@ -149,7 +149,7 @@ static uint32_t random_partner(const struct weft__membership *m, uint64_t id)
 	for (uint32_t i = 0; i < directory->ring_count; i++) {
 		const struct weft__ring_position *at = &directory->ring[(start + i) % directory->ring_count];
 
-		if (at->slot != m->self && at->id != id && is_usable(entry_at(m, at->slot)) &&
+		if (at->slot != m->self && at->id != id && is_live(entry_at(m, at->slot)) &&
 		    weft__topology_allows(&m->topology, m->hub, id, at->id))
 			return at->slot;
 	}
@@ -224,7 +224,7 @@ static uint64_t select_lost(struct weft__membership *m, unsigned int n)
 /* Takes the lost members in turn, so that a few live ones are soon found among many dead. */
 static void reconnect(struct weft__membership *m)
 {
-	unsigned int lost = m->counts[WEFT_OVERLAY_DEAD] - m->damped_count, attempts;
+	unsigned int lost = m->counts[WEFT_OVERLAY_DEAD], attempts;
 
 	for (unsigned int i = 0; i < m->contact_count; i++)
 		lost += is_lost(m, &m->contacts[i]);

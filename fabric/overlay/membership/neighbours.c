@@ -37,7 +37,7 @@ bool weft__neighbours_may_grant(const struct weft__membership *m, const struct w
 {
 	unsigned int grants = 0;
 
-	if (!is_usable(entry_at(m, peer->slot)))
+	if (!is_live(entry_at(m, peer->slot)))
 		return false;
 	if (request == LINK_RETIRING)
 		return peer->is_neighbour;
@@ -57,7 +57,7 @@ static struct weft__member_peer *choose(struct weft__membership *m, uint32_t slo
 		return NULL;
 	peer->is_chosen = true;
 	peer->is_monitored |= is_monitored;
-	request(m, peer, is_usable(&m->entries[slot]) ? LINK_REQUIRED : LINK_NONE);
+	request(m, peer, LINK_REQUIRED);
 	return peer;
 }
 
@@ -111,7 +111,7 @@ struct weft__member_peer *weft__neighbours_candidate(struct weft__membership *m)
 		const struct weft__member_entry *entry = entry_at(m, at->slot);
 		const struct weft__member_peer *peer;
 
-		if (!is_usable(entry) || entry->state != WEFT_OVERLAY_ALIVE || at->slot == m->self)
+		if (!is_stable(entry) || entry->state != WEFT_OVERLAY_ALIVE || at->slot == m->self)
 			continue;
 		peer = weft__peers_find(m, at->id);
 		if (!peer || (!peer->is_chosen && !peer->silent_rounds && (!peer->granted || peer->request)))

@@ -65,7 +65,7 @@ void weft__proximity_round(struct weft__membership *m)
 	search->rounds++;
 	if (search->candidate) {
 		candidate = weft__peers_find(m, search->candidate);
-		if (!farthest || !candidate || !is_usable(entry_at(m, candidate->slot)) ||
+		if (!farthest || !candidate || !is_stable(entry_at(m, candidate->slot)) ||
 		    search->rounds > TIMEOUT_ROUNDS)
 			end_attempt(m, false);
 		else if (!search->is_requested)

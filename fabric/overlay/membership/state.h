@@ -32,7 +32,7 @@ enum weft__membership_message {
 struct weft__member_entry {
 	uint32_t incarnation;
 	uint32_t profile : 16; /* its index in the directory; 0: not in the table */
-	uint32_t state : 2;    /* as gossiped; a damped member is shown as dead all the same */
+	uint32_t state : 2;
 	uint32_t reason : 3;
 	uint32_t
 		timer : 6; /* suspect: rounds until a death report is believed; dead or left: sweeps until it expires */
@@ -106,8 +106,8 @@ struct weft__membership {
 
 	struct weft__member_entry *entries; /* by slot */
 	uint32_t entry_count, self;
-	unsigned int counts[WEFT_OVERLAY_LEFT + 1]; /* by the state that is shown */
-	unsigned int damped_count, hidden_count;
+	unsigned int counts[WEFT_OVERLAY_LEFT + 1]; /* by state */
+	unsigned int hidden_count;
 	struct weft__bitmap suspects;
 	uint64_t digest; /* of the live members' records */
 	uint32_t range_digests[DIGEST_RANGES];
@@ -177,7 +177,8 @@ static inline bool is_live(const struct weft__member_entry *entry)
 	return entry && entry->profile && entry->state <= WEFT_OVERLAY_SUSPECT;
 }
 
-static inline bool is_usable(const struct weft__member_entry *entry)
+/* A damped member takes part in everything, but is not chosen for optional links, so that little is routed through it. */
+static inline bool is_stable(const struct weft__member_entry *entry)
 {
 	return is_live(entry) && !entry->is_damped;
 }
@@ -193,15 +194,10 @@ static inline bool is_shown(const struct weft__member_entry *entry)
 	return entry && !is_hidden(entry);
 }
 
-/* Both include this member, unless it is leaving. */
-static inline unsigned int usable_count(const struct weft__membership *m)
-{
-	return m->counts[WEFT_OVERLAY_ALIVE] + m->counts[WEFT_OVERLAY_SUSPECT];
-}
-
+/* Includes this member, unless it is leaving. */
 static inline unsigned int live_count(const struct weft__membership *m)
 {
-	return usable_count(m) + m->damped_count;
+	return m->counts[WEFT_OVERLAY_ALIVE] + m->counts[WEFT_OVERLAY_SUSPECT];
 }
 
 static inline int send_message(struct weft__membership *m, uint64_t to, enum weft__membership_message type,

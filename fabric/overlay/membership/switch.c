@@ -7,7 +7,7 @@
 uint64_t weft__switch_hub(const struct weft__membership *m, const struct weft__topology *topology)
 {
 	for (unsigned int i = 0; i < topology->count; i++)
-		if (is_usable(entry_of(m, topology->names[i])))
+		if (is_live(entry_of(m, topology->names[i])))
 			return topology->names[i];
 	return 0;
 }
@@ -33,8 +33,7 @@ static bool flood(const struct weft__membership *m, const struct weft__topology 
 			if (!is_live(entry_at(m, slot)) || weft__bitmap_has(reached, slot))
 				continue;
 			weft__bitmap_set(reached, slot);
-			if (is_usable(entry_at(m, slot)))
-				queue[count++] = topology->edges[i].to;
+			queue[count++] = topology->edges[i].to;
 		}
 	}
 	free(queue);
@@ -56,7 +55,7 @@ static bool find_unreachable(const struct weft__membership *m, const struct weft
 	for (uint32_t slot = 0; is_done && slot < m->entry_count; slot++) {
 		const struct weft__member_entry *entry = &m->entries[slot];
 
-		if (is_usable(entry) && slot != m->self && !weft__bitmap_has(&reached, slot) &&
+		if (is_live(entry) && slot != m->self && !weft__bitmap_has(&reached, slot) &&
 		    (!hub || weft__topology_names(topology, profile_of(m, entry)->id)))
 			weft__bitmap_set(out, slot);
 	}

@@ -20,11 +20,6 @@
 
 _Static_assert(sizeof(struct weft__member_entry) == 8, "10,000 simulated members hold 10^8 entries");
 
-static enum weft_overlay_state shown_state(const struct weft__member_entry *entry)
-{
-	return entry->is_damped ? WEFT_OVERLAY_DEAD : (enum weft_overlay_state)entry->state;
-}
-
 struct weft__member_record weft__members_record(const struct weft__membership *m, uint32_t slot)
 {
 	const struct weft__member_entry *entry = &m->entries[slot];
@@ -55,8 +50,8 @@ void weft__members_describe(const struct weft__membership *m, uint32_t slot, str
 		.zone = profile->zone,
 		.boot_id = profile->boot_id,
 		.incarnation = entry->incarnation,
-		.state = shown_state(entry),
-		.reason = entry->is_damped ? WEFT_OVERLAY_DAMPED : (enum weft_overlay_reason)entry->reason,
+		.state = (enum weft_overlay_state)entry->state,
+		.reason = (enum weft_overlay_reason)entry->reason,
 		.is_neighbour = peer && peer->is_neighbour,
 		.rtt_ns = peer && peer->is_neighbour ? peer->rtt_ns : 0,
 	};
@@ -73,8 +68,7 @@ static void account(struct weft__membership *m, const struct weft__member_entry 
 	if (is_hidden(entry))
 		m->hidden_count += (unsigned int)step;
 	else
-		m->counts[shown_state(entry)] += (unsigned int)step;
-	m->damped_count += entry->is_damped ? (unsigned int)step : 0;
+		m->counts[entry->state] += (unsigned int)step;
 	/* Tombstones expire at different times on different members, so digests leave them out. */
 	if (!is_live(entry))
 		return;
@@ -90,14 +84,14 @@ static void notify(struct weft__membership *m, const struct weft_overlay_member 
 		m->context->io.on_member(member, m->context->io.user);
 }
 
-/* Tells the protocols above that a process is gone, dead or damped. */
-static void retire(struct weft__membership *m, uint64_t id, bool was_usable)
+/* Tells the protocols above that a process is gone or dead. */
+static void retire(struct weft__membership *m, uint64_t id, bool was_live)
 {
 	struct weft__member_peer *peer = weft__peers_find(m, id);
 
 	if (peer)
 		weft__peers_reset(m, peer);
-	if (was_usable && id != m->context->id)
+	if (was_live && id != m->context->id)
 		m->opts.member_gone(m->opts.user, id);
 }
 
@@ -120,11 +114,10 @@ static void store(struct weft__membership *m, uint32_t slot, struct weft__member
 	m->changed_ns = now_of(m);
 	m->is_graph_stale = true;
 	if (is_live(&old) && (is_other_process || !is_live(&entry)))
-		retire(m, id, is_usable(&old));
+		retire(m, id, true);
 	weft__gossip_spread(m, slot);
-	weft__membership_schedule(m, is_other_process || shown_state(&old) != shown_state(&entry) || entry.is_damped ||
-					     old.is_damped);
-	if (is_other_process || shown_state(&old) != shown_state(&entry) || old.is_damped != entry.is_damped) {
+	weft__membership_schedule(m, is_other_process || old.state != entry.state);
+	if (is_other_process || old.state != entry.state) {
 		struct weft_overlay_member member;
 
 		weft__members_describe(m, slot, &member);
@@ -154,8 +147,8 @@ static struct weft__member_entry changed(struct weft__member_entry entry, enum w
 			entry.flaps++;
 		entry.has_flapped = true;
 	} else if (!was_live && is_live(&entry)) {
-		entry.reason = WEFT_OVERLAY_RECOVERED;
 		entry.is_damped = entry.flaps == FLAPS_MAX;
+		entry.reason = entry.is_damped ? WEFT_OVERLAY_DAMPED : WEFT_OVERLAY_RECOVERED;
 	}
 	return entry;
 }
@@ -211,8 +204,7 @@ bool weft__members_add_self(struct weft__membership *m, const struct weft__membe
 
 static bool has_room(struct weft__membership *m)
 {
-	bool is_full = usable_count(m) + m->counts[WEFT_OVERLAY_DEAD] + m->counts[WEFT_OVERLAY_LEFT] +
-			       m->hidden_count >=
+	bool is_full = live_count(m) + m->counts[WEFT_OVERLAY_DEAD] + m->counts[WEFT_OVERLAY_LEFT] + m->hidden_count >=
 		       WEFT_OVERLAY_MEMBERS_MAX;
 
 	if (is_full && !m->is_full) {
@@ -339,7 +331,7 @@ static void expire(struct weft__membership *m, uint32_t slot)
 	account(m, &old, -1);
 	m->entries[slot] = (struct weft__member_entry){0};
 	weft__bitmap_clear(&m->suspects, slot);
-	retire(m, profile->id, is_usable(&old));
+	retire(m, profile->id, is_live(&old));
 	if (old.state != WEFT_OVERLAY_LEFT)
 		weft__join_remember(m, profile);
 	if (!is_hidden(&old))
@@ -401,14 +393,10 @@ static void sweep(struct weft__membership *m, uint32_t slot)
 	if (entry->flaps && !entry->has_flapped)
 		entry->flaps--;
 	entry->has_flapped = false;
-	if (entry->is_damped && entry->flaps <= 1) {
-		struct weft__member_entry stable = *entry;
-
-		stable.is_damped = false;
-		store(m, slot, stable);
-	} else if (!is_live(entry) && slot != m->self && entry->timer-- == 0) {
+	if (entry->flaps <= 1)
+		entry->is_damped = false;
+	if (!is_live(entry) && slot != m->self && entry->timer-- == 0)
 		expire(m, slot);
-	}
 }
 
 void weft__members_round(struct weft__membership *m)

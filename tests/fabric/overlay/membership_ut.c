@@ -290,17 +290,17 @@ static void a_half_connected_host_gets_nobody_evicted(void)
 	}
 }
 
-static void a_flapping_host_is_damped_until_it_is_stable(void)
+static void a_flapping_host_is_damped_but_stays_a_member(void)
 {
 	cluster_form(8, "hyparview", seed);
 	for (unsigned int i = 0; i < 10; i++) {
 		weft_overlay_sim_pause(cluster.sim, 3, 2 * SECOND);
 		cluster_run(4 * SECOND);
+		CU_ASSERT_EQUAL(weft_overlay_sim_state(cluster.sim, 0, 3), WEFT_OVERLAY_ALIVE);
+		CU_ASSERT(cluster_degree(3) > 0);
 	}
 	CU_ASSERT_EQUAL(cluster.events[3][WEFT_OVERLAY_RECOVERED], 2 * 7);
 	CU_ASSERT(cluster.events[3][WEFT_OVERLAY_DAMPED] > 0 && has_only_died(3));
-	CU_ASSERT_EQUAL(weft_overlay_sim_state(cluster.sim, 0, 3), WEFT_OVERLAY_DEAD);
-	CU_ASSERT_EQUAL(cluster_degree(3), 0);
 	CU_ASSERT(cluster_reaches(cluster_is_stable, 35 * SECOND));
 	cluster_close();
 }
@@ -376,7 +376,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(short_stalls_kill_nobody),
 		SUITE_CASE(a_sick_host_gets_nobody_evicted),
 		SUITE_CASE(a_half_connected_host_gets_nobody_evicted),
-		SUITE_CASE(a_flapping_host_is_damped_until_it_is_stable),
+		SUITE_CASE(a_flapping_host_is_damped_but_stays_a_member),
 		SUITE_CASE(it_converges_after_any_mix_of_faults),
 		SUITE_CASE(a_seed_repeats_its_run),
 	};

@@ -5,13 +5,14 @@ import itertools
 import os
 import random
 import signal
+import threading
 import time
 from typing import Callable, Iterator
 
 from cluster import Cluster, ask
 from harness import PATIENCE, Host
 
-OUTAGES = "kill", "pause", "cut", "cut_outbound", "cut_inbound", "cut_link", "flap", "kill_holders"
+OUTAGES = "kill", "pause", "stalls", "cut", "cut_outbound", "cut_inbound", "cut_link", "flap", "kill_holders"
 RESTARTS = "rolling_restart", "rolling_wipe", "kill_all"
 STRESSES = "loss", "slow_links", "cpu_hogs", "renew_certificates"
 # Every run starts with these rounds. A round is FAULT[@TARGET]+...[:SECONDS].
@@ -81,6 +82,23 @@ class Nemesis:
         host.member.popen.send_signal(signal.SIGSTOP)
         yield
         host.member.popen.send_signal(signal.SIGCONT)
+
+    def stalls(self, host: Host) -> Iterator[None]:
+        """Each is long enough for the failure detector's verdict, and shorter than the grace time."""
+        popen, done = host.member.popen, threading.Event()
+
+        def repeat() -> None:
+            while not done.is_set():
+                popen.send_signal(signal.SIGSTOP)
+                done.wait(1.5)
+                popen.send_signal(signal.SIGCONT)
+                done.wait(1)
+
+        thread = threading.Thread(target=repeat, daemon=True)
+        thread.start()
+        yield
+        done.set()
+        thread.join()
 
     def cut(self, host: Host) -> Iterator[None]:
         return self.drop(f"ip saddr {host.address}", f"ip daddr {host.address}")

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none. Only an operator
- * deletes the rules, and any voter stores its own if there are none.
+ * deletes the rules, and any voter stores its own if there are none. The leader also lists the mirrors (roster.h).
  */
 #include "adaptive.h"
+#include "roster.h"
 #include "services/access/access_keys.h"
 
 #include <stdio.h>
@@ -67,6 +68,8 @@ void adaptive_publish(const struct setup *setup, const char *path, const char *t
 
 struct access_update {
 	json_t *stored, *wanted;
+	json_t *stored_mirrors, *wanted_mirrors;
+	uint64_t leading_ns;
 	char *rules;
 	const struct setup *setup;
 };
@@ -90,8 +93,11 @@ static int collect(struct weft_member *member, void *user)
 	keys->wanted = json_copy(keys->stored);
 	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(member, keys->setup)))
 		return -WEFT_EAGAIN;
-	if (weft_member_leader_term(member))
+	if (weft_member_leader_term(member)) {
 		weft_member_hosts(member, note_host, keys->wanted);
+		keys->stored_mirrors = roster_mirrors(member);
+		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors, keys->leading_ns);
+	}
 	return rules_have_certificates(access->rules) ? rules_format_certificates(access->rules, &keys->rules) : 0;
 }
 
@@ -106,16 +112,38 @@ static void publish_hosts(const struct setup *setup, json_t *names, const json_t
 	}
 }
 
-void adaptive_publish_access(const struct setup *setup)
+static void publish_mirrors(const struct setup *setup, json_t *stored, json_t *wanted)
 {
-	struct access_update keys = {.setup = setup};
+	char path[sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX];
+	const char *name;
+	json_t *address;
+
+	json_object_foreach(wanted, name, address) {
+		snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+		if (!json_equal(address, json_object_get(stored, name)))
+			adaptive_publish(setup, path, json_string_value(address));
+	}
+	json_object_foreach(stored, name, address) {
+		snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+		if (!json_object_get(wanted, name))
+			adaptive_publish(setup, path, NULL);
+	}
+}
+
+void adaptive_publish_access(const struct setup *setup, uint64_t leading_ns)
+{
+	struct access_update keys = {.setup = setup, .leading_ns = leading_ns};
 
 	if (adaptive_call_member(collect, &keys) == 0) {
 		publish_hosts(setup, keys.wanted, keys.stored, "");
 		publish_hosts(setup, keys.stored, keys.wanted, NULL);
 		if (keys.rules)
 			adaptive_publish(setup, ACCESS_RULES_PATH, keys.rules);
+		if (keys.wanted_mirrors)
+			publish_mirrors(setup, keys.stored_mirrors, keys.wanted_mirrors);
 	}
+	json_decref(keys.stored_mirrors);
+	json_decref(keys.wanted_mirrors);
 	json_decref(keys.stored);
 	json_decref(keys.wanted);
 	free(keys.rules);

@@ -252,7 +252,7 @@ static bool take_inputs(struct adaptive_inputs *out, bool is_new_round)
 static void *run(void *argument)
 {
 	struct adaptive_inputs inputs;
-	uint64_t check_ns = 0;
+	uint64_t check_ns = 0, term = 0, elected_ns = 0;
 
 	pthread_setname_np(pthread_self(), "weft-adaptive");
 	while (take_inputs(&inputs, true)) {
@@ -266,8 +266,10 @@ static void *run(void *argument)
 			next_ns = MIN(next_ns, due_ns);
 			keeps_control |= host.slots[i].keeps_control;
 		}
+		elected_ns = term && inputs.leader_term == term ? elected_ns : now_ns();
+		term = inputs.leader_term;
 		if ((inputs.leader_term || inputs.has_unstored_rules) && now_ns() >= check_ns) {
-			adaptive_publish_access(host.setup);
+			adaptive_publish_access(host.setup, now_ns() - elected_ns);
 			check_ns = inputs.leader_term ? workloads_check(host.setup) : now_ns() + SECOND_NS;
 		}
 		if (inputs.leader_term || inputs.has_unstored_rules)

@@ -52,7 +52,7 @@ static int cache_open(struct weftd_service *service)
 		opts.budget_bytes = of[SETTING_CACHE_BUDGET].number;
 	if (of[SETTING_CACHE_SHARE].text)
 		opts.share_bytes = of[SETTING_CACHE_SHARE].number;
-	if (of[SETTING_DISCOVERY].text || of[SETTING_LISTEN].text || of[SETTING_SHARE].text)
+	if (setup->has_overlay && (of[SETTING_DISCOVERY].text || of[SETTING_LISTEN].text || of[SETTING_SHARE].text))
 		opts.join_timeout_ns = JOIN_TIMEOUT_NS;
 	opts.authorize = setup->member.authorize;
 	opts.authorize_user = setup->member.authorize_user;

@@ -37,7 +37,7 @@ struct query {
 	void *user;
 
 	struct weft_list branches; /* that have not replied */
-	bool awaits_self, is_merging;
+	bool awaits_self, is_merging, covers_roster;
 	json_t *answers, *missing; /* the latter has ids */
 	json_int_t answered;
 };
@@ -111,12 +111,32 @@ static void append_name(const struct weft_overlay_member *member, void *names)
 	json_array_append_new(names, json_string(member->name));
 }
 
-static json_t *names_of(const struct weft_mesh *mesh, const json_t *ids)
+struct unseen_hosts {
+	const struct weft_mesh *mesh;
+	json_t *names;
+};
+
+static void ignore_member(const struct weft_overlay_member *member, void *user)
+{
+	(void)member, (void)user;
+}
+
+static void append_unseen(const struct weft_mesh_host *host, void *user)
+{
+	const struct unseen_hosts *unseen = user;
+
+	if (!weft_mesh_find(unseen->mesh, host->id, ignore_member, NULL))
+		json_array_append_new(unseen->names, json_string(host->name));
+}
+
+static json_t *names_of(const struct weft_mesh *mesh, const json_t *ids, bool covers_roster)
 {
 	json_t *names = json_array();
 
 	for (size_t i = 0; i < json_array_size(ids); i++)
 		weft_mesh_find(mesh, id_at(ids, i), append_name, names);
+	if (covers_roster) /* those that the overlay does not know could not be asked */
+		weft_mesh_roster(mesh, append_unseen, &(struct unseen_hosts){mesh, names});
 	return names;
 }
 
@@ -151,7 +171,8 @@ static void finish(struct query *query)
 			 ? query->kind->merge(query->request, query->answers, query->kind->user)
 			 : json_incref(json_array_get(query->answers, 0));
 	result = json_pack("{so? sI so}", "answer", answer, "answered", query->answered, "missing",
-			   query->done ? names_of(queries->mesh, query->missing) : json_incref(query->missing));
+			   query->done ? names_of(queries->mesh, query->missing, query->covers_roster)
+				       : json_incref(query->missing));
 	weft_list_remove(&query->link);
 	weft_timer_cancel(queries->worker, &query->timer);
 	queries->running_count--;
@@ -307,7 +328,8 @@ int query_start(struct queries *queries, json_t *json, query_done_fn *done, void
 	query->done = done;
 	query->user = user;
 	targets = (struct query_targets){queries->self, {alive = json_array(), suspect = json_array(), query->missing}};
-	if (!json_is_true(json_object_get(json, "local")))
+	query->covers_roster = !json_is_true(json_object_get(json, "local"));
+	if (query->covers_roster)
 		weft_mesh_members(queries->mesh, add_target, &targets);
 	/* Two levels, as far as the fanout allows. */
 	while (query->fanout < FANOUT_MAX && query->fanout * query->fanout < json_array_size(alive))

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The cluster's roster in the store: Raft's members, and a key for each mirror that holds the mirror's address. The leader writes
+ * those keys. All functions belong to the runner's thread.
+ */
+#ifndef WEFTD_ROSTER_H
+#define WEFTD_ROSTER_H
+
+#include <jansson.h>
+#include <weft/member.h>
+
+#define ROSTER_NAMESPACE "weft"
+#define ROSTER_MIRRORS_FOLDER "mirrors/"
+
+/* Gives an object with each listed mirror's address by name, or NULL without memory. */
+json_t *roster_mirrors(const struct weft_member *member);
+/* On the leader: gives the object that the store should hold instead of stored, which it borrows. NULL without memory. */
+json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored, uint64_t leading_ns);
+/* Whether this member is a mirror whose name the roster gives to another address. */
+bool roster_refuses(const struct weft_member *member, const char *name);
+
+#endif

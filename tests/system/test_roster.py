@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: Apache-2.0
+"""All services have one view of the hosts: the roster, and who of it is reachable."""
+import signal
+
+import pytest
+
+from cache_helpers import assert_gets, cache, put, random_file
+from cluster import ask, states, succeed
+from harness import eventually
+from topic_helpers import account, numbers, publish, subscribe
+
+MISSING = "ab" * 32
+NOT_FOUND = 3
+
+
+def boot_ids(host):
+    return {member["name"]: member.get("boot_id") for member in ask(host, "members")["members"]}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mirrors", [0, 1], ids=["member", "mirror"])
+def test_a_duplicate_takes_no_part_in_the_overlay(cluster, mirrors):
+    first, original = cluster.up(2, voters=1, mirrors=mirrors)
+    if mirrors:
+        succeed(first, "config", "get", "-n", "weft", "mirrors/h2")
+    subscriber, before = subscribe(original, "feed", "--json"), boot_ids(first)
+    clone = cluster.add("--name", original.name, *("--role", "mirror") * mirrors)
+    for _ in range(2):  # the second time it remembers the cluster
+        cluster.start(clone)
+        clone.member.expect("is without a leader")
+        for _ in range(2):  # the first waits 5 s, after which the clone would have joined
+            miss = cache(clone, "get", MISSING, "--timeout", "1m", check=False)
+            assert miss.returncode != NOT_FOUND and "in no cluster" in miss.stderr
+        first.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
+        assert boot_ids(first) == before and not states(clone)
+        cluster.kill(clone)
+    eventually(lambda: list(account(subscriber).values()) == [(10, 0)] * 2)
+
+
+@pytest.mark.full
+def test_a_host_that_keeps_stalling_gets_every_message(cluster):
+    first, stalling = cluster.up(2, "--grace", "1m", voters=1)
+    subscriber, publisher = subscribe(stalling, "feed", "--json"), publish(first, "feed", "--wait", 1)
+    for number in range(1, 6):
+        stalling.member.popen.send_signal(signal.SIGSTOP)
+        eventually(lambda: states(first)["h2"] == "dead")
+        publisher.send(number, number)
+        stalling.member.popen.send_signal(signal.SIGCONT)
+        eventually(lambda: list(account(subscriber).values()) == [(number, 0)])
+        eventually(lambda: states(first)["h2"] == "alive")
+    assert "h2 is alive reason damped" in first.member.stderr
+    publisher.finish(6, 6)
+    assert publisher.wait() == 0
+
+
+@pytest.mark.parametrize("mirrors", [0, pytest.param(1, marks=pytest.mark.full)], ids=["member", "mirror"])
+def test_answers_about_all_hosts_name_a_host_that_the_overlay_has_never_seen(cluster, scratch, mirrors):
+    first, second, away = cluster.up(3, "--grace", "1s", voters=1, mirrors=mirrors)
+    if mirrors:
+        succeed(second, "config", "get", "-n", "weft", "mirrors/h3")
+    assert cache(second, "get", MISSING, check=False).returncode == NOT_FOUND
+    cluster.kill(away)
+    cluster.restart(second, how=signal.SIGKILL)
+    miss = cache(second, "get", MISSING, "--timeout", "20s", check=False)
+    assert miss.returncode not in (0, NOT_FOUND) and "h3 (unreachable) did not answer" in miss.stderr
+    path = random_file(scratch, 1000)
+    blob = put(second, path)
+    partial = cache(second, "broadcast", blob, "--timeout", "20s", check=False)
+    assert partial.returncode != 0 and "missing on h3" in partial.stderr
+    assert_gets(first, blob, path, "--local")
+    if not mirrors:
+        first.run("weft", "raft", "remove", "h3")
+        eventually(lambda: cache(second, "get", MISSING, check=False).returncode == NOT_FOUND)
+
+
+@pytest.mark.full
+def test_a_host_that_the_overlay_cuts_off_is_not_healthy(cluster):
+    first, second, third = cluster.up(3, "--grace", "1s")
+    eventually(lambda: ask(first, "status").get("state") == "healthy")
+    succeed(first, "config", "set", "-n", "weft", "overlay/topology", "client-server:nobody")
+    eventually(lambda: ask(first, "status").get("state") == "degraded")
+    follower = second if cluster.leader() is first else first
+    eventually(lambda: "cut off in the overlay" in follower.run("weft", "status").stdout)
+    assert ask(follower, "status")["ready"] is False
+    succeed(first, "overlay", "switch", "mesh")
+    eventually(lambda: ask(first, "status").get("state") == "healthy")
