@@ -6,7 +6,7 @@ target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
 file(GLOB services CONFIGURE_DEPENDS services/*/*.c)
 add_executable(weftd main.c access.c cores.c daemon.c data_workers.c dry_run.c notify.c overlay.c overlay_seeds.c reload.c
-               roster.c service_table.c setup.c watch.c ${services})
+               roster.c service_table.c setup.c setup_ports.c watch.c ${services})
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry

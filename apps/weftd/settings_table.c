@@ -26,6 +26,8 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 		.help = "sources of other members' addresses: 'static SEED...', 'dns NAME[:PORT]', 'etcd URL...', 'consul URL...', 'kubernetes SERVICE'", .reloads = true},
 	[SETTING_SHARE] = {"share", KIND_LIST, "[NAME=]NET:ADDRESS,...", NULL,
 		.help = "networks to share with the host's processes, each served by a worker"},
+	[SETTING_DIRECT_PORTS] = {"direct_ports", KIND_TEXT, "FIRST-LAST", NULL,
+		.help = "the UDP ports at which programs get sockets of their own on shared udp networks, or none (default: 62000-62999 if all traffic is encrypted, else none)"},
 	[SETTING_LISTEN] = {"listen", KIND_LIST, "NET:ADDRESS,...", NULL,
 		.help = "addresses for traffic between members (default: the first shared network)"},
 	[SETTING_ADVERTISE] = {"advertise", KIND_TEXT, "NET:ADDRESS+...", NULL,

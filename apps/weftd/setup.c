@@ -351,9 +351,9 @@ static int fill_node(struct setup *setup)
 	node->listen = or_empty(of[SETTING_LISTEN].text);
 	node->peers = node->share = "none";
 	node->allowed_uids = setup->uids;
-	if (fill_security(setup) < 0 || take_list(setup, SETTING_SHARE, take_share) < 0 ||
-	    check_data_workers(setup) < 0 || take_list(setup, SETTING_DEVICES, take_device) < 0 ||
-	    take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
+	if (fill_security(setup) < 0 || setup_fill_direct_ports(setup) < 0 ||
+	    take_list(setup, SETTING_SHARE, take_share) < 0 || check_data_workers(setup) < 0 ||
+	    take_list(setup, SETTING_DEVICES, take_device) < 0 || take_list(setup, SETTING_LISTEN, take_listen) < 0 ||
 	    take_list(setup, SETTING_LISTEN, check_names_host) < 0 ||
 	    take_list(setup, SETTING_ADVERTISE, take_advertised) < 0 ||
 	    check_cores(setup->settings, SETTING_CONTROL_CORES) < 0 ||

@@ -56,5 +56,7 @@ int setup_check_credentials(const struct setup *setup, bool is_dry_run);
 /* The limit of a node with so many workers, since `memory` is for each. */
 size_t setup_memory_for(const struct setup *setup, unsigned int worker_count);
 void setup_fini(struct setup *setup);
+/* Part of reading the settings, after those of security. */
+int setup_fill_direct_ports(struct setup *setup);
 
 #endif

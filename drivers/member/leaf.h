@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <weft_internal/direct_socket.h>
 
 #define LEAF_ROOMS 256u
 
@@ -32,6 +33,14 @@ struct leaf_rx {
 	struct weft_path *lender; /* whose memory holds its other packets, or NULL */
 	bool has_lender_ended;    /* the next rx disconnects it */
 	bool is_shared;           /* the lender is not trusted */
+};
+
+struct leaf_socket {
+	struct weft__direct_socket shown;
+	struct weft_timer timer; /* to ask again; once the socket is open, to fence it */
+	/* The socket's own functions, which fencing replaces. */
+	unsigned int (*tx)(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
+	unsigned int (*rx)(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
 };
 
 struct leaf_port {
@@ -65,6 +74,7 @@ struct leaf_port {
 	struct leaf_rx rx;
 	uint16_t relay_delay_us; /* of the last packet received */
 	struct weft_net_stats stats;
+	struct leaf_socket socket;
 };
 
 struct leaf_net {
@@ -120,6 +130,13 @@ void weft__leaf_count_waiting(struct leaf_port *port);
 
 /* ---- leaf_rx.c ---- */
 unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max);
+
+/* ---- leaf_socket.c. Thread: the port's owner ---- */
+void weft__leaf_socket_init(struct leaf_port *port);
+/* A worker's port is connected to the member: announces its features, and asks for a socket unless it has one. */
+void weft__leaf_socket_connected(struct leaf_port *port);
+void weft__leaf_socket_disconnected(struct leaf_port *port);
+void weft__leaf_socket_close(struct leaf_port *port);
 
 /* ---- direct_port.c ---- */
 /* Whether a port of this net can use the queue. If so, the net is paired with its switch until either closes. */

@@ -153,7 +153,7 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	port->generation++;
 	port->waiting_adjust_bytes = 0;
 	if (port->pool)
-		weft__member_announce(path, MEMBER_FEATURE_BURSTS);
+		weft__leaf_socket_connected(port);
 	__atomic_store_n(&port->base.steer, (uint16_t)(terms.slot * MEMBER_STRIDE + port->base.index),
 			 __ATOMIC_RELAXED);
 	atomic_store_explicit(&net->slot, terms.slot, memory_order_relaxed);
@@ -215,6 +215,7 @@ static void path_down(void *user, struct weft_path *path, enum weft_down_reason 
 		return;
 	port->line = NULL;
 	port->ended = path;
+	weft__leaf_socket_disconnected(port);
 	want(port, 0);
 }
 

@@ -320,6 +320,7 @@ int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *
 	port->worker = opts->worker;
 	port->pool = opts->pool;
 	port->accepts_shared_rx = opts->accepts_shared_rx;
+	weft__leaf_socket_init(port);
 	weft_port_opts_init(&shm_opts, sizeof shm_opts);
 	shm_opts.worker = opts->worker;
 	shm_opts.pool = opts->pool;
@@ -350,6 +351,7 @@ void weft__leaf_port_free(struct leaf_port *port)
 	for (unsigned int turns = 0; port->worker != net->runner && turns < 64 && weft_worker_poll(port->worker);)
 		turns++;
 	net->shm->port_close(&port->shm);
+	weft__leaf_socket_close(port);
 	weft__leaf_routes_free(port);
 	free(port->rx.bytes);
 	free(port);

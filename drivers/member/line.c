@@ -95,12 +95,12 @@ int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struc
 	return rc;
 }
 
-void weft__member_announce(struct weft_path *line, uint16_t features)
+bool weft__member_announce(struct weft_path *line, uint16_t features)
 {
 	struct member_meta meta = {.kind = MEMBER_FEATURES, .features = features};
 
 	/* If the line is full, packets go one by one. */
-	(void)line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), "", 0, WEFT_TX_MORE);
+	return line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), "", 0, WEFT_TX_MORE) == 0;
 }
 
 int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,

@@ -66,11 +66,13 @@ enum member_kind {
 	MEMBER_PAYLOADS, /* payloads of packet_bytes back to back, of which the last may be shorter */
 	/* The route, the mark, and a header of packet_bytes for each. 0: they are whole packets, and this loan is one unused byte. */
 	MEMBER_HEADERS,
+	MEMBER_REPORT, /* from a leaf: struct member_report. Version 0.2 ignores it */
 };
 
 enum member_feature {
 	MEMBER_FEATURE_BURSTS = 1 << 0,
-	MEMBER_FEATURE_SPLIT = 1 << 1, /* of the member: its NIC sends payloads straight from a leaf's memory */
+	MEMBER_FEATURE_SPLIT = 1 << 1,  /* of the member: its NIC sends payloads straight from a leaf's memory */
+	MEMBER_FEATURE_SOCKET = 1 << 2, /* of a leaf: it awaits a direct socket (shm/handover.h) */
 };
 
 /* The 64 bits beside each frame. */
@@ -91,6 +93,12 @@ struct member_meta {
 	};
 };
 _Static_assert(sizeof(struct member_meta) == 8, "fits the frame's meta");
+
+/* Why a path to that address stays relayed. */
+struct member_report {
+	struct weft_net_address peer;
+	uint8_t cause; /* enum weft__relay_cause */
+};
 
 /* In front of each packet to a leaf. */
 struct member_ends {
@@ -148,8 +156,8 @@ int weft__member_lend(struct weft_path *line, struct member_meta meta, struct we
 /* The same with a copy of the pieces. */
 int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
 			   const struct weft_net_piece *pieces, unsigned int count, uint64_t cookie);
-/* Tells the other end our features. */
-void weft__member_announce(struct weft_path *line, uint16_t features);
+/* Tells the other end our features. False: the line is full. */
+bool weft__member_announce(struct weft_path *line, uint16_t features);
 /* Adds a part; true when it was the last of a packet that is whole. */
 bool weft__member_part(struct member_parts *parts, const struct weft_rx_frame *frame, struct member_meta meta);
 /* Commits what is staged. */

@@ -168,7 +168,8 @@ int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **
 	pthread_mutex_init(&sw->lock, NULL);
 	sw->region_work.run = weft__switch_region_work;
 	weft_timer_init(&sw->grace, weft__switch_grace_tick, sw);
-	rc = allocate(sw) ?: open_network(sw) ?: listen_for_leaves(sw);
+	weft__switch_reports_init(sw);
+	rc = weft__switch_sockets_init(sw) ?: allocate(sw) ?: open_network(sw) ?: listen_for_leaves(sw);
 	for (unsigned int i = 0; rc == 0 && i < sw->queue_count; i++)
 		rc = open_queue(&sw->queues[i]);
 	if (rc < 0) {
@@ -176,7 +177,7 @@ int weft_switch_open(const struct weft_switch_opts *given, struct weft_switch **
 		return rc;
 	}
 	weft__switch_grace_tick(&sw->grace, sw);
-	sw->opts.name = sw->opts.address = sw->opts.runtime_dir = NULL;
+	sw->opts.name = sw->opts.address = sw->opts.runtime_dir = sw->opts.direct_ports = NULL;
 	sw->opts.allowed_uids = NULL;
 	sw->opts.more_workers = NULL;
 	*out = sw;
@@ -259,6 +260,7 @@ void weft_switch_close(struct weft_switch **out)
 	for (unsigned int i = 0; i < sw->queue_count; i++)
 		close_lines(&sw->queues[i]);
 	weft_work_cancel(sw->opts.runner, &sw->region_work);
+	weft__switch_reports_fini(sw);
 	if (sw->device)
 		sw->shm->device_close(&sw->device);
 	free_leaves(sw);

@@ -9,10 +9,12 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include <weft_internal/direct_socket.h>
 #include <weft_internal/external_buf.h>
 
 #define SWITCH_KNOCKS_MAX 16u /* that leaves hear of in a millisecond */
 
+#define SWITCH_REPORTS 32u
 #define SWITCH_SOURCES 64u
 #define SWITCH_BATCH (2 * MEMBER_BURST_PACKETS)
 #define SWITCH_NIC_LOANS 256u   /* that a queue's NIC may hold; more are copied */
@@ -131,6 +133,21 @@ struct weft_switch_queue {
 	unsigned int loan_count, next_loan;
 };
 
+/* The runner's. */
+struct switch_sockets {
+	struct weft__port_range range;
+	uint32_t next;          /* the offset in the range that was tried last */
+	uint64_t full_until_ns; /* no port is looked for until then */
+};
+
+/* From the queues to the runner; see relay_report.c. */
+struct switch_reports {
+	struct member_report at[SWITCH_REPORTS]; /* with the switch's lock */
+	unsigned int count;
+	struct weft_work_item work;
+	struct weft_timer expiry;
+};
+
 struct weft_switch {
 	struct weft_switch_opts opts; /* its pointers are good until it is open */
 	char name[WEFT_SWITCH_NAME_MAX + 2];
@@ -142,6 +159,8 @@ struct weft_switch {
 	uint64_t opened_ns;
 	struct weft_timer grace; /* the runner's */
 	_Atomic unsigned int grace_ticks;
+	struct switch_sockets sockets;
+	struct switch_reports reports;
 
 	/* The first queue's, which gets all packets for port 0. */
 	uint64_t knocks_ns; /* when this span of time began, and which hosts have knocked in it */
@@ -191,6 +210,18 @@ void weft__switch_reset_send(struct weft_switch_queue *queue, const struct switc
 			     const struct weft_net_rx *packet);
 /* Passes a reset on to the leaves; false: the packet is not one. Thread: the first queue's. */
 bool weft__switch_reset_received(struct weft_switch_queue *queue, const struct weft_net_rx *packet);
+
+/* ---- switch_sockets.c ---- */
+/* Reads the port range from the options. -WEFT_EINVAL. */
+int weft__switch_sockets_init(struct weft_switch *sw);
+/* A shm_make_socket_fn; the note is the port range. -WEFT_ENOTSUP: the leaf gets none; -WEFT_EADDRINUSE: no port is free. */
+int weft__switch_make_socket(void *sw, const struct weft_peer_identity *peer, struct weft_hello *note);
+
+/* ---- relay_report.c ---- */
+void weft__switch_reports_init(struct weft_switch *sw);
+void weft__switch_reports_fini(struct weft_switch *sw);
+/* Has the runner raise the problem of a MEMBER_REPORT frame. Thread: a queue's. */
+void weft__switch_report(struct weft_switch *sw, const struct weft_rx_frame *frame);
 
 /* ---- switch_handoff.c ---- */
 int weft__switch_handoff_init(struct weft_switch_queue *queue);

@@ -3,6 +3,7 @@
  * A turn of a switch's queue, and the way from leaves to the network.
  */
 #include "member/switch_private.h"
+#include "shm/handover.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
@@ -248,7 +249,12 @@ static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *fr
 		break;
 	case MEMBER_FEATURES:
 		line->takes_bursts = meta.features & MEMBER_FEATURE_BURSTS;
-		weft__member_announce(line->path, features_of(queue));
+		(void)weft__member_announce(line->path, features_of(queue));
+		if (meta.features & MEMBER_FEATURE_SOCKET)
+			shm_handover_send(line->path, weft__switch_make_socket);
+		break;
+	case MEMBER_REPORT:
+		weft__switch_report(queue->sw, frame);
 		break;
 	case MEMBER_ROUTE_END:
 		retire(queue, line, meta.route);

@@ -173,6 +173,8 @@ void shm_control_share(struct shm_path *path, uint32_t segment_id)
 /* 0, -WEFT_EPROTO when the peer may not say this, or why it cannot be done. */
 static int handle(struct shm_path *path, const struct shm_wire *wire, int *fds, unsigned int fd_count)
 {
+	if (wire->type == SHM_SOCKET)
+		return shm_handover_receive(path, wire, fds, fd_count);
 	if (fd_count != (wire->type == SHM_SHARE))
 		return -WEFT_EPROTO;
 	switch (wire->type) {

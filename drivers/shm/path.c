@@ -59,6 +59,8 @@ void shm_path_free(struct shm_path *path)
 	shm_bell_close(&path->bell, path->who);
 	if (path->pid_fd >= 0)
 		close(path->pid_fd);
+	if (path->handover.fd >= 0)
+		close(path->handover.fd);
 	free(path->lent);
 	free(path);
 }

@@ -7,6 +7,7 @@
 
 #include "core/put_off.h"
 #include "shm/foreign.h"
+#include "shm/handover.h"
 #include "shm/ring.h"
 #include "shm/who.h"
 #include "shm/wire.h"
@@ -108,6 +109,7 @@ enum shm_notify_event {
 	SHM_NOTIFY_PROVEN = 1 << 3,   /* likewise */
 	SHM_NOTIFY_DOWN = 1 << 4,
 	SHM_NOTIFY_LAST = 1 << 5,
+	SHM_NOTIFY_SOCKET = 1 << 6, /* see handover.h */
 };
 
 struct shm_work {
@@ -187,6 +189,7 @@ struct shm_path {
 	struct weft_list in_device;
 
 	struct shm_work work;
+	struct shm_handover handover;
 };
 
 enum shm_share { SHM_SHARE_NONE, SHM_SHARE_ASKED, SHM_SHARE_DONE };

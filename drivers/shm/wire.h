@@ -18,6 +18,7 @@ enum shm_message_type {
 	SHM_SHARE,  /* a segment, with its descriptor */
 	SHM_SHARED, /* the segment is mapped */
 	SHM_BYE,    /* nothing more comes; I have given back what I held */
+	SHM_SOCKET, /* a UDP socket or an error, with a note in hello; only if it was asked for (handover.h) */
 };
 
 #define SHM_WIRE_MAGIC UINT32_C(0x54464557) /* "WEFT" */
@@ -36,7 +37,7 @@ struct shm_wire {
 	uint16_t version;
 	uint16_t type;
 	uint32_t features; /* none yet: others are refused */
-	int32_t error;     /* of REFUSE */
+	int32_t error;     /* of REFUSE and SOCKET */
 	uint64_t incarnation;
 	uint64_t segment_len_bytes[2]; /* of rings' and armed line's segments; of SHARE's in the first */
 	struct shm_place rings;        /* express slots, normal slots, two head lines: one piece */

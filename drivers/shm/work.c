@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The work items between a path's worker and the runner. Events that are merged into one item are handled in the order of their
- * bits.
+ * The work items between a path's worker and the runner. Events that are merged into one item are handled in a fixed order,
+ * which ends with those that end the path.
  */
 #include "shm/shm.h"
 
@@ -55,6 +55,8 @@ static void run_notify(struct weft_work_item *item, unsigned int events)
 		path->hot.state = path->hot.carving.base ? SHM_HOT_MADE : SHM_HOT_REFUSED;
 	if (events & SHM_NOTIFY_SHARED)
 		take_mapped_shares(path);
+	if (events & SHM_NOTIFY_SOCKET)
+		shm_handover_deliver(path);
 	if (events & SHM_NOTIFY_FORSAKEN)
 		path->forsaken = true;
 	if (events & SHM_NOTIFY_DOWN)
@@ -73,12 +75,14 @@ void shm_work_init(struct shm_path *path)
 				       .close.run = run_close,
 				       .start.run = run_start,
 				       .notify.run = run_notify};
+	shm_handover_init(path);
 }
 
 void shm_work_cancel(struct shm_path *path)
 {
 	weft_work_cancel(path->device->opts.runner, &path->work.grow);
 	weft_work_cancel(path->device->opts.runner, &path->work.close);
+	weft_work_cancel(path->device->opts.runner, &path->handover.send);
 	if (!path->port)
 		return;
 	weft_work_cancel(path->port->worker, &path->work.start);

@@ -123,9 +123,12 @@ int weft__udp_send_only_socket(const struct udp_net *net, bool v6)
 	uint16_t port = htons(weft__ip_address_port(&net->address));
 	union ip_sockaddr at = {
 		.v4 = {.sin_family = AF_INET, .sin_port = port, .sin_addr.s_addr = htonl(INADDR_UNSPEC_GROUP)}};
-	int fd = WEFT_CLOSE_ON_FORK(
-		socket(v6 ? AF_INET6 : AF_INET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP));
+	int fd;
 
+	if (net->is_in_other_namespace)
+		return -1;
+	fd = WEFT_CLOSE_ON_FORK(
+		socket(v6 ? AF_INET6 : AF_INET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP));
 	if (fd < 0)
 		return -1;
 	if (v6)

@@ -12,6 +12,7 @@
 #define HEADERS_V4 28u /* of IP and UDP */
 #define HEADERS_V6 48u
 #define MTU_USUAL 1500u
+#define MTU_SAFE 1280u /* of IPv6: for a route that we cannot ask about */
 
 /*
  * What a connected socket says; what is usual where none can be had, or there is no way there now. An answer to a stranger fits
@@ -36,7 +37,8 @@ static uint32_t ask_mtu(const struct udp_route *route)
 /* Whole words, so that packets that arrive together lie aligned. */
 static uint32_t payload_of(const struct udp_route *route)
 {
-	uint32_t headers = route->v6 ? HEADERS_V6 : HEADERS_V4, mtu = ask_mtu(route);
+	uint32_t headers = route->v6 ? HEADERS_V6 : HEADERS_V4;
+	uint32_t mtu = weft__udp_port_of(route->base.port)->net->is_in_other_namespace ? MTU_SAFE : ask_mtu(route);
 	uint32_t payload = mtu > headers + UDP_ALIGN ? mtu - headers : UDP_ALIGN;
 
 	payload = payload < WEFT_NET_PAYLOAD_MAX ? payload : WEFT_NET_PAYLOAD_MAX;

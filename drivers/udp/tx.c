@@ -226,6 +226,8 @@ static unsigned int send_some(struct udp_port *port, const struct weft_net_tx *p
 			return 0;
 		if (sender != port->senders)
 			break; /* nobody waits for who does not answer: knocks are said again */
+		if (sender->is_clogged && spare < 0 && port->net->is_adopted)
+			break; /* the losses move the paths to their relayed routes */
 		*full = true;
 		return 0;
 	case AGAIN:

@@ -39,11 +39,13 @@ struct udp_net {
 	bool dual;      /* they take IPv4 too */
 	bool wildcard;  /* they take what comes to any address of this machine */
 	bool takes_all; /* its ports are queues, for whatever index a packet has; one more socket sends to port 0 */
-	unsigned int queue_count;  /* of such a net */
-	bool any_index;            /* WEFT_NET_ANY_INDEX */
-	bool segments_tx;          /* the kernel cuts packets out of one long one */
-	_Atomic bool segments_rx;  /* it may put packets together: until it did so with those of different ports */
-	unsigned int socket_count; /* grows when a port is opened, while workers read it */
+	unsigned int queue_count;   /* of such a net */
+	bool any_index;             /* WEFT_NET_ANY_INDEX */
+	bool is_adopted;            /* another process has bound its one socket (handover.h), */
+	bool is_in_other_namespace; /* and sockets that we create may be on another network */
+	bool segments_tx;           /* the kernel cuts packets out of one long one */
+	_Atomic bool segments_rx;   /* it may put packets together: until it did so with those of different ports */
+	unsigned int socket_count;  /* grows when a port is opened, while workers read it */
 	int sockets[WEFT_NET_PORTS_MAX];
 	struct udp_port *ports[WEFT_NET_PORTS_MAX];
 	unsigned int degraded_count;

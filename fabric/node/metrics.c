@@ -14,8 +14,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <weft/metrics.h>
+#include <weft/problem.h>
+#include <weft_internal/direct_socket.h>
 
 #define LINKS_PER_CALL 16
+#define PROBLEM_ROUNDS 64 /* of sampling, which outlast a problem that is not raised again */
 
 static const struct weft__rail *rail_of(const struct weft__link *link)
 {
@@ -68,8 +71,11 @@ static void sample_link(struct weft__link *link)
 	link->metrics->receive_queue = held;
 	if (rail && !link->path_metrics)
 		open_path_record(link, rail);
-	if (rail && rail->datagrams)
-		weft__path_sample(link->path, link->path_metrics);
+	if (!rail || !rail->datagrams)
+		return;
+	weft__path_sample(link->path, link->path_metrics);
+	if (weft__path_report_relayed(link->path))
+		weft__worker_of(link->context)->problem_rounds = PROBLEM_ROUNDS;
 }
 
 static const struct weft__link *blocking_link(const struct weft__endpoint *endpoint)
@@ -184,6 +190,14 @@ static void sample_worker(struct weft__context *context)
 	weft__metrics_store(weft__worker_of(context)->metrics, &values, sizeof values);
 }
 
+static void expire_problems(struct weft__worker *worker)
+{
+	if (!worker->problem_rounds)
+		return;
+	worker->problem_rounds--;
+	weft_problems_expire();
+}
+
 static bool sample(void *user)
 {
 	struct weft__context *context = user;
@@ -197,6 +211,7 @@ static bool sample(void *user)
 		return true;
 	sample_channels(context);
 	sample_worker(context);
+	expire_problems(weft__worker_of(context));
 	return false;
 }
 
@@ -216,5 +231,7 @@ int weft__context_metrics_open(struct weft__context *context)
 void weft__context_metrics_close(struct weft__context *context)
 {
 	weft_worker_remove_sampler(context->worker, &weft__worker_of(context)->sampler);
+	if (weft__worker_of(context)->problem_rounds) /* other workers raise theirs again */
+		weft_problem_clear(WEFT__RELAY_PROBLEM, NULL);
 	weft__metrics_close(weft__worker_of(context)->metrics);
 }

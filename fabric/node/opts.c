@@ -171,7 +171,7 @@ int weft__node_opts_take(struct weft_node *node, const struct weft_node_opts *op
 	node->core.opts.runtime_dir = node->runtime_dir;
 	node->core.opts.driver = node->core.opts.faults = node->core.opts.trust = NULL;
 	node->core.opts.listen = node->core.opts.peers = node->core.opts.security = node->core.opts.share = NULL;
-	node->core.opts.key_file = node->core.opts.tls_dir = NULL;
+	node->core.opts.key_file = node->core.opts.tls_dir = node->core.opts.direct_ports = NULL;
 	node->core.opts.key = NULL;
 	if (opts->hardening && prctl(PR_SET_DUMPABLE, 0) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "hardening: PR_SET_DUMPABLE: %s", strerror(errno));

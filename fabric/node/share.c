@@ -47,7 +47,7 @@ bool weft__share_wants_worker(const struct weft_node *node, const struct weft_no
 	return is_leaf_too(node) && shared_network(opts);
 }
 
-static int open_within(struct weft_node *node, const char *network)
+static int open_within(struct weft_node *node, const char *network, const char *direct_ports)
 {
 	struct weft_node_opts opts = node->core.opts; /* the copies of what they point to */
 	char cpu[16], why[256];
@@ -62,6 +62,7 @@ static int open_within(struct weft_node *node, const char *network)
 	opts.faults = ""; /* they are the leaf's */
 	opts.listen = opts.peers = "none";
 	opts.share = network;
+	opts.direct_ports = direct_ports;
 	opts.security = node->security.is_set ? "none" : ""; /* it only forwards packets, encrypted or not */
 	if (node->member_cpu >= 0) {
 		snprintf(cpu, sizeof cpu, "%d", node->member_cpu);
@@ -85,7 +86,7 @@ int weft__share_open_within(struct weft_node *node, const struct weft_node_opts 
 
 	if (!weft__share_wants_worker(node, opts))
 		return 0;
-	rc = open_within(node, shared_network(opts));
+	rc = open_within(node, shared_network(opts), opts ? opts->direct_ports : NULL);
 	if (rc == 0)
 		tell_degraded(node);
 	return rc;
@@ -98,7 +99,8 @@ void weft__share_close_within(struct weft_node *node)
 
 /* ---- by its own worker ---- */
 
-static int open_switch(struct weft_node *node, const struct weft_net_driver *net, const char *address)
+static int open_switch(struct weft_node *node, const struct weft_net_driver *net, const char *address,
+		       const char *direct_ports)
 {
 	struct weft_switch_worker more[WEFT_NET_QUEUES_MAX];
 	uint64_t queue_count = node->core.opts.share_queues ?: 1;
@@ -118,6 +120,7 @@ static int open_switch(struct weft_node *node, const struct weft_net_driver *net
 	opts.name = member_name();
 	opts.driver = net;
 	opts.address = address;
+	opts.direct_ports = weft__option_or_environment(direct_ports, "WEFT_DIRECT_PORTS");
 	opts.runtime_dir = weft__option_or_environment(node->core.opts.runtime_dir, "WEFT_RUNTIME_DIR");
 	opts.allowed_uids = node->core.opts.allowed_uids;
 	opts.allowed_uid_count = node->core.opts.allowed_uid_count;
@@ -155,7 +158,7 @@ int weft__share_open(struct weft_node *node, const struct weft_node_opts *opts)
 	if (rc == 0)
 		rc = weft__network_check(&network, numeric, node->security.is_set);
 	if (rc == 0)
-		rc = open_switch(node, network.net, numeric);
+		rc = open_switch(node, network.net, numeric, opts ? opts->direct_ports : NULL);
 	if (rc == 0)
 		tell_degraded(node);
 	return rc;

@@ -27,6 +27,7 @@ struct weft__worker {
 	_Atomic unsigned int inner_count; /* workers that run within this one */
 	struct weft_sampler sampler;
 	struct weft__worker_metrics *metrics;
+	unsigned int problem_rounds; /* of the sampler, for which it still looks after problems that it has raised */
 	bool are_ports_closed;
 };
 

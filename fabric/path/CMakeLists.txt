@@ -4,6 +4,7 @@ target_sources(weft_fabric PRIVATE
                handshake/accepted.c handshake/connect.c handshake/handshake.c handshake/hello.c handshake/listener.c
                handshake/reset.c
                keepalive/message.c keepalive/monitor.c keepalive/responder.c
+               migration/migration.c migration/prober.c migration/report.c
                secure/encrypt.c secure/renew.c secure/tls.c secure/tls_client.c secure/tls_server.c
                transmit/burst.c transmit/control_frames.c transmit/outgoing.c transmit/scheduler.c transmit/send.c
                transmit/split.c transmit/transmit.c transmit/unit.c

@@ -211,7 +211,7 @@ static void record_sent(struct weft__path *path, enum weft_class class_, uint8_t
 static bool yields(const struct weft__path *path, enum weft_class class_)
 {
 	return WEFT_UNLIKELY(weft__path_yield_window(path) != UINT32_MAX ||
-			     weft__path_port(path)->net->waiting_bytes >= WEFT__TURN_LOW_LATENCY_BYTES) &&
+			     path->net->waiting_bytes >= WEFT__TURN_LOW_LATENCY_BYTES) &&
 	       class_ == WEFT_CLASS_NORMAL;
 }
 

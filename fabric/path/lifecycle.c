@@ -76,6 +76,7 @@ int weft__path_begin(struct weft__path_port *port, struct weft__path *path)
 	weft_list_push_back(&port->paths, &path->in_port);
 	weft__reset_watch(path);
 	weft__path_schedule(path);
+	weft__migration_begin(path);
 	up(path);
 	/* Confirms the handshake, and gives both ends an RTT sample. */
 	if (path->state == WEFT__PATH_UP)
@@ -92,6 +93,7 @@ static void stop(struct weft__path *path)
 
 	weft_timer_cancel(port->worker, &path->lifecycle.timer);
 	weft_timer_cancel(port->worker, &path->keepalive.timer);
+	weft_timer_cancel(port->worker, &path->migration.timer);
 	weft__keepalive_unregister(path);
 	weft_list_remove(&path->in_dirty);
 	weft__recovery_drop(&path->recovery);
@@ -131,7 +133,7 @@ void weft__path_violation(struct weft__path *path, const char *what)
 
 	if (path->state == WEFT__PATH_ENDED || path->state == WEFT__PATH_CLOSING)
 		return;
-	weft__path_port(path)->net->driver->address_write(&path->route->to, text);
+	weft__path_port(path)->net->driver->address_write(&path->to, text);
 	weft_log(WEFT_LOG_WARN, "path", "peer at %s broke the protocol: %s action the path is closed", text, what);
 	weft__path_port(path)->stats.violations++;
 	weft__path_send_close(path, WEFT_EPROTO);
@@ -203,7 +205,7 @@ void weft__path_free(struct weft__path *path)
 	weft_list_remove(&path->in_port);
 	weft__reset_unwatch(path);
 	weft__keys_release(path);
-	port->net->driver->route_close(&path->route);
+	weft__migration_close_routes(path);
 	free(path->handshake.hello);
 	free(path);
 }
@@ -356,7 +358,7 @@ static void end_by_reset(struct weft__path *path)
 {
 	char text[WEFT_NET_TEXT_MAX];
 
-	weft__path_port(path)->net->driver->address_write(&path->route->to, text);
+	weft__path_port(path)->net->driver->address_write(&path->to, text);
 	if (path->state == WEFT__PATH_UP)
 		weft_log(WEFT_LOG_INFO, "path",
 			 "peer at %s has reset the path: it restarted, or timed us out action the path is closed",
@@ -376,7 +378,7 @@ static void end_by_mtu(struct weft__path *path)
 	struct weft__path_port *port = weft__path_port(path);
 
 	if (!port->lifecycle.mtu_logged) /* a sender that waits for its peer connects again at once */
-		weft__log_mtu_too_small(port->net->driver, &path->route->to, path->recovery.mtu.needs_fragments);
+		weft__log_mtu_too_small(port->net->driver, &path->to, path->recovery.mtu.needs_fragments);
 	port->lifecycle.mtu_logged = true;
 	weft__path_send_close(path, WEFT_EMSGSIZE);
 	abort_path(path, WEFT_DOWN_MTU);
@@ -393,14 +395,14 @@ static void refresh_route(struct weft__path *path, uint64_t now_ns)
 		return;
 	path->lifecycle.refresh_ns = now_ns;
 	if (driver->size > offsetof(struct weft_net_driver, route_refresh) && driver->route_refresh)
-		driver->route_refresh(path->route);
+		driver->route_refresh(path->migration.relayed);
 }
 
 void weft__path_give_up(struct weft__path *path, enum weft_down_reason reason)
 {
 	char text[WEFT_NET_TEXT_MAX];
 
-	weft__path_port(path)->net->driver->address_write(&path->route->to, text);
+	weft__path_port(path)->net->driver->address_write(&path->to, text);
 	weft_log(WEFT_LOG_INFO, "path",
 		 "peer at %s does not answer since_ms %llu probes %u action the path is given up", text,
 		 (unsigned long long)(now_of(path) - path->lifecycle.last_rx_ns) / 1000000, path->recovery.probes);

@@ -30,7 +30,7 @@ enum weft__form {
 	WEFT__FORM_COOKIE,  /* repeat the request with this cookie, to validate the address */
 	WEFT__FORM_ACCEPT,
 	WEFT__FORM_REFUSE,
-	WEFT__FORM_RESET,    /* stateless reset: that packet's path is unknown here. With a body: a keepalive */
+	WEFT__FORM_RESET, /* stateless reset: that packet's path is unknown here. With a body: a keepalive or route probe */
 	WEFT__FORM_FRAGMENT, /* part of a packet of a path */
 	WEFT__FORM_TLS,      /* part of a TLS handshake */
 	WEFT__FORM_COUNT,
@@ -44,9 +44,11 @@ enum weft__feature {
 	WEFT__FEATURE_CERTIFICATES = 1 << 3,
 	WEFT__FEATURE_RENEWAL = 1 << 4,   /* this handshake makes no path (secure/renew.c) */
 	WEFT__FEATURE_KEEPALIVE = 1 << 5, /* its runner replies to keepalive requests */
+	WEFT__FEATURE_MIGRATION = 1 << 6, /* it replies to route probes */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
-#define WEFT__FEATURES (WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE)
+#define WEFT__FEATURES \
+	(WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE | WEFT__FEATURE_MIGRATION)
 
 struct weft__packet_header {
 	uint16_t steer;

@@ -63,6 +63,10 @@ void weft__path_peer_address(struct weft_path *path, char *text);
 void weft__path_sample(struct weft_path *path, struct weft__path_metrics *out);
 void weft__path_port_sample(struct weft_port *port, struct weft__worker_metrics *sum);
 
+/* Raises a problem that expires within seconds, if the path is relayed for a reason that an operator can remove. Returns whether it
+ * did. Thread: the port's. */
+bool weft__path_report_relayed(struct weft_path *path);
+
 /* The i-th thing that a device's net could not have; NULL past the end. Borrowed until close. Thread: runner, or init. */
 const char *weft__path_degraded(const struct weft_device *device, unsigned int i);
 /* Thread: any. */

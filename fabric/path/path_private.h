@@ -17,6 +17,7 @@
 #include "path/handshake/reset.h"
 #include "path/keepalive/keepalive.h"
 #include "path/lifecycle.h"
+#include "path/migration/migration.h"
 #include "path/path.h"
 #include "path/receive/ack.h"
 #include "path/receive/incoming.h"
@@ -40,7 +41,8 @@
 /* What a small message touches comes first, then the per-stream arrays, then what only large messages or rare events need. */
 struct weft__path {
 	struct weft_path base;
-	struct weft_net_route *route;
+	struct weft_net_route *route; /* the one in use, */
+	struct weft_net_port *net;    /* and the port that sends on it */
 	struct weft__path_source *source;
 	struct weft__path_keys *keys; /* NULL: plain text */
 	uint64_t id, peer_id;         /* ours, and the peer's */
@@ -68,6 +70,7 @@ struct weft__path {
 	struct weft__path_reassembly reassembly;
 	struct weft__path_handshake handshake;
 	struct weft__path_keepalive keepalive;
+	struct weft__path_migration migration;
 	uint64_t retransmits, ack_only_packets;
 	struct weft_net_address to, own; /* the peer's, and the local one that it uses; own may be empty */
 };
@@ -79,6 +82,7 @@ struct weft__path_port {
 	struct weft_worker *worker;
 	struct weft_pool *pool;
 	struct weft_net_port *net;
+	struct weft__port_migration migration;
 	struct weft__path **slots; /* by the low 16 bits of a path's id */
 	struct weft_driver_stats stats;
 	struct weft__path_stats path_stats;
@@ -105,6 +109,7 @@ struct weft__path_port {
 	uint64_t loan_quota_bytes;
 	struct weft_work_item notice; /* for enum weft__port_event */
 	bool takes_notices;           /* under the device's lock */
+	bool is_armed;                /* the worker is about to sleep */
 	unsigned int index;
 	struct weft__port_keepalive keepalive;
 };
@@ -151,9 +156,8 @@ static inline bool weft__packet_open(const struct weft__path *path, const struct
 static inline unsigned int weft__packets_tx(struct weft__path *path, const struct weft_net_tx *packets,
 					    unsigned int count)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
-
-	return WEFT_UNLIKELY(path->keys) ? weft__encrypt_tx(path, packets, count) : net->tx(net, packets, count);
+	return WEFT_UNLIKELY(path->keys) ? weft__encrypt_tx(path, packets, count)
+					 : path->net->tx(path->net, packets, count);
 }
 
 /* Whether urgent messages were sent recently, so that bulk on all paths leaves capacity for them. */

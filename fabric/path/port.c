@@ -91,7 +91,7 @@ static __attribute__((noinline)) void flush_dirty(struct weft__path_port *port)
 		weft_list_push_back(&due, first);
 	while ((first = weft_list_pop_front(&due))) {
 		struct weft__path *path = WEFT_CONTAINER_OF(first, struct weft__path, in_dirty);
-		uint32_t waiting_bytes = port->net->waiting_bytes;
+		uint32_t waiting_bytes = path->net->waiting_bytes;
 		bool sent = weft__path_transmit(path);
 
 		if (path->ack.immediate)
@@ -99,7 +99,7 @@ static __attribute__((noinline)) void flush_dirty(struct weft__path_port *port)
 		if (sent)
 			continue;
 		weft__path_dirty(path); /* if it has not become so meanwhile */
-		if (port->net->waiting_bytes >
+		if (path->net->waiting_bytes >
 		    waiting_bytes) { /* it has filled the net's queue: the others go first next time */
 			weft_list_remove(&path->in_dirty);
 			weft_list_push_back(&served, &path->in_dirty);
@@ -237,6 +237,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 	port->rx.full_count = device->driver->caps & WEFT_NET_SHORT_BURSTS
 				      ? 1
 				      : (uint8_t)MIN(port->net->max_burst, WEFT__NET_BURST);
+	weft__migration_port_open(port);
 	poll_by_timer(port);
 	weft__port_start_work(port);
 	*out = &port->base;
@@ -276,6 +277,7 @@ void weft__path_port_close(struct weft_port **out)
 	*out = NULL;
 	weft__connects_cancel(device, port);
 	weft__port_stop_work(port);
+	weft__migration_port_close(port);
 	weft_list_init(&port->lifecycle.ended);
 	close_paths(port);
 	if (port->timed.poll)

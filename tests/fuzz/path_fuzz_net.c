@@ -49,6 +49,7 @@ static void check_packet(const unsigned char *packet, uint32_t len_bytes, unsign
 {
 	const struct weft_net_rx rx = {.data = packet, .len_bytes = len_bytes};
 	struct weft__keepalive keepalive;
+	struct weft__path_probe probe;
 	struct weft__packet_header head;
 	struct weft__frame frame;
 	struct weft__ack ack;
@@ -59,7 +60,8 @@ static void check_packet(const unsigned char *packet, uint32_t len_bytes, unsign
 	if (weft__is_reset(packet, len_bytes) || head.form == WEFT__FORM_FRAGMENT)
 		return;
 	if (weft__keepalive_read(&rx, WEFT__KEEPALIVE_REQUEST, &keepalive) ||
-	    weft__keepalive_read(&rx, WEFT__KEEPALIVE_REPLY, &keepalive))
+	    weft__keepalive_read(&rx, WEFT__KEEPALIVE_REPLY, &keepalive) ||
+	    weft__route_probe_read(&rx, &keepalive, &probe))
 		return;
 	if (head.form != WEFT__FORM_PATH) {
 		hear_greeting(packet, len_bytes, peer);

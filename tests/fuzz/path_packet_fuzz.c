@@ -98,10 +98,12 @@ static void check_tls(unsigned char *packet, uint32_t len_bytes)
 static void check_keepalive(const unsigned char *packet, uint32_t len_bytes)
 {
 	const struct weft_net_rx rx = {.data = packet, .len_bytes = len_bytes};
+	struct weft__path_probe probe;
 	struct weft__keepalive read;
 	int kinds = weft__keepalive_read(&rx, WEFT__KEEPALIVE_REQUEST, &read);
 
 	kinds += weft__keepalive_read(&rx, WEFT__KEEPALIVE_REPLY, &read);
+	kinds += weft__route_probe_read(&rx, &read, &probe);
 	WEFT_ASSERT(kinds + weft__is_reset(packet, len_bytes) <= 1);
 }
 

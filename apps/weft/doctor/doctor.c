@@ -169,6 +169,7 @@ int command_doctor(int argc, char **argv)
 	run_checks(&doctor, noise_checks);
 	run_checks(&doctor, memory_checks);
 	run_checks(&doctor, network_checks);
+	run_checks(&doctor, direct_path_checks);
 	run_checks(&doctor, system_checks);
 	/* --key-file and --tls-dir set these variables too. */
 	if (is_set("WEFT_KEY_FILE"))

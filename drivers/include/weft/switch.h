@@ -61,6 +61,9 @@ struct weft_switch_opts {
 	/* Workers besides the first; the driver needs WEFT_NET_QUEUES for any. Each port of a leaf is served by one worker. Copied */
 	const struct weft_switch_worker *more_workers;
 	size_t more_worker_count; /* less than WEFT_NET_QUEUES_MAX */
+	/* "FIRST-LAST": over udp, each worker of a leaf gets a socket at one of these ports, and bypasses the switch towards peers
+	 * that have one too. Default NULL, or "none": no port is opened. Borrowed until weft_switch_open returns */
+	const char *direct_ports;
 };
 
 /* What one leaf has done with the network, since it came. */
@@ -94,6 +97,9 @@ struct weft_switch_answer {
 
 /* Fills in the defaults. Thread: any. */
 WEFT_API void weft_switch_opts_init(struct weft_switch_opts *opts, size_t size);
+/* Reads a value of direct_ports: "FIRST-LAST" or one port, from 1024 on; or "none", for which both are 0. Borrows. -WEFT_EINVAL.
+ * Thread: any. */
+WEFT_API int weft_switch_parse_ports(const char *text, uint16_t *first, uint16_t *last);
 /* Opens the network, and listens for leaves. Gives. -WEFT_EADDRINUSE when the name or the address is taken, -WEFT_ENOTSUP for
  * a driver that cannot; else what the driver says. Thread: init. */
 WEFT_API int weft_switch_open(const struct weft_switch_opts *opts, struct weft_switch **out);

@@ -149,6 +149,9 @@ struct weft_node_opts {
 	/* In a node whose role is WEFT_NODE_MEMBER alone: how many of its first workers serve the shared network, each with a queue
 	 * of its own. More than one needs udp or dpdk. Default (0): 1 */
 	uint64_t share_queues;
+	/* With a udp address in share: "FIRST-LAST", the UDP ports at which the workers of other processes get sockets of their own,
+	 * to reach peers directly. Default $WEFT_DIRECT_PORTS, else "none". Borrowed until weft_node_open returns */
+	const char *direct_ports;
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -17,13 +17,24 @@ _Static_assert(WEFT__PACKET_HEADER <= WEFT_SWITCH_RESET_MAX, "a switch has room 
 
 /* ---- sending ---- */
 
+/* Of a direct path, only these reach the shared NIC, which answers for a process that has exited. */
+static bool is_route_probe(const void *data, uint32_t len_bytes)
+{
+	const struct weft_net_rx packet = {.data = data, .len_bytes = len_bytes};
+	struct weft__keepalive message;
+	struct weft__path_probe probe;
+
+	return weft__route_probe_read(&packet, &message, &probe) && !probe.is_reply && !probe.is_direct;
+}
+
 uint32_t weft__reset_write(const void *packet, uint32_t len_bytes, void *reset)
 {
 	struct weft__packet_header header;
 
 	/* Always shorter than what it answers, and never the answer to a reset. */
 	if (len_bytes <= WEFT__PACKET_HEADER || !weft__any_header_read(packet, len_bytes, &header) ||
-	    (header.form != WEFT__FORM_PATH && header.form != WEFT__FORM_FRAGMENT) ||
+	    (header.form != WEFT__FORM_PATH && header.form != WEFT__FORM_FRAGMENT &&
+	     !is_route_probe(packet, len_bytes)) ||
 	    (!header.epoch && !weft__stateless_open(packet, len_bytes)))
 		return 0;
 	header = (struct weft__packet_header){.form = WEFT__FORM_RESET, .path = header.path, .number = header.number};
@@ -79,9 +90,11 @@ __attribute__((noinline, cold)) void weft__packet_reject(struct weft__path_port 
 {
 	struct weft__packet_header header;
 
-	if (weft__keepalive_on_reply(port, packet))
+	if (weft__keepalive_on_reply(port, packet) || weft__migration_on_probe(port, packet))
 		return;
 	port->path_stats.bad_packets++;
+	if (port->migration.is_burst_direct) /* its sender's route probes get the reset */
+		return;
 	if (weft__any_header_read(packet->data, packet->len_bytes, &header) && is_unknown(port, header.path))
 		weft__reset_send(port->net, &port->reset.limit, weft_worker_now(port->worker), packet);
 }

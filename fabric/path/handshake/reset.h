@@ -46,7 +46,7 @@ void weft__stateless_send(struct weft_net_port *net, const struct weft_net_addre
 void weft__reset_send(struct weft_net_port *net, struct weft__reset_limit *limit, uint64_t now_ns,
 		      const struct weft_net_rx *packet);
 /*
- * Takes a packet without usable frames. Unless it is a keepalive reply, it is counted, and its path is reset if that is unknown
+ * Takes a packet without usable frames. Unless it is a keepalive reply or route probe, it is counted, and its path is reset if that is unknown
  * or has ended. Thread: the port's.
  */
 void weft__packet_reject(struct weft__path_port *port, const struct weft_net_rx *packet);

@@ -7,6 +7,8 @@
 #ifndef PATH_KEEPALIVE_H
 #define PATH_KEEPALIVE_H
 
+#include "path/migration/prober.h"
+
 #include <weft_internal/hash_table.h>
 #include <weft_internal/port_probe.h>
 
@@ -41,13 +43,13 @@ struct weft__port_keepalive {
 
 /* ---- message.c. Thread: any ---- */
 
-enum weft__keepalive_kind { WEFT__KEEPALIVE_REQUEST = 1, WEFT__KEEPALIVE_REPLY };
+enum weft__keepalive_kind { WEFT__KEEPALIVE_REQUEST = 1, WEFT__KEEPALIVE_REPLY, WEFT__KEEPALIVE_ROUTE_PROBE };
 
 struct weft__keepalive {
 	uint64_t path;   /* the receiver's id */
 	uint64_t number; /* of the request, from 1 */
 	uint64_t mac;
-	enum weft__keepalive_kind kind;
+	uint64_t kind; /* enum weft__keepalive_kind in the lowest byte; a route probe has its fields above that */
 };
 
 /* Writes a packet of WEFT__KEEPALIVE_BYTES for the path's peer. */
@@ -56,6 +58,10 @@ void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_k
 /* False: the packet is not an undamaged keepalive of that kind. */
 bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive_kind kind,
 			  struct weft__keepalive *out);
+/* The same for a route probe (migration/prober.h). */
+void weft__route_probe_write(const struct weft__path *path, const struct weft__path_probe *probe, unsigned char *to);
+bool weft__route_probe_read(const struct weft_net_rx *packet, struct weft__keepalive *message,
+			    struct weft__path_probe *out);
 bool weft__keepalive_is_authentic(const struct weft__path *path, const struct weft__keepalive *message);
 
 /* ---- monitor.c. Thread: the port's ---- */

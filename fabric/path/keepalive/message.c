@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Keepalive packets (docs/internals/wire.md). The header has no form left, so they are resets with a body. The path's ciphers belong to
+ * Keepalives and route probes (docs/internals/wire.md). The header has no form left, so they are resets with a body. The path's ciphers belong to
  * its worker, so they have a MAC with a key of its own.
  */
 #include "path/path_private.h"
@@ -8,6 +8,14 @@
 #include <endian.h>
 #include <string.h>
 #include <weft/hash.h>
+
+enum {
+	PROBE_REPLY = 1 << 8,
+	PROBE_DIRECT = 1 << 9,
+	PROBE_MISSES = 1 << 10,
+	PROBE_PORT_SHIFT = 16,
+	PROBE_ROUND_SHIFT = 32
+};
 
 struct body {
 	uint64_t kind, mac;
@@ -28,8 +36,7 @@ static uint64_t mac_of(const struct weft__path *path, uint64_t kind, uint64_t nu
 	return weft_siphash(key, words, sizeof words);
 }
 
-void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_kind kind, uint64_t number,
-			   unsigned char *to)
+static void write_message(const struct weft__path *path, uint64_t kind, uint64_t number, unsigned char *to)
 {
 	struct weft__packet_header header = {.steer = path->peer_steer,
 					     .form = WEFT__FORM_RESET,
@@ -44,7 +51,23 @@ void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_k
 	weft__stateless_seal(to, WEFT__KEEPALIVE_BYTES);
 }
 
-bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive_kind kind, struct weft__keepalive *out)
+void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_kind kind, uint64_t number,
+			   unsigned char *to)
+{
+	write_message(path, kind, number, to);
+}
+
+/* It repeats the number of the path's last packet, so that a reset in answer to it applies. */
+void weft__route_probe_write(const struct weft__path *path, const struct weft__path_probe *probe, unsigned char *to)
+{
+	write_message(path,
+		      WEFT__KEEPALIVE_ROUTE_PROBE | (probe->is_reply ? PROBE_REPLY : 0) |
+			      (probe->is_direct ? PROBE_DIRECT : 0) | (probe->has_misses ? PROBE_MISSES : 0) |
+			      (uint64_t)probe->port << PROBE_PORT_SHIFT | (uint64_t)probe->round << PROBE_ROUND_SHIFT,
+		      path->recovery.next_number - 1, to);
+}
+
+static bool read_message(const struct weft_net_rx *packet, struct weft__keepalive *out)
 {
 	struct weft__packet_header header;
 	struct body body;
@@ -54,12 +77,28 @@ bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive
 	    !weft__checksum_is_valid(packet))
 		return false;
 	memcpy(&body, (const unsigned char *)packet->data + WEFT__PACKET_HEADER, sizeof body);
-	if (le64toh(body.kind) != kind)
-		return false;
 	*out = (struct weft__keepalive){.path = header.path,
 					.number = header.number,
 					.mac = le64toh(body.mac),
-					.kind = kind};
+					.kind = le64toh(body.kind)};
+	return true;
+}
+
+bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive_kind kind, struct weft__keepalive *out)
+{
+	return read_message(packet, out) && out->kind == kind;
+}
+
+bool weft__route_probe_read(const struct weft_net_rx *packet, struct weft__keepalive *message,
+			    struct weft__path_probe *out)
+{
+	if (!read_message(packet, message) || (uint8_t)message->kind != WEFT__KEEPALIVE_ROUTE_PROBE)
+		return false;
+	*out = (struct weft__path_probe){.round = (uint32_t)(message->kind >> PROBE_ROUND_SHIFT),
+					 .port = (uint16_t)(message->kind >> PROBE_PORT_SHIFT),
+					 .is_reply = message->kind & PROBE_REPLY,
+					 .is_direct = message->kind & PROBE_DIRECT,
+					 .has_misses = message->kind & PROBE_MISSES};
 	return true;
 }
 

@@ -65,7 +65,7 @@ static void send_request(struct weft__path *path)
 {
 	struct weft_net_port *net = weft__path_port(path)->net;
 	unsigned char request[WEFT__KEEPALIVE_BYTES];
-	struct weft_net_tx tx = {.route = path->route,
+	struct weft_net_tx tx = {.route = path->migration.relayed,
 				 .pieces = {{.data = request, .len_bytes = sizeof request}},
 				 .piece_count = 1};
 

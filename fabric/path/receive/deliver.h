@@ -20,7 +20,7 @@ static inline struct weft__path *weft__path_by_id(struct weft__path_port *port, 
 static inline bool weft__path_is_from_peer(const struct weft__path *path, const struct weft_net_rx *packet)
 {
 	return WEFT_LIKELY(memcmp(&packet->from, &path->route->to, sizeof packet->from) == 0) ||
-	       weft_net_is_from(path->route, &packet->from);
+	       weft_net_is_from(path->route, &packet->from) || weft__migration_is_from_standby(path, &packet->from);
 }
 
 /* Whether a small message is next in its stream, and nothing of that stream is held. */

@@ -392,7 +392,8 @@ static inline __attribute__((always_inline)) void poll_net(struct weft__path_por
 	port->rx.polled_ns = weft_worker_now(port->worker);
 	port->rx.clock_is_new = false;
 	port->rx.packet_at = 0;
-	port->rx.packet_count = port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);
+	port->rx.packet_count = port->migration.polled ? weft__migration_rx(port)
+						       : port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);
 	port->rx.is_drained = port->rx.packet_count < port->rx.full_count;
 	if (port->rx.packet_count && WEFT_UNLIKELY(port->rx.prepares_bursts))
 		weft__prepare_burst(port);
@@ -402,7 +403,7 @@ __attribute__((noinline)) void weft__port_time_arrival(struct weft__path_port *p
 {
 	/* Whatever a poll returns has arrived since the net was last drained. That needs no timestamps from the NIC. */
 	port->rx.wait_ns = weft_worker_renew_now(port->worker) - port->rx.drained_ns;
-	if (port->net->driver->caps & WEFT_NET_RELAYED)
+	if (port->net->driver->caps & WEFT_NET_RELAYED && !port->migration.is_burst_direct)
 		port->rx.wait_ns += port->net->driver->relay_delay_ns(port->net);
 	port->rx.host_delay = weft__host_delay_encode(port->rx.wait_ns);
 	note_unseen(port, port->rx.polled_ns - port->rx.unseen_ns);

@@ -111,13 +111,13 @@ static unsigned int send_staged(struct weft__path *path, const struct weft_net_t
 		sealed[i].is_awaited = packets[i].is_awaited;
 	}
 	encrypt_all(path->keys, packets, buffers, count);
-	return port->net->tx(port->net, sealed, count);
+	return path->net->tx(path->net, sealed, count);
 }
 
 __attribute__((noinline)) unsigned int weft__encrypt_tx(struct weft__path *path, const struct weft_net_tx *packets,
 							unsigned int count)
 {
-	struct weft_net_port *net = weft__path_port(path)->net;
+	struct weft_net_port *net = path->net;
 	uint32_t lens[WEFT__TX_BURST];
 	void *buffers[WEFT__TX_BURST];
 	unsigned int done = 0;

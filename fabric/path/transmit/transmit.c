@@ -280,8 +280,8 @@ bool weft__path_transmit(struct weft__path *path)
 	unsigned int count, taken;
 	size_t lacks_bytes;
 
-	if (port->net->waiting_bytes) { /* what is left of earlier turns is part of this one */
-		may_bytes -= (int32_t)port->net->waiting_bytes;
+	if (path->net->waiting_bytes) { /* what is left of earlier turns is part of this one */
+		may_bytes -= (int32_t)path->net->waiting_bytes;
 		if (may_bytes <= 0 && (weft__scheduler_has_urgent(path) || !weft__scheduler_has_work(path)))
 			may_bytes = 1; /* one packet, or nothing to come back for */
 	}
@@ -348,6 +348,7 @@ void weft__path_probe(struct weft__path *path)
 	struct weft_net_tx tx;
 	uint32_t len_bytes;
 
+	weft__migration_on_timeout(path);
 	/* A peer may stall for hours, and must not use up the port's units. Any ACK exposes the losses. */
 	if (path->recovery.probes > TRACKED_PROBES) {
 		port->path_stats.probes += weft__path_ping_once(path);

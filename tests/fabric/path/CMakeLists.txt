@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-foreach(name congestion_ut golden_ut packet_ut parting_ut ranges_ut recovery_shortcuts_ut sent_ut timed_ut)
+foreach(name congestion_ut golden_ut packet_ut parting_ut prober_ut ranges_ut recovery_shortcuts_ut sent_ut timed_ut)
   weft_unit_test(${name} fabric)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 endforeach()

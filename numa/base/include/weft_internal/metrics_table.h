@@ -90,7 +90,8 @@
 	X(PATH, in_flight_bytes, "weft_path_in_flight_bytes", "", "Data sent and neither acknowledged nor lost.") \
 	X(PATH, mtu_bytes, "weft_path_mtu_bytes", "", "Largest datagram payload in use.") \
 	X(PATH, route_mtu_bytes, "weft_path_route_mtu_bytes", "", \
-	  "Largest datagram payload that the route claims to carry.")
+	  "Largest datagram payload that the route claims to carry.") \
+	X(PATH, direct, "weft_path_direct", "", "1 if the path bypasses the shared NIC on a socket of its own.")
 
 /* Counted in place. */
 #define WEFT__PUBLISHER_METRICS(X) \

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Direct sockets; not installed. A member that shares a udp network gives each worker of a leaf a UDP socket from a port range. The
+ * worker's paths then bypass the member where the network allows it (fabric/path/migration).
+ */
+#ifndef WEFT_INTERNAL_DIRECT_SOCKET_H
+#define WEFT_INTERNAL_DIRECT_SOCKET_H
+
+#include <weft/net.h>
+
+/* The kind of problem (weft/problem.h) of a path that stays relayed. */
+#define WEFT__RELAY_PROBLEM "path"
+
+struct weft__port_range {
+	uint16_t first, last; /* both 0: there is none */
+};
+
+enum weft__direct_socket_state {
+	WEFT__SOCKET_UNANSWERED,  /* the member has not answered yet, or its version has no direct sockets */
+	WEFT__SOCKET_NOT_OFFERED, /* by the member's settings, or because its network is not udp */
+	WEFT__SOCKET_NO_PORT,     /* every port of the range is in use; the leaf keeps asking */
+	WEFT__SOCKET_FAILED,      /* for lack of descriptors or memory; the leaf keeps asking */
+	WEFT__SOCKET_OPEN,        /* from then on until the leaf's port closes */
+};
+
+enum weft__relay_cause {
+	WEFT__RELAY_NO_CAUSE,
+	WEFT__RELAY_BLOCKED,
+	WEFT__RELAY_OLD_PEER,
+	WEFT__RELAY_NO_PORT,
+	WEFT__RELAY_NO_DESCRIPTOR,
+	WEFT__RELAY_OLD_MEMBER,
+};
+
+/* Thread: the worker of the leaf's port. */
+struct weft__direct_socket {
+	enum weft__direct_socket_state state;
+	struct weft__port_range range;
+	uint16_t number;             /* of the UDP port, while it is open; else 0 */
+	struct weft_net_port *port;  /* while it is open; the leaf's port closes it */
+	void (*on_open)(void *user); /* set by the port's user; may be NULL */
+	void *user;
+};
+
+/* Borrowed until the port closes. NULL: it is not a port of the driver "member". Thread: any. */
+struct weft__direct_socket *weft__direct_socket_of(struct weft_net_port *port);
+/* The address of a peer's direct socket: the host of its shared address, with that UDP port. Thread: any. */
+struct weft_net_address weft__direct_socket_address(const struct weft_net_address *shared, uint16_t number);
+/* Raises the problem, here and at the member, for a few seconds. Borrows. Thread: the worker of the leaf's port. */
+void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__relay_cause cause,
+				const struct weft_net_address *peer);
+
+#endif

@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The direct socket of a leaf's port (weft_internal/direct_socket.h): asking the member for it, and fencing it when the member
+ * stays away.
+ */
+#include "ip/address.h"
+#include "member/leaf.h"
+#include "shm/handover.h"
+#include "udp/handover.h"
+
+#include <weft/errors.h>
+#include <weft/log.h>
+
+#define RETRY_NS UINT64_C(2000000000)
+/* Only the member tells a leaf of revocations and of its host's removal, so the socket works no longer than this without one. */
+#define FENCE_NS UINT64_C(60000000000)
+
+static void set_timer(struct leaf_port *port, uint64_t after_ns)
+{
+	weft_timer_set(port->worker, &port->socket.timer, weft_worker_renew_now(port->worker) + after_ns);
+}
+
+/* ---- fencing ---- */
+
+static unsigned int drop_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
+{
+	(void)base;
+	(void)packets;
+	return count;
+}
+
+/* The socket is still read, or it would keep the worker awake. */
+static unsigned int drop_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
+{
+	const struct leaf_socket *socket = base->user;
+
+	(void)socket->rx(base, packets, max);
+	return 0;
+}
+
+static void fence(struct leaf_port *port)
+{
+	port->socket.shown.port->tx = drop_tx;
+	port->socket.shown.port->rx = drop_rx;
+	weft_log(WEFT_LOG_WARN, "member",
+		 "the shared network has been gone for a minute: %s action direct paths stop until it is back",
+		 port->net->member + 1);
+}
+
+static void unfence(struct leaf_socket *socket)
+{
+	socket->shown.port->tx = socket->tx;
+	socket->shown.port->rx = socket->rx;
+}
+
+/* ---- asking ---- */
+
+static int adopt(struct leaf_port *port, int fd)
+{
+	struct leaf_socket *socket = &port->socket;
+	struct weft_error_scope scope;
+	int rc;
+
+	weft_error_scope_begin(&scope);
+	rc = weft__udp_adopt(fd, port->worker, &socket->shown.port, &socket->shown.number);
+	weft_error_scope_end(&scope, 0);
+	if (rc < 0)
+		return rc;
+	socket->shown.port->user = socket;
+	socket->shown.port->payload_least = port->base.payload_least;
+	socket->tx = socket->shown.port->tx;
+	socket->rx = socket->shown.port->rx;
+	return 0;
+}
+
+static void on_answer(void *user, int fd, const struct weft_hello *note)
+{
+	struct leaf_port *port = user;
+	struct weft__direct_socket *shown = &port->socket.shown;
+	int rc = fd < 0 ? fd : adopt(port, fd);
+
+	if (note->len_bytes >= sizeof shown->range)
+		memcpy(&shown->range, note->bytes, sizeof shown->range);
+	shown->state = rc == 0                  ? WEFT__SOCKET_OPEN
+		       : rc == -WEFT_ENOTSUP    ? WEFT__SOCKET_NOT_OFFERED
+		       : rc == -WEFT_EADDRINUSE ? WEFT__SOCKET_NO_PORT
+						: WEFT__SOCKET_FAILED;
+	if (shown->state == WEFT__SOCKET_NO_PORT || shown->state == WEFT__SOCKET_FAILED)
+		set_timer(port, RETRY_NS);
+	if (shown->state == WEFT__SOCKET_OPEN && shown->on_open)
+		shown->on_open(shown->user);
+}
+
+static void ask(struct leaf_port *port)
+{
+	shm_handover_await(port->line, on_answer);
+	if (!weft__member_announce(port->line, MEMBER_FEATURE_BURSTS | MEMBER_FEATURE_SOCKET))
+		set_timer(port, RETRY_NS);
+}
+
+static void on_timer(struct weft_timer *timer, void *user)
+{
+	struct leaf_port *port = user;
+
+	(void)timer;
+	if (port->socket.shown.state == WEFT__SOCKET_OPEN) {
+		fence(port);
+		return;
+	}
+	ask(port);
+	weft__member_turn(port->shm);
+}
+
+/* ---- events of the port ---- */
+
+void weft__leaf_socket_init(struct leaf_port *port)
+{
+	weft_timer_init(&port->socket.timer, on_timer, port);
+}
+
+void weft__leaf_socket_connected(struct leaf_port *port)
+{
+	weft_timer_cancel(port->worker, &port->socket.timer);
+	if (port->socket.shown.state != WEFT__SOCKET_OPEN) {
+		port->socket.shown.state = WEFT__SOCKET_UNANSWERED;
+		ask(port);
+		return;
+	}
+	unfence(&port->socket);
+	(void)weft__member_announce(port->line, MEMBER_FEATURE_BURSTS);
+}
+
+void weft__leaf_socket_disconnected(struct leaf_port *port)
+{
+	if (port->socket.shown.state == WEFT__SOCKET_OPEN)
+		set_timer(port, FENCE_NS);
+	else if (weft_timer_is_set(&port->socket.timer))
+		weft_timer_cancel(port->worker, &port->socket.timer);
+}
+
+void weft__leaf_socket_close(struct leaf_port *port)
+{
+	if (weft_timer_is_set(&port->socket.timer))
+		weft_timer_cancel(port->worker, &port->socket.timer);
+	if (port->socket.shown.port)
+		weft__udp_close_adopted(&port->socket.shown.port);
+}
+
+struct weft__direct_socket *weft__direct_socket_of(struct weft_net_port *port)
+{
+	return port->rx == weft__leaf_rx ? &leaf_port_of(port)->socket.shown : NULL;
+}
+
+struct weft_net_address weft__direct_socket_address(const struct weft_net_address *shared, uint16_t number)
+{
+	struct weft_net_address address = *shared;
+
+	weft__ip_address_set_port(&address, number);
+	return address;
+}

@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The problem of a path that stays relayed. Both the leaf and the member raise it: `weft doctor` reads the metrics of the caller's
+ * own programs, whereas weftd, and so `weft top`, may be unable to read those of another user or a container.
+ */
+#include "ip/address.h"
+#include "member/leaf.h"
+#include "member/switch_private.h"
+
+#include <arpa/inet.h>
+#include <weft/problem.h>
+
+#define LASTS_NS UINT64_C(4000000000) /* an idle path repeats its report every one or two seconds */
+#define SLOWER "goes through weftd, which is slower: "
+#define RULE "nft insert rule inet filter input"
+#define OWN_HOST "from this host"
+#define RAISE(subject, ...) \
+	weft_problem_raise(WEFT_PROBLEM_WARNING, WEFT__RELAY_PROBLEM, subject, LASTS_NS, __VA_ARGS__)
+
+static void raise_problem(const struct member_report *report, struct weft__port_range range)
+{
+	char subject[sizeof "to " + INET6_ADDRSTRLEN] = "to ", *host = subject + strlen(subject);
+	uint8_t bytes[16], version = weft__ip_address_split(&report->peer, bytes);
+	const char *ip = version == 6 ? "ip6" : "ip";
+
+	if (!version || !inet_ntop(version == 6 ? AF_INET6 : AF_INET, bytes, host, INET6_ADDRSTRLEN))
+		return;
+	if (report->cause == WEFT__RELAY_BLOCKED)
+		RAISE(subject,
+		      SLOWER "direct packets are dropped. Allow them here: " RULE " %s saddr %s udp dport %u-%u accept",
+		      ip, host, range.first, range.last);
+	else if (report->cause == WEFT__RELAY_OLD_PEER)
+		RAISE(subject,
+		      SLOWER "a program there runs weft before 0.3.0. Upgrade it, and allow: " RULE
+			     " %s saddr %s udp dport %u-%u accept",
+		      ip, host, range.first, range.last);
+	else if (report->cause == WEFT__RELAY_NO_PORT)
+		RAISE(OWN_HOST,
+		      SLOWER "all ports of direct_ports (%u-%u) are in use. Set a larger range, and allow it: " RULE
+			     " udp dport FIRST-LAST accept",
+		      range.first, range.last);
+	else if (report->cause == WEFT__RELAY_NO_DESCRIPTOR)
+		RAISE(OWN_HOST, SLOWER "weftd or a program cannot open a socket. Raise ulimit -n");
+	else if (report->cause == WEFT__RELAY_OLD_MEMBER)
+		RAISE(OWN_HOST, SLOWER "weftd is older than 0.3.0. Upgrade it");
+}
+
+void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__relay_cause cause,
+				const struct weft_net_address *peer)
+{
+	struct leaf_port *port = WEFT_CONTAINER_OF(socket, struct leaf_port, socket.shown);
+	const struct member_report report = {.peer = *peer, .cause = (uint8_t)cause};
+	const struct weft_net_piece piece = {.data = &report, .len_bytes = sizeof report};
+
+	if (!port->line) /* without the member nothing is relayed */
+		return;
+	raise_problem(&report, socket->range);
+	(void)weft__member_put(port->line, NULL, (struct member_meta){.kind = MEMBER_REPORT}, &piece, 1);
+	weft__member_turn(port->shm);
+}
+
+/* ---- at the member ---- */
+
+static void raise_reported(struct weft_work_item *item, unsigned int events)
+{
+	struct weft_switch *sw = WEFT_CONTAINER_OF(item, struct weft_switch, reports.work);
+	struct member_report reports[SWITCH_REPORTS];
+	unsigned int count;
+
+	(void)events;
+	pthread_mutex_lock(&sw->lock);
+	count = sw->reports.count;
+	memcpy(reports, sw->reports.at, count * sizeof *reports);
+	sw->reports.count = 0;
+	pthread_mutex_unlock(&sw->lock);
+	for (unsigned int i = 0; i < count; i++)
+		raise_problem(&reports[i], sw->sockets.range);
+	weft_problems_expire();
+	weft_timer_set(sw->opts.runner, &sw->reports.expiry, weft_worker_renew_now(sw->opts.runner) + LASTS_NS);
+}
+
+static void expire(struct weft_timer *timer, void *user)
+{
+	(void)timer;
+	(void)user;
+	weft_problems_expire();
+}
+
+void weft__switch_reports_init(struct weft_switch *sw)
+{
+	sw->reports.work.run = raise_reported;
+	weft_timer_init(&sw->reports.expiry, expire, NULL);
+}
+
+void weft__switch_reports_fini(struct weft_switch *sw)
+{
+	weft_work_cancel(sw->opts.runner, &sw->reports.work);
+	weft_timer_cancel(sw->opts.runner, &sw->reports.expiry);
+}
+
+void weft__switch_report(struct weft_switch *sw, const struct weft_rx_frame *frame)
+{
+	/* A worker waits for no lock here: the leaf repeats its report. */
+	if (frame->len_bytes != sizeof(struct member_report) || !sw->sockets.range.first ||
+	    pthread_mutex_trylock(&sw->lock) != 0)
+		return;
+	if (sw->reports.count < SWITCH_REPORTS)
+		memcpy(&sw->reports.at[sw->reports.count++], frame->data, sizeof(struct member_report));
+	pthread_mutex_unlock(&sw->lock);
+	weft_work_post(sw->opts.runner, &sw->reports.work, 0);
+}

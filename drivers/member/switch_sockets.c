@@ -1,0 +1,83 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Direct sockets for leaves (weft_internal/direct_socket.h). The kernel knows which ports are free, so the switch keeps no list of
+ * them, and a socket outlives the switch that bound it.
+ */
+#include "ip/address.h"
+#include "member/switch_private.h"
+#include "udp/handover.h"
+
+#include <stdio.h>
+#include <unistd.h>
+#include <weft/errors.h>
+#include <weft/hash.h>
+#include <weft/parse.h>
+
+/* Trying every port of a full range takes milliseconds, so that result is remembered for this long. */
+#define FULL_NS UINT64_C(1000000000)
+#define FIRST_UNPRIVILEGED 1024u
+
+int weft_switch_parse_ports(const char *text, uint16_t *first, uint16_t *last)
+{
+	const char *dash = strchr(text, '-');
+	uint64_t low = 0, high = 0;
+	char head[8];
+
+	snprintf(head, sizeof head, "%.*s", (int)strcspn(text, "-"), text);
+	if (strcmp(text, "none") != 0 &&
+	    (strcspn(text, "-") >= sizeof head || weft_parse_number(head, FIRST_UNPRIVILEGED, UINT16_MAX, &low) < 0 ||
+	     weft_parse_number(dash ? dash + 1 : text, low, UINT16_MAX, &high) < 0))
+		return weft_set_error(WEFT_EINVAL,
+				      "\"%.40s\" is not a port range: write FIRST-LAST, between %u and %u, or none",
+				      text, FIRST_UNPRIVILEGED, UINT16_MAX);
+	*first = (uint16_t)low;
+	*last = (uint16_t)high;
+	return 0;
+}
+
+int weft__switch_sockets_init(struct weft_switch *sw)
+{
+	struct switch_sockets *sockets = &sw->sockets;
+	int rc = weft_switch_parse_ports(sw->opts.direct_ports ?: "none", &sockets->range.first, &sockets->range.last);
+
+	if (strcmp(sw->opts.driver->name, "udp") != 0)
+		sockets->range = (struct weft__port_range){0};
+	/* Ports are used in turn, so that late packets for a process that has ended do not reach its successor. */
+	sockets->next = (uint32_t)weft_hash_u64(sw->opts.incarnation) % UINT16_MAX;
+	return rc;
+}
+
+static int bind_free_port(struct weft_switch *sw)
+{
+	struct switch_sockets *sockets = &sw->sockets;
+	uint32_t count = sockets->range.last - sockets->range.first + 1u;
+	struct weft_net_address address;
+	int fd = -WEFT_EADDRINUSE;
+
+	sw->opts.driver->address(sw->net, &address);
+	for (uint32_t i = 0; i < count && fd == -WEFT_EADDRINUSE; i++) {
+		sockets->next = (sockets->next + 1) % count;
+		weft__ip_address_set_port(&address, (uint16_t)(sockets->range.first + sockets->next));
+		fd = weft__udp_bind_for_handover(&address);
+	}
+	return fd;
+}
+
+int weft__switch_make_socket(void *user, const struct weft_peer_identity *peer, struct weft_hello *note)
+{
+	struct weft_switch *sw = user;
+	struct switch_sockets *sockets = &sw->sockets;
+	int fd;
+
+	/* The member's own workers are on the network's queues already. */
+	if (!sockets->range.first || peer->pid == getpid())
+		return -WEFT_ENOTSUP;
+	note->len_bytes = sizeof sockets->range;
+	memcpy(note->bytes, &sockets->range, sizeof sockets->range);
+	if (weft_worker_renew_now(sw->opts.runner) < sockets->full_until_ns)
+		return -WEFT_EADDRINUSE;
+	fd = bind_free_port(sw);
+	if (fd == -WEFT_EADDRINUSE)
+		sockets->full_until_ns = weft_worker_renew_now(sw->opts.runner) + FULL_NS;
+	return fd;
+}
