@@ -2,7 +2,7 @@
 /*
  * Messages from other replicas, each after a length of two bytes. Whatever a replica accepts, it can read, change and pass on.
  */
-#include "crdt/file.h"
+#include "file_v1.h"
 #include "fuzz.h"
 
 #include <stdlib.h>
@@ -46,7 +46,7 @@ static void load_as_file(const uint8_t *data, size_t len_bytes)
 		(void)weft__crdt_file_load(&replica, memcpy(aligned, data, len_bytes), len_bytes, &valid_bytes);
 	free(aligned);
 	weft__crdt_frame_add_store(&frame, &replica.store);
-	weft__crdt_frame_seal(&frame, 0);
+	seal_as_version_1(&frame, 0);
 	(void)weft__crdt_file_load(&replica, frame.data, frame.len_bytes, &valid_bytes);
 	free(frame.data);
 }

@@ -15,18 +15,14 @@ static _Alignas(8) char buffer[EVENTS_PAGE_MAX];
 
 static void load(struct event_store *store, const uint8_t *data, size_t len_bytes)
 {
-	struct event_frame *frame = (void *)(buffer + EVENT_FILE_HEADER_BYTES);
 	struct event_file_scan scan;
 
 	weft__event_file_load(store, EVENT_CLASS_APPLICATION, (const char *)data, len_bytes, &scan);
 	if (scan.valid_bytes > len_bytes)
 		abort();
-	stpcpy(buffer, EVENT_FILE_HEADER);
-	*frame = (struct event_frame){.len_bytes = (uint32_t)len_bytes};
-	memcpy(frame + 1, data, len_bytes);
-	weft__event_frame_seal(frame);
 	for (int i = 0; i < EVENT_CLASSES; i++)
-		weft__event_file_load(store, i, buffer, EVENT_FILE_HEADER_BYTES + sizeof *frame + len_bytes, &scan);
+		weft__event_frame_load(store, i, &(struct event_frame){.len_bytes = (uint32_t)len_bytes},
+				       (const char *)data);
 }
 
 static void read_store(struct event_store *store, const uint8_t *data, size_t len_bytes)

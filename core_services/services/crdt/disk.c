@@ -2,7 +2,7 @@
 #include "crdt/disk.h"
 
 #include "crdt/file.h"
-#include "storage/directory.h"
+#include "storage/append_log.h"
 #include "storage/jobs.h"
 
 #include <errno.h>
@@ -13,7 +13,6 @@
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
-#include <sys/stat.h>
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft/problem.h>
@@ -40,31 +39,28 @@ struct crdt_disk {
 	/* The thread's while is_writing. */
 	struct job job;
 	struct crdt_frame writing;
-	struct file file;
-	uint64_t file_bytes;
+	struct append_log log;
 };
+
+/* A frame of version 2, which older versions refuse. */
+static const char signature[] = "WFRD\x97\xdc\xd0\x44\2\0\0\0\x18\0\0\0APPENDED";
+#define SIGNATURE ((struct iovec){(void *)signature, sizeof signature - 1})
 
 /* ---- on the thread ---- */
 
-/* Writes to a deleted or replaced file succeed, but a restart would not find them. */
-static int check_in_place(const struct file *file)
-{
-	struct stat opened, named;
-
-	if (fstat(file->fd, &opened) < 0 || fstatat(file->dir->fd, file->name, &named, 0) < 0)
-		return weft__file_failed(file, "found", errno);
-	return opened.st_ino == named.st_ino ? 0 : weft__file_failed(file, "found", ESTALE);
-}
-
+/* In several blocks, so that damage costs only some of the records. */
 static int append(struct job *job)
 {
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
-	struct crdt_frame *frame = &disk->writing;
+	const struct crdt_frame *frame = &disk->writing;
+	int rc = frame->is_incomplete ? weft__storage_no_memory() : 0;
 
-	if (frame->is_incomplete)
-		return weft__storage_no_memory();
-	return weft__file_write(&disk->file, frame->data, frame->len_bytes, disk->file_bytes)
-		       ?: weft__file_sync(&disk->file) ?: check_in_place(&disk->file);
+	for (size_t start = 0, end = 0; rc == 0 && start < frame->len_bytes; start = end) {
+		while (end < frame->len_bytes && end - start < CRDT_BLOCK_BYTES / 2)
+			end += ((const struct crdt_record *)(const void *)(frame->data + end))->size;
+		rc = weft__append_log_write(&disk->log, frame->data + start, end - start, 0);
+	}
+	return rc ?: weft__append_log_commit(&disk->log, true);
 }
 
 static int replace(struct job *job)
@@ -72,13 +68,11 @@ static int replace(struct job *job)
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
 	int rc;
 
-	weft__file_close(&disk->file);
-	disk->file = (struct file){&disk->dir, -1, FILE_NAME ".new"};
-	disk->file_bytes = 0;
-	rc = weft__file_open(&disk->file, O_WRONLY | O_CREAT | O_TRUNC) ?: append(job);
+	snprintf(disk->log.file.name, sizeof disk->log.file.name, FILE_NAME ".new");
+	rc = weft__append_log_create(&disk->log, SIGNATURE) ?: append(job);
 	if (rc < 0)
-		weft__file_remove(&disk->file);
-	return rc ?: weft__file_publish(&disk->file, FILE_NAME);
+		weft__file_remove(&disk->log.file);
+	return rc ?: weft__file_publish(&disk->log.file, FILE_NAME);
 }
 
 /* ---- on the worker ---- */
@@ -103,12 +97,10 @@ static void on_written(struct job *job, int rc)
 	else if (rc == 0 && *disk->error)
 		weft_log(WEFT_LOG_INFO, "state", "replicated data is on disk again");
 	snprintf(disk->error, sizeof disk->error, "%s", rc < 0 ? job->why : "");
-	if (rc < 0) {
+	if (rc < 0)
 		disk->limit_bytes = 0; /* after a failed fsync, the file's content is unknown */
-	} else {
+	else
 		disk->durable_changes = disk->writing_changes;
-		disk->file_bytes += disk->writing.len_bytes;
-	}
 	disk->is_writing = false;
 	clear(&disk->writing);
 	weft_timer_set(disk->worker, &disk->timer, rc < 0 ? weft_worker_now(disk->worker) + RETRY_NS : 0);
@@ -124,14 +116,12 @@ static void start_write(struct weft_timer *timer, void *user)
 	(void)timer;
 	if (disk->is_writing || disk->durable_changes == store->changes)
 		return;
-	is_snapshot = disk->file_bytes + disk->queued.len_bytes >= disk->limit_bytes;
+	is_snapshot = disk->log.end + disk->queued.len_bytes >= disk->limit_bytes;
 	if (is_snapshot) {
 		clear(&disk->queued);
 		weft__crdt_frame_add_store(&disk->queued, store);
-	}
-	weft__crdt_frame_seal(&disk->queued, is_snapshot ? 0 : disk->file_bytes);
-	if (is_snapshot)
 		disk->limit_bytes = 2 * disk->queued.len_bytes + SLACK_BYTES;
+	}
 	disk->writing = disk->queued;
 	disk->queued = (struct crdt_frame){0};
 	disk->writing_changes = store->changes;
@@ -182,31 +172,60 @@ int weft__crdt_disk_status(const struct crdt_disk *disk, uint64_t changes)
 			    : -WEFT_EAGAIN;
 }
 
-static int load(struct crdt_disk *disk)
+static int load_block(const struct append_block *block, void *replica)
 {
-	uint64_t len_bytes = 0;
-	size_t valid_bytes = 0;
-	char *data;
-	int rc = weft__file_open(&disk->file, O_RDONLY) ?: weft__file_size(&disk->file, &len_bytes);
+	int rc = weft__crdt_merge(replica, block->data, block->len_bytes);
 
-	if (rc < 0 || !len_bytes)
-		return rc == -WEFT_ENOENT ? 0 : rc;
-	data = malloc(len_bytes);
-	rc = data ? weft__file_read(&disk->file, data, len_bytes, 0) : weft__storage_no_memory();
+	return rc == -WEFT_EPROTO ? -WEFT_EVERSION : rc; /* its checksum is right, so a newer version wrote it */
+}
+
+static int load_version_1(struct crdt_disk *disk, struct append_scan *out)
+{
+	size_t len_bytes = disk->log.end, valid_bytes = 0;
+	char *data = malloc(len_bytes + 1);
+	int rc = data ? weft__file_read(&disk->log.file, data, len_bytes, 0) : weft__storage_no_memory();
+
 	rc = rc ?: weft__crdt_file_load(disk->replica, data, len_bytes, &valid_bytes);
 	free(data);
+	*out = (struct append_scan){.damaged_bytes = len_bytes - valid_bytes};
+	return rc == -WEFT_EPROTO ? 0 : rc;
+}
+
+static bool is_newer(const struct file *file)
+{
+	_Alignas(8) char first[sizeof signature - 1];
+
+	return weft__file_read(file, first, sizeof first, 0) == 0 && memcmp(first, signature, sizeof first) != 0 &&
+	       weft__stamp_check(first, sizeof first, CRDT_FILE_MAGIC, 0) == -WEFT_EVERSION;
+}
+
+/* The first change after a start writes a snapshot, which also replaces an older version or a torn write. */
+static int load(struct crdt_disk *disk)
+{
+	struct append_scan scan = {0};
+	int rc = weft__file_open(&disk->log.file, O_RDONLY);
+
+	if (rc < 0)
+		return rc == -WEFT_ENOENT ? 0 : rc;
+	rc = is_newer(&disk->log.file) ? -WEFT_EVERSION
+				       : weft__append_log_load(&disk->log, SIGNATURE, load_block, disk->replica, &scan);
+	if (rc == -WEFT_EPROTO)
+		rc = load_version_1(disk, &scan);
 	disk->durable_changes = disk->replica->store.changes;
-	if (rc != -WEFT_EPROTO)
-		return rc == -WEFT_EVERSION ? weft__file_bad_head(&disk->file, rc) : rc;
+	if (rc == -WEFT_EVERSION)
+		return weft_set_error(WEFT_EVERSION, "%s/" FILE_NAME " has a newer format: run the weft that wrote it",
+				      disk->dir.path);
+	if (rc < 0 || !scan.damaged_bytes)
+		return rc;
 	/* Any subset of the records is a valid replica, so there is no need to refuse to start. */
 	weft_problem_raise(WEFT_PROBLEM_WARNING, "state", DAMAGED_NAME, WEFT_PROBLEM_RECENT_NS,
 			   "was set aside: changes that only this host had may be lost");
 	unlinkat(disk->dir.fd, DAMAGED_NAME, 0);
 	rc = linkat(disk->dir.fd, FILE_NAME, disk->dir.fd, DAMAGED_NAME, 0);
 	weft_log(WEFT_LOG_WARN, "state",
-		 "%s/" FILE_NAME " is torn or damaged: loaded %zu of %" PRIu64
-		 " bytes, and only other hosts can supply the rest%s",
-		 disk->dir.path, valid_bytes, len_bytes, rc == 0 ? ". It is kept as " DAMAGED_NAME : "");
+		 "%s/" FILE_NAME " is torn or damaged: %" PRIu64
+		 " bytes are lost, and only other hosts can supply them%s",
+		 disk->dir.path, scan.damaged_bytes, rc == 0 ? ". It is kept as " DAMAGED_NAME : "");
 	return 0;
 }
 
@@ -218,7 +237,8 @@ int weft__crdt_disk_open(const char *dir, struct crdt_replica *replica, struct w
 
 	if (!disk)
 		return weft__storage_no_memory();
-	*disk = (struct crdt_disk){replica, worker, on_progress, .file = {&disk->dir, -1, FILE_NAME},
+	*disk = (struct crdt_disk){replica, worker, on_progress,
+				   .log = weft__append_log((struct file){&disk->dir, -1, FILE_NAME}, FILE_NAME),
 				   .completions = {.fd = -1, .events = EPOLLIN, .ready = reap, .user = disk}};
 	weft_timer_init(&disk->timer, start_write, disk);
 	rc = weft__directory_open(&disk->dir, dir) ?: load(disk);
@@ -241,7 +261,7 @@ void weft__crdt_disk_close(struct crdt_disk **disk_ptr)
 		return;
 	if (disk->is_watching) {
 		await_write(disk);
-		if (disk->durable_changes && check_in_place(&disk->file) < 0)
+		if (disk->durable_changes && weft__file_check_in_place(&disk->log.file) < 0)
 			disk->durable_changes = disk->limit_bytes = 0;
 		weft__crdt_disk_flush(disk);
 		weft_worker_remove_fd(disk->worker, &disk->completions);
@@ -250,7 +270,7 @@ void weft__crdt_disk_close(struct crdt_disk **disk_ptr)
 	weft_timer_cancel(disk->worker, &disk->timer);
 	if (disk->completions.fd >= 0)
 		close(disk->completions.fd);
-	weft__file_close(&disk->file);
+	weft__append_log_close(&disk->log);
 	weft__directory_close(&disk->dir);
 	free(disk->queued.data);
 	free(disk);

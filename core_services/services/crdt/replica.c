@@ -67,6 +67,9 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 	const struct crdt_range *last = own && own->seen.count ? own->seen.at[own->seen.count - 1] : NULL;
 	int rc;
 
+	/* Only a wall clock that has stepped back leaves it so far ahead. A write replaces what it has seen anyway. */
+	if (replica->clock_ns > replica->time.wall_ns + CLOCK_AHEAD_MAX_NS)
+		replica->clock_ns = 0;
 	/* Nanoseconds are fine enough to serve as the logical part too. */
 	record->time_ns = replica->clock_ns = MAX(replica->clock_ns + 1, replica->time.wall_ns);
 	if (record->type != CRDT_REMOVAL) {

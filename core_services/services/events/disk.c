@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "events/disk.h"
 
-#include "events/file_format.h"
+#include "events/file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -11,7 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/log.h>
@@ -20,13 +19,8 @@
 
 #define RETRY_NS (1000 * EVENTS_MS)
 
-static const char *const file_names[EVENT_CLASSES][2] = {{"weft.old", "weft.log"},
-							 {"errors.old", "errors.log"},
-							 {"spans.old", "spans.log"},
-							 {"application.old", "application.log"}};
-
-struct event_file {
-	size_t len_bytes, max_bytes;
+struct class_files {
+	struct event_file file;
 	uint64_t copied;           /* the last position that is in the file or in frame */
 	struct event_frame *frame; /* to be written */
 };
@@ -36,72 +30,28 @@ struct event_disk {
 	struct weft_worker *worker;
 	void (*on_progress)(void *user);
 	void *user;
-	int dir_fd;
+	struct directory dir;
 	pthread_t thread;
 	sem_t wake; /* hands files and result to the thread, which hands them back by `done` */
 	struct weft_work_item done;
-	struct event_file files[EVENT_CLASSES];
-	int result, error; /* errno values */
+	struct class_files files[EVENT_CLASSES];
+	char result[256], error[256]; /* why the thread's write failed, and the last one that is done; or "" */
 	bool is_writing;
 	_Atomic bool is_closing;
 	struct weft_timer retry;
 	uint64_t copied, written; /* positions */
-	char dir[];
 };
-
-static bool write_at(int fd, const void *data, size_t len_bytes, size_t offset)
-{
-	for (size_t done = 0; done < len_bytes;) {
-		ssize_t count = pwrite(fd, (const char *)data + done, len_bytes - done, (off_t)(offset + done));
-
-		if (count < 0 && errno != EINTR)
-			return false;
-		done += count > 0 ? (size_t)count : 0;
-	}
-	return true;
-}
-
-/* Returns an errno value. The file is opened each time, so that one that was removed is noticed. */
-static int append(struct event_disk *disk, enum event_class class, struct event_frame *frame)
-{
-	struct event_file *file = &disk->files[class];
-	size_t size = sizeof *frame + frame->len_bytes;
-	struct stat status;
-	int fd, error = 0;
-
-	if (file->len_bytes >= file->max_bytes &&
-	    renameat(disk->dir_fd, file_names[class][1], disk->dir_fd, file_names[class][0]) < 0 && errno != ENOENT)
-		return errno;
-	if (file->len_bytes >= file->max_bytes)
-		file->len_bytes = 0;
-	fd = openat(disk->dir_fd, file_names[class][1], O_WRONLY | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0600);
-	if (fd < 0)
-		return errno;
-	if (fstat(fd, &status) < 0 || (size_t)status.st_size < file->len_bytes)
-		file->len_bytes = 0;
-	if (!file->len_bytes && write_at(fd, EVENT_FILE_HEADER, EVENT_FILE_HEADER_BYTES, 0))
-		file->len_bytes = EVENT_FILE_HEADER_BYTES;
-	weft__event_frame_seal(frame);
-	if (file->len_bytes && write_at(fd, frame, size, file->len_bytes))
-		file->len_bytes += size;
-	else
-		error = errno;
-	if (error && ftruncate(fd, (off_t)file->len_bytes) < 0) /* gives the space back */
-		error = errno;
-	close(fd);
-	return error;
-}
 
 /* A frame that fails is kept for the next attempt. */
 static int write_frames(struct event_disk *disk)
 {
-	for (int i = 0; i < EVENT_CLASSES; i++) {
-		int error = disk->files[i].frame ? append(disk, i, disk->files[i].frame) : 0;
+	for (struct class_files *files = disk->files; files < disk->files + EVENT_CLASSES; files++) {
+		int rc = files->frame ? weft__event_file_append(&files->file, files->frame) : 0;
 
-		if (error)
-			return error;
-		free(disk->files[i].frame);
-		disk->files[i].frame = NULL;
+		if (rc < 0)
+			return rc;
+		free(files->frame);
+		files->frame = NULL;
 	}
 	return 0;
 }
@@ -119,7 +69,7 @@ static void *run_writer(void *argument)
 			continue;
 		if (atomic_load_explicit(&disk->is_closing, memory_order_relaxed))
 			return NULL;
-		disk->result = write_frames(disk);
+		snprintf(disk->result, sizeof disk->result, "%s", write_frames(disk) < 0 ? weft_last_error() : "");
 		weft_work_post(disk->worker, &disk->done, 1);
 	}
 }
@@ -131,7 +81,7 @@ static bool copy_frames(struct event_disk *disk)
 
 	for (int i = 0; i < EVENT_CLASSES; i++) {
 		const struct event_ring *ring = &disk->store->rings[i];
-		struct event_file *file = &disk->files[i];
+		struct class_files *file = &disk->files[i];
 
 		if (!file->frame && ring->last > file->copied &&
 		    (file->frame = weft__event_frame_make(ring, file->copied)))
@@ -161,18 +111,19 @@ static void on_retry(struct weft_timer *timer, void *disk)
 	weft__event_disk_write(disk);
 }
 
-static void set_error(struct event_disk *disk, int error)
+static void set_error(struct event_disk *disk, const char *error)
 {
-	if (error && !disk->error)
-		weft_log(WEFT_LOG_WARN, "events", "cannot write events to %s: %s", disk->dir, strerror(error));
-	else if (!error && disk->error)
-		weft_log(WEFT_LOG_INFO, "events", "writes events to %s again", disk->dir);
-	if (error)
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", disk->dir, WEFT_NEVER, "cannot be written: %s",
-				   strerror(error));
-	else if (disk->error)
-		weft_problem_clear("events", disk->dir);
-	disk->error = error;
+	const char *path = disk->dir.path;
+
+	if (*error && !*disk->error)
+		weft_log(WEFT_LOG_WARN, "events", "cannot write events to %s: %s", path, error);
+	else if (!*error && *disk->error)
+		weft_log(WEFT_LOG_INFO, "events", "writes events to %s again", path);
+	if (*error)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", path, WEFT_NEVER, "cannot be written: %s", error);
+	else if (*disk->error)
+		weft_problem_clear("events", path);
+	snprintf(disk->error, sizeof disk->error, "%s", error);
 }
 
 static void on_done(struct weft_work_item *item, unsigned int events)
@@ -182,7 +133,7 @@ static void on_done(struct weft_work_item *item, unsigned int events)
 	(void)events;
 	disk->is_writing = false;
 	set_error(disk, disk->result);
-	if (disk->error)
+	if (*disk->error)
 		weft_timer_set(disk->worker, &disk->retry, weft_worker_now(disk->worker) + RETRY_NS);
 	else
 		disk->written = disk->copied;
@@ -193,78 +144,43 @@ int weft__event_disk_status(const struct event_disk *disk, uint64_t position)
 {
 	if (disk->written >= position)
 		return 0;
-	if (!disk->error)
+	if (!*disk->error)
 		return -WEFT_EAGAIN;
-	return weft_set_error(WEFT_EIO, "the events are stored only in memory: weftd cannot write to %s: %s", disk->dir,
-			      strerror(disk->error));
+	return weft_set_error(WEFT_EIO, "the events are stored only in memory: %s", disk->error);
 }
 
-static int load_file(struct event_disk *disk, enum event_class class, const char *name, struct event_file_scan *scan)
+static int load(struct event_disk *disk, const char *path)
 {
-	int fd = openat(disk->dir_fd, name, O_RDWR | O_CLOEXEC | O_NONBLOCK), rc = 0;
-	struct stat status = {0};
-	void *data = NULL;
+	struct event_store *store = disk->store;
+	uint64_t restarted = 0;
+	bool has_lost_tail = false;
 
-	*scan = (struct event_file_scan){0};
-	if (fd < 0 && errno == ENOENT)
-		return 0;
-	if (fd < 0 || fstat(fd, &status) < 0 ||
-	    (status.st_size &&
-	     (data = mmap(NULL, (size_t)status.st_size, PROT_READ, MAP_PRIVATE, fd, 0)) == MAP_FAILED))
-		rc = weft_set_error(weft_error_from_errno(errno), "cannot read %s/%s: %m", disk->dir, name);
-	else if (weft__event_file_load(disk->store, class, data, (size_t)status.st_size, scan) < 0)
-		rc = weft_set_error(WEFT_EVERSION, "%s/%s is of a newer version of weft: upgrade, or remove the file",
-				    disk->dir, name);
-	else if (ftruncate(fd, (off_t)scan->valid_bytes) < 0)
-		rc = weft_set_error(weft_error_from_errno(errno), "cannot write %s/%s: %m", disk->dir, name);
-	if (rc == 0 && scan->is_damaged)
-		weft_log(WEFT_LOG_WARN, "events", "damaged events are cut off: %s/%s ends at byte %zu", disk->dir, name,
-			 scan->valid_bytes);
-	if (data && data != MAP_FAILED)
-		munmap(data, (size_t)status.st_size);
-	if (fd >= 0)
-		close(fd);
-	return rc;
-}
-
-static int load(struct event_disk *disk)
-{
-	uint64_t restarted = disk->store->restarted;
-	bool is_damaged = false;
-
-	if ((mkdir(disk->dir, 0700) < 0 && errno != EEXIST) ||
-	    (disk->dir_fd = WEFT_CLOSE_ON_FORK(open(disk->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC))) < 0 ||
-	    faccessat(disk->dir_fd, ".", W_OK, AT_EACCESS) < 0)
-		return weft_set_error(weft_error_from_errno(errno), "cannot use the directory %s: %m", disk->dir);
-	if (flock(disk->dir_fd, LOCK_EX | LOCK_NB) < 0)
-		return weft_set_error(WEFT_EBUSY, "%s is in use: give the events a directory of their own", disk->dir);
+	if ((mkdir(path, 0700) < 0 && errno != EEXIST) || weft__directory_open(&disk->dir, path) < 0 ||
+	    faccessat(WEFT_CLOSE_ON_FORK(disk->dir.fd), ".", W_OK, AT_EACCESS) < 0)
+		return weft_set_error(weft_error_from_errno(errno), "cannot use the directory %s: %m", path);
+	if (flock(disk->dir.fd, LOCK_EX | LOCK_NB) < 0)
+		return weft_set_error(WEFT_EBUSY, "%s is in use: give the events a directory of their own", path);
 	for (int i = 0; i < EVENT_CLASSES; i++) {
-		const struct event_ring *ring = &disk->store->rings[i];
 		struct event_file_scan scan;
+		int rc = weft__event_file_open(&disk->files[i].file, store, &scan);
 
-		for (int age = 0; age < 2; age++) {
-			int rc = load_file(disk, i, file_names[i][age], &scan);
-
-			if (rc < 0)
-				return rc;
-			is_damaged |= scan.is_damaged;
-		}
-		if (scan.is_clean)
-			restarted = scan.restarted;
-		disk->files[i] = (struct event_file){scan.valid_bytes, ring->capacity * EVENT_BLOCK_BYTES, ring->last,
-						     NULL};
+		if (rc < 0)
+			return rc;
+		has_lost_tail |= scan.is_damaged;
+		restarted = scan.is_clean ? scan.restarted : restarted;
+		disk->files[i].copied = store->rings[i].last;
 	}
-	if (!is_damaged)
-		disk->store->restarted = restarted;
+	store->restarted = restarted && !has_lost_tail ? restarted : ++store->last;
 	return 0;
 }
 
 static void free_disk(struct event_disk *disk)
 {
-	for (int i = 0; i < EVENT_CLASSES; i++)
+	for (int i = 0; i < EVENT_CLASSES; i++) {
+		weft__append_log_close(&disk->files[i].file.log);
 		free(disk->files[i].frame);
-	if (disk->dir_fd >= 0)
-		close(disk->dir_fd);
+	}
+	weft__directory_close(&disk->dir);
 	sem_destroy(&disk->wake);
 	free(disk);
 }
@@ -272,7 +188,7 @@ static void free_disk(struct event_disk *disk)
 int weft__event_disk_open(const char *dir, struct event_store *store, struct weft_worker *worker,
 			  void (*on_progress)(void *user), void *user, struct event_disk **out)
 {
-	struct event_disk *disk = malloc(sizeof *disk + strlen(dir) + 1);
+	struct event_disk *disk = malloc(sizeof *disk);
 	int rc;
 
 	if (!disk)
@@ -281,12 +197,13 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 				    .worker = worker,
 				    .on_progress = on_progress,
 				    .user = user,
-				    .dir_fd = -1,
+				    .dir = {.fd = -1, .lock_fd = -1},
 				    .done.run = on_done};
-	memcpy(disk->dir, dir, strlen(dir) + 1);
+	for (int i = 0; i < EVENT_CLASSES; i++)
+		disk->files[i].file = weft__event_file(&disk->dir, i, &store->rings[i]);
 	sem_init(&disk->wake, 0, 0);
 	weft_timer_init(&disk->retry, on_retry, disk);
-	rc = load(disk) ?: weft_thread_start(run_writer, disk, 0, &disk->thread);
+	rc = load(disk, dir) ?: weft_thread_start(run_writer, disk, 0, &disk->thread);
 	if (rc < 0)
 		free_disk(disk);
 	else
@@ -297,7 +214,7 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 void weft__event_disk_close(struct event_disk **disk_ptr)
 {
 	struct event_disk *disk = *disk_ptr;
-	int error = 0;
+	int rc = 0;
 
 	if (!disk)
 		return;
@@ -306,11 +223,12 @@ void weft__event_disk_close(struct event_disk **disk_ptr)
 	pthread_join(disk->thread, NULL);
 	weft_work_cancel(disk->worker, &disk->done);
 	weft_timer_cancel(disk->worker, &disk->retry);
-	while (!error && copy_frames(disk))
-		error = write_frames(disk);
-	if (!error && disk->copied == disk->store->last)
-		error = append(disk, EVENT_CLASS_WEFT, &(struct event_frame){.previous = disk->store->restarted});
-	set_error(disk, error);
+	while (rc == 0 && copy_frames(disk))
+		rc = write_frames(disk);
+	if (rc == 0 && disk->copied == disk->store->last)
+		rc = weft__event_file_append(&disk->files[EVENT_CLASS_WEFT].file,
+					     &(struct event_frame){.previous = disk->store->restarted});
+	set_error(disk, rc < 0 ? weft_last_error() : "");
 	free_disk(disk);
 	*disk_ptr = NULL;
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Copies a store to files, on a thread of its own. Each class has CLASS.log, which becomes CLASS.old when it is as large as the
- * class's ring. The worker only hands over copies, and never waits for the disk.
+ * Copies a store to files, on a thread of its own. The worker only hands over copies, and never waits for the disk.
  */
 #ifndef WEFT_EVENTS_DISK_H
 #define WEFT_EVENTS_DISK_H
@@ -11,7 +10,7 @@
 struct event_disk;
 
 /*
- * Loads the files into an empty store, whose `restarted` it may lower. on_progress follows each attempt to write, on the worker.
+ * Loads the files into an empty store, and sets its `restarted`. on_progress follows each attempt to write, on the worker.
  * Keeps store. -WEFT_EBUSY, -WEFT_EVERSION, and what the file system says.
  */
 int weft__event_disk_open(const char *dir, struct event_store *store, struct weft_worker *worker,

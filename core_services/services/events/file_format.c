@@ -28,20 +28,15 @@ static uint32_t checksum(const void *frame, size_t len_bytes)
 			   sizeof(struct event_frame) - sizeof(uint32_t) + len_bytes);
 }
 
-void weft__event_frame_seal(struct event_frame *frame)
-{
-	frame->crc = checksum(frame, frame->len_bytes);
-}
-
-static bool load_records(struct event_store *store, enum event_class class, const struct event_frame *frame,
-			 const char *data)
+bool weft__event_frame_load(struct event_store *store, enum event_class class, const struct event_frame *frame,
+			    const char *records)
 {
 	struct event_ring *ring = &store->rings[class];
 	const struct event_record *record;
 	uint64_t position = MAX(ring->last, frame->previous);
 
 	for (size_t at = 0; at < frame->len_bytes; at += event_record_size(record)) {
-		record = weft__event_decode(data + at, frame->len_bytes - at);
+		record = weft__event_decode(records + at, frame->len_bytes - at);
 		if (!record || record->position <= position || weft__event_class(record->text) != class)
 			return false;
 		position = record->position;
@@ -51,7 +46,7 @@ static bool load_records(struct event_store *store, enum event_class class, cons
 	for (size_t at = 0; at < frame->len_bytes; at += event_record_size(record)) {
 		struct weft_event event;
 
-		record = (const void *)(data + at);
+		record = (const void *)(records + at);
 		event = event_record_view(record);
 		weft__event_store_put(store, &event, record->position);
 	}
@@ -79,7 +74,7 @@ int weft__event_file_load(struct event_store *store, enum event_class class, con
 			out->restarted = frame.previous;
 			break;
 		}
-		if (!load_records(store, class, &frame, data + at + sizeof frame))
+		if (!weft__event_frame_load(store, class, &frame, data + at + sizeof frame))
 			break;
 	}
 	out->valid_bytes = at;

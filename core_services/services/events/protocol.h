@@ -26,6 +26,8 @@
 
 enum events_kind { EVENTS_EMIT = 1, EVENTS_FLUSH, EVENTS_HOSTS, EVENTS_READ, EVENTS_PAGE };
 
+#define EVENTS_AFTER_IS_TIME 1 /* the status of a READ whose `after` is a time by the wall clock */
+
 struct events_header {
 	uint16_t version, kind;
 	int32_t status;  /* of a PAGE: why that host cannot be read */

@@ -31,12 +31,22 @@ enum event_class weft__event_class(const char *type)
 	return strcmp(type, WEFT_EVENT_ERROR) == 0 ? EVENT_CLASS_ERRORS : EVENT_CLASS_WEFT;
 }
 
-uint64_t weft__event_wall_ns(void)
+static uint64_t read_clock(clockid_t clock)
 {
 	struct timespec now;
 
-	clock_gettime(CLOCK_REALTIME, &now);
+	clock_gettime(clock, &now);
 	return (uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec;
+}
+
+uint64_t weft__event_wall_ns(void)
+{
+	return read_clock(CLOCK_REALTIME);
+}
+
+uint64_t weft__event_uptime_ns(void)
+{
+	return read_clock(CLOCK_BOOTTIME);
 }
 
 int weft__event_check(const struct weft_event *event)

@@ -16,7 +16,7 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "headers are copied as
 #define EVENT_RULE_SOURCE "rule:" /* no node's name has a colon */
 
 struct __attribute__((packed, may_alias)) event_record {
-	/* Orders a host's events, also across restarts: its clock when it stored the event, or the previous position plus 1 */
+	/* Orders a host's events, also across restarts: weft__event_service_now, or the previous position plus 1 */
 	uint64_t position;
 	uint64_t id, parent, time_ns;
 	uint16_t data_bytes;
@@ -52,6 +52,7 @@ static inline struct weft_event event_record_view(const struct event_record *rec
 bool weft__event_type_is_valid(const char *type);
 enum event_class weft__event_class(const char *type);
 uint64_t weft__event_wall_ns(void);
+uint64_t weft__event_uptime_ns(void);
 
 /* -WEFT_EINVAL, -WEFT_EMSGSIZE. */
 int weft__event_check(const struct weft_event *event);

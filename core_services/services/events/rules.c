@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <weft/hash.h>
 #include <weft/parse.h>
+#include <weft/problem.h>
 
 #define RULES_MAX 64
 #define PENDING_MAX 4096 /* of one rule; then the oldest is forgotten */
@@ -21,6 +22,7 @@ struct rule_event {
 };
 
 struct event_rule {
+	uint64_t problem_due_ns;
 	const char *name, *types, *then, *emit; /* then is NULL in a rule that counts */
 	uint64_t count, within_ns;
 	bool is_per_correlation;
@@ -135,9 +137,15 @@ static struct rule_event *remember(struct event_rule *rule, const struct rule_ev
 	for (; rule->first < rule->end; rule->first++) {
 		const struct rule_event *oldest = &rule->pending[rule->first % PENDING_MAX];
 
-		if (rule->end - rule->first < PENDING_MAX && !oldest->is_used &&
-		    event->seen_ns - oldest->seen_ns <= rule->within_ns + LATENESS_NS)
+		if (oldest->is_used || event->seen_ns - oldest->seen_ns > rule->within_ns + LATENESS_NS)
+			continue;
+		if (rule->end - rule->first < PENDING_MAX)
 			break;
+		if (event->seen_ns - oldest->seen_ns > rule->within_ns || event->seen_ns < rule->problem_due_ns)
+			continue;
+		rule->problem_due_ns = event->seen_ns + WEFT_PROBLEM_RECENT_NS / 2;
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "event rule", rule->name, WEFT_PROBLEM_RECENT_NS,
+				   "may miss matches: more than %d events wait for one", (int)PENDING_MAX);
 	}
 	rule->pending[rule->end % PENDING_MAX] = *event;
 	return &rule->pending[rule->end++ % PENDING_MAX];

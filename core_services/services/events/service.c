@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/hash.h>
 #include <weft/opts.h>
 #include <weft/problem.h>
@@ -49,6 +50,11 @@ bool weft__event_service_allows(const char *type, void *user)
 	return subject->is_allowed;
 }
 
+uint64_t weft__event_service_now(const struct weft_event_service *service)
+{
+	return weft__event_uptime_ns() + service->position_offset;
+}
+
 static void announce(struct weft_event_service *service)
 {
 	if (!weft_list_empty(&service->waiting))
@@ -60,16 +66,15 @@ static void announce(struct weft_event_service *service)
 int weft_event_service_emit(struct weft_event_service *service, const struct weft_event *given)
 {
 	struct weft_event event = *given;
-	uint64_t now_ns = weft__event_wall_ns();
 	int rc = weft__event_check(&event);
 
 	if (rc < 0)
 		return rc;
 	event.source = event.source ?: "weftd:";
-	event.time_ns = event.time_ns ?: now_ns;
+	event.time_ns = event.time_ns ?: weft__event_wall_ns();
 	while (!event.id)
 		event.id = weft_hash_u64(service->next_id++);
-	weft__event_store_append(&service->store, &event, now_ns);
+	weft__event_store_append(&service->store, &event, weft__event_service_now(service));
 	announce(service);
 	return 0;
 }
@@ -100,7 +105,7 @@ static int store_batch(struct weft_event_service *service, const struct weft_rx 
 		if (!weft__event_service_allows(record->text, &subject))
 			return -WEFT_EACCES;
 	}
-	now_ns = weft__event_wall_ns();
+	now_ns = weft__event_service_now(service);
 	for (size_t at = sizeof(struct events_header); at < rx->len_bytes; at += event_record_size(record)) {
 		struct weft_event event;
 
@@ -138,6 +143,8 @@ static void note_refusal(struct weft_event_service *service, uint64_t cookie, in
 	if (find_refusal(service, cookie))
 		return;
 	refusal = &service->refusals[service->next_refusal++ % REFUSALS_MAX];
+	if (refusal->status)
+		setbit(service->older_refusals, weft_hash_u64(refusal->cookie) % OLDER_REFUSAL_BITS);
 	*refusal = (struct emit_refusal){.cookie = cookie, .status = status};
 	snprintf(refusal->text, sizeof refusal->text, "%.255s", weft_last_error());
 }
@@ -151,6 +158,9 @@ static void finish_flush(struct weft_event_service *service, struct pending_flus
 		char text[sizeof refusal->text];
 	} reply = {refusal ? refusal->status : status, ""};
 
+	if (!refusal && isset(service->older_refusals, weft_hash_u64(flush->cookie) % OLDER_REFUSAL_BITS))
+		reply.status = weft_set_error(WEFT_EACCES,
+					      "weftd has probably refused some of the events: see its log");
 	if (reply.status)
 		snprintf(reply.text, sizeof reply.text, "%.255s", refusal ? refusal->text : weft_last_error());
 	(void)weft_call_reply(flush->call, 0, &reply, sizeof reply.status + strlen(reply.text)); /* or it times out */
@@ -245,6 +255,7 @@ static int open_store(struct weft_event_service *service)
 	if (rc == 0 && service->opts.dir)
 		rc = weft__event_disk_open(service->opts.dir, &service->store, service->worker, on_written, service,
 					   &service->disk);
+	service->position_offset = MAX(service->store.last, weft__event_wall_ns()) - weft__event_uptime_ns();
 	return rc;
 }
 

@@ -12,6 +12,7 @@
 #include <weft/request.h>
 
 #define REFUSALS_MAX 256
+#define OLDER_REFUSAL_BITS (1u << 23)
 
 /* The first refused batch with a cookie. A flush may time out, so it stays: a program that has seen it changes its cookie. */
 struct emit_refusal {
@@ -29,11 +30,13 @@ struct weft_event_service {
 	uint64_t host; /* its overlay id */
 	uint64_t next_id;
 	struct event_store store;
-	struct event_disk *disk; /* may be NULL */
+	uint64_t position_offset; /* from the uptime to a position */
+	struct event_disk *disk;  /* may be NULL */
 	struct weft_timer write_timer;
 	struct weft_list flushes;
 	struct emit_refusal refusals[REFUSALS_MAX];
 	unsigned int next_refusal;
+	unsigned char older_refusals[OLDER_REFUSAL_BITS / 8]; /* a Bloom filter, so that none is forgotten */
 	uint64_t problem_due_ns;
 
 	struct weft_list waiting, forwarded; /* reads of this store, and of others */
@@ -65,6 +68,8 @@ int weft__event_service_authorize(const struct weft_event_service *service, enum
 				  struct weft_access_request request);
 /* Its user is a struct event_subject. Sets the last error, unless request.is_filter. */
 event_visible_fn weft__event_service_allows;
+/* The present as a position. It starts from the wall clock, but does not follow its steps. */
+uint64_t weft__event_service_now(const struct weft_event_service *service);
 void weft__event_service_wake(struct weft_event_service *service, struct weft_timer *timer, uint64_t delay_ns);
 
 /* service_read.c. The first takes a local program's request, and returns an error to reply with. */

@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 #define READS_MAX 4096
 #define NEXT_READ_NS (1000 * EVENTS_MS) /* how long a hand-over waits for a subscriber to ask again */
@@ -80,7 +81,7 @@ static void answer(struct weft_event_service *service, struct pending_read *pend
 {
 	struct event_subject subject = subject_of(service, pending);
 	struct events_page *page = (void *)service->buffer;
-	size_t len_bytes = weft__event_store_read(&service->store, &pending->read, weft__event_wall_ns(),
+	size_t len_bytes = weft__event_store_read(&service->store, &pending->read, weft__event_service_now(service),
 						  service->opts.authorize ? weft__event_service_allows : NULL, &subject,
 						  page);
 	bool is_subscriber = pending->read.may_wait;
@@ -99,8 +100,19 @@ static void answer(struct weft_event_service *service, struct pending_read *pend
 	}
 }
 
+/* Positions and the wall clock differ once that has stepped. */
+static uint64_t position_at(const struct weft_event_service *service, uint64_t time_ns)
+{
+	uint64_t now = weft__event_service_now(service); /* first, so that a pause here skips no event */
+	uint64_t wall_ns = weft__event_wall_ns();
+
+	return now - MIN(wall_ns - MIN(time_ns, wall_ns), now - 1);
+}
+
 static void start_read(struct weft_event_service *service, struct pending_read *pending)
 {
+	if (pending->read.header.status == EVENTS_AFTER_IS_TIME)
+		pending->read.after = position_at(service, pending->read.after);
 	service->expected_reads -= service->expected_reads && pending->read.may_wait;
 	weft_list_push_back(&service->waiting, &pending->link);
 	answer(service, pending);

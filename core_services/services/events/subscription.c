@@ -140,6 +140,7 @@ static void read_host(struct host_reader *host)
 	}
 	read->host = weft_overlay_id(host->name);
 	read->after = host->position;
+	read->header.status = host->position && !host->is_exact ? EVENTS_AFTER_IS_TIME : 0;
 	read->last = subscription->is_query && !host->position ? subscription->last : 0;
 	/* The first answer says soon that the host is there, and fixes the position in it. */
 	read->may_wait = !subscription->is_query && host->end && !host->status && !subscription->status;

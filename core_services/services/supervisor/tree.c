@@ -53,8 +53,10 @@ static bool count_restart(struct tree_node *group, uint64_t wall_ns)
 {
 	unsigned int kept = 0;
 
+	/* A time far in the future is from a clock that was wrong, and would count for too long. */
 	for (unsigned int i = 0; i < group->restart_count; i++)
-		if (group->restarts_ns[i] + group->period_ns > wall_ns)
+		if (group->restarts_ns[i] + group->period_ns > wall_ns &&
+		    group->restarts_ns[i] < wall_ns + group->period_ns)
 			group->restarts_ns[kept++] = group->restarts_ns[i];
 	group->restart_count = kept;
 	if (kept >= group->max_restarts)

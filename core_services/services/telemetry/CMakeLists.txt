@@ -3,7 +3,8 @@
 # writes counters and passes trace context on.
 pkg_check_modules(TELEMETRY REQUIRED IMPORTED_TARGET GLOBAL jansson)
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../events/*.c)
-add_library(weft_telemetry_objects OBJECT ${sources} ../../store/client/daemon_client.c)
+add_library(weft_telemetry_objects OBJECT ${sources} ../../store/client/daemon_client.c ../../store/storage/append_log.c
+            ../../store/storage/directory.c ../../store/storage/file.c ../../store/storage/format.c)
 target_include_directories(weft_telemetry_objects PRIVATE .. ../../store ../../include)
 target_link_libraries(weft_telemetry_objects PRIVATE weft_control weft_fabric weft_drivers weft_numa weft_base PkgConfig::TELEMETRY
                       Threads::Threads m)

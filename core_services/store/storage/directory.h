@@ -53,6 +53,8 @@ int weft__file_size(const struct file *file, uint64_t *size_bytes);
 int weft__file_read(const struct file *file, void *out, size_t len_bytes, uint64_t offset_bytes);
 int weft__file_write(const struct file *file, const void *data, size_t len_bytes, uint64_t offset_bytes);
 int weft__file_sync(const struct file *file);
+/* -WEFT_ENOENT if it was deleted or replaced. Writes to it still succeed then, but a restart would not find them. */
+int weft__file_check_in_place(const struct file *file);
 /* Syncs it, renames it, and syncs the directory. */
 int weft__file_publish(struct file *file, const char *name);
 

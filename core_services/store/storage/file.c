@@ -130,6 +130,15 @@ int weft__file_sync(const struct file *file)
 	return fsync(file->fd) < 0 ? weft__file_failed(file, "synced", errno) : 0;
 }
 
+int weft__file_check_in_place(const struct file *file)
+{
+	struct stat opened, named;
+
+	if (fstat(file->fd, &opened) < 0 || fstatat(file->dir->fd, file->name, &named, 0) < 0)
+		return weft__file_failed(file, "found", errno);
+	return opened.st_ino == named.st_ino ? 0 : weft__file_failed(file, "found", ENOENT);
+}
+
 int weft__file_publish(struct file *file, const char *name)
 {
 	int rc = weft__file_sync(file);

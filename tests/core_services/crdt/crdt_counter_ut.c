@@ -2,7 +2,7 @@
 /*
  * Counters over weeks of virtual time, across restarts and restores, and at their limits.
  */
-#include "crdt/file.h"
+#include "file_v1.h"
 #include "replicas.h"
 #include "suite.h"
 
@@ -76,7 +76,7 @@ static struct crdt_frame back_up(unsigned int host)
 	struct crdt_frame disk = {0};
 
 	weft__crdt_frame_add_store(&disk, &replicas[host].store);
-	weft__crdt_frame_seal(&disk, 0);
+	seal_as_version_1(&disk, 0);
 	return disk;
 }
 

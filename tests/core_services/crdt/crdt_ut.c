@@ -2,7 +2,7 @@
 /*
  * Replicas on a simulated network that loses, repeats and reorders messages, under a virtual clock.
  */
-#include "crdt/file.h"
+#include "file_v1.h"
 #include "replicas.h"
 #include "suite.h"
 
@@ -321,7 +321,7 @@ static void a_frame_loads_whole_or_not_at_all(void)
 	for (int i = 0; i < 200; i++, run(1))
 		change_at_random(draw(HOSTS));
 	weft__crdt_frame_add_store(&frame, &replicas[0].store);
-	weft__crdt_frame_seal(&frame, 0);
+	seal_as_version_1(&frame, 0);
 	restart(1);
 	for (size_t i = 1; i < frame.len_bytes; i++) {
 		CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), frame.data, i, &valid_bytes), -WEFT_EPROTO);
@@ -348,7 +348,7 @@ static void padding_of_version_1_is_read_and_written(void)
 	CU_ASSERT_EQUAL(weft__crdt_file_load(at(0), golden, len_bytes, &valid_bytes), 0);
 	CU_ASSERT_STRING_EQUAL(show(0, "visits", WEFT_STATE_ALL), "5");
 	weft__crdt_frame_add_store(&frame, &replicas[0].store);
-	weft__crdt_frame_seal(&frame, CRDT_BLOCK_BYTES - 64);
+	seal_as_version_1(&frame, CRDT_BLOCK_BYTES - 64);
 	CU_ASSERT(frame.len_bytes == len_bytes && memcmp(frame.data, golden, len_bytes) == 0);
 	free(frame.data);
 }
@@ -362,7 +362,7 @@ static size_t write_file_with_frames_as_values(char *file)
 
 	weft__crdt_frame_add(&frame,
 			     &(struct crdt_record){{replicas[0].id, 1}, 100, .size = sizeof(struct crdt_record)});
-	weft__crdt_frame_seal(&frame, 0);
+	seal_as_version_1(&frame, 0);
 	for (size_t i = 0; i + frame.len_bytes <= sizeof value; i += frame.len_bytes + 1) /* at every alignment */
 		memcpy(value + i, frame.data, frame.len_bytes);
 	frame.len_bytes = 0;
@@ -373,7 +373,7 @@ static size_t write_file_with_frames_as_values(char *file)
 		CU_ASSERT_EQUAL_FATAL(weft__crdt_write(at(0), &item), 0);
 		weft__crdt_frame_add(&frame, replicas[0].store.entries.at[i]);
 		if (i >= 49) {
-			weft__crdt_frame_seal(&frame, len_bytes);
+			seal_as_version_1(&frame, len_bytes);
 			memcpy(file + len_bytes, frame.data, frame.len_bytes);
 			len_bytes += frame.len_bytes;
 			frame.len_bytes = 0;

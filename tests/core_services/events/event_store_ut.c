@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <weft/crc32c.h>
 #include <weft/random.h>
 
 #define STORE_BYTES (1 << 20)
@@ -138,7 +139,7 @@ static void the_golden_file_loads_and_is_written_alike(void)
 	CU_ASSERT_STRING_EQUAL(event.source, "shop");
 	CU_ASSERT_EQUAL(memcmp(event.data, "\xff\0\n", 3), 0);
 	frame = weft__event_frame_make(ring, 0);
-	weft__event_frame_seal(frame);
+	frame->crc = weft_crc32c(0, &frame->len_bytes, sizeof *frame - sizeof frame->crc + frame->len_bytes);
 	CU_ASSERT_EQUAL(memcmp(frame, file + EVENT_FILE_HEADER_BYTES, scan.valid_bytes - EVENT_FILE_HEADER_BYTES), 0);
 	free(frame);
 }

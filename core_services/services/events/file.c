@@ -1,0 +1,164 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "events/file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <weft/log.h>
+
+#define SIGNATURE ((struct iovec){(void *)EVENT_FILE_SIGNATURE, EVENT_FILE_HEADER_BYTES})
+#define PREVIOUS_BYTES sizeof(uint64_t)
+
+struct file_loader {
+	struct event_store *store;
+	enum event_class class;
+	struct event_file_scan *scan;
+};
+
+static struct append_log log_of(const struct directory *dir, enum event_class class, const char *suffix)
+{
+	static const char *const names[EVENT_CLASSES] = {"weft", "errors", "spans", "application"};
+	struct file file = {dir, -1, ""};
+
+	snprintf(file.name, sizeof file.name, "%s.%s", names[class], suffix);
+	return weft__append_log(file, file.name);
+}
+
+struct event_file weft__event_file(const struct directory *dir, enum event_class class, const struct event_ring *ring)
+{
+	return (struct event_file){class, ring->capacity * EVENT_BLOCK_BYTES, log_of(dir, class, "log")};
+}
+
+static int rename_log(const struct append_log *from, const struct append_log *to)
+{
+	int dir_fd = from->file.dir->fd;
+
+	if (renameat(dir_fd, from->file.name, dir_fd, to->file.name) < 0 && errno != ENOENT)
+		return weft__file_failed(&from->file, "renamed", errno);
+	(void)renameat(dir_fd, from->seal.name, dir_fd, to->seal.name); /* a log can do without */
+	return 0;
+}
+
+int weft__event_file_append(struct event_file *file, const struct event_frame *frame)
+{
+	struct append_log *log = &file->log;
+	const struct append_log old = log_of(log->file.dir, file->class, "old");
+	int rc;
+
+	if (log->file.fd >= 0 && log->end >= file->max_bytes && (rc = rename_log(log, &old)) < 0)
+		return rc;
+	if (log->file.fd < 0 || weft__file_check_in_place(&log->file) < 0) {
+		rc = weft__append_log_create(log, SIGNATURE) ?: weft__append_log_commit(log, false);
+		if (rc < 0) {
+			weft__append_log_close(log);
+			return rc;
+		}
+	}
+	rc = weft__append_log_write(log, &frame->previous, PREVIOUS_BYTES + frame->len_bytes, 0);
+	return rc ?: weft__append_log_commit(log, false);
+}
+
+/* The next frame's `previous` shows readers what a damaged one held. */
+static int load_block(const struct append_block *block, void *user)
+{
+	const struct file_loader *loader = user;
+	struct event_frame frame = {0};
+
+	loader->scan->is_clean = block->len_bytes == PREVIOUS_BYTES;
+	loader->scan->valid_bytes = loader->scan->is_clean ? block->position : block->end;
+	if (block->len_bytes < PREVIOUS_BYTES)
+		return 0;
+	memcpy(&frame.previous, block->data, PREVIOUS_BYTES);
+	frame.len_bytes = (uint32_t)(block->len_bytes - PREVIOUS_BYTES);
+	if (!frame.len_bytes)
+		loader->scan->restarted = frame.previous;
+	else if (!weft__event_frame_load(loader->store, loader->class, &frame, block->data + PREVIOUS_BYTES))
+		loader->scan->is_damaged = true;
+	return 0;
+}
+
+/* Replaces a file of version 1 with an append log of its valid frames. */
+static int migrate(struct append_log *log, enum event_class class, const char *data, size_t valid_bytes)
+{
+	struct append_log draft = log_of(log->file.dir, class, "new");
+	int rc = weft__append_log_create(&draft, SIGNATURE);
+	struct event_frame frame;
+
+	for (size_t at = EVENT_FILE_HEADER_BYTES; rc == 0 && at < valid_bytes; at += sizeof frame + frame.len_bytes) {
+		memcpy(&frame, data + at, sizeof frame);
+		rc = weft__append_log_write(&draft, data + at + offsetof(struct event_frame, previous),
+					    PREVIOUS_BYTES + frame.len_bytes, 0);
+	}
+	rc = rc ?: weft__append_log_commit(&draft, true) ?: rename_log(&draft, log);
+	if (rc < 0)
+		weft__file_remove(&draft.file);
+	weft__append_log_close(&draft);
+	weft__append_log_close(log);
+	log->salt = draft.salt;
+	log->committed = log->end = draft.end;
+	return rc ?: weft__file_open(&log->file, O_RDWR);
+}
+
+static int load_version_1(struct append_log *log, const struct file_loader *loader, bool is_current)
+{
+	size_t len_bytes = log->end;
+	char *data = malloc(len_bytes + 1);
+	int rc = data ? weft__file_read(&log->file, data, len_bytes, 0) : weft__storage_no_memory();
+
+	rc = rc ?: weft__event_file_load(loader->store, loader->class, data, len_bytes, loader->scan);
+	if (rc == 0 && loader->scan->is_damaged)
+		weft_log(WEFT_LOG_WARN, "events", "damaged events are cut off: %s/%s ends at byte %zu",
+			 log->file.dir->path, log->file.name, loader->scan->valid_bytes);
+	if (rc == 0 && is_current)
+		rc = migrate(log, loader->class, data, loader->scan->valid_bytes);
+	free(data);
+	return rc;
+}
+
+static int load(struct append_log *log, struct file_loader *loader, bool is_current)
+{
+	struct event_file_scan *out = loader->scan;
+	unsigned char header[EVENT_FILE_HEADER_BYTES];
+	struct append_scan scan;
+	int rc = weft__file_open(&log->file, O_RDWR | O_NONBLOCK)
+			 ?: weft__file_read(&log->file, header, sizeof header, 0);
+
+	*out = (struct event_file_scan){0};
+	if (rc < 0)
+		return rc == -WEFT_ENOENT ? 0 : rc;
+	if (memcmp(header, EVENT_FILE_SIGNATURE, sizeof header - 1) == 0 &&
+	    header[sizeof header - 1] > EVENT_FILE_SIGNATURE[sizeof header - 1])
+		return -WEFT_EVERSION;
+	rc = weft__append_log_load(log, SIGNATURE, load_block, loader, &scan);
+	if (rc < 0)
+		return rc == -WEFT_EPROTO ? load_version_1(log, loader, is_current) : rc;
+	out->is_damaged |= scan.is_tail_damaged || scan.is_torn;
+	if (scan.damaged_bytes)
+		weft_log(WEFT_LOG_WARN, "events", "%s/%s has %" PRIu64 " damaged bytes; readers are told of the gap",
+			 log->file.dir->path, log->file.name, scan.damaged_bytes);
+	else if (scan.is_torn)
+		weft_log(WEFT_LOG_WARN, "events", "damaged events are cut off: %s/%s ends at byte %zu",
+			 log->file.dir->path, log->file.name, out->valid_bytes);
+	if (!out->valid_bytes)
+		weft__append_log_close(log);
+	return is_current && out->valid_bytes ? weft__append_log_truncate(log, out->valid_bytes) : 0;
+}
+
+int weft__event_file_open(struct event_file *file, struct event_store *store, struct event_file_scan *out)
+{
+	struct append_log old = log_of(file->log.file.dir, file->class, "old"), *failed = &old;
+	struct file_loader loader = {store, file->class, out};
+	int rc = load(&old, &loader, false);
+	bool is_old_damaged = out->is_damaged;
+
+	weft__append_log_close(&old);
+	if (rc == 0)
+		rc = load(failed = &file->log, &loader, true);
+	out->is_damaged |= is_old_damaged && file->log.file.fd < 0;
+	if (rc == -WEFT_EVERSION)
+		weft_set_error(WEFT_EVERSION, "%s/%s is of a newer version of weft: upgrade, or remove the file",
+			       failed->file.dir->path, failed->file.name);
+	return rc;
+}
