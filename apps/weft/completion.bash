@@ -44,7 +44,7 @@ _weft_verbs()
 	events) echo "emit tail query chain" ;;
 	service) echo "apply ls scale restart logs rm supervise" ;;
 	pki) echo "key init issue revoke" ;;
-	topics) echo "ls record" ;;
+	topics) echo "ls record recordings" ;;
 	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
@@ -128,8 +128,9 @@ _weft_options()
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
 	pub) echo "--subscribers= --whole --block-limit= --history= --cluster= --member= --timeout= --json --help" ;;
 	topics-ls) echo "--local --cluster= --member= --timeout= --json --help" ;;
-	topics-record) echo "--dir= --max-size= --max-age= --cluster= --member= --json --help" ;;
-	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
+	topics-record) echo "--dir= --max-size= --max-age= --name= --copies= --cluster= --member= --json --help" ;;
+	topics-recordings) echo "--copies= --cluster= --member= --timeout= --json --help" ;;
+	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
@@ -294,6 +295,7 @@ _weft()
 			fi
 			;;
 		cache-put,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
+		topics-recordings,*) ((COMP_CWORD > 3)) || words="ls set end forget" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;

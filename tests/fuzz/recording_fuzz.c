@@ -6,15 +6,22 @@
  * as they are instead of as a block, and 4 writes them over the start of the segment.
  */
 #include "fuzz.h"
-#include "replay/fetch.h"
+#include "replay/batch.h"
+#include "replay/clock.h"
 
 #include <sys/param.h>
 #include <unistd.h>
 #include <weft/log.h>
 
-static int add_to_index(const struct recording_block *block, void *index)
+static int add_to_index(const struct recording_block *block, void *user)
 {
-	return weft__latest_add(index, block);
+	struct recorder_batch *batch = user;
+	struct replay_input in = block->records;
+	struct replay_record record;
+
+	while (weft__replay_decode(&in, &record))
+		WEFT_ASSERT(weft__batch_recover(batch, &record, block->position) == 0);
+	return weft__latest_add(&batch->source->latest, &batch->source->log, block);
 }
 
 static void lay_out(struct recording *log, const char *data, const char *end)
@@ -25,8 +32,8 @@ static void lay_out(struct recording *log, const char *data, const char *end)
 		uint64_t size_bytes;
 
 		if (data[0] & 6 && log->count)
-			WEFT_ASSERT(weft__file_size(&log->writing, &size_bytes) == 0 &&
-				    weft__file_write(&log->writing, piece.next, piece.left_bytes,
+			WEFT_ASSERT(weft__file_size(&log->writing.file, &size_bytes) == 0 &&
+				    weft__file_write(&log->writing.file, piece.next, piece.left_bytes,
 						     data[0] & 4 ? 0 : size_bytes) == 0);
 		else
 			WEFT_ASSERT(weft__recording_append(log, piece, time_ns, data[0] & 1, &block) == 0);
@@ -34,17 +41,17 @@ static void lay_out(struct recording *log, const char *data, const char *end)
 	}
 }
 
-static void fetch_all(struct recording *log, const struct latest_index *index, struct replay_request request)
+static void fetch_all(struct replay_source *source, struct replay_request request)
 {
-	struct replay_position position = weft__fetch_start(log, &request.query);
+	struct replay_position position = weft__fetch_start(&source->log, &request);
 
-	while (position.place.block != log->end) {
-		struct weft_topic_message message;
+	for (; position.place.block != source->log.end; request.query.position = position) {
+		struct replay_record message;
 		struct replay_buffer out = {0};
 		struct replay_place after;
 		struct replay_input in;
 
-		WEFT_ASSERT(weft__fetch(log, index, &request, &position, &out) == 0);
+		WEFT_ASSERT(weft__fetch(source, &request, &position, &out) == 0);
 		for (in = (struct replay_input){out.data, out.len_bytes}; in.left_bytes;)
 			WEFT_ASSERT(weft__replay_decode_entry(&in, &after, &message));
 		free(out.data);
@@ -59,29 +66,37 @@ static void ignore(enum weft_log_level level, const char *component, const char 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	char path[] = "/dev/shm/weft-recording-fuzz-XXXXXX";
-	struct replay_request request = {.query.pattern = ">"};
-	struct latest_index index;
-	struct recording log;
+	struct replay_request request = {.query.pattern = ">", .flags = REPLAY_NOTES};
+	struct replay_source source;
+	struct recorder_batch batch = {.source = &source};
+	struct recording *log = &source.log;
 
 	if (len_bytes < 3)
 		return 0;
 	weft_log_set_sink(ignore, WEFT_LOG_ERROR, NULL);
-	weft__latest_init(&index, 0);
-	WEFT_ASSERT(mkdtemp(path) && weft__recording_open(&log, path, add_to_index, &index) == 0);
-	lay_out(&log, (const char *)data + 3, (const char *)data + len_bytes);
-	weft__recording_close(&log);
-	WEFT_ASSERT(weft__recording_open(&log, path, add_to_index, &index) == 0);
-	fetch_all(&log, &index, request);
-	request.query.position = (struct replay_position){log.id,
+	weft__latest_init(&source.latest, 0);
+	weft__gaps_init(&source.gaps);
+	weft__sequences_init(&batch.publishers);
+	WEFT_ASSERT(mkdtemp(path) && weft__recording_open(log, path) == 0 &&
+		    weft__recording_save_identity(log, 1) == 0);
+	lay_out(log, (const char *)data + 3, (const char *)data + len_bytes);
+	weft__recording_close(log);
+	WEFT_ASSERT(weft__recording_open(log, path) == 0 && weft__recording_recover(log, add_to_index, &batch) == 0);
+	weft__recorder_clock_correct(&(struct recorder_clock){.epoch.boot = 1}, log);
+	fetch_all(&source, request);
+	request.query.position = (struct replay_position){log->id,
 							  {data[0], data[1]},
 							  data[2] & 1 ? UINT64_MAX >> (data[2] & 62) : 0,
 							  data[2] >> 6};
-	fetch_all(&log, &index, request);
-	weft__directory_remove(&log.dir, FILE_SEGMENT, 0, UINT64_MAX);
-	unlinkat(log.dir.fd, "identity", 0);
-	unlinkat(log.dir.fd, LOCK_NAME, 0);
-	weft__recording_close(&log);
-	weft__latest_fini(&index);
+	fetch_all(&source, request);
+	weft__directory_remove(&log->dir, FILE_SEGMENT, 0, UINT64_MAX);
+	unlinkat(log->dir.fd, "identity", 0);
+	unlinkat(log->dir.fd, "log.seal", 0);
+	unlinkat(log->dir.fd, LOCK_NAME, 0);
+	weft__recording_close(log);
+	weft__latest_fini(&source.latest);
+	weft__gaps_fini(&source.gaps);
+	weft__sequences_fini(&batch.publishers);
 	WEFT_ASSERT(rmdir(path) == 0);
 	return 0;
 }

@@ -7,15 +7,19 @@
 
 static void check_entries(struct replay_input in)
 {
-	struct weft_topic_message message, again;
+	struct replay_record record, decoded;
 	struct replay_place after;
 	uint64_t progress = 0;
 
-	while (weft__replay_decode_entry(&in, &after, &message)) {
+	while (weft__replay_decode_entry(&in, &after, &record)) {
+		struct weft_topic_message message = record.message, again;
 		struct replay_buffer copy = {0};
 
+		if (record.type == REPLAY_NOTE)
+			continue;
 		WEFT_ASSERT(weft__replay_encode(&copy, &message) == 0);
-		WEFT_ASSERT(weft__replay_decode(&(struct replay_input){copy.data, copy.len_bytes}, &again));
+		WEFT_ASSERT(weft__replay_decode(&(struct replay_input){copy.data, copy.len_bytes}, &decoded));
+		again = decoded.message;
 		WEFT_ASSERT(progress_after(&again) == progress_after(&message) && again.len_bytes == message.len_bytes);
 		WEFT_ASSERT(weft__replay_covers(message.topic, again.topic));
 		free(copy.data);
@@ -46,18 +50,19 @@ static void check_request(const char *data, size_t len_bytes)
 
 static void check_cursor(const char *text)
 {
-	struct replay_position position, again;
-	struct sequence_table ahead;
+	struct replay_cursor cursor, again;
 	char *formatted;
 
-	weft__sequences_init(&ahead);
-	if (weft__replay_cursor_parse(text, &position, &ahead) == 0) {
-		WEFT_ASSERT(weft__replay_cursor_format(&position, &ahead, &formatted) == 0);
-		WEFT_ASSERT(weft__replay_cursor_parse(formatted, &again, &ahead) == 0);
-		WEFT_ASSERT(memcmp(&again, &position, sizeof again) == 0);
+	weft__cursor_init(&cursor);
+	weft__cursor_init(&again);
+	if (weft__cursor_parse(&cursor, text) == 0) {
+		WEFT_ASSERT(weft__cursor_format(&cursor, &formatted) == 0);
+		WEFT_ASSERT(weft__cursor_parse(&again, formatted) == 0);
+		WEFT_ASSERT(memcmp(&again.position, &cursor.position, sizeof again.position) == 0);
 		free(formatted);
 	}
-	weft__sequences_fini(&ahead);
+	weft__cursor_fini(&cursor);
+	weft__cursor_fini(&again);
 }
 
 void fuzz_text(const char *text, size_t len_bytes)

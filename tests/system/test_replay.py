@@ -7,31 +7,19 @@ import random
 import signal
 import struct
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
 from access_helpers import NOBODY, USER
+from clock_helpers import SteppedClock
 from harness import BUILD, eventually
+from replay_helpers import record, replay, store
 from topic_helpers import account, numbers, publish, subscribe
 
 pytestmark = pytest.mark.full
 FAULTY_DISK = BUILD / "tests/core_services/storage/faulty_disk"
-
-
-def record(host, *options, pattern="t.>", directory="log"):
-    recorder = host.start("weft", "topics", "record", pattern, "--dir", directory, *options)
-    recorder.expect(" as recorder ")
-    recorder.id = recorder.stdout.split()[-1]
-    return recorder
-
-
-def store(host, topic, text, subscribers=1):
-    host.run("weft", "pub", "--wait", subscribers, topic, input=text)
-
-
-def replay(host, count, *options, pattern="t.>"):
-    return host.run("weft", "sub", "--count", count, *options, pattern).stdout
 
 
 def small_disk(host):
@@ -138,6 +126,7 @@ def test_a_killed_recorder_recovers_from_the_history_and_reports_the_rest(host, 
     record(host)
     reader = subscribe(host, "t.a", "--from", "start", "--json", "--count", 7096)
     assert (reader.wait(), list(account(reader).values())) == (0, [(7096, 904)])
+    assert reader.stdout.count('"0000000000000000"') == 4  # one report for each restart
 
 
 def test_replays_and_cursors_survive_a_recorder_that_is_killed_while_it_writes(host):
@@ -226,7 +215,7 @@ def test_a_replay_fails_over_to_a_second_recorder(host):
     first.kill()
     record(host, directory="second")
     assert bool((begin + reader.popen.communicate(timeout=60)[0]).decode() == lines)
-    assert reader.wait() == 0 and "missed" not in reader.stderr
+    assert reader.wait() == 0 and "missed messages 1" not in reader.stderr
 
 
 def test_a_stopped_recorder_of_all_topics_does_not_block_replays_from_another(host):
@@ -247,6 +236,74 @@ def test_a_reply_counts_only_on_the_topic_that_is_authorized_for_the_whole_patte
         topic = f"_weft.replay.reply.{struct.unpack_from('<2Q', query)[1]:016x}.{scope}"
         host.run("sh", "-c", f"weft pub --whole {topic} <reply")
     assert (reader.wait(), reader.stdout) == (0, "t.a complete\n")
+
+
+def test_a_replay_gives_times_and_says_when_it_has_caught_up(host):
+    record(host)
+    before = time.time_ns()
+    store(host, "t.a", "old\n")
+    middle = time.time_ns()
+    assert host.run("weft", "sub", "--until-caught-up", "t.a").stdout == "old\n"
+    reader = subscribe(host, "t.a", "--from", "start", "--json", "--count", 2)
+    reader.expect("caught up")
+    store(host, "t.a", "new\n", 2)
+    assert reader.wait() == 0
+    old, new = (json.loads(line)["time_ns"] for line in reader.stdout.splitlines())
+    assert before < old < middle < new < time.time_ns()
+
+
+def test_a_replay_from_any_start_reports_downtime_and_damage(host, scratch):
+    def reports(start):
+        return host.run("weft", "sub", "--from", start, "--until-caught-up", "t.>").stderr
+
+    recorder = record(host)
+    store(host, "t.a", "first\n")
+    assert reports("start") == reports("last") == reports("1h") == ""
+    assert recorder.stop() == 0
+    recorder = record(host)
+    assert all("was not running" in reports(start) for start in ("start", "last", "1h"))
+    store(host, "t.b", "newest\n")
+    recorder.kill()
+    segment = max(scratch.glob("log/*.wal"))
+    segment.write_bytes(segment.read_bytes().replace(b"newest", b"nevest"))
+    record(host)
+    assert all("damaged" in reports(start) for start in ("start", "1h")) and "may have missed" in reports("last")
+
+
+@pytest.mark.parametrize("step", [86400, -86400])
+def test_a_clock_that_was_wrong_affects_neither_queries_nor_expiry(host, scratch, step):
+    clock = SteppedClock(scratch)
+    recorder = record(host, "--max-age", "1h", prefix=clock.prefix(host))
+    store(host, "t.a", "before\n")
+    clock.step(host, step)
+    store(host, "t.a", "during\n")
+    clock.step(host, 0)
+    store(host, "t.a", "after\n")
+    middle = datetime.datetime.now(datetime.timezone.utc).isoformat()
+    store(host, "t.a", "new\n")
+    for _ in range(2):
+        recent = host.run("weft", "sub", "--from", "10m", "--until-caught-up", "t.a").stdout
+        assert recent.split() == ["before", "during", "after", "new"]
+        assert host.run("weft", "sub", "--from", middle, "--until-caught-up", "t.a").stdout == "new\n"
+        assert recorder.stop() == 0
+        recorder = record(host, "--max-age", "1h")
+
+
+def test_a_replay_makes_progress_on_a_slow_link(cluster):
+    first, second = cluster.up(2, voters=1)
+    record(first)
+    lines = "".join(f"{number:01000}\n" for number in range(2000))
+    store(first, "t.a", lines[:100100] + "x" * 500000 + "\n" + lines)
+    first.run(*"tc qdisc add dev eth0 root tbf rate 500kbit burst 16k latency 100ms".split())
+    assert second.run("weft", "sub", "--from", "start", "--count", 1, "--timeout", "8s", "t.a").stdout == lines[:1001]
+    done = second.run("weft", "sub", "--from", "start", "--count", 102, "t.a")
+    assert (len(done.stdout), done.stderr) == (601102, "")
+
+
+def test_a_replay_beyond_the_recorders_limit_gets_an_error(host, program):
+    record(host)
+    store(host, "t.a", "1\n")
+    assert host.run(program("many_replays"), "t.a").stdout == "1024 are served, and the next once one has closed\n"
 
 
 def test_mistakes_are_explained(host):

@@ -39,6 +39,8 @@ def account(subscriber):
     """Checks that `sub --json` got each number in order, or a report. Gives (received, missed) by publisher."""
     totals = {}
     for message in map(json.loads, subscriber.stdout.splitlines()):
+        if not int(message["publisher"], 16):  # a replay's report about the log
+            continue
         received, missed = totals.get(message["publisher"], (0, 0))
         assert message["sequence"] == received + missed + 1, message
         if "data" in message:

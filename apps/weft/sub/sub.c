@@ -14,7 +14,16 @@
 #define SIGNAL_CHECK_NS UINT64_C(200000000)
 #define SAVE_NS UINT64_C(1000000000)
 
-enum { OPTION_DEPTH = 0x2000, OPTION_HISTORY, OPTION_RAW, OPTION_FROM, OPTION_CURSOR, OPTION_RECORDER };
+enum {
+	OPTION_DEPTH = 0x2000,
+	OPTION_HISTORY,
+	OPTION_RAW,
+	OPTION_FROM,
+	OPTION_CURSOR,
+	OPTION_RECORDER,
+	OPTION_RECORDING,
+	OPTION_UNTIL_CAUGHT_UP
+};
 
 struct sub {
 	struct cluster cluster;
@@ -22,7 +31,7 @@ struct sub {
 	struct weft_replay_opts replay_opts;
 	const char *pattern, *cursor_file;
 	uint64_t count;
-	bool is_raw, is_verbose, is_terminal, has_depth, is_replay;
+	bool is_raw, is_verbose, is_terminal, has_depth, is_replay, is_caught_up;
 	struct weft_subscriber *subscriber;
 	struct weft_replay *replay; /* instead of the subscriber */
 	uint64_t save_ns;           /* when the cursor is next due */
@@ -37,8 +46,10 @@ static const struct argp_option options[] = {
 	 "replay first: from start, last (of each topic), 10m (ago) or 2030-01-31T12:00:00Z", 0},
 	{"cursor", OPTION_CURSOR, "FILE", OPTION_EXACT, "replay from the position in FILE, and keep it up to date", 0},
 	{"recorder", OPTION_RECORDER, "ID", OPTION_EXACT, "replay from this recorder (default: any)", 0},
+	{"recording", OPTION_RECORDING, "NAME", OPTION_EXACT, "replay from the recorders of this named recording", 0},
+	{"until-caught-up", OPTION_UNTIL_CAUGHT_UP, NULL, OPTION_EXACT, "exit at the end of the recorder's log", 0},
 	{"raw", OPTION_RAW, NULL, 0, "add no newline after a message", 0},
-	{"verbose", 'v', NULL, 0, "say when it has subscribed, and print each message's topic", 0},
+	{"verbose", 'v', NULL, 0, "say when it has subscribed or caught up, and print each message's topic", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
 	{"member", OPTION_MEMBER, "NAME", 0, "act as a program on this member's host", 1},
 	{"timeout", OPTION_TIMEOUT, "TIME", 0, "fail if no message comes for this long", 1},
@@ -64,6 +75,10 @@ static void parse_replay_option(struct sub *sub, int key, const char *text)
 	sub->is_replay = true;
 	if (key == OPTION_CURSOR) {
 		sub->cursor_file = text;
+	} else if (key == OPTION_RECORDING) {
+		opts->recording = text;
+	} else if (key == OPTION_UNTIL_CAUGHT_UP) {
+		opts->until_caught_up = true;
 	} else if (key == OPTION_FROM) {
 		opts->last = strcmp(text, "last") == 0;
 		opts->since_ns = opts->last || strcmp(text, "start") == 0
@@ -97,6 +112,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case OPTION_FROM:
 	case OPTION_CURSOR:
 	case OPTION_RECORDER:
+	case OPTION_RECORDING:
+	case OPTION_UNTIL_CAUGHT_UP:
 		parse_replay_option(sub, key, arg);
 		return 0;
 	case OPTION_RAW:
@@ -117,13 +134,15 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
-static void print_json(const struct weft_topic_message *message)
+static void print_json(const struct sub *sub, const struct weft_topic_message *message)
 {
 	json_t *object = json_object();
 
 	set_bytes(object, "topic", "topic_hex", message->topic, strlen(message->topic));
 	json_object_set_new(object, "publisher", json_sprintf("%016" PRIx64, message->publisher));
 	json_object_set_new(object, "sequence", json_integer((json_int_t)message->sequence));
+	if (sub->replay && weft_replay_time(sub->replay))
+		json_object_set_new(object, "time_ns", json_integer((json_int_t)weft_replay_time(sub->replay)));
 	if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
 		json_object_set_new(object, "missed", json_null());
 	else if (message->missed)
@@ -137,8 +156,9 @@ static void print_report(const struct weft_topic_message *message)
 {
 	fflush(stdout);
 	if (!message->publisher)
-		fprintf(stderr, "weft sub: %s: may have missed messages: a part of the log is deleted or damaged\n",
-			message->topic);
+		fprintf(stderr, "weft sub: %s: may have missed messages: %s\n", message->topic,
+			message->sequence == WEFT_REPLAY_LOSS_DOWNTIME ? "the recorder was not running"
+								       : "a part of the log is deleted or damaged");
 	else if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
 		fprintf(stderr, "weft sub: %s: lost contact with publisher %016" PRIx64 " before message %" PRIu64 "\n",
 			message->topic, message->publisher, message->sequence);
@@ -184,6 +204,11 @@ static int take(struct sub *sub, uint64_t timeout_ns, const struct weft_topic_me
 
 	if (!sub->replay)
 		return weft_subscriber_next(sub->subscriber, timeout_ns, out);
+	if (sub->is_verbose && !sub->is_caught_up && weft_replay_is_caught_up(sub->replay)) {
+		sub->is_caught_up = true;
+		fflush(stdout);
+		fprintf(stderr, "weft sub: caught up with the log of %s\n", sub->pattern);
+	}
 	rc = sub->cursor_file && now() >= sub->save_ns ? save_cursor(sub) : 0;
 	return rc ?: weft_replay_next(sub->replay, timeout_ns ? now() + timeout_ns : 0, out);
 }
@@ -212,9 +237,9 @@ static int print_messages(struct sub *sub)
 		int rc = next(sub, &message);
 
 		if (rc < 0)
-			return rc == -WEFT_EINTR ? 0 : rc;
+			return rc == -WEFT_EINTR || rc == -WEFT_ECLOSED ? 0 : rc;
 		if (sub->cluster.json)
-			print_json(message);
+			print_json(sub, message);
 		else if (message->missed)
 			print_report(message);
 		else

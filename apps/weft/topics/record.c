@@ -10,7 +10,7 @@
 
 #define SIGNAL_CHECK_NS UINT64_C(200000000)
 
-enum { OPTION_MAX_SIZE = 0x2000, OPTION_MAX_AGE };
+enum { OPTION_MAX_SIZE = 0x2000, OPTION_MAX_AGE, OPTION_NAME, OPTION_COPIES };
 
 struct record_command {
 	struct cluster cluster;
@@ -22,6 +22,9 @@ static const struct argp_option options[] = {
 	{"dir", 'd', "DIR", 0, "keep the log here (required)", 0},
 	{"max-size", OPTION_MAX_SIZE, "SIZE", 0, "delete the oldest messages beyond this size, as in 10G", 0},
 	{"max-age", OPTION_MAX_AGE, "TIME", 0, "delete messages older than this, as in 7d", 0},
+	{"name", OPTION_NAME, "NAME", OPTION_EXACT, "join this named recording, and create it if it is new", 0},
+	{"copies", OPTION_COPIES, "N", OPTION_EXACT,
+	 "for a new recording: N recorders must have a message (default: 1)", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
 	{"member", OPTION_MEMBER, "NAME", 0, "act as a program on this member's host", 1},
 	{"json", OPTION_JSON, NULL, 0, "print the line that says it is ready as JSON", 1},
@@ -42,6 +45,12 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case OPTION_MAX_AGE:
 		command->opts.max_age_ns = parse_duration("--max-age", arg);
 		return 0;
+	case OPTION_NAME:
+		command->opts.recording = arg;
+		return 0;
+	case OPTION_COPIES:
+		command->opts.copies = (unsigned int)parse_number("--copies", arg, 1, WEFT_RECORDERS_MAX);
+		return 0;
 	case ARGP_KEY_ARG:
 		if (command->pattern)
 			usage_error("one pattern only; quote it if it has * or >");
@@ -50,6 +59,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case ARGP_KEY_END:
 		if (!command->pattern || !command->dir)
 			usage_error("give a pattern and --dir");
+		if (command->opts.copies && !command->opts.recording)
+			usage_error("--copies needs --name");
 		return 0;
 	default:
 		return cluster_option(&command->cluster, key, arg);
@@ -90,8 +101,11 @@ int command_topics_record(int argc, char **argv)
 	if (rc == -WEFT_EINVAL)
 		usage_error("%s", weft_last_error());
 	if (rc < 0)
-		return command_fail();
-	print_ready(&command, recorder);
+		return rc == -WEFT_ECONFLICT || rc == -WEFT_ETIMEDOUT ? cluster_status(rc) : command_fail();
+	while (rc == 0 && !stream_interrupted && !weft_recorder_is_ready(recorder))
+		rc = weft_recorder_run(recorder, weft_clock_now(weft_clock_real()) + SIGNAL_CHECK_NS);
+	if (weft_recorder_is_ready(recorder))
+		print_ready(&command, recorder);
 	while (rc == 0 && !stream_interrupted)
 		rc = weft_recorder_run(recorder, weft_clock_now(weft_clock_real()) + SIGNAL_CHECK_NS);
 	status = rc < 0 ? command_fail() : 0;

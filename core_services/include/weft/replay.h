@@ -8,11 +8,13 @@
 #ifndef WEFT_REPLAY_H
 #define WEFT_REPLAY_H
 
+#include <weft/control.h>
 #include <weft/topic.h>
 
 WEFT_BEGIN_DECLS
 
 #define WEFT_REPLAY_PATTERN_MAX 215
+#define WEFT_RECORDERS_MAX 8 /* of a named recording */
 
 struct weft_recorder;
 struct weft_replay;
@@ -22,10 +24,18 @@ struct weft_replay;
 /* By default a replay starts with the oldest message in the log. */
 struct weft_replay_opts {
 	size_t size;
-	bool last;          /* start with the latest message of each topic */
-	uint64_t since_ns;  /* skip what was recorded before this time, since 1970. A future time counts as now */
-	const char *cursor; /* from weft_replay_cursor: resume there, whatever the other fields say */
-	uint64_t recorder;  /* the weft_recorder_id to read from. Default 0: the first that answers */
+	bool last;             /* start with the latest message of each topic */
+	uint64_t since_ns;     /* skip what was recorded before this time, since 1970. A future time counts as now */
+	const char *cursor;    /* from weft_replay_cursor: resume there, whatever the other fields say */
+	uint64_t recorder;     /* the weft_recorder_id to read from. Default 0: the first that answers */
+	const char *recording; /* read only from the recorders of this named recording. Default NULL: from any */
+	bool until_caught_up;  /* end with the log, and do not join the live stream */
+};
+
+/* The sequence of a report with publisher 0, which says that messages of any publisher may be missing here. */
+enum weft_replay_loss {
+	WEFT_REPLAY_LOSS_LOG,      /* a part of the log is deleted or damaged */
+	WEFT_REPLAY_LOSS_DOWNTIME, /* the recorder was not running, and no other has filled the gap */
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -39,14 +49,22 @@ WEFT_API int weft_replay_open(struct weft_topics *topics, const char *pattern, c
 /* Call it before closing the session. Sets *replay to NULL. Thread: session. */
 WEFT_API void weft_replay_close(struct weft_replay **replay);
 /*
- * The next message or report, borrowed until the next call of this function. A report with publisher 0 and the pattern as its
- * topic says that a part of the log is deleted or damaged. On a worker, call it at least once a second while it has nothing.
- * -WEFT_ETIMEDOUT, -WEFT_EACCES (weftd's rules), -WEFT_ENOMEM. Thread: session.
+ * The next message or report, borrowed until the next call of this function. A report with publisher 0 has the pattern as its
+ * topic; see weft_replay_loss. On a worker, call it at least once a second while it has nothing. -WEFT_ETIMEDOUT, -WEFT_ECLOSED
+ * (until_caught_up: the log has ended), -WEFT_EACCES (weftd's rules), -WEFT_EBUSY (the recorder serves as many replays as it
+ * can), -WEFT_ENOSPC (too many publishers are ahead of the log), -WEFT_ENOMEM. It can be called again after each. Thread: session.
  */
 WEFT_API int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const struct weft_topic_message **out);
 /*
- * Gives a line of text, to be freed, that resumes after the last message taken. It is valid for the same recorder only.
- * -WEFT_EAGAIN (no recorder has answered yet), -WEFT_ENOMEM. Thread: session.
+ * When the last message taken was recorded, in ns since 1970; for a live one, when it arrived. 0 if the recorder is older than
+ * version 0.3. Thread: session.
+ */
+WEFT_API uint64_t weft_replay_time(const struct weft_replay *replay);
+/* Whether it has reached the end of the log, so that all further messages are new. It then stays true. Thread: session. */
+WEFT_API bool weft_replay_is_caught_up(const struct weft_replay *replay);
+/*
+ * Gives a line of text, to be freed, that resumes after the last message taken. It is valid for the same recorder, and for the
+ * others of its named recording. -WEFT_EAGAIN (no recorder has answered yet), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_replay_cursor(const struct weft_replay *replay, char **out);
 
@@ -57,6 +75,9 @@ struct weft_recorder_opts {
 	const char *cluster, *member; /* as in weft_topics_opts */
 	uint64_t max_bytes;           /* of the log; at least 64 KiB. Default 0: no limit */
 	uint64_t max_age_ns;          /* of a message; at least 1 s. Default 0: no limit */
+	/* The named recording to join. The first start in a directory creates it if it does not exist. Default NULL: none */
+	const char *recording;
+	unsigned int copies; /* if it creates the recording: as in weft_recording_set. Default 0: 1 */
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -64,7 +85,8 @@ WEFT_API void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t si
 /*
  * Subscribes to pattern in a session of its own, and creates or recovers the log in dir; opts may be NULL. Copies. Gives.
  * -WEFT_EINVAL, -WEFT_EBUSY (dir is in use), -WEFT_EPROTO (it holds something else), -WEFT_EVERSION, the errors of the file
- * system and those of weft_topics_open. Thread: any.
+ * system and those of weft_topics_open. With a recording also those of weft_recording_set, and -WEFT_ENOSPC (it has
+ * WEFT_RECORDERS_MAX recorders). Thread: any.
  */
 WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const struct weft_recorder_opts *opts,
 				struct weft_recorder **out);
@@ -73,10 +95,45 @@ WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const stru
  * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM, after which it can only be closed. Thread: one at a time.
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
+/*
+ * Whether it serves replays. A recorder of a named recording first fetches what it lacks from the others that answer, which
+ * happens in weft_recorder_run. Thread: one at a time.
+ */
+WEFT_API bool weft_recorder_is_ready(const struct weft_recorder *recorder);
 /* The random number that names its log. It is the same after a restart. Thread: any. */
 WEFT_API uint64_t weft_recorder_id(const struct weft_recorder *recorder);
 /* Sets *recorder to NULL. Returns 0, or the disk's error if messages that it has taken are not written. Thread: one at a time. */
 WEFT_API int weft_recorder_close(struct weft_recorder **recorder);
+
+/* ---- named recordings ---- */
+
+/* Only the library makes one: fields may be added at its end. */
+struct weft_recording_info {
+	const char *name, *pattern;
+	unsigned int copies, recorder_count;
+	uint64_t recorders[WEFT_RECORDERS_MAX]; /* the ids of those that have joined, whether they run or not */
+	const char *hosts[WEFT_RECORDERS_MAX];  /* the members where they last started */
+};
+
+/* Borrows recording. Anything but 0 ends the listing, which returns it. */
+typedef int weft_recording_fn(const struct weft_recording_info *recording, void *user);
+
+/*
+ * Creates a named recording, or changes its copies. While it exists, flushing and closing a publisher of a matching topic succeed
+ * only once that many of its recorders, 1 to WEFT_RECORDERS_MAX, have the messages on disk. The name is 1 to 64 of [A-Za-z0-9._-].
+ * Borrows. -WEFT_EINVAL, -WEFT_ECONFLICT (it has another pattern), -WEFT_ENOSPC (there are WEFT_RECORDINGS_MAX), and the errors of
+ * weft_config_commit. Thread: owner of control.
+ */
+WEFT_API int weft_recording_set(struct weft_control *control, const char *name, const char *pattern,
+				unsigned int copies, uint64_t deadline_ns);
+/* Ends it, so that publishers no longer count its recorders. Their logs stay. -WEFT_ENOENT. Thread: owner of control. */
+WEFT_API int weft_recording_end(struct weft_control *control, const char *name, uint64_t deadline_ns);
+/* Removes a recorder that is gone for good, so that the others no longer ask it. -WEFT_ENOENT. Thread: owner of control. */
+WEFT_API int weft_recording_forget(struct weft_control *control, const char *name, uint64_t recorder,
+				   uint64_t deadline_ns);
+/* Calls each for the recordings, in the order of their names. Errors of weft_config_list. Thread: owner of control. */
+WEFT_API int weft_recording_list(struct weft_control *control, uint64_t deadline_ns, weft_recording_fn *each,
+				 void *user);
 
 WEFT_END_DECLS
 

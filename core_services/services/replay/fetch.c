@@ -3,109 +3,212 @@
 
 #include <sys/param.h>
 
-#define REPLY_BYTES ((size_t)960 << 10) /* so that a reply usually fits a buffer of 1 MiB */
-#define MESSAGE_MAX_BYTES (((size_t)1 << 30) - 1024)
+#define MESSAGE_MAX_BYTES (((size_t)1 << 30) - 2048)
 #define SCAN_BYTES ((size_t)4 << 20)
 #define BLOCK_COST_BYTES 2048 /* what reading a block counts for, besides its length */
+#define REPLY_IS_FULL 1
+#define BLOCK_IS_REPLACED 2 /* another block was read, so the rest of this one has to be read again */
 
-struct latest_entry {
-	struct weft_hash_node node;
-	struct weft_list link;
-	struct replay_place after;
-	char topic[];
+struct replay_fetch {
+	struct replay_source *source;
+	const struct replay_request *request;
+	struct replay_position *position;
+	struct replay_buffer *out;
+	size_t empty_bytes;             /* of out, before the first entry */
+	const struct weft_list *latest; /* how far the index has been searched */
+	uint64_t sent_ns;               /* in the last NOTE_TIME */
 };
 
-#define LATEST_ENTRY(at) WEFT_CONTAINER_OF(at, struct latest_entry, link)
+/* Goes through the records of a block. */
+struct block_reader {
+	const struct recording_block *block;
+	struct replay_input in;
+	struct replay_record record;
+	struct replay_place before, after;
+	uint64_t fetched_ns; /* not 0: the record came from another recorder, which took it at this time */
+};
 
-static uint64_t hash_of(const struct latest_index *index, const char *topic)
+static bool next_record(struct block_reader *reader)
 {
-	return weft_hash_table_hash(&index->by_topic, topic, strlen(topic));
+	reader->before = (struct replay_place){reader->block->position, reader->after.offset};
+	if (!weft__replay_decode(&reader->in, &reader->record))
+		return false;
+	reader->after = (struct replay_place){reader->block->position,
+					      reader->block->records.left_bytes - reader->in.left_bytes};
+	if (reader->record.note.kind == NOTE_TIME)
+		reader->fetched_ns = reader->record.note.time_ns;
+	return true;
 }
 
-static struct latest_entry *find_latest(const struct latest_index *index, const char *topic)
+static uint64_t time_of(const struct block_reader *reader)
 {
-	WEFT_HASH_FOR_EACH(node, &index->by_topic, hash_of(index, topic)) {
-		struct latest_entry *entry = WEFT_CONTAINER_OF(node, struct latest_entry, node);
+	return reader->fetched_ns ?: reader->block->time_ns;
+}
 
-		if (strcmp(entry->topic, topic) == 0)
-			return entry;
-	}
+static bool is_too_old(const struct replay_fetch *fetch, const struct block_reader *reader)
+{
+	return reader->block->time_ns < fetch->position->since_ns ||
+	       (reader->fetched_ns && reader->fetched_ns < fetch->request->query.since_ns);
+}
+
+static const struct replay_mark *start_in(const struct recording *log, const struct replay_request *request)
+{
+	for (size_t i = 0; i < WEFT_RECORDERS_MAX; i++)
+		if (request->starts[i].recorder == log->id)
+			return &request->starts[i];
 	return NULL;
 }
 
-static struct latest_entry *add_latest(struct latest_index *index, const char *topic)
+struct replay_position weft__fetch_start(const struct recording *log, const struct replay_request *request)
 {
-	struct latest_entry *entry;
+	const struct replay_query *query = &request->query;
+	const struct replay_mark *start = start_in(log, request);
 
-	if (!weft_hash_table_reserve(&index->by_topic, index->by_topic.count + 1) ||
-	    !(entry = malloc(sizeof *entry + strlen(topic) + 1)))
-		return NULL;
-	memcpy(entry->topic, topic, strlen(topic) + 1);
-	weft_list_init(&entry->link);
-	weft_hash_table_insert(&index->by_topic, &entry->node, hash_of(index, topic));
-	return entry;
-}
-
-void weft__latest_init(struct latest_index *index, uint64_t key)
-{
-	*index = (struct latest_index){.by_topic.key = {key}};
-	weft_list_init(&index->entries);
-}
-
-void weft__latest_fini(struct latest_index *index)
-{
-	weft__latest_trim(index, UINT64_MAX);
-	weft_hash_table_fini(&index->by_topic, NULL);
-}
-
-int weft__latest_add(struct latest_index *index, const struct recording_block *block)
-{
-	struct replay_input in = block->records;
-	struct weft_topic_message message;
-
-	while (weft__replay_decode(&in, &message)) {
-		struct latest_entry *entry;
-
-		if (!message.data)
-			continue;
-		entry = find_latest(index, message.topic) ?: add_latest(index, message.topic);
-		if (!entry)
-			return weft__replay_no_memory();
-		entry->after = (struct replay_place){block->position, block->records.left_bytes - in.left_bytes};
-		weft_list_remove(&entry->link);
-		weft_list_push_back(&index->entries, &entry->link);
-	}
-	return 0;
-}
-
-void weft__latest_trim(struct latest_index *index, uint64_t position)
-{
-	WEFT_LIST_FOR_EACH(at, &index->entries) {
-		if (LATEST_ENTRY(at)->after.block >= position)
-			break;
-		weft_hash_table_remove(&index->by_topic, &LATEST_ENTRY(at)->node);
-		weft_list_remove(at);
-		free(LATEST_ENTRY(at));
-	}
-}
-
-struct replay_position weft__fetch_start(const struct recording *log, const struct replay_query *query)
-{
+	if (request->recording && request->recording != log->recording)
+		return (struct replay_position){0};
 	if (query->position.recorder == log->id)
 		return query->position;
+	if (start)
+		return (struct replay_position){log->id, start->place, .since_ns = query->since_ns};
+	if (request->flags & REPLAY_RESUME)
+		return (struct replay_position){0};
 	return (struct replay_position){.recorder = log->id,
 					.place.block = weft__recording_seek(log, query->since_ns),
 					.last_before = query->last ? log->end : 0,
 					.since_ns = query->since_ns};
 }
 
-struct replay_fetch {
-	const struct latest_index *index;
-	const struct replay_request *request;
-	struct replay_position *position;
-	struct replay_buffer *out;
-	const struct weft_list *latest; /* how far the index has been searched */
+/* ---- entries ---- */
+
+static int add_place(struct replay_buffer *out, struct replay_place place)
+{
+	void *to = weft__replay_extend(out, sizeof place);
+
+	if (!to)
+		return weft__replay_no_memory();
+	memcpy(to, &place, sizeof place);
+	return 0;
+}
+
+int weft__fetch_add_note(struct replay_buffer *out, struct replay_place place, const struct replay_note *note)
+{
+	return add_place(out, place) ?: weft__replay_encode_note(out, note);
+}
+
+static int add_note(struct replay_fetch *fetch, const struct replay_note *note)
+{
+	return fetch->request->flags & REPLAY_NOTES ? weft__fetch_add_note(fetch->out, fetch->position->place, note)
+						    : 0;
+}
+
+/* Returns REPLY_IS_FULL instead of adding it. */
+static int add_entry(struct replay_fetch *fetch, struct weft_topic_message message, uint64_t time_ns,
+		     struct replay_place after)
+{
+	const struct replay_request *request = fetch->request;
+	int rc = 0;
+
+	if (message.len_bytes > (request->flags & REPLAY_OMIT_LARGE ? REPLAY_REPLY_BYTES : MESSAGE_MAX_BYTES))
+		message = (struct weft_topic_message){.topic = message.topic,
+						      .publisher = message.publisher,
+						      .sequence = message.sequence,
+						      .missed = 1};
+	if (fetch->out->len_bytes > fetch->empty_bytes &&
+	    fetch->out->len_bytes + message.len_bytes > MIN(request->max_bytes ?: SIZE_MAX, REPLAY_REPLY_BYTES))
+		return REPLY_IS_FULL;
+	if (time_ns != fetch->sent_ns && time_ns != UINT64_MAX)
+		rc = add_note(fetch, &(struct replay_note){NOTE_TIME, .time_ns = fetch->sent_ns = time_ns});
+	fetch->position->place = after;
+	return rc ?: add_place(fetch->out, after) ?: weft__replay_encode(fetch->out, &message);
+}
+
+static int add_loss(struct replay_fetch *fetch, uint64_t reason, uint64_t time_ns, struct replay_place after)
+{
+	return add_entry(fetch,
+			 (struct weft_topic_message){.topic = fetch->request->query.pattern,
+						     .sequence = MIN(reason, WEFT_REPLAY_LOSS_DOWNTIME),
+						     .missed = WEFT_TOPIC_MISSED_UNKNOWN},
+			 time_ns, after);
+}
+
+/* ---- late messages ---- */
+
+/* A report whose late messages are being served. */
+struct gap_walk {
+	struct weft_topic_message rest; /* what is still to be served or reported */
+	uint64_t first, time_ns;
+	struct replay_place before, after;
 };
+
+static struct replay_place place_after(const struct gap_walk *walk, uint64_t count)
+{
+	uint64_t served = walk->rest.sequence + count - walk->first;
+
+	return count == walk->rest.missed
+		       ? walk->after
+		       : (struct replay_place){walk->before.block, walk->before.offset | served << 32};
+}
+
+static void walk_on(struct gap_walk *walk, uint64_t count)
+{
+	walk->rest.sequence += count;
+	walk->rest.missed -= count;
+}
+
+static int report_up_to(struct replay_fetch *fetch, struct gap_walk *walk, uint64_t end)
+{
+	struct weft_topic_message report = walk->rest;
+	int rc;
+
+	if (end <= report.sequence)
+		return 0;
+	report.missed = end - report.sequence;
+	rc = add_entry(fetch, report, walk->time_ns, place_after(walk, report.missed));
+	walk_on(walk, report.missed);
+	return rc;
+}
+
+static int add_fill(struct replay_fetch *fetch, struct gap_walk *walk, const struct gap_range *fill)
+{
+	struct recording_block block = {0};
+	int rc = weft__recording_read(&fetch->source->log, fill->block, &block);
+	struct block_reader reader = {.block = &block, .in = block.records};
+
+	while (rc == 0 && walk->rest.sequence < fill->end && next_record(&reader)) {
+		const struct weft_topic_message *message = &reader.record.message;
+
+		if (reader.record.type != REPLAY_LATE || message->publisher != walk->rest.publisher ||
+		    message->sequence != walk->rest.sequence)
+			continue;
+		if (!is_too_old(fetch, &reader))
+			rc = add_entry(fetch, *message, time_of(&reader), place_after(walk, 1));
+		walk_on(walk, 1);
+	}
+	return rc ?: report_up_to(fetch, walk, fill->end);
+}
+
+static int add_gap(struct replay_fetch *fetch, const struct block_reader *reader, const struct log_gap *gap)
+{
+	const struct replay_place *place = &fetch->position->place;
+	struct gap_walk walk = {reader->record.message, reader->record.message.sequence, time_of(reader),
+				reader->before, reader->after};
+	uint64_t end = walk.rest.sequence + walk.rest.missed;
+	char topic[WEFT_TOPIC_NAME_MAX + 1];
+	int rc = 0;
+
+	walk.rest.topic = memcpy(topic, walk.rest.topic, strlen(walk.rest.topic) + 1);
+	if ((uint32_t)place->offset == reader->before.offset)
+		walk_on(&walk, MIN(place->offset >> 32, walk.rest.missed));
+	for (size_t i = weft__gap_seek(gap, walk.rest.sequence); rc == 0 && i < gap->fill_count; i++)
+		if (gap->fills[i].block < fetch->source->log.end && gap->fills[i].end <= end) /* it is durable */
+			rc = report_up_to(fetch, &walk, gap->fills[i].first) ?: add_fill(fetch, &walk, &gap->fills[i]);
+	rc = rc ?: report_up_to(fetch, &walk, end);
+	if (rc == 0)
+		fetch->position->place = walk.after;
+	return rc ?: BLOCK_IS_REPLACED;
+}
+
+/* ---- the latest messages ---- */
 
 /* Skips the blocks that have no topic's latest message. */
 static void skip_to_latest(struct replay_fetch *fetch)
@@ -113,7 +216,7 @@ static void skip_to_latest(struct replay_fetch *fetch)
 	struct replay_position *position = fetch->position;
 	uint64_t block = position->last_before;
 
-	for (; fetch->latest != &fetch->index->entries; fetch->latest = fetch->latest->next) {
+	for (; fetch->latest != &fetch->source->latest.entries; fetch->latest = fetch->latest->next) {
 		const struct latest_entry *entry = LATEST_ENTRY(fetch->latest);
 
 		if (entry->after.block >= position->place.block &&
@@ -126,80 +229,101 @@ static void skip_to_latest(struct replay_fetch *fetch)
 		position->place = (struct replay_place){block, 0};
 }
 
-static bool is_wanted(const struct replay_fetch *fetch, const struct weft_topic_message *message,
-		      struct replay_place after)
+/* A report counts if no message has followed it. */
+static bool is_latest(const struct replay_fetch *fetch, const struct block_reader *reader)
 {
-	const struct latest_entry *latest;
+	const struct weft_topic_message *message = &reader->record.message;
+	const struct latest_entry *entry = weft__latest_find(&fetch->source->latest, message->topic, false);
 
-	if (!*message->topic || !weft__replay_covers(fetch->request->query.pattern, message->topic))
-		return false;
-	if (after.block >= fetch->position->last_before)
-		return true;
-	latest = find_latest(fetch->index, message->topic);
-	return latest && latest->after.block == after.block && latest->after.offset == after.offset;
+	if (message->missed && (!entry || replay_is_before(entry->after, reader->after)))
+		entry = weft__latest_find(&fetch->source->latest, message->topic, true);
+	return entry && entry->after.block == reader->after.block && entry->after.offset == reader->after.offset;
 }
 
-static int add_entry(struct replay_fetch *fetch, const struct weft_topic_message *message, struct replay_place after)
+/* A replay that begins by skipping records has to be told of the losses among them that concern it. */
+static int report_skipped(struct replay_fetch *fetch)
 {
-	void *place = weft__replay_extend(fetch->out, sizeof after);
+	const struct recording *log = &fetch->source->log;
+	const struct replay_request *request = fetch->request;
+	const struct latest_entry *latest = weft__latest_find(&fetch->source->latest, request->query.pattern, false);
+	const struct replay_place place = fetch->position->place;
+	const struct replay_mark *start = start_in(log, request);
+	uint64_t from = latest ? latest->after.block : 0;
 
-	if (!place)
-		return weft__replay_no_memory();
-	memcpy(place, &after, sizeof after);
-	fetch->position->place = after;
-	return weft__replay_encode(fetch->out, message);
+	if (request->query.position.recorder == log->id ||
+	    replay_is_before(weft__fetch_start(log, request).place, place))
+		return 0;
+	if (recording_is_incomplete(log) && (start ? log->downtime_end <= place.block : request->query.last))
+		return add_loss(fetch, WEFT_REPLAY_LOSS_DOWNTIME, 0, place);
+	if (start || !request->query.last)
+		return 0;
+	if (log->loss_end > from)
+		return add_loss(fetch, log->loss_reason, 0, place);
+	return recording_start(log) > from ? add_loss(fetch, WEFT_REPLAY_LOSS_LOG, 0, place) : 0;
+}
+
+/* ---- blocks ---- */
+
+static int add_record(struct replay_fetch *fetch, const struct block_reader *reader)
+{
+	const struct replay_record *record = &reader->record;
+	bool is_peer = fetch->request->flags & REPLAY_PEER;
+	const struct log_gap *gap;
+
+	if (record->type != REPLAY_NOTE &&
+	    (!*record->message.topic || !weft__replay_covers(fetch->request->query.pattern, record->message.topic)))
+		return 0;
+	if (reader->after.block < fetch->position->last_before)
+		return record->type != REPLAY_NOTE && is_latest(fetch, reader)
+			       ? add_entry(fetch, record->message, time_of(reader), reader->after)
+			       : 0;
+	if (record->note.kind == NOTE_MARK)
+		return add_note(fetch, &record->note);
+	if (record->note.kind == NOTE_LOSS)
+		return add_loss(fetch, record->note.reason, time_of(reader), reader->after);
+	if (record->note.kind == NOTE_DOWNTIME && !is_peer && reader->block->end > fetch->source->log.completion.before)
+		return add_loss(fetch, WEFT_REPLAY_LOSS_DOWNTIME, time_of(reader), reader->after);
+	if (record->type == REPLAY_NOTE || (record->type == REPLAY_LATE && !is_peer))
+		return 0;
+	if (record->message.missed && record->message.missed != WEFT_TOPIC_MISSED_UNKNOWN && !is_peer &&
+	    (gap = weft__gaps_find(&fetch->source->gaps, &record->message)) && gap->fill_count)
+		return add_gap(fetch, reader, gap);
+	return add_entry(fetch, record->message, time_of(reader), reader->after);
 }
 
 static int add_block(struct replay_fetch *fetch, const struct recording_block *block)
 {
-	size_t max_bytes = fetch->request->flags & REPLAY_OMIT_LARGE ? REPLY_BYTES : MESSAGE_MAX_BYTES;
-	struct replay_input in = block->records;
-	struct weft_topic_message message;
+	struct block_reader reader = {.block = block, .in = block->records};
 	int rc = 0;
 
-	while (rc == 0 && weft__replay_decode(&in, &message)) {
-		struct replay_place after = {block->position, block->records.left_bytes - in.left_bytes};
-
-		if (after.offset <= fetch->position->place.offset || !is_wanted(fetch, &message, after))
-			continue;
-		if (message.len_bytes > max_bytes)
-			message = (struct weft_topic_message){.topic = message.topic,
-							      .publisher = message.publisher,
-							      .sequence = message.sequence,
-							      .missed = 1};
-		if (fetch->out->len_bytes > sizeof(struct replay_reply) &&
-		    fetch->out->len_bytes + message.len_bytes > REPLY_BYTES)
-			return -WEFT_EAGAIN;
-		rc = add_entry(fetch, &message, after);
-	}
+	if (block->time_ns < fetch->position->since_ns)
+		return 0;
+	if (block->position != fetch->position->place.block)
+		rc = add_loss(fetch, WEFT_REPLAY_LOSS_LOG, block->time_ns, (struct replay_place){block->position, 0});
+	while (rc == 0 && next_record(&reader))
+		if (reader.after.offset > (uint32_t)fetch->position->place.offset && !is_too_old(fetch, &reader))
+			rc = add_record(fetch, &reader);
 	return rc;
 }
 
-int weft__fetch(struct recording *log, const struct latest_index *index, const struct replay_request *request,
-		struct replay_position *position, struct replay_buffer *out)
+int weft__fetch(struct replay_source *source, const struct replay_request *request, struct replay_position *position,
+		struct replay_buffer *out)
 {
-	const struct weft_topic_message loss = {.topic = request->query.pattern, .missed = WEFT_TOPIC_MISSED_UNKNOWN};
-	struct replay_fetch fetch = {index, request, position, out, index->entries.next};
-	struct recording_block block;
+	struct replay_fetch fetch = {source, request, position, out, out->len_bytes, source->latest.entries.next, 0};
+	struct recording *log = &source->log;
+	struct recording_block block = {0};
+	int rc = report_skipped(&fetch);
 
-	for (size_t cost = 0; cost < SCAN_BYTES && position->place.block != log->end;
+	for (size_t cost = 0; rc == 0 && cost < SCAN_BYTES && position->place.block != log->end;
 	     cost += BLOCK_COST_BYTES + block.records.left_bytes) {
-		int rc;
-
 		if (position->place.block < position->last_before)
 			skip_to_latest(&fetch);
-		rc = weft__recording_read(log, position->place.block, &block);
-		if (rc == 0 && block.time_ns >= position->since_ns) {
-			position->since_ns = 0;
-			if (block.position != position->place.block)
-				rc = add_entry(&fetch, &loss, (struct replay_place){block.position, 0});
-			rc = rc ?: add_block(&fetch, &block);
-		}
-		if (rc < 0)
-			return rc == -WEFT_EAGAIN ? 0 : rc;
-		position->place = (struct replay_place){block.end, 0};
+		rc = weft__recording_read(log, position->place.block, &block) ?: add_block(&fetch, &block);
+		if (rc == 0)
+			position->place = (struct replay_place){block.end, 0};
+		rc = rc == BLOCK_IS_REPLACED ? 0 : rc;
 	}
 	if (position->place.block == log->end)
 		position->since_ns = 0;
-	return 0;
+	return MIN(rc, 0);
 }

@@ -1,19 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/log.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/param.h>
-#include <sys/stat.h>
-#include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/random.h>
 
 /* A member's directory has a file of this name too, so that neither takes the other's for an empty one. */
 #define IDENTITY_NAME "identity"
+#define SEAL_NAME "log"
 
 static int add_segment(struct recording *log, uint64_t start, uint64_t end)
 {
@@ -42,160 +40,123 @@ static size_t segment_at(const struct recording *log, uint64_t position)
 	return low;
 }
 
-static void note_time(struct recording *log, const struct recording_block *block)
+/* Applies what the block says of the log itself. */
+static void note_block(struct recording *log, const struct recording_block *block)
 {
 	struct recording_segment *segment = &log->segments[segment_at(log, block->position)];
+	struct replay_input in = block->records;
+	struct replay_record record;
 
 	segment->first_ns = segment->first_ns ?: block->time_ns;
-	log->last_ns = segment->last_ns = block->time_ns;
-}
-
-/* -WEFT_EPROTO, without a last error, if no intact block starts there. */
-static int read_block(struct recording *log, const struct recording_segment *segment, uint64_t position,
-		      struct recording_block *out)
-{
-	struct recording_header header;
-	char *records;
-	int rc = weft__file_read(&log->reading, &header, sizeof header, position - segment->start);
-
-	if (rc < 0)
-		return rc;
-	if (weft__stamp_check(&header, sizeof header, RECORDING_BLOCK_MAGIC, sizeof header) < 0 ||
-	    header.salt != log->dir.salt || header.position != position ||
-	    sizeof header + header.len_bytes > segment->end - position)
-		return -WEFT_EPROTO;
-	weft__replay_clear(&log->buffer);
-	records = weft__replay_extend(&log->buffer, header.len_bytes);
-	if (!records)
-		return weft__replay_no_memory();
-	rc = weft__file_read(&log->reading, records, header.len_bytes, position - segment->start + sizeof header);
-	if (rc < 0)
-		return rc;
-	if (weft_crc32c(0, records, header.len_bytes) != header.crc)
-		return -WEFT_EPROTO;
-	*out = (struct recording_block){position,
-					position + sizeof header + header.len_bytes,
-					header.time_ns,
-					{records, header.len_bytes}};
-	return 0;
-}
-
-/* Advances the position to the next header that has the salt, or to the end of the segment. */
-static int find_header(struct recording *log, const struct recording_segment *segment, uint64_t *position)
-{
-	char window[16384];
-
-	for (++*position; *position < segment->end; *position += sizeof window - sizeof log->dir.salt) {
-		int rc = weft__file_read(&log->reading, window, sizeof window,
-					 *position - segment->start + offsetof(struct recording_header, salt));
-		const char *found = rc < 0 ? NULL : memmem(window, sizeof window, &log->dir.salt, sizeof log->dir.salt);
-
-		if (found)
-			*position += (uint64_t)(found - window);
-		if (found || rc < 0)
-			return rc;
+	segment->last_ns = MAX(segment->last_ns, block->time_ns);
+	segment->valid_end = block->end;
+	while (weft__replay_decode(&in, &record)) {
+		if (record.note.kind == NOTE_CLOCK) {
+			segment->epoch = record.note.epoch;
+		} else if (record.note.kind == NOTE_LOSS) {
+			log->loss_end = block->end;
+			log->loss_reason = record.note.reason;
+		} else if (record.note.kind == NOTE_DOWNTIME) {
+			log->downtime_end = block->end;
+		} else if (record.note.kind == NOTE_COMPLETE &&
+			   record.note.completion.before > log->completion.before) {
+			log->completion = record.note.completion;
+		}
 	}
-	return 0;
 }
 
-static int open_for_reading(struct recording *log, uint64_t start)
+/* Makes `to` the segment's file. */
+static int open_segment(struct recording *log, struct append_log *to, struct recording_segment segment, int flags)
 {
-	if (log->reading.fd >= 0 && log->reading_start == start)
-		return 0;
-	weft__file_close(&log->reading);
-	log->reading = weft__file(&log->dir, FILE_SEGMENT, start);
-	log->reading_start = start;
-	return weft__file_open(&log->reading, O_RDONLY);
+	weft__append_log_close(to);
+	*to = weft__append_log(weft__file(&log->dir, FILE_SEGMENT, segment.start), SEAL_NAME);
+	to->salt = log->dir.salt;
+	to->start = segment.start;
+	to->committed = to->end = segment.end;
+	return weft__file_open(&to->file, flags);
+}
+
+static struct recording_block view_of(const struct append_block *block)
+{
+	return (struct recording_block){block->position, block->end, block->time_ns, {block->data, block->len_bytes}};
 }
 
 int weft__recording_read(struct recording *log, uint64_t position, struct recording_block *out)
 {
 	for (size_t i = segment_at(log, position); i < log->count; i++) {
 		const struct recording_segment *segment = &log->segments[i];
-		int rc = open_for_reading(log, segment->start);
+		struct append_block block;
+		int rc = log->reading.file.fd >= 0 && log->reading.start == segment->start
+				 ? 0
+				 : open_segment(log, &log->reading, *segment, O_RDONLY);
 
-		for (uint64_t at = MAX(position, segment->start); rc == 0 && at < segment->end;) {
-			rc = read_block(log, segment, at, out);
-			if (rc != -WEFT_EPROTO)
-				return rc;
-			rc = find_header(log, segment, &at);
-		}
+		log->reading.end = segment->end;
+		rc = rc ?: weft__append_log_read(&log->reading, position, &block);
 		if (rc < 0 && rc != -WEFT_ENOENT)
 			return rc;
+		if (rc == 0 && block.position < segment->end) {
+			*out = view_of(&block);
+			out->time_ns += segment->correction_ns;
+			return 0;
+		}
 	}
-	*out = (struct recording_block){.position = log->end, .end = log->end, .time_ns = log->last_ns};
+	*out = (struct recording_block){.position = log->end, .end = log->end, .time_ns = UINT64_MAX};
 	return 0;
+}
+
+uint64_t weft__recording_correction(const struct recording *log, uint64_t position)
+{
+	size_t i = segment_at(log, position);
+
+	return i < log->count ? log->segments[i].correction_ns : 0;
 }
 
 uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns)
 {
-	for (size_t i = 0; i < log->count; i++)
-		if (log->segments[i].last_ns >= time_ns)
-			return log->segments[i].start;
-	return log->end;
+	uint64_t position = 0;
+
+	for (size_t i = 0; i < log->count; i++) {
+		const struct recording_segment *segment = &log->segments[i];
+
+		if (segment->valid_end && segment->last_ns + segment->correction_ns >= time_ns)
+			break;
+		position = MAX(position, segment->valid_end);
+	}
+	return position;
 }
 
 static int start_segment(struct recording *log)
 {
-	int rc;
+	int rc = open_segment(log, &log->writing, (struct recording_segment){.start = log->end, .end = log->end},
+			      O_WRONLY | O_CREAT | O_TRUNC);
 
-	weft__file_close(&log->writing);
-	log->writing = weft__file(&log->dir, FILE_SEGMENT, log->end);
-	rc = weft__file_open(&log->writing, O_WRONLY | O_CREAT | O_TRUNC);
 	if (rc == 0 && (!log->count || log->segments[log->count - 1].start != log->end))
 		rc = add_segment(log, log->end, log->end);
-	rc = rc ?: weft__directory_sync(&log->dir);
-	if (rc < 0)
-		weft__file_close(&log->writing);
-	return rc;
-}
-
-static int write_block(const struct file *file, const struct recording_header *header, const void *records,
-		       uint64_t offset)
-{
-	struct stat status;
-	int rc = weft__file_write(file, header, sizeof *header, offset);
-
-	rc = rc ?: weft__file_write(file, records, header->len_bytes, offset + sizeof *header);
-	rc = rc ?: weft__file_sync(file);
-	if (rc == 0 && fstat(file->fd, &status) == 0 && !status.st_nlink) /* writes to a deleted file succeed */
-		rc = weft__file_failed(file, "written", ENOENT);
-	return rc;
+	return rc ?: weft__directory_sync(&log->dir);
 }
 
 int weft__recording_append(struct recording *log, struct replay_input records, uint64_t time_ns, bool starts_segment,
 			   struct recording_block *out)
 {
-	struct recording_header header = {.salt = log->dir.salt,
-					  .position = log->end,
-					  .time_ns = MAX(time_ns, log->last_ns),
-					  .len_bytes = (uint32_t)records.left_bytes,
-					  .crc = weft_crc32c(0, records.next, records.left_bytes)};
-	int rc = starts_segment || log->writing.fd < 0 ? start_segment(log) : 0;
-	struct recording_segment *segment;
+	int rc = starts_segment || log->writing.file.fd < 0 ? start_segment(log) : 0;
 
-	if (rc < 0)
-		return rc;
-	segment = &log->segments[log->count - 1];
-	weft__stamp_set(&header, RECORDING_BLOCK_MAGIC, sizeof header);
-	rc = write_block(&log->writing, &header, records.next, log->end - segment->start);
+	rc = rc ?: weft__append_log_write(&log->writing, records.next, records.left_bytes, time_ns);
+	rc = rc ?: weft__append_log_commit(&log->writing, true);
 	if (rc < 0) {
 		/* After a failed sync the next one may succeed without the data, so the retry goes to a new segment. */
-		if (ftruncate(log->writing.fd, (off_t)(log->end - segment->start)) < 0)
-			weft_log(WEFT_LOG_WARN, "recorder", "cannot truncate %s: %m", log->writing.name);
-		weft__file_close(&log->writing);
+		weft__append_log_close(&log->writing);
 		return rc;
 	}
-	segment->end = log->end += sizeof header + records.left_bytes;
-	*out = (struct recording_block){header.position, log->end, header.time_ns, records};
-	note_time(log, out);
+	*out = (struct recording_block){log->end, log->writing.end, time_ns, records};
+	log->segments[log->count - 1].end = log->end = out->end;
+	note_block(log, out);
 	return 0;
 }
 
-void weft__recording_trim(struct recording *log, uint64_t max_bytes, uint64_t before_ns)
+void weft__recording_trim(struct recording *log, uint64_t max_bytes, uint64_t before)
 {
-	weft__file_close(&log->reading); /* or a deleted file would keep its space */
-	while (log->count > 1 && (log->end - recording_start(log) > max_bytes || log->segments->last_ns < before_ns)) {
+	weft__file_close(&log->reading.file); /* or a deleted file would keep its space */
+	while (log->count > 1 && (log->end - recording_start(log) > max_bytes || log->segments->end <= before)) {
 		struct file file = weft__file(&log->dir, FILE_SEGMENT, recording_start(log));
 
 		weft__file_remove(&file);
@@ -224,17 +185,25 @@ static int compare_segments(const void *a, const void *b)
 	return (first->start > second->start) - (first->start < second->start);
 }
 
-static int create_identity(struct recording *log, struct recording_identity *identity)
+int weft__recording_save_identity(struct recording *log, uint64_t recording)
 {
+	struct recording_identity identity = {.version = RECORDING_VERSION,
+					      .salt = log->dir.salt,
+					      .recording = recording};
 	struct file file = {&log->dir, -1, IDENTITY_NAME ".draft"};
-	int rc = weft_random_system(&identity->salt);
+	int rc;
 
-	identity->version = RECORDING_VERSION;
-	weft__stamp_set(identity, RECORDING_IDENTITY_MAGIC, sizeof *identity);
-	rc = rc ?: weft__file_open(&file, O_WRONLY | O_CREAT | O_TRUNC);
-	rc = rc ?: weft__file_write(&file, identity, sizeof *identity, 0);
+	if (log->version == RECORDING_VERSION && log->recording == recording)
+		return 0;
+	weft__stamp_set(&identity, RECORDING_IDENTITY_MAGIC, sizeof identity);
+	rc = weft__file_open(&file, O_WRONLY | O_CREAT | O_TRUNC)
+		     ?: weft__file_write(&file, &identity, sizeof identity, 0);
 	rc = rc ?: weft__file_publish(&file, IDENTITY_NAME);
 	weft__file_close(&file);
+	if (rc == 0) {
+		log->version = RECORDING_VERSION;
+		log->recording = recording;
+	}
 	return rc;
 }
 
@@ -245,85 +214,121 @@ static int load_identity(struct recording *log)
 	int rc = weft__file_open(&file, O_RDONLY) ?: weft__file_read(&file, &identity, sizeof identity, 0);
 
 	weft__file_close(&file);
-	if (rc == -WEFT_ENOENT)
-		rc = log->count ? 0 : create_identity(log, &identity);
-	if (rc < 0)
+	if (rc == -WEFT_ENOENT && !log->count)
+		return weft_random_system(&log->dir.salt) ?: weft__recording_save_identity(log, 0);
+	if (rc < 0 && rc != -WEFT_ENOENT)
 		return rc;
-	rc = weft__stamp_check(&identity, sizeof identity, RECORDING_IDENTITY_MAGIC, sizeof identity);
+	rc = weft__stamp_check(&identity, sizeof identity, RECORDING_IDENTITY_MAGIC,
+			       offsetof(struct recording_identity, recording));
 	if (rc == -WEFT_EPROTO)
 		return weft_set_error(WEFT_EPROTO,
 				      "%s is not a recorder's directory, or its file " IDENTITY_NAME
 				      " is missing or damaged: name another directory",
 				      log->dir.path);
-	if (rc < 0 || identity.version != RECORDING_VERSION)
+	if (rc < 0 || identity.version > RECORDING_VERSION)
 		return weft_set_error(WEFT_EVERSION, "%s has a newer format than %d: run the weft that wrote it",
 				      log->dir.path, RECORDING_VERSION);
 	log->dir.salt = identity.salt;
-	log->id = weft_siphash((uint64_t[]){identity.salt, 0}, "id", 2) ?: 1;
+	log->version = identity.version;
+	log->recording = identity.recording;
 	return 0;
 }
 
-/* Also syncs: a killed recorder may have left a block that can be read but is not durable. */
-static int cut_tail(struct recording *log, uint64_t valid_end)
+int weft__recording_open(struct recording *log, const char *path)
 {
-	struct recording_segment *last = &log->segments[log->count - 1];
-	struct file file = weft__file(&log->dir, FILE_SEGMENT, last->start);
-	int rc = weft__file_open(&file, O_WRONLY);
-
-	last->end = MAX(valid_end, last->start);
-	if (rc == 0 && last->end < log->end) {
-		weft_log(WEFT_LOG_WARN, "recorder", "%s/%s ends with an incomplete block, which is truncated",
-			 log->dir.path, file.name);
-		if (ftruncate(file.fd, (off_t)(last->end - last->start)) < 0)
-			rc = weft__file_failed(&file, "truncated", errno);
-	}
-	log->end = last->end;
-	rc = rc ?: weft__file_sync(&file);
-	weft__file_close(&file);
-	return rc;
-}
-
-static int recover(struct recording *log, recording_block_fn *each, void *user)
-{
-	struct recording_block block;
-	uint64_t position;
+	const struct append_log closed = {.file.fd = -1, .seal.fd = -1};
 	int rc;
 
-	qsort(log->segments, log->count, sizeof *log->segments, compare_segments);
-	for (size_t i = 1; i < log->count; i++) /* a segment replaces a failed write at the end of the one before */
-		log->segments[i - 1].end = MIN(log->segments[i - 1].end, log->segments[i].start);
-	log->end = log->segments[log->count - 1].end;
-	position = recording_start(log);
-	while ((rc = weft__recording_read(log, position, &block)) == 0 && block.position < log->end) {
-		if (block.position != position)
-			weft_log(WEFT_LOG_ERROR, "recorder",
-				 "%s is damaged from position %" PRIu64 " to %" PRIu64 "; replays report the loss",
-				 log->dir.path, position, block.position);
-		note_time(log, &block);
-		position = block.end;
-		if ((rc = each(&block, user)) < 0)
-			break;
-	}
-	return rc ?: cut_tail(log, position);
-}
-
-int weft__recording_open(struct recording *log, const char *path, recording_block_fn *each, void *user)
-{
-	int rc;
-
-	*log = (struct recording){.dir = {.fd = -1, .lock_fd = -1}, .writing.fd = -1, .reading.fd = -1};
+	*log = (struct recording){.dir = {.fd = -1, .lock_fd = -1}, .writing = closed, .reading = closed};
 	rc = weft__directory_make(path) ?: weft__directory_open(&log->dir, path) ?: weft__directory_lock(&log->dir);
 	if (rc == -WEFT_EBUSY)
 		return weft_set_error(WEFT_EBUSY, "%s is in use: give each recorder a directory of its own", path);
 	rc = rc ?: weft__directory_list(&log->dir, note_file, log) ?: load_identity(log);
-	return rc == 0 && log->count ? recover(log, each, user) : rc;
+	log->id = weft_siphash((uint64_t[]){log->dir.salt, 0}, "id", 2) ?: 1;
+	return rc;
+}
+
+struct log_recovery {
+	struct recording *log;
+	recording_block_fn *each;
+	void *user;
+	uint64_t valid_end;
+};
+
+static void note_damage(struct recording *log, uint64_t start, uint64_t end)
+{
+	if (start >= end)
+		return;
+	weft_log(WEFT_LOG_ERROR, "recorder",
+		 "%s is damaged from position %" PRIu64 " to %" PRIu64 "; replays report the loss", log->dir.path,
+		 start, end);
+	log->loss_end = end;
+	log->loss_reason = WEFT_REPLAY_LOSS_LOG;
+}
+
+static int recover_block(const struct append_block *read, void *user)
+{
+	struct log_recovery *recovery = user;
+	const struct recording_block block = view_of(read);
+
+	note_damage(recovery->log, recovery->valid_end, block.position);
+	note_block(recovery->log, &block);
+	recovery->valid_end = block.end;
+	return recovery->each(&block, recovery->user);
+}
+
+/* It syncs even without a torn write: a killed recorder may have left a block that can be read but is not durable. */
+static int cut_tail(struct recording *log, const struct append_scan *scan, uint64_t sealed_end)
+{
+	struct recording_segment *last = &log->segments[log->count - 1];
+	uint64_t committed = sealed_end == APPEND_UNSEALED ? last->end : MAX(sealed_end, scan->valid_end);
+
+	if (scan->is_torn)
+		weft_log(WEFT_LOG_WARN, "recorder", "%s/%s ends with an incomplete block, which is truncated",
+			 log->dir.path, log->reading.file.name);
+	log->end = committed;
+	if (committed > last->end) /* the seal must stay, since it alone tells of the missing part */
+		return weft__file_sync(&log->reading.file);
+	last->end = committed;
+	return weft__append_log_truncate(&log->reading, committed);
+}
+
+int weft__recording_recover(struct recording *log, recording_block_fn *each, void *user)
+{
+	struct log_recovery recovery = {log, each, user, 0};
+	struct append_log sealed = weft__append_log(weft__file(&log->dir, FILE_SEGMENT, 0), SEAL_NAME);
+	struct append_scan scan;
+	uint64_t sealed_end;
+	int rc = 0;
+
+	sealed.salt = log->dir.salt;
+	sealed_end = weft__append_log_sealed_end(&sealed);
+	if (!log->count) {
+		log->end = sealed_end == APPEND_UNSEALED ? 0 : sealed_end;
+		return 0;
+	}
+	qsort(log->segments, log->count, sizeof *log->segments, compare_segments);
+	recovery.valid_end = recording_start(log);
+	for (size_t i = 0; rc == 0 && i < log->count; i++) {
+		struct recording_segment *segment = &log->segments[i];
+
+		if (i + 1 < log->count) /* a segment replaces a failed write at the end of the one before */
+			segment->end = MIN(segment->end, segment[1].start);
+		rc = open_segment(log, &log->reading, *segment, i + 1 < log->count ? O_RDONLY : O_RDWR);
+		rc = rc
+			     ?: weft__append_log_scan(&log->reading, segment->start, sealed_end, recover_block,
+						      &recovery, &scan);
+	}
+	rc = rc ?: cut_tail(log, &scan, sealed_end);
+	note_damage(log, recovery.valid_end, rc == 0 ? log->end : 0);
+	weft__append_log_close(&log->reading);
+	return rc;
 }
 
 void weft__recording_close(struct recording *log)
 {
-	weft__file_close(&log->writing);
-	weft__file_close(&log->reading);
+	weft__append_log_close(&log->writing);
+	weft__append_log_close(&log->reading);
 	weft__directory_close(&log->dir);
 	free(log->segments);
-	free(log->buffer.data);
 }

@@ -1,37 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A recorder's log: blocks of records in segment files, each named after its position. A position counts the bytes of all
- * blocks before it. A block is written only when the one before is durable, so a bad one is a torn write only if it is last.
+ * A recorder's log: blocks of records in segments, which are append logs that share one seal. Each is named after its position,
+ * and a position counts the bytes of all blocks before it.
  */
 #ifndef WEFT_REPLAY_LOG_H
 #define WEFT_REPLAY_LOG_H
 
 #include "replay/protocol.h"
-#include "storage/directory.h"
-#include "storage/format.h"
+#include "storage/append_log.h"
 
-#define RECORDING_VERSION 1
+#define RECORDING_VERSION 2
 #define RECORDING_IDENTITY_MAGIC 0x52544657u /* "WFTR" */
-#define RECORDING_BLOCK_MAGIC 0x42544657u    /* "WFTB" */
 
 struct recording_identity {
 	struct stamp stamp;
-	uint64_t version;
-	uint64_t salt; /* never leaves the directory, so that no message can pass for a block */
+	uint64_t version, salt;
+	uint64_t recording; /* the hash of the name of the recording that it has joined, or 0. Not in version 1 */
 };
 
-struct recording_header {
-	struct stamp stamp;
-	uint64_t salt, position;
-	uint64_t time_ns;        /* since 1970; never decreases */
-	uint32_t len_bytes, crc; /* of the records that follow */
-};
-
-_Static_assert(sizeof(struct recording_identity) == 32 && sizeof(struct recording_header) == 48, "the format");
+_Static_assert(sizeof(struct recording_identity) == 40, "the format");
 
 struct recording_segment {
 	uint64_t start, end;
-	uint64_t first_ns, last_ns;
+	uint64_t valid_end;         /* of its last intact block; 0: it has none */
+	uint64_t first_ns, last_ns; /* as the blocks have them */
+	struct replay_epoch epoch;
+	uint64_t correction_ns; /* to add to those times, modulo 2^64; clock.c sets it */
 };
 
 struct recording_block {
@@ -41,20 +35,25 @@ struct recording_block {
 
 struct recording {
 	struct directory dir;
-	uint64_t id;
+	uint64_t id, version, recording;
 	struct recording_segment *segments;
 	size_t count;
-	uint64_t end, last_ns;
-	struct file writing; /* the last segment; not open after a start or an error */
-	struct file reading; /* the segment at reading_start */
-	uint64_t reading_start;
-	struct replay_buffer buffer; /* the records that were read last */
+	uint64_t end;
+	uint64_t loss_end, loss_reason; /* of the last damage or NOTE_LOSS; 0: none */
+	uint64_t downtime_end;          /* of the last block with NOTE_DOWNTIME */
+	struct replay_completion completion;
+	struct append_log writing; /* the last segment; not open after a start or an error */
+	struct append_log reading;
 };
 
 typedef int recording_block_fn(const struct recording_block *block, void *user);
 
-/* Creates or recovers it, and calls each for every intact block. Close it after a failure too. */
-int weft__recording_open(struct recording *log, const char *path, recording_block_fn *each, void *user);
+/* Creates or locks the directory, and reads its identity. Close it after a failure too. */
+int weft__recording_open(struct recording *log, const char *path);
+/* Also migrates it to this version, so it comes before the first append. */
+int weft__recording_save_identity(struct recording *log, uint64_t recording);
+/* Once, before the functions below. Calls each for every intact block, with its time uncorrected. */
+int weft__recording_recover(struct recording *log, recording_block_fn *each, void *user);
 void weft__recording_close(struct recording *log);
 
 static inline uint64_t recording_start(const struct recording *log)
@@ -62,14 +61,22 @@ static inline uint64_t recording_start(const struct recording *log)
 	return log->count ? log->segments[0].start : log->end;
 }
 
+/* Whether other recorders may have messages of its downtime that it lacks. */
+static inline bool recording_is_incomplete(const struct recording *log)
+{
+	return log->downtime_end > log->completion.before;
+}
+
 /* Writes the records durably, and describes them in *out. After an error the log is unchanged, and it can be tried again. */
 int weft__recording_append(struct recording *log, struct replay_input records, uint64_t time_ns, bool starts_segment,
 			   struct recording_block *out);
 /* The first intact block from any position on, or an empty one at the end. Its records are valid until the next read. */
 int weft__recording_read(struct recording *log, uint64_t position, struct recording_block *out);
-/* A position before all blocks from that time on. */
+/* What reading adds to the time of the block there. */
+uint64_t weft__recording_correction(const struct recording *log, uint64_t position);
+/* A position before all blocks from that time on, and before what is deleted or damaged ahead of them. */
 uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns);
-/* Deletes segments, but not the last, while the log exceeds max_bytes or they end before that time. */
-void weft__recording_trim(struct recording *log, uint64_t max_bytes, uint64_t before_ns);
+/* Deletes segments, but not the last, while the log exceeds max_bytes or they end at or before that position. */
+void weft__recording_trim(struct recording *log, uint64_t max_bytes, uint64_t before);
 
 #endif

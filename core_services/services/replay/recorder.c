@@ -2,11 +2,12 @@
 /*
  * A recorder takes the messages that have arrived, writes them as one block, and only then acknowledges them.
  */
-#include "replay/sequences.h"
+#include "replay/clock.h"
+#include "replay/peers.h"
+#include "replay/recordings.h"
 #include "replay/server.h"
 
 #include <sys/param.h>
-#include <time.h>
 #include <weft/log.h>
 #include <weft/opts.h>
 #include <weft/problem.h>
@@ -17,17 +18,19 @@
 #define SEGMENTS_PER_LIMIT 8
 #define BLOCK_BYTES (UINT64_C(512) << 10)
 #define TAKEN_PER_STEP 8192
-#define TICK_NS (REPLAY_SECOND_NS / 4) /* for retries and expiry */
+#define TICK_NS (REPLAY_SECOND_NS / 4) /* for retries, expiry and marks */
 
 struct weft_recorder {
 	struct weft_subscriber *requests, *messages;
-	struct recording log;
+	struct replay_source source;
 	struct replay_server server;
-	struct sequence_table publishers; /* as of the end of the batch */
-	struct replay_buffer batch;       /* records that are not durable yet */
+	struct recorder_batch batch;
+	struct recorder_peers peers;
+	struct recorder_clock clock;
 	uint64_t max_bytes, max_age_ns, segment_bytes;
 	uint64_t retry_ns; /* not 0 while the disk fails */
-	bool is_resumed, has_more;
+	uint64_t marks_ns; /* when a block next gets marks */
+	bool has_more;
 	bool is_out_of_memory; /* a message may be taken but not in the batch, so nothing more is acknowledged */
 };
 
@@ -38,96 +41,82 @@ void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t size)
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
-static uint64_t wall_ns(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * REPLAY_SECOND_NS + (uint64_t)now.tv_nsec;
-}
-
-static uint64_t ago(uint64_t duration_ns)
-{
-	uint64_t now_ns = wall_ns();
-
-	return duration_ns && duration_ns < now_ns ? now_ns - duration_ns : 0;
-}
-
-/* After a restart, the publishers' histories repeat messages that the log has, and may not reach back to its end. */
-static int add_message(struct weft_recorder *recorder, const struct weft_topic_message *message)
-{
-	uint64_t progress = weft__sequences_get(&recorder->publishers, message->publisher);
-	int rc = 0;
-
-	if (!progress && recorder->is_resumed)
-		progress = PROGRESS_AT_START;
-	while (rc == 0 && progress < progress_after(message)) {
-		struct weft_topic_message due = weft__sequences_due(progress, message);
-
-		progress = progress_after(&due);
-		rc = weft__replay_encode(&recorder->batch, &due)
-			     ?: weft__sequences_advance(&recorder->publishers, due.publisher, progress);
-	}
-	return rc;
-}
-
 static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
-	struct weft_subscriber *const subscribers[] = {recorder->requests, recorder->messages};
-	uint64_t block_bytes = MIN(BLOCK_BYTES, recorder->segment_bytes);
+	struct weft_subscriber *subscribers[2 + WEFT_RECORDERS_MAX] = {recorder->requests, recorder->messages};
+	struct recorder_peer *peers[2 + WEFT_RECORDERS_MAX] = {0};
+	uint64_t block_bytes = recorder->retry_ns ? UINT64_MAX : MIN(BLOCK_BYTES, recorder->segment_bytes);
+	unsigned int count = recorder->retry_ns ? 1 : 2;
 	int rc = 0;
 
-	for (int i = 0;
-	     rc == 0 && i < TAKEN_PER_STEP && (recorder->retry_ns || recorder->batch.len_bytes < block_bytes); i++) {
+	for (unsigned int i = 0; !recorder->retry_ns && i < WEFT_RECORDERS_MAX; i++) {
+		peers[count] = &recorder->peers.peers[i];
+		subscribers[count] = peers[count]->reader.replies;
+		count += subscribers[count] != NULL;
+	}
+	for (int i = 0; rc == 0 && i < TAKEN_PER_STEP && recorder->batch.records.len_bytes < block_bytes; i++) {
 		const struct weft_topic_message *message;
 		unsigned int index;
 
-		rc = weft_subscriber_next_any(subscribers, recorder->retry_ns ? 1 : 2, i ? 0 : deadline_ns, &index,
-					      &message);
-		if (rc == 0 && subscribers[index] == recorder->requests)
+		rc = weft_subscriber_next_any(subscribers, count, i ? 0 : deadline_ns, &index, &message);
+		if (rc == 0 && index == 0)
 			weft__replay_server_receive(&recorder->server, message);
+		else if (rc == 0 && index == 1)
+			rc = weft__batch_add(&recorder->batch, message, 0);
 		else if (rc == 0)
-			rc = add_message(recorder, message);
+			rc = weft__recorder_peers_receive(&recorder->peers, peers[index], message);
 	}
 	return rc == -WEFT_ETIMEDOUT ? 0 : rc;
 }
 
-/* Each segment starts with the progress of the recent publishers, so that it outlives their messages. */
+/* What has to outlive the earlier segments. */
 static int add_checkpoint(struct weft_recorder *recorder)
 {
-	const struct weft_list *entries = &recorder->publishers.entries, *at = entries;
-	int rc = 0;
+	const struct recording *log = &recorder->source.log;
+	struct recorder_batch *batch = &recorder->batch;
+	int rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_CLOCK, .epoch = recorder->clock.epoch});
 
-	for (uint64_t left = recorder->segment_bytes / 128; left && at->prev != entries; left--)
-		at = at->prev;
-	for (; rc == 0 && at != entries; at = at->next)
-		rc = weft__replay_encode(&recorder->batch,
-					 &(struct weft_topic_message){.topic = "",
-								      .publisher = SEQUENCE_ENTRY(at)->node.hash,
-								      .sequence = SEQUENCE_ENTRY(at)->progress});
-	return rc;
+	if (rc == 0 && log->completion.before)
+		rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_COMPLETE, .completion = log->completion});
+	return rc ?: weft__batch_add_checkpoint(batch, recorder->segment_bytes / 128);
+}
+
+static bool needs_segment(const struct weft_recorder *recorder)
+{
+	const struct recording *log = &recorder->source.log;
+	const struct recording_segment *last = log->writing.file.fd < 0 ? NULL : &log->segments[log->count - 1];
+
+	return !last || last->end - last->start + recorder->batch.records.len_bytes > recorder->segment_bytes ||
+	       last->epoch.offset_ns != recorder->clock.epoch.offset_ns ||
+	       (recorder->max_age_ns &&
+		recorder_clock_now(&recorder->clock) - last->first_ns > recorder->max_age_ns / SEGMENTS_PER_LIMIT);
 }
 
 static int write_batch(struct weft_recorder *recorder, struct recording_block *out)
 {
-	struct recording *log = &recorder->log;
-	const struct recording_segment *last = log->writing.fd < 0 ? NULL : &log->segments[log->count - 1];
-	struct replay_buffer *batch = &recorder->batch;
-	size_t len_bytes = batch->len_bytes;
-	bool starts_segment = !last || last->end - last->start + len_bytes > recorder->segment_bytes ||
-			      last->first_ns < ago(recorder->max_age_ns / SEGMENTS_PER_LIMIT);
+	struct recorder_batch *batch = &recorder->batch;
+	size_t len_bytes = batch->records.len_bytes;
+	uint64_t fetched_ns = batch->fetched_ns;
+	bool starts_segment = needs_segment(recorder);
 	int rc = starts_segment ? add_checkpoint(recorder) : 0;
 
+	if (rc == 0 && (starts_segment || replay_now() >= recorder->marks_ns)) {
+		rc = weft__recorder_peers_add_marks(&recorder->peers);
+		recorder->marks_ns = replay_now() + TICK_NS;
+	}
 	if (rc == 0)
-		rc = weft__recording_append(log, (struct replay_input){batch->data, batch->len_bytes}, wall_ns(),
-					    starts_segment, out);
-	batch->len_bytes = len_bytes;
+		rc = weft__recording_append(&recorder->source.log,
+					    (struct replay_input){batch->records.data, batch->records.len_bytes},
+					    recorder_clock_now(&recorder->clock), starts_segment, out);
+	batch->records.len_bytes = len_bytes;
+	batch->fetched_ns = fetched_ns;
 	return rc;
 }
 
 static int commit(struct weft_recorder *recorder)
 {
-	const char *path = recorder->log.dir.path;
+	struct replay_source *source = &recorder->source;
+	const char *path = source->log.dir.path;
 	struct recording_block block;
 	int rc;
 
@@ -143,28 +132,46 @@ static int commit(struct weft_recorder *recorder)
 		weft_problem_clear("recorder", path);
 	}
 	recorder->retry_ns = 0;
-	rc = weft__latest_add(&recorder->server.latest, &block);
-	weft__replay_clear(&recorder->batch);
+	rc = weft__latest_add(&source->latest, &source->log, &block);
+	weft__batch_clear(&recorder->batch);
 	return rc;
+}
+
+/* True: the wall clock has stepped. */
+static bool read_clock(struct weft_recorder *recorder)
+{
+	int64_t step_ns = weft__recorder_clock_update(&recorder->clock);
+
+	if (step_ns)
+		weft__recorder_clock_correct(&recorder->clock, &recorder->source.log);
+	if (step_ns >= (int64_t)REPLAY_SECOND_NS || step_ns <= -(int64_t)REPLAY_SECOND_NS)
+		weft_log(WEFT_LOG_WARN, "recorder", "the wall clock has stepped by %+.0f s", (double)step_ns / 1e9);
+	return step_ns;
 }
 
 static int step(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
-	struct recording *log = &recorder->log;
+	struct replay_source *source = &recorder->source;
 	int rc = receive(recorder, recorder->has_more ? 0 : MIN(deadline_ns, replay_now() + TICK_NS));
-	uint64_t expired_ns = ago(recorder->max_age_ns);
-	/* The last segment holds the log's position, so it can expire only when it has a successor. */
-	bool is_due = recorder->batch.len_bytes || recorder->retry_ns || (log->count && log->last_ns < expired_ns);
+	bool has_stepped = read_clock(recorder);
+	uint64_t expired = weft__recorder_clock_expired(&recorder->clock, &source->log, recorder->max_age_ns);
 
-	if (rc == 0 && is_due && replay_now() >= recorder->retry_ns)
+	rc = rc ?: weft__recorder_peers_poll(&recorder->peers);
+	/* The last segment holds the log's position, so it can expire only when it has a successor. */
+	if (rc == 0 && replay_now() >= recorder->retry_ns &&
+	    (recorder->batch.records.len_bytes || recorder->retry_ns || has_stepped || expired == source->log.end))
 		rc = commit(recorder);
 	if (rc < 0)
 		return rc;
-	if (!recorder->batch.len_bytes)
+	if (!recorder->batch.records.len_bytes) {
 		weft_subscriber_ack(recorder->messages);
-	recorder->has_more = weft__replay_server_poll(&recorder->server);
-	weft__recording_trim(log, recorder->max_bytes, expired_ns);
-	weft__latest_trim(&recorder->server.latest, recording_start(log));
+		for (size_t i = 0; i < WEFT_RECORDERS_MAX; i++)
+			recorder->server.marks[i] = recorder->peers.peers[i].mark;
+	}
+	recorder->has_more = weft__replay_server_poll(&recorder->server, recorder->peers.state == PEERS_FOLLOWING);
+	weft__recording_trim(&source->log, recorder->max_bytes, expired);
+	weft__latest_trim(&source->latest, recording_start(&source->log));
+	weft__gaps_trim(&source->gaps, recording_start(&source->log));
 	return 0;
 }
 
@@ -181,24 +188,48 @@ int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns)
 	return rc;
 }
 
+bool weft_recorder_is_ready(const struct weft_recorder *recorder)
+{
+	return recorder->peers.state != PEERS_STARTING;
+}
+
 static int recover_block(const struct recording_block *block, void *user)
 {
 	struct weft_recorder *recorder = user;
 	struct replay_input in = block->records;
-	struct weft_topic_message message;
-	int rc = weft__latest_add(&recorder->server.latest, block);
+	struct replay_record record;
+	int rc = weft__latest_add(&recorder->source.latest, &recorder->source.log, block);
 
-	recorder->is_resumed = true;
-	while (rc == 0 && weft__replay_decode(&in, &message))
-		rc = weft__sequences_advance(&recorder->publishers, message.publisher,
-					     *message.topic ? progress_after(&message) : message.sequence);
+	while (rc == 0 && weft__replay_decode(&in, &record)) {
+		if (record.note.kind == NOTE_MARK && recorder->peers.control)
+			weft__recorder_peers_recover(&recorder->peers, &record.note.mark);
+		rc = weft__batch_recover(&recorder->batch, &record, block->position);
+	}
 	return rc;
 }
 
-static int subscribe(struct weft_recorder *recorder, const char *pattern, const struct weft_recorder_opts *given)
+/* is_guarded: publishers have been waiting for the recording's recorders since this one last ran. */
+static int recover(struct weft_recorder *recorder, bool is_guarded)
+{
+	const struct replay_note loss = {NOTE_LOSS, .reason = WEFT_REPLAY_LOSS_DOWNTIME};
+	struct recording *log = &recorder->source.log;
+	int rc = weft__recording_recover(log, recover_block, recorder);
+
+	weft__recorder_clock_init(&recorder->clock);
+	weft__recorder_clock_correct(&recorder->clock, log);
+	recorder->batch.expects_first = log->end || log->recording;
+	if (rc == 0 && log->end && !is_guarded)
+		rc = weft__batch_add_note(&recorder->batch, &loss);
+	if (rc == 0 && log->recording)
+		rc = weft__batch_add_note(&recorder->batch, &(struct replay_note){.kind = NOTE_DOWNTIME});
+	return rc ?: commit(recorder);
+}
+
+static int subscribe_to_requests(struct weft_recorder *recorder, const char *pattern,
+				 const struct weft_recorder_opts *given)
 {
 	struct replay_server *server = &recorder->server;
-	struct weft_subscriber_opts requests, messages;
+	struct weft_subscriber_opts requests;
 	struct weft_topics_opts opts;
 	int rc;
 
@@ -207,29 +238,61 @@ static int subscribe(struct weft_recorder *recorder, const char *pattern, const 
 	opts.member = given->member;
 	opts.linger_ns = 1;
 	weft_subscriber_opts_init(&requests, sizeof requests);
-	messages = requests;
 	requests.policy = WEFT_TOPIC_LATEST;
 	requests.history = 1;
-	messages.history = WEFT_TOPIC_HISTORY_MAX;
-	messages.manual_ack = true;
-	messages.required = true;
-	messages.in_place = true;
 	rc = weft_topics_open(NULL, NULL, &opts, &server->topics);
 	rc = rc ?: weft__replay_subscribe(server->topics, REPLAY_REQUESTS, 0, pattern, &requests, &recorder->requests);
-	rc = rc ?: weft_subscriber_open(server->topics, pattern, &messages, &recorder->messages);
 	if (rc == 0)
 		memcpy(server->pattern, pattern, strlen(pattern) + 1);
+	recorder->peers.topics = server->topics;
 	return rc;
+}
+
+static int subscribe_to_messages(struct weft_recorder *recorder, const char *recording)
+{
+	struct weft_subscriber_opts opts;
+
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.history = WEFT_TOPIC_HISTORY_MAX;
+	opts.manual_ack = true;
+	opts.in_place = true;
+	opts.required = !recording; /* one recorder of a recording may go while the others have the messages */
+	return weft_subscriber_open(recorder->server.topics, recorder->server.pattern, &opts, &recorder->messages);
+}
+
+static int start(struct weft_recorder *recorder, const char *pattern, const char *dir,
+		 const struct weft_recorder_opts *opts)
+{
+	struct recording *log = &recorder->source.log;
+	uint64_t recording = weft__recording_hash(opts->recording);
+	bool is_guarded;
+	int rc = subscribe_to_requests(recorder, pattern, opts);
+
+	if (rc < 0)
+		return rc;
+	recorder->server.source = &recorder->source;
+	rc = weft__recording_open(log, dir);
+	if (rc == 0 && recording)
+		rc = weft__recorder_peers_open(&recorder->peers, opts);
+	is_guarded = rc == 0 && recording && recording == log->recording;
+	rc = MIN(rc, 0) ?: weft__recording_save_identity(log, recording);
+	rc = rc
+		     ?: subscribe_to_messages(recorder,
+					      opts->recording); /* so that publishers wait during a long recovery */
+	return rc ?: recover(recorder, is_guarded);
 }
 
 static void free_recorder(struct weft_recorder *recorder)
 {
+	weft__recorder_peers_close(&recorder->peers);
 	weft__replay_server_close(&recorder->server);
 	weft_topics_close(&recorder->server.topics);
-	if (recorder->server.log)
-		weft__recording_close(&recorder->log);
-	weft__sequences_fini(&recorder->publishers);
-	free(recorder->batch.data);
+	if (recorder->server.source)
+		weft__recording_close(&recorder->source.log);
+	weft__latest_fini(&recorder->source.latest);
+	weft__gaps_fini(&recorder->source.gaps);
+	weft__sequences_fini(&recorder->batch.publishers);
+	free(recorder->batch.records.data);
 	free(recorder);
 }
 
@@ -241,6 +304,8 @@ int weft_recorder_open(const char *pattern, const char *dir, const struct weft_r
 	uint64_t key;
 	int rc = WEFT_OPTS_TAKE(weft_recorder_opts, &full, opts) ?: weft_random_system(&key);
 
+	if (rc == 0 && (full.recording || full.copies))
+		rc = weft__recording_check(full.recording, full.copies ?: 1);
 	if (rc < 0)
 		return rc;
 	if (!dir || (full.max_bytes && full.max_bytes < LOG_MIN_BYTES) ||
@@ -253,14 +318,16 @@ int weft_recorder_open(const char *pattern, const char *dir, const struct weft_r
 	recorder->max_bytes = full.max_bytes ?: UINT64_MAX;
 	recorder->max_age_ns = full.max_age_ns;
 	recorder->segment_bytes = MIN(recorder->max_bytes / SEGMENTS_PER_LIMIT, SEGMENT_MAX_BYTES);
-	weft__sequences_init(&recorder->publishers);
-	weft__latest_init(&recorder->server.latest, key);
+	recorder->batch.source = &recorder->source;
+	recorder->peers = (struct recorder_peers){.batch = &recorder->batch,
+						  .pattern = recorder->server.pattern,
+						  .max_bytes = recorder->segment_bytes,
+						  .state = full.recording ? PEERS_STARTING : PEERS_FOLLOWING};
+	weft__sequences_init(&recorder->batch.publishers);
+	weft__latest_init(&recorder->source.latest, key);
+	weft__gaps_init(&recorder->source.gaps);
 	weft_list_init(&recorder->server.clients);
-	rc = subscribe(recorder, pattern, &full); /* first, so that publishers wait during a long recovery */
-	if (rc == 0) {
-		recorder->server.log = &recorder->log;
-		rc = weft__recording_open(&recorder->log, dir, recover_block, recorder);
-	}
+	rc = start(recorder, pattern, dir, &full);
 	if (rc < 0)
 		free_recorder(recorder);
 	else
@@ -270,23 +337,29 @@ int weft_recorder_open(const char *pattern, const char *dir, const struct weft_r
 
 uint64_t weft_recorder_id(const struct weft_recorder *recorder)
 {
-	return recorder->log.id;
+	return recorder->source.log.id;
 }
 
 int weft_recorder_close(struct weft_recorder **recorder_ptr)
 {
 	struct weft_recorder *recorder = *recorder_ptr;
 	char why[512] = "";
-	int rc;
+	int rc = 0;
 
 	*recorder_ptr = NULL;
 	if (!recorder)
 		return 0;
 	(void)receive(recorder, 0);
-	rc = recorder->batch.len_bytes ? write_batch(recorder, &(struct recording_block){0}) : 0;
+	read_clock(recorder);
+	recorder->marks_ns = 0;
+	if (recorder->batch.records.len_bytes)
+		rc = write_batch(recorder, &(struct recording_block){0});
+	else if (recorder->peers.control)
+		(void)write_batch(recorder,
+				  &(struct recording_block){0}); /* its marks only save work at the next start */
 	if (rc < 0)
 		snprintf(why, sizeof why, "%s", weft_last_error());
-	weft_problem_clear("recorder", recorder->log.dir.path);
+	weft_problem_clear("recorder", recorder->source.log.dir.path);
 	free_recorder(recorder);
 	return rc < 0 ? weft_set_error(-rc, "the last messages are not recorded: %s", why) : 0;
 }

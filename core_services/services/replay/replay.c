@@ -5,41 +5,37 @@
  * and brings the messages of publishers that learned of the subscription too late.
  */
 #include "replay/cursor.h"
+#include "replay/recordings.h"
 
 #include <inttypes.h>
 #include <limits.h>
 #include <sys/param.h>
 #include <weft/log.h>
 #include <weft/opts.h>
-#include <weft/random.h>
 
-#define RETRY_NS REPLAY_SECOND_NS
 #define JOIN_NS REPLAY_SECOND_NS          /* how long the first live message waits for those recorded before it */
-#define SILENCE_NS (5 * REPLAY_SECOND_NS) /* how long a gap waits for the log, and a request before failover */
-#define LOST_REPLIES_MAX 3
+#define SILENCE_NS (5 * REPLAY_SECOND_NS) /* how long a gap waits for the log */
 
 struct weft_replay {
 	struct weft_topics *topics, *own_topics;
-	struct weft_publisher *requests;
-	struct weft_subscriber *replies, *live;
-	struct replay_request request;
-	uint64_t asked_ns, retry_ns; /* when it was first sent, and when to repeat it */
-	unsigned int lost_replies;
-	bool may_fail_over, has_reply, is_at_end, has_warned;
+	struct weft_subscriber *live;
+	struct replay_reader reader;
+	struct weft_replay_opts opts; /* its strings only tell whether they were given */
+	bool has_reply, is_at_end, is_caught_up, has_warned;
 
-	struct replay_position position;    /* after what was taken from the log */
-	struct replay_input entries;        /* the rest of the last reply */
-	struct weft_topic_message recorded; /* the entry before those; no topic: none */
+	struct replay_cursor cursor;
+	struct replay_input entries;   /* the rest of the last reply */
+	struct replay_record recorded; /* the entry before those; type 0: none */
 	struct replay_place recorded_end;
+	uint64_t recorded_ns; /* its time */
 	uint64_t complete_ns; /* with these entries, it has all that was recorded by this time */
 
 	const struct weft_topic_message *held; /* the next live message, or NULL */
 	uint64_t held_ns;
 	bool is_joined, has_hold_expired;
 
-	struct sequence_table taken;
-	struct sequence_table ahead; /* the publishers that have got further than position */
 	struct weft_topic_message message;
+	uint64_t time_ns;
 };
 
 void weft_replay_opts_init(struct weft_replay_opts *opts, size_t size)
@@ -49,97 +45,94 @@ void weft_replay_opts_init(struct weft_replay_opts *opts, size_t size)
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
-static void send_request(struct weft_replay *replay)
+static const char *pattern_of(const struct weft_replay *replay)
 {
-	/* If this fails, it is repeated. */
-	(void)weft_publish_until(replay->requests, &replay->request, sizeof replay->request, 0);
-	replay->retry_ns = replay_now() + RETRY_NS;
-}
-
-static void ask(struct weft_replay *replay, const struct replay_position *position)
-{
-	replay->request.query.serial++;
-	replay->request.query.position = *position;
-	replay->request.recorder = position->recorder ?: replay->request.recorder;
-	replay->request.flags = replay->is_at_end ? REPLAY_WAIT : 0;
-	replay->lost_replies = 0;
-	replay->asked_ns = replay_now();
-	send_request(replay);
+	return replay->reader.request.query.pattern;
 }
 
 static int denied(const struct weft_replay *replay)
 {
 	return weft_set_error(WEFT_EACCES, "replaying \"%s\": weftd's rules deny it; it needs one grant for all of it",
-			      replay->request.query.pattern);
+			      pattern_of(replay));
 }
 
 static void warn_of_silence(const struct weft_replay *replay)
 {
-	const char *pattern = replay->request.query.pattern;
+	const struct replay_request *request = &replay->reader.request;
 
-	if (replay->may_fail_over)
-		weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one", pattern);
+	if (!request->recorder && !(request->flags & REPLAY_RESUME))
+		weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one",
+			 pattern_of(replay));
 	else
 		weft_log(WEFT_LOG_ERROR, "replay",
 			 "recorder %016" PRIx64 " does not answer, or does not cover %s; waiting for it",
-			 replay->request.recorder, pattern);
+			 request->recorder ?: request->query.position.recorder, pattern_of(replay));
+}
+
+/* Lets other recorders answer. One without a name has to start over, so all publishers so far must be remembered. */
+static void fail_over(struct weft_replay *replay)
+{
+	struct replay_request *request = &replay->reader.request;
+	bool may_start_over = !replay->opts.cursor && !replay->is_caught_up && !replay->cursor.taken.evicted_stamp;
+
+	if (replay->opts.recorder && !replay->opts.cursor)
+		return;
+	if (replay->cursor.recording) {
+		request->recording = replay->cursor.recording;
+		weft__cursor_offer(&replay->cursor, request);
+		request->flags &= ~(uint64_t)(REPLAY_WAIT | (may_start_over ? REPLAY_RESUME : 0));
+	} else if (may_start_over) {
+		request->recorder = 0;
+	}
 }
 
 static int ask_again(struct weft_replay *replay)
 {
-	if (!replay->has_reply && weft_publisher_wait(replay->requests, UINT_MAX, 0) == -WEFT_EACCES) {
-		send_request(replay);
-		return denied(replay);
-	}
-	if (!replay->is_at_end && replay_now() >= replay->asked_ns + SILENCE_NS) {
-		if (!replay->has_warned)
-			warn_of_silence(replay);
-		replay->has_warned = true;
-		/* Another recorder starts over, so all publishers so far must be remembered. */
-		if (replay->may_fail_over && replay->taken.by_id.count < SEQUENCES_MAX)
-			replay->request.recorder = 0;
-	}
-	send_request(replay);
-	return 0;
-}
+	struct replay_reader *reader = &replay->reader;
+	uint64_t now_ns = replay_now(), silent_ns = now_ns - MAX(reader->asked_ns, reader->heard_ns);
 
-static int copy_sequences(struct sequence_table *to, const struct sequence_table *from)
-{
-	WEFT_LIST_FOR_EACH(at, &from->entries)
-		if (weft__sequences_advance(to, SEQUENCE_ENTRY(at)->node.hash, SEQUENCE_ENTRY(at)->progress) < 0)
-			return -WEFT_ENOMEM;
+	if (silent_ns >= READER_SILENCE_NS || (!replay->has_reply && reader->heard_ns < reader->asked_ns))
+		fail_over(replay);
+	weft__reader_repeat(reader);
+	if (!replay->has_reply && weft_publisher_wait(reader->requests, UINT_MAX, 0) == -WEFT_EACCES)
+		return denied(replay);
+	if (reader->refused_ns && now_ns >= reader->refused_ns + READER_SILENCE_NS / 2) {
+		reader->refused_ns = 0;
+		return weft_set_error(WEFT_EBUSY, "replaying \"%s\": the recorder serves as many replays as it can",
+				      pattern_of(replay));
+	}
+	if (!replay->is_at_end && silent_ns >= SILENCE_NS && !replay->has_warned) {
+		warn_of_silence(replay);
+		replay->has_warned = true;
+	}
 	return 0;
 }
 
 static int receive_reply(struct weft_replay *replay, const struct weft_topic_message *message)
 {
-	char topic[WEFT_TOPIC_NAME_MAX + 1];
-	struct replay_reply reply;
+	struct replay_reader *reader = &replay->reader;
+	struct replay_cursor *cursor = &replay->cursor;
+	struct replay_answer answer;
 
-	/* The subscription also matches topics for which a narrower grant is enough. */
-	if (strcmp(message->topic, weft__replay_topic(REPLAY_REPLIES, &replay->request.query, topic)) != 0)
+	if (!weft__reader_receive(reader, message, &answer))
 		return 0;
-	/* A reply that does not fit weftd's memory is reported as missed. */
-	if (message->missed == 1 && ++replay->lost_replies >= LOST_REPLIES_MAX)
-		replay->request.flags |= REPLAY_OMIT_LARGE;
-	if (message->len_bytes < sizeof reply)
-		return 0;
-	memcpy(&reply, message->data, sizeof reply);
-	if (memcmp(&reply.query, &replay->request.query, sizeof reply.query) != 0 || !reply.next.recorder)
-		return 0;
-	if (reply.next.recorder != replay->position.recorder && copy_sequences(&replay->ahead, &replay->taken) < 0)
+	if (answer.next.recorder != cursor->position.recorder && weft__cursor_switch(cursor, &answer) < 0)
 		return -WEFT_ENOMEM;
-	replay->entries = (struct replay_input){(const char *)message->data + sizeof reply,
-						message->len_bytes - sizeof reply};
+	cursor->recording = cursor->recording ?: answer.recording;
+	replay->entries = answer.entries;
+	replay->recorded_ns = 0;
 	replay->has_reply = true;
 	replay->has_warned = replay->has_hold_expired = false;
-	replay->is_at_end = reply.is_at_end;
-	if (reply.is_at_end)
-		replay->complete_ns = replay->asked_ns;
-	ask(replay, &reply.next); /* so that the recorder reads on while these entries are taken */
-	if (!reply.is_at_end || replay->live)
+	replay->is_at_end = answer.is_at_end;
+	if (answer.is_at_end)
+		replay->complete_ns = reader->asked_ns;
+	reader->request.recording = 0; /* it names the recorder, which may restart without its recording */
+	cursor->since_ns = MIN(cursor->since_ns, weft__replay_wall_ns()); /* a future time counts as now */
+	reader->request.query.since_ns = cursor->since_ns;
+	weft__reader_ask(reader, answer.next, answer.is_at_end); /* so that the recorder reads on meanwhile */
+	if (!answer.is_at_end || replay->live || replay->opts.until_caught_up)
 		return 0;
-	return weft_subscriber_open(replay->topics, reply.query.pattern, NULL, &replay->live);
+	return weft_subscriber_open(replay->topics, pattern_of(replay), NULL, &replay->live);
 }
 
 /* Waits on the sources whose last message is used up. */
@@ -150,8 +143,8 @@ static int receive(struct weft_replay *replay, uint64_t deadline_ns)
 	unsigned int count = 0, index;
 	int rc;
 
-	if (!replay->recorded.topic)
-		subscribers[count++] = replay->replies;
+	if (!replay->recorded.type)
+		subscribers[count++] = replay->reader.replies;
 	if (replay->live && !replay->held)
 		subscribers[count++] = replay->live;
 	if (!count)
@@ -159,7 +152,7 @@ static int receive(struct weft_replay *replay, uint64_t deadline_ns)
 	rc = weft_subscriber_next_any(subscribers, count, deadline_ns, &index, &message);
 	if (rc < 0)
 		return rc == -WEFT_EACCES ? denied(replay) : rc;
-	if (subscribers[index] == replay->replies)
+	if (subscribers[index] == replay->reader.replies)
 		return receive_reply(replay, message);
 	replay->held = message;
 	if (!replay->has_hold_expired)
@@ -169,49 +162,64 @@ static int receive(struct weft_replay *replay, uint64_t deadline_ns)
 
 static bool is_duplicate(const struct weft_replay *replay, const struct weft_topic_message *message)
 {
-	return message->publisher && progress_after(message) <= weft__sequences_get(&replay->taken, message->publisher);
+	return message->publisher &&
+	       progress_after(message) <= weft__sequences_get(&replay->cursor.taken, message->publisher);
 }
 
-static void pass_recorded(struct weft_replay *replay)
+static int pass_recorded(struct weft_replay *replay)
 {
-	weft__sequences_remove(&replay->ahead, replay->recorded.publisher, progress_after(&replay->recorded));
-	replay->position = replay->request.query.position;
-	if (replay->entries.left_bytes)
-		replay->position.place = replay->recorded_end;
-	replay->recorded.topic = NULL;
+	struct replay_cursor *cursor = &replay->cursor;
+	const struct replay_record *record = &replay->recorded;
+
+	if (record->note.kind == NOTE_TIME)
+		replay->recorded_ns = record->note.time_ns;
+	else if (record->note.kind == NOTE_MARK)
+		weft__cursor_add_mark(cursor, &record->note.mark);
+	else if (record->type != REPLAY_NOTE && weft__cursor_pass(cursor, &record->message, replay->recorded_end) < 0)
+		return -WEFT_ENOMEM;
+	cursor->position.place = replay->recorded_end;
+	replay->recorded.type = 0;
+	return 0;
 }
 
-static void skip_duplicates(struct weft_replay *replay)
+/* Finds the next entry to take. */
+static int skip_duplicates(struct weft_replay *replay)
 {
-	while (replay->recorded.topic ||
-	       weft__replay_decode_entry(&replay->entries, &replay->recorded_end, &replay->recorded)) {
-		if (!is_duplicate(replay, &replay->recorded) &&
-		    weft__replay_covers(replay->request.query.pattern, replay->recorded.topic))
+	struct replay_record *record = &replay->recorded;
+
+	while (record->type || weft__replay_decode_entry(&replay->entries, &replay->recorded_end, record)) {
+		if (record->type != REPLAY_NOTE && !weft__replay_covers(pattern_of(replay), record->message.topic))
+			record->type = 0;
+		else if (record->type != REPLAY_NOTE && !is_duplicate(replay, &record->message))
 			break;
-		pass_recorded(replay);
+		else if (pass_recorded(replay) < 0)
+			return -WEFT_ENOMEM;
 	}
-	if (!replay->recorded.topic) {
+	if (!record->type) {
 		replay->entries.left_bytes = 0;
-		replay->position = replay->request.query.position;
+		replay->cursor.position = replay->reader.request.query.position;
+		replay->is_caught_up |= replay->is_at_end;
 	}
 	if (replay->held && is_duplicate(replay, replay->held)) {
 		replay->held = NULL;
 		replay->is_joined = true;
 	}
+	return 0;
 }
 
 /* Whether the live message goes now. is_idle: no reply is waiting. */
 static bool may_release(struct weft_replay *replay, bool is_idle)
 {
 	const struct weft_topic_message *held = replay->held;
-	uint64_t progress = weft__sequences_get(&replay->taken, held->publisher) ?: PROGRESS_AT_START;
+	uint64_t progress = weft__sequences_get(&replay->cursor.taken, held->publisher) ?: PROGRESS_AT_START;
 	bool is_next = held->sequence == progress / 2 && (!held->missed || held->missed == WEFT_TOPIC_MISSED_UNKNOWN);
 	uint64_t limit_ns = is_next ? JOIN_NS : SILENCE_NS;
 
 	if (is_next && replay->is_joined)
 		return true;
-	if (replay->recorded.topic || (replay->complete_ns < replay->held_ns + limit_ns &&
-				       (!is_idle || replay_now() < MAX(replay->held_ns, replay->asked_ns) + limit_ns)))
+	if (replay->recorded.type ||
+	    (replay->complete_ns < replay->held_ns + limit_ns &&
+	     (!is_idle || replay_now() < MAX(replay->held_ns, replay->reader.heard_ns) + limit_ns)))
 		return false;
 	replay->is_joined = replay->has_hold_expired = true;
 	return true;
@@ -221,22 +229,33 @@ static bool may_release(struct weft_replay *replay, bool is_idle)
 static int take(struct weft_replay *replay, const struct weft_topic_message *from,
 		const struct weft_topic_message **out)
 {
+	struct replay_cursor *cursor = &replay->cursor;
 	bool is_live = from == replay->held;
-	uint64_t progress = from->publisher ? weft__sequences_get(&replay->taken, from->publisher) : 0;
+	uint64_t progress = from->publisher ? weft__sequences_get(&cursor->taken, from->publisher) : 0;
 	bool is_whole;
+	int rc = 0;
 
+	if (is_live && cursor->ahead.by_id.count >= SEQUENCES_MAX - 1 &&
+	    !weft__sequences_get(&cursor->ahead, from->publisher))
+		return weft_set_error(WEFT_ENOSPC,
+				      "replaying \"%s\": %u publishers are ahead of the log; start its recorder",
+				      pattern_of(replay), SEQUENCES_MAX - 1);
 	if (!progress && is_live && from->sequence > 1)
 		progress = PROGRESS_AT_START;
 	replay->message = weft__sequences_due(progress, from);
+	replay->time_ns = is_live ? weft__replay_wall_ns() : replay->recorded_ns;
 	progress = progress_after(&replay->message);
 	is_whole = progress == progress_after(from);
-	if (((is_live || !is_whole) && weft__sequences_advance(&replay->ahead, from->publisher, progress) < 0) ||
-	    weft__sequences_advance(&replay->taken, from->publisher, progress) < 0)
-		return -WEFT_ENOMEM;
+	if (is_live || !is_whole)
+		rc = weft__sequences_advance(&cursor->ahead, from->publisher, progress)
+			     ?: weft__sequences_advance(&cursor->taken, from->publisher, progress);
+	else
+		rc = pass_recorded(replay);
+	if (rc < 0)
+		return rc;
 	if (is_whole && is_live)
 		replay->held = NULL;
-	else if (is_whole)
-		pass_recorded(replay);
+	(void)skip_duplicates(replay); /* to know whether it has caught up; an error comes again in the next call */
 	*out = &replay->message;
 	return 0;
 }
@@ -244,61 +263,69 @@ static int take(struct weft_replay *replay, const struct weft_topic_message *fro
 int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const struct weft_topic_message **out)
 {
 	for (bool is_idle = false;;) {
-		int rc;
+		int rc = skip_duplicates(replay);
 
-		skip_duplicates(replay);
-		if (replay->held && may_release(replay, is_idle))
-			return take(replay, replay->held, out);
-		if (replay->recorded.topic && is_idle)
-			return take(replay, &replay->recorded, out);
-		if (is_idle && replay_now() >= replay->retry_ns && (rc = ask_again(replay)) < 0)
+		if (rc < 0)
+			return rc;
+		if (replay->is_caught_up && replay->opts.until_caught_up)
+			return weft_set_error_static(WEFT_ECLOSED, "the replay has reached the end of the log");
+		if (replay->held && may_release(replay, is_idle) &&
+		    (rc = take(replay, replay->held, out)) != -WEFT_ENOSPC)
+			return rc;
+		if (replay->recorded.type && is_idle)
+			return take(replay, &replay->recorded.message, out);
+		if (is_idle && replay_now() >= replay->reader.retry_ns && (rc = ask_again(replay) ?: rc) < 0)
 			return rc;
 		if (is_idle && replay_now() >= deadline_ns)
 			return weft_set_error_static(WEFT_ETIMEDOUT,
 						     replay->is_at_end ? "no message came in time"
 								       : "no recorder of the pattern answered in time");
-		rc = receive(replay, replay->recorded.topic ? 0 : MIN(deadline_ns, replay->retry_ns));
+		rc = receive(replay, replay->recorded.type ? 0 : MIN(deadline_ns, replay->reader.retry_ns));
 		is_idle = rc == -WEFT_ETIMEDOUT;
 		if (rc < 0 && !is_idle)
 			return rc;
 	}
 }
 
-int weft_replay_cursor(const struct weft_replay *replay, char **out)
+uint64_t weft_replay_time(const struct weft_replay *replay)
 {
-	if (!replay->position.recorder)
-		return weft_set_error_static(WEFT_EAGAIN, "the replay has no cursor until a recorder has answered");
-	return weft__replay_cursor_format(&replay->position, &replay->ahead, out);
+	return replay->time_ns;
 }
 
-static int start(struct weft_replay *replay, const char *pattern, const struct weft_replay_opts *opts)
+bool weft_replay_is_caught_up(const struct weft_replay *replay)
 {
-	/* The history gives a recorder that starts later the current request. */
-	const struct weft_publisher_opts publisher_opts = {.size = sizeof publisher_opts, .history = 1};
-	struct replay_query *query = &replay->request.query;
-	char topic[WEFT_TOPIC_NAME_MAX + 1];
-	int rc = weft_random_system(&query->id);
+	return replay->is_caught_up;
+}
 
-	query->id |= 1;
-	if (rc == 0 && opts->cursor)
-		rc = weft__replay_cursor_parse(opts->cursor, &replay->position, &replay->ahead)
-			     ?: copy_sequences(&replay->taken, &replay->ahead);
+int weft_replay_cursor(const struct weft_replay *replay, char **out)
+{
+	if (!replay->cursor.position.recorder)
+		return weft_set_error_static(WEFT_EAGAIN, "the replay has no cursor until a recorder has answered");
+	return weft__cursor_format(&replay->cursor, out);
+}
+
+static int start(struct weft_replay *replay, const char *pattern)
+{
+	const struct weft_replay_opts *opts = &replay->opts;
+	struct replay_request *request = &replay->reader.request;
+	struct replay_cursor *cursor = &replay->cursor;
+	int rc = opts->cursor ? weft__cursor_parse(cursor, opts->cursor) : 0;
+
+	if (rc == 0 && opts->recording)
+		rc = weft__recording_check(opts->recording, 1);
 	if (rc == 0 && !replay->topics && (rc = weft_topics_open(NULL, NULL, NULL, &replay->own_topics)) == 0)
 		replay->topics = replay->own_topics;
-	rc = rc ?: weft__replay_subscribe(replay->topics, REPLAY_REPLIES, query->id, pattern, NULL, &replay->replies);
+	rc = rc ?: weft__reader_open(&replay->reader, replay->topics, pattern);
 	if (rc < 0)
 		return rc;
-	memcpy(query->pattern, pattern, strlen(pattern) + 1);
-	query->version = REPLAY_VERSION;
-	query->last = opts->last;
-	query->since_ns = opts->since_ns;
-	replay->request.recorder = opts->recorder;
-	replay->may_fail_over = !opts->cursor && !opts->recorder;
-	rc = weft_publisher_open(replay->topics, weft__replay_topic(REPLAY_REQUESTS, query, topic), &publisher_opts,
-				 &replay->requests);
-	if (rc == 0)
-		ask(replay, &replay->position);
-	return rc;
+	if (!opts->cursor)
+		cursor->since_ns = opts->since_ns;
+	request->query.last = opts->last && !opts->cursor;
+	request->query.since_ns = cursor->since_ns;
+	request->recorder = opts->recorder;
+	request->recording = opts->cursor ? 0 : weft__recording_hash(opts->recording);
+	weft__reader_ask(&replay->reader, cursor->position, false);
+	return 0;
 }
 
 int weft_replay_open(struct weft_topics *topics, const char *pattern, const struct weft_replay_opts *opts,
@@ -314,9 +341,9 @@ int weft_replay_open(struct weft_topics *topics, const char *pattern, const stru
 	if (!replay)
 		return weft__replay_no_memory();
 	replay->topics = topics;
-	weft__sequences_init(&replay->taken);
-	weft__sequences_init(&replay->ahead);
-	rc = start(replay, pattern, &full);
+	replay->opts = full;
+	weft__cursor_init(&replay->cursor);
+	rc = start(replay, pattern);
 	if (rc < 0)
 		weft_replay_close(&replay);
 	else
@@ -332,10 +359,8 @@ void weft_replay_close(struct weft_replay **replay_ptr)
 	if (!replay)
 		return;
 	weft_subscriber_close(&replay->live);
-	weft_subscriber_close(&replay->replies);
-	weft_publisher_close(&replay->requests);
+	weft__reader_close(&replay->reader);
 	weft_topics_close(&replay->own_topics);
-	weft__sequences_fini(&replay->taken);
-	weft__sequences_fini(&replay->ahead);
+	weft__cursor_fini(&replay->cursor);
 	free(replay);
 }

@@ -44,14 +44,17 @@ int weft__sequences_advance(struct sequence_table *table, uint64_t publisher, ui
 	if (entry) {
 		weft_list_remove(&entry->link);
 	} else {
-		if (table->by_id.count == SEQUENCES_MAX)
+		if (table->by_id.count == SEQUENCES_MAX) {
+			table->evicted_stamp = SEQUENCE_ENTRY(table->entries.next)->stamp;
 			drop(table, SEQUENCE_ENTRY(table->entries.next));
+		}
 		if (!weft_hash_table_reserve(&table->by_id, table->by_id.count + 1) ||
 		    !(entry = calloc(1, sizeof *entry)))
 			return weft__replay_no_memory();
 		weft_hash_table_insert(&table->by_id, &entry->node, publisher);
 	}
 	weft_list_push_back(&table->entries, &entry->link);
+	entry->stamp = table->stamp;
 	if (progress > entry->progress)
 		entry->progress = progress;
 	return 0;

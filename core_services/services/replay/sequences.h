@@ -9,18 +9,20 @@
 #include <weft/topic.h>
 #include <weft_internal/hash_table.h>
 
-#define SEQUENCES_MAX 65536u
+#define SEQUENCES_MAX (1u << 20)
 #define PROGRESS_AT_START 2u /* expects message 1 */
 
 struct sequence_entry {
 	struct weft_hash_node node; /* its hash is the publisher's id, which is random */
 	struct weft_list link;
 	uint64_t progress;
+	uint64_t stamp; /* the table's, when it was last advanced */
 };
 
 struct sequence_table {
 	struct weft_hash_table by_id;
-	struct weft_list entries; /* the least recently advanced first, which is evicted beyond SEQUENCES_MAX */
+	struct weft_list entries;      /* the least recently advanced first, which is evicted beyond SEQUENCES_MAX */
+	uint64_t stamp, evicted_stamp; /* the owner sets the first; the second is that of the last entry evicted */
 };
 
 #define SEQUENCE_ENTRY(at) WEFT_CONTAINER_OF(at, struct sequence_entry, link)

@@ -35,17 +35,36 @@ static struct replay_client *find_client(struct replay_server *server, const str
 	return NULL;
 }
 
-/* NULL if it cannot; the replay asks again. */
-static struct replay_client *open_client(struct replay_server *server, const struct replay_query *query)
+static int open_replies(struct replay_server *server, const struct replay_query *query, struct weft_publisher **out)
 {
 	/* The history covers a first reply that is published before the replay's subscription is known here. */
 	const struct weft_publisher_opts opts = {.size = sizeof opts, .history = 1};
-	struct replay_client *client = server->client_count < CLIENTS_MAX ? calloc(1, sizeof *client) : NULL;
 	char topic[WEFT_TOPIC_NAME_MAX + 1];
 
-	weft__replay_topic(REPLAY_REPLIES, query, topic);
-	if (!client || weft_publisher_open(server->topics, topic, &opts, &client->replies) < 0) {
+	return weft_publisher_open(server->topics, weft__replay_topic(REPLAY_REPLIES, query, topic), &opts, out);
+}
+
+/* It has a publisher of its own, so that it overtakes a long reply. */
+static void send_status(struct replay_server *server, const struct replay_query *query, enum replay_status status)
+{
+	const struct replay_reply reply = {.query = *query, .is_at_end = status};
+	struct weft_publisher *publisher;
+
+	if (open_replies(server, query, &publisher) < 0)
+		return;
+	(void)weft_publish_until(publisher, &reply, sizeof reply, 0);
+	weft_publisher_close(&publisher);
+}
+
+/* NULL if it cannot. Other recorders have places beyond the limit. */
+static struct replay_client *open_client(struct replay_server *server, const struct replay_request *request)
+{
+	unsigned int limit = CLIENTS_MAX + (request->flags & REPLAY_PEER ? 2 * WEFT_RECORDERS_MAX : 0);
+	struct replay_client *client = server->client_count < limit ? calloc(1, sizeof *client) : NULL;
+
+	if (!client || open_replies(server, &request->query, &client->replies) < 0) {
 		free(client);
+		send_status(server, &request->query, REPLAY_REFUSED);
 		return NULL;
 	}
 	weft_list_push_back(&server->clients, &client->link);
@@ -56,43 +75,67 @@ static struct replay_client *open_client(struct replay_server *server, const str
 void weft__replay_server_receive(struct replay_server *server, const struct weft_topic_message *message)
 {
 	struct replay_request request;
+	struct replay_position start;
 	struct replay_client *client;
 
 	if (!weft__replay_decode_request(message, &request) ||
 	    !weft__replay_covers(server->pattern, request.query.pattern))
 		return;
 	client = find_client(server, &request.query);
-	if (request.recorder && request.recorder != server->log->id) {
+	start = weft__fetch_start(&server->source->log, &request);
+	if (!start.recorder || (request.recorder && request.recorder != start.recorder)) {
 		if (client)
 			close_client(server, client);
 		return;
 	}
-	if (!client && !(client = open_client(server, &request.query)))
+	if (!client && !(client = open_client(server, &request)))
 		return;
 	client->heard_ns = replay_now();
 	client->is_repeated = memcmp(&client->request.query, &request.query, sizeof request.query) == 0;
 	client->request = request;
-	if (client->is_repeated && (client->is_pending || weft_publisher_flush(client->replies, 0) == -WEFT_ETIMEDOUT))
-		return; /* the reply is being prepared, or is still in flight */
-	client->position = weft__fetch_start(server->log, &request.query);
+	if (client->is_repeated && client->is_pending)
+		return;
+	if (client->is_repeated && weft_publisher_flush(client->replies, 0) == -WEFT_ETIMEDOUT) {
+		send_status(server, &request.query, REPLAY_SENDING);
+		return;
+	}
+	client->position = start;
 	client->is_pending = true;
+}
+
+static int add_marks(struct replay_server *server, const struct replay_client *client)
+{
+	int rc = 0;
+
+	for (size_t i = 0; rc == 0 && i < WEFT_RECORDERS_MAX; i++)
+		if (server->marks[i].recorder && client->request.flags & REPLAY_NOTES)
+			rc = weft__fetch_add_note(&server->reply, client->position.place,
+						  &(struct replay_note){NOTE_MARK, .mark = server->marks[i]});
+	return rc;
 }
 
 static void serve(struct replay_server *server, struct replay_client *client)
 {
+	const struct replay_note first = {NOTE_RECORDING, .recording = server->source->log.recording};
 	struct replay_reply reply = {.query = client->request.query};
 	struct replay_buffer *out = &server->reply;
-	int rc = weft__replay_extend(out, sizeof reply)
-			 ? weft__fetch(server->log, &server->latest, &client->request, &client->position, out)
-			 : weft__replay_no_memory();
+	int rc = weft__replay_extend(out, sizeof reply) ? 0 : weft__replay_no_memory();
+	size_t empty_bytes;
+	bool has_entries;
 
+	if (rc == 0 && client->request.flags & REPLAY_NOTES)
+		rc = weft__fetch_add_note(out, client->position.place, &first);
+	empty_bytes = out->len_bytes;
+	rc = rc ?: weft__fetch(server->source, &client->request, &client->position, out);
+	has_entries = out->len_bytes > empty_bytes;
 	reply.next = client->position;
-	reply.is_at_end = reply.next.place.block == server->log->end;
+	reply.is_at_end = reply.next.place.block == server->source->log.end;
+	if (rc == 0 && reply.is_at_end)
+		rc = add_marks(server, client);
 	if (rc < 0) {
 		weft_log(WEFT_LOG_ERROR, "recorder", "cannot serve a replay: %s", weft_last_error());
 		client->is_pending = false;
-	} else if (out->len_bytes > sizeof reply || client->is_repeated ||
-		   (reply.is_at_end && !(client->request.flags & REPLAY_WAIT))) {
+	} else if (has_entries || client->is_repeated || (reply.is_at_end && !(client->request.flags & REPLAY_WAIT))) {
 		memcpy(out->data, &reply, sizeof reply);
 		/* If this fails, the replay asks again. */
 		(void)weft_publish_until(client->replies, out->data, out->len_bytes, replay_now() + PUBLISH_NS);
@@ -101,17 +144,18 @@ static void serve(struct replay_server *server, struct replay_client *client)
 	weft__replay_clear(out);
 }
 
-bool weft__replay_server_poll(struct replay_server *server)
+bool weft__replay_server_poll(struct replay_server *server, bool serves_replays)
 {
 	uint64_t now_ns = replay_now();
 	bool has_more = false;
 
 	WEFT_LIST_FOR_EACH(at, &server->clients) {
 		struct replay_client *client = CLIENT(at);
+		bool is_served = serves_replays || client->request.flags & REPLAY_PEER;
 
-		if (client->is_pending)
+		if (client->is_pending && is_served)
 			serve(server, client);
-		if (client->is_pending && client->position.place.block != server->log->end)
+		if (client->is_pending && is_served && client->position.place.block != server->source->log.end)
 			has_more = true;
 		else if (now_ns >= client->heard_ns + IDLE_NS)
 			close_client(server, client);
@@ -123,6 +167,5 @@ void weft__replay_server_close(struct replay_server *server)
 {
 	WEFT_LIST_FOR_EACH(at, &server->clients)
 		close_client(server, CLIENT(at));
-	weft__latest_fini(&server->latest);
 	free(server->reply.data);
 }

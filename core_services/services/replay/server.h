@@ -9,8 +9,8 @@
 
 struct replay_server {
 	struct weft_topics *topics;
-	struct recording *log;
-	struct latest_index latest;
+	struct replay_source *source;
+	struct replay_mark marks[WEFT_RECORDERS_MAX]; /* as of the end of the log */
 	struct weft_list clients;
 	unsigned int client_count;
 	struct replay_buffer reply;
@@ -18,8 +18,8 @@ struct replay_server {
 };
 
 void weft__replay_server_receive(struct replay_server *server, const struct weft_topic_message *message);
-/* Sends the replies that are due. True: it has more to read. */
-bool weft__replay_server_poll(struct replay_server *server);
+/* Sends the replies that are due; without serves_replays only to other recorders. True: it has more to read. */
+bool weft__replay_server_poll(struct replay_server *server, bool serves_replays);
 void weft__replay_server_close(struct replay_server *server);
 
 #endif

@@ -26,6 +26,7 @@
 WEFT_BEGIN_DECLS
 
 #define WEFT_TOPIC_NAME_MAX 255
+#define WEFT_RECORDINGS_MAX 64               /* named recordings of a cluster; see weft/replay.h */
 #define WEFT_TOPIC_HISTORY_MAX 4096          /* messages that a publisher keeps */
 #define WEFT_TOPIC_HISTORY_NONE UINT32_MAX   /* see history in weft_publisher_opts */
 #define WEFT_TOPIC_MISSED_UNKNOWN UINT64_MAX /* see missed in weft_topic_message */

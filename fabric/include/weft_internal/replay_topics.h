@@ -8,12 +8,20 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <weft/hash.h>
 #include <weft/topic.h>
 
 #define REPLAY_PREFIX "_weft.replay."
 #define REPLAY_REQUESTS REPLAY_PREFIX "fetch."
 #define REPLAY_REPLIES REPLAY_PREFIX "reply."
 #define REPLAY_WILDCARD '+'
+#define RECORDINGS_NAMESPACE "weft.recordings" /* of the configuration; docs/internals/replay.md has its values */
+
+/* Stands for a named recording in frames and files. 0 for NULL, and never otherwise. */
+static inline uint64_t weft__recording_hash(const char *name)
+{
+	return name ? weft_siphash((const uint64_t[2]){0}, name, strlen(name)) | 1 : 0;
+}
 
 static inline bool weft__is_replay_topic(const char *name)
 {

@@ -1,0 +1,163 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * `weft topics recordings`: lists, changes and ends named recordings.
+ */
+#include "common/cluster.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/replay.h>
+
+enum { OPTION_COPIES = 0x2000 };
+
+struct recordings_command {
+	struct cluster cluster;
+	const char *usage; /* its arguments */
+	unsigned int count;
+	const char *arguments[2];
+	unsigned int copies;
+};
+
+static const struct argp_option set_options[] = {
+	{"copies", OPTION_COPIES, "N", 0, "how many recorders must have a message (default: 1)", 0},
+	CLUSTER_OPTIONS,
+	{0},
+};
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	struct recordings_command *command = state->input;
+
+	if (key == OPTION_COPIES)
+		command->copies = (unsigned int)parse_number("--copies", arg, 1, WEFT_RECORDERS_MAX);
+	else if (key == ARGP_KEY_ARG && state->arg_num < command->count)
+		command->arguments[state->arg_num] = arg;
+	else if (key == ARGP_KEY_END && state->arg_num < command->count)
+		usage_error("give %s", command->usage);
+	else
+		return cluster_option(&command->cluster, key, arg);
+	return 0;
+}
+
+static int add_recording(const struct weft_recording_info *info, void *list)
+{
+	json_t *recorders = json_array();
+
+	for (unsigned int i = 0; i < info->recorder_count; i++)
+		json_array_append_new(recorders,
+				      json_pack("{so ss}", "id", json_sprintf("%016" PRIx64, info->recorders[i]),
+						"host", info->hosts[i]));
+	if (json_array_append_new(list, json_pack("{ss ss si so}", "name", info->name, "pattern", info->pattern,
+						  "copies", (int)info->copies, "recorders", recorders)) < 0)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the list");
+	return 0;
+}
+
+static void print_table(const json_t *list)
+{
+	json_t *table = table_new("NAME\tPATTERN\t>COPIES\tRECORDER\tHOST");
+	const json_t *row;
+	size_t i;
+
+	json_array_foreach(list, i, row) {
+		const json_t *recorders = json_object_get(row, "recorders");
+
+		for (size_t j = 0; j == 0 || j < json_array_size(recorders); j++)
+			table_row(table, "%s\t%s\t%lld\t%s\t%s", text_field(row, "name"), text_field(row, "pattern"),
+				  integer_field(row, "copies"), text_field(json_array_get(recorders, j), "id"),
+				  text_field(json_array_get(recorders, j), "host"));
+	}
+	table_print(table, 0);
+}
+
+static int list(const struct recordings_command *command, uint64_t deadline_ns)
+{
+	json_t *recordings = json_array();
+	int rc = weft_recording_list(command->cluster.control, deadline_ns, add_recording, recordings);
+
+	if (rc == 0 && command->cluster.json)
+		print_json_line(json_pack("{sO}", "recordings", recordings));
+	else if (rc == 0)
+		print_table(recordings);
+	json_decref(recordings);
+	return rc;
+}
+
+static int set(const struct recordings_command *command, uint64_t deadline_ns)
+{
+	return weft_recording_set(command->cluster.control, command->arguments[0], command->arguments[1],
+				  command->copies ?: 1, deadline_ns);
+}
+
+static int end(const struct recordings_command *command, uint64_t deadline_ns)
+{
+	return weft_recording_end(command->cluster.control, command->arguments[0], deadline_ns);
+}
+
+static int forget(const struct recordings_command *command, uint64_t deadline_ns)
+{
+	const char *id = command->arguments[1];
+
+	if (strspn(id, "0123456789abcdef") != 16 || id[16])
+		usage_error("'%.40s' is not an id as `weft topics recordings ls` prints it", id);
+	return weft_recording_forget(command->cluster.control, command->arguments[0], strtoull(id, NULL, 16),
+				     deadline_ns);
+}
+
+static int run(int argc, char **argv, const char *usage, const char *doc,
+	       int (*act)(const struct recordings_command *command, uint64_t deadline_ns))
+{
+	const struct argp argp = {.options = set_options + (act != set),
+				  .parser = parse,
+				  .args_doc = usage,
+				  .doc = doc};
+	struct recordings_command command = {.usage = usage, .count = !usage ? 0 : strchr(usage, ' ') ? 2 : 1};
+	int status;
+
+	parse_arguments(&argp, argc, argv, &command);
+	status = cluster_connect(&command.cluster);
+	if (status == 0) {
+		int rc = act(&command, cluster_deadline(&command.cluster));
+
+		status = cluster_status(rc);
+		status = rc == -WEFT_EINVAL ? STATUS_USAGE : status;
+	}
+	if (status == 0 && command.cluster.json && command.count)
+		print_json_line(json_pack("{ss}", "name", command.arguments[0]));
+	cluster_disconnect(&command.cluster);
+	return status;
+}
+
+static int command_list(int argc, char **argv)
+{
+	return run(argc, argv, NULL, "Lists the named recordings, and the recorders that have joined them.", list);
+}
+
+static int command_set(int argc, char **argv)
+{
+	return run(argc, argv, "NAME PATTERN", "Creates a named recording, or changes its copies.", set);
+}
+
+static int command_end(int argc, char **argv)
+{
+	return run(argc, argv, "NAME", "Ends a named recording, so that publishers no longer count its recorders.",
+		   end);
+}
+
+static int command_forget(int argc, char **argv)
+{
+	return run(argc, argv, "NAME RECORDER", "Removes a recorder that is gone for good from a recording.", forget);
+}
+
+int command_topics_recordings(int argc, char **argv)
+{
+	static const struct command commands[] = {
+		{"ls", "list the recordings and their recorders", command_list},
+		{"set", "create a recording, or change its copies", command_set},
+		{"end", "end a recording", command_end},
+		{"forget", "remove a recorder that is gone for good", command_forget},
+	};
+
+	return run_subcommand(commands, sizeof commands / sizeof *commands, argc, argv);
+}

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replay/batch.h"
+
+static int set_time(struct recorder_batch *batch, uint64_t fetched_ns)
+{
+	if (fetched_ns == batch->fetched_ns)
+		return 0;
+	batch->fetched_ns = fetched_ns;
+	return weft__replay_encode_note(&batch->records, &(struct replay_note){NOTE_TIME, .time_ns = fetched_ns});
+}
+
+/* Only other recorders can fill a gap. */
+static int note_gap(struct recorder_batch *batch, const struct weft_topic_message *report, uint64_t block)
+{
+	if (!report->missed || report->missed == WEFT_TOPIC_MISSED_UNKNOWN || !batch->source->log.recording)
+		return 0;
+	batch->gap_count++;
+	return weft__gaps_add(&batch->source->gaps, report, block);
+}
+
+/* After a restart, the publishers' histories repeat messages that the log has, and may not reach back to its end. */
+int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_message *message, uint64_t fetched_ns)
+{
+	uint64_t progress = weft__sequences_get(&batch->publishers, message->publisher);
+	uint64_t block = batch->source->log.end;
+	int rc = 0;
+
+	if (!progress && batch->expects_first)
+		progress = PROGRESS_AT_START;
+	if (!message->missed && progress >= progress_after(message) &&
+	    (rc = weft__gaps_fill(&batch->source->gaps, message, block)) > 0)
+		return set_time(batch, fetched_ns) ?: weft__replay_encode_as(&batch->records, REPLAY_LATE, message);
+	while (rc == 0 && progress < progress_after(message)) {
+		struct weft_topic_message due = weft__sequences_due(progress, message);
+
+		progress = progress_after(&due);
+		rc = set_time(batch, fetched_ns) ?: weft__replay_encode(&batch->records, &due);
+		rc = rc ?: note_gap(batch, &due, block);
+		rc = rc ?: weft__sequences_advance(&batch->publishers, due.publisher, progress);
+	}
+	return rc;
+}
+
+int weft__batch_add_note(struct recorder_batch *batch, const struct replay_note *note)
+{
+	return set_time(batch, 0) ?: weft__replay_encode_note(&batch->records, note);
+}
+
+int weft__batch_add_checkpoint(struct recorder_batch *batch, uint64_t count)
+{
+	const struct weft_list *entries = &batch->publishers.entries, *at = entries;
+	int rc = 0;
+
+	for (; count && at->prev != entries; count--)
+		at = at->prev;
+	for (; rc == 0 && at != entries; at = at->next)
+		rc = weft__replay_encode(&batch->records,
+					 &(struct weft_topic_message){.topic = "",
+								      .publisher = SEQUENCE_ENTRY(at)->node.hash,
+								      .sequence = SEQUENCE_ENTRY(at)->progress});
+	return rc;
+}
+
+int weft__batch_recover(struct recorder_batch *batch, const struct replay_record *record, uint64_t block)
+{
+	const struct weft_topic_message *message = &record->message;
+
+	if (record->type == REPLAY_NOTE)
+		return 0;
+	if (record->type == REPLAY_CHECKPOINT)
+		return weft__sequences_advance(&batch->publishers, message->publisher, message->sequence);
+	if (record->type == REPLAY_LATE && weft__gaps_fill(&batch->source->gaps, message, block) < 0)
+		return -WEFT_ENOMEM;
+	return note_gap(batch, message, block)
+		       ?: weft__sequences_advance(&batch->publishers, message->publisher, progress_after(message));
+}
+
+void weft__batch_clear(struct recorder_batch *batch)
+{
+	weft__replay_clear(&batch->records);
+	batch->fetched_ns = 0;
+}

@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replay/peers.h"
+
+#include "replay/recordings.h"
+
+#include <sys/param.h>
+#include <weft/log.h>
+
+#define JOIN_NS (5 * REPLAY_SECOND_NS)
+#define REFRESH_NS (REPLAY_SECOND_NS / 4)
+#define FILLING_MAX_NS (30 * REPLAY_SECOND_NS) /* replays wait meanwhile */
+
+#define FOR_EACH_PEER(peer, all) \
+	for (struct recorder_peer *peer = (all)->peers; peer < (all)->peers + WEFT_RECORDERS_MAX; peer++)
+
+static int join(struct recorder_peers *peers, unsigned int copies, bool may_create, uint64_t timeout_ns)
+{
+	const struct recording_change change = {peers->name, peers->pattern, copies, may_create,
+						.joining = peers->batch->source->log.id};
+
+	return weft__recording_change(peers->control, &change, replay_now() + timeout_ns);
+}
+
+/* A directory that has joined before needs no leader, and must not bring back a recording that was ended. */
+int weft__recorder_peers_open(struct recorder_peers *peers, const struct weft_recorder_opts *given)
+{
+	bool is_new = peers->batch->source->log.recording != weft__recording_hash(given->recording);
+	struct weft_control_opts opts;
+	int rc;
+
+	weft_control_opts_init(&opts, sizeof opts);
+	opts.cluster = given->cluster;
+	opts.member = given->member;
+	opts.sleeps_at_once = true;
+	snprintf(peers->name, sizeof peers->name, "%s", given->recording);
+	rc = weft_control_open_async(&opts, &peers->control);
+	if (rc < 0)
+		return rc;
+	rc = join(peers, given->copies ?: 1, is_new, is_new ? 2 * JOIN_NS : JOIN_NS);
+	if (is_new || (rc != -WEFT_ENOENT && rc != -WEFT_ETIMEDOUT))
+		return rc;
+	if (rc == -WEFT_ENOENT)
+		weft_log(WEFT_LOG_WARN, "recorder",
+			 "the recording %s has ended, so publishers do not count this recorder", peers->name);
+	else
+		weft_log(WEFT_LOG_WARN, "recorder", "starts without the list of recorders: %s", weft_last_error());
+	return rc == -WEFT_ENOENT;
+}
+
+void weft__recorder_peers_close(struct recorder_peers *peers)
+{
+	FOR_EACH_PEER(peer, peers)
+	weft__reader_close(&peer->reader);
+	if (peers->control)
+		weft_worker_take(weft_control_worker(peers->control));
+	weft_control_close(&peers->control);
+}
+
+static struct recorder_peer *find_peer(struct recorder_peers *peers, uint64_t recorder)
+{
+	FOR_EACH_PEER(peer, peers)
+	if (peer->mark.recorder == recorder)
+		return peer;
+	return NULL;
+}
+
+void weft__recorder_peers_recover(struct recorder_peers *peers, const struct replay_mark *mark)
+{
+	struct recorder_peer *peer = find_peer(peers, mark->recorder) ?: find_peer(peers, 0);
+
+	if (peer)
+		peer->mark = mark->echo == REPLAY_FORGOTTEN ? (struct replay_mark){0} : *mark;
+}
+
+int weft__recorder_peers_add_marks(struct recorder_peers *peers)
+{
+	int rc = 0;
+
+	FOR_EACH_PEER(peer, peers)
+	if (rc == 0 && peer->mark.recorder)
+		rc = weft__batch_add_note(peers->batch, &(struct replay_note){NOTE_MARK, .mark = peer->mark});
+	return rc;
+}
+
+/* ---- the list of recorders ---- */
+
+static int follow(struct recorder_peers *peers, struct recorder_peer *peer)
+{
+	const struct recording *log = &peers->batch->source->log;
+	struct replay_reader *reader = &peer->reader;
+	int rc = weft__reader_open(reader, peers->topics, peers->pattern);
+
+	if (rc < 0) {
+		weft__reader_close(reader);
+		return rc == -WEFT_ENOMEM ? rc : 0; /* the next refresh tries again */
+	}
+	reader->request.flags = REPLAY_PEER;
+	reader->request.recorder = peer->mark.recorder;
+	reader->request.max_bytes = MIN(reader->request.max_bytes, peers->max_bytes);
+	if (peer->mark.place.block || peer->mark.place.offset) {
+		weft__reader_ask(reader, (struct replay_position){peer->mark.recorder, .place = peer->mark.place},
+				 false);
+		return 0;
+	}
+	if (log->count && recording_start(log)) /* or what has expired here would come back */
+		reader->request.query.since_ns = log->segments->first_ns + log->segments->correction_ns;
+	weft__reader_ask(reader, (struct replay_position){0}, false);
+	return 0;
+}
+
+static bool is_listed(const struct weft_recording_info *info, uint64_t recorder)
+{
+	for (unsigned int i = 0; i < info->recorder_count; i++)
+		if (info->recorders[i] == recorder)
+			return true;
+	return false;
+}
+
+static int apply_list(struct recorder_peers *peers, const struct weft_recording_info *info)
+{
+	int rc = 0;
+
+	FOR_EACH_PEER(peer, peers)
+	{
+		const struct replay_note last = {NOTE_MARK, .mark = {peer->mark.recorder, .echo = REPLAY_FORGOTTEN}};
+
+		if (!peer->mark.recorder || is_listed(info, peer->mark.recorder))
+			continue;
+		rc = rc ?: weft__batch_add_note(peers->batch, &last);
+		weft__reader_close(&peer->reader);
+		*peer = (struct recorder_peer){0};
+	}
+	for (unsigned int i = 0; rc == 0 && i < info->recorder_count; i++) {
+		struct recorder_peer *peer = find_peer(peers, info->recorders[i]) ?: find_peer(peers, 0);
+
+		if (!peer || peer->reader.requests || info->recorders[i] == peers->batch->source->log.id)
+			continue;
+		peer->mark.recorder = info->recorders[i];
+		rc = follow(peers, peer);
+	}
+	return rc;
+}
+
+static int refresh(struct recorder_peers *peers)
+{
+	struct weft_worker *worker = weft_control_worker(peers->control);
+	struct weft_config_entry *entry;
+	struct weft_recording_info info;
+	bool is_current;
+	int rc = 0;
+
+	weft_worker_take(worker);
+	weft_worker_turn(worker, 0);
+	is_current = weft_config_revision(peers->control, WEFT_CONFIG_LOCAL, &(uint64_t){0}) == 0;
+	peers->refresh_ns = replay_now() + REFRESH_NS;
+	peers->copies = 0;
+	if (weft_config_fetch(peers->control, RECORDINGS_NAMESPACE, peers->name, WEFT_CONFIG_STALE, 0, &entry) < 0)
+		return 0;
+	if (weft__recording_parse(entry, &info) && strcmp(info.pattern, peers->pattern) == 0) {
+		rc = apply_list(peers, &info);
+		if (is_listed(&info, peers->batch->source->log.id))
+			peers->copies = is_current ? info.copies : 0;
+		else if (is_current && join(peers, 1, false, REFRESH_NS) < 0)
+			peers->refresh_ns = replay_now() + JOIN_NS;
+	}
+	free(entry);
+	return rc;
+}
+
+/* ---- fetching ---- */
+
+static int take_entries(struct recorder_peers *peers, struct recorder_peer *peer, struct replay_input entries)
+{
+	struct replay_record record;
+	struct replay_place after;
+	uint64_t time_ns = 0;
+	int rc = 0;
+
+	while (rc == 0 && weft__replay_decode_entry(&entries, &after, &record)) {
+		const struct weft_topic_message *message = &record.message;
+
+		if (record.note.kind == NOTE_TIME)
+			time_ns = record.note.time_ns;
+		else if (record.note.kind == NOTE_MARK && record.note.mark.recorder == peers->batch->source->log.id)
+			peer->mark.echo = record.note.mark.place.block;
+		else if (record.type == REPLAY_NOTE || !weft__replay_covers(peers->pattern, message->topic))
+			continue;
+		else if (message->publisher)
+			rc = weft__batch_add(peers->batch, message, time_ns);
+		else if (!peers->is_complete) /* otherwise this recorder was running, and has that part itself */
+			rc = weft__batch_add_note(peers->batch,
+						  &(struct replay_note){NOTE_LOSS, .reason = message->sequence});
+	}
+	return rc;
+}
+
+int weft__recorder_peers_receive(struct recorder_peers *peers, struct recorder_peer *peer,
+				 const struct weft_topic_message *message)
+{
+	struct replay_reader *reader = &peer->reader;
+	struct replay_answer answer;
+	int rc;
+
+	if (!weft__reader_receive(reader, message, &answer) || answer.next.recorder != peer->mark.recorder)
+		return 0;
+	rc = take_entries(peers, peer, answer.entries);
+	if (rc < 0)
+		return rc;
+	peer->mark.place = answer.next.place;
+	if (answer.is_at_end)
+		peer->caught_up_ns = reader->asked_ns;
+	reader->request.max_bytes = MIN(reader->request.max_bytes, peers->max_bytes);
+	weft__reader_ask(reader, answer.next, answer.is_at_end);
+	return 0;
+}
+
+static void set_state(struct recorder_peers *peers, enum peers_state state)
+{
+	WEFT_ASSERT((state == PEERS_FOLLOWING) != (peers->state == PEERS_FOLLOWING));
+	peers->state = state;
+	peers->state_ns = replay_now();
+	peers->gap_count = peers->batch->gap_count;
+	FOR_EACH_PEER(peer, peers)
+	if (state == PEERS_FILLING && peer->reader.requests)
+		weft__reader_ask(&peer->reader, peer->reader.request.query.position, false);
+}
+
+/* Whether each peer has given all that it had when the state began, or does not answer. */
+static bool has_asked_all(struct recorder_peers *peers, uint64_t now_ns)
+{
+	if (peers->state == PEERS_FILLING && now_ns >= peers->state_ns + FILLING_MAX_NS)
+		return true;
+	FOR_EACH_PEER(peer, peers)
+	if (peer->reader.requests && peer->caught_up_ns < peers->state_ns &&
+	    now_ns < peer->reader.heard_ns + READER_SILENCE_NS)
+		return false;
+	return peers->state == PEERS_FILLING || peers->copies || now_ns >= peers->state_ns + READER_SILENCE_NS;
+}
+
+/* An acknowledged message that is not here is with `copies` others, so all but one of those may be away. */
+static int check_complete(struct recorder_peers *peers)
+{
+	const struct recording *log = &peers->batch->source->log;
+	uint64_t missing = 0;
+
+	FOR_EACH_PEER(peer, peers)
+	missing += peer->mark.recorder && !peer->caught_up_ns;
+	if (peers->is_complete || !recording_is_incomplete(log) ||
+	    missing >= MIN(peers->copies, log->completion.copies ?: 1) || (missing && peers->state == PEERS_STARTING))
+		return 0;
+	peers->is_complete = true;
+	return weft__batch_add_note(peers->batch,
+				    &(struct replay_note){NOTE_COMPLETE, .completion = {log->end, peers->copies}});
+}
+
+int weft__recorder_peers_poll(struct recorder_peers *peers)
+{
+	uint64_t now_ns = replay_now();
+	int rc;
+
+	if (!peers->control)
+		return 0;
+	peers->state_ns = peers->state_ns ?: now_ns;
+	rc = now_ns >= peers->refresh_ns ? refresh(peers) : 0;
+	FOR_EACH_PEER(peer, peers)
+	if (peer->reader.requests && now_ns >= peer->reader.retry_ns)
+		weft__reader_repeat(&peer->reader);
+	if (peers->state != PEERS_FOLLOWING && has_asked_all(peers, now_ns))
+		set_state(peers, PEERS_FOLLOWING);
+	else if (peers->state == PEERS_FOLLOWING && peers->gap_count != peers->batch->gap_count)
+		set_state(peers, PEERS_FILLING);
+	return rc ?: check_complete(peers);
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The other recorders of a named recording. A recorder reads each one's log all the time, and adds what it lacks to its own.
+ */
+#ifndef WEFT_REPLAY_PEERS_H
+#define WEFT_REPLAY_PEERS_H
+
+#include "replay/batch.h"
+#include "replay/reader.h"
+
+struct recorder_peer {
+	struct replay_mark mark;     /* as of the end of the batch. Recorder 0: the slot is free */
+	struct replay_reader reader; /* open once the configuration lists the peer */
+	uint64_t caught_up_ns;       /* the batch has all that the peer had at this time; 0: not yet */
+};
+
+enum peers_state {
+	PEERS_STARTING, /* it catches up after a start */
+	PEERS_FILLING,  /* it asks for the messages of a new gap */
+	PEERS_FOLLOWING,
+};
+
+struct recorder_peers {
+	struct weft_control *control; /* NULL: the recorder has no named recording */
+	struct weft_topics *topics;
+	struct recorder_batch *batch;
+	const char *pattern;
+	char name[65];
+	uint64_t max_bytes; /* of a reply */
+	struct recorder_peer peers[WEFT_RECORDERS_MAX];
+	enum peers_state state;
+	uint64_t state_ns;   /* since when */
+	uint64_t gap_count;  /* the batch's, then */
+	uint64_t refresh_ns; /* when to read the configuration again */
+	unsigned int copies; /* 0: the list of recorders may be out of date */
+	bool is_complete;    /* the batch has filled the downtime before this start */
+};
+
+/*
+ * Connects to the cluster and joins the recording; the caller has set the fields before `name`, and max_bytes. Returns 1 if the
+ * recording has ended. Close it after a failure too.
+ */
+int weft__recorder_peers_open(struct recorder_peers *peers, const struct weft_recorder_opts *opts);
+void weft__recorder_peers_close(struct recorder_peers *peers);
+/* For each mark in the log, before the first poll. */
+void weft__recorder_peers_recover(struct recorder_peers *peers, const struct replay_mark *mark);
+/* A message of that peer's reader. Each of these three: -WEFT_ENOMEM. */
+int weft__recorder_peers_receive(struct recorder_peers *peers, struct recorder_peer *peer,
+				 const struct weft_topic_message *message);
+int weft__recorder_peers_poll(struct recorder_peers *peers);
+int weft__recorder_peers_add_marks(struct recorder_peers *peers);
+
+#endif

@@ -1,0 +1,136 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Named recordings (docs/guide/replay.md)."""
+import json
+import shutil
+
+import pytest
+
+from cluster import ask
+from harness import eventually
+from replay_helpers import record, store
+from topic_helpers import numbers, publish, subscribe
+
+
+def join(host, *options, directory=None):
+    return record(host, "--name", "orders", *options, directory=directory or f"{host.name}-log")
+
+
+def drain(host, *options):
+    """All that the log has, which must come without a report."""
+    done = host.run("weft", "sub", "--until-caught-up", *options, "t.>")
+    assert done.stderr == ""
+    return done.stdout
+
+
+def test_a_rolling_restart_under_traffic_loses_nothing(cluster):
+    hosts = cluster.up(3, voters=1)
+    recorders = {host: join(host) for host in hosts[1:]}
+    steady = publish(hosts[0], "t.steady")
+    live = subscribe(hosts[0], "t.>", "--cursor", "live", "--count", 30003)
+    resumed = ""
+    for number, host in enumerate([*recorders, hosts[1]]):
+        steady.send(10000 * number + 1, 10000 * number + 2000)
+        assert recorders[host].stop() == 0
+        steady.send(10000 * number + 2001, 10000 * number + 9000)
+        store(hosts[0], "t.brief", f"brief {number}\n")
+        resumed += drain(hosts[0], "--cursor", "cursor")
+        recorders[host] = join(host)
+        steady.send(10000 * number + 9001, 10000 * number + 10000)
+    steady.finish(1, 0)
+    assert steady.wait() == 0 and live.wait() == 0 and "missed" not in live.stderr
+    outputs = [resumed + drain(hosts[0], "--cursor", "cursor"),
+               live.stdout.replace("t.steady ", "").replace("t.brief ", "")]
+    for recorder in recorders.values():
+        eventually(lambda: drain(hosts[0], "--recorder", recorder.id).count("\n") == 30003)
+        outputs.append(drain(hosts[0], "--recorder", recorder.id))
+    for lines in map(str.splitlines, outputs):
+        assert sorted(line for line in lines if "brief" in line) == ["brief 0", "brief 1", "brief 2"]
+        assert bool([line for line in lines if "brief" not in line] == numbers(30000).split())
+
+
+@pytest.mark.full
+def test_recorders_that_never_ran_together_report_their_gaps_and_then_fill_them(cluster):
+    first, second = cluster.up(2, voters=1)
+    one, two = join(first), join(second)
+    publisher = publish(first, "t.a", "--history", 10)
+    assert two.stop() == 0
+    publisher.send(1, 6000)
+    store(first, "t.b", "only in one\n")
+    eventually(lambda: drain(first).count("\n") == 6001)
+    one.kill()
+    two = join(second)
+    publisher.finish(6001, 7000)
+    assert publisher.wait() == 0
+    partial = second.run("weft", "sub", "--until-caught-up", "t.>")
+    assert "was not running" in partial.stderr and "missed messages 1 to" in partial.stderr
+    one = join(first)
+    for recorder in one, two:
+        eventually(lambda: not first.run("weft", "sub", "--until-caught-up", "--recorder", recorder.id, "t.>").stderr)
+        assert bool(drain(first, "--recorder", recorder.id).replace("only in one\n", "", 1) == numbers(7000))
+
+
+@pytest.mark.full
+def test_a_cursor_works_with_a_recorder_that_is_newer(cluster, scratch):
+    first, second = cluster.up(2, voters=1)
+    old = join(first)
+    for start in range(1, 3000, 1000):
+        store(second, "t.a", numbers(start + 999, start))
+    assert drain(second, "--cursor", "cursor", "--count", 1500) == numbers(1500)
+    join(second)
+    old.kill()
+    shutil.rmtree(scratch / f"{first.name}-log")
+    first.run("weft", "topics", "recordings", "forget", "orders", old.id)
+    join(first)
+    assert bool(drain(second, "--cursor", "cursor") == numbers(3000, 1501))
+
+
+@pytest.mark.full
+def test_a_cursor_of_many_publishers_stays_short_and_fails_over(cluster, program, scratch):
+    first, second = cluster.up(2, voters=1)
+    one, _ = join(first, "--copies", 2), join(second)
+    first.run(program("many_publishers"), 3000)
+    reader = subscribe(first, "t.>", "--cursor", "cursor", "--recorder", one.id)
+    reader.expect("caught up")
+    eventually(lambda: (scratch / "cursor").exists() and 3000 < (scratch / "cursor").read_text().count("-") < 3200)
+    assert reader.stop() == 0 and reader.stdout.count("\n") == 3000
+    store(first, "t.a", "next\n")
+    one.kill()
+    assert drain(second, "--cursor", "cursor") == "next\n"
+
+
+def test_recordings_are_listed_changed_and_ended(cluster):
+    host, = cluster.up(1)
+    recorder = join(host, "--copies", 2)
+    assert ask(host, "topics", "recordings", "ls") == {"recordings": [
+        {"name": "orders", "pattern": "t.>", "copies": 2, "recorders": [{"id": recorder.id, "host": host.name}]}]}
+    host.run("weft", "topics", "recordings", "set", "orders", "t.>", "--copies", 1)
+    table = host.run("weft", "topics", "recordings", "ls").stdout
+    assert table.split()[5:] == ["orders", "t.>", "1", recorder.id, host.name]
+    for status, text, command in [(4, "has the pattern", "recordings set orders u"),
+                                  (3, "no recording", "recordings end x"),
+                                  (4, "has the pattern", "record u --dir other --name orders"),
+                                  (2, "name is", "recordings set a/b u"),
+                                  (2, "invalid pattern", "recordings set a u..v"),
+                                  (2, "--copies", "recordings set a u --copies 9"),
+                                  (2, "--name", "record u -d d --copies 1"),
+                                  (3, "no recorder", "recordings forget orders 0123456789abcdef")]:
+        done = host.run("weft", "topics", *command.split(), check=False)
+        assert done.returncode == status and text in done.stderr, done
+    host.run("weft", "topics", "recordings", "end", "orders")
+    assert recorder.stop() == 0
+    assert "has ended" in join(host).stderr
+    assert ask(host, "topics", "recordings", "ls") == {"recordings": []}
+
+
+@pytest.mark.full
+def test_the_limits_of_recordings_refuse_one_more(cluster):
+    host, = cluster.up(1)
+    for number in range(8):
+        join(host, directory=f"log{number}")
+    ninth = host.run("weft", "topics", "record", "t.>", "--dir", "ninth", "--name", "orders", check=False)
+    assert "has 8 recorders" in ninth.stderr
+    for number in range(63):
+        host.run("weft", "topics", "recordings", "set", f"r{number}", f"other.{number}")
+    assert "at most 64" in host.run("weft", "topics", "recordings", "set", "more", "t", check=False).stderr
+    store(host, "t.a", "1\n")
+    assert json.loads(drain(host, "--json", "--recording", "orders"))["data"] == "1"
