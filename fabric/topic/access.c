@@ -52,10 +52,12 @@ static bool may_read_all_blobs(const struct topic_core *core, const struct topic
 }
 
 /* Root and our own user can read our memory anyway. */
-bool weft__topic_is_restricted(const struct topic_core *core, const struct topic_peer *peer)
+enum topic_medium weft__topic_medium_for(const struct topic_core *core, const struct topic_peer *peer)
 {
-	return core->authorize && !peer->member && peer->uid != 0 && peer->uid != geteuid() &&
-	       !(weft__topic_may_read(core, peer, ">") && may_read_all_blobs(core, peer));
+	if (!core->authorize || peer->member || peer->uid == 0 || peer->uid == geteuid())
+		return TOPIC_VIA_CHANNEL;
+	return weft__topic_may_read(core, peer, ">") && may_read_all_blobs(core, peer) ? TOPIC_VIA_CHANNEL
+										       : TOPIC_VIA_SOCKET;
 }
 
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic)
@@ -99,14 +101,14 @@ bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
 
-	if (!id && peer->is_bridge)
+	if (!id && topic_is_bridge(peer))
 		deny_subscriptions(core, in);
 	if (!reader)
 		return true;
-	if (!stream->is_denied)
+	if (!topic_is_denied(stream))
 		weft_log(WEFT_LOG_WARN, "topic", "the rules of %s deny publishing on %s", peer->member ?: "weftd",
 			 stream->topic);
-	stream->is_denied = true;
+	weft__topic_stream_set_obstacle(stream, TOPIC_DENIED_BY_RULES);
 	weft__topic_reader_close(core, reader);
 	stream->hold = 0;
 	topic_touch(core, stream);
@@ -118,7 +120,7 @@ void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *auth
 	core->authorize = authorize;
 	core->authorize_user = user;
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		TOPIC_PEER(at)->is_restricted = weft__topic_is_restricted(core, TOPIC_PEER(at));
+		TOPIC_PEER(at)->medium = weft__topic_medium_for(core, TOPIC_PEER(at));
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 

@@ -58,33 +58,33 @@ static unsigned int depth_of(const struct topic_stream *stream)
 
 static bool has_news(const struct topic_stream *stream, const struct topic_ack *ack)
 {
-	const struct topic_ack *last = &stream->last_ack;
+	const struct topic_ack *last = &stream->ack.last;
 
-	return stream->unacked_frames || stream->is_seek_due || ack->acked != last->acked || ack->owed != last->owed ||
-	       ack->subscribers != last->subscribers || ack->depth != last->depth ||
+	return stream->ack.frames || ack->refusal != last->refusal || ack->acked != last->acked ||
+	       ack->owed != last->owed || ack->subscribers != last->subscribers || ack->depth != last->depth ||
 	       ack->blocker_hash != last->blocker_hash;
 }
 
 /* A lone message's acknowledgement is urgent because it can then share a packet with the transport's own. */
 static bool is_urgent(const struct topic_stream *stream, const struct topic_ack *ack)
 {
-	const struct topic_ack *last = &stream->last_ack;
+	const struct topic_ack *last = &stream->ack.last;
 
-	return stream->is_ack_due || stream->is_seek_due || stream->end || ack->subscribers != last->subscribers ||
-	       (stream->is_lone && ack->acked == stream->next) ||
-	       (last->acked < stream->flush_end && ack->acked >= stream->flush_end) ||
-	       ack->acked - last->acked >= ACK_MESSAGES || stream->unacked_frames >= ACK_FRAMES ||
-	       (stream->unacked_bytes >= ACK_BYTES && ack->acked != last->acked) ||
-	       (ack->depth && stream->fresh_bytes >= TOPIC_WINDOW_BYTES / 2);
+	return stream->ack.urgency != TOPIC_ACK_ON_NEWS || stream->end || ack->subscribers != last->subscribers ||
+	       (stream->receive.pace >= TOPIC_LONE && ack->acked == stream->next) ||
+	       (last->acked < stream->publish.flush_end && ack->acked >= stream->publish.flush_end) ||
+	       ack->acked - last->acked >= ACK_MESSAGES || stream->ack.frames >= ACK_FRAMES ||
+	       (stream->ack.bytes >= ACK_BYTES && ack->acked != last->acked) ||
+	       (ack->depth && stream->ack.fresh_bytes >= TOPIC_WINDOW_BYTES / 2);
 }
 
 /* A bridge waits longer than its subscribers, so that one acknowledgement covers both the arrival and their progress. */
 static uint64_t delay_for(const struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack)
 {
-	const struct topic_ack *last = &stream->last_ack;
+	const struct topic_ack *last = &stream->ack.last;
 
-	if (!stream->is_lazy || stream->block_limit_ns || last->acked < stream->flush_end || ack->owed != last->owed ||
-	    ack->depth != last->depth)
+	if (!(stream->flags & TOPIC_OFFER_LAZY) || stream->block_limit_ns || last->acked < stream->publish.flush_end ||
+	    ack->owed != last->owed || ack->depth != last->depth)
 		return TOPIC_ACK_DELAY_NS;
 	if (!core->is_bridge)
 		return TOPIC_LAZY_DELAY_NS;
@@ -96,14 +96,14 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack,
 		    const struct topic_blocker *blocker)
 {
-	const struct topic_route route = {stream->upstream, stream->upstream_worker, 0, stream->has_priority};
+	const struct topic_route route = {stream->upstream, stream->offer.data_worker, 0, topic_has_priority(stream)};
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
-	unsigned int flags = TOPIC_ACK_BLOCKS;
+	unsigned int flags = TOPIC_ACK_BLOCKS | ack->refusal;
 
 	flags |= core->is_incomplete && route.peer->zone == TOPIC_ZONE_HOSTS ? TOPIC_ACK_INCOMPLETE : 0;
 	flags |= stream->end && ack->acked > stream->end && has_unreached_host(stream, true) ? TOPIC_ACK_UNREACHED : 0;
-	weft__encode_uint(&out, stream->is_seek_due ? stream->next : 0, 8);
-	weft__encode_uint(&out, stream->assembled, 4);
+	weft__encode_uint(&out, stream->ack.urgency == TOPIC_ACK_SEEK ? stream->next : 0, 8);
+	weft__encode_uint(&out, stream->receive.assembled, 4);
 	weft__encode_uint(&out, ack->subscribers, 4);
 	weft__encode_uint(&out, ack->owed, 8);
 	weft__encode_uint(&out, stream->next, 8);
@@ -115,43 +115,54 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
+/* A bridge that has no room to keep an ended stream for an absent host cannot tell that host what it missed. */
+static uint64_t owed_of(const struct topic_core *core, struct topic_stream *stream)
+{
+	if (core->idle_count >= core->limits.idle_streams && stream->end && !stream->owed)
+		WEFT_LIST_FOR_EACH(at, &stream->readers)
+			if (topic_is_gone(TOPIC_READER(at)->peer) && TOPIC_READER(at)->start < stream->end &&
+			    TOPIC_READER(at)->acked < stream->end)
+				stream->owed = TOPIC_READER(at)->start;
+	return weft__topic_stream_owed(stream);
+}
+
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
 {
 	const struct topic_blocker blocker = weft__topic_blocker(stream);
 	const struct topic_ack ack = {
 		.acked = topic_min(weft__topic_stream_acked(stream, true),
 				   stream->next + may_acknowledge_end(core, stream)),
-		.owed = weft__topic_stream_owed(stream),
+		.owed = owed_of(core, stream),
+		.refusal = weft__topic_stream_is_refused(stream) ? TOPIC_ACK_REFUSED : 0,
 		.subscribers = weft__topic_stream_subscribers(stream),
 		.depth = depth_of(stream),
 		.blocker_hash = blocker.pid + (*blocker.host ? weft_hash_string(blocker.host) : 0),
 	};
 	uint64_t deadline_ns;
 
-	if (stream->news_ns == WEFT_NEVER) {
-		if (!stream->is_ack_due && !has_news(stream, &ack))
+	if (!stream->ack.news_ns) {
+		if (stream->ack.urgency == TOPIC_ACK_ON_NEWS && !has_news(stream, &ack))
 			return;
-		stream->news_ns = core->now_ns;
+		stream->ack.news_ns = core->now_ns ?: 1;
 	}
-	deadline_ns = stream->news_ns + delay_for(core, stream, &ack);
+	deadline_ns = stream->ack.news_ns + delay_for(core, stream, &ack);
 	if (core->now_ns < deadline_ns && !is_urgent(stream, &ack)) {
 		topic_wake_at(core, stream, deadline_ns);
 		return;
 	}
 	if (send_ack(core, stream, &ack, &blocker) < 0) {
-		stream->was_refused = true;
+		topic_note_link(stream, TOPIC_LINK_STARVED);
 		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
 		return;
 	}
-	stream->unacked_bytes = stream->queue.small_bytes + stream->queue.large_bytes;
-	stream->last_ack = ack;
-	stream->unacked_frames = 0;
-	stream->fresh_bytes = 0;
-	stream->news_ns = WEFT_NEVER;
-	stream->is_ack_due = false;
-	if (stream->is_seek_due)
-		stream->sought = (struct topic_position){stream->next, stream->assembled};
-	stream->is_seek_due = false;
+	stream->ack.bytes = stream->queue.small_bytes + stream->queue.large_bytes;
+	stream->ack.last = ack;
+	stream->ack.frames = 0;
+	stream->ack.fresh_bytes = 0;
+	stream->ack.news_ns = 0;
+	if (stream->ack.urgency == TOPIC_ACK_SEEK)
+		stream->ack.sought = topic_position_of(stream);
+	stream->ack.urgency = TOPIC_ACK_ON_NEWS;
 	if (stream->end && ack.acked > stream->end)
 		weft__topic_stream_detach(core, stream);
 }
@@ -232,6 +243,20 @@ static bool decode_ack(struct weft__decoder *in, struct received_ack *out)
 	return !in->failed && out->seek.sequence <= TOPIC_SEQUENCE_MAX;
 }
 
+static void note_obstacles(struct topic_core *core, struct topic_reader *reader, unsigned int flags)
+{
+	struct topic_stream *stream = reader->stream;
+	bool has_found_room = reader->refusal == TOPIC_REFUSED_BY_PEER;
+
+	if (topic_is_denied(stream) && topic_is_bridge(reader->peer)) /* its rules have changed */
+		weft__topic_stream_set_obstacle(stream, TOPIC_NO_OBSTACLE);
+	if (flags & TOPIC_ACK_UNREACHED)
+		weft__topic_stream_set_obstacle(stream, TOPIC_UNREACHED);
+	reader->refusal = flags & TOPIC_ACK_REFUSED ? TOPIC_REFUSED_BEYOND : TOPIC_NOT_REFUSED;
+	if (has_found_room)
+		weft__topic_stream_match(core, stream);
+}
+
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
 			     struct weft__decoder *in)
 {
@@ -257,13 +282,13 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	if (seek)
 		weft__topic_reader_seek(reader, seek, fields.seek.offset);
 	/* It was not told of a flush while it was not known to delay acknowledgements. */
-	reader->is_offer_due |= !reader->accepts_blocks && fields.flags & TOPIC_ACK_BLOCKS && acked < stream->flush_end;
-	reader->is_offer_due |= seek && stream->end && peer->is_bridge; /* it may have dropped the end */
+	reader->is_offer_due |= !reader->accepts_blocks && fields.flags & TOPIC_ACK_BLOCKS &&
+				acked < stream->publish.flush_end;
+	reader->is_offer_due |= seek && stream->end && topic_is_bridge(peer); /* it may have dropped the end */
 	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
-	stream->is_unreached |= fields.flags & TOPIC_ACK_UNREACHED;
-	stream->is_denied &= !peer->is_bridge; /* its rules have changed */
+	note_obstacles(core, reader, fields.flags);
 	reader->base = topic_max(reader->base, acked);
 	reader->subscribers = fields.ack.subscribers;
 	reader->owed_downstream = fields.ack.owed;
@@ -272,15 +297,14 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.blocker;
 	reader->unacked_frames = 0;
-	if (peer->unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
+	if (peer->window.unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
 		weft__topic_writable(core);
-	peer->unacked_bytes -= reader->unacked_bytes;
-	reader->unacked_bytes = 0;
+	topic_clear_unacked(reader);
 	reader->heard_ns = core->now_ns;
 	if (reader->awaited && has_found_all(reader))
 		weft__topic_reader_release(core, reader);
 	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
-	if (!topic_is_held(reader) && !(fields.flags & TOPIC_ACK_INCOMPLETE && peer->is_complete))
+	if (!topic_is_held(reader) && !(fields.flags & TOPIC_ACK_INCOMPLETE && topic_says(peer, TOPIC_STATUS_COMPLETE)))
 		accept_ack(reader, acked);
 	topic_touch(core, stream);
 	return true;

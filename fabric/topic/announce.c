@@ -168,13 +168,21 @@ void weft__topic_announce_again(struct topic_core *core)
 	core->is_interest_stale = core->is_interest_due = true;
 }
 
+void weft__topic_announce_reset(struct topic_core *core, struct topic_peer *peer, bool has_restarted)
+{
+	peer->announce.version = 0;
+	if (has_restarted)
+		peer->announce.flags = 0;
+	core->is_interest_due = true;
+}
+
 uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct topic_peer *except)
 {
 	uint64_t sum = 0;
 
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (TOPIC_PEER(at) != except && TOPIC_PEER(at)->member && !TOPIC_PEER(at)->is_away &&
-		    TOPIC_PEER(at)->pattern_bytes)
+		if (TOPIC_PEER(at) != except && TOPIC_PEER(at)->member && !topic_is_away(TOPIC_PEER(at)) &&
+		    TOPIC_PEER(at)->interest.pattern_bytes)
 			sum += weft_hash_string(TOPIC_PEER(at)->member);
 	return sum | 1;
 }
@@ -182,10 +190,11 @@ uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct to
 static size_t list_frame(struct topic_core *core, const struct topic_peer *peer)
 {
 	const struct topic_group *group = peer->group;
-	uint64_t digest = peer->is_reply_due && peer->member ? weft__topic_hosts_digest(core, peer) : 0;
+	uint64_t digest = peer->announce.due & TOPIC_DUE_REPLY && peer->member ? weft__topic_hosts_digest(core, peer)
+									       : 0;
 	struct weft__encoder out = topic_frame(core, TOPIC_INTEREST, digest, group->version);
 
-	weft__encode_uint(&out, peer->is_query_due, 1);
+	weft__encode_uint(&out, !!(peer->announce.due & TOPIC_DUE_QUERY), 1);
 	if (group->wildcard) {
 		encode_pattern(&out, group->wildcard - TOPIC_DEMAND_DROPPING, ">");
 		return out.len_bytes;
@@ -218,14 +227,16 @@ struct hosts_status {
 static bool send_status(struct topic_core *core, struct topic_peer *peer, const struct hosts_status *hosts, bool is_due)
 {
 	bool is_host = peer->zone == TOPIC_ZONE_HOSTS;
-	bool is_query = peer->is_probe_due || (!peer->has_status && peer->group->list_bytes > SHORT_LIST_BYTES);
+	bool is_query = peer->announce.due & TOPIC_DUE_PROBE ||
+			(!peer->status.flags && peer->group->list_bytes > SHORT_LIST_BYTES);
 	unsigned int flags = !core->is_incomplete && (is_host || hosts->are_complete) ? TOPIC_STATUS_COMPLETE : 0;
 	uint64_t digest = is_host ? 0 : hosts->digest;
 	struct weft__encoder out;
 
 	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
 	flags |= core->is_starting && !is_host ? TOPIC_STATUS_STARTING : 0;
-	if (!is_due && (!peer->is_status_sent || (flags == peer->sent_flags && digest == peer->sent_digest)))
+	if (!is_due && (!peer->announce.flags ||
+			((flags | TOPIC_STATUS_KNOWN) == peer->announce.flags && digest == peer->announce.digest)))
 		return true;
 	out = topic_frame(core, TOPIC_STATUS, digest, peer->group->version);
 	weft__encode_uint(&out, flags | (is_query ? TOPIC_STATUS_QUERY : 0), 1);
@@ -235,10 +246,9 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 				  8);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
-	peer->is_status_due = peer->is_probe_due = false;
-	peer->is_status_sent = true;
-	peer->sent_flags = flags;
-	peer->sent_digest = digest;
+	peer->announce.due &= ~(unsigned int)(TOPIC_DUE_STATUS | TOPIC_DUE_PROBE);
+	peer->announce.flags = flags | TOPIC_STATUS_KNOWN;
+	peer->announce.digest = digest;
 	return true;
 }
 
@@ -248,20 +258,22 @@ static bool announce(struct topic_core *core, struct topic_peer *peer, const str
 	const struct topic_group *group = peer->group;
 	/* Hosts assume no interest, which keeps a cluster without subscribers silent. */
 	bool is_implied = peer->zone == TOPIC_ZONE_HOSTS && group->version == 1;
-	bool is_asked = peer->is_query_due || peer->is_reply_due;
-	bool is_due = is_asked || (peer->sent_version != group->version && !is_implied);
-	bool is_change = !is_asked && peer->has_status && peer->sent_version &&
-			 peer->sent_version + 1 == group->version && group->changes.len_bytes && !group->changes.failed;
+	bool is_asked = peer->announce.due & (TOPIC_DUE_QUERY | TOPIC_DUE_REPLY);
+	bool is_due = is_asked || (peer->announce.version != group->version && !is_implied);
+	bool is_change = !is_asked && peer->status.flags && peer->announce.version &&
+			 peer->announce.version + 1 == group->version && group->changes.len_bytes &&
+			 !group->changes.failed;
 
-	if (!send_status(core, peer, hosts, peer->is_status_due || peer->is_probe_due || (is_due && !is_change)))
+	if (!send_status(core, peer, hosts,
+			 peer->announce.due & (TOPIC_DUE_STATUS | TOPIC_DUE_PROBE) || (is_due && !is_change)))
 		return false;
 	if (!is_due)
 		return true;
 	if (peer->transport->send_control(peer, core->frame,
 					  is_change ? changes_frame(core, group) : list_frame(core, peer)) < 0)
 		return false;
-	peer->sent_version = group->version;
-	peer->is_query_due = peer->is_reply_due = false;
+	peer->announce.version = group->version;
+	peer->announce.due &= ~(unsigned int)(TOPIC_DUE_QUERY | TOPIC_DUE_REPLY);
 	return true;
 }
 
@@ -277,7 +289,7 @@ void weft__topic_interest_poll(struct topic_core *core)
 		if (core->is_bridge)
 			hosts.digest = weft__topic_interested_hosts(core, &hosts.are_complete);
 		WEFT_LIST_FOR_EACH(at, &core->peers)
-			if (!TOPIC_PEER(at)->is_away || TOPIC_PEER(at)->is_silent)
+			if (!topic_is_away(TOPIC_PEER(at)) || topic_is_silent(TOPIC_PEER(at)))
 				is_done &= announce(core, TOPIC_PEER(at), &hosts);
 		core->is_interest_blocked = !is_done;
 	}

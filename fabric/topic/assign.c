@@ -250,7 +250,7 @@ void weft__topic_bridge_receive(struct topic_endpoint *endpoint, struct topic_pe
 		if (own) /* these come only through the mesh's thread, so that all shards see them in one order */
 			return;
 		if (!weft__topic_task_post_all(bridge, &task, in.next, in.left_bytes))
-			peer->is_query_due = core->is_interest_due = true;
+			topic_request(core, peer, TOPIC_DUE_QUERY);
 	} else if (bridge->shard_count && !weft__topic_stream_find(core, header.id)) {
 		struct weft__decoder body = in;
 		bool may_assign = header.type == TOPIC_OFFER && (own || (weft__topic_offer_decode(&body, &offer) &&

@@ -14,7 +14,7 @@
 static uint64_t limit_for(const struct topic_reader *reader)
 {
 	const struct topic_peer *peer = reader->peer;
-	unsigned int hops = !peer ? 0 : peer->is_bridge ? 3 : peer->zone == TOPIC_ZONE_HOSTS ? 2 : 1;
+	unsigned int hops = !peer ? 0 : topic_is_bridge(peer) ? 3 : peer->zone == TOPIC_ZONE_HOSTS ? 2 : 1;
 
 	return topic_after(reader->stream->block_limit_ns, hops * HOP_NS);
 }
@@ -74,9 +74,9 @@ struct topic_blocker weft__topic_blocker(const struct topic_stream *stream)
 	}
 	if (!slowest)
 		return blocker;
-	if (!slowest->peer->member && !slowest->peer->is_bridge)
+	if (!slowest->peer->member && !topic_is_bridge(slowest->peer))
 		blocker.pid = slowest->peer->pid;
-	else if (!slowest->peer->is_away)
+	else if (!topic_is_away(slowest->peer))
 		blocker = slowest->blocker;
 	if (slowest->peer->member)
 		snprintf(blocker.host, sizeof blocker.host, "%s", slowest->peer->member);
@@ -85,9 +85,9 @@ struct topic_blocker weft__topic_blocker(const struct topic_stream *stream)
 
 void weft__topic_clear_problem(struct topic_stream *stream)
 {
-	if (stream->has_problem)
+	if (stream->blocking.problem == TOPIC_PROBLEM_RAISED)
 		weft_problem_clear("topic", stream->topic);
-	stream->has_problem = false;
+	stream->blocking.problem = TOPIC_NO_PROBLEM;
 }
 
 static void raise_problem(struct topic_stream *stream)
@@ -99,7 +99,7 @@ static void raise_problem(struct topic_stream *stream)
 		snprintf(who, sizeof who, "process %u", blocker.pid);
 	weft_problem_raise(WEFT_PROBLEM_WARNING, "topic", stream->topic, WEFT_NEVER, "is blocked by %s%s%s", who,
 			   *blocker.host ? " on " : "", blocker.host);
-	stream->has_problem = true;
+	stream->blocking.problem = TOPIC_PROBLEM_RAISED;
 }
 
 /* Heartbeats poll a stream for as long as a peer lacks messages. */
@@ -110,17 +110,17 @@ void weft__topic_report_blocking(struct topic_core *core, struct topic_stream *s
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->is_blocking)
 			needed = topic_min(needed, TOPIC_READER(at)->acked ?: TOPIC_READER(at)->start);
-	if (stream->metrics) {
-		stream->metrics->subscribers = weft__topic_stream_subscribers(stream);
-		stream->metrics->lag = stream->next - topic_min(needed, stream->next);
+	if (stream->publish.metrics) {
+		stream->publish.metrics->subscribers = weft__topic_stream_subscribers(stream);
+		stream->publish.metrics->lag = stream->next - topic_min(needed, stream->next);
 	}
 	if (stream->end ? needed <= stream->end : topic_queue_is_full(&stream->queue) && needed <= stream->queue.first)
 		blocked_at = needed;
-	if (blocked_at != stream->blocked_at) {
-		stream->blocked_at = blocked_at;
-		stream->blocked_ns = core->now_ns;
+	if (blocked_at != stream->blocking.at) {
+		stream->blocking.at = blocked_at;
+		stream->blocking.since_ns = core->now_ns;
 		weft__topic_clear_problem(stream);
-	} else if (blocked_at && core->now_ns >= stream->blocked_ns + PROBLEM_NS) {
+	} else if (blocked_at && core->now_ns >= stream->blocking.since_ns + PROBLEM_NS) {
 		raise_problem(stream);
 	}
 }

@@ -34,7 +34,8 @@ static int broadcast_frame(const struct topic_route *any, const void *frame, siz
 
 static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
-						 .broadcast = broadcast_frame};
+						 .broadcast = broadcast_frame,
+						 .on_gone = weft__topic_host_gone};
 
 static void discard_outboxes(struct topic_host *host)
 {
@@ -101,14 +102,10 @@ static void resync(struct weft_topic_bridge *bridge, struct topic_host *host)
 static void on_message(const struct weft_overlay_message *message, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
-	struct topic_host *host = weft__topic_host_add(&bridge->hosts, message->origin);
+	struct topic_host *host = weft__topic_host_of(&bridge->hosts, message);
 
 	if (!host)
 		return;
-	if (!topic_host_is_up(host) || host->boot_id != message->origin_boot_id) {
-		host->peer.is_query_due = true; /* once the member table has caught up */
-		return;
-	}
 	if (message->missed)
 		resync(bridge, host);
 	weft__topic_bridge_receive(&bridge->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
@@ -145,6 +142,7 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 	int rc;
 
 	endpoint->core.is_bridge = true;
+	endpoint->core.limits.streams = TOPIC_BRIDGE_STREAMS_MAX;
 	endpoint->core.grace_ns = opts->grace_ns;
 	rc = weft__topic_shards_open(bridge, opts->data_workers, opts->data_worker_count);
 	if (rc == 0)
@@ -246,14 +244,14 @@ static void survey_host(const struct weft_overlay_member *member, void *user)
 
 	if (!topic_host_is_up(host))
 		return;
-	is_known = host->peer.version != 0;
+	is_known = host->peer.interest.version != 0;
 	bridge->first_query_ns = bridge->first_query_ns ?: survey->now_ns;
 	survey->neighbours += is_sample;
-	survey->agreeing += is_sample &&
-			    host->peer.hosts_digest == weft__topic_hosts_digest(&bridge->endpoint.core, &host->peer);
+	survey->agreeing += is_sample && host->peer.interest.hosts_digest ==
+						 weft__topic_hosts_digest(&bridge->endpoint.core, &host->peer);
 	if (!host->queried_ns && (is_sample || (!is_known && survey->now_ns > bridge->first_query_ns + QUERY_ALL_NS))) {
 		host->queried_ns = survey->now_ns;
-		host->peer.is_query_due = bridge->endpoint.core.is_interest_due = true;
+		topic_request(&bridge->endpoint.core, &host->peer, TOPIC_DUE_QUERY);
 	}
 	survey->awaited += !is_known && (!host->queried_ns || survey->now_ns < host->queried_ns + QUERY_TIMEOUT_NS);
 }

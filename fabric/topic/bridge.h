@@ -33,7 +33,8 @@ struct topic_host {
 	struct topic_hosts *table;
 	struct weft_hash_node by_id;
 	uint64_t id, boot_id;
-	bool is_added; /* the protocol knows the peer */
+	bool is_added;   /* the protocol knows the peer */
+	bool is_expired; /* from the member table; it is freed when its grace time has passed too */
 	enum topic_reach reach;
 	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
 
@@ -118,6 +119,10 @@ struct topic_task {
 struct topic_host *weft__topic_host_find(const struct topic_hosts *hosts, uint64_t id);
 /* NULL without memory. */
 struct topic_host *weft__topic_host_add(struct topic_hosts *hosts, uint64_t id);
+/* The sender of a message, or NULL if the message is to be dropped, since the member table has not caught up with it. */
+struct topic_host *weft__topic_host_of(struct topic_hosts *hosts, const struct weft_overlay_message *message);
+/* As on_gone in topic_transport. */
+void weft__topic_host_gone(struct topic_peer *peer);
 /* Follows the member table. */
 void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member);
 void weft__topic_hosts_clear(struct topic_hosts *hosts);
@@ -180,7 +185,7 @@ void weft__topic_direct_disconnect(struct topic_host *host);
 
 static inline bool topic_host_is_up(const struct topic_host *host)
 {
-	return host && host->is_added && !host->peer.is_away;
+	return host && host->is_added && !topic_is_away(&host->peer);
 }
 
 static inline void topic_outbox_init(struct topic_outbox *outbox)

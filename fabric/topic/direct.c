@@ -234,7 +234,8 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 const struct topic_transport weft__topic_direct_transport = {.send = send_frame,
 							     .send_control = send_control,
 							     .send_loan = send_loan,
-							     .broadcast = weft__topic_routed_broadcast};
+							     .broadcast = weft__topic_routed_broadcast,
+							     .on_gone = weft__topic_host_gone};
 
 void weft__topic_direct_disconnect(struct topic_host *host)
 {

@@ -99,14 +99,15 @@ static void follow_startup(struct topic_endpoint *endpoint, const struct topic_p
 {
 	if (endpoint->startup == TOPIC_STARTUP_DONE)
 		return;
-	if (!bridge->is_starting && bridge->version >= topic_max(bridge->status_version, 1)) {
+	if (!topic_says(bridge, TOPIC_STATUS_STARTING) &&
+	    bridge->interest.version >= topic_max(bridge->status.version, 1)) {
 		set_startup(endpoint, TOPIC_STARTUP_DONE);
-	} else if (bridge->is_starting && endpoint->startup == TOPIC_STARTUP_UNKNOWN) {
-		bool waits = endpoint->bridge_deadline_ns && bridge->startup_deadline_ns > endpoint->core.now_ns;
+	} else if (topic_says(bridge, TOPIC_STATUS_STARTING) && endpoint->startup == TOPIC_STARTUP_UNKNOWN) {
+		bool waits = endpoint->bridge_deadline_ns && bridge->status.startup_deadline_ns > endpoint->core.now_ns;
 
 		set_startup(endpoint, waits ? TOPIC_STARTUP_WAITING : TOPIC_STARTUP_LATE);
-		if (waits && bridge->startup_deadline_ns != WEFT_NEVER)
-			weft_timer_set(endpoint->worker, &endpoint->startup_timer, bridge->startup_deadline_ns);
+		if (waits && bridge->status.startup_deadline_ns != WEFT_NEVER)
+			weft_timer_set(endpoint->worker, &endpoint->startup_timer, bridge->status.startup_deadline_ns);
 	}
 }
 
@@ -134,12 +135,13 @@ static void warn_of_no_bridge(struct topic_endpoint *endpoint, const char *sign)
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream)
 {
 	struct topic_endpoint *endpoint = WEFT_CONTAINER_OF(core, struct topic_endpoint, core);
-	bool is_unread = stream->next > 1 && !stream->had_reader;
+	bool is_unread = stream->next > 1 && !stream->readers_opened;
 
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
 		struct connection *connection = CONNECTION(at);
 
-		if (!connection->peer.is_undiscovered || (connection->first && connection->first->peer.version) ||
+		if (!topic_is_undiscovered(&connection->peer) ||
+		    (connection->first && connection->first->peer.interest.version) ||
 		    !weft__topic_snapshot_may_match(connection, stream->topic))
 			continue;
 		warn_of_silence(connection);
@@ -158,12 +160,12 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 /* Its interest may have come over another connection than the one that we made. */
 void weft__topic_discovery_note(struct connection *first)
 {
-	if (first->peer.is_bridge && !first->endpoint->core.is_bridge)
+	if (topic_is_bridge(&first->peer) && !first->endpoint->core.is_bridge)
 		follow_startup(first->endpoint, &first->peer);
 	first->endpoint->is_bridge_accounted_for |= first->endpoint->startup != TOPIC_STARTUP_UNKNOWN;
-	if (first->peer.has_lost_bridge)
+	if (topic_says(&first->peer, TOPIC_STATUS_LOST_BRIDGE))
 		warn_of_no_bridge(first->endpoint, "other programs have seen it go");
-	if (first->endpoint->unanswered_count && first->peer.version)
+	if (first->endpoint->unanswered_count && first->peer.interest.version)
 		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
 			if (CONNECTION(at)->first == first)
 				weft__topic_discovered(CONNECTION(at));

@@ -22,7 +22,7 @@ static void hang_up(struct connection *connection)
 {
 	if (connection->watch.fd < 0)
 		return;
-	if (connection->peer.is_bridge && connection->first == connection && !connection->endpoint->is_closing)
+	if (topic_is_bridge(&connection->peer) && connection->first == connection && !connection->endpoint->is_closing)
 		weft_log(WEFT_LOG_WARN, "fallback", "weftd has gone; topics stay on this host until it returns");
 	if (connection->may_refuse && !connection->first && !connection->endpoint->is_closing)
 		weft_log(WEFT_LOG_WARN, "fallback",
@@ -53,7 +53,8 @@ static void remove_peer(struct connection *connection)
 	struct topic_core *core = &endpoint->core;
 
 	core->now_ns = weft_worker_renew_now(endpoint->worker);
-	if (!connection->peer.is_bridge || core->is_bridge || endpoint->is_closing || endpoint->absent_bridge.is_away) {
+	if (!topic_is_bridge(&connection->peer) || core->is_bridge || endpoint->is_closing ||
+	    topic_is_away(&endpoint->absent_bridge)) {
 		weft__topic_peer_remove(core, &connection->peer);
 		return;
 	}
@@ -102,7 +103,7 @@ void weft__topic_connection_drain_and_close(struct connection *connection)
 static struct connection *find_dead_bridge(const struct topic_endpoint *endpoint)
 {
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
-		if (CONNECTION(at)->first == CONNECTION(at) && CONNECTION(at)->peer.is_bridge &&
+		if (CONNECTION(at)->first == CONNECTION(at) && topic_is_bridge(&CONNECTION(at)->peer) &&
 		    !is_alive(CONNECTION(at)))
 			return CONNECTION(at);
 	return NULL;
@@ -111,11 +112,11 @@ static struct connection *find_dead_bridge(const struct topic_endpoint *endpoint
 static bool add_peer(struct connection *connection)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
-	struct connection *previous = connection->peer.is_bridge ? find_dead_bridge(endpoint) : NULL;
+	struct connection *previous = topic_is_bridge(&connection->peer) ? find_dead_bridge(endpoint) : NULL;
 
 	if (previous)
 		weft__topic_connection_drain_and_close(previous);
-	if (!connection->peer.is_bridge || !endpoint->absent_bridge.is_away)
+	if (!topic_is_bridge(&connection->peer) || !topic_is_away(&endpoint->absent_bridge))
 		return weft__topic_peer_add(&endpoint->core, &connection->peer);
 	endpoint->core.has_lost_bridge = false;
 	weft__topic_peer_move(&endpoint->core, &endpoint->absent_bridge, &connection->peer);
@@ -131,7 +132,7 @@ static bool accept_hello(struct connection *connection, struct weft__decoder *in
 
 	connection->incarnation = incarnation;
 	connection->node_id = weft__decode_uint(in, 8);
-	connection->peer.is_bridge = weft__decode_uint(in, 1);
+	connection->peer.kind = weft__decode_uint(in, 1) ? TOPIC_PEER_BRIDGE : TOPIC_PEER_PLAIN;
 	weft__decode_text(in, connection->name, sizeof connection->name);
 	connection->peer.allowed_uids = *in;
 	if (in->failed || magic != HELLO_MAGIC || !weft_hash_table_reserve(&endpoint->peers, endpoint->peers.count + 1))
@@ -232,7 +233,7 @@ static int connection_open(struct topic_listener *listener, int fd, unsigned int
 				 .zone = listener->zone,
 				 .uid = uid,
 				 .pid = (uint32_t)pid,
-				 .is_undiscovered = is_ours},
+				 .origin = is_ours ? TOPIC_WAS_FIRST : TOPIC_CAME_LATER},
 			.endpoint = endpoint,
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
 			.room.fd = -1,
@@ -438,7 +439,7 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 	endpoint->is_closing = true;
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		weft__topic_connection_close(CONNECTION(link));
-	if (endpoint->absent_bridge.is_away)
+	if (topic_is_away(&endpoint->absent_bridge))
 		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
 		if (endpoint->listeners[zone].domain.fd >= 0)

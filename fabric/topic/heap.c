@@ -10,26 +10,24 @@
 #include "topic/protocol.h"
 
 #define SHRUNK_BYTES ((size_t)32 << 10) /* or one block */
-#define REFETCH_MIN_NS UINT64_C(100000000)
-#define REFETCH_MAX_NS UINT64_C(3200000000)
 
 void weft__topic_heap_remove(struct topic_stream *stream)
 {
-	if (stream->heap)
-		stream->heap->bytes -= stream->heap_bytes;
-	stream->heap = NULL;
-	weft_list_remove(&stream->in_heap);
+	if (stream->heap.list)
+		stream->heap.list->bytes -= stream->heap.bytes;
+	stream->heap.list = NULL;
+	weft_list_remove(&stream->heap.link);
 }
 
 static void move_to(struct topic_heap *heap, struct topic_stream *stream)
 {
 	weft__topic_heap_remove(stream);
-	stream->heap_bytes = topic_queue_heap_bytes(&stream->queue);
-	if (!stream->heap_bytes)
+	stream->heap.bytes = topic_queue_heap_bytes(&stream->queue);
+	if (!stream->heap.bytes)
 		return;
-	stream->heap = heap;
-	heap->bytes += stream->heap_bytes;
-	weft_list_push_back(&heap->streams, &stream->in_heap);
+	stream->heap.list = heap;
+	heap->bytes += stream->heap.bytes;
+	weft_list_push_back(&heap->streams, &stream->heap.link);
 }
 
 void weft__topic_heap_count(struct topic_core *core, struct topic_stream *stream)
@@ -37,17 +35,17 @@ void weft__topic_heap_count(struct topic_core *core, struct topic_stream *stream
 	size_t bytes = topic_queue_heap_bytes(&stream->queue);
 	uint64_t acked;
 
-	if (stream->zone == TOPIC_ZONE_NONE || (!bytes && !stream->heap))
+	if (stream->zone == TOPIC_ZONE_NONE || (!bytes && !stream->heap.list))
 		return;
 	acked = weft__topic_stream_acked(stream, false);
-	if (!bytes || !stream->heap || acked != stream->heap_acked ||
-	    (stream->heap == &core->shrunk && bytes > stream->heap_bytes)) {
-		stream->heap_acked = acked;
+	if (!bytes || !stream->heap.list || acked != stream->heap.acked ||
+	    (stream->heap.list == &core->shrunk && bytes > stream->heap.bytes)) {
+		stream->heap.acked = acked;
 		move_to(&core->whole, stream);
 		return;
 	}
-	stream->heap->bytes = stream->heap->bytes - stream->heap_bytes + bytes;
-	stream->heap_bytes = bytes;
+	stream->heap.list->bytes = stream->heap.list->bytes - stream->heap.bytes + bytes;
+	stream->heap.bytes = bytes;
 }
 
 /* How many of its oldest or newest blocks a shrunk queue keeps. */
@@ -82,18 +80,13 @@ static void discard_newest(struct topic_core *core, struct topic_stream *stream,
 	stream->live = topic_head(stream);
 	weft__topic_stream_seek(stream, kept ? topic_queue_at(&stream->queue, kept)->sequence : stream->queue.first);
 	weft__topic_queue_truncate(&stream->queue, kept);
-	stream->is_stalled = true;
-	stream->paused_at = stream->next + !kept;
-	if (kept)
-		return;
-	stream->refetch_ns = topic_min(topic_max(2 * stream->refetch_ns, REFETCH_MIN_NS), REFETCH_MAX_NS);
-	stream->seek_after_ns = core->now_ns + stream->refetch_ns;
+	weft__topic_receive_pause(core, stream);
 }
 
 static void shrink(struct topic_core *core, struct topic_stream *stream)
 {
 	uint64_t hold = weft__topic_stream_acked(stream, true);
-	bool keeps_none = stream->heap == &core->shrunk;
+	bool keeps_none = stream->heap.list == &core->shrunk;
 	/* A session does not fetch a stream again once it has lost the upstream and knows the end. */
 	bool is_final = !core->is_bridge && topic_is_orphan(stream) && stream->end;
 
@@ -110,11 +103,11 @@ static void shrink(struct topic_core *core, struct topic_stream *stream)
 
 void weft__topic_heap_limit(struct topic_core *core)
 {
-	while (core->whole.bytes + core->shrunk.bytes > core->heap_limit_bytes) {
-		struct topic_heap *heap = core->shrunk.bytes > core->heap_limit_bytes / 2 ? &core->shrunk
-											  : &core->whole;
+	while (core->whole.bytes + core->shrunk.bytes > core->limits.heap_bytes) {
+		struct topic_heap *heap = core->shrunk.bytes > core->limits.heap_bytes / 2 ? &core->shrunk
+											   : &core->whole;
 
 		WEFT_ASSERT(!weft_list_empty(&heap->streams));
-		shrink(core, WEFT_CONTAINER_OF(heap->streams.next, struct topic_stream, in_heap));
+		shrink(core, WEFT_CONTAINER_OF(heap->streams.next, struct topic_stream, heap.link));
 	}
 }

@@ -50,6 +50,26 @@ static void host_free(struct weft_hash_node *node)
 	free(host);
 }
 
+struct topic_host *weft__topic_host_of(struct topic_hosts *hosts, const struct weft_overlay_message *message)
+{
+	struct topic_host *host = weft__topic_host_add(hosts, message->origin);
+
+	if (!host || (topic_host_is_up(host) && host->boot_id == message->origin_boot_id))
+		return host;
+	topic_request(&hosts->endpoint->core, &host->peer, TOPIC_DUE_QUERY);
+	return NULL;
+}
+
+void weft__topic_host_gone(struct topic_peer *peer)
+{
+	struct topic_host *host = TOPIC_HOST(peer);
+
+	if (!host->is_expired)
+		return;
+	weft_hash_table_remove(&host->table->by_id, &host->by_id);
+	host_free(&host->by_id);
+}
+
 void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member)
 {
 	struct topic_core *core = topic_endpoint_core(hosts->endpoint);
@@ -58,9 +78,9 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 
 	if (!host)
 		return;
-	if (member->reason == WEFT_OVERLAY_EXPIRED) {
-		weft_hash_table_remove(&hosts->by_id, &host->by_id);
-		host_free(&host->by_id);
+	host->is_expired = member->reason == WEFT_OVERLAY_EXPIRED;
+	if (host->is_expired && (!host->is_added || topic_is_gone(&host->peer))) {
+		weft__topic_host_gone(&host->peer);
 		return;
 	}
 	if (host->is_added && (!is_live || host->boot_id != member->boot_id)) {

@@ -41,7 +41,7 @@ void weft__topic_interests_clear(struct topic_core *core, struct topic_peer *pee
 {
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		interest_free(core, OF_PEER(at));
-	peer->pattern_bytes = 0;
+	peer->interest.pattern_bytes = 0;
 }
 
 /* NULL without memory. */
@@ -70,12 +70,12 @@ static void refresh(struct topic_core *core, struct topic_interest *interest)
 	enum topic_demand demand;
 
 	/* Without a signal, an inherited pattern would outlast a subscriber that was found and has exited. */
-	if (!peer->is_recovering || (!topic_can_complete(peer) && interest->announced >= interest->inherited))
+	if (!topic_is_recovering(peer) || (!topic_can_complete(peer) && interest->announced >= interest->inherited))
 		interest->inherited = TOPIC_DEMAND_NONE;
 	demand = topic_max(interest->announced, interest->inherited);
-	if (peer->is_timed_out && (peer->is_away || !interest->announced))
+	if (topic_is_timed_out(peer) && (topic_is_away(peer) || !interest->announced))
 		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
-	else if (peer->is_timed_out)
+	else if (topic_is_timed_out(peer))
 		demand = interest->announced;
 	weft__topic_interest_set(core, interest, demand);
 	weft__topic_interest_match(core, interest);
@@ -96,7 +96,7 @@ void weft__topic_interests_inherit(struct topic_peer *peer)
 		OF_PEER(at)->announced = TOPIC_DEMAND_NONE;
 		OF_PEER(at)->version = 0;
 	}
-	peer->pattern_bytes = 0;
+	peer->interest.pattern_bytes = peer->interest.version = 0;
 }
 
 /* Applies what the peer has said. It may free the interest. */
@@ -104,8 +104,8 @@ static void update(struct topic_core *core, struct topic_interest *interest, enu
 {
 	size_t len_bytes = strlen(interest->node->name) + 2;
 
-	interest->peer->pattern_bytes += demand ? len_bytes : 0;
-	interest->peer->pattern_bytes -= interest->announced ? len_bytes : 0;
+	interest->peer->interest.pattern_bytes += demand ? len_bytes : 0;
+	interest->peer->interest.pattern_bytes -= interest->announced ? len_bytes : 0;
 	interest->announced = demand;
 	refresh(core, interest);
 }
@@ -139,11 +139,6 @@ static bool is_valid(struct weft__decoder in, unsigned int kind_max)
 	return !in.failed;
 }
 
-static void ask_for_list(struct topic_core *core, struct topic_peer *peer)
-{
-	peer->is_query_due = core->is_interest_due = true;
-}
-
 /* False without memory. */
 static bool receive_pattern(struct topic_core *core, struct topic_peer *peer, uint64_t version, const char *pattern,
 			    enum topic_demand demand)
@@ -151,7 +146,7 @@ static bool receive_pattern(struct topic_core *core, struct topic_peer *peer, ui
 	struct topic_interest *interest = find_or_add(core, peer, pattern);
 
 	if (!interest) {
-		ask_for_list(core, peer);
+		topic_request(core, peer, TOPIC_DUE_QUERY);
 		return false;
 	}
 	interest->version = version;
@@ -164,17 +159,17 @@ static bool receive_pattern(struct topic_core *core, struct topic_peer *peer, ui
 /* A host that asks may have forgotten its streams to us. It closes those that we acknowledge, and subscribers are told. */
 static void answer(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->is_reply_due = core->is_interest_due = true;
+	topic_request(core, peer, TOPIC_DUE_REPLY);
 	if (peer->zone != TOPIC_ZONE_HOSTS)
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		if (TOPIC_STREAM(at)->upstream == peer) {
-			TOPIC_STREAM(at)->is_ack_due = true;
+			topic_request_ack(TOPIC_STREAM(at), TOPIC_ACK_NOW);
 			topic_touch(core, TOPIC_STREAM(at));
 		}
 }
 
-bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
+bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t digest, uint64_t version,
 				  struct weft__decoder *in)
 {
 	bool is_query = weft__decode_uint(in, 1);
@@ -183,9 +178,10 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 
 	if (!is_valid(*in, UINT8_MAX))
 		return false;
+	peer->interest.hosts_digest = digest ?: peer->interest.hosts_digest;
 	if (is_query)
 		answer(core, peer);
-	if (version <= peer->version)
+	if (version <= peer->interest.version)
 		return true;
 	while (decode_pattern(in, &blocks, pattern))
 		if (!receive_pattern(core, peer, version, pattern,
@@ -194,8 +190,7 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		if (OF_PEER(at)->version != version)
 			update(core, OF_PEER(at), TOPIC_DEMAND_NONE);
-	peer->version = version;
-	peer->is_undiscovered = false;
+	peer->interest.version = version;
 	weft__topic_peer_review(core, peer);
 	return true;
 }
@@ -208,17 +203,18 @@ bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *pee
 
 	if (!is_valid(*in, TOPIC_DEMAND_REQUIRED))
 		return false;
-	if (version <= peer->version)
+	if (version <= peer->interest.version)
 		return true;
 	/* No valid list exceeds the limit between two versions, so a peer can make us keep one frame more at most. */
-	if (!peer->version || version != peer->version + 1 || peer->pattern_bytes > TOPIC_INTEREST_MAX_BYTES) {
-		ask_for_list(core, peer);
+	if (!peer->interest.version || version != peer->interest.version + 1 ||
+	    peer->interest.pattern_bytes > TOPIC_INTEREST_MAX_BYTES) {
+		topic_request(core, peer, TOPIC_DUE_QUERY);
 		return true;
 	}
 	while (decode_pattern(in, &demand, pattern))
 		if (!receive_pattern(core, peer, version, pattern, topic_min(demand, TOPIC_DEMAND_REQUIRED)))
 			return true;
-	peer->version = version;
+	peer->interest.version = version;
 	weft__topic_peer_review(core, peer);
 	return true;
 }

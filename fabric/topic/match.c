@@ -49,18 +49,20 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->base = UINT64_MAX;
 		reader->heard_ns = core->now_ns;
 		reader->is_offer_due = true;
-		reader->awaited = peer->is_recovering && !peer->is_timed_out ? TOPIC_AWAITED_UNKNOWN : 0;
-		if (peer->is_undiscovered && stream->zone == TOPIC_ZONE_NONE)
+		reader->awaited = topic_is_recovering(peer) && !topic_is_timed_out(peer) ? TOPIC_AWAITED_UNKNOWN : 0;
+		if (topic_is_undiscovered(peer) && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;
 	}
+	if (reader->refusal == TOPIC_REFUSED_BY_PEER)
+		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
 	/* After a timeout the subscriber may still be there, and the history may repair the loss. */
-	if (demand != TOPIC_DEMAND_REQUIRED && !peer->is_timed_out)
+	if (demand != TOPIC_DEMAND_REQUIRED && !topic_is_timed_out(peer))
 		weft__topic_reader_abandon(reader);
 	reader->is_required = demand == TOPIC_DEMAND_REQUIRED;
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
 	    reader->is_closing == !demand)
 		return;
-	reader->was_blocking |= reader->is_blocking && peer->is_bridge;
+	reader->was_blocking |= reader->is_blocking && topic_is_bridge(peer);
 	reader->is_blocking = demand >= TOPIC_DEMAND_BLOCKING;
 	reader->is_overrun = reader->is_waited_for = false;
 	reader->is_closing = !demand;

@@ -15,14 +15,14 @@
 #define SHORT_BYTES_MAX ((size_t)256 << 20)
 #define STALL_NS UINT64_C(100000000)
 
-#define HOLDER(at) WEFT_CONTAINER_OF(at, struct topic_stream, in_budget)
+#define HOLDER(at) WEFT_CONTAINER_OF(at, struct topic_stream, budget.link)
 
 static void charge(struct topic_core *core, struct topic_stream *stream)
 {
 	stream->queue.budget = stream->zone == TOPIC_ZONE_NONE ? &core->published : &core->received;
-	stream->charged_ns = core->now_ns;
-	weft_list_remove(&stream->in_budget);
-	weft_list_push_back(&stream->queue.budget->holders, &stream->in_budget);
+	stream->budget.charged_ns = core->now_ns;
+	weft_list_remove(&stream->budget.link);
+	weft_list_push_back(&stream->queue.budget->holders, &stream->budget.link);
 }
 
 static void evict(struct topic_core *core, struct topic_stream *stream)
@@ -31,13 +31,13 @@ static void evict(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_stream_trim_history(core, stream, UINT64_MAX);
 	weft__topic_queue_spill(&stream->queue);
 	weft__topic_heap_count(core, stream);
-	weft_list_remove(&stream->in_budget);
+	weft_list_remove(&stream->budget.link);
 }
 
 static void evict_stalled(struct topic_core *core, struct topic_budget *budget, size_t limit_bytes)
 {
 	WEFT_LIST_FOR_EACH(at, &budget->holders) {
-		if (budget->bytes <= limit_bytes || core->now_ns < HOLDER(at)->charged_ns + STALL_NS)
+		if (budget->bytes <= limit_bytes || core->now_ns < HOLDER(at)->budget.charged_ns + STALL_NS)
 			return;
 		evict(core, HOLDER(at));
 	}
@@ -73,7 +73,7 @@ void weft__topic_memory_short(struct topic_core *core, size_t wanted_bytes)
 
 		if (!stream->queue.loans || !stream->queue.large)
 			continue;
-		if (weft_list_empty(&stream->in_budget)) /* what is left is too large to copy */
+		if (weft_list_empty(&stream->budget.link)) /* what is left is too large to copy */
 			weft__topic_stream_trim(stream, weft__topic_stream_hold(core, stream));
 		else
 			weft__topic_stream_trim_history(core, stream, UINT64_MAX);

@@ -12,6 +12,7 @@
  */
 #include "topic/protocol.h"
 
+#include <limits.h>
 #include <weft/hash.h>
 
 #define SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
@@ -23,9 +24,9 @@ bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 	peer->group = weft__topic_group_join(core, peer);
 	if (!peer->group)
 		return false;
-	peer->is_restricted = weft__topic_is_restricted(core, peer);
-	peer->grace_ns = core->grace_ns;
-	peer->deadline_ns = WEFT_NEVER;
+	peer->medium = weft__topic_medium_for(core, peer);
+	peer->liveness.grace_ns = core->grace_ns;
+	peer->liveness.deadline_ns = WEFT_NEVER;
 	weft_list_init(&peer->interests);
 	weft_list_push_back(&core->peers, &peer->link);
 	core->host_count += peer->zone == TOPIC_ZONE_HOSTS;
@@ -47,7 +48,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 
 		if (reader) {
-			if (peer->is_bridge || peer->zone == TOPIC_ZONE_HOSTS) /* its subscribers outlive it */
+			if (topic_is_bridge(peer) || peer->zone == TOPIC_ZONE_HOSTS) /* its subscribers outlive it */
 				give_up(reader);
 			weft__topic_reader_abandon(reader);
 			weft__topic_reader_close(core, reader);
@@ -72,7 +73,7 @@ void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, str
 	to->transport = fresh.transport;
 	to->uid = fresh.uid;
 	to->pid = fresh.pid;
-	to->is_undiscovered = fresh.is_undiscovered;
+	to->origin = fresh.origin;
 	weft_list_remove(&from->link);
 	weft_list_push_back(&core->peers, &to->link);
 	weft_list_init(&to->interests);
@@ -86,14 +87,15 @@ void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, str
 		if (reader)
 			reader->peer = to;
 		if (TOPIC_STREAM(at)->upstream == from)
-			TOPIC_STREAM(at)->upstream = to;
+			weft__topic_stream_set_state(core, TOPIC_STREAM(at), TOPIC_STREAM(at)->state, to);
 	}
 	*from = (struct topic_peer){.transport = from->transport};
 }
 
 void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->has_lost_frames = peer->is_query_due = core->is_interest_due = true;
+	peer->liveness.resyncs += peer->liveness.resyncs < UINT_MAX;
+	topic_request(core, peer, TOPIC_DUE_QUERY);
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
@@ -101,7 +103,7 @@ void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 		if (reader)
 			reader->is_offer_due = true;
 		if (stream->upstream == peer)
-			stream->is_seek_due = true;
+			topic_request_ack(stream, TOPIC_ACK_SEEK);
 		if (reader || stream->upstream == peer)
 			topic_touch(core, stream);
 	}
@@ -109,50 +111,46 @@ void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 
 static void set_deadline(struct topic_core *core, struct topic_peer *peer, uint64_t delay_ns)
 {
-	peer->deadline_ns = topic_after(core->now_ns, delay_ns);
-	core->peers_deadline_ns = topic_min(core->peers_deadline_ns, peer->deadline_ns);
-	core->deadline_ns = topic_min(core->deadline_ns, peer->deadline_ns);
+	peer->liveness.deadline_ns = topic_after(core->now_ns, delay_ns);
+	core->peers_deadline_ns = topic_min(core->peers_deadline_ns, peer->liveness.deadline_ns);
+	core->deadline_ns = topic_min(core->deadline_ns, peer->liveness.deadline_ns);
 }
 
-/* A recovery keeps its deadline, so that a peer that crashes again and again is given up too. */
-static void start_grace(struct topic_core *core, struct topic_peer *peer)
+static void suspend(struct topic_core *core, struct topic_peer *peer, enum topic_contact contact)
 {
-	if (!peer->is_recovering || peer->is_timed_out)
-		set_deadline(core, peer, peer->grace_ns);
-	peer->is_timed_out = false;
+	/* A recovery keeps its deadline, so that a peer that crashes again and again is given up too. */
+	if (!topic_is_recovering(peer) || topic_is_timed_out(peer))
+		set_deadline(core, peer, peer->liveness.grace_ns);
+	weft__topic_peer_set_state(peer, contact, topic_is_recovering(peer) ? TOPIC_RECOVERING : TOPIC_RECOVERED);
+	peer->liveness.missed_heartbeats = 0;
 	core->is_interest_due = true;
+	weft__topic_interests_refresh(core, peer);
 }
 
 void weft__topic_peer_suspend(struct topic_core *core, struct topic_peer *peer)
 {
-	if (peer->is_away && !peer->is_silent)
-		return;
-	peer->is_away = true;
-	peer->is_silent = false;
-	peer->missed_heartbeats = 0;
-	start_grace(core, peer);
-	weft__topic_interests_refresh(core, peer);
+	if (!topic_is_away(peer) || topic_is_silent(peer))
+		suspend(core, peer, TOPIC_AWAY);
 }
 
 /* It counts heartbeats instead of time, so that a pause of this process is not blamed on the bridge. */
 void weft__topic_peer_watch(struct topic_core *core, struct topic_peer *peer)
 {
-	if (!peer->has_status || core->now_ns < peer->heartbeat_ns) /* version 0.1 answers no probe */
+	if (!peer->status.flags || core->now_ns < peer->liveness.heartbeat_ns) /* version 0.1 answers no probe */
 		return;
-	peer->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
-	if (++peer->missed_heartbeats == PROBE_HEARTBEATS)
-		peer->is_probe_due = core->is_interest_due = true;
-	if (peer->missed_heartbeats < SILENT_HEARTBEATS)
+	peer->liveness.heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+	if (++peer->liveness.missed_heartbeats == PROBE_HEARTBEATS)
+		topic_request(core, peer, TOPIC_DUE_PROBE);
+	if (peer->liveness.missed_heartbeats < SILENT_HEARTBEATS)
 		return;
-	weft__topic_peer_suspend(core, peer);
-	peer->is_silent = true;
-	peer->missed_heartbeats = SILENT_HEARTBEATS;
+	suspend(core, peer, TOPIC_SILENT);
+	peer->liveness.missed_heartbeats = SILENT_HEARTBEATS;
 }
 
 void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->missed_heartbeats = 0;
-	if (peer->is_silent)
+	peer->liveness.missed_heartbeats = 0;
+	if (topic_is_silent(peer))
 		weft__topic_peer_resume(core, peer, false);
 }
 
@@ -171,19 +169,17 @@ static void restart_reader(struct topic_reader *reader)
 
 void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted)
 {
-	bool is_used = !weft_list_empty(&peer->interests), was_timed_out = peer->is_timed_out;
+	bool is_used = !weft_list_empty(&peer->interests), was_timed_out = topic_is_timed_out(peer);
+	enum topic_recovery recovery = is_used ? TOPIC_RECOVERING : TOPIC_RECOVERED;
 
-	WEFT_ASSERT(peer->is_away);
+	WEFT_ASSERT(topic_is_away(peer));
 	if (was_timed_out)
-		start_grace(core, peer);
-	peer->is_away = peer->is_silent = false;
-	peer->sent_version = 0;
-	core->is_interest_due = true;
+		set_deadline(core, peer, peer->liveness.grace_ns);
+	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);
+	weft__topic_announce_reset(core, peer, has_restarted);
 	if (has_restarted) {
-		peer->is_recovering = is_used;
-		peer->has_status = peer->is_complete = peer->is_starting = peer->is_status_sent = false;
-		peer->status_version = 0;
-		peer->version = 0;
+		peer->status.flags = 0;
+		peer->status.version = 0;
 		weft__topic_interests_inherit(peer);
 	}
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
@@ -196,7 +192,8 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 			reader->base = UINT64_MAX;
 		if (reader)
 			reader->heard_ns = core->now_ns;
-		stream->is_unconfirmed |= has_restarted && stream->upstream == peer;
+		if (has_restarted && stream->upstream == peer)
+			weft__topic_stream_set_state(core, stream, TOPIC_STREAM_UNCONFIRMED, peer);
 		is_used |= reader || stream->upstream == peer;
 	}
 	weft__topic_interests_refresh(core, peer);
@@ -213,7 +210,7 @@ void weft__topic_reader_release(struct topic_core *core, struct topic_reader *re
 
 static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->is_recovering = peer->is_timed_out = false;
+	weft__topic_peer_set_state(peer, peer->state.contact, TOPIC_RECOVERED);
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_reader *reader = weft__topic_reader_find(TOPIC_STREAM(at), peer);
 
@@ -227,11 +224,12 @@ static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer)
 {
 	/* Version 1 is empty, and is not sent to hosts. */
-	if (peer->is_recovering && peer->is_complete && topic_max(peer->version, 1) >= peer->status_version &&
-	    (peer->zone == TOPIC_ZONE_HOSTS || peer->digest == peer->recovered_digest))
+	if (topic_is_recovering(peer) && topic_says(peer, TOPIC_STATUS_COMPLETE) &&
+	    topic_max(peer->interest.version, 1) >= peer->status.version &&
+	    (peer->zone == TOPIC_ZONE_HOSTS || peer->status.digest == peer->status.recovered_digest))
 		end_recovery(core, peer);
-	if (!peer->is_recovering)
-		peer->recovered_digest = peer->digest;
+	if (!topic_is_recovering(peer))
+		peer->status.recovered_digest = peer->status.digest;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS; /* our own status depends on it */
 }
 
@@ -243,17 +241,14 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 
 	if (in->failed)
 		return false;
-	peer->has_status = true;
-	peer->is_complete = flags & TOPIC_STATUS_COMPLETE;
-	peer->has_lost_bridge = flags & TOPIC_STATUS_LOST_BRIDGE;
-	peer->is_starting = flags & TOPIC_STATUS_STARTING;
-	peer->startup_deadline_ns = topic_after(core->now_ns, startup_ns);
-	peer->status_version = version;
-	peer->digest = digest;
-	if (peer->is_bridge && !core->is_bridge)
-		peer->grace_ns = grace_ns;
+	peer->status.flags = (unsigned int)flags | TOPIC_STATUS_KNOWN;
+	peer->status.startup_deadline_ns = topic_after(core->now_ns, startup_ns);
+	peer->status.version = version;
+	peer->status.digest = digest;
+	if (topic_is_bridge(peer) && !core->is_bridge)
+		peer->liveness.grace_ns = grace_ns;
 	if (flags & TOPIC_STATUS_QUERY)
-		peer->is_status_due = core->is_interest_due = true;
+		topic_request(core, peer, TOPIC_DUE_STATUS);
 	weft__topic_peer_review(core, peer);
 	return true;
 }
@@ -270,19 +265,21 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 	WEFT_LIST_FOR_EACH(at, &core->peers) {
 		const struct topic_peer *peer = TOPIC_PEER(at);
 
-		if (!peer->member || topic_is_gone(peer) || (peer->version <= 1 && weft_list_empty(&peer->interests)))
+		if (!peer->member || topic_is_gone(peer) ||
+		    (peer->interest.version <= 1 && weft_list_empty(&peer->interests)))
 			continue;
 		sum += weft_hash_string(peer->member);
-		*are_complete &= !peer->has_status || (peer->is_complete && peer->version >= peer->status_version);
+		*are_complete &= !peer->status.flags || (topic_says(peer, TOPIC_STATUS_COMPLETE) &&
+							 peer->interest.version >= peer->status.version);
 	}
 	return sum | 1;
 }
 
 static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 {
-	if (reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers && !reader->peer->is_away)
+	if (reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers && !topic_is_away(reader->peer))
 		weft__topic_reader_release(core, reader);
-	if (!reader->awaited && !reader->peer->is_away)
+	if (!reader->awaited && !topic_is_away(reader->peer))
 		return;
 	give_up(reader);
 	reader->is_offer_due = true;
@@ -291,8 +288,8 @@ static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 
 static void expire(struct topic_core *core, struct topic_peer *peer)
 {
-	peer->deadline_ns = WEFT_NEVER;
-	if (peer->is_timed_out) {
+	peer->liveness.deadline_ns = WEFT_NEVER;
+	if (topic_is_timed_out(peer)) {
 		end_recovery(core, peer);
 		return;
 	}
@@ -302,16 +299,21 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 
 		if (reader)
 			expire_reader(core, reader);
-		if (stream->upstream == peer && ((peer->is_away && !peer->is_silent) || stream->is_unconfirmed))
+		if (stream->upstream == peer &&
+		    (peer->state.contact == TOPIC_AWAY || stream->state == TOPIC_STREAM_UNCONFIRMED))
 			weft__topic_stream_detach(core, stream);
 	}
-	if (peer->is_silent)
+	if (topic_is_silent(peer))
 		weft_log(WEFT_LOG_WARN, "fallback", "process %u does not answer; its subscribers may miss messages",
 			 peer->pid);
-	peer->is_timed_out = peer->is_away || peer->is_recovering;
-	if (peer->is_timed_out && !peer->is_away)
+	if (topic_is_away(peer)) {
+		weft__topic_peer_set_state(peer, topic_is_silent(peer) ? TOPIC_SILENT_GONE : TOPIC_GONE,
+					   peer->state.recovery);
+	} else if (topic_is_recovering(peer)) {
+		weft__topic_peer_set_state(peer, TOPIC_CONNECTED, TOPIC_OVERDUE);
 		set_deadline(core, peer, SLOW_RECOVERY_NS);
-	if (peer->is_timed_out)
+	}
+	if (topic_is_timed_out(peer))
 		weft__topic_interests_refresh(core, peer);
 	core->is_interest_due = true;
 }
@@ -321,9 +323,12 @@ void weft__topic_peers_poll(struct topic_core *core)
 	if (core->now_ns >= core->peers_deadline_ns) {
 		core->peers_deadline_ns = WEFT_NEVER;
 		WEFT_LIST_FOR_EACH(at, &core->peers) {
-			if (core->now_ns >= TOPIC_PEER(at)->deadline_ns)
+			if (core->now_ns >= TOPIC_PEER(at)->liveness.deadline_ns)
 				expire(core, TOPIC_PEER(at));
-			core->peers_deadline_ns = topic_min(core->peers_deadline_ns, TOPIC_PEER(at)->deadline_ns);
+			core->peers_deadline_ns = topic_min(core->peers_deadline_ns,
+							    TOPIC_PEER(at)->liveness.deadline_ns);
+			if (topic_is_gone(TOPIC_PEER(at)) && TOPIC_PEER(at)->transport->on_gone)
+				TOPIC_PEER(at)->transport->on_gone(TOPIC_PEER(at));
 		}
 	}
 	core->deadline_ns = topic_min(core->deadline_ns, core->peers_deadline_ns);

@@ -10,7 +10,8 @@
 #ifndef WEFT_TOPIC_PROTOCOL_H
 #define WEFT_TOPIC_PROTOCOL_H
 
-#include "topic/types.h"
+#include "topic/peer.h"
+#include "topic/stream.h"
 
 /* ---- names.c ---- */
 
@@ -22,7 +23,7 @@ bool weft__topic_matches(const char *pattern, const char *topic);
 /* ---- access.c ---- */
 
 bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic);
-bool weft__topic_is_restricted(const struct topic_core *core, const struct topic_peer *peer);
+enum topic_medium weft__topic_medium_for(const struct topic_core *core, const struct topic_peer *peer);
 /* Both tell the peer if it is denied: a pattern is, if it can match no topic that the peer may read. */
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic);
 void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
@@ -41,7 +42,7 @@ void weft__topic_interests_clear(struct topic_core *core, struct topic_peer *pee
 void weft__topic_interests_inherit(struct topic_peer *peer);
 /* Applies the peer's state to its interests and readers. */
 void weft__topic_interests_refresh(struct topic_core *core, struct topic_peer *peer);
-bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
+bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *peer, uint64_t digest, uint64_t version,
 				  struct weft__decoder *in);
 bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *peer, uint64_t version,
 				 struct weft__decoder *in);
@@ -60,12 +61,32 @@ void weft__topic_announce_again(struct topic_core *core);
 /* A hash of the names of the other hosts that have an interest, apart from that one. Never 0. */
 uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct topic_peer *except);
 void weft__topic_interest_poll(struct topic_core *core);
+/* The peer has returned, and is told everything again. */
+void weft__topic_announce_reset(struct topic_core *core, struct topic_peer *peer, bool has_restarted);
 
 /* ---- match.c ---- */
 
 /* Both open and update readers: for all who want the stream, and on all streams that the pattern matches. */
 void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream);
 void weft__topic_interest_match(struct topic_core *core, const struct topic_interest *interest);
+
+/* ---- state.c ---- */
+
+/* upstream: for TOPIC_STREAM_RECEIVING and _UNCONFIRMED; else NULL. */
+void weft__topic_stream_set_state(struct topic_core *core, struct topic_stream *stream, enum topic_stream_state state,
+				  struct topic_peer *upstream);
+void weft__topic_stream_set_obstacle(struct topic_stream *stream, enum topic_obstacle obstacle);
+void weft__topic_peer_set_state(struct topic_peer *peer, enum topic_contact contact, enum topic_recovery recovery);
+
+/* ---- tombstone.c ---- */
+
+/* Valid until the next one is added. NULL if there is none. */
+const struct topic_tombstone *weft__topic_tombstone_find(const struct topic_core *core, uint64_t id);
+/* False without memory. */
+bool weft__topic_tombstone_add(struct topic_core *core, const struct topic_stream *stream);
+/* If the offered stream may have had a tombstone that was dropped: the time before which. Else 0. */
+uint64_t weft__topic_tombstone_horizon(const struct topic_core *core, const struct topic_offer *offer);
+void weft__topic_tombstones_free(struct topic_core *core);
 
 /* ---- peer.c ---- */
 
@@ -105,7 +126,8 @@ void weft__topic_set_discovering(struct topic_core *core, bool is_discovering);
 
 struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t id);
 /* -WEFT_ENOSPC, -WEFT_ENOMEM. */
-int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, struct topic_stream **out);
+int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, bool may_exceed_limit,
+			    struct topic_stream **out);
 /* Its upstream is gone. */
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream);
 /* Drops what no blocking reader needs until the queue has room. False: it stays full. */
@@ -115,6 +137,8 @@ uint64_t weft__topic_stream_acked(const struct topic_stream *stream, bool blocki
 unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream);
 /* A message that blocking subscribers may lack because they were given up, or 0. Of several such events, the latest. */
 uint64_t weft__topic_stream_owed(const struct topic_stream *stream);
+/* Whether a hop has no room for it. */
+bool weft__topic_stream_is_refused(const struct topic_stream *stream);
 /* Messages from here on may not be dropped. */
 uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream);
 /* Drops the messages below sequence that no reader lacks. */
@@ -127,8 +151,6 @@ struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, 
 /* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
 void weft__topic_reader_abandon(const struct topic_reader *reader);
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader);
-/* Sets next, and drops the message that is being assembled. */
-void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);
 /* Fetches the stream again from sequence, if the queue starts later and there is an upstream. */
 void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);
 
@@ -174,8 +196,10 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 void weft__topic_burst_end(const struct topic_core *core, struct topic_stream *stream);
 /* Asks for prompt acknowledgements of the messages below end. */
 void weft__topic_stream_flush(struct topic_core *core, struct topic_stream *stream, uint64_t end);
-/* No message has a number from end on. A publisher's stream stays until has_publisher is cleared and its readers are done. */
+/* No message has a number from end on. */
 void weft__topic_stream_end(struct topic_core *core, struct topic_stream *stream, uint64_t end);
+/* Ends a published stream, if it has not ended. It is freed once its readers are done. */
+void weft__topic_publisher_close(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- transmit.c ---- */
 
@@ -189,10 +213,20 @@ bool weft__topic_send_close(struct topic_core *core, struct topic_route route, u
 void weft__topic_reader_seek(struct topic_reader *reader, uint64_t sequence, uint32_t offset);
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
 
-/* ---- receive.c ---- */
+/* ---- offer.c ---- */
 
 /* Of an offer's body. False: it is malformed. */
 bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out);
+bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t start,
+			       struct weft__decoder *in);
+void weft__topic_refusal_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id);
+
+/* ---- receive.c ---- */
+
+/* Sets next, and drops the message that is being assembled. */
+void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next);
+/* Its newest messages were discarded. It asks for them when its readers have taken the rest, or after a backoff. */
+void weft__topic_receive_pause(struct topic_core *core, struct topic_stream *stream);
 /* Counts and drops what is malformed. */
 void weft__topic_receive(struct topic_core *core, struct topic_peer *peer, const void *frame, size_t len_bytes);
 void weft__topic_receive_body(struct topic_core *core, struct topic_peer *peer, const struct topic_header *header,
@@ -242,39 +276,16 @@ static inline uint64_t topic_after(uint64_t now_ns, uint64_t delay_ns)
 	return now_ns + topic_min(delay_ns, WEFT_NEVER - now_ns);
 }
 
-/* After the newest message that is known here. next is lower while the stream is fetched again. */
-static inline uint64_t topic_head(const struct topic_stream *stream)
-{
-	return topic_max(stream->next, stream->live);
-}
-
-static inline bool topic_is_paused(const struct topic_stream *stream)
-{
-	return stream->paused_at && stream->next >= stream->paused_at;
-}
-
-/* Whether its grace time has passed without its return. peer may be NULL. */
-static inline bool topic_is_gone(const struct topic_peer *peer)
-{
-	return peer && peer->is_away && peer->is_timed_out;
-}
-
-/* Whether its acknowledgements are ignored, and the stream's end is withheld. */
-static inline bool topic_is_held(const struct topic_reader *reader)
-{
-	return reader->awaited && !reader->peer->is_timed_out;
-}
-
-/* Whether a recovering peer can tell that it has found all subscribers. */
-static inline bool topic_can_complete(const struct topic_peer *peer)
-{
-	return peer->has_status && (peer->zone == TOPIC_ZONE_HOSTS || peer->recovered_digest);
-}
-
 static inline void topic_enlist(struct weft_list *list, struct weft_list *link)
 {
 	if (weft_list_empty(link))
 		weft_list_push_back(list, link);
+}
+
+static inline void topic_request(struct topic_core *core, struct topic_peer *peer, enum topic_due due)
+{
+	peer->announce.due |= due;
+	core->is_interest_due = true;
 }
 
 static inline void topic_touch(struct topic_core *core, struct topic_stream *stream)
@@ -289,23 +300,9 @@ static inline void topic_wake_at(struct topic_core *core, struct topic_stream *s
 	core->deadline_ns = topic_min(core->deadline_ns, deadline_ns);
 }
 
-static inline void topic_leave_idle(struct topic_stream *stream)
-{
-	if (stream->idle)
-		stream->idle->count--;
-	stream->idle = NULL;
-	weft_list_remove(&stream->in_idle);
-}
-
 static inline bool topic_has_work(const struct topic_core *core)
 {
 	return !weft_list_empty(&core->dirty) || core->is_interest_stale || core->is_interest_due;
-}
-
-/* Whether nothing more will be appended, unless contact with the publisher returns. */
-static inline bool topic_is_orphan(const struct topic_stream *stream)
-{
-	return stream->zone != TOPIC_ZONE_NONE && !stream->upstream;
 }
 
 /* Whether a peer that has not answered yet may want this published stream, which therefore drops nothing. */
@@ -323,14 +320,14 @@ static inline bool topic_prefers_broadcast(const struct topic_core *core, unsign
 static inline void topic_count_lent(struct topic_core *core, struct topic_reader *reader, int32_t change)
 {
 	reader->lent_blocks += (uint32_t)change;
-	reader->peer->lent_blocks += (uint32_t)change;
+	reader->peer->window.lent_blocks += (uint32_t)change;
 	core->lent_blocks += (uint32_t)change;
 }
 
 static inline struct topic_route topic_route_to(const struct topic_reader *reader)
 {
 	return (struct topic_route){reader->peer, reader->data_worker, reader->stream->lane,
-				    reader->stream->has_priority};
+				    topic_has_priority(reader->stream)};
 }
 
 /* A number that this version cannot address counts as none. */
@@ -363,7 +360,7 @@ static inline bool topic_continue_burst(struct topic_stream *stream, const void 
 	struct topic_queue *queue = &stream->queue;
 	uint32_t entry_bytes = TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
 
-	if (stream->burst <= TOPIC_BURST_MESSAGES || len_bytes > TOPIC_SMALL_MAX_BYTES ||
+	if (stream->publish.burst <= TOPIC_BURST_MESSAGES || len_bytes > TOPIC_SMALL_MAX_BYTES ||
 	    entry_bytes > queue->room_bytes || stream->traces || queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES ||
 	    topic_queue_at(queue, queue->count - 1)->count == TOPIC_BLOCK_MESSAGES)
 		return false;
@@ -374,7 +371,7 @@ static inline bool topic_continue_burst(struct topic_stream *stream, const void 
 		queue->messages--;
 	}
 	stream->next++;
-	stream->burst++;
+	stream->publish.burst++;
 	topic_write_entry(topic_queue_extend(queue, 1, entry_bytes), data, len_bytes);
 	return true;
 }

@@ -9,13 +9,14 @@
 
 int weft__topic_publisher_open(struct topic_core *core, const char *topic, struct topic_stream **out)
 {
-	int rc = weft__topic_stream_open(core, weft_random_next(&core->random), topic, out);
+	int rc = weft__topic_stream_open(core, weft_random_next(&core->random), topic, false, out);
 
 	if (rc < 0)
 		return rc;
 	(*out)->next = (*out)->floor = 1;
 	(*out)->opened_ns = core->now_ns;
-	(*out)->has_publisher = (*out)->is_lazy = true;
+	(*out)->flags = TOPIC_OFFER_LAZY;
+	weft__topic_stream_set_state(core, *out, TOPIC_STREAM_PUBLISHING, NULL);
 	weft__topic_stream_match(core, *out);
 	return 0;
 }
@@ -35,7 +36,9 @@ static int append(struct topic_core *core, struct topic_stream *stream, const vo
 	WEFT_DASSERT(len_bytes <= TOPIC_SMALL_MAX_BYTES);
 	if (WEFT_UNLIKELY(!topic_may_extend(stream, 1, entry_bytes)) &&
 	    !weft__topic_open_block(core, stream, entry_bytes,
-				    stream->is_batching && has_borrower(stream) ? TOPIC_BLOCK_BYTES : 0))
+				    stream->publish.mode == TOPIC_SEND_AT_POLL && has_borrower(stream)
+					    ? TOPIC_BLOCK_BYTES
+					    : 0))
 		return weft_set_error_static(WEFT_ENOMEM, "no memory for a message");
 	topic_write_entry(topic_queue_extend(&stream->queue, 1, entry_bytes), data, len_bytes);
 	stream->next++;
@@ -47,9 +50,11 @@ static void choose_batching(struct topic_core *core, struct topic_stream *stream
 	struct topic_queue *queue = &stream->queue;
 
 	topic_touch(core, stream);
-	stream->is_batching = stream->burst || weft_worker_now(core->worker) < stream->batch_until_ns;
-	if (stream->is_batching && queue->room_bytes && !topic_queue_at(queue, queue->count - 1)->storage.loan &&
-	    has_borrower(stream))
+	stream->publish.mode = stream->publish.burst || weft_worker_now(core->worker) < stream->publish.batch_until_ns
+				       ? TOPIC_SEND_AT_POLL
+				       : TOPIC_SEND_AT_ONCE;
+	if (stream->publish.mode == TOPIC_SEND_AT_POLL && queue->room_bytes &&
+	    !topic_queue_at(queue, queue->count - 1)->storage.loan && has_borrower(stream))
 		queue->room_bytes = 0;
 }
 
@@ -58,7 +63,7 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 {
 	int rc = 0;
 
-	if (!stream->burst || stream->burst == TOPIC_BURST_MESSAGES)
+	if (!stream->publish.burst || stream->publish.burst == TOPIC_BURST_MESSAGES)
 		choose_batching(core, stream);
 	if (!loan)
 		rc = append(core, stream, data, len_bytes);
@@ -66,24 +71,25 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 		rc = weft_set_error_static(WEFT_ENOMEM, "no memory for a message");
 	if (rc < 0)
 		return rc;
-	stream->burst++;
-	if (!stream->is_batching || (loan && stream->burst <= TOPIC_BURST_MESSAGES))
+	stream->publish.burst++;
+	if (stream->publish.mode == TOPIC_SEND_AT_ONCE || (loan && stream->publish.burst <= TOPIC_BURST_MESSAGES))
 		weft__topic_send_now(core, stream);
 	return 0;
 }
 
 void weft__topic_burst_end(const struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->burst)
-		stream->batch_until_ns = stream->burst > TOPIC_BURST_MESSAGES ? core->now_ns + BURST_NS : 0;
-	stream->burst = 0;
+	if (stream->publish.burst)
+		stream->publish.batch_until_ns = stream->publish.burst > TOPIC_BURST_MESSAGES ? core->now_ns + BURST_NS
+											      : 0;
+	stream->publish.burst = 0;
 }
 
 void weft__topic_stream_flush(struct topic_core *core, struct topic_stream *stream, uint64_t end)
 {
-	if (end <= stream->flush_end)
+	if (end <= stream->publish.flush_end)
 		return;
-	stream->flush_end = end;
+	stream->publish.flush_end = end;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->accepts_blocks && TOPIC_READER(at)->acked < end)
 			TOPIC_READER(at)->is_offer_due = true;
@@ -93,8 +99,18 @@ void weft__topic_stream_flush(struct topic_core *core, struct topic_stream *stre
 void weft__topic_stream_end(struct topic_core *core, struct topic_stream *stream, uint64_t end)
 {
 	stream->end = end;
+	stream->flags |= TOPIC_OFFER_CLOSED;
 	stream->ended_ns = core->now_ns;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		TOPIC_READER(at)->is_offer_due = true;
+	topic_touch(core, stream);
+}
+
+void weft__topic_publisher_close(struct topic_core *core, struct topic_stream *stream)
+{
+	if (!stream->end)
+		weft__topic_stream_end(core, stream, stream->next);
+	if (stream->state == TOPIC_STREAM_PUBLISHING)
+		weft__topic_stream_set_state(core, stream, TOPIC_STREAM_CLOSING, NULL);
 	topic_touch(core, stream);
 }

@@ -36,11 +36,11 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	publisher->opts = *opts;
 	publisher->stream->block_limit_ns = opts->block_limit_ns;
 	publisher->stream->history = opts->history;
-	publisher->stream->has_priority = opts->high_priority;
+	publisher->stream->flags |= opts->high_priority ? TOPIC_OFFER_PRIORITY : 0;
 	publisher->metrics = weft__metrics_open(WEFT__GROUP_PUBLISHER, sizeof publisher->unused, labels,
 						&publisher->unused);
-	publisher->stream->metrics = publisher->metrics;
-	publisher->stream->publisher = publisher;
+	publisher->stream->publish.metrics = publisher->metrics;
+	publisher->stream->publish.publisher = publisher;
 	weft_list_init(&publisher->in_blocked);
 	weft_list_init(&publisher->children);
 	weft_list_push_back(&topics->publishers, &publisher->link);
@@ -96,7 +96,7 @@ static const char *pending_topic(const struct weft_publisher *publisher, bool (*
 
 static int check_delivery(const struct topic_stream *stream, bool is_owed)
 {
-	if (stream->is_denied)
+	if (topic_is_denied(stream))
 		return weft_set_error(WEFT_EACCES, "publishing on \"%s\": " TOPIC_DENIED_TEXT, stream->topic);
 	return is_owed ? weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic) : 0;
 }
@@ -113,7 +113,9 @@ static int check_closed(struct weft_publisher *publisher)
 {
 	int rc = check_delivery(publisher->stream, weft__topic_stream_owed(publisher->stream));
 
-	publisher->stream->is_reported = rc < 0;
+	if (rc < 0)
+		weft__topic_stream_set_state(&publisher->topics->endpoint.core, publisher->stream, TOPIC_STREAM_FAILED,
+					     NULL);
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		rc = check_closed(CHILD(at)) ?: rc;
 	return rc;
@@ -124,10 +126,9 @@ void weft__topic_publisher_free(struct weft_publisher *publisher)
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		weft__topic_publisher_free(CHILD(at));
 	end(publisher);
-	publisher->stream->has_publisher = false;
-	publisher->stream->publisher = NULL;
-	publisher->stream->metrics = NULL;
-	topic_touch(&publisher->topics->endpoint.core, publisher->stream);
+	weft__topic_publisher_close(&publisher->topics->endpoint.core, publisher->stream);
+	publisher->stream->publish.publisher = NULL;
+	publisher->stream->publish.metrics = NULL;
 	weft_list_remove(&publisher->link);
 	weft_list_remove(&publisher->in_blocked);
 	weft__metrics_close(publisher->metrics);
@@ -192,8 +193,8 @@ static int back_off(struct weft_publisher *publisher)
 	int rc;
 
 	publisher->metrics->backpressure++;
-	stream->batch_until_ns = WEFT_NEVER;
-	if (stream->flush_end <= stream->queue.first)
+	stream->publish.batch_until_ns = WEFT_NEVER;
+	if (stream->publish.flush_end <= stream->queue.first)
 		weft__topic_stream_flush(&topics->endpoint.core, stream, stream->next);
 	topic_enlist(&topics->blocked, &publisher->in_blocked);
 	if (!topics->own_node)
@@ -331,7 +332,8 @@ static int find_or_open(struct weft_publisher *publisher, const char *topic, str
 
 	if (node)
 		WEFT_LIST_FOR_EACH(at, &node->streams) {
-			struct weft_publisher *each = WEFT_CONTAINER_OF(at, struct topic_stream, in_node)->publisher;
+			struct weft_publisher *each =
+				WEFT_CONTAINER_OF(at, struct topic_stream, in_node)->publish.publisher;
 
 			if (each && (each->parent ?: each) == publisher) {
 				*out = each;
@@ -381,55 +383,6 @@ int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan)
 	return topic_leave(publisher->topics, rc);
 }
 
-unsigned int weft_publisher_subscribers(struct weft_publisher *publisher)
-{
-	unsigned int count;
-
-	topic_enter(publisher->topics);
-	count = weft__topic_stream_subscribers(publisher->stream);
-	topic_leave(publisher->topics, 0);
-	return count;
-}
-
-struct audience {
-	const struct topic_stream *stream;
-	unsigned int count;
-};
-
-static bool has_audience(const void *argument)
-{
-	const struct audience *audience = argument;
-
-	return audience->stream->is_denied || weft__topic_stream_subscribers(audience->stream) >= audience->count;
-}
-
-static int await_audience(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
-{
-	const struct topic_stream *stream = publisher->stream;
-	int rc = weft__topic_wait(publisher->topics, timeout_ns, has_audience, &(struct audience){stream, count});
-
-	if (rc == -WEFT_ETIMEDOUT)
-		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": only %u of %u subscribers appeared in time",
-			       stream->topic, weft__topic_stream_subscribers(stream), count);
-	else if (rc == 0 && weft__topic_stream_subscribers(stream) < count)
-		rc = check_delivery(stream, false);
-	return rc;
-}
-
-int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
-{
-	topic_enter(publisher->topics);
-	return topic_leave(publisher->topics, await_audience(publisher, count, timeout_ns));
-}
-
-int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns)
-{
-	struct weft_topics *topics = publisher->topics;
-
-	topic_enter(topics);
-	return topic_leave(topics, await_audience(publisher, count, weft__topic_timeout(topics, deadline_ns)));
-}
-
 static bool is_flushed(const void *argument)
 {
 	const struct weft_publisher *publisher = argument;
@@ -439,22 +392,22 @@ static bool is_flushed(const void *argument)
 		const struct topic_reader *reader = TOPIC_READER(at);
 
 		if (reader->peer && reader->acked < stream->next &&
-		    (reader->is_blocking || (reader->was_blocking && !reader->peer->is_timed_out)))
+		    (reader->is_blocking || (reader->was_blocking && !topic_is_timed_out(reader->peer))))
 			return false;
 	}
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		if (!is_flushed(CHILD(at)))
 			return false;
-	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->burst;
+	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->publish.burst;
 }
 
 /* Each loss counts once, or a host that was removed would fail all flushes. Our own weftd counts for as long as it is away. */
 static bool take_loss(struct topic_stream *stream)
 {
 	uint64_t owed = weft__topic_stream_owed(stream);
-	bool is_lost = owed > stream->reported_owed;
+	bool is_lost = owed > stream->publish.reported_owed;
 
-	stream->reported_owed = owed;
+	stream->publish.reported_owed = owed;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		is_lost |= TOPIC_READER(at)->owed && TOPIC_READER(at)->owed < stream->next;
 	return is_lost;

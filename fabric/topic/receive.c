@@ -7,27 +7,52 @@
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
 #define QUIET_NS UINT64_C(10000000000)
+#define REFETCH_MIN_NS UINT64_C(100000000)
+#define REFETCH_MAX_NS UINT64_C(3200000000)
 #define LENT_MIN_BYTES 1024u             /* a bridge copies shorter batches to the heap, where they are joined */
 #define BACKLOG_FRAMES 1024u             /* of a stream */
 #define BACKLOG_BYTES (16 * OVERLAY_MIB) /* of all streams */
 
-static struct topic_position position_of(const struct topic_stream *stream)
+static bool is_paused(const struct topic_stream *stream)
 {
-	return (struct topic_position){stream->next, stream->assembled};
+	return stream->receive.paused_at && stream->next >= stream->receive.paused_at;
 }
 
-static bool is_at(const struct topic_stream *stream, struct topic_position position)
+static void stall(struct topic_stream *stream)
 {
-	return stream->next == position.sequence && stream->assembled == position.offset;
+	WEFT_DASSERT(stream->zone != TOPIC_ZONE_NONE);
+	stream->receive.intake = TOPIC_STALLED;
+}
+
+void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next)
+{
+	stream->next = next;
+	if (stream->receive.assembly)
+		weft_loan_release(stream->receive.assembly);
+	stream->receive.assembly = NULL;
+	stream->receive.assembled = stream->receive.wanted_bytes = 0;
+	weft__log_clear(&stream->receive.backlog);
+}
+
+void weft__topic_receive_pause(struct topic_core *core, struct topic_stream *stream)
+{
+	stall(stream);
+	stream->receive.paused_at = stream->next + !stream->queue.count;
+	if (stream->queue.count)
+		return;
+	stream->receive.refetch_ns = topic_min(topic_max(2 * stream->receive.refetch_ns, REFETCH_MIN_NS),
+					       REFETCH_MAX_NS);
+	stream->receive.seek_after_ns = core->now_ns + stream->receive.refetch_ns;
 }
 
 /* Once for each position, since every frame in flight behind a loss comes here. If that seek fails, offers repeat it. */
 static void ask_again(struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->is_stalled || is_at(stream, stream->sought) || core->now_ns < stream->seek_after_ns)
+	if (topic_is_stalled(stream) || topic_is_at(stream, stream->ack.sought) ||
+	    core->now_ns < stream->receive.seek_after_ns)
 		return;
-	stream->is_seek_due = true;
-	stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
+	topic_request_ack(stream, TOPIC_ACK_SEEK);
+	stream->receive.seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
 }
 
 /* Whether a message with this number can be appended now. */
@@ -38,9 +63,8 @@ static bool accepts(struct topic_core *core, struct topic_stream *stream, uint64
 			ask_again(core, stream);
 		return false;
 	}
-	if (topic_is_paused(stream) ||
-	    (topic_queue_is_full(&stream->queue) && !weft__topic_stream_make_room(core, stream))) {
-		stream->is_stalled = true;
+	if (is_paused(stream) || (topic_queue_is_full(&stream->queue) && !weft__topic_stream_make_room(core, stream))) {
+		stall(stream);
 		return false;
 	}
 	return true;
@@ -54,7 +78,7 @@ static void append_copy(struct topic_core *core, struct topic_stream *stream, co
 
 	if ((is_lent || !topic_may_extend(stream, count, len_bytes)) &&
 	    !weft__topic_open_block(core, stream, len_bytes, is_lent ? len_bytes : 0)) {
-		stream->is_stalled = true;
+		stall(stream);
 		return;
 	}
 	memcpy(topic_queue_extend(&stream->queue, count, (uint32_t)len_bytes), data, len_bytes);
@@ -74,7 +98,7 @@ static bool receive_batch(struct topic_core *core, struct topic_stream *stream, 
 
 		if (!count)
 			return false;
-		if (!stream->assembly && accepts(core, stream, sequence))
+		if (!stream->receive.assembly && accepts(core, stream, sequence))
 			append_copy(core, stream, data, len_bytes, count);
 		sequence += count;
 	}
@@ -86,9 +110,9 @@ static bool receive_batch(struct topic_core *core, struct topic_stream *stream, 
 /* False: there is no buffer yet, or the message is too large for this node and is skipped. */
 static bool start_assembly(struct topic_core *core, struct topic_stream *stream, uint32_t total_bytes)
 {
-	int rc = weft__topic_loan_get(core, total_bytes, &stream->assembly);
+	int rc = weft__topic_loan_get(core, total_bytes, &stream->receive.assembly);
 
-	stream->wanted_bytes = rc == -WEFT_EAGAIN ? total_bytes : 0;
+	stream->receive.wanted_bytes = rc == -WEFT_EAGAIN ? total_bytes : 0;
 	if (rc < 0 && rc != -WEFT_EAGAIN) {
 		weft_log(WEFT_LOG_ERROR, "topic", "a message of topic %s is skipped: %s", stream->topic,
 			 weft_last_error());
@@ -105,21 +129,22 @@ static bool append_fragment(struct topic_core *core, struct topic_stream *stream
 		return false;
 	if (!accepts(core, stream, sequence))
 		return true;
-	if (offset != stream->assembled) {
-		if (offset > stream->assembled)
+	if (offset != stream->receive.assembled) {
+		if (offset > stream->receive.assembled)
 			ask_again(core, stream);
 		return true;
 	}
-	if (!stream->assembly && !start_assembly(core, stream, total_bytes))
+	if (!stream->receive.assembly && !start_assembly(core, stream, total_bytes))
 		return true;
-	if (total_bytes != weft_loan_len(stream->assembly))
+	if (total_bytes != weft_loan_len(stream->receive.assembly))
 		return false;
-	memcpy((uint8_t *)weft_loan_data(stream->assembly) + offset, in->next, in->left_bytes);
-	stream->assembled += (uint32_t)in->left_bytes;
-	if (stream->assembled == total_bytes) {
-		stream->is_stalled |= !weft__topic_push_loan(core, stream, 0, stream->assembly);
-		stream->assembly = NULL;
-		stream->assembled = 0;
+	memcpy((uint8_t *)weft_loan_data(stream->receive.assembly) + offset, in->next, in->left_bytes);
+	stream->receive.assembled += (uint32_t)in->left_bytes;
+	if (stream->receive.assembled == total_bytes) {
+		if (!weft__topic_push_loan(core, stream, 0, stream->receive.assembly))
+			stall(stream);
+		stream->receive.assembly = NULL;
+		stream->receive.assembled = 0;
 	}
 	return true;
 }
@@ -145,109 +170,20 @@ static bool receive_gap(struct topic_core *core, struct topic_stream *stream, ui
 	return true;
 }
 
-/* Makes peer the stream's upstream: for the first time, or after the route was lost or has changed. */
-static void attach(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer, uint64_t start)
-{
-	stream->queue.slack_bytes = TOPIC_BLOCK_BYTES; /* its oldest block may be acknowledged in part */
-	topic_leave_idle(stream);
-	if (weft_list_empty(&stream->readers) && stream->next != stream->end) /* nobody needs what came between */
-		stream->next = stream->floor = topic_max(start, stream->next);
-	weft__topic_stream_seek(stream, stream->next);
-	stream->live = topic_max(stream->live, start);
-	stream->upstream = peer;
-	stream->is_unconfirmed = false;
-	stream->zone = peer->zone;
-	stream->is_seek_due = true;
-	stream->last_ack.acked = 0;
-	if (core->is_bridge || stream->next != stream->end)
-		weft__topic_stream_match(core, stream);
-}
-
-/* One offer proves nothing: it may have overtaken broadcast data, or crossed a seek. Two without progress between them do. */
-static void note_lag(struct topic_stream *stream)
-{
-	stream->is_seek_due |= is_at(stream, stream->lagged);
-	stream->lagged = position_of(stream);
-}
-
-bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
-{
-	const void *bytes;
-	size_t len;
-
-	*out = (struct topic_offer){.sent = weft__decode_uint(in, 8)};
-	out->end = weft__decode_uint(in, 8);
-	out->age_ns = weft__decode_uint(in, 8);
-	len = weft__decode_uint(in, 1);
-	bytes = weft__decode_bytes(in, len);
-	if (in->failed || out->end > TOPIC_SEQUENCE_MAX || !weft__topic_is_valid(memcpy(out->topic, bytes, len), false))
-		return false;
-	/* Those that are missing are 0. */
-	out->flags = (uint8_t)weft__decode_uint(in, 1);
-	out->block_limit_ns = weft__decode_uint(in, 8);
-	out->flush_end = weft__decode_uint(in, 8);
-	out->data_worker = topic_decode_worker(in);
-	return true;
-}
-
-static bool receive_offer(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t start,
-			  struct weft__decoder *in)
-{
-	struct topic_stream *stream = weft__topic_stream_find(core, id);
-	struct topic_offer offer;
-	uint64_t end;
-	bool is_flush;
-
-	if (!weft__topic_offer_decode(in, &offer) || !start || (offer.end && offer.end < start))
-		return false;
-	end = offer.end;
-	if (stream && (stream->zone == TOPIC_ZONE_NONE || (end && end < topic_max(stream->next, stream->live))))
-		return false;
-	if ((!stream || stream->upstream != peer || stream->is_unconfirmed) &&
-	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : offer.topic))
-		return true;
-	if (!stream) {
-		int rc = weft__topic_stream_open(core, id, offer.topic, &stream);
-
-		if (rc < 0 && !core->is_refusing)
-			weft_log(WEFT_LOG_ERROR, "topic", "cannot receive from a publisher: %s", weft_last_error());
-		core->is_refusing = rc < 0;
-		if (rc < 0) /* the offer is repeated */
-			return true;
-		stream->next = stream->floor = start;
-		stream->opened_ns = core->now_ns - offer.age_ns; /* may wrap: only ages are compared */
-		stream->has_priority = offer.flags & TOPIC_OFFER_PRIORITY;
-		stream->block_limit_ns = offer.block_limit_ns;
-	}
-	is_flush = offer.flush_end > stream->flush_end; /* and not a heartbeat, which wants an answer at once */
-	stream->is_lazy = offer.flags & TOPIC_OFFER_LAZY;
-	stream->upstream_worker = offer.data_worker;
-	if (stream->upstream != peer || stream->is_unconfirmed)
-		attach(core, stream, peer, start);
-	else if (offer.sent == UINT64_MAX ||
-		 (offer.sent > stream->next && !is_flush && !stream->is_stalled && !stream->wanted_bytes))
-		note_lag(stream);
-	weft__topic_stream_flush(core, stream, offer.flush_end);
-	if (end && !stream->end)
-		weft__topic_stream_end(core, stream, end);
-	stream->is_ack_due |= !is_flush || stream->last_ack.acked >= offer.flush_end;
-	topic_touch(core, stream);
-	return true;
-}
-
 static struct topic_stream *stream_from(struct topic_core *core, const struct topic_peer *peer, uint64_t id,
 					size_t len_bytes)
 {
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 
-	if (!stream || stream->upstream != peer || stream->is_unconfirmed)
+	if (!stream || !topic_is_fed_by(stream, peer))
 		return NULL;
-	stream->is_lone = core->now_ns - stream->arrived_ns >= TOPIC_LAZY_DELAY_NS;
-	stream->is_quiet = !stream->arrived_ns || core->now_ns - stream->arrived_ns >= QUIET_NS;
-	stream->arrived_ns = core->now_ns;
-	stream->unacked_frames++;
-	stream->unacked_bytes += len_bytes;
-	stream->fresh_bytes += len_bytes;
+	if (!stream->receive.arrived_ns || core->now_ns - stream->receive.arrived_ns >= QUIET_NS)
+		stream->receive.pace = TOPIC_QUIET;
+	else
+		stream->receive.pace = core->now_ns - stream->receive.arrived_ns >= TOPIC_LAZY_DELAY_NS ? TOPIC_LONE
+													: TOPIC_BUSY;
+	stream->receive.arrived_ns = core->now_ns;
+	topic_count_frame(stream, len_bytes);
 	topic_touch(core, stream);
 	return stream;
 }
@@ -256,21 +192,21 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 static void defer(struct topic_core *core, struct topic_stream *stream, const struct topic_header *header,
 		  const struct weft__decoder *body)
 {
-	struct weft__message_log *backlog = &stream->backlog;
+	struct weft__message_log *backlog = &stream->receive.backlog;
 	size_t total_bytes = 0;
 	uint8_t *copy = NULL;
 
-	if (stream->is_stalled)
+	if (topic_is_stalled(stream))
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->streams)
-		total_bytes += weft__log_bytes_from(&TOPIC_STREAM(at)->backlog, 0);
+		total_bytes += weft__log_bytes_from(&TOPIC_STREAM(at)->receive.backlog, 0);
 	if (total_bytes < BACKLOG_BYTES && backlog->next - backlog->first < BACKLOG_FRAMES &&
 	    body->left_bytes <= TOPIC_FRAME_MAX_BYTES)
 		copy = weft__log_append(backlog, sizeof *header + body->left_bytes, 0, 0);
 	if (copy)
 		memcpy(mempcpy(copy, header, sizeof *header), body->next, body->left_bytes);
 	else
-		stream->is_stalled = true;
+		stall(stream);
 }
 
 static bool receive_data(struct topic_core *core, struct topic_stream *stream, uint64_t type, uint64_t sequence,
@@ -295,9 +231,9 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 	case TOPIC_FRAGMENT:
 	case TOPIC_GAP:
 		stream = stream_from(core, peer, id, in->left_bytes);
-		if (stream && !stream->wanted_bytes && !receive_data(core, stream, type, sequence, in))
+		if (stream && !stream->receive.wanted_bytes && !receive_data(core, stream, type, sequence, in))
 			return false;
-		if (stream && stream->wanted_bytes) /* also if this very frame began the wait */
+		if (stream && stream->receive.wanted_bytes) /* also if this very frame began the wait */
 			defer(core, stream, header, &body);
 		return true;
 	case TOPIC_CLOSE:
@@ -306,12 +242,11 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 			weft__topic_stream_detach(core, stream);
 		return true;
 	case TOPIC_OFFER:
-		return receive_offer(core, peer, id, sequence, in);
+		return weft__topic_offer_receive(core, peer, id, sequence, in);
 	case TOPIC_ACK:
 		return weft__topic_ack_receive(core, peer, id, sequence, in);
 	case TOPIC_INTEREST:
-		peer->hosts_digest = id ?: peer->hosts_digest;
-		return weft__topic_interest_receive(core, peer, sequence, in);
+		return weft__topic_interest_receive(core, peer, id, sequence, in);
 	case TOPIC_CHANGES:
 		return weft__topic_changes_receive(core, peer, sequence, in);
 	case TOPIC_STATUS:
@@ -320,6 +255,9 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 		return weft__topic_denial_receive(core, peer, id, in);
 	case TOPIC_TRACE:
 		return weft__topic_trace_receive(core, peer, id, sequence, in);
+	case TOPIC_REFUSED:
+		weft__topic_refusal_receive(core, peer, id);
+		return true;
 	default:
 		return false;
 	}
@@ -328,7 +266,7 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 void weft__topic_receive_body(struct topic_core *core, struct topic_peer *peer, const struct topic_header *header,
 			      struct weft__decoder *in)
 {
-	if (peer->missed_heartbeats)
+	if (peer->liveness.missed_heartbeats)
 		weft__topic_peer_heard(core, peer);
 	core->malformed += in->failed || !dispatch(core, peer, header, in);
 }
@@ -364,19 +302,17 @@ static bool copy_large(struct topic_core *core, struct topic_stream *stream, str
 static bool append_block(struct topic_core *core, struct topic_stream *stream, uint64_t sequence, uint32_t count,
 			 struct iovec data, struct weft_loan *loan)
 {
-	if (stream->wanted_bytes && sequence > stream->next) { /* it follows the frames of the backlog */
-		stream->is_stalled = true;
+	if (stream->receive.wanted_bytes && sequence > stream->next) { /* it follows the frames of the backlog */
+		stall(stream);
 	} else if (sequence < stream->next && sequence + count > stream->next) {
 		core->malformed += !receive_batch(core, stream, sequence,
 						  &(struct weft__decoder){data.iov_base, data.iov_len, false});
 	} else if (accepts(core, stream, sequence)) {
 		weft__topic_stream_seek(stream, sequence); /* its fragments may have begun to come by another route */
-		if (loan)
-			stream->is_stalled |= !weft__topic_push_loan(core, stream, count, loan);
-		else if (count)
+		if (!loan && count)
 			append_copy(core, stream, data.iov_base, data.iov_len, count);
-		else
-			stream->is_stalled |= !copy_large(core, stream, data);
+		else if (loan ? !weft__topic_push_loan(core, stream, count, loan) : !copy_large(core, stream, data))
+			stall(stream);
 		return true;
 	}
 	return false;
@@ -392,15 +328,16 @@ static bool receive_slice(struct topic_core *core, struct topic_stream *stream, 
 
 	if (ahead >= modulus / 2 || !data.iov_base) /* a duplicate, or as good as lost */
 		return true;
-	if (!ahead && stream->assembly)
-		return append_fragment(core, stream, stream->next, (uint32_t)weft_loan_len(stream->assembly), offset,
-				       &(struct weft__decoder){data.iov_base, data.iov_len, false});
-	if (ahead || !stream->wanted_bytes) {
-		stream->is_stalled |= stream->wanted_bytes != 0;
+	if (!ahead && stream->receive.assembly)
+		return append_fragment(core, stream, stream->next, (uint32_t)weft_loan_len(stream->receive.assembly),
+				       offset, &(struct weft__decoder){data.iov_base, data.iov_len, false});
+	if (ahead || !stream->receive.wanted_bytes) {
+		if (stream->receive.wanted_bytes != 0)
+			stall(stream);
 		ask_again(core, stream);
 		return true;
 	}
-	weft__encode_uint(&body, stream->wanted_bytes, 4);
+	weft__encode_uint(&body, stream->receive.wanted_bytes, 4);
 	weft__encode_uint(&body, offset, 4);
 	weft__encode_bytes(&body, data.iov_base, data.iov_len);
 	if (!body.failed)
@@ -418,7 +355,7 @@ void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer,
 	bool is_valid = count ? data.iov_len >= (size_t)count * TOPIC_LENGTH_BYTES && data.iov_len <= TOPIC_BLOCK_BYTES
 			      : data.iov_len > TOPIC_SMALL_MAX_BYTES && data.iov_len <= TOPIC_MESSAGE_MAX_BYTES;
 
-	if (peer->missed_heartbeats)
+	if (peer->liveness.missed_heartbeats)
 		weft__topic_peer_heard(core, peer);
 	if (!count && word & TOPIC_SLICE_WORD) {
 		core->malformed += stream && !receive_slice(core, stream, word, data);
@@ -426,8 +363,8 @@ void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer,
 		core->malformed++;
 	} else if (stream && !data.iov_base) {
 		weft__topic_memory_short(core, 0);
-		stream->is_stalled = true;
-		stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
+		stall(stream);
+		stream->receive.seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
 	} else if (stream && append_block(core, stream, sequence, count, data, loan)) {
 		return;
 	}
@@ -438,12 +375,12 @@ void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer,
 /* Tries again for the buffer, and then receives the frames that have waited for it. */
 static void retry_assembly(struct topic_core *core, struct topic_stream *stream)
 {
-	struct weft__message_log backlog = stream->backlog;
+	struct weft__message_log backlog = stream->receive.backlog;
 
-	start_assembly(core, stream, stream->wanted_bytes);
-	if (stream->wanted_bytes)
+	start_assembly(core, stream, stream->receive.wanted_bytes);
+	if (stream->receive.wanted_bytes)
 		return;
-	stream->backlog = (struct weft__message_log){0};
+	stream->receive.backlog = (struct weft__message_log){0};
 	for (uint64_t i = backlog.first; i < backlog.next; i++) {
 		const struct weft__log_entry *entry = weft__log_entry(&backlog, i);
 		struct weft__decoder in = {backlog.data + entry->offset, entry->len_bytes, false};
@@ -458,25 +395,25 @@ static void retry_assembly(struct topic_core *core, struct topic_stream *stream)
 /* After a message was dropped for lack of room: asks for it again once there is some. */
 static void resume(struct topic_core *core, struct topic_stream *stream)
 {
-	if (topic_is_paused(stream) || !weft__topic_stream_make_room(core, stream))
+	if (is_paused(stream) || !weft__topic_stream_make_room(core, stream))
 		return;
-	if (core->now_ns < stream->seek_after_ns) {
-		topic_wake_at(core, stream, stream->seek_after_ns);
+	if (core->now_ns < stream->receive.seek_after_ns) {
+		topic_wake_at(core, stream, stream->receive.seek_after_ns);
 		return;
 	}
-	stream->is_stalled = false;
-	stream->is_seek_due = true;
-	stream->seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
+	stream->receive.intake = TOPIC_ACCEPTING;
+	topic_request_ack(stream, TOPIC_ACK_SEEK);
+	stream->receive.seek_after_ns = core->now_ns + SEEK_INTERVAL_NS;
 }
 
 void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->paused_at && weft__topic_stream_acked(stream, true) >= stream->paused_at)
-		stream->paused_at = stream->refetch_ns = stream->seek_after_ns = 0;
-	if (stream->wanted_bytes)
+	if (stream->receive.paused_at && weft__topic_stream_acked(stream, true) >= stream->receive.paused_at)
+		stream->receive.paused_at = stream->receive.refetch_ns = stream->receive.seek_after_ns = 0;
+	if (stream->receive.wanted_bytes)
 		retry_assembly(core, stream);
-	if (stream->wanted_bytes)
+	if (stream->receive.wanted_bytes)
 		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
-	else if (stream->is_stalled)
+	else if (topic_is_stalled(stream))
 		resume(core, stream);
 }

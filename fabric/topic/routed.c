@@ -100,7 +100,7 @@ static void run_query(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	if (host)
-		host->peer.is_query_due = task->shard->bridge->endpoint.core.is_interest_due = true;
+		topic_request(&task->shard->bridge->endpoint.core, &host->peer, TOPIC_DUE_QUERY);
 	free(task);
 }
 

@@ -130,7 +130,7 @@ bool weft__topic_shards_session(const struct connection *connection)
 					   .zone = peer->zone,
 					   .uid = peer->uid,
 					   .pid = peer->pid,
-					   .is_bridge = peer->is_bridge},
+					   .kind = peer->kind},
 				  .watch.fd = -1,
 				  .room.fd = -1,
 				  .incarnation = connection->incarnation,
@@ -203,7 +203,8 @@ static int start(void *argument)
 	endpoint->core.is_bridge = true;
 	endpoint->core.data_worker = (uint8_t)(index + 1);
 	endpoint->core.grace_ns = bridge->endpoint.core.grace_ns;
-	endpoint->core.heap_limit_bytes /= bridge->shard_count;
+	endpoint->core.limits.streams = TOPIC_BRIDGE_STREAMS_MAX;
+	endpoint->core.limits.heap_bytes /= bridge->shard_count;
 	endpoint->core.on_stream = weft__topic_shard_on_stream;
 	shard->is_running = true;
 	return 0;

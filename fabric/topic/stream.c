@@ -4,14 +4,16 @@
  */
 #include "topic/protocol.h"
 
-#define FINISHED_STREAMS_MAX 1024u
+#define IDLE_STREAMS_MAX 16384u
+#define TOMBSTONES 196608u /* fills a table of 8 MiB */
+#define TOMBSTONE_NS UINT64_C(120000000000)
 #define STREAMS_PER_POLL 64u
 #define HEAP_LIMIT_BYTES ((size_t)256 << 20)
 
 void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, uint64_t seed)
 {
-	struct weft_list *lists[] = {&core->peers,   &core->subscriptions,    &core->streams,      &core->dirty,
-				     &core->waiting, &core->finished.streams, &core->lost.streams, &core->ready};
+	struct weft_list *lists[] = {&core->peers, &core->subscriptions, &core->streams,
+				     &core->dirty, &core->waiting,       &core->ready};
 
 	memset(core, 0, offsetof(struct topic_core, frame));
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
@@ -19,7 +21,9 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->worker = worker;
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
-	core->heap_limit_bytes = HEAP_LIMIT_BYTES;
+	core->full_since_ns = WEFT_NEVER;
+	core->limits = (struct topic_limits){TOPIC_STREAMS_MAX, IDLE_STREAMS_MAX, TOMBSTONES, TOMBSTONE_NS,
+					     HEAP_LIMIT_BYTES};
 	weft_list_init(&core->whole.streams);
 	weft_list_init(&core->shrunk.streams);
 	weft_list_init(&core->groups);
@@ -28,6 +32,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	weft_list_init(&core->starved);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
+	core->tombstones.key = core->index.by_token.key[1];
 }
 
 struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
@@ -36,11 +41,12 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
 
 	if (!reader)
 		return NULL;
-	stream->had_reader = true;
+	stream->readers_opened++;
 	reader->stream = stream;
 	reader->start = reader->cursor = topic_head(stream);
 	weft_list_init(&reader->in_subscription);
 	weft_list_init(&reader->in_ready);
+	weft_list_init(&reader->in_unacked);
 	weft_list_push_back(&stream->readers, &reader->link);
 	stream->hold = 0;
 	return reader;
@@ -82,7 +88,7 @@ void weft__topic_reader_close(struct topic_core *core, struct topic_reader *read
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
 	if (reader->peer) {
-		reader->peer->unacked_bytes -= reader->unacked_bytes;
+		topic_clear_unacked(reader);
 		topic_count_lent(core, reader, -(int32_t)reader->lent_blocks);
 	}
 	if (reader->partial)
@@ -90,6 +96,7 @@ void weft__topic_reader_close(struct topic_core *core, struct topic_reader *read
 	weft_list_remove(&reader->link);
 	weft_list_remove(&reader->in_subscription);
 	weft_list_remove(&reader->in_ready);
+	weft_list_remove(&reader->in_unacked);
 	free(reader);
 }
 
@@ -103,15 +110,15 @@ struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t i
 	return core->last = node ? WEFT_CONTAINER_OF(node, struct topic_stream, by_id) : NULL;
 }
 
-int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, struct topic_stream **out)
+int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, bool may_exceed_limit,
+			    struct topic_stream **out)
 {
 	size_t topic_bytes = strlen(topic) + 1;
-	unsigned int limit = core->is_bridge ? TOPIC_BRIDGE_STREAMS_MAX : TOPIC_STREAMS_MAX;
 	struct topic_stream *stream;
 
-	if (core->by_id.count - core->finished.count - core->lost.count >= limit)
+	if (core->by_id.count - core->idle_count >= core->limits.streams && !may_exceed_limit)
 		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session handles at most %u publishers at once",
-				      topic, limit);
+				      topic, core->limits.streams);
 	stream = calloc(1, sizeof *stream + topic_bytes);
 	if (!stream || !weft_hash_table_reserve(&core->by_id, core->by_id.count + 1) ||
 	    !(stream->node = weft__topic_index_add(&core->index, topic))) {
@@ -119,15 +126,12 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
 	}
 	stream->id = id;
-	stream->zone = TOPIC_ZONE_NONE;
-	stream->news_ns = WEFT_NEVER;
 	memcpy(stream->topic, topic, topic_bytes);
 	weft_list_init(&stream->readers);
 	weft_list_init(&stream->in_dirty);
 	weft_list_init(&stream->in_waiting);
-	weft_list_init(&stream->in_idle);
-	weft_list_init(&stream->in_budget);
-	weft_list_init(&stream->in_heap);
+	weft_list_init(&stream->budget.link);
+	weft_list_init(&stream->heap.link);
 	weft_list_push_back(&core->streams, &stream->link);
 	weft_list_push_back(&stream->node->streams, &stream->in_node);
 	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
@@ -135,16 +139,6 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 		core->on_stream(core, stream, true);
 	*out = stream;
 	return 0;
-}
-
-void weft__topic_stream_seek(struct topic_stream *stream, uint64_t next)
-{
-	stream->next = next;
-	if (stream->assembly)
-		weft_loan_release(stream->assembly);
-	stream->assembly = NULL;
-	stream->assembled = stream->wanted_bytes = 0;
-	weft__log_clear(&stream->backlog);
 }
 
 static void stream_close(struct topic_core *core, struct topic_stream *stream)
@@ -155,11 +149,12 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_reader_close(core, TOPIC_READER(at));
 	weft__topic_stream_seek(stream, stream->next);
 	weft__topic_queue_free(&stream->queue);
-	topic_leave_idle(stream);
+	if (stream->state == TOPIC_STREAM_IDLE)
+		weft__topic_stream_set_state(core, stream, TOPIC_STREAM_ORPHANED, NULL);
 	weft__topic_clear_problem(stream);
 	weft_list_remove(&stream->link);
 	weft_list_remove(&stream->in_node);
-	weft_list_remove(&stream->in_budget);
+	weft_list_remove(&stream->budget.link);
 	weft__topic_heap_remove(stream);
 	weft__topic_index_prune(&core->index, stream->node);
 	weft_list_remove(&stream->in_dirty);
@@ -176,6 +171,7 @@ void weft__topic_core_fini(struct topic_core *core)
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		stream_close(core, TOPIC_STREAM(at));
 	weft_hash_table_fini(&core->by_id, NULL);
+	weft__topic_tombstones_free(core);
 	weft__topic_index_fini(&core->index);
 	WEFT_LIST_FOR_EACH(at, &core->groups)
 		free(WEFT_CONTAINER_OF(at, struct topic_group, link));
@@ -183,8 +179,7 @@ void weft__topic_core_fini(struct topic_core *core)
 
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream)
 {
-	stream->upstream = NULL;
-	stream->is_unconfirmed = false;
+	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_ORPHANED, NULL);
 	stream->ended_ns = core->now_ns;
 	/* A subscriber that knows the end reports the rest as missed, and must not get it later. */
 	if (stream->next < stream->end && !core->is_bridge && weft__topic_stream_acked(stream, true) != UINT64_MAX)
@@ -201,7 +196,7 @@ void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence)
 	stream->live = topic_max(stream->live, stream->next);
 	stream->floor = sequence;
 	weft__topic_stream_seek(stream, sequence);
-	stream->is_seek_due = true;
+	topic_request_ack(stream, TOPIC_ACK_SEEK);
 }
 
 uint64_t weft__topic_stream_acked(const struct topic_stream *stream, bool blocking_only)
@@ -226,6 +221,14 @@ unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream)
 			count += is_known ? reader->awaited : reader->subscribers;
 	}
 	return (unsigned int)topic_min(count, UINT32_MAX);
+}
+
+bool weft__topic_stream_is_refused(const struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->refusal != TOPIC_NOT_REFUSED)
+			return true;
+	return false;
 }
 
 uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream)
@@ -271,44 +274,59 @@ static void limit_history(const struct topic_core *core, struct topic_stream *st
 	weft__topic_stream_trim_history(core, stream, stream->next - topic_min(kept, stream->next));
 }
 
+/* Whether its subscriptions have all been told that contact is lost, and all would resume at next. */
+static bool has_reported_loss(const struct topic_stream *stream, bool *are_level)
+{
+	*are_level = true;
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		if (stream->end || !TOPIC_READER(at)->is_loss_reported)
+			return false;
+		*are_level &= TOPIC_READER(at)->cursor == stream->next;
+	}
+	return true;
+}
+
 /*
- * A subscriber remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. A bridge remembers
- * one to tell a host that returns what it missed.
+ * A session remembers a stream after its upstream has gone: to resume it, and to deliver nothing twice. A bridge remembers one to
+ * tell a host that returns what it missed. Beyond its limit, it has told the publisher instead.
  */
 static void retire(struct topic_core *core, struct topic_stream *stream)
 {
-	struct topic_idle *idle = weft_list_empty(&stream->readers) ? &core->finished : &core->lost;
+	bool is_full = stream->state != TOPIC_STREAM_IDLE && core->idle_count >= core->limits.idle_streams, are_level;
 
-	if (stream->queue.count || stream->idle == idle)
+	if (stream->queue.count)
 		return;
 	weft__topic_queue_free(&stream->queue);
 	free(stream->traces);
 	stream->traces = NULL;
-	topic_leave_idle(stream);
-	stream->idle = idle;
-	weft_list_push_back(&idle->streams, &stream->in_idle);
-	if (++idle->count > (idle == &core->lost ? TOPIC_STREAMS_MAX : FINISHED_STREAMS_MAX))
-		stream_close(core, WEFT_CONTAINER_OF(idle->streams.next, struct topic_stream, in_idle));
+	if (!core->is_bridge && !has_reported_loss(stream, &are_level))
+		return;
+	if (core->is_bridge ? is_full && (stream->owed || !stream->end)
+			    : (weft_list_empty(&stream->readers) || (is_full && are_level)) &&
+				      weft__topic_tombstone_add(core, stream))
+		stream_close(core, stream);
+	else if (stream->state != TOPIC_STREAM_IDLE)
+		weft__topic_stream_set_state(core, stream, TOPIC_STREAM_IDLE, NULL);
 }
 
 /* Streams take turns on a full link: those that got nothing into it go first when it has room again. */
 static void take_turn(struct topic_core *core, struct topic_stream *stream)
 {
-	if (!stream->was_refused && !stream->has_filled)
+	if (stream->link_use == TOPIC_LINK_OPEN)
 		return;
 	weft_list_remove(&stream->in_waiting);
-	weft_list_push_back(stream->has_filled ? &core->waiting : &core->starved, &stream->in_waiting);
+	weft_list_push_back(stream->link_use == TOPIC_LINK_FILLED ? &core->waiting : &core->starved,
+			    &stream->in_waiting);
 }
 
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	weft_list_remove(&stream->in_waiting); /* whatever it still waits for puts it back */
 	/* The end may be known long before the last message arrives, and readers get their time from then on. */
-	if (!stream->has_all && stream->next == stream->end)
+	if (!stream->polled_end && stream->next == stream->end)
 		stream->ended_ns = core->now_ns;
-	stream->has_all = stream->next == stream->end;
+	stream->polled_end = stream->next == stream->end ? stream->end : 0;
 	weft__topic_burst_end(core, stream);
-	stream->was_refused = stream->has_filled = false;
 	if (stream->block_limit_ns)
 		weft__topic_limit_blocking(core, stream);
 	if (stream->history)
@@ -320,11 +338,12 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
 	if (stream->zone == TOPIC_ZONE_NONE) {
 		weft__topic_report_blocking(core, stream);
-		if (stream->has_publisher || !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream))
+		if (stream->state == TOPIC_STREAM_PUBLISHING || !weft_list_empty(&stream->readers) ||
+		    topic_is_awaited(core, stream))
 			return;
-		core->has_undelivered |= stream->owed && !stream->is_reported;
-		core->has_denied |= stream->is_denied && !stream->is_reported;
-		if (stream->is_unreached && !stream->owed && !stream->is_denied)
+		core->has_undelivered |= stream->owed && stream->state != TOPIC_STREAM_FAILED;
+		core->has_denied |= topic_is_denied(stream) && stream->state != TOPIC_STREAM_FAILED;
+		if (stream->obstacle == TOPIC_UNREACHED && !stream->owed)
 			weft_log(
 				WEFT_LOG_WARN, "fallback",
 				"a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
@@ -335,12 +354,12 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		return;
 	}
 	weft__topic_stream_trim(stream, weft__topic_stream_acked(stream, false));
-	if (stream->upstream && !stream->upstream->is_away && !stream->is_unconfirmed) {
+	if (stream->state == TOPIC_STREAM_RECEIVING && !topic_is_away(stream->upstream)) {
 		weft__topic_receive_poll(core, stream);
 		weft__topic_acknowledge(core, stream);
 		take_turn(core, stream);
 	}
-	if (stream->is_quiet && !stream->queue.count && core->by_id.count >= TOPIC_MANY_STREAMS)
+	if (stream->receive.pace == TOPIC_QUIET && !stream->queue.count && core->by_id.count >= TOPIC_MANY_STREAMS)
 		weft__topic_queue_compact(&stream->queue);
 	weft__topic_heap_count(core, stream);
 	if (stream->upstream)

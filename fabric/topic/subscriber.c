@@ -303,12 +303,15 @@ void weft_subscriber_ack(struct weft_subscriber *subscriber)
 	struct weft_topics *topics = subscriber->topics;
 
 	topic_enter(topics);
-	WEFT_LIST_FOR_EACH(at, &subscriber->subscription.readers) {
-		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
+	WEFT_LIST_FOR_EACH(at, &subscriber->subscription.unacked) {
+		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_unacked);
 
 		if (reader->acked != reader->cursor)
 			topic_touch(&topics->endpoint.core, reader->stream);
 		reader->acked = reader->cursor;
+		if (reader->stream->id !=
+		    subscriber->subscription.message.publisher) /* a run does not enlist it again */
+			weft_list_remove(at);
 	}
 	topic_leave(topics, 0);
 }

@@ -6,6 +6,17 @@
 
 #include <weft_internal/replay_topics.h>
 
+/* The subscription has had the stream before this session freed it, or may have. */
+static void resume(struct topic_reader *reader)
+{
+	struct topic_stream *stream = reader->stream;
+
+	reader->start = reader->cursor = reader->acked = stream->offer.resume_at;
+	reader->is_doubt_due = stream->offer.resumption == TOPIC_RESUME_IN_DOUBT && reader->start > 1;
+	if (reader->is_doubt_due && reader->is_blocking)
+		stream->owed = topic_max(stream->owed, 1);
+}
+
 void weft__topic_subscription_match(struct topic_core *core, struct topic_subscription *subscription,
 				    struct topic_stream *stream)
 {
@@ -31,6 +42,8 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
 		reader->start = 1;
 	reader->cursor = reader->acked = reader->start - topic_min(subscription->history, reader->start - 1);
+	if (stream->offer.resume_at && subscription->opened_ns <= stream->offer.resume_ns)
+		resume(reader);
 	weft__topic_stream_rewind(stream, reader->cursor);
 	topic_touch(core, stream);
 }
@@ -45,6 +58,7 @@ bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *s
 	subscription->opened_ns = core->now_ns;
 	weft_list_init(&subscription->in_ready);
 	weft_list_init(&subscription->ready);
+	weft_list_init(&subscription->unacked);
 	weft_list_push_back(&core->subscriptions, &subscription->link);
 	weft_list_init(&subscription->readers);
 	subscription->interest = (struct topic_interest){.subscription = subscription};
@@ -61,7 +75,7 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 
 		if (reader->is_required &&
 		    reader->stream->upstream) { /* or what it has acknowledged would count as lost */
-			reader->stream->is_ack_due = true;
+			topic_request_ack(reader->stream, TOPIC_ACK_NOW);
 			weft__topic_acknowledge(core, reader->stream);
 		}
 		topic_touch(core, reader->stream);
@@ -78,7 +92,8 @@ static bool has_news(const struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
 
-	return reader->cursor < stream->next || (topic_is_orphan(stream) && !stream->end && !reader->is_loss_reported);
+	return reader->cursor < stream->next || reader->is_doubt_due ||
+	       (topic_is_orphan(stream) && !stream->end && !reader->is_loss_reported);
 }
 
 void weft__topic_subscription_poll(struct topic_core *core, struct topic_reader *reader)
@@ -176,6 +191,11 @@ static bool read_next(struct topic_reader *reader)
 	*message = (struct weft_topic_message){.topic = subscription->topic,
 					       .publisher = stream->id,
 					       .sequence = reader->cursor};
+	if (reader->is_doubt_due) {
+		reader->is_doubt_due = false;
+		message->missed = WEFT_TOPIC_MISSED_UNKNOWN;
+		return true;
+	}
 	if (block && wanted == reader->cursor) {
 		hand_over(reader, block);
 		return true;
@@ -217,6 +237,8 @@ static __attribute__((noinline)) const struct weft_topic_message *take_any(struc
 		/* The application never sees skipped history, so it would not acknowledge it. */
 		if (!subscription->has_manual_ack || (was_acked && !has_message))
 			reader->acked = reader->cursor;
+		if (subscription->has_manual_ack)
+			topic_enlist(&subscription->unacked, &reader->in_unacked);
 		if (has_message)
 			return &subscription->message;
 	}

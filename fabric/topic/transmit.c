@@ -31,7 +31,7 @@ static void advance(struct topic_reader *reader, const struct topic_step *step)
 	reader->offset = step->offset;
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
-	reader->peer->unacked_bytes += len_bytes;
+	reader->peer->window.unacked_bytes += len_bytes;
 }
 
 /* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
@@ -43,7 +43,7 @@ static bool is_conflated(const struct topic_reader *reader)
 /* A blocking reader is bounded by the queue. Others have a window, so that a stopped one fills neither ring nor memory. */
 static bool has_window(const struct topic_reader *reader)
 {
-	if (reader->peer->unacked_bytes >= TOPIC_PEER_WINDOW_BYTES && reader->peer->zone != TOPIC_ZONE_HOSTS)
+	if (reader->peer->window.unacked_bytes >= TOPIC_PEER_WINDOW_BYTES && reader->peer->zone != TOPIC_ZONE_HOSTS)
 		return false;
 	if (is_conflated(reader))
 		return reader->partial || reader->window_bytes < TOPIC_WINDOW_BYTES ||
@@ -54,7 +54,7 @@ static bool has_window(const struct topic_reader *reader)
 
 static bool may_send(const struct topic_reader *reader)
 {
-	return reader->peer && !reader->peer->is_away && reader->base != UINT64_MAX && !reader->is_closing &&
+	return reader->peer && !topic_is_away(reader->peer) && reader->base != UINT64_MAX && !reader->is_closing &&
 	       reader->cursor < reader->stream->next && has_window(reader);
 }
 
@@ -65,7 +65,7 @@ static bool may_send(const struct topic_reader *reader)
 static bool may_lend(const struct topic_core *core, const struct topic_peer *peer)
 {
 	return peer->transport->send_loan &&
-	       (peer->zone != TOPIC_ZONE_HOSTS || peer->lent_blocks + core->lent_blocks < TOPIC_HOSTS_LENT_MAX);
+	       (peer->zone != TOPIC_ZONE_HOSTS || peer->window.lent_blocks + core->lent_blocks < TOPIC_HOSTS_LENT_MAX);
 }
 
 /* Sends the step's block, or replaces the step by a frame if it cannot be lent. */
@@ -204,13 +204,11 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	weft__encode_uint(&out, topic_is_held(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
-	weft__encode_uint(&out,
-			  TOPIC_OFFER_BLOCKS | (stream->has_priority ? TOPIC_OFFER_PRIORITY : 0) |
-				  (stream->is_lazy ? TOPIC_OFFER_LAZY : 0),
-			  1);
+	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags, 1);
 	weft__encode_uint(&out, stream->block_limit_ns, 8);
-	weft__encode_uint(&out, stream->flush_end, 8);
+	weft__encode_uint(&out, stream->publish.flush_end, 8);
 	weft__encode_uint(&out, core->data_worker, 1);
+	weft__encode_uint(&out, topic_max(topic_head(stream), stream->offer.head), 8);
 	return out.len_bytes;
 }
 
@@ -222,7 +220,7 @@ static void send_offer(struct topic_core *core, struct topic_reader *reader)
 		reader->is_offer_due = false;
 		reader->offered_ns = core->now_ns;
 	} else {
-		reader->stream->was_refused = true;
+		topic_note_link(reader->stream, TOPIC_LINK_STARVED);
 	}
 }
 
@@ -274,17 +272,19 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 
 	if (stream->end && reader->acked > stream->end)
 		return true;
-	if (reader->peer->is_away) {
-		bool is_given_up = reader->peer->is_timed_out && stream->end && stream->zone == TOPIC_ZONE_NONE;
+	if (topic_is_away(reader->peer)) {
+		bool is_given_up = topic_is_timed_out(reader->peer) && stream->end && stream->zone == TOPIC_ZONE_NONE;
 
-		if (is_given_up && reader->peer->is_silent && !reader->is_closing) {
+		if (is_given_up && topic_is_silent(reader->peer) && !reader->is_closing) {
 			leave_tail(core, reader);
 			weft__topic_send_close(core, topic_route_to(reader), stream->id);
 		}
 		return reader->is_closing || is_given_up;
 	}
-	if (reader->peer->is_bridge)
-		patience_ns = topic_max(patience_ns, reader->peer->grace_ns);
+	if (reader->refusal == TOPIC_REFUSED_BY_PEER && (stream->next == stream->end || topic_is_orphan(stream)))
+		return weft__topic_send_close(core, topic_route_to(reader), stream->id);
+	if (topic_is_bridge(reader->peer))
+		patience_ns = topic_max(patience_ns, reader->peer->liveness.grace_ns);
 	if (reader->is_closing || (is_cut_off && reader->acked >= stream->next))
 		return weft__topic_send_close(core, topic_route_to(reader), stream->id);
 	if (reader->peer->zone == TOPIC_ZONE_HOSTS) /* a host that is up and silent is behind a busy link */
@@ -303,12 +303,13 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 
 	if (is_finished(core, reader)) {
 		/* The bridge was given up before it confirmed that it has passed the stream on. */
-		stream->is_unreached |= reader->peer->is_bridge && !reader->is_closing &&
-					reader->acked <= stream->end && reader->start < stream->next;
+		if (topic_is_bridge(reader->peer) && !reader->is_closing && reader->acked <= stream->end &&
+		    reader->start < stream->next)
+			weft__topic_stream_set_obstacle(stream, TOPIC_UNREACHED);
 		weft__topic_reader_close(core, reader);
 		return;
 	}
-	if (reader->peer->is_away)
+	if (topic_is_away(reader->peer))
 		return;
 	if (reader->acked >= stream->next && !stream->end && !topic_is_orphan(stream) && !reader->is_closing &&
 	    !reader->is_offer_due) {
@@ -318,9 +319,9 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 	if (core->now_ns >= reader->heartbeat_ns) {
 		/* Only the overlay and broken links lose frames, but any peer may have had no room for a new stream. */
 		reader->is_offer_due |= reader->heartbeat_ns && may_repeat_offer(core, reader) &&
-					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->peer->has_lost_frames ||
+					(reader->peer->zone == TOPIC_ZONE_HOSTS || reader->peer->liveness.resyncs ||
 					 reader->base == UINT64_MAX);
-		if (reader->heartbeat_ns && reader->peer->is_bridge && !core->is_bridge)
+		if (reader->heartbeat_ns && topic_is_bridge(reader->peer) && !core->is_bridge)
 			weft__topic_peer_watch(core, reader->peer);
 		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 	}
@@ -341,26 +342,28 @@ static void send_data(struct topic_core *core, struct topic_reader *reader, stru
 			return;
 		}
 		if (!send_step(core, reader)) {
-			stream->was_refused = true;
-			stream->has_filled |= frames > 0;
+			topic_note_link(stream, frames ? TOPIC_LINK_FILLED : TOPIC_LINK_STARVED);
 			break;
 		}
 	}
-	reader->is_congested = reader->cursor < stream->next && reader->base != UINT64_MAX && !reader->peer->is_away;
+	reader->is_congested = reader->cursor < stream->next && reader->base != UINT64_MAX &&
+			       !topic_is_away(reader->peer);
 }
 
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 {
-	const struct topic_reader *front = core->host_count && !stream->has_priority ? broadcast(core, stream) : NULL;
+	const struct topic_reader *front = core->host_count && !topic_has_priority(stream) ? broadcast(core, stream)
+											   : NULL;
 	const struct topic_position level = {front ? front->cursor : 0, front ? front->offset : 0};
 
+	stream->link_use = TOPIC_LINK_OPEN;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
 
 		if (!reader->peer)
 			continue;
 		/* The end goes first: a stopped peer's ring may have no room for it after the data. */
-		if (reader->is_offer_due && !reader->is_closing && !reader->peer->is_away)
+		if (reader->is_offer_due && !reader->is_closing && !topic_is_away(reader->peer))
 			send_offer(core, reader);
 		send_data(core, reader, level);
 		maintain(core, reader);

@@ -149,7 +149,7 @@ static int send_frame(const struct topic_route *route, const void *frame, size_t
 	struct weft_sender *sender;
 	int rc;
 
-	if (route->peer->is_restricted)
+	if (route->peer->medium == TOPIC_VIA_SOCKET)
 		return send_on_socket(connection, frame, len_bytes);
 	rc = sender_for(route, &sender);
 	if (rc == 0 && core->authorize && type_of(frame) <= TOPIC_FRAGMENT)
@@ -181,7 +181,8 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	struct weft_sender *sender;
 
 	/* The channel copies a borrowed block, and would put a short one into the ring. */
-	if (route->peer->is_restricted || (core->authorize && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES))
+	if (route->peer->medium == TOPIC_VIA_SOCKET ||
+	    (core->authorize && weft_loan_len(loan) <= TOPIC_SMALL_MAX_BYTES))
 		return -WEFT_ENOTSUP;
 	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, 0, id, word, loan);
 }

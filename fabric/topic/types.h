@@ -21,8 +21,8 @@
 #define TOPIC_FRAME_MAX_BYTES WEFT_OVERLAY_MESSAGE_MAX
 #define TOPIC_HEADER_BYTES 16u
 #define TOPIC_MESSAGE_MAX_BYTES ((size_t)1 << 30)
-#define TOPIC_STREAMS_MAX 16384u
-#define TOPIC_BRIDGE_STREAMS_MAX 131072u
+#define TOPIC_STREAMS_MAX 131072u
+#define TOPIC_BRIDGE_STREAMS_MAX 262144u
 #define TOPIC_MANY_STREAMS 1024u /* from here on, saving work and memory counts more than one stream's latency */
 #define TOPIC_TRACE_SLOTS ((size_t)2 * TOPIC_QUEUE_MESSAGES) /* for the queue, and for messages on their way */
 #define TOPIC_TYPE_SHIFT 56
@@ -33,15 +33,18 @@
 #define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
 #define TOPIC_OFFER_BLOCKS 2u   /* the sender lends blocks, and knows data workers */
 #define TOPIC_OFFER_LAZY 4u     /* the publisher asks when it waits for an acknowledgement */
+#define TOPIC_OFFER_CLOSED 8u   /* the publisher has closed, even if the end is withheld */
 #define TOPIC_ACK_BLOCKS 1u     /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
+#define TOPIC_ACK_REFUSED 8u   /* a later hop has no room for it */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
 #define TOPIC_STATUS_STARTING 8u
+#define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
@@ -69,6 +72,7 @@ enum topic_frame_type {
 	TOPIC_TRACE,
 	TOPIC_STATUS,
 	TOPIC_CHANGES,
+	TOPIC_REFUSED,
 };
 
 struct topic_header {
@@ -85,6 +89,7 @@ enum topic_zone {
 };
 
 struct topic_peer;
+struct topic_stream;
 
 /* How the frames of one stream reach a peer. */
 struct topic_route {
@@ -105,6 +110,8 @@ struct topic_transport {
 	int (*send_loan)(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan);
 	/* To every peer of TOPIC_ZONE_HOSTS; NULL in other zones. */
 	topic_send_fn *broadcast;
+	/* Its grace time has passed. It may remove and free the peer. May be NULL. */
+	void (*on_gone)(struct topic_peer *peer);
 };
 
 /* Ordered. The values are those of TOPIC_CHANGES. */
@@ -141,53 +148,12 @@ struct topic_group {
 	uint8_t change_bytes[8192];
 };
 
-/* Part of the transport's own struct, which zeroes it and sets the first two fields. */
-struct topic_peer {
-	const struct topic_transport *transport;
-	enum topic_zone zone;
-	const char *member; /* the name of another host; NULL for a session */
-	uint32_t uid, pid;  /* of a session */
-	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
-	struct weft__decoder allowed_uids;
-	bool is_bridge;       /* a weftd, whose end does not end the subscribers behind it */
-	bool is_restricted;   /* a bridge's session whose user may not read all that its pools hold */
-	bool is_undiscovered; /* it was there before us and has not told its interest yet, so it is owed everything */
-	bool has_lost_frames; /* so offers are repeated, as they are to other hosts */
-	struct weft_list link;
-
-	struct weft_list interests;
-	size_t pattern_bytes;  /* as a list, without inherited ones */
-	uint64_t version;      /* of its interest; 0: none yet */
-	uint64_t hosts_digest; /* from its last reply; see weft__topic_hosts_digest */
-	bool has_status;       /* it has sent one, so it is newer than version 0.1 */
-	bool is_complete;      /* its interest of status_version lacks no subscriber */
-	bool has_lost_bridge;
-	bool is_starting;             /* a bridge that may not know all subscriptions of other hosts yet */
-	uint64_t startup_deadline_ns; /* until when publishers should wait for that */
-	uint64_t status_version;
-	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
-
-	struct topic_group *group;
-	uint64_t sent_version, sent_digest;
-	unsigned int sent_flags;
-	bool is_query_due; /* ask for its interest */
-	bool is_reply_due; /* it has asked for ours */
-	bool is_status_due, is_status_sent;
-	bool is_probe_due; /* ask for its status */
-
-	bool is_away, is_recovering, is_timed_out; /* see peer.c */
-	bool is_silent;                            /* it is away, but still connected */
-	unsigned int missed_heartbeats;            /* since its last frame */
-	uint64_t grace_ns, deadline_ns, heartbeat_ns;
-	size_t unacked_bytes; /* of all its readers */
-	uint32_t lent_blocks; /* likewise, of a host */
-};
-
 struct topic_subscription {
 	struct weft_list link;
 	struct weft_list in_ready; /* the core's list */
 	struct weft_list readers;
-	struct weft_list ready; /* those that may have something */
+	struct weft_list ready;   /* those that may have something */
+	struct weft_list unacked; /* with manual acknowledgements: those that may have something to acknowledge */
 	struct topic_interest interest;
 	uint64_t opened_ns;
 	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
@@ -224,9 +190,10 @@ struct topic_reader {
 	uint64_t catch_up_at;          /* where it blocks again; 0: it has not moved yet */
 
 	struct topic_subscription *subscription; /* or NULL, for a peer */
-	struct weft_list in_subscription, in_ready;
+	struct weft_list in_subscription, in_ready, in_unacked;
 	uint64_t lag; /* its share of the subscription's */
 	bool is_loss_reported;
+	bool is_doubt_due; /* it has yet to report that it may have missed earlier messages */
 
 	struct topic_peer *peer;
 	uint64_t base; /* a seek below it asks for history, not for a retransmission. UINT64_MAX: it has not answered */
@@ -244,10 +211,11 @@ struct topic_reader {
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
 	bool has_answered, accepts_blocks;
-	uint8_t data_worker; /* as in topic_route */
-	bool was_blocking;   /* and has not caught up since: its next acknowledgements tell why it stopped */
-	uint32_t awaited;    /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
-	uint64_t owed;       /* its blocking subscribers were given up at this message; 0: not so, or repaired */
+	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
+	uint8_t data_worker;                                                             /* as in topic_route */
+	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
+	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
+	uint64_t owed;     /* its blocking subscribers were given up at this message; 0: not so, or repaired */
 	struct topic_blocker blocker; /* behind a bridge or a host */
 	uint64_t owed_end;            /* the head when it began to block again; 0: it has not */
 	uint64_t owed_downstream;     /* the peer's weft__topic_stream_owed */
@@ -261,11 +229,12 @@ struct topic_position {
 struct topic_ack {
 	uint64_t acked, owed;
 	uint32_t subscribers, depth;
+	unsigned int refusal;  /* TOPIC_ACK_REFUSED, or 0 */
 	uint64_t blocker_hash; /* every stream keeps its last acknowledgement, and the name is long */
 };
 
 struct topic_offer {
-	uint64_t sent, end, age_ns, block_limit_ns, flush_end;
+	uint64_t sent, end, age_ns, block_limit_ns, flush_end, head;
 	uint8_t flags, data_worker;
 	char topic[WEFT_TOPIC_NAME_MAX + 1];
 };
@@ -281,73 +250,37 @@ struct topic_heap {
 	size_t bytes;
 };
 
-struct topic_stream {
-	struct topic_queue queue;
-	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
+/* A stream that a session has freed. */
+struct topic_tombstone {
 	uint64_t id;
-	uint64_t next;  /* the sequence number to append */
-	uint64_t live;  /* where new readers start, unless next is higher */
-	uint64_t floor; /* below it, only upstream knows what there was */
-	uint64_t end;   /* after the last message; 0 while the publisher is open */
-	uint64_t hold;  /* messages from here on may not be dropped; a lower bound */
-	uint64_t opened_ns, ended_ns;
-	struct weft_publisher *publisher;        /* for the session's use; may be NULL */
-	struct weft__publisher_metrics *metrics; /* may be NULL */
-	uint64_t blocked_at, blocked_ns;         /* the message that it waits at, and since when; 0: it does not */
-	bool has_problem;
-	uint64_t block_limit_ns; /* 0: none */
-	uint32_t history;        /* as in weft_publisher_opts */
-	uint64_t hand_over_end;  /* a stopping bridge passes on what lies below */
-	struct weft_list readers;
-	struct weft_list link, in_node, in_dirty, in_waiting, in_idle, in_budget;
-	uint64_t charged_ns; /* when it last got a loan */
-	struct topic_node *node;
-	struct topic_idle *idle; /* the list that in_idle is on, or NULL */
-	struct weft_hash_node by_id;
-	enum topic_zone zone;
-	bool has_publisher, has_priority, had_reader;
-	bool has_all; /* next was at the end in the last poll */
-	bool was_refused,
-		has_filled; /* in this poll: a link took nothing from it; a link took its data until it was full */
-	bool is_reported;   /* closing the publisher has failed, so closing the session need not */
-	bool is_denied;     /* by a bridge's rules */
-	bool is_unreached;  /* subscribers behind a bridge may miss it without being told */
-	bool is_lazy;       /* TOPIC_OFFER_LAZY */
-	bool is_batching;   /* this burst waits for the next poll */
-	uint8_t lane;
-	unsigned int burst;      /* messages published since the last poll */
-	uint64_t batch_until_ns; /* a burst that begins before this is batched from its first message */
-	uint64_t flush_end;      /* the publisher waits until the messages below are acknowledged */
-	uint64_t owed;           /* blocking subscribers may lack this message for good; 0: none */
-	uint64_t reported_owed;  /* by the last flush */
+	uint64_t next; /* 0: the entry is free */
+	uint64_t owed;
+	uint64_t lost_ns; /* when its readers lost their upstream; 0: it had none; WEFT_NEVER: it has ended at next */
+};
 
-	struct topic_peer *upstream; /* NULL: published here, or lost */
-	uint8_t upstream_worker;     /* as in topic_route */
-	struct weft_loan *assembly;  /* the message at next, of which assembled bytes have come */
-	uint32_t assembled;
-	uint32_t wanted_bytes;            /* of a buffer that could not be had */
-	struct weft__message_log backlog; /* the frames that have come while it waits for that buffer */
-	struct topic_position sought;     /* by the last seek */
-	struct topic_position lagged;     /* where it stood when an offer last showed the sender ahead */
-	uint32_t unacked_frames;
-	size_t unacked_bytes, fresh_bytes; /* fresh: since the last acknowledgement */
-	struct topic_ack last_ack;
-	uint64_t arrived_ns; /* of the last frame */
-	bool is_lone;        /* that came after a pause, so no other is likely to share its acknowledgement */
-	bool is_quiet;       /* it was the first, or came after so long that buffers are not worth keeping */
-	uint64_t news_ns;    /* since when it has something to acknowledge; WEFT_NEVER: it has not */
-	uint64_t seek_after_ns;
-	bool is_ack_due;
-	bool is_unconfirmed;          /* its upstream has restarted, and has not offered it again */
-	bool is_seek_due, is_stalled; /* stalled: a message was dropped for lack of room */
+/* The newest of some tombstones, and the newest whose readers have not seen the end. 0: there is none. */
+struct topic_horizon {
+	uint64_t any_ns, unended_ns;
+};
 
-	struct topic_heap *heap; /* the list that in_heap is on, or NULL */
-	struct weft_list in_heap;
-	size_t heap_bytes;   /* its share of heap->bytes */
-	uint64_t heap_acked; /* where its slowest reader stood when that was counted */
-	uint64_t paused_at;  /* it accepts nothing from here on until its blocking readers get here; 0: not paused */
-	uint64_t refetch_ns; /* the backoff after its whole queue was discarded */
-	char topic[];
+struct topic_generation {
+	struct topic_tombstone *entries; /* with linear probing */
+	size_t capacity, count;
+	struct topic_horizon newest;
+};
+
+struct topic_tombstones {
+	struct topic_generation young, old;
+	struct topic_horizon forgotten;
+	uint64_t key;
+};
+
+/* Tests scale these down. */
+struct topic_limits {
+	unsigned int streams, idle_streams;
+	size_t tombstones;     /* of a generation, unless the older one is younger than tombstone_ns */
+	uint64_t tombstone_ns; /* that a tombstone is kept at least */
+	size_t heap_bytes;
 };
 
 struct topic_core {
@@ -364,25 +297,23 @@ struct topic_core {
 	struct topic_index index;
 	struct topic_budget published, received;
 	struct topic_heap whole, shrunk; /* see heap.c */
-	size_t heap_limit_bytes;
+	struct topic_limits limits;
 	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
-	/* Streams without an upstream: finished ones, to recognise duplicates, and those that a subscriber may resume. */
-	struct topic_idle {
-		struct weft_list streams;
-		unsigned int count;
-	} finished, lost;
+	unsigned int idle_count;         /* streams in TOPIC_STREAM_IDLE */
+	struct topic_tombstones tombstones;
 	struct weft_list ready; /* subscriptions */
 	struct weft_hash_table by_id;
 	struct topic_stream *last; /* that received a frame */
 	unsigned int host_count;
 	uint32_t lent_blocks; /* of all hosts */
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
-	bool has_denied;      /* or while is_denied */
+	bool has_denied;      /* or while it was denied */
 	bool has_lost_bridge;
-	bool is_starting; /* these two as in topic_peer */
+	bool is_starting; /* a bridge that may not know all subscriptions of other hosts yet */
 	uint64_t startup_deadline_ns;
-	bool is_refusing; /* the last offer of a new stream was refused, and that is logged */
+	uint64_t full_since_ns;  /* since when no offer of a new stream has found room; WEFT_NEVER: the last one has */
+	uint64_t quiet_until_ns; /* about that */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

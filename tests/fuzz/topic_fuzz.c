@@ -136,11 +136,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 		open_node();
 	weft__topic_core_init(&core, weft_node_worker(node, 0), 1);
 	core.grace_ns = 4 * TOPIC_HEARTBEAT_NS;
-	core.heap_limit_bytes = len_bytes && data[0] & 0x80 ? 500 : core.heap_limit_bytes;
+	core.limits.heap_bytes = len_bytes && data[0] & 0x80 ? 500 : core.limits.heap_bytes;
 	core.is_bridge = weft__decode_uint(&in, 1) & 1;
 	for (unsigned int i = 0; i < PEERS; i++) {
 		peers[i] = (struct topic_peer){.transport = &transport, .zone = core.is_bridge ? i : TOPIC_ZONE_LOCAL};
-		peers[i].is_bridge = i == PEERS - 1 && !core.is_bridge;
+		peers[i].kind = i == PEERS - 1 && !core.is_bridge ? TOPIC_PEER_BRIDGE : TOPIC_PEER_PLAIN;
 		weft__topic_peer_add(&core, &peers[i]);
 	}
 	subscription = (struct topic_subscription){.pattern = "a.>",

@@ -114,7 +114,7 @@ struct weft_publisher_opts {
 WEFT_API void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size);
 /*
  * Opens a publisher; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies. Gives. -WEFT_EINVAL,
- * -WEFT_ENOSPC (the session sends and receives for 16384 publishers), and the errors of weft_topics_open. Thread: session.
+ * -WEFT_ENOSPC (the session sends and receives for 131072 publishers), and the errors of weft_topics_open. Thread: session.
  */
 WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
 				 struct weft_publisher **out);

@@ -179,8 +179,7 @@ static unsigned int lend_to_stalled_hosts(unsigned int hosts)
 	for (unsigned int host = 1; host <= hosts; host++)
 		weft__topic_unsubscribe(net.cores[NET_APP(host)], &subscriptions[host]);
 	for (unsigned int i = 0; i < SUITE_COUNT(streams); i++) {
-		weft__topic_stream_end(core, streams[i], streams[i]->next);
-		streams[i]->has_publisher = false;
+		weft__topic_publisher_close(core, streams[i]);
 	}
 	close_world();
 	return lent_count;

@@ -48,8 +48,7 @@ static void receive_from_each(uint8_t byte)
 static void close_streams(void)
 {
 	for (unsigned int i = 0; i < STREAMS; i++) {
-		weft__topic_stream_end(net.cores[NET_PUBLISHER], streams[i], streams[i]->next);
-		streams[i]->has_publisher = false;
+		weft__topic_publisher_close(net.cores[NET_PUBLISHER], streams[i]);
 	}
 	weft__topic_unsubscribe(net.cores[NET_APP(1)], &subscription);
 	publish(1);

@@ -37,8 +37,7 @@ static void end(enum outage outage, unsigned int host)
 
 static void close_publisher(void)
 {
-	weft__topic_stream_end(net.cores[NET_PUBLISHER], stream, stream->next);
-	stream->has_publisher = false;
+	weft__topic_publisher_close(net.cores[NET_PUBLISHER], stream);
 	stream = NULL;
 }
 
@@ -421,7 +420,7 @@ static void closing_waits_until_a_host_has_heard_of_the_stream_or_says_that_it_h
 		if (returns)
 			end(PARTITION, 1);
 		step(1500);
-		CU_ASSERT(weft_list_empty(&stream->readers) && stream->is_unreached == !returns);
+		CU_ASSERT(weft_list_empty(&stream->readers) && (stream->obstacle == TOPIC_UNREACHED) == !returns);
 		end(PARTITION, 1);
 		close_world();
 	}
@@ -438,7 +437,8 @@ static void changes_cannot_grow_a_peers_patterns_beyond_the_limit(void)
 	step(100);
 	peer = &net.links[NET_BRIDGE(0)][NET_BRIDGE(1)].peer;
 	for (unsigned int i = 0; i < 1000; i++) {
-		struct weft__encoder out = topic_frame(net.cores[NET_BRIDGE(1)], TOPIC_CHANGES, 0, peer->version + 1);
+		struct weft__encoder out = topic_frame(net.cores[NET_BRIDGE(1)], TOPIC_CHANGES, 0,
+						       peer->interest.version + 1);
 
 		snprintf(pattern, sizeof pattern, "%0*u", WEFT_TOPIC_NAME_MAX, i);
 		weft__encode_uint(&out, TOPIC_DEMAND_DROPPING, 1);
@@ -448,7 +448,7 @@ static void changes_cannot_grow_a_peers_patterns_beyond_the_limit(void)
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		kept_bytes += strlen(WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)->node->name) + 2;
 	CU_ASSERT(kept_bytes > TOPIC_INTEREST_MAX_BYTES && kept_bytes <= TOPIC_INTEREST_MAX_BYTES + 1 + sizeof pattern);
-	CU_ASSERT(peer->is_query_due);
+	CU_ASSERT(peer->announce.due & TOPIC_DUE_QUERY);
 	close_world();
 }
 

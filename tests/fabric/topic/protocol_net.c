@@ -124,8 +124,8 @@ static void deliver(struct net_link *link, uint64_t count)
 			weft__topic_receive(net.cores[link->to], &back->peer, frame->bytes, frame->len_bytes);
 		else if (frame->loan)
 			weft_loan_release(frame->loan);
-		else
-			back->peer.is_query_due |= back->peer.is_away; /* as the bridge does */
+		else if (topic_is_away(&back->peer)) /* as the bridge does */
+			back->peer.announce.due |= TOPIC_DUE_QUERY;
 		free(frame);
 		if (link->is_up && link->queued == LINK_FRAMES - 1)
 			weft__topic_writable(net.cores[link->from]);
@@ -150,13 +150,14 @@ void net_set_link(unsigned int from, unsigned int to, bool is_up)
 	if (!is_up) {
 		(has_grace(link) ? weft__topic_peer_suspend : weft__topic_peer_remove)(net.cores[from], &link->peer);
 		deliver(&net.links[to][from], UINT64_MAX);
-	} else if (link->peer.is_away) {
+	} else if (topic_is_away(&link->peer)) {
 		weft__topic_peer_resume(net.cores[from], &link->peer, link->starts != net.starts[to]);
 	} else {
 		link->peer = (struct topic_peer){.transport = is_overlay ? &overlay : &local,
 						 .zone = is_overlay ? TOPIC_ZONE_HOSTS : TOPIC_ZONE_LOCAL,
 						 .member = is_overlay ? &"abcdefghijkl"[to] : NULL,
-						 .is_bridge = has_grace(link) && !is_overlay};
+						 .kind = has_grace(link) && !is_overlay ? TOPIC_PEER_BRIDGE
+											: TOPIC_PEER_PLAIN};
 		WEFT_ASSERT(weft__topic_peer_add(net.cores[from], &link->peer));
 	}
 	link->starts = is_up ? net.starts[to] : link->starts;
@@ -169,7 +170,7 @@ static void update_completeness(unsigned int node)
 	bool is_incomplete = false;
 
 	for (unsigned int other = NET_HOSTS_MAX; core->is_bridge && other < NET_NODES; other++)
-		is_incomplete |= net.links[node][other].is_up && !net.links[node][other].peer.version;
+		is_incomplete |= net.links[node][other].is_up && !net.links[node][other].peer.interest.version;
 	core->is_interest_due |= is_incomplete != core->is_incomplete;
 	core->is_incomplete = is_incomplete;
 }
@@ -202,7 +203,7 @@ void net_kill(unsigned int node)
 	for (unsigned int other = 0; other < NET_NODES; other++) {
 		net_set_link(node, other, false);
 		net_set_link(other, node, false);
-		if (net.links[node][other].peer.is_away)
+		if (topic_is_away(&net.links[node][other].peer))
 			weft__topic_peer_remove(net.cores[node], &net.links[node][other].peer);
 	}
 	WEFT_ASSERT(net.cores[node]->malformed == 0);

@@ -216,7 +216,7 @@ static void more_patterns_than_fit_a_frame_still_match(void)
 	}
 	publish(100);
 	step(100);
-	CU_ASSERT(net.links[NET_BRIDGE(1)][NET_APP(1)].peer.pattern_bytes == 3 && all_got_everything());
+	CU_ASSERT(net.links[NET_BRIDGE(1)][NET_APP(1)].peer.interest.pattern_bytes == 3 && all_got_everything());
 	for (unsigned int i = 0; many && i < 400; i++)
 		weft__topic_unsubscribe(net.cores[NET_APP(1)], &many[i]);
 	free(many);

@@ -156,8 +156,7 @@ static bool is_settled(void)
 void close_world(void)
 {
 	if (net.cores[NET_PUBLISHER] && stream) {
-		weft__topic_stream_end(net.cores[NET_PUBLISHER], stream, stream->next);
-		stream->has_publisher = false;
+		weft__topic_publisher_close(net.cores[NET_PUBLISHER], stream);
 	}
 	for (unsigned int i = 0; i < STEPS_MAX && !is_settled(); i++)
 		step(1);

@@ -66,8 +66,7 @@ static void close_feeds(void)
 {
 	for (struct feed *feed = feeds; feed < feeds + feed_count; feed++) {
 		if (feed->stream) {
-			weft__topic_stream_end(net.cores[NET_PUBLISHER], feed->stream, feed->stream->next);
-			feed->stream->has_publisher = false;
+			weft__topic_publisher_close(net.cores[NET_PUBLISHER], feed->stream);
 		}
 		weft__topic_unsubscribe(feed->reader, &feed->subscription);
 	}
@@ -109,8 +108,7 @@ static void a_brief_publisher_reaches_a_dropping_subscriber_across_a_busy_link(v
 	brief = add_feed(1, WEFT_TOPIC_HISTORY_MAX);
 	while (!send_one(brief, 8000))
 		step(1);
-	weft__topic_stream_end(net.cores[NET_PUBLISHER], brief->stream, brief->stream->next);
-	brief->stream->has_publisher = false;
+	weft__topic_publisher_close(net.cores[NET_PUBLISHER], brief->stream);
 	brief->stream = NULL;
 	for (unsigned int i = 0; i < 15000 && !brief->received; i++, step(1)) {
 		net.is_stopped[NET_APP(1)] = i % 100 > 10; /* it is not given up for answering a little late */
@@ -157,7 +155,7 @@ static void step_within_limit(void)
 	static const unsigned int nodes[] = {NET_BRIDGE(0), NET_BRIDGE(1), NET_APP(1)};
 
 	for (unsigned int i = 0; i < SUITE_COUNT(nodes); i++) {
-		net.cores[nodes[i]]->heap_limit_bytes = HEAP_LIMIT_BYTES;
+		net.cores[nodes[i]]->limits.heap_bytes = HEAP_LIMIT_BYTES;
 		if (!net.is_stopped[nodes[i]])
 			weft__topic_memory_short(net.cores[nodes[i]], 0);
 	}

@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A peer of the topic protocol, in parts. Any file may read a part, but only the file named above it writes it, directly or
+ * through the functions here. The lint rule topic_owners checks that.
+ */
+#ifndef WEFT_TOPIC_PEER_H
+#define WEFT_TOPIC_PEER_H
+
+#include "topic/types.h"
+
+enum topic_contact {
+	TOPIC_CONNECTED,
+	TOPIC_SILENT,      /* its socket is open, but it does not answer */
+	TOPIC_AWAY,        /* it is unreachable */
+	TOPIC_SILENT_GONE, /* the same two after the grace time */
+	TOPIC_GONE,
+};
+
+/* After a restart, a weftd has to find its subscribers again. */
+enum topic_recovery {
+	TOPIC_RECOVERED,
+	TOPIC_RECOVERING,
+	TOPIC_OVERDUE, /* it is connected, and still recovering after the grace time */
+};
+
+/* state.c */
+struct topic_peer_state {
+	enum topic_contact contact;
+	enum topic_recovery recovery;
+};
+
+/* peer.c */
+struct topic_peer_liveness {
+	uint64_t grace_ns, deadline_ns, heartbeat_ns;
+	unsigned int missed_heartbeats; /* since its last frame */
+	unsigned int resyncs; /* not 0: its link has lost frames, so offers are repeated as they are to hosts */
+};
+
+/* peer.c: what its last status has said. */
+struct topic_peer_status {
+	unsigned int flags;                /* TOPIC_STATUS_...; 0: it has sent none, as version 0.1 never does */
+	uint64_t version;                  /* of the interest that it describes */
+	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
+	uint64_t startup_deadline_ns;      /* until when publishers should wait for a bridge that is starting */
+};
+
+/* interest.c */
+struct topic_peer_interest {
+	size_t pattern_bytes;  /* as a list, without inherited ones */
+	uint64_t version;      /* 0: none yet */
+	uint64_t hosts_digest; /* from its last reply; see weft__topic_hosts_digest */
+};
+
+/* What has to be sent to a peer. */
+enum topic_due {
+	TOPIC_DUE_QUERY = 1, /* a request for its interest */
+	TOPIC_DUE_REPLY = 2, /* our interest, which it has asked for */
+	TOPIC_DUE_STATUS = 4,
+	TOPIC_DUE_PROBE = 8, /* a request for its status */
+};
+
+/* announce.c: what it has been told. */
+struct topic_peer_announce {
+	uint64_t version, digest;
+	unsigned int flags; /* of the last status; 0: none was sent */
+	unsigned int due;   /* of enum topic_due */
+};
+
+/* transmit.c: sums over its readers. */
+struct topic_peer_window {
+	size_t unacked_bytes;
+	uint32_t lent_blocks; /* of a host */
+};
+
+/* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */
+struct topic_peer {
+	const struct topic_transport *transport;
+	enum topic_zone zone;
+	const char *member; /* the name of another host; NULL for a session */
+	uint32_t uid, pid;  /* of a session */
+	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
+	struct weft__decoder allowed_uids;
+	/* A bridge is the local weftd, whose end does not end the subscribers behind it. */
+	enum { TOPIC_PEER_PLAIN, TOPIC_PEER_BRIDGE } kind;
+	/* One that was there before us is owed everything until it has told its interest. */
+	enum { TOPIC_CAME_LATER, TOPIC_WAS_FIRST } origin;
+	/* A bridge uses the socket for a session whose user may not read all that its pools hold. */
+	enum topic_medium { TOPIC_VIA_CHANNEL, TOPIC_VIA_SOCKET } medium;
+	struct weft_list link, interests;
+	struct topic_group *group;
+
+	struct topic_peer_state state;
+	struct topic_peer_liveness liveness;
+	struct topic_peer_status status;
+	struct topic_peer_interest interest;
+	struct topic_peer_announce announce;
+	struct topic_peer_window window;
+};
+
+static inline bool topic_is_bridge(const struct topic_peer *peer)
+{
+	return peer->kind == TOPIC_PEER_BRIDGE;
+}
+
+static inline bool topic_is_undiscovered(const struct topic_peer *peer)
+{
+	return peer->origin == TOPIC_WAS_FIRST && !peer->interest.version;
+}
+
+static inline bool topic_is_away(const struct topic_peer *peer)
+{
+	return peer->state.contact != TOPIC_CONNECTED;
+}
+
+static inline bool topic_is_silent(const struct topic_peer *peer)
+{
+	return peer->state.contact == TOPIC_SILENT || peer->state.contact == TOPIC_SILENT_GONE;
+}
+
+/* Whether its grace time has passed without its return. peer may be NULL. */
+static inline bool topic_is_gone(const struct topic_peer *peer)
+{
+	return peer && peer->state.contact >= TOPIC_SILENT_GONE;
+}
+
+static inline bool topic_is_recovering(const struct topic_peer *peer)
+{
+	return peer->state.recovery != TOPIC_RECOVERED;
+}
+
+/* Whether it no longer holds publishers up. */
+static inline bool topic_is_timed_out(const struct topic_peer *peer)
+{
+	return topic_is_gone(peer) || peer->state.recovery == TOPIC_OVERDUE;
+}
+
+static inline bool topic_says(const struct topic_peer *peer, unsigned int status_flag)
+{
+	return peer->status.flags & status_flag;
+}
+
+/* Whether a recovering peer can tell that it has found all subscribers. */
+static inline bool topic_can_complete(const struct topic_peer *peer)
+{
+	return peer->status.flags && (peer->zone == TOPIC_ZONE_HOSTS || peer->status.recovered_digest);
+}
+
+/* Whether its acknowledgements are ignored, and the stream's end is withheld. */
+static inline bool topic_is_held(const struct topic_reader *reader)
+{
+	return reader->awaited && !topic_is_timed_out(reader->peer);
+}
+
+/* The reader's bytes no longer count against its peer's window. */
+static inline void topic_clear_unacked(struct topic_reader *reader)
+{
+	WEFT_DASSERT(reader->peer->window.unacked_bytes >= reader->unacked_bytes);
+	reader->peer->window.unacked_bytes -= reader->unacked_bytes;
+	reader->unacked_bytes = 0;
+}
+
+#endif

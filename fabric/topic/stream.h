@@ -1,0 +1,221 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A stream, in parts that are owned like those of a peer (peer.h).
+ */
+#ifndef WEFT_TOPIC_STREAM_H
+#define WEFT_TOPIC_STREAM_H
+
+#include "topic/types.h"
+
+/* state.c */
+enum topic_stream_state {
+	TOPIC_STREAM_NEW,
+	TOPIC_STREAM_PUBLISHING,
+	TOPIC_STREAM_CLOSING, /* its publisher has closed, and its readers are finishing */
+	TOPIC_STREAM_FAILED,  /* the same, but closing has returned an error, so closing the session need not */
+	TOPIC_STREAM_RECEIVING,
+	TOPIC_STREAM_UNCONFIRMED, /* its upstream has restarted, and has not offered it again */
+	TOPIC_STREAM_ORPHANED,    /* it has no upstream, and its readers are finishing */
+	TOPIC_STREAM_IDLE,        /* it is kept only so that its readers can resume, and does not count as open */
+};
+
+/* state.c: what is known to keep the stream from subscribers. */
+enum topic_obstacle {
+	TOPIC_NO_OBSTACLE,
+	TOPIC_UNREACHED, /* subscribers behind a bridge may miss it without being told */
+	TOPIC_DENIED_BY_RULES,
+};
+
+/* publish.c and publisher.c */
+struct topic_stream_publish {
+	struct weft_publisher *publisher;                     /* for the session's use; may be NULL */
+	struct weft__publisher_metrics *metrics;              /* may be NULL */
+	unsigned int burst;                                   /* messages published since the last poll */
+	enum { TOPIC_SEND_AT_ONCE, TOPIC_SEND_AT_POLL } mode; /* of this burst */
+	uint64_t batch_until_ns; /* a burst that begins before this is batched from its first message */
+	uint64_t flush_end;      /* the publisher waits until the messages below are acknowledged */
+	uint64_t reported_owed;  /* by the last flush */
+};
+
+/* transmit.c: how links have treated the stream in this poll. Ordered. */
+enum topic_link_use {
+	TOPIC_LINK_OPEN,
+	TOPIC_LINK_STARVED, /* one took nothing from it */
+	TOPIC_LINK_FILLED,  /* one took its data until it was full */
+};
+
+/* offer.c: what its upstream's offers have said. */
+struct topic_stream_offer {
+	uint8_t data_worker;          /* the upstream's, as in topic_route */
+	uint64_t head;                /* after the newest message that the upstream knew */
+	struct topic_position lagged; /* where it stood when an offer last showed the sender ahead */
+	/* Subscriptions that were open at resume_ns have had the stream before, and continue at resume_at; 0: none has. */
+	uint64_t resume_at, resume_ns;
+	enum { TOPIC_RESUME_EXACT, TOPIC_RESUME_IN_DOUBT } resumption; /* see tombstone.c */
+};
+
+/* receive.c */
+struct topic_stream_receive {
+	enum { TOPIC_ACCEPTING, TOPIC_STALLED } intake; /* stalled: a message was dropped for lack of room */
+	/* The pause before the last frame. Ordered. */
+	enum {
+		TOPIC_BUSY,
+		TOPIC_LONE,  /* no other frame is likely to share its acknowledgement */
+		TOPIC_QUIET, /* it was the first, or so long that buffers are not worth keeping */
+	} pace;
+	uint64_t arrived_ns;        /* of the last frame */
+	struct weft_loan *assembly; /* the message at next, of which assembled bytes have come */
+	uint32_t assembled;
+	uint32_t wanted_bytes;            /* of a buffer that could not be had */
+	struct weft__message_log backlog; /* the frames that have come while it waits for that buffer */
+	uint64_t seek_after_ns;
+	uint64_t paused_at;  /* it accepts nothing from here on until its blocking readers get here; 0: not paused */
+	uint64_t refetch_ns; /* the backoff after its whole queue was discarded */
+};
+
+/* Ordered. */
+enum topic_ack_urgency {
+	TOPIC_ACK_ON_NEWS,
+	TOPIC_ACK_NOW,
+	TOPIC_ACK_SEEK, /* now, and it asks the upstream to continue at next */
+};
+
+/* acknowledge.c */
+struct topic_stream_ack {
+	enum topic_ack_urgency urgency;
+	uint32_t frames;           /* received since the last acknowledgement */
+	size_t bytes, fresh_bytes; /* fresh: likewise. The others also count what was queued then */
+	uint64_t news_ns;          /* since when it has something to acknowledge; 0: it has not */
+	struct topic_ack last;
+	struct topic_position sought; /* by the last seek */
+};
+
+/* blocking.c */
+struct topic_stream_blocking {
+	uint64_t at, since_ns; /* the message that it waits at, and since when; 0: it does not */
+	enum { TOPIC_NO_PROBLEM, TOPIC_PROBLEM_RAISED } problem;
+};
+
+/* memory.c */
+struct topic_stream_budget {
+	struct weft_list link;
+	uint64_t charged_ns; /* when it last got a loan */
+};
+
+/* heap.c */
+struct topic_stream_heap {
+	struct topic_heap *list; /* that link is on, or NULL */
+	struct weft_list link;
+	size_t bytes;   /* its share of list->bytes */
+	uint64_t acked; /* where its slowest reader stood when that was counted */
+};
+
+struct topic_stream {
+	struct topic_queue queue;
+	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
+	uint64_t id;
+	uint64_t next;          /* the sequence number to append */
+	uint64_t live;          /* where new readers start, unless next is higher */
+	uint64_t floor;         /* below it, only upstream knows what there was */
+	uint64_t end;           /* after the last message; 0 while the publisher is open */
+	uint64_t hold;          /* messages from here on may not be dropped; a lower bound */
+	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
+	uint64_t polled_end;    /* end, if next was there in the last poll; else 0 */
+	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
+	uint64_t opened_ns, ended_ns;
+	struct weft_list readers;
+	unsigned int readers_opened;
+	struct weft_list link, in_node, in_dirty, in_waiting;
+	struct topic_node *node;
+	struct weft_hash_node by_id;
+
+	/* The publisher's settings, and the lane between hosts. */
+	uint64_t block_limit_ns; /* 0: none */
+	uint32_t history;        /* as in weft_publisher_opts */
+	uint8_t flags;           /* TOPIC_OFFER_PRIORITY, _LAZY and _CLOSED */
+	uint8_t lane;
+
+	enum topic_stream_state state;
+	struct topic_peer *upstream; /* changes with the state; NULL: published here, or lost */
+	enum topic_zone zone;        /* likewise; of the last upstream */
+	enum topic_obstacle obstacle;
+	enum topic_link_use link_use;
+	struct topic_stream_publish publish;
+	struct topic_stream_offer offer;
+	struct topic_stream_receive receive;
+	struct topic_stream_ack ack;
+	struct topic_stream_blocking blocking;
+	struct topic_stream_budget budget;
+	struct topic_stream_heap heap;
+	char topic[];
+};
+
+/* After the newest message that is known here. next is lower while the stream is fetched again. */
+static inline uint64_t topic_head(const struct topic_stream *stream)
+{
+	return topic_max(stream->next, stream->live);
+}
+
+static inline bool topic_has_priority(const struct topic_stream *stream)
+{
+	return stream->flags & TOPIC_OFFER_PRIORITY;
+}
+
+static inline bool topic_is_denied(const struct topic_stream *stream)
+{
+	return stream->obstacle == TOPIC_DENIED_BY_RULES;
+}
+
+/* Whether nothing more will be appended, unless contact with the publisher returns. */
+static inline bool topic_is_orphan(const struct topic_stream *stream)
+{
+	return stream->state >= TOPIC_STREAM_ORPHANED;
+}
+
+static inline bool topic_is_fed_by(const struct topic_stream *stream, const struct topic_peer *peer)
+{
+	return stream->upstream == peer && stream->state == TOPIC_STREAM_RECEIVING;
+}
+
+static inline bool topic_is_stalled(const struct topic_stream *stream)
+{
+	return stream->receive.intake == TOPIC_STALLED;
+}
+
+static inline struct topic_position topic_position_of(const struct topic_stream *stream)
+{
+	return (struct topic_position){stream->next, stream->receive.assembled};
+}
+
+static inline bool topic_is_at(const struct topic_stream *stream, struct topic_position position)
+{
+	return stream->next == position.sequence && stream->receive.assembled == position.offset;
+}
+
+static inline void topic_request_ack(struct topic_stream *stream, enum topic_ack_urgency urgency)
+{
+	if (urgency > stream->ack.urgency)
+		stream->ack.urgency = urgency;
+}
+
+/* A new upstream knows nothing of earlier acknowledgements. */
+static inline void topic_restart_acks(struct topic_stream *stream)
+{
+	stream->ack.urgency = TOPIC_ACK_SEEK;
+	stream->ack.last.acked = 0;
+}
+
+static inline void topic_count_frame(struct topic_stream *stream, size_t len_bytes)
+{
+	stream->ack.frames++;
+	stream->ack.bytes += len_bytes;
+	stream->ack.fresh_bytes += len_bytes;
+}
+
+static inline void topic_note_link(struct topic_stream *stream, enum topic_link_use use)
+{
+	if (use > stream->link_use)
+		stream->link_use = use;
+}
+
+#endif
