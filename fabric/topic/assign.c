@@ -105,27 +105,40 @@ struct topic_task *weft__topic_task_new(const struct topic_task *task, const voi
 	return copy;
 }
 
-static void run_task(struct weft_work_item *item, unsigned int events)
+static void push(struct topic_task *_Atomic *stack, struct topic_task *task)
 {
-	struct topic_task *task = WEFT_CONTAINER_OF(item, struct topic_task, item);
-	struct topic_shard *shard = task->shard;
+	task->next = atomic_load_explicit(stack, memory_order_relaxed);
+	/* pairs with the exchange in take_all */
+	while (!atomic_compare_exchange_weak_explicit(stack, &task->next, task, memory_order_release,
+						      memory_order_relaxed))
+		continue;
+}
 
-	(void)events;
-	atomic_fetch_sub(&shard->pending_bytes, sizeof *task + task->len_bytes);
-	if (shard->is_running)
-		task->run(shard, task);
-	if (task->is_assigned)
-		release(shard->bridge, task->header.id);
-	free(task);
+/* The oldest first. */
+static struct topic_task *take_all(struct topic_task *_Atomic *stack)
+{
+	struct topic_task *task, *oldest = NULL;
+
+	if (!atomic_load_explicit(stack, memory_order_relaxed))
+		return NULL;
+	/* pairs with push */
+	for (task = atomic_exchange_explicit(stack, NULL, memory_order_acquire); task;) {
+		struct topic_task *next = task->next;
+
+		task->next = oldest;
+		oldest = task;
+		task = next;
+	}
+	return oldest;
 }
 
 void weft__topic_task_post(struct topic_task *task)
 {
 	struct topic_shard *shard = task->shard;
 
-	task->item = (struct weft_work_item){.run = run_task, .group = shard};
 	atomic_fetch_add(&shard->pending_bytes, sizeof *task + task->len_bytes);
-	weft_work_post(shard->endpoint.worker, &task->item, 1);
+	push(&shard->inbox, task);
+	weft__topic_endpoint_wake(&shard->endpoint);
 }
 
 bool weft__topic_task_post_all(struct weft_topic_bridge *bridge, const struct topic_task *task, const void *data,
@@ -147,15 +160,26 @@ bool weft__topic_task_post_all(struct weft_topic_bridge *bridge, const struct to
 
 void weft__topic_tasks_run(struct topic_shard *shard)
 {
-	size_t left_bytes = atomic_load(&shard->pending_bytes); /* a bound, since more may keep coming */
-	struct weft_work_item *item;
-	unsigned int events;
+	for (struct topic_task *task = take_all(&shard->inbox), *next; task; task = next) {
+		next = task->next;
+		atomic_fetch_sub(&shard->pending_bytes, sizeof *task + task->len_bytes);
+		if (shard->is_running)
+			task->run(shard, task);
+		if (task->kind == TOPIC_TASK_CONTROL)
+			free(task);
+		else
+			push(&shard->bridge->done, task);
+	}
+}
 
-	while (left_bytes && (item = weft_work_take(shard->endpoint.worker, shard, &events))) {
-		const struct topic_task *task = WEFT_CONTAINER_OF(item, struct topic_task, item);
-
-		left_bytes -= topic_min(left_bytes, sizeof *task + task->len_bytes);
-		run_task(item, events);
+/* Nothing wakes the thread for this. It comes here with the next frame, or at its next review. */
+void weft__topic_tasks_collect(struct weft_topic_bridge *bridge)
+{
+	for (struct topic_task *task = take_all(&bridge->done), *next; task; task = next) {
+		next = task->next;
+		if (task->kind == TOPIC_TASK_RECEIVED)
+			release(bridge, task->header.id);
+		free(task);
 	}
 }
 
@@ -215,8 +239,10 @@ static bool pass_on(struct weft_topic_bridge *bridge, struct topic_shard *own, s
 					  : own || !bridge->endpoint.is_draining;
 	struct topic_task *copy = NULL;
 
+	if (!own)
+		weft__topic_tasks_collect(bridge);
 	task.shard = hold(bridge, task.header.id, may_assign, own);
-	task.is_assigned = true;
+	task.kind = TOPIC_TASK_RECEIVED;
 	if (!task.shard)
 		return may_assign;
 	if (!may_drop || !is_behind(task.shard))

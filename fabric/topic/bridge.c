@@ -64,6 +64,7 @@ static void review(struct weft_timer *timer, void *user)
 	struct weft_topic_bridge *bridge = user;
 	bool has_streams;
 
+	weft__topic_rings_drain(bridge);
 	weft_mesh_members(bridge->mesh, review_host, bridge);
 	pthread_mutex_lock(&bridge->lock);
 	has_streams = bridge->assignments.count;
@@ -217,6 +218,7 @@ static int authorize_shard(void *argument)
 	struct topic_shard *shard = argument;
 	const struct topic_core *source = &shard->bridge->endpoint.core;
 
+	weft__topic_tasks_run(shard);
 	weft__topic_set_authorizer(topic_endpoint_core(&shard->endpoint), source->authorize, source->authorize_user);
 	return 0;
 }
@@ -285,6 +287,8 @@ static int count_unpassed(void *argument)
 	struct topic_endpoint *endpoint = argument;
 	int count = 0;
 
+	if (endpoint->prepare)
+		endpoint->prepare(endpoint);
 	WEFT_LIST_FOR_EACH(at, &endpoint->core.streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 

@@ -2,7 +2,8 @@
 /*
  * The parts of a bridge. The mesh's thread meets sessions and hosts, and exchanges interest with them. Each data worker runs a
  * shard: another instance of the protocol, which is told the same about all peers, announces nothing, and carries some of the
- * streams. The threads share only the table of assignments, and otherwise post tasks to each other.
+ * streams. The threads share only the table of assignments, and otherwise post tasks to each other. The mesh's
+ * thread allocates and frees the tasks of relayed and broadcast frames, so that these cost a data worker no lock and no allocation.
  */
 #ifndef WEFT_TOPIC_BRIDGE_H
 #define WEFT_TOPIC_BRIDGE_H
@@ -15,6 +16,7 @@
 
 #define TOPIC_LANES WEFT_CHANNEL_LANES_MAX
 #define TOPIC_ADDRESSES_BYTES 256u
+#define TOPIC_RING_BYTES ((size_t)1 << 20)
 
 enum topic_reach {
 	TOPIC_REACH_ROUTED,
@@ -56,9 +58,18 @@ struct topic_hosts {
 	void (*on_down)(struct topic_host *host); /* before it is suspended or freed */
 };
 
+/* The frames that a shard passes to the mesh's thread, each after a struct topic_task. One producer, one consumer. */
+struct topic_ring {
+	uint8_t *bytes; /* TOPIC_RING_BYTES and room for one more record, so that none wraps */
+	_Atomic uint64_t written, read;
+	bool was_full; /* the shard's */
+};
+
 struct topic_shard {
 	struct weft_topic_bridge *bridge;
 	struct topic_hosts hosts;
+	struct topic_task *_Atomic inbox; /* the newest first */
+	struct topic_ring ring;
 	_Atomic size_t pending_bytes; /* of the tasks that were posted to it */
 	_Atomic bool is_resync_due;   /* a session's frame was dropped, and a task that repairs it is pending */
 	unsigned int assigned;        /* streams, under the bridge's lock */
@@ -87,6 +98,7 @@ struct weft_topic_bridge {
 	struct weft_timer review_timer;
 	struct topic_outbox broadcasts;
 	struct weft_list outboxes;
+	struct topic_task *_Atomic done; /* tasks that shards have run, for the mesh's thread to free */
 
 	struct topic_endpoint endpoint;
 };
@@ -101,14 +113,18 @@ struct topic_task;
 typedef void topic_task_fn(struct topic_shard *shard, const struct topic_task *task);
 
 struct topic_task {
-	struct weft_work_item item;
-	struct weft_list link; /* in an outbox */
+	struct topic_task *next; /* in an inbox, or among those that are done */
+	struct weft_list link;   /* in an outbox */
 	struct topic_shard *shard;
 	topic_task_fn *run;
 	struct topic_peer_key peer;
 	uint64_t value;
 	struct topic_header header; /* of a received frame, whose body is data */
-	bool is_assigned;           /* it holds the assignment of that frame's stream */
+	enum {
+		TOPIC_TASK_CONTROL,
+		TOPIC_TASK_RECEIVED, /* it holds the assignment of that frame's stream */
+		TOPIC_TASK_SENT,     /* its data is a frame for the router or the broadcast tree */
+	} kind;
 	bool has_priority;
 	size_t len_bytes;
 	_Alignas(8) uint8_t data[];
@@ -153,6 +169,8 @@ bool weft__topic_task_post_all(struct weft_topic_bridge *bridge, const struct to
 			       size_t len_bytes);
 /* On the shard's thread: runs the tasks that are pending. */
 void weft__topic_tasks_run(struct topic_shard *shard);
+/* On the mesh's thread: frees the tasks that are done. */
+void weft__topic_tasks_collect(struct weft_topic_bridge *bridge);
 /* Whether a shard's pending tasks have reached their limit. */
 bool weft__topic_shards_are_behind(const struct weft_topic_bridge *bridge);
 /* Hands a frame to the protocol of that endpoint, or to the shard that has its stream. */
@@ -169,6 +187,8 @@ topic_send_fn weft__topic_routed_send, weft__topic_routed_broadcast;
 void weft__topic_routed_resync(struct topic_host *host);
 /* On the mesh's thread. Errors as weft_mesh_send. */
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes);
+/* Moves the frames in the shards' rings to the outboxes. */
+void weft__topic_rings_drain(struct weft_topic_bridge *bridge);
 void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge);
 void weft__topic_outbox_discard(struct topic_outbox *outbox);
 

@@ -346,9 +346,10 @@ static unsigned int poll_endpoint(void *user)
 	struct topic_core *core = &endpoint->core;
 	unsigned int count;
 
-	if (!topic_has_work(core) && weft_list_empty(&core->ready) && !endpoint->is_due)
+	if (atomic_load_explicit(&endpoint->is_due, memory_order_relaxed)) /* pairs with weft__topic_endpoint_wake */
+		atomic_exchange_explicit(&endpoint->is_due, false, memory_order_acq_rel);
+	else if (!topic_has_work(core) && weft_list_empty(&core->ready))
 		return 0;
-	endpoint->is_due = false;
 	if (endpoint->prepare)
 		endpoint->prepare(endpoint);
 	if (core->is_interest_stale && !core->is_bridge)
@@ -366,10 +367,25 @@ static unsigned int poll_endpoint(void *user)
 static void on_timer(struct weft_timer *timer, void *user)
 {
 	(void)timer;
-	((struct topic_endpoint *)user)->is_due = true;
+	atomic_exchange_explicit(&((struct topic_endpoint *)user)->is_due, true, memory_order_relaxed);
 }
 
-/* All work comes from this worker's own callbacks, so there is no producer to arm. */
+static void on_wake(struct weft_worker *worker, const struct weft_message *message)
+{
+	(void)worker, (void)message;
+}
+
+/* The message names no endpoint, so it may outlive this one. A worker whose mailbox is full is awake. */
+void weft__topic_endpoint_wake(struct topic_endpoint *endpoint)
+{
+	static const struct weft_message message = {.run = on_wake};
+
+	/* pairs with the exchange in poll_endpoint */
+	if (!atomic_exchange_explicit(&endpoint->is_due, true, memory_order_acq_rel))
+		(void)weft_worker_post(endpoint->worker, &message);
+}
+
+/* All work comes from this worker's own callbacks and mailbox, so there is no producer to arm. */
 static void do_nothing(void *user)
 {
 	(void)user;

@@ -9,6 +9,7 @@
 #include "topic/domain.h"
 #include "topic/protocol.h"
 
+#include <stdatomic.h>
 #include <weft/receive.h>
 
 #define TOPIC_DISCOVERY_NS UINT64_C(3000000000)
@@ -38,7 +39,7 @@ struct topic_endpoint {
 	bool is_draining; /* it is reading the socket of a peer that has hung up */
 	enum topic_startup startup;
 	struct topic_listener listeners[TOPIC_ZONE_HOSTS];
-	bool is_due; /* the timer has fired */
+	_Atomic bool is_due; /* a timer has fired, or another thread has left work for prepare */
 	bool is_closing;
 	bool is_bridge_accounted_for; /* it has met one, or has warned that there is none */
 	int snapshot_fd;
@@ -66,6 +67,9 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint);
 /* Joins the domain of member, which may be NULL, as that zone. After -WEFT_EADDRINUSE it keeps trying. */
 int weft__topic_endpoint_join(struct topic_endpoint *endpoint, enum topic_zone zone,
 			      const struct weft_topics_opts *opts, const char *member);
+
+/* Makes the endpoint poll, without a lock. Thread: any. */
+void weft__topic_endpoint_wake(struct topic_endpoint *endpoint);
 
 /* The protocol, with its time brought up to date. */
 static inline struct topic_core *topic_endpoint_core(struct topic_endpoint *endpoint)

@@ -57,7 +57,7 @@ void weft__topic_refusal_receive(struct topic_core *core, struct topic_peer *pee
 	if (!reader || reader->refusal == TOPIC_REFUSED_BY_PEER || reader->base != UINT64_MAX)
 		return;
 	reader->refusal = TOPIC_REFUSED_BY_PEER;
-	reader->owed = reader->owed ?: topic_max(reader->acked, reader->start);
+	reader->owed = reader->owed ?: weft__topic_reader_first_owed(reader);
 	reader->owed_end = reader->awaited = 0;
 	weft__topic_stream_match(core, stream);
 	reader->was_blocking = false;

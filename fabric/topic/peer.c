@@ -37,7 +37,7 @@ bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 static void give_up(struct topic_reader *reader)
 {
 	if (reader->is_blocking && !reader->owed)
-		reader->owed = topic_max(reader->acked, reader->start);
+		reader->owed = weft__topic_reader_first_owed(reader);
 	reader->owed_end = 0;
 }
 
@@ -327,7 +327,8 @@ void weft__topic_peers_poll(struct topic_core *core)
 				expire(core, TOPIC_PEER(at));
 			core->peers_deadline_ns = topic_min(core->peers_deadline_ns,
 							    TOPIC_PEER(at)->liveness.deadline_ns);
-			if (topic_is_gone(TOPIC_PEER(at)) && TOPIC_PEER(at)->transport->on_gone)
+			if (TOPIC_PEER(at)->member && topic_is_gone(TOPIC_PEER(at)) &&
+			    TOPIC_PEER(at)->transport->on_gone)
 				TOPIC_PEER(at)->transport->on_gone(TOPIC_PEER(at));
 		}
 	}

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Frames that a shard sends through the mesh's thread: to the router or to the broadcast tree. Each task
+ * Frames that a shard sends through the mesh's thread: to the router or to the broadcast tree. The shard writes them into its ring. Each
  * returns to its shard once it has left, which limits how many can wait.
  */
 #include "mesh/mesh.h"
@@ -17,11 +17,6 @@ int weft__topic_host_send(const struct topic_host *host, bool has_priority, cons
 }
 
 /* ---- on the mesh's thread ---- */
-
-static struct topic_task *task_of(struct weft_work_item *item)
-{
-	return WEFT_CONTAINER_OF(item, struct topic_task, item);
-}
 
 /* NULL if the host that the frame was meant for is not up. */
 static struct topic_host *host_of(const struct topic_task *task)
@@ -75,33 +70,57 @@ static void enqueue(struct topic_outbox *outbox, struct topic_task *task)
 		drain(task->shard->bridge, outbox);
 }
 
-static void run_send(struct weft_work_item *item, unsigned int events)
+static size_t record_bytes(size_t len_bytes)
 {
-	struct topic_task *task = task_of(item);
-	struct topic_host *host = host_of(task);
-
-	(void)events;
-	if (host)
-		enqueue(&host->outboxes[task->has_priority], task);
-	else
-		weft__topic_task_post(task);
+	return (sizeof(struct topic_task) + len_bytes + 7) & ~(size_t)7;
 }
 
-static void run_broadcast(struct weft_work_item *item, unsigned int events)
+/* Without memory a frame stays in the ring until the next review. */
+static void drain_ring(struct weft_topic_bridge *bridge, struct topic_ring *ring)
 {
-	(void)events;
-	enqueue(&task_of(item)->shard->bridge->broadcasts, task_of(item));
+	/* pairs with the store in post */
+	uint64_t written = atomic_load_explicit(&ring->written, memory_order_acquire);
+
+	for (uint64_t read = atomic_load_explicit(&ring->read, memory_order_relaxed); read < written;) {
+		const struct topic_task *record = (const void *)(ring->bytes + read % TOPIC_RING_BYTES);
+		struct topic_task *task = weft__topic_task_new(record, record->data, record->len_bytes);
+		struct topic_host *host = task && task->peer.is_host ? host_of(task) : NULL;
+
+		if (!task)
+			return;
+		read += record_bytes(task->len_bytes);
+		atomic_store_explicit(&ring->read, read, memory_order_release); /* pairs with the load in post */
+		if (!task->peer.is_host)
+			enqueue(&bridge->broadcasts, task);
+		else if (host)
+			enqueue(&host->outboxes[task->has_priority], task);
+		else
+			weft__topic_task_post(task);
+	}
 }
+
+void weft__topic_rings_drain(struct weft_topic_bridge *bridge)
+{
+	weft__topic_tasks_collect(bridge);
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		drain_ring(bridge, &bridge->shards[i].ring);
+}
+
+struct host_query {
+	struct weft_work_item item;
+	struct weft_topic_bridge *bridge;
+	uint64_t host;
+};
 
 static void run_query(struct weft_work_item *item, unsigned int events)
 {
-	struct topic_task *task = task_of(item);
-	struct topic_host *host = host_of(task);
+	struct host_query *query = WEFT_CONTAINER_OF(item, struct host_query, item);
+	struct topic_host *host = weft__topic_host_find(&query->bridge->hosts, query->host);
 
 	(void)events;
-	if (host)
-		topic_request(&task->shard->bridge->endpoint.core, &host->peer, TOPIC_DUE_QUERY);
-	free(task);
+	if (topic_host_is_up(host))
+		topic_request(&query->bridge->endpoint.core, &host->peer, TOPIC_DUE_QUERY);
+	free(query);
 }
 
 /* ---- on a shard ---- */
@@ -111,8 +130,9 @@ static void return_credit(struct topic_shard *shard, size_t *used_bytes, const s
 	bool was_full = *used_bytes >= CREDIT_BYTES;
 
 	*used_bytes -= topic_min(*used_bytes, sizeof *task + task->len_bytes); /* the host may be a new entry */
-	if (was_full && *used_bytes < CREDIT_BYTES)
+	if (shard->ring.was_full || (was_full && *used_bytes < CREDIT_BYTES))
 		weft__topic_writable(&shard->endpoint.core);
+	shard->ring.was_full = false;
 }
 
 static void on_sent(struct topic_shard *shard, const struct topic_task *task)
@@ -130,22 +150,33 @@ static void on_broadcast(struct topic_shard *shard, const struct topic_task *tas
 
 static int post(struct topic_task task, size_t *used_bytes, const void *frame, size_t len_bytes)
 {
-	struct weft_topic_bridge *bridge = task.shard->bridge;
-	struct topic_task *copy = *used_bytes < CREDIT_BYTES ? weft__topic_task_new(&task, frame, len_bytes) : NULL;
+	struct topic_ring *ring = &task.shard->ring;
+	uint64_t written = atomic_load_explicit(&ring->written, memory_order_relaxed);
+	uint64_t end = written + record_bytes(len_bytes);
+	struct topic_task *record = (void *)(ring->bytes + written % TOPIC_RING_BYTES);
 
-	if (!copy)
+	WEFT_ASSERT(len_bytes <= TOPIC_FRAME_MAX_BYTES);
+	if (*used_bytes >= CREDIT_BYTES)
 		return -WEFT_EAGAIN;
-	*used_bytes += sizeof *copy + len_bytes;
-	copy->item.group = bridge;
-	weft_work_post(bridge->endpoint.worker, &copy->item, 1);
+	/* pairs with the store in drain_ring */
+	if (end - atomic_load_explicit(&ring->read, memory_order_acquire) > TOPIC_RING_BYTES) {
+		ring->was_full = true;
+		return -WEFT_EAGAIN;
+	}
+	task.kind = TOPIC_TASK_SENT;
+	task.len_bytes = len_bytes;
+	*record = task;
+	memcpy(record->data, frame, len_bytes);
+	*used_bytes += sizeof task + len_bytes;
+	atomic_store_explicit(&ring->written, end, memory_order_release); /* pairs with the load in drain_ring */
+	weft__topic_endpoint_wake(&task.shard->bridge->endpoint);
 	return 0;
 }
 
 int weft__topic_routed_send(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
 	struct topic_host *host = TOPIC_HOST(route->peer);
-	const struct topic_task task = {.item.run = run_send,
-					.shard = TOPIC_SHARD(host->table->endpoint),
+	const struct topic_task task = {.shard = TOPIC_SHARD(host->table->endpoint),
 					.run = on_sent,
 					.peer = {host->id, true},
 					.value = host->boot_id,
@@ -157,7 +188,7 @@ int weft__topic_routed_send(const struct topic_route *route, const void *frame, 
 int weft__topic_routed_broadcast(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
 	struct topic_shard *shard = TOPIC_SHARD(TOPIC_HOST(route->peer)->table->endpoint);
-	const struct topic_task task = {.item.run = run_broadcast, .shard = shard, .run = on_broadcast};
+	const struct topic_task task = {.shard = shard, .run = on_broadcast};
 
 	return post(task, &shard->broadcast_bytes, frame, len_bytes);
 }
@@ -166,13 +197,11 @@ int weft__topic_routed_broadcast(const struct topic_route *route, const void *fr
 void weft__topic_routed_resync(struct topic_host *host)
 {
 	struct topic_shard *shard = TOPIC_SHARD(host->table->endpoint);
-	const struct topic_task task = {.item = {.run = run_query, .group = shard->bridge},
-					.shard = shard,
-					.peer = {host->id, true},
-					.value = host->boot_id};
-	struct topic_task *copy = weft__topic_task_new(&task, NULL, 0);
+	struct host_query *query = malloc(sizeof *query);
 
 	weft__topic_peer_resync(topic_endpoint_core(&shard->endpoint), &host->peer);
-	if (copy)
-		weft_work_post(shard->bridge->endpoint.worker, &copy->item, 1);
+	if (!query)
+		return;
+	*query = (struct host_query){{.run = run_query, .group = shard->bridge}, shard->bridge, host->id};
+	weft_work_post(shard->bridge->endpoint.worker, &query->item, 1);
 }

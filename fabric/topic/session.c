@@ -60,7 +60,7 @@ static void on_retry(struct weft_timer *timer, void *user)
 	(void)timer;
 	WEFT_LIST_FOR_EACH(at, &topics->blocked)
 		WEFT_CONTAINER_OF(at, struct weft_publisher, in_blocked)->lacks_memory = false;
-	topics->endpoint.is_due = true;
+	atomic_store_explicit(&topics->endpoint.is_due, true, memory_order_relaxed);
 }
 
 static int open_node(const struct weft_topics_opts *given, struct weft_node **out)

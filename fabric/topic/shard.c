@@ -165,11 +165,12 @@ static void on_completeness(struct topic_shard *shard, const struct topic_task *
 	shard->endpoint.core.is_incomplete = task->value;
 }
 
-/* Before a poll, which may send a status that says so. */
-static void share_completeness(struct topic_endpoint *endpoint)
+/* Before a poll, which may send a status that says that the bridge is complete. */
+static void exchange_with_shards(struct topic_endpoint *endpoint)
 {
 	struct weft_topic_bridge *bridge = endpoint->bridge;
 
+	weft__topic_rings_drain(bridge);
 	if (bridge->is_incomplete == endpoint->core.is_incomplete)
 		return;
 	bridge->is_incomplete = endpoint->core.is_incomplete;
@@ -226,7 +227,7 @@ int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker
 		return weft_set_error(WEFT_ENOMEM, "no memory for the topic bridge");
 	bridge->shard_count = count;
 	bridge->pending_limit_bytes = PENDING_LIMIT_BYTES;
-	bridge->endpoint.prepare = share_completeness;
+	bridge->endpoint.prepare = exchange_with_shards;
 	rc = weft__topic_direct_open(bridge);
 	for (unsigned int i = 0; i < count; i++) {
 		struct topic_shard *shard = &bridge->shards[i];
@@ -238,6 +239,9 @@ int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker
 		shard->hosts = (struct topic_hosts){.endpoint = &shard->endpoint,
 						    .transport = &weft__topic_direct_transport,
 						    .on_down = weft__topic_direct_disconnect};
+		shard->ring.bytes = malloc(TOPIC_RING_BYTES + sizeof(struct topic_task) + TOPIC_FRAME_MAX_BYTES);
+		if (rc == 0 && !shard->ring.bytes)
+			rc = weft_set_error(WEFT_ENOMEM, "no memory for the topic bridge");
 		rc = rc ?: weft_work_call(workers[i], start, shard);
 	}
 	if (rc == 0)
@@ -251,6 +255,7 @@ static int stop(void *argument)
 
 	if (!shard->is_running)
 		return 0;
+	weft__topic_tasks_run(shard);
 	shard->is_running = false;
 	weft__topic_hosts_clear(&shard->hosts);
 	weft__topic_endpoint_stop(&shard->endpoint);
@@ -266,6 +271,7 @@ void weft__topic_shards_stop(struct weft_topic_bridge *bridge)
 		weft_work_call(bridge->shards[i].endpoint.worker, stop, &bridge->shards[i]);
 	while ((item = weft_work_take(bridge->endpoint.worker, bridge, &events)))
 		item->run(item, events);
+	weft__topic_rings_drain(bridge);
 }
 
 static int finish(void *shard)
@@ -277,8 +283,11 @@ static int finish(void *shard)
 /* A call runs after all that was posted before it, and so after the channels have left the worker. */
 void weft__topic_shards_close(struct weft_topic_bridge *bridge)
 {
-	for (unsigned int i = 0; i < bridge->shard_count; i++)
+	for (unsigned int i = 0; i < bridge->shard_count; i++) {
 		weft_work_call(bridge->shards[i].endpoint.worker, finish, &bridge->shards[i]);
+		free(bridge->shards[i].ring.bytes);
+	}
+	weft__topic_tasks_collect(bridge);
 	WEFT_ASSERT(!bridge->assignments.count);
 	free(bridge->shards);
 }

@@ -74,6 +74,12 @@ uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
 	return owed;
 }
 
+/* A peer that has never answered may have a subscriber that is older than the publisher, and would have asked for everything. */
+uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader)
+{
+	return reader->has_answered ? topic_max(reader->acked, reader->start) : 1;
+}
+
 void weft__topic_reader_abandon(const struct topic_reader *reader)
 {
 	uint64_t first = topic_max(reader->acked, reader->start);

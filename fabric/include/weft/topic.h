@@ -121,8 +121,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
 /*
  * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
  * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if blocking subscribers may lack
- * messages because a weftd stayed away beyond grace_ns. A subscriber that exits or dies is no error, unless it is `required` and
- * lacks messages. Thread: session.
+ * messages because a weftd stayed away beyond grace_ns, or a receiver had too many publishers. A subscriber that exits or dies is no
+ * error, unless it is `required` and lacks messages. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
@@ -152,7 +152,8 @@ WEFT_API int weft_publish_loan(struct weft_publisher *publisher, struct weft_loa
 
 /* How many subscribers, on all hosts, have confirmed that they get the next message. Thread: session. */
 WEFT_API unsigned int weft_publisher_subscribers(struct weft_publisher *publisher);
-/* Waits until there are count of them, turning the worker. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session. */
+/* Waits until there are count of them, turning the worker. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback, -WEFT_ENOSPC
+ * (a receiver has too many publishers). Thread: session. */
 WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns);
 /* The same with a deadline. Thread: session. */
 WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns);

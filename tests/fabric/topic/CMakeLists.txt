@@ -16,3 +16,6 @@ weft_unit_test(block_ut fabric SOURCES protocol_net.c protocol_world.c LABELS se
 target_include_directories(block_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(bridge_ut fabric LABELS threaded)
 target_include_directories(bridge_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+target_link_options(bridge_ut PRIVATE "LINKER:--wrap=pthread_mutex_lock")
+weft_unit_test(cluster_ut fabric SOURCES cluster_sim.c LABELS sequential simulation)
+target_include_directories(cluster_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

@@ -2,6 +2,7 @@
 /*
  * Two bridges with data workers on threads of their own, and a session at each. All else runs on the main thread.
  */
+#include "fault.h"
 #include "patience.h"
 #include "suite.h"
 #include "topic/bridge.h"
@@ -34,6 +35,19 @@ static uint64_t sent[STREAMS], received[STREAMS];
 static struct weft_topics_opts opts;
 static sem_t attached, resumed;
 
+static _Thread_local bool is_data_worker;
+static _Atomic unsigned int locks; /* of the data workers */
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+int __real_pthread_mutex_lock(pthread_mutex_t *mutex), __wrap_pthread_mutex_lock(pthread_mutex_t *mutex);
+
+int __wrap_pthread_mutex_lock(pthread_mutex_t *mutex)
+{
+	locks += is_data_worker;
+	return __real_pthread_mutex_lock(mutex);
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
 static void turn(void)
 {
 	for (struct member *member = members; member < members + 2; member++) {
@@ -51,6 +65,7 @@ static void *run_worker(void *argument)
 	snprintf(name, sizeof name, "data%u", member->worker_count);
 	WEFT_ASSERT(weft_attach(member->node, name, worker) == 0);
 	sem_post(&attached);
+	is_data_worker = true;
 	weft_worker_run(*worker);
 	return NULL;
 }
@@ -171,6 +186,56 @@ static void streams_cross_between_any_numbers_of_data_workers(void)
 	}
 }
 
+static bool is_relayed(const struct member *from, const struct member *to)
+{
+	uint64_t id = weft_overlay_id(weft_node_name(to->node));
+
+	return weft_mesh_avoid(from->mesh, &id, 1, UINT64_C(3600000000000)) == 0 &&
+	       weft__topic_host_find(&from->bridge->hosts, id)->reach == TOPIC_REACH_ROUTED;
+}
+
+#define ROUNDS 50u
+
+static int arm_fault(void *unused)
+{
+	(void)unused;
+	fault_arm(ROUNDS / 5); /* a queue may still grow */
+	return 0;
+}
+
+static int disarm_fault(void *unused)
+{
+	(void)unused;
+	return fault_disarm();
+}
+
+static void publish_rounds(void)
+{
+	for (unsigned int i = 0; i < ROUNDS; i++) {
+		publish(1);
+		await_delivery();
+	}
+}
+
+static void relayed_frames_cost_data_workers_no_lock_and_no_allocation(void)
+{
+	open_members(1, 1);
+	UNTIL(is_relayed(&members[0], &members[1]) && is_relayed(&members[1], &members[0]));
+	publish_rounds(); /* opens links and buffers */
+	for (unsigned int i = 0; i < 2; i++)
+		OK(weft_work_call(members[i].workers[0], arm_fault, NULL));
+	locks = 0;
+	publish_rounds();
+	CU_ASSERT(locks < ROUNDS / 5); /* the calls above may still be ending */
+	for (unsigned int i = 0; i < 2; i++)
+		CU_ASSERT_EQUAL(weft_work_call(members[i].workers[0], disarm_fault, NULL), 0);
+	CU_ASSERT(atomic_load(&members[0].bridge->shards[0].ring.read) >
+		  (uint64_t)ROUNDS * STREAMS * TOPIC_HEADER_BYTES);
+	publish(5000); /* several times around the ring */
+	await_delivery();
+	close_members();
+}
+
 static void stall(struct weft_work_item *item, unsigned int events)
 {
 	(void)item, (void)events;
@@ -242,6 +307,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(streams_cross_between_any_numbers_of_data_workers),
+		SUITE_CASE(relayed_frames_cost_data_workers_no_lock_and_no_allocation),
 		SUITE_CASE(a_session_cannot_flood_a_stalled_data_worker_and_loses_nothing),
 		SUITE_CASE(data_workers_must_have_their_names_and_threads),
 	};
