@@ -133,6 +133,7 @@ static int open_one(struct process *process, const char *name, struct weft_node_
 	opts->name = name;
 	opts->worker_count = 0;
 	opts->security = "none";
+	opts->linger_ns = 1; /* nobody polls the others while one closes */
 	rc = weft_node_open(opts, &process->node);
 	if (rc < 0)
 		return rc;

@@ -141,10 +141,12 @@ static int allocate(struct weft_switch *sw)
 	for (unsigned int i = 0; i <= opts->more_worker_count; i++) {
 		const struct weft_switch_worker *own = i ? &opts->more_workers[i - 1] : &first;
 
-		sw->queues[sw->queue_count++] = (struct weft_switch_queue){.sw = sw,
-									   .worker = own->worker,
-									   .pool = own->pool,
-									   .user = own->user};
+		sw->queues[sw->queue_count++] = (struct weft_switch_queue){
+			.sw = sw,
+			.worker = own->worker,
+			.pool = own->pool,
+			.user = own->user,
+			.pacing.round = 2}; /* a new line has sent nothing in it or the one before */
 		weft_list_init(&sw->queues[i].ended);
 		weft_list_init(&sw->queues[i].draining);
 	}

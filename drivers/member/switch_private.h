@@ -15,6 +15,9 @@
 #define SWITCH_KNOCKS_MAX 16u /* that leaves hear of in a millisecond */
 
 #define SWITCH_REPORTS 32u
+#define SWITCH_HELD 64u          /* bursts that a queue returns late; beyond that the oldest goes at once */
+#define SWITCH_BULK_BYTES 16384u /* a shorter loan is no bulk */
+#define SWITCH_BURST_MAX_NS 100000u
 #define SWITCH_SOURCES 64u
 #define SWITCH_BATCH (2 * MEMBER_BURST_PACKETS)
 #define SWITCH_NIC_LOANS 256u   /* that a queue's NIC may hold; more are copied */
@@ -46,7 +49,9 @@ struct switch_line {
 	uint16_t port;
 	bool up;
 	bool takes_bursts;
-	struct weft_list link; /* of the queue's ended ones */
+	bool sends_bulk;                    /* by its last frame of packets */
+	uint32_t counted_round, bulk_round; /* see switch_pacing */
+	struct weft_list link;              /* of the queue's ended ones */
 	struct weft_net_route **routes;
 	uint32_t route_room;
 	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source address: the route that it last matched */
@@ -89,6 +94,19 @@ struct switch_direct {
 	struct switch_counts counts;
 };
 
+/* See switch_pacing.c. A round ends when a burst is returned. */
+struct switch_pacing {
+	unsigned int first, count;
+	unsigned int senders,
+		last_senders; /* ports that have sent small packets in this round, and the estimate of the last */
+	uint32_t round;
+	uint64_t round_ns; /* of the queue's own turns */
+	struct switch_held {
+		struct switch_line *line; /* NULL: it has ended */
+		uint32_t loan_id, cost_ns;
+	} held[SWITCH_HELD];
+};
+
 struct switch_handoff {
 	bool is_due;
 	struct weft_list arrived, in_use; /* slots of other queues */
@@ -111,6 +129,7 @@ struct weft_switch_queue {
 	bool full_told; /* that the network knows no more hosts */
 	struct switch_direct direct;
 	struct switch_handoff handoff;
+	struct switch_pacing pacing;
 	struct switch_queue_counts {
 		uint64_t copies, copied_bytes, handoffs, rx_dropped;
 	} counts;
@@ -125,6 +144,7 @@ struct weft_switch_queue {
 	uint32_t batch_loans[SWITCH_BATCH];            /* id + 1, at a loan's last packet; else 0 */
 	struct weft_buf *batch_payloads[SWITCH_BATCH]; /* at the last packet of a split burst; else NULL */
 	unsigned int batch_count, batch_sent;
+	unsigned int batch_bursts;                    /* loans of bulk among them */
 	struct weft_net_route *retired[MEMBER_BURST]; /* which the batch may use */
 	unsigned int retired_count;
 	struct weft_list ended;                                    /* lines to be left in the next turn */
@@ -201,6 +221,24 @@ struct weft_buf *weft__switch_borrow(struct switch_line *line, bool *is_for_nic)
 void weft__switch_region_work(struct weft_work_item *item, unsigned int events);
 /* Whether the NIC has no more access to the memory of a leaf's port that has ended. Ask again until it has none. */
 bool weft__switch_drain(struct switch_line *line);
+
+/* ---- switch_pacing.c ---- */
+/* Returns the loan of a burst that the network has taken in cost_ns, now or later. */
+void weft__switch_pace(struct switch_line *line, uint32_t loan_id, uint64_t cost_ns);
+/* After each turn that began with loans held. */
+void weft__switch_pacing_turn(struct weft_switch_queue *queue, uint64_t turn_ns);
+void weft__switch_pacing_forget(const struct switch_line *line);
+
+/* The small packets of a bulk sender, mostly ACKs, do not count against it. */
+static inline void switch_pacing_count_small(struct switch_line *line)
+{
+	struct switch_pacing *pacing = &line->queue->pacing;
+
+	if (line->counted_round == pacing->round || pacing->round - line->bulk_round <= 1)
+		return;
+	line->counted_round = pacing->round;
+	pacing->senders++;
+}
 
 /* ---- switch_reset.c ---- */
 /* Counts the time after opening in which no reset is sent. Thread: runner, or init for the first call. */

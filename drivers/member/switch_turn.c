@@ -130,6 +130,15 @@ static void send_whole(struct weft_switch_queue *queue, struct switch_line *line
 		line->counts.tx_dropped++;
 }
 
+static void note_size(struct switch_line *line, uint64_t len_bytes)
+{
+	line->sends_bulk = len_bytes >= SWITCH_BULK_BYTES;
+	if (line->sends_bulk)
+		line->queue->batch_bursts++;
+	else
+		switch_pacing_count_small(line);
+}
+
 /* Into the batch; false: it goes nowhere. */
 static bool add(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
 		struct member_meta meta)
@@ -156,6 +165,7 @@ static bool add(struct weft_switch_queue *queue, struct switch_line *line, const
 		queue->batch_loans[queue->batch_count++] = 0;
 	}
 	queue->batch_loans[queue->batch_count - 1] = frame->loan_data ? frame->loan_id + 1 : 0;
+	note_size(line, len_bytes);
 	return true;
 }
 
@@ -212,6 +222,7 @@ static bool add_split(struct weft_switch_queue *queue, struct switch_line *line,
 		queue->batch_loans[queue->batch_count++] = i + 1 == count ? frame->loan_id + 1 : 0;
 	}
 	queue->had_bursts = true;
+	note_size(line, len_bytes);
 	return true;
 }
 
@@ -264,17 +275,18 @@ static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *fr
 		queue->port->release(frame->path, frame->loan_id);
 }
 
-static void done_with(struct weft_switch_queue *queue, unsigned int i, bool sent)
+static void done_with(struct weft_switch_queue *queue, unsigned int i, uint64_t burst_ns)
 {
 	struct switch_line *line = queue->batch_lines[i];
 
 	if (!line)
 		return;
-	if (sent)
-		count_sent(line, queue->batch[i].pieces[0].len_bytes + queue->batch[i].pieces[1].len_bytes);
+	count_sent(line, queue->batch[i].pieces[0].len_bytes + queue->batch[i].pieces[1].len_bytes);
 	if (queue->batch_payloads[i])
 		weft_buf_put(queue->batch_payloads[i]);
-	if (queue->batch_loans[i])
+	if (queue->batch_loans[i] && line->sends_bulk)
+		weft__switch_pace(line, queue->batch_loans[i] - 1, burst_ns);
+	else if (queue->batch_loans[i])
 		queue->port->release(line->path, queue->batch_loans[i] - 1);
 }
 
@@ -282,14 +294,17 @@ static void done_with(struct weft_switch_queue *queue, unsigned int i, bool sent
 static bool send_batch(struct weft_switch_queue *queue)
 {
 	unsigned int from = queue->batch_sent, left = queue->batch_count - from;
+	uint64_t burst_ns = queue->batch_bursts ? weft_worker_renew_now(queue->worker) : 0;
 
 	if (left)
 		queue->batch_sent += queue->card->tx(queue->card, &queue->batch[from], left);
+	if (queue->batch_bursts)
+		burst_ns = (weft_worker_renew_now(queue->worker) - burst_ns) / queue->batch_bursts;
 	for (unsigned int i = from; i < queue->batch_sent; i++)
-		done_with(queue, i, true);
+		done_with(queue, i, burst_ns);
 	if (queue->batch_sent < queue->batch_count)
 		return false;
-	queue->batch_count = queue->batch_sent = 0;
+	queue->batch_count = queue->batch_sent = queue->batch_bursts = 0;
 	while (queue->retired_count)
 		queue->card->driver->route_close(&queue->retired[--queue->retired_count]);
 	return true;
@@ -301,6 +316,7 @@ void weft__switch_forget(const struct switch_line *line)
 	struct weft_switch_queue *queue = line->queue;
 	unsigned int kept = queue->batch_sent;
 
+	weft__switch_pacing_forget(line);
 	for (unsigned int i = queue->frame_at; i < queue->frame_count; i++)
 		if (queue->frames[i].path == line->path)
 			queue->frames[i].path = NULL;
@@ -358,12 +374,18 @@ static unsigned int from_leaves(struct weft_switch_queue *queue)
 unsigned int weft__switch_serve(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max,
 				unsigned int *direct_count)
 {
+	bool is_pacing = queue->pacing.count;
+	uint64_t began_ns = is_pacing ? weft_worker_renew_now(queue->worker) : 0;
 	unsigned int count;
 
 	if (!weft_list_empty(&queue->ended) || !weft_list_empty(&queue->draining))
 		weft__switch_leave_ended(queue);
 	count = weft__switch_from_network(queue, packets, max, direct_count);
 	count += from_leaves(queue);
+	if (is_pacing) {
+		weft__switch_pacing_turn(queue, weft_worker_renew_now(queue->worker) - began_ns);
+		count++; /* nothing would wake the worker for the next loan */
+	}
 	if (count || queue->port->flush_due)
 		weft__member_turn(queue->port);
 	if (queue->card->reap_due)
