@@ -181,6 +181,8 @@ static void send_nonsense(struct strange *strange, struct weft_random *random, c
 		memset(bytes, 0, sizeof(struct member_ends));
 		memcpy(bytes + offsetof(struct member_ends, to), somebody, sizeof *somebody);
 	}
+	if (meta.kind == MEMBER_FEATURES) /* this leaf would take the socket for a violation, since it awaits none */
+		meta.features &= (uint16_t)~MEMBER_FEATURE_SOCKET;
 	piece.data = bytes;
 	(void)weft__member_put(strange->line, strange->memory.pool, meta, &piece, 1);
 }
