@@ -143,10 +143,13 @@ static void a_timer_ends_the_sleep_of_each_strategy(void)
 static void a_turn_sleeps_until_its_deadline_at_most(void)
 {
 	uint64_t deadline_ns = weft_clock_now(weft_clock_real()) + 3000000;
+	struct weft_worker_stats stats;
 
 	worker_set_up(WEFT_IDLE_ADAPTIVE);
 	while (weft_clock_now(weft_clock_real()) < deadline_ns)
 		weft_worker_turn(worker, deadline_ns);
+	weft_worker_describe(worker, &stats);
+	CU_ASSERT_EQUAL(stats.wakes_by_backstop, 0); /* nothing else could end a sleep that ignores the deadline */
 	worker_tear_down();
 }
 
