@@ -9,6 +9,9 @@
  * switches of this thread (a sched_yield that lets another run counts as one): they fill a bucket that leaks one
  * each 5 ms, and from 4 on the spin yields the core, until the bucket is empty. It does so after some empty turns
  * only, in which an answer from another core would have come: a yield takes as long as two round trips to there.
+ *
+ * A thread that computes keeps the core for its whole time slice, after a yield or a preemption. A worker that has lost the core
+ * for that long stops both spinning and yielding for a while, and waits in the kernel: a sleeper gets the core back when work comes.
  */
 #include "worker/worker_private.h"
 
@@ -23,6 +26,7 @@
 #define GAP_MAX_NS 2000000u
 #define QUIET_TURNS 2000u
 #define ANSWER_TURNS 40u
+#define SLICE_NS 1000000u
 #define LOOK_NS 1000000u
 #define LEAK_NS 5000000u
 #define BACKSTOP_MAX_NS 1000000000u
@@ -61,12 +65,34 @@ void weft__worker_expect_heartbeats(struct weft_worker *worker)
 		worker->idle.must_earn_spin = worker->fenced = true;
 }
 
+static bool look_at_switches(struct weft_worker *worker);
+
+static __attribute__((noinline)) void check_preemption(struct weft_worker *worker)
+{
+	if (worker->idle.strategy == WEFT_IDLE_ADAPTIVE && !worker->is_virtual && look_at_switches(worker))
+		weft__linger_note_yield(&worker->idle.linger, worker->idle.polled_ns, worker->now_ns);
+}
+
+/* Between two empty turns, the clock jumps only if the thread was preempted, or if its caller did something else. */
+static inline void note_poll(struct weft_worker *worker)
+{
+	if (WEFT_UNLIKELY(worker->now_ns - worker->idle.polled_ns >= SLICE_NS) && worker->idle.turns)
+		check_preemption(worker);
+	worker->idle.polled_ns = worker->now_ns;
+}
+
+static bool is_contended(const struct weft_worker *worker)
+{
+	return worker->now_ns < worker->idle.linger.paused_until_ns;
+}
+
 /* Ends a gap: work has come. */
 void weft__idle_busy(struct weft_worker *worker)
 {
 	struct weft__idle *idle = &worker->idle;
 	uint64_t gap_ns;
 
+	note_poll(worker);
 	/* Short gaps say nothing new, and asking the clock would cost more than they last. */
 	if (idle->strategy == WEFT_IDLE_ADAPTIVE && !idle->oversubscribed &&
 	    (idle->turns > QUIET_TURNS || worker->now_ns - idle->since_ns >= SPIN_MIN_NS)) {
@@ -132,6 +158,7 @@ static void yield(struct weft_worker *worker)
 	sched_yield();
 	refresh(worker);
 	weft__linger_note_yield(&worker->idle.linger, began_ns, worker->now_ns);
+	worker->idle.polled_ns = worker->now_ns;
 	/* Others may have had the core for long: the next turn looks at the time. */
 	worker->countdown = 0;
 }
@@ -172,6 +199,7 @@ static void sleep_until(struct weft_worker *worker, uint64_t deadline_ns)
 	count = weft__fds_wait(worker, until_ns > worker->now_ns ? until_ns - worker->now_ns : 0);
 	weft_worker_disarm(worker);
 	refresh(worker);
+	worker->idle.polled_ns = worker->now_ns;
 	weft__sampling_woken(worker, count > 0);
 	if (count == 0 && until_ns == backstop_ns) {
 		weft__count(&worker->counters.wakes_by_backstop, 1);
@@ -238,7 +266,7 @@ static void spin_or_sleep(struct weft_worker *worker, uint64_t deadline_ns)
 	}
 	if (worker->now_ns - idle->looked_ns >= LOOK_NS)
 		look_at_switches(worker);
-	if (worker->now_ns < idle->linger.paused_until_ns) { /* yields have been slow */
+	if (is_contended(worker)) {
 		wait_without_yielding(worker, deadline_ns);
 		return;
 	}
@@ -301,7 +329,8 @@ static void idle_turn(struct weft_worker *worker, uint64_t deadline_ns)
 			sleep_until(worker, deadline_ns);
 		return;
 	case WEFT_IDLE_ADAPTIVE:
-		if (idle->turns > QUIET_TURNS || (idle->oversubscribed && idle->turns > ANSWER_TURNS) ||
+		if (idle->turns > QUIET_TURNS || is_contended(worker) ||
+		    (idle->oversubscribed && idle->turns > ANSWER_TURNS) ||
 		    worker->now_ns - idle->since_ns >= spin_span_ns(worker))
 			spin_or_sleep(worker, deadline_ns);
 		return;
@@ -314,6 +343,7 @@ void weft__idle(struct weft_worker *worker, uint64_t deadline_ns)
 
 	if (worker->is_virtual)
 		return;
+	note_poll(worker);
 	/* One that cannot be woken would miss a whole sleep's worth of work. */
 	if (idle->must_earn_spin && !worker->armless && !weft__linger_is_earned(&idle->linger)) {
 		if (idle->turns++ == 0)

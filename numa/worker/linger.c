@@ -10,7 +10,7 @@
 #define SCORE_MAX 64u
 #define SCORE_LONG_GAP 16u
 #define YIELD_LONG_NS UINT64_C(1000000)
-#define RELAPSE_NS UINT64_C(10000000)
+#define RELAPSE_NS UINT64_C(50000000)
 #define PAUSE_MAX_NS UINT64_C(1000000000)
 
 void weft__linger_score(struct weft__linger *linger, bool is_gap_short)

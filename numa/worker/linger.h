@@ -22,7 +22,7 @@ void weft__linger_note_gap(struct weft__linger *linger, uint64_t gap_ns);
 /* The same, for a strategy with another idea of a short gap. */
 void weft__linger_score(struct weft__linger *linger, bool is_gap_short);
 bool weft__linger_is_earned(const struct weft__linger *linger);
-/* The core was yielded, and has come back. */
+/* The core was yielded or taken away, and has come back. */
 void weft__linger_note_yield(struct weft__linger *linger, uint64_t began_ns, uint64_t now_ns);
 bool weft__linger_stays_awake(const struct weft__linger *linger, uint64_t idle_since_ns, uint64_t now_ns);
 

@@ -49,6 +49,7 @@ struct weft__idle {
 	enum weft_idle strategy;
 	unsigned int turns; /* empty ones in a row */
 	uint64_t since_ns;  /* start of the empty turns */
+	uint64_t polled_ns; /* the clock at the last empty turn, or after a sleep or yield */
 	uint64_t gap_ns;    /* mean length of the gaps */
 	uint64_t spin_ns;
 	uint64_t looked_ns;       /* last look at the switches */

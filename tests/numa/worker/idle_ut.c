@@ -6,6 +6,9 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <pthread.h>
+#include <sched.h>
+#include <stdatomic.h>
 #include <weft/worker.h>
 #include <weft_internal/idle.h>
 
@@ -98,11 +101,51 @@ static void a_worker_with_heartbeats_spins_only_after_a_run_of_short_gaps(void)
 	weft_worker_close(&worker);
 }
 
+static void *compute(void *is_done)
+{
+	while (!atomic_load_explicit((atomic_bool *)is_done, memory_order_relaxed))
+		continue;
+	return NULL;
+}
+
+/* Without the other thread, the first empty turn after work always polls on. */
+static void a_worker_beside_a_thread_that_computes_sleeps_without_spinning(void)
+{
+	uint64_t give_up_ns = weft_clock_now(weft_clock_real()) + UINT64_C(60000000000);
+	atomic_bool is_done = false;
+	struct weft_worker *worker;
+	bool has_slept = false;
+	cpu_set_t all, one;
+	pthread_t thread;
+
+	CPU_ZERO(&one);
+	CPU_SET(sched_getcpu(), &one);
+	CU_ASSERT_EQUAL_FATAL(sched_getaffinity(0, sizeof all, &all) | sched_setaffinity(0, sizeof one, &one), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_worker_open(NULL, &worker), 0);
+	CU_ASSERT_EQUAL_FATAL(pthread_create(&thread, NULL, compute, &is_done), 0);
+	while (!has_slept && weft_worker_renew_now(worker) < give_up_ns) {
+		uint64_t before = sleep_count(worker), end_ns = weft_worker_now(worker) + 200000;
+
+		CU_ASSERT_EQUAL(weft_worker_post(worker, &(struct weft_message){.run = nothing}), 0);
+		weft_worker_turn(worker, WEFT_NEVER);
+		weft_worker_turn(worker, end_ns);
+		has_slept = sleep_count(worker) > before;
+		while (weft_worker_renew_now(worker) < end_ns)
+			weft_worker_turn(worker, end_ns);
+	}
+	CU_ASSERT_TRUE(has_slept);
+	atomic_store_explicit(&is_done, true, memory_order_relaxed);
+	pthread_join(thread, NULL);
+	weft_worker_close(&worker);
+	CU_ASSERT_EQUAL(sched_setaffinity(0, sizeof all, &all), 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_backstop_comes_less_often_while_it_finds_nothing),
 		SUITE_CASE(a_worker_with_heartbeats_spins_only_after_a_run_of_short_gaps),
+		SUITE_CASE(a_worker_beside_a_thread_that_computes_sleeps_without_spinning),
 	};
 
 	return suite_main("idle", cases, SUITE_COUNT(cases), argc, argv);
