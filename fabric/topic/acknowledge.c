@@ -270,7 +270,8 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	seek = fields.seek.sequence;
 	/* Offers that were queued behind the last data make a peer that has finished ask for the stream again. */
 	if (!reader || (seek && stream->end && reader->acked > stream->end)) {
-		weft__topic_send_close(core, (struct topic_route){.peer = peer, .data_worker = fields.data_worker}, id);
+		weft__topic_queue_close(core, (struct topic_route){.peer = peer, .data_worker = fields.data_worker},
+					id);
 		return true;
 	}
 	if (!seek && reader->base == UINT64_MAX) /* meant for an earlier reader */

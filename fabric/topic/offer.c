@@ -32,7 +32,7 @@ static void refuse(struct topic_core *core, struct topic_peer *peer, uint64_t id
 {
 	struct weft__encoder out;
 
-	if (core->full_since_ns == WEFT_NEVER) {
+	if (core->full_since_ns == WEFT_NEVER || core->now_ns - core->full_ns > TOPIC_GRACE_NS) {
 		core->full_since_ns = core->now_ns;
 		if (core->now_ns >= core->quiet_until_ns) {
 			weft_log(WEFT_LOG_ERROR, "topic", "cannot receive from a publisher: %s", weft_last_error());
@@ -41,6 +41,7 @@ static void refuse(struct topic_core *core, struct topic_peer *peer, uint64_t id
 			core->quiet_until_ns = topic_after(core->now_ns, TOPIC_GRACE_NS);
 		}
 	}
+	core->full_ns = core->now_ns;
 	if (core->now_ns - core->full_since_ns < core->grace_ns)
 		return;
 	out = topic_frame(core, TOPIC_REFUSED, id, 0);
@@ -133,12 +134,13 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	stream->flags = (uint8_t)((stream->flags & ~TOPIC_OFFER_LAZY) |
 				  (offer.flags & (TOPIC_OFFER_LAZY | TOPIC_OFFER_CLOSED)));
 	stream->offer.data_worker = offer.data_worker;
-	stream->offer.head = topic_max(stream->offer.head, offer.head);
 	if (!topic_is_fed_by(stream, peer))
 		attach(core, stream, peer, start);
 	else if (offer.sent == UINT64_MAX ||
 		 (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) && !stream->receive.wanted_bytes))
 		note_lag(stream);
+	/* After attach, whose readers are owed everything from start on. Later ones are owed nothing that is on its way. */
+	stream->offer.head = topic_max(stream->offer.head, offer.head);
 	weft__topic_stream_flush(core, stream, offer.flush_end);
 	if (offer.end && !stream->end)
 		weft__topic_stream_end(core, stream, offer.end);

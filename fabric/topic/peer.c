@@ -61,6 +61,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 	core->host_count -= peer->zone == TOPIC_ZONE_HOSTS;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS;
 	weft__topic_interests_clear(core, peer);
+	weft__topic_closes_free(core, peer);
 	weft__topic_group_leave(peer->group);
 	*peer = (struct topic_peer){.transport = peer->transport, .zone = peer->zone, .member = peer->member};
 }

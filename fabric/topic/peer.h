@@ -66,10 +66,15 @@ struct topic_peer_announce {
 	unsigned int due;   /* of enum topic_due */
 };
 
-/* transmit.c: sums over its readers. */
+/* transmit.c: sums over its readers, and the closes that wait for room in its link. */
 struct topic_peer_window {
 	size_t unacked_bytes;
 	uint32_t lent_blocks; /* of a host */
+	uint32_t close_count, close_capacity;
+	struct topic_close {
+		uint64_t id;
+		uint8_t data_worker;
+	} * closes;
 };
 
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */

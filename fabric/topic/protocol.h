@@ -211,6 +211,10 @@ void weft__topic_send_now(struct topic_core *core, struct topic_stream *stream);
 void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
 /* False: the transport took nothing. */
 bool weft__topic_send_close(struct topic_core *core, struct topic_route route, uint64_t id);
+/* The same for a stream that has no reader to try again. The peer would otherwise keep the stream for ever. */
+void weft__topic_queue_close(struct topic_core *core, struct topic_route route, uint64_t id);
+void weft__topic_closes_send(struct topic_core *core);
+void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer);
 /* Its peer wants to continue there. */
 void weft__topic_reader_seek(struct topic_reader *reader, uint64_t sequence, uint32_t offset);
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
@@ -304,7 +308,8 @@ static inline void topic_wake_at(struct topic_core *core, struct topic_stream *s
 
 static inline bool topic_has_work(const struct topic_core *core)
 {
-	return !weft_list_empty(&core->dirty) || core->is_interest_stale || core->is_interest_due;
+	return !weft_list_empty(&core->dirty) || core->is_interest_stale || core->is_interest_due ||
+	       core->are_closes_due;
 }
 
 /* Whether a peer that has not answered yet may want this published stream, which therefore drops nothing. */

@@ -43,7 +43,7 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
 		return NULL;
 	stream->readers_opened++;
 	reader->stream = stream;
-	reader->start = reader->cursor = topic_head(stream);
+	reader->start = reader->cursor = topic_max(topic_head(stream), stream->offer.head);
 	weft_list_init(&reader->in_subscription);
 	weft_list_init(&reader->in_ready);
 	weft_list_init(&reader->in_unacked);
@@ -390,6 +390,7 @@ void weft__topic_writable(struct topic_core *core)
 	while ((link = weft_list_pop_front(&core->waiting)))
 		topic_touch(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_waiting));
 	core->is_interest_due |= core->is_interest_blocked;
+	core->are_closes_due |= core->close_count != 0;
 }
 
 void weft__topic_set_discovering(struct topic_core *core, bool is_discovering)
@@ -411,9 +412,12 @@ unsigned int weft__topic_poll(struct topic_core *core)
 	}
 	if (core->is_interest_stale || core->is_interest_due)
 		weft__topic_interest_poll(core);
+	if (core->are_closes_due)
+		weft__topic_closes_send(core);
 	for (; count < STREAMS_PER_POLL && (link = weft_list_pop_front(&core->dirty)); count++)
 		stream_poll(core, WEFT_CONTAINER_OF(link, struct topic_stream, in_dirty));
-	if (weft_list_empty(&core->waiting) && weft_list_empty(&core->starved) && !core->is_interest_blocked)
+	if (weft_list_empty(&core->waiting) && weft_list_empty(&core->starved) && !core->is_interest_blocked &&
+	    !core->close_count)
 		core->deadline_ns = core->peers_deadline_ns;
 	weft__topic_memory_poll(core);
 	return count;

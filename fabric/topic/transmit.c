@@ -240,6 +240,59 @@ bool weft__topic_send_close(struct topic_core *core, struct topic_route route, u
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes) == 0;
 }
 
+void weft__topic_queue_close(struct topic_core *core, struct topic_route route, uint64_t id)
+{
+	struct topic_peer_window *window = &route.peer->window;
+
+	if (!window->close_count && weft__topic_send_close(core, route, id))
+		return;
+	if (window->close_count == window->close_capacity) {
+		uint32_t capacity = 2 * window->close_capacity + 64;
+		void *closes = window->close_count < TOPIC_BRIDGE_STREAMS_MAX /* more are repeats */
+				       ? realloc(window->closes, capacity * sizeof *window->closes)
+				       : NULL;
+
+		if (!closes)
+			return;
+		window->closes = closes;
+		window->close_capacity = capacity;
+	}
+	window->closes[window->close_count++] = (struct topic_close){id, route.data_worker};
+	core->close_count++;
+	core->are_closes_due = true;
+}
+
+void weft__topic_closes_send(struct topic_core *core)
+{
+	core->are_closes_due = false;
+	WEFT_LIST_FOR_EACH(at, &core->peers) {
+		struct topic_peer *peer = TOPIC_PEER(at);
+
+		for (; peer->window.close_count && !topic_is_away(peer);
+		     peer->window.close_count--, core->close_count--) {
+			const struct topic_close *close = &peer->window.closes[peer->window.close_count - 1];
+			const struct topic_stream *stream = weft__topic_stream_find(core, close->id);
+			const struct topic_route route = {.peer = peer, .data_worker = close->data_worker};
+
+			if (!(stream && weft__topic_reader_find(stream, peer)) && /* it is offered again */
+			    !weft__topic_send_close(core, route, close->id))
+				break;
+		}
+		if (!peer->window.close_count || topic_is_away(peer)) /* one that returns is asked for its streams */
+			weft__topic_closes_free(core, peer);
+	}
+	if (core->close_count)
+		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + TOPIC_HEARTBEAT_NS);
+}
+
+void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer)
+{
+	core->close_count -= peer->window.close_count;
+	free(peer->window.closes);
+	peer->window.closes = NULL;
+	peer->window.close_count = peer->window.close_capacity = 0;
+}
+
 /* A stopped peer's link may be full. Leaves it the end and the newest small messages on the control path instead. */
 static void leave_tail(struct topic_core *core, const struct topic_reader *reader)
 {

@@ -300,7 +300,9 @@ struct topic_core {
 	struct topic_limits limits;
 	struct weft_list starved;        /* waiting streams that go first, since a full link took nothing from them */
 	struct weft_list dirty, waiting; /* streams to poll now, and at the deadline */
-	unsigned int idle_count;         /* streams in TOPIC_STREAM_IDLE */
+	unsigned int close_count;        /* of all peers */
+	bool are_closes_due;
+	unsigned int idle_count; /* streams in TOPIC_STREAM_IDLE */
 	struct topic_tombstones tombstones;
 	struct weft_list ready; /* subscriptions */
 	struct weft_hash_table by_id;
@@ -312,8 +314,8 @@ struct topic_core {
 	bool has_lost_bridge;
 	bool is_starting; /* a bridge that may not know all subscriptions of other hosts yet */
 	uint64_t startup_deadline_ns;
-	uint64_t full_since_ns;  /* since when no offer of a new stream has found room; WEFT_NEVER: the last one has */
-	uint64_t quiet_until_ns; /* about that */
+	uint64_t full_since_ns, full_ns; /* the first and last offer in a row that found no room; WEFT_NEVER: none */
+	uint64_t quiet_until_ns;         /* about that */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

@@ -100,6 +100,8 @@ static int host_control(struct topic_peer *peer, const void *frame, size_t len_b
 
 static int host_send(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
+	if (!weft_random_below(&sim.random, 20)) /* as when other streams have filled the link */
+		return -WEFT_EAGAIN;
 	return host_control(route->peer, frame, len_bytes);
 }
 

@@ -225,6 +225,15 @@ static const struct feed *find_unsettled(void)
 	return NULL;
 }
 
+/* A bridge that kept a stream would offer it to the next subscriber, which would report its messages as missed. */
+static const struct feed *find_leftover(void)
+{
+	for (unsigned int i = 0; i < sim.host_count; i++)
+		if (sim.hosts[i].bridge->core.by_id.count)
+			return feed_of(TOPIC_STREAM(sim.hosts[i].bridge->core.streams.next)->id);
+	return NULL;
+}
+
 /* ---- faults ---- */
 
 static void repair(void)
@@ -325,9 +334,10 @@ static const char *simulate(enum scenario scenario, uint64_t number, enum plante
 			forget_streams(&sim.hosts[i].session);
 	}
 	repair();
-	for (end_ns += WAIT_MAX_NS; sim.now_ns < end_ns && !run.violation && find_unsettled();)
+	for (end_ns += WAIT_MAX_NS; sim.now_ns < end_ns && !run.violation && (find_unsettled() || find_leftover());)
 		step(false);
 	require(!find_unsettled(), find_unsettled(), "a message is neither delivered nor reported");
+	require(!find_leftover(), find_leftover(), "a bridge keeps a stream for ever");
 	if (run.violation && fault == NO_FAULT)
 		print_violation(scenario, number);
 	reached.broadcasts += sim.broadcasts;
