@@ -24,7 +24,8 @@ uint64_t weft__cadence_update(struct weft__cadence *cadence, uint64_t now_ns)
 	if (cadence->has_local_traffic)
 		cadence->local_ns = now_ns;
 	cadence->has_network_traffic = cadence->has_local_traffic = false;
-	cadence->is_network_idle = now_ns - cadence->network_ns > QUIET_NS && now_ns - cadence->local_ns < QUIET_NS;
+	cadence->is_network_idle = !cadence->network_ns ||
+				   (now_ns - cadence->network_ns > QUIET_NS && now_ns - cadence->local_ns < QUIET_NS);
 	cadence->updated_ns = now_ns;
 	if (gap_ns < LONG_GAP_NS) {
 		cadence->rare_score -= cadence->rare_score > 0;

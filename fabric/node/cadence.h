@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Adapts a worker's turns to how it is used: an idle network is polled less often while shared memory is busy, and a caller that
- * polls rarely gets several turns per call. Times and counts are passed in.
+ * Adapts a worker's turns to how it is used: an idle network is polled less often until its first packet and while shared memory is
+ * busy, and a caller that polls rarely gets several turns per call. Times and counts are passed in.
  */
 #ifndef NODE_CADENCE_H
 #define NODE_CADENCE_H

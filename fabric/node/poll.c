@@ -350,7 +350,8 @@ static void context_arm(void *user)
 	for (unsigned int i = 0; i < context->port_count; i++)
 		context->ports[i]->driver->arm(context->ports[i], true);
 	/* The turns before and after a sleep poll everything. */
-	weft__worker_of(context)->cadence = (struct weft__cadence){0};
+	weft__worker_of(context)->cadence = (struct weft__cadence){
+		.network_ns = weft__worker_of(context)->cadence.network_ns};
 }
 
 static void context_disarm(void *user)

@@ -34,6 +34,15 @@ static void a_network_is_left_out_only_while_all_traffic_is_local(void)
 	CU_ASSERT_FALSE(is_idle_with(&cadence, false, false));
 }
 
+static void a_network_is_left_out_until_its_first_packet(void)
+{
+	struct weft__cadence cadence = {0};
+
+	CU_ASSERT_TRUE(is_idle_with(&cadence, false, false));
+	CU_ASSERT_FALSE(is_idle_with(&cadence, false, true));
+	CU_ASSERT_FALSE(is_idle_with(&cadence, false, false));
+}
+
 static void a_rare_caller_catches_up_for_a_bounded_time(void)
 {
 	struct weft__cadence cadence = {0};
@@ -71,6 +80,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_network_is_left_out_only_while_all_traffic_is_local),
+		SUITE_CASE(a_network_is_left_out_until_its_first_packet),
 		SUITE_CASE(a_rare_caller_catches_up_for_a_bounded_time),
 		SUITE_CASE(a_descheduled_poller_keeps_its_short_turns),
 		SUITE_CASE(a_call_waits_for_connects_in_proportion_to_its_gap),
