@@ -29,6 +29,8 @@
 struct bootstrap {
 	struct weft_job *job;
 	uint8_t key[WEFT_KEY_BYTES];
+	bool chooses_network;  /* the user has not */
+	const char *interface; /* to choose it on; NULL: any */
 };
 
 /* ---- hosts ---- */
@@ -159,8 +161,8 @@ static bool wants_job_key(const struct weft_node_opts *node)
 	return mode && *mode ? strncmp(mode, "key", 3) == 0 : !setting(node->tls_dir, "WEFT_TLS_DIR");
 }
 
-static int choose_network(const struct weft_job_opts *opts, struct weft_node_opts *node, char *address,
-			  size_t size_bytes)
+static int choose_network(struct bootstrap *bootstrap, const struct weft_job_opts *opts, struct weft_node_opts *node,
+			  char *address, size_t size_bytes)
 {
 	const char *listen = setting(node->listen, "WEFT_LISTEN"),
 		   *network = setting(opts->network, "WEFT_JOB_NETWORK");
@@ -168,7 +170,11 @@ static int choose_network(const struct weft_job_opts *opts, struct weft_node_opt
 	if (listen && strchr(listen, ':'))
 		return 0;
 	node->listen = address;
-	return weft__job_listen_address(network ? network : "udp", address, size_bytes);
+	if (network && strcmp(network, "auto") != 0 && strncmp(network, "auto:", 5) != 0)
+		return weft__job_listen_address(network, address, size_bytes);
+	bootstrap->chooses_network = true;
+	bootstrap->interface = network && network[4] ? network + 5 : NULL;
+	return weft__job_choose_interface("udp", bootstrap->interface, address, size_bytes);
 }
 
 static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *opts)
@@ -179,7 +185,7 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 	int rc = WEFT_OPTS_TAKE(weft_node_opts, &node, opts->node);
 
 	if (rc == 0 && job->host_count > 1)
-		rc = choose_network(opts, &node, address, sizeof address);
+		rc = choose_network(bootstrap, opts, &node, address, sizeof address);
 	if (rc < 0)
 		return rc;
 	/* A job on one host needs no network, and so no key. */
@@ -203,7 +209,9 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 		node.linger_ns = LINGER_NS;
 		job->final_flush_ns = TIMEOUT_NS;
 	}
-	rc = weft_node_open(&node, &job->node);
+	rc = bootstrap->chooses_network
+		     ? weft__job_open_fastest(&node, bootstrap->interface, job->rank == 0, &job->node)
+		     : weft_node_open(&node, &job->node);
 	if (rc < 0)
 		return rc;
 	job->worker = weft_node_worker(job->node, 0);
@@ -214,7 +222,8 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 
 static int take_addresses(void *user, unsigned int rank, char *value)
 {
-	struct weft_job *job = ((struct bootstrap *)user)->job;
+	const struct bootstrap *bootstrap = user;
+	struct weft_job *job = bootstrap->job;
 	struct job_peer *peer = &job->peers[rank];
 	bool is_remote = peer->host != job->peers[job->rank].host;
 
@@ -223,6 +232,8 @@ static int take_addresses(void *user, unsigned int rank, char *value)
 				      weft_job_host_name(job, rank));
 	if (is_remote && !(peer->addresses = strdup(value + 1)))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the addresses of %u ranks", job->size);
+	if (is_remote && bootstrap->chooses_network && weft_job_local_rank(job) == 0)
+		weft__job_explain_fallback(job->node, peer->addresses);
 	return 0;
 }
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Chooses the interface on which a rank listens: the fastest NIC, and of equally fast ones the nearest to the rank's CPUs.
+ * Chooses the networks on which a rank listens, and their interface: the fastest NIC, and of equally fast ones the nearest to the rank's CPUs.
  */
 #include "network.h"
 
@@ -9,22 +9,21 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <sched.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/cpuset.h>
 #include <weft/errors.h>
+#include <weft/log.h>
 
 #define PATH_BYTES 128
 
-static bool read_attribute(const char *interface, const char *attribute, char *text, int size_bytes)
+static bool read_line(const char *path, char *text, int size_bytes)
 {
-	char path[PATH_BYTES];
-	FILE *file;
+	FILE *file = fopen(path, "re");
 	bool found;
 
-	snprintf(path, sizeof path, "/sys/class/net/%s/%s", interface, attribute);
-	file = fopen(path, "re");
 	if (!file)
 		return false;
 	found = fgets(text, size_bytes, file);
@@ -32,6 +31,14 @@ static bool read_attribute(const char *interface, const char *attribute, char *t
 	if (found)
 		text[strcspn(text, "\n")] = 0;
 	return found;
+}
+
+static bool read_attribute(const char *interface, const char *attribute, char *text, int size_bytes)
+{
+	char path[PATH_BYTES];
+
+	snprintf(path, sizeof path, "/sys/class/net/%s/%s", interface, attribute);
+	return read_line(path, text, size_bytes);
 }
 
 static bool has_entry(const char *interface, const char *pattern)
@@ -43,6 +50,22 @@ static bool has_entry(const char *interface, const char *pattern)
 	snprintf(path, sizeof path, "/sys/class/net/%s/%s", interface, pattern);
 	found = glob(path, GLOB_NOSORT, NULL, &matches) == 0;
 	globfree(&matches);
+	return found;
+}
+
+/* A device names the interface of each of its addresses. Unlike device/infiniband, that covers bonds, VLANs and software RDMA. */
+static bool has_rdma(const char *interface)
+{
+	bool found = has_entry(interface, "device/infiniband");
+	glob_t names = {0};
+
+	if (!found && glob("/sys/class/infiniband/*/ports/*/gid_attrs/ndevs/?", GLOB_NOSORT, NULL, &names) == 0)
+		for (size_t i = 0; i < names.gl_pathc && !found; i++) {
+			char name[IF_NAMESIZE + 1];
+
+			found = read_line(names.gl_pathv[i], name, sizeof name) && strcmp(name, interface) == 0;
+		}
+	globfree(&names);
 	return found;
 }
 
@@ -91,7 +114,7 @@ uint64_t weft__job_interface_score(const struct ifaddrs *entry, bool needs_rdma,
 		mbits = strtol(text, NULL, 10);
 
 	result = 2 | !!(entry->ifa_flags & IFF_RUNNING);
-	result = result << 1 | (needs_rdma && has_entry(name, "device/infiniband"));
+	result = result << 1 | (needs_rdma && has_rdma(name));
 	result = result << 1 | is_hardware;
 	result = result << 32 | (mbits > 0 && mbits < INT32_MAX ? (uint64_t)mbits : 0);
 	result = result << 1 | (prefers_near && is_near(name));
@@ -111,8 +134,7 @@ static void format_address(const char *driver, const struct sockaddr *ip, char *
 			 inet_ntop(AF_INET6, &((const struct sockaddr_in6 *)ip)->sin6_addr, text, sizeof text));
 }
 
-/* wanted is an interface's name, or NULL for any but loopback. */
-static int choose_interface(const char *driver, const char *wanted, char *address, size_t size_bytes)
+int weft__job_choose_interface(const char *driver, const char *wanted, char *address, size_t size_bytes)
 {
 	struct ifaddrs *all;
 	uint64_t best = 0;
@@ -149,11 +171,96 @@ int weft__job_listen_address(const char *network, char *address, size_t size_byt
 	}
 	for (size_t i = 0; i < sizeof drivers / sizeof *drivers; i++)
 		if (strlen(drivers[i]) == len && strncmp(network, drivers[i], len) == 0)
-			return choose_interface(drivers[i], network[len] ? network + len + 1 : NULL, address,
-						size_bytes);
+			return weft__job_choose_interface(drivers[i], network[len] ? network + len + 1 : NULL, address,
+							  size_bytes);
 	return weft_set_error(
 		WEFT_EINVAL,
-		"WEFT_JOB_NETWORK: \"%.40s\" is not udp, ud or verbs, each with an optional :INTERFACE, or "
+		"WEFT_JOB_NETWORK: \"%.40s\" is not auto, udp, ud or verbs, each with an optional :INTERFACE, or "
 		"member. For dpdk, give each rank its own address in WEFT_LISTEN",
 		network);
+}
+
+bool weft__job_has_rdma(const char *interface)
+{
+	struct ifaddrs *all;
+	bool found = false;
+
+	if (getifaddrs(&all) < 0)
+		return false;
+	for (const struct ifaddrs *entry = all; entry && !found; entry = entry->ifa_next)
+		found = (!interface || strcmp(entry->ifa_name, interface) == 0) && entry->ifa_flags & IFF_RUNNING &&
+			weft__job_interface_score(entry, false, false) && has_rdma(entry->ifa_name);
+	freeifaddrs(all);
+	return found;
+}
+
+bool weft__job_allows_verbs(const char *security)
+{
+	return security && (strcmp(security, "none") == 0 || strstr(security, "allow-unencrypted-verbs"));
+}
+
+static bool is_rdma(const char *addresses)
+{
+	return strncmp(addresses, "verbs:", 6) == 0 || strncmp(addresses, "ud:", 3) == 0;
+}
+
+static int open_with_rdma(const struct weft_node_opts *opts, const char *driver, const char *interface,
+			  struct weft_node **out)
+{
+	struct weft_node_opts both = *opts;
+	char listen[2 * PATH_BYTES];
+	int rc = weft__job_choose_interface(driver, interface, listen, PATH_BYTES);
+
+	if (rc < 0)
+		return rc;
+	snprintf(listen + strlen(listen), PATH_BYTES, ",%s", opts->listen);
+	both.listen = listen;
+	rc = weft_node_open(&both, out);
+	if (rc < 0 || (weft_node_address(*out, 0, listen, sizeof listen) == 0 && is_rdma(listen)))
+		return rc;
+	/* The node has left the network out, and lists why. */
+	rc = weft_set_error(WEFT_ENODEV, "its device or module is not usable");
+	for (unsigned int i = 0; weft_node_degraded(*out, i); i++)
+		if (weft_node_degraded_require(*out, i) == WEFT_REQUIRE_NETWORKS)
+			weft_set_error(WEFT_ENODEV, "%s", weft_node_degraded(*out, i));
+	weft_node_close(out);
+	return rc;
+}
+
+int weft__job_open_fastest(const struct weft_node_opts *opts, const char *interface, bool explains,
+			   struct weft_node **out)
+{
+	const char *security = opts->security ? opts->security : getenv("WEFT_SECURITY");
+	bool allows_verbs = weft__job_allows_verbs(security);
+	char reason[256];
+	int rc;
+
+	if (!weft__job_has_rdma(interface))
+		return weft_node_open(opts, out);
+	if (open_with_rdma(opts, allows_verbs ? "verbs" : "ud", interface, out) == 0) {
+		if (explains && !allows_verbs)
+			weft_log_print(
+				"weft: using encrypted RDMA datagrams (ud) between hosts. RDMA connections (verbs) are "
+				"faster, but not encrypted: on a trusted fabric, use `weft mpi-env --trusted-fabric` or "
+				"WEFT_SECURITY=%s,allow-unencrypted-verbs",
+				security && *security                     ? security
+				: opts->tls_dir || getenv("WEFT_TLS_DIR") ? "tls"
+									  : "key");
+		return 0;
+	}
+	snprintf(reason, sizeof reason, "%s", weft_last_error());
+	rc = weft_node_open(opts, out);
+	if (rc == 0 && explains)
+		weft_log_print("weft: using UDP between hosts, because RDMA cannot be used: %s", reason);
+	return rc;
+}
+
+void weft__job_explain_fallback(const struct weft_node *node, const char *peer_addresses)
+{
+	static atomic_flag has_explained = ATOMIC_FLAG_INIT;
+	char ours[PATH_BYTES];
+
+	if (weft_node_address(node, 0, ours, sizeof ours) == 0 && is_rdma(ours) && !is_rdma(peer_addresses) &&
+	    !atomic_flag_test_and_set_explicit(&has_explained, memory_order_relaxed))
+		weft_log_print("weft: using UDP to reach %s, because that host has no usable RDMA", peer_addresses);
 }

@@ -28,7 +28,7 @@ struct weft_job_opts {
 	const struct weft_node_opts *node;
 	/* The network between hosts, as "DRIVER" or "DRIVER:INTERFACE", such as "udp:eth1". Without an interface the one nearest to
 	 * the rank's CPUs is used. Ignored if the node's listen option or $WEFT_LISTEN gives addresses. Default $WEFT_JOB_NETWORK,
-	 * else "udp" */
+	 * else "auto": the fastest of verbs, ud and udp that two hosts share and that the node's security allows */
 	const char *network;
 	/* How long weft_job_open waits for the other ranks, or WEFT_NEVER. Default (0): $WEFT_JOB_TIMEOUT, else 2 minutes */
 	uint64_t timeout_ns;
