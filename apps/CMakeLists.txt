@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_subdirectory(floor)
+add_subdirectory(mpi)
 add_subdirectory(libfabric)
 add_subdirectory(weft)
 add_subdirectory(weftd)

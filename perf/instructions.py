@@ -77,7 +77,8 @@ def count_mpi(build: Path, pml: str) -> int:
     with Group(build) as group:
         program, counts = group.directory / "mpi-bench", group.directory / "trip"
         group.run("mpicc.openmpi", "-O2", "-rdynamic", "-o", program, HERE / "mpi_bench.c")
-        settings = json.loads(group.run("weft", "mpi-env", "--json", "--iface=lo", f"--pml={pml}"))
+        settings = json.loads(group.run("weft", "mpi-env", "--json", "--provider", "--iface=lo", f"--pml={pml}"))
+        settings["OMPI_MCA_btl"] = settings["OMPI_MCA_btl"].replace("vader,", "")  # count weft's shared memory
         toggles = "PMPI_Send", "PMPI_Recv", "tick*", "update_cadence*", "wake_sleeper*"
         group.run("mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "--bind-to", "none",
                   "--mca", "mpi_yield_when_idle", "0", "-n", 1, "valgrind", "--quiet", "--tool=callgrind",

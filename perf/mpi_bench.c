@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Two MPI ranks measure latency, message rate and bandwidth, in the manner of the OSU benchmarks; mpi.py builds and runs it.
- * Each figure is the median of several batches. With the argument `count`, it is the MPI workload of instructions.py.
+ * Two MPI ranks measure round trips, rates and allreduces, in the manner of the OSU benchmarks; mpi.py builds and runs it.
+ * Each figure is the median of several batches. With the argument `short`, it is a job that ends at once and prints its
+ * memory. With `count`, it is the MPI workload of instructions.py.
  */
-#include <dlfcn.h>
 #include <mpi.h>
-#include <rdma/fabric.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,17 +19,6 @@ static int rank;
 static char *out, *in;
 static volatile long *line; /* shared, if the ranks are on one host */
 static MPI_Win window;
-
-/* Open MPI 4.1 always asks for two capabilities that the shm provider of libfabric 1.17 does not list. */
-int fi_getinfo(uint32_t version, const char *node, const char *service, uint64_t flags, const struct fi_info *hints,
-	       struct fi_info **info)
-{
-	__typeof__(fi_getinfo) *real = dlsym(dlopen("libfabric.so.1", RTLD_NOW), "fi_getinfo");
-
-	if (hints && getenv("LOCAL_ONLY"))
-		((struct fi_info *)hints)->caps &= ~(FI_LOCAL_COMM | FI_REMOTE_COMM);
-	return real(version, node, service, flags, hints, info);
-}
 
 static void ping_pong(int bytes)
 {
@@ -55,6 +43,11 @@ static void stream(int bytes)
 		MPI_Recv(in, 1, MPI_BYTE, 1, 2, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
 	else
 		MPI_Send(out, 1, MPI_BYTE, 0, 2, MPI_COMM_WORLD);
+}
+
+static void allreduce(int bytes)
+{
+	MPI_Allreduce(out, in, bytes / (int)sizeof(double), MPI_DOUBLE, MPI_SUM, MPI_COMM_WORLD);
 }
 
 static double batch(void (*step)(int), int bytes, long count)
@@ -165,13 +158,34 @@ static int run_counted(void)
 	return MPI_Finalize();
 }
 
+static int run_short(void)
+{
+	FILE *status = fopen("/proc/self/status", "re");
+	double peak_mib = 0;
+	char text[256];
+
+	MPI_Sendrecv_replace(&peak_mib, 1, MPI_DOUBLE, !rank, 0, !rank, 0, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
+	MPI_Barrier(MPI_COMM_WORLD);
+	while (status && fgets(text, sizeof text, status))
+		if (strncmp(text, "VmHWM:", 6) == 0)
+			peak_mib = strtod(text + 6, NULL) / 1024;
+	if (status)
+		fclose(status);
+	MPI_Allreduce(MPI_IN_PLACE, &peak_mib, 1, MPI_DOUBLE, MPI_MAX, MPI_COMM_WORLD);
+	if (rank == 0)
+		printf("result %f\n", peak_mib);
+	return MPI_Finalize();
+}
+
 int main(int argc, char **argv)
 {
 	const int large = 1 << 20;
-	double latency, rate, bandwidth, before_ns, after_ns;
+	double small_trip, medium_trip, rate, throughput, small_sum, large_sum, before_ns, after_ns;
 
 	MPI_Init(&argc, &argv);
 	MPI_Comm_rank(MPI_COMM_WORLD, &rank);
+	if (argc > 1 && strcmp(argv[1], "short") == 0)
+		return run_short();
 	out = aligned_alloc(4096, 2 * (size_t)large);
 	if (!out)
 		return MPI_Abort(MPI_COMM_WORLD, 1);
@@ -180,12 +194,16 @@ int main(int argc, char **argv)
 	if (line && argc > 1 && strcmp(argv[1], "count") == 0)
 		return run_counted();
 	before_ns = line_round_trip_ns();
-	latency = seconds_per_step(ping_pong, 8) / 2;
+	small_trip = seconds_per_step(ping_pong, 8);
 	rate = WINDOW / seconds_per_step(stream, 64);
+	small_sum = seconds_per_step(allreduce, 8);
 	after_ns = line_round_trip_ns();
-	bandwidth = (double)WINDOW * large / seconds_per_step(stream, large);
+	medium_trip = seconds_per_step(ping_pong, 16 << 10);
+	throughput = (double)WINDOW * large / seconds_per_step(stream, large);
+	large_sum = seconds_per_step(allreduce, large);
 	if (rank == 0)
-		printf("result %f %f %f %.0f %.0f\n", latency * 1e6, rate / 1e6, bandwidth / 1e9, before_ns, after_ns);
+		printf("result %f %f %f %f %f %f %.0f %.0f\n", small_trip * 1e6, medium_trip * 1e6, rate / 1e6,
+		       throughput / 1e9, small_sum * 1e6, large_sum * 1e6, before_ns, after_ns);
 	if (line)
 		MPI_Win_free(&window);
 	free(out);

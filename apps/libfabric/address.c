@@ -2,6 +2,7 @@
 /*
  * Endpoint addresses, and the choice of the networks that an endpoint listens on.
  */
+#include "job/network.h"
 #include "provider.h"
 
 #include <arpa/inet.h>
@@ -10,7 +11,6 @@
 #include <net/if.h>
 #include <netdb.h>
 #include <stdio.h>
-#include <sys/stat.h>
 #include <weft/hash.h>
 
 #define MAGIC 0x3169662d74666577 /* "weft-fi1" */
@@ -36,6 +36,8 @@ static int read_drivers(const char *list, struct wfi_address *address)
 
 	if (!strcmp(list, "shm"))
 		return 0;
+	if (!strcmp(list, "auto")) /* wfi_node_open adds RDMA */
+		list = "udp";
 	for (const char *at = list;; at++) {
 		size_t len = strcspn(at, ",");
 		uint16_t driver = driver_of(at, len);
@@ -43,7 +45,7 @@ static int read_drivers(const char *list, struct wfi_address *address)
 		if (count == WFI_NETWORKS_MAX || !driver)
 			return weft_set_error(
 				WEFT_EINVAL,
-				"FI_WEFT_NETWORK is \"%.64s\": use shm, or one or two of udp, verbs, ud, dpdk and member",
+				"FI_WEFT_NETWORK is \"%.64s\": use auto, shm, or one or two of udp, verbs, ud, dpdk and member",
 				list);
 		/* Only one process can own a DPDK port, so ranks go through the host's shared NIC. */
 		address->networks[count++].driver = driver == DRIVER_DPDK ? DRIVER_MEMBER : driver;
@@ -84,26 +86,7 @@ uint64_t wfi_id_of_name(const char *name)
 	return strtoull(name + 3, NULL, 16);
 }
 
-/* Shared memory reaches as far as abstract sockets do: one network namespace of one running kernel. */
-static uint64_t this_host(void)
-{
-	FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
-	char text[256] = "";
-	struct stat net = {0};
-
-	if (!file || !fgets(text, sizeof text, file))
-		gethostname(text, sizeof text - 1);
-	if (file)
-		fclose(file);
-	stat("/proc/self/ns/net", &net);
-	return (weft_hash_string(text) ^ net.st_ino << 1) | 1;
-}
-
 /* ---- IP addresses ---- */
-
-/* From fabric/job/network.h. Declared here so that the provider compiles against installed headers; CMake checks that they agree. */
-/* NOLINTNEXTLINE(readability-redundant-declaration) */
-uint64_t weft__job_interface_score(const struct ifaddrs *entry, bool needs_rdma, bool prefers_near);
 
 static bool ip_of(const struct sockaddr *from, struct in6_addr *out)
 {
@@ -234,11 +217,11 @@ int wfi_address_resolve(const char *node, const char *service, uint64_t flags, s
 	network->port = (uint16_t)port;
 	named = *network;
 	if (is_any(&named.ip) || is_loopback(&named.ip)) {
-		address.host = this_host();
+		address.host = wmpi_host_id();
 		if (port)
 			find_interface(NULL, true, &named.ip);
 	} else if (flags & FI_SOURCE || find_interface(&network->ip, true, &named.ip)) {
-		address.host = this_host();
+		address.host = wmpi_host_id();
 	}
 	/* Both sides derive the node's name from host and port, so a client needs nothing else to find a server. */
 	named.driver = 1;
@@ -291,7 +274,7 @@ int wfi_address_publish(struct wfi_address *address, const struct weft_node *nod
 	char text[WFI_ADDRESS_TEXT];
 	int rc = 0;
 
-	*address = (struct wfi_address){.magic = MAGIC, .id = address->id, .host = this_host()};
+	*address = (struct wfi_address){.magic = MAGIC, .id = address->id, .host = wmpi_host_id()};
 	for (unsigned int i = 0; rc == 0 && weft_node_address(node, i, text, sizeof text) == 0; i++)
 		rc = i < WFI_NETWORKS_MAX ? read_network(text, &address->networks[i])
 					  : weft_set_error(WEFT_EINVAL, "WEFT_LISTEN has more than two addresses");

@@ -4,6 +4,8 @@
  */
 #include "provider.h"
 
+#define UNUSED_POLL_PERIOD 256
+
 #include <sys/eventfd.h>
 
 #define FIRST_CAPACITY 256
@@ -81,7 +83,7 @@ static ssize_t take(struct wfi_cq *cq, char *buf, size_t count, fi_addr_t *sourc
 /* A program that has read a send's completion may exit. */
 static inline void flush_held_sends(struct wfi_domain *domain)
 {
-	if (WEFT_UNLIKELY(atomic_load_explicit(&domain->holds_sends, memory_order_relaxed)))
+	if (WEFT_UNLIKELY(atomic_load_explicit(&domain->progress.holds_sends, memory_order_relaxed)))
 		wfi_progress(domain);
 }
 
@@ -92,6 +94,11 @@ static ssize_t readfrom(struct fid_cq *fid, void *buf, size_t count, fi_addr_t *
 	ssize_t rc;
 
 	wfi_enter(domain);
+	if (WEFT_UNLIKELY(domain->skips_read)) {
+		domain->skips_read = false;
+		wfi_leave(domain);
+		return -FI_EAGAIN;
+	}
 	if (cq->head == cq->tail || !count) {
 		/* Many callers read until the queue is empty. A poll for that last read would only delay their answer. */
 		bool polls = !domain->has_just_delivered || !count;
@@ -106,9 +113,24 @@ static ssize_t readfrom(struct fid_cq *fid, void *buf, size_t count, fi_addr_t *
 	return rc;
 }
 
-static WFI_HOT ssize_t read_entries(struct fid_cq *fid, void *buf, size_t count)
+static WFI_HOT WFI_RARE ssize_t poll_and_read(struct fid_cq *fid, void *buf, size_t count)
 {
 	return readfrom(fid, buf, count, NULL);
+}
+
+/* An MPI that uses only its own shared memory still reads the queue in each of its polls, which must stay short. */
+static ssize_t read_entries(struct fid_cq *fid, void *buf, size_t count)
+{
+	struct wfi_domain *domain = cq_of(fid)->wait.domain;
+
+	if (atomic_load_explicit(&domain->is_unused, memory_order_relaxed)) {
+		unsigned int skipped = atomic_load_explicit(&domain->skipped_polls, memory_order_relaxed) + 1;
+
+		atomic_store_explicit(&domain->skipped_polls, skipped, memory_order_relaxed);
+		if (skipped % UNUSED_POLL_PERIOD)
+			return -FI_EAGAIN;
+	}
+	return poll_and_read(fid, buf, count);
 }
 
 static ssize_t readerr(struct fid_cq *fid, struct fi_cq_err_entry *buf, uint64_t flags)

@@ -272,9 +272,9 @@ int wfi_ep_open(struct fid_domain *domain, struct fi_info *info, struct fid_ep *
 	}
 	weft_list_init(&ep->backlog);
 	weft_list_init(&ep->copies);
-	weft_list_init(&ep->region_waiters);
 	weft_list_init(&ep->paused);
 	ep->is_mpi = wfi_is_mpi_library(__builtin_return_address(0)); /* fi_endpoint is inline */
+	atomic_store_explicit(&ep->domain->is_unused, ep->is_mpi && !ep->domain->has_had_peers, memory_order_relaxed);
 	wfi_ompi_configure(ep);
 	wfi_mpich_configure();
 	wfi_domain_count(ep->domain, 1);

@@ -72,7 +72,7 @@ static int domain_close(struct fid *fid)
 
 	if (domain->users)
 		return -FI_EBUSY;
-	wfi_progress_stop(domain);
+	wmpi_progress_stop(&domain->progress);
 	atomic_fetch_sub_explicit(&domain->fabric->users, 1, memory_order_relaxed);
 	free(domain);
 	return 0;
@@ -194,18 +194,11 @@ __attribute__((visibility("default"))) struct fi_provider *fi_prov_ini(void);
 
 struct fi_provider *fi_prov_ini(void)
 {
-	const char *log = getenv("WEFT_LOG");
-	enum weft_log_level level;
-
 	/* libfabric skips a provider that is older than the API asked for. All that 1.18 to 2.x add is optional. */
 	wfi_provider.fi_version = MIN(fi_version(), FI_VERSION(2, UINT16_MAX));
-	/* Only the log says why a link ran out of memory or descriptors, so errors are always printed. */
-	if (!log || weft_log_level_parse(log, &level) < 0)
-		level = WEFT_LOG_ERROR;
-	if (!weft_log_enabled(WEFT_LOG_ERROR))
-		weft_log_set_sink(weft_log_to_stderr, level, NULL);
+	wmpi_start_log();
 	fi_param_define(&wfi_provider, "network", FI_PARAM_STRING,
-			"Networks between hosts: one or two of udp, verbs, ud, dpdk and member, or shm for none "
+			"Networks between hosts: auto, one or two of udp, verbs, ud, dpdk and member, or shm for none "
 			"(default: udp if security is configured, else shm)");
 	fi_param_define(&wfi_provider, "iface", FI_PARAM_STRING,
 			"The interface to listen on (default: the fastest NIC)");

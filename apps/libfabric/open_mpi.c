@@ -36,6 +36,20 @@ static const char *loaded_library(const char *name)
 	return dl_iterate_phdr(match_library, &name) ? name : NULL;
 }
 
+bool wfi_is_mpi_library(const void *code)
+{
+	static const char *const prefixes[] = {"libmpi.so", "libmpich.so", "libopen-pal.so", "mca_btl_ofi.so",
+					       "mca_mtl_ofi.so"};
+	Dl_info info;
+
+	if (!dladdr(code, &info) || !info.dli_fname)
+		return false;
+	for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+		if (strncmp(basename(info.dli_fname), prefixes[i], strlen(prefixes[i])) == 0)
+			return true;
+	return false;
+}
+
 /* osc/rdma is part of libmpi, or else a plugin. Open MPI loads that later and then gets this copy, which is never closed. */
 static void *open_osc_rdma(void)
 {
@@ -97,24 +111,53 @@ static int create_graph(void *comm, int count, const int *sources, const int *de
 	return error;
 }
 
+static bool is_finalizing(void)
+{
+	int flag = 0;
+
+	/* Open MPI sets the flag before it waits for the other ranks. */
+	return mpi_finalized && mpi_finalized(&flag) == 0 && flag;
+}
+
+/* btl/ofi sleeps for a second before it closes its endpoint, to let messages leave. Closing an endpoint waits for those. */
+static unsigned int sleep_unless_finalizing(unsigned int seconds)
+{
+	return is_finalizing() ? 0 : sleep(seconds);
+}
+
+/*
+ * Open MPI aborts if the program frees a part of a cached registration while another part is in use. The provider's memory
+ * regions pin nothing, so they cannot go stale and the cache need not hear of it. KNEM's can, and share that callback.
+ */
+static void ignore_freed_memory(void *libmpi)
+{
+	int (*unregister)(void *callback) = dlsym(libmpi, "opal_mem_hooks_unregister_release");
+	void *callback = dlsym(libmpi, "mca_rcache_base_mem_cb");
+
+	if (unregister && callback && access("/dev/knem", R_OK | W_OK) != 0)
+		unregister(callback);
+}
+
 static void prepare_process(void)
 {
 	void *libmpi = dlopen(loaded_library("/libmpi.so"), RTLD_LAZY);
+	const char *btl = loaded_library("/mca_btl_ofi.so") ?: loaded_library("/libopen-pal.so");
 
 	if (libmpi) {
 		mpi_finalized = dlsym(libmpi, "PMPI_Finalized");
 		wfi_ompi_fix_spawn(libmpi);
+		ignore_freed_memory(libmpi);
 	}
+	if (btl)
+		wfi_redirect(dlopen(btl, RTLD_LAZY), "", "sleep", sleep_unless_finalizing);
+	wfi_ompi_fix_buffered_sends();
 	fix_windows();
 	wfi_redirect_mpi("PMPI_Dist_graph_create", find_graph_calls, create_graph);
 }
 
 bool wfi_ompi_is_finalizing(const struct wfi_ep *ep)
 {
-	int flag = 0;
-
-	/* Open MPI sets the flag before it waits for the other ranks. */
-	return ep->is_ompi_btl && mpi_finalized && mpi_finalized(&flag) == 0 && flag;
+	return ep->is_ompi_btl && is_finalizing();
 }
 
 bool wfi_ompi_is_serialized(const void *caller)

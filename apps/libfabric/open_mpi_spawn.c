@@ -19,19 +19,13 @@ struct pmix_app {
 
 static int (*original)(const void *info, size_t info_count, struct pmix_app *apps, size_t app_count, char *job);
 
-/* Not those that belong to one process, such as WEFT_LISTEN. */
 static bool is_inherited(const char *variable)
 {
-	static const char *const prefixes[] = {
-		"FI_PROVIDER",      "FI_WEFT_",           "WEFT_SECURITY=",        "WEFT_KEY_FILE=",
-		"WEFT_TLS_DIR=",    "WEFT_MEMBER=",       "WEFT_CLUSTER=",         "WEFT_RUNTIME_DIR=",
-		"WEFT_LOG=",        "WEFT_PEER_TIMEOUT=", "WEFT_CONNECT_TIMEOUT=", "WEFT_STALL_TIMEOUT=",
-		"WEFT_CONGESTION=", "WEFT_TRUST=",        "WEFT_VERBS_DEVICE=",    "WEFT_RDMA_TRAFFIC_CLASS="};
-
-	for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
-		if (!strncmp(variable, prefixes[i], strlen(prefixes[i])))
+	for (const char *const *name = wmpi_inherited_variables; *name; name++)
+		if (!strncmp(variable, *name, strlen(*name)) && variable[strlen(*name)] == '=')
 			return true;
-	return false;
+	return !strncmp(variable, "FI_PROVIDER", strlen("FI_PROVIDER")) ||
+	       !strncmp(variable, "FI_WEFT_", strlen("FI_WEFT_"));
 }
 
 /* A value that the program gave in an MPI_Info stays. */

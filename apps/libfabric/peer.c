@@ -3,11 +3,10 @@
  * An endpoint's peers: finding them by address or by what they send, connecting, and their end. A peer need not be in the
  * address vector to be answered, because its link carries both directions.
  */
+#include "job/network.h"
 #include "provider.h"
 
-#define FINALIZE_GRACE_NS UINT64_C(30000000000)
-#define HANDSHAKE_STALL_NS UINT64_C(2000000000)
-#define HANDSHAKE_DOUBLINGS 3u
+#define RETRY_NS UINT64_C(100000000)
 
 /* Where the peer is linked, or would be. */
 static struct wfi_peer **slot_of(struct wfi_ep *ep, uint64_t id)
@@ -28,6 +27,8 @@ static struct wfi_peer *peer_with_id(struct wfi_ep *ep, uint64_t id)
 	peer = id ? calloc(1, sizeof *peer) : NULL;
 	if (!peer)
 		return NULL;
+	ep->domain->has_had_peers = true;
+	atomic_store_explicit(&ep->domain->is_unused, false, memory_order_relaxed);
 	peer->id = id;
 	peer->ep = ep;
 	peer->addr = FI_ADDR_NOTAVAIL;
@@ -90,6 +91,8 @@ static void locate(struct wfi_peer *peer, const struct wfi_address *address)
 		return;
 	wfi_name_of_id(peer->id, name);
 	wfi_address_networks(address, networks);
+	if (*networks && ep->chooses_network && wmpi_is_first_on_host())
+		weft__job_explain_fallback(ep->node, networks);
 	if (*networks)
 		rc = weft_node_set_peer(ep->node, name, networks);
 	else
@@ -152,7 +155,6 @@ fi_addr_t wfi_peer_source(struct wfi_peer *peer)
 	return peer->addr;
 }
 
-/* Removing and inserting an address is how an application tries a failed peer again. */
 void wfi_peer_forget(struct wfi_ep *ep, fi_addr_t addr)
 {
 	struct wfi_peer *peer = *slot_of(ep, ep->av->table[addr].id);
@@ -171,25 +173,8 @@ void wfi_peer_forget(struct wfi_ep *ep, fi_addr_t addr)
 
 static void set_in_handshake(struct wfi_peer *peer, bool in_handshake)
 {
-	struct wfi_ep *ep = peer->ep;
-
-	if (in_handshake == peer->in_handshake)
-		return;
-	ep->handshakes.count += (unsigned int)(in_handshake - peer->in_handshake);
-	ep->handshakes.last_change_ns = weft_worker_now(ep->worker);
-	peer->in_handshake = in_handshake;
-}
-
-/*
- * The limit yields after a while, so that stopped peers do not block the others. It backs off exponentially, because an
- * overloaded host looks the same, and more handshakes would only use up the descriptors that the answers need.
- */
-static bool may_start_handshake(const struct wfi_ep *ep)
-{
-	unsigned int count = ep->handshakes.count, limit = ep->handshakes.limit;
-
-	return count < limit || weft_worker_now(ep->worker) - ep->handshakes.last_change_ns >=
-					HANDSHAKE_STALL_NS << MIN(count - limit, HANDSHAKE_DOUBLINGS);
+	wmpi_set_in_handshake(&peer->ep->handshakes, &peer->in_handshake, in_handshake,
+			      weft_worker_now(peer->ep->worker));
 }
 
 static void warn_of_failure(const struct wfi_peer *peer, int cause)
@@ -203,18 +188,7 @@ static void warn_of_failure(const struct wfi_peer *peer, int cause)
 	for (size_t i = 0; peer->remote && i < av->count; i++)
 		if (av->table[i].id == peer->id)
 			wfi_address_networks(&av->table[i], theirs);
-	if (was_reached && peer->remote && cause == -WEFT_EPEERRESET)
-		WFI_WARN("lost %s%s%s: it exited or stopped answering. To outlast a longer pause or network outage, "
-			 "raise WEFT_PEER_TIMEOUT on all ranks",
-			 name, *theirs ? " at " : "", theirs);
-	else if (was_reached || !*theirs || cause == -WEFT_EACCES)
-		WFI_WARN("%s %s%s%s: %s", was_reached ? "lost" : "cannot reach", name, *theirs ? " at " : "", theirs,
-			 weft_error_text(cause));
-	else
-		WFI_WARN("cannot reach %s at %s from %s: %s. Check the firewall, and %s", name, theirs, ours,
-			 weft_error_text(cause),
-			 wfi_is_set("WEFT_LISTEN") ? "WEFT_LISTEN"
-						   : "the interface: FI_WEFT_IFACE, or weft mpi-env --iface");
+	wmpi_warn_of_failure(name, theirs, ours, was_reached, peer->remote, cause);
 }
 
 static void report_deferred_loss(struct weft_timer *timer, void *user)
@@ -246,7 +220,8 @@ static bool defer_loss(const struct wfi_peer *peer, int cause)
 		ep->deferred_loss.peer_id = peer->id;
 		ep->deferred_loss.cause = cause;
 		weft_timer_init(&ep->deferred_loss.timer, report_deferred_loss, ep);
-		weft_timer_set(ep->worker, &ep->deferred_loss.timer, weft_worker_now(ep->worker) + FINALIZE_GRACE_NS);
+		weft_timer_set(ep->worker, &ep->deferred_loss.timer,
+			       weft_worker_now(ep->worker) + WMPI_FINALIZE_GRACE_NS);
 	}
 	return true;
 }
@@ -266,6 +241,7 @@ void wfi_peer_fail(struct wfi_peer *peer, int cause)
 		warn_of_failure(peer, cause);
 	peer->error = peer->error ?: wfi_error_of(cause);
 	peer->died |= cause != -WEFT_ECLOSED;
+	peer->retry_ns = weft_worker_now(ep->worker) + RETRY_NS;
 	peer->connected = false;
 	set_in_handshake(peer, false);
 	peer->pid = 0;
@@ -291,12 +267,20 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 	(void)sender;
 	if (event == WEFT_SENDER_READY) {
 		peer->connected = true;
+		peer->error = 0;
+		peer->died = false;
 		set_in_handshake(peer, false);
 	}
 	if (event != WEFT_SENDER_LOST && event != WEFT_SENDER_FAILED)
 		return;
 	wfi_peer_fail(peer, cause ?: -WEFT_ECLOSED);
 	free_if_unused(peer);
+}
+
+/* A new server may take the address of a failed peer. Transmits keep failing until it has answered. Ranks do not come back. */
+static bool should_retry(const struct wfi_peer *peer)
+{
+	return !peer->ep->is_mpi && !peer->ep->closing && weft_worker_renew_now(peer->ep->worker) >= peer->retry_ns;
 }
 
 WFI_RARE int wfi_peer_connect(struct wfi_peer *peer)
@@ -306,10 +290,10 @@ WFI_RARE int wfi_peer_connect(struct wfi_peer *peer)
 	char name[WEFT_NAME_MAX];
 	int rc;
 
-	if (peer->sender || peer->error)
+	if (peer->sender || (peer->error && !should_retry(peer)))
 		return -peer->error;
-	if (needs_handshake && !may_start_handshake(peer->ep))
-		return 0; /* each poll of the backlog tries again */
+	if (needs_handshake && !wmpi_may_start_handshake(&peer->ep->handshakes, weft_worker_now(peer->ep->worker)))
+		return -peer->error; /* each poll of the backlog tries again */
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_sender_event;
 	opts.user = peer;
@@ -317,7 +301,7 @@ WFI_RARE int wfi_peer_connect(struct wfi_peer *peer)
 	rc = weft_sender_open(peer->ep->worker, peer->ep->channel, name, &opts, &peer->sender);
 	set_in_handshake(peer, needs_handshake && rc == 0 && !peer->connected);
 	if (rc == 0 || rc == -WEFT_EAGAIN)
-		return rc;
+		return -peer->error ?: rc;
 	wfi_peer_fail(peer, rc);
 	return -peer->error;
 }

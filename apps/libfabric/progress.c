@@ -1,28 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Who polls a domain's workers: the application in its calls, or the progress thread while the application computes or sleeps.
- * Without that thread, peers on a network would take a busy process for dead.
- *
- * A lock would wait for the previous message's stores to reach the other core. So an application that serializes its calls only
- * raises a flag, and the progress thread pays for the exclusion with a membarrier when it takes over.
+ * Polling a domain's endpoints, blocking calls and wait objects. common/progress.h decides which thread polls.
  */
 #include "provider.h"
 
 #include <errno.h>
 #include <limits.h>
 #include <linux/futex.h>
-#include <linux/membarrier.h>
-#include <poll.h>
-#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
-#include <sys/timerfd.h>
-#include <weft/os.h>
 
 #define MS UINT64_C(1000000)
-#define SPIN_NS 50000  /* before a blocking call sleeps */
-#define HOLD_NS 100000 /* after which the progress thread flushes a burst */
-#define RENEW_NS 80000 /* after which a sender that is still at it does so, which saves a wake-up */
 
 static struct wfi_ep *ep_at(struct weft_list *link)
 {
@@ -34,38 +22,9 @@ static uint64_t now_ns(void)
 	return weft_clock_now(weft_clock_real());
 }
 
-/* Unlike a pthread_t, it is never reused. The default TLS model would cost a call in every poll. */
-static _Thread_local uint64_t thread_number __attribute__((tls_model("initial-exec")));
-
-static __attribute__((noinline)) void change_owner(struct wfi_domain *domain)
+static struct wfi_domain *domain_of(struct wmpi_progress *progress)
 {
-	static _Atomic uint64_t last_number;
-
-	if (!thread_number)
-		thread_number = atomic_fetch_add_explicit(&last_number, 1, memory_order_relaxed) + 1;
-	domain->owner = thread_number;
-	WEFT_LIST_FOR_EACH(link, &domain->endpoints)
-		weft_worker_take(ep_at(link)->worker);
-}
-
-static inline void take_workers(struct wfi_domain *domain)
-{
-	if (WEFT_UNLIKELY(domain->owner != thread_number))
-		change_owner(domain);
-}
-
-static void disarm(struct wfi_domain *domain)
-{
-	if (domain->armed)
-		WEFT_LIST_FOR_EACH(link, &domain->endpoints)
-			weft_worker_disarm(ep_at(link)->worker);
-	domain->armed = false;
-}
-
-/* 0 stops it. */
-static WFI_RARE void set_hold_timer(struct wfi_domain *domain, long delay_ns)
-{
-	timerfd_settime(domain->hold_fd, 0, &(struct itimerspec){.it_value.tv_nsec = delay_ns}, NULL);
+	return WEFT_CONTAINER_OF(progress, struct wfi_domain, progress);
 }
 
 /* What an endpoint does besides polling its worker. busy says whether that did anything. */
@@ -80,7 +39,7 @@ static WFI_RARE bool do_own_work(struct wfi_ep *ep, bool by_application, bool bu
 		busy = true;
 	}
 	if (ep->shares_nic && by_application)
-		busy |= wfi_contention_wait(ep, busy);
+		busy |= wmpi_contention_wait(&ep->contention, ep->worker, busy);
 	return busy;
 }
 
@@ -97,88 +56,34 @@ static bool poll_endpoints(struct wfi_domain *domain, bool by_application)
 				  !weft_list_empty(&ep->copies) || ep->shares_nic))
 			busy = do_own_work(ep, by_application, busy);
 	}
-	if (WEFT_UNLIKELY(atomic_load_explicit(&domain->holds_sends, memory_order_relaxed))) {
-		atomic_store_explicit(&domain->holds_sends, false, memory_order_relaxed);
-		set_hold_timer(domain, 0);
-	}
 	return busy;
 }
 
 /* ---- the application's side ---- */
 
-static __attribute__((noinline)) void enter_locked(struct wfi_domain *domain)
-{
-	if (pthread_mutex_trylock(&domain->lock) != 0) {
-		atomic_fetch_add_explicit(&domain->contenders, 1, memory_order_relaxed);
-		pthread_mutex_lock(&domain->lock);
-		atomic_fetch_sub_explicit(&domain->contenders, 1, memory_order_relaxed);
-	}
-	atomic_store_explicit(&domain->background, false, memory_order_relaxed);
-	take_workers(domain);
-	if (domain->armed) /* the progress thread sleeps on the workers, and has to go back to watching the application */
-		eventfd_write(domain->wake_fd, 1);
-	disarm(domain);
-	if (domain->serialized) {
-		atomic_store_explicit(&domain->in_call, true, memory_order_relaxed);
-		pthread_mutex_unlock(&domain->lock);
-	}
-}
-
 void wfi_enter(struct wfi_domain *domain)
 {
-	if (domain->serialized) {
-		atomic_store_explicit(&domain->in_call, true, memory_order_relaxed);
-		atomic_signal_fence(memory_order_seq_cst); /* pairs with the membarrier in take_over */
-		if (WEFT_LIKELY(!atomic_load_explicit(&domain->background, memory_order_relaxed))) {
-			take_workers(domain);
-			return;
-		}
-	}
-	enter_locked(domain);
-}
-
-/* Asks the progress thread to take over without waiting for its period. */
-static WFI_RARE void hand_over(struct wfi_domain *domain)
-{
-	atomic_store_explicit(&domain->wanted, true, memory_order_relaxed);
-	eventfd_write(domain->wake_fd, 1);
+	wmpi_enter(&domain->progress);
 }
 
 void wfi_leave(struct wfi_domain *domain)
 {
 	bool has_sleepers = domain->sleepers;
 
-	if (domain->serialized)
-		atomic_store_explicit(&domain->in_call, false, memory_order_release); /* pairs with take_over */
-	else
-		pthread_mutex_unlock(&domain->lock);
+	wmpi_leave(&domain->progress);
 	if (WEFT_UNLIKELY(has_sleepers))
-		hand_over(domain);
+		wmpi_hand_over(&domain->progress);
 }
 
 void wfi_progress_inline(struct wfi_domain *domain)
 {
-	atomic_store_explicit(&domain->polls, atomic_load_explicit(&domain->polls, memory_order_relaxed) + 1,
-			      memory_order_relaxed);
+	wmpi_count_poll(&domain->progress);
 	poll_endpoints(domain, true);
 }
 
 WFI_RARE void wfi_progress(struct wfi_domain *domain)
 {
 	wfi_progress_inline(domain);
-}
-
-bool wfi_flush_soon(struct wfi_domain *domain, uint64_t at_ns)
-{
-	bool was_holding = atomic_load_explicit(&domain->holds_sends, memory_order_relaxed);
-
-	/* The caller flushes only its own endpoint. */
-	if (was_holding && (at_ns - domain->held_ns < RENEW_NS || domain->endpoints.next != domain->endpoints.prev))
-		return false;
-	atomic_store_explicit(&domain->holds_sends, true, memory_order_relaxed);
-	domain->held_ns = at_ns;
-	set_hold_timer(domain, HOLD_NS);
-	return was_holding;
 }
 
 WFI_RARE void wfi_wake(struct wfi_domain *domain)
@@ -202,7 +107,8 @@ bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argume
 		at_ns = now_ns();
 		if (at_ns >= deadline_ns)
 			return false;
-		if (at_ns - start_ns < SPIN_NS && !atomic_load_explicit(&domain->contenders, memory_order_relaxed))
+		if (at_ns - start_ns < WMPI_SPIN_NS &&
+		    !atomic_load_explicit(&domain->progress.contenders, memory_order_relaxed))
 			continue;
 		left_ns = MIN(deadline_ns - at_ns, 999 * MS);
 		domain->sleepers++;
@@ -214,17 +120,17 @@ bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argume
 	}
 }
 
-/* ---- the progress thread, which holds the lock except while it sleeps ---- */
+/* ---- for the progress thread ---- */
 
-static void take_over(struct wfi_domain *domain)
+static void take_workers(struct wmpi_progress *progress)
 {
-	atomic_store_explicit(&domain->background, true, memory_order_relaxed);
-	if (!domain->serialized)
-		return;
-	/* After the barrier a call either shows in in_call, or sees `background` and takes the lock. Pairs with wfi_leave. */
-	if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) < 0 ||
-	    atomic_load_explicit(&domain->in_call, memory_order_acquire))
-		atomic_store_explicit(&domain->background, false, memory_order_relaxed);
+	WEFT_LIST_FOR_EACH(link, &domain_of(progress)->endpoints)
+		weft_worker_take(ep_at(link)->worker);
+}
+
+static bool poll_in_background(struct wmpi_progress *progress)
+{
+	return poll_endpoints(domain_of(progress), false);
 }
 
 /* How soon the backlog needs another poll. The end of a handshake wakes the worker, so those that wait for one need few. */
@@ -236,137 +142,32 @@ static uint64_t backlog_period_ns(struct wfi_ep *ep)
 	return weft_list_empty(&ep->backlog) ? 1000 * MS : 250 * MS;
 }
 
-/* Polls the workers, and returns for how many milliseconds they can do without. */
-static int serve(struct wfi_domain *domain)
+static bool arm(struct wmpi_progress *progress, uint64_t at_ns, uint64_t *next_ns)
 {
-	uint64_t start_ns = now_ns(), next_ns = start_ns + 1000 * MS, at_ns;
-
-	take_workers(domain);
-	disarm(domain);
-	/* Arming interrupts the other processes of the host, so it is not worth it in the middle of a transfer. */
-	while (!poll_endpoints(domain, false)) {
-		if (atomic_load_explicit(&domain->contenders, memory_order_relaxed))
-			return 0;
-		if (!domain->was_busy || now_ns() - start_ns > SPIN_NS)
-			goto idle;
-	}
-	domain->was_busy = true;
-	return 0;
-idle:
-	domain->was_busy = false;
-	domain->armed = true;
-	WEFT_LIST_FOR_EACH(link, &domain->endpoints) {
+	WEFT_LIST_FOR_EACH(link, &domain_of(progress)->endpoints) {
 		struct wfi_ep *ep = ep_at(link);
 
 		if (!weft_worker_arm(ep->worker))
-			return 0;
-		next_ns = MIN(next_ns, weft_worker_next_ns(ep->worker));
-		next_ns = MIN(next_ns, start_ns + backlog_period_ns(ep));
+			return false;
+		*next_ns = MIN(*next_ns, weft_worker_next_ns(ep->worker));
+		*next_ns = MIN(*next_ns, at_ns + backlog_period_ns(ep));
 	}
-	at_ns = now_ns();
-	return next_ns > at_ns ? (int)((next_ns - at_ns + MS - 1) / MS) : 0;
+	return true;
 }
 
-/* The application has not polled since it began a burst. */
-static void flush_held(struct wfi_domain *domain)
+static void disarm(struct wmpi_progress *progress)
 {
-	if (!atomic_load_explicit(&domain->background, memory_order_relaxed))
-		take_over(domain);
-	if (!atomic_load_explicit(&domain->background, memory_order_relaxed)) {
-		set_hold_timer(domain, HOLD_NS);
-		return;
-	}
-	take_workers(domain);
-	poll_endpoints(domain, false);
-}
-
-static void *run(void *argument)
-{
-	struct wfi_domain *domain = argument;
-	bool stays = false; /* it has not taken the domain just to flush, which is not worth spinning and arming for */
-	uint64_t polls = 0;
-
-	pthread_mutex_lock(&domain->lock);
-	while (!domain->stop) {
-		bool serving = stays && atomic_load_explicit(&domain->background, memory_order_relaxed);
-		struct pollfd fds[] = {{domain->wake_fd, POLLIN, 0},
-				       {domain->hold_fd, POLLIN, 0},
-				       {domain->epoll_fd, POLLIN, 0}};
-		int timeout_ms = serving ? serve(domain) : domain->period_ms;
-		uint64_t before = polls;
-		eventfd_t count;
-		bool has_expired;
-
-		if (!timeout_ms && !atomic_load_explicit(&domain->contenders, memory_order_relaxed))
-			continue;
-		pthread_mutex_unlock(&domain->lock);
-		/* A call that waits for the lock gets it now. */
-		poll(fds, serving && timeout_ms ? 3 : 2, timeout_ms ?: domain->period_ms);
-		if (fds[0].revents)
-			eventfd_read(domain->wake_fd, &count);
-		has_expired = fds[1].revents && read(domain->hold_fd, &count, sizeof count) > 0;
-		polls = atomic_load_explicit(&domain->polls, memory_order_relaxed);
-		pthread_mutex_lock(&domain->lock);
-		stays = stays && atomic_load_explicit(&domain->background, memory_order_relaxed);
-		if (atomic_exchange_explicit(&domain->wanted, false, memory_order_relaxed) ||
-		    (!serving && !fds[1].revents && polls == before)) {
-			stays = true;
-			if (!atomic_load_explicit(&domain->background, memory_order_relaxed))
-				take_over(domain);
-		}
-		if (has_expired && atomic_load_explicit(&domain->holds_sends, memory_order_relaxed))
-			flush_held(domain);
-	}
-	pthread_mutex_unlock(&domain->lock);
-	return NULL;
+	WEFT_LIST_FOR_EACH(link, &domain_of(progress)->endpoints)
+		weft_worker_disarm(ep_at(link)->worker);
 }
 
 int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr, bool is_serialized)
 {
-	int error;
+	static const struct wmpi_progress_ops ops = {take_workers, poll_in_background, arm, disarm};
+	int rc = wmpi_progress_start(&domain->progress, &ops, is_serialized || attr->threading == FI_THREAD_DOMAIN,
+				     attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10);
 
-	domain->serialized = (is_serialized || attr->threading == FI_THREAD_DOMAIN) &&
-			     syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0) == 0;
-	domain->owner = UINT64_MAX;
-	domain->period_ms = attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10;
-	pthread_mutex_init(&domain->lock, NULL);
-	domain->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	if (domain->wake_fd < 0)
-		return -errno;
-	domain->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
-	if (domain->epoll_fd < 0) {
-		error = errno;
-		goto close_wake;
-	}
-	domain->hold_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-	if (domain->hold_fd < 0) {
-		error = errno;
-		goto close_epoll;
-	}
-	error = wfi_error_of(weft_thread_start(run, domain, 0, &domain->thread));
-	if (!error) {
-		pthread_setname_np(domain->thread, "weft-progress");
-		return 0;
-	}
-	close(domain->hold_fd);
-close_epoll:
-	close(domain->epoll_fd);
-close_wake:
-	close(domain->wake_fd);
-	return -error;
-}
-
-void wfi_progress_stop(struct wfi_domain *domain)
-{
-	pthread_mutex_lock(&domain->lock);
-	domain->stop = true;
-	pthread_mutex_unlock(&domain->lock);
-	hand_over(domain);
-	pthread_join(domain->thread, NULL);
-	pthread_mutex_destroy(&domain->lock);
-	close(domain->hold_fd);
-	close(domain->epoll_fd);
-	close(domain->wake_fd);
+	return -wfi_error_of(rc);
 }
 
 /* ---- wait objects ---- */
@@ -433,7 +234,7 @@ int wfi_wait_try(struct wfi_wait *wait, bool (*is_ready)(void *), void *argument
 	wfi_leave(wait->domain);
 	if (ready)
 		return -FI_EAGAIN;
-	hand_over(wait->domain);
+	wmpi_hand_over(&wait->domain->progress);
 	return 0;
 }
 

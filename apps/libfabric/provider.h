@@ -8,6 +8,10 @@
 #define WFI_PROVIDER_H
 
 #include "address.h"
+#include "common/burst.h"
+#include "common/contention.h"
+#include "common/progress.h"
+#include "common/rank.h"
 #include "region.h"
 #include "wire.h"
 
@@ -29,7 +33,6 @@
 #define WFI_BUCKETS 1024
 #define WFI_EAGER_LOCAL (16u << 10) /* above this, one copy by the kernel beats two through shared memory */
 #define WFI_HELD_LOCKS 16
-#define WFI_HELD_BYTES 1024 /* the longest message that may wait to share a packet */
 
 #define WFI_ACKED_LEVELS (FI_TRANSMIT_COMPLETE | FI_DELIVERY_COMPLETE | FI_MATCH_COMPLETE)
 #define WFI_TX_FLAGS (FI_COMPLETION | FI_INJECT | FI_INJECT_COMPLETE | WFI_ACKED_LEVELS)
@@ -76,24 +79,17 @@ struct wfi_domain {
 	struct wfi_mr *regions[WFI_BUCKETS];
 	uint64_t last_serial;    /* of a region; starts at random */
 	bool has_just_delivered; /* fi_cq_read has polled and found entries, and nothing was posted since */
+	bool has_had_peers;
+	bool skips_read;                    /* the next fi_cq_read: see wfi_request */
+	unsigned int rma_count;             /* of btl/ofi, to other hosts */
+	_Atomic bool is_unused;             /* it is an MPI's, which has not needed it so far */
+	_Atomic unsigned int skipped_polls; /* while it is unused */
 
 	/* progress.c */
-	bool serialized;                 /* FI_THREAD_DOMAIN: the application's calls need no lock */
-	_Atomic bool in_call;            /* of a serialized application */
-	_Atomic bool background;         /* the progress thread has the domain; written under the lock */
-	uint64_t owner;                  /* the thread that has the workers */
-	_Atomic bool wanted;             /* it is to take over at once */
-	_Atomic uint64_t polls;          /* by the application */
-	_Atomic uint32_t events;         /* a futex that changes with each completion while there are sleepers */
-	unsigned int sleepers;           /* application threads in a blocking call */
-	unsigned int armed_waits;        /* wait objects that the application may be sleeping on */
-	_Atomic unsigned int contenders; /* application threads that wait for the lock */
-	bool armed, was_busy, stop;      /* under the lock */
-	_Atomic bool holds_sends;        /* which the next poll flushes, at the latest when hold_fd expires */
-	uint64_t held_ns;                /* when hold_fd was set */
-	int period_ms, wake_fd, hold_fd, epoll_fd;
-	pthread_mutex_t lock;
-	pthread_t thread;
+	struct wmpi_progress progress;
+	_Atomic uint32_t events;  /* a futex that changes with each completion while there are sleepers */
+	unsigned int sleepers;    /* application threads in a blocking call */
+	unsigned int armed_waits; /* wait objects that the application may be sleeping on */
 };
 
 /* What completion queues and counters share. */
@@ -155,12 +151,6 @@ struct wfi_mr {
 /* A peer's queues, in the order in which they are served. Only requests keep their order. */
 enum wfi_queue { WFI_RESPONSES, WFI_REQUESTS, WFI_BULK, WFI_QUEUE_COUNT };
 
-/* The latest run of sends to a peer. */
-struct wfi_burst {
-	uint64_t polls, last_ns; /* at the last send */
-	unsigned int count;
-};
-
 struct wfi_peer {
 	struct weft_sender *sender; /* opened at first use */
 	bool connected, sends_to_us, remote;
@@ -170,6 +160,7 @@ struct wfi_peer {
 	bool removed;             /* from the address vector */
 	bool died;                /* rather than closed its endpoint */
 	int error;                /* why it is gone */
+	uint64_t retry_ns;        /* when a transmit may try its address again */
 	int write_error;          /* of the write that is arriving */
 	pid_t pid;                /* for process_vm_readv; 0: not possible */
 	unsigned int queued;      /* in queues */
@@ -185,7 +176,7 @@ struct wfi_peer {
 	/* Its share of the endpoint's lists, so that a directed receive need not search other peers' messages. */
 	struct weft_list unexpected[2];
 
-	struct wfi_burst burst;
+	struct wmpi_burst burst;
 
 	/* flow.c */
 	bool paused_us;
@@ -230,18 +221,13 @@ struct wfi_direction {
 	uint64_t always; /* FI_COMPLETION, unless completions are selective */
 };
 
-struct wfi_contention {
-	unsigned int empty_polls; /* in a row */
-	long preemptions;         /* of the polling thread, at checked_ns */
-	uint64_t loop_ns, checked_ns, until_ns;
-};
-
 struct wfi_ep {
 	struct fid_ep fid;
 	struct wfi_domain *domain;
 	struct weft_worker *worker;
+	bool chooses_network; /* FI_WEFT_NETWORK is auto */
 	bool shares_nic, has_verbs, has_ud, has_place_hook;
-	struct wfi_contention contention;
+	struct wmpi_contention contention;
 	uint64_t caps;
 	bool enabled;
 	bool closing;      /* nothing is reported or received any more */
@@ -254,7 +240,6 @@ struct wfi_ep {
 	struct weft_list posted[2], unexpected[2]; /* [1]: tagged */
 	struct weft_list backlog;                  /* peers with something queued */
 	struct weft_list copies;                   /* receives and reads that copy from their peer's memory */
-	struct weft_list region_waiters;           /* ended receives whose regions another one is placed into */
 	struct weft_list paused;                   /* peers that were told to pause */
 	size_t unexpected_bytes;
 	size_t unpolled_bytes; /* sent eagerly since the last poll */
@@ -271,10 +256,8 @@ struct wfi_ep {
 		uint64_t peer_id;
 		int cause;
 	} deferred_loss; /* the first during MPI_Finalize */
-	struct {
-		unsigned int count, limit;
-		uint64_t last_change_ns;
-	} handshakes; /* begun with peers on this host */
+	struct wmpi_handshakes handshakes;
+	struct wmpi_registrations registrations;
 	uint64_t single_copy_bytes;
 	unsigned int freed_peers[2]; /* for the counters; [1]: remote */
 	struct weft_node *node;
@@ -299,28 +282,14 @@ uint64_t wfi_implied_caps(uint64_t caps);
 /* Counts an object of the domain, which cannot be closed while it has any. */
 void wfi_domain_count(struct wfi_domain *domain, int change);
 
-/* ---- burst.c ---- */
-
-bool wfi_is_mpi_library(const void *code);
-/* Counts a send, and returns whether it should wait for the next ones. polls is the domain's counter. */
-bool wfi_burst_continues(struct wfi_burst *burst, uint64_t polls, uint64_t now_ns);
-
-/* ---- contention.c ---- */
-
-/* Call it after each poll by the application. It may wait briefly for work, and returns whether it did any. */
-bool wfi_contention_wait(struct wfi_ep *ep, bool was_busy);
-
 /* ---- progress.c ---- */
 
 int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr, bool is_serialized);
-void wfi_progress_stop(struct wfi_domain *domain);
 void wfi_enter(struct wfi_domain *domain);
 void wfi_leave(struct wfi_domain *domain);
 void wfi_progress(struct wfi_domain *domain);
 /* The same, for the caller in which it is not rare. */
 void wfi_progress_inline(struct wfi_domain *domain);
-/* Call it for a send that may wait, so that it goes out even without further calls. True: flush it now instead. */
-bool wfi_flush_soon(struct wfi_domain *domain, uint64_t at_ns);
 /* Makes progress, or sleeps, until is_ready(argument). False after timeout_ms, unless that is negative. */
 bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argument, int timeout_ms);
 /* Wakes the threads in wfi_block. Needs no wfi_enter. */
@@ -435,6 +404,7 @@ void wfi_flow_poll(struct wfi_ep *ep, bool by_application);
 
 /* ---- open_mpi.c ---- */
 
+bool wfi_is_mpi_library(const void *code);
 /* Whether the caller is an Open MPI without MPI_THREAD_MULTIPLE. Version 4.1 asks for locks even then. */
 bool wfi_ompi_is_serialized(const void *caller);
 void wfi_ompi_configure(struct wfi_ep *ep);

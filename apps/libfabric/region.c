@@ -1,41 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Large messages and RMA reads between hosts, whose buffers are lent to weft instead of copied. Over verbs the receiver's NIC reads
- * from the send buffer straight into the receive buffer. Both are registered for one message only, so nothing goes stale when the
- * application frees or remaps memory. A buffer that cannot be registered, such as a read-only one, is copied.
+ * from the send buffer straight into the receive buffer. A buffer that cannot be registered, such as a read-only one,
+ * is copied.
  */
 #include "provider.h"
 
-#include <weft/region.h>
-
-#define DIRECT_BYTES (256u << 10) /* shorter messages are copied sooner than registered or acknowledged */
 /* A tail that fits one packet would overtake the chunks, and fewer of those would be placed. */
 #define TAIL_BYTES 2048u
 
-bool wfi_node_listens_on(struct weft_node *node, const char *prefix)
-{
-	char address[WFI_ADDRESS_TEXT];
-
-	for (unsigned int i = 0; weft_node_address(node, i, address, sizeof address) == 0; i++)
-		if (strncmp(address, prefix, strlen(prefix)) == 0)
-			return true;
-	return false;
-}
-
 static bool begin(struct wfi_peer *peer, struct wfi_op *op, unsigned int flags)
 {
-	if (!peer->remote || op->len_bytes < DIRECT_BYTES || op->iov->iov_len < op->len_bytes)
+	if (!peer->remote || op->len_bytes < WMPI_DIRECT_BYTES || op->iov->iov_len < op->len_bytes)
 		return false;
 	if (!peer->ep->has_verbs)
 		return flags == WEFT_REGION_SEND && !peer->ep->has_ud;
-	if (weft_region_open(peer->ep->node, op->iov->iov_base, op->len_bytes, flags, &op->direct.region) < 0)
+	op->direct.registration = wmpi_register(&peer->ep->registrations, op->iov->iov_base, op->len_bytes, flags);
+	if (!op->direct.registration)
 		FI_INFO(&wfi_provider, FI_LOG_EP_DATA, "a message is copied: %s\n", weft_last_error());
-	return op->direct.region;
+	return op->direct.registration;
 }
 
 void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op)
 {
-	op->direct.is_used = op->direct.receives = begin(peer, op, WEFT_REGION_RECEIVE);
+	op->direct.is_used = begin(peer, op, WEFT_REGION_RECEIVE);
 }
 
 void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr)
@@ -91,12 +79,13 @@ static void on_chunk_done(void *user)
  */
 static size_t lent_bytes(const struct wfi_op *op)
 {
-	return op->len_bytes - (op->direct.mr && !op->direct.region ? TAIL_BYTES : 0);
+	return op->len_bytes - (op->direct.mr && !op->direct.registration ? TAIL_BYTES : 0);
 }
 
 static size_t next_chunk_bytes(const struct wfi_op *op)
 {
-	size_t most_bytes = op->direct.region || op->peer->refuses_lent_chunks ? WFI_PLACED_CHUNK : WFI_LENT_CHUNK;
+	size_t most_bytes = op->direct.registration || op->peer->refuses_lent_chunks ? WFI_PLACED_CHUNK
+										     : WFI_LENT_CHUNK;
 	size_t left_bytes = lent_bytes(op) - op->done_bytes;
 
 	if (left_bytes <= most_bytes)
@@ -115,11 +104,13 @@ int wfi_region_send(struct wfi_op *op)
 	bool is_last = op->done_bytes + len_bytes == lent_bytes(op);
 	int rc;
 
-	if (is_last && !op->direct.region)
+	if (is_last && !op->direct.registration)
 		how.completion = WEFT_DELIVERED; /* for a prompt acknowledgement */
 	if (!op->direct.unsent) {
-		rc = weft_loan_wrap(op->peer->ep->worker, op->direct.region, (char *)op->iov->iov_base + op->done_bytes,
-				    len_bytes, on_chunk_done, op, &op->direct.unsent);
+		rc = weft_loan_wrap(op->peer->ep->worker,
+				    op->direct.registration ? op->direct.registration->region : NULL,
+				    (char *)op->iov->iov_base + op->done_bytes, len_bytes, on_chunk_done, op,
+				    &op->direct.unsent);
 		if (rc < 0)
 			return rc;
 		op->direct.loan_count++;
@@ -138,43 +129,13 @@ int wfi_region_send(struct wfi_op *op)
 	return 0;
 }
 
-/* The driver places a chunk by whichever region contains it, so one may be in use for another receive into the same memory. */
-static bool is_placed_into(const struct wfi_op *op)
-{
-	const struct wfi_ep *ep = op->peer->ep;
-	uintptr_t begin = (uintptr_t)op->iov->iov_base, end = begin + op->iov->iov_len;
-
-	for (size_t i = 0; op->direct.receives && i < ep->op_count; i++) {
-		const struct wfi_op *other = wfi_op_at(ep, i);
-
-		for (unsigned int part = 0; other->placing && part < other->iov_count; part++)
-			if ((uintptr_t)other->iov[part].iov_base < end &&
-			    (uintptr_t)other->iov[part].iov_base + other->iov[part].iov_len > begin)
-				return true;
-	}
-	return false;
-}
-
-void wfi_region_on_placed(struct wfi_ep *ep)
-{
-	struct weft_list *at = ep->region_waiters.next;
-
-	while (at != &ep->region_waiters) {
-		struct wfi_op *op = wfi_op_of(at);
-
-		at = at->next;
-		if (!is_placed_into(op))
-			wfi_op_finish(ep, op, op->error);
-	}
-}
-
 bool wfi_region_end(struct wfi_op *op, int error)
 {
 	if (op->direct.unsent)
 		weft_loan_release(op->direct.unsent);
 	op->direct.unsent = NULL;
-	if (!op->direct.loan_count && !is_placed_into(op)) {
-		(void)weft_region_close(&op->direct.region); /* only loans can prevent that */
+	if (!op->direct.loan_count) {
+		wmpi_unregister(&op->peer->ep->registrations, &op->direct.registration);
 		if (op->direct.is_revoked)
 			wfi_wake(op->peer->ep->domain);
 		op->direct = (struct wfi_direct){0};
@@ -184,7 +145,5 @@ bool wfi_region_end(struct wfi_op *op, int error)
 	op->error = error;
 	op->waiting = false;
 	weft_list_remove(&op->link);
-	if (op->direct.receives)
-		weft_list_push_back(&op->peer->ep->region_waiters, &op->link);
 	return false;
 }

@@ -5,7 +5,7 @@
 #ifndef WFI_REGION_H
 #define WFI_REGION_H
 
-#include <weft/send.h>
+#include "common/registrations.h"
 
 struct wfi_ep;
 struct wfi_mr;
@@ -14,18 +14,16 @@ struct wfi_peer;
 
 /* Of a send, a receive, an RMA read or the response to one. */
 struct wfi_direct {
-	bool is_used;               /* else its buffer is copied */
-	struct weft_region *region; /* its buffer, over verbs */
-	struct weft_loan *unsent;   /* the next chunk, which waits for credit */
-	struct wfi_mr *mr;          /* that a response reads */
-	bool receives;              /* region is for receiving */
-	bool is_revoked;            /* mr is being closed */
-	unsigned int loan_count;    /* chunks that weft may still read */
-	bool has_ended;             /* and waits only for those */
-	bool holds_tail;            /* a response waits for those before it sends its last bytes */
+	bool is_used;                           /* else its buffer is copied */
+	struct wmpi_registration *registration; /* of its buffer, over verbs */
+	struct weft_loan *unsent;               /* the next chunk, which waits for credit */
+	struct wfi_mr *mr;                      /* that a response reads */
+	bool is_revoked;                        /* mr is being closed */
+	unsigned int loan_count;                /* chunks that weft may still read */
+	bool has_ended;                         /* and waits only for those */
+	bool holds_tail;                        /* a response waits for those before it sends its last bytes */
 };
 
-bool wfi_node_listens_on(struct weft_node *node, const char *prefix);
 /* These lend or register the operation's buffer for a transfer that is about to begin, where that pays. mr: of a response; else NULL. */
 void wfi_region_begin_receive(struct wfi_peer *peer, struct wfi_op *op);
 void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_mr *mr);
@@ -33,8 +31,6 @@ void wfi_region_begin_send(struct wfi_peer *peer, struct wfi_op *op, struct wfi_
 void wfi_region_revoke(struct wfi_mr *mr);
 /* Sends the next chunk of an operation that lends its buffer and is not revoked. Errors are weft's. */
 int wfi_region_send(struct wfi_op *op);
-/* A chunk has been placed: finishes the receives that only kept their regions open for it. */
-void wfi_region_on_placed(struct wfi_ep *ep);
 /* Unregisters the buffer. False: it is still in use, and wfi_op_finish will be called again with this error. */
 bool wfi_region_end(struct wfi_op *op, int error);
 

@@ -5,31 +5,65 @@
 #include "provider.h"
 
 #define POLL_BYTES (1u << 20) /* of the receiver's memory, after which a sender looks for WFI_PAUSE */
-#define STACK_BYTES 240       /* what fits into a shared-memory ring */
+#define RMA_PER_POLL 64
+#define RING_BYTES 240 /* what fits into a shared-memory ring */
 
 /* ---- one weft message; errors are weft's ---- */
+
+/* A small message to another host waits for the next ones if it is part of a burst, to share their packet. */
+static WFI_RARE int send_remote(struct wfi_peer *peer, const void *data, size_t len_bytes, struct weft_send_opts how)
+{
+	struct wfi_ep *ep = peer->ep;
+	struct weft_list *endpoints = &ep->domain->endpoints;
+	uint64_t now_ns;
+	int rc;
+
+	if (len_bytes > WMPI_HELD_BYTES)
+		how.flags = 0;
+	else if (weft_worker_in_callback(ep->worker)) /* an answer waits only for the end of the poll */
+		how.flags = WEFT_MORE;
+	if (len_bytes > WMPI_HELD_BYTES || weft_worker_in_callback(ep->worker) || !(how.flags || ep->is_mpi))
+		return weft_send_with(peer->sender, data, len_bytes, &how);
+	now_ns = weft_worker_renew_now(ep->worker);
+	if (wmpi_burst_continues(&peer->burst, wmpi_polls(&ep->domain->progress), now_ns))
+		how.flags = WEFT_MORE;
+	rc = weft_send_with(peer->sender, data, len_bytes, &how);
+	/* The flush below covers only this endpoint. */
+	if (how.flags && !wmpi_flush_soon(&ep->domain->progress, now_ns, endpoints->next == endpoints->prev))
+		return rc;
+	if (how.flags)
+		weft_sender_flush(peer->sender);
+	peer->burst.last_ns = weft_worker_renew_now(ep->worker); /* a slow system call does not end the burst */
+	return rc;
+}
 
 static int send_short(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data, size_t len_bytes,
 		      unsigned int flags)
 {
-	struct weft_send_opts how = {
-		.size = sizeof how, .flags = flags, .has_header = true, .tag = tag, .immediate = immediate};
+	struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = tag, .immediate = immediate};
 
-	return weft_send_with(peer->sender, data, len_bytes, &how);
+	if (!peer->remote)
+		return weft_send_with(peer->sender, data, len_bytes, &how);
+	how.flags = flags;
+	return send_remote(peer, data, len_bytes, how);
 }
 
 static WFI_RARE int send_long(struct wfi_peer *peer, const struct wfi_header *header, const struct iovec *iov,
 			      size_t count, size_t offset_bytes, size_t len_bytes)
 {
 	size_t total_bytes = wfi_header_bytes(header) + len_bytes;
-	unsigned char stack[STACK_BYTES];
+	unsigned char stack[WMPI_HELD_BYTES];
 	struct weft_loan *loan = NULL;
-	int rc = total_bytes > sizeof stack ? weft_loan_get(peer->ep->worker, total_bytes, &loan) : 0;
+	int rc = total_bytes > (peer->remote ? sizeof stack : RING_BYTES)
+			 ? weft_loan_get(peer->ep->worker, total_bytes, &loan)
+			 : 0;
 
 	if (rc < 0)
 		return rc;
 	wfi_gather(iov, count, offset_bytes,
 		   mempcpy(loan ? weft_loan_data(loan) : stack, header, wfi_header_bytes(header)), len_bytes);
+	if (!loan && peer->remote)
+		return send_remote(peer, stack, total_bytes, (struct weft_send_opts)WEFT_SEND_OPTS_INIT);
 	if (!loan)
 		return weft_send(peer->sender, stack, total_bytes);
 	rc = weft_send_loan(peer->sender, loan, NULL);
@@ -269,6 +303,9 @@ int wfi_request(struct wfi_peer *peer, struct wfi_op *op, uint64_t kind, uint64_
 			header->ranges[header->range_count] =
 				(struct fi_rma_iov){(uintptr_t)op->iov[header->range_count].iov_base,
 						    op->iov[header->range_count].iov_len, (uintptr_t)&op->id};
+	/* btl/ofi reads the queue after each RMA, and that poll would send each element of a strided access on its own. */
+	if (kind & FI_RMA && peer->ep->is_ompi_btl && peer->remote && op->len_bytes <= WMPI_HELD_BYTES)
+		peer->ep->domain->skips_read = ++peer->ep->domain->rma_count % RMA_PER_POLL;
 	header->id = op->id;
 	op->kind = kind;
 	op->flags = flags;
@@ -295,28 +332,6 @@ static WFI_RARE int queue_send(struct wfi_peer *peer, struct fi_msg_tagged msg, 
 	return wfi_request(peer, op, kind, flags, msg.context);
 }
 
-/* A small message in a burst waits for the next ones, to share their packet. */
-static WFI_RARE int send_remote(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data,
-				size_t len_bytes, bool has_more)
-{
-	struct wfi_ep *ep = peer->ep;
-	uint64_t polls = atomic_load_explicit(&ep->domain->polls, memory_order_relaxed), now_ns;
-	bool waits;
-	int rc;
-
-	if (len_bytes > WFI_HELD_BYTES || !(has_more || ep->is_mpi))
-		return send_short(peer, immediate, tag, data, len_bytes, 0);
-	now_ns = weft_worker_renew_now(ep->worker);
-	waits = has_more || wfi_burst_continues(&peer->burst, polls, now_ns);
-	rc = send_short(peer, immediate, tag, data, len_bytes, waits ? WEFT_MORE : 0);
-	if (waits && !wfi_flush_soon(ep->domain, now_ns))
-		return rc;
-	if (waits)
-		weft_sender_flush(peer->sender);
-	peer->burst.last_ns = weft_worker_renew_now(ep->worker); /* a slow system call does not end the burst */
-	return rc;
-}
-
 /* Sends an eager message of one buffer if nothing has to go before it. Errors are weft's. */
 static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsigned int wire_flags, bool has_more)
 {
@@ -331,8 +346,7 @@ static int send_now(struct wfi_peer *peer, const struct fi_msg_tagged *msg, unsi
 	if (WEFT_LIKELY(wfi_data_is_short(data))) {
 		uint64_t immediate = wfi_immediate(WFI_SEND, wire_flags, data);
 
-		return peer->remote ? send_remote(peer, immediate, msg->tag, iov->iov_base, iov->iov_len, has_more)
-				    : send_short(peer, immediate, msg->tag, iov->iov_base, iov->iov_len, 0);
+		return send_short(peer, immediate, msg->tag, iov->iov_base, iov->iov_len, has_more ? WEFT_MORE : 0);
 	}
 	return send_long(peer,
 			 &(struct wfi_header){.type = WFI_SEND,
@@ -455,7 +469,6 @@ static void on_placed(struct weft_op *handle, int status, const struct weft_rece
 
 	(void)handle;
 	op->placing--;
-	wfi_region_on_placed(op->peer->ep);
 	/* The peer may have closed meanwhile, which does no harm if all its chunks have arrived. */
 	if (status < 0 || (!count_data(op, received->len_bytes) && op->error))
 		wfi_op_finish(op->peer->ep, op, op->error ?: wfi_error_of(status));
@@ -467,6 +480,8 @@ bool wfi_place_data(struct wfi_peer *peer, const struct wfi_header *header, size
 	struct wfi_op *op = taker_of(peer, header, len_bytes);
 	struct iovec parts[WFI_IOV_MAX];
 
+	if (op && peer->ep->has_verbs && !op->direct.registration) /* see common/registrations.h */
+		return false;
 	if (!op || wfi_slice(op->iov, op->iov_count, header->data, len_bytes, parts) != 1)
 		return false;
 	op->placing++;

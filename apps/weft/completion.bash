@@ -142,7 +142,7 @@ _weft_options()
 	members) echo "--follow --watch --cluster= --member= --timeout= --json --help" ;;
 	analyze) echo "--horizon= --limit= --threshold= --output= --json --samples --column= --time-column= --separator= --decimal= --date-order= --time-unit= --average-duplicates --help" ;;
 	ping) echo "--count= --interval= --cluster= --member= --timeout= --json --help" ;;
-	mpi-env) echo "--mpi= --pml= --network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
+	mpi-env) echo "--mpi= --pml= --provider --trusted-fabric --network= --iface= --security= --key-file= --tls-dir= --rma --stats --mpirun --json --help" ;;
 	overlay-switch) echo "--force --cluster= --member= --timeout= --json --help" ;;
 	overlay-graph) echo "--dot --cluster= --member= --timeout= --json --help" ;;
 	status | overlay-status | raft-status | raft-transfer | raft-remove | raft-snapshot) echo "--cluster= --member= --timeout= --json --help" ;;
@@ -228,7 +228,7 @@ _weft_value()
 	up--members | up-m) words="1 3 5 7" ;;
 	mpi-env--mpi) words="openmpi mpich" ;;
 	mpi-env--pml) words="ob1 cm" ;;
-	mpi-env--network) words="udp verbs ud dpdk member shm" ;;
+	mpi-env--network) words="auto udp verbs ud dpdk member shm" ;;
 	mpi-env--iface) words=$(ls /sys/class/net) ;;
 	*--since | errors-s | advise-s) words="10m 1h 24h" ;;
 	analyze--horizon) words="1h 6h 24h" ;;

@@ -94,6 +94,7 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
 endif()
 add_subdirectory(libfabric)
+add_subdirectory(mpi)
 
 weft_unit_test(churn_ut none)
 target_sources(churn_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/churn.c")

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from harness import SOURCE
+from harness import BUILD, SOURCE
 
 
 @pytest.fixture(scope="session", name="scenes")
@@ -19,6 +19,20 @@ def scenes_fixture(tmp_path_factory):
 def mpi_env(host, *options, env=None, **keywords):
     return host.run("weft", "mpi-env", *options, env={"XDG_CONFIG_HOME": str(host.directory), **(env or {})},
                     **keywords)
+
+
+def has_components(launcher="mpirun.openmpi"):
+    """Whether the build has weft's components for that Open MPI."""
+    version = subprocess.run([launcher, "--version"], capture_output=True, text=True).stdout.split(")")[1].split()[0]
+    return (BUILD / "weft-openmpi" / version / "mca_btl_weft.so").exists()
+
+
+@pytest.fixture(name="path", params=["components", pytest.param("provider", marks=pytest.mark.full)])
+def path_fixture(request):
+    """The options of `weft mpi-env` for each of the two paths."""
+    if request.param == "components" and not has_components():
+        pytest.skip("built without components for this Open MPI")
+    return ["--provider"] * (request.param == "provider")
 
 
 def settings(host, *options):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The libfabric provider between real processes, and `weft mpi-env`."""
+"""The Open MPI components and the libfabric provider between real processes, and `weft mpi-env`."""
 import json
 import signal
 import stat
@@ -7,21 +7,26 @@ import stat
 import pytest
 
 from harness import BUILD, SOURCE, compile_c
-from mpi_helpers import counters, mpi_env, mpirun, scenes_fixture, settings  # noqa: F401
+from mpi_helpers import counters, has_components, mpi_env, mpirun, path_fixture, scenes_fixture, settings  # noqa: F401
 
 
-def test_one_host_copies_large_messages_once(host, scenes):
+def local_settings(host, path):
+    """With a network, the provider would leave this host's traffic to Open MPI."""
+    return settings(host, *path, *["--network=shm"] * bool(path))
+
+
+def test_one_host_copies_large_messages_once(host, scenes, path):
     done = host.run(*mpirun([host, host], scenes, 1, 1 << 20, "windows"),
-                    env={**settings(host, "--rma"), "THREADS": "1"})
+                    env={**local_settings(host, path), "THREADS": "1"})
     seen = counters(done.stderr)
     assert done.stdout.count("done") == 2
     assert seen["single_copy_bytes"] == 8 << 20 and seen["network_peers"] == 0
     assert seen["shm_peers"] == 2
 
 
-def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes):
+def test_a_rank_that_computes_keeps_its_encrypted_link(network, scenes, path):
     hosts = network.host(), network.host()
-    env = {**settings(hosts[0]), "WEFT_PEER_TIMEOUT": "2500ms"}
+    env = {**settings(hosts[0], *path), "WEFT_PEER_TIMEOUT": "2500ms"}
     assert "WEFT_KEY_FILE" in env
     done = hosts[0].run(*mpirun(hosts, scenes, 1, "compute=3", 1 << 20, "windows"), env=env)
     seen = counters(done.stderr)
@@ -37,27 +42,30 @@ def test_a_killed_rank_fails_the_receive_that_waits_for_it(host, scenes):
     job.expect("done")
 
 
-def test_a_killed_rank_ends_the_rank_that_waits_for_it(host, scenes):
-    job = host.start(*mpirun([host, host], scenes, "death", options=["--enable-recovery"]), env=settings(host))
+def test_a_killed_rank_ends_the_rank_that_waits_for_it(host, scenes, path):
+    job = host.start(*mpirun([host, host], scenes, "death", options=["--enable-recovery"]),
+                     env=local_settings(host, path))
     job.expect("weft-fi: lost")
-    job.expect("BTL OFI will now abort")
+    job.expect("BTL OFI will now abort" if path else "rank 0 ends the job")
 
 
-def test_ranks_without_a_network_are_told_the_fix(network, scenes):
+def test_ranks_without_a_network_are_told_the_fix(network, scenes, path):
     hosts = network.host(), network.host()
-    done = hosts[0].run(*mpirun(hosts, scenes, 1), env=settings(hosts[0], "--network=shm"), check=False)
+    done = hosts[0].run(*mpirun(hosts, scenes, 1), env=settings(hosts[0], *path, "--network=shm"), check=False)
     assert done.returncode != 0 and "listens on no network" in done.stderr and "weft mpi-env" in done.stderr
 
 
 @pytest.mark.full
-def test_a_flood_takes_bounded_memory_while_a_rank_computes(network, scenes):
+def test_a_flood_takes_bounded_memory_while_a_rank_computes(network, scenes, path):
     hosts = network.host(), network.host()
-    assert hosts[0].run(*mpirun(hosts, scenes, "flood"), env=settings(hosts[0]), timeout=240).stdout.count("done") == 2
+    done = hosts[0].run(*mpirun(hosts, scenes, "flood"), env=settings(hosts[0], *path), timeout=240)
+    assert done.stdout.count("done") == 2
 
 
 @pytest.mark.full
-def test_ranks_raise_their_descriptor_limit(host, scenes):
-    done = host.run(*mpirun([host, host], "prlimit", "--nofile=1024:4096", scenes, "limit"), env=settings(host))
+def test_ranks_raise_their_descriptor_limit(host, scenes, path):
+    done = host.run(*mpirun([host, host], "prlimit", "--nofile=1024:4096", scenes, "limit"),
+                    env=settings(host, *path))
     assert done.stdout.count("descriptors 4096") == 2
 
 
@@ -71,7 +79,7 @@ def test_mpi_env_does_not_make_the_launcher_exceed_a_low_hard_limit(host):
 
 
 @pytest.mark.full
-def test_ranks_pass_over_an_interface_that_reaches_no_other_host(network, scenes):
+def test_ranks_pass_over_an_interface_that_reaches_no_other_host(network, scenes, path):
     hosts = network.host(), network.host()
     for number, host in enumerate(hosts):
         host.run("mount", "-t", "tmpfs", "none", "/sys/class/net")  # it describes the real machine's NICs
@@ -85,16 +93,17 @@ def test_ranks_pass_over_an_interface_that_reaches_no_other_host(network, scenes
             route add blackhole 192.168.0.0/16
             """)
     command = mpirun(hosts, scenes, 1, options=["--mca", "oob_tcp_if_include", "eth1"])
-    assert "listen udp:10.77.0.2:" in hosts[0].run(*command, env=settings(hosts[0])).stderr
-    done = hosts[0].run(*command, env={**settings(hosts[0], "--iface=eth0"), "WEFT_CONNECT_TIMEOUT": "1s"}, check=False)
+    assert "listen udp:10.77.0.2:" in hosts[0].run(*command, env=settings(hosts[0], *path)).stderr
+    env = {**settings(hosts[0], *path, "--iface=eth0"), "WEFT_CONNECT_TIMEOUT": "1s"}
+    done = hosts[0].run(*command, env=env, check=False)
     assert done.returncode != 0 and "at udp:192.168.1.1:" in done.stderr and "FI_WEFT_IFACE" in done.stderr
 
 
 @pytest.mark.full
 @pytest.mark.skipif(not (BUILD / "libweft-dpdk.so").exists(), reason="built without DPDK")
-def test_ranks_reach_dpdk_through_the_shared_nic(network, scenes):
+def test_ranks_reach_dpdk_through_the_shared_nic(network, scenes, path):
     hosts = network.host(), network.host()
-    env = settings(hosts[0], "--network=dpdk")
+    env = settings(hosts[0], *path, "--network=dpdk")
     for number, host in enumerate(hosts, 1):
         host.start("weft", "share", "--key-file", env["WEFT_KEY_FILE"], f"dpdk:10.79.0.{number}:7000",
                    env={"WEFT_DPDK_DEVICE": "net_af_packet0,iface=eth0", "WEFT_DPDK_HUGE_PAGES": "no"}).expect(":7000")
@@ -104,21 +113,22 @@ def test_ranks_reach_dpdk_through_the_shared_nic(network, scenes):
 
 
 @pytest.mark.full
-def test_a_rank_with_another_key_is_refused(network, scenes):
+def test_a_rank_with_another_key_is_refused(network, scenes, path):
     hosts = network.host(), network.host()
     other = hosts[0].directory / "other.key"
     other.write_text(hosts[0].run("weft", "pki", "key").stdout)
     other.chmod(0o600)
     script = f'[ "$OMPI_COMM_WORLD_RANK" = 0 ] || export WEFT_KEY_FILE={other}; exec {scenes} 1'
-    done = hosts[0].run(*mpirun(hosts, "sh", "-c", script), env=settings(hosts[0]), check=False)
+    done = hosts[0].run(*mpirun(hosts, "sh", "-c", script), env=settings(hosts[0], *path), check=False)
     assert done.returncode != 0 and "done" not in done.stdout and "permission denied" in done.stderr
 
 
 @pytest.mark.full
-def test_a_silent_host_fails_the_job(network, scenes):
+def test_a_silent_host_fails_the_job(network, scenes, path):
     hosts = network.host(), network.host()
     script = f'echo "pid $OMPI_COMM_WORLD_RANK $$ "; exec {scenes} 1 windows ready compute=600 1'
-    job = hosts[0].start(*mpirun(hosts, "sh", "-c", script), env={**settings(hosts[0]), "WEFT_PEER_TIMEOUT": "3s"})
+    job = hosts[0].start(*mpirun(hosts, "sh", "-c", script),
+                         env={**settings(hosts[0], *path), "WEFT_PEER_TIMEOUT": "3s"})
     job.expect("ready")
     job.expect("pid 1")
     rank = job.stdout.split("pid 1 ")[1].split()[0]
@@ -132,11 +142,11 @@ def test_a_silent_host_fails_the_job(network, scenes):
 
 
 @pytest.mark.full
-def test_losing_a_peer_during_finalization_does_not_fail_the_job(network, scenes):
+def test_losing_a_peer_during_finalization_does_not_fail_the_job(network, scenes, path):
     hosts = network.host(), network.host()
     script = (f'[ "$OMPI_COMM_WORLD_RANK" = 0 ] || exec {scenes} 1 ready await-go; '
               f'WEFT_PEER_TIMEOUT=4s WEFT_LOG=info exec {scenes} 1')
-    job = hosts[0].start(*mpirun(hosts, "sh", "-c", script), env=settings(hosts[0]))
+    job = hosts[0].start(*mpirun(hosts, "sh", "-c", script), env=settings(hosts[0], *path))
     job.expect("ready")
     for host in hosts:
         host.run("nft", "add table cut; add chain cut in { type filter hook input priority 0; }; "
@@ -147,15 +157,17 @@ def test_losing_a_peer_during_finalization_does_not_fail_the_job(network, scenes
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("path", [{}, {"FI_WEFT_SINGLE_COPY": "0"}, {"FI_WEFT_SHM": "0"}], ids=["once", "twice", "udp"])
-def test_a_message_beyond_2_gib(host, scenes, path):
+@pytest.mark.parametrize("copies", [{}, {"FI_WEFT_SINGLE_COPY": "0"}, {"FI_WEFT_SHM": "0"}],
+                         ids=["once", "twice", "udp"])
+def test_a_message_beyond_2_gib(host, scenes, copies, path):
     words = (1 << 28) + 1000
-    done = host.run(*mpirun([host, host], scenes, words), env={**settings(host), **path}, timeout=240)
+    done = host.run(*mpirun([host, host], scenes, words), env={**local_settings(host, path), **copies},
+                    timeout=240)
     assert done.stdout.count("done") == 2
     seen = counters(done.stderr)
     assert seen["received_bytes"] + seen["single_copy_bytes"] >= 8 * words
-    # Open MPI reads 8 MiB at a time, and the remainder is too short for a single copy.
-    assert seen["single_copy_bytes"] == (0 if path else 2 << 30)
+    # btl/ofi reads 8 MiB at a time, and the remainder is too short for a single copy.
+    assert seen["single_copy_bytes"] == (0 if copies else 2 << 30 if path else 8 * words)
 
 
 @pytest.mark.full
@@ -212,6 +224,71 @@ def test_mpi_env_forwards_the_settings_that_all_ranks_share(host):
     printed = mpi_env(host, "--mpirun", "--mpi=openmpi", env={**shared, "WEFT_LISTEN": "udp:127.0.0.1:7000"}).stdout
     assert all(f"-x {name}={value}\n" in printed for name, value in shared.items())
     assert "WEFT_LISTEN" not in printed and "WEFT_LOG" not in printed
+
+
+def test_mpi_env_chooses_components_only_for_their_version(host):
+    if not has_components():
+        pytest.skip("built without components for this Open MPI")
+    done = mpi_env(host, "--json")
+    first = json.loads(done.stdout)
+    assert "using weft's components" in done.stderr and first["OMPI_MCA_btl"] == "self,weft"
+    assert json.loads(mpi_env(host, "--json", env=first).stdout) == first
+    for option in "--mpi=openmpi-4.1.99", "--mpi=openmpi", "--provider":
+        done = mpi_env(host, option, env=first)
+        assert "libfabric provider" in done.stderr and "OMPI_MCA_btl=self,vader,ofi\n" in done.stdout
+
+
+def test_mpi_env_gives_up_encryption_only_for_a_trusted_fabric(host):
+    done = mpi_env(host)
+    assert "--trusted-fabric" in done.stderr and "UDP" in done.stderr and "unencrypted" not in done.stdout
+    trusted = json.loads(mpi_env(host, "--json", "--trusted-fabric").stdout)
+    assert trusted["WEFT_SECURITY"] == "key,allow-unencrypted-verbs" and "WEFT_KEY_FILE" in trusted
+    assert json.loads(mpi_env(host, "--json", "--trusted-fabric", env=trusted).stdout) == trusted
+
+
+@pytest.mark.full
+def test_ranks_say_why_they_use_udp_beside_rdma(network, scenes, path):
+    hosts = network.host(), network.host()
+    hosts[0].run("mount", "-t", "tmpfs", "none", "/sys/class/net")
+    hosts[0].run("mkdir", "-p", "/sys/class/net/eth0/device/infiniband")
+    done = hosts[0].run(*mpirun(hosts, scenes, 1), env=settings(hosts[0], *path))
+    assert done.stdout.count("done") == 2 and done.stderr.count("using UDP between hosts, because RDMA") == 1
+
+
+def test_messages_and_accesses_go_on_while_a_rank_computes(network, scenes, path):
+    hosts = network.host(), network.host()
+    assert hosts[0].run(*mpirun(hosts, scenes, 1, "absent"), env=settings(hosts[0], *path)).stdout.count("done") == 2
+
+
+def test_a_send_goes_on_when_memory_beside_it_is_freed(network, scenes, path):
+    hosts = network.host(), network.host()
+    assert hosts[0].run(*mpirun(hosts, scenes, "remap"), env=settings(hosts[0], *path)).stdout.count("done") == 2
+
+
+def test_small_accesses_share_packets(network, scenes, path):
+    hosts = network.host(), network.host()
+    hosts[0].run(*mpirun(hosts, scenes, "column"), env=settings(hosts[0], *path))
+    eth0 = hosts[1].run("cat", "/proc/net/dev").stdout.split("eth0:")[1].split()
+    assert int(eth0[1]) + int(eth0[9]) < 5000
+
+
+@pytest.mark.full
+def test_a_job_on_one_host_can_spawn_on_another(network, scenes, path):
+    hosts = network.host(), network.host()
+    printed = mpi_env(hosts[0], "--mpirun", "--stats", *path).stdout
+    done = hosts[0].run(*mpirun(hosts, "-n", 1, scenes, "spawn", options=printed.split()))
+    assert done.stdout.count("done") == 2 and counters(done.stderr)["network_peers"] == 2
+
+
+def test_finalizing_does_not_sleep(host, scenes, path):
+    done = host.run(*mpirun([host, host], scenes, 1), env=settings(host, *path))
+    assert done.stdout.count("done") == 2 and "slept" not in done.stderr
+
+
+@pytest.mark.full
+def test_the_provider_leaves_a_hosts_own_traffic_to_open_mpi(host, scenes):
+    done = host.run(*mpirun([host, host], scenes, 1, 1 << 20), env=settings(host, "--provider"))
+    assert done.stdout.count("done") == 2 and counters(done.stderr)["sent_messages"] == 0
 
 
 def test_mpi_env_says_when_it_finds_no_mpi(host):

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Debian's MPI programs, unmodified, over the libfabric provider. weft's counters prove that it carried the data."""
+"""Debian's MPI programs, unmodified, over weft. weft's counters prove that it carried the data."""
 import json
 import os
 import re

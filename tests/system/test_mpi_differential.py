@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A seeded MPI program gives the same results with `weft mpi-env` as over the MPI's own transport."""
+import functools
 import os
 import shlex
 import subprocess
@@ -8,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from harness import BUILD, SOURCE, Host
-from mpi_helpers import counters, host_list, mpi_env
+from mpi_helpers import counters, has_components, host_list, mpi_env
 
 SEED = os.environ.get("WEFT_TEST_SEED", "1")
 RANKS = 4
@@ -35,6 +36,7 @@ class Stack:
             host.close()
         assert "weft-fi" not in done.stderr and "thread 1" in done.stdout
         self.expected = done.stdout.splitlines()
+        self.path = []
 
     def build(self, name):
         program = self.directory / name
@@ -64,8 +66,11 @@ class Stack:
         return job
 
     def run_over_weft(self, hosts, options, *arguments):
-        printed = mpi_env(hosts[0], "--mpi", self.launcher, "--mpirun", "--stats", *options).stdout
-        return self.run(hosts, shlex.split(printed), *arguments)
+        printed = mpi_env(hosts[0], "--mpi", self.launcher, "--mpirun", "--stats", *self.path, *options)
+        assert ("using weft's components" in printed.stderr) == (not self.path)
+        done = self.run(hosts, shlex.split(printed.stdout), *arguments)
+        assert ("weft-fi: node rank-" in done.stderr) == (not self.path)
+        return done
 
     def compare(self, hosts, *options, threads=True):
         """Returns weft's counters."""
@@ -76,14 +81,26 @@ class Stack:
         return seen
 
 
-@pytest.fixture(scope="module",
-                params=["debian", pytest.param("openmpi", marks=FULL), pytest.param("mpich", marks=FULL)])
-def stack(request, tmp_path_factory):
-    return Stack(request.param, tmp_path_factory.mktemp(request.param))
+@pytest.fixture(scope="module")
+def stacks(tmp_path_factory):
+    return functools.cache(lambda name: Stack(name, tmp_path_factory.mktemp(name)))
+
+
+# WEFT_TEST_OPEN_MPI names a further Open MPI in BUILD/mpi, for which the build has components.
+@pytest.fixture(params=["debian", pytest.param("debian-provider", marks=FULL),
+                        pytest.param("openmpi-provider", marks=FULL), pytest.param("mpich-provider", marks=FULL),
+                        *os.environ.get("WEFT_TEST_OPEN_MPI", "").split()])
+def stack(request, stacks):
+    name, _, provider = request.param.partition("-")
+    stack = stacks(name)
+    stack.path = ["--provider"] * bool(provider)
+    if not provider and not has_components(stack.launcher):
+        pytest.skip("built without components for this Open MPI")
+    return stack
 
 
 def test_one_host(stack, host):
-    seen = stack.compare([host], *["--network=shm"] * stack.is_mpich, threads=False)
+    seen = stack.compare([host], *["--network=shm"] * bool(stack.path), threads=False)
     assert seen["shm_peers"] >= RANKS * (RANKS - 1) and seen["network_peers"] == 0
 
 
@@ -100,6 +117,13 @@ def test_three_hosts_with_unequal_numbers_of_ranks(stack, network):
 def test_windows_that_need_workarounds(stack, network, count):
     done = stack.run_over_weft([network.host() for _ in range(count)], [], "mpi_windows")
     assert done.stdout.count("done") == RANKS and "workaround" not in done.stderr
+
+
+@pytest.mark.parametrize("count", [pytest.param(1, marks=FULL), 2, pytest.param(3, marks=FULL)])
+def test_sizes_around_each_limit(stack, network, count):
+    """The program checks itself, because the MPI's own transport is wrong at some sizes."""
+    done = stack.run_over_weft([network.host() for _ in range(count)], [], "mpi_limits")
+    assert done.stdout.count("done") == RANKS
 
 
 @FULL

@@ -86,13 +86,18 @@ static unsigned long read_release(const char *text)
 	return MPI_RELEASE(parts[0], parts[1], parts[2]);
 }
 
-static int examine_open_mpi(const char *launcher, char output[OUTPUT_BYTES])
+int mpi_check_provider(const struct mpi_implementation *mpi)
 {
-	if (capture_sibling(launcher, "ompi_info", "--parsable", output) && !strstr(output, "mca:btl:ofi:"))
-		return weft_set_error(WEFT_ENOTSUP,
-				      "the Open MPI of %s cannot use libfabric, because it lacks btl/ofi: "
-				      "use one that was configured --with-ofi",
-				      launcher);
+	const char *launcher = mpi->launcher;
+	char output[OUTPUT_BYTES];
+
+	if (mpi->family == MPI_OPEN_MPI && *launcher && capture_sibling(launcher, "ompi_info", "--parsable", output) &&
+	    !strstr(output, "mca:btl:ofi:"))
+		return weft_set_error(
+			WEFT_ENOTSUP,
+			"the Open MPI of %s cannot use libfabric, because it lacks btl/ofi: "
+			"use one that was configured --with-ofi, or build weft's components for it with -DWEFT_OPEN_MPI",
+			launcher);
 	return 0;
 }
 
@@ -123,11 +128,14 @@ static int examine(const char *launcher, struct mpi_implementation *out)
 
 	capture(launcher, "--version", output);
 	if ((version = strstr(output, "(Open MPI)")) || (version = strstr(output, "(OpenRTE)"))) {
-		*out = (struct mpi_implementation){MPI_OPEN_MPI, read_release(version)};
-		return examine_open_mpi(launcher, output);
+		out->family = MPI_OPEN_MPI;
+		out->release = read_release(version);
+		out->is_release_exact = true;
+		return 0;
 	}
 	if ((version = strstr(output, "HYDRA"))) {
-		*out = (struct mpi_implementation){MPI_MPICH, read_release(version)};
+		out->family = MPI_MPICH;
+		out->release = read_release(version);
 		return examine_mpich(launcher, output);
 	}
 	output[strcspn(output, "\n")] = 0;
@@ -152,8 +160,8 @@ static bool names_family(const char *choice, const char *name, unsigned long old
 
 int mpi_identify(const char *choice, struct mpi_implementation *out)
 {
-	struct mpi_implementation mpi = {MPI_NOT_FOUND, OLDEST_OPEN_MPI};
-	char launcher[PATH_MAX];
+	struct mpi_implementation mpi = {.family = MPI_NOT_FOUND, .release = OLDEST_OPEN_MPI};
+	char *launcher = mpi.launcher;
 	int rc = 0;
 
 	if (names_family(choice, "openmpi", OLDEST_OPEN_MPI, &mpi.release))
@@ -164,6 +172,8 @@ int mpi_identify(const char *choice, struct mpi_implementation *out)
 		rc = examine(launcher, &mpi);
 	else if (choice)
 		rc = weft_set_error(WEFT_ENOENT, "--mpi: '%s' is not openmpi, mpich or an installed launcher", choice);
+	if (choice && !*launcher)
+		mpi.is_release_exact = strchr(choice, '.') != strrchr(choice, '.');
 	if (mpi.release < (mpi.family == MPI_MPICH ? OLDEST_MPICH : OLDEST_OPEN_MPI))
 		rc = weft_set_error(WEFT_ENOTSUP, "%s %lu.%lu is too old: use at least Open MPI 4.1 or MPICH 4.0",
 				    mpi.family == MPI_MPICH ? "MPICH" : "Open MPI", mpi.release / 1000000,

@@ -1,23 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `weft mpi-env`: the variables that make Open MPI or MPICH use the libfabric provider.
+ * `weft mpi-env`: the variables that make Open MPI or MPICH use weft, through its components or its libfabric provider.
  */
 #include "common/cluster.h"
 #include "common/command.h"
+#include "default_key.h"
 #include "implementation.h"
 
 #include <ctype.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <libgen.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/random.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 #include <unistd.h>
-#include <weft_internal/secure_files.h>
 
 #define OPAL_LIMITS "OMPI_MCA_opal_set_max_sys_limits"
 #define PRTE_LIMITS "PRTE_MCA_prte_set_max_sys_limits" /* the launcher of Open MPI 5 */
@@ -32,13 +31,16 @@ enum {
 	OPTION_MPIRUN,
 	OPTION_AS_JSON,
 	OPTION_MPI,
-	OPTION_PML
+	OPTION_PML,
+	OPTION_PROVIDER,
+	OPTION_TRUSTED
 };
 
 struct mpi_env {
 	const char *network, *iface, *security, *choice, *pml;
-	bool rma, stats, mpirun, json;
+	bool rma, stats, mpirun, json, wants_provider, is_trusted;
 	struct mpi_implementation mpi;
+	char components[PATH_MAX]; /* their directory; empty: the provider serves */
 };
 
 static const char *variable(const char *name)
@@ -62,9 +64,10 @@ static void check_networks(const char *list)
 {
 	size_t len = strcspn(list, ",");
 
-	if (strcmp(list, "shm") != 0 &&
+	if (strcmp(list, "auto") != 0 && strcmp(list, "shm") != 0 &&
 	    !(is_network(list, len) && (!list[len] || is_network(list + len + 1, strlen(list + len + 1)))))
-		usage_error("the network is '%s': use shm, or one or two of udp, verbs, ud, dpdk and member", list);
+		usage_error("the network is '%s': use auto, shm, or one or two of udp, verbs, ud, dpdk and member",
+			    list);
 }
 
 static error_t parse(int key, char *arg, struct argp_state *state)
@@ -88,6 +91,12 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		if (strcmp(arg, "ob1") != 0 && strcmp(arg, "cm") != 0)
 			usage_error("--pml is '%s': use ob1 or cm", arg);
 		env->pml = arg;
+		return 0;
+	case OPTION_PROVIDER:
+		env->wants_provider = true;
+		return 0;
+	case OPTION_TRUSTED:
+		env->is_trusted = true;
 		return 0;
 	case OPTION_RMA:
 		env->rma = true;
@@ -125,9 +134,9 @@ static int set_path(json_t *variables, const char *name, const char *path)
 }
 
 /* Puts a directory first in a search path of the environment, unless it is first already. */
-static int prepend(json_t *variables, const char *name, const char *directory)
+static int prepend(json_t *variables, const char *name, const char *directory, const char *by_default)
 {
-	const char *others = variable(name);
+	const char *others = variable(name) ?: by_default;
 	char *joined;
 	int rc;
 
@@ -140,64 +149,58 @@ static int prepend(json_t *variables, const char *name, const char *directory)
 	return rc;
 }
 
-static int set_provider_path(json_t *variables)
+/* Whether the file is there. Either way, path is where it belongs. */
+static bool find_beside_library(const char *name, char path[PATH_MAX])
 {
-	char library[PATH_MAX] = "", path[PATH_MAX + 32];
+	char library[PATH_MAX] = "";
 	Dl_info info;
 
-	if (!dladdr(weft_error_name(0), &info) || !realpath(info.dli_fname, library))
-		return weft_set_error(WEFT_ENOENT, "cannot tell where libweft.so is");
-	snprintf(path, sizeof path, "%s/libfabric/libweft-fi.so", dirname(library));
-	if (access(path, R_OK) < 0)
-		return weft_set_error(WEFT_ENOENT, "%s: %s: install libfabric-dev and build weft again", path,
-				      strerror(errno));
-	return prepend(variables, "FI_PROVIDER_PATH", dirname(path));
+	if (dladdr(weft_error_name(0), &info) && !realpath(info.dli_fname, library))
+		*library = 0;
+	return snprintf(path, PATH_MAX, "%s/%s", dirname(library), name) < PATH_MAX && access(path, R_OK) == 0;
 }
 
-/* The file appears complete or not at all, and of jobs that start at once the first one's key stays. */
-static int create_key(const char *path)
+/* Components use Open MPI's internal structures, so they serve only the release that they were built for. */
+static void find_components(struct mpi_env *env)
 {
-	char temporary[PATH_MAX + 8], line[WEFT__KEY_LINE_BYTES];
-	uint8_t secret[WEFT__SECURE_KEY_BYTES];
-	int fd, error = 0;
-	size_t len;
+	unsigned long release = env->mpi.release;
+	char name[64], path[PATH_MAX];
 
-	if (getentropy(secret, sizeof secret) < 0)
-		return weft_set_error(WEFT_EIO, "cannot get random bytes: %s", strerror(errno));
-	len = weft__key_format(secret, false, line);
-	snprintf(temporary, sizeof temporary, "%s.XXXXXX", path);
-	for (char *slash = temporary; (slash = strchr(slash + 1, '/')); *slash = '/') {
-		*slash = 0;
-		mkdir(temporary, 0700);
-	}
-	errno = ENOSPC; /* for a short write */
-	fd = mkstemp(temporary);
-	if (fd < 0 || write(fd, line, len) != (ssize_t)len || fsync(fd) < 0 ||
-	    (link(temporary, path) < 0 && errno != EEXIST))
-		error = errno;
-	if (fd >= 0) {
-		close(fd);
-		unlink(temporary);
-	}
-	explicit_bzero(secret, sizeof secret);
-	explicit_bzero(line, sizeof line);
-	if (!error)
+	snprintf(name, sizeof name, "weft-openmpi/%lu.%lu.%lu/mca_btl_weft.so", MPI_RELEASE_PARTS(release));
+	if (env->mpi.family == MPI_OPEN_MPI && env->mpi.is_release_exact && !env->wants_provider &&
+	    find_beside_library(name, path))
+		snprintf(env->components, sizeof env->components, "%s", dirname(path));
+}
+
+/* It is set beside the components too, for other users of libfabric. */
+static int set_provider_path(json_t *variables, const struct mpi_env *env)
+{
+	char path[PATH_MAX];
+
+	if (find_beside_library("libfabric/libweft-fi.so", path))
+		return prepend(variables, "FI_PROVIDER_PATH", dirname(path), NULL);
+	if (*env->components)
 		return 0;
-	return weft_set_error(weft_error_from_errno(error),
-			      "cannot create the key %s: %s: set WEFT_KEY_FILE to a key that all hosts can read", path,
-			      strerror(error));
+	return weft_set_error(WEFT_ENOENT, "%s: %s: install libfabric-dev and build weft again", path, strerror(errno));
 }
 
-static int default_key(char path[PATH_MAX])
+static bool allows_verbs(const char *security)
 {
-	const char *config = variable("XDG_CONFIG_HOME"), *home = variable("HOME");
+	return security && (!strcmp(security, "none") || strstr(security, "allow-unencrypted-verbs"));
+}
 
-	if (!config && !home)
-		return weft_set_error(WEFT_ENOENT,
-				      "HOME is not set: set WEFT_KEY_FILE to a key that all hosts can read");
-	if (snprintf(path, PATH_MAX, "%s%s/weft/mpi.key", config ? config : home, config ? "" : "/.config") >= PATH_MAX)
-		return weft_set_error(WEFT_EINVAL, "the path of the home directory is too long: set WEFT_KEY_FILE");
-	return access(path, F_OK) == 0 ? 0 : create_key(path);
+/* Peers still prove who they are, and the other networks stay encrypted. */
+static void trust_fabric(struct mpi_env *env)
+{
+	static char security[128];
+
+	if (allows_verbs(env->security))
+		return;
+	snprintf(security, sizeof security, "%.64s,allow-unencrypted-verbs",
+		 env->security
+			 ?: variable("WEFT_TLS_DIR") ? "tls"
+						     : "key");
+	env->security = security;
 }
 
 static int set_security(json_t *variables, const struct mpi_env *env)
@@ -214,14 +217,13 @@ static int set_security(json_t *variables, const struct mpi_env *env)
 		opts.key_file = variable("WEFT_KEY_FILE");
 	if (!env->security || !strncmp(env->security, "tls", 3))
 		opts.tls_dir = variable("WEFT_TLS_DIR");
-	if (strstr(env->network, "verbs") && (!env->security || (strcmp(env->security, "none") != 0 &&
-								 !strstr(env->security, "allow-unencrypted-verbs"))))
+	if (strstr(env->network, "verbs") && !allows_verbs(env->security))
 		usage_error("verbs cannot encrypt: use --network=ud, or accept that with "
-			    "--security=key,allow-unencrypted-verbs");
+			    "--trusted-fabric or --security=key,allow-unencrypted-verbs");
 	needs_key = env->security ? !strncmp(env->security, "key", 3)
 				  : !opts.tls_dir && strcmp(env->network, "shm") != 0;
 	if (needs_key && !opts.key_file) {
-		rc = default_key(path);
+		rc = mpi_default_key(path);
 		opts.key_file = path;
 	}
 	rc = rc ?: weft_security_check(&opts);
@@ -230,9 +232,15 @@ static int set_security(json_t *variables, const struct mpi_env *env)
 	return rc ?: set_path(variables, "WEFT_TLS_DIR", opts.tls_dir);
 }
 
-static void note(const char *text)
+static WEFT_PRINTF(1, 2) void note(const char *format, ...)
 {
-	fprintf(stderr, "weft mpi-env: %s\n", text);
+	va_list arguments;
+
+	va_start(arguments, format);
+	fputs("weft mpi-env: ", stderr);
+	vfprintf(stderr, format, arguments);
+	fputc('\n', stderr);
+	va_end(arguments);
 }
 
 /*
@@ -248,24 +256,36 @@ static const char *launcher_limits(const char *name)
 	return variable(name) ?: helps ? "openfiles:max" : NULL;
 }
 
-/* Open MPI gets no transport of its own, so it fails instead of falling back. */
+/*
+ * Open MPI gets no network of its own, so it fails instead of falling back. The provider's settings are there with the components
+ * too, for scripts that choose another btl or pml afterwards.
+ */
 static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 {
 	bool cm = env->pml && !strcmp(env->pml, "cm");
 	/* osc/pt2pt deadlocks over btl/ofi and refuses MPI_THREAD_MULTIPLE, and version 5 lacks it. */
 	bool pt2pt = cm && !env->rma && env->mpi.release < MPI_RELEASE(5, 0, 0);
+	/* btl/ofi is slow, so it carries a host's own traffic only if nothing else is asked of weft. */
+	const char *btls = !strcmp(env->network, "shm") || variable("FI_WEFT_SHM") ? "self,ofi"
+			   : env->mpi.release < MPI_RELEASE(5, 0, 0)               ? "self,vader,ofi"
+										   : "self,sm,ofi";
 	const char *const settings[][2] = {
 		{"OMPI_MCA_pml", cm ? "cm" : "ob1"},
 		{"OMPI_MCA_mtl", "ofi"},
 		{"OMPI_MCA_mtl_ofi_provider_include", "weft"},
-		{"OMPI_MCA_btl", pt2pt ? "self" : "self,ofi"},
+		{"OMPI_MCA_btl", *env->components ? "self,weft"
+				 : pt2pt          ? "self"
+				 : cm             ? "self,ofi"
+						  : btls},
 		{"OMPI_MCA_btl_ofi_provider_include", "weft"},
 		{"OMPI_MCA_btl_ofi_mode", cm ? "0" : "2"}, /* RMA only, or messages too */
 		/* Non-contiguous data travels in fragments of 4 KiB, by default only three for each MPI_Test. */
 		{"OMPI_MCA_pml_ob1_send_pipeline_depth", "128"},
 		{"OMPI_MCA_btl_ofi_rd_num", "128"},
 		{"OMPI_MCA_btl_ofi_num_cq_read", "128"}, /* the size of btl/ofi's array: never more */
-		{"OMPI_MCA_osc", pt2pt ? "sm,pt2pt" : "sm,rdma"},
+		{"OMPI_MCA_osc", *env->components ? "sm,weft"
+				 : pt2pt          ? "sm,pt2pt"
+						  : "sm,rdma"},
 		{"OMPI_MCA_osc_rdma_btls", "ofi"},
 		{"OMPI_MCA_osc_rdma_max_attach", variable("OMPI_MCA_osc_rdma_max_attach") ?: "1024"},
 		/* Accumulating takes a round trip for each eighth of this, by default 4 KiB. */
@@ -286,6 +306,9 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 
 	for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
 		rc = rc ?: set(variables, settings[i][0], settings[i][1]);
+	if (rc == 0 && *env->components)
+		rc = prepend(variables, "OMPI_MCA_mca_base_component_path", env->components,
+			     "SYSTEM_DEFAULT:USER_DEFAULT");
 	return rc;
 }
 
@@ -305,8 +328,23 @@ static void explain(const struct mpi_env *env)
 		note(strcmp(env->network, "shm")
 			     ? "MPICH uses weft between hosts, and its own shared memory within a host"
 			     : "to use weft within a host, MPICH treats each rank as a host, so ranks cannot share a window's memory");
-	else if (!env->pml)
-		note("using the slower pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
+	else if (*env->components)
+		note("using weft's components for Open MPI %lu.%lu.%lu", MPI_RELEASE_PARTS(env->mpi.release));
+	else if (env->wants_provider)
+		note("using the libfabric provider%s",
+		     env->pml ? ""
+			      : " with pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
+	else if (env->mpi.is_release_exact)
+		note("using the slower libfabric provider, because weft has no components for Open MPI %lu.%lu.%lu: build them with -DWEFT_OPEN_MPI",
+		     MPI_RELEASE_PARTS(env->mpi.release));
+	else
+		note("using the slower libfabric provider: for weft's components, give --mpi a launcher or a whole version");
+	if (strcmp(env->network, "auto") != 0)
+		return;
+	if (allows_verbs(env->security))
+		note("hosts use RDMA connections (verbs), unencrypted, where both have RDMA, and UDP otherwise");
+	else
+		note("hosts use encrypted RDMA datagrams (ud) where both have RDMA, and UDP otherwise; --trusted-fabric allows the faster RDMA connections (verbs), which are not encrypted");
 }
 
 /* Ranks that ssh starts get only the printed variables. WEFT_LISTEN is left out, because it differs for each process. */
@@ -328,7 +366,7 @@ static int forward_settings(json_t *variables)
 
 static int collect(json_t *variables, const struct mpi_env *env)
 {
-	int rc = set_provider_path(variables);
+	int rc = (*env->components ? 0 : mpi_check_provider(&env->mpi)) ?: set_provider_path(variables, env);
 
 	rc = rc ?: env->mpi.family == MPI_MPICH ? set_mpich(variables, env) : set_open_mpi(variables, env);
 	rc = rc ?: forward_settings(variables);
@@ -389,9 +427,12 @@ int command_mpi_env(int argc, char **argv)
 		 0},
 		{"pml", OPTION_PML, "NAME", 0, "Open MPI's messaging layer: ob1 (default), or cm, which has bugs", 0},
 		{"network", OPTION_NETWORK, "LIST", 0,
-		 "between hosts: udp (default), verbs, ud; dpdk or member for the shared NIC; shm for none", 0},
+		 "between hosts: auto (default), udp, verbs, ud; dpdk or member for the shared NIC; shm for none", 0},
 		{"iface", OPTION_IFACE, "NAME", 0, "the interface to listen on (default: the fastest NIC)", 0},
 		{"security", OPTION_SECURITY, "MODE", 0, "key (default), tls or none", 0},
+		{"trusted-fabric", OPTION_TRUSTED, NULL, 0, "allow RDMA connections, which are not encrypted", 0},
+		{"provider", OPTION_PROVIDER, NULL, 0,
+		 "use the libfabric provider, and not weft's components for Open MPI", 0},
 		{"rma", OPTION_RMA, NULL, 0, "use RMA for MPI windows with --pml=cm too", 0},
 		{"stats", OPTION_STATS, NULL, 0, "make each rank print its counters when it ends", 0},
 		{"mpirun", OPTION_MPIRUN, NULL, 0, "print options for mpirun instead of shell commands", 0},
@@ -402,7 +443,7 @@ int command_mpi_env(int argc, char **argv)
 		options, parse,
 		.doc = "Prints the variables that make MPI programs use weft: eval \"$(weft mpi-env)\""
 		       "\vExit status: 0 success; 2 usage error; 1 other."};
-	struct mpi_env env = {.network = variable("FI_WEFT_NETWORK") ?: "udp",
+	struct mpi_env env = {.network = variable("FI_WEFT_NETWORK") ?: "auto",
 			      .iface = variable("FI_WEFT_IFACE"),
 			      .security = variable("WEFT_SECURITY")};
 	json_t *variables, *value;
@@ -416,6 +457,10 @@ int command_mpi_env(int argc, char **argv)
 		return command_fail();
 	if (env.pml && env.mpi.family == MPI_MPICH)
 		usage_error("--pml applies only to Open MPI");
+	env.wants_provider |= env.pml && !strcmp(env.pml, "cm");
+	find_components(&env);
+	if (env.is_trusted)
+		trust_fabric(&env);
 	variables = json_object();
 	if (collect(variables, &env) < 0) {
 		json_decref(variables);

@@ -14,9 +14,3 @@ set_tests_properties(provider_udp_ut PROPERTIES TIMEOUT 600 LABELS unit
                      ENVIRONMENT "FI_WEFT_SHM=0;FI_WEFT_NETWORK=udp;FI_WEFT_IFACE=lo")
 set_property(TEST provider_ut provider_two_copies_ut provider_udp_ut APPEND PROPERTY ENVIRONMENT
              "FI_PROVIDER_PATH=$<TARGET_FILE_DIR:weft_fi>" FI_PROVIDER=weft)
-
-foreach(name burst contention)
-  weft_unit_test(${name}_ut base SOURCES "${PROJECT_SOURCE_DIR}/apps/libfabric/${name}.c" LABELS sequential)
-  target_include_directories(${name}_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/libfabric"
-                             $<TARGET_PROPERTY:weft_fi,INCLUDE_DIRECTORIES>)
-endforeach()

@@ -52,7 +52,7 @@ static int draw(struct run *run, int below)
 /* An even number of words, near one of the sizes at which protocols change. */
 static int draw_length(struct run *run)
 {
-	static const int pairs[] = {1, 20, 500, 2040, 8180, 40000};
+	static const int pairs[] = {1, 20, 115, 500, 1015, 2040, 6135, 8175, 32760};
 	int least = pairs[draw(run, COUNT(pairs))];
 
 	return 2 * (least + draw(run, 20));

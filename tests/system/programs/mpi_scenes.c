@@ -2,6 +2,7 @@
 /*
  * What MPI ranks do in test_libfabric.py. Each prints "done" if all was right.
  */
+#include <fcntl.h>
 #include <mpi.h>
 #include <sched.h>
 #include <signal.h>
@@ -9,7 +10,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
+#include <time.h>
 #include <unistd.h>
 
 #define WORLD MPI_COMM_WORLD
@@ -179,6 +182,98 @@ static void death(void)
 	_exit(0);
 }
 
+/* Says so if a library sleeps during MPI_Finalize. */
+unsigned int sleep(unsigned int seconds)
+{
+	int is_finalizing;
+
+	MPI_Finalized(&is_finalizing);
+	if (is_finalizing)
+		dprintf(STDERR_FILENO, "slept\n");
+	return (unsigned int)nanosleep(&(struct timespec){.tv_sec = seconds}, NULL);
+}
+
+/* Rank 0 starts sends, and stays out of MPI until rank 1 has received them and read its window. */
+static void absent(void)
+{
+	enum { LARGE = 1 << 20, SENDS = 5 };
+	static int words[LARGE], got[SENDS][LARGE], shown = 42;
+	MPI_Request requests[SENDS];
+	MPI_Win window;
+
+	MPI_Win_create(&shown, sizeof shown, 1, MPI_INFO_NULL, WORLD, &window);
+	words[0] = words[LARGE - 1] = 7;
+	for (int i = 0; i < SENDS; i++)
+		if (rank == 0)
+			MPI_Isend(words, i ? 1 : LARGE, MPI_INT, 1, 0, WORLD, requests + i);
+		else
+			MPI_Irecv(got[i], LARGE, MPI_INT, 0, 0, WORLD, requests + i);
+	while (rank == 0 && access("back", F_OK) != 0)
+		usleep(10000);
+	MPI_Waitall(SENDS, requests, MPI_STATUSES_IGNORE);
+	if (rank == 1) {
+		MPI_Win_lock(MPI_LOCK_EXCLUSIVE, 0, 0, window);
+		MPI_Get(words, 1, MPI_INT, 0, 0, 1, MPI_INT, window);
+		MPI_Win_unlock(0, window);
+		CHECK(got[0][LARGE - 1] == 7 && got[SENDS - 1][0] == 7 && words[0] == 42);
+		CHECK(close(creat("back", 0600)) == 0);
+	}
+	MPI_Win_free(&window);
+}
+
+/* Sends one buffer 24 times. In three of these it gets new pages in its first half, while the second is being sent. */
+static void remap(void)
+{
+	const size_t half = 512 << 10;
+	char *data = mmap(NULL, 2 * half, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+
+	CHECK(data != MAP_FAILED);
+	for (char step = 1; step <= 24; step++) {
+		size_t len = step % 8 == 4 ? half : 2 * half;
+		MPI_Request request;
+
+		memset(data + half, rank ? 0 : step, half);
+		if (len > half)
+			memset(data, rank ? 0 : step, half);
+		if (rank == 0)
+			MPI_Isend(data + 2 * half - len, (int)len, MPI_CHAR, 1, 0, WORLD, &request);
+		else
+			MPI_Irecv(data + 2 * half - len, (int)len, MPI_CHAR, 0, 0, WORLD, &request);
+		if (step == 4)
+			CHECK(madvise(data, half, MADV_DONTNEED) == 0);
+		else if (len == half)
+			CHECK(mmap(data, half, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED, -1,
+				   0) == data);
+		MPI_Wait(&request, MPI_STATUS_IGNORE);
+		CHECK(data[2 * half - len] == step && data[2 * half - 1] == step);
+	}
+	munmap(data, 2 * half);
+}
+
+/* Writes a column of 10,000 elements with one call, and reads it back with another. */
+static void column(void)
+{
+	enum { ROWS = 10000 };
+	static double matrix[ROWS][2], values[ROWS], got[ROWS];
+	MPI_Datatype type;
+	MPI_Win window;
+
+	MPI_Type_vector(ROWS, 1, 2, MPI_DOUBLE, &type);
+	MPI_Type_commit(&type);
+	MPI_Win_create(matrix, sizeof matrix, 1, MPI_INFO_NULL, WORLD, &window);
+	values[ROWS - 1] = 7;
+	MPI_Win_fence(0, window);
+	if (rank == 1)
+		MPI_Put(values, ROWS, MPI_DOUBLE, 0, 0, 1, type, window);
+	MPI_Win_fence(0, window);
+	if (rank == 1)
+		MPI_Get(got, ROWS, MPI_DOUBLE, 0, 0, 1, type, window);
+	MPI_Win_fence(MPI_MODE_NOSUCCEED, window);
+	CHECK((rank ? got[ROWS - 1] : matrix[ROWS - 1][0]) == 7);
+	MPI_Win_free(&window);
+	MPI_Type_free(&type);
+}
+
 int main(int argc, char **argv)
 {
 	int provided;
@@ -199,6 +294,12 @@ int main(int argc, char **argv)
 		else if (!strcmp(argv[i], "await-go"))
 			while (access("go", F_OK) != 0)
 				usleep(10000);
+		else if (!strcmp(argv[i], "absent"))
+			absent();
+		else if (!strcmp(argv[i], "remap"))
+			remap();
+		else if (!strcmp(argv[i], "column"))
+			column();
 		else if (!strcmp(argv[i], "flood"))
 			flood();
 		else if (!strcmp(argv[i], "limit"))

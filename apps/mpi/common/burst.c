@@ -5,28 +5,12 @@
  *
  * Only MPI's sends are held that way, because a rank must call MPI_Finalize. Any other program may exit right after fi_inject.
  */
-#include "provider.h"
-
-#include <dlfcn.h>
+#include "burst.h"
 
 #define IMMEDIATE_SENDS 2u
 #define GAP_MAX_NS 20000u
 
-bool wfi_is_mpi_library(const void *code)
-{
-	static const char *const prefixes[] = {"libmpi.so", "libmpich.so", "libopen-pal.so", "mca_btl_ofi.so",
-					       "mca_mtl_ofi.so"};
-	Dl_info info;
-
-	if (!dladdr(code, &info) || !info.dli_fname)
-		return false;
-	for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
-		if (strncmp(basename(info.dli_fname), prefixes[i], strlen(prefixes[i])) == 0)
-			return true;
-	return false;
-}
-
-bool wfi_burst_continues(struct wfi_burst *burst, uint64_t polls, uint64_t now_ns)
+bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns)
 {
 	if (polls != burst->polls || now_ns - burst->last_ns > GAP_MAX_NS)
 		burst->count = 0;

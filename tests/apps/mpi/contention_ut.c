@@ -3,17 +3,18 @@
  * When a polling rank gives up its core. The test supplies the worker's clock and the kernel's count of preemptions, so that the
  * machine's load plays no part.
  */
-#include "provider.h"
+#include "common/contention.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
+#include <sys/param.h>
 #include <sys/resource.h>
 
 #define US UINT64_C(1000)
 #define MS (1000 * US)
 #define TIGHT_NS 250
 
-static struct wfi_ep ep;
+static struct wmpi_contention contention;
 static uint64_t now_ns, waited_ns, longest_wait_ns;
 static long preemptions;
 static bool has_work;
@@ -57,7 +58,7 @@ static unsigned int poll_for(uint64_t span_ns, uint64_t poll_ns, uint64_t slice_
 			preempted_ns = now_ns;
 			preemptions++;
 		}
-		reports += wfi_contention_wait(&ep, is_busy);
+		reports += wmpi_contention_wait(&contention, NULL, is_busy);
 		waited_ns += now_ns - before_ns;
 		longest_wait_ns = MAX(longest_wait_ns, now_ns - before_ns);
 	}
@@ -66,7 +67,7 @@ static unsigned int poll_for(uint64_t span_ns, uint64_t poll_ns, uint64_t slice_
 
 static void start(uint64_t slice_ns)
 {
-	ep.contention = (struct wfi_contention){0};
+	contention = (struct wmpi_contention){0};
 	now_ns = 0;
 	preemptions = 0;
 	has_work = false;
@@ -123,5 +124,5 @@ int main(int argc, char **argv)
 		SUITE_CASE(waiting_outlasts_the_preemptions_and_then_stops),
 	};
 
-	return suite_main("libfabric contention", cases, SUITE_COUNT(cases), argc, argv);
+	return suite_main("MPI contention", cases, SUITE_COUNT(cases), argc, argv);
 }

@@ -2,7 +2,7 @@
 /*
  * Proves that only sends in a burst wait for the next ones.
  */
-#include "provider.h"
+#include "common/burst.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -10,11 +10,11 @@
 /* Of ten sends. */
 static unsigned int count_held(uint64_t gap_ns, unsigned int sends_per_poll)
 {
-	struct wfi_burst burst = {0};
+	struct wmpi_burst burst = {0};
 	unsigned int held = 0;
 
 	for (unsigned int i = 0; i < 10; i++)
-		held += wfi_burst_continues(&burst, i / sends_per_poll, 1000000000 + i * gap_ns);
+		held += wmpi_burst_continues(&burst, i / sends_per_poll, 1000000000 + i * gap_ns);
 	return held;
 }
 

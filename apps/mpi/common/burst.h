@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Recognises a burst of small sends, which may share a packet.
+ */
+#ifndef WMPI_BURST_H
+#define WMPI_BURST_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define WMPI_HELD_BYTES 1024 /* the longest message that may wait to share a packet */
+
+/* The latest run of sends to a peer. */
+struct wmpi_burst {
+	uint64_t polls, last_ns; /* at the last send */
+	unsigned int count;
+};
+
+/* Counts a send, and returns whether it should wait for the next ones. polls is wmpi_polls. */
+bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,256 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The progress thread. Without it, a rank that computes would neither send what is queued nor answer a read.
+ *
+ * A lock would wait for the previous message's stores to reach the other core. So an application that serializes its calls only
+ * raises a flag, and the progress thread pays for the exclusion with a membarrier when it takes over.
+ */
+#include "progress.h"
+
+#include <errno.h>
+#include <linux/membarrier.h>
+#include <poll.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
+#include <sys/syscall.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+#include <weft/errors.h>
+#include <weft/os.h>
+
+#define MS UINT64_C(1000000)
+#define HOLD_NS 200000  /* after which the progress thread flushes a burst */
+#define RENEW_NS 100000 /* after which a sender that is still at it postpones that, which saves a wake-up */
+
+_Thread_local uint64_t wmpi_thread_number;
+
+static uint64_t read_clock(void)
+{
+	return weft_clock_now(weft_clock_real());
+}
+
+__attribute__((noinline)) void wmpi_change_owner(struct wmpi_progress *progress)
+{
+	static _Atomic uint64_t last_number;
+
+	if (!wmpi_thread_number)
+		wmpi_thread_number = atomic_fetch_add_explicit(&last_number, 1, memory_order_relaxed) + 1;
+	progress->owner = wmpi_thread_number;
+	progress->ops->take(progress);
+}
+
+static void take_workers(struct wmpi_progress *progress)
+{
+	if (progress->owner != wmpi_thread_number)
+		wmpi_change_owner(progress);
+	if (progress->armed)
+		progress->ops->disarm(progress);
+	progress->armed = false;
+}
+
+static __attribute__((noinline)) void set_hold_timer(struct wmpi_progress *progress)
+{
+	timerfd_settime(progress->hold_fd, 0, &(struct itimerspec){.it_value.tv_nsec = HOLD_NS}, NULL);
+}
+
+/* ---- the application's side ---- */
+
+static void lock(struct wmpi_progress *progress)
+{
+	if (pthread_mutex_trylock(&progress->lock) != 0) {
+		atomic_fetch_add_explicit(&progress->contenders, 1, memory_order_relaxed);
+		pthread_mutex_lock(&progress->lock);
+		atomic_fetch_sub_explicit(&progress->contenders, 1, memory_order_relaxed);
+	}
+	atomic_store_explicit(&progress->background, false, memory_order_relaxed);
+	if (progress->armed) /* the progress thread sleeps on the workers, and has to go back to watching the application */
+		eventfd_write(progress->wake_fd, 1);
+	take_workers(progress);
+}
+
+__attribute__((noinline)) void wmpi_enter_locked(struct wmpi_progress *progress)
+{
+	lock(progress);
+	if (progress->serialized) {
+		atomic_store_explicit(&progress->in_call, true, memory_order_relaxed);
+		pthread_mutex_unlock(&progress->lock);
+	}
+}
+
+void wmpi_enter_concurrently(struct wmpi_progress *progress)
+{
+	lock(progress);
+	progress->serialized = false;
+}
+
+__attribute__((noinline)) void wmpi_hand_over(struct wmpi_progress *progress)
+{
+	atomic_store_explicit(&progress->wanted, true, memory_order_relaxed);
+	eventfd_write(progress->wake_fd, 1);
+}
+
+/* A poll leaves the timer running, because stopping and starting it would take two system calls for each burst. */
+bool wmpi_flush_soon(struct wmpi_progress *progress, uint64_t now_ns, bool may_flush)
+{
+	bool was_holding = atomic_load_explicit(&progress->holds_sends, memory_order_relaxed);
+
+	atomic_store_explicit(&progress->holds_sends, true, memory_order_relaxed);
+	if (now_ns - progress->held_ns < RENEW_NS || (was_holding && !may_flush))
+		return false;
+	progress->held_ns = now_ns;
+	set_hold_timer(progress);
+	return was_holding;
+}
+
+/* ---- the progress thread, which holds the lock except while it sleeps ---- */
+
+static bool is_background(const struct wmpi_progress *progress)
+{
+	return atomic_load_explicit(&progress->background, memory_order_relaxed);
+}
+
+static bool has_contenders(const struct wmpi_progress *progress)
+{
+	return atomic_load_explicit(&progress->contenders, memory_order_relaxed);
+}
+
+static void take_over(struct wmpi_progress *progress)
+{
+	if (is_background(progress))
+		return;
+	atomic_store_explicit(&progress->background, true, memory_order_relaxed);
+	if (!progress->serialized)
+		return;
+	/* After the barrier a call either shows in in_call, or sees `background` and takes the lock. Pairs with wmpi_leave. */
+	if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) < 0 ||
+	    atomic_load_explicit(&progress->in_call, memory_order_acquire))
+		atomic_store_explicit(&progress->background, false, memory_order_relaxed);
+}
+
+/* Polls the workers, and returns for how many milliseconds they can do without. */
+static int serve(struct wmpi_progress *progress)
+{
+	uint64_t start_ns = read_clock(), next_ns = start_ns + 1000 * MS, now_ns;
+
+	take_workers(progress);
+	atomic_store_explicit(&progress->holds_sends, false, memory_order_relaxed);
+	/* Arming interrupts the other processes of the host, so it is not worth it in the middle of a transfer. */
+	do {
+		if (progress->ops->poll(progress)) {
+			progress->was_busy = true;
+			return 0;
+		}
+		if (has_contenders(progress))
+			return 0;
+	} while (progress->was_busy && read_clock() - start_ns <= WMPI_SPIN_NS);
+	progress->was_busy = false;
+	if (progress->is_paused)
+		return progress->period_ms;
+	progress->armed = true;
+	if (!progress->ops->arm(progress, start_ns, &next_ns))
+		return 0;
+	now_ns = read_clock();
+	return next_ns > now_ns ? (int)((next_ns - now_ns + MS - 1) / MS) : 0;
+}
+
+/* The application has not polled since it began a burst. */
+static void flush_held(struct wmpi_progress *progress)
+{
+	take_over(progress);
+	if (!is_background(progress)) {
+		set_hold_timer(progress);
+		return;
+	}
+	take_workers(progress);
+	atomic_store_explicit(&progress->holds_sends, false, memory_order_relaxed);
+	progress->ops->poll(progress);
+}
+
+static void *run(void *argument)
+{
+	struct wmpi_progress *progress = argument;
+	bool stays = false; /* it has not taken over just to flush, which is not worth spinning and arming for */
+	uint64_t polls = 0;
+
+	/* This takes some milliseconds, which the application need not wait for. */
+	syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0);
+	pthread_mutex_lock(&progress->lock);
+	while (!progress->stop) {
+		bool serving = stays && is_background(progress);
+		struct pollfd fds[] = {{progress->wake_fd, POLLIN, 0},
+				       {progress->hold_fd, POLLIN, 0},
+				       {progress->epoll_fd, POLLIN, 0}};
+		int timeout_ms = serving ? serve(progress) : progress->period_ms;
+		bool watches_workers = serving && timeout_ms && progress->armed, has_expired;
+		uint64_t before = polls;
+		eventfd_t count;
+
+		if (!timeout_ms && !has_contenders(progress))
+			continue;
+		pthread_mutex_unlock(&progress->lock);
+		/* A call that waits for the lock gets it now. */
+		poll(fds, watches_workers ? 3 : 2, timeout_ms ?: progress->period_ms);
+		if (fds[0].revents)
+			eventfd_read(progress->wake_fd, &count);
+		has_expired = fds[1].revents && read(progress->hold_fd, &count, sizeof count) > 0;
+		polls = wmpi_polls(progress);
+		pthread_mutex_lock(&progress->lock);
+		stays = stays && is_background(progress);
+		if (atomic_exchange_explicit(&progress->wanted, false, memory_order_relaxed) ||
+		    (!serving && !fds[1].revents && polls == before)) {
+			stays = true;
+			take_over(progress);
+		}
+		if (has_expired && atomic_load_explicit(&progress->holds_sends, memory_order_relaxed))
+			flush_held(progress);
+	}
+	pthread_mutex_unlock(&progress->lock);
+	return NULL;
+}
+
+static void close_descriptors(struct wmpi_progress *progress)
+{
+	const int fds[] = {progress->hold_fd, progress->epoll_fd, progress->wake_fd};
+
+	for (size_t i = 0; i < sizeof fds / sizeof *fds; i++)
+		if (fds[i] >= 0)
+			close(fds[i]);
+}
+
+int wmpi_progress_start(struct wmpi_progress *progress, const struct wmpi_progress_ops *ops, bool is_serialized,
+			int period_ms)
+{
+	long barriers = syscall(SYS_membarrier, MEMBARRIER_CMD_QUERY, 0, 0);
+	int rc;
+
+	progress->serialized = is_serialized && barriers > 0 && barriers & MEMBARRIER_CMD_PRIVATE_EXPEDITED;
+	progress->ops = ops;
+	progress->owner = UINT64_MAX;
+	progress->period_ms = period_ms;
+	pthread_mutex_init(&progress->lock, NULL);
+	progress->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	progress->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
+	progress->hold_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+	if (progress->wake_fd < 0 || progress->epoll_fd < 0 || progress->hold_fd < 0)
+		rc = weft_set_error(weft_error_from_errno(errno), "cannot start the progress thread: %m");
+	else
+		rc = weft_thread_start(run, progress, 0, &progress->thread);
+	if (rc < 0)
+		close_descriptors(progress);
+	else
+		pthread_setname_np(progress->thread, "weft-progress");
+	return rc;
+}
+
+void wmpi_progress_stop(struct wmpi_progress *progress)
+{
+	atomic_fetch_add_explicit(&progress->contenders, 1, memory_order_relaxed);
+	pthread_mutex_lock(&progress->lock);
+	progress->stop = true;
+	pthread_mutex_unlock(&progress->lock);
+	wmpi_hand_over(progress);
+	pthread_join(progress->thread, NULL);
+	take_workers(progress);
+	pthread_mutex_destroy(&progress->lock);
+	close_descriptors(progress);
+}

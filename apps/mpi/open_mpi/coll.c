@@ -1,0 +1,347 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The collective component: barrier, and small broadcasts and reductions. They combine the ranks of each host first, so that one
+ * rank for each host uses the network. Larger ones, whose time is that of their data, and operations that the program defines go
+ * to the component below.
+ */
+#include "communicator.h"
+#include "datatype.h"
+
+#include <ompi/mca/coll/coll.h>
+#include <ompi/op/op.h>
+
+#define PRIORITY 45 /* above tuned and han; below those that wrap other components */
+
+enum wompi_module_state { MODULE_UNUSED, MODULE_OPENING, MODULE_OPEN };
+
+struct wompi_module {
+	mca_coll_base_module_t base;
+	enum wompi_module_state state;
+	struct wompi_communicator communicator;
+	mca_coll_base_module_allreduce_fn_t allreduce;
+	mca_coll_base_module_barrier_fn_t barrier;
+	mca_coll_base_module_bcast_fn_t bcast;
+	mca_coll_base_module_reduce_fn_t reduce;
+	mca_coll_base_module_t *allreduce_module, *barrier_module, *bcast_module, *reduce_module;
+};
+
+/* One call. */
+struct wompi_collective {
+	struct wompi_communicator *communicator;
+	struct wompi_part *mine, *theirs;
+	size_t len_bytes;
+	ompi_op_t *op; /* NULL: nothing to combine */
+	ompi_datatype_t *type;
+	int count;
+};
+
+/* The ranks that take part in one stage: this host's, or one for each host. */
+struct wompi_stage {
+	const int *ranks;
+	int count, index;
+	int root_index, root; /* which stands in for ranks[root_index] */
+};
+
+/* ---- algorithms ---- */
+
+/* distance counts from the root. */
+static int rank_at(const struct wompi_stage *stage, int distance)
+{
+	return distance ? stage->ranks[(stage->root_index + distance) % stage->count] : stage->root;
+}
+
+static int own_distance(const struct wompi_stage *stage)
+{
+	return stage->index - stage->root_index + (stage->index < stage->root_index ? stage->count : 0);
+}
+
+static void send_to(struct wompi_collective *call, int rank)
+{
+	wompi_send_part(call->communicator, rank, call->mine, call->len_bytes);
+}
+
+/* Both ranks of a pair put the operands in the same order, so that even NaNs and signed zeros come out the same. */
+static void combine_with(struct wompi_collective *call, int rank, bool is_second)
+{
+	struct wompi_part *theirs = call->theirs;
+
+	wompi_receive_part(call->communicator, rank, theirs, call->len_bytes);
+	if (!is_second) {
+		call->theirs = call->mine;
+		call->mine = theirs;
+	}
+	if (call->op)
+		ompi_op_reduce(call->op, call->theirs->data, call->mine->data, call->count, call->type);
+}
+
+/* These two use a binomial tree. */
+static void reduce_to_root(struct wompi_collective *call, const struct wompi_stage *stage)
+{
+	int distance = own_distance(stage), bit = 1;
+
+	for (; !(distance & bit) && bit < stage->count; bit *= 2)
+		if (distance + bit < stage->count)
+			combine_with(call, rank_at(stage, distance + bit), false);
+	if (distance)
+		send_to(call, rank_at(stage, distance - bit));
+}
+
+static void spread_from_root(struct wompi_collective *call, const struct wompi_stage *stage)
+{
+	int distance = own_distance(stage), bit = 1;
+
+	while (!(distance & bit) && bit < stage->count)
+		bit *= 2;
+	if (distance)
+		wompi_receive_part(call->communicator, rank_at(stage, distance - bit), call->mine, call->len_bytes);
+	while ((bit /= 2))
+		if (distance + bit < stage->count)
+			send_to(call, rank_at(stage, distance + bit));
+}
+
+/* Recursive doubling. Each rank beyond the largest power of two hands its part to one within. */
+static void reduce_to_all(struct wompi_collective *call, const int *ranks, int count, int index)
+{
+	int core = 1 << (31 - __builtin_clz((unsigned int)count));
+
+	if (index >= core) {
+		send_to(call, ranks[index - core]);
+		wompi_receive_part(call->communicator, ranks[index - core], call->mine, call->len_bytes);
+		return;
+	}
+	if (index + core < count)
+		combine_with(call, ranks[index + core], false);
+	for (int bit = 1; bit < core; bit *= 2) {
+		send_to(call, ranks[index ^ bit]);
+		combine_with(call, ranks[index ^ bit], index & bit);
+	}
+	if (index + core < count)
+		send_to(call, ranks[index + core]);
+}
+
+/* The root speaks for its host, and the first rank for each other host. */
+static struct wompi_stage within_host(const struct wompi_communicator *communicator, int root)
+{
+	const struct wompi_member *self = &communicator->members[communicator->rank],
+				  *top = &communicator->members[root];
+	int root_index = top->host == self->host ? top->local_index : 0;
+
+	return (struct wompi_stage){communicator->locals, communicator->local_count, self->local_index, root_index,
+				    communicator->locals[root_index]};
+}
+
+static struct wompi_stage between_hosts(const struct wompi_communicator *communicator, int root)
+{
+	return (struct wompi_stage){communicator->leaders, communicator->host_count,
+				    communicator->members[communicator->rank].host, communicator->members[root].host,
+				    root};
+}
+
+static void run_allreduce(struct wompi_collective *call)
+{
+	const struct wompi_communicator *communicator = call->communicator;
+	struct wompi_stage host = within_host(communicator, 0);
+
+	if (communicator->host_count == 1) {
+		reduce_to_all(call, host.ranks, host.count, host.index);
+		return;
+	}
+	reduce_to_root(call, &host);
+	if (host.root == communicator->rank)
+		reduce_to_all(call, communicator->leaders, communicator->host_count,
+			      communicator->members[host.root].host);
+	spread_from_root(call, &host);
+}
+
+/* ---- Open MPI's calls. Each rank must come to the same choice of component ---- */
+
+static struct wompi_module *module_of(mca_coll_base_module_t *base)
+{
+	return WEFT_CONTAINER_OF(base, struct wompi_module, base);
+}
+
+/* Opens the communicator at its first use. That takes an allgather, which may itself broadcast. */
+static bool is_open(struct wompi_module *module, ompi_communicator_t *comm)
+{
+	if (WEFT_UNLIKELY(module->state == MODULE_UNUSED)) {
+		module->state = MODULE_OPENING;
+		if (wompi_communicator_open(&module->communicator, comm))
+			wompi_abort("the ranks of a communicator cannot exchange their hosts");
+		module->state = MODULE_OPEN;
+	}
+	return module->state == MODULE_OPEN;
+}
+
+static int outcome(struct wompi_communicator *communicator)
+{
+	bool was_truncated = communicator->was_truncated;
+
+	communicator->was_truncated = false;
+	return was_truncated ? MPI_ERR_TRUNCATE : MPI_SUCCESS;
+}
+
+static bool is_small_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
+{
+	return ompi_op_is_intrinsic(op) && ompi_datatype_is_predefined(type) &&
+	       type->super.size == (size_t)(type->super.ub - type->super.lb) && count > 0 &&
+	       type->super.size * (size_t)count <= WOMPI_COLLECTIVE_BYTES;
+}
+
+static int barrier(ompi_communicator_t *comm, mca_coll_base_module_t *base)
+{
+	struct wompi_module *module = module_of(base);
+	struct wompi_part part;
+
+	if (!is_open(module, comm))
+		return module->barrier(comm, module->barrier_module);
+	run_allreduce(
+		&(struct wompi_collective){.communicator = &module->communicator, .mine = &part, .theirs = &part});
+	return outcome(&module->communicator);
+}
+
+static int allreduce(const void *in, void *out, int count, ompi_datatype_t *type, ompi_op_t *op,
+		     ompi_communicator_t *comm, mca_coll_base_module_t *base)
+{
+	struct wompi_module *module = module_of(base);
+	struct wompi_part parts[2];
+	struct wompi_collective call = {
+		&module->communicator, parts, parts + 1, type->super.size * (size_t)count, op, type, count};
+
+	if (!is_small_reduction(count, type, op) || !is_open(module, comm))
+		return module->allreduce(in, out, count, type, op, comm, module->allreduce_module);
+	memcpy(call.mine->data, in == MPI_IN_PLACE ? out : in, call.len_bytes);
+	run_allreduce(&call);
+	memcpy(out, call.mine->data, call.len_bytes);
+	return outcome(call.communicator);
+}
+
+static int reduce(const void *in, void *out, int count, ompi_datatype_t *type, ompi_op_t *op, int root,
+		  ompi_communicator_t *comm, mca_coll_base_module_t *base)
+{
+	struct wompi_module *module = module_of(base);
+	struct wompi_part parts[2];
+	struct wompi_collective call = {
+		&module->communicator, parts, parts + 1, type->super.size * (size_t)count, op, type, count};
+	struct wompi_stage host, hosts;
+
+	if (!is_small_reduction(count, type, op) || !is_open(module, comm))
+		return module->reduce(in, out, count, type, op, root, comm, module->reduce_module);
+	host = within_host(call.communicator, root);
+	hosts = between_hosts(call.communicator, root);
+	memcpy(call.mine->data, in == MPI_IN_PLACE ? out : in, call.len_bytes);
+	reduce_to_root(&call, &host);
+	if (host.root == call.communicator->rank)
+		reduce_to_root(&call, &hosts);
+	if (root == call.communicator->rank)
+		memcpy(out, call.mine->data, call.len_bytes);
+	return outcome(call.communicator);
+}
+
+static int bcast(void *data, int count, ompi_datatype_t *type, int root, ompi_communicator_t *comm,
+		 mca_coll_base_module_t *base)
+{
+	struct wompi_module *module = module_of(base);
+	struct wompi_part part;
+	struct wompi_collective call = {.communicator = &module->communicator,
+					.mine = &part,
+					.len_bytes = type->super.size * (size_t)count};
+	bool is_root = root == ompi_comm_rank(comm);
+	struct wompi_stage host, hosts;
+	struct wompi_buffer buffer;
+
+	if (!call.len_bytes) /* other ranks may have given a count of 0, and do not get here */
+		return MPI_SUCCESS;
+	if (call.len_bytes > WOMPI_COLLECTIVE_BYTES || !is_open(module, comm))
+		return module->bcast(data, count, type, root, comm, module->bcast_module);
+	host = within_host(call.communicator, root);
+	hosts = between_hosts(call.communicator, root);
+	wompi_buffer_open(&buffer, data, count, type, is_root);
+	if (is_root)
+		memcpy(part.data, buffer.bytes, call.len_bytes);
+	if (host.root == call.communicator->rank)
+		spread_from_root(&call, &hosts);
+	spread_from_root(&call, &host);
+	if (!is_root) {
+		memcpy(buffer.bytes, part.data, call.len_bytes);
+		wompi_buffer_store(&buffer, call.len_bytes);
+	}
+	wompi_buffer_close(&buffer);
+	return outcome(call.communicator);
+}
+
+/* ---- the component ---- */
+
+static void construct(struct wompi_module *module)
+{
+	memset((char *)module + sizeof module->base, 0, sizeof *module - sizeof module->base);
+}
+
+static void destruct(struct wompi_module *module)
+{
+	wompi_communicator_close(&module->communicator);
+	if (!module->barrier_module)
+		return;
+	OBJ_RELEASE(module->allreduce_module);
+	OBJ_RELEASE(module->barrier_module);
+	OBJ_RELEASE(module->bcast_module);
+	OBJ_RELEASE(module->reduce_module);
+}
+
+typedef struct wompi_module wompi_module_t; /* Open MPI's class macros need one word */
+static OBJ_CLASS_INSTANCE(wompi_module_t, mca_coll_base_module_t, construct, destruct);
+
+#define KEEP_FALLBACK(name)                                          \
+	do {                                                         \
+		module->name = below->coll_##name;                   \
+		module->name##_module = below->coll_##name##_module; \
+		OBJ_RETAIN(module->name##_module);                   \
+	} while (0)
+
+static int enable(mca_coll_base_module_t *base, ompi_communicator_t *comm)
+{
+	const mca_coll_base_comm_coll_t *below = comm->c_coll;
+	struct wompi_module *module = module_of(base);
+
+	if (!below->coll_allreduce || !below->coll_barrier || !below->coll_bcast || !below->coll_reduce)
+		return OMPI_ERR_NOT_FOUND;
+	KEEP_FALLBACK(allreduce);
+	KEEP_FALLBACK(barrier);
+	KEEP_FALLBACK(bcast);
+	KEEP_FALLBACK(reduce);
+	return OMPI_SUCCESS;
+}
+
+static int init(bool progress_threads, bool mpi_threads)
+{
+	(void)progress_threads, (void)mpi_threads;
+	return OMPI_SUCCESS;
+}
+
+static mca_coll_base_module_t *query(ompi_communicator_t *comm, int *priority)
+{
+	struct wompi_module *module;
+
+	if (!wompi.local.node || OMPI_COMM_IS_INTER(comm) || ompi_comm_size(comm) < 2)
+		return NULL;
+	module = OBJ_NEW(wompi_module_t);
+	if (!module)
+		wompi_abort("no memory for a communicator");
+	module->base.coll_module_enable = enable;
+	module->base.coll_allreduce = allreduce;
+	module->base.coll_barrier = barrier;
+	module->base.coll_bcast = bcast;
+	module->base.coll_reduce = reduce;
+	*priority = PRIORITY;
+	return &module->base;
+}
+
+#if OMPI_MAJOR_VERSION >= 5
+#define INTERFACE_VERSION MCA_COLL_BASE_VERSION_2_4_0
+#else
+#define INTERFACE_VERSION MCA_COLL_BASE_VERSION_2_0_0
+#endif
+
+WOMPI_EXPORT const mca_coll_base_component_t mca_coll_weft_component = {.collm_version = {INTERFACE_VERSION,
+											  .mca_component_name = "weft"},
+									.collm_init_query = init,
+									.collm_comm_query = query};

@@ -1,0 +1,211 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The other ranks: their addresses, which Open MPI's launcher exchanges, connecting to them, and their end. A rank whose address
+ * has not been looked up can be answered, because its link carries both directions.
+ */
+#include "job/network.h"
+#include "transport.h"
+
+#include <ompi/runtime/mpiruntime.h>
+#include <weft/hash.h>
+#if OPAL_MAJOR_VERSION >= 5
+#include <opal/mca/pmix/pmix-internal.h>
+#define MODEX_SCOPE PMIX_GLOBAL
+#else
+#include <opal/mca/pmix/pmix.h>
+#define MODEX_SCOPE OPAL_PMIX_GLOBAL
+#endif
+
+/* What a rank publishes. */
+struct wompi_address {
+	uint32_t version, has_separate_network;
+	uint64_t host;
+	char name[WEFT_NAME_MAX], addresses[WOMPI_ADDRESS_BYTES];
+};
+
+void wompi_publish_address(void)
+{
+	struct wompi_address address = {.version = WOMPI_WIRE_VERSION,
+					.has_separate_network = wompi.network != WOMPI_NETWORK_SHARED,
+					.host = wompi.host};
+	int rc;
+
+	snprintf(address.name, sizeof address.name, "%s", weft_node_name(wompi.local.node));
+	memcpy(address.addresses, wompi.addresses, sizeof address.addresses);
+	OPAL_MODEX_SEND(rc, MODEX_SCOPE, &mca_btl_weft_component.btl_version, &address,
+			offsetof(struct wompi_address, addresses) + strlen(address.addresses));
+	if (rc)
+		wompi_abort("the launcher does not take the rank's address (error %d)", rc);
+}
+
+static void look_up(const opal_proc_t *proc, struct wompi_address *out)
+{
+	opal_process_name_t name = proc->proc_name;
+	size_t len_bytes = 0;
+	uint8_t *bytes = NULL;
+	int rc;
+
+	OPAL_MODEX_RECV(rc, &mca_btl_weft_component.btl_version, &name, &bytes, &len_bytes);
+	if (rc || !bytes)
+		wompi_abort("rank %u does not use weft's components: give all ranks the variables that `weft mpi-env` "
+			    "prints",
+			    name.vpid);
+	*out = (struct wompi_address){0};
+	memcpy(out, bytes, MIN(len_bytes, sizeof *out - 1));
+	out->name[sizeof out->name - 1] = 0;
+	free(bytes);
+	if (out->version != WOMPI_WIRE_VERSION)
+		wompi_abort("rank %u has components of another version of weft", name.vpid);
+}
+
+struct wompi_peer *wompi_peer_named(const char *name)
+{
+	struct wompi_peer **slot = &wompi.peers[weft_hash_string(name) % WOMPI_BUCKETS], *peer;
+
+	while (*slot && strcmp((*slot)->name, name) != 0)
+		slot = &(*slot)->next;
+	if (*slot)
+		return *slot;
+	*slot = peer = wompi_allocate(sizeof *peer);
+	snprintf(peer->name, sizeof peer->name, "%s", name);
+	for (size_t i = 0; i < WOMPI_CHANNELS; i++) {
+		peer->queues[i].peer = peer;
+		weft_list_init(&peer->queues[i].transmits);
+		weft_list_init(&peer->queues[i].in_backlog);
+	}
+	return peer;
+}
+
+/* Only peers on other hosts get addresses: with a second path, a link would keep its messages for a failover. */
+static void locate(struct wompi_peer *peer, const struct wompi_address *address)
+{
+	if (*peer->addresses)
+		return;
+	if (wompi.network == WOMPI_NETWORK_RESERVED)
+		wompi_open_network();
+	peer->is_remote = true;
+	memcpy(peer->addresses, address->addresses, sizeof peer->addresses);
+	if (!*peer->addresses)
+		wompi_abort("cannot reach %s: it is on another host and listens on no network: give all processes the "
+			    "variables that `weft mpi-env` prints",
+			    peer->name);
+	if (weft_node_set_peer(wompi.remote.node, peer->name, peer->addresses) < 0)
+		wompi_abort("cannot reach %s: %s", peer->name, weft_last_error());
+	if (wompi.chooses_network && wmpi_is_first_on_host())
+		weft__job_explain_fallback(wompi.remote.node, peer->addresses);
+}
+
+struct wompi_peer *wompi_peer_of(const opal_proc_t *proc)
+{
+	struct wompi_address address;
+	struct wompi_peer *peer;
+	bool is_remote;
+
+	look_up(proc, &address);
+	is_remote = address.host != wompi.host || !wompi.uses_shm;
+	if (is_remote && address.has_separate_network)
+		snprintf(address.name + strlen(address.name), sizeof address.name - strlen(address.name),
+			 WOMPI_SEPARATE_SUFFIX);
+	wompi_enter();
+	peer = wompi_peer_named(address.name);
+	if (is_remote)
+		locate(peer, &address);
+	if (peer->state == WOMPI_PEER_RELEASED)
+		peer->state = WOMPI_PEER_ACTIVE;
+	wompi_leave();
+	return peer;
+}
+
+static void set_in_handshake(struct wompi_queue *queue, bool in_handshake)
+{
+	wmpi_set_in_handshake(&wompi.handshakes, &queue->in_handshake, in_handshake,
+			      weft_worker_now(wompi.local.worker));
+}
+
+static _Noreturn void end_job(const struct wompi_peer *peer, int cause)
+{
+	wmpi_warn_of_failure(peer->name, peer->addresses, wompi.addresses, peer->was_reached, peer->is_remote, cause);
+	wompi_abort("it cannot go on without %s", peer->name);
+}
+
+static void on_loss_timer(struct weft_timer *timer, void *peer)
+{
+	(void)timer;
+	end_job(peer, -WEFT_EPEERRESET);
+}
+
+void wompi_peer_fail(struct wompi_peer *peer, int cause)
+{
+	if (peer->state == WOMPI_PEER_ACTIVE && cause != -WEFT_ECLOSED && !wompi.is_closing) {
+		if (!peer->is_remote || ompi_mpi_state < OMPI_MPI_STATE_FINALIZE_PAST_COMM_SELF_DESTRUCT)
+			end_job(peer, cause);
+		if (!weft_timer_is_set(&wompi.loss_timer)) {
+			weft_timer_init(&wompi.loss_timer, on_loss_timer, peer);
+			weft_timer_set(wompi.local.worker, &wompi.loss_timer,
+				       weft_worker_now(wompi.local.worker) + WMPI_FINALIZE_GRACE_NS);
+		}
+	}
+	peer->state = WOMPI_PEER_GONE;
+	atomic_store_explicit(&peer->pid, 0, memory_order_relaxed);
+	for (size_t i = 0; i < WOMPI_CHANNELS; i++) {
+		set_in_handshake(&peer->queues[i], false);
+		wompi_queue_close(&peer->queues[i]);
+	}
+}
+
+static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
+{
+	struct wompi_queue *queue = user;
+
+	(void)sender;
+	if (event == WEFT_SENDER_READY) {
+		queue->is_ready = queue->peer->was_reached = true;
+		set_in_handshake(queue, false);
+	} else if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED) {
+		wompi_peer_fail(queue->peer, cause ?: -WEFT_ECLOSED);
+	}
+}
+
+void wompi_connect(struct wompi_queue *queue)
+{
+	struct wompi_peer *peer = queue->peer;
+	bool needs_handshake = !peer->is_remote && !peer->was_reached;
+	struct weft_sender_opts opts;
+	int rc;
+
+	if (needs_handshake && !wmpi_may_start_handshake(&wompi.handshakes, weft_worker_now(wompi.local.worker)))
+		return;
+	weft_sender_opts_init(&opts, sizeof opts);
+	opts.on_event = on_sender_event;
+	opts.user = queue;
+	rc = weft_sender_open(wompi_node_for(peer)->worker, wompi_node_for(peer)->channels[queue - peer->queues],
+			      peer->name, &opts, &queue->sender);
+	if (rc == 0)
+		set_in_handshake(queue, needs_handshake);
+	else if (rc != -WEFT_EAGAIN)
+		wompi_peer_fail(peer, rc);
+}
+
+void wompi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *user)
+{
+	struct wompi_peer *peer = wompi_peer_named(who->name);
+
+	(void)user;
+	if (event != WEFT_PEER_CAME) {
+		wompi_peer_fail(peer, who->cause ?: -WEFT_ECLOSED);
+		return;
+	}
+	peer->was_reached = true;
+	peer->is_remote = who->uid == UINT32_MAX;
+	atomic_store_explicit(&peer->pid, wompi.uses_single_copy && !peer->is_remote ? (pid_t)who->pid : 0,
+			      memory_order_relaxed);
+}
+
+void wompi_peers_free(void)
+{
+	for (size_t i = 0; i < WOMPI_BUCKETS; i++)
+		for (struct wompi_peer *peer; (peer = wompi.peers[i]);) {
+			wompi.peers[i] = peer->next;
+			free(peer);
+		}
+}

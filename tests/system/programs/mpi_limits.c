@@ -1,0 +1,194 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Every send mode, collective and one-sided operation at the sizes around which a protocol changes. The program checks its own
+ * results, and each rank prints "done".
+ */
+#include <mpi.h>
+#include <sched.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define WORLD MPI_COMM_WORLD
+#define WORDS 70000
+#define RESTARTS 3
+#define COUNT(array) (int)(sizeof(array) / sizeof *(array))
+#define CHECK(condition) check(condition, __func__, #condition, words)
+
+static int rank, size, left, right;
+static int out[2 * WORDS], in[2 * WORDS], memory[3 * WORDS];
+
+/* Open MPI calls this while it waits. On a busy machine, a real yield would lose a time slice in each round trip. */
+int sched_yield(void)
+{
+	return usleep(20);
+}
+
+static void check(int holds, const char *function, const char *condition, int words)
+{
+	if (holds)
+		return;
+	fprintf(stderr, "rank %d, %s, %d words: %s\n", rank, function, words, condition);
+	MPI_Abort(WORLD, 1);
+}
+
+static void fill(int *to, int words, int salt)
+{
+	for (int i = 0; i < words; i++)
+		to[i] = salt + i;
+}
+
+/* Whether every stride-th word is factor * (salt + its number). */
+static int has(const int *from, int words, int stride, int salt, int factor)
+{
+	for (long i = 0; i < words; i++)
+		if (from[i * stride] != factor * (salt + i))
+			return 0;
+	return 1;
+}
+
+/* NOLINTBEGIN(clang-analyzer-optin.mpi.MPI-Checker): it knows neither persistent requests nor those of windows */
+static void sends(int words)
+{
+	static __typeof__(MPI_Send) *const blocking[] = {MPI_Send, MPI_Ssend, MPI_Bsend, MPI_Rsend};
+	static __typeof__(MPI_Send_init) *const inits[] = {MPI_Send_init, MPI_Ssend_init, MPI_Bsend_init,
+							   MPI_Rsend_init};
+
+	for (int mode = 0; mode < COUNT(inits); mode++) {
+		/* Above TCP's eager limit, Open MPI itself restarts a buffered send with old data. */
+		int steps = inits[mode] == MPI_Bsend_init && words > 16360 ? 1 : RESTARTS;
+		MPI_Request receive, send;
+
+		inits[mode](out, words, MPI_INT, right, 0, WORLD, &send);
+		for (int step = 0; step <= steps; step++) {
+			fill(out, words, 10 * mode + step + rank);
+			MPI_Irecv(in, WORDS, MPI_INT, left, 0, WORLD, &receive);
+			MPI_Barrier(WORLD);
+			if (step == steps)
+				blocking[mode](out, words, MPI_INT, right, 0, WORLD);
+			else if (step % 2)
+				MPI_Startall(1, &send);
+			else
+				MPI_Start(&send);
+			MPI_Wait(&send, MPI_STATUS_IGNORE);
+			memset(out, 0, (size_t)words * sizeof *out);
+			MPI_Wait(&receive, MPI_STATUS_IGNORE);
+			CHECK(has(in, words, 1, 10 * mode + step + left, 1));
+		}
+		MPI_Request_free(&send);
+	}
+}
+
+static void collectives(MPI_Comm comm, int words)
+{
+	int ranks, own;
+	MPI_Datatype column;
+
+	MPI_Comm_size(comm, &ranks);
+	MPI_Comm_rank(comm, &own);
+	MPI_Type_vector(words, 1, 2, MPI_INT, &column);
+	MPI_Type_commit(&column);
+	for (int root = 0; root < ranks; root++) {
+		fill(in, words, own == root ? root : -1);
+		/* Ranks need to agree only on the signature, but Open MPI hangs if just some give a count of 0. */
+		if (own == root || own % 2 || !words)
+			MPI_Bcast(in, words, MPI_INT, root, comm);
+		else
+			MPI_Bcast(in, 1, column, root, comm);
+		CHECK(has(in, words, own == root || own % 2 ? 1 : 2, root, 1));
+		fill(out, words, root);
+		MPI_Reduce(own == root && root % 2 ? MPI_IN_PLACE : out, root % 2 && own == root ? out : in, words,
+			   MPI_INT, MPI_SUM, root, comm);
+		CHECK(own != root || has(root % 2 ? out : in, words, 1, root, ranks));
+	}
+	fill(out, words, own);
+	MPI_Allreduce(out, in, words, MPI_INT, MPI_MAX, comm);
+	CHECK(has(in, words, 1, ranks - 1, 1));
+	MPI_Allreduce(MPI_IN_PLACE, in, words, MPI_INT, MPI_SUM, comm);
+	CHECK(has(in, words, 1, ranks - 1, ranks));
+	MPI_Type_free(&column);
+}
+
+/* Writes the right neighbour's memory, adds to it twice, and reads it back, with and without requests. */
+static void accesses(MPI_Win window, int words, MPI_Datatype target, int count, int requests)
+{
+	MPI_Request request = MPI_REQUEST_NULL;
+	MPI_Datatype column;
+
+	MPI_Type_vector(words, 1, 2, MPI_INT, &column);
+	MPI_Type_commit(&column);
+	fill(out, words, words + requests);
+	MPI_Win_lock(MPI_LOCK_EXCLUSIVE, right, 0, window);
+	if (requests)
+		MPI_Rput(out, words, MPI_INT, right, 1, count, target, window, &request);
+	else
+		MPI_Put(out, words, MPI_INT, right, 1, count, target, window);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	MPI_Win_flush(right, window);
+	if (requests) {
+		MPI_Raccumulate(out, words, MPI_INT, right, 1, count, target, MPI_SUM, window, &request);
+		MPI_Wait(&request, MPI_STATUS_IGNORE);
+		MPI_Rget_accumulate(out, words, MPI_INT, in, words, MPI_INT, right, 1, count, target, MPI_SUM, window,
+				    &request);
+		MPI_Wait(&request, MPI_STATUS_IGNORE);
+	} else {
+		MPI_Accumulate(out, words, MPI_INT, right, 1, count, target, MPI_SUM, window);
+		MPI_Get_accumulate(out, words, MPI_INT, in, words, MPI_INT, right, 1, count, target, MPI_SUM, window);
+		MPI_Win_flush_local(right, window);
+	}
+	CHECK(has(in, words, 1, words + requests, 2));
+	MPI_Win_flush_all(window);
+	if (requests)
+		MPI_Rget(in, words, MPI_INT, right, 1, count, target, window, &request);
+	else
+		MPI_Get(in, 1, column, right, 1, count, target, window);
+	MPI_Type_free(&column);
+	MPI_Wait(&request, MPI_STATUS_IGNORE);
+	MPI_Win_unlock(right, window);
+	CHECK(has(in, words, requests ? 1 : 2, words + requests, 3));
+}
+/* NOLINTEND(clang-analyzer-optin.mpi.MPI-Checker) */
+
+/* Blocks at irregular distances, of which no three form a stride. */
+static void scattered_accesses(MPI_Win window, int words)
+{
+	static int offsets[WORDS];
+	MPI_Datatype scattered;
+
+	for (int i = 0; i < words; i++)
+		offsets[i] = 3 * i + i % 2;
+	MPI_Type_create_indexed_block(words, 1, offsets, MPI_INT, &scattered);
+	MPI_Type_commit(&scattered);
+	accesses(window, words, scattered, 1, 0);
+	MPI_Type_free(&scattered);
+}
+
+int main(void)
+{
+	/* In bytes, with and without headers: 1 KiB, 4 KiB, 8 KiB, 16 KiB, 48 KiB, 64 KiB and 256 KiB. */
+	static const int sizes[] = {0,    1,     252,   253,   257,   1010,  1011,  1025,  2048,  2049, 4096,
+				    4097, 12288, 12289, 16360, 16370, 16371, 16385, 65535, 65536, 65537};
+	static char buffered[8 * sizeof out];
+	MPI_Comm three;
+	MPI_Win window;
+
+	MPI_Init(NULL, NULL);
+	MPI_Comm_rank(WORLD, &rank);
+	MPI_Comm_size(WORLD, &size);
+	left = (rank + size - 1) % size;
+	right = (rank + 1) % size;
+	MPI_Buffer_attach(buffered, sizeof buffered);
+	MPI_Comm_split(WORLD, rank > 0, -rank, &three);
+	MPI_Win_create(memory, sizeof memory, sizeof *memory, MPI_INFO_NULL, WORLD, &window);
+	for (int i = 0; i < COUNT(sizes); i++) {
+		sends(sizes[i]);
+		collectives(i % 2 ? three : WORLD, sizes[i]);
+		accesses(window, sizes[i], MPI_INT, sizes[i], sizes[i] > 4097 || i % 2);
+	}
+	scattered_accesses(window, 1100);
+	MPI_Win_free(&window);
+	MPI_Comm_free(&three);
+	puts("done");
+	return MPI_Finalize();
+}
