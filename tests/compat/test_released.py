@@ -21,10 +21,11 @@ from topic_helpers import account, numbers
 from traffic import Traffic
 
 pytestmark = pytest.mark.full
-FIRST, *LATER = RELEASES = "f32ea8db", "af97b3da"
+FIRST, *LATER = RELEASES = "f32ea8db", "af97b3da", "ecf31787"
 # The first release has no security, mirrors, overlay or tracing.
 ONLY_FIRST = pytest.mark.parametrize("commit", [FIRST], indirect=True)
 ONLY_LATER = pytest.mark.parametrize("commit", LATER, indirect=True)
+FROM_0_2 = pytest.mark.parametrize("commit", LATER[1:], indirect=True)
 PAIRS = [("old", "new"), ("new", "old"), ("old on new libraries", "old")]
 
 
@@ -214,6 +215,41 @@ def test_a_rolling_upgrade_under_topic_cache_and_lock_traffic(security, programs
             succeed(leader, "raft", "transfer", leader.name)
             traffic.await_progress()
     traffic.stop_and_check()
+
+
+@FROM_0_2
+def test_a_rolling_upgrade_keeps_recordings_pins_and_replicated_data(versions, cluster, scratch):
+    old, new = versions["old"], versions["new"]
+    hosts = cluster.create(3, "--grace", "10m")
+    for host in hosts:
+        cluster.start(host, "--cache-dir", f"{host.name}-cache", weftd=old.weftd)
+    cluster.await_ready()
+    first, _, last = hosts
+    (scratch / "tree").mkdir()
+    (scratch / "tree/file").write_bytes(random.Random(1).randbytes(2_000_000))
+    succeed(first, "cache", "put", "tree", "--name", "tree", "--pin", weft=old.weft)
+    succeed(first, "cache", "pin", "tree", "--copies", "all", weft=old.weft)
+    record = "topics", "record", "orders", "--dir", "orders"
+    recorder = last.start(*old.weft, *record)
+
+    for step, host in enumerate(hosts):
+        cluster.restart(host, weftd=new.weftd)
+        cluster.await_ready()
+        if step == 1:
+            assert recorder.stop() == 0
+            recorder = last.start(*new.weft, *record)
+        for turn, (weft, user) in enumerate([(old.weft, first), (new.weft, last)], 2 * step):
+            batch = numbers(10 * turn + 10, 10 * turn + 1)
+            user.run(*weft, "pub", "--wait", 1, "orders", input=batch)
+            other = new.weft if weft is old.weft else old.weft
+            assert user.run(*other, "sub", "--from", "start", "--cursor", f"cursor{turn % 2}", "--count",
+                            20 if turn else 10, "orders").stdout.endswith(batch)
+            user.run(*weft, "state", "incr", "turns", "--timeout", "60s")
+            user.run(*weft, "cache", "get", "tree", "-o", f"copy{turn}", "--timeout", "60s")
+            user.run("diff", "--recursive", "tree", f"copy{turn}")
+    for host in hosts:
+        eventually(lambda: succeed(host, "state", "get", "turns") == "6\n", "the counter converges")
+    assert first.run("weft", "sub", "--from", "start", "--count", 60, "orders").stdout == numbers(60)
 
 
 @ONLY_LATER

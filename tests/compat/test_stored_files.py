@@ -12,7 +12,7 @@ from supervision_helpers import running, supervise
 NAMES = "snapshot", "log"  # where the objects of that name are stored
 
 
-@pytest.fixture(autouse=True, params=["af97b3da"])
+@pytest.fixture(autouse=True, params=["af97b3da", "ecf31787"])
 def release(request, host):
     host.run("tar", "--extract", "--no-same-owner", "--file", HERE / f"stored-{request.param}.tar.xz")
     host.env["WEFT_CLUSTER"] = "stored"
