@@ -88,8 +88,8 @@ def wait_until(condition: Callable[[], object], what: str, seconds: float = TIME
 class Process:
     """Both output streams go to one file, and standard input is a pipe."""
 
-    def __init__(self, command: list[str], env: dict[str, str], log: Path) -> None:
-        self.log = log
+    def __init__(self, command: list[str], env: dict[str, str], log: Path, host: int | None = None) -> None:
+        self.log, self.host = log, host
         with log.open("w") as output:
             self.popen = subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output,
                                           start_new_session=True, bufsize=0)
@@ -180,7 +180,8 @@ class Group:
         return words, variables
 
     def start(self, *command: object, host: int | None = None, env: Env | None = None) -> Process:
-        self.processes.append(Process(*self._on(host, command, env), self.directory / f"{len(self.processes)}.log"))
+        log = self.directory / f"{len(self.processes)}.log"
+        self.processes.append(Process(*self._on(host, command, env), log, host))
         return self.processes[-1]
 
     def run(self, *command: object, host: int | None = None, env: Env | None = None, stdin: str = "") -> str:
@@ -241,14 +242,20 @@ class Group:
         return path
 
     def member_address(self, host: int, driver: str = "udp") -> str:
-        if driver == "dpdk":
+        if driver in ("dpdk", "memif"):
             return f"dpdk:10.0.1.{host + 1}:{FIRST_PORT}"  # which the kernel must not use
         return f"udp:{address_of(host)}:{FIRST_PORT}" if self.namespaces else f"udp:127.0.0.1:{FIRST_PORT + host}"
+
+    def memif_device(self, host: int) -> str:
+        """Joins hosts 0 and 1. The two spellings of the path let one process have both ends."""
+        socket, role = (f"{self.directory}/memif", "server") if host else (f"{self.directory}/./memif", "client")
+        return f"net_memif{host},role={role},id=0,socket={socket},socket-abstract=no"
 
     def start_member(self, host: int, *options: object, founders: int = FOUNDERS, driver: str = "udp") -> Process:
         """Starts weftd with the shipped weftd.yaml, and this host's name, addresses and paths."""
         seeds = " ".join(self.member_address(seed, driver) for seed in range(founders))
-        device = ["--dpdk-device", "net_af_packet0,iface=eth0"] if driver == "dpdk" else []
+        name = self.memif_device(host) if driver == "memif" else "net_af_packet0,iface=eth0"
+        device = ["--dpdk-device", name] if driver in ("dpdk", "memif") else []
         return self.start("weftd", "--config", SOURCE / "apps/weftd/weftd.yaml", "--name", f"m{host}",
                           "--share", self.member_address(host, driver), "--key-file", self.key_file(),
                           "--discovery", f"static {seeds}", "--founders", founders if host < founders else 0,

@@ -19,7 +19,8 @@ from .rows import MIB, Method, Row, cluster_rows, target_rows
 SAMPLES = 3
 # Every program, network and way of measuring at least once.
 SMOKE_ROWS = ["target/idle-network/shared", "target/stream/one-core", "target/pause", "target/fairness/cubic",
-              "stream/local/hogs", "request/dpdk/idle", "topic/udp/idle", "fetch/udp/idle", "mpi-stream/udp/idle"]
+              "stream/local/hogs", "request/dpdk/idle", "stream/memif/idle", "topic/udp/idle", "fetch/udp/idle",
+              "mpi-stream/udp/idle"]
 
 
 def matches(row: Row, pattern: str) -> bool:

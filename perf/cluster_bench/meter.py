@@ -8,7 +8,8 @@ from typing import NamedTuple
 
 from runner import SWITCH, Group
 
-DONE, PAUSE_MS, AFTER_PAUSE = range(3)  # struct progress in work.h
+DONE, PAUSE_MS, AFTER_PAUSE, CONNECTED, TIMED, ROLE_NS = range(6)  # struct progress in work.h
+ROLES = "client", "server", "client's weftd", "server's weftd"
 AFTER_PAUSE_SECONDS = 0.1
 COPY_SLOTS, SLOT_WORDS = 4096, 8  # copies.c
 
@@ -50,7 +51,7 @@ class Meter:
     def __init__(self, group: Group, limit_seconds: float) -> None:
         self.group, self.limit_seconds = group, limit_seconds
         progress, copies = (group.directory / f"{name}{len(group.processes)}" for name in ("progress", "copies"))
-        self.progress = shared_words(progress, SLOT_WORDS)
+        self.progress = shared_words(progress, ROLE_NS + len(ROLES))
         self.copies = shared_words(copies, COPY_SLOTS * SLOT_WORDS)
         group.env.update(PROGRESS_FILE=str(progress), COPIES_FILE=str(copies))
 
@@ -62,6 +63,10 @@ class Meter:
         sent_bytes, packets = (sum(int(fields[column]) for fields in interfaces) for column in (8, 9))
         return Reading(seconds, operations, sum(map(cpu_seconds, self.group.pids_on_hosts())), packets, sent_bytes,
                        copied)
+
+    def read_turns(self) -> list[float]:
+        """From a program whose roles take turns: the operations that it has timed, and then each role's seconds."""
+        return [self.progress[TIMED], *(ns / 1e9 for ns in self.progress[ROLE_NS:])]
 
     def _await_change(self, field: int, value: int, seconds: float) -> None:
         deadline = time.monotonic() + seconds

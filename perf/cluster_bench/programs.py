@@ -26,14 +26,23 @@ class Programs:
             self.group.run(compiler, "-O2", "-D_GNU_SOURCE", "-o", path, HERE / f"{name}.c", *arguments)
         return path
 
-    def weft(self) -> Path:
+    def _with_weft(self, name: str, *sources: Path) -> Path:
         source = Path(cmake_setting(self.build, "CMAKE_HOME_DIRECTORY"))
         includes = [*source.glob("*/include"), source / "numa/base/include"]
-        return self._compile("over_weft", HERE / "work.c", *(f"-I{path}" for path in includes), f"-L{self.build}",
+        return self._compile(name, HERE / "work.c", *sources, *(f"-I{path}" for path in includes), f"-L{self.build}",
                              f"-Wl,-rpath,{self.build}", "-lweft-cache", "-lweft-control", "-lweft")
 
+    def weft(self) -> Path:
+        return self._with_weft("over_weft")
+
+    def turns_weft(self) -> Path:
+        return self._with_weft("turns_weft", HERE / "turns.c")
+
     def tls(self) -> Path:
-        return self._compile("over_tls", HERE / "work.c", "-lssl", "-lcrypto")
+        return self._compile("over_tls", HERE / "work.c", HERE / "tcp.c", "-lssl", "-lcrypto")
+
+    def turns_tcp(self) -> Path:
+        return self._compile("turns_tcp", HERE / "work.c", HERE / "tcp.c", HERE / "turns.c", "-lssl", "-lcrypto")
 
     def nats(self) -> Path:
         return self._compile("over_nats", HERE / "work.c", "-lnats")

@@ -70,7 +70,9 @@ def run_alone(method: Method, system: System, job: Job, counts_copies: bool = Tr
         except Collapse as collapse:
             return Run(collapse=str(collapse))
         total = meter.read()
-        if job.server and total.network_bytes < total.operations * job.size_bytes:
+        uses_memif = job.network == "memif" and system in (systems.weft, systems.weft_mpi)
+        has_crossed = total.network_bytes >= total.operations * job.size_bytes
+        if job.server and not has_crossed and not uses_memif:  # the kernel does not count its packets
             raise RuntimeError("the payload did not cross the network")
         return Run([sample.rate() for sample in samples], samples, counts_copies)
 
@@ -160,6 +162,6 @@ def cluster_rows(blob_bytes: int) -> Iterator[Row]:
             ("fetch", "fetch", blob_bytes, systems.weft, systems.tls, "TLS over TCP, SHA-256"),
             ("mpi-latency", "request", 8, systems.weft_mpi, systems.open_mpi, "Open MPI, unencrypted"),
             ("mpi-stream", "stream", MIB, systems.weft_mpi, systems.open_mpi, "Open MPI, unencrypted")):
-        for network in "udp", "dpdk", "local":
+        for network in "udp", "dpdk", "memif", "local":
             for load in "idle", "hogs":
                 yield Row(f"{name}/{network}/{load}", Job(role, size_bytes, network, load), system, peer, beside)

@@ -14,7 +14,7 @@ DIRECT_PORT = 7100
 class Job:
     role: str  # stream, request, topic or fetch
     size_bytes: int
-    network: str  # udp, dpdk or local
+    network: str  # udp, dpdk, memif or local
     load: str = "idle"  # or hogs, or one-core
     congestion: str = "cubic"  # TCP's; the default of most distributions
 
@@ -30,8 +30,9 @@ def start_pair(group: Group, job: Job, program: object, peer: str, server_env: E
 
 
 def start_cluster(group: Group, job: Job) -> None:
-    group.start_cluster(FOUNDERS, driver="dpdk" if job.network == "dpdk" else "udp")
-    group.await_members(list(range(FOUNDERS)))
+    count = 2 if job.network == "memif" else FOUNDERS  # memif has two ends
+    group.start_cluster(count, driver="udp" if job.network == "local" else job.network)
+    group.await_members(list(range(count)))
 
 
 def weft(group: Group, programs: Programs, job: Job) -> None:
@@ -63,9 +64,16 @@ def weft_alone(group: Group, programs: Programs, job: Job) -> None:
     start_pair(group, job, programs.weft(), "direct")
 
 
+def tcp_settings(programs: Programs, job: Job, has_tls: bool) -> dict[str, str]:
+    return {"TCP_CONGESTION": job.congestion, **({"TLS_PEM": str(programs.certificate())} if has_tls else {})}
+
+
 def tls(group: Group, programs: Programs, job: Job) -> None:
-    start_pair(group, job, programs.tls(), address_of(job.server),
-               {"TLS_PEM": str(programs.certificate()), "TCP_CONGESTION": job.congestion})
+    start_pair(group, job, programs.tls(), address_of(job.server), tcp_settings(programs, job, True))
+
+
+def tcp(group: Group, programs: Programs, job: Job) -> None:
+    start_pair(group, job, programs.tls(), address_of(job.server), tcp_settings(programs, job, False))
 
 
 def nats(group: Group, programs: Programs, job: Job) -> None:
@@ -91,7 +99,7 @@ def start_ranks(group: Group, programs: Programs, job: Job, env: Env) -> None:
 
 def weft_mpi(group: Group, programs: Programs, job: Job) -> None:
     start_cluster(group, job)
-    options = ["--network", "member"] if job.network == "dpdk" else []
+    options = ["--network", "member"] if job.network in ("dpdk", "memif") else []
     start_ranks(group, programs, job, json.loads(group.run("weft", "mpi-env", "--json", *options, host=0)))
 
 

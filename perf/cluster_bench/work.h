@@ -12,13 +12,16 @@
 #include <stdint.h>
 
 #define WORK_NAME "benchmark"
+#define WORK_ROLES 4 /* enum role in turns.h */
 
 /* The file $PROGRESS_FILE; meter.py has the same layout. No field guards other data, so all accesses are relaxed. */
 struct progress {
-	_Atomic uint64_t done;        /* operations; one thread counts them */
-	_Atomic uint64_t pause_ms;    /* asks that thread to sleep once; it clears this when it wakes */
-	_Atomic uint64_t after_pause; /* operations in the first 100 ms after that */
-	_Atomic uint64_t connected;   /* for systems that cannot wait for a subscriber */
+	_Atomic uint64_t done;                /* operations; one thread counts them */
+	_Atomic uint64_t pause_ms;            /* asks that thread to sleep once; it clears this when it wakes */
+	_Atomic uint64_t after_pause;         /* operations in the first 100 ms after that */
+	_Atomic uint64_t connected;           /* for systems that cannot wait for a subscriber */
+	_Atomic uint64_t timed;               /* turns.c: the operations of the windows that count, */
+	_Atomic uint64_t role_ns[WORK_ROLES]; /* and the time of each role in them */
 };
 
 struct work {

@@ -16,7 +16,7 @@ from cluster_bench.programs import cmake_setting
 from runner import SOURCE
 
 ROUNDS = 3
-CLUSTER_ROWS = "*/udp/*", "*/dpdk/idle", "topic/local/idle", "mpi-*/local/idle", "target/stream/idle"
+CLUSTER_ROWS = "*/udp/*", "*/memif/idle", "topic/local/idle", "mpi-*/local/idle"
 HOST_PEERS = "openmpi", "mpich", "ucx-tag", "ucx-am", "ucx1.22-tag", "ucx1.22-am", "zeromq", "unix"
 PACKAGES = "openssl", "nats-server", "etcd-server", "openmpi-bin", "mpich", "ucx-utils", "libzmq5", "dpdk-dev"
 
@@ -35,6 +35,8 @@ class Benchmark:
 BENCHMARKS = {
     "cluster": Benchmark(["perf/cluster --build {build} --rounds {rounds} --json {output}/cluster.json "
                           + shlex.join(CLUSTER_ROWS)], 400, "--seconds 0.15"),
+    "cpu": Benchmark(["perf/cpu --build {build} --rounds {rounds} --json {output}/cpu.json"], 180,
+                     "--seconds 0.15 --blob-mib 2"),
     "host": Benchmark(["perf/compare {build} --rounds {rounds} --output {output} "
                        + repeated("--only", "weft", "weft-loan", *HOST_PEERS)], 200, "--seconds 0.05"),
     "network": Benchmark(["perf/bars {build} --rounds {rounds} " + repeated("--only", "n1", "n2", "n3", "n4")],

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from cluster_bench.cpu import SYSTEMS, WORKLOADS, all_rows
+
 from .benchmarks import HOST_PEERS, Run
 
 NOT_MEASURED, COLLAPSED = "not measured", "collapsed"
@@ -105,10 +107,19 @@ def cluster(run: Run) -> Tables:
             ("mpi-stream", "1 MiB MPI throughput", "MB/s", mpi))}
 
     plain, local = "Open MPI, unencrypted", table("local", "idle", "Open MPI")
-    own = figure("target/stream/idle", "1 MiB throughput, own socket", "MB/s", "TLS over TCP")
-    return {"udp": {**table("udp", "idle", plain), "own socket": own}, "busy": table("udp", "hogs", plain),
-            "dpdk": table("dpdk", "idle", plain),
+    return {"udp": table("udp", "idle", plain), "busy": table("udp", "hogs", plain),
+            "dpdk": table("memif", "idle", plain),
             "local": {name: local[name] for name in ("topic", "mpi-latency", "mpi-stream")}}
+
+
+def cpu(run: Run) -> Tables:
+    """The page shows all roles (pages.py). These totals are for the README, and the list of where weft is behind."""
+    totals = {record["name"]: value_of(record["totals_us"]) for record in read_json(run, "cpu.json").get("rows", [])}
+    # TLS without a broker is only a bound for topics.
+    return {"cpu": {row.name: Figure(f"{WORKLOADS[row.workload]}, {SYSTEMS[row.system]}", "µs", totals.get(row.name),
+                                     run.rounds, "TLS over TCP", totals.get(f"{row.workload}/tls"),
+                                     is_baseline=row.workload == "topic")
+                    for row in all_rows() if row.system not in ("tcp", "tls")}}
 
 
 HOST_NAMES = {"openmpi": "Open MPI", "mpich": "MPICH", "ucx-tag": "UCX", "ucx-am": "UCX", "ucx1.22-tag": "UCX 1.22",
@@ -242,4 +253,5 @@ def jobs(run: Run) -> Tables:
                                    ("Launch", "launch of 64 ranks", "ms"), ("Memory", "memory per rank", "MiB"))))}
 
 
-READERS = {reader.__name__: reader for reader in (cluster, host, network, control, locks, topics, replay, cache, jobs)}
+READERS = {reader.__name__: reader
+           for reader in (cluster, cpu, host, network, control, locks, topics, replay, cache, jobs)}

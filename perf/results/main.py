@@ -28,11 +28,17 @@ def parse_arguments() -> argparse.Namespace:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--only", action="append", choices=list(BENCHMARKS), metavar="NAME",
                       help=f"rerun this benchmark and keep the other results; can be repeated: {', '.join(BENCHMARKS)}")
+    parser.add_argument("--update", action="append", choices=pages.SEPARATE, metavar="NAME",
+                        help="run only this benchmark, and leave the rest of the pages as it is; needs no kept results; "
+                        f"can be repeated: {', '.join(pages.SEPARATE)}")
     mode.add_argument("--render", action="store_true", help="measure nothing; write the pages from the kept results")
     parser.add_argument("--quick", action="store_true",
                         help="only check that the benchmarks run; results and pages go to publish-quick in the build")
     parser.add_argument("--output", type=Path, metavar="DIR", help="write the pages under DIR, not in the source tree")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.update and arguments.only:
+        parser.error("give either --update or --only")
+    return arguments
 
 
 def check_origins(origins: dict[str, Origin]) -> None:
@@ -60,24 +66,27 @@ def measure_all(arguments: argparse.Namespace, build: Path, results: Path) -> No
         check_origins({"this run": origin, **kept})
     if not shutil.which("gnuplot"):
         raise RuntimeError("gnuplot is missing: .ci/install-packages build perf installs it and the peers")
-    for target in "all", "peers":
+    for target in ("product",) if arguments.update else ("all", "peers"):
         subprocess.run(["cmake", "--build", build, "--target", target], check=True)
-    if not arguments.only:
+    if not arguments.only and not arguments.update:
         shutil.rmtree(results, ignore_errors=True)
-    for name in arguments.only or BENCHMARKS:
+    for name in arguments.only or arguments.update or BENCHMARKS:
         start = time.monotonic()
         measure(name, build, results, origin)
         is_complete = read_tables(name, load_runs(results)[name])[1]
         print(f"{name}: {'done' if is_complete else 'incomplete'} after {time.monotonic() - start:.0f} s", flush=True)
 
 
-def render(results: Path, root: Path) -> bool:
-    if not (runs := load_runs(results)):
-        raise RuntimeError(f"{results} has no results")
-    check_origins({name: run.origin for name, run in runs.items()})
+def render(results: Path, root: Path, update: list[str] | None) -> bool:
+    names = update or list(BENCHMARKS)
+    runs = {name: run for name, run in load_runs(results).items() if name in names}
+    if not runs or update and len(runs) < len(set(update)):
+        raise RuntimeError(f"{results} has no results" + (f" of {' or '.join(update)}" if update else ""))
+    if not update:
+        check_origins({name: run.origin for name, run in runs.items()})
     some_run = next(iter(runs.values()))
-    parts = [read_tables(name, replace(runs.get(name, some_run), directory=results / name)) for name in BENCHMARKS]
-    pages.write({name: table for tables, _ in parts for name, table in tables.items()}, runs, root)
+    parts = [read_tables(name, replace(runs.get(name, some_run), directory=results / name)) for name in names]
+    pages.write({name: table for tables, _ in parts for name, table in tables.items()}, runs, root, not update)
     print(f"wrote {root / pages.PAGE} and {root / pages.README}")
     return all(is_complete for _, is_complete in parts)
 
@@ -91,7 +100,8 @@ def main() -> int:
     try:
         if not arguments.render:
             measure_all(arguments, build, results)
-        return 0 if render(results, arguments.output or (results if arguments.quick else SOURCE)) else 1
+        root = arguments.output or (results if arguments.quick else SOURCE)
+        return 0 if render(results, root, arguments.update) else 1
     except FAILURES as error:
         print(f"perf/publish: {error}", file=sys.stderr)
         return 2

@@ -30,6 +30,18 @@ def test_every_kind_of_row_is_measured(scratch):
     assert rows["fetch/udp/idle"]["peer"]["copies"] > 0
 
 
+def test_cpu_time_is_booked_to_the_roles_that_take_part(scratch):
+    file = scratch / "cpu.json"
+    done = subprocess.run([SOURCE / "perf/cpu", "--build", BUILD, "--rounds", "1", "--seconds", "0.2",
+                           "--blob-mib", "2", "--json", file], capture_output=True, text=True, timeout=900)
+    print(done.stdout, done.stderr)
+    assert done.returncode in (0, 1)
+    for row in json.loads(file.read_text())["rows"]:
+        client, server, *daemons = row["roles_us"].values()
+        assert client > 0 and server > 0 and row["to_tls"] > 0 and row["to_tcp"] > 0
+        assert all(daemons) == (row["name"].split("/")[1] not in ("tcp", "tls", "memif-own")), row
+
+
 def test_a_row_that_exceeds_its_limit_is_reported_and_the_next_one_runs(scratch):
     done, rows = smoke(scratch, "--limit", "1e-9", "fetch/udp/idle", "fetch/local/idle")
     assert done.returncode == 1

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """perf/publish --render writes the pages from kept benchmark output."""
 import json
+import re
 import subprocess
 
 from harness import SOURCE
@@ -28,9 +29,9 @@ def keep(scratch, name, text, file="output.txt", **changes):
     (directory / file).write_text(text)
 
 
-def render(scratch):
-    return subprocess.run([SOURCE / "perf/publish", "--render", "--build", scratch, "--output", scratch / "pages"],
-                          capture_output=True, text=True)
+def render(scratch, *options):
+    return subprocess.run([SOURCE / "perf/publish", "--render", "--build", scratch, "--output", scratch / "pages",
+                           *options], capture_output=True, text=True)
 
 
 def test_results_reach_both_pages_although_other_benchmarks_failed(scratch):
@@ -56,6 +57,21 @@ def test_results_reach_both_pages_although_other_benchmarks_failed(scratch):
         "1 MiB throughput; 64 B request and reply.", "handover among 16 contenders.", "1 KiB recording rate †."]
     assert "pictures/cluster.svg" in page and "pictures/latency.svg" not in page
     assert "</svg>" in (scratch / "pages/docs/pictures/cluster.svg").read_text()
+
+
+def test_an_update_rewrites_only_its_own_sections(scratch):
+    rows = [{"name": f"request/{system}", "roles_us": {"client": us / 4, "server": 3 * us / 4}, "totals_us": [us] * 3,
+             "to_tls": us / 20, "to_tcp": None} for system, us in (("tls", 20), ("udp", 40))]
+    keep(scratch, "cpu", json.dumps({"rows": rows}), "cpu.json")
+    keep(scratch, "locks", "", commit="4567cdef")
+    assert "1 MiB of a stream, weft over udp;" in render(scratch, "--update", "cpu").stderr
+    for name, line in [("docs/reference/performance.md", "| weft over udp | 10 µs | 30 µs |  |  | 40 µs | 2x |"),
+                       ("README.md", "| 64 B request and reply, weft over udp | 40 µs | TLS over TCP | 20 µs |")]:
+        before, after = ((root / name).read_text() for root in (SOURCE, scratch / "pages"))
+        assert line in after and "commit `0123abcd`" in after and "4567cdef" not in after
+        before, after = (re.sub(r"(?s)publish: cpu.*?<!-- end|- \[CPU time\][^\n]*\n", "", text)
+                         for text in (before, after))
+        assert before == after
 
 
 def test_results_of_different_commits_are_refused(scratch):
