@@ -122,6 +122,7 @@ struct dpdk_route {
 	bool own;           /* to this net itself */
 	bool direct;        /* the neighbour is the host itself, no gateway */
 	bool from_own_port; /* the next frame comes from our own port, whichever worker it is for */
+	uint8_t flow;       /* from 1, if the route is spread */
 	struct frame_template template;
 	uint64_t template_place; /* it was made when this was known of the neighbour, */
 	unsigned int
@@ -171,6 +172,7 @@ struct dpdk_port {
 	struct rte_ring *ring;
 	uint16_t queue; /* its own, or another worker's */
 	bool owns_queue;
+	uint8_t next_flow;
 	struct dpdk_turn *rx_turn, *tx_turn; /* of that queue */
 	uint64_t now_ns;                     /* the worker's, at the last rx */
 	uint16_t other;                      /* of the others, the next to look into */
@@ -338,6 +340,7 @@ bool weft__dpdk_send_one(struct dpdk_port *port, struct rte_mbuf *frame);
 int weft__dpdk_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 void weft__dpdk_route_close(struct weft_net_route **route);
 void weft__dpdk_route_refresh(struct weft_net_route *route);
+bool weft__dpdk_route_spread(struct weft_net_route *route, enum weft_net_spread how);
 bool weft__dpdk_is_also_from(const struct weft_net_route *route, const struct weft_net_address *from);
 /* Between addresses and ends. */
 void weft__dpdk_end_of(const struct weft_net_address *address, struct frame_end *out);

@@ -314,6 +314,7 @@ static const struct weft_net_driver driver = {
 	.degraded = net_degraded,
 	.is_also_from = weft__dpdk_is_also_from,
 	.release_buffers = release_buffers,
+	.route_spread = weft__dpdk_route_spread,
 	.route_refresh = weft__dpdk_route_refresh,
 	.region_open = weft__dpdk_region_open,
 	.region_close = weft__dpdk_region_close,

@@ -4,6 +4,7 @@
  */
 #include "dpdk/dpdk.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
@@ -101,6 +102,20 @@ void weft__dpdk_route_refresh(struct weft_net_route *base)
 	if (port->prepared.route == base)
 		weft__dpdk_unprepare(port);
 	weft__dpdk_route_of(base)->from_own_port = true;
+}
+
+bool weft__dpdk_route_spread(struct weft_net_route *base, enum weft_net_spread how)
+{
+	struct dpdk_port *port = weft__dpdk_port_of(base->port);
+	struct dpdk_route *route = weft__dpdk_route_of(base);
+
+	if (port->prepared.route == base)
+		weft__dpdk_unprepare(port);
+	route->flow = how != WEFT_SPREAD_NONE && port->net->takes_all && !route->own
+			      ? 1 + port->next_flow++ % STEER_FLOWS
+			      : 0;
+	route->template_worker = UINT_MAX; /* the next frame makes a new template */
+	return route->flow;
 }
 
 void weft__dpdk_route_close(struct weft_net_route **out)

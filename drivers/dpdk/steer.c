@@ -5,6 +5,7 @@
 #include "dpdk/steer.h"
 
 #define PORT_FIRST 49152u /* of those that nobody is given */
+#define PORTS_PER_FLOW 128u
 
 /* The one that Microsoft's specification of receive side scaling has its examples for; beyond its 40 bytes it repeats. */
 const uint8_t weft__steer_key[STEER_KEY_MAX] = {
@@ -46,12 +47,13 @@ uint32_t weft__steer_hash(const struct frame_end *from, const struct frame_end *
 	       hash_port(to->port, 2 * len + 2);
 }
 
-uint16_t weft__steer_port(const struct frame_end *from, const struct frame_end *to, unsigned int bucket)
+uint16_t weft__steer_port(const struct frame_end *from, const struct frame_end *to, unsigned int bucket,
+			  unsigned int flow)
 {
 	uint32_t at = from->host.version == 4 ? 8 : 32;
 	/* Without the port, and with what is wanted: what is left for the port. */
 	uint32_t rest = weft__steer_hash(from, to) ^ hash_port(from->port, at) ^ bucket;
-	uint32_t port = PORT_FIRST;
+	uint32_t port = PORT_FIRST + flow * PORTS_PER_FLOW;
 
 	/* One of 64 does it, and with this key there is always one among the first 128. */
 	while ((hash_port(port, at) ^ rest) % STEER_BUCKETS && port < UINT16_MAX)

@@ -51,8 +51,9 @@ static __attribute__((noinline, cold)) void make_template(const struct dpdk_net 
 	struct frame_end from = net->own;
 
 	(void)weft__neighbour_mac(route->neighbour, route->to.mac);
-	if (worker % WEFT_NET_LEAF_STRIDE)
-		from.port = weft__steer_port(&net->own, &route->to, weft_net_queue_of(worker, STEER_BUCKETS));
+	if (worker % WEFT_NET_LEAF_STRIDE || (worker && route->flow))
+		from.port = weft__steer_port(&net->own, &route->to, weft_net_queue_of(worker, STEER_BUCKETS),
+					     route->flow);
 	weft__frame_template(&route->template, &from, &route->to);
 	route->template_place = place;
 	route->template_worker = worker;
@@ -62,7 +63,8 @@ const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net,
 {
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	uint64_t place = weft__neighbour_place(route->neighbour);
-	bool steers = place >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct && !route->from_own_port;
+	bool steers = (route->flow || (place >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct)) &&
+		      !route->from_own_port;
 	unsigned int worker = steers ? weft__get16(packet->pieces[0].data) : 0;
 
 	route->from_own_port = false;

@@ -62,6 +62,7 @@ int weft__fault_net_route_open(struct weft_net_port *port, const struct weft_net
 			       struct weft_net_route **out);
 void weft__fault_net_route_close(struct weft_net_route **route);
 void weft__fault_net_route_from(struct weft_net_route *route, const struct weft_net_address *own);
+bool weft__fault_net_route_spread(struct weft_net_route *route, enum weft_net_spread how);
 bool weft__fault_net_is_also_from(const struct weft_net_route *route, const struct weft_net_address *from);
 void weft__fault_net_arm(struct weft_net_port *port, bool on);
 void weft__fault_net_describe(struct weft_net_port *port, struct weft_net_stats *out);

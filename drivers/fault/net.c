@@ -162,6 +162,7 @@ static struct fault_net_driver *compose(const struct weft_net_driver *below)
 		.route_from = weft__fault_net_route_from,
 		.is_host = below->is_host,
 		.is_also_from = weft__fault_net_is_also_from,
+		.route_spread = below->route_spread ? weft__fault_net_route_spread : NULL,
 		.payload_least = below->payload_least,
 		.region_open = below->region_open ? net_region_open : NULL,
 		.region_close = below->region_close ? net_region_close : NULL,

@@ -106,6 +106,13 @@ void weft__fault_net_route_from(struct weft_net_route *base, const struct weft_n
 	weft_net_route_from(WEFT_CONTAINER_OF(base, struct fault_net_route, base)->below, own);
 }
 
+bool weft__fault_net_route_spread(struct weft_net_route *base, enum weft_net_spread how)
+{
+	struct weft_net_route *below = WEFT_CONTAINER_OF(base, struct fault_net_route, base)->below;
+
+	return below->port->driver->route_spread(below, how);
+}
+
 bool weft__fault_net_is_also_from(const struct weft_net_route *base, const struct weft_net_address *from)
 {
 	return weft_net_is_from(WEFT_CONTAINER_OF(base, struct fault_net_route, base)->below, from);

@@ -176,6 +176,11 @@ int weft__direct_route_open(struct leaf_port *port, const struct weft_net_addres
 	return card->driver->route_open(card, to, out);
 }
 
+bool weft__direct_route_spread(struct weft_net_route *route, enum weft_net_spread how)
+{
+	return weft__switch_route_spread(route->port->user, route, how);
+}
+
 int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region)
 {
 	struct weft_switch *sw;

@@ -19,7 +19,8 @@ struct leaf_route {
 	struct weft_net_route base;
 	struct weft_net_address own; /* from which of our addresses; empty: any */
 	uint16_t id;
-	bool told; /* the member knows it */
+	uint8_t spread; /* enum weft_net_spread */
+	bool told;      /* the member knows it */
 };
 
 /* Frames from the member, which may hold more packets than one rx returns. */
@@ -114,6 +115,7 @@ void weft__leaf_look(struct weft_timer *timer, void *net);
 int weft__leaf_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 void weft__leaf_route_close(struct weft_net_route **route);
 void weft__leaf_route_refresh(struct weft_net_route *route);
+bool weft__leaf_route_spread(struct weft_net_route *route, enum weft_net_spread how);
 void weft__leaf_route_from(struct weft_net_route *route, const struct weft_net_address *own);
 /* What the member says of a way. */
 void weft__leaf_room_learn(struct leaf_port *port, const struct weft_rx_frame *frame, uint16_t room_bytes);
@@ -151,6 +153,7 @@ int weft__direct_region_open(struct weft_net *net, const struct weft_driver_regi
 void weft__direct_region_close(struct weft_net *net, const struct weft_driver_region *region);
 /* The switch forgets the net, which has no direct ports any more. */
 void weft__direct_net_close(struct leaf_net *net);
+bool weft__direct_route_spread(struct weft_net_route *route, enum weft_net_spread how);
 /* The route is one of the queue's own port. */
 int weft__direct_route_open(struct leaf_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 

@@ -265,6 +265,7 @@ const struct weft_net_driver weft__member_driver = {
 	.route_from = weft__leaf_route_from,
 	.is_host = weft__ip_address_is_host,
 	.route_refresh = weft__leaf_route_refresh,
+	.route_spread = weft__leaf_route_spread,
 	.relay_delay_ns = relay_delay_ns,
 	.is_rx_shared = is_rx_shared,
 	.reserve = weft__leaf_reserve,

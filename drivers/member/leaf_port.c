@@ -21,7 +21,7 @@ static int tell(struct leaf_port *port, struct leaf_route *route)
 {
 	struct member_ends ends = {.from = route->own, .to = route->base.to};
 	struct weft_net_piece piece = {.data = &ends, .len_bytes = sizeof ends};
-	struct member_meta meta = {.kind = MEMBER_ROUTE, .route = route->id};
+	struct member_meta meta = {.kind = MEMBER_ROUTE, .route = route->id, .spread = route->spread};
 	int rc = weft__member_put(port->line, NULL, meta, &piece, 1);
 
 	route->told = rc == 0;

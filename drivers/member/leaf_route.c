@@ -141,6 +141,17 @@ void weft__leaf_route_refresh(struct weft_net_route *base)
 		base->port->driver->route_refresh(base);
 }
 
+bool weft__leaf_route_spread(struct weft_net_route *base, enum weft_net_spread how)
+{
+	struct leaf_route *route = WEFT_CONTAINER_OF(base, struct leaf_route, base);
+
+	if (is_direct(base))
+		return weft__direct_route_spread(base, how);
+	route->spread = (uint8_t)how;
+	route->told = false;
+	return how != WEFT_SPREAD_NONE;
+}
+
 void weft__leaf_routes_free(struct leaf_port *port)
 {
 	for (uint32_t i = 0; i < port->route_count; i++)

@@ -80,7 +80,10 @@ struct member_meta {
 	uint8_t kind;
 	uint8_t ecn;
 	uint8_t part; /* which, from 0 on */
-	uint8_t last; /* of the parts */
+	union {
+		uint8_t last;   /* of the parts */
+		uint8_t spread; /* of a route: enum weft_net_spread. Version 0.2 ignores it */
+	};
 	union {
 		uint16_t route;
 		uint16_t room_bytes;

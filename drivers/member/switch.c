@@ -110,6 +110,7 @@ static int open_queue(struct weft_switch_queue *queue)
 	weft_net_port_opts_init(&card_opts, sizeof card_opts);
 	card_opts.worker = queue->worker;
 	card_opts.pool = queue->pool;
+	card_opts.user = queue;
 	card_opts.index = (unsigned int)(queue - sw->queues);
 	if (rc == 0)
 		rc = weft_net_port_open(sw->opts.driver, sw->net, &card_opts, &queue->card);

@@ -54,7 +54,7 @@ struct switch_line {
 	struct weft_list link;              /* of the queue's ended ones */
 	struct weft_net_route **routes;
 	uint32_t route_room;
-	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source address: the route that it last matched */
+	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source host: a route that leads there */
 	struct switch_counts counts;
 	struct member_parts parts;
 	struct weft_rx_frame payloads; /* that wait for their headers, if loan_data is set */
@@ -283,6 +283,8 @@ unsigned int weft__switch_from_network(struct weft_switch_queue *queue, struct w
 /* One turn of a queue. Returns how much was done; the rest is as above. */
 unsigned int weft__switch_serve(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max,
 				unsigned int *direct_count);
+/* As route_spread in weft/net.h, for a route of the queue's port. */
+bool weft__switch_route_spread(struct weft_switch_queue *queue, struct weft_net_route *route, enum weft_net_spread how);
 /* A queue's poller. */
 unsigned int weft__switch_turn(void *user);
 /* Nothing of a line that is down is sent any more. */

@@ -44,27 +44,37 @@ static bool admit_connect(struct weft_switch_queue *queue, const struct weft_net
 
 /* ---- to a line ---- */
 
-static bool is_from_route(const struct switch_line *line, uint32_t id, const struct weft_net_address *from)
+static bool leads_to_host(const struct switch_line *line, uint32_t id, const struct weft_net_address *host)
 {
-	return id < line->route_room && line->routes[id] && weft_net_is_from(line->routes[id], from);
+	struct weft_net_address to;
+
+	if (id >= line->route_room || !line->routes[id])
+		return false;
+	line->queue->card->driver->host(&line->routes[id]->to, &to);
+	return memcmp(&to, host, sizeof to) == 0;
 }
 
 /* Senders vary their source port to reach a queue (decision 0031), but a leaf knows each peer by one address. */
 static const struct weft_net_address *source_for(struct switch_line *line, const struct weft_net_address *from)
 {
+	const struct weft_net_driver *driver = line->queue->card->driver;
+	struct weft_net_address host;
 	uint16_t *cached;
 
-	if (line->queue->sw->queue_count == 1 || !line->queue->card->driver->is_also_from)
+	if (line->queue->sw->queue_count == 1 || !driver->is_also_from || !driver->host)
 		return from;
-	cached = &line->sources[weft_hash_bytes(from, sizeof *from) % SWITCH_SOURCES];
-	if (is_from_route(line, *cached, from))
-		return &line->routes[*cached]->to;
-	for (uint32_t id = 0; id < line->route_room; id++)
-		if (is_from_route(line, id, from)) {
-			*cached = (uint16_t)id;
-			return &line->routes[id]->to;
-		}
-	return from;
+	driver->host(from, &host);
+	cached = &line->sources[weft_hash_bytes(&host, sizeof host) % SWITCH_SOURCES];
+	if (!leads_to_host(line, *cached, &host)) {
+		uint32_t id = 0;
+
+		while (id < line->route_room && !leads_to_host(line, id, &host))
+			id++;
+		if (id == line->route_room)
+			return from;
+		*cached = (uint16_t)id;
+	}
+	return weft_net_is_from(line->routes[*cached], from) ? &line->routes[*cached]->to : from;
 }
 
 static void count_received(struct switch_line *line, const struct weft_net_rx *packets, unsigned int count,

@@ -70,9 +70,17 @@ static void tell_full(struct weft_switch_queue *queue, const struct switch_line 
 		line->leaf->name, weft_last_error());
 }
 
-static void begin_route(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
-			uint16_t id)
+bool weft__switch_route_spread(struct weft_switch_queue *queue, struct weft_net_route *route, enum weft_net_spread how)
 {
+	if (how != WEFT_SPREAD_NONE && queue->sw->sockets.range.first) /* the settings allow further sockets */
+		how = WEFT_SPREAD_ANY;
+	return queue->card->driver->route_spread && queue->card->driver->route_spread(route, how);
+}
+
+static void begin_route(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
+			struct member_meta meta)
+{
+	uint16_t id = meta.route;
 	struct weft_net_route *route;
 	struct member_ends ends;
 	int rc;
@@ -91,6 +99,8 @@ static void begin_route(struct weft_switch_queue *queue, struct switch_line *lin
 	}
 	if (ends.from.len_bytes)
 		weft_net_route_from(route, &ends.from);
+	if (meta.spread)
+		(void)weft__switch_route_spread(queue, route, meta.spread);
 	line->routes[id] = route;
 	atomic_fetch_add_explicit(&line->leaf->route_count, 1, memory_order_relaxed);
 	tell_room(line, route);
@@ -256,7 +266,7 @@ static void take(struct weft_switch_queue *queue, const struct weft_rx_frame *fr
 			send_whole(queue, line, meta);
 		break;
 	case MEMBER_ROUTE:
-		begin_route(queue, line, frame, meta.route);
+		begin_route(queue, line, frame, meta);
 		break;
 	case MEMBER_FEATURES:
 		line->takes_bursts = meta.features & MEMBER_FEATURE_BURSTS;

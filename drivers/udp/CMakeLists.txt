@@ -1,2 +1,2 @@
 # SPDX-License-Identifier: Apache-2.0
-target_sources(weft_drivers PRIVATE group.c handover.c net.c route.c rx.c shortcut.c spare.c tx.c)
+target_sources(weft_drivers PRIVATE flows.c group.c handover.c net.c route.c rx.c shortcut.c spare.c tx.c)

@@ -118,9 +118,9 @@ static bool shut(int fd)
  * Bound to our address it would be handed what peers send to the group. So it is bound to our port number at a multicast address:
  * nothing that is sent to us matches that, and it is never taken as a source.
  */
-int weft__udp_send_only_socket(const struct udp_net *net, bool v6)
+int weft__udp_send_only_socket(const struct udp_net *net, uint16_t source_port, bool v6)
 {
-	uint16_t port = htons(weft__ip_address_port(&net->address));
+	uint16_t port = htons(source_port);
 	union ip_sockaddr at = {
 		.v4 = {.sin_family = AF_INET, .sin_port = port, .sin_addr.s_addr = htonl(INADDR_UNSPEC_GROUP)}};
 	int fd;
@@ -139,6 +139,30 @@ int weft__udp_send_only_socket(const struct udp_net *net, bool v6)
 	if (set(fd, SOL_SOCKET, SO_REUSEPORT, 1) && (v6 ? set_sending_v6(fd) : set_sending_v4(fd)) && shut(fd) &&
 	    bind(fd, &at.any, v6 ? sizeof at.v6 : sizeof at.v4) == 0)
 		return fd;
+	close(fd);
+	return -1;
+}
+
+/* Not bound to a multicast address: the kernel learns a route's MTU only from an ICMP error that matches a socket. */
+int weft__udp_flow_socket(const struct udp_net *net, uint16_t *source_port)
+{
+	struct weft_net_address address = net->address;
+	union ip_sockaddr at;
+	socklen_t len;
+	int fd = WEFT_CLOSE_ON_FORK(socket(net->family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP));
+
+	if (fd < 0)
+		return -1;
+	weft__ip_address_set_port(&address, 0);
+	len = weft__ip_address_to(&address, &at);
+	(void)set_buffer(fd, SO_SNDBUFFORCE, SO_SNDBUF);
+	/* Spares need SO_REUSEPORT. During bind it would let the kernel choose the port of another group. */
+	if (set_needed(net, fd) && shut(fd) && set(fd, SOL_SOCKET, SO_REUSEPORT, 0) && bind(fd, &at.any, len) == 0 &&
+	    set(fd, SOL_SOCKET, SO_REUSEPORT, 1) && getsockname(fd, &at.any, &len) == 0 &&
+	    weft__ip_address_from(&at, &address)) {
+		*source_port = weft__ip_address_port(&address);
+		return fd;
+	}
 	close(fd);
 	return -1;
 }

@@ -115,6 +115,7 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 {
 	struct udp_net *net = net_of(base);
 	struct udp_port *port = calloc(1, sizeof *port);
+	uint16_t own_port = weft__ip_address_port(&net->address);
 	int rc;
 
 	if (!port)
@@ -131,8 +132,8 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 	port->worker = opts->worker;
 	port->pool = opts->pool;
 	port->fd = net->sockets[opts->index];
-	weft__udp_sender_init(&port->senders[0], port->fd);
-	weft__udp_sender_init(&port->senders[1], net->takes_all ? net->sockets[net->queue_count] : -1);
+	weft__udp_sender_init(&port->senders[0], port->fd, own_port);
+	weft__udp_sender_init(&port->senders[1], net->takes_all ? net->sockets[net->queue_count] : -1, own_port);
 	port->knock_sender = &port->senders[net->takes_all];
 	port->segments_rx = atomic_load_explicit(&net->segments_rx, memory_order_relaxed);
 	port->watch =
@@ -152,6 +153,7 @@ static void port_close(struct weft_net_port **out)
 	weft__udp_unwatch(port);
 	weft__udp_spares_close(&port->senders[0]);
 	weft__udp_spares_close(&port->senders[1]);
+	weft__udp_flows_close(port);
 	weft__udp_group_give_back(port->net, port->base.index);
 	port->net->ports[port->base.index] = NULL;
 	weft__udp_rx_fini(&port->rx);
@@ -222,4 +224,5 @@ const struct weft_net_driver weft__udp_driver = {
 	.route_from = weft__udp_route_from,
 	.is_host = weft__ip_address_is_host,
 	.rx_buffer = weft__udp_rx_buffer,
+	.route_spread = weft__udp_route_spread,
 };

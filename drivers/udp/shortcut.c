@@ -21,7 +21,7 @@ static int connect_to(const struct udp_net *net, const struct udp_route *route)
 {
 	union ip_sockaddr to, nowhere = {.v4 = {.sin_family = AF_INET}};
 	socklen_t to_len = weft__ip_address_to(&route->base.to, &to);
-	int fd = weft__udp_send_only_socket(net, false);
+	int fd = weft__udp_send_only_socket(net, route->sender->source_port, false);
 
 	if (fd < 0)
 		return -1;

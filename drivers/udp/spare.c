@@ -15,9 +15,12 @@
 #define CLOGGED_BYTES 65536u
 #define RECHECK_NS UINT64_C(250000000)
 
-void weft__udp_sender_init(struct udp_sender *sender, int fd)
+void weft__udp_sender_init(struct udp_sender *sender, int fd, uint16_t source_port)
 {
-	*sender = (struct udp_sender){.fd = fd, .spare_fds = {-1, -1}, .taken_bytes = CLOGGED_BYTES};
+	*sender = (struct udp_sender){.fd = fd,
+				      .source_port = source_port,
+				      .spare_fds = {-1, -1},
+				      .taken_bytes = CLOGGED_BYTES};
 }
 
 void weft__udp_spares_close(struct udp_sender *sender)
@@ -70,7 +73,7 @@ int weft__udp_spare_for(struct udp_port *port, struct udp_sender *sender, const 
 		return -1;
 	}
 	if (*fd < 0)
-		*fd = weft__udp_send_only_socket(port->net, route->v6);
+		*fd = weft__udp_send_only_socket(port->net, sender->source_port, route->v6);
 	/* A spare is bound to no address of ours and serves one IP version: each packet names its source, in that version. */
 	*via = *route;
 	via->to_len = weft__ip_address_to(&route->base.to, &via->to);

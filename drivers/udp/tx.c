@@ -186,6 +186,11 @@ static void count_packets(struct udp_port *port, struct udp_sender *sender, cons
 	port->stats.copies += count;
 }
 
+static struct udp_sender *sender_of(const struct udp_port *port, const struct weft_net_tx *packet)
+{
+	return steering_of(packet) ? weft__udp_route_of(packet->route)->sender : port->knock_sender;
+}
+
 /* How many packets from the first on go by the same socket. */
 static unsigned int count_by_one(const struct udp_port *port, const struct weft_net_tx *packets, unsigned int count,
 				 bool by_spare)
@@ -194,7 +199,7 @@ static unsigned int count_by_one(const struct udp_port *port, const struct weft_
 
 	if (WEFT_LIKELY(port->knock_sender == port->senders && !by_spare))
 		return count;
-	while (same < count && !steering_of(&packets[same]) == !steering_of(&packets[0]) &&
+	while (same < count && sender_of(port, &packets[same]) == sender_of(port, &packets[0]) &&
 	       (!by_spare || packets[same].route == packets[0].route))
 		same++;
 	return same;
@@ -205,7 +210,7 @@ static unsigned int count_by_one(const struct udp_port *port, const struct weft_
 static unsigned int send_some(struct udp_port *port, const struct weft_net_tx *packets, unsigned int count, bool *full)
 {
 	struct udp_tx *tx = &port->tx;
-	struct udp_sender *sender = steering_of(&packets[0]) ? port->senders : port->knock_sender;
+	struct udp_sender *sender = sender_of(port, &packets[0]);
 	struct udp_route via;
 	int spare = sender->is_clogged ? weft__udp_spare_for(port, sender, weft__udp_route_of(packets[0].route), &via)
 				       : -1;
@@ -224,7 +229,7 @@ static unsigned int send_some(struct udp_port *port, const struct weft_net_tx *p
 	case FULL:
 		if (weft__udp_sender_full(port, sender))
 			return 0;
-		if (sender != port->senders)
+		if (sender == &port->senders[1])
 			break; /* nobody waits for who does not answer: knocks are said again */
 		if (sender->is_clogged && spare < 0 && port->net->is_adopted)
 			break; /* the losses move the paths to their relayed routes */
@@ -273,20 +278,20 @@ static bool send_plain(struct udp_port *port, const struct weft_net_tx *packet)
 	if (route->from_len)
 		return false;
 	port->stats.syscalls++;
-	return sendto(port->fd, packet->pieces[0].data, packet->pieces[0].len_bytes, MSG_DONTWAIT | MSG_NOSIGNAL,
-		      &route->to.any, route->to_len) >= 0;
+	return sendto(route->sender->fd, packet->pieces[0].data, packet->pieces[0].len_bytes,
+		      MSG_DONTWAIT | MSG_NOSIGNAL, &route->to.any, route->to_len) >= 0;
 }
 
 unsigned int weft__udp_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct udp_port *port = weft__udp_port_of(base);
 
-	if (count != 1 || !is_plain(packets) || port->senders[0].is_clogged) {
+	if (count != 1 || !is_plain(packets) || weft__udp_route_of(packets->route)->sender->is_clogged) {
 		port->shortcut.last = NULL; /* what went by another socket might overtake these */
 		return send_all(port, packets, count);
 	}
 	if (!send_plain(port, packets))
 		return send_all(port, packets, 1);
-	count_packets(port, port->senders, packets, 1);
+	count_packets(port, weft__udp_route_of(packets->route)->sender, packets, 1);
 	return 1;
 }

@@ -29,6 +29,7 @@
 #define UDP_AWAKE 64u         /* calls that brought something: from then on nobody needs to be woken */
 #define UDP_ECN WEFT_ECN_ECT0 /* how sockets mark what says nothing else */
 #define UDP_SHORTCUT_RUN 256u /* single packets in a row to one peer, after which a socket for it pays */
+#define UDP_FLOWS 16u         /* source ports of a queue of a shared net */
 #define UDP_DEGRADED_MAX 3u
 
 struct udp_port;
@@ -54,7 +55,8 @@ struct udp_net {
 
 struct udp_route {
 	struct weft_net_route base;
-	union ip_sockaddr to; /* for our sockets: IPv4 in disguise where they are of IPv6 */
+	struct udp_sender *sender; /* the port's own, or one of its flows */
+	union ip_sockaddr to;      /* for our sockets: IPv4 in disguise where they are of IPv6 */
 	socklen_t to_len;
 	bool v6;
 	bool segments; /* this way takes packets to be cut */
@@ -99,9 +101,10 @@ struct udp_shortcut {
 	uint64_t run;                 /* and how many did so before it */
 };
 
-/* A socket of the group that sends, and its spares. */
+/* A socket that sends, and its spares. */
 struct udp_sender {
 	int fd;
+	uint16_t source_port;
 	bool is_clogged;
 	int spare_fds[2];              /* for IPv4 and IPv6; -1: not open */
 	uint64_t full_ns, taken_bytes; /* when it was last found full, and what it has taken since */
@@ -121,7 +124,9 @@ struct udp_port {
 	 * port 0; one that takes all would have none left for those who answer.
 	 */
 	struct udp_sender *knock_sender;
-	struct udp_sender senders[2]; /* the first is that of fd */
+	struct udp_sender senders[2];       /* the first is that of fd */
+	struct udp_sender flows[UDP_FLOWS]; /* open if they have a source port */
+	unsigned int next_flow;
 	bool watched, watch_failed;
 	bool is_about_to_sleep;
 	bool armed;       /* slept, perhaps, since something came */
@@ -141,11 +146,17 @@ void weft__udp_group_close(struct udp_net *net);
 int weft__udp_group_take(struct udp_net *net, unsigned int index);
 /* It takes none any more, and forgets those that it has. */
 void weft__udp_group_give_back(struct udp_net *net, unsigned int index);
-/* A socket outside the group that sends as they do, from their port number, and receives nothing; -1: there is none to be had. */
-int weft__udp_send_only_socket(const struct udp_net *net, bool v6);
+/* A socket outside the group that sends as they do, from that port number, and receives nothing; -1: there is none to be had. */
+int weft__udp_send_only_socket(const struct udp_net *net, uint16_t source_port, bool v6);
+/* The same at the net's address, with a port number that the kernel chooses. */
+int weft__udp_flow_socket(const struct udp_net *net, uint16_t *source_port);
+
+/* ---- flows.c ---- */
+bool weft__udp_route_spread(struct weft_net_route *route, enum weft_net_spread how);
+void weft__udp_flows_close(struct udp_port *port);
 
 /* ---- spare.c ---- */
-void weft__udp_sender_init(struct udp_sender *sender, int fd);
+void weft__udp_sender_init(struct udp_sender *sender, int fd, uint16_t source_port);
 void weft__udp_spares_close(struct udp_sender *sender);
 /* The socket in use has refused a packet. True: it is clogged, and a fresh one takes over. */
 bool weft__udp_sender_full(struct udp_port *port, struct udp_sender *sender);

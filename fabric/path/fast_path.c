@@ -46,7 +46,7 @@ static bool stays_clear(const struct weft__path *path)
 /* ---- receiving ---- */
 
 /* Whether the packet is in order, follows no recent loss, and needs no immediate ACK. */
-static bool is_expected(const struct weft__path *path, const struct weft_net_rx *packet, uint64_t number)
+static bool is_expected(struct weft__path *path, const struct weft_net_rx *packet, uint64_t number)
 {
 	return WEFT_LIKELY(path->state == WEFT__PATH_UP && path->ack.received.count == 1 &&
 			   weft__ranges_is_next(&path->ack.received, number) &&

@@ -16,7 +16,6 @@
 /* A closing path drains its data for at most this long, and then sends CLOSE at most this often. */
 #define LINGER_NS UINT64_C(1000000000)
 #define CLOSE_ATTEMPTS 4u
-#define REFRESH_NS UINT64_C(100000000) /* of silence beyond two round trips, until the route is refreshed */
 
 static void on_timer(struct weft_timer *timer, void *user);
 
@@ -384,20 +383,6 @@ static void end_by_mtu(struct weft__path *path)
 	abort_path(path, WEFT_DOWN_MTU);
 }
 
-/* A peer that has restarted can only send a reset if our packets still reach it. */
-static void refresh_route(struct weft__path *path, uint64_t now_ns)
-{
-	const struct weft_net_driver *driver = weft__path_port(path)->net->driver;
-	uint64_t since_ns = later_of(later_of(path->lifecycle.last_rx_ns, path->lifecycle.waiting_since_ns),
-				     path->lifecycle.refresh_ns);
-
-	if (!path->recovery.packets_in_flight || now_ns < since_ns + REFRESH_NS + 2 * path->recovery.smoothed_rtt_ns)
-		return;
-	path->lifecycle.refresh_ns = now_ns;
-	if (driver->size > offsetof(struct weft_net_driver, route_refresh) && driver->route_refresh)
-		driver->route_refresh(path->migration.relayed);
-}
-
 void weft__path_give_up(struct weft__path *path, enum weft_down_reason reason)
 {
 	char text[WEFT_NET_TEXT_MAX];
@@ -469,7 +454,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 		end_by_mtu(path);
 		return;
 	}
-	refresh_route(path, now_ns);
+	weft__flow_on_timer(path);
 	is_due = now_ns >= weft__recovery_deadline(&path->recovery);
 	if (is_due && weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
 		weft__path_probe(path);

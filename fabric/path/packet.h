@@ -42,13 +42,15 @@ enum weft__feature {
 	WEFT__FEATURE_LONG_PATHS = 1 << 1, /* as many large messages as a long path has in flight (outgoing.c) */
 	WEFT__FEATURE_KEY = 1 << 2,        /* its security mode; neither: none */
 	WEFT__FEATURE_CERTIFICATES = 1 << 3,
-	WEFT__FEATURE_RENEWAL = 1 << 4,   /* this handshake makes no path (secure/renew.c) */
-	WEFT__FEATURE_KEEPALIVE = 1 << 5, /* its runner replies to keepalive requests */
-	WEFT__FEATURE_MIGRATION = 1 << 6, /* it replies to route probes */
+	WEFT__FEATURE_RENEWAL = 1 << 4,      /* this handshake makes no path (secure/renew.c) */
+	WEFT__FEATURE_KEEPALIVE = 1 << 5,    /* its runner replies to keepalive requests */
+	WEFT__FEATURE_MIGRATION = 1 << 6,    /* it replies to route probes */
+	WEFT__FEATURE_SOURCE_PORTS = 1 << 7, /* it accepts any source port of a shared NIC (flow.h) */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
-#define WEFT__FEATURES \
-	(WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE | WEFT__FEATURE_MIGRATION)
+#define WEFT__FEATURES                                                                                            \
+	(WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE | WEFT__FEATURE_MIGRATION | \
+	 WEFT__FEATURE_SOURCE_PORTS)
 
 struct weft__packet_header {
 	uint16_t steer;

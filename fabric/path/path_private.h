@@ -13,6 +13,7 @@
 #include "path/congestion/grants.h"
 #include "path/congestion/yield.h"
 #include "path/fast_path.h"
+#include "path/flow.h"
 #include "path/handshake/handshake.h"
 #include "path/handshake/reset.h"
 #include "path/keepalive/keepalive.h"
@@ -51,6 +52,7 @@ struct weft__path {
 	uint8_t down_reason;
 	uint8_t peer_features; /* enum weft__feature */
 	uint8_t tag_bytes;     /* that encryption adds to a packet */
+	bool has_own_port;     /* its relayed route is spread (flow.h) */
 	struct weft__path_fast fast;
 	struct weft_list in_port, in_dirty;
 	struct weft__path_lifecycle lifecycle;
@@ -71,6 +73,7 @@ struct weft__path {
 	struct weft__path_handshake handshake;
 	struct weft__path_keepalive keepalive;
 	struct weft__path_migration migration;
+	struct weft__path_flow flow;
 	uint64_t retransmits, ack_only_packets;
 	struct weft_net_address to, own; /* the peer's, and the local one that it uses; own may be empty */
 };
@@ -102,6 +105,7 @@ struct weft__path_port {
 	struct weft__port_incoming incoming;
 	struct weft__port_reassembly reassembly;
 	struct weft__port_reset reset;
+	struct weft__port_flow flow;
 	struct weft__fragment_buffers *fragments;
 	struct weft_list paths;        /* all but the closing ones */
 	_Atomic uint64_t *slots_taken; /* by bit: the runner takes, the worker frees */

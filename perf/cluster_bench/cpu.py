@@ -108,10 +108,10 @@ def measure_once(method: Method, row: Row, job: Job) -> list[float]:
 
 def make_record(row: Row, rounds: dict[str, list[list[float]]], note: str | None) -> Record:
     ours = [] if note else rounds[row.name]
-    totals = list(map(sum, ours))
+    totals = [sum(times) for times in ours]
 
     def ratio(system: str) -> float | None:
-        theirs = map(sum, rounds.get(f"{row.workload}/{system}", []))
+        theirs = [sum(times) for times in rounds.get(f"{row.workload}/{system}", [])]
         ratios = [total / other for total, other in zip(totals, theirs)]
         return statistics.median(ratios) if ratios else None
 

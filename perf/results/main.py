@@ -29,7 +29,7 @@ def parse_arguments() -> argparse.Namespace:
     mode.add_argument("--only", action="append", choices=list(BENCHMARKS), metavar="NAME",
                       help=f"rerun this benchmark and keep the other results; can be repeated: {', '.join(BENCHMARKS)}")
     parser.add_argument("--update", action="append", choices=pages.SEPARATE, metavar="NAME",
-                        help="run only this benchmark, and leave the rest of the pages as it is; needs no kept results; "
+                        help="run only this benchmark, and leave the rest of the pages alone; needs no kept results; "
                         f"can be repeated: {', '.join(pages.SEPARATE)}")
     mode.add_argument("--render", action="store_true", help="measure nothing; write the pages from the kept results")
     parser.add_argument("--quick", action="store_true",

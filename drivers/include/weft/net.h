@@ -201,6 +201,13 @@ struct weft_net_stats {
 	uint64_t wakes;
 };
 
+/* From which source port the packets of a route come. */
+enum weft_net_spread {
+	WEFT_SPREAD_NONE = 0,    /* the net's own */
+	WEFT_SPREAD_UNBOUND = 1, /* one of several, if the driver needs no further kernel socket for it */
+	WEFT_SPREAD_ANY = 2,     /* one of several */
+};
+
 struct weft_net_driver {
 	size_t size; /* of this table: older drivers stay valid, and what they lack is filled in */
 	const char *name;
@@ -278,6 +285,11 @@ struct weft_net_driver {
 	unsigned int (*commit)(struct weft_net_port *port, const struct weft_net_tx *first);
 	/* Whether another user can still write the packets of the last rx. NULL: never. Thread: the port's owner. */
 	bool (*is_rx_shared)(struct weft_net_port *port);
+	/*
+	 * On a shared net: chooses the route's source port from now on. Returns whether that may be another than the net's own;
+	 * nothing is received there. May be NULL. Thread: the port's owner.
+	 */
+	bool (*route_spread)(struct weft_net_route *route, enum weft_net_spread how);
 };
 
 /* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find

@@ -30,8 +30,8 @@ struct weft__path_keepalive {
 	uint32_t rounds;          /* timer periods in it, each with a request */
 
 	/* the runner's, under the device's lock */
-	struct weft_hash_node in_device;
 	bool is_registered;
+	struct weft_hash_node in_device;
 	uint64_t received;  /* the highest request number */
 	uint64_t heartbeat; /* the port's, at that request */
 };

@@ -78,14 +78,6 @@ static void follow_prober(struct weft__path *path, bool has_new_round)
 		weft_timer_set(port->worker, &migration->timer, migration->prober.due_ns);
 }
 
-bool weft__migration_is_from_standby(const struct weft__path *path, const struct weft_net_address *from)
-{
-	const struct weft__path_migration *migration = &path->migration;
-
-	return migration->direct &&
-	       weft_net_is_from(path->route == migration->direct ? migration->relayed : migration->direct, from);
-}
-
 void weft__migration_close_routes(struct weft__path *path)
 {
 	struct weft__path_migration *migration = &path->migration;
@@ -125,6 +117,7 @@ void weft__migration_begin(struct weft__path *path)
 {
 	path->migration.relayed = path->route;
 	path->net = weft__path_port(path)->net;
+	weft__flow_begin(path);
 	path->migration.reported_ns = weft_worker_now(weft__path_port(path)->worker);
 	weft__prober_init(&path->migration.prober);
 	weft_timer_init(&path->migration.timer, on_timer, path);
@@ -145,7 +138,7 @@ static bool has_expected_source(const struct weft__path *path, const struct weft
 	if (probe->is_direct != weft__path_port(path)->migration.is_burst_direct)
 		return false;
 	if (!probe->is_direct)
-		return weft_net_is_from(path->migration.relayed, &packet->from);
+		return weft__flow_is_relayed_from(path, &packet->from);
 	direct = weft__direct_socket_address(&path->to, probe->port);
 	return memcmp(&direct, &packet->from, sizeof direct) == 0;
 }

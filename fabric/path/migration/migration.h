@@ -40,8 +40,6 @@ void weft__migration_begin(struct weft__path *path);
 void weft__migration_on_timeout(struct weft__path *path);
 /* False: the packet is not an authentic route probe for a path that runs. */
 bool weft__migration_on_probe(struct weft__path_port *port, const struct weft_net_rx *packet);
-/* Whether packets from there are the peer's, on the route that is not in use. */
-bool weft__migration_is_from_standby(const struct weft__path *path, const struct weft_net_address *from);
 /* Closes both routes. */
 void weft__migration_close_routes(struct weft__path *path);
 

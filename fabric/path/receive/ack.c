@@ -93,6 +93,8 @@ static __attribute__((noinline)) bool process(struct weft__path *path, const str
 		weft__path_violation(path, "an acknowledgement of what was never sent");
 		return false;
 	}
+	if (path->has_own_port)
+		weft__flow_on_ack(&path->flow, ack);
 	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
 	if (path->state == WEFT__PATH_CLOSING) {
 		if (!path->units.data_count && !path->outgoing.count && !path->lifecycle.closes_sent) {

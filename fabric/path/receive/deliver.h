@@ -17,10 +17,10 @@ static inline struct weft__path *weft__path_by_id(struct weft__path_port *port, 
 }
 
 /* A path id alone is not enough: the packet must come from the peer's address. */
-static inline bool weft__path_is_from_peer(const struct weft__path *path, const struct weft_net_rx *packet)
+static inline bool weft__path_is_from_peer(struct weft__path *path, const struct weft_net_rx *packet)
 {
-	return WEFT_LIKELY(memcmp(&packet->from, &path->route->to, sizeof packet->from) == 0) ||
-	       weft_net_is_from(path->route, &packet->from) || weft__migration_is_from_standby(path, &packet->from);
+	return WEFT_LIKELY(!path->has_own_port && memcmp(&packet->from, &path->route->to, sizeof packet->from) == 0) ||
+	       weft__flow_accept_source(path, packet);
 }
 
 /* Whether a small message is next in its stream, and nothing of that stream is held. */

@@ -127,8 +127,8 @@ static void a_host_that_asks_for_it_gets_packets_from_chosen_ports(void)
 
 	node_open(&near, 1, (unsigned int[]){1});
 	route = get_to_know(&him, "10.9.0.2:7001", &own);
-	CU_ASSERT_EQUAL(port_towards(route, &him, WORKER), weft__steer_port(&own, &him, WORKER - 1));
-	CU_ASSERT_EQUAL(port_towards(route, &him, 1), weft__steer_port(&own, &him, 0));
+	CU_ASSERT_EQUAL(port_towards(route, &him, WORKER), weft__steer_port(&own, &him, WORKER - 1, 0));
+	CU_ASSERT_EQUAL(port_towards(route, &him, 1), weft__steer_port(&own, &him, 0, 0));
 	/* His runner learns by it who we are. */
 	CU_ASSERT_EQUAL(port_towards(route, &him, 0), own.port);
 	CU_ASSERT_TRUE(may_choose(route, &him, &own));
@@ -188,7 +188,7 @@ static bool reaches(struct weft_net_route *route, const struct frame_end *own, c
 
 	packet.pieces[0] = (struct weft_net_piece){node_packet(bytes, sizeof bytes, worker, 0), sizeof bytes, NULL};
 	return route->port->tx(route->port, &packet, 1) == 1 && take(him, FRAME_UDP, &frame) &&
-	       frame.from.port == weft__steer_port(own, him, worker - 1);
+	       frame.from.port == weft__steer_port(own, him, worker - 1, 0);
 }
 
 static void a_prepared_frame_is_for_one_worker_of_one_host_where_he_was(void)

@@ -109,7 +109,7 @@ static void check_queues(struct frame_host host, uint64_t hashes, unsigned int q
 	for (uint8_t sender = 2; sender < 10; sender++) {
 		from.host.bytes[host.version == 4 ? 3 : 15] = sender;
 		for (unsigned int worker = 0; worker < STEER_BUCKETS; worker++) {
-			from.port = weft__steer_port(&from, &to, worker);
+			from.port = weft__steer_port(&from, &to, worker, 0);
 			astray += queue_of(&from, &to) != worker % queue_count;
 		}
 	}

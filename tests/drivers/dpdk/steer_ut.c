@@ -40,7 +40,7 @@ static void each_worker_of_any_host_can_be_chosen(void)
 				       .port = (uint16_t)(i * 131)};
 
 		for (unsigned int bucket = 0; bucket < STEER_BUCKETS; bucket++) {
-			from.port = weft__steer_port(&from, &to, bucket);
+			from.port = weft__steer_port(&from, &to, bucket, 0);
 			if (weft__steer_hash(&from, &to) % STEER_BUCKETS != bucket)
 				CU_FAIL_FATAL("another worker's");
 			most = from.port > most ? from.port : most;
@@ -50,11 +50,25 @@ static void each_worker_of_any_host_can_be_chosen(void)
 	CU_ASSERT_TRUE(most < 49152 + 128);
 }
 
+static void each_flow_has_its_own_port_for_a_worker(void)
+{
+	struct frame_end from = {.host = {4, {10, 9, 0, 1}}}, to = {.host = {4, {10, 9, 1, 1}}, .port = 7000};
+
+	for (unsigned int flow = 0; flow <= STEER_FLOWS; flow++) {
+		uint16_t port = weft__steer_port(&from, &to, 5, flow);
+
+		CU_ASSERT_TRUE(port > from.port);
+		from.port = port;
+		CU_ASSERT_EQUAL(weft__steer_hash(&from, &to) % STEER_BUCKETS, 5);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(the_hash_is_that_of_devices),
 		SUITE_CASE(each_worker_of_any_host_can_be_chosen),
+		SUITE_CASE(each_flow_has_its_own_port_for_a_worker),
 	};
 
 	return suite_main("steering", cases, SUITE_COUNT(cases), argc, argv);
