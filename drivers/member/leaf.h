@@ -38,7 +38,8 @@ struct leaf_rx {
 
 struct leaf_socket {
 	struct weft__direct_socket shown;
-	struct weft_timer timer; /* to ask again; once the socket is open, to fence it */
+	struct weft_timer timer; /* to ask again; once the socket is open, for the next heartbeat */
+	unsigned int missed_heartbeats;
 	/* The socket's own functions, which fencing replaces. */
 	unsigned int (*tx)(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
 	unsigned int (*rx)(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
@@ -137,7 +138,8 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 void weft__leaf_socket_init(struct leaf_port *port);
 /* A worker's port is connected to the member: announces its features, and asks for a socket unless it has one. */
 void weft__leaf_socket_connected(struct leaf_port *port);
-void weft__leaf_socket_disconnected(struct leaf_port *port);
+/* The member has announced its features. */
+void weft__leaf_socket_on_heartbeat(struct leaf_port *port);
 void weft__leaf_socket_close(struct leaf_port *port);
 
 /* ---- direct_port.c ---- */

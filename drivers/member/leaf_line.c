@@ -215,7 +215,6 @@ static void path_down(void *user, struct weft_path *path, enum weft_down_reason 
 		return;
 	port->line = NULL;
 	port->ended = path;
-	weft__leaf_socket_disconnected(port);
 	want(port, 0);
 }
 

@@ -79,6 +79,7 @@ static bool read_frame(struct leaf_port *port, unsigned char **to, struct weft_n
 	case MEMBER_FEATURES:
 		port->sends_bursts = meta.features & MEMBER_FEATURE_BURSTS;
 		port->splits_bursts = port->sends_bursts && port->pool && meta.features & MEMBER_FEATURE_SPLIT;
+		weft__leaf_socket_on_heartbeat(port);
 		return false;
 	default:
 		return false;

@@ -12,8 +12,12 @@
 #include <weft/log.h>
 
 #define RETRY_NS UINT64_C(2000000000)
-/* Only the member tells a leaf of revocations and of its host's removal, so the socket works no longer than this without one. */
-#define FENCE_NS UINT64_C(60000000000)
+/*
+ * Only the member tells a leaf of revocations and of its host's removal. So the socket stops when the member, whether dead or hung,
+ * has missed a minute of heartbeats. They are counted, so that a stall of this process is not held against the member.
+ */
+#define HEARTBEAT_NS UINT64_C(10000000000)
+#define FENCE_HEARTBEATS 6u
 
 static void set_timer(struct leaf_port *port, uint64_t after_ns)
 {
@@ -43,14 +47,29 @@ static void fence(struct leaf_port *port)
 	port->socket.shown.port->tx = drop_tx;
 	port->socket.shown.port->rx = drop_rx;
 	weft_log(WEFT_LOG_WARN, "member",
-		 "the shared network has been gone for a minute: %s action direct paths stop until it is back",
+		 "the shared network has been silent for a minute: %s action direct paths stop until it is back",
 		 port->net->member + 1);
 }
 
-static void unfence(struct leaf_socket *socket)
+/* The member answers an announcement with its own. */
+static void send_heartbeat(struct leaf_port *port)
 {
-	socket->shown.port->tx = socket->tx;
-	socket->shown.port->rx = socket->rx;
+	if (port->socket.missed_heartbeats++ == FENCE_HEARTBEATS)
+		fence(port);
+	if (port->line)
+		(void)weft__member_announce(port->line, MEMBER_FEATURE_BURSTS);
+	set_timer(port, HEARTBEAT_NS);
+}
+
+void weft__leaf_socket_on_heartbeat(struct leaf_port *port)
+{
+	struct leaf_socket *socket = &port->socket;
+
+	if (socket->missed_heartbeats > FENCE_HEARTBEATS) {
+		socket->shown.port->tx = socket->tx;
+		socket->shown.port->rx = socket->rx;
+	}
+	socket->missed_heartbeats = 0;
 }
 
 /* ---- asking ---- */
@@ -85,8 +104,8 @@ static void on_answer(void *user, int fd, const struct weft_hello *note)
 		       : rc == -WEFT_ENOTSUP    ? WEFT__SOCKET_NOT_OFFERED
 		       : rc == -WEFT_EADDRINUSE ? WEFT__SOCKET_NO_PORT
 						: WEFT__SOCKET_FAILED;
-	if (shown->state == WEFT__SOCKET_NO_PORT || shown->state == WEFT__SOCKET_FAILED)
-		set_timer(port, RETRY_NS);
+	if (shown->state != WEFT__SOCKET_NOT_OFFERED)
+		set_timer(port, shown->state == WEFT__SOCKET_OPEN ? HEARTBEAT_NS : RETRY_NS);
 	if (shown->state == WEFT__SOCKET_OPEN && shown->on_open)
 		shown->on_open(shown->user);
 }
@@ -103,11 +122,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 	struct leaf_port *port = user;
 
 	(void)timer;
-	if (port->socket.shown.state == WEFT__SOCKET_OPEN) {
-		fence(port);
-		return;
-	}
-	ask(port);
+	if (port->socket.shown.state == WEFT__SOCKET_OPEN)
+		send_heartbeat(port);
+	else if (port->line)
+		ask(port);
 	weft__member_turn(port->shm);
 }
 
@@ -120,22 +138,13 @@ void weft__leaf_socket_init(struct leaf_port *port)
 
 void weft__leaf_socket_connected(struct leaf_port *port)
 {
-	weft_timer_cancel(port->worker, &port->socket.timer);
-	if (port->socket.shown.state != WEFT__SOCKET_OPEN) {
-		port->socket.shown.state = WEFT__SOCKET_UNANSWERED;
-		ask(port);
+	if (port->socket.shown.state == WEFT__SOCKET_OPEN) {
+		(void)weft__member_announce(port->line, MEMBER_FEATURE_BURSTS);
 		return;
 	}
-	unfence(&port->socket);
-	(void)weft__member_announce(port->line, MEMBER_FEATURE_BURSTS);
-}
-
-void weft__leaf_socket_disconnected(struct leaf_port *port)
-{
-	if (port->socket.shown.state == WEFT__SOCKET_OPEN)
-		set_timer(port, FENCE_NS);
-	else if (weft_timer_is_set(&port->socket.timer))
-		weft_timer_cancel(port->worker, &port->socket.timer);
+	weft_timer_cancel(port->worker, &port->socket.timer);
+	port->socket.shown.state = WEFT__SOCKET_UNANSWERED;
+	ask(port);
 }
 
 void weft__leaf_socket_close(struct leaf_port *port)

@@ -8,6 +8,8 @@
 
 #include <sys/param.h>
 
+#define ROUND_MAX_NS UINT64_C(2000000)
+
 static struct switch_held *held_at(struct switch_pacing *pacing, unsigned int i)
 {
 	return &pacing->held[(pacing->first + i) % SWITCH_HELD];
@@ -46,9 +48,10 @@ void weft__switch_pacing_turn(struct weft_switch_queue *queue, uint64_t turn_ns)
 	struct switch_pacing *pacing = &queue->pacing;
 	/* Senders come in convoys, so a round that saw few of them only halves the estimate. */
 	unsigned int senders = MAX(pacing->senders, pacing->last_senders / 2);
+	uint64_t due_ns = (uint64_t)held_at(pacing, 0)->cost_ns * (senders + 1);
 
 	pacing->round_ns += turn_ns;
-	if (pacing->round_ns < (uint64_t)held_at(pacing, 0)->cost_ns * (senders + 1))
+	if (pacing->round_ns < MIN(due_ns, ROUND_MAX_NS))
 		return;
 	do
 		return_oldest(queue);
@@ -63,6 +66,8 @@ void weft__switch_pacing_forget(const struct switch_line *line)
 {
 	struct switch_pacing *pacing = &line->queue->pacing;
 
+	/* Without bulk no round ends, and leaves that come and go would add up. */
+	pacing->senders -= pacing->senders && line->counted_round == pacing->round;
 	for (unsigned int i = 0; i < pacing->count; i++)
 		if (held_at(pacing, i)->line == line)
 			held_at(pacing, i)->line = NULL;

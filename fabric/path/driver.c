@@ -28,10 +28,8 @@ static void arm(struct weft_port *base, bool on)
 
 	if (on)
 		weft__paths_before_sleep(port);
-	port->is_armed = on;
 	port->device->driver->arm(port->net, on);
-	if (port->migration.polled)
-		port->migration.polled->driver->arm(port->migration.polled, on);
+	weft__migration_arm(port, on);
 }
 
 static void describe(struct weft_port *base, struct weft_driver_stats *out)

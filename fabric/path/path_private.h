@@ -113,7 +113,6 @@ struct weft__path_port {
 	uint64_t loan_quota_bytes;
 	struct weft_work_item notice; /* for enum weft__port_event */
 	bool takes_notices;           /* under the device's lock */
-	bool is_armed;                /* the worker is about to sleep */
 	unsigned int index;
 	struct weft__port_keepalive keepalive;
 };

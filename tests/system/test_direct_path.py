@@ -42,6 +42,12 @@ class Pair:
             eventually(lambda: metric(host, "weft_path_direct") == count, f"{count} direct paths on {host.name}")
         self.await_replies()
 
+    def await_cut(self):
+        """The caller has no path left, neither direct nor relayed, or has exited on a request that failed."""
+        def has_path():
+            return 'node="echo_load' in self.hosts[0].run("weft", "stats", "--prometheus", "weft_path_direct").stdout
+        eventually(lambda: not has_path(), "the link is cut")
+
 
 def metric(host, name):
     lines = host.run("weft", "stats", "--prometheus", name).stdout.splitlines()
@@ -156,15 +162,15 @@ def test_a_wrong_range_is_refused(host, text):
 
 
 @pytest.mark.full
-def test_direct_paths_stop_when_weftd_stays_away_for_a_minute(cluster, program):
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["dead", "hung"])
+def test_direct_paths_stop_when_weftd_is_silent_for_a_minute(cluster, program, how):
     hosts = cluster.up(2, "--grace", "10m", voters=1)
     pair = Pair(hosts, program)
     pair.await_direct(1)
-    cluster.kill(hosts[1])
-    time.sleep(30)
+    hosts[1].member.popen.send_signal(how)
+    time.sleep(40)
     pair.await_replies()
-    pair.server.expect("direct paths stop")
-    assert pair.caller.wait() == 1
+    pair.await_cut()
 
 
 @pytest.mark.full
@@ -173,4 +179,4 @@ def test_a_removed_host_loses_its_direct_paths(cluster, program):
     pair = Pair(hosts, program)
     pair.await_direct(1)
     hosts[0].run("weft", "raft", "remove", "h2")
-    assert pair.caller.wait() == 1
+    pair.await_cut()

@@ -4,6 +4,11 @@
 #include "path/receive/deliver.h"
 #include "path/recovery/rtt.h"
 
+#include <sys/param.h>
+
+/* Behind a firewall the socket gets nothing, and a system call in each poll would slow the relayed paths. */
+#define IDLE_SOCKET_SKIPS 63u
+
 static uint64_t now_of(const struct weft__path *path)
 {
 	return weft_worker_renew_now(weft__path_port(path)->worker);
@@ -31,10 +36,10 @@ static void open_direct_route(struct weft__path *path)
 	if (socket->driver->route_open(socket, &to, &migration->direct) < 0)
 		return;
 	weft_net_route_from(migration->direct, &path->own);
-	/* Both leave by the same NIC, and only the member is sure to be in its network namespace. */
+	/* Both leave by the same NIC, and only the member is sure to be in that NIC's network namespace. */
 	migration->direct->payload_max = migration->relayed->payload_max;
 	port->migration.polled = socket;
-	if (port->is_armed)
+	if (port->migration.is_armed)
 		socket->driver->arm(socket, true);
 }
 
@@ -65,8 +70,11 @@ static void follow_prober(struct weft__path *path, bool has_new_round)
 		path->route = is_direct ? migration->direct : migration->relayed;
 		path->net = is_direct ? port->migration.polled : port->net;
 		path->fast.is_clear = false;
+		port->migration.direct_count += is_direct ? 1 : -1;
 	}
 	open_direct_route(path);
+	if (migration->direct)
+		migration->direct->payload_max = MIN(migration->direct->payload_max, migration->relayed->payload_max);
 	for (int direct = 1; has_new_round && direct >= 0; direct--) {
 		struct weft__path_probe probe = weft__prober_probe(&migration->prober, direct);
 
@@ -82,6 +90,7 @@ void weft__migration_close_routes(struct weft__path *path)
 {
 	struct weft__path_migration *migration = &path->migration;
 
+	weft__path_port(path)->migration.direct_count -= path->route == migration->direct;
 	if (migration->direct)
 		migration->direct->port->driver->route_close(&migration->direct);
 	weft__path_port(path)->net->driver->route_close(&migration->relayed);
@@ -193,13 +202,37 @@ void weft__migration_port_close(struct weft__path_port *port)
 		port->migration.socket->on_open = NULL;
 }
 
+void weft__migration_arm(struct weft__path_port *port, bool on)
+{
+	struct weft__port_migration *migration = &port->migration;
+
+	migration->is_armed = on;
+	migration->skips_left = 0;
+	if (migration->polled)
+		migration->polled->driver->arm(migration->polled, on);
+}
+
+static unsigned int poll_socket(struct weft__path_port *port)
+{
+	struct weft__port_migration *migration = &port->migration;
+	unsigned int count;
+
+	if (!migration->direct_count && migration->skips_left) {
+		migration->skips_left--;
+		return 0;
+	}
+	count = migration->polled->rx(migration->polled, port->rx.packets, WEFT__NET_BURST);
+	migration->skips_left = count ? 0 : IDLE_SOCKET_SKIPS;
+	return count;
+}
+
 /* Shared memory comes first, since polling it needs no system call; but not twice in a row, so that neither starves. */
 __attribute__((noinline)) unsigned int weft__migration_rx(struct weft__path_port *port)
 {
 	struct weft__port_migration *migration = &port->migration;
 	bool is_socket_first = migration->was_burst_relayed;
 	unsigned int relayed = is_socket_first ? 0 : port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);
-	unsigned int direct = relayed ? 0 : migration->polled->rx(migration->polled, port->rx.packets, WEFT__NET_BURST);
+	unsigned int direct = relayed ? 0 : poll_socket(port);
 
 	if (is_socket_first && !direct)
 		relayed = port->net->rx(port->net, port->rx.packets, WEFT__NET_BURST);

@@ -25,12 +25,17 @@ struct weft__path_migration {
 struct weft__port_migration {
 	struct weft_net_port *polled;       /* the direct socket, from the first direct route on; else NULL */
 	struct weft__direct_socket *socket; /* NULL: the net has none */
+	unsigned int direct_count;          /* paths on their direct routes */
+	unsigned int skips_left;            /* without any: polls that leave the socket out */
 	bool is_burst_direct;               /* the last poll returned packets of the socket */
-	bool was_burst_relayed;             /* it returned packets of the shared NIC */
+	bool is_armed;
+	bool was_burst_relayed; /* it returned packets of the shared NIC */
 };
 
 void weft__migration_port_open(struct weft__path_port *port);
 void weft__migration_port_close(struct weft__path_port *port);
+/* As the net's arm. */
+void weft__migration_arm(struct weft__path_port *port, bool on);
 /* As the net's rx, for a port that polls its direct socket too. */
 unsigned int weft__migration_rx(struct weft__path_port *port);
 

@@ -95,12 +95,26 @@ static void loans_beyond_the_limit_return_at_once_and_those_of_an_ended_leaf_nev
 	CU_ASSERT_EQUAL(on_loan, SWITCH_HELD);
 }
 
+static void leaves_that_have_ended_hold_up_nothing(void)
+{
+	begin();
+	for (unsigned int i = 0; i < 1000; i++) {
+		small[0] = bulk;
+		switch_pacing_count_small(&small[0]);
+		weft__switch_pacing_forget(&small[0]);
+	}
+	on_loan++;
+	weft__switch_pace(&bulk, 0, BURST_NS);
+	CU_ASSERT_EQUAL(on_loan, 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(bulk_gets_its_equal_share_beside_busy_leaves),
 		SUITE_CASE(bulk_keeps_the_queue_beside_heartbeats_and_its_own_acks),
 		SUITE_CASE(loans_beyond_the_limit_return_at_once_and_those_of_an_ended_leaf_never),
+		SUITE_CASE(leaves_that_have_ended_hold_up_nothing),
 	};
 
 	return suite_main("switch pacing", cases, SUITE_COUNT(cases), argc, argv);
