@@ -84,6 +84,21 @@ void weft__caller_leave(struct weft__link *link)
 		forget(link->context, caller);
 }
 
+bool weft__call_cancel(struct weft__link *link, uint16_t lane, uint64_t request_id)
+{
+	if (!link->users.caller)
+		return false;
+	WEFT_LIST_FOR_EACH(at, &link->users.caller->calls) {
+		struct weft_call *call = WEFT_CONTAINER_OF(at, struct weft_call, link);
+
+		if (call->request_id == request_id && call->to == link && call->lane == lane) {
+			call->is_canceled = true;
+			return true;
+		}
+	}
+	return false;
+}
+
 static void free_caller(struct weft_hash_node *node)
 {
 	free(WEFT_CONTAINER_OF(node, struct weft__caller, by_name));
@@ -129,7 +144,8 @@ int weft_rx_defer(struct weft_rx *rx, struct weft_call **out)
 	call->lane = to.lane;
 	call->class_ = to.class_;
 	call->span = NULL;
-	call->is_unsampled = false;
+	call->is_unsampled = call->is_canceled = false;
+	call->deadline_ns = weft_rx_deadline(rx);
 	if (weft__trace_is_on())
 		weft__serve_deferred(call);
 	weft_list_push_back(&caller->calls, &call->link);

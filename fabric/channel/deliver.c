@@ -7,6 +7,7 @@
 
 #include "channel/arriving.h"
 #include "channel/channels.h"
+#include "channel/deadline.h"
 #include "channel/loan.h"
 #include "channel/placing.h"
 #include "channel/receive.h"
@@ -168,6 +169,7 @@ struct weft_loan *weft__message_hold(struct weft__rx_lane *lane, struct weft_rx 
 	loan->has_header = rx->has_header;
 	loan->is_request = rx->is_request;
 	loan->request_id = rx->reserved[WEFT__RX_REQUEST_ID];
+	loan->deadline_ns = weft_rx_deadline(rx);
 	loan->sequence = lane->next_sequence - 1;
 	loan->ack_now = weft__meta_flags(frame->meta) & WEFT__ACK_NOW;
 	loan->peer_incarnation = rx->peer_incarnation;
@@ -340,7 +342,8 @@ unsigned int weft__endpoint_run_unexpected(struct weft__endpoint *endpoint, unsi
 
 		weft__rx_of_loan(endpoint, loan, &rx);
 		unqueue(loan);
-		endpoint->calls.handler(&rx, endpoint->calls.handler_user);
+		if (!weft__deadline_refuse(&rx))
+			endpoint->calls.handler(&rx, endpoint->calls.handler_user);
 		weft_loan_release(loan);
 		count++;
 	}

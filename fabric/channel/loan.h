@@ -29,6 +29,7 @@ struct weft_loan {
 	bool has_header, is_request;
 	bool ack_now; /* its sender wants to hear at once that it was consumed */
 	uint64_t tag, immediate, request_id;
+	uint64_t deadline_ns; /* of a request; 0: it is canceled */
 	uint64_t peer_incarnation;
 	char peer[WEFT_NAME_MAX + 1]; /* who may be gone by then */
 };

@@ -6,6 +6,7 @@
 
 #include "channel/arriving.h"
 #include "channel/channels.h"
+#include "channel/deadline.h"
 #include "channel/deliver.h"
 #include "channel/request.h"
 #include "channel/traced.h"
@@ -134,7 +135,8 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 		return;
 	}
 	address(link, lane, &rx, frame);
-	deliver(lane, &rx, frame);
+	if (!is_request || !(flags & WEFT__TIMED) || weft__deadline_admit(lane, &rx, flags))
+		deliver(lane, &rx, frame);
 	if (frame->loan_data && !(rx.reserved[WEFT__RX_STATE] & WEFT__RX_BORROWED))
 		drop(frame);
 	if (link->state == WEFT__LINK_UP && lane_of(link, frame) == lane)
@@ -376,6 +378,8 @@ static __attribute__((noinline)) void receive_other(struct weft__link *link, con
 		receive_series(link, frame);
 	} else if (weft__meta_kind(frame->meta) == WEFT__TRACE) {
 		weft__trace_receive(link, frame);
+	} else if (weft__meta_kind(frame->meta) == WEFT__CANCEL) {
+		weft__cancel_receive(link, frame);
 	} else {
 		weft__link_receive_control(link, frame);
 	}

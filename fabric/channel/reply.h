@@ -18,10 +18,10 @@ struct weft_call {
 	struct weft__link *to;       /* NULL: the requester is gone */
 	struct weft__caller *caller; /* accounts for it even then */
 	struct weft_span *span;      /* of the request, if it has a valid trace context; else NULL */
-	uint64_t request_id;
+	uint64_t request_id, deadline_ns;
 	uint16_t lane;
 	uint8_t class_; /* enum weft_class */
-	bool is_unsampled;
+	bool is_unsampled, is_canceled;
 };
 
 /* Where a reply goes, whatever it was made from. */
@@ -54,6 +54,8 @@ void weft__replies_drop(struct weft__link *link);
 void weft__caller_join(struct weft__link *link);
 /* The link is no longer up: replies to its calls are dropped. Harmless if it never came up. */
 void weft__caller_leave(struct weft__link *link);
+/* Marks a deferred request as canceled. False if there is no such call. */
+bool weft__call_cancel(struct weft__link *link, uint16_t lane, uint64_t request_id);
 /* The worker closes. */
 void weft__callers_drop(struct weft__context *context);
 

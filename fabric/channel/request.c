@@ -6,11 +6,13 @@
 #include "channel/request.h"
 
 #include "channel/channels.h"
+#include "channel/deadline.h"
 #include "channel/endpoint.h"
 #include "channel/receive.h"
 #include "channel/send.h"
 #include "channel/traced.h"
 #include "context/op.h"
+#include "link/flush.h"
 #include "link/upcalls.h"
 #include "trace/error_chain.h"
 
@@ -97,14 +99,14 @@ static void finish(struct weft_op *op, int status)
 }
 
 /* The same for one that is kept until the peer has it. */
-static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struct weft__tx_lane *lane, uint64_t id,
-					       const void *data, size_t len_bytes, unsigned int tx_flags,
-					       unsigned int meta_flags)
+static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struct weft__tx_lane *lane,
+					       const uint64_t *head, uint32_t head_bytes, const void *data,
+					       size_t len_bytes, unsigned int tx_flags, unsigned int meta_flags)
 {
 	struct weft_tx_frame frame = {
 		.meta = weft__meta(WEFT__REQUEST, meta_flags, lane->id, lane->next_sequence),
-		.head = &id,
-		.head_len_bytes = sizeof id,
+		.head = head,
+		.head_len_bytes = head_bytes,
 		.data = data,
 		.data_len_bytes = (uint32_t)len_bytes,
 	};
@@ -115,21 +117,27 @@ static __attribute__((noinline)) int send_kept(struct weft_sender *sender, struc
 	return 0;
 }
 
-static inline __attribute__((always_inline)) int send_request(struct weft_sender *sender, struct weft__tx_lane *lane,
-							      struct weft_op *op, const void *data, size_t len_bytes,
-							      unsigned int tx_flags, unsigned int meta_flags)
+static inline uint64_t id_of(const struct weft_op *op)
 {
-	uint64_t id = (uint64_t)op->as.request.generation << 32 | op->as.request.slot;
+	return (uint64_t)op->as.request.generation << 32 | op->as.request.slot;
+}
+
+static inline __attribute__((always_inline)) int send_request(struct weft_sender *sender, struct weft_op *op,
+							      const uint64_t *head, uint32_t head_bytes,
+							      const void *data, size_t len_bytes, unsigned int tx_flags,
+							      unsigned int meta_flags)
+{
 	struct weft__context *context = sender->context;
+	struct weft__tx_lane *lane = sender->lane0;
 	struct weft_buf *buf;
 	int rc;
 
 	WEFT_DASSERT(weft__lane_has_credit(lane, len_bytes));
-	if (sizeof id + len_bytes <= sender->straight_max) {
+	if (head_bytes + len_bytes <= sender->straight_max) {
 		struct weft_tx_frame frame = {
 			.meta = weft__meta(WEFT__REQUEST, meta_flags, lane->id, lane->next_sequence),
-			.head = &id,
-			.head_len_bytes = sizeof id,
+			.head = head,
+			.head_len_bytes = head_bytes,
 			.data = data,
 			.data_len_bytes = (uint32_t)len_bytes,
 		};
@@ -140,17 +148,40 @@ static inline __attribute__((always_inline)) int send_request(struct weft_sender
 		return 0;
 	}
 	op->as.request.sequence = lane->next_sequence;
-	if (sizeof id + len_bytes <= sender->inline_max)
-		return send_kept(sender, lane, id, data, len_bytes, tx_flags, meta_flags);
+	if (head_bytes + len_bytes <= sender->inline_max)
+		return send_kept(sender, lane, head, head_bytes, data, len_bytes, tx_flags, meta_flags);
 	rc = weft_pool_get(context->pool, len_bytes, &buf);
 	if (rc == -WEFT_EAGAIN)
 		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
 	memcpy(buf->data, data, len_bytes);
-	rc = weft__send_buf(sender, lane, WEFT__REQUEST, meta_flags, (const unsigned char *)&id, sizeof id, buf, 0,
+	rc = weft__send_buf(sender, lane, WEFT__REQUEST, meta_flags, (const unsigned char *)head, head_bytes, buf, 0,
 			    len_bytes, NULL, 0);
 	weft_buf_put(buf);
+	return rc;
+}
+
+/* A request with a deadline. Its header tells the server, if that can read it. */
+static __attribute__((noinline)) int send_timed(struct weft_sender *sender, struct weft_op *op, const void *data,
+						size_t len_bytes, unsigned int tx_flags, unsigned int meta_flags)
+{
+	uint64_t head[] = {0, 0, id_of(op)}; /* the timeout, our clock, the id */
+	unsigned int skipped = 2;
+	int rc;
+
+	if (weft__deadline_is_sent(sender)) {
+		head[1] = weft_clock_now(weft_worker_clock(sender->context->worker));
+		head[0] = op->as.request.deadline_ns - MIN(op->as.request.deadline_ns, head[1]);
+		meta_flags |= WEFT__HAS_HEADER | WEFT__TIMED | (sender->resets_clock ? WEFT__RESETS_CLOCK : 0);
+		skipped = 0;
+	}
+	rc = send_request(sender, op, head + skipped, (uint32_t)(sizeof head - skipped * sizeof *head), data, len_bytes,
+			  tx_flags, meta_flags);
+	if (rc == 0) {
+		sender->resets_clock = false;
+		sweep_soon(sender->context);
+	}
 	return rc;
 }
 
@@ -159,7 +190,6 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 							 struct weft_op **out, unsigned int tx_flags,
 							 unsigned int meta_flags)
 {
-	struct weft__context *context = sender->context;
 	struct weft__tx_lane *lane = sender->lane0;
 	struct weft_op *op;
 	int rc;
@@ -178,14 +208,16 @@ static inline __attribute__((always_inline)) int request(struct weft_sender *sen
 	op->user = user;
 	op->as.request.on_reply = on_reply;
 	op->as.request.deadline_ns = deadline_ns;
-	rc = send_request(sender, lane, op, data, len_bytes, tx_flags, meta_flags);
+	if (deadline_ns == WEFT_NEVER)
+		rc = send_request(sender, op, &(uint64_t){id_of(op)}, WEFT__REQUEST_ID_BYTES, data, len_bytes, tx_flags,
+				  meta_flags);
+	else
+		rc = send_timed(sender, op, data, len_bytes, tx_flags, meta_flags);
 	if (rc < 0) {
 		free_slot(op);
 		weft__op_put(op);
 		return rc;
 	}
-	if (deadline_ns != WEFT_NEVER)
-		sweep_soon(context);
 	if (out)
 		*out = op;
 	return 0;
@@ -305,6 +337,8 @@ static __attribute__((noinline)) bool receive_error(struct weft_op *op, const st
 		memcpy(&status, data, sizeof status);
 	if (frame->loan_data)
 		frame->path->port->release(frame->path, frame->loan_id);
+	if (op && status == -WEFT_ETIMEDOUT && op->as.request.deadline_ns > weft_worker_renew_now(op->context->worker))
+		op->as.request.sender->resets_clock = true;
 	if (op && has_chain)
 		answer_with_error(op, chain.errors[0].code, chain.errors);
 	else if (op && is_bare)
@@ -337,8 +371,15 @@ inline __attribute__((always_inline)) void weft__request_reply(struct weft__link
 	}
 }
 
+/* The server is told unless the path is full or down. */
 void weft__request_cancel(struct weft_op *op)
 {
+	struct weft_sender *sender = op->as.request.sender;
+	uint64_t id = id_of(op);
+
+	if (sender->status == 0 && sender->path && weft__deadline_is_sent(sender))
+		(void)weft__link_control(sender->link, (enum weft_class)sender->class_,
+					 weft__meta(WEFT__CANCEL, 0, sender->lane0->id, 0), &id, sizeof id);
 	finish(op, -WEFT_ECANCELED);
 }
 

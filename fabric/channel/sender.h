@@ -38,6 +38,7 @@ struct weft_sender {
 	uint8_t event_count;
 	int causes[WEFT__SENDER_EVENTS]; /* of each event */
 	bool wants_writable;
+	bool resets_clock;       /* the peer has found a request expired that was not, so a clock has jumped */
 	bool parked;             /* was ready; its link is idle, and the next send wakes it */
 	uint64_t woken_sequence; /* how much it had sent when it was last told that there may be room */
 	struct weft_list in_link, in_endpoint, in_events, in_blocked, in_requesters;

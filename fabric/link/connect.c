@@ -103,7 +103,7 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 	struct weft__hello hello = {.spread = (uint32_t)message->with.numbers[1],
 				    .role = (uint8_t)node->opts.role,
 				    .flags = (uint8_t)(message->with.numbers[2] >> 8) | WEFT__READS_SERIES |
-					     WEFT__READS_TRACE | WEFT__READS_TRACESTATE,
+					     WEFT__READS_TRACE | WEFT__READS_TRACESTATE | WEFT__READS_DEADLINES,
 				    .from_index = (uint8_t)context->index,
 				    .to_index = (uint8_t)(message->with.numbers[2] >> 16),
 				    .token = message->with.numbers[3]};

@@ -14,6 +14,8 @@
 #include "link/upcalls.h"
 #include "wire/meta.h"
 
+#include <string.h>
+
 void weft__link_busy(struct weft__link *link)
 {
 	if (weft_list_empty(&link->in_busy))
@@ -31,12 +33,17 @@ bool weft__link_control(struct weft__link *link, enum weft_class class_, uint64_
 static bool send_open(struct weft__link *link, struct weft__tx_lane *lane)
 {
 	struct weft__lane_terms terms;
-	unsigned char bytes[WEFT__LANE_OPEN_MAX];
+	uint64_t now_ns = weft_worker_now(link->context->worker);
+	unsigned char bytes[WEFT__LANE_OPEN_MAX + sizeof now_ns];
+	unsigned int flags = link->peer_reads_deadlines ? WEFT__TIMED : 0;
+	size_t len_bytes;
 
 	weft__tx_lane_terms(lane, &terms);
+	len_bytes = weft__lane_terms_encode(&terms, bytes);
+	memcpy(bytes + len_bytes, &now_ns, sizeof now_ns);
 	/* In the class of the lane's data: a close of the number's earlier holder must come first. */
-	return weft__link_control(link, lane->class_, weft__meta(WEFT__LANE_OPEN, 0, lane->id, lane->generation), bytes,
-				  weft__lane_terms_encode(&terms, bytes));
+	return weft__link_control(link, lane->class_, weft__meta(WEFT__LANE_OPEN, flags, lane->id, lane->generation),
+				  bytes, len_bytes + (flags ? sizeof now_ns : 0));
 }
 
 static bool flush_opens(struct weft__link *link)

@@ -115,6 +115,11 @@ struct weft__rx_lane {
 	/* channel/traced.c: the trace context of the request with this sequence number. */
 	uint32_t trace_sequence;
 	struct weft_trace_context trace;
+	/* channel/deadline.c */
+	uint64_t clock_offset_ns;  /* our clock minus the sender's, plus the shortest delay */
+	uint64_t clock_sampled_ns; /* when that was measured */
+	uint64_t deadline_ns;      /* of the last request that had one */
+	bool has_clock_offset;
 };
 
 /* Whether the lane's credit allows a message of this length. */

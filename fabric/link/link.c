@@ -225,6 +225,7 @@ static void take_path(struct weft__link *link, struct weft_path *path, const str
 	link->peer_reads_series = hello->flags & WEFT__READS_SERIES;
 	link->peer_reads_trace = hello->flags & WEFT__READS_TRACE;
 	link->peer_reads_tracestate = hello->flags & WEFT__READS_TRACESTATE;
+	link->peer_reads_deadlines = hello->flags & WEFT__READS_DEADLINES;
 	path->user = link;
 	weft__link_set_state(link, WEFT__LINK_UP);
 	weft__link_connect_done(link);

@@ -129,7 +129,7 @@ struct weft__link {
 	uint32_t peer_uid;  /* fixed for the link's life: the same name under another user is another peer */
 	uint8_t peer_index; /* of the peer's worker */
 	uint8_t peer_role;
-	bool peer_reads_series : 1, peer_reads_trace : 1, peer_reads_tracestate : 1;
+	bool peer_reads_series : 1, peer_reads_trace : 1, peer_reads_tracestate : 1, peer_reads_deadlines : 1;
 	bool had_tolerant_lane : 1, had_other_lane : 1; /* see pending.h */
 	bool is_probe;                                  /* see standby_probe.h */
 	char peer[];                                    /* as senders name it: "NODE" or "NODE/WORKER" */

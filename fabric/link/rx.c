@@ -15,6 +15,7 @@
 #include "wire/meta.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 /* What was to be told before is of no interest any more, but for a reset. */
 static void tell(struct weft__rx_lane *lane, uint8_t what)
@@ -88,6 +89,20 @@ void weft__rx_lane_free(struct weft__rx_lane *lane, int cause)
 	free(lane);
 }
 
+/* Takes the sender's clock from the end of the frame (channel/deadline.c), and returns the length of the rest. */
+static size_t sample_clock(struct weft__link *link, struct weft__rx_lane *lane, const struct weft_rx_frame *frame)
+{
+	uint64_t sent_ns;
+
+	if (!(weft__meta_flags(frame->meta) & WEFT__TIMED) || frame->len_bytes < sizeof sent_ns)
+		return frame->len_bytes;
+	memcpy(&sent_ns, (const char *)frame->data + frame->len_bytes - sizeof sent_ns, sizeof sent_ns);
+	lane->has_clock_offset = true;
+	lane->clock_sampled_ns = weft_clock_now(weft_worker_clock(link->context->worker));
+	lane->clock_offset_ns = lane->clock_sampled_ns - sent_ns;
+	return frame->len_bytes - sizeof sent_ns;
+}
+
 static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	uint16_t id = weft__meta_lane(frame->meta);
@@ -103,7 +118,7 @@ static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame
 		weft__link_violation(link, "no memory for its lane");
 		return;
 	}
-	if (weft__lane_terms_decode(frame->data, frame->len_bytes, &lane->terms) < 0) {
+	if (weft__lane_terms_decode(frame->data, sample_clock(link, lane, frame), &lane->terms) < 0) {
 		free(lane);
 		weft__link_violation(link, "malformed terms of a lane");
 		return;

@@ -119,7 +119,7 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	}
 	if (rc == 0) {
 		answer.role = (uint8_t)node->core.opts.role;
-		answer.flags |= WEFT__READS_SERIES | WEFT__READS_TRACE | WEFT__READS_TRACESTATE;
+		answer.flags |= WEFT__READS_SERIES | WEFT__READS_TRACE | WEFT__READS_TRACESTATE | WEFT__READS_DEADLINES;
 		answer.from_index = (uint8_t)context->index;
 		strcpy(answer.node, node->core.name);
 		strcpy(answer.worker, context->name);

@@ -91,6 +91,7 @@ static void deny_subscriptions(struct topic_core *core, const struct weft__decod
 		    memcmp(subscription->pattern, pattern->next, pattern->left_bytes) != 0)
 			continue;
 		subscription->was_denied = subscription->is_denial_due = true;
+		topic_enlist(&core->ready, &subscription->in_ready);
 		weft_log(WEFT_LOG_WARN, "topic", "weftd's rules deny subscribing to %s", subscription->pattern);
 	}
 }

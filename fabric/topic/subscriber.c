@@ -194,6 +194,10 @@ unsigned int weft__topic_subscribers_notify(struct weft_topics *topics)
 		const struct weft_topic_message *message;
 
 		topics->delivering = subscriber->opts.on_message ? subscriber : NULL;
+		if (!topics->delivering && subscriber->opts.on_readable) {
+			subscriber->opts.on_readable(subscriber, subscriber->opts.user);
+			count++;
+		}
 		while (topics->delivering && (message = take_counted(subscriber))) {
 			if (message->trace)
 				receive_traced(subscriber);
@@ -296,6 +300,17 @@ int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigne
 		topics->turn = found + 1;
 	}
 	return topic_leave(topics, rc);
+}
+
+int weft_subscriber_keep(struct weft_subscriber *subscriber, struct weft_loan **out)
+{
+	const struct topic_subscription *subscription = &subscriber->subscription;
+
+	if (subscriber->topics->own_node || !subscription->storage.loan ||
+	    subscription->message.len_bytes <= TOPIC_SMALL_MAX_BYTES)
+		return weft_set_error_static(WEFT_ENOTSUP, "this message is in no loan");
+	*out = topic_storage_share(subscription->storage).loan;
+	return 0;
 }
 
 void weft_subscriber_ack(struct weft_subscriber *subscriber)

@@ -40,6 +40,7 @@ enum weft__hello_flags {
 	WEFT__OWN_LINK = 1 << 4,     /* who connects cannot use a link that the other side has opened */
 	WEFT__READS_TRACE = 1 << 5,  /* who says this knows WEFT__TRACE, and error replies with details */
 	WEFT__READS_TRACESTATE = 1 << 6, /* and WEFT__TRACE with the flag WEFT__TRACED: a part of the tracestate */
+	WEFT__READS_DEADLINES = 1 << 7,  /* who says this knows WEFT__TIMED and WEFT__CANCEL */
 };
 
 struct weft__lane_terms {

@@ -36,6 +36,7 @@ enum weft__kind {
 	WEFT__BACK_NO,     /* not now: I wait for answers */
 	WEFT__SERIES,      /* messages without headers, numbered from this one's number on: struct weft__series */
 	WEFT__TRACE,       /* the trace context of the request with this lane and sequence number */
+	WEFT__CANCEL,      /* the requester no longer waits for the request with this 8-byte id */
 };
 
 enum weft__meta_flags {
@@ -46,6 +47,9 @@ enum weft__meta_flags {
 	WEFT__SHORT = 1 << 4,    /* lent by who runs out of memory: better copied than kept */
 	WEFT__TRACED = 1 << 5,   /* a request that follows its WEFT__TRACE */
 	WEFT__UNSAMPLED = 1 << 6, /* a request of a trace that is not sampled; peers without tracing ignore it */
+	/* A request whose header is its timeout and the sender's clock; a WEFT__LANE_OPEN that ends with that clock */
+	WEFT__TIMED = 1 << 7,
+	WEFT__RESETS_CLOCK = WEFT__ANY_SIZE, /* on such a request: discard earlier samples of the sender's clock */
 };
 
 #define WEFT__HEADER_BYTES 16

@@ -46,6 +46,7 @@ static void capture_open(const char *path)
 
 static bool body_fits(const struct weft__frame *frame)
 {
+	size_t clock_bytes = weft__meta_flags(frame->meta) & WEFT__TIMED && frame->len_bytes > 8 ? 8 : 0;
 	struct weft__lane_terms terms;
 	struct weft__credit credit;
 	struct weft__series series;
@@ -53,7 +54,7 @@ static bool body_fits(const struct weft__frame *frame)
 	if (frame->kind != WEFT__FRAME_MESSAGE)
 		return true;
 	if (weft__meta_kind(frame->meta) == WEFT__LANE_OPEN)
-		return weft__lane_terms_decode(frame->data, frame->len_bytes, &terms) == 0;
+		return weft__lane_terms_decode(frame->data, frame->len_bytes - clock_bytes, &terms) == 0;
 	if (weft__meta_kind(frame->meta) == WEFT__CREDIT)
 		return weft__credit_decode(frame->data, frame->len_bytes, &credit) == 0;
 	if (weft__meta_kind(frame->meta) == WEFT__SERIES)

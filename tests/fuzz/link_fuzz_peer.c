@@ -265,9 +265,10 @@ void fuzz_say(struct fuzz_input *in)
 	if (!begin(&saying, in, &path))
 		return;
 	kind = fuzz_byte(in);
-	flags = (how & 7u) | (kind >= 0x80 ? WEFT__TRACED : kind & WEFT__UNSAMPLED);
+	flags = (how & 7u) | (kind >= 0x80 ? WEFT__TRACED : kind & WEFT__UNSAMPLED) | (kind & 0x20 ? WEFT__TIMED : 0);
 	kind = kind >= 0xf0   ? WEFT__SERIES
 	       : kind >= 0xe8 ? WEFT__TRACE
+	       : kind >= 0xe4 ? WEFT__CANCEL
 			      : kind % WEFT__SERIES; /* so that the corpus keeps its meaning */
 	meta = weft__meta((enum weft__kind)kind, kind == WEFT__REQUEST ? flags : how & 7u, saying.lane,
 			  sequence(&saying, in));

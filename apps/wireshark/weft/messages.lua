@@ -42,6 +42,7 @@ local function hello(tree, range)
 	item:add(F["hello.by_choice"], range(9, 1))
 	item:add(F["hello.reads_series"], range(9, 1))
 	item:add(F["hello.reads_trace"], range(9, 1))
+	item:add(F["hello.reads_deadlines"], range(9, 1))
 	item:add(F["hello.from"], range(10, 1))
 	item:add(F["hello.to"], range(11, 1))
 	item:add_le(F["hello.token"], range(12, 8))
@@ -159,6 +160,10 @@ end
 local function message_body(tree, tvb, at, len, kind, flags, is_large)
 	local range = tvb(at, len)
 	if kind == LANE_OPEN then
+		if flags >= 0x80 and len > 8 then
+			tree:add_le(F["terms.clock"], range(len - 8, 8))
+			range = range(0, len - 8)
+		end
 		return lane_terms(tree, range)
 	elseif kind == CREDIT then
 		return credit(tree, range)
@@ -192,7 +197,7 @@ local function meta(tree, range, stream)
 	local kind, flags, lane = range(0, 1):uint(), range(1, 1):uint(), range(2, 2):le_uint()
 	local kind_item = item:add(F["meta.kind"], range(0, 1))
 	local flag_item = item:add(F["meta.flags"], range(1, 1))
-	for _, flag in ipairs({"header", "ack_now", "error", "any_size", "short", "traced", "unsampled"}) do
+	for _, flag in ipairs({"header", "ack_now", "error", "any_size", "short", "traced", "unsampled", "timed"}) do
 		flag_item:add(F["meta." .. flag], range(1, 1))
 	end
 	local lane_item = item:add_le(F["meta.lane"], range(2, 2))

@@ -10,7 +10,7 @@ names.refusals = {[0] = "none", "malformed handshake", "different modes", "wrong
 names.kinds = {"Ping", "Message", "Large", "Chunk", "Grant", "Acknowledgement", "Close", "Allowance"}
 names.metas = {"data", "request", "reply", "lane open", "lane close", "lane waiting", "lane reset", "credit", "idle ask",
 	"idle yes", "idle no", "idle off", "idle close", "resume", "resume done", "leave", "lane closed", "lane ask", "lane has",
-	"back ask", "back yes", "back no", "series", "trace"}
+	"back ask", "back yes", "back no", "series", "trace", "cancel"}
 names.errors = {
 	[0] = "none",
 	[1] = "EPERM", [2] = "ENOENT", [4] = "EINTR", [5] = "EIO", [6] = "ENXIO", [9] = "EBADF", [11] = "EAGAIN",
@@ -70,6 +70,7 @@ field("hello.resumes", "bool", "A link goes on by this path", 8, nil, 0x02)
 field("hello.by_choice", "bool", "The path that it has stands", 8, nil, 0x04)
 field("hello.reads_series", "bool", "Knows series", 8, nil, 0x08)
 field("hello.reads_trace", "bool", "Knows trace context", 8, nil, 0x20)
+field("hello.reads_deadlines", "bool", "Knows deadlines", 8, nil, 0x80)
 field("hello.from", "uint8", "Place of the worker that speaks")
 field("hello.to", "uint8", "Place of the worker that is wanted")
 field("hello.token", "uint64", "Token", base.HEX)
@@ -111,6 +112,8 @@ field("meta.any_size", "bool", "The next message may exceed the limit of bytes",
 field("meta.short", "bool", "Better copied than kept", 8, nil, 0x10)
 field("meta.traced", "bool", "Follows its trace context", 8, nil, 0x20)
 field("meta.unsampled", "bool", "Its trace is not sampled", 8, nil, 0x40)
+field("meta.timed", "bool", "Has the sender's clock", 8, nil, 0x80)
+field("terms.clock", "uint64", "The sender's clock, ns")
 field("meta.lane", "uint16", "Lane")
 field("meta.sequence", "uint32", "Sequence number")
 field("header.tag", "uint64", "Tag of the header", base.HEX)

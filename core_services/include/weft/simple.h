@@ -27,6 +27,7 @@ struct weft_simple_message {
 	const char *peer; /* the sender's node */
 	uint64_t tag;     /* 0 without header */
 	bool is_request;
+	uint64_t deadline_ns; /* when the requester stops waiting, or WEFT_NEVER */
 };
 
 /* The deadline that is this many milliseconds from now. Thread: any. */
@@ -71,7 +72,10 @@ WEFT_API int weft_simple_flush(struct weft_simple *simple, uint64_t deadline_ns)
 WEFT_API int weft_simple_request(struct weft_simple *simple, const char *peer, const void *data, size_t len_bytes,
 				 uint64_t deadline_ns, struct weft_simple_message **out);
 
-/* Waits for the next message or request; with a deadline of 0 it only checks. Gives. Thread: any. */
+/*
+ * Waits for the next message or request; with a deadline of 0 it only checks. It skips requests that have expired or were
+ * canceled. Gives. Thread: any.
+ */
 WEFT_API int weft_simple_receive(struct weft_simple *simple, uint64_t deadline_ns, struct weft_simple_message **out);
 /*
  * Answers a request, once; it waits only for memory. Borrows both, so the request must still be freed. -WEFT_EINVAL (not a
@@ -79,6 +83,8 @@ WEFT_API int weft_simple_receive(struct weft_simple *simple, uint64_t deadline_n
  */
 WEFT_API int weft_simple_reply(struct weft_simple_message *request, const void *data, size_t len_bytes,
 			       uint64_t deadline_ns);
+/* Whether the requester still waits: the result of weft_call_status, or -WEFT_EINVAL as above. Thread: as above. */
+WEFT_API int weft_simple_status(struct weft_simple_message *request);
 /* Answers with a negative error code, which the requester's call returns. Errors as above. Thread: as above. */
 WEFT_API int weft_simple_reply_error(struct weft_simple_message *request, int status);
 /*

@@ -33,7 +33,8 @@ int weft__simple_copy(const struct weft_rx *rx, struct weft_simple_message **out
 
 	if (!message)
 		return weft_set_error(WEFT_ENOMEM, "no memory for %zu bytes from \"%s\"", rx->len_bytes, rx->peer);
-	*message = (struct message){.public = {message->data, rx->len_bytes, message->peer, rx->tag, rx->is_request}};
+	*message = (struct message){
+		.public = {message->data, rx->len_bytes, message->peer, rx->tag, rx->is_request, weft_rx_deadline(rx)}};
 	memccpy(message->peer, rx->peer, 0, WEFT_NAME_MAX);
 	if (rx->len_bytes)
 		memcpy(message->data, rx->data, rx->len_bytes);
@@ -90,6 +91,20 @@ void weft__simple_drop_messages(struct weft_simple *simple)
 		WEFT_CONTAINER_OF(at, struct message, link)->simple = NULL;
 }
 
+/* A request whose requester has exited is served until its deadline, because it may have been sent for its effect. */
+static void drop_abandoned(struct weft_simple *simple)
+{
+	while (!weft_list_empty(&simple->queue)) {
+		struct weft_call *call = WEFT_CONTAINER_OF(simple->queue.next, struct message, link)->call;
+		int rc = call ? weft_call_status(call) : 0;
+
+		if (rc == 0 || rc == -WEFT_EPEERRESET)
+			return;
+		(void)weft_call_reply(call, rc, NULL, 0);
+		free(dequeue(simple));
+	}
+}
+
 static int attempt_receive(struct simple_op *op)
 {
 	struct weft_simple *simple = op->simple;
@@ -101,6 +116,7 @@ static int attempt_receive(struct simple_op *op)
 		simple->has_dropped = false;
 		return weft_set_error_static(WEFT_ENOMEM, "a message was dropped: there was no memory to copy it");
 	}
+	drop_abandoned(simple);
 	if (weft_list_empty(&simple->queue))
 		return weft_set_error_static(WEFT_EAGAIN, "no message has arrived");
 	message = dequeue(simple);
@@ -150,7 +166,7 @@ static int reply(struct simple_op *op)
 {
 	if (!op->message || !message_of(op->message)->call)
 		return weft_set_error(WEFT_EINVAL, "the message is not a request, or has been answered");
-	op->attempt = attempt_reply;
+	op->attempt = op->attempt ?: attempt_reply;
 	op->polls = true;
 	op->simple = message_of(op->message)->simple;
 	return op->simple ? weft__simple_run(op) : weft_set_error(WEFT_ECLOSED, "the request's handle is closed");
@@ -160,6 +176,16 @@ int weft_simple_reply(struct weft_simple_message *request, const void *data, siz
 {
 	return reply(&(struct simple_op){
 		.message = request, .data = data, .len_bytes = len_bytes, .deadline_ns = deadline_ns});
+}
+
+static int attempt_status(struct simple_op *op)
+{
+	return weft_call_status(message_of(op->message)->call);
+}
+
+int weft_simple_status(struct weft_simple_message *request)
+{
+	return reply(&(struct simple_op){.attempt = attempt_status, .message = request, .deadline_ns = WEFT_NEVER});
 }
 
 int weft_simple_reply_error(struct weft_simple_message *request, int status)

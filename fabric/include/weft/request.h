@@ -3,6 +3,9 @@
  * Requests and replies over a channel: a request is a message whose handler may answer, now or later. Each ends exactly
  * once, with a reply, at its deadline, by cancel, or with its peer; a late reply is dropped and never answers another.
  * At most once: nothing is sent again.
+ *
+ * The server learns of deadlines and cancellations, unless either side is older than 0.3.0. The clocks need not agree. A request
+ * that expires before its handler runs is dropped.
  */
 #ifndef WEFT_REQUEST_H
 #define WEFT_REQUEST_H
@@ -66,6 +69,16 @@ WEFT_API int weft_rx_defer(struct weft_rx *rx, struct weft_call **out);
 WEFT_API int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes);
 /* The same with a structured error. If that is invalid or too large, it sends only a code, and fails. Thread: owner. */
 WEFT_API int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error);
+/* When the requester stops waiting, on this worker's clock, or WEFT_NEVER. Thread: owner, inside the callback. */
+WEFT_API uint64_t weft_rx_deadline(const struct weft_rx *rx);
+/* The same for a deferred request. Thread: owner. */
+WEFT_API uint64_t weft_call_deadline(const struct weft_call *call);
+/*
+ * 0 while the requester may still wait, else why it does not: -WEFT_ETIMEDOUT, -WEFT_ECANCELED or -WEFT_EPEERRESET (it has
+ * exited or closed its sender). News arrives as the worker turns, and a cancellation that finds the path full is not sent. The
+ * call must be answered in any case. Thread: owner.
+ */
+WEFT_API int weft_call_status(const struct weft_call *call);
 /* The trace context of a deferred request, to make current for work on it outside its handler. Thread: owner. */
 WEFT_API void weft_call_trace(const struct weft_call *call, struct weft_trace_context *out);
 

@@ -205,6 +205,8 @@ struct weft_subscriber_opts {
 	bool in_place;
 	/* With WEFT_TOPIC_BLOCK: if it closes or dies, publishers whose messages it has not acknowledged get -WEFT_EUNREACHABLE */
 	bool required;
+	/* On a worker, without on_message: weft_subscriber_next may have something. Take all of it, now or later. May be NULL */
+	void (*on_readable)(struct weft_subscriber *subscriber, void *user);
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -234,6 +236,11 @@ WEFT_API int weft_subscriber_next_until(struct weft_subscriber *subscriber, uint
  */
 WEFT_API int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigned int count,
 				      uint64_t deadline_ns, unsigned int *index, const struct weft_topic_message **out);
+/*
+ * Keeps the data of the message that was taken last where it is: it lies within the loan. Gives. -WEFT_ENOTSUP if it is in no
+ * loan, as a small message is: copy it then. Thread: owner of the worker, in a session on a worker.
+ */
+WEFT_API int weft_subscriber_keep(struct weft_subscriber *subscriber, struct weft_loan **out);
 /* With manual_ack: acknowledges all messages and reports that it has taken. Thread: session. */
 WEFT_API void weft_subscriber_ack(struct weft_subscriber *subscriber);
 

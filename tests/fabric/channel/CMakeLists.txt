@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-foreach(name arriving_ut large_ut latest_ut model_ut peers_ut placing_ut receive_ut reply_loan_ut request_ut scarce_ut
+foreach(name arriving_ut deadline_ut large_ut latest_ut model_ut peers_ut placing_ut receive_ut reply_loan_ut request_ut scarce_ut
         send_many_ut send_ut sender_ut slow_ut traced_ut view_ut)
   weft_unit_test(${name} fabric)
   target_link_libraries(${name} PRIVATE weft_test_pair)
 endforeach()
-foreach(name arriving_ut send_many_ut traced_ut view_ut)
+foreach(name arriving_ut deadline_ut send_many_ut traced_ut view_ut)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 endforeach()
 
@@ -18,7 +18,7 @@ endforeach()
 # Two machines, as far as they know: the same promises over a network.
 set(latest_ut_words newest sent_before older cancelled loans best_effort) # the others are for two that find each other
 foreach(name large_ut latest_ut model_ut placing_ut receive_ut reply_loan_ut request_ut send_many_ut send_ut sender_ut
-        traced_ut)
+        deadline_ut traced_ut)
   add_test(NAME ${name}_over_udp COMMAND ${name} ${${name}_words})
   set_tests_properties(${name}_over_udp PROPERTIES TIMEOUT 600 LABELS unit ENVIRONMENT "PAIR_NET=udp")
 endforeach()
