@@ -227,6 +227,15 @@ class Group:
         ours = {found.get(pid) for pid in self.namespaces.values()}
         return [pid for pid, namespace in found.items() if namespace in ours]
 
+    def cpu_ns(self) -> int:
+        """The CPU time that the living threads of those processes have used."""
+        total = 0
+        for pid in self.pids_on_hosts():
+            for path in Path(f"/proc/{pid}/task").glob("*/schedstat"):
+                with contextlib.suppress(OSError):
+                    total += int(path.read_text().split()[0])
+        return total
+
     def mpirun(self) -> list[str]:
         """The launcher for host 0, which Open MPI 5.0.7 recognises only as "h0". Remote ranks start on host 1."""
         agent = self.directory / "agent"  # in place of ssh
@@ -256,8 +265,12 @@ class Group:
         seeds = " ".join(self.member_address(seed, driver) for seed in range(founders))
         name = self.memif_device(host) if driver == "memif" else "net_af_packet0,iface=eth0"
         device = ["--dpdk-device", name] if driver in ("dpdk", "memif") else []
-        return self.start("weftd", "--config", SOURCE / "apps/weftd/weftd.yaml", "--name", f"m{host}",
-                          "--share", self.member_address(host, driver), "--key-file", self.key_file(),
+        config, key = SOURCE / "apps/weftd/weftd.yaml", ["--key-file", self.key_file()]
+        if ("--security", "none") in zip(options, options[1:]):
+            (plain := self.directory / f"plain{host}.yaml").write_text(config.read_text().replace("\nkey_file", "\n#"))
+            config, key = plain, []
+        return self.start("weftd", "--config", config, "--name", f"m{host}",
+                          "--share", self.member_address(host, driver), *key,
                           "--discovery", f"static {seeds}", "--founders", founders if host < founders else 0,
                           "--data-dir", self.directory / f"data{host}", *device, *options, host=host)
 
@@ -278,3 +291,11 @@ class Group:
             return {member["name"] for member in self.weft(host, "members")["members"] if member["state"] == "alive"}
         for host in hosts:
             wait_until(lambda: alive(host) == {f"m{other}" for other in hosts}, f"m{host} knows who is alive")
+
+
+def cpu_us(group: Group, client: Process, work: str, count: int) -> float:
+    """The CPU time on all hosts for one unit of work, of a client that answers "WORK COUNT" with "done"."""
+    done, start_ns = client.output().count("done"), group.cpu_ns()
+    client.write(f"{work} {count}\n")
+    expect([client], "done", done + 1)
+    return (group.cpu_ns() - start_ns) / count / 1000

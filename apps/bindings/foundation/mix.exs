@@ -15,6 +15,6 @@ defmodule Foundation.MixProject do
   end
 
   def application do
-    [mod: {Foundation.Application, []}, extra_applications: [:logger, :crypto]]
+    [mod: {Foundation.Application, []}, extra_applications: [:logger, :crypto, inets: :optional, ssl: :optional]]
   end
 end

@@ -16,6 +16,8 @@
 #define DATA_MAX_BYTES ((size_t)1 << 30)
 /* Returned by an operation whose callback will reply. */
 #define PENDING 1
+/* The id of a request whose result nobody waits for. */
+#define NO_REPLY_ID (UINT64_C(1) << 56)
 
 struct port_request {
 	void *id; /* a number, in the form that callbacks take */

@@ -137,7 +137,7 @@ static bool run_next(void)
 	frame = memcpy(allocated(malloc(len_bytes + 1)), input + input_start + 4, len_bytes);
 	input_start += 4 + len_bytes;
 	rc = request_parse(frame, len_bytes, &request) ?: run_request(&request);
-	if (rc != PENDING)
+	if (rc != PENDING && (uintptr_t)request.id != NO_REPLY_ID)
 		reply_status(rc, request.id);
 	free(frame);
 	return true;

@@ -241,7 +241,7 @@ static int close_subscriber(void *object, const struct port_request *r)
 	return 0;
 }
 
-/* pattern, "block" | "drop" */
+/* pattern, "block" | "drop" | "drop_oldest" | "latest", and optionally depth and history */
 static int subscribe_to_topic(const struct port_request *r)
 {
 	struct weft_subscriber_opts opts;
@@ -249,7 +249,13 @@ static int subscribe_to_topic(const struct port_request *r)
 	int rc;
 
 	weft_subscriber_opts_init(&opts, sizeof opts);
-	opts.policy = strcmp(r->arg[1], "drop") == 0 ? WEFT_TOPIC_DROP_OLDEST : WEFT_TOPIC_BLOCK;
+	opts.policy = starts_with(r->arg[1], "drop")     ? WEFT_TOPIC_DROP_OLDEST
+		      : strcmp(r->arg[1], "latest") == 0 ? WEFT_TOPIC_LATEST
+							 : WEFT_TOPIC_BLOCK;
+	if (r->arg_count > 2) {
+		opts.depth = (unsigned int)strtoul(r->arg[2], NULL, 10);
+		opts.history = (unsigned int)strtoul(r->arg[3], NULL, 10);
+	}
 	opts.on_message = on_message;
 	opts.user = r->id;
 	rc = open_topics(r->arg[0]) ?: weft_subscriber_open(topics, r->arg[0], &opts, &subscriber);
@@ -287,6 +293,7 @@ const struct port_operation messaging_operations[] = {
 	{"flush", "", flush},
 	{"publish", "sb", publish},
 	{"subscribe", "ss", subscribe_to_topic},
+	{"subscribe_with", "ssss", subscribe_to_topic},
 	{"set_metric", "ss", set_metric},
 	{0},
 };

@@ -34,6 +34,10 @@ defmodule Foundation.Cluster do
     mode: [:off, :advise, :act],
     by: [:latency, :load, :both],
     pin: [true, false],
+    confirm: [true, false],
+    policy: [:block, :drop_oldest, :latest],
+    depth: 1..4096,
+    history: 0..4096,
     max_queue: 1..0xFFFFFFFF,
     hold: 500..86_400_000,
     trials: 2..32,
@@ -62,7 +66,16 @@ defmodule Foundation.Cluster do
 
   @doc false
   @spec create_id() :: :ok
-  def create_id, do: :persistent_term.put(__MODULE__, Base.encode16(:crypto.strong_rand_bytes(8), case: :lower))
+  def create_id do
+    creation = if id() == "", do: max(:binary.decode_unsigned(:crypto.strong_rand_bytes(4)), 4), else: creation()
+    :persistent_term.put({__MODULE__, :creation}, creation)
+    :persistent_term.put(__MODULE__, Base.encode16(<<creation::32>> <> :crypto.strong_rand_bytes(4), case: :lower))
+  end
+
+  # The first half of the id, which stays when the application restarts. See Foundation.Cluster.Identifier.
+  @doc false
+  @spec creation() :: pos_integer()
+  def creation, do: :persistent_term.get({__MODULE__, :creation}, 2)
 
   @doc false
   @spec error(atom(), String.t(), map()) :: error()

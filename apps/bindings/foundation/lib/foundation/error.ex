@@ -116,6 +116,23 @@ defmodule Foundation.Error do
     Foundation.Telemetry.emit_counter(name, Map.take(error, [:error_type, :severity, :code]))
   end
 
+  @doc """
+  Records an error in the cluster, and returns its correlation id: the error's own, else that of the current
+  `Foundation.Distributed.Context`, else a new one. It needs a weftd. The only option is `:timeout`.
+  """
+  @spec report(t | Foundation.Types.Error.t(), keyword) :: {:ok, String.t()} | Foundation.Cluster.error()
+  defdelegate report(error, opts \\ []), to: Foundation.Cluster.Errors
+
+  @doc """
+  The errors that any BEAM has reported with this correlation id, oldest first, each as `%{error:, node:, member:}`.
+
+  A field that exceeds 4 KiB, or has a function or an atom that this BEAM lacks, comes as text. `missing` names the hosts
+  that did not answer within `:timeout`, and `truncated` says that the limit of 1,000 errors was reached.
+  """
+  @spec correlate(String.t(), keyword) ::
+          {:ok, %{errors: [map], missing: [String.t()], truncated: boolean}} | Foundation.Cluster.error()
+  defdelegate correlate(correlation_id, opts \\ []), to: Foundation.Cluster.Errors
+
   defp frame({module, function, arity, location}),
     do: %{module: module, function: function, arity: arity, file: location[:file], line: location[:line]}
 

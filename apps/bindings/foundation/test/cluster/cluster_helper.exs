@@ -6,8 +6,8 @@ defmodule Foundation.ClusterSupport do
   alias Foundation.Distributed.{Coordination, Discovery}
 
   # The shell sends weftd each signal named on its input. It kills weftd when its port closes, so none outlives the test.
-  def start_weftd(name, directory) do
-    args = ~w(--name #{name} --founders 3 --data-dir #{directory}/#{name} --discovery) ++ ["static a b c"]
+  def start_weftd(name, directory, founders \\ 3) do
+    args = ~w(--name #{name} --founders #{founders} --data-dir #{directory}/#{name} --discovery) ++ ["static a b c"]
 
     script = """
     weftd "$@" 2>>#{directory}/log &

@@ -434,6 +434,118 @@ defmodule Foundation.ClusterTest do
     assert failure(Messages.send_optimized(slow, 5, max_queue: 2, timeout: 10)) == :backpressure
   end
 
+  test "a reply to a pid of an unnamed BEAM reaches that BEAM", %{peer: peer} do
+    on(peer, """
+    echo = fn -> for _ <- 1..2, do: receive(do: ({:ping, from, ref, reply} -> apply(elem(reply, 0), elem(reply, 1), elem(reply, 2) ++ [from, {:pong, ref}]))) end
+    pid = spawn(echo)
+    [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:echo, pid, timeout: 60_000)]
+    """)
+
+    assert Messages.listen() == :ok
+    subscribe_to(peer, :data)
+    Consensus.start_cluster()
+    ref = make_ref()
+
+    assert Messages.send_optimized({:service, :echo}, {:ping, self(), ref, {Messages, :send_optimized, []}}, @wait) ==
+             :ok
+
+    assert_receive {:pong, ^ref}
+
+    assert Messages.send_optimized({:service, :echo}, {:ping, self(), ref, {Channels, :send_message, [:data]}}, @wait) ==
+             :ok
+
+    assert_receive {:channel_message, :data, {:pong, ^ref}, _}
+  end
+
+  test "a burst keeps its order and its limit, and its errors are reported", %{peer: peer} do
+    assert [:ok, :ok] = [Messages.listen(), ProcessRegistry.register_global(:burst, self())]
+
+    start =
+      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000] ++ &2); "
+
+    assert [[:ok], refused, :ok] =
+             on(
+               peer,
+               (start <>
+                  """
+                  sent = Enum.uniq(for n <- 1..4000, do: post.({:n, n}, timeout: 60_000))
+                  [sent, post.(:an_atom_only_of_the_peer, timeout: 60_000), Messages.flush(timeout: 60_000)]
+                  """)
+               |> String.replace(":n,", ":ok,")
+             )
+
+    assert failure(refused) == :unsafe_term
+
+    accepted =
+      on(
+        peer,
+        start <>
+          "n = Enum.find(4001..9999, &(post.({:ok, &1}, timeout: 2000) != :ok)); Messages.flush(timeout: 60_000); n - 1"
+      )
+
+    assert accepted == 5000
+    assert Process.info(self(), :messages) == {:messages, Enum.map(1..5000, &{:ok, &1})}
+  end
+
+  test "a sender learns that messages of a burst are lost", %{peer: peer} do
+    on(peer, """
+    pid = spawn(fn -> for _ <- 1..2000, do: receive(do: (_ -> :ok)) end)
+    [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:brief, pid, timeout: 60_000)]
+    """)
+
+    Consensus.start_cluster()
+    {:ok, target} = ServiceRegistry.route_to_best_instance(:brief)
+
+    ExUnit.CaptureLog.capture_log(fn ->
+      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, @wait) end)
+      assert failure(Enum.find(results, &(&1 != :ok))) == :not_found
+      assert Messages.flush(@wait) == :ok
+    end)
+  end
+
+  test "a call carries the context and the time left, and its reply may have new atoms", %{peer: peer} do
+    on(peer, """
+    pid = spawn(fn -> receive do {:"$gen_call", from, _} ->
+      context = Foundation.Distributed.Context.with_caller(from, &Foundation.Distributed.Context.current/0)
+      GenServer.reply(from, {context, Messages.time_left(from), String.to_atom("made_by" <> "_the_server")})
+    end end)
+    [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:context, pid, timeout: 60_000)]
+    """)
+
+    Consensus.start_cluster()
+    context = %{:correlation_id => "c-1", "user" => 7, "callback" => &self/0}
+    call = fn -> Messages.call({:service, :context}, 1, @wait) end
+    assert {:ok, {seen, left, atom}} = Context.with_global_context(context, call)
+    assert {seen, "#{atom}"} == {Map.delete(context, "callback"), "made_by_the_server"}
+    assert left in 1..60_000
+  end
+
+  test "errors are correlated across BEAMs", %{peer: peer} do
+    report =
+      ~s[Foundation.Error.new(:peers_own_error_type, "disk", correlation_id: "r-9") |> Foundation.Error.report(timeout: 60_000)]
+
+    assert on(peer, report) == {:ok, "r-9"}
+    error = Foundation.Error.new(:timeout, nil, context: %{order: 7})
+
+    assert Context.with_global_context(%{correlation_id: "r-9"}, fn -> Foundation.Error.report(error, @wait) end) ==
+             {:ok, "r-9"}
+
+    assert {:ok, _another} = Foundation.Error.report(error, @wait)
+    assert {:ok, %{errors: [first, second], missing: [], truncated: false}} = Foundation.Error.correlate("r-9", @wait)
+    assert %{member: "b", error: %{error_type: "peers_own_error_type", message: "disk"}} = first
+    assert %{member: "a", error: %Foundation.Error{error_type: :timeout, code: 4301, context: %{order: 7}}} = second
+  end
+
+  test "predictive monitoring measures the CPU", %{peer: peer} do
+    on(
+      peer,
+      "Process.register(spawn(Stream, :run, [Stream.cycle([1])]), :spinner); :ok = Telemetry.enable_predictive_monitoring([:cpu])"
+    )
+
+    eventually(fn -> elem(weft(~w(stats foundation_cpu_percent)), 0) =~ ~r/foundation_cpu_percent.*\s[1-9]\d*$/m end)
+    on(peer, "Process.exit(Process.whereis(:spinner), :kill)")
+  end
+
   test "a call carries large binaries, and ends with its server", %{peer: peer} do
     server =
       spawn(fn ->
@@ -504,6 +616,17 @@ defmodule Foundation.ClusterTest do
       for _ <- 1..(10 * System.schedulers_online()), do: spawn(Stream, :run, [Stream.cycle([1])])
       Foundation.BEAM.Schedulers.balance_work_across_schedulers(1..40, &{&1, node()})
       """)
+
+    {nodes, total, left} =
+      on(busy, """
+      alias Foundation.BEAM.Processes
+      {:ok, system} = Processes.spawn_ecosystem(%{coordinator: None, workers: {None, count: 4}, distribution: :cluster_wide})
+      {:ok, info} = Processes.ecosystem_info(system)
+      :ok = Processes.shutdown_ecosystem(system)
+      {Enum.map(system.workers, &node/1), info.total_processes, elem(Processes.ecosystem_info(system), 1).total_processes}
+      """)
+
+    assert {:"idle@127.0.0.2" in nodes, total, left} == {true, 5, 0}
 
     Enum.each([busy, idle], &:peer.stop/1)
     assert Enum.map(results, &elem(&1, 0)) == Enum.to_list(1..40)

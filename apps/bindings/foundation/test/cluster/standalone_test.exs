@@ -96,6 +96,19 @@ defmodule Foundation.Cluster.StandaloneTest do
     end
   end
 
+  test "an identifier comes home, and another unnamed BEAM's is not taken for a local one" do
+    own = %{self() => [make_ref() | hd(Port.list())]}
+    assert {:ok, binary} = Term.encode(own)
+    assert Term.decode(binary) == {:ok, own}
+    [{pid, [ref | port]}] = Map.to_list(:erlang.binary_to_term(binary))
+    assert pid != self() and ref != hd(own[self()]) and port != hd(Port.list())
+
+    # weft 0.2.0 does not mark them.
+    older = :erlang.term_to_binary(self(), minor_version: 2)
+    assert {:ok, foreign} = Term.decode(older)
+    assert foreign != self() and Term.encode(foreign) == {:ok, older}
+  end
+
   test "a context nests, follows a task and is restored" do
     Context.with_global_context(%{user: 1}, fn ->
       outer = Context.current()
@@ -113,7 +126,7 @@ defmodule Foundation.Cluster.StandaloneTest do
   test "libcluster topologies name the nodes to connect" do
     dns = [query: "app.example", node_basename: "app", resolver: fn ~c"app.example" -> [{192, 0, 2, 1}] end]
     assert Topologies.nodes(strategy: Cluster.Strategy.DNSPoll, config: dns) == [:"app@192.0.2.1"]
-    assert_raise ArgumentError, fn -> Topologies.nodes(strategy: Cluster.Strategy.Gossip) end
+    assert_raise ArgumentError, fn -> Topologies.nodes(strategy: Cluster.Strategy.Rancher) end
 
     static = [strategy: Cluster.Strategy.Epmd, config: [hosts: [:a@h]], connect: {:erlang, :send, [self()]}]
     Application.put_env(:foundation, :libcluster_topologies, app: static)

@@ -26,18 +26,29 @@ defmodule Foundation.BEAM.Channels do
   Sends the caller `{:channel_message, channel, message, %{node: node, context: context}}` for each message to all, to
   its node or to itself, until it exits. `{:channel_gap, channel}` says that a message was not decodable, or that some
   may have been missed, as after any loss of contact with a sender.
+
+  The options are those of a topic's subscriber: `:policy` (`:block`, `:drop_oldest` or `:latest`), `:depth` and `:history`.
   """
-  @spec subscribe(channel()) :: :ok | Cluster.error()
-  def subscribe(channel) when channel in @channels do
+  @spec subscribe(channel(), keyword()) :: :ok | Cluster.error()
+  def subscribe(channel, opts \\ []) when channel in @channels do
+    with :ok <- Cluster.check_options(opts, [:policy, :depth, :history]) do
+      policy = Keyword.get(opts, :policy, if(channel == :gossip, do: :drop_oldest, else: :block))
+
+      if opts == [],
+        do: open(channel, :subscribe, [if(policy == :block, do: :block, else: :drop)]),
+        else: open(channel, :subscribe_with, [policy, opts[:depth] || 4096, opts[:history] || 0])
+    end
+  end
+
+  defp open(channel, operation, arguments) do
     owner = self()
     address = Instance.encode_pid(owner)
-    policy = if channel == :gossip, do: :drop, else: :block
     on_event = &deliver(owner, address, channel, &1)
     on_lost = fn _error -> send(owner, {:channel_gap, channel}) end
 
     each_topic(channel, fn topic ->
       opts = [bridge: @bridges[channel], key: {topic, owner}, reopen: true, on_event: on_event, on_lost: on_lost]
-      with {:ok, _} <- Bridge.open(:subscribe, [topic, policy], opts), do: :ok
+      with {:ok, _} <- Bridge.open(operation, [topic | arguments], opts), do: :ok
     end)
   end
 
@@ -114,6 +125,7 @@ defmodule Foundation.BEAM.Channels do
   defp topic(channel, group), do: "foundation.#{channel}.#{group}"
   defp node_group(node), do: "node." <> Base.encode16(:erlang.md5(to_string(node)))
 
+  defp resolve({:located, beam, address}), do: {:ok, "beam.#{beam}", address}
   defp resolve(:all), do: {:ok, "all", ""}
   defp resolve(node) when node == node(), do: {:ok, "beam.#{Cluster.id()}", ""}
   defp resolve(node) when is_atom(node), do: {:ok, node_group(node), ""}
@@ -129,6 +141,12 @@ defmodule Foundation.BEAM.Channels do
       {:ok, instances} -> {:ok, Enum.random(instances)}
       error -> error
     end
+  end
+
+  defp look_up(pid, opts) when is_pid(pid) and node(pid) == :nonode@nohost do
+    if Cluster.Identifier.local?(pid),
+      do: {:ok, pid},
+      else: with({:ok, {beam, address}} <- Cluster.Destination.locate(pid, opts), do: {:ok, {:located, beam, address}})
   end
 
   defp look_up(destination, _opts), do: {:ok, destination}

@@ -12,10 +12,13 @@ defmodule Foundation.BEAM.Messages do
   `:cluster_unavailable`.
   """
   alias Foundation.Cluster
-  alias Foundation.Cluster.{Bridge, Inbox, Instance, Term}
+  alias Foundation.Cluster.{Bridge, Destination, Inbox, Instance, Pipeline, Term}
+  alias Foundation.Distributed.Context
 
   @type destination :: pid() | Instance.t() | {:service | :global, Cluster.name()}
 
+  @timeout_ms 5_000
+  @max_queue 1_000
   @retry_max_ms 50
   @connect_ms 5_000
   @busy_link_ms 1_000
@@ -25,16 +28,49 @@ defmodule Foundation.BEAM.Messages do
   def listen(pid \\ self()) when node(pid) == node(), do: Inbox.listen(pid)
 
   @doc """
-  Returns once the message is in the receiver's mailbox. While that holds `:max_queue` (1000) messages it waits, and
-  after `:timeout` (5000 ms) the error is `:backpressure`.
+  Sends a message. While the receiver's mailbox holds `:max_queue` (1000) messages it waits, and after `:timeout`
+  (5000 ms) the error is `:backpressure`.
+
+  It returns once the message is in the mailbox, except in a burst: after 16 messages to one destination, each within
+  50 ms of the last, it returns as soon as the receiver has room. Order is kept. If such messages are lost, that is logged,
+  and `flush/1` or a later send or call to that receiver returns the error instead of sending, with their number as
+  `:unconfirmed` in its context. `confirm: true` always waits for the mailbox.
   """
   @spec send_optimized(destination(), term(), keyword()) :: :ok | Cluster.error()
   def send_optimized(destination, message, opts \\ []) do
-    send_with_backpressure(destination, message, Keyword.put_new(opts, :strategy, :queue))
+    now = :erlang.monotonic_time(:millisecond)
+
+    with :ok <- if(opts == [], do: :ok, else: Cluster.check_options(opts, [:timeout, :max_queue, :confirm, :strategy])) do
+      if opts != [] and (opts[:confirm] || opts[:strategy]) do
+        send_with_backpressure(
+          destination,
+          message,
+          opts |> Keyword.delete(:confirm) |> Keyword.put_new(:strategy, :queue)
+        )
+      else
+        cached = Destination.cached(destination, now)
+
+        if match?({:ok, _}, cached) and
+             Pipeline.push(elem(cached, 1), message, Keyword.get(opts, :max_queue, @max_queue), now),
+           do: :ok,
+           else:
+             with(
+               {:ok, _} <- request(destination, cached, {:send, message}, :queue, Keyword.delete(opts, :confirm)),
+               do: :ok
+             )
+      end
+    end
+  end
+
+  @doc "Waits up to `:timeout` (5000 ms) until all that the caller has sent is in its receivers' mailboxes."
+  @spec flush(keyword()) :: :ok | Cluster.error()
+  def flush(opts \\ []) do
+    with :ok <- Cluster.check_options(opts, [:timeout]),
+         do: Pipeline.close_all(Cluster.deadline(Keyword.get(opts, :timeout, @timeout_ms)))
   end
 
   @doc """
-  Like `send_optimized/3`, with a `:strategy` for a full mailbox: `:drop` (the default) returns `:backpressure` at once,
+  Sends a message and waits until it is in the mailbox, with a `:strategy` for a full mailbox: `:drop` (the default) returns `:backpressure` at once,
   `:queue` waits, and `{:redirect, destination}` tries another receiver. If the link to the receiver's BEAM is full,
   `:drop` and `:redirect` give it 1 s to clear.
   """
@@ -46,24 +82,44 @@ defmodule Foundation.BEAM.Messages do
              do: send_with_backpressure(other, message, opts)
 
       {strategy, opts} when strategy in [:drop, :queue] ->
-        with {:ok, _} <- request(destination, {:send, message}, strategy, opts), do: :ok
+        with {:ok, _} <- request(destination, nil, {:send, message}, strategy, opts), do: :ok
 
       _other ->
         Cluster.error(:invalid_argument, "strategy must be :drop, :queue or {:redirect, destination}")
     end
   end
 
-  @doc "Like `GenServer.call/3`, with the options of `send_optimized/3`. The error is `:canceled` if the server exits."
+  @doc """
+  Like `GenServer.call/3`, with `:timeout` and `:max_queue` as for `send_optimized/3`. The error is `:canceled` if the
+  server exits. The server gets the caller's context by `Foundation.Distributed.Context.with_caller/2`.
+  """
   @spec call(destination(), term(), keyword()) :: {:ok, term()} | Cluster.error()
-  def call(destination, request, opts \\ []), do: request(destination, {:call, request}, :queue, opts)
+  def call(destination, request, opts \\ []),
+    do: request(destination, Destination.cached(destination, Cluster.deadline(0)), {:call, request}, :queue, opts)
 
-  defp request(destination, action, strategy, opts) do
+  @doc "In `handle_call/3`: the milliseconds for which the caller of `call/3` still waits. `:infinity` for other callers."
+  @spec time_left(GenServer.from()) :: timeout()
+  def time_left({_pid, [_alias, Context, _context, deadline]}), do: Cluster.time_left(deadline)
+  def time_left(_from), do: :infinity
+
+  defp request(destination, cached, action, strategy, opts) do
     with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]),
-         deadline = Cluster.deadline(Keyword.get(opts, :timeout, 5_000)),
-         look_up = fn -> resolve(destination, timeout: Cluster.time_left(deadline)) end,
-         {:ok, target} <- retry(look_up, &no_leader?/1, connect_deadline(deadline)) do
-      attempt = fn -> attempt(target, action, Keyword.get(opts, :max_queue, 1_000), Cluster.time_left(deadline)) end
-      result(with_strategy(strategy, fn -> when_connected(attempt, deadline) end, deadline))
+         timeout = Keyword.get(opts, :timeout, @timeout_ms),
+         deadline = Cluster.deadline(timeout),
+         look_up = fn -> Destination.resolve(destination, timeout: Cluster.time_left(deadline)) end,
+         {:ok, target} <- cached || retry(look_up, &no_leader?/1, connect_deadline(deadline)),
+         {:ok, atoms} <- Pipeline.close(target, deadline) do
+      terms = %{max_queue: Keyword.get(opts, :max_queue, @max_queue), timeout: timeout, atoms: cached && atoms}
+      attempt = fn -> attempt(target, action, terms, Cluster.time_left(deadline)) end
+
+      case with_strategy(strategy, fn -> when_connected(attempt, deadline) end, deadline) do
+        :noproc when cached != nil ->
+          Destination.forget(destination)
+          request(destination, nil, action, strategy, Keyword.put(opts, :timeout, Cluster.time_left(deadline)))
+
+        outcome ->
+          result(outcome)
+      end
     end
   end
 
@@ -99,16 +155,66 @@ defmodule Foundation.BEAM.Messages do
     end
   end
 
-  defp attempt(pid, action, max_queue, timeout) when is_pid(pid), do: Inbox.deliver(pid, action, max_queue, timeout)
+  defp attempt(pid, action, terms, timeout) when is_pid(pid),
+    do: Inbox.deliver(pid, action, terms.max_queue, timeout, Context.current())
 
-  defp attempt({beam, address}, action, max_queue, timeout) do
-    with {:ok, binary} <- Term.encode({address, action, max_queue, timeout}),
-         {:ok, [[answer]]} <- exchange([Inbox.name(beam), binary], bridge: Inbox.Bridge, timeout: timeout),
+  defp attempt(target, {:call, _} = action, terms, timeout) do
+    entries = for entry <- Map.to_list(Context.current()), {:ok, binary} <- [Term.encode(entry)], do: binary
+    trailer = if entries == [], do: "", else: :erlang.term_to_binary(entries)
+    with {:answer, answer} <- ask(target, action, terms, timeout, trailer), do: decode_reply(answer)
+  end
+
+  # `atoms` is nil outside a burst, and then the sender asks for no credit.
+  defp attempt(target, {:send, message} = action, terms, timeout) do
+    sender = if terms.atoms, do: sender_id(), else: ""
+
+    with {:answer, answer} <- ask(target, action, terms, timeout, sender),
+         {:ok, outcome, trailer} <- Term.split(answer) do
+      with <<credit::32>> when credit > 0 <- trailer,
+           {:ok, _binary, atoms} <- Term.encode(message, terms.atoms),
+           do: Pipeline.open(target, credit, terms.max_queue, atoms, &send_batch(target, &1, terms, sender))
+
+      outcome
+    end
+  end
+
+  defp sender_id, do: Cluster.id() <> List.to_string(:erlang.pid_to_list(self()))
+
+  # No caller waits for a batch, so a short timeout would only lose it.
+  defp send_batch(target, binaries, terms, sender) do
+    deadline = Cluster.deadline(max(terms.timeout, @timeout_ms))
+
+    attempt = fn ->
+      with {:answer, answer} <- ask(target, {:batch, binaries}, terms, Cluster.time_left(deadline), sender),
+           {:ok, outcome} <- Term.decode(answer),
+           do: outcome
+    end
+
+    with {:ok, nil} <- result(with_strategy(:queue, fn -> when_connected(attempt, deadline) end, deadline)), do: :ok
+  end
+
+  defp ask({beam, address}, action, terms, timeout, trailer) do
+    with {:ok, binary} <- Term.encode({address, action, terms.max_queue, timeout}) do
+      case exchange([Inbox.name(beam), [binary, trailer]], bridge: Inbox.Bridge, timeout: timeout) do
+        {:ok, [[answer]]} -> {:answer, answer}
+        {:ok, [["unconnected", reason]]} -> {:unconnected, reason}
+        failure -> failure
+      end
+    end
+  end
+
+  # The call has run, so the reply's atoms are created if need be. Their names and the size of those end the answer.
+  defp decode_reply(answer) do
+    with {:error, _} when byte_size(answer) > 4 <- Term.decode(answer),
+         size = byte_size(answer) - 4,
+         <<body::binary-size(size), names_size::32>> when names_size < size <- answer,
+         {:ok, names} <- Term.decode(binary_part(body, size, -names_size)),
+         Term.create_atoms(names),
          {:ok, outcome} <- Term.decode(answer) do
       outcome
     else
-      {:ok, [["unconnected", reason]]} -> {:unconnected, reason}
-      failure -> failure
+      {:ok, outcome} -> outcome
+      _ -> Cluster.error(:unsafe_term, "the call has run, but its reply has an atom that this BEAM cannot create")
     end
   end
 
@@ -127,34 +233,4 @@ defmodule Foundation.BEAM.Messages do
   defp result(:timeout), do: Cluster.error(:timeout, "the server has not replied in time")
   defp result(:exit), do: Cluster.error(:canceled, "the server has exited during the call")
   defp result(_other), do: Cluster.error(:unsafe_term, "the receiver lacks an atom, or has replied with a function")
-
-  defp resolve(pid, _opts) when is_pid(pid) and node(pid) == node(), do: {:ok, pid}
-
-  defp resolve(pid, opts) when is_pid(pid) do
-    with {:ok, beams} <- Foundation.Distributed.Discovery.beams(opts) do
-      case Enum.find(Enum.reverse(beams), &(&1.node == node(pid))) do
-        nil -> Cluster.error(:not_found, "the node #{node(pid)} has not joined the cluster")
-        %{beam: beam} -> {:ok, {beam, Instance.encode_pid(pid)}}
-      end
-    end
-  end
-
-  defp resolve(%Instance{beam: nil, name: name}, _opts),
-    do: Cluster.error(:not_found, "#{name} is not an Erlang process")
-
-  defp resolve(%Instance{pid: pid}, _opts) when node(pid) == node(), do: {:ok, pid}
-  defp resolve(%Instance{} = to, _opts), do: {:ok, {to.beam, Instance.address(to)}}
-
-  defp resolve({:service, name}, opts) do
-    with {:ok, to} <- Cluster.ServiceMesh.route(name, [], opts), do: resolve(to, opts)
-  end
-
-  defp resolve({:global, name}, opts) do
-    with {:ok, to} <- Cluster.ProcessRegistry.lookup_instance(name, opts), do: resolve(to, opts)
-  end
-
-  defp resolve(other, _opts) do
-    text = "a destination is a pid, an instance, {:service, name} or {:global, name}, got #{inspect(other)}"
-    Cluster.error(:invalid_argument, text)
-  end
 end

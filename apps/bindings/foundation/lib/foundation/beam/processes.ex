@@ -5,6 +5,7 @@ defmodule Foundation.BEAM.Processes do
   alias Foundation.{Types.Error, Utils}
 
   @shutdown_ms 500
+  @details [:status, :memory, :message_queue_len]
 
   @type ecosystem_config :: %{:coordinator => module, :workers => {module, keyword | integer}, optional(atom) => term}
   @type ecosystem :: %{
@@ -21,14 +22,19 @@ defmodule Foundation.BEAM.Processes do
   Starts `coordinator: module` by `start_link([])`, and `workers: {module, count: n}` by `start_link(coordinator: pid)`;
   `start_link/0` also works. A module without either is replaced by an idle process, with a warning. The caller monitors
   all members and is not linked to them. With `fault_tolerance: :self_healing` the coordinator is restarted.
+
+  With `distribution: :cluster_wide` the workers are spread by load over this node and those connected to it, or over
+  `:nodes`. That needs Erlang distribution. A worker exits when its node loses the connection to this one.
   """
   @spec spawn_ecosystem(map) :: {:ok, ecosystem} | {:error, term}
   def spawn_ecosystem(config) do
     start = {Supervisor, :start_link, [[], [strategy: :one_for_one, max_restarts: 100]]}
     spec = %{id: :ecosystem, start: start, restart: :temporary, type: :supervisor}
 
-    with {:ok, count} <- worker_count(config), {:ok, owner} <- DynamicSupervisor.start_child(__MODULE__, spec) do
-      with {:error, _reason} = error <- populate(owner, config, count) do
+    with {:ok, count} <- worker_count(config),
+         {:ok, nodes} <- place(config, count),
+         {:ok, owner} <- DynamicSupervisor.start_child(__MODULE__, spec) do
+      with {:error, _reason} = error <- populate(owner, config, nodes) do
         Supervisor.stop(owner)
         error
       end
@@ -100,6 +106,41 @@ defmodule Foundation.BEAM.Processes do
   end
 
   @doc false
+  @spec start_on(node, module, keyword, :coordinator | :worker) :: term
+  def start_on(node, module, options, role) when node == node(), do: start_member(module, options, role)
+
+  def start_on(node, module, options, role) do
+    parent = Node.spawn_link(node, __MODULE__, :run_parent, [self(), module, options, role])
+
+    receive do
+      {^parent, started} when elem(started, 0) == :ok -> {:ok, parent, {__MODULE__, elem(started, 1)}}
+      {^parent, other} -> other
+      {:EXIT, ^parent, reason} -> {:error, reason}
+    end
+  end
+
+  # A member needs a parent on its own node. The two end together.
+  @doc false
+  @spec run_parent(pid, module, keyword, :coordinator | :worker) :: no_return
+  def run_parent(owner, module, options, role) do
+    Process.flag(:trap_exit, true)
+    started = start_member(module, options, role)
+    send(owner, {self(), started})
+    unless is_tuple(started) and elem(started, 0) == :ok, do: exit(:normal)
+
+    receive do
+      {:EXIT, ^owner, _reason} ->
+        member = elem(started, 1)
+        Process.exit(member, :shutdown)
+        receive do: ({:EXIT, ^member, _reason} -> true), after: (div(@shutdown_ms, 2) -> Process.exit(member, :kill))
+        exit(:shutdown)
+
+      {:EXIT, _member, _reason} ->
+        exit(:shutdown)
+    end
+  end
+
+  @doc false
   @spec start_member(module, keyword, :coordinator | :worker) :: term
   def start_member(module, options, role) do
     if arity = Enum.find([1, 0], &(Code.ensure_loaded?(module) and function_exported?(module, :start_link, &1))) do
@@ -133,22 +174,26 @@ defmodule Foundation.BEAM.Processes do
 
   defp invalid(what), do: Error.result({3001, :validation_error, :high, nil, nil}, "An ecosystem must include #{what}")
 
-  defp populate(owner, %{workers: {worker, _options}} = config, count) do
+  defp populate(owner, %{workers: {worker, _options}} = config, nodes) do
     healing = config[:fault_tolerance] == :self_healing
     restart = if healing, do: :permanent, else: :temporary
 
     start =
       &Supervisor.start_child(owner, %{
         id: &1,
-        start: {__MODULE__, :start_member, &2},
+        start: {__MODULE__, :start_on, &2},
         restart: &3,
         shutdown: @shutdown_ms
       })
 
-    with {:ok, coordinator} <- start.(:coordinator, [config.coordinator, [], :coordinator], restart),
-         results = for(id <- 1..count//1, do: start.(id, [worker, [coordinator: coordinator], :worker], :temporary)),
+    with {:ok, coordinator} <- start.(:coordinator, [node(), config.coordinator, [], :coordinator], restart),
+         results =
+           for(
+             {node, id} <- Enum.with_index(nodes, 1),
+             do: start.(id, [node, worker, [coordinator: coordinator], :worker], :temporary)
+           ),
          nil <- List.keyfind(results, :error, 0) do
-      workers = for result <- results, is_pid(elem(result, 1)), do: elem(result, 1)
+      workers = for result <- results, pid = worker_pid(result), is_pid(pid), do: pid
 
       {:ok,
        %{
@@ -163,6 +208,14 @@ defmodule Foundation.BEAM.Processes do
     end
   end
 
+  defp worker_pid({:ok, _parent, {__MODULE__, pid}}), do: pid
+  defp worker_pid(result), do: elem(result, 1)
+
+  defp place(%{distribution: :cluster_wide} = config, count),
+    do: Foundation.BEAM.Schedulers.spread(count, List.wrap(config[:nodes] || [node() | Node.list()]))
+
+  defp place(_config, count), do: {:ok, List.duplicate(node(), count)}
+
   defp members(ecosystem) do
     current =
       for {:coordinator, pid, _type, _modules} <- Supervisor.which_children(ecosystem.owner), is_pid(pid), do: pid
@@ -172,8 +225,15 @@ defmodule Foundation.BEAM.Processes do
     :exit, _stopped -> [ecosystem.coordinator | ecosystem.workers]
   end
 
-  defp describe(pid) do
-    info = is_pid(pid) && Process.info(pid, [:status, :memory, :message_queue_len])
+  defp describe(pid) when is_pid(pid) and node(pid) != node() do
+    summarize(pid, :erpc.call(node(pid), Process, :info, [pid, @details], 5_000))
+  catch
+    :error, {:erpc, _unreachable} -> summarize(pid, nil)
+  end
+
+  defp describe(pid), do: summarize(pid, is_pid(pid) && Process.info(pid, @details))
+
+  defp summarize(pid, info) do
     Enum.into(info || [], %{pid: pid, status: :dead, memory: 0, message_queue_len: 0})
   end
 end

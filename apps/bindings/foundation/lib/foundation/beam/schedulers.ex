@@ -65,6 +65,15 @@ defmodule Foundation.BEAM.Schedulers do
     end
   end
 
+  @doc false
+  @spec spread(non_neg_integer(), [node()]) :: {:ok, [node()]} | Cluster.error()
+  def spread(count, nodes) do
+    with {:ok, loads} <- loads(nodes) do
+      {placed, _counts} = Enum.map_reduce(1..count//1, %{}, &place(&1, &2, loads))
+      {:ok, Enum.map(placed, &elem(&1, 0))}
+    end
+  end
+
   defp loads(nodes) do
     replies = :erpc.multicall(nodes, __MODULE__, :load_if_started, [], 5_000)
 

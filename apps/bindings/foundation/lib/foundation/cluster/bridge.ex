@@ -16,6 +16,8 @@ defmodule Foundation.Cluster.Bridge do
   @grace_ms 250
   @frame_max 0x40001000
   @names_per_port 1_000
+  # As in c_src/bridge.h.
+  @no_reply_id 0x100000000000000
 
   @type result :: {:ok, [list()]} | Cluster.error()
   @type argument :: iodata() | atom() | integer()
@@ -31,6 +33,11 @@ defmodule Foundation.Cluster.Bridge do
   def run(op, args, opts \\ []) do
     with {:ok, _rows} <- call(op, args, opts), do: :ok
   end
+
+  @doc "Runs an operation on the bridge's main port, without waiting for its result."
+  @spec cast(atom(), [argument()], atom()) :: :ok
+  def cast(op, args, bridge),
+    do: GenServer.cast(bridge, {:command, encode([@no_reply_id, op, deadline(@timeout) | args])})
 
   @doc """
   Opens a handle. Besides those of `call/3`, the options are:
@@ -53,9 +60,10 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   defp submit(op, args, opts, fields) do
-    with :ok <- Cluster.check_options(opts), :ok <- check_size(args) do
-      # Encoding here makes a bad argument raise in the caller.
-      encode = if is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))
+    # Encoding here makes a bad argument raise in the caller.
+    encode = if is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))
+
+    with :ok <- Cluster.check_options(opts), :ok <- if(is_list(args), do: check_size(encode.()), else: :ok) do
       defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
       defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
       deadline = deadline(Keyword.get(opts, :timeout, @timeout))
@@ -64,8 +72,8 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   # A frame's length has 32 bits.
-  defp check_size(args) do
-    if is_list(args) and IO.iodata_length(encode(args)) > @frame_max,
+  defp check_size(encoded) do
+    if IO.iodata_length(encoded) > @frame_max,
       do: Cluster.error(:limit_exceeded, "a call takes at most 1 GiB"),
       else: :ok
   end
@@ -126,6 +134,12 @@ defmodule Foundation.Cluster.Bridge do
       {id, _request} -> {:reply, {:ok, id, []}, remove(state, id, nil)}
       nil -> {:reply, {:ok, 0, []}, state}
     end
+  end
+
+  @impl true
+  def handle_cast({:command, frame}, state) do
+    for port <- Enum.take(state.ports, 1), do: send(port, {self(), {:command, frame}})
+    {:noreply, state}
   end
 
   @impl true

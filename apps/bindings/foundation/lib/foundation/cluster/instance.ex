@@ -37,11 +37,13 @@ defmodule Foundation.Cluster.Instance do
   @doc false
   @spec decode_pid(String.t()) :: pid() | nil
   def decode_pid(encoded) do
-    with {:ok, binary} <- Base.decode64(encoded), {:ok, pid} when is_pid(pid) <- Term.decode(binary) do
-      pid
+    with {:ok, binary} <- Base.decode64(encoded), <<131, 88, _::binary>> <- binary do
+      :erlang.binary_to_term(binary, [:safe])
     else
       _ -> nil
     end
+  rescue
+    ArgumentError -> nil
   end
 
   @doc false

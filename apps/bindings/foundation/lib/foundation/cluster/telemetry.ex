@@ -77,7 +77,8 @@ defmodule Foundation.Cluster.Telemetry do
 
   The counter `[:web, :requests]` becomes `foundation_web_requests_total`, the gauge `[:web, :queue]` becomes
   `foundation_web_queue`, and another measurement the mean of its new samples, as in `foundation_web_stop_duration`.
-  Values are rounded to integers, except those whose names end in `_seconds` or `_seconds_total`.
+  `:cpu` also measures the BEAM's CPU time as `foundation_cpu_percent`, where 100 is one core, and `:memory` its memory as
+  `foundation_memory_bytes`. Values are rounded to integers, except those whose names end in `_seconds` or `_seconds_total`.
   """
   @spec enable_predictive_monitoring([atom() | [atom()]]) :: :ok | Cluster.error()
   def enable_predictive_monitoring(names \\ []) when is_list(names) do
@@ -136,7 +137,7 @@ defmodule Foundation.Cluster.Telemetry do
 
   @impl true
   def init([]) do
-    {:ok, %{prefixes: [], previous: %{}, failed: false}}
+    {:ok, %{prefixes: [], previous: %{}, failed: false, cpu: nil}}
   end
 
   @impl true
@@ -154,10 +155,30 @@ defmodule Foundation.Cluster.Telemetry do
           into: %{},
           do: {{name, key}, Map.put(statistics, :latest, metric.measurements[key])}
 
-    errors = for {id, now} <- current, {:error, error} <- [set_metric(id, now, state.previous[id])], do: error.message
+    cpu = if [:cpu] in state.prefixes, do: cpu_time()
+    results = measure_beam(state, cpu) ++ for({id, now} <- current, do: set_metric(id, now, state.previous[id]))
+    errors = for {:error, error} <- results, do: error.message
     if errors != [] and not state.failed, do: Logger.warning("Foundation cannot export a metric: #{hd(errors)}")
     Process.send_after(self(), :export, @export_ms)
-    {:noreply, %{state | previous: current, failed: errors != []}}
+    {:noreply, %{state | previous: current, failed: errors != [], cpu: cpu}}
+  end
+
+  defp measure_beam(state, cpu) do
+    memory = if [:memory] in state.prefixes, do: [set_metric([:memory, :bytes], :erlang.memory(:total))], else: []
+
+    case {state.cpu, cpu} do
+      {{used0, time0}, {used1, time1}} ->
+        [set_metric([:cpu, :percent], 100 * (used1 - used0) / (time1 - time0)) | memory]
+
+      _ ->
+        memory
+    end
+  end
+
+  # The runtime's own figure leaves out the time in the kernel. proc(5) counts in units of 10 ms.
+  defp cpu_time do
+    fields = "/proc/self/stat" |> File.read!() |> String.split(")") |> List.last() |> String.split()
+    {10 * Enum.sum(for ticks <- Enum.slice(fields, 11, 2), do: String.to_integer(ticks)), Cluster.deadline(0)}
   end
 
   defp set_metric({name, :counter}, now, _before), do: set_metric(name ++ [:total], now.sum)

@@ -5,65 +5,142 @@ defmodule Foundation.Cluster.Topologies do
 
       config :foundation, libcluster_topologies: [app: [strategy: Cluster.Strategy.Epmd, config: [hosts: [:a@h1]]]]
 
-  The strategies are `Epmd` (`:hosts`), `DNSPoll` (`:query`, `:node_basename`) and `Kubernetes.DNS` (`:service`,
-  `:application_name`). Each takes `:polling_interval` (5000 ms), and the last two a `:resolver`. Any other key is
-  logged as unsupported.
+  | strategy | keys |
+  |---|---|
+  | `Epmd` | `:hosts` |
+  | `LocalEpmd`, `ErlangHosts` | none; the second reads `.hosts.erlang` |
+  | `DNSPoll` | `:query`, `:node_basename`, `:resolver` |
+  | `Kubernetes.DNS` | `:service`, `:application_name`, `:resolver` |
+  | `Kubernetes.DNSSRV` | the same, and `:namespace` |
+  | `Kubernetes` | `:mode`, and the keys that begin with `kubernetes_` |
+  | `Gossip` | `:port`, `:if_addr`, `:multicast_if`, `:multicast_addr`, `:multicast_ttl`, `:broadcast_only`, `:secret` |
+
+  All but `Gossip` take `:polling_interval` (5000 ms). Any other key is logged as unsupported. If the project has
+  libcluster, that runs every strategy except `Epmd`, `DNSPoll` and `Kubernetes.DNS`, including `Rancher` and your own.
   """
   use Supervisor
   require Logger
+  alias __MODULE__.{Gossip, Kubernetes}
+  alias Cluster.Strategy
+
+  @always_native [Strategy.Epmd, Strategy.DNSPoll, Strategy.Kubernetes.DNS]
+  @polling_ms 5_000
 
   @spec start_link(term()) :: Supervisor.on_start()
   def start_link(_arg),
     do: Supervisor.start_link(__MODULE__, Application.get_env(:foundation, :libcluster_topologies, []))
 
   @impl true
-  def init(topologies) do
-    children =
-      for {name, topology} <- topologies do
-        Foundation.Cluster.take_options(topology, [:strategy, :config, :connect, :list_nodes])
-        source = source(topology[:strategy], topology[:config] || [])
-        Supervisor.child_spec({Task, fn -> poll(name, topology, source, []) end}, id: name, restart: :permanent)
-      end
+  def init(topologies), do: Supervisor.init(Enum.map(topologies, &child/1), strategy: :one_for_one)
 
-    Supervisor.init(children, strategy: :one_for_one)
+  defp child({name, topology}) do
+    if topology[:strategy] not in @always_native and Code.ensure_loaded?(Cluster.Supervisor) do
+      %{id: name, start: {Cluster.Supervisor, :start_link, [[[{name, topology}]]]}, type: :supervisor}
+    else
+      Foundation.Cluster.take_options(topology, [:strategy, :config, :connect, :list_nodes])
+      config = topology[:config] || []
+
+      source =
+        if topology[:strategy] == Strategy.Gossip,
+          do: fn -> Gossip.run(config, &connect(topology, [&1])) end,
+          else: source(topology[:strategy], config)
+
+      Supervisor.child_spec({Task, fn -> poll(name, topology, source, []) end}, id: name, restart: :permanent)
+    end
   end
 
-  @doc "The nodes that one topology names now. Raises `ArgumentError` or `KeyError` if it is not supported."
+  @doc "The nodes that one topology names now. Raises `ArgumentError` or `KeyError` if they cannot be listed natively."
   @spec nodes(keyword()) :: [node()]
-  def nodes(topology), do: source(topology[:strategy], topology[:config] || []).()
+  def nodes(topology), do: with({:error, _} <- source(topology[:strategy], topology[:config] || []).(), do: [])
 
-  defp source(Cluster.Strategy.Epmd, config) do
-    config = Foundation.Cluster.take_options(config, [:hosts, :polling_interval])
+  defp source(Strategy.Epmd, config) do
+    config = options(config, [:hosts])
     fn -> Keyword.get(config, :hosts, []) end
   end
 
-  defp source(Cluster.Strategy.DNSPoll, config), do: dns(config, :query, :node_basename)
-  defp source(Cluster.Strategy.Kubernetes.DNS, config), do: dns(config, :service, :application_name)
-
-  defp source(strategy, _config) do
-    raise ArgumentError, "the strategy #{inspect(strategy)} is not supported: use Epmd, DNSPoll or Kubernetes.DNS"
+  defp source(Strategy.LocalEpmd, config) do
+    options(config, [])
+    fn -> registered(~c"localhost", List.last(String.split("#{node()}", "@"))) end
   end
 
-  defp dns(config, query_key, basename_key) do
-    config = Foundation.Cluster.take_options(config, [query_key, basename_key, :resolver, :polling_interval])
-    query = config |> Keyword.fetch!(query_key) |> to_charlist()
-    basename = Keyword.fetch!(config, basename_key)
-    resolver = Keyword.get(config, :resolver, &:inet.getaddrs(&1, :inet))
-    fn -> for address <- addresses(resolver.(query)), do: :"#{basename}@#{:inet.ntoa(address)}" end
+  defp source(Strategy.ErlangHosts, config) do
+    options(config, [])
+    fn -> with hosts when is_list(hosts) <- :net_adm.host_file(), do: Enum.flat_map(hosts, &registered(&1, &1)) end
   end
 
-  defp addresses({:ok, {:hostent, _name, _aliases, _family, _length, addresses}}), do: addresses
-  defp addresses({:ok, addresses}), do: addresses
-  defp addresses({:error, _reason}), do: []
-  defp addresses(addresses) when is_list(addresses), do: addresses
+  defp source(Strategy.DNSPoll, config) do
+    config = options(config, [:query, :node_basename, :resolver])
+    {query, resolver} = {Keyword.fetch!(config, :query), Keyword.get(config, :resolver, &all_addresses/1)}
+    dns(Keyword.fetch!(config, :node_basename), fn -> resolve_text(resolver, query) end)
+  end
 
-  defp poll(name, topology, source, failed_before) do
+  defp source(Strategy.Kubernetes.DNS, config) do
+    config = options(config, [:service, :application_name, :resolver])
+    query = to_charlist(Keyword.fetch!(config, :service))
+    dns(Keyword.fetch!(config, :application_name), fn -> Keyword.get(config, :resolver, &all_addresses/1).(query) end)
+  end
+
+  defp source(Strategy.Kubernetes.DNSSRV, config) do
+    config = options(config, [:service, :application_name, :namespace, :resolver])
+    domain = System.get_env("CLUSTER_DOMAIN", "cluster.local.")
+    query = ~c"#{Keyword.fetch!(config, :service)}.#{Keyword.fetch!(config, :namespace)}.svc.#{domain}"
+    resolver = Keyword.get(config, :resolver, &:inet_res.getbyname(&1, :srv))
+    dns(Keyword.fetch!(config, :application_name), fn -> resolver.(query) end)
+  end
+
+  defp source(Strategy.Kubernetes, config), do: Kubernetes.source(config)
+
+  defp source(strategy, _config),
+    do: raise(ArgumentError, "the strategy #{inspect(strategy)} needs libcluster: add it to the project's dependencies")
+
+  defp options(config, keys), do: Foundation.Cluster.take_options(config, [:polling_interval | keys])
+
+  defp registered(epmd_host, host) do
+    case :erl_epmd.names(epmd_host) do
+      {:ok, names} -> for {name, _port} <- names, do: :"#{name}@#{host}"
+      {:error, _} -> []
+    end
+  end
+
+  defp dns(basename, resolve), do: fn -> for record <- records(resolve.()), do: :"#{basename}@#{host(record)}" end
+
+  defp all_addresses(query), do: Enum.flat_map([:inet, :inet6], &records(:inet.getaddrs(to_charlist(query), &1)))
+
+  # libcluster passes a string. A resolver that was written for weft 0.2.0 expects a charlist.
+  defp resolve_text(resolver, query) do
+    Enum.find_value([to_string(query), to_charlist(query)], [], fn form ->
+      try do
+        with [] <- records(resolver.(form)), do: nil
+      rescue
+        _ in [FunctionClauseError, ArgumentError] -> nil
+      end
+    end)
+  end
+
+  defp records({:ok, {:hostent, _name, _aliases, _family, _length, records}}), do: records
+  defp records({:ok, records}), do: records
+  defp records({:error, _reason}), do: []
+  defp records(records) when is_list(records), do: records
+
+  defp host({_priority, _weight, _port, target}) when is_list(target), do: target
+  defp host(address), do: :inet.ntoa(address)
+
+  defp poll(name, topology, source, problems_before) do
+    problems =
+      case source.() do
+        {:error, reason} -> ["list the nodes (#{inspect(reason)})"]
+        nodes -> for node <- connect(topology, nodes), do: "connect to #{node}"
+      end
+
+    for problem <- problems -- problems_before, do: Logger.warning("Foundation cannot #{problem} of topology #{name}")
+    Process.sleep(topology[:config][:polling_interval] || @polling_ms)
+    poll(name, topology, source, problems)
+  end
+
+  # Returns the nodes that it could not reach.
+  defp connect(topology, nodes) do
     {module, function, args} = topology[:connect] || {:net_kernel, :connect_node, []}
     {lister, list, list_args} = topology[:list_nodes] || {Node, :list, []}
-    missing = source.() -- [node() | apply(lister, list, list_args)]
-    failed = Enum.reject(missing, &(apply(module, function, args ++ [&1]) == true))
-    for node <- failed -- failed_before, do: Logger.warning("Foundation cannot connect to #{node} of topology #{name}")
-    Process.sleep(topology[:config][:polling_interval] || 5_000)
-    poll(name, topology, source, failed)
+    Enum.reject(nodes -- [node() | apply(lister, list, list_args)], &(apply(module, function, args ++ [&1]) == true))
   end
 end

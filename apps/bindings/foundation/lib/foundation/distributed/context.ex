@@ -3,7 +3,8 @@ defmodule Foundation.Distributed.Context do
   @moduledoc """
   A map, such as a request's correlation id and user, that follows work from process to process.
 
-  `Foundation.BEAM.Channels` carries it with each message, and distributed events take its `:correlation_id`.
+  `Foundation.BEAM.Channels` and `Foundation.BEAM.Messages.call/3` carry it, and distributed events and reported errors
+  take its `:correlation_id`.
   """
 
   @doc "The calling process's context, or an empty map."
@@ -26,6 +27,14 @@ defmodule Foundation.Distributed.Context do
       Process.put(__MODULE__, outer)
     end
   end
+
+  @doc """
+  In `handle_call/3`: runs `fun` in the context of the process that called `Foundation.BEAM.Messages.call/3`. From another
+  BEAM, entries that have a function, or an atom that this BEAM lacks, are left out.
+  """
+  @spec with_caller(GenServer.from(), (() -> result)) :: result when result: term()
+  def with_caller({_pid, [_alias, __MODULE__, context, _deadline]}, fun), do: with_global_context(context, fun)
+  def with_caller(_from, fun), do: fun.()
 
   @doc "Returns a function that runs `fun` in the caller's context, for example in a task."
   @spec wrap((() -> result)) :: (() -> result) when result: term()

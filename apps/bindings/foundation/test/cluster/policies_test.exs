@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: Apache-2.0
+Code.require_file("cluster_helper.exs", __DIR__)
+
+defmodule Foundation.PoliciesTest do
+  # Policies that are set to act. The topology is only chosen from eight members on.
+  use ExUnit.Case
+  import Foundation.ClusterSupport
+  alias Foundation.Intelligence.{AdaptiveTopology, PredictiveScaling}
+
+  @moduletag cluster: :full
+  @moduletag timeout: 180_000
+  @wait [timeout: 60_000]
+
+  setup_all do
+    directory = Path.join(System.tmp_dir!(), "policies-#{System.pid()}")
+    File.mkdir_p!(directory)
+    start = fn -> for name <- ~w(a b c d e f g h), do: start_weftd(name, directory, if(name < "d", do: 3, else: 0)) end
+    {:ok, _} = Agent.start_link(start)
+    for member <- ~w(a b c d e f g h), do: eventually(fn -> match?({_, 0}, weft(~w(config ls --member #{member}))) end)
+    restart_application(member: "a")
+
+    on_exit(fn ->
+      restart_application(nil)
+      eventually(fn -> match?({:ok, _}, File.rm_rf(directory)) end)
+    end)
+
+    assert {_, 0} = weft(~w(config set -n weft adaptive/interval_ms 200 --timeout 60s))
+    %{directory: directory}
+  end
+
+  test "PredictiveScaling sizes a service for a metric of this BEAM", %{directory: directory} do
+    File.write!("#{directory}/shop.yaml", "{name: shop, children: [{name: web, command: [/bin/true], count: 1}]}")
+    assert {_, 0} = weft(~w(service apply #{directory}/shop.yaml --timeout 60s))
+    rule = "{shop/web: {metric: foundation_orders, target: 10, max: 3, lead_time: 0s}}"
+    assert {_, 0} = weft(~w(config set -n weft.services autoscale --timeout 60s) ++ [rule])
+    assert [:ok, :ok] = [PredictiveScaling.subscribe(), PredictiveScaling.set_mode(:act, @wait)]
+    Foundation.Telemetry.emit_gauge([:orders], 100, %{})
+    assert Foundation.Telemetry.enable_predictive_monitoring([:orders]) == :ok
+    assert_receive {:policy_decision, %{policy: :scale, outcome: :applied, subject: "shop/web"}}
+    eventually(fn -> elem(weft(~w(service ls)), 0) =~ ~r/(web.*\n){3}/ end)
+  end
+
+  test "AdaptiveTopology switches to a mesh under heavy traffic" do
+    assert Foundation.BEAM.Distribution.current_topology() == {:ok, :hyparview}
+    assert [:ok, :ok] = [AdaptiveTopology.subscribe(), AdaptiveTopology.set_mode(:act, @wait)]
+
+    for n <- 1..8,
+        do: spawn_link(fn -> Enum.each(Stream.interval(2), &Foundation.Distributed.State.put("k#{n}", &1)) end)
+
+    assert_receive {:policy_decision, %{policy: :topology, outcome: :applied, summary: summary}}
+    assert summary =~ "mesh"
+  end
+end
