@@ -157,3 +157,12 @@ def compile_c(source, output, *flags):
                     "-lweft-discovery", "-lweft-control", "-lweft"],
                    check=True)
     return output
+
+
+def compile_cxx(source, output, *flags):
+    includes = [*SOURCE.glob("*/include"), SOURCE / "numa/base/include", SOURCE / "apps/bindings/cxx/include"]
+    werror = ["-Werror"] * ("WEFT_WERROR:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text())
+    subprocess.run(["c++", "-std=c++17", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", *werror, *flags,
+                    *(f"-I{path}" for path in includes), "-o", output, SOURCE / source, f"-L{BUILD}",
+                    f"-Wl,-rpath,{BUILD}", "-lweft-cache", "-lweft-control", "-lweft"], check=True)
+    return output

@@ -20,6 +20,10 @@ file(GLOB c_sources CONFIGURE_DEPENDS c_src/*.c)
 add_library(weft_erlang_nif MODULE ${c_sources})
 target_include_directories(weft_erlang_nif SYSTEM PRIVATE "${WEFT_ERLANG_INCLUDE}")
 target_link_libraries(weft_erlang_nif PRIVATE weft::weft weft::cache)
+target_include_directories(weft_erlang_nif PRIVATE "${PROJECT_SOURCE_DIR}/core_services/include")
+if(TARGET weft_control)
+  add_dependencies(weft_erlang_nif weft_control) # loaded for replays
+endif()
 # Installed, it is in LIBDIR/erlang/lib/weft-VERSION/priv. It is never unloaded, because weft's threads outlive it.
 set_target_properties(weft_erlang_nif PROPERTIES PREFIX "" OUTPUT_NAME weft_nif LIBRARY_OUTPUT_DIRECTORY "${application}/priv"
                       INSTALL_RPATH "\$ORIGIN/../../../..;\$ORIGIN/lib;${CMAKE_INSTALL_FULL_LIBDIR}")
@@ -39,7 +43,7 @@ set(destination "${CMAKE_INSTALL_LIBDIR}/erlang/lib/weft-${PROJECT_VERSION}")
 install(TARGETS weft_erlang_nif LIBRARY DESTINATION "${destination}/priv" COMPONENT erlang EXCLUDE_FROM_ALL)
 install(DIRECTORY "${application}/ebin" DESTINATION "${destination}" COMPONENT erlang EXCLUDE_FROM_ALL)
 # A release takes priv to hosts without weft. Where weft is installed, its own libraries come first.
-foreach(library weft weft_cache weft_secure weft_dpdk weft_ud weft_verbs)
+foreach(library weft weft_cache weft_control weft_secure weft_dpdk weft_ud weft_verbs)
   if(TARGET ${library})
     install(TARGETS ${library} LIBRARY DESTINATION "${destination}/priv/lib" COMPONENT erlang EXCLUDE_FROM_ALL NAMELINK_SKIP)
   endif()

@@ -98,6 +98,16 @@ bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work)
 	return worked;
 }
 
+void py_poll(struct py_loop *loop)
+{
+	weft_worker_poll(loop->worker);
+}
+
+struct py_event *py_peek(struct py_loop *loop)
+{
+	return loop->head;
+}
+
 struct py_event *py_next(struct py_loop *loop)
 {
 	struct py_event *event = loop->head;
@@ -118,6 +128,25 @@ void py_event_free(struct py_event *event)
 		weft_loan_release(event->loan);
 	current->copies -= event->is_copy;
 	free(event);
+}
+
+bool py_event_is_abandoned(const struct py_event *event)
+{
+	int rc = event->call != NULL ? weft_call_status(event->call) : 0;
+
+	return rc == -WEFT_ETIMEDOUT || rc == -WEFT_ECANCELED;
+}
+
+int py_reader_peek(struct py_reader *reader)
+{
+	int rc = reader->status;
+
+	if (rc < 0 || reader->message != NULL)
+		return rc;
+	rc = weft_subscriber_next(reader->subscriber, 0, &reader->message);
+	reader->is_waiting = rc == -WEFT_ETIMEDOUT;
+	reader->status = reader->is_waiting ? 0 : rc;
+	return rc;
 }
 
 static void enqueue(struct py_event *event)
@@ -214,22 +243,25 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 		weft_set_error(-status, "the request failed: %s",
 			       error && error->message ? error->message : weft_error_text(status));
 		push(user, status, 0, "", 0);
+	} else if (reply->len_bytes > COPY_MAX_BYTES) {
+		push_message(user, reply);
 	} else {
 		push_copy(user, reply);
 	}
 }
 
-int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uintptr_t handler, struct weft_op **op)
+int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns, uintptr_t handler,
+	       struct weft_op **op)
 {
 	/* NOLINTNEXTLINE(performance-no-int-to-ptr): an id, never dereferenced */
-	return weft_request(sender, data, len_bytes, WEFT_NEVER, on_reply, (void *)handler, op);
+	return weft_request(sender, data, len_bytes, deadline_ns, on_reply, (void *)handler, op);
 }
 
-int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uintptr_t handler,
-		     struct weft_op **op)
+int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+		     uintptr_t handler, struct weft_op **op)
 {
 	/* NOLINTNEXTLINE(performance-no-int-to-ptr): an id, never dereferenced */
-	return weft_route_request(route, data, len_bytes, WEFT_NEVER, on_reply, (void *)handler, op);
+	return weft_route_request(route, data, len_bytes, deadline_ns, on_reply, (void *)handler, op);
 }
 
 int py_reply(struct py_loop *loop, struct py_event *event, int status, const void *data, size_t len_bytes)
@@ -249,6 +281,16 @@ int py_reply(struct py_loop *loop, struct py_event *event, int status, const voi
 	event->call = NULL;
 	rc = weft_call_reply(call, status, data, len_bytes);
 	return rc == -WEFT_EAGAIN ? weft_set_error(WEFT_ENOMEM, "no memory is free for the reply") : rc;
+}
+
+void py_on_readable(struct weft_subscriber *subscriber, void *user)
+{
+	struct py_reader *reader = user;
+
+	(void)subscriber;
+	if (reader->is_waiting)
+		push((void *)reader->handler, 0, 0, "", 0); /* NOLINT(performance-no-int-to-ptr): an id */
+	reader->is_waiting = false;
 }
 
 void py_on_done(int status, void *user)

@@ -11,6 +11,7 @@
 #include <weft/config.h>
 #include <weft/lock.h>
 #include <weft/route.h>
+#include <weft/topic.h>
 
 struct py_event {
 	struct py_event *next;
@@ -25,6 +26,15 @@ struct py_event {
 	bool is_copy;           /* of a message, which has returned its sender's credit */
 };
 
+/* A subscriber, whose queue gets an event when a read that found nothing is worth repeating. */
+struct py_reader {
+	struct weft_subscriber *subscriber;
+	const struct weft_topic_message *message; /* taken from weft, but not yet by the program */
+	int status;                               /* an error, likewise */
+	uintptr_t handler;
+	bool is_waiting;
+};
+
 struct py_loop;
 
 /* NULL without memory. The loop outlives its worker: detach it before the node is closed. */
@@ -37,13 +47,21 @@ void py_enter(struct py_loop *loop);
 void py_interrupt(struct py_loop *loop);
 /* Runs the worker until the timeout, an interrupt or, if asked, any work. Returns whether there was work. */
 bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work);
+/* Runs the worker once. */
+void py_poll(struct py_loop *loop);
 /* The oldest event, or NULL. Freeing it releases its loan and cancels its call. */
 struct py_event *py_next(struct py_loop *loop);
+struct py_event *py_peek(struct py_loop *loop);
 void py_event_free(struct py_event *event);
+/* Whether it is a request that has expired or was canceled. */
+bool py_event_is_abandoned(const struct py_event *event);
+/* Fills the reader's message or status, unless it has one. Returns 0, that status or -WEFT_ETIMEDOUT. */
+int py_reader_peek(struct py_reader *reader);
 
-int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uintptr_t handler, struct weft_op **op);
-int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uintptr_t handler,
-		     struct weft_op **op);
+int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns, uintptr_t handler,
+	       struct weft_op **op);
+int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
+		     uintptr_t handler, struct weft_op **op);
 /* After -WEFT_EAGAIN the event still has its call, and the reply can be repeated. */
 int py_reply(struct py_loop *loop, struct py_event *event, int status, const void *data, size_t len_bytes);
 /* The time of weft_clock_real. Needs no lock. */
@@ -52,6 +70,7 @@ uint64_t py_now(void);
 bool py_inherit(char *data, size_t len_bytes);
 
 void py_on_message(struct weft_rx *rx, void *user);
+void py_on_readable(struct weft_subscriber *subscriber, void *user);
 void py_on_done(int status, void *user);
 void py_on_lock(struct weft_lock *lock, int status, void *user);
 void py_on_registered(int status, const struct weft_instance *instance, void *user);

@@ -16,7 +16,9 @@ FUNCTIONS = {
     "fabric/include/weft/send.h": "sender_(opts_init|open|close) send send_loan flush op_cancel "
                                   "loan_(get|data|share|release)",
     "fabric/include/weft/topic.h": "topics_(opts_init|open|drain|pending|close) publish "
-                                   "publisher_(open|close|subscribers) subscriber_(opts_init|open|close|next)",
+                                   "publish_loan publisher_(opts_init|open|close|flush|subscribers) "
+                                   "subscriber_(opts_init|open|close|ack|keep)",
+    "fabric/include/weft/request.h": "call_(deadline|status)",
     "fabric/include/weft/cache.h": "blob_(id_format|id_parse|release|writer_[a-z]+) "
                                    "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
     "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z]+)",
@@ -35,7 +37,9 @@ FUNCTIONS = {
 }
 TYPES = """
 static const int WEFT_EAGAIN, WEFT_EBUSY, WEFT_ECLOSED, WEFT_EFORK, WEFT_EINVAL, WEFT_ENOENT, WEFT_ETIMEDOUT;
-static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_ESTALE, WEFT_EUNREACHABLE, WEFT_EADDRINUSE;
+static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_ESTALE, WEFT_EUNREACHABLE, WEFT_EADDRINUSE, WEFT_EPROTO;
+static const int WEFT_ENOMEM;
+static const uint32_t WEFT_TOPIC_HISTORY_NONE;
 static const int WEFT_INSTANCES_MAX, WEFT_BLOB_ID_TEXT_BYTES;
 enum weft_delivery { WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST, ... };
 enum weft_priority { WEFT_PRIORITY_URGENT, WEFT_PRIORITY_HIGH, WEFT_PRIORITY_NORMAL, WEFT_PRIORITY_BULK, ... };
@@ -56,7 +60,10 @@ struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority prior
                            size_t max_message_bytes, window_bytes; unsigned int window_messages; ...; };
 struct weft_sender_opts { bool wait_for_peer; ...; };
 struct weft_topics_opts { uint64_t linger_ns; ...; };
-struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int history; bool in_place; ...; };
+struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int depth, history;
+                              bool in_place, manual_ack, required; void *user;
+                              void (*on_readable)(struct weft_subscriber *, void *); ...; };
+struct weft_publisher_opts { bool high_priority; uint64_t block_limit_ns; uint32_t history; ...; };
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
 struct weft_replay_opts { bool last; uint64_t since_ns, recorder; const char *cursor; ...; };
 struct weft_blob_id { ...; };

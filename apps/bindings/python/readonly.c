@@ -6,6 +6,8 @@
 #define Py_LIMITED_API 0x030b0000
 #include <Python.h>
 
+#include "fast.h"
+
 struct readonly {
 	PyObject head;
 	Py_buffer source;
@@ -51,6 +53,10 @@ PyMODINIT_FUNC PyInit__readonly(void)
 	PyObject *type = PyType_FromSpec(&spec), *module = type != NULL ? PyModule_Create(&definition) : NULL;
 
 	if (module != NULL && PyModule_AddObjectRef(module, "ReadOnly", type) < 0)
+		Py_CLEAR(module);
+	Py_XDECREF(type);
+	type = module != NULL ? py_fast_path_type() : NULL;
+	if (type == NULL || PyModule_AddObjectRef(module, "FastPath", type) < 0)
 		Py_CLEAR(module);
 	Py_XDECREF(type);
 	return module;

@@ -20,6 +20,25 @@ template <class F> static void turn_until(weft::Node &node, F condition)
 		assert(node.turn(1ms));
 }
 
+static void a_deferred_call_sees_its_deadline_and_cancellation()
+{
+	auto node = *weft::Node::open("cxx-calls");
+	auto channel = *node.channel("test");
+	auto sender = *channel.sender("cxx-calls");
+	weft::Call call;
+	weft_op *op = nullptr;
+
+	channel.on_message([&](weft::Message &request) { call = *request.defer(); });
+	assert(sender.wait());
+	assert(sender.request(
+		"", 1h, [](const Result<Bytes> &) {}, &op));
+	turn_until(node, [&] { return static_cast<bool>(call); });
+	assert(call.status() && call.deadline().ns != WEFT_NEVER);
+	weft_op_cancel(op);
+	turn_until(node, [&] { return call.status().error().code == -WEFT_ECANCELED; });
+	assert(call.reply("late") && !call);
+}
+
 static void requests_loans_and_exceptions()
 {
 	weft::Loan kept; /* outlives the node's handle */
@@ -115,6 +134,7 @@ static void simple_calls()
 int main()
 {
 	requests_loans_and_exceptions();
+	a_deferred_call_sees_its_deadline_and_cancellation();
 	timers_and_topics();
 	blobs();
 	simple_calls();

@@ -1,17 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """weft/weft.hpp: its example, and the cases of cases.cpp under AddressSanitizer."""
-import subprocess
-
-from harness import BUILD, SOURCE
-
-
-def compile_cxx(source, output, *flags):
-    includes = [*SOURCE.glob("*/include"), SOURCE / "numa/base/include", SOURCE / "apps/bindings/cxx/include"]
-    werror = ["-Werror"] * ("WEFT_WERROR:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text())
-    subprocess.run(["c++", "-std=c++17", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", *werror, *flags,
-                    *(f"-I{path}" for path in includes), "-o", output, SOURCE / source, f"-L{BUILD}",
-                    f"-Wl,-rpath,{BUILD}", "-lweft-cache", "-lweft-control", "-lweft"], check=True)
-    return output
+from harness import BUILD, compile_cxx
 
 
 def test_the_example_without_exceptions(host, scratch):

@@ -2,4 +2,6 @@
 if(TARGET weft_python)
   weft_pytest(test_python.py)
   weft_pytest(test_languages.py)
+  weft_pytest(test_arrays.py)
+  weft_pytest(test_requests.py)
 endif()

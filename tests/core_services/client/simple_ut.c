@@ -115,9 +115,16 @@ static void a_slow_receiver_holds_the_sender_back_and_loses_nothing(void)
 	close_pair();
 }
 
+static void *ask_until_shutdown(void *unused)
+{
+	(void)weft_simple_request(client, server_name, "?", 1, WEFT_NEVER, NULL);
+	return unused;
+}
+
 static void errors_say_what_is_wrong(void)
 {
-	struct weft_simple_message *request;
+	struct weft_simple_message *request = NULL;
+	pthread_t asker;
 
 	open_pair();
 	CU_ASSERT(weft_simple_send(client, "nobody", "", 0, weft_deadline_ms(10)) == -WEFT_ETIMEDOUT);
@@ -127,7 +134,15 @@ static void errors_say_what_is_wrong(void)
 	CU_ASSERT(weft_simple_send(client, server_name, NULL, 1, 0) == -WEFT_EINVAL);
 	CU_ASSERT(weft_simple_send(client, server_name, large, sizeof large, patience_end_ns()) == -WEFT_EMSGSIZE);
 	CU_ASSERT(weft_simple_request(client, server_name, "", 0, weft_deadline_ms(10), NULL) == -WEFT_ETIMEDOUT);
-	CU_ASSERT_FATAL(weft_simple_receive(server, patience_end_ns(), &request) == 0);
+	CU_ASSERT_FATAL(pthread_create(&asker, NULL, ask_until_shutdown, NULL) == 0);
+	/* The request that has timed out may still be served, by the error of the server's clock. */
+	while (weft_simple_receive(server, patience_end_ns(), &request) == 0 && request->len_bytes == 0)
+		weft_simple_free(request);
+	CU_ASSERT(request->deadline_ns == WEFT_NEVER && weft_simple_status(request) == 0);
+	weft_simple_shutdown(client);
+	pthread_join(asker, NULL);
+	CU_ASSERT(weft_simple_close(&client) == 0);
+	CU_ASSERT(PATIENCE_UNTIL((void)0, weft_simple_status(request) < 0));
 	close_pair();
 	CU_ASSERT(weft_simple_reply(request, "", 0, WEFT_NEVER) == -WEFT_ECLOSED);
 	weft_simple_free(request);

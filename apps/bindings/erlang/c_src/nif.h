@@ -9,6 +9,7 @@
 #include <erl_nif.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <weft/replay.h>
 #include <weft/request.h>
 #include <weft/topic.h>
 
@@ -60,6 +61,7 @@ struct nif_handle {
 	struct nif_stream *stream; /* of a distribution connection's sender */
 	struct weft_publisher *publisher;
 	struct weft_subscriber *subscriber;
+	struct weft_replay *replay;               /* in place of a subscriber */
 	const struct weft_topic_message *pending; /* too long for a normal scheduler: the next poll copies it */
 	struct weft_loan *outgoing;               /* the bulk message that the server is sending */
 	size_t filled_bytes;
@@ -116,6 +118,17 @@ void nif_forget_handles(struct nif_node *node);
 /* Sends a few batches of each stream. */
 enum nif_progress nif_send_streams(struct nif_node *node);
 
+/* ---- topic.c, replay.c ---- */
+
+int nif_open_session(struct nif_node *node);
+
+extern struct nif_replay_calls {
+	typeof(weft_replay_open) *open;
+	typeof(weft_replay_close) *close;
+	typeof(weft_replay_next) *next;
+	typeof(weft_replay_cursor) *cursor;
+} nif_replay_calls;
+
 /* ---- bulk.c ---- */
 
 bool nif_is_sliced(const struct nif_handle *handle, size_t len_bytes);
@@ -159,8 +172,12 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(send, 3, 0)                     \
 	X(cancel_send, 1, NIF_DIRTY)      \
 	X(open_stream, 2, NIF_DIRTY)      \
-	X(open_publisher, 2, NIF_DIRTY)   \
-	X(subscribe, 4, NIF_DIRTY)        \
+	X(open_publisher, 5, NIF_DIRTY)   \
+	X(subscribe, 7, NIF_DIRTY)        \
+	X(ack, 1, NIF_DIRTY)              \
+	X(flush, 2, NIF_DIRTY)            \
+	X(replay, 6, NIF_DIRTY)           \
+	X(cursor, 1, NIF_DIRTY)           \
 	X(subscribers, 1, NIF_DIRTY)      \
 	X(cache_open, 3, NIF_DIRTY)       \
 	X(cache_put, 5, NIF_DIRTY)        \

@@ -290,6 +290,36 @@ NIF(poll)
 	return enif_make_tuple2(env, outcome, events);
 }
 
+/* flush(Node, Publisher | undefined) -> {Result, Events}. It does not wait, but may poll the worker: only the server calls it. */
+NIF(flush)
+{
+	struct nif_handle *publisher = NULL;
+	ERL_NIF_TERM result, events;
+	struct nif_node *node;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) ||
+	    !(enif_is_identical(argv[1], ATOM(undefined)) ||
+	      enif_get_resource(env, argv[1], nif_handle_type, (void **)&publisher)))
+		return enif_make_badarg(env);
+	rc = nif_enter(node);
+	if (rc)
+		return enif_make_tuple2(env, nif_status(env, rc), enif_make_list(env, 0));
+	node->env = env;
+	node->events = enif_make_list(env, 0);
+	if (!publisher)
+		rc = weft_flush(node->worker, 0, NULL, 0);
+	else if (publisher->kind == NIF_PUBLISHER)
+		rc = weft_publisher_flush(publisher->publisher, 0);
+	else
+		rc = weft_set_error_static(WEFT_ECLOSED, "this is not an open publisher");
+	result = nif_status(env, rc);
+	enif_make_reverse_list(env, node->events, &events);
+	node->env = NULL;
+	nif_leave(env, node);
+	return enif_make_tuple2(env, result, events);
+}
+
 /* set_active(Handle, Credit): adds credit; a negative one lifts the limit. */
 NIF(set_active)
 {
@@ -311,13 +341,17 @@ NIF(set_active)
 	return nif_status(env, rc);
 }
 
-static void close_handle(struct nif_handle *handle)
+static int close_handle(struct nif_handle *handle)
 {
+	int rc = 0;
+
 	nif_bulk_discard(handle);
 	if (handle->kind == NIF_SENDER)
 		weft_sender_close(&handle->sender);
 	if (handle->kind == NIF_PUBLISHER)
-		weft_publisher_close(&handle->publisher);
+		rc = weft_publisher_close(&handle->publisher);
+	if (handle->replay)
+		nif_replay_calls.close(&handle->replay);
 	if (handle->kind == NIF_SUBSCRIBER)
 		weft_subscriber_close(&handle->subscriber);
 	if (handle->kind == NIF_CHANNEL) {
@@ -333,18 +367,20 @@ static void close_handle(struct nif_handle *handle)
 		weft_channel_close(&handle->channel);
 	}
 	forget(handle);
+	return rc;
 }
 
 NIF(close)
 {
 	struct nif_handle *handle;
+	int rc = 0;
 
 	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle))
 		return enif_make_badarg(env);
 	if (nif_enter(handle->node))
 		return ATOM(ok);
 	if (handle->kind != NIF_CLOSED)
-		close_handle(handle);
+		rc = close_handle(handle);
 	nif_leave(env, handle->node);
-	return ATOM(ok);
+	return nif_status(env, rc);
 }

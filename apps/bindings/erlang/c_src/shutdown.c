@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -18,8 +19,11 @@ static pthread_mutex_t latest_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct nif_node *latest; /* holds a reference */
 static pid_t vm_pid;
 
-static void drain_and_close(struct nif_node *node)
+/* Returns the result of closing the topics. It is also printed, because at an exit nobody gets it. */
+static int drain_and_close(struct nif_node *node)
 {
+	struct weft_error_scope scope;
+	int rc = 0;
 	uint64_t deadline_ns = weft_worker_renew_now(node->worker) + STALL_NS;
 	enum nif_progress progress;
 
@@ -34,12 +38,23 @@ static void drain_and_close(struct nif_node *node)
 	}
 	if (node->topics) {
 		weft_worker_remove_poller(node->worker, &node->topic_poller);
-		weft_topics_close(&node->topics);
+		WEFT_LIST_FOR_EACH(at, &node->subscribers) {
+			struct nif_handle *handle = WEFT_CONTAINER_OF(at, struct nif_handle, link);
+
+			if (handle->replay)
+				nif_replay_calls.close(&handle->replay);
+		}
+		rc = weft_topics_close(&node->topics);
 	}
+	if (rc < 0)
+		fprintf(stderr, "weft: node %s: %s\n", weft_node_name(node->node), weft_last_error());
+	weft_error_scope_begin(&scope);
 	weft_node_close(&node->node);
+	weft_error_scope_end(&scope, 0);
 	node->worker = NULL;
 	if (node->listener_fd >= 0)
 		close(node->listener_fd);
+	return rc;
 }
 
 /*
@@ -65,28 +80,32 @@ NIF(hold_listener)
 }
 
 /* The caller holds latest_lock, so that an exit waits for this. */
-static void close_if_open(ErlNifEnv *env, struct nif_node *node)
+static int close_if_open(ErlNifEnv *env, struct nif_node *node)
 {
+	int rc;
+
 	if (nif_enter(node))
-		return;
+		return 0;
 	enif_select(env, node->fd, ERL_NIF_SELECT_STOP, node, NULL, ATOM(undefined));
 	WEFT_LIST_FOR_EACH(at, &node->handles)
 		nif_bulk_discard(WEFT_CONTAINER_OF(at, struct nif_handle, link));
-	drain_and_close(node);
+	rc = drain_and_close(node);
 	nif_forget_handles(node);
 	pthread_mutex_unlock(&node->lock);
+	return rc;
 }
 
 NIF(close_node)
 {
 	struct nif_node *node;
+	int rc;
 
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
 		return enif_make_badarg(env);
 	pthread_mutex_lock(&latest_lock);
-	close_if_open(env, node);
+	rc = close_if_open(env, node);
 	pthread_mutex_unlock(&latest_lock);
-	return ATOM(ok);
+	return nif_status(env, rc);
 }
 
 void nif_close_previous(ErlNifEnv *env)

@@ -17,7 +17,9 @@ static void set_pending(struct nif_handle *handle, const struct weft_topic_messa
 static size_t deliver(struct nif_handle *handle)
 {
 	const struct weft_topic_message *message = handle->pending;
-	int rc = message ? 0 : weft_subscriber_next(handle->subscriber, 0, &message);
+	int rc = message          ? 0
+		 : handle->replay ? nif_replay_calls.next(handle->replay, 0, &message)
+				  : weft_subscriber_next(handle->subscriber, 0, &message);
 	ErlNifEnv *env = handle->node->env;
 	ERL_NIF_TERM term, content;
 
@@ -74,7 +76,7 @@ static void arm_nothing(void *user)
 	(void)user;
 }
 
-static int open_session(struct nif_node *node)
+int nif_open_session(struct nif_node *node)
 {
 	struct weft_topics_opts opts;
 	int rc;
@@ -98,7 +100,7 @@ static void on_writable(struct weft_publisher *publisher, void *user)
 	((struct nif_handle *)user)->blocked = false;
 }
 
-/* open_publisher(Node, Topic) */
+/* open_publisher(Node, Topic, HighPriority, BlockLimitNs, History) */
 NIF(open_publisher)
 {
 	struct weft_publisher_opts opts;
@@ -106,19 +108,21 @@ NIF(open_publisher)
 	struct nif_node *node;
 	ERL_NIF_TERM result;
 	const char *topic;
-	int rc;
+	int rc, high_priority;
 
+	weft_publisher_opts_init(&opts, sizeof opts);
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &topic) ||
-	    !topic)
+	    !topic || !enif_get_int(env, argv[2], &high_priority) ||
+	    !enif_get_uint64(env, argv[3], &opts.block_limit_ns) || !enif_get_uint(env, argv[4], &opts.history))
 		return enif_make_badarg(env);
+	opts.high_priority = high_priority;
 	rc = nif_enter(node);
 	if (rc)
 		return nif_status(env, rc);
 	handle = nif_handle_new(node, NIF_PUBLISHER);
-	weft_publisher_opts_init(&opts, sizeof opts);
 	opts.on_writable = on_writable;
 	opts.user = handle;
-	rc = open_session(node);
+	rc = nif_open_session(node);
 	if (rc == 0)
 		rc = weft_publisher_open(node->topics, topic, &opts, &handle->publisher);
 	result = nif_handle_result(env, handle, rc);
@@ -126,7 +130,7 @@ NIF(open_publisher)
 	return result;
 }
 
-/* subscribe(Node, Pattern, Policy, History): it delivers nothing before set_active. */
+/* subscribe(Node, Pattern, Policy, History, Depth, ManualAck, Required): it delivers nothing before set_active. */
 NIF(subscribe)
 {
 	struct weft_subscriber_opts opts;
@@ -135,18 +139,22 @@ NIF(subscribe)
 	ERL_NIF_TERM result;
 	unsigned int policy;
 	const char *pattern;
-	int rc;
+	int rc, manual_ack, required;
 
 	weft_subscriber_opts_init(&opts, sizeof opts);
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &pattern) ||
-	    !pattern || !enif_get_uint(env, argv[2], &policy) || !enif_get_uint(env, argv[3], &opts.history))
+	    !pattern || !enif_get_uint(env, argv[2], &policy) || !enif_get_uint(env, argv[3], &opts.history) ||
+	    !enif_get_uint(env, argv[4], &opts.depth) || !enif_get_int(env, argv[5], &manual_ack) ||
+	    !enif_get_int(env, argv[6], &required))
 		return enif_make_badarg(env);
+	opts.manual_ack = manual_ack;
+	opts.required = required;
 	opts.policy = (enum weft_topic_policy)policy;
 	rc = nif_enter(node);
 	if (rc)
 		return nif_status(env, rc);
 	handle = nif_handle_new(node, NIF_SUBSCRIBER);
-	rc = open_session(node);
+	rc = nif_open_session(node);
 	if (rc == 0)
 		rc = weft_subscriber_open(node->topics, pattern, &opts, &handle->subscriber);
 	result = nif_handle_result(env, handle, rc);
@@ -167,4 +175,22 @@ NIF(subscribers)
 		nif_leave(env, handle->node);
 	}
 	return enif_make_uint(env, count);
+}
+
+NIF(ack)
+{
+	struct nif_handle *handle;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle))
+		return enif_make_badarg(env);
+	rc = nif_enter(handle->node);
+	if (rc)
+		return nif_status(env, rc);
+	if (handle->kind == NIF_SUBSCRIBER && handle->subscriber)
+		weft_subscriber_ack(handle->subscriber);
+	else
+		rc = weft_set_error_static(WEFT_ECLOSED, "this is not an open subscriber");
+	nif_leave(env, handle->node);
+	return nif_status(env, rc);
 }

@@ -6,8 +6,9 @@
 -module(weft).
 
 -export([start/1, stop/0, name/0, peer_name/1, set_peer/2, close/1, set_active/2]).
--export([open_channel/2, open_sender/3, send/2, send/3]).
--export([open_publisher/1, publish/2, publish/3, subscribers/1, subscribe/2]).
+-export([open_channel/2, open_sender/3, send/2, send/3, flush/1]).
+-export([open_publisher/1, open_publisher/2, publish/2, publish/3, flush/2, subscribers/1]).
+-export([subscribe/2, ack/1, replay/2, cursor/1]).
 -export([cache_put/2, cache_get/2]).
 -export_type([channel/0, sender/0, publisher/0, subscriber/0, priority/0, active/0, reason/0, error/0, message/0]).
 
@@ -26,6 +27,8 @@
                  | {weft_error, sender() | subscriber(), reason()}.
 
 -define(MAX_MESSAGE_BYTES, (1 bsl 20)).
+-define(HISTORY_MAX, 4096).
+-define(HISTORY_NONE, 16#FFFFFFFF).
 -define(NAME_MAX, 64).
 -define(CACHE_TIMEOUT, 30000).
 
@@ -36,8 +39,9 @@ start(Options) ->
     check(Options, Keys),
     weft_node:start(maps:from_list([{Key, text(Key, Options)} || Key <- Keys])).
 
-%% @doc Waits until accepted messages have reached their peers, and closes the node with all handles.
--spec stop() -> ok.
+%% @doc Waits until accepted messages have reached their peers, and closes the node with all handles. An error says that
+%% published messages may be lost.
+-spec stop() -> ok | error().
 stop() -> weft_node:stop(infinity).
 
 %% @doc The name by which peers reach this VM.
@@ -58,8 +62,8 @@ peer_name(Node) ->
 set_peer(Node, Addresses) when is_atom(Node) -> set_peer(peer_name(Node), Addresses);
 set_peer(Name, Addresses) -> weft_node:call({set_peer, iolist_to_binary(Name), iolist_to_binary(Addresses)}).
 
-%% @doc Closes a handle. A channel closes with its senders.
--spec close(channel() | sender() | publisher() | subscriber()) -> ok.
+%% @doc Closes a handle. A channel closes with its senders. An error says that a publisher's messages may be lost.
+-spec close(channel() | sender() | publisher() | subscriber()) -> ok | error().
 close(Handle) -> weft_node:close(Handle).
 
 %% @doc Lets N more messages through, or all.
@@ -95,9 +99,29 @@ send(Sender, Data) -> send(Sender, Data, infinity).
 -spec send(sender(), iodata(), timeout()) -> ok | error().
 send(Sender, Data, Timeout) -> weft_node:send(Sender, 0, Data, Timeout).
 
+%% @doc Waits until all that was sent on channels has reached its peers. An error other than `etimedout' reports a loss.
+-spec flush(timeout()) -> ok | error().
+flush(Timeout) -> weft_node:flush(undefined, Timeout).
+
 -spec open_publisher(iodata()) -> {ok, publisher()} | error().
-open_publisher(Topic) ->
-    weft_node:call({open, fun(Node) -> weft_nif:open_publisher(Node, iolist_to_binary(Topic)) end}).
+open_publisher(Topic) -> open_publisher(Topic, #{}).
+
+-spec open_publisher(iodata(), #{high_priority => boolean(), block_limit => timeout(), history => non_neg_integer()}) ->
+          {ok, publisher()} | error().
+open_publisher(Topic, Options) ->
+    check(Options, [high_priority, block_limit, history]),
+    High = flag(high_priority, Options),
+    LimitNs = case maps:get(block_limit, Options, infinity) of
+                  infinity -> 0;
+                  Ms when is_integer(Ms), Ms > 0 -> Ms * 1000000;
+                  Other -> error({bad_option, {block_limit, Other}})
+              end,
+    History = case maps:get(history, Options, ?HISTORY_MAX) of 0 -> ?HISTORY_NONE; Count -> Count end,
+    weft_node:call({open, fun(Node) -> weft_nif:open_publisher(Node, iolist_to_binary(Topic), High, LimitNs, History) end}).
+
+%% @doc Waits until other programs' subscribers with the policy `block' have taken all messages.
+-spec flush(publisher(), timeout()) -> ok | error().
+flush(Publisher, Timeout) when is_reference(Publisher) -> weft_node:flush(Publisher, Timeout).
 
 -spec publish(publisher(), iodata()) -> ok | error().
 publish(Publisher, Data) -> send(Publisher, Data).
@@ -109,13 +133,37 @@ publish(Publisher, Data, Timeout) -> send(Publisher, Data, Timeout).
 -spec subscribers(publisher()) -> non_neg_integer().
 subscribers(Publisher) -> weft_nif:subscribers(Publisher).
 
--spec subscribe(iodata(), #{policy => block | drop_oldest | latest, history => non_neg_integer(), active => active()}) ->
-          {ok, subscriber()} | error().
+-spec subscribe(iodata(), #{policy => block | drop_oldest | latest, history | depth => non_neg_integer(),
+                            manual_ack | required => boolean(), active => active()}) -> {ok, subscriber()} | error().
 subscribe(Pattern, Options) ->
-    check(Options, [policy, history, active]),
+    check(Options, [policy, history, depth, manual_ack, required, active]),
     Policy = choice(policy, Options, block, #{block => 0, drop_oldest => 1, latest => 2}),
-    History = maps:get(history, Options, 0),
-    open_receiver(fun(Node, _) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History) end, Options).
+    {History, Depth} = {maps:get(history, Options, 0), maps:get(depth, Options, ?HISTORY_MAX)},
+    {Manual, Required} = {flag(manual_ack, Options), flag(required, Options)},
+    Open = fun(Node, _) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History, Depth, Manual, Required) end,
+    open_receiver(Open, Options).
+
+%% @doc With `manual_ack': acknowledges all that has been sent to the owner.
+-spec ack(subscriber()) -> ok | error().
+ack(Subscriber) -> weft_nif:ack(Subscriber).
+
+%% @doc Subscribes to recorded messages, and then live ones. A number as `since' is in nanoseconds since 1970.
+-spec replay(iodata(), #{since => start | last | non_neg_integer(), cursor | recorder => iodata(), active => active()}) ->
+          {ok, subscriber()} | error().
+replay(Pattern, Options) ->
+    check(Options, [since, cursor, recorder, active]),
+    {Last, SinceNs} = case maps:get(since, Options, start) of
+                          start -> {0, 0};
+                          last -> {1, 0};
+                          Ns when is_integer(Ns), Ns >= 0 -> {0, Ns};
+                          Other -> error({bad_option, {since, Other}})
+                      end,
+    {Cursor, Recorder} = {text(cursor, Options), binary_to_integer(iolist_to_binary(maps:get(recorder, Options, "0")), 16)},
+    open_receiver(fun(Node, _) -> weft_nif:replay(Node, iolist_to_binary(Pattern), Last, SinceNs, Cursor, Recorder) end, Options).
+
+%% @doc The option `cursor' that resumes a replay after all that has been sent to the owner.
+-spec cursor(subscriber()) -> {ok, binary()} | error().
+cursor(Replay) -> weft_nif:cursor(Replay).
 
 %% @doc Stores a copy in this host's cache, and returns its id in hexadecimal.
 -spec cache_put(iodata(), #{name | cluster | member => iodata(), pin => boolean(), timeout => timeout()}) ->

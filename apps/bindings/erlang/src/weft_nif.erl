@@ -3,8 +3,8 @@
 -module(weft_nif).
 
 -export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/5, open_sender/3,
-         send/3, open_port/2, open_stream/2, open_publisher/2, subscribe/4, subscribers/1, cache_open/3, cache_put/5,
-         cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2]).
+         send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3, cache_put/5,
+         cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/6, cursor/1]).
 -export_type([event/0, text/0]).
 -compile({no_auto_import, [open_port/2]}).
 
@@ -45,7 +45,7 @@ priv_dir() -> filename:join(filename:dirname(filename:dirname(code:which(?MODULE
 -spec open_node(text(), text(), text(), text(), text(), non_neg_integer()) -> result({reference(), binary(), binary()}).
 open_node(_Name, _Listen, _Peers, _Security, _KeyFile, _PeerTimeoutMs) -> ?NIF.
 
--spec close_node(reference()) -> ok.
+-spec close_node(reference()) -> ok | weft:error().
 close_node(_Node) -> ?NIF.
 
 -spec set_peer(reference(), binary(), binary()) -> ok | weft:error().
@@ -66,7 +66,7 @@ poll(_Node, _IfIdle) -> ?NIF.
 -spec set_active(reference(), integer()) -> ok | weft:error().
 set_active(_Handle, _Credit) -> ?NIF.
 
--spec close(reference()) -> ok.
+-spec close(reference()) -> ok | weft:error().
 close(_Handle) -> ?NIF.
 
 -spec open_channel(reference(), binary(), 0..3, pos_integer(), integer()) -> result(reference()).
@@ -84,11 +84,23 @@ cancel_send(_Sender) -> ?NIF.
 -spec open_stream(reference(), non_neg_integer()) -> ok | weft:error().
 open_stream(_Sender, _Tag) -> ?NIF.
 
--spec open_publisher(reference(), binary()) -> result(reference()).
-open_publisher(_Node, _Topic) -> ?NIF.
+-spec open_publisher(reference(), binary(), 0 | 1, non_neg_integer(), non_neg_integer()) -> result(reference()).
+open_publisher(_Node, _Topic, _HighPriority, _BlockLimitNs, _History) -> ?NIF.
 
--spec subscribe(reference(), binary(), 0..2, non_neg_integer()) -> result(reference()).
-subscribe(_Node, _Pattern, _Policy, _History) -> ?NIF.
+-spec flush(reference(), reference() | undefined) -> {ok | weft:error(), [event()]}.
+flush(_Node, _Publisher) -> ?NIF.
+
+-spec subscribe(reference(), binary(), 0..2, non_neg_integer(), pos_integer(), 0 | 1, 0 | 1) -> result(reference()).
+subscribe(_Node, _Pattern, _Policy, _History, _Depth, _ManualAck, _Required) -> ?NIF.
+
+-spec ack(reference()) -> ok | weft:error().
+ack(_Subscriber) -> ?NIF.
+
+-spec replay(reference(), binary(), 0 | 1, non_neg_integer(), text(), non_neg_integer()) -> result(reference()).
+replay(_Node, _Pattern, _Last, _SinceNs, _Cursor, _Recorder) -> ?NIF.
+
+-spec cursor(reference()) -> result(binary()).
+cursor(_Replay) -> ?NIF.
 
 -spec subscribers(reference()) -> non_neg_integer().
 subscribers(_Publisher) -> ?NIF.

@@ -4,7 +4,7 @@
 -module(weft_node).
 -behaviour(gen_server).
 
--export([start/1, stop/1, call/1, call_running/1, close/1, send/4, locate/1, locate_cached/1]).
+-export([start/1, stop/1, call/1, call_running/1, close/1, flush/2, send/4, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 %% How long it polls after the last work before it sleeps. Waking up can take longer than the short time, so two nodes that
@@ -41,7 +41,9 @@ start(Options) ->
     end.
 
 %% After the timeout the node goes on closing, and the next one waits for it.
--spec stop(timeout()) -> ok.
+-spec stop(timeout()) -> ok | weft:error().
+stop(infinity) ->
+    try gen_server:call(?MODULE, stop, infinity) catch exit:{Reason, _} when Reason =:= noproc; Reason =:= normal -> ok end;
 stop(Timeout) ->
     try gen_server:stop(?MODULE, normal, Timeout) catch exit:Reason when Reason =:= noproc; Reason =:= timeout -> ok end.
 
@@ -53,10 +55,25 @@ call(Request) ->
         _ -> call_running(Request)
     end.
 
--spec close(reference()) -> ok.
+-spec close(reference()) -> ok | weft:error().
 close(Handle) ->
     gen_server:cast(?MODULE, {forget, Handle}),
     weft_nif:close(Handle).
+
+-spec flush(reference() | undefined, timeout()) -> ok | weft:error().
+flush(Publisher, infinity) -> flush_until(Publisher, infinity);
+flush(Publisher, Timeout) when is_integer(Timeout), Timeout >= 0 -> flush_until(Publisher, now_us() + 1000 * Timeout).
+
+flush_until(Publisher, Deadline) ->
+    case call_running({flush, Publisher}) of
+        {error, {etimedout, _}} = Error ->
+            case now_us() < Deadline of
+                true -> timer:sleep(?RETRY_MS), flush_until(Publisher, Deadline);
+                false -> Error
+            end;
+        Result ->
+            Result
+    end.
 
 -spec send(reference(), non_neg_integer(), iodata(), timeout()) -> ok | weft:error().
 send(Handle, Tag, Data, Timeout) when Timeout =:= infinity; is_integer(Timeout), Timeout >= 0 ->
@@ -166,6 +183,9 @@ pace(Server, Monitor, Node) ->
 handle_call({send, Handle, Tag, Pieces, Deadline}, From, #state{waiting = Waiting} = State) ->
     Queue = maps:get(Handle, Waiting, []) ++ [{From, Tag, Pieces, Deadline}],
     {noreply, retry(State#state{waiting = Waiting#{Handle => Queue}}), {continue, poll}};
+handle_call(stop, _, State) ->
+    unregister(?MODULE),
+    {stop, normal, weft_nif:close_node(State#state.node), State};
 handle_call(Request, {Caller, _}, State) ->
     {Reply, Next} = try request(Request, Caller, State) catch error:Reason -> {{raise, Reason}, State} end,
     {reply, Reply, Next, {continue, poll}}.
@@ -180,6 +200,9 @@ request({open, Open}, Caller, #state{node = Node, owners = Owners} = State) ->
         Error ->
             {Error, State}
     end;
+request({flush, Publisher}, _, State) ->
+    {Result, Events} = weft_nif:flush(State#state.node, Publisher),
+    {Result, lists:foldl(fun event/2, State, Events)};
 request({set_peer, Name, Addresses}, _, #state{node = Node, known_peers = Known} = State) ->
     case weft_nif:set_peer(Node, Name, Addresses) of
         ok -> {ok, State#state{known_peers = lists:usort([Name | Known])}};
@@ -225,7 +248,8 @@ handle_cast(_, State) ->
     {noreply, State, {continue, poll}}.
 
 handle_info({{owner_down, Handle}, _, _, _, _}, State) ->
-    weft_nif:close(Handle),
+    _ = [logger:warning("weft: closing the publisher of a process that has exited: ~ts", [Text])
+         || {error, {_, Text}} <- [weft_nif:close(Handle)]],
     handle_cast({forget, Handle}, State);
 handle_info({{dist, Request}, _, _, _, _}, State) ->
     handle_cast({dist, Request}, State);
@@ -282,7 +306,7 @@ spin(State) ->
     end.
 
 terminate(_, State) ->
-    unregister(?MODULE),
+    _ = whereis(?MODULE) =:= self() andalso unregister(?MODULE),
     weft_nif:close_node(State#state.node).
 
 event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->

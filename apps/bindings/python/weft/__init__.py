@@ -3,6 +3,7 @@
 
 See docs/bindings/python.md.
 """
+from ._array import Array, as_array
 from ._base import ClosedError, Error, ForkError, NotFoundError, Timeout
 from ._cache import BlobWriter, Cache, CachedDirectory
 from ._channel import Channel, Loan, Message
@@ -12,6 +13,7 @@ from ._node import Node
 from ._topic import Publisher, Replay, Subscriber, TopicMessage
 from ._value import Value
 
-__all__ = ["BlobWriter", "Cache", "CachedDirectory", "Channel", "ClosedError", "Cluster", "Entry", "Error", "ForkError",
-           "Instance", "Job", "Lease", "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher", "RegistryEvent",
-           "RegistryWatch", "Replay", "Subscriber", "Timeout", "TopicMessage", "Value", "Watch"]
+__all__ = ["Array", "BlobWriter", "Cache", "CachedDirectory", "Channel", "ClosedError", "Cluster", "Entry", "Error",
+           "ForkError", "Instance", "Job", "Lease", "Loan", "Lock", "Message", "Node", "NotFoundError", "Publisher",
+           "RegistryEvent", "RegistryWatch", "Replay", "Subscriber", "Timeout", "TopicMessage", "Value", "Watch",
+           "as_array"]

@@ -16,7 +16,9 @@ lib: Any = _native.lib
 # A second module in the same shared object.
 _spec = importlib.util.spec_from_file_location("weft._readonly", _native.__file__)
 assert _spec
-_ReadOnly = importlib.util.module_from_spec(_spec).ReadOnly
+_types = importlib.util.module_from_spec(_spec)
+_ReadOnly = _types.ReadOnly
+FastPath: Any = _types.FastPath
 new_simple_queue: Any = importlib.import_module("_queue").SimpleQueue  # gevent replaces the one in queue
 
 Buffer = Any  # any contiguous object with the buffer protocol, which has no type before Python 3.12
@@ -96,6 +98,10 @@ def encode(text: str) -> Any:
 
 def optional(text: str | None) -> Any:
     return NULL if text is None else encode(text)
+
+
+def address_of(pointer: Any) -> int:
+    return int(ffi.cast("uintptr_t", pointer))
 
 
 def choice(prefix: str, value: str, allowed: str) -> int:

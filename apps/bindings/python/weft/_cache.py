@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from ._array import Array, NDArray, as_array
 from ._base import (NEVER, NULL, Buffer, check, closed, deadline, decode, encode, ffi, forked, lib, on_release, options,
                     read_only, view)
 from ._threaded import Threaded, awaitable, blocking
@@ -177,8 +178,13 @@ class Cache(_Client):
             raise closed("cache")
         return connection
 
-    def _put(self, data: Buffer, *, shared: bool = False, pin: bool = False, timeout: float | None = None) -> str:
+    def _put(self, data: Buffer | Array, *, shared: bool = False, pin: bool = False,
+             timeout: float | None = None) -> str:
         """Stores a copy and returns its id. Other users can read it if it is shared."""
+        if isinstance(data, Array):
+            writer = self._reserve(data.nbytes, shared=shared, pin=pin, timeout=timeout)
+            data.write(writer.data)
+            return writer._seal(timeout=timeout)
         connection, raw, out = self._open(), ffi.from_buffer(data), ffi.new("struct weft_blob_id *")
         opts = options("cache_put", shared=shared, pin=pin)
         check(lib.weft_cache_put(connection.cache, raw, len(raw), opts, deadline(timeout), out))
@@ -201,6 +207,10 @@ class Cache(_Client):
         def release(_: _Connection = connection) -> None:
             lib.weft_blob_release(blob)
         return read_only(view(blob.data, blob.size_bytes, release, inherit=False))
+
+    def _get_array(self, key: str, *, timeout: float | None = None) -> NDArray:
+        """Like get(), for a weft.Array. Returns a read-only numpy view of it."""
+        return as_array(self._get(key, timeout=timeout))
 
     def _put_directory(self, path: str | os.PathLike[str], *, shared: bool = False, pin: bool = False,
                        timeout: float | None = None) -> str:
@@ -235,6 +245,7 @@ class Cache(_Client):
     put, put_async = blocking(_put), awaitable(_put)
     reserve, reserve_async = blocking(_reserve), awaitable(_reserve)
     get, get_async = blocking(_get), awaitable(_get)
+    get_array, get_array_async = blocking(_get_array), awaitable(_get_array)
     put_directory, put_directory_async = blocking(_put_directory), awaitable(_put_directory)
     directory, directory_async = blocking(_directory), awaitable(_directory)
     set_name, set_name_async = blocking(_set_name), awaitable(_set_name)

@@ -2,18 +2,22 @@
 """Channels, messages, requests and loans."""
 import functools
 import weakref
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
-from ._base import AGAIN, NULL, Buffer, Resource, check, closed, decode, encode, error, ffi, lib, options, read_only
+from ._array import Array, NDArray, as_array, flatten
+from ._base import (AGAIN, NEVER, NULL, Buffer, Resource, address_of, check, closed, deadline, decode, encode, error,
+                    ffi, lib, options, read_only)
 from ._control import Routes
-from ._loop import Handle, Loop, Operation, awaitable, blocking, stalled, take, warn_if_stalled
+from ._loop import (SHORT_TIMEOUT_S, Events, Handle, Loop, Operation, first, pop, stalled, take,
+                    warn_if_stalled)
 
 # A sender that is held back occupies its window in the worker's 2048 loans. Without a free loan none can be held back.
 WINDOW_MESSAGES = 64
 COPY_MAX_BYTES = 64 << 10  # longer messages are read in place
 SENDER_WINDOW_MAX_BYTES = 256 << 20  # a quarter of the default memory_max_bytes
 _OP = ffi.typeof("struct weft_op **")
+_EVENT = ffi.typeof("struct py_event *")
 # Nothing was sent, because the peer is behind or away.
 _RETRY = AGAIN, -lib.WEFT_ECLOSED, -lib.WEFT_EPEERRESET, -lib.WEFT_ECONNREFUSED
 # Or because the name has no instance, or the cluster no leader.
@@ -42,44 +46,74 @@ class Loan(Resource):
         """Gives the memory back once no view is left."""
         self._memory = None
 
-    def _send(self, sender: Any) -> int:
+    def _send(self, take_loan: Callable[[Any], int]) -> int:
         self._memory = memory if (memory := self.data).readonly else read_only(memory)
         lib.weft_loan_share(self._loan)  # the views keep their own hold
-        status: int = lib.weft_send_loan(sender, self._loan, NULL)
+        status = take_loan(self._loan)
         if status == AGAIN:
             lib.weft_loan_release(self._loan)
         return status
 
 
-class Message(Handle):
-    """A received message or request. A request that is closed or dropped without a reply fails with WEFT_ECANCELED."""
-    _event: Any = None
+def _explain_memory(loop: Loop) -> str:
+    return (f"node {loop.name} has no free buffer; it keeps views of {len(loop.loans)} loans and messages, "
+            "and receivers may keep more: delete some, or raise memory_max_bytes")
 
-    def __init__(self, channel: "Channel", event: Any) -> None:
-        self._channel, self._loop = channel, channel._loop
-        self.peer = decode(event.text)
-        self.is_request = bool(event.call)
-        self._data: bytes | memoryview
-        if (size := event.len_bytes) > COPY_MAX_BYTES and event.loan:
-            loan, event.loan = event.loan, NULL
-            channel._kept[loan] = self.peer, size
-            self._data = read_only(self._loop.view(loan, size, functools.partial(channel._kept.pop, loan)))
-        else:
-            self._data = ffi.unpack(event.data, size)
-            if event.loan:  # a request that waits for its reply must not use up the window
-                lib.weft_loan_release(event.loan)
-                event.loan = NULL
-        if self.is_request:
-            self._event = event
-            self._key = key = object()
-            self._loop.closers[key] = functools.partial(lib.py_event_free, event)
-        else:
-            lib.py_event_free(event)
+
+def get_loan(loop: Loop, size: int) -> Operation[Loan]:
+    loan, since, cause = ffi.new("struct weft_loan **"), 0.0, functools.partial(_explain_memory, loop)
+    while (status := lib.weft_loan_get(loop.worker, size, loan)) == AGAIN:
+        since = warn_if_stalled(since, cause)
+        yield from stalled(None, cause)
+    check(status)
+    return Loan(loop, loan[0], size)
+
+
+def prepare(loop: Loop, data: Buffer | Loan | Array) -> Operation[Any]:
+    """A Loan, or something that a C function takes as bytes."""
+    if isinstance(data, Array):
+        loan = yield from get_loan(loop, data.nbytes)
+        data.write(loan.data)
+        return loan
+    if isinstance(data, Loan) and data._loop is not loop:
+        raise ValueError("the loan belongs to another node")
+    return data if type(data) is bytes or isinstance(data, Loan) else ffi.from_buffer(data)
+
+
+def _to_bytes(reply: bytes | memoryview) -> bytes:
+    try:
+        return bytes(reply)
+    except MemoryError:
+        raise error(-lib.WEFT_ENOMEM, "the reply was dropped for lack of memory") from None
+
+
+def _free_event(address: int) -> None:
+    lib.py_event_free(ffi.cast(_EVENT, address))
+
+
+class Message(Resource):
+    """A received message or request. A request that is closed or dropped without a reply fails with WEFT_ECANCELED."""
+    is_request = False
+    _key: object = None
+    _event = 0
+
+    def __init__(self, channel: "Channel", peer: str, data: bytes | memoryview) -> None:
+        self._channel = channel
+        self.peer = peer
+        self._data = data
+
+    def close(self) -> None:
+        """Fails a request that has no reply."""
 
     @property
     def data(self) -> memoryview:
         """A read-only view, which stays valid as long as it lives. Above 64 KiB it is not a copy."""
         return memoryview(self._data)
+
+    @property
+    def array(self) -> NDArray:
+        """The weft.Array that was sent, as a read-only numpy view of `data`."""
+        return as_array(self._data)
 
     def __buffer__(self, flags: int) -> memoryview:
         return self.data
@@ -87,22 +121,60 @@ class Message(Handle):
     def __bytes__(self) -> bytes:
         return bytes(self._data)
 
-    def _reply(self, data: Buffer = b"", *, code: int = 0, timeout: float | None = None) -> Operation[None]:
-        """Answers a request, once: with data, or with a positive error code, which the requester raises."""
+    def _unanswered(self) -> Any:
+        if self._key not in self._channel._loop.closers:
+            raise error(-lib.WEFT_EINVAL, "the message is not a request, or is already answered or closed")
+        return ffi.cast(_EVENT, self._event)
+
+    @property
+    def time_left(self) -> float | None:
+        """The seconds until the requester's timeout, or None if it has none."""
+        end: int = self._channel._loop.call(lambda: lib.weft_call_deadline(self._unanswered().call))
+        return None if end == NEVER else max(end - int(lib.py_now()), 0) / 1e9
+
+    def check(self) -> None:
+        """Raises Timeout, WEFT_ECANCELED or WEFT_EPEERRESET if the requester no longer waits."""
+        def run() -> None:
+            self._channel._loop.turn(0)
+            check(lib.weft_call_status(self._unanswered().call))
+        self._channel._loop.call(run)
+
+    def _reply(self, data: Buffer | Array, code: int) -> Operation[None]:
         if code < 0:
             raise ValueError("an error code is positive")
-        raw = data if type(data) is bytes else ffi.from_buffer(data)
-        loop = self._loop
-        while True:
-            if self._key not in loop.closers:
-                raise error(-lib.WEFT_EINVAL, "the message is not a request, or is already answered or closed")
-            if (status := lib.py_reply(loop.native, self._event, -code, raw, len(raw))) != AGAIN:
-                break
+        raw = data if type(data) is bytes else ffi.from_buffer(flatten(data))
+        loop = self._channel._loop
+        while (status := lib.py_reply(loop.native, self._unanswered(), -code, raw, len(raw))) == AGAIN:
             yield None
+        if not self._unanswered().call:
+            self._channel._loop.closers.pop(self._key)()
         check(status)
-        loop.closers.pop(self._key)()
 
-    reply, reply_async = blocking(_reply), awaitable(_reply)
+    def _reply_at_once(self, data: Buffer | Array, code: int) -> bool:
+        status = None if code else self._channel._loop.fast.reply(self._key, self._event, data)
+        if status is not True and status is not None:
+            check(status)
+        return status is True
+
+    def reply(self, data: Buffer | Array = b"", *, code: int = 0, timeout: float | None = None) -> None:
+        """Answers a request, once: with data, or with a positive error code, which the requester raises."""
+        if not self._reply_at_once(data, code):
+            self._channel._loop.run(self._reply(data, code), timeout)
+
+    async def reply_async(self, data: Buffer | Array = b"", *, code: int = 0, timeout: float | None = None) -> None:
+        """The asyncio form of reply()."""
+        if not self._reply_at_once(data, code):
+            await self._channel._loop.run_async(self._reply(data, code), timeout)
+
+
+class _Request(Handle, Message):
+    """Only a request has something to close, so only it pays for a finalizer."""
+    is_request = True
+
+    def __init__(self, channel: "Channel", peer: str, data: bytes | memoryview, event: int) -> None:
+        self._channel, self._loop, self.peer, self._data, self._event = channel, channel._loop, peer, data, event
+        self._key = key = object()
+        self._loop.closers[key] = functools.partial(_free_event, event)
 
 
 class Channel(Handle):
@@ -115,7 +187,8 @@ class Channel(Handle):
         self._node = node
         self._loop = loop = node._loop
         self._channel = channel = ffi.new("struct weft_channel **")
-        self._senders: dict[str, Any] = {}
+        self._senders: dict[str, int] = {}  # their addresses
+        senders = self._senders
         self._name, self._window_bytes = name, opts.window_bytes
         self._kept: dict[Any, tuple[str, int]] = {}  # the sender and size of each message that has a view
         self._routes = routes = Routes(loop, channel)
@@ -125,6 +198,7 @@ class Channel(Handle):
 
         def close() -> None:
             loop.forget(handler)
+            senders.clear()
             routes.close()
             lib.weft_channel_close(channel)
         self._own(close)
@@ -144,15 +218,15 @@ class Channel(Handle):
 
     def _sender(self, peer: str) -> Any:
         """The sender to a node, or None while there is no room for one."""
-        if (sender := self._senders.get(peer)) is None:
+        if peer not in self._senders:
             out = ffi.new("struct weft_sender **")
             status = lib.weft_sender_open(self._loop.worker, self._channel[0], encode(peer),
                                           options("sender", wait_for_peer=True), out)
             if status == AGAIN:
                 return None
             check(status)
-            sender = self._senders[peer] = out[0]
-        return sender
+            self._senders[peer] = address_of(out[0])
+        return ffi.cast("struct weft_sender *", self._senders[peer])
 
     def _route(self, peer: str) -> Any:
         """The route to a registered name, or None if the peer is a node."""
@@ -178,14 +252,11 @@ class Channel(Handle):
             self._check_open()
             self._routes.disconnect(peer)
             if sender := self._senders.pop(peer, None):
-                lib.weft_sender_close(ffi.new("struct weft_sender **", sender))
+                lib.weft_sender_close(ffi.new("struct weft_sender **", ffi.cast("struct weft_sender *", sender)))
         self._loop.call(close)
 
-    def _send(self, peer: str, data: Buffer | Loan, *, timeout: float | None = None) -> Operation[None]:
-        """Sends a copy of data, or a loan without a copy. Waits for room; after an error nothing was sent."""
-        if isinstance(data, Loan) and data._loop is not self._loop:
-            raise ValueError("the loan belongs to another node")
-        raw = data if type(data) is bytes or isinstance(data, Loan) else ffi.from_buffer(data)
+    def _send(self, peer: str, data: Buffer | Loan | Array) -> Operation[None]:
+        raw = yield from prepare(self._loop, data)
         since = 0.0
         while True:
             if route := self._route(peer):
@@ -194,16 +265,28 @@ class Channel(Handle):
             else:
                 status, sender = AGAIN, self._sender(peer)
             if sender:
-                status = raw._send(sender) if isinstance(raw, Loan) else lib.weft_send(sender, raw, len(raw))
+                status = (raw._send(lambda loan: lib.weft_send_loan(sender, loan, NULL)) if isinstance(raw, Loan)
+                          else lib.weft_send(sender, raw, len(raw)))
                 if status == 0:
                     return
             since = yield from self._wait_to_retry(peer, None if sender else route, status, since)
 
-    def _request(self, peer: str, data: Buffer, *, timeout: float | None = None) -> Operation[bytes]:
-        """Sends a request and returns its reply. After a timeout it may still have been carried out."""
-        raw = data if type(data) is bytes else ffi.from_buffer(data)
-        loop, op = self._loop, ffi.new(_OP)
-        handler, queue = loop.listen()
+    def send(self, peer: str, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
+        """Sends a copy of data, or a loan without a copy. Waits for room; after an error nothing was sent."""
+        if isinstance(data, Loan) or not self._loop.fast.send(self._senders, peer, data):
+            self._loop.run(self._send(peer, data), timeout)
+
+    async def send_async(self, peer: str, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
+        """The asyncio form of send()."""
+        if isinstance(data, Loan) or not self._loop.fast.send(self._senders, peer, data):
+            await self._loop.run_async(self._send(peer, data), timeout)
+
+    def _request(self, peer: str, data: Buffer | Array, end: int,
+                 sent: tuple[int, Events, int] | None = None) -> Operation[bytes | memoryview]:
+        """sent is the handler, queue and weft_op of a request that the fast path has sent."""
+        loop, key, since = self._loop, self._key, 0.0
+        handler, queue, address = sent or (*loop.listen(), 0)
+        op = ffi.new(_OP, ffi.cast("struct weft_op *", address))
 
         def cancel() -> None:
             loop.turn(0)  # op is valid only until its event
@@ -211,49 +294,104 @@ class Channel(Handle):
                 lib.weft_op_cancel(op[0])
             loop.forget(handler)
 
-        key, since = self._key, 0.0
         try:
-            while True:
+            raw: Any = data if sent or type(data) is bytes else ffi.from_buffer(flatten(data))
+            while not op[0]:
                 status = AGAIN
                 if route := self._route(peer):
-                    status = lib.py_route_request(route, raw, len(raw), handler, op)
+                    status = lib.py_route_request(route, raw, len(raw), end, handler, op)
                 elif sender := self._sender(peer):
-                    status = lib.py_request(sender, raw, len(raw), handler, op)
-                if status == 0:
-                    break
-                since = yield from self._wait_to_retry(peer, route, status, since)
+                    status = lib.py_request(sender, raw, len(raw), end, handler, op)
+                if status != 0:
+                    since = yield from self._wait_to_retry(peer, route, status, since)
             while not queue:
                 yield queue
         except BaseException:
             loop.later(cancel)
             raise
         del loop.queues[handler]
-        event = queue.pop()
+        event = pop(queue)
         try:
             if event.status:
                 raise error(event.status, f"{peer}: {decode(event.text)}")
-            reply: bytes = ffi.unpack(event.data, event.len_bytes)
-            return reply
+            return self._content(event, lambda: None)
         finally:
             lib.py_event_free(event)
 
-    def _receive(self, *, timeout: float | None = None) -> Operation[Message]:
-        """Waits for the next message or request."""
-        since = 0.0
-        while not self._queue:
-            self._check_open()
-            if self._kept:
-                since = warn_if_stalled(since, self._explain_views)
-                yield from stalled(None if self._explain_views() else self._queue, lambda: self._explain_views(False))
+    def request(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> bytes:
+        """Sends a request and returns its reply. After a timeout it may still have been carried out."""
+        loop, end, sent = self._loop, deadline(timeout), None
+        if (timeout is None or timeout > SHORT_TIMEOUT_S) and peer in self._senders:
+            handler, queue = loop.listen()
+            result: bytes | int | None = loop.fast.request(self._senders, peer, data, end, handler, queue)
+            if isinstance(result, int):
+                sent = handler, queue, result
             else:
-                yield self._queue
-        if self._queue[0].status:
-            take(self._queue)  # raises
-        return Message(self, self._queue.popleft())
+                del loop.queues[handler]
+                if result is not None:
+                    return result
+        return _to_bytes(loop.run(self._request(peer, data, end, sent), timeout))
 
-    send, send_async = blocking(_send), awaitable(_send)
-    request, request_async = blocking(_request), awaitable(_request)
-    receive, receive_async = blocking(_receive), awaitable(_receive)
+    async def request_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> bytes:
+        """The asyncio form of request()."""
+        return _to_bytes(await self._loop.run_async(self._request(peer, data, deadline(timeout)), timeout))
+
+    def request_array(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> NDArray:
+        """Like request(), for a reply that is a weft.Array. Returns a read-only numpy view of it."""
+        return as_array(self._loop.run(self._request(peer, data, deadline(timeout)), timeout))
+
+    async def request_array_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> NDArray:
+        """The asyncio form of request_array()."""
+        return as_array(await self._loop.run_async(self._request(peer, data, deadline(timeout)), timeout))
+
+    def _content(self, event: Any, released: Callable[[], object]) -> bytes | memoryview:
+        """Takes the event's loan."""
+        loan, event.loan = event.loan, NULL
+        if loan and event.len_bytes > COPY_MAX_BYTES:
+            return read_only(self._loop.view(loan, event.len_bytes, released))
+        try:
+            data: bytes = ffi.unpack(event.data, event.len_bytes)
+            return data
+        finally:
+            if loan:  # a request that waits for its reply must not use up the window
+                lib.weft_loan_release(loan)
+
+    def _receive(self) -> Operation[Message]:
+        since, queue = 0.0, self._queue
+        while not queue or lib.py_event_is_abandoned(first(queue)):
+            self._check_open()
+            if queue:
+                lib.py_event_free(pop(queue))
+            elif self._kept:
+                since = warn_if_stalled(since, self._explain_views)
+                yield from stalled(None if self._explain_views() else queue, lambda: self._explain_views(False))
+            else:
+                yield queue
+        if first(queue).status:
+            take(queue)  # raises
+        event = pop(queue)
+        peer, loan = decode(event.text), event.loan
+        data = self._content(event, functools.partial(self._kept.pop, loan))
+        if isinstance(data, memoryview):
+            self._kept[loan] = peer, len(data)
+        if event.call:
+            return _Request(self, peer, data, address_of(event))
+        lib.py_event_free(event)
+        return Message(self, peer, data)
+
+    def receive(self, *, timeout: float | None = None) -> Message:
+        """Waits for the next message or request. It skips requests that have timed out or were canceled."""
+        if found := self._loop.fast.receive(self._queue, timeout is None or timeout > SHORT_TIMEOUT_S):
+            peer, data, event = found
+            return _Request(self, peer, data, event) if event else Message(self, peer, data)
+        return self._loop.run(self._receive(), timeout)
+
+    async def receive_async(self, *, timeout: float | None = None) -> Message:
+        """The asyncio form of receive()."""
+        if found := self._loop.fast.receive(self._queue, False):
+            peer, data, event = found
+            return _Request(self, peer, data, event) if event else Message(self, peer, data)
+        return await self._loop.run_async(self._receive(), timeout)
 
     def __iter__(self) -> Iterator[Message]:
         while True:

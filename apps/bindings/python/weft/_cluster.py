@@ -8,7 +8,7 @@ from typing import Any, Literal, NamedTuple, Self, get_args
 
 from ._base import AGAIN, NEVER, NULL, Error, check, deadline, decode, encode, error, ffi, lib, optional, options
 from ._control import Connection
-from ._loop import Events, Handle, Operation, T, awaitable, blocking, take
+from ._loop import Events, Handle, Operation, T, awaitable, blocking, pop, take
 from ._node import Node
 from ._value import Value, from_c, from_encoding, to_c
 
@@ -118,7 +118,7 @@ class Lease(_Child):
             self._loop.turn(0)
             self._check_open()
             while self._queue:
-                event = self._queue.popleft()
+                event = pop(self._queue)
                 self._status, self._cause = event.status, decode(event.text)
                 lib.py_event_free(event)
             if self._status:

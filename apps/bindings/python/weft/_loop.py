@@ -4,6 +4,8 @@
 An operation is a generator that runs under the lock and yields when it must wait. A blocking caller then runs the
 worker itself for a moment, so a quick reply needs no thread switch. After that it sleeps, as an asyncio task does at
 once, and a background thread runs the worker. Finalizers take no lock: they leave their work to later().
+
+The calls for single messages first try fast.c, which shares the lock and the queues.
 """
 import asyncio
 import contextlib
@@ -20,24 +22,26 @@ from collections.abc import Callable, Coroutine, Generator
 from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._base import (LINGER_S, NEVER, ClosedError, Error, Resource, Timeout, check_threads, close_at_exit, closed,
-                    deadline, decode, encode, error, ffi, forked, lib, new_simple_queue, view)
+from ._base import (LINGER_S, NEVER, ClosedError, Error, FastPath, Resource, Timeout, address_of, check_threads,
+                    close_at_exit, closed, deadline, decode, encode, error, ffi, forked, lib, new_simple_queue, view)
 
 T = TypeVar("T")
 P = ParamSpec("P")
 H = TypeVar("H", bound="Handle")
 # An operation yields the queue that it waits for, or None to be resumed after any work.
-Events = deque[Any]
+Events = deque[int]  # the addresses of py_events
 Operation = Generator[Events | None, None, T]
 
 CALLER_TURN_NS = 1_000_000  # how long a blocking caller runs the worker
 HANDOVER_S = 0.005  # how long the background thread leaves the worker to callers
 RETRY_NS = 50_000_000  # sleepers without a queue try again at least this often
+SHORT_TIMEOUT_S = 0.004  # a caller with so little time does not wait in the worker
 STALL_S = 2
 LOCK_CHECK_S = 0.05  # how often a caller that waits for the lock checks whether to give up
 
 _inside: set[int] = set()  # threads that hold the lock of a loop
 loops: set["Loop"] = set()  # whose nodes hold their names
+_EVENT = ffi.typeof("struct py_event *")
 _WAITING: Any = object()
 _new_queue: Callable[[], Events] = deque  # calling the alias Events would be several times slower
 
@@ -57,6 +61,7 @@ class Loop:
         self.closers: dict[object, Callable[[], object]] = {}  # run in reverse order when the node closes
         self.loans: dict[Any, int] = {}  # the sizes of those that have views, and keep the node's memory
         self.published: set[str] = set()
+        self.publishers: set[Any] = set()  # that are open
         self.blocking_patterns: dict[object, str] = {}  # of open subscribers with the policy "block"
         self.closing = self.replaced = self.connecting = self.forked = self._out_of_memory = self._evicting = False
         self.cell_code: Callable[[], object] | None = None  # a weak reference to the top-level code that opened it
@@ -64,12 +69,14 @@ class Loop:
         self._retained: dict[Any, Any] = {}
         self._dropped: SimpleQueue[Any] = new_simple_queue()  # loans whose views went after the close
         self._lock = threading.RLock()  # which knows its owner, so call() can release it unconditionally
-        self._turning = False
         self._contenders: set[int] = set()
-        self._sleepers: dict[Callable[[], object], Events | None] = {}
+        self._sleepers: dict[int, dict[Callable[[], object], None]] = {}  # by the id of what they wait for
         self._deferred: deque[Callable[[], object]] = deque()
         self._wakeups: SimpleQueue[None] = new_simple_queue()
         self._closed = threading.Event()
+        self.loss: Error | None = None  # of topic messages, which no call has raised
+        self.fast = FastPath(address_of(native), self._lock.acquire, self._lock.release, _inside, self._contenders,
+                             self._deferred, self._sleepers, self.queues, self.closers)
         try:
             threading.Thread(target=self._background, name="weft", daemon=True).start()
         except RuntimeError:
@@ -88,7 +95,7 @@ class Loop:
         try:
             _inside.add(thread)
             self._contenders.add(thread)
-            if self._turning:
+            if self.fast.is_turning:
                 lib.py_interrupt(self.native)
             try:
                 while not self.closing and not self._lock.acquire(True, LOCK_CHECK_S):
@@ -145,13 +152,13 @@ class Loop:
     def turn(self, timeout_ns: int, until_work: bool = True) -> bool:
         """Runs the worker, hands out its events and wakes those who wait for them."""
         try:
-            self._turning = True
-            # Whoever comes after this check sees _turning and interrupts.
+            self.fast.is_turning = True
+            # Whoever comes after this check sees is_turning and interrupts.
             if self._contenders or self._deferred:
                 timeout_ns = 0
             worked: bool = lib.py_turn(self.native, timeout_ns, until_work)
         finally:
-            self._turning = False
+            self.fast.is_turning = False
         while event := lib.py_next(self.native):
             queue = self.queues.get(event.handler)
             if queue is None:
@@ -160,16 +167,30 @@ class Loop:
                     self.close(wait=False)
                 lib.py_event_free(event)
             else:
-                queue.append(event)
-        if self._sleepers:
-            self.wake(worked or timeout_ns == RETRY_NS and not self._contenders)
+                queue.append(address_of(event))
+                self._wake(id(queue))
+        if worked or timeout_ns == RETRY_NS and not self._contenders:
+            self._wake(id(None))
         return worked
 
-    def wake(self, retry: bool, everybody: bool = False) -> None:
-        for wake, queue in self._sleepers.copy().items():
-            if everybody or (retry if queue is None else queue):
-                self._sleepers.pop(wake, None)
-                wake()
+    def _wake(self, key: int) -> None:
+        for wake in self._sleepers.pop(key, ()):
+            wake()
+
+    def wake_everybody(self) -> None:
+        for key in list(self._sleepers):
+            self._wake(key)
+
+    def _stop_sleeping(self, wake: Callable[[], object], keys: list[int]) -> None:
+        """Withdraws a sleeper that no turn has woken. The caller holds the lock."""
+        if keys and wake in (sleepers := self._sleepers.get(key := keys.pop(), {})):
+            del sleepers[wake]
+            if not sleepers:
+                del self._sleepers[key]
+
+    def _give_up(self, wake: Callable[[], object], keys: list[int]) -> None:
+        if keys and wake in self._sleepers.get(keys[0], ()):
+            self.later(lambda: self._stop_sleeping(wake, keys))
 
     def listen(self) -> tuple[int, Events]:
         """A handler id for callbacks, and the queue that gets their events."""
@@ -180,10 +201,11 @@ class Loop:
     def forget(self, handler: int) -> None:
         queue = self.queues.pop(handler, None)
         while queue:
-            lib.py_event_free(queue.popleft())
+            lib.py_event_free(pop(queue))
 
-    def _step(self, operation: Operation[Any], turn_ns: int, wake: Callable[[], object]) -> Any:
-        """Returns the operation's result, or _WAITING after registering wake as a sleeper."""
+    def _step(self, operation: Operation[Any], turn_ns: int, wake: Callable[[], object], keys: list[int]) -> Any:
+        """Returns the operation's result, or _WAITING after registering wake as a sleeper and its key in keys."""
+        self._stop_sleeping(wake, keys)
         try:
             queue = next(operation)
             # Work that does not concern the caller, such as an acknowledgement, often comes just before its reply.
@@ -194,31 +216,34 @@ class Loop:
                     break
         except StopIteration as end:
             return end.value
-        self._sleepers[wake] = queue
+        keys[:] = id(queue),
+        self._sleepers.setdefault(id(queue), {})[wake] = None
         return _WAITING
 
     def run(self, operation: Operation[T], timeout: float | None) -> T:
         end = None if timeout is None else time.monotonic() + timeout
-        turn_ns = CALLER_TURN_NS if timeout is None or timeout > 0.004 else 0
+        turn_ns = CALLER_TURN_NS if timeout is None or timeout > SHORT_TIMEOUT_S else 0
         alarm = threading.Lock()
         wake = alarm.release
+        keys: list[int] = []
         result: T
         try:
             alarm.acquire()
-            while (result := self.call(self._step, operation, turn_ns, wake, end=end)) is _WAITING:
+            while (result := self.call(self._step, operation, turn_ns, wake, keys, end=end)) is _WAITING:
                 check_threads("node")
                 turn_ns = 0
                 while not alarm.acquire(timeout=_remaining(operation, end, timeout)):
                     pass
             return result
         except BaseException:
-            self._sleepers.pop(wake, None)
+            self._give_up(wake, keys)
             operation.close()
             raise
 
     async def run_async(self, operation: Operation[T], timeout: float | None) -> T:
         end = None if timeout is None else time.monotonic() + timeout
         event_loop, alarm = asyncio.get_running_loop(), asyncio.Event()
+        keys: list[int] = []
         result: T
 
         def wake() -> None:
@@ -226,7 +251,7 @@ class Loop:
                 event_loop.call_soon_threadsafe(alarm.set)
 
         try:
-            while (result := self.call(self._step, operation, 0, wake, end=end)) is _WAITING:
+            while (result := self.call(self._step, operation, 0, wake, keys, end=end)) is _WAITING:
                 timer = event_loop.call_later(_remaining(operation, end, timeout), alarm.set)
                 try:
                     await alarm.wait()
@@ -235,13 +260,13 @@ class Loop:
                 alarm.clear()
             return result
         finally:
-            self._sleepers.pop(wake, None)
+            self._give_up(wake, keys)
             operation.close()
 
     def close(self, wait: bool = True) -> None:
         if self.forked:
             return
-        self.closing = True
+        self.closing = self.fast.is_shut = True
         self._wakeups.put(None)
         lib.py_interrupt(self.native)
         if wait:
@@ -280,17 +305,30 @@ class Loop:
             else:
                 # Stays in C, so that peers and locks are served even while another thread keeps the GIL.
                 self.turn(NEVER, until_work=False)
-        if self._contenders or not self._sleepers:
+        while self._contenders or not self._sleepers:
+            self.fast.has_turned = False
             with contextlib.suppress(Empty):
                 self._wakeups.get(timeout=HANDOVER_S)
+            if not self.fast.has_turned or self._deferred or self.closing:
+                break
         while not self._wakeups.empty():
             self._wakeups.get()
 
     def _report_loss(self) -> None:
-        """Prints a loss that no flush has raised. A filter could turn a warning into an exception."""
+        """Prints a loss that no flush has raised."""
         if lib.weft_flush(self.worker, 0, ffi.NULL, 0) not in (0, -lib.WEFT_ETIMEDOUT, -lib.WEFT_ECLOSED):
-            with contextlib.suppress(OSError, ValueError):
-                print(f"weft: node {self.name}: {decode(lib.weft_last_error())}", file=sys.stderr)
+            self._print(decode(lib.weft_last_error()))
+
+    def _print(self, text: str | None) -> None:
+        """Not a warning, which a filter could turn into an exception in the middle of a close."""
+        with contextlib.suppress(OSError, ValueError):
+            print(f"weft: node {self.name}: {text}", file=sys.stderr)
+
+    def report_topic_loss(self, status: int) -> None:
+        """For the result of a close that may have no caller to raise it."""
+        if status < 0:
+            self.loss = error(status, decode(lib.weft_last_error()))
+            self._print(self.loss.strerror)
 
     def _background(self) -> None:
         _inside.add(threading.get_ident())
@@ -300,7 +338,7 @@ class Loop:
             with self._lock:
                 lib.py_enter(self.native)
                 self._report_loss()
-                self.wake(True, everybody=True)
+                self.wake_everybody()
                 while self._deferred or self.closers:
                     (self._deferred.popleft() if self._deferred else self.closers.popitem()[1])()
                 if self.loans:
@@ -312,7 +350,7 @@ class Loop:
                 lib.py_loop_detach(self.native)
                 lib.weft_node_close(self.node)
         finally:
-            self.closing = True
+            self.closing = self.fast.is_shut = True
             loops.discard(self)
             self._closed.set()
             _inside.discard(threading.get_ident())
@@ -367,7 +405,8 @@ def _remaining(operation: Operation[Any], end: float | None, timeout: float | No
 def _after_fork() -> None:
     _inside.clear()
     while loops:
-        loops.pop().forked = True
+        loop = loops.pop()
+        loop.forked = loop.fast.is_shut = True
 
 
 os.register_at_fork(after_in_child=_after_fork)
@@ -393,7 +432,7 @@ class Handle(Resource):
         def close() -> None:
             if function := loop.closers.pop(key, None):
                 function()
-                loop.wake(True, everybody=True)
+                loop.wake_everybody()
         return close
 
     def close(self) -> None:
@@ -422,9 +461,17 @@ def warn_if_stalled(since: float, cause: Callable[[], str]) -> float:
     return since or now
 
 
+def first(queue: Events) -> Any:
+    return ffi.cast(_EVENT, queue[0])
+
+
+def pop(queue: Events) -> Any:
+    return ffi.cast(_EVENT, queue.popleft())
+
+
 def take(queue: Events) -> tuple[int, int, str, bytes]:
     """Frees the oldest event, and returns its status, number, text and data, or raises its error."""
-    event = queue.popleft()
+    event = pop(queue)
     result = event.status, event.number, decode(event.text), ffi.unpack(event.data, event.len_bytes)
     lib.py_event_free(event)
     if result[0] < 0:

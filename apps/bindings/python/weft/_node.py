@@ -2,6 +2,7 @@
 """A node: this process in the fabric."""
 import functools
 import inspect
+import math
 import os
 import sys
 import time
@@ -10,9 +11,9 @@ from datetime import datetime
 from types import FrameType
 from typing import Any, Literal
 
-from ._base import AGAIN, LINGER_S, NULL, check, check_threads, choice, deadline, encode, ffi, lib, optional, options
-from ._channel import WINDOW_MESSAGES, Channel, Loan
-from ._loop import STALL_S, Handle, Loop, Operation, awaitable, blocking, loops, stalled, warn_if_stalled
+from ._base import LINGER_S, NULL, check, check_threads, choice, deadline, encode, ffi, lib, optional, options
+from ._channel import WINDOW_MESSAGES, Channel, Loan, get_loan
+from ._loop import STALL_S, Handle, Loop, Operation, awaitable, blocking, loops
 from ._topic import Publisher, Replay, Subscriber, has_local_subscriber
 
 _named: "weakref.WeakValueDictionary[str, Node]" = weakref.WeakValueDictionary()
@@ -52,7 +53,8 @@ def _close_topics(loop: Loop, topics: Any) -> None:
             print(f"weft: node {loop.name} is replaced before its subscribers have taken all messages", file=sys.stderr)
             break
     loop.progress_time = time.monotonic()
-    lib.weft_topics_close(topics)
+    if (status := lib.weft_topics_close(topics)) != -lib.WEFT_ETIMEDOUT:
+        loop.report_topic_loss(status)
 
 
 class Node(Handle):
@@ -79,11 +81,17 @@ class Node(Handle):
         _named[self.name] = self
 
     def close(self) -> None:
-        """Waits until what was sent is delivered, and closes all that is open on the node. Views stay valid."""
+        """Waits until what was sent is delivered, and closes all that is open on the node. Views stay valid.
+
+        Raises if published messages may be lost and no earlier call has said so.
+        """
         self._loop.close(wait=False)
         # This thread may be the one that has to read that subscriber, so delivery goes on in the background.
         if not self._loop.wait_closed(STALL_S) and not has_local_subscriber(self._loop):
             self._loop.wait_closed(None)
+        loss, self._loop.loss = self._loop.loss, None
+        if loss:
+            raise loss
 
     def __del__(self) -> None:
         if hasattr(self, "_loop"):
@@ -93,7 +101,7 @@ class Node(Handle):
         """Says where a node on another host is, such as "udp:10.0.0.2:7000"."""
         self._loop.call(lambda: check(lib.weft_node_set_peer(self._loop.node[0], encode(name), encode(addresses))))
 
-    def channel(self, name: str, *, max_message_bytes: int = 1 << 20,
+    def channel(self, name: str, *, max_message_bytes: int = 64 << 20,
                 delivery: Literal["reliable", "best_effort", "latest"] = "reliable",
                 priority: Literal["urgent", "high", "normal", "bulk"] = "normal") -> Channel:
         """Opens a channel. Both ends open it under the same name."""
@@ -111,15 +119,26 @@ class Node(Handle):
             self._loop.closers[object()] = functools.partial(_close_topics, self._loop, topics)
         return topics[0]
 
-    def publisher(self, topic: str) -> Publisher:
-        """Opens a publisher."""
-        return self._loop.call(lambda: Publisher(self, self._session(), topic))
+    def publisher(self, topic: str, *, high_priority: bool = False, block_limit: float | None = None,
+                  history: int | None = None) -> Publisher:
+        """Opens a publisher. A subscriber that takes nothing for block_limit seconds stops holding it up.
+
+        It keeps `history` messages for late subscribers, by default 4096.
+        """
+        if block_limit is not None and not block_limit > 0:
+            raise ValueError("block_limit is a positive number of seconds")
+        opts = options("publisher", high_priority=high_priority, block_limit_ns=math.ceil((block_limit or 0) * 1e9),
+                       history=lib.WEFT_TOPIC_HISTORY_NONE if history == 0 else history or 0)
+        return self._loop.call(lambda: Publisher(self, self._session(), topic, opts))
 
     def subscribe(self, pattern: str, *, policy: Literal["block", "drop_oldest", "latest"] = "block",
-                  history: int = 0) -> Subscriber:
-        """Subscribes to the topics that match a pattern. The policy applies when the subscriber falls behind."""
+                  history: int = 0, depth: int = 4096, manual_ack: bool = False, required: bool = False) -> Subscriber:
+        """Subscribes to the topics that match a pattern. The policy applies when the subscriber falls behind.
+
+        The other options are those of weft_subscriber_opts.
+        """
         opts = options("subscriber", policy=choice("WEFT_TOPIC_", policy, "block drop_oldest latest"), history=history,
-                       in_place=True)
+                       depth=depth, manual_ack=manual_ack, required=required, in_place=True)
         return self._loop.call(lambda: Subscriber(self, self._session(), pattern, opts))
 
     def replay(self, pattern: str, since: Literal["start", "last"] | datetime | float = "start", *,
@@ -133,25 +152,21 @@ class Node(Handle):
                        recorder=int(recorder or "0", 16))
         return self._loop.call(lambda: Replay(self, self._session(), pattern, opts))
 
-    def _explain_memory(self) -> str:
-        return (f"node {self.name} has no free buffer; it keeps views of {len(self._loop.loans)} loans and messages, "
-                "and receivers may keep more: delete some, or raise memory_max_bytes")
-
     def _loan(self, size: int, *, timeout: float | None = None) -> Operation[Loan]:
         """Gets shared memory to fill in place and send without a copy."""
-        loan = ffi.new("struct weft_loan **")
-        since = 0.0
-        while (status := lib.weft_loan_get(self._loop.worker, size, loan)) == AGAIN:
-            since = warn_if_stalled(since, self._explain_memory)
-            yield from stalled(None, self._explain_memory)
-        check(status)
-        return Loan(self._loop, loan[0], size)
+        return get_loan(self._loop, size)
 
     def _flush(self, *, timeout: float | None = None) -> Operation[None]:
-        """Waits until all messages and replies have reached their peers. Raises if any was lost."""
+        """Waits until all messages and replies have reached their peers. Raises if any was lost.
+
+        It also raises a loss that a publisher knows of, but only Publisher.flush() waits for subscribers.
+        """
         while (status := lib.weft_flush(self._loop.worker, 0, NULL, 0)) == -lib.WEFT_ETIMEDOUT:
             yield None
         check(status)
+        for publisher in self._loop.publishers:
+            if (status := lib.weft_publisher_flush(publisher[0], 0)) != -lib.WEFT_ETIMEDOUT:
+                check(status)
 
     loan, loan_async = blocking(_loan), awaitable(_loan)
     flush, flush_async = blocking(_flush), awaitable(_flush)

@@ -4,8 +4,10 @@ import re
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
-from ._base import AGAIN, NULL, Buffer, check, decode, encode, ffi, lib
-from ._loop import Handle, Loop, Operation, awaitable, blocking, loops
+from ._array import MAGIC, Array, NDArray, as_array
+from ._base import AGAIN, Buffer, Error, address_of, check, decode, encode, error, ffi, lib, read_only
+from ._channel import COPY_MAX_BYTES, Loan, prepare
+from ._loop import SHORT_TIMEOUT_S, Handle, Loop, Operation, awaitable, blocking, loops, pop, stalled
 
 
 def has_local_subscriber(loop: Loop) -> bool:
@@ -22,28 +24,84 @@ class TopicMessage(NamedTuple):
     sequence: int
     missed: int
 
+    @property
+    def array(self) -> NDArray:
+        """The weft.Array that was published, as a read-only numpy view of `data`, which may then be a memoryview."""
+        return as_array(self.data)
+
 
 class Publisher(Handle):
     """From Node.publisher()."""
 
-    def __init__(self, node: Handle, session: Any, topic: str) -> None:
-        self._node, self._loop = node, node._loop
+    def __init__(self, node: Handle, session: Any, topic: str, opts: Any) -> None:
+        self._node = node
+        self._loop = loop = node._loop
         self._publisher = publisher = ffi.new("struct weft_publisher **")
-        check(lib.weft_publisher_open(session, encode(topic), NULL, publisher))
-        self._loop.published.add(topic)
-        self._own(lambda: lib.weft_publisher_close(publisher))
+        check(lib.weft_publisher_open(session, encode(topic), opts, publisher))
+        self._address = address_of(publisher[0])
+        loop.published.add(topic)
+        loop.publishers.add(publisher)
 
-    def _publish(self, data: Buffer, *, timeout: float | None = None) -> Operation[None]:
-        """Publishes a copy of data. Waits while a subscriber with the policy "block" is behind."""
-        raw = ffi.from_buffer(data)
+        def close() -> None:
+            loop.publishers.discard(publisher)
+            loop.report_topic_loss(lib.weft_publisher_close(publisher))
+        self._own(close)
+
+    def close(self) -> None:
+        """Raises if messages are known to be lost. Delivery goes on until the node is closed."""
+        def run() -> tuple[int, str]:
+            result = lib.weft_publisher_close(self._publisher), decode(lib.weft_last_error())
+            self._closer()()
+            return result
+
+        try:
+            status, text = self._loop.call(run)
+        except Error:  # the node is closing, or this is a signal handler
+            super().close()
+            return
+        if status < 0:
+            raise error(status, text)
+
+    def _publish(self, data: Buffer | Loan | Array) -> Operation[None]:
+        raw = yield from prepare(self._loop, data)
         while True:
             self._check_open()
-            if (status := lib.weft_publish(self._publisher[0], raw, len(raw))) != AGAIN:
+            publisher = self._publisher[0]
+            status = (raw._send(lambda loan: lib.weft_publish_loan(publisher, loan)) if isinstance(raw, Loan)
+                      else lib.weft_publish(publisher, raw, len(raw)))
+            if status != AGAIN:
                 break
             yield None
         check(status)
         self._loop.turn(0)
-        self._loop.wake(True)  # this node's own subscribers
+
+    def publish(self, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
+        """Publishes a copy of data, or a loan. Waits while a subscriber with the policy "block" is behind."""
+        if isinstance(data, Loan) or not self._loop.fast.publish(self._key, self._address, data):
+            self._loop.run(self._publish(data), timeout)
+
+    async def publish_async(self, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
+        """The asyncio form of publish()."""
+        if isinstance(data, Loan) or not self._loop.fast.publish(self._key, self._address, data):
+            await self._loop.run_async(self._publish(data), timeout)
+
+    def _flush(self, *, timeout: float | None = None) -> Operation[None]:
+        """Waits until other nodes' subscribers with the policy "block" have all messages. Raises if any was lost."""
+        while True:
+            self._check_open()
+            if (status := lib.weft_publisher_flush(self._publisher[0], 0)) != -lib.WEFT_ETIMEDOUT:
+                break
+            cause = decode(lib.weft_last_error())
+            yield from stalled(None, lambda: cause)
+        check(status)
+
+    @property
+    def subscribers(self) -> int:
+        """How many subscribers will get the next message."""
+        def count() -> int:
+            self._check_open()
+            return int(lib.weft_publisher_subscribers(self._publisher[0]))
+        return self._loop.call(count)
 
     def _wait_for_subscribers(self, count: int = 1, *, timeout: float | None = None) -> Operation[None]:
         """Waits until count subscribers will get the next message."""
@@ -53,40 +111,83 @@ class Publisher(Handle):
                 return
             yield None
 
-    publish, publish_async = blocking(_publish), awaitable(_publish)
+    flush, flush_async = blocking(_flush), awaitable(_flush)
     wait_for_subscribers = blocking(_wait_for_subscribers)
     wait_for_subscribers_async = awaitable(_wait_for_subscribers)
+
+
+def _copy(message: Any) -> TopicMessage:
+    data = ffi.buffer(message.data, message.len_bytes)[:] if message.data else b""
+    return TopicMessage(decode(message.topic), data, message.sequence, message.missed)
 
 
 class Subscriber(Handle):
     """From Node.subscribe()."""
 
     def __init__(self, node: Handle, session: Any, pattern: str, opts: Any) -> None:
-        self._node, self._loop = node, node._loop
-        self._subscriber = subscriber = ffi.new("struct weft_subscriber **")
-        check(lib.weft_subscriber_open(session, encode(pattern), opts, subscriber))
-        patterns = self._loop.blocking_patterns
+        self._node = node
+        self._loop = loop = node._loop
+        self._reader = opts.user = reader = ffi.new("struct py_reader *")
+        self._address = address_of(reader)
+        opts.on_readable = ffi.addressof(lib, "py_on_readable")
+        check(lib.weft_subscriber_open(session, encode(pattern), opts, ffi.addressof(reader, "subscriber")))
+        reader.handler, self._queue = loop.listen()
         if opts.policy == lib.WEFT_TOPIC_BLOCK:
-            patterns[subscriber] = pattern
-        self._own(lambda: (patterns.pop(subscriber, None), lib.weft_subscriber_close(subscriber)))
+            loop.blocking_patterns[reader] = pattern
 
-    def _next(self, out: Any) -> int:
-        return int(lib.weft_subscriber_next(self._subscriber[0], 0, out))
+        def close() -> None:
+            loop.blocking_patterns.pop(reader, None)
+            lib.weft_subscriber_close(ffi.addressof(reader, "subscriber"))
+            loop.forget(reader.handler)
+        self._own(close)
 
-    def _receive(self, *, timeout: float | None = None) -> Operation[TopicMessage]:
-        """Waits for the next message."""
-        out = ffi.new("struct weft_topic_message **")
+    def ack(self) -> None:
+        """With manual_ack: acknowledges all that receive() has returned."""
+        def run() -> None:
+            self._check_open()
+            lib.weft_subscriber_ack(self._reader.subscriber)
+        self._loop.call(run)
+
+    def _view(self, message: Any) -> TopicMessage | None:
+        """A large array where it is, unless it is in no loan, or another subscriber of the node has that."""
+        out = ffi.new("struct weft_loan **")
+        if (message.len_bytes <= COPY_MAX_BYTES or ffi.buffer(message.data, len(MAGIC))[:] != MAGIC
+                or lib.weft_subscriber_keep(self._reader.subscriber, out) < 0):
+            return None
+        if (loan := out[0]) in self._loop.loans:
+            lib.weft_loan_release(loan)
+            return None
+        start = address_of(message.data) - address_of(lib.weft_loan_data(loan))
+        data: Any = read_only(self._loop.view(loan, start + message.len_bytes))[start:]
+        return TopicMessage(decode(message.topic), data, message.sequence, 0)
+
+    def _receive(self) -> Operation[TopicMessage]:
+        reader = self._reader
         while True:
             self._check_open()
-            if (status := self._next(out)) != -lib.WEFT_ETIMEDOUT:
+            while self._queue:
+                lib.py_event_free(pop(self._queue))
+            if (status := lib.py_reader_peek(reader)) != -lib.WEFT_ETIMEDOUT:
                 break
-            yield None
+            yield self._queue
+        reader.status = 0
         check(status)
-        message = out[0]
-        data = ffi.buffer(message.data, message.len_bytes)[:] if message.data else b""
-        return TopicMessage(decode(message.topic), data, message.sequence, message.missed)
+        message = self._view(reader.message) or _copy(reader.message)
+        reader.message = ffi.NULL
+        return message
 
-    receive, receive_async = blocking(_receive), awaitable(_receive)
+    def _receive_at_once(self, may_wait: bool) -> TopicMessage | None:
+        found = self._loop.fast.next(self._key, self._address, self._queue, may_wait)
+        return tuple.__new__(TopicMessage, found) if found else None
+
+    def receive(self, *, timeout: float | None = None) -> TopicMessage:
+        """Waits for the next message."""
+        return (self._receive_at_once(timeout is None or timeout > SHORT_TIMEOUT_S)
+                or self._loop.run(self._receive(), timeout))
+
+    async def receive_async(self, *, timeout: float | None = None) -> TopicMessage:
+        """The asyncio form of receive()."""
+        return self._receive_at_once(False) or await self._loop.run_async(self._receive(), timeout)
 
     def __iter__(self) -> Iterator[TopicMessage]:
         while True:
@@ -108,8 +209,21 @@ class Replay(Subscriber):
         patterns[replay] = pattern
         self._own(lambda: (patterns.pop(replay, None), lib.weft_replay_close(replay)))
 
-    def _next(self, out: Any) -> int:
-        return int(lib.weft_replay_next(self._replay[0], 0, out))
+    def ack(self) -> None:
+        """A replay needs no acknowledgement: keep its cursor."""
+
+    def _receive_at_once(self, may_wait: bool) -> None:
+        return None
+
+    def _receive(self) -> Operation[TopicMessage]:
+        out = ffi.new("struct weft_topic_message **")
+        while True:
+            self._check_open()
+            if (status := lib.weft_replay_next(self._replay[0], 0, out)) != -lib.WEFT_ETIMEDOUT:
+                break
+            yield None
+        check(status)
+        return _copy(out[0])
 
     def _cursor(self) -> str | None:
         self._check_open()

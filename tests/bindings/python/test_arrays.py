@@ -1,0 +1,125 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Arrays with their shape and type, in Python."""
+import random
+import struct
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy
+import pytest
+
+from harness import BUILD, PATIENCE
+
+PACKAGE = str(BUILD / "apps/bindings/python")
+sys.path.insert(0, PACKAGE)
+import weft  # noqa: E402
+
+WAIT = {"timeout": PATIENCE}
+GRID = numpy.arange(24).reshape(2, 3, 4)
+
+
+class OnlyDLPack:
+    def __init__(self, array):
+        self.__dlpack__, self.__dlpack_device__ = array.__dlpack__, array.__dlpack_device__
+
+
+@pytest.fixture
+def pair():
+    with weft.Node("a") as a, weft.Node("b") as b:
+        yield a, a.channel("c"), b, b.channel("c")
+
+
+def encoded(source):
+    array = weft.Array(source)
+    array.write(memory := bytearray(array.nbytes))
+    return memory
+
+
+def assert_same(received, sent):
+    assert (received.shape, received.dtype) == (sent.shape, sent.dtype) and numpy.array_equal(received, sent)
+    with pytest.raises(ValueError):
+        received.flags.writeable = True
+
+
+def is_shared(array):
+    for line in open("/proc/self/maps"):
+        start, end = (int(address, 16) for address in line.split()[0].split("-"))
+        if start <= array.ctypes.data < end:
+            return line.split()[1].endswith("s")
+
+
+def test_shapes_and_types_arrive(pair):
+    _, out, _, into = pair
+    types = "?", "i1", ">u2", "f2", "f8", "c16", "S3", "U2", "M8[ns]", "m8[s]"
+    for sent in [*map(GRID.astype, types), GRID.T, GRID[:, ::-2], GRID[:0], numpy.array(1.5)]:
+        out.send("b", weft.Array(sent), **WAIT)
+        assert_same(into.receive(**WAIT).array, sent)
+    assert_same(weft.as_array(encoded(OnlyDLPack(GRID.T))), GRID.T)
+    out.send("b", GRID, **WAIT)
+    assert bytes(into.receive(**WAIT)) == GRID.tobytes()
+
+
+def test_a_large_array_needs_no_setting_and_is_read_in_place(pair):
+    a, out, b, into = pair
+    sent = numpy.arange(12_500_000, dtype="f4").reshape(-1, 100)
+    subscriber, publisher = b.subscribe("t"), a.publisher("t")
+    publisher.wait_for_subscribers(**WAIT)
+    publisher.publish(weft.Array(sent), **WAIT)
+    out.send("b", weft.Array(sent), **WAIT)
+    received = [subscriber.receive(**WAIT).array, into.receive(**WAIT).array]
+    with ThreadPoolExecutor() as pool:
+        reply = pool.submit(out.request_array, "b", weft.Array(sent), **WAIT)
+        request = into.receive(**WAIT)
+        request.reply(weft.Array(request.array), **WAIT)
+        received += request.array, reply.result()
+    publisher.publish(b"next", **WAIT)
+    assert subscriber.receive(**WAIT).data == b"next"
+    for array in received:
+        assert_same(array, sent)
+        assert is_shared(array)
+
+
+def test_the_cache_stores_an_array(host):
+    host.start("weft", "cache", "serve")
+    host.run(sys.executable, "-c", """if True:
+        import numpy, weft
+        cache, sent = weft.Cache(timeout=60), numpy.arange(6e6).reshape(3, -1).T
+        stored = cache.get_array(cache.put(weft.Array(sent)))
+        assert numpy.array_equal(stored, sent) and not stored.flags.writeable""", env={"PYTHONPATH": PACKAGE})
+
+
+def test_the_header_is_as_documented():
+    header = b"WEFTARR1" + struct.pack("<II16s2Q", 64, 2, b"<i2", 1, 2)
+    assert encoded(numpy.array([[1, 2]], "<i2")) == header.ljust(64, b"\0") + b"\1\0\2\0"
+
+
+def test_objects_and_bad_headers_are_refused():
+    for source in GRID.astype(object), numpy.zeros(1, "i1,f4"), numpy.ma.array([1]), [1, 2]:
+        with pytest.raises(TypeError):
+            weft.Array(source)
+    good = encoded(GRID)
+
+    def patched(offset, data):
+        return good[:offset] + data + good[offset + len(data):]
+    for bad in (b"", good[:40], good[:-1], good + b"\0", patched(7, b"2"), patched(8, b"\0"), patched(12, b"\x21"),
+                patched(16, b"|O8"), patched(16, b"<i9"), patched(32, b"\xff" * 8)):
+        with pytest.raises(weft.Error, match="not a weft.Array"):
+            weft.as_array(bad)
+    draw = random.Random(1)
+    for _ in range(5000):
+        try:
+            assert weft.as_array(patched(draw.randrange(62), draw.randbytes(draw.randint(1, 2)))).nbytes == GRID.nbytes
+        except weft.Error as error:
+            assert error.name == "WEFT_EPROTO"
+
+
+@pytest.mark.full
+def test_pytorch_tensors_arrive(pair):
+    torch = pytest.importorskip("torch")
+    _, out, _, into = pair
+    for dtype in torch.float32, torch.float16, torch.bfloat16, torch.int64:
+        sent = torch.arange(24).reshape(4, 6).to(dtype).T
+        out.send("b", weft.Array(sent), **WAIT)
+        array = into.receive(**WAIT).array.copy()
+        received = torch.from_numpy(array.view("i2")).view(dtype) if array.dtype.names else torch.from_numpy(array)
+        assert received.dtype == dtype and torch.equal(received, sent)
