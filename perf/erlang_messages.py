@@ -44,7 +44,8 @@ def messages(args: argparse.Namespace) -> bool:
         group.run("sh", "-c", 'cd "$0" && mix compile', SOURCE / "apps/bindings/foundation")
         group.add_hosts(2)
         group.start_cluster(2, "--security", "none")
-        client = start_pair(group, "messages", "inet_tcp", PORT, "-pa", args.build / "perf/mix/prod/lib/foundation/ebin")
+        ebin = args.build / "perf/mix/prod/lib/foundation/ebin"
+        client = start_pair(group, "messages", "inet_tcp", PORT, "-pa", ebin)
         return all([row(group, args.rounds, count, 1, {work: (client, work) for work in works}) for count, works in (
             (200_000, ("send", "send_optimized")), (5000, ("GenServer.call", "Messages.call")))])
 

@@ -387,9 +387,7 @@ static __attribute__((noinline)) void receive_other(struct weft__link *link, con
 
 __attribute__((noinline)) void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame)
 {
-	unsigned int kind = weft__meta_kind(frame->meta);
-
-	if (kind == WEFT__DATA)
+	if (weft__meta_kind(frame->meta) == WEFT__DATA)
 		receive_message(link, frame, weft__meta_flags(frame->meta), false);
 	else
 		receive_other(link, frame);

@@ -475,6 +475,7 @@ def test_replay(pair, scratch):
             publisher.publish(b"three")
             assert replay.receive(**WAIT).data == b"three"
         assert error_of(b.replay, "news.*", cursor="nonsense") == "WEFT_EINVAL"
+        publisher.flush(**WAIT)
     finally:
         recorder.kill()
 

@@ -129,7 +129,7 @@ class Message(Resource):
     @property
     def time_left(self) -> float | None:
         """The seconds until the requester's timeout, or None if it has none."""
-        end: int = self._channel._loop.call(lambda: lib.weft_call_deadline(self._unanswered().call))
+        end: int = self._channel._loop.call(lambda: int(lib.weft_call_deadline(self._unanswered().call)))
         return None if end == NEVER else max(end - int(lib.py_now()), 0) / 1e9
 
     def check(self) -> None:
@@ -265,8 +265,8 @@ class Channel(Handle):
             else:
                 status, sender = AGAIN, self._sender(peer)
             if sender:
-                status = (raw._send(lambda loan: lib.weft_send_loan(sender, loan, NULL)) if isinstance(raw, Loan)
-                          else lib.weft_send(sender, raw, len(raw)))
+                status = (raw._send(lambda loan: int(lib.weft_send_loan(sender, loan, NULL)))
+                          if isinstance(raw, Loan) else lib.weft_send(sender, raw, len(raw)))
                 if status == 0:
                     return
             since = yield from self._wait_to_retry(peer, None if sender else route, status, since)

@@ -67,7 +67,7 @@ class Publisher(Handle):
         while True:
             self._check_open()
             publisher = self._publisher[0]
-            status = (raw._send(lambda loan: lib.weft_publish_loan(publisher, loan)) if isinstance(raw, Loan)
+            status = (raw._send(lambda loan: int(lib.weft_publish_loan(publisher, loan))) if isinstance(raw, Loan)
                       else lib.weft_publish(publisher, raw, len(raw)))
             if status != AGAIN:
                 break
@@ -182,8 +182,9 @@ class Subscriber(Handle):
 
     def receive(self, *, timeout: float | None = None) -> TopicMessage:
         """Waits for the next message."""
-        return (self._receive_at_once(timeout is None or timeout > SHORT_TIMEOUT_S)
-                or self._loop.run(self._receive(), timeout))
+        if found := self._receive_at_once(timeout is None or timeout > SHORT_TIMEOUT_S):
+            return found
+        return self._loop.run(self._receive(), timeout)
 
     async def receive_async(self, *, timeout: float | None = None) -> TopicMessage:
         """The asyncio form of receive()."""

@@ -542,7 +542,7 @@ defmodule Foundation.ClusterTest do
       "Process.register(spawn(Stream, :run, [Stream.cycle([1])]), :spinner); :ok = Telemetry.enable_predictive_monitoring([:cpu])"
     )
 
-    eventually(fn -> elem(weft(~w(stats foundation_cpu_percent)), 0) =~ ~r/foundation_cpu_percent.*\s[1-9]\d*$/m end)
+    eventually(fn -> elem(weft(~w(stats foundation_cpu_percent)), 0) =~ ~r/^foundation_cpu_percent +[1-9]/m end)
     on(peer, "Process.exit(Process.whereis(:spinner), :kill)")
   end
 
