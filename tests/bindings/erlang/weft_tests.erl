@@ -106,7 +106,7 @@ topics() ->
 %% allowed to sleep; it must accept the publisher's connection all the same.
 large_topic_message() ->
     {ok, {Node, _, _}} = weft_nif:open_node(<<"large">>, undefined, undefined, undefined, undefined, 0),
-    {ok, Subscriber} = weft_nif:subscribe(Node, <<"large">>, 0, 0),
+    {ok, Subscriber} = weft_nif:subscribe(Node, <<"large">>, 0, 0, 4096, 0, 0),
     ok = weft_nif:set_active(Subscriber, -1),
     ok = weft:stop(),
     ok = weft:start(#{name => "me"}),
