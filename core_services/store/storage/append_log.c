@@ -11,6 +11,7 @@
 #include <weft/assert.h>
 #include <weft/errors.h>
 #include <weft/random.h>
+#include <weft_internal/disk_reserve.h>
 
 #define KEPT_BYTES ((size_t)8 << 20)
 #define SIGNATURE_MAX_BYTES 32
@@ -54,6 +55,8 @@ int weft__append_log_write(struct append_log *log, const void *data, size_t len_
 	int rc;
 
 	WEFT_ASSERT(len_bytes <= UINT32_MAX && log->start <= log->committed && log->committed <= log->end);
+	if (len_bytes && !disk_reserve_allows(log->file.fd, len_bytes, DISK_WRITER_LOG))
+		return roll_back(log, weft__file_failed(&log->file, "written beside the reserve for Raft", errno));
 	weft__stamp_set(&header, APPEND_BLOCK_MAGIC, sizeof header);
 	rc = weft__file_write(&log->file, &header, sizeof header, offset);
 	rc = rc ?: weft__file_write(&log->file, data, len_bytes, offset + sizeof header);
