@@ -43,6 +43,7 @@ discovery:
 
 # Without this, pinned blobs are lost when all their hosts restart at once.
 # cache_dir: /var/lib/weft/cache
+# cache_dir_budget: 100GiB
 
 # Without this, the host's events are lost when weftd restarts.
 # event_dir: /var/lib/weft/events

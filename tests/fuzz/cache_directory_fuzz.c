@@ -31,6 +31,26 @@ static void check_entry(const struct directory_entry *entries, uint32_t index)
 		abort();
 }
 
+/* The input also stands for the part of a sparse file, after the zeros of one extent. */
+static void check_extents(const uint8_t *data, size_t len_bytes)
+{
+	size_t part_bytes = DIRECTORY_EXTENT_ALIGNMENT + len_bytes, count;
+	struct weft_cache_extent *extents;
+	uint8_t *part = calloc(1, part_bytes);
+
+	if (!part)
+		abort();
+	if (len_bytes)
+		memcpy(part + DIRECTORY_EXTENT_ALIGNMENT, data, len_bytes);
+	if (weft__extents_decode(part, part_bytes, UINT32_MAX, &extents, &count) == 0) {
+		for (size_t i = 0; i < count; i++)
+			if (extents[i].offset + extents[i].len_bytes > UINT32_MAX || extents[i].len_bytes > part_bytes)
+				abort();
+		free(extents);
+	}
+	free(part);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	struct directory_manifest manifest;
@@ -39,6 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	size_t again_bytes;
 	uint8_t *again;
 
+	check_extents(data, len_bytes);
 	if (weft__directory_parse(data, len_bytes, &manifest) < 0 || weft__directory_check(&manifest) < 0)
 		return 0;
 	parts = calloc(manifest.part_count + 1, sizeof *parts);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The cache's names, kept in the replicated configuration. All of this belongs to the holder's worker.
+ * The cache's names and recorded removals, kept in the replicated configuration. All of this belongs to the holder's worker.
  */
 #ifndef WEFT_INTERNAL_CACHE_NAMES_H
 #define WEFT_INTERNAL_CACHE_NAMES_H
 
-#include <weft/cache_holder.h>
+#include <weft/cache_cluster.h>
 #include <weft/control.h>
 
 struct cache_names;
@@ -22,7 +22,12 @@ void cache_names_close(struct cache_names **names);
 /* The blobs that have a name in this member's copy, for free(3). Turns the worker, and needs no majority. */
 int cache_names_list_ids(struct cache_names *names, struct weft_blob_id **ids, size_t *count);
 
-/* Whether a configuration key stores a cache name, and which. */
+/* Its user pointer is a struct cache_names. */
+weft_cache_removal_fn cache_names_write_removal;
+/* Reads the path of such a record. Thread: any. */
+bool cache_removal_parse(const char *path, struct weft_cache_removal *out);
+
+/* Whether a configuration key stores a cache name, and which. A removal counts as the name "*", since it can affect any blob. */
 bool cache_name_of_key(const char *ns, const char *path, char name[WEFT_CACHE_NAME_MAX + 1]);
 
 #endif

@@ -90,6 +90,9 @@ int weft__client_put(struct weft_cache *cache, const void *data, uint64_t size_b
 		     struct weft_blob_id *out);
 int weft__client_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *opts, uint32_t flags,
 			uint64_t deadline_ns, struct weft_blob_id *out);
+/* Also maps all pages at once. */
+int weft__client_reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
+			 uint32_t flags, uint64_t deadline_ns, struct weft_blob_writer **out);
 /* Reads until the buffer is full or the input ends. Returns the count, or an error. */
 ssize_t weft__client_read(int fd, uint8_t *buffer, size_t len_bytes, uint64_t deadline_ns);
 

@@ -4,6 +4,7 @@
  */
 #include "common/directory.h"
 #include "client/client.h"
+#include "client/sparse.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
@@ -16,6 +17,8 @@ struct weft_cache_directory {
 	struct directory_manifest manifest;
 	uint32_t mapped_count;
 	const struct weft_blob **parts;
+	struct sparse_file *sparse_files; /* by part */
+	uint32_t *first_links;            /* by entry: the first with the same inode */
 };
 
 bool weft_blob_is_directory(const struct weft_blob *blob)
@@ -68,6 +71,65 @@ static int map_parts(struct weft_cache *cache, struct weft_cache_directory *dire
 	return 0;
 }
 
+static int map_sparse_files(struct weft_cache_directory *directory)
+{
+	int rc = 0;
+
+	directory->sparse_files = calloc(directory->manifest.part_count + 1, sizeof *directory->sparse_files);
+	if (!directory->sparse_files)
+		return weft__client_no_memory();
+	for (uint32_t i = 0; rc == 0 && i < directory->manifest.entry_count; i++) {
+		struct directory_entry entry = weft__directory_entry(&directory->manifest, i);
+		struct sparse_file *file = &directory->sparse_files[entry.part];
+
+		if (entry.is_sparse && !file->data)
+			rc = weft__sparse_map(directory->parts[entry.part], entry.size_bytes, file);
+		else if (entry.is_sparse && file->size_bytes != entry.size_bytes)
+			rc = weft_set_error(WEFT_EPROTO, "the directory's manifest has two sizes for a sparse file");
+	}
+	return rc;
+}
+
+struct file_place {
+	uint32_t part, offset, mode, is_sparse;
+	uint64_t size_bytes, index;
+};
+
+static int compare_places(const void *a, const void *b)
+{
+	const struct file_place *left = a, *right = b;
+
+	return memcmp(a, b, offsetof(struct file_place, index))
+		       ?: (left->index > right->index) - (left->index < right->index);
+}
+
+/* Hard links are files with the same place in the same part. */
+static int find_hard_links(struct weft_cache_directory *directory)
+{
+	uint32_t entry_count = directory->manifest.entry_count, count = 0;
+	struct file_place *places = calloc(entry_count + 1, sizeof *places);
+
+	directory->first_links = calloc(entry_count + 1, sizeof *directory->first_links);
+	if (!places || !directory->first_links) {
+		free(places);
+		return weft__client_no_memory();
+	}
+	for (uint32_t i = 0; i < entry_count; i++) {
+		struct directory_entry entry = weft__directory_entry(&directory->manifest, i);
+
+		directory->first_links[i] = i;
+		if (entry.size_bytes)
+			places[count++] = (struct file_place){entry.part,      entry.offset,     entry.mode,
+							      entry.is_sparse, entry.size_bytes, i};
+	}
+	qsort(places, count, sizeof *places, compare_places);
+	for (uint32_t i = 1; i < count; i++)
+		if (memcmp(&places[i], &places[i - 1], offsetof(struct file_place, index)) == 0)
+			directory->first_links[places[i].index] = directory->first_links[places[i - 1].index];
+	free(places);
+	return 0;
+}
+
 int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_id *id,
 			      const struct weft_cache_get_opts *given, uint64_t deadline_ns,
 			      struct weft_cache_directory **out)
@@ -91,6 +153,8 @@ int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_i
 		rc = weft__client_fetch_parts(cache, id, &opts, deadline_ns);
 	if (rc == 0)
 		rc = map_parts(cache, directory, opts.local_only, deadline_ns);
+	if (rc == 0)
+		rc = map_sparse_files(directory) ?: find_hard_links(directory);
 	if (rc < 0)
 		weft_cache_directory_close(&directory);
 	else
@@ -104,10 +168,14 @@ void weft_cache_directory_close(struct weft_cache_directory **handle)
 
 	if (!directory)
 		return;
+	for (uint32_t i = 0; directory->sparse_files && i < directory->mapped_count; i++)
+		weft__sparse_unmap(&directory->sparse_files[i]);
 	for (uint32_t i = 0; i < directory->mapped_count; i++)
 		weft_blob_release(directory->parts[i]);
 	if (directory->blob)
 		weft_blob_release(directory->blob);
+	free(directory->first_links);
+	free(directory->sparse_files);
 	free(directory->parts);
 	free(directory);
 	*handle = NULL;
@@ -134,10 +202,17 @@ int weft_cache_directory_entry(const struct weft_cache_directory *directory, siz
 					  .size_bytes = stored.size_bytes,
 					  .mode = stored.mode,
 					  .fd = -1};
-	if (stored.size_bytes)
+	if (stored.is_sparse) {
+		entry.data = directory->sparse_files[stored.part].data;
+		entry.extents = directory->sparse_files[stored.part].extents;
+		entry.extent_count = directory->sparse_files[stored.part].extent_count;
+	} else if (stored.size_bytes) {
 		entry.data = (const char *)directory->parts[stored.part]->data + stored.offset;
-	if (stored.size_bytes >= DIRECTORY_LARGE_BYTES)
-		entry.fd = weft_blob_fd(directory->parts[stored.part]);
+		if (stored.size_bytes >= DIRECTORY_LARGE_BYTES)
+			entry.fd = weft_blob_fd(directory->parts[stored.part]);
+	}
+	if (directory->first_links[index] != index)
+		entry.hard_link = weft__directory_entry(&directory->manifest, directory->first_links[index]).path;
 	memset(out, 0, size);
 	memcpy(out, &entry, MIN(size, sizeof entry));
 	return 0;

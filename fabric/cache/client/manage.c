@@ -180,10 +180,53 @@ int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns, 
 		return rc;
 	stats.disk_bytes = record.disk_bytes;
 	stats.reused_bytes = record.reused_bytes;
+	stats.run_copied_bytes = record.run_copied_bytes;
 	stats.relayed_bytes = record.transfer.relayed_bytes;
 	stats.data_worker_count = MIN(record.transfer.data_worker_count, WEFT_CACHE_DATA_WORKERS_MAX);
 	memcpy(stats.data_workers, record.transfer.data_workers, sizeof stats.data_workers);
 	memset(out, 0, stats.size);
 	memcpy(out, &stats, MIN(stats.size, sizeof stats));
+	return 0;
+}
+
+int weft_cache_count_copy(struct weft_cache *cache, uint64_t size_bytes, uint64_t deadline_ns)
+{
+	struct cache_call call = {.request = {.type = CACHE_STATS, .flags = CACHE_F_COPIED, .value = size_bytes}};
+
+	return weft__client_call(cache, &call, deadline_ns);
+}
+
+static int call_if_known(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+{
+	struct cache_stats_record record;
+	int rc = weft_cache_describe(cache, deadline_ns, (void *)&record, sizeof record);
+
+	if (rc == 0 && record.type_count <= call->request.type)
+		return weft_set_error(WEFT_EVERSION, "the cache's holder is too old to report on copies; upgrade it");
+	return rc ?: weft__client_call(cache, call, deadline_ns);
+}
+
+int weft_cache_sync(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns)
+{
+	struct cache_call call = {.request = {.type = CACHE_SYNC, .id = *id}, .repeatable = true};
+
+	return call_if_known(cache, &call, deadline_ns);
+}
+
+int weft_cache_describe_copies(struct weft_cache *cache, const char *pin, uint64_t deadline_ns,
+			       struct weft_cache_copies *out)
+{
+	struct cache_call call = {.request.type = CACHE_COPIES,
+				  .payload = pin,
+				  .len_bytes = strnlen(pin, WEFT_CACHE_NAME_MAX + 1),
+				  .repeatable = true};
+	int rc = call_if_known(cache, &call, deadline_ns);
+	size_t size = out->size;
+
+	if (rc < 0)
+		return rc;
+	memset(out, 0, size);
+	memcpy(out, call.text, MIN(size, call.text_bytes));
+	out->size = size;
 	return 0;
 }

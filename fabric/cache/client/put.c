@@ -4,6 +4,7 @@
  * unmaps, and which the holder then seals.
  */
 #include "client/client.h"
+#include "client/file_version.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -89,6 +90,20 @@ int weft_cache_reserve(struct weft_cache *cache, uint64_t size_bytes, const stru
 	else
 		*out = writer;
 	return rc;
+}
+
+int weft__client_reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
+			 uint32_t flags, uint64_t deadline_ns, struct weft_blob_writer **out)
+{
+	struct weft_blob_writer *writer = NULL;
+	int rc = weft_cache_reserve(cache, size_bytes, opts, deadline_ns, &writer);
+
+	if (!writer)
+		return rc;
+	writer->flags = flags;
+	(void)madvise(writer->data, size_bytes, WEFT_MADV_POPULATE_WRITE);
+	*out = writer;
+	return 0;
 }
 
 void *weft_blob_writer_data(const struct weft_blob_writer *writer)
@@ -259,30 +274,53 @@ static int read_rest(struct weft_blob_writer *writer, int fd, uint64_t *done, ui
 	}
 }
 
-/* What is left of a regular file; 0 if that is not known. */
-static uint64_t expected_bytes(int fd)
+struct put_input {
+	int fd;
+	bool is_file;                /* a regular one; only then are the other fields set */
+	struct file_version version; /* before the first read */
+	uint64_t offset, total_bytes;
+};
+
+static struct put_input examine_input(int fd)
 {
 	off_t position = lseek(fd, 0, SEEK_CUR);
+	struct put_input input = {.fd = fd};
 	struct stat info;
 
 	if (position < 0 || fstat(fd, &info) < 0 || !S_ISREG(info.st_mode) || info.st_size < position)
-		return 0;
-	return (uint64_t)(info.st_size - position);
+		return input;
+	input = (struct put_input){fd, true, weft__file_version(&info), (uint64_t)position,
+				   (uint64_t)(info.st_size - position)};
+	weft__file_await_tick(input.version.changed_ns);
+	return input;
+}
+
+static int check_unchanged(const struct put_input *input)
+{
+	struct stat info;
+
+	if (input->is_file && fstat(input->fd, &info) == 0 && !weft__file_has_version(&info, &input->version))
+		return weft__file_changed();
+	return 0;
 }
 
 /* head has the first bytes of the input. */
-static int put_large(struct weft_cache *cache, int fd, const uint8_t *head, uint64_t done, uint64_t total_bytes,
+static int put_large(struct weft_cache *cache, const struct put_input *input, const uint8_t *head, uint64_t done,
 		     const struct weft_cache_put_opts *opts, uint32_t flags, uint64_t deadline_ns,
 		     struct weft_blob_id *out)
 {
 	struct weft_blob_writer *writer = NULL;
-	int rc = weft_cache_reserve(cache, total_bytes >= done ? total_bytes : grown(done), opts, deadline_ns, &writer);
+	int rc = weft_cache_reserve(cache, input->total_bytes >= done ? input->total_bytes : grown(done), opts,
+				    deadline_ns, &writer);
 
 	if (!writer)
 		return rc;
 	writer->flags = flags | CACHE_F_COPIED;
 	memcpy(writer->data, head, done);
-	rc = read_rest(writer, fd, &done, total_bytes, deadline_ns);
+	rc = read_rest(writer, input->fd, &done, input->total_bytes, deadline_ns);
+	if (rc == 0 && input->is_file)
+		rc = weft__file_compare(input->fd, &input->version, input->offset, writer->data, done)
+			     ?: check_unchanged(input);
 	if (rc == 0)
 		return weft_blob_writer_seal(&writer, done, deadline_ns, out);
 	weft_blob_writer_abort(&writer);
@@ -292,7 +330,7 @@ static int put_large(struct weft_cache *cache, int fd, const uint8_t *head, uint
 int weft__client_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *opts, uint32_t flags,
 			uint64_t deadline_ns, struct weft_blob_id *out)
 {
-	uint64_t total_bytes = expected_bytes(fd);
+	struct put_input input = examine_input(fd);
 	uint8_t *head;
 	ssize_t got = 0;
 	int rc;
@@ -302,14 +340,15 @@ int weft__client_put_fd(struct weft_cache *cache, int fd, const struct weft_cach
 	head = malloc(CACHE_SMALL_BYTES + 1);
 	if (!head)
 		return weft__client_no_memory();
-	if (total_bytes <= CACHE_SMALL_BYTES)
+	if (input.total_bytes <= CACHE_SMALL_BYTES)
 		got = weft__client_read(fd, head, CACHE_SMALL_BYTES + 1, deadline_ns);
 	if (got < 0)
 		rc = (int)got;
-	else if (total_bytes <= CACHE_SMALL_BYTES && goes_into_slab((uint64_t)got, opts))
-		rc = put_small(cache, head, (size_t)got, opts, flags | CACHE_F_COPIED, deadline_ns, out);
+	else if (input.total_bytes <= CACHE_SMALL_BYTES && goes_into_slab((uint64_t)got, opts))
+		rc = check_unchanged(&input)
+			     ?: put_small(cache, head, (size_t)got, opts, flags | CACHE_F_COPIED, deadline_ns, out);
 	else
-		rc = put_large(cache, fd, head, (uint64_t)got, total_bytes, opts, flags, deadline_ns, out);
+		rc = put_large(cache, &input, head, (uint64_t)got, opts, flags, deadline_ns, out);
 	free(head);
 	return rc;
 }

@@ -6,12 +6,15 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <weft/assert.h>
 
 #define HEADER_BYTES 24
 #define PART_BYTES ((size_t)40)
 #define ENTRY_BYTES ((size_t)24)
+#define EXTENT_BYTES ((size_t)16)
+#define MODE_SPARSE (UINT32_C(1) << 16)
 #define LINKS_MAX 40 /* as in Linux */
 
 static const uint8_t magic[8] = {0x89, 'w', 'e', 'f', 't', 'd', 'i', 'r'};
@@ -75,7 +78,8 @@ struct directory_entry weft__directory_entry(const struct directory_manifest *ma
 	struct directory_entry entry;
 
 	WEFT_ASSERT(index < manifest->entry_count);
-	entry = (struct directory_entry){.mode = get32(record),
+	entry = (struct directory_entry){.mode = get32(record) & ~MODE_SPARSE,
+					 .is_sparse = get32(record) & MODE_SPARSE,
 					 .path = manifest->strings + get32(record + 4),
 					 .part = get32(record + 8),
 					 .offset = get32(record + 12),
@@ -135,10 +139,12 @@ static bool has_valid_content(const struct directory_manifest *manifest, const s
 	uint64_t part_bytes;
 
 	if (!entry->size_bytes)
-		return !entry->part && !entry->offset;
+		return !entry->part && !entry->offset && !entry->is_sparse;
 	if (!S_ISREG(entry->mode) || entry->part >= manifest->part_count)
 		return false;
 	part_bytes = weft__directory_part(manifest, entry->part).size_bytes;
+	if (entry->is_sparse)
+		return !entry->offset && entry->size_bytes <= DIRECTORY_SPARSE_MAX_BYTES;
 	if (entry->size_bytes >= DIRECTORY_LARGE_BYTES)
 		return !entry->offset && entry->size_bytes == part_bytes;
 	return entry->offset + entry->size_bytes <= part_bytes;
@@ -151,7 +157,7 @@ int weft__directory_check(const struct directory_manifest *manifest)
 
 	for (uint32_t i = 0; i < manifest->entry_count; i++) {
 		const uint8_t *record = manifest->entries + i * ENTRY_BYTES;
-		uint32_t type = get32(record) & ~(uint32_t)ACCESSPERMS;
+		uint32_t type = get32(record) & ~(MODE_SPARSE | ACCESSPERMS);
 		struct directory_entry entry;
 
 		if (type != S_IFREG && type != S_IFDIR && type != S_IFLNK)
@@ -282,7 +288,7 @@ uint8_t *weft__directory_encode(const struct directory_part *parts, uint32_t par
 	}
 	next = strings = (char *)bytes + tables_bytes;
 	for (uint32_t i = 0; i < entry_count; i++, record += ENTRY_BYTES) {
-		cache_put_le(record, entries[i].mode, 4);
+		cache_put_le(record, entries[i].mode | (entries[i].is_sparse ? MODE_SPARSE : 0), 4);
 		cache_put_le(record + 4, (uint64_t)(next - strings), 4);
 		cache_put_le(record + 8, entries[i].part, 4);
 		cache_put_le(record + 12, entries[i].offset, 4);
@@ -293,4 +299,61 @@ uint8_t *weft__directory_encode(const struct directory_part *parts, uint32_t par
 	}
 	*size_bytes = tables_bytes + strings_bytes;
 	return bytes;
+}
+
+/* ---- the part of a sparse file ---- */
+
+static uint64_t data_bytes(const struct weft_cache_extent *extents, size_t count)
+{
+	uint64_t total_bytes = 0;
+
+	for (size_t i = 0; i < count; i++)
+		total_bytes += roundup(extents[i].len_bytes, DIRECTORY_EXTENT_ALIGNMENT);
+	return total_bytes;
+}
+
+uint64_t weft__extents_part_bytes(const struct weft_cache_extent *extents, size_t count)
+{
+	return data_bytes(extents, count) + count * EXTENT_BYTES + 8;
+}
+
+void weft__extents_encode(const struct weft_cache_extent *extents, size_t count, uint8_t *part)
+{
+	uint8_t *record = part + data_bytes(extents, count);
+
+	for (size_t i = 0; i < count; i++, record += EXTENT_BYTES) {
+		cache_put_le(record, extents[i].offset, 8);
+		cache_put_le(record + 8, extents[i].len_bytes, 8);
+	}
+	cache_put_le(record, count, 8);
+}
+
+int weft__extents_decode(const uint8_t *part, uint64_t part_bytes, uint64_t file_bytes, struct weft_cache_extent **out,
+			 size_t *out_count)
+{
+	uint64_t count = part_bytes < 8 ? UINT64_MAX : cache_get_le(part + part_bytes - 8, 8), end = 0;
+	struct weft_cache_extent *extents;
+	bool is_valid = true;
+
+	if (count > DIRECTORY_EXTENTS_MAX || count * EXTENT_BYTES + 8 > part_bytes)
+		return malformed("invalid number of extents");
+	extents = calloc(count + 1, sizeof *extents);
+	if (!extents)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a sparse file");
+	for (size_t i = 0; is_valid && i < count; i++) {
+		const uint8_t *record = part + part_bytes - 8 - (count - i) * EXTENT_BYTES;
+
+		extents[i] = (struct weft_cache_extent){cache_get_le(record, 8), cache_get_le(record + 8, 8)};
+		is_valid = (extents[i].offset | end) % DIRECTORY_EXTENT_ALIGNMENT == 0 && extents[i].offset >= end &&
+			   extents[i].offset < file_bytes && extents[i].len_bytes &&
+			   extents[i].len_bytes <= file_bytes - extents[i].offset;
+		end = extents[i].offset + extents[i].len_bytes;
+	}
+	if (!is_valid || weft__extents_part_bytes(extents, count) != part_bytes) {
+		free(extents);
+		return malformed("invalid extent");
+	}
+	*out = extents;
+	*out_count = count;
+	return 0;
 }

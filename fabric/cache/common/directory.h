@@ -12,6 +12,9 @@
 #define DIRECTORY_VERSION 1
 #define DIRECTORY_STRINGS_MAX_BYTES (UINT32_C(256) << 20)
 #define DIRECTORY_LARGE_BYTES WEFT_BLOB_CHUNK_BYTES /* a file of at least this size is a part of its own */
+#define DIRECTORY_SPARSE_MAX_BYTES (UINT64_C(1) << 44)
+#define DIRECTORY_EXTENTS_MAX 1024                      /* of a sparse file; each takes a mapping */
+#define DIRECTORY_EXTENT_ALIGNMENT (UINT64_C(64) << 10) /* the largest page size */
 
 /* Points into the manifest's bytes. */
 struct directory_manifest {
@@ -30,6 +33,7 @@ struct directory_entry {
 	uint32_t mode;
 	uint32_t part, offset; /* where a file is; 0 if size_bytes is */
 	uint64_t size_bytes;
+	bool is_sparse; /* its part has only the extents with data */
 };
 
 /* Whether it starts like a manifest of any version. */
@@ -50,5 +54,13 @@ int weft__directory_resolve(const struct directory_manifest *manifest, const cha
 /* Entries are in depth-first order, and siblings sorted by their names' bytes. Gives memory for free(), or NULL. */
 uint8_t *weft__directory_encode(const struct directory_part *parts, uint32_t part_count,
 				const struct directory_entry *entries, uint32_t entry_count, size_t *size_bytes);
+
+/* The part of a sparse file has the extents' data, one after the other, and then their table. */
+uint64_t weft__extents_part_bytes(const struct weft_cache_extent *extents, size_t count);
+/* Writes only the table. */
+void weft__extents_encode(const struct weft_cache_extent *extents, size_t count, uint8_t *part);
+/* Gives aligned, ascending extents within the file, for free(). -WEFT_EPROTO, -WEFT_ENOMEM. */
+int weft__extents_decode(const uint8_t *part, uint64_t part_bytes, uint64_t file_bytes, struct weft_cache_extent **out,
+			 size_t *out_count);
 
 #endif

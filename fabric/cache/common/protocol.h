@@ -40,11 +40,14 @@ enum cache_type {
 	CACHE_REMOVE,     /* id, ALL: on other hosts too -> ALL */
 	CACHE_BROADCAST,  /* id, PIN; payload: members -> value: hosts */
 	CACHE_LIST,       /* id or ALL -> a descriptor with value records of size bytes, each a cache_blob_record */
-	CACHE_STATS,      /* -> payload: cache_stats_record */
+	CACHE_STATS,      /* COPIED; value: bytes to count -> payload: cache_stats_record */
 	CACHE_NAME_GET,   /* payload: the name -> id, owner; value: the version */
 	CACHE_NAME_SET,   /* as NAME_GET; id or DELETE; value: the expected version */
 	CACHE_NAME_WATCH, /* as NAME_GET; value: the known version */
 	CACHE_NAME_LIST,  /* -> as LIST, each a cache_name_record */
+	/* only if the holder's type_count includes them */
+	CACHE_SYNC,   /* id */
+	CACHE_COPIES, /* payload: a cluster-wide pin -> payload: weft_cache_copies */
 	CACHE_TYPE_COUNT
 };
 
@@ -114,6 +117,8 @@ struct cache_stats_record {
 	struct weft_cache_stats stats;
 	uint64_t disk_bytes, reused_bytes;
 	struct cache_transfer_stats transfer;
+	uint64_t run_copied_bytes;
+	uint64_t type_count; /* its CACHE_TYPE_COUNT. A holder closes the connection for a later type */
 };
 
 #endif

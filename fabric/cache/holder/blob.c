@@ -95,6 +95,7 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	owner->shared |= wanted.shared;
 	owner->is_part &= wanted.is_part;
 	owner->pinned |= wanted.pinned;
+	owner->is_new |= wanted.is_new;
 	owner->indirect_pins += wanted.indirect_pins;
 	if (pins) {
 		owner->user->pinned_bytes += blob->size_bytes;
@@ -102,7 +103,7 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	}
 	recharge(blob);
 	if (blob->pins)
-		weft__disk_changed(blob->file->holder);
+		weft__disk_changed(blob, false);
 	return 0;
 }
 
@@ -127,7 +128,7 @@ int weft__blob_pin_indirectly(struct cache_blob *blob, struct cache_user *user)
 
 static void account_unpin(struct cache_blob *blob, const struct cache_owner *owner)
 {
-	weft__disk_changed(blob->file->holder);
+	weft__disk_changed(blob, true);
 	if (is_pinning(owner))
 		return;
 	owner->user->pinned_bytes -= blob->size_bytes;
@@ -159,7 +160,7 @@ void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner)
 		return;
 	}
 	if (blob->pins)
-		weft__disk_changed(blob->file->holder);
+		weft__disk_changed(blob, true);
 	weft__blob_unpin(blob, owner);
 	memmove(owner, owner + 1, (size_t)(blob->owners + --blob->owner_count - owner) * sizeof *owner);
 	recharge(blob);
@@ -226,6 +227,7 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 	weft_list_init(&blob->holds);
 	weft_list_init(&blob->directory_link);
 	weft_list_init(&blob->base_link);
+	weft_list_init(&blob->disk_link);
 	enter_file(blob, file, offset);
 	rc = weft__blob_own(blob, owner);
 	if (rc < 0) {
@@ -258,6 +260,7 @@ void weft__blob_remove(struct cache_blob *blob, bool evicted)
 	}
 	weft_list_remove(&blob->directory_link);
 	weft_list_remove(&blob->base_link);
+	weft_list_remove(&blob->disk_link);
 	if (!weft_list_empty(&blob->holds))
 		holder->stats.mapped_bytes -= blob->size_bytes;
 	WEFT_LIST_FOR_EACH(at, &blob->holds) {

@@ -36,6 +36,20 @@ bool weft__parts_are_present(const struct cache_blob *directory, uint32_t uid)
 	return true;
 }
 
+bool weft__parts_all(const struct cache_blob *directory, bool (*test)(const struct cache_blob *part))
+{
+	struct directory_manifest manifest = manifest_of(directory);
+
+	for (uint32_t i = 0; i < manifest.part_count; i++) {
+		struct directory_part listed = weft__directory_part(&manifest, i);
+		const struct cache_blob *part = weft__blob_find(directory->file->holder, &listed.id);
+
+		if (part && !test(part))
+			return false;
+	}
+	return true;
+}
+
 static void unpin_first(struct weft_cache_holder *holder, const struct directory_manifest *manifest, uint32_t count,
 			uint32_t uid)
 {

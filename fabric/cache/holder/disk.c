@@ -6,10 +6,182 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft/log.h>
 #include <weft/os.h>
 #include <weft/problem.h>
 
-#define SAVE_DELAY_NS UINT64_C(100000000) /* so that a series of pins makes one save */
+#define COMMIT_DELAY_NS UINT64_C(20000000)        /* so that a series of pins makes one commit */
+#define BUSY_COMMIT_DELAY_NS UINT64_C(1000000000) /* while files are being written */
+#define RETRY_NS UINT64_C(10000000000)
+
+/* ---- scheduling ---- */
+
+void weft__disk_set_state(struct cache_blob *blob, enum cache_disk_state state)
+{
+	struct cache_disk *disk = blob->file->holder->disk;
+
+	blob->disk_state = state;
+	weft_list_remove(&blob->disk_link);
+	if (state == BLOB_QUEUED || state == BLOB_FAILED)
+		weft_list_push_back(state == BLOB_QUEUED ? &disk->queued : &disk->failed, &blob->disk_link);
+}
+
+void weft__disk_retry_writes(struct cache_disk *disk)
+{
+	WEFT_LIST_FOR_EACH(at, &disk->failed)
+		weft__disk_set_state(WEFT_CONTAINER_OF(at, struct cache_blob, disk_link), BLOB_QUEUED);
+}
+
+void weft__disk_report_failure(struct cache_disk *disk)
+{
+	struct weft_worker *worker = disk->holder->worker;
+
+	if (weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "writes", WEFT_NEVER,
+			       "fail, so a restart can lose pinned blobs: %s", weft_last_error()))
+		weft_log(WEFT_LOG_WARN, "cache", "cannot save pinned blobs in %s: %s", disk->path, weft_last_error());
+	if (!disk->is_closing && !weft_timer_is_set(&disk->retry_timer))
+		weft_timer_set(worker, &disk->retry_timer, weft_worker_now(worker) + RETRY_NS);
+	weft__holder_wake(disk->holder);
+}
+
+static void on_retry(struct weft_timer *timer, void *user)
+{
+	struct cache_disk *disk = user;
+
+	(void)timer;
+	disk->change_count += disk->committed_at < disk->attempted_at;
+	weft__disk_retry_writes(disk);
+	weft__disk_schedule(disk);
+}
+
+void weft__disk_schedule(struct cache_disk *disk)
+{
+	if (!disk->is_closing)
+		weft_work_post(disk->holder->worker, &disk->step, 1);
+}
+
+static void on_commit_timer(struct weft_timer *timer, void *disk)
+{
+	(void)timer;
+	weft__disk_schedule(disk);
+}
+
+/* A withdrawal is committed at once, because its caller waits. */
+static uint64_t commit_due_ns(const struct cache_disk *disk)
+{
+	if (disk->withdrawn_at > disk->attempted_at)
+		return 0;
+	return disk->last_commit_ns + (weft_list_empty(&disk->queued) ? COMMIT_DELAY_NS : BUSY_COMMIT_DELAY_NS);
+}
+
+/* No write begins during a commit, which would delete its file. */
+static void step(struct weft_work_item *item, unsigned int events)
+{
+	struct cache_disk *disk = WEFT_CONTAINER_OF(item, struct cache_disk, step);
+	struct weft_worker *worker = disk->holder->worker;
+	struct cache_blob *written = disk->write.blob ? weft__blob_find(disk->holder, &disk->write.blob->id) : NULL;
+
+	(void)events;
+	if (disk->load || disk->commit.entries)
+		return;
+	if (disk->write.blob && !(written && written->pins))
+		weft__background_cancel(&disk->thread, &disk->write.job);
+	if (disk->change_count > disk->attempted_at && weft_worker_now(worker) >= commit_due_ns(disk)) {
+		disk->last_commit_ns = weft_worker_now(worker);
+		if (weft__disk_commit_prepare(disk))
+			weft__background_submit(&disk->thread, &disk->commit.job);
+		return;
+	}
+	if (!disk->write.blob && weft__disk_write_prepare(disk))
+		weft__background_submit(&disk->thread, &disk->write.job);
+	if (disk->change_count > disk->attempted_at)
+		weft_timer_set(worker, &disk->commit_timer, commit_due_ns(disk));
+	else if (disk->committed_at == disk->change_count && weft_list_empty(&disk->queued) &&
+		 weft_list_empty(&disk->failed))
+		weft_problem_clear(DISK_PROBLEM, "writes");
+}
+
+/* ---- changes ---- */
+
+void weft__disk_changed(struct cache_blob *blob, bool is_withdrawal)
+{
+	struct cache_disk *disk = blob->file->holder->disk;
+
+	if (!disk || disk->is_closing)
+		return;
+	blob->changed_at = ++disk->change_count;
+	if (is_withdrawal && blob->disk_state == BLOB_WRITTEN && !disk->load)
+		disk->withdrawn_at = disk->change_count;
+	if (!is_withdrawal && blob->disk_state == BLOB_IN_MEMORY)
+		weft__disk_set_state(blob, BLOB_QUEUED);
+	weft__disk_schedule(disk);
+}
+
+bool weft__disk_drop_unloaded(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_disk *disk = holder->disk;
+	size_t count = 0;
+
+	for (size_t i = 0; disk && i < disk->unloaded_count; i++)
+		if (!cache_id_equal(&disk->unloaded[i].id, id) ||
+		    (disk->unloaded[i].uid != uid && uid != CACHE_ANY_UID))
+			disk->unloaded[count++] = disk->unloaded[i];
+	if (!disk || count == disk->unloaded_count)
+		return false;
+	disk->unloaded_count = count;
+	disk->withdrawn_at = ++disk->change_count;
+	weft__disk_schedule(disk);
+	return true;
+}
+
+int weft__disk_await_withdrawals(const struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	const struct cache_disk *disk = holder->disk;
+	char name[DISK_NAME_BYTES];
+
+	if (!disk || disk->committed_at >= disk->withdrawn_at)
+		return 0;
+	if (disk->attempted_at < disk->withdrawn_at)
+		return -WEFT_EAGAIN;
+	if (faccessat(disk->fd, disk_blob_name(id, name), F_OK, 0) < 0 && errno == ENOENT)
+		return 0;
+	return weft_set_error(WEFT_EIO, "cannot update %.300s, so a restart would undo this; see weft top", disk->path);
+}
+
+static bool has_not_failed(const struct cache_blob *blob)
+{
+	const struct cache_disk *disk = blob->file->holder->disk;
+
+	return blob->disk_state != BLOB_FAILED &&
+	       (blob->changed_at <= disk->committed_at || blob->changed_at > disk->attempted_at);
+}
+
+static bool is_committed(const struct cache_blob *blob)
+{
+	return blob->disk_state == BLOB_WRITTEN && blob->changed_at <= blob->file->holder->disk->committed_at;
+}
+
+enum cache_durability weft__holder_durability(struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	const struct cache_blob *blob = weft__blob_find(holder, id);
+
+	WEFT_ASSERT(blob && blob->pins);
+	if (!holder->disk)
+		return DURABLE_IN_MEMORY;
+	if (is_committed(blob) && weft__parts_all(blob, is_committed))
+		return DURABLE_ON_DISK;
+	return has_not_failed(blob) && weft__parts_all(blob, has_not_failed) ? DURABLE_SOON : DURABLE_FAILED;
+}
+
+bool weft__holder_has_restored(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	for (size_t i = 0; holder->disk && i < holder->disk->restored_count; i++)
+		if (holder->disk->restored[i].uid == uid && cache_id_equal(&holder->disk->restored[i].id, id))
+			return true;
+	return false;
+}
+
+/* ---- life cycle ---- */
 
 static int lock_directory(struct cache_disk *disk)
 {
@@ -19,33 +191,38 @@ static int lock_directory(struct cache_disk *disk)
 		return weft_set_error(WEFT_EIO, "cannot use %.300s as the cache's directory: %m", disk->path);
 	if (flock(disk->fd, LOCK_EX | LOCK_NB) < 0)
 		return weft_set_error(WEFT_EIO, "cannot lock %.300s: %m; does another cache use it?", disk->path);
+	(void)unlinkat(disk->fd, DISK_TEMPORARY, 0);
 	return 0;
 }
 
-int weft__disk_open(struct weft_cache_holder *holder, const char *path)
+int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_holder_opts *opts)
 {
 	struct cache_disk *disk = malloc(sizeof *disk);
-	int rc;
 
 	if (!disk)
 		return weft__holder_no_memory();
-	*disk = (struct cache_disk){.holder = holder, .path = strdup(path), .fd = -1};
+	*disk = (struct cache_disk){.holder = holder,
+				    .path = strdup(opts->disk_dir),
+				    .fd = -1,
+				    .budget_bytes = opts->disk_budget_bytes,
+				    .step.run = step};
 	weft__background_init(&disk->thread, holder->worker, &holder->background.cpus, 1);
-	weft_timer_init(&disk->save_timer, weft__disk_save_start, disk);
+	weft_timer_init(&disk->commit_timer, on_commit_timer, disk);
+	weft_timer_init(&disk->retry_timer, on_retry, disk);
+	weft_list_init(&disk->queued);
+	weft_list_init(&disk->failed);
 	holder->disk = disk;
-	rc = disk->path ? lock_directory(disk) : weft__holder_no_memory();
-	return rc < 0 ? rc : weft__disk_load_start(disk);
+	return (disk->path ? lock_directory(disk) : weft__holder_no_memory())
+		       ?: weft__disk_load_start(disk, opts->join_timeout_ns > 0);
 }
 
-void weft__disk_changed(struct weft_cache_holder *holder)
+static void run_now(struct cache_job *job)
 {
-	struct cache_disk *disk = holder->disk;
+	int rc;
 
-	if (!disk || disk->is_closing)
-		return;
-	disk->is_dirty = true;
-	if (!disk->load && !disk->save && !disk->is_frozen && !weft_timer_is_set(&disk->save_timer))
-		weft_timer_set(holder->worker, &disk->save_timer, weft_worker_now(holder->worker) + SAVE_DELAY_NS);
+	while ((rc = job->step(job)) == CACHE_PENDING)
+		continue;
+	job->done(job, rc);
 }
 
 void weft__disk_stop(struct weft_cache_holder *holder)
@@ -55,11 +232,18 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	if (!disk)
 		return;
 	disk->is_closing = true;
-	weft_timer_cancel(holder->worker, &disk->save_timer);
+	weft_work_cancel(holder->worker, &disk->step);
+	weft_timer_cancel(holder->worker, &disk->commit_timer);
+	weft_timer_cancel(holder->worker, &disk->retry_timer);
 	weft__background_fini(&disk->thread);
 	weft__disk_load_stop(disk);
-	if (disk->is_dirty && !disk->is_frozen)
-		weft__disk_save_now(disk);
+	weft__disk_retry_writes(disk);
+	if (disk->withdrawn_at > disk->committed_at && weft__disk_commit_prepare(disk)) /* makes room */
+		run_now(&disk->commit.job);
+	while (weft__disk_write_prepare(disk))
+		run_now(&disk->write.job);
+	if (disk->change_count > disk->committed_at && weft__disk_commit_prepare(disk))
+		run_now(&disk->commit.job);
 }
 
 void weft__disk_close(struct weft_cache_holder *holder)
@@ -72,6 +256,8 @@ void weft__disk_close(struct weft_cache_holder *holder)
 	weft_problem_clear(DISK_PROBLEM, NULL);
 	if (disk->fd >= 0)
 		close(disk->fd);
+	free(disk->unloaded);
+	free(disk->restored);
 	free(disk->path);
 	free(disk);
 	holder->disk = NULL;

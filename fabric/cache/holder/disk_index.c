@@ -1,37 +1,43 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "holder/disk_index.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #define HEADING "weft cache index "
-#define VERSION "1\n"
 #define END "end\n"
-#define LINE_BYTES 96
 #define FLAGS_AT WEFT_BLOB_ID_TEXT_BYTES
 #define UID_AT (FLAGS_AT + 5)
 
-static char *format_entry(const struct disk_entry *entry, char line[LINE_BYTES])
+static char *format_entry(const struct disk_entry *entry, char line[DISK_LINE_BYTES])
 {
-	char id[WEFT_BLOB_ID_TEXT_BYTES];
+	char id[WEFT_BLOB_ID_TEXT_BYTES], key[18] = "";
 
-	snprintf(line, LINE_BYTES, "%s %c%c%c%c %u\n", weft_blob_id_format(&entry->id, id),
-		 entry->is_shared ? 's' : '-', entry->is_pinned ? 'p' : '-', entry->is_kept ? 'c' : '-',
-		 entry->is_part ? 'd' : '-', entry->uid);
+	if (entry->is_kept && entry->key)
+		snprintf(key, sizeof key, " %016" PRIx64, entry->key);
+	snprintf(line, DISK_LINE_BYTES, "%s %c%c%c%c %u%s\n", weft_blob_id_format(&entry->id, id),
+		 entry->is_shared ? 's' : '-', entry->is_pinned ? 'p' : '-',
+		 !entry->is_kept                    ? '-'
+		 : entry->is_for_host && entry->key ? 'h'
+						    : 'c',
+		 entry->is_part ? 'd' : '-', entry->uid, key);
 	return line;
 }
 
 /* Accepts only what format_entry writes. */
 static bool parse_entry(const char *line, struct disk_entry *entry)
 {
-	char id[WEFT_BLOB_ID_TEXT_BYTES], again[LINE_BYTES];
+	char id[WEFT_BLOB_ID_TEXT_BYTES], again[DISK_LINE_BYTES], *rest;
 
 	if (strlen(line) <= UID_AT)
 		return false;
-	*entry = (struct disk_entry){.uid = (uint32_t)strtoul(line + UID_AT, NULL, 10),
+	*entry = (struct disk_entry){.uid = (uint32_t)strtoul(line + UID_AT, &rest, 10),
 				     .is_shared = line[FLAGS_AT] == 's',
 				     .is_pinned = line[FLAGS_AT + 1] == 'p',
-				     .is_kept = line[FLAGS_AT + 2] == 'c',
+				     .is_kept = line[FLAGS_AT + 2] != '-',
+				     .is_for_host = line[FLAGS_AT + 2] == 'h',
 				     .is_part = line[FLAGS_AT + 3] == 'd'};
+	entry->key = strtoull(rest, NULL, 16);
 	memcpy(id, line, sizeof id - 1);
 	id[sizeof id - 1] = '\0';
 	return weft_blob_id_parse(id, &entry->id) == 0 && strcmp(format_entry(entry, again), line) == 0;
@@ -39,7 +45,7 @@ static bool parse_entry(const char *line, struct disk_entry *entry)
 
 static int read_entries(FILE *file, struct disk_entry **entries, size_t *count)
 {
-	char line[LINE_BYTES];
+	char line[DISK_LINE_BYTES];
 
 	for (size_t capacity = 0; fgets(line, sizeof line, file); ++*count) {
 		if (strcmp(line, END) == 0 && fgetc(file) == EOF)
@@ -57,18 +63,29 @@ static int read_entries(FILE *file, struct disk_entry **entries, size_t *count)
 	return weft_set_error(WEFT_EPROTO, "it is truncated");
 }
 
+/* Version 1 is written where it suffices, so that more programs can read the directory. */
+static const char *heading_for(const struct disk_entry *entries, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (entries[i].is_kept && entries[i].key)
+			return HEADING "2\n";
+	return HEADING "1\n";
+}
+
 int weft__disk_index_read(FILE *file, struct disk_entry **entries, size_t *count)
 {
 	struct disk_entry *found = NULL;
 	size_t found_count = 0;
-	char line[LINE_BYTES];
+	char line[DISK_LINE_BYTES];
 	int rc;
 
 	if (!fgets(line, sizeof line, file) || strncmp(line, HEADING, strlen(HEADING)) != 0)
 		return weft_set_error(WEFT_EPROTO, "it is not an index of weft's cache");
-	if (strcmp(line, HEADING VERSION) != 0)
-		return weft_set_error(WEFT_EVERSION, "it has another format than version 1");
+	if (strcmp(line, HEADING "1\n") != 0 && strcmp(line, HEADING "2\n") != 0)
+		return weft_set_error(WEFT_EVERSION, "it has another format than version 1 or 2");
 	rc = read_entries(file, &found, &found_count);
+	if (rc == 0 && strcmp(line, heading_for(found, found_count)) != 0)
+		rc = weft_set_error(WEFT_EPROTO, "its lines do not fit its version");
 	if (rc < 0) {
 		free(found);
 		return rc;
@@ -80,9 +97,9 @@ int weft__disk_index_read(FILE *file, struct disk_entry **entries, size_t *count
 
 void weft__disk_index_write(FILE *file, const struct disk_entry *entries, size_t count)
 {
-	char line[LINE_BYTES];
+	char line[DISK_LINE_BYTES];
 
-	(void)fputs(HEADING VERSION, file);
+	(void)fputs(heading_for(entries, count), file);
 	for (size_t i = 0; i < count; i++)
 		(void)fputs(format_entry(&entries[i], line), file);
 	(void)fputs(END, file);

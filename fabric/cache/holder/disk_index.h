@@ -9,13 +9,16 @@
 
 #include <stdio.h>
 
-/* One owner of one blob. */
+#define DISK_LINE_BYTES 112
+
+/* One owner of one blob, or one keep. */
 struct disk_entry {
 	struct weft_blob_id id;
 	uint32_t uid;
 	bool is_shared, is_pinned;
-	bool is_kept; /* for a cluster-wide pin */
-	bool is_part; /* as in cache_owner */
+	bool is_kept, is_for_host; /* a keep, and its kind */
+	bool is_part;              /* as in cache_owner */
+	uint64_t key;              /* of a keep; version 1 has none */
 };
 
 /* Gives entries, for free(). -WEFT_EVERSION, -WEFT_EPROTO, -WEFT_ENOMEM. */

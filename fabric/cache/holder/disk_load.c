@@ -13,6 +13,8 @@
 #include <weft/log.h>
 #include <weft/problem.h>
 
+#define REMOVALS_WAIT_NS UINT64_C(10000000000) /* after that, a host without a majority still gets its blobs back */
+
 enum load_stage { STAGE_NEXT, STAGE_OPENED, STAGE_ALLOCATED, STAGE_READ, STAGE_HASHED };
 
 struct disk_load {
@@ -20,8 +22,13 @@ struct disk_load {
 	struct cache_job job;
 	struct cache_disk *disk;
 	struct disk_entry *entries;
-	bool *is_loaded;
+	struct {
+		bool is_loaded;
+		bool is_deferred; /* to the next start */
+	} * results;
 	size_t count, next;
+	bool is_incomplete;
+	struct weft_timer start_timer;
 
 	/* Of the next entry's blob */
 	enum load_stage stage;
@@ -190,47 +197,73 @@ static int load_entry(struct disk_load *load, const struct disk_entry *entry)
 	}
 }
 
-static void report_failure(struct cache_disk *disk, const struct disk_entry *entry, int status)
+static void report_failure(struct disk_load *load, size_t index, int status)
 {
 	char name[DISK_NAME_BYTES];
 
-	weft_log(WEFT_LOG_WARN, "cache", "cannot restore %s/%s: %s", disk->path, disk_blob_name(&entry->id, name),
-		 weft_last_error());
-	if (status == -WEFT_ENOENT && disk->is_frozen)
-		return; /* an intact directory whose parts may load after a restart */
+	weft_log(WEFT_LOG_WARN, "cache", "cannot restore %s/%s: %s", load->disk->path,
+		 disk_blob_name(&load->entries[index].id, name), weft_last_error());
 	if (status == -WEFT_EPROTO)
-		(void)unlinkat(disk->fd, name, 0); /* or a save would take it for a good copy */
-	if (status == -WEFT_EPROTO || status == -WEFT_ENOENT) {
+		(void)unlinkat(load->disk->fd, name, 0); /* or a write would take it for a good copy */
+	/* A directory without its parts may be intact if some could not be loaded. */
+	if (status == -WEFT_EPROTO || (status == -WEFT_ENOENT && !load->is_incomplete)) {
 		weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "files", WEFT_PROBLEM_RECENT_NS,
 				   "were damaged or missing: the log names the blobs");
-	} else {
-		disk->is_frozen = true;
-		weft_problem_raise(WEFT_PROBLEM_CRITICAL, DISK_PROBLEM, "contents", WEFT_NEVER,
-				   "could not all be loaded, so no new pins are saved: see the log, and restart");
+		return;
 	}
+	load->is_incomplete = load->results[index].is_deferred = true;
+	weft_problem_raise(WEFT_PROBLEM_CRITICAL, DISK_PROBLEM, "contents", WEFT_NEVER,
+			   "could not all be loaded: see the log, and restart");
 }
 
-static void restore_pins(struct disk_load *load)
+static int restore_pin(struct cache_disk *disk, const struct disk_entry *entry)
 {
-	struct weft_cache_holder *holder = load->disk->holder;
+	struct weft_cache_holder *holder = disk->holder;
+	struct cache_owner owner = {.user = weft__holder_user(holder, entry->uid), .pinned = true};
+	struct cache_keep keep = {.id = entry->id,
+				  .uid = entry->uid,
+				  .kind = entry->is_for_host ? KEEP_FOR_HOST : KEEP_FOR_PIN,
+				  .key = entry->key};
+	int rc = entry->is_pinned ? weft__blob_own(weft__blob_find(holder, &entry->id), owner) : 0;
+
+	if (rc == 0 && entry->is_pinned)
+		disk->restored[disk->restored_count++] = *entry;
+	return rc == 0 && entry->is_kept ? weft__holder_keep(holder, &keep) : rc;
+}
+
+static void finish(struct disk_load *load)
+{
+	struct cache_disk *disk = load->disk;
+	struct weft_cache_holder *holder = disk->holder;
 
 	for (size_t i = 0; i < load->count; i++) {
 		const struct disk_entry *entry = &load->entries[i];
-		int rc = load->is_loaded[i] && entry->is_pinned ? weft__holder_pin(holder, &entry->id, entry->uid, true)
-								: 0;
+		bool is_removed = weft__removal_is_recorded(holder, &entry->id, entry->uid);
+		int rc = load->results[i].is_loaded && !is_removed ? restore_pin(disk, entry) : 0;
 
-		if (rc == 0 && load->is_loaded[i] && entry->is_kept &&
-		    (rc = weft__holder_keep(holder, &entry->id, entry->uid)) == 0)
-			weft__holder_retain(holder, &entry->id, entry->uid);
 		if (rc < 0)
-			report_failure(load->disk, entry, rc);
+			report_failure(load, i, rc);
 	}
 	for (size_t i = 0; i < load->count; i++) {
-		struct cache_blob *blob = load->is_loaded[i] ? weft__blob_find(holder, &load->entries[i].id) : NULL;
+		struct disk_entry entry = load->entries[i];
+		struct cache_blob *blob = load->results[i].is_loaded ? weft__blob_find(holder, &entry.id) : NULL;
 
 		if (blob)
-			weft__blob_unpin_indirectly(blob, weft__blob_owner(blob, load->entries[i].uid));
+			weft__blob_unpin_indirectly(blob, weft__blob_owner(blob, entry.uid));
+		/* Any part may belong to a deferred directory. */
+		if (load->results[i].is_deferred ||
+		    (load->is_incomplete && load->results[i].is_loaded && !entry.is_pinned && !entry.is_kept))
+			load->entries[disk->unloaded_count++] = entry;
 	}
+	disk->unloaded = load->entries;
+	load->entries = NULL;
+	weft__disk_load_close(disk);
+	weft__removals_apply(holder);
+	disk->withdrawn_at = ++disk->change_count;
+	weft__disk_schedule(disk);
+	weft__holder_wake(holder);
+	if (holder->remote)
+		holder->remote->resume(holder->remote_user);
 }
 
 static void run(struct cache_task *task)
@@ -239,22 +272,38 @@ static void run(struct cache_task *task)
 	struct weft_cache_holder *holder = load->disk->holder;
 
 	for (; load->next < load->count; load->next++) {
-		int rc = weft__cache_error_restore(load->status, &load->error)
-				 ?: load_entry(load, &load->entries[load->next]);
+		const struct disk_entry *entry = &load->entries[load->next];
+		int rc = weft__cache_error_restore(load->status, &load->error) ?: load_entry(load, entry);
 
 		if (rc == -WEFT_EAGAIN)
 			weft__holder_wait(holder, task);
 		if (rc == -WEFT_EAGAIN || rc == CACHE_PENDING)
 			return;
 		if (rc < 0)
-			report_failure(load->disk, &load->entries[load->next], rc);
-		load->is_loaded[load->next] = rc == 0;
+			report_failure(load, load->next, rc);
+		else if (load->stage != STAGE_NEXT) /* its file has been verified */
+			weft__disk_set_state(weft__blob_find(holder, &entry->id), BLOB_WRITTEN);
+		load->results[load->next].is_loaded = rc == 0;
 		end_entry(load);
 	}
-	restore_pins(load);
-	weft__disk_load_close(load->disk);
-	weft__disk_changed(holder);
-	weft__holder_wake(holder);
+	finish(load);
+}
+
+static void begin(struct weft_timer *timer, void *user)
+{
+	struct disk_load *load = user;
+
+	weft_timer_cancel(load->disk->holder->worker, timer);
+	weft__holder_wait(load->disk->holder, &load->task);
+	weft__holder_wake(load->disk->holder);
+}
+
+void weft__holder_removals_known(struct weft_cache_holder *holder)
+{
+	struct disk_load *load = holder->disk ? holder->disk->load : NULL;
+
+	if (load && weft_timer_is_set(&load->start_timer))
+		begin(&load->start_timer, load);
 }
 
 static int read_index(struct disk_load *load)
@@ -273,38 +322,46 @@ static int read_index(struct disk_load *load)
 	return rc;
 }
 
-int weft__disk_load_start(struct cache_disk *disk)
+int weft__disk_load_start(struct cache_disk *disk, bool awaits_removals)
 {
+	struct weft_worker *worker = disk->holder->worker;
 	struct disk_load *load = disk->load = calloc(1, sizeof *load);
 
 	if (!load)
 		return weft__holder_no_memory();
 	load->task = (struct cache_task){.run = run, .started_at = ++disk->holder->clock};
 	weft_list_init(&load->task.link);
+	weft_timer_init(&load->start_timer, begin, load);
 	load->disk = disk;
 	load->fd = -1;
 	if (read_index(load) < 0)
 		return weft_set_error(WEFT_EIO,
 				      "cannot read %.200s/" DISK_INDEX ": %s; to give up its blobs, remove that file",
 				      disk->path, weft_last_error());
-	load->is_loaded = calloc(load->count + 1, sizeof *load->is_loaded);
-	if (!load->is_loaded)
+	load->results = calloc(load->count + 1, sizeof *load->results);
+	disk->restored = calloc(load->count + 1, sizeof *disk->restored);
+	if (!load->results || !disk->restored)
 		return weft__holder_no_memory();
-	weft__holder_wait(disk->holder, &load->task);
-	weft__holder_wake(disk->holder);
+	if (awaits_removals && load->count)
+		weft_timer_set(worker, &load->start_timer, weft_worker_renew_now(worker) + REMOVALS_WAIT_NS);
+	else
+		begin(&load->start_timer, load);
 	return 0;
 }
 
-size_t weft__disk_load_entries(const struct cache_disk *disk, const struct disk_entry **entries)
-{
-	*entries = disk->load ? disk->load->entries : NULL;
-	return disk->load ? disk->load->count : 0;
-}
-
+/* The whole index stays, since its pins are not restored yet. */
 void weft__disk_load_stop(struct cache_disk *disk)
 {
-	if (disk->load && !disk->load->has_file_job)
-		end_entry(disk->load);
+	struct disk_load *load = disk->load;
+
+	if (!load)
+		return;
+	if (!load->has_file_job)
+		end_entry(load);
+	disk->unloaded = load->entries;
+	disk->unloaded_count = load->count;
+	load->entries = NULL;
+	load->count = 0;
 }
 
 void weft__disk_load_close(struct cache_disk *disk)
@@ -316,7 +373,8 @@ void weft__disk_load_close(struct cache_disk *disk)
 	WEFT_ASSERT(!load->file);
 	weft_list_remove(&load->task.link);
 	free(load->error);
-	free(load->is_loaded);
+	weft_timer_cancel(disk->holder->worker, &load->start_timer);
+	free(load->results);
 	free(load->entries);
 	free(load);
 	disk->load = NULL;
@@ -329,7 +387,7 @@ bool weft__holder_is_loading(const struct weft_cache_holder *holder, const struc
 	if (!load || !id)
 		return load != NULL;
 	for (const struct disk_entry *entry = load->entries; entry < load->entries + load->count; entry++)
-		if (cache_id_equal(&entry->id, id) && (entry->uid == uid || entry->is_shared))
+		if (cache_id_equal(&entry->id, id) && (entry->uid == uid || uid == CACHE_ANY_UID || entry->is_shared))
 			return true;
 	return false;
 }

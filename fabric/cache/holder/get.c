@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Requests about an existing blob: get, pin, remove and broadcast.
+ * Requests about an existing blob: get, pin, remove, broadcast, and how durable it is.
  */
 #include "holder/holder.h"
 
@@ -15,8 +15,8 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 							.uid = request->client->user->uid,
 							.members = request->payload,
 							.pin = request->header.flags & CACHE_F_PIN,
-							.is_broadcast = request->header.type != CACHE_GET,
-							.is_removal = request->header.type == CACHE_REMOVE,
+							.type = request->header.type,
+							.copies = request->remote.copies,
 							.with_parts = request->header.flags & CACHE_F_DIRECTORY};
 	ask(request->holder->remote_user, &request->remote);
 	return CACHE_PENDING;
@@ -71,7 +71,8 @@ int weft__handle_get(struct cache_request *request)
 
 	if (!blob && weft__offer_is_pending(request))
 		return -WEFT_EAGAIN;
-	if (is_missing && weft__holder_is_loading(holder, NULL, 0))
+	if (weft__holder_is_loading(holder, NULL, 0) &&
+	    (is_missing || weft__removal_is_recorded(holder, &request->header.id, CACHE_ANY_UID)))
 		return -WEFT_EAGAIN;
 	if (is_missing && may_fetch && weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;
@@ -126,7 +127,9 @@ int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id
 	if (!user)
 		return weft__holder_no_memory();
 	if (pinned)
-		return weft__blob_own(blob, (struct cache_owner){.user = user, .pinned = true});
+		return weft__blob_own(blob, (struct cache_owner){.user = user, .pinned = true, .is_new = true});
+	weft__keeps_withdraw(holder, id, uid, false);
+	(void)weft__disk_drop_unloaded(holder, id, uid);
 	if (weft__blob_owner(blob, uid))
 		weft__blob_unpin(blob, weft__blob_owner(blob, uid));
 	return 0;
@@ -139,97 +142,79 @@ bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_
 	return blob && weft__blob_grantor(blob, uid) && weft__parts_are_present(blob, uid);
 }
 
-int weft__holder_keep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
-{
-	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
-	struct cache_user *user = weft__holder_user(holder, uid);
-	int rc;
-
-	if (!blob)
-		return -WEFT_ENOENT;
-	rc = user ? weft__parts_pin(blob, user) : weft__holder_no_memory();
-	if (rc != 0)
-		return rc;
-	rc = weft__blob_pin_indirectly(blob, user);
-	if (rc < 0)
-		weft__parts_unpin(blob, uid);
-	else
-		weft__blob_owner(blob, uid)->cluster_pins++;
-	return rc;
-}
-
-void weft__holder_unkeep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
-{
-	struct cache_blob *blob = weft__blob_find(holder, id);
-	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
-
-	WEFT_ASSERT(owner && owner->cluster_pins);
-	owner->cluster_pins--;
-	weft__parts_unpin(blob, uid);
-	weft__blob_unpin_indirectly(blob, owner);
-}
-
 int weft__handle_pin(struct cache_request *request)
 {
-	if (weft__holder_is_loading(request->holder, &request->header.id, request->client->user->uid))
-		return -WEFT_EAGAIN;
-	return weft__holder_pin(request->holder, &request->header.id, request->client->user->uid,
-				request->header.flags & CACHE_F_PIN);
-}
-
-static int remove_blob(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
-{
-	struct cache_blob *blob = weft__blob_find(holder, id);
-	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+	struct weft_cache_holder *holder = request->holder;
+	const struct weft_blob_id *id = &request->header.id;
+	bool pins = request->header.flags & CACHE_F_PIN;
+	uint32_t uid = request->client->user->uid;
+	int rc = 0;
 
 	if (weft__holder_is_loading(holder, id, uid))
 		return -WEFT_EAGAIN;
-	if (!owner && !(blob && weft__holder_is_admin(holder, uid)))
-		return weft__blob_find_readable(holder, id, uid)
-			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
-			       : -WEFT_ENOENT;
-	for (unsigned int i = 0; i < blob->owner_count; i++)
-		if ((!owner || owner == &blob->owners[i]) && blob->owners[i].indirect_pins)
-			return weft_set_error(
-				WEFT_EBUSY,
-				"the blob is part of a pinned directory, or pinned cluster-wide; unpin that first");
-	for (unsigned int i = 0; i < blob->owner_count; i++) {
-		if (owner && owner != &blob->owners[i])
-			continue;
-		weft__blob_unpin(blob, &blob->owners[i]);
-		weft__parts_disown(blob, blob->owners[i].user->uid);
-	}
-	weft__slab_unshare(blob->file);
-	if (owner)
-		weft__blob_disown(blob, owner);
-	else
-		weft__blob_remove(blob, false);
-	return 0;
-}
-
-int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
-{
-	struct cache_blob *blob = weft__blob_find(holder, id);
-
-	if (weft__holder_is_loading(holder, id, uid))
-		return -WEFT_EAGAIN;
-	return blob && weft__blob_owner(blob, uid) ? remove_blob(holder, id, uid) : 0;
+	if (!request->is_applied)
+		rc = weft__holder_pin(holder, id, uid, pins);
+	request->is_applied = true;
+	return rc < 0 || pins ? rc : weft__disk_await_withdrawals(holder, id);
 }
 
 int weft__handle_remove(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
-	int rc;
+	const struct weft_blob_id *id = &request->header.id;
+	uint32_t uid = request->client->user->uid;
+	int rc = 0;
 
 	request->reply.flags = request->header.flags & CACHE_F_ALL;
 	if (request->step)
 		return 0;
-	if (!(request->header.flags & CACHE_F_ALL))
-		return remove_blob(holder, &request->header.id, request->client->user->uid);
+	if (!(request->header.flags & CACHE_F_ALL)) {
+		if (!request->is_applied)
+			rc = weft__remove_here(holder, id, uid);
+		request->is_applied = rc == 0;
+		return rc ?: weft__disk_await_withdrawals(holder, id);
+	}
 	if (weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;
-	rc = weft__holder_remove_own(holder, &request->header.id, request->client->user->uid);
+	if (!holder->remote && holder->expects_cluster)
+		return weft_set_error(WEFT_EUNREACHABLE,
+				      "cannot reach other hosts: this one is in no cluster; see weft status");
+	rc = weft__holder_remove_own(holder, id, uid);
 	if (rc < 0)
 		return rc;
-	return holder->remote ? ask_remote(request, holder->remote->broadcast) : 0;
+	return holder->remote ? ask_remote(request, holder->remote->remove) : 0;
+}
+
+int weft__handle_sync(struct cache_request *request)
+{
+	struct weft_cache_holder *holder = request->holder;
+	struct cache_blob *blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
+	enum cache_durability durability;
+
+	if (weft__holder_is_loading(holder, NULL, 0))
+		return -WEFT_EAGAIN;
+	if (!blob)
+		return -WEFT_ENOENT;
+	if (!blob->pins)
+		return weft_set_error(WEFT_EINVAL, "the blob is not pinned on this host, so it is not saved");
+	durability = weft__holder_durability(holder, &blob->id);
+	if (durability == DURABLE_FAILED)
+		return weft_set_error(
+			WEFT_EIO, "the blob is pinned, but cannot be saved on disk; `weft top` or the log says why");
+	return durability == DURABLE_SOON ? -WEFT_EAGAIN : 0;
+}
+
+int weft__handle_copies(struct cache_request *request)
+{
+	if (request->step) {
+		weft__cache_request_reply(request, request->remote.copies, sizeof *request->remote.copies, -1);
+		return CACHE_REPLIED;
+	}
+	if (weft__name_authorize(request, request->payload) < 0)
+		return -WEFT_EACCES;
+	if (!request->holder->remote)
+		return weft_set_error(WEFT_ENOTSUP, "this cache is in no cluster, so it has no cluster-wide pins");
+	request->remote.copies = calloc(1, sizeof *request->remote.copies);
+	return request->remote.copies ? ask_remote(request, request->holder->remote->count_copies)
+				      : weft__holder_no_memory();
 }

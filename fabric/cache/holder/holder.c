@@ -146,9 +146,10 @@ static int set_limits(struct weft_cache_holder *holder, const struct weft_cache_
 
 static int init_tables(struct weft_cache_holder *holder, const struct weft_cache_holder_opts *opts)
 {
-	struct weft_list *lists[] = {&holder->users,       &holder->clients,  &holder->tasks,   &holder->orphans,
-				     &holder->offers,      &holder->watches,  &holder->recalls, &holder->sparse_slabs,
-				     &holder->directories, &holder->retained, &holder->bases,   &holder->regions};
+	struct weft_list *lists[] = {&holder->users,       &holder->clients, &holder->tasks,    &holder->orphans,
+				     &holder->offers,      &holder->watches, &holder->recalls,  &holder->sparse_slabs,
+				     &holder->directories, &holder->keeps,   &holder->removals, &holder->bases,
+				     &holder->regions};
 	int rc = weft_random_system(&holder->blobs.key[0]);
 
 	if (rc == 0)
@@ -161,7 +162,6 @@ static int init_tables(struct weft_cache_holder *holder, const struct weft_cache
 	holder->wake.run = run_tasks;
 	weft_timer_init(&holder->recall_timer, weft__recalls_expire, holder);
 	weft_timer_init(&holder->region_timer, weft__regions_expire, holder);
-	weft_timer_init(&holder->retain_timer, weft__retained_release, holder);
 	holder->backend.size = sizeof holder->backend;
 	holder->backend_user = opts->names ? opts->names_user : holder;
 	if (rc == 0)
@@ -212,7 +212,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	snprintf(holder->member, sizeof holder->member, "%s", opts.member ?: "");
 	holder->sampler = (struct weft_sampler){.sample = weft__holder_sample, .user = holder};
 	weft_worker_add_sampler(worker, &holder->sampler);
-	rc = opts.disk_dir ? weft__disk_open(holder, opts.disk_dir) : 0;
+	rc = opts.disk_dir ? weft__disk_open(holder, &opts) : 0;
 	if (rc < 0)
 		weft_cache_holder_close(&holder);
 	else
@@ -239,7 +239,9 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	WEFT_LIST_FOR_EACH(at, &holder->clients)
 		weft__connection_close(WEFT_CONTAINER_OF(at, struct cache_client, link));
 	weft__disk_stop(holder);
-	weft__retained_release(&holder->retain_timer, holder);
+	WEFT_LIST_FOR_EACH(at, &holder->keeps)
+		weft__holder_unkeep(holder, KEEP_OF(at));
+	weft__removals_close(holder);
 	remove_blobs(&holder->fifo.small);
 	remove_blobs(&holder->fifo.main);
 	weft__background_fini(&holder->background);

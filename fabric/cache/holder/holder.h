@@ -20,6 +20,7 @@
 #include <weft_internal/metrics.h>
 
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
+#define CACHE_ANY_UID UINT32_MAX
 #define CACHE_STEP_EXTENTS 8                             /* of at most a huge page each */
 #define CACHE_BASE_MIN_BYTES (4 * WEFT_BLOB_CHUNK_BYTES) /* smaller blobs share no chunks with other versions */
 
@@ -69,9 +70,12 @@ struct cache_owner {
 	struct cache_user *user;
 	bool shared, pinned;
 	bool is_part;               /* owned only for directories that list it */
-	unsigned int indirect_pins; /* by this user's pinned directories and cluster-wide pins */
-	unsigned int cluster_pins;  /* of the blob itself; they count above too */
+	bool is_new;                /* put or pinned since the holder started */
+	unsigned int indirect_pins; /* by this user's pinned directories and keeps */
+	unsigned int keeps;         /* of the blob itself; they count above too */
 };
+
+enum cache_disk_state { BLOB_IN_MEMORY, BLOB_QUEUED, BLOB_FAILED, BLOB_WRITTEN };
 
 struct cache_blob {
 	struct weft_hash_node node;
@@ -87,6 +91,10 @@ struct cache_blob {
 	bool is_directory;
 	struct weft_list directory_link, base_link;
 	uint64_t marked_at; /* directory.c */
+	/* disk.c */
+	enum cache_disk_state disk_state;
+	struct weft_list disk_link;
+	uint64_t changed_at;
 };
 
 /* A client's mapping of a blob, or a cache_ref. */
@@ -133,6 +141,7 @@ struct cache_request {
 	struct cache_header header, reply;
 	int fd, reply_fd; /* owned; borrowed */
 	unsigned int step;
+	bool is_applied; /* an unpin or removal that now waits for the disk */
 	enum { CACHE_IDLE, CACHE_IN_JOB, CACHE_IN_BACKEND, CACHE_IN_REMOTE, CACHE_RESERVED } state;
 	int status; /* of what it waited for */
 	char *error;
@@ -155,7 +164,7 @@ struct weft_cache_holder {
 	struct weft_worker *worker;
 	struct cache_background background;
 	struct weft_cache_stats stats;
-	uint64_t disk_bytes, reused_bytes; /* see struct weft_cache_storage_stats */
+	uint64_t disk_bytes, reused_bytes, run_copied_bytes; /* see struct weft_cache_storage_stats */
 	struct cache_transfer_stats transfer_stats;
 	struct weft_sampler sampler;
 	struct weft_metric *metrics[sizeof(struct weft__cache_metrics) / sizeof(uint64_t)];
@@ -178,9 +187,7 @@ struct weft_cache_holder {
 	const struct cache_remote_ops *remote;
 	void *remote_user;
 	struct cache_disk *disk; /* NULL without a directory on disk */
-	struct weft_list retained;
-	struct weft_timer retain_timer;
-	bool knows_pins;
+	struct weft_list keeps, removals;
 	struct weft_list regions;
 	struct weft_timer region_timer;
 	bool has_warned_of_copies[2]; /* for sending, for receiving */
@@ -227,6 +234,7 @@ void weft__cache_request_reply(struct cache_request *request, const void *payloa
 typedef int cache_handler_fn(struct cache_request *request);
 cache_handler_fn weft__handle_put, weft__handle_reserve, weft__handle_grow, weft__handle_seal, weft__handle_offer;
 cache_handler_fn weft__handle_get, weft__handle_pin, weft__handle_remove, weft__handle_broadcast;
+cache_handler_fn weft__handle_sync, weft__handle_copies;
 cache_handler_fn weft__handle_list, weft__handle_stats, weft__handle_name_list;
 cache_handler_fn weft__handle_name_get, weft__handle_name_set, weft__handle_name_watch;
 /* Whether the client, which may have gone, may use the name as its request would. -WEFT_EACCES. */
@@ -324,21 +332,38 @@ bool weft__parts_are_present(const struct cache_blob *directory, uint32_t uid);
 /* All or none. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
 int weft__parts_pin(const struct cache_blob *directory, struct cache_user *user);
 void weft__parts_unpin(const struct cache_blob *directory, uint32_t uid);
+/* Whether all parts that are on this host pass the test. */
+bool weft__parts_all(const struct cache_blob *directory, bool (*test)(const struct cache_blob *part));
 /* Withdraws uid from the parts that it has no other use for. */
 void weft__parts_disown(const struct cache_blob *directory, uint32_t uid);
 
-/* disk.c. The last three do nothing without a directory. */
+/* disk.c. All but the first do nothing without a directory. */
 /* weft__disk_stop and weft__disk_close are due after an error too. */
-int weft__disk_open(struct weft_cache_holder *holder, const char *path);
-/* A pin, or an owner of a pinned blob, has changed. */
-void weft__disk_changed(struct weft_cache_holder *holder);
+int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_holder_opts *opts);
+/* A pin, or an owner of a pinned blob, has come or gone. */
+void weft__disk_changed(struct cache_blob *blob, bool is_withdrawal);
+/* Forgets a blob that is on disk but could not be loaded. Returns whether there was one. */
+bool weft__disk_drop_unloaded(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* 0 once a restart cannot undo the unpins and removals of that blob. -WEFT_EAGAIN until a wake-up; -WEFT_EIO. */
+int weft__disk_await_withdrawals(const struct weft_cache_holder *holder, const struct weft_blob_id *id);
 /* Finishes saving, and ignores further changes. */
 void weft__disk_stop(struct weft_cache_holder *holder);
 /* After the holder's background threads have ended. */
 void weft__disk_close(struct weft_cache_holder *holder);
 
-/* retained.c */
-weft_timer_fn weft__retained_release;
+/* keep.c */
+/* Ends the keeps of a blob that its owner may end: those for other hosts, and perhaps those of superseded versions. */
+void weft__keeps_withdraw(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
+			  bool with_superseded);
+
+/* remove.c */
+/* As weft_cache_remove, without the wait for the disk. -WEFT_EAGAIN until a wake-up. */
+int weft__remove_here(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* Whether the cluster removed it while this host was away. Neither the disk nor a client's mapping may restore it then. */
+bool weft__removal_is_recorded(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* At the end of the load. */
+void weft__removals_apply(struct weft_cache_holder *holder);
+void weft__removals_close(struct weft_cache_holder *holder);
 
 /* hold.c */
 int weft__hold_open(struct cache_client *client, uint64_t tag, struct cache_blob *blob);

@@ -134,10 +134,12 @@ int weft__handle_name_list(struct cache_request *request)
 
 int weft__handle_stats(struct cache_request *request)
 {
-	const struct weft_cache_holder *holder = request->holder;
-	struct cache_stats_record record = {holder->stats, holder->disk_bytes, holder->reused_bytes,
-					    holder->transfer_stats};
+	struct weft_cache_holder *holder = request->holder;
+	struct cache_stats_record record = {holder->stats,          holder->disk_bytes,       holder->reused_bytes,
+					    holder->transfer_stats, holder->run_copied_bytes, CACHE_TYPE_COUNT};
 
+	if (request->header.flags & CACHE_F_COPIED && request->header.value < CACHE_BLOB_MAX_BYTES)
+		holder->run_copied_bytes += request->header.value;
 	record.stats.own_bytes = request->client->user->used_bytes;
 	record.stats.blobs = holder->blobs.count;
 	weft__cache_request_reply(request, &record, sizeof record, -1);
@@ -156,7 +158,7 @@ size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_f
 			for (unsigned int i = 0; visit && i < blob->owner_count; i++)
 				visit(&(struct cache_ownership){blob->id, blob->owners[i].user->uid,
 								blob->owners[i].pinned, blob->is_directory,
-								blob->owners[i].cluster_pins},
+								blob->owners[i].keeps},
 				      user);
 			count += blob->owner_count;
 		}

@@ -8,6 +8,18 @@
 
 #define SOCKET_COPIES 2 /* into the kernel and out of it */
 
+static bool is_recovery(const struct cache_request *request)
+{
+	return request->header.type == CACHE_OFFER || request->header.flags & CACHE_F_HOLD;
+}
+
+static int check_not_removed(const struct cache_request *request, const struct weft_blob_id *id)
+{
+	if (is_recovery(request) && weft__removal_is_recorded(request->holder, id, request->client->user->uid))
+		return weft_set_error(WEFT_ENOENT, "the blob has been removed from all hosts");
+	return 0;
+}
+
 static struct cache_owner owner_of(const struct cache_request *request)
 {
 	uint32_t flags = request->header.flags;
@@ -15,7 +27,8 @@ static struct cache_owner owner_of(const struct cache_request *request)
 	return (struct cache_owner){.user = request->client->user,
 				    .shared = flags & CACHE_F_SHARED,
 				    .pinned = flags & CACHE_F_PIN,
-				    .is_part = flags & CACHE_F_PART};
+				    .is_part = flags & CACHE_F_PART,
+				    .is_new = !is_recovery(request)};
 }
 
 /* Sets the reply, and the counters of a put. */
@@ -24,7 +37,7 @@ static int finish_put(struct cache_request *request, struct cache_blob *blob, bo
 	struct weft_cache_stats *stats = &request->holder->stats;
 
 	request->reply.id = blob->id;
-	if (request->header.type == CACHE_OFFER || request->header.flags & CACHE_F_HOLD) {
+	if (is_recovery(request)) {
 		stats->recovered += !duplicate;
 		return weft__hold_open(request->client, request->header.tag, blob);
 	}
@@ -46,7 +59,7 @@ int weft__handle_put(struct cache_request *request)
 	int rc = weft__cache_digest(request->payload, request->len_bytes, &digest);
 
 	if (rc == 0)
-		rc = weft__cache_id_of_digests(request->len_bytes, &digest, &id);
+		rc = weft__cache_id_of_digests(request->len_bytes, &digest, &id) ?: check_not_removed(request, &id);
 	if (rc < 0)
 		return rc;
 	request->holder->stats.hashed_bytes += request->len_bytes;
@@ -176,6 +189,8 @@ int weft__handle_offer(struct cache_request *request)
 	uint64_t size_bytes, inode;
 	int rc;
 
+	if (check_not_removed(request, &request->header.id) < 0)
+		return -WEFT_ENOENT;
 	if (request->file && !cache_id_equal(&request->file->id, &request->header.id))
 		return weft_set_error(WEFT_EINVAL, "the offered file does not have the id that was given");
 	if (request->file)

@@ -22,16 +22,16 @@ struct cache_access {
 
 /* ---- requests of local clients ---- */
 
-/* A get that missed, a broadcast or a removal. The holder owns it; it is valid until it is done or cancelled. */
+/* A get that missed, a broadcast, a removal or a count of copies. The holder owns it; it is valid until it is done or cancelled. */
 struct cache_remote_request {
 	struct weft_blob_id id;
 	uint32_t uid;        /* who asks */
-	const char *members; /* broadcast: names separated by commas, unchecked; "" for all */
+	const char *members; /* broadcast: names separated by commas, unchecked; "" for all. Count of copies: the pin */
 	bool pin;            /* broadcast */
-	bool is_broadcast;
-	bool is_removal; /* broadcast: the other hosts remove the blob instead */
-	bool with_parts; /* get: if it is a directory */
-	void *user;      /* the remote's */
+	enum cache_type type;
+	struct weft_cache_copies *copies; /* count of copies: the result */
+	bool with_parts;                  /* get: if it is a directory */
+	void *user;                       /* the remote's */
 };
 
 struct cache_remote_ops {
@@ -39,9 +39,12 @@ struct cache_remote_ops {
 	void (*fetch)(void *user, struct cache_remote_request *request);
 	/* The blob need not be on this host. */
 	void (*broadcast)(void *user, struct cache_remote_request *request);
+	/* This host has removed its own copy. */
+	void (*remove)(void *user, struct cache_remote_request *request);
+	void (*count_copies)(void *user, struct cache_remote_request *request);
 	/* The client has gone or given up. Forget the request, and do not call done. */
 	void (*cancel)(void *user, struct cache_remote_request *request);
-	/* weft__region_acquire may succeed now. Must not call the holder. */
+	/* weft__region_acquire may succeed now, or the directory on disk is loaded. Must not call the holder. */
 	void (*resume)(void *user);
 	/* A blob has become available here, or no longer is. May be NULL. Must not call the holder. */
 	void (*changed)(void *user, const struct weft_blob_id *id, bool present);
@@ -87,18 +90,53 @@ struct cache_file *weft__mapping_retain(const struct cache_ref *ref);
 void weft__mapping_release(struct cache_file *file);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
-/* Removes that user's copy, if any, so it may be repeated. -WEFT_EBUSY; -WEFT_EAGAIN while the blob is loaded from disk. */
+/*
+ * Removes that user's copy, if any, so it may be repeated. Returns 1 if there was one, or 0. -WEFT_EBUSY, -WEFT_EIO; -WEFT_EAGAIN
+ * until the disk has loaded the blob, and then until it has dropped it.
+ */
 int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* The same for a removal that this host has missed; 0 once it is applied. If it predates the start, later puts are spared. */
+int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
+			       bool predates_start);
+/* All removals that this host has missed have been passed to it, so the directory on disk can be loaded. */
+void weft__holder_removals_known(struct weft_cache_holder *holder);
 
 /* Whether uid may read the blob and, if it is a directory, all its parts. */
 bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
-/* Pins it until a matching unkeep, whatever clients unpin or remove. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
-int weft__holder_keep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
-void weft__holder_unkeep(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 
-/* Takes over a keep, and ends it some seconds after the cluster-wide pins are known. */
-void weft__holder_retain(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
-void weft__holder_pins_known(struct weft_cache_holder *holder, bool are_known);
+/* A pin that this host holds for the cluster. */
+struct cache_keep {
+	struct weft_list link;
+	struct weft_blob_id id;
+	uint32_t uid;
+	enum {
+		KEEP_FOR_PIN,  /* key: the hash of a cluster-wide pin's label, or 0 after an index of version 1 */
+		KEEP_FOR_HOST, /* key: the member whose plain pin it is. An unpin or removal on this host ends it */
+	} kind;
+	uint64_t key;
+	bool is_superseded; /* the pin wants another version, so a removal from all hosts ends it */
+};
+
+#define KEEP_OF(at) WEFT_CONTAINER_OF(at, struct cache_keep, link)
+
+/* Oldest first. Clients' requests can end keeps, so keep no pointer across turns. */
+const struct weft_list *weft__holder_keeps(const struct weft_cache_holder *holder);
+struct cache_keep *weft__holder_find_keep(const struct weft_cache_holder *holder, const struct cache_keep *wanted);
+/* Adds a copy of wanted, unless there is one. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
+int weft__holder_keep(struct weft_cache_holder *holder, const struct cache_keep *wanted);
+void weft__holder_unkeep(struct weft_cache_holder *holder, struct cache_keep *keep);
+
+enum cache_durability {
+	DURABLE_IN_MEMORY, /* the holder has no directory on disk */
+	DURABLE_SOON,
+	DURABLE_FAILED, /* it cannot be written at present */
+	DURABLE_ON_DISK,
+};
+
+/* Of a blob that is pinned or kept, with its parts. */
+enum cache_durability weft__holder_durability(struct weft_cache_holder *holder, const struct weft_blob_id *id);
+/* Whether this plain pin was loaded from disk after the start, even if it has ended since. */
+bool weft__holder_has_restored(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 /* Whether it is loading its directory on disk, and that has this blob for uid. NULL stands for any blob. */
 bool weft__holder_is_loading(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 
@@ -107,7 +145,7 @@ struct cache_ownership {
 	uint32_t uid;
 	bool is_pinned; /* itself, not as a part of a directory */
 	bool is_directory;
-	bool is_kept; /* for a cluster-wide pin */
+	bool is_kept;
 };
 
 typedef void cache_owner_fn(const struct cache_ownership *owned, void *user);

@@ -25,6 +25,8 @@ static cache_handler_fn *const handlers[CACHE_TYPE_COUNT] = {
 	[CACHE_NAME_SET] = weft__handle_name_set,
 	[CACHE_NAME_WATCH] = weft__handle_name_watch,
 	[CACHE_NAME_LIST] = weft__handle_name_list,
+	[CACHE_SYNC] = weft__handle_sync,
+	[CACHE_COPIES] = weft__handle_copies,
 };
 
 static void destroy(struct cache_request *request)
@@ -36,6 +38,7 @@ static void destroy(struct cache_request *request)
 		weft__holder_release(request->fetched);
 	if (request->listing)
 		(void)fclose(request->listing);
+	free(request->remote.copies);
 	free(request->error);
 	free(request);
 }

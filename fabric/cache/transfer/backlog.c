@@ -38,7 +38,8 @@ bool weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t member,
 	struct waiting_message encoded = {.member = member, .tag = message->tag}, *copy;
 	int rc;
 
-	encoded.len_bytes = weft__transfer_encode(message, encoded.data);
+	encoded.len_bytes = weft__transfer_encode(message, weft__features_of(cluster, member) == FEATURES_ALL_TYPES,
+						  encoded.data);
 	rc = has_backlog(cluster, member) ? -WEFT_EAGAIN : transmit(cluster, &encoded);
 	if (rc != -WEFT_EAGAIN)
 		return rc == 0;

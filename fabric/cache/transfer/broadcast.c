@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The origin of a broadcast. It tells each receiver whom to fetch from, and repeats that until the receiver reports a result.
- * A removal from all hosts collects its results in the same way.
  */
 #include "transfer/retrieval.h"
 #include "transfer/scheduler.h"
@@ -28,7 +27,7 @@ struct cache_broadcast {
 	struct weft_cache_cluster *cluster;
 	struct cache_remote_request *request;
 	struct cache_retrieval retrieval;
-	bool is_ready; /* it has the blob, or needs none */
+	bool is_ready; /* it has the blob */
 	uint64_t tag;
 	bool includes_self;
 	size_t count;
@@ -56,8 +55,7 @@ void weft__cache_broadcast_cancel(struct cache_remote_request *request)
 {
 	struct cache_broadcast *broadcast = request->user;
 
-	if (!request->is_removal)
-		weft__retrieval_close(&broadcast->retrieval);
+	weft__retrieval_close(&broadcast->retrieval);
 	weft__backlog_cancel(broadcast->cluster, broadcast->tag);
 	weft_list_remove(&broadcast->link);
 	free(broadcast->ids);
@@ -157,9 +155,7 @@ void weft__cache_broadcast_start(void *user, struct cache_remote_request *reques
 							.uid = request->uid,
 							.with_parts = true,
 							.update = on_retrieval};
-	broadcast->is_ready = request->is_removal;
-	if (!request->is_removal)
-		weft__retrieval_open(cluster, &broadcast->retrieval);
+	weft__retrieval_open(cluster, &broadcast->retrieval);
 	rc = choose_receivers(cluster, broadcast);
 	if (rc < 0)
 		finish(broadcast, rc, 0);
@@ -212,10 +208,7 @@ static bool push(struct weft_cache_cluster *cluster, const struct cache_broadcas
 
 	if (broadcast->retrieval.parts)
 		message.flags |= TRANSFER_DIRECTORY;
-	if (broadcast->request->is_removal) {
-		message.type = TRANSFER_QUERY;
-		message.flags = TRANSFER_REMOVE;
-	} else if (uses_chain(broadcast)) {
+	if (uses_chain(broadcast)) {
 		message.flags |= TRANSFER_CHAIN;
 		for (size_t at = index; at > 0 && message.number < SCHEDULER_ANCESTORS_MAX; at--)
 			message.members[message.number++] = broadcast->ids[at - 1];
@@ -246,9 +239,7 @@ static void conclude(const struct weft_cache_cluster *cluster, struct cache_broa
 		status = status ?: result;
 		weft__name_list_add(&failed, cluster, broadcast->ids[i], weft_error_text(result));
 	}
-	if (failed.count && broadcast->request->is_removal)
-		weft_set_error(-status, "cannot remove the blob from %s", failed.text);
-	else if (failed.count)
+	if (failed.count)
 		weft_set_error(-status, "the blob reached %zu of %zu hosts; it is missing on %s", done,
 			       done + failed.count, failed.text);
 	finish(broadcast, status, done);
@@ -280,8 +271,7 @@ static bool retry(struct weft_cache_cluster *cluster, struct cache_broadcast *br
 	struct broadcast_receiver *receiver = &broadcast->receivers[index];
 	enum weft_overlay_state state = weft__transfer_state(cluster, broadcast->ids[index]);
 
-	if (weft__absence_of(cluster, broadcast->ids[index]) &&
-	    (receiver->has_accepted || broadcast->request->is_removal))
+	if (weft__absence_of(cluster, broadcast->ids[index]) && receiver->has_accepted)
 		receiver->unanswered = 0;
 	else if (state != WEFT_OVERLAY_ALIVE && is_awaited(cluster, broadcast->ids[index]))
 		return true;
@@ -312,8 +302,7 @@ static void report_progress(const struct weft_cache_cluster *cluster, const stru
 				      ? MIN(receiver->piece_count * WEFT_BLOB_CHUNK_BYTES, size_bytes)
 				      : size_bytes;
 	}
-	snprintf(text, sizeof text, "waiting for %s%s",
-		 broadcast->request->is_removal ? "" : "the receivers, which go on fetching: ", pending.text);
+	snprintf(text, sizeof text, "waiting for the receivers, which go on fetching: %s", pending.text);
 	weft__remote_request_progress(broadcast->request, done_bytes / MAX(broadcast->count, 1), size_bytes, text);
 }
 

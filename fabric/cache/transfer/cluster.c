@@ -3,14 +3,11 @@
  * Connects the parts of the transfer code to the holder, the overlay and the channels.
  */
 #include "transfer/fetch.h"
-#include "transfer/retrieval.h"
+#include "transfer/pins.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 #include <weft/hash.h>
-#include <weft/log.h>
 #include <weft/opts.h>
 
 #define TICK_NS (100 * TRANSFER_MS)
@@ -33,18 +30,25 @@ static void step(struct weft_work_item *item, unsigned int events)
 	struct weft_cache_cluster *cluster = WEFT_CONTAINER_OF(item, struct weft_cache_cluster, step);
 
 	(void)events;
+	if (cluster->is_loading && !weft__holder_is_loading(cluster->holder, NULL, 0)) {
+		cluster->is_loading = false;
+		weft__release_review(cluster);
+		weft__hand_back_wake(cluster);
+	}
 	weft__backlog_flush(cluster);
 	weft__peers_step(cluster);
 	weft__search_step(cluster);
 	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
 	weft__fetch_step(cluster);
 	weft__cache_broadcast_step(cluster);
+	weft__census_step(cluster);
 	weft__serve_step(cluster); /* after all who send: relayed fragments fill the overlay's window */
 	weft__sharing_step(cluster);
 	if (!weft_timer_is_set(&cluster->tick) &&
 	    (cluster->search_count || cluster->fetch_count || cluster->queued_count || cluster->backlog_count ||
 	     !weft_list_empty(&cluster->peers) || !weft_list_empty(&cluster->retrievals) ||
-	     !weft_list_empty(&cluster->broadcasts) || !weft_list_empty(&cluster->groups)))
+	     !weft_list_empty(&cluster->broadcasts) || !weft_list_empty(&cluster->groups) ||
+	     !weft_list_empty(&cluster->censuses)))
 		weft_timer_set(cluster->worker, &cluster->tick, weft_worker_now(cluster->worker) + TICK_NS);
 }
 
@@ -119,6 +123,20 @@ bool weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft_
 	return out->ids != NULL;
 }
 
+static void count_host(const struct weft_mesh_host *host, void *count)
+{
+	(void)host;
+	++*(size_t *)count;
+}
+
+size_t weft__transfer_host_count(const struct weft_cache_cluster *cluster)
+{
+	size_t count = 0;
+
+	weft_mesh_roster(cluster->mesh, count_host, &count);
+	return count;
+}
+
 static void copy_name(const struct weft_overlay_member *member, void *name)
 {
 	snprintf(name, WEFT_NAME_MAX + 1, "%s", member->name);
@@ -163,6 +181,8 @@ static void note_member(const struct weft_overlay_member *member, void *user)
 	struct weft_cache_cluster *cluster = user;
 
 	weft__absence_update(cluster, member);
+	weft__hand_back_wake(cluster);
+	weft__records_wake(cluster);
 	if (cluster->holder && member->id != cluster->self && weft__transfer_is_running(member))
 		weft__holder_joined(cluster->holder);
 }
@@ -178,6 +198,7 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 		weft__peers_abort(cluster, member->id);
 	weft__peers_lost(cluster, member->id, -WEFT_EPEERRESET);
 	weft__search_member_lost(cluster, member->id);
+	weft__features_forget(cluster, member->id);
 	if (member->reason == WEFT_OVERLAY_RESTARTED)
 		weft__cache_broadcast_member_restarted(cluster, member->id);
 	weft__transfer_wake(cluster);
@@ -203,108 +224,14 @@ static void on_undelivered(uint64_t member, uint64_t count, void *user)
 	weft__transfer_wake(user);
 }
 
-/* ---- messages ---- */
-
-static void count_malformed(struct weft_cache_cluster *cluster)
-{
-	cluster->malformed++;
-	if (!(cluster->malformed & (cluster->malformed - 1)))
-		weft_log(WEFT_LOG_WARN, "cache", "malformed messages from other members: %" PRIu64, cluster->malformed);
-}
-
-static void on_report(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *report)
-{
-	weft__cache_broadcast_on_report(cluster, from, report);
-	weft__hand_over_on_report(cluster, from, report);
-}
-
-static void on_search_answer(struct weft_cache_cluster *cluster, uint64_t from,
-			     const struct weft__transfer_message *answer)
-{
-	/* Only a member that has taken a removal for a search answers with that tag. */
-	weft__cache_broadcast_on_report(cluster, from,
-					&(struct weft__transfer_message){.tag = answer->tag, .status = -WEFT_EVERSION});
-	weft__search_on_answer(cluster, from, answer);
-}
-
-/* A broadcast goes by its origin's grant, and its receivers pass it on to each other. */
-static bool may_fetch(const struct weft_cache_cluster *cluster, const char *member,
-		      const struct weft__transfer_message *request)
-{
-	return !cluster->holder || request->flags & TRANSFER_EXPECTED ||
-	       weft__holder_authorize_member(cluster->holder, member, false) == 0;
-}
-
-static void on_request_or_reply(struct weft_cache_cluster *cluster, const char *from,
-				const struct weft__transfer_message *message, bool is_trusted, bool is_relayed)
-{
-	if (message->type == TRANSFER_REQUEST && message->members[0] != weft_overlay_id(from))
-		count_malformed(cluster);
-	else if (message->type == TRANSFER_REQUEST)
-		weft__serve_on_request(cluster, message, is_trusted && may_fetch(cluster, from, message), is_relayed);
-	else if (is_trusted || !(message->flags & TRANSFER_SHARING))
-		weft__receive_on_reply(cluster, message);
-}
-
-static void on_overlay_message(const struct weft_overlay_message *received, void *user)
-{
-	struct weft_cache_cluster *cluster = user;
-	struct weft__transfer_message message;
-	struct weft__piece_fragment fragment;
-	char name[WEFT_NAME_MAX + 1];
-
-	if (weft__piece_fragment_decode(received->data, received->len_bytes, &fragment))
-		weft__receive_on_fragment(cluster, received->origin, &fragment);
-	else if (!weft__transfer_decode(received->data, received->len_bytes, &message))
-		count_malformed(cluster);
-	else if (message.type >= TRANSFER_REQUEST)
-		on_request_or_reply(cluster, weft__transfer_name(cluster, received->origin, name), &message, true,
-				    true);
-	else if (message.flags & TRANSFER_RELAYED)
-		weft__relay_on_probe(cluster, received->origin, &message);
-	else if (message.type == TRANSFER_QUERY && message.flags & TRANSFER_KEPT)
-		weft__pins_on_query(cluster, received->origin, &message);
-	else if (message.type == TRANSFER_SEARCHED && message.flags & TRANSFER_KEPT)
-		weft__pins_on_answer(cluster, received->origin, &message);
-	else if (message.type == TRANSFER_QUERY && message.flags & TRANSFER_REMOVE)
-		weft__push_remove(cluster, received->origin, &message);
-	else if (message.type == TRANSFER_QUERY)
-		weft__search_on_query(cluster, received->origin, &message);
-	else if (message.type == TRANSFER_PUSH)
-		weft__push_receive(cluster, received->origin, &message);
-	else if (message.type == TRANSFER_REPORT)
-		on_report(cluster, received->origin, &message);
-	else
-		on_search_answer(cluster, received->origin, &message);
-	weft__transfer_wake(cluster);
-}
-
-bool weft__transfer_trusts(const struct weft_rx *rx)
-{
-	uint32_t uid;
-
-	return weft_rx_uid(rx, &uid) == 0 && (uid == UINT32_MAX || uid == 0 || uid == geteuid());
-}
-
-/* A channel belongs to the whole node, so a peer can address any of its workers. */
-static void on_control_message(struct weft_rx *rx, void *user)
-{
-	struct weft_cache_cluster *cluster = user;
-	struct weft__transfer_message message;
-
-	if (rx->worker != cluster->worker)
-		return;
-	if (!weft__transfer_decode(rx->data, rx->len_bytes, &message) || message.type < TRANSFER_REQUEST)
-		count_malformed(cluster);
-	else
-		on_request_or_reply(cluster, rx->peer, &message, weft__transfer_trusts(rx), false);
-	weft__transfer_wake(cluster);
-}
-
 static void cancel(void *cluster, struct cache_remote_request *request)
 {
-	if (request->is_broadcast)
+	if (request->type == CACHE_BROADCAST)
 		weft__cache_broadcast_cancel(request);
+	else if (request->type == CACHE_REMOVE)
+		weft__removal_cancel(request);
+	else if (request->type == CACHE_COPIES)
+		weft__census_cancel(request->user);
 	else
 		weft__cache_get_cancel(request);
 	weft__transfer_wake(cluster);
@@ -327,7 +254,7 @@ static int open_channels(struct weft_cache_cluster *cluster, struct weft_node *n
 		rc = weft_channel_open(node, "weft.cache.data", &opts, &cluster->channels[TRANSFER_DATA]);
 	if (rc < 0)
 		return rc;
-	weft_channel_handle(cluster->channels[TRANSFER_CONTROL], on_control_message, cluster);
+	weft_channel_handle(cluster->channels[TRANSFER_CONTROL], weft__dispatch_control, cluster);
 	weft_channel_place(cluster->channels[TRANSFER_DATA], weft__receive_place, cluster->arrivals);
 	return 0;
 }
@@ -375,8 +302,24 @@ static int take_opts(struct weft_cache_cluster *cluster, struct weft_node *node,
 	if (!opts.data_worker_count)
 		cluster->data_workers[0] = cluster->worker;
 	cluster->data_worker_count = opts.data_worker_count ?: 1;
+	cluster->write_removal = opts.write_removal;
+	cluster->write_removal_user = opts.user;
 	cluster->send_node = opts.registers_chunks ? node : cluster->rdma_node;
 	return 0;
+}
+
+static void init_parts(struct weft_cache_cluster *cluster)
+{
+	struct weft_list *lists[] = {&cluster->peers,    &cluster->searches,   &cluster->fetches, &cluster->broadcasts,
+				     &cluster->absences, &cluster->retrievals, &cluster->pushes,  &cluster->pins,
+				     &cluster->groups,   &cluster->queued,     &cluster->sending, &cluster->backlog,
+				     &cluster->features, &cluster->censuses,   &cluster->removals};
+
+	for (size_t i = 0; i < sizeof lists / sizeof(struct weft_list *); i++)
+		weft_list_init(lists[i]);
+	weft_timer_init(&cluster->tick, on_tick, cluster);
+	weft_timer_init(&cluster->records_timer, weft__records_on_timer, cluster);
+	weft_timer_init(&cluster->hand_back_timer, weft__hand_back_on_timer, cluster);
 }
 
 void weft_cache_cluster_opts_init(struct weft_cache_cluster_opts *opts, size_t size)
@@ -398,10 +341,12 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 {
 	static const struct cache_remote_ops ops = {.fetch = weft__cache_get_start,
 						    .broadcast = weft__cache_broadcast_start,
+						    .remove = weft__removal_start,
+						    .count_copies = weft__census_request,
 						    .cancel = cancel,
 						    .resume = resume};
 	struct weft_mesh_service service = {.size = sizeof service,
-					    .on_message = on_overlay_message,
+					    .on_message = weft__dispatch_overlay,
 					    .on_member = on_member,
 					    .on_writable = on_writable,
 					    .on_undelivered = on_undelivered};
@@ -419,23 +364,12 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 					       .rdma_node = listens_on_rdma(node) ? node : NULL,
 					       .mesh = mesh,
 					       .holder = holder,
+					       .is_loading = holder && weft__holder_is_loading(holder, NULL, 0),
 					       .self = weft_overlay_id(weft_node_name(node)),
 					       .unique = weft_node_incarnation(node) + weft_worker_now(worker),
 					       .step.run = step};
 	snprintf(cluster->worker_name, sizeof cluster->worker_name, "%s", worker_name ?: "");
-	weft_timer_init(&cluster->tick, on_tick, cluster);
-	weft_list_init(&cluster->peers);
-	weft_list_init(&cluster->searches);
-	weft_list_init(&cluster->fetches);
-	weft_list_init(&cluster->broadcasts);
-	weft_list_init(&cluster->absences);
-	weft_list_init(&cluster->retrievals);
-	weft_list_init(&cluster->pushes);
-	weft_list_init(&cluster->pins);
-	weft_list_init(&cluster->groups);
-	weft_list_init(&cluster->queued);
-	weft_list_init(&cluster->sending);
-	weft_list_init(&cluster->backlog);
+	init_parts(cluster);
 	rc = take_opts(cluster, node, opts) ?: weft__receive_open(cluster) ?: open_channels(cluster, node)
 		?: weft_mesh_serve(mesh, WEFT_CACHE_MESH_SERVICE, &service);
 	if (rc < 0) {
@@ -466,19 +400,25 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__sharing_close(cluster);
 	weft__receive_close(cluster);
 	weft__cache_broadcast_close(cluster);
+	weft__removal_close(cluster);
 	weft__pins_close(cluster);
+	weft__census_close(cluster);
 	weft__audit_close(cluster);
 	weft__retrieval_abort_all(cluster);
 	weft__fetch_close(cluster);
 	weft__search_close(cluster);
 	weft__hand_over_close(cluster);
 	weft__absence_close(cluster);
+	weft__features_close(cluster);
 	weft__backlog_close(cluster);
 	weft_mesh_serve(cluster->mesh, WEFT_CACHE_MESH_SERVICE, NULL);
 	if (cluster->holder)
 		weft__holder_set_remote(cluster->holder, NULL, NULL);
 	weft_timer_cancel(cluster->worker, &cluster->tick);
+	weft_timer_cancel(cluster->worker, &cluster->records_timer);
+	weft_timer_cancel(cluster->worker, &cluster->hand_back_timer);
 	weft_work_cancel(cluster->worker, &cluster->step);
+	free(cluster->records);
 	free(cluster);
 	*handle = NULL;
 }

@@ -110,6 +110,7 @@ static void start_search(struct cache_fetch *fetch, uint64_t now_ns)
 	for (unsigned int i = 0; i < fetch->scheduler.source_count; i++)
 		if (fetch->scheduler.sources[i].failures >= SCHEDULER_ATTEMPTS)
 			query.members[query.member_count++] = fetch->scheduler.sources[i].member;
+	weft__records_exclude(fetch->cluster, &query);
 	if (fetch->search.has_found || !fetch->search.give_up_ns)
 		fetch->search.give_up_ns = now_ns + SEARCH_RETRY_NS;
 	fetch->search.has_found = false;
@@ -125,8 +126,10 @@ void weft__fetch_found(struct weft_cache_cluster *cluster, const struct weft_blo
 	struct cache_fetch *fetch = find_searching(cluster, id, tag);
 
 	for (unsigned int i = 0; fetch && i < count; i++)
-		fetch->search.has_found |= weft__scheduler_add(&fetch->scheduler, members[i], SCHEDULER_ALL_STRIPES,
-							       fetch->is_redirected ? SCHEDULER_LAST_RANK : 0);
+		if (!weft__records_ban(cluster, members[i], id))
+			fetch->search.has_found |= weft__scheduler_add(&fetch->scheduler, members[i],
+								       SCHEDULER_ALL_STRIPES,
+								       fetch->is_redirected ? SCHEDULER_LAST_RANK : 0);
 	if (!fetch || !fetch->search.has_found)
 		return;
 	/* Users who have found nothing yet join this fetch, so that the blob is transferred once. */

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A stopping member leaves its pinned and named blobs with others. It searches for each, and pushes it to one member after the
- * other until one confirms. A member that has a copy comes first, and confirms without a transfer.
+ * other until one confirms. A member that has a copy comes first, and confirms without a transfer. A plain pin goes
+ * along, and hand_back.c returns it.
  */
 #include "transfer/transfer.h"
 
@@ -14,12 +15,20 @@
 #define UNANSWERED_MAX 3
 #define UNANSWERED_ALIVE_MAX 15 /* on a slow link, a push queues behind chunks */
 
+struct handed_blob {
+	struct weft_blob_id id;
+	uint32_t uid;
+	bool is_directory;
+	uint64_t pinning_host; /* whose plain pin goes with it, or 0 */
+};
+
 struct blob_push {
-	const struct cache_ownership *blob; /* NULL: the slot is free */
-	uint64_t tag;                       /* of the search, and then of the push */
-	uint64_t member;                    /* 0 while it searches */
+	const struct handed_blob *blob; /* NULL: the slot is free */
+	uint64_t tag;                   /* of the search, and then of the push */
+	uint64_t member;                /* 0 while it searches */
 	uint64_t retransmit_ns;
 	size_t tried_count;
+	bool awaits_features;
 	bool should_retry;    /* a member of this round may yet take it */
 	uint32_t piece_count; /* up to the last that was requested */
 	unsigned int unanswered, restart_count;
@@ -27,13 +36,14 @@ struct blob_push {
 
 struct cache_hand_over {
 	struct weft__member_list members;
-	struct cache_ownership *blobs;
+	struct handed_blob *blobs;
 	size_t count, started_count, confirmed_count;
 	uint64_t deadline_ns;
 	struct blob_push pushes[WINDOW];
 };
 
 struct blob_selection {
+	const struct weft_cache_cluster *cluster;
 	struct cache_hand_over *hand_over;
 	struct weft_blob_id *named; /* sorted */
 	size_t named_count;
@@ -48,20 +58,35 @@ static void select_blob(const struct cache_ownership *owned, void *user)
 {
 	const struct blob_selection *selection = user;
 	struct cache_hand_over *hand_over = selection->hand_over;
+	struct handed_blob blob = {owned->id, owned->uid, owned->is_directory,
+				   owned->is_pinned ? selection->cluster->self : 0};
 
 	if (owned->is_pinned || owned->is_kept ||
 	    bsearch(&owned->id, selection->named, selection->named_count, sizeof owned->id, compare_ids))
-		hand_over->blobs[hand_over->count++] = *owned;
+		hand_over->blobs[hand_over->count++] = blob;
+	if (!owned->is_kept)
+		return;
+	WEFT_LIST_FOR_EACH(at, weft__holder_keeps(selection->cluster->holder)) {
+		if (KEEP_OF(at)->kind != KEEP_FOR_HOST || KEEP_OF(at)->uid != blob.uid ||
+		    !cache_id_equal(&KEEP_OF(at)->id, &blob.id))
+			continue;
+		if (!hand_over->blobs[hand_over->count - 1].pinning_host) /* one push does for both */
+			hand_over->count--;
+		blob.pinning_host = KEEP_OF(at)->key;
+		hand_over->blobs[hand_over->count++] = blob;
+	}
 }
 
 static int start(struct weft_cache_cluster *cluster, const struct weft_blob_id *named, size_t named_count)
 {
 	struct cache_hand_over *hand_over = cluster->hand_over = calloc(1, sizeof *hand_over);
-	struct blob_selection selection = {hand_over, calloc(named_count + 1, sizeof *named), named_count};
+	struct blob_selection selection = {cluster, hand_over, calloc(named_count + 1, sizeof *named), named_count};
+	size_t room = weft__holder_owners(cluster->holder, NULL, NULL) + 1;
 
+	WEFT_LIST_FOR_EACH(at, weft__holder_keeps(cluster->holder))
+		room++;
 	if (hand_over && selection.named && weft__transfer_members(cluster, MEMBERS_RUNNING, 0, &hand_over->members))
-		hand_over->blobs = calloc(weft__holder_owners(cluster->holder, NULL, NULL) + 1,
-					  sizeof *hand_over->blobs);
+		hand_over->blobs = calloc(room, sizeof *hand_over->blobs);
 	if (!hand_over || !hand_over->blobs) {
 		free(selection.named);
 		weft__hand_over_close(cluster);
@@ -167,13 +192,21 @@ void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from
 	} else if (transfer_report_status(report, push->blob->is_directory) < 0) {
 		try_next_member(cluster, push);
 	} else {
+		struct cache_keep *passed_on =
+			weft__holder_find_keep(cluster->holder, &(struct cache_keep){.id = push->blob->id,
+										     .uid = push->blob->uid,
+										     .kind = KEEP_FOR_HOST,
+										     .key = push->blob->pinning_host});
+
+		if (passed_on)
+			weft__holder_unkeep(cluster->holder, passed_on);
 		cluster->hand_over->confirmed_count++;
 		cluster->hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
 		push->blob = NULL;
 	}
 }
 
-static void start_search(struct weft_cache_cluster *cluster, struct blob_push *push, const struct cache_ownership *blob)
+static void start_search(struct weft_cache_cluster *cluster, struct blob_push *push, const struct handed_blob *blob)
 {
 	struct weft__transfer_message query = {.id = blob->id, .uid = blob->uid};
 
@@ -184,17 +217,22 @@ static void start_search(struct weft_cache_cluster *cluster, struct blob_push *p
 
 static void send_push(struct weft_cache_cluster *cluster, struct blob_push *push)
 {
-	const struct weft__transfer_message message = {.type = TRANSFER_PUSH,
-						       .flags = (push->blob->is_pinned ? TRANSFER_PIN : 0) |
-								(push->blob->is_directory ? TRANSFER_DIRECTORY : 0),
+	const struct weft__transfer_message message = {.type = push->blob->pinning_host ? TRANSFER_HAND_OVER
+											: TRANSFER_PUSH,
+						       .flags = push->blob->is_directory ? TRANSFER_DIRECTORY : 0,
 						       .uid = push->blob->uid,
 						       .tag = push->tag,
-						       .id = push->blob->id};
+						       .id = push->blob->id,
+						       .member_count = push->blob->pinning_host != 0,
+						       .members = {push->blob->pinning_host}};
 	bool is_alive = weft__transfer_state(cluster, push->member) == WEFT_OVERLAY_ALIVE;
 
 	push->retransmit_ns = weft_worker_now(cluster->worker) + PUSH_INTERVAL_NS;
+	push->awaits_features = weft__features_of(cluster, push->member) == FEATURES_UNKNOWN;
 	if (++push->unanswered > (is_alive ? UNANSWERED_ALIVE_MAX : UNANSWERED_MAX))
 		skip_unreachable(cluster, push);
+	else if (push->awaits_features)
+		weft__features_ask(cluster, push->member);
 	else
 		weft__transfer_send(cluster, push->member, &message);
 }
@@ -208,6 +246,8 @@ static bool step(struct weft_cache_cluster *cluster)
 	for (struct blob_push *push = hand_over->pushes; push < hand_over->pushes + WINDOW; push++) {
 		if (!push->blob && hand_over->started_count < hand_over->count)
 			start_search(cluster, push, &hand_over->blobs[hand_over->started_count++]);
+		if (push->awaits_features && weft__features_of(cluster, push->member) != FEATURES_UNKNOWN)
+			push->retransmit_ns = 0;
 		if (push->blob && push->member && weft_worker_now(cluster->worker) >= push->retransmit_ns)
 			send_push(cluster, push);
 		is_busy |= push->blob != NULL;

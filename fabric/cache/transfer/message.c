@@ -5,8 +5,52 @@
 
 #include <weft/assert.h>
 
-size_t weft__transfer_encode(const struct weft__transfer_message *message, uint8_t buffer[TRANSFER_MESSAGE_MAX])
+/* How versions 0.1 and 0.2 write the later types. Version 0.1 answers each of these queries as a search. */
+static const struct {
+	enum weft__transfer_type type, earlier_type;
+	unsigned int flag;
+} earlier_encodings[] = {
+	{TRANSFER_RELAY_QUERY, TRANSFER_QUERY, 1 << 6}, {TRANSFER_RELAY_READY, TRANSFER_SEARCHED, 1 << 6},
+	{TRANSFER_COPY_QUERY, TRANSFER_QUERY, 1 << 3},  {TRANSFER_COPY_STATE, TRANSFER_SEARCHED, 1 << 3},
+	{TRANSFER_REMOVE, TRANSFER_QUERY, 1 << 8},
+};
+
+#define EARLIER_COUNT (sizeof earlier_encodings / sizeof *earlier_encodings)
+
+static void to_earlier_encoding(struct weft__transfer_message *message)
 {
+	if (message->type == TRANSFER_HAND_OVER) { /* the pin becomes the receiver's own */
+		message->type = TRANSFER_PUSH;
+		message->flags |= TRANSFER_PIN;
+		message->member_count = 0;
+	}
+	for (size_t i = 0; i < EARLIER_COUNT; i++) {
+		if (message->type == earlier_encodings[i].type) {
+			message->type = earlier_encodings[i].earlier_type;
+			message->flags |= earlier_encodings[i].flag;
+		}
+	}
+}
+
+static void from_earlier_encoding(struct weft__transfer_message *message)
+{
+	for (size_t i = 0; i < EARLIER_COUNT; i++) {
+		if (message->type == earlier_encodings[i].earlier_type && message->flags & earlier_encodings[i].flag) {
+			message->type = earlier_encodings[i].type;
+			message->flags &= ~earlier_encodings[i].flag;
+		}
+	}
+}
+
+size_t weft__transfer_encode(const struct weft__transfer_message *given, bool has_all_types,
+			     uint8_t buffer[TRANSFER_MESSAGE_MAX])
+{
+	struct weft__transfer_message encoded = *given, *message = &encoded;
+
+	if (transfer_tells_features(message->type))
+		message->flags |= TRANSFER_ALL_TYPES;
+	if (!has_all_types)
+		to_earlier_encoding(message);
 	WEFT_ASSERT(message->member_count <= TRANSFER_MEMBERS_MAX);
 	buffer[0] = TRANSFER_VERSION;
 	buffer[1] = (uint8_t)message->type;
@@ -29,8 +73,8 @@ bool weft__transfer_decode(const void *data, size_t len_bytes, struct weft__tran
 	if (len_bytes < TRANSFER_HEADER_BYTES || len_bytes > sizeof bytes)
 		return false;
 	memcpy(bytes, data, len_bytes);
-	if (bytes[0] != TRANSFER_VERSION || bytes[1] < TRANSFER_QUERY || bytes[1] > TRANSFER_REPLY ||
-	    len_bytes != TRANSFER_HEADER_BYTES + 8 * cache_get_le(bytes + 6, 2))
+	if (bytes[0] != TRANSFER_VERSION || bytes[1] < TRANSFER_QUERY || bytes[1] >= TRANSFER_TYPE_COUNT ||
+	    bytes[1] == TRANSFER_FRAGMENT || len_bytes != TRANSFER_HEADER_BYTES + 8 * cache_get_le(bytes + 6, 2))
 		return false;
 	*out = (struct weft__transfer_message){.type = (enum weft__transfer_type)bytes[1],
 					       .flags = (unsigned int)cache_get_le(bytes + 2, 2),
@@ -42,7 +86,8 @@ bool weft__transfer_decode(const void *data, size_t len_bytes, struct weft__tran
 	memcpy(&out->id, bytes + 24, sizeof out->id);
 	for (size_t i = 0; i < out->member_count; i++)
 		out->members[i] = cache_get_le(bytes + TRANSFER_HEADER_BYTES + 8 * i, 8);
-	return out->type != TRANSFER_REQUEST || out->member_count == 1;
+	from_earlier_encoding(out);
+	return (out->type != TRANSFER_REQUEST && out->type != TRANSFER_HAND_OVER) || out->member_count == 1;
 }
 
 size_t weft__piece_fragment_encode(const struct weft__piece_fragment *fragment, uint8_t *buffer)

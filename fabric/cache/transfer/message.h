@@ -21,24 +21,34 @@ enum weft__transfer_type {
 	TRANSFER_HOLDERS,   /* `members` have it */
 	TRANSFER_SEARCHED,  /* the last answer to a query. number: members that the sender has reached */
 	TRANSFER_PUSH,      /* fetch it from these ancestors; the first `number` of them are for even pieces */
-	TRANSFER_REPORT,    /* the result of a push. status -WEFT_EAGAIN: it has `number` pieces so far */
+	TRANSFER_REPORT,    /* a result. number: the pieces so far with -WEFT_EAGAIN, or the copies removed */
 	/* Over a direct link, or else through the overlay */
 	TRANSFER_REQUEST, /* send piece `number` to members[0] */
 	TRANSFER_REPLY,   /* why the piece does not come. status -WEFT_EAGAIN: it will */
 	/* Through the overlay, in a layout of its own */
 	TRANSFER_FRAGMENT,
+	/* Through the overlay. For a member without TRANSFER_ALL_TYPES, each is encoded as an earlier type with a flag */
+	TRANSFER_RELAY_QUERY, /* do you take requests through the overlay? */
+	TRANSFER_RELAY_READY, /* yes */
+	TRANSFER_COPY_QUERY,  /* do you keep it for a cluster-wide pin? members[0], if any: that pin's key */
+	TRANSFER_COPY_STATE,  /* number: a copy_state. status: why there is no copy */
+	TRANSFER_REMOVE,      /* remove it, and report. members[0], if any: the serial of the removal's record */
+	TRANSFER_HAND_OVER,   /* fetch it, pin it for the host members[0], and report */
+	TRANSFER_TYPE_COUNT,
 };
 
 enum weft__transfer_flags {
 	TRANSFER_PIN = 1 << 0,       /* push */
 	TRANSFER_EXPECTED = 1 << 1,  /* request: it is part of a broadcast, which may reach the source a little later */
 	TRANSFER_DIRECTORY = 1 << 2, /* query: with its parts. push, report: the receiver confirms the parts too */
-	TRANSFER_KEPT = 1 << 3,      /* query: do you keep it for a cluster-wide pin? searched: `number` says */
 	TRANSFER_SHARING = 1 << 4, /* first request: I may be redirected, and will share. reply: ask `members` first */
 	TRANSFER_PARTIAL = 1 << 5, /* request: I was redirected to you, so wait for your own fetch */
-	TRANSFER_RELAYED = 1 << 6, /* query: do you take requests through the overlay? searched: yes */
 	TRANSFER_CHAIN = 1 << 7,   /* push: the ancestors for even pieces have the odd ones too */
-	TRANSFER_REMOVE = 1 << 8,  /* query: remove it, and report. Version 0.1 answers it as a search instead */
+	/* Bits 3, 6 and 8 are those of the earlier encoding */
+	TRANSFER_ON_DISK = 1 << 9,    /* copy state */
+	TRANSFER_STALE = 1 << 10,     /* copy state: it keeps another version for that pin */
+	TRANSFER_PREVIOUS = 1 << 11,  /* copy state: `id` is an earlier version that it keeps */
+	TRANSFER_ALL_TYPES = 1 << 15, /* feature bit: the sender takes all types. The encoder sets it */
 };
 
 /* The upper byte of a request's flags counts the requester's data workers. With 0, the piece goes to its mesh's worker. */
@@ -56,9 +66,16 @@ struct weft__transfer_message {
 	uint64_t members[TRANSFER_MEMBERS_MAX];
 };
 
-/* Returns the length. */
-size_t weft__transfer_encode(const struct weft__transfer_message *message, uint8_t buffer[TRANSFER_MESSAGE_MAX]);
-/* False if it is malformed or of another version. */
+/* Older members forward a query with all its flags, and requests use the feature bit's byte. */
+static inline bool transfer_tells_features(enum weft__transfer_type type)
+{
+	return type != TRANSFER_QUERY && type != TRANSFER_REQUEST && type != TRANSFER_REPLY;
+}
+
+/* Returns the length. has_all_types: the receiver is known to have that feature. */
+size_t weft__transfer_encode(const struct weft__transfer_message *message, bool has_all_types,
+			     uint8_t buffer[TRANSFER_MESSAGE_MAX]);
+/* Gives the same message for both encodings. False if it is malformed or of another version. */
 bool weft__transfer_decode(const void *data, size_t len_bytes, struct weft__transfer_message *out);
 
 /* A receiver that predates directories has only the manifest when it reports success. */

@@ -137,7 +137,7 @@ bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member, const
 
 	if (peer && peer->is_relayed)
 		return weft__transfer_send(cluster, member, message);
-	return peer && weft_send(peer->sender, buffer, weft__transfer_encode(message, buffer)) == 0;
+	return peer && weft_send(peer->sender, buffer, weft__transfer_encode(message, false, buffer)) == 0;
 }
 
 static void drop(struct transfer_peer *peer)

@@ -4,7 +4,7 @@
  * each other who keeps the blob. A member takes a copy if too few above it do, and gives one up only when enough above it have
  * confirmed theirs. So a member that is full, has no cache or predates pins is passed over, and no move loses a copy.
  */
-#include "transfer/retrieval.h"
+#include "transfer/pins.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,56 +14,27 @@
 #include <weft/log.h>
 #include <weft/problem.h>
 
-#define SPARES 4 /* candidates beyond the number of copies */
-#define CANDIDATES_MAX (WEFT_CACHE_COPIES_MAX + SPARES)
-#define ANSWER_NS (1000 * TRANSFER_MS)
-#define INTERVAL_NS (4000 * TRANSFER_MS)
 #define PROBLEM "cache pin"
-
-enum copy_state { COPY_UNKNOWN, COPY_NONE, COPY_COMING, COPY_KEPT };
-
-struct candidate {
-	uint64_t member, score;
-	enum copy_state state;
-};
-
-struct cluster_pin {
-	struct weft_list link;
-	struct weft_cache_cluster *cluster;
-	char label[WEFT_CACHE_NAME_MAX + 1], subject[WEFT_CACHE_NAME_MAX + 1];
-	struct weft_blob_id id;
-	uint32_t uid, copies;
-	struct weft_timer timer;
-
-	/* It stays until its successor is complete, so this may be an older version. */
-	struct {
-		struct weft_blob_id id;
-		uint32_t uid;
-		bool exists;
-	} kept;
-	struct cache_retrieval retrieval;
-	bool is_retrieving, has_failed;
-
-	uint64_t tag; /* of the round whose answers it awaits, or 0 */
-	struct candidate candidates[CANDIDATES_MAX];
-	size_t candidate_count, rank; /* rank is candidate_count if this member is not one */
-	unsigned int vacant_rounds, short_rounds;
-};
-
-#define PIN_OF(at) WEFT_CONTAINER_OF(at, struct cluster_pin, link)
 
 /* ---- this member's copy ---- */
 
-static bool is_kept(const struct cluster_pin *pin)
+static struct cache_keep *own_copy(const struct cluster_pin *pin)
 {
-	return pin->kept.exists && pin->kept.uid == pin->uid && cache_id_equal(&pin->kept.id, &pin->id);
+	struct cache_keep wanted = pin_keep(pin);
+
+	return weft__holder_find_keep(pin->cluster->holder, &wanted);
 }
 
-static enum copy_state own_state(const struct cluster_pin *pin)
+enum copy_state weft__pins_own_state(const struct cluster_pin *pin)
 {
+	enum cache_durability durability;
+
 	if (pin->cluster->is_draining)
 		return COPY_NONE;
-	return is_kept(pin) ? COPY_KEPT : pin->is_retrieving && !pin->has_failed ? COPY_COMING : COPY_NONE;
+	if (!own_copy(pin))
+		return pin->is_retrieving && !pin->failure ? COPY_COMING : COPY_NONE;
+	durability = weft__holder_durability(pin->cluster->holder, &pin->id);
+	return durability == DURABLE_FAILED ? COPY_NONE : durability == DURABLE_SOON ? COPY_COMING : COPY_KEPT;
 }
 
 static void stop_retrieving(struct cluster_pin *pin)
@@ -73,34 +44,23 @@ static void stop_retrieving(struct cluster_pin *pin)
 	pin->is_retrieving = false;
 }
 
-static void release(struct cluster_pin *pin)
-{
-	if (pin->kept.exists)
-		weft__holder_unkeep(pin->cluster->holder, &pin->kept.id, pin->kept.uid);
-	pin->kept.exists = false;
-}
-
 static void on_retrieval(struct cache_retrieval *retrieval, int status)
 {
 	struct cluster_pin *pin = WEFT_CONTAINER_OF(retrieval, struct cluster_pin, retrieval);
+	struct cache_keep wanted = pin_keep(pin);
 
 	if (status == -WEFT_EAGAIN)
 		return;
-	if (status == 0 || status == -WEFT_ENOSPC || status == -WEFT_EQUOTA) /* both versions may not fit */
-		release(pin);
 	if (status == 0)
-		status = weft__holder_keep(pin->cluster->holder, &pin->id, pin->uid);
-	if (status == 0) {
-		pin->kept.id = pin->id;
-		pin->kept.uid = pin->uid;
-		pin->kept.exists = true;
-	} else if (!pin->has_failed) {
+		status = weft__holder_keep(pin->cluster->holder, &wanted);
+	if (status == 0)
+		weft__release_restart(pin);
+	else if (!pin->failure)
 		weft_log(WEFT_LOG_INFO, "cache", "cannot keep a copy of %s: %s", pin->label, weft_last_error());
-	}
-	pin->has_failed = status < 0;
+	pin->failure = status;
 	if (pin->copies == WEFT_CACHE_ALL_HOSTS && status < 0)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, PROBLEM, pin->subject, WEFT_NEVER,
-				   "has no copy on this host: %s",
+				   "has no copy on this host: %s; see weft cache copies",
 				   status == -WEFT_ENOENT ? "no host has the blob" : weft_error_text(status));
 	else if (pin->copies == WEFT_CACHE_ALL_HOSTS)
 		weft_problem_clear(PROBLEM, pin->subject);
@@ -109,7 +69,7 @@ static void on_retrieval(struct cache_retrieval *retrieval, int status)
 
 static void take_copy(struct cluster_pin *pin)
 {
-	if (is_kept(pin) || pin->is_retrieving || pin->cluster->is_draining)
+	if (own_copy(pin) || pin->is_retrieving || pin->cluster->is_draining)
 		return;
 	pin->retrieval =
 		(struct cache_retrieval){.id = pin->id, .uid = pin->uid, .with_parts = true, .update = on_retrieval};
@@ -121,8 +81,8 @@ static void take_copy(struct cluster_pin *pin)
 
 static void add_candidate(struct cluster_pin *pin, uint64_t member)
 {
-	struct candidate candidate = {member, weft_hash_u64(member ^ weft_overlay_id(pin->label)), COPY_UNKNOWN};
-	size_t at = pin->candidate_count, limit = pin->copies + SPARES;
+	struct candidate candidate = {member, weft_hash_u64(member ^ pin->key), COPY_UNKNOWN};
+	size_t at = pin->candidate_count, limit = pin->copies + PIN_SPARES;
 
 	pin->candidate_count = MIN(pin->candidate_count + 1, limit);
 	for (; at > 0 && pin->candidates[at - 1].score < candidate.score; at--)
@@ -141,10 +101,7 @@ static bool has_blob(const struct cluster_pin *pin)
 static void start_round(struct cluster_pin *pin)
 {
 	struct weft_cache_cluster *cluster = pin->cluster;
-	struct weft__transfer_message query = {.type = TRANSFER_QUERY,
-					       .flags = TRANSFER_KEPT,
-					       .uid = pin->uid,
-					       .id = pin->id};
+	struct weft__transfer_message query = weft__pins_query(pin);
 	struct weft__member_list members;
 
 	if (!weft__transfer_members(cluster, MEMBERS_NOT_GONE, 0, &members))
@@ -156,11 +113,11 @@ static void start_round(struct cluster_pin *pin)
 	free(members.ids);
 	for (pin->rank = 0; pin->rank < pin->candidate_count && pin->candidates[pin->rank].member != cluster->self;)
 		pin->rank++;
-	if (pin->rank == pin->candidate_count && !pin->kept.exists && !pin->is_retrieving && !has_blob(pin)) {
+	if (pin->rank == pin->candidate_count && !own_copy(pin) && !pin->is_retrieving && !has_blob(pin)) {
 		weft_problem_clear(PROBLEM, pin->subject);
 		return;
 	}
-	pin->tag = query.tag = weft__transfer_unique(cluster);
+	pin->tag = query.tag;
 	for (size_t i = 0; i < pin->candidate_count; i++)
 		if (i != pin->rank)
 			weft__transfer_send(cluster, pin->candidates[i].member, &query);
@@ -172,7 +129,7 @@ static uint32_t count_copies(const struct cluster_pin *pin, size_t end, enum cop
 	uint32_t count = 0;
 
 	for (size_t i = 0; i < end; i++) {
-		enum copy_state state = i == pin->rank ? own_state(pin) : pin->candidates[i].state;
+		enum copy_state state = i == pin->rank ? weft__pins_own_state(pin) : pin->candidates[i].state;
 
 		if (state == COPY_UNKNOWN && weft__absence_of(pin->cluster, pin->candidates[i].member))
 			state = COPY_COMING;
@@ -189,7 +146,7 @@ static void report_shortage(struct cluster_pin *pin)
 	pin->short_rounds = is_short ? pin->short_rounds + 1 : 0;
 	if (pin->short_rounds > 1 && !count_copies(pin, pin->rank, COPY_NONE))
 		weft_problem_raise(WEFT_PROBLEM_WARNING, PROBLEM, pin->subject, WEFT_NEVER,
-				   "has fewer than %u copies: add hosts, make room or put it again", pin->copies);
+				   "has fewer than %u copies: see weft cache copies", pin->copies);
 	else
 		weft_problem_clear(PROBLEM, pin->subject);
 }
@@ -202,7 +159,8 @@ static void end_round(struct cluster_pin *pin)
 	pin->vacant_rounds = is_vacant ? pin->vacant_rounds + 1 : 0;
 	if (count_copies(pin, pin->rank, COPY_KEPT) >= pin->copies) {
 		stop_retrieving(pin);
-		release(pin);
+		if (own_copy(pin))
+			weft__holder_unkeep(pin->cluster->holder, own_copy(pin));
 	} else if (pin->vacant_rounds > 1 || has_blob(pin)) { /* a spare waits a round: the others may be late */
 		take_copy(pin);
 	}
@@ -220,22 +178,70 @@ static void on_timer(struct weft_timer *timer, void *user)
 		start_round(pin);
 	if (pin->copies == WEFT_CACHE_ALL_HOSTS || (pin->tag && pin->rank < MIN(pin->copies, pin->candidate_count)))
 		take_copy(pin);
-	if (pin->copies != WEFT_CACHE_ALL_HOSTS || !is_kept(pin))
-		weft_timer_set(worker, timer, weft_worker_now(worker) + (pin->tag ? ANSWER_NS : INTERVAL_NS));
+	if (pin->copies != WEFT_CACHE_ALL_HOSTS || !own_copy(pin))
+		weft_timer_set(worker, timer, weft_worker_now(worker) + (pin->tag ? PIN_ANSWER_NS : PIN_INTERVAL_NS));
+}
+
+/* ---- queries ---- */
+
+struct weft__transfer_message weft__pins_query(const struct cluster_pin *pin)
+{
+	return (struct weft__transfer_message){.type = TRANSFER_COPY_QUERY,
+					       .uid = pin->uid,
+					       .tag = weft__transfer_unique(pin->cluster),
+					       .id = pin->id,
+					       .member_count = 1,
+					       .members = {pin->key}};
+}
+
+static void describe_other_versions(const struct weft_cache_cluster *cluster,
+				    const struct weft__transfer_message *query, struct weft__transfer_message *answer)
+{
+	WEFT_LIST_FOR_EACH(at, weft__holder_keeps(cluster->holder)) {
+		const struct cache_keep *keep = KEEP_OF(at);
+
+		if (keep->kind != KEEP_FOR_PIN || cache_id_equal(&keep->id, &query->id))
+			continue;
+		if (keep->key == query->members[0] || (!keep->key && keep->uid == query->uid))
+			answer->flags |= TRANSFER_STALE;
+		if (keep->key == query->members[0] && keep->is_superseded) {
+			answer->flags |= TRANSFER_PREVIOUS;
+			answer->id = keep->id;
+		}
+	}
+}
+
+struct weft__transfer_message weft__pins_answer(struct weft_cache_cluster *cluster,
+						const struct weft__transfer_message *query)
+{
+	struct weft__transfer_message answer = {.type = TRANSFER_COPY_STATE, .tag = query->tag, .number = COPY_UNKNOWN};
+
+	if (!cluster->holder)
+		return answer;
+	answer.number = weft__holder_is_loading(cluster->holder, NULL, 0) ? COPY_COMING : COPY_NONE;
+	WEFT_LIST_FOR_EACH(at, &cluster->pins) {
+		const struct cluster_pin *pin = PIN_OF(at);
+		enum copy_state state;
+
+		if (pin->uid != query->uid || !cache_id_equal(&pin->id, &query->id))
+			continue;
+		state = weft__pins_own_state(pin);
+		answer.number = MAX(answer.number, state);
+		if (state == COPY_NONE && !cluster->is_draining)
+			answer.status = own_copy(pin) ? -WEFT_EIO : pin->failure;
+		if (state == COPY_KEPT && weft__holder_durability(cluster->holder, &pin->id) == DURABLE_ON_DISK)
+			answer.flags |= TRANSFER_ON_DISK;
+	}
+	if (query->member_count)
+		describe_other_versions(cluster, query, &answer);
+	return answer;
 }
 
 void weft__pins_on_query(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *query)
 {
-	struct weft__transfer_message answer = {.type = TRANSFER_SEARCHED,
-						.flags = TRANSFER_KEPT,
-						.tag = query->tag,
-						.number = COPY_NONE};
+	struct weft__transfer_message answer = weft__pins_answer(cluster, query);
 
-	WEFT_LIST_FOR_EACH(at, &cluster->pins)
-		if (PIN_OF(at)->uid == query->uid && cache_id_equal(&PIN_OF(at)->id, &query->id))
-			answer.number = MAX(answer.number, own_state(PIN_OF(at)));
-	if (cluster->holder)
-		weft__transfer_send(cluster, from, &answer);
+	weft__transfer_send(cluster, from, &answer);
 }
 
 void weft__pins_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
@@ -258,7 +264,7 @@ static void drop_all(struct weft_list *pins)
 		struct cluster_pin *pin = PIN_OF(at);
 
 		stop_retrieving(pin);
-		release(pin);
+		weft__release_stop(pin);
 		weft_problem_clear(PROBLEM, pin->subject);
 		weft_timer_cancel(pin->cluster->worker, &pin->timer);
 		weft_list_remove(at);
@@ -280,7 +286,9 @@ static struct cluster_pin *take_pin(struct weft_cache_cluster *cluster, struct w
 	if (pin) {
 		pin->cluster = cluster;
 		snprintf(pin->label, sizeof pin->label, "%s", label);
+		pin->key = weft_overlay_id(pin->label);
 		weft_timer_init(&pin->timer, on_timer, pin);
+		weft_timer_init(&pin->release_timer, weft__release_on_timer, pin);
 	}
 	return pin;
 }
@@ -307,7 +315,8 @@ static void retarget(struct cluster_pin *pin, const struct weft_cache_cluster_pi
 	pin->id = wanted->id;
 	pin->uid = wanted->uid;
 	pin->copies = wanted->copies;
-	pin->has_failed = false;
+	pin->failure = 0;
+	weft__release_restart(pin);
 	pin->tag = pin->vacant_rounds = pin->short_rounds = 0;
 	weft_timer_set(pin->cluster->worker, &pin->timer, 0);
 }
@@ -337,22 +346,13 @@ int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, const struct
 		}
 	}
 	drop_all(&old);
-	if (cluster->holder)
-		weft__holder_pins_known(cluster->holder, true);
+	cluster->knows_pins = rc == 0; /* a missing pin must not release its copies */
+	weft__release_review(cluster);
 	return rc;
 }
 
-/* The copies stay pinned, so that they also stay on disk. */
+/* The holder keeps the copies, so that they also stay on disk. */
 void weft__pins_close(struct weft_cache_cluster *cluster)
 {
-	if (cluster->holder)
-		weft__holder_pins_known(cluster->holder, false);
-	WEFT_LIST_FOR_EACH(at, &cluster->pins) {
-		struct cluster_pin *pin = PIN_OF(at);
-
-		if (pin->kept.exists)
-			weft__holder_retain(cluster->holder, &pin->kept.id, pin->kept.uid);
-		pin->kept.exists = false;
-	}
 	drop_all(&cluster->pins);
 }

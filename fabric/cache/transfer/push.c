@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The receiver of a broadcast, hand-over or removal. The origin repeats its push until it has the result, so any report may be lost.
+ * The receiver of a broadcast or hand-over. The origin repeats its push until it has the result, so any report may be lost.
  */
 #include "transfer/retrieval.h"
 
@@ -12,6 +12,7 @@ struct accepted_push {
 	struct weft_list link;
 	struct cache_retrieval retrieval;
 	struct weft__transfer_message message;
+	uint64_t pinning_host; /* whose plain pin comes with it, or 0 */
 };
 
 static void report(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push,
@@ -26,6 +27,19 @@ static void report(struct weft_cache_cluster *cluster, uint64_t origin, const st
 	weft__transfer_send(cluster, origin, &message);
 }
 
+static int pin(struct weft_cache_cluster *cluster, const struct accepted_push *push)
+{
+	const struct cache_keep keep = {.id = push->message.id,
+					.uid = push->message.uid,
+					.kind = KEEP_FOR_HOST,
+					.key = push->pinning_host};
+
+	if (push->pinning_host == cluster->self)
+		return weft__holder_pin(cluster->holder, &keep.id, keep.uid, true);
+	weft__hand_back_wake(cluster);
+	return weft__holder_keep(cluster->holder, &keep);
+}
+
 static void update(struct cache_retrieval *retrieval, int status)
 {
 	struct accepted_push *push = WEFT_CONTAINER_OF(retrieval, struct accepted_push, retrieval);
@@ -35,8 +49,8 @@ static void update(struct cache_retrieval *retrieval, int status)
 		return;
 	if (cluster->is_draining)
 		status = -WEFT_ENOTSUP;
-	else if (status == 0 && push->message.flags & TRANSFER_PIN)
-		status = weft__holder_pin(cluster->holder, &retrieval->id, retrieval->uid, true);
+	else if (status == 0 && push->pinning_host)
+		status = pin(cluster, push);
 	report(cluster, retrieval->origin, &push->message, status, 0);
 	weft__retrieval_close(retrieval);
 	weft_list_remove(&push->link);
@@ -53,6 +67,7 @@ static bool may_write(const struct weft_cache_cluster *cluster, uint64_t origin)
 static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 		       const struct weft__transfer_message *message, uint64_t *done_bytes)
 {
+	bool is_hand_over = message->type == TRANSFER_HAND_OVER;
 	struct accepted_push *push;
 	size_t count = 0;
 
@@ -60,6 +75,15 @@ static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 		return -WEFT_ENOTSUP;
 	if (!may_write(cluster, origin))
 		return -WEFT_EACCES;
+	if (weft__records_ban(cluster, origin, &message->id))
+		return -WEFT_ENOENT;
+	if (is_hand_over && message->members[0] == cluster->self) {
+		if (weft__holder_is_loading(cluster->holder, NULL, 0))
+			return -WEFT_EAGAIN;
+		if (weft__holder_has_restored(cluster->holder, &message->id,
+					      message->uid)) /* it may be unpinned since */
+			return 0;
+	}
 	WEFT_LIST_FOR_EACH(at, &cluster->pushes) {
 		push = WEFT_CONTAINER_OF(at, struct accepted_push, link);
 		count++;
@@ -80,7 +104,12 @@ static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 						     .origin = origin,
 						     .push = &push->message,
 						     .update = update},
-				       .message = *message};
+				       .message = *message,
+				       .pinning_host = is_hand_over                    ? message->members[0]
+						       : message->flags & TRANSFER_PIN ? cluster->self
+										       : 0};
+	if (is_hand_over) /* the origin is the only source */
+		push->message.member_count = push->message.number = 0;
 	weft_list_push_back(&cluster->pushes, &push->link);
 	weft__retrieval_open(cluster, &push->retrieval);
 	return -WEFT_EAGAIN;
@@ -92,21 +121,4 @@ void weft__push_receive(struct weft_cache_cluster *cluster, uint64_t origin, con
 	int status = accept_push(cluster, origin, push, &done_bytes);
 
 	report(cluster, origin, push, status, done_bytes);
-}
-
-static int remove_copy(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query)
-{
-	char name[WEFT_NAME_MAX + 1];
-
-	if (!weft__holder_member_may_remove(cluster->holder, weft__transfer_name(cluster, origin, name)))
-		return -WEFT_EACCES;
-	WEFT_LIST_FOR_EACH(at, &cluster->pushes) /* it would bring the blob back */
-		if (cache_id_equal(&WEFT_CONTAINER_OF(at, struct accepted_push, link)->message.id, &query->id))
-			return -WEFT_EAGAIN;
-	return weft__holder_remove_own(cluster->holder, &query->id, query->uid);
-}
-
-void weft__push_remove(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query)
-{
-	report(cluster, origin, query, cluster->holder ? remove_copy(cluster, origin, query) : 0, 0);
 }

@@ -8,22 +8,21 @@
 
 void weft__relay_probe(struct weft_cache_cluster *cluster, uint64_t member)
 {
-	/* Version 0.1 takes it for a query with no time left, and answers without the flag. */
 	weft__transfer_send(cluster, member,
-			    &(struct weft__transfer_message){.type = TRANSFER_QUERY,
-							     .flags = TRANSFER_RELAYED,
+			    &(struct weft__transfer_message){.type = TRANSFER_RELAY_QUERY,
 							     .tag = weft__transfer_unique(cluster)});
 }
 
-void weft__relay_on_probe(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *probe)
+void weft__relay_on_query(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *query)
 {
-	if (probe->type == TRANSFER_QUERY)
-		weft__transfer_send(cluster, from,
-				    &(struct weft__transfer_message){.type = TRANSFER_SEARCHED,
-								     .flags = TRANSFER_RELAYED,
-								     .tag = probe->tag});
-	else
-		weft__peers_use_relay(cluster, from);
+	weft__transfer_send(cluster, from,
+			    &(struct weft__transfer_message){.type = TRANSFER_RELAY_READY, .tag = query->tag});
+}
+
+void weft__relay_on_ready(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *ready)
+{
+	(void)ready;
+	weft__peers_use_relay(cluster, from);
 }
 
 int weft__relay_send(struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag, const struct iovec *iov,

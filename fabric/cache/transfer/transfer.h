@@ -39,6 +39,7 @@ struct weft_cache_cluster {
 
 	struct weft_list peers, searches, fetches, broadcasts;
 	struct weft_list absences, retrievals, pushes, pins, groups;
+	struct weft_list features, censuses, removals;
 	struct cache_audit *audit;        /* NULL without names to check */
 	struct arrival_table *arrivals;   /* pieces that are requested or being received */
 	struct weft_list queued, sending; /* other members' requests */
@@ -47,6 +48,14 @@ struct weft_cache_cluster {
 
 	uint64_t recent_queries[TRANSFER_RECENT_QUERIES];
 	unsigned int query_count;
+
+	bool knows_pins;
+	bool is_loading;                /* the holder was, at the last step */
+	struct removal_record *records; /* NULL until they are known */
+	size_t record_count;
+	weft_cache_removal_fn *write_removal; /* may be NULL */
+	void *write_removal_user;
+	struct weft_timer records_timer, hand_back_timer;
 
 	bool is_draining;                  /* it refuses pushes */
 	struct cache_hand_over *hand_over; /* NULL until that starts */
@@ -104,12 +113,35 @@ uint64_t weft__transfer_unique(struct weft_cache_cluster *cluster);
 /* The other members of that kind, but for `except`. False without memory. */
 bool weft__transfer_members(const struct weft_cache_cluster *cluster, enum weft__member_kind kind, uint64_t except,
 			    struct weft__member_list *out);
+/* Of the roster, with this member. */
+size_t weft__transfer_host_count(const struct weft_cache_cluster *cluster);
 /* WEFT_OVERLAY_LEFT for an unknown member. */
 enum weft_overlay_state weft__transfer_state(const struct weft_cache_cluster *cluster, uint64_t member);
-/* Whether the sender may speak for any user. Another user's process on this host may connect, but may not do that. */
-bool weft__transfer_trusts(const struct weft_rx *rx);
 /* Returns name, which is "?" for an unknown member. */
 char *weft__transfer_name(const struct weft_cache_cluster *cluster, uint64_t member, char name[WEFT_NAME_MAX + 1]);
+
+/* ---- dispatch.c ---- */
+
+weft_overlay_message_fn weft__dispatch_overlay;
+void weft__dispatch_control(struct weft_rx *rx, void *cluster);
+/* Whether the sender may speak for any user. Another user's process on this host may connect, but may not do that. */
+bool weft__transfer_trusts(const struct weft_rx *rx);
+
+/* Takes a message that has come through the overlay. */
+typedef void transfer_handler_fn(struct weft_cache_cluster *cluster, uint64_t from,
+				 const struct weft__transfer_message *message);
+
+/* ---- features.c ---- */
+
+enum weft__features { FEATURES_UNKNOWN, FEATURES_NONE, FEATURES_ALL_TYPES };
+
+enum weft__features weft__features_of(const struct weft_cache_cluster *cluster, uint64_t member);
+transfer_handler_fn weft__features_learn;
+/* They are known once the member has answered. */
+void weft__features_ask(struct weft_cache_cluster *cluster, uint64_t member);
+/* Its next process may have another version. */
+void weft__features_forget(struct weft_cache_cluster *cluster, uint64_t member);
+void weft__features_close(struct weft_cache_cluster *cluster);
 
 /* ---- backlog.c ---- */
 
@@ -176,9 +208,7 @@ void weft__peers_close(struct weft_cache_cluster *cluster);
 
 /* Asks whether the member takes requests through the overlay. If so, weft__peers_use_relay follows. */
 void weft__relay_probe(struct weft_cache_cluster *cluster, uint64_t member);
-/* Takes the question or its answer. */
-void weft__relay_on_probe(struct weft_cache_cluster *cluster, uint64_t from,
-			  const struct weft__transfer_message *probe);
+transfer_handler_fn weft__relay_on_query, weft__relay_on_ready;
 /* Sends a piece from *sent_bytes on, and advances that. Errors as weft_mesh_send. */
 int weft__relay_send(struct weft_cache_cluster *cluster, uint64_t member, uint64_t tag, const struct iovec *iov,
 		     unsigned int iov_count, size_t *sent_bytes);
@@ -224,7 +254,29 @@ void weft__cache_get_cancel(struct cache_remote_request *request);
 /* ---- push.c ---- */
 
 void weft__push_receive(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *push);
-void weft__push_remove(struct weft_cache_cluster *cluster, uint64_t origin, const struct weft__transfer_message *query);
+
+/* ---- removal.c ---- */
+
+void weft__removal_start(void *cluster, struct cache_remote_request *request);
+void weft__removal_cancel(struct cache_remote_request *request);
+transfer_handler_fn weft__removal_receive, weft__removal_on_report;
+void weft__removal_close(struct weft_cache_cluster *cluster);
+
+/* ---- records.c ---- */
+
+/* Starts to store a record, if that is possible. */
+void weft__records_add(const struct weft_cache_cluster *cluster, const struct weft_cache_removal *removal);
+bool weft__records_has(const struct weft_cache_cluster *cluster, const struct weft_cache_removal *removal);
+/* Whether this member has applied its record with that serial. */
+bool weft__records_is_applied(const struct weft_cache_cluster *cluster, uint64_t serial);
+/* Whether that host has yet to remove the blob, so that nobody may take it from there. */
+bool weft__records_ban(const struct weft_cache_cluster *cluster, uint64_t host, const struct weft_blob_id *id);
+/* Adds those hosts to a query's members. */
+void weft__records_exclude(const struct weft_cache_cluster *cluster, struct weft__transfer_message *query);
+/* A member may have returned. */
+void weft__records_wake(struct weft_cache_cluster *cluster);
+weft_timer_fn weft__records_on_timer;
+transfer_handler_fn weft__records_on_report;
 
 /* ---- broadcast.c ---- */
 
@@ -244,6 +296,26 @@ void weft__pins_on_query(struct weft_cache_cluster *cluster, uint64_t from, cons
 void weft__pins_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
 			  const struct weft__transfer_message *answer);
 void weft__pins_close(struct weft_cache_cluster *cluster);
+
+/* ---- release.c ---- */
+
+/* The pins have changed, or the holder has restored its keeps. */
+void weft__release_review(struct weft_cache_cluster *cluster);
+
+/* ---- census.c ---- */
+
+void weft__census_request(void *cluster, struct cache_remote_request *request);
+transfer_handler_fn weft__census_on_answer;
+void weft__census_step(struct weft_cache_cluster *cluster);
+/* After the pins are closed. */
+void weft__census_close(struct weft_cache_cluster *cluster);
+
+/* ---- hand_back.c ---- */
+
+/* A member may have returned, or left a pin here. */
+void weft__hand_back_wake(struct weft_cache_cluster *cluster);
+weft_timer_fn weft__hand_back_on_timer;
+transfer_handler_fn weft__hand_back_on_report;
 
 /* ---- audit.c ---- */
 

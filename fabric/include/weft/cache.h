@@ -66,6 +66,9 @@ typedef void weft_cache_progress_fn(uint64_t done_bytes, uint64_t total_bytes, v
 #define WEFT_CACHE_NUMA_ANY (-1)
 #define WEFT_CACHE_NUMA_INTERLEAVE (-2)
 
+/* path is relative to the directory. Borrows its arguments, and runs on the calling thread. */
+typedef void weft_cache_link_fn(const char *path, const char *target, void *user);
+
 struct weft_cache_put_opts {
 	size_t size;
 	bool shared;   /* every user who may connect can read it; default: only this user */
@@ -73,6 +76,9 @@ struct weft_cache_put_opts {
 	int numa_node; /* a node, or WEFT_CACHE_NUMA_...; default ANY. Content that is already stored is not moved */
 	weft_cache_progress_fn *on_progress; /* may be NULL */
 	void *user;
+	/* For a directory's symbolic links that are absolute or lead out of it. By default they are stored as links, and logged */
+	weft_cache_link_fn *on_outside_link; /* called instead of logging */
+	bool follow_links;                   /* store their targets instead */
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -84,7 +90,10 @@ WEFT_API void weft_cache_put_opts_init(struct weft_cache_put_opts *opts, size_t 
  */
 WEFT_API int weft_cache_put(struct weft_cache *cache, const void *data, uint64_t size_bytes,
 			    const struct weft_cache_put_opts *opts, uint64_t deadline_ns, struct weft_blob_id *out);
-/* Stores what can be read from a file, pipe or socket, to its end. Borrows fd. Errors as above, and read's. Thread: any. */
+/*
+ * Stores what can be read from a file, pipe or socket, to its end. Borrows fd. Errors as above, those of read, and -WEFT_EIO if a
+ * regular file changes meanwhile. Thread: any.
+ */
 WEFT_API int weft_cache_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *opts,
 			       uint64_t deadline_ns, struct weft_blob_id *out);
 
@@ -148,13 +157,13 @@ WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id 
 /*
  * Withdraws this user's put and pin of a blob on this host; root and the holder's user withdraw everybody's if they have none.
  * The memory is freed when no owner and no reference is left. -WEFT_ENOENT, -WEFT_EACCES, -WEFT_EBUSY (it is part of a
- * pinned directory, or pinned cluster-wide). Thread: any.
+ * pinned directory, or pinned cluster-wide), -WEFT_EIO (the holder's disk cannot drop it). Thread: any.
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 /*
- * Removes the caller's own copies, here and then on the other members. It waits for one that was seen to stop or fail in the last
- * 30 s. A host without a copy is no error. The errors of weft_cache_remove, with the hosts' names in the message; -WEFT_EVERSION
- * (a holder is too old), -WEFT_EUNREACHABLE. Thread: any.
+ * Removes the caller's own copies from all hosts. For a host that is away, weftd records the removal, and that host applies it
+ * when it returns. A host without a copy is no error. The errors of weft_cache_remove, with the hosts' names in the message;
+ * -WEFT_EVERSION (a holder is too old), -WEFT_EUNREACHABLE (a host is away, and the removal cannot be recorded). Thread: any.
  */
 WEFT_API int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id,
 					  uint64_t deadline_ns);
@@ -270,11 +279,42 @@ struct weft_cache_storage_stats {
 	uint64_t relayed_bytes;     /* of chunks sent or received through the overlay, for lack of a direct link */
 	uint64_t data_worker_count; /* 0 without a cluster */
 	struct weft_cache_worker_stats data_workers[WEFT_CACHE_DATA_WORKERS_MAX];
+	uint64_t run_copied_bytes; /* copied to files by `weft cache run`, or counted by weft_cache_count_copy */
 };
 
 /* Writes out->size bytes of further counters; 0 from a holder that lacks them. Errors as weft_cache_describe. Thread: any. */
 WEFT_API int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns,
 					 struct weft_cache_storage_stats *out);
+/* Adds to run_copied_bytes, for a program that copies blobs to files. Errors as weft_cache_describe. Thread: any. */
+WEFT_API int weft_cache_count_copy(struct weft_cache *cache, uint64_t size_bytes, uint64_t deadline_ns);
+
+/* ---- durability ---- */
+
+/*
+ * Waits until a blob that is pinned on this host is safe on its disk. It returns at once if the holder has no directory on disk.
+ * -WEFT_ENOENT, -WEFT_EINVAL (it is not pinned), -WEFT_EIO (the disk is full or fails), -WEFT_EVERSION. Thread: any.
+ */
+WEFT_API int weft_cache_sync(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
+
+/* The state of a cluster-wide pin. A copy is durable once it is on its host's disk, or on a host without one, in memory. */
+struct weft_cache_copies {
+	size_t size;                  /* set it to sizeof */
+	struct weft_blob_id id;       /* what the pin asks for, as far as this host knows */
+	struct weft_blob_id previous; /* with has_previous: an earlier version of the name that a host still keeps */
+	uint32_t wanted_count;        /* or UINT32_MAX for all hosts */
+	uint32_t durable_count;
+	uint32_t pending_count; /* hosts that are fetching or saving it, or are awaited */
+	bool is_complete;       /* it is as durable as the pin asks */
+	bool has_previous;
+	char missing[384]; /* the hosts that should have it and do not, each with the reason */
+};
+
+/*
+ * Asks all hosts about a cluster-wide pin, given as a name or as the text of an id. Writes out->size bytes. -WEFT_ENOENT (this
+ * host knows no such pin), -WEFT_ENOTSUP (the holder is in no cluster), -WEFT_EVERSION. Thread: any.
+ */
+WEFT_API int weft_cache_describe_copies(struct weft_cache *cache, const char *pin, uint64_t deadline_ns,
+					struct weft_cache_copies *out);
 
 WEFT_END_DECLS
 

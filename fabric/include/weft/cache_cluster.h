@@ -24,6 +24,17 @@ WEFT_API int weft_cache_cluster_open(struct weft_node *node, struct weft_worker 
 				     struct weft_mesh *mesh, struct weft_cache_holder *holder,
 				     struct weft_cache_cluster **out);
 
+/* A removal from all hosts that one host has yet to apply. */
+struct weft_cache_removal {
+	struct weft_blob_id id;
+	uint32_t uid;
+	uint64_t host, origin; /* ids of members: who must apply it, and who recorded it */
+	uint64_t serial;       /* tells removals of one blob apart */
+};
+
+/* Starts to add or erase a record in durable, cluster-wide storage. It is repeated until it shows. Borrows removal. */
+typedef void weft_cache_removal_fn(const struct weft_cache_removal *removal, bool is_added, void *user);
+
 struct weft_cache_cluster_opts {
 	size_t size;
 	/* Workers of the node that send and receive the chunks, attached as "data0", "data1" and so on. Other threads must turn
@@ -32,6 +43,8 @@ struct weft_cache_cluster_opts {
 	unsigned int data_worker_count; /* up to WEFT_CACHE_DATA_WORKERS_MAX */
 	/* Chunks are sent from regions (weft/region.h), which saves a DPDK NIC a copy. With verbs they always are. Default false */
 	bool registers_chunks;
+	weft_cache_removal_fn *write_removal; /* default: none, so a removal fails while a host is away */
+	void *user;                           /* kept */
 };
 
 /* As weft_cache_cluster_open; opts may be NULL. Copies opts and keeps the workers. Thread: the worker's owner. */
@@ -46,10 +59,13 @@ WEFT_API void weft_cache_cluster_opts_init(struct weft_cache_cluster_opts *opts,
  */
 WEFT_API void weft_cache_cluster_close(struct weft_cache_cluster **cluster);
 
-/* Where weftd keeps names and cluster-wide pins in the configuration; see docs/internals/cache-transfer.md. */
+/* Where weftd keeps names, cluster-wide pins and removals in the configuration; see docs/internals/cache-transfer.md. */
 #define WEFT_CACHE_NAMES_NAMESPACE "weft.cache"
 #define WEFT_CACHE_PINS_NAMESPACE "weft.cache.pins"
+#define WEFT_CACHE_REMOVALS_NAMESPACE "weft.cache.removals"
 
+#define WEFT_CACHE_PINS_MAX 1024
+#define WEFT_CACHE_REMOVALS_MAX 4096
 #define WEFT_CACHE_COPIES_MAX 64
 #define WEFT_CACHE_ALL_HOSTS UINT32_MAX
 
@@ -69,6 +85,13 @@ struct weft_cache_cluster_pin {
  */
 WEFT_API int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_pin *pins,
 					 size_t count);
+
+/*
+ * Replaces the recorded removals, and applies those for this member. Call it after weft_cache_cluster_set_pins. A holder with
+ * join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Copies. -WEFT_ENOMEM. Thread: the worker's owner.
+ */
+WEFT_API int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster,
+					     const struct weft_cache_removal *removals, size_t count);
 
 /* Refuses broadcasts and hand-overs of other members from now on. Returns whether it has any blob. Thread: the worker's owner. */
 WEFT_API bool weft_cache_cluster_drain(struct weft_cache_cluster *cluster);

@@ -19,8 +19,9 @@ WEFT_BEGIN_DECLS
 
 /*
  * Stores the tree under path: its files, directories and symbolic links, with their permission bits. opts may be NULL. Borrows.
- * -WEFT_ERANGE (above a limit), -WEFT_EINVAL (it has a device, pipe or socket), -WEFT_EVERSION (the holder is too old),
- * -WEFT_EMFILE (each part needs a descriptor), and the errors of weft_cache_put_fd. Thread: any.
+ * -WEFT_ERANGE (above a limit), -WEFT_EINVAL (a device, pipe, socket or link that cannot be followed), -WEFT_EVERSION (the holder is too old),
+ * -WEFT_EMFILE (each part needs a descriptor), -WEFT_EIO (an entry changed meanwhile), and the errors of weft_cache_put_fd.
+ * Thread: any.
  */
 WEFT_API int weft_cache_put_directory(struct weft_cache *cache, const char *path,
 				      const struct weft_cache_put_opts *opts, uint64_t deadline_ns,
@@ -42,14 +43,22 @@ WEFT_API int weft_cache_directory_open(struct weft_cache *cache, const struct we
 /* Releases its blobs and sets *directory, which may be NULL, to NULL. Call it before weft_cache_close. Thread: any. */
 WEFT_API void weft_cache_directory_close(struct weft_cache_directory **directory);
 
+/* A range of a sparse file that has data. */
+struct weft_cache_extent {
+	uint64_t offset, len_bytes;
+};
+
 /* Its pointers and descriptor are borrowed until the directory is closed. Grows at its end. */
 struct weft_cache_entry {
 	const char *path;   /* relative, without "." or ".." */
 	const char *target; /* of a symbolic link; else NULL */
 	const void *data;   /* of a file, read-only; else NULL */
 	uint64_t size_bytes;
-	uint32_t mode; /* as st_mode: S_IFREG, S_IFDIR or S_IFLNK, and permission bits */
-	int fd;        /* as weft_blob_fd for a file of 1 MiB or more; else -1 */
+	uint32_t mode;         /* as st_mode: S_IFREG, S_IFDIR or S_IFLNK, and permission bits */
+	int fd;                /* as weft_blob_fd for a file of 1 MiB or more that is not sparse; else -1 */
+	const char *hard_link; /* the path of an earlier entry that is the same file; else NULL */
+	const struct weft_cache_extent *extents; /* of a sparse file, whose data is zero elsewhere; else NULL */
+	size_t extent_count;
 };
 
 /* The number of entries. The root is not one. Thread: any. */

@@ -54,6 +54,8 @@ struct weft_cache_holder_opts {
 	void *authorize_user;         /* kept */
 	const char *disk_dir; /* keeps pinned blobs through a restart, and is created if necessary; default: none */
 	const struct weft_cpuset *pool_cpus; /* where the thread pool runs; default: where the main thread may */
+	uint64_t
+		disk_budget_bytes; /* for the blobs in disk_dir; default: as much as leaves 1 GiB, or a quarter of the disk, free */
 };
 
 /* Fills in the defaults. Thread: any. */

@@ -92,6 +92,8 @@ struct weft__grant {
 	X(CACHE_NAME_WATCH, READ(CACHE, NAMED)) \
 	X(CACHE_NAME_LIST,  READ(CACHE, NAMED)) \
 	X(CACHE_NAME_SET,   WRITE(CACHE, NAMED)) \
+	X(CACHE_SYNC,       READ(CACHE, ANY)) \
+	X(CACHE_COPIES,     READ(CACHE, NAMED)) \
 	X(CACHE_STATS,      OPEN)
 
 /* Checked once for each stream, at both ends. */

@@ -57,6 +57,8 @@ static int cache_open(struct weftd_service *service)
 	opts.authorize = setup->member.authorize;
 	opts.authorize_user = setup->member.authorize_user;
 	opts.disk_dir = of[SETTING_CACHE_DIR].text;
+	if (of[SETTING_CACHE_DIR_BUDGET].text)
+		opts.disk_budget_bytes = of[SETTING_CACHE_DIR_BUDGET].number;
 	opts.pool_cpus = service->context->pool_cpus;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
@@ -90,8 +92,9 @@ static int cache_attach(struct weftd_service *service)
 	const struct weft_cache_cluster_opts opts = {.size = sizeof opts,
 						     .data_workers = service->context->data_workers,
 						     .data_worker_count = service->context->data_worker_count,
-						     .registers_chunks = sends_plain_over_dpdk(
-							     service->context->setup)};
+						     .registers_chunks = sends_plain_over_dpdk(service->context->setup),
+						     .write_removal = cache->names ? cache_names_write_removal : NULL,
+						     .user = cache->names};
 	int rc = weft_cache_cluster_open_with(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
 					      cache->holder, &opts, &cache->cluster);
 

@@ -6,16 +6,19 @@
 #include <string.h>
 #include <weft/config.h>
 #include <weft/problem.h>
+#include <weft_internal/cache_names.h>
 
-#define PINS_MAX 1024
 #define NAMES_MAX 4096
 #define KEY_BYTES 2048 /* holds any key, or the search would not advance */
 #define VALUE_BYTES 256
-#define SCAN_INTERVAL_NS UINT64_C(1000000000)
+#define SCAN_INTERVAL_NS UINT64_C(50000000)
+#define SCAN_INTERVAL_PER_KEY_NS UINT64_C(200000)
 
 struct pin_list {
 	struct weft_cache_cluster_pin *items; /* padding and the rest of each label are zero, for comparing */
 	size_t count, capacity;
+	struct weft_cache_removal *removals;
+	size_t removal_count;
 	bool is_incomplete, hides_names;
 };
 
@@ -36,7 +39,9 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	(void)item, (void)events;
 	pthread_mutex_lock(&shared.lock);
 	if (shared.is_known)
-		rc = weft_cache_cluster_set_pins(shared.cluster, shared.list.items, shared.list.count);
+		rc = weft_cache_cluster_set_pins(shared.cluster, shared.list.items, shared.list.count)
+			     ?: weft_cache_cluster_set_removals(shared.cluster, shared.list.removals,
+								shared.list.removal_count);
 	pthread_mutex_unlock(&shared.lock);
 	if (rc < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "cache", "pins", WEFT_NEVER, "are not all applied: %s",
@@ -120,8 +125,7 @@ static struct weft_cache_cluster_pin *make_room(struct pin_list *list)
 	return memset(&list->items[list->count], 0, sizeof *list->items);
 }
 
-/* Returns false if there are more than max_count keys. */
-static bool scan(const struct weft_member *member, const char *prefix, size_t max_count,
+static void scan(const struct weft_member *member, const char *prefix, size_t max_count,
 		 bool (*read)(const struct weft_member *, const char *, struct weft_cache_cluster_pin *),
 		 struct pin_list *list)
 {
@@ -132,7 +136,7 @@ static bool scan(const struct weft_member *member, const char *prefix, size_t ma
 		struct weft_cache_cluster_pin *pin = make_room(list);
 
 		if (i == max_count)
-			return false;
+			return;
 		stpcpy(after, key);
 		if (!pin || strlen(path) > WEFT_CACHE_NAME_MAX || !read(member, path, pin))
 			continue;
@@ -141,15 +145,42 @@ static bool scan(const struct weft_member *member, const char *prefix, size_t ma
 		pin->alias = list->hides_names ? pin->alias : 0;
 		list->count++;
 	}
-	return true;
+}
+
+static void scan_removals(const struct weft_member *member, struct pin_list *list)
+{
+	static const char prefix[] = WEFT_CACHE_REMOVALS_NAMESPACE "/";
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+
+	for (size_t capacity = 0; weft_member_config_next(member, prefix, after, key, sizeof key) == 0;) {
+		if (list->removal_count == capacity) {
+			struct weft_cache_removal *more = reallocarray(list->removals, capacity = 2 * capacity + 16,
+								       sizeof *more);
+
+			list->is_incomplete |= !more;
+			if (!more)
+				return;
+			list->removals = more;
+		}
+		stpcpy(after, key);
+		list->removal_count += cache_removal_parse(key + strlen(prefix),
+							   memset(&list->removals[list->removal_count], 0,
+								  sizeof *list->removals));
+	}
+}
+
+static bool is_equal(const void *left, size_t left_count, const void *right, size_t right_count, size_t item_bytes)
+{
+	return left_count == right_count && (!left_count || memcmp(left, right, left_count * item_bytes) == 0);
 }
 
 static void publish(struct pin_list *list)
 {
 	struct pin_list old = shared.list;
 
-	if (shared.is_known && old.hides_names == list->hides_names && old.count == list->count &&
-	    (!old.count || memcmp(old.items, list->items, old.count * sizeof *old.items) == 0))
+	if (shared.is_known && old.hides_names == list->hides_names &&
+	    is_equal(old.items, old.count, list->items, list->count, sizeof *old.items) &&
+	    is_equal(old.removals, old.removal_count, list->removals, list->removal_count, sizeof *old.removals))
 		return;
 	pthread_mutex_lock(&shared.lock);
 	shared.list = *list;
@@ -172,17 +203,21 @@ void cache_pins_follow(struct weft_member *member, bool hides_names)
 	    (shared.is_known && revision == scanned_revision && term == scanned_term &&
 	     hides_names == shared.list.hides_names))
 		return;
-	next_scan_ns = now_ns + SCAN_INTERVAL_NS;
 	weft_problem_clear("cache key", NULL);
-	if (!scan(member, WEFT_CACHE_PINS_NAMESPACE "/", PINS_MAX, read_pin, &list))
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache key", "count", WEFT_NEVER,
-				   "exceeds %d pins, and the rest are ignored", PINS_MAX);
+	scan(member, WEFT_CACHE_PINS_NAMESPACE "/", SIZE_MAX, read_pin,
+	     &list); /* ignoring one would release its copies */
+	if (list.count > WEFT_CACHE_PINS_MAX)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache key", "count", WEFT_NEVER, "exceeds %d pins: end some",
+				   WEFT_CACHE_PINS_MAX);
 	if (term)
 		scan(member, WEFT_CACHE_NAMES_NAMESPACE "/", NAMES_MAX, read_name, &list);
+	scan_removals(member, &list);
+	next_scan_ns = now_ns + SCAN_INTERVAL_NS + (list.count + list.removal_count) * SCAN_INTERVAL_PER_KEY_NS;
 	if (!list.is_incomplete) {
 		publish(&list);
 		scanned_revision = revision;
 		scanned_term = term;
 	}
 	free(list.items);
+	free(list.removals);
 }

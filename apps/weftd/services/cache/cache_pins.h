@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Passes the cluster-wide pins from this member's copy of the configuration to the cache, and on the leader the names too.
+ * Passes the cluster-wide pins and removals from this member's copy of the configuration to the cache, and on the
+ * leader the names too.
  */
 #ifndef WEFTD_CACHE_PINS_H
 #define WEFTD_CACHE_PINS_H

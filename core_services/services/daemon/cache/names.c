@@ -3,6 +3,7 @@
  * Names go through an ordinary control connection to this member, so they work alike on voters and mirrors. A connection needs a
  * node and a thread, which start with the first use of a name. Jobs travel to that thread and back as work items.
  */
+#include <inttypes.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +11,7 @@
 #include <unistd.h>
 #include <weft/assert.h>
 #include <weft/config.h>
+#include <weft/log.h>
 #include <weft/os.h>
 #include <weft_internal/cache_names.h>
 
@@ -41,7 +43,7 @@ struct name_job {
 	struct weft_work_item item;
 	struct weft_list link;
 	struct cache_names *names;
-	enum { JOB_GET, JOB_SET, JOB_DELETE, JOB_LIST, JOB_CHANGED } kind;
+	enum { JOB_GET, JOB_SET, JOB_DELETE, JOB_LIST, JOB_CHANGED, JOB_ADD_REMOVAL, JOB_ERASE_REMOVAL } kind;
 	struct weft_cache_name_call *call; /* NULL for weftd's own listing */
 	bool is_done;                      /* that has come back */
 	struct named_blob entry;
@@ -66,7 +68,42 @@ static char *translate(char to[WEFT_CACHE_NAME_MAX + 1], const char *text, char 
 bool cache_name_of_key(const char *ns, const char *path, char name[WEFT_CACHE_NAME_MAX + 1])
 {
 	translate(name, path + (*path == '/'), '%', '/');
-	return strcmp(ns, NAMESPACE) == 0;
+	if (strcmp(ns, WEFT_CACHE_REMOVALS_NAMESPACE) != 0)
+		return strcmp(ns, NAMESPACE) == 0;
+	stpcpy(name, "*");
+	return true;
+}
+
+static char *format_removal(const struct weft_cache_removal *removal, char path[WEFT_CACHE_NAME_MAX + 1])
+{
+	char id[WEFT_BLOB_ID_TEXT_BYTES];
+
+	snprintf(path, WEFT_CACHE_NAME_MAX + 1, "%s.%016" PRIx64 ".%016" PRIx64 ".%016" PRIx64 ".%u",
+		 weft_blob_id_format(&removal->id, id), removal->host, removal->origin, removal->serial, removal->uid);
+	return path;
+}
+
+/* Accepts only what format_removal writes. */
+bool cache_removal_parse(const char *path, struct weft_cache_removal *out)
+{
+	uint64_t *numbers[] = {&out->host, &out->origin, &out->serial};
+	char text[WEFT_CACHE_NAME_MAX + 1], *at = text + WEFT_BLOB_ID_TEXT_BYTES - 1;
+
+	if (strlen(path) < WEFT_BLOB_ID_TEXT_BYTES)
+		return false;
+	snprintf(text, sizeof text, "%s", path);
+	*at++ = '\0';
+	for (size_t i = 0; i < sizeof numbers / sizeof(uint64_t *); i++) {
+		*numbers[i] = strtoull(at, &at, 16);
+		at += *at == '.';
+	}
+	out->uid = (uint32_t)strtoul(at, NULL, 10);
+	return weft_blob_id_parse(text, &out->id) == 0 && strcmp(format_removal(out, text), path) == 0;
+}
+
+static bool is_for_removal(const struct name_job *job)
+{
+	return job->kind == JOB_ADD_REMOVAL || job->kind == JOB_ERASE_REMOVAL;
 }
 
 static void free_job(struct name_job *job)
@@ -90,7 +127,9 @@ static void deliver(struct weft_work_item *item, unsigned int events)
 		job->status = job->visit(job->listed[i].name, &job->listed[i].value, job->visit_user);
 	if (job->kind == JOB_CHANGED)
 		weft_cache_holder_name_changed(*job->names->holder, job->entry.name);
-	else
+	else if (job->kind == JOB_ADD_REMOVAL && job->status < 0)
+		weft_log(WEFT_LOG_WARN, "cache", "cannot record a removal: %s", job->error);
+	else if (!is_for_removal(job))
 		weft_cache_name_call_done(job->call, job->status, &job->entry.value);
 	free_job(job);
 }
@@ -173,6 +212,16 @@ static int commit(struct name_job *job, uint64_t deadline_ns)
 	return rc;
 }
 
+static int commit_removal(struct name_job *job, uint64_t deadline_ns)
+{
+	struct weft_config_op op = {.action = WEFT_CONFIG_DELETE, .path = job->entry.name};
+	const struct weft_config_txn txn = {.ns = WEFT_CACHE_REMOVALS_NAMESPACE, .ops = &op, .op_count = 1};
+
+	if (job->kind == JOB_ADD_REMOVAL)
+		op = (struct weft_config_op){WEFT_CONFIG_SET, job->entry.name, weft_value_integer(1), 0};
+	return weft_config_commit_async(job->names->control, &txn, deadline_ns, on_committed, job);
+}
+
 static int on_entry(const struct weft_config_entry *entry, void *user)
 {
 	struct name_job *job = user;
@@ -229,7 +278,7 @@ static void run_job(struct weft_work_item *item, unsigned int events)
 	else if (rc == 0 && job->kind == JOB_LIST)
 		rc = weft_config_list_async(names->control, &all, deadline_ns, on_entry, on_listed, job);
 	else if (rc == 0)
-		rc = commit(job, deadline_ns);
+		rc = is_for_removal(job) ? commit_removal(job, deadline_ns) : commit(job, deadline_ns);
 	if (rc < 0)
 		finish(job, rc);
 }
@@ -335,6 +384,17 @@ int cache_names_list_ids(struct cache_names *names, struct weft_blob_id **ids, s
 	if (job.status < 0)
 		return weft_set_error(-job.status, "%s", job.error);
 	return *ids ? 0 : weft_set_error(WEFT_ENOMEM, "no memory to list names");
+}
+
+void cache_names_write_removal(const struct weft_cache_removal *removal, bool is_added, void *names)
+{
+	struct name_job *job = calloc(1, sizeof *job);
+
+	if (!job)
+		return;
+	job->kind = is_added ? JOB_ADD_REMOVAL : JOB_ERASE_REMOVAL;
+	format_removal(removal, job->entry.name);
+	enqueue(names, job);
 }
 
 static void get_name(void *user, const char *name, struct weft_cache_name_call *call)

@@ -14,6 +14,9 @@
 static uint64_t now_ns, pushed_member, pushed_tag;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(weft__features_of) __wrap_weft__features_of;
+__typeof__(weft__holder_find_keep) __wrap_weft__holder_find_keep;
+__typeof__(weft__holder_keeps) __wrap_weft__holder_keeps;
 __typeof__(weft__holder_owners) __wrap_weft__holder_owners;
 __typeof__(weft__search_start) __wrap_weft__search_start;
 __typeof__(weft__transfer_members) __wrap_weft__transfer_members;
@@ -21,6 +24,28 @@ __typeof__(weft__transfer_send) __wrap_weft__transfer_send;
 __typeof__(weft__transfer_unique) __wrap_weft__transfer_unique;
 __typeof__(weft_mesh_find) __wrap_weft_mesh_find;
 __typeof__(weft_worker_now) __wrap_weft_worker_now;
+
+enum weft__features __wrap_weft__features_of(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	(void)cluster, (void)member;
+	return FEATURES_ALL_TYPES;
+}
+
+struct cache_keep *__wrap_weft__holder_find_keep(const struct weft_cache_holder *holder,
+						 const struct cache_keep *wanted)
+{
+	(void)holder, (void)wanted;
+	return NULL;
+}
+
+const struct weft_list *__wrap_weft__holder_keeps(const struct weft_cache_holder *holder)
+{
+	static struct weft_list none;
+
+	(void)holder;
+	weft_list_init(&none);
+	return &none;
+}
 
 size_t __wrap_weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_fn *visit, void *user)
 {

@@ -162,6 +162,7 @@ static void begin(bool is_relayed)
 	weft_list_init(&cluster.queued);
 	weft_list_init(&cluster.sending);
 	weft_list_init(&cluster.backlog);
+	weft_list_init(&cluster.features);
 	window = sent_count = ended_count = report_count = 0;
 	for (uint64_t tag = 0; tag < REQUESTS; tag++)
 		weft__serve_on_request(&cluster,

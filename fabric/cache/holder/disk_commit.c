@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A commit replaces the index with the pinned blobs whose files are written, and deletes the other files. A crash at any point
+ * leaves an index whose blobs are all there, unless the disk was so full that the files had to go first.
+ */
+#include "holder/disk.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#define TEMPORARY DISK_INDEX ".new"
+
+/* ---- on the disk's thread ---- */
+
+/* Fails with errno. */
+static bool write_index(const struct cache_disk *disk)
+{
+	const struct disk_commit *commit = &disk->commit;
+	int fd = weft__disk_create(disk, TEMPORARY, (commit->count + 1) * DISK_LINE_BYTES), error;
+	FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
+	bool is_written = false;
+
+	if (file) {
+		weft__disk_index_write(file, commit->entries, commit->count);
+		is_written = fflush(file) == 0 && !ferror(file) && fsync(fd) == 0 && fsync(disk->fd) == 0 &&
+			     renameat(disk->fd, TEMPORARY, disk->fd, DISK_INDEX) == 0 && fsync(disk->fd) == 0;
+	}
+	error = errno;
+	if (file)
+		(void)fclose(file);
+	else if (fd >= 0)
+		close(fd);
+	if (!is_written)
+		(void)unlinkat(disk->fd, TEMPORARY, 0);
+	errno = error;
+	return is_written;
+}
+
+static int compare_ids(const void *left, const void *right)
+{
+	return memcmp(left, right, sizeof(struct weft_blob_id));
+}
+
+static void delete_others(struct cache_disk *disk)
+{
+	struct disk_commit *commit = &disk->commit;
+	struct dirent **files = NULL;
+	int count = scandirat(disk->fd, ".", &files, NULL, NULL);
+
+	qsort(commit->files, commit->file_count, sizeof *commit->files, compare_ids);
+	for (int i = 0; i < count; i++) {
+		char text[WEFT_BLOB_ID_TEXT_BYTES], name[DISK_NAME_BYTES];
+		struct weft_blob_id id;
+
+		snprintf(text, sizeof text, "%.64s", files[i]->d_name);
+		if (weft_blob_id_parse(text, &id) == 0 && strcmp(disk_blob_name(&id, name), files[i]->d_name) == 0 &&
+		    !bsearch(&id, commit->files, commit->file_count, sizeof id, compare_ids))
+			commit->has_deleted |= unlinkat(disk->fd, name, 0) == 0;
+		free(files[i]);
+	}
+	free(files);
+}
+
+/* The files go even if the index fails: that needs no free space, and a blob without its file does not come back. */
+static int commit_step(struct cache_job *job)
+{
+	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, commit.job);
+	bool is_written = write_index(disk);
+
+	delete_others(disk);
+	if (is_written)
+		return 0;
+	(void)fsync(disk->fd);
+	return write_index(disk) ? 0 : weft__cache_system_error("cannot write");
+}
+
+/* ---- on the worker ---- */
+
+static void on_committed(struct cache_job *job, int status)
+{
+	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, commit.job);
+	struct disk_commit *commit = &disk->commit;
+
+	if (status == 0) {
+		disk->committed_at = commit->taken_at;
+		disk->holder->disk_bytes = commit->indexed_bytes;
+	}
+	if (status != -WEFT_ECANCELED)
+		disk->attempted_at = commit->taken_at;
+	if (status < 0 && status != -WEFT_ECANCELED)
+		weft__disk_report_failure(disk);
+	if (commit->has_deleted)
+		weft__disk_retry_writes(disk);
+	free(commit->entries);
+	free(commit->files);
+	commit->entries = NULL;
+	weft__disk_schedule(disk);
+	weft__holder_wake(disk->holder);
+}
+
+static bool is_written(const struct cache_blob *blob)
+{
+	return blob->disk_state == BLOB_WRITTEN;
+}
+
+static struct disk_entry entry_of(const struct cache_blob *blob, const struct cache_owner *owner)
+{
+	return (struct disk_entry){.id = blob->id,
+				   .uid = owner->user->uid,
+				   .is_shared = owner->shared,
+				   .is_part = owner->is_part};
+}
+
+static void add_blob(struct cache_disk *disk, struct cache_blob *blob)
+{
+	struct disk_commit *commit = &disk->commit;
+
+	if (!blob->pins)
+		weft__disk_set_state(blob, BLOB_IN_MEMORY);
+	if (!is_written(blob))
+		return;
+	commit->files[commit->file_count++] = blob->id;
+	commit->indexed_bytes += blob->size_bytes;
+	for (const struct cache_owner *owner = blob->owners; owner < blob->owners + blob->owner_count; owner++) {
+		/* A pin by another user also needs the owner who shares the blob. */
+		if (!owner->pinned && owner->indirect_pins == owner->keeps && !owner->shared)
+			continue;
+		commit->entries[commit->count] = entry_of(blob, owner);
+		commit->entries[commit->count++].is_pinned = owner->pinned && weft__parts_all(blob, is_written);
+	}
+}
+
+static void add_keep(struct cache_disk *disk, const struct cache_keep *keep)
+{
+	const struct cache_blob *blob = weft__blob_find(disk->holder, &keep->id);
+	struct disk_entry entry = entry_of(blob, weft__blob_owner(blob, keep->uid));
+
+	entry.is_kept = true;
+	entry.is_for_host = keep->kind == KEEP_FOR_HOST;
+	entry.key = keep->key;
+	if (is_written(blob) && weft__parts_all(blob, is_written))
+		disk->commit.entries[disk->commit.count++] = entry;
+}
+
+bool weft__disk_commit_prepare(struct cache_disk *disk)
+{
+	struct weft_cache_holder *holder = disk->holder;
+	const struct s3fifo_queue *queues[] = {&holder->fifo.main, &holder->fifo.small};
+	size_t room = disk->unloaded_count + weft__holder_owners(holder, NULL, NULL) + 1;
+	struct disk_commit *commit = &disk->commit;
+
+	WEFT_LIST_FOR_EACH(at, &holder->keeps)
+		room++;
+	*commit = (struct disk_commit){.job = {.step = commit_step, .done = on_committed},
+				       .entries = calloc(room, sizeof *commit->entries),
+				       .files = calloc(room, sizeof *commit->files),
+				       .taken_at = disk->change_count};
+	if (!commit->entries || !commit->files) {
+		on_committed(&commit->job, weft__holder_no_memory());
+		return false;
+	}
+	for (size_t i = 0; i < disk->unloaded_count; i++) {
+		commit->entries[commit->count++] = disk->unloaded[i];
+		commit->files[commit->file_count++] = disk->unloaded[i].id;
+	}
+	if (disk->write.blob)
+		commit->files[commit->file_count++] = disk->write.blob->id;
+	for (size_t queue = 0; queue < 2; queue++)
+		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries)
+			add_blob(disk, WEFT_CONTAINER_OF(at, struct cache_blob, entry.link));
+	WEFT_LIST_FOR_EACH(at, &holder->keeps)
+		add_keep(disk, KEEP_OF(at));
+	disk->file_bytes = commit->indexed_bytes;
+	return true;
+}

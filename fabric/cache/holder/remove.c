@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Removing blobs. A removal succeeds only when the directory on disk can no longer bring the blob back.
+ */
+#include "holder/holder.h"
+
+struct recorded_removal {
+	struct weft_list link;
+	struct weft_blob_id id;
+	uint32_t uid;
+};
+
+#define REMOVAL_OF(at) WEFT_CONTAINER_OF(at, struct recorded_removal, link)
+
+/* Withdraws that owner, or with NULL all. */
+static int remove_owners(struct cache_blob *blob, struct cache_owner *owner)
+{
+	for (unsigned int i = 0; i < blob->owner_count; i++)
+		if ((!owner || owner == &blob->owners[i]) && blob->owners[i].indirect_pins)
+			return weft_set_error(
+				WEFT_EBUSY,
+				"the blob is part of a pinned directory, or pinned cluster-wide; unpin that first");
+	for (unsigned int i = 0; i < blob->owner_count; i++) {
+		if (owner && owner != &blob->owners[i])
+			continue;
+		weft__blob_unpin(blob, &blob->owners[i]);
+		weft__parts_disown(blob, blob->owners[i].user->uid);
+	}
+	weft__slab_unshare(blob->file);
+	if (owner)
+		weft__blob_disown(blob, owner);
+	else
+		weft__blob_remove(blob, false);
+	return 0;
+}
+
+int weft__remove_here(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find(holder, id);
+	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+	uint32_t whose = !owner && weft__holder_is_admin(holder, uid) ? CACHE_ANY_UID : uid;
+	bool was_on_disk;
+
+	if (weft__holder_is_loading(holder, id, whose))
+		return -WEFT_EAGAIN;
+	was_on_disk = weft__disk_drop_unloaded(holder, id, whose);
+	if (!owner && !(blob && whose == CACHE_ANY_UID)) {
+		if (was_on_disk)
+			return 0;
+		return weft__blob_find_readable(holder, id, uid)
+			       ? weft_set_error(WEFT_EACCES, "only a blob's owner may remove it")
+			       : -WEFT_ENOENT;
+	}
+	weft__keeps_withdraw(holder, id, whose, false);
+	return remove_owners(blob, owner);
+}
+
+int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find(holder, id);
+	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+
+	if (weft__holder_is_loading(holder, id, uid))
+		return -WEFT_EAGAIN;
+	(void)weft__disk_drop_unloaded(holder, id, uid);
+	weft__keeps_withdraw(holder, id, uid, true);
+	return (owner ? remove_owners(blob, owner) : 0) ?: weft__disk_await_withdrawals(holder, id) ?: owner != NULL;
+}
+
+bool weft__removal_is_recorded(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	WEFT_LIST_FOR_EACH(at, &holder->removals)
+		if ((REMOVAL_OF(at)->uid == uid || uid == CACHE_ANY_UID) && cache_id_equal(&REMOVAL_OF(at)->id, id))
+			return true;
+	return false;
+}
+
+int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
+			       bool predates_start)
+{
+	struct cache_blob *blob = weft__blob_find(holder, id);
+	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+	int rc;
+
+	if (!weft__removal_is_recorded(holder, id, uid)) {
+		struct recorded_removal *removal = malloc(sizeof *removal);
+
+		if (!removal)
+			return weft__holder_no_memory();
+		*removal = (struct recorded_removal){.id = *id, .uid = uid};
+		weft_list_push_back(&holder->removals, &removal->link);
+	}
+	if (weft__holder_is_loading(holder, NULL, 0)) /* pinned directories and keeps are not complete yet */
+		return -WEFT_EAGAIN;
+	if (owner && owner->is_new && predates_start)
+		return weft__disk_await_withdrawals(holder, id);
+	rc = weft__holder_remove_own(holder, id, uid);
+	if (rc != -WEFT_EBUSY)
+		return rc < 0 ? rc : 0;
+	weft__blob_unpin(blob, owner); /* something else needs the content now */
+	return weft__disk_await_withdrawals(holder, id);
+}
+
+void weft__removals_apply(struct weft_cache_holder *holder)
+{
+	WEFT_LIST_FOR_EACH(at, &holder->removals)
+		(void)weft__holder_apply_removal(holder, &REMOVAL_OF(at)->id, REMOVAL_OF(at)->uid, true);
+}
+
+void weft__removals_close(struct weft_cache_holder *holder)
+{
+	WEFT_LIST_FOR_EACH(at, &holder->removals)
+		free(REMOVAL_OF(at));
+}
