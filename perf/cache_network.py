@@ -7,6 +7,7 @@ import json
 import os
 import random
 import shutil
+import statistics
 import sys
 import tempfile
 import time
@@ -196,6 +197,28 @@ def measure_tree(group: Group, arguments: argparse.Namespace) -> Figures:
             "put and get, ten times the files (target: about 10)": (large_put + large_get) / (put + get)}
 
 
+def measure_run(group: Group, _: argparse.Namespace) -> Figures:
+    """Eight ranks, and then further commands, from a tree of 8,000 files and 48 MiB in a tmpfs of its own."""
+    start_cluster(group, 2)
+    tree = group.directory / "environment"
+    for index in range(8000):
+        (tree / str(index // 100)).mkdir(parents=True, exist_ok=True)
+        (tree / str(index // 100) / str(index)).write_bytes(os.urandom(48 * MIB // 8000))
+    group.run("weft", "cache", "put", tree, "--name", "environment", host=0)
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+        run = "env", f"TMPDIR={directory}", "weft", "cache", "run", "environment", "--"
+        ranks = [group.start(*run, "sh", "-c", "echo in {}; sleep 600", host=1) for _ in range(8)]
+        expect(ranks, "in /")
+        files = sum(path.stat().st_size for path in Path(directory).rglob("*") if path.is_file())
+        start = statistics.median(seconds(group, 1, *run, "test", "-d", "{}") for _ in range(21))
+        for rank in ranks:
+            rank.kill()
+        while os.listdir(directory):
+            time.sleep(0.01)
+    return {"8 ranks, copies of the tree (target: 1)": files / (48 * MIB),
+            "starting a further process (ms; target: at most 20)": 1000 * start}
+
+
 def measure_version(group: Group, _: argparse.Namespace) -> Figures:
     start_cluster(group, 2)
     path, data = group.directory / "blob", bytearray(os.urandom(200 * MIB))
@@ -211,7 +234,7 @@ def measure_version(group: Group, _: argparse.Namespace) -> Figures:
 
 MEASUREMENTS: dict[str, Callable[[Group, argparse.Namespace], Figures]] = {
     "fetch": measure_fetch, "broadcast": measure_broadcast, "links": measure_links, "tree": measure_tree,
-    "version": measure_version}
+    "run": measure_run, "version": measure_version}
 
 
 def measure(arguments: argparse.Namespace) -> None:

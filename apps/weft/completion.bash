@@ -38,7 +38,7 @@ _weft_verbs()
 {
 	case $1 in
 	config) echo "get ls namespaces set cas delete txn rollout tune watch history import export validate schema compact limits leases revoke show" ;;
-	cache) echo "put get run ls stat rm pin name watch broadcast serve" ;;
+	cache) echo "put get run ls stat rm pin copies name watch broadcast stage serve" ;;
 	registry) echo "ls lookup wait watch register drain" ;;
 	state) echo "get set add incr rm watch" ;;
 	events) echo "emit tail query chain" ;;
@@ -79,16 +79,17 @@ _weft_config_options()
 _weft_cache_options()
 {
 	case $1 in
-	put) echo "--name= --if-version= --shared --pin --numa=" ;;
+	put) echo "--name= --if-version= --shared --pin --numa= --copies= --wait --follow-links" ;;
 	get) echo "--output= --local" ;;
-	run) echo "--local" ;;
+	run) echo "--local --copy --no-copy" ;;
+	stage) echo "--follow-links --port=" ;;
 	ls) echo "--names --pins" ;;
 	rm) echo "--if-version= --everywhere" ;;
 	name) echo "--if-version=" ;;
-	pin) echo "--undo --copies=" ;;
+	pin) echo "--undo --copies= --wait" ;;
 	watch) echo "--count=" ;;
 	broadcast) echo "--to= --pin" ;;
-	serve) echo "--budget= --share= --dir=" ;;
+	serve) echo "--budget= --share= --dir= --dir-budget=" ;;
 	esac
 	[[ $1 == serve ]] || echo "--timeout="
 	echo "--cluster= --member= --json --help"
@@ -220,11 +221,11 @@ _weft_value()
 	run--ranks | run-n) words="2 4 8" ;;
 	run--grace | run-g) words="1s 5s 1m" ;;
 	sim--[hsprdl]*) ;; # numbers
-	cache-pin--copies) words="all 2 3 0" ;;
+	cache-pin--copies | cache-put--copies) words="all 2 3 0" ;;
 	cache-serve--dir) _weft_files -d "$word" ;;
 	cache-put--numa) words="0 interleave" ;;
 	cache-broadcast--to) words=$(_weft_nodes) ;;
-	cache-serve--budget | cache-serve--share) words="256M 1G 16G" ;;
+	cache-serve--budget | cache-serve--dir-budget | cache-serve--share) words="256M 1G 16G" ;;
 	up--members | up-m) words="1 3 5 7" ;;
 	mpi-env--mpi) words="openmpi mpich" ;;
 	mpi-env--pml) words="ob1 cm" ;;
@@ -294,7 +295,7 @@ _weft()
 				words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move job topic cache serve diff"
 			fi
 			;;
-		cache-put,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
+		cache-put,* | cache-stage,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
 		topics-recordings,*) ((COMP_CWORD > 3)) || words="ls set end forget" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;

@@ -10,3 +10,6 @@ add_test(NAME install_mpi COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/install-mpi" "${P
 set_tests_properties(install_mpi PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LABELS "system;once;full" FIXTURES_SETUP conda_mpi)
 set_tests_properties(test_mpi_differential_full PROPERTIES FIXTURES_REQUIRED conda_mpi)
 set_tests_properties(test_many_ranks_full PROPERTIES RUN_SERIAL ON)
+add_test(NAME install_conda COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/install-conda" "${PROJECT_BINARY_DIR}")
+set_tests_properties(install_conda PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LABELS "system;once;full" FIXTURES_SETUP conda_numpy)
+set_tests_properties(test_cache_software_full PROPERTIES FIXTURES_REQUIRED conda_numpy)

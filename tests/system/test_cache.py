@@ -118,7 +118,7 @@ def test_a_blob_may_exceed_4_gib(cache, host, scratch):
             file.write(random.randbytes(7))
     key = cache.run("put", "large", timeout=600).stdout.strip()
     host.run("bash", "-c", f"weft cache get {key} | cmp - large", timeout=600)
-    cache.run("run", key, "--", "cmp", "{}", "large", timeout=600)
+    cache.run("run", key, "--no-copy", "--", "cmp", "{}", "large", timeout=600)
 
 
 def test_get_replaces_a_file_only_by_a_complete_copy(cache, host, scratch):
@@ -163,7 +163,7 @@ def test_run_gives_a_path_to_read_or_execute(cache):
     key = cache.put(b"#!/bin/sh\necho script\n")
     assert cache.run("run", key, "--", "{}").stdout == "script\n"
     assert cache.run("run", key, "--", "dd", "if={}").stdout == "#!/bin/sh\necho script\n"
-    assert cache.status("run", key, "--", "sh", "-c", "echo x >>{}") != 0
+    assert cache.status("run", key, "--no-copy", "--", "sh", "-c", "echo x >>{}") != 0
     assert cache.status("run", key, "--", "no-such-command") == 127
     assert "interpreter" in cache.run("run", cache.put(b"#!/no/such\n"), "--", "{}", check=False).stderr
 

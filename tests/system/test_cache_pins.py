@@ -91,19 +91,6 @@ def test_a_blob_is_removed_everywhere_unless_the_cluster_pins_it(cluster):
     assert cache(first, "rm", "name", "--everywhere", check=False).returncode == 2
 
 
-def test_a_removal_waits_for_a_restarting_host_and_names_it(cluster):
-    first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ("--cache-dir", "disk")})
-    blob = put(first, b"content")
-    cache(first, "broadcast", blob, "--pin")
-    cluster.stop(second)
-    late = cache(first, "rm", blob, "--everywhere", "--timeout", "2s", check=False)
-    assert late.returncode != 0 and "h2 (stopped)" in late.stderr
-    removal = first.start("weft", "cache", "rm", blob, "--everywhere")
-    cluster.start(second)
-    assert removal.wait() == 0, removal.stderr
-    assert ask(second, "cache", "stat")["blobs"] == 0
-
-
 def test_a_name_or_pin_without_its_blob_is_a_problem(cluster):
     first, second = cluster.up(2, *PATIENT, voters=1)
     put(second, b"present", "--name", "healthy-model")

@@ -158,8 +158,11 @@ def test_the_documented_lammps_script_gives_the_same_energies_over_udp(slurm):
 @pytest.mark.full
 def test_an_mpi_program_can_be_staged(slurm):
     require("lmp")
-    (slurm.directory / "melt").write_text('#!/bin/sh\nexec lmp -in "$1"\n')
-    output = slurm.sbatch(documented_script("stage"), arguments=["melt", MELT], env=weft_env(slurm))
+    (slurm.directory / "melt").mkdir()
+    (slurm.directory / "melt/solver").write_text('#!/bin/sh\nexec lmp -in "$1"\n')
+    (slurm.directory / "melt/solver").chmod(0o755)
+    (slurm.directory / "melt/input").write_text(MELT.read_text())
+    output = slurm.sbatch(documented_script("stage"), arguments=["melt"], env=weft_env(slurm))
     assert_carried(output, "udp", 4, 10 * MIB)
     assert energies(output) == stock_energies(slurm, "udp", 4)
 

@@ -159,7 +159,7 @@ def test_the_documented_staging_runs_a_program_that_only_one_node_can_read(slurm
     slurm.login.run("sh", "-ec", f"mount -t tmpfs none {private}; cp {rank} {private}/solver; cat >{private}/input",
                     input=data, text=False)
     assert slurm.nodes[1].run("ls", private).stdout == ""
-    output = slurm.sbatch(documented_script("stage"), arguments=[private / "solver", private / "input"])
+    output = slurm.sbatch(documented_script("stage"), arguments=[private])
     assert [(each["host"], each["sum"]) for each in reports(output)] == [
         (host, 4 * sum(data)) for host in ("h1", "h1", "h2", "h2")], output
     slurm.assert_clean()

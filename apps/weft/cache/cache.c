@@ -4,6 +4,7 @@
  */
 #include "cache/cache.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <weft/parse.h>
@@ -33,16 +34,29 @@ static uint32_t parse_copies(const char *text)
 	return (uint32_t)copies;
 }
 
+static uint32_t parse_port(const char *text)
+{
+	uint64_t port;
+
+	if (weft_parse_number(text, 1, UINT16_MAX, &port) < 0)
+		usage_error("--port: '%.40s' is not a number from 1 to 65535", text);
+	return (uint32_t)port;
+}
+
 static bool parse_flag(struct invocation *in, int key)
 {
-	bool *flag = key == OPTION_SHARED       ? &in->shared
-		     : key == OPTION_PIN        ? &in->pin
-		     : key == OPTION_LOCAL      ? &in->local
-		     : key == OPTION_UNDO       ? &in->undo
-		     : key == OPTION_NAMES      ? &in->names
-		     : key == OPTION_PINS       ? &in->pins
-		     : key == OPTION_EVERYWHERE ? &in->everywhere
-						: NULL;
+	bool *flag = key == OPTION_SHARED         ? &in->shared
+		     : key == OPTION_PIN          ? &in->pin
+		     : key == OPTION_LOCAL        ? &in->local
+		     : key == OPTION_UNDO         ? &in->undo
+		     : key == OPTION_NAMES        ? &in->names
+		     : key == OPTION_PINS         ? &in->pins
+		     : key == OPTION_EVERYWHERE   ? &in->everywhere
+		     : key == OPTION_FOLLOW_LINKS ? &in->follow_links
+		     : key == OPTION_COPY         ? &in->copy
+		     : key == OPTION_NO_COPY      ? &in->no_copy
+		     : key == OPTION_WAIT         ? &in->wait
+						  : NULL;
 
 	if (flag)
 		*flag = true;
@@ -84,6 +98,12 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 	case OPTION_BUDGET:
 		in->budget_bytes = parse_bytes("--budget", arg, BUDGET_MIN_BYTES, UINT64_MAX);
 		return 0;
+	case OPTION_DIR_BUDGET:
+		in->disk_budget_bytes = parse_bytes("--dir-budget", arg, 1 << 20, UINT64_MAX);
+		return 0;
+	case OPTION_PORT:
+		in->port = parse_port(arg);
+		return 0;
 	case OPTION_SHARE:
 		in->share_bytes = parse_bytes("--share", arg, BUDGET_MIN_BYTES, UINT64_MAX);
 		return 0;
@@ -100,6 +120,22 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 uint64_t cache_deadline(const struct invocation *in)
 {
 	return in->cluster.timeout_ns ? in->deadline_ns : cluster_deadline(&in->cluster);
+}
+
+int cache_connect(struct invocation *in)
+{
+	struct weft_cache_opts opts = {.size = sizeof opts, .cluster = in->cluster.name, .member = in->cluster.member};
+	int rc = weft_cache_open(&opts, cache_deadline(in), &in->cache);
+	char reason[WEFT_ERROR_BYTES];
+
+	if (rc != -WEFT_ECONNREFUSED || opts.cluster || secure_getenv("WEFT_CLUSTER"))
+		return rc;
+	snprintf(reason, sizeof reason, "%s", weft_last_error());
+	opts.cluster = cache_job_cluster();
+	if (!opts.cluster || weft_cache_open(&opts, cache_deadline(in), &in->cache) < 0)
+		return weft_set_error(-rc, "%s", reason);
+	in->cluster.name = opts.cluster;
+	return 0;
 }
 
 int cache_explain_timeout(int rc, uint64_t deadline_ns, const char *doing)
@@ -204,7 +240,6 @@ static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 	struct invocation in = {.if_version = WEFT_CACHE_ANY_VERSION,
 				.count = UINT64_MAX,
 				.numa_node = WEFT_CACHE_NUMA_ANY};
-	struct weft_cache_opts opts;
 	int status = 0;
 
 	parse_arguments(&argp, argc, argv, &in);
@@ -213,11 +248,8 @@ static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 	if (in.if_version != WEFT_CACHE_ANY_VERSION)
 		check_if_version(subcommand, &in);
 	in.deadline_ns = in.cluster.timeout_ns ? cluster_deadline(&in.cluster) : WEFT_NEVER;
-	weft_cache_opts_init(&opts, sizeof opts);
-	opts.cluster = in.cluster.name;
-	opts.member = in.cluster.member;
-	if (!subcommand->is_server)
-		status = cluster_status(weft_cache_open(&opts, cache_deadline(&in), &in.cache));
+	if (!subcommand->connects_itself)
+		status = cluster_status(cache_connect(&in));
 	if (status == 0)
 		status = subcommand->run(&in);
 	weft_control_close(&in.control);
@@ -233,9 +265,11 @@ static int invoke(const struct subcommand *subcommand, int argc, char **argv)
 	X(stat, "show the cache's counters, or one blob")             \
 	X(rm, "remove blobs or names")                                \
 	X(pin, "protect blobs from eviction")                         \
+	X(copies, "show the copies of a cluster-wide pin")            \
 	X(name, "point a name to a blob")                             \
 	X(watch, "print a name's id whenever it changes")             \
 	X(broadcast, "copy a blob to the other hosts of the cluster") \
+	X(stage, "copy a directory to all nodes of a Slurm job")      \
 	X(serve, "run a cache on a host without weftd")
 
 #define DEFINE(verb, help)                                \

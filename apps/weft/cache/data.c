@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The subcommands that move data: put, get, run and broadcast.
+ * The subcommands that move data: put, get and broadcast.
  */
-#include "cache/cache.h"
+#include "cache/tree.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -14,11 +14,10 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include <weft_internal/child.h>
 
 #define WRITE_BYTES ((size_t)4 << 20)
-#define STATUS_CANNOT_RUN 126
-#define STATUS_NO_COMMAND 127
+#define LINKS_NAMED 5
+#define HOLES_REPORTED_BYTES ((off_t)64 << 20)
 
 static struct rlimit inherited_files; /* zero unless the limit was raised */
 
@@ -27,6 +26,12 @@ static void raise_file_limit(void)
 {
 	if (getrlimit(RLIMIT_NOFILE, &inherited_files) == 0)
 		(void)setrlimit(RLIMIT_NOFILE, &(struct rlimit){inherited_files.rlim_max, inherited_files.rlim_max});
+}
+
+void cache_restore_file_limit(void)
+{
+	if (inherited_files.rlim_max)
+		(void)setrlimit(RLIMIT_NOFILE, &inherited_files);
 }
 
 static int fail_on(const char *what)
@@ -49,40 +54,111 @@ static int check_name(struct invocation *in)
 			      in->if_version);
 }
 
-static int run_put(struct invocation *in)
+static void report_link(const char *path, const char *target, void *user)
+{
+	struct invocation *in = user;
+
+	if (++in->outside_link_count <= LINKS_NAMED)
+		(void)command_error("warning: %s/%s is a link out of the directory, to %s", in->arguments[0], path,
+				    target);
+}
+
+static int store_directory(struct invocation *in, const struct weft_cache_put_opts *opts, struct weft_blob_id *id)
+{
+	int rc;
+
+	raise_file_limit();
+	rc = weft_cache_put_directory(in->cache, in->arguments[0], opts, in->deadline_ns, id);
+	cache_end_progress(in);
+	if (rc == 0 && in->outside_link_count)
+		(void)command_error("warning: other hosts may lack the targets of %" PRIu64
+				    " link%s; --follow-links stores the targets",
+				    in->outside_link_count, in->outside_link_count == 1 ? "" : "s");
+	return rc;
+}
+
+int cache_store(struct invocation *in, struct weft_blob_id *id)
 {
 	bool is_stdin = !in->argument_count || strcmp(in->arguments[0], "-") == 0;
 	int fd = is_stdin ? STDIN_FILENO : open(in->arguments[0], O_RDONLY | O_CLOEXEC), rc;
-	char text[WEFT_BLOB_ID_TEXT_BYTES];
 	struct weft_cache_put_opts opts;
-	struct weft_cache_name value;
-	struct weft_blob_id id;
-	struct stat info;
+	struct stat info = {0};
 
 	if (fd < 0)
-		return fail_on(in->arguments[0]);
+		return weft_set_error(WEFT_EIO, "%s: %m", in->arguments[0]);
 	weft_cache_put_opts_init(&opts, sizeof opts);
 	opts.shared = in->shared;
 	opts.pin = in->pin;
 	opts.numa_node = in->numa_node;
 	opts.on_progress = cache_show_progress;
+	opts.on_outside_link = report_link;
+	opts.follow_links = in->follow_links;
 	opts.user = in;
+	(void)fstat(fd, &info);
+	if (S_ISREG(info.st_mode) && info.st_size - info.st_blocks * 512 > HOLES_REPORTED_BYTES &&
+	    lseek(fd, 0, SEEK_CUR) == 0 && !is_stdin && lseek(fd, 0, SEEK_HOLE) < info.st_size)
+		(void)command_error("warning: the holes of %s take memory; they take none if you put its directory",
+				    in->arguments[0]);
+	if (!is_stdin)
+		(void)lseek(fd, 0, SEEK_SET);
 	progress_start(&in->progress, "storing", 0, fd);
-	rc = in->name ? check_name(in) : 0;
-	if (rc == 0 && !is_stdin && fstat(fd, &info) == 0 && S_ISDIR(info.st_mode)) {
-		raise_file_limit();
-		rc = weft_cache_put_directory(in->cache, in->arguments[0], &opts, in->deadline_ns, &id);
-	} else if (rc == 0) {
-		rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, &id);
+	if (!is_stdin && S_ISDIR(info.st_mode)) {
+		rc = store_directory(in, &opts, id);
+	} else {
+		rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, id);
+		cache_end_progress(in);
+		if (rc == -WEFT_EIO)
+			weft_set_error(WEFT_EIO, "cannot store %.200s: %s",
+				       is_stdin ? "standard input" : in->arguments[0], weft_last_error());
 	}
-	cache_end_progress(in);
 	if (!is_stdin)
 		close(fd);
+	return rc;
+}
+
+/* Without any pin, --wait would promise nothing. */
+static int check_pinned(struct invocation *in, bool *is_pinned_in_cluster)
+{
+	uint32_t copies;
+	int rc = in->name && !in->has_copies ? cache_read_pin(in, in->name, &copies)
+		 : in->has_copies            ? 0
+					     : -WEFT_ENOENT;
+
+	*is_pinned_in_cluster = rc == 0;
+	if (rc != -WEFT_ENOENT && rc != -WEFT_ECONNREFUSED) /* the second: there is no cluster */
+		return rc;
+	return in->pin ? 0
+		       : weft_set_error(WEFT_EINVAL,
+					"--wait needs --pin, --copies, or a name that is pinned cluster-wide");
+}
+
+static int make_durable(struct invocation *in, const char *pin, const struct weft_blob_id *id, bool awaits_copies)
+{
+	int rc = in->has_copies ? cache_pin_in_cluster(in, pin) : 0;
+
+	if (rc == 0 && in->wait && in->pin)
+		rc = weft_cache_sync(in->cache, id, in->deadline_ns);
+	return rc == 0 && awaits_copies ? cache_await_copies(in, pin, id) : rc;
+}
+
+static int run_put(struct invocation *in)
+{
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft_cache_name value;
+	struct weft_blob_id id;
+	bool awaits_copies = false;
+	int rc;
+
+	if (in->has_copies && !in->copies)
+		usage_error("--copies needs at least 1; `weft cache pin --copies 0` ends a pin");
+	rc = (in->name ? check_name(in) : 0) ?: (in->wait ? check_pinned(in, &awaits_copies) : 0) ?: cache_store(in, &id);
 	if (rc < 0)
 		return cluster_status(rc);
 	weft_blob_id_format(&id, text);
 	if (in->name)
 		rc = weft_cache_name_set(in->cache, in->name, &id, in->if_version, cache_deadline(in), &value);
+	if (rc == 0)
+		rc = make_durable(in, in->name ?: text, &id, awaits_copies);
 	if (rc < 0) {
 		char reason[512];
 
@@ -97,21 +173,40 @@ static int run_put(struct invocation *in)
 	return 0;
 }
 
-static const struct argp_option put_options[] = {{"name", OPTION_NAME, "NAME", 0, "point this name to the blob", 0},
-						 {"if-version", OPTION_IF_VERSION, "N", 0,
-						  "only if the name has this version (0: if it does not exist)", 0},
-						 {"shared", OPTION_SHARED, NULL, 0, "let other users read it", 0},
-						 {"pin", OPTION_PIN, NULL, 0, "protect it from eviction", 0},
-						 {"numa", OPTION_NUMA, "NODE", 0,
-						  "place it on this NUMA node, or 'interleave'", 0},
-						 CACHE_OPTIONS};
+static const struct argp_option put_options[] = {
+	{"name", OPTION_NAME, "NAME", 0, "point this name to the blob", 0},
+	{"if-version", OPTION_IF_VERSION, "N", 0, "only if the name has this version (0: if it does not exist)", 0},
+	{"shared", OPTION_SHARED, NULL, 0, "let other users read it", 0},
+	{"pin", OPTION_PIN, NULL, 0, "protect it from eviction", 0},
+	{"numa", OPTION_NUMA, "NODE", 0, "place it on this NUMA node, or 'interleave'", 0},
+	{"copies", OPTION_COPIES, "N", 0, "pin it, or its name, cluster-wide on this many hosts or 'all'", 0},
+	{"wait", OPTION_WAIT, NULL, 0, "wait until it is as durable as its pins ask", 0},
+	FOLLOW_LINKS_OPTION,
+	CACHE_OPTIONS};
 const struct subcommand cache_put = {
 	put_options, "[FILE|DIRECTORY]", "Store a file, a directory or standard input, and print its id.", 0, 1, false,
 	run_put};
 
-/* Sets *directory only if the blob is one. */
-static int get_blob(struct invocation *in, bool as_file, const struct weft_blob **out,
-		    struct weft_cache_directory **directory)
+static struct weft_cache_get_opts start_get(struct invocation *in)
+{
+	progress_start(&in->progress, "fetching", 0, -1);
+	return (struct weft_cache_get_opts){.size = sizeof(struct weft_cache_get_opts),
+					    .local_only = in->local,
+					    .on_progress = cache_show_progress,
+					    .user = in};
+}
+
+static int end_get(struct invocation *in, int rc)
+{
+	if (rc == 0 && in->progress.total_bytes)
+		in->progress_bytes = in->progress.total_bytes;
+	cache_end_progress(in);
+	if (rc == -WEFT_ENOENT && !in->local)
+		cache_mention_previous(in, in->arguments[0]);
+	return cache_explain_timeout(rc, in->deadline_ns, "waiting for the blob");
+}
+
+int cache_get_blob(struct invocation *in, bool as_file, const struct weft_blob **out)
 {
 	struct weft_cache_get_opts opts;
 	struct weft_blob_id id;
@@ -119,24 +214,20 @@ static int get_blob(struct invocation *in, bool as_file, const struct weft_blob 
 
 	if (rc < 0)
 		return rc;
-	weft_cache_get_opts_init(&opts, sizeof opts);
-	opts.local_only = in->local;
+	opts = start_get(in);
 	opts.as_file = as_file;
-	opts.on_progress = cache_show_progress;
-	opts.user = in;
-	progress_start(&in->progress, "fetching", 0, -1);
-	rc = weft_cache_get(in->cache, &id, &opts, in->deadline_ns, out);
-	if (rc == 0 && weft_blob_is_directory(*out)) {
-		raise_file_limit();
-		rc = weft_cache_directory_open(in->cache, &id, &opts, in->deadline_ns, directory);
-		if (rc < 0)
-			weft_blob_release(*out);
-	}
-	rc = cache_explain_timeout(rc, in->deadline_ns, "waiting for the blob");
-	if (rc == 0)
-		in->progress_bytes = *directory ? cache_tree_bytes(*directory) : (*out)->size_bytes;
-	cache_end_progress(in);
-	return rc;
+	return end_get(in, weft_cache_get(in->cache, &id, &opts, in->deadline_ns, out));
+}
+
+int cache_open_directory(struct invocation *in, const struct weft_blob *blob, struct weft_cache_directory **out)
+{
+	struct weft_cache_get_opts opts;
+
+	if (!weft_blob_is_directory(blob))
+		return 0;
+	raise_file_limit();
+	opts = start_get(in);
+	return end_get(in, weft_cache_directory_open(in->cache, &blob->id, &opts, in->deadline_ns, out));
 }
 
 static bool write_blob(struct invocation *in, const struct weft_blob *blob, int fd)
@@ -155,14 +246,32 @@ static bool write_blob(struct invocation *in, const struct weft_blob *blob, int 
 	return true;
 }
 
+static bool write_output(struct invocation *in, const struct weft_blob *blob, const char *path, bool in_place)
+{
+	int fd = cache_output_open(path, in_place);
+
+	return fd >= 0 && cache_output_close(fd, path, write_blob(in, blob, fd));
+}
+
 static int copy_blob(struct invocation *in, const struct weft_blob *blob, bool to_file)
 {
-	int fd = to_file ? cache_output_open(in->output) : STDOUT_FILENO;
-	bool written = fd >= 0 && write_blob(in, blob, fd);
+	const char *path = in->output, *slash = strrchr(in->arguments[0], '/');
+	char inside[PATH_MAX + WEFT_CACHE_NAME_MAX];
+	struct stat info;
 
-	if (fd >= 0 && to_file)
-		written = cache_output_close(fd, in->output, written);
-	return written ? 0 : fail_on(to_file ? in->output : "standard output");
+	if (!to_file)
+		return write_blob(in, blob, STDOUT_FILENO) ? 0 : fail_on("standard output");
+	if (stat(path, &info) == 0 && S_ISDIR(info.st_mode)) {
+		snprintf(inside, sizeof inside, "%s/%s", path, slash ? slash + 1 : in->arguments[0]);
+		path = inside;
+	}
+	if (write_output(in, blob, path, false))
+		return 0;
+	/* A file may be writable but not replaceable: it is a mount point, or its directory is read-only or sticky. */
+	if ((errno == EBUSY || errno == EACCES || errno == EPERM || errno == EROFS) &&
+	    write_output(in, blob, path, true))
+		return 0;
+	return fail_on(path);
 }
 
 static int run_get(struct invocation *in)
@@ -175,18 +284,21 @@ static int run_get(struct invocation *in)
 
 	if (in->cluster.json && !to_file)
 		usage_error("--json needs -o FILE, because the blob would go to standard output");
-	rc = get_blob(in, false, &blob, &directory);
+	rc = cache_get_blob(in, false, &blob);
 	if (rc < 0)
 		return cluster_status(rc);
-	if (!directory)
+	rc = cache_open_directory(in, blob, &directory);
+	if (rc < 0)
+		status = cluster_status(rc);
+	else if (!directory)
 		status = copy_blob(in, blob, to_file);
 	else if (to_file)
-		status = cache_tree_copy(in, directory, in->output);
+		status = tree_copy(in, directory, in->output);
 	else
 		status = command_error("%s is a directory; use -o DIRECTORY, or `weft cache run`", in->arguments[0]);
 	if (status == 0 && in->cluster.json)
 		print_json_line(json_pack("{s:s, s:I}", "id", weft_blob_id_format(&blob->id, text), "size_bytes",
-					  (json_int_t)(directory ? cache_tree_bytes(directory) : blob->size_bytes)));
+					  (json_int_t)(directory ? tree_bytes(directory) : blob->size_bytes)));
 	weft_cache_directory_close(&directory);
 	weft_blob_release(blob);
 	return status;
@@ -197,121 +309,6 @@ static const struct argp_option get_options[] = {{"output", 'o', "PATH", 0, "wri
 						 CACHE_OPTIONS};
 const struct subcommand cache_get = {
 	get_options, "ID|NAME", "Write out a blob or directory, fetching it first if necessary.", 1, 1, false, run_get};
-
-/* Gives a copy of the argument with each {} replaced, or NULL. */
-static char *substitute(const char *argument, const char *path)
-{
-	char *result = NULL;
-	size_t len;
-	FILE *text = open_memstream(&result, &len);
-
-	if (!text)
-		return NULL;
-	for (const char *mark; (mark = strstr(argument, "{}")); argument = mark + 2)
-		fprintf(text, "%.*s%s", (int)(mark - argument), argument, path);
-	fputs(argument, text);
-	(void)fclose(text);
-	return result;
-}
-
-/* Passes signals on, except those from the terminal, which the command gets anyway. */
-static int supervise(struct child *child, const sigset_t *signals)
-{
-	while (!weft__child_has_ended(child)) {
-		siginfo_t info;
-
-		if (sigwaitinfo(signals, &info) > 0 && info.si_signo != SIGCHLD && info.si_code != SI_KERNEL)
-			weft__child_signal_command(child, info.si_signo);
-	}
-	return weft__child_exit_status(weft__child_reap(child));
-}
-
-/* execvp would hand a blob that is no program to the shell. */
-static void execute(char **argv, void *user)
-{
-	(void)user;
-	if (inherited_files.rlim_max)
-		(void)setrlimit(RLIMIT_NOFILE, &inherited_files);
-	(strchr(argv[0], '/') ? execv : execvp)(argv[0], argv);
-}
-
-static int spawn_and_wait(char **command, const char *blob_path)
-{
-	static const int forwarded[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
-	sigset_t signals, before;
-	struct child_spec spec = {.argv = command, .mask = &before, .group = CHILD_CALLERS_GROUP, .exec = execute};
-	struct child child = {0};
-	int error;
-
-	sigemptyset(&signals);
-	for (size_t i = 0; i < sizeof forwarded / sizeof *forwarded; i++)
-		sigaddset(&signals, forwarded[i]);
-	(void)signal(SIGCHLD, SIG_DFL);
-	pthread_sigmask(SIG_BLOCK, &signals, &before);
-	error = weft__child_start(&spec, &child) ? child.exec_error : errno;
-	if (!error)
-		return supervise(&child, &signals);
-	if (child.pid)
-		weft__child_reap(&child);
-	errno = error;
-	if (strcmp(command[0], blob_path) != 0)
-		fail_on(command[0]);
-	else
-		fail_on(error == ENOENT ? "cannot find the blob's interpreter" : "cannot execute the blob");
-	return error == ENOENT ? STATUS_NO_COMMAND : STATUS_CANNOT_RUN;
-}
-
-static int run_with_path(const struct invocation *in, const char *path)
-{
-	int count = in->argument_count - 1, made = 0, status;
-	char **command = calloc((size_t)count + 1, sizeof *command);
-
-	while (command && made < count && (command[made] = substitute(in->arguments[made + 1], path)))
-		made++;
-	status = command && command[0] && made == count ? spawn_and_wait(command, path)
-							: fail_on("the command's arguments");
-	while (made > 0)
-		free(command[--made]);
-	free(command);
-	return status;
-}
-
-/* This process stays, so that the blob counts as mapped. Its pid makes a path that also works where descriptors are closed. */
-static int run_run(struct invocation *in)
-{
-	struct weft_cache_directory *directory = NULL;
-	char self[16] = "", descriptors[32], path[64];
-	const struct weft_blob *blob;
-	struct tree_view view;
-	int status, rc;
-
-	if (readlink("/proc/self", self, sizeof self - 1) < 0) /* not getpid: /proc may be of another pid namespace */
-		return fail_on("/proc/self");
-	snprintf(descriptors, sizeof descriptors, "/proc/%s/fd", self);
-	rc = get_blob(in, true, &blob, &directory);
-	if (rc < 0)
-		return cluster_status(rc);
-	if (!directory) {
-		snprintf(path, sizeof path, "%s/%d", descriptors, weft_blob_fd(blob));
-		status = run_with_path(in, path);
-	} else if ((status = cache_view_open(in, directory, descriptors, &view)) == 0) {
-		status = run_with_path(in, view.path);
-		cache_view_close(&view);
-	}
-	weft_cache_directory_close(&directory);
-	weft_blob_release(blob);
-	return status;
-}
-
-static const struct argp_option run_options[] = {{"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
-						 CACHE_OPTIONS};
-const struct subcommand cache_run = {run_options,
-				     "ID|NAME -- COMMAND [ARGUMENT...]",
-				     "Run a command with each {} replaced by a path to the blob or directory.",
-				     2,
-				     INT_MAX,
-				     false,
-				     run_run};
 
 static int run_broadcast(struct invocation *in)
 {

@@ -73,6 +73,56 @@ static int find_key(struct invocation *in, const char *argument, char path[WEFT_
 	return rc == -WEFT_ENOENT && !in->copies ? 0 : rc;
 }
 
+int cache_read_pin(struct invocation *in, const char *argument, uint32_t *copies)
+{
+	char path[WEFT_CACHE_NAME_MAX + 1];
+	struct weft_config_entry *entry;
+	struct weft_blob_id id;
+	struct weft_value value;
+	int rc = connect_once(in, cache_deadline(in));
+
+	if (weft_blob_id_parse(argument, &id) == 0)
+		argument = weft_blob_id_format(&id, path);
+	else
+		translate(path, argument, '/', '%');
+	if (rc == 0)
+		rc = weft_config_fetch(in->control, WEFT_CACHE_PINS_NAMESPACE, path, WEFT_CONFIG_LINEARIZABLE,
+				       cache_deadline(in), &entry);
+	if (rc == -WEFT_ENOENT)
+		return weft_set_error(WEFT_ENOENT, "%.200s is not pinned cluster-wide", argument);
+	if (rc != 0)
+		return rc;
+	value = weft_value_find(&entry->value, "copies");
+	*copies = value.type == WEFT_VALUE_INTEGER ? (uint32_t)value.integer : WEFT_CACHE_ALL_HOSTS;
+	free(entry);
+	return 0;
+}
+
+struct pin_count {
+	const char *except;
+	size_t count;
+};
+
+static int count_pin(const struct weft_config_entry *entry, void *user)
+{
+	struct pin_count *others = user;
+
+	if (strcmp(entry->path, others->except) != 0 && ++others->count == WEFT_CACHE_PINS_MAX)
+		return -WEFT_EQUOTA;
+	return 0;
+}
+
+static int check_room(struct invocation *in, const char *path)
+{
+	const struct weft_config_range all = {WEFT_CACHE_PINS_NAMESPACE, "", 0, WEFT_CONFIG_LINEARIZABLE};
+
+	if (weft_config_list(in->control, &all, cache_deadline(in), count_pin, &(struct pin_count){path, 0}, NULL) ==
+	    -WEFT_EQUOTA)
+		return weft_set_error(WEFT_EQUOTA, "the cluster has %d pins; end one with --copies 0",
+				      WEFT_CACHE_PINS_MAX);
+	return 0;
+}
+
 int cache_pin_in_cluster(struct invocation *in, const char *argument)
 {
 	const struct weft_field fields[] = {{"copies", in->copies == WEFT_CACHE_ALL_HOSTS
@@ -85,13 +135,9 @@ int cache_pin_in_cluster(struct invocation *in, const char *argument)
 
 	if (rc == 0 && !in->copies)
 		rc = weft_config_delete(in->control, WEFT_CACHE_PINS_NAMESPACE, path, cache_deadline(in), NULL);
-	else if (rc == 0 && (rc = weft_value_map(fields, 2, &value)) == 0)
+	else if (rc == 0 && (rc = check_room(in, path) ?: weft_value_map(fields, 2, &value)) == 0)
 		rc = weft_config_set(in->control, WEFT_CACHE_PINS_NAMESPACE, path, *value, cache_deadline(in), NULL);
 	weft_value_free(&value);
-	if (rc == 0 && in->cluster.json)
-		print_json_line(
-			json_pack("{s:s, s:o}", "pin", argument, "copies",
-				  in->copies == WEFT_CACHE_ALL_HOSTS ? json_string("all") : json_integer(in->copies)));
 	return rc;
 }
 

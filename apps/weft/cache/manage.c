@@ -8,8 +8,12 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <poll.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include <weft/os.h>
+
+#define UNPIN_DELAY_NS UINT64_C(2000000000)
+#define RETRY_NS UINT64_C(200000000)
 
 /* Goes on after a failure, and returns the status of the last. */
 static int for_each_argument(struct invocation *in, int (*apply)(struct invocation *in, const char *argument))
@@ -25,6 +29,18 @@ static int for_each_argument(struct invocation *in, int (*apply)(struct invocati
 	return status;
 }
 
+/* Hosts learn with a short delay that a cluster-wide pin has ended. */
+static int remove_everywhere(struct invocation *in, const struct weft_blob_id *id)
+{
+	uint64_t end_ns = weft_clock_now(weft_clock_real()) + UNPIN_DELAY_NS;
+	int rc;
+
+	while ((rc = weft_cache_remove_everywhere(in->cache, id, in->deadline_ns)) == -WEFT_EBUSY &&
+	       weft_clock_now(weft_clock_real()) < MIN(end_ns, in->deadline_ns - 2 * RETRY_NS))
+		cache_sleep(RETRY_NS);
+	return rc;
+}
+
 static int remove_one(struct invocation *in, const char *argument)
 {
 	struct weft_blob_id id;
@@ -33,7 +49,7 @@ static int remove_one(struct invocation *in, const char *argument)
 	if (weft_blob_id_parse(argument, &id) < 0)
 		rc = weft_cache_name_set(in->cache, argument, NULL, in->if_version, cache_deadline(in), NULL);
 	else if (in->everywhere)
-		rc = weft_cache_remove_everywhere(in->cache, &id, in->deadline_ns);
+		rc = remove_everywhere(in, &id);
 	else
 		rc = weft_cache_remove(in->cache, &id, cache_deadline(in));
 	if (rc == 0 && in->cluster.json)
@@ -68,8 +84,24 @@ static int pin_one(struct invocation *in, const char *argument)
 
 	if (rc == 0)
 		rc = weft_cache_pin(in->cache, &id, !in->undo, cache_deadline(in));
+	if (rc == 0 && in->wait && !in->undo)
+		rc = weft_cache_sync(in->cache, &id, in->deadline_ns);
 	if (rc == 0 && in->cluster.json)
 		print_json_line(json_pack("{s:s, s:b}", "id", weft_blob_id_format(&id, text), "pinned", !in->undo));
+	return rc;
+}
+
+static int pin_in_cluster(struct invocation *in, const char *argument)
+{
+	struct weft_blob_id id;
+	int rc = cache_pin_in_cluster(in, argument);
+
+	if (rc == 0 && in->wait && in->copies)
+		rc = cache_resolve(in, argument, &id) ?: cache_await_copies(in, argument, &id);
+	if (rc == 0 && in->cluster.json)
+		print_json_line(
+			json_pack("{s:s, s:o}", "pin", argument, "copies",
+				  in->copies == WEFT_CACHE_ALL_HOSTS ? json_string("all") : json_integer(in->copies)));
 	return rc;
 }
 
@@ -77,12 +109,13 @@ static int run_pin(struct invocation *in)
 {
 	if (in->undo && in->has_copies)
 		usage_error("--undo is for this host; end a cluster-wide pin with --copies 0");
-	return for_each_argument(in, in->has_copies ? cache_pin_in_cluster : pin_one);
+	return for_each_argument(in, in->has_copies ? pin_in_cluster : pin_one);
 }
 
 static const struct argp_option pin_options[] = {{"undo", OPTION_UNDO, NULL, 0, "unpin them", 0},
 						 {"copies", OPTION_COPIES, "N", 0,
 						  "pin them cluster-wide, on this many hosts or 'all'; 0 ends that", 0},
+						 {"wait", OPTION_WAIT, NULL, 0, "wait until the copies are durable", 0},
 						 CACHE_OPTIONS};
 const struct subcommand cache_pin = {
 	pin_options, "ID|NAME...", "Protect blobs from eviction, on this host or cluster-wide.", 1, INT_MAX,

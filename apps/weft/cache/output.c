@@ -31,15 +31,16 @@ static void remove_on_signals(void)
 			(void)signal(fatal[i], SIG_IGN);
 }
 
-int cache_output_open(const char *path)
+int cache_output_open(const char *path, bool in_place)
 {
 	const char *slash = strrchr(path, '/');
 	struct stat old;
 	bool exists = lstat(path, &old) == 0;
 	int fd;
 
-	if (exists && !S_ISREG(old.st_mode)) /* renaming would replace the device, pipe or link itself */
-		return open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+	*temporary = '\0';
+	if (in_place || (exists && !S_ISREG(old.st_mode))) /* renaming would replace the device, pipe or link itself */
+		return open(path, O_WRONLY | O_TRUNC | O_CLOEXEC | (in_place && exists ? 0 : O_CREAT), 0666);
 	if (exists ? access(path, W_OK) < 0 : errno != ENOENT)
 		return -1;
 	/* A truncated template makes mkostemp fail. */

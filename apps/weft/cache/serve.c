@@ -45,6 +45,7 @@ static int run_serve(struct invocation *in)
 	opts.member = in->cluster.member;
 	opts.budget_bytes = in->budget_bytes;
 	opts.disk_dir = in->disk_dir;
+	opts.disk_budget_bytes = in->disk_budget_bytes;
 	opts.share_bytes = in->share_bytes;
 	if (!secure_getenv("WEFT_LOG")) /* its warnings tell of lost blobs */
 		weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
@@ -64,6 +65,7 @@ static int run_serve(struct invocation *in)
 static const struct argp_option serve_options[] = {
 	{"budget", OPTION_BUDGET, "SIZE", 0, "the most memory for blobs (default: half of the host's or cgroup's)", 0},
 	{"dir", OPTION_DIR, "DIR", 0, "keep pinned blobs in this directory across restarts", 0},
+	{"dir-budget", OPTION_DIR_BUDGET, "SIZE", 0, "the most for blobs in that directory", 0},
 	{"share", OPTION_SHARE, "SIZE", 0, "the most for one user (default: the whole budget)", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster name to serve under (default: $WEFT_CLUSTER, else weft)",
 	 1},

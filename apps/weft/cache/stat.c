@@ -113,6 +113,7 @@ static int run_stat(struct invocation *in)
 	}
 	json_object_set_new(object, "disk_bytes", json_integer((json_int_t)storage.disk_bytes));
 	json_object_set_new(object, "reused_bytes", json_integer((json_int_t)storage.reused_bytes));
+	json_object_set_new(object, "run_copied_bytes", json_integer((json_int_t)storage.run_copied_bytes));
 	add_transfer_counters(object, &storage);
 	print_fields(in, object);
 	return 0;

@@ -1,40 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Writes a cached directory to the file system, for `get -o` and `run`. It starts from a new, private directory. Each entry is
- * created by its last component, exclusively and without following links, so nothing can be written outside.
+ * Writes a cached directory to the file system: directories first, then files on several threads, and links last. Each entry is
+ * created exclusively, and a checked manifest has no path through a link, so nothing can be written outside.
  */
-#include "cache/cache.h"
+#include "cache/tree.h"
 
 #include <dirent.h>
-#include <elf.h>
 #include <errno.h>
-#include <fcntl.h>
-#include <signal.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft_internal/parallel.h>
 
 #define WRITE_BYTES ((uint64_t)4 << 20)
-#define OPEN_DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-#define VIEW_PREFIX "weft-cache-run-"
+#define BATCH_ENTRIES 128 /* in a row for one thread, so that threads rarely share a directory's lock */
 
 struct extraction {
 	struct invocation *in;
-	const char *fd_directory; /* large files become links into it; NULL: they are copied */
-	mode_t mode_mask;
-	sigset_t signals; /* blocked, so that the tree can be removed first */
-	uint64_t done_bytes;
-	unsigned int depth;
-	struct {
-		int fd;
-		mode_t mode;
-	} open[WEFT_CACHE_DIRECTORY_DEPTH_MAX + 1];
+	const struct tree_source *source;
+	int root;
+	const char *shown_root;
+	size_t count;
+	atomic_uint_fast64_t done_bytes;
+	pthread_mutex_t progress_lock;
 };
 
-static void remove_tree(int parent, const char *name) /* NOLINT(misc-no-recursion): as deep as the tree */
+void tree_remove(int parent, const char *name) /* NOLINT(misc-no-recursion): as deep as the tree */
 {
 	struct dirent *child;
 	DIR *directory;
@@ -55,96 +47,12 @@ static void remove_tree(int parent, const char *name) /* NOLINT(misc-no-recursio
 	}
 	while ((child = readdir(directory))) /* NOLINT(concurrency-mt-unsafe): the stream is this call's */
 		if (strcmp(child->d_name, ".") != 0 && strcmp(child->d_name, "..") != 0)
-			remove_tree(fd, child->d_name);
+			tree_remove(fd, child->d_name);
 	closedir(directory);
 	(void)unlinkat(parent, name, AT_REMOVEDIR);
 }
 
-/* ---- entries; these fail with errno ---- */
-
-static bool is_interrupted(const struct extraction *extraction)
-{
-	sigset_t pending;
-
-	sigpending(&pending);
-	sigandset(&pending, &pending, &extraction->signals);
-	errno = EINTR;
-	return !sigisemptyset(&pending);
-}
-
-static bool write_file(struct extraction *extraction, int parent, const char *name,
-		       const struct weft_cache_entry *entry)
-{
-	int fd = openat(parent, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR), error = 0;
-
-	if (fd < 0)
-		return false;
-	for (uint64_t done = 0; done < entry->size_bytes && !error;) {
-		ssize_t written = done && is_interrupted(extraction)
-					  ? -1
-					  : write(fd, (const char *)entry->data + done,
-						  MIN(entry->size_bytes - done, WRITE_BYTES));
-
-		if (written < 0)
-			error = errno;
-		else
-			done += (uint64_t)written;
-		cache_show_progress(extraction->done_bytes + done, extraction->in->progress.total_bytes,
-				    extraction->in);
-	}
-	(void)fchmod(fd, entry->mode & extraction->mode_mask); /* some file systems have no modes */
-	if (close(fd) < 0 && !error)
-		error = errno;
-	errno = error;
-	return !error;
-}
-
-/* A program finds its libraries and data through /proc/self/exe, which has no path for a link to a blob. */
-static bool is_program(const char *name, const struct weft_cache_entry *entry)
-{
-	return entry->mode & S_IXUSR && memcmp(entry->data, ELFMAG, SELFMAG) == 0 && !strstr(name, ".so");
-}
-
-/* A directory gets its mode last, because that may forbid writing. */
-static void leave_directories(struct extraction *extraction, unsigned int depth)
-{
-	for (; extraction->depth > depth; extraction->depth--) {
-		(void)fchmod(extraction->open[extraction->depth].fd, extraction->open[extraction->depth].mode);
-		close(extraction->open[extraction->depth].fd);
-	}
-}
-
-static bool create_entry(struct extraction *extraction, const struct weft_cache_entry *entry)
-{
-	const char *name = entry->path;
-	unsigned int depth = 0;
-	char link[64];
-	int parent, fd;
-
-	for (const char *slash; (slash = strchr(name, '/')); name = slash + 1)
-		depth++;
-	leave_directories(extraction, depth);
-	parent = extraction->open[depth].fd;
-	if (S_ISLNK(entry->mode))
-		return symlinkat(entry->target, parent, name) == 0;
-	if (extraction->fd_directory && entry->fd >= 0 && !is_program(name, entry)) {
-		snprintf(link, sizeof link, "%s/%d", extraction->fd_directory, entry->fd);
-		return symlinkat(link, parent, name) == 0;
-	}
-	if (S_ISREG(entry->mode))
-		return write_file(extraction, parent, name, entry);
-	fd = mkdirat(parent, name, S_IRWXU) == 0 ? openat(parent, name, OPEN_DIRECTORY) : -1;
-	if (fd < 0)
-		return false;
-	extraction->depth = depth + 1;
-	extraction->open[depth + 1].fd = fd;
-	extraction->open[depth + 1].mode = entry->mode & extraction->mode_mask;
-	return true;
-}
-
-/* ---- trees; these return an exit status ---- */
-
-uint64_t cache_tree_bytes(const struct weft_cache_directory *directory)
+uint64_t tree_bytes(const struct weft_cache_directory *directory)
 {
 	struct weft_cache_entry entry;
 	uint64_t total_bytes = 0;
@@ -154,169 +62,188 @@ uint64_t cache_tree_bytes(const struct weft_cache_directory *directory)
 	return total_bytes;
 }
 
-static int extract(struct extraction *extraction, const struct weft_cache_directory *directory, int root,
-		   const char *shown_root)
-{
-	struct weft_cache_entry entry;
-	int error = 0;
-
-	extraction->open[0].fd = root;
-	progress_start(&extraction->in->progress, "writing", cache_tree_bytes(directory), -1);
-	for (size_t i = 0; !error && weft_cache_directory_entry(directory, i, &entry, sizeof entry) == 0; i++) {
-		if (is_interrupted(extraction) || !create_entry(extraction, &entry))
-			error = errno;
-		extraction->done_bytes += entry.size_bytes;
-	}
-	leave_directories(extraction, 0);
-	cache_end_progress(extraction->in);
-	errno = error;
-	return error ? command_error("%s/%s: %m", shown_root, entry.path) : 0;
-}
-
-static void block_signals(struct extraction *extraction, sigset_t *before)
+void tree_block_signals(struct tree_source *source, sigset_t *before)
 {
 	static const int fatal[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGXFSZ};
 	struct sigaction action;
 
-	sigemptyset(&extraction->signals);
+	sigemptyset(&source->signals);
 	for (size_t i = 0; i < sizeof fatal / sizeof *fatal; i++)
 		if (sigaction(fatal[i], NULL, &action) == 0 && action.sa_handler != SIG_IGN) /* as under nohup */
-			sigaddset(&extraction->signals, fatal[i]);
-	pthread_sigmask(SIG_BLOCK, &extraction->signals, before);
+			sigaddset(&source->signals, fatal[i]);
+	pthread_sigmask(SIG_BLOCK, &source->signals, before);
 }
 
-static bool is_replaceable(const char *path)
+size_t tree_count(const struct tree_source *source)
 {
-	struct dirent **names;
-	struct stat info;
-	int count;
-
-	if (lstat(path, &info) < 0)
-		return errno == ENOENT;
-	count = S_ISDIR(info.st_mode) ? scandir(path, &names, NULL, NULL) : -1;
-	for (int i = 0; i < count; i++)
-		free(names[i]);
-	if (count >= 0)
-		free(names);
-	errno = EEXIST;
-	return count >= 0 && count <= 2; /* "." and ".." */
+	return source->directory ? weft_cache_directory_count(source->directory) : 1;
 }
 
-int cache_tree_copy(struct invocation *in, const struct weft_cache_directory *directory, const char *path)
+struct weft_cache_entry tree_entry(const struct tree_source *source, size_t index)
 {
-	struct extraction extraction = {.in = in, .mode_mask = ACCESSPERMS};
-	size_t len = strlen(path);
-	char temporary[PATH_MAX];
-	mode_t mask = umask(0);
-	struct stat old;
-	sigset_t before;
-	int root, status;
+	struct weft_cache_entry entry = source->file;
 
-	umask(mask);
-	if (!is_replaceable(path))
-		return command_error("%s: %m; a directory needs a new or empty directory as its output", path);
-	while (len > 1 && path[len - 1] == '/')
-		len--;
-	while (len > 0 && path[len - 1] != '/')
-		len--;
-	/* A truncated template makes mkdtemp fail. */
-	snprintf(temporary, sizeof temporary, "%.*s.weft-XXXXXX", (int)len, path);
-	block_signals(&extraction, &before);
-	if (!mkdtemp(temporary)) {
-		status = command_error("%s: %m", path);
-	} else {
-		root = open(temporary, OPEN_DIRECTORY);
-		status = root < 0 ? command_error("%s: %m", path) : extract(&extraction, directory, root, path);
-		if (status == 0)
-			(void)fchmod(root, (stat(path, &old) == 0 ? old.st_mode : ~mask) & ACCESSPERMS);
-		if (status == 0 && rename(temporary, path) < 0)
-			status = command_error("%s: %m", path);
-		if (status != 0)
-			remove_tree(AT_FDCWD, temporary);
-		if (root >= 0)
-			close(root);
+	if (source->directory)
+		(void)weft_cache_directory_entry(source->directory, index, &entry, sizeof entry);
+	return entry;
+}
+
+static bool stays_in_memory(const struct tree_source *source, const struct weft_cache_entry *entry)
+{
+	return source->large_files != LARGE_COPIED && entry->fd >= 0;
+}
+
+/* ---- entries; these fail with errno ---- */
+
+static bool is_interrupted(const struct extraction *extraction)
+{
+	sigset_t pending;
+
+	sigpending(&pending);
+	sigandset(&pending, &pending, &extraction->source->signals);
+	errno = EINTR;
+	return !sigisemptyset(&pending);
+}
+
+static void add_progress(struct extraction *extraction, uint64_t len_bytes)
+{
+	uint64_t done_bytes = atomic_fetch_add_explicit(&extraction->done_bytes, len_bytes, memory_order_relaxed);
+	struct invocation *in = extraction->in;
+
+	if (in->progress.terminal && pthread_mutex_trylock(&extraction->progress_lock) == 0) {
+		progress_show(&in->progress, done_bytes + len_bytes);
+		pthread_mutex_unlock(&extraction->progress_lock);
 	}
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	return status;
 }
 
-/* ---- views ---- */
-
-/* A view is locked while its command runs, so one that is not was left behind by a killed process. */
-static void remove_stale_views(const char *parent, const char *prefix)
+static bool write_extent(struct extraction *extraction, int fd, const char *data, struct weft_cache_extent extent)
 {
-	DIR *directory = opendir(parent);
-	struct dirent *child;
-	struct stat info;
+	for (uint64_t at = extent.offset, end = at + extent.len_bytes; at < end;) {
+		ssize_t written = at && is_interrupted(extraction)
+					  ? -1
+					  : pwrite(fd, data + at, MIN(end - at, WRITE_BYTES), (off_t)at);
 
-	while (directory && (child = readdir(directory))) { /* NOLINT(concurrency-mt-unsafe): as above */
-		int fd = strncmp(child->d_name, prefix, strlen(prefix)) == 0
-				 ? openat(dirfd(directory), child->d_name, OPEN_DIRECTORY)
-				 : -1;
-
-		if (fd < 0)
-			continue;
-		if (fstat(fd, &info) == 0 && info.st_uid == geteuid() && flock(fd, LOCK_EX | LOCK_NB) == 0)
-			remove_tree(dirfd(directory), child->d_name);
-		close(fd);
+		if (written < 0)
+			return false;
+		at += (uint64_t)written;
+		add_progress(extraction, (uint64_t)written);
 	}
-	if (directory)
-		closedir(directory);
+	return true;
 }
 
-/* The prefix has the host's name, because a network file system may not show other hosts' locks. */
-static bool create_view(struct tree_view *view, const char *parent)
+static bool write_file(struct extraction *extraction, const struct weft_cache_entry *entry)
 {
-	char prefix[sizeof VIEW_PREFIX + HOST_NAME_MAX + 1], host[HOST_NAME_MAX + 1] = "", absolute[PATH_MAX];
-	struct stat info;
+	int fd = openat(extraction->root, entry->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+			entry->mode & extraction->source->mode_mask);
+	bool is_written;
+	int error;
 
-	if (!realpath(parent, absolute))
+	if (fd < 0)
 		return false;
-	(void)gethostname(host, sizeof host - 1);
-	snprintf(prefix, sizeof prefix, VIEW_PREFIX "%s.", host);
-	remove_stale_views(absolute, prefix);
-	for (;;) {
-		if ((size_t)snprintf(view->path, sizeof view->path, "%s/%sXXXXXX", absolute, prefix) >=
-			    sizeof view->path ||
-		    !mkdtemp(view->path))
-			return false;
-		view->fd = open(view->path, OPEN_DIRECTORY);
-		if (view->fd < 0 && errno != ENOENT)
-			return false;
-		if (view->fd < 0)
-			continue;
-		(void)flock(view->fd, LOCK_EX);
-		if (lstat(view->path, &info) == 0) /* else another command removed it before it was locked */
-			return true;
-		close(view->fd);
-	}
+	is_written = entry->extents ? ftruncate(fd, (off_t)entry->size_bytes) == 0
+				    : write_extent(extraction, fd, entry->data,
+						   (struct weft_cache_extent){0, entry->size_bytes});
+	for (size_t i = 0; is_written && entry->extents && i < entry->extent_count; i++)
+		is_written = write_extent(extraction, fd, entry->data, entry->extents[i]);
+	error = errno;
+	if (close(fd) < 0 && is_written)
+		return false;
+	errno = error;
+	return is_written;
 }
 
-int cache_view_open(struct invocation *in, const struct weft_cache_directory *directory, const char *fd_directory,
-		    struct tree_view *view)
+static bool write_link(struct extraction *extraction, const struct weft_cache_entry *entry)
 {
-	struct extraction extraction = {.in = in, .fd_directory = fd_directory, .mode_mask = 0555};
-	const char *parent = secure_getenv("TMPDIR");
-	sigset_t before;
-	int status;
+	char target[PATH_MAX];
 
-	if (!parent || !*parent)
-		parent = "/tmp";
-	block_signals(&extraction, &before);
-	if (!create_view(view, parent)) {
-		status = command_error("cannot create a directory in %s: %m; set TMPDIR to another place", parent);
-	} else {
-		status = extract(&extraction, directory, view->fd, view->path);
-		(void)fchmod(view->fd, S_IRUSR | S_IXUSR);
-		if (status != 0)
-			cache_view_close(view);
+	if (entry->target)
+		return symlinkat(entry->target, extraction->root, entry->path) == 0;
+	if (stays_in_memory(extraction->source, entry) && extraction->source->large_files == LARGE_EMPTY)
+		return mknodat(extraction->root, entry->path, S_IFREG, 0) == 0;
+	if (stays_in_memory(extraction->source, entry)) {
+		snprintf(target, sizeof target, "%s/%d", extraction->source->link_directory, entry->fd);
+		return symlinkat(target, extraction->root, entry->path) == 0;
 	}
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	return status;
+	/* Some file systems have no hard links, and the others limit their number. */
+	return !entry->hard_link || linkat(extraction->root, entry->hard_link, extraction->root, entry->path, 0) == 0 ||
+	       write_file(extraction, entry);
 }
 
-void cache_view_close(struct tree_view *view)
+/* ---- the tree ---- */
+
+static int failed(const struct extraction *extraction, const char *path)
 {
-	remove_tree(AT_FDCWD, view->path);
-	close(view->fd);
+	return weft_set_error(WEFT_EIO, "%.200s/%.200s: %m", extraction->shown_root, path);
+}
+
+static int write_batch(size_t batch, bool is_caller, void *user)
+{
+	struct extraction *extraction = user;
+
+	(void)is_caller;
+	if (is_interrupted(extraction))
+		return failed(extraction, "");
+	for (size_t i = batch * BATCH_ENTRIES; i < MIN((batch + 1) * BATCH_ENTRIES, extraction->count); i++) {
+		struct weft_cache_entry entry = tree_entry(extraction->source, i);
+
+		if (S_ISREG(entry.mode) && !entry.hard_link && !stays_in_memory(extraction->source, &entry) &&
+		    !write_file(extraction, &entry))
+			return failed(extraction, entry.path);
+	}
+	return 0;
+}
+
+static uint64_t copied_bytes(const struct tree_source *source, const struct weft_cache_entry *entry)
+{
+	uint64_t total_bytes = entry->extents ? 0 : entry->size_bytes;
+
+	for (size_t i = 0; entry->extents && i < entry->extent_count; i++)
+		total_bytes += entry->extents[i].len_bytes;
+	return entry->hard_link || stays_in_memory(source, entry) ? 0 : total_bytes;
+}
+
+static int write_entries(struct extraction *extraction)
+{
+	const struct tree_source *source = extraction->source;
+	struct weft_cache_entry entry;
+	int rc;
+
+	for (size_t i = 0; i < extraction->count; i++) {
+		entry = tree_entry(source, i);
+		extraction->in->progress.total_bytes += copied_bytes(source, &entry);
+		if (S_ISDIR(entry.mode) && mkdirat(extraction->root, entry.path, S_IRWXU) < 0)
+			return failed(extraction, entry.path);
+	}
+	rc = parallel_for(howmany(extraction->count, BATCH_ENTRIES), write_batch, extraction);
+	for (size_t i = 0; rc == 0 && i < extraction->count; i++) {
+		entry = tree_entry(source, i);
+		if (!write_link(extraction, &entry))
+			return failed(extraction, entry.path);
+	}
+	/* Last and backwards, because a mode may forbid writing. Some file systems have no modes. */
+	for (size_t i = extraction->count; rc == 0 && i-- > 0;) {
+		entry = tree_entry(source, i);
+		if (S_ISDIR(entry.mode))
+			(void)fchmodat(extraction->root, entry.path, entry.mode & source->mode_mask, 0);
+	}
+	return rc;
+}
+
+int tree_write(struct invocation *in, const struct tree_source *source, int root, const char *shown_root)
+{
+	struct extraction extraction = {.in = in,
+					.source = source,
+					.root = root,
+					.shown_root = shown_root,
+					.count = tree_count(source),
+					.progress_lock = PTHREAD_MUTEX_INITIALIZER};
+	mode_t mask = umask(0); /* saves a chmod for each file */
+	int rc;
+
+	progress_start(&in->progress, "writing", 0, -1);
+	rc = write_entries(&extraction);
+	umask(mask);
+	in->progress_bytes = atomic_load_explicit(&extraction.done_bytes, memory_order_relaxed);
+	cache_end_progress(in);
+	return rc;
 }

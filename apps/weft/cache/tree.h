@@ -1,0 +1,76 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Cached content as files: for `get -o`, and for the trees that `run` shares between a user's processes.
+ */
+#ifndef CACHE_TREE_H
+#define CACHE_TREE_H
+
+#include "cache/cache.h"
+
+#include <fcntl.h>
+#include <signal.h>
+
+#define OPEN_DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+
+/* ---- tree.c ---- */
+
+struct tree_source {
+	const struct weft_cache_directory *directory;                 /* NULL: the tree has only one file, */
+	struct weft_cache_entry file;                                 /* which is this one */
+	enum { LARGE_COPIED, LARGE_LINKED, LARGE_EMPTY } large_files; /* those with a descriptor */
+	const char *link_directory;                                   /* that has the descriptors */
+	mode_t mode_mask;
+	sigset_t signals; /* see tree_block_signals */
+};
+
+size_t tree_count(const struct tree_source *source);
+struct weft_cache_entry tree_entry(const struct tree_source *source, size_t index);
+/* The size of its files. */
+uint64_t tree_bytes(const struct weft_cache_directory *directory);
+/* Blocks the signals that end the process, so that a partial tree can be removed first. They interrupt tree_write. */
+void tree_block_signals(struct tree_source *source, sigset_t *before);
+/* Fills root, a new and private directory. Errors name shown_root. in->progress_bytes is then what was copied. */
+int tree_write(struct invocation *in, const struct tree_source *source, int root, const char *shown_root);
+/* Also removes read-only directories, and follows no link. */
+void tree_remove(int parent, const char *name);
+
+/* ---- output_tree.c ---- */
+
+/* Writes it to a new or existing directory, completely or not at all. Returns an exit status. */
+int tree_copy(struct invocation *in, const struct weft_cache_directory *directory, const char *path);
+
+/* ---- shared_tree.c ---- */
+
+struct shared_tree {
+	char path[PATH_MAX]; /* of the content */
+	char name[NAME_MAX + 1];
+	int parent, fd;
+	pid_t watchdog;
+	int watchdog_fd; /* once all copies of it are closed, the tree is released */
+};
+
+/* Takes a share of this user's tree with that key, which is removed when no process has one. */
+int shared_tree_open(const char *key, struct shared_tree *tree);
+bool shared_tree_is_complete(const struct shared_tree *tree);
+bool shared_tree_can_execute(const struct shared_tree *tree);
+/* Writes the content, unless another process does so first. */
+int shared_tree_fill(struct invocation *in, struct shared_tree *tree, struct tree_source *source);
+void shared_tree_close(struct shared_tree *tree);
+
+/* ---- mounted_tree.c ---- */
+
+struct mounted_tree {
+	char path[PATH_MAX], memory_path[PATH_MAX];
+	struct passthrough *files;
+};
+
+/* The files that need not be copied. */
+uint32_t mounted_tree_file_count(const struct tree_source *source);
+/* Moves the calling thread to a new mount namespace. False if the host does not allow it all. Close it in any case. */
+bool mounted_tree_open(const struct shared_tree *tree, const struct tree_source *source, struct mounted_tree *mounted);
+/* Shows a complete tree with LARGE_EMPTY, and the large files, read-only at mounted->path. */
+bool mounted_tree_attach(const struct shared_tree *tree, const struct tree_source *source,
+			 struct mounted_tree *mounted);
+void mounted_tree_close(struct mounted_tree *mounted);
+
+#endif

@@ -1,0 +1,190 @@
+# SPDX-License-Identifier: Apache-2.0
+"""New versions, removals and restarts neither lose nor revive data, and the disk keeps room for Raft."""
+import os
+import signal
+
+import pytest
+
+from cache_helpers import MIB, PATIENT, cache, counter
+from cluster import ask, succeed
+from harness import SOURCE, eventually
+
+GOLDEN = SOURCE / "tests/fuzz/corpus/cache_disk_index/v2"
+
+
+def put(host, data, *options):
+    return cache(host, "put", *options, input=data, text=False).stdout.decode().strip()
+
+
+def is_pinned(host, blob):
+    return ask(host, "cache", "stat", blob).get("pinned", False)
+
+
+def disks_with(scratch, blob):
+    return sorted(path.parent.name for path in scratch.glob(f"*-cache/{blob}.blob"))
+
+
+def with_disks(cluster, count, *options, **keywords):
+    disks = {f"h{number}": ("--cache-dir", f"h{number}-cache") for number in range(1, count + 1)}
+    return cluster.up(count, *PATIENT, *options, host_options=disks, **keywords)
+
+
+def crash_all(cluster):
+    for host in cluster.hosts:
+        cluster.kill(host)
+    for host in cluster.hosts:
+        cluster.start(host)
+    cluster.await_ready()
+
+
+def records(host):
+    return succeed(host, "config", "ls", "-n", "weft.cache.removals")
+
+
+@pytest.mark.parametrize("copies", [pytest.param("all", marks=pytest.mark.full), "2"])
+def test_the_old_version_stays_until_the_new_one_is_on_disk(cluster, scratch, copies):
+    first, second, _ = with_disks(cluster, 3, "--cache-dir-budget", "2MiB")
+    old = put(first, b"old", "--name", "model", "--copies", copies, "--wait")
+    assert len(disks_with(scratch, old)) >= 2
+    lost = put(first, os.urandom(3 * MIB), "--name", "model")
+    eventually(lambda: "cannot save it" in ask(second, "cache", "copies", "model").get("missing", ""))
+    crash_all(cluster)
+
+    missed = cache(second, "get", "model", check=False)
+    assert missed.returncode == 3 and f"weft cache name model {old}" in missed.stderr
+    state = ask(second, "cache", "copies", "model")
+    assert (state["id"], state["previous"], state["complete"]) == (lost, old, False)
+    cache(second, "name", "model", old)
+    assert cache(second, "get", "model").stdout == "old"
+
+    new = put(second, b"new", "--name", "model", "--wait")
+    assert len(disks_with(scratch, new)) >= 2
+    eventually(lambda: not disks_with(scratch, old))
+
+
+@pytest.mark.full
+def test_a_host_without_room_for_both_versions_keeps_the_old_one(cluster):
+    roomy, small = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ("--cache-budget", "8M")})
+    old = put(roomy, os.urandom(5 * MIB), "--name", "model", "--copies", "all", "--wait")
+    new = put(roomy, os.urandom(5 * MIB), "--name", "model")
+    failed = cache(roomy, "pin", "model", "--copies", "all", "--wait", check=False)
+    assert failed.returncode == 1 and "h2 (no room beside the previous version)" in failed.stderr
+    assert is_pinned(roomy, old) and is_pinned(small, old)
+    cache(roomy, "rm", old, "--everywhere")
+    eventually(lambda: is_pinned(small, new))
+
+
+@pytest.mark.full
+def test_keeps_of_both_index_versions_load(cluster, scratch):
+    (scratch / "h1-cache").mkdir()
+    host, = with_disks(cluster, 1, voters=1)
+    kept, left = (put(host, data) for data in (b"kept", b"left"))
+    put(host, b"lost", "--name", "model")
+    cache(host, "rm", cache(host, "name", "model").stdout.split()[0])
+    cache(host, "pin", "model", "--copies", "all")
+    for index in GOLDEN.read_text(), f"weft cache index 1\n{kept} --c- 0\nend\n":
+        cluster.stop(host)
+        (scratch / "h1-cache/weft-cache.index").write_text(index)
+        (scratch / f"h1-cache/{kept}.blob").write_text("kept")
+        (scratch / f"h1-cache/{left}.blob").write_text("left")
+        cluster.start(host)
+        host.await_cluster()
+        eventually(lambda: "no host has" in ask(host, "cache", "copies", "model").get("missing", ""))
+        assert is_pinned(host, kept) and is_pinned(host, left) == (left in index)
+        assert ask(host, "cache", "copies", "model")["previous"] == (kept if left in index else None)
+    put(host, b"lost")
+    eventually(lambda: not disks_with(scratch, kept))
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.full)])
+def test_a_returning_host_applies_a_removal(cluster, scratch, how):
+    first, second, away = with_disks(cluster, 3, voters=1)
+    (scratch / "tree").mkdir()
+    (scratch / "tree/weights").write_bytes(os.urandom(MIB))
+    tree = cache(first, "put", "tree").stdout.strip()
+    mapped, stays = put(first, os.urandom(MIB)), put(away, b"stays", "--pin")
+    for blob in tree, mapped:
+        cache(first, "broadcast", blob, "--pin")
+        cache(away, "pin", blob, "--wait")
+    away.start("weft", "cache", "run", mapped, "--", "sh", "-c", "echo mapped; sleep 600").expect("mapped")
+    away.member.stop(how)
+    cache(first, "rm", tree, mapped, "--everywhere")
+    assert disks_with(scratch, tree) == ["h3-cache"] and tree in records(first)
+    cluster.start(away)
+    for host in away, second:
+        for blob in tree, mapped:
+            assert cache(host, "get", blob, "-o", "copy", check=False).returncode in (3, 5)
+    eventually(lambda: tree not in records(first) and mapped not in records(first))
+    assert [path.name for path in scratch.glob("h3-cache/*.blob")] == [f"{stays}.blob"]
+    assert counter(away, "blobs") == 1
+
+    assert cache(away, "put", "tree", "--pin", "--wait").stdout.strip() == tree
+    cluster.restart(away, how=signal.SIGKILL)
+    cache(second, "get", tree, "-o", "copy")
+
+
+@pytest.mark.full
+def test_a_removal_that_cannot_be_recorded_names_the_host(cluster):
+    voter, other = with_disks(cluster, 2, voters=1)
+    blob = put(voter, b"content", "--pin", "--wait")
+    cluster.kill(voter)
+    failed = cache(other, "rm", blob, "--everywhere", "--timeout", "2s", check=False)
+    assert failed.returncode == 5 and "h1" in failed.stderr
+
+
+def test_an_unpin_or_removal_outlasts_a_crash_on_a_full_disk(host, scratch):
+    (scratch / "disk").mkdir()
+    host.run("mount", "-t", "tmpfs", "-o", "size=4m", "small", scratch / "disk")
+    holder = host.start("weft", "cache", "serve", "--dir", scratch / "disk")
+    holder.expect("ready")
+    unpinned, removed, stays = (put(host, data, "--pin", "--wait") for data in (b"", b"removed", b"stays"))
+    refused = cache(host, "put", "--pin", "--wait", input=bytes(3 * MIB + 1), text=False, check=False)
+    assert refused.returncode == 1 and b"cannot be saved" in refused.stderr
+    for command in ("pin", "--undo", unpinned), ("rm", removed):
+        host.run("sh", "-c", f"cat /dev/zero >>{scratch}/disk/filler", check=False)
+        cache(host, *command)
+    holder.kill()
+    host.start("weft", "cache", "serve", "--dir", scratch / "disk").expect("ready")
+    assert [cache(host, "get", blob, check=False).returncode for blob in (unpinned, removed, stays)] == [3, 3, 0]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_disks", [False, True])
+def test_a_rolling_restart_leaves_plain_pins_where_they_were(cluster, has_disks):
+    hosts = with_disks(cluster, 3) if has_disks else cluster.up(3, *PATIENT)
+    own, common = put(hosts[0], b"own", "--pin"), put(hosts[0], b"common")
+    cache(hosts[0], "broadcast", common, "--pin")
+
+    def is_as_before():
+        return [[is_pinned(host, blob) for host in hosts] for blob in (own, common)] == [
+            [True, False, False], [True] * 3]
+    for host in hosts:
+        cluster.restart(host)
+        cluster.await_ready()
+    eventually(is_as_before)
+    for host in hosts[:2]:  # the second passes on what the first has left with it
+        cluster.stop(host)
+    assert is_pinned(hosts[2], own)
+    for host in hosts[:2]:
+        cluster.start(host)
+    eventually(is_as_before)
+    for host in hosts:
+        cache(host, "pin", "--undo", common)
+    assert [counter(host, "pinned_bytes") for host in hosts] == [len("own"), 0, 0]
+
+
+@pytest.mark.full
+def test_pins_leave_room_for_raft(cluster, scratch):
+    host, = cluster.create(1, "--data-dir", scratch / "disk", "--cache-dir", scratch / "disk/cache", voters=1,
+                           data_dir=False)
+    (scratch / "disk").mkdir()
+    host.run("mount", "-t", "tmpfs", "-o", "size=64m", "small", scratch / "disk")
+    cluster.start(host)
+    host.await_cluster()
+    blobs = [put(host, os.urandom(4 * MIB), "--copies", "all") for _ in range(16)]
+    host.member.expect("reserve for Raft")
+    (scratch / "value").write_bytes(os.urandom(MIB // 2))
+    for _ in range(20):
+        host.run("weft", "config", "set", "--bytes", "--file", "value", "key")
+    cache(host, "pin", *blobs, "--copies", 0)
+    eventually(lambda: counter(host, "disk_bytes") == 0)

@@ -1,0 +1,216 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What goes into the cache and comes out: changing files, links, holes, outputs, and the trees of `run`."""
+import mmap
+import os
+import pty
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from cache_helpers import MIB, cache, counter, put, unprivileged_weft
+from harness import SOURCE, eventually
+
+GOLDEN_SPARSE = SOURCE / "tests/fuzz/corpus/cache_directory/sparse"
+
+
+@pytest.fixture(name="holder", autouse=True)
+def holder_fixture(host, scratch):
+    (scratch / "tmp").mkdir()
+    (scratch / "tmp").chmod(0o1777)
+    (scratch / "tree/lib").mkdir(parents=True)
+    (scratch / "tree/lib/small").write_text("small")
+    (scratch / "tree/weights").write_bytes(b"a" * 2 * MIB)
+    host.env.update(TMPDIR=str(scratch / "tmp"), WEFT_ALLOWED_UIDS="0,65534")
+    holder = host.start("weft", "cache", "serve")
+    holder.expect("ready")
+    return holder
+
+
+def put_with_pause(host, program, change, *arguments):
+    """The put stops after its first large read, until change() has run."""
+    pause = program("stop_after_read", "-shared", "-fPIC", "-U_FORTIFY_SOURCE")
+    putter = host.start("weft", "cache", "put", *arguments, "--name", "model", env={
+        "LD_PRELOAD": str(pause), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
+    eventually(lambda: ") T " in Path(f"/proc/{putter.pid}/stat").read_text())
+    change()
+    putter.popen.send_signal(signal.SIGCONT)
+    assert putter.wait() == 1 and "changed while" in putter.stderr
+    assert cache(host, "name", "model", check=False).returncode == 3
+    return putter.stderr
+
+
+@pytest.mark.parametrize("source, named, change", [
+    ("tree/weights", "tree/weights", lambda tree: (tree / "weights").write_bytes(b"b" * 2 * MIB)),
+    ("tree", "tree/weights", lambda tree: os.truncate(tree / "weights", 5)),
+    ("tree", "tree/lib/small", lambda tree: (tree / "lib/small").write_text("other")),
+    ("tree", "tree/lib", lambda tree: (tree / "lib/small").unlink()),
+    ("tree", "tree/", lambda tree: (tree / "new").touch())])
+def test_a_change_fails_the_put_and_is_named(host, scratch, program, source, named, change):
+    assert named in put_with_pause(host, program, lambda: change(scratch / "tree"), source)
+
+
+def test_a_change_through_a_mapping_fails_the_put(host, scratch, program):
+    with open(scratch / "tree/weights", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[0] = 1  # the page is dirty now, so the next store leaves the timestamps as they are
+        assert "tree/weights" in put_with_pause(host, program, lambda: mapping.write(b"2"), "tree")
+
+
+def test_links_out_of_the_tree_are_reported_or_followed(host, scratch):
+    tree = scratch / "tree"
+    (scratch / "blobs/inner").mkdir(parents=True)
+    (scratch / "blobs/one").write_text("one")
+    (scratch / "blobs/inner/up").symlink_to("../one")
+    (tree / "lib/root").symlink_to("..")
+    (tree / "inside").symlink_to("lib/../weights")
+    assert cache(host, "put", tree).stderr == ""
+    outside = {"relative": "../blobs/one", "absolute": scratch / "blobs/one", "directory": "../blobs/inner",
+               "indirect": "lib/root/../blobs/one"}
+    for name, target in outside.items():
+        (tree / name).symlink_to(target)
+    warnings = cache(host, "put", "tree").stderr
+    assert all(f"tree/{name} is a link out" in warnings for name in outside) and "targets of 4 links" in warnings
+    cache(host, "get", put(host, tree, "--follow-links"), "-o", "copy")
+    for name in "relative", "absolute", "directory/up", "indirect":
+        assert not (scratch / "copy" / name).is_symlink() and (scratch / "copy" / name).read_text() == "one"
+    assert (scratch / "copy/inside").is_symlink()
+    for target, why in ("../missing", "cannot follow"), (tree, "directory that contains it"):
+        (tree / "bad").symlink_to(target)
+        assert why in cache(host, "put", tree, "--follow-links", check=False).stderr
+        (tree / "bad").unlink()
+
+
+def test_hard_links_and_holes_take_no_room(host, scratch):
+    tree = scratch / "tree"
+    (tree / "medium").write_bytes(os.urandom(MIB // 2))
+    for number in range(40):
+        os.link(tree / "medium", tree / f"lib/medium{number}")
+        os.link(tree / "weights", tree / f"lib/weights{number}")
+    (tree / "equal").write_bytes((tree / "weights").read_bytes())
+    with open(tree / "image", "wb") as image, open(tree / "hole", "wb") as hole:
+        for offset in 0, 70000, 100 * MIB + 1, 200 * MIB + 5:
+            os.pwrite(image.fileno(), b"data", offset)
+        hole.truncate(10 * MIB)
+    blob = put(host, tree)
+    assert counter(host, "used_bytes") < 6 * MIB and counter(host, "put_bytes") < 6 * MIB
+    cache(host, "get", blob, "-o", "copy")
+    host.run("diff", "-r", "tree", "copy")
+    assert int(host.run("du", "-sm", "copy").stdout.split()[0]) <= 6
+    assert [(scratch / "copy" / name).stat().st_nlink for name in ("medium", "weights", "equal")] == [41, 41, 1]
+    assert int(cache(host, "run", blob, "--copy", "--", "du", "-sm", "{}").stdout.split()[0]) <= 6
+
+
+def test_a_stored_sparse_file_opens(host, scratch):
+    part = b"data".ljust(1 << 16, b"\0") + b"".join(n.to_bytes(8, "little") for n in (MIB, 1 << 16, 1))
+    cache(host, "put", input=part, text=False)
+    cache(host, "get", put(host, GOLDEN_SPARSE), "-o", "copy")
+    assert (scratch / "copy/image").read_bytes() == (bytes(MIB) + b"data").ljust(4 * MIB, b"\0")
+
+
+def test_get_writes_wherever_cp_does(host, scratch):
+    weft = unprivileged_weft(scratch)
+    (scratch / "tree/lib").chmod(0o555)
+    tree, file = (put(host, scratch / path, "--shared") for path in ("tree", "tree/lib/small"))
+    host.run("sh", "-ec", f"""
+        cd {scratch}; mkdir -m 777 mounted working target used; mkdir locked; mkdir -m 777 locked/out; touch used/other
+        ln -s target link; mount -t tmpfs none mounted
+        touch locked/file bound source; chmod 666 locked/file source; chown 65534 source bound
+        mount --bind source bound""")
+    for output in "mounted", "link", "used", "locked/out":
+        host.run(*weft, "cache", "get", tree, "-o", scratch / output)
+        host.run("diff", "-r", "--exclude=other", "tree", f"{scratch}/{output}/")
+    host.run("sh", "-ec", 'cd working; "$@"; diff -r ../tree .', "-", *weft, "cache", "get", tree, "-o", ".")
+    for output in "locked/file", "bound", "used":
+        host.run(*weft, "cache", "get", file, "-o", scratch / output)
+    assert host.run("cat", "locked/file", "source", f"used/{file}").stdout == "small" * 3
+
+
+@pytest.mark.full
+def test_a_terminal_shows_progress(host):
+    master, terminal = pty.openpty()
+    putter = host.start("weft", "cache", "put", stdin=subprocess.PIPE, stderr=terminal)
+    os.set_blocking(master, False)
+
+    def shows_progress():
+        putter.popen.stdin.write(bytes(MIB))
+        try:
+            return b"MiB/s" in os.read(master, 4096)
+        except BlockingIOError:
+            return False
+    eventually(shows_progress)
+    putter.popen.stdin.close()
+    assert putter.wait() == 0
+
+
+CHECK_PATH = "import os, sys; p = sys.argv[1]; assert os.path.realpath(p) == p; os.open(p, os.O_NOFOLLOW)"
+
+
+def test_run_gives_ordinary_paths_or_copies_nothing(host, scratch):
+    weft = unprivileged_weft(scratch)
+    tree, file = (put(host, scratch / path, "--shared") for path in ("tree", "tree/weights"))
+    for blob, path in (tree, "{}/weights"), (file, "{}"):
+        host.run(*weft, "cache", "run", blob, "--no-copy", "--", "cmp", path, "tree/weights")
+    assert counter(host, "run_copied_bytes") == len("small")
+    for blob, path in (tree, "{}/weights"), (file, "{}"):
+        host.run(*weft, "cache", "run", blob, "--", "/usr/bin/python3", "-c", CHECK_PATH, path)
+    assert counter(host, "run_copied_bytes") == 2 * len("small") + 4 * MIB
+    assert not os.listdir(scratch / "tmp")
+    no_room = cache(host, "run", file, "--", "cmp", "{}", "tree/weights", env={"TMPDIR": "/nonexistent"})
+    assert "path in /proc" in no_room.stderr
+
+
+def test_root_runs_large_files_without_a_copy(host, scratch):
+    release = tuple(map(int, os.uname().release.split(".")[:2]))
+    can_mount = release >= (6, 9) and os.path.exists("/dev/fuse") and "4294967295" in Path(
+        "/proc/self/uid_map").read_text()
+    host.run("sh", "-c", "cat /bin/bash tree/weights >tree/lib/shell; chmod +x tree/lib/shell")
+    blob = put(host, scratch / "tree")
+    script = 'cmp "$0/weights" tree/weights; /usr/bin/python3 -c "$1" "$0/weights"; find "$0" -type f | wc -l'
+    assert cache(host, "run", blob, "--", "{}/lib/shell", "-ec", script, "{}", CHECK_PATH).stdout == "3\n"
+    assert (counter(host, "run_copied_bytes") == len("small")) == can_mount
+    rank = start_rank(host, ["weft"], blob)
+    assert (path_of(rank) / "weights").exists() != can_mount
+    rank.kill()
+    eventually(lambda: not os.listdir(scratch / "tmp"))
+    before = counter(host, "run_copied_bytes")
+    cache(host, "run", blob, "--copy", "--", "cmp", "{}/weights", "tree/weights")
+    assert counter(host, "run_copied_bytes") - before > 4 * MIB
+
+
+def start_rank(host, weft, blob):
+    return host.start(*weft, "cache", "run", blob, "--", "sh", "-c", "echo {} is up; sleep 600")
+
+
+def path_of(rank):
+    rank.expect("is up")
+    return Path(rank.stdout.split()[0])
+
+
+def test_ranks_share_one_tree_which_goes_with_the_last(host, scratch):
+    weft = unprivileged_weft(scratch)
+    blob = put(host, scratch / "tree", "--shared")
+    first, *others = ranks = [start_rank(host, weft, blob) for _ in range(8)]
+    path, = set(map(path_of, ranks))
+    assert counter(host, "run_copied_bytes") == 2 * MIB + len("small")
+    for rank in others:
+        rank.stop()
+    assert (path / "lib/small").read_text() == "small"
+    first.kill()
+    eventually(lambda: not os.listdir(scratch / "tmp"))
+
+
+def test_a_tree_of_another_user_or_of_killed_processes_is_not_used(host, scratch):
+    weft = unprivileged_weft(scratch)
+    blob = put(host, scratch / "tree", "--shared")
+    rank = start_rank(host, weft, blob)
+    path = path_of(rank)
+    rank.stop()
+    for owner in 12345, 65534:
+        (path / "lib").mkdir(parents=True)
+        (path / "lib/small").write_text("wrong")
+        path.parent.chmod(0o700)
+        host.run("chown", "-R", owner, path.parent)
+        assert host.run(*weft, "cache", "run", blob, "--", "cat", "{}/lib/small").stdout == "small"
+        assert path.exists() == (owner == 12345)
+        host.run("rm", "-rf", path.parent)
