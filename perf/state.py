@@ -22,7 +22,7 @@ def move_half(group: Group, count: int, bridge: str) -> None:
 
 
 def converge(build: Path, count: int, partition_seconds: float) -> float:
-    """In a new cluster, because the overlay damps members that it loses repeatedly."""
+    """In a new cluster, so that earlier losses do not affect the overlay's choice of links."""
     with Group(build) as group:
         group.add_hosts(count)
         group.ip(SWITCH, "link add br1 up type bridge")

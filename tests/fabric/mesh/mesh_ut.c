@@ -187,6 +187,41 @@ static void extended_services_reach_only_members_that_have_them(void)
 	close_world();
 }
 
+static void count_host(const struct weft_mesh_host *host, void *counts)
+{
+	((unsigned int *)counts)[host->state]++;
+}
+
+static bool has_roster(unsigned int reachable, unsigned int unreachable, unsigned int gone)
+{
+	unsigned int counts[WEFT_MESH_GONE + 1] = {0};
+
+	weft_mesh_roster(world.hosts[0].mesh, count_host, counts);
+	return counts[WEFT_MESH_REACHABLE] == reachable && counts[WEFT_MESH_UNREACHABLE] == unreachable &&
+	       counts[WEFT_MESH_GONE] == gone;
+}
+
+static void the_roster_keeps_named_hosts_whatever_their_state(void)
+{
+	static const char *const names[] = {"h0", "h1", "unseen", ""};
+
+	open_world(3, "h0");
+	CU_ASSERT_EQUAL(weft_mesh_set_roster(world.hosts[0].mesh, names, 4, 10 * SECOND), -WEFT_EINVAL);
+	OK(weft_mesh_set_roster(world.hosts[0].mesh, names, 3, 10 * SECOND));
+	CU_ASSERT(has_roster(3, 1, 0));
+	close_host(&world.hosts[1]);
+	close_host(&world.hosts[2]);
+	WITHIN(9 * SECOND, has_roster(1, 3, 0));
+	WITHIN(20 * SECOND, has_roster(1, 0, 2)); /* h2 is not named */
+	run(700 * SECOND);                        /* the member table has forgotten both */
+	CU_ASSERT(has_roster(1, 0, 2));
+	open_mesh(open_node(1), "h0");
+	WITHIN(10 * SECOND, has_roster(2, 0, 1));
+	OK(weft_mesh_set_roster(world.hosts[0].mesh, names, 2, 10 * SECOND));
+	CU_ASSERT(has_roster(2, 0, 0));
+	close_world();
+}
+
 static void wrong_calls_are_refused(void)
 {
 	static const char *const seeds[] = {"", "=udp:10.0.0.1:1", "a b", "a=nonsense", "nonsense:1"};
@@ -217,6 +252,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
 		SUITE_CASE(extended_services_reach_only_members_that_have_them),
+		SUITE_CASE(the_roster_keeps_named_hosts_whatever_their_state),
 		SUITE_CASE(wrong_calls_are_refused),
 	};
 
