@@ -48,15 +48,14 @@ static void note_mirror(const struct weft_member_mirror *mirror, void *user)
 {
 	const struct mirror_survey *survey = user;
 	json_t *stored = json_object_get(survey->stored, mirror->name);
-	bool is_stored = stored && strcmp(json_string_value(stored), mirror->address) == 0;
+	bool is_stored = stored && strcmp(json_string_value(stored), mirror->address) == 0, is_settled;
 
 	if (is_stored && mirror->is_running)
 		json_object_set_new(survey->confirmed, mirror->name, json_true());
-	if (stored && (json_object_get(survey->confirmed, mirror->name) || !survey->has_heard_all))
-		json_object_set(survey->wanted, mirror->name, stored);
-	else if (mirror->is_running && !mirror->is_duplicate)
+	is_settled = stored && (json_object_get(survey->confirmed, mirror->name) || !survey->has_heard_all);
+	if (!is_settled && mirror->is_running && !mirror->is_duplicate)
 		json_object_set_new(survey->wanted, mirror->name, json_string(mirror->address));
-	else if (stored && !json_object_get(survey->wanted, mirror->name))
+	else if (is_settled || (stored && !json_object_get(survey->wanted, mirror->name)))
 		json_object_set(survey->wanted, mirror->name, stored);
 }
 

@@ -84,3 +84,23 @@ def test_a_host_that_the_overlay_cuts_off_is_not_healthy(cluster):
     assert ask(follower, "status")["ready"] is False
     succeed(first, "overlay", "switch", "mesh")
     eventually(lambda: ask(first, "status").get("state") == "healthy")
+
+
+@pytest.mark.full
+def test_a_mirror_keeps_its_name_when_it_moves_to_another_address(cluster):
+    first, mirror = cluster.up(2, voters=1, mirrors=1, data_dir=False)
+    succeed(first, "config", "get", "-n", "weft", "mirrors/h2")
+    cluster.restart(mirror, how=signal.SIGKILL, port=7001)
+    eventually(lambda: ask(mirror, "status").get("ready"))
+    assert ":7001" in succeed(first, "config", "get", "-n", "weft", "mirrors/h2")
+    assert states(mirror) == {"h1": "alive", "h2": "alive"}
+
+
+@pytest.mark.full
+def test_a_mirror_that_restarts_without_a_leader_joins_the_overlay(cluster):
+    first, second, third, mirror = cluster.up(4, mirrors=1)
+    for host in second, third, mirror:
+        cluster.kill(host)
+    eventually(lambda: not ask(first, "status", "--timeout", "1s"))
+    cluster.start(mirror)
+    eventually(lambda: states(mirror).get("h1") == "alive")

@@ -11,7 +11,7 @@ static const struct topic_limits limits = {.streams = 16,
 					   .idle_streams = 2,
 					   .tombstones = 4,
 					   .tombstone_ns = 12000 * SIM_MS,
-					   .heap_bytes = 4 * TOPIC_BLOCK_BYTES};
+					   .heap_bytes = (size_t)4 * TOPIC_BLOCK_BYTES};
 
 /* A frame on a local link, or a callback of the overlay. */
 struct sim_event {
@@ -180,6 +180,7 @@ static void init_core(struct topic_core *core)
 {
 	weft__topic_core_init(core, weft_node_worker(sim.node, 0), weft_random_next(&sim.random));
 	core->limits = limits;
+	core->grace_ns = sim.grace_ns;
 	core->now_ns = sim.now_ns;
 }
 
@@ -261,7 +262,7 @@ void sim_step(void)
 	}
 }
 
-void sim_open(unsigned int hosts, const char *topology, uint64_t seed)
+void sim_open(unsigned int hosts, const char *topology, uint64_t grace_ns, uint64_t seed)
 {
 	struct weft_overlay_sim_opts overlay;
 	struct weft_node_opts node;
@@ -269,6 +270,7 @@ void sim_open(unsigned int hosts, const char *topology, uint64_t seed)
 
 	memset(&sim, 0, sizeof sim);
 	sim.host_count = hosts;
+	sim.grace_ns = grace_ns;
 	weft_random_seed(&sim.random, seed);
 	WEFT_ASSERT(weft_clock_virtual_open(1000 * SIM_MS, &sim.clock) == 0);
 	sim.now_ns = weft_clock_now(sim.clock);

@@ -37,7 +37,7 @@ struct cluster_sim {
 	struct weft_node *node; /* its worker gives the bridges their time */
 	struct weft_overlay_sim *overlay;
 	struct weft_random random;
-	uint64_t now_ns;
+	uint64_t now_ns, grace_ns;
 	unsigned int host_count;
 	struct sim_host hosts[SIM_HOSTS_MAX];
 	bool takes_damped_for_dead;   /* a fault that the checks must find */
@@ -47,7 +47,7 @@ struct cluster_sim {
 
 extern struct cluster_sim sim;
 
-void sim_open(unsigned int hosts, const char *topology, uint64_t seed);
+void sim_open(unsigned int hosts, const char *topology, uint64_t grace_ns, uint64_t seed);
 /* Subscriptions must have been removed. */
 void sim_close(void);
 void sim_step(void);

@@ -144,7 +144,8 @@ static void publish(bool may_open)
 		open_feed(core);
 	for (struct feed *feed = feeds; feed < feeds + run.feed_count; feed++) {
 		if (feed->result == FEED_PENDING)
-			require(sim.now_ns < feed->opened_ns + WAIT_MAX_NS, feed, "a publisher waits for ever");
+			require(sim.now_ns < feed->opened_ns + sim.grace_ns + WAIT_MAX_NS, feed,
+				"a publisher waits for ever");
 		if (!feed->stream)
 			continue;
 		if ((!feed->published || !below(20)) && weft__topic_stream_make_room(feed->core, feed->stream)) {
@@ -310,25 +311,38 @@ static void print_violation(enum scenario scenario, uint64_t number)
 		       run.culprit->published + 1);
 }
 
-/* NULL, or the guarantee that was broken. */
-static const char *simulate(enum scenario scenario, uint64_t number, enum planted_fault fault)
+static void open_run(uint64_t number, uint64_t grace_ns)
 {
 	static const char *const topologies[] = {"hyparview", "mesh", "client-server:h0,h1,h2"};
-	uint64_t end_ns;
 
 	memset(&run, 0, sizeof run);
-	sim_open(number % 6 == 5 ? SIM_HOSTS_MAX : 4, topologies[number % 3], number);
+	sim_open(number % 6 == 5 ? SIM_HOSTS_MAX : 4, topologies[number % 3], grace_ns, number);
 	sim.on_refusal = on_refusal;
-	sim.takes_damped_for_dead = fault == TAKES_DAMPED_FOR_DEAD;
 	for (unsigned int i = 0; i < sim.host_count; i++) {
 		sim.hosts[i].session.on_finished = on_finished;
 		add_sink(i, ">", 0);
 	}
 	add_sink(1, ">", 2);
 	add_sink(3, "slow.*", 0);
-	for (end_ns = sim.now_ns + 3 * SECOND; sim.now_ns < end_ns;)
+	for (uint64_t end_ns = sim.now_ns + 3 * SECOND; sim.now_ns < end_ns;)
 		step(false);
-	for (end_ns += FAULTS_NS; sim.now_ns < end_ns && !run.violation; step(true)) {
+}
+
+static void close_run(void)
+{
+	for (unsigned int i = 0; i < run.sink_count; i++)
+		weft__topic_unsubscribe(sinks[i].core, &sinks[i].subscription);
+	sim_close();
+}
+
+/* NULL, or the guarantee that was broken. */
+static const char *simulate(enum scenario scenario, uint64_t number, enum planted_fault fault)
+{
+	uint64_t end_ns;
+
+	open_run(number, TOPIC_GRACE_NS);
+	sim.takes_damped_for_dead = fault == TAKES_DAMPED_FOR_DEAD;
+	for (end_ns = sim.now_ns + FAULTS_NS; sim.now_ns < end_ns && !run.violation; step(true)) {
 		disturb(scenario);
 		for (unsigned int i = 0; fault == FORGETS_STREAMS && i < sim.host_count; i++)
 			forget_streams(&sim.hosts[i].session);
@@ -342,9 +356,7 @@ static const char *simulate(enum scenario scenario, uint64_t number, enum plante
 		print_violation(scenario, number);
 	reached.broadcasts += sim.broadcasts;
 	reached.damped += sim.damped;
-	for (unsigned int i = 0; i < run.sink_count; i++)
-		weft__topic_unsubscribe(sinks[i].core, &sinks[i].subscription);
-	sim_close();
+	close_run();
 	return run.violation;
 }
 
@@ -375,6 +387,25 @@ static void what_longer_outages_lose_is_reported(void)
 	CU_ASSERT(reached.failures && reached.gaps);
 }
 
+/* A member that has stalled for over 2 minutes discards its table. */
+static void the_member_table_does_not_cut_a_long_grace_time_short(void)
+{
+	open_run(0, 300 * SECOND);
+	for (unsigned int i = 0; i < 2; i++) {
+		open_feed(&sim.hosts[i].session);
+		feeds[i].close_ns = sim.now_ns + 5 * SECOND;
+	}
+	for (unsigned int i = 0; i < 100; i++)
+		step(false);
+	sim_pause(1, 130 * SECOND);
+	while (!run.violation && find_unsettled())
+		step(false);
+	if (run.violation)
+		print_violation(STALLS, 0);
+	CU_ASSERT_PTR_NULL(run.violation);
+	close_run();
+}
+
 static bool finds(enum scenario scenario, enum planted_fault fault, const char *words)
 {
 	for (unsigned int i = 0; i < seed_count; i++)
@@ -399,6 +430,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(repeated_short_stalls_lose_nothing),
 		SUITE_CASE(outages_within_the_grace_time_lose_nothing_but_at_a_limit),
 		SUITE_CASE(what_longer_outages_lose_is_reported),
+		SUITE_CASE(the_member_table_does_not_cut_a_long_grace_time_short),
 		SUITE_CASE(the_checks_find_duplicates_if_sessions_forget_streams),
 		SUITE_CASE(the_checks_find_a_host_that_damping_cuts_off),
 	};
