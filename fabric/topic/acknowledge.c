@@ -62,7 +62,7 @@ static bool has_news(const struct topic_stream *stream, const struct topic_ack *
 
 	return stream->ack.frames || ack->refusal != last->refusal || ack->acked != last->acked ||
 	       ack->owed != last->owed || ack->subscribers != last->subscribers || ack->depth != last->depth ||
-	       ack->blocker_hash != last->blocker_hash;
+	       ack->blocker_hash != last->blocker_hash || ack->receipts_hash != last->receipts_hash;
 }
 
 /* A lone message's acknowledgement is urgent because it can then share a packet with the transport's own. */
@@ -112,6 +112,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_text(&out, blocker->host);
 	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, core->data_worker, 1);
+	if (ack->receipts_hash)
+		weft__topic_receipts_encode(stream, &out);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -137,6 +139,7 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		.subscribers = weft__topic_stream_subscribers(stream),
 		.depth = depth_of(stream),
 		.blocker_hash = blocker.pid + (*blocker.host ? weft_hash_string(blocker.host) : 0),
+		.receipts_hash = weft__topic_receipts_hash(stream),
 	};
 	uint64_t deadline_ns;
 
@@ -297,6 +300,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	count_arrived_blocks(core, reader);
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.blocker;
+	weft__topic_receipts_receive(reader, in);
 	reader->unacked_frames = 0;
 	if (peer->window.unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
 		weft__topic_writable(core);

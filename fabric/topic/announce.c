@@ -235,6 +235,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 
 	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
 	flags |= core->is_starting && !is_host ? TOPIC_STATUS_STARTING : 0;
+	flags |= core->is_bridge && core->recordings && !is_host ? TOPIC_STATUS_RECORDINGS : 0;
 	if (!is_due && (!peer->announce.flags ||
 			((flags | TOPIC_STATUS_KNOWN) == peer->announce.flags && digest == peer->announce.digest)))
 		return true;
@@ -244,6 +245,8 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	if (flags & TOPIC_STATUS_STARTING)
 		weft__encode_uint(&out, core->startup_deadline_ns - topic_min(core->now_ns, core->startup_deadline_ns),
 				  8);
+	if (flags & TOPIC_STATUS_RECORDINGS)
+		weft__topic_recordings_encode(core, &out);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
 	peer->announce.due &= ~(unsigned int)(TOPIC_DUE_STATUS | TOPIC_DUE_PROBE);

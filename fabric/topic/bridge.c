@@ -271,6 +271,12 @@ int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge)
 	return !survey.awaited || (survey.neighbours && survey.agreeing == survey.neighbours) ? 0 : -WEFT_EAGAIN;
 }
 
+int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, const struct weft_recording *recordings,
+				     unsigned int count)
+{
+	return weft__topic_recordings_set(topic_endpoint_core(&bridge->endpoint), recordings, count);
+}
+
 void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready)
 {
 	struct topic_core *core = &bridge->endpoint.core;

@@ -11,6 +11,7 @@
 #define WEFT_TOPIC_PROTOCOL_H
 
 #include "topic/peer.h"
+#include "topic/recording.h"
 #include "topic/stream.h"
 
 /* ---- names.c ---- */

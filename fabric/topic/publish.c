@@ -17,6 +17,7 @@ int weft__topic_publisher_open(struct topic_core *core, const char *topic, struc
 	(*out)->opened_ns = core->now_ns;
 	(*out)->flags = TOPIC_OFFER_LAZY;
 	weft__topic_stream_set_state(core, *out, TOPIC_STREAM_PUBLISHING, NULL);
+	weft__topic_recording_match(core, *out);
 	weft__topic_stream_match(core, *out);
 	return 0;
 }

@@ -82,16 +82,21 @@ static bool is_delivered(const void *argument)
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		if (!is_delivered(CHILD(at)))
 			return false;
-	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream);
+	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream) &&
+	       !topic_awaits_recorders(publisher->stream);
 }
 
-/* For the error message after a wait has timed out. */
-static const char *pending_topic(const struct weft_publisher *publisher, bool (*is_done)(const void *argument))
+/* Sets the last error after a wait has timed out. */
+static int timed_out(const struct weft_publisher *publisher, bool (*is_done)(const void *argument), const char *why)
 {
+	const struct topic_stream *stream = publisher->stream;
+
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
-		if (!is_done(CHILD(at)))
-			return CHILD(at)->stream->topic;
-	return publisher->stream->topic;
+		if (is_done && !is_done(CHILD(at)))
+			stream = CHILD(at)->stream;
+	if (weft__topic_recording_explain(&publisher->topics->endpoint.core, stream))
+		return -WEFT_ETIMEDOUT;
+	return weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber %s", stream->topic, why);
 }
 
 static int check_delivery(const struct topic_stream *stream, bool is_owed)
@@ -151,8 +156,7 @@ int weft_publisher_close(struct weft_publisher **publisher_ptr)
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		end(CHILD(at));
 	if (topics->own_node && weft__topic_wait(topics, topics->linger_ns, is_delivered, publisher) < 0)
-		rc = weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages",
-				    pending_topic(publisher, is_delivered));
+		rc = timed_out(publisher, is_delivered, "has not taken all messages");
 	else
 		rc = check_closed(publisher);
 	weft__topic_publisher_free(publisher);
@@ -205,9 +209,7 @@ static int back_off(struct weft_publisher *publisher)
 	rc = weft__topic_wait(topics, timeout_ns, may_stop_waiting, publisher);
 	weft_list_remove(&publisher->in_blocked);
 	if (rc == -WEFT_ETIMEDOUT)
-		return weft_set_error(WEFT_ETIMEDOUT,
-				      "topic \"%s\": a subscriber is behind and has not caught up in time",
-				      publisher->stream->topic);
+		return timed_out(publisher, NULL, "is behind and has not caught up in time");
 	if (rc == 0 && is_held_by_own_subscriber(publisher->stream))
 		return weft_set_error_static(
 			WEFT_EAGAIN, "a subscriber of this session is behind: take its messages, then try again");
@@ -398,7 +400,8 @@ static bool is_flushed(const void *argument)
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		if (!is_flushed(CHILD(at)))
 			return false;
-	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->publish.burst;
+	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->publish.burst &&
+	       !topic_awaits_recorders(stream);
 }
 
 /* Each loss counts once, or a host that was removed would fail all flushes. Our own weftd counts for as long as it is away. */
@@ -423,8 +426,7 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 		weft__topic_stream_flush(core, CHILD(at)->stream, CHILD(at)->stream->next);
 	rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
 	if (rc == -WEFT_ETIMEDOUT)
-		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": a subscriber has not taken all messages in time",
-			       pending_topic(publisher, is_flushed));
+		timed_out(publisher, is_flushed, "has not taken all messages in time");
 	if (rc < 0)
 		return rc;
 	WEFT_LIST_FOR_EACH(at, &publisher->children)

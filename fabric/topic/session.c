@@ -173,6 +173,15 @@ static bool is_all_delivered(const void *argument)
 	return true;
 }
 
+/* True: it has set the last error. */
+static bool explain_recording(const struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		if (weft__topic_recording_explain(core, TOPIC_STREAM(at)))
+			return true;
+	return false;
+}
+
 int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns)
 {
 	int rc;
@@ -180,7 +189,7 @@ int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns)
 	topic_enter(topics);
 	rc = weft__topic_wait(topics, weft__topic_timeout(topics, deadline_ns), is_all_delivered,
 			      &topics->endpoint.core);
-	if (rc == -WEFT_ETIMEDOUT)
+	if (rc == -WEFT_ETIMEDOUT && !explain_recording(&topics->endpoint.core))
 		weft_set_error_static(WEFT_ETIMEDOUT, "topics: a publisher is open, or a subscriber lacks messages");
 	return topic_leave(topics, rc);
 }
@@ -195,6 +204,7 @@ uint64_t weft_topics_pending(struct weft_topics *topics)
 
 		if (stream->zone != TOPIC_ZONE_NONE)
 			continue;
+		count += topic_awaits_recorders(stream) ? stream->next - stream->recording.end : 0;
 		WEFT_LIST_FOR_EACH(link, &stream->readers) {
 			const struct topic_reader *reader = TOPIC_READER(link);
 
@@ -211,6 +221,7 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 {
 	struct weft_topics *topics = *topics_ptr;
 	struct topic_core *core;
+	char why[512] = "topics: closed before all subscribers had all messages";
 	bool has_undelivered, has_denied;
 	int rc;
 
@@ -226,6 +237,8 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 	WEFT_LIST_FOR_EACH(at, &topics->publishers)
 		weft__topic_publisher_free(WEFT_CONTAINER_OF(at, struct weft_publisher, link));
 	rc = weft__topic_wait(topics, topics->linger_ns, is_all_delivered, core);
+	if (rc < 0 && explain_recording(core))
+		snprintf(why, sizeof why, "%s", weft_last_error());
 	has_undelivered = core->has_undelivered;
 	has_denied = core->has_denied;
 	weft_timer_cancel(topics->endpoint.worker, &topics->retry_timer);
@@ -233,7 +246,7 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 	weft_node_close(&topics->own_node);
 	free(topics);
 	if (rc < 0)
-		return weft_set_error(WEFT_ETIMEDOUT, "topics: closed before all subscribers had all messages");
+		return weft_set_error(WEFT_ETIMEDOUT, "%s", why);
 	if (has_denied)
 		return weft_set_error(WEFT_EACCES, "topics: publishing: " TOPIC_DENIED_TEXT);
 	return has_undelivered ? weft_set_error(WEFT_EUNREACHABLE, "topics: " TOPIC_UNDELIVERED_TEXT) : 0;

@@ -11,9 +11,10 @@
 #include <stdatomic.h>
 #include <weft_internal/metrics.h>
 
-#define TOPIC_UNDELIVERED_TEXT                                                                                  \
-	"messages may not have reached subscribers: a recorder or other required subscriber has gone, a weftd " \
-	"stayed away beyond its grace time, or a receiver has too many publishers; publish them again"
+#define TOPIC_UNDELIVERED_TEXT                                                                                          \
+	"messages may not have reached subscribers: a recorder or other required subscriber has gone, a recording has " \
+	"too few recorders, a weftd stayed away beyond its grace time, or a receiver has too many publishers; publish " \
+	"them again"
 #define TOPIC_REFUSED_TEXT "a subscriber's session or a weftd has too many publishers; close some"
 #define TOPIC_DENIED_TEXT "weftd's rules deny it, so it is limited to this host; weftd's log has the details"
 

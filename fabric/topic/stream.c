@@ -99,6 +99,7 @@ void weft__topic_reader_close(struct topic_core *core, struct topic_reader *read
 	}
 	if (reader->partial)
 		weft_loan_release(reader->partial);
+	weft__topic_receipts_release(reader);
 	weft_list_remove(&reader->link);
 	weft_list_remove(&reader->in_subscription);
 	weft_list_remove(&reader->in_ready);
@@ -167,6 +168,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	weft_list_remove(&stream->in_waiting);
 	weft_hash_table_remove(&core->by_id, &stream->by_id);
 	core->last = NULL;
+	free(stream->recording.past);
 	free(stream->traces);
 	free(stream);
 }
@@ -179,6 +181,7 @@ void weft__topic_core_fini(struct topic_core *core)
 	weft_hash_table_fini(&core->by_id, NULL);
 	weft__topic_tombstones_free(core);
 	weft__topic_index_fini(&core->index);
+	free(core->recordings);
 	WEFT_LIST_FOR_EACH(at, &core->groups)
 		free(WEFT_CONTAINER_OF(at, struct topic_group, link));
 }
@@ -239,7 +242,9 @@ bool weft__topic_stream_is_refused(const struct topic_stream *stream)
 
 uint64_t weft__topic_stream_hold(const struct topic_core *core, const struct topic_stream *stream)
 {
-	return topic_is_awaited(core, stream) ? 0 : weft__topic_stream_acked(stream, true);
+	return topic_is_awaited(core, stream)
+		       ? 0
+		       : topic_min(weft__topic_stream_acked(stream, true), topic_recording_hold(stream));
 }
 
 bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *stream)
@@ -269,6 +274,7 @@ void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence)
 
 void weft__topic_stream_trim_history(const struct topic_core *core, struct topic_stream *stream, uint64_t sequence)
 {
+	sequence = topic_min(sequence, topic_recording_hold(stream));
 	if (!topic_is_awaited(core, stream))
 		weft__topic_stream_trim(stream, topic_min(sequence, weft__topic_stream_acked(stream, false)));
 }
@@ -335,6 +341,8 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 	weft__topic_burst_end(core, stream);
 	if (stream->block_limit_ns)
 		weft__topic_limit_blocking(core, stream);
+	if (stream->recording.state != TOPIC_UNRECORDED)
+		weft__topic_recording_poll(core, stream);
 	if (stream->history)
 		limit_history(core, stream);
 	weft__topic_transmit(core, stream);
@@ -345,7 +353,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 	if (stream->zone == TOPIC_ZONE_NONE) {
 		weft__topic_report_blocking(core, stream);
 		if (stream->state == TOPIC_STREAM_PUBLISHING || !weft_list_empty(&stream->readers) ||
-		    topic_is_awaited(core, stream))
+		    topic_is_awaited(core, stream) || topic_awaits_recorders(stream))
 			return;
 		core->has_undelivered |= stream->owed && stream->state != TOPIC_STREAM_FAILED;
 		core->has_denied |= topic_is_denied(stream) && stream->state != TOPIC_STREAM_FAILED;

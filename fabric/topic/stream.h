@@ -96,6 +96,21 @@ struct topic_stream_blocking {
 	enum { TOPIC_NO_PROBLEM, TOPIC_PROBLEM_RAISED } problem;
 };
 
+enum topic_recording_state {
+	TOPIC_UNRECORDED,
+	TOPIC_RECORDED,         /* it keeps its messages until they have enough copies */
+	TOPIC_RECORDERS_ABSENT, /* it has waited too long, and counts its messages as lost until they return */
+};
+
+/* recording.c: of a stream that is published here. */
+struct topic_stream_recording {
+	enum topic_recording_state state;
+	uint64_t matches;            /* a bit for each of the core's recordings */
+	uint64_t end;                /* the messages below have enough copies, or count as lost */
+	uint64_t since_ns;           /* since when it has waited there for recorders; 0: it has not */
+	struct topic_receipts *past; /* of readers that have closed; may be NULL */
+};
+
 /* memory.c */
 struct topic_stream_budget {
 	struct weft_list link;
@@ -145,6 +160,7 @@ struct topic_stream {
 	struct topic_stream_receive receive;
 	struct topic_stream_ack ack;
 	struct topic_stream_blocking blocking;
+	struct topic_stream_recording recording;
 	struct topic_stream_budget budget;
 	struct topic_stream_heap heap;
 	char topic[];

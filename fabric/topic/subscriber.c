@@ -7,6 +7,7 @@
 #include "topic/session.h"
 
 #include <weft/opts.h>
+#include <weft_internal/replay_topics.h>
 
 #define SUBSCRIBERS_MAX 4096u
 #define MESSAGES_PER_TURN 256u
@@ -27,6 +28,8 @@ static int check(const struct weft_topics *topics, const char *pattern, const st
 	if (!opts->depth || opts->depth > WEFT_TOPIC_HISTORY_MAX || opts->history > WEFT_TOPIC_HISTORY_MAX)
 		return weft_set_error(WEFT_EINVAL, "depth %u, history %u: the limit is %d, and depth is at least 1",
 				      opts->depth, opts->history, WEFT_TOPIC_HISTORY_MAX);
+	if (opts->recording && (!opts->manual_ack || opts->policy != WEFT_TOPIC_BLOCK))
+		return weft_set_error(WEFT_EINVAL, "a recording's subscriber needs manual_ack and WEFT_TOPIC_BLOCK");
 	if (opts->on_message && (!topics || topics->own_node))
 		return weft_set_error(WEFT_EINVAL, "on_message needs a session on a worker; use weft_subscriber_next");
 	return weft__topic_check(pattern, true);
@@ -56,6 +59,8 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	subscriber->subscription.history = opts->history;
 	subscriber->subscription.has_manual_ack = opts->manual_ack && opts->policy == WEFT_TOPIC_BLOCK;
 	subscriber->subscription.is_required = opts->required && opts->policy == WEFT_TOPIC_BLOCK;
+	subscriber->subscription.recording = weft__recording_hash(opts->recording);
+	subscriber->subscription.recorder = opts->recorder;
 	subscriber->subscription.is_in_place = opts->in_place;
 	if (opts->policy != WEFT_TOPIC_BLOCK)
 		subscriber->subscription.depth = opts->policy == WEFT_TOPIC_LATEST ? 1 : opts->depth;

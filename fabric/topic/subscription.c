@@ -44,6 +44,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->cursor = reader->acked = reader->start - topic_min(subscription->history, reader->start - 1);
 	if (stream->offer.resume_at && subscription->opened_ns <= stream->offer.resume_ns)
 		resume(reader);
+	reader->gapless_from = reader->cursor;
 	weft__topic_stream_rewind(stream, reader->cursor);
 	topic_touch(core, stream);
 }
@@ -219,6 +220,7 @@ static __attribute__((noinline)) const struct weft_topic_message *take_any(struc
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
 								in_ready);
 		struct topic_stream *stream = reader->stream;
+		uint64_t cursor = reader->cursor;
 		bool has_message, was_acked = reader->acked == reader->cursor;
 
 		if (!has_news(reader)) {
@@ -234,6 +236,8 @@ static __attribute__((noinline)) const struct weft_topic_message *take_any(struc
 		subscription->topic_of = stream->id;
 		topic_touch(core, stream);
 		has_message = read_next(reader);
+		if (reader->cursor != cursor && (!has_message || subscription->message.missed))
+			reader->gapless_from = reader->cursor;
 		/* The application never sees skipped history, so it would not acknowledge it. */
 		if (!subscription->has_manual_ack || (was_acked && !has_message))
 			reader->acked = reader->cursor;

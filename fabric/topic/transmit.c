@@ -193,6 +193,11 @@ static struct topic_reader *broadcast(struct topic_core *core, struct topic_stre
 	return front;
 }
 
+static bool is_end_withheld(const struct topic_reader *reader)
+{
+	return topic_is_held(reader) || topic_awaits_recorders(reader->stream);
+}
+
 /* An offer also serves as a heartbeat, and announces the end. */
 static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 {
@@ -201,7 +206,7 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	struct weft__encoder out = topic_frame(core, TOPIC_OFFER, stream->id, start);
 
 	weft__encode_uint(&out, reader->base == UINT64_MAX ? UINT64_MAX : reader->cursor, 8);
-	weft__encode_uint(&out, topic_is_held(reader) ? 0 : stream->end, 8);
+	weft__encode_uint(&out, is_end_withheld(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
 	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags, 1);
@@ -342,7 +347,8 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 		return weft__topic_send_close(core, topic_route_to(reader), stream->id);
 	if (reader->peer->zone == TOPIC_ZONE_HOSTS) /* a host that is up and silent is behind a busy link */
 		return false;
-	if (reader->is_blocking || topic_is_held(reader) || !(topic_is_orphan(stream) || stream->next == stream->end) ||
+	if (reader->is_blocking || is_end_withheld(reader) ||
+	    !(topic_is_orphan(stream) || stream->next == stream->end) ||
 	    core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
 		return false;
 	leave_tail(core, reader);

@@ -44,6 +44,7 @@
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
 #define TOPIC_STATUS_STARTING 8u
+#define TOPIC_STATUS_RECORDINGS 16u
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
@@ -159,6 +160,7 @@ struct topic_subscription {
 	uint64_t *lag;      /* a gauge of the messages that wait; may be NULL */
 	unsigned int depth; /* 0: it blocks */
 	unsigned int history;
+	uint64_t recording, recorder; /* of its receipts (recording.h); 0: it gives none */
 	bool has_manual_ack, is_in_place, is_required;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	/* What was taken last. */
@@ -191,7 +193,8 @@ struct topic_reader {
 
 	struct topic_subscription *subscription; /* or NULL, for a peer */
 	struct weft_list in_subscription, in_ready, in_unacked;
-	uint64_t lag; /* its share of the subscription's */
+	uint64_t lag;          /* its share of the subscription's */
+	uint64_t gapless_from; /* it has taken every message from here to cursor */
 	bool is_loss_reported;
 	bool is_doubt_due; /* it has yet to report that it may have missed earlier messages */
 
@@ -216,9 +219,10 @@ struct topic_reader {
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
 	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
 	uint64_t owed;     /* its blocking subscribers were given up at this message; 0: not so, or repaired */
-	struct topic_blocker blocker; /* behind a bridge or a host */
-	uint64_t owed_end;            /* the head when it began to block again; 0: it has not */
-	uint64_t owed_downstream;     /* the peer's weft__topic_stream_owed */
+	struct topic_blocker blocker;    /* behind a bridge or a host */
+	uint64_t owed_end;               /* the head when it began to block again; 0: it has not */
+	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
+	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 };
 
 struct topic_position {
@@ -231,6 +235,7 @@ struct topic_ack {
 	uint32_t subscribers, depth;
 	unsigned int refusal;  /* TOPIC_ACK_REFUSED, or 0 */
 	uint64_t blocker_hash; /* every stream keeps its last acknowledgement, and the name is long */
+	uint64_t receipts_hash;
 };
 
 struct topic_offer {
@@ -316,6 +321,7 @@ struct topic_core {
 	uint64_t startup_deadline_ns;
 	uint64_t full_since_ns, full_ns; /* the first and last offer in a row that found no room; WEFT_NEVER: none */
 	uint64_t quiet_until_ns;         /* about that */
+	struct topic_recordings *recordings; /* NULL: not known yet */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

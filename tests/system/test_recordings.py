@@ -2,6 +2,7 @@
 """Named recordings (docs/guide/replay.md)."""
 import json
 import shutil
+import subprocess
 
 import pytest
 
@@ -134,3 +135,31 @@ def test_the_limits_of_recordings_refuse_one_more(cluster):
     assert "at most 64" in host.run("weft", "topics", "recordings", "set", "more", "t", check=False).stderr
     store(host, "t.a", "1\n")
     assert json.loads(drain(host, "--json", "--recording", "orders"))["data"] == "1"
+
+
+def test_a_publisher_succeeds_only_with_enough_copies(cluster):
+    hosts = cluster.up(3, voters=1)
+    recorders = [join(host, "--copies", 2) for host in hosts[:2]]
+    dashboard = subscribe(hosts[2], "t.>")
+    for recorder in recorders:
+        recorder.kill()
+    assert hosts[2].run("weft", "pub", "other", input="not recorded\n").returncode == 0
+    refused = hosts[2].run("weft", "pub", "--timeout", "1s", "t.a", input="0\n", check=False)
+    assert refused.returncode == 5 and "recording" in refused.stderr
+    publishers = [publish(host, f"t.{host.name}", "--history", 0) for host in hosts]
+    for publisher, count in zip(publishers, (10, 10000, 10)):
+        publisher.finish(1, count)
+    dashboard.expect(f"t.{hosts[2].name} 10\n")
+    recorders[0] = join(hosts[0])
+    with pytest.raises(subprocess.TimeoutExpired):
+        publishers[0].popen.wait(1)
+    assert all(publisher.popen.poll() is None for publisher in publishers)
+    recorders[1] = join(hosts[1])
+    assert all(publisher.wait() == 0 for publisher in publishers)
+    recorders[0].kill()
+    assert drain(hosts[2]).count("\n") == 10020
+    waiting = publish(hosts[2], "t.b")
+    waiting.finish(1, 1)
+    dashboard.expect("t.b 1\n")
+    hosts[0].run("weft", "topics", "recordings", "end", "orders")
+    assert waiting.wait() == 0

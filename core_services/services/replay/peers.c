@@ -40,10 +40,10 @@ int weft__recorder_peers_open(struct recorder_peers *peers, const struct weft_re
 	if (is_new || (rc != -WEFT_ENOENT && rc != -WEFT_ETIMEDOUT))
 		return rc;
 	if (rc == -WEFT_ENOENT)
-		weft_log(WEFT_LOG_WARN, "recorder",
+		weft_log(WEFT_LOG_WARN, "fallback",
 			 "the recording %s has ended, so publishers do not count this recorder", peers->name);
 	else
-		weft_log(WEFT_LOG_WARN, "recorder", "starts without the list of recorders: %s", weft_last_error());
+		weft_log(WEFT_LOG_WARN, "fallback", "starts without the list of recorders: %s", weft_last_error());
 	return rc == -WEFT_ENOENT;
 }
 

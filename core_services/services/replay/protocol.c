@@ -164,16 +164,7 @@ bool weft__replay_decode_request(const struct weft_topic_message *message, struc
 
 int weft__replay_check_pattern(const char *pattern)
 {
-	bool is_valid = pattern && *pattern && strlen(pattern) <= WEFT_REPLAY_PATTERN_MAX &&
-			!weft__is_replay_topic(pattern);
-
-	for (const char *at = pattern; is_valid && *at; at++)
-		if (*at == '*' || *at == '>')
-			is_valid = weft__is_whole_token(pattern, at) && (*at == '*' || !at[1]);
-		else
-			is_valid = *at == '.' ? at > pattern && at[1] && at[1] != '.'
-					      : (unsigned char)*at > ' ' && *at != 0x7f;
-	if (is_valid)
+	if (weft__is_replay_pattern(pattern, WEFT_REPLAY_PATTERN_MAX))
 		return 0;
 	return weft_set_error(WEFT_EINVAL,
 			      "invalid pattern: use 1 to %d bytes of tokens separated by dots, without spaces; "

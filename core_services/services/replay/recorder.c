@@ -256,6 +256,8 @@ static int subscribe_to_messages(struct weft_recorder *recorder, const char *rec
 	opts.history = WEFT_TOPIC_HISTORY_MAX;
 	opts.manual_ack = true;
 	opts.in_place = true;
+	opts.recording = recording;
+	opts.recorder = recorder->source.log.id;
 	opts.required = !recording; /* one recorder of a recording may go while the others have the messages */
 	return weft_subscriber_open(recorder->server.topics, recorder->server.pattern, &opts, &recorder->messages);
 }

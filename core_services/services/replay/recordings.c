@@ -7,6 +7,7 @@
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 #define NAME_MAX_BYTES 64
 #define RETRY 1
+#define SPREAD_NS (REPLAY_SECOND_NS / 4) /* each weftd looks for changes every 100 ms, and tells its publishers */
 
 bool weft__recording_parse(const struct weft_config_entry *entry, struct weft_recording_info *out)
 {
@@ -128,6 +129,12 @@ static int make_value(struct weft_control *control, const struct recording_searc
 	return apply(change, weft_control_member(control) ?: "", &info) ?: encode(&info, out);
 }
 
+static void await_publishers(struct weft_control *control)
+{
+	for (uint64_t end_ns = replay_now() + SPREAD_NS; replay_now() < end_ns;)
+		weft_worker_turn(weft_control_worker(control), end_ns);
+}
+
 /* Returns RETRY if another process has changed a recording meanwhile. */
 static int try_change(struct weft_control *control, const struct recording_change *change, uint64_t deadline_ns)
 {
@@ -144,6 +151,8 @@ static int try_change(struct weft_control *control, const struct recording_chang
 		op.value = *value;
 		rc = weft_config_commit(control, &txn, deadline_ns, NULL);
 		rc = rc == -WEFT_ECONFLICT ? RETRY : rc;
+		if (rc == 0 && (!search.value || change->sets_copies))
+			await_publishers(control);
 	}
 	weft_value_free(&value);
 	weft_value_free(&search.value);

@@ -122,7 +122,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
  * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
  * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if blocking subscribers may lack
  * messages because a weftd stayed away beyond grace_ns, or a receiver had too many publishers. A subscriber that exits or dies is no
- * error, unless it is `required` and lacks messages. Thread: session.
+ * error, unless it is `required` and lacks messages. For a named recording (weft/replay.h) it also waits until enough
+ * recorders have the messages, and returns -WEFT_EUNREACHABLE if too few run for 30 s. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
@@ -158,7 +159,7 @@ WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int 
 /* The same with a deadline. Thread: session. */
 WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns);
 /*
- * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages. Errors as above, and
+ * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages, and named recordings have them. Errors as above, and
  * -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss, and for as long as this host's weftd is away. Thread: session.
  */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
@@ -207,6 +208,12 @@ struct weft_subscriber_opts {
 	bool required;
 	/* On a worker, without on_message: weft_subscriber_next may have something. Take all of it, now or later. May be NULL */
 	void (*on_readable)(struct weft_subscriber *subscriber, void *user);
+	/*
+	 * For recorders, with manual_ack: what it acknowledges counts as a copy for this named recording, on the disk that
+	 * `recorder` identifies. Default NULL
+	 */
+	const char *recording;
+	uint64_t recorder;
 };
 
 /* Fills in the defaults. Thread: any. */
@@ -258,6 +265,17 @@ WEFT_API int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *
  * Thread: owner.
  */
 WEFT_API void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft_authorize_fn *authorize, void *user);
+struct weft_recording {
+	const char *name, *pattern;
+	unsigned int copies;
+};
+
+/*
+ * Replaces the named recordings, up to WEFT_RECORDINGS_MAX, that the publishers of this host wait for. Until the first call,
+ * sessions keep those of the previous bridge. Copies. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner.
+ */
+WEFT_API int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, const struct weft_recording *recordings,
+					      unsigned int count);
 /*
  * Learns what this host's sessions and the mesh's live members subscribe to. Call it between turns while it returns -WEFT_EAGAIN.
  * It waits 3 s for a member that does not reply. Thread: owner.

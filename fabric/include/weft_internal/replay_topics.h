@@ -45,6 +45,20 @@ static inline bool weft__is_whole_token(const char *name, const char *at)
 	return (at == name || at[-1] == '.') && (!at[1] || at[1] == '.');
 }
 
+/* Whether a recorder or a replay may have that pattern, which may be NULL. */
+static inline bool weft__is_replay_pattern(const char *pattern, size_t max_bytes)
+{
+	bool is_valid = pattern && *pattern && strlen(pattern) <= max_bytes && !weft__is_replay_topic(pattern);
+
+	for (const char *at = pattern; is_valid && *at; at++)
+		if (*at == '*' || *at == '>')
+			is_valid = weft__is_whole_token(pattern, at) && (*at == '*' || !at[1]);
+		else
+			is_valid = *at == '.' ? at > pattern && at[1] && at[1] != '.'
+					      : (unsigned char)*at > ' ' && *at != 0x7f;
+	return is_valid;
+}
+
 /* The name to authorize for a replay topic. It ends with ">" at the first wildcard, so only a grant for all of that allows it. */
 static inline const char *weft__replay_scope(const char *name, char scope[WEFT_TOPIC_NAME_MAX + 1])
 {

@@ -2,6 +2,7 @@
 /*
  * The bridge that carries topics between hosts.
  */
+#include "recordings.h"
 #include "service.h"
 
 #include <weft/topic.h>
@@ -9,7 +10,19 @@
 struct daemon_topics {
 	struct weft_topic_bridge *bridge; /* NULL without a mesh */
 	bool is_ready;
+	struct daemon_recordings recordings;
 };
+
+static int init_topics(struct weftd_service *service)
+{
+	recordings_init(&((struct daemon_topics *)service->state)->recordings);
+	return 0;
+}
+
+static void follow_recordings(struct weftd_service *service)
+{
+	recordings_follow(&((struct daemon_topics *)service->state)->recordings, service->context->member);
+}
 
 static void authorize_topics(struct weftd_service *service)
 {
@@ -40,13 +53,15 @@ static int open_bridge(struct weftd_service *service)
 	authorize_topics(service);
 	if (rc == 0)
 		weft_topic_bridge_set_ready(topics->bridge, topics->is_ready);
+	recordings_attach(&topics->recordings, context->worker, topics->bridge);
 	return rc;
 }
 
 static const char *catch_up_topics(struct weftd_service *service, bool is_member_serving)
 {
 	struct daemon_topics *topics = service->state;
-	bool lacks_interest = topics->bridge && weft_topic_bridge_catch_up(topics->bridge) < 0;
+	bool lacks_interest = topics->bridge &&
+			      (weft_topic_bridge_catch_up(topics->bridge) < 0 || !topics->recordings.is_applied);
 
 	return is_member_serving && lacks_interest ? "catching up on topic subscriptions" : NULL;
 }
@@ -71,11 +86,14 @@ static void close_bridge(struct weftd_service *service)
 {
 	struct daemon_topics *topics = service->state;
 
+	recordings_attach(&topics->recordings, service->context->worker, NULL);
 	weft_topic_bridge_close(&topics->bridge);
 }
 
 const struct service_ops topics_service = {
 	.state_bytes = sizeof(struct daemon_topics),
+	.init = init_topics,
+	.update = follow_recordings,
 	.attach = open_bridge,
 	.attach_failure = {"overlay", "topics stay on this host", "topics"},
 	.catch_up = catch_up_topics,

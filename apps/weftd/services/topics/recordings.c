@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "recordings.h"
+
+#include <weft/config.h>
+#include <weft/problem.h>
+#include <weft/replay.h>
+#include <weft_internal/replay_topics.h>
+
+#define PREFIX RECORDINGS_NAMESPACE "/"
+#define KEY_BYTES 2048 /* holds any key, or the search would not advance */
+
+static void apply(struct weft_work_item *item, unsigned int events)
+{
+	struct daemon_recordings *recordings = WEFT_CONTAINER_OF(item, struct daemon_recordings, change);
+	const struct recording_list *list = &recordings->list;
+	struct weft_recording items[WEFT_RECORDINGS_MAX];
+	int rc = 0;
+
+	(void)events;
+	pthread_mutex_lock(&recordings->lock);
+	for (unsigned int i = 0; i < list->count; i++)
+		items[i] = (struct weft_recording){list->items[i].name, list->items[i].pattern, list->items[i].copies};
+	if (recordings->is_known)
+		rc = weft_topic_bridge_set_recordings(recordings->bridge, items, list->count);
+	recordings->is_applied = recordings->is_known;
+	pthread_mutex_unlock(&recordings->lock);
+	if (rc < 0)
+		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "recordings", "list", WEFT_NEVER, "is not applied: %s",
+				   weft_last_error());
+	else
+		weft_problem_clear("recordings", "list");
+}
+
+void recordings_init(struct daemon_recordings *recordings)
+{
+	pthread_mutex_init(&recordings->lock, NULL);
+	recordings->change.run = apply;
+}
+
+void recordings_attach(struct daemon_recordings *recordings, struct weft_worker *worker,
+		       struct weft_topic_bridge *bridge)
+{
+	pthread_mutex_lock(&recordings->lock);
+	weft_work_cancel(worker, &recordings->change);
+	recordings->worker = worker;
+	recordings->bridge = bridge;
+	recordings->is_applied = false;
+	if (bridge)
+		weft_work_post(worker, &recordings->change, 1);
+	pthread_mutex_unlock(&recordings->lock);
+}
+
+static bool read_recording(const struct weft_member *member, const char *name, struct recording_copy *out)
+{
+	struct weft_value pattern, copies;
+	struct weft_config_entry entry;
+	char buffer[4096];
+
+	if (strlen(name) > WEFT_NAME_MAX ||
+	    weft_member_config_get(member, RECORDINGS_NAMESPACE, name, buffer, sizeof buffer, &entry) < 0)
+		return false;
+	pattern = weft_value_find(&entry.value, "pattern");
+	copies = weft_value_find(&entry.value, "copies");
+	if (pattern.type != WEFT_VALUE_STRING || !weft__is_replay_pattern(pattern.string, WEFT_REPLAY_PATTERN_MAX) ||
+	    copies.type != WEFT_VALUE_INTEGER || copies.integer < 1 || copies.integer > WEFT_RECORDERS_MAX)
+		return false;
+	stpcpy(out->name, name);
+	stpcpy(out->pattern, pattern.string);
+	out->copies = (unsigned int)copies.integer;
+	return true;
+}
+
+/* Only a direct change of the keys can make one invalid, or exceed the limit. */
+static void read_list(const struct weft_member *member, struct recording_list *list)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+	bool has_all = true;
+
+	memset(list, 0, sizeof *list);
+	for (int i = 0;
+	     i <= 2 * WEFT_RECORDINGS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0;
+	     i++) {
+		bool is_read = list->count < WEFT_RECORDINGS_MAX &&
+			       read_recording(member, key + strlen(PREFIX), &list->items[list->count]);
+
+		list->count += is_read;
+		has_all &= is_read;
+		stpcpy(after, key);
+	}
+	if (has_all)
+		weft_problem_clear("recordings", "keys");
+	else
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "recordings", "keys", WEFT_NEVER,
+				   "are invalid or too many, so some are ignored: see `weft config ls -n %s`",
+				   RECORDINGS_NAMESPACE);
+}
+
+void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)
+{
+	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
+	struct recording_list list;
+
+	/* Until it first serves, the member replays old states. */
+	if (recordings->is_known ? revision == recordings->revision : weft_member_phase(member) != WEFT_MEMBER_SERVING)
+		return;
+	recordings->revision = revision;
+	read_list(member, &list);
+	if (recordings->is_known && list.count == recordings->list.count &&
+	    memcmp(list.items, recordings->list.items, list.count * sizeof *list.items) == 0)
+		return;
+	pthread_mutex_lock(&recordings->lock);
+	recordings->list = list;
+	recordings->is_known = true;
+	if (recordings->bridge)
+		weft_work_post(recordings->worker, &recordings->change, 1);
+	pthread_mutex_unlock(&recordings->lock);
+}

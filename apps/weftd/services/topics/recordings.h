@@ -1,0 +1,42 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Passes the named recordings from this member's copy of the configuration to the topic bridge.
+ */
+#ifndef WEFTD_RECORDINGS_H
+#define WEFTD_RECORDINGS_H
+
+#include <pthread.h>
+#include <weft/member.h>
+#include <weft/topic.h>
+
+struct recording_copy {
+	char name[WEFT_NAME_MAX + 1], pattern[WEFT_TOPIC_NAME_MAX + 1];
+	unsigned int copies;
+};
+
+struct recording_list {
+	unsigned int count;
+	struct recording_copy items[WEFT_RECORDINGS_MAX];
+};
+
+struct daemon_recordings {
+	uint64_t revision; /* the runner's: that it has read */
+
+	pthread_mutex_t
+		lock; /* of the rest; only the runner changes list and is_known, and only the overlay is_applied */
+	struct recording_list list;
+	bool is_known, is_applied;
+	struct weft_worker *worker;
+	struct weft_topic_bridge *bridge;
+	struct weft_work_item change;
+};
+
+/* Into zeros. */
+void recordings_init(struct daemon_recordings *recordings);
+/* Looks for changes. Thread: the runner. */
+void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member);
+/* bridge is NULL before it is closed. Thread: the overlay's. */
+void recordings_attach(struct daemon_recordings *recordings, struct weft_worker *worker,
+		       struct weft_topic_bridge *bridge);
+
+#endif

@@ -1,0 +1,67 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Named recordings. A bridge tells its sessions of them. A recorder's acknowledgements carry a receipt for what it has on disk,
+ * and each hop passes on the receipts of its readers. A publisher keeps its messages until enough receipts cover them. It also
+ * withholds its end until then, so that the route stays open for a recorder that starts later.
+ */
+#ifndef WEFT_TOPIC_RECORDING_H
+#define WEFT_TOPIC_RECORDING_H
+
+#include "topic/stream.h"
+
+#define TOPIC_RECEIPTS_MAX 64u                        /* of a stream */
+#define TOPIC_RECORDERS_WAIT_NS UINT64_C(30000000000) /* for a recording that has too few recorders */
+
+struct topic_receipt {
+	uint64_t recording, recorder;
+	uint64_t first, end; /* it has the messages from first to before end */
+};
+
+struct topic_receipts {
+	unsigned int count, capacity;
+	struct topic_receipt items[];
+};
+
+struct topic_recordings {
+	unsigned int count;
+	struct topic_recording {
+		uint64_t hash;
+		unsigned int copies;
+		char name[WEFT_NAME_MAX + 1], pattern[WEFT_TOPIC_NAME_MAX + 1];
+	} items[];
+};
+
+_Static_assert(WEFT_RECORDINGS_MAX <= 64, "a stream has a bit for each");
+
+/* Copies. -WEFT_EINVAL, -WEFT_ENOMEM; the list is then unchanged. */
+int weft__topic_recordings_set(struct topic_core *core, const struct weft_recording *recordings, unsigned int count);
+void weft__topic_recordings_encode(const struct topic_core *core, struct weft__encoder *out);
+/* False: it is malformed, or memory is short. */
+bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in);
+
+/* For a stream that is published here: when it opens, and in each poll. */
+void weft__topic_recording_match(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *stream);
+/* Sets the last error for a wait that has timed out, and returns true, if the stream waits for a recording. */
+bool weft__topic_recording_explain(const struct topic_core *core, const struct topic_stream *stream);
+
+/* The receipts of the stream's readers, for an acknowledgement. Both write nothing, or 0, if there are none. */
+uint64_t weft__topic_receipts_hash(const struct topic_stream *stream);
+void weft__topic_receipts_encode(const struct topic_stream *stream, struct weft__encoder *out);
+/* From the rest of an acknowledgement. */
+void weft__topic_receipts_receive(struct topic_reader *reader, struct weft__decoder *in);
+/* Before the reader is freed. */
+void weft__topic_receipts_release(struct topic_reader *reader);
+
+/* The messages from here on may not be dropped. */
+static inline uint64_t topic_recording_hold(const struct topic_stream *stream)
+{
+	return stream->recording.state == TOPIC_RECORDED ? stream->recording.end : UINT64_MAX;
+}
+
+static inline bool topic_awaits_recorders(const struct topic_stream *stream)
+{
+	return stream->recording.state != TOPIC_UNRECORDED && stream->recording.end < stream->next;
+}
+
+#endif

@@ -1,0 +1,183 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A publisher of a named recording, whose recorders come and go. By seed, in virtual time.
+ */
+#include "protocol_world.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+#include <weft_internal/replay_topics.h>
+
+#define HOSTS 3u /* each has a recorder, besides its blocking subscriber */
+#define MESSAGES_MAX 20000u
+#define WAIT_STEPS ((unsigned int)(TOPIC_RECORDERS_WAIT_NS / 1000000))
+
+static struct sink recorders[HOSTS];
+static bool is_running[HOSTS];
+static uint8_t disks[MESSAGES_MAX + 1]; /* for each message, a bit for each recorder that has it */
+
+static void set_copies(unsigned int copies)
+{
+	const struct weft_recording recordings[] = {{"other", "b.\xc3\xa4", 3}, {"r", "a.>", copies}};
+
+	CU_ASSERT_FATAL(weft__topic_recordings_set(net.cores[NET_BRIDGE(0)], recordings, copies ? 2 : 1) == 0);
+}
+
+static void begin(uint64_t run, unsigned int copies)
+{
+	open_world(HOSTS, run);
+	memset(disks, 0, sizeof disks);
+	set_copies(copies);
+	step(20);
+}
+
+static void set_running(unsigned int host, bool runs)
+{
+	struct topic_subscription *subscription = &recorders[host].subscription;
+
+	if (runs && !is_running[host]) {
+		*subscription = (struct topic_subscription){.pattern = "a.>",
+							    .history = WEFT_TOPIC_HISTORY_MAX,
+							    .recording = weft__recording_hash("r"),
+							    .recorder = host + 1};
+		CU_ASSERT_FATAL(weft__topic_subscribe(net.cores[NET_APP(host)], subscription));
+	} else if (!runs && is_running[host]) {
+		weft__topic_unsubscribe(net.cores[NET_APP(host)], subscription);
+	}
+	is_running[host] = runs;
+}
+
+static void record(unsigned int steps)
+{
+	for (; steps; steps--) {
+		step(1);
+		for (unsigned int host = 0; host < HOSTS; host++) {
+			const struct weft_topic_message *message;
+
+			while (is_running[host] &&
+			       (message = weft__topic_take(net.cores[NET_APP(host)], &recorders[host].subscription)))
+				if (!message->missed)
+					disks[message->sequence] |= (uint8_t)(1u << host);
+		}
+	}
+}
+
+static bool have_copies(uint64_t first, uint64_t end, unsigned int copies)
+{
+	while (first < end && (unsigned int)__builtin_popcount(disks[first]) >= copies)
+		first++;
+	return first >= end;
+}
+
+/* True: it has finished within so many steps. */
+static bool close_within(unsigned int steps)
+{
+	if (stream)
+		weft__topic_publisher_close(net.cores[NET_PUBLISHER], stream);
+	stream = NULL;
+	for (; steps && net.cores[NET_PUBLISHER]->by_id.count; steps--)
+		record(1);
+	return !net.cores[NET_PUBLISHER]->by_id.count;
+}
+
+static void end(bool has_failed)
+{
+	CU_ASSERT(net.cores[NET_PUBLISHER]->has_undelivered == has_failed);
+	for (unsigned int host = 0; host < HOSTS; host++)
+		set_running(host, false);
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void every_message_gets_its_copies_while_recorders_come_and_go(void)
+{
+	for (uint64_t run = 0; run < SEEDS; run++) {
+		unsigned int copies = 1 + (unsigned int)run % 2;
+		uint64_t checked = 1;
+
+		begin(run, copies);
+		net.fault_rate = run % 4 < 2 ? 0 : 0.02;
+		stream->history = run % 3 ? 0 : WEFT_TOPIC_HISTORY_NONE;
+		for (unsigned int steps = 0; published < MESSAGES_MAX; steps++) {
+			CU_ASSERT_FATAL(steps < STEPS_MAX);
+			if (!weft_random_below(&net.random, 100))
+				set_running((unsigned int)weft_random_below(&net.random, HOSTS),
+					    weft_random_below(&net.random, 2));
+			for (uint64_t burst = weft_random_below(&net.random, 30); burst && published < MESSAGES_MAX;
+			     burst--)
+				try_publish();
+			record(1);
+			CU_ASSERT_FATAL(have_copies(checked, stream->recording.end, copies));
+			checked = stream->recording.end;
+		}
+		for (unsigned int host = 0; host < copies; host++)
+			set_running(HOSTS - 1 - host, true);
+		CU_ASSERT(close_within(STEPS_MAX) && have_copies(1, published + 1, copies));
+		end(false);
+	}
+}
+
+static void a_closed_publisher_waits_for_recorders_that_start_later(void)
+{
+	begin(0, 2);
+	set_running(1, true);
+	publish(100);
+	CU_ASSERT(!close_within(WAIT_STEPS / 2));
+	set_running(1, false);
+	set_running(1, true); /* one disk counts once */
+	CU_ASSERT(!close_within(1000));
+	set_running(2, true);
+	CU_ASSERT(close_within(1000) && have_copies(1, 101, 2));
+	end(false);
+}
+
+static void without_recorders_it_waits_once_and_then_fails(void)
+{
+	begin(0, 1);
+	CU_ASSERT(!publish_within(5000, WAIT_STEPS - 1000));
+	CU_ASSERT(publish_within(10000, 3000) && weft__topic_stream_owed(stream));
+	set_running(0, true);
+	record(500);
+	set_running(0, false);
+	record(500);
+	CU_ASSERT(!publish_within(5000, 1000));
+	set_running(2, true);
+	CU_ASSERT(close_within(2000));
+	end(true);
+}
+
+static void ending_the_recording_releases_its_publishers(void)
+{
+	begin(0, 1);
+	publish(100);
+	CU_ASSERT(!close_within(1000));
+	set_copies(0);
+	CU_ASSERT(close_within(1000));
+	end(false);
+}
+
+static void a_session_keeps_the_recordings_while_its_weftd_restarts(void)
+{
+	begin(0, 1);
+	net_kill(NET_BRIDGE(0));
+	publish(100);
+	net_start(NET_BRIDGE(0));
+	CU_ASSERT(!close_within(2000));
+	set_running(1, true);
+	CU_ASSERT(close_within(2000) && have_copies(1, 101, 1));
+	end(false);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(every_message_gets_its_copies_while_recorders_come_and_go),
+		SUITE_CASE(a_closed_publisher_waits_for_recorders_that_start_later),
+		SUITE_CASE(without_recorders_it_waits_once_and_then_fails),
+		SUITE_CASE(ending_the_recording_releases_its_publishers),
+		SUITE_CASE(a_session_keeps_the_recordings_while_its_weftd_restarts),
+	};
+
+	seed = suite_seed();
+	return suite_main("receipts", cases, SUITE_COUNT(cases), argc, argv);
+}
