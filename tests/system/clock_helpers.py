@@ -18,10 +18,10 @@ class SteppedClock:
             path.write_bytes(bytes(8))
         return path
 
-    def prefix(self, host):
-        """Goes before a command that is to see the host's steps."""
-        return ("env", f"LD_PRELOAD={self.library}", f"STEPPED_CLOCK={self.file(host)}",
-                "ASAN_OPTIONS=verify_asan_link_order=0")
+    def env(self, host):
+        """For a process that is to see the host's steps."""
+        return {"LD_PRELOAD": str(self.library), "STEPPED_CLOCK": str(self.file(host)),
+                "ASAN_OPTIONS": "verify_asan_link_order=0"}
 
     def step(self, host, seconds):
         """Sets how far its clock is from the true time."""

@@ -2,8 +2,8 @@
 """Recorders and replays for the tests."""
 
 
-def record(host, *options, pattern="t.>", directory="log", prefix=()):
-    recorder = host.start(*prefix, "weft", "topics", "record", pattern, "--dir", directory, *options)
+def record(host, *options, pattern="t.>", directory="log", env=None):
+    recorder = host.start("weft", "topics", "record", pattern, "--dir", directory, *options, env=env)
     recorder.expect(" as recorder ")
     recorder.id = recorder.stdout.split()[-1]
     return recorder

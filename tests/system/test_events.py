@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from clock_helpers import SteppedClock
 from harness import eventually
 
 USER = 65534
@@ -146,6 +147,34 @@ def test_events_on_disk_survive_restarts(host):
     assert field(query(host, "job")) == list("abcde")
     assert field(tail(host, "job", "--count", 2)) == [None, "d", "e"]  # a gap: what was not flushed may be lost
     assert "is in use" in host.run("weftd", "--name", "other", *host.options, check=False).stderr
+
+
+def test_damage_costs_only_its_events_and_is_reported(host):
+    start(host, "--founders", 1, "--event-dir", "events")
+    for data in "first", "second", "third", "fourth":
+        emit(host, "job", data)
+    assert field(tail(host, "job", "--count", 1)) == ["first"]
+    assert host.member.stop() == 0
+    log = host.directory / "events/application.log"
+    log.write_bytes(log.read_bytes().replace(b"second", b"xxxxxx").replace(b"fourth", b"xxxxxx"))
+    start(host)
+    host.member.expect("damaged bytes")
+    emit(host, "job", "fifth")
+    seen = field(tail(host, "job", "--count", 2))
+    assert None in seen and [data for data in seen if data] == ["third", "fifth"]
+
+
+def test_a_subscription_starts_at_the_present_after_the_clock_was_ahead(host):
+    clock = SteppedClock(host.directory)
+    host.weftd("--founders", 1, env=clock.env(host))
+    host.await_cluster()
+    clock.step(host, 86400)
+    emit(host, "job", "old")
+    clock.step(host, 0)
+    emit(host, "job", "old")
+    reader = host.start("weft", "events", "tail", "job", "--count", 1)
+    eventually(lambda: emit(host, "job", "new") and reader.popen.poll() is not None)
+    assert reader.stdout.split()[-1] == "new"
 
 
 def test_a_full_disk_holds_up_nobody(host, program):

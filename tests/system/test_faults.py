@@ -8,8 +8,10 @@ import warnings
 
 import pytest
 
+from clock_helpers import SteppedClock
 from faults.cache import Cache
 from faults.nemesis import Nemesis, schedule
+from faults.recording import Recording
 from faults.workloads import WORKLOADS, Lock, Singleton, settled
 
 
@@ -36,14 +38,19 @@ def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, work
     if Singleton not in WORKLOADS:
         warnings.warn("the singleton workload is left out: it needs root")
     client = program("history_client")
-    cluster.up(5, "--data-workers", workers, mirrors=2, security="tls",
-               host_options={f"h{number}": ("--cache-dir", f"h{number}-cache") for number in range(1, 6)})
-    workloads = [kind(cluster, client) for kind in (*WORKLOADS, Cache)]
+    cluster.create(5, "--data-workers", workers, mirrors=2, security="tls",
+                   host_options={f"h{number}": ("--cache-dir", f"h{number}-cache") for number in range(1, 6)})
+    recording = Recording(cluster, client)
+    recording.clock = SteppedClock(cluster.directory)
+    for host in cluster.hosts:
+        cluster.start(host, env=recording.clock.env(host))
+    cluster.await_ready()
+    workloads = [*(kind(cluster, client) for kind in (*WORKLOADS, Cache)), recording]
     for workload in workloads:
         workload.start()
     assert not await_progress(workloads)
 
-    nemesis = Nemesis(cluster, seed, {one.name: one.holder for one in workloads if isinstance(one, Lock)})
+    nemesis = Nemesis(cluster, seed, {one.name: one.holder for one in workloads if isinstance(one, Lock)}, recording)
     rounds = itertools.cycle(chosen) if chosen else schedule(seed)
     end = time.monotonic() + float(os.environ.get("WEFT_FAULTS_SECONDS", seconds))
     while time.monotonic() < end:

@@ -273,7 +273,7 @@ def test_a_replay_from_any_start_reports_downtime_and_damage(host, scratch):
 @pytest.mark.parametrize("step", [86400, -86400])
 def test_a_clock_that_was_wrong_affects_neither_queries_nor_expiry(host, scratch, step):
     clock = SteppedClock(scratch)
-    recorder = record(host, "--max-age", "1h", prefix=clock.prefix(host))
+    recorder = record(host, "--max-age", "1h", env=clock.env(host))
     store(host, "t.a", "before\n")
     clock.step(host, step)
     store(host, "t.a", "during\n")

@@ -168,6 +168,9 @@ static void the_clock_follows_what_it_has_seen_but_not_a_far_future(void)
 	put(2, WEFT_STATE_REGISTER, "c", "", "");
 	CU_ASSERT(replicas[2].clock_ns > replicas[0].clock_ns);
 	CU_ASSERT(replicas[2].clock_ns < replicas[1].clock_ns);
+	net.skew_ns[1] = 0;
+	put(1, WEFT_STATE_REGISTER, "d", "", "");
+	CU_ASSERT(replicas[1].clock_ns < replicas[2].clock_ns + DAY_NS / 2);
 }
 
 static void a_new_host_catches_up_in_pages_and_fetches_each_entry_once(void)

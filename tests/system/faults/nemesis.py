@@ -10,13 +10,15 @@ import time
 from typing import Callable, Iterator
 
 from cluster import Cluster, ask
+from faults.recording import Recording
 from harness import PATIENCE, Host
 
-OUTAGES = "kill", "pause", "stalls", "cut", "cut_outbound", "cut_inbound", "cut_link", "flap", "kill_holders"
+OUTAGES = ("kill", "pause", "stalls", "cut", "cut_outbound", "cut_inbound", "cut_link", "flap", "kill_holders",
+           "kill_recorder", "step_clock")
 RESTARTS = "rolling_restart", "rolling_wipe", "kill_all"
 STRESSES = "loss", "slow_links", "cpu_hogs", "renew_certificates"
 # Every run starts with these rounds. A round is FAULT[@TARGET]+...[:SECONDS].
-OPENING = "cut_outbound@lock:9", "slow_links+rolling_restart:0"
+OPENING = "cut_outbound@lock+kill_recorder+step_clock:9", "slow_links+rolling_restart:0"
 
 
 def schedule(seed: int) -> Iterator[str]:
@@ -34,7 +36,9 @@ def schedule(seed: int) -> Iterator[str]:
 
 
 class Nemesis:
-    def __init__(self, cluster: Cluster, seed: int, targets: dict[str, Callable[[], Host]]) -> None:
+    def __init__(self, cluster: Cluster, seed: int, targets: dict[str, Callable[[], Host]],
+                 recording: Recording) -> None:
+        self.recording = recording
         self.cluster, self.hosts, self.draw = cluster, cluster.hosts, random.Random(seed)
         self.targets = {"leader": cluster.leader, "any": lambda: self.draw.choice(self.hosts), **targets}
         self.tables = (f"fault{number}" for number in itertools.count())
@@ -77,6 +81,17 @@ class Nemesis:
         loops = [str(process.pid) for process in host.processes if {"lock", "elect"} & set(process.command)]
         host.run("pkill", "-KILL", "--parent", ",".join(loops), check=False)
         yield
+
+    def kill_recorder(self, _: Host) -> Iterator[None]:
+        host = self.draw.choice(list(self.recording.recorders))
+        self.recording.recorders[host].kill()
+        yield
+        self.recording.start_recorder(host)
+
+    def step_clock(self, host: Host) -> Iterator[None]:
+        self.recording.clock.step(host, self.draw.choice((86400, -86400)))
+        yield
+        self.recording.clock.step(host, 0)
 
     def pause(self, host: Host) -> Iterator[None]:
         host.member.popen.send_signal(signal.SIGSTOP)
