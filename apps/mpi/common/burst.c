@@ -8,16 +8,17 @@
 #include "burst.h"
 
 #define IMMEDIATE_SENDS 2u
+#define LONG_BURST 16u /* the next burst is expected to be long too, so none of its sends goes out at once */
 #define GAP_MAX_NS 20000u
 
 bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns)
 {
-	if (polls != burst->polls || now_ns - burst->last_ns > GAP_MAX_NS)
+	if (polls != burst->polls || now_ns - burst->last_ns > GAP_MAX_NS) {
+		burst->follows_long = burst->count == LONG_BURST;
 		burst->count = 0;
+	}
 	burst->polls = polls;
 	burst->last_ns = now_ns;
-	if (burst->count == IMMEDIATE_SENDS)
-		return true;
-	burst->count++;
-	return false;
+	burst->count += burst->count < LONG_BURST;
+	return burst->follows_long || burst->count > IMMEDIATE_SENDS;
 }

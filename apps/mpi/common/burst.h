@@ -13,7 +13,8 @@
 /* The latest run of sends to a peer. */
 struct wmpi_burst {
 	uint64_t polls, last_ns; /* at the last send */
-	unsigned int count;
+	unsigned int count;      /* up to the length of a long one */
+	bool follows_long;
 };
 
 /* Counts a send, and returns whether it should wait for the next ones. polls is wmpi_polls. */

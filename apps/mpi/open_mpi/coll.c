@@ -10,6 +10,7 @@
 #include <ompi/mca/coll/coll.h>
 #include <ompi/op/op.h>
 
+#define BCAST_BYTES_MAX ((size_t)1 << 30)
 #define PRIORITY 45 /* above tuned and han; below those that wrap other components */
 
 enum wompi_module_state { MODULE_UNUSED, MODULE_OPENING, MODULE_OPEN };
@@ -237,6 +238,24 @@ static int reduce(const void *in, void *out, int count, ompi_datatype_t *type, o
 	return outcome(call.communicator);
 }
 
+/* As bytes, because the components below cut a message by elements, which goes wrong if the ranks' datatypes differ. */
+static int bcast_below(struct wompi_module *module, void *data, int count, ompi_datatype_t *type, int root,
+		       ompi_communicator_t *comm)
+{
+	bool is_root = root == ompi_comm_rank(comm);
+	struct wompi_buffer buffer;
+	int error = MPI_SUCCESS;
+
+	wompi_buffer_open(&buffer, data, count, type, is_root);
+	for (size_t at = 0; at < buffer.len_bytes && !error; at += BCAST_BYTES_MAX)
+		error = module->bcast(buffer.bytes + at, (int)MIN(buffer.len_bytes - at, BCAST_BYTES_MAX), MPI_BYTE,
+				      root, comm, module->bcast_module);
+	if (!is_root && !error)
+		wompi_buffer_store(&buffer, buffer.len_bytes);
+	wompi_buffer_close(&buffer);
+	return error;
+}
+
 static int bcast(void *data, int count, ompi_datatype_t *type, int root, ompi_communicator_t *comm,
 		 mca_coll_base_module_t *base)
 {
@@ -252,7 +271,7 @@ static int bcast(void *data, int count, ompi_datatype_t *type, int root, ompi_co
 	if (!call.len_bytes) /* other ranks may have given a count of 0, and do not get here */
 		return MPI_SUCCESS;
 	if (call.len_bytes > WOMPI_COLLECTIVE_BYTES || !is_open(module, comm))
-		return module->bcast(data, count, type, root, comm, module->bcast_module);
+		return bcast_below(module, data, count, type, root, comm);
 	host = within_host(call.communicator, root);
 	hosts = between_hosts(call.communicator, root);
 	wompi_buffer_open(&buffer, data, count, type, is_root);

@@ -23,6 +23,16 @@ static void all_but_the_first_two_of_a_burst_wait(void)
 	CU_ASSERT_EQUAL(count_held(1000, 10), 8);
 }
 
+static void only_the_burst_after_a_long_one_waits_from_its_first_send(void)
+{
+	struct wmpi_burst burst = {0};
+
+	for (int i = 0; i < 16; i++)
+		wmpi_burst_continues(&burst, 0, 1000);
+	CU_ASSERT_TRUE(wmpi_burst_continues(&burst, 1, 1000));
+	CU_ASSERT_FALSE(wmpi_burst_continues(&burst, 2, 1000));
+}
+
 static void a_poll_ends_a_burst(void)
 {
 	CU_ASSERT_EQUAL(count_held(1000, 1), 0);
@@ -38,6 +48,7 @@ static void sends_with_pauses_between_them_do_not_wait(void)
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {SUITE_CASE(all_but_the_first_two_of_a_burst_wait),
+						  SUITE_CASE(only_the_burst_after_a_long_one_waits_from_its_first_send),
 						  SUITE_CASE(a_poll_ends_a_burst),
 						  SUITE_CASE(sends_with_pauses_between_them_do_not_wait)};
 

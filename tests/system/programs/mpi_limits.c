@@ -16,7 +16,7 @@
 #define COUNT(array) (int)(sizeof(array) / sizeof *(array))
 #define CHECK(condition) check(condition, __func__, #condition, words)
 
-static int rank, size, left, right;
+static int rank, size, left, right, has_components;
 static int out[2 * WORDS], in[2 * WORDS], memory[3 * WORDS];
 
 /* Open MPI calls this while it waits. On a busy machine, a real yield would lose a time slice in each round trip. */
@@ -82,21 +82,22 @@ static void sends(int words)
 
 static void collectives(MPI_Comm comm, int words)
 {
-	int ranks, own;
+	int ranks, own, mixes;
 	MPI_Datatype column;
 
 	MPI_Comm_size(comm, &ranks);
 	MPI_Comm_rank(comm, &own);
+	/* Ranks need to agree only on the signature, but Open MPI's own collectives then fail without data and with much. */
+	mixes = own % 2 == 0 && (has_components || (words > 0 && words <= 257));
 	MPI_Type_vector(words, 1, 2, MPI_INT, &column);
 	MPI_Type_commit(&column);
 	for (int root = 0; root < ranks; root++) {
 		fill(in, words, own == root ? root : -1);
-		/* Ranks need to agree only on the signature, but Open MPI hangs if just some give a count of 0. */
-		if (own == root || own % 2 || !words)
+		if (own == root || !mixes)
 			MPI_Bcast(in, words, MPI_INT, root, comm);
 		else
 			MPI_Bcast(in, 1, column, root, comm);
-		CHECK(has(in, words, own == root || own % 2 ? 1 : 2, root, 1));
+		CHECK(has(in, words, own == root || !mixes ? 1 : 2, root, 1));
 		fill(out, words, root);
 		MPI_Reduce(own == root && root % 2 ? MPI_IN_PLACE : out, root % 2 && own == root ? out : in, words,
 			   MPI_INT, MPI_SUM, root, comm);
@@ -173,6 +174,7 @@ int main(void)
 	MPI_Comm three;
 	MPI_Win window;
 
+	has_components = !strcmp(getenv("OMPI_MCA_btl") ?: "", "self,weft");
 	MPI_Init(NULL, NULL);
 	MPI_Comm_rank(WORLD, &rank);
 	MPI_Comm_size(WORLD, &size);
