@@ -188,7 +188,7 @@ static int fill_tree(struct invocation *in, struct run_content *content, struct 
 }
 
 /* Returns an exit status, or an error if the command has not run. Links to this process's descriptors cannot be shared. */
-static int run_copied(struct invocation *in, struct run_content *content)
+static int run_copied(struct invocation *in, struct run_content *content, bool may_copy)
 {
 	struct shared_tree tree;
 	int rc = open_tree(content, in->no_copy ? content->pid : "", &tree);
@@ -196,7 +196,7 @@ static int run_copied(struct invocation *in, struct run_content *content)
 	if (rc < 0)
 		return rc;
 	if (!shared_tree_is_complete(&tree))
-		rc = fill_tree(in, content, &tree);
+		rc = may_copy ? fill_tree(in, content, &tree) : -WEFT_EAGAIN;
 	if (!in->no_copy) /* the parts may be evicted now */
 		weft_cache_directory_close(&content->directory);
 	if (rc == 0)
@@ -205,20 +205,19 @@ static int run_copied(struct invocation *in, struct run_content *content)
 	return rc;
 }
 
+/* A copy that exists comes first, because it needs none of the directory's parts. */
 static int run_content(struct invocation *in, struct run_content *content)
 {
 	bool is_directory = weft_blob_is_directory(content->blob);
-	bool needs_tree = uses_path(in) && (is_directory || !in->no_copy);
-	bool may_mount = needs_tree && !in->no_copy && !in->copy && passthrough_is_likely();
-	int rc = !needs_tree || may_mount ? cache_open_directory(in, content->blob, &content->directory) : 0;
+	int rc;
 
-	if (rc < 0)
-		return cluster_status(rc);
-	if (!needs_tree)
-		return run_from_memory(in, content);
-	rc = may_mount ? run_mounted(in, content) : -1;
-	if (rc < 0)
-		rc = run_copied(in, content);
+	if (!uses_path(in) || (in->no_copy && !is_directory))
+		return cluster_status(cache_open_directory(in, content->blob, &content->directory))
+			       ?: run_from_memory(in, content);
+	rc = run_copied(in, content, in->copy || in->no_copy || !passthrough_is_likely());
+	if (rc == -WEFT_EAGAIN && (rc = cache_open_directory(in, content->blob, &content->directory)) == 0 &&
+	    (rc = run_mounted(in, content)) < 0)
+		rc = run_copied(in, content, true);
 	if (rc >= 0 || is_directory || in->copy)
 		return rc < 0 ? cluster_status(rc) : rc;
 	(void)command_error("warning: the blob gets a path in /proc, which realpath cannot resolve: %s",
