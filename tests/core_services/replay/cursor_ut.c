@@ -75,7 +75,7 @@ static void cursors_are_read_and_written(void)
 				   "2-a-0-0-0-0-5-0-0-0-1"};
 	const char *const good[] = {"1-a-58-28-3-4-7-c", "2-a-58-28-0-0-5-4-3-1-2-b-60-0-30-8-4-2-7-c-5a-7-c"};
 	struct replay_cursor cursor;
-	char *text;
+	char *text = NULL;
 
 	for (size_t i = 0; i < SUITE_COUNT(bad); i++, weft__cursor_fini(&cursor)) {
 		weft__cursor_init(&cursor);
@@ -97,7 +97,7 @@ static size_t offer_after(uint64_t publishers, uint64_t echo, struct replay_requ
 {
 	struct replay_cursor cursor;
 	size_t count;
-	char *text;
+	char *text = NULL;
 	int rc = 0;
 
 	weft__cursor_init(&cursor);
