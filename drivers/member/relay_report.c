@@ -27,11 +27,12 @@ static void raise_problem(const struct member_report *report, struct weft__port_
 		return;
 	if (report->cause == WEFT__RELAY_BLOCKED)
 		RAISE(subject,
-		      SLOWER "direct packets are dropped. Allow them here: " RULE " %s saddr %s udp dport %u-%u accept",
+		      SLOWER "direct packets are dropped. Allow them in any NAT, and here: " RULE
+			     " %s saddr %s udp dport %u-%u accept",
 		      ip, host, range.first, range.last);
 	else if (report->cause == WEFT__RELAY_OLD_PEER)
 		RAISE(subject,
-		      SLOWER "a program there runs weft before 0.3.0. Upgrade it, and allow: " RULE
+		      SLOWER "a program there runs weft before 0.3.0. Upgrade it. A firewall then needs: " RULE
 			     " %s saddr %s udp dport %u-%u accept",
 		      ip, host, range.first, range.last);
 	else if (report->cause == WEFT__RELAY_NO_PORT)

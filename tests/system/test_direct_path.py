@@ -103,9 +103,10 @@ def test_a_firewall_costs_no_request_and_the_printed_rule_opens_it(cluster, prog
     hosts[1].run(*rule.split())
     pair.await_direct(1)
     eventually(lambda: not problems(hosts[0]) and doctor(hosts[1])["severity"] == "ok", "no problem")
-    for host in hosts:  # each direction, in the middle of the traffic
-        firewall(host, f"udp dport {RANGE} drop")
-        pair.await_direct(0)
+    for host, lengths in zip(hosts, ("", "meta length gt 590")):  # each direction, in the middle of the traffic
+        firewall(host, f"udp dport {RANGE} {lengths} drop")
+        eventually(lambda: metric(hosts[0], "weft_path_direct") == 0, "a relayed path")
+        pair.await_replies(20)
         firewall(host, "")
         pair.await_direct(1)
 

@@ -58,8 +58,9 @@ void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_k
 /* False: the packet is not an undamaged keepalive of that kind. */
 bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive_kind kind,
 			  struct weft__keepalive *out);
-/* The same for a route probe (migration/prober.h). */
-void weft__route_probe_write(const struct weft__path *path, const struct weft__path_probe *probe, unsigned char *to);
+/* The same for a route probe (migration/prober.h), which is padded to len_bytes. */
+void weft__route_probe_write(const struct weft__path *path, const struct weft__path_probe *probe, unsigned char *to,
+			     uint32_t len_bytes);
 bool weft__route_probe_read(const struct weft_net_rx *packet, struct weft__keepalive *message,
 			    struct weft__path_probe *out);
 bool weft__keepalive_is_authentic(const struct weft__path *path, const struct weft__keepalive *message);

@@ -36,7 +36,8 @@ static uint64_t mac_of(const struct weft__path *path, uint64_t kind, uint64_t nu
 	return weft_siphash(key, words, sizeof words);
 }
 
-static void write_message(const struct weft__path *path, uint64_t kind, uint64_t number, unsigned char *to)
+static void write_message(const struct weft__path *path, uint64_t kind, uint64_t number, unsigned char *to,
+			  uint32_t len_bytes)
 {
 	struct weft__packet_header header = {.steer = path->peer_steer,
 					     .form = WEFT__FORM_RESET,
@@ -48,23 +49,25 @@ static void write_message(const struct weft__path *path, uint64_t kind, uint64_t
 		header.steer = weft__runner_steer(path->peer_steer);
 	weft__packet_header_write(&header, to);
 	memcpy(to + WEFT__PACKET_HEADER, &body, sizeof body);
-	weft__stateless_seal(to, WEFT__KEEPALIVE_BYTES);
+	memset(to + WEFT__KEEPALIVE_BYTES, 0, len_bytes - WEFT__KEEPALIVE_BYTES);
+	weft__stateless_seal(to, len_bytes);
 }
 
 void weft__keepalive_write(const struct weft__path *path, enum weft__keepalive_kind kind, uint64_t number,
 			   unsigned char *to)
 {
-	write_message(path, kind, number, to);
+	write_message(path, kind, number, to, WEFT__KEEPALIVE_BYTES);
 }
 
 /* It repeats the number of the path's last packet, so that a reset in answer to it applies. */
-void weft__route_probe_write(const struct weft__path *path, const struct weft__path_probe *probe, unsigned char *to)
+void weft__route_probe_write(const struct weft__path *path, const struct weft__path_probe *probe, unsigned char *to,
+			     uint32_t len_bytes)
 {
 	write_message(path,
 		      WEFT__KEEPALIVE_ROUTE_PROBE | (probe->is_reply ? PROBE_REPLY : 0) |
 			      (probe->is_direct ? PROBE_DIRECT : 0) | (probe->has_misses ? PROBE_MISSES : 0) |
 			      (uint64_t)probe->port << PROBE_PORT_SHIFT | (uint64_t)probe->round << PROBE_ROUND_SHIFT,
-		      path->recovery.next_number - 1, to);
+		      path->recovery.next_number - 1, to, len_bytes);
 }
 
 static bool read_message(const struct weft_net_rx *packet, struct weft__keepalive *out)
@@ -72,7 +75,7 @@ static bool read_message(const struct weft_net_rx *packet, struct weft__keepaliv
 	struct weft__packet_header header;
 	struct body body;
 
-	if (packet->len_bytes != WEFT__KEEPALIVE_BYTES ||
+	if (packet->len_bytes < WEFT__KEEPALIVE_BYTES ||
 	    weft__packet_header_read(packet->data, packet->len_bytes, &header) < 0 || header.form != WEFT__FORM_RESET ||
 	    !weft__checksum_is_valid(packet))
 		return false;
@@ -86,7 +89,7 @@ static bool read_message(const struct weft_net_rx *packet, struct weft__keepaliv
 
 bool weft__keepalive_read(const struct weft_net_rx *packet, enum weft__keepalive_kind kind, struct weft__keepalive *out)
 {
-	return read_message(packet, out) && out->kind == kind;
+	return packet->len_bytes == WEFT__KEEPALIVE_BYTES && read_message(packet, out) && out->kind == kind;
 }
 
 bool weft__route_probe_read(const struct weft_net_rx *packet, struct weft__keepalive *message,

@@ -48,14 +48,17 @@ static void send_probe(struct weft__path *path, const struct weft__path_probe *p
 	struct weft_net_route *route = probe->is_direct ? path->migration.direct : path->migration.relayed;
 	struct weft_net_port *net = probe->is_direct ? weft__path_port(path)->migration.polled
 						     : weft__path_port(path)->net;
-	unsigned char bytes[WEFT__KEEPALIVE_BYTES];
+	unsigned char bytes[WEFT__PAYLOAD_LEAST];
 	struct weft_net_tx tx = {.route = route,
-				 .pieces = {{.data = bytes, .len_bytes = sizeof bytes}},
+				 .pieces = {{.data = bytes, .len_bytes = WEFT__KEEPALIVE_BYTES}},
 				 .piece_count = 1};
 
 	if (!route)
 		return;
-	weft__route_probe_write(path, probe, bytes);
+	/* A direct route that passes only small packets counts as blocked (as in RFC 9000, section 8.2.1). */
+	if (probe->is_direct && !probe->is_reply)
+		tx.pieces[0].len_bytes = MAX(MIN(route->payload_max, sizeof bytes), WEFT__KEEPALIVE_BYTES);
+	weft__route_probe_write(path, probe, bytes, tx.pieces[0].len_bytes);
 	(void)net->tx(net, &tx, 1);
 }
 

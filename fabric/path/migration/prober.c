@@ -6,6 +6,7 @@
 
 #define FALLBACK_MISSES 3u
 #define REPORTED_MISSES 7u
+#define RETURN_REPLIES 8u               /* in a row, so that a route which loses much stays unused */
 #define WAIT_MAX_NS UINT64_C(250000000) /* so that a fallback fits into the peer timeout several times */
 #define BLOCKED_WAIT_MAX_NS UINT64_C(8000000000)
 #define PROMPTED_GAP_NS UINT64_C(100000000) /* between rounds that the peer's direct probes cause */
@@ -26,7 +27,7 @@ static void set_state(struct weft__prober *prober, enum weft__prober_state state
 	prober->state = (uint8_t)state;
 	if (state == WEFT__PROBER_BLOCKED)
 		return;
-	prober->misses = 0;
+	prober->misses = prober->replies = 0;
 	prober->has_relayed_reply = false;
 	prober->answered_round = prober->round;
 	prober->due_ns = UINT64_MAX;
@@ -72,6 +73,8 @@ bool weft__prober_on_timer(struct weft__prober *prober, uint64_t now_ns)
 {
 	if (now_ns < prober->due_ns)
 		return false;
+	if (prober->has_relayed_reply)
+		prober->replies = 0;
 	prober->misses += prober->has_relayed_reply && prober->misses < UINT8_MAX;
 	prober->has_relayed_reply = false;
 	if (prober->misses >= FALLBACK_MISSES && prober->state != WEFT__PROBER_BLOCKED)
@@ -89,17 +92,29 @@ static bool on_probe(struct weft__prober *prober, const struct weft__path_probe 
 	       now_ns - prober->round_ns >= PROMPTED_GAP_NS && begin_round(prober, now_ns, prober->wait_ns);
 }
 
-static void on_reply(struct weft__prober *prober, const struct weft__path_probe *reply)
+static bool on_direct_reply(struct weft__prober *prober, uint64_t now_ns)
+{
+	if (prober->state != WEFT__PROBER_BLOCKED || ++prober->replies == RETURN_REPLIES) {
+		set_state(prober, WEFT__PROBER_DIRECT);
+		return false;
+	}
+	prober->answered_round = prober->round;
+	prober->has_relayed_reply = false;
+	return begin_round(prober, now_ns, prober->wait_ns);
+}
+
+static bool on_reply(struct weft__prober *prober, const struct weft__path_probe *reply, uint64_t now_ns)
 {
 	/* Only rounds since the last change of state count, so that a replayed reply proves nothing. */
 	if (reply->round - prober->answered_round - 1 >= prober->round - prober->answered_round)
-		return;
+		return false;
 	if (!prober->peer_port) /* the peer sends probes when it gets a socket */
 		set_state(prober, WEFT__PROBER_IDLE);
 	else if (reply->is_direct)
-		set_state(prober, WEFT__PROBER_DIRECT);
+		return on_direct_reply(prober, now_ns);
 	else
 		prober->has_relayed_reply = true;
+	return false;
 }
 
 bool weft__prober_receive(struct weft__prober *prober, const struct weft__path_probe *probe, uint64_t now_ns,
@@ -111,10 +126,7 @@ bool weft__prober_receive(struct weft__prober *prober, const struct weft__path_p
 	}
 	if (probe->port != prober->peer_port) /* from before the peer had its socket, whose port never changes */
 		return false;
-	if (!probe->is_reply)
-		return on_probe(prober, probe, now_ns, timeout_ns);
-	on_reply(prober, probe);
-	return false;
+	return probe->is_reply ? on_reply(prober, probe, now_ns) : on_probe(prober, probe, now_ns, timeout_ns);
 }
 
 struct weft__path_probe weft__prober_probe(const struct weft__prober *prober, bool is_direct)

@@ -34,6 +34,7 @@ struct weft__prober {
 	uint16_t own_port, peer_port;
 	uint8_t state;          /* enum weft__prober_state */
 	uint8_t misses;         /* rounds in which only the relayed route answered */
+	uint8_t replies;        /* direct ones since the last such round */
 	bool has_relayed_reply; /* in this round */
 };
 

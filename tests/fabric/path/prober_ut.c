@@ -25,7 +25,7 @@ struct world {
 	struct weft__prober ends[2];
 	struct flying flying[IN_FLIGHT];
 	bool drops[2][2]; /* by is_direct and receiver */
-	unsigned int loss_percent, sent;
+	unsigned int loss_percent, direct_loss_percent, sent;
 	uint64_t now_ms;
 };
 
@@ -42,7 +42,8 @@ static void send_to(struct world *world, unsigned int to, struct weft__path_prob
 	if (probe.is_direct && !(from->own_port && from->peer_port))
 		return;
 	world->sent++;
-	if (world->drops[probe.is_direct][to] || draw(world, 100) < world->loss_percent)
+	if (world->drops[probe.is_direct][to] ||
+	    draw(world, 100) < world->loss_percent + probe.is_direct * world->direct_loss_percent)
 		return;
 	for (unsigned int i = 0; i < IN_FLIGHT && copies; i++)
 		if (!world->flying[i].at_ms) {
@@ -186,6 +187,21 @@ static void an_old_reply_does_not_open_a_blocked_route(void)
 	CU_ASSERT_EQUAL(count_direct(&world), 0);
 }
 
+static void a_direct_route_that_loses_much_is_left_and_stays_unused(void)
+{
+	unsigned int direct_steps = 0;
+	struct world world;
+
+	open_direct(&world);
+	world.direct_loss_percent = 40;
+	for (unsigned int step = 0; step < 1000; step++) {
+		follow(&world, 0, weft__prober_on_timeout(&world.ends[0], world.now_ms * MS, TIMEOUT_NS));
+		run(&world, 50);
+		direct_steps += weft__prober_is_direct(&world.ends[0]);
+	}
+	CU_ASSERT_TRUE(direct_steps < 100);
+}
+
 static void any_history_settles_on_the_route_that_works(void)
 {
 	for (uint64_t first = suite_seed(), seed = first; seed < first + 200; seed++) {
@@ -215,6 +231,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_peer_that_answers_on_neither_route_stays_direct),
 		SUITE_CASE(a_cut_in_either_direction_moves_both_ends_well_within_the_peer_timeout),
 		SUITE_CASE(an_old_reply_does_not_open_a_blocked_route),
+		SUITE_CASE(a_direct_route_that_loses_much_is_left_and_stays_unused),
 		SUITE_CASE(any_history_settles_on_the_route_that_works),
 	};
 
