@@ -130,7 +130,9 @@ _weft_options()
 	pub) echo "--subscribers= --whole --block-limit= --history= --cluster= --member= --timeout= --json --help" ;;
 	topics-ls) echo "--local --cluster= --member= --timeout= --json --help" ;;
 	topics-record) echo "--dir= --max-size= --max-age= --name= --copies= --cluster= --member= --json --help" ;;
-	topics-recordings) echo "--copies= --cluster= --member= --timeout= --json --help" ;;
+	topics-recordings) echo "--help" ;;
+	topics-recordings-ls | topics-recordings-end | topics-recordings-forget) echo "--cluster= --member= --timeout= --json --help" ;;
+	topics-recordings-set) echo "--copies= --cluster= --member= --timeout= --json --help" ;;
 	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
@@ -278,6 +280,7 @@ _weft()
 			return
 		fi
 		command+=-${COMP_WORDS[2]} words=
+		[ "$command" != topics-recordings ] || ((COMP_CWORD == 3)) || command+=-${COMP_WORDS[3]}
 	fi
 	# Bash breaks words at "=": --size=64 comes as three.
 	if [ "$word" = = ]; then
@@ -296,7 +299,7 @@ _weft()
 			fi
 			;;
 		cache-put,* | cache-stage,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
-		topics-recordings,*) ((COMP_CWORD > 3)) || words="ls set end forget" ;;
+		topics-recordings,*) words="ls set end forget" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;
 		send,* | ping,*) words=$(_weft_nodes) ;;
