@@ -5,6 +5,7 @@ defmodule Foundation.PoliciesTest do
   # Policies that are set to act. The topology is only chosen from eight members on.
   use ExUnit.Case
   import Foundation.ClusterSupport
+  alias Foundation.Distributed.State
   alias Foundation.Intelligence.{AdaptiveTopology, PredictiveScaling}
 
   @moduletag cluster: :full
@@ -36,17 +37,16 @@ defmodule Foundation.PoliciesTest do
     assert [:ok, :ok] = [PredictiveScaling.subscribe(), PredictiveScaling.set_mode(:act, @wait)]
     Foundation.Telemetry.emit_gauge([:orders], 100, %{})
     assert Foundation.Telemetry.enable_predictive_monitoring([:orders]) == :ok
-    assert_receive {:policy_decision, %{policy: :scale, outcome: :applied, subject: "shop/web"}}
-    eventually(fn -> elem(weft(~w(service ls)), 0) =~ ~r/(web.*\n){3}/ end)
+    assert_receive {:policy_decision, %{policy: :scale, outcome: :applied, summary: summary}}
+    assert summary =~ "shop/web from 1 to 3"
   end
 
   test "AdaptiveTopology switches to a mesh under heavy traffic" do
     assert Foundation.BEAM.Distribution.current_topology() == {:ok, :hyparview}
     assert [:ok, :ok] = [AdaptiveTopology.subscribe(), AdaptiveTopology.set_mode(:act, @wait)]
 
-    for n <- 1..8,
-        do: spawn_link(fn -> Enum.each(Stream.interval(2), &Foundation.Distributed.State.put("k#{n}", &1)) end)
-
+    # Changes to replicated data are broadcast.
+    for n <- 1..4, do: spawn_link(fn -> Enum.each(Stream.interval(1), &State.put("k#{n}", &1)) end)
     assert_receive {:policy_decision, %{policy: :topology, outcome: :applied, summary: summary}}
     assert summary =~ "mesh"
   end

@@ -61,9 +61,9 @@ defmodule Foundation.Cluster.Bridge do
 
   defp submit(op, args, opts, fields) do
     # Encoding here makes a bad argument raise in the caller.
-    encode = if is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))
-
-    with :ok <- Cluster.check_options(opts), :ok <- if(is_list(args), do: check_size(encode.()), else: :ok) do
+    with :ok <- Cluster.check_options(opts),
+         encode = if(is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))),
+         :ok <- if(is_list(args), do: check_size(encode.()), else: :ok) do
       defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
       defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
       deadline = deadline(Keyword.get(opts, :timeout, @timeout))

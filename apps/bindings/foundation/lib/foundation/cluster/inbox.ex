@@ -98,8 +98,12 @@ defmodule Foundation.Cluster.Inbox do
       request = %{number: number, pid: pid, max_queue: max_queue, timeout: timeout, trailer: trailer}
       {:noreply, %{listeners | pid => accept(kind, content, request, grants)}}
     else
-      refusal ->
-        answer(number, if(refusal == :error, do: :noproc, else: :unsafe_term), "")
+      :error ->
+        answer(number, :noproc, "")
+        {:noreply, listeners}
+
+      _malformed ->
+        answer(number, :unsafe_term, "")
         {:noreply, listeners}
     end
   end
