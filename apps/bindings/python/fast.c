@@ -65,11 +65,8 @@ static bool enter(struct fast_path *fast)
 
 static void leave(struct fast_path *fast)
 {
-	PyObject *type, *value, *traceback;
-
-	PyErr_Fetch(&type, &value, &traceback);
+	PyErr_Clear(); /* what could not be allocated is left to the general path */
 	is_true(PyObject_CallNoArgs(fast->shared[RELEASE]));
-	PyErr_Restore(type, value, traceback);
 }
 
 /* Moves the events to their queues. False if one is left for Loop.turn. */
@@ -192,6 +189,17 @@ METHOD(fast_send)
 	return leave_with(fast, &view, true);
 }
 
+/* Takes its arguments. Py_BuildValue costs several times as much. */
+static PyObject *triple(PyObject *first, PyObject *second, PyObject *third)
+{
+	PyObject *tuple = third ? PyTuple_Pack(3, first, second, third) : NULL;
+
+	Py_DECREF(first);
+	Py_DECREF(second);
+	Py_XDECREF(third);
+	return tuple;
+}
+
 /* receive(queue, may_wait) -> (peer, data, the event of a request or 0) */
 METHOD(fast_receive)
 {
@@ -214,9 +222,8 @@ METHOD(fast_receive)
 	}
 	leave(fast);
 	if (data)
-		return Py_BuildValue("NNN", peer, data, PyLong_FromVoidPtr(event));
+		return triple(peer, data, PyLong_FromVoidPtr(event));
 	Py_XDECREF(peer);
-	PyErr_Clear();
 	Py_RETURN_NONE;
 }
 
@@ -245,7 +252,7 @@ METHOD(fast_request)
 	}
 	leave(fast);
 	PyBuffer_Release(&view);
-	return result;
+	return result ? result : PyErr_NoMemory();
 }
 
 /* reply(key, event, data) -> True, or the status of a reply that has failed for good */
@@ -309,7 +316,6 @@ METHOD(fast_next)
 	if (data)
 		return Py_BuildValue("NNKK", topic, data, sequence, missed);
 	Py_XDECREF(topic);
-	PyErr_Clear();
 	Py_RETURN_NONE;
 }
 

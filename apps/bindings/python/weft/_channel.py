@@ -273,12 +273,12 @@ class Channel(Handle):
 
     def send(self, peer: str, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
         """Sends a copy of data, or a loan without a copy. Waits for room; after an error nothing was sent."""
-        if isinstance(data, Loan) or not self._loop.fast.send(self._senders, peer, data):
+        if type(data) is Loan or not self._loop.fast.send(self._senders, peer, data):
             self._loop.run(self._send(peer, data), timeout)
 
     async def send_async(self, peer: str, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
         """The asyncio form of send()."""
-        if isinstance(data, Loan) or not self._loop.fast.send(self._senders, peer, data):
+        if type(data) is Loan or not self._loop.fast.send(self._senders, peer, data):
             await self._loop.run_async(self._send(peer, data), timeout)
 
     def _request(self, peer: str, data: Buffer | Array, end: int,

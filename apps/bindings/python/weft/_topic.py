@@ -77,12 +77,12 @@ class Publisher(Handle):
 
     def publish(self, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
         """Publishes a copy of data, or a loan. Waits while a subscriber with the policy "block" is behind."""
-        if isinstance(data, Loan) or not self._loop.fast.publish(self._key, self._address, data):
+        if type(data) is Loan or not self._loop.fast.publish(self._key, self._address, data):
             self._loop.run(self._publish(data), timeout)
 
     async def publish_async(self, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
         """The asyncio form of publish()."""
-        if isinstance(data, Loan) or not self._loop.fast.publish(self._key, self._address, data):
+        if type(data) is Loan or not self._loop.fast.publish(self._key, self._address, data):
             await self._loop.run_async(self._publish(data), timeout)
 
     def _flush(self, *, timeout: float | None = None) -> Operation[None]:
@@ -188,7 +188,9 @@ class Subscriber(Handle):
 
     async def receive_async(self, *, timeout: float | None = None) -> TopicMessage:
         """The asyncio form of receive()."""
-        return self._receive_at_once(False) or await self._loop.run_async(self._receive(), timeout)
+        if found := self._receive_at_once(False):
+            return found
+        return await self._loop.run_async(self._receive(), timeout)
 
     def __iter__(self) -> Iterator[TopicMessage]:
         while True:
