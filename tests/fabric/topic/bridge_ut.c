@@ -34,6 +34,7 @@ static struct weft_publisher *publishers[STREAMS];
 static uint64_t sent[STREAMS], received[STREAMS];
 static struct weft_topics_opts opts;
 static sem_t attached, resumed;
+static bool are_all_small;
 
 static _Thread_local bool is_data_worker;
 static _Atomic unsigned int locks; /* of the data workers */
@@ -121,7 +122,7 @@ static void close_members(void)
 
 static size_t length_of(uint64_t sequence)
 {
-	return sequence % 250 ? sequence % 100 + 1 : 100000;
+	return sequence % 250 || are_all_small ? sequence % 100 + 1 : 100000;
 }
 
 static void on_message(const struct weft_topic_message *message, void *user)
@@ -194,12 +195,12 @@ static bool is_relayed(const struct member *from, const struct member *to)
 	       weft__topic_host_find(&from->bridge->hosts, id)->reach == TOPIC_REACH_ROUTED;
 }
 
-#define ROUNDS 50u
+#define ROUNDS 1000u /* so that the cost of closing the direct links, which may come late, is far below the limit */
 
 static int arm_fault(void *unused)
 {
 	(void)unused;
-	fault_arm(ROUNDS / 5); /* a queue may still grow */
+	fault_arm(ROUNDS / 5);
 	return 0;
 }
 
@@ -221,16 +222,18 @@ static void relayed_frames_cost_data_workers_no_lock_and_no_allocation(void)
 {
 	open_members(1, 1);
 	UNTIL(is_relayed(&members[0], &members[1]) && is_relayed(&members[1], &members[0]));
-	publish_rounds(); /* opens links and buffers */
+	are_all_small = true; /* a large message needs a buffer of its size */
+	publish_rounds();     /* opens links and buffers */
 	for (unsigned int i = 0; i < 2; i++)
 		OK(weft_work_call(members[i].workers[0], arm_fault, NULL));
 	locks = 0;
 	publish_rounds();
-	CU_ASSERT(locks < ROUNDS / 5); /* the calls above may still be ending */
+	CU_ASSERT(locks < ROUNDS / 5);
 	for (unsigned int i = 0; i < 2; i++)
 		CU_ASSERT_EQUAL(weft_work_call(members[i].workers[0], disarm_fault, NULL), 0);
 	CU_ASSERT(atomic_load(&members[0].bridge->shards[0].ring.read) >
 		  (uint64_t)ROUNDS * STREAMS * TOPIC_HEADER_BYTES);
+	are_all_small = false;
 	publish(5000); /* several times around the ring */
 	await_delivery();
 	close_members();
