@@ -91,17 +91,24 @@ install(FILES "${PROJECT_BINARY_DIR}/weft-config.cmake" "${PROJECT_BINARY_DIR}/w
         DESTINATION "${WEFT_CMAKE_DIR}")
 install(FILES "${PROJECT_BINARY_DIR}/weft.pc" DESTINATION "${CMAKE_INSTALL_LIBDIR}/pkgconfig")
 
-# Sections 1 and 7 of the manual are written by hand, section 3 is made from the comments of the public headers.
-set(WEFT_MANUAL "${PROJECT_BINARY_DIR}/man")
-file(GLOB examples CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/apps/examples/*.c")
-add_custom_command(OUTPUT "${WEFT_MANUAL}/weft_node.3"
-                   COMMAND "${PROJECT_SOURCE_DIR}/docs/man/from-headers" "${WEFT_MANUAL}" ${WEFT_PUBLIC_HEADERS}
-                   DEPENDS "${PROJECT_SOURCE_DIR}/docs/man/from-headers" "${PROJECT_SOURCE_DIR}/docs/man/from-headers.awk"
-                           ${WEFT_PUBLIC_HEADERS} ${examples}
-                   VERBATIM)
-add_custom_target(weft_manual ALL DEPENDS "${WEFT_MANUAL}/weft_node.3")
+# Sections 1 and 7 of the manual are written by hand. Doxygen, if it is installed, makes section 3 from the public headers.
+find_program(WEFT_DOXYGEN doxygen)
+find_program(WEFT_MANUAL_PYTHON python3)
+if(WEFT_DOXYGEN AND WEFT_MANUAL_PYTHON)
+  set(WEFT_MANUAL "${PROJECT_BINARY_DIR}/man")
+  set(tools "${PROJECT_SOURCE_DIR}/docs/tools")
+  file(GLOB examples CONFIGURE_DEPENDS "${PROJECT_SOURCE_DIR}/apps/examples/*.c")
+  add_custom_command(OUTPUT "${WEFT_MANUAL}/weft_node.3"
+                     COMMAND "${tools}/api-reference" man "${WEFT_MANUAL}" ${WEFT_PUBLIC_HEADERS}
+                     DEPENDS "${tools}/api-reference" "${tools}/doxygen_comments.py" "${tools}/Doxyfile"
+                             ${WEFT_PUBLIC_HEADERS} ${examples}
+                     VERBATIM)
+  add_custom_target(weft_manual ALL DEPENDS "${WEFT_MANUAL}/weft_node.3")
+  install(DIRECTORY "${WEFT_MANUAL}/" DESTINATION "${CMAKE_INSTALL_MANDIR}/man3" FILES_MATCHING PATTERN "*.3")
+else()
+  message(STATUS "The manual pages of the C functions are left out: they need doxygen and python3")
+endif()
 foreach(section ${written_sections})
   install(DIRECTORY "${PROJECT_SOURCE_DIR}/docs/man/" DESTINATION "${CMAKE_INSTALL_MANDIR}/man${section}"
           FILES_MATCHING PATTERN "*.${section}")
 endforeach()
-install(DIRECTORY "${WEFT_MANUAL}/" DESTINATION "${CMAKE_INSTALL_MANDIR}/man3" FILES_MATCHING PATTERN "*.3")
