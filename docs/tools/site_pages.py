@@ -29,7 +29,9 @@ def render(path: Path) -> str:
         return f"# {path}\n\n" + "".join(f"- [{child.name}]({child.name})\n" for child in sorted(path.iterdir()) if child.is_file())
     if path.parent == Path("docs/man"):
         return render_manual_page(path)
-    text = path.read_text("utf-8")
+    text = path.read_text("utf-8", errors="replace")
+    if "\0" in text:
+        return f"# {path}\n\nThis is a binary file. See the source tree.\n"
     if path.suffix != ".md":
         return f"# {path}\n\n````\n{text}````\n"
     # Unlike GitHub, Python-Markdown needs an empty line before a table or a list.
