@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Requests and replies over a channel: a request is a message whose handler may answer, now or later. Each ends exactly
- * once, with a reply, at its deadline, by cancel, or with its peer; a late reply is dropped and never answers another.
- * At most once: nothing is sent again.
+ * Requests and replies. A request is a message on a channel that its handler may answer, at once or later. Each request
+ * ends exactly once: with a reply, at its deadline, when it is cancelled, or when its peer is lost. A late reply is
+ * dropped, and is never taken for the reply to another request. Delivery is at most once: weft never repeats a request.
  *
- * The server learns of deadlines and cancellations, unless either side is older than 0.3.0. The clocks need not agree. A request
- * that expires before its handler runs is dropped.
+ * The server learns of deadlines and cancellations, unless either side is older than 0.3.0. The clocks need not agree.
+ * A request that expires before its handler runs is dropped.
  */
 #ifndef WEFT_REQUEST_H
 #define WEFT_REQUEST_H
@@ -19,67 +19,85 @@ WEFT_BEGIN_DECLS
 struct weft_call;
 
 /*
- * Ends a request, once. status 0: reply holds the answer, borrowed for the callback (weft_rx_keep works). Else reply is NULL:
- * what weft_reply_error said, or -WEFT_ETIMEDOUT, -WEFT_ECANCELED, -WEFT_ECLOSED, -WEFT_EPEERRESET, -WEFT_EPROTO: then
- * nobody can know whether it was carried out. -WEFT_EPEERRESET comes also when the link goes on by another path.
+ * Reports the end of a request, exactly once. If status is 0, reply holds the answer, which is borrowed for the
+ * callback; weft_rx_keep can keep it. Otherwise reply is NULL, and status is either the code given to weft_reply_error,
+ * or one of -WEFT_ETIMEDOUT, -WEFT_ECANCELED, -WEFT_ECLOSED, -WEFT_EPEERRESET and -WEFT_EPROTO. After those five it is
+ * unknown whether the peer carried out the request. -WEFT_EPEERRESET also occurs when the link fails over to another
+ * path.
  */
 typedef void weft_reply_fn(struct weft_rx *reply, int status, void *user);
-/* Inside on_reply: the structured error that the request was answered with, borrowed for the callback, or NULL. Thread: owner. */
+/* Inside on_reply, returns the structured error that the request was answered with, borrowed for the callback, or
+ * NULL. Thread: owner. */
 WEFT_API const struct weft_error_info *weft_request_error(void);
 
 /*
- * Sends a request: borrows data, keeps user. deadline_ns is on the worker's clock, WEFT_NEVER for none; it fires at most
- * 1 ms late. Gives *op if op is not NULL, for weft_op_cancel. -WEFT_EAGAIN also when request_window are in flight.
- * Errors as weft_send. Thread: owner.
+ * Sends a request. Borrows data, and keeps user. deadline_ns is a time on the worker's clock, or WEFT_NEVER, and
+ * expires at most 1 ms late. If op is not NULL, it receives the pending operation, for weft_op_cancel. Errors: those of
+ * weft_send, and -WEFT_EAGAIN while request_window requests are in flight. Thread: owner.
  */
 WEFT_API int weft_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 			  weft_reply_fn *on_reply, void *user, struct weft_op **op);
 
-/* The same, with more to follow at once: committed with the sender's next request or message without it, by
- * weft_sender_flush, or at the end of the turn. Thread: owner. */
+/* Like weft_request, but more follow at once. The request is committed with the sender's next request or message
+ * that is not held back, by weft_sender_flush, or at the end of the turn. Thread: owner. */
 WEFT_API int weft_request_more(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 			       weft_reply_fn *on_reply, void *user, struct weft_op **op);
 
-/* Answers the request rx, once: copies data. While the next request of the same peer is here already, the answer goes out
- * with that one's, at most 16 together; urgent and high ones go out at once. Never waits for room in the ring: what finds
- * none is kept, and the lane of the request gets no credit until it has left. -WEFT_EINVAL if rx is no request or was
- * answered; -WEFT_EPEERRESET when the requester is gone; -WEFT_EAGAIN when no buffer is free (as for the first
- * large answer, while memory is being mapped), or as many answers to this
- * peer are kept as the worker has free operations (half of 4096, if no other takes any), or all but one
- * for each of 256 peers that have none kept: defer it and answer later;
- * -WEFT_ENOMEM when the node's memory_max_bytes does not allow for so long an answer.
- * Thread: owner, inside the callback. */
+/*
+ * Answers the request rx, which can be done once. Copies data. If the same peer's next request has arrived already, the
+ * replies go out together, up to 16 at a time; urgent and high-priority replies go out at once. The call never waits
+ * for space in the ring. A reply that does not fit is queued, and the request's lane gets no credit until the reply has
+ * left.
+ *
+ * Errors: -WEFT_EINVAL if rx is not a request or has been answered; -WEFT_EPEERRESET if the requester is gone;
+ * -WEFT_ENOMEM if the node's memory_max_bytes does not allow for the reply. After -WEFT_EAGAIN, defer the request and
+ * answer later. That code means that no buffer is free, as for the first large reply while memory is being mapped, or
+ * that too many replies are queued. One peer may have as many queued as the worker has free operations (half of 4096,
+ * if no other peer uses any), and one operation is reserved for each of 256 peers that have none queued. Thread: owner,
+ * inside the callback.
+ */
 WEFT_API int weft_reply(struct weft_rx *rx, const void *data, size_t len_bytes);
-/* Answers with a loan: takes it unless it fails. Errors as weft_reply. Thread: owner, inside the callback. */
+/* Answers with a loan, and takes the loan unless the call fails. Errors: those of weft_reply. Thread: owner, inside
+ * the callback. */
 WEFT_API int weft_reply_loan(struct weft_rx *rx, struct weft_loan *loan);
-/* Answers with an error code (negative) instead of data. Errors as weft_reply. Thread: owner, inside the callback. */
+/* Answers with an error code (negative) instead of data. Errors: those of weft_reply. Thread: owner, inside the
+ * callback. */
 WEFT_API int weft_reply_error(struct weft_rx *rx, int status);
-/* Answers with a structured error, whose code is the requester's status. A requester of version 0.1.0 gets only that. Copies.
- * Errors as weft_reply and weft_error_info_copy. Thread: owner, inside the callback. */
+/*
+ * Answers with a structured error, whose code is the requester's status. A requester of the first 0.1.0 release gets
+ * only the code. Copies its arguments. Errors: those of weft_reply and weft_error_info_copy. Thread: owner, inside the
+ * callback.
+ */
 WEFT_API int weft_reply_error_info(struct weft_rx *rx, const struct weft_error_info *error);
 
-/* Answers later: gives a call that weft_call_reply ends. -WEFT_EINVAL if rx is no request or was answered; -WEFT_EPEERRESET
- * when the requester is gone; -WEFT_EAGAIN when as many requests of this peer are deferred as the worker has free calls
- * (half of 2048, if no other defers any), or all but one for each of 256 peers that have none deferred: answer it now, if
- * only by an error. Calls count for the peer's name until weft_call_reply, though the peer be gone or have come again.
- * Thread: owner. */
+/*
+ * Defers the reply to a request. The caller owns the resulting call, and ends it with weft_call_reply.
+ * Errors: -WEFT_EINVAL if rx is not a request or has been answered; -WEFT_EPEERRESET if the requester is gone;
+ * -WEFT_EAGAIN if too many requests are deferred, in which case answer now, if only with an error. One peer may have as
+ * many deferred as the worker has free calls (half of 2048, if no other peer has any), and one call is reserved for
+ * each of 256 peers that have none. A call counts against its peer's name until weft_call_reply, even if the peer has
+ * gone or restarted. Thread: owner.
+ */
 WEFT_API int weft_rx_defer(struct weft_rx *rx, struct weft_call **out);
-/* Answers a deferred request; takes the call whatever it returns. status 0 with data, or a negative code.
- * -WEFT_EPEERRESET when the requester is gone, -WEFT_EAGAIN when no memory is free. Thread: owner. */
+/* Answers a deferred request, and takes the call whatever the result. Pass status 0 with data, or a negative code.
+ * Errors: -WEFT_EPEERRESET when the requester is gone, -WEFT_EAGAIN when no memory is free. Thread: owner. */
 WEFT_API int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes);
-/* The same with a structured error. If that is invalid or too large, it sends only a code, and fails. Thread: owner. */
+/* Like weft_call_reply, but with a structured error. If the error is invalid or too large, it sends only a code, and
+ * fails. Thread: owner. */
 WEFT_API int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error);
-/* When the requester stops waiting, on this worker's clock, or WEFT_NEVER. Thread: owner, inside the callback. */
+/* Returns when the requester stops waiting, on this worker's clock, or WEFT_NEVER. Thread: owner, inside the
+ * callback. */
 WEFT_API uint64_t weft_rx_deadline(const struct weft_rx *rx);
-/* The same for a deferred request. Thread: owner. */
+/* Like weft_rx_deadline, but for a deferred request. Thread: owner. */
 WEFT_API uint64_t weft_call_deadline(const struct weft_call *call);
 /*
- * 0 while the requester may still wait, else why it does not: -WEFT_ETIMEDOUT, -WEFT_ECANCELED or -WEFT_EPEERRESET (it has
- * exited or closed its sender). News arrives as the worker turns, and a cancellation that finds the path full is not sent. The
- * call must be answered in any case. Thread: owner.
+ * Returns 0 while the requester may still be waiting. Otherwise it returns -WEFT_ETIMEDOUT, -WEFT_ECANCELED or
+ * -WEFT_EPEERRESET (it has exited or closed its sender). The status changes only when the worker is polled, and a
+ * cancellation that finds the path full is not sent. The call must be answered in any case. Thread: owner.
  */
 WEFT_API int weft_call_status(const struct weft_call *call);
-/* The trace context of a deferred request, to make current for work on it outside its handler. Thread: owner. */
+/* Gets the trace context of a deferred request. Make it current while you work on the request outside its handler.
+ * Thread: owner. */
 WEFT_API void weft_call_trace(const struct weft_call *call, struct weft_trace_context *out);
 
 WEFT_END_DECLS

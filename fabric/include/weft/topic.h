@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Publish and subscribe. On one host it needs no daemon; in a cluster, weftd carries messages to the other hosts. A subscriber
- * gets each publisher's messages once and in order, and is told of those it missed. See docs/guide/topics.md.
+ * Publish and subscribe. On one host it needs no daemon; in a cluster, weftd carries messages to the other hosts. A
+ * subscriber gets each publisher's messages once and in order, and is told about those it missed. See
+ * docs/guide/topics.md.
  *
- * A topic is 1 to WEFT_TOPIC_NAME_MAX bytes: tokens separated by dots, without spaces or control characters. In a pattern the
- * token "*" matches one token, and a final ">" one or more.
+ * A topic is 1 to WEFT_TOPIC_NAME_MAX bytes: tokens separated by dots, without spaces or control characters. In a
+ * pattern the token "*" matches one token, and a final ">" one or more.
  *
  * Publishers and subscribers belong to a session, which has one of two forms:
  *
@@ -13,8 +14,8 @@
  *   on a worker   calls belong to the worker's thread and return -WEFT_EAGAIN instead of waiting. Callbacks come from the
  *                 worker's turn, and may make any call that does not wait
  *
- * "Thread: session" below stands for these rules. Timeouts are durations, and deadlines are times on the worker's clock, which
- * in a blocking session is weft_clock_real. WEFT_NEVER waits without limit.
+ * "Thread: session" below stands for these rules. Timeouts are durations, and deadlines are times on the worker's
+ * clock, which in a blocking session is weft_clock_real. WEFT_NEVER waits without limit.
  */
 #ifndef WEFT_TOPIC_H
 #define WEFT_TOPIC_H
@@ -63,58 +64,57 @@ struct weft_topics_opts {
 	bool expects_weftd;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size);
 /*
- * Opens a session; opts may be NULL. With node and worker NULL it is a blocking one. Otherwise worker is the node's only worker,
- * or one attached under a name of at most 15 bytes. Copies. Gives. -WEFT_EINVAL, -WEFT_EEXIST (the node has one), -WEFT_ENOSPC
- * (the host has 256), -WEFT_ENOMEM, -WEFT_EMFILE. Thread: owner of worker.
+ * Opens a session; opts may be NULL. With node and worker NULL it is a blocking one. Otherwise worker is the node's
+ * only worker, or one attached under a name of at most 15 bytes. Copies its arguments. The caller owns the result.
+ * Errors: -WEFT_EINVAL, -WEFT_EEXIST (the node has a session already), -WEFT_ENOSPC (the host has 256 sessions),
+ * -WEFT_ENOMEM, -WEFT_EMFILE. Thread: owner of worker.
  */
 WEFT_API int weft_topics_open(struct weft_node *node, struct weft_worker *worker, const struct weft_topics_opts *opts,
 			      struct weft_topics **out);
 /*
- * Closes its publishers and subscribers, and waits until what was published is delivered; inside a callback of the worker it
- * cannot wait. Call it before closing the node, and not from the session's own callbacks. Sets *topics to NULL. Returns 0,
- * -WEFT_ETIMEDOUT if something was still undelivered, or -WEFT_EUNREACHABLE as weft_publisher_close, for any publisher whose
- * own close has not returned it. Thread: session.
+ * Closes the session's publishers and subscribers, and waits until their messages are delivered. Inside a callback of
+ * the worker it cannot wait. Call it before closing the node, and not from the session's own callbacks. Sets *topics to
+ * NULL. Returns 0, -WEFT_ETIMEDOUT if something was still undelivered, or -WEFT_EUNREACHABLE as weft_publisher_close,
+ * for any publisher whose own close has not returned it. Thread: session.
  */
 WEFT_API int weft_topics_close(struct weft_topics **topics);
-/*
- * Waits until the messages of all publishers are delivered, as weft_topics_close does, but can be repeated. Close the publishers
- * first. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session.
- */
+/* Waits until the messages of all publishers are delivered, as weft_topics_close does, but can be repeated. Close
+ * the publishers first. Errors: -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback. Thread: session. */
 WEFT_API int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns);
-/*
- * How many messages of the session's publishers are unacknowledged, summed over the sessions that get them. While it falls, a
- * drain is making progress. Thread: session.
- */
+/* Returns how many messages of the session's publishers are unacknowledged, summed over the sessions that get them.
+ * While it falls, a drain is making progress. Thread: session. */
 WEFT_API uint64_t weft_topics_pending(struct weft_topics *topics);
 
 /* ---- publishing ---- */
 
 struct weft_publisher_opts {
 	size_t size;
-	/* On a worker: after -WEFT_EAGAIN, try again. May be NULL */
+	/* On a worker: called when publishing can be retried after -WEFT_EAGAIN. May be NULL */
 	void (*on_writable)(struct weft_publisher *publisher, void *user);
 	void *user;
 	/* In a blocking session: how long publishing waits for a subscriber that is behind. Default 0: no limit */
 	uint64_t timeout_ns;
-	/* Between hosts with a direct link, its messages overtake those of other publishers */
+	/* Between hosts with a direct link, this publisher's messages overtake those of other publishers */
 	bool high_priority;
 	/*
 	 * A subscriber with WEFT_TOPIC_BLOCK that takes none of its waiting messages for this long stops holding the publisher
 	 * up, until it has caught up. It is told what it misses. Default 0: no limit
 	 */
 	uint64_t block_limit_ns;
-	/* How many delivered messages it keeps for late subscribers, or WEFT_TOPIC_HISTORY_NONE. Default 0: WEFT_TOPIC_HISTORY_MAX */
+	/* How many delivered messages the publisher keeps for late subscribers, or WEFT_TOPIC_HISTORY_NONE. Default
+	 * 0: WEFT_TOPIC_HISTORY_MAX */
 	uint32_t history;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size);
 /*
- * Opens a publisher; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies. Gives. -WEFT_EINVAL,
- * -WEFT_ENOSPC (the session sends and receives for 131072 publishers), and the errors of weft_topics_open. Thread: session.
+ * Opens a publisher; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies its arguments.
+ * The caller owns the result. Errors: -WEFT_EINVAL, -WEFT_ENOSPC (the session sends and receives for 131072
+ * publishers), and the errors of weft_topics_open. Thread: session.
  */
 WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
 				 struct weft_publisher **out);
@@ -128,9 +128,10 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
 /*
- * Publishes a copy of len_bytes (0 is allowed). It is sent at once; in a burst, with others at the end of the turn. Borrows
- * data. -WEFT_EAGAIN (on a worker: a subscriber is behind, or memory is being mapped; in a blocking session: one of its own
- * subscribers is behind), -WEFT_ETIMEDOUT (after timeout_ns), -WEFT_EMSGSIZE (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
+ * Publishes a copy of len_bytes (0 is allowed). The message is sent at once, or during a burst with the others at the
+ * end of the turn. Borrows data. Errors: -WEFT_EAGAIN (on a worker: a subscriber is behind, or memory is being mapped;
+ * in a blocking session: one of its own subscribers is behind), -WEFT_ETIMEDOUT (after timeout_ns), -WEFT_EMSGSIZE
+ * (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes);
 /* As weft_publish, but a blocking session waits until deadline_ns instead of for timeout_ns. Thread: session. */
@@ -143,29 +144,29 @@ WEFT_API int weft_publish_until(struct weft_publisher *publisher, const void *da
  */
 WEFT_API int weft_publish_to(struct weft_publisher *publisher, const char *topic, const void *data, size_t len_bytes,
 			     uint64_t deadline_ns);
-/* A buffer to fill through weft_loan_data. Gives; it ends by weft_publish_loan. Errors as weft_publish. Thread: session. */
+/* Gets a buffer to fill through weft_loan_data. The caller owns the loan until weft_publish_loan. Errors: those of
+ * weft_publish. Thread: session. */
 WEFT_API int weft_publisher_loan(struct weft_publisher *publisher, size_t len_bytes, struct weft_loan **out);
-/*
- * Publishes a loan of the session's worker. Above 4 KiB it is lent to all subscribers of the host without a copy. Takes it,
- * whatever it returns except -WEFT_EAGAIN. Errors as weft_publish. Thread: session.
- */
+/* Publishes a loan of the session's worker. Above 4 KiB it is lent to all subscribers of the host without a copy.
+ * Takes the loan, unless the call returns -WEFT_EAGAIN. Errors: those of weft_publish. Thread: session. */
 WEFT_API int weft_publish_loan(struct weft_publisher *publisher, struct weft_loan *loan);
 
-/* How many subscribers, on all hosts, have confirmed that they get the next message. Thread: session. */
+/* Returns how many subscribers, on all hosts, have confirmed that they get the next message. Thread: session. */
 WEFT_API unsigned int weft_publisher_subscribers(struct weft_publisher *publisher);
-/* Waits until there are count of them, turning the worker. -WEFT_ETIMEDOUT, -WEFT_EINVAL inside a callback, -WEFT_ENOSPC
- * (a receiver has too many publishers). Thread: session. */
+/* Waits until the publisher has count subscribers, and polls the worker meanwhile. Errors: -WEFT_ETIMEDOUT,
+ * -WEFT_EINVAL inside a callback, -WEFT_ENOSPC (a receiver has too many publishers). Thread: session. */
 WEFT_API int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns);
-/* The same with a deadline. Thread: session. */
+/* Like weft_publisher_wait, but with a deadline. Thread: session. */
 WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns);
 /*
- * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages, and named recordings have them. Errors as above, and
- * -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss, and for as long as this host's weftd is away. Thread: session.
+ * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages, and named recordings have
+ * them. Errors: as above, and -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss, and for as long as this
+ * host's weftd is away. Thread: session.
  */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
-/* The same with a deadline. Thread: session. */
+/* Like weft_publisher_flush, but with a deadline. Thread: session. */
 WEFT_API int weft_publisher_flush_until(struct weft_publisher *publisher, uint64_t deadline_ns);
-/* The random number that names it in messages. Thread: any. */
+/* Returns the random number that identifies the publisher in messages. Thread: any. */
 WEFT_API uint64_t weft_publisher_id(const struct weft_publisher *publisher);
 
 /* ---- subscribing ---- */
@@ -173,8 +174,8 @@ WEFT_API uint64_t weft_publisher_id(const struct weft_publisher *publisher);
 /* What happens when a subscriber falls behind. */
 enum weft_topic_policy {
 	WEFT_TOPIC_BLOCK,       /* back-pressure: the publisher waits */
-	WEFT_TOPIC_DROP_OLDEST, /* it keeps the newest `depth` messages of each publisher */
-	WEFT_TOPIC_LATEST,      /* it keeps the newest one */
+	WEFT_TOPIC_DROP_OLDEST, /* the subscriber keeps the newest `depth` messages of each publisher */
+	WEFT_TOPIC_LATEST,      /* the subscriber keeps only the newest message */
 };
 
 /* A message, or a report of missed ones. Read-only. Fields may be added at the end. */
@@ -187,7 +188,8 @@ struct weft_topic_message {
 	/* Not 0: a report that this many messages, from sequence on, will not arrive. WEFT_TOPIC_MISSED_UNKNOWN: contact with the
 	 * publisher is lost, and it may have sent more; if contact returns, its messages continue from sequence */
 	uint64_t missed;
-	/* Its trace context, or NULL. It is current in on_message; after weft_subscriber_next, make it so yourself */
+	/* The message's trace context, or NULL. It is current in on_message. After weft_subscriber_next, make it
+	 * current yourself */
 	const struct weft_trace_context *trace;
 };
 typedef void weft_topic_message_fn(const struct weft_topic_message *message, void *user);
@@ -204,9 +206,11 @@ struct weft_subscriber_opts {
 	bool manual_ack;
 	/* Saves a copy of each message of up to 4 KiB, whose data is then not aligned */
 	bool in_place;
-	/* With WEFT_TOPIC_BLOCK: if it closes or dies, publishers whose messages it has not acknowledged get -WEFT_EUNREACHABLE */
+	/* With WEFT_TOPIC_BLOCK: if the subscriber closes or dies, publishers whose messages it has not acknowledged
+	 * get -WEFT_EUNREACHABLE */
 	bool required;
-	/* On a worker, without on_message: weft_subscriber_next may have something. Take all of it, now or later. May be NULL */
+	/* On a worker, without on_message: called when weft_subscriber_next may have messages. Take all of them, now
+	 * or later. May be NULL */
 	void (*on_readable)(struct weft_subscriber *subscriber, void *user);
 	/*
 	 * For recorders, with manual_ack: what it acknowledges counts as a copy for this named recording, on the disk that
@@ -216,46 +220,49 @@ struct weft_subscriber_opts {
 	uint64_t recorder;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_subscriber_opts_init(struct weft_subscriber_opts *opts, size_t size);
 /*
- * Subscribes; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies. Gives. -WEFT_EINVAL,
- * -WEFT_ENOSPC (the session has 4096), and the errors of weft_topics_open. Thread: session.
+ * Subscribes; opts may be NULL. With topics NULL it gets a blocking session of its own. Copies its arguments. The
+ * caller owns the result. Errors: -WEFT_EINVAL, -WEFT_ENOSPC (the session has 4096), and the errors of
+ * weft_topics_open. Thread: session.
  */
 WEFT_API int weft_subscriber_open(struct weft_topics *topics, const char *pattern,
 				  const struct weft_subscriber_opts *opts, struct weft_subscriber **out);
-/* Sets *subscriber to NULL. Thread: session. */
+/* Closes a subscriber, and sets *subscriber to NULL. Thread: session. */
 WEFT_API void weft_subscriber_close(struct weft_subscriber **subscriber);
 /*
- * The next message, borrowed until the next call on this subscriber. Turns the worker while it waits. -WEFT_ETIMEDOUT,
- * -WEFT_EINVAL (it has on_message, or timeout_ns is not 0 inside a callback), -WEFT_EACCES (once: weftd's rules deny its
- * pattern, so only this host's publishers reach it). Thread: session.
+ * Gets the next message, which is borrowed until the next call on this subscriber. Polls the worker while it waits.
+ * Errors: -WEFT_ETIMEDOUT, -WEFT_EINVAL (the subscriber has on_message, or timeout_ns is not 0 inside a callback),
+ * -WEFT_EACCES (once: weftd's rules deny its pattern, so only this host's publishers reach it). Thread: session.
  */
 WEFT_API int weft_subscriber_next(struct weft_subscriber *subscriber, uint64_t timeout_ns,
 				  const struct weft_topic_message **out);
-/* The same with a deadline. Thread: session. */
+/* Like weft_subscriber_next, but with a deadline. Thread: session. */
 WEFT_API int weft_subscriber_next_until(struct weft_subscriber *subscriber, uint64_t deadline_ns,
 					const struct weft_topic_message **out);
 /*
- * The next message of any of count subscribers of one session, which take turns. It counts as a call on each of them. Writes the
- * subscriber's position to *index, also for -WEFT_EACCES. Borrows subscribers. Errors as weft_subscriber_next; -WEFT_EINVAL also
- * if count is 0 or the sessions differ. Thread: session.
+ * Gets the next message of any of count subscribers of one session, in round-robin order. It counts as a call on each
+ * of them. Writes the subscriber's position to *index, also for -WEFT_EACCES. Borrows subscribers. Errors: those of
+ * weft_subscriber_next; -WEFT_EINVAL also if count is 0 or the sessions differ. Thread: session.
  */
 WEFT_API int weft_subscriber_next_any(struct weft_subscriber *const *subscribers, unsigned int count,
 				      uint64_t deadline_ns, unsigned int *index, const struct weft_topic_message **out);
 /*
- * Keeps the data of the message that was taken last where it is: it lies within the loan. Gives. -WEFT_ENOTSUP if it is in no
- * loan, as a small message is: copy it then. Thread: owner of the worker, in a session on a worker.
+ * Keeps the data of the last message taken in place, as a part of a loan. The caller owns the result.
+ * Errors: -WEFT_ENOTSUP if the message is not in a loan, as with small messages; copy it instead. Thread: owner of the
+ * worker, in a session on a worker.
  */
 WEFT_API int weft_subscriber_keep(struct weft_subscriber *subscriber, struct weft_loan **out);
-/* With manual_ack: acknowledges all messages and reports that it has taken. Thread: session. */
+/* With manual_ack: acknowledges all messages and reports that the subscriber has taken. Thread: session. */
 WEFT_API void weft_subscriber_ack(struct weft_subscriber *subscriber);
 
 /* ---- between hosts ---- */
 
 /*
  * Carries topics between this host and the other members of mesh, as weftd does. Programs choose it by the node's name;
- * opts->member is not used. Copies. Gives. Errors as weft_topics_open. Thread: owner of worker, which runs mesh.
+ * opts->member is not used. Copies its arguments. The caller owns the result. Errors: those of weft_topics_open.
+ * Thread: owner of worker, which runs mesh.
  */
 WEFT_API int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, struct weft_mesh *mesh,
 				    const struct weft_topics_opts *opts, struct weft_topic_bridge **out);
@@ -271,8 +278,9 @@ struct weft_recording {
 };
 
 /*
- * Replaces the named recordings, up to WEFT_RECORDINGS_MAX, that the publishers of this host wait for. Until the first call,
- * sessions keep those of the previous bridge. Copies. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner.
+ * Replaces the named recordings, up to WEFT_RECORDINGS_MAX, that the publishers of this host wait for. Until the first
+ * call, sessions keep those of the previous bridge. Copies its arguments. Errors: -WEFT_EINVAL, -WEFT_ENOMEM.
+ * Thread: owner.
  */
 WEFT_API int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, const struct weft_recording *recordings,
 					      unsigned int count);
@@ -282,17 +290,16 @@ WEFT_API int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, 
  */
 WEFT_API int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge);
 /*
- * A bridge is ready unless this says otherwise; call it before the worker's next turn. While it is not, the publishers of a
- * session that has met no ready bridge hold their messages, for grace_ns at most. After that their session logs a warning.
- * Thread: owner.
+ * Sets whether the bridge is ready, which it is by default. Call it before the worker's next turn. While the bridge is
+ * not ready, the publishers of a session that has met no ready bridge hold their messages, for grace_ns at most. After
+ * that their session logs a warning. Thread: owner.
  */
 WEFT_API void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready);
-/*
- * Returns -WEFT_EAGAIN until it has passed on the messages that only it had at the first call. Call it between turns before
- * closing, with a time limit, since a subscriber may be stopped. Thread: owner.
- */
+/* Returns -WEFT_EAGAIN until the bridge has forwarded the messages that only it had at the first call. Call it
+ * between turns before closing, with a time limit, since a subscriber may be stopped. Thread: owner. */
 WEFT_API int weft_topic_bridge_hand_over(struct weft_topic_bridge *bridge);
-/* Waits for no peer. Call it before closing the mesh. Sets *bridge to NULL. Thread: owner. */
+/* Closes the bridge without waiting for any peer. Call it before closing the mesh. Sets *bridge to NULL.
+ * Thread: owner. */
 WEFT_API void weft_topic_bridge_close(struct weft_topic_bridge **bridge);
 
 WEFT_END_DECLS

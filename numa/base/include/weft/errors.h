@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Error codes, and the sentence that goes with the last failure.
+ * Error codes, and the message of the last failure.
  *
- * A function that can fail returns int: 0, or a negative -WEFT_E... code. Counts and sizes come back through
- * pointers; functions that return a count (bursts, polls) return it unsigned and cannot fail. Codes up to 1999
- * equal Linux errno values, weft's own start at 2000. Out parameters are written only on success.
+ * A function that can fail returns int: 0, or a negative -WEFT_E... code. Counts and sizes are returned through
+ * pointers; functions that return a count (bursts, polls) return it unsigned and cannot fail. Codes up to 1999 equal
+ * Linux errno values, and weft's own start at 2000. Output parameters are written only on success.
  */
 #ifndef WEFT_ERRORS_H
 #define WEFT_ERRORS_H
@@ -13,7 +13,7 @@
 
 WEFT_BEGIN_DECLS
 
-/* One table makes the enum, the names, the texts and their test. X(name, number, text) */
+/* This table generates the enum, the names, the texts and their test. Its rows are X(name, number, text). */
 #define WEFT_ERROR_TABLE(X)                                                             \
 	X(EPERM, 1, "operation not permitted")                                          \
 	X(ENOENT, 2, "no such thing")                                                   \
@@ -61,55 +61,52 @@ enum weft_error {
 #undef WEFT_ERROR_ENUM
 };
 
-/*
- * Name ("WEFT_EAGAIN") and short text of a code, given positive or negative. Unknown codes give "WEFT_E?" and
- * "unknown error". Gives static strings. Thread: any.
- */
+/* Return the name ("WEFT_EAGAIN") and short text of a code, given positive or negative. Unknown codes give "WEFT_E?"
+ * and "unknown error". The strings are static. Thread: any. */
 WEFT_API const char *weft_error_name(int code);
 WEFT_API const char *weft_error_text(int code);
 
-/* The WEFT_E... code (positive) for an errno value; those without one become WEFT_EIO. Thread: any. */
+/* Returns the WEFT_E... code (positive) for an errno value. Values without a code become WEFT_EIO. Thread: any. */
 WEFT_API int weft_error_from_errno(int errno_value);
 
-/* The longest sentence, with its terminating zero. */
+/* The size of the longest error message, including its terminating zero. */
 #define WEFT_ERROR_BYTES 512
 
 /*
- * The sentence of this thread's last failed weft call: what failed, on what, and what to do about it. Empty if
- * none failed; a call that succeeds does not change it. Borrowed until the next weft call of this thread. Thread: any.
+ * Returns the message of this thread's last failed weft call, which says what failed, on what, and what to do about it.
+ * It is empty if no call has failed, and a successful call does not change it. The result is borrowed until this
+ * thread's next weft call. Thread: any.
  */
 WEFT_API const char *weft_last_error(void);
 
 /*
- * Sets the sentence and returns -code, so that a detector writes: return weft_set_error(WEFT_EINVAL, "...", ...).
- * Copies the text (at most 511 bytes), which may quote weft_last_error(). If descriptors, memory or file size ran out, it
- * adds the resource limit that applies, and to a refused system call it adds that seccomp is in use. Cold paths only: it formats. Thread: any.
+ * Sets the error message and returns -code, so that the code which detects a failure can write: return
+ * weft_set_error(WEFT_EINVAL, "...", ...). Copies the text (at most 511 bytes), which may quote weft_last_error(). If
+ * descriptors, memory or file size ran out, it adds the resource limit that applies, and to a refused system call it
+ * adds that seccomp is in use. It formats text, so it is not for the data path. Thread: any.
  */
 WEFT_API int weft_set_error(int code, const char *format, ...) WEFT_PRINTF(2, 3);
 
-/*
- * The same for the data path: neither formats nor copies. Keeps text, which must be a string literal or what weft_last_error
- * returned on this thread; NULL stands for weft_error_text(code). Thread: any.
- */
+/* Like weft_set_error, but for the data path: it neither formats nor copies. Keeps text, which must be a string
+ * literal or what weft_last_error returned on this thread; NULL stands for weft_error_text(code). Thread: any. */
 WEFT_API int weft_set_error_static(int code, const char *text);
 
-/* Holds the previous sentence while a call is in progress. Lives on the stack; its field is private. */
+/* Holds the previous message while a call is in progress. Put it on the stack. Its field is private. */
 struct weft_error_scope {
 	char previous[WEFT_ERROR_BYTES];
 };
 
 /*
- * Put these around a call whose steps may fail without a sentence, or fail and be recovered from. `begin` saves the
- * sentence and clears it. `end` returns result. If that is 0 or more it restores the saved sentence; if it is an error and no
- * sentence was set, it sets the text of the code. Scopes nest. Cold paths only. Thread: any, the same for both.
+ * Put these around a call whose steps may fail without a message, or fail and be recovered from. `begin` saves the
+ * message and clears it. `end` returns result. If that is 0 or more it restores the saved message; if it is an error
+ * and no message was set, it sets the text of the code. Scopes nest. Not for the data path. Thread: any, the same for
+ * both.
  */
 WEFT_API void weft_error_scope_begin(struct weft_error_scope *scope);
 WEFT_API int weft_error_scope_end(const struct weft_error_scope *scope, int result);
 
-/*
- * Prints "PREFIX: sentence" of the last error to standard error; PREFIX is the program's name when NULL. Returns 1,
- * so that main can `return weft_fail(NULL)`. It waits at most 3 s for a reader that stalls. Thread: any.
- */
+/* Prints "PREFIX: message" of the last error to standard error; PREFIX is the program's name when NULL. Returns 1,
+ * so that main can `return weft_fail(NULL)`. It waits at most 3 s for a reader that stalls. Thread: any. */
 WEFT_API int weft_fail(const char *prefix);
 
 WEFT_END_DECLS
