@@ -26,15 +26,18 @@ struct weft_event_service_opts {
 };
 
 /*
- * Loads the events in dir, and serves programs on worker, which is attached to the member's node as WEFT_MEMBERS_WORKER. opts may
- * be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_EBUSY (another has the directory), -WEFT_EVERSION, and errors of the
- * file system. Thread: owner of worker.
+ * Loads the events in dir, and serves programs on worker, which is attached to the member's node as
+ * WEFT_MEMBERS_WORKER. opts may be NULL. Copies its arguments. The caller owns the result. Errors: -WEFT_EINVAL,
+ * -WEFT_ENOMEM, -WEFT_EBUSY (the directory is in use), -WEFT_EVERSION, and errors of the file system. Thread: owner of
+ * worker.
  */
 WEFT_API int weft_event_service_open(struct weft_node *node, struct weft_worker *worker,
 				     const struct weft_event_service_opts *opts, struct weft_event_service **out);
-/* Waits until the files are written. Sets *service to NULL. Not inside a callback. Thread: owner. */
+/* Closes the service. Waits until the files are written. Sets *service to NULL. Do not call it inside a callback.
+ * Thread: owner. */
 WEFT_API void weft_event_service_close(struct weft_event_service **service);
-/* Keeps mesh, which is on the same worker; pass NULL before closing that. -WEFT_EEXIST. Thread: owner. */
+/* Attaches the service to a mesh. Keeps mesh, which is on the same worker; pass NULL before closing that.
+ * Errors: -WEFT_EEXIST. Thread: owner. */
 WEFT_API int weft_event_service_attach(struct weft_event_service *service, struct weft_mesh *mesh);
 /*
  * Returns -WEFT_EAGAIN while subscribers are still fetching its events. Call it between turns before leaving the mesh, with a time
@@ -42,11 +45,13 @@ WEFT_API int weft_event_service_attach(struct weft_event_service *service, struc
  */
 WEFT_API int weft_event_service_hand_over(struct weft_event_service *service);
 
-/* Stores an event of the member's own, of any type. Copies. -WEFT_EINVAL, -WEFT_EMSGSIZE. Thread: owner. */
+/* Stores an event of the member's own, of any type. Copies its arguments. Errors: -WEFT_EINVAL, -WEFT_EMSGSIZE.
+ * Thread: owner. */
 WEFT_API int weft_event_service_emit(struct weft_event_service *service, const struct weft_event *event);
 /*
- * Applies these rules (docs/observe/events.md) to the events of all hosts from now on; NULL stops that. Only one member of a cluster should
- * do so at a time. Copies. After -WEFT_EINVAL or -WEFT_ENOMEM it applies none. Thread: owner.
+ * Applies these rules (docs/observe/events.md) to the events of all hosts from now on; NULL stops that. Only one member
+ * of a cluster should do so at a time. Copies its arguments. After -WEFT_EINVAL or -WEFT_ENOMEM it applies none.
+ * Thread: owner.
  */
 WEFT_API int weft_event_service_set_rules(struct weft_event_service *service, const struct weft_value *rules);
 

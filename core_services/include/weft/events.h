@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Events: records of things that happened. Each host's weftd stores those of its own programs, and any host can read them all.
- * It needs no Raft leader. In libweft-telemetry.so. See docs/observe/events.md.
+ * Events: records of things that happened. Each host's weftd stores those of its own programs, and any host can read
+ * them all. It needs no Raft leader. In libweft-telemetry.so. See docs/observe/events.md.
  *
- * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline turns that
- * worker while it waits, and fails with -WEFT_EINVAL inside a callback. Deadlines are on weft_clock_real. Such a call may end
- * with -WEFT_ETIMEDOUT, -WEFT_ECONNREFUSED (that weftd stores no events) or -WEFT_ENOMEM.
+ * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline
+ * polls that worker while it waits, and fails with -WEFT_EINVAL inside a callback. Deadlines are on weft_clock_real.
+ * Such a call may end with -WEFT_ETIMEDOUT, -WEFT_ECONNREFUSED (that weftd stores no events) or -WEFT_ENOMEM.
  */
 #ifndef WEFT_EVENTS_H
 #define WEFT_EVENTS_H
@@ -40,17 +40,19 @@ struct weft_event {
 	const char *source; /* set by weft: the node that emitted it, "weftd:" or "rule:NAME" */
 };
 
-/* Keeps control, and must be closed before it. Does not wait. Gives. -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner. */
+/* Opens a handle for events. Keeps control, and must be closed before it. Does not wait. The caller owns the result.
+ * Errors: -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner. */
 WEFT_API int weft_events_open(struct weft_control *control, struct weft_events **out);
-/* Also closes its subscriptions. Sets *events to NULL. Not inside its own callbacks. Thread: owner. */
+/* Closes the handle and its subscriptions. Sets *events to NULL. Not inside its own callbacks. Thread: owner. */
 WEFT_API void weft_events_close(struct weft_events **events);
 
 /* ---- emitting ---- */
 
 /*
- * Emits count events, all or none. Copies. Writes their ids to ids, unless that is NULL. On success they are in memory that weftd
- * shares, so the program may exit at once. With deadline_ns 0 it neither waits nor turns the worker, may be called inside a
- * callback, and returns -WEFT_EAGAIN while it is connecting or weftd is behind. -WEFT_EINVAL, -WEFT_EMSGSIZE. Thread: owner.
+ * Emits count events, all or none. Copies its arguments. Writes their ids to ids, unless that is NULL. On success they
+ * are in memory that weftd shares, so the program may exit at once. With deadline_ns 0 it neither waits nor polls the
+ * worker, may be called inside a callback, and returns -WEFT_EAGAIN while it is connecting or weftd is behind.
+ * Errors: -WEFT_EINVAL, -WEFT_EMSGSIZE. Thread: owner.
  */
 WEFT_API int weft_events_emit(struct weft_events *events, const struct weft_event *batch, size_t count,
 			      uint64_t deadline_ns, uint64_t *ids);
@@ -75,7 +77,7 @@ struct weft_event_filter {
 	size_t limit; /* of a query: only the latest so many */
 };
 
-/* Only the library makes one: fields may be added at its end. */
+/* Only the library creates this struct, so fields may be added at its end. */
 struct weft_event_list {
 	const struct weft_event *events; /* in the order of their times */
 	size_t count;
@@ -85,18 +87,17 @@ struct weft_event_list {
 };
 
 /*
- * Finds the stored events that pass filter, which may be NULL, on all hosts. Borrows filter. Gives. It succeeds even if hosts are
- * missing. -WEFT_EINVAL, -WEFT_EACCES (the access rules hide one of the types). Thread: owner.
+ * Finds the stored events that pass filter, which may be NULL, on all hosts. Borrows filter. The caller owns the
+ * result. It succeeds even if hosts are missing. Errors: -WEFT_EINVAL, -WEFT_EACCES (the access rules hide one of the
+ * types). Thread: owner.
  */
 WEFT_API int weft_events_query(struct weft_events *events, const struct weft_event_filter *filter, uint64_t deadline_ns,
 			       struct weft_event_list **out);
-/*
- * Finds an event, its ancestors and its descendants, on all hosts; it stops looking after 10,000. Each parent comes before its
- * children, whatever their times. Gives. -WEFT_ENOENT. Thread: owner.
- */
+/* Finds an event, its ancestors and its descendants, on all hosts; it stops looking after 10,000. Each parent comes
+ * before its children, whatever their times. The caller owns the result. Errors: -WEFT_ENOENT. Thread: owner. */
 WEFT_API int weft_events_chain(struct weft_events *events, uint64_t id, uint64_t deadline_ns,
 			       struct weft_event_list **out);
-/* Takes it, and sets *list to NULL. Thread: any. */
+/* Frees a list, and sets *list to NULL. Thread: any. */
 WEFT_API void weft_event_list_free(struct weft_event_list **list);
 
 /* Callbacks come from the worker's turn, and borrow their arguments. They may emit, and close the subscription. */
@@ -115,17 +116,19 @@ struct weft_event_subscription_opts {
 };
 
 /*
- * Delivers each host's events once, in the order in which it stored them. A slow subscriber holds up nobody. Copies opts and
- * keeps user; callbacks other than on_event may be NULL. Gives. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner.
+ * Delivers each host's events once, in the order in which it stored them. A slow subscriber holds up nobody. Copies
+ * opts and keeps user; callbacks other than on_event may be NULL. The caller owns the result. Errors: -WEFT_EINVAL,
+ * -WEFT_ENOMEM. Thread: owner.
  */
 WEFT_API int weft_events_subscribe(struct weft_events *events, const struct weft_event_subscription_opts *opts,
 				   struct weft_event_subscription **out);
 /*
- * The place after the last event that was delivered, the one in a running callback included, as one line of text. It is valid on
- * any host. Gives a string, for free(3). -WEFT_ENOMEM. Thread: owner.
+ * Gets the position after the last event that was delivered, the one in a running callback included, as one line of
+ * text. It is valid on any host. The caller owns the string, and frees it with free(3). Errors: -WEFT_ENOMEM.
+ * Thread: owner.
  */
 WEFT_API int weft_event_subscription_cursor(const struct weft_event_subscription *subscription, char **out);
-/* No callback comes after. Sets *subscription to NULL. Thread: owner. */
+/* Closes the subscription. No callback runs afterwards. Sets *subscription to NULL. Thread: owner. */
 WEFT_API void weft_event_subscription_close(struct weft_event_subscription **subscription);
 
 WEFT_END_DECLS

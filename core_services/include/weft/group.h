@@ -20,28 +20,28 @@ WEFT_BEGIN_DECLS
 struct weft_group;
 
 /*
- * Opens a group for sending, without joining it. Members receive on their channel of the same name. Copies name. Keeps control
- * and channel, which is of its node. Gives. Errors of weft_route_open. Thread: owner.
+ * Opens a group for sending, without joining it. Members receive on their channel of the same name. Copies name. Keeps
+ * control and channel, which is of its node. The caller owns the result. Errors: those of weft_route_open.
+ * Thread: owner.
  */
 WEFT_API int weft_group_open(struct weft_control *control, struct weft_channel *channel, const char *name,
 			     struct weft_group **out);
 /* Leaves the group in the worker's next turns, if it was joined. Sets *group to NULL; NULL is allowed. Thread: owner. */
 WEFT_API void weft_group_close(struct weft_group **group);
 
-/*
- * Makes the connection's node a member; token may be NULL. If its session is lost, it rejoins by itself with a new token. Errors
- * of weft_registry_register; -WEFT_EEXIST if the connection is a member already. Thread: owner.
- */
+/* Makes the connection's node a member; token may be NULL. If its session is lost, it rejoins by itself with a new
+ * token. Errors: those of weft_registry_register; -WEFT_EEXIST if the connection is a member already. Thread: owner. */
 WEFT_API int weft_group_join(struct weft_group *group, uint64_t deadline_ns, uint64_t *token);
-/* No error if it is not a member. Thread: owner. */
+/* Leaves the group. It is no error if the node is not a member. Thread: owner. */
 WEFT_API int weft_group_leave(struct weft_group *group, uint64_t deadline_ns);
-/* Waits until the group has at least count members, and all are connected. -WEFT_ERANGE, -WEFT_ETIMEDOUT. Thread: owner. */
+/* Waits until the group has at least count members, and all are connected. Errors: -WEFT_ERANGE, -WEFT_ETIMEDOUT.
+ * Thread: owner. */
 WEFT_API int weft_group_wait(struct weft_group *group, unsigned int count, uint64_t deadline_ns);
 
 /*
- * Sends a copy to the member with this token, or for token 0 to each member in turn. Borrows data. Errors of weft_send;
- * -WEFT_ENOENT (no such member), -WEFT_EAGAIN (also while it is not connected), -WEFT_ESTALE, -WEFT_ERANGE (the group has more
- * than WEFT_GROUP_MAX members). Thread: owner.
+ * Sends a copy to the member with this token, or for token 0 to each member in turn. Borrows data. Errors: those of
+ * weft_send; -WEFT_ENOENT (no such member), -WEFT_EAGAIN (also while it is not connected), -WEFT_ESTALE, -WEFT_ERANGE
+ * (the group has more than WEFT_GROUP_MAX members). Thread: owner.
  */
 WEFT_API int weft_group_send(struct weft_group *group, uint64_t token, const void *data, size_t len_bytes);
 
@@ -75,14 +75,15 @@ struct weft_monitor;
 typedef void weft_monitor_fn(enum weft_monitor_event event, const struct weft_instance *instance, void *user);
 
 /*
- * Reports each instance of a registry scope, anywhere in the cluster: once when it is up, and once when it ends. It is silent
- * while its member hears no leader. Does not wait. Keeps user. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner.
+ * Reports each instance of a registry scope, anywhere in the cluster: once when it is up, and once when it ends. It is
+ * silent while its member hears no leader. Does not wait. Keeps user. The caller owns the result. Errors: -WEFT_EINVAL,
+ * -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner.
  */
 WEFT_API int weft_monitor_open(struct weft_control *control, const char *scope, weft_monitor_fn *on_event, void *user,
 			       struct weft_monitor **out);
-/* No callback comes after. Sets *monitor to NULL; NULL is allowed. Thread: owner. */
+/* No callback runs afterwards. Sets *monitor to NULL; NULL is allowed. Thread: owner. */
 WEFT_API void weft_monitor_close(struct weft_monitor **monitor);
-/* "up", "absent", "left", "exited", "host-lost" or "gone". Thread: any. */
+/* Returns "up", "absent", "left", "exited", "host-lost" or "gone". Thread: any. */
 WEFT_API const char *weft_monitor_event_name(enum weft_monitor_event event);
 
 WEFT_END_DECLS

@@ -48,12 +48,13 @@ struct weft_guard_opts {
 	uint64_t seed; /* of the random delays; default 0: from the system */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_guard_opts_init(struct weft_guard_opts *opts, size_t size);
-/* The name labels its metrics and events; opts may be NULL. Copies both. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, and errors of
- * weft_metric_open. Thread: any. */
+/* Creates a guard. The name labels its metrics and events; opts may be NULL. Copies both. The caller owns the
+ * result. Errors: -WEFT_EINVAL, -WEFT_ENOMEM, and errors of weft_metric_open. Thread: any. */
 WEFT_API int weft_guard_open(const char *name, const struct weft_guard_opts *opts, struct weft_guard **out);
-/* Close what uses it first. Its permits need no release. Sets *guard to NULL; NULL is allowed. Thread: owner. */
+/* Closes the guard. Close its users first. Its permits need no release. Sets *guard to NULL; NULL is allowed.
+ * Thread: owner. */
 WEFT_API void weft_guard_close(struct weft_guard **guard);
 
 /* ---- calls ---- */
@@ -64,8 +65,8 @@ struct weft_permit {
 	 * buffers. The slot that was released last is used first */
 	uint32_t slot;
 	uint32_t retries;    /* granted so far */
-	uint64_t generation; /* weft's */
-	bool is_held;        /* weft's */
+	uint64_t generation; /* private to weft */
+	bool is_held;        /* private to weft */
 };
 
 enum weft_outcome {
@@ -79,11 +80,11 @@ enum weft_outcome {
  * breaker is open), -WEFT_EBUSY (the pool is full), -WEFT_EQUOTA (over the rate). Thread: owner.
  */
 WEFT_API int weft_guard_acquire(struct weft_guard *guard, struct weft_permit *permit, uint64_t now_ns);
-/* Thread: owner. */
+/* Ends an attempt, and records its outcome. Thread: owner. */
 WEFT_API void weft_guard_release(struct weft_guard *guard, struct weft_permit *permit, enum weft_outcome outcome,
 				 uint64_t now_ns);
-/* The earliest time at which an attempt is admitted, which may be past. WEFT_NEVER: not before a release, or a new rate.
- * Thread: owner. */
+/* Returns the earliest time at which an attempt is admitted, which may be past. WEFT_NEVER: not before a release, or
+ * a new rate. Thread: owner. */
 WEFT_API uint64_t weft_guard_ready_ns(const struct weft_guard *guard);
 /*
  * Asks for a retry of a released permit, and returns when to acquire it again. WEFT_NEVER: give up, because of retries_max, the
@@ -92,12 +93,12 @@ WEFT_API uint64_t weft_guard_ready_ns(const struct weft_guard *guard);
 WEFT_API uint64_t weft_guard_retry(struct weft_guard *guard, struct weft_permit *permit, uint64_t now_ns,
 				   uint64_t deadline_ns);
 
-/* Replaces rate and burst. Here a rate of 0 admits nothing. -WEFT_EINVAL. Thread: owner. */
+/* Replaces rate and burst. Here a rate of 0 admits nothing. Errors: -WEFT_EINVAL. Thread: owner. */
 WEFT_API int weft_guard_set_rate(struct weft_guard *guard, double rate, uint32_t burst, uint64_t now_ns);
 
 /* ---- watching ---- */
 
-/* Only the library makes one: fields may be added at its end. The counters count from weft_guard_open. */
+/* Only the library creates this struct, so fields may be added at its end. The counters count from weft_guard_open. */
 struct weft_guard_counters {
 	const char *name;
 	uint64_t admitted, failed; /* attempts */
@@ -109,7 +110,7 @@ struct weft_guard_counters {
 	uint64_t next_token_ns; /* when the rate limiter admits the next attempt */
 };
 
-/* Stays up to date. Borrowed until close. Thread: owner. */
+/* Returns the guard's counters, which stay up to date. The result is borrowed until close. Thread: owner. */
 WEFT_API const struct weft_guard_counters *weft_guard_stats(const struct weft_guard *guard);
 
 enum weft_guard_event {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the registry (weft/registry.h) knows of one process under one name, and the ways to pick among several.
+ * Instances, and policies for picking one. An instance is the record of one process under one name in the registry
+ * (weft/registry.h).
  */
 #ifndef WEFT_INSTANCE_H
 #define WEFT_INSTANCE_H
@@ -11,7 +12,7 @@ WEFT_BEGIN_DECLS
 
 #define WEFT_INSTANCES_MAX 1024 /* under one name */
 
-/* Why an instance gets no new work. One that has none of these is available. A dead one is not there at all. */
+/* Why an instance gets no new work. An instance without these conditions is available. A dead instance is removed. */
 enum weft_condition {
 	WEFT_UNHEALTHY = 1 << 0,  /* its probe fails, or has not passed yet */
 	WEFT_OVERLOADED = 1 << 1, /* the load that it reports is above its load_max */
@@ -21,7 +22,7 @@ enum weft_condition {
 
 /* Plain data, which may be copied. Texts end with a NUL; most fields are those of weft_register_opts. */
 struct weft_instance {
-	/* The revision at which it was registered: no other instance has it, and each later one has a higher one */
+	/* The revision at which it was registered. It is unique, and higher for each later instance */
 	uint64_t token;
 	uint64_t since_ns;  /* when that was, since 1970, by its member's clock */
 	uint64_t machine;   /* equal for processes on one kernel */
@@ -43,22 +44,23 @@ struct weft_instance {
 };
 
 enum weft_pick {
-	WEFT_PICK_OLDEST, /* the same for all who ask; of a unique name, its owner */
+	WEFT_PICK_OLDEST, /* the same for all callers; for a unique name, its owner */
 	WEFT_PICK_ROUND_ROBIN,
 	WEFT_PICK_WEIGHTED,          /* at random, in proportion to weight */
-	WEFT_PICK_LEAST_LOADED,      /* of two at random, the one that reports less load for its weight */
-	WEFT_PICK_LEAST_OUTSTANDING, /* the same by the requests that a route has under way (weft/route.h) */
-	WEFT_PICK_NEAREST,           /* round robin on this machine; if there is none, in this zone; else among all */
+	WEFT_PICK_LEAST_LOADED,      /* of two random instances, the one with less reported load for its weight */
+	WEFT_PICK_LEAST_OUTSTANDING, /* likewise, but by a route's requests in flight (weft/route.h) */
+	WEFT_PICK_NEAREST,           /* round robin on this host; if there is none, in this zone; else among all */
 };
 
 /* What one caller remembers between picks. */
 struct weft_picker {
 	enum weft_pick policy;
-	uint32_t next;  /* weft's */
-	uint64_t draws; /* weft's */
+	uint32_t next;  /* private to weft */
+	uint64_t draws; /* private to weft */
 };
 
-/* Give each caller another seed, such as weft_node_incarnation, or all pick alike. Thread: any. */
+/* Initialises a picker. Give each caller a different seed, such as weft_node_incarnation, or all will pick alike.
+ * Thread: any. */
 WEFT_API void weft_picker_init(struct weft_picker *picker, enum weft_pick policy, uint64_t seed);
 
 WEFT_END_DECLS

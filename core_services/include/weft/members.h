@@ -11,7 +11,7 @@
 
 WEFT_BEGIN_DECLS
 
-/* On which weftd's worker "NAME/mesh" takes requests. */
+/* The channel on which weftd's worker "NAME/mesh" accepts requests. */
 #define WEFT_MEMBERS_CHANNEL "weft.overlay.api"
 #define WEFT_MEMBERS_WORKER "mesh"
 #define WEFT_MEMBERS_REPLY_MAX (16u << 20)
@@ -33,19 +33,22 @@ enum weft_members_event {
 typedef void weft_members_fn(enum weft_members_event event, const struct weft_overlay_member *member, void *user);
 
 /*
- * Delivers a snapshot and then each change, in order, from the turns of the connection's worker. A new snapshot follows when
- * weftd has restarted, or when the reader has fallen more than 1,024 changes behind: weftd never waits for it. Keeps user.
- * Gives; it also ends with the connection. -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner.
+ * Delivers a snapshot and then each change, in order, from the turns of the connection's worker. A new snapshot follows
+ * when weftd has restarted, or when the reader has fallen more than 1,024 changes behind: weftd never waits for it.
+ * Keeps user. The caller owns the result; it also ends with the connection. Errors: -WEFT_ENOMEM, -WEFT_ENOSPC.
+ * Thread: owner.
  */
 WEFT_API int weft_members_watch(struct weft_control *control, weft_members_fn *on_event, void *user,
 				struct weft_members_watch **out);
-/* Also inside its callback. None comes after. Sets *watch to NULL. Thread: owner. */
+/* Closes a watch, and sets *watch to NULL. It may be called inside the watch's callback. No callback runs
+ * afterwards. Thread: owner. */
 WEFT_API void weft_members_watch_close(struct weft_members_watch **watch);
 
 /*
- * Sends weftd a request of the `weft` commands, such as {"op": "status"}, and waits for the reply. Both are JSON. Borrows request.
- * Gives a string, for free(3). -WEFT_ECONNREFUSED (that weftd runs no overlay), -WEFT_ESTALE (it has not joined a cluster),
- * -WEFT_EINVAL, -WEFT_ETIMEDOUT, -WEFT_EPEERRESET. Thread: owner.
+ * Sends weftd a request of the `weft` commands, such as {"op": "status"}, and waits for the reply. Both are JSON.
+ * Borrows request. The caller owns the string, and frees it with free(3). Errors: -WEFT_ECONNREFUSED (that weftd runs
+ * no overlay), -WEFT_ESTALE (it has not joined a cluster), -WEFT_EINVAL, -WEFT_ETIMEDOUT, -WEFT_EPEERRESET.
+ * Thread: owner.
  */
 WEFT_API int weft_members_query(struct weft_control *control, const char *request, uint64_t deadline_ns, char **reply);
 

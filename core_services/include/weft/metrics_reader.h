@@ -47,42 +47,44 @@ struct weft_metrics_query {
 	const char *without; /* the labels to drop, likewise; default none */
 };
 
-/* An empty snapshot. Gives. -WEFT_ENOMEM. Thread: any. */
+/* Creates an empty snapshot. The caller owns the result. Errors: -WEFT_ENOMEM. Thread: any. */
 WEFT_API int weft_metrics_open(struct weft_metrics **out);
-/* Sets *metrics to NULL; NULL is allowed. Thread: owner. */
+/* Frees the snapshot. Sets *metrics to NULL; NULL is allowed. Thread: owner. */
 WEFT_API void weft_metrics_close(struct weft_metrics **metrics);
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_metrics_query_init(struct weft_metrics_query *query, size_t size);
 
 /*
- * Adds the current values. It never waits for another process, but takes milliseconds: keep it off a busy worker. Damaged
- * records are skipped and counted in weft_metrics_skipped_records. Borrows query, which may be NULL. -WEFT_ENOMEM,
- * -WEFT_EQUOTA (too many series), -WEFT_EINVAL, -WEFT_ENOSYS. Thread: owner.
+ * Adds the current values. It never waits for another process, but takes milliseconds: keep it off a busy worker.
+ * Damaged records are skipped and counted in weft_metrics_skipped_records. Borrows query, which may be NULL.
+ * Errors: -WEFT_ENOMEM, -WEFT_EQUOTA (too many series), -WEFT_EINVAL, -WEFT_ENOSYS. Thread: owner.
  */
 WEFT_API int weft_metrics_collect(struct weft_metrics *metrics, enum weft_metrics_scope scope,
 				  const struct weft_metrics_query *query);
-/* Adds another snapshot. Borrows from and query, which may be NULL. -WEFT_ENOMEM, -WEFT_EQUOTA, -WEFT_EINVAL. Thread: owner of
- * both. */
+/* Adds another snapshot. Borrows from and query, which may be NULL. Errors: -WEFT_ENOMEM, -WEFT_EQUOTA,
+ * -WEFT_EINVAL. Thread: owner of both. */
 WEFT_API int weft_metrics_merge(struct weft_metrics *into, const struct weft_metrics *from,
 				const struct weft_metrics_query *query);
 
-/* The number of series. Thread: owner. */
+/* Returns the number of series. Thread: owner. */
 WEFT_API size_t weft_metrics_count(const struct weft_metrics *metrics);
-/* The series in order of name and labels; NULL past the last. Borrowed until the snapshot changes. Thread: owner. */
+/* Returns the series with this index, in order of name and labels, or NULL past the last. The result is borrowed
+ * until the snapshot changes. Thread: owner. */
 WEFT_API const struct weft_series *weft_metrics_at(struct weft_metrics *metrics, size_t index);
-/* The value of a label; "" if the series has none of that name. Borrowed as the series is. Thread: owner. */
+/* Returns the value of a label; "" if the series has none of that name. Borrowed as the series is. Thread: owner. */
 WEFT_API const char *weft_series_label(const struct weft_series *series, const char *name);
-/* A histogram's percentile (0 to 100), to within 3.2 %; 0 without samples. The series must be a snapshot's own, not a copy.
- * Thread: owner. */
+/* Returns a histogram's percentile (0 to 100), to within 3.2 %; 0 without samples. The series must be a snapshot's
+ * own, not a copy. Thread: owner. */
 WEFT_API double weft_series_percentile(const struct weft_series *series, double percent);
 
-/* A portable encoding, which is UTF-8 without zeros. Gives bytes, which the caller frees with free(). -WEFT_ENOMEM. Thread: owner. */
+/* Writes the snapshot in a portable encoding, which is UTF-8 without zeros. Gives bytes, which the caller frees with
+ * free(). Errors: -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_metrics_encode(struct weft_metrics *metrics, void **bytes, size_t *len_bytes);
-/* Adds an encoded snapshot. Borrows bytes, and checks them. -WEFT_EPROTO, -WEFT_EVERSION, -WEFT_ENOMEM, -WEFT_EQUOTA. Thread:
- * owner. */
+/* Adds an encoded snapshot. Borrows bytes, and checks them. Errors: -WEFT_EPROTO, -WEFT_EVERSION, -WEFT_ENOMEM,
+ * -WEFT_EQUOTA. Thread: owner. */
 WEFT_API int weft_metrics_decode(struct weft_metrics *into, const void *bytes, size_t len_bytes);
-/* The Prometheus text format, version 0.0.4. Gives text, with a terminating zero that len_bytes does not count; the caller
- * frees it with free(). -WEFT_ENOMEM. Thread: owner. */
+/* Writes the snapshot in the Prometheus text format, version 0.0.4. Gives text, with a terminating zero that
+ * len_bytes does not count; the caller frees it with free(). Errors: -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_metrics_prometheus(struct weft_metrics *metrics, char **text, size_t *len_bytes);
 
 /* One of weft's own metrics. */
@@ -92,7 +94,7 @@ struct weft_metric_info {
 	enum weft_metric_type type;
 };
 
-/* The index-th of weft's own metrics; false past the last. The strings are static. Thread: any. */
+/* Describes the built-in metric with this index. Returns false past the last. The strings are static. Thread: any. */
 WEFT_API bool weft_metrics_describe(size_t index, struct weft_metric_info *out);
 
 WEFT_END_DECLS

@@ -38,33 +38,35 @@ enum weft_replay_loss {
 	WEFT_REPLAY_LOSS_DOWNTIME, /* the recorder was not running, and no other has filled the gap */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_replay_opts_init(struct weft_replay_opts *opts, size_t size);
 /*
- * Opens a replay; opts may be NULL. A recorder's pattern must cover this one. With topics NULL it gets a blocking session of its
- * own. Copies. Gives. -WEFT_EINVAL (the pattern or the cursor), and the errors of weft_subscriber_open. Thread: session.
+ * Opens a replay; opts may be NULL. A recorder's pattern must cover this one. With topics NULL it gets a blocking
+ * session of its own. Copies its arguments. The caller owns the result. Errors: -WEFT_EINVAL (the pattern or the
+ * cursor), and the errors of weft_subscriber_open. Thread: session.
  */
 WEFT_API int weft_replay_open(struct weft_topics *topics, const char *pattern, const struct weft_replay_opts *opts,
 			      struct weft_replay **out);
-/* Call it before closing the session. Sets *replay to NULL. Thread: session. */
+/* Closes the replay. Call it before closing the session. Sets *replay to NULL. Thread: session. */
 WEFT_API void weft_replay_close(struct weft_replay **replay);
 /*
- * The next message or report, borrowed until the next call of this function. A report with publisher 0 has the pattern as its
- * topic; see weft_replay_loss. On a worker, call it at least once a second while it has nothing. -WEFT_ETIMEDOUT, -WEFT_ECLOSED
- * (until_caught_up: the log has ended), -WEFT_EACCES (weftd's rules), -WEFT_EBUSY (the recorder serves as many replays as it
- * can), -WEFT_ENOSPC (too many publishers are ahead of the log), -WEFT_ENOMEM. It can be called again after each. Thread: session.
+ * Gets the next message or report, borrowed until the next call of this function. A report with publisher 0 has the
+ * pattern as its topic; see weft_replay_loss. On a worker, call it at least once a second while it has nothing.
+ * Errors: -WEFT_ETIMEDOUT, -WEFT_ECLOSED (until_caught_up: the log has ended), -WEFT_EACCES (weftd's rules),
+ * -WEFT_EBUSY (the recorder serves as many replays as it can), -WEFT_ENOSPC (too many publishers are ahead of the log),
+ * -WEFT_ENOMEM. It can be called again after each. Thread: session.
  */
 WEFT_API int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const struct weft_topic_message **out);
-/*
- * When the last message taken was recorded, in ns since 1970; for a live one, when it arrived. 0 if the recorder is older than
- * version 0.3. Thread: session.
- */
+/* Returns when the last message taken was recorded, in ns since 1970; for a live one, when it arrived. 0 if the
+ * recorder is older than version 0.3. Thread: session. */
 WEFT_API uint64_t weft_replay_time(const struct weft_replay *replay);
-/* Whether it has reached the end of the log, so that all further messages are new. It then stays true. Thread: session. */
+/* Returns whether the replay has reached the end of the log, so that all further messages are new. It then stays
+ * true. Thread: session. */
 WEFT_API bool weft_replay_is_caught_up(const struct weft_replay *replay);
 /*
- * Gives a line of text, to be freed, that resumes after the last message taken. It is valid for the same recorder, and for the
- * others of its named recording. -WEFT_EAGAIN (no recorder has answered yet), -WEFT_ENOMEM. Thread: session.
+ * Gives a line of text, to be freed, that resumes after the last message taken. It is valid for the same recorder, and
+ * for the others of its named recording. Errors: -WEFT_EAGAIN (no recorder has answered yet), -WEFT_ENOMEM.
+ * Thread: session.
  */
 WEFT_API int weft_replay_cursor(const struct weft_replay *replay, char **out);
 
@@ -80,13 +82,13 @@ struct weft_recorder_opts {
 	unsigned int copies; /* if it creates the recording: as in weft_recording_set. Default 0: 1 */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t size);
 /*
- * Subscribes to pattern in a session of its own, and creates or recovers the log in dir; opts may be NULL. Copies. Gives.
- * -WEFT_EINVAL, -WEFT_EBUSY (dir is in use), -WEFT_EPROTO (it holds something else), -WEFT_EVERSION, the errors of the file
- * system and those of weft_topics_open. With a recording also those of weft_recording_set, and -WEFT_ENOSPC (it has
- * WEFT_RECORDERS_MAX recorders). Thread: any.
+ * Subscribes to pattern in a session of its own, and creates or recovers the log in dir; opts may be NULL. Copies its
+ * arguments. The caller owns the result. Errors: -WEFT_EINVAL, -WEFT_EBUSY (dir is in use), -WEFT_EPROTO (it holds
+ * something else), -WEFT_EVERSION, the errors of the file system and those of weft_topics_open. With a recording also
+ * those of weft_recording_set, and -WEFT_ENOSPC (it has WEFT_RECORDERS_MAX recorders). Thread: any.
  */
 WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const struct weft_recorder_opts *opts,
 				struct weft_recorder **out);
@@ -95,19 +97,18 @@ WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const stru
  * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM, after which it can only be closed. Thread: one at a time.
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
-/*
- * Whether it serves replays. A recorder of a named recording first fetches what it lacks from the others that answer, which
- * happens in weft_recorder_run. Thread: one at a time.
- */
+/* Returns whether the recorder serves replays. A recorder of a named recording first fetches what it lacks from the
+ * others that answer, which happens in weft_recorder_run. Thread: one at a time. */
 WEFT_API bool weft_recorder_is_ready(const struct weft_recorder *recorder);
-/* The random number that names its log. It is the same after a restart. Thread: any. */
+/* Returns the random number that identifies the recorder's log. It is the same after a restart. Thread: any. */
 WEFT_API uint64_t weft_recorder_id(const struct weft_recorder *recorder);
-/* Sets *recorder to NULL. Returns 0, or the disk's error if messages that it has taken are not written. Thread: one at a time. */
+/* Closes the recorder. Sets *recorder to NULL. Returns 0, or the disk's error if messages that it has taken are not
+ * written. Thread: one at a time. */
 WEFT_API int weft_recorder_close(struct weft_recorder **recorder);
 
 /* ---- named recordings ---- */
 
-/* Only the library makes one: fields may be added at its end. */
+/* Only the library creates this struct, so fields may be added at its end. */
 struct weft_recording_info {
 	const char *name, *pattern;
 	unsigned int copies, recorder_count;
@@ -119,19 +120,22 @@ struct weft_recording_info {
 typedef int weft_recording_fn(const struct weft_recording_info *recording, void *user);
 
 /*
- * Creates a named recording, or changes its copies. While it exists, flushing and closing a publisher of a matching topic succeed
- * only once that many of its recorders, 1 to WEFT_RECORDERS_MAX, have the messages on disk. The name is 1 to 64 of [A-Za-z0-9._-].
- * Borrows. -WEFT_EINVAL, -WEFT_ECONFLICT (it has another pattern), -WEFT_ENOSPC (there are WEFT_RECORDINGS_MAX), and the errors of
- * weft_config_commit. Thread: owner of control.
+ * Creates a named recording, or changes its copies. While it exists, flushing and closing a publisher of a matching
+ * topic succeed only once that many of its recorders, 1 to WEFT_RECORDERS_MAX, have the messages on disk. The name is 1
+ * to 64 of [A-Za-z0-9._-]. Borrows its arguments. Errors: -WEFT_EINVAL, -WEFT_ECONFLICT (it has another pattern),
+ * -WEFT_ENOSPC (there are WEFT_RECORDINGS_MAX), and the errors of weft_config_commit. Thread: owner of control.
  */
 WEFT_API int weft_recording_set(struct weft_control *control, const char *name, const char *pattern,
 				unsigned int copies, uint64_t deadline_ns);
-/* Ends it, so that publishers no longer count its recorders. Their logs stay. -WEFT_ENOENT. Thread: owner of control. */
+/* Ends a named recording, so that publishers no longer count its recorders. Their logs stay. Errors: -WEFT_ENOENT.
+ * Thread: owner of control. */
 WEFT_API int weft_recording_end(struct weft_control *control, const char *name, uint64_t deadline_ns);
-/* Removes a recorder that is gone for good, so that the others no longer ask it. -WEFT_ENOENT. Thread: owner of control. */
+/* Removes a recorder that is gone for good, so that the others no longer ask it. Errors: -WEFT_ENOENT. Thread: owner
+ * of control. */
 WEFT_API int weft_recording_forget(struct weft_control *control, const char *name, uint64_t recorder,
 				   uint64_t deadline_ns);
-/* Calls each for the recordings, in the order of their names. Errors of weft_config_list. Thread: owner of control. */
+/* Calls each for the recordings, in the order of their names. Errors: those of weft_config_list. Thread: owner of
+ * control. */
 WEFT_API int weft_recording_list(struct weft_control *control, uint64_t deadline_ns, weft_recording_fn *each,
 				 void *user);
 

@@ -34,13 +34,13 @@ struct weft_rollout_opts {
 	uint64_t request_timeout_ns;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_rollout_opts_init(struct weft_rollout_opts *opts, size_t size);
 
 /*
- * Starts to roll out a value of the key's present type; id may be NULL. Copies. -WEFT_ECONFLICT (another is in progress),
- * -WEFT_ENOENT, -WEFT_EINVAL (also for a key with a lease, or of weft's own), -WEFT_EMSGSIZE (beyond 16 KiB), and the errors of
- * weft_config_commit. Thread: owner.
+ * Starts to roll out a value of the key's present type; id may be NULL. Copies its arguments. Errors: -WEFT_ECONFLICT
+ * (another is in progress), -WEFT_ENOENT, -WEFT_EINVAL (also for a key with a lease, or of weft's own), -WEFT_EMSGSIZE
+ * (beyond 16 KiB), and the errors of weft_config_commit. Thread: owner.
  */
 WEFT_API int weft_rollout_start(struct weft_control *control, const char *ns, const char *path,
 				const struct weft_value *value, const struct weft_rollout_opts *opts,
@@ -48,10 +48,8 @@ WEFT_API int weft_rollout_start(struct weft_control *control, const char *ns, co
 /* Starts a search for a number's best value from low to high, which is then rolled out. Otherwise as above. Thread: owner. */
 WEFT_API int weft_rollout_tune(struct weft_control *control, const char *ns, const char *path, double low, double high,
 			       const struct weft_rollout_opts *opts, uint64_t deadline_ns, uint64_t *id);
-/*
- * Has the current rollout reverted. Of opts, it uses only request_timeout_ns; opts and id may be NULL. -WEFT_ENOENT,
- * -WEFT_ECONFLICT (its result is decided). Thread: owner.
- */
+/* Has the current rollout reverted. Of opts, it uses only request_timeout_ns; opts and id may be NULL.
+ * Errors: -WEFT_ENOENT, -WEFT_ECONFLICT (its result is decided). Thread: owner. */
 WEFT_API int weft_rollout_abort(struct weft_control *control, const struct weft_rollout_opts *opts,
 				uint64_t deadline_ns, uint64_t *id);
 
@@ -69,7 +67,8 @@ struct weft_rollout_status {
 	unsigned int host_count, canary_count;
 };
 
-/* The latest rollout, by a linearizable read. Gives. -WEFT_ENOENT, -WEFT_EVERSION, -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
+/* Gets the latest rollout, by a linearizable read. The caller owns the result. Errors: -WEFT_ENOENT, -WEFT_EVERSION,
+ * -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_rollout_get(struct weft_control *control, uint64_t deadline_ns, struct weft_rollout_status **out);
 /* Takes *status, which may be NULL, and sets it to NULL. Thread: any. */
 WEFT_API void weft_rollout_status_free(struct weft_rollout_status **status);

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Replicated data: registers, maps, sets and counters (CRDTs) that every host can change at any time, even in a partition. Each
- * weftd holds a full copy, and the copies converge. In libweft-coordination.so. See docs/guide/replicated-data.md.
+ * Replicated data: registers, maps, sets and counters (CRDTs) that every host can change at any time, even in a
+ * partition. Each weftd holds a full copy, and the copies converge. In libweft-coordination.so. See
+ * docs/guide/replicated-data.md.
  *
- * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline turns that
- * worker until the local weftd has answered, and must not be made inside a callback. Deadlines are on weft_clock_real. Such a
- * call copies its arguments, and may end with
+ * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner. A call with a deadline
+ * polls that worker until the local weftd has answered, and must not be made inside a callback. Deadlines are on
+ * weft_clock_real. Such a call copies its arguments, and may end with
  *
  *   -WEFT_EINVAL        a bad argument, or the object has another type
  *   -WEFT_EACCES        the access rules do not allow it
@@ -59,15 +60,16 @@ struct weft_state_item {
 	unsigned int conflicts; /* how many other values were written concurrently; the next write replaces them all */
 };
 
-/* Only the library makes one: fields may be added at its end. */
+/* Only the library creates this struct, so fields may be added at its end. */
 struct weft_state_list {
 	const struct weft_state_item *items; /* sorted by name, type and key */
 	size_t count;
 };
 
-/* Keeps control, and must be closed before it. Does not wait. Gives. -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner. */
+/* Opens a handle for replicated data. Keeps control, and must be closed before it. Does not wait. The caller owns
+ * the result. Errors: -WEFT_ENOMEM, -WEFT_ENOSPC. Thread: owner. */
 WEFT_API int weft_state_open(struct weft_control *control, struct weft_state **out);
-/* Also closes its watches. Sets *state to NULL. Not inside a callback. Thread: owner. */
+/* Closes the handle and its watches. Sets *state to NULL. Do not call it inside a callback. Thread: owner. */
 WEFT_API void weft_state_close(struct weft_state **state);
 
 /* Sets a map's key, or a register if key is NULL. Thread: owner. */
@@ -75,29 +77,31 @@ WEFT_API int weft_state_set(struct weft_state *state, const char *name, const ch
 			    size_t len_bytes, uint64_t deadline_ns);
 /* Adds an element to a set. Thread: owner. */
 WEFT_API int weft_state_add(struct weft_state *state, const char *name, const char *element, uint64_t deadline_ns);
-/* Adds to a counter, which starts at 0. amount may be negative. If concurrent changes overflow it, it reads as INT64_MAX or
- * INT64_MIN. -WEFT_ERANGE: it, or this host's share of it, would overflow. Thread: owner. */
+/* Adds to a counter, which starts at 0. amount may be negative. If concurrent changes overflow it, it reads as
+ * INT64_MAX or INT64_MIN. Errors: -WEFT_ERANGE: it, or this host's share of it, would overflow. Thread: owner. */
 WEFT_API int weft_state_increment(struct weft_state *state, const char *name, int64_t amount, uint64_t deadline_ns);
-/* Removes a map's key or a set's element, or the whole object if key is NULL. Concurrent changes survive. -WEFT_ENOENT: this
- * host does not have it. Thread: owner. */
+/* Removes a map's key or a set's element, or the whole object if key is NULL. Concurrent changes survive.
+ * Errors: -WEFT_ENOENT: this host does not have it. Thread: owner. */
 WEFT_API int weft_state_remove(struct weft_state *state, const char *name, const char *key, uint64_t deadline_ns);
 
 /* Reads this host's copy of the objects that match pattern: a name, or its beginning and a final *, which leaves out what the
  * access rules hide. Gives a list, which may be empty. Thread: owner. */
 WEFT_API int weft_state_get(struct weft_state *state, const char *pattern, enum weft_state_rule rule,
 			    uint64_t deadline_ns, struct weft_state_list **out);
-/* Takes it, and sets *list to NULL. Thread: any. */
+/* Frees a list, and sets *list to NULL. Thread: any. */
 WEFT_API void weft_state_list_free(struct weft_state_list **list);
 
 /* Borrows list. After an error list is NULL, the last error says why, and the watch keeps trying. */
 typedef void weft_state_watch_fn(const struct weft_state_list *list, int status, void *user);
 /*
- * Delivers what weft_state_get would return, at first and after changes, from the worker's turns. Changes in quick succession
- * are delivered as one. Copies pattern and keeps user. Gives. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner.
+ * Delivers what weft_state_get would return, at first and after changes, from the worker's turns. Changes in quick
+ * succession are delivered as one. Copies pattern and keeps user. The caller owns the result. Errors: -WEFT_EINVAL,
+ * -WEFT_ENOMEM. Thread: owner.
  */
 WEFT_API int weft_state_watch_open(struct weft_state *state, const char *pattern, enum weft_state_rule rule,
 				   weft_state_watch_fn *on_change, void *user, struct weft_state_watch **out);
-/* Also inside its callback. None comes after. Sets *watch to NULL. Thread: owner. */
+/* Closes a watch, and sets *watch to NULL. It may be called inside the watch's callback. No callback runs
+ * afterwards. Thread: owner. */
 WEFT_API void weft_state_watch_close(struct weft_state_watch **watch);
 
 WEFT_END_DECLS

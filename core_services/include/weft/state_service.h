@@ -24,27 +24,28 @@ struct weft_state_service_opts {
 };
 
 /*
- * Starts a replica, and serves programs on worker, which is attached to the member's node as WEFT_MEMBERS_WORKER. opts may
- * be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC, -WEFT_EIO, -WEFT_EVERSION (of the file).
- * Thread: owner of worker.
+ * Starts a replica, and serves programs on worker, which is attached to the member's node as WEFT_MEMBERS_WORKER. opts
+ * may be NULL. Copies its arguments. The caller owns the result. Errors: -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC,
+ * -WEFT_EIO, -WEFT_EVERSION (of the file). Thread: owner of worker.
  */
 WEFT_API int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 				     const struct weft_state_service_opts *opts, struct weft_state_service **out);
-/* Sets *service to NULL. Not inside a callback. Thread: owner. */
+/* Closes the replica. Sets *service to NULL. Do not call it inside a callback. Thread: owner. */
 WEFT_API void weft_state_service_close(struct weft_state_service **service);
-/* Keeps mesh, which is on the same worker; pass NULL before closing that. -WEFT_EEXIST. Thread: owner. */
+/* Attaches the replica to a mesh. Keeps mesh, which is on the same worker; pass NULL before closing that.
+ * Errors: -WEFT_EEXIST. Thread: owner. */
 WEFT_API int weft_state_service_attach(struct weft_state_service *service, struct weft_mesh *mesh);
 
 /*
- * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. Borrows peers, the overlay
- * ids of the members to expect, or NULL if unknown: if all that answer are starting too, it waits 3 s for the rest.
- * -WEFT_EUNREACHABLE: no neighbour answers; call it again, with an empty list to give up. Thread: owner.
+ * Fetches what its neighbours in the mesh have. Call it between turns while it returns -WEFT_EAGAIN. Borrows peers, the
+ * overlay ids of the members to expect, or NULL if unknown: if all that answer are starting too, it waits 3 s for the
+ * rest. Errors: -WEFT_EUNREACHABLE: no neighbour answers; call it again, with an empty list to give up. Thread: owner.
  */
 WEFT_API int weft_state_service_catch_up(struct weft_state_service *service, const uint64_t *peers, size_t peer_count);
 /*
  * Takes no more changes from programs, and passes on what its neighbours lack. Call it between turns while it returns
- * -WEFT_EAGAIN, before leaving the mesh. -WEFT_EUNREACHABLE: neither the disk nor a neighbour that will keep it has the data.
- * Thread: owner.
+ * -WEFT_EAGAIN, before leaving the mesh. Errors: -WEFT_EUNREACHABLE: neither the disk nor a neighbour that will keep it
+ * has the data. Thread: owner.
  */
 WEFT_API int weft_state_service_hand_over(struct weft_state_service *service);
 

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Work queues: tasks go to workers anywhere in the cluster, and run at least once (docs/guide/work.md). In libweft-coordination.so.
+ * Work queues: tasks go to workers anywhere in the cluster, and run at least once (docs/guide/work.md). In
+ * libweft-coordination.so.
  *
- * A durable task is kept in the cluster's store until a worker acknowledges it. A fast task is kept by its submitter, and sent
- * straight to a worker. One handle can submit and serve both kinds.
+ * A durable task is kept in the cluster's store until a worker acknowledges it. A fast task is kept by its submitter,
+ * and sent straight to a worker. One handle can submit and serve both kinds.
  *
- * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner and must keep turning it. A call
- * with a deadline turns it while it waits, may end with -WEFT_ETIMEDOUT, and fails with -WEFT_EINVAL inside a callback.
- * Deadlines are on weft_clock_real.
+ * A handle lives on the worker of its connection (weft/control.h), whose thread is its owner and must keep polling it.
+ * A call with a deadline polls it while it waits, may end with -WEFT_ETIMEDOUT, and fails with -WEFT_EINVAL inside a
+ * callback. Deadlines are on weft_clock_real.
  */
 #ifndef WEFT_TASKS_H
 #define WEFT_TASKS_H
@@ -54,27 +55,26 @@ struct weft_task_queue_opts {
 	void *user;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_task_queue_opts_init(struct weft_task_queue_opts *opts, size_t size);
 /*
- * Opens the queue `name`, 1 to 48 of [A-Za-z0-9._-], which need not be created first; opts may be NULL. Does not wait. Copies.
- * Keeps control, and must be closed before it. Gives. -WEFT_EEXIST (the node has it open already), -WEFT_EINVAL, -WEFT_ENOMEM.
- * Thread: owner.
+ * Opens the queue `name`, 1 to 48 of [A-Za-z0-9._-], which need not be created first; opts may be NULL. Does not wait.
+ * Copies its arguments. Keeps control, and must be closed before it. The caller owns the result. Errors: -WEFT_EEXIST
+ * (the node has it open already), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner.
  */
 WEFT_API int weft_task_queue_open(struct weft_control *control, const char *name,
 				  const struct weft_task_queue_opts *opts, struct weft_task_queue **out);
-/*
- * Drops unfinished submissions. Tasks that are running here must not be touched again, and are retried elsewhere. No callback
- * comes after. Sets *queue to NULL. Not inside a callback. Thread: owner.
- */
+/* Closes the queue. Drops unfinished submissions. Tasks that are running here must not be touched again, and are
+ * retried elsewhere. No callback runs afterwards. Sets *queue to NULL. Do not call it inside a callback.
+ * Thread: owner. */
 WEFT_API void weft_task_queue_close(struct weft_task_queue **queue);
 
 /* ---- submitting ---- */
 
 /*
- * Begins a submission, which on_done ends; id may be NULL. Copies. Waits while the queue is full, or is still being read. With
- * deadline_ns 0 it returns -WEFT_EAGAIN instead, and may be called inside a callback. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EACCES,
- * -WEFT_ENOMEM. Thread: owner.
+ * Begins a submission, which on_done ends; id may be NULL. Copies its arguments. Waits while the queue is full, or is
+ * still being read. With deadline_ns 0 it returns -WEFT_EAGAIN instead, and may be called inside a callback.
+ * Errors: -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EACCES, -WEFT_ENOMEM. Thread: owner.
  */
 WEFT_API int weft_task_submit(struct weft_task_queue *queue, const struct weft_task *task, uint64_t deadline_ns,
 			      uint64_t *id);
@@ -98,12 +98,10 @@ struct weft_task_serve_opts {
 	void *user;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_task_serve_opts_init(struct weft_task_serve_opts *opts, size_t size);
-/*
- * Makes this process a worker of the queue, once for each handle, and waits until it is registered. Copies opts, and keeps user.
- * The errors of weft_registry_register and weft_config_lease_grant. Thread: owner.
- */
+/* Makes this process a worker of the queue, once for each handle, and waits until it is registered. Copies opts, and
+ * keeps user. Errors: those of weft_registry_register and weft_config_lease_grant. Thread: owner. */
 WEFT_API int weft_task_queue_serve(struct weft_task_queue *queue, const struct weft_task_serve_opts *opts,
 				   uint64_t deadline_ns);
 /*
@@ -111,9 +109,10 @@ WEFT_API int weft_task_queue_serve(struct weft_task_queue *queue, const struct w
  * checks that, and may be called inside a callback. Thread: owner.
  */
 WEFT_API int weft_task_queue_drain(struct weft_task_queue *queue, uint64_t deadline_ns);
-/* The task is done, and leaves the queue. Takes what on_task was given. Thread: owner. */
+/* Marks the task as done, which removes it from the queue. Takes the task that on_task was given. Thread: owner. */
 WEFT_API void weft_task_ack(const struct weft_task *task);
-/* The task is retried, or becomes a dead letter. Takes it, and copies the beginning of reason. Thread: owner. */
+/* Marks the attempt as failed, so that the task is retried or becomes a dead letter. Takes the task, and copies the
+ * beginning of reason. Thread: owner. */
 WEFT_API void weft_task_fail(const struct weft_task *task, const char *reason);
 
 /* ---- managing stored tasks ---- */
@@ -128,12 +127,13 @@ enum weft_task_state {
 /* worker is the node that runs the task, or "". Borrows both. A result other than 0 ends the listing, and is returned. */
 typedef int weft_task_list_fn(const struct weft_task *task, enum weft_task_state state, const char *worker, void *user);
 
-/* Lists the dead letters and durable tasks, as of one revision. The errors of weft_config_list. Thread: owner. */
+/* Lists the dead letters and durable tasks, as of one revision. Errors: those of weft_config_list. Thread: owner. */
 WEFT_API int weft_task_queue_list(struct weft_task_queue *queue, uint64_t deadline_ns, weft_task_list_fn *each,
 				  void *user);
-/* Makes a dead letter a durable task with no attempts. -WEFT_ENOENT, and the errors of weft_config_commit. Thread: owner. */
+/* Makes a dead letter a durable task with no attempts. Errors: -WEFT_ENOENT, and the errors of weft_config_commit.
+ * Thread: owner. */
 WEFT_API int weft_task_requeue(struct weft_task_queue *queue, uint64_t id, uint64_t deadline_ns);
-/* Deletes a durable task or a dead letter; a running attempt goes on. Errors as above. Thread: owner. */
+/* Deletes a durable task or a dead letter; a running attempt goes on. Errors: as above. Thread: owner. */
 WEFT_API int weft_task_remove(struct weft_task_queue *queue, uint64_t id, uint64_t deadline_ns);
 
 WEFT_END_DECLS

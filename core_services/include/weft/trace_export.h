@@ -22,23 +22,22 @@ struct weft_trace_export_opts {
 	const char *endpoint; /* the whole URL for OTLP/HTTP. Default $WEFT_TRACE_ENDPOINT, else none */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_trace_export_opts_init(struct weft_trace_export_opts *opts, size_t size);
 /*
- * Starts recording and exporting, for the rest of the process's life; opts may be NULL. Copies. -WEFT_EEXIST, -WEFT_EINVAL,
- * -WEFT_ENOMEM, -WEFT_ENOTSUP (an endpoint needs libcurl), or why the file cannot be opened. Thread: any.
+ * Starts recording and exporting, for the rest of the process's life; opts may be NULL. Copies its arguments.
+ * Errors: -WEFT_EEXIST, -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOTSUP (an endpoint needs libcurl), or why the file cannot
+ * be opened. Thread: any.
  */
 WEFT_API int weft_trace_export_start(const struct weft_trace_export_opts *opts);
-/*
- * Waits until the spans that have ended and the errors that were reported have left. Call it before _exit or exec.
- * -WEFT_ETIMEDOUT, or -WEFT_EIO if some were dropped since the last flush. Thread: any.
- */
+/* Waits until the spans that have ended and the errors that were reported have left. Call it before _exit or exec.
+ * Errors: -WEFT_ETIMEDOUT, or -WEFT_EIO if some were dropped since the last flush. Thread: any. */
 WEFT_API int weft_trace_export_flush(uint64_t timeout_ns);
 
 /*
  * Queues an error for this host's weftd, where `weft errors` finds it, with the id of the current trace. Needs no
- * weft_trace_export_start, and never waits for weftd. Copies. -WEFT_EAGAIN (1024 are queued), and the errors of
- * weft_error_info_copy. Thread: any.
+ * weft_trace_export_start, and never waits for weftd. Copies its arguments. Errors: -WEFT_EAGAIN (1024 are queued), and
+ * the errors of weft_error_info_copy. Thread: any.
  */
 WEFT_API int weft_error_report(const struct weft_error_info *error);
 

@@ -28,11 +28,11 @@ struct weft_blob_id {
 	uint8_t bytes[32];
 };
 
-/* Computes the id that the data would have. Borrows data. -WEFT_ENOMEM. Thread: any. */
+/* Computes the id that the data would have. Borrows data. Errors: -WEFT_ENOMEM. Thread: any. */
 WEFT_API int weft_blob_id_compute(const void *data, uint64_t size_bytes, struct weft_blob_id *out);
 /* Writes 64 hexadecimal digits and returns text. Thread: any. */
 WEFT_API char *weft_blob_id_format(const struct weft_blob_id *id, char text[WEFT_BLOB_ID_TEXT_BYTES]);
-/* Reads 64 hexadecimal digits. -WEFT_EINVAL. Thread: any. */
+/* Reads 64 hexadecimal digits. Errors: -WEFT_EINVAL. Thread: any. */
 WEFT_API int weft_blob_id_parse(const char *text, struct weft_blob_id *out);
 
 /* ---- connections ---- */
@@ -48,14 +48,16 @@ struct weft_cache_opts {
 	unsigned int allowed_uid_count;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_cache_opts_init(struct weft_cache_opts *opts, size_t size);
 /*
- * Connects to the holder; opts may be NULL. Copies. Gives. -WEFT_ECONNREFUSED (none runs), -WEFT_EACCES, -WEFT_EVERSION,
- * -WEFT_EBUSY (too many connections), -WEFT_EINVAL. Thread: any.
+ * Connects to the holder; opts may be NULL. Copies its arguments. The caller owns the result.
+ * Errors: -WEFT_ECONNREFUSED (none runs), -WEFT_EACCES, -WEFT_EVERSION, -WEFT_EBUSY (too many connections),
+ * -WEFT_EINVAL. Thread: any.
  */
 WEFT_API int weft_cache_open(const struct weft_cache_opts *opts, uint64_t deadline_ns, struct weft_cache **out);
-/* Unmaps all its blobs and sets *cache to NULL. Seal or abort its writers first. Thread: any, when no other call is running. */
+/* Closes the connection, unmaps all its blobs and sets *cache to NULL. Seal or abort its writers first. Thread: any,
+ * when no other call is running. */
 WEFT_API void weft_cache_close(struct weft_cache **cache);
 
 /* Reports progress on the calling thread. total_bytes is 0 if it is not known. */
@@ -81,19 +83,17 @@ struct weft_cache_put_opts {
 	bool follow_links;                   /* store their targets instead */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_cache_put_opts_init(struct weft_cache_put_opts *opts, size_t size);
 /*
- * Stores a copy of the data; opts may be NULL. -WEFT_ENOSPC (the cache is full) and -WEFT_EQUOTA (this user's share is), both
- * with a message that says who holds the memory; -WEFT_ENOMEM (the holder's host or cgroup has no memory left); -WEFT_EINVAL.
- * Thread: any.
+ * Stores a copy of the data; opts may be NULL. Errors: -WEFT_ENOSPC (the cache is full) and -WEFT_EQUOTA (this user's
+ * share is), both with a message that says who holds the memory; -WEFT_ENOMEM (the holder's host or cgroup has no
+ * memory left); -WEFT_EINVAL. Thread: any.
  */
 WEFT_API int weft_cache_put(struct weft_cache *cache, const void *data, uint64_t size_bytes,
 			    const struct weft_cache_put_opts *opts, uint64_t deadline_ns, struct weft_blob_id *out);
-/*
- * Stores what can be read from a file, pipe or socket, to its end. Borrows fd. Errors as above, those of read, and -WEFT_EIO if a
- * regular file changes meanwhile. Thread: any.
- */
+/* Stores what can be read from a file, pipe or socket, to its end. Borrows fd. Errors: as above, those of read, and
+ * -WEFT_EIO if a regular file changes meanwhile. Thread: any. */
 WEFT_API int weft_cache_put_fd(struct weft_cache *cache, int fd, const struct weft_cache_put_opts *opts,
 			       uint64_t deadline_ns, struct weft_blob_id *out);
 
@@ -105,11 +105,12 @@ struct weft_blob_writer;
  */
 WEFT_API int weft_cache_reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
 				uint64_t deadline_ns, struct weft_blob_writer **out);
-/* The memory to fill. Borrowed until the writer is sealed or aborted. Thread: any. */
+/* Returns the memory to fill. The result is borrowed until the writer is sealed or aborted. Thread: any. */
 WEFT_API void *weft_blob_writer_data(const struct weft_blob_writer *writer);
 /*
- * Makes a blob of the first size_bytes. Takes the writer, also on failure, and sets it to NULL. -WEFT_EINVAL (more than was
- * reserved), -WEFT_EBUSY (the memory is still mapped for writing, or I/O into it is in flight). Thread: any.
+ * Makes a blob of the first size_bytes. Takes the writer, also on failure, and sets it to NULL. Errors: -WEFT_EINVAL
+ * (more than was reserved), -WEFT_EBUSY (the memory is still mapped for writing, or I/O into it is in flight).
+ * Thread: any.
  */
 WEFT_API int weft_blob_writer_seal(struct weft_blob_writer **writer, uint64_t size_bytes, uint64_t deadline_ns,
 				   struct weft_blob_id *out);
@@ -133,37 +134,41 @@ struct weft_cache_get_opts {
 	void *user;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_cache_get_opts_init(struct weft_cache_get_opts *opts, size_t size);
 /*
- * Maps a blob, after fetching it if only other hosts have it; opts may be NULL. Gives a reference. Getting a blob that is still
- * mapped takes no lock and no system call. -WEFT_ENOENT (there is none that this user may read); for a fetch, the errors of
- * weft_cache_put. Thread: any.
+ * Maps a blob, after fetching it if only other hosts have it; opts may be NULL. Gives a reference. Getting a blob that
+ * is still mapped takes no lock and no system call. Errors: -WEFT_ENOENT (there is none that this user may read); for a
+ * fetch, the errors of weft_cache_put. Thread: any.
  */
 WEFT_API int weft_cache_get(struct weft_cache *cache, const struct weft_blob_id *id,
 			    const struct weft_cache_get_opts *opts, uint64_t deadline_ns, const struct weft_blob **out);
-/* Takes the reference. The mapping is kept for the next get until the holder needs the memory. Thread: any. */
+/* Drops a reference to a blob. The mapping is kept for the next get until the holder needs the memory. Thread: any. */
 WEFT_API void weft_blob_release(const struct weft_blob *blob);
 /*
- * A read-only descriptor of a file with exactly the blob's content, or -1 if it has none because as_file was not set. Other
- * processes share its file position: use mmap or pread, or open /proc/self/fd/N. Borrowed until release. Thread: any.
+ * Returns a read-only descriptor of a file with exactly the blob's content, or -1 if it has none because as_file was
+ * not set. Other processes share its file position: use mmap or pread, or open /proc/self/fd/N. The result is borrowed
+ * until release. Thread: any.
  */
 WEFT_API int weft_blob_fd(const struct weft_blob *blob);
 
 /* ---- managing ---- */
 
-/* Protects a blob on this host from eviction, or ends this user's pin. -WEFT_ENOENT, -WEFT_EQUOTA. Thread: any. */
+/* Protects a blob on this host from eviction, or ends this user's pin. Errors: -WEFT_ENOENT, -WEFT_EQUOTA.
+ * Thread: any. */
 WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id *id, bool pinned, uint64_t deadline_ns);
 /*
- * Withdraws this user's put and pin of a blob on this host; root and the holder's user withdraw everybody's if they have none.
- * The memory is freed when no owner and no reference is left. -WEFT_ENOENT, -WEFT_EACCES, -WEFT_EBUSY (it is part of a
- * pinned directory, or pinned cluster-wide), -WEFT_EIO (the holder's disk cannot drop it). Thread: any.
+ * Withdraws this user's put and pin of a blob on this host; root and the holder's user withdraw everybody's if they
+ * have none. The memory is freed when no owner and no reference is left. Errors: -WEFT_ENOENT, -WEFT_EACCES,
+ * -WEFT_EBUSY (it is part of a pinned directory, or pinned cluster-wide), -WEFT_EIO (the holder's disk cannot drop it).
+ * Thread: any.
  */
 WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 /*
- * Removes the caller's own copies from all hosts. For a host that is away, weftd records the removal, and that host applies it
- * when it returns. A host without a copy is no error. The errors of weft_cache_remove, with the hosts' names in the message;
- * -WEFT_EVERSION (a holder is too old), -WEFT_EUNREACHABLE (a host is away, and the removal cannot be recorded). Thread: any.
+ * Removes the caller's own copies from all hosts. For a host that is away, weftd records the removal, and that host
+ * applies it when it returns. A host without a copy is no error. Errors: those of weft_cache_remove, with the hosts'
+ * names in the message; -WEFT_EVERSION (a holder is too old), -WEFT_EUNREACHABLE (a host is away, and the removal
+ * cannot be recorded). Thread: any.
  */
 WEFT_API int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id,
 					  uint64_t deadline_ns);
@@ -176,11 +181,12 @@ struct weft_cache_broadcast_opts {
 	void *user;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_cache_broadcast_opts_init(struct weft_cache_broadcast_opts *opts, size_t size);
 /*
- * Copies a blob to other hosts and waits until they have it; opts may be NULL. *host_count, unless NULL, gets their number.
- * -WEFT_ENOENT, -WEFT_ENOTSUP (the holder is in no cluster), or the error of a host that failed. Thread: any.
+ * Copies a blob to other hosts and waits until they have it; opts may be NULL. *host_count, unless NULL, gets their
+ * number. Errors: -WEFT_ENOENT, -WEFT_ENOTSUP (the holder is in no cluster), or the error of a host that failed.
+ * Thread: any.
  */
 WEFT_API int weft_cache_broadcast(struct weft_cache *cache, const struct weft_blob_id *id,
 				  const struct weft_cache_broadcast_opts *opts, uint64_t deadline_ns,
@@ -197,20 +203,18 @@ struct weft_cache_name {
 	uint32_t owner;   /* the user who created it */
 };
 
-/* Reads a name. -WEFT_ENOENT, -WEFT_EINVAL. Thread: any. */
+/* Reads a name. Errors: -WEFT_ENOENT, -WEFT_EINVAL. Thread: any. */
 WEFT_API int weft_cache_name_get(struct weft_cache *cache, const char *name, uint64_t deadline_ns,
 				 struct weft_cache_name *out);
 /*
  * Points a name to id, or deletes it if id is NULL, provided that its version is if_version (0: it must not exist;
- * WEFT_CACHE_ANY_VERSION: no condition). A name does not pin its blob. out may be NULL. -WEFT_ECONFLICT, -WEFT_EACCES (another
- * user's name), -WEFT_ENOENT (nothing to delete), -WEFT_EQUOTA, -WEFT_EINVAL. Thread: any.
+ * WEFT_CACHE_ANY_VERSION: no condition). A name does not pin its blob. out may be NULL. Errors: -WEFT_ECONFLICT,
+ * -WEFT_EACCES (another user's name), -WEFT_ENOENT (nothing to delete), -WEFT_EQUOTA, -WEFT_EINVAL. Thread: any.
  */
 WEFT_API int weft_cache_name_set(struct weft_cache *cache, const char *name, const struct weft_blob_id *id,
 				 uint64_t if_version, uint64_t deadline_ns, struct weft_cache_name *out);
-/*
- * Waits until the name's version differs from known_version, and gives the latest value; its version is 0 after a deletion.
- * -WEFT_EINVAL. Thread: any.
- */
+/* Waits until the name's version differs from known_version, and gives the latest value; its version is 0 after a
+ * deletion. Errors: -WEFT_EINVAL. Thread: any. */
 WEFT_API int weft_cache_name_watch(struct weft_cache *cache, const char *name, uint64_t known_version,
 				   uint64_t deadline_ns, struct weft_cache_name *out);
 
@@ -222,7 +226,7 @@ WEFT_API int weft_cache_list_names(struct weft_cache *cache, weft_cache_name_fn 
 
 /* ---- inspecting ---- */
 
-/* Grows at its end. */
+/* Fields may be added at the end. */
 struct weft_blob_info {
 	struct weft_blob_id id;
 	uint64_t size_bytes;
@@ -235,19 +239,18 @@ struct weft_blob_info {
 	bool packed; /* in a slab with other small blobs */
 };
 
-/* Whether the blob is a directory's manifest. info is the pointer that a weft_blob_info_fn was given, not a copy. Thread: any. */
+/* Returns whether the blob is a directory's manifest. info is the pointer that a weft_blob_info_fn was given, not a
+ * copy. Thread: any. */
 WEFT_API bool weft_blob_info_is_directory(const struct weft_blob_info *info);
 
 /* Borrows info. A result other than 0 ends the listing and is returned. */
 typedef int weft_blob_info_fn(const struct weft_blob_info *info, void *user);
-/*
- * Calls visit for the blob id, or if that is NULL for each blob on this host that this user may read. Root and the holder's user
- * see all. -WEFT_ENOENT. Thread: any.
- */
+/* Calls visit for the blob id, or if that is NULL for each blob on this host that this user may read. Root and the
+ * holder's user see all. Errors: -WEFT_ENOENT. Thread: any. */
 WEFT_API int weft_cache_list(struct weft_cache *cache, const struct weft_blob_id *id, weft_blob_info_fn *visit,
 			     void *user, uint64_t deadline_ns);
 
-/* The holder's counters. Grows at its end. */
+/* The holder's counters. Fields may be added at the end. */
 struct weft_cache_stats {
 	uint64_t budget_bytes, share_bytes; /* for all users, and for each */
 	uint64_t used_bytes, own_bytes;     /* by all users, and by the caller's */
@@ -282,17 +285,20 @@ struct weft_cache_storage_stats {
 	uint64_t run_copied_bytes; /* copied to files by `weft cache run`, or counted by weft_cache_count_copy */
 };
 
-/* Writes out->size bytes of further counters; 0 from a holder that lacks them. Errors as weft_cache_describe. Thread: any. */
+/* Writes out->size bytes of further counters; 0 from a holder that lacks them. Errors: those of weft_cache_describe.
+ * Thread: any. */
 WEFT_API int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns,
 					 struct weft_cache_storage_stats *out);
-/* Adds to run_copied_bytes, for a program that copies blobs to files. Errors as weft_cache_describe. Thread: any. */
+/* Adds to run_copied_bytes, for a program that copies blobs to files. Errors: those of weft_cache_describe.
+ * Thread: any. */
 WEFT_API int weft_cache_count_copy(struct weft_cache *cache, uint64_t size_bytes, uint64_t deadline_ns);
 
 /* ---- durability ---- */
 
 /*
- * Waits until a blob that is pinned on this host is safe on its disk. It returns at once if the holder has no directory on disk.
- * -WEFT_ENOENT, -WEFT_EINVAL (it is not pinned), -WEFT_EIO (the disk is full or fails), -WEFT_EVERSION. Thread: any.
+ * Waits until a blob that is pinned on this host is safe on its disk. It returns at once if the holder has no directory
+ * on disk. Errors: -WEFT_ENOENT, -WEFT_EINVAL (it is not pinned), -WEFT_EIO (the disk is full or fails),
+ * -WEFT_EVERSION. Thread: any.
  */
 WEFT_API int weft_cache_sync(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 
@@ -310,8 +316,9 @@ struct weft_cache_copies {
 };
 
 /*
- * Asks all hosts about a cluster-wide pin, given as a name or as the text of an id. Writes out->size bytes. -WEFT_ENOENT (this
- * host knows no such pin), -WEFT_ENOTSUP (the holder is in no cluster), -WEFT_EVERSION. Thread: any.
+ * Asks all hosts about a cluster-wide pin, given as a name or as the text of an id. Writes out->size bytes.
+ * Errors: -WEFT_ENOENT (this host knows no such pin), -WEFT_ENOTSUP (the holder is in no cluster), -WEFT_EVERSION.
+ * Thread: any.
  */
 WEFT_API int weft_cache_describe_copies(struct weft_cache *cache, const char *pin, uint64_t deadline_ns,
 					struct weft_cache_copies *out);

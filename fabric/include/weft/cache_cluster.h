@@ -16,9 +16,10 @@ WEFT_BEGIN_DECLS
 struct weft_cache_cluster;
 
 /*
- * The holder and the mesh must run on this worker; worker_name is as in weft_mesh_opts. A member without a cache passes NULL
- * for holder, so that searches still pass through it. Copies worker_name and keeps the rest. Gives. -WEFT_EEXIST (the node has
- * one), -WEFT_EINVAL, -WEFT_ENOMEM. Thread: the worker's owner.
+ * Connects a holder to a mesh. The holder and the mesh must run on this worker; worker_name is as in weft_mesh_opts. A
+ * member without a cache passes NULL for holder, so that searches still pass through it. Copies worker_name and keeps
+ * the rest. The caller owns the result. Errors: -WEFT_EEXIST (the node has one), -WEFT_EINVAL, -WEFT_ENOMEM.
+ * Thread: the worker's owner.
  */
 WEFT_API int weft_cache_cluster_open(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 				     struct weft_mesh *mesh, struct weft_cache_holder *holder,
@@ -37,8 +38,9 @@ typedef void weft_cache_removal_fn(const struct weft_cache_removal *removal, boo
 
 struct weft_cache_cluster_opts {
 	size_t size;
-	/* Workers of the node that send and receive the chunks, attached as "data0", "data1" and so on. Other threads must turn
-	 * them until weft_cache_cluster_close has returned, and never wait for the mesh's worker. Default: that worker does it */
+	/* Workers of the node that send and receive the chunks, attached as "data0", "data1" and so on. Other
+	 * threads must poll them until weft_cache_cluster_close has returned, and never wait for the mesh's worker.
+	 * Default: that worker does it */
 	struct weft_worker *const *data_workers;
 	unsigned int data_worker_count; /* up to WEFT_CACHE_DATA_WORKERS_MAX */
 	/* Chunks are sent from regions (weft/region.h), which saves a DPDK NIC a copy. With verbs they always are. Default false */
@@ -51,7 +53,7 @@ struct weft_cache_cluster_opts {
 WEFT_API int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 					  struct weft_mesh *mesh, struct weft_cache_holder *holder,
 					  const struct weft_cache_cluster_opts *opts, struct weft_cache_cluster **out);
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_cache_cluster_opts_init(struct weft_cache_cluster_opts *opts, size_t size);
 /*
  * Ends fetches and broadcasts with -WEFT_ECLOSED, and sets *cluster to NULL. Call it before the holder or the mesh is closed.
@@ -79,26 +81,29 @@ struct weft_cache_cluster_pin {
 };
 
 /*
- * Replaces the cluster-wide pins. This member then fetches, pins and unpins its share of the copies, and raises problems
- * (weft/problem.h) for missing ones. Give all members the same pins, but those with 0 copies to only one. Copies. -WEFT_EINVAL,
- * -WEFT_ENOMEM (some are not applied). Thread: the worker's owner.
+ * Replaces the cluster-wide pins. This member then fetches, pins and unpins its share of the copies, and raises
+ * problems (weft/problem.h) for missing ones. Give all members the same pins, but those with 0 copies to only one.
+ * Copies its arguments. Errors: -WEFT_EINVAL, -WEFT_ENOMEM (some are not applied). Thread: the worker's owner.
  */
 WEFT_API int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, const struct weft_cache_cluster_pin *pins,
 					 size_t count);
 
 /*
- * Replaces the recorded removals, and applies those for this member. Call it after weft_cache_cluster_set_pins. A holder with
- * join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Copies. -WEFT_ENOMEM. Thread: the worker's owner.
+ * Replaces the recorded removals, and applies those for this member. Call it after weft_cache_cluster_set_pins. A
+ * holder with join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Copies its arguments.
+ * Errors: -WEFT_ENOMEM. Thread: the worker's owner.
  */
 WEFT_API int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster,
 					     const struct weft_cache_removal *removals, size_t count);
 
-/* Refuses broadcasts and hand-overs of other members from now on. Returns whether it has any blob. Thread: the worker's owner. */
+/* Refuses broadcasts and hand-overs of other members from now on. Returns whether this host has any blob.
+ * Thread: the worker's owner. */
 WEFT_API bool weft_cache_cluster_drain(struct weft_cache_cluster *cluster);
 /*
- * Drains, and makes sure that another member has each blob that is pinned here or listed in named. Call it between turns, at
- * least every 100 ms, while it returns -WEFT_EAGAIN; it gives up after 30 s without progress. The first call selects the blobs.
- * Borrows named. -WEFT_EUNREACHABLE: no member took some of them. -WEFT_ENOMEM. Thread: the worker's owner.
+ * Drains, and makes sure that another member has each blob that is pinned here or listed in named. Call it between
+ * turns, at least every 100 ms, while it returns -WEFT_EAGAIN; it gives up after 30 s without progress. The first call
+ * selects the blobs. Borrows named. Errors: -WEFT_EUNREACHABLE: no member took some of them. -WEFT_ENOMEM. Thread: the
+ * worker's owner.
  */
 WEFT_API int weft_cache_cluster_hand_over(struct weft_cache_cluster *cluster, const struct weft_blob_id *named,
 					  size_t named_count);

@@ -18,24 +18,25 @@ WEFT_BEGIN_DECLS
 #define WEFT_CACHE_DIRECTORY_PARTS_MAX 25000 /* one for each file of 1 MiB or more, and for about 2 MiB of others */
 
 /*
- * Stores the tree under path: its files, directories and symbolic links, with their permission bits. opts may be NULL. Borrows.
- * -WEFT_ERANGE (above a limit), -WEFT_EINVAL (a device, pipe, socket or link that cannot be followed), -WEFT_EVERSION (the holder is too old),
- * -WEFT_EMFILE (each part needs a descriptor), -WEFT_EIO (an entry changed meanwhile), and the errors of weft_cache_put_fd.
- * Thread: any.
+ * Stores the tree under path: its files, directories and symbolic links, with their permission bits. opts may be NULL.
+ * Borrows its arguments. Errors: -WEFT_ERANGE (above a limit), -WEFT_EINVAL (a device, pipe, socket or link that cannot
+ * be followed), -WEFT_EVERSION (the holder is too old), -WEFT_EMFILE (each part needs a descriptor), -WEFT_EIO (an
+ * entry changed meanwhile), and the errors of weft_cache_put_fd. Thread: any.
  */
 WEFT_API int weft_cache_put_directory(struct weft_cache *cache, const char *path,
 				      const struct weft_cache_put_opts *opts, uint64_t deadline_ns,
 				      struct weft_blob_id *out);
 
-/* Whether a blob is the manifest of a directory. Borrows. Thread: any. */
+/* Returns whether a blob is the manifest of a directory. Borrows its arguments. Thread: any. */
 WEFT_API bool weft_blob_is_directory(const struct weft_blob *blob);
 
 struct weft_cache_directory;
 
 /*
- * Maps a directory and all its parts, after fetching those that only other hosts have; opts may be NULL, and as_file is ignored.
- * Gives. -WEFT_EINVAL (the blob is not a directory), -WEFT_EPROTO (a malformed manifest), -WEFT_EVERSION, -WEFT_EMFILE (each
- * part needs a descriptor), and the errors of weft_cache_get. Thread: any.
+ * Maps a directory and all its parts, after fetching those that only other hosts have; opts may be NULL, and as_file is
+ * ignored. The caller owns the result. Errors: -WEFT_EINVAL (the blob is not a directory), -WEFT_EPROTO (a malformed
+ * manifest), -WEFT_EVERSION, -WEFT_EMFILE (each part needs a descriptor), and the errors of weft_cache_get.
+ * Thread: any.
  */
 WEFT_API int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_id *id,
 				       const struct weft_cache_get_opts *opts, uint64_t deadline_ns,
@@ -48,7 +49,7 @@ struct weft_cache_extent {
 	uint64_t offset, len_bytes;
 };
 
-/* Its pointers and descriptor are borrowed until the directory is closed. Grows at its end. */
+/* Its pointers and descriptor are borrowed until the directory is closed. Fields may be added at the end. */
 struct weft_cache_entry {
 	const char *path;   /* relative, without "." or ".." */
 	const char *target; /* of a symbolic link; else NULL */
@@ -61,17 +62,16 @@ struct weft_cache_entry {
 	size_t extent_count;
 };
 
-/* The number of entries. The root is not one. Thread: any. */
+/* Returns the number of entries. The root is not one. Thread: any. */
 WEFT_API size_t weft_cache_directory_count(const struct weft_cache_directory *directory);
-/*
- * Writes size bytes of an entry; pass sizeof *out. Entries are in depth-first order, with each directory before its content.
- * -WEFT_ERANGE. Thread: any.
- */
+/* Writes size bytes of an entry; pass sizeof *out. Entries are in depth-first order, with each directory before its
+ * content. Errors: -WEFT_ERANGE. Thread: any. */
 WEFT_API int weft_cache_directory_entry(const struct weft_cache_directory *directory, size_t index,
 					struct weft_cache_entry *out, size_t size);
 /*
- * The same for a relative path. It follows symbolic links inside the tree. Borrows path. -WEFT_ENOENT (also for the root, and if
- * the path leads out of the tree or through more than 40 links). Thread: any.
+ * Like weft_cache_directory_entry, but for a relative path. It follows symbolic links inside the tree. Borrows path.
+ * Errors: -WEFT_ENOENT (also for the root, and if the path leads out of the tree or through more than 40 links).
+ * Thread: any.
  */
 WEFT_API int weft_cache_directory_find(const struct weft_cache_directory *directory, const char *path,
 				       struct weft_cache_entry *out, size_t size);

@@ -58,12 +58,12 @@ struct weft_cache_holder_opts {
 		disk_budget_bytes; /* for the blobs in disk_dir; default: as much as leaves 1 GiB, or a quarter of the disk, free */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_cache_holder_opts_init(struct weft_cache_holder_opts *opts, size_t size);
 /*
- * Starts to serve; opts may be NULL. Copies opts, keeps worker. Gives. -WEFT_EADDRINUSE (such a holder runs already),
- * -WEFT_EINVAL (also for a budget above the memory limit), -WEFT_EIO (disk_dir cannot be used), -WEFT_ENOMEM.
- * Thread: the worker's owner.
+ * Starts to serve; opts may be NULL. Copies opts, keeps worker. The caller owns the result. Errors: -WEFT_EADDRINUSE
+ * (such a holder runs already), -WEFT_EINVAL (also for a budget above the memory limit), -WEFT_EIO (disk_dir cannot be
+ * used), -WEFT_ENOMEM. Thread: the worker's owner.
  */
 WEFT_API int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_holder_opts *opts,
 				    struct weft_cache_holder **out);

@@ -43,13 +43,12 @@ struct weft_error_info {
 	uint64_t time_ns;    /* since 1970; default now */
 };
 
-/*
- * Copies an error with its causes, and fills in the defaults. Gives one block, for free(3). -WEFT_EINVAL, -WEFT_ENOMEM,
- * -WEFT_EMSGSIZE (the error and its root cause alone are too large). Thread: any.
- */
+/* Copies an error with its causes, and fills in the defaults. Gives one block, for free(3). Errors: -WEFT_EINVAL,
+ * -WEFT_ENOMEM, -WEFT_EMSGSIZE (the error and its root cause alone are too large). Thread: any. */
 WEFT_API int weft_error_info_copy(const struct weft_error_info *error, struct weft_error_info **out);
 
-/* "error", "warning", "critical"; "never", "now", "backoff", "elsewhere"; or "?". Gives static strings. Thread: any. */
+/* "error", "warning", "critical"; "never", "now", "backoff", "elsewhere"; or "?". The strings are static.
+ * Thread: any. */
 WEFT_API const char *weft_severity_name(enum weft_severity severity);
 WEFT_API const char *weft_retry_name(enum weft_retry retry);
 

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A parallel job: processes that a launcher started together, numbered from 0 by rank. weft_job_open finds the launcher (PMIx,
- * PMI-1 as under `weft run`, or Slurm's environment), opens a node and exchanges addresses. Without a launcher the job has
- * one rank. Link with libweft-job.
+ * A parallel job: processes that a launcher started together, numbered from 0 by rank. weft_job_open finds the launcher
+ * (PMIx, PMI-1 as under `weft run`, or Slurm's environment), opens a node and exchanges addresses. Without a launcher
+ * the job has one rank. Link with libweft-job.
  *
- * The node has one worker, which belongs to the thread that opened the job; calls that wait turn it. In a job on several hosts
- * a background thread turns it between those calls, so a rank may compute for any length of time.
+ * The node has one worker, which belongs to the thread that opened the job; calls that wait poll it. In a job on
+ * several hosts a background thread polls it between those calls, so a rank may compute for any length of time.
  *
- * When a rank dies, the job has failed: calls that wait return -WEFT_EPEERRESET on all other ranks, and the last error names
- * the dead one.
+ * When a rank dies, the job has failed: calls that wait return -WEFT_EPEERRESET on all other ranks, and the last error
+ * names the dead one.
  */
 #ifndef WEFT_JOB_H
 #define WEFT_JOB_H
@@ -34,48 +34,52 @@ struct weft_job_opts {
 	uint64_t timeout_ns;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_job_opts_init(struct weft_job_opts *opts, size_t size);
 
 /*
- * Joins the job, and returns when all ranks have. opts may be NULL. It does not change the CPU binding. Borrows opts. Gives.
- * -WEFT_EINVAL (a bad option, or launcher settings that contradict each other), -WEFT_ENODEV (no libpmix, or no network),
- * -WEFT_EIO (the launcher failed), -WEFT_ETIMEDOUT, -WEFT_EPEERRESET (another rank could not start), -WEFT_EBUSY (under a
- * launcher a process joins only once), and the errors of weft_node_open. Thread: any; it becomes the owner.
+ * Joins the job, and returns when all ranks have. opts may be NULL. It does not change the CPU binding. Borrows opts.
+ * The caller owns the result. Errors: -WEFT_EINVAL (a bad option, or launcher settings that contradict each other),
+ * -WEFT_ENODEV (no libpmix, or no network), -WEFT_EIO (the launcher failed), -WEFT_ETIMEDOUT, -WEFT_EPEERRESET (another
+ * rank could not start), -WEFT_EBUSY (under a launcher a process joins only once), and the errors of weft_node_open.
+ * Thread: any; it becomes the owner.
  */
 WEFT_API int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out);
 /*
- * Waits until all ranks have called it, unless the job has failed. Then closes the node and sets *job to NULL, whatever it
- * returns. A rank that exits without this call counts as dead. Not inside a callback. Errors as weft_job_barrier; in the child
- * of a fork, which may make no other call, -WEFT_EFORK. Thread: owner.
+ * Waits until all ranks have called it, unless the job has failed. Then closes the node and sets *job to NULL, whatever
+ * it returns. A rank that exits without this call counts as dead. Do not call it inside a callback. Errors: those of
+ * weft_job_barrier; in the child of a fork, which may make no other call, -WEFT_EFORK. Thread: owner.
  */
 WEFT_API int weft_job_close(struct weft_job **job);
 
 /* ---- ranks and hosts ---- */
 
-/* This process's rank, and the number of ranks. Thread: any. */
+/* Return this process's rank, and the number of ranks. Thread: any. */
 WEFT_API unsigned int weft_job_rank(const struct weft_job *job);
 WEFT_API unsigned int weft_job_size(const struct weft_job *job);
-/* The same among the ranks on this host. Thread: any. */
+/* Return this process's rank among those on this host, and their number. Thread: any. */
 WEFT_API unsigned int weft_job_local_rank(const struct weft_job *job);
 WEFT_API unsigned int weft_job_local_size(const struct weft_job *job);
-/* The number of hosts. Ranks are on one host if they share a kernel, a host name and a network namespace. Thread: any. */
+/* Returns the number of hosts. Ranks are on one host if they share a kernel, a host name and a network namespace.
+ * Thread: any. */
 WEFT_API unsigned int weft_job_host_count(const struct weft_job *job);
-/* The host of a rank; hosts are numbered from 0 in the order of their lowest ranks. UINT32_MAX for no such rank. Thread: any. */
+/* Returns the host of a rank; hosts are numbered from 0 in the order of their lowest ranks. UINT32_MAX for no such
+ * rank. Thread: any. */
 WEFT_API unsigned int weft_job_host_of(const struct weft_job *job, unsigned int rank);
-/* The name of a rank's host; NULL for no such rank. Borrowed until close. Thread: any. */
+/* Returns the name of a rank's host; NULL for no such rank. The result is borrowed until close. Thread: any. */
 WEFT_API const char *weft_job_host_name(const struct weft_job *job, unsigned int rank);
-/* How the job started: "pmix", "pmi1", "slurm" or "none". Gives a static string. Thread: any. */
+/* Returns how the job started: "pmix", "pmi1", "slurm" or "none". The string is static. Thread: any. */
 WEFT_API const char *weft_job_launcher(const struct weft_job *job);
-/* The rank that made the job fail, or WEFT_JOB_ANY_RANK if it has not failed. Thread: any. */
+/* Returns the rank that made the job fail, or WEFT_JOB_ANY_RANK if it has not failed. Thread: any. */
 WEFT_API unsigned int weft_job_failed_rank(const struct weft_job *job);
 
 /* ---- channels of the application's own ---- */
 
 /*
- * The rank's node, for weft_channel_open, and its worker. Both calls, and weft_job_sender_open, pause the background thread: the
- * application now has the worker, and messages move only while it turns it or calls the job. Handlers also run inside the job's
- * calls that wait, and must not make such calls. Borrowed until close. Thread: owner.
+ * Return the rank's node, for weft_channel_open, and its worker. Both calls, and weft_job_sender_open, pause the
+ * background thread: the application now has the worker, and messages move only while it polls the worker or calls the
+ * job. Handlers also run inside the job's calls that wait, and must not make such calls. The result is borrowed until
+ * close. Thread: owner.
  */
 WEFT_API struct weft_node *weft_job_node(struct weft_job *job);
 WEFT_API struct weft_worker *weft_job_worker(struct weft_job *job);
@@ -84,10 +88,11 @@ WEFT_API struct weft_worker *weft_job_worker(struct weft_job *job);
  * only they may use the worker and its senders. Thread: owner.
  */
 WEFT_API void weft_job_release_worker(struct weft_job *job);
-/* As weft_sender_open, to a rank. opts may be NULL. Gives. Thread: owner. */
+/* As weft_sender_open, to a rank. opts may be NULL. The caller owns the result. Thread: owner. */
 WEFT_API int weft_job_sender_open(struct weft_job *job, struct weft_channel *channel, unsigned int rank,
 				  const struct weft_sender_opts *opts, struct weft_sender **out);
-/* The rank whose node has this name, as in weft_rx.peer; WEFT_JOB_ANY_RANK if none has. Borrows peer. Thread: any. */
+/* Returns the rank whose node has this name, as in weft_rx.peer; WEFT_JOB_ANY_RANK if none has. Borrows peer.
+ * Thread: any. */
 WEFT_API unsigned int weft_job_rank_of(const struct weft_job *job, const char *peer);
 
 /* ---- blocking send and receive ---- */
@@ -98,18 +103,21 @@ struct weft_job_status {
 };
 
 /*
- * Sends a message of any length, and returns when data may be reused. That may be only once the other rank receives: use
- * weft_job_sendrecv where two ranks send to each other. Messages from one rank with one tag arrive in order. The link opens on
- * first use. Borrows data. -WEFT_EINVAL, -WEFT_EPEERRESET, -WEFT_ECLOSED (that rank is in weft_job_close). Thread: owner.
+ * Sends a message of any length, and returns when data may be reused. That may be only once the other rank receives:
+ * use weft_job_sendrecv where two ranks send to each other. Messages from one rank with one tag arrive in order. The
+ * link opens on first use. Borrows data. Errors: -WEFT_EINVAL, -WEFT_EPEERRESET, -WEFT_ECLOSED (that rank is in
+ * weft_job_close). Thread: owner.
  */
 WEFT_API int weft_job_send(struct weft_job *job, unsigned int rank, uint32_t tag, const void *data, size_t len_bytes);
 /*
- * Waits for the next message with this tag from rank, which may be WEFT_JOB_ANY_RANK. status may be NULL. Borrows buffer.
- * -WEFT_ETRUNCATED (buffer holds the beginning, and the rest is dropped), and the errors of weft_job_send. Thread: owner.
+ * Waits for the next message with this tag from rank, which may be WEFT_JOB_ANY_RANK. status may be NULL. Borrows
+ * buffer. Errors: -WEFT_ETRUNCATED (buffer holds the beginning, and the rest is dropped), and the errors of
+ * weft_job_send. Thread: owner.
  */
 WEFT_API int weft_job_recv(struct weft_job *job, unsigned int rank, uint32_t tag, void *buffer, size_t size_bytes,
 			   struct weft_job_status *status);
-/* Sends and receives at the same time. Borrows data and buffer, which must not overlap. Errors as weft_job_recv. Thread: owner. */
+/* Sends and receives at the same time. Borrows data and buffer, which must not overlap. Errors: those of
+ * weft_job_recv. Thread: owner. */
 WEFT_API int weft_job_sendrecv(struct weft_job *job, uint32_t tag, unsigned int to, const void *data, size_t len_bytes,
 			       unsigned int from, void *buffer, size_t size_bytes, struct weft_job_status *status);
 
@@ -132,22 +140,18 @@ enum weft_job_op {
 };
 
 /*
- * Returns when all ranks have called it. All ranks must call the same collectives in the same order, with the same lengths, root,
- * type and operation. -WEFT_EPEERRESET (a rank died), -WEFT_EPROTO (a rank called something else, which also fails the job),
- * -WEFT_EINVAL (a bad argument, or called from a callback). Thread: owner.
+ * Returns when all ranks have called it. All ranks must call the same collectives in the same order, with the same
+ * lengths, root, type and operation. Errors: -WEFT_EPEERRESET (a rank died), -WEFT_EPROTO (a rank called something
+ * else, which also fails the job), -WEFT_EINVAL (a bad argument, or called from a callback). Thread: owner.
  */
 WEFT_API int weft_job_barrier(struct weft_job *job);
-/* Copies the root's data to all ranks. Borrows data. Errors as weft_job_barrier. Thread: owner. */
+/* Copies the root's data to all ranks. Borrows data. Errors: those of weft_job_barrier. Thread: owner. */
 WEFT_API int weft_job_broadcast(struct weft_job *job, unsigned int root, void *data, size_t len_bytes);
-/*
- * Gives each rank the len_bytes of data of all ranks, in rank order. data may be the rank's own place in all. Borrows both.
- * Errors as weft_job_barrier. Thread: owner.
- */
+/* Gives each rank the len_bytes of data of all ranks, in rank order. data may be the rank's own place in all.
+ * Borrows both. Errors: those of weft_job_barrier. Thread: owner. */
 WEFT_API int weft_job_allgather(struct weft_job *job, const void *data, size_t len_bytes, void *all);
-/*
- * Combines count elements of all ranks, element by element. All ranks get the same result, bit for bit. data may be result.
- * Borrows both. Errors as weft_job_barrier. Thread: owner.
- */
+/* Combines count elements of all ranks, element by element. All ranks get the same result, bit for bit. data may be
+ * result. Borrows both. Errors: those of weft_job_barrier. Thread: owner. */
 WEFT_API int weft_job_allreduce(struct weft_job *job, const void *data, void *result, size_t count,
 				enum weft_job_type type, enum weft_job_op op);
 

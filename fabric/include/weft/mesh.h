@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A member of an overlay, on a worker of a node. weftd runs one; a program can run its own. The member has the node's name.
- * Callbacks come from the worker's turn, and from inside the calls that say "Not inside a callback". They may make all others.
+ * A member of an overlay, on a worker of a node. weftd runs one; a program can run its own. The member has the node's
+ * name. Callbacks come from the worker's turn, and from inside the calls that say "Not inside a callback". A callback
+ * may make all other calls.
  */
 #ifndef WEFT_MESH_H
 #define WEFT_MESH_H
@@ -25,30 +26,32 @@ struct weft_mesh_opts {
 	uint64_t probe_interval_ns; /* the failure detector's other times follow from it; 0: the default */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_mesh_opts_init(struct weft_mesh_opts *opts, size_t size);
-/* Starts an overlay of one member; opts may be NULL. Copies. Gives. -WEFT_EINVAL, -WEFT_EEXIST (the node has one),
- * -WEFT_ENOMEM. Thread: owner of worker. */
+/* Starts an overlay of one member; opts may be NULL. Copies its arguments. The caller owns the result.
+ * Errors: -WEFT_EINVAL, -WEFT_EEXIST (the node has one), -WEFT_ENOMEM. Thread: owner of worker. */
 WEFT_API int weft_mesh_open(struct weft_node *node, struct weft_worker *worker, const struct weft_mesh_opts *opts,
 			    struct weft_mesh **out);
-/* Ends it at once; without weft_mesh_leave, others will find it dead. Sets *mesh to NULL. Not inside a callback.
- * Thread: owner. */
+/* Closes the member at once. Without weft_mesh_leave, others will find it dead. Sets *mesh to NULL. Do not call it
+ * inside a callback. Thread: owner. */
 WEFT_API void weft_mesh_close(struct weft_mesh **mesh);
 
-/* Joins through any member, in the background: "NET:ADDRESS", "NAME=NET:ADDRESS+..." or the NAME of a node on this host.
- * Copies. -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC (256 seeds without a name have not answered). Not inside a callback.
- * Thread: owner. */
+/*
+ * Joins through any member, in the background: "NET:ADDRESS", "NAME=NET:ADDRESS+..." or the NAME of a node on this
+ * host. Copies its arguments. Errors: -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ENOSPC (256 seeds without a name have not
+ * answered). Do not call it inside a callback. Thread: owner.
+ */
 WEFT_API int weft_mesh_join(struct weft_mesh *mesh, const char *seed);
-/* Sends what it has accepted and tells the others that it leaves. Call it between turns until it returns 0 instead of
- * -WEFT_EAGAIN, then close. Not inside a callback. Thread: owner. */
+/* Sends what it has accepted and tells the others that it leaves. Call it between turns until it returns 0 instead
+ * of -WEFT_EAGAIN, then close. Do not call it inside a callback. Thread: owner. */
 WEFT_API int weft_mesh_leave(struct weft_mesh *mesh);
 
 /* Calls visit for each member in the table, this one included. Borrows user. Thread: owner. */
 WEFT_API void weft_mesh_members(const struct weft_mesh *mesh, weft_overlay_member_fn *visit, void *user);
 /* Calls visit for that member. False: it is not in the table. Borrows user. Thread: owner. */
 WEFT_API bool weft_mesh_find(const struct weft_mesh *mesh, uint64_t member, weft_overlay_member_fn *visit, void *user);
-/* Why the last attempt to connect to a member or seed failed; 0 if it did not, or none was made lately. -WEFT_ENOENT: its node
- * runs, but has no worker named worker_name. Thread: owner. */
+/* Returns why the last attempt to connect to a member or seed failed; 0 if it did not, or none was made lately.
+ * Errors: -WEFT_ENOENT: its node runs, but has no worker named worker_name. Thread: owner. */
 WEFT_API int weft_mesh_link_error(const struct weft_mesh *mesh, uint64_t member);
 
 enum weft_mesh_host_state {
@@ -66,8 +69,8 @@ struct weft_mesh_host {
 };
 typedef void weft_mesh_host_fn(const struct weft_mesh_host *host, void *user);
 
-/* Names the hosts that belong to the cluster, instead of those of the last call. Copies. -WEFT_EINVAL, -WEFT_ENOMEM.
- * Thread: owner. */
+/* Names the hosts that belong to the cluster, instead of those of the last call. Copies its arguments.
+ * Errors: -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_mesh_set_roster(struct weft_mesh *mesh, const char *const *names, size_t count, uint64_t grace_ns);
 /*
  * Calls visit for each host that an answer about all hosts must cover: this one, the named ones, and other members until they
@@ -78,23 +81,24 @@ WEFT_API void weft_mesh_roster(const struct weft_mesh *mesh, weft_mesh_host_fn *
 
 #define WEFT_MESH_AVOIDED_MAX 8
 /*
- * For duration_ns, routes messages around the direct links to these members, instead of those of the last call. A link is still
- * used if no other route is found, and by probes and broadcasts. Copies. -WEFT_EINVAL (too many). Not inside a callback.
- * Thread: owner.
+ * For duration_ns, routes messages around the direct links to these members, instead of those of the last call. A link
+ * is still used if no other route is found, and by probes and broadcasts. Copies its arguments. Errors: -WEFT_EINVAL
+ * (too many). Do not call it inside a callback. Thread: owner.
  */
 WEFT_API int weft_mesh_avoid(struct weft_mesh *mesh, const uint64_t *members, size_t count, uint64_t duration_ns);
 
 /*
- * Shuts these members out, instead of those of the last call: nothing is sent to them, and their frames and relayed messages are
- * dropped. Once all others do so, they count as dead. Copies. -WEFT_ENOMEM. Not inside a callback. Thread: owner.
+ * Shuts these members out, instead of those of the last call: nothing is sent to them, and their frames and relayed
+ * messages are dropped. Once all others do so, they count as dead. Copies its arguments. Errors: -WEFT_ENOMEM. Do not
+ * call it inside a callback. Thread: owner.
  */
 WEFT_API int weft_mesh_exclude(struct weft_mesh *mesh, const uint64_t *members, size_t count);
 
-/* Changes the topology of all members. The highest version wins; 0 is one more than the highest known. Copies. -WEFT_EINVAL,
- * -WEFT_ENOMEM. Not inside a callback. Thread: owner. */
+/* Changes the topology of all members. The highest version wins; 0 is one more than the highest known. Copies its
+ * arguments. Errors: -WEFT_EINVAL, -WEFT_ENOMEM. Do not call it inside a callback. Thread: owner. */
 WEFT_API int weft_mesh_switch(struct weft_mesh *mesh, const char *topology, uint64_t version);
-/* The topology in force, borrowed until the worker's next turn or weft_mesh_switch. It is settled when this member has the
- * neighbours that it asks for. Thread: owner. */
+/* Returns the topology in force, borrowed until the worker's next turn or weft_mesh_switch. It is settled when this
+ * member has the neighbours that it asks for. Thread: owner. */
 WEFT_API const char *weft_mesh_topology(const struct weft_mesh *mesh, uint64_t *version, bool *is_settled);
 /* Copies size bytes of the counters; pass sizeof *out. Thread: owner. */
 WEFT_API void weft_mesh_stats(const struct weft_mesh *mesh, struct weft_overlay_stats *out, size_t size);
@@ -110,21 +114,22 @@ struct weft_mesh_service {
 	void *user;
 	weft_overlay_route_fn *on_route; /* the result of weft_mesh_ping */
 };
-/* Attaches a service to a number below WEFT_OVERLAY_SERVICES; NULL detaches it. Copies. -WEFT_EINVAL, -WEFT_EEXIST.
- * Thread: owner. */
+/* Attaches a service to a number below WEFT_OVERLAY_SERVICES; NULL detaches it. Copies its arguments.
+ * Errors: -WEFT_EINVAL, -WEFT_EEXIST. Thread: owner. */
 WEFT_API int weft_mesh_serve(struct weft_mesh *mesh, unsigned int service, const struct weft_mesh_service *calls);
 
 /*
- * Sends to another member, through relays if need be: once and in order, or on_undelivered follows. Copies. -WEFT_EAGAIN,
- * -WEFT_EMSGSIZE, -WEFT_EUNREACHABLE (it is dead, gone or unknown), -WEFT_ENOMEM. Thread: owner.
+ * Sends to another member, through relays if need be: once and in order, or on_undelivered follows. Copies its
+ * arguments. Errors: -WEFT_EAGAIN, -WEFT_EMSGSIZE, -WEFT_EUNREACHABLE (it is dead, gone or unknown), -WEFT_ENOMEM.
+ * Thread: owner.
  */
 WEFT_API int weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data,
 			    size_t len_bytes);
-/* Sends to all other members: once, and in order with this member's other broadcasts. Copies. -WEFT_EAGAIN, -WEFT_EMSGSIZE,
- * -WEFT_ENOMEM. Thread: owner. */
+/* Sends to all other members: once, and in order with this member's other broadcasts. Copies its arguments.
+ * Errors: -WEFT_EAGAIN, -WEFT_EMSGSIZE, -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_mesh_broadcast(struct weft_mesh *mesh, unsigned int service, const void *data, size_t len_bytes);
-/* Measures a round trip on the route that messages to the member take. The service's on_route follows once, with the cookie,
- * which is below 2^56. -WEFT_EAGAIN, -WEFT_EUNREACHABLE, -WEFT_EINVAL. Thread: owner. */
+/* Measures a round trip on the route that messages to the member take. The service's on_route follows once, with the
+ * cookie, which is below 2^56. Errors: -WEFT_EAGAIN, -WEFT_EUNREACHABLE, -WEFT_EINVAL. Thread: owner. */
 WEFT_API int weft_mesh_ping(struct weft_mesh *mesh, uint64_t member, unsigned int service, uint64_t cookie);
 
 WEFT_END_DECLS

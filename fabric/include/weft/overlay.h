@@ -29,17 +29,18 @@ enum weft_overlay_reason {
 	WEFT_OVERLAY_RESTARTED,    /* a new process has its name */
 	WEFT_OVERLAY_UNRESPONSIVE, /* direct and indirect probes failed */
 	WEFT_OVERLAY_REFUTED,      /* it answered a suspicion */
-	WEFT_OVERLAY_TIMED_OUT,    /* it did not */
+	WEFT_OVERLAY_TIMED_OUT,    /* it did not answer a suspicion */
 	WEFT_OVERLAY_RECOVERED,    /* it came back after being declared dead */
 	WEFT_OVERLAY_SHUT_DOWN,    /* it left gracefully */
 	WEFT_OVERLAY_DAMPED,       /* as recovered, but it flaps, so others relay little through it */
 	WEFT_OVERLAY_EXPIRED,      /* it has been dead or gone for so long that it is removed from the table */
 };
 
-/* "alive", "suspect", "dead", "left"; and "joined", "timed-out" and so on; or "?". Gives static strings. Thread: any. */
+/* Return "alive", "suspect", "dead", "left"; and "joined", "timed-out" and so on; or "?". The strings are static.
+ * Thread: any. */
 WEFT_API const char *weft_overlay_state_name(enum weft_overlay_state state);
 WEFT_API const char *weft_overlay_reason_name(enum weft_overlay_reason reason);
-/* The id of the member with this name, the same on every host, never 0. Borrows. Thread: any. */
+/* Returns the id of the member with this name, the same on every host, never 0. Borrows its arguments. Thread: any. */
 WEFT_API uint64_t weft_overlay_id(const char *name);
 
 /* Read-only, and borrowed for the callback that gets it. Fields may be added at the end. */
@@ -91,10 +92,8 @@ struct weft_overlay_stats {
 	uint64_t relayed, route_discoveries, retransmitted, undelivered;
 };
 
-/*
- * Checks the text of a topology: "mesh", "hyparview", "client-server:SERVER,..." or "static:A+B,B+C,...". Borrows.
- * -WEFT_EINVAL; the last error says why. Thread: any.
- */
+/* Checks the text of a topology: "mesh", "hyparview", "client-server:SERVER,..." or "static:A+B,B+C,...". Borrows
+ * its arguments. Errors: -WEFT_EINVAL; the last error says why. Thread: any. */
 WEFT_API int weft_overlay_topology_check(const char *topology);
 
 WEFT_END_DECLS

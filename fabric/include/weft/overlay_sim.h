@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs the overlay's protocols for up to WEFT_OVERLAY_MEMBERS_MAX hosts in one thread, under a virtual clock. The same seed
- * and calls give the same run. Links are modelled as the fabric provides them: ordered and reliable until they break, opened
- * on first use, with a latency, a rate and a window. Host i is called "h" followed by i.
+ * Runs the overlay's protocols for up to WEFT_OVERLAY_MEMBERS_MAX hosts in one thread, under a virtual clock. The same
+ * seed and calls give the same run. Links are modelled as the fabric provides them: ordered and reliable until they
+ * break, opened on first use, with a latency, a rate and a window. Host i is called "h" followed by i.
  *
- * Callbacks only look; make calls between runs. Times count from the start of the simulation.
+ * Callbacks must not change the simulation, so make calls between runs. Times count from the start of the simulation.
  */
 #ifndef WEFT_OVERLAY_SIM_H
 #define WEFT_OVERLAY_SIM_H
@@ -30,65 +30,68 @@ struct weft_overlay_sim_opts {
 	void *user;
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_overlay_sim_opts_init(struct weft_overlay_sim_opts *opts, size_t size);
-/* No host runs yet. Copies. Gives. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any; the caller becomes its owner. */
+/* Creates a simulation. No host runs yet. Copies its arguments. The caller owns the result. Errors: -WEFT_EINVAL,
+ * -WEFT_ENOMEM. Thread: any; the caller becomes its owner. */
 WEFT_API int weft_overlay_sim_open(const struct weft_overlay_sim_opts *opts, struct weft_overlay_sim **out);
-/* Sets *sim to NULL. Thread: owner. */
+/* Closes the simulation. Sets *sim to NULL. Thread: owner. */
 WEFT_API void weft_overlay_sim_close(struct weft_overlay_sim **sim);
 
 /* Advances the clock by duration_ns. 0, or -WEFT_ENOMEM if memory ran out at any time. Thread: owner. */
 WEFT_API int weft_overlay_sim_run(struct weft_overlay_sim *sim, uint64_t duration_ns);
-/* The time, and a hash of all deliveries and their times. Thread: owner. */
+/* Return the time, and a hash of all deliveries and their times. Thread: owner. */
 WEFT_API uint64_t weft_overlay_sim_now(const struct weft_overlay_sim *sim);
 WEFT_API uint64_t weft_overlay_sim_trace(const struct weft_overlay_sim *sim);
 
 /* ---- hosts and faults ---- */
 
-/* Starts a new process on host, in the cluster with that id. -WEFT_EEXIST, -WEFT_ENOMEM. Thread: owner. */
+/* Starts a new process on host, in the cluster with that id. Errors: -WEFT_EEXIST, -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_overlay_sim_start(struct weft_overlay_sim *sim, unsigned int host, uint64_t cluster_id);
-/* Gives a running host a seed. -WEFT_ENOMEM. Thread: owner. */
+/* Gives a running host a seed. Errors: -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_overlay_sim_join(struct weft_overlay_sim *sim, unsigned int host, unsigned int seed);
 /* A running host leaves gracefully and then stops. Thread: owner. */
 WEFT_API void weft_overlay_sim_leave(struct weft_overlay_sim *sim, unsigned int host);
-/* It stops without a word, as if it lost power. Thread: owner. */
+/* Stops a host without notice, as if it lost power. Thread: owner. */
 WEFT_API void weft_overlay_sim_kill(struct weft_overlay_sim *sim, unsigned int host);
-/* It does nothing for duration_ns, as if it got no CPU. Thread: owner. */
+/* Pauses a host for duration_ns, as if it got no CPU. Thread: owner. */
 WEFT_API void weft_overlay_sim_pause(struct weft_overlay_sim *sim, unsigned int host, uint64_t duration_ns);
-/* Whether a process runs on host. Thread: owner. */
+/* Returns whether a process runs on host. Thread: owner. */
 WEFT_API bool weft_overlay_sim_is_running(const struct weft_overlay_sim *sim, unsigned int host);
 /* Puts host on a side of a partition. All start on side 0, and only hosts on one side reach each other. Thread: owner. */
 WEFT_API void weft_overlay_sim_partition(struct weft_overlay_sim *sim, unsigned int host, unsigned int side);
-/* Sets the latency between two hosts; WEFT_NEVER cuts them off from each other, 0 restores it. -WEFT_ENOMEM. Thread: owner. */
+/* Sets the latency between two hosts; WEFT_NEVER cuts them off from each other, 0 restores it. Errors: -WEFT_ENOMEM.
+ * Thread: owner. */
 WEFT_API int weft_overlay_sim_set_latency(struct weft_overlay_sim *sim, unsigned int a, unsigned int b,
 					  uint64_t latency_ns);
 
 /* ---- what a running host does, as in weft/mesh.h and with the same errors ---- */
 
-/* Switches all hosts to another topology. Copies. Thread: owner. */
+/* Switches all hosts to another topology. Copies its arguments. Thread: owner. */
 WEFT_API int weft_overlay_sim_switch(struct weft_overlay_sim *sim, unsigned int host, const char *topology);
-/* Both copy data. Thread: owner. */
+/* Send a message to one host, or to all. Both copy data. Thread: owner. */
 WEFT_API int weft_overlay_sim_send(struct weft_overlay_sim *sim, unsigned int host, unsigned int to, const void *data,
 				   size_t len_bytes);
 WEFT_API int weft_overlay_sim_broadcast(struct weft_overlay_sim *sim, unsigned int host, const void *data,
 					size_t len_bytes);
-/* on_route follows. Thread: owner. */
+/* Measures a round trip. on_route follows. Thread: owner. */
 WEFT_API int weft_overlay_sim_ping(struct weft_overlay_sim *sim, unsigned int host, unsigned int to);
 
 /* ---- what a running host knows ---- */
 
-/* The member id of a host; and the host of a member id, or -WEFT_ENOENT. Thread: owner. */
+/* Return the member id of a host; and the host of a member id, or -WEFT_ENOENT. Thread: owner. */
 WEFT_API uint64_t weft_overlay_sim_id(const struct weft_overlay_sim *sim, unsigned int host);
 WEFT_API int weft_overlay_sim_host(const struct weft_overlay_sim *sim, uint64_t id);
-/* The weft_overlay_state of other in host's table, or -WEFT_ENOENT. Thread: owner. */
+/* Returns the weft_overlay_state of other in host's table, or -WEFT_ENOENT. Thread: owner. */
 WEFT_API int weft_overlay_sim_state(const struct weft_overlay_sim *sim, unsigned int host, unsigned int other);
-/* How many members host has in that state. Thread: owner. */
+/* Returns how many members host has in that state. Thread: owner. */
 WEFT_API unsigned int weft_overlay_sim_count(const struct weft_overlay_sim *sim, unsigned int host,
 					     enum weft_overlay_state state);
 /* Calls visit for each of its neighbours. Borrows user. Thread: owner. */
 WEFT_API void weft_overlay_sim_neighbours(const struct weft_overlay_sim *sim, unsigned int host,
 					  weft_overlay_member_fn *visit, void *user);
-/* Its topology, borrowed until the next run; and whether it has exactly the neighbours that this asks for. Thread: owner. */
+/* Returns the host's topology, borrowed until the next run. *is_settled says whether the host has exactly the
+ * neighbours that the topology asks for. Thread: owner. */
 WEFT_API const char *weft_overlay_sim_topology(const struct weft_overlay_sim *sim, unsigned int host, bool *is_settled);
 /* Copies size bytes of its counters; pass sizeof *stats. Thread: owner. */
 WEFT_API void weft_overlay_sim_stats(const struct weft_overlay_sim *sim, unsigned int host,

@@ -34,9 +34,10 @@ WEFT_API void weft_trace_current(struct weft_trace_context *out);
 /* Makes a copy of context current; NULL: none. In a callback that has a context, this lasts until it returns. Thread: any. */
 WEFT_API void weft_trace_set_current(const struct weft_trace_context *context);
 
-/* Reads the value of a traceparent header. Borrows text. -WEFT_EINVAL. Thread: any. */
+/* Reads the value of a traceparent header. Borrows text. Errors: -WEFT_EINVAL. Thread: any. */
 WEFT_API int weft_traceparent_parse(const char *text, struct weft_trace_context *out);
-/* Writes that value. The trace id is the 32 characters from out + 3. -WEFT_ENOENT if context has no ids. Thread: any. */
+/* Writes that value. The trace id is the 32 characters from out + 3. Errors: -WEFT_ENOENT if context has no ids.
+ * Thread: any. */
 WEFT_API int weft_traceparent_format(const struct weft_trace_context *context, char out[WEFT_TRACEPARENT_BYTES]);
 
 /* Numbered as in OpenTelemetry. */
@@ -68,19 +69,20 @@ struct weft_span {
 WEFT_API void weft_span_start(struct weft_span *span, const char *name);
 /* Adds an attribute if the span is recorded. Copies as much of value as fits. Thread: any. */
 WEFT_API void weft_span_attribute(struct weft_span *span, const char *key, const char *value);
-/* Ends it with 0 or a negative code. If it is current, its parent becomes so. Never blocks. Thread: any. */
+/* Ends a span with 0 or a negative code. If it is current, its parent becomes current. Never blocks. Thread: any. */
 WEFT_API void weft_span_end(struct weft_span *span, int status);
 
 /* Gets each recorded span, borrowed, on the thread that ends it. That may be a worker, so it must not block. */
 typedef void weft_span_fn(const struct weft_span *span);
 /*
- * For an exporter of your own: records spans, and samples this share of new traces, from 0 to 1. With 0 the process starts none,
- * but records its part of the sampled traces of others. NULL: stops; a call of the old function may still be running.
- * -WEFT_EINVAL. Thread: any.
+ * For an exporter of your own: records spans, and samples this share of new traces, from 0 to 1. With 0 the process
+ * starts none, but records its part of the sampled traces of others. NULL: stops; a call of the old function may still
+ * be running. Errors: -WEFT_EINVAL. Thread: any.
  */
 WEFT_API int weft_trace_record(double sample_ratio, weft_span_fn *on_span);
 
-/* What spans and errors call this program: $WEFT_SERVICE_NAME, else the name it was started by. Borrowed. Thread: any. */
+/* Returns this program's name in spans and errors: $WEFT_SERVICE_NAME, else the name it was started by. The result
+ * is borrowed. Thread: any. */
 WEFT_API const char *weft_service_name(void);
 
 WEFT_END_DECLS

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Which weft this is.
+ * The version of weft.
  */
 #ifndef WEFT_VERSION_H
 #define WEFT_VERSION_H
@@ -13,7 +13,8 @@ WEFT_BEGIN_DECLS
 #define WEFT_VERSION_MINOR 3
 #define WEFT_VERSION_PATCH 0
 
-/* Version of the library in use, such as "0.3.0"; may differ from the headers'. Gives a static string. Thread: any. */
+/* Returns the version of the library in use, such as "0.3.0", which may differ from that of the headers. The string
+ * is static. Thread: any. */
 WEFT_API const char *weft_version(void);
 
 WEFT_END_DECLS
