@@ -15,16 +15,13 @@ WEFT_BEGIN_DECLS
 #define WEFT_PEER_ADDRESSES_MAX 4u
 #define WEFT_ADDRESS_IS_NAME 1
 
-/*
- * Reads "HOST:PORT" for a network. Returns 0 if HOST is numeric, and WEFT_ADDRESS_IS_NAME if it is a host name. In that case
- * *out has the port and, in place of the unknown host, 127.0.0.1. Borrows text. -WEFT_EINVAL. Thread: any.
- */
+/* Reads "HOST:PORT" for a network. Returns 0 if HOST is numeric, and WEFT_ADDRESS_IS_NAME if it is a host name. In
+ * that case *out has the port and, in place of the unknown host, 127.0.0.1. Borrows text. Errors: -WEFT_EINVAL.
+ * Thread: any. */
 WEFT_API int weft_address_read(const struct weft_net_driver *net, const char *text, struct weft_net_address *out);
 
-/*
- * Checks the addresses of one peer, "NET:HOST:PORT+NET:HOST:PORT": each needs a known network, a host and a port that can be
- * sent to. Borrows text. -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any.
- */
+/* Checks the addresses of one peer, "NET:HOST:PORT+NET:HOST:PORT": each needs a known network, a host and a port
+ * that can be sent to. Borrows text. Errors: -WEFT_EINVAL, -WEFT_ENOMEM. Thread: any. */
 WEFT_API int weft_address_check_peer(const char *text);
 
 WEFT_END_DECLS

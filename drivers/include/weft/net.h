@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a driver of datagrams is: packets between addresses, which may be lost, doubled, reordered or altered on the way.
- * Order, loss, congestion and everything about peers are the business of the layer above (fabric/path).
+ * The interface of datagram drivers. Such a driver carries packets between addresses, and packets may be lost,
+ * duplicated, reordered or corrupted. Ordering, loss recovery, congestion control and peers are handled by the layer
+ * above (fabric/path).
  *
  *   net driver   a kind of network ("udp"), one constant table
- *   net          what a node opens of it: a local address at which it is reached
+ *   net          a node's instance of the driver, with a local address
  *   net port     the part of a net that one worker owns: it sends and receives packets
- *   net route    the way from a port to one remote address, resolved
+ *   net route    a resolved route from a port to one remote address
  *
- * Ports of a net share its address. The first two bytes of a packet, in network order, are the index of the port that
- * shall receive it: the driver steers by them and reads nothing else. Port 0 belongs to the runner: there strangers
- * knock.
+ * The ports of a net share its address. The first two bytes of a packet, in network byte order, are the index of the
+ * receiving port. The driver steers by these bytes and reads nothing else. Port 0 belongs to the runner, and receives
+ * connection requests from unknown peers.
  */
 #ifndef WEFT_NET_H
 #define WEFT_NET_H
@@ -24,52 +25,57 @@ struct weft_net;
 struct weft_net_driver;
 struct weft_switch_queue;
 
-#define WEFT_NET_STEER_BYTES 2 /* at the head of each packet: the index of the receiving port */
-#define WEFT_NET_PORTS_MAX 65u /* the runner's and those of 64 workers */
-#define WEFT_NET_PIECES_MAX 3u /* a packet is gathered from so many */
-#define WEFT_NET_TEXT_MAX 80u  /* an address for people, with its end */
+#define WEFT_NET_STEER_BYTES 2 /* at the start of each packet: the index of the receiving port */
+#define WEFT_NET_PORTS_MAX 65u /* one for the runner, and 64 for workers */
+#define WEFT_NET_PIECES_MAX 3u /* the most pieces that a packet is gathered from */
+#define WEFT_NET_TEXT_MAX 80u  /* bytes of an address as text, with the terminating zero */
 #define WEFT_NET_PAYLOAD_MAX 65000u
-#define WEFT_NET_LEAVES_MAX 512u /* for whom a net that takes all may send */
+#define WEFT_NET_LEAVES_MAX 512u /* the most leaves for which a net with takes_all may send */
 
-/* An address as its driver writes it. Unused bytes are 0, so that two are equal when all of their bytes are. */
+/* An address in its driver's encoding. Unused bytes are 0, so two addresses are equal if all their bytes are. */
 struct weft_net_address {
 	uint8_t len_bytes;
 	uint8_t bytes[31];
 };
 
-/* The mark of congestion that routers set (RFC 3168). */
+/* The explicit congestion notification field (RFC 3168). */
 enum weft_ecn { WEFT_ECN_NONE = 0, WEFT_ECN_ECT1 = 1, WEFT_ECN_ECT0 = 2, WEFT_ECN_CE = 3 };
 
 enum weft_net_caps {
-	WEFT_NET_WAKES = 1 << 0,     /* a sleeping worker is woken by packets */
-	WEFT_NET_ECN = 1 << 1,       /* marks are sent and seen */
-	WEFT_NET_CHECKSUM = 1 << 2,  /* what was altered on the way is dropped, as well as 16 bits can tell */
-	WEFT_NET_REFERS = 1 << 3,    /* sends from where the pieces lie, and keeps their buffers until they have gone */
-	WEFT_NET_FAULTS = 1 << 4,    /* takes faults in its options, and makes them */
-	WEFT_NET_TAKES_ALL = 1 << 5, /* knows the option takes_all */
-	WEFT_NET_SINGLE = 1 << 6,    /* a node has one net of it, which gets wherever it can get to */
-	WEFT_NET_KNOCKS = 1 << 7,    /* packets for port 0 wake the runner, also where others wake nobody */
+	WEFT_NET_WAKES = 1 << 0,    /* packets wake a sleeping worker */
+	WEFT_NET_ECN = 1 << 1,      /* ECN marks are sent and received */
+	WEFT_NET_CHECKSUM = 1 << 2, /* corrupted packets are dropped, as far as a 16-bit checksum detects them */
+	/* sends pieces without a copy, and keeps their buffers until they are transmitted */
+	WEFT_NET_REFERS = 1 << 3,
+	WEFT_NET_FAULTS = 1 << 4,    /* injects the faults named in its options */
+	WEFT_NET_TAKES_ALL = 1 << 5, /* supports the option takes_all */
+	WEFT_NET_SINGLE = 1 << 6,    /* a node has one net of this driver, for all destinations that it can reach */
+	WEFT_NET_KNOCKS = 1 << 7,    /* packets for port 0 wake the runner, even if other packets wake no worker */
 	WEFT_NET_OWNS =
-		1 << 8, /* has a device for itself, whose addresses the kernel does not know: each must be named */
-	WEFT_NET_CONTIGUOUS = 1 << 9,    /* sends a burst faster if its packets lie back to back, each in one piece */
+		/* Owns a device whose addresses the kernel does not know, so each address must be given explicitly */
+	1 << 8,
+	/* sends a burst faster if its packets are adjacent in memory, each in one piece */
+	WEFT_NET_CONTIGUOUS = 1 << 9,
 	WEFT_NET_SHORT_BURSTS = 1 << 10, /* rx may return fewer packets than are waiting, though never none */
 	WEFT_NET_RELAYED = 1 << 11,      /* another thread of this host forwards its packets; it has relay_delay_ns */
 	WEFT_NET_UDP_SOCKET = 1 << 12,   /* its address is that of a kernel UDP socket, which closes with the process */
-	WEFT_NET_QUEUES = 1 << 13,       /* a net that takes all may have worker_count ports: see weft_net_queue_of */
+	WEFT_NET_QUEUES = 1 << 13,       /* a net with takes_all may have worker_count ports: see weft_net_queue_of */
 	WEFT_NET_LEAF_MEMORY =
 		1 << 14, /* with release_buffers: sends from the memory of a switch's leaves; see below */
 };
 
-/* With WEFT_NET_LEAF_MEMORY, so many more regions have the indexes from WEFT_BUF_REGIONS on. They are leaves' segments. */
+/* With WEFT_NET_LEAF_MEMORY, this many extra regions have the indexes from WEFT_BUF_REGIONS on. They are the leaves'
+ * segments. */
 #define WEFT_NET_LEAF_REGIONS 1024u
 
 #define WEFT_NET_QUEUES_MAX 32u
-#define WEFT_NET_LEAF_STRIDE 128u /* between the steering bytes of two leaves of a shared net */
+#define WEFT_NET_LEAF_STRIDE 128u /* the distance between the steering values of two leaves of a shared net */
 #define WEFT_NET_QUEUE_BUCKETS 64u
 
 /*
- * Which port of a net that takes all should get a packet with these steering bytes. Runners share the first, and the workers of
- * all leaves are spread evenly. A driver may hand a packet to another port, but that costs a copy. Thread: any.
+ * Returns which port of a net with takes_all should get a packet with these steering bytes. Runners share the first,
+ * and the workers of all leaves are spread evenly. A driver may hand a packet to another port, but that costs a copy.
+ * Thread: any.
  */
 static inline unsigned int weft_net_queue_of(unsigned int steer, unsigned int port_count)
 {
@@ -78,22 +84,22 @@ static inline unsigned int weft_net_queue_of(unsigned int steer, unsigned int po
 	return (steer - 1 + steer / WEFT_NET_LEAF_STRIDE) % WEFT_NET_QUEUE_BUCKETS % port_count;
 }
 
-/* The resolved way to one remote address; drivers put theirs behind it. */
+/* A resolved route to one remote address. A driver appends its private fields. */
 struct weft_net_route {
 	struct weft_net_port *port;
 	struct weft_net_address to;
-	uint32_t payload_max; /* bytes of a packet that pass unfragmented as far as is known here; may shrink */
+	uint32_t payload_max; /* The largest packet that is known to pass without fragmentation; may shrink */
 };
 
 /*
- * A driver with WEFT_NET_REFERS may read the last piece of a packet after tx has returned, if it has a buffer: of the port's pool,
- * in the net's arena. It holds a reference for so long, at most until the port is closed. Nobody writes these bytes again before
- * the buffer has come home.
+ * A piece of a packet. A driver with WEFT_NET_REFERS may read the last piece after tx has returned, if that piece has a
+ * buffer from the port's pool in the net's arena. The driver holds a reference meanwhile, at most until the port is
+ * closed. The bytes must not be written until the buffer has been released.
  */
 struct weft_net_piece {
 	const void *data;
 	uint32_t len_bytes;
-	struct weft_buf *buf; /* whose memory that is; NULL: borrowed until tx returns */
+	struct weft_buf *buf; /* the buffer that holds the data; if NULL, the data is borrowed until tx returns */
 };
 
 struct weft_net_tx {
@@ -101,7 +107,8 @@ struct weft_net_tx {
 	struct weft_net_piece pieces[WEFT_NET_PIECES_MAX]; /* the first one holds the steering bytes */
 	uint8_t piece_count;
 	uint8_t ecn; /* enum weft_ecn */
-	/* A hint: a small message by itself, as questions and answers are. The next may be like it, and an answer may come at any moment. */
+	/* A hint that this is a single small message, such as a request or a reply. The next packet may be similar,
+	 * and a reply may arrive at any moment. */
 	bool is_awaited;
 };
 
@@ -110,83 +117,88 @@ struct weft_net_rx {
 	uint32_t len_bytes;
 	uint8_t ecn;
 	struct weft_net_address from;
-	struct weft_net_address to; /* at port 0: which of our addresses, without its socket; empty: the net has one */
+	/* At port 0: the local address that received the packet, without its port number. Empty if the net has only
+	 * one */
+	struct weft_net_address to;
 };
 
 struct weft_net_port {
-	/*
-	 * Sends packets in order; returns how many were taken: fewer means full, try later. A packet that is taken may
-	 * still be lost, also here (no route, too long, refused by the system), which is counted. Thread: owner.
-	 */
+	/* Sends packets in order, and returns how many were accepted. Fewer than count means that the queue is full;
+	 * try again later. An accepted packet may still be lost, even on this host (no route, too long, or refused
+	 * by the system). Such local losses are counted. Thread: owner. */
 	unsigned int (*tx)(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
-	/* Receives up to max packets (at most max_burst). Empty ones and those without steering bytes never come up.
-	 * Thread: owner. */
+	/* Receives up to max packets (at most max_burst). It never returns empty packets, or packets without
+	 * steering bytes. Thread: owner. */
 	unsigned int (*rx)(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
-	/* Puts what tx keeps by buffer and has gone. Called each turn while reap_due. Thread: owner. */
+	/* Releases the buffers that tx has kept and that have been transmitted. Called in each turn while reap_due
+	 * is set. Thread: owner. */
 	void (*reap)(struct weft_net_port *port);
 
 	void *user;
-	bool reap_due; /* the driver's: reap has something to do */
+	bool reap_due; /* set by the driver when reap has work to do */
 	struct weft_net *net;
 	const struct weft_net_driver *driver;
-	unsigned int index; /* which of the net's ports it is */
+	unsigned int index; /* the port's index in its net */
 	unsigned int max_burst;
-	/* What the steering bytes say of packets for this port: its index, where the net is alone at its address. The driver's
-	 * and its owner's, any may read it. */
+	/* The steering value of packets for this port, which is its index if the net is alone at its address. The
+	 * driver and the port's owner write it, and any thread may read it. */
 	uint16_t steer;
-	/* The owner's: the route that it opens now is for one answer to a stranger, who may be refused when many knock. */
+	/* Set by the owner: the route being opened is for a single reply to an unknown peer, and may be refused if
+	 * many connection requests arrive. */
 	bool answers;
-	/* The driver's: how much of what tx has taken still waits on this machine, where nothing can overtake it. It falls in rx.
-	 * 0 where that is not known. */
+	/* Set by the driver: the bytes that tx has accepted and that still wait on this host, in a queue where
+	 * nothing can overtake them. rx lowers it. 0 if unknown. */
 	uint32_t waiting_bytes;
-	/* That of the driver's table, unless the driver sets another when it opens the port. */
+	/* The value in the driver's table, unless the driver sets another when it opens the port. */
 	uint32_t payload_least;
-	/* The owner's, where the net takes all: for which leaf the route is that it opens now, below WEFT_NET_LEAVES_MAX. By that a
-	 * driver shares out what it has little of. */
+	/* Set by the owner of a net with takes_all: the leaf for which the route being opened is meant, below
+	 * WEFT_NET_LEAVES_MAX. A driver uses it to share scarce resources fairly. */
 	uint16_t leaf;
 };
 
-/* What loss detection starts from (RFC 9002, section 6). */
+/* The initial parameters of loss detection (RFC 9002, section 6). */
 struct weft_net_timing {
 	uint64_t granularity_ns; /* of timers and of the network's own delays */
 	uint64_t ack_delay_ns;   /* how long a receiver may wait before it acknowledges */
-	uint64_t probe_floor_ns; /* no probe is sent sooner after the last packet */
-	uint64_t first_rtt_ns;   /* assumed until one was measured */
+	uint64_t probe_floor_ns; /* the least time between the last packet and a probe */
+	uint64_t first_rtt_ns;   /* the round trip that is assumed until one has been measured */
 };
 
 enum weft_net_flags {
-	/* A packet for a port that the net does not have may come up at any other port, instead of being dropped. */
+	/* A packet for a port that the net does not have may be delivered at any other port, instead of being
+	 * dropped. */
 	WEFT_NET_ANY_INDEX = 1 << 0,
 };
 
 struct weft_net_opts {
 	size_t size;
-	const char *address; /* where it is reached, as the driver writes addresses; copied. NULL: any free one */
+	const char *address; /* The local address, in the driver's syntax; copied. NULL selects any free one */
 	struct weft_worker *runner;
 	struct weft_arena *arena;
 	struct weft_clock *clock;
-	const char *faults;                   /* for "fault+NAME"; copied. NULL: nothing */
+	const char *faults;                   /* for "fault+NAME"; copied. May be NULL */
 	const struct weft_net_driver *driver; /* set by weft_net_open */
 	bool takes_all; /* port 0 gets every packet, whatever its steering bytes say; but see WEFT_NET_QUEUES */
-	/* For nets that go through another process of this machine; as in weft_device_opts. Copied. */
+	/* For nets that go through another process of this host; as in weft_device_opts. Copied. */
 	const char *name, *runtime_dir;
 	const uint32_t *allowed_uids;
 	unsigned int allowed_uid_count;
 	uint64_t incarnation;      /* the arena's */
-	unsigned int worker_count; /* how many workers will have a port from the beginning; 0: not known */
-	/* The device says of itself that nothing comes or goes, and has for longer than a plug takes. NULL: nobody asks. Thread:
-	 * runner. */
+	unsigned int worker_count; /* how many workers have a port from the start; 0 if unknown */
+	/* Called when the device reports that its link is down, and has been for longer than replugging a cable
+	 * takes. May be NULL. Thread: runner. */
 	void (*cut)(void *user);
 	void *user;
-	bool checks_itself; /* whoever receives has a better check sum in each packet: the driver need not work out its own */
+	/* Each packet has a stronger checksum that its receiver verifies, so the driver need not compute its own */
+	bool checks_itself;
 	uint64_t flags; /* enum weft_net_flags */
 };
 
 struct weft_net_port_opts {
 	size_t size;
-	struct weft_worker *worker; /* whose thread calls the hot functions */
+	struct weft_worker *worker; /* the worker whose thread calls the data-path functions */
 	struct weft_pool *pool;     /* for the driver's own buffers; owned by the worker. May be NULL for the runner */
-	unsigned int index;         /* 0: the runner's. Each at most once at a time */
+	unsigned int index;         /* 0 for the runner's port. An index can be open only once */
 	void *user;
 	struct weft_switch_queue *queue; /* as in weft_port_opts */
 	bool accepts_shared_rx;          /* rx may return packets that another user can still write: see is_rx_shared */
@@ -194,9 +206,9 @@ struct weft_net_port_opts {
 
 struct weft_net_stats {
 	uint64_t tx_packets, tx_bytes, rx_packets, rx_bytes;
-	uint64_t tx_full;                /* times tx took fewer */
-	uint64_t tx_dropped, rx_dropped; /* known to be lost here */
-	uint64_t copies, copied_bytes;   /* of payload, made by the driver and by what is below it on this machine */
+	uint64_t tx_full;                /* calls of tx that accepted fewer packets than offered */
+	uint64_t tx_dropped, rx_dropped; /* packets known to be lost on this host */
+	uint64_t copies, copied_bytes;   /* payload copies by the driver and by the layers below it on this host */
 	uint64_t syscalls;
 	uint64_t wakes;
 };
@@ -209,81 +221,88 @@ enum weft_net_spread {
 };
 
 struct weft_net_driver {
-	size_t size; /* of this table: older drivers stay valid, and what they lack is filled in */
+	size_t size; /* The size of this table. Older drivers stay valid, and their missing fields get defaults */
 	const char *name;
 	uint32_t caps; /* enum weft_net_caps */
 	struct weft_net_timing timing;
 
-	/* Binds the address. Gives. -WEFT_EADDRINUSE, -WEFT_EACCES, -WEFT_EINVAL, -WEFT_ENODEV ... Thread: init. */
+	/* Binds the address. The caller owns the result. -WEFT_EADDRINUSE, -WEFT_EACCES, -WEFT_EINVAL, -WEFT_ENODEV
+	 * ... Thread: init. */
 	int (*open)(const struct weft_net_opts *opts, struct weft_net **out);
-	/* All ports must be closed. Sets *net to NULL. Thread: runner, or any when it is not running. */
+	/* Closes the net, whose ports must all be closed. Sets *net to NULL. Thread: runner, or any when it is not
+	 * running. */
 	void (*close)(struct weft_net **net);
-	/* The address at which it is reached, with what the system chose. Thread: any. */
+	/* Gets the local address, including any part that the system chose. Thread: any. */
 	void (*address)(const struct weft_net *net, struct weft_net_address *out);
-	/* Gives. Thread: init, or runner. */
+	/* Opens a port. The caller owns the result. Thread: init, or runner. */
 	int (*port_open)(struct weft_net *net, const struct weft_net_port_opts *opts, struct weft_net_port **out);
-	/* Its routes must be closed. Thread: any when neither worker nor runner run. */
+	/* Closes a port, whose routes must all be closed. Thread: any, while neither the worker nor the runner is
+	 * running. */
 	void (*port_close)(struct weft_net_port **port);
-	/* Reads and writes addresses. -WEFT_EINVAL, with a sentence. text has WEFT_NET_TEXT_MAX. Thread: any. */
+	/* Parse and format an address. address_read fails with -WEFT_EINVAL and sets the error message. text holds
+	 * WEFT_NET_TEXT_MAX bytes. Thread: any. */
 	int (*address_read)(const char *text, struct weft_net_address *out);
 	void (*address_write)(const struct weft_net_address *address, char *text);
-	/* Whether what is sent to it, or listened for there, never leaves this machine. Thread: any. */
+	/* Returns whether traffic to this address, or a listener at it, stays within this host. Thread: any. */
 	bool (*is_loopback)(const struct weft_net_address *address);
-	/* The machine at an address: without what names one of its sockets, so that all processes there have the same; all of
-	 * this machine's own are one. NULL: each address is a machine. Thread: any. */
+	/* Gets the host part of an address, which is the same for all processes on that host. All addresses of the
+	 * local host give one result. If NULL, each address counts as a host. Thread: any. */
 	void (*host)(const struct weft_net_address *address, struct weft_net_address *out);
-	/* The way to an address. Never blocks: what has to be asked for first is asked meanwhile. Gives. -WEFT_ENOMEM,
-	 * -WEFT_EINVAL (not an address of this driver), -WEFT_EAGAIN (too many at once). Thread: the port's owner. */
+	/* Opens a route to an address. It never blocks: any address resolution runs in the background. The caller
+	 * owns the result. Errors: -WEFT_ENOMEM, -WEFT_EINVAL (not an address of this driver), -WEFT_EAGAIN (too
+	 * many at once). Thread: the port's owner. */
 	int (*route_open)(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
 	void (*route_close)(struct weft_net_route **route);
-	/* Before the worker sleeps (true) and after (false); see weft_poller. Thread: owner. */
+	/* Called with true before the worker sleeps, and with false afterwards; see weft_poller. Thread: owner. */
 	void (*arm)(struct weft_net_port *port, bool on);
-	/* Thread: any; counters may be some turns old. */
+	/* Reads the port's counters, which may be a few turns old. Thread: any. */
 	void (*describe)(struct weft_net_port *port, struct weft_net_stats *out);
-	/* The i-th thing that this net could not have: a sentence that says what, why and what would help; NULL past the
-	 * end. Borrowed until close. Thread: init, or runner. */
+	/* Returns the i-th message about a capability that this net lacks, which says what is missing, why, and what
+	 * would help. Returns NULL past the last. The result is borrowed until close. Thread: init, or runner. */
 	const char *(*degraded)(const struct weft_net *net, unsigned int i);
 
-	const char *copies; /* what of a payload it copies by itself, for people to read */
+	const char *copies; /* a text for users that says which payload copies the driver makes */
 
-	/* From now on what goes this way comes from that one of our addresses, which rx told in `to`. NULL: a net has one.
-	 * Thread: the port's owner. */
+	/* Sets the route's source address to a local address that rx has reported in `to`. NULL if a net has only
+	 * one address. Thread: the port's owner. */
 	void (*route_from)(struct weft_net_route *route, const struct weft_net_address *own);
-	/* Whether a packet can be sent there: it names a host, and one of its sockets. NULL: whatever is read can. Thread: any. */
+	/* Returns whether a packet can be sent to the address, which must name a host and a port on it. If NULL,
+	 * every valid address qualifies. Thread: any. */
 	bool (*is_host)(const struct weft_net_address *address);
-	/* Whether what comes from there, which is not where this way leads to, is from the same peer all the same: some send from
-	 * ports that they choose. NULL: never. Thread: the port's owner. */
+	/* Returns whether a packet from an address other than the route's destination is nevertheless from the same
+	 * peer, since some peers choose their source ports. If NULL, it never is. Thread: the port's owner. */
 	bool (*is_also_from)(const struct weft_net_route *route, const struct weft_net_address *from);
-	/* A packet of so many bytes passes on all ordinary routes, so small messages are kept within it. 0: 1200, which IPv6
-	 * carries everywhere. */
+	/* The packet size that passes on all ordinary routes. Small messages are kept within it. 0 means 1200, which
+	 * IPv6 carries everywhere. */
 	uint32_t payload_least;
-	/* The peer does not answer, and may have restarted: what the driver knows of its queues is checked again. Never blocks.
-	 * NULL: it knows nothing of them. Thread: the port's owner. */
+	/* Called when the peer does not answer and may have restarted, so that the driver checks again what it knows
+	 * of the peer's queues. It never blocks. NULL if the driver keeps no such state. Thread: the port's owner. */
 	void (*route_refresh)(struct weft_net_route *route);
 	/* With WEFT_NET_RELAYED: how long the packets of the last rx may have waited for the relay. Thread: the port's owner. */
 	uint64_t (*relay_delay_ns)(struct weft_net_port *port);
-	/* The buffer of the port's pool that holds this packet of the last rx, or NULL. The driver does not write to it again while the
-	 * caller has a reference. It may start to receive into the pool only when it is first asked. May be NULL. Thread: owner. */
+	/* Returns the buffer of the port's pool that holds this packet of the last rx, or NULL. The driver does not
+	 * write to it again while the caller has a reference. It may start to receive into the pool only when it is
+	 * first asked. May be NULL. Thread: owner. */
 	struct weft_buf *(*rx_buffer)(struct weft_net_port *port, const void *data);
-	/* With WEFT_NET_REFERS: waits briefly for the device, stops one that hangs, and puts all buffers that tx keeps. May be NULL.
-	 * Thread: owner. */
+	/* With WEFT_NET_REFERS: waits briefly for the device, stops one that hangs, and releases all buffers that tx
+	 * keeps. May be NULL. Thread: owner. */
 	void (*release_buffers)(struct weft_net_port *port);
 	/* As in weft_driver. With WEFT_NET_REFERS, a driver that has them also gets pieces whose buffers lie outside the arena
 	 * (weft/pool.h), registered or not. Thread: any, also several at once. */
 	int (*region_open)(struct weft_net *net, const struct weft_driver_region *region);
 	void (*region_close)(struct weft_net *net, const struct weft_driver_region *region);
-	/*
-	 * Lets the caller write packets into the driver's buffers, which saves the copy that tx would make. Sets buffers[i] to
-	 * room for lens[i] bytes, at any alignment. All packets have the route, the mark, the hint and the steering bytes of
-	 * `first`, whose other bytes and lengths are ignored. Returns for how many of the count, from the first on, there is a
-	 * buffer. With 0 nothing is reserved, and the caller uses tx. Otherwise it fills them all, and its next call on this port
-	 * is commit. Other processes may see the buffers. Both NULL: there is only tx. Thread: the port's owner.
-	 */
+	/* Lets the caller write packets into the driver's buffers, which saves the copy that tx would make. Sets
+	 * buffers[i] to space for lens[i] bytes, at any alignment. All packets have the route, the ECN mark, the
+	 * hint and the steering bytes of `first`, whose other bytes and lengths are ignored. Returns how many
+	 * packets, counted from the first, have a buffer. With 0 nothing is reserved, and the caller uses tx.
+	 * Otherwise it fills them all, and its next call on this port is commit. Other processes may see the
+	 * buffers. reserve and commit are both NULL if the driver has only tx. Thread: the port's owner. */
 	unsigned int (*reserve)(struct weft_net_port *port, const struct weft_net_tx *first, const uint32_t *lens,
 				void **buffers, unsigned int count);
 	/* Sends the reserved packets; `first` is the same. Returns as tx does, and takes all buffers back. Thread: the port's owner. */
 	unsigned int (*commit)(struct weft_net_port *port, const struct weft_net_tx *first);
-	/* Whether another user can still write the packets of the last rx. NULL: never. Thread: the port's owner. */
+	/* Returns whether another user can still write the packets of the last rx. If NULL, none can. Thread: the
+	 * port's owner. */
 	bool (*is_rx_shared)(struct weft_net_port *port);
 	/*
 	 * On a shared net: chooses the route's source port from now on. Returns whether that may be another than the net's own;
@@ -292,42 +311,48 @@ struct weft_net_driver {
 	bool (*route_spread)(struct weft_net_route *route, enum weft_net_spread how);
 };
 
-/* A net driver by name: a built-in one; "fault+NAME"; or the one in libweft-NAME.so, which is looked for as weft_driver_find
- * does. NULL, with the last error. Borrowed for ever. Thread: any. */
+/*
+ * Finds a net driver by name: a built-in driver, "fault+NAME", or the driver in libweft-NAME.so, which is located as in
+ * weft_driver_find. On failure it returns NULL and sets the last error. The result is borrowed, and never freed.
+ * Thread: any.
+ */
 WEFT_API const struct weft_net_driver *weft_net_driver_find(const char *name);
-/* Who reads and writes the addresses of a network, by the network's name: a net driver does it for itself, and one does it for
- * each driver that reaches other machines without such help ("udp" for "verbs"). NULL, with the last error: no network has
- * that name. Borrowed for ever. Thread: any. */
+/*
+ * Returns the net driver that parses and formats the addresses of the named network. A net driver does that for itself,
+ * and each other driver that reaches remote hosts names one, such as "udp" for "verbs". If no network has the name, it
+ * returns NULL and sets the last error. The result is borrowed, and never freed. Thread: any.
+ */
 WEFT_API const struct weft_net_driver *weft_net_addresses(const char *name);
-/* The i-th built-in one, or NULL past the end. Thread: any. */
+/* Returns the i-th built-in net driver, or NULL past the end. Thread: any. */
 WEFT_API const struct weft_net_driver *weft_net_driver_at(unsigned int i);
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_net_opts_init(struct weft_net_opts *opts, size_t size);
 WEFT_API void weft_net_port_opts_init(struct weft_net_port_opts *opts, size_t size);
-/* Opens a net and a port of it, as the functions of the table say: call these instead of them. They tell the driver which
- * one it is, and fill in what it leaves out. Gives. Thread: init. */
+/* Open a net, and a port of a net. Call these instead of the functions in the driver's table: they tell the driver
+ * which table it was opened through, and fill in what it omits. The caller owns the result. Thread: init. */
 WEFT_API int weft_net_open(const struct weft_net_driver *driver, const struct weft_net_opts *opts,
 			   struct weft_net **out);
 WEFT_API int weft_net_port_open(const struct weft_net_driver *driver, struct weft_net *net,
 				const struct weft_net_port_opts *opts, struct weft_net_port **out);
-/* Whether something can be sent to an address, as far as its driver says. Thread: any. */
+/* Returns whether a packet can be sent to the address, according to its driver. Thread: any. */
 WEFT_API bool weft_net_is_host(const struct weft_net_driver *driver, const struct weft_net_address *address);
-/* Whether a packet that came from there is from where this way leads to. Thread: the port's owner. */
+/* Returns whether a packet from this address comes from the route's peer. Thread: the port's owner. */
 WEFT_API bool weft_net_is_from(const struct weft_net_route *route, const struct weft_net_address *from);
-/* What goes this way comes from that one of our addresses, where the driver has several; an empty one is whichever the system
- * takes. Thread: the port's owner. */
+/* Sets the route's source address, if the driver has several. An empty address lets the system choose. Thread: the
+ * port's owner. */
 WEFT_API void weft_net_route_from(struct weft_net_route *route, const struct weft_net_address *own);
 
 /* ---- modules ---- */
 
-/* Changes with any structure of this file but weft_net_driver, which has its size, and options, which have theirs. */
+/* The module ABI version. It changes with any struct in this file, except struct weft_net_driver and the options,
+ * which carry their size. */
 #define WEFT_NET_DRIVER_ABI 6
 
 /* What libweft-NAME.so exports under the name weft_net_driver_module, as a constant. */
 struct weft_net_driver_module {
-	uint32_t abi; /* WEFT_NET_DRIVER_ABI as it was built; stays first for ever */
+	uint32_t abi; /* WEFT_NET_DRIVER_ABI at build time; always the first field */
 	uint32_t reserved;
-	const struct weft_net_driver *driver; /* whose name is NAME */
+	const struct weft_net_driver *driver; /* the driver, whose name is NAME */
 };
 #define WEFT_NET_DRIVER_MODULE(table)                                               \
 	extern WEFT_API const struct weft_net_driver_module weft_net_driver_module; \

@@ -12,25 +12,27 @@ WEFT_BEGIN_DECLS
 
 struct weft_histogram;
 
-/* Gives. -WEFT_ENOMEM. Thread: any. */
+/* Create and free a histogram. The caller owns it. Errors: -WEFT_ENOMEM. Thread: any. */
 WEFT_API int weft_histogram_open(struct weft_histogram **out);
 WEFT_API void weft_histogram_close(struct weft_histogram **histogram);
-/* Counts one value, or count times the same. Thread: owner. */
+/* Record a value once, or count times. Thread: owner. */
 WEFT_API void weft_histogram_record(struct weft_histogram *histogram, uint64_t value);
 WEFT_API void weft_histogram_record_many(struct weft_histogram *histogram, uint64_t value, uint64_t count);
-/* Adds all of `from`; borrows it. Thread: owner of both. */
+/* weft_histogram_merge adds all values of `from`, which it borrows. weft_histogram_reset removes all values.
+ * Thread: owner of both. */
 WEFT_API void weft_histogram_merge(struct weft_histogram *into, const struct weft_histogram *from);
 WEFT_API void weft_histogram_reset(struct weft_histogram *histogram);
-/* The value below or at which `percent` (0 to 100) of all lie; never beyond the exact minimum and maximum; 0 when empty. Thread: owner. */
+/* Returns the value at or below which `percent` (0 to 100) of the values lie. It is never outside the exact minimum
+ * and maximum, and is 0 for an empty histogram. Thread: owner. */
 WEFT_API uint64_t weft_histogram_percentile(const struct weft_histogram *histogram, double percent);
-/* Exact. Thread: owner. */
+/* Return the exact count, minimum, maximum and mean. Thread: owner. */
 WEFT_API uint64_t weft_histogram_count(const struct weft_histogram *histogram);
 WEFT_API uint64_t weft_histogram_min(const struct weft_histogram *histogram);
 WEFT_API uint64_t weft_histogram_max(const struct weft_histogram *histogram);
 WEFT_API double weft_histogram_mean(const struct weft_histogram *histogram);
 
 typedef void weft_histogram_bucket_fn(uint64_t low, uint64_t high, uint64_t count, void *user);
-/* Calls fn for each bucket that holds something, in rising order. Thread: owner. */
+/* Calls fn for each non-empty bucket, in ascending order. Thread: owner. */
 WEFT_API void weft_histogram_each(const struct weft_histogram *histogram, weft_histogram_bucket_fn *fn, void *user);
 
 WEFT_END_DECLS

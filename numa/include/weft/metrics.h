@@ -43,14 +43,15 @@ struct weft_metric_opts {
 	const struct weft_label *labels; /* "host", "program", "pid", "le" and "quantile" are reserved */
 };
 
-/* Fills in the defaults. Thread: any. */
+/* Sets opts to the defaults. Thread: any. */
 WEFT_API void weft_metric_opts_init(struct weft_metric_opts *opts, size_t size);
 /*
- * Opens one series, at zero. Copies opts. Gives. -WEFT_EQUOTA (the process has $WEFT_METRICS_MAX handles open, by default
- * 10,000, or its counter memory is full), -WEFT_EINVAL, -WEFT_ENOMEM. Takes a lock, so keep it off the data path. Thread: any.
+ * Opens one series, at zero. Copies opts. The caller owns the result. Errors: -WEFT_EQUOTA (the process has
+ * $WEFT_METRICS_MAX handles open, by default 10,000, or its counter memory is full), -WEFT_EINVAL, -WEFT_ENOMEM. Takes
+ * a lock, so keep it off the data path. Thread: any.
  */
 WEFT_API int weft_metric_open(const struct weft_metric_opts *opts, struct weft_metric **out);
-/* Removes its values from the series. Sets *metric to NULL; NULL is allowed. Thread: owner. */
+/* Closes the handle, and removes its values from the series. Sets *metric to NULL; NULL is allowed. Thread: owner. */
 WEFT_API void weft_metric_close(struct weft_metric **metric);
 
 /* Adds to a counter or a gauge; only a gauge may go down. Thread: owner. */

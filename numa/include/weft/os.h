@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What the libraries of weft, and drivers, ask of the operating system in the same way.
+ * Operating system helpers that weft's libraries and drivers share.
  */
 #ifndef WEFT_OS_H
 #define WEFT_OS_H
@@ -19,19 +19,18 @@ WEFT_BEGIN_DECLS
 #define WEFT_MADV_COLLAPSE 25
 
 /*
- * Starts a thread with all signals blocked, since those are the application's. It gets stack_bytes of stack (0: the default, at
- * least 1 MiB) on top of what thread-local storage takes. Keeps argument for run. Gives *out, to be joined; with NULL the thread
- * is detached. -WEFT_ENOMEM (also at a limit on threads), -WEFT_EPERM. Thread: any.
+ * Starts a thread with all signals blocked, since those are the application's. It gets stack_bytes of stack (0: the
+ * default, at least 1 MiB) on top of what thread-local storage takes. Keeps argument for run. Gives *out, to be joined;
+ * with NULL the thread is detached. Errors: -WEFT_ENOMEM (also at a limit on threads), -WEFT_EPERM. Thread: any.
  */
 WEFT_API int weft_thread_start(void *(*run)(void *), void *argument, size_t stack_bytes, pthread_t *out);
 
-/*
- * Whether RLIMIT_FSIZE lets a file or memfd grow to len_bytes; if not, errno is EFBIG. Ask first, because the kernel answers
- * with SIGXFSZ. Thread: any.
- */
+/* Returns whether RLIMIT_FSIZE lets a file or memfd grow to len_bytes; if not, errno is EFBIG. Ask first, because
+ * the kernel answers with SIGXFSZ. Thread: any. */
 WEFT_API bool weft_file_size_allowed(uint64_t len_bytes);
 
-/* Whether valgrind runs this process. It warns of each system call that it does not know, so optional ones are left out. Thread: any. */
+/* Returns whether valgrind runs this process. It warns of each system call that it does not know, so optional ones
+ * are left out. Thread: any. */
 WEFT_API bool weft_under_valgrind(void);
 
 /* The descriptor that a non-blocking call such as socket() returns, marked so that a forked child does not hold its file. */
@@ -46,9 +45,9 @@ WEFT_API pid_t weft_fork_inheriting(void);
 struct weft_retained;
 
 /*
- * Keeps a loan's data valid at its address after the node has closed, for languages that cannot revoke a pointer. A peer's pages
- * are replaced with a copy, so flush first and close the node next. The loan is from weft_loan_get, or a kept message above 64 KiB.
- * Gives. -WEFT_ENOMEM. Thread: the loan's owner.
+ * Keeps a loan's data valid at its address after the node has closed, for languages that cannot revoke a pointer. A
+ * peer's pages are replaced with a copy, so flush first and close the node next. The loan is from weft_loan_get, or a
+ * kept message above 64 KiB. The caller owns the result. Errors: -WEFT_ENOMEM. Thread: the loan's owner.
  */
 WEFT_API int weft_memory_retain(void *data, size_t len_bytes, struct weft_retained **out);
 /* Takes retained. The last release in a closed segment unmaps it. Thread: any, in the same process. */

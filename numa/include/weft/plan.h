@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The core plan: which thread runs on which CPU. A pure function of the topology, of what the system lets this
- * process use, and of the roles wanted: the same input always gives the same plan, on any machine.
+ * The core plan, which says which thread runs on which CPU. It is a pure function of the topology, the process's limits
+ * and the requested roles, so the same input gives the same plan on any host.
  *
- * What it wants, the more important first: one CPU for each worker, one whole core for each (hardware threads of one
- * core are used only when no whole core is free), isolated CPUs for workers, the NUMA node of the device that a
- * worker serves (without one: the node of the control thread), and the first core left for the control thread, which
- * sleeps most of the time and is therefore the first to share. The inherited affinity mask and the cgroup's CPUs are
- * never left. Whatever could not be had is a reason: one sentence with what, why, and what would help.
+ * The plan has five goals, in order of importance. Each worker gets a CPU. Each worker gets a whole core, and sibling
+ * hardware threads are used only when no core is free. Workers get isolated CPUs. A worker runs on the NUMA node of the
+ * device that it serves, or without a device on that of the control thread. The first core is left for the control
+ * thread, which mostly sleeps and is therefore the first to share a CPU. The plan never leaves the inherited affinity
+ * mask or the cgroup's CPUs. For each goal that it misses, it has a reason: a message that says what is missing, why,
+ * and what would help.
  */
 #ifndef WEFT_PLAN_H
 #define WEFT_PLAN_H
@@ -26,30 +27,29 @@ struct weft_cgroup {
 	struct weft_cpuset cpus; /* empty: no limit */
 	uint64_t cpu_milli;      /* CPU time in thousandths of a CPU: the least of all levels; or WEFT_UNLIMITED */
 	uint64_t memory_bytes;   /* the least of all levels; or WEFT_UNLIMITED */
-	/* the least that a level with a limit still gives, its page cache counted as used */
+	/* The least memory that any level with a limit has left, with page cache counted as used */
 	uint64_t memory_left_bytes;
 	uint64_t pids_left; /* threads and processes that the limits still allow; or WEFT_UNLIMITED */
-	char path[256];     /* of the group, as the kernel says it */
+	char path[256];     /* the group's path, as the kernel reports it */
 };
 
-/* What the system lets this process use of the CPUs. */
+/* The CPUs that the system lets this process use. */
 struct weft_cpu_limits {
 	struct weft_cpuset affinity; /* the calling thread's mask; empty: all */
-	struct weft_cpuset isolated; /* kept out of the scheduler's way by isolcpus; may be empty */
+	struct weft_cpuset isolated; /* removed from scheduling by isolcpus; may be empty */
 	struct weft_cgroup cgroup;
 };
 
-/*
- * Reads the cgroup limits (v2 and v1: cpuset, cpu.max or cfs quota, memory, pids) of this process. root is put before
- * every path ("" or NULL: the real ones). What cannot be read counts as no limit. Borrows root. Thread: any.
- */
+/* Reads the cgroup limits (v2 and v1: cpuset, cpu.max or cfs quota, memory, pids) of this process. root is prefixed
+ * to every path; "" or NULL reads the real files. What cannot be read counts as no limit. Borrows root. Thread: any. */
 WEFT_API void weft_cgroup_read(const char *root, struct weft_cgroup *out);
 /*
- * How much more this process can allocate without an out-of-memory kill: the least that the host or any level of its cgroup has
- * left, with page cache counted as free. WEFT_UNLIMITED if nothing can be read. Borrows root, as above. Thread: any.
+ * Returns how much more this process can allocate without an out-of-memory kill: the least that the host or any level
+ * of its cgroup has left, with page cache counted as free. WEFT_UNLIMITED if nothing can be read. Borrows root, as
+ * above. Thread: any.
  */
 WEFT_API uint64_t weft_cgroup_memory_available(const char *root);
-/* No limits at all: for plans of machines that are not this one. Thread: any. */
+/* Sets limits that allow everything, to make a plan for another host. Thread: any. */
 WEFT_API void weft_cpu_limits_none(struct weft_cpu_limits *out);
 /*
  * Reads affinity, isolated CPUs and the cgroup. With a root (not "" or NULL) the affinity too comes from a file
@@ -62,7 +62,7 @@ enum weft_role { WEFT_ROLE_CONTROL, WEFT_ROLE_WORKER };
 struct weft_plan_opts {
 	size_t size;
 	unsigned int workers;                   /* default 1; at most WEFT_CPU_MAX */
-	unsigned int controls;                  /* control threads: 1, or 0 where the application drives everything */
+	unsigned int controls;                  /* control threads: 1, or 0 if the application does all polling */
 	enum weft_idle idle;                    /* wanted for workers; default WEFT_IDLE_ADAPTIVE */
 	const struct weft_cpuset *worker_cpus;  /* only these for workers; NULL: any allowed. Borrowed */
 	const struct weft_cpuset *control_cpus; /* only these for control; NULL: any allowed. Borrowed */
@@ -70,23 +70,24 @@ struct weft_plan_opts {
 	unsigned int near_count;                /* 0: no device */
 };
 
-/* One control thread, one worker, no lists, no device. Thread: any. */
+/* Sets opts to the defaults: one control thread, one worker, no CPU lists and no device. Thread: any. */
 WEFT_API void weft_plan_opts_init(struct weft_plan_opts *opts, size_t size);
 
-/* One thread's place. */
+/* The placement of one thread. */
 struct weft_plan_entry {
 	enum weft_role role;
-	unsigned int index; /* among its role */
+	unsigned int index; /* among the threads of its role */
 	unsigned int cpu;   /* the operating system's number */
 	unsigned int core;  /* index for weft_topology_core_at */
 	unsigned int package;
-	unsigned int numa;   /* index for weft_topology_numa_at */
-	enum weft_idle idle; /* block for control; for workers what was wanted, or yield where a CPU is shared */
-	bool shares_cpu;     /* another entry has the same CPU */
-	bool shares_core;    /* another entry has another hardware thread of the same core */
+	unsigned int numa; /* index for weft_topology_numa_at */
+	/* Block for a control thread. For a worker, the requested strategy, or yield if its CPU is shared */
+	enum weft_idle idle;
+	bool shares_cpu;  /* another entry has the same CPU */
+	bool shares_core; /* another entry has another hardware thread of the same core */
 };
 
-/* What the plan could not have. */
+/* The goals that a plan can miss. */
 enum weft_plan_code {
 	WEFT_PLAN_WORKERS_SHARE_CPU,  /* more workers than CPUs */
 	WEFT_PLAN_CONTROL_SHARES_CPU, /* no CPU is left for control */
@@ -99,36 +100,38 @@ enum weft_plan_code {
 
 struct weft_plan_reason {
 	enum weft_plan_code code;
-	char text[240]; /* a sentence: what, why, what would help */
+	char text[240]; /* what is missing, why, and what would help */
 };
 
 struct weft_plan;
 
 /*
- * Makes a plan; NULL opts are the defaults. Borrows everything. Gives. More workers than CPUs degrade; these are
- * errors: -WEFT_ERANGE if a listed CPU does not exist or may not be used (the last error names it and who forbids
- * it), -WEFT_ENODEV for an unknown device, -WEFT_EINVAL for absurd numbers or if no CPU is allowed at all,
- * -WEFT_ENOMEM. Thread: any.
+ * Makes a plan; NULL opts are the defaults. Borrows its arguments. The caller owns the result. With more workers than
+ * CPUs, the plan is degraded but valid. Errors: -WEFT_ERANGE if a listed CPU does not exist or may not be used (the
+ * last error names it and the limit that forbids it), -WEFT_ENODEV for an unknown device, -WEFT_EINVAL for numbers out
+ * of range or if no CPU is allowed at all, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_plan_open(const struct weft_topology *topology, const struct weft_cpu_limits *limits,
 			    const struct weft_plan_opts *opts, struct weft_plan **out);
-/* Frees it; sets *plan to NULL. Thread: owner. */
+/* Frees the plan, and sets *plan to NULL. Thread: owner. */
 WEFT_API void weft_plan_close(struct weft_plan **plan);
 
-/* How many threads it places: the control ones come first. Thread: any. */
+/* Returns how many threads the plan places. Control threads come first. Thread: any. */
 WEFT_API unsigned int weft_plan_count(const struct weft_plan *plan);
-/* The i-th entry, or NULL past the end. Borrowed until close. Thread: any. */
+/* Returns the i-th entry, or NULL past the end. The result is borrowed until close. Thread: any. */
 WEFT_API const struct weft_plan_entry *weft_plan_at(const struct weft_plan *plan, unsigned int i);
-/* The entry of a role, or NULL. Borrowed until close. Thread: any. */
+/* Returns the entry with this role and index, or NULL. The result is borrowed until close. Thread: any. */
 WEFT_API const struct weft_plan_entry *weft_plan_find(const struct weft_plan *plan, enum weft_role role,
 						      unsigned int index);
-/* Why it is degraded: the i-th reason, or NULL past the end; none if it has all it wants. Borrowed until close. Thread: any. */
+/* Returns the i-th reason why the plan is degraded, or NULL past the last. A plan that meets all goals has none. The
+ * result is borrowed until close. Thread: any. */
 WEFT_API const struct weft_plan_reason *weft_plan_reason_at(const struct weft_plan *plan, unsigned int i);
 
-/* Binds the calling thread to the entry's CPU. Errors as weft_topology_bind. Borrows. Thread: any. */
+/* Binds the calling thread to the entry's CPU. Errors: those of weft_topology_bind. Borrows its arguments.
+ * Thread: any. */
 WEFT_API int weft_plan_bind(const struct weft_topology *topology, const struct weft_plan_entry *entry);
 
-/* "control" or "worker". "workers-share-cpu" and so on. Thread: any. */
+/* Return the name of a role ("control" or "worker"), and of a code (such as "workers-share-cpu"). Thread: any. */
 WEFT_API const char *weft_role_name(enum weft_role role);
 WEFT_API const char *weft_plan_code_name(enum weft_plan_code code);
 

@@ -30,7 +30,7 @@ enum weft_problem_level {
  */
 WEFT_API bool weft_problem_raise(enum weft_problem_level level, const char *kind, const char *subject,
 				 uint64_t duration_ns, const char *format, ...) WEFT_PRINTF(5, 6);
-/* Ends a problem, if it exists; with a NULL subject, all of that kind. Borrows. Thread: any. */
+/* Ends a problem, if it exists; with a NULL subject, all of that kind. Borrows its arguments. Thread: any. */
 WEFT_API void weft_problem_clear(const char *kind, const char *subject);
 /* Ends the problems whose duration has passed. A member or cache holder in the process calls it regularly. Thread: any. */
 WEFT_API void weft_problems_expire(void);

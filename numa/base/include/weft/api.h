@@ -22,11 +22,11 @@
 #define WEFT_MUST_CHECK __attribute__((warn_unused_result))
 #define WEFT_PRINTF(fmt, first) __attribute__((format(printf, fmt, first)))
 
-/* Which way a branch nearly always goes, so that the compiler lays that one out straight. */
+/* Branch hints, so that the compiler lays out the common case as straight-line code. */
 #define WEFT_LIKELY(condition) __builtin_expect(!!(condition), 1)
 #define WEFT_UNLIKELY(condition) __builtin_expect(!!(condition), 0)
 
-/* Bytes that move between cores as one. */
+/* The size of a cache line in bytes. */
 #define WEFT_CACHE_LINE 64
 
 #endif

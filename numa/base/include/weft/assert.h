@@ -10,7 +10,7 @@
 
 WEFT_BEGIN_DECLS
 
-/* Reports where and what on standard error and aborts. Thread: any. */
+/* Prints the failed expression and its location on standard error, and aborts. Thread: any. */
 WEFT_API void weft_assert_failed(const char *expression, const char *file, int line, const char *function)
 	__attribute__((noreturn, cold));
 

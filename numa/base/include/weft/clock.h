@@ -18,30 +18,27 @@ WEFT_BEGIN_DECLS
 
 struct weft_clock;
 
-/*
- * The process's real clock; calibrated at the first call (about 2 ms), refined against CLOCK_MONOTONIC as time
- * passes without ever stepping back. Borrowed for ever. Thread: any.
- */
+/* Returns the process's real clock. It is calibrated at the first call (about 2 ms), and refined against
+ * CLOCK_MONOTONIC as time passes without ever stepping back. The result is borrowed, and never freed. Thread: any. */
 WEFT_API struct weft_clock *weft_clock_real(void);
 
-/* A virtual clock at start_ns. Gives; 0 or -WEFT_ENOMEM. Thread: any. */
+/* Creates a virtual clock that starts at start_ns. The caller owns the result. Errors: -WEFT_ENOMEM. Thread: any. */
 WEFT_API int weft_clock_virtual_open(uint64_t start_ns, struct weft_clock **out);
 /* Ends a virtual clock and sets *clock to NULL. Thread: owner. */
 WEFT_API void weft_clock_virtual_close(struct weft_clock **clock);
 /* Moves a virtual clock to now_ns; moving back is a programmer error. Thread: owner. */
 WEFT_API void weft_clock_virtual_set(struct weft_clock *clock, uint64_t now_ns);
-/* Whether the clock is a virtual one (waits on it must not sleep). Thread: any. */
+/* Returns whether the clock is virtual. A wait on a virtual clock must not sleep. Thread: any. */
 WEFT_API bool weft_clock_is_virtual(const struct weft_clock *clock);
 
-/* Nanoseconds now. About 10 ns on the counter, 25 ns on the fall-back. Thread: any. */
+/* Returns the current time in nanoseconds. It takes about 10 ns with the timestamp counter, and 25 ns with the
+ * fallback. Thread: any. */
 WEFT_API uint64_t weft_clock_now(const struct weft_clock *clock);
 
-/*
- * Raw ticks for spans too short for the conversion: the counter, or nanoseconds on the fall-back. Not ordered
- * against the instructions around it. Thread: any.
- */
+/* Returns raw ticks, for intervals too short to afford the conversion: the counter, or nanoseconds on the fall-back.
+ * Not ordered against the instructions around it. Thread: any. */
 WEFT_API uint64_t weft_clock_ticks(void);
-/* Nanoseconds that a span of raw ticks took, by the measured rate. Thread: any. */
+/* Converts an interval in raw ticks to nanoseconds, at the measured rate. Thread: any. */
 WEFT_API double weft_clock_ticks_to_ns(uint64_t ticks);
 
 struct weft_clock_info {
@@ -51,7 +48,7 @@ struct weft_clock_info {
 	double resolution_ns;    /* smallest step seen */
 	double read_ns;          /* what one weft_clock_now costs, measured */
 };
-/* What the real clock is, for `weft info`. Thread: any. */
+/* Describes the real clock, for `weft info`. Thread: any. */
 WEFT_API void weft_clock_describe(struct weft_clock_info *out);
 
 WEFT_END_DECLS

@@ -14,19 +14,19 @@ struct weft_list {
 
 #define WEFT_CONTAINER_OF(link, type, member) ((type *)(void *)((char *)(link)-offsetof(type, member)))
 
-/* Walks entries of `type`; the current one may be removed during its turn. */
+/* Iterates over a list. The loop's body may remove the current link. */
 #define WEFT_LIST_FOR_EACH(pos, head)                                                      \
 	for (struct weft_list *pos = (head)->next, *pos##_next = pos->next; pos != (head); \
 	     pos = pos##_next, pos##_next = pos->next)
 
-/* An empty list, or a link that is on none. Thread: owner. */
+/* Initialises an empty list, or a link that is on no list. Thread: owner. */
 static inline void weft_list_init(struct weft_list *head)
 {
 	head->next = head;
 	head->prev = head;
 }
 
-/* Thread: owner. */
+/* Returns whether the list is empty. Thread: owner. */
 static inline bool weft_list_empty(const struct weft_list *head)
 {
 	return head->next == head;
@@ -47,7 +47,7 @@ static inline void weft_list_push_front(struct weft_list *head, struct weft_list
 	weft_list_push_back(head->next, link);
 }
 
-/* Takes a link off its list; harmless on one that is on none. Thread: owner. */
+/* Removes a link from its list. Does nothing if it is on none. Thread: owner. */
 static inline void weft_list_remove(struct weft_list *link)
 {
 	link->prev->next = link->next;
@@ -55,7 +55,7 @@ static inline void weft_list_remove(struct weft_list *link)
 	weft_list_init(link);
 }
 
-/* Takes the first link off, or NULL. Thread: owner. */
+/* Removes and returns the first link, or returns NULL if the list is empty. Thread: owner. */
 static inline struct weft_list *weft_list_pop_front(struct weft_list *head)
 {
 	struct weft_list *link = head->next;

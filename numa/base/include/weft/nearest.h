@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What somebody may have meant by a word that is not known: for errors that help.
+ * Spelling suggestions for error messages about unknown words.
  */
 #ifndef WEFT_NEAREST_H
 #define WEFT_NEAREST_H
@@ -10,9 +10,10 @@
 WEFT_BEGIN_DECLS
 
 /*
- * The one of count words that is nearest to word; of several the first; NULL when none is near. Near is what differs by one
- * slip for each three letters of word, and by one in a shorter word: a letter too many, too few, or wrong, or two neighbours
- * the wrong way round. Words of 32 bytes or more are near to none. Borrows; gives one of words. Thread: any.
+ * Returns the one of count words that is nearest to word, the first if there is a tie, or NULL if none is near. A word
+ * is near if it differs by at most one edit for each three letters of word, or by one edit if word is shorter. An edit
+ * inserts, deletes or replaces a letter, or swaps two adjacent letters. Words of 32 bytes or more are near to none.
+ * Borrows its arguments, and the result points into words. Thread: any.
  */
 WEFT_API const char *weft_nearest(const char *word, const char *const *words, unsigned int count);
 

@@ -11,22 +11,19 @@
 
 WEFT_BEGIN_DECLS
 
-/*
- * The body of an _init function: writes exactly size bytes of opts, which are the defaults, zeros past their end, and size
- * in the first field. Copies. Thread: any.
- */
+/* The body of an _init function: writes exactly size bytes of opts, which are the defaults, zeros past their end,
+ * and size in the first field. Copies its arguments. Thread: any. */
 WEFT_API void weft_opts_fill(void *opts, size_t size, const void *defaults, size_t defaults_size);
 
 /*
- * Copies the caller's options over the defaults in full, which keeps its own size; given may be NULL. type is the struct's
- * tag, for the error. -WEFT_EINVAL if given was not initialised, or sets a field that this library doesn't have. Thread: any.
+ * Copies the caller's options over the defaults in full, which keeps its own size; given may be NULL. type is the
+ * struct's tag, for the error. Errors: -WEFT_EINVAL if given was not initialised, or sets a field that this library
+ * doesn't have. Thread: any.
  */
 WEFT_API int weft_opts_take(void *full, size_t full_size, const void *given, const char *type);
 
-/*
- * As weft_opts_take, for structs that the first release accepted with a size of 0: that stands for first_size, the end of
- * the last field it had. Copies. Thread: any.
- */
+/* As weft_opts_take, for structs that the first 0.1.0 release accepted with a size of 0: that stands for first_size,
+ * the end of the last field it had. Copies its arguments. Thread: any. */
 WEFT_API int weft_opts_take_unsized(void *full, size_t full_size, const void *given, const char *type,
 				    size_t first_size);
 

@@ -13,22 +13,20 @@
 
 WEFT_BEGIN_DECLS
 
-/*
- * A whole decimal number from min to max. Borrows text. Thread: any.
- * Errors: -WEFT_EINVAL, also when it is out of range.
- */
+/* Parses a whole decimal number from min to max. Borrows text. Thread: any. Errors: -WEFT_EINVAL, also when it is
+ * out of range. */
 WEFT_API int weft_parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *out);
 
 /*
- * A size such as 4096, 4K, 1.5G, 512Mi, 512 MiB or 1GB. K, M, G and T, alone or followed by i or iB, are powers of 1024;
- * KB, MB, GB and TB are powers of 1000; B or no unit means bytes. Case is ignored. The result is rounded to whole bytes.
- * Borrows text. Thread: any. Errors: -WEFT_EINVAL, also when it is out of range.
+ * Parses a size such as 4096, 4K, 1.5G, 512Mi, 512 MiB or 1GB. K, M, G and T, alone or followed by i or iB, are powers
+ * of 1024; KB, MB, GB and TB are powers of 1000; B or no unit means bytes. Case is ignored. The result is rounded to
+ * whole bytes. Borrows text. Thread: any. Errors: -WEFT_EINVAL, also when it is out of range.
  */
 WEFT_API int weft_parse_size(const char *text, uint64_t min_bytes, uint64_t max_bytes, uint64_t *out_bytes);
 
 /*
- * A duration such as 250ms, 1.5s or 1m30s. The units are ns, us, ms, s (sec), m (min), h and d. A number alone counts in
- * units of default_unit_ns; if that is 0, only 0 needs no unit. The result is rounded to whole nanoseconds.
+ * Parses a duration such as 250ms, 1.5s or 1m30s. The units are ns, us, ms, s (sec), m (min), h and d. A number alone
+ * counts in units of default_unit_ns; if that is 0, only 0 needs no unit. The result is rounded to whole nanoseconds.
  * Borrows text. Thread: any. Errors: -WEFT_EINVAL, also when it is out of range.
  */
 WEFT_API int weft_parse_duration(const char *text, uint64_t default_unit_ns, uint64_t min_ns, uint64_t max_ns,
