@@ -263,7 +263,7 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 	else if (daemon->overlay)
 		weft_log(WEFT_LOG_INFO, "weftd", "overlay on the control cpus, because no core is left for it");
 	if (!opts->data_dir && opts->role < WEFT_MEMBER_CLIENT)
-		weft_log(WEFT_LOG_WARN, "weftd", "no data_dir: this member forgets everything when it ends");
+		weft_log(WEFT_LOG_WARN, "weftd", "no data_dir: this member loses its state when it exits");
 	if (weft_member_phase(daemon->member) == WEFT_MEMBER_JOINING && opts->founders != 1 && !opts->expects_seeds)
 		weft_log(WEFT_LOG_WARN, "weftd",
 			 "no discovery: it waits to be found; founders 1 would begin a cluster");
@@ -295,7 +295,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	if (rc == 0)
 		rc = prepare_process();
 	events_set_log_level((enum weft_log_level)setup->settings->of[SETTING_LOG].number);
-	notify(&daemon.notifier, "STATUS=reading what it remembers\n");
+	notify(&daemon.notifier, "STATUS=reading its data directory\n");
 	if (rc == 0)
 		rc = cores_occupy(cores, setup);
 	if (rc == 0)

@@ -180,7 +180,7 @@ static int take_uid(struct setup *setup, const char *text)
 	uint64_t uid;
 
 	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
-		return weft_set_error(WEFT_EINVAL, "\"%s\" is not the number of a user: `id -u NAME` tells it", text);
+		return weft_set_error(WEFT_EINVAL, "\"%s\" is not the number of a user: `id -u NAME` prints it", text);
 	if (setup->node.allowed_uid_count == UIDS_MAX)
 		return weft_set_error(WEFT_EINVAL, "there are at most %d", UIDS_MAX);
 	setup->uids[setup->node.allowed_uid_count++] = (uint32_t)uid;
@@ -194,7 +194,7 @@ static int take_requirement(struct setup *setup, const char *text)
 			setup->node.require |= bit;
 			return 0;
 		}
-	return weft_set_error(WEFT_EINVAL, "\"%s\" cannot be required: `weftd --help` tells what can", text);
+	return weft_set_error(WEFT_EINVAL, "\"%s\" cannot be required: `weftd --help` lists the choices", text);
 }
 
 struct list_reader {

@@ -37,8 +37,8 @@ static int no_connect(struct weft_port *port, const char *to, const struct weft_
 {
 	(void)mine;
 	(void)request;
-	return weft_set_error(WEFT_ENOTSUP, "driver %s cannot connect to \"%s\", nor to anybody", port->driver->name,
-			      to);
+	return weft_set_error(WEFT_ENOTSUP, "driver %s cannot connect to \"%s\", or to any other peer",
+			      port->driver->name, to);
 }
 
 static void no_disconnect(struct weft_path *path)

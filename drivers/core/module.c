@@ -72,7 +72,7 @@ static int check(const struct weft__module_kind *kind, const char *path, const c
 
 	if (!module) {
 		snprintf(what, sizeof what, "it exports no %s", kind->symbol);
-		return refuse(path, what, "is it a driver of weft at all?");
+		return refuse(path, what, "check that it is a weft driver");
 	}
 	if (module->abi != kind->abi) {
 		snprintf(what, sizeof what, "it is built for %s ABI %u, and this library has %u", kind->what,
@@ -81,7 +81,7 @@ static int check(const struct weft__module_kind *kind, const char *path, const c
 	}
 	if (!module->table || module->table->size < kind->least_bytes) {
 		snprintf(what, sizeof what, "its table has %zu bytes", module->table ? module->table->size : 0);
-		return refuse(path, what, "set the table's size to what it has");
+		return refuse(path, what, "set the table's size field to its sizeof");
 	}
 	if (!module->table->name || strcmp(module->table->name, name) != 0) {
 		snprintf(what, sizeof what, "it holds driver \"%.40s\"",

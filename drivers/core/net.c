@@ -90,7 +90,7 @@ int weft_net_open(const struct weft_net_driver *driver, const struct weft_net_op
 	full.driver = driver;
 	if (full.faults && !(driver->caps & WEFT_NET_FAULTS))
 		return weft_set_error(WEFT_EINVAL,
-				      "faults \"%.200s\" for driver %s, which makes none: use driver fault+%s",
+				      "faults \"%.200s\" for driver %s, which injects none: use driver fault+%s",
 				      full.faults, driver->name, driver->name);
 	if (full.takes_all && !(driver->caps & WEFT_NET_TAKES_ALL))
 		return weft_set_error(WEFT_ENOTSUP, "driver %s cannot share its network: udp, dpdk and ud can",

@@ -18,7 +18,7 @@ int weft_device_open(const struct weft_driver *driver, const struct weft_device_
 	full.driver = driver;
 	if (full.faults && !(driver->caps & WEFT_DRIVER_FAULTS))
 		return weft_set_error(WEFT_EINVAL,
-				      "faults \"%.200s\" for driver %s, which makes none: use driver fault+%s",
+				      "faults \"%.200s\" for driver %s, which injects none: use driver fault+%s",
 				      full.faults, driver->name, driver->name);
 	return driver->device_open(&full, out);
 }

@@ -91,7 +91,7 @@ int weft__put_off(struct weft__put_offs *offs, const void *port, const char *to,
 	if (!put_off->said)
 		weft_log(
 			WEFT_LOG_WARN, offs->driver,
-			"node %s puts us off error %s seconds %u action whoever does not wait for it is told: find out "
+			"node %s defers connections error %s seconds %u action senders that do not wait fail: find out "
 			"what it does",
 			to, weft_error_name(error), (unsigned int)(offs->limit_ns / 1000000000));
 	put_off->said = true;

@@ -234,10 +234,10 @@ int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *in
 		rc = configure(net, info);
 	}
 	if (rc >= 0 && (rc = set_mtu(device)) < 0)
-		return weft__dpdk_no_device(net->spec.device, "does not take WEFT_DPDK_MTU", rc);
+		return weft__dpdk_no_device(net->spec.device, "does not accept WEFT_DPDK_MTU", rc);
 	if (rc >= 0)
 		rc = set_up_queues(device);
-	return rc < 0 ? weft__dpdk_no_device(net->spec.device, "is not to be configured", rc) : 0;
+	return rc < 0 ? weft__dpdk_no_device(net->spec.device, "cannot be configured", rc) : 0;
 }
 
 int weft__dpdk_reconfigure(struct dpdk_net *net)

@@ -39,7 +39,7 @@ static const struct driver {
 	{"net_af_packet", REACH_ANY, .copies = 1, .why = "af_packet copies each packet into the kernel and out of it",
 	 .jumbo = ",framesz=10240,blocksz=40960,framecnt=256"},
 	{"net_af_xdp", REACH_POOL, .copies = 1, .counts_from_pool = true, .calls_system = true,
-	 .why = "af_xdp copies each packet, unless the network card's driver knows better"},
+	 .why = "af_xdp copies each packet, unless the NIC's driver supports zero copy"},
 	{"net_pcap", REACH_POOL, .copies = 1, .calls_system = true,
 	 .why = "pcap copies each packet into the kernel and out of it"},
 	{"net_tap", REACH_POOL, .copies = 1, .calls_system = true,
@@ -75,7 +75,7 @@ int weft__dpdk_no_device(const char *device, const char *what, int rc)
 				      weft__dpdk_complaint());
 	if (if_nametoindex(device))
 		return weft_set_error(WEFT_ENODEV,
-				      "dpdk device \"%s\" %s: it is an interface of the kernel's; write "
+				      "dpdk device \"%s\" %s: it is a kernel interface; write "
 				      "net_af_packet0,iface=%s",
 				      device, what, device);
 	return weft_set_error(code == WEFT_ENOMEM || code == WEFT_EACCES || code == WEFT_EBUSY ? code : WEFT_ENODEV,
@@ -155,11 +155,12 @@ static void find_reach(struct dpdk_net *net, const struct rte_eth_dev_info *info
 	memory->maps_alone = strstr(info->driver_name, "mlx"); /* which are not of vfio */
 	memory->reach = memory->card ? REACH_MAPPED : known(info->driver_name)->reach;
 	if (shares_memory(net->spec.device))
-		memory->why = "the device shares no other with its other end";
+		memory->why = "the device shares no other memory with its peer";
 	else if (memory->card && shares_memory(secure_getenv("WEFT_DPDK_DEVICE")))
-		memory->why = "virtio-user, or memif without copies, does not work beside a card that reaches other";
+		memory->why =
+			"virtio-user, or memif without copies, does not work beside a NIC that accesses other memory";
 	else if (memory->reach == REACH_EAL || strstr(info->driver_name, "nfp")) /* whose addresses have 40 bits */
-		memory->why = "the device is not known to reach any other";
+		memory->why = "the device is not known to access other memory";
 	if (memory->why)
 		memory->reach = REACH_EAL;
 }
@@ -200,7 +201,7 @@ static int open_found(struct dpdk_net *net)
 	int rc = rte_eth_dev_info_get(device->id, &info);
 
 	if (rc < 0)
-		return weft__dpdk_no_device(net->spec.device, "says nothing about itself", rc);
+		return weft__dpdk_no_device(net->spec.device, "reports no device information", rc);
 	driver = known(info.driver_name);
 	device->restarts = driver->gives_up && strstr(net->spec.device, driver->gives_up);
 	device->apart = driver->apart;

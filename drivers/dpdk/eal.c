@@ -286,7 +286,7 @@ static int start_now(const struct dpdk_spec *first)
 	pthread_join(thread, NULL);
 	adopted = start.rc < 0 && start.error == EALREADY && !failure[0];
 	if (adopted) {
-		weft_log(WEFT_LOG_INFO, "dpdk", "adopts what the application has started of DPDK");
+		weft_log(WEFT_LOG_INFO, "dpdk", "uses the DPDK EAL that the application has started");
 		return 0;
 	}
 	if (start.rc < 0) {

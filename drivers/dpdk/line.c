@@ -128,7 +128,7 @@ static void tell(struct dpdk_net *net, bool up)
 	if (up)
 		weft_log(WEFT_LOG_INFO, "dpdk", "the link of %.120s is up again", net->spec.device);
 	else
-		weft_log(WEFT_LOG_WARN, "dpdk", "the link of %.120s is down: nothing comes or goes there",
+		weft_log(WEFT_LOG_WARN, "dpdk", "the link of %.120s is down: no packets are sent or received",
 			 net->spec.device);
 }
 

@@ -40,15 +40,15 @@ static void find_degraded(struct dpdk_net *net)
 			"starts");
 	if (net->worker_count > 1 && !(net->own.mark & FRAME_STEERS))
 		degrade(net,
-			"dpdk: %s, so workers hand packets over to each other: with a card that hashes (RSS), and a queue "
-			"for each worker, they come to the right one",
+			"dpdk: %s, so workers hand packets over to each other: with a NIC that hashes (RSS), and a queue "
+			"for each worker, packets reach the right one",
 			net->device.queue_count > 1 ? "the device does not choose queues by workers"
 						    : "there is one queue");
 	else if (net->worker_count > net->device.queue_count)
 		degrade(net, "dpdk: %u workers share %u queues, and hand packets over to each other", net->worker_count,
 			net->device.queue_count);
 	if (net->device.copies_why)
-		degrade(net, "dpdk: %s, which a network card of DPDK's own does not", net->device.copies_why);
+		degrade(net, "dpdk: %s, which a NIC bound to DPDK does not", net->device.copies_why);
 	if (net->device.memory.why)
 		degrade(net, "dpdk: long packets, too, are copied into buffers%s before they are sent: %s",
 			net->device.memory.reach == REACH_EAL ? " in DPDK's own memory" : "", net->device.memory.why);
@@ -91,7 +91,7 @@ static int read_address(struct dpdk_net *net, const char *text)
 
 	if (!text)
 		return weft_set_error(WEFT_EINVAL,
-				      "dpdk: no address is given, and the kernel's are not dpdk's: write one, "
+				      "dpdk: no address is given, and dpdk cannot use the kernel's: write one, "
 				      "such as dpdk:10.0.0.1:7000");
 	rc = weft__ip_address_read(text, &net->address);
 	if (rc < 0)
@@ -100,11 +100,11 @@ static int read_address(struct dpdk_net *net, const char *text)
 	if (weft__ip_address_is_any(&net->address))
 		return weft_set_error(
 			WEFT_EINVAL,
-			"dpdk: this node needs an address of its own there, as the kernel's are not dpdk's: "
+			"dpdk: this node needs an address of its own there, as dpdk cannot use the kernel's: "
 			"name it, such as WEFT_LISTEN=dpdk:10.0.0.1:7000");
 	weft__dpdk_end_of(&net->address, &net->own);
 	if (weft__ip_address_is_loopback(&net->address))
-		return refuse(text, "nothing that leaves a device may come from there");
+		return refuse(text, "a device cannot use it as a source address");
 	if (memcmp(&net->own.host, &any_v4, sizeof any_v4) == 0 || memcmp(&net->own.host, &any_v6, sizeof any_v6) == 0)
 		return refuse(text, "name the host");
 	if (strchr(text, '%'))
@@ -320,9 +320,8 @@ static const struct weft_net_driver driver = {
 	.region_close = weft__dpdk_region_close,
 	.reserve = weft__dpdk_reserve,
 	.commit = weft__dpdk_commit,
-	.copies =
-		"short packets into a buffer of the device's, none of long ones, none on the way in; where a device needs "
-		"or makes more copies, that is in the degraded list",
+	.copies = "short packets into a device buffer, but no long or received packets; where a device needs "
+		  "or makes more copies, that is in the degraded list",
 };
 
 WEFT_NET_DRIVER_MODULE(driver);

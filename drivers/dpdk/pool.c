@@ -150,13 +150,13 @@ static const char *lay_over_segment(struct dpdk_device *device, struct dpdk_stor
 	if (device->memory.reach == REACH_MAPPED) {
 		store->mapped = weft__dpdk_map(&device->memory, &store->segment);
 		if (!store->mapped)
-			return "no segment can be mapped for the card, which takes an IOMMU of 48 bits and ulimit -l";
+			return "no segment can be mapped for the NIC, which needs an IOMMU of 48 bits and ulimit -l";
 	}
 	rte_pktmbuf_pool_init(store->pool, &sizes);
 	if (rte_mempool_populate_virt(store->pool, store->segment.base + head_bytes,
 				      store->segment.len_bytes - head_bytes, RTE_PGSIZE_2M, NULL,
 				      NULL) != (int)store->pool->size)
-		return "DPDK does not lay its buffers over a segment";
+		return "DPDK cannot place its buffers in a segment";
 	rte_mempool_obj_iter(store->pool, rte_pktmbuf_init, NULL);
 	return NULL;
 }

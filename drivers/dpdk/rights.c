@@ -149,9 +149,9 @@ static bool lacks_card(const char *card, char *text, size_t size)
 	char driver[64];
 
 	if (!read_link(card, "subsystem", driver, sizeof driver))
-		snprintf(text, size, "there is no such card");
+		snprintf(text, size, "there is no such NIC");
 	else if (!read_link(card, "driver", driver, sizeof driver))
-		snprintf(text, size, "no driver has it: dpdk-devbind.py -b vfio-pci %.12s", card);
+		snprintf(text, size, "no driver is bound to it: dpdk-devbind.py -b vfio-pci %.12s", card);
 	else if (weft__dpdk_is_bifurcated(card))
 		return lacks_right(driver, text, size) || lacks_memory(CARD_MIB, text, size);
 	else if (strcmp(driver, "vfio-pci") == 0)

@@ -43,8 +43,8 @@ static int find_way(struct dpdk_net *net, struct dpdk_route *route)
 		return weft_set_error(WEFT_EINVAL, "dpdk: nothing can be sent to %s: name a host and a port", text);
 	weft__dpdk_end_of(&route->base.to, &route->to);
 	if (route->to.host.version != net->own.host.version)
-		return weft_set_error(WEFT_EINVAL, "dpdk: %s is not reached from %s, which is of the other IP", text,
-				      own);
+		return weft_set_error(WEFT_EINVAL, "dpdk: %s is not reached from %s, which has the other IP version",
+				      text, own);
 	route->own = memcmp(&route->to.host, &net->own.host, sizeof net->own.host) == 0;
 	if (route->own)
 		return 0;
@@ -56,7 +56,7 @@ static int find_way(struct dpdk_net *net, struct dpdk_route *route)
 	route->direct = next == &route->to.host;
 	route->neighbour = weft__neighbour_get(&net->neighbours, next);
 	if (!route->neighbour)
-		return weft_set_error(WEFT_ENOSPC, "dpdk: more than %u hosts are sent to from %s", NEIGHBOURS_MAX, own);
+		return weft_set_error(WEFT_ENOSPC, "dpdk: more than %u destination hosts for %s", NEIGHBOURS_MAX, own);
 	return 0;
 }
 

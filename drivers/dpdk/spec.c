@@ -61,7 +61,7 @@ static const char *read_head(char *head, struct frame_host *host, struct dpdk_sp
 	if (!read_host(head, host))
 		return "the text before = is not a host address";
 	if (gateway && !bits)
-		return "a gateway needs /BITS before it: whom it is not needed for";
+		return "a gateway needs /BITS, the local prefix length, before it";
 	if (bits && !read_bits(bits, host->version == 4 ? 32 : 128, &out->bits))
 		return "/BITS is not a number from 1 to 32, or 128 for IPv6";
 	if (gateway && (!read_host(gateway, &out->gateway) || out->gateway.version != host->version))

@@ -74,10 +74,11 @@ static int read_spec(struct fault_device *device, const char *text)
 		return rc;
 	loses = weft__fault_spec_loses(&device->spec);
 	if (loses && device->driver_below->caps & WEFT_DRIVER_RELIABLE)
-		return weft_set_error(WEFT_EINVAL,
-				      "faults: %s is for datagram drivers; %s is reliable, and what it takes arrives "
-				      "or the path breaks: use again, delay or cut",
-				      loses, device->driver_below->name);
+		return weft_set_error(
+			WEFT_EINVAL,
+			"faults: %s is for datagram drivers; %s is reliable, so an accepted frame arrives "
+			"or the path breaks: use again, delay or cut",
+			loses, device->driver_below->name);
 	if (device->spec.reorder)
 		return weft_set_error(WEFT_EINVAL, "faults: reorder is for networks, as in fault+udp, not for %s",
 				      device->driver_below->name);

@@ -224,9 +224,9 @@ static const char *read_v6(char *host, struct weft_net_address *out)
 	if (inet_pton(AF_INET6, host, &bytes) != 1)
 		return "the text in brackets is not an IPv6 address";
 	if (IN6_IS_ADDR_LINKLOCAL(&bytes) && !scope_text)
-		return "an address of a link needs its interface, as in [fe80::1%eth0]:7000";
+		return "a link-local address needs its interface, as in [fe80::1%eth0]:7000";
 	if (scope_text && !IN6_IS_ADDR_LINKLOCAL(&bytes))
-		return "only an address of a link (fe80::) has an interface";
+		return "only a link-local address (fe80::) has an interface";
 	if (scope_text && !read_scope(scope_text, &scope))
 		return "there is no interface of this name";
 	from_v6(&bytes, scope, out);

@@ -49,7 +49,7 @@ static int open_dir(const char *dir, enum weft__local_dir kind)
 	close(fd);
 	return weft_set_error(
 		WEFT_EACCES,
-		"directory %s must belong to user %u and be writable by nobody else: run as its owner, or name one that is for this alone%s",
+		"directory %s must belong to user %u and be writable by nobody else: run as its owner, or name a dedicated directory%s",
 		dir, geteuid(), SHARING_HINT);
 }
 

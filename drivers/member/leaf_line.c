@@ -120,7 +120,7 @@ static void tell_if_shorter(const struct leaf_net *net, const struct member_term
 	if (least_of(terms->payload_least) >= least_of(net->payload_least))
 		return;
 	weft_log(WEFT_LOG_WARN, "member",
-		 "%s has come again with a network of shorter packets bytes %u action longer messages are sent in "
+		 "%s has restarted on a network with shorter packets bytes %u action longer messages are sent in "
 		 "fragments; restart this process to avoid that",
 		 net->member + 1, least_of(terms->payload_least));
 }
@@ -139,7 +139,7 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 
 	(void)user;
 	if (!weft__member_read(theirs, &terms, sizeof terms) || !are_sound(&terms)) {
-		weft_log(WEFT_LOG_ERROR, "member", "%s speaks another version: run the same on all of the machine",
+		weft_log(WEFT_LOG_ERROR, "member", "%s speaks another version: run one version on the whole host",
 			 net->member + 1);
 		net->shm->disconnect(path);
 		want(port, AGAIN_NS * 20);

@@ -190,7 +190,7 @@ static enum weft__refusal advance(struct weft__tls *tls, const void *data, size_
 
 	ERR_clear_error();
 	if (len > WEFT__SECURE_FLIGHT_MAX || (len && BIO_write(SSL_get_rbio(tls->ssl), data, (int)len) != (int)len))
-		return weft__refuse(WEFT__REFUSAL_PROTOCOL, "cannot take a TLS flight of %zu bytes", len);
+		return weft__refuse(WEFT__REFUSAL_PROTOCOL, "cannot accept a TLS flight of %zu bytes", len);
 	result = SSL_do_handshake(tls->ssl);
 	if (tls->refusal)
 		return tls->refusal;

@@ -51,7 +51,7 @@ static bool has_enough(const struct shm_attach *attach, const struct weft_port *
 		return false;
 	if (device->enough_said_to != attach->who)
 		weft_log(WEFT_LOG_WARN, "shm",
-			 "refused a path of pid %lld uid %u paths %u action it should use what it has, or "
+			 "refused a path of pid %lld uid %u paths %u action it should reuse its paths, or "
 			 "be ended",
 			 (long long)attach->peer.pid, attach->peer.uid, count);
 	device->enough_said_to = attach->who;
@@ -65,7 +65,7 @@ static void say_lack(struct shm_device *device, const struct weft_peer_identity 
 		return;
 	if (!device->accept_said)
 		weft_log(WEFT_LOG_WARN, "shm",
-			 "node %s cannot accept pid %lld error %s action it is told so and may come again: raise the "
+			 "node %s cannot accept pid %lld error %s action it is refused and may retry: raise the "
 			 "limits of open descriptors (ulimit -n) and memory (ulimit -v)",
 			 device->name, (long long)peer->pid, weft_error_name(error));
 	device->accept_said = true;
@@ -194,7 +194,7 @@ static bool has_begun_enough(struct shm_device *device, int64_t who, const struc
 	if (!device->begun_said)
 		weft_log(
 			WEFT_LOG_WARN, "shm",
-			"node %s cannot accept pid %lld uid %u handshakes %u of it %u action it is told so and may come "
+			"node %s cannot accept pid %lld uid %u handshakes %u of it %u action it is refused and may try "
 			"again: if this continues, find the process that leaves handshakes unfinished",
 			device->name, (long long)peer->pid, peer->uid, device->accepted_count, of_one);
 	device->begun_said = true;

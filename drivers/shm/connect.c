@@ -154,7 +154,7 @@ int shm_attach_connect(struct weft_port *base, const char *to, const struct weft
 	WEFT_DASSERT(weft_worker_is_owner(device->opts.runner));
 	if (shm_foreign_is_full())
 		return weft_set_error(WEFT_EAGAIN,
-				      "no connection to \"%s\": too much that peers sent waits to be closed", to);
+				      "no connection to \"%s\": too many descriptors from peers wait to be closed", to);
 	rc = shm_rendezvous_connect(device, to, uid, &fd);
 	if (rc < 0)
 		return weft__put_off(&device->put_offs, port, to, rc);

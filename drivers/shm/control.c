@@ -199,8 +199,8 @@ static void fail(struct shm_path *path, int error)
 		 weft_error_name(error));
 	if (!is_violation) {
 		weft_set_error(error, "%s", weft_error_text(error)); /* adds the limit */
-		weft_log(WEFT_LOG_ERROR, "shm", "cannot take the memory of pid %lld: %s",
-			 (long long)path->base.peer.pid, weft_last_error());
+		weft_log(WEFT_LOG_ERROR, "shm", "cannot map the memory of pid %lld: %s", (long long)path->base.peer.pid,
+			 weft_last_error());
 	}
 	path->condemned = true;
 	if (path->pid_fd < 0 && path->control_pause.on)
@@ -228,7 +228,7 @@ void shm_control_shun(struct shm_device *device, int64_t who)
 	}
 	if (count)
 		weft_log(WEFT_LOG_WARN, "shm",
-			 "%s sends what cannot be closed paths %u action closed, and none is made until "
+			 "%s sends descriptors that cannot be closed paths %u action closed, and none is made until "
 			 "it can be: end it",
 			 shm_who_text(who, text), count);
 }

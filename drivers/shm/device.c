@@ -194,6 +194,6 @@ const struct weft_driver weft__shm_driver = {
 	.mapping_of = shm_path_mapping_of,
 	.arm = shm_port_arm,
 	.describe = describe,
-	.copies = "none of what is lent; small messages into the ring, and out of it for the reader",
+	.copies = "no loans; small messages into the ring, and out of it for the reader",
 	.lent_bytes = lent_bytes,
 };

@@ -31,7 +31,7 @@ int shm_shares_add(struct shm_path *path, uint32_t segment_id, int fd)
 	if (!shares)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the segments of a peer");
 	if (segment_id >= SHM_SEGMENTS || atomic_load_explicit(&shares->by_id[segment_id], memory_order_relaxed))
-		return weft_set_error(WEFT_EPROTO, "a peer shares segment %u twice, or it cannot be", segment_id);
+		return weft_set_error(WEFT_EPROTO, "a peer shares segment %u twice, or its id is invalid", segment_id);
 	mapping = calloc(1, sizeof *mapping);
 	if (!mapping)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a segment of a peer");

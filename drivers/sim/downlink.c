@@ -60,7 +60,7 @@ int weft_sim_set_downlink(struct weft_sim *sim, const char *name, const struct w
 		struct sim_downlink *downlink = calloc(1, sizeof *downlink);
 
 		if (!downlink)
-			return weft_set_error(WEFT_ENOMEM, "no memory for the line to a simulated host");
+			return weft_set_error(WEFT_ENOMEM, "no memory for a simulated host's downlink");
 		rc = weft_histogram_open(&downlink->waiting_bytes);
 		if (rc < 0) {
 			free(downlink);

@@ -101,7 +101,7 @@ int weft_sim_set_link(struct weft_sim *sim, const char *from, const char *to, co
 	if (rc < 0)
 		return rc;
 	if (!link->own && !(link->own = malloc(sizeof *link->own)))
-		return weft_set_error(WEFT_ENOMEM, "no memory for what a simulated link is like");
+		return weft_set_error(WEFT_ENOMEM, "no memory for a simulated link's parameters");
 	*link->own = *is;
 	link->is = link->own;
 	return 0;

@@ -92,7 +92,7 @@ static int refuse(const struct ud_net *net)
 	return weft_set_error(
 		WEFT_ENODEV,
 		"ud: no RDMA device over Ethernet has the address %s and an MTU of 1500 or more: `rdma link` lists "
-		"devices with their network interfaces; a device of software is made by `rdma link add`",
+		"devices with their network interfaces; `rdma link add` creates a software device",
 		text);
 }
 
@@ -120,7 +120,7 @@ int weft__ud_device_open(struct ud_net *net)
 	if (!net->context)
 		return refuse(net);
 	net->domain = ibv_alloc_pd(net->context);
-	return net->domain ? 0 : weft__verbs_error("the device gives nobody a protection domain");
+	return net->domain ? 0 : weft__verbs_error("the device cannot allocate a protection domain");
 }
 
 void weft__ud_device_close(struct ud_net *net)

@@ -140,7 +140,7 @@ static const struct weft_net_driver driver = {
 	.arm = port_arm,
 	.describe = port_describe,
 	.copies =
-		"each packet into memory of the device's, also one that a leaf has lent, but no payload in a region; none on its way in",
+		"each sent packet into registered memory, even if a leaf has lent it, but no payload in a region; no received packets",
 	.is_host = weft__ip_address_is_host,
 	.payload_least = UD_PAYLOAD_LEAST,
 	.route_refresh = weft__ud_route_refresh,

@@ -119,8 +119,8 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	if (!weft__ip_address_is_host(to) || weft__ip_address_is_loopback(to))
 		return weft_set_error(WEFT_EINVAL, "ud: nothing can be sent to %s: name a host and a port", text);
 	if (version != port->net->version)
-		return weft_set_error(WEFT_EINVAL, "ud: %s is not reached from %s, which is of the other IP", text,
-				      own);
+		return weft_set_error(WEFT_EINVAL, "ud: %s is not reached from %s, which has the other IP version",
+				      text, own);
 	route = calloc(1, sizeof *route);
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");

@@ -199,7 +199,7 @@ static int refuse(const struct udp_net *net, const char *what)
 				      "udp address %s is in use: stop the process that uses it, or choose another port",
 				      text);
 	if (errno == EADDRNOTAVAIL)
-		return weft_set_error(WEFT_ENODEV, "udp address %s is not one of this machine: see ip address", text);
+		return weft_set_error(WEFT_ENODEV, "udp address %s does not belong to this host: see ip address", text);
 	return weft_set_error(code, "udp %s: %s: %m", text, what);
 }
 
@@ -269,7 +269,7 @@ int weft__udp_group_open(struct udp_net *net)
 	atomic_init(&net->segments_rx, set(net->sockets[0], IPPROTO_UDP, UDP_GRO, 0));
 	if (!net->segments_tx || !atomic_load_explicit(&net->segments_rx, memory_order_relaxed))
 		degrade(net,
-			"udp: packets cross the kernel one by one, which costs half of the speed: Linux 5.0 or newer "
+			"udp: packets cross the kernel one by one, which halves the throughput: Linux 5.0 or newer "
 			"puts them together");
 	return 0;
 }

@@ -111,8 +111,9 @@ static int address_to(const struct udp_net *net, struct udp_route *route)
 	if (route->to.any.sa_family == net->family)
 		return 0;
 	weft__ip_address_write(&net->address, own);
-	return weft_set_error(WEFT_EINVAL, "udp: %s is not reached from %s, which is of the other IP; :PORT is of both",
-			      text, own);
+	return weft_set_error(WEFT_EINVAL,
+			      "udp: %s is not reached from %s, which has the other IP version; :PORT has both", text,
+			      own);
 }
 
 int weft__udp_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out)

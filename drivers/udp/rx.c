@@ -22,7 +22,7 @@ int weft__udp_rx_init(struct udp_rx *rx)
 	/* Not touched here, but by the worker, whose memory it shall be. */
 	rx->bytes = aligned_alloc(WEFT_CACHE_LINE, (size_t)UDP_RX_MESSAGES * UDP_RX_BYTES);
 	if (!rx->bytes)
-		return weft_set_error(WEFT_ENOMEM, "no memory for what a port receives");
+		return weft_set_error(WEFT_ENOMEM, "no memory for a port's receive buffers");
 	rx->asked = UDP_RX_MESSAGES;
 	for (unsigned int i = 0; i < UDP_RX_MESSAGES; i++) {
 		rx->pieces[i] = (struct iovec){rx->bytes + (size_t)i * UDP_RX_BYTES, 65536};

@@ -39,7 +39,7 @@ static int check_device(struct verbs_device *device)
 	if (rc < 0)
 		return rc;
 	if (ibv_query_device(device->context, &device->attr))
-		return weft__verbs_error("the device does not say what it can do");
+		return weft__verbs_error("the device's capabilities cannot be queried");
 	device->is_software = weft__verbs_is_software(&device->attr);
 	if (!device->attr.max_srq)
 		return weft_set_error(WEFT_ENOTSUP,
@@ -216,7 +216,7 @@ static const struct weft_driver driver = {
 	.share = weft__verbs_share,
 	.arm = arm,
 	.describe = describe,
-	.copies = "small messages into a packet; none of what is lent: the receiver's device reads it where it lies",
+	.copies = "small messages into a packet; no loans: the receiver's NIC reads them in place",
 	.address = address,
 	.addresses = "udp",
 	.near = weft__verbs_near,

@@ -18,7 +18,7 @@ int weft__verbs_error(const char *what)
 	if ((error == ENOMEM || error == EAGAIN) && limit.rlim_cur != RLIM_INFINITY)
 		return weft_set_error(
 			WEFT_ENOMEM,
-			"verbs: %s: RDMA devices need memory that stays where it is, and this process may "
+			"verbs: %s: RDMA devices need locked memory, and this process may "
 			"have %llu KiB of it: raise the limit (ulimit -l unlimited, LimitMEMLOCK=infinity)",
 			what, (unsigned long long)limit.rlim_cur / 1024);
 	return weft_set_error(weft_error_from_errno(error), "verbs: %s: %s", what, strerror(error));

@@ -70,7 +70,8 @@ static int post_receive(struct verbs_path *path)
 	struct ibv_recv_wr *bad;
 
 	path->is_receiving = true;
-	return ibv_post_recv(path->id->qp, &request, &bad) ? weft__verbs_error("no greeting can be received") : 0;
+	return ibv_post_recv(path->id->qp, &request, &bad) ? weft__verbs_error("cannot receive a handshake message")
+							   : 0;
 }
 
 int weft__verbs_door_open(struct verbs_path *path)
@@ -84,7 +85,7 @@ int weft__verbs_door_open(struct verbs_path *path)
 		.sq_sig_all = 1};
 
 	if (!may_begin(path))
-		return weft_set_error(WEFT_EAGAIN, "verbs: too many handshakes are under way already");
+		return weft_set_error(WEFT_EAGAIN, "verbs: too many handshakes are in progress");
 	for (int i = 0; path->greeter < 0; i++)
 		if (!device->greeters[i])
 			path->greeter = i;
@@ -106,7 +107,7 @@ static int post_send(struct verbs_path *path, uint32_t len_bytes, uint64_t id)
 	struct ibv_sge piece = {(uintptr_t)slot_of(path, true)->data, len_bytes, path->device->greetings.region->lkey};
 	struct ibv_send_wr request = {.wr_id = id, .sg_list = &piece, .num_sge = 1, .opcode = IBV_WR_SEND}, *bad;
 
-	return ibv_post_send(path->id->qp, &request, &bad) ? weft__verbs_error("no greeting can be sent") : 0;
+	return ibv_post_send(path->id->qp, &request, &bad) ? weft__verbs_error("cannot send a handshake message") : 0;
 }
 
 int weft__verbs_send_auth(struct verbs_path *path, const struct verbs_auth *message)
@@ -259,7 +260,7 @@ static void on_greeting(struct verbs_path *path, uint32_t len_bytes)
 	if (rc < 0)
 		weft__verbs_fail(path, rc,
 				 rc == -WEFT_EVERSION ? "the peer speaks another version of the protocol"
-						      : "what answers there is no weft");
+						      : "the peer at that address is not a weft node");
 	else if (path->asks)
 		on_answer(path);
 	else

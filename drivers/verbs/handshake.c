@@ -55,7 +55,7 @@ void weft__verbs_fail(struct verbs_path *path, int error, const char *why)
 static void late(struct weft_timer *timer, void *user)
 {
 	(void)timer;
-	weft__verbs_fail(user, -WEFT_EUNREACHABLE, "nobody answers at this address, or not to the end");
+	weft__verbs_fail(user, -WEFT_EUNREACHABLE, "nobody answers at this address, or the handshake is incomplete");
 }
 
 static void begin(struct verbs_path *path)
@@ -190,7 +190,7 @@ enum { NO_SERVICE = 8, OLD_CONNECTION = 10, BY_WILL = 28 };
 static void on_refused(struct verbs_path *path, int status)
 {
 	if (status == BY_WILL || status == OLD_CONNECTION)
-		weft__verbs_fail(path, -WEFT_EAGAIN, "the peer takes no more connections at the moment");
+		weft__verbs_fail(path, -WEFT_EAGAIN, "the peer accepts no more connections at the moment");
 	else
 		weft__verbs_fail(path, -WEFT_EUNREACHABLE,
 				 status == NO_SERVICE ? "nobody listens at this address"

@@ -329,7 +329,7 @@ void weft__verbs_look(struct weft_timer *timer, void *user)
 
 		/* Its device answers by itself, whether or not anybody there wants the path. */
 		if (path->state == VERBS_MADE && !path->greeted && ++path->silent_looks == SILENT_LOOKS)
-			weft__verbs_path_end(path, WEFT_DOWN_BROKEN, "the peer was never heard on it");
+			weft__verbs_path_end(path, WEFT_DOWN_BROKEN, "the peer never sent anything on it");
 		/* Who waits for the other side would not hear that the way to it is cut: the device only knows of what it sends. */
 		if (path->state <= VERBS_UP && !path->ending && path->posted == path->looked_posted &&
 		    weft__verbs_has_room(path, VERBS_REQUESTS / 4))

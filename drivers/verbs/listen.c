@@ -96,7 +96,7 @@ int weft__verbs_listen(struct verbs_device *device, const char *text)
 					      strerror(errno));
 		return weft_set_error(WEFT_ENODEV,
 				      "verbs: no RDMA device has the address %s: `rdma link` lists devices with their "
-				      "network interfaces; a device of software is made by `rdma link add`",
+				      "network interfaces; `rdma link add` creates a software device",
 				      any ? "of any interface" : text);
 	}
 	if (rdma_listen(device->listener, BACKLOG))

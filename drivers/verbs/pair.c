@@ -69,7 +69,7 @@ int weft__verbs_path_make(struct verbs_path *path)
 	/* What it has a key for, and nothing else. */
 	attr.qp_access_flags = IBV_ACCESS_REMOTE_READ;
 	if (rc == 0 && ibv_modify_qp(path->qp, &attr, mask))
-		rc = weft__verbs_error("a queue pair cannot begin");
+		rc = weft__verbs_error("a queue pair cannot be initialised");
 	return rc;
 }
 

@@ -17,7 +17,7 @@ static void break_all(struct verbs_port *port)
 {
 	WEFT_LIST_FOR_EACH(at, &port->paths)
 		weft__verbs_path_end(WEFT_CONTAINER_OF(at, struct verbs_path, in_port), WEFT_DOWN_BROKEN,
-				     "the card's link is down");
+				     "the NIC's link is down");
 }
 
 static void woken(struct weft_work_item *item, unsigned int what)

@@ -19,7 +19,7 @@ int weft__verbs_receives_make(struct verbs_port *port)
 	int rc;
 
 	if (made == port->rx_max)
-		return weft_set_error(WEFT_ENOSPC, "verbs: a worker has %u peers, which is the most of its device",
+		return weft_set_error(WEFT_ENOSPC, "verbs: a worker has %u peers, which is its device's limit",
 				      port->promises);
 	rc = weft__verbs_slots_open(port->device, &port->rx[made], VERBS_RX_SLOTS);
 	/* release: pairs with the acquire of weft__verbs_receives_take. */

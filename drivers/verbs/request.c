@@ -51,9 +51,10 @@ static __attribute__((cold, noinline)) void end_refused(struct verbs_port *port)
 	bool may_lack_invalidate = path->mine.no_windows && !path->theirs.no_windows;
 
 	weft__verbs_path_end(path, WEFT_DOWN_BROKEN,
-			     may_lack_invalidate ? "the device takes no requests; if it cannot close the peer's memory "
-						   "windows, set WEFT_TRUST=job on the peer too, or use ud"
-						 : "the device takes no requests");
+			     may_lack_invalidate
+				     ? "the device accepts no requests; if it cannot close the peer's memory "
+				       "windows, set WEFT_TRUST=job on the peer too, or use ud"
+				     : "the device accepts no requests");
 }
 
 void weft__verbs_ring(struct verbs_port *port)
@@ -209,7 +210,7 @@ static const char *take_packet(struct verbs_path *path, struct verbs_slot *slot,
 		return weft__verbs_lent_done(path, first.frame.meta,
 					     done->wc_flags & CLOSED_WINDOW ? done->invalidated_rkey : 0)
 			       ? NULL
-			       : "the peer gives back what it was not lent";
+			       : "the peer released a loan that it did not hold";
 	case VERBS_BYE:
 		path->bye_heard = true;
 		weft__verbs_path_end(path, WEFT_DOWN_CLOSED, NULL);
@@ -218,7 +219,7 @@ static const char *take_packet(struct verbs_path *path, struct verbs_slot *slot,
 		return NULL;
 	default:
 		if (path->bye_heard || ++path->unread > VERBS_WINDOW)
-			return "the peer sends more than it may";
+			return "the peer exceeded its credit";
 		slot->refs = 1;
 		weft_list_push_back(&path->arrived, &slot->link);
 		weft__verbs_note(&path->port->lively, &path->in_lively);

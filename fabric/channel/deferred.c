@@ -192,7 +192,7 @@ int weft_call_reply(struct weft_call *call, int status, const void *data, size_t
 	finish_span(call, status);
 	give_back(call);
 	if (!to.link)
-		return weft_set_error_static(WEFT_EPEERRESET, "the peer that asked is gone");
+		return weft_set_error_static(WEFT_EPEERRESET, "the requester is gone");
 	return status < 0 ? weft__reply_copy(&to, true, &code, sizeof code)
 			  : weft__reply_copy(&to, false, data, len_bytes);
 }

@@ -96,7 +96,7 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 		return weft_set_error(WEFT_ECLOSED, "no sender to \"%s\": the worker is being closed", peer);
 	endpoint = weft__endpoint_of(context, channel);
 	if (!endpoint)
-		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: give it a turn first",
+		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: poll the worker first",
 				      channel->name);
 	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes + strlen(peer) + 1);
 	if (!sender)
@@ -205,7 +205,7 @@ int weft_sender_wait(struct weft_sender *sender, uint64_t deadline_ns)
 		return rc;
 	/* A turn inside a handler would take the message away under it, and hand out later ones first. */
 	if (weft_worker_in_callback(worker))
-		return weft_set_error(WEFT_EINVAL, "no sender can be waited for inside a callback: use its on_event");
+		return weft_set_error(WEFT_EINVAL, "cannot wait for a sender inside a callback: use its on_event");
 	while (sender->status == -WEFT_EAGAIN) {
 		if (sender->parked)
 			weft__link_wake(sender->link);

@@ -70,7 +70,7 @@ static int check_iovecs(const struct iovec *iov, unsigned int iov_count, size_t 
 {
 	*len_bytes = 0;
 	if (iov_count > WEFT_IOV_MAX)
-		return weft_set_error(WEFT_EINVAL, "%u iovecs: at most %d, put some together", iov_count, WEFT_IOV_MAX);
+		return weft_set_error(WEFT_EINVAL, "%u iovecs: at most %d, so merge some", iov_count, WEFT_IOV_MAX);
 	for (unsigned int i = 0; i < iov_count; i++)
 		if (__builtin_add_overflow(*len_bytes, iov[i].iov_len, len_bytes))
 			return weft_set_error(WEFT_EMSGSIZE, "the iovecs add up to more than memory can hold");

@@ -134,7 +134,7 @@ int weft__context_grow(struct weft__context *context, size_t len_bytes)
 	if (len_bytes > context->memory.largest_bytes && len_bytes >= context->memory.refused_bytes)
 		return weft_set_error(WEFT_ENOMEM,
 				      "no memory for a message of %zu bytes: memory_max_bytes %zu of node \"%s\" "
-				      "does not allow for it beside what is there already",
+				      "does not allow for it besides the memory in use",
 				      len_bytes, context->node->opts.memory_max_bytes, context->node->name);
 	if (context->memory.is_growing)
 		return weft_set_error_static(WEFT_EAGAIN, GROWING);
@@ -147,7 +147,7 @@ int weft__context_grow(struct weft__context *context, size_t len_bytes)
 		wanted = len_bytes;
 	if (wanted >= context->memory.refused_bytes)
 		return weft_set_error_static(
-			WEFT_EAGAIN, "all of memory_max_bytes is in use: try again when buffers have come back");
+			WEFT_EAGAIN, "all of memory_max_bytes is in use: try again when buffers have been released");
 	message.with.pointers[0] = context;
 	message.with.numbers[2] = wanted;
 	/* Doubling: a small program stays small, a busy one soon has whole segments. */

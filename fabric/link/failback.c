@@ -199,7 +199,7 @@ void weft__failback_receive(struct weft__link *link, const struct weft_rx_frame 
 		break;
 	case WEFT__BACK_YES:
 		if (!failover->is_initiator)
-			weft__link_violation(link, "it goes back without being asked");
+			weft__link_violation(link, "it failed back without being asked");
 		else if (failover->failback == WEFT__FAILBACK_REQUESTED && failover->next_path)
 			switch_path(link);
 		else /* too late: the peer has left this path, and the other one is closed */

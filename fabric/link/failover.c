@@ -90,7 +90,7 @@ static bool is_worth_a_try(const struct weft__link *link, unsigned int candidate
 
 	if (!(candidates.connections & 1u << candidate) || weft__idle_activity(link) != link->failover->activity)
 		return true;
-	weft_log(WEFT_LOG_DEBUG, "link", "peer %s not in use action no connection is asked for", link->peer);
+	weft_log(WEFT_LOG_DEBUG, "link", "peer %s not in use action no connection is requested", link->peer);
 	return false;
 }
 
@@ -259,7 +259,7 @@ bool weft__failover_path_down(struct weft__link *link, const struct weft_path *p
 	if (weft_worker_now(link->context->worker) - failover->resumed_ns > STABLE_NS)
 		failover->failback_ns = FAILBACK_FIRST_NS;
 	weft_log(WEFT_LOG_WARN, "link", "peer %s path broken driver %s action %s", link->peer, path->port->driver->name,
-		 failover->is_initiator ? "the next way to it is tried" : "it is awaited");
+		 failover->is_initiator ? "its next address is tried" : "it is awaited");
 	weft__failover_start(link);
 	return true;
 }
@@ -353,7 +353,7 @@ bool weft__failover_connect_failed(struct weft__link *link)
 void weft__failover_receive(struct weft__link *link, const struct weft_rx_frame *frame)
 {
 	if (!link->failover) {
-		weft__link_violation(link, "it speaks of other paths on a link that ends with this one");
+		weft__link_violation(link, "it sent a failover message on a link without failover");
 		return;
 	}
 	switch (weft__meta_kind(frame->meta)) {
@@ -452,8 +452,8 @@ void weft__failover_complete(struct weft__link *link)
 	weft_log(WEFT_LOG_INFO, "link", "peer %s goes on driver %s", link->peer, link->path->port->driver->name);
 	if (failover->is_initiator && failover->current > failover->best)
 		weft_log(WEFT_LOG_WARN, "fallback",
-			 "peer %s uses driver %s, address %u of those given: a better way is broken", link->peer,
-			 link->path->port->driver->name, failover->current);
+			 "peer %s uses driver %s, address %u of those given: a preferred address has failed",
+			 link->peer, link->path->port->driver->name, failover->current);
 	weft__replay_query(link);
 	weft__senders_ready(link);
 	consider_failback(link);

@@ -256,7 +256,7 @@ void weft__idle_receive(struct weft__link *link, const struct weft_rx_frame *fra
 	uint32_t round = weft__meta_sequence(frame->meta);
 
 	if (class_ >= WEFT_CLASS_COUNT) {
-		weft__link_violation(link, "idle in a class that cannot be");
+		weft__link_violation(link, "an idle message with an invalid class");
 		return;
 	}
 	switch (weft__meta_kind(frame->meta)) {
@@ -329,7 +329,7 @@ void weft__idle_overdue(struct weft_timer *timer, void *user)
 		go_on(link);
 		tell(link, WEFT__IDLE_OFF, 1u << WEFT_CLASS_EXPRESS, link->idle.round);
 	} else if (!weft__idle_may_rest(link)) {
-		weft__link_violation(link, "it wanted to close an idle link, and then sent what is still in use");
+		weft__link_violation(link, "it asked to close an idle link, and then went on using it");
 	} else {
 		/* No room for the word: then the peer learns only that the path was closed. */
 		(void)weft__idle_say_close(link->path, link->idle.peer_round);

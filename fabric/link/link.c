@@ -78,7 +78,7 @@ int weft__link_to(struct weft__context *context, const char *peer, const struct 
 	created->selector = *selector;
 	rc = weft__link_connect(created);
 	if (rc < 0) {
-		weft_set_error(-rc, "the runner has too much to do to connect to \"%s\"; try again", peer);
+		weft_set_error(-rc, "the runner is too busy to connect to \"%s\"; try again", peer);
 		weft__link_free(created);
 		return rc;
 	}

@@ -144,7 +144,7 @@ static void confirm(struct weft__link *link, uint16_t id, uint32_t next_sequence
 	if (!lane || !lane->replay) /* it was closed since */
 		return;
 	if ((int32_t)(lane->next_sequence - next_sequence) < 0)
-		weft__link_violation(link, "it has messages that were never sent");
+		weft__link_violation(link, "it acknowledged messages that were never sent");
 	else
 		weft__replay_confirmed(lane, next_sequence);
 }
@@ -155,7 +155,7 @@ void weft__replay_receive(struct weft__link *link, const struct weft_rx_frame *f
 	uint16_t id = weft__meta_lane(frame->meta);
 
 	if (id >= WEFT__LINK_LANES) {
-		weft__link_violation(link, "a word on a lane that cannot be");
+		weft__link_violation(link, "a control message for an invalid lane");
 		return;
 	}
 	switch (weft__meta_kind(frame->meta)) {

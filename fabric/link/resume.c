@@ -84,7 +84,7 @@ static void hear_list(struct weft__link *link, const struct weft_rx_frame *frame
 		uint16_t id = resume.lanes[i].id;
 
 		if (id >= WEFT__LINK_LANES || failover->peer_lane_mask & UINT64_C(1) << id) {
-			weft__link_violation(link, "a list of lanes that cannot be");
+			weft__link_violation(link, "an invalid list of lanes");
 			return;
 		}
 		failover->peer_lane_mask |= UINT64_C(1) << id;
@@ -161,7 +161,7 @@ static void resume(struct weft__link *link)
 	memset(link->lanes.closes_due, 0, sizeof link->lanes.closes_due);
 	for (uint16_t id = 0; id < WEFT__LINK_LANES; id++) {
 		if (!resume_number(link, id)) {
-			weft__link_violation(link, "it has what was never sent, or has not what it confirmed");
+			weft__link_violation(link, "it claims unsent messages, or lacks acknowledged ones");
 			return;
 		}
 		if (weft__rx_lane_at(link, id))
@@ -174,7 +174,7 @@ void weft__resume_receive(struct weft__link *link, const struct weft_rx_frame *f
 	struct weft__failover *failover = link->failover;
 
 	if (!failover->is_resuming) {
-		weft__link_violation(link, "it goes on where nothing was broken");
+		weft__link_violation(link, "it resumed a link that had not failed");
 	} else if (weft__meta_kind(frame->meta) == WEFT__RESUME) {
 		hear_list(link, frame);
 	} else {

@@ -120,7 +120,7 @@ static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame
 	}
 	if (weft__lane_terms_decode(frame->data, sample_clock(link, lane, frame), &lane->terms) < 0) {
 		free(lane);
-		weft__link_violation(link, "malformed terms of a lane");
+		weft__link_violation(link, "malformed lane parameters");
 		return;
 	}
 	lane->id = id;

@@ -68,7 +68,7 @@ static void log_unreachable(const struct weft__link *probe, const char *why)
 	struct weft__address address;
 
 	if (weft__link_address(probe, probe->connect.candidate, &address))
-		weft_log(WEFT_LOG_WARN, "fallback", "peer %s not reached at %s:%s, which a break would need: %s",
+		weft_log(WEFT_LOG_WARN, "fallback", "peer %s not reached at %s:%s, which a failover would need: %s",
 			 probe->peer, node->rails[address.rail].driver->name, address.text, why);
 }
 

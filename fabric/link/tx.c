@@ -114,7 +114,7 @@ static struct weft__tx_lane *lane_of(struct weft__link *link, const struct weft_
 	struct weft__tx_lane *lane;
 
 	if (id >= WEFT__LINK_LANES) {
-		weft__link_violation(link, "control for a lane that cannot be");
+		weft__link_violation(link, "a control message for an invalid lane");
 		return NULL;
 	}
 	lane = weft__tx_lane_at(link, id);

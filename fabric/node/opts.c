@@ -56,7 +56,7 @@ static int check(const struct weft_node_opts *opts)
 				      opts->memory_max_bytes, MEMORY_MIN_BYTES);
 	if (opts->memory_max_bytes > WEFT_PATH_MEMORY_MAX_BYTES)
 		return weft_set_error(WEFT_EINVAL,
-				      "memory_max_bytes %zu: a node has at most %zu, for its peers map no more of it; "
+				      "memory_max_bytes %zu: a node has at most %zu, because its peers map no more; "
 				      "open several nodes",
 				      opts->memory_max_bytes, (size_t)WEFT_PATH_MEMORY_MAX_BYTES);
 	if (weft__check_initial_memory(opts->initial_memory_bytes) < 0)
@@ -65,7 +65,7 @@ static int check(const struct weft_node_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);
 	if (!opts->connections_max)
-		return weft_set_error(WEFT_EINVAL, "connections_max 0: to have none, name no address of verbs");
+		return weft_set_error(WEFT_EINVAL, "connections_max 0: to disable verbs, give no verbs address");
 	return 0;
 }
 
@@ -123,9 +123,9 @@ static int allow_uid_text(void *node, char *text)
 	uint64_t uid;
 
 	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
-		return weft_set_error(WEFT_EINVAL,
-				      "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` tells it",
-				      text);
+		return weft_set_error(
+			WEFT_EINVAL, "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` prints it",
+			text);
 	return allow_uid(node, (uint32_t)uid);
 }
 

@@ -185,6 +185,6 @@ int weft__node_check_required(struct weft_node *node)
 			return weft_set_error(WEFT_EDEGRADED, "node \"%s\" requires %s and cannot have it: %s",
 					      node->core.name, weft_require_name(node->core.degraded_require[i]),
 					      node->core.degraded[i]);
-	return weft_set_error(WEFT_EDEGRADED, "node \"%s\" cannot have what it requires (bits %#x)", node->core.name,
+	return weft_set_error(WEFT_EDEGRADED, "node \"%s\" lacks a required capability (bits %#x)", node->core.name,
 			      node->core.opts.require & node->core.lacking);
 }

@@ -23,7 +23,7 @@ static void tell_degraded(struct weft__rail *rail)
 
 	if (!(rail->driver->caps & WEFT_DRIVER_WAKES))
 		weft__node_degrade(&rail->node->core, WEFT_REQUIRE_SLEEP,
-				   "%s: packets do not wake a sleeping worker, which looks for them each millisecond: "
+				   "%s: packets do not wake a sleeping worker, which polls for them each millisecond: "
 				   "idle spin does not sleep",
 				   rail->driver->name);
 	for (unsigned int i = 0; rail->datagrams && (text = weft__path_degraded(rail->device, i)); i++) {

@@ -101,7 +101,7 @@ static int reserve(struct weft_arena *arena, size_t len_bytes, uint32_t *segment
 	pthread_mutex_unlock(&arena->lock);
 	if (fits)
 		return 0;
-	return weft_set_error(WEFT_EQUOTA, "a segment of %zu bytes is too much for an arena of %zu of %zu bytes",
+	return weft_set_error(WEFT_EQUOTA, "a segment of %zu bytes is too large for an arena of %zu of %zu bytes",
 			      len_bytes, total_bytes, arena->opts.max_bytes);
 }
 
@@ -136,12 +136,12 @@ int weft__mem_arena_add(struct weft_arena *arena, size_t len_bytes, int numa_nod
 
 	len_bytes = mem_round_up(len_bytes, page_bytes);
 	if (!entry)
-		return weft_set_error(WEFT_ENOMEM, "no memory to keep account of a segment");
+		return weft_set_error(WEFT_ENOMEM, "no memory to track a segment");
 	if (control) {
 		entry->line_count = len_bytes / ARENA_LINE_BYTES;
 		entry->lines_taken = calloc((entry->line_count + 63) / 64, sizeof *entry->lines_taken);
 		if (!entry->lines_taken) {
-			rc = weft_set_error(WEFT_ENOMEM, "no memory to keep account of a segment");
+			rc = weft_set_error(WEFT_ENOMEM, "no memory to track a segment");
 			goto free_entry;
 		}
 		entry->lines_taken[0] = 1; /* the segment's header */

@@ -66,7 +66,7 @@ int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *segment)
 	if (weft__mem_runs_allow(pool, (uint32_t)(block_count - 1)))
 		owner = calloc(1, sizeof *owner + (block_count + 1) * sizeof *owner->blocks);
 	if (!owner)
-		return weft_set_error(WEFT_ENOMEM, "no memory to keep account of %zu blocks", block_count);
+		return weft_set_error(WEFT_ENOMEM, "no memory to track %zu blocks", block_count);
 	owner->segment_id = segment->segment_id;
 	owner->block_count = (uint32_t)(block_count - 1);
 	owner->bufs_bytes = block_count * POOL_BLOCK_BUFS * sizeof *owner->bufs;

@@ -137,7 +137,7 @@ static int parse_place(const struct weft_topology *topology, const char *token, 
 	}
 	found = collect(topology, &place, 0, hwloc_topology_get_topology_cpuset(topology->hwloc), out, &err);
 	if (err == -WEFT_ERANGE || (!err && !found))
-		return bad_token(WEFT_ERANGE, token, "the machine does not have so many");
+		return bad_token(WEFT_ERANGE, token, "the host does not have that many");
 	return err;
 }
 

@@ -215,7 +215,7 @@ int weft_topology_bind(const struct weft_topology *topology, const struct weft_c
 	errno = failed;
 	if (failed == EINVAL || failed == EXDEV)
 		return weft_set_error(WEFT_EINVAL,
-				      "cannot bind to CPU %s: it is off line or outside this process's cpuset", text);
+				      "cannot bind to CPU %s: it is offline or outside this process's cpuset", text);
 	if (failed)
 		return weft_set_error(weft_error_from_errno(failed), "cannot bind to CPU %s: %m", text);
 	return 0;

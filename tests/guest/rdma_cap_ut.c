@@ -27,7 +27,7 @@ static void on_line(enum weft_log_level level, const char *component, const char
 	(void)level;
 	(void)component;
 	(void)user;
-	if (strstr(line, "no connection is asked for"))
+	if (strstr(line, "no connection is requested"))
 		passed_over++;
 }
 

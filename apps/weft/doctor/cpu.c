@@ -92,7 +92,7 @@ static void frequency(const struct machine *machine, struct finding *out)
 			worsen(out, SEVERITY_WARN);
 	}
 	if (!known)
-		measured(out, "not told by the system");
+		measured(out, "not reported by the system");
 }
 
 static void clocksource(const struct machine *machine, struct finding *out)
@@ -104,7 +104,7 @@ static void clocksource(const struct machine *machine, struct finding *out)
 		    sizeof text);
 	system_line(machine->root, "/sys/devices/system/clocksource/clocksource0/available_clocksource", available,
 		    sizeof available);
-	measured(out, "%s", *text ? text : "not told by the system");
+	measured(out, "%s", *text ? text : "not reported by the system");
 	needed(out, "tsc (arch_sys_counter on arm64): time is read without a call");
 	if (strstr(available, "tsc")) {
 		fix(out, "echo tsc > /sys/devices/system/clocksource/clocksource0/current_clocksource; boot with "
@@ -161,7 +161,7 @@ static void smt(const struct machine *machine, struct finding *out)
 
 	siblings_of(machine, &siblings);
 	weft_cpuset_andnot(&open, &siblings, &machine->limits.isolated);
-	needed(out, "the workers' cores for them alone");
+	needed(out, "dedicated cores for the workers");
 	fix(out, "isolate CPU %s too and leave it idle, or echo off > /sys/devices/system/cpu/smt/control",
 	    cpus_text(&siblings));
 	if (weft_cpuset_is_empty(&siblings)) {
@@ -180,7 +180,7 @@ static void quota(const struct machine *machine, struct finding *out)
 {
 	uint64_t milli = machine->limits.cgroup.cpu_milli;
 
-	needed(out, "none: a worker that has used it up stands still for the rest of the period");
+	needed(out, "none: a worker that has used it up is throttled for the rest of the period");
 	fix(out, "set cpu.max (v1: cpu.cfs_quota_us) of control group %.100s to max (-1)", machine->limits.cgroup.path);
 	if (milli == WEFT_UNLIMITED) {
 		measured(out, "unlimited");
@@ -215,7 +215,7 @@ static void realtime(const struct machine *machine, struct finding *out)
 		measured(out, "%llu us of each period for threads of real-time priority",
 			 (unsigned long long)allowed_us);
 	needed(out, "ordinary priority: two real-time workers on one CPU stop each other");
-	fix(out, "start without chrt; if real-time it must be: a CPU for each worker, and sysctl "
+	fix(out, "start without chrt; if you need real-time priority: a CPU for each worker, and sysctl "
 		 "kernel.sched_rt_runtime_us=-1");
 	if (policy != SCHED_FIFO && policy != SCHED_RR)
 		return;

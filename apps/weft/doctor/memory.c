@@ -174,7 +174,7 @@ static void node_memory(const struct machine *machine, struct finding *out)
 		judge_memory(out, usable_bytes);
 	}
 	if (!*out->measured)
-		measured(out, "not told by the system");
+		measured(out, "not reported by the system");
 }
 
 static void swap(const struct machine *machine, struct finding *out)
@@ -182,7 +182,7 @@ static void swap(const struct machine *machine, struct finding *out)
 	struct machine_memory memory;
 
 	system_memory(machine->root, &memory);
-	needed(out, "none: what is swapped out is away for milliseconds (reserved huge pages never are)");
+	needed(out, "none: swapping a page in takes milliseconds (reserved huge pages never swap)");
 	fix(out, "swapoff -a, and out of /etc/fstab; or memory.swap.max=0 for the control group");
 	if (memory.swap_total_bytes == SYSTEM_UNKNOWN || !memory.swap_total_bytes) {
 		measured(out, "none");

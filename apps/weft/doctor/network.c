@@ -48,7 +48,7 @@ static void buffers(const struct machine *machine, struct finding *out)
 	needed(out, "4096 KiB each, so that bursts are not lost: %d KiB at the least", BUFFER_LEAST_BYTES >> 10);
 	fix(out, "sysctl net.core.rmem_max=%d net.core.wmem_max=%d, or CAP_NET_ADMIN", BUFFER_BYTES, BUFFER_BYTES);
 	if (rx_bytes == SYSTEM_UNKNOWN || tx_bytes == SYSTEM_UNKNOWN) {
-		measured(out, "not told by the system");
+		measured(out, "not reported by the system");
 		return;
 	}
 	snprintf(rx, sizeof rx, "%llu", (unsigned long long)rx_bytes >> 10);
@@ -93,10 +93,10 @@ static void losses(const struct machine *machine, struct finding *out)
 	uint64_t came = udp_count(machine->root, "InDatagrams"), lost = udp_count(machine->root, "RcvbufErrors");
 	uint64_t all = came + lost;
 
-	needed(out, "fewer than one in %u: what is lost is sent again, and comes later", LOST_SHARE);
+	needed(out, "fewer than one in %u: a lost packet is retransmitted, and arrives late", LOST_SHARE);
 	fix(out, "larger buffers (udp-buffers), workers with a core of their own (core-plan); counted since the start");
 	if (came == SYSTEM_UNKNOWN || lost == SYSTEM_UNKNOWN) {
-		measured(out, "not told by the system");
+		measured(out, "not reported by the system");
 		return;
 	}
 	measured(out, "%llu of %llu datagrams found a full buffer", (unsigned long long)lost, (unsigned long long)all);
@@ -152,12 +152,12 @@ static void busy_poll(const struct machine *machine, struct finding *out)
 	uint64_t all_us = system_number(machine->root, "/proc/sys/net/core/busy_read");
 	bool may = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_BUSY_POLL, &asked_us, sizeof asked_us) == 0;
 
-	needed(out, "that sockets may ask the network card themselves: otherwise each packet waits for an interrupt");
+	needed(out, "busy polling of the NIC by sockets: otherwise each packet waits for an interrupt");
 	fix(out, "sysctl net.core.busy_read=%d, or CAP_NET_ADMIN", BUSY_POLL_US);
 	if (fd >= 0)
 		close(fd);
 	if (all_us == SYSTEM_UNKNOWN && !may) {
-		measured(out, "not told by the system");
+		measured(out, "not reported by the system");
 		return;
 	}
 	may |= all_us != SYSTEM_UNKNOWN && all_us > 0;

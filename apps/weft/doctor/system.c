@@ -26,7 +26,7 @@ static void nofile(const struct machine *machine, struct finding *out)
 	needed(out, "4096 or more: a node takes some 10, each peer 4; below 256 connections soon fail");
 	fix(out, "ulimit -n 65536, or LimitNOFILE=65536 in the unit file");
 	if (limit.soft == SYSTEM_UNKNOWN || limit.soft == SYSTEM_UNLIMITED) {
-		measured(out, "%s", limit.soft == SYSTEM_UNKNOWN ? "not told by the system" : "unlimited");
+		measured(out, "%s", limit.soft == SYSTEM_UNKNOWN ? "not reported by the system" : "unlimited");
 		return;
 	}
 	measured(out, "%llu", (unsigned long long)limit.soft);
@@ -86,7 +86,7 @@ static void ptrace_scope(const struct machine *machine, struct finding *out)
 {
 	uint64_t scope = system_number(machine->root, "/proc/sys/kernel/yama/ptrace_scope");
 
-	needed(out, "1 or more; or hardening on in the nodes' options; or a user for each group that trusts itself");
+	needed(out, "1 or more; or hardening on in the nodes' options; or a user for each trust group");
 	fix(out, "%s",
 	    scope == SYSTEM_UNKNOWN ? "set hardening in the nodes' options: this kernel has no yama"
 				    : "sysctl kernel.yama.ptrace_scope=1, or set hardening in the nodes' options");
@@ -170,7 +170,7 @@ static void node(const struct machine *machine, struct finding *out)
 	}
 	if (probe_node(machine, &opened) < 0) {
 		measured(out, "%s", weft_last_error());
-		fix(out, "what the message says");
+		fix(out, "follow the error message");
 		worsen(out, SEVERITY_FAIL);
 		return;
 	}
@@ -192,7 +192,7 @@ static void peer(const struct machine *machine, struct finding *out)
 	int rc = probe_reach(machine, name);
 
 	needed(out, "a node answers at that address");
-	fix(out, "start it, with this address in its listen (WEFT_LISTEN), and let both ways through the firewall");
+	fix(out, "start it, with this address in its listen (WEFT_LISTEN), and allow both directions in the firewall");
 	if (rc == -WEFT_EPERM)
 		fix(out, "use credentials that both sides accept; the reason is on standard error");
 	if (rc == 0) {

@@ -68,7 +68,7 @@ static void choose(struct machine *machine)
 	machine->live = !other && !machine->root;
 	if (!machine->live && (machine->driver || machine->to))
 		usage_error(
-			"--driver and --to are tried on this machine; of one by --synthetic (-s), --xml or --root nothing is tried");
+			"--driver and --to are tried on this machine; they cannot be used with --synthetic (-s), --xml or --root");
 	if (machine->root && (stat(machine->root, &info) < 0 || !S_ISDIR(info.st_mode)))
 		usage_error("--root '%.200s' is not a folder with a copy of /proc and /sys", machine->root);
 	if (machine->root && !other)

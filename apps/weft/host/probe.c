@@ -87,7 +87,7 @@ static int ask(struct weft_node *node, char name[WEFT_NAME_MAX + 1])
 	if (rc == -WEFT_EACCES) /* to the callers, that code means an address that cannot be used */
 		return weft_set_error(WEFT_EPERM, "a node answers, but the handshake fails");
 	return weft_set_error(
-		rc, "no node answers: nobody listens there, or behind the member there, or a firewall is between");
+		rc, "no node answers: nobody listens there, directly or through a shared NIC, or a firewall blocks it");
 }
 
 static int reach_one(const struct machine *machine, const char *address, char name[WEFT_NAME_MAX + 1])

@@ -128,7 +128,7 @@ static int survive(struct mortal *mortal, pid_t child, struct weft_histogram *to
 			weft_loan_release(mortal->kept[--mortal->kept_count]);
 	}
 	if (!is_home(mortal))
-		return weft_set_error(WEFT_ETIMEDOUT, "the survivor was not told, or a buffer did not come home");
+		return weft_set_error(WEFT_ETIMEDOUT, "the survivor was not notified, or a buffer was not released");
 	perf_record_ticks(told_ns, mortal->told_ticks - killed);
 	perf_record_ticks(home_ns, weft_clock_ticks() - killed);
 	return 0;

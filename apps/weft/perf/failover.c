@@ -100,7 +100,7 @@ static int stream(struct perf_side *side, const uint64_t *broken_ns, uint64_t *s
 			weft_worker_turn(side->worker, end_ns);
 		}
 	}
-	return left ? weft_set_error(WEFT_ETIMEDOUT, "the link did not go on by another way") : 0;
+	return left ? weft_set_error(WEFT_ETIMEDOUT, "the link did not fail over") : 0;
 }
 
 struct failover_reply {
@@ -155,12 +155,12 @@ static int move_once(struct perf_side *side, struct weft_histogram *gap_ns)
 				      "both sides met in shared memory, which broke in place of the network: "
 				      "give one of them another WEFT_RUNTIME_DIR");
 	if (seen.wrong || seen.next != sent || !seen.since_ns)
-		return weft_set_error(WEFT_EIO, "%llu messages were sent, %llu came, %llu of them out of turn",
+		return weft_set_error(WEFT_EIO, "%llu messages were sent, %llu came, %llu of them out of order",
 				      (unsigned long long)sent, (unsigned long long)seen.next,
 				      (unsigned long long)seen.wrong);
 	if (seen.since_ns > passed_ns)
 		return weft_set_error(WEFT_EIO,
-				      "the link had moved before the break: it did not begin on its best way");
+				      "the link had moved before the break: it did not start at its first address");
 	weft_histogram_record(gap_ns, passed_ns - seen.since_ns);
 	return 0;
 }
@@ -227,7 +227,7 @@ static int run(const struct perf_opts *opts, struct perf_result *result)
 
 const struct perf_test perf_move = {
 	.name = "move",
-	.help = "the best way to a peer breaks: until messages arrive by another",
+	.help = "the path to a peer breaks: time until messages arrive on another",
 	.default_len_bytes = 64,
 	.max_len_bytes = 65536,
 	.default_count = 20,

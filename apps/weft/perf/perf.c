@@ -289,7 +289,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		if (!perf->test && (getenv("PMIX_RANK") || getenv("PMI_RANK") || getenv("SLURM_STEP_ID")))
 			perf->test = &perf_job;
 		if (!perf->test)
-			usage_error("which test? There are " TEST_NAMES "; `weft perf --help` tells more");
+			usage_error("which test? There are " TEST_NAMES "; see `weft perf --help`");
 		return 0;
 	default:
 		return ARGP_ERR_UNKNOWN;

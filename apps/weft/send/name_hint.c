@@ -73,7 +73,7 @@ static bool describe(const char *socket, const char *name, char *text, size_t si
 			 "other in by WEFT_ALLOWED_UIDS",
 			 uid, geteuid());
 	else if (is_other_directory(socket, name, &len))
-		snprintf(text, size_bytes, "but something of that name is in %.*s: is WEFT_RUNTIME_DIR to be that?",
+		snprintf(text, size_bytes, "but something of that name is in %.*s: should WEFT_RUNTIME_DIR name it?",
 			 (int)len, socket);
 	else
 		return false;

@@ -115,7 +115,7 @@ static int say_gone(const struct sending *sending, int cause)
 	const char *name = sending->name, *addresses = addresses_of(sending);
 
 	if (cause == -WEFT_ECLOSED)
-		return weft_set_error(cause, "\"%s\" is gone: it ended before it had everything, and says there why",
+		return weft_set_error(cause, "\"%s\" is gone: it exited before it had everything; its output says why",
 				      name);
 	if (cause != -WEFT_EPEERRESET)
 		return weft_set_error(cause, "\"%s\" is gone: %s", name, weft_error_text(cause));

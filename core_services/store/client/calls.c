@@ -71,7 +71,7 @@ int weft__call_start(struct weft_control *control, enum frame_kind kind, size_t 
 	if (rc < 0)
 		return rc;
 	if (calls->count == WEFT_CONTROL_CALLS_MAX || calls->len_bytes + len_bytes > CALLS_MAX_BYTES)
-		return weft_set_error(WEFT_EAGAIN, "%u calls of %zu bytes are under way: wait for some to end",
+		return weft_set_error(WEFT_EAGAIN, "%u calls of %zu bytes are in flight: wait for some to end",
 				      calls->count, calls->len_bytes);
 	call = prepare(calls, len_bytes);
 	if (!call)

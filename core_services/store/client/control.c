@@ -31,7 +31,7 @@ static int check(const struct weft_control_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "worker: name its node too");
 	if (opts->node && !weft_worker_is_owner(opts->worker ? opts->worker : weft_node_worker(opts->node, 0)))
 		return weft_set_error(WEFT_EINVAL,
-				      "worker: another thread turns it; open the connection there, or use weft_attach");
+				      "worker: another thread polls it; open the connection there, or use weft_attach");
 	return 0;
 }
 

@@ -12,7 +12,7 @@ int weft__control_check(const struct weft_control *control)
 		return weft_set_error(WEFT_EFORK, "the connection to the control plane is the parent's: open another");
 	if (!weft_worker_is_owner(control->worker))
 		return weft_set_error(WEFT_EINVAL,
-				      "another thread turns the connection's worker, and this one may only read: "
+				      "another thread polls the connection's worker, and this one may only read: "
 				      "post to that worker, or open a connection here");
 	if (control->closing)
 		return weft__control_explain(control, -WEFT_ECLOSED);
@@ -32,7 +32,7 @@ static int explain_timeout(const struct weft_control *control)
 	return weft_set_error(WEFT_ETIMEDOUT, "the deadline has passed: member \"%s\" %s; see weft status",
 			      control->line->member,
 			      weft__views_are_fresh(&control->views) ? "has not answered yet"
-								     : "hears no leader, or stands still");
+								     : "hears no leader, or is stalled");
 }
 
 int weft__control_explain(const struct weft_control *control, int status)
@@ -49,17 +49,18 @@ int weft__control_explain(const struct weft_control *control, int status)
 	case WEFT_ECLOSED:
 		return weft_set_error(status, "the connection to the control plane is closed");
 	case WEFT_EEXPIRED:
-		return weft_set_error(status,
-				      "the session has ended for want of a member: read whether the change was made");
+		return weft_set_error(
+			status, "the session has ended because it had no member: read whether the change was made");
 	case WEFT_EBUSY:
-		return weft_set_error(status, "member \"%s\" is overloaded and has not done it: try again later",
+		return weft_set_error(status,
+				      "member \"%s\" is overloaded and has refused the request: try again later",
 				      member);
 	case WEFT_ESTALE:
 		if (!control->group)
 			return weft_set_error(status, "member \"%s\" has not joined a cluster yet: see weft status",
 					      member);
 		return weft_set_error(
-			status, "member \"%s\" hears no leader, so what it has may be old: wait, or allow stale reads",
+			status, "member \"%s\" hears no leader, so its data may be stale: wait, or allow stale reads",
 			member);
 	case WEFT_ECOMPACTED:
 		return weft_set_error(status,

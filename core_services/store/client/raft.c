@@ -157,7 +157,7 @@ int weft__client_admin_answer(const void *data, size_t len_bytes, struct weft_ra
 		return rc;
 	answer = pb__admin_answer__unpack(&scratch.allocator, len_bytes, data);
 	if (!answer || !answer->own || answer->error > INT16_MAX) {
-		rc = weft_set_error(WEFT_EPROTO, "the member's answer makes no sense");
+		rc = weft_set_error(WEFT_EPROTO, "the member's answer is malformed");
 	} else if (answer->error) {
 		copy_text(sentence, sizeof sentence, answer->sentence);
 		rc = weft_set_error((int)answer->error, "%s", sentence);

@@ -155,7 +155,7 @@ int weft_registry_pick(struct weft_control *control, const char *name, const str
 		return rc;
 	if (picker->policy == WEFT_PICK_LEAST_OUTSTANDING || picker->policy > WEFT_PICK_NEAREST)
 		return weft_set_error(WEFT_EINVAL,
-				      "a lookup cannot pick by policy %d; what is outstanding only a route knows",
+				      "a lookup cannot pick by policy %d; only a route knows the outstanding requests",
 				      (int)picker->policy);
 	if (picker->policy == WEFT_PICK_NEAREST)
 		search.candidates.here = (struct locality){weft__host_machine(),

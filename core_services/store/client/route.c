@@ -153,7 +153,7 @@ int weft__route_pick(struct weft_route *route, struct weft_picker *picker)
 		return (int)index;
 	if (route->candidates.roster.count || !route->synced || weft_timer_is_set(&route->review))
 		return weft__route_explain(route);
-	return weft_set_error(WEFT_ENOENT, "%s has no instance that is available and fits", name_text(&route->name));
+	return weft_set_error(WEFT_ENOENT, "%s has no instance that is available and matches", name_text(&route->name));
 }
 
 static int check_ready(struct weft_route *route)

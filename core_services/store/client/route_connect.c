@@ -54,7 +54,7 @@ static void log_once(struct target *target)
 		return;
 	target->is_logged = true;
 	describe(target, cause, sizeof cause);
-	weft_log(WEFT_LOG_WARN, "registry", "name %s peer %s cause %s action the route does without it meanwhile",
+	weft_log(WEFT_LOG_WARN, "registry", "name %s peer %s cause %s action the route skips it meanwhile",
 		 name_text(&target->route->name), target->peer, cause);
 }
 

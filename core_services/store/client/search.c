@@ -184,7 +184,7 @@ static bool knock_at(struct weft_control *control, unsigned int index, int fd)
 		/* EACCES: a starting member has yet to open its socket to other users. */
 		if (errno != ENOENT && errno != ECONNREFUSED && (errno != EACCES || !*control->doors.dir))
 			note(control, errno == EAGAIN ? -WEFT_EBUSY : -weft_error_from_errno(errno),
-			     "a member of cluster \"%s\" takes no connection: %s", control->doors.cluster,
+			     "a member of cluster \"%s\" accepts no connection: %s", control->doors.cluster,
 			     strerror(errno));
 		return false;
 	}
@@ -211,7 +211,7 @@ static void knock_everywhere(struct weft_control *control)
 	struct search *search = &control->search;
 	int fd = -1;
 
-	note(control, 0, "a member of cluster \"%s\" is there but does not answer", control->doors.cluster);
+	note(control, 0, "a member of cluster \"%s\" is running but does not answer", control->doors.cluster);
 	search->has_hope = control->line != NULL;
 	for (unsigned int i = 0; i < weft__doors_count(&control->doors); i++) {
 		if (fd < 0 && (fd = weft__local_socket()) < 0) {

@@ -148,13 +148,11 @@ static int read_view(struct views *views, bool allow_stale, client_read_fn *look
 	if (!allow_stale && !(attended && is_fresh(view)))
 		return weft_set_error(
 			WEFT_ESTALE,
-			"the member hears no leader, has ended or stands still, so what it has may be old: wait, or allow stale reads");
+			"the member hears no leader, has exited or is stalled, so its data may be stale: wait, or allow stale reads");
 	do {
 		weft__view_begin(view, &read);
 		if (read.revision < floor)
-			return weft_set_error(
-				WEFT_ESTALE,
-				"the member has yet to reach what was read from the one before: try again");
+			return weft_set_error(WEFT_ESTALE, "the member is still behind the previous member: try again");
 		found = look(&read, user);
 	} while ((rc = weft__view_end(&read)) == -WEFT_EAGAIN && ++tries < VIEW_TRIES);
 	if (rc == -WEFT_ENOMEM)

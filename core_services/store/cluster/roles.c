@@ -239,7 +239,7 @@ static const char *why_demote(const struct cluster_roster *roster, const struct 
 		return "runs a version without mirrors, and loses its vote";
 	if (too_many && is_limited(roster, census->worst))
 		return "is limited by the access rules, and loses its vote";
-	return too_many && weft__role_of(census->worst) == ROLE_AUTO ? "becomes a learner: there are voters enough"
+	return too_many && weft__role_of(census->worst) == ROLE_AUTO ? "becomes a learner: there are enough voters"
 								     : NULL;
 }
 

@@ -29,7 +29,7 @@ int weft__config_spend(struct work *work, uint64_t more)
 	if (!work_is_spent(work))
 		return 0;
 	return weft_set_error(WEFT_EMSGSIZE, "the transaction is too much work for the members to do at once: "
-					     "make several of it, with fewer keys or smaller values");
+					     "split it, with fewer keys or smaller values");
 }
 
 int weft__config_check_value(struct key key, const void *data, size_t len_bytes)

@@ -23,7 +23,7 @@ static int compare_prefix(const struct store *store, const char *ns, const Pb__C
 		return 0;
 	if (compare->revision < weft__store_compacted(store))
 		return weft_set_error(WEFT_ECOMPACTED,
-				      "the changes after revision %" PRIu64 " are no longer kept: read anew",
+				      "the changes after revision %" PRIu64 " are no longer kept: read again",
 				      compare->revision);
 	for (uint64_t at = weft__history_seek(store, compare->revision + 1); !weft__history_at(store, at, &change);
 	     at++) {

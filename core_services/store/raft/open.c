@@ -34,7 +34,8 @@ static int check_opts(const struct raft_opts *opts)
 	    MAX(opts->batch_bytes, opts->chunk_bytes) > RAFT_ENTRY_MAX_BYTES)
 		return weft_set_error(WEFT_EINVAL, "raft: batches and chunks must have from 1 byte to 2 MiB");
 	if (opts->flight_bytes < opts->chunk_bytes || !opts->backlog_bytes)
-		return weft_set_error(WEFT_EINVAL, "raft: the flight must hold a chunk, and the backlog not be 0");
+		return weft_set_error(WEFT_EINVAL,
+				      "raft: the in-flight limit must hold a chunk, and the backlog must not be 0");
 	return 0;
 }
 
@@ -142,7 +143,7 @@ static int found(struct raft *raft, const struct raft_membership *founders)
 	int rc;
 
 	if (raft->log.last_index || raft->term > 1 || !self || !self->voter)
-		return weft_set_error(WEFT_EINVAL, "raft: only a voter that remembers nothing can begin a group");
+		return weft_set_error(WEFT_EINVAL, "raft: only a voter without stored state can found a group");
 	weft__raft_set_vote(raft, 1, 0);
 	rc = weft__raft_append_membership(raft, founders);
 	return rc ? weft_set_error(-rc, "raft: cannot make the founders an entry: %s", weft_error_text(rc)) : 0;

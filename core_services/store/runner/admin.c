@@ -32,7 +32,7 @@ static int transfer(struct replica *replica, const struct cluster_roster *roster
 	if (to ? to->id == replica->self.id : admin->id != replica->self.id)
 		return 0;
 	if (to && roster->progress[to - roster->membership->members].trouble)
-		return wait_for("that voter is not well: see `weft raft status`");
+		return wait_for("that voter is unhealthy: see `weft raft status`");
 	if (!replica->status.transferring && weft__replica_step(replica, &event) == -WEFT_ENOENT)
 		return wait_for(to ? "that voter does not answer" : "no other voter answers");
 	return wait_for("leadership is being handed over");
@@ -63,7 +63,7 @@ static int add(struct replica *replica, const struct cluster_roster *roster, con
 				      admin->name);
 	if (admin->role == ROLE_VOTER && change.member.flags & ~replica->self.flags & ROLE_DISKLESS)
 		return weft_set_error(WEFT_EINVAL,
-				      "%s has no data directory: its vote would take the cluster's durability",
+				      "%s has no data directory: as a voter it would make the cluster less durable",
 				      admin->name);
 	change.member.flags = (uint16_t)((change.member.flags & ~ROLE_GIVEN_MASK) | admin->role << ROLE_GIVEN_SHIFT);
 	if (!record || record->flags != change.member.flags) {
@@ -74,7 +74,7 @@ static int add(struct replica *replica, const struct cluster_roster *roster, con
 		return 0;
 	return wait_for(record->voter
 				? "it keeps its vote until the others are a majority without it"
-				: "it gets its vote when it has caught up and is well, and fewer than 7 have one");
+				: "it gets its vote when it has caught up and is healthy, and fewer than 7 have one");
 }
 
 static int remove_member(struct replica *replica, const struct cluster_roster *roster, const Pb__Admin *admin)
@@ -127,7 +127,7 @@ static int decide(struct replica *replica, const Pb__Admin *admin)
 	if (!weft__replica_leads(replica))
 		return wait_for("no leader answers: see `weft raft status`");
 	if (!replica->status.may_change)
-		return wait_for("a change of leader or of members is under way");
+		return wait_for("a change of leader or of members is in progress");
 	weft__leading_roster(replica, &roster);
 	if (admin->what == PB__ADMIN__WHAT__TRANSFER)
 		return transfer(replica, &roster, admin);

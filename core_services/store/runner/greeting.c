@@ -19,7 +19,7 @@ struct contacts {
 const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerMessage *message)
 {
 	if (message->version < RUNNER_VERSION_LEAST || message->version_least > RUNNER_VERSION)
-		return "runs a version of weft that does not fit this one: upgrade the older";
+		return "runs a version of weft that is incompatible with this one: upgrade the older";
 	if (strcmp(message->cluster, replica->opts.cluster) != 0)
 		return "is of a cluster with another name: check the cluster's name and the seeds";
 	if (message->group && replica->raft_opts.group && message->group != replica->raft_opts.group)

@@ -111,13 +111,13 @@ static int check(const struct weft_member_opts *opts)
 	if (opts->advertise && strlen(opts->advertise) > RAFT_ADDRESS_MAX)
 		return weft_set_error(WEFT_EINVAL, "advertise: the limit is %d bytes", RAFT_ADDRESS_MAX);
 	if ((unsigned int)opts->role > WEFT_MEMBER_MIRROR || (unsigned int)opts->profile > WEFT_PROFILE_METAL)
-		return weft_set_error(WEFT_EINVAL, "role %d, profile %d: there is no such one", (int)opts->role,
+		return weft_set_error(WEFT_EINVAL, "role %d, profile %d: one of them is invalid", (int)opts->role,
 				      (int)opts->profile);
 	if (opts->founders > ROLES_VOTERS_MAX)
 		return weft_set_error(WEFT_EINVAL, "founders %u: the limit is %d", opts->founders, ROLES_VOTERS_MAX);
 	if (opts->founders && opts->role > WEFT_MEMBER_VOTER)
 		return weft_set_error(WEFT_EINVAL,
-				      "founders: a learner, client or mirror begins no cluster; leave it out");
+				      "founders: a learner, client or mirror cannot found a cluster; leave it out");
 	if (opts->mirror_threshold > RAFT_MEMBERS_MAX)
 		return weft_set_error(WEFT_EINVAL, "mirror_threshold %u: allowed are 0 to %d", opts->mirror_threshold,
 				      RAFT_MEMBERS_MAX);

@@ -76,7 +76,7 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	weft__raft_status(replica->raft, &replica->status);
 	/* Heartbeats that have waited for us prove nothing: only a read that begins now does. */
 	if (has_stood_still(replica)) {
-		weft_log(WEFT_LOG_WARN, "member", "%s has stood still for %" PRIu64 " ms: give it a core of its own",
+		weft_log(WEFT_LOG_WARN, "member", "%s has stalled for %" PRIu64 " ms: give it a core of its own",
 			 replica->self.name, (weft_worker_now(replica->worker) - replica->status_ns) / RUNNER_MS);
 		replica->doubt_ticket = weft__pending_ticket(&replica->pending);
 		replica->stirred = true;

@@ -134,7 +134,7 @@ static const char *why_not_serving(const struct replica *replica, char text[WHY_
 		return text;
 	}
 	if (!replica->raft && weft_worker_now(replica->worker) < replica->joining.hold_ns)
-		return "others are beginning a cluster: see `weft status` there";
+		return "others are founding a cluster: see `weft status` there";
 	if (replica->raft)
 		return replica->status.leader
 			       ? "it is catching up with the leader"

@@ -33,7 +33,7 @@ static int dispatch(struct state_command *command, const Pb__Command *message)
 	const struct command_handler *handler = weft__command_handler(message);
 
 	if (!handler)
-		return weft_set_error(WEFT_EINVAL, "the command asks for nothing that is known");
+		return weft_set_error(WEFT_EINVAL, "the command's operation is unknown");
 	if (handler->origin == (command->session ? COMMAND_FROM_MEMBER : COMMAND_FROM_SESSION))
 		return weft_set_error(WEFT_EINVAL, "this command takes %s session", command->session ? "no" : "a");
 	return handler->apply(command, message);
@@ -89,7 +89,7 @@ static int check_sequence(const struct answers *answers, uint64_t sequence)
 		return weft_set_error(WEFT_ERANGE, "command %" PRIu64 " of the session is not waited for any more",
 				      sequence);
 	if (sequence - answers->unanswered >= SESSION_WINDOW)
-		return weft_set_error(WEFT_ERANGE, "a session has at most %u commands under way: wait for the oldest",
+		return weft_set_error(WEFT_ERANGE, "a session has at most %u commands in flight: wait for the oldest",
 				      SESSION_WINDOW);
 	return 0;
 }
@@ -168,7 +168,7 @@ static struct state_result tell(struct scratch *scratch, struct answer *answer)
 		plain.revision = answer->revision;
 		if (answer->changes == ANSWER_NO_ROOM) {
 			plain.code = WEFT_EBUSY;
-			plain.sentence = "the cluster keeps too many results: try again with fewer commands under way";
+			plain.sentence = "the cluster keeps too many results: try again with fewer commands in flight";
 		} else {
 			plain.changes = answer->changes;
 		}

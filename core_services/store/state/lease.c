@@ -145,7 +145,7 @@ int weft__lease_grant(struct state_command *command, uint64_t ttl_ns)
 
 int weft__lease_missing(uint64_t id)
 {
-	return weft_set_error(WEFT_EEXPIRED, "lease %" PRIu64 " has ended, or never was: have another granted", id);
+	return weft_set_error(WEFT_EEXPIRED, "lease %" PRIu64 " has ended, or never existed: request another", id);
 }
 
 int weft__lease_renew(struct state_command *command, uint64_t id)

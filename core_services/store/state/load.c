@@ -31,7 +31,7 @@ struct snapshot_bytes {
 
 static int damaged(const struct state *state, const char *what)
 {
-	return weft_set_error(WEFT_EPROTO, "the snapshot is damaged: no sound %s at byte %" PRIu64 " of its state",
+	return weft_set_error(WEFT_EPROTO, "the snapshot is damaged: no valid %s at byte %" PRIu64 " of its state",
 			      what, state->loader ? state->loader->offset_bytes : 0);
 }
 

@@ -50,7 +50,7 @@ struct kept_session *weft__session_add(struct state *state, const struct session
 int weft__session_missing(struct state_command *command, uint64_t id)
 {
 	command->result->no_session = true;
-	return weft_set_error(WEFT_EEXPIRED, "session %" PRIu64 " has ended: its process was out of touch for too long",
+	return weft_set_error(WEFT_EEXPIRED, "session %" PRIu64 " has ended: its process was unreachable for too long",
 			      id);
 }
 

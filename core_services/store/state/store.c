@@ -134,7 +134,7 @@ static int write_key(struct store *store, struct trie_leaf leaf, struct version 
 	struct version *version;
 
 	if (slot == STORE_CHANGES_MAX)
-		return weft_set_error(WEFT_EMSGSIZE, "a transaction changes at most %u keys: make several of it",
+		return weft_set_error(WEFT_EMSGSIZE, "a transaction changes at most %u keys: split it",
 				      STORE_CHANGES_MAX);
 	head->revision = store->revision + 1;
 	head->slot = (uint16_t)slot;

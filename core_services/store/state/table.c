@@ -11,7 +11,8 @@
 static void *checked(void *memory, size_t len_bytes)
 {
 	if (!memory)
-		weft_set_error(WEFT_ENOMEM, "no %zu bytes for the replicated state: give the member more memory",
+		weft_set_error(WEFT_ENOMEM,
+			       "cannot allocate %zu bytes for the replicated state: give the member more memory",
 			       len_bytes);
 	return memory;
 }

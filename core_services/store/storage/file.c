@@ -45,16 +45,17 @@ int weft__file_damaged(const struct file *file, const char *format, ...)
 	va_start(args, format);
 	vsnprintf(what, sizeof what, format, args);
 	va_end(args);
-	return weft_set_error(WEFT_EIO,
-			      "%s/%s is damaged: %s. If a majority of the cluster is well, move the directory away and "
-			      "start again: the member joins as a new one. If not, see weft-raft(1)",
-			      file->dir->path, file->name, what);
+	return weft_set_error(
+		WEFT_EIO,
+		"%s/%s is damaged: %s. If a majority of the cluster is healthy, move the directory away and "
+		"start again: the member joins as a new one. If not, see weft-raft(1)",
+		file->dir->path, file->name, what);
 }
 
 int weft__file_bad_head(const struct file *file, int rc)
 {
 	if (rc != -WEFT_EVERSION)
-		return weft__file_damaged(file, "its head does not fit its checksum");
+		return weft__file_damaged(file, "its header does not match its checksum");
 	return weft_set_error(WEFT_EVERSION, "%s/%s has a newer format than %d: run the weft that wrote it",
 			      file->dir->path, file->name, STORAGE_VERSION);
 }

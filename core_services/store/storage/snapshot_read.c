@@ -33,7 +33,7 @@ static int read_head(struct snapshot *snapshot)
 	snapshot->head_bytes = head.stamp.head_bytes;
 	if (head.index > INT64_MAX || weft__raft_membership_decode(head.membership, snapshot->head_bytes - fixed_bytes,
 								   &snapshot->meta.membership) < 0)
-		return weft__file_damaged(file, "its head makes no sense");
+		return weft__file_damaged(file, "its header is malformed");
 	snapshot->meta.index = head.index;
 	snapshot->meta.term = head.term;
 	snapshot->meta.len_bytes = head.len_bytes;
@@ -96,7 +96,7 @@ static int load(struct snapshot *snapshot, uint64_t position)
 	if (rc < 0)
 		return rc;
 	if (block->crc != weft__snapshot_crc(snapshot->number, position, block->data, len_bytes))
-		return weft__file_damaged(&snapshot->file, "the block at byte %" PRIu64 " does not fit its checksum",
+		return weft__file_damaged(&snapshot->file, "the block at byte %" PRIu64 " does not match its checksum",
 					  offset_bytes);
 	block->position = position;
 	return 0;

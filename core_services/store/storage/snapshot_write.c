@@ -73,7 +73,7 @@ static void note_error(struct snapshot *snapshot, int rc)
 	if (rc == 0 || rc == -WEFT_ECANCELED || snapshot->error)
 		return;
 	snapshot->error = rc;
-	weft_log(WEFT_LOG_WARN, "storage", "a snapshot is given up: %s", weft_last_error());
+	weft_log(WEFT_LOG_WARN, "storage", "a snapshot is abandoned: %s", weft_last_error());
 }
 
 static int write_block(struct job *job)

@@ -254,7 +254,7 @@ void weft__storage_snapshot_abandon(struct storage *storage)
 static void log_health(const struct storage *storage)
 {
 	if (storage->status.health == STORAGE_WELL)
-		weft_log(WEFT_LOG_INFO, "storage", "the disk is well again: %s", storage->dir.path);
+		weft_log(WEFT_LOG_INFO, "storage", "the disk has recovered: %s", storage->dir.path);
 	else if (storage->status.health == STORAGE_SLOW)
 		weft_log(WEFT_LOG_WARN, "storage", "the disk is slow: %s", storage->dir.path);
 	else if (storage->wal.verify.error)

@@ -33,7 +33,7 @@ int weft__scratch_open(struct scratch *scratch, size_t size_bytes)
 	char *base = malloc(size_bytes);
 
 	if (!base)
-		return weft_set_error(WEFT_ENOMEM, "no %zu bytes of memory for messages", size_bytes);
+		return weft_set_error(WEFT_ENOMEM, "cannot allocate %zu bytes for messages", size_bytes);
 	*scratch = (struct scratch){{take, leave, scratch}, base, 0, size_bytes & ~(size_t)7};
 	return 0;
 }

@@ -76,7 +76,7 @@ static int send_request(struct weft_cache *cache, struct cache_call *call, uint6
 		if (!sleep_on(cache, call, deadline_ns))
 			return weft_set_error(WEFT_ETIMEDOUT,
 					      cache->fd < 0 ? "the cache's holder has exited and not come back in time"
-							    : "the cache's holder takes no requests");
+							    : "the cache's holder accepts no requests");
 	}
 	call->generation = cache->generation;
 	return 0;

@@ -54,7 +54,7 @@ static void reject(struct cache_fetch *fetch, struct weft__slot *slot)
 			 weft__transfer_name(fetch->cluster, slot->source->member, name),
 			 weft_blob_id_format(&fetch->id, id));
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "transfers", WEFT_PROBLEM_RECENT_NS,
-				   "have brought corrupt data: weftd's log names the member");
+				   "have delivered corrupt data: weftd's log names the member");
 	}
 	fetch->failed_member = slot->source->member;
 	fetch->failure = -WEFT_EPROTO;

@@ -60,11 +60,11 @@ static void is_put_off_for_so_long_and_no_longer(const char *to, int said)
 
 static void who_says_nothing_but_not_now_is_given_up_after_a_time(void)
 {
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	far.refuse_with = -WEFT_EBUSY;
 	is_put_off_for_so_long_and_no_longer(far.name, -WEFT_EBUSY);
 	two_sides_close();
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	far.refuse_with = -WEFT_EAGAIN;
 	is_put_off_for_so_long_and_no_longer(far.name, -WEFT_EAGAIN);
 	two_sides_close();
@@ -75,7 +75,7 @@ static void who_takes_its_time_to_say_it_is_given_up_as_well(void)
 {
 	const uint64_t apart_ns = LONG_NS + RETRY_NS;
 
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	far.refuse_with = -WEFT_EBUSY;
 	for (uint64_t said_ns = 0; said_ns < WEFT__PUT_OFF_NS; said_ns += apart_ns) {
 		CU_ASSERT_EQUAL(ask_slow(far.name, LONG_NS), -WEFT_EBUSY);
@@ -89,7 +89,7 @@ static void who_takes_its_time_to_say_it_is_given_up_as_well(void)
 
 static void who_lets_us_in_meanwhile_may_say_it_as_long_again(void)
 {
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	far.refuse_with = -WEFT_EBUSY;
 	for (unsigned int i = 0; i < STEPS; i++) {
 		CU_ASSERT_EQUAL(ask(far.name), -WEFT_EBUSY);
@@ -104,7 +104,7 @@ static void who_lets_us_in_meanwhile_may_say_it_as_long_again(void)
 
 static void who_was_not_asked_for_long_may_say_it_as_long_again(void)
 {
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	far.refuse_with = -WEFT_EBUSY;
 	CU_ASSERT_EQUAL(ask(far.name), -WEFT_EBUSY);
 	pass_ns(WEFT__PUT_OFF_GAP_NS + STEP_NS);
@@ -125,7 +125,7 @@ static void who_does_not_even_listen_is_given_up_as_well(void)
 	len += (socklen_t)snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "weft/%u/%s", geteuid(), name);
 	CU_ASSERT_EQUAL_FATAL(bind(listener, (struct sockaddr *)&address, len), 0);
 	CU_ASSERT_EQUAL_FATAL(listen(listener, 0), 0);
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	while (side_connect(here, name, 0, NULL) == 0)
 		;
 	is_put_off_for_so_long_and_no_longer(name, -WEFT_EBUSY);
@@ -137,7 +137,7 @@ static void a_longer_connect_timeout_extends_the_limit(void)
 {
 	struct weft__put_offs offs;
 
-	two_sides_open("puts us off");
+	two_sides_open("defers connections");
 	weft__put_offs_init(&offs, "shm", near.runner, 3 * WEFT__PUT_OFF_NS);
 	for (unsigned int i = 0; i < 3 * STEPS; i++) {
 		CU_ASSERT_EQUAL(weft__put_off(&offs, here, far.name, -WEFT_EBUSY), -WEFT_EBUSY);

@@ -63,7 +63,7 @@ static void others_are_refused_with_a_reason(void)
 		{"[:80", "not closed"},
 		{"[]:80", "not an IPv6 address"},
 		{"[10.0.0.1]:80", "not an IPv6 address"},
-		{"[::1%lo]:80", "only an address of a link"},
+		{"[::1%lo]:80", "only a link-local address"},
 		{"[fe80::1]:80", "needs its interface"},
 		{"[fe80::1%]:80", "no interface of this name"},
 		{"[fe80::1%0]:80", "no interface of this name"},

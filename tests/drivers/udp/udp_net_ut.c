@@ -170,7 +170,7 @@ static void an_address_of_another_machine_is_refused(void)
 	weft_net_opts_init(&opts, sizeof opts);
 	opts.address = "198.51.100.77:7000";
 	CU_ASSERT_EQUAL(weft_net_open(node_driver, &opts, &net), -WEFT_ENODEV);
-	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "198.51.100.77:7000 is not one of this machine"));
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "198.51.100.77:7000 does not belong to this host"));
 }
 
 static void without_an_address_it_is_on_this_machine_only(void)

@@ -31,12 +31,13 @@ static const struct {
 	enum weft_log_level level;
 	const char *component, *words;
 } lines[LINES] = {
-	[NEAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " NEAR_DEVICE " is down: nothing comes or goes there"},
-	[FAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " FAR_DEVICE " is down: nothing comes or goes there"},
+	[NEAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " NEAR_DEVICE " is down: no packets are sent or received"},
+	[FAR_DOWN] = {WEFT_LOG_WARN, "dpdk", "the link of " FAR_DEVICE " is down: no packets are sent or received"},
 	[CUT_OFF] = {WEFT_LOG_WARN, "path", "the network dpdk is cut off paths 1 action they fail over"},
-	[BROKEN] = {WEFT_LOG_WARN, "link", "path broken driver dpdk action the next way to it is tried"},
+	[BROKEN] = {WEFT_LOG_WARN, "link", "path broken driver dpdk action its next address is tried"},
 	[ON_UDP] = {WEFT_LOG_INFO, "link", "goes on driver udp"},
-	[FALLBACK] = {WEFT_LOG_WARN, "fallback", "uses driver udp, address 2 of those given: a better way is broken"},
+	[FALLBACK] = {WEFT_LOG_WARN, "fallback",
+		      "uses driver udp, address 2 of those given: a preferred address has failed"},
 	[NEAR_UP] = {WEFT_LOG_INFO, "dpdk", "the link of " NEAR_DEVICE " is up again"},
 	[FAR_UP] = {WEFT_LOG_INFO, "dpdk", "the link of " FAR_DEVICE " is up again"},
 	[ON_DPDK] = {WEFT_LOG_INFO, "link", "goes on driver dpdk"},

@@ -215,7 +215,7 @@ static int open_in(const char *directory)
 	opts.runtime_dir = directory;
 	rc = weft_node_open(&opts, &node);
 	CU_ASSERT_TRUE(rc == 0 || (strstr(weft_last_error(), directory) &&
-				   strstr(weft_last_error(), "name one that is for this alone")));
+				   strstr(weft_last_error(), "name a dedicated directory")));
 	weft_node_close(&node);
 	return rc;
 }

@@ -239,6 +239,6 @@ void health_move_leadership(struct health_record *record, struct heal *heal, con
 		decision->outcome = POLICY_APPLIED;
 	else
 		weft__policy_set_outcome(decision, POLICY_WITHHELD,
-					 "too few voters are well, or the others have a lower priority");
+					 "too few voters are healthy, or the others have a lower priority");
 	weft_raft_status_free(&status);
 }

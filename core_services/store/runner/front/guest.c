@@ -196,7 +196,7 @@ void weft__guest_serve(struct guest *guest)
 			guest_stir(guest);
 	}
 	if (guest->inbox.overflowed || guest->outbox.overflowed)
-		leave(guest, "it asks for more than it fetches, or there is no memory");
+		leave(guest, "it sends requests without reading the replies, or memory is short");
 	if (guest->phase == GUEST_LEAVING && !guest->is_lingering)
 		weft__guest_dismiss(guest);
 }

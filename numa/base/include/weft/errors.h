@@ -43,16 +43,16 @@ WEFT_BEGIN_DECLS
 	X(ECANCELED, 125, "cancelled")                                                  \
 	X(EPEERRESET, 2000, "the peer is another incarnation or gone; outcome unknown") \
 	X(EFORK, 2001, "this handle belongs to the parent process of a fork")           \
-	X(EVERSION, 2002, "versions do not fit together")                               \
+	X(EVERSION, 2002, "incompatible versions")                                      \
 	X(EQUOTA, 2003, "quota used up")                                                \
-	X(EDEGRADED, 2004, "a required capability could not be had")                    \
+	X(EDEGRADED, 2004, "a required capability is unavailable")                      \
 	X(ETRUNCATED, 2005, "the message was longer than the buffer")                   \
 	X(EUNREACHABLE, 2006, "no path to the peer")                                    \
 	X(ECLOSED, 2007, "closed")                                                      \
 	X(ENOCHANNEL, 2008, "the peer has no such channel")                             \
-	X(ECONFLICT, 2009, "it is not as the change expected it")                       \
+	X(ECONFLICT, 2009, "the state conflicts with the change")                       \
 	X(ECOMPACTED, 2010, "that revision is no longer kept")                          \
-	X(ESTALE, 2011, "the member hears no leader; what it has may be old")           \
+	X(ESTALE, 2011, "the member hears no leader; its data may be stale")            \
 	X(EEXPIRED, 2012, "the session or lease has ended")
 
 enum weft_error {
