@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Usage: doxygen_comments.py DIRECTORY HEADER...
 
-Copies public headers into DIRECTORY with their plain comments marked up for Doxygen, so that the headers need no markup.
-The first comment describes the header. Any other describes the code before it on its line, or else the declarations that
-follow it, up to an empty line or the next comment.
+Copies public headers into DIRECTORY with their plain comments marked up for Doxygen, so that the headers need no
+markup. The first comment describes the header. Any other describes the code before it on its line, or else the
+declarations that follow it, up to an empty line or the next comment.
 """
 import re
 import sys
@@ -54,8 +54,7 @@ def convert(name: str, source: str) -> str:
     description: list[str] = []
     body = []
     pending, is_used = "", True
-    for match in re.finditer(rf"^(?:{COMMENT}|WEFT_\w+_DECLS|{DECLARATION}|$)", expand_error_table(source), re.S | re.M):
-        item = match[0]
+    for item in re.findall(rf"^(?:{COMMENT}|WEFT_\w+_DECLS|{DECLARATION}|$)", expand_error_table(source), re.S | re.M):
         if item.startswith("/*") or not item:
             if not is_used:
                 description.append(pending)
@@ -69,7 +68,7 @@ def convert(name: str, source: str) -> str:
             is_used = True
     summary = re.split(r"[.:;]\s|\.$| \(", description[0])[0].replace("\n", " ").replace("\\", "")
     text = "\n\n".join([f"<tt>\\#include \\<weft/{name}.h\\></tt>", *description, see_also(source)])
-    return f"/** @defgroup weft_{name} {name}.h: {summary}\n\n{text}\n@{{ */\n" + "\n".join(body) + "\n/** @} */\n"
+    return "\n".join([f"/** @defgroup weft_{name} {name}.h: {summary}", "", text, "@{ */", *body, "/** @} */\n"])
 
 
 def main() -> None:

@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Usage: site_pages.py DIRECTORY
 
-Prepares the input of MkDocs: DIRECTORY/mkdocs.yml, whose navigation follows docs/README.md, and DIRECTORY/pages. The pages keep
-their paths in the source tree, and the source files that they link to are added, so that all links work. Run it in the source tree.
+Prepares the input of MkDocs: DIRECTORY/mkdocs.yml, whose navigation follows docs/README.md, and DIRECTORY/pages. The
+pages keep their paths in the source tree, and the source files that they link to are added, so that all links work.
+Run it at the root of the source tree.
 """
 import json
 import os
@@ -13,6 +14,7 @@ import sys
 from pathlib import Path
 
 LINK = re.compile(r"(?<=\]\()[^):#]+(?=[)#])")
+LINE_BEFORE_BLOCK = re.compile(r"^((?![| ]|- |\d+\. ).+\n)(?=\||- |1\. )", re.M)
 
 
 def render_manual_page(path: Path) -> str:
@@ -26,7 +28,8 @@ def render_manual_page(path: Path) -> str:
 def render(path: Path) -> str:
     """Returns a file or a directory of the source tree as Markdown."""
     if path.is_dir():
-        return f"# {path}\n\n" + "".join(f"- [{child.name}]({child.name})\n" for child in sorted(path.iterdir()) if child.is_file())
+        names = sorted(child.name for child in path.iterdir() if child.is_file())
+        return f"# {path}\n\n" + "".join(f"- [{name}]({name})\n" for name in names)
     if path.parent == Path("docs/man"):
         return render_manual_page(path)
     text = path.read_text("utf-8", errors="replace")
@@ -36,7 +39,7 @@ def render(path: Path) -> str:
         return f"# {path}\n\n````\n{text}````\n"
     # Unlike GitHub, Python-Markdown needs an empty line before a table or a list.
     parts = re.split(r"(^```.*?^```)", text, flags=re.S | re.M)
-    parts[::2] = [re.sub(r"^((?![| ]|- |\d+\. ).+\n)(?=\||- |1\. )", r"\1\n", part, flags=re.M) for part in parts[::2]]
+    parts[::2] = [LINE_BEFORE_BLOCK.sub(r"\1\n", part) for part in parts[::2]]
     return "".join(parts)
 
 
@@ -74,10 +77,12 @@ def add_page(path: Path, pages: Path) -> None:
 
 
 def navigation() -> list[object]:
-    entries: list[object] = [{"Overview": "README.md"}, {"Contents": "docs/README.md"}, {"C API reference": "api/index.html"}]
+    entries: list[object] = [{"Overview": "README.md"}, {"Contents": "docs/README.md"},
+                             {"C API reference": "api/index.html"}]
     for section in Path("docs/README.md").read_text("utf-8").split("\n## ")[1:]:
         rows = re.findall(r"^\| \[(.*?)\]\((.*?)\)", section, re.M)
-        entries.append({section.partition("\n")[0]: [{title: str(page_of(Path("docs", link)))} for title, link in rows]})
+        pages = [{title: str(page_of(Path("docs", link)))} for title, link in rows]
+        entries.append({section.partition("\n")[0]: pages})
     return [*entries, {"Project": [{"changelog": "CHANGELOG.md"}, {"contributing": "CONTRIBUTING.md"}]}]
 
 

@@ -13,7 +13,7 @@
 _Static_assert(sizeof(struct sim_link) <= 128,
 	       "two ends of a link have 1 KiB each, and most of it is the layer above's");
 _Static_assert(offsetof(struct sim_event, bytes) + 2 * sizeof(void *) + sizeof(size_t) <= 64,
-	       "a packet under way costs 64 bytes and its own");
+	       "a packet in flight costs 64 bytes and its own");
 
 /* ---- parameters ---- */
 

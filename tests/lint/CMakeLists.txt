@@ -61,3 +61,5 @@ weft_private_include(weftd weft/value.h value/encoding.h)
 weft_private_include(weft_cli weft/weft.h shm/shm.h)
 
 weft_once(consumer consumer tests/consumer/run ${PROJECT_BINARY_DIR})
+# MkDocs refuses a link to a page that the site lacks.
+weft_once(site "lint;full" docs/tools/site ${PROJECT_BINARY_DIR}/site)
