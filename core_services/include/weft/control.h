@@ -54,10 +54,9 @@ typedef void weft_control_event_fn(struct weft_control *control, enum weft_contr
 struct weft_control_opts {
 	size_t size;
 	const char *cluster; /* default $WEFT_CLUSTER, else "weft" */
-	const char
-		/* Use only the member of this name. Default: the leader if it is on this host, else a member that
-		 * has a leader */
-		*member;
+	/* Use only the member of this name. Default: the leader if it is on this host, else a member that
+	 * has a leader */
+	const char *member;
 	struct weft_node *node;     /* kept until close; default: the connection opens its own node */
 	struct weft_worker *worker; /* a worker of that node; default: its first */
 	/* As in weft_node_opts, and the same as the node's: where the member is found, and which other users may run it */

@@ -42,9 +42,8 @@ struct weft_member_policy {
 	unsigned int voters;   /* wanted: 1, 3, 5 or 7; default 3 */
 	uint64_t replace_ns;   /* a voter that is silent for this long is replaced by a learner; default 60 s */
 	unsigned int priority; /* 0 to 255; a healthy voter with the highest priority leads. Default 0 */
-	uint64_t
-		/* The log size after which a snapshot is taken, unless the last snapshot is larger; default 64 MiB */
-		snapshot_bytes;
+	/* The log size after which a snapshot is taken, unless the last snapshot is larger; default 64 MiB */
+	uint64_t snapshot_bytes;
 };
 
 struct weft_member_opts {

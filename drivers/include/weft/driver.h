@@ -41,10 +41,9 @@ enum weft_driver_caps {
 	WEFT_DRIVER_WAKES = 1 << 2,    /* a sleeping worker is woken by arriving frames */
 	WEFT_DRIVER_LOCAL = 1 << 3,    /* reaches this host only */
 	WEFT_DRIVER_FAULTS = 1 << 4,   /* injects the faults named in its device's options */
-	WEFT_DRIVER_SHARES =
-		/* Lent data is read in place, and is released when the reader returns it. Without this flag, it is
-		 * released as soon as it has arrived */
-	1 << 5,
+	/* Lent data is read in place, and is released when the reader returns it. Without this flag, it is
+	 * released as soon as it has arrived */
+	WEFT_DRIVER_SHARES = 1 << 5,
 	/* the NIC writes lent data into the receiver's memory, without a copy by the CPU */
 	WEFT_DRIVER_PLACES = 1 << 6,
 };
@@ -64,9 +63,8 @@ struct weft_peer_identity {
 	uint64_t incarnation;
 	int64_t pid;  /* in our PID namespace; 0 if not visible from here, -1 if remote */
 	uint32_t uid; /* UINT32_MAX if remote */
-	uint32_t
-		/* For accept: how many paths the peer's host already has to this device, if it is a remote host */
-		machine_paths;
+	/* For accept: how many paths the peer's host already has to this device, if it is a remote host */
+	uint32_t machine_paths;
 };
 
 enum weft_auth_method {
@@ -131,10 +129,9 @@ struct weft_rx_frame {
 
 enum weft_tx_flags {
 	WEFT_TX_MORE = 1 << 0, /* may hold frames back until a later tx without it, or flush */
-	WEFT_TX_CONTROL =
-		/* Not an application's message. Whatever its class, bulk traffic is not throttled in expectation of
-		 * more */
-	1 << 1,
+	/* Not an application's message. Whatever its class, bulk traffic is not throttled in expectation of
+	 * more */
+	WEFT_TX_CONTROL = 1 << 1,
 	WEFT_TX_NO_THROTTLE = 1 << 2, /* an ordinary message, for which bulk traffic is not throttled either */
 };
 

@@ -51,9 +51,8 @@ enum weft_net_caps {
 	WEFT_NET_TAKES_ALL = 1 << 5, /* supports the option takes_all */
 	WEFT_NET_SINGLE = 1 << 6,    /* a node has one net of this driver, for all destinations that it can reach */
 	WEFT_NET_KNOCKS = 1 << 7,    /* packets for port 0 wake the runner, even if other packets wake no worker */
-	WEFT_NET_OWNS =
-		/* Owns a device whose addresses the kernel does not know, so each address must be given explicitly */
-	1 << 8,
+	/* Owns a device whose addresses the kernel does not know, so each address must be given explicitly */
+	WEFT_NET_OWNS = 1 << 8,
 	/* sends a burst faster if its packets are adjacent in memory, each in one piece */
 	WEFT_NET_CONTIGUOUS = 1 << 9,
 	WEFT_NET_SHORT_BURSTS = 1 << 10, /* rx may return fewer packets than are waiting, though never none */

@@ -98,10 +98,9 @@ struct weft_node_opts {
 	/* "shm", a driver in a module (weft/driver.h), or "fault+NAME", which injects faults into driver NAME.
 	 * Default $WEFT_DRIVER, else "shm". Borrowed until weft_node_open returns */
 	const char *driver;
-	const char *
-		/* The faults that "fault+NAME" injects, such as "seed=7,again=0.05,cut=1000" (docs/guide/fault.md);
-		 * default $WEFT_FAULT, else nothing. Borrowed until weft_node_open returns */
-		faults;
+	/* The faults that "fault+NAME" injects, such as "seed=7,again=0.05,cut=1000" (docs/guide/fault.md);
+	 * default $WEFT_FAULT, else nothing. Borrowed until weft_node_open returns */
+	const char *faults;
 	/* The network addresses at which peers on other hosts reach the node: "NET:ADDRESS,..." such as
 	 * "udp:10.0.0.1:7000" or "udp:node1:7000"; default $WEFT_LISTEN, else "auto": none until
 	 * weft_node_join_network. "" or "none" means none, whatever the variable says. Borrowed until weft_node_open
