@@ -50,7 +50,8 @@ WEFT_API int weft_config_get(struct weft_control *control, const char *ns, const
  * allocation for free(3). Thread: any; owner if linearizable. */
 WEFT_API int weft_config_fetch(struct weft_control *control, const char *ns, const char *path,
 			       enum weft_config_read how, uint64_t deadline_ns, struct weft_config_entry **out);
-/* As weft_config_fetch, for the namespace's schema. The caller owns the result. Thread: any; owner if linearizable. */
+/* Like weft_config_fetch, but for the namespace's schema. The caller owns the result. Thread: any; owner if
+ * linearizable. */
 WEFT_API int weft_config_schema(struct weft_control *control, const char *ns, enum weft_config_read how,
 				uint64_t deadline_ns, struct weft_config_entry **out);
 /* Gets the revision that a local read would see. Errors: -WEFT_ESTALE. Thread: any. */

@@ -81,7 +81,7 @@ typedef void weft_monitor_fn(enum weft_monitor_event event, const struct weft_in
  */
 WEFT_API int weft_monitor_open(struct weft_control *control, const char *scope, weft_monitor_fn *on_event, void *user,
 			       struct weft_monitor **out);
-/* No callback runs afterwards. Sets *monitor to NULL; NULL is allowed. Thread: owner. */
+/* Closes the monitor. No callback runs afterwards. Sets *monitor to NULL; NULL is allowed. Thread: owner. */
 WEFT_API void weft_monitor_close(struct weft_monitor **monitor);
 /* Returns "up", "absent", "left", "exited", "host-lost" or "gone". Thread: any. */
 WEFT_API const char *weft_monitor_event_name(enum weft_monitor_event event);

@@ -73,7 +73,7 @@ WEFT_API int weft_election_campaign_async(struct weft_control *control, const ch
 					  const struct weft_lock_opts *opts, uint64_t deadline_ns, weft_lock_fn *done,
 					  struct weft_lock **out);
 /* Gets the leader, with the errors of weft_registry_lookup; -WEFT_ENOENT if there is none. To follow it, call this
- * again on each event of a weft_registry_watch of the name. Copies its arguments. Thread: any. */
+ * again on each event of a weft_registry_watch of the name. Copies the instance to *out. Thread: any. */
 WEFT_API int weft_election_leader(struct weft_control *control, const char *name, struct weft_instance *out);
 
 WEFT_END_DECLS

@@ -133,7 +133,7 @@ WEFT_API int weft_registry_count(struct weft_control *control, const char *name,
 /* Gets the tokens of the matching instances, oldest first. tokens must hold WEFT_INSTANCES_MAX. Thread: any. */
 WEFT_API int weft_registry_tokens(struct weft_control *control, const char *name, const struct weft_filter *filter,
 				  uint64_t *tokens, unsigned int *count);
-/* As weft_registry_lookup, for the instance with this token, whatever its conditions. Thread: any. */
+/* Like weft_registry_lookup, but for the instance with this token, whatever its conditions. Thread: any. */
 WEFT_API int weft_registry_get(struct weft_control *control, const char *name, uint64_t token,
 			       struct weft_instance *out);
 /* Waits until weft_registry_lookup finds one; out may be NULL. Thread: owner. */

@@ -70,7 +70,7 @@ struct weft_rollout_status {
 /* Gets the latest rollout, by a linearizable read. The caller owns the result. Errors: -WEFT_ENOENT, -WEFT_EVERSION,
  * -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_rollout_get(struct weft_control *control, uint64_t deadline_ns, struct weft_rollout_status **out);
-/* Takes *status, which may be NULL, and sets it to NULL. Thread: any. */
+/* Frees *status, which may be NULL, and sets it to NULL. Thread: any. */
 WEFT_API void weft_rollout_status_free(struct weft_rollout_status **status);
 
 WEFT_END_DECLS

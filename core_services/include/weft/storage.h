@@ -51,7 +51,7 @@ struct weft_storage_report {
  * directory), -WEFT_EACCES, -WEFT_EVERSION, -WEFT_ENOMEM. Thread: any.
  */
 WEFT_API int weft_storage_inspect(const char *dir, struct weft_storage_report **out);
-/* Takes the report, and sets *report to NULL. Thread: any. */
+/* Frees the report, and sets *report to NULL. Thread: any. */
 WEFT_API void weft_storage_report_free(struct weft_storage_report **report);
 
 /*

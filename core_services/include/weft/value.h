@@ -115,7 +115,7 @@ WEFT_API int weft_value_from_file(const char *file, const struct weft_value *sch
 /* Says that something in a document is not taken as written. message is "FILE:LINE: PATH: WHAT". Both are borrowed. */
 typedef void weft_yaml_note_fn(const char *path, const char *message, void *user);
 
-/* As weft_value_from_yaml, but a null in a map or a list is skipped and reported to on_note, unless that is NULL.
+/* Like weft_value_from_yaml, but a null in a map or a list is skipped and reported to on_note, unless that is NULL.
  * Notes may come before a failure. Borrows its arguments. The caller owns the result. Thread: any. */
 WEFT_API int weft_value_from_yaml_notes(const char *text, size_t len_bytes, const char *name,
 					const struct weft_value *schema, weft_yaml_note_fn *on_note, void *user,

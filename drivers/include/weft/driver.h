@@ -388,7 +388,8 @@ WEFT_API void weft_device_address(const struct weft_driver *driver, const struct
  * into it; this leaves those to a thread. Takes fd. Thread: any.
  */
 WEFT_API void weft_socket_hang_up(int fd);
-/* The same for a descriptor that was received from such a socket. Borrows socket_fd, takes fd. Thread: any. */
+/* Like weft_socket_hang_up, but for a descriptor that was received from such a socket. Borrows socket_fd, takes fd.
+ * Thread: any. */
 WEFT_API void weft_socket_close_received(int socket_fd, int fd);
 
 /* ---- modules ---- */

@@ -49,7 +49,7 @@ struct weft_cache_cluster_opts {
 	void *user;                           /* kept */
 };
 
-/* As weft_cache_cluster_open; opts may be NULL. Copies opts and keeps the workers. Thread: the worker's owner. */
+/* Like weft_cache_cluster_open; opts may be NULL. Copies opts and keeps the workers. Thread: the worker's owner. */
 WEFT_API int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *worker, const char *worker_name,
 					  struct weft_mesh *mesh, struct weft_cache_holder *holder,
 					  const struct weft_cache_cluster_opts *opts, struct weft_cache_cluster **out);

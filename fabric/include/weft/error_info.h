@@ -47,7 +47,7 @@ struct weft_error_info {
  * -WEFT_ENOMEM, -WEFT_EMSGSIZE (the error and its root cause alone are too large). Thread: any. */
 WEFT_API int weft_error_info_copy(const struct weft_error_info *error, struct weft_error_info **out);
 
-/* "error", "warning", "critical"; "never", "now", "backoff", "elsewhere"; or "?". The strings are static.
+/* Return "error", "warning", "critical"; "never", "now", "backoff", "elsewhere"; or "?". The strings are static.
  * Thread: any. */
 WEFT_API const char *weft_severity_name(enum weft_severity severity);
 WEFT_API const char *weft_retry_name(enum weft_retry retry);

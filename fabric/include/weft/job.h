@@ -88,7 +88,7 @@ WEFT_API struct weft_worker *weft_job_worker(struct weft_job *job);
  * only they may use the worker and its senders. Thread: owner.
  */
 WEFT_API void weft_job_release_worker(struct weft_job *job);
-/* As weft_sender_open, to a rank. opts may be NULL. The caller owns the result. Thread: owner. */
+/* Like weft_sender_open, but to a rank. opts may be NULL. The caller owns the result. Thread: owner. */
 WEFT_API int weft_job_sender_open(struct weft_job *job, struct weft_channel *channel, unsigned int rank,
 				  const struct weft_sender_opts *opts, struct weft_sender **out);
 /* Returns the rank whose node has this name, as in weft_rx.peer; WEFT_JOB_ANY_RANK if none has. Borrows peer.

@@ -230,7 +230,8 @@ struct weft_attach_opts {
 
 /* Sets opts to the defaults, which are those of weft_node_opts_init. Thread: any. */
 WEFT_API void weft_attach_opts_init(struct weft_attach_opts *opts, size_t size);
-/* As weft_attach, with these options in place of the node's. Borrows opts. The caller owns the result. Thread: any. */
+/* Like weft_attach, but with these options in place of the node's. Borrows opts. The caller owns the result.
+ * Thread: any. */
 WEFT_API int weft_attach_with(struct weft_node *node, const char *name, const struct weft_attach_opts *opts,
 			      struct weft_worker **out);
 /* Ends an attached worker and everything open on it, after lingering as weft_node_close does; sets *worker to NULL.

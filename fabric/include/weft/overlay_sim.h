@@ -50,7 +50,7 @@ WEFT_API uint64_t weft_overlay_sim_trace(const struct weft_overlay_sim *sim);
 WEFT_API int weft_overlay_sim_start(struct weft_overlay_sim *sim, unsigned int host, uint64_t cluster_id);
 /* Gives a running host a seed. Errors: -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_overlay_sim_join(struct weft_overlay_sim *sim, unsigned int host, unsigned int seed);
-/* A running host leaves gracefully and then stops. Thread: owner. */
+/* Makes a running host leave gracefully and stop. Thread: owner. */
 WEFT_API void weft_overlay_sim_leave(struct weft_overlay_sim *sim, unsigned int host);
 /* Stops a host without notice, as if it lost power. Thread: owner. */
 WEFT_API void weft_overlay_sim_kill(struct weft_overlay_sim *sim, unsigned int host);

@@ -145,7 +145,7 @@ struct weft_peer {
 	struct weft_worker *worker; /* the local worker that receives the peer's messages */
 };
 typedef void weft_peer_fn(enum weft_peer_event event, const struct weft_peer *peer, void *user);
-/* As weft_rx_auth, for the peer that the callback was given. Thread: inside the callback. */
+/* Like weft_rx_auth, but for the peer that the callback was given. Thread: inside the callback. */
 WEFT_API void weft_peer_auth(const struct weft_peer *peer, struct weft_auth *out, size_t size_bytes);
 
 /*

@@ -134,13 +134,14 @@ WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
  * (beyond 1 GiB), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_publish(struct weft_publisher *publisher, const void *data, size_t len_bytes);
-/* As weft_publish, but a blocking session waits until deadline_ns instead of for timeout_ns. Thread: session. */
+/* Like weft_publish, but a blocking session waits until deadline_ns instead of for timeout_ns. Thread: session. */
 WEFT_API int weft_publish_until(struct weft_publisher *publisher, const void *data, size_t len_bytes,
 				uint64_t deadline_ns);
 /*
- * As weft_publish_until, but on any topic. The first message on a topic opens it with the publisher's options, and it stays open
- * until the publisher closes. Subscribers see a separate publisher for each topic, with its own id, order and back-pressure.
- * Flushing and closing cover all of them. Borrows topic and data. Also the errors of weft_publisher_open. Thread: session.
+ * Like weft_publish_until, but on any topic. The first message on a topic opens it with the publisher's options, and it
+ * stays open until the publisher closes. Subscribers see a separate publisher for each topic, with its own id, order
+ * and back-pressure. Flushing and closing cover all of them. Borrows topic and data. Also the errors of
+ * weft_publisher_open. Thread: session.
  */
 WEFT_API int weft_publish_to(struct weft_publisher *publisher, const char *topic, const void *data, size_t len_bytes,
 			     uint64_t deadline_ns);

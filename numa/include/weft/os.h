@@ -39,7 +39,8 @@ WEFT_API bool weft_under_valgrind(void);
 WEFT_API void weft_close_on_fork_begin(void);
 /* Marks fd unless it is negative, and returns it with errno unchanged. Borrows fd, which must not use O_ASYNC. Thread: the same. */
 WEFT_API int weft_close_on_fork_end(int fd);
-/* As fork(2), errno included, but the child inherits marked descriptors too, and must close those it does not need. Thread: any. */
+/* Like fork(2), errno included, but the child inherits marked descriptors too, and must close those it does not
+ * need. Thread: any. */
 WEFT_API pid_t weft_fork_inheriting(void);
 
 struct weft_retained;
@@ -50,7 +51,8 @@ struct weft_retained;
  * kept message above 64 KiB. The caller owns the result. Errors: -WEFT_ENOMEM. Thread: the loan's owner.
  */
 WEFT_API int weft_memory_retain(void *data, size_t len_bytes, struct weft_retained **out);
-/* Takes retained. The last release in a closed segment unmaps it. Thread: any, in the same process. */
+/* Releases retained memory, and takes the handle. The last release in a closed segment unmaps it. Thread: any, in
+ * the same process. */
 WEFT_API void weft_memory_release(struct weft_retained *retained);
 
 WEFT_END_DECLS

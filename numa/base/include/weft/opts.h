@@ -22,8 +22,8 @@ WEFT_API void weft_opts_fill(void *opts, size_t size, const void *defaults, size
  */
 WEFT_API int weft_opts_take(void *full, size_t full_size, const void *given, const char *type);
 
-/* As weft_opts_take, for structs that the first 0.1.0 release accepted with a size of 0: that stands for first_size,
- * the end of the last field it had. Copies its arguments. Thread: any. */
+/* Like weft_opts_take, but for structs that the first 0.1.0 release accepted with a size of 0: that stands for
+ * first_size, the end of the last field it had. Copies its arguments. Thread: any. */
 WEFT_API int weft_opts_take_unsized(void *full, size_t full_size, const void *given, const char *type,
 				    size_t first_size);
 
