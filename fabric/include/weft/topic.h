@@ -119,11 +119,12 @@ WEFT_API void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t 
 WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
 				 struct weft_publisher **out);
 /*
- * In a blocking session it waits until the subscribers have all messages; on a worker these are sent in the turns to come. Sets
- * *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE if blocking subscribers may lack
- * messages because a weftd stayed away beyond grace_ns, or a receiver had too many publishers. A subscriber that exits or dies is no
- * error, unless it is `required` and lacks messages. For a named recording (weft/replay.h) it also waits until enough
- * recorders have the messages, and returns -WEFT_EUNREACHABLE if too few run for 30 s. Thread: session.
+ * Closes a publisher. In a blocking session the call waits until the subscribers have all messages; on a worker these
+ * are sent in later turns. Sets *publisher to NULL. Returns 0, -WEFT_ETIMEDOUT after linger_ns, or -WEFT_EUNREACHABLE
+ * if blocking subscribers may lack messages because a weftd stayed away beyond grace_ns, or a receiver had too many
+ * publishers. A subscriber that exits or dies is no error, unless it is `required` and lacks messages. For a named
+ * recording (weft/replay.h) it also waits until enough recorders have the messages, and returns -WEFT_EUNREACHABLE if
+ * too few run for 30 s. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
