@@ -72,6 +72,8 @@ static void follow_prober(struct weft__path *path, bool has_new_round)
 	if (is_direct != (path->route == migration->direct)) {
 		path->route = is_direct ? migration->direct : migration->relayed;
 		path->net = is_direct ? port->migration.polled : port->net;
+		path->recovery.timing = path->net->driver->timing; /* a socket wants fewer ACKs than a shared NIC */
+		path->ack.extra_threshold = 0;
 		path->fast.is_clear = false;
 		port->migration.direct_count += is_direct ? 1 : -1;
 	}

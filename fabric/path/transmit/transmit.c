@@ -207,9 +207,20 @@ static bool fits(struct weft__path *path, const struct weft__unit *unit, uint32_
 		       flight_room(path, weft__recovery_urgent_room(&path->recovery), WEFT__URGENT_BYTES);
 }
 
-/* Fills a burst as far as there is room, and may_bytes, which it lowers, are left; returns how many packets. */
+/* GSO needs packets of equal length, so on a socket a delayed ACK skips full chunks and waits for a shorter packet. */
+static bool takes_ack(const struct weft__path *path, const struct weft__unit *unit)
+{
+	return !unit->chunk_len_bytes || path->ack.immediate || !(path->net->driver->caps & WEFT_NET_UDP_SOCKET) ||
+	       weft__unit_packet_bytes(unit) + WEFT__GRAIN_BYTES <= weft__path_payload(path);
+}
+
+/*
+ * Fills a burst as far as there is room, and may_bytes, which it lowers, are left; returns how many packets. Sets *ack_at to the
+ * index of the one that takes a pending ACK, if there is one.
+ */
 static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struct weft_net_tx *burst,
-						  struct weft__unit **units, uint32_t *lens, int32_t *may_bytes)
+						  struct weft__unit **units, uint32_t *lens, int32_t *may_bytes,
+						  unsigned int *ack_at)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	unsigned int count = 0;
@@ -237,7 +248,9 @@ static __attribute__((flatten)) unsigned int fill(struct weft__path *path, struc
 		if (!unit)
 			break;
 		units[count] = unit;
-		lens[count] = build(path, count, unit, !count && path->ack.pending, &burst[count]);
+		if (*ack_at > count && takes_ack(path, unit))
+			*ack_at = count;
+		lens[count] = build(path, count, unit, *ack_at == count && path->ack.pending, &burst[count]);
 		burst_bytes += lens[count];
 		normal_bytes += yield_bytes_of(unit);
 		room -= room < lens[count] ? room : lens[count];
@@ -258,13 +271,13 @@ static unsigned int send_burst(struct weft__path *path, int32_t *may_bytes, unsi
 	struct weft__unit *units[WEFT__TX_BURST];
 	struct weft_net_tx burst[WEFT__TX_BURST];
 	uint32_t lens[WEFT__TX_BURST];
-	unsigned int count = fill(path, burst, units, lens, may_bytes), gone;
+	unsigned int ack_at = WEFT__TX_BURST, count = fill(path, burst, units, lens, may_bytes, &ack_at), gone;
 
 	seal_all(path, burst, units, count);
 	gone = count ? weft__path_net_tx(path, burst, count) : 0;
 	for (unsigned int i = 0; i < gone; i++)
 		weft__path_sent(path, units[i], lens[i]);
-	if (gone)
+	if (gone > ack_at)
 		weft__path_ack_sent(path);
 	for (unsigned int i = count; i > gone; i--)
 		weft__scheduler_requeue(units[i - 1]);
