@@ -11,6 +11,7 @@
 #include <search.h>
 
 #define MPI_ERR_NO_MEM 39
+#define EAGER_BYTES 1000 /* in every btl, of which self has the lowest limit */
 
 struct buffered_send {
 	void *request; /* the key */
@@ -25,6 +26,7 @@ static struct {
 	int (*start)(void **request);
 	int (*start_all)(int count, void **requests);
 	int (*release)(void **request);
+	int (*type_size)(void *type, long long *size_bytes);
 } mpi;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -74,9 +76,12 @@ static int init(const void *data, int count, void *type, int rank, int tag, void
 {
 	int error = mpi.init(data, count, type, rank, tag, comm, out);
 	struct buffered_send *send;
+	long long size_bytes;
 
 	if (error || rank < 0 || !count)
 		return error;
+	if (mpi.type_size(type, &size_bytes) == 0 && size_bytes <= EAGER_BYTES / count)
+		return 0; /* the program may have copies of the handle, so it stays where it can */
 	send = malloc(sizeof *send);
 	if (!send)
 		return MPI_ERR_NO_MEM;
@@ -124,7 +129,9 @@ static int release(void **request)
 static bool find_mpi(void *library)
 {
 	return (mpi.init = dlsym(library, "PMPI_Bsend_init")) && (mpi.start = dlsym(library, "PMPI_Start")) &&
-	       (mpi.start_all = dlsym(library, "PMPI_Startall")) && (mpi.release = dlsym(library, "PMPI_Request_free"));
+	       (mpi.start_all = dlsym(library, "PMPI_Startall")) &&
+	       (mpi.release = dlsym(library, "PMPI_Request_free")) &&
+	       (mpi.type_size = dlsym(library, "PMPI_Type_size_x"));
 }
 
 void wfi_ompi_fix_buffered_sends(void)

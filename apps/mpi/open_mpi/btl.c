@@ -2,6 +2,7 @@
 /*
  * The BTL: Open MPI's pml ob1 matches messages, and this moves them, on one host and between hosts.
  */
+#include "buffered_send.h"
 #include "transport.h"
 
 #include <linux/membarrier.h>
@@ -58,6 +59,7 @@ static int add_procs(mca_btl_base_module_t *btl, size_t count, opal_proc_t **pro
 		     struct mca_btl_base_endpoint_t **endpoints, opal_bitmap_t *reachable)
 {
 	(void)btl;
+	wompi_fix_buffered_sends();
 	for (size_t i = 0; i < count; i++) {
 		if (procs[i] == opal_proc_local_get())
 			continue;

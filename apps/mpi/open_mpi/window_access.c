@@ -77,6 +77,10 @@ static void add_block(struct wompi_access *access, uint64_t offset_bytes, size_t
 		size_t limit_bytes = MIN(most_bytes, access->len_bytes - access->sent_bytes);
 		size_t piece_bytes = MIN(len_bytes, limit_bytes - access->pending_bytes);
 
+		/* The last run only finishes an element, although its block may go on into the next one. */
+		if (access->header.run_count == WOMPI_RUNS_MAX - 1)
+			piece_bytes = MIN(piece_bytes,
+					  access->element_bytes - access->pending_bytes % access->element_bytes);
 		access->header.run_count = wompi_runs_add(access->runs, access->header.run_count, offset_bytes,
 							  (uint32_t)piece_bytes);
 		access->pending_bytes += piece_bytes;

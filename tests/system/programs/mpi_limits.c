@@ -56,16 +56,15 @@ static void sends(int words)
 							   MPI_Rsend_init};
 
 	for (int mode = 0; mode < COUNT(inits); mode++) {
-		/* Above TCP's eager limit, Open MPI itself restarts a buffered send with old data. */
-		int steps = inits[mode] == MPI_Bsend_init && words > 16360 ? 1 : RESTARTS;
-		MPI_Request receive, send;
+		MPI_Request receive, send, copy;
 
 		inits[mode](out, words, MPI_INT, right, 0, WORLD, &send);
-		for (int step = 0; step <= steps; step++) {
+		copy = send;
+		for (int step = 0; step <= RESTARTS; step++) {
 			fill(out, words, 10 * mode + step + rank);
 			MPI_Irecv(in, WORDS, MPI_INT, left, 0, WORLD, &receive);
 			MPI_Barrier(WORLD);
-			if (step == steps)
+			if (step == RESTARTS)
 				blocking[mode](out, words, MPI_INT, right, 0, WORLD);
 			else if (step % 2)
 				MPI_Startall(1, &send);
@@ -76,8 +75,35 @@ static void sends(int words)
 			MPI_Wait(&receive, MPI_STATUS_IGNORE);
 			CHECK(has(in, words, 1, 10 * mode + step + left, 1));
 		}
+		CHECK(send == copy || words > 250);
 		MPI_Request_free(&send);
 	}
+}
+
+/* Restarts a buffered send of a column while its earlier messages have not been received, and again after that. */
+static void buffered_columns(int words)
+{
+	MPI_Datatype column;
+	MPI_Request send;
+
+	MPI_Type_vector(words, 1, 2, MPI_INT, &column);
+	MPI_Type_commit(&column);
+	MPI_Bsend_init(out, 1, column, right, 0, WORLD, &send);
+	MPI_Type_free(&column);
+	for (int first = 0; first < 2 * RESTARTS; first += RESTARTS) {
+		for (int step = first; step < first + RESTARTS; step++) {
+			for (long i = 0; i < words; i++)
+				out[2 * i] = step + (int)i;
+			MPI_Start(&send);
+			MPI_Wait(&send, MPI_STATUS_IGNORE);
+		}
+		for (int step = first; step < first + RESTARTS; step++) {
+			MPI_Recv(in, words, MPI_INT, left, 0, WORLD, MPI_STATUS_IGNORE);
+			CHECK(has(in, words, 1, step, 1));
+		}
+		MPI_Barrier(WORLD);
+	}
+	MPI_Request_free(&send);
 }
 
 static void collectives(MPI_Comm comm, int words)
@@ -165,6 +191,29 @@ static void scattered_accesses(MPI_Win window, int words)
 	MPI_Type_free(&scattered);
 }
 
+/* The index of one MPI_SHORT_INT touches the value of the next, so most blocks of these end within an element. */
+static void scattered_pairs(MPI_Win window, int words)
+{
+	struct pair {
+		short value;
+		int index;
+	} *ours = (void *)out, *theirs = (void *)in;
+	MPI_Datatype pairs;
+
+	MPI_Type_vector(words / 4, 2, 3, MPI_SHORT_INT, &pairs);
+	MPI_Type_commit(&pairs);
+	for (int i = 0; i < words / 2; i++)
+		ours[i] = (struct pair){(short)i, -i};
+	MPI_Win_lock(MPI_LOCK_EXCLUSIVE, right, 0, window);
+	MPI_Accumulate(ours, words / 2, MPI_SHORT_INT, right, 0, 1, pairs, MPI_REPLACE, window);
+	MPI_Get_accumulate(ours, words / 2, MPI_SHORT_INT, theirs, words / 2, MPI_SHORT_INT, right, 0, 1, pairs,
+			   MPI_MAXLOC, window);
+	MPI_Win_unlock(right, window);
+	for (int i = 0; i < words / 2; i++)
+		CHECK(theirs[i].value == i && theirs[i].index == -i);
+	MPI_Type_free(&pairs);
+}
+
 int main(void)
 {
 	/* In bytes, with and without headers: 1 KiB, 4 KiB, 8 KiB, 16 KiB, 48 KiB, 64 KiB and 256 KiB. */
@@ -188,7 +237,10 @@ int main(void)
 		collectives(i % 2 ? three : WORLD, sizes[i]);
 		accesses(window, sizes[i], MPI_INT, sizes[i], sizes[i] > 4097 || i % 2);
 	}
+	buffered_columns(20000);
 	scattered_accesses(window, 1100);
+	if (has_components)
+		scattered_pairs(window, 1600);
 	MPI_Win_free(&window);
 	MPI_Comm_free(&three);
 	puts("done");
