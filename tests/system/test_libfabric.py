@@ -238,6 +238,11 @@ def test_mpi_env_chooses_components_only_for_their_version(host):
         assert "libfabric provider" in done.stderr and "OMPI_MCA_btl=self,vader,ofi\n" in done.stdout
 
 
+def test_mpi_env_says_when_an_open_mpi_has_no_components(host):
+    done = mpi_env(host, "--mpi=openmpi-5.0.99")
+    assert "no components for Open MPI 5.0.99" in done.stderr and "OMPI_MCA_btl=self,sm,ofi\n" in done.stdout
+
+
 def test_mpi_env_gives_up_encryption_only_for_a_trusted_fabric(host):
     done = mpi_env(host)
     assert "--trusted-fabric" in done.stderr and "UDP" in done.stderr and "unencrypted" not in done.stdout

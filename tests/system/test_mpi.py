@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from harness import BUILD, PATIENCE, SOURCE, eventually
+from mpi_helpers import has_components
 from slurm import TWO_BY_TWO, documented_script, require, slurm_fixture, two_nodes_fixture  # noqa: F401
 
 MIB = 1 << 20
@@ -33,8 +34,10 @@ def provider():
         pytest.skip("built without libfabric")
 
 
-def weft_env(slurm, network="udp"):
-    variables = json.loads(slurm.login.run("weft", "mpi-env", "--stats", "--json").stdout)
+def weft_env(slurm, network="udp", options=()):
+    if network == "shm" and not has_components():
+        options = [*options, "--network=shm"]  # or the provider would leave the traffic to Open MPI
+    variables = json.loads(slurm.login.run("weft", "mpi-env", "--stats", "--json", *options).stdout)
     return {**SHARED_CPUS, **variables, **(DPDK if network == "dpdk" else {})}
 
 
@@ -200,7 +203,7 @@ else:
         time.sleep(0.01)
     world.Ssend(bytes(16000), 1)
 """
-    job = slurm.login.start(*launcher("shm", 2), *MPI4PY, "-c", script, env=weft_env(slurm))
+    job = slurm.login.start(*launcher("shm", 2), *MPI4PY, "-c", script, env=weft_env(slurm, "shm"))
     job.expect("raise ulimit -v")
     assert job.wait() != 0
 
@@ -216,5 +219,5 @@ def test_open_mpi_ranks_that_each_think_they_are_alone_are_told_the_fix(slurm):
 def test_open_mpi_does_not_fall_back_when_the_provider_is_missing(slurm):
     require("NPopenmpi")
     done = slurm.login.run(*launcher("udp", 2), "NPopenmpi", "-u", 8, check=False,
-                           env={**weft_env(slurm), "FI_PROVIDER_PATH": "/nonexistent"})
+                           env={**weft_env(slurm, options=["--provider"]), "FI_PROVIDER_PATH": "/nonexistent"})
     assert done.returncode != 0 and "Mbps" not in done.stderr

@@ -2,6 +2,7 @@
 /*
  * The provider's control calls, waiting and threads. FI_PROVIDER_PATH must lead to libweft-fi.so.
  */
+#include "patience.h"
 #include "sides.h"
 #include "suite.h"
 
@@ -78,6 +79,31 @@ static void a_client_finds_a_server_by_host_and_port(void)
 	POST(fi_send(a.ep, out, LARGE, NULL, 0, out));
 	CU_ASSERT(expect(&b, in, 0).len == LARGE);
 	expect(&a, out, 0);
+	close_sides();
+}
+
+static void a_client_reaches_a_restarted_server(void)
+{
+	struct fi_info *hints = make_hints(), *server, *client;
+	char port[8];
+
+	snprintf(port, sizeof port, "%d", 1 + getpid() % 65535);
+	MUST(fi_getinfo(API, NULL, port, FI_SOURCE, hints, &server));
+	MUST(fi_getinfo(API, "127.0.0.1", port, 0, hints, &client));
+	fi_freeinfo(hints);
+	open_side(&a, client, 0);
+	CU_ASSERT(fi_av_insert(a.av, client->dest_addr, 1, NULL, 0, NULL) == 1);
+	for (unsigned char run = 1; run <= 3; run++) {
+		ssize_t rc;
+
+		open_side(&b, fi_dupinfo(server), 0);
+		MUST(fi_recv(b.ep, in, LARGE, NULL, FI_ADDR_UNSPEC, in));
+		CU_ASSERT_FATAL(PATIENCE_UNTIL(progress(), fi_inject(a.ep, &run, 1, 0) == 0));
+		CU_ASSERT(expect(&b, in, 0).len == 1 && in[0] == run);
+		close_side(&b);
+		CU_ASSERT_FATAL(PATIENCE_UNTIL(progress(), (rc = fi_inject(a.ep, NULL, 0, 0)) && rc != -FI_EAGAIN));
+	}
+	fi_freeinfo(server);
 	close_sides();
 }
 
@@ -184,6 +210,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {SUITE_CASE(getinfo_grants_only_what_is_asked_for_and_works),
 						  SUITE_CASE(a_client_finds_a_server_by_host_and_port),
+						  SUITE_CASE(a_client_reaches_a_restarted_server),
 						  SUITE_CASE(an_address_vector_checks_and_reuses_entries),
 						  SUITE_CASE(an_event_queue_holds_what_is_written),
 						  SUITE_CASE(blocking_calls_wake_for_a_message),
