@@ -20,7 +20,7 @@ static uintptr_t dynamic_entry(const struct link_map *map, Elf64_Sxword tag)
 	return 0;
 }
 
-/* Replaces the function in the library's global offset table, if this table of relocations has it. */
+/* Replaces the function wherever this table of relocations has it: in the global offset table, and in the library's own pointers. */
 static bool relocate(const struct link_map *map, Elf64_Sxword table_tag, Elf64_Sxword size_tag, const char *name,
 		     void *replacement)
 {
@@ -28,6 +28,7 @@ static bool relocate(const struct link_map *map, Elf64_Sxword table_tag, Elf64_S
 	const Elf64_Sym *symbols = (void *)dynamic_entry(map, DT_SYMTAB);
 	const char *names = (void *)dynamic_entry(map, DT_STRTAB);
 	size_t count = relocations && symbols && names ? dynamic_entry(map, size_tag) / sizeof *relocations : 0;
+	bool found = false;
 
 	for (size_t i = 0; i < count; i++) {
 		uintptr_t slot = map->l_addr + relocations[i].r_offset;
@@ -37,19 +38,21 @@ static bool relocate(const struct link_map *map, Elf64_Sxword table_tag, Elf64_S
 		if (mprotect((void *)(slot - slot % (uintptr_t)getpagesize()), 1, PROT_READ | PROT_WRITE) < 0)
 			return false;
 		*(uintptr_t *)slot = (uintptr_t)replacement;
-		return true;
+		found = true;
 	}
-	return false;
+	return found;
 }
 /* NOLINTEND(performance-no-int-to-ptr) */
 
 bool wfi_redirect(void *library, const char *file, const char *name, void *replacement)
 {
 	struct link_map *map;
+	bool is_called;
 
-	return dlinfo(library, RTLD_DI_LINKMAP, &map) == 0 && strstr(map->l_name, file) &&
-	       (relocate(map, DT_JMPREL, DT_PLTRELSZ, name, replacement) ||
-		relocate(map, DT_RELA, DT_RELASZ, name, replacement));
+	if (dlinfo(library, RTLD_DI_LINKMAP, &map) != 0 || !strstr(map->l_name, file))
+		return false;
+	is_called = relocate(map, DT_JMPREL, DT_PLTRELSZ, name, replacement);
+	return relocate(map, DT_RELA, DT_RELASZ, name, replacement) || is_called;
 }
 
 void wfi_redirect_mpi(const char *name, bool (*find)(void *library), void *replacement)

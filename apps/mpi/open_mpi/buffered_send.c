@@ -7,7 +7,13 @@
 
 #include <ompi_config.h>
 
+/* Debian leaves out a header that peruse-internal.h includes. Only macros that are not used here need it. */
+#if !OMPI_WANT_PERUSE
+#define _PERUSE_INTERNAL_H_ /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+#endif
+
 #include <ompi/communicator/communicator.h>
+#include <ompi/datatype/ompi_datatype.h>
 #include <ompi/mca/pml/base/base.h>
 #include <ompi/mca/pml/base/pml_base_sendreq.h>
 #include <string.h>

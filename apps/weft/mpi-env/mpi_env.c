@@ -335,7 +335,7 @@ static void explain(const struct mpi_env *env)
 		     env->pml ? ""
 			      : " with pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
 	else if (env->mpi.is_release_exact)
-		note("using the slower libfabric provider, because weft has no components for Open MPI %lu.%lu.%lu: install weft-openmpi, or build them with -DWEFT_OPEN_MPI",
+		note("using the slower libfabric provider, because weft has no components for Open MPI %lu.%lu.%lu: build them with -DWEFT_OPEN_MPI",
 		     MPI_RELEASE_PARTS(env->mpi.release));
 	else
 		note("using the slower libfabric provider: for weft's components, give --mpi a launcher or a whole version");
