@@ -6,6 +6,7 @@
  */
 #include "channel/deadline.h"
 
+#include "channel/deliver.h"
 #include "channel/endpoint.h"
 #include "channel/loan.h"
 #include "channel/receive.h"
@@ -38,7 +39,7 @@ static uint64_t queueing_delay(struct weft__rx_lane *lane, uint64_t sent_ns, uin
 	return 0;
 }
 
-bool weft__deadline_admit(struct weft__rx_lane *lane, struct weft_rx *rx, unsigned int flags)
+static bool admit(struct weft__rx_lane *lane, struct weft_rx *rx, unsigned int flags)
 {
 	uint64_t now_ns = weft_worker_renew_now(rx->worker), timeout_ns = rx->tag;
 	uint64_t delay_ns = queueing_delay(lane, rx->immediate, now_ns, flags & WEFT__RESETS_CLOCK);
@@ -55,9 +56,23 @@ bool weft__deadline_admit(struct weft__rx_lane *lane, struct weft_rx *rx, unsign
 	return true;
 }
 
+/* A handler that polls can receive further requests of its lane, and must keep its own deadline. */
+void weft__deadline_deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
+{
+	uint64_t outer_deadline_ns = lane->deadline_ns;
+	const struct weft__link *link = lane->link;
+
+	if (admit(lane, rx, weft__meta_flags(frame->meta)))
+		weft__deliver_now(lane, rx, frame);
+	if (link->state == WEFT__LINK_UP && weft__rx_lane_at(link, weft__meta_lane(frame->meta)) == lane)
+		lane->deadline_ns = outer_deadline_ns;
+}
+
 uint64_t weft_rx_deadline(const struct weft_rx *rx)
 {
 	const struct weft_rx_frame *frame = (const struct weft_rx_frame *)(uintptr_t)rx->reserved[WEFT__RX_FRAME];
+	const struct weft__link *link = (const struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK];
+	const struct weft__rx_lane *lane;
 
 	if (!rx->is_request)
 		return WEFT_NEVER;
@@ -65,7 +80,9 @@ uint64_t weft_rx_deadline(const struct weft_rx *rx)
 		return ((const struct weft_loan *)(uintptr_t)rx->reserved[WEFT__RX_LOAN])->deadline_ns;
 	if (!(weft__meta_flags(frame->meta) & WEFT__TIMED))
 		return WEFT_NEVER;
-	return ((const struct weft__rx_lane *)(uintptr_t)rx->reserved[WEFT__RX_LANE])->deadline_ns;
+	/* The lane may have closed while the handler polled. Nobody waits then. */
+	lane = link->state == WEFT__LINK_UP ? weft__rx_lane_at(link, weft__meta_lane(frame->meta)) : NULL;
+	return lane && (uintptr_t)lane == rx->reserved[WEFT__RX_LANE] ? lane->deadline_ns : 0;
 }
 
 static bool has_passed(struct weft_worker *worker, uint64_t deadline_ns)

@@ -6,6 +6,7 @@
 #define CHANNEL_DELIVER_H
 
 #include "channel/endpoint.h"
+#include "channel/receive.h"
 #include "context/op.h"
 #include "link/link.h"
 
@@ -58,5 +59,18 @@ void weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_rx *rx, const 
 void weft__waiting_taken(struct weft_loan *loan);
 /* The link has ended, and its lanes with it: drops what is too much of what it leaves behind. */
 void weft__waiting_left(struct weft__link *link);
+
+/* To the handler at once, if nobody has a say before it. */
+static inline void weft__deliver_now(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
+{
+	struct weft__endpoint *endpoint = lane->endpoint;
+
+	rx->reserved[WEFT__RX_STATE] = 0;
+	WEFT_DASSERT(!endpoint->handler_only || weft__endpoint_is_handler_only(endpoint));
+	if (WEFT_LIKELY(endpoint->handler_only))
+		endpoint->calls.handler(rx, endpoint->calls.handler_user);
+	else
+		weft__deliver(lane, rx, frame);
+}
 
 #endif

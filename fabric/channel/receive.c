@@ -71,19 +71,6 @@ static inline void address(struct weft__link *link, struct weft__rx_lane *lane, 
 	rx->reserved[WEFT__RX_LOAN] = 0;
 }
 
-/* To the handler at once, if nobody has a say before it. */
-static inline void deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame)
-{
-	struct weft__endpoint *endpoint = lane->endpoint;
-
-	rx->reserved[WEFT__RX_STATE] = 0;
-	WEFT_DASSERT(!endpoint->handler_only || weft__endpoint_is_handler_only(endpoint));
-	if (WEFT_LIKELY(endpoint->handler_only))
-		endpoint->calls.handler(rx, endpoint->calls.handler_user);
-	else
-		weft__deliver(lane, rx, frame);
-}
-
 /* Whether the message is within the bytes of its credit, or the one that may exceed them. */
 static inline bool bytes_allowed(const struct weft__rx_lane *lane, size_t len_bytes)
 {
@@ -135,8 +122,10 @@ static inline __attribute__((always_inline)) void receive_message(struct weft__l
 		return;
 	}
 	address(link, lane, &rx, frame);
-	if (!is_request || !(flags & WEFT__TIMED) || weft__deadline_admit(lane, &rx, flags))
-		deliver(lane, &rx, frame);
+	if (is_request && flags & WEFT__TIMED)
+		weft__deadline_deliver(lane, &rx, frame);
+	else
+		weft__deliver_now(lane, &rx, frame);
 	if (frame->loan_data && !(rx.reserved[WEFT__RX_STATE] & WEFT__RX_BORROWED))
 		drop(frame);
 	if (link->state == WEFT__LINK_UP && lane_of(link, frame) == lane)
@@ -214,7 +203,7 @@ static inline __attribute__((always_inline)) bool deliver_next(struct weft__link
 	rx->channel = lane->origin.channel; /* a handler may have closed and reopened it */
 	move_on(lane, rx->len_bytes);
 	if (WEFT_LIKELY(lane->endpoint && !(is_request && link->context->closing)))
-		deliver(lane, rx, frame);
+		weft__deliver_now(lane, rx, frame);
 	return WEFT_LIKELY(burst->at && frame->path->user == link && link->state == WEFT__LINK_UP);
 }
 

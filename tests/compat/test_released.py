@@ -142,6 +142,23 @@ def test_a_service_is_called_by_name(member, serving, calling, versions, host):
     host.start(*versions[calling].caller, "greeter").expect("answered")
 
 
+@pytest.mark.parametrize("transport", ["shm", "udp"])
+@pytest.mark.parametrize("serving, calling", PAIRS)
+def test_requests_with_deadlines_and_cancellations_cross_versions(serving, calling, transport, compile_old, network,
+                                                                  scratch):
+    old = compile_old("cc", "requests", SOURCE / "tests/compat/requests.c")
+    programs = {"old": (old,), "new": (compile_c(SOURCE / "tests/compat/requests.c", scratch / "requests"),),
+                "old on new libraries": ("env", f"LD_LIBRARY_PATH={BUILD}", old)}
+    server = client = network.host()
+    listen = peers = {}
+    if transport == "udp":
+        client, address = network.host(), f"udp:{server.address}:7000"
+        listen = {"WEFT_SECURITY": "none", "WEFT_LISTEN": address}
+        peers = {"WEFT_SECURITY": "none", "WEFT_PEERS": f"server={address}"}
+    server.start(*programs[serving], "server", env=listen)
+    client.run(*programs[calling], "client", env=peers)
+
+
 @pytest.fixture
 def hosts(cluster, commit):
     """Three founders, not yet started."""

@@ -2,6 +2,7 @@
 /*
  * What a server learns of the deadlines and cancellations of requests.
  */
+#include "channel/loan.h"
 #include "channel/reply.h"
 #include "channel/sender.h"
 #include "fabric/pair.h"
@@ -95,6 +96,44 @@ static void a_handler_reads_the_deadline(void)
 	pair_close(&pair);
 }
 
+static void poll_and_defer(struct weft_rx *rx, void *user)
+{
+	uint64_t deadline_ns = weft_rx_deadline(rx);
+
+	weft_channel_handle(pair.far_channel, defer, NULL);
+	serve_one(1, now() + HOUR);
+	CU_ASSERT_EQUAL(weft_rx_deadline(rx), deadline_ns);
+	defer(rx, user);
+}
+
+static void a_handler_that_polls_keeps_its_deadline(void)
+{
+	start();
+	weft_channel_handle(pair.far_channel, poll_and_defer, NULL);
+	CU_ASSERT_EQUAL(serve_one(2, now() + 5 * HOUR), 2);
+	CU_ASSERT(server.deadline_ns > now() + 4 * HOUR);
+	pair_close(&pair);
+}
+
+static void outlast_the_sender(struct weft_rx *rx, void *user)
+{
+	(void)user;
+	weft_sender_close(&pair.sender);
+	CU_ASSERT(PAIR_UNTIL(&pair, weft_rx_deadline(rx) == 0));
+	server.count++;
+}
+
+static void the_deadline_passes_if_the_sender_closes_while_the_handler_polls(void)
+{
+	int status;
+
+	start();
+	weft_channel_handle(pair.far_channel, outlast_the_sender, NULL);
+	ask(1, now() + HOUR, &status);
+	CU_ASSERT(PAIR_UNTIL(&pair, server.count));
+	pair_close(&pair);
+}
+
 static void a_request_that_expires_in_transit_is_not_served(void)
 {
 	uint64_t start_ns = now(), end_ns;
@@ -111,6 +150,7 @@ static void a_request_that_expires_in_transit_is_not_served(void)
 
 static void waiting_requests_that_expire_or_are_canceled_are_not_served(void)
 {
+	const struct weft_loan *first;
 	int expired, canceled;
 
 	start();
@@ -119,7 +159,9 @@ static void waiting_requests_that_expire_or_are_canceled_are_not_served(void)
 	ask(1, now() + 50 * MS, &expired);
 	weft_op_cancel(ask(1, WEFT_NEVER, &canceled));
 	CU_ASSERT(PAIR_UNTIL(&pair, expired == -WEFT_ETIMEDOUT && canceled == -WEFT_ECANCELED));
-	CU_ASSERT(PAIR_UNTIL(&pair, now() > server.lane->deadline_ns));
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, !weft_list_empty(&server.lane->unexpected)));
+	first = WEFT_CONTAINER_OF(server.lane->unexpected.next, struct weft_loan, in_lane);
+	CU_ASSERT(PAIR_UNTIL(&pair, now() > first->deadline_ns));
 	for (int i = 0; i < 1000; i++)
 		pair_turn(&pair);
 	weft_channel_handle(pair.far_channel, defer, NULL);
@@ -186,6 +228,8 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_handler_reads_the_deadline),
+		SUITE_CASE(a_handler_that_polls_keeps_its_deadline),
+		SUITE_CASE(the_deadline_passes_if_the_sender_closes_while_the_handler_polls),
 		SUITE_CASE(a_request_that_expires_in_transit_is_not_served),
 		SUITE_CASE(waiting_requests_that_expire_or_are_canceled_are_not_served),
 		SUITE_CASE(a_deferred_call_learns_why_its_requester_has_stopped_waiting),
