@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Arrays with their shape and type, in Python."""
+import math
 import random
 import struct
 import sys
@@ -111,6 +112,28 @@ def test_objects_and_bad_headers_are_refused():
             assert weft.as_array(patched(draw.randrange(62), draw.randbytes(draw.randint(1, 2)))).nbytes == GRID.nbytes
         except weft.Error as error:
             assert error.name == "WEFT_EPROTO"
+
+
+def test_random_headers_are_refused_or_give_a_usable_array():
+    draw, accepted = random.Random(1), 0
+    sizes = "", "0", "1", "2", "4", "8", "16", "32", "99999999", "8[s]", "8[0s]", "8[7ns]", "8[9999999999D]", "8[x]"
+    for _ in range(20_000):
+        name = draw.choice("<>|=") + draw.choice("biufcSUmMOV") + draw.choice(sizes)
+        shape = draw.choices([0, 1, 2, 3, 1 << 32, 1 << 63, (1 << 64) - 1], [2, 20, 4, 2, 1, 1, 1],
+                             k=draw.choice([0, 1, 1, 2, 3, 5, 32, 33]))
+        offset = draw.choice([0, 32, 64, 64, 64, 128, 320, (1 << 32) - 64])
+        header = b"WEFTARR1" + struct.pack(f"<II16s{len(shape)}Q", offset, len(shape), name.encode(), *shape)
+        length = min(offset + math.prod(shape) * draw.choice([1, 2, 4, 8, 8, 16]), 4096)
+        data = header.ljust(length, b"\0")[:length]
+        try:
+            array = weft.as_array(data)
+        except weft.Error as error:
+            assert error.name == "WEFT_EPROTO"
+            continue
+        accepted += 1
+        assert array.shape == tuple(shape) and array.tobytes() == data[offset:] and not array.flags.writeable
+        assert "[0" not in name
+    assert accepted > 100
 
 
 @pytest.mark.full

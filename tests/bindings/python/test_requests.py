@@ -46,6 +46,21 @@ def test_a_server_sees_deadlines_and_cancellations():
         asyncio.run(run(a.channel("c"), b.channel("c")))
 
 
+@pytest.mark.parametrize("ending", [None, KeyError])
+def test_a_loss_does_not_replace_the_exception_that_ends_a_block(ending, capsys):
+    with weft.Node() as a, weft.Node() as b, pytest.raises(ending or weft.Error):
+        subscriber = b.subscribe("t", required=True, manual_ack=True)
+        with a.publisher("t") as publisher:
+            publisher.wait_for_subscribers(timeout=PATIENCE)
+            publisher.publish(b"x")
+            subscriber.receive(timeout=PATIENCE)
+            subscriber.close()
+            eventually(lambda: not publisher.subscribers)
+            if ending:
+                raise ending
+    assert ('"t"' in capsys.readouterr().err) == bool(ending)
+
+
 def test_a_message_wakes_only_its_own_reader(monkeypatch):
     steps, step = [], weft._loop.Loop._step
     monkeypatch.setattr(weft._loop.Loop, "_step", lambda *arguments: steps.append(1) or step(*arguments))

@@ -13,7 +13,8 @@ MAGIC = b"WEFTARR1"
 _FIXED = struct.Struct("<8sII16s")  # the magic, the offset of the data, the number of dimensions, the type
 _ALIGNMENT = 64
 _DIMENSIONS_MAX = 32
-_TYPE = re.compile(rb"(bfloat16|[<>|]([biufcSU][1-9][0-9]{0,7}|[mM]8(\[[0-9]*[a-zA-Z]{1,2}\])?))\0*")
+# numpy accepts a multiple of 0 in a unit of time, and then divides by it.
+_TYPE = re.compile(rb"(bfloat16|[<>|]([biufcSU][1-9][0-9]{0,7}|[mM]8(\[([1-9][0-9]*)?[a-zA-Z]{1,2}\])?))\0*")
 _BFLOAT16 = [("bfloat16", "<u2")]  # numpy has no such type
 _DL_CPU, _DL_UINT = 1, 1
 _DL_FOREIGN = {(4, 16): _BFLOAT16, (6, 8): "?"}  # by code and bits; numpy before 1.25 lacks the second too

@@ -183,7 +183,12 @@ class Resource:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        self.close()
+        try:
+            self.close()
+        except Error as loss:
+            if not exception or exception[0] is None:
+                raise
+            print(f"weft: {loss}", file=sys.stderr)  # the program's handlers expect the exception that ends the block
 
     def __reduce__(self) -> str:
         raise TypeError(f"a weft.{type(self).__name__} cannot be copied or pickled; open one in each process")
