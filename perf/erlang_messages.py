@@ -3,7 +3,7 @@
 """CPU time of Foundation.BEAM.Messages beside Erlang's own calls, and of Mnesia over weft beside TCP, on two hosts.
 
 The CPU time is that of all processes on both hosts. Nothing is encrypted. It needs Elixir, and the build target
-product.
+product. "unconfirmed" is send_optimized with `confirm: false`.
 """
 import argparse
 import functools
@@ -47,7 +47,8 @@ def messages(args: argparse.Namespace) -> bool:
         ebin = args.build / "perf/mix/prod/lib/foundation/ebin"
         client = start_pair(group, "messages", "inet_tcp", PORT, "-pa", ebin)
         return all([row(group, args.rounds, count, 1, {work: (client, work) for work in works}) for count, works in (
-            (200_000, ("send", "send_optimized")), (5000, ("GenServer.call", "Messages.call")))])
+            (200_000, ("send", "unconfirmed")), (5000, ("send", "send_optimized")),
+            (5000, ("GenServer.call", "Messages.call")))])
 
 
 def mnesia(args: argparse.Namespace) -> bool:

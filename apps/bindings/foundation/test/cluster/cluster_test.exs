@@ -457,11 +457,58 @@ defmodule Foundation.ClusterTest do
     assert_receive {:channel_message, :data, {:pong, ^ref}, _}
   end
 
+  test "by default a send is in the mailbox when it returns, and a name is looked up each time", %{peer: peer} do
+    on(peer, """
+    pid = spawn(fn -> for _ <- 1..100, do: receive(do: (_ -> :ok)) end)
+    [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:hundred, pid, timeout: 60_000)]
+    """)
+
+    Consensus.start_cluster()
+    {:ok, target} = ServiceRegistry.route_to_best_instance(:hundred)
+    for _ <- 1..100, do: :ok = Messages.send_optimized(target, 1, @wait)
+    refute Process.get(Foundation.Cluster.Pipeline)
+    assert failure(Messages.send_optimized(target, 1, confirm: :maybe)) == :invalid_argument
+
+    for n <- 1..3 do
+      {:ok, agent} = Agent.start_link(fn -> n end)
+      assert [:ok, :ok] = [Messages.listen(agent), ProcessRegistry.register_global(:moving, agent)]
+      for _ <- 1..20, do: assert(Messages.call({:global, :moving}, {:get, & &1}, @wait) == {:ok, n})
+      assert ProcessRegistry.unregister_global(:moving) == :ok
+      assert failure(Messages.call({:global, :moving}, {:get, & &1}, @wait)) == :not_found
+    end
+  end
+
+  test "a subscriber gets the history once, and its policy applies", %{peer: peer} do
+    assert failure(Channels.subscribe(:events, depth: 0)) == :invalid_argument
+    assert failure(Channels.subscribe(:events, policy: :drop)) == :invalid_argument
+    on(peer, "for n <- 1..3, do: :ok = Channels.broadcast(:events, n, timeout: 60_000)")
+    assert Channels.subscribe(:events, history: 2, policy: :drop_oldest, depth: 8) == :ok
+    for n <- 2..3, do: assert_receive({:channel_message, :events, ^n, _})
+
+    bridge = Module.concat(Foundation.Cluster.Bridge, :events)
+    {:os_pid, program} = Port.info(hd(:sys.get_state(bridge).ports), :os_pid)
+    signal = &({_, 0} = System.cmd("sh", ["-c", "kill -#{&1} #{program}"]))
+    signal.("STOP")
+    on(peer, "for n <- 4..9000, do: :ok = Channels.broadcast(:events, -n, timeout: 60_000)")
+    on(peer, "for n <- 2..3, do: :ok = Channels.broadcast(:events, n, timeout: 60_000)")
+    signal.("CONT")
+    assert_receive {:channel_message, :events, 3, _}
+    signal.("KILL")
+
+    eventually(fn ->
+      Process.sleep(1000)
+      on(peer, "Channels.broadcast(:events, :ready)")
+      receive do: ({:channel_message, :events, :ready, _} -> true), after: (50 -> false)
+    end)
+
+    for n <- [1, 3], do: refute_received({:channel_message, :events, ^n, _})
+  end
+
   test "a burst keeps its order and its limit, and its errors are reported", %{peer: peer} do
     assert [:ok, :ok] = [Messages.listen(), ProcessRegistry.register_global(:burst, self())]
 
     start =
-      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000] ++ &2); "
+      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000, confirm: false] ++ &2); "
 
     assert [[:ok], refused, :ok] =
              on(
@@ -497,7 +544,7 @@ defmodule Foundation.ClusterTest do
     {:ok, target} = ServiceRegistry.route_to_best_instance(:brief)
 
     ExUnit.CaptureLog.capture_log(fn ->
-      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, @wait) end)
+      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, [confirm: false] ++ @wait) end)
       assert failure(Enum.find(results, &(&1 != :ok))) == :not_found
       assert Messages.flush(@wait) == :ok
     end)

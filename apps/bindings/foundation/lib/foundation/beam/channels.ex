@@ -28,6 +28,7 @@ defmodule Foundation.BEAM.Channels do
   may have been missed, as after any loss of contact with a sender.
 
   The options are those of a topic's subscriber: `:policy` (`:block`, `:drop_oldest` or `:latest`), `:depth` and `:history`.
+  To change them, unsubscribe first.
   """
   @spec subscribe(channel(), keyword()) :: :ok | Cluster.error()
   def subscribe(channel, opts \\ []) when channel in @channels do
@@ -35,20 +36,24 @@ defmodule Foundation.BEAM.Channels do
       policy = Keyword.get(opts, :policy, if(channel == :gossip, do: :drop_oldest, else: :block))
 
       if opts == [],
-        do: open(channel, :subscribe, [if(policy == :block, do: :block, else: :drop)]),
-        else: open(channel, :subscribe_with, [policy, opts[:depth] || 4096, opts[:history] || 0])
+        do: open(channel, :subscribe, 0, fn _history -> [if(policy == :block, do: :block, else: :drop)] end),
+        else: open(channel, :subscribe_with, opts[:history] || 0, &[policy, opts[:depth] || 4096, &1])
     end
   end
 
-  defp open(channel, operation, arguments) do
+  defp open(channel, operation, history, arguments) do
     owner = self()
     address = Instance.encode_pid(owner)
     on_event = &deliver(owner, address, channel, &1)
     on_lost = fn _error -> send(owner, {:channel_gap, channel}) end
 
     each_topic(channel, fn topic ->
-      opts = [bridge: @bridges[channel], key: {topic, owner}, reopen: true, on_event: on_event, on_lost: on_lost]
-      with {:ok, _} <- Bridge.open(operation, [topic | arguments], opts), do: :ok
+      # A subscription that is reopened asks for no history, which would repeat messages.
+      wanted = :atomics.new(1, [])
+      :atomics.put(wanted, 1, history)
+      callbacks = [on_open: fn -> :atomics.put(wanted, 1, 0) end, on_event: on_event, on_lost: on_lost]
+      opts = [bridge: @bridges[channel], key: {topic, owner}, reopen: true] ++ callbacks
+      with {:ok, _} <- Bridge.open(operation, fn -> [topic | arguments.(:atomics.get(wanted, 1))] end, opts), do: :ok
     end)
   end
 

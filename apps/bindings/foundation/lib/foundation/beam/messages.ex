@@ -28,37 +28,41 @@ defmodule Foundation.BEAM.Messages do
   def listen(pid \\ self()) when node(pid) == node(), do: Inbox.listen(pid)
 
   @doc """
-  Sends a message. While the receiver's mailbox holds `:max_queue` (1000) messages it waits, and after `:timeout`
-  (5000 ms) the error is `:backpressure`.
+  Returns once the message is in the receiver's mailbox. While that holds `:max_queue` (1000) messages it waits, and
+  after `:timeout` (5000 ms) the error is `:backpressure`.
 
-  It returns once the message is in the mailbox, except in a burst: after 16 messages to one destination, each within
-  50 ms of the last, it returns as soon as the receiver has room. Order is kept. If such messages are lost, that is logged,
-  and `flush/1` or a later send or call to that receiver returns the error instead of sending, with their number as
-  `:unconfirmed` in its context. `confirm: true` always waits for the mailbox.
+  With `confirm: false` a burst is much faster, and `:ok` means only that the message is accepted. After 16 messages to one
+  destination, each within 50 ms of the last, it returns as soon as the receiver has room, and reuses a name's lookup for
+  50 ms. Order is kept. If such messages are lost, that is logged, and `flush/1` or a later send or call to that receiver
+  returns the error instead of sending, with their number as `:unconfirmed` in its context.
   """
   @spec send_optimized(destination(), term(), keyword()) :: :ok | Cluster.error()
-  def send_optimized(destination, message, opts \\ []) do
+  def send_optimized(destination, message, opts \\ [])
+  def send_optimized(destination, message, confirm: false), do: send_unconfirmed(destination, message, [])
+
+  def send_optimized(destination, message, opts) do
+    case Keyword.pop(opts, :confirm, true) do
+      {true, opts} ->
+        send_with_backpressure(destination, message, Keyword.put_new(opts, :strategy, :queue))
+
+      {false, opts} ->
+        with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]),
+             do: send_unconfirmed(destination, message, opts)
+
+      _other ->
+        Cluster.check_options(opts)
+    end
+  end
+
+  defp send_unconfirmed(destination, message, opts) do
     now = :erlang.monotonic_time(:millisecond)
+    cached = Destination.cached(destination, now)
 
-    with :ok <- if(opts == [], do: :ok, else: Cluster.check_options(opts, [:timeout, :max_queue, :confirm, :strategy])) do
-      if opts != [] and (opts[:confirm] || opts[:strategy]) do
-        send_with_backpressure(
-          destination,
-          message,
-          opts |> Keyword.delete(:confirm) |> Keyword.put_new(:strategy, :queue)
-        )
-      else
-        cached = Destination.cached(destination, now)
-
-        if match?({:ok, _}, cached) and
-             Pipeline.push(elem(cached, 1), message, Keyword.get(opts, :max_queue, @max_queue), now),
-           do: :ok,
-           else:
-             with(
-               {:ok, _} <- request(destination, cached, {:send, message}, :queue, Keyword.delete(opts, :confirm)),
-               do: :ok
-             )
-      end
+    with {:ok, target} <- cached,
+         true <- Pipeline.push(target, message, Keyword.get(opts, :max_queue, @max_queue), now) do
+      :ok
+    else
+      _ -> with {:ok, _} <- request(destination, cached, {:send, message}, :queue, opts), do: :ok
     end
   end
 
@@ -94,8 +98,11 @@ defmodule Foundation.BEAM.Messages do
   server exits. The server gets the caller's context by `Foundation.Distributed.Context.with_caller/2`.
   """
   @spec call(destination(), term(), keyword()) :: {:ok, term()} | Cluster.error()
-  def call(destination, request, opts \\ []),
-    do: request(destination, Destination.cached(destination, Cluster.deadline(0)), {:call, request}, :queue, opts)
+  def call(destination, request, opts \\ []) do
+    # A name may have passed to another process since the last call.
+    cached = if is_pid(destination), do: Destination.cached(destination, Cluster.deadline(0))
+    request(destination, cached, {:call, request}, :queue, opts)
+  end
 
   @doc "In `handle_call/3`: the milliseconds for which the caller of `call/3` still waits. `:infinity` for other callers."
   @spec time_left(GenServer.from()) :: timeout()

@@ -35,9 +35,11 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   @doc "Runs an operation on the bridge's main port, without waiting for its result."
-  @spec cast(atom(), [argument()], atom()) :: :ok
-  def cast(op, args, bridge),
-    do: GenServer.cast(bridge, {:command, encode([@no_reply_id, op, deadline(@timeout) | args])})
+  @spec cast(atom(), [argument()], atom()) :: :ok | Cluster.error()
+  def cast(op, args, bridge) do
+    frame = encode([@no_reply_id, op, deadline(@timeout) | args])
+    with :ok <- check_size(frame), do: GenServer.cast(bridge, {:command, frame})
+  end
 
   @doc """
   Opens a handle. Besides those of `call/3`, the options are:

@@ -186,5 +186,5 @@ defmodule Foundation.Cluster.Inbox do
   end
 
   defp answer(number, outcome, trailer),
-    do: Bridge.cast(:answer, [number, [:erlang.term_to_binary(outcome), trailer]], @bridge)
+    do: :ok = Bridge.cast(:answer, [number, [:erlang.term_to_binary(outcome), trailer]], @bridge)
 end

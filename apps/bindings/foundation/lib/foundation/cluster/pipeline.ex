@@ -132,7 +132,7 @@ defmodule Foundation.Cluster.Pipeline do
   # The sender may never call again.
   defp confirm({:error, error}, _count, counters) do
     :atomics.put(counters, @credit, 0)
-    Logger.error("Foundation: messages that send_optimized has accepted may be lost: #{error.message}")
+    Logger.error("Foundation: messages sent with `confirm: false` may be lost: #{error.message}")
     {:error, error}
   end
 
