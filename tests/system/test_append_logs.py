@@ -33,3 +33,8 @@ def test_replicated_data_tells_a_torn_write_from_damage(scratch, start, is_torn)
     file = scratch / "data/replicated-data"
     file.write_bytes(file.read_bytes() + b"torn" if is_torn else file.read_bytes()[:-1])
     assert ("damaged" in start().stderr) != is_torn
+
+
+def test_replicated_data_reports_a_file_that_was_emptied(scratch, start):
+    (scratch / "data/replicated-data").write_bytes(b"")
+    assert "damaged" in start().stderr

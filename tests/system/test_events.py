@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from clock_helpers import SteppedClock
-from harness import eventually
+from harness import SOURCE, eventually
 
 USER = 65534
 AS_USER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--inh-caps=+dac_override",
@@ -164,6 +164,46 @@ def test_damage_costs_only_its_events_and_is_reported(host):
     assert None in seen and [data for data in seen if data] == ["third", "fifth"]
 
 
+@pytest.mark.parametrize("is_emptied", [True, False])
+def test_damage_just_before_a_clean_shutdown_is_reported(host, is_emptied):
+    start(host, "--founders", 1, "--event-dir", "events")
+    emit(host, "job", "first")
+    assert field(tail(host, "job", "--count", 1)) == ["first"]
+    assert host.member.stop() == 0
+    log = host.directory / "events" / ("application.log" if is_emptied else "weft.log")
+    data = log.read_bytes()
+    log.write_bytes(b"" if is_emptied else data[:-60] + b"xxxx" + data[-56:])  # the mark of the shutdown has 56 bytes
+    start(host)
+    emit(host, "job", "second")
+    assert field(tail(host, "job", "--count", 1)) == [None, "second"]
+
+
+def test_a_released_file_opens_on_a_full_disk_and_is_migrated_later(host):
+    disk = host.directory / "disk"
+    host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=4k", "none", disk)
+    host.run("cp", SOURCE / "tests/core_services/events/golden-1.log", disk / "application.log")
+    start(host, "--founders", 1, "--event-dir", disk)
+    stored = field(query(host, "order.*"), "id")
+    assert len(stored) == 2 and host.member.stop() == 0
+    start(host)
+    host.run("mount", "-o", "remount,size=16m", disk)
+    host.member.expect(f"writes events to {disk} again")
+    stored += emit(host, "order.sent"), emit(host, "order.sent")
+    host.member.stop(signal.SIGKILL)
+    start(host)
+    assert field(query(host, "order.*"), "id") == stored and "damaged" not in host.member.stderr
+    assert host.run("head", "-c", 8, disk / "application.log").stdout == "WFTEVTS\2"
+
+
+def test_a_rule_that_has_to_forget_an_event_raises_a_problem(host, program):
+    start(host, "--founders", 1)
+    rules = {"undo": {"type": "paid", "followed_by": "refunded", "within": "1h", "emit": "alarm.undo"}}
+    host.run("weft", "config", "set", "-n", "weft", "events/rules", json.dumps(rules), *TIMEOUT)
+    host.member.expect("applies 1 event rule")
+    host.run(program("event_user"), "paid", 4200, 16)
+    eventually(lambda: "may miss matches" in host.run("weft", "stats", "--json", "weft_problem", check=False).stdout)
+
+
 def test_a_subscription_starts_at_the_present_after_the_clock_was_ahead(host):
     clock = SteppedClock(host.directory)
     host.weftd("--founders", 1, env=clock.env(host))
@@ -261,6 +301,7 @@ def test_access_rules_cover_emitting_and_reading(cluster, network, program):
     first.run(*AS_USER, "weft", "events", "emit", "mine", *TIMEOUT)
     done = first.run(*AS_USER, program("event_user"), "mine", 1, 16, "batch", "public.one", check=False)
     assert f"user {USER} may not write event:public.one" in done.stderr
+    assert "probably refused" in first.run(*AS_USER, program("event_user"), "no", 1, 16, "late", check=False).stderr
     allowed = ["public.one", "public.two", "mine"]
     assert field(eventually(lambda: complete(first, "query", user=AS_USER)), "type") == allowed
     assert field(eventually(lambda: complete(second, "query")), "type") == allowed

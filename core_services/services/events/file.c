@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <weft/log.h>
 
 #define SIGNATURE ((struct iovec){(void *)EVENT_FILE_SIGNATURE, EVENT_FILE_HEADER_BYTES})
@@ -13,7 +14,7 @@
 
 struct file_loader {
 	struct event_store *store;
-	enum event_class class;
+	struct event_file *file;
 	struct event_file_scan *scan;
 };
 
@@ -28,7 +29,7 @@ static struct append_log log_of(const struct directory *dir, enum event_class cl
 
 struct event_file weft__event_file(const struct directory *dir, enum event_class class, const struct event_ring *ring)
 {
-	return (struct event_file){class, ring->capacity * EVENT_BLOCK_BYTES, log_of(dir, class, "log")};
+	return (struct event_file){class, ring->capacity * EVENT_BLOCK_BYTES, log_of(dir, class, "log"), false};
 }
 
 static int rename_log(const struct append_log *from, const struct append_log *to)
@@ -41,12 +42,53 @@ static int rename_log(const struct append_log *from, const struct append_log *to
 	return 0;
 }
 
+static int copy_version_1(struct append_log *draft, const char *data, size_t len_bytes)
+{
+	int rc = weft__append_log_create(draft, SIGNATURE);
+	struct event_frame frame;
+
+	for (size_t at = EVENT_FILE_HEADER_BYTES; rc == 0 && at + sizeof frame <= len_bytes;
+	     at += sizeof frame + frame.len_bytes) {
+		memcpy(&frame, data + at, sizeof frame);
+		if (frame.len_bytes > len_bytes - at - sizeof frame)
+			break;
+		rc = weft__append_log_write(draft, data + at + offsetof(struct event_frame, previous),
+					    PREVIOUS_BYTES + frame.len_bytes, 0);
+	}
+	return rc ?: weft__append_log_commit(draft, true);
+}
+
+/* Replaces the open file of version 1 with an append log. That needs space, so a start does not depend on it. */
+static int migrate(struct event_file *file)
+{
+	struct append_log *log = &file->log, draft = log_of(log->file.dir, file->class, "new");
+	char *data = malloc(log->end);
+	int rc = data ? weft__file_read(&log->file, data, log->end, 0) : weft__storage_no_memory();
+
+	rc = rc ?: copy_version_1(&draft, data, log->end) ?: rename_log(&draft, log);
+	free(data);
+	if (rc < 0) {
+		weft__file_remove(&draft.file);
+	} else {
+		weft__append_log_close(log);
+		log->file.fd = draft.file.fd;
+		draft.file.fd = -1;
+		log->salt = draft.salt;
+		log->committed = log->end = draft.end;
+		file->is_version_1 = false;
+	}
+	weft__append_log_close(&draft);
+	return rc;
+}
+
 int weft__event_file_append(struct event_file *file, const struct event_frame *frame)
 {
 	struct append_log *log = &file->log;
 	const struct append_log old = log_of(log->file.dir, file->class, "old");
 	int rc;
 
+	if (file->is_version_1 && (rc = migrate(file)) < 0)
+		return rc;
 	if (log->file.fd >= 0 && log->end >= file->max_bytes && (rc = rename_log(log, &old)) < 0)
 		return rc;
 	if (log->file.fd < 0 || weft__file_check_in_place(&log->file) < 0) {
@@ -67,6 +109,8 @@ static int load_block(const struct append_block *block, void *user)
 	struct event_frame frame = {0};
 
 	loader->scan->is_clean = block->len_bytes == PREVIOUS_BYTES;
+	/* The mark of a clean shutdown has no such position. */
+	loader->scan->is_damaged |= loader->scan->is_clean && block->position != loader->scan->valid_bytes;
 	loader->scan->valid_bytes = loader->scan->is_clean ? block->position : block->end;
 	if (block->len_bytes < PREVIOUS_BYTES)
 		return 0;
@@ -74,31 +118,9 @@ static int load_block(const struct append_block *block, void *user)
 	frame.len_bytes = (uint32_t)(block->len_bytes - PREVIOUS_BYTES);
 	if (!frame.len_bytes)
 		loader->scan->restarted = frame.previous;
-	else if (!weft__event_frame_load(loader->store, loader->class, &frame, block->data + PREVIOUS_BYTES))
+	else if (!weft__event_frame_load(loader->store, loader->file->class, &frame, block->data + PREVIOUS_BYTES))
 		loader->scan->is_damaged = true;
 	return 0;
-}
-
-/* Replaces a file of version 1 with an append log of its valid frames. */
-static int migrate(struct append_log *log, enum event_class class, const char *data, size_t valid_bytes)
-{
-	struct append_log draft = log_of(log->file.dir, class, "new");
-	int rc = weft__append_log_create(&draft, SIGNATURE);
-	struct event_frame frame;
-
-	for (size_t at = EVENT_FILE_HEADER_BYTES; rc == 0 && at < valid_bytes; at += sizeof frame + frame.len_bytes) {
-		memcpy(&frame, data + at, sizeof frame);
-		rc = weft__append_log_write(&draft, data + at + offsetof(struct event_frame, previous),
-					    PREVIOUS_BYTES + frame.len_bytes, 0);
-	}
-	rc = rc ?: weft__append_log_commit(&draft, true) ?: rename_log(&draft, log);
-	if (rc < 0)
-		weft__file_remove(&draft.file);
-	weft__append_log_close(&draft);
-	weft__append_log_close(log);
-	log->salt = draft.salt;
-	log->committed = log->end = draft.end;
-	return rc ?: weft__file_open(&log->file, O_RDWR);
 }
 
 static int load_version_1(struct append_log *log, const struct file_loader *loader, bool is_current)
@@ -107,14 +129,20 @@ static int load_version_1(struct append_log *log, const struct file_loader *load
 	char *data = malloc(len_bytes + 1);
 	int rc = data ? weft__file_read(&log->file, data, len_bytes, 0) : weft__storage_no_memory();
 
-	rc = rc ?: weft__event_file_load(loader->store, loader->class, data, len_bytes, loader->scan);
+	rc = rc ?: weft__event_file_load(loader->store, loader->file->class, data, len_bytes, loader->scan);
 	if (rc == 0 && loader->scan->is_damaged)
 		weft_log(WEFT_LOG_WARN, "events", "damaged events are cut off: %s/%s ends at byte %zu",
 			 log->file.dir->path, log->file.name, loader->scan->valid_bytes);
-	if (rc == 0 && is_current)
-		rc = migrate(log, loader->class, data, loader->scan->valid_bytes);
 	free(data);
-	return rc;
+	if (rc < 0 || !is_current)
+		return rc;
+	log->end = loader->scan->valid_bytes;
+	if (ftruncate(log->file.fd, (off_t)log->end) < 0)
+		return weft__file_failed(&log->file, "truncated", errno);
+	loader->file->is_version_1 = log->end > 0;
+	if (!log->end)
+		weft__append_log_close(log);
+	return 0;
 }
 
 static int load(struct append_log *log, struct file_loader *loader, bool is_current)
@@ -141,15 +169,15 @@ static int load(struct append_log *log, struct file_loader *loader, bool is_curr
 	else if (scan.is_torn)
 		weft_log(WEFT_LOG_WARN, "events", "damaged events are cut off: %s/%s ends at byte %zu",
 			 log->file.dir->path, log->file.name, out->valid_bytes);
-	if (!out->valid_bytes)
-		weft__append_log_close(log);
+	if (!out->valid_bytes) /* or each start would report the same loss */
+		weft__file_remove(&log->file);
 	return is_current && out->valid_bytes ? weft__append_log_truncate(log, out->valid_bytes) : 0;
 }
 
 int weft__event_file_open(struct event_file *file, struct event_store *store, struct event_file_scan *out)
 {
 	struct append_log old = log_of(file->log.file.dir, file->class, "old"), *failed = &old;
-	struct file_loader loader = {store, file->class, out};
+	struct file_loader loader = {store, file, out};
 	int rc = load(&old, &loader, false);
 	bool is_old_damaged = out->is_damaged;
 

@@ -12,6 +12,7 @@ struct event_file {
 	enum event_class class;
 	size_t max_bytes;
 	struct append_log log; /* not open: the next frame starts a new file */
+	bool is_version_1;     /* the next frame migrates the file first */
 };
 
 /* Keeps dir. Close its log in the end. */

@@ -235,7 +235,7 @@ int weft__append_log_load(struct append_log *log, struct iovec signature, append
 		return rc ?: -WEFT_EPROTO;
 	log->committed = log->end;
 	rc = weft__append_log_scan(log, signature.iov_len, weft__append_log_sealed_end(log), each, user, out);
-	if (rc < 0 || is_signed)
+	if (rc < 0 || is_signed || !log->end) /* an empty file with a seal has lost its content */
 		return rc;
 	out->damaged_bytes += signature.iov_len;
 	return out->valid_end == signature.iov_len ? -WEFT_EPROTO : 0;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * event_user TYPE COUNT BYTES [exit | kill | batch TYPE2]: emits numbered events, and flushes. With exit or kill it ends at once
- * instead. With batch, each event is in a batch with one of TYPE2.
+ * event_user TYPE COUNT BYTES [exit | kill | late | batch TYPE2]: emits numbered events, and flushes. With exit or kill it ends at
+ * once instead. With late, another handle first emits and flushes 300 times. With batch, each event is in a batch with one of TYPE2.
  */
 #include <signal.h>
 #include <stdio.h>
@@ -9,6 +9,18 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/events.h>
+
+static int flush_others(struct weft_control *control, const struct weft_event *event)
+{
+	struct weft_events *other = NULL;
+	int rc = weft_events_open(control, &other);
+
+	for (int i = 0; rc == 0 && i < 300; i++)
+		if ((rc = weft_events_emit(other, event, 1, WEFT_NEVER, NULL)) == 0)
+			(void)weft_events_flush(other, WEFT_NEVER);
+	weft_events_close(&other);
+	return rc;
+}
 
 int main(int argc, char **argv)
 {
@@ -27,6 +39,8 @@ int main(int argc, char **argv)
 		data[snprintf(data, 16, "%ld", i)] = ' ';
 		rc = weft_events_emit(events, batch, strcmp(end, "batch") == 0 ? 2 : 1, WEFT_NEVER, NULL);
 	}
+	if (rc == 0 && strcmp(end, "late") == 0)
+		rc = flush_others(control, batch);
 	if (rc == 0 && strcmp(end, "kill") == 0)
 		raise(SIGKILL);
 	if (rc == 0 && strcmp(end, "exit") == 0)
