@@ -104,7 +104,8 @@ def test_a_stored_action_of_version_1_is_undone_when_the_policy_is_off(host):
 
 
 @pytest.mark.full
-def test_a_drained_instance_that_returns_after_losing_its_session_is_restored(host):
+@pytest.mark.parametrize("since", [True, 1000001])  # the second is from a wrong clock
+def test_a_drained_instance_that_returns_after_losing_its_session_is_restored(host, since):
     options = "--founders", 1, "--grace", "3s", "--data-dir", host.directory / "data"
     member = host.weftd(*options)
     host.await_cluster()
@@ -121,8 +122,9 @@ def test_a_drained_instance_that_returns_after_losing_its_session_is_restored(ho
     eventually(lambda: ask(host, "registry", "ls") == [], "the session ends")
 
     configure(host, "health-actions", json.dumps(json.dumps(
-        {"version": 1, "hosts": ["h0"], "links": [], "instances": {f"shop/web h0 {one['pid']} {one['peer']}": True}})))
-    eventually(lambda: "true" not in host.run("weft", "config", "get", "-n", "weft", "adaptive/health-actions").stdout)
+        {"version": 1, "hosts": ["h0"], "links": [], "instances": {f"shop/web h0 {one['pid']} {one['peer']}": since}})))
+    eventually(lambda: json.dumps(since) not in
+               host.run("weft", "config", "get", "-n", "weft", "adaptive/health-actions").stdout)
     instance.popen.send_signal(signal.SIGCONT)
     instance.expect("regained")
     eventually(lambda: [one["state"] for one in ask(host, "registry", "ls")] == ["available"], "it is restored")

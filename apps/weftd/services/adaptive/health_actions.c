@@ -16,6 +16,7 @@
 #define DRAINED_MAX 500
 #define INSTANCE_KEY_BYTES 400
 #define ABSENT_MAX_S 86400
+#define CLOCK_STEP_MIN_S 3600
 
 int health_record_load(struct health_record *record)
 {
@@ -119,6 +120,9 @@ static void keep_absent(const struct drain_plan *plan, json_t *wanted)
 	json_object_foreach((json_t *)plan->recorded, key, value) {
 		json_int_t since_s = json_is_integer(value) ? json_integer_value(value) : now_s;
 
+		/* Each round checks this, so a time far outside the period comes from a wrong clock. */
+		if (since_s > now_s + CLOCK_STEP_MIN_S || since_s < now_s - ABSENT_MAX_S - CLOCK_STEP_MIN_S)
+			since_s = now_s;
 		if (!json_object_get(plan->candidates, key) && since_s > now_s - ABSENT_MAX_S &&
 		    json_object_size(wanted) < DRAINED_MAX)
 			json_object_set_new(wanted, key, json_integer(since_s));
