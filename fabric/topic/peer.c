@@ -239,9 +239,11 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 {
 	uint64_t flags = weft__decode_uint(in, 1), grace_ns = weft__decode_uint(in, 8);
 	uint64_t startup_ns = flags & TOPIC_STATUS_STARTING ? weft__decode_uint(in, 8) : 0;
+	/* The list of a weftd that is starting may be older than ours. */
+	bool has_recordings = flags & TOPIC_STATUS_RECORDINGS && !(flags & TOPIC_STATUS_STARTING && core->recordings);
 
-	if (in->failed || (flags & TOPIC_STATUS_RECORDINGS && topic_is_bridge(peer) && !core->is_bridge &&
-			   !weft__topic_recordings_receive(core, in)))
+	if (in->failed ||
+	    (has_recordings && topic_is_bridge(peer) && !core->is_bridge && !weft__topic_recordings_receive(core, in)))
 		return false;
 	peer->status.flags = (unsigned int)flags | TOPIC_STATUS_KNOWN;
 	peer->status.startup_deadline_ns = topic_after(core->now_ns, startup_ns);

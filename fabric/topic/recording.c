@@ -248,9 +248,21 @@ bool weft__topic_recording_explain(const struct topic_core *core, const struct t
 
 /* ---- the list ---- */
 
+/* What was published before the first list needs its copies too. Messages that are no longer kept cannot get them. */
+static void match_from_start(struct topic_core *core, struct topic_stream *stream)
+{
+	weft__topic_recording_match(core, stream);
+	if (!stream->recording.matches)
+		return;
+	stream->recording.end = stream->floor;
+	stream->owed = topic_max(stream->owed, stream->floor - 1);
+}
+
 /* Takes the list. */
 static int adopt(struct topic_core *core, struct topic_recordings *list)
 {
+	bool is_first = !core->recordings;
+
 	for (struct topic_recording *at = list->items; at < list->items + list->count; at++) {
 		at->hash = weft__recording_hash(at->name);
 		if (!at->copies || at->copies > UINT8_MAX || !weft__topic_is_valid(at->pattern, true)) {
@@ -267,7 +279,7 @@ static int adopt(struct topic_core *core, struct topic_recordings *list)
 	core->recordings = list;
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE)
-			weft__topic_recording_match(core, TOPIC_STREAM(at));
+			(is_first ? match_from_start : weft__topic_recording_match)(core, TOPIC_STREAM(at));
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (core->is_bridge && TOPIC_PEER(at)->zone != TOPIC_ZONE_HOSTS)
 			topic_request(core, TOPIC_PEER(at), TOPIC_DUE_STATUS);

@@ -163,3 +163,46 @@ def test_a_publisher_succeeds_only_with_enough_copies(cluster):
     dashboard.expect("t.b 1\n")
     hosts[0].run("weft", "topics", "recordings", "end", "orders")
     assert waiting.wait() == 0
+
+
+@pytest.mark.full
+def test_a_weftd_that_is_not_ready_holds_publishers_to_the_recordings_on_its_disk(cluster):
+    first, *_ = cluster.up(3, "--grace", "1s")
+    first.run("weft", "topics", "recordings", "set", "orders", "t.>")
+    first.run("weft", "config", "set", "later", "1")  # a record on disk says how far the earlier ones are committed
+    for host in cluster.hosts:
+        cluster.kill(host)
+    cluster.start(first)
+
+    def is_refused():
+        done = first.run("weft", "pub", "--timeout", "2s", "t.a", input="1\n", check=False)
+        return done.returncode == 5 and "recording" in done.stderr
+    eventually(is_refused)
+    assert first.run("weft", "pub", "other", input="1\n").returncode == 0
+
+
+@pytest.mark.full
+def test_a_recorder_that_is_cut_off_reports_that_until_it_has_caught_up(cluster, network):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    join(first)
+    isolated = join(second)
+    assert drain(second, "--recorder", isolated.id) == ""
+
+    def replay():
+        return second.run("weft", "sub", "--until-caught-up", "--recorder", isolated.id, "t.>")
+    network.block((first, second))
+    eventually(lambda: "cut off" in replay().stderr)
+    eventually(lambda: first.run("weft", "pub", "t.a", input="meanwhile\n", check=False).returncode == 0)
+    network.block()
+    assert "meanwhile" in eventually(lambda: not (done := replay()).stderr and done.stdout)
+
+
+@pytest.mark.full
+def test_a_log_keeps_its_downtime_if_its_first_start_with_a_name_is_interrupted(cluster, scratch):
+    host, = cluster.up(1)
+    assert record(host).stop() == 0
+    shutil.copytree(scratch / "log", scratch / "copy")
+    assert join(host, directory="copy").stop() == 0
+    shutil.copy(scratch / "copy/identity", scratch / "log")
+    join(host, directory="log")
+    assert "was not running" in host.run("weft", "sub", "--until-caught-up", "t.>").stderr

@@ -98,6 +98,22 @@ def test_a_cursor_resumes_in_the_log_and_after_live_messages(host, scratch):
     assert refused.returncode == 1 and "holds no cursor" in refused.stderr
 
 
+def test_a_replay_at_its_limit_of_publishers_repeats_nothing_and_refuses_one_more(host, scratch):
+    recorder = record(host)
+    for text in "a", "b", "c", "taken live", "d":
+        store(host, "t.a", f"{text}\n")
+    taken = json.loads(replay(host, 4, "--from", "start", "--json").splitlines()[-1])["publisher"]
+    others = "".join(f"-{number:x}-4" for number in range(1, 2**20 - 1))
+    (scratch / "cursor").write_text(f"1-{recorder.id}-0-0-0-0-{taken}-4{others}\n")
+    reader = subscribe(host, "t.a", "--cursor", "cursor")
+    store(host, "t.a", "", 2)
+    recorder.kill()
+    store(host, "t.a", "last\n")
+    store(host, "t.a", "too many\n")
+    assert reader.wait() == 1 and "publishers are ahead of the log" in reader.stderr
+    assert reader.stdout.replace("t.a ", "").split() == ["a", "b", "c", "d", "last"]
+
+
 def test_a_live_replay_outlasts_its_recorder(host):
     recorder = record(host)
     store(host, "t.a", numbers(10))

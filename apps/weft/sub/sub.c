@@ -157,7 +157,7 @@ static void print_report(const struct weft_topic_message *message)
 	fflush(stdout);
 	if (!message->publisher)
 		fprintf(stderr, "weft sub: %s: may have missed messages: %s\n", message->topic,
-			message->sequence == WEFT_REPLAY_LOSS_DOWNTIME ? "the recorder was not running"
+			message->sequence == WEFT_REPLAY_LOSS_DOWNTIME ? "the recorder was not running or was cut off"
 								       : "a part of the log is deleted or damaged");
 	else if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
 		fprintf(stderr, "weft sub: %s: lost contact with publisher %016" PRIx64 " before message %" PRIu64 "\n",

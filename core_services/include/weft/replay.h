@@ -35,7 +35,7 @@ struct weft_replay_opts {
 /* The sequence of a report with publisher 0, which says that messages of any publisher may be missing here. */
 enum weft_replay_loss {
 	WEFT_REPLAY_LOSS_LOG,      /* a part of the log is deleted or damaged */
-	WEFT_REPLAY_LOSS_DOWNTIME, /* the recorder was not running, and no other has filled the gap */
+	WEFT_REPLAY_LOSS_DOWNTIME, /* the recorder was not running or was cut off, and no other has filled the gap */
 };
 
 /* Sets opts to the defaults. Thread: any. */

@@ -18,6 +18,14 @@ static int note_gap(struct recorder_batch *batch, const struct weft_topic_messag
 	return weft__gaps_add(&batch->source->gaps, report, block);
 }
 
+/* A publisher is remembered while the log has a record of it, so that the log never has a message twice. */
+static int advance(struct recorder_batch *batch, uint64_t publisher, uint64_t progress, uint64_t block)
+{
+	batch->publishers.stamp = block + 1;
+	batch->publishers.needed_stamp = recording_start(&batch->source->log) + 1;
+	return weft__sequences_advance(&batch->publishers, publisher, progress);
+}
+
 /* After a restart, the publishers' histories repeat messages that the log has, and may not reach back to its end. */
 int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_message *message, uint64_t fetched_ns)
 {
@@ -36,7 +44,7 @@ int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_messag
 		progress = progress_after(&due);
 		rc = set_time(batch, fetched_ns) ?: weft__replay_encode(&batch->records, &due);
 		rc = rc ?: note_gap(batch, &due, block);
-		rc = rc ?: weft__sequences_advance(&batch->publishers, due.publisher, progress);
+		rc = rc ?: advance(batch, due.publisher, progress, block);
 	}
 	return rc;
 }
@@ -68,11 +76,10 @@ int weft__batch_recover(struct recorder_batch *batch, const struct replay_record
 	if (record->type == REPLAY_NOTE)
 		return 0;
 	if (record->type == REPLAY_CHECKPOINT)
-		return weft__sequences_advance(&batch->publishers, message->publisher, message->sequence);
+		return advance(batch, message->publisher, message->sequence, block);
 	if (record->type == REPLAY_LATE && weft__gaps_fill(&batch->source->gaps, message, block) < 0)
 		return -WEFT_ENOMEM;
-	return note_gap(batch, message, block)
-		       ?: weft__sequences_advance(&batch->publishers, message->publisher, progress_after(message));
+	return note_gap(batch, message, block) ?: advance(batch, message->publisher, progress_after(message), block);
 }
 
 void weft__batch_clear(struct recorder_batch *batch)

@@ -141,6 +141,25 @@ static int apply_list(struct recorder_peers *peers, const struct weft_recording_
 	return rc;
 }
 
+/* Without a leader, silent recorders may be on the other side of a partition, and acknowledge messages without this one. */
+static int check_isolation(struct recorder_peers *peers)
+{
+	uint64_t silent = 0, now_ns = replay_now();
+
+	FOR_EACH_PEER(peer, peers)
+	silent += peer->reader.requests && now_ns >= peer->reader.heard_ns + READER_SILENCE_NS;
+	if (!peers->is_complete || silent < (peers->batch->source->log.completion.copies ?: 1))
+		return 0;
+	peers->is_complete = false;
+	FOR_EACH_PEER(peer, peers)
+	{
+		peer->caught_up_ns = 0;
+		if (peer->reader.requests) /* a reply that is on its way does not cover the partition */
+			weft__reader_ask(&peer->reader, peer->reader.request.query.position, false);
+	}
+	return weft__batch_add_note(peers->batch, &(struct replay_note){.kind = NOTE_DOWNTIME});
+}
+
 static int refresh(struct recorder_peers *peers)
 {
 	struct weft_worker *worker = weft_control_worker(peers->control);
@@ -154,6 +173,8 @@ static int refresh(struct recorder_peers *peers)
 	is_current = weft_config_revision(peers->control, WEFT_CONFIG_LOCAL, &(uint64_t){0}) == 0;
 	peers->refresh_ns = replay_now() + REFRESH_NS;
 	peers->copies = 0;
+	if (!is_current && (rc = check_isolation(peers)) < 0)
+		return rc;
 	if (weft_config_fetch(peers->control, RECORDINGS_NAMESPACE, peers->name, WEFT_CONFIG_STALE, 0, &entry) < 0)
 		return 0;
 	if (weft__recording_parse(entry, &info) && strcmp(info.pattern, peers->pattern) == 0) {

@@ -33,7 +33,7 @@ struct recorder_peers {
 	uint64_t gap_count;  /* the batch's, then */
 	uint64_t refresh_ns; /* when to read the configuration again */
 	unsigned int copies; /* 0: the list of recorders may be out of date */
-	bool is_complete;    /* the batch has filled the downtime before this start */
+	bool is_complete;    /* the batch has filled the last downtime or partition */
 };
 
 /*

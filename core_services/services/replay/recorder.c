@@ -217,6 +217,8 @@ static int recover(struct weft_recorder *recorder, bool is_guarded)
 
 	weft__recorder_clock_init(&recorder->clock);
 	weft__recorder_clock_correct(&recorder->clock, log);
+	/* The first start with a name may have ended after it saved the identity, but before it wrote its notes. */
+	is_guarded &= log->downtime_end || log->completion.before;
 	recorder->batch.expects_first = log->end || log->recording;
 	if (rc == 0 && log->end && !is_guarded)
 		rc = weft__batch_add_note(&recorder->batch, &loss);

@@ -160,10 +160,18 @@ static int receive(struct weft_replay *replay, uint64_t deadline_ns)
 	return 0;
 }
 
+/* Many publishers evict one from `taken`, but never from `ahead`, whose messages the log will repeat. */
+static uint64_t progress_of(const struct weft_replay *replay, uint64_t publisher)
+{
+	uint64_t taken = weft__sequences_get(&replay->cursor.taken, publisher);
+	uint64_t ahead = weft__sequences_get(&replay->cursor.ahead, publisher);
+
+	return MAX(taken, ahead);
+}
+
 static bool is_duplicate(const struct weft_replay *replay, const struct weft_topic_message *message)
 {
-	return message->publisher &&
-	       progress_after(message) <= weft__sequences_get(&replay->cursor.taken, message->publisher);
+	return message->publisher && progress_after(message) <= progress_of(replay, message->publisher);
 }
 
 static int pass_recorded(struct weft_replay *replay)
@@ -211,7 +219,7 @@ static int skip_duplicates(struct weft_replay *replay)
 static bool may_release(struct weft_replay *replay, bool is_idle)
 {
 	const struct weft_topic_message *held = replay->held;
-	uint64_t progress = weft__sequences_get(&replay->cursor.taken, held->publisher) ?: PROGRESS_AT_START;
+	uint64_t progress = progress_of(replay, held->publisher) ?: PROGRESS_AT_START;
 	bool is_next = held->sequence == progress / 2 && (!held->missed || held->missed == WEFT_TOPIC_MISSED_UNKNOWN);
 	uint64_t limit_ns = is_next ? JOIN_NS : SILENCE_NS;
 
@@ -231,7 +239,7 @@ static int take(struct weft_replay *replay, const struct weft_topic_message *fro
 {
 	struct replay_cursor *cursor = &replay->cursor;
 	bool is_live = from == replay->held;
-	uint64_t progress = from->publisher ? weft__sequences_get(&cursor->taken, from->publisher) : 0;
+	uint64_t progress = from->publisher ? progress_of(replay, from->publisher) : 0;
 	bool is_whole;
 	int rc = 0;
 

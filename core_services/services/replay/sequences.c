@@ -37,6 +37,18 @@ uint64_t weft__sequences_get(const struct sequence_table *table, uint64_t publis
 	return entry ? entry->progress : 0;
 }
 
+static void make_room(struct sequence_table *table)
+{
+	WEFT_LIST_FOR_EACH(at, &table->entries) {
+		struct sequence_entry *oldest = SEQUENCE_ENTRY(at);
+
+		if (table->by_id.count < SEQUENCES_MAX || (table->needed_stamp && oldest->stamp >= table->needed_stamp))
+			break;
+		table->evicted_stamp = oldest->stamp;
+		drop(table, oldest);
+	}
+}
+
 int weft__sequences_advance(struct sequence_table *table, uint64_t publisher, uint64_t progress)
 {
 	struct sequence_entry *entry = find(table, publisher);
@@ -44,10 +56,7 @@ int weft__sequences_advance(struct sequence_table *table, uint64_t publisher, ui
 	if (entry) {
 		weft_list_remove(&entry->link);
 	} else {
-		if (table->by_id.count == SEQUENCES_MAX) {
-			table->evicted_stamp = SEQUENCE_ENTRY(table->entries.next)->stamp;
-			drop(table, SEQUENCE_ENTRY(table->entries.next));
-		}
+		make_room(table);
 		if (!weft_hash_table_reserve(&table->by_id, table->by_id.count + 1) ||
 		    !(entry = calloc(1, sizeof *entry)))
 			return weft__replay_no_memory();

@@ -23,6 +23,7 @@ struct sequence_table {
 	struct weft_hash_table by_id;
 	struct weft_list entries;      /* the least recently advanced first, which is evicted beyond SEQUENCES_MAX */
 	uint64_t stamp, evicted_stamp; /* the owner sets the first; the second is that of the last entry evicted */
+	uint64_t needed_stamp;         /* not 0: entries from this stamp on are never evicted */
 };
 
 #define SEQUENCE_ENTRY(at) WEFT_CONTAINER_OF(at, struct sequence_entry, link)

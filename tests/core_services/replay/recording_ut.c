@@ -291,6 +291,24 @@ static void late_messages_take_the_place_of_their_report(void)
 	end();
 }
 
+static void a_publisher_is_remembered_while_the_log_has_its_messages(void)
+{
+	struct replay_record other = {REPLAY_CHECKPOINT, .message.sequence = 4};
+	int rc = 0;
+
+	begin();
+	record("a", 1, 0);
+	CU_ASSERT(append("", 0, 1000, true) == 0);
+	for (other.message.publisher = 8; other.message.publisher < 8 + SEQUENCES_MAX; other.message.publisher++)
+		rc |= weft__batch_recover(&batch, &other, source.log.segments[1].start);
+	record("a", 1, 0);
+	FETCHES("a1 ");
+	weft__recording_trim(&source.log, 0, 0);
+	CU_ASSERT(rc == 0 && weft__batch_recover(&batch, &other, source.log.end) == 0);
+	CU_ASSERT(!weft__sequences_get(&batch.publishers, 7) && weft__sequences_get(&batch.publishers, 8));
+	end();
+}
+
 static void downtime_is_reported_until_it_is_filled(void)
 {
 	struct replay_request resumed = {0};
@@ -465,6 +483,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(damage_to_the_last_block_is_no_torn_write),
 		SUITE_CASE(a_deleted_last_segment_is_reported),
 		SUITE_CASE(late_messages_take_the_place_of_their_report),
+		SUITE_CASE(a_publisher_is_remembered_while_the_log_has_its_messages),
 		SUITE_CASE(downtime_is_reported_until_it_is_filled),
 		SUITE_CASE(a_wrong_clock_changes_neither_times_nor_expiry_for_good),
 	};

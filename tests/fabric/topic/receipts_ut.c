@@ -168,12 +168,28 @@ static void a_session_keeps_the_recordings_while_its_weftd_restarts(void)
 	end(false);
 }
 
+static void the_first_list_covers_the_messages_before_it(void)
+{
+	for (unsigned int is_kept = 0; is_kept < 2; is_kept++) {
+		open_world(HOSTS, 0);
+		memset(disks, 0, sizeof disks);
+		publish(is_kept ? 100 : 10000);
+		set_copies(1);
+		step(20);
+		CU_ASSERT(!close_within(1000));
+		set_running(1, true);
+		CU_ASSERT(close_within(2000) && have_copies(1, published + 1, 1) == is_kept);
+		end(!is_kept);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(every_message_gets_its_copies_while_recorders_come_and_go),
 		SUITE_CASE(a_closed_publisher_waits_for_recorders_that_start_later),
 		SUITE_CASE(without_recorders_it_waits_once_and_then_fails),
+		SUITE_CASE(the_first_list_covers_the_messages_before_it),
 		SUITE_CASE(ending_the_recording_releases_its_publishers),
 		SUITE_CASE(a_session_keeps_the_recordings_while_its_weftd_restarts),
 	};

@@ -20,7 +20,7 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	pthread_mutex_lock(&recordings->lock);
 	for (unsigned int i = 0; i < list->count; i++)
 		items[i] = (struct weft_recording){list->items[i].name, list->items[i].pattern, list->items[i].copies};
-	if (recordings->is_known)
+	if (recordings->is_known || list->count)
 		rc = weft_topic_bridge_set_recordings(recordings->bridge, items, list->count);
 	recordings->is_applied = recordings->is_known;
 	pthread_mutex_unlock(&recordings->lock);
@@ -98,19 +98,20 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)
 {
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
+	/* Until it first serves, the member has an old state. For a new session, that is better than none. */
+	bool is_known = recordings->is_known || weft_member_phase(member) == WEFT_MEMBER_SERVING;
 	struct recording_list list;
 
-	/* Until it first serves, the member replays old states. */
-	if (recordings->is_known ? revision == recordings->revision : weft_member_phase(member) != WEFT_MEMBER_SERVING)
+	if (is_known == recordings->is_known && revision == recordings->revision)
 		return;
 	recordings->revision = revision;
 	read_list(member, &list);
-	if (recordings->is_known && list.count == recordings->list.count &&
+	if (is_known == recordings->is_known && list.count == recordings->list.count &&
 	    memcmp(list.items, recordings->list.items, list.count * sizeof *list.items) == 0)
 		return;
 	pthread_mutex_lock(&recordings->lock);
 	recordings->list = list;
-	recordings->is_known = true;
+	recordings->is_known = is_known;
 	if (recordings->bridge)
 		weft_work_post(recordings->worker, &recordings->change, 1);
 	pthread_mutex_unlock(&recordings->lock);
