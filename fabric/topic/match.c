@@ -62,7 +62,10 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
 	    reader->is_closing == !demand)
 		return;
-	reader->was_blocking |= reader->is_blocking && topic_is_bridge(peer);
+	if (reader->is_blocking && topic_is_bridge(peer)) {
+		reader->was_blocking = true;
+		reader->heard_ns = core->now_ns; /* or it is given up before its acknowledgement reports a loss */
+	}
 	reader->is_blocking = demand >= TOPIC_DEMAND_BLOCKING;
 	reader->is_overrun = reader->is_waited_for = false;
 	reader->is_closing = !demand;
