@@ -51,6 +51,7 @@ struct overlay {
 	json_t *mirrors;
 	const char *refusal; /* why this host takes no part in the overlay, or NULL */
 	bool is_leaving;
+	bool has_saved_admission; /* as a mirror at this address */
 
 	/* The thread's. */
 	struct overlay_seeds seeds;
@@ -333,9 +334,16 @@ static void update_topology(struct overlay *overlay)
 	overlay->topology_revision = entry.revision;
 }
 
+static void save_admission(struct overlay *overlay, bool is_admitted)
+{
+	if (is_admitted != overlay->has_saved_admission)
+		roster_save_admission(overlay->context.setup->member.data_dir, is_admitted ? overlay->address : NULL);
+	overlay->has_saved_admission = is_admitted;
+}
+
 /*
- * A mirror that restarts while there is no leader cannot be admitted again, and nobody answers it. A duplicate is answered and
- * refused, so a member that remembers its cluster takes silence for an outage.
+ * A mirror that restarts while there is no leader cannot be admitted again, and nobody answers it. A duplicate may hear nothing
+ * either, so only a mirror that was admitted at this address takes silence for an outage.
  */
 static bool is_admitted(struct overlay *overlay, uint64_t now_ns)
 {
@@ -347,12 +355,16 @@ static bool is_admitted(struct overlay *overlay, uint64_t now_ns)
 				   : NULL;
 	if (admission == WEFT_ADMISSION_REFUSED || overlay->refusal) {
 		overlay->outage_ns = WEFT_NEVER;
+		save_admission(overlay, false);
 		return false;
+	}
+	/* Only when it serves has a mirror read whom the roster gives its name to. */
+	if (admission == WEFT_ADMITTED_AS_MIRROR && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
+		save_admission(overlay, true);
+		return true;
 	}
 	if (overlay->group || admission == WEFT_ADMITTED_TO_RAFT)
 		return true;
-	if (admission == WEFT_ADMITTED_AS_MIRROR) /* only then has it read whom the roster gives its name to */
-		return weft_member_phase(member) == WEFT_MEMBER_SERVING;
 	return now_ns >= overlay->outage_ns;
 }
 
@@ -455,7 +467,10 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .stop.run = stop,
 				    .reload.run = reload};
 	overlay->start_ns = weft_worker_renew_now(weft_member_worker(member)) + RESTART_WAIT_NS;
-	overlay->outage_ns = weft_member_group(member) ? overlay->start_ns + RESTART_WAIT_NS : WEFT_NEVER;
+	overlay->has_saved_admission = roster_was_admitted(setup->member.data_dir, overlay->address);
+	overlay->outage_ns = weft_member_group(member) && overlay->has_saved_admission
+				     ? overlay->start_ns + RESTART_WAIT_NS
+				     : WEFT_NEVER;
 	overlay->context.grace_ns = setup->member.grace_ns;
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);

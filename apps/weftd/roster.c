@@ -1,13 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "roster.h"
 
+#include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/config.h>
+#include <weft/log.h>
 
 #define PREFIX ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER
 #define KEY_BYTES 2048 /* holds any key, or the search would not advance */
 #define ADDRESS_BYTES 512
+#define ADMISSION_PATH "%s/admitted"
+#define ADMISSION_LINE "weft admitted 1 %s\n"
 #define HEARD_ALL_NS UINT64_C(3000000000) /* after which a new leader has heard every running mirror */
 #define FORGET_NS UINT64_C(60000000000)   /* for which a leader remembers a silent mirror */
 
@@ -84,4 +90,40 @@ bool roster_refuses(const struct weft_member *member, const char *name)
 				      : NULL;
 
 	return address && strcmp(address, weft_member_address(member)) != 0;
+}
+
+bool roster_was_admitted(const char *directory, const char *address)
+{
+	char path[PATH_MAX], line[sizeof ADMISSION_LINE + ADDRESS_BYTES], expected[sizeof line];
+	bool is_same;
+	FILE *file;
+
+	if (!directory || (size_t)snprintf(path, sizeof path, ADMISSION_PATH, directory) >= sizeof path)
+		return false;
+	file = fopen(path, "re");
+	if (!file)
+		return false;
+	snprintf(expected, sizeof expected, ADMISSION_LINE, address);
+	is_same = fgets(line, sizeof line, file) && strcmp(line, expected) == 0;
+	fclose(file);
+	return is_same;
+}
+
+void roster_save_admission(const char *directory, const char *address)
+{
+	char path[PATH_MAX];
+	bool is_written;
+	FILE *file;
+
+	if (!directory || (size_t)snprintf(path, sizeof path, ADMISSION_PATH, directory) >= sizeof path)
+		return;
+	if (!address) {
+		unlink(path);
+		return;
+	}
+	file = fopen(path, "we");
+	is_written = file && fprintf(file, ADMISSION_LINE, address) > 0;
+	if ((file && fclose(file) != 0) || !is_written)
+		weft_log(WEFT_LOG_WARN, "overlay", "%s cannot be written, so a restart will need a leader: %s", path,
+			 strerror(errno));
 }

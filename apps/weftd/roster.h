@@ -19,4 +19,12 @@ json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored, 
 /* Whether this member is a mirror whose name the roster gives to another address. */
 bool roster_refuses(const struct weft_member *member, const char *name);
 
+/*
+ * A mirror stores no log, so a file in its data directory says at which address it was admitted. The directory may be NULL. If the
+ * file cannot be written, the mirror waits for a leader after a restart.
+ */
+bool roster_was_admitted(const char *directory, const char *address);
+/* A NULL address deletes the file. */
+void roster_save_admission(const char *directory, const char *address);
+
 #endif

@@ -22,6 +22,7 @@
 #define JOINING_POLL_NS UINT64_C(50000000)
 #define HEALTH_POLL_NS UINT64_C(500000000)
 #define STUCK_UPDATES 50u /* of the runner, which are 100 ms apart; a pause of the whole process counts as one */
+#define STUCK_PROBES 10u  /* of a data worker, one with each check of health */
 #define SUBSCRIBERS_NS UINT64_C(5000000000) /* one may be stopped, or never catch up */
 
 #define DECLARE(name) extern const struct service_ops name##_service;
@@ -44,6 +45,9 @@ struct service_table {
 	_Atomic bool is_member_serving, has_handed_over;
 	_Atomic uint64_t leader;            /* its id in the overlay; 0: none */
 	_Atomic unsigned int updates_since; /* the last check of readiness */
+
+	/* Each data worker resets its own, and ends before this table does. Relaxed too. */
+	_Atomic unsigned int unanswered_probes[DATA_WORKERS_MAX];
 };
 
 #define CALL(table, index, callback) (ops[index]->callback ? ops[index]->callback(&(table)->services[index]) : (void)0)
@@ -97,10 +101,33 @@ static void report(struct service_table *table, const char *reason, uint64_t aga
 	weft_timer_set(worker, &table->readiness, weft_worker_now(worker) + again_ns);
 }
 
+static void answer_probe(struct weft_worker *worker, const struct weft_message *message)
+{
+	_Atomic unsigned int *unanswered = message->with.pointers[0];
+
+	(void)worker;
+	atomic_store_explicit(unanswered, 0, memory_order_relaxed);
+}
+
+/* False: one is stuck. A probe that finds the mailbox full counts as unanswered. */
+static bool probe_data_workers(struct service_table *table)
+{
+	bool do_all_answer = true;
+
+	for (unsigned int i = 0; i < table->context->data_worker_count; i++) {
+		_Atomic unsigned int *unanswered = &table->unanswered_probes[i];
+		const struct weft_message probe = {.run = answer_probe, .with.pointers = {unanswered}};
+
+		do_all_answer &= atomic_fetch_add_explicit(unanswered, 1, memory_order_relaxed) < STUCK_PROBES;
+		(void)weft_worker_post(table->context->data_workers[i], &probe);
+	}
+	return do_all_answer;
+}
+
 static void poll_health(struct weft_timer *timer, void *user)
 {
 	(void)timer;
-	report(user, find_fault(user), HEALTH_POLL_NS);
+	report(user, probe_data_workers(user) ? find_fault(user) : "a data worker does not respond", HEALTH_POLL_NS);
 }
 
 static void poll_readiness(struct weft_timer *timer, void *user)

@@ -1,5 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """All services have one view of the hosts: the roster, and who of it is reachable."""
+import contextlib
+import ctypes
+import os
+import pathlib
+import shutil
 import signal
 
 import pytest
@@ -10,7 +15,8 @@ from harness import eventually
 from topic_helpers import account, numbers, publish, subscribe
 
 MISSING = "ab" * 32
-NOT_FOUND = 3
+NOT_FOUND, UNREACHABLE = 3, 5
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
 
 def boot_ids(host):
@@ -28,13 +34,44 @@ def test_a_duplicate_takes_no_part_in_the_overlay(cluster, mirrors):
     for _ in range(2):  # the second time it remembers the cluster
         cluster.start(clone)
         clone.member.expect("is without a leader")
-        for _ in range(2):  # the first waits 5 s, after which the clone would have joined
-            miss = cache(clone, "get", MISSING, "--timeout", "1m", check=False)
-            assert miss.returncode != NOT_FOUND and "in no cluster" in miss.stderr
+        assert_stays_out(clone)
         first.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
         assert boot_ids(first) == before and not states(clone)
         cluster.kill(clone)
     eventually(lambda: list(account(subscriber).values()) == [(10, 0)] * 2)
+
+
+def assert_stays_out(clone):
+    for _ in range(2):  # the first waits 5 s, after which the clone would have joined
+        miss = cache(clone, "get", MISSING, "--timeout", "1m", check=False)
+        assert miss.returncode == UNREACHABLE and "in no cluster" in miss.stderr
+
+
+@pytest.mark.full
+def test_a_duplicate_that_restarts_and_hears_nobody_stays_out_of_the_overlay(cluster, network):
+    first, original = cluster.up(2, voters=1)
+    clone = cluster.add("--name", original.name)
+    cluster.start(clone).expect("another member is named h2")
+    cluster.kill(clone)
+    network.block((first, clone), (original, clone))
+    cluster.start(clone).expect("is without a leader")
+    assert_stays_out(clone)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mirrors", [0, 1], ids=["member", "mirror"])
+def test_a_copy_of_a_data_directory_takes_no_part_in_the_overlay(cluster, mirrors):
+    first, original = cluster.up(2, voters=1, mirrors=mirrors)
+    if mirrors:
+        succeed(first, "config", "get", "-n", "weft", "mirrors/h2")
+    subscriber, before = subscribe(original, "feed", "--json"), boot_ids(first)
+    clone = cluster.add("--name", original.name, *("--role", "mirror") * mirrors)
+    shutil.copytree(cluster.directory / "h2-data", cluster.directory / "h3-data")
+    cluster.start(clone).expect("is without a leader")
+    assert_stays_out(clone)
+    first.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
+    assert boot_ids(first) == before and not states(clone)
+    eventually(lambda: list(account(subscriber).values()) == [(10, 0)])
 
 
 @pytest.mark.full
@@ -53,6 +90,22 @@ def test_a_host_that_keeps_stalling_gets_every_message(cluster):
     assert publisher.wait() == 0
 
 
+@pytest.mark.full
+def test_a_publisher_that_opens_after_the_grace_time_warns_and_the_subscriber_is_told(cluster):
+    first, away = cluster.up(2, "--grace", "1s", voters=1)
+    subscriber, earlier = subscribe(away, "feed", "--json"), publish(first, "feed", "--wait", 1)
+    earlier.send(1, 1)
+    subscriber.expect('"1"')
+    away.member.popen.send_signal(signal.SIGSTOP)
+    earlier.finish(2, 2)
+    assert earlier.wait() == 1
+    assert "has not confirmed topic feed" in first.run("weft", "pub", "feed", input=numbers(10)).stderr
+    waiting = first.run("weft", "pub", "--wait", 1, "--timeout", "1s", "feed", input="", check=False)
+    assert waiting.returncode != 0
+    away.member.popen.send_signal(signal.SIGCONT)
+    eventually(lambda: 10 in map(sum, account(subscriber).values()))
+
+
 @pytest.mark.parametrize("mirrors", [0, pytest.param(1, marks=pytest.mark.full)], ids=["member", "mirror"])
 def test_answers_about_all_hosts_name_a_host_that_the_overlay_has_never_seen(cluster, scratch, mirrors):
     first, second, away = cluster.up(3, "--grace", "1s", voters=1, mirrors=mirrors)
@@ -62,11 +115,11 @@ def test_answers_about_all_hosts_name_a_host_that_the_overlay_has_never_seen(clu
     cluster.kill(away)
     cluster.restart(second, how=signal.SIGKILL)
     miss = cache(second, "get", MISSING, "--timeout", "20s", check=False)
-    assert miss.returncode not in (0, NOT_FOUND) and "h3 (unreachable) did not answer" in miss.stderr
+    assert miss.returncode == UNREACHABLE and "h3 (unreachable) did not answer" in miss.stderr
     path = random_file(scratch, 1000)
     blob = put(second, path)
     partial = cache(second, "broadcast", blob, "--timeout", "20s", check=False)
-    assert partial.returncode != 0 and "missing on h3" in partial.stderr
+    assert partial.returncode == UNREACHABLE and "missing on h3" in partial.stderr
     assert_gets(first, blob, path, "--local")
     if not mirrors:
         first.run("weft", "raft", "remove", "h3")
@@ -104,3 +157,31 @@ def test_a_mirror_that_restarts_without_a_leader_joins_the_overlay(cluster):
     eventually(lambda: not ask(first, "status", "--timeout", "1s"))
     cluster.start(mirror)
     eventually(lambda: states(mirror).get("h1") == "alive")
+
+
+@contextlib.contextmanager
+def stopped_thread(process, name):
+    """A signal would stop all threads of the process."""
+    libc = ctypes.CDLL(None)
+    thread, = (int(task.name) for task in pathlib.Path(f"/proc/{process.popen.pid}/task").iterdir()
+               if (task / "comm").read_text().strip() == name)
+    if libc.ptrace(PTRACE_SEIZE, thread, None, None) != 0:
+        pytest.skip("ptrace is not allowed")
+    try:
+        assert libc.ptrace(PTRACE_INTERRUPT, thread, None, None) == 0
+        os.waitpid(thread, WAIT_ALL)
+        yield
+    finally:
+        libc.ptrace(PTRACE_DETACH, thread, None, None)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("thread, reason", [("data0", "a data worker"), ("mesh", "the overlay's thread")],
+                         ids=["data", "overlay"])
+def test_a_host_with_a_stuck_thread_is_not_ready(cluster, thread, reason):
+    host, = cluster.up(1, voters=1, mode="listen")
+    eventually(lambda: ask(host, "status").get("ready"))
+    with stopped_thread(host.member, thread):
+        eventually(lambda: f"{reason} does not respond" in host.run("weft", "status").stdout)
+        assert ask(host, "status")["ready"] is False
+    eventually(lambda: ask(host, "status").get("ready"))

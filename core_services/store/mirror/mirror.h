@@ -95,6 +95,7 @@ struct mirror_record {
 	char parent[RAFT_NAME_MAX + 1];
 	enum mirror_state state;
 	uint64_t applied_index, first_heard_ns, heard_ns;
+	uint64_t contested_until_ns; /* its previous address may still report: a copied directory has the same id */
 	bool is_duplicate;
 };
 

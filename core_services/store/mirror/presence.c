@@ -75,6 +75,8 @@ static int store(struct mirror *mirror, const Pb__Presence *report)
 		mirror->presence.was_full = true;
 		return 0;
 	}
+	if (record->heard_ns && strcmp(record->member.address, report->address) != 0)
+		record->contested_until_ns = record->heard_ns + MIRROR_SILENT_NS;
 	memcpy(record->member.address, report->address, strlen(report->address) + 1);
 	memcpy(record->parent, report->parent, strlen(report->parent) + 1);
 	record->member.flags = (uint16_t)report->flags;

@@ -58,14 +58,15 @@ void weft_member_hosts(const struct weft_member *member, weft_member_host_fn *vi
 void weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user)
 {
 	const struct replica *replica = &member->replica;
+	uint64_t now_ns = weft_worker_now(replica->worker);
 	const struct mirror_record *record;
 
 	if (!weft__replica_leads(replica))
 		return;
 	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
 		visit(&(struct weft_member_mirror){record->member.name, record->member.address,
-						   !mirror_record_is_silent(record, weft_worker_now(replica->worker)),
-						   record->is_duplicate},
+						   !mirror_record_is_silent(record, now_ns),
+						   record->is_duplicate || now_ns < record->contested_until_ns},
 		      user);
 }
 
@@ -130,14 +131,16 @@ static const struct raft_member *find_member(const struct weft_member *member, u
 enum weft_member_admission weft_member_admission(const struct weft_member *member)
 {
 	const struct replica *replica = &member->replica;
+	const struct raft_member *own = find_member(member, replica->self.id);
 
 	if (replica->joining.is_removed || (replica->joining.is_duplicate && !replica->current))
 		return WEFT_ADMISSION_REFUSED;
 	if (replica->mirroring.is_mirror)
 		return WEFT_ADMITTED_AS_MIRROR;
-	/* A leader sends Raft's messages only to those in its list. */
-	return replica->status.leader || find_member(member, replica->self.id) ? WEFT_ADMITTED_TO_RAFT
-									       : WEFT_ADMISSION_PENDING;
+	/* A leader sends Raft's messages only to those in its list. At another address, the directory may be a copy. */
+	if (replica->status.leader || (own && strcmp(own->address, replica->self.address) == 0))
+		return WEFT_ADMITTED_TO_RAFT;
+	return WEFT_ADMISSION_PENDING;
 }
 
 const char *weft_member_leader_name(const struct weft_member *member)
