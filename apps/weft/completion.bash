@@ -79,7 +79,7 @@ _weft_config_options()
 _weft_cache_options()
 {
 	case $1 in
-	put) echo "--name= --if-version= --shared --pin --numa= --copies= --wait --follow-links" ;;
+	put) echo "--name= --if-version= --shared --pin --numa= --copies= --wait --follow-links --fill-holes" ;;
 	get) echo "--output= --local" ;;
 	run) echo "--local --copy --no-copy" ;;
 	stage) echo "--follow-links --port=" ;;

@@ -269,6 +269,32 @@ def test_a_rolling_upgrade_keeps_recordings_pins_and_replicated_data(versions, c
     assert first.run("weft", "sub", "--from", "start", "--count", 60, "orders").stdout == numbers(60)
 
 
+@FROM_0_2
+def test_released_programs_read_a_tree_with_a_sparse_file(versions, cluster, scratch):
+    old = versions["old"]
+    first, second = cluster.create(2, "--grace", "10m", voters=1)
+    cluster.start(first)
+    cluster.start(second, weftd=old.weftd)
+    cluster.await_ready()
+    (scratch / "tree").mkdir()
+    with open(scratch / "tree/image", "wb") as image:
+        os.pwrite(image.fileno(), b"data", 8 << 20)
+
+    def put(*options, weft=("weft",)):
+        return first.run(*weft, "cache", "put", "tree", *options)
+
+    def check(blob, version):
+        second.run(*versions[version].weft, "cache", "run", blob.strip(), "--", "cmp", "{}/image", "tree/image")
+    mixed = put()
+    assert "full size" in mixed.stderr and mixed.stdout == put(weft=old.weft).stdout
+    check(mixed.stdout, "old")
+    cluster.restart(second, weftd=versions["new"].weftd)
+    cluster.await_ready()
+    assert put("--fill-holes").stdout == put(weft=versions["old on new libraries"].weft).stdout == mixed.stdout
+    eventually(lambda: put().stdout != mixed.stdout)
+    check(put().stdout, "old on new libraries")
+
+
 @ONLY_LATER
 @pytest.mark.parametrize("daemons, programs", [(("new", "old"), ("new", "old")), (("old", "new"), ("new", "old")),
                                                (("new", "new"), ("old", "old"))])

@@ -13,7 +13,8 @@ static void check_encodings(const struct weft__transfer_message *message, size_t
 	size_t earlier_bytes = weft__transfer_encode(message, false, earlier);
 	struct weft__transfer_message decoded;
 
-	if (weft__transfer_encode(message, true, current) != len_bytes || earlier[1] > TRANSFER_REPLY ||
+	if (weft__transfer_encode(message, true, current) != len_bytes ||
+	    (earlier[1] > TRANSFER_REPLY && message->type < TRANSFER_AGE_QUERY) ||
 	    !weft__transfer_decode(earlier, earlier_bytes, &decoded) ||
 	    !weft__transfer_decode(current, len_bytes, &decoded) ||
 	    weft__transfer_encode(&decoded, true, again) != len_bytes || memcmp(again, current, len_bytes) != 0)

@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """New versions, removals and restarts neither lose nor revive data, and the disk keeps room for Raft."""
+import json
 import os
 import signal
 
 import pytest
 
 from cache_helpers import MIB, PATIENT, cache, counter
-from cluster import ask, succeed
+from cluster import all_alive, ask, await_states, states, succeed
 from harness import SOURCE, eventually
 
 GOLDEN = SOURCE / "tests/fuzz/corpus/cache_disk_index/v2"
+GOLDEN_REMOVAL = SOURCE / "tests/fabric/cache/golden/removal-1"
 
 
 def put(host, data, *options):
@@ -130,6 +132,75 @@ def test_a_removal_that_cannot_be_recorded_names_the_host(cluster):
     cluster.kill(voter)
     failed = cache(other, "rm", blob, "--everywhere", "--timeout", "2s", check=False)
     assert failed.returncode == 5 and "h1" in failed.stderr
+    removal = other.start("weft", "cache", "rm", blob, "--everywhere")
+    cluster.start(voter)
+    assert removal.wait() == 0, removal.stderr
+    eventually(lambda: cache(voter, "get", blob, check=False).returncode == 3)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("origin_restarts", [False, True])
+def test_a_host_that_is_cut_off_orders_its_puts_and_removals(cluster, network, scratch, origin_restarts):
+    first, origin, away = hosts = with_disks(cluster, 3, voters=1)
+    before, after = (put(away, data, "--pin", "--wait") for data in (b"before", b"after"))
+    network.block((first, away), (origin, away))
+    eventually(lambda: states(origin)["h3"] not in ("alive", "suspect"))
+    during = put(away, b"during", "--pin", "--wait")
+    cache(origin, "rm", before, during, after, "--everywhere")
+    assert put(away, b"after", "--pin", "--wait") == after
+    if origin_restarts:
+        cluster.restart(origin, how=signal.SIGKILL)
+    network.block()
+    await_states(hosts, all_alive(hosts))
+    eventually(lambda: not any(blob in records(first) for blob in (before, during, after)))
+    assert [path.name for path in scratch.glob("h3-cache/*.blob")] == [f"{after}.blob"]
+    assert is_pinned(away, after) and counter(away, "blobs") == 1
+    eventually(lambda: cache(first, "get", after, check=False).stdout == "after")
+
+
+def store_keys(host, namespace, keys, value):
+    text = "".join(f"{json.dumps(key)}: {value}\n" for key in keys)
+    host.run("weft", "config", "import", "--batch", "-n", namespace, "-", input=text)
+
+
+def test_a_removal_record_of_version_1_is_applied(cluster):
+    host, = with_disks(cluster, 1, voters=1)
+    removed, stays = (put(host, data, "--pin", "--wait") for data in (b"removed", b"stays"))
+    cluster.restart(host)
+    store_keys(host, "weft.cache.removals", GOLDEN_REMOVAL.read_text().split(), 1)
+    eventually(lambda: removed not in records(host))
+    assert [cache(host, "get", blob, check=False).returncode for blob in (removed, stays)] == [3, 0]
+
+
+@pytest.mark.full
+def test_the_limit_of_pins_refuses_only_a_new_pin(cluster):
+    host, = cluster.up(1, voters=1)
+    last, refused = put(host, b"last"), put(host, b"refused")
+    store_keys(host, "weft.cache.pins", (f"name{number}" for number in range(1023)), "!map {copies: all, owner: 0}")
+    cache(host, "pin", last, "--copies", "all", "--wait")
+    failed = cache(host, "pin", refused, "--copies", "all", check=False)
+    assert failed.returncode != 0 and "has 1024 pins" in failed.stderr
+    cache(host, "pin", last, "--copies", 1, "--wait")
+    assert len(ask(host, "cache", "ls", "--pins")) == 1024 and not is_pinned(host, refused)
+    cache(host, "pin", "name0", "--copies", 0)
+    cache(host, "pin", refused, "--copies", "all", "--wait")
+    assert is_pinned(host, last)
+
+
+@pytest.mark.full
+def test_the_limit_of_removal_records_refuses_only_a_new_removal(cluster, scratch):
+    first, away = with_disks(cluster, 2, voters=1)
+    last, refused = (put(away, data, "--pin", "--wait") for data in (b"last", b"refused"))
+    store_keys(first, "weft.cache.removals",
+               (f"{number:064x}.v1.{1:016x}.{2:016x}.{number:016x}.0" for number in range(4095)), 1)
+    cluster.kill(away)
+    cache(first, "rm", last, "--everywhere")
+    failed = cache(first, "rm", refused, "--everywhere", "--timeout", "20s", check=False)
+    assert failed.returncode != 0 and "h2 (away, and too many removals are recorded)" in failed.stderr
+    assert records(first).count(".v1.") == 4096
+    cluster.start(away)
+    eventually(lambda: records(first).count(".v1.") == 4095)
+    assert not disks_with(scratch, last) and is_pinned(away, refused)
 
 
 def test_an_unpin_or_removal_outlasts_a_crash_on_a_full_disk(host, scratch):

@@ -35,6 +35,7 @@ enum {
 	OPTION_PORT,
 	OPTION_WAIT,
 	OPTION_DIR_BUDGET,
+	OPTION_FILL_HOLES,
 };
 
 /* clang-format off */
@@ -57,7 +58,8 @@ struct invocation {
 	const char *name, *output, *members, *disk_dir;
 	uint64_t if_version, count, budget_bytes, share_bytes, disk_budget_bytes;
 	int numa_node;
-	bool shared, pin, local, undo, names, pins, everywhere, has_copies, follow_links, copy, no_copy, wait;
+	bool shared, pin, local, undo, names, pins, everywhere, has_copies, follow_links, copy, no_copy, wait,
+		fill_holes;
 	uint32_t copies, port;
 	uint64_t deadline_ns; /* for transferring data */
 	struct weft_cache *cache;

@@ -93,6 +93,7 @@ int cache_store(struct invocation *in, struct weft_blob_id *id)
 	opts.on_progress = cache_show_progress;
 	opts.on_outside_link = report_link;
 	opts.follow_links = in->follow_links;
+	opts.keep_holes = !in->fill_holes;
 	opts.user = in;
 	(void)fstat(fd, &info);
 	if (S_ISREG(info.st_mode) && info.st_size - info.st_blocks * 512 > HOLES_REPORTED_BYTES &&
@@ -182,6 +183,7 @@ static const struct argp_option put_options[] = {
 	{"copies", OPTION_COPIES, "N", 0, "pin it, or its name, cluster-wide on this many hosts or 'all'", 0},
 	{"wait", OPTION_WAIT, NULL, 0, "wait until it is as durable as its pins ask", 0},
 	FOLLOW_LINKS_OPTION,
+	{"fill-holes", OPTION_FILL_HOLES, NULL, 0, "store sparse files whole, so that weft 0.2 can read them", 0},
 	CACHE_OPTIONS};
 const struct subcommand cache_put = {
 	put_options, "[FILE|DIRECTORY]", "Store a file, a directory or standard input, and print its id.", 0, 1, false,

@@ -115,12 +115,12 @@ static int count_pin(const struct weft_config_entry *entry, void *user)
 static int check_room(struct invocation *in, const char *path)
 {
 	const struct weft_config_range all = {WEFT_CACHE_PINS_NAMESPACE, "", 0, WEFT_CONFIG_LINEARIZABLE};
+	int rc = weft_config_list(in->control, &all, cache_deadline(in), count_pin, &(struct pin_count){path, 0}, NULL);
 
-	if (weft_config_list(in->control, &all, cache_deadline(in), count_pin, &(struct pin_count){path, 0}, NULL) ==
-	    -WEFT_EQUOTA)
+	if (rc == -WEFT_EQUOTA)
 		return weft_set_error(WEFT_EQUOTA, "the cluster has %d pins; end one with --copies 0",
 				      WEFT_CACHE_PINS_MAX);
-	return 0;
+	return rc;
 }
 
 int cache_pin_in_cluster(struct invocation *in, const char *argument)

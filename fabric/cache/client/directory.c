@@ -206,6 +206,12 @@ int weft_cache_directory_entry(const struct weft_cache_directory *directory, siz
 		entry.data = directory->sparse_files[stored.part].data;
 		entry.extents = directory->sparse_files[stored.part].extents;
 		entry.extent_count = directory->sparse_files[stored.part].extent_count;
+		if (size > offsetof(struct weft_cache_entry, fd) &&
+		    size <= offsetof(struct weft_cache_entry, hard_link)) {
+			entry.fd = weft__sparse_fd(&directory->sparse_files[stored.part]); /* 0.2 promises one */
+			if (entry.fd < 0)
+				return entry.fd;
+		}
 	} else if (stored.size_bytes) {
 		entry.data = (const char *)directory->parts[stored.part]->data + stored.offset;
 		if (stored.size_bytes >= DIRECTORY_LARGE_BYTES)

@@ -205,7 +205,7 @@ static int store_large(struct tree_writer *writer, uint32_t part)
 	int fd = weft__source_open(&writer->tree, &cursor, index), rc = fd < 0 ? fd : 1;
 
 	weft__source_cursor_close(&cursor);
-	if (rc > 0 && file->has_holes)
+	if (rc > 0 && file->has_holes && writer->opts.keep_holes)
 		rc = weft__sparse_put(writer->cache, fd, &file->version, &writer->part_opts, deadline_ns, id);
 	entry->is_sparse = rc == 0;
 	if (rc > 0)
@@ -240,9 +240,23 @@ static int store_manifest(struct tree_writer *writer, struct weft_blob_id *out)
 	return rc;
 }
 
+/* Asks the hosts only if the tree has a sparse file. */
+static int check_holes(struct tree_writer *writer)
+{
+	for (uint32_t i = 0; writer->opts.keep_holes && i < writer->part_count; i++) {
+		if (is_large(writer, i) && writer->tree.files[writer->contents[i].first].has_holes) {
+			int rc = weft__sparse_is_supported(writer->cache, writer->tree.deadline_ns);
+
+			writer->opts.keep_holes = rc > 0;
+			return MIN(rc, 0);
+		}
+	}
+	return 0;
+}
+
 static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 {
-	int rc = weft__source_scan(&writer->tree) ?: lay_out(writer);
+	int rc = weft__source_scan(&writer->tree) ?: lay_out(writer) ?: check_holes(writer);
 
 	writer->part_opts = writer->opts;
 	writer->part_opts.pin = false; /* the manifest's pin covers them */

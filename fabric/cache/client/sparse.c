@@ -4,10 +4,37 @@
 #include "client/client.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
+#include <time.h>
 #include <unistd.h>
+#include <weft/log.h>
+#include <weft/os.h>
+
+#define VERSION_POLLS 9 /* with pauses that double from 1 ms */
+
+int weft__sparse_is_supported(struct weft_cache *cache, uint64_t deadline_ns)
+{
+	for (int i = 0; i <= VERSION_POLLS; i++) {
+		struct cache_call call = {.request = {.type = CACHE_STATS, .flags = CACHE_F_ALL}, .repeatable = true};
+		struct cache_stats_record record = {0};
+		int rc = weft__client_call(cache, &call, deadline_ns);
+
+		if (rc < 0)
+			return rc;
+		memcpy(&record, call.text, MIN(sizeof record, call.text_bytes));
+		if (!record.type_count || record.older_host_count)
+			break;
+		if (!record.unknown_host_count)
+			return 1;
+		nanosleep(&(struct timespec){.tv_nsec = 1000000L << i}, NULL);
+	}
+	weft_log(WEFT_LOG_WARN, "fallback",
+		 "sparse files take their full size: a host is older than 0.3 or does not answer");
+	return 0;
+}
 
 /* Rounds extents out to the alignment. Returns their number, or more than the maximum if there are too many or it fails. */
 static size_t find_extents(int fd, uint64_t size_bytes, uint64_t alignment, struct weft_cache_extent *extents)
@@ -97,8 +124,49 @@ int weft__sparse_map(const struct weft_blob *part, uint64_t size_bytes, struct s
 	return 0;
 }
 
+/* Fails with errno. */
+static bool copy_extents(const struct sparse_file *file, int fd)
+{
+	for (size_t i = 0; i < file->extent_count; i++) {
+		for (uint64_t at = file->extents[i].offset, end = at + file->extents[i].len_bytes; at < end;) {
+			ssize_t written = pwrite(fd, file->data + at, end - at, (off_t)at);
+
+			if (written < 0)
+				return false;
+			at += (uint64_t)written;
+		}
+	}
+	return true;
+}
+
+int weft__sparse_fd(struct sparse_file *file)
+{
+	/* Pairs with the exchange below. */
+	int known = atomic_load_explicit(&file->fd_plus_one, memory_order_acquire), fd, rc;
+
+	if (known)
+		return known - 1;
+	fd = memfd_create("weft-cache-sparse", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+	if (fd < 0 || !weft_file_size_allowed(file->size_bytes) || ftruncate(fd, (off_t)file->size_bytes) < 0 ||
+	    !copy_extents(file, fd) || fcntl(fd, F_ADD_SEALS, F_SEAL_FUTURE_WRITE | F_SEAL_GROW | F_SEAL_SHRINK) < 0)
+		rc = weft__cache_system_error("cannot copy a sparse file");
+	/* Pairs with the load above, and with itself. */
+	else if (atomic_compare_exchange_strong_explicit(&file->fd_plus_one, &known, fd + 1, memory_order_acq_rel,
+							 memory_order_acquire))
+		return fd;
+	else
+		rc = known - 1;
+	if (fd >= 0)
+		close(fd);
+	return rc;
+}
+
 void weft__sparse_unmap(struct sparse_file *file)
 {
+	int fd = atomic_load_explicit(&file->fd_plus_one, memory_order_relaxed) - 1;
+
+	if (fd >= 0)
+		close(fd);
 	if (file->data)
 		munmap(file->data, file->size_bytes);
 	free(file->extents);

@@ -335,6 +335,8 @@ int weft__extents_decode(const uint8_t *part, uint64_t part_bytes, uint64_t file
 	struct weft_cache_extent *extents;
 	bool is_valid = true;
 
+	if (part_bytes >= 8 && count >> 32) /* the upper half is the version, 0 */
+		return weft_set_error(WEFT_EVERSION, "a sparse file has a later format; upgrade weft");
 	if (count > DIRECTORY_EXTENTS_MAX || count * EXTENT_BYTES + 8 > part_bytes)
 		return malformed("invalid number of extents");
 	extents = calloc(count + 1, sizeof *extents);

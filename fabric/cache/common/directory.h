@@ -59,7 +59,7 @@ uint8_t *weft__directory_encode(const struct directory_part *parts, uint32_t par
 uint64_t weft__extents_part_bytes(const struct weft_cache_extent *extents, size_t count);
 /* Writes only the table. */
 void weft__extents_encode(const struct weft_cache_extent *extents, size_t count, uint8_t *part);
-/* Gives aligned, ascending extents within the file, for free(). -WEFT_EPROTO, -WEFT_ENOMEM. */
+/* Gives aligned, ascending extents within the file, for free(). -WEFT_EVERSION, -WEFT_EPROTO, -WEFT_ENOMEM. */
 int weft__extents_decode(const uint8_t *part, uint64_t part_bytes, uint64_t file_bytes, struct weft_cache_extent **out,
 			 size_t *out_count);
 

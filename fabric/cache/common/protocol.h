@@ -40,7 +40,7 @@ enum cache_type {
 	CACHE_REMOVE,     /* id, ALL: on other hosts too -> ALL */
 	CACHE_BROADCAST,  /* id, PIN; payload: members -> value: hosts */
 	CACHE_LIST,       /* id or ALL -> a descriptor with value records of size bytes, each a cache_blob_record */
-	CACHE_STATS,      /* COPIED; value: bytes to count -> payload: cache_stats_record */
+	CACHE_STATS,      /* ALL, COPIED; value: bytes to count -> payload: cache_stats_record */
 	CACHE_NAME_GET,   /* payload: the name -> id, owner; value: the version */
 	CACHE_NAME_SET,   /* as NAME_GET; id or DELETE; value: the expected version */
 	CACHE_NAME_WATCH, /* as NAME_GET; value: the known version */
@@ -119,6 +119,8 @@ struct cache_stats_record {
 	struct cache_transfer_stats transfer;
 	uint64_t run_copied_bytes;
 	uint64_t type_count; /* its CACHE_TYPE_COUNT. A holder closes the connection for a later type */
+	uint64_t older_host_count,
+		unknown_host_count; /* with ALL: hosts that predate 0.3, and that have not said yet */
 };
 
 #endif

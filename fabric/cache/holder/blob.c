@@ -95,7 +95,7 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	owner->shared |= wanted.shared;
 	owner->is_part &= wanted.is_part;
 	owner->pinned |= wanted.pinned;
-	owner->is_new |= wanted.is_new;
+	owner->put_ns = wanted.put_ns ?: owner->put_ns;
 	owner->indirect_pins += wanted.indirect_pins;
 	if (pins) {
 		owner->user->pinned_bytes += blob->size_bytes;

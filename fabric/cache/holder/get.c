@@ -117,7 +117,7 @@ int weft__handle_broadcast(struct cache_request *request)
 	return ask_remote(request, request->holder->remote->broadcast);
 }
 
-int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned)
+static int pin_blob(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, uint64_t put_ns)
 {
 	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
 	struct cache_user *user = weft__holder_user(holder, uid);
@@ -126,8 +126,23 @@ int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id
 		return -WEFT_ENOENT;
 	if (!user)
 		return weft__holder_no_memory();
+	return weft__blob_own(blob, (struct cache_owner){.user = user, .pinned = true, .put_ns = put_ns});
+}
+
+int weft__holder_take_back_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	return pin_blob(holder, id, uid, 0);
+}
+
+int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned)
+{
+	struct cache_blob *blob;
+
 	if (pinned)
-		return weft__blob_own(blob, (struct cache_owner){.user = user, .pinned = true, .is_new = true});
+		return pin_blob(holder, id, uid, weft_worker_renew_now(holder->worker));
+	blob = weft__blob_find_readable(holder, id, uid);
+	if (!blob)
+		return -WEFT_ENOENT;
 	weft__keeps_withdraw(holder, id, uid, false);
 	(void)weft__disk_drop_unloaded(holder, id, uid);
 	if (weft__blob_owner(blob, uid))

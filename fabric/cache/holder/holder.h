@@ -70,7 +70,7 @@ struct cache_owner {
 	struct cache_user *user;
 	bool shared, pinned;
 	bool is_part;               /* owned only for directories that list it */
-	bool is_new;                /* put or pinned since the holder started */
+	uint64_t put_ns;            /* of its last put or pin since the holder started, or 0 */
 	unsigned int indirect_pins; /* by this user's pinned directories and keeps */
 	unsigned int keeps;         /* of the blob itself; they count above too */
 };

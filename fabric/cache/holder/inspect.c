@@ -135,9 +135,18 @@ int weft__handle_name_list(struct cache_request *request)
 int weft__handle_stats(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
-	struct cache_stats_record record = {holder->stats,          holder->disk_bytes,       holder->reused_bytes,
-					    holder->transfer_stats, holder->run_copied_bytes, CACHE_TYPE_COUNT};
+	struct cache_stats_record record = {holder->stats,
+					    holder->disk_bytes,
+					    holder->reused_bytes,
+					    holder->transfer_stats,
+					    holder->run_copied_bytes,
+					    CACHE_TYPE_COUNT,
+					    0,
+					    0};
 
+	if (request->header.flags & CACHE_F_ALL && holder->remote)
+		holder->remote->count_older(holder->remote_user, &record.older_host_count, &record.unknown_host_count);
+	record.unknown_host_count += weft_timer_is_set(&holder->join_timer);
 	if (request->header.flags & CACHE_F_COPIED && request->header.value < CACHE_BLOB_MAX_BYTES)
 		holder->run_copied_bytes += request->header.value;
 	record.stats.own_bytes = request->client->user->used_bytes;

@@ -28,7 +28,8 @@ static struct cache_owner owner_of(const struct cache_request *request)
 				    .shared = flags & CACHE_F_SHARED,
 				    .pinned = flags & CACHE_F_PIN,
 				    .is_part = flags & CACHE_F_PART,
-				    .is_new = !is_recovery(request)};
+				    .put_ns = is_recovery(request) ? 0
+								   : weft_worker_renew_now(request->holder->worker)};
 }
 
 /* Sets the reply, and the counters of a put. */

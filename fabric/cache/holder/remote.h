@@ -42,6 +42,8 @@ struct cache_remote_ops {
 	/* This host has removed its own copy. */
 	void (*remove)(void *user, struct cache_remote_request *request);
 	void (*count_copies)(void *user, struct cache_remote_request *request);
+	/* Counts the hosts that predate 0.3 and those of unknown version, and asks the latter. */
+	void (*count_older)(void *user, uint64_t *older_count, uint64_t *unknown_count);
 	/* The client has gone or given up. Forget the request, and do not call done. */
 	void (*cancel)(void *user, struct cache_remote_request *request);
 	/* weft__region_acquire may succeed now, or the directory on disk is loaded. Must not call the holder. */
@@ -90,14 +92,19 @@ struct cache_file *weft__mapping_retain(const struct cache_ref *ref);
 void weft__mapping_release(struct cache_file *file);
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
+/* The same for a pin from before this host's restart, which a recorded removal does not spare. */
+int weft__holder_take_back_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 /*
  * Removes that user's copy, if any, so it may be repeated. Returns 1 if there was one, or 0. -WEFT_EBUSY, -WEFT_EIO; -WEFT_EAGAIN
  * until the disk has loaded the blob, and then until it has dropped it.
  */
 int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
-/* The same for a removal that this host has missed; 0 once it is applied. If it predates the start, later puts are spared. */
+/*
+ * The same for a removal that this host has missed; 0 once it is applied. It was recorded by latest_ns, so a later put or pin is
+ * spared. Returns 1 if an earlier one makes the exact time necessary.
+ */
 int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
-			       bool predates_start);
+			       uint64_t latest_ns, bool is_exact);
 /* All removals that this host has missed have been passed to it, so the directory on disk can be loaded. */
 void weft__holder_removals_known(struct weft_cache_holder *holder);
 

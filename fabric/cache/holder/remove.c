@@ -76,7 +76,7 @@ bool weft__removal_is_recorded(const struct weft_cache_holder *holder, const str
 }
 
 int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
-			       bool predates_start)
+			       uint64_t latest_ns, bool is_exact)
 {
 	struct cache_blob *blob = weft__blob_find(holder, id);
 	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
@@ -92,8 +92,10 @@ int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct we
 	}
 	if (weft__holder_is_loading(holder, NULL, 0)) /* pinned directories and keeps are not complete yet */
 		return -WEFT_EAGAIN;
-	if (owner && owner->is_new && predates_start)
+	if (owner && owner->put_ns > latest_ns)
 		return weft__disk_await_withdrawals(holder, id);
+	if (owner && owner->put_ns && !is_exact)
+		return 1;
 	rc = weft__holder_remove_own(holder, id, uid);
 	if (rc != -WEFT_EBUSY)
 		return rc < 0 ? rc : 0;
@@ -104,7 +106,7 @@ int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct we
 void weft__removals_apply(struct weft_cache_holder *holder)
 {
 	WEFT_LIST_FOR_EACH(at, &holder->removals)
-		(void)weft__holder_apply_removal(holder, &REMOVAL_OF(at)->id, REMOVAL_OF(at)->uid, true);
+		(void)weft__holder_apply_removal(holder, &REMOVAL_OF(at)->id, REMOVAL_OF(at)->uid, WEFT_NEVER, false);
 }
 
 void weft__removals_close(struct weft_cache_holder *holder)

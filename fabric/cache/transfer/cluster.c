@@ -343,6 +343,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 						    .broadcast = weft__cache_broadcast_start,
 						    .remove = weft__removal_start,
 						    .count_copies = weft__census_request,
+						    .count_older = weft__features_count_older,
 						    .cancel = cancel,
 						    .resume = resume};
 	struct weft_mesh_service service = {.size = sizeof service,

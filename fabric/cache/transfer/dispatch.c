@@ -80,6 +80,8 @@ static transfer_handler_fn *const handlers[TRANSFER_TYPE_COUNT] = {
 	[TRANSFER_COPY_STATE] = on_copy_state,
 	[TRANSFER_REMOVE] = weft__removal_receive,
 	[TRANSFER_HAND_OVER] = weft__push_receive,
+	[TRANSFER_AGE_QUERY] = weft__records_on_age_query,
+	[TRANSFER_AGE] = weft__records_on_age,
 };
 
 void weft__dispatch_overlay(const struct weft_overlay_message *received, void *user)

@@ -55,6 +55,26 @@ void weft__features_ask(struct weft_cache_cluster *cluster, uint64_t member)
 							     .tag = weft__transfer_unique(cluster)});
 }
 
+void weft__features_count_older(void *cluster, uint64_t *older_count, uint64_t *unknown_count)
+{
+	struct weft__member_list members;
+
+	if (!weft__transfer_members(cluster, MEMBERS_NOT_GONE, 0, &members)) {
+		++*unknown_count;
+		return;
+	}
+	for (size_t i = 0; i < members.count; i++) {
+		enum weft__features features = weft__features_of(cluster, members.ids[i]);
+
+		*older_count += features == FEATURES_NONE;
+		*unknown_count += features == FEATURES_UNKNOWN;
+		if (features == FEATURES_UNKNOWN)
+			weft__features_ask(cluster, members.ids[i]);
+	}
+	free(members.ids);
+	weft__transfer_wake(cluster);
+}
+
 void weft__features_forget(struct weft_cache_cluster *cluster, uint64_t member)
 {
 	struct member_features *features = find(cluster, member);

@@ -34,6 +34,9 @@ enum weft__transfer_type {
 	TRANSFER_COPY_STATE,  /* number: a copy_state. status: why there is no copy */
 	TRANSFER_REMOVE,      /* remove it, and report. members[0], if any: the serial of the removal's record */
 	TRANSFER_HAND_OVER,   /* fetch it, pin it for the host members[0], and report */
+	/* Through the overlay, and only to members with TRANSFER_ALL_TYPES */
+	TRANSFER_AGE_QUERY, /* how old is my removal record with the serial members[0]? tag: my clock */
+	TRANSFER_AGE,       /* that with the serial members[0] is at least members[1] nanoseconds old */
 	TRANSFER_TYPE_COUNT,
 };
 
@@ -48,6 +51,7 @@ enum weft__transfer_flags {
 	TRANSFER_ON_DISK = 1 << 9,    /* copy state */
 	TRANSFER_STALE = 1 << 10,     /* copy state: it keeps another version for that pin */
 	TRANSFER_PREVIOUS = 1 << 11,  /* copy state: `id` is an earlier version that it keeps */
+	TRANSFER_WITNESS = 1 << 12,   /* age: the sender was running when the record appeared */
 	TRANSFER_ALL_TYPES = 1 << 15, /* feature bit: the sender takes all types. The encoder sets it */
 };
 

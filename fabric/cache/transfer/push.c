@@ -34,6 +34,8 @@ static int pin(struct weft_cache_cluster *cluster, const struct accepted_push *p
 					.kind = KEEP_FOR_HOST,
 					.key = push->pinning_host};
 
+	if (push->pinning_host == cluster->self && push->message.type == TRANSFER_HAND_OVER)
+		return weft__holder_take_back_pin(cluster->holder, &keep.id, keep.uid);
 	if (push->pinning_host == cluster->self)
 		return weft__holder_pin(cluster->holder, &keep.id, keep.uid, true);
 	weft__hand_back_wake(cluster);

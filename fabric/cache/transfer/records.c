@@ -2,21 +2,30 @@
 /*
  * Removals that are recorded for hosts that were away. The host applies its record and erases it. The origin also asks it, and
  * erases the record too, because the host may predate records or may not write them. Until then nobody fetches from that host.
+ *
+ * A put that came after the removal must stay. A host that was cut off cannot tell which came first, so it asks the others for the
+ * record's age. Each age is a lower bound. The origin's is exact if it has not restarted, since the removal ends when it sees the record.
  */
 #include "transfer/transfer.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
+#include <weft/problem.h>
 
 #define INTERVAL_NS (1000 * TRANSFER_MS)
 #define POLL_NS (20 * TRANSFER_MS) /* while the disk is busy */
 #define ERASE_INTERVAL_NS (30000 * TRANSFER_MS)
+#define WITNESS_WAIT_NS (5000 * TRANSFER_MS) /* for better answers, since a witness may have been cut off too */
+#define UNDECIDED_NS (30000 * TRANSFER_MS)   /* after which a record of unknown age is a problem */
 
 struct removal_record {
 	struct weft_cache_removal removal;
 	bool predates_start; /* it was there when this member first saw the records */
 	bool is_applied;
-	uint64_t due_ns; /* of the next question or erasure */
+	uint64_t due_ns;    /* of the next question or erasure */
+	uint64_t seen_ns;   /* when this member first saw it */
+	uint64_t latest_ns; /* it was recorded no later than this */
+	uint64_t exact_ns;  /* from when latest_ns counts as exact */
 };
 
 static struct removal_record *find(const struct weft_cache_cluster *cluster, uint64_t host, uint64_t serial)
@@ -41,7 +50,7 @@ bool weft__records_is_applied(const struct weft_cache_cluster *cluster, uint64_t
 
 void weft__records_add(const struct weft_cache_cluster *cluster, const struct weft_cache_removal *removal)
 {
-	if (cluster->write_removal && cluster->record_count < WEFT_CACHE_REMOVALS_MAX)
+	if (cluster->write_removal)
 		cluster->write_removal(removal, true, cluster->write_removal_user);
 }
 
@@ -66,6 +75,67 @@ static void mark_applied(struct removal_record *record)
 	record->due_ns = 0;
 }
 
+/* ---- the age of a record ---- */
+
+static void ask_for_age(struct weft_cache_cluster *cluster, struct removal_record *record, uint64_t now_ns)
+{
+	const struct weft__transfer_message query = {.type = TRANSFER_AGE_QUERY,
+						     .tag = now_ns,
+						     .member_count = 1,
+						     .members = {record->removal.serial}};
+	char id[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft__member_list members;
+
+	record->due_ns = now_ns + MIN(POLL_NS + (now_ns - record->seen_ns) / 2, INTERVAL_NS);
+	if (now_ns > record->seen_ns + UNDECIDED_NS)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache removal", "order", WITNESS_WAIT_NS,
+				   "is unknown: put or remove %.16s again",
+				   weft_blob_id_format(&record->removal.id, id));
+	if (!weft__transfer_members(cluster, MEMBERS_RUNNING, 0, &members))
+		return;
+	for (size_t i = 0; i < members.count; i++) {
+		enum weft__features features = weft__features_of(cluster, members.ids[i]);
+
+		if (features == FEATURES_UNKNOWN)
+			weft__features_ask(cluster, members.ids[i]);
+		else if (features == FEATURES_ALL_TYPES)
+			weft__transfer_send(cluster, members.ids[i], &query);
+	}
+	free(members.ids);
+}
+
+void weft__records_on_age_query(struct weft_cache_cluster *cluster, uint64_t from,
+				const struct weft__transfer_message *query)
+{
+	const struct removal_record *record = query->member_count ? find(cluster, from, query->members[0]) : NULL;
+	struct weft__transfer_message answer = {.type = TRANSFER_AGE, .tag = query->tag, .member_count = 2};
+
+	if (!record)
+		return;
+	answer.flags = record->predates_start ? 0 : TRANSFER_WITNESS;
+	answer.members[0] = record->removal.serial;
+	answer.members[1] = weft_worker_renew_now(cluster->worker) - record->seen_ns;
+	weft__transfer_send(cluster, from, &answer);
+}
+
+/* The age counts from when the query was sent, so that a slow answer errs in favour of the put. */
+void weft__records_on_age(struct weft_cache_cluster *cluster, uint64_t from,
+			  const struct weft__transfer_message *answer)
+{
+	struct removal_record *record = answer->member_count == 2 ? find(cluster, cluster->self, answer->members[0])
+								  : NULL;
+	uint64_t now_ns = weft_worker_now(cluster->worker), asked_ns = answer->tag;
+
+	if (!record || record->is_applied || asked_ns < record->seen_ns || asked_ns > now_ns)
+		return;
+	record->latest_ns = MIN(record->latest_ns, asked_ns - MIN(answer->members[1], asked_ns));
+	if (answer->flags & TRANSFER_WITNESS)
+		record->exact_ns = MIN(record->exact_ns, from == record->removal.origin ? 0 : now_ns + WITNESS_WAIT_NS);
+	weft__records_wake(cluster);
+}
+
+/* ---- applying and erasing ---- */
+
 /* Returns when it needs attention again. */
 static uint64_t advance(struct weft_cache_cluster *cluster, struct removal_record *record, uint64_t now_ns)
 {
@@ -73,11 +143,15 @@ static uint64_t advance(struct weft_cache_cluster *cluster, struct removal_recor
 
 	if (!record->is_applied && removal->host == cluster->self) {
 		int rc = cluster->holder ? weft__holder_apply_removal(cluster->holder, &removal->id, removal->uid,
-								      record->predates_start)
+								      record->latest_ns, now_ns >= record->exact_ns)
 					 : 0;
 
 		if (rc < 0)
 			return now_ns + (rc == -WEFT_EAGAIN ? POLL_NS : INTERVAL_NS);
+		if (rc > 0 && now_ns >= record->due_ns)
+			ask_for_age(cluster, record, now_ns);
+		if (rc > 0)
+			return record->due_ns;
 		mark_applied(record);
 	}
 	if (!record->is_applied &&
@@ -134,6 +208,7 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 				    size_t count)
 {
 	struct removal_record *records = calloc(count + 1, sizeof *records);
+	uint64_t now_ns = weft_worker_renew_now(cluster->worker);
 
 	if (!records)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the recorded removals");
@@ -142,7 +217,10 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 
 		records[i] = known ? *known
 				   : (struct removal_record){.removal = removals[i],
-							     .predates_start = !cluster->records};
+							     .predates_start = !cluster->records,
+							     .seen_ns = now_ns,
+							     .latest_ns = now_ns,
+							     .exact_ns = WEFT_NEVER};
 	}
 	free(cluster->records);
 	cluster->records = records;

@@ -162,6 +162,8 @@ static void record_for(struct cache_removal *removal, struct removal_host *host,
 		host->status = 0;
 	} else if (is_pinned(removal)) {
 		host->status = -WEFT_EBUSY;
+	} else if (cluster->record_count >= WEFT_CACHE_REMOVALS_MAX) {
+		host->status = -WEFT_EQUOTA;
 	} else if (now_ns >= host->heard_ns + AWAY_NS) {
 		host->status = -WEFT_EUNREACHABLE;
 	} else if (now_ns >= host->record_ns) {
@@ -196,6 +198,20 @@ static void advance(struct cache_removal *removal, struct removal_host *host, ui
 		record_for(removal, host, now_ns);
 }
 
+static const char *reason_of(int status)
+{
+	switch (status) {
+	case -WEFT_EUNREACHABLE:
+		return "away, and the removal cannot be recorded";
+	case -WEFT_EQUOTA:
+		return "away, and too many removals are recorded";
+	case -WEFT_EBUSY:
+		return "pinned";
+	default:
+		return weft_error_text(status);
+	}
+}
+
 static void conclude(struct cache_removal *removal)
 {
 	struct weft__name_list failed = {0};
@@ -204,11 +220,7 @@ static void conclude(struct cache_removal *removal)
 	for (const struct removal_host *host = removal->hosts; host < removal->hosts + removal->count; host++) {
 		status = status ?: host->status;
 		if (host->status)
-			weft__name_list_add(&failed, removal->cluster, host->id,
-					    host->status == -WEFT_EUNREACHABLE
-						    ? "away, and the removal cannot be recorded"
-					    : host->status == -WEFT_EBUSY ? "pinned"
-									  : weft_error_text(host->status));
+			weft__name_list_add(&failed, removal->cluster, host->id, reason_of(host->status));
 	}
 	if (status)
 		finish(removal, weft_set_error(-status, "cannot remove the blob from %s", failed.text));

@@ -139,6 +139,7 @@ enum weft__features weft__features_of(const struct weft_cache_cluster *cluster, 
 transfer_handler_fn weft__features_learn;
 /* They are known once the member has answered. */
 void weft__features_ask(struct weft_cache_cluster *cluster, uint64_t member);
+void weft__features_count_older(void *cluster, uint64_t *older_count, uint64_t *unknown_count);
 /* Its next process may have another version. */
 void weft__features_forget(struct weft_cache_cluster *cluster, uint64_t member);
 void weft__features_close(struct weft_cache_cluster *cluster);
@@ -276,7 +277,7 @@ void weft__records_exclude(const struct weft_cache_cluster *cluster, struct weft
 /* A member may have returned. */
 void weft__records_wake(struct weft_cache_cluster *cluster);
 weft_timer_fn weft__records_on_timer;
-transfer_handler_fn weft__records_on_report;
+transfer_handler_fn weft__records_on_report, weft__records_on_age_query, weft__records_on_age;
 
 /* ---- broadcast.c ---- */
 

@@ -81,6 +81,9 @@ struct weft_cache_put_opts {
 	/* For a directory's symbolic links that are absolute or lead out of it. By default they are stored as links, and logged */
 	weft_cache_link_fn *on_outside_link; /* called instead of logging */
 	bool follow_links;                   /* store their targets instead */
+	/* Leave out the holes of a directory's sparse files, unless a host is older than 0.3. Libraries before 0.3
+	 * cannot open the result. */
+	bool keep_holes;
 };
 
 /* Sets opts to the defaults. Thread: any. */
@@ -168,7 +171,7 @@ WEFT_API int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_
  * Removes the caller's own copies from all hosts. For a host that is away, weftd records the removal, and that host
  * applies it when it returns. A host without a copy is no error. Errors: those of weft_cache_remove, with the hosts'
  * names in the message; -WEFT_EVERSION (a holder is too old), -WEFT_EUNREACHABLE (a host is away, and the removal
- * cannot be recorded). Thread: any.
+ * cannot be recorded), -WEFT_EQUOTA (too many are recorded). Thread: any.
  */
 WEFT_API int weft_cache_remove_everywhere(struct weft_cache *cache, const struct weft_blob_id *id,
 					  uint64_t deadline_ns);

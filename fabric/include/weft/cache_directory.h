@@ -65,7 +65,8 @@ struct weft_cache_entry {
 /* Returns the number of entries. The root is not one. Thread: any. */
 WEFT_API size_t weft_cache_directory_count(const struct weft_cache_directory *directory);
 /* Writes size bytes of an entry; pass sizeof *out. Entries are in depth-first order, with each directory before its
- * content. Errors: -WEFT_ERANGE. Thread: any. */
+ * content. Errors: -WEFT_ERANGE. With the size that the entry has in 0.2, a sparse file gets a descriptor too, which
+ * can fail with -WEFT_EMFILE or -WEFT_ENOMEM. Thread: any. */
 WEFT_API int weft_cache_directory_entry(const struct weft_cache_directory *directory, size_t index,
 					struct weft_cache_entry *out, size_t size);
 /*

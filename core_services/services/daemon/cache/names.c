@@ -15,6 +15,7 @@
 #include <weft/os.h>
 #include <weft_internal/cache_names.h>
 
+#define REMOVAL_VERSION ".v1." /* follows the id in the key of a removal */
 #define NAMESPACE "weft.cache"
 #define TIMEOUT_NS UINT64_C(10000000000)
 #define LOCAL_TIMEOUT_NS UINT64_C(2000000000)
@@ -78,7 +79,7 @@ static char *format_removal(const struct weft_cache_removal *removal, char path[
 {
 	char id[WEFT_BLOB_ID_TEXT_BYTES];
 
-	snprintf(path, WEFT_CACHE_NAME_MAX + 1, "%s.%016" PRIx64 ".%016" PRIx64 ".%016" PRIx64 ".%u",
+	snprintf(path, WEFT_CACHE_NAME_MAX + 1, "%s" REMOVAL_VERSION "%016" PRIx64 ".%016" PRIx64 ".%016" PRIx64 ".%u",
 		 weft_blob_id_format(&removal->id, id), removal->host, removal->origin, removal->serial, removal->uid);
 	return path;
 }
@@ -89,10 +90,11 @@ bool cache_removal_parse(const char *path, struct weft_cache_removal *out)
 	uint64_t *numbers[] = {&out->host, &out->origin, &out->serial};
 	char text[WEFT_CACHE_NAME_MAX + 1], *at = text + WEFT_BLOB_ID_TEXT_BYTES - 1;
 
-	if (strlen(path) < WEFT_BLOB_ID_TEXT_BYTES)
+	if (strlen(path) < WEFT_BLOB_ID_TEXT_BYTES + strlen(REMOVAL_VERSION))
 		return false;
 	snprintf(text, sizeof text, "%s", path);
-	*at++ = '\0';
+	*at = '\0';
+	at += strlen(REMOVAL_VERSION);
 	for (size_t i = 0; i < sizeof numbers / sizeof(uint64_t *); i++) {
 		*numbers[i] = strtoull(at, &at, 16);
 		at += *at == '.';
