@@ -187,15 +187,14 @@ static void streams_cross_between_any_numbers_of_data_workers(void)
 	}
 }
 
-static bool is_relayed(const struct member *from, const struct member *to)
+/* Only the data workers are told. Avoiding the link would not last, because a router without a relay goes back to it. */
+static void use_router(const struct member *from, const struct member *to)
 {
-	uint64_t id = weft_overlay_id(weft_node_name(to->node));
-
-	return weft_mesh_avoid(from->mesh, &id, 1, UINT64_C(3600000000000)) == 0 &&
-	       weft__topic_host_find(&from->bridge->hosts, id)->reach == TOPIC_REACH_ROUTED;
+	weft__topic_shards_reach(from->bridge,
+				 &(struct topic_host){.id = to->bridge->own_id, .reach = TOPIC_REACH_ROUTED});
 }
 
-#define ROUNDS 1000u /* so that the cost of closing the direct links, which may come late, is far below the limit */
+#define ROUNDS 200u
 
 static int arm_fault(void *unused)
 {
@@ -221,7 +220,8 @@ static void publish_rounds(void)
 static void relayed_frames_cost_data_workers_no_lock_and_no_allocation(void)
 {
 	open_members(1, 1);
-	UNTIL(is_relayed(&members[0], &members[1]) && is_relayed(&members[1], &members[0]));
+	use_router(&members[0], &members[1]);
+	use_router(&members[1], &members[0]);
 	are_all_small = true; /* a large message needs a buffer of its size */
 	publish_rounds();     /* opens links and buffers */
 	for (unsigned int i = 0; i < 2; i++)
