@@ -206,3 +206,32 @@ def test_a_log_keeps_its_downtime_if_its_first_start_with_a_name_is_interrupted(
     shutil.copy(scratch / "copy/identity", scratch / "log")
     join(host, directory="log")
     assert "was not running" in host.run("weft", "sub", "--until-caught-up", "t.>").stderr
+
+
+def test_a_recording_that_is_created_again_reports_the_time_between(cluster):
+    host, = cluster.up(1)
+    recorder = join(host)
+    store(host, "t.a", "1\n")
+    host.run("weft", "topics", "recordings", "end", "orders")
+    assert recorder.stop() == 0
+    host.run("weft", "topics", "recordings", "set", "orders", "t.>", "--copies", 1)
+    join(host)
+    store(host, "t.a", "3\n")
+    replayed = host.run("weft", "sub", "--until-caught-up", "t.>")
+    assert replayed.stdout == "1\n3\n" and "was not running" in replayed.stderr
+
+
+@pytest.mark.full
+def test_forgetting_the_only_copy_keeps_its_loss_reported(cluster):
+    first, second = cluster.up(2, voters=1)
+    one, two = join(first), join(second)
+    store(first, "t.a", "1\n")
+    eventually(lambda: drain(first, "--recorder", one.id) == "1\n")
+    assert one.stop() == 0
+    store(first, "t.a", "2\n")
+    two.kill()
+    join(first)
+    first.run("weft", "topics", "recordings", "forget", "orders", two.id)
+    store(first, "t.a", "3\n")
+    replayed = first.run("weft", "sub", "--until-caught-up", "t.>")
+    assert replayed.stdout == "1\n3\n" and "was not running" in replayed.stderr

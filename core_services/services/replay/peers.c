@@ -13,12 +13,21 @@
 #define FOR_EACH_PEER(peer, all) \
 	for (struct recorder_peer *peer = (all)->peers; peer < (all)->peers + WEFT_RECORDERS_MAX; peer++)
 
+/* Returns 1 if this recorder was missing from the list. */
 static int join(struct recorder_peers *peers, unsigned int copies, bool may_create, uint64_t timeout_ns)
 {
-	const struct recording_change change = {peers->name, peers->pattern, copies, may_create,
-						.joining = peers->batch->source->log.id};
+	bool is_added = false;
+	const struct recording_change change = {
+		peers->name,          peers->pattern, copies, may_create, .joining = peers->batch->source->log.id,
+		.is_added = &is_added};
 
-	return weft__recording_change(peers->control, &change, replay_now() + timeout_ns);
+	return weft__recording_change(peers->control, &change, replay_now() + timeout_ns) ?: is_added;
+}
+
+static int note_loss(struct recorder_peers *peers)
+{
+	return weft__batch_add_note(peers->batch,
+				    &(struct replay_note){NOTE_LOSS, .reason = WEFT_REPLAY_LOSS_DOWNTIME});
 }
 
 /* A directory that has joined before needs no leader, and must not bring back a recording that was ended. */
@@ -116,8 +125,20 @@ static bool is_listed(const struct weft_recording_info *info, uint64_t recorder)
 	return false;
 }
 
+/* An acknowledged message that is not here is with `copies` others, so all but one of those may be away. */
+static bool lacks_too_many(struct recorder_peers *peers, unsigned int copies, uint64_t *missing)
+{
+	*missing = 0;
+	FOR_EACH_PEER(peer, peers)
+	*missing += peer->mark.recorder && !peer->caught_up_ns;
+	return *missing >= MIN(copies, peers->batch->source->log.completion.copies ?: 1);
+}
+
 static int apply_list(struct recorder_peers *peers, const struct weft_recording_info *info)
 {
+	uint64_t missing;
+	bool has_gap = !peers->is_complete && recording_is_incomplete(&peers->batch->source->log) &&
+		       lacks_too_many(peers, info->copies, &missing);
 	int rc = 0;
 
 	FOR_EACH_PEER(peer, peers)
@@ -126,6 +147,8 @@ static int apply_list(struct recorder_peers *peers, const struct weft_recording_
 
 		if (!peer->mark.recorder || is_listed(info, peer->mark.recorder))
 			continue;
+		if (has_gap && !peer->caught_up_ns) /* it may have had the only copies */
+			rc = rc ?: note_loss(peers);
 		rc = rc ?: weft__batch_add_note(peers->batch, &last);
 		weft__reader_close(&peer->reader);
 		*peer = (struct recorder_peer){0};
@@ -258,16 +281,13 @@ static bool has_asked_all(struct recorder_peers *peers, uint64_t now_ns)
 	return peers->state == PEERS_FILLING || peers->copies || now_ns >= peers->state_ns + READER_SILENCE_NS;
 }
 
-/* An acknowledged message that is not here is with `copies` others, so all but one of those may be away. */
 static int check_complete(struct recorder_peers *peers)
 {
 	const struct recording *log = &peers->batch->source->log;
-	uint64_t missing = 0;
+	uint64_t missing;
 
-	FOR_EACH_PEER(peer, peers)
-	missing += peer->mark.recorder && !peer->caught_up_ns;
-	if (peers->is_complete || !recording_is_incomplete(log) ||
-	    missing >= MIN(peers->copies, log->completion.copies ?: 1) || (missing && peers->state == PEERS_STARTING))
+	if (peers->is_complete || !recording_is_incomplete(log) || lacks_too_many(peers, peers->copies, &missing) ||
+	    (missing && peers->state == PEERS_STARTING))
 		return 0;
 	peers->is_complete = true;
 	return weft__batch_add_note(peers->batch,

@@ -38,7 +38,7 @@ struct recorder_peers {
 
 /*
  * Connects to the cluster and joins the recording; the caller has set the fields before `name`, and max_bytes. Returns 1 if the
- * recording has ended. Close it after a failure too.
+ * recording has ended, or did not list this recorder. Close it after a failure too.
  */
 int weft__recorder_peers_open(struct recorder_peers *peers, const struct weft_recorder_opts *opts);
 void weft__recorder_peers_close(struct recorder_peers *peers);

@@ -86,6 +86,8 @@ static int apply(const struct recording_change *change, const char *host, struct
 	} else if (change->joining) {
 		info->recorders[i] = change->joining;
 		info->hosts[i] = host;
+		if (change->is_added && i == info->recorder_count)
+			*change->is_added = true;
 		info->recorder_count += i == info->recorder_count;
 	}
 	return 0;

@@ -20,6 +20,7 @@ struct recording_change {
 	unsigned int copies;
 	bool may_create, sets_copies; /* otherwise copies counts only if it creates the recording */
 	uint64_t joining, leaving;    /* recorders, or 0 */
+	bool *is_added;               /* unless NULL, set if `joining` is missing from the list */
 };
 
 /* Errors as weft_recording_set and weft_recording_forget. */
