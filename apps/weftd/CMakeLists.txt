@@ -5,7 +5,7 @@ target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}
 target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
 
 file(GLOB services CONFIGURE_DEPENDS services/*/*.c)
-add_executable(weftd main.c access.c cores.c daemon.c data_workers.c dry_run.c notify.c overlay.c overlay_seeds.c reload.c
+add_executable(weftd main.c access.c admission.c cores.c daemon.c data_workers.c dry_run.c notify.c overlay.c overlay_seeds.c reload.c
                roster.c service_table.c setup.c setup_ports.c watch.c ${services})
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)

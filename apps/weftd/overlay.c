@@ -4,6 +4,7 @@
  */
 #include "overlay.h"
 
+#include "admission.h"
 #include "data_workers.h"
 #include "overlay_seeds.h"
 #include "roster.h"
@@ -46,12 +47,10 @@ struct overlay {
 	struct weft_work_item stop, reload;
 	uint64_t group, peers_hash, roster_hash, topology_revision;
 	uint64_t start_ns;                     /* from when it runs even if the member does not serve */
-	uint64_t outage_ns;                    /* from when it runs without an admission; see is_admitted */
 	uint64_t mirrors_revision, mirrors_ns; /* of the store when the mirrors were read, and when to look again */
 	json_t *mirrors;
-	const char *refusal; /* why this host takes no part in the overlay, or NULL */
+	struct admission admission;
 	bool is_leaving;
-	bool has_saved_admission; /* as a mirror at this address */
 
 	/* The thread's. */
 	struct overlay_seeds seeds;
@@ -334,40 +333,6 @@ static void update_topology(struct overlay *overlay)
 	overlay->topology_revision = entry.revision;
 }
 
-static void save_admission(struct overlay *overlay, bool is_admitted)
-{
-	if (is_admitted != overlay->has_saved_admission)
-		roster_save_admission(overlay->context.setup->member.data_dir, is_admitted ? overlay->address : NULL);
-	overlay->has_saved_admission = is_admitted;
-}
-
-/*
- * A mirror that restarts while there is no leader cannot be admitted again, and nobody answers it. A duplicate may hear nothing
- * either, so only a mirror that was admitted at this address takes silence for an outage.
- */
-static bool is_admitted(struct overlay *overlay, uint64_t now_ns)
-{
-	const struct weft_member *member = overlay->context.member;
-	enum weft_member_admission admission = weft_member_admission(member);
-
-	overlay->refusal = roster_refuses(member, weft_node_name(overlay->context.node))
-				   ? "another mirror has this name: give this one another"
-				   : NULL;
-	if (admission == WEFT_ADMISSION_REFUSED || overlay->refusal) {
-		overlay->outage_ns = WEFT_NEVER;
-		save_admission(overlay, false);
-		return false;
-	}
-	/* Only when it serves has a mirror read whom the roster gives its name to. */
-	if (admission == WEFT_ADMITTED_AS_MIRROR && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
-		save_admission(overlay, true);
-		return true;
-	}
-	if (overlay->group || admission == WEFT_ADMITTED_TO_RAFT)
-		return true;
-	return now_ns >= overlay->outage_ns;
-}
-
 /* A new member catches up first. Hosts that start together would otherwise compete with their own admission for CPU. */
 static bool may_start(struct overlay *overlay, uint64_t now_ns)
 {
@@ -387,7 +352,9 @@ void overlay_update(struct overlay *overlay)
 	/* Aligned, to share a wake-up with the member's own timer. */
 	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
 	service_table_update(overlay->services);
-	group = is_admitted(overlay, weft_worker_now(runner)) ? weft_member_group(overlay->context.member) : 0;
+	group = admission_check(&overlay->admission, overlay->group != 0, weft_worker_now(runner))
+			? weft_member_group(overlay->context.member)
+			: 0;
 	if (group) /* first, so that a mesh never runs without it */
 		update_roster(overlay, weft_worker_now(runner));
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
@@ -423,7 +390,7 @@ const char *overlay_unready_reason(struct overlay *overlay, bool is_serving)
 {
 	const char *reason = overlay ? service_table_unready_reason(overlay->services, is_serving) : NULL;
 
-	return overlay && overlay->refusal ? overlay->refusal : reason;
+	return overlay && overlay->admission.refusal ? overlay->admission.refusal : reason;
 }
 
 bool overlay_has_handed_over(const struct overlay *overlay)
@@ -467,10 +434,7 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .stop.run = stop,
 				    .reload.run = reload};
 	overlay->start_ns = weft_worker_renew_now(weft_member_worker(member)) + RESTART_WAIT_NS;
-	overlay->has_saved_admission = roster_was_admitted(setup->member.data_dir, overlay->address);
-	overlay->outage_ns = weft_member_group(member) && overlay->has_saved_admission
-				     ? overlay->start_ns + RESTART_WAIT_NS
-				     : WEFT_NEVER;
+	admission_init(&overlay->admission, member, setup->member.data_dir, overlay->start_ns + RESTART_WAIT_NS);
 	overlay->context.grace_ns = setup->member.grace_ns;
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
