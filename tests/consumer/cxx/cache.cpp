@@ -101,7 +101,8 @@ static void call_client(const char *cluster)
 	auto visit = [](const struct weft_blob_info *info, void *) {
 		return info->pinned && !weft_blob_info_is_directory(info) ? 7 : 0;
 	};
-	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1, 1, 1, {}};
+	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1, 1, 1, {}, 1};
+	struct weft_cache_copies copies = {};
 	struct weft_cache_broadcast_opts broadcast_opts;
 	struct weft_cache_get_opts get_opts;
 	struct weft_cache_stats stats;
@@ -122,13 +123,17 @@ static void call_client(const char *cluster)
 	REQUIRE(weft_cache_get(cache, &id, &get_opts, WEFT_NEVER, &blob) == 0 && weft_blob_fd(blob) >= 0);
 	weft_blob_release(blob);
 	REQUIRE(weft_cache_pin(cache, &id, true, WEFT_NEVER) == 0);
+	REQUIRE(weft_cache_sync(cache, &id, WEFT_NEVER) == 0);
+	copies.size = sizeof copies;
+	REQUIRE(weft_cache_describe_copies(cache, "unpinned", WEFT_NEVER, &copies) == -WEFT_ENOENT);
+	REQUIRE(weft_cache_count_copy(cache, 5, WEFT_NEVER) == 0);
 	REQUIRE(weft_cache_list(cache, &id, visit, nullptr, WEFT_NEVER) == 7);
 	REQUIRE(weft_cache_broadcast(cache, &id, &broadcast_opts, WEFT_NEVER, nullptr) == 0);
 	REQUIRE(weft_cache_remove(cache, &id, WEFT_NEVER) == 0);
 	REQUIRE(weft_cache_remove_everywhere(cache, &id, WEFT_NEVER) == 0);
 	REQUIRE(weft_cache_describe(cache, WEFT_NEVER, &stats, sizeof stats) == 0 && stats.duplicates == 2);
 	REQUIRE(weft_cache_describe_storage(cache, WEFT_NEVER, &storage) == 0);
-	REQUIRE(storage.disk_bytes == 0 && storage.reused_bytes == 0);
+	REQUIRE(storage.disk_bytes == 0 && storage.reused_bytes == 0 && storage.run_copied_bytes == 5);
 	weft_cache_close(&cache);
 }
 
@@ -162,6 +167,7 @@ void call_cache()
 		weft_worker_turn(worker, weft_worker_renew_now(worker) + 10000000);
 	client.join();
 	REQUIRE(weft_cache_cluster_set_pins(cluster, nullptr, 0) == 0);
+	REQUIRE(weft_cache_cluster_set_removals(cluster, nullptr, 0) == 0);
 	weft_cache_cluster_drain(cluster);
 	REQUIRE(weft_cache_cluster_hand_over(cluster, nullptr, 0) != -WEFT_EAGAIN); // it is alone
 	weft_cache_cluster_close(&cluster);

@@ -29,6 +29,11 @@ void call_mesh()
 	REQUIRE(weft_mesh_join(mesh, weft_node_name(node)) == 0);
 	weft_mesh_members(mesh, count, &members);
 	REQUIRE(members == 1 && !weft_mesh_find(mesh, nobody, count, &members));
+	auto count_host = [](const struct weft_mesh_host *, void *user) { ++*static_cast<int *>(user); };
+	int hosts = 0;
+	REQUIRE(weft_mesh_set_roster(mesh, nullptr, 0, 1000) == 0);
+	weft_mesh_roster(mesh, count_host, &hosts);
+	REQUIRE(hosts == 1);
 	REQUIRE(weft_mesh_link_error(mesh, nobody) == 0);
 	REQUIRE(weft_mesh_avoid(mesh, &nobody, 1, 1000) == 0);
 	REQUIRE(weft_mesh_exclude(mesh, &nobody, 1) == 0);

@@ -65,6 +65,8 @@ static void call_switch()
 	opts.runner = opts.worker = worker;
 	opts.arena = arena;
 	REQUIRE(weft_switch_open(&opts, &sw) == 0 && !weft_switch_leaf_next(sw, &at, &leaf));
+	uint16_t first, last;
+	REQUIRE(weft_switch_parse_ports("2000-2009", &first, &last) == 0 && first == 2000 && last == 2009);
 	weft_switch_address(sw, &address);
 	REQUIRE(address.len_bytes > 0 && !weft_switch_degraded(sw, 99));
 	weft_switch_describe(sw, &stats);

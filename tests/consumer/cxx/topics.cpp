@@ -22,6 +22,7 @@ static void call_bridge(const struct weft_topics_opts *opts)
 	REQUIRE(weft_mesh_open(node, weft_node_worker(node, 0), nullptr, &mesh) == 0);
 	REQUIRE(weft_topic_bridge_open(node, weft_node_worker(node, 0), mesh, opts, &bridge) == 0);
 	weft_topic_bridge_authorize(bridge, nullptr, nullptr);
+	REQUIRE(weft_topic_bridge_set_recordings(bridge, nullptr, 0) == 0);
 	int rc = weft_topic_bridge_catch_up(bridge);
 	REQUIRE(rc == 0 || rc == -WEFT_EAGAIN);
 	weft_topic_bridge_set_ready(bridge, rc == 0);
@@ -58,6 +59,7 @@ void call_topics()
 	REQUIRE(weft_publisher_loan(publisher, 10000, &loan) == 0 && weft_publish_loan(publisher, loan) == 0);
 	REQUIRE(weft_publisher_flush(publisher, WEFT_NEVER) == 0);
 	REQUIRE(weft_subscriber_next(subscriber, WEFT_NEVER, &message) == 0 && message->len_bytes == 2);
+	REQUIRE(weft_subscriber_keep(subscriber, &loan) == -WEFT_ENOTSUP);
 	REQUIRE(message->publisher == weft_publisher_id(publisher) && message->missed != WEFT_TOPIC_MISSED_UNKNOWN);
 	REQUIRE(std::string(message->topic).size() <= WEFT_TOPIC_NAME_MAX);
 	REQUIRE(weft_publisher_wait_until(publisher, 1, WEFT_NEVER) == 0);

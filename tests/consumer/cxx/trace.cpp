@@ -23,6 +23,7 @@ static void serve(struct weft_rx *rx, void *)
 		REQUIRE(weft_reply_error_info(rx, &error) == 0);
 		return;
 	}
+	REQUIRE(weft_rx_deadline(rx) == WEFT_NEVER);
 	REQUIRE(weft_rx_defer(rx, &call) == 0);
 	weft_call_trace(call, &context);
 	REQUIRE(context.state == WEFT_TRACE_VALID && weft_call_reply_error_info(call, &error) == 0);
