@@ -28,7 +28,6 @@ struct weft_simple_message {
 	const char *peer; /* the sender's node */
 	uint64_t tag;     /* 0 without header */
 	bool is_request;
-	uint64_t deadline_ns; /* when the requester stops waiting, or WEFT_NEVER */
 };
 
 /* Returns the deadline that is this many milliseconds from now. Thread: any. */
@@ -86,6 +85,8 @@ WEFT_API int weft_simple_receive(struct weft_simple *simple, uint64_t deadline_n
  */
 WEFT_API int weft_simple_reply(struct weft_simple_message *request, const void *data, size_t len_bytes,
 			       uint64_t deadline_ns);
+/* Returns when the requester stops waiting, or WEFT_NEVER. Borrows the request. Thread: any. */
+WEFT_API uint64_t weft_simple_deadline(struct weft_simple_message *request);
 /* Returns whether the requester still waits: the result of weft_call_status, or -WEFT_EINVAL as above. Thread: as
  * above. */
 WEFT_API int weft_simple_status(struct weft_simple_message *request);

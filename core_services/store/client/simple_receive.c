@@ -16,6 +16,7 @@ struct message {
 	struct weft_simple_message public;
 	struct weft_simple *simple; /* of a request; NULL after close */
 	struct weft_call *call;     /* until it is answered */
+	uint64_t deadline_ns;
 	struct weft_loan *kept;
 	struct weft_list link;
 	char peer[WEFT_NAME_MAX + 1];
@@ -33,8 +34,8 @@ int weft__simple_copy(const struct weft_rx *rx, struct weft_simple_message **out
 
 	if (!message)
 		return weft_set_error(WEFT_ENOMEM, "no memory for %zu bytes from \"%s\"", rx->len_bytes, rx->peer);
-	*message = (struct message){
-		.public = {message->data, rx->len_bytes, message->peer, rx->tag, rx->is_request, weft_rx_deadline(rx)}};
+	*message = (struct message){.public = {message->data, rx->len_bytes, message->peer, rx->tag, rx->is_request},
+				    .deadline_ns = weft_rx_deadline(rx)};
 	memccpy(message->peer, rx->peer, 0, WEFT_NAME_MAX);
 	if (rx->len_bytes)
 		memcpy(message->data, rx->data, rx->len_bytes);
@@ -181,6 +182,11 @@ int weft_simple_reply(struct weft_simple_message *request, const void *data, siz
 static int attempt_status(struct simple_op *op)
 {
 	return weft_call_status(message_of(op->message)->call);
+}
+
+uint64_t weft_simple_deadline(struct weft_simple_message *request)
+{
+	return message_of(request)->deadline_ns;
 }
 
 int weft_simple_status(struct weft_simple_message *request)

@@ -138,7 +138,7 @@ static void errors_say_what_is_wrong(void)
 	/* The request that has timed out may still be served, by the error of the server's clock. */
 	while (weft_simple_receive(server, patience_end_ns(), &request) == 0 && request->len_bytes == 0)
 		weft_simple_free(request);
-	CU_ASSERT(request->deadline_ns == WEFT_NEVER && weft_simple_status(request) == 0);
+	CU_ASSERT(weft_simple_deadline(request) == WEFT_NEVER && weft_simple_status(request) == 0);
 	weft_simple_shutdown(client);
 	pthread_join(asker, NULL);
 	CU_ASSERT(weft_simple_close(&client) == 0);

@@ -768,7 +768,7 @@ class SimpleMessage : public detail::Handle<weft_simple_message>
 	}
 	Deadline deadline() const
 	{
-		return Deadline::at(get()->deadline_ns);
+		return Deadline::at(weft_simple_deadline(get()));
 	}
 	Result<> status() const
 	{
