@@ -64,7 +64,7 @@ static void what_is_no_entry_is_refused_with_what_is_wrong(void)
 		{"10.9.0.1/33=net_a", "/BITS"},
 		{"10.9.0.1/x=net_a", "/BITS"},
 		{"[fd00::1]/129=net_a", "/BITS"},
-		{"10.9.0.1@10.9.0.254=net_a", "/BITS before"},
+		{"10.9.0.1@10.9.0.254=net_a", "gateway needs /BITS"},
 		{"10.9.0.1/24@fd00::1=net_a", "same IP"},
 		{"10.9.0.1/24@x=net_a", "same IP"},
 	};
