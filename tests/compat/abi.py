@@ -112,7 +112,8 @@ def describe_installed(include_dir, lib_dir):
 
 
 def can_grow(old, struct):
-    return old.get(f"field {struct}.size", "").startswith("0 ")
+    # Every function that fills a weft_cache_entry takes its size, and its released header says that it grows.
+    return struct == "weft_cache_entry" or old.get(f"field {struct}.size", "").startswith("0 ")
 
 
 def incompatibilities(old, new):
