@@ -5,6 +5,7 @@
 #include "link/table.h"
 #include "patience.h"
 #include "suite.h"
+#include "topic/session.h"
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
@@ -206,6 +207,8 @@ static void a_callback_can_close_its_subscriber_and_a_node_can_open_another_sess
 		OK(weft_publisher_close(&publisher));
 		UNTIL(weft_topics_drain(sides[0].topics, 0) == 0); /* or the next session could get its last messages */
 		OK(weft_topics_close(&side->topics));
+		/* Or the next session could get frames that are meant for this one, and report a loss of contact. */
+		UNTIL(sides[0].topics->endpoint.peers.count == SIDES - 2);
 		OK(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &side->topics));
 	}
 	close_sides();
@@ -349,6 +352,7 @@ static void losing_the_bridge_with_messages_unacknowledged_is_an_error(void)
 	OK(weft_publish(closed, "b", 1));
 	OK(weft_publish(left_open, "c", 1));
 	UNTIL(weft_publisher_flush(delivered, 0) == 0);
+	weft_subscriber_close(&sides[1].subscriber); /* it would rightly report the loss of its publisher */
 	weft_topic_bridge_close(&bridge);
 	weft_mesh_close(&mesh);
 	UNTIL(weft_publisher_flush(closed, 0) == -WEFT_EUNREACHABLE);
