@@ -1,12 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 # The daemon. It sees the public headers and weft_internal. Its settings are a library, since `weft config show` reads them too.
-add_library(weftd_settings STATIC rules.c settings.c settings_file.c settings_http.c settings_table.c)
+add_library(weftd_settings STATIC settings.c settings_file.c settings_http.c settings_table.c)
 target_include_directories(weftd_settings INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}")
-target_link_libraries(weftd_settings PRIVATE weft::weft weft::control)
+target_link_libraries(weftd_settings PRIVATE weft::weft weft::control weft_daemon)
 
-file(GLOB services CONFIGURE_DEPENDS services/*/*.c)
-add_executable(weftd main.c access.c admission.c cores.c daemon.c data_workers.c dry_run.c notify.c overlay.c overlay_seeds.c reload.c
-               roster.c service_table.c setup.c setup_ports.c watch.c ${services})
+add_executable(weftd main.c cores.c daemon.c data_workers.c dry_run.c notify.c overlay.c reload.c setup.c setup_ports.c watch.c)
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 target_link_libraries(weftd PRIVATE weftd_settings weft::weft weft::cache weft::control weft::discovery weft::telemetry

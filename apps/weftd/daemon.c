@@ -4,7 +4,7 @@
  */
 #include "daemon.h"
 
-#include "services/access/access_keys.h"
+#include "access/access_keys.h"
 #include "watch.h"
 
 #include <errno.h>

@@ -5,12 +5,12 @@
 #ifndef WEFTD_DAEMON_H
 #define WEFTD_DAEMON_H
 
-#include "access.h"
+#include "access/access.h"
 #include "cores.h"
+#include "events/daemon/events.h"
 #include "http.h"
 #include "notify.h"
 #include "overlay.h"
-#include "services/events/events.h"
 
 #include <weft/discovery.h>
 

@@ -4,11 +4,11 @@
  */
 #include "overlay.h"
 
-#include "admission.h"
 #include "data_workers.h"
-#include "overlay_seeds.h"
-#include "roster.h"
-#include "service_table.h"
+#include "runtime/admission.h"
+#include "runtime/overlay_seeds.h"
+#include "runtime/roster.h"
+#include "runtime/service_table.h"
 
 #include <semaphore.h>
 #include <stdio.h>

@@ -4,7 +4,7 @@
  */
 #include "settings.h"
 
-#include "rules.h"
+#include "access/rules.h"
 
 #include <errno.h>
 #include <inttypes.h>

@@ -102,6 +102,6 @@ target_include_directories(churn_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
 target_link_libraries(churn_ut PRIVATE weft_daemon)
 
 weft_unit_test(config_event_ut none)
-target_sources(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/services/events/config_event.c")
-target_include_directories(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd/services/events")
+target_sources(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/core_services/services/events/daemon/config_event.c")
+target_include_directories(config_event_ut PRIVATE "${PROJECT_SOURCE_DIR}/core_services/services/events/daemon")
 target_link_libraries(config_event_ut PRIVATE weft_daemon)

@@ -5,8 +5,8 @@
  *
  * The input is records: flags, a message type, total and offset in bytes, a length, and a chunk of that length.
  */
-#include "daemon/members/crls.h"
 #include "fuzz.h"
+#include "members/crls.h"
 
 #include <endian.h>
 #include <stdlib.h>

@@ -3,8 +3,8 @@
  * Whatever other members send to a cluster-wide query, it ends once and accounts for each member that it asked. The input is
  * lines: a digit each for the sender, the type, the tag and the offset, and then the body. An empty line lets time pass.
  */
-#include "daemon/query/query_private.h"
 #include "fuzz.h"
+#include "queries/query_private.h"
 
 #include <stdlib.h>
 #include <string.h>

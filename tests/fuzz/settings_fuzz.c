@@ -3,8 +3,8 @@
  * Any text as the file of weftd, and what it sets as its options: they are refused with a sentence that begins with the file,
  * or are within their limits. The same text is also tried as access rules.
  */
+#include "access/rules.h"
 #include "fuzz.h"
-#include "rules.h"
 #include "setup.h"
 
 #include <string.h>

@@ -23,7 +23,7 @@ TYPES = {
     "EVENT": ("core_services/services/events/protocol.h", r"enum events_kind \{(.*?)\}", r"EVENTS_(?!PAGE)\w+"),
     "STATE": ("core_services/services/crdt/protocol.h", r"enum state_operation \{(.*?)\}", r"STATE_\w+"),
     "TASK": ("core_services/services/coordination/work/queue.h", r"enum task_request \{(.*?)\}", r"TASK_\w+"),
-    "OVERLAY": ("core_services/services/daemon/members/api.c", r"operations\[\] = (.*?);", r'"\w+"'),
+    "OVERLAY": ("core_services/services/members/api.c", r"operations\[\] = (.*?);", r'"\w+"'),
 }
 
 
@@ -43,7 +43,7 @@ def test_every_request_type_has_a_row(part):
 
 
 def test_every_kind_of_query_has_a_row():
-    folders = "apps/weftd", "core_services/services/daemon", "core_services/include"
+    folders = "apps/weftd", "core_services/services", "core_services/include"
     source = "".join(file.read_text() for folder in folders for file in (SOURCE / folder).rglob("*.[ch]"))
     macros = dict(re.findall(r'#define (\w+) ("\w+")', source))
     kinds = re.findall(r"struct query_kind(?:\)| \w+ = )\{\s*(?:\.name = )?([^,]+)([^}]*)", source)

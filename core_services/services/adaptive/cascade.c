@@ -1,204 +1,134 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <math.h>
-#include <stdio.h>
+/*
+ * The policy "cascade": the leader follows all hosts' errors and spans (docs/observe/adaptive.md). It only warns.
+ */
+#include "adaptive.h"
+
+#include <stdlib.h>
 #include <string.h>
+#include <weft/errors.h>
+#include <weft/events.h>
+#include <weft/log.h>
 #include <weft_internal/adaptive/cascade.h>
 
-#define BURST_FAILURES 10 /* a burst has this many more than BURST_FACTOR times the usual number */
-#define BURST_FACTOR 3
-#define BURSTS_KEPT 16
-#define FOLLOWED_MIN 3
-/* The usual number averages over so many rounds, and more slowly during a burst. */
-#define USUAL_ROUNDS 60
-#define USUAL_ROUNDS_FAILING 1000
-#define IDLE_ROUNDS 360 /* after which a service may lose its place to a new one */
+#define EVENTS_PER_ROUND 20000 /* of each type; more are not parsed */
+#define CHAIN_MAX 16
 
-static void forget(struct cascade *cascade, int index)
+struct cascade_watch {
+	struct cascade cascade;
+	struct weft_events *events;
+	unsigned int errors, spans; /* in this round */
+	bool has_logged;
+};
+
+static const char *text_of(const json_t *object, const char *key)
 {
-	for (int other = 0; other < CASCADE_SERVICES; other++)
-		cascade->edges[index][other] = cascade->edges[other][index] = (struct cascade_edge){0};
-	for (struct cascade_span *span = cascade->spans; span < cascade->spans + CASCADE_SPANS; span++)
-		if (span->service == index + 1 || span->child == index + 1)
-			*span = (struct cascade_span){0};
-	cascade->services[index] = (struct cascade_service){0};
+	return json_string_value(json_object_get(object, key)) ?: "";
 }
 
-/* Finds or adds a service. -1: it has no name, or there is no room. */
-static int find(struct cascade *cascade, const char *name)
+static void add_error(struct cascade *cascade, const json_t *error)
 {
-	struct cascade_service *services = cascade->services;
-	int at = 0, oldest = 0;
+	const char *caller = "";
 
-	if (!name || !*name)
-		return -1;
-	for (; at < CASCADE_SERVICES && *services[at].name; at++) {
-		if (strncmp(services[at].name, name, CASCADE_NAME_BYTES - 1) == 0)
-			break;
-		if (services[at].seen_round < services[oldest].seen_round)
-			oldest = at;
+	for (int depth = 0; error && depth < CHAIN_MAX; depth++, error = json_object_get(error, "cause")) {
+		const char *service = text_of(error, "service");
+
+		if (strcmp(service, caller) == 0)
+			continue;
+		weft__cascade_add_failure(cascade, service);
+		weft__cascade_add_dependency(cascade, service, caller);
+		caller = service;
 	}
-	if (at == CASCADE_SERVICES) {
-		if (services[oldest].is_warned || cascade->round - services[oldest].seen_round < IDLE_ROUNDS)
-			return -1;
-		at = oldest;
-		forget(cascade, at);
-	}
-	if (!*services[at].name)
-		snprintf(services[at].name, CASCADE_NAME_BYTES, "%s", name);
-	services[at].seen_round = cascade->round;
-	return at;
 }
 
-void weft__cascade_add_failure(struct cascade *cascade, const char *service)
+static void add_span(struct cascade *cascade, const json_t *span)
 {
-	int index = find(cascade, service);
+	const char *service = text_of(span, "service");
 
-	if (index >= 0)
-		cascade->services[index].failures++;
+	weft__cascade_add_span(cascade, service, strtoull(text_of(span, "span_id"), NULL, 16),
+			       strtoull(text_of(span, "parent_id"), NULL, 16),
+			       strcmp(text_of(span, "kind"), "consumer") == 0);
+	if (json_integer_value(json_object_get(span, "status")) != 0)
+		weft__cascade_add_failure(cascade, service);
 }
 
-static void add_edge(struct cascade *cascade, int upstream, int downstream)
+static void on_event(const struct weft_event *event, void *user)
 {
-	if (upstream >= 0 && downstream >= 0 && upstream != downstream)
-		cascade->edges[upstream][downstream].is_dependency = true;
-}
+	struct cascade_watch *watch = user;
+	bool is_span = strcmp(event->type, WEFT_EVENT_SPAN) == 0;
+	json_t *data;
 
-void weft__cascade_add_dependency(struct cascade *cascade, const char *upstream, const char *downstream)
-{
-	int index = find(cascade, upstream);
-
-	add_edge(cascade, index, find(cascade, downstream));
-}
-
-static struct cascade_span *span_slot(struct cascade *cascade, uint64_t id)
-{
-	struct cascade_span *span = &cascade->spans[id % CASCADE_SPANS];
-
-	if (span->id != id)
-		*span = (struct cascade_span){.id = id};
-	return span;
-}
-
-static void join(struct cascade *cascade, const struct cascade_span *span)
-{
-	if (span->is_child_consumer)
-		add_edge(cascade, span->service - 1, span->child - 1);
+	if ((is_span ? ++watch->spans : ++watch->errors) > EVENTS_PER_ROUND)
+		return;
+	data = json_loadb(event->data, event->len_bytes, 0, NULL);
+	if (is_span)
+		add_span(&watch->cascade, data);
 	else
-		add_edge(cascade, span->child - 1, span->service - 1);
+		add_error(&watch->cascade, data);
+	json_decref(data);
 }
 
-void weft__cascade_add_span(struct cascade *cascade, const char *service, uint64_t id, uint64_t parent,
-			    bool is_consumer)
+static void log_problem(struct cascade_watch *watch)
 {
-	uint16_t number = (uint16_t)(find(cascade, service) + 1);
-	struct cascade_span *span = span_slot(cascade, id);
+	adaptive_report("errors", weft_last_error());
+	if (!watch->has_logged)
+		weft_log(WEFT_LOG_WARN, "adaptive", "errors and spans are not followed: %s", weft_last_error());
+	watch->has_logged = true;
+}
 
-	span->service = number;
-	join(cascade, span);
-	if (!parent)
+static void on_status(const char *host, int status, void *user)
+{
+	(void)host;
+	if (status == -WEFT_EACCES) /* a host that is down is reported elsewhere */
+		log_problem(user);
+}
+
+static void subscribe(struct cascade_watch *watch)
+{
+	const struct weft_event_filter filter = {.size = sizeof filter, .types = WEFT_EVENT_ERROR "," WEFT_EVENT_SPAN};
+	const struct weft_event_subscription_opts opts = {
+		.size = sizeof opts, .filter = &filter, .on_event = on_event, .on_status = on_status, .user = watch};
+	struct weft_control *control = adaptive_control(true);
+	struct weft_event_subscription *subscription;
+
+	if (control && weft_events_open(control, &watch->events) == 0 &&
+	    weft_events_subscribe(watch->events, &opts, &subscription) == 0)
 		return;
-	span = span_slot(cascade, parent);
-	span->child = number;
-	span->is_child_consumer = is_consumer;
-	join(cascade, span);
+	log_problem(watch);
+	if (watch->events)
+		weft_events_close(&watch->events);
 }
 
-static void detect_burst(struct cascade_service *service, uint64_t round)
+static int open_cascade(struct adaptive_tick *tick, void **state)
 {
-	if (round > CASCADE_WINDOW && service->failures >= BURST_FAILURES + BURST_FACTOR * service->usual) {
-		if (!service->is_failing)
-			service->onset_round = round;
-		service->is_failing = true;
-		service->high_round = round;
-	} else if (round - service->high_round >= CASCADE_WINDOW) {
-		service->is_failing = false;
-	}
+	(void)tick;
+	*state = calloc(1, sizeof(struct cascade_watch));
+	return *state ? 0 : weft_set_error(WEFT_ENOMEM, "no memory to count failures");
 }
 
-static void warn(struct cascade *cascade, int from, int to, policy_decision_fn *emit, void *user)
+static void tick_cascade(void *state, struct adaptive_tick *tick)
 {
-	struct cascade_service *upstream = &cascade->services[from], *downstream = &cascade->services[to];
-	struct cascade_edge *edge = &cascade->edges[from][to];
-	unsigned int followed = (unsigned int)__builtin_popcount(edge->followed);
-	struct policy_decision decision;
+	struct cascade_watch *watch = state;
 
-	if (!edge->is_dependency || followed < FOLLOWED_MIN || 2 * followed < upstream->bursts)
-		return;
-	weft__policy_decide(&decision, "warn", downstream->name,
-			    "Service %s is failing, and %s failed too after %u of its last %u bursts of failures",
-			    upstream->name, downstream->name, followed, upstream->bursts);
-	weft__policy_add_evidence(&decision, upstream->name, "failures", upstream->failures, upstream->usual);
-	weft__policy_add_evidence(&decision, "followed", "bursts", followed, upstream->bursts);
-	edge->is_warning = downstream->is_warned = true;
-	emit(&decision, user);
+	(void)tick;
+	if (watch->events)
+		weft__cascade_end_round(&watch->cascade, adaptive_emit, NULL);
+	else
+		subscribe(watch);
+	watch->errors = watch->spans = 0;
 }
 
-/* Warns by the earlier bursts, and then counts the present one. */
-static void follow_burst(struct cascade *cascade, int from, policy_decision_fn *emit, void *user)
+static void close_cascade(void *state)
 {
-	struct cascade_service *upstream = &cascade->services[from];
-	bool is_onset = upstream->onset_round == cascade->round;
+	struct cascade_watch *watch = state;
 
-	if (!upstream->onset_round || cascade->round - upstream->onset_round > CASCADE_WINDOW)
-		return;
-	for (int to = 0; to < CASCADE_SERVICES; to++) {
-		struct cascade_edge *edge = &cascade->edges[from][to];
-
-		if (is_onset) {
-			warn(cascade, from, to, emit, user);
-			edge->followed = (uint16_t)(edge->followed << 1);
-		}
-		if (cascade->services[to].onset_round == cascade->round)
-			edge->followed |= 1;
-	}
-	if (is_onset && upstream->bursts < BURSTS_KEPT)
-		upstream->bursts++;
+	weft__cascade_withdraw(&watch->cascade, adaptive_emit, NULL);
+	if (watch->events)
+		weft_events_close(&watch->events);
+	free(watch);
 }
 
-static void resolve(struct cascade_service *service, const char *why, policy_decision_fn *emit, void *user)
-{
-	struct policy_decision decision;
-
-	weft__policy_decide(&decision, "warn", service->name, "The warning to %s ends: %s", service->name, why);
-	weft__policy_set_outcome(&decision, POLICY_RESOLVED, "");
-	service->is_warned = false;
-	emit(&decision, user);
-}
-
-static bool keeps_warning(struct cascade *cascade, int to)
-{
-	bool is_kept = false;
-
-	for (int from = 0; from < CASCADE_SERVICES; from++) {
-		cascade->edges[from][to].is_warning &= cascade->services[from].is_failing;
-		is_kept |= cascade->edges[from][to].is_warning;
-	}
-	return is_kept;
-}
-
-void weft__cascade_end_round(struct cascade *cascade, policy_decision_fn *emit, void *user)
-{
-	int count = 0;
-
-	cascade->round++;
-	for (; count < CASCADE_SERVICES && *cascade->services[count].name; count++)
-		detect_burst(&cascade->services[count], cascade->round);
-	for (int i = 0; i < count; i++)
-		follow_burst(cascade, i, emit, user);
-	for (int i = 0; i < count; i++) {
-		struct cascade_service *service = &cascade->services[i];
-		double rounds = service->is_failing ? USUAL_ROUNDS_FAILING : fmin((double)cascade->round, USUAL_ROUNDS);
-
-		if (service->is_warned && !keeps_warning(cascade, i))
-			resolve(service, "the services that it depends on fail no more than usual", emit, user);
-		service->usual += (service->failures - service->usual) / rounds;
-		service->failures = 0;
-	}
-}
-
-void weft__cascade_withdraw(struct cascade *cascade, policy_decision_fn *emit, void *user)
-{
-	for (int i = 0; i < CASCADE_SERVICES; i++)
-		if (cascade->services[i].is_warned)
-			resolve(&cascade->services[i], "this member no longer runs the policy", emit, user);
-}
+const struct adaptive_policy cascade_policy = {.is_leader_only = true,
+					       .open = open_cascade,
+					       .tick = tick_cascade,
+					       .close = close_cascade};

@@ -1,198 +1,179 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Peer comparison: a value is an outlier if it is above its threshold and a multiple of the median. What all hosts suffer alike is
- * therefore nobody's fault.
+ * The health policy. The leader measures and decides; each member avoids those of its own links that the record names.
  */
+#include "health.h"
+
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
-#include <weft_internal/adaptive/health.h>
 
-#define PEERS_MIN 3
-#define DEGRADED_FACTOR 3.0
-#define ELEVATED_FACTOR 2.0
-#define WILSON_Z 2.0
-#define DELAY_PACKETS_MIN 8 /* with fewer, the smoothed round trip is out of date */
-#define MEMORY_HORIZON_S 1800.0
-#define MEMORY_PLENTY 0.2
+#define MEMBERS_PER_INTERVAL 64 /* larger clusters have longer rounds */
+#define TRANSFER_ROUNDS 30      /* between two attempts, and before leadership returns to a recovered host */
+#define AVOID_INTERVALS 3       /* an avoided link is used again unless that is renewed */
 
-const struct health_signal_info weft__health_signals[HEALTH_SIGNALS] = {
-	[HEALTH_LOSS] = {"packet loss", "ratio", 0.02},
-	[HEALTH_DELAY] = {"added latency", "s", 0.02},
-	[HEALTH_SYNC] = {"disk sync time", "s", 0.02},
-	[HEALTH_MEMORY] = {"memory growth", "ratio", 0.5},
+struct health_state {
+	struct health_record record;
+	const char *self;
+	uint64_t avoid_ns;
+	bool avoids, has_failed;
+
+	/* The leader's. */
+	struct heal *heal;
+	uint64_t term, round_ns, next_round_ns;
+	unsigned int transfer_wait_rounds, recovered_rounds;
+	bool is_transfer_withheld;
 };
 
-struct health_values {
-	double of[HEALTH_SIGNALS];
-	double least_loss; /* that the number of packets supports */
-};
-
-static int by_value(const void *a, const void *b)
+static const char *text_at(const json_t *array, size_t index)
 {
-	return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
+	return json_string_value(json_array_get(array, index)) ?: "";
 }
 
-static int by_ends(const void *a, const void *b)
+static int avoid_links(struct weft_mesh *mesh, void *user)
 {
-	const struct health_link *one = a, *other = b;
-
-	if (one->from != other->from)
-		return one->from < other->from ? -1 : 1;
-	return (one->to > other->to) - (one->to < other->to);
-}
-
-static double lower_median(double *values, size_t count)
-{
-	qsort(values, count, sizeof *values, by_value);
-	return values[(count - 1) / 2];
-}
-
-/* The lower bound of the Wilson score interval keeps one loss on a quiet link from counting. */
-static void set_loss(struct health_values *values, double sent, double lost)
-{
-	double z2 = WILSON_Z * WILSON_Z;
-
-	if (sent < 1)
-		return;
-	lost = lost < 1 ? 0 : fmin(lost, sent); /* a fraction is what decay has left of old losses */
-	values->of[HEALTH_LOSS] = lost / sent;
-	values->least_loss = (lost + z2 / 2 - WILSON_Z * sqrt(lost * (sent - lost) / sent + z2 / 4)) / (sent + z2);
-}
-
-/* Leaves one entry for both directions, and returns how many there are. */
-static size_t merge_directions(struct health_link *links, size_t count)
-{
-	size_t kept = 0;
-
-	for (struct health_link *link = links; link < links + count; link++)
-		if (link->from > link->to)
-			*link = (struct health_link){link->to, link->from, link->sent, link->lost, link->delay_s};
-	if (count)
-		qsort(links, count, sizeof *links, by_ends);
-	for (size_t i = 0; i < count; i++) {
-		if (!kept || by_ends(&links[kept - 1], &links[i]) != 0) {
-			links[kept++] = links[i];
-			continue;
-		}
-		links[kept - 1].sent += links[i].sent;
-		links[kept - 1].lost += links[i].lost;
-		links[kept - 1].delay_s = fmax(links[kept - 1].delay_s, links[i].delay_s);
-	}
-	for (size_t i = 0; i < kept; i++)
-		if (links[i].sent < DELAY_PACKETS_MIN)
-			links[i].delay_s = 0;
-	return kept;
-}
-
-/* One bad link may be the other end's fault, so the worst is left out of the loss, and the delay is a median. */
-static void add_links(struct health_values *values, size_t host, const struct health_link *links, size_t link_count,
-		      double *scratch)
-{
-	const struct health_link *worst = NULL;
-	double sent = 0, lost = 0;
+	struct health_state *state = user;
+	const json_t *links = json_object_get(state->record.json, "links");
+	uint64_t members[WEFT_MESH_AVOIDED_MAX];
 	size_t count = 0;
 
-	for (const struct health_link *link = links; link < links + link_count; link++) {
-		if (link->from != host && link->to != host)
-			continue;
-		sent += link->sent;
-		lost += link->lost;
-		scratch[count++] = link->delay_s;
-		if (!worst || link->lost > worst->lost)
-			worst = link;
-	}
-	if (count < 2)
+	for (size_t i = 0; i < json_array_size(links) && count < WEFT_MESH_AVOIDED_MAX; i++)
+		for (size_t end = 0; end < 2; end++)
+			if (strcmp(text_at(json_array_get(links, i), end), state->self) == 0 &&
+			    count < WEFT_MESH_AVOIDED_MAX)
+				members[count++] = weft_overlay_id(text_at(json_array_get(links, i), !end));
+	state->avoids = count > 0;
+	return weft_mesh_avoid(mesh, members, count, state->avoid_ns);
+}
+
+static int start_leading(struct health_state *state, const struct adaptive_tick *tick)
+{
+	const json_t *hosts = json_object_get(state->record.json, "hosts");
+	const json_t *links = json_object_get(state->record.json, "links");
+
+	state->heal = state->heal ?: malloc(sizeof *state->heal);
+	if (!state->heal)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the health policy");
+	weft__heal_init(state->heal, tick->interval_ns, adaptive_emit, NULL);
+	for (size_t i = 0; i < json_array_size(hosts); i++)
+		weft__heal_adopt(state->heal, text_at(hosts, i), "");
+	for (size_t i = 0; i < json_array_size(links); i++)
+		weft__heal_adopt(state->heal, text_at(json_array_get(links, i), 0),
+				 text_at(json_array_get(links, i), 1));
+	state->term = tick->leader_term;
+	state->round_ns = tick->interval_ns;
+	state->next_round_ns = 0;
+	state->transfer_wait_rounds = state->recovered_rounds = 0;
+	state->is_transfer_withheld = false;
+	return 0;
+}
+
+static void review_leadership(struct health_state *state)
+{
+	const char *former = json_string_value(json_object_get(state->record.json, "former_leader")) ?: "";
+	const struct heal_case *own = weft__heal_find(state->heal, state->self, "");
+	const struct heal_case *other = weft__heal_find(state->heal, former, "");
+	bool is_drained = own && own->is_applied;
+	struct policy_decision decision;
+
+	state->recovered_rounds = *former && !(other && other->is_confirmed) ? state->recovered_rounds + 1 : 0;
+	if (state->transfer_wait_rounds && --state->transfer_wait_rounds)
 		return;
-	set_loss(values, sent - worst->sent, lost - worst->lost);
-	values->of[HEALTH_DELAY] = lower_median(scratch, count);
-}
-
-/* Adds a finding for the worst signal, if any. Comparisons with NAN are false. */
-static void compare(struct health_report *report, const char *host, const char *peer,
-		    const struct health_values *values, const double *baselines)
-{
-	struct health_finding worst = {0};
-
-	for (enum health_signal signal = 0; signal < HEALTH_SIGNALS; signal++) {
-		double value = values->of[signal], least = signal == HEALTH_LOSS ? values->least_loss : value;
-		double threshold = weft__health_signals[signal].threshold;
-		bool is_degraded = least > threshold && least > DEGRADED_FACTOR * baselines[signal];
-
-		if (value > threshold / 2 && value > ELEVATED_FACTOR * baselines[signal] &&
-		    (!worst.host || is_degraded > worst.is_degraded))
-			worst = (struct health_finding){host, peer, signal, value, baselines[signal], is_degraded};
+	if (!is_drained && state->is_transfer_withheld) {
+		weft__policy_decide(&decision, "move leadership", state->self, "Leadership stays with %s", state->self);
+		decision.outcome = POLICY_RESOLVED;
+		adaptive_emit(&decision, NULL);
+		state->is_transfer_withheld = false;
 	}
-	if (worst.host && report->finding_count < HEALTH_FINDINGS_MAX) {
-		report->findings[report->finding_count++] = worst;
+	if (!is_drained && state->recovered_rounds < TRANSFER_ROUNDS)
 		return;
-	}
-	for (size_t i = report->finding_count; worst.is_degraded && i-- > 0;) {
-		if (!report->findings[i].is_degraded) {
-			report->findings[i] = worst;
-			return;
-		}
-	}
+	health_move_leadership(&state->record, state->heal, state->self, !is_drained, &decision);
+	if (is_drained && own->bad_rounds) /* a new leader has not counted any */
+		weft__policy_add_evidence(&decision, "time degraded", "rounds", own->bad_rounds, NAN);
+	else if (!is_drained)
+		weft__policy_add_evidence(&decision, "time since recovery", "rounds", state->recovered_rounds, NAN);
+	if (decision.outcome != POLICY_WITHHELD || !state->is_transfer_withheld)
+		adaptive_emit(&decision, NULL);
+	state->is_transfer_withheld = decision.outcome == POLICY_WITHHELD;
+	state->transfer_wait_rounds = state->is_transfer_withheld ? HEAL_CONFIRM_ROUNDS : TRANSFER_ROUNDS;
 }
 
-/* A link is compared with the other links of its ends, so that a bad host is not also reported as many bad links. */
-static void compare_link(struct health_report *report, const struct health_link *link,
-			 const struct health_values *of_hosts)
+static int lead(struct health_state *state, const struct adaptive_tick *tick, bool is_record_new)
 {
-	const char *from = report->hosts[link->from].name, *to = report->hosts[link->to].name;
-	struct health_values values = {{NAN, link->delay_s, NAN, NAN}, NAN};
-	double baselines[HEALTH_SIGNALS];
-	bool is_sorted = strcmp(from, to) < 0;
+	size_t member_count = 0;
+	int rc = 0;
 
-	set_loss(&values, link->sent, link->lost);
-	for (enum health_signal signal = 0; signal < HEALTH_SIGNALS; signal++)
-		baselines[signal] = isnan(report->medians[signal])
-					    ? NAN
-					    : fmax(report->medians[signal], fmax(of_hosts[link->from].of[signal],
-										 of_hosts[link->to].of[signal]));
-	compare(report, is_sorted ? from : to, is_sorted ? to : from, &values, baselines);
+	if (is_record_new || state->term != tick->leader_term || state->round_ns != tick->interval_ns)
+		rc = start_leading(state, tick);
+	/* A change of the record causes a tick too. */
+	if (rc < 0 || tick->context.now_ns < state->next_round_ns)
+		return rc;
+	if (tick->context.mode == POLICY_OFF)
+		weft__heal_step(state->heal, &tick->context, &(struct health_report){0}, 0);
+	else if (health_measure(state->heal, &tick->context, &member_count) < 0)
+		return 0; /* the overlay is not up yet, or busy: the next round will do */
+	state->next_round_ns = tick->context.now_ns + tick->interval_ns * (1 + member_count / MEMBERS_PER_INTERVAL);
+	rc = health_apply(&state->record, state->heal);
+	if (rc == 0 && tick->context.mode == POLICY_ACT)
+		review_leadership(state);
+	return rc;
 }
 
-bool weft__health_assess(const struct health_host *hosts, size_t host_count, struct health_link *links,
-			 size_t link_count, struct health_report *out)
+static void report_failure(struct health_state *state, bool has_failed)
 {
-	struct health_values *values = calloc(host_count + 1, sizeof *values);
-	double *scratch = calloc(host_count + 1, sizeof *scratch);
+	struct policy_decision decision;
 
-	if (!values || !scratch) {
-		free(values);
-		free(scratch);
-		return false;
-	}
-	*out = (struct health_report){.hosts = hosts, .host_count = host_count};
-	link_count = merge_directions(links, link_count);
-	for (size_t i = 0; i < host_count; i++) {
-		values[i] = (struct health_values){{NAN, NAN, hosts[i].sync_s, hosts[i].memory_growth}, NAN};
-		add_links(&values[i], i, links, link_count, scratch);
-	}
-	for (enum health_signal signal = 0; signal < HEALTH_SIGNALS; signal++) {
-		size_t count = 0;
-
-		for (size_t i = 0; i < host_count; i++)
-			if (!isnan(values[i].of[signal]))
-				scratch[count++] = values[i].of[signal];
-		out->medians[signal] = count >= PEERS_MIN ? lower_median(scratch, count) : NAN;
-	}
-	for (size_t i = 0; i < host_count; i++)
-		compare(out, hosts[i].name, "", &values[i], out->medians);
-	for (size_t i = 0; i < link_count; i++)
-		compare_link(out, &links[i], values);
-	free(values);
-	free(scratch);
-	return true;
+	if (has_failed == state->has_failed)
+		return;
+	state->has_failed = has_failed;
+	weft__policy_decide(&decision, "apply", "cluster", "The health policy %s carry out its decisions",
+			    has_failed ? "cannot" : "can again");
+	weft__policy_set_outcome(&decision, has_failed ? POLICY_FAILED : POLICY_RESOLVED,
+				 has_failed ? weft_last_error() : "");
+	adaptive_emit(&decision, NULL);
 }
 
-double weft__health_memory_growth(double *average_bytes, double available_bytes, double total_bytes, double elapsed_s)
+static void tick_health(void *user, struct adaptive_tick *tick)
 {
-	double weight = *average_bytes > 0 ? 1 - exp(-elapsed_s / MEMORY_HORIZON_S) : 1;
+	struct health_state *state = user;
+	uint64_t revision = state->record.revision;
+	int rc;
 
-	*average_bytes += weight * (available_bytes - *average_bytes);
-	if (available_bytes > MEMORY_PLENTY * total_bytes || available_bytes >= *average_bytes)
-		return 0;
-	return 1 - available_bytes / *average_bytes;
+	if (!tick->context.has_quorum)
+		return;
+	rc = health_record_load(&state->record);
+	if (rc == 0 && tick->leader_term)
+		rc = lead(state, tick, state->record.revision != revision);
+	if (tick->leader_term && rc != -WEFT_ECLOSED)
+		report_failure(state, rc < 0);
+	state->avoid_ns = AVOID_INTERVALS * (tick->interval_ns + ADAPTIVE_TIMEOUT_NS);
+	if (state->avoids || json_array_size(json_object_get(state->record.json, "links")))
+		(void)adaptive_call_mesh(avoid_links, state); /* without a mesh there is nothing to route */
 }
+
+static int open_health(struct adaptive_tick *tick, void **out)
+{
+	struct health_state *state = calloc(1, sizeof *state);
+
+	if (!state)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the health policy");
+	state->self = tick->self;
+	*out = state;
+	return 0;
+}
+
+static void close_health(void *user)
+{
+	struct health_state *state = user;
+
+	json_decref(state->record.json);
+	free(state->heal);
+	free(state);
+}
+
+const struct adaptive_policy health_policy = {.runs_when_off = true,
+					      .watched_path = HEALTH_RECORD_PATH,
+					      .query = &health_query,
+					      .open = open_health,
+					      .tick = tick_health,
+					      .close = close_health};

@@ -1,125 +1,119 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Each member runs the rules for weft's own settings on the metrics of its host.
+ */
+#include "adaptive.h"
+
 #include <math.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <weft_internal/adaptive/recommend.h>
 
-#define DEFAULT_WINDOW_MESSAGES 1024
-#define PATH_IN_FLIGHT_BYTES (2 << 20) /* docs/internals/path.md; no window lifts this limit */
+#define MATCH "weft_link_*,weft_path_*,weft_cache_*,weft_pool_*,weft_metrics_overflows_total"
 
-/* By Little's law, a sender that its window limits has about one window in flight per round trip. */
-static bool window_limits_link(const double *inputs, struct policy_decision *decision)
-{
-	double rtt_s = inputs[1], messages = inputs[2] * rtt_s, bytes = inputs[3] * rtt_s, loss = inputs[4] / inputs[5];
-
-	weft__policy_add_evidence(decision, "round-trip time", "s", rtt_s, NAN);
-	weft__policy_add_evidence(decision, "messages per round trip", "", messages, DEFAULT_WINDOW_MESSAGES);
-	weft__policy_add_evidence(decision, "packet loss", "ratio", loss, NAN);
-	return rtt_s >= 0.001 && loss < 0.01 && bytes < 0.75 * PATH_IN_FLIGHT_BYTES &&
-	       messages > 0.6 * DEFAULT_WINDOW_MESSAGES && messages < 1.1 * DEFAULT_WINDOW_MESSAGES;
-}
-
-static bool budget_limits_cache(const double *inputs, struct policy_decision *decision)
-{
-	double miss_ratio = inputs[1] / (inputs[1] + inputs[2]);
-
-	weft__policy_add_evidence(decision, "evictions per second", "", inputs[0], NAN);
-	weft__policy_add_evidence(decision, "cache misses", "ratio", miss_ratio, NAN);
-	weft__policy_add_evidence(decision, "weft_cache_budget_bytes", "bytes", inputs[3], NAN);
-	return miss_ratio > 0.2;
-}
-
-/* A pool also misses while it grows, and one that is exhausted may still have unused fragments. */
-static bool memory_limits_pool(const double *inputs, struct policy_decision *decision)
-{
-	weft__policy_add_evidence(decision, "pool misses per second", "", inputs[0], NAN);
-	weft__policy_add_evidence(decision, "weft_pool_size_bytes", "bytes", inputs[1], inputs[2]);
-	return inputs[0] >= 10 && inputs[1] >= 0.75 * inputs[2];
-}
-
-static bool metrics_overflow(const double *inputs, struct policy_decision *decision)
-{
-	weft__policy_add_evidence(decision, "weft_metrics_overflows_total", "", inputs[0], NAN);
-	return true;
-}
-
-const struct recommend_rule weft__recommend_rules[] = {
-	{"window_messages",
-	 "node,worker,peer",
-	 {"weft_link_backpressure_total", "weft_path_min_rtt_seconds", "weft_link_sent_messages_total",
-	  "weft_link_sent_bytes_total", "weft_path_lost_packets_total", "weft_path_sent_packets_total"},
-	 window_limits_link,
-	 "senders wait for credit on a long link that loses little; raise the channel's window_messages to 4096",
-	 false},
-	{"cache_budget",
-	 "node",
-	 {"weft_cache_evictions_total", "weft_cache_misses_total", "weft_cache_hits_total", "weft_cache_budget_bytes"},
-	 budget_limits_cache,
-	 "the cache evicts blobs and misses often; raise weftd's cache_budget",
-	 false},
-	{"memory_max_bytes",
-	 "node,worker",
-	 {"weft_pool_misses_total", "weft_pool_size_bytes", "weft_pool_limit_bytes"},
-	 memory_limits_pool,
-	 "the buffer pool stays full; raise the node's memory_max_bytes, or release messages sooner",
-	 false},
-	{"WEFT_METRICS_MAX",
-	 "",
-	 {"weft_metrics_overflows_total"},
-	 metrics_overflow,
-	 "a program has links, channels or topics without metrics; raise its WEFT_METRICS_MAX",
-	 true},
+struct settings_watch {
+	struct recommender recommender;
+	struct weft_metrics *previous[RECOMMEND_RULE_COUNT]; /* grouped by the rule's labels */
+	uint64_t previous_ns;
 };
 
-/* NULL if it is new and there is no room. */
-static struct recommend_finding *find(struct recommender *recommender, const struct policy_decision *decision)
+/* The series with that name and the labels of `like`, or NULL. */
+static const struct weft_series *find_series(struct weft_metrics *metrics, const char *name,
+					     const struct weft_series *like)
 {
-	struct recommend_finding *unused = NULL;
+	const struct weft_series *series;
 
-	for (unsigned int i = 0; i < RECOMMEND_FINDINGS_MAX; i++) {
-		struct recommend_finding *at = &recommender->findings[i];
+	for (size_t i = 0; (series = weft_metrics_at(metrics, i)); i++) {
+		bool is_same = strcmp(series->name, name) == 0;
 
-		if (!at->hits)
-			unused = at;
-		else if (at->decision.action == decision->action &&
-			 strcmp(at->decision.subject, decision->subject) == 0)
-			return at;
+		for (unsigned int l = 0; is_same && l < like->label_count; l++)
+			is_same = strcmp(weft_series_label(series, like->labels[l].name), like->labels[l].value) == 0;
+		if (is_same)
+			return series;
 	}
-	return unused;
+	return NULL;
 }
 
-void weft__recommend_observe(struct recommender *recommender, const struct recommend_rule *rule, const char *subject,
-			     const double *inputs, policy_decision_fn *emit, void *user)
+/* A gauge's highest value, or a counter's rate; without previous, its total. */
+static double read_input(struct weft_metrics *now, struct weft_metrics *previous, const char *name,
+			 const struct weft_series *like, double elapsed_s)
 {
-	struct recommend_finding *finding;
-	struct policy_decision decision;
+	const struct weft_series *series = find_series(now, name, like), *before;
 
-	weft__policy_decide(&decision, rule->setting, subject, "%s: %s", subject, rule->advice);
-	if (!(inputs[0] > 0) || !rule->applies(inputs, &decision))
-		return;
-	finding = find(recommender, &decision);
-	if (!finding)
-		return;
-	finding->decision = decision;
-	finding->quiet_rounds = 0;
-	if (finding->hits < RECOMMEND_CONFIRM_ROUNDS && ++finding->hits == RECOMMEND_CONFIRM_ROUNDS)
-		emit(&decision, user);
+	if (series && series->type == WEFT_METRIC_GAUGE)
+		return series->max;
+	if (series && !previous)
+		return series->value;
+	before = series ? find_series(previous, name, like) : NULL;
+	return before && series->value >= before->value ? (series->value - before->value) / elapsed_s : NAN;
 }
 
-void weft__recommend_end_round(struct recommender *recommender, policy_decision_fn *emit, void *user)
+static void run_rule(struct settings_watch *watch, size_t index, struct weft_metrics *now,
+		     const struct adaptive_tick *tick)
 {
-	for (unsigned int i = 0; i < RECOMMEND_FINDINGS_MAX; i++) {
-		struct recommend_finding *at = &recommender->findings[i];
-		bool is_advised = at->hits == RECOMMEND_CONFIRM_ROUNDS;
-		struct policy_decision decision;
+	const struct recommend_rule *rule = &weft__recommend_rules[index];
+	double elapsed_s = (double)(tick->context.now_ns - watch->previous_ns) / 1e9;
+	const struct weft_series *series;
 
-		if (!at->hits || at->quiet_rounds++ < (is_advised ? RECOMMEND_RESOLVE_ROUNDS : 1))
+	for (size_t i = 0; (series = weft_metrics_at(now, i)); i++) {
+		double inputs[RECOMMEND_INPUTS_MAX] = {0};
+		char subject[200];
+
+		if (series->value == 0 || strcmp(series->name, rule->metrics[0]) != 0)
 			continue;
-		at->hits = 0;
-		if (!is_advised)
-			continue;
-		weft__policy_decide(&decision, at->decision.action, at->decision.subject, "%s: %s is no longer a limit",
-				    at->decision.subject, at->decision.action);
-		weft__policy_set_outcome(&decision, POLICY_RESOLVED, "");
-		emit(&decision, user);
+		for (size_t m = 0; m < RECOMMEND_INPUTS_MAX && rule->metrics[m] && (!m || inputs[0] > 0); m++)
+			inputs[m] = read_input(now, rule->uses_totals ? NULL : watch->previous[index], rule->metrics[m],
+					       series, elapsed_s);
+		snprintf(subject, sizeof subject, "%s", tick->self);
+		for (unsigned int l = 0; l < series->label_count; l++)
+			snprintf(subject + strlen(subject), sizeof subject - strlen(subject), " %s=%s",
+				 series->labels[l].name, series->labels[l].value);
+		weft__recommend_observe(&watch->recommender, rule, subject, inputs, adaptive_emit, NULL);
 	}
 }
+
+static void tick_settings(void *state, struct adaptive_tick *tick)
+{
+	struct settings_watch *watch = state;
+	struct weft_metrics *all;
+
+	if (adaptive_local_metrics(MATCH, &all) < 0)
+		return;
+	for (size_t i = 0; i < RECOMMEND_RULE_COUNT; i++) {
+		const struct recommend_rule *rule = &weft__recommend_rules[i];
+		char match[RECOMMEND_INPUTS_MAX * (WEFT_METRIC_NAME_MAX + 1) + 1], *end = match;
+		const struct weft_metrics_query query = {.size = sizeof query, .match = match, .by = rule->labels};
+		struct weft_metrics *now = NULL;
+
+		for (size_t m = 0; m < RECOMMEND_INPUTS_MAX && rule->metrics[m]; m++)
+			end = stpcpy(stpcpy(end, m ? "," : ""), rule->metrics[m]);
+		if (weft_metrics_open(&now) < 0 || weft_metrics_merge(now, all, &query) < 0)
+			weft_metrics_close(&now);
+		if (now && watch->previous[i])
+			run_rule(watch, i, now, tick);
+		weft_metrics_close(&watch->previous[i]);
+		watch->previous[i] = now;
+	}
+	watch->previous_ns = tick->context.now_ns;
+	weft__recommend_end_round(&watch->recommender, adaptive_emit, NULL);
+	weft_metrics_close(&all);
+}
+
+static int open_settings(struct adaptive_tick *tick, void **state)
+{
+	(void)tick;
+	*state = calloc(1, sizeof(struct settings_watch));
+	return *state ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for recommendations");
+}
+
+static void close_settings(void *state)
+{
+	struct settings_watch *watch = state;
+
+	for (size_t i = 0; i < RECOMMEND_RULE_COUNT; i++)
+		weft_metrics_close(&watch->previous[i]);
+	free(watch);
+}
+
+const struct adaptive_policy settings_policy = {.open = open_settings, .tick = tick_settings, .close = close_settings};

@@ -1,239 +1,202 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include <math.h>
+/*
+ * The topology policy. The leader broadcasts a probe in each round, times the replies, and stores the topology that it chooses.
+ */
+#include "adaptive.h"
+
+#include <endian.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+#include <weft/members.h>
 #include <weft_internal/adaptive/topology.h>
+#include <weft_internal/mesh_services.h>
 
-/* Each limit for staying in a topology is looser than the one for entering it. */
-#define MESH_ENTER_MEMBERS 32
-#define MESH_STAY_MEMBERS 48
-#define SERVERS_ENTER_MEMBERS 192
-#define SERVERS_ENTER_SHARE 0.9
-#define SERVERS_STAY_SHARE 0.7
-#define BUSY_PER_S 100
-#define STAY_PER_S 2
-#define SLOW_S 0.01
-#define WORSE_FACTOR 1.1
-#define WORSE_MARGIN_S 0.0002
-#define SWITCH_ROUNDS 60 /* the rate limit */
-#define SERVERS_PREFIX "client-server:"
-#define DECIDE(decision, ...) weft__policy_decide(decision, "switch", "overlay", __VA_ARGS__)
+#define OWNER_PATH POLICY_PREFIX "topology-choice" /* changed with the topology's key, if this policy sets that */
+#define IDLE_SENT_PER_S 50                         /* above the rate of heartbeats */
 
-void weft__topology_chooser_init(struct topology_chooser *chooser, uint64_t round_ns)
+_Static_assert(TOPOLOGY_NAME_MAX == WEFT_NAME_MAX, "a reply holds the name of a member");
+
+/* Little-endian. A broadcast is a probe, and a routed message its reply. */
+struct probe_message {
+	uint64_t sent_ns;            /* on the leader's clock */
+	uint64_t received_per_1000s; /* in a reply */
+};
+
+/* The overlay's thread's. The policies' thread reads sample and current after a call. */
+static struct {
+	struct weft_mesh *mesh;
+	uint64_t probes, received, received_ns; /* probes seen; other broadcasts at the last of them */
+	uint64_t sent_ns, sent_messages;        /* at the leader's last round */
+	double total_latency_s;
+	struct topology_sample pending, sample;
+	char current[TOPOLOGY_TEXT_BYTES];
+	uint64_t version;
+} probe;
+
+static struct topology_chooser chooser;
+static uint64_t chooser_term, chooser_round_ns;
+static bool is_own; /* this policy has set the stored topology */
+
+static uint64_t now_ns(void)
 {
-	*chooser = (struct topology_chooser){.guard = {.interval_ns = SWITCH_ROUNDS * round_ns, .burst = 1}};
+	return weft_clock_now(weft_clock_real());
 }
 
-static int compare_doubles(const void *a, const void *b)
+/* Broadcasts per second since the last call. */
+static double take_received_rate(void)
 {
-	return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
-}
-
-static double median(const double *window)
-{
-	double sorted[TOPOLOGY_WINDOW];
-
-	memcpy(sorted, window, sizeof sorted);
-	qsort(sorted, TOPOLOGY_WINDOW, sizeof *sorted, compare_doubles);
-	return (sorted[(TOPOLOGY_WINDOW - 1) / 2] + sorted[TOPOLOGY_WINDOW / 2]) / 2;
-}
-
-/* A member receives all broadcasts but its own, so the highest rate is about the cluster's, and the shortfall a member's own. */
-static double broadcast_rate(const struct topology_sample *sample)
-{
+	struct weft_overlay_stats stats;
+	uint64_t received;
 	double rate = 0;
 
-	for (unsigned int i = 0; i < sample->reply_count; i++)
-		rate = fmax(rate, sample->replies[i].received_per_s);
+	weft_mesh_stats(probe.mesh, &stats, sizeof stats);
+	received = stats.broadcasts_delivered - probe.probes;
+	if (received > probe.received && probe.received_ns)
+		rate = (double)(received - probe.received) * 1e9 / (double)(now_ns() - probe.received_ns + 1);
+	probe.received = received;
+	probe.received_ns = now_ns();
 	return rate;
 }
 
-static bool lists(const char *topology, const char *name)
+static void add_reply(const char *name, double received_per_s)
 {
-	size_t len = strlen(name);
+	struct topology_reply *reply = probe.pending.replies + probe.pending.reply_count;
 
-	for (const char *at = strchr(topology, ':'); at; at = strchr(at + 1, ','))
-		if (strncmp(at + 1, name, len) == 0 && (at[len + 1] == ',' || !at[len + 1]))
-			return true;
-	return false;
+	if (probe.pending.reply_count == TOPOLOGY_MEMBERS_MAX)
+		return;
+	snprintf(reply->name, sizeof reply->name, "%s", name);
+	reply->received_per_s = received_per_s;
+	probe.pending.reply_count++;
 }
 
-/* The share of broadcasts that the servers send. Negative if one of them has not replied. */
-static double server_share(const struct topology_sample *sample, const char *topology)
+static void on_reply(const struct weft_overlay_member *member, void *user)
 {
-	double rate = broadcast_rate(sample), sent = 0;
-	unsigned int found = 0;
+	const struct probe_message *reply = user;
 
-	for (unsigned int i = 0; i < sample->reply_count; i++) {
-		if (lists(topology, sample->replies[i].name)) {
-			sent += rate - sample->replies[i].received_per_s;
-			found++;
-		}
-	}
-	if (found < TOPOLOGY_SERVERS)
-		return -1;
-	return rate > 0 ? fmin(sent / rate, 1) : 0;
+	add_reply(member->name, (double)le64toh(reply->received_per_1000s) / 1000);
+	probe.total_latency_s += (double)(now_ns() - probe.sent_ns) / 1e9;
 }
 
-static void choose_servers(const struct topology_sample *sample, char *topology)
+static void on_message(const struct weft_overlay_message *message, void *user)
 {
-	size_t len = (size_t)snprintf(topology, TOPOLOGY_TEXT_BYTES, SERVERS_PREFIX);
+	struct probe_message body;
 
-	for (unsigned int count = 0; count < TOPOLOGY_SERVERS; count++) {
-		const struct topology_reply *best = NULL;
-
-		for (const struct topology_reply *at = sample->replies; at < sample->replies + sample->reply_count;
-		     at++)
-			if (!strpbrk(at->name, ",+ ") && !lists(topology, at->name) &&
-			    (!best || at->received_per_s < best->received_per_s))
-				best = at;
-		if (best)
-			len += (size_t)snprintf(topology + len, TOPOLOGY_TEXT_BYTES - len, "%s%s", count ? "," : "",
-						best->name);
+	(void)user;
+	if (message->len_bytes < sizeof body)
+		return;
+	memcpy(&body, message->data, sizeof body);
+	if (message->is_broadcast) {
+		probe.probes++;
+		body.received_per_1000s = htole64((uint64_t)(take_received_rate() * 1000));
+		/* If it fails, the leader counts this member as missing. */
+		(void)weft_mesh_send(probe.mesh, message->origin, WEFT__MESH_TOPOLOGY_PROBE, &body, sizeof body);
+	} else if (le64toh(body.sent_ns) == probe.sent_ns) {
+		weft_mesh_find(probe.mesh, message->origin, on_reply, &body);
 	}
 }
 
-/* Sets the target. False: HyParView suits this sample. */
-static bool find_target(struct topology_chooser *chooser, const struct topology_sample *sample)
+static int attach(struct weft_mesh *mesh, void *user)
 {
-	double rate = broadcast_rate(sample);
+	const struct weft_mesh_service service = {.size = sizeof service, .on_message = on_message};
 
-	if (sample->member_count < TOPOLOGY_MEMBERS_MIN || sample->member_count > SERVERS_ENTER_MEMBERS ||
-	    rate < (sample->latency_s >= SLOW_S ? TOPOLOGY_BROADCASTS_MIN : BUSY_PER_S))
-		return false;
-	if (sample->member_count <= MESH_ENTER_MEMBERS) {
-		snprintf(chooser->target, sizeof chooser->target, "mesh");
-		return true;
-	}
-	choose_servers(sample, chooser->target);
-	return server_share(sample, chooser->target) >= SERVERS_ENTER_SHARE;
+	(void)user;
+	probe.mesh = mesh;
+	if (weft_mesh_serve(mesh, WEFT__MESH_TOPOLOGY_PROBE, &service) ==
+	    0) /* the mesh is new, and so are its counters */
+		probe.probes = probe.received = probe.received_ns = probe.sent_messages = 0;
+	return 0;
 }
 
-static bool step_default(struct topology_chooser *chooser, const struct policy_context *context, bool is_pinned,
-			 const struct topology_sample *sample, struct policy_decision *decision, const char **switch_to)
+static void count_member(const struct weft_overlay_member *member, void *user)
 {
-	bool wants_mesh = sample->member_count <= MESH_ENTER_MEMBERS, was_open = chooser->is_advice_open;
-	bool is_wanted = context->mode != POLICY_OFF && !chooser->backoff_rounds && find_target(chooser, sample);
-
-	/* Open advice is withdrawn as reluctantly as it was given. */
-	if (was_open ? is_wanted : !is_wanted || wants_mesh != chooser->wants_mesh)
-		chooser->streak = 0;
-	chooser->wants_mesh = wants_mesh;
-	chooser->streak += was_open != is_wanted;
-	if (chooser->streak >= TOPOLOGY_WINDOW) {
-		chooser->streak = 0;
-		chooser->is_advice_open = is_wanted;
-	}
-	if (was_open && !chooser->is_advice_open) {
-		DECIDE(decision, "The topology %s suits the cluster again", TOPOLOGY_DEFAULT);
-		decision->outcome = POLICY_RESOLVED;
-		return true;
-	}
-	if (!chooser->is_advice_open || !is_wanted)
-		return false;
-	DECIDE(decision, "The topology %s should deliver broadcasts in fewer hops", chooser->target);
-	if (is_pinned && context->mode == POLICY_ACT) {
-		weft__policy_set_outcome(decision, POLICY_WITHHELD, "the operator has set the topology");
-	} else if (weft__policy_admit(&chooser->guard, context, decision)) {
-		*switch_to = chooser->target;
-		chooser->before = chooser->recent;
-		chooser->trial_rounds = 2 * TOPOLOGY_WINDOW;
-		chooser->is_advice_open = false;
-	} else if (was_open && decision->outcome == chooser->advice_outcome) {
-		return false;
-	}
-	if (was_open && decision->outcome == POLICY_WITHHELD && chooser->advice_outcome == POLICY_WITHHELD)
-		return false;
-	chooser->advice_outcome = decision->outcome;
-	weft__policy_add_evidence(decision, "broadcast latency", "s", median(chooser->recent.latency_s), NAN);
-	return true;
+	*(unsigned int *)user += member->state <= WEFT_OVERLAY_SUSPECT;
 }
 
-/* True if the new topology is worse. */
-static bool judge(struct topology_chooser *chooser, struct policy_decision *decision)
+/* Takes the last probe's sample, and sends the next probe unless it could change nothing. */
+static int run_round(struct weft_mesh *mesh, void *user)
 {
-	double before_s = median(chooser->before.latency_s), after_s = median(chooser->recent.latency_s);
-	double before_share = median(chooser->before.reply_share), after_share = median(chooser->recent.reply_share);
-	bool is_worse = after_s > WORSE_FACTOR * before_s + WORSE_MARGIN_S || after_share < before_share / WORSE_FACTOR;
+	const struct adaptive_tick *tick = user;
+	unsigned int member_count = 0, others = probe.pending.reply_count;
+	double elapsed_s = (double)(now_ns() - probe.sent_ns) / 1e9, rate = take_received_rate();
+	struct probe_message body = {htole64(now_ns()), 0};
+	struct weft_overlay_stats stats;
+	bool is_useful;
 
-	if (is_worse)
-		DECIDE(decision, "The topology %s is worse, so the overlay returns to %s", chooser->current,
-		       TOPOLOGY_DEFAULT);
-	else
-		DECIDE(decision, "The topology %s is no worse than %s, and stays", chooser->current, TOPOLOGY_DEFAULT);
-	decision->outcome = is_worse ? POLICY_REVERTED : POLICY_APPLIED;
-	weft__policy_add_evidence(decision, "broadcast latency", "s", after_s, before_s);
-	weft__policy_add_evidence(decision, "members that reply", "ratio", after_share, before_share);
-	return is_worse;
+	weft_mesh_members(mesh, count_member, &member_count);
+	weft_mesh_stats(mesh, &stats, sizeof stats);
+	snprintf(probe.current, sizeof probe.current, "%s", weft_mesh_topology(mesh, &probe.version, NULL));
+	if (others)
+		add_reply(tick->self, rate);
+	probe.sample = probe.pending;
+	probe.sample.member_count = member_count;
+	probe.sample.latency_s = others ? probe.total_latency_s / others : 0;
+	is_useful = member_count >= TOPOLOGY_MEMBERS_MIN &&
+		    (rate >= TOPOLOGY_BROADCASTS_MIN ||
+		     (double)(stats.sent_messages - probe.sent_messages) >= IDLE_SENT_PER_S * elapsed_s);
+	probe.pending.reply_count = 0;
+	probe.total_latency_s = 0;
+	probe.sent_ns = le64toh(body.sent_ns);
+	probe.sent_messages = stats.sent_messages;
+	if (member_count <= TOPOLOGY_MEMBERS_MAX && tick->context.mode != POLICY_OFF &&
+	    (strcmp(probe.current, TOPOLOGY_DEFAULT) == 0 ? is_useful : is_own))
+		(void)weft_mesh_broadcast(mesh, WEFT__MESH_TOPOLOGY_PROBE, &body,
+					  sizeof body); /* or the sample is empty */
+	return 0;
 }
 
-static bool step_switched(struct topology_chooser *chooser, const struct policy_context *context,
-			  const struct topology_sample *sample, struct policy_decision *decision,
-			  const char **switch_to)
+/* 0: there is no such key. */
+static int read_revision(const char *path, uint64_t *revision)
 {
-	bool is_mesh = strcmp(chooser->current, "mesh") == 0;
-	double share = is_mesh ? 1 : server_share(sample, chooser->current);
-	bool is_suited = sample->member_count <= (is_mesh ? MESH_STAY_MEMBERS : TOPOLOGY_MEMBERS_MAX) &&
-			 broadcast_rate(sample) >= STAY_PER_S && share >= SERVERS_STAY_SHARE;
+	static char buffer[WEFT_OVERLAY_TOPOLOGY_MAX + 2];
+	struct weft_config_entry entry = {0};
+	int rc = adaptive_config_get(POLICY_NAMESPACE, path, buffer, sizeof buffer, &entry);
 
-	chooser->streak = is_suited ? 0 : chooser->streak + 1;
-	if (context->mode != POLICY_ACT) {
-		DECIDE(decision, "The mode is no longer act, so the overlay returns to %s", TOPOLOGY_DEFAULT);
-		decision->outcome = POLICY_REVERTED;
-	} else if (share < 0 && chooser->streak >= 2) {
-		DECIDE(decision, "A server does not reply, so the overlay returns to %s", TOPOLOGY_DEFAULT);
-		decision->outcome = POLICY_REVERTED;
-	} else if (chooser->streak >= TOPOLOGY_WINDOW) {
-		DECIDE(decision, "The topology %s no longer suits the cluster, so the overlay returns to %s",
-		       chooser->current, TOPOLOGY_DEFAULT);
-		decision->outcome = POLICY_RESOLVED;
-	} else if (!chooser->trial_rounds || --chooser->trial_rounds) {
-		return false;
-	} else if (!judge(chooser, decision)) {
-		return true;
-	} else {
-		chooser->backoff_rounds = TOPOLOGY_BACKOFF_ROUNDS;
-	}
-	*switch_to = TOPOLOGY_DEFAULT;
-	return true;
+	*revision = entry.revision;
+	return rc == -WEFT_ENOENT ? 0 : rc;
 }
 
-bool weft__topology_chooser_step(struct topology_chooser *chooser, const struct policy_context *context,
-				 const char *current, bool is_pinned, const struct topology_sample *sample,
-				 struct policy_decision *decision, const char **switch_to)
+/* The comparison stops a deposed leader, and lets an operator's concurrent switch win. */
+static int store(const char *topology, uint64_t revision)
 {
-	unsigned int slot = chooser->recent.count % TOPOLOGY_WINDOW;
-	bool is_default = strcmp(current, TOPOLOGY_DEFAULT) == 0, has_decided = false;
+	const struct weft_config_compare compare = {.test = WEFT_CONFIG_IF_REVISION,
+						    .path = WEFT_TOPOLOGY_PATH,
+						    .revision = revision};
+	const struct weft_config_op ops[] = {{.path = WEFT_TOPOLOGY_PATH, .value = weft_value_string(topology)},
+					     {.path = OWNER_PATH, .value = weft_value_string(topology)}};
+	const struct weft_config_txn txn = {POLICY_NAMESPACE, &compare, 1, ops, 2, 0};
+	struct weft_control *control = adaptive_control(false);
 
-	*switch_to = NULL;
-	if (!context->has_quorum)
-		return false;
-	if (strncmp(current, chooser->current, sizeof chooser->current - 1) != 0)
-		chooser->streak = 0;
-	snprintf(chooser->current, sizeof chooser->current, "%s", current);
-	chooser->recent.count++;
-	chooser->recent.latency_s[slot] = sample->latency_s;
-	chooser->recent.reply_share[slot] = sample->reply_count / fmax(sample->member_count, 1);
-	if (is_default) {
-		chooser->backoff_rounds -= chooser->backoff_rounds > 0;
-		has_decided = step_default(chooser, context, is_pinned, sample, decision, switch_to);
-	} else if (is_pinned && chooser->is_advice_open) {
-		DECIDE(decision, "The operator has changed the topology");
-		decision->outcome = POLICY_RESOLVED;
-		chooser->is_advice_open = false;
-		has_decided = true;
-	} else if (!is_pinned && chooser->backoff_rounds) {
-		/* An earlier attempt to revert has failed. */
-		has_decided = judge(chooser, decision);
-		*switch_to = has_decided ? TOPOLOGY_DEFAULT : NULL;
-		chooser->backoff_rounds *= has_decided;
-	} else if (!is_pinned) {
-		has_decided = step_switched(chooser, context, sample, decision, switch_to);
-	}
-	if (has_decided)
-		weft__policy_add_evidence(decision, "cluster size", "members", sample->member_count, NAN);
-	if (has_decided && sample->reply_count)
-		weft__policy_add_evidence(decision, "broadcast rate", "per second", broadcast_rate(sample), NAN);
-	return has_decided;
+	return control ? weft_config_commit(control, &txn, adaptive_deadline(), NULL) : -WEFT_EUNREACHABLE;
 }
+
+static void tick_topology(void *state, struct adaptive_tick *tick)
+{
+	uint64_t revision, own_revision;
+	struct policy_decision decision;
+	const char *switch_to;
+	bool is_pinned;
+
+	(void)state;
+	if (adaptive_call_mesh(attach, NULL) < 0 || !tick->leader_term)
+		return;
+	if (chooser_term != tick->leader_term || chooser_round_ns != tick->interval_ns)
+		weft__topology_chooser_init(&chooser, tick->interval_ns);
+	chooser_term = tick->leader_term;
+	chooser_round_ns = tick->interval_ns;
+	if (read_revision(WEFT_TOPOLOGY_PATH, &revision) < 0 || read_revision(OWNER_PATH, &own_revision) < 0)
+		return;
+	is_own = revision && revision == own_revision;
+	/* The overlay takes a stored topology a moment later. */
+	if (adaptive_call_mesh(run_round, tick) < 0 || probe.version < revision)
+		return;
+	/* Without the key, any other topology comes from weftd's settings, or from an earlier switch by the operator. */
+	is_pinned = revision ? !is_own : strcmp(probe.current, TOPOLOGY_DEFAULT) != 0;
+	if (!weft__topology_chooser_step(&chooser, &tick->context, probe.current, is_pinned, &probe.sample, &decision,
+					 &switch_to))
+		return;
+	if (switch_to && store(switch_to, revision) < 0)
+		weft__policy_set_outcome(&decision, POLICY_FAILED, weft_last_error());
+	adaptive_emit(&decision, NULL);
+}
+
+const struct adaptive_policy topology_policy = {.runs_when_off = true, .tick = tick_topology};

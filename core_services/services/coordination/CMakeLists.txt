@@ -2,8 +2,11 @@
 # libweft-coordination.so: locks, groups, work queues, guards, replicated data and supervision. It uses only the public
 # functions of the libraries below it, and so compiles in the file handling that replicated data shares with the Raft log.
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../crdt/*.c ../supervisor/*.c)
+list(FILTER sources EXCLUDE REGEX "/daemon/[^/]*$")
 add_library(weft_coordination_objects OBJECT ${sources} ../../store/storage/directory.c ../../store/storage/file.c ../../store/storage/format.c
-            ../../store/storage/append_log.c ../../store/storage/jobs.c ../adaptive/rollout_codec.c ../../store/client/daemon_client.c)
+            ../../store/storage/append_log.c ../../store/storage/jobs.c ../adaptive/model/rollout_codec.c ../../store/client/daemon_client.c)
 target_include_directories(weft_coordination_objects PRIVATE .. ../../store ../../include)
 target_link_libraries(weft_coordination_objects PRIVATE weft_telemetry weft_control weft_fabric weft_drivers weft_numa weft_base
                       PkgConfig::TELEMETRY Threads::Threads m)
+set_source_files_properties(rollout.c ../adaptive/model/rollout_codec.c PROPERTIES INCLUDE_DIRECTORIES
+                            "${CMAKE_CURRENT_SOURCE_DIR}/../adaptive/include")

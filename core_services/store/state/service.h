@@ -31,7 +31,7 @@ struct state_service {
 
 /* Sessions, leases, limits and compaction. */
 extern const struct state_service weft__builtin_service;
-/* All services, up to a NULL. Defined in services/table.c. */
+/* All services, up to a NULL. Defined in dispatch/table.c. */
 extern const struct state_service *const weft__state_services[];
 
 /* NULL: no service has this command. */

@@ -1,0 +1,249 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "access/rules.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+static const char schema_text[] =
+	"type: map\n"
+	"required: [rules]\n"
+	"properties:\n"
+	"  rules:\n"
+	"    type: list\n"
+	"    items:\n"
+	"      type: map\n"
+	"      properties:\n"
+	"        users: {type: list, items: {type: [integer, string], minimum: 0, maximum: 4294967294}}\n"
+	"        certificates: {type: list, items: {type: string}}\n"
+	"        read: {type: list, items: {type: string}}\n"
+	"        write: {type: list, items: {type: string}}\n";
+
+static const char *const prefixes[] = {"config:", "registry:", "topic:", "cache:", "event:", "state:"};
+
+const char *rules_resource_prefix(enum weft_resource resource)
+{
+	return prefixes[resource];
+}
+
+/* As in subscriptions, where '*' is one token only. */
+static char wildcard_of(enum weft_resource resource)
+{
+	return resource == WEFT_RESOURCE_TOPIC ? '>' : '*';
+}
+
+/* The pattern of a grant for that resource, or NULL. */
+static const char *pattern_of(const char *grant, enum weft_resource resource)
+{
+	size_t len = strlen(prefixes[resource]);
+
+	return strncmp(grant, prefixes[resource], len) == 0 ? grant + len : NULL;
+}
+
+static bool is_pattern(const char *text, char wildcard)
+{
+	size_t len = strcspn(text, "*> ");
+
+	return *text && (!text[len] || (text[len] == wildcard && !text[len + 1]));
+}
+
+/* Each of these returns what is wrong with an item, or NULL. */
+static const char *check_grant(struct weft_value grant)
+{
+	for (enum weft_resource resource = 0; resource < sizeof prefixes / sizeof *prefixes; resource++) {
+		const char *pattern = pattern_of(grant.string, resource);
+
+		if (!pattern)
+			continue;
+		if (resource <= WEFT_RESOURCE_REGISTRY && strchr(pattern, '/'))
+			return "grant a whole namespace, without a path";
+		if (is_pattern(pattern, wildcard_of(resource)))
+			return NULL;
+		return "write a name, or its beginning and a final * (for topics, a final >)";
+	}
+	return "begin it with config:, registry:, topic:, cache:, event: or state:";
+}
+
+static const char *check_user(struct weft_value user)
+{
+	if (user.type == WEFT_VALUE_INTEGER || strcmp(user.string, "*") == 0)
+		return NULL;
+	return "write a user's number, which `id -u NAME` prints, or \"*\"";
+}
+
+static const char *check_certificate(struct weft_value name)
+{
+	return is_pattern(name.string, '*') ? NULL : "write a member's name, or its beginning and a final *";
+}
+
+static int check_rule(const char *file, size_t number, const struct weft_value *rule)
+{
+	static const struct {
+		const char *key;
+		const char *(*check)(struct weft_value item);
+	} lists[] = {{"users", check_user},
+		     {"certificates", check_certificate},
+		     {"read", check_grant},
+		     {"write", check_grant}};
+	size_t subjects = 0;
+
+	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++) {
+		struct weft_value list = weft_value_find(rule, lists[i].key);
+
+		for (size_t j = 0; j < weft_value_count(&list); j++) {
+			const char *advice = lists[i].check(weft_value_at(&list, j));
+
+			if (advice)
+				return weft_set_error(WEFT_EINVAL, "%s: rule %zu: %s: \"%.80s\": %s", file, number,
+						      lists[i].key, weft_value_at(&list, j).string, advice);
+			subjects += lists[i].check != check_grant;
+		}
+	}
+	return subjects ? 0
+			: weft_set_error(WEFT_EINVAL, "%s: rule %zu has no users and no certificates", file, number);
+}
+
+int rules_parse(const char *file, const char *text, size_t len_bytes, struct weft_value **out)
+{
+	struct weft_value *schema = NULL, *document = NULL, rules = {0};
+	int rc = weft_value_from_yaml(schema_text, strlen(schema_text), NULL, NULL, &schema);
+
+	if (rc == 0)
+		rc = weft_value_from_yaml(text, len_bytes, file, schema, &document);
+	if (rc == 0)
+		rules = weft_value_find(document, "rules");
+	for (size_t i = 0; rc == 0 && i < weft_value_count(&rules); i++) {
+		struct weft_value rule = weft_value_at(&rules, i);
+
+		rc = check_rule(file, i + 1, &rule);
+	}
+	if (rc == 0)
+		rc = weft_value_copy(&rules, out);
+	weft_value_free(&document);
+	weft_value_free(&schema);
+	return rc;
+}
+
+static bool matches(const char *pattern, char wildcard, const char *name, bool is_prefix)
+{
+	for (; *pattern != wildcard; pattern++, name++)
+		if (!*name || *name != *pattern)
+			return !*name && (is_prefix || !*pattern);
+	return true;
+}
+
+static bool has_grant(const struct weft_value *rule, const char *key, const struct weft_access_request *request)
+{
+	struct weft_value grants = weft_value_find(rule, key);
+
+	for (size_t i = 0; i < weft_value_count(&grants); i++) {
+		const char *pattern = pattern_of(weft_value_at(&grants, i).string, request->resource);
+
+		if (pattern && matches(pattern, wildcard_of(request->resource), request->name, request->is_prefix))
+			return true;
+	}
+	return false;
+}
+
+/* The subject is a certificate's name, or else uid. */
+static bool allow(const struct weft_value *rules, const char *name, uint32_t uid,
+		  const struct weft_access_request *request)
+{
+	bool has_subjects = false;
+
+	for (size_t i = 0; i < weft_value_count(rules); i++) {
+		struct weft_value rule = weft_value_at(rules, i);
+		struct weft_value subjects = weft_value_find(&rule, name ? "certificates" : "users");
+		bool applies = false;
+
+		for (size_t j = 0; !applies && j < weft_value_count(&subjects); j++) {
+			struct weft_value subject = weft_value_at(&subjects, j);
+
+			applies = name ? matches(subject.string, '*', name, false)
+				       : subject.type == WEFT_VALUE_STRING || subject.integer == uid;
+			has_subjects = true;
+		}
+		if (applies &&
+		    (has_grant(&rule, "write", request) || (!request->is_write && has_grant(&rule, "read", request))))
+			return true;
+	}
+	return name && !has_subjects;
+}
+
+bool rules_allow_user(const struct weft_value *rules, uint32_t uid, const struct weft_access_request *request)
+{
+	return allow(rules, NULL, uid, request);
+}
+
+bool rules_allow_certificate(const struct weft_value *rules, const char *name,
+			     const struct weft_access_request *request)
+{
+	return allow(rules, name, 0, request);
+}
+
+static bool has_certificates(struct weft_value rule)
+{
+	struct weft_value names = weft_value_find(&rule, "certificates");
+
+	return weft_value_count(&names) > 0;
+}
+
+bool rules_have_certificates(const struct weft_value *rules)
+{
+	for (size_t i = 0; rules && i < weft_value_count(rules); i++)
+		if (has_certificates(weft_value_at(rules, i)))
+			return true;
+	return false;
+}
+
+static bool is_same_for_certificates(struct weft_value a, struct weft_value b)
+{
+	static const char *const keys[] = {"certificates", "read", "write"};
+
+	for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+		struct weft_value x = weft_value_find(&a, keys[i]), y = weft_value_find(&b, keys[i]);
+
+		if ((weft_value_count(&x) || weft_value_count(&y)) && !weft_value_equal(&x, &y))
+			return false;
+	}
+	return true;
+}
+
+static bool includes_certificates(const struct weft_value *rules, const struct weft_value *wanted)
+{
+	for (size_t i = 0; i < weft_value_count(wanted); i++) {
+		bool is_found = !has_certificates(weft_value_at(wanted, i));
+
+		for (size_t j = 0; !is_found && j < weft_value_count(rules); j++) /* from i, where it usually is */
+			is_found = is_same_for_certificates(weft_value_at(wanted, i),
+							    weft_value_at(rules, (i + j) % weft_value_count(rules)));
+		if (!is_found)
+			return false;
+	}
+	return true;
+}
+
+bool rules_equal_certificates(const struct weft_value *a, const struct weft_value *b)
+{
+	return includes_certificates(a, b) && includes_certificates(b, a);
+}
+
+int rules_format_certificates(const struct weft_value *rules, char **out)
+{
+	struct weft_value *chosen = calloc(weft_value_count(rules) + 1, sizeof *chosen), *list = NULL, *file = NULL;
+	size_t count = 0;
+	int rc;
+
+	if (!chosen)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the rules");
+	for (size_t i = 0; i < weft_value_count(rules); i++)
+		if (has_certificates(weft_value_at(rules, i)))
+			chosen[count++] = weft_value_at(rules, i);
+	rc = weft_value_list(chosen, count, &list);
+	rc = rc ?: weft_value_map(&(struct weft_field){"rules", *list}, 1, &file);
+	rc = rc ?: weft_value_to_yaml(file, WEFT_YAML_BLOCK, out);
+	weft_value_free(&file);
+	weft_value_free(&list);
+	free(chosen);
+	return rc;
+}

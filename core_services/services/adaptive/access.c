@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none. Only an operator
+ * deletes the rules, and any voter stores its own if there are none. The leader also lists the mirrors (roster.h).
+ */
+#include "access/access_keys.h"
+#include "adaptive.h"
+#include "runtime/roster.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/hash.h>
+#include <weft/problem.h>
+#include <weft/random.h>
+
+#define FAILURE_NS UINT64_C(10000000000)
+
+void adaptive_alias(const char *name, char out[ADAPTIVE_ALIAS_BYTES])
+{
+	static uint64_t key[2]; /* secret, or names could be guessed and checked */
+
+	if (!key[1] && (weft_random_system(&key[0]) ?: weft_random_system(&key[1])) < 0)
+		name = "";
+	snprintf(out, ADAPTIVE_ALIAS_BYTES, "#%08x", (unsigned int)weft_siphash(key, name, strlen(name)));
+}
+
+/* Such a host does not speak for the cluster. */
+static bool is_limited(const struct setup *setup)
+{
+	const struct weft_access_request all = {.name = "*", .is_write = true, .is_filter = true};
+
+	return (setup->member.authorize && access_authorize(&all, setup->member.authorize_user) < 0) ||
+	       access_authorize_stored(&all, setup->member.authorize_user) < 0;
+}
+
+/* Rules that limit the leader would stop it from changing or deleting them. */
+bool adaptive_has_unstored_rules(const struct weft_member *member, const struct setup *setup)
+{
+	const struct weft_access_request all = {.resource = WEFT_RESOURCE_CONFIG, .name = "*", .is_write = true};
+	const struct access *access = setup->member.authorize_user;
+	const char *leader;
+
+	if (access->stored_rules || !rules_have_certificates(access->rules) || !weft_member_is_voter(member))
+		return false;
+	leader = weft_member_leader_name(member);
+	return leader && rules_allow_certificate(access->rules, leader, &all) && !is_limited(setup);
+}
+
+void adaptive_publish(const struct setup *setup, const char *path, const char *text)
+{
+	static char buffer[ACCESS_VALUE_MAX_BYTES];
+	struct weft_value value = weft_value_string(text ?: "");
+	struct weft_config_entry entry;
+	struct weft_control *control;
+	int rc = adaptive_config_get(ACCESS_NAMESPACE, path, buffer, sizeof buffer, &entry);
+
+	if (rc == -WEFT_ECLOSED || (text ? rc == 0 && weft_value_equal(&entry.value, &value) : rc == -WEFT_ENOENT))
+		return;
+	if (is_limited(setup))
+		return;
+	control = adaptive_control(false);
+	if (control && (text ? weft_config_set(control, ACCESS_NAMESPACE, path, value, adaptive_deadline(), NULL)
+			     : weft_config_delete(control, ACCESS_NAMESPACE, path, adaptive_deadline(), NULL)) == 0)
+		return;
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "store", path, FAILURE_NS, "cannot be written: %s", weft_last_error());
+}
+
+struct access_update {
+	json_t *stored, *wanted;
+	json_t *stored_mirrors, *wanted_mirrors;
+	uint64_t leading_ns;
+	char *rules;
+	const struct setup *setup;
+};
+
+static void note_host(const char *name, bool is_removed, void *names)
+{
+	if (is_removed)
+		json_object_set_new(names, name, json_true());
+	else
+		json_object_del(names, name);
+}
+
+/* On the runner, which is the only writer of the rules. */
+static int collect(struct weft_member *member, void *user)
+{
+	struct access_update *keys = user;
+	struct access *access = keys->setup->member.authorize_user;
+
+	access_keys_load_rules(member, access);
+	keys->stored = access_keys_removed(member);
+	keys->wanted = json_copy(keys->stored);
+	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(member, keys->setup)))
+		return -WEFT_EAGAIN;
+	if (weft_member_leader_term(member)) {
+		weft_member_hosts(member, note_host, keys->wanted);
+		keys->stored_mirrors = roster_mirrors(member);
+		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors, keys->leading_ns);
+	}
+	return rules_have_certificates(access->rules) ? rules_format_certificates(access->rules, &keys->rules) : 0;
+}
+
+static void publish_hosts(const struct setup *setup, json_t *names, const json_t *except, const char *text)
+{
+	char path[sizeof ACCESS_REMOVED_FOLDER + WEFT_NAME_MAX];
+
+	for (void *at = json_object_iter(names); at; at = json_object_iter_next(names, at)) {
+		snprintf(path, sizeof path, ACCESS_REMOVED_FOLDER "%s", json_object_iter_key(at));
+		if (!json_object_get(except, json_object_iter_key(at)))
+			adaptive_publish(setup, path, text);
+	}
+}
+
+static void publish_mirrors(const struct setup *setup, json_t *stored, json_t *wanted)
+{
+	char path[sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX];
+	const char *name;
+	json_t *address;
+
+	json_object_foreach(wanted, name, address) {
+		snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+		if (!json_equal(address, json_object_get(stored, name)))
+			adaptive_publish(setup, path, json_string_value(address));
+	}
+	json_object_foreach(stored, name, address) {
+		snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+		if (!json_object_get(wanted, name))
+			adaptive_publish(setup, path, NULL);
+	}
+}
+
+void adaptive_publish_access(const struct setup *setup, uint64_t leading_ns)
+{
+	struct access_update keys = {.setup = setup, .leading_ns = leading_ns};
+
+	if (adaptive_call_member(collect, &keys) == 0) {
+		publish_hosts(setup, keys.wanted, keys.stored, "");
+		publish_hosts(setup, keys.stored, keys.wanted, NULL);
+		if (keys.rules)
+			adaptive_publish(setup, ACCESS_RULES_PATH, keys.rules);
+		if (keys.wanted_mirrors)
+			publish_mirrors(setup, keys.stored_mirrors, keys.wanted_mirrors);
+	}
+	json_decref(keys.stored_mirrors);
+	json_decref(keys.wanted_mirrors);
+	json_decref(keys.stored);
+	json_decref(keys.wanted);
+	free(keys.rules);
+}

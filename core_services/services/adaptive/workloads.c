@@ -1,0 +1,198 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Finds supervised services and work queues that need an operator. The leader does it, because the trouble may be that no
+ * supervisor or worker runs. A cluster that has neither pays for two lookups.
+ */
+#include "access/access_keys.h"
+#include "adaptive.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <weft/problem.h>
+#include <weft/registry.h>
+#include <weft/service.h>
+
+#define PERIOD_NS UINT64_C(2000000000)
+#define HOLD_NS (5 * PERIOD_NS / 2)
+#define SETTLE_ROUNDS 4       /* so that a deployment or a failover is no problem */
+#define LOOP_RESTARTS 5       /* rounds with a restart that make a crash loop */
+#define LOOP_QUIET_ROUNDS 30  /* rounds without one that end it */
+#define TASK_BYTES (34 << 10) /* a stored task's record */
+#define QUEUE_PREFIX "work."
+#define NAME_BYTES 160
+#define ALIASES_MAX 1024
+
+struct key_search {
+	const char *prefix, *after;
+	char key[NAME_BYTES];
+};
+
+/* For how many rounds each subject has been waiting or restarting, as of this round and of the last. */
+static json_t *waiting, *waited;
+/* With access rules, the names behind this round's aliases. */
+static json_t *aliases;
+static bool hides_names;
+
+static void report(enum weft_problem_level level, const char *kind, const char *name, const char *text)
+{
+	char alias[ADAPTIVE_ALIAS_BYTES];
+
+	adaptive_alias(name, alias);
+	if (hides_names && json_object_size(aliases) < ALIASES_MAX)
+		json_object_set_new(aliases, alias, json_string(name));
+	weft_problem_raise(level, kind, hides_names ? alias : name, HOLD_NS, "%s", text);
+}
+
+static void publish_aliases(const struct setup *setup)
+{
+	char *text = json_object_size(aliases) ? json_dumps(aliases, JSON_COMPACT) : NULL;
+
+	adaptive_publish(setup, ACCESS_ALIASES_PATH, text);
+	free(text);
+	json_decref(aliases);
+}
+
+static int search_member(struct weft_member *member, void *user)
+{
+	struct key_search *search = user;
+
+	return weft_member_config_next(member, search->prefix, search->after, search->key, sizeof search->key);
+}
+
+static bool has_keys(const char *ns, const char *folder)
+{
+	char prefix[2 * NAME_BYTES];
+
+	snprintf(prefix, sizeof prefix, "%s/%s", ns, folder);
+	return adaptive_call_member(search_member, &(struct key_search){.prefix = prefix, .after = ""}) == 0;
+}
+
+static bool has_waited_long(const char *subject)
+{
+	json_int_t rounds = json_integer_value(json_object_get(waited, subject)) + 1;
+
+	json_object_set_new(waiting, subject, json_integer(rounds));
+	return rounds > SETTLE_ROUNDS;
+}
+
+/* A crash loop that is slower than the restart limit never fails its service. */
+static bool keeps_restarting(const struct weft_service_instance *instance, const char *subject)
+{
+	json_int_t restarts = (json_int_t)instance->restarts, before = restarts;
+	int streak = 0, quiet_rounds = 0;
+	char key[2 * NAME_BYTES];
+
+	snprintf(key, sizeof key, "%s %s", subject, instance->instance);
+	(void)json_unpack(json_object_get(waited, key), "[Iii]", &before, &streak, &quiet_rounds);
+	quiet_rounds = restarts > before ? 0 : quiet_rounds + 1;
+	streak = quiet_rounds > LOOP_QUIET_ROUNDS ? 0 : streak + (restarts > before);
+	json_object_set_new(waiting, key, json_pack("[Iii]", restarts, streak, quiet_rounds));
+	return streak >= LOOP_RESTARTS;
+}
+
+static void check_instance(const struct weft_service_instance *instance, void *user)
+{
+	const char *state = instance->state;
+	char subject[NAME_BYTES];
+
+	(void)user;
+	snprintf(subject, sizeof subject, "%s/%s", instance->service, instance->process);
+	if (strcmp(state, "failed") == 0)
+		report(WEFT_PROBLEM_CRITICAL, "service", instance->service,
+		       "has failed at its restart limit: fix it, and run `weft service restart`");
+	else if (keeps_restarting(instance, subject))
+		report(WEFT_PROBLEM_WARNING, "process", subject, "keeps restarting: see `weft service logs`");
+	else if (strcmp(state, "running") != 0 && strcmp(state, "none") != 0 && !json_object_get(waiting, subject) &&
+		 has_waited_long(subject))
+		report(WEFT_PROBLEM_WARNING, "process", subject,
+		       strcmp(state, "unplaced") == 0 ? "is unplaced: no supervisor's host fits it"
+						      : "has an instance that is not running: see `weft service ls`");
+}
+
+static bool lacks_workers(const char *ns)
+{
+	const struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
+	struct weft_control *control = adaptive_control(false);
+	struct weft_instance worker;
+	char name[2 * NAME_BYTES];
+
+	snprintf(name, sizeof name, "%s/workers", ns);
+	return control && weft_registry_lookup(control, name, &any, &worker) == -WEFT_ENOENT;
+}
+
+/* Finds a queue's first task if it has had no attempt, which would have rewritten it. */
+static int find_untried(struct weft_member *member, void *user)
+{
+	static char record[TASK_BYTES];
+	struct key_search *search = user;
+	struct weft_config_entry entry;
+	char ns[NAME_BYTES];
+	int rc = search_member(member, search);
+
+	snprintf(ns, sizeof ns, "%.*s", (int)strcspn(search->key, "/"), search->key);
+	rc = rc ?: weft_member_config_get(member, ns, search->key + strlen(ns) + 1, record, sizeof record, &entry);
+	return rc ?: entry.revision == entry.created ? 0 : -WEFT_ENOENT;
+}
+
+static int stop_at_busy(const struct weft_instance *worker, void *user)
+{
+	(void)user;
+	return worker->load ? -WEFT_EBUSY : 0;
+}
+
+/* Only the rounds in which all workers are idle count: a busy one may take it next. */
+static bool has_ignored_task(const char *ns)
+{
+	const struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
+	char name[2 * NAME_BYTES];
+	struct key_search task = {.prefix = name, .after = ""};
+	struct weft_control *control;
+	json_int_t rounds;
+
+	snprintf(name, sizeof name, "%s/tasks/", ns);
+	if (adaptive_call_member(find_untried, &task) < 0 || !(control = adaptive_control(false)))
+		return false;
+	snprintf(name, sizeof name, "%s/workers", ns);
+	rounds = json_integer_value(json_object_get(waited, task.key));
+	rounds += weft_registry_list(control, name, &any, adaptive_deadline(), stop_at_busy, NULL, NULL) == 0;
+	json_object_set_new(waiting, task.key, json_integer(rounds));
+	return rounds > SETTLE_ROUNDS;
+}
+
+static void check_queue(const char *ns)
+{
+	const char *name = ns + strlen(QUEUE_PREFIX);
+	bool has_tasks = has_keys(ns, "tasks/"), is_unserved = has_tasks && lacks_workers(ns);
+
+	if (is_unserved && has_waited_long(ns))
+		report(WEFT_PROBLEM_WARNING, "queue", name, "has tasks, but no worker");
+	else if (has_tasks && !is_unserved && has_ignored_task(ns))
+		report(WEFT_PROBLEM_WARNING, "queue", name,
+		       "has a task that no worker takes: check their capabilities, and that they run");
+	else if (has_keys(ns, "dead/"))
+		report(WEFT_PROBLEM_WARNING, "queue", name, "has dead letters: see `weft work status`");
+}
+
+uint64_t workloads_check(const struct setup *setup)
+{
+	char after[2 * NAME_BYTES] = "";
+	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
+	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(false)
+											: NULL;
+
+	hides_names = setup->member.authorize;
+	aliases = json_object();
+	json_decref(waited);
+	waited = waiting;
+	waiting = json_object();
+	if (control) /* if this fails, the cluster has a problem of its own */
+		(void)weft_service_list(control, NULL, adaptive_deadline(), check_instance, NULL);
+	while (adaptive_call_member(search_member, &queues) == 0) {
+		queues.key[strcspn(queues.key, "/")] = '\0';
+		check_queue(queues.key);
+		snprintf(after, sizeof after, "%s/\xff", queues.key); /* UTF-8 has no such byte */
+	}
+	publish_aliases(setup);
+	return weft_clock_now(weft_clock_real()) + PERIOD_NS;
+}

@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The bridge that carries topics between hosts.
+ */
+#include "recordings.h"
+#include "runtime/service.h"
+
+#include <weft/topic.h>
+
+struct daemon_topics {
+	struct weft_topic_bridge *bridge; /* NULL without a mesh */
+	bool is_ready;
+	struct daemon_recordings recordings;
+};
+
+static int init_topics(struct weftd_service *service)
+{
+	recordings_init(&((struct daemon_topics *)service->state)->recordings);
+	return 0;
+}
+
+static void follow_recordings(struct weftd_service *service)
+{
+	recordings_follow(&((struct daemon_topics *)service->state)->recordings, service->context->member);
+}
+
+static void authorize_topics(struct weftd_service *service)
+{
+	const struct weft_member_opts *member = &service->context->setup->member;
+	struct daemon_topics *topics = service->state;
+
+	if (topics->bridge)
+		weft_topic_bridge_authorize(topics->bridge, member->authorize, member->authorize_user);
+}
+
+static int open_bridge(struct weftd_service *service)
+{
+	const struct service_context *context = service->context;
+	const struct setup *setup = context->setup;
+	struct daemon_topics *topics = service->state;
+	struct weft_topics_opts opts;
+	int rc;
+
+	weft_topics_opts_init(&opts, sizeof opts);
+	opts.cluster = setup->member.cluster;
+	opts.grace_ns = setup->member.grace_ns;
+	opts.runtime_dir = setup->node.runtime_dir;
+	opts.allowed_uids = setup->node.allowed_uids;
+	opts.allowed_uid_count = setup->node.allowed_uid_count;
+	opts.data_workers = context->data_workers;
+	opts.data_worker_count = context->data_worker_count;
+	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);
+	authorize_topics(service);
+	if (rc == 0)
+		weft_topic_bridge_set_ready(topics->bridge, topics->is_ready);
+	recordings_attach(&topics->recordings, context->worker, topics->bridge);
+	return rc;
+}
+
+static const char *catch_up_topics(struct weftd_service *service, bool is_member_serving)
+{
+	struct daemon_topics *topics = service->state;
+	bool lacks_interest = topics->bridge &&
+			      (weft_topic_bridge_catch_up(topics->bridge) < 0 || !topics->recordings.is_applied);
+
+	return is_member_serving && lacks_interest ? "catching up on topic subscriptions" : NULL;
+}
+
+static void release_publishers(struct weftd_service *service)
+{
+	struct daemon_topics *topics = service->state;
+
+	topics->is_ready = true;
+	if (topics->bridge)
+		weft_topic_bridge_set_ready(topics->bridge, true);
+}
+
+static bool hand_over_topics(struct weftd_service *service)
+{
+	struct daemon_topics *topics = service->state;
+
+	return !topics->bridge || weft_topic_bridge_hand_over(topics->bridge) == 0;
+}
+
+static void close_bridge(struct weftd_service *service)
+{
+	struct daemon_topics *topics = service->state;
+
+	recordings_attach(&topics->recordings, service->context->worker, NULL);
+	weft_topic_bridge_close(&topics->bridge);
+}
+
+const struct service_ops topics_service = {
+	.state_bytes = sizeof(struct daemon_topics),
+	.init = init_topics,
+	.update = follow_recordings,
+	.attach = open_bridge,
+	.attach_failure = {"overlay", "topics stay on this host", "topics"},
+	.catch_up = catch_up_topics,
+	.ready = release_publishers,
+	.reload = authorize_topics,
+	.hand_over = hand_over_topics,
+	.waits_for_subscribers = true,
+	.leave = close_bridge,
+	.detach = close_bridge,
+};
