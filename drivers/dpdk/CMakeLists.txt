@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # The driver dpdk is a module of its own, so that nobody needs DPDK who does not use it. What is pure of it, frames and
 # texts, is compiled everywhere, for its tests.
-set(WEFT_DPDK_PURE frame_plain.c frame_read.c frame_sum.c frame_write.c neighbours.c spec.c steer.c)
+set(WEFT_DPDK_PURE frame_plain.c frame_read.c frame_checksum.c frame_write.c neighbours.c spec.c steer.c)
 list(TRANSFORM WEFT_DPDK_PURE PREPEND "${CMAKE_CURRENT_SOURCE_DIR}/")
 add_library(weft_dpdk_pure OBJECT ${WEFT_DPDK_PURE})
 target_include_directories(weft_dpdk_pure PUBLIC "${PROJECT_SOURCE_DIR}/drivers"
@@ -20,7 +20,10 @@ if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
 endif()
 set_target_properties(PkgConfig::WEFT_DPDK PROPERTIES INTERFACE_COMPILE_OPTIONS "${options}")
 
-add_library(weft_dpdk MODULE apart.c attach.c configure.c control.c device.c dma.c door.c eal.c interface.c isolate.c line.c memif_part.c neighbour_socket.c net.c pool.c prepared.c region.c rights.c route.c rx.c series.c socket.c tx.c vfio.c vlan.c xdp.c ../ip/address.c ${WEFT_DPDK_PURE})
+add_library(weft_dpdk MODULE arp.c attach.c configure.c device.c dma.c eal.c interface.c interrupt_thread.c isolate.c link.c
+                             memif_close.c neighbour_socket.c net.c pool.c prepared.c prerequisites.c region.c route.c
+                             runner_wakeup.c rx.c series.c socket.c tx.c vfio.c vlan.c xdp.c ../ip/address.c
+                             ${WEFT_DPDK_PURE})
 target_include_directories(weft_dpdk PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_dpdk PRIVATE weft PkgConfig::WEFT_DPDK Threads::Threads)
 weft_link_time_optimise(weft_dpdk)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Pieces that a device reads where they lie. Each holds its buffer until the device has let go of it. That happens in the thread
- * of whoever has the queue then, who only makes a mark: the buffer is put by its owner.
+ * Zero-copy transmit: pieces that the device reads in place. Each holds a reference to its buffer until the PMD frees the
+ * mbuf. That happens in whichever thread has the queue, which only sets a flag: the buffer's owner drops the reference.
  *
- * Cards let go of what they have sent when they need its place in the queue. So where nothing follows, fillers do: short frames to
- * the card's own hardware address, which no switch passes on.
+ * PMDs free sent mbufs only when they need the descriptors. So where nothing follows, fillers do: short frames to the NIC's
+ * own MAC address, which no switch forwards.
  */
 #include "dpdk/dpdk.h"
 
@@ -28,10 +28,10 @@ static struct dpdk_hold *hold_at(struct dpdk_holds *holds, unsigned int i)
 	return &holds->at[(holds->first + i) % DPDK_HOLDS];
 }
 
-/* ---- coming home ---- */
+/* ---- reclaiming ---- */
 
 /* Thread: any. */
-static void let_go(void *bytes, void *user)
+static void on_mbuf_freed(void *bytes, void *user)
 {
 	struct dpdk_hold *hold = user;
 
@@ -49,7 +49,7 @@ static void put(struct dpdk_hold *hold)
 
 static bool put_if_gone(struct dpdk_hold *hold)
 {
-	/* acquire: pairs with the release of let_go. */
+	/* acquire: pairs with the release of on_mbuf_freed. */
 	if (!atomic_load_explicit(&hold->gone, memory_order_acquire))
 		return false;
 	put(hold);
@@ -80,7 +80,7 @@ static void write_filler(const struct dpdk_net *net, struct rte_mbuf *mbuf)
 	memset(bytes, 0, FILLER_BYTES);
 	memcpy(bytes + ETHER_TO, net->own.mac, FRAME_MAC_BYTES);
 	memcpy(bytes + ETHER_FROM, net->own.mac, FRAME_MAC_BYTES);
-	weft__put16(bytes + ETHER_TYPE, TYPE_FAREWELL); /* which says nothing without its text */
+	weft__put16(bytes + ETHER_TYPE, TYPE_LOCAL); /* without CLOSE_TEXT it is ignored */
 	mbuf->pkt_len = mbuf->data_len = FILLER_BYTES;
 	weft__dpdk_tag(&net->device, mbuf);
 }
@@ -117,8 +117,8 @@ bool weft__dpdk_attach_reap(struct dpdk_port *port)
 	if (!holds || !collect(holds))
 		return false;
 	now_ns = weft_worker_now(port->worker);
-	if (now_ns >= holds->look_ns) {
-		holds->look_ns = now_ns + FILL_NS;
+	if (now_ns >= holds->check_ns) {
+		holds->check_ns = now_ns + FILL_NS;
 		if (is_overdue(port, now_ns))
 			fill(port);
 	}
@@ -130,7 +130,7 @@ bool weft__dpdk_has_pieces(const struct dpdk_device *device)
 	return device->memory.store->pieces && !rte_mempool_full(device->memory.store->pieces);
 }
 
-/* ---- going out ---- */
+/* ---- attaching ---- */
 
 static bool is_reached(const struct dpdk_port *port, const struct weft_buf *buf)
 {
@@ -160,7 +160,7 @@ static struct rte_mbuf *refer(struct dpdk_port *port, const struct weft_net_piec
 	if (!mbuf)
 		return NULL;
 	hold = hold_at(holds, holds->count++);
-	hold->shared = (struct rte_mbuf_ext_shared_info){.free_cb = let_go, .fcb_opaque = hold, .refcnt = 1};
+	hold->shared = (struct rte_mbuf_ext_shared_info){.free_cb = on_mbuf_freed, .fcb_opaque = hold, .refcnt = 1};
 	hold->buf = piece->buf;
 	holds->wanted |= !piece->buf->pool;
 	hold->since_ns = weft_worker_now(port->worker);
@@ -173,9 +173,9 @@ static struct rte_mbuf *refer(struct dpdk_port *port, const struct weft_net_piec
 	return mbuf;
 }
 
-/* Only the last piece: those before it are heads, which their sender may write anew while a card has the packet. */
+/* Only the last piece: those before it are headers, which their sender may write anew while a NIC has the packet. */
 struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len_bytes,
-				   uint32_t head_bytes)
+				   uint32_t header_bytes)
 {
 	const struct weft_net_piece *last = &packet->pieces[packet->piece_count - 1];
 	struct dpdk_device *device = &port->net->device;
@@ -183,7 +183,7 @@ struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net
 	struct rte_mbuf *frame;
 	uint8_t *to;
 
-	/* Check sums go by pairs of bytes. */
+	/* Checksums go by pairs of bytes. */
 	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 || !is_reached(port, last->buf))
 		return NULL;
 	frame = rte_pktmbuf_alloc(device->pool);
@@ -192,19 +192,19 @@ struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net
 		return NULL;
 	}
 	frame->nb_segs = 2;
-	frame->data_len = (uint16_t)(head_bytes + before_bytes);
-	frame->pkt_len = head_bytes + len_bytes;
-	to = rte_pktmbuf_mtod_offset(frame, uint8_t *, head_bytes);
+	frame->data_len = (uint16_t)(header_bytes + before_bytes);
+	frame->pkt_len = header_bytes + len_bytes;
+	to = rte_pktmbuf_mtod_offset(frame, uint8_t *, header_bytes);
 	for (const struct weft_net_piece *piece = packet->pieces; piece < last; piece++)
 		to = mempcpy(to, piece->data, piece->len_bytes);
 	port->stats.copied_bytes += before_bytes;
 	return frame;
 }
 
-uint64_t weft__dpdk_attached_sum(const struct rte_mbuf *frame, uint32_t head_bytes)
+uint64_t weft__dpdk_attached_sum(const struct rte_mbuf *frame, uint32_t header_bytes)
 {
-	uint64_t sum = weft__frame_sum(rte_pktmbuf_mtod_offset(frame, const void *, head_bytes),
-				       frame->data_len - head_bytes, 0);
+	uint64_t sum = weft__frame_sum(rte_pktmbuf_mtod_offset(frame, const void *, header_bytes),
+				       frame->data_len - header_bytes, 0);
 
 	return weft__frame_sum(rte_pktmbuf_mtod(frame->next, const void *), frame->next->data_len, sum);
 }

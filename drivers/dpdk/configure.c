@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What is chosen for a device, by its user or by what it is, and configuring it so.
+ * Chooses a device's queues, MTU, VLAN, offloads and RSS, and configures it.
  */
 #include "dpdk/dpdk.h"
 
@@ -28,7 +28,7 @@ static int read_number(const char *name, unsigned long least, unsigned long most
 	return 0;
 }
 
-/* Cards get a pair of queues for each worker; of made devices the other end must have as many. */
+/* NICs get a pair of queues for each worker; of made devices the other end must have as many. */
 static int choose_queues(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
 	struct dpdk_device *device = &net->device;
@@ -49,7 +49,7 @@ int weft__dpdk_read_mtu(unsigned long *out)
 	return read_number("WEFT_DPDK_MTU", MTU_LEAST, MTU_MOST, out);
 }
 
-/* Who has to see to it himself that the device can carry it. */
+/* The MTU of a device that is made of a kernel interface is the user's to set. */
 static int check_interface(const struct dpdk_net *net, unsigned long wanted, const struct rte_eth_dev_info *info)
 {
 	unsigned int has = info->if_index ? weft__interface_mtu(info->if_index) : 0;
@@ -138,7 +138,7 @@ static int set_up_queues(struct dpdk_device *device)
 	return rc;
 }
 
-/* ---- which packet goes into which queue ---- */
+/* ---- RSS ---- */
 
 static uint64_t hashes_of(const struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
@@ -192,10 +192,10 @@ static int configure(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 			   .offloads = info->rx_offload_capa & rx_sums},
 		.txmode = {.offloads = info->tx_offload_capa & tx_sums},
 	};
-	/* DPDK keeps the pointer, and drivers of cards read the key each time that they are started. */
+	/* DPDK keeps the pointer, and drivers of NICs read the key each time that they are started. */
 	static uint8_t key[STEER_KEY_MAX];
 
-	device->sums_tx = conf.txmode.offloads != 0;
+	device->tx_checksum_offload = conf.txmode.offloads != 0;
 	if (device->memory.store->pieces)
 		conf.txmode.offloads |= RTE_ETH_TX_OFFLOAD_MULTI_SEGS;
 	if (device->queue_count > 1 && hashes_of(net, info)) {

@@ -22,27 +22,28 @@
 static const struct driver {
 	const char *name;
 	enum dpdk_reach reach;
-	unsigned int copies;   /* of each packet */
-	const char *gives_up;  /* who has this in its words does, when it has lost the other end */
-	bool apart;            /* is half done in another thread: see apart.c */
-	bool counts_from_pool; /* finds bytes by arithmetic on the pool, so that they stay where it put them */
+	unsigned int copies;        /* of each packet */
+	const char *restart_devarg; /* with this device argument, it does not reconnect after losing its peer */
+	bool uses_interrupt_thread; /* see interrupt_thread.c */
+	bool counts_from_pool;      /* finds bytes by arithmetic on the pool, so that they stay where it put them */
 	const char *why;
-	const char *jumbo; /* words that make room for packets beyond 1500 bytes, which DPDK says that it has not */
-	bool calls_system; /* may do so for each look */
-	bool reads_room;   /* from the other end's memory, for each burst that is sent, also for an empty one */
+	const char *jumbo;    /* device arguments for packets beyond 1500 bytes, which the PMD does not advertise */
+	bool makes_syscalls;  /* for each poll */
+	bool reads_peer_ring; /* reads the peer's ring index for each transmit burst, even an empty one */
 	/* Its checksum offload needs rte_eth_tx_prepare for each burst, and may lack one IP version: weft does without. */
 	bool needs_prepare;
 	bool has_timers; /* its watchdog runs only if the application runs DPDK's timers */
 } drivers[] = {
-	{"net_memif", REACH_ANY, .copies = 1, .gives_up = "role=client", .apart = true, .reads_room = true,
-	 .why = "memif copies each packet into shared memory and out of it", .jumbo = ",bsize=10240"},
+	{"net_memif", REACH_ANY, .copies = 1, .restart_devarg = "role=client", .uses_interrupt_thread = true,
+	 .reads_peer_ring = true, .why = "memif copies each packet into shared memory and out of it",
+	 .jumbo = ",bsize=10240"},
 	{"net_af_packet", REACH_ANY, .copies = 1, .why = "af_packet copies each packet into the kernel and out of it",
 	 .jumbo = ",framesz=10240,blocksz=40960,framecnt=256"},
-	{"net_af_xdp", REACH_POOL, .copies = 1, .counts_from_pool = true, .calls_system = true,
+	{"net_af_xdp", REACH_POOL, .copies = 1, .counts_from_pool = true, .makes_syscalls = true,
 	 .why = "af_xdp copies each packet, unless the NIC's driver supports zero copy"},
-	{"net_pcap", REACH_POOL, .copies = 1, .calls_system = true,
+	{"net_pcap", REACH_POOL, .copies = 1, .makes_syscalls = true,
 	 .why = "pcap copies each packet into the kernel and out of it"},
-	{"net_tap", REACH_POOL, .copies = 1, .calls_system = true,
+	{"net_tap", REACH_POOL, .copies = 1, .makes_syscalls = true,
 	 .why = "tap copies each packet into the kernel and out of it"},
 	{"net_ena", .needs_prepare = true, .has_timers = true},
 	{"net_virtio_user", REACH_EAL, .copies = 0},
@@ -72,7 +73,7 @@ int weft__dpdk_no_device(const char *device, const char *what, int rc)
 				      "dpdk device \"%.120s\" %s: %s", device, what, lacks);
 	if (rc == -1) /* many of its drivers say so of anything: it is not EPERM */
 		return weft_set_error(WEFT_ENODEV, "dpdk device \"%.120s\" %s (%s)", device, what,
-				      weft__dpdk_complaint());
+				      weft__dpdk_last_error());
 	if (if_nametoindex(device))
 		return weft_set_error(WEFT_ENODEV,
 				      "dpdk device \"%s\" %s: it is a kernel interface; write "
@@ -80,11 +81,11 @@ int weft__dpdk_no_device(const char *device, const char *what, int rc)
 				      device, what, device);
 	return weft_set_error(code == WEFT_ENOMEM || code == WEFT_EACCES || code == WEFT_EBUSY ? code : WEFT_ENODEV,
 			      "dpdk device \"%.120s\" %s: %s (%s)", device, what, rte_strerror(rc < 0 ? -rc : rc),
-			      weft__dpdk_complaint());
+			      weft__dpdk_last_error());
 }
 
-/* A device's words, and those that long packets need, unless they are there. */
-static void write_words(const char *device, bool jumbo, char *out, size_t size)
+/* The device arguments, with those for jumbo frames unless they are given. */
+static void write_devargs(const char *device, bool jumbo, char *out, size_t size)
 {
 	const char *more = jumbo ? known(device)->jumbo : NULL;
 
@@ -115,7 +116,7 @@ static bool find_port(const char *device, uint16_t *id)
 static int find(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
-	char words[SPEC_DEVICE_MAX + 64];
+	char devargs[SPEC_DEVICE_MAX + 64];
 	unsigned long mtu;
 	int rc = weft__dpdk_read_mtu(&mtu);
 
@@ -128,9 +129,9 @@ static int find(struct dpdk_net *net)
 		rc = weft__dpdk_socket_clear(net->spec.device);
 	if (rc < 0)
 		return rc;
-	write_words(net->spec.device, mtu > RTE_ETHER_MTU, words, sizeof words);
-	weft__dpdk_complaint_forget();
-	rc = rte_dev_probe(words);
+	write_devargs(net->spec.device, mtu > RTE_ETHER_MTU, devargs, sizeof devargs);
+	weft__dpdk_clear_last_error();
+	rc = rte_dev_probe(devargs);
 	if (rc < 0)
 		return weft__dpdk_no_device(net->spec.device, "is not available", rc);
 	if (!find_port(net->spec.device, &device->id))
@@ -142,21 +143,21 @@ static int find(struct dpdk_net *net)
 /* ---- which memory ---- */
 
 /* Such devices show all of DPDK's memory to their other end, and fail if it knows of any that is not its own. */
-static bool shares_memory(const char *words)
+static bool shares_memory(const char *devargs)
 {
-	return words && (strstr(words, "virtio_user") || strstr(words, "zero-copy=yes"));
+	return devargs && (strstr(devargs, "virtio_user") || strstr(devargs, "zero-copy=yes"));
 }
 
 static void find_reach(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
 	struct dpdk_memory *memory = &net->device.memory;
 
-	memory->card = weft__dpdk_is_pci(net->spec.device) ? info->device : NULL;
+	memory->nic = weft__dpdk_is_pci(net->spec.device) ? info->device : NULL;
 	memory->maps_alone = strstr(info->driver_name, "mlx"); /* which are not of vfio */
-	memory->reach = memory->card ? REACH_MAPPED : known(info->driver_name)->reach;
+	memory->reach = memory->nic ? REACH_MAPPED : known(info->driver_name)->reach;
 	if (shares_memory(net->spec.device))
 		memory->why = "the device shares no other memory with its peer";
-	else if (memory->card && shares_memory(secure_getenv("WEFT_DPDK_DEVICE")))
+	else if (memory->nic && shares_memory(secure_getenv("WEFT_DPDK_DEVICE")))
 		memory->why =
 			"virtio-user, or memif without copies, does not work beside a NIC that accesses other memory";
 	else if (memory->reach == REACH_EAL || strstr(info->driver_name, "nfp")) /* whose addresses have 40 bits */
@@ -180,7 +181,7 @@ static int refuse_used(const struct dpdk_net *net)
 /* Which devices have a net. Thread: init, with nothing else going on. */
 static _Atomic bool used[RTE_MAX_ETHPORTS];
 
-/* Devices made of rings have none: one of those that anybody may choose, by the address of IP. */
+/* Ring devices have none, and get a locally administered one, made from the IP address. */
 static void find_mac(struct dpdk_net *net)
 {
 	const struct frame_host *host = &net->own.host;
@@ -203,13 +204,13 @@ static int open_found(struct dpdk_net *net)
 	if (rc < 0)
 		return weft__dpdk_no_device(net->spec.device, "reports no device information", rc);
 	driver = known(info.driver_name);
-	device->restarts = driver->gives_up && strstr(net->spec.device, driver->gives_up);
-	device->apart = driver->apart;
+	device->restarts = driver->restart_devarg && strstr(net->spec.device, driver->restart_devarg);
+	device->uses_interrupt_thread = driver->uses_interrupt_thread;
 	device->copies = driver->copies;
 	device->copies_why = driver->why;
 	device->counts_from_pool = driver->counts_from_pool;
-	device->calls_system = driver->calls_system;
-	device->reads_room = driver->reads_room;
+	device->makes_syscalls = driver->makes_syscalls;
+	device->reads_peer_ring = driver->reads_peer_ring;
 	device->jumbo = driver->jumbo;
 	device->interface = info.if_index;
 	device->needs_prepare = driver->needs_prepare;
@@ -226,8 +227,8 @@ static int open_found(struct dpdk_net *net)
 	if (rc < 0)
 		return rc;
 	find_mac(net);
-	rc = weft__dpdk_line_start(net);
-	/* Who waits for another end tries again. */
+	rc = weft__dpdk_link_start(net);
+	/* A client whose server is absent is started again later. */
 	if (rc < 0 && !device->restarts)
 		return weft__dpdk_no_device(net->spec.device, "does not start", rc);
 	net->own.mark = FRAME_CHOOSES;
@@ -290,7 +291,7 @@ void weft__dpdk_device_close(struct dpdk_net *net)
 	struct dpdk_device *device = &net->device;
 
 	weft__dpdk_neighbour_socket_close(net);
-	weft__dpdk_line_end(net);
+	weft__dpdk_link_end(net);
 	weft__xdp_close(&net->sockets);
 	weft__dpdk_pool_close(device);
 	atomic_store_explicit(&used[device->id], false, memory_order_relaxed);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Segments that cards reach, at the addresses that they have for us. Those of the arena are mapped by the runner once a worker
+ * Segments that NICs reach, at the addresses that they have for us. Those of the arena are mapped by the runner once a worker
  * has wanted to send from them.
  */
 #define ALLOW_EXPERIMENTAL_API /* rte_dev_dma_map, in 22.11 */
@@ -15,7 +15,7 @@
 
 enum mapping { UNMAPPED, WANTED, MAPPED, REFUSED };
 
-/* DPDK knows a segment once for the process, and all cards of vfio share their mappings: the last user ends them. */
+/* DPDK knows a segment once for the process, and all NICs of vfio share their mappings: the last user ends them. */
 static struct use {
 	const char *base;
 	const struct rte_device *alone; /* NULL: for those of vfio */
@@ -26,7 +26,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 /* The one that there is, or one without users; NULL: there are too many. */
 static struct use *use_of(const struct dpdk_memory *memory, const struct weft_segment *segment)
 {
-	const struct rte_device *alone = memory->maps_alone ? memory->card : NULL;
+	const struct rte_device *alone = memory->maps_alone ? memory->nic : NULL;
 	struct use *spare = NULL;
 
 	for (size_t i = 0; i < RTE_DIM(uses); i++) {
@@ -48,14 +48,14 @@ static bool is_used(const struct weft_segment *segment)
 	return false;
 }
 
-static bool map_first(struct rte_device *card, const struct weft_segment *segment)
+static bool map_first(struct rte_device *nic, const struct weft_segment *segment)
 {
 	size_t page_bytes = segment->pages == WEFT_PAGES_HUGETLB ? RTE_PGSIZE_2M : (size_t)getpagesize();
 	bool known = is_used(segment);
 
 	if (!known && rte_extmem_register(segment->base, segment->len_bytes, NULL, 0, page_bytes) != 0)
 		return false;
-	if (rte_dev_dma_map(card, segment->base, (uintptr_t)segment->base, segment->len_bytes) == 0)
+	if (rte_dev_dma_map(nic, segment->base, (uintptr_t)segment->base, segment->len_bytes) == 0)
 		return true;
 	if (!known)
 		rte_extmem_unregister(segment->base, segment->len_bytes);
@@ -69,7 +69,7 @@ bool weft__dpdk_map(const struct dpdk_memory *memory, const struct weft_segment 
 
 	pthread_mutex_lock(&lock);
 	use = use_of(memory, segment);
-	mapped = use && (use->count || map_first(memory->card, segment));
+	mapped = use && (use->count || map_first(memory->nic, segment));
 	if (mapped)
 		use->count++;
 	pthread_mutex_unlock(&lock);
@@ -83,7 +83,7 @@ void weft__dpdk_unmap(const struct dpdk_memory *memory, const struct weft_segmen
 	pthread_mutex_lock(&lock);
 	use = use_of(memory, segment);
 	if (use && use->count && !--use->count) {
-		rte_dev_dma_unmap(memory->card, segment->base, (uintptr_t)segment->base, segment->len_bytes);
+		rte_dev_dma_unmap(memory->nic, segment->base, (uintptr_t)segment->base, segment->len_bytes);
 		if (!is_used(segment))
 			rte_extmem_unregister(segment->base, segment->len_bytes);
 	}
@@ -121,7 +121,7 @@ static void map_one(struct dpdk_net *net, uint32_t segment_id)
 		weft_log(WEFT_LOG_INFO, "dpdk", "mapped segment %u for %.120s", segment_id, net->spec.device);
 	else
 		weft_log(WEFT_LOG_WARN, "dpdk", "copies from segment %u, which cannot be mapped for %.120s: %s",
-			 segment_id, net->spec.device, weft__dpdk_complaint());
+			 segment_id, net->spec.device, weft__dpdk_last_error());
 }
 
 void weft__dpdk_map_wanted(struct dpdk_net *net)

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Datagrams over any ethdev of DPDK, from the inside.
+ * The DPDK driver's internals: UDP over any ethdev.
  *
- *   device   one ethdev, with a pool of buffers and as many pairs of queues as it has, at most one for each core
- *   net      one device, one address of IP, one port of UDP
- *   port     looks into a queue, and gives what is for other ports to them by their rings. A queue belongs to whoever looks
- *            into it at the moment: nobody waits for a worker that sleeps
+ *   device   one ethdev, with an mbuf pool and at most one pair of queues for each worker
+ *   net      one device, one IP address, one UDP port
+ *   port     polls a queue, and passes packets for other ports to their rings. Any port may lock and poll any queue, so
+ *            nothing waits for a worker that sleeps
  *
  * Packets to a net's own address never reach the device: they go into the rings.
  */
@@ -29,11 +29,11 @@
 #define DPDK_QUEUES_MAX 32u
 #define DPDK_DESCRIPTORS 1024u
 #define DPDK_RING_PACKETS 1024u                     /* that other ports have received for one */
-#define DPDK_WAITING_MAX 64u                        /* packets of a route whose hardware address is being asked for */
+#define DPDK_WAITING_MAX 64u                        /* packets of a route whose MAC address is being asked for */
 #define DPDK_ALL_WAITING_MAX (8 * DPDK_WAITING_MAX) /* of all routes of a port */
-#define DPDK_ANSWER_TURNS 2u /* after an awaited packet, in which a port looks for its answer more than once */
+#define DPDK_REPLY_TURNS 2u /* after an awaited packet, in which a port polls for the reply more than once */
 #define DPDK_DEGRADED_MAX 5u
-#define DPDK_HEADS_BYTES RTE_ALIGN(FRAME_HEAD_MAX + sizeof(struct rte_vlan_hdr), 16) /* covers any frame's headers */
+#define DPDK_HEADERS_BYTES RTE_ALIGN(FRAME_HEAD_MAX + sizeof(struct rte_vlan_hdr), 16) /* covers any frame's headers */
 
 /* In front of the bytes of each buffer: who sent what is in it. */
 struct dpdk_meta {
@@ -42,25 +42,25 @@ struct dpdk_meta {
 	uint8_t reserved[7];
 };
 
-/* Each direction of each queue is one's who has it at the moment. */
-struct dpdk_turn {
+/* The try-lock of one direction of one queue. */
+struct dpdk_queue_lock {
 	_Alignas(WEFT_CACHE_LINE) _Atomic bool taken;
-	_Atomic uint64_t looked_ns; /* when its own worker did last, about */
+	_Atomic uint64_t polled_ns; /* when its own worker last polled it, roughly */
 };
 
 struct dpdk_device {
 	uint16_t id;
 	bool probed;   /* by us, so we remove it */
 	bool restarts; /* it is started again when the other end is lost: what DPDK's driver does not do by itself */
-	bool apart;    /* it is started and ended in DPDK's thread of interrupts */
-	bool jumbo;    /* how long packets are is not DPDK's business, which takes all for short */
-	bool counts_from_pool; /* it finds bytes by arithmetic on the pool, so that they stay where it put them */
-	bool calls_system, reads_room;  /* see the drivers in device.c */
-	bool sums_tx;                   /* it puts check sums into what it sends */
-	bool is_down;                   /* what was told of its link; the runner's */
-	bool isolated;                  /* the kernel shares the port: see isolate.c */
-	bool steers;                    /* RSS is set up as steer.h says */
-	bool needs_prepare, has_timers; /* see the drivers in device.c */
+	bool uses_interrupt_thread; /* it is started and ended in DPDK's interrupt thread */
+	bool jumbo;                 /* how long packets are is not DPDK's business, which takes all for short */
+	bool counts_from_pool;      /* it finds bytes by arithmetic on the pool, so that they stay where it put them */
+	bool makes_syscalls, reads_peer_ring; /* see the drivers in device.c */
+	bool tx_checksum_offload;             /* it puts checksums into what it sends */
+	bool is_down;                         /* the link state that was last logged; the runner's */
+	bool isolated;                        /* the kernel shares the port: see isolate.c */
+	bool steers;                          /* RSS is set up as steer.h says */
+	bool needs_prepare, has_timers;       /* see the drivers in device.c */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
@@ -69,11 +69,11 @@ struct dpdk_device {
 	struct rte_mempool *pool;
 	const char *copies_why;
 	_Atomic bool started;
-	_Atomic bool parted;       /* the other end goes: nobody looks into its memory until the line is down */
-	bool emptied;              /* by being started again, since it was last up */
-	unsigned int down_looks;   /* how often it was down when the runner looked */
-	unsigned int parted_looks; /* and how often the other end was about to go */
-	struct dpdk_turn rx[DPDK_QUEUES_MAX], tx[DPDK_QUEUES_MAX];
+	_Atomic bool peer_closing;   /* memif's peer is closing: its memory is not read until the link is down */
+	bool flushed;                /* by a restart, since the link was last up */
+	unsigned int down_checks;    /* consecutive checks that found the link down */
+	unsigned int closing_checks; /* checks since peer_closing was set */
+	struct dpdk_queue_lock rx[DPDK_QUEUES_MAX], tx[DPDK_QUEUES_MAX];
 	struct dpdk_memory memory;
 	uint16_t port_mtu;        /* at least mtu: an isolated port keeps the kernel's */
 	unsigned int start_lcore; /* whose list has the PMD's timers */
@@ -83,10 +83,10 @@ struct dpdk_device {
 
 struct dpdk_port;
 
-/* How the runner, which has little to do, is spared looking: workers do, and wake it. */
-struct dpdk_door {
+/* See runner_wakeup.c. */
+struct dpdk_wakeup {
 	_Atomic bool asleep;
-	struct weft_timer look; /* in case that no worker looks */
+	struct weft_timer timer; /* in case no worker polls */
 };
 
 struct dpdk_net {
@@ -103,9 +103,9 @@ struct dpdk_net {
 	struct weft_worker *runner; /* NULL: it will have no ports */
 	void (*cut)(void *user);    /* as in weft_net_opts */
 	void *user;
-	struct weft_timer look; /* at the line */
+	struct weft_timer timer; /* checks the link */
 	struct neighbours neighbours;
-	struct dpdk_door door;
+	struct dpdk_wakeup wakeup;
 	_Atomic(struct rte_ring *) rings[WEFT_NET_PORTS_MAX]; /* each made with its first port */
 	_Atomic bool open[WEFT_NET_PORTS_MAX];
 	struct dpdk_port *ports[WEFT_NET_PORTS_MAX];
@@ -124,14 +124,14 @@ struct dpdk_route {
 	bool from_own_port; /* the next frame comes from our own port, whichever worker it is for */
 	uint8_t flow;       /* from 1, if the route is spread */
 	struct frame_template template;
-	uint64_t template_place; /* it was made when this was known of the neighbour, */
+	uint64_t template_state; /* the neighbour's state that it was made for */
 	unsigned int
 		template_worker; /* and leads to that worker of the host's: see steer.h. 0: to none in particular */
 	struct weft_list in_waiting;
 	unsigned int waiting_count;
-	uint64_t waiting_ns;       /* since when */
-	struct rte_mbuf **waiting; /* DPDK_WAITING_MAX, while there are some: in the data of */
-	struct rte_mbuf *keeper;   /* a buffer that is nobody's packet. An idle route has none */
+	uint64_t waiting_ns;           /* since when */
+	struct rte_mbuf **waiting;     /* DPDK_WAITING_MAX, while there are some: in the data of */
+	struct rte_mbuf *waiting_mbuf; /* this mbuf, which holds no packet. An idle route has none */
 };
 
 /* All that a PMD reads of a buffer that is sent, but for where its bytes are. */
@@ -144,24 +144,24 @@ struct dpdk_fields {
 struct dpdk_prepared {
 	struct rte_mbuf *mbuf;
 	uint8_t *payload;
-	uint64_t heads_sum;
+	uint64_t headers_sum;
 	/* what the packet must be like */
 	struct weft_net_route *route;
-	uint64_t place; /* of its neighbour */
+	uint64_t state; /* of its neighbour */
 	uint32_t len_bytes;
 	uint16_t steer;
 	uint8_t ecn;
 	/* for the next one like it */
 	bool is_pattern;
-	uint16_t head_bytes;
-	uint8_t heads[DPDK_HEADS_BYTES];
+	uint16_t header_bytes;
+	uint8_t headers[DPDK_HEADERS_BYTES];
 	struct dpdk_fields fields;
 };
 
 /* The last plain frame that was received. One with the same headers needs no more checks. */
 struct dpdk_predicted {
-	uint8_t heads[FRAME_V4_HEAD_BYTES - sizeof(uint16_t)]; /* without UDP's checksum */
-	uint32_t frame_bytes;                                  /* 0: none */
+	uint8_t headers[FRAME_V4_HEAD_BYTES - sizeof(uint16_t)]; /* without UDP's checksum */
+	uint32_t frame_bytes;                                    /* 0: none */
 	struct weft_net_rx packet;
 };
 
@@ -173,17 +173,17 @@ struct dpdk_port {
 	uint16_t queue; /* its own, or another worker's */
 	bool owns_queue;
 	uint8_t next_flow;
-	struct dpdk_turn *rx_turn, *tx_turn; /* of that queue */
-	uint64_t now_ns;                     /* the worker's, at the last rx */
-	uint16_t other;                      /* of the others, the next to look into */
-	struct weft_list waiting;            /* routes */
-	unsigned int waiting_count;          /* their packets */
+	struct dpdk_queue_lock *rx_lock, *tx_lock; /* of that queue */
+	uint64_t now_ns;                           /* the worker's, at the last rx */
+	uint16_t other;                            /* of the others, the next to poll */
+	struct weft_list waiting;                  /* routes */
+	unsigned int waiting_count;                /* their packets */
 	unsigned int held_count;
 	struct rte_mbuf *held[DPDK_BURST]; /* handed up by the last rx */
 	struct rte_mbuf *spare;            /* one of those, as if it were in the pool; may be NULL */
 	struct dpdk_predicted predicted;
 	struct dpdk_prepared prepared;
-	unsigned int answer_turns; /* of DPDK_ANSWER_TURNS, that are left */
+	unsigned int reply_turns; /* of DPDK_REPLY_TURNS, that are left */
 	unsigned int batch_count;
 	struct rte_mbuf *batch[DPDK_BURST]; /* under construction for one call of the device */
 	struct weft_net_stats stats;
@@ -214,26 +214,26 @@ static inline void weft__dpdk_join(void)
 	if (WEFT_UNLIKELY(!weft__dpdk_joined))
 		weft__dpdk_join_now();
 }
-/* The last complaint of DPDK's, for an error. Thread: init. */
-const char *weft__dpdk_complaint(void);
-/* Makes these two texts the last complaint. Thread: init. */
-void weft__dpdk_complain(const char *what, const char *why);
-/* What comes next has nothing to do with it. Thread: init. */
-void weft__dpdk_complaint_forget(void);
+/* DPDK's last error message. Thread: init. */
+const char *weft__dpdk_last_error(void);
+/* Replaces it with these two texts. Thread: init. */
+void weft__dpdk_set_last_error(const char *what, const char *why);
+/* Thread: init. */
+void weft__dpdk_clear_last_error(void);
 
 /* ---- socket.c ---- */
 /* Removes what a server that was killed has left, if this device is one. -WEFT_EBUSY: one of vhost lives there. */
 int weft__dpdk_socket_clear(const char *device);
 
-/* ---- rights.c ---- */
+/* ---- prerequisites.c ---- */
 /* Whether something that such a device needs is not there, and what: a phrase for an error. */
 bool weft__dpdk_lacks(const char *device, char *text, size_t size);
 /* Whether this NIC stays bound to its kernel driver while DPDK uses it. */
 bool weft__dpdk_is_bifurcated(const char *nic);
 
-/* ---- apart.c ---- */
-/* Does it where this device wants it done, and waits for it. */
-int weft__dpdk_apart(struct dpdk_device *device, int (*work)(struct dpdk_device *device));
+/* ---- interrupt_thread.c ---- */
+/* Runs work in the thread that this PMD needs, and waits for it. */
+int weft__dpdk_run_control(struct dpdk_device *device, int (*work)(struct dpdk_device *device));
 
 /* ---- device.c ---- */
 /* -WEFT_ENODEV, -WEFT_EADDRINUSE, -WEFT_ENOMEM, -WEFT_EINVAL ... */
@@ -276,23 +276,23 @@ bool weft__interface_is_up(unsigned int interface);
 /* -WEFT_EBUSY: the device would take all packets of an interface at which the kernel is reached. */
 int weft__interface_is_free(const char *device);
 
-/* ---- line.c ---- */
-void weft__dpdk_line_init(struct dpdk_net *net);
-/* From now on the runner tells when the link goes and comes, and has a device started again that does not do so itself. */
-int weft__dpdk_line_start(struct dpdk_net *net);
+/* ---- link.c ---- */
+void weft__dpdk_link_init(struct dpdk_net *net);
+/* Starts the device. From now on the runner logs link changes, and restarts or resets the device when needed. */
+int weft__dpdk_link_start(struct dpdk_net *net);
 /* Waits until a NIC has a link, or WEFT_DPDK_LINK_TIMEOUT has passed, which is no error. -WEFT_EINVAL. */
 int weft__dpdk_await_link(const struct dpdk_net *net);
 /* Stops a device that no longer transmits, and has the runner reset it. Thread: any that has no queue at the moment. */
 void weft__dpdk_stop_hung(struct dpdk_net *net);
 /* Harmless when it was not started. */
-void weft__dpdk_line_end(struct dpdk_net *net);
-bool weft__dpdk_line_is_up(const struct dpdk_device *device);
+void weft__dpdk_link_end(struct dpdk_net *net);
+bool weft__dpdk_link_is_up(const struct dpdk_device *device);
 
-/* ---- memif_part.c ---- */
-/* Says that we go, if this is a line of memif. */
-void weft__dpdk_memif_part(struct dpdk_net *net);
-/* Looks at a line whose other end has said so. Thread: runner. */
-void weft__dpdk_memif_look(struct dpdk_device *device, bool up);
+/* ---- memif_close.c ---- */
+/* Announces the close to a memif peer. */
+void weft__dpdk_memif_close(struct dpdk_net *net);
+/* Checks a link whose peer has announced its close. Thread: runner. */
+void weft__dpdk_memif_check(struct dpdk_device *device, bool up);
 
 /* ---- vlan.c ---- */
 /* Puts the tag of our VLAN into a frame, if there is one. */
@@ -300,36 +300,36 @@ void weft__dpdk_tag(const struct dpdk_device *device, struct rte_mbuf *frame);
 /* Takes the tag out of one that has come; false: it is of another VLAN. */
 bool weft__dpdk_untag(const struct dpdk_device *device, struct rte_mbuf *frame);
 
-/* ---- control.c: questions and answers between hosts ---- */
-void weft__dpdk_heard(struct dpdk_port *port, const struct eth_frame *frame);
+/* ---- arp.c ---- */
+void weft__dpdk_neighbour_input(struct dpdk_port *port, const struct eth_frame *frame);
 void weft__dpdk_announce(struct dpdk_port *port);
-/* Asks where the route's host is, if it is time to. */
-void weft__dpdk_ask(struct dpdk_port *port, struct dpdk_route *route, uint64_t now_ns);
+/* Sends an ARP request or neighbour solicitation for the route's next hop, if one is due. */
+void weft__dpdk_resolve(struct dpdk_port *port, struct dpdk_route *route, uint64_t now_ns);
 
 /* ---- rx.c ---- */
 unsigned int weft__dpdk_rx(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
 /* Gives back what was handed up, and what lies in the ring. */
 void weft__dpdk_rx_forget(struct dpdk_port *port);
 
-/* ---- door.c ---- */
-void weft__dpdk_door_open(struct dpdk_net *net);
-void weft__dpdk_door_close(struct dpdk_net *net);
+/* ---- runner_wakeup.c ---- */
+void weft__dpdk_wakeup_init(struct dpdk_net *net);
+void weft__dpdk_wakeup_fini(struct dpdk_net *net);
 void weft__dpdk_arm(struct weft_net_port *port, bool on);
 /* Something was put into the runner's ring. Thread: any port's worker. */
-void weft__dpdk_door_knock(struct dpdk_net *net);
+void weft__dpdk_wake_runner(struct dpdk_net *net);
 
 /* ---- prepared.c ---- */
 unsigned int weft__dpdk_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
 unsigned int weft__dpdk_reserve(struct weft_net_port *port, const struct weft_net_tx *first, const uint32_t *lens,
 				void **buffers, unsigned int count);
 unsigned int weft__dpdk_commit(struct weft_net_port *port, const struct weft_net_tx *first);
-/* Has the device find out now how much room it has, which the prepared frame would wait for. */
+/* Has the PMD read its peer's ring index now, so that the prepared frame does not wait for that. */
 void weft__dpdk_warm_up(struct dpdk_port *port);
 /* Lets go of the prepared frame, if there is one. */
 void weft__dpdk_unprepare(struct dpdk_port *port);
 
 /* ---- tx.c ---- */
-/* Sends what waits for hardware addresses that have come, and asks for others; puts buffers that have been sent. */
+/* Sends what waits for MAC addresses that have come, and asks for others; puts buffers that have been sent. */
 void weft__dpdk_reap(struct weft_net_port *port);
 /* Sends frames, and loses those that the device does not take; how many it took. Takes. */
 unsigned int weft__dpdk_send_some(struct dpdk_port *port, struct rte_mbuf **frames, unsigned int count);
@@ -346,27 +346,27 @@ bool weft__dpdk_is_also_from(const struct weft_net_route *route, const struct we
 void weft__dpdk_end_of(const struct weft_net_address *address, struct frame_end *out);
 void weft__dpdk_address_of(const struct frame_end *end, struct weft_net_address *out);
 
-/* ---- turns. A false one is tried again by the caller's next turn ---- */
+/* ---- queue locks. A caller that fails tries again in its next turn ---- */
 
-static inline bool weft__dpdk_take(struct dpdk_turn *turn)
+static inline bool weft__dpdk_trylock(struct dpdk_queue_lock *lock)
 {
 	/* The load spares others the cache line. acquire: pairs with the release below, after which the queue is as its last
 	 * user left it. */
-	return WEFT_LIKELY(!atomic_load_explicit(&turn->taken, memory_order_relaxed)) &&
-	       WEFT_LIKELY(!atomic_exchange_explicit(&turn->taken, true, memory_order_acquire));
+	return WEFT_LIKELY(!atomic_load_explicit(&lock->taken, memory_order_relaxed)) &&
+	       WEFT_LIKELY(!atomic_exchange_explicit(&lock->taken, true, memory_order_acquire));
 }
 
-static inline void weft__dpdk_leave(struct dpdk_turn *turn)
+static inline void weft__dpdk_unlock(struct dpdk_queue_lock *lock)
 {
 	/* release: pairs with the acquire above. */
-	atomic_store_explicit(&turn->taken, false, memory_order_release);
+	atomic_store_explicit(&lock->taken, false, memory_order_release);
 }
 
-/* Whether the queues may be used. With a turn. */
-static inline bool weft__dpdk_line_is_open(const struct dpdk_device *device)
+/* The caller holds a queue's lock. */
+static inline bool weft__dpdk_queues_are_usable(const struct dpdk_device *device)
 {
 	return WEFT_LIKELY(atomic_load_explicit(&device->started, memory_order_relaxed)) &&
-	       WEFT_LIKELY(!atomic_load_explicit(&device->parted, memory_order_relaxed));
+	       WEFT_LIKELY(!atomic_load_explicit(&device->peer_closing, memory_order_relaxed));
 }
 
 static inline struct dpdk_port *weft__dpdk_port_of(struct weft_net_port *base)

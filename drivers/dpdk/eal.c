@@ -30,13 +30,13 @@
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static bool started, adopted;
 static pthread_key_t joined; /* threads that leave DPDK when they end */
-static char complaint[160];
+static char last_error[160];
 static char failure[400]; /* of our last attempt to start it */
 
-/* ---- what DPDK says ---- */
+/* ---- DPDK's log ---- */
 
-/* What follows the line that has said why a device is not to be had. */
-static bool is_afterword(const char *text, size_t len)
+/* Generic messages that follow the one with the cause. */
+static bool is_follow_up(const char *text, size_t len)
 {
 	static const char *const words[] = {
 		"Driver cannot attach the device",   "Failed to attach device on primary", "Invalid kvargs value",
@@ -49,7 +49,7 @@ static bool is_afterword(const char *text, size_t len)
 	return false;
 }
 
-static ssize_t hear(void *cookie, const char *text, size_t len)
+static ssize_t on_log(void *cookie, const char *text, size_t len)
 {
 	int level = rte_log_cur_msg_loglevel();
 	size_t line = len;
@@ -57,8 +57,8 @@ static ssize_t hear(void *cookie, const char *text, size_t len)
 	(void)cookie;
 	while (line && text[line - 1] == '\n')
 		line--;
-	if (line && level > 0 && (unsigned int)level <= RTE_LOG_ERR && !(complaint[0] && is_afterword(text, line)))
-		snprintf(complaint, sizeof complaint, "%.*s", (int)line, text);
+	if (line && level > 0 && (unsigned int)level <= RTE_LOG_ERR && !(last_error[0] && is_follow_up(text, line)))
+		snprintf(last_error, sizeof last_error, "%.*s", (int)line, text);
 	/* It ends the process where it panics, and says why only here. What else matters is in the error of whoever called. */
 	if (line && level > 0 && (unsigned int)level <= RTE_LOG_CRIT)
 		weft_log(WEFT_LOG_ERROR, "dpdk", "DPDK gives up: %.*s", (int)line, text);
@@ -67,9 +67,9 @@ static ssize_t hear(void *cookie, const char *text, size_t len)
 	return (ssize_t)len;
 }
 
-static void listen_to_dpdk(void)
+static void capture_log(void)
 {
-	FILE *stream = fopencookie(NULL, "w", (cookie_io_functions_t){.write = hear});
+	FILE *stream = fopencookie(NULL, "w", (cookie_io_functions_t){.write = on_log});
 
 	if (!stream)
 		return;
@@ -77,24 +77,24 @@ static void listen_to_dpdk(void)
 	rte_openlog_stream(stream);
 }
 
-const char *weft__dpdk_complaint(void)
+const char *weft__dpdk_last_error(void)
 {
-	return complaint[0] ? complaint : "DPDK does not say why";
+	return last_error[0] ? last_error : "DPDK does not say why";
 }
 
-void weft__dpdk_complain(const char *what, const char *why)
+void weft__dpdk_set_last_error(const char *what, const char *why)
 {
-	snprintf(complaint, sizeof complaint, "%s%s", what, why);
+	snprintf(last_error, sizeof last_error, "%s%s", what, why);
 }
 
-void weft__dpdk_complaint_forget(void)
+void weft__dpdk_clear_last_error(void)
 {
-	complaint[0] = 0;
+	last_error[0] = 0;
 }
 
 /* ---- threads ---- */
 
-static void part(void *value)
+static void unregister_thread(void *value)
 {
 	(void)value;
 	rte_thread_unregister();
@@ -254,11 +254,11 @@ static int refuse_start(const struct start *start)
 {
 	const char *advice = start->extra[0] ? "check WEFT_DPDK_EAL_ARGS" : "see \"dpdk\" in docs/operate/networks.md";
 
-	if (strstr(weft__dpdk_complaint(), "physical addresses are not available"))
+	if (strstr(weft__dpdk_last_error(), "physical addresses are not available"))
 		advice = "without an IOMMU it needs 32 free huge pages and CAP_SYS_ADMIN";
 	/* After a failure of ours, DPDK says that it has been started. */
 	if (start->error != EALREADY)
-		snprintf(failure, sizeof failure, "%s (%s); %s", rte_strerror(start->error), weft__dpdk_complaint(),
+		snprintf(failure, sizeof failure, "%s (%s); %s", rte_strerror(start->error), weft__dpdk_last_error(),
 			 advice);
 	return weft_set_error(weft_error_from_errno(start->error), "dpdk: DPDK does not start: %s", failure);
 }
@@ -274,10 +274,10 @@ static int start_now(const struct dpdk_spec *first)
 	rc = add_user_arguments(&start);
 	if (rc < 0)
 		return rc;
-	if (pthread_key_create(&joined, part) != 0)
+	if (pthread_key_create(&joined, unregister_thread) != 0)
 		return weft_set_error(WEFT_ENOMEM, "dpdk: no key for threads");
 	if (!rte_log_get_stream() || rte_log_get_stream() == stderr)
-		listen_to_dpdk();
+		capture_log();
 	rc = weft_thread_start(run, &start, 0, &thread);
 	if (rc < 0) {
 		pthread_key_delete(joined);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Frames of Ethernet that a net of dpdk sends and receives: UDP over IPv4 or IPv6, and the questions and answers by which
- * hosts find each other's hardware addresses (ARP, RFC 826; neighbour discovery, RFC 4861). Pure: bytes in, bytes out.
+ * The Ethernet frames that the DPDK driver sends and receives: UDP over IPv4 or IPv6, ARP (RFC 826) and neighbour discovery
+ * (RFC 4861). Pure: bytes in, bytes out.
  */
 #ifndef FRAME_H
 #define FRAME_H
@@ -17,7 +17,7 @@
 #define FRAME_V4_HEAD_BYTES 42u /* Ethernet, IP and UDP as they are written here */
 #define FRAME_V6_HEAD_BYTES 62u
 #define FRAME_HEAD_MAX FRAME_V6_HEAD_BYTES
-#define FRAME_NEIGHBOUR_MAX 94u /* the longest question or answer */
+#define FRAME_NEIGHBOUR_MAX 94u /* the longest ARP or neighbour discovery frame */
 
 /* A host of one IP. Unused bytes are 0. */
 struct frame_host {
@@ -43,9 +43,9 @@ enum frame_kind {
 	FRAME_FOREIGN,  /* none of what is read here, or not for this host: another's business */
 	FRAME_BAD,      /* for us, and it contradicts itself */
 	FRAME_UDP,      /* payload for our port */
-	FRAME_QUESTION, /* who has our address? */
-	FRAME_ANSWER,   /* it is at ...; also who says so unasked */
-	FRAME_FAREWELL, /* the other end of a line between two is about to go */
+	FRAME_QUESTION, /* an ARP request or neighbour solicitation for our address */
+	FRAME_ANSWER,   /* an ARP reply or neighbour advertisement, solicited or not */
+	FRAME_FAREWELL, /* a memif peer is about to close */
 };
 
 struct eth_frame {
@@ -67,7 +67,7 @@ enum frame_checked { FRAME_CHECKED_IP = 1 << 0, FRAME_CHECKED_UDP = 1 << 1 };
 void weft__eth_frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own, unsigned int checked,
 			  struct eth_frame *out);
 
-/* Nobody is at no address, nor at that of a group: what says so is not to be answered. */
+/* Rejects the unspecified address and multicast as a source. */
 static inline bool weft__frame_is_one_v4(const uint8_t *host)
 {
 	return host[0] != 0 && host[0] < 224;
@@ -90,33 +90,35 @@ uint32_t weft__frame_plain_read(const uint8_t *bytes, uint32_t len_bytes, const 
 /* What all frames from one end to another have in common: made once, so that each of them only adds what is its own (RFC 1624). */
 struct frame_template {
 	uint8_t bytes[FRAME_HEAD_MAX];
-	uint16_t head_bytes;
+	uint16_t header_bytes;
 	uint16_t ip_sum, pseudo_sum, udp_sum; /* without lengths and marks; that of UDP with the pseudo header */
 };
 
 void weft__frame_template(struct frame_template *out, const struct frame_end *from, const struct frame_end *to);
-/* The headers in front of a payload of so many bytes, without the check sum of UDP. Returns their length. */
-uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *template, uint8_t ecn,
-				uint32_t payload_bytes);
-/* Puts the check sum of UDP into a frame that weft__frame_write_head began; payload_sum is by weft__frame_sum. */
+/* The headers in front of a payload of so many bytes, without the checksum of UDP. Returns their length. */
+uint32_t weft__frame_write_headers(uint8_t *bytes, const struct frame_template *template, uint8_t ecn,
+				   uint32_t payload_bytes);
+/* Puts the checksum of UDP into a frame that weft__frame_write_headers began; payload_sum is by weft__frame_sum. */
 void weft__frame_seal(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes,
 		      uint64_t payload_sum);
 /* The same in two steps: what the headers add to the sum; and that with the payload's, into the header before the payload. */
-uint64_t weft__frame_heads_sum(const struct frame_template *template, uint32_t payload_bytes);
+uint64_t weft__frame_headers_sum(const struct frame_template *template, uint32_t payload_bytes);
 void weft__frame_put_udp_sum(uint8_t *payload, uint64_t sum);
 /* The same for a device that sums the rest: the sum of what is not in UDP itself. */
 void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes);
-/* Who has this host? Asks all; or, if to_mac is given, him only whether he still has it. Both return the length of the
- * frame, at most FRAME_NEIGHBOUR_MAX. */
+/*
+ * An ARP request or neighbour solicitation: broadcast, or unicast if to_mac is given. Both functions return the frame's
+ * length, at most FRAME_NEIGHBOUR_MAX.
+ */
 uint32_t weft__frame_write_question(uint8_t *bytes, const struct frame_end *own, const struct frame_host *who,
 				    const uint8_t *to_mac);
-/* We do. To one who asked; or to all, unasked, if `to` is NULL. */
+/* The reply to `to`, or a gratuitous announcement if that is NULL. */
 uint32_t weft__frame_write_answer(uint8_t *bytes, const struct frame_end *own, const struct frame_end *to);
 
-/* We go; for the other end of a line, where there is but one. */
+/* The close message of a point-to-point link. */
 uint32_t weft__frame_write_farewell(uint8_t *bytes, const struct frame_end *own);
 
-/* ---- frame_sum.c ---- */
+/* ---- frame_checksum.c ---- */
 
 /* The sum of 16-bit words in the order of bytes of this machine, to go on with; and folded, ready to be stored as it is. */
 uint64_t weft__frame_sum(const void *bytes, size_t len_bytes, uint64_t sum);
@@ -177,13 +179,13 @@ enum {
 #define TYPE_V4 0x0800u
 #define TYPE_ARP 0x0806u
 #define TYPE_V6 0x86ddu
-#define TYPE_FAREWELL 0x88b5u /* set apart for whoever wants it on his own network */
-#define FAREWELL_TEXT "weft farewell"
-#define FAREWELL_BYTES 13u
+#define TYPE_LOCAL 0x88b5u /* IEEE 802's local experimental EtherType */
+#define CLOSE_TEXT "weft farewell"
+#define CLOSE_BYTES 13u
 #define PROTOCOL_UDP 17u
 #define PROTOCOL_ICMP6 58u
-#define ND_QUESTION 135u
-#define ND_ANSWER 136u
+#define ND_SOLICITATION 135u
+#define ND_ADVERTISEMENT 136u
 #define ND_FLAG_SOLICITED 0x40u
 #define ND_FLAG_OVERRIDE 0x20u
 #define ND_HOPS 255u
@@ -194,8 +196,8 @@ enum {
 	{                                  \
 		253, 1, 'w', 'e', 'f', 't' \
 	}
-#define ARP_ASK 1u
-#define ARP_TELL 2u
+#define ARP_REQUEST 1u
+#define ARP_REPLY 2u
 
 static inline uint16_t weft__get16(const uint8_t *at)
 {

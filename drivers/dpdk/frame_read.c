@@ -62,22 +62,22 @@ static void read_arp(const struct frame_parser *reader, const uint8_t *arp, uint
 	if (len_bytes < ARP_BYTES || memcmp(arp, ether_v4, sizeof ether_v4) != 0)
 		return;
 	operation = weft__get16(arp + ARP_OPERATION);
-	if ((operation != ARP_ASK && operation != ARP_TELL) || !is_one_mac(arp + ARP_FROM_MAC) ||
+	if ((operation != ARP_REQUEST && operation != ARP_REPLY) || !is_one_mac(arp + ARP_FROM_MAC) ||
 	    !is_one_host(4, arp + ARP_FROM) || is_own(reader, 4, arp + ARP_FROM))
 		return;
 	set_host(&out->from.host, 4, arp + ARP_FROM);
 	memcpy(out->from.mac, arp + ARP_FROM_MAC, FRAME_MAC_BYTES);
 	out->from.mark = read_mark(arp + ARP_BYTES, len_bytes - ARP_BYTES);
-	if (operation == ARP_ASK && is_own(reader, 4, arp + ARP_TO))
+	if (operation == ARP_REQUEST && is_own(reader, 4, arp + ARP_TO))
 		out->kind = FRAME_QUESTION;
-	/* What is told to us, or what somebody says of himself to all. */
+	/* A reply to us, or a gratuitous ARP. */
 	else if (is_own(reader, 4, arp + ARP_TO) || memcmp(arp + ARP_FROM, arp + ARP_TO, 4) == 0)
 		out->kind = FRAME_ANSWER;
 }
 
 /* ---- neighbour discovery ---- */
 
-/* The hardware address among the options, and the mark; NULL if there is none, or they are broken. */
+/* The MAC address among the options, and the mark; NULL if there is none, or they are broken. */
 static const uint8_t *find_mac(const uint8_t *option, uint32_t len_bytes, uint8_t kind, uint8_t *mark)
 {
 	const uint8_t *mac = NULL;
@@ -104,14 +104,14 @@ static void read_icmp6(const struct frame_parser *reader, const uint8_t *ip, con
 	bool asks;
 
 	if (len_bytes < ND_OPTION || ip[V6_HOPS] != ND_HOPS || icmp[ND_TYPE + 1] != 0 ||
-	    (icmp[ND_TYPE] != ND_QUESTION && icmp[ND_TYPE] != ND_ANSWER))
+	    (icmp[ND_TYPE] != ND_SOLICITATION && icmp[ND_TYPE] != ND_ADVERTISEMENT))
 		return;
 	if (weft__frame_sum_end(
 		    weft__frame_sum(icmp, len_bytes, weft__frame_sum_pseudo(ip, 6, PROTOCOL_ICMP6, len_bytes))) != 0)
 		return;
-	asks = icmp[ND_TYPE] == ND_QUESTION;
+	asks = icmp[ND_TYPE] == ND_SOLICITATION;
 	mac = find_mac(icmp + ND_OPTION, len_bytes - ND_OPTION, asks ? OPTION_FROM_MAC : OPTION_MAC, &mark);
-	/* He who looks whether an address is free has none; his own is not ours as long as we have it. */
+	/* Duplicate address detection has no source address, and is ignored. */
 	if (!mac || !is_one_mac(mac) || !is_one_host(6, ip + V6_FROM) || is_own(reader, 6, ip + V6_FROM))
 		return;
 	if (asks ? !is_own(reader, 6, who) : !is_one_host(6, who) || is_own(reader, 6, who))
@@ -156,33 +156,33 @@ static void read_udp(const struct frame_parser *reader, const uint8_t *ip, uint8
 /* ---- IP ---- */
 
 /* Hardly a header has options, and one whose length is known needs no loop. */
-static uint64_t sum_v4(const uint8_t *ip, uint32_t head_bytes)
+static uint64_t sum_v4(const uint8_t *ip, uint32_t header_bytes)
 {
-	return WEFT_LIKELY(head_bytes == V4_BYTES) ? weft__frame_sum(ip, V4_BYTES, 0)
-						   : weft__frame_sum(ip, head_bytes, 0);
+	return WEFT_LIKELY(header_bytes == V4_BYTES) ? weft__frame_sum(ip, V4_BYTES, 0)
+						     : weft__frame_sum(ip, header_bytes, 0);
 }
 
 static void read_v4(const struct frame_parser *reader, const uint8_t *ip, uint32_t len_bytes)
 {
 	struct eth_frame *out = reader->out;
-	uint32_t head_bytes, ip_bytes;
+	uint32_t header_bytes, ip_bytes;
 
 	if (len_bytes < V4_BYTES || !is_own(reader, 4, ip + V4_TO) || ip[V4_PROTOCOL] != PROTOCOL_UDP)
 		return;
-	head_bytes = (ip[0] & 15u) * 4;
+	header_bytes = (ip[0] & 15u) * 4;
 	ip_bytes = weft__get16(ip + V4_LENGTH);
 	out->kind = FRAME_BAD;
-	if (ip[0] >> 4 != 4 || head_bytes < V4_BYTES || ip_bytes < head_bytes || ip_bytes > len_bytes ||
+	if (ip[0] >> 4 != 4 || header_bytes < V4_BYTES || ip_bytes < header_bytes || ip_bytes > len_bytes ||
 	    !is_one_host(4, ip + V4_FROM))
 		return;
-	if (!(reader->checked & FRAME_CHECKED_IP) && weft__frame_sum_end(sum_v4(ip, head_bytes)) != 0)
+	if (!(reader->checked & FRAME_CHECKED_IP) && weft__frame_sum_end(sum_v4(ip, header_bytes)) != 0)
 		return;
 	/* Fragments are not put together: nobody here sends any. */
 	if (weft__get16(ip + V4_FRAGMENT) & 0x3fff)
 		return;
 	out->kind = FRAME_FOREIGN;
 	out->ecn = ip[V4_TOS] & 3;
-	read_udp(reader, ip, 4, ip + head_bytes, ip_bytes - head_bytes);
+	read_udp(reader, ip, 4, ip + header_bytes, ip_bytes - header_bytes);
 }
 
 /* Extension headers are foreign: nobody here sends any. */
@@ -221,7 +221,7 @@ void weft__eth_frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct
 	memset(out, 0, sizeof *out);
 	if (len_bytes < FRAME_ETHER_BYTES)
 		return;
-	/* A switch that has forgotten us sends us what is for others, too. */
+	/* A switch floods frames for MAC addresses that it does not know. */
 	out->unicast = memcmp(bytes + ETHER_TO, own->mac, FRAME_MAC_BYTES) == 0;
 	if (!out->unicast && !(bytes[ETHER_TO] & 1))
 		return;
@@ -235,12 +235,12 @@ void weft__eth_frame_read(const uint8_t *bytes, uint32_t len_bytes, const struct
 		if (own->host.version == 6)
 			read_v6(&reader, rest, len_bytes);
 		break;
-	case TYPE_ARP: /* also what somebody says of himself to all: there is nobody of the other IP here */
+	case TYPE_ARP: /* an IPv6 net ignores ARP */
 		if (own->host.version == 4)
 			read_arp(&reader, rest, len_bytes);
 		break;
-	case TYPE_FAREWELL:
-		if (len_bytes >= FAREWELL_BYTES && memcmp(rest, FAREWELL_TEXT, FAREWELL_BYTES) == 0)
+	case TYPE_LOCAL:
+		if (len_bytes >= CLOSE_BYTES && memcmp(rest, CLOSE_TEXT, CLOSE_BYTES) == 0)
 			out->kind = FRAME_FAREWELL;
 		break;
 	default:

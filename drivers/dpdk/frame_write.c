@@ -63,7 +63,7 @@ void weft__frame_template(struct frame_template *out, const struct frame_end *fr
 	memset(udp, 0, UDP_BYTES);
 	weft__put16(udp + UDP_FROM, from->port);
 	weft__put16(udp + UDP_TO, to->port);
-	out->head_bytes = v4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
+	out->header_bytes = v4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
 	out->ip_sum = v4 ? folded(weft__frame_sum(ip, V4_BYTES, 0)) : 0;
 	out->pseudo_sum = folded(weft__frame_sum_pseudo(ip, from->host.version, PROTOCOL_UDP, 0));
 	out->udp_sum = folded(weft__frame_sum(udp, UDP_BYTES, out->pseudo_sum));
@@ -75,13 +75,13 @@ static uint64_t field(uint32_t value)
 	return htobe16((uint16_t)value);
 }
 
-uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *template, uint8_t ecn,
-				uint32_t payload_bytes)
+uint32_t weft__frame_write_headers(uint8_t *bytes, const struct frame_template *template, uint8_t ecn,
+				   uint32_t payload_bytes)
 {
-	uint32_t head_bytes = template->head_bytes, udp_bytes = UDP_BYTES + payload_bytes;
+	uint32_t header_bytes = template->header_bytes, udp_bytes = UDP_BYTES + payload_bytes;
 	uint8_t *ip = bytes + FRAME_ETHER_BYTES;
 
-	if (head_bytes == FRAME_V4_HEAD_BYTES) {
+	if (header_bytes == FRAME_V4_HEAD_BYTES) {
 		memcpy(bytes, template->bytes, FRAME_V4_HEAD_BYTES);
 		ip[V4_TOS] = ecn;
 		weft__put16(ip + V4_LENGTH, V4_BYTES + udp_bytes);
@@ -92,8 +92,8 @@ uint32_t weft__frame_write_head(uint8_t *bytes, const struct frame_template *tem
 		ip[1] = (uint8_t)(ecn << 4);
 		weft__put16(ip + V6_LENGTH, udp_bytes);
 	}
-	weft__put16(bytes + head_bytes - UDP_BYTES + UDP_LENGTH, udp_bytes);
-	return head_bytes;
+	weft__put16(bytes + header_bytes - UDP_BYTES + UDP_LENGTH, udp_bytes);
+	return header_bytes;
 }
 
 /* 0 says that there is none; the other zero says the same as a sum. */
@@ -102,7 +102,7 @@ static void store_udp_sum(uint8_t *payload, uint16_t sum)
 	store_sum(payload - UDP_BYTES + UDP_SUM, sum ? sum : 0xffff);
 }
 
-uint64_t weft__frame_heads_sum(const struct frame_template *template, uint32_t payload_bytes)
+uint64_t weft__frame_headers_sum(const struct frame_template *template, uint32_t payload_bytes)
 {
 	/* The length stands in the pseudo header, too. */
 	return template->udp_sum + 2 * field(UDP_BYTES + payload_bytes);
@@ -116,16 +116,16 @@ void weft__frame_put_udp_sum(uint8_t *payload, uint64_t sum)
 void weft__frame_seal(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes,
 		      uint64_t payload_sum)
 {
-	weft__frame_put_udp_sum(frame + template->head_bytes,
-				weft__frame_heads_sum(template, payload_bytes) + payload_sum);
+	weft__frame_put_udp_sum(frame + template->header_bytes,
+				weft__frame_headers_sum(template, payload_bytes) + payload_sum);
 }
 
 void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *template, uint32_t payload_bytes)
 {
-	store_udp_sum(frame + template->head_bytes, folded(template->pseudo_sum + field(UDP_BYTES + payload_bytes)));
+	store_udp_sum(frame + template->header_bytes, folded(template->pseudo_sum + field(UDP_BYTES + payload_bytes)));
 }
 
-/* ---- questions and answers ---- */
+/* ---- ARP and neighbour discovery ---- */
 
 static const uint8_t all_macs[FRAME_MAC_BYTES] = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff};
 static const uint8_t no_mac[FRAME_MAC_BYTES];
@@ -168,7 +168,7 @@ static uint32_t put_nd(uint8_t *bytes, uint8_t type, uint8_t flags, const struct
 	icmp[ND_TYPE] = type;
 	icmp[ND_FLAGS] = flags;
 	memcpy(icmp + ND_TARGET, target, 16);
-	icmp[ND_OPTION] = type == ND_QUESTION ? OPTION_FROM_MAC : OPTION_MAC;
+	icmp[ND_OPTION] = type == ND_SOLICITATION ? OPTION_FROM_MAC : OPTION_MAC;
 	icmp[ND_OPTION + 1] = 1;
 	memcpy(icmp + ND_OPTION + 2, own->mac, FRAME_MAC_BYTES);
 	store_sum(icmp + ND_SUM,
@@ -179,15 +179,17 @@ static uint32_t put_nd(uint8_t *bytes, uint8_t type, uint8_t flags, const struct
 uint32_t weft__frame_write_question(uint8_t *bytes, const struct frame_end *own, const struct frame_host *who,
 				    const uint8_t *to_mac)
 {
-	/* Of a group that few hosts are in, by the end of their addresses. */
+	/* The solicited-node multicast group. */
 	uint8_t group[16] = {0xff, 0x02, [11] = 1, [12] = 0xff};
 	uint8_t group_mac[FRAME_MAC_BYTES] = {0x33, 0x33};
 
 	if (own->host.version == 4)
-		return put_arp(bytes, ARP_ASK, own, to_mac ? to_mac : all_macs, to_mac ? to_mac : no_mac, who->bytes);
+		return put_arp(bytes, ARP_REQUEST, own, to_mac ? to_mac : all_macs, to_mac ? to_mac : no_mac,
+			       who->bytes);
 	memcpy(group + 13, who->bytes + 13, 3);
 	memcpy(group_mac + 2, group + 12, 4);
-	return put_nd(bytes, ND_QUESTION, 0, own, to_mac ? to_mac : group_mac, to_mac ? who->bytes : group, who->bytes);
+	return put_nd(bytes, ND_SOLICITATION, 0, own, to_mac ? to_mac : group_mac, to_mac ? who->bytes : group,
+		      who->bytes);
 }
 
 uint32_t weft__frame_write_answer(uint8_t *bytes, const struct frame_end *own, const struct frame_end *to)
@@ -196,19 +198,19 @@ uint32_t weft__frame_write_answer(uint8_t *bytes, const struct frame_end *own, c
 	static const uint8_t all_nodes_mac[FRAME_MAC_BYTES] = {0x33, 0x33, 0, 0, 0, 1};
 
 	if (own->host.version == 4 && to)
-		return put_arp(bytes, ARP_TELL, own, to->mac, to->mac, to->host.bytes);
+		return put_arp(bytes, ARP_REPLY, own, to->mac, to->mac, to->host.bytes);
 	if (own->host.version == 4)
-		return put_arp(bytes, ARP_ASK, own, all_macs, no_mac, own->host.bytes);
+		return put_arp(bytes, ARP_REQUEST, own, all_macs, no_mac, own->host.bytes);
 	if (to)
-		return put_nd(bytes, ND_ANSWER, ND_FLAG_SOLICITED | ND_FLAG_OVERRIDE, own, to->mac, to->host.bytes,
-			      own->host.bytes);
-	return put_nd(bytes, ND_ANSWER, ND_FLAG_OVERRIDE, own, all_nodes_mac, all_nodes, own->host.bytes);
+		return put_nd(bytes, ND_ADVERTISEMENT, ND_FLAG_SOLICITED | ND_FLAG_OVERRIDE, own, to->mac,
+			      to->host.bytes, own->host.bytes);
+	return put_nd(bytes, ND_ADVERTISEMENT, ND_FLAG_OVERRIDE, own, all_nodes_mac, all_nodes, own->host.bytes);
 }
 
 uint32_t weft__frame_write_farewell(uint8_t *bytes, const struct frame_end *own)
 {
-	static const uint8_t text[FAREWELL_BYTES] = FAREWELL_TEXT; /* without its end */
+	static const uint8_t text[CLOSE_BYTES] = CLOSE_TEXT; /* without its end */
 
-	memcpy(put_ether(bytes, all_macs, own->mac, TYPE_FAREWELL), text, sizeof text);
-	return FRAME_ETHER_BYTES + FAREWELL_BYTES;
+	memcpy(put_ether(bytes, all_macs, own->mac, TYPE_LOCAL), text, sizeof text);
+	return FRAME_ETHER_BYTES + CLOSE_BYTES;
 }

@@ -58,7 +58,8 @@ static int add_rule(const struct dpdk_net *net, enum rte_flow_action_type type, 
 		pattern[2] = (struct rte_flow_item){.type = RTE_FLOW_ITEM_TYPE_IPV6, .spec = &v6, .mask = &v6_mask};
 	if (rte_flow_create(net->device.id, &(struct rte_flow_attr){.ingress = 1}, pattern, actions, &error))
 		return 0;
-	weft__dpdk_complain("its flow rule is refused: ", error.message ? error.message : rte_strerror(rte_errno));
+	weft__dpdk_set_last_error("its flow rule is refused: ",
+				  error.message ? error.message : rte_strerror(rte_errno));
 	return -ENOTSUP;
 }
 

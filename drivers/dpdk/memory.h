@@ -24,7 +24,7 @@ enum dpdk_reach {
 	REACH_EAL,    /* DPDK's own, and no other */
 	REACH_POOL,   /* its buffers, wherever they lie */
 	REACH_ANY,    /* all of the process: it is a program */
-	REACH_MAPPED, /* what was mapped for it: it is a card */
+	REACH_MAPPED, /* what was mapped for it: it is a NIC */
 };
 
 /* A reference to a buffer of the node's, for as long as the device has a piece of it. */
@@ -32,14 +32,14 @@ struct dpdk_hold {
 	struct rte_mbuf_ext_shared_info shared;
 	struct weft_buf *buf; /* NULL: its port was closed */
 	uint64_t since_ns;
-	_Atomic bool gone; /* said by whoever has the queue when the device lets go */
+	_Atomic bool gone; /* set when the PMD frees the mbuf, by the thread that has the queue */
 };
 
 /* Those of one port, oldest first. Its worker's. */
 struct dpdk_holds {
 	unsigned int first, count;
 	unsigned int fillers; /* sent since one has gone */
-	uint64_t look_ns;     /* when it is next asked whether some are needed */
+	uint64_t check_ns;    /* when it is next asked whether some are needed */
 	uint64_t misses;      /* of the worker's pool, as last seen */
 	bool wanted;          /* it has lacked memory while they were held, or a completion waits for one */
 	struct dpdk_hold at[DPDK_HOLDS];
@@ -58,10 +58,10 @@ struct dpdk_store {
 
 struct dpdk_memory {
 	enum dpdk_reach reach;
-	const char *why;         /* all packets are copied; NULL: they are not */
-	struct rte_device *card; /* NULL: it is none */
-	bool maps_alone;         /* what is mapped for other cards is not for this one */
-	_Atomic bool paused;     /* the line is down: what the device got now, it might keep */
+	const char *why;        /* all packets are copied; NULL: they are not */
+	struct rte_device *nic; /* NULL: it is none */
+	bool maps_alone;        /* what is mapped for other NICs is not for this one */
+	_Atomic bool paused;    /* the link is down: the device might keep what it got now */
 	struct weft_arena *arena;
 	struct dpdk_store *store;
 	_Atomic bool asked;                      /* for one of these: */
@@ -80,10 +80,10 @@ void weft__dpdk_pool_unmap(struct dpdk_device *device);
 void weft__dpdk_pool_close(struct dpdk_device *device);
 
 /* ---- dma.c ---- */
-/* Lets a card reach a segment; false: it is refused. Slow. */
+/* Lets a NIC reach a segment; false: it is refused. Slow. */
 bool weft__dpdk_map(const struct dpdk_memory *memory, const struct weft_segment *segment);
 void weft__dpdk_unmap(const struct dpdk_memory *memory, const struct weft_segment *segment);
-/* Whether the card reaches this segment of the arena; if not, the runner is asked. Thread: any port's worker. */
+/* Whether the NIC reaches this segment of the arena; if not, the runner is asked. Thread: any port's worker. */
 bool weft__dpdk_is_mapped(struct dpdk_memory *memory, uint32_t segment_id);
 /* Thread: runner. */
 void weft__dpdk_map_wanted(struct dpdk_net *net);
@@ -110,9 +110,9 @@ int weft__dpdk_attach_open(struct dpdk_port *port, const struct weft_net_port_op
 void weft__dpdk_attach_close(struct dpdk_port *port);
 /* A packet of len_bytes behind room for its headers, its last piece where it lies; NULL: it has to be copied. Gives. */
 struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len_bytes,
-				   uint32_t head_bytes);
+				   uint32_t header_bytes);
 /* The sum of what follows the headers of such a one. */
-uint64_t weft__dpdk_attached_sum(const struct rte_mbuf *frame, uint32_t head_bytes);
+uint64_t weft__dpdk_attached_sum(const struct rte_mbuf *frame, uint32_t header_bytes);
 /* Puts the buffers that the device has let go of, and urges it where it is slow to; whether it has any left. */
 bool weft__dpdk_attach_reap(struct dpdk_port *port);
 /* Whether a device has pieces of any port. Slow. Thread: runner. */

@@ -17,7 +17,7 @@
 
 #define FRAME_BYTES 256u /* longer ones are not neighbour discovery of interest */
 
-/* A lost answer is asked for again. */
+/* The requester retransmits if the reply is lost. */
 static void answer(const struct dpdk_net *net, const struct frame_end *to)
 {
 	uint8_t bytes[FRAME_NEIGHBOUR_MAX], tag[4];

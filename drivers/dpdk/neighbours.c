@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The table of neighbours. A host that is not known is asked for ever less often; one that is known is asked from time to
- * time whether he is still there, and taken at his old word meanwhile.
+ * The neighbour table. Requests for an unknown host back off. A known host is probed from time to time, and its old MAC
+ * address is used meanwhile.
  *
- * An entry is its host's while it has users. One that has none may be given to another host by whoever marks it first, and
- * then nobody else looks at it. Two who add a host at the same time may make two entries of him; both hear of him.
+ * An entry belongs to its host while it has users. One without users goes to the thread that first sets CHANGES, and others
+ * skip it meanwhile. Two threads that add a host at once may make two entries; both are updated.
  */
 #include "dpdk/neighbours.h"
 
@@ -13,8 +13,8 @@
 #define MS UINT64_C(1000000)
 #define WAIT_FIRST_NS (10 * MS)
 #define WAIT_MAX_NS (1000 * MS)
-#define FRESH_NS (15000 * MS) /* nobody is asked about who was heard since */
-#define STALE_NS (20000 * MS) /* he alone did not answer: others may know */
+#define FRESH_NS (15000 * MS) /* a neighbour that was heard this recently is not probed */
+#define STALE_NS (20000 * MS) /* unicast probes went unanswered, so requests are broadcast */
 #define KNOWN (UINT64_C(1) << 48)
 
 #define CHANGES (UINT32_C(1) << 31) /* in users: the entry is being given to another host */
@@ -42,7 +42,7 @@ static bool is_host(const struct neighbour *neighbour, const struct host_words *
 
 void weft__neighbour_put(struct neighbour *neighbour)
 {
-	/* release: pairs with the acquire of give_place, so that nobody reads what it writes. */
+	/* release: pairs with the acquire of assign_entry, so that nobody reads what it writes. */
 	atomic_fetch_sub_explicit(&neighbour->users, 1, memory_order_release);
 }
 
@@ -51,7 +51,7 @@ static bool hold(struct neighbour *neighbour, const struct host_words *host)
 {
 	uint32_t users = atomic_load_explicit(&neighbour->users, memory_order_relaxed);
 
-	/* acquire: pairs with the release of give_place, which wrote the host. */
+	/* acquire: pairs with the release of assign_entry, which wrote the host. */
 	do {
 		if ((users & CHANGES) || !is_host(neighbour, host))
 			return false;
@@ -77,8 +77,8 @@ static struct neighbour *find(struct neighbours *all, const struct host_words *h
 	return NULL;
 }
 
-/* One that was never used, or his who was heard longest ago, of those that nobody sends to; NULL: there are none. */
-static struct neighbour *find_place(struct neighbours *all)
+/* An unused entry, or the least recently heard one without users; NULL: there is none. */
+static struct neighbour *find_free_entry(struct neighbours *all)
 {
 	struct neighbour *oldest = NULL;
 	unsigned int count = count_of(all);
@@ -101,34 +101,34 @@ static struct neighbour *find_place(struct neighbours *all)
 }
 
 /* False: somebody was quicker, or holds it. */
-static bool give_place(struct neighbour *place, const struct host_words *host)
+static bool assign_entry(struct neighbour *entry, const struct host_words *host)
 {
 	uint32_t nobody = 0;
 
 	/* acquire: pairs with the release of weft__neighbour_put. */
-	if (!atomic_compare_exchange_strong_explicit(&place->users, &nobody, CHANGES, memory_order_acquire,
+	if (!atomic_compare_exchange_strong_explicit(&entry->users, &nobody, CHANGES, memory_order_acquire,
 						     memory_order_relaxed))
 		return false;
 	for (unsigned int i = 0; i < 3; i++)
-		atomic_store_explicit(&place->host[i], host->at[i], memory_order_relaxed);
-	atomic_store_explicit(&place->mac, 0, memory_order_relaxed);
-	atomic_store_explicit(&place->heard_ns, 0, memory_order_relaxed);
-	atomic_store_explicit(&place->next_ask_ns, 0, memory_order_relaxed);
-	atomic_store_explicit(&place->wait_ns, 0, memory_order_relaxed);
+		atomic_store_explicit(&entry->host[i], host->at[i], memory_order_relaxed);
+	atomic_store_explicit(&entry->mac, 0, memory_order_relaxed);
+	atomic_store_explicit(&entry->heard_ns, 0, memory_order_relaxed);
+	atomic_store_explicit(&entry->next_ask_ns, 0, memory_order_relaxed);
+	atomic_store_explicit(&entry->wait_ns, 0, memory_order_relaxed);
 	/* release: pairs with the acquire of hold. */
-	atomic_store_explicit(&place->users, 1, memory_order_release);
+	atomic_store_explicit(&entry->users, 1, memory_order_release);
 	return true;
 }
 
 static struct neighbour *add(struct neighbours *all, const struct host_words *host)
 {
-	struct neighbour *place;
+	struct neighbour *entry;
 
 	/* Each time round, somebody else has got one. */
 	do {
-		place = find_place(all);
-	} while (place && !give_place(place, host));
-	return place;
+		entry = find_free_entry(all);
+	} while (entry && !assign_entry(entry, host));
+	return entry;
 }
 
 struct neighbour *weft__neighbour_get(struct neighbours *all, const struct frame_host *host)
@@ -152,7 +152,7 @@ static void note(struct neighbour *neighbour, uint64_t mac, uint64_t now_ns)
 {
 	uint64_t before = atomic_load_explicit(&neighbour->mac, memory_order_relaxed);
 
-	/* A kernel or a switch may answer for the same card, without the mark: his packets still come from any port. */
+	/* A kernel or a switch may reply for the same NIC without the mark; its packets still come from any port. */
 	if (!((before ^ mac) << 16))
 		mac |= before & ((uint64_t)FRAME_CHOOSES << NEIGHBOUR_MARK);
 	atomic_store_explicit(&neighbour->mac, mac, memory_order_relaxed);
@@ -161,15 +161,15 @@ static void note(struct neighbour *neighbour, uint64_t mac, uint64_t now_ns)
 	weft__neighbour_put(neighbour);
 }
 
-bool weft__neighbours_hear(struct neighbours *all, const struct frame_end *him, bool asked, uint64_t now_ns)
+bool weft__neighbours_hear(struct neighbours *all, const struct frame_end *peer, bool asked, uint64_t now_ns)
 {
-	struct host_words words = words_of(&him->host);
+	struct host_words words = words_of(&peer->host);
 	struct neighbour *added;
-	uint64_t word = KNOWN | (uint64_t)him->mark << NEIGHBOUR_MARK;
+	uint64_t word = KNOWN | (uint64_t)peer->mark << NEIGHBOUR_MARK;
 	bool found = false;
 
 	for (unsigned int i = 0; i < FRAME_MAC_BYTES; i++)
-		word |= (uint64_t)him->mac[i] << 8 * i;
+		word |= (uint64_t)peer->mac[i] << 8 * i;
 	for (unsigned int i = 0, count = count_of(all); i < count; i++) {
 		if (!hold(&all->entries[i], &words))
 			continue;

@@ -143,8 +143,8 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	net->device.memory.arena = opts->arena;
 	net->cut = opts->cut;
 	net->user = opts->user;
-	weft__dpdk_door_open(net);
-	weft__dpdk_line_init(net);
+	weft__dpdk_wakeup_init(net);
+	weft__dpdk_link_init(net);
 	rc = read_address_and_device(net, opts->address);
 	if (rc == 0)
 		rc = weft__dpdk_start(&net->spec);
@@ -180,7 +180,7 @@ static void net_close(struct weft_net **out)
 			empty(ring);
 		rte_ring_free(ring);
 	}
-	weft__dpdk_door_close(net);
+	weft__dpdk_wakeup_fini(net);
 	weft__dpdk_device_close(net);
 	free(net);
 	*out = NULL;
@@ -231,13 +231,13 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		return rc;
 	}
 	port->worker = opts->worker;
-	/* The runner, and workers for whom there is none, look after those of others. */
+	/* The runner, and workers beyond the number of queues, share the queues of others. */
 	worker = opts->index + net->takes_all;
 	port->queue = (uint16_t)((worker ? worker - 1 : 0) % net->device.queue_count);
 	port->owns_queue = worker && worker <= net->device.queue_count;
 	port->other = port->queue;
-	port->rx_turn = &net->device.rx[port->queue];
-	port->tx_turn = &net->device.tx[port->queue];
+	port->rx_lock = &net->device.rx[port->queue];
+	port->tx_lock = &net->device.tx[port->queue];
 	weft_list_init(&port->waiting);
 	port->base.tx = weft__dpdk_tx;
 	port->base.rx = weft__dpdk_rx;
@@ -256,7 +256,7 @@ static void port_close(struct weft_net_port **out)
 {
 	struct dpdk_port *port = weft__dpdk_port_of(*out);
 
-	/* Who looked before may still put something into the ring, which the next port, or the net, lets go of. */
+	/* A port that saw it open may still enqueue a packet, which the next port or the net frees. */
 	atomic_store_explicit(&port->net->open[port->base.index], false, memory_order_relaxed);
 	weft__dpdk_rx_forget(port);
 	weft__dpdk_attach_close(port);

@@ -43,14 +43,14 @@ static void shift(struct rte_mempool *pool, void *shift_bytes, void *object, uns
 /* So that what follows the headers of a received packet lies on whole words. */
 static uintptr_t shift_of(const struct dpdk_net *net)
 {
-	uintptr_t head_bytes = net->own.host.version == 4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
+	uintptr_t header_bytes = net->own.host.version == 4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
 
 	if (net->device.vlan)
-		head_bytes += sizeof(struct rte_vlan_hdr);
-	return (SHIFT_MAX - head_bytes % SHIFT_MAX) % SHIFT_MAX;
+		header_bytes += sizeof(struct rte_vlan_hdr);
+	return (SHIFT_MAX - header_bytes % SHIFT_MAX) % SHIFT_MAX;
 }
 
-static uint16_t room_of(const struct dpdk_device *device)
+static uint16_t data_room_of(const struct dpdk_device *device)
 {
 	uint32_t room = RTE_PKTMBUF_HEADROOM + device->port_mtu + FRAME_ETHER_BYTES + 4 + SHIFT_MAX;
 
@@ -63,8 +63,10 @@ static uint16_t room_of(const struct dpdk_device *device)
 	return (uint16_t)RTE_ALIGN(room, WEFT_CACHE_LINE);
 }
 
-/* Each packet that waits may be the only one of its route, which has a keeper then. Of those of af_xdp two in five may be out
- * of reach. Intel's PMDs keep both rings of each queue full. */
+/*
+ * Each waiting packet may be the only one of its route, which then takes a second mbuf. Of af_xdp's, two in five may be out of
+ * reach. Intel's PMDs keep both rings of each queue full.
+ */
 static unsigned int count_of(const struct dpdk_device *device)
 {
 	unsigned int workers = WEFT_CONTAINER_OF(device, struct dpdk_net, device)->worker_count;
@@ -137,12 +139,14 @@ static void unmap(const struct dpdk_memory *memory, struct dpdk_store *store)
 /* NULL, or why not; what was made until then is in the store. */
 static const char *lay_over_segment(struct dpdk_device *device, struct dpdk_store *store)
 {
-	struct rte_pktmbuf_pool_private sizes = {.mbuf_data_room_size = room_of(device), .mbuf_priv_size = META_BYTES};
-	size_t head_bytes = sizeof(struct weft_segment_header);
+	struct rte_pktmbuf_pool_private sizes = {.mbuf_data_room_size = data_room_of(device),
+						 .mbuf_priv_size = META_BYTES};
+	size_t header_bytes = sizeof(struct weft_segment_header);
 	char name[RTE_MEMPOOL_NAMESIZE];
 
 	store->pool = rte_mempool_create_empty(new_name(name), count_of(device),
-					       (unsigned int)(sizeof(struct rte_mbuf) + META_BYTES + room_of(device)),
+					       (unsigned int)(sizeof(struct rte_mbuf) + META_BYTES +
+							      data_room_of(device)),
 					       POOL_CACHE, sizeof sizes, rte_eth_dev_socket_id(device->id), 0);
 	if (!store->pool || rte_mempool_set_ops_byname(store->pool, PLAIN_POOLS, NULL) != 0 ||
 	    !open_segment(store->pool, &store->segment))
@@ -153,8 +157,8 @@ static const char *lay_over_segment(struct dpdk_device *device, struct dpdk_stor
 			return "no segment can be mapped for the NIC, which needs an IOMMU of 48 bits and ulimit -l";
 	}
 	rte_pktmbuf_pool_init(store->pool, &sizes);
-	if (rte_mempool_populate_virt(store->pool, store->segment.base + head_bytes,
-				      store->segment.len_bytes - head_bytes, RTE_PGSIZE_2M, NULL,
+	if (rte_mempool_populate_virt(store->pool, store->segment.base + header_bytes,
+				      store->segment.len_bytes - header_bytes, RTE_PGSIZE_2M, NULL,
 				      NULL) != (int)store->pool->size)
 		return "DPDK cannot place its buffers in a segment";
 	rte_mempool_obj_iter(store->pool, rte_pktmbuf_init, NULL);
@@ -220,11 +224,11 @@ int weft__dpdk_pool_open(struct dpdk_net *net, const struct rte_eth_dev_info *in
 		try_segment(device, store);
 	if (!store->pool)
 		store->pool = rte_pktmbuf_pool_create(new_name(name), count_of(device), POOL_CACHE, META_BYTES,
-						      room_of(device), rte_eth_dev_socket_id(device->id));
+						      data_room_of(device), rte_eth_dev_socket_id(device->id));
 	if (!store->pool)
 		return weft_set_error(WEFT_ENOMEM,
 				      "dpdk: no memory for %u buffers of %u bytes: %s; free huge pages help",
-				      count_of(device), room_of(device), rte_strerror(rte_errno));
+				      count_of(device), data_room_of(device), rte_strerror(rte_errno));
 	device->pool = store->pool;
 	if (device->counts_from_pool)
 		keep_within_reach(device->pool);
@@ -245,7 +249,7 @@ static bool is_needed(const struct dpdk_device *device, const struct dpdk_store 
 
 void weft__dpdk_pool_unmap(struct dpdk_device *device)
 {
-	if (!device->memory.card)
+	if (!device->memory.nic)
 		return;
 	weft__dpdk_unmap_arena(&device->memory);
 	weft__dpdk_unmap_regions(&device->memory);

@@ -21,7 +21,7 @@ static bool is_short(const struct weft_net_tx *packet)
 	uint32_t len = packet->pieces[0].len_bytes;
 
 	return len && len <= SHORT_BYTES && len % WORD == 0 && !route->own && !route->waiting_count &&
-	       weft__neighbour_place(route->neighbour);
+	       weft__neighbour_state(route->neighbour);
 }
 
 /* Makes all of a frame for such a packet that does not depend on its bytes. False: there is no buffer now. */
@@ -31,7 +31,7 @@ static __attribute__((flatten, noinline)) bool prepare(struct dpdk_port *port, c
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	bool is_pattern = !route->from_own_port;
 	const struct frame_template *template = weft__dpdk_template_for(net, packet);
-	uint32_t len = packet->pieces[0].len_bytes, head_bytes;
+	uint32_t len = packet->pieces[0].len_bytes, header_bytes;
 	struct dpdk_prepared *next = &port->prepared;
 	struct rte_mbuf *mbuf = next->mbuf;
 	uint8_t *frame;
@@ -43,23 +43,23 @@ static __attribute__((flatten, noinline)) bool prepare(struct dpdk_port *port, c
 	if (!mbuf)
 		return false;
 	frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
-	head_bytes = weft__frame_write_head(frame, template, packet->ecn, len);
-	mbuf->pkt_len = mbuf->data_len = (uint16_t)(head_bytes + len);
-	if (net->device.sums_tx)
-		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
+	header_bytes = weft__frame_write_headers(frame, template, packet->ecn, len);
+	mbuf->pkt_len = mbuf->data_len = (uint16_t)(header_bytes + len);
+	if (net->device.tx_checksum_offload)
+		weft__dpdk_offload_checksum(net, template, mbuf, frame, len);
 	weft__dpdk_tag(&net->device, mbuf);
 	next->mbuf = mbuf;
 	next->route = packet->route;
-	next->place = route->template_place;
-	next->payload = frame + head_bytes;
-	next->heads_sum = weft__frame_heads_sum(template, len);
+	next->state = route->template_state;
+	next->payload = frame + header_bytes;
+	next->headers_sum = weft__frame_headers_sum(template, len);
 	next->len_bytes = len;
 	next->steer = weft__get16(packet->pieces[0].data);
 	next->ecn = packet->ecn;
 	next->is_pattern = is_pattern;
-	next->head_bytes = (uint16_t)(mbuf->data_len - len);
+	next->header_bytes = (uint16_t)(mbuf->data_len - len);
 	weft__dpdk_get_fields(&next->fields, mbuf);
-	memcpy(next->heads, rte_pktmbuf_mtod(mbuf, const void *), sizeof next->heads);
+	memcpy(next->headers, rte_pktmbuf_mtod(mbuf, const void *), sizeof next->headers);
 	return true;
 }
 
@@ -74,8 +74,8 @@ static bool prepare_again(struct dpdk_port *port)
 	port->spare = NULL;
 	weft__dpdk_set_fields(mbuf, &next->fields);
 	next->mbuf = mbuf;
-	next->payload = (uint8_t *)memcpy(rte_pktmbuf_mtod(mbuf, void *), next->heads, sizeof next->heads) +
-			next->head_bytes;
+	next->payload = (uint8_t *)memcpy(rte_pktmbuf_mtod(mbuf, void *), next->headers, sizeof next->headers) +
+			next->header_bytes;
 	return true;
 }
 
@@ -88,7 +88,7 @@ void weft__dpdk_unprepare(struct dpdk_port *port)
 __attribute__((noinline)) void weft__dpdk_warm_up(struct dpdk_port *port)
 {
 	/* Some look at the first frame of a burst even if it has none. */
-	if (port->net->device.reads_room && port->prepared.mbuf)
+	if (port->net->device.reads_peer_ring && port->prepared.mbuf)
 		(void)weft__dpdk_give_to_device(port, &port->prepared.mbuf, 0);
 }
 
@@ -97,7 +97,7 @@ static bool is_prepared(const struct dpdk_prepared *next, const struct weft_net_
 	return WEFT_LIKELY(packet->route == next->route && !weft__dpdk_route_of(packet->route)->waiting_count &&
 			   packet->pieces[0].len_bytes == next->len_bytes &&
 			   weft__get16(packet->pieces[0].data) == next->steer && packet->ecn == next->ecn &&
-			   weft__neighbour_place(weft__dpdk_route_of(packet->route)->neighbour) == next->place);
+			   weft__neighbour_state(weft__dpdk_route_of(packet->route)->neighbour) == next->state);
 }
 
 /* All that can wait until it has gone. */
@@ -107,13 +107,13 @@ static unsigned int sent_short(struct dpdk_port *port, const struct weft_net_tx 
 
 	weft__dpdk_count_sent(port, len);
 	weft__dpdk_count_device(port, len);
-	port->answer_turns = DPDK_ANSWER_TURNS;
+	port->reply_turns = DPDK_REPLY_TURNS;
 	if (!prepare_again(port)) {
 		port->prepared.mbuf = NULL;
 		port->prepared.route = NULL;
 		(void)prepare(port, packet);
 	}
-	weft__dpdk_ask(port, weft__dpdk_route_of(packet->route), port->now_ns);
+	weft__dpdk_resolve(port, weft__dpdk_route_of(packet->route), port->now_ns);
 	return 1;
 }
 
@@ -138,12 +138,13 @@ static inline unsigned int send_prepared(struct dpdk_port *port, const struct we
 
 	port->stats.copies++;
 	port->stats.copied_bytes += next->len_bytes;
-	if (port->net->device.sums_tx)
+	if (port->net->device.tx_checksum_offload)
 		copy_packet(next->payload, packet->pieces[0].data, next->len_bytes);
 	else
 		weft__frame_put_udp_sum(next->payload,
-					next->heads_sum + weft__frame_copy_words(next->payload, packet->pieces[0].data,
-										 next->len_bytes));
+					next->headers_sum + weft__frame_copy_words(next->payload,
+										   packet->pieces[0].data,
+										   next->len_bytes));
 	return weft__dpdk_give_to_device(port, &next->mbuf, 1) ? sent_short(port, packet) : not_sent(port);
 }
 
@@ -202,9 +203,9 @@ unsigned int weft__dpdk_commit(struct weft_net_port *base, const struct weft_net
 
 	if (port->batch_count)
 		return weft__dpdk_commit_batch(port, first);
-	if (!port->net->device.sums_tx)
+	if (!port->net->device.tx_checksum_offload)
 		weft__frame_put_udp_sum(next->payload,
-					weft__frame_sum(next->payload, next->len_bytes, next->heads_sum));
+					weft__frame_sum(next->payload, next->len_bytes, next->headers_sum));
 	packet = with_length(first, next->len_bytes);
 	return weft__dpdk_give_to_device(port, &next->mbuf, 1) ? sent_short(port, &packet) : not_sent(port);
 }

@@ -32,7 +32,7 @@ static uint32_t payload_of(const struct dpdk_net *net)
 	return payload & ~(WORD - 1);
 }
 
-static int find_way(struct dpdk_net *net, struct dpdk_route *route)
+static int find_next_hop(struct dpdk_net *net, struct dpdk_route *route)
 {
 	char text[WEFT_NET_TEXT_MAX], own[WEFT_NET_TEXT_MAX];
 	const struct frame_host *next;
@@ -71,7 +71,7 @@ int weft__dpdk_route_open(struct weft_net_port *base, const struct weft_net_addr
 	route->base.port = base;
 	route->base.to = *to;
 	weft_list_init(&route->in_waiting);
-	rc = find_way(net, route);
+	rc = find_next_hop(net, route);
 	if (rc < 0) {
 		free(route);
 		return rc;
@@ -127,9 +127,9 @@ void weft__dpdk_route_close(struct weft_net_route **out)
 		weft__dpdk_unprepare(port);
 	port->stats.tx_dropped += route->waiting_count;
 	port->waiting_count -= route->waiting_count;
-	if (route->keeper)
+	if (route->waiting_mbuf)
 		rte_pktmbuf_free_bulk(route->waiting, route->waiting_count);
-	rte_pktmbuf_free(route->keeper);
+	rte_pktmbuf_free(route->waiting_mbuf);
 	if (!weft_list_empty(&route->in_waiting))
 		weft_list_remove(&route->in_waiting);
 	if (route->neighbour)

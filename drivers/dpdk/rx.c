@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Receiving. A port looks into its own queue and, in turns, into one of the others, whose workers may be asleep; what it
- * finds for other ports goes into their rings. What is handed up stays in its buffer until the next time.
+ * Receiving. A port polls its own queue and, in turn, one of the others, whose workers may be asleep. Packets for other ports
+ * go into their rings. A delivered packet stays in its mbuf until the next call.
  */
 #include "dpdk/dpdk.h"
 
@@ -9,8 +9,8 @@
 
 #define WORD 8u
 #define VECTOR 8u /* vector PMDs round a burst down to this, and receive nothing if asked for fewer */
-#define ANSWER_LOOKS 24u
-/* Since its own worker has looked into a queue: longer than the 32 busy turns after which he looks at the clock. */
+#define REPLY_POLLS 24u
+/* Since a queue's own worker polled it: longer than the 32 busy turns after which a worker reads the clock. */
 #define OTHERS_NS UINT64_C(1000000)
 
 /* Bytes that follow headers of another length than the buffers were laid out for. */
@@ -73,7 +73,7 @@ static __attribute__((noinline)) void hand_over(struct dpdk_port *port, struct r
 	if (!ring || is_over_share(net, ring) || rte_ring_enqueue(ring, mbuf) != 0)
 		drop(port, mbuf);
 	else if (!index)
-		weft__dpdk_door_knock(net);
+		weft__dpdk_wake_runner(net);
 }
 
 /* NONE says of UDP that nobody has summed it yet, since it has not left the machine: vhost and virtio have it so. */
@@ -96,11 +96,11 @@ static __attribute__((noinline, cold)) void take_other(struct dpdk_port *port, s
 	switch (frame->kind) {
 	case FRAME_QUESTION:
 	case FRAME_ANSWER:
-		weft__dpdk_heard(port, frame);
+		weft__dpdk_neighbour_input(port, frame);
 		break;
 	case FRAME_FAREWELL:
-		if (port->net->device.apart)
-			atomic_store_explicit(&port->net->device.parted, true, memory_order_relaxed);
+		if (port->net->device.uses_interrupt_thread)
+			atomic_store_explicit(&port->net->device.peer_closing, true, memory_order_relaxed);
 		break;
 	case FRAME_UDP:
 	case FRAME_BAD:
@@ -150,8 +150,8 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 static bool is_predicted(const struct dpdk_predicted *predicted, const uint8_t *bytes, uint32_t len_bytes)
 {
 	return len_bytes == predicted->frame_bytes && len_bytes &&
-	       memcmp(bytes, predicted->heads, sizeof predicted->heads) == 0 &&
-	       weft__get16(bytes + sizeof predicted->heads);
+	       memcmp(bytes, predicted->headers, sizeof predicted->headers) == 0 &&
+	       weft__get16(bytes + sizeof predicted->headers);
 }
 
 /* False: the frame is not a plain one. */
@@ -164,7 +164,7 @@ static __attribute__((noinline, flatten)) bool predict(struct dpdk_port *port, c
 
 	if (len_bytes < WEFT_NET_STEER_BYTES)
 		return false;
-	memcpy(port->predicted.heads, bytes, sizeof port->predicted.heads);
+	memcpy(port->predicted.headers, bytes, sizeof port->predicted.headers);
 	port->predicted.frame_bytes = frame_bytes;
 	packet->len_bytes = len_bytes;
 	packet->ecn = ip[V4_TOS] & WEFT_ECN_CE;
@@ -203,75 +203,75 @@ static __attribute__((noinline, flatten)) unsigned int take_frames(struct dpdk_p
 }
 
 /*
- * Whether somebody has to look into a queue. Another worker's is left to him while he looks himself: who is stopped by the
- * system in the middle of a look, as a runner is that shares a core with a worker, would keep him out for long.
+ * Another worker's queue is left alone while that worker polls it: a thread that is preempted with the lock, such as a runner
+ * that shares a core, would keep the worker out for long.
  */
-static bool needs_look(struct dpdk_port *port, struct dpdk_turn *turn, bool is_own)
+static bool needs_poll(struct dpdk_port *port, struct dpdk_queue_lock *lock, bool is_own)
 {
 	port->now_ns = weft_worker_now(port->worker);
 	/* relaxed: nothing else is read by it. */
 	if (WEFT_LIKELY(is_own)) {
-		atomic_store_explicit(&turn->looked_ns, port->now_ns, memory_order_relaxed);
+		atomic_store_explicit(&lock->polled_ns, port->now_ns, memory_order_relaxed);
 		return true;
 	}
-	return port->now_ns > atomic_load_explicit(&turn->looked_ns, memory_order_relaxed) + OTHERS_NS;
+	return port->now_ns > atomic_load_explicit(&lock->polled_ns, memory_order_relaxed) + OTHERS_NS;
 }
 
-static unsigned int look_once(struct dpdk_device *device, uint16_t queue, struct rte_mbuf **mbufs, unsigned int max)
+static unsigned int rx_burst(struct dpdk_device *device, uint16_t queue, struct rte_mbuf **mbufs, unsigned int max)
 {
-	return weft__dpdk_line_is_open(device) ? rte_eth_rx_burst(device->id, queue, mbufs, (uint16_t)max) : 0;
+	return weft__dpdk_queues_are_usable(device) ? rte_eth_rx_burst(device->id, queue, mbufs, (uint16_t)max) : 0;
 }
 
-/* An answer that is on its way is met sooner here than after another whole turn. */
-static __attribute__((noinline)) unsigned int look_for_answer(struct dpdk_port *port, struct rte_mbuf **mbufs,
-							      unsigned int max)
+/* A reply that is in flight is seen sooner here than after another whole turn. */
+static __attribute__((noinline)) unsigned int poll_for_reply(struct dpdk_port *port, struct rte_mbuf **mbufs,
+							     unsigned int max)
 {
 	unsigned int count = 0;
 
-	if (port->net->device.calls_system)
+	if (port->net->device.makes_syscalls)
 		return 0;
-	if (port->answer_turns-- == DPDK_ANSWER_TURNS)
+	if (port->reply_turns-- == DPDK_REPLY_TURNS)
 		weft__dpdk_warm_up(port);
-	for (unsigned int looks = 1; !count && looks < ANSWER_LOOKS; looks++)
-		count = look_once(&port->net->device, port->queue, mbufs, max);
+	for (unsigned int polls = 1; !count && polls < REPLY_POLLS; polls++)
+		count = rx_burst(&port->net->device, port->queue, mbufs, max);
 	return count;
 }
 
-/* Into port->queue, or else port->other. */
-static unsigned int look_into(struct dpdk_port *port, bool is_other, struct weft_net_rx *packets, unsigned int max)
+/* Polls port->queue, or else port->other. */
+static unsigned int poll_queue(struct dpdk_port *port, bool is_other, struct weft_net_rx *packets, unsigned int max)
 {
-	struct dpdk_turn *turn = is_other ? &port->net->device.rx[port->other] : port->rx_turn;
+	struct dpdk_queue_lock *lock = is_other ? &port->net->device.rx[port->other] : port->rx_lock;
 	struct rte_mbuf *mbufs[DPDK_BURST];
 	unsigned int count;
 
-	if (!needs_look(port, turn, !is_other && port->owns_queue) || !weft__dpdk_take(turn))
+	if (!needs_poll(port, lock, !is_other && port->owns_queue) || !weft__dpdk_trylock(lock))
 		return 0;
-	/* Under the turn, since a device that is started again is nobody's. */
-	count = look_once(&port->net->device, is_other ? port->other : port->queue, mbufs, max);
-	if (!count && !is_other && port->answer_turns)
-		count = look_for_answer(port, mbufs, max);
-	weft__dpdk_leave(turn);
+	/* Under the lock, which a restart takes too. */
+	count = rx_burst(&port->net->device, is_other ? port->other : port->queue, mbufs, max);
+	if (!count && !is_other && port->reply_turns)
+		count = poll_for_reply(port, mbufs, max);
+	weft__dpdk_unlock(lock);
 	if (!count)
 		return 0;
-	port->answer_turns = 0;
+	port->reply_turns = 0;
 	if (WEFT_LIKELY(count == 1 && take_plain(port, mbufs[0], packets)))
 		return 1;
 	return take_frames(port, mbufs, count, packets);
 }
 
-static __attribute__((noinline, flatten)) unsigned int look_into_another(struct dpdk_port *port,
-									 struct weft_net_rx *packets, unsigned int max)
+static __attribute__((noinline, flatten)) unsigned int poll_other_queue(struct dpdk_port *port,
+									struct weft_net_rx *packets, unsigned int max)
 {
 	port->other = (uint16_t)((port->other + 1) % port->net->device.queue_count);
-	return port->other != port->queue ? look_into(port, true, packets, max) : 0;
+	return port->other != port->queue ? poll_queue(port, true, packets, max) : 0;
 }
 
-static unsigned int look_into_queues(struct dpdk_port *port, struct weft_net_rx *packets, unsigned int max)
+static unsigned int poll_queues(struct dpdk_port *port, struct weft_net_rx *packets, unsigned int max)
 {
-	unsigned int count = look_into(port, false, packets, max);
+	unsigned int count = poll_queue(port, false, packets, max);
 
 	if (WEFT_UNLIKELY(port->net->device.queue_count > 1) && count < max)
-		count += look_into_another(port, packets + count, max - count);
+		count += poll_other_queue(port, packets + count, max - count);
 	return count;
 }
 
@@ -325,7 +325,7 @@ static __attribute__((noinline, cold)) unsigned int take_few(struct dpdk_port *p
 							     unsigned int max)
 {
 	struct weft_net_rx vector[VECTOR];
-	unsigned int count = rte_ring_count(port->ring) < VECTOR ? look_into_queues(port, vector, VECTOR) : 0;
+	unsigned int count = rte_ring_count(port->ring) < VECTOR ? poll_queues(port, vector, VECTOR) : 0;
 
 	for (unsigned int i = 0; i < count; i++) {
 		/* They are counted when they leave the ring. */
@@ -349,10 +349,10 @@ static __attribute__((noinline, flatten)) unsigned int take_any(struct dpdk_port
 	max = RTE_MIN(max, DPDK_BURST);
 	if (!rte_ring_empty(port->ring)) {
 		count = take_handed_over(port, packets, max);
-		port->answer_turns = 0;
+		port->reply_turns = 0;
 	}
 	if (count < max)
-		count += look_into_queues(port, packets + count, max - count);
+		count += poll_queues(port, packets + count, max - count);
 	return count;
 }
 
@@ -365,7 +365,7 @@ __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, 
 	release(port);
 	if (WEFT_UNLIKELY(max < DPDK_BURST || !rte_ring_empty(port->ring)))
 		return take_any(port, packets, max);
-	return look_into_queues(port, packets, DPDK_BURST);
+	return poll_queues(port, packets, DPDK_BURST);
 }
 
 void weft__dpdk_rx_forget(struct dpdk_port *port)

@@ -34,14 +34,14 @@ static void make_frames(const struct rte_mbuf *pattern, const struct weft_net_tx
 			struct rte_mbuf **pieces, unsigned int count)
 {
 	struct rte_mbuf_ext_shared_info *shared = pattern->next->shinfo;
-	size_t at = pattern->data_off, head_bytes = pattern->data_len - FIRST_PIECE_BYTES;
+	size_t at = pattern->data_off, header_bytes = pattern->data_len - FIRST_PIECE_BYTES;
 	struct dpdk_fields frame_fields, piece_fields;
 	uint16_t len_bytes = pattern->next->data_len;
-	uint8_t heads[DPDK_HEADS_BYTES];
+	uint8_t headers[DPDK_HEADERS_BYTES];
 
 	weft__dpdk_get_fields(&frame_fields, pattern);
 	weft__dpdk_get_fields(&piece_fields, pattern->next);
-	memcpy(heads, rte_pktmbuf_mtod(pattern, const void *), sizeof heads);
+	memcpy(headers, rte_pktmbuf_mtod(pattern, const void *), sizeof headers);
 	rte_mbuf_ext_refcnt_set(shared, (uint16_t)(1 + count));
 	for (unsigned int i = 0; i < count; i++) {
 		struct rte_mbuf *frame = frames[i], *piece = pieces[i];
@@ -55,8 +55,8 @@ static void make_frames(const struct rte_mbuf *pattern, const struct weft_net_tx
 		piece->buf_iova = data;
 		piece->buf_len = len_bytes;
 		piece->shinfo = shared;
-		memcpy(to, heads, sizeof heads);
-		memcpy(to + head_bytes, packets[i].pieces[0].data, FIRST_PIECE_BYTES);
+		memcpy(to, headers, sizeof headers);
+		memcpy(to + header_bytes, packets[i].pieces[0].data, FIRST_PIECE_BYTES);
 	}
 }
 
@@ -64,11 +64,11 @@ static __attribute__((noinline)) void put_sums(const struct frame_template *temp
 					       unsigned int count)
 {
 	for (unsigned int i = 0; i < count; i++) {
-		uint32_t head_bytes = frames[i]->data_len - FIRST_PIECE_BYTES;
+		uint32_t header_bytes = frames[i]->data_len - FIRST_PIECE_BYTES;
 
-		weft__frame_put_udp_sum(rte_pktmbuf_mtod_offset(frames[i], uint8_t *, head_bytes),
-					weft__frame_heads_sum(template, frames[i]->pkt_len - head_bytes) +
-						weft__dpdk_attached_sum(frames[i], head_bytes));
+		weft__frame_put_udp_sum(rte_pktmbuf_mtod_offset(frames[i], uint8_t *, header_bytes),
+					weft__frame_headers_sum(template, frames[i]->pkt_len - header_bytes) +
+						weft__dpdk_attached_sum(frames[i], header_bytes));
 	}
 }
 
@@ -87,7 +87,7 @@ __attribute__((flatten, noinline)) unsigned int weft__dpdk_add_series(struct dpd
 		return 0;
 	}
 	make_frames(pattern, packets + 1, frames, pieces, count);
-	if (!device->sums_tx)
+	if (!device->tx_checksum_offload)
 		put_sums(&weft__dpdk_route_of(packets->route)->template, frames, count);
 	port->stats.copied_bytes += (uint64_t)count * FIRST_PIECE_BYTES;
 	port->batch_count += count;

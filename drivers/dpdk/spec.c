@@ -9,7 +9,7 @@
 #include <string.h>
 #include <weft/errors.h>
 
-#define HEAD_MAX 128u
+#define PREFIX_MAX 128u
 
 static int refuse(const char *text, const char *why)
 {
@@ -49,16 +49,16 @@ static bool read_bits(const char *text, unsigned int max, unsigned int *out)
 }
 
 /* What stands before "=": whose device it is. NULL, or what is wrong. */
-static const char *read_head(char *head, struct frame_host *host, struct dpdk_spec *out)
+static const char *read_prefix(char *prefix, struct frame_host *host, struct dpdk_spec *out)
 {
-	char *gateway = strchr(head, '@'), *bits;
+	char *gateway = strchr(prefix, '@'), *bits;
 
 	if (gateway)
 		*gateway++ = '\0';
-	bits = strchr(head, '/');
+	bits = strchr(prefix, '/');
 	if (bits)
 		*bits++ = '\0';
-	if (!read_host(head, host))
+	if (!read_host(prefix, host))
 		return "the text before = is not a host address";
 	if (gateway && !bits)
 		return "a gateway needs /BITS, the local prefix length, before it";
@@ -73,23 +73,23 @@ static const char *read_head(char *head, struct frame_host *host, struct dpdk_sp
 static const char *read_entry(const char *entry, size_t len, struct frame_host *host, struct dpdk_spec *out)
 {
 	const char *equals = memchr(entry, '=', len), *comma = memchr(entry, ',', len);
-	char head[HEAD_MAX];
+	char prefix[PREFIX_MAX];
 	const char *why;
 
 	memset(host, 0, sizeof *host);
 	memset(out, 0, sizeof *out);
 	/* One that comes after a comma is DPDK's. */
 	if (equals && (!comma || equals < comma)) {
-		size_t head_len = (size_t)(equals - entry);
+		size_t prefix_len = (size_t)(equals - entry);
 
-		if (head_len >= sizeof head)
+		if (prefix_len >= sizeof prefix)
 			return "the text before = is too long";
-		memcpy(head, entry, head_len);
-		head[head_len] = '\0';
-		why = read_head(head, host, out);
+		memcpy(prefix, entry, prefix_len);
+		prefix[prefix_len] = '\0';
+		why = read_prefix(prefix, host, out);
 		if (why)
 			return why;
-		len -= head_len + 1;
+		len -= prefix_len + 1;
 		entry = equals + 1;
 	}
 	if (!len)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Which device a net of dpdk is on: WEFT_DPDK_DEVICE="[HOST[/BITS[@GATEWAY]]=]DEVICE[;...]", each DEVICE in DPDK's own words
- * (net_memif0,role=client,socket=/run/x.sock; 0000:3b:00.0). An entry with HOST is for a net with this address, one without
- * is for any. BITS are of the hosts that are reached without GATEWAY; without BITS all are.
+ * Which device a DPDK net uses: WEFT_DPDK_DEVICE="[HOST[/BITS[@GATEWAY]]=]DEVICE[;...]", each DEVICE in DPDK's syntax
+ * (net_memif0,role=client,socket=/run/x.sock; 0000:3b:00.0). An entry with HOST is for a net with this address, and one
+ * without is for any. BITS is the prefix length of the hosts that are reached without GATEWAY; without BITS all are.
  */
 #ifndef SPEC_H
 #define SPEC_H
@@ -20,9 +20,9 @@ struct dpdk_spec {
 
 /* Whether a device is named as those of the PCI bus are, as in 0000:3b:00.0. */
 bool weft__dpdk_is_pci(const char *device);
-/* The entry for a host out of such a text. -WEFT_EINVAL, -WEFT_ENODEV, with a sentence. */
+/* The entry for a host. -WEFT_EINVAL, -WEFT_ENODEV, with an error message. */
 int weft__dpdk_spec_read(const char *text, const struct frame_host *own, struct dpdk_spec *out);
-/* Whom to give what is for this host; NULL: there is no way to it. Borrows both. */
+/* The next hop; NULL: there is no route. Borrows both. */
 const struct frame_host *weft__dpdk_spec_next(const struct dpdk_spec *spec, const struct frame_host *own,
 					      const struct frame_host *to);
 

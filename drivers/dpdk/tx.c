@@ -2,7 +2,7 @@
 /*
  * Sending: each packet is copied behind its headers into one buffer, but for a long last piece, which is attached to that; a burst
  * of them goes to the device in one call.
- * What is for a host whose hardware address is not known waits in its route; what is for this net itself goes into the
+ * What is for a host whose MAC address is not known waits in its route; what is for this net itself goes into the
  * rings.
  */
 #include "dpdk/tx.h"
@@ -33,8 +33,8 @@ static void gather(struct dpdk_port *port, uint8_t *to, const struct weft_net_tx
 
 /* ---- frames ---- */
 
-void weft__dpdk_seal_by_device(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf,
-			       uint8_t *frame, uint32_t len)
+void weft__dpdk_offload_checksum(const struct dpdk_net *net, const struct frame_template *template,
+				 struct rte_mbuf *mbuf, uint8_t *frame, uint32_t len)
 {
 	bool v4 = net->own.host.version == 4;
 
@@ -46,7 +46,7 @@ void weft__dpdk_seal_by_device(const struct dpdk_net *net, const struct frame_te
 
 /* Frames come from the port that leads them to the worker. The runner's come from our own, which is how hosts get to know it. */
 static __attribute__((noinline, cold)) void make_template(const struct dpdk_net *net, struct dpdk_route *route,
-							  uint64_t place, unsigned int worker)
+							  uint64_t state, unsigned int worker)
 {
 	struct frame_end from = net->own;
 
@@ -55,21 +55,21 @@ static __attribute__((noinline, cold)) void make_template(const struct dpdk_net 
 		from.port = weft__steer_port(&net->own, &route->to, weft_net_queue_of(worker, STEER_BUCKETS),
 					     route->flow);
 	weft__frame_template(&route->template, &from, &route->to);
-	route->template_place = place;
+	route->template_state = state;
 	route->template_worker = worker;
 }
 
 const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net, const struct weft_net_tx *packet)
 {
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
-	uint64_t place = weft__neighbour_place(route->neighbour);
-	bool steers = (route->flow || (place >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct)) &&
+	uint64_t state = weft__neighbour_state(route->neighbour);
+	bool steers = (route->flow || (state >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct)) &&
 		      !route->from_own_port;
 	unsigned int worker = steers ? weft__get16(packet->pieces[0].data) : 0;
 
 	route->from_own_port = false;
-	if (place != route->template_place || worker != route->template_worker)
-		make_template(net, route, place, worker);
+	if (state != route->template_state || worker != route->template_worker)
+		make_template(net, route, state, worker);
 	return &route->template;
 }
 
@@ -77,12 +77,12 @@ const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net,
 static void finish_frame(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf)
 {
 	uint8_t *frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
-	uint32_t len = mbuf->pkt_len - template->head_bytes;
+	uint32_t len = mbuf->pkt_len - template->header_bytes;
 
-	if (net->device.sums_tx)
-		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
+	if (net->device.tx_checksum_offload)
+		weft__dpdk_offload_checksum(net, template, mbuf, frame, len);
 	else
-		weft__frame_seal(frame, template, len, weft__frame_sum(frame + template->head_bytes, len, 0));
+		weft__frame_seal(frame, template, len, weft__frame_sum(frame + template->header_bytes, len, 0));
 	weft__dpdk_tag(&net->device, mbuf);
 }
 
@@ -92,16 +92,16 @@ static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net
 	struct dpdk_net *net = port->net;
 	const struct frame_template *template = weft__dpdk_template_for(net, packet);
 	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(net->device.pool);
-	uint32_t head_bytes;
+	uint32_t header_bytes;
 	uint8_t *frame;
 
 	if (!mbuf)
 		return NULL;
 	/* There is room: a packet is no longer than the MTU. */
 	frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
-	head_bytes = weft__frame_write_head(frame, template, packet->ecn, len);
-	gather(port, frame + head_bytes, packet, len);
-	mbuf->data_len = (uint16_t)(head_bytes + len);
+	header_bytes = weft__frame_write_headers(frame, template, packet->ecn, len);
+	gather(port, frame + header_bytes, packet, len);
+	mbuf->data_len = (uint16_t)(header_bytes + len);
 	mbuf->pkt_len = mbuf->data_len;
 	finish_frame(net, template, mbuf);
 	return mbuf;
@@ -113,17 +113,17 @@ static __attribute__((noinline, flatten)) struct rte_mbuf *make_chain(struct dpd
 {
 	struct dpdk_net *net = port->net;
 	const struct frame_template *template = weft__dpdk_template_for(net, packet);
-	struct rte_mbuf *mbuf = weft__dpdk_attach(port, packet, len, template->head_bytes);
+	struct rte_mbuf *mbuf = weft__dpdk_attach(port, packet, len, template->header_bytes);
 	uint8_t *frame;
 
 	if (!mbuf)
 		return NULL;
 	frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
-	weft__frame_write_head(frame, template, packet->ecn, len);
-	if (net->device.sums_tx)
-		weft__dpdk_seal_by_device(net, template, mbuf, frame, len);
+	weft__frame_write_headers(frame, template, packet->ecn, len);
+	if (net->device.tx_checksum_offload)
+		weft__dpdk_offload_checksum(net, template, mbuf, frame, len);
 	else
-		weft__frame_seal(frame, template, len, weft__dpdk_attached_sum(mbuf, template->head_bytes));
+		weft__frame_seal(frame, template, len, weft__dpdk_attached_sum(mbuf, template->header_bytes));
 	weft__dpdk_tag(&net->device, mbuf);
 	return mbuf;
 }
@@ -133,10 +133,11 @@ unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf *
 	struct dpdk_device *device = &port->net->device;
 	unsigned int sent;
 
-	if (WEFT_UNLIKELY(!weft__dpdk_take(port->tx_turn)))
+	if (WEFT_UNLIKELY(!weft__dpdk_trylock(port->tx_lock)))
 		return 0;
-	sent = weft__dpdk_line_is_open(device) ? rte_eth_tx_burst(device->id, port->queue, mbufs, (uint16_t)count) : 0;
-	weft__dpdk_leave(port->tx_turn);
+	sent = weft__dpdk_queues_are_usable(device) ? rte_eth_tx_burst(device->id, port->queue, mbufs, (uint16_t)count)
+						    : 0;
+	weft__dpdk_unlock(port->tx_lock);
 	return sent;
 }
 
@@ -155,9 +156,9 @@ bool weft__dpdk_send_one(struct dpdk_port *port, struct rte_mbuf *frame)
 
 static uint32_t payload_of(const struct rte_mbuf *mbuf, const struct dpdk_net *net)
 {
-	uint32_t head_bytes = net->own.host.version == 4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
+	uint32_t header_bytes = net->own.host.version == 4 ? FRAME_V4_HEAD_BYTES : FRAME_V6_HEAD_BYTES;
 
-	return mbuf->pkt_len - head_bytes - (net->device.vlan ? (uint32_t)sizeof(struct rte_vlan_hdr) : 0);
+	return mbuf->pkt_len - header_bytes - (net->device.vlan ? (uint32_t)sizeof(struct rte_vlan_hdr) : 0);
 }
 
 /* Sends the batch; how many of it had to be left, which have then never been. */
@@ -187,7 +188,7 @@ static unsigned int send_batch(struct dpdk_port *port)
 /* ---- to this net itself ---- */
 
 /* False: there is no buffer now. */
-static bool send_home(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
+static bool send_loopback(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
 {
 	struct dpdk_net *net = port->net;
 	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(net->device.pool);
@@ -216,7 +217,7 @@ static bool send_home(struct dpdk_port *port, const struct weft_net_tx *packet, 
 		port->stats.tx_dropped++;
 		rte_pktmbuf_free(mbuf);
 	} else if (!index) {
-		weft__dpdk_door_knock(net);
+		weft__dpdk_wake_runner(net);
 	}
 	return true;
 }
@@ -225,9 +226,9 @@ static bool send_home(struct dpdk_port *port, const struct weft_net_tx *packet, 
 
 static bool keep_waiting(struct dpdk_port *port, struct dpdk_route *route)
 {
-	if (!route->keeper && (route->keeper = rte_pktmbuf_alloc(port->net->device.pool)))
-		route->waiting = RTE_PTR_ALIGN_CEIL(rte_pktmbuf_mtod(route->keeper, struct rte_mbuf **), WORD);
-	return route->keeper;
+	if (!route->waiting_mbuf && (route->waiting_mbuf = rte_pktmbuf_alloc(port->net->device.pool)))
+		route->waiting = RTE_PTR_ALIGN_CEIL(rte_pktmbuf_mtod(route->waiting_mbuf, struct rte_mbuf **), WORD);
+	return route->waiting_mbuf;
 }
 
 static bool wait_for_address(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
@@ -237,14 +238,14 @@ static bool wait_for_address(struct dpdk_port *port, const struct weft_net_tx *p
 	struct rte_mbuf *mbuf;
 
 	/* At once, since a route that is closed asks no more; the answer is remembered for the next one. */
-	weft__dpdk_ask(port, route, now_ns);
+	weft__dpdk_resolve(port, route, now_ns);
 	/* Hosts that do not answer take no buffers from those that do. */
 	if (port->waiting_count == DPDK_ALL_WAITING_MAX) {
 		port->stats.tx_dropped++;
 		return true;
 	}
 	if (route->waiting_count == DPDK_WAITING_MAX) {
-		/* Many processes send by a net that takes all: who asks for a host that does not answer keeps nobody waiting. */
+		/* A shared NIC drops them, so that one process's unreachable host does not block the others. */
 		port->stats.tx_dropped += port->net->takes_all;
 		return port->net->takes_all;
 	}
@@ -308,11 +309,11 @@ void weft__dpdk_reap(struct weft_net_port *base)
 		else if (now_ns > route->waiting_ns + GIVE_UP_NS)
 			give_up(port, route);
 		else
-			weft__dpdk_ask(port, route, now_ns);
+			weft__dpdk_resolve(port, route, now_ns);
 		if (!route->waiting_count) {
 			weft_list_remove(&route->in_waiting);
-			rte_pktmbuf_free(route->keeper);
-			route->keeper = NULL;
+			rte_pktmbuf_free(route->waiting_mbuf);
+			route->waiting_mbuf = NULL;
 		}
 	}
 	base->reap_due = weft__dpdk_attach_reap(port) || !weft_list_empty(&port->waiting);
@@ -328,16 +329,16 @@ static __attribute__((noinline)) bool send_elsewhere(struct dpdk_port *port, con
 		port->stats.tx_dropped++;
 		return true;
 	}
-	return weft__dpdk_route_of(packet->route)->own ? send_home(port, packet, len)
+	return weft__dpdk_route_of(packet->route)->own ? send_loopback(port, packet, len)
 						       : wait_for_address(port, packet, len);
 }
 
 /* Whether it can go to the device as it is; nothing may overtake what waits. */
 static bool is_ready(struct dpdk_port *port, struct dpdk_route *route)
 {
-	if (route->own || route->waiting_count || !weft__neighbour_place(route->neighbour))
+	if (route->own || route->waiting_count || !weft__neighbour_state(route->neighbour))
 		return false;
-	weft__dpdk_ask(port, route, weft_worker_now(port->worker));
+	weft__dpdk_resolve(port, route, weft_worker_now(port->worker));
 	return true;
 }
 
@@ -397,10 +398,10 @@ __attribute__((flatten)) unsigned int weft__dpdk_reserve_batch(struct dpdk_port 
 	for (unsigned int i = 0; i < fit; i++) {
 		struct rte_mbuf *mbuf = port->batch[i];
 		uint8_t *frame = rte_pktmbuf_mtod(mbuf, uint8_t *);
-		uint32_t head_bytes = weft__frame_write_head(frame, template, first->ecn, lens[i]);
+		uint32_t header_bytes = weft__frame_write_headers(frame, template, first->ecn, lens[i]);
 
-		mbuf->pkt_len = mbuf->data_len = (uint16_t)(head_bytes + lens[i]);
-		buffers[i] = frame + head_bytes;
+		mbuf->pkt_len = mbuf->data_len = (uint16_t)(header_bytes + lens[i]);
+		buffers[i] = frame + header_bytes;
 	}
 	port->batch_count = fit;
 	return fit;

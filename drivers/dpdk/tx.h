@@ -11,9 +11,9 @@
 
 /* The headers for a packet whose neighbour is known. */
 const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net, const struct weft_net_tx *packet);
-/* Leaves UDP's check sum to a device that can do it. */
-void weft__dpdk_seal_by_device(const struct dpdk_net *net, const struct frame_template *template, struct rte_mbuf *mbuf,
-			       uint8_t *frame, uint32_t len);
+/* Leaves UDP's checksum to a device that can do it. */
+void weft__dpdk_offload_checksum(const struct dpdk_net *net, const struct frame_template *template,
+				 struct rte_mbuf *mbuf, uint8_t *frame, uint32_t len);
 /* How many of them the device has taken. */
 unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf **mbufs, unsigned int count);
 /* As weft__dpdk_tx, of any packets. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The port of a leaf whose worker runs on the thread of a switch's queue. It has no line: it sends on the queue's own port, and
+ * The port of a leaf whose worker runs on the thread of a switch's queue. It has no connection: it sends on the queue's own port, and
  * its rx is the queue's turn, which leaves it its packets in the NIC's buffers.
  */
 #include "member/leaf.h"
@@ -37,8 +37,8 @@ static void count_sent(struct leaf_port *port, unsigned int taken, unsigned int 
 static unsigned int direct_tx(struct weft_net_port *base, const struct weft_net_tx *packets, unsigned int count)
 {
 	struct leaf_port *port = leaf_port_of(base);
-	struct weft_net_port *card = port->queue->card;
-	unsigned int taken = must_wait(port->queue) ? 0 : card->tx(card, packets, count);
+	struct weft_net_port *nic = port->queue->card;
+	unsigned int taken = must_wait(port->queue) ? 0 : nic->tx(nic, packets, count);
 	uint64_t len_bytes = 0;
 
 	for (unsigned int i = 0; i < taken; i++)
@@ -50,11 +50,11 @@ static unsigned int direct_tx(struct weft_net_port *base, const struct weft_net_
 unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_tx *first, const uint32_t *lens,
 				  void **buffers, unsigned int count)
 {
-	struct weft_net_port *card = port->queue->card;
+	struct weft_net_port *nic = port->queue->card;
 
-	if (!card->driver->reserve || must_wait(port->queue))
+	if (!nic->driver->reserve || must_wait(port->queue))
 		return 0;
-	port->reserved = (struct leaf_reserved){.count = card->driver->reserve(card, first, lens, buffers, count)};
+	port->reserved = (struct leaf_reserved){.count = nic->driver->reserve(nic, first, lens, buffers, count)};
 	for (unsigned int i = 0; i < port->reserved.count; i++)
 		port->reserved.len_bytes += lens[i];
 	return port->reserved.count;
@@ -62,8 +62,8 @@ unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_
 
 unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_tx *first)
 {
-	struct weft_net_port *card = port->queue->card;
-	unsigned int taken = card->driver->commit(card, first);
+	struct weft_net_port *nic = port->queue->card;
+	unsigned int taken = nic->driver->commit(nic, first);
 
 	/* Of a burst that is cut short, the bytes are an estimate. */
 	count_sent(port, taken, port->reserved.count,
@@ -86,11 +86,11 @@ static unsigned int direct_rx(struct weft_net_port *base, struct weft_net_rx *pa
 
 static void direct_reap(struct weft_net_port *base)
 {
-	struct weft_net_port *card = leaf_port_of(base)->queue->card;
+	struct weft_net_port *nic = leaf_port_of(base)->queue->card;
 
-	if (card->reap_due)
-		card->reap(card);
-	base->reap_due = card->reap_due;
+	if (nic->reap_due)
+		nic->reap(nic);
+	base->reap_due = nic->reap_due;
 }
 
 bool weft__direct_pair(struct leaf_net *net, const struct weft_switch_queue *queue)
@@ -114,7 +114,7 @@ bool weft__direct_pair(struct leaf_net *net, const struct weft_switch_queue *que
 	return fits;
 }
 
-/* One of the slot's indexes that no line can have, and that the network steers to this queue. */
+/* One of the slot's indexes that no connection can have, and that the network steers to this queue. */
 static uint16_t choose_steer(const struct weft_switch_queue *queue, unsigned int slot)
 {
 	unsigned int steer = slot * MEMBER_STRIDE + WEFT_NET_PORTS_MAX;
@@ -170,10 +170,10 @@ void weft__direct_port_close(struct leaf_port *port)
 
 int weft__direct_route_open(struct leaf_port *port, const struct weft_net_address *to, struct weft_net_route **out)
 {
-	struct weft_net_port *card = port->queue->card;
+	struct weft_net_port *nic = port->queue->card;
 
-	card->leaf = port->base.steer / MEMBER_STRIDE;
-	return card->driver->route_open(card, to, out);
+	nic->leaf = port->base.steer / MEMBER_STRIDE;
+	return nic->driver->route_open(nic, to, out);
 }
 
 bool weft__direct_route_spread(struct weft_net_route *route, enum weft_net_spread how)

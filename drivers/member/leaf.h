@@ -11,7 +11,7 @@
 #include <stdatomic.h>
 #include <weft_internal/direct_socket.h>
 
-#define LEAF_ROOMS 256u
+#define LEAF_MTU_CACHE 256u
 
 struct leaf_net;
 
@@ -19,8 +19,8 @@ struct leaf_route {
 	struct weft_net_route base;
 	struct weft_net_address own; /* from which of our addresses; empty: any */
 	uint16_t id;
-	uint8_t spread; /* enum weft_net_spread */
-	bool told;      /* the member knows it */
+	uint8_t spread;    /* enum weft_net_spread */
+	bool is_announced; /* the member knows it */
 };
 
 /* Frames from the member, which may hold more packets than one rx returns. */
@@ -50,18 +50,18 @@ struct leaf_port {
 	struct leaf_net *net;
 	struct weft_worker *worker;
 	struct weft_pool *pool;
-	struct weft_switch_queue *queue; /* of a direct port, which has no shm port, line or routes */
+	struct weft_switch_queue *queue; /* of a direct port, which has no shm port, connection or routes */
 	struct weft_port *shm;
 	struct weft_path *line;   /* to the member; NULL: it is not there */
 	struct weft_path *ended;  /* the one before, of which frames may still be in hand */
-	_Atomic bool wants;       /* the runner shall look for the member */
+	_Atomic bool wants;       /* the runner shall reconnect it */
 	bool asked;               /* it has been told so */
 	_Atomic uint64_t next_ns; /* but not sooner */
 	struct weft_list in_net;
 	/* Routes by their ids. */
 	struct leaf_route **routes;
 	uint16_t *free_ids;
-	uint32_t route_room, route_count, free_count;
+	uint32_t route_capacity, route_count, free_count;
 	struct leaf_reserved {
 		struct weft_buf *buf; /* from reserve to commit; a direct port has none */
 		uint32_t packet_bytes, len_bytes;
@@ -83,8 +83,8 @@ struct leaf_net {
 	struct weft_device *device;
 	const struct weft_driver *shm;
 	struct weft_worker *runner;
-	struct leaf_port *door; /* made with the net */
-	bool door_taken;
+	struct leaf_port *runner_port; /* made with the net */
+	bool is_runner_port_open;
 	int refusal; /* why the runner's port last failed to connect, or 0 */
 	char member[WEFT_SWITCH_NAME_MAX + 2];
 	char name[WEFT_SWITCH_NAME_MAX + 1]; /* of our node */
@@ -92,25 +92,27 @@ struct leaf_net {
 	struct weft_net_address address; /* set before the net is open */
 	uint32_t payload_least;          /* the same */
 	uint64_t key[2];
-	/* How long packets to an address may be: a hash of it, and the bytes in the lower 16 bits. Told at the door, where
-	 * handshakes go first, and wanted by workers. */
-	_Atomic uint64_t rooms[LEAF_ROOMS];
+	/*
+	 * The longest payload for an address: its hash, with the bytes in the lower 16 bits. The runner's port learns it during the
+	 * handshake, and workers read it.
+	 */
+	_Atomic uint64_t mtu_cache[LEAF_MTU_CACHE];
 	pthread_mutex_t lock; /* of ports, which any thread opens */
 	struct weft_list ports;
-	struct weft_timer again;
+	struct weft_timer retry_timer;
 	struct weft_switch
 		*own_switch; /* from the first direct port on, until it closes; see direct_port.c for its lock */
 };
 
-/* ---- leaf_line.c: how ports find the member, and find it again ---- */
+/* ---- leaf_connect.c: how ports find the member, and find it again ---- */
 extern const struct weft_device_events weft__leaf_events;
-/* The runner shall look for the member. Thread: the port's owner, or init. */
-void weft__leaf_ask(struct leaf_port *port);
-/* Leaves the line of before, of which nothing is in hand any more. Thread: the port's owner. */
+/* The runner shall reconnect it. Thread: the port's owner, or init. */
+void weft__leaf_request_connect(struct leaf_port *port);
+/* Disconnects the previous connection, whose frames are no longer read. Thread: the port's owner. */
 void weft__leaf_leave_ended(struct leaf_port *port);
 /* The packets of the last rx are no longer read. Thread: the port's owner. */
 void weft__leaf_leave_lender(struct leaf_port *port);
-void weft__leaf_look(struct weft_timer *timer, void *net);
+void weft__leaf_reconnect(struct weft_timer *timer, void *net);
 
 /* ---- leaf_route.c ---- */
 int weft__leaf_route_open(struct weft_net_port *port, const struct weft_net_address *to, struct weft_net_route **out);
@@ -118,8 +120,8 @@ void weft__leaf_route_close(struct weft_net_route **route);
 void weft__leaf_route_refresh(struct weft_net_route *route);
 bool weft__leaf_route_spread(struct weft_net_route *route, enum weft_net_spread how);
 void weft__leaf_route_from(struct weft_net_route *route, const struct weft_net_address *own);
-/* What the member says of a way. */
-void weft__leaf_room_learn(struct leaf_port *port, const struct weft_rx_frame *frame, uint16_t room_bytes);
+/* Records the longest payload for an address. */
+void weft__leaf_mtu_learn(struct leaf_port *port, const struct weft_rx_frame *frame, uint16_t room_bytes);
 void weft__leaf_routes_free(struct leaf_port *port);
 
 /* ---- leaf_port.c ---- */

@@ -11,8 +11,8 @@
 #include <weft/errors.h>
 #include <weft/random.h>
 
-#define PATIENCE_NS UINT64_C(2000000000)
-#define PATIENCE_SLICES 8u
+#define WAIT_NS UINT64_C(2000000000)
+#define WAIT_SLICES 8u
 #define LAST_TURNS 64u
 
 static struct leaf_net *net_of(const struct weft_net *base)
@@ -44,18 +44,18 @@ static int wait_for_member(struct leaf_net *net)
 	struct weft_net_rx packets[MEMBER_BURST];
 
 	/* In slices, so that a stall of this process uses up one of them and not the whole time. */
-	for (unsigned int slice = 0; slice < PATIENCE_SLICES; slice++) {
-		uint64_t until_ns = weft_clock_now(clock) + PATIENCE_NS / PATIENCE_SLICES;
+	for (unsigned int slice = 0; slice < WAIT_SLICES; slice++) {
+		uint64_t until_ns = weft_clock_now(clock) + WAIT_NS / WAIT_SLICES;
 
-		while (!net->door->line && weft_clock_now(clock) < until_ns) {
+		while (!net->runner_port->line && weft_clock_now(clock) < until_ns) {
 			weft_worker_turn(net->runner, until_ns);
-			(void)net->door->base.rx(&net->door->base, packets, MEMBER_BURST);
+			(void)net->runner_port->base.rx(&net->runner_port->base, packets, MEMBER_BURST);
 		}
 	}
 	/* The last turn may have posted the answer, which must not stay in the mailbox when the net is gone. */
-	for (unsigned int turns = 0; !net->door->line && turns < LAST_TURNS && weft_worker_poll(net->runner);)
+	for (unsigned int turns = 0; !net->runner_port->line && turns < LAST_TURNS && weft_worker_poll(net->runner);)
 		turns++;
-	if (net->door->line)
+	if (net->runner_port->line)
 		return 0;
 	if (net->refusal == -WEFT_EADDRINUSE)
 		return weft_set_error(
@@ -66,7 +66,7 @@ static int wait_for_member(struct leaf_net *net)
 	if (net->refusal == -WEFT_EMFILE || net->refusal == -WEFT_ENOMEM)
 		return weft_set_error(WEFT_ENODEV, "member: no connection to the shared network \"%s\": %s",
 				      net->member + 1, strerror(-net->refusal));
-	if (!net->refusal) /* the handshake is still under way */
+	if (!net->refusal) /* the handshake is still in flight */
 		return weft_set_error(WEFT_ENODEV,
 				      "member: no answer from the shared network \"%s\": its process is stopped, or "
 				      "this one has too few free descriptors (ulimit -n)",
@@ -86,9 +86,9 @@ static void net_close(struct weft_net **out)
 	struct leaf_net *net = net_of(*out);
 
 	weft__direct_net_close(net);
-	if (net->door)
-		weft__leaf_port_free(net->door);
-	weft_timer_cancel(net->runner, &net->again);
+	if (net->runner_port)
+		weft__leaf_port_free(net->runner_port);
+	weft_timer_cancel(net->runner, &net->retry_timer);
 	if (net->device)
 		net->shm->device_close(&net->device);
 	pthread_mutex_destroy(&net->lock);
@@ -111,7 +111,7 @@ static int name_member(struct leaf_net *net, const char *address)
 
 static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 {
-	struct weft_net_port_opts door_opts;
+	struct weft_net_port_opts port_opts;
 	struct leaf_net *net = calloc(1, sizeof *net);
 	struct weft_net *opened = (struct weft_net *)(void *)net;
 	int rc;
@@ -121,7 +121,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	net->runner = opts->runner;
 	pthread_mutex_init(&net->lock, NULL);
 	weft_list_init(&net->ports);
-	weft_timer_init(&net->again, weft__leaf_look, net);
+	weft_timer_init(&net->retry_timer, weft__leaf_reconnect, net);
 	snprintf(net->name, sizeof net->name, "%s", opts->name ? opts->name : "");
 	net->shm = weft_driver_find("shm");
 	rc = name_member(net, opts->address);
@@ -129,10 +129,10 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		rc = weft_random_system(&net->key[i]);
 	if (rc == 0)
 		rc = open_device(net, opts);
-	weft_net_port_opts_init(&door_opts, sizeof door_opts);
-	door_opts.worker = opts->runner;
+	weft_net_port_opts_init(&port_opts, sizeof port_opts);
+	port_opts.worker = opts->runner;
 	if (rc == 0)
-		rc = weft__leaf_port_make(net, &door_opts, &net->door);
+		rc = weft__leaf_port_make(net, &port_opts, &net->runner_port);
 	if (rc == 0)
 		rc = wait_for_member(net);
 	if (rc < 0) {
@@ -155,7 +155,7 @@ static bool is_open(struct leaf_net *net, unsigned int index)
 	bool found = false;
 
 	if (index == 0)
-		return net->door_taken;
+		return net->is_runner_port_open;
 	pthread_mutex_lock(&net->lock);
 	WEFT_LIST_FOR_EACH(at, &net->ports)
 		found |= WEFT_CONTAINER_OF(at, struct leaf_port, in_net)->base.index == index;
@@ -166,13 +166,13 @@ static bool is_open(struct leaf_net *net, unsigned int index)
 static int port_open(struct weft_net *base, const struct weft_net_port_opts *opts, struct weft_net_port **out)
 {
 	struct leaf_net *net = net_of(base);
-	struct leaf_port *port = net->door;
+	struct leaf_port *port = net->runner_port;
 	int rc = 0;
 
 	if (is_open(net, opts->index))
 		return weft_set_error(WEFT_EEXIST, "member: port %u of this net is open already", opts->index);
 	if (opts->index == 0)
-		net->door_taken = true;
+		net->is_runner_port_open = true;
 	else if (opts->queue && weft__direct_pair(net, opts->queue))
 		rc = weft__direct_port_open(net, opts, &port);
 	else
@@ -188,8 +188,8 @@ static void port_close(struct weft_net_port **out)
 {
 	struct leaf_port *port = leaf_port_of(*out);
 
-	if (port == port->net->door)
-		port->net->door_taken = false;
+	if (port == port->net->runner_port)
+		port->net->is_runner_port_open = false;
 	else if (port->queue)
 		weft__direct_port_close(port);
 	else

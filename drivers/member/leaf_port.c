@@ -16,15 +16,15 @@
 
 /* ---- sending ---- */
 
-/* The member learns of a way with the first packet on it, and again when it has come again. */
-static int tell(struct leaf_port *port, struct leaf_route *route)
+/* The member learns of a route with the first packet on it, and again when it has come again. */
+static int announce_route(struct leaf_port *port, struct leaf_route *route)
 {
 	struct member_ends ends = {.from = route->own, .to = route->base.to};
 	struct weft_net_piece piece = {.data = &ends, .len_bytes = sizeof ends};
 	struct member_meta meta = {.kind = MEMBER_ROUTE, .route = route->id, .spread = route->spread};
 	int rc = weft__member_put(port->line, NULL, meta, &piece, 1);
 
-	route->told = rc == 0;
+	route->is_announced = rc == 0;
 	return rc;
 }
 
@@ -46,7 +46,7 @@ static unsigned int burst_length(const struct weft_net_tx *packets, unsigned int
 	return n;
 }
 
-/* Returns how many packets are done with; 0: the line is full. What cannot go for another reason is lost. */
+/* Returns how many packets are done with; 0: the connection is full. What cannot go for another reason is lost. */
 static unsigned int count_sent(struct leaf_port *port, int rc, unsigned int count, uint32_t len_bytes, bool is_copied)
 {
 	if (rc == -WEFT_EAGAIN || rc == -WEFT_EQUOTA)
@@ -170,7 +170,7 @@ static unsigned int send(struct leaf_port *port, const struct weft_net_tx *packe
 	struct weft_net_piece pieces[MEMBER_BURST_PACKETS * WEFT_NET_PIECES_MAX];
 	uint32_t each = member_packet_bytes(packets), len_bytes;
 	unsigned int piece_count;
-	int rc = route->told ? 0 : tell(port, route);
+	int rc = route->is_announced ? 0 : announce_route(port, route);
 
 	if (rc == 0 && each > route->base.payload_max)
 		rc = -WEFT_EMSGSIZE;
@@ -221,7 +221,8 @@ unsigned int weft__leaf_reserve(struct weft_net_port *base, const struct weft_ne
 
 	if (port->queue)
 		return weft__direct_reserve(port, first, lens, buffers, count);
-	if (!port->line || !port->sends_bursts || !port->pool || !route->told || lens[0] > route->base.payload_max)
+	if (!port->line || !port->sends_bursts || !port->pool || !route->is_announced ||
+	    lens[0] > route->base.payload_max)
 		return 0;
 	do
 		reserved.len_bytes += lens[n++];
@@ -335,7 +336,7 @@ int weft__leaf_port_make(struct leaf_net *net, const struct weft_net_port_opts *
 	pthread_mutex_lock(&net->lock);
 	weft_list_push_back(&net->ports, &port->in_net);
 	pthread_mutex_unlock(&net->lock);
-	weft__leaf_ask(port);
+	weft__leaf_request_connect(port);
 	*out = port;
 	return 0;
 }
@@ -347,7 +348,7 @@ void weft__leaf_port_free(struct leaf_port *port)
 	pthread_mutex_lock(&net->lock);
 	weft_list_remove(&port->in_net);
 	pthread_mutex_unlock(&net->lock);
-	/* What the runner has posted of its lines is taken before they go. */
+	/* What the runner has posted of its connections is taken before they go. */
 	for (unsigned int turns = 0; port->worker != net->runner && turns < 64 && weft_worker_poll(port->worker);)
 		turns++;
 	net->shm->port_close(&port->shm);

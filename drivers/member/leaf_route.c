@@ -18,26 +18,26 @@ static uint64_t hash_of(const struct leaf_net *net, const struct weft_net_addres
 	return weft_siphash(net->key, address, sizeof *address) & ~(uint64_t)UINT16_MAX;
 }
 
-static uint32_t room_of(struct leaf_net *net, const struct weft_net_address *to)
+static uint32_t payload_max_of(struct leaf_net *net, const struct weft_net_address *to)
 {
 	uint64_t hash = hash_of(net, to), known;
 
-	known = atomic_load_explicit(&net->rooms[(hash >> 16) % LEAF_ROOMS], memory_order_relaxed);
+	known = atomic_load_explicit(&net->mtu_cache[(hash >> 16) % LEAF_MTU_CACHE], memory_order_relaxed);
 	return (known & ~(uint64_t)UINT16_MAX) == hash && known & UINT16_MAX ? (uint32_t)(known & UINT16_MAX)
-									     : MEMBER_ROOM_LEAST;
+									     : MEMBER_PAYLOAD_LEAST;
 }
 
-void weft__leaf_room_learn(struct leaf_port *port, const struct weft_rx_frame *frame, uint16_t room_bytes)
+void weft__leaf_mtu_learn(struct leaf_port *port, const struct weft_rx_frame *frame, uint16_t room_bytes)
 {
 	struct leaf_net *net = port->net;
 	struct weft_net_address to;
 	uint64_t hash;
 
-	if (frame->len_bytes != sizeof to || !room_bytes || room_bytes > MEMBER_ROOM_BYTES)
+	if (frame->len_bytes != sizeof to || !room_bytes || room_bytes > MEMBER_PAYLOAD_MAX)
 		return;
 	memcpy(&to, frame->data, sizeof to);
 	hash = hash_of(net, &to);
-	atomic_store_explicit(&net->rooms[(hash >> 16) % LEAF_ROOMS], hash | room_bytes, memory_order_relaxed);
+	atomic_store_explicit(&net->mtu_cache[(hash >> 16) % LEAF_MTU_CACHE], hash | room_bytes, memory_order_relaxed);
 	for (uint32_t i = 0; i < port->route_count; i++) {
 		struct weft_net_route *route = port->routes[i] ? &port->routes[i]->base : NULL;
 
@@ -50,7 +50,7 @@ void weft__leaf_room_learn(struct leaf_port *port, const struct weft_rx_frame *f
 
 static int grow(struct leaf_port *port)
 {
-	uint32_t room = port->route_room ? port->route_room * 2 : ROUTES_FIRST;
+	uint32_t room = port->route_capacity ? port->route_capacity * 2 : ROUTES_FIRST;
 	struct leaf_route **routes;
 	uint16_t *free_ids;
 
@@ -62,7 +62,7 @@ static int grow(struct leaf_port *port)
 	port->free_ids = free_ids ? free_ids : port->free_ids;
 	if (!routes || !free_ids)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
-	port->route_room = room;
+	port->route_capacity = room;
 	return 0;
 }
 
@@ -79,14 +79,14 @@ int weft__leaf_route_open(struct weft_net_port *base, const struct weft_net_addr
 	route = calloc(1, sizeof *route);
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
-	if (!port->free_count && port->route_count == port->route_room)
+	if (!port->free_count && port->route_count == port->route_capacity)
 		rc = grow(port);
 	if (rc < 0) {
 		free(route);
 		return rc;
 	}
 	route->id = port->free_count ? port->free_ids[--port->free_count] : (uint16_t)port->route_count++;
-	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = room_of(port->net, to)};
+	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = payload_max_of(port->net, to)};
 	port->routes[route->id] = route;
 	*out = &route->base;
 	return 0;
@@ -103,8 +103,8 @@ static void close_route(struct weft_net_route **base)
 	struct leaf_port *port = leaf_port_of(route->base.port);
 	struct member_meta meta = {.kind = MEMBER_ROUTE_END, .route = route->id};
 
-	/* Should the line be full, the next route of this number ends it. */
-	if (route->told && port->line)
+	/* Should the connection be full, the next route of this number ends it. */
+	if (route->is_announced && port->line)
 		(void)weft__member_put(port->line, NULL, meta, NULL, 0);
 	port->routes[route->id] = NULL;
 	port->free_ids[port->free_count++] = route->id;
@@ -129,14 +129,14 @@ void weft__leaf_route_from(struct weft_net_route *base, const struct weft_net_ad
 		return;
 	}
 	route->own = *own;
-	route->told = false;
+	route->is_announced = false;
 }
 
 /* The member opens its route anew when it is told again. */
 void weft__leaf_route_refresh(struct weft_net_route *base)
 {
 	if (!is_direct(base))
-		WEFT_CONTAINER_OF(base, struct leaf_route, base)->told = false;
+		WEFT_CONTAINER_OF(base, struct leaf_route, base)->is_announced = false;
 	else if (base->port->driver->route_refresh)
 		base->port->driver->route_refresh(base);
 }
@@ -148,7 +148,7 @@ bool weft__leaf_route_spread(struct weft_net_route *base, enum weft_net_spread h
 	if (is_direct(base))
 		return weft__direct_route_spread(base, how);
 	route->spread = (uint8_t)how;
-	route->told = false;
+	route->is_announced = false;
 	return how != WEFT_SPREAD_NONE;
 }
 

@@ -73,8 +73,8 @@ static bool read_frame(struct leaf_port *port, unsigned char **to, struct weft_n
 		rx->offset += (uint32_t)each;
 		*is_done = rx->offset == len_bytes;
 		return take_packet(port, bytes, each, meta.ecn, to, packet);
-	case MEMBER_ROOM:
-		weft__leaf_room_learn(port, frame, meta.room_bytes);
+	case MEMBER_MTU:
+		weft__leaf_mtu_learn(port, frame, meta.room_bytes);
 		return false;
 	case MEMBER_FEATURES:
 		port->sends_bursts = meta.features & MEMBER_FEATURE_BURSTS;
@@ -134,10 +134,10 @@ unsigned int weft__leaf_rx(struct weft_net_port *base, struct weft_net_rx *packe
 	if (WEFT_UNLIKELY(!port->line)) {
 		weft__leaf_leave_ended(port);
 		if (!port->asked)
-			weft__leaf_ask(port);
+			weft__leaf_request_connect(port);
 	}
 	max = MIN(max, MEMBER_BURST);
-	/* Frames without packets must not look like an empty line. */
+	/* Frames without packets must not look like an empty connection. */
 	do {
 		if (rx->at == rx->count) {
 			rx->released = rx->at = rx->count = 0;

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * One network for many processes of a machine, from the inside.
+ * The internals of a NIC that the processes of a host share.
  *
- *   member   the process that has the network: a switch between its net and the leaves
- *   leaf     any other process: to it the member is a net, whose packets cross shared memory first
- *   line     the way between a port of a leaf and the member: a path of the driver of shared memory
+ *   member       the process that has the network: a switch between its net and the leaves
+ *   leaf         any other process: to it the member is a net, whose packets cross shared memory first
+ *   connection   a shared-memory path between a port of a leaf and the member; `line` in identifiers
  *
- * Packets are not changed on their way, and the member remembers nothing of what they are about: whatever is said between a
- * leaf and its remote peers is said end to end. A member that comes again is the same to its leaves.
+ * The member forwards packets unchanged and keeps no state about their content: a leaf and its remote peers talk end to end.
+ * So a restart of the member is invisible to its leaves.
  *
  * Each leaf has a slot, which gives the indices by which packets are steered to its ports: slot * MEMBER_STRIDE + port.
  */
@@ -27,39 +27,40 @@
 #define MEMBER_BURST 32u
 #define MEMBER_BURST_BYTES 65536u /* of the packets in one frame, */
 #define MEMBER_BURST_PACKETS 64u  /* and how many a leaf may put there */
-#define MEMBER_ROOM_BYTES 8984u   /* of a packet at the most: that of the longest frames of Ethernet, in whole words */
+#define MEMBER_PAYLOAD_MAX 8984u  /* of a packet at the most: that of the longest frames of Ethernet, in whole words */
 /* And of one to a leaf. Who sends it knows nothing of members, and on this machine's own network packets are that long. */
 #define MEMBER_TAKES_BYTES WEFT_NET_PAYLOAD_MAX
-#define MEMBER_ROOM_LEAST 1200u /* passes everywhere, while nothing is known of a way (as in RFC 9000, section 14) */
+#define MEMBER_PAYLOAD_LEAST \
+	1200u /* passes everywhere, while nothing is known of a route (as in RFC 9000, section 14) */
 _Static_assert(WEFT_NET_PORTS_MAX <= MEMBER_STRIDE, "each port of a net has an index");
 _Static_assert(MEMBER_SLOTS <= WEFT_NET_LEAVES_MAX, "a net knows leaves by their slots");
 
-/* ---- hello: what the two ends of a line tell each other. Both are of one machine, and of its byte order ---- */
+/* ---- hello: what the two ends of a connection tell each other. Both are of one machine, and of its byte order ---- */
 
 struct member_ask {
 	uint32_t version;
 	uint16_t port;                       /* which of the leaf's */
 	uint16_t slot;                       /* that it would like, since it had it; 0: any */
-	char name[WEFT_SWITCH_NAME_MAX + 1]; /* of the node, for strangers who ask for it */
+	char name[WEFT_SWITCH_NAME_MAX + 1]; /* of the node, for unknown peers who ask for it */
 };
 
-struct member_terms {
+struct member_accept {
 	uint32_t version;
 	uint16_t slot;
 	uint16_t payload_least;          /* of the member's net, as weft/net.h says */
 	struct weft_net_address address; /* of the member's net */
 };
 
-/* ---- frames of a line ---- */
+/* ---- frames of a connection ---- */
 
 enum member_kind {
-	MEMBER_PACKET, /* from a leaf: the packet. To a leaf: who sent it, which of our addresses he wrote, the packet */
+	MEMBER_PACKET, /* from a leaf: the packet. To a leaf: its source and destination addresses, then the packet */
 	MEMBER_PART,   /* from a leaf: the next part of one, where there is no memory to lend */
-	MEMBER_ROUTE,  /* from a leaf: route is the way to the first address, from the second of ours if it is one */
+	MEMBER_ROUTE,  /* from a leaf: opens route to the first address, from the second of ours if it is one */
 	MEMBER_ROUTE_END, /* from a leaf: it is no more */
-	MEMBER_ROOM,      /* to a leaf: so many bytes pass to this address, which follows */
+	MEMBER_MTU,       /* to a leaf: the longest payload for the address that follows */
 	/* Version 0.1 ignores the rest. */
-	MEMBER_FEATURES,   /* from a leaf when its line is up, and in answer to that */
+	MEMBER_FEATURES,   /* from a leaf when its connection is up, and in answer to that */
 	MEMBER_PACKETS,    /* a lent burst: packets of packet_bytes back to back, of which the last may be shorter */
 	MEMBER_BURST_ENDS, /* to a leaf: the addresses and the delay of the burst that follows */
 	/* From a leaf, with MEMBER_FEATURE_SPLIT: a burst as two loans, in consecutive frames. */
@@ -133,7 +134,7 @@ static inline uint32_t member_packet_bytes(const struct weft_net_tx *packet)
 	return len;
 }
 
-/* ---- line.c: packets over paths of shared memory ---- */
+/* ---- connection.c: packets over paths of shared memory ---- */
 
 #define MEMBER_PARTS_MAX 4u
 #define MEMBER_PARTS_BYTES (MEMBER_PARTS_MAX * 240u)
@@ -146,20 +147,20 @@ struct member_parts {
 };
 
 /*
- * Sends what the pieces make together, in parts if pool is NULL and it is long: 0; -WEFT_EAGAIN when the line or the pool is
+ * Sends what the pieces make together, in parts if pool is NULL and it is long: 0; -WEFT_EAGAIN when the connection or the pool is
  * full, -WEFT_EQUOTA when the other end holds too much, -WEFT_EMSGSIZE. It may stay staged until the port is flushed.
  * Thread: the port's owner.
  */
 int weft__member_put(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
 		     const struct weft_net_piece *pieces, unsigned int count);
-/* Lends a part of a buffer, to which the line takes a reference of its own. The port's reap returns a cookie that is not 0.
+/* Lends a part of a buffer, to which the connection takes a reference of its own. The port's reap returns a cookie that is not 0.
  * Results and thread as above. */
 int weft__member_lend(struct weft_path *line, struct member_meta meta, struct weft_buf *buf, const void *data,
 		      uint32_t len_bytes, uint64_t cookie);
 /* The same with a copy of the pieces. */
 int weft__member_lend_copy(struct weft_path *line, struct weft_pool *pool, struct member_meta meta,
 			   const struct weft_net_piece *pieces, unsigned int count, uint64_t cookie);
-/* Tells the other end our features. False: the line is full. */
+/* Tells the other end our features. False: the connection is full. */
 bool weft__member_announce(struct weft_path *line, uint16_t features);
 /* Adds a part; true when it was the last of a packet that is whole. */
 bool weft__member_part(struct member_parts *parts, const struct weft_rx_frame *frame, struct member_meta meta);

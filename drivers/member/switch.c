@@ -10,7 +10,8 @@
 #include <weft/opts.h>
 
 #define LEAF_QUOTA_BYTES (UINT64_C(4) << 20)
-#define LINE_SLOTS 512u /* to a leaf, from the first packet on: what finds none cannot wait for the ring to grow */
+#define CONNECTION_SLOTS \
+	512u /* to a leaf, from the first packet on: what finds none cannot wait for the ring to grow */
 
 void weft_switch_opts_init(struct weft_switch_opts *opts, size_t size)
 {
@@ -95,7 +96,7 @@ static void add_pollers(struct weft_switch_queue *queue)
 	weft_worker_add_poller(queue->worker, &queue->poller);
 	if (queue->card->driver->caps & WEFT_NET_WAKES)
 		return;
-	/* One that cannot be armed has the worker look each millisecond. */
+	/* One that cannot be armed has the worker poll each millisecond. */
 	queue->timed = (struct weft_poller){.poll = nothing};
 	weft_worker_add_poller(queue->worker, &queue->timed);
 }
@@ -103,22 +104,22 @@ static void add_pollers(struct weft_switch_queue *queue)
 static int open_queue(struct weft_switch_queue *queue)
 {
 	struct weft_switch *sw = queue->sw;
-	struct weft_net_port_opts card_opts;
+	struct weft_net_port_opts nic_opts;
 	struct weft_port_opts opts;
 	int rc = weft__switch_handoff_init(queue);
 
-	weft_net_port_opts_init(&card_opts, sizeof card_opts);
-	card_opts.worker = queue->worker;
-	card_opts.pool = queue->pool;
-	card_opts.user = queue;
-	card_opts.index = (unsigned int)(queue - sw->queues);
+	weft_net_port_opts_init(&nic_opts, sizeof nic_opts);
+	nic_opts.worker = queue->worker;
+	nic_opts.pool = queue->pool;
+	nic_opts.user = queue;
+	nic_opts.index = (unsigned int)(queue - sw->queues);
 	if (rc == 0)
-		rc = weft_net_port_open(sw->opts.driver, sw->net, &card_opts, &queue->card);
+		rc = weft_net_port_open(sw->opts.driver, sw->net, &nic_opts, &queue->card);
 	weft_port_opts_init(&opts, sizeof opts);
 	opts.worker = queue->worker;
 	opts.pool = queue->pool;
 	opts.loan_quota_bytes = sw->opts.leaf_quota_bytes / 2; /* a process may have twice that, by all its paths */
-	opts.cold_slots = LINE_SLOTS;
+	opts.cold_slots = CONNECTION_SLOTS;
 	opts.user = queue;
 	opts.fair = true;
 	if (rc == 0)
@@ -147,7 +148,7 @@ static int allocate(struct weft_switch *sw)
 			.worker = own->worker,
 			.pool = own->pool,
 			.user = own->user,
-			.pacing.round = 2}; /* a new line has sent nothing in it or the one before */
+			.pacing.round = 2}; /* a new connection has sent nothing in it or the one before */
 		weft_list_init(&sw->queues[i].ended);
 		weft_list_init(&sw->queues[i].draining);
 	}
@@ -193,7 +194,7 @@ static void free_leaves(struct weft_switch *sw)
 		for (unsigned int j = 0; j < WEFT_NET_PORTS_MAX; j++) {
 			struct switch_line *line = sw->leaves[i].lines[j];
 
-			for (uint32_t k = 0; line && k < line->route_room; k++)
+			for (uint32_t k = 0; line && k < line->route_capacity; k++)
 				if (line->routes[k])
 					sw->opts.driver->route_close(&line->routes[k]);
 			if (line)
@@ -229,7 +230,7 @@ static void take_from_nic(struct weft_switch_queue *queue)
 	WEFT_ASSERT(weft_list_empty(&queue->draining));
 }
 
-static void close_lines(struct weft_switch_queue *queue)
+static void close_connections(struct weft_switch_queue *queue)
 {
 	WEFT_ASSERT(!queue->direct.steer);
 	if (queue->poller.poll)
@@ -241,7 +242,7 @@ static void close_lines(struct weft_switch_queue *queue)
 		queue->sw->shm->port_close(&queue->port);
 }
 
-static void close_card(struct weft_switch_queue *queue)
+static void close_nic_port(struct weft_switch_queue *queue)
 {
 	const struct weft_net_driver *driver = queue->sw->opts.driver;
 
@@ -261,14 +262,14 @@ void weft_switch_close(struct weft_switch **out)
 	weft__direct_switch_close(sw);
 	end_borrowers(sw);
 	for (unsigned int i = 0; i < sw->queue_count; i++)
-		close_lines(&sw->queues[i]);
+		close_connections(&sw->queues[i]);
 	weft_work_cancel(sw->opts.runner, &sw->region_work);
 	weft__switch_reports_fini(sw);
 	if (sw->device)
 		sw->shm->device_close(&sw->device);
 	free_leaves(sw);
 	for (unsigned int i = 0; i < sw->queue_count; i++)
-		close_card(&sw->queues[i]);
+		close_nic_port(&sw->queues[i]);
 	if (sw->net)
 		sw->opts.driver->close(&sw->net);
 	pthread_mutex_destroy(&sw->lock);

@@ -14,7 +14,7 @@ struct switch_handoff_slot {
 	_Atomic bool is_busy;
 	struct weft_list link;
 	struct weft_net_rx packet;
-	_Alignas(8) unsigned char bytes[MEMBER_ROOM_BYTES];
+	_Alignas(8) unsigned char bytes[MEMBER_PAYLOAD_MAX];
 };
 
 int weft__switch_handoff_init(struct weft_switch_queue *queue)
@@ -53,7 +53,7 @@ static struct switch_handoff_slot *free_slot(struct switch_handoff *handoff)
 void weft__switch_handoff_send(struct weft_switch_queue *queue, struct weft_switch_queue *to,
 			       const struct weft_net_rx *packet)
 {
-	struct switch_handoff_slot *slot = packet->len_bytes <= MEMBER_ROOM_BYTES ? free_slot(&queue->handoff) : NULL;
+	struct switch_handoff_slot *slot = packet->len_bytes <= MEMBER_PAYLOAD_MAX ? free_slot(&queue->handoff) : NULL;
 	struct weft_message message = {.run = arrive, .with.pointers = {to, slot}};
 
 	queue->counts.handoffs++;

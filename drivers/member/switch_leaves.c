@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Who uses the switch. The runner gives a process its slot when its first port asks; the worker learns of each port when its
- * line stands.
+ * The leaves of a switch. The runner gives a process its slot when its first port connects; a queue's worker learns of each
+ * port when its connection is up.
  */
 #include "member/switch_private.h"
 
@@ -11,7 +11,7 @@
 #include <weft/hash.h>
 #include <weft/log.h>
 
-#define COMES_WITHIN_NS UINT64_C(5000000000) /* from asking to a line that stands */
+#define COMES_WITHIN_NS UINT64_C(5000000000) /* from a connection request until the connection is up */
 #define OLD_FIRST_NS UINT64_C(200000000)
 #define SLOTS_OF_ONE_MAX 16u
 
@@ -20,7 +20,7 @@ static uint32_t hash_of(const char *name)
 	return (uint32_t)weft_hash_string(name) | 1; /* 0 is nobody's */
 }
 
-static struct switch_line *own_door(struct weft_switch *sw)
+static struct switch_line *own_listener(struct weft_switch *sw)
 {
 	for (unsigned int i = 1; i < MEMBER_SLOTS; i++)
 		if (sw->leaves[i].lines[0] && sw->leaves[i].is_own)
@@ -28,23 +28,23 @@ static struct switch_line *own_door(struct weft_switch *sw)
 	return NULL;
 }
 
-static struct switch_line *any_door(struct weft_switch *sw)
+static struct switch_line *any_listener(struct weft_switch *sw)
 {
-	struct switch_line *door = own_door(sw);
+	struct switch_line *listener = own_listener(sw);
 
-	for (unsigned int i = 1; !door && i < MEMBER_SLOTS; i++)
-		door = sw->leaves[i].lines[0];
-	return door;
+	for (unsigned int i = 1; !listener && i < MEMBER_SLOTS; i++)
+		listener = sw->leaves[i].lines[0];
+	return listener;
 }
 
-struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name)
+struct switch_line *weft__switch_listener(struct weft_switch *sw, const char *name)
 {
 	uint32_t hash = hash_of(name);
 
 	if (strcmp(name, WEFT_SWITCH_ANY_LEAF) == 0)
-		return any_door(sw);
+		return any_listener(sw);
 	if (strncmp(name, WEFT_SWITCH_ANYONE, strlen(WEFT_SWITCH_ANYONE)) == 0)
-		return own_door(sw);
+		return own_listener(sw);
 	for (unsigned int i = 1; i < MEMBER_SLOTS; i++) {
 		/* acquire: pairs with the release of take_slot, which has written the name */
 		if (atomic_load_explicit(&sw->name_hashes[i], memory_order_acquire) == hash && sw->leaves[i].lines[0] &&
@@ -143,7 +143,7 @@ static void take_slot(struct weft_switch *sw, unsigned int slot, const struct we
 	leaf->is_own = peer->pid == getpid();
 	leaf->ended = (struct switch_counts){0};
 	memcpy(leaf->name, ask->name, sizeof leaf->name);
-	/* release: pairs with the acquire of weft__switch_door */
+	/* release: pairs with the acquire of weft__switch_listener */
 	atomic_store_explicit(&sw->name_hashes[slot], hash_of(leaf->name), memory_order_release);
 }
 
@@ -170,11 +170,11 @@ static int slot_for(struct weft_switch *sw, const struct weft_peer_identity *pee
 	return (int)slot;
 }
 
-static int accept_line(void *user, const struct weft_peer_identity *peer, const struct weft_hello *theirs,
-		       struct weft_hello *mine, struct weft_port **port)
+static int accept_connection(void *user, const struct weft_peer_identity *peer, const struct weft_hello *theirs,
+			     struct weft_hello *mine, struct weft_port **port)
 {
 	struct weft_switch *sw = user;
-	struct member_terms terms = {.version = MEMBER_VERSION};
+	struct member_accept terms = {.version = MEMBER_VERSION};
 	uint64_t now_ns = weft_clock_now(weft_worker_clock(sw->opts.runner));
 	struct member_ask ask;
 	int slot;
@@ -197,7 +197,7 @@ static int accept_line(void *user, const struct weft_peer_identity *peer, const 
 	return 0;
 }
 
-/* ---- lines, on the worker ---- */
+/* ---- connections, on the worker ---- */
 
 static struct switch_leaf *leaf_of(struct weft_switch *sw, const struct weft_path *path)
 {
@@ -208,14 +208,14 @@ static struct switch_leaf *leaf_of(struct weft_switch *sw, const struct weft_pat
 		if (is_of(&sw->leaves[i], &path->peer))
 			found = &sw->leaves[i];
 	if (found) {
-		found->asked_ns = 0; /* when its lines have gone it is free */
+		found->asked_ns = 0; /* when its connections have gone it is free */
 		atomic_fetch_add_explicit(&found->line_count, 1, memory_order_relaxed);
 	}
 	pthread_mutex_unlock(&sw->lock);
 	return found;
 }
 
-static void line_down(void *user, struct weft_path *path, enum weft_down_reason reason)
+static void connection_down(void *user, struct weft_path *path, enum weft_down_reason reason)
 {
 	struct weft_switch_queue *queue = user;
 	struct weft_switch *sw = queue->sw;
@@ -231,7 +231,7 @@ static void line_down(void *user, struct weft_path *path, enum weft_down_reason 
 	if (line->leaf->lines[line->port] == line)
 		line->leaf->lines[line->port] = NULL;
 	pthread_mutex_unlock(&sw->lock);
-	for (uint32_t i = 0; i < line->route_room; i++)
+	for (uint32_t i = 0; i < line->route_capacity; i++)
 		if (line->routes[i]) {
 			sw->opts.driver->route_close(&line->routes[i]);
 			atomic_fetch_sub_explicit(&line->leaf->route_count, 1, memory_order_relaxed);
@@ -240,7 +240,7 @@ static void line_down(void *user, struct weft_path *path, enum weft_down_reason 
 	weft_list_push_back(&queue->ended, &line->link);
 }
 
-static void line_up(void *user, struct weft_path *path, const struct weft_hello *theirs, void *request)
+static void connection_up(void *user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
 	struct weft_switch_queue *queue = user;
 	struct weft_switch *sw = queue->sw;
@@ -248,7 +248,7 @@ static void line_up(void *user, struct weft_path *path, const struct weft_hello 
 	struct member_ask ask;
 
 	(void)request;
-	memcpy(&ask, theirs->bytes, sizeof ask); /* accept_line has read it */
+	memcpy(&ask, theirs->bytes, sizeof ask); /* accept_connection has read it */
 	if (line)
 		line->leaf = leaf_of(sw, path);
 	if (!line || !line->leaf) { /* it comes again */
@@ -262,7 +262,7 @@ static void line_up(void *user, struct weft_path *path, const struct weft_hello 
 	line->up = true;
 	path->user = line;
 	if (line->leaf->lines[line->port]) /* it has come anew before we saw that the old one ended */
-		line_down(queue, line->leaf->lines[line->port]->path, WEFT_DOWN_CLOSED);
+		connection_down(queue, line->leaf->lines[line->port]->path, WEFT_DOWN_CLOSED);
 	pthread_mutex_lock(&sw->lock);
 	line->leaf->lines[line->port] = line;
 	pthread_mutex_unlock(&sw->lock);
@@ -302,7 +302,7 @@ static void connect_failed(void *user, void *request, int error, const char *why
 	(void)why; /* a switch connects to nobody */
 }
 
-const struct weft_device_events weft__switch_events = {.accept = accept_line,
-						       .path_up = line_up,
+const struct weft_device_events weft__switch_events = {.accept = accept_connection,
+						       .path_up = connection_up,
 						       .connect_failed = connect_failed,
-						       .path_down = line_down};
+						       .path_down = connection_down};

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The member's end: leaves, their lines, and what is under way between them and the network.
+ * The member's end: leaves, their connections, and what is in flight between them and the network.
  */
 #ifndef SWITCH_PRIVATE_H
 #define SWITCH_PRIVATE_H
@@ -12,7 +12,7 @@
 #include <weft_internal/direct_socket.h>
 #include <weft_internal/external_buf.h>
 
-#define SWITCH_KNOCKS_MAX 16u /* that leaves hear of in a millisecond */
+#define SWITCH_CONNECTS_MAX 16u /* that leaves hear of in a millisecond */
 
 #define SWITCH_REPORTS 32u
 #define SWITCH_HELD 64u          /* bursts that a queue returns late; beyond that the oldest goes at once */
@@ -53,7 +53,7 @@ struct switch_line {
 	uint32_t counted_round, bulk_round; /* see switch_pacing */
 	struct weft_list link;              /* of the queue's ended ones */
 	struct weft_net_route **routes;
-	uint32_t route_room;
+	uint32_t route_capacity;
 	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source host: a route that leads there */
 	struct switch_counts counts;
 	struct member_parts parts;
@@ -88,7 +88,7 @@ struct switch_rate {
 struct switch_direct {
 	uint16_t steer; /* 0: there is none */
 	struct switch_leaf *leaf;
-	unsigned int done; /* in turns that it has made for the queue, and that the queue's worker has not heard of */
+	unsigned int done; /* in turn that it has made for the queue, and that the queue's worker has not heard of */
 	bool is_waiting;   /* it was refused for the leaves' batch, and has sent nothing since */
 	unsigned int skipped_turns;
 	struct switch_counts counts;
@@ -114,19 +114,19 @@ struct switch_handoff {
 	unsigned int next;
 };
 
-/* A port of the network, with the lines whose packets arrive there. Its worker's. */
+/* A port of the network, with the connections whose packets arrive there. Its worker's. */
 struct weft_switch_queue {
 	_Alignas(WEFT_CACHE_LINE) struct weft_switch *sw;
 	struct weft_worker *worker;
 	struct weft_pool *pool;
 	void *user;
-	struct weft_net_port *card;
-	struct weft_port *port; /* at which its lines end */
+	struct weft_net_port *card; /* the NIC's port */
+	struct weft_port *port;     /* at which its connections end */
 	struct weft_poller poller, timed;
 	uint64_t drained_ns; /* the last poll that left nothing in the network */
 	uint16_t delay_us;   /* since then, for the burst at hand */
 	struct switch_rate resets_sent;
-	bool full_told; /* that the network knows no more hosts */
+	bool is_full_logged; /* that the network knows no more hosts */
 	struct switch_direct direct;
 	struct switch_handoff handoff;
 	struct switch_pacing pacing;
@@ -134,7 +134,7 @@ struct weft_switch_queue {
 		uint64_t copies, copied_bytes, handoffs, rx_dropped;
 	} counts;
 
-	/* From leaves: frames that are not in the batch yet. The path of one whose line has ended is NULL. */
+	/* From leaves: frames that are not in the batch yet. The path of one whose connection has ended is NULL. */
 	struct weft_rx_frame frames[MEMBER_BURST];
 	unsigned int frame_at, frame_count;
 	bool had_bursts;
@@ -147,9 +147,9 @@ struct weft_switch_queue {
 	unsigned int batch_bursts;                    /* loans of bulk among them */
 	struct weft_net_route *retired[MEMBER_BURST]; /* which the batch may use */
 	unsigned int retired_count;
-	struct weft_list ended;                                    /* lines to be left in the next turn */
+	struct weft_list ended;                                    /* connections to be left in the next turn */
 	struct weft_list draining;                                 /* ended ones whose memory the NIC may still read */
-	struct switch_loan loans[SWITCH_NIC_LOANS + SWITCH_BATCH]; /* free if they have no line */
+	struct switch_loan loans[SWITCH_NIC_LOANS + SWITCH_BATCH]; /* free if they have no connection */
 	unsigned int loan_count, next_loan;
 };
 
@@ -183,9 +183,9 @@ struct weft_switch {
 	struct switch_reports reports;
 
 	/* The first queue's, which gets all packets for port 0. */
-	uint64_t knocks_ns; /* when this span of time began, and which hosts have knocked in it */
-	unsigned int knock_count;
-	struct weft_net_address knocked[SWITCH_KNOCKS_MAX];
+	uint64_t connects_ns; /* when this interval began, and which hosts have sent connection requests in it */
+	unsigned int connect_count;
+	struct weft_net_address connect_hosts[SWITCH_CONNECTS_MAX];
 	struct switch_rate resets_received;
 
 	struct weft_work_item region_work; /* the runner's */
@@ -195,7 +195,7 @@ struct weft_switch {
 	struct leaf_net
 		*direct_net;        /* the only one with direct ports, since the NIC numbers regions as its node does */
 	struct switch_leaf *leaves; /* MEMBER_SLOTS of them */
-	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of those with a door, to find one by; 0: none */
+	_Atomic uint32_t name_hashes[MEMBER_SLOTS]; /* of leaves whose runner is connected; 0: none */
 };
 
 static inline void switch_counts_add(struct switch_counts *sum, const struct switch_counts *more)
@@ -210,12 +210,12 @@ static inline void switch_counts_add(struct switch_counts *sum, const struct swi
 
 /* ---- switch_leaves.c: who comes and goes ---- */
 extern const struct weft_device_events weft__switch_events;
-/* The leaf with that name has a door; NULL: nobody has it. Thread: the first queue's. */
-struct switch_line *weft__switch_door(struct weft_switch *sw, const char *name);
+/* The connection of the runner of the leaf with that name; NULL: there is none. Thread: the first queue's. */
+struct switch_line *weft__switch_listener(struct weft_switch *sw, const char *name);
 void weft__switch_leave_ended(struct weft_switch_queue *queue);
 
 /* ---- switch_loans.c ---- */
-/* Makes a buffer of line->payloads; its last put returns the loan. *is_for_nic: the NIC may keep references. Gives. */
+/* Makes a buffer of connection->payloads; its last put returns the loan. *is_for_nic: the NIC may keep references. Gives. */
 struct weft_buf *weft__switch_borrow(struct switch_line *line, bool *is_for_nic);
 /* Registers and unregisters what the queues have asked for. Thread: runner, or any when nothing runs. */
 void weft__switch_region_work(struct weft_work_item *item, unsigned int events);
@@ -287,7 +287,7 @@ unsigned int weft__switch_serve(struct weft_switch_queue *queue, struct weft_net
 bool weft__switch_route_spread(struct weft_switch_queue *queue, struct weft_net_route *route, enum weft_net_spread how);
 /* A queue's poller. */
 unsigned int weft__switch_turn(void *user);
-/* Nothing of a line that is down is sent any more. */
+/* Nothing of a connection that is down is sent any more. */
 void weft__switch_forget(const struct switch_line *line);
 
 #endif

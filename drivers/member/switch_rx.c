@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * From the network to leaves. A packet goes to the line that its steering bytes name, to the queue's direct port, or to the
+ * From the network to leaves. A packet goes to the connection that its steering bytes name, to the queue's direct port, or to the
  * queue that should have received it.
  */
 #include "member/switch_private.h"
@@ -30,25 +30,25 @@ static bool admit_connect(struct weft_switch_queue *queue, const struct weft_net
 
 	if (sw->opts.driver->host)
 		sw->opts.driver->host(from, &host);
-	if (now_ns - sw->knocks_ns >= CONNECT_SPAN_NS) {
-		sw->knocks_ns = now_ns;
-		sw->knock_count = 0;
+	if (now_ns - sw->connects_ns >= CONNECT_SPAN_NS) {
+		sw->connects_ns = now_ns;
+		sw->connect_count = 0;
 	}
-	for (unsigned int i = 0; i < sw->knock_count; i++)
-		same += memcmp(&sw->knocked[i], &host, sizeof host) == 0;
-	if (sw->knock_count + same >= SWITCH_KNOCKS_MAX)
+	for (unsigned int i = 0; i < sw->connect_count; i++)
+		same += memcmp(&sw->connect_hosts[i], &host, sizeof host) == 0;
+	if (sw->connect_count + same >= SWITCH_CONNECTS_MAX)
 		return false;
-	sw->knocked[sw->knock_count++] = host;
+	sw->connect_hosts[sw->connect_count++] = host;
 	return true;
 }
 
-/* ---- to a line ---- */
+/* ---- to a connection ---- */
 
 static bool leads_to_host(const struct switch_line *line, uint32_t id, const struct weft_net_address *host)
 {
 	struct weft_net_address to;
 
-	if (id >= line->route_room || !line->routes[id])
+	if (id >= line->route_capacity || !line->routes[id])
 		return false;
 	line->queue->card->driver->host(&line->routes[id]->to, &to);
 	return memcmp(&to, host, sizeof to) == 0;
@@ -68,9 +68,9 @@ static const struct weft_net_address *source_for(struct switch_line *line, const
 	if (!leads_to_host(line, *cached, &host)) {
 		uint32_t id = 0;
 
-		while (id < line->route_room && !leads_to_host(line, id, &host))
+		while (id < line->route_capacity && !leads_to_host(line, id, &host))
 			id++;
-		if (id == line->route_room)
+		if (id == line->route_capacity)
 			return from;
 		*cached = (uint16_t)id;
 	}
@@ -128,11 +128,11 @@ static unsigned int contiguous_length(const struct weft_net_rx *packets, unsigne
 }
 
 /* The buffer of the queue's pool that holds the packets, or NULL. */
-static struct weft_buf *buffer_of(struct weft_net_port *card, const struct weft_net_rx *packets, unsigned int count)
+static struct weft_buf *buffer_of(struct weft_net_port *nic, const struct weft_net_rx *packets, unsigned int count)
 {
-	if (!card->driver->rx_buffer || contiguous_length(packets, count) < count)
+	if (!nic->driver->rx_buffer || contiguous_length(packets, count) < count)
 		return NULL;
-	return card->driver->rx_buffer(card, packets[0].data);
+	return nic->driver->rx_buffer(nic, packets[0].data);
 }
 
 static void forward_burst(struct switch_line *line, const struct weft_net_rx *packets, unsigned int count)
@@ -189,7 +189,7 @@ static void dispatch_unsteered(struct weft_switch_queue *queue, const struct wef
 	if (weft__switch_reset_received(queue, packet) ||
 	    !queue->sw->opts.wanted(packet->data, packet->len_bytes, name) || !admit_connect(queue, &packet->from))
 		return;
-	line = weft__switch_door(queue->sw, name);
+	line = weft__switch_listener(queue->sw, name);
 	if (line)
 		weft__switch_hand_over(line, packet);
 }
@@ -215,17 +215,17 @@ static unsigned int dispatch(struct weft_switch_queue *queue, const struct weft_
 
 static unsigned int receive(struct weft_switch_queue *queue, struct weft_net_rx *packets, unsigned int max)
 {
-	struct weft_net_port *card = queue->card;
+	struct weft_net_port *nic = queue->card;
 	unsigned int count = WEFT_UNLIKELY(queue->handoff.is_due) ? weft__switch_handoff_receive(queue, packets, max)
 								  : 0;
 
 	if (count)
 		return count;
-	count = card->rx(card, packets, max);
+	count = nic->rx(nic, packets, max);
 	if (count)
 		queue->delay_us = (uint16_t)MIN((weft_worker_renew_now(queue->worker) - queue->drained_ns) / 1000,
 						UINT16_MAX);
-	if (count < (card->driver->caps & WEFT_NET_SHORT_BURSTS ? 1 : MIN(card->max_burst, max)))
+	if (count < (nic->driver->caps & WEFT_NET_SHORT_BURSTS ? 1 : MIN(nic->max_burst, max)))
 		queue->drained_ns = weft_worker_now(queue->worker);
 	return count;
 }

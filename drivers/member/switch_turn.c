@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A turn of a switch's queue, and the way from leaves to the network.
+ * A turn of a switch's queue, and the transmit path from leaves to the network.
  */
 #include "member/switch_private.h"
 #include "shm/handover.h"
@@ -17,13 +17,13 @@
 /* Of a whole packet, what is copied in front of the part that the NIC reads in place. Drivers are fastest with a path's length. */
 #define PREFIX_BYTES 48u
 
-/* ---- ways that leaves have asked for ---- */
+/* ---- routes of leaves ---- */
 
-static void tell_room(struct switch_line *line, const struct weft_net_route *route)
+static void send_mtu(struct switch_line *line, const struct weft_net_route *route)
 {
 	struct weft_net_piece piece = {.data = &route->to, .len_bytes = sizeof route->to};
-	uint32_t room = route->payload_max < MEMBER_ROOM_BYTES ? route->payload_max : MEMBER_ROOM_BYTES;
-	struct member_meta meta = {.kind = MEMBER_ROOM, .room_bytes = (uint16_t)room};
+	uint32_t room = route->payload_max < MEMBER_PAYLOAD_MAX ? route->payload_max : MEMBER_PAYLOAD_MAX;
+	struct member_meta meta = {.kind = MEMBER_MTU, .room_bytes = (uint16_t)room};
 
 	/* A leaf that does not hear it sends shorter packets than it could, or is told with the next one. */
 	(void)weft__member_put(line->path, NULL, meta, &piece, 1);
@@ -32,37 +32,37 @@ static void tell_room(struct switch_line *line, const struct weft_net_route *rou
 /* What the batch may still need is closed after it. */
 static void retire(struct weft_switch_queue *queue, struct switch_line *line, uint16_t id)
 {
-	if (id >= line->route_room || !line->routes[id])
+	if (id >= line->route_capacity || !line->routes[id])
 		return;
 	queue->retired[queue->retired_count++] = line->routes[id];
 	line->routes[id] = NULL;
 	atomic_fetch_sub_explicit(&line->leaf->route_count, 1, memory_order_relaxed);
 }
 
-static bool room_for(struct switch_line *line, uint16_t id)
+static bool grow_routes(struct switch_line *line, uint16_t id)
 {
-	uint32_t room = line->route_room ? line->route_room : 16;
+	uint32_t room = line->route_capacity ? line->route_capacity : 16;
 	struct weft_net_route **routes;
 
 	while (room <= id)
 		room *= 2;
-	if (room == line->route_room)
+	if (room == line->route_capacity)
 		return true;
 	routes = reallocarray(line->routes, room, sizeof *routes);
 	if (!routes)
 		return false;
-	memset(routes + line->route_room, 0, (room - line->route_room) * sizeof *routes);
+	memset(routes + line->route_capacity, 0, (room - line->route_capacity) * sizeof *routes);
 	line->routes = routes;
-	line->route_room = room;
+	line->route_capacity = room;
 	return true;
 }
 
 /* The network knows no more hosts, whoever has asked for most of them: what the leaf sends there is lost. */
-static void tell_full(struct weft_switch_queue *queue, const struct switch_line *line, int error)
+static void log_routes_full(struct weft_switch_queue *queue, const struct switch_line *line, int error)
 {
-	if (error != -WEFT_ENOSPC || queue->full_told)
+	if (error != -WEFT_ENOSPC || queue->is_full_logged)
 		return;
-	queue->full_told = true;
+	queue->is_full_logged = true;
 	weft_log(
 		WEFT_LOG_WARN, "member",
 		"leaf %s has no route to a host: %s action its packets there are dropped; weft info --live shows who has "
@@ -88,13 +88,13 @@ static void begin_route(struct weft_switch_queue *queue, struct switch_line *lin
 	retire(queue, line, id);
 	if (frame->len_bytes != sizeof ends || id >= MEMBER_ROUTES_MAX ||
 	    atomic_load_explicit(&line->leaf->route_count, memory_order_relaxed) >= MEMBER_ROUTES_MAX ||
-	    !room_for(line, id))
+	    !grow_routes(line, id))
 		return;
 	memcpy(&ends, frame->data, sizeof ends);
 	queue->card->leaf = (uint16_t)(line->leaf - queue->sw->leaves);
 	rc = queue->card->driver->route_open(queue->card, &ends.to, &route);
 	if (rc < 0) {
-		tell_full(queue, line, rc);
+		log_routes_full(queue, line, rc);
 		return;
 	}
 	if (ends.from.len_bytes)
@@ -103,20 +103,20 @@ static void begin_route(struct weft_switch_queue *queue, struct switch_line *lin
 		(void)weft__switch_route_spread(queue, route, meta.spread);
 	line->routes[id] = route;
 	atomic_fetch_add_explicit(&line->leaf->route_count, 1, memory_order_relaxed);
-	tell_room(line, route);
+	send_mtu(line, route);
 }
 
 /* ---- from leaves ---- */
 
 static struct weft_net_route *route_of(const struct switch_line *line, uint16_t id)
 {
-	return id < line->route_room ? line->routes[id] : NULL;
+	return id < line->route_capacity ? line->routes[id] : NULL;
 }
 
 static bool fits(struct switch_line *line, const struct weft_net_route *route, uint64_t len_bytes)
 {
 	if (route && len_bytes > route->payload_max)
-		tell_room(line, route);
+		send_mtu(line, route);
 	return route && len_bytes >= WEFT_NET_STEER_BYTES && len_bytes <= route->payload_max;
 }
 
@@ -196,7 +196,7 @@ static void split_prefix(struct weft_net_tx *packet)
 	packet->piece_count = rest->len_bytes ? 2 : 1;
 }
 
-/* As add, for the headers of line->payloads. */
+/* As add, for the headers of connection->payloads. */
 static bool add_split(struct weft_switch_queue *queue, struct switch_line *line, const struct weft_rx_frame *frame,
 		      struct member_meta meta)
 {
@@ -300,7 +300,7 @@ static void done_with(struct weft_switch_queue *queue, unsigned int i, uint64_t 
 		queue->port->release(line->path, queue->batch_loans[i] - 1);
 }
 
-/* False: the network is full, and leaves wait in their lines. */
+/* False: the network is full, and leaves wait in their connections. */
 static bool send_batch(struct weft_switch_queue *queue)
 {
 	unsigned int from = queue->batch_sent, left = queue->batch_count - from;

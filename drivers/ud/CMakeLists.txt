@@ -11,7 +11,7 @@ if(NOT IBVERBS_FOUND)
   return()
 endif()
 
-add_library(weft_ud MODULE desk.c device.c net.c port.c region.c route.c rx.c tx.c wire.c ../ip/address.c
+add_library(weft_ud MODULE device.c net.c port.c region.c resolver.c route.c rx.c tx.c wire.c ../ip/address.c
                            ../verbs/error.c ../verbs/wanted.c)
 target_include_directories(weft_ud PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 target_link_libraries(weft_ud PRIVATE weft PkgConfig::IBVERBS Threads::Threads)

@@ -42,22 +42,22 @@ static bool fits(const struct ud_net *net, const struct weft_net_address *addres
 	return memcmp(&wanted, address, sizeof wanted) == 0;
 }
 
-static bool take_plug(struct ud_net *net, struct ibv_context *context, uint8_t plug)
+static bool take_nic_port(struct ud_net *net, struct ibv_context *context, uint8_t nic_port)
 {
 	struct weft_net_address address;
 	struct ibv_port_attr attr;
 	struct ibv_gid_entry entry;
 
-	if (ibv_query_port(context, plug, &attr) || attr.link_layer != IBV_LINK_LAYER_ETHERNET ||
+	if (ibv_query_port(context, nic_port, &attr) || attr.link_layer != IBV_LINK_LAYER_ETHERNET ||
 	    attr.active_mtu < IBV_MTU_1024)
 		return false;
 	for (int i = 0; i < attr.gid_tbl_len && i <= UINT8_MAX; i++) {
-		if (ibv_query_gid_ex(context, plug, (uint32_t)i, &entry, 0) || entry.gid_type != IBV_GID_TYPE_ROCE_V2 ||
-		    !address_of(&entry.gid, &address) || !fits(net, &address))
+		if (ibv_query_gid_ex(context, nic_port, (uint32_t)i, &entry, 0) ||
+		    entry.gid_type != IBV_GID_TYPE_ROCE_V2 || !address_of(&entry.gid, &address) || !fits(net, &address))
 			continue;
 		weft__ip_address_set_port(&address, weft__ip_address_port(&net->address));
 		net->address = address;
-		net->plug = plug;
+		net->nic_port = nic_port;
 		net->gid_index = (uint8_t)i;
 		net->payload_max = (uint16_t)(128u << attr.active_mtu); /* IBV_MTU_256 is 1 */
 		return true;
@@ -74,8 +74,8 @@ static bool take_device(struct ud_net *net, struct ibv_device *device)
 		return false;
 	WEFT_CLOSE_ON_FORK(context->cmd_fd);
 	if (ibv_query_device(context, &net->attr) == 0)
-		for (uint8_t plug = 1; !found && plug <= net->attr.phys_port_cnt; plug++)
-			found = take_plug(net, context, plug);
+		for (uint8_t nic_port = 1; !found && nic_port <= net->attr.phys_port_cnt; nic_port++)
+			found = take_nic_port(net, context, nic_port);
 	if (found)
 		net->context = context;
 	else

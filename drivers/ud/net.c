@@ -25,7 +25,7 @@ static void net_close(struct weft_net **out)
 	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++)
 		if (net->ports[i])
 			weft__ud_port_free(net->ports[i]);
-	weft__ud_desk_close(net);
+	weft__ud_resolver_close(net);
 	weft__ud_device_close(net);
 	free(net);
 	*out = NULL;
@@ -60,7 +60,7 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 	if (rc == 0)
 		rc = weft__ud_device_open(net);
 	if (rc == 0)
-		rc = weft__ud_desk_open(net);
+		rc = weft__ud_resolver_open(net);
 	if (rc < 0) {
 		net_close(&base);
 		return rc;
@@ -77,21 +77,21 @@ static void net_address(const struct weft_net *base, struct weft_net_address *ou
 
 /* ---- ports ---- */
 
-/* Level-triggered; who is awake looks by itself. */
+/* Level-triggered; a worker that is awake polls anyway. */
 static void woken(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	struct ud_port *port = user;
-	unsigned int told = 0;
+	unsigned int event_count = 0;
 	struct ibv_cq *queue;
 	void *context;
 
 	(void)watch;
 	(void)events;
 	while (ibv_get_cq_event(port->events, &queue, &context) == 0)
-		told++;
-	if (told)
-		ibv_ack_cq_events(port->rx_queue, told);
-	port->stats.wakes += told;
+		event_count++;
+	if (event_count)
+		ibv_ack_cq_events(port->rx_queue, event_count);
+	port->stats.wakes += event_count;
 }
 
 /* The descriptor is watched from the first sleep on: before that nobody owns the worker for certain. */

@@ -98,7 +98,7 @@ static int make_queue_pair(struct ud_port *port)
 
 static int enter_init(struct ud_port *port)
 {
-	struct ibv_qp_attr init = {.qp_state = IBV_QPS_INIT, .port_num = port->net->plug, .qkey = port->net->key};
+	struct ibv_qp_attr init = {.qp_state = IBV_QPS_INIT, .port_num = port->net->nic_port, .qkey = port->net->key};
 
 	return ibv_modify_qp(port->qp, &init, IBV_QP_STATE | IBV_QP_PKEY_INDEX | IBV_QP_PORT | IBV_QP_QKEY);
 }
@@ -132,9 +132,9 @@ static int make_memory(struct ud_port *port)
 	struct weft_segment_opts opts;
 	int rc;
 
-	port->stride_bytes = UD_ROOM + port->net->payload_max;
+	port->stride_bytes = UD_HEADROOM + port->net->payload_max;
 	weft_segment_opts_init(&opts, sizeof opts);
-	/* The first piece is not used: the segment's own head is there. */
+	/* The first piece is not used: the segment's own header is there. */
 	opts.len_bytes = (size_t)port->stride_bytes * (1 + port->rx_count + port->tx_count);
 	rc = weft_segment_open(&opts, &port->memory);
 	if (rc < 0)
@@ -190,16 +190,16 @@ void weft__ud_port_free(struct ud_port *port)
 static int make(struct ud_net *net, unsigned int index, struct ud_port **out)
 {
 	struct ud_port *port = calloc(1, sizeof *port);
-	bool is_door = index == 0 && !net->takes_all;
+	bool is_runner = index == 0 && !net->takes_all;
 	int rc;
 
 	if (!port)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
 	port->net = net;
-	port->rx_count = is_door ? UD_DOOR_SLOTS : UD_RX_SLOTS;
-	port->tx_count = is_door ? UD_DOOR_SLOTS : UD_TX_SLOTS;
-	weft_list_init(&port->asks);
-	weft_list_init(&port->parted);
+	port->rx_count = is_runner ? UD_RUNNER_SLOTS : UD_RX_SLOTS;
+	port->tx_count = is_runner ? UD_RUNNER_SLOTS : UD_TX_SLOTS;
+	weft_list_init(&port->lookups);
+	weft_list_init(&port->retired);
 	weft_list_init(&port->free_held);
 	rc = make_memory(port);
 	if (rc == 0)
@@ -227,7 +227,7 @@ int weft__ud_port_open(struct weft_net *base, const struct weft_net_port_opts *o
 {
 	struct ud_net *net = (struct ud_net *)(void *)base;
 	struct ud_port *port = net->ports[opts->index];
-	int rc = weft__ud_desk_serve(net);
+	int rc = weft__ud_resolver_serve(net);
 
 	if (port && port->open)
 		return weft_set_error(WEFT_EEXIST, "ud: port %u of this net is open already", opts->index);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Routes: a peer that is asked where its ports are, and what waits until it has said so.
+ * Routes: the lookup of a peer's queue pairs, and the packets that wait for it.
  */
 #include "ud/ud.h"
 
@@ -8,11 +8,11 @@
 #include <string.h>
 #include <weft/errors.h>
 
-/* ---- asking ---- */
+/* ---- lookups ---- */
 
-static int ask(struct ud_port *port, struct ud_route *route)
+static int lookup(struct ud_port *port, struct ud_route *route)
 {
-	struct ud_ask *new = calloc(1, sizeof *new);
+	struct ud_lookup *new = calloc(1, sizeof *new);
 
 	if (!new)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
@@ -22,42 +22,42 @@ static int ask(struct ud_port *port, struct ud_route *route)
 	new->to = route->base.to;
 	weft_list_init(&new->held);
 	weft_list_init(&new->later);
-	weft_list_push_back(&port->asks, &new->in_port);
-	route->ask = new;
-	route->share->ask_count++;
-	port->all.ask_count++;
+	weft_list_push_back(&port->lookups, &new->in_port);
+	route->lookup = new;
+	route->share->lookup_count++;
+	port->all.lookup_count++;
 	port->base.reap_due = true;
-	weft__ud_desk_ask(port->net, new);
+	weft__ud_resolver_submit(port->net, new);
 	return 0;
 }
 
-static void ask_free(struct ud_port *port, struct ud_ask *ask)
+static void lookup_free(struct ud_port *port, struct ud_lookup *lookup)
 {
-	ask->share->ask_count--;
-	port->all.ask_count--;
-	free(ask);
+	lookup->share->lookup_count--;
+	port->all.lookup_count--;
+	free(lookup);
 }
 
-static void let_go(struct ud_port *port, struct ud_peer *peer)
+static void retire_peer(struct ud_port *port, struct ud_peer *peer)
 {
 	if (!peer)
 		return;
 	peer->last = port->posted;
-	weft_list_push_back(&port->parted, &peer->link);
+	weft_list_push_back(&port->retired, &peer->link);
 	port->base.reap_due = true;
 }
 
 /*
- * Whether one more stranger may be answered, whose host has already as many of the door's asks as are left. Each is sent one thing,
- * and its route closed, before it is known who it is: whoever draws a new port for each knock would have us ask without end.
- * Each leaf has a door of its own.
+ * Limits lookups for unknown peers: a host gets no more than are left for others. Each such peer is sent one packet, and its
+ * route closed, before it is authenticated, so a new source port for each connection request would cause lookups without end.
+ * Each leaf has its own limit.
  */
-static bool door_is_crowded(const struct ud_port *port, const struct ud_share *share, const uint8_t host[16])
+static bool is_inbound_limit_reached(const struct ud_port *port, const struct ud_share *share, const uint8_t host[16])
 {
 	unsigned int all = 0, same = 0;
 
-	WEFT_LIST_FOR_EACH(at, &port->asks) {
-		const struct ud_ask *other = WEFT_CONTAINER_OF(at, struct ud_ask, in_port);
+	WEFT_LIST_FOR_EACH(at, &port->lookups) {
+		const struct ud_lookup *other = WEFT_CONTAINER_OF(at, struct ud_lookup, in_port);
 		uint8_t its_host[16];
 
 		if (other->route || other->share != share)
@@ -66,31 +66,33 @@ static bool door_is_crowded(const struct ud_port *port, const struct ud_share *s
 		all++;
 		same += memcmp(its_host, host, sizeof its_host) == 0;
 	}
-	return all + same >= UD_DOOR_ASKS;
+	return all + same >= UD_INBOUND_LOOKUPS;
 }
 
 /*
- * A net that takes all does not know which routes are for strangers, and can refuse none: it asks when there is room again. A leaf
- * has one question in any case, and more only as long as more are left than it has.
+ * A shared NIC does not know which routes are for unknown peers, and can refuse none: it defers the lookup. A leaf always gets
+ * one lookup, and more only while more are left than it has.
  */
-static bool asks_later(const struct ud_port *port, const struct ud_route *route)
+static bool must_defer_lookup(const struct ud_port *port, const struct ud_route *route)
 {
-	uint32_t has = route->share->ask_count;
+	uint32_t has = route->share->lookup_count;
 	uint8_t host[16];
 
 	if (!port->net->takes_all || !has)
 		return false;
 	weft__ip_address_split(&route->base.to, host);
-	return has + port->all.ask_count >= UD_ASKS || door_is_crowded(port, route->share, host);
+	return has + port->all.lookup_count >= UD_LOOKUPS || is_inbound_limit_reached(port, route->share, host);
 }
 
 void weft__ud_follow(struct ud_port *port, struct ud_route *route)
 {
-	uint64_t said = atomic_load_explicit(route->peer->said, memory_order_relaxed), known = route->peer->known;
+	uint64_t announced_key = atomic_load_explicit(route->peer->announced_key, memory_order_relaxed),
+		 known = route->peer->known;
 
 	/* Its place may have gone to another address. Without room or memory it is asked with the next packet. */
-	if (said != known && said >> 32 == known >> 32 && !route->ask && !asks_later(port, route))
-		(void)ask(port, route);
+	if (announced_key != known && announced_key >> 32 == known >> 32 && !route->lookup &&
+	    !must_defer_lookup(port, route))
+		(void)lookup(port, route);
 }
 
 /* A peer that has restarted has other queue pairs and another key, so its device drops our packets. */
@@ -99,8 +101,8 @@ void weft__ud_route_refresh(struct weft_net_route *base)
 	struct ud_port *port = weft__ud_port_of(base->port);
 	struct ud_route *route = weft__ud_route_of(base);
 
-	if (!route->ask && !asks_later(port, route))
-		(void)ask(port, route);
+	if (!route->lookup && !must_defer_lookup(port, route))
+		(void)lookup(port, route);
 }
 
 int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_address *to, struct weft_net_route **out)
@@ -112,7 +114,7 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	struct ud_route *route;
 	int rc;
 
-	if (base->answers && door_is_crowded(port, share, host))
+	if (base->answers && is_inbound_limit_reached(port, share, host))
 		return weft_set_error(WEFT_EAGAIN, "ud: too many handshakes with unknown peers are pending; try again");
 	weft__ip_address_write(to, text);
 	weft__ip_address_write(&port->net->address, own);
@@ -126,7 +128,7 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = port->net->payload_max};
 	route->share = share;
-	rc = asks_later(port, route) ? 0 : ask(port, route);
+	rc = must_defer_lookup(port, route) ? 0 : lookup(port, route);
 	if (rc < 0) {
 		free(route);
 		return rc;
@@ -138,26 +140,26 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 /* ---- what waits ---- */
 
 /* A leaf has one more only as long as more are left than it has. NULL: none. */
-static struct ud_held *held_get(struct ud_port *port, struct ud_ask *ask)
+static struct ud_held *held_get(struct ud_port *port, struct ud_lookup *lookup)
 {
 	struct weft_list *free_one;
 
-	if (port->net->takes_all && ask->share->held_count + port->all.held_count >= UD_HELD)
+	if (port->net->takes_all && lookup->share->held_count + port->all.held_count >= UD_HELD)
 		return NULL;
 	free_one = weft_list_pop_front(&port->free_held);
 	if (!free_one)
 		return NULL;
-	weft_list_push_back(&ask->held, free_one);
-	ask->held_count++;
-	ask->share->held_count++;
+	weft_list_push_back(&lookup->held, free_one);
+	lookup->held_count++;
+	lookup->share->held_count++;
 	port->all.held_count++;
 	return WEFT_CONTAINER_OF(free_one, struct ud_held, link);
 }
 
-static void put_first_held(struct ud_port *port, struct ud_ask *ask)
+static void put_first_held(struct ud_port *port, struct ud_lookup *lookup)
 {
-	weft_list_push_back(&port->free_held, weft_list_pop_front(&ask->held));
-	ask->share->held_count--;
+	weft_list_push_back(&port->free_held, weft_list_pop_front(&lookup->held));
+	lookup->share->held_count--;
 	port->all.held_count--;
 }
 
@@ -169,13 +171,13 @@ bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint3
 	bool has_room;
 
 	/* No answer yet, or the peer has opened a port since it answered. */
-	if (!route->ask && !asks_later(port, route) && ask(port, route) < 0)
+	if (!route->lookup && !must_defer_lookup(port, route) && lookup(port, route) < 0)
 		return false;
-	has_room = route->ask && route->ask->held_count < UD_HELD_EACH;
-	/* Who did not answer before keeps nobody else waiting; nor does one leaf's peer the other leaves. */
+	has_room = route->lookup && route->lookup->held_count < UD_HELD_EACH;
+	/* A peer that did not reply before blocks no other route; nor does one leaf's peer block other leaves. */
 	if (!has_room && !route->silent && !port->net->takes_all)
 		return false;
-	held = has_room ? held_get(port, route->ask) : NULL;
+	held = has_room ? held_get(port, route->lookup) : NULL;
 	if (!held) {
 		port->stats.tx_dropped++;
 		return true;
@@ -190,32 +192,32 @@ bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint3
 }
 
 /* Sends what has waited for this peer, or loses it; false: the device has no room for all. */
-static bool send_held(struct ud_port *port, struct ud_ask *ask, const struct ud_peer *peer)
+static bool send_held(struct ud_port *port, struct ud_lookup *lookup, const struct ud_peer *peer)
 {
-	while (!weft_list_empty(&ask->held)) {
-		struct ud_held *held = WEFT_CONTAINER_OF(ask->held.next, struct ud_held, link);
+	while (!weft_list_empty(&lookup->held)) {
+		struct ud_held *held = WEFT_CONTAINER_OF(lookup->held.next, struct ud_held, link);
 		struct weft_net_piece piece = {held->data, held->len_bytes, NULL};
 		uint32_t number = peer ? weft__ud_number(peer, held->data) : 0;
 
 		if (!number || held->len_bytes > peer->payload_max)
 			port->stats.tx_dropped++;
-		else if (!weft__ud_lay_out(port, peer, number, &piece, 1))
+		else if (!weft__ud_enqueue(port, peer, number, &piece, 1))
 			return false;
-		put_first_held(port, ask);
+		put_first_held(port, lookup);
 	}
 	return true;
 }
 
 /* The port may close before a refresh is answered. The originals still wait, in case the peer has changed. */
-static void send_copies(struct ud_port *port, struct ud_ask *ask, const struct ud_peer *peer)
+static void send_copies(struct ud_port *port, struct ud_lookup *lookup, const struct ud_peer *peer)
 {
-	WEFT_LIST_FOR_EACH(at, &ask->held) {
+	WEFT_LIST_FOR_EACH(at, &lookup->held) {
 		struct ud_held *held = WEFT_CONTAINER_OF(at, struct ud_held, link);
 		struct weft_net_piece piece = {held->data, held->len_bytes, NULL};
 		uint32_t number = weft__ud_number(peer, held->data);
 
 		if (number && held->len_bytes <= peer->payload_max)
-			(void)weft__ud_lay_out(port, peer, number, &piece, 1);
+			(void)weft__ud_enqueue(port, peer, number, &piece, 1);
 	}
 	weft__ud_ring(port);
 }
@@ -225,52 +227,53 @@ void weft__ud_route_close(struct weft_net_route **out)
 	struct ud_route *route = weft__ud_route_of(*out);
 	struct ud_port *port = weft__ud_port_of(route->base.port);
 
-	if (route->ask && route->peer)
-		send_copies(port, route->ask, route->peer);
-	if (route->ask)
-		route->ask->route = NULL;
-	let_go(port, route->peer);
+	if (route->lookup && route->peer)
+		send_copies(port, route->lookup, route->peer);
+	if (route->lookup)
+		route->lookup->route = NULL;
+	retire_peer(port, route->peer);
 	free(route);
 	*out = NULL;
 }
 
-/* ---- answers ---- */
+/* ---- replies ---- */
 
 /* The route, if it is still there, has a peer from now on. */
-static void adopt(struct ud_port *port, struct ud_ask *ask)
+static void adopt(struct ud_port *port, struct ud_lookup *lookup)
 {
-	struct ud_route *route = ask->route;
+	struct ud_route *route = lookup->route;
 
 	if (!route) {
-		let_go(port, ask->found);
+		retire_peer(port, lookup->found);
 	} else {
-		route->ask = NULL;
-		route->silent = !ask->found;
-		if (ask->found) {
-			let_go(port, route->peer);
-			route->peer = ask->found;
-			if (ask->found->payload_max < route->base.payload_max)
-				route->base.payload_max = ask->found->payload_max;
+		route->lookup = NULL;
+		route->silent = !lookup->found;
+		if (lookup->found) {
+			retire_peer(port, route->peer);
+			route->peer = lookup->found;
+			if (lookup->found->payload_max < route->base.payload_max)
+				route->base.payload_max = lookup->found->payload_max;
 		}
 	}
-	weft_list_remove(&ask->in_port);
-	ask_free(port, ask);
+	weft_list_remove(&lookup->in_port);
+	lookup_free(port, lookup);
 }
 
 void weft__ud_reap(struct weft_net_port *base)
 {
 	struct ud_port *port = weft__ud_port_of(base);
 
-	WEFT_LIST_FOR_EACH(at, &port->asks) {
-		struct ud_ask *ask = WEFT_CONTAINER_OF(at, struct ud_ask, in_port);
+	WEFT_LIST_FOR_EACH(at, &port->lookups) {
+		struct ud_lookup *lookup = WEFT_CONTAINER_OF(at, struct ud_lookup, in_port);
 
 		/* acquire: pairs with the release of the runner, which has let go of it then. */
-		if (atomic_load_explicit(&ask->over, memory_order_acquire) && send_held(port, ask, ask->found))
-			adopt(port, ask);
+		if (atomic_load_explicit(&lookup->is_done, memory_order_acquire) &&
+		    send_held(port, lookup, lookup->found))
+			adopt(port, lookup);
 	}
 	weft__ud_ring(port);
 	weft__ud_harvest(port);
-	WEFT_LIST_FOR_EACH(at, &port->parted) {
+	WEFT_LIST_FOR_EACH(at, &port->retired) {
 		struct ud_peer *peer = WEFT_CONTAINER_OF(at, struct ud_peer, link);
 
 		if (peer->last > port->sent)
@@ -279,21 +282,21 @@ void weft__ud_reap(struct weft_net_port *base)
 		weft__ud_peer_free(peer);
 	}
 	weft__ud_bufs_put(port, port->sent);
-	base->reap_due = !weft_list_empty(&port->asks) || !weft_list_empty(&port->parted) || port->bufs.count;
+	base->reap_due = !weft_list_empty(&port->lookups) || !weft_list_empty(&port->retired) || port->bufs.count;
 }
 
 void weft__ud_routes_end(struct ud_port *port)
 {
 	struct weft_list *first;
 
-	while ((first = weft_list_pop_front(&port->asks))) {
-		struct ud_ask *ask = WEFT_CONTAINER_OF(first, struct ud_ask, in_port);
+	while ((first = weft_list_pop_front(&port->lookups))) {
+		struct ud_lookup *lookup = WEFT_CONTAINER_OF(first, struct ud_lookup, in_port);
 
-		while (!weft_list_empty(&ask->held))
-			put_first_held(port, ask);
-		weft__ud_desk_forget(port->net, ask);
-		ask_free(port, ask);
+		while (!weft_list_empty(&lookup->held))
+			put_first_held(port, lookup);
+		weft__ud_resolver_cancel(port->net, lookup);
+		lookup_free(port, lookup);
 	}
-	while ((first = weft_list_pop_front(&port->parted)))
+	while ((first = weft_list_pop_front(&port->retired)))
 		weft__ud_peer_free(WEFT_CONTAINER_OF(first, struct ud_peer, link));
 }

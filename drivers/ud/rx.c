@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Receiving: packets are handed up where the device put them. Before each is a head that says from where it came, which the
- * sender's device has written, and cannot be made to lie about by its program.
+ * Receiving: packets are delivered in place. Each follows a global routing header (GRH) with its source, which the sender's
+ * device writes and its program cannot forge.
  */
 #include "ud/ud.h"
 
 #include <string.h>
 
-#define MEND_NS UINT64_C(10000000)
-#define HEAD_V4 20u /* the last 20 bytes of the head are one of IPv4, or all of it is one of IPv6 */
-#define FROM_V4 32u /* the source's address */
+#define RECOVER_NS UINT64_C(10000000)
+#define HEADER_V4 20u /* the last 20 bytes of the header are one of IPv4, or all of it is one of IPv6 */
+#define FROM_V4 32u   /* the source's address */
 #define FROM_V6 8u
 
 void weft__ud_fill(struct ud_port *port, const uint16_t *slots, unsigned int count)
@@ -29,27 +29,27 @@ void weft__ud_fill(struct ud_port *port, const uint16_t *slots, unsigned int cou
 	}
 	requests[count - 1].next = NULL;
 	if (ibv_post_recv(port->qp, requests, &bad))
-		port->broken = true; /* it is filled anew when it is mended */
+		port->broken = true; /* it is filled anew when it is recovered */
 }
 
-/* Whether the head is one of the net's IP: else there is no address where one is looked for. */
-static bool is_of_version(const unsigned char *head, uint8_t version)
+/* Whether the header is one of the net's IP: else there is no address where one is looked for. */
+static bool is_of_version(const unsigned char *header, uint8_t version)
 {
-	return version == 4 ? head[HEAD_V4] == 0x45 : head[0] >> 4 == 6;
+	return version == 4 ? header[HEADER_V4] == 0x45 : header[0] >> 4 == 6;
 }
 
 static uint8_t ecn_of(const unsigned char *header, uint8_t version)
 {
-	return (version == 4 ? header[HEAD_V4 + 1] : header[1] >> 4) & WEFT_ECN_CE;
+	return (version == 4 ? header[HEADER_V4 + 1] : header[1] >> 4) & WEFT_ECN_CE;
 }
 
 /* False: it is none for us. */
 static bool take(struct ud_port *port, const struct ibv_wc *done, struct weft_net_rx *packet)
 {
-	const unsigned char *slot = port->rx_slots + done->wr_id * port->stride_bytes, *data = slot + UD_HEAD;
+	const unsigned char *slot = port->rx_slots + done->wr_id * port->stride_bytes, *data = slot + UD_GRH_BYTES;
 	uint8_t version = port->net->version;
 
-	if (done->byte_len < UD_HEAD + WEFT_NET_STEER_BYTES || !(done->wc_flags & IBV_WC_GRH) ||
+	if (done->byte_len < UD_GRH_BYTES + WEFT_NET_STEER_BYTES || !(done->wc_flags & IBV_WC_GRH) ||
 	    !(done->wc_flags & IBV_WC_WITH_IMM) || !is_of_version(slot, version) ||
 	    ((data[0] << 8 | data[1]) != (int)port->base.index && !port->net->takes_all)) {
 		port->stats.rx_dropped++;
@@ -57,7 +57,7 @@ static bool take(struct ud_port *port, const struct ibv_wc *done, struct weft_ne
 	}
 	memset(packet, 0, sizeof *packet);
 	packet->data = data;
-	packet->len_bytes = done->byte_len - UD_HEAD;
+	packet->len_bytes = done->byte_len - UD_GRH_BYTES;
 	packet->ecn = ecn_of(slot, version);
 	weft__ip_address_join(version, slot + (version == 4 ? FROM_V4 : FROM_V6), (uint16_t)ntohl(done->imm_data),
 			      &packet->from);
@@ -66,17 +66,17 @@ static bool take(struct ud_port *port, const struct ibv_wc *done, struct weft_ne
 	return true;
 }
 
-/* The device stops a queue pair after an error, as when its line was cut. */
-static void mend(struct ud_port *port)
+/* The device stops a queue pair after an error, such as a lost link. */
+static void recover(struct ud_port *port)
 {
 	uint64_t now_ns = weft_clock_now(weft_worker_clock(port->worker));
 
-	if (now_ns < port->mended_ns + MEND_NS)
+	if (now_ns < port->recovered_ns + RECOVER_NS)
 		return;
-	port->mended_ns = now_ns;
+	port->recovered_ns = now_ns;
 	port->broken = weft__ud_port_start(port) < 0;
 	if (port->broken) /* a device that hangs gets a tenth of the worker's time at most */
-		port->mended_ns += 10 * (weft_clock_now(weft_worker_clock(port->worker)) - now_ns);
+		port->recovered_ns += 10 * (weft_clock_now(weft_worker_clock(port->worker)) - now_ns);
 }
 
 unsigned int weft__ud_rx(struct weft_net_port *base, struct weft_net_rx *packets, unsigned int max)
@@ -92,7 +92,7 @@ unsigned int weft__ud_rx(struct weft_net_port *base, struct weft_net_rx *packets
 	if (port->sent < port->posted)
 		weft__ud_harvest(port);
 	if (WEFT_UNLIKELY(port->broken))
-		mend(port);
+		recover(port);
 	come = ibv_poll_cq(port->rx_queue, (int)(max < UD_BURST ? max : UD_BURST), done);
 	for (int i = 0; i < come; i++) {
 		if (done[i].status != IBV_WC_SUCCESS) {

@@ -62,7 +62,7 @@ static bool has_room(struct ud_port *port)
 	return port->posted - port->sent < port->tx_count;
 }
 
-bool weft__ud_lay_out(struct ud_port *port, const struct ud_peer *peer, uint32_t number,
+bool weft__ud_enqueue(struct ud_port *port, const struct ud_peer *peer, uint32_t number,
 		      const struct weft_net_piece *pieces, unsigned int piece_count)
 {
 	const struct weft_net_piece *last = &pieces[piece_count - 1];
@@ -88,7 +88,7 @@ bool weft__ud_lay_out(struct ud_port *port, const struct ud_peer *peer, uint32_t
 				     .opcode = IBV_WR_SEND_WITH_IMM,
 				     .send_flags = to - slot <= port->inline_max ? IBV_SEND_INLINE : 0,
 				     .imm_data = htonl(weft__ip_address_port(&port->net->address)),
-				     .wr.ud = {.ah = peer->way, .remote_qpn = number, .remote_qkey = peer->key}};
+				     .wr.ud = {.ah = peer->ah, .remote_qpn = number, .remote_qkey = peer->key}};
 	if (region) {
 		batch->pieces[at][1] = (struct ibv_sge){(uintptr_t)last->data, last->len_bytes, region->lkey};
 		batch->requests[at].num_sge = 2;
@@ -113,15 +113,15 @@ static uint32_t length_of(const struct weft_net_tx *packet)
 static uint32_t number_of(const struct ud_route *route, const struct weft_net_tx *packet)
 {
 	/* Nothing overtakes what waits. */
-	return route->peer && !route->ask ? weft__ud_number(route->peer, packet->pieces[0].data) : 0;
+	return route->peer && !route->lookup ? weft__ud_number(route->peer, packet->pieces[0].data) : 0;
 }
 
 /* Who has not answered yet may be one that takes all. */
 static bool names_no_port(const struct ud_peer *peer, const struct weft_net_tx *packet)
 {
-	const unsigned char *head = packet->pieces[0].data;
+	const unsigned char *header = packet->pieces[0].data;
 
-	return peer && !peer->said && (head[0] << 8 | head[1]) >= (int)WEFT_NET_PORTS_MAX;
+	return peer && !peer->announced_key && (header[0] << 8 | header[1]) >= (int)WEFT_NET_PORTS_MAX;
 }
 
 /* False: there is no room now. */
@@ -135,10 +135,10 @@ static bool send_one(struct ud_port *port, const struct weft_net_tx *packet)
 		port->stats.tx_dropped++;
 		return true;
 	}
-	if (route->peer && route->peer->said)
+	if (route->peer && route->peer->announced_key)
 		weft__ud_follow(port, route);
 	number = number_of(route, packet);
-	if (number ? !weft__ud_lay_out(port, route->peer, number, packet->pieces, packet->piece_count)
+	if (number ? !weft__ud_enqueue(port, route->peer, number, packet->pieces, packet->piece_count)
 		   : !weft__ud_hold(port, packet, len))
 		return false;
 	port->stats.tx_packets++;

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Datagrams over RDMA devices (unreliable datagrams, UD), from the inside.
+ * The internals of the driver for RDMA unreliable datagrams (UD).
  *
- *   net     an address of an RDMA device over Ethernet, and a UDP socket of the kernel's at the same address, over which
- *           nets ask each other for their queue pairs (wire.h)
- *   port    a queue pair with its own memory. It stays with its net when it is closed, so that its number does: who knows it
- *           may go on sending when the port is opened again. The number changes only after an error on a device that cannot
- *           reset a queue pair; peers then learn it by refreshing their routes.
- *   route   whom packets go to: a peer, once it has answered
+ *   net     an address of a RoCE device, and a kernel UDP socket at the same address, over which nets look up each other's
+ *           queue pairs (wire.h)
+ *   port    a queue pair with its own memory. It stays with its net when it is closed, so that peers may go on sending when
+ *           the port is opened again. Its number changes only after an error on a device that cannot reset a queue pair;
+ *           peers then learn it by refreshing their routes.
+ *   route   a destination: a peer, once it has replied
  *
- * A port and its routes are its worker's, questions and answers the runner's. What a worker wants to know lies in an ask, which
- * the runner gives back with a peer in it.
+ * A port and its routes belong to its worker, and the resolver to the runner. A worker submits a lookup, which the runner
+ * returns with a peer in it.
  *
- * A net that takes all is a member's (weft/switch.h). Paths through it outlive it, and when it comes again it has another queue pair
- * and another key. So its questions say its key, and whoever knows another one asks anew.
+ * A net that takes all is a member's (weft/switch.h). Paths through it outlive it, and after a restart it has another queue
+ * pair and key. So its requests carry its key, and a peer that knows another key repeats its lookup.
  */
 #ifndef UD_H
 #define UD_H
@@ -26,18 +26,18 @@
 #include <stdatomic.h>
 #include <weft/worker.h>
 
-#define UD_RX_SLOTS 1024u /* packets that may come before they are looked at */
-#define UD_TX_SLOTS 256u  /* packets that the device has not sent yet */
-#define UD_DOOR_SLOTS 64u /* the same for the runner's port, where only strangers knock */
+#define UD_RX_SLOTS 1024u   /* packets that may come before they are polled */
+#define UD_TX_SLOTS 256u    /* packets that the device has not sent yet */
+#define UD_RUNNER_SLOTS 64u /* both, for the runner's port, which only gets connection requests */
 #define UD_BURST 32u
-#define UD_HEAD 40u  /* before each packet that comes: where it is from */
-#define UD_ROOM 64u  /* for it, so that slots begin with lines */
-#define UD_HELD 256u /* packets of a port that wait for answers */
+#define UD_GRH_BYTES 40u /* before each packet that comes: where it is from */
+#define UD_HEADROOM 64u  /* for that header, so that slots begin on cache lines */
+#define UD_HELD 256u     /* packets of a port that wait for answers */
 #define UD_HELD_EACH 32u
-#define UD_ASKS 1024u     /* questions of a net under way */
-#define UD_DOOR_ASKS 128u /* of them for strangers, whom nobody here wanted to talk to */
-#define UD_KEYS 1024u     /* of nets that take all, as they said them last */
-#define UD_WAYLESS 256u   /* hosts that are remembered, to which the device has found no way */
+#define UD_LOOKUPS 1024u        /* lookups of a net in flight */
+#define UD_INBOUND_LOOKUPS 128u /* of those, for unknown peers */
+#define UD_KEYS 1024u           /* of nets that take all, as they said them last */
+#define UD_UNREACHABLE 256u     /* hosts to which the device has found no route */
 
 struct ud_port;
 
@@ -46,9 +46,9 @@ struct ud_peer {
 	struct weft_list
 		link;  /* of the port's, when it is no longer used, until the device has sent all that went there */
 	uint64_t last; /* it is done with when so many were sent */
-	struct ibv_ah *way;
+	struct ibv_ah *ah;
 	/* Where it takes all, else NULL: its place among the net's keys, and what stood there when it had answered. */
-	const _Atomic uint64_t *said;
+	const _Atomic uint64_t *announced_key;
 	uint64_t known;
 	uint32_t key;
 	uint16_t payload_max;
@@ -56,19 +56,19 @@ struct ud_peer {
 	uint32_t numbers[]; /* queue pairs by index of port */
 };
 
-struct ud_ask;
+struct ud_lookup;
 
 /* What a leaf has of what its member's port has little of. A port that is no member's has one for all. */
 struct ud_share {
-	uint32_t ask_count, held_count;
+	uint32_t lookup_count, held_count;
 };
 
 struct ud_route {
 	struct weft_net_route base;
 	struct ud_share *share;
-	struct ud_peer *peer; /* NULL: not known yet */
-	struct ud_ask *ask;   /* under way */
-	bool silent;          /* nobody answered the last time */
+	struct ud_peer *peer;     /* NULL: not known yet */
+	struct ud_lookup *lookup; /* in flight */
+	bool silent;              /* nobody answered the last time */
 };
 
 /* A packet that waits for an answer. */
@@ -78,7 +78,7 @@ struct ud_held {
 	_Alignas(8) unsigned char data[UD_PAYLOAD_MOST];
 };
 
-struct ud_ask {
+struct ud_lookup {
 	/* the worker's */
 	struct weft_list in_port;
 	struct ud_port *port;
@@ -89,16 +89,16 @@ struct ud_ask {
 	/* the runner's, until it is over */
 	struct weft_net_address to;
 	struct weft_work_item item;
-	struct weft_list later; /* of the net's that wait for a place */
-	struct ud_ask **place;  /* among those of the net's that are under way; NULL: none */
+	struct weft_list later;  /* of the net's that wait for a place */
+	struct ud_lookup **slot; /* among those of the net's that are in flight; NULL: none */
 	uint64_t next_ns, wait_ns;
 	/* of both */
 	struct ud_peer *found; /* NULL: nobody answers */
-	_Atomic bool over;
+	_Atomic bool is_done;
 };
 
-/* A host that has answered, and to which the device has found no way. */
-struct ud_wayless {
+/* A host that has replied, but to which the device has found no route. */
+struct ud_unreachable {
 	uint64_t name; /* of its address without the port */
 	uint64_t until_ns;
 };
@@ -110,7 +110,7 @@ struct ud_net {
 	struct ibv_context *context;
 	struct ibv_pd *domain;
 	struct ibv_device_attr attr;
-	uint8_t plug; /* the device's port, as it counts them */
+	uint8_t nic_port; /* the device's port, as it counts them */
 	uint8_t gid_index;
 	uint8_t traffic_class;
 	uint16_t payload_max;
@@ -121,17 +121,17 @@ struct ud_net {
 
 	/* the runner's */
 	const struct weft_net_driver *udp;
-	struct weft_net *desk; /* where questions come */
-	struct weft_net_port *clerk;
+	struct weft_net *resolver; /* its UDP socket */
+	struct weft_net_port *resolver_port;
 	struct weft_poller poller;
 	struct weft_fd_watch watch; /* what the device tells of itself */
 	struct weft_timer timer;
-	struct ud_ask *asks[UD_ASKS];
-	struct ud_wayless wayless[UD_WAYLESS];
+	struct ud_lookup *lookups[UD_LOOKUPS];
+	struct ud_unreachable unreachable[UD_UNREACHABLE];
 	struct weft_list later;
-	unsigned int ask_count;
-	unsigned int next_place;
-	uint64_t secret[2]; /* which makes names of questions */
+	unsigned int lookup_count;
+	unsigned int next_slot;
+	uint64_t secret[2]; /* which makes names of requests */
 	bool served;        /* all this stands */
 
 	struct ud_port *ports[WEFT_NET_PORTS_MAX];
@@ -169,13 +169,13 @@ struct ud_port {
 	unsigned int rx_count, tx_count;
 	bool open, watched;
 	bool broken; /* the device has stopped the queue pair */
-	uint64_t mended_ns;
+	uint64_t recovered_ns;
 	uint64_t posted, sent; /* packets */
 	struct ud_batch batch;
 	struct ud_bufs bufs;
 	uint16_t spent[UD_BURST]; /* slots of what the last rx handed up */
 	unsigned int spent_count;
-	struct weft_list asks, parted; /* of struct ud_ask, struct ud_peer */
+	struct weft_list lookups, retired; /* of struct ud_lookup, struct ud_peer */
 	struct weft_list free_held;
 	struct ud_held *held;
 	struct weft_net_stats stats;
@@ -196,7 +196,7 @@ static inline struct ud_route *weft__ud_route_of(struct weft_net_route *base)
 /* The queue pair for a packet with these steering bytes; 0: the peer had none when it answered. */
 static inline uint32_t weft__ud_number(const struct ud_peer *peer, const unsigned char *packet)
 {
-	unsigned int index = peer->said ? 0 : (unsigned int)(packet[0] << 8 | packet[1]);
+	unsigned int index = peer->announced_key ? 0 : (unsigned int)(packet[0] << 8 | packet[1]);
 
 	return index < peer->count ? peer->numbers[index] : 0;
 }
@@ -210,17 +210,17 @@ void weft__ud_device_close(struct ud_net *net);
 int weft__ud_device_watch(struct ud_net *net);
 void weft__ud_device_unwatch(struct ud_net *net);
 
-/* ---- desk.c: questions and answers. Thread: runner ---- */
+/* ---- resolver.c. Thread: runner ---- */
 
 /* Binds the address. -WEFT_EADDRINUSE. Thread: init. */
-int weft__ud_desk_open(struct ud_net *net);
-void weft__ud_desk_close(struct ud_net *net);
-/* From now on questions are answered. */
-int weft__ud_desk_serve(struct ud_net *net);
-/* Asks who is at ask->to; the ask is the runner's until it is over. Thread: the worker of its port. */
-void weft__ud_desk_ask(struct ud_net *net, struct ud_ask *ask);
-/* Forgets an ask, whoever has it. Thread: any when neither worker nor runner run. */
-void weft__ud_desk_forget(struct ud_net *net, struct ud_ask *ask);
+int weft__ud_resolver_open(struct ud_net *net);
+void weft__ud_resolver_close(struct ud_net *net);
+/* From now on requests are answered. */
+int weft__ud_resolver_serve(struct ud_net *net);
+/* Resolves lookup->to; the runner owns the lookup until it is done. Thread: the worker of its port. */
+void weft__ud_resolver_submit(struct ud_net *net, struct ud_lookup *lookup);
+/* Forgets a lookup, whoever has it. Thread: any when neither worker nor runner run. */
+void weft__ud_resolver_cancel(struct ud_net *net, struct ud_lookup *lookup);
 void weft__ud_peer_free(struct ud_peer *peer);
 
 /* ---- route.c. Thread: worker ---- */
@@ -261,12 +261,12 @@ void weft__ud_bufs_put(struct ud_port *port, uint64_t sent);
 
 unsigned int weft__ud_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
 unsigned int weft__ud_rx(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
-/* Lays one packet out for a queue pair of the peer's; false: the device has no room. */
-bool weft__ud_lay_out(struct ud_port *port, const struct ud_peer *peer, uint32_t number,
+/* Adds one packet to the batch, for a queue pair of the peer's; false: the send queue is full. */
+bool weft__ud_enqueue(struct ud_port *port, const struct ud_peer *peer, uint32_t number,
 		      const struct weft_net_piece *pieces, unsigned int piece_count);
-/* Gives the device what was laid out. */
+/* Posts the batch. */
 void weft__ud_ring(struct ud_port *port);
-/* Learns what was sent. */
+/* Polls for send completions. */
 void weft__ud_harvest(struct ud_port *port);
 /* Gives the device some time to send all. Thread: runner. */
 void weft__ud_finish(struct ud_port *port);

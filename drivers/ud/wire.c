@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Questions and answers, as bytes.
+ * Requests and replies, as bytes.
  */
 #include "ud/wire.h"
 
@@ -45,7 +45,7 @@ static bool is_sound(const struct ud_message *message)
 			return false;
 	if (message->key & PRIVILEGED_KEYS)
 		return false;
-	return message->kind == UD_QUESTION || (message->kind == UD_ANSWER && message->payload_max >= UD_PAYLOAD_LEAST);
+	return message->kind == UD_REQUEST || (message->kind == UD_ANSWER && message->payload_max >= UD_PAYLOAD_LEAST);
 }
 
 bool weft__ud_read(const unsigned char *from, uint32_t len_bytes, struct ud_message *out)

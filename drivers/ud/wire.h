@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How nets of ud find each other's queue pairs: a question and its answer, each one datagram of the kernel's UDP between the
+ * How nets of ud find each other's queue pairs: a request and its reply, each one datagram of the kernel's UDP between the
  * addresses of the two nets. Both are of one length, so nothing is gained by asking in somebody else's name.
  *
  *   at   bytes
  *    0   2   0
- *    2   1   kind: 1 question, 2 answer
+ *    2   1   kind: 1 request, 2 answer
  *    3   1   version: 1
- *    4   2   answer: how many numbers there are; 0 in a question
- *    6   2   answer: the longest packet that its sender takes
- *    8   8   the question's name, which its answer repeats
- *   16   4   the key that packets to its sender must have (Q_Key), below 2^31; 0 in a question without the flag
+ *    4   2   reply: how many numbers there are; 0 in a request
+ *    6   2   reply: the longest packet that its sender takes
+ *    8   8   the request's name, which its reply repeats
+ *   16   4   the key that packets to its sender must have (Q_Key), below 2^31; 0 in a request without the flag
  *   20   4   flags: 1 its sender takes all: whatever a packet's steering bytes say, it goes to the first queue pair
- *   24   260 answer: the queue pair of each port, by index, never 1; 0: there is none
+ *   24   260 reply: the queue pair of each port, by index, never 1; 0: there is none
  *
  * Everything is in network order.
  */
@@ -27,7 +27,7 @@
 #define UD_NUMBER_MOST 0xffffffu
 #define UD_TAKES_ALL 1u
 
-enum ud_kind { UD_QUESTION = 1, UD_ANSWER = 2 };
+enum ud_kind { UD_REQUEST = 1, UD_ANSWER = 2 };
 
 struct ud_message {
 	enum ud_kind kind;

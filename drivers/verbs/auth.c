@@ -94,7 +94,7 @@ static void send_hello(struct verbs_path *path)
 {
 	if (path->auth.renews && weft__verbs_renewal_query(path) < 0)
 		weft__verbs_fail(path, -WEFT_EACCES, "");
-	else if (weft__verbs_greet(path) < 0)
+	else if (weft__verbs_send_hello(path) < 0)
 		weft__verbs_fail(path, -WEFT_EIO, weft_last_error());
 }
 
@@ -183,12 +183,12 @@ void weft__verbs_auth_receive(struct verbs_path *path, const struct verbs_auth *
 
 /* ---- hellos ---- */
 
-static void fields_of(const struct verbs_greeting *greeting, uint64_t fields[FIELDS])
+static void fields_of(const struct verbs_greeting *hello_message, uint64_t fields[FIELDS])
 {
-	fields[0] = greeting->queue_pair;
-	fields[1] = greeting->packet_number;
-	fields[2] = greeting->no_windows | (uint64_t)greeting->is_renewal << 1;
-	fields[3] = greeting->incarnation;
+	fields[0] = hello_message->queue_pair;
+	fields[1] = hello_message->packet_number;
+	fields[2] = hello_message->no_windows | (uint64_t)hello_message->is_renewal << 1;
+	fields[3] = hello_message->incarnation;
 }
 
 void weft__verbs_auth_seal(struct verbs_path *path)

@@ -85,18 +85,18 @@ static void device_close(struct weft_device **out)
 	WEFT_LIST_FOR_EACH(at, &device->paths) {
 		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_device);
 
-		weft__verbs_bury(path);
+		weft__verbs_destroy(path);
 		weft__verbs_path_free(path);
 	}
 	weft_timer_cancel(device->opts.runner, &device->recheck);
 	weft__verbs_events_close(device);
-	unwatch(device, &device->door_watch);
+	unwatch(device, &device->handshake_watch);
 	unwatch(device, &device->channel_watch);
-	if (device->door)
-		ibv_destroy_cq(device->door);
-	if (device->door_events)
-		ibv_destroy_comp_channel(device->door_events);
-	weft__verbs_slots_close(&device->greetings);
+	if (device->handshake_cq)
+		ibv_destroy_cq(device->handshake_cq);
+	if (device->handshake_events)
+		ibv_destroy_comp_channel(device->handshake_events);
+	weft__verbs_slots_close(&device->handshake_slots);
 	weft__verbs_regions_close(device);
 	if (device->domain)
 		ibv_dealloc_pd(device->domain);
@@ -107,19 +107,19 @@ static void device_close(struct weft_device **out)
 	free(device);
 }
 
-static int open_door(struct verbs_device *device)
+static int open_handshake_cq(struct verbs_device *device)
 {
 	device->context = device->listener->verbs;
 	device->domain = ibv_alloc_pd(device->context);
 	if (device->domain)
-		device->door_events = ibv_create_comp_channel(device->context);
-	if (device->door_events)
-		device->door = ibv_create_cq(device->context, (VERBS_AUTH_TURNS + 2) * VERBS_GREETERS, NULL,
-					     device->door_events, 0);
-	if (!device->door)
+		device->handshake_events = ibv_create_comp_channel(device->context);
+	if (device->handshake_events)
+		device->handshake_cq = ibv_create_cq(device->context, (VERBS_AUTH_TURNS + 2) * VERBS_GREETERS, NULL,
+						     device->handshake_events, 0);
+	if (!device->handshake_cq)
 		return weft__verbs_error("no queue for handshakes");
-	ibv_req_notify_cq(device->door, 0);
-	return weft__verbs_slots_open(device, &device->greetings, 2 * VERBS_GREETERS);
+	ibv_req_notify_cq(device->handshake_cq, 0);
+	return weft__verbs_slots_open(device, &device->handshake_slots, 2 * VERBS_GREETERS);
 }
 
 static uint8_t by_class(uint64_t meta, enum weft_class class_)
@@ -147,13 +147,14 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	if (rc == 0)
 		rc = weft__verbs_listen(device, opts->address ? opts->address : ":0");
 	if (rc == 0)
-		rc = open_door(device);
+		rc = open_handshake_cq(device);
 	if (rc == 0)
 		rc = check_device(device);
 	if (rc == 0)
 		rc = weft__verbs_watch(device, &device->channel_watch, device->channel->fd, weft__verbs_on_channel);
 	if (rc == 0)
-		rc = weft__verbs_watch(device, &device->door_watch, device->door_events->fd, weft__verbs_on_door);
+		rc = weft__verbs_watch(device, &device->handshake_watch, device->handshake_events->fd,
+				       weft__verbs_on_handshake_cq);
 	if (rc == 0)
 		rc = weft__verbs_events_open(device);
 	if (rc < 0) {

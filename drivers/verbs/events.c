@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a card tells of itself. Everything of this process that is on one card shares its events, and whoever reads one tells the
- * others.
+ * A NIC's asynchronous events. All devices of this process on one NIC share them, so whichever reads one passes it on.
  */
 #include "verbs/verbs.h"
 
@@ -34,7 +33,7 @@ void weft__verbs_events_forget(struct verbs_path *path)
 	pthread_mutex_unlock(&lock);
 }
 
-/* It may be another's: this process may use the card by itself. */
+/* It may be another's: this process may use the NIC by itself. */
 static void tell_path(const struct ibv_qp *pair)
 {
 	pthread_mutex_lock(&lock);
@@ -47,13 +46,13 @@ static void tell_path(const struct ibv_qp *pair)
 	pthread_mutex_unlock(&lock);
 }
 
-static void tell_all(const struct ibv_context *context, uint8_t card_port, unsigned int what)
+static void tell_all(const struct ibv_context *context, uint8_t nic_port, unsigned int what)
 {
 	pthread_mutex_lock(&lock);
 	WEFT_LIST_FOR_EACH(at, &devices) {
 		struct verbs_device *device = WEFT_CONTAINER_OF(at, struct verbs_device, in_devices);
 
-		if (device->context == context && device->listener->port_num == card_port)
+		if (device->context == context && device->listener->port_num == nic_port)
 			weft_work_post(device->opts.runner, &device->news, what);
 	}
 	pthread_mutex_unlock(&lock);
@@ -86,7 +85,7 @@ static void on_async(struct weft_fd_watch *watch, uint32_t events, void *user)
 	}
 }
 
-/* ---- a link that is down: others who use the card may have read that it is back ---- */
+/* ---- a link that is down: others who use the NIC may have read that it is back ---- */
 
 static bool is_active(const struct verbs_device *device)
 {
@@ -137,7 +136,7 @@ static void run_link_change(struct weft_work_item *item, unsigned int what)
 
 int weft__verbs_events_open(struct verbs_device *device)
 {
-	/* A descriptor of our own: the runner may watch the card for another device already. */
+	/* A descriptor of our own: the runner may watch the NIC for another device already. */
 	int fd = fcntl(device->context->async_fd, F_DUPFD_CLOEXEC, 0), rc;
 
 	device->news = (struct weft_work_item){.run = run_link_change, .group = device};

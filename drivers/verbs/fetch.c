@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Loans of peers: our device reads them into buffers of our own, in pieces, those of several in turns. A queue pair keeps
+ * Loans of peers: our device reads them into buffers of our own, in pieces, those of several in turn. A queue pair keeps
  * its order, so urgent messages of both ends wait for all pieces that were asked for: while there are such, that is one short one.
  */
 #include "verbs/verbs.h"
@@ -60,8 +60,8 @@ static void finish(struct verbs_incoming *incoming)
 	weft__verbs_say(path, VERBS_DONE, incoming->read.lend.loan, incoming->read.lend.key);
 	path->loans_in--;
 	incoming->ready = true;
-	path->ripe = true;
-	weft__verbs_note(&path->port->lively, &path->in_lively);
+	path->has_ready = true;
+	weft__verbs_note(&path->port->active, &path->in_active);
 }
 
 void weft__verbs_fetched(struct verbs_incoming *incoming)
@@ -124,7 +124,7 @@ void weft__verbs_fetch(struct verbs_incoming *incoming)
 		weft__verbs_fetch_more(incoming);
 }
 
-void weft__verbs_feed(struct verbs_port *port)
+void weft__verbs_retry_starved(struct verbs_port *port)
 {
 	struct weft_list starved;
 	struct weft_list *first;

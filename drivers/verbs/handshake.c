@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How two devices find each other; on the runner. The connection manager of RDMA resolves the address and makes a first queue
- * pair, the door, over which the layers above greet each other (greet.c): only then is it known which worker's the path is.
+ * Connection set-up, on the runner. The RDMA connection manager resolves the address and connects a handshake queue pair, over
+ * which the layers above exchange hellos (hello.c). Only then is it known which worker gets the path.
  *
- *   who asks                                   who listens
- *   address, route, door           ->          door
- *   greeting, with its queue pair  ->          accept; queue pair, handed to the worker
- *   queue pair, to the worker      <-          greeting, with its queue pair
- *   first packet on the path       ->          it is up
+ *   active side                                  passive side
+ *   address, route, handshake queue pair   ->    handshake queue pair
+ *   hello, with its queue pair             ->    accept; queue pair, handed to the worker
+ *   queue pair, to the worker              <-    hello, with its queue pair
+ *   first packet on the path               ->    it is up
  */
 #include "verbs/renew.h"
 #include "verbs/verbs.h"
@@ -27,25 +27,25 @@
 _Static_assert(WEFT__PUT_OFF_GAP_NS > HANDSHAKE_SOFT_NS + UINT64_C(1000000000),
 	       "who asks again within a handshake's time has not paused");
 
-/* ---- ends that are no paths ---- */
+/* ---- failures ---- */
 
 void weft__verbs_fail(struct verbs_path *path, int error, const char *why)
 {
 	bool asks = path->asks;
-	/* Without a place among greetings it is we who say "not now". */
-	bool is_word = asks && !path->told && (error != -WEFT_EAGAIN || path->greeter >= 0);
+	/* Without a handshake slot, the refusal is ours and not the peer's. */
+	bool is_peer_verdict = asks && !path->told && (error != -WEFT_EAGAIN || path->greeter >= 0);
 
 	if (path->auth.renews) {
 		weft__verbs_renewal_end(path, error);
 		return;
 	}
-	path->error = is_word ? weft__put_off(&path->device->put_offs, path->port, path->to, error) : error;
+	path->error = is_peer_verdict ? weft__put_off(&path->device->put_offs, path->port, path->to, error) : error;
 	snprintf(path->refusal, sizeof path->refusal, "%s", why);
 	if (path->told) { /* the worker has it, and ends it */
 		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_DIED);
 		return;
 	}
-	weft__verbs_bury(path);
+	weft__verbs_destroy(path);
 	if (asks)
 		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_FAILED);
 	else
@@ -69,7 +69,7 @@ static void begin(struct verbs_path *path)
 	weft_timer_set(runner, &path->timer, weft_clock_now(weft_worker_clock(runner)) + time_ns);
 }
 
-/* ---- who asks ---- */
+/* ---- the active side ---- */
 
 /* Before the route is resolved: the kernel derives the VLAN priority from the class. */
 static int set_traffic_class(struct verbs_path *path)
@@ -110,7 +110,7 @@ int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path 
 	path->mine.incarnation = device->opts.incarnation;
 	if (rdma_create_id(device->channel, &path->id, path, RDMA_PS_TCP) || set_traffic_class(path)) {
 		rc = weft__verbs_error("no connection");
-		weft__verbs_bury(path);
+		weft__verbs_destroy(path);
 		weft__verbs_path_free(path);
 		return rc;
 	}
@@ -118,7 +118,7 @@ int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path 
 	/* Both ends' addresses: the device is the one that we listen on. */
 	if (rdma_resolve_addr(path->id, &from.any, &there.any, STEP_MS)) {
 		rc = weft_set_error(WEFT_EUNREACHABLE, "verbs: there is no route to %.80s: %s", to, strerror(errno));
-		weft__verbs_bury(path);
+		weft__verbs_destroy(path);
 		weft__verbs_path_free(path);
 		return rc;
 	}
@@ -153,7 +153,7 @@ static struct rdma_conn_param parameters(void)
 static void ask(struct verbs_path *path)
 {
 	struct rdma_conn_param parameter = parameters();
-	int rc = weft__verbs_door_open(path);
+	int rc = weft__verbs_handshake_open(path);
 
 	if (rc == 0 && rdma_connect(path->id, &parameter))
 		rc = weft__verbs_error("no connection");
@@ -161,9 +161,9 @@ static void ask(struct verbs_path *path)
 		weft__verbs_fail(path, rc == -WEFT_EAGAIN ? rc : -WEFT_EUNREACHABLE, weft_last_error());
 }
 
-/* ---- who listens ---- */
+/* ---- the passive side ---- */
 
-static void on_asked(struct verbs_device *device, struct rdma_cm_id *id)
+static void on_connect_request(struct verbs_device *device, struct rdma_cm_id *id)
 {
 	struct rdma_conn_param parameter = parameters();
 	struct verbs_path *path = id->verbs == device->context ? weft__verbs_path_new(device, NULL) : NULL;
@@ -176,7 +176,7 @@ static void on_asked(struct verbs_device *device, struct rdma_cm_id *id)
 	path->id = id;
 	path->mine.incarnation = device->opts.incarnation;
 	begin(path);
-	if (weft__verbs_door_open(path) < 0 || rdma_accept(id, &parameter)) {
+	if (weft__verbs_handshake_open(path) < 0 || rdma_accept(id, &parameter)) {
 		rdma_reject(id, NULL, 0);
 		weft__verbs_fail(path, -WEFT_EBUSY, "");
 	}
@@ -203,7 +203,7 @@ static void on_event(struct verbs_device *device, enum rdma_cm_event_type event,
 
 	switch (event) {
 	case RDMA_CM_EVENT_CONNECT_REQUEST:
-		on_asked(device, id);
+		on_connect_request(device, id);
 		break;
 	case RDMA_CM_EVENT_ADDR_RESOLVED:
 		if (rdma_resolve_route(id, STEP_MS))
@@ -250,7 +250,7 @@ void weft__verbs_on_channel(struct weft_fd_watch *watch, uint32_t events, void *
 		struct rdma_cm_id *id = event->id;
 		int status = event->status;
 
-		/* Nobody can be destroyed before what is told of him was taken. */
+		/* An identifier cannot be destroyed until its events are acknowledged. */
 		rdma_ack_cm_event(event);
 		on_event(device, type, status, id);
 	}

@@ -111,7 +111,7 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 		port->stats.quota++;
 		return -WEFT_EQUOTA;
 	}
-	if (path->lent_count == VERBS_LOANS || (frame->cookie && port->cookies_out == VERBS_HOME_MAX)) {
+	if (path->lent_count == VERBS_LOANS || (frame->cookie && port->cookies_out == VERBS_COOKIES_MAX)) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;
 	}
@@ -144,13 +144,13 @@ int weft__verbs_lend(struct verbs_path *path, const struct weft_tx_frame *frame,
 	return 0;
 }
 
-static void come_home(struct verbs_path *path, struct verbs_lent *all, uint16_t index)
+static void release_loan(struct verbs_path *path, struct verbs_lent *all, uint16_t index)
 {
 	struct verbs_port *port = path->port;
 	struct verbs_lent *lent = &all[index];
 
 	WEFT_DASSERT(lent->buf && path->lent_count > 0 && path->lent_bytes >= lent->len_bytes);
-	WEFT_DASSERT(!lent->cookie || port->home_count < port->cookies_out);
+	WEFT_DASSERT(!lent->cookie || port->returned_count < port->cookies_out);
 	weft_buf_put(lent->buf);
 	lent->buf = NULL;
 	lent->generation++;
@@ -160,7 +160,7 @@ static void come_home(struct verbs_path *path, struct verbs_lent *all, uint16_t 
 	path->lent_bytes -= lent->len_bytes;
 	port->stats.loans_out--;
 	if (lent->cookie) /* else nobody would come for it */
-		port->homes[(port->home_first + port->home_count++) % VERBS_HOME_MAX] = lent->cookie;
+		port->returned[(port->returned_first + port->returned_count++) % VERBS_COOKIES_MAX] = lent->cookie;
 }
 
 bool weft__verbs_lent_done(struct verbs_path *path, uint64_t loan, uint32_t key)
@@ -174,17 +174,17 @@ bool weft__verbs_lent_done(struct verbs_path *path, uint64_t loan, uint32_t key)
 		path->port->stats.bad_releases++;
 		return false;
 	}
-	come_home(path, all, index);
+	release_loan(path, all, index);
 	return true;
 }
 
-void weft__verbs_lent_home(struct verbs_path *path)
+void weft__verbs_lent_release_all(struct verbs_path *path)
 {
 	struct verbs_lent *all = atomic_load_explicit(&path->lent, memory_order_relaxed);
 
 	for (uint16_t i = 0; all && i < VERBS_LOANS; i++)
 		if (all[i].buf)
-			come_home(path, all, i);
+			release_loan(path, all, i);
 	WEFT_DASSERT(!path->lent_count && !path->lent_bytes);
 }
 
@@ -194,15 +194,15 @@ unsigned int weft__verbs_reap(struct weft_port *base, uint64_t *cookies, unsigne
 	unsigned int count = 0;
 
 	WEFT_DASSERT(weft_worker_is_owner(port->worker));
-	WEFT_DASSERT(port->home_count <= port->cookies_out);
+	WEFT_DASSERT(port->returned_count <= port->cookies_out);
 	weft__verbs_harvest(port);
-	weft__verbs_see_to_news(port);
-	weft__verbs_feed(port);
+	weft__verbs_report_changes(port);
+	weft__verbs_retry_starved(port);
 	weft__verbs_ring(port);
-	while (count < max && port->home_count) {
-		cookies[count++] = port->homes[port->home_first];
-		port->home_first = (port->home_first + 1) % VERBS_HOME_MAX;
-		port->home_count--;
+	while (count < max && port->returned_count) {
+		cookies[count++] = port->returned[port->returned_first];
+		port->returned_first = (port->returned_first + 1) % VERBS_COOKIES_MAX;
+		port->returned_count--;
 		port->cookies_out--;
 	}
 	return count;

@@ -125,7 +125,7 @@ static bool find_source(const struct weft_net_address *peer, union ip_sockaddr *
 	return found;
 }
 
-static bool has_card(union ip_sockaddr *own)
+static bool has_nic(union ip_sockaddr *own)
 {
 	struct rdma_cm_id *id;
 	bool has;
@@ -151,6 +151,6 @@ void weft__verbs_near(const char *to, char *text)
 	weft__ip_address_split(&own, own_host);
 	weft__ip_address_split(&peer, peer_host);
 	weft__ip_address_to(&own, &at);
-	if (memcmp(own_host, peer_host, sizeof own_host) != 0 && has_card(&at))
+	if (memcmp(own_host, peer_host, sizeof own_host) != 0 && has_nic(&at))
 		weft__ip_address_write(&own, text);
 }

@@ -22,7 +22,7 @@ int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slot
 
 	weft_list_init(&slots->free);
 	weft_segment_opts_init(&opts, sizeof opts);
-	/* The first piece is not used: the segment's own head is there. */
+	/* The first piece is not used: the segment's own header is there. */
 	opts.len_bytes = ((size_t)count + 1) * VERBS_PACKET_BYTES;
 	rc = weft_segment_open(&opts, &slots->memory);
 	if (rc < 0)

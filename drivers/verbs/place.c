@@ -88,7 +88,7 @@ void weft__verbs_unplace(struct verbs_incoming *incoming)
 	struct verbs_path *path = incoming->path;
 	struct ibv_qp_attr attr = {.qp_state = IBV_QPS_ERR};
 
-	WEFT_ASSERT(!incoming->reads || !path->bury_asked); /* so the runner does not destroy the queue pair */
+	WEFT_ASSERT(!incoming->reads || !path->destroy_requested); /* so the runner does not destroy the queue pair */
 	weft_list_remove(&incoming->in_fetching);
 	weft__verbs_ring(path->port);
 	if ((path->broken && incoming->reads) || !await_reads(incoming)) {

@@ -10,7 +10,7 @@
 #include <sys/epoll.h>
 #include <weft/errors.h>
 
-#define PART_NS UINT64_C(300000000)
+#define LINGER_NS UINT64_C(300000000)
 #define COMPLETIONS 32767 /* mlx5 adds one and rounds up to a power of two, at 64 locked bytes each */
 
 static void break_all(struct verbs_port *port)
@@ -64,8 +64,8 @@ static int make_tables(struct verbs_port *port)
 	if (rc < 0)
 		return rc;
 	port->incoming = calloc(VERBS_INCOMING, sizeof *port->incoming);
-	port->homes = calloc(VERBS_HOME_MAX, sizeof *port->homes);
-	if (!port->incoming || !port->homes)
+	port->returned = calloc(VERBS_COOKIES_MAX, sizeof *port->returned);
+	if (!port->incoming || !port->returned)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a port");
 	for (unsigned int i = 0; i < VERBS_INCOMING; i++)
 		weft_list_push_back(&port->free_incoming, &port->incoming[i].link);
@@ -86,14 +86,14 @@ static void port_free(struct verbs_port *port)
 	weft__verbs_slots_close(&port->tx);
 	weft_list_remove(&port->in_device);
 	free(port->incoming);
-	free(port->homes);
+	free(port->returned);
 	free(port);
 }
 
 static void init(struct verbs_port *port, struct verbs_device *device, const struct weft_port_opts *opts)
 {
-	struct weft_list *lists[] = {&port->in_device, &port->paths,         &port->news,
-				     &port->lively,    &port->owing,         &port->starved,
+	struct weft_list *lists[] = {&port->in_device, &port->paths,         &port->changed,
+				     &port->active,    &port->owing,         &port->starved,
 				     &port->unfilled,  &port->free_incoming, &port->offers};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
@@ -148,7 +148,7 @@ static void turn(struct verbs_port *port)
 {
 	weft__verbs_run_pending(port->worker, port);
 	weft__verbs_harvest(port);
-	weft__verbs_see_to_news(port);
+	weft__verbs_report_changes(port);
 	weft__verbs_run_pending(port->device->opts.runner, port->device);
 }
 
@@ -161,18 +161,18 @@ static void drop_handshakes(struct verbs_port *port)
 
 		if (path->port != port || (path->told && !path->stopped))
 			continue;
-		weft__verbs_bury(path);
+		weft__verbs_destroy(path);
 		if (!path->told)
 			weft__verbs_path_free(path);
 	}
 }
 
-/* Peers are owed what was accepted, and a farewell; they have a moment to take it. */
+/* Peers are owed what was accepted, and a close message; they have a moment to take it. */
 void weft__verbs_port_close(struct weft_port **out)
 {
 	struct verbs_port *port = weft__verbs_port_of(*out);
 	struct weft_clock *clock = weft_worker_clock(port->worker);
-	uint64_t end_ns = weft_clock_now(clock) + PART_NS;
+	uint64_t end_ns = weft_clock_now(clock) + LINGER_NS;
 
 	*out = NULL;
 	port->closing = true;

@@ -106,7 +106,7 @@ void weft__verbs_receives_recover(struct verbs_port *port)
 	WEFT_LIST_FOR_EACH(at, &port->paths) {
 		const struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_port);
 
-		if (!path->buried && path->last_receive < oldest)
+		if (!path->destroyed && path->last_receive < oldest)
 			oldest = path->last_receive;
 	}
 	if (oldest == UINT64_MAX)

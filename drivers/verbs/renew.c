@@ -105,7 +105,7 @@ void weft__verbs_renewal_end(struct verbs_path *renewal, int error)
 			close_untrusted(path);
 		}
 	}
-	weft__verbs_bury(renewal);
+	weft__verbs_destroy(renewal);
 	weft__verbs_path_free(renewal);
 }
 

@@ -70,9 +70,9 @@ void weft__verbs_ring(struct verbs_port *port)
 		batch->requests[i].next = &batch->requests[i + 1];
 	/* The runner may be taking its queue pair down: nothing is posted any more, and no key is made good. Nor where completions
 	 * could be lost, with which all paths of the port would end. */
-	if (batch->path->bury_asked || port->completions < 0)
+	if (batch->path->destroy_requested || port->completions < 0)
 		memset(batch->opened, 0, sizeof batch->opened);
-	if (!batch->path->bury_asked &&
+	if (!batch->path->destroy_requested &&
 	    (port->completions < 0 || ibv_post_send(batch->path->qp, batch->requests, &bad)))
 		end_refused(port);
 	for (unsigned int i = 0; i < count; i++) {
@@ -176,7 +176,7 @@ static void on_requested(struct verbs_port *port, const struct ibv_wc *done)
 	unsigned int index = (uint16_t)(done->wr_id >> 32);
 
 	if (!path || (path->serial & 0xfff) != (done->wr_id >> 48 & 0xfff))
-		return; /* it was buried */
+		return; /* it was destroyed */
 	port->completions += (int)((uint32_t)done->wr_id - path->retired);
 	path->retired = (uint32_t)done->wr_id;
 	if (done->status == IBV_WC_SUCCESS)
@@ -201,9 +201,9 @@ static const char *take_packet(struct verbs_path *path, struct verbs_slot *slot,
 	path->window += first.frame.credits;
 	if (path->window > VERBS_WINDOW)
 		return "the peer gives more credit than there is";
-	if (!path->greeted) {
-		path->greeted = true;
-		weft__verbs_note(&path->port->news, &path->in_news);
+	if (!path->established) {
+		path->established = true;
+		weft__verbs_note(&path->port->changed, &path->in_changed);
 	}
 	switch (first.frame.kind) {
 	case VERBS_DONE:
@@ -212,17 +212,17 @@ static const char *take_packet(struct verbs_path *path, struct verbs_slot *slot,
 			       ? NULL
 			       : "the peer released a loan that it did not hold";
 	case VERBS_BYE:
-		path->bye_heard = true;
+		path->bye_received = true;
 		weft__verbs_path_end(path, WEFT_DOWN_CLOSED, NULL);
 		return NULL;
 	case VERBS_NOTHING:
 		return NULL;
 	default:
-		if (path->bye_heard || ++path->unread > VERBS_WINDOW)
+		if (path->bye_received || ++path->unread > VERBS_WINDOW)
 			return "the peer exceeded its credit";
 		slot->refs = 1;
 		weft_list_push_back(&path->arrived, &slot->link);
-		weft__verbs_note(&path->port->lively, &path->in_lively);
+		weft__verbs_note(&path->port->active, &path->in_active);
 		return NULL;
 	}
 }

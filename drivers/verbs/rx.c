@@ -79,7 +79,7 @@ void weft__verbs_forget(struct verbs_path *path)
 	WEFT_LIST_FOR_EACH(at, &path->held) {
 		struct verbs_incoming *incoming = WEFT_CONTAINER_OF(at, struct verbs_incoming, link);
 
-		if (incoming->reads && !path->buried)
+		if (incoming->reads && !path->destroyed)
 			continue;
 		leave_held(incoming);
 		weft__verbs_slot_put(path->port, incoming->slot);
@@ -141,7 +141,7 @@ static unsigned int take_held(struct verbs_path *path, struct weft_rx_frame *fra
 			break; /* nothing overtakes it */
 		blocked[incoming->stream] = any = true;
 	}
-	path->ripe = false;
+	path->has_ready = false;
 	return count;
 }
 
@@ -195,7 +195,7 @@ static bool take_frame(struct verbs_path *path, struct weft_rx_frame *frame, boo
 
 static unsigned int take_from(struct verbs_path *path, struct weft_rx_frame *frames, unsigned int max)
 {
-	unsigned int count = path->ripe ? take_held(path, frames, max) : 0;
+	unsigned int count = path->has_ready ? take_held(path, frames, max) : 0;
 	bool up;
 
 	while (count < max && !weft_list_empty(&path->arrived) && take_frame(path, &frames[count], &up))
@@ -206,7 +206,7 @@ static unsigned int take_from(struct verbs_path *path, struct weft_rx_frame *fra
 unsigned int weft__verbs_rx(struct weft_port *base, struct weft_rx_frame *frames, unsigned int max)
 {
 	struct verbs_port *port = weft__verbs_port_of(base);
-	struct weft_list lively;
+	struct weft_list active;
 	struct weft_list *first;
 	unsigned int count = 0;
 
@@ -214,24 +214,24 @@ unsigned int weft__verbs_rx(struct weft_port *base, struct weft_rx_frame *frames
 		weft__verbs_slot_put(port, port->spent[i]);
 	port->spent_count = 0;
 	weft__verbs_harvest(port);
-	if (WEFT_UNLIKELY(!weft_list_empty(&port->news)))
-		weft__verbs_see_to_news(port);
+	if (WEFT_UNLIKELY(!weft_list_empty(&port->changed)))
+		weft__verbs_report_changes(port);
 	if (WEFT_UNLIKELY(!weft_list_empty(&port->starved)))
-		weft__verbs_feed(port);
+		weft__verbs_retry_starved(port);
 	max = max < VERBS_BURST ? max : VERBS_BURST;
-	weft_list_init(&lively);
-	while (count < max && (first = weft_list_pop_front(&port->lively))) {
-		struct verbs_path *path = WEFT_CONTAINER_OF(first, struct verbs_path, in_lively);
+	weft_list_init(&active);
+	while (count < max && (first = weft_list_pop_front(&port->active))) {
+		struct verbs_path *path = WEFT_CONTAINER_OF(first, struct verbs_path, in_active);
 
 		if (path->state == VERBS_UP)
 			count += take_from(path, frames + count, max - count);
-		if (path->state <= VERBS_UP && (!weft_list_empty(&path->arrived) || path->ripe))
-			weft__verbs_note(&lively, &path->in_lively);
+		if (path->state <= VERBS_UP && (!weft_list_empty(&path->arrived) || path->has_ready))
+			weft__verbs_note(&active, &path->in_active);
 	}
-	while ((first = weft_list_pop_front(&lively)))
-		weft_list_push_back(&port->lively, first);
+	while ((first = weft_list_pop_front(&active)))
+		weft_list_push_back(&port->active, first);
 	if (!weft_list_empty(&port->owing))
-		weft__verbs_pay(port);
+		weft__verbs_return_credits(port);
 	else
 		weft__verbs_ring(port);
 	return count;

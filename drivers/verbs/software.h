@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Linux's RDMA device of software (rxe), which needs care that cards do not.
+ * Linux's RDMA device of software (rxe), which needs care that NICs do not.
  */
 #ifndef VERBS_SOFTWARE_H
 #define VERBS_SOFTWARE_H

@@ -29,7 +29,7 @@ uint64_t weft__verbs_unacked_bytes(struct weft_path *base)
 	uint64_t loan_bytes = path->lent_bytes + (uint64_t)path->lent_count * VERBS_LEND_BYTES;
 
 	/* Unsignalled sends get no completion any more, so after a goodbye only the layer above knows what was read. */
-	if (path->bye_heard && path->state != VERBS_UP)
+	if (path->bye_received && path->state != VERBS_UP)
 		return path->open_bytes + loan_bytes;
 	if (path->unacked_bytes && path->unsignalled && path->state == VERBS_UP && !path->ending &&
 	    weft__verbs_has_room(path, VERBS_REQUESTS / 4)) {
@@ -54,7 +54,7 @@ static struct verbs_slot *new_packet(struct verbs_path *path)
 	return slot;
 }
 
-/* A packet with room for a frame of len_bytes; NULL: the peer has read too little, or too much is under way. */
+/* A packet with room for a frame of len_bytes; NULL: the peer has read too little, or too much is in flight. */
 static unsigned char *frame_room(struct verbs_path *path, uint32_t len_bytes)
 {
 	uint32_t room = weft__verbs_frame_room(len_bytes);
@@ -212,7 +212,7 @@ unsigned int weft__verbs_tx(struct weft_path *base, enum weft_class class_, cons
 	return taken;
 }
 
-void weft__verbs_pay(struct verbs_port *port)
+void weft__verbs_return_credits(struct verbs_port *port)
 {
 	struct weft_list *first;
 
@@ -230,5 +230,5 @@ void weft__verbs_pay(struct verbs_port *port)
 
 void weft__verbs_flush(struct weft_port *base)
 {
-	weft__verbs_pay(weft__verbs_port_of(base));
+	weft__verbs_return_credits(weft__verbs_port_of(base));
 }

@@ -9,7 +9,7 @@
  * Small data goes in packets. A lent buffer stays where it is: the peer is told of a window into it, through which its device
  * reads the buffer into one of the peer's own, and closes the window when it is done. Nobody can write our memory.
  *
- * A path is its port's worker's from when it is handed over until it is buried, which the runner does.
+ * A path is its port's worker's from when it is handed over until it is destroyed, which the runner does.
  */
 #ifndef VERBS_H
 #define VERBS_H
@@ -39,7 +39,7 @@
 #define VERBS_LOANS 64u      /* what one peer reads of ours at a time */
 #define VERBS_INCOMING 2048u /* of a port: loans that are read or held, and small data behind them */
 #define VERBS_READ_BYTES (256u << 10)
-#define VERBS_READS 4u /* of a path under way */
+#define VERBS_READS 4u /* of a path in flight */
 #define VERBS_SHORT_READ_BYTES (16u << 10)
 #define VERBS_SHORT_READS 32u /* after each urgent message */
 #define VERBS_BURST 32u
@@ -48,7 +48,7 @@
 #define VERBS_STREAM_ANSWERS 64u /* from here on: what is said of the peer's lanes, credits above all */
 #define VERBS_STREAM_ALONE 128u
 #define VERBS_BUCKETS 64u
-#define VERBS_HOME_MAX 16384u /* cookies of a port that are out, or home and not reaped */
+#define VERBS_COOKIES_MAX 16384u /* cookies of a port that are lent, or returned and not reaped */
 #define VERBS_NO_SLOT 0xffffu
 #define VERBS_RECEIVED (UINT64_C(1) << 63) /* in the ids of receive requests */
 #define VERBS_GREETERS 64u                 /* handshakes at a time */
@@ -83,7 +83,7 @@ struct verbs_device {
 	struct weft_fd_watch channel_watch;
 	struct rdma_cm_id *listener;
 	struct ibv_context *context;
-	/* What the card tells: events.c. */
+	/* What the NIC tells: events.c. */
 	struct weft_fd_watch async_watch;
 	struct weft_list in_devices;
 	struct weft_work_item news;
@@ -92,7 +92,7 @@ struct verbs_device {
 	struct ibv_pd *domain;
 	struct ibv_device_attr attr;
 	/* Linux's software device: when it sends something again after a loss, it opens windows behind it once more and fails.
-	 * So they are opened when nothing is under way. */
+	 * So they are opened when nothing is in flight. */
 	bool is_software;
 	int traffic_class; /* -1: the connection manager's default */
 	/* By the ids of segments. The runner registers, workers look up; see memory.c. */
@@ -100,13 +100,13 @@ struct verbs_device {
 	_Atomic uint64_t wanted[VERBS_SEGMENTS / 64];
 	struct verbs_regions application;
 	struct weft_list ports; /* of which each is told when memory was registered; */
-	/* Greetings: two pieces for each handshake, in and out. */
-	struct ibv_comp_channel *door_events;
-	struct weft_fd_watch door_watch;
-	struct ibv_cq *door;
-	struct verbs_slots greetings;
+	/* Handshakes: each has two slots, to receive and to send. */
+	struct ibv_comp_channel *handshake_events;
+	struct weft_fd_watch handshake_watch;
+	struct ibv_cq *handshake_cq;
+	struct verbs_slots handshake_slots;
 	struct verbs_path *greeters[VERBS_GREETERS];
-	struct weft_list paths; /* the runner's: not buried */
+	struct weft_list paths; /* the runner's: not destroyed */
 	struct weft__put_offs put_offs;
 	struct weft_timer recheck; /* with keys: whether peers are still trusted */
 	struct weft__refusal_log refusal_log;
@@ -136,7 +136,7 @@ struct verbs_incoming {
 	struct weft_buf *buf; /* of a loan: what it is read into */
 	char *place;          /* or there instead; see place.c */
 	uint64_t asked_bytes, wanted_bytes;
-	uint32_t reads, last_read; /* under way, and `posted` of the path at the last */
+	uint32_t reads, last_read; /* in flight, and `posted` of the path at the last */
 	uint32_t place_key;
 };
 
@@ -144,23 +144,23 @@ enum verbs_state {
 	VERBS_MADE,    /* the worker knows it; the layer above does not */
 	VERBS_UP,      /* it does */
 	VERBS_DOWN,    /* it was told of the end */
-	VERBS_PARTING, /* it has let it go: what was taken is still sent */
-	VERBS_GONE,    /* and nothing is left to do but to bury it */
+	VERBS_CLOSING, /* it has let it go: what was taken is still sent */
+	VERBS_GONE,    /* and nothing is left to do but to destroy it */
 };
 
 /* What one owner of a path tells the other. */
 enum verbs_to_worker {
-	VERBS_TELL_START = 1 << 0,  /* here it is */
-	VERBS_TELL_FAILED = 1 << 1, /* there is none */
-	VERBS_TELL_DIED = 1 << 2,   /* the peer has gone without a word */
-	VERBS_TELL_DRAIN = 1 << 3,  /* nothing more will complete: take what has */
-	VERBS_TELL_BURIED = 1 << 4, /* no device looks at its buffers any more */
+	VERBS_TELL_START = 1 << 0,     /* here it is */
+	VERBS_TELL_FAILED = 1 << 1,    /* there is none */
+	VERBS_TELL_DIED = 1 << 2,      /* the peer has gone without a word */
+	VERBS_TELL_DRAIN = 1 << 3,     /* nothing more will complete: take what has */
+	VERBS_TELL_DESTROYED = 1 << 4, /* no device accesses its buffers any more */
 };
 enum verbs_to_runner {
 	VERBS_TELL_STARTED = 1 << 0,
 	VERBS_TELL_WINDOWS = 1 << 1,  /* it needs some */
 	VERBS_TELL_REGISTER = 1 << 2, /* segments */
-	VERBS_TELL_BURY = 1 << 3,
+	VERBS_TELL_DESTROY = 1 << 3,
 	VERBS_TELL_LAST = 1 << 4, /* the device says that nothing more will complete */
 	VERBS_TELL_DRAINED = 1 << 5,
 	VERBS_TELL_HANG_UP = 1 << 6, /* with BURY: the peer may not know of the end */
@@ -178,15 +178,15 @@ struct verbs_path {
 
 	/* the worker's */
 	uint8_t state;
-	bool ending, broken;  /* it goes down when what came is handed up; broken: without waiting for loans */
-	bool greeted;         /* the peer has sent on it: it stands */
-	uint8_t silent_looks; /* for so many it has not */
-	bool buried, bury_asked;
-	bool bye_said, bye_heard;
-	bool ripe; /* something in held may be ready */
+	bool ending, broken;   /* it goes down when what came is handed up; broken: without waiting for loans */
+	bool established;      /* the peer has sent on it: it stands */
+	uint8_t silent_checks; /* for so many it has not */
+	bool destroyed, destroy_requested;
+	bool bye_sent, bye_received;
+	bool has_ready; /* something in held may be ready */
 	enum weft_down_reason reason;
 	const char *why; /* it ended, for people; NULL: somebody wanted it */
-	struct weft_list in_port, in_news, in_lively, in_owing, in_starved;
+	struct weft_list in_port, in_changed, in_active, in_owing, in_starved;
 	struct weft_hash_node by_queue_pair; /* its hash is qp_number */
 	struct weft_list arrived;            /* slots to be read */
 	uint64_t last_receive;               /* the sequence of its last completed receive request */
@@ -205,7 +205,7 @@ struct verbs_path {
 	unsigned int window;      /* packets with content that may go */
 	uint32_t posted, retired; /* work requests */
 	unsigned int unsignalled;
-	uint32_t looked_posted; /* as it was when it was last seen to */
+	uint32_t checked_posted; /* as it was when it was last seen to */
 	struct weft_list sending;
 	uint16_t serial; /* in the ids of its work requests */
 	uint16_t lent_free;
@@ -214,7 +214,7 @@ struct verbs_path {
 	/* Of small messages: those in the open packet, and those that have arrived once `retired` reaches unacked_until. */
 	uint64_t open_bytes, unacked_bytes;
 	uint32_t unacked_until;
-	uint64_t part_ns; /* when it no longer waits */
+	uint64_t linger_ns; /* when it no longer waits */
 
 	_Atomic(struct verbs_lent *) lent; /* the runner makes them, at the first loan */
 
@@ -228,7 +228,7 @@ struct verbs_path {
 	bool asks;         /* we did */
 	bool told;         /* the worker knows of it */
 	bool is_receiving; /* a receive is posted for the handshake */
-	int greeter;       /* its place among greetings; -1: none any more */
+	int greeter;       /* its handshake slot; -1: none any more */
 	struct verbs_greeting theirs, mine;
 	struct {
 		struct weft__session *session; /* NULL: the peer is not authenticated */
@@ -265,7 +265,7 @@ struct verbs_port {
 	struct ibv_comp_channel *events;
 	struct weft_fd_watch events_watch;
 	struct ibv_cq *cq;
-	int completions; /* that it has room for, beside those of all that is under way */
+	int completions; /* that it has room for, beside those of all that is in flight */
 	struct ibv_srq *srq;
 	uint64_t receives_posted;
 	struct verbs_slots rx[VERBS_RX_PIECES], tx;
@@ -279,8 +279,8 @@ struct verbs_port {
 	struct weft_hash_table by_queue_pair; /* of them */
 	struct weft_hash_bucket buckets[VERBS_BUCKETS];
 	struct verbs_path *last;               /* of them, the last that was looked for */
-	struct weft_list news;                 /* paths that are to go up or down */
-	struct weft_list lively;               /* that may have something to hand up */
+	struct weft_list changed;              /* paths that are to go up or down */
+	struct weft_list active;               /* paths that may have frames to deliver */
 	struct weft_list owing;                /* that owe credits */
 	struct weft_list starved;              /* with loans that wait for memory */
 	struct weft_list offers;               /* incoming loans whose start has been read, by in_fetching */
@@ -291,8 +291,8 @@ struct verbs_port {
 	struct weft_list free_incoming;
 	unsigned int free_places;
 	struct verbs_incoming *incoming;
-	uint64_t *homes; /* cookies of loans that came home: a ring */
-	unsigned int home_first, home_count, cookies_out;
+	uint64_t *returned; /* cookies of released loans: a ring */
+	unsigned int returned_first, returned_count, cookies_out;
 	uint16_t next_serial;
 	bool closing; /* no events */
 	struct weft_driver_stats stats;
@@ -315,7 +315,7 @@ static inline void weft__verbs_note(struct weft_list *list, struct weft_list *li
 		weft_list_push_back(list, link);
 }
 
-/* ---- memory.c: what devices may look at ---- */
+/* ---- memory.c: registered memory ---- */
 
 int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slots, unsigned int count);
 void weft__verbs_slots_close(struct verbs_slots *slots);
@@ -326,10 +326,10 @@ void weft__verbs_register_wanted(struct verbs_device *device);
 void weft__verbs_regions_close(struct verbs_device *device);
 
 /* ---- device.c ---- */
-/* The runner looks at a descriptor, which will not block any more. */
+/* The runner watches a descriptor, which will not block any more. */
 int weft__verbs_watch(struct verbs_device *device, struct weft_fd_watch *watched, int fd, weft_fd_fn *ready);
 
-/* ---- events.c: what the card tells. Thread: runner ---- */
+/* ---- events.c: what the NIC tells. Thread: runner ---- */
 int weft__verbs_events_open(struct verbs_device *device);
 void weft__verbs_events_close(struct verbs_device *device);
 /* Whether the link has been down for so long that nobody should wait for it. */
@@ -344,25 +344,25 @@ int weft__verbs_listen(struct verbs_device *device, const char *address);
 /* From which address of this machine the kernel gets to a peer's; "": it does not, or it is our own, or WEFT_VERBS_DEVICE says. */
 void weft__verbs_near(const char *to, char *text);
 
-/* ---- handshake.c, greet.c: how paths are made. Thread: runner ---- */
+/* ---- handshake.c, hello.c: how paths are made. Thread: runner ---- */
 
 int weft__verbs_connect(struct weft_port *port, const char *to, const struct weft_hello *mine, void *request);
 /* Starts a connection, without a hello yet. Sets *out only on success. */
 int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path **out);
 /* What the connection manager tells. */
 void weft__verbs_on_channel(struct weft_fd_watch *watch, uint32_t events, void *device);
-/* The way stands: greetings can go. */
-int weft__verbs_door_open(struct verbs_path *path); /* -WEFT_EAGAIN: too many at the moment */
+/* Creates the handshake queue pair, once the route is resolved. */
+int weft__verbs_handshake_open(struct verbs_path *path); /* -WEFT_EAGAIN: too many at the moment */
 /* The handshake is over, or will not be. The queue pair stays as long as its connection: whoever got its number for a new one would
  * end this. */
-void weft__verbs_door_leave(struct verbs_path *path);
-int weft__verbs_greet(struct verbs_path *path);
-void weft__verbs_on_door(struct weft_fd_watch *watch, uint32_t events, void *device);
+void weft__verbs_handshake_end(struct verbs_path *path);
+int weft__verbs_send_hello(struct verbs_path *path);
+void weft__verbs_on_handshake_cq(struct weft_fd_watch *watch, uint32_t events, void *device);
 /* Sends a message, and posts the receive for the next. */
 int weft__verbs_send_auth(struct verbs_path *path, const struct verbs_auth *message);
 void weft__verbs_peer_address(const struct verbs_path *path, struct weft_net_address *out);
 /* The worker has taken a path that the peer asked for. */
-void weft__verbs_answer(struct verbs_path *path);
+void weft__verbs_send_reply(struct verbs_path *path);
 /* No path comes of it: whoever asked is told. */
 void weft__verbs_fail(struct verbs_path *path, int error, const char *why);
 
@@ -377,7 +377,7 @@ void weft__verbs_auth_seal(struct verbs_path *path);
 /* See weft/driver.h. Thread: the port's worker. */
 const struct weft_auth *weft__verbs_auth_of(const struct weft_path *path);
 
-/* ---- pair.c: queue pairs of paths. Thread: runner ---- */
+/* ---- queue_pair.c: queue pairs of paths. Thread: runner ---- */
 
 /* Whether the port may have one more. -WEFT_ENOSPC. */
 int weft__verbs_check_room(const struct verbs_port *port);
@@ -386,15 +386,15 @@ int weft__verbs_path_make(struct verbs_path *path);
 /* Connects it with the peer's. */
 int weft__verbs_path_join(struct verbs_path *path);
 /*
- * The end of one that a worker has: the queue pair stops, the worker takes what is complete, and then it is buried. What the
+ * The end of one that a worker has: the queue pair stops, the worker takes what is complete, and then it is destroyed. What the
  * device had taken of the receives that all paths share would else be lost with it. hangs_up: the peer is told at once.
  */
 void weft__verbs_stop(struct verbs_path *path, bool hangs_up);
 void weft__verbs_stopped(struct verbs_path *path);
 /* Ends everything that devices know of the path. */
-void weft__verbs_bury(struct verbs_path *path);
+void weft__verbs_destroy(struct verbs_path *path);
 
-/* ---- life.c: a path's beginning and end ---- */
+/* ---- lifecycle.c: a path's beginning and end ---- */
 
 struct verbs_path *weft__verbs_path_new(struct verbs_device *device, struct verbs_port *port);
 /* Once neither the runner nor the worker need it. */
@@ -404,10 +404,10 @@ void weft__verbs_run_pending(struct weft_worker *worker, const void *group);
 /* It will go down. Thread: worker, as all that follow. */
 void weft__verbs_path_end(struct verbs_path *path, enum weft_down_reason reason, const char *why);
 /* Tells the layer above what goes up and down. */
-void weft__verbs_see_to_news(struct verbs_port *port);
+void weft__verbs_report_changes(struct verbs_port *port);
 void weft__verbs_disconnect(struct weft_path *path);
 /* Whether what a path that was let go still has to say has been said. */
-void weft__verbs_part(struct verbs_path *path, uint64_t now_ns);
+void weft__verbs_linger(struct verbs_path *path, uint64_t now_ns);
 void weft__verbs_look(struct weft_timer *timer, void *port);
 
 /* ---- port.c ---- */
@@ -419,12 +419,12 @@ void weft__verbs_port_close(struct weft_port **port);
 /* What one was, when it is complete. */
 enum verbs_request { VERBS_REQUEST_SEND, VERBS_REQUEST_READ };
 
-/* Room for count more. All that is under way may end at once, so the completions are shared as packets are. */
+/* Room for count more. All that is in flight may end at once, so the completions are shared as packets are. */
 static inline bool weft__verbs_has_room(const struct verbs_path *path, unsigned int count)
 {
-	int under_way = (int)(path->posted - path->retired);
+	int in_flight = (int)(path->posted - path->retired);
 
-	return under_way + (int)count <= (int)VERBS_REQUESTS && under_way < path->port->completions;
+	return in_flight + (int)count <= (int)VERBS_REQUESTS && in_flight < path->port->completions;
 }
 /* The next one, to be filled by the caller but for its id and flags. There is room. */
 struct ibv_send_wr *weft__verbs_request(struct verbs_path *path, enum verbs_request what, unsigned int index,
@@ -453,7 +453,7 @@ void weft__verbs_flush(struct weft_port *port);
 void weft__verbs_close_packet(struct verbs_path *path);
 uint64_t weft__verbs_unacked_bytes(struct weft_path *path);
 /* Tells peers what was read, where it is time to. */
-void weft__verbs_pay(struct verbs_port *port);
+void weft__verbs_return_credits(struct verbs_port *port);
 
 /* ---- lend.c: buffers that peers read ---- */
 /* 0, -WEFT_ENXIO (not yet registered, or no windows yet), -WEFT_EQUOTA, -WEFT_EAGAIN. */
@@ -464,8 +464,8 @@ void weft__verbs_windows_make(struct verbs_path *path);
 void weft__verbs_windows_close(struct verbs_path *path);
 /* The peer has read one, and closed this window. False: it cannot be. */
 bool weft__verbs_lent_done(struct verbs_path *path, uint64_t loan, uint32_t key);
-/* All come home: no device reads them. */
-void weft__verbs_lent_home(struct verbs_path *path);
+/* Releases all loans: no device reads them. */
+void weft__verbs_lent_release_all(struct verbs_path *path);
 unsigned int weft__verbs_reap(struct weft_port *port, uint64_t *cookies, unsigned int max);
 
 /* ---- fetch.c: loans of peers, read into our own buffers ---- */
@@ -475,7 +475,7 @@ void weft__verbs_fetch(struct verbs_incoming *incoming);
 void weft__verbs_fetch_more(struct verbs_incoming *incoming);
 void weft__verbs_fetched(struct verbs_incoming *incoming);
 /* Once a turn: what had no memory. */
-void weft__verbs_feed(struct verbs_port *port);
+void weft__verbs_retry_starved(struct verbs_port *port);
 
 /* ---- rx.c ---- */
 unsigned int weft__verbs_rx(struct weft_port *port, struct weft_rx_frame *frames, unsigned int max);

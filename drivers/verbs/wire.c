@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Packets and greetings, read and written.
+ * Packets and hellos, read and written.
  */
 #include "verbs/wire.h"
 
@@ -9,7 +9,7 @@
 
 #define MAGIC 0x31425657u      /* "WVB1" */
 #define AUTH_MAGIC 0x31415657u /* "WVA1" */
-#define NO_WINDOWS 1u          /* among the flags of a greeting */
+#define NO_WINDOWS 1u          /* among the flags of a hello */
 #define RENEWAL 2u
 #define READS_REGIONS 4u
 
@@ -51,10 +51,10 @@ bool weft__verbs_frame_read(const unsigned char *packet, uint32_t packet_bytes, 
 	return true;
 }
 
-/* ---- greetings ---- */
+/* ---- hellos ---- */
 
 /* As it lies in the packet. */
-struct greeting {
+struct hello_message {
 	uint32_t magic;
 	uint16_t version;
 	uint16_t hello_bytes;
@@ -65,27 +65,28 @@ struct greeting {
 	uint64_t incarnation;
 	unsigned char hello[WEFT_HELLO_MAX];
 };
-_Static_assert(sizeof(struct greeting) == VERBS_GREETING_BYTES, "no gaps");
+_Static_assert(sizeof(struct hello_message) == VERBS_GREETING_BYTES, "no gaps");
 
-void weft__verbs_greeting_write(const struct verbs_greeting *greeting, unsigned char *to)
+void weft__verbs_greeting_write(const struct verbs_greeting *hello_message, unsigned char *to)
 {
-	struct greeting out = {.magic = MAGIC,
-			       .version = VERBS_VERSION,
-			       .hello_bytes = greeting->hello.len_bytes,
-			       .error = greeting->error,
-			       .queue_pair = greeting->queue_pair,
-			       .packet_number = greeting->packet_number,
-			       .flags = (greeting->no_windows ? NO_WINDOWS : 0) | (greeting->is_renewal ? RENEWAL : 0) |
-					(greeting->reads_regions ? READS_REGIONS : 0),
-			       .incarnation = greeting->incarnation};
+	struct hello_message out = {.magic = MAGIC,
+				    .version = VERBS_VERSION,
+				    .hello_bytes = hello_message->hello.len_bytes,
+				    .error = hello_message->error,
+				    .queue_pair = hello_message->queue_pair,
+				    .packet_number = hello_message->packet_number,
+				    .flags = (hello_message->no_windows ? NO_WINDOWS : 0) |
+					     (hello_message->is_renewal ? RENEWAL : 0) |
+					     (hello_message->reads_regions ? READS_REGIONS : 0),
+				    .incarnation = hello_message->incarnation};
 
-	memcpy(out.hello, greeting->hello.bytes, greeting->hello.len_bytes);
+	memcpy(out.hello, hello_message->hello.bytes, hello_message->hello.len_bytes);
 	memcpy(to, &out, sizeof out);
 }
 
 int weft__verbs_greeting_read(const unsigned char *from, uint32_t len_bytes, struct verbs_greeting *out)
 {
-	struct greeting in;
+	struct hello_message in;
 
 	if (len_bytes != sizeof in)
 		return -WEFT_EPROTO;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What goes between two devices of verbs, little-endian. While a path is made, one greeting each way. Then packets: one SEND
+ * What goes between two devices of verbs, little-endian. While a path is made, one hello each way. Then packets: one SEND
  * each, of one frame or several, which begin at multiples of 8 bytes.
  *
  * What has been received cannot be changed by the peer any more. It is checked here, and nowhere else.
@@ -98,7 +98,7 @@ uint32_t weft__verbs_auth_write(const struct verbs_auth *message, unsigned char 
 bool weft__verbs_auth_read(const unsigned char *from, uint32_t len_bytes, struct verbs_auth *out);
 
 /* Writes VERBS_GREETING_BYTES. */
-void weft__verbs_greeting_write(const struct verbs_greeting *greeting, unsigned char *to);
+void weft__verbs_greeting_write(const struct verbs_greeting *hello_message, unsigned char *to);
 /* -WEFT_EPROTO, -WEFT_EVERSION. */
 int weft__verbs_greeting_read(const unsigned char *from, uint32_t len_bytes, struct verbs_greeting *out);
 

@@ -15,7 +15,7 @@ static inline uint32_t whole_frame(uint8_t *bytes, const struct frame_end *from,
 	uint32_t head_bytes;
 
 	weft__frame_template(&template, from, to);
-	head_bytes = weft__frame_write_head(bytes, &template, ecn, payload_bytes);
+	head_bytes = weft__frame_write_headers(bytes, &template, ecn, payload_bytes);
 	memcpy(bytes + head_bytes, payload, payload_bytes);
 	weft__frame_seal(bytes, &template, payload_bytes, weft__frame_sum(payload, payload_bytes, 0));
 	return head_bytes + payload_bytes;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How the ports of a leaf find the member, and find it again when it was gone: workers say that they want a line, the runner
- * looks for the member, now or when it has waited long enough.
+ * Connects a leaf's ports to the member, and reconnects them after it was gone. Workers request a connection, and the runner
+ * makes it, at once or after a delay.
  */
 #include "member/leaf.h"
 
@@ -10,7 +10,7 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-#define AGAIN_NS UINT64_C(50000000)
+#define RETRY_NS UINT64_C(50000000)
 #define LEAST_OF_ANY_BYTES 512u /* shorter packets have no room for a handshake */
 
 static uint64_t now_of(const struct leaf_net *net)
@@ -37,11 +37,11 @@ static void connect_port(struct leaf_port *port)
 		return;
 	if (port->worker == net->runner)
 		net->refusal = rc;
-	atomic_store_explicit(&port->next_ns, now_of(net) + AGAIN_NS, memory_order_relaxed);
+	atomic_store_explicit(&port->next_ns, now_of(net) + RETRY_NS, memory_order_relaxed);
 	atomic_store_explicit(&port->wants, true, memory_order_relaxed);
 }
 
-void weft__leaf_look(struct weft_timer *timer, void *user)
+void weft__leaf_reconnect(struct weft_timer *timer, void *user)
 {
 	struct leaf_net *net = user;
 	uint64_t now_ns = now_of(net), first_ns = WEFT_NEVER;
@@ -65,19 +65,19 @@ void weft__leaf_look(struct weft_timer *timer, void *user)
 		weft_timer_set(net->runner, timer, first_ns);
 }
 
-static void look_now(struct weft_worker *runner, const struct weft_message *message)
+static void reconnect_now(struct weft_worker *runner, const struct weft_message *message)
 {
 	struct leaf_net *net = message->with.pointers[0];
 
 	(void)runner;
-	weft__leaf_look(&net->again, net);
+	weft__leaf_reconnect(&net->retry_timer, net);
 }
 
 /* ---- on the port's worker ---- */
 
-void weft__leaf_ask(struct leaf_port *port)
+void weft__leaf_request_connect(struct leaf_port *port)
 {
-	struct weft_message message = {.run = look_now, .with.pointers = {port->net}};
+	struct weft_message message = {.run = reconnect_now, .with.pointers = {port->net}};
 
 	/* No room in its mailbox: said again in the next turn. */
 	port->asked = weft_worker_post(port->net->runner, &message) == 0;
@@ -86,9 +86,9 @@ void weft__leaf_ask(struct leaf_port *port)
 static void want(struct leaf_port *port, uint64_t after_ns)
 {
 	atomic_store_explicit(&port->next_ns, now_of(port->net) + after_ns, memory_order_relaxed);
-	/* release: pairs with the acquire of weft__leaf_look */
+	/* release: pairs with the acquire of weft__leaf_reconnect */
 	atomic_store_explicit(&port->wants, true, memory_order_release);
-	weft__leaf_ask(port);
+	weft__leaf_request_connect(port);
 }
 
 static int refuse(void *user, const struct weft_peer_identity *peer, const struct weft_hello *theirs,
@@ -102,20 +102,20 @@ static int refuse(void *user, const struct weft_peer_identity *peer, const struc
 	return -WEFT_ENOTSUP; /* a leaf has no leaves */
 }
 
-static bool are_sound(const struct member_terms *terms)
+static bool is_valid(const struct member_accept *terms)
 {
 	return terms->slot && terms->slot < MEMBER_SLOTS &&
 	       (!terms->payload_least ||
-		(terms->payload_least >= LEAST_OF_ANY_BYTES && terms->payload_least <= MEMBER_ROOM_BYTES));
+		(terms->payload_least >= LEAST_OF_ANY_BYTES && terms->payload_least <= MEMBER_PAYLOAD_MAX));
 }
 
 static uint32_t least_of(uint32_t payload_least)
 {
-	return payload_least ? payload_least : MEMBER_ROOM_LEAST;
+	return payload_least ? payload_least : MEMBER_PAYLOAD_LEAST;
 }
 
 /* How long small messages may be was settled when the net was opened. */
-static void tell_if_shorter(const struct leaf_net *net, const struct member_terms *terms)
+static void warn_if_shorter(const struct leaf_net *net, const struct member_accept *terms)
 {
 	if (least_of(terms->payload_least) >= least_of(net->payload_least))
 		return;
@@ -135,14 +135,14 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 {
 	struct leaf_port *port = request;
 	struct leaf_net *net = port->net;
-	struct member_terms terms;
+	struct member_accept terms;
 
 	(void)user;
-	if (!weft__member_read(theirs, &terms, sizeof terms) || !are_sound(&terms)) {
+	if (!weft__member_read(theirs, &terms, sizeof terms) || !is_valid(&terms)) {
 		weft_log(WEFT_LOG_ERROR, "member", "%s speaks another version: run one version on the whole host",
 			 net->member + 1);
 		net->shm->disconnect(path);
-		want(port, AGAIN_NS * 20);
+		want(port, RETRY_NS * 20);
 		return;
 	}
 	weft__leaf_leave_ended(port);
@@ -157,15 +157,15 @@ static void path_up(void *user, struct weft_path *path, const struct weft_hello 
 	__atomic_store_n(&port->base.steer, (uint16_t)(terms.slot * MEMBER_STRIDE + port->base.index),
 			 __ATOMIC_RELAXED);
 	atomic_store_explicit(&net->slot, terms.slot, memory_order_relaxed);
-	if (!net->address.len_bytes) { /* the door's, before anybody asks */
+	if (!net->address.len_bytes) { /* the runner's port connects first, before the address is read */
 		net->address = terms.address;
 		net->payload_least = terms.payload_least;
-	} else if (port == net->door) {
-		tell_if_shorter(net, &terms);
+	} else if (port == net->runner_port) {
+		warn_if_shorter(net, &terms);
 	}
 	for (uint32_t i = 0; i < port->route_count; i++)
 		if (port->routes[i])
-			port->routes[i]->told = false;
+			port->routes[i]->is_announced = false;
 }
 
 static void connect_failed(void *user, void *request, int error, const char *why)
@@ -176,10 +176,10 @@ static void connect_failed(void *user, void *request, int error, const char *why
 	if (port->worker == port->net->runner)
 		port->net->refusal = error;
 	weft_log(WEFT_LOG_DEBUG, "member", "cannot reach the member: %s, %s", weft_error_name(error), why);
-	want(port, AGAIN_NS);
+	want(port, RETRY_NS);
 }
 
-/* On the runner a port is being closed, which ends its lines, too. */
+/* On the runner a port is being closed, which ends its connections, too. */
 static bool is_closing(const struct leaf_port *port)
 {
 	return port->worker != port->net->runner && weft_worker_is_owner(port->net->runner);

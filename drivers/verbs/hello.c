@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Greetings, over doors: queue pairs that are used for one handshake; on the runner.
+ * The exchange of hellos, over a queue pair that is used for one handshake; on the runner.
  */
 #include "verbs/renew.h"
 #include "verbs/verbs.h"
@@ -14,7 +14,7 @@
 /* Each handshake has two slots: what comes, and what goes. */
 static struct verbs_slot *slot_of(const struct verbs_path *path, bool goes)
 {
-	return &path->device->greetings.slots[2 * path->greeter + goes];
+	return &path->device->handshake_slots.slots[2 * path->greeter + goes];
 }
 
 void weft__verbs_peer_address(const struct verbs_path *path, struct weft_net_address *out)
@@ -63,7 +63,7 @@ static bool may_begin(const struct verbs_path *path)
 static int post_receive(struct verbs_path *path)
 {
 	struct ibv_sge piece = {(uintptr_t)slot_of(path, false)->data, VERBS_PACKET_BYTES,
-				path->device->greetings.region->lkey};
+				path->device->handshake_slots.region->lkey};
 	struct ibv_recv_wr request = {.wr_id = VERBS_RECEIVED | (uint64_t)path->greeter,
 				      .sg_list = &piece,
 				      .num_sge = 1};
@@ -74,12 +74,12 @@ static int post_receive(struct verbs_path *path)
 							   : 0;
 }
 
-int weft__verbs_door_open(struct verbs_path *path)
+int weft__verbs_handshake_open(struct verbs_path *path)
 {
 	struct verbs_device *device = path->device;
 	struct ibv_qp_init_attr opts = {
-		.send_cq = device->door,
-		.recv_cq = device->door,
+		.send_cq = device->handshake_cq,
+		.recv_cq = device->handshake_cq,
 		.cap = {.max_send_wr = VERBS_AUTH_TURNS + 1, .max_recv_wr = 1, .max_send_sge = 1, .max_recv_sge = 1},
 		.qp_type = IBV_QPT_RC,
 		.sq_sig_all = 1};
@@ -95,7 +95,7 @@ int weft__verbs_door_open(struct verbs_path *path)
 	return post_receive(path);
 }
 
-void weft__verbs_door_leave(struct verbs_path *path)
+void weft__verbs_handshake_end(struct verbs_path *path)
 {
 	if (path->greeter >= 0)
 		path->device->greeters[path->greeter] = NULL;
@@ -104,7 +104,8 @@ void weft__verbs_door_leave(struct verbs_path *path)
 
 static int post_send(struct verbs_path *path, uint32_t len_bytes, uint64_t id)
 {
-	struct ibv_sge piece = {(uintptr_t)slot_of(path, true)->data, len_bytes, path->device->greetings.region->lkey};
+	struct ibv_sge piece = {(uintptr_t)slot_of(path, true)->data, len_bytes,
+				path->device->handshake_slots.region->lkey};
 	struct ibv_send_wr request = {.wr_id = id, .sg_list = &piece, .num_sge = 1, .opcode = IBV_WR_SEND}, *bad;
 
 	return ibv_post_send(path->id->qp, &request, &bad) ? weft__verbs_error("cannot send a handshake message") : 0;
@@ -118,7 +119,7 @@ int weft__verbs_send_auth(struct verbs_path *path, const struct verbs_auth *mess
 	return rc < 0 ? rc : post_send(path, len_bytes, AUTH_SENT + (uint64_t)path->greeter);
 }
 
-static int say(struct verbs_path *path)
+static int post_hello(struct verbs_path *path)
 {
 	int rc = path->asks && !path->is_receiving ? post_receive(path) : 0;
 
@@ -127,15 +128,15 @@ static int say(struct verbs_path *path)
 	return rc < 0 ? rc : post_send(path, VERBS_GREETING_BYTES, (uint64_t)path->greeter);
 }
 
-int weft__verbs_greet(struct verbs_path *path)
+int weft__verbs_send_hello(struct verbs_path *path)
 {
 	int rc = path->auth.renews ? 0 : weft__verbs_path_make(path);
 
-	return rc < 0 ? rc : say(path);
+	return rc < 0 ? rc : post_hello(path);
 }
 
 /* Whether our hello has gone out, or will without another message from the peer. */
-static bool has_greeted(const struct verbs_path *path)
+static bool has_sent_hello(const struct verbs_path *path)
 {
 	return path->qp || path->mine.is_renewal;
 }
@@ -147,7 +148,7 @@ static void hand_over(struct verbs_path *path)
 	weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_START);
 }
 
-/* ---- who listens ---- */
+/* ---- the passive side ---- */
 
 /* How many paths the host of who asks has already: each was promised receives when it asked, whether it ever goes on or not. */
 static uint32_t count_of_host(const struct verbs_path *path)
@@ -187,7 +188,7 @@ static int accept_path(struct verbs_path *path)
 	return rc < 0 ? rc : weft__verbs_path_join(path);
 }
 
-static void on_question(struct verbs_path *path)
+static void on_request(struct verbs_path *path)
 {
 	int rc;
 
@@ -200,20 +201,20 @@ static void on_question(struct verbs_path *path)
 	}
 	path->mine.error = rc;
 	path->mine.hello.len_bytes = 0;
-	if (say(path) < 0) /* else it ends when the other has heard it and goes, or after some time */
+	if (post_hello(path) < 0) /* else it ends when the other has heard it and goes, or after some time */
 		weft__verbs_fail(path, rc, "");
 }
 
-void weft__verbs_answer(struct verbs_path *path)
+void weft__verbs_send_reply(struct verbs_path *path)
 {
 	weft_timer_cancel(path->device->opts.runner, &path->timer);
-	if (path->greeter >= 0 && say(path) < 0)
+	if (path->greeter >= 0 && post_hello(path) < 0)
 		weft__verbs_fail(path, -WEFT_EIO, "");
 }
 
-/* ---- who asks ---- */
+/* ---- the active side ---- */
 
-static void on_answer(struct verbs_path *path)
+static void on_reply(struct verbs_path *path)
 {
 	char why[96];
 
@@ -222,7 +223,7 @@ static void on_answer(struct verbs_path *path)
 		weft__verbs_fail(path, path->theirs.error, why);
 		return;
 	}
-	if (!has_greeted(path)) {
+	if (!has_sent_hello(path)) {
 		weft__verbs_fail(path, -WEFT_EPROTO, "the peer skips the security handshake");
 		return;
 	}
@@ -237,14 +238,14 @@ static void on_answer(struct verbs_path *path)
 		return;
 	}
 	weft_timer_cancel(path->device->opts.runner, &path->timer);
-	weft__verbs_door_leave(path);
+	weft__verbs_handshake_end(path);
 	(void)weft__put_off(&path->device->put_offs, path->port, path->to, 0);
 	hand_over(path);
 }
 
-/* ---- what comes through doors ---- */
+/* ---- completions ---- */
 
-static void on_greeting(struct verbs_path *path, uint32_t len_bytes)
+static void on_message(struct verbs_path *path, uint32_t len_bytes)
 {
 	struct verbs_auth message;
 	int rc;
@@ -252,7 +253,7 @@ static void on_greeting(struct verbs_path *path, uint32_t len_bytes)
 	path->is_receiving = false;
 	/* After our hello, only a refusal may come instead of the peer's. */
 	if (weft__verbs_auth_read(slot_of(path, false)->data, len_bytes, &message) &&
-	    (!has_greeted(path) || message.refusal)) {
+	    (!has_sent_hello(path) || message.refusal)) {
 		weft__verbs_auth_receive(path, &message);
 		return;
 	}
@@ -262,9 +263,9 @@ static void on_greeting(struct verbs_path *path, uint32_t len_bytes)
 				 rc == -WEFT_EVERSION ? "the peer speaks another version of the protocol"
 						      : "the peer at that address is not a weft node");
 	else if (path->asks)
-		on_answer(path);
+		on_reply(path);
 	else
-		on_question(path);
+		on_request(path);
 }
 
 static void on_done(struct verbs_device *device, const struct ibv_wc *done)
@@ -276,13 +277,13 @@ static void on_done(struct verbs_device *device, const struct ibv_wc *done)
 		return;
 	if (done->wr_id & VERBS_RECEIVED) {
 		if (done->status == IBV_WC_SUCCESS)
-			on_greeting(path, done->byte_len);
+			on_message(path, done->byte_len);
 	} else if (!path->asks && path->told && done->wr_id < AUTH_SENT) {
-		weft__verbs_door_leave(path); /* the answer is there, or the other has gone */
+		weft__verbs_handshake_end(path); /* the answer is there, or the other has gone */
 	}
 }
 
-void weft__verbs_on_door(struct weft_fd_watch *watch, uint32_t events, void *user)
+void weft__verbs_on_handshake_cq(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	struct verbs_device *device = user;
 	struct ibv_wc done;
@@ -291,10 +292,10 @@ void weft__verbs_on_door(struct weft_fd_watch *watch, uint32_t events, void *use
 
 	(void)watch;
 	(void)events;
-	while (ibv_get_cq_event(device->door_events, &queue, &context) == 0)
+	while (ibv_get_cq_event(device->handshake_events, &queue, &context) == 0)
 		ibv_ack_cq_events(queue, 1);
-	/* First, so that what comes after the last look is told. */
-	ibv_req_notify_cq(device->door, 0);
-	while (ibv_poll_cq(device->door, 1, &done) > 0)
+	/* Armed first, so that a completion after the last poll raises an event. */
+	ibv_req_notify_cq(device->handshake_cq, 0);
+	while (ibv_poll_cq(device->handshake_cq, 1, &done) > 0)
 		on_done(device, &done);
 }

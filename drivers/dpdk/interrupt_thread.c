@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Work in DPDK's thread of interrupts. Some drivers do half of their own there, and let nobody else start or end a device
- * meanwhile without harm.
+ * Control operations in DPDK's interrupt thread. Some PMDs do part of their own work there, and break if another thread starts
+ * or stops the device meanwhile.
  */
 #include "dpdk/dpdk.h"
 
@@ -18,10 +18,10 @@ struct device_call {
 
 static void run(void *user)
 {
-	struct device_call *errand = user;
+	struct device_call *call = user;
 
-	errand->rc = errand->run(errand->device);
-	sem_post(&errand->done);
+	call->rc = call->run(call->device);
+	sem_post(&call->done);
 }
 
 /* virtio-user writes to a socket whose other end may have gone, without MSG_NOSIGNAL. That must not end the application. */
@@ -40,18 +40,18 @@ static int run_here(struct dpdk_device *device, int (*work)(struct dpdk_device *
 	return rc;
 }
 
-int weft__dpdk_apart(struct dpdk_device *device, int (*work)(struct dpdk_device *device))
+int weft__dpdk_run_control(struct dpdk_device *device, int (*work)(struct dpdk_device *device))
 {
-	struct device_call errand = {.run = work, .device = device};
+	struct device_call call = {.run = work, .device = device};
 
-	if (!device->apart)
+	if (!device->uses_interrupt_thread)
 		return run_here(device, work);
-	sem_init(&errand.done, 0, 0);
+	sem_init(&call.done, 0, 0);
 	/* Where there are no alarms, that thread does nothing either. */
-	if (rte_eal_alarm_set(1, run, &errand) < 0)
-		run(&errand);
-	while (sem_wait(&errand.done) < 0)
+	if (rte_eal_alarm_set(1, run, &call) < 0)
+		run(&call);
+	while (sem_wait(&call.done) < 0)
 		;
-	sem_destroy(&errand.done);
-	return errand.rc;
+	sem_destroy(&call.done);
+	return call.rc;
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The device of a net as a line that goes up and down: started, looked at by the runner, started again where its driver gives
- * up, and ended.
+ * A device's link: started, checked by the runner, restarted or reset where its PMD does not recover, and stopped.
  */
 #include "dpdk/dpdk.h"
 
@@ -15,12 +14,12 @@
 #include <weft/log.h>
 #include <weft/parse.h>
 
-#define LOOK_NS UINT64_C(100000000)
-#define CUT_LOOKS 3u    /* until it is no flicker: paths are told then */
-#define DOWN_LOOKS 5u   /* before it is started again */
-#define EMPTY_LOOKS 10u /* before the node's buffers are taken from it */
-#define RESET_LOOKS 10u /* between attempts to recover from a reset */
-#define TAKE_TRIES 4096u
+#define CHECK_NS UINT64_C(100000000)
+#define CUT_CHECKS 3u    /* until it is more than a flap: paths fail over then */
+#define DOWN_CHECKS 5u   /* before it is started again */
+#define FLUSH_CHECKS 10u /* before the device is restarted to free the node's buffers */
+#define RESET_CHECKS 10u /* between attempts to recover from a reset */
+#define LOCK_TRIES 4096u
 #define SECOND_NS UINT64_C(1000000000)
 #define LINK_TIMEOUT_NS (10 * SECOND_NS) /* ixgbe allows a link 9 s */
 #define LINK_POLL_US 10000u
@@ -44,7 +43,7 @@ static int start(struct dpdk_device *device)
 		rte_eth_dev_stop(device->id);
 		return rc;
 	}
-	/* Seen by whoever has a turn after this one, or before there are any. */
+	/* Published by the queue locks, or set before any port exists. */
 	atomic_store_explicit(&device->started, true, memory_order_relaxed);
 	return 0;
 }
@@ -73,52 +72,52 @@ static int end(struct dpdk_device *device)
 }
 
 /* A polling worker has its queue most of the time, so one try for each of many would never get them all. */
-static bool take_soon(struct dpdk_turn *turn)
+static bool spin_trylock(struct dpdk_queue_lock *lock)
 {
-	for (unsigned int i = 0; i < TAKE_TRIES; i++) {
-		if (weft__dpdk_take(turn))
+	for (unsigned int i = 0; i < LOCK_TRIES; i++) {
+		if (weft__dpdk_trylock(lock))
 			return true;
 		rte_pause();
 	}
 	return false;
 }
 
-/* All queues, so that nobody is in the device; false: somebody is, another time then. */
-static bool take_all(struct dpdk_device *device)
+/* Locks all queues. False: one is busy, so try again later. */
+static bool trylock_all(struct dpdk_device *device)
 {
 	unsigned int taken = 0, all = 2u * device->queue_count;
 
-	while (taken < all && take_soon(taken % 2 ? &device->tx[taken / 2] : &device->rx[taken / 2]))
+	while (taken < all && spin_trylock(taken % 2 ? &device->tx[taken / 2] : &device->rx[taken / 2]))
 		taken++;
 	if (taken == all)
 		return true;
 	while (taken-- > 0)
-		weft__dpdk_leave(taken % 2 ? &device->tx[taken / 2] : &device->rx[taken / 2]);
+		weft__dpdk_unlock(taken % 2 ? &device->tx[taken / 2] : &device->rx[taken / 2]);
 	return false;
 }
 
-static void leave_all(struct dpdk_device *device)
+static void unlock_all(struct dpdk_device *device)
 {
 	for (unsigned int i = 0; i < device->queue_count; i++) {
-		weft__dpdk_leave(&device->tx[i]);
-		weft__dpdk_leave(&device->rx[i]);
+		weft__dpdk_unlock(&device->tx[i]);
+		weft__dpdk_unlock(&device->rx[i]);
 	}
 }
 
-bool weft__dpdk_line_is_up(const struct dpdk_device *device)
+bool weft__dpdk_link_is_up(const struct dpdk_device *device)
 {
 	struct rte_eth_link link;
 
 	if (device->resetting || (device->interface && !weft__interface_is_up(device->interface)))
 		return false;
 	/* One that did not start again may have a link all the same. */
-	if (device->emptied && !atomic_load_explicit(&device->started, memory_order_relaxed))
+	if (device->flushed && !atomic_load_explicit(&device->started, memory_order_relaxed))
 		return false;
 	return rte_eth_link_get_nowait(device->id, &link) == 0 && link.link_status == RTE_ETH_LINK_UP;
 }
 
-/* One that comes with its first other end is no news. */
-static void tell(struct dpdk_net *net, bool up)
+/* Logs only changes; a link counts as up at first. */
+static void log_link_state(struct dpdk_net *net, bool up)
 {
 	struct dpdk_device *device = &net->device;
 
@@ -132,39 +131,39 @@ static void tell(struct dpdk_net *net, bool up)
 			 net->spec.device);
 }
 
-/* In DPDK's thread of interrupts, so that nobody waits for it; with all turns. */
-static void start_again(void *user)
+/* In DPDK's interrupt thread, so that the runner does not wait. All queues are locked. */
+static void restart(void *user)
 {
 	struct dpdk_device *device = user;
 
 	stop(device);
 	start(device);
-	leave_all(device);
+	unlock_all(device);
 }
 
-/* A card without a link may neither send what it has nor let go of it, until it is stopped. */
-static void empty(struct dpdk_net *net)
+/* A NIC without a link may neither send what it has nor let go of it, until it is stopped. */
+static void flush(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 	bool started = atomic_load_explicit(&device->started, memory_order_relaxed);
 
-	if ((started && (device->emptied || !weft__dpdk_has_pieces(device))) || !take_all(device))
+	if ((started && (device->flushed || !weft__dpdk_has_pieces(device))) || !trylock_all(device))
 		return;
-	device->emptied = true;
+	device->flushed = true;
 	stop(device);
 	(void)start(device);
-	leave_all(device);
+	unlock_all(device);
 }
 
 void weft__dpdk_stop_hung(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 
-	while (!take_all(device))
+	while (!trylock_all(device))
 		usleep(LINK_POLL_US);
-	weft__dpdk_apart(device, stop);
+	weft__dpdk_run_control(device, stop);
 	atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
-	leave_all(device);
+	unlock_all(device);
 }
 
 /* Thread: the PMD's choice. It may hold locks, so the runner does the work. */
@@ -189,7 +188,7 @@ static void recover(struct dpdk_net *net)
 	if (asked && !device->resetting)
 		weft_log(WEFT_LOG_WARN, "dpdk", "resetting %.120s, as its driver asks", net->spec.device);
 	device->resetting |= asked;
-	if (!device->resetting || (!asked && device->down_looks % RESET_LOOKS) || !take_all(device))
+	if (!device->resetting || (!asked && device->down_checks % RESET_CHECKS) || !trylock_all(device))
 		return;
 	atomic_store_explicit(&device->reset_asked, false, memory_order_relaxed);
 	stop(device);
@@ -199,26 +198,26 @@ static void recover(struct dpdk_net *net)
 	if (rc >= 0)
 		rc = start(device);
 	device->resetting = rc < 0;
-	leave_all(device);
+	unlock_all(device);
 	if (rc < 0)
 		weft_log(WEFT_LOG_DEBUG, "dpdk", "the reset of %.120s failed: %s", net->spec.device, rte_strerror(-rc));
 	else
 		weft_log(WEFT_LOG_INFO, "dpdk", "the reset of %.120s is complete", net->spec.device);
 }
 
-static void look_at_card(struct dpdk_net *net, bool up)
+static void check_nic(struct dpdk_net *net, bool up)
 {
 	struct dpdk_device *device = &net->device;
 
 	atomic_store_explicit(&device->memory.paused, !up, memory_order_relaxed);
 	weft__dpdk_map_wanted(net);
 	if (up)
-		device->emptied = false;
-	else if (device->down_looks % EMPTY_LOOKS == 0 && !device->resetting)
-		empty(net);
+		device->flushed = false;
+	else if (device->down_checks % FLUSH_CHECKS == 0 && !device->resetting)
+		flush(net);
 }
 
-static void look(struct weft_timer *timer, void *user)
+static void check(struct weft_timer *timer, void *user)
 {
 	struct dpdk_net *net = user;
 	struct dpdk_device *device = &net->device;
@@ -227,36 +226,36 @@ static void look(struct weft_timer *timer, void *user)
 	if (device->has_timers)
 		weft__dpdk_run_timers(device->start_lcore);
 	recover(net);
-	up = weft__dpdk_line_is_up(device);
-	weft_timer_set(net->runner, timer, weft_clock_now(weft_worker_clock(net->runner)) + LOOK_NS);
-	tell(net, up);
-	weft__dpdk_memif_look(device, up);
-	device->down_looks = up ? 0 : device->down_looks + 1;
-	if (device->down_looks == CUT_LOOKS && net->cut)
+	up = weft__dpdk_link_is_up(device);
+	weft_timer_set(net->runner, timer, weft_clock_now(weft_worker_clock(net->runner)) + CHECK_NS);
+	log_link_state(net, up);
+	weft__dpdk_memif_check(device, up);
+	device->down_checks = up ? 0 : device->down_checks + 1;
+	if (device->down_checks == CUT_CHECKS && net->cut)
 		net->cut(net->user);
 	if (device->memory.reach == REACH_MAPPED)
-		look_at_card(net, up);
+		check_nic(net, up);
 	/* One that has just been started is given time for the other end to answer. */
-	if (!device->restarts || device->down_looks <= DOWN_LOOKS || !take_all(device))
+	if (!device->restarts || device->down_checks <= DOWN_CHECKS || !trylock_all(device))
 		return;
-	device->down_looks = 0;
-	if (rte_eal_alarm_set(1, start_again, device) < 0)
-		leave_all(device);
+	device->down_checks = 0;
+	if (rte_eal_alarm_set(1, restart, device) < 0)
+		unlock_all(device);
 }
 
-void weft__dpdk_line_init(struct dpdk_net *net)
+void weft__dpdk_link_init(struct dpdk_net *net)
 {
-	weft_timer_init(&net->look, look, net);
+	weft_timer_init(&net->timer, check, net);
 }
 
-int weft__dpdk_line_start(struct dpdk_net *net)
+int weft__dpdk_link_start(struct dpdk_net *net)
 {
 	int rc = rte_eth_dev_callback_register(net->device.id, RTE_ETH_EVENT_INTR_RESET, on_reset, &net->device);
 
 	if (rc == 0)
-		rc = weft__dpdk_apart(&net->device, start);
+		rc = weft__dpdk_run_control(&net->device, start);
 	if (net->runner)
-		weft_timer_set(net->runner, &net->look, 0);
+		weft_timer_set(net->runner, &net->timer, 0);
 	return rc;
 }
 
@@ -269,21 +268,21 @@ int weft__dpdk_await_link(const struct dpdk_net *net)
 	if (text && *text && weft_parse_duration(text, SECOND_NS, 0, 600 * SECOND_NS, &timeout_ns) < 0)
 		return weft_set_error(WEFT_EINVAL, "WEFT_DPDK_LINK_TIMEOUT \"%.40s\" is not a time from 0 to 600s",
 				      text);
-	while (weft__dpdk_is_pci(net->spec.device) && !weft__dpdk_line_is_up(&net->device) &&
+	while (weft__dpdk_is_pci(net->spec.device) && !weft__dpdk_link_is_up(&net->device) &&
 	       weft_clock_now(weft_clock_real()) - start_ns < timeout_ns)
 		usleep(LINK_POLL_US);
 	return 0;
 }
 
-void weft__dpdk_line_end(struct dpdk_net *net)
+void weft__dpdk_link_end(struct dpdk_net *net)
 {
 	/* -EAGAIN: it is running. */
 	while (rte_eth_dev_callback_unregister(net->device.id, RTE_ETH_EVENT_INTR_RESET, on_reset, &net->device) ==
 	       -EAGAIN)
 		usleep(LINK_POLL_US);
 	if (net->runner)
-		weft_timer_cancel(net->runner, &net->look);
-	weft__dpdk_memif_part(net);
+		weft_timer_cancel(net->runner, &net->timer);
+	weft__dpdk_memif_close(net);
 	/* After a start that is still to come: that thread does one thing after the other. */
-	weft__dpdk_apart(&net->device, end);
+	weft__dpdk_run_control(&net->device, end);
 }

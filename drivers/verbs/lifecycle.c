@@ -2,7 +2,7 @@
 /*
  * How a path begins and ends.
  *
- * The runner makes it whole and hands it to its worker. When it ends, by whoever's will, the worker asks the runner to bury
+ * The runner makes it whole and hands it to its worker. When it ends, by whoever's will, the worker asks the runner to destroy
  * it: the runner closes the windows and stops the queue pair, the worker takes what is complete, the runner destroys the queue
  * pair, and only then says that the buffers which any of them could reach are ours alone.
  */
@@ -12,9 +12,9 @@
 #include <stdlib.h>
 #include <weft/log.h>
 
-#define LOOK_NS UINT64_C(250000000)
-#define PART_NS UINT64_C(1000000000)
-#define SILENT_LOOKS 32u /* as long as a handshake may take */
+#define CHECK_NS UINT64_C(250000000)
+#define LINGER_NS UINT64_C(1000000000)
+#define SILENT_CHECKS 32u /* as long as a handshake may take */
 
 void weft__verbs_run_pending(struct weft_worker *worker, const void *group)
 {
@@ -27,15 +27,15 @@ void weft__verbs_run_pending(struct weft_worker *worker, const void *group)
 
 /* ---- on the runner ---- */
 
-static void ask_bury(struct verbs_path *path)
+static void request_destroy(struct verbs_path *path)
 {
-	bool peer_knows = path->bye_heard || (path->bye_said && !path->broken && path->posted == path->retired);
+	bool peer_knows = path->bye_received || (path->bye_sent && !path->broken && path->posted == path->retired);
 
-	if (path->bury_asked)
+	if (path->destroy_requested)
 		return;
-	path->bury_asked = true;
+	path->destroy_requested = true;
 	weft_work_post(path->device->opts.runner, &path->to_runner,
-		       VERBS_TELL_BURY | (peer_knows ? 0 : VERBS_TELL_HANG_UP));
+		       VERBS_TELL_DESTROY | (peer_knows ? 0 : VERBS_TELL_HANG_UP));
 }
 
 static void run_on_runner(struct weft_work_item *item, unsigned int what)
@@ -47,22 +47,22 @@ static void run_on_runner(struct weft_work_item *item, unsigned int what)
 	if (what & VERBS_TELL_WINDOWS)
 		weft__verbs_windows_make(path);
 	if (what & VERBS_TELL_STARTED)
-		weft__verbs_answer(path);
-	if (what & VERBS_TELL_BURY)
+		weft__verbs_send_reply(path);
+	if (what & VERBS_TELL_DESTROY)
 		weft__verbs_stop(path, what & VERBS_TELL_HANG_UP);
 	if (what & VERBS_TELL_LAST)
 		weft__verbs_stopped(path);
 	if (what & VERBS_TELL_DRAINED)
-		weft__verbs_bury(path);
+		weft__verbs_destroy(path);
 }
 
 static void run_on_worker(struct weft_work_item *item, unsigned int what);
 
 static void init_lists(struct verbs_path *path)
 {
-	struct weft_list *lists[] = {&path->in_port,    &path->in_news, &path->in_lively, &path->in_owing,
-				     &path->in_starved, &path->arrived, &path->held,      &path->lent_up,
-				     &path->fetching,   &path->sending, &path->in_stopped};
+	struct weft_list *lists[] = {&path->in_port,    &path->in_changed, &path->in_active, &path->in_owing,
+				     &path->in_starved, &path->arrived,    &path->held,      &path->lent_up,
+				     &path->fetching,   &path->sending,    &path->in_stopped};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
@@ -109,11 +109,11 @@ static void start(struct verbs_path *path)
 	weft_list_push_back(&port->paths, &path->in_port);
 	weft_hash_table_insert(&port->by_queue_pair, &path->by_queue_pair, path->qp_number);
 	if (!weft_timer_is_set(&port->look))
-		weft_timer_set(port->worker, &port->look, weft_worker_now(port->worker) + LOOK_NS);
+		weft_timer_set(port->worker, &port->look, weft_worker_now(port->worker) + CHECK_NS);
 	if (path->asks) {
 		/* It was made for us: the first packet says that we have it. */
-		path->greeted = true;
-		weft__verbs_note(&port->news, &path->in_news);
+		path->established = true;
+		weft__verbs_note(&port->changed, &path->in_changed);
 		weft__verbs_say(path, VERBS_NOTHING, 0, 0);
 		weft__verbs_ring(port);
 	} else {
@@ -125,22 +125,22 @@ static void start(struct verbs_path *path)
 static void finish(struct verbs_path *path)
 {
 	weft_list_remove(&path->in_port);
-	weft_list_remove(&path->in_news);
-	weft_list_remove(&path->in_lively);
+	weft_list_remove(&path->in_changed);
+	weft_list_remove(&path->in_active);
 	weft_list_remove(&path->in_owing);
 	weft_list_remove(&path->in_starved);
 	weft__verbs_path_free(path);
 }
 
-static void buried(struct verbs_path *path)
+static void destroyed(struct verbs_path *path)
 {
-	if (!path->buried)
+	if (!path->destroyed)
 		weft_hash_table_remove(&path->port->by_queue_pair, &path->by_queue_pair);
-	path->buried = true;
+	path->destroyed = true;
 	path->port->completions += (int)(path->posted - path->retired);
 	path->retired = path->posted;
 	path->port->last = NULL;
-	weft__verbs_lent_home(path);
+	weft__verbs_lent_release_all(path);
 	WEFT_LIST_FOR_EACH(at, &path->sending)
 		weft__verbs_packet_give(path, WEFT_CONTAINER_OF(at, struct verbs_slot, link));
 	if (path->open)
@@ -166,13 +166,13 @@ static void run_on_worker(struct weft_work_item *item, unsigned int what)
 	if (what & VERBS_TELL_START)
 		start(path);
 	if (what & VERBS_TELL_DIED) {
-		/* What it sent before is complete by now; a farewell may be there. */
+		/* What it sent before is complete by now; a close message may be there. */
 		weft__verbs_harvest_all(port);
-		if (!path->bye_heard)
+		if (!path->bye_received)
 			weft__verbs_path_end(path, WEFT_DOWN_DIED, "its connection was ended");
 	}
-	if (what & VERBS_TELL_BURIED) {
-		buried(path);
+	if (what & VERBS_TELL_DESTROYED) {
+		destroyed(path);
 		/* A late flush must not be taken for a lost receive request. */
 		if (port->device->is_software && !port->closing)
 			weft__verbs_harvest_all(port);
@@ -189,10 +189,10 @@ void weft__verbs_path_end(struct verbs_path *path, enum weft_down_reason reason,
 		path->why = why;
 	}
 	path->ending = true;
-	/* Who took leave has waited for what it lent; else loans that are under way never come. */
+	/* A peer that closed has waited for its loans; otherwise loans in flight never arrive. */
 	path->broken |= reason != WEFT_DOWN_CLOSED;
 	if (path->state != VERBS_GONE)
-		weft__verbs_note(&path->port->news, &path->in_news);
+		weft__verbs_note(&path->port->changed, &path->in_changed);
 }
 
 /* ---- up and down ---- */
@@ -203,7 +203,7 @@ static void go_up(struct verbs_path *path)
 
 	path->state = VERBS_UP;
 	port->stats.paths = ++port->path_count;
-	weft__verbs_note(&port->lively, &path->in_lively);
+	weft__verbs_note(&port->active, &path->in_active);
 	if (!port->closing)
 		path->device->opts.events->path_up(port->base.user, &path->base, &path->theirs.hello, path->request);
 }
@@ -214,7 +214,7 @@ static void go_down(struct verbs_path *path)
 
 	path->state = VERBS_DOWN;
 	weft__verbs_forget(path);
-	ask_bury(path);
+	request_destroy(path);
 	if (path->why)
 		weft_log(WEFT_LOG_WARN, "verbs", "path broken incarnation %llx why %s",
 			 (unsigned long long)path->base.peer.incarnation, path->why);
@@ -226,22 +226,22 @@ static void go_down(struct verbs_path *path)
 static bool is_read(const struct verbs_path *path)
 {
 	if (path->broken)
-		return !path->ripe && (weft_list_empty(&path->arrived) || !weft__verbs_may_hold(path));
+		return !path->has_ready && (weft_list_empty(&path->arrived) || !weft__verbs_may_hold(path));
 	return weft_list_empty(&path->arrived) && !path->held_count;
 }
 
 /* What is to be told of one path. True: there may be more later. */
-static bool see_to(struct verbs_path *path)
+static bool report_change(struct verbs_path *path)
 {
 	switch (path->state) {
 	case VERBS_MADE:
-		if (path->greeted) {
+		if (path->established) {
 			go_up(path);
 			return path->ending;
 		}
 		if (path->ending) {
 			path->state = VERBS_GONE;
-			ask_bury(path);
+			request_destroy(path);
 		}
 		return false;
 	case VERBS_UP:
@@ -250,48 +250,48 @@ static bool see_to(struct verbs_path *path)
 			return false;
 		}
 		return path->ending;
-	case VERBS_PARTING:
-		weft__verbs_part(path, weft_worker_now(path->port->worker));
-		return path->state == VERBS_PARTING;
+	case VERBS_CLOSING:
+		weft__verbs_linger(path, weft_worker_now(path->port->worker));
+		return path->state == VERBS_CLOSING;
 	default:
 		return false;
 	}
 }
 
-void weft__verbs_see_to_news(struct verbs_port *port)
+void weft__verbs_report_changes(struct verbs_port *port)
 {
 	struct weft_list due;
 	struct weft_list *first;
 
 	weft_list_init(&due);
-	while ((first = weft_list_pop_front(&port->news)))
+	while ((first = weft_list_pop_front(&port->changed)))
 		weft_list_push_back(&due, first);
 	/* Events may end paths, those in due too. */
 	while ((first = weft_list_pop_front(&due))) {
-		struct verbs_path *path = WEFT_CONTAINER_OF(first, struct verbs_path, in_news);
+		struct verbs_path *path = WEFT_CONTAINER_OF(first, struct verbs_path, in_changed);
 
-		if (see_to(path))
-			weft__verbs_note(&port->news, &path->in_news);
+		if (report_change(path))
+			weft__verbs_note(&port->changed, &path->in_changed);
 	}
 }
 
-/* ---- parting ---- */
+/* ---- closing ---- */
 
-void weft__verbs_part(struct verbs_path *path, uint64_t now_ns)
+void weft__verbs_linger(struct verbs_path *path, uint64_t now_ns)
 {
-	bool late = now_ns >= path->part_ns;
+	bool late = now_ns >= path->linger_ns;
 
-	if (!path->broken && !path->bye_heard && path->lent_count && !late)
+	if (!path->broken && !path->bye_received && path->lent_count && !late)
 		return;
-	if (!path->broken && !path->bye_said) {
-		path->bye_said = true;
+	if (!path->broken && !path->bye_sent) {
+		path->bye_sent = true;
 		weft__verbs_say(path, VERBS_BYE, 0, 0);
 		weft__verbs_ring(path->port);
 	}
 	if (!path->broken && path->posted != path->retired && !late)
 		return;
 	path->state = VERBS_GONE;
-	ask_bury(path);
+	request_destroy(path);
 }
 
 void weft__verbs_disconnect(struct weft_path *base)
@@ -306,19 +306,19 @@ void weft__verbs_disconnect(struct weft_path *base)
 		port->stats.paths = --port->path_count;
 	if (path->state == VERBS_DOWN) {
 		path->state = VERBS_GONE;
-		if (path->buried)
+		if (path->destroyed)
 			finish(path);
 		return;
 	}
-	path->state = VERBS_PARTING;
+	path->state = VERBS_CLOSING;
 	weft__verbs_close_packet(path);
 	weft__verbs_ring(port);
 	weft__verbs_forget(path);
-	path->part_ns = weft_worker_now(port->worker) + PART_NS;
-	weft__verbs_note(&port->news, &path->in_news);
+	path->linger_ns = weft_worker_now(port->worker) + LINGER_NS;
+	weft__verbs_note(&port->changed, &path->in_changed);
 }
 
-/* ---- is anybody there? ---- */
+/* ---- keepalives ---- */
 
 void weft__verbs_look(struct weft_timer *timer, void *user)
 {
@@ -328,17 +328,17 @@ void weft__verbs_look(struct weft_timer *timer, void *user)
 		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_port);
 
 		/* Its device answers by itself, whether or not anybody there wants the path. */
-		if (path->state == VERBS_MADE && !path->greeted && ++path->silent_looks == SILENT_LOOKS)
+		if (path->state == VERBS_MADE && !path->established && ++path->silent_checks == SILENT_CHECKS)
 			weft__verbs_path_end(path, WEFT_DOWN_BROKEN, "the peer never sent anything on it");
-		/* Who waits for the other side would not hear that the way to it is cut: the device only knows of what it sends. */
-		if (path->state <= VERBS_UP && !path->ending && path->posted == path->looked_posted &&
+		/* A side that only receives would not notice a broken link: the device reports errors only for what it sends. */
+		if (path->state <= VERBS_UP && !path->ending && path->posted == path->checked_posted &&
 		    weft__verbs_has_room(path, VERBS_REQUESTS / 4))
 			weft__verbs_say(path, VERBS_NOTHING, 0, 0);
-		path->looked_posted = path->posted;
+		path->checked_posted = path->posted;
 	}
 	weft__verbs_ring(port);
 	if (port->device->is_software)
 		weft__verbs_receives_recover(port);
 	if (!weft_list_empty(&port->paths))
-		weft_timer_set(port->worker, timer, weft_worker_now(port->worker) + LOOK_NS);
+		weft_timer_set(port->worker, timer, weft_worker_now(port->worker) + CHECK_NS);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a switch tells people of its network, and of who uses it.
+ * Statistics of a switch's network and of its leaves.
  */
 #include "core/counters.h"
 #include "member/switch_private.h"
@@ -70,7 +70,7 @@ static void add_counts(struct switch_counts *sum, const struct switch_counts *co
 	switch_counts_add(sum, &copy);
 }
 
-/* With the lock, without which no line ends. */
+/* With the lock, without which no connection ends. */
 static void describe_leaf(const struct weft_switch *sw, const struct switch_leaf *leaf, struct weft_switch_leaf *out)
 {
 	struct switch_counts sum = leaf->ended;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What a device needs of the system. DPDK says of most that is missing "Invalid argument", or less: so who fails asks here.
+ * What a device needs from the system. DPDK reports most missing things as "Invalid argument", so errors are explained here.
  */
 #include "dpdk/dpdk.h"
 
@@ -13,12 +13,12 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#define RIGHTS_MAX 5u
+#define CAPABILITIES_MAX 5u
 #define RINGS_MIB 2u /* af_packet's, of one queue */
 #define LONG_RINGS_MIB 6u
-#define CARD_MIB 64u /* of huge pages: as much as DPDK and one device need */
+#define NIC_MIB 64u /* of huge pages: as much as DPDK and one device need */
 
-static const struct right {
+static const struct capability {
 	const char *name;
 	unsigned int bit;
 } raw = {"CAP_NET_RAW", CAP_NET_RAW}, admin = {"CAP_NET_ADMIN", CAP_NET_ADMIN},
@@ -26,7 +26,7 @@ static const struct right {
 
 static const struct needs {
 	const char *device; /* how its name begins */
-	const struct right *rights[RIGHTS_MAX];
+	const struct capability *capabilities[CAPABILITIES_MAX];
 } needs[] = {
 	{"net_af_packet", {&raw, &admin}},
 	{"net_af_xdp", {&raw, &admin, &system_admin, &lock}},
@@ -35,32 +35,33 @@ static const struct needs {
 	{"mlx", {&raw, &admin}}, /* a NIC, by its kernel driver */
 };
 
-static bool has(const struct right *right)
+static bool has(const struct capability *capability)
 {
 	struct __user_cap_header_struct head = {.version = _LINUX_CAPABILITY_VERSION_3};
 	struct __user_cap_data_struct data[_LINUX_CAPABILITY_U32S_3] = {{0}};
 
-	return syscall(SYS_capget, &head, data) < 0 || (data[right->bit / 32].effective & 1u << right->bit % 32);
+	return syscall(SYS_capget, &head, data) < 0 ||
+	       (data[capability->bit / 32].effective & 1u << capability->bit % 32);
 }
 
-static bool lacks_right(const char *device, char *text, size_t size)
+static bool lacks_capability(const char *device, char *text, size_t size)
 {
 	size_t len = 0;
 
 	for (size_t i = 0; i < sizeof needs / sizeof *needs; i++) {
 		if (strncmp(device, needs[i].device, strlen(needs[i].device)) != 0)
 			continue;
-		for (unsigned int j = 0; j < RIGHTS_MAX && needs[i].rights[j]; j++)
-			if (!has(needs[i].rights[j]) && len < size)
+		for (unsigned int j = 0; j < CAPABILITIES_MAX && needs[i].capabilities[j]; j++)
+			if (!has(needs[i].capabilities[j]) && len < size)
 				len += (size_t)snprintf(text + len, size - len, "%s%s",
 							len ? " and " : "this process has no ",
-							needs[i].rights[j]->name);
+							needs[i].capabilities[j]->name);
 	}
 	return len > 0;
 }
 
 /*
- * What devices share with the kernel is locked, and the pages that cards reach. It is tried, since root of a user namespace has the
+ * What devices share with the kernel is locked, and the pages that NICs reach. It is tried, since root of a user namespace has the
  * right that lifts the limit there, and not of the kernel.
  */
 static bool lacks_memory(size_t mib, char *text, size_t size)
@@ -88,14 +89,14 @@ static bool lacks_rings(const char *device, char *text, size_t size)
 	       lacks_memory(mtu > RTE_ETHER_MTU ? LONG_RINGS_MIB : RINGS_MIB, text, size);
 }
 
-/* The last part of what a link of a card's leads to. */
-static bool read_link(const char *card, const char *link, char *out, size_t size)
+/* The last component of a link in a NIC's sysfs directory. */
+static bool read_link(const char *nic, const char *link, char *out, size_t size)
 {
 	char path[PATH_MAX], to[PATH_MAX];
 	const char *last;
 	ssize_t len;
 
-	snprintf(path, sizeof path, "/sys/bus/pci/devices/%.12s/%s", card, link);
+	snprintf(path, sizeof path, "/sys/bus/pci/devices/%.12s/%s", nic, link);
 	len = readlink(path, to, sizeof to - 1);
 	if (len < 0)
 		return false;
@@ -123,13 +124,13 @@ static bool lacks_physical_addresses(char *text, size_t size)
 	return true;
 }
 
-static bool lacks_vfio(const char *card, char *text, size_t size)
+static bool lacks_vfio(const char *nic, char *text, size_t size)
 {
-	static const struct right raw_io = {"CAP_SYS_RAWIO", CAP_SYS_RAWIO};
+	static const struct capability raw_io = {"CAP_SYS_RAWIO", CAP_SYS_RAWIO};
 	char group[64], path[96];
 	bool no_iommu;
 
-	if (!read_link(card, "iommu_group", group, sizeof group))
+	if (!read_link(nic, "iommu_group", group, sizeof group))
 		return false;
 	snprintf(path, sizeof path, "/dev/vfio/noiommu-%s", group);
 	no_iommu = access(path, F_OK) == 0;
@@ -144,27 +145,27 @@ static bool lacks_vfio(const char *card, char *text, size_t size)
 	return true;
 }
 
-static bool lacks_card(const char *card, char *text, size_t size)
+static bool lacks_nic(const char *nic, char *text, size_t size)
 {
 	char driver[64];
 
-	if (!read_link(card, "subsystem", driver, sizeof driver))
+	if (!read_link(nic, "subsystem", driver, sizeof driver))
 		snprintf(text, size, "there is no such NIC");
-	else if (!read_link(card, "driver", driver, sizeof driver))
-		snprintf(text, size, "no driver is bound to it: dpdk-devbind.py -b vfio-pci %.12s", card);
-	else if (weft__dpdk_is_bifurcated(card))
-		return lacks_right(driver, text, size) || lacks_memory(CARD_MIB, text, size);
+	else if (!read_link(nic, "driver", driver, sizeof driver))
+		snprintf(text, size, "no driver is bound to it: dpdk-devbind.py -b vfio-pci %.12s", nic);
+	else if (weft__dpdk_is_bifurcated(nic))
+		return lacks_capability(driver, text, size) || lacks_memory(NIC_MIB, text, size);
 	else if (strcmp(driver, "vfio-pci") == 0)
-		return lacks_vfio(card, text, size) || lacks_memory(CARD_MIB, text, size);
+		return lacks_vfio(nic, text, size) || lacks_memory(NIC_MIB, text, size);
 	else if (strstr(driver, "uio"))
 		return lacks_physical_addresses(text, size);
 	else
-		snprintf(text, size, "the kernel's driver %s has it: dpdk-devbind.py -b vfio-pci %.12s", driver, card);
+		snprintf(text, size, "the kernel's driver %s has it: dpdk-devbind.py -b vfio-pci %.12s", driver, nic);
 	return true;
 }
 
 bool weft__dpdk_lacks(const char *device, char *text, size_t size)
 {
-	return weft__dpdk_is_pci(device) ? lacks_card(device, text, size)
-					 : lacks_right(device, text, size) || lacks_rings(device, text, size);
+	return weft__dpdk_is_pci(device) ? lacks_nic(device, text, size)
+					 : lacks_capability(device, text, size) || lacks_rings(device, text, size);
 }

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The check sum of the Internet (RFC 1071), which is the same in either order of bytes as long as it is kept to.
+ * The checksum of the Internet (RFC 1071), which is the same in either order of bytes as long as it is kept to.
  */
 #include "dpdk/frame.h"
 
@@ -121,7 +121,7 @@ static uint64_t copy_block(uint8_t *to, const uint8_t *from)
 }
 
 /* Word by word: a wider load would wait until the stores that it spans have reached the cache. For the same reason the first goes
- * in halves; and its second half last, as that is the packet's own check sum, which may still be being worked out. */
+ * in halves; and its second half last, as that is the packet's own checksum, which may still be being worked out. */
 uint64_t weft__frame_copy_words(uint8_t *to, const uint8_t *from, size_t len_bytes)
 {
 	size_t at = 8, blocks_end = at + (len_bytes - at) / BLOCK_BYTES * BLOCK_BYTES;

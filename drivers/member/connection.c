@@ -99,7 +99,7 @@ bool weft__member_announce(struct weft_path *line, uint16_t features)
 {
 	struct member_meta meta = {.kind = MEMBER_FEATURES, .features = features};
 
-	/* If the line is full, packets go one by one. */
+	/* If the connection is full, packets go one by one. */
 	return line->port->send(line, WEFT_CLASS_NORMAL, member_meta_pack(meta), "", 0, WEFT_TX_MORE) == 0;
 }
 

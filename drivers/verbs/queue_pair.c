@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The queue pair of a path: made, joined with the peer's, and buried; on the runner.
+ * The queue pair of a path: made, joined with the peer's, and destroyed; on the runner.
  */
 #include "verbs/receives.h"
 #include "verbs/renew.h"
@@ -131,7 +131,7 @@ void weft__verbs_stop(struct verbs_path *path, bool hangs_up)
 	weft__verbs_windows_close(path);
 	weft__verbs_events_await(path);
 	if (path->port->closing || ibv_modify_qp(path->qp, &attr, IBV_QP_STATE)) {
-		weft__verbs_bury(path);
+		weft__verbs_destroy(path);
 		return;
 	}
 	if (hangs_up)
@@ -141,7 +141,7 @@ void weft__verbs_stop(struct verbs_path *path, bool hangs_up)
 	weft_timer_set(runner, &path->timer, weft_clock_now(weft_worker_clock(runner)) + STOP_NS);
 }
 
-void weft__verbs_bury(struct verbs_path *path)
+void weft__verbs_destroy(struct verbs_path *path)
 {
 	struct verbs_device *device = path->device;
 
@@ -153,7 +153,7 @@ void weft__verbs_bury(struct verbs_path *path)
 		weft__verbs_register_wanted(device);
 	path->stopped = false;
 	weft__verbs_windows_close(path);
-	weft__verbs_door_leave(path);
+	weft__verbs_handshake_end(path);
 	if (path->id)
 		rdma_disconnect(path->id);
 	if (path->qp) {
@@ -168,5 +168,5 @@ void weft__verbs_bury(struct verbs_path *path)
 	path->id = NULL;
 	weft_list_remove(&path->in_device);
 	if (path->told)
-		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_BURIED);
+		weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_DESTROYED);
 }
