@@ -43,6 +43,7 @@ _weft_verbs()
 	state) echo "get set add incr rm watch" ;;
 	events) echo "emit tail query chain" ;;
 	service) echo "apply ls scale restart logs rm supervise" ;;
+	token) echo "create ls revoke" ;;
 	pki) echo "key init issue revoke" ;;
 	topics) echo "ls record recordings" ;;
 	work) echo "submit serve status requeue rm" ;;
@@ -162,6 +163,11 @@ _weft_options()
 	service-apply) echo "--check --cluster= --member= --timeout= --json --help" ;;
 	service-logs) echo "--follow --cluster= --member= --timeout= --json --help" ;;
 	service-*) echo "--cluster= --member= --timeout= --json --help" ;;
+	init) echo "--name= --nic= --address= --port= --cluster= --ttl= --dir= --timeout= --json --help" ;;
+	join) echo "--token-file= --server= --name= --nic= --address= --port= --dir= --timeout= --json --help" ;;
+	leave) echo "--force --dir= --timeout= --json --help" ;;
+	token-create) echo "--ttl= --dir= --timeout= --json --help" ;;
+	token-ls | token-revoke) echo "--dir= --timeout= --json --help" ;;
 	pki-key) echo "--application= --help" ;;
 	pki-init) echo "--days= --help" ;;
 	pki-issue) echo "--member --ca= --output= --days= --help" ;;
@@ -213,6 +219,12 @@ _weft_value()
 	events-*--since | events-*--until) words="1m 10m 1h" ;;
 	events-*--host) words=$(_weft_nodes) ;;
 	events-*--correlation | events-*--parent | events-*--limit | events-*--count | events-*-[cpn]) ;;
+	init--dir | join--dir | leave--dir | token-*--dir) _weft_files -d "$word" ;;
+	init--name | join--name) words=$HOSTNAME ;;
+	init--nic | join--nic) words=$(ls /sys/class/net) ;;
+	init--ttl | token-create--ttl) words="10m 1h 24h" ;;
+	init--address | init--port | join--address | join--port | join--server) ;;
+	join--token-file) _weft_files -f "$word" ;;
 	pki-key--application) _weft_files -f "$word" ;;
 	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
 	pki-*--days) words="30 90 365 3650" ;;
@@ -271,7 +283,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim pki help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim pki init join leave token help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then

@@ -4,6 +4,8 @@
  */
 #include "setup.h"
 
+#include "enrollment/setting.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -440,6 +442,8 @@ static int fill_overlay(struct setup *setup)
 	setup->probe_interval_ns = of[SETTING_PROBE_INTERVAL].number;
 	if (weft_overlay_topology_check(or_empty(of[SETTING_TOPOLOGY].text)) < 0)
 		return settings_blame(setup->settings, SETTING_TOPOLOGY, -WEFT_EINVAL);
+	if (enrollment_check_setting(of[SETTING_ENROLLMENT].text, setup->node.tls_dir, setup->has_overlay) < 0)
+		return settings_blame(setup->settings, SETTING_ENROLLMENT, -WEFT_EINVAL);
 	return 0;
 }
 

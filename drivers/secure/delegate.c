@@ -72,7 +72,8 @@ static int issue_proxy(const struct weft__snapshot *snapshot, X509 **proxy, EVP_
 	X509 *own = sk_X509_value(snapshot->chain, 0);
 	X509_NAME *subject = X509_NAME_dup(X509_get_subject_name(own));
 	const struct weft__certificate_request request = {
-		subject, own, snapshot->private_key, X509_get0_notBefore(own), X509_get0_notAfter(own), extensions,
+		subject, own,  snapshot->private_key, X509_get0_notBefore(own), X509_get0_notAfter(own), extensions,
+		NULL,    NULL,
 	};
 	int result;
 

@@ -199,15 +199,17 @@ static bool add_extensions(X509 *certificate, X509 *issuer, const char *const *e
 
 int weft__certificate_issue(const struct weft__certificate_request *request, X509 **certificate, EVP_PKEY **key)
 {
-	EVP_PKEY *new_key = EVP_EC_gen("P-256");
+	EVP_PKEY *new_key = request->public_key ? NULL : EVP_EC_gen("P-256"),
+		 *public_key = new_key ?: request->public_key;
 	X509 *made = X509_new(), *issuer = request->issuer ? request->issuer : made;
 	BIGNUM *serial = BN_new();
-	bool done = new_key && made && serial && BN_rand(serial, 127, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
-		    BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(made)) && X509_set_version(made, X509_VERSION_3) &&
-		    X509_set_subject_name(made, request->subject) &&
+	bool done = public_key && made && serial && BN_rand(serial, 127, BN_RAND_TOP_ONE, BN_RAND_BOTTOM_ANY) &&
+		    BN_to_ASN1_INTEGER(serial, X509_get_serialNumber(made)) &&
+		    (!request->serial || X509_set_serialNumber(made, request->serial)) &&
+		    X509_set_version(made, X509_VERSION_3) && X509_set_subject_name(made, request->subject) &&
 		    X509_set_issuer_name(made, X509_get_subject_name(issuer)) &&
 		    X509_set1_notBefore(made, request->not_before) && X509_set1_notAfter(made, request->not_after) &&
-		    X509_set_pubkey(made, new_key) && add_extensions(made, issuer, request->extensions) &&
+		    X509_set_pubkey(made, public_key) && add_extensions(made, issuer, request->extensions) &&
 		    X509_sign(made, request->issuer ? request->issuer_key : new_key, NULL) > 0;
 
 	BN_free(serial);
@@ -217,6 +219,7 @@ int weft__certificate_issue(const struct weft__certificate_request *request, X50
 		return weft__openssl_error(WEFT_EINVAL, "cannot make a certificate");
 	}
 	*certificate = made;
-	*key = new_key;
+	if (new_key)
+		*key = new_key;
 	return 0;
 }

@@ -56,6 +56,10 @@ int command_backup(int argc, char **argv);
 int command_restore(int argc, char **argv);
 int command_sim(int argc, char **argv);
 int command_pki(int argc, char **argv);
+int command_init(int argc, char **argv);
+int command_join(int argc, char **argv);
+int command_leave(int argc, char **argv);
+int command_token(int argc, char **argv);
 int command_mpi_env(int argc, char **argv);
 
 /* For a command that has commands of its own: runs the one that argv[1] names, as "weft NAME VERB", or lists them. */

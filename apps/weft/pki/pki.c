@@ -119,7 +119,7 @@ static const struct argp_option init_options[] = {
 	{0},
 };
 
-static int command_init(int argc, char **argv)
+static int command_pki_init(int argc, char **argv)
 {
 	static const struct argp argp = {init_options, parse, "[DIR]",
 					 .doc = "Creates a certificate authority in DIR (default: " DEFAULT_CA
@@ -177,7 +177,7 @@ int command_pki(int argc, char **argv)
 {
 	static const struct command commands[] = {
 		{"key", "print a new shared key", command_key},
-		{"init", "create a certificate authority", command_init},
+		{"init", "create a certificate authority", command_pki_init},
 		{"issue", "write a key and a certificate for a node", command_issue},
 		{"revoke", "add a certificate to the revocation list", command_revoke},
 	};

@@ -8,14 +8,15 @@
 #include <weft/problem.h>
 
 /* They start in this order and stop in reverse, so each may use those before it. */
-#define SERVICES(X) \
-	X(access)   \
-	X(events)   \
-	X(queries)  \
-	X(members)  \
-	X(topics)   \
-	X(cache)    \
-	X(state)    \
+#define SERVICES(X)   \
+	X(access)     \
+	X(enrollment) \
+	X(events)     \
+	X(queries)    \
+	X(members)    \
+	X(topics)     \
+	X(cache)      \
+	X(state)      \
 	X(adaptive)
 
 #define POLL_NS UINT64_C(5000000)

@@ -74,9 +74,11 @@ struct weft__certificate_request {
 	EVP_PKEY *issuer_key;
 	const ASN1_TIME *not_before, *not_after;
 	const char *const *extensions; /* name, value, ..., NULL, as in x509v3_config(5) */
+	EVP_PKEY *public_key;          /* NULL: a new P-256 key */
+	ASN1_INTEGER *serial;          /* NULL: a random one */
 };
 
-/* Gives a new P-256 key and its certificate. */
+/* Gives the certificate, and the new key unless the request has one. */
 int weft__certificate_issue(const struct weft__certificate_request *request, X509 **certificate, EVP_PKEY **key);
 
 #endif

@@ -171,6 +171,12 @@ static int ask_transaction(const struct front *front, struct weft__grant grant, 
 	size_t key_count = strcmp(txn->ns, "weft") == 0 ? sizeof key_grants / sizeof *key_grants : 0;
 	int rc = 0;
 
+	/* Whoever writes there can admit hosts, so no rule grants it to a user. */
+	if (txn->n_operations && !request.member && !is_operator(request.uid) &&
+	    strcmp(txn->ns, "weft.enrollment") == 0)
+		return weft_set_error(WEFT_EACCES,
+				      "user %u may not change weft.enrollment: only root and weftd's user may",
+				      request.uid);
 	request.name = txn->ns;
 	if (!txn->n_operations && !txn->n_compares)
 		return ask(front, grant, request);

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The files and the weftd of a host that `weft init` or `weft join` sets up. Functions return 0 or a negative code. */
+#ifndef HOST_INSTALL_H
+#define HOST_INSTALL_H
+
+#include "common/cluster.h"
+#include "enrollment/client.h"
+#include "enrollment/files.h"
+
+enum { OPTION_DIR = 0x2000, OPTION_NAME, OPTION_NIC, OPTION_ADDRESS, OPTION_PORT, OPTION_TTL };
+
+/* clang-format off */
+#define INSTALL_OPTIONS \
+	{"dir", OPTION_DIR, "DIR", 0, "keep the host's files in DIR, and use neither root nor systemd", 1}, \
+	{"timeout", OPTION_TIMEOUT, "TIME", 0, "how long to keep trying to reach the cluster (default: 10s)", 1}, \
+	{"json", OPTION_JSON, NULL, 0, "print JSON", 1}
+#define MEMBER_OPTIONS \
+	{"name", OPTION_NAME, "NAME", 0, "the member's name (default: the host name)", 0}, \
+	{"nic", OPTION_NIC, "NIC", 0, "the NIC to use, by interface name or PCI address", 0}, \
+	{"address", OPTION_ADDRESS, "IP", 0, "the member's address (default: the NIC's)", 0}, \
+	{"port", OPTION_PORT, "N", 0, "its UDP and TCP port (default: 7000)", 0}
+/* clang-format on */
+#define INSTALL_EXIT_STATUS \
+	"\vExit status: 0 success; 2 usage error; 3 not found; 4 conflict, such as a taken name; 5 the cluster cannot be reached; 1 other."
+#define TOKEN_TTL_DEFAULT_S WEFT__DAY_S
+
+/* Begins as zeros. */
+struct install {
+	/* From the options. */
+	const char *dir, *nic, *address;
+	char name[WEFT_NAME_MAX + 2];
+	uint16_t port;
+	uint64_t timeout_ns;
+	int64_t ttl_s;
+	bool json;
+
+	/* From install_open. */
+	char settings[PATH_MAX / 2], data_dir[PATH_MAX / 2], tls_dir[PATH_MAX / 2 + 8];
+	uid_t uid; /* weftd's user and group */
+	gid_t gid;
+	bool is_member;        /* it has been set up, and `name` is the member's */
+	unsigned int new_dirs; /* how many directories install_begin has created above tls_dir */
+};
+
+/* For the default of a command's parser. */
+error_t install_option(struct install *install, int key, const char *arg);
+/* Finds the files. From then on the process uses them as weftd's user, who could otherwise lead root astray with links. */
+int install_open(struct install *install);
+/* For a command that needs a member. */
+int install_open_member(struct install *install, struct enrollment_client *client);
+
+/* Checks that no other setup is in the way, and completes the name. */
+int install_check_unused(struct install *install, bool may_have_data);
+/* Creates an empty TLS directory, with only the list of servers. It replaces what an interrupted command has left. */
+int install_begin(struct install *install, const struct servers *servers);
+/* Writes the settings, with these further lines, and then the certificate, which completes the setup. */
+int install_commit(const struct install *install, const char *lines, const char *certificate);
+/* Removes what install_begin and install_commit have written. Keeps the last error. */
+void install_undo(const struct install *install);
+/* Removes the settings, and all that is in the data directory. */
+int install_remove(const struct install *install);
+
+/* With --dir, it does nothing. */
+int install_start(const struct install *install);
+/* Waits until weftd has handed over and exited. */
+int install_stop(const struct install *install);
+/* Prints what the command has done, and with --dir how to start weftd. token may be NULL; only JSON shows it unless shows_token. */
+void install_report(const struct install *install, const char *summary, const struct token *token, bool shows_token);
+
+#endif

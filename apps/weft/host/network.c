@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "host/network.h"
+
+#include <errno.h>
+#include <ifaddrs.h>
+#include <net/if.h>
+#include <poll.h>
+#include <string.h>
+#include <unistd.h>
+
+#define PORT_DEFAULT 7000
+#define PROBE_MS 200
+#define PROBE_ROUNDS 30 /* a weftd that has just started sends no resets for some seconds */
+#define RESET_BYTES 24
+
+static int parse_host(const char *text, union ip_address *out)
+{
+	char with_port[ADDRESS_TEXT_BYTES + 8];
+
+	snprintf(with_port, sizeof with_port, strchr(text, ':') && *text != '[' ? "[%.50s]:1" : "%.50s:1", text);
+	return ip_address_parse(with_port, out) < 0
+		       ? weft_set_error(WEFT_EINVAL, "\"%.60s\" is not an IP address", text)
+		       : 0;
+}
+
+/* Connecting a UDP socket only looks up the route, and sends nothing. */
+static bool find_source(const union ip_address *peer, union ip_address *out)
+{
+	int fd = socket(peer->any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	bool is_found = fd >= 0 && connect(fd, &peer->any, ip_address_len(peer)) == 0 &&
+			getsockname(fd, &out->any, &(socklen_t){sizeof *out}) == 0;
+
+	if (fd >= 0)
+		close(fd);
+	return is_found;
+}
+
+/* The interface of the IPv4 default route, or "". */
+static void find_default_interface(char out[IF_NAMESIZE])
+{
+	FILE *routes = fopen("/proc/net/route", "re");
+	char line[256], name[IF_NAMESIZE], destination[9], mask[9];
+
+	*out = '\0';
+	while (routes && !*out && fgets(line, sizeof line, routes))
+		if (sscanf(line, "%15s %8s %*s %*s %*s %*s %*s %8s", name, destination, mask) == 3 &&
+		    strcmp(destination, "00000000") == 0 && strcmp(mask, "00000000") == 0)
+			memcpy(out, name, sizeof name);
+	if (routes)
+		fclose(routes);
+}
+
+/* The higher, the better the address suits a member; 0: not at all. */
+static unsigned int rank(const struct ifaddrs *interface, const union ip_address *address,
+			 const char *default_interface)
+{
+	if (!(interface->ifa_flags & IFF_UP) ||
+	    (address->any.sa_family == AF_INET6 && IN6_IS_ADDR_LINKLOCAL(&address->v6.sin6_addr)))
+		return 0;
+	return 1u + (address->any.sa_family == AF_INET) + (interface->ifa_flags & IFF_RUNNING ? 2 : 0) +
+	       (interface->ifa_flags & IFF_LOOPBACK ? 0 : 4) +
+	       (strcmp(interface->ifa_name, default_interface) == 0 ? 8 : 0);
+}
+
+/* Finds the best address among those that match. nic and wanted may be NULL. */
+static bool find_interface(const char *nic, const union ip_address *wanted, struct network *out)
+{
+	char default_interface[IF_NAMESIZE];
+	struct ifaddrs *all = NULL;
+	unsigned int best = 0;
+
+	find_default_interface(default_interface);
+	if (getifaddrs(&all) < 0)
+		return false;
+	for (const struct ifaddrs *at = all; at; at = at->ifa_next) {
+		union ip_address address = {.v6.sin6_family = at->ifa_addr ? at->ifa_addr->sa_family : 0};
+
+		if (address.any.sa_family != AF_INET && address.any.sa_family != AF_INET6)
+			continue;
+		memcpy(&address, at->ifa_addr, ip_address_len(&address));
+		if ((nic && strcmp(nic, at->ifa_name) != 0) || (wanted && !ip_address_is_same_host(wanted, &address)) ||
+		    rank(at, &address, default_interface) <= best)
+			continue;
+		best = rank(at, &address, default_interface);
+		out->kernel = address;
+		snprintf(out->nic, sizeof out->nic, "%s", at->ifa_name);
+	}
+	freeifaddrs(all);
+	return best;
+}
+
+static int choose_kernel(const char *nic, const char *address, const union ip_address *peer, struct network *out)
+{
+	union ip_address wanted = {.v6 = {0}};
+
+	if (address && parse_host(address, &wanted) < 0)
+		return -WEFT_EINVAL;
+	if (!address && !nic && peer && !find_source(peer, &wanted))
+		wanted.any.sa_family = 0;
+	if (find_interface(nic, wanted.any.sa_family ? &wanted : NULL, out))
+		return 0;
+	if (nic && !if_nametoindex(nic))
+		return weft_set_error(WEFT_ENODEV, "there is no NIC %.40s: `ip address` lists them", nic);
+	if (address)
+		return weft_set_error(WEFT_ENODEV, "%s does not have the address %.60s, or is down", nic ?: "this host",
+				      address);
+	return weft_set_error(WEFT_ENODEV, "%s has no IP address, or is down", nic ?: "this host");
+}
+
+int network_choose(const struct install *install, const union ip_address *peer, struct network *out)
+{
+	int rc;
+
+	*out = (struct network){.device = ""};
+	rc = choose_kernel(install->nic, install->address, peer, out);
+	ip_address_set_port(&out->kernel, install->port ?: PORT_DEFAULT);
+	ip_address_set_port(&out->bypass, install->port ?: PORT_DEFAULT);
+	return rc;
+}
+
+static int bind_to(const union ip_address *address, int type)
+{
+	int fd = socket(address->any.sa_family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0), rc;
+	char text[ADDRESS_TEXT_BYTES];
+
+	if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){type == SOCK_STREAM}, sizeof(int)) == 0 &&
+	    bind(fd, &address->any, ip_address_len(address)) == 0)
+		return fd;
+	rc = weft_error_from_errno(errno);
+	rc = weft_set_error(rc, "cannot use the %s port of %s: %s; choose another with --port",
+			    type == SOCK_STREAM ? "TCP" : "UDP", ip_address_format(address, text), strerror(errno));
+	if (fd >= 0)
+		close(fd);
+	return rc;
+}
+
+int network_reserve(const struct network *network, int *udp_fd)
+{
+	int fd = bind_to(&network->kernel, SOCK_STREAM);
+
+	if (fd < 0)
+		return fd;
+	close(fd);
+	fd = network->bypass.any.sa_family ? -1 : bind_to(&network->kernel, SOCK_DGRAM);
+	if (fd < 0 && !network->bypass.any.sa_family)
+		return fd;
+	*udp_fd = fd;
+	return 0;
+}
+
+int network_check_udp(const struct network *network, int udp_fd, const char *seed)
+{
+	/* An encrypted packet for a port that no process has, which a shared NIC answers with a reset (docs/internals/wire.md). */
+	static const uint8_t probe[64] = {[1] = 127, [2] = 0x20, [3] = 1, [15] = 1};
+	char own[ADDRESS_TEXT_BYTES], other[ADDRESS_TEXT_BYTES], reply[RESET_BYTES + 1];
+	bool is_reachable = false, has_answered;
+	union ip_address member = {.v6 = {0}};
+
+	has_answered = !strchr(seed, ':') ||
+		       ip_address_parse(strchr(seed, ':') + 1, &member) < 0; /* nothing to probe */
+	for (int i = 0; i < PROBE_ROUNDS && !(is_reachable && has_answered); i++) {
+		ssize_t got;
+
+		if (!has_answered)
+			(void)sendto(udp_fd, probe, sizeof probe, 0, &member.any, ip_address_len(&member));
+		poll(&(struct pollfd){udp_fd, POLLIN, 0}, 1, PROBE_MS);
+		while ((got = recv(udp_fd, reply, sizeof reply, 0)) >= 0) {
+			is_reachable |= got == 0;
+			has_answered |= got == RESET_BYTES;
+		}
+	}
+	ip_address_format(&network->kernel, own);
+	if (!is_reachable)
+		return weft_set_error(
+			WEFT_EUNREACHABLE,
+			"the cluster cannot reach %s: a firewall blocks UDP port %s on the way to this host", own,
+			strrchr(own, ':') + 1);
+	if (!has_answered) {
+		ip_address_format(&member, other);
+		return weft_set_error(
+			WEFT_EUNREACHABLE,
+			"the member at %s does not answer: a firewall blocks UDP port %s on the way there", other,
+			strrchr(other, ':') + 1);
+	}
+	return 0;
+}
+
+const char *network_settings(const struct network *network, char out[NETWORK_SETTINGS_BYTES])
+{
+	char kernel[ADDRESS_TEXT_BYTES], bypass[ADDRESS_TEXT_BYTES];
+
+	ip_address_format(&network->kernel, kernel);
+	if (network->bypass.any.sa_family)
+		snprintf(out, NETWORK_SETTINGS_BYTES, "share: \"dpdk:%s\"\ndpdk_device: \"%s\"\nenrollment: \"%s\"\n",
+			 ip_address_format(&network->bypass, bypass), network->device, kernel);
+	else
+		snprintf(out, NETWORK_SETTINGS_BYTES, "share: \"udp:%s\"\nenrollment: \"%s\"\n", kernel, kernel);
+	return out;
+}
+
+const char *network_describe(const struct network *network, char out[NETWORK_SETTINGS_BYTES])
+{
+	bool is_bypass = network->bypass.any.sa_family;
+	char text[ADDRESS_TEXT_BYTES];
+
+	snprintf(out, NETWORK_SETTINGS_BYTES, "%s:%s on %s", is_bypass ? "dpdk" : "udp",
+		 ip_address_format(is_bypass ? &network->bypass : &network->kernel, text),
+		 is_bypass ? network->device : network->nic);
+	return out;
+}

@@ -1,0 +1,102 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `weft leave`: removes this host or another from the cluster, and revokes its certificate. */
+#include "host/install.h"
+
+#include <string.h>
+
+enum { OPTION_FORCE = 256 };
+
+struct leave {
+	struct install install;
+	const char *name;
+	bool is_forced;
+};
+
+static const struct argp_option options[] = {
+	{"force", OPTION_FORCE, NULL, 0, "only stop weftd and delete this host's files, without asking the cluster", 0},
+	INSTALL_OPTIONS,
+	{0},
+};
+
+static error_t parse(int key, char *arg, struct argp_state *state)
+{
+	struct leave *leave = state->input;
+
+	if (key == OPTION_FORCE) {
+		leave->is_forced = true;
+	} else if (key == ARGP_KEY_ARG && !leave->name) {
+		if (member_name_check(arg) < 0)
+			usage_error("%s", weft_last_error());
+		leave->name = arg;
+	} else if (key == ARGP_KEY_END && leave->name && leave->is_forced) {
+		usage_error("--force is for this host, and takes no NAME");
+	} else {
+		return install_option(&leave->install, key, arg);
+	}
+	return 0;
+}
+
+static int ask_to_remove(struct enrollment_client *client, const char *name)
+{
+	return enrollment_call(client, json_pack("{ssss}", "type", "leave", "name", name), NULL);
+}
+
+/* Passes on the vote and the CA's key. If no other host takes them, this one keeps its role. */
+static int give_up_vote(struct enrollment_client *client)
+{
+	int rc = enrollment_call(client, json_pack("{ss}", "type", "demote"), NULL);
+	char message[512];
+
+	if (rc == 0 || !client->may_have_acted)
+		return rc;
+	snprintf(message, sizeof message, "%s", weft_last_error());
+	client->timeout_ns = 0;
+	(void)enrollment_call(client, json_pack("{sssb}", "type", "demote", "undo", true), NULL);
+	return weft_set_error(-rc, "%s", message);
+}
+
+/* weftd stops before it is removed, so that it can still hand over the data that only it has. */
+static int remove_self(const struct install *install, struct enrollment_client *client)
+{
+	int rc = give_up_vote(client);
+
+	rc = rc ?: install_stop(install) ?: ask_to_remove(client, install->name);
+	if (rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT)
+		return weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
+				      weft_last_error());
+	return rc == -WEFT_EPERM ? 0 : rc; /* it has been removed already */
+}
+
+static void report(const struct leave *leave, const char *name)
+{
+	if (leave->install.json)
+		print_json_line(json_pack("{sssb}", "name", name, "revoked", !leave->is_forced));
+	else if (leave->is_forced)
+		printf("The files of %s are deleted. If its cluster still exists, run `weft leave %s` on a voter.\n",
+		       name, name);
+	else
+		printf("%s has left the cluster, and its certificate is revoked.\n", name);
+}
+
+int command_leave(int argc, char **argv)
+{
+	static const struct argp argp = {
+		options, parse, "[NAME]",
+		.doc = "Removes this host, or the host NAME, from the cluster and revokes its certificate. Without NAME, it also stops weftd and deletes its settings and data." INSTALL_EXIT_STATUS};
+	struct enrollment_client client;
+	struct leave leave = {0};
+	struct install *install = &leave.install;
+	int rc;
+
+	parse_arguments(&argp, argc, argv, &leave);
+	rc = install_open_member(install, &client);
+	if (leave.is_forced && install->is_member)
+		rc = 0; /* its files may be damaged */
+	if (rc == 0 && leave.name && strcasecmp(leave.name, install->name) != 0)
+		rc = ask_to_remove(&client, leave.name);
+	else if (rc == 0)
+		rc = (leave.is_forced ? 0 : remove_self(install, &client)) ?: install_stop(install) ?: install_remove(install);
+	if (rc == 0)
+		report(&leave, leave.name ?: install->name);
+	return cluster_status(rc);
+}

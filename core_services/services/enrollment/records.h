@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * What enrollment keeps in the store, which is nothing secret. All values but the last are strings.
+ *
+ *   hosts/NAME     the certificate that the host got when it joined; NAME is in lower case
+ *   tokens/ID      a token's digest, a space and its expiry, under a lease
+ *   servers/NAME   the address of a host that has the CA's key
+ *   crl            the CA's revocation list
+ *   changed        a number that changes with the servers and the CRL
+ */
+#ifndef WEFT_ENROLLMENT_RECORDS_H
+#define WEFT_ENROLLMENT_RECORDS_H
+
+#include "enrollment/token.h"
+
+#include <jansson.h>
+#include <weft/config.h>
+#include <weft/raft.h>
+
+#define RECORDS_NAMESPACE "weft.enrollment"
+#define RECORDS_CHANGED "changed"
+#define RECORDS_CRL "crl"
+#define RECORDS_HOSTS "hosts/"
+#define RECORDS_SERVERS "servers/"
+#define RECORDS_TOKENS "tokens/"
+#define RECORDS_PATH_BYTES (16 + WEFT_NAME_MAX)
+
+/* A connection that lasts for one task, so that an idle host has none. Calls block until one common deadline. */
+struct records {
+	struct weft_control *control;
+	uint64_t deadline_ns;
+	struct weft_raft_status *status;
+};
+
+/* Waits until reads include all that is committed. Call records_close also after an error. */
+int records_open(const struct weft_control_opts *opts, struct records *out);
+void records_close(struct records *records);
+
+const char *records_path(const char *folder, const char *name, char out[RECORDS_PATH_BYTES]);
+/* Gives a string's entry, for free(3). If there is none, *out is NULL and the result is 0. */
+int records_get(struct records *records, const char *path, struct weft_config_entry **out);
+/* Gives the strings in a folder by name. */
+int records_list(struct records *records, const char *folder, json_t **out);
+/* Applies up to four operations, if `guarded` is NULL or was last changed at `revision`. With notify, all hosts look again. */
+int records_commit(struct records *records, const struct weft_config_op *ops, size_t count, const char *guarded,
+		   uint64_t revision, bool notify);
+int records_add_token(struct records *records, const struct token *token);
+
+/* A member of Raft, or NULL. Case is ignored, as in certificates. */
+const struct weft_raft_member *records_member(const struct records *records, const char *name);
+bool records_is_voter(const struct records *records, const char *name);
+/* Gets the servers, with the working voters first. Returns how many of those have another name than `except`. */
+int records_servers(struct records *records, const char *except, struct servers *out);
+
+#endif

@@ -1,0 +1,38 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the handlers of requests share. They run after the caller has been authorized, and return 0 or a negative code. */
+#ifndef WEFT_ENROLLMENT_REQUESTS_H
+#define WEFT_ENROLLMENT_REQUESTS_H
+
+#include "enrollment/ca.h"
+#include "enrollment/host.h"
+#include "enrollment/records.h"
+
+#define MIRRORS_NAMESPACE "weft"
+#define MIRROR_PATH "mirrors/%.*s"
+
+struct call {
+	const struct enrollment_host *host;
+	const struct enrollment_request *request;
+	const json_t *message;
+	struct records records;
+	char caller[WEFT__SECURE_NAME_MAX + 1]; /* the name in its certificate */
+};
+
+/* Add a field to the reply. The first two take the value. The file is in the TLS directory. */
+int call_reply(struct call *call, const char *key, json_t *value);
+int call_reply_pem(struct call *call, const char *key, char *text);
+int call_reply_file(struct call *call, const char *key, const char *name);
+
+/* Gives the certificate with which that host joined, or NULL. */
+int call_find_host(struct call *call, const char *name, X509 **out);
+bool call_is_in_roster(struct call *call, const char *name);
+int call_list_servers(struct call *call, struct servers *out);
+/* -WEFT_EACCES unless the caller is a voter whose certificate has not expired. */
+int call_check_voter(struct call *call);
+
+int handle_join(struct call *call);
+int handle_status(struct call *call);
+int handle_demote(struct call *call);
+int handle_leave(struct call *call);
+
+#endif

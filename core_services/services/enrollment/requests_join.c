@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests of a host that joins. */
+#include "enrollment/requests.h"
+
+#include <openssl/pem.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft/log.h>
+
+#define SEEDS_MAX 16
+#define PROBE_COUNT 3
+
+int enrollment_read_csr(const char *text, EVP_PKEY **out)
+{
+	static char no_passphrase[] = ""; /* without one, OpenSSL would prompt on the terminal */
+	BIO *bio = BIO_new_mem_buf(text, -1);
+	X509_REQ *csr = bio ? PEM_read_bio_X509_REQ(bio, NULL, NULL, no_passphrase) : NULL;
+	EVP_PKEY *key = csr ? X509_REQ_get0_pubkey(csr) : NULL;
+	char group[16] = "";
+	bool is_valid = key && EVP_PKEY_get_group_name(key, group, sizeof group, NULL) &&
+			strcmp(group, SN_X9_62_prime256v1) == 0 && X509_REQ_verify(csr, key) == 1 &&
+			EVP_PKEY_up_ref(key);
+
+	X509_REQ_free(csr);
+	BIO_free(bio);
+	if (!is_valid)
+		return weft_set_error(WEFT_EPROTO, "the certificate request is not signed by its P-256 key");
+	*out = key;
+	return 0;
+}
+
+/* Lets the new host see whether its UDP port is open. It goes only to the address that has shown the token. */
+static void probe_port(const struct call *call)
+{
+	int64_t port = message_number(call->message, "port");
+	union ip_address from = call->host->address, to = call->request->peer;
+	int fd = port > 0 && port <= UINT16_MAX ? socket(to.any.sa_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0)
+						: -1;
+
+	if (fd < 0)
+		return;
+	ip_address_set_port(&from, 0);
+	ip_address_set_port(&to, (uint16_t)port);
+	if (bind(fd, &from.any, ip_address_len(&from)) == 0)
+		for (int i = 0; i < PROBE_COUNT; i++)
+			(void)sendto(fd, "", 0, 0, &to.any, ip_address_len(&to));
+	close(fd);
+}
+
+static void add_seed(json_t *seeds, const struct weft_raft_member *member)
+{
+	if (*member->address && json_array_size(seeds) < SEEDS_MAX)
+		json_array_append_new(seeds, json_stringn(member->address, strcspn(member->address, "+")));
+}
+
+/* The first seed is this host, which is known to be up. */
+static int describe_cluster(struct call *call)
+{
+	const struct weft_raft_status *status = call->records.status;
+	const struct weft_raft_member *self = records_member(&call->records, call->host->name);
+	char text[SERVERS_TEXT_BYTES];
+	json_t *seeds = json_array();
+	struct servers servers;
+	int rc;
+
+	if (self)
+		add_seed(seeds, self);
+	for (unsigned int i = 0; i < status->member_count; i++)
+		if (&status->members[i] != self)
+			add_seed(seeds, &status->members[i]);
+	rc = call_reply(call, "seeds", seeds) ?: call_list_servers(call, &servers);
+	rc = rc ?: call_reply(call, "servers", json_string(servers_format(&servers, text)));
+	rc = rc ?: call_reply(call, "time", json_integer(time(NULL)));
+	return rc ?: call_reply(call, "cluster", json_string(status->cluster));
+}
+
+static int enroll(struct call *call, const char *name, EVP_PKEY *key, X509 *enrolled)
+{
+	const struct ca_request request = {.name = name, .lifetime_s = call->host->lifetime_s, .public_key = key};
+	char path[RECORDS_PATH_BYTES], peer[ADDRESS_TEXT_BYTES], digest[DIGEST_TEXT_BYTES], *text = NULL;
+	struct weft_config_op op = {.action = WEFT_CONFIG_SET, .path = records_path(RECORDS_HOSTS, name, path)};
+	int rc = enrolled ? ca_renew(call->host->tls_dir, enrolled, request.lifetime_s, &text)
+			  : ca_issue_member(call->host->tls_dir, request, &text);
+
+	if (rc < 0)
+		return rc;
+	op.value = weft_value_string(text);
+	rc = enrolled ? 0 : records_commit(&call->records, &op, 1, path, 0, false);
+	if (rc < 0) {
+		weft__secret_free(text);
+		return rc;
+	}
+	token_digest(message_text(call->message, "secret"), message_number(call->message, "expires"), digest);
+	weft_log(WEFT_LOG_INFO, "enrollment", "admitted %s from %s token %.*s", name,
+		 ip_address_format(&call->request->peer, peer), TOKEN_ID_DIGITS, digest);
+	return call_reply_pem(call, "certificate", text) ?: call_reply_file(call, "ca", "ca.crt") ?: call_reply_file(call, "crl", "ca.crl");
+}
+
+/* A host that has lost the reply asks again with the same key. */
+int handle_join(struct call *call)
+{
+	const char *name = message_text(call->message, "name");
+	X509 *enrolled = NULL;
+	EVP_PKEY *key = NULL;
+	int rc = member_name_check(name) ?: enrollment_read_csr(message_text(call->message, "csr"), &key);
+
+	rc = rc ?: call_find_host(call, name, &enrolled);
+	if (rc == 0 && (enrolled ? EVP_PKEY_eq(X509_get0_pubkey(enrolled), key) != 1 : call_is_in_roster(call, name)))
+		rc = weft_set_error(
+			WEFT_EEXIST,
+			"the name %s is taken: choose another with --name, or run `weft leave %s` on a voter if that host is gone",
+			name, name);
+	rc = rc ?: describe_cluster(call);
+	if (rc == 0 && json_is_true(json_object_get(call->message, "dry_run")))
+		probe_port(call);
+	else if (rc == 0)
+		rc = enroll(call, name, key, enrolled);
+	X509_free(enrolled);
+	EVP_PKEY_free(key);
+	return rc;
+}
+
+int handle_status(struct call *call)
+{
+	if (json_is_true(json_object_get(call->message, "wait")) && !call_is_in_roster(call, call->caller))
+		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has not heard from the weftd of %s", call->caller);
+	return describe_cluster(call);
+}

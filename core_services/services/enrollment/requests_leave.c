@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The requests that remove a host. */
+#include "enrollment/requests.h"
+
+#include <string.h>
+#include <sys/param.h>
+#include <weft/log.h>
+
+/* Succeeds once the cluster needs neither the caller's vote nor its copy of the CA's key. */
+int handle_demote(struct call *call)
+{
+	struct records *records = &call->records;
+	bool is_voter = records_is_voter(records, call->caller);
+	struct servers servers;
+	int rc;
+
+	if (json_is_true(json_object_get(call->message, "undo")))
+		return records_member(records, call->caller)
+			       ? weft_raft_add(records->control, call->caller, WEFT_MEMBER_AUTO, records->deadline_ns)
+			       : 0;
+	if (is_voter && records->status->member_count == 1)
+		return weft_set_error(WEFT_ENOTSUP,
+				      "no other host can take over from %s: `weft leave --force` deletes the cluster",
+				      call->caller);
+	rc = is_voter ? weft_raft_add(records->control, call->caller, WEFT_MEMBER_LEARNER, records->deadline_ns) : 0;
+	rc = rc ?: records_servers(records, call->caller, &servers);
+	if (rc >= 0 && (is_voter || rc == 0))
+		return weft_set_error(
+			WEFT_ETIMEDOUT,
+			"no other host has taken over the vote and the CA's key from %s: see `weft status`",
+			call->caller);
+	return MIN(rc, 0);
+}
+
+/* The new CRL has all that the store, this host's file and other members have revoked. */
+static int revoke_host(struct call *call, const char *name, const X509 *certificate)
+{
+	char host[RECORDS_PATH_BYTES], server[RECORDS_PATH_BYTES], *known = NULL, *text = NULL;
+	struct weft_config_op ops[] = {{.action = WEFT_CONFIG_SET, .path = RECORDS_CRL},
+				       {.action = WEFT_CONFIG_DELETE, .path = records_path(RECORDS_HOSTS, name, host)},
+				       {.action = WEFT_CONFIG_DELETE,
+					.path = records_path(RECORDS_SERVERS, name, server)}};
+	struct weft_config_entry *stored = NULL;
+	struct ca ca;
+	int rc = ca_open(call->host->tls_dir, &ca);
+
+	rc = rc ?: records_get(&call->records, RECORDS_CRL, &stored);
+	rc = rc ?: ca_merge_crls(&ca, stored ? stored->value.string : "");
+	rc = rc ?: weft_node_export_crls(call->host->node, &(uint64_t){0}, &known);
+	rc = rc ?: ca_merge_crls(&ca, known) ?: ca_revoke(&ca, certificate);
+	if (rc == 0 && !(text = pem_format(NULL, NULL, ca.crls)))
+		rc = -WEFT_ENOMEM;
+	if (rc == 0) {
+		ops[0].value = weft_value_string(text);
+		rc = records_commit(&call->records, ops, sizeof ops / sizeof *ops, RECORDS_CRL,
+				    stored ? stored->revision : 0, true);
+	}
+	rc = rc ?: ca_save_crls(&ca);
+	weft__secret_free(text);
+	free(known);
+	free(stored);
+	return ca_close(&ca, rc);
+}
+
+/* The record goes last, so that a request that has failed halfway can be repeated. */
+static int remove_host(struct call *call, X509 *certificate)
+{
+	struct records *records = &call->records;
+	struct weft__identity identity;
+	char path[RECORDS_PATH_BYTES];
+	int rc;
+
+	weft__certificate_identity(certificate, &identity);
+	snprintf(path, sizeof path, MIRROR_PATH, WEFT_NAME_MAX, identity.name);
+	if (records_member(records, identity.name))
+		rc = weft_raft_remove(records->control, identity.name, records->deadline_ns);
+	else
+		rc = weft_config_delete(records->control, MIRRORS_NAMESPACE, path, records->deadline_ns, NULL);
+	if (rc == 0 || rc == -WEFT_ENOENT)
+		rc = revoke_host(call, identity.name, certificate);
+	if (rc == 0)
+		weft_log(WEFT_LOG_INFO, "enrollment", "removed %s and revoked its certificate for %s", identity.name,
+			 call->caller);
+	return rc;
+}
+
+int handle_leave(struct call *call)
+{
+	const char *name = message_text(call->message, "name");
+	X509 *enrolled = NULL;
+	int rc = member_name_check(name) ?: strcasecmp(name, call->caller) == 0 ? 0 : call_check_voter(call);
+
+	if (rc == 0 && strcasecmp(name, call->host->name) == 0)
+		return weft_set_error(WEFT_ETIMEDOUT,
+				      "no voter other than %s has answered, and it cannot remove itself", name);
+	rc = rc ?: call_find_host(call, name, &enrolled);
+	if (rc == 0 && !enrolled)
+		return weft_set_error(
+			WEFT_ENOENT,
+			"no host %s has joined with a token; for other hosts, use `weft raft remove` and `weft pki revoke`",
+			name);
+	rc = rc ?: remove_host(call, enrolled);
+	X509_free(enrolled);
+	return rc;
+}

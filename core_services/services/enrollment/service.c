@@ -1,0 +1,240 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The enrollment service of weftd (docs/internals/enrollment.md). It has a thread of its own, because it signs and writes files.
+ * That thread sleeps until a client connects, the member's role or the records change, or the certificate is due.
+ */
+#include "runtime/service.h"
+
+#include "enrollment/files.h"
+#include "enrollment/host.h"
+#include "enrollment/records.h"
+
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <sys/eventfd.h>
+#include <sys/param.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+#include <weft/log.h>
+#include <weft/os.h>
+#include <weft/problem.h>
+
+#define MILLISECOND_NS UINT64_C(1000000)
+#define RETRY_MIN_NS (100 * MILLISECOND_NS)
+#define RETRY_REPORTED_NS (10000 * MILLISECOND_NS) /* a failure is reported once its retries are this far apart */
+#define RETRY_MAX_NS (60000 * MILLISECOND_NS)
+
+/* The member's state. The revision of RECORDS_CHANGED is in the bits above these. */
+enum { VIEW_SERVING = 1, VIEW_VOTER = 2, VIEW_REMOVED = 4, VIEW_BITS = 3 };
+enum { FD_STOP, FD_WAKE, FD_RENEWAL, FD_COUNT };
+
+struct enrollment {
+	struct enrollment_host host;
+	int fds[FD_COUNT], lock_fd;
+	pthread_t thread;
+	bool is_running;
+	_Atomic uint64_t view;  /* written by the runner; relaxed, since it guards no other data */
+	_Atomic bool has_ended; /* written by the thread; relaxed too */
+
+	/* The thread's. */
+	struct listener *listener;
+	uint64_t retry_ns, backoff_ns;
+};
+
+/* ---- on its thread ---- */
+
+static uint64_t now_ns(void)
+{
+	return weft_clock_now(weft_clock_real());
+}
+
+static int follow_member(struct enrollment *enrollment)
+{
+	uint64_t view = atomic_load_explicit(&enrollment->view, memory_order_relaxed);
+
+	if (view & VIEW_REMOVED)
+		return enrollment_follow_removal(&enrollment->host);
+	return view & VIEW_SERVING ? enrollment_follow_store(&enrollment->host) : 0;
+}
+
+/* The timer also fires when the wall clock is set. */
+static int renew(struct enrollment *enrollment)
+{
+	struct itimerspec due = {0};
+	int rc = enrollment_renew(&enrollment->host, &due.it_value.tv_sec);
+
+	timerfd_settime(enrollment->fds[FD_RENEWAL], TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &due, NULL);
+	return rc;
+}
+
+static int update_listener(struct enrollment *enrollment)
+{
+	struct enrollment_host *host = &enrollment->host;
+
+	if (!file_exists(host->tls_dir, CA_KEY_FILE) || file_exists(host->tls_dir, FIRST_TOKEN_FILE))
+		listener_close(&enrollment->listener);
+	else if (!enrollment->listener)
+		return listener_open(&host->address, host->tls_dir, enrollment_handle, host, &enrollment->listener);
+	return 0;
+}
+
+static void maintain(struct enrollment *enrollment)
+{
+	static const struct {
+		const char *subject;
+		int (*run)(struct enrollment *enrollment);
+	} steps[] = {{"CA", follow_member}, {"renewal", renew}, {"listener", update_listener}};
+	bool has_failed = false;
+
+	for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+		if (steps[i].run(enrollment) == 0) {
+			weft_problem_clear("enrollment", steps[i].subject);
+			continue;
+		}
+		has_failed = true;
+		weft_log(WEFT_LOG_DEBUG, "enrollment", "will try again: %s", weft_last_error());
+		if (enrollment->backoff_ns >= RETRY_REPORTED_NS &&
+		    weft_problem_raise(WEFT_PROBLEM_WARNING, "enrollment", steps[i].subject, WEFT_NEVER,
+				       "needs attention: %s", weft_last_error()))
+			weft_log(WEFT_LOG_WARN, "enrollment", "keeps failing: %s", weft_last_error());
+	}
+	enrollment->backoff_ns = has_failed ? MIN(MAX(2 * enrollment->backoff_ns, RETRY_MIN_NS), RETRY_MAX_NS) : 0;
+	enrollment->retry_ns = has_failed ? now_ns() + enrollment->backoff_ns : WEFT_NEVER;
+}
+
+static int timeout_ms_until(uint64_t deadline_ns)
+{
+	uint64_t start_ns = now_ns();
+
+	return deadline_ns == WEFT_NEVER ? -1
+	       : deadline_ns <= start_ns ? 0
+					 : (int)((deadline_ns - start_ns) / MILLISECOND_NS) + 1;
+}
+
+static void *run(void *argument)
+{
+	struct enrollment *enrollment = argument;
+	struct pollfd fds[FD_COUNT + LISTENER_FDS];
+
+	pthread_setname_np(pthread_self(), "weft-enrollment");
+	for (;;) {
+		uint64_t deadline_ns = enrollment->listener ? listener_prepare(enrollment->listener, fds + FD_COUNT)
+							    : WEFT_NEVER;
+		eventfd_t count;
+
+		for (size_t i = 0; i < FD_COUNT; i++)
+			fds[i] = (struct pollfd){enrollment->fds[i], POLLIN, 0};
+		poll(fds, FD_COUNT + (enrollment->listener ? LISTENER_FDS : 0),
+		     timeout_ms_until(MIN(deadline_ns, enrollment->retry_ns)));
+		if (fds[FD_STOP].revents)
+			break;
+		if (enrollment->listener)
+			listener_serve(enrollment->listener, fds + FD_COUNT);
+		if (fds[FD_WAKE].revents || fds[FD_RENEWAL].revents || now_ns() >= enrollment->retry_ns) {
+			eventfd_read(enrollment->fds[FD_WAKE], &count);
+			eventfd_read(enrollment->fds[FD_RENEWAL], &count);
+			maintain(enrollment);
+		}
+	}
+	listener_close(&enrollment->listener);
+	atomic_store_explicit(&enrollment->has_ended, true, memory_order_relaxed);
+	return NULL;
+}
+
+/* ---- on the overlay's thread ---- */
+
+/* The member keeps serving until the thread has finished its task, which would otherwise wait for its deadline. */
+static bool hand_over_enrollment(struct weftd_service *service)
+{
+	struct enrollment *enrollment = service->state;
+
+	if (!enrollment->is_running)
+		return true;
+	eventfd_write(enrollment->fds[FD_STOP], 1);
+	return atomic_load_explicit(&enrollment->has_ended, memory_order_relaxed);
+}
+
+/* ---- on the runner ---- */
+
+static void update_enrollment(struct weftd_service *service)
+{
+	const struct weft_member *member = service->context->member;
+	struct enrollment *enrollment = service->state;
+	struct weft_config_entry entry = {0};
+	char buffer[64];
+	uint64_t view;
+
+	if (!enrollment->is_running)
+		return;
+	(void)weft_member_config_get(member, RECORDS_NAMESPACE, RECORDS_CHANGED, buffer, sizeof buffer, &entry);
+	view = entry.revision << VIEW_BITS | (weft_member_phase(member) == WEFT_MEMBER_SERVING ? VIEW_SERVING : 0) |
+	       (weft_member_is_voter(member) ? VIEW_VOTER : 0) | (weft_member_is_removed(member) ? VIEW_REMOVED : 0);
+	if (atomic_exchange_explicit(&enrollment->view, view, memory_order_relaxed) != view)
+		eventfd_write(enrollment->fds[FD_WAKE], 1);
+}
+
+static void close_descriptors(const struct enrollment *enrollment)
+{
+	for (size_t i = 0; i < FD_COUNT; i++)
+		if (enrollment->fds[i] >= 0)
+			close(enrollment->fds[i]);
+}
+
+static int start(struct enrollment *enrollment)
+{
+	char path[PATH_MAX];
+	int rc = 0;
+
+	/* It stays open until the process ends, because `weft leave` waits for that. */
+	enrollment->lock_fd = open(file_path(enrollment->host.tls_dir, LOCK_FILE, path), O_WRONLY | O_CREAT | O_CLOEXEC,
+				   0600);
+	if (enrollment->lock_fd < 0 || fcntl(enrollment->lock_fd, F_SETLK, &(struct flock){.l_type = F_WRLCK}) < 0)
+		return file_error("lock", path);
+	enrollment->host.stop_fd = enrollment->fds[FD_STOP] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	enrollment->fds[FD_WAKE] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	enrollment->fds[FD_RENEWAL] = timerfd_create(CLOCK_REALTIME, TFD_CLOEXEC | TFD_NONBLOCK);
+	for (size_t i = 0; i < FD_COUNT; i++)
+		if (enrollment->fds[i] < 0)
+			rc = weft_set_error(WEFT_EMFILE, "no descriptor for the enrollment thread");
+	rc = rc ?: weft_thread_start(run, enrollment, 0, &enrollment->thread);
+	if (rc < 0)
+		close_descriptors(enrollment);
+	enrollment->is_running = rc == 0;
+	return rc;
+}
+
+static int init_enrollment(struct weftd_service *service)
+{
+	const struct setup *setup = service->context->setup;
+	const struct setting *of = setup->settings->of;
+	struct enrollment *enrollment = service->state;
+	struct enrollment_host *host = &enrollment->host;
+
+	if (!of[SETTING_ENROLLMENT].text)
+		return 0;
+	host->lifetime_s = (long)(of[SETTING_CERTIFICATE_LIFETIME].number / (1000 * MILLISECOND_NS));
+	host->node = service->context->node;
+	host->control = &setup->control;
+	snprintf(host->name, sizeof host->name, "%s", weft_node_name(host->node));
+	snprintf(host->tls_dir, sizeof host->tls_dir, "%s", setup->node.tls_dir);
+	return ip_address_parse(of[SETTING_ENROLLMENT].text, &host->address) ?: start(enrollment);
+}
+
+static void fini_enrollment(struct weftd_service *service)
+{
+	struct enrollment *enrollment = service->state;
+
+	if (!enrollment->is_running)
+		return;
+	eventfd_write(enrollment->fds[FD_STOP], 1);
+	pthread_join(enrollment->thread, NULL);
+	close_descriptors(enrollment);
+}
+
+const struct service_ops enrollment_service = {
+	.state_bytes = sizeof(struct enrollment),
+	.init = init_enrollment,
+	.update = update_enrollment,
+	.hand_over = hand_over_enrollment,
+	.fini = fini_enrollment,
+};

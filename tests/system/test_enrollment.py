@@ -1,0 +1,355 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`weft init`, `join`, `token` and `leave` with --dir. tests/packages runs them under systemd."""
+import json
+import re
+import shlex
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from cluster import all_alive, await_states, status, succeed
+from harness import eventually
+
+FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+
+
+def weft(host, *command, **keywords):
+    return host.run("weft", *command, "--dir", host.name, **keywords)
+
+
+def answer(host, *command):
+    return json.loads(weft(host, *command, "--json").stdout)
+
+
+def refusal(host, *command, exit_status=1, **keywords):
+    done = weft(host, *command, check=False, **keywords)
+    assert done.returncode == exit_status and not done.stdout, done.stderr
+    return done.stderr
+
+
+def tls(host, name):
+    return host.directory / host.name / "data/tls" / name
+
+
+def start(host, *options, **keywords):
+    host.member = host.start("weftd", "--config", f"{host.name}/weftd.yaml", *options, **keywords)
+
+
+def init(network, *options):
+    """Returns the first host, with weftd running, and the token."""
+    host = network.host()
+    printed = answer(host, "init")
+    host.member = host.start(*shlex.split(printed["command"]), *options)
+    return host, printed["token"]
+
+
+def join(network, token, *options):
+    host = network.host()
+    weft(host, "join", token)
+    start(host, *options)
+    return host
+
+
+def await_key_holders(hosts, expected):
+    def holders():
+        return [host for host in hosts if tls(host, "ca.key").exists()]
+    eventually(lambda: holders() == expected, "the CA's key is on the voters only")
+    listed = {f"{host.address}:7000" for host in expected}
+    for host in hosts:
+        eventually(lambda: set(tls(host, "servers").read_text().split(",")) >= listed, f"{host.name} knows them")
+
+
+def three_voters(network, *options):
+    h1, token = init(network, *options)
+    hosts = [h1, join(network, token, *options), join(network, token, *options)]
+    await_key_holders(hosts, hosts)
+    await_states(hosts, all_alive(hosts))
+    return hosts, token
+
+
+def certificate(host, *options):
+    return host.run("openssl", "x509", "-in", tls(host, "tls.crt"), "-noout", *options).stdout.strip()
+
+
+def enrolled(host):
+    return succeed(host, "config", "ls", "-n", "weft.enrollment", "hosts/").count("hosts/")
+
+
+def assert_untouched(host):
+    assert not (host.directory / host.name).exists()
+
+
+def test_the_cluster_outlives_its_first_host_and_goes_on_admitting(network):
+    (h1, h2, h3), first_token = three_voters(network)
+    eventually(lambda: status(h2)["failure_tolerance"] == 1)
+    h1.member.kill()
+    succeed(h2, "config", "set", "greeting", "hello")
+
+    h4 = join(network, weft(h3, "token", "create").stdout.strip())
+    assert succeed(h4, "config", "get", "greeting") == "hello\n"
+    h5 = network.host()
+    weft(h5, "join", first_token, "--server", f"{h2.address}:7000")
+
+    # The lost host's vote, and with it the key, go to the new one.
+    serial = certificate(h1, "-serial").split("=")[1]
+    assert not tls(h4, "ca.key").exists()
+    weft(h2, "leave", "h1")
+    await_key_holders([h2, h3, h4], [h2, h3, h4])
+    for host in h2, h3, h4:
+        eventually(lambda: serial in host.run("openssl", "crl", "-text", "-in", tls(host, "ca.crl")).stdout)
+    start(h1)
+    h1.member.expect("revoked")
+    assert "h1" not in [member["name"] for member in status(h2)["members"]]
+
+
+def test_each_refusal_names_its_cause_and_leaves_nothing_behind(network):
+    h1, token = init(network)
+    h2, other = network.host(), network.host()
+    h1.await_cluster()
+    foreign = answer(other, "init")["token"].replace(other.address, h1.address)
+    short = answer(h1, "token", "create", "--ttl", "1s")["token"]
+    revoked = answer(h1, "token", "create")
+    assert revoked["id"] in weft(h1, "token", "ls").stdout
+    weft(h1, "token", "revoke", revoked["id"])
+    assert "no such token" in refusal(h1, "token", "revoke", revoked["token"], exit_status=3)
+    eventually(lambda: len(answer(h1, "token", "ls")["tokens"]) == 1, "only the first token is left")
+    eventually(lambda: time.time() > int(short.split("_")[3]))
+
+    extended = re.sub(r"_\d{10}_", "_4000000000_", short)
+    for bad, cause in [(token[:-1] + "01"[token[-1] == "0"], "wrong"), (token[:-1], "damaged"), ("hello", "not a join"),
+                       (short, "expired"), (extended, "wrong"), (revoked["token"], "revoked"),
+                       (foreign, "another cluster")]:
+        assert cause in refusal(h2, "join", bad)
+    assert "name H1 is taken" in refusal(h2, "join", token, "--name", "H1", exit_status=4)
+    assert "underscore" in refusal(h2, "join", token, "--name", "h1_2", exit_status=2)
+    assert "no NIC eth9" in refusal(h2, "join", token, "--nic", "eth9")
+    for offset in "+2h", "-400d":
+        assert "clock" in refusal(h2, "join", token, env={"LD_PRELOAD": str(FAKETIME), "FAKETIME": offset,
+                                                          "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+                                                          "ASAN_OPTIONS": "verify_asan_link_order=0"})
+    assert_untouched(h2)
+    assert enrolled(h1) == 1
+    for logged in "has expired", "is wrong", "is taken":
+        assert re.search(f"refused {h2.address}.*{logged}", h1.member.stderr)
+    assert token.split("_")[-1] not in h1.member.stderr
+
+    # A name is taken as soon as it has a certificate, also before its weftd runs.
+    weft(h2, "join", "--token-file", "-", input=token + "\n")
+    assert "is taken" in h2.run("weft", "join", token, "--dir", "again", "--port", "7001", check=False).stderr
+    assert "another cluster" in refusal(other, "join", token, exit_status=4)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("blocked, rule, cause", [
+    ("h1", "tcp dport 7000 drop", "firewall blocks TCP port 7000"),
+    ("h1", "udp dport 7000 drop", "firewall blocks UDP port 7000 on the way there"),
+    ("h2", "udp dport 7000 ct state new drop", "firewall blocks UDP port 7000 on the way to this host")])
+def test_a_blocked_port_is_named(network, blocked, rule, cause):
+    h1, token = init(network)
+    h2 = network.host()
+    eventually(lambda: not tls(h1, "first-token").exists())
+    host = {"h1": h1, "h2": h2}[blocked]
+    host.run("nft", "-f", "-", input=f"table ip f {{\nchain c {{\ntype filter hook input priority 0\n{rule}\n}}\n}}\n")
+    assert cause in refusal(h2, "join", token, "--timeout", "1s", exit_status=5)
+    assert_untouched(h2)
+    assert enrolled(h1) == 1
+    host.run("nft", "flush", "ruleset")
+    weft(h2, "join", token)
+
+
+def test_running_a_command_again_changes_nothing(network):
+    h1, h2 = network.host(), network.host()
+
+    def contents(host):
+        return [path.read_bytes() for path in [tls(host, "tls.key"), tls(host, "tls.crt"), tls(host, "ca.crt"),
+                                               host.directory / host.name / "weftd.yaml"]]
+    printed = weft(h1, "init").stdout
+    token, before = re.search(r"weft join (\S+)", printed)[1], contents(h1)
+    assert f"weftd --config {h1.directory}/h1/weftd.yaml" in printed
+    assert answer(h1, "init")["token"] == token
+    assert "not running" in refusal(h2, "join", token, "--timeout", "100ms", exit_status=5)
+    start(h1)
+    weft(h2, "join", token)
+    assert answer(h1, "init")["token"] != token and contents(h1) == before
+    before = contents(h2)
+    assert "already" in weft(h2, "join", token).stdout and contents(h2) == before
+    assert "already" in refusal(h2, "join", token, "--name", "other", exit_status=4)
+
+    # A join that was interrupted after the cluster had answered goes on with the same key.
+    serial = certificate(h2, "-serial")
+    tls(h2, "tls.crt").unlink()
+    weft(h2, "join", token)
+    assert certificate(h2, "-serial") == serial and enrolled(h1) == 2
+
+    # Files that somebody else wrote stay as they are.
+    settings = h1.directory / "manual/weftd.yaml"
+    settings.parent.mkdir()
+    settings.write_text("name: mine\n")
+    done = h2.run("weft", "init", "--dir", "manual", check=False)
+    assert done.returncode == 4 and "by hand" in done.stderr and list(settings.parent.iterdir()) == [settings]
+
+
+def test_only_voters_have_the_key_and_manage_the_cluster(network):
+    h1, token = init(network, "--allowed-uids", "1001")
+    learner, mirror = join(network, token), join(network, token, "--role", "mirror")
+    await_states([h1], all_alive([h1, learner, mirror]))
+    h1.run("weft", "backup", "backup")
+    secrets = [tls(h1, "ca.key").read_text().splitlines()[2], token.split("_")[-1]]
+    files = [path for host in (learner, mirror) for path in (h1.directory / host.name).rglob("*") if path.is_file()]
+    for path in [*files, h1.directory / "backup"]:
+        assert not any(secret.encode() in path.read_bytes() for secret in secrets), path
+
+    for host in learner, mirror:
+        assert "not a voter" in refusal(host, "token", "create")
+        assert "not a voter" in refusal(host, "leave", "h1")
+        assert "not a voter" in request(host, h1, {"type": "ca-key"}, "tls")["message"]
+    assert "needs a member's certificate" in request(learner, h1, {"type": "ca-key"})["message"]
+    done = h1.run("setpriv", "--reuid=1001", "--regid=1001", "--clear-groups", "weft", "config", "set", "-n",
+                  "weft.enrollment", "tokens/x", "y", env={"WEFT_ALLOWED_UIDS": "0"}, check=False)
+    assert "may not change weft.enrollment" in done.stderr
+
+    # A mirror's name is free again as soon as it has left.
+    weft(mirror, "leave")
+    assert mirror.member.wait() == 0
+    weft(mirror, "join", token)
+
+
+CLIENT = """
+import socket, ssl, sys
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+if len(sys.argv) > 3:
+    context.load_cert_chain(sys.argv[3] + "/tls.crt", sys.argv[3] + "/tls.key")
+with context.wrap_socket(socket.create_connection((sys.argv[1], 7000))) as connection:
+    connection.sendall(len(sys.argv[2]).to_bytes(4, "big") + sys.argv[2].encode())
+    stream = connection.makefile("rb")
+    print(stream.read(int.from_bytes(stream.read(4), "big")).decode() or "{}")
+"""
+
+
+def request(host, server, message, credentials=None):
+    """Sends a request that no command would, and returns the reply."""
+    directory = [tls(host, "")] if credentials else []
+    return json.loads(host.run("python3", "-c", CLIENT, server.address, json.dumps(message), *directory).stdout)
+
+
+IMPOSTOR = """
+import socket, ssl, sys
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(sys.argv[1], sys.argv[2])
+listener = socket.create_server(("", 7000))
+print("listening", flush=True)
+try:
+    print("received", context.wrap_socket(listener.accept()[0], server_side=True).recv(4096))
+except ssl.SSLError:
+    print("handshake failed")
+"""
+
+
+def test_a_member_without_the_key_does_not_get_the_secret(network):
+    h1, token = init(network)
+    h2, h3 = network.host(), network.host()
+    weft(h2, "join", token)
+    chain = h2.directory / "chain.pem"
+    chain.write_text(tls(h2, "tls.crt").read_text() + tls(h2, "ca.crt").read_text())
+    mock = h2.start("python3", "-c", IMPOSTOR, chain, tls(h2, "tls.key"))
+    mock.expect("listening")
+    assert "did not prove" in refusal(h3, "join", token, "--server", f"{h2.address}:7000")
+    mock.expect("handshake failed")
+    assert_untouched(h3)
+
+
+def test_failed_attempts_are_limited_by_address(network):
+    h1, token = init(network)
+    h2, h3 = network.host(), network.host()
+    wrong = token[:-1] + "01"[token[-1] == "0"]
+    assert "wrong" in refusal(h2, "join", wrong)
+    assert request(h2, h1, {"type": "join", "secret": "x" * 5000}) == {}
+    h1.member.expect("longer than 4096 bytes")
+    eventually(lambda: "too many failed attempts" in refusal(h2, "join", wrong))
+    h1.member.expect("too many attempts")
+
+    # Neither that address nor a client that stays silent holds up another host.
+    silent = h3.start("python3", "-c", f"import socket, time; s = socket.create_connection(('{h1.address}', 7000));"
+                      "print('connected', flush=True); time.sleep(100)")
+    silent.expect("connected")
+    weft(h3, "join", token)
+
+
+def test_hosts_leave_one_by_one_and_pass_on_the_key(network):
+    (h1, h2, h3), token = three_voters(network)
+    succeed(h1, "config", "set", "greeting", "hello")
+    for host in h1, h2:
+        assert answer(host, "leave") == {"name": host.name, "revoked": True}
+        assert host.member.wait() == 0 and not list((host.directory / host.name).iterdir())
+    assert "was not set up" in refusal(h1, "leave", exit_status=3)
+    assert succeed(h3, "config", "get", "greeting") == "hello\n"
+    assert "--force" in refusal(h3, "leave")
+
+    # The only voter hands over to a learner, which has a name that was in use before.
+    weft(h1, "join", token, "--server", f"{h3.address}:7000")
+    start(h1)
+    h1.await_cluster()
+    weft(h3, "leave")
+    assert tls(h1, "ca.key").exists() and succeed(h1, "config", "get", "greeting") == "hello\n"
+    assert h1.run("openssl", "crl", "-text", "-in", tls(h1, "ca.crl")).stdout.count("Serial Number") == 3
+    weft(h1, "leave", "--force")
+    assert h1.member.wait() == 0 and not list((h1.directory / "h1").iterdir())
+
+
+@pytest.mark.full
+def test_certificates_renew_themselves_also_after_they_have_expired(network):
+    short = "--certificate-lifetime", "6s"
+    h1, token = init(network, *short)
+    h2 = join(network, token, *short)
+    serial = certificate(h2, "-serial")
+    for host in h1, h2:
+        eventually(lambda: host.member.stderr.count("has renewed its certificate") >= 3)
+    succeed(h2, "config", "set", "greeting", "hello")
+    assert certificate(h2, "-serial") == serial
+
+    for host in h2, h1:
+        assert host.member.stop(signal.SIGTERM) == 0
+    for host in h1, h2:
+        eventually(lambda: host.run("openssl", "x509", "-checkend", "0", "-in", tls(host, "tls.crt"),
+                                    check=False).returncode == 1)
+    for host in h2, h1:
+        start(host, *short)
+    succeed(h2, "config", "set", "greeting", "again")
+
+    # A host that was removed gets no other certificate, and can only clean up.
+    weft(h1, "leave", "h2")
+    h1.member.expect("h2 has been removed")
+    assert "weft leave" in refusal(h2, "join", token, exit_status=4)
+    weft(h2, "leave")
+    weft(h2, "join", token)
+    assert certificate(h2, "-serial") != serial
+
+
+@pytest.mark.full
+def test_the_key_can_be_kept_offline_and_a_backup_gets_a_new_ca(network):
+    h1, token = init(network)
+    h2 = join(network, token)
+    succeed(h2, "config", "set", "greeting", "hello")
+    h1.member.stop()
+    offline = tls(h1, "ca.key").rename(h1.directory / "ca.key")
+    start(h1)
+    succeed(h2, "config", "set", "greeting", "without the key")
+    h1.member.expect("lacks the CA's key")
+    h1.member.stop()
+    offline.rename(tls(h1, "ca.key"))
+    start(h1)
+    weft(h1, "token", "create")
+
+    succeed(h1, "backup", "backup")
+    for host in h1, h2:
+        weft(host, "leave", "--force")
+    h1.run("weft", "restore", "backup", "--data-dir", "h1/data", "--name", "h1")
+    new_token = answer(h1, "init")["token"]
+    start(h1)
+    weft(h2, "join", new_token)
+    start(h2)
+    assert succeed(h2, "config", "get", "greeting") == "without the key\n"
+    assert len(answer(h1, "token", "ls")["tokens"]) == 1
