@@ -15,7 +15,7 @@ list(JOIN versioned_tools "," all_tools)
 
 weft_once(lint_rules_refuse_bad_samples lint tests/lint/expected-version ${all_tools} tests/lint/run --self-test)
 file(GLOB rules RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}/rules" CONFIGURE_DEPENDS rules/*)
-# These take long and judge each file by itself, so only --full applies them to what is unchanged since the baseline.
+# These take long and judge each file by itself, so only --full applies them to what has passed before.
 set(slow_rules layout manuals scripts)
 foreach(rule ${rules})
   if(rule IN_LIST slow_rules)
