@@ -4,6 +4,7 @@ import array
 import json
 import os
 import signal
+import statistics
 import subprocess
 import time
 from pathlib import Path
@@ -15,7 +16,7 @@ from cluster import ask
 from harness import SOURCE, compile_c, eventually
 from topic_helpers import direct_bytes, numbers, publish, subscribe
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.ci
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
 PATIENT = "--probe-interval", "1s", "--grace", "10m"
 COUNTER_BYTES = 4096 * 64  # as in copies.c
@@ -53,20 +54,25 @@ def test_the_copies_of_a_message_between_hosts(cluster, scratch, program, mode, 
     library = compile_c(SOURCE / "perf/cluster_bench/copies.c", scratch / "copies.so", "-shared", "-fPIC", "-O3",
                         "-DPAYLOAD_BYTE=0xa5")  # as in topic_load.c
     env = {"LD_PRELOAD": str(library), "COPIES_FILE": str(counters)}
-    load = Load(program, *cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env), 1, size, env,
-                options)
+    hosts = cluster.up(2, *PATIENT, voters=1, security="none", mode=mode, env=env)
+    load = Load(program, *hosts, 1, size, env, options)
 
     def copied_bytes():
         return sum(array.array("Q", counters.read_bytes())[8::8])
 
-    def is_within_limit():
+    def is_direct():
+        before = routed_bytes(hosts[0])
+        load.send(count)
+        return routed_bytes(hosts[0]) - before < size * count / 100
+
+    def copies_of_a_round():
         before = copied_bytes()
         load.send(count)
-        copies = (copied_bytes() - before) / ((size - 2) * count)
-        print(f"{copies:.3f} copies")
-        return 1 <= copies < expected + 0.2
+        return (copied_bytes() - before) / ((size - 2) * count)
 
-    eventually(is_within_limit)  # the first rounds also open links and grow pools
+    eventually(is_direct)  # until their link is open, messages take the overlay's route
+    copies = [copies_of_a_round() for _ in range(5)]
+    assert 1 <= statistics.median(copies) < expected + 0.2, copies  # a stalled round retransmits, which copies again
 
 
 @pytest.mark.parametrize("workers", [(2, 2), (1, 2)], ids=str)
