@@ -22,6 +22,7 @@ endif()
 
 option(WEFT_WERROR "Treat warnings as errors, for contributors and CI" OFF)
 option(WEFT_LTO "Optimise the libraries at link time, in Release builds" ON)
+option(WEFT_FAT_LTO "Compile the libraries as a build with tests does, so that one can be added without recompiling" OFF)
 option(WEFT_FUZZ "Build the fuzzers with libFuzzer (clang only)" OFF)
 set(WEFT_SANITIZE "" CACHE STRING "Sanitizers for the whole build: address,undefined or thread")
 set(WEFT_CONTROL_PLANE ${control_plane_default} CACHE STRING

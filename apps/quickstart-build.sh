@@ -38,8 +38,8 @@ prepare()
 	weft=$build/apps/weft/weft
 	mkdir -p "$build"
 	echo "building in $build, which takes a few minutes the first time: $build/build.log"
-	# A build with tests stays one; a fresh one needs no test packages.
-	[ -e "$build/build.ninja" ] || options+=(-DBUILD_TESTING=OFF -DWEFT_CONTROL_PLANE=AUTO)
+	# A build with tests stays one; a fresh one needs no test packages, and tests/run can reuse its objects.
+	[ -e "$build/build.ninja" ] || options+=(-DBUILD_TESTING=OFF -DWEFT_FAT_LTO=ON -DWEFT_CONTROL_PLANE=AUTO)
 	# Every time, to find packages that were installed since.
 	quietly "$build/configure.log" cmake --preset release -B "$build" "${options[@]}"
 	sed -n '/^-- perf:/d; /^-- .*install[: ]/s/^-- //p' "$build/configure.log"

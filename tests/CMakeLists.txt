@@ -4,7 +4,8 @@
 pkg_check_modules(CUNIT REQUIRED IMPORTED_TARGET cunit)
 
 # The labels that decide where a test runs are listed in CONTRIBUTING.md.
-add_custom_target(integration_tests) # what the release build needs in tests/run
+add_custom_target(user_tests)        # what tests/run needs
+add_custom_target(integration_tests) # what the release build needs without the unit tests
 add_custom_target(unit_tests)        # what the build with AddressSanitizer needs
 add_custom_target(threaded_tests)    # what the build with ThreadSanitizer needs
 # A test that starts threads is labelled threaded by itself. These test threads that the library starts.
@@ -14,6 +15,13 @@ set(WEFT_THREADED_TESTS
 # These simulations take several times as long under the sanitizers, so only --full runs them there.
 set(WEFT_LONG_SIMULATIONS
     broadcast_ut crdt_ut lossy_ut membership_links_ut membership_ut mirror_ut mtu_ut protocol_ut simulation_ut timer_wheel_ut)
+
+# Hundreds of programs link the same objects, which takes the default linker several times as long.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=lld WEFT_TESTS_HAVE_LLD)
+if(WEFT_TESTS_HAVE_LLD AND NOT CMAKE_EXE_LINKER_FLAGS MATCHES "-fuse-ld" AND NOT CMAKE_CROSSCOMPILING)
+  add_link_options(-fuse-ld=lld LINKER:--threads=1)
+endif()
 
 add_subdirectory(support)
 
@@ -40,6 +48,9 @@ function(weft_unit_test name layer)
     list(APPEND arg_LABELS simulation)
   elseif(NOT "simulation" IN_LIST arg_LABELS)
     list(APPEND arg_LABELS unit)
+    # The tests' own code compiles faster so; the code under test keeps the build's flags.
+    target_compile_options(${name} PRIVATE "$<$<CONFIG:Release>:-O1>"
+                           "$<$<AND:$<CONFIG:Release>,$<C_COMPILER_ID:GNU>>:-Wno-maybe-uninitialized>")
   endif()
   file(STRINGS ${name}.c starts_threads REGEX "pthread_create|weft_thread_start|weft_attach|worker_count = [1-9]")
   if((starts_threads AND NOT arg_LABELS MATCHES "sequential|once") OR name IN_LIST WEFT_THREADED_TESTS)
@@ -49,22 +60,24 @@ function(weft_unit_test name layer)
   set_target_properties(${name} PROPERTIES WEFT_TEST_LABELS "${arg_LABELS}")
 endfunction()
 
-# weft_pytest(FILE): the tests of a pytest file, with the fixtures of tests/system. Those marked `full` become a second
-# test with that label.
+# weft_pytest(FILE): the tests of a pytest file, with the fixtures of tests/system. Those marked `ci` or `full`
+# become further tests with that label.
 function(weft_pytest file)
   cmake_path(ABSOLUTE_PATH file)
   cmake_path(GET file STEM name)
   set(run "${PROJECT_SOURCE_DIR}/tests/system/run" "${PROJECT_BINARY_DIR}" "${file}")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${file}")
-  file(STRINGS "${file}" marked REGEX "pytest\\.mark\\.full")
+  file(STRINGS "${file}" marked REGEX "pytest\\.mark\\.(ci|full)")
   if(NOT marked MATCHES "pytestmark")
-    add_test(NAME ${name} COMMAND ${run} -m "not full")
+    add_test(NAME ${name} COMMAND ${run} --tier default)
     set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 LABELS "system;once")
   endif()
-  if(marked)
-    add_test(NAME ${name}_full COMMAND ${run} -m full)
-    set_tests_properties(${name}_full PROPERTIES TIMEOUT 1800 SKIP_RETURN_CODE 77 LABELS "system;once;full")
-  endif()
+  foreach(tier ci full)
+    if(marked MATCHES "pytest\\.mark\\.${tier}")
+      add_test(NAME ${name}_${tier} COMMAND ${run} --tier ${tier})
+      set_tests_properties(${name}_${tier} PROPERTIES TIMEOUT 1800 SKIP_RETURN_CODE 77 LABELS "system;once;${tier}")
+    endif()
+  endforeach()
 endfunction()
 
 add_subdirectory(numa)
@@ -104,6 +117,9 @@ function(weft_sort_targets directory)
     if(is_test AND type STREQUAL "EXECUTABLE" AND NOT labels MATCHES "unit|fuzz")
       add_dependencies(integration_tests ${target})
     endif()
+    if(is_test AND NOT type STREQUAL "UTILITY" AND NOT labels MATCHES "fuzz|simulation")
+      add_dependencies(user_tests ${target})
+    endif()
   endforeach()
   get_directory_property(children DIRECTORY "${directory}" SUBDIRECTORIES)
   foreach(child ${children})
@@ -112,4 +128,5 @@ function(weft_sort_targets directory)
 endfunction()
 add_custom_target(product)
 add_dependencies(integration_tests product)
+add_dependencies(user_tests product)
 weft_sort_targets("${PROJECT_SOURCE_DIR}")

@@ -11,7 +11,7 @@ add_test(NAME partition_as_nobody_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/as_n
 set_tests_properties(partition_as_nobody_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;once;full"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 # Hundreds of commands. COST: seconds, about: the longest begin first.
-set_tests_properties(usage_test PROPERTIES TIMEOUT 600 COST 50 LABELS "apps;once")
+set_tests_properties(usage_test PROPERTIES TIMEOUT 600 COST 150 LABELS "apps;once")
 set_tests_properties(stream_test PROPERTIES COST 30)
 set_tests_properties(completion_test PROPERTIES LABELS "apps;once")
 # hwloc's plugins, where they are installed, keep memory of their own after they are unloaded.
@@ -54,7 +54,7 @@ add_executable(wireshark_packets wireshark_packets.c)
 target_link_libraries(wireshark_packets PRIVATE ${WEFT_TEST_LAYERS_fabric} Threads::Threads)
 target_include_directories(wireshark_packets PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 add_test(NAME wireshark_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/wireshark_test" "$<TARGET_FILE:wireshark_packets>")
-set_tests_properties(wireshark_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;once"
+set_tests_properties(wireshark_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;ci;once"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
 # Measures, so nothing else is to run beside it.
@@ -88,6 +88,7 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     set_tests_properties(${name} PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;dpdk;once"
       ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps;ASAN_OPTIONS=detect_leaks=0")
   endforeach()
+  set_property(TEST dpdk_xdp_prog_test APPEND PROPERTY LABELS ci) # needs clang
   # Its 26 processes would leave no huge pages to others.
   add_test(NAME dozen_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/dozen_test")
   set_tests_properties(dozen_test PROPERTIES TIMEOUT 300 RUN_SERIAL ON LABELS "apps;dpdk;once"

@@ -6,6 +6,7 @@ import abi
 from builds import HERE, install, lib_dir, run
 from harness import BUILD
 
+pytestmark = pytest.mark.ci
 HEADER = """
 #define WEFT_NAME_MAX 64
 enum weft_mode { WEFT_SLOW, WEFT_FAST };

@@ -8,6 +8,8 @@ import pytest
 from builds import HERE, check_installed, install, lib_dir, only_hwloc, run
 from harness import BUILD, SOURCE
 
+pytestmark = pytest.mark.ci
+
 
 def configure_parent(directory, *options):
     """Returns CMake's output, and the top-level folders of weft from which something would be compiled."""

@@ -25,6 +25,8 @@ FIRST, *LATER = RELEASES = "f32ea8db", "af97b3da", "ecf31787"
 # The first release has no security, mirrors, overlay or tracing.
 ONLY_FIRST = pytest.mark.parametrize("commit", [FIRST], indirect=True)
 ONLY_LATER = pytest.mark.parametrize("commit", LATER, indirect=True)
+LATER_AND_LAST_IN_CI = pytest.mark.parametrize(
+    "commit", [*LATER[:-1], pytest.param(LATER[-1], marks=pytest.mark.ci)], indirect=True)
 FROM_0_2 = pytest.mark.parametrize("commit", LATER[1:], indirect=True)
 PAIRS = [("old", "new"), ("new", "old"), ("old on new libraries", "old")]
 
@@ -217,7 +219,7 @@ def test_a_rolling_upgrade_keeps_values_and_registrations(versions, cluster, hos
     assert holder.popen.poll() is None
 
 
-@ONLY_LATER
+@LATER_AND_LAST_IN_CI
 @pytest.mark.parametrize("security, programs", [("key", ["old"] * 4),
                                                 ("tls", ["new", "old on new libraries", "new", "old"])],
                          ids=["old programs", "mixed programs"])
@@ -234,6 +236,7 @@ def test_a_rolling_upgrade_under_topic_cache_and_lock_traffic(security, programs
     traffic.stop_and_check()
 
 
+@pytest.mark.ci
 @FROM_0_2
 def test_a_rolling_upgrade_keeps_recordings_pins_and_replicated_data(versions, cluster, scratch):
     old, new = versions["old"], versions["new"]

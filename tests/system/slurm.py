@@ -39,7 +39,7 @@ PartitionName=main Nodes=ALL Default=YES State=UP OverSubscribe=FORCE:4
 def require(*programs):
     for program in programs:
         if not shutil.which(program):
-            pytest.skip(f"{program} is missing; .ci/install-packages test full installs it")
+            pytest.skip(f"{program} is missing; .ci/install-packages ci full installs it")
 
 
 def documented_script(name):

@@ -6,7 +6,7 @@ from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, put,
 from cluster import NEEDS_DPDK, ask
 from harness import eventually
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.ci
 
 
 def transport_bytes(host, kind):

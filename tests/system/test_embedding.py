@@ -12,6 +12,7 @@ import pytest
 
 from harness import eventually
 
+pytestmark = pytest.mark.ci
 MIB = 1 << 20
 UDP_SERVER = ["env", "WEFT_LISTEN=udp:127.0.0.1:7000"]
 UDP_CLIENT = ["env", "WEFT_LISTEN=udp:127.0.0.1:7001", "WEFT_PEERS=server=udp:127.0.0.1:7000"]

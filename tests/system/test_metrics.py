@@ -9,6 +9,8 @@ import pytest
 
 from harness import BUILD, SOURCE, eventually
 
+pytestmark = pytest.mark.ci
+
 
 @pytest.fixture
 def start(program):

@@ -31,6 +31,7 @@ from selenium.webdriver.chrome.service import Service
 from cluster import Cluster
 from harness import BUILD, SOURCE, Network, eventually
 
+pytestmark = pytest.mark.ci
 PORT = 9470
 MONITORING = SOURCE / "apps/weftd/monitoring"
 HOSTILE = "<img src=x onerror=document.title=1>\"'\x1b[2J\x9b\n\\"

@@ -13,6 +13,7 @@ from harness import BUILD, PATIENCE, SOURCE, eventually
 from mpi_helpers import has_components
 from slurm import TWO_BY_TWO, documented_script, require, slurm_fixture, two_nodes_fixture  # noqa: F401
 
+pytestmark = pytest.mark.ci
 MIB = 1 << 20
 MELT = Path("/usr/share/lammps/examples/melt/in.melt")
 MPI4PY = "/usr/bin/python3", "-m", "mpi4py"

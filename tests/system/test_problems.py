@@ -13,6 +13,8 @@ from cluster import ask
 from harness import SOURCE, eventually
 from supervision_helpers import apply, shell, supervise
 
+pytestmark = pytest.mark.ci
+
 
 def problems(host, may_miss=False):
     view = ask(host, "top", "-n", 1)

@@ -18,7 +18,7 @@ from harness import BUILD, eventually
 from replay_helpers import record, replay, store
 from topic_helpers import account, numbers, publish, subscribe
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.ci
 FAULTY_DISK = BUILD / "tests/core_services/storage/faulty_disk"
 
 

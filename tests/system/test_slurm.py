@@ -9,6 +9,7 @@ import pytest
 
 from slurm import TWO_BY_TWO, cluster, documented_script, slurm_fixture, two_nodes_fixture  # noqa: F401
 
+pytestmark = pytest.mark.ci
 LAUNCHERS = {"pmix": "pmix", "pmi2": "pmi1", "none": "slurm"}  # what the job calls each value of --mpi
 ONE_BY_DEFAULT = ["pmix", *(pytest.param(mpi, marks=pytest.mark.full) for mpi in ("pmi2", "none"))]
 

@@ -53,6 +53,25 @@ def program():
         yield build
 
 
+def pytest_addoption(parser):
+    parser.addoption("--tier", choices=["default", "ci", "full"], help="run only the tests of this tier")
+
+
+def tier_of(item):
+    """A mark on a test or its parameters overrides that of its file. Of two on the same level, full counts."""
+    for node in reversed(item.listchain()):
+        for tier in "full", "ci":
+            if any(mark.name == tier for mark in node.own_markers):
+                return tier
+    return "default"
+
+
+def pytest_collection_modifyitems(config, items):
+    if tier := config.getoption("tier"):
+        config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
+        items[:] = [item for item in items if tier_of(item) == tier]
+
+
 def pytest_sessionfinish(session, exitstatus):
     """Tells ctest of skipped tests, which count as failures in CI."""
     if exitstatus == 0 and session.config.pluginmanager.get_plugin("terminalreporter").stats.get("skipped"):

@@ -14,7 +14,7 @@ function(erlang_test name carrier labels script)
   set_tests_properties(${name} PROPERTIES TIMEOUT 600 LABELS "${labels};once" SKIP_RETURN_CODE 77
                        ENVIRONMENT "${environment};CARRIER=${carrier}")
 endfunction()
-erlang_test(erlang weft apps run weft_tests weft_port_mapper_tests weft_dist_tests)
+erlang_test(erlang weft "apps;ci" run weft_tests weft_port_mapper_tests weft_dist_tests)
 erlang_test(erlang_cluster weft "apps;full" run weft_cluster_tests)
 erlang_test(erlang_tcp inet_tcp "apps;full" run weft_dist_tests weft_cluster_tests)
 erlang_test(erlang_release weft "apps;full" release "${PROJECT_BINARY_DIR}")
@@ -27,4 +27,4 @@ set_tests_properties(erlang_otp29 PROPERTIES TIMEOUT 900 LABELS "apps;full;once"
 
 add_test(NAME erlang_dialyzer COMMAND "${PROJECT_SOURCE_DIR}/tests/lint/expected-version" erl
          "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" weft.plt "${libraries}/weft/ebin")
-set_tests_properties(erlang_dialyzer PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 LABELS "apps;once")
+set_tests_properties(erlang_dialyzer PROPERTIES SKIP_RETURN_CODE 77 TIMEOUT 600 LABELS "apps;ci;once")

@@ -8,6 +8,7 @@ import pytest
 
 from harness import BUILD, SOURCE, compile_c, compile_cxx
 
+pytestmark = pytest.mark.ci
 HERE = Path(__file__).parent
 ENV = {"PYTHONPATH": str(BUILD / "apps/bindings/python"), "ERL_LIBS": str(BUILD / "apps/bindings/erlang"),
        "ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none", "LC_ALL": "C.UTF-8"}

@@ -16,14 +16,14 @@ endif()
 add_test(NAME foundation
          COMMAND "${WEFT_MIX}" ${tasks}
          WORKING_DIRECTORY "${PROJECT_SOURCE_DIR}/apps/bindings/foundation")
-set_tests_properties(foundation PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
+set_tests_properties(foundation PROPERTIES TIMEOUT 600 LABELS "apps;ci;once" ENVIRONMENT "${foundation_env}"
                      RESOURCE_LOCK foundation_build)
 
 if(TARGET weft-foundation-port)
   foreach(part quick full)
     add_test(NAME foundation_cluster_${part}
              COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/cluster" "${PROJECT_BINARY_DIR}" --only cluster:${part} test/cluster)
-    set_tests_properties(foundation_cluster_${part} PROPERTIES TIMEOUT 600 LABELS "apps;once"
+    set_tests_properties(foundation_cluster_${part} PROPERTIES TIMEOUT 600 LABELS "apps;ci;once"
                          ENVIRONMENT "${foundation_env}" RESOURCE_LOCK foundation_build SKIP_RETURN_CODE 77)
   endforeach()
   set_tests_properties(foundation_cluster_full PROPERTIES LABELS "full;once")
@@ -33,6 +33,6 @@ find_program(WEFT_DIALYZER dialyzer)
 if(WEFT_DIALYZER)
   add_test(NAME foundation_dialyzer COMMAND "${PROJECT_SOURCE_DIR}/tests/lint/expected-version" erl,elixir
            "${CMAKE_CURRENT_SOURCE_DIR}/dialyze" "${CMAKE_CURRENT_BINARY_DIR}")
-  set_tests_properties(foundation_dialyzer PROPERTIES TIMEOUT 600 LABELS "apps;once" ENVIRONMENT "${foundation_env}"
+  set_tests_properties(foundation_dialyzer PROPERTIES TIMEOUT 600 LABELS "apps;ci;once" ENVIRONMENT "${foundation_env}"
                        RESOURCE_LOCK foundation_build SKIP_RETURN_CODE 77)
 endif()

@@ -6,6 +6,7 @@ import pytest
 
 from harness import BUILD
 
+pytestmark = pytest.mark.ci
 ERLANG = """
 ok = weft:start(#{name => <<"erlang">>}),
 {ok, Channel} = weft:open_channel(<<"greet">>, #{active => true}),

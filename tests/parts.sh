@@ -1,0 +1,56 @@
+# SPDX-License-Identifier: Apache-2.0
+# Sourced by tests/run: which tests run in which build. CONTRIBUTING.md explains the labels.
+# shellcheck shell=bash disable=SC2034 # the variables are for tests/run
+
+# Most tests spend their time waiting, so more of them run at once than there are cores.
+cores=-j$(nproc)
+more=-j$((2 * $(nproc)))
+ci_labels='ci|consumer|fuzz|guest|lint|simulation'
+
+# A phase is a preset, what to build there, and the arguments of ctest.
+declare -A phases=(
+	[release]="release user_tests $more -LE ^(full|$ci_labels)$"
+	[release-ci]="release integration_tests $more -L ^($ci_labels)$ -LE ^(full|fuzz)$"
+	[asan]="asan unit_tests $more -L ^(unit|fuzz)$ -LE ^full$"
+	[tsan]="tsan threaded_tests $more -L ^threaded$"
+	[lint]="release integration_tests $cores -L ^lint$"
+	[lint-full]="release integration_tests $cores -L ^lint$ -L ^full$"
+	[guest]="release all $cores -L ^guest$"
+	[release-fuzz]="release all $more -L ^fuzz$"
+	[asan-apps]="asan all $more -LE ^(unit|fuzz|once)$"
+	[tsan-rest]="tsan all $more -LE ^(threaded|once|sequential|apps)$"
+	[clang-tests]="clang all $more -LE ^(once|apps)$"
+	[fuzz]="fuzz fuzzers $cores -L ^fuzz$"
+	[quick]="release all $more -LE ^(full|guest|consumer)$"
+)
+
+# The other tests labelled full, by name. The phase fabric takes those that match no pattern, so that none is left out.
+declare -A topics=(
+	[store]='test_(access|backup|config|coord|credentials|discovery|founder|grants|join|lock|member|mirrors|names|revoc|security)'
+	[services]='test_(adaptive|guards|healing|monitoring|otlp|overlay|problems|rollout|roster|services|supervision|tracing|work)'
+	[data]='test_(cache|events|inference|recordings|replay|topics)|install_conda'
+	[faults]='test_(faults|outages|restarts|scale)'
+	[jobs]='test_(job|libfabric|many_ranks|mpi|slurm)|install_mpi'
+	[bindings]='erlang|foundation|test_(arrays|erlang|foundation|python)'
+	[upgrade]='test_released'
+	[builds]='test_build_types|aarch64|oldest_libraries'
+	[packages]='debs|test_deployment'
+	[distributions]='quickstart_(bookworm|trixie)'
+)
+full="release all $cores -L ^full$ -LE ^(guest|lint)$"
+for topic in "${!topics[@]}"; do
+	phases[$topic]="$full -R ^(${topics[$topic]})"
+done
+phases[fabric]="$full -E ^($(IFS='|' && echo "${topics[*]}"))"
+
+# A part of --full is one phase with the same name, unless it is listed here.
+declare -A phases_of=(
+	[checks]="release-ci asan tsan"
+	[lint]=lint-full
+	[asan]=asan-apps
+	[tsan]=tsan-rest
+	[clang]=clang-tests
+	[fuzz]="release-fuzz fuzz"
+)
+parts=(release checks lint fabric store services data faults jobs bindings upgrade guest builds packages distributions
+	asan tsan clang fuzz)
