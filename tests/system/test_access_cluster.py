@@ -44,6 +44,7 @@ class Load:
         assert self.caller.stdout.endswith("far got 1000\n") and "WEFT_E" not in self.caller.stdout
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("mode", ["key", *(pytest.param(mode, marks=pytest.mark.full) for mode in ("none", "tls"))])
 def test_a_capture_shows_payloads_only_without_security(cluster, network, program, mode):
     first, learner, mirror = cluster.create(3, *PATIENT, voters=1, mirrors=1, security=mode)
