@@ -80,10 +80,10 @@ _weft_config_options()
 _weft_cache_options()
 {
 	case $1 in
-	put) echo "--name= --if-version= --shared --pin --numa= --copies= --wait --follow-links --fill-holes" ;;
+	put) echo "--name= --if-version= --shared --pin --numa= --copies= --wait --follow-links --expand --keep-holes" ;;
 	get) echo "--output= --local" ;;
 	run) echo "--local --copy --no-copy" ;;
-	stage) echo "--follow-links --port=" ;;
+	stage) echo "--follow-links --keep-holes --port=" ;;
 	ls) echo "--names --pins" ;;
 	rm) echo "--if-version= --everywhere" ;;
 	name) echo "--if-version=" ;;

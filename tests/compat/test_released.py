@@ -6,6 +6,7 @@ They are built from the git history. To use one that is installed already, set W
 import json
 import os
 import random
+import re
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -293,9 +294,56 @@ def test_released_programs_read_a_tree_with_a_sparse_file(versions, cluster, scr
     check(mixed.stdout, "old")
     cluster.restart(second, weftd=versions["new"].weftd)
     cluster.await_ready()
-    assert put("--fill-holes").stdout == put(weft=versions["old on new libraries"].weft).stdout == mixed.stdout
+    assert put("--expand").stdout == put(weft=versions["old on new libraries"].weft).stdout == mixed.stdout
     eventually(lambda: put().stdout != mixed.stdout)
     check(put().stdout, "old on new libraries")
+    with_holes = put().stdout.strip()
+    cluster.restart(second, weftd=old.weftd)
+    cluster.await_ready()
+    check(with_holes, "new")
+    refused = second.run(*old.weft, "cache", "get", with_holes, "-o", "copy", check=False)
+    assert refused.returncode == 1 and "put the directory again" in refused.stderr and not (scratch / "copy").exists()
+
+
+@FROM_0_2
+def test_released_programs_read_a_tree_with_hard_links_and_keep_its_id(versions, cluster, scratch):
+    old = versions["old"]
+    first, second = cluster.create(2, "--grace", "10m", voters=1)
+    cluster.start(first)
+    cluster.start(second, weftd=old.weftd)
+    cluster.await_ready()
+    (scratch / "tree").mkdir()
+    for name, size in ("small", 5000), ("large", 2 << 20), ("other", 3 << 20):
+        (scratch / "tree" / name).write_bytes(os.urandom(size))
+    for number, keeps_id in enumerate([True, False]):
+        for name in "small", "large":
+            os.link(scratch / "tree" / name, scratch / f"tree/{name}{number}")
+        blob = succeed(first, "cache", "put", "tree").strip()
+        second.run(*old.weft, "cache", "get", blob, "-o", f"copy{number}", "--timeout", "60s")
+        second.run("diff", "--recursive", "tree", f"copy{number}")
+        released = succeed(second, "cache", "put", "tree", weft=old.weft)
+        assert (blob == released.strip()) == keeps_id
+        assert succeed(first, "cache", "put", "tree", "--expand") == released
+        assert succeed(first, "cache", "put", "tree", weft=versions["old on new libraries"].weft) == released
+
+
+@ONLY_LATER
+def test_the_documented_steps_keep_plain_pins_through_an_upgrade(versions, cluster):
+    steps, = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/guide/cache.md").read_text(), re.DOTALL | re.MULTILINE)
+    before, after = re.split(r"#.*\n", steps)
+    old, hosts = versions["old"], cluster.create(2, "--grace", "10m", voters=1)
+    for host in hosts:
+        cluster.start(host, weftd=old.weftd)
+    cluster.await_ready()
+    blobs = [host.run(*old.weft, "cache", "put", "--pin", input=host.name).stdout.strip() for host in hosts]
+    for host, other in hosts, hosts[::-1]:
+        host.run("sh", "-ec", f'PATH={old.weft[0].parent}:$PATH; {before.replace("OTHER", other.name)}')
+        cluster.restart(host, weftd=versions["new"].weftd)
+        cluster.await_ready()
+        host.run("sh", "-ec", after)
+    for host, blob in zip(hosts, blobs):
+        assert json.loads(succeed(host, "cache", "stat", blob, "--json"))["pinned"]
+        assert succeed(host, "cache", "get", "--local", blob) == host.name
 
 
 @ONLY_LATER

@@ -75,7 +75,12 @@ def test_links_out_of_the_tree_are_reported_or_followed(host, scratch):
     for name in "relative", "absolute", "directory/up", "indirect":
         assert not (scratch / "copy" / name).is_symlink() and (scratch / "copy" / name).read_text() == "one"
     assert (scratch / "copy/inside").is_symlink()
-    for target, why in ("../missing", "cannot follow"), (tree, "directory that contains it"):
+    (tree / "dangling").symlink_to("../missing")
+    followed = cache(host, "put", "tree", "--follow-links")
+    assert "tree/dangling is a dangling link" in followed.stderr and "tree/relative" not in followed.stderr
+    assert cache(host, "run", followed.stdout.strip(), "--", "readlink", "{}/dangling").stdout == "../missing\n"
+    (scratch / "loop").symlink_to("loop")
+    for target, why in ("../loop", "cannot follow"), (tree, "directory that contains it"):
         (tree / "bad").symlink_to(target)
         assert why in cache(host, "put", tree, "--follow-links", check=False).stderr
         (tree / "bad").unlink()
@@ -101,6 +106,34 @@ def test_hard_links_and_holes_take_no_room(host, scratch):
     assert int(cache(host, "run", blob, "--copy", "--", "du", "-sm", "{}").stdout.split()[0]) <= 6
 
 
+def test_hard_links_change_the_id_only_if_they_save_much(host, scratch):
+    tree = scratch / "tree"
+    (tree / "other").write_bytes(os.urandom(3 * MIB))
+    for name in "weights", "lib/small":
+        os.link(tree / name, tree / f"{name}2")
+    host.run("cp", "-r", "tree", "plain")
+    assert put(host, tree) == put(host, scratch / "plain")
+    for directory, make in (tree, "ln"), (scratch / "plain", "cp"):
+        host.run(make, directory / "weights", directory / "weights3")
+    assert put(host, tree) != put(host, tree, "--expand") == put(host, scratch / "plain")
+
+
+def test_a_single_sparse_file_can_keep_its_holes(host, scratch):
+    with open(scratch / "image", "wb") as image:
+        for offset in 5, 70 * MIB:
+            os.pwrite(image.fileno(), b"data", offset)
+        image.truncate(80 * MIB)
+    blob = put(host, scratch / "image", "--keep-holes")
+    assert counter(host, "used_bytes") < 2 * MIB
+    cache(host, "get", blob, "-o", "copy")
+    assert (scratch / "copy").stat().st_blocks * 512 < MIB
+    host.run("sh", "-ec", f"cmp image copy; weft cache get {blob} | cmp - image")
+    cache(host, "run", blob, "--", "cmp", "{}", "image")
+    assert counter(host, "run_copied_bytes") < MIB
+    assert "--keep-holes" in cache(host, "put", "image").stderr
+    assert cache(host, "put", "--keep-holes", input="", check=False).returncode == 2
+
+
 def test_a_stored_sparse_file_opens(host, scratch):
     part = b"data".ljust(1 << 16, b"\0") + b"".join(n.to_bytes(8, "little") for n in (MIB, 1 << 16, 1))
     cache(host, "put", input=part, text=False)
@@ -124,6 +157,23 @@ def test_get_writes_wherever_cp_does(host, scratch):
     for output in "locked/file", "bound", "used":
         host.run(*weft, "cache", "get", file, "-o", scratch / output)
     assert host.run("cat", "locked/file", "source", f"used/{file}").stdout == "small" * 3
+
+
+@pytest.mark.parametrize("mask", ["077", "002"])
+def test_get_follows_the_umask_and_a_setgid_directory_as_cp_does(host, scratch, mask):
+    weft = unprivileged_weft(scratch)
+    host.run("sh", "-ec", """
+        mkdir tree/locked; touch tree/locked/file; chmod 777 tree tree/lib tree/weights; chmod 555 tree/locked
+        mkdir -p team/empty team/used/other; chgrp -R 65534 team; chmod -R 2777 team""")
+    blob = put(host, scratch / "tree", "--shared")
+    for number, words in enumerate([["weft"], weft]):
+        outputs = f"new{number}", ("empty", "used")[number]
+        for output in outputs:
+            host.run("sh", "-ec", f'umask {mask}; "$@"', "-", *words, "cache", "get", blob, "-o", f"team/{output}")
+        host.run("sh", "-ec", f"umask {mask}; cp -r tree team/cp{number}")
+        new, existing, copied = (host.run("sh", "-ec", f"cd team/{name}; stat -c '%A %g' . weights l* l*/*")
+                                 .stdout.splitlines() for name in (*outputs, f"cp{number}"))
+        assert new == copied and existing == ["drwxrwsrwx 65534", *copied[1:]]
 
 
 @pytest.mark.full
@@ -198,6 +248,47 @@ def test_ranks_share_one_tree_which_goes_with_the_last(host, scratch):
     assert (path / "lib/small").read_text() == "small"
     first.kill()
     eventually(lambda: not os.listdir(scratch / "tmp"))
+
+
+@pytest.mark.parametrize("damage", ["rm lib/small", "echo other >lib/small", "touch lib/new", "chmod 0 weights",
+                                    "rm ../list"])
+def test_a_damaged_tree_is_left_to_its_users(host, scratch, damage):
+    weft = unprivileged_weft(scratch)
+    blob = put(host, scratch / "tree", "--shared")
+    first = start_rank(host, weft, blob)
+    host.run("sh", "-ec", f"cd {path_of(first)}; {damage}")
+    ranks = [start_rank(host, weft, blob) for _ in range(2)]
+    path, = set(map(path_of, ranks))
+    assert path != path_of(first) and path_of(first).exists()
+    host.run("diff", "-r", "tree", path)
+    for rank in first, *ranks:
+        rank.stop()
+    eventually(lambda: not os.listdir(scratch / "tmp"))
+
+
+@pytest.mark.parametrize("as_root", [False, True])
+def test_background_processes_keep_the_tree(host, scratch, as_root):
+    weft = ["weft"] if as_root else unprivileged_weft(scratch)
+    blob = put(host, scratch / "tree", "--shared")
+    host.run("sh", "-ec", "mkfifo -m 666 go; touch result; chmod 666 result")
+    later = "read line <go; cmp $0/weights tree/weights && cat $0/lib/small"
+    ended = host.run(*weft, "cache", "run", blob, "--", "sh", "-c", 'setsid sh -c "$0" {} >result 2>&1 & exit 7', later,
+                     check=False)
+    assert ended.returncode == 7
+    host.run(*weft, "cache", "run", blob, "--", "true", "{}")
+    (scratch / "go").write_text("\n")
+    assert eventually((scratch / "result").read_text) == "small"
+    eventually(lambda: not os.listdir(scratch / "tmp"))
+
+
+@pytest.mark.parametrize("source", ["tree", "tree/lib"])
+def test_a_command_can_drop_root_but_not_write_to_its_tree(host, scratch, source):
+    drop_root = unprivileged_weft(scratch)[:4]
+    blob = put(host, scratch / source)
+    cache(host, "run", blob, "--", *drop_root, "diff", "-r", "{}", source)
+    assert "Read-only" in cache(host, "run", blob, "--", "touch", "{}/new", check=False).stderr
+    rank = start_rank(host, ["weft"], blob)
+    assert "denied" in host.run(*drop_root, "ls", path_of(rank), check=False).stderr
 
 
 def test_a_tree_of_another_user_or_of_killed_processes_is_not_used(host, scratch):

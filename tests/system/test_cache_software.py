@@ -25,12 +25,10 @@ def installed(path, advice):
 
 
 def java(directory):
+    """Debian links its settings to /etc, and its sources to a package that may be missing."""
     home = installed(shutil.which("javac"), "needs a JDK").parent.parent
     (directory / "Hello.java").write_text(JAVA)
-    # Debian links the JDK's settings to /etc, and its sources to a package that may be missing.
-    shutil.copytree(home, directory / "jdk", symlinks=True,
-                    ignore=shutil.ignore_patterns("jmods", "src.zip", "docs", "man", "legal"))
-    return directory / "jdk", ("{}/bin/java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", directory / "Hello.java")
+    return home, ("{}/bin/java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", directory / "Hello.java")
 
 
 def typescript(directory):
@@ -55,7 +53,7 @@ def test_it_runs_unprivileged_on_another_host(cluster, scratch, software):
     origin, other = cluster.up(2, *PATIENT, "--allowed-uids", "65534", voters=1)
     weft = unprivileged_weft(scratch)
     tree, command = software(scratch)
-    cache(origin, "put", tree, "--name", "software", "--shared")
+    cache(origin, "put", tree, "--name", "software", "--shared", "--follow-links")
     assert_ran_from_cache(other.run(*weft, "cache", "run", "software", "--", *command).stdout)
     assert not list((scratch / "tmp").glob("weft-cache-run-*"))
 
@@ -64,7 +62,8 @@ def test_it_runs_unprivileged_on_another_host(cluster, scratch, software):
 def test_it_is_staged_under_slurm(software):
     with slurm.cluster(2) as cluster:
         tree, command = software(cluster.directory)
-        script = '#!/bin/bash -e\nid=$(weft cache stage "$1" 2>stage.log)\nsrun weft cache run "$id" -- "${@:2}"\n'
+        script = '#!/bin/bash -e\nid=$(weft cache stage --follow-links "$1" 2>stage.log)\n' \
+                 'srun weft cache run "$id" -- "${@:2}"\n'
         lines = cluster.sbatch(script, *slurm.TWO_BY_TWO, arguments=[tree, *command]).splitlines()
         assert len(lines) == 4, lines
         for line in lines:

@@ -164,3 +164,24 @@ def test_the_documented_staging_runs_a_program_that_only_one_node_can_read(slurm
     assert [(each["host"], each["sum"]) for each in reports(output)] == [
         (host, 4 * sum(data)) for host in ("h1", "h1", "h2", "h2")], output
     slurm.assert_clean()
+
+
+def test_stages_at_once_share_the_caches_and_end_silently(slurm):
+    script = '#!/bin/bash -e\nweft cache stage script & weft cache stage script\nwait $!\n'
+    first, second = slurm.sbatch(script, "--nodes=2").splitlines()
+    assert first == second and len(first) == 64
+    slurm.assert_clean()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("cause", ["port", "setting"])
+def test_a_stage_that_cannot_start_the_caches_says_why(slurm, cause):
+    taker = slurm.nodes[1].start("python3", "-uc", "import socket, time; s = socket.socket(type=socket.SOCK_DGRAM); "
+                                 "s.bind(('', 20000)); print('bound'); time.sleep(600)")
+    taker.expect("bound")
+    command = "weft cache stage --port 20000" if cause == "port" else "WEFT_CACHE_BUDGET=x weft cache stage"
+    output = slurm.sbatch(f"#!/bin/bash\n! {command} script\n", "--nodes=2")
+    taker.kill()
+    assert "cannot run weftd" in output and ("--port" in output) == (cause == "port"), output
+    assert ("is in use" if cause == "port" else "WEFT_CACHE_BUDGET") in output, output
+    slurm.assert_clean()

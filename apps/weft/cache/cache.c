@@ -55,7 +55,8 @@ static bool parse_flag(struct invocation *in, int key)
 		     : key == OPTION_FOLLOW_LINKS ? &in->follow_links
 		     : key == OPTION_COPY         ? &in->copy
 		     : key == OPTION_NO_COPY      ? &in->no_copy
-		     : key == OPTION_FILL_HOLES   ? &in->fill_holes
+		     : key == OPTION_EXPAND       ? &in->expand
+		     : key == OPTION_KEEP_HOLES   ? &in->keep_holes
 		     : key == OPTION_WAIT         ? &in->wait
 						  : NULL;
 

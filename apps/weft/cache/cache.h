@@ -35,7 +35,8 @@ enum {
 	OPTION_PORT,
 	OPTION_WAIT,
 	OPTION_DIR_BUDGET,
-	OPTION_FILL_HOLES,
+	OPTION_EXPAND,
+	OPTION_KEEP_HOLES,
 };
 
 /* clang-format off */
@@ -48,6 +49,8 @@ enum {
 	{0}
 #define FOLLOW_LINKS_OPTION \
 	{"follow-links", OPTION_FOLLOW_LINKS, NULL, 0, "store the targets of links that lead out of the directory", 0}
+#define KEEP_HOLES_OPTION \
+	{"keep-holes", OPTION_KEEP_HOLES, NULL, 0, "store a single sparse file without its holes, for get and run", 0}
 /* clang-format on */
 
 /* A subcommand's arguments and its connection. */
@@ -58,8 +61,8 @@ struct invocation {
 	const char *name, *output, *members, *disk_dir;
 	uint64_t if_version, count, budget_bytes, share_bytes, disk_budget_bytes;
 	int numa_node;
-	bool shared, pin, local, undo, names, pins, everywhere, has_copies, follow_links, copy, no_copy, wait,
-		fill_holes;
+	bool shared, pin, local, undo, names, pins, everywhere, has_copies, follow_links, copy, no_copy, wait, expand,
+		keep_holes;
 	uint32_t copies, port;
 	uint64_t deadline_ns; /* for transferring data */
 	struct weft_cache *cache;
@@ -103,6 +106,8 @@ int cache_get_blob(struct invocation *in, bool as_file, const struct weft_blob *
 /* Leaves *out as it is if the blob is no directory. Raises the limit on open files. */
 int cache_open_directory(struct invocation *in, const struct weft_blob *blob, struct weft_cache_directory **out);
 void cache_restore_file_limit(void);
+/* Whether the directory, which may be NULL, stands for one file. If so, sets *entry. */
+bool cache_is_single_file(const struct weft_cache_directory *directory, struct weft_cache_entry *entry);
 
 /* Reads this host's copy of a name, which needs no majority. */
 int cache_read_stale_name(struct invocation *in, const char *name, uint64_t deadline_ns, struct weft_blob_id *id);

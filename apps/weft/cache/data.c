@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -59,8 +60,8 @@ static void report_link(const char *path, const char *target, void *user)
 	struct invocation *in = user;
 
 	if (++in->outside_link_count <= LINKS_NAMED)
-		(void)command_error("warning: %s/%s is a link out of the directory, to %s", in->arguments[0], path,
-				    target);
+		(void)command_error("warning: %s/%s is a %slink out of the directory, to %s", in->arguments[0], path,
+				    in->follow_links ? "dangling " : "", target);
 }
 
 static int store_directory(struct invocation *in, const struct weft_cache_put_opts *opts, struct weft_blob_id *id)
@@ -70,7 +71,11 @@ static int store_directory(struct invocation *in, const struct weft_cache_put_op
 	raise_file_limit();
 	rc = weft_cache_put_directory(in->cache, in->arguments[0], opts, in->deadline_ns, id);
 	cache_end_progress(in);
-	if (rc == 0 && in->outside_link_count)
+	if (rc == 0 && in->outside_link_count && in->follow_links)
+		(void)command_error("warning: %" PRIu64 " dangling %s", in->outside_link_count,
+				    in->outside_link_count == 1 ? "link is stored as it is"
+								: "links are stored as they are");
+	else if (rc == 0 && in->outside_link_count)
 		(void)command_error("warning: other hosts may lack the targets of %" PRIu64
 				    " link%s; --follow-links stores the targets",
 				    in->outside_link_count, in->outside_link_count == 1 ? "" : "s");
@@ -93,17 +98,17 @@ int cache_store(struct invocation *in, struct weft_blob_id *id)
 	opts.on_progress = cache_show_progress;
 	opts.on_outside_link = report_link;
 	opts.follow_links = in->follow_links;
-	opts.keep_holes = !in->fill_holes;
+	opts.compact = !in->expand;
 	opts.user = in;
 	(void)fstat(fd, &info);
-	if (S_ISREG(info.st_mode) && info.st_size - info.st_blocks * 512 > HOLES_REPORTED_BYTES &&
+	if (!in->keep_holes && S_ISREG(info.st_mode) && info.st_size - info.st_blocks * 512 > HOLES_REPORTED_BYTES &&
 	    lseek(fd, 0, SEEK_CUR) == 0 && !is_stdin && lseek(fd, 0, SEEK_HOLE) < info.st_size)
-		(void)command_error("warning: the holes of %s take memory; they take none if you put its directory",
+		(void)command_error("warning: the holes of %s take memory; --keep-holes leaves them out",
 				    in->arguments[0]);
 	if (!is_stdin)
 		(void)lseek(fd, 0, SEEK_SET);
 	progress_start(&in->progress, "storing", 0, fd);
-	if (!is_stdin && S_ISDIR(info.st_mode)) {
+	if (!is_stdin && (S_ISDIR(info.st_mode) || (in->keep_holes && S_ISREG(info.st_mode)))) {
 		rc = store_directory(in, &opts, id);
 	} else {
 		rc = weft_cache_put_fd(in->cache, fd, &opts, in->deadline_ns, id);
@@ -152,6 +157,8 @@ static int run_put(struct invocation *in)
 
 	if (in->has_copies && !in->copies)
 		usage_error("--copies needs at least 1; `weft cache pin --copies 0` ends a pin");
+	if (in->keep_holes && (in->expand || !in->argument_count || strcmp(in->arguments[0], "-") == 0))
+		usage_error("--keep-holes needs the path of a file, and excludes --expand");
 	rc = (in->name ? check_name(in) : 0) ?: (in->wait ? check_pinned(in, &awaits_copies) : 0) ?: cache_store(in, &id);
 	if (rc < 0)
 		return cluster_status(rc);
@@ -183,7 +190,9 @@ static const struct argp_option put_options[] = {
 	{"copies", OPTION_COPIES, "N", 0, "pin it, or its name, cluster-wide on this many hosts or 'all'", 0},
 	{"wait", OPTION_WAIT, NULL, 0, "wait until it is as durable as its pins ask", 0},
 	FOLLOW_LINKS_OPTION,
-	{"fill-holes", OPTION_FILL_HOLES, NULL, 0, "store sparse files whole, so that weft 0.2 can read them", 0},
+	KEEP_HOLES_OPTION,
+	{"expand", OPTION_EXPAND, NULL, 0, "store a directory's hard links and sparse files whole, as weft 0.2 does",
+	 0},
 	CACHE_OPTIONS};
 const struct subcommand cache_put = {
 	put_options, "[FILE|DIRECTORY]", "Store a file, a directory or standard input, and print its id.", 0, 1, false,
@@ -232,46 +241,73 @@ int cache_open_directory(struct invocation *in, const struct weft_blob *blob, st
 	return end_get(in, weft_cache_directory_open(in->cache, &blob->id, &opts, in->deadline_ns, out));
 }
 
-static bool write_blob(struct invocation *in, const struct weft_blob *blob, int fd)
+bool cache_is_single_file(const struct weft_cache_directory *directory, struct weft_cache_entry *entry)
 {
-	progress_start(&in->progress, "writing", blob->size_bytes, fd);
-	for (uint64_t done = 0; done < blob->size_bytes;) {
-		uint64_t rest = blob->size_bytes - done;
-		ssize_t written = write(fd, (const char *)blob->data + done, rest < WRITE_BYTES ? rest : WRITE_BYTES);
+	struct weft_cache_entry first;
 
-		if (written < 0 && errno != EINTR)
-			return false;
-		done += written > 0 ? (uint64_t)written : 0;
-		cache_show_progress(done, blob->size_bytes, in);
-	}
-	cache_end_progress(in);
+	if (!directory || weft_cache_directory_count(directory) != 1 ||
+	    weft_cache_directory_entry(directory, 0, &first, sizeof first) < 0 || !S_ISREG(first.mode) ||
+	    strcmp(first.path, WEFT_CACHE_SINGLE_FILE) != 0)
+		return false;
+	*entry = first;
 	return true;
 }
 
-static bool write_output(struct invocation *in, const struct weft_blob *blob, const char *path, bool in_place)
+static bool write_range(struct invocation *in, const struct weft_cache_entry *file, struct weft_cache_extent range,
+			int fd)
+{
+	for (uint64_t at = range.offset, end = at + range.len_bytes; at < end;) {
+		ssize_t written = write(fd, (const char *)file->data + at, MIN(end - at, WRITE_BYTES));
+
+		if (written < 0 && errno != EINTR)
+			return false;
+		at += written > 0 ? (uint64_t)written : 0;
+		cache_show_progress(at, file->size_bytes, in);
+	}
+	return true;
+}
+
+/* Only an empty file can take holes. */
+static bool write_blob(struct invocation *in, const struct weft_cache_entry *file, int fd, bool is_empty)
+{
+	struct stat info;
+	bool has_holes = file->extents && is_empty && fstat(fd, &info) == 0 && S_ISREG(info.st_mode), is_written;
+
+	progress_start(&in->progress, "writing", file->size_bytes, fd);
+	is_written = has_holes ? ftruncate(fd, (off_t)file->size_bytes) == 0
+			       : write_range(in, file, (struct weft_cache_extent){0, file->size_bytes}, fd);
+	for (size_t i = 0; has_holes && is_written && i < file->extent_count; i++)
+		is_written = lseek(fd, (off_t)file->extents[i].offset, SEEK_SET) >= 0 &&
+			     write_range(in, file, file->extents[i], fd);
+	if (is_written)
+		cache_end_progress(in);
+	return is_written;
+}
+
+static bool write_output(struct invocation *in, const struct weft_cache_entry *file, const char *path, bool in_place)
 {
 	int fd = cache_output_open(path, in_place);
 
-	return fd >= 0 && cache_output_close(fd, path, write_blob(in, blob, fd));
+	return fd >= 0 && cache_output_close(fd, path, write_blob(in, file, fd, true));
 }
 
-static int copy_blob(struct invocation *in, const struct weft_blob *blob, bool to_file)
+static int copy_blob(struct invocation *in, const struct weft_cache_entry *file, bool to_file)
 {
 	const char *path = in->output, *slash = strrchr(in->arguments[0], '/');
 	char inside[PATH_MAX + WEFT_CACHE_NAME_MAX];
 	struct stat info;
 
 	if (!to_file)
-		return write_blob(in, blob, STDOUT_FILENO) ? 0 : fail_on("standard output");
+		return write_blob(in, file, STDOUT_FILENO, false) ? 0 : fail_on("standard output");
 	if (stat(path, &info) == 0 && S_ISDIR(info.st_mode)) {
 		snprintf(inside, sizeof inside, "%s/%s", path, slash ? slash + 1 : in->arguments[0]);
 		path = inside;
 	}
-	if (write_output(in, blob, path, false))
+	if (write_output(in, file, path, false))
 		return 0;
 	/* A file may be writable but not replaceable: it is a mount point, or its directory is read-only or sticky. */
 	if ((errno == EBUSY || errno == EACCES || errno == EPERM || errno == EROFS) &&
-	    write_output(in, blob, path, true))
+	    write_output(in, file, path, true))
 		return 0;
 	return fail_on(path);
 }
@@ -281,6 +317,7 @@ static int run_get(struct invocation *in)
 	bool to_file = in->output && strcmp(in->output, "-") != 0;
 	struct weft_cache_directory *directory = NULL;
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft_cache_entry file;
 	const struct weft_blob *blob;
 	int status, rc;
 
@@ -289,11 +326,12 @@ static int run_get(struct invocation *in)
 	rc = cache_get_blob(in, false, &blob);
 	if (rc < 0)
 		return cluster_status(rc);
+	file = (struct weft_cache_entry){.data = blob->data, .size_bytes = blob->size_bytes};
 	rc = cache_open_directory(in, blob, &directory);
 	if (rc < 0)
 		status = cluster_status(rc);
-	else if (!directory)
-		status = copy_blob(in, blob, to_file);
+	else if (!directory || cache_is_single_file(directory, &file))
+		status = copy_blob(in, &file, to_file);
 	else if (to_file)
 		status = tree_copy(in, directory, in->output);
 	else

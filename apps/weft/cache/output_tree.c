@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #define TEMPLATE ".weft-XXXXXX"
+#define ROOT "tree"
 
 /* Advances *index to the next entry that is directly in the root. */
 static bool next_top_entry(const struct weft_cache_directory *directory, size_t *index, struct weft_cache_entry *entry)
@@ -44,12 +45,12 @@ static bool move_entry(int from, int to, const struct weft_cache_entry *entry)
 	bool is_read_only = S_ISDIR(entry->mode) && !(entry->mode & S_IWUSR);
 
 	if (is_read_only)
-		(void)fchmodat(from, entry->path, S_IRWXU, 0);
+		tree_set_owner_mode(from, entry->path, S_IRWXU);
 	if (renameat2(from, entry->path, to, entry->path, RENAME_NOREPLACE) < 0 &&
 	    (errno != EINVAL || renameat(from, entry->path, to, entry->path) < 0)) /* NFS lacks the flag */
 		return false;
 	if (is_read_only)
-		(void)fchmodat(to, entry->path, entry->mode & ACCESSPERMS, 0);
+		tree_set_owner_mode(to, entry->path, entry->mode);
 	return true;
 }
 
@@ -101,18 +102,29 @@ static bool replace_empty(char temporary[PATH_MAX], int root, const char *path)
 		return false;
 	stpcpy(temporary, sibling);
 	(void)fchmod(root, old.st_mode & ALLPERMS);
-	return rename(temporary, path) == 0;
+	return fstat(root, &new) == 0 && new.st_mode == old.st_mode &&rename(temporary, path) == 0;
+}
+
+/* The root lies in a private directory, so that it can be created as mkdir(1) would: with the umask, default ACL and setgid bit. */
+static int write_new(struct invocation *in, const struct tree_source *source, int temporary, const char *path)
+{
+	int root = mkdirat(temporary, ROOT, ACCESSPERMS) == 0 ? openat(temporary, ROOT, OPEN_DIRECTORY) : -1;
+	int rc = root < 0 ? weft_set_error(WEFT_EIO, "%.400s: %m", path) : tree_write(in, source, root, path);
+
+	if (rc == 0 && renameat(temporary, ROOT, AT_FDCWD, path) < 0)
+		rc = weft_set_error(WEFT_EIO, "%.400s: %m", path);
+	if (root >= 0)
+		close(root);
+	return rc;
 }
 
 /* output is -1 if the path does not exist. */
 static int write_and_rename(struct invocation *in, const struct tree_source *source, int output, const char *path)
 {
 	char temporary[PATH_MAX];
-	mode_t mask = umask(0);
 	bool is_renamed = false;
 	int root, rc;
 
-	umask(mask);
 	if (output < 0)
 		name_sibling(temporary, path, TEMPLATE);
 	else
@@ -120,12 +132,11 @@ static int write_and_rename(struct invocation *in, const struct tree_source *sou
 	if (!mkdtemp(temporary))
 		return weft_set_error(WEFT_EIO, "%.400s: %m", path);
 	root = open(temporary, OPEN_DIRECTORY);
-	rc = root < 0 ? weft_set_error(WEFT_EIO, "%.400s: %m", path) : tree_write(in, source, root, path);
-	if (rc == 0 && output < 0) {
-		(void)fchmod(root, ~mask & ACCESSPERMS);
-		is_renamed = rename(temporary, path) == 0;
-		rc = is_renamed ? 0 : weft_set_error(WEFT_EIO, "%.400s: %m", path);
-	} else if (rc == 0) {
+	if (root < 0)
+		rc = weft_set_error(WEFT_EIO, "%.400s: %m", path);
+	else
+		rc = output < 0 ? write_new(in, source, root, path) : tree_write(in, source, root, path);
+	if (rc == 0 && output >= 0) {
 		is_renamed = replace_empty(temporary, root, path);
 		rc = is_renamed ? 0 : move_entries(source->directory, root, output, path);
 	}

@@ -214,15 +214,28 @@ int passthrough_add(struct passthrough *system, int fd, uint64_t size_bytes, uin
 	return name;
 }
 
+int passthrough_stop(struct passthrough *system)
+{
+	if (system->has_thread && eventfd_write(system->stop_fd, 1) == 0)
+		pthread_join(system->thread, NULL);
+	if (system->stop_fd >= 0)
+		close(system->stop_fd);
+	system->has_thread = false;
+	system->stop_fd = -1;
+	return system->fd;
+}
+
+void passthrough_serve(struct passthrough *system, int stop_fd)
+{
+	system->stop_fd = stop_fd;
+	serve(system);
+}
+
 void passthrough_close(struct passthrough *system)
 {
 	if (!system)
 		return;
-	if (system->has_thread && eventfd_write(system->stop_fd, 1) == 0)
-		pthread_join(system->thread, NULL);
-	if (system->fd >= 0)
+	if (passthrough_stop(system) >= 0)
 		close(system->fd);
-	if (system->stop_fd >= 0)
-		close(system->stop_fd);
 	free(system);
 }

@@ -17,6 +17,10 @@ bool passthrough_is_likely(void);
 struct passthrough *passthrough_mount(const char *path, uint32_t file_count);
 /* Returns the new file's name, which is a number, or -1 with errno. Borrows fd. */
 int passthrough_add(struct passthrough *system, int fd, uint64_t size_bytes, uint32_t mode);
+/* Ends the thread, so that a forked process can take over. Returns the descriptor that it must keep. */
+int passthrough_stop(struct passthrough *system);
+/* After that, serves on the calling thread until stop_fd is readable. Takes stop_fd. */
+void passthrough_serve(struct passthrough *system, int stop_fd);
 /* Files that are open stay readable. Takes system, which may be NULL. */
 void passthrough_close(struct passthrough *system);
 

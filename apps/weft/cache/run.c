@@ -6,6 +6,7 @@
 #include "cache/tree.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -15,10 +16,13 @@
 #define STATUS_CANNOT_RUN 126
 #define STATUS_NO_COMMAND 127
 #define BLOB_FILE "blob"
+#define SINGLE_FILE_MANIFEST_BYTES 128 /* at most */
 
 struct run_content {
 	const struct weft_blob *blob;
 	struct weft_cache_directory *directory; /* NULL unless it is needed */
+	const char *file;                       /* the path in the tree that {} stands for, or NULL for the root */
+	struct passthrough *mounted_files;      /* may be NULL */
 	char pid[16], descriptors[32];          /* /proc/PID/fd, which also works where descriptors are closed */
 };
 
@@ -43,16 +47,41 @@ static char *substitute(const char *argument, const char *path)
 	return result;
 }
 
-/* Passes signals on, except those from the terminal, which the command gets anyway. */
-static int supervise(struct child *child, const sigset_t *signals)
+/*
+ * Exits with the command's status, and leaves the tree to its background processes. The guard holds the tree until they have
+ * ended, but kills them if its socket closes. So a forked process keeps that open, and serves the mounted files.
+ */
+static _Noreturn void exit_before_descendants(const struct child *child, struct passthrough *files, int status)
 {
+	int kept[] = {child->fd, files ? passthrough_stop(files) : -1};
+	pid_t pid = fork();
+
+	if (pid > 0)
+		_exit(status);
+	if (pid == 0)
+		shared_tree_detach(kept, 2);
+	if (files)
+		passthrough_serve(files, child->fd);
+	while (poll(&(struct pollfd){.fd = child->fd, .events = POLLIN}, 1, -1) < 0)
+		continue;
+	_exit(status);
+}
+
+/* Passes signals on, except those from the terminal, which the command gets anyway. */
+static int supervise(struct child *child, const sigset_t *signals, struct passthrough *files)
+{
+	int status;
+
 	while (!weft__child_has_ended(child)) {
 		siginfo_t info;
 
 		if (sigwaitinfo(signals, &info) > 0 && info.si_signo != SIGCHLD && info.si_code != SI_KERNEL)
 			weft__child_signal_command(child, info.si_signo);
 	}
-	return weft__child_exit_status(weft__child_reap(child));
+	status = weft__child_exit_status(weft__child_collect(child));
+	if (child->pid)
+		exit_before_descendants(child, files, status);
+	return status;
 }
 
 /* execvp would hand a blob that is no program to the shell. */
@@ -63,12 +92,16 @@ static void execute(char **argv, void *user)
 	(strchr(argv[0], '/') ? execv : execvp)(argv[0], argv);
 }
 
-static int spawn_and_wait(char **command, const char *blob_path, int held_fd)
+static int spawn_and_wait(char **command, const char *blob_path, int held_fd, struct passthrough *files)
 {
 	static const int forwarded[] = {SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 	sigset_t signals, before;
-	struct child_spec spec = {
-		.argv = command, .mask = &before, .group = CHILD_CALLERS_GROUP, .exec = execute, .held_fd = held_fd};
+	struct child_spec spec = {.argv = command,
+				  .mask = &before,
+				  .group = CHILD_CALLERS_GROUP,
+				  .exec = execute,
+				  .held_fd = held_fd,
+				  .keeps_leftovers = held_fd >= 0};
 	struct child child = {0};
 	int error;
 
@@ -79,7 +112,7 @@ static int spawn_and_wait(char **command, const char *blob_path, int held_fd)
 	pthread_sigmask(SIG_BLOCK, &signals, &before);
 	error = weft__child_start(&spec, &child) ? child.exec_error : errno;
 	if (!error)
-		return supervise(&child, &signals);
+		return supervise(&child, &signals, files);
 	if (child.pid)
 		weft__child_reap(&child);
 	errno = error;
@@ -90,14 +123,14 @@ static int spawn_and_wait(char **command, const char *blob_path, int held_fd)
 	return error == ENOENT ? STATUS_NO_COMMAND : STATUS_CANNOT_RUN;
 }
 
-static int run_with_path(const struct invocation *in, const char *path, int held_fd)
+static int run_with_path(const struct invocation *in, const struct run_content *content, const char *path, int held_fd)
 {
 	int count = in->argument_count - 1, made = 0, status;
 	char **command = calloc((size_t)count + 1, sizeof *command);
 
 	while (command && made < count && (command[made] = substitute(in->arguments[made + 1], path)))
 		made++;
-	status = command && command[0] && made == count ? spawn_and_wait(command, path, held_fd)
+	status = command && command[0] && made == count ? spawn_and_wait(command, path, held_fd, content->mounted_files)
 							: fail_on("the command's arguments");
 	while (made > 0)
 		free(command[--made]);
@@ -118,7 +151,7 @@ static int run_from_memory(const struct invocation *in, const struct run_content
 	char path[64];
 
 	snprintf(path, sizeof path, "%s/%d", content->descriptors, weft_blob_fd(content->blob));
-	return run_with_path(in, path, -1);
+	return run_with_path(in, content, path, -1);
 }
 
 static struct tree_source source_of(const struct run_content *content)
@@ -146,14 +179,14 @@ static int open_tree(const struct run_content *content, const char *suffix, stru
 static int run_in_tree(const struct invocation *in, const struct run_content *content, const struct shared_tree *tree,
 		       const char *root)
 {
-	char path[PATH_MAX + sizeof BLOB_FILE];
+	char path[PATH_MAX + NAME_MAX];
 
-	snprintf(path, sizeof path, "%s%s", root, weft_blob_is_directory(content->blob) ? "" : "/" BLOB_FILE);
-	return run_with_path(in, path, tree->watchdog_fd);
+	snprintf(path, sizeof path, "%s%s%s", root, content->file ? "/" : "", content->file ?: "");
+	return run_with_path(in, content, path, tree->watchdog_fd);
 }
 
 /* Returns an exit status, or -1 if the command has not run. */
-static int run_mounted(struct invocation *in, const struct run_content *content)
+static int run_mounted(struct invocation *in, struct run_content *content)
 {
 	struct tree_source source = source_of(content);
 	struct mounted_tree mounted;
@@ -164,16 +197,23 @@ static int run_mounted(struct invocation *in, const struct run_content *content)
 	if (!mounted_tree_file_count(&source) || open_tree(content, "mount", &tree) < 0)
 		return -1;
 	if (mounted_tree_open(&tree, &source, &mounted) && shared_tree_fill(in, &tree, &source) == 0 &&
-	    mounted_tree_attach(&tree, &source, &mounted))
+	    mounted_tree_attach(&source, &mounted)) {
+		content->mounted_files = mounted.files;
 		status = run_in_tree(in, content, &tree, mounted.path);
+	}
 	mounted_tree_close(&mounted);
 	shared_tree_close(&tree);
 	return status;
 }
 
+static int open_directory(struct invocation *in, struct run_content *content)
+{
+	return content->directory ? 0 : cache_open_directory(in, content->blob, &content->directory);
+}
+
 static int fill_tree(struct invocation *in, struct run_content *content, struct shared_tree *tree)
 {
-	int rc = content->directory ? 0 : cache_open_directory(in, content->blob, &content->directory);
+	int rc = open_directory(in, content);
 	struct tree_source source = source_of(content);
 
 	source.large_files = in->no_copy ? LARGE_LINKED : LARGE_COPIED;
@@ -185,6 +225,22 @@ static int fill_tree(struct invocation *in, struct run_content *content, struct 
 		rc = 0;
 	}
 	return rc ?: shared_tree_fill(in, tree, &source);
+}
+
+/* Root's command gets the copy through a mount, where the host allows that. */
+static int run_in_copy(const struct invocation *in, const struct run_content *content, const struct shared_tree *tree)
+{
+	if (geteuid() == 0 && !in->copy && !in->no_copy) {
+		struct mounted_tree mounted;
+		int status = mounted_tree_open(tree, NULL, &mounted) && mounted_tree_attach(NULL, &mounted)
+				     ? run_in_tree(in, content, tree, mounted.path)
+				     : -1;
+
+		mounted_tree_close(&mounted);
+		if (status >= 0)
+			return status;
+	}
+	return run_in_tree(in, content, tree, tree->path);
 }
 
 /* Returns an exit status, or an error if the command has not run. Links to this process's descriptors cannot be shared. */
@@ -200,8 +256,21 @@ static int run_copied(struct invocation *in, struct run_content *content, bool m
 	if (!in->no_copy) /* the parts may be evicted now */
 		weft_cache_directory_close(&content->directory);
 	if (rc == 0)
-		rc = run_in_tree(in, content, &tree, tree.path);
+		rc = run_in_copy(in, content, &tree);
 	shared_tree_close(&tree);
+	return rc;
+}
+
+/* Only a tiny manifest can stand for a single file, so other directories need not be opened for this. */
+static int find_file(struct invocation *in, struct run_content *content)
+{
+	int rc = content->blob->size_bytes <= SINGLE_FILE_MANIFEST_BYTES ? open_directory(in, content) : 0;
+	struct weft_cache_entry entry;
+
+	if (!weft_blob_is_directory(content->blob))
+		content->file = BLOB_FILE;
+	else if (cache_is_single_file(content->directory, &entry))
+		content->file = WEFT_CACHE_SINGLE_FILE;
 	return rc;
 }
 
@@ -212,11 +281,9 @@ static int run_content(struct invocation *in, struct run_content *content)
 	int rc;
 
 	if (!uses_path(in) || (in->no_copy && !is_directory))
-		return cluster_status(cache_open_directory(in, content->blob, &content->directory))
-			       ?: run_from_memory(in, content);
+		return cluster_status(open_directory(in, content)) ?: run_from_memory(in, content);
 	rc = run_copied(in, content, in->copy || in->no_copy || !passthrough_is_likely());
-	if (rc == -WEFT_EAGAIN && (rc = cache_open_directory(in, content->blob, &content->directory)) == 0 &&
-	    (rc = run_mounted(in, content)) < 0)
+	if (rc == -WEFT_EAGAIN && (rc = open_directory(in, content)) == 0 && (rc = run_mounted(in, content)) < 0)
 		rc = run_copied(in, content, true);
 	if (rc >= 0 || is_directory || in->copy)
 		return rc < 0 ? cluster_status(rc) : rc;
@@ -239,7 +306,7 @@ static int run_run(struct invocation *in)
 	status = cluster_status(cache_get_blob(in, true, &content.blob));
 	if (status != 0)
 		return status;
-	status = run_content(in, &content);
+	status = cluster_status(find_file(in, &content)) ?: run_content(in, &content);
 	weft_cache_directory_close(&content.directory);
 	weft_blob_release(content.blob);
 	return status;
@@ -247,7 +314,7 @@ static int run_run(struct invocation *in)
 
 static const struct argp_option run_options[] = {{"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
 						 {"copy", OPTION_COPY, NULL, OPTION_EXACT,
-						  "copy large files even where they could be mounted", 0},
+						  "copy all files, and mount nothing", 0},
 						 {"no-copy", OPTION_NO_COPY, NULL, 0,
 						  "give large files paths in /proc instead of copying them", 0},
 						 CACHE_OPTIONS};

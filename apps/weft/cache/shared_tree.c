@@ -2,7 +2,7 @@
 /*
  * The directory in $TMPDIR that a user's processes share for one version. Each holds a shared lock on it, and whoever gets the
  * exclusive lock removes it. A watchdog process does that for a killed command, and the next command for a killed watchdog. A
- * tree without users is never reused, because a crash or a cleaner of temporary files may have damaged it.
+ * tree without users is never reused, because a crash may have damaged it. One that has changed is left to its users.
  */
 #include "cache/tree.h"
 
@@ -17,7 +17,7 @@
 #include <unistd.h>
 
 #define PREFIX "weft-cache-run-"
-#define COMPLETE "tree"
+#define COMPLETE SHARED_TREE_CONTENT
 #define PARTIAL "partial"
 #define WRITE_LOCK "lock"
 #define ATTEMPTS_MAX 1000
@@ -73,7 +73,17 @@ static void remove_unused_trees(int parent, const char *prefix)
 		close(listed);
 }
 
-/* Fails with errno. Skips names that other users have taken. */
+static bool is_damaged(const struct shared_tree *tree)
+{
+	int root = openat(tree->fd, COMPLETE, OPEN_DIRECTORY);
+	bool is_intact = root < 0 ? errno == ENOENT : tree_check_passes(tree->fd, root);
+
+	if (root >= 0)
+		close(root);
+	return !is_intact;
+}
+
+/* Fails with errno. Skips names that other users have taken, and damaged trees. */
 static bool lock_directory(struct shared_tree *tree, const char *prefix, const char *key)
 {
 	for (unsigned int attempt = 0, taken = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -85,32 +95,48 @@ static bool lock_directory(struct shared_tree *tree, const char *prefix, const c
 			taken += errno != ENOENT;
 			continue;
 		}
-		if (!is_own(tree->fd))
+		if (!is_own(tree->fd)) {
 			taken++;
-		else if (flock(tree->fd, LOCK_SH) == 0 && has_name(tree->parent, tree->name, tree->fd))
-			return true;
+		} else if (flock(tree->fd, LOCK_SH) == 0 && has_name(tree->parent, tree->name, tree->fd)) {
+			if (!is_damaged(tree))
+				return true;
+			remove_if_unused(tree->parent, tree->name, tree->fd);
+			taken++;
+		}
 		close(tree->fd);
 	}
 	errno = ENOLCK;
 	return false;
 }
 
-/* It keeps no other descriptor, so that it delays neither the holder nor a reader of the command's output. */
-static _Noreturn void watch(const struct shared_tree *tree, int lifeline)
+/* Other descriptors would delay the holder, or a reader of the command's output. */
+void shared_tree_detach(const int *kept_fds, size_t count)
 {
-	int kept[] = {tree->parent, tree->fd, lifeline}, last = 0;
+	int last = 0;
 	sigset_t all;
-	char byte;
 
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, NULL);
 	(void)setsid();
-	for (size_t i = 0; i < sizeof kept / sizeof *kept; i++)
-		last = kept[i] > last ? kept[i] : last;
-	for (int fd = 0; fd < last; fd++)
-		if (fd != kept[0] && fd != kept[1] && fd != kept[2])
+	(void)!chdir("/");
+	for (size_t i = 0; i < count; i++)
+		last = kept_fds[i] > last ? kept_fds[i] : last;
+	for (int fd = 0; fd < last; fd++) {
+		size_t i = 0;
+
+		while (i < count && kept_fds[i] != fd)
+			i++;
+		if (i == count)
 			close(fd);
+	}
 	closefrom(last + 1);
+}
+
+static _Noreturn void watch(const struct shared_tree *tree, int lifeline)
+{
+	char byte;
+
+	shared_tree_detach((int[]){tree->parent, tree->fd, lifeline}, 3);
 	while (read(lifeline, &byte, 1) > 0)
 		continue;
 	remove_if_unused(tree->parent, tree->name, tree->fd);
@@ -180,14 +206,19 @@ bool shared_tree_can_execute(const struct shared_tree *tree)
 
 static int write_content(struct invocation *in, const struct shared_tree *tree, const struct tree_source *source)
 {
+	mode_t mask;
 	int root, rc;
 
 	tree_remove(tree->fd, PARTIAL); /* of a killed process */
 	root = mkdirat(tree->fd, PARTIAL, S_IRWXU) == 0 ? openat(tree->fd, PARTIAL, OPEN_DIRECTORY) : -1;
 	if (root < 0)
 		return weft_set_error(WEFT_EIO, "%.400s: %m", tree->path);
+	mask = umask(0); /* the tree is the same for all processes */
 	rc = tree_write(in, source, root, tree->path);
-	(void)fchmod(root, S_IRUSR | S_IXUSR);
+	umask(mask);
+	(void)fchmod(root, source->mode_mask);
+	if (rc == 0 && !tree_check_record(tree->fd, root, source))
+		rc = weft_set_error(WEFT_EIO, "%.400s: %m", tree->path);
 	close(root);
 	if (rc == 0 && renameat(tree->fd, PARTIAL, tree->fd, COMPLETE) < 0)
 		rc = weft_set_error(WEFT_EIO, "%.400s: %m", tree->path);

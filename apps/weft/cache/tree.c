@@ -52,6 +52,14 @@ void tree_remove(int parent, const char *name) /* NOLINT(misc-no-recursion): as 
 	(void)unlinkat(parent, name, AT_REMOVEDIR);
 }
 
+void tree_set_owner_mode(int parent, const char *path, mode_t mode)
+{
+	struct stat info;
+
+	if (fstatat(parent, path, &info, AT_SYMLINK_NOFOLLOW) == 0) /* some file systems have no modes */
+		(void)fchmodat(parent, path, (info.st_mode & ALLPERMS & ~(mode_t)S_IRWXU) | (mode & S_IRWXU), 0);
+}
+
 uint64_t tree_bytes(const struct weft_cache_directory *directory)
 {
 	struct weft_cache_entry entry;
@@ -211,7 +219,8 @@ static int write_entries(struct extraction *extraction)
 	for (size_t i = 0; i < extraction->count; i++) {
 		entry = tree_entry(source, i);
 		extraction->in->progress.total_bytes += copied_bytes(source, &entry);
-		if (S_ISDIR(entry.mode) && mkdirat(extraction->root, entry.path, S_IRWXU) < 0)
+		if (S_ISDIR(entry.mode) &&
+		    mkdirat(extraction->root, entry.path, (entry.mode & source->mode_mask) | S_IRWXU) < 0)
 			return failed(extraction, entry.path);
 	}
 	rc = parallel_for(howmany(extraction->count, BATCH_ENTRIES), write_batch, extraction);
@@ -220,11 +229,11 @@ static int write_entries(struct extraction *extraction)
 		if (!write_link(extraction, &entry))
 			return failed(extraction, entry.path);
 	}
-	/* Last and backwards, because a mode may forbid writing. Some file systems have no modes. */
+	/* Last and backwards, because a mode may forbid writing. */
 	for (size_t i = extraction->count; rc == 0 && i-- > 0;) {
 		entry = tree_entry(source, i);
-		if (S_ISDIR(entry.mode))
-			(void)fchmodat(extraction->root, entry.path, entry.mode & source->mode_mask, 0);
+		if (S_ISDIR(entry.mode) && (entry.mode & source->mode_mask & S_IRWXU) != S_IRWXU)
+			tree_set_owner_mode(extraction->root, entry.path, entry.mode & source->mode_mask);
 	}
 	return rc;
 }
@@ -237,12 +246,10 @@ int tree_write(struct invocation *in, const struct tree_source *source, int root
 					.shown_root = shown_root,
 					.count = tree_count(source),
 					.progress_lock = PTHREAD_MUTEX_INITIALIZER};
-	mode_t mask = umask(0); /* saves a chmod for each file */
 	int rc;
 
 	progress_start(&in->progress, "writing", 0, -1);
 	rc = write_entries(&extraction);
-	umask(mask);
 	in->progress_bytes = atomic_load_explicit(&extraction.done_bytes, memory_order_relaxed);
 	cache_end_progress(in);
 	return rc;

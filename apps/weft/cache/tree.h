@@ -19,8 +19,8 @@ struct tree_source {
 	struct weft_cache_entry file;                                 /* which is this one */
 	enum { LARGE_COPIED, LARGE_LINKED, LARGE_EMPTY } large_files; /* those with a descriptor */
 	const char *link_directory;                                   /* that has the descriptors */
-	mode_t mode_mask;
-	sigset_t signals; /* see tree_block_signals */
+	mode_t mode_mask;                                             /* the umask applies too */
+	sigset_t signals;                                             /* see tree_block_signals */
 };
 
 size_t tree_count(const struct tree_source *source);
@@ -31,6 +31,8 @@ uint64_t tree_bytes(const struct weft_cache_directory *directory);
 void tree_block_signals(struct tree_source *source, sigset_t *before);
 /* Fills root, a new and private directory. Errors name shown_root. in->progress_bytes is then what was copied. */
 int tree_write(struct invocation *in, const struct tree_source *source, int root, const char *shown_root);
+/* Changes the owner's permissions and leaves the rest of the mode, such as an inherited setgid bit. */
+void tree_set_owner_mode(int parent, const char *path, mode_t mode);
 /* Also removes read-only directories, and follows no link. */
 void tree_remove(int parent, const char *name);
 
@@ -39,7 +41,16 @@ void tree_remove(int parent, const char *name);
 /* Writes it to a new or existing directory, completely or not at all. Returns an exit status. */
 int tree_copy(struct invocation *in, const struct weft_cache_directory *directory, const char *path);
 
+/* ---- tree_check.c ---- */
+
+/* Records, in parent, the state of a tree that has just been written to root. Fails with errno. */
+bool tree_check_record(int parent, int root, const struct tree_source *source);
+/* Whether the tree is still in that state. */
+bool tree_check_passes(int parent, int root);
+
 /* ---- shared_tree.c ---- */
+
+#define SHARED_TREE_CONTENT "tree" /* the last component of its path */
 
 struct shared_tree {
 	char path[PATH_MAX]; /* of the content */
@@ -56,21 +67,27 @@ bool shared_tree_can_execute(const struct shared_tree *tree);
 /* Writes the content, unless another process does so first. */
 int shared_tree_fill(struct invocation *in, struct shared_tree *tree, struct tree_source *source);
 void shared_tree_close(struct shared_tree *tree);
+/* For a forked process that outlives the command. It leaves the session, blocks signals and closes all other descriptors. */
+void shared_tree_detach(const int *kept_fds, size_t count);
 
 /* ---- mounted_tree.c ---- */
 
 struct mounted_tree {
-	char path[PATH_MAX], memory_path[PATH_MAX];
-	struct passthrough *files;
+	char directory[PATH_MAX]; /* of the shared tree, if a mount covers it; else empty */
+	char path[PATH_MAX + 16], memory_path[PATH_MAX + 16];
+	int covered_fd;
+	struct passthrough *files; /* NULL if none are mounted */
 };
 
 /* The files that need not be copied. */
 uint32_t mounted_tree_file_count(const struct tree_source *source);
-/* Moves the calling thread to a new mount namespace. False if the host does not allow it all. Close it in any case. */
+/*
+ * Moves the calling thread to a new mount namespace. source is NULL for a tree that has all its files. False if the host does not
+ * allow it all. Close it in any case.
+ */
 bool mounted_tree_open(const struct shared_tree *tree, const struct tree_source *source, struct mounted_tree *mounted);
-/* Shows a complete tree with LARGE_EMPTY, and the large files, read-only at mounted->path. */
-bool mounted_tree_attach(const struct shared_tree *tree, const struct tree_source *source,
-			 struct mounted_tree *mounted);
+/* Shows the complete tree, with the source's large files, read-only at mounted->path. */
+bool mounted_tree_attach(const struct tree_source *source, struct mounted_tree *mounted);
 void mounted_tree_close(struct mounted_tree *mounted);
 
 #endif

@@ -190,6 +190,9 @@ static void report_leftovers(struct guard *guard)
 	struct guard_result result = {.status = guard->result.status, .has_leftovers = true};
 
 	guard->linger_end_ns = UINT64_MAX;
+	if (guard->spec->group ==
+	    CHILD_CALLERS_GROUP) /* the caller may exit, and a reader of its errors must see that */
+		close(STDERR_FILENO);
 	if (send(guard->socket, &result, sizeof result, MSG_NOSIGNAL) > 0)
 		kill(guard->caller, SIGCHLD);
 }

@@ -23,6 +23,7 @@ struct tree_writer {
 	struct weft_cache *cache;
 	struct weft_cache_put_opts opts, part_opts;
 	struct source_tree tree;
+	bool keeps_holes;
 	uint64_t total_bytes;
 	atomic_uint_fast64_t done_bytes;
 
@@ -54,11 +55,29 @@ static bool ends_pack(const struct directory_entry *entry)
 	return weft_siphash(key, entry->path, strlen(entry->path)) % PACK_MEAN_BYTES < entry->size_bytes;
 }
 
+/* Stored hard links make the id depend on more than the content, so they are kept only where copies would cost much. */
+static void choose_hard_links(struct source_tree *tree)
+{
+	uint64_t first_bytes = 0, further_bytes = 0;
+
+	for (uint32_t i = 0; i < tree->count; i++) {
+		uint64_t size_bytes = tree->entries[i].size_bytes;
+
+		if (tree->files[i].first_copy != i)
+			further_bytes += size_bytes;
+		else if (!tree->files[i].has_holes || size_bytes < DIRECTORY_LARGE_BYTES)
+			first_bytes += size_bytes;
+	}
+	for (uint32_t i = 0; tree->opts->compact && further_bytes >= first_bytes / 2 && i < tree->count; i++)
+		tree->files[i].first_link = tree->files[i].first_copy;
+}
+
 static int lay_out(struct tree_writer *writer)
 {
 	uint64_t pack_bytes = 0;
 	uint32_t pack = 0;
 
+	choose_hard_links(&writer->tree);
 	for (uint32_t i = 0; i < writer->tree.count; i++) {
 		struct directory_entry *entry = &writer->tree.entries[i];
 		bool is_large = entry->size_bytes >= DIRECTORY_LARGE_BYTES;
@@ -205,7 +224,7 @@ static int store_large(struct tree_writer *writer, uint32_t part)
 	int fd = weft__source_open(&writer->tree, &cursor, index), rc = fd < 0 ? fd : 1;
 
 	weft__source_cursor_close(&cursor);
-	if (rc > 0 && file->has_holes && writer->opts.keep_holes)
+	if (rc > 0 && file->has_holes && writer->keeps_holes)
 		rc = weft__sparse_put(writer->cache, fd, &file->version, &writer->part_opts, deadline_ns, id);
 	entry->is_sparse = rc == 0;
 	if (rc > 0)
@@ -214,6 +233,18 @@ static int store_large(struct tree_writer *writer, uint32_t part)
 		close(fd);
 	atomic_fetch_add_explicit(&writer->done_bytes, entry->size_bytes, memory_order_relaxed);
 	return rc < 0 ? weft__source_blame(&writer->tree, entry->path, rc) : hold_part(writer, part);
+}
+
+/* A further name of a large file needs no second read, and no room for a second copy. */
+static void repeat_large(struct tree_writer *writer, uint32_t part)
+{
+	uint32_t index = writer->contents[part].first;
+	struct directory_entry *entry = &writer->tree.entries[index];
+	const struct directory_entry *first = &writer->tree.entries[writer->tree.files[index].first_copy];
+
+	writer->parts[part] = writer->parts[first->part];
+	entry->is_sparse = first->is_sparse;
+	atomic_fetch_add_explicit(&writer->done_bytes, entry->size_bytes, memory_order_relaxed);
 }
 
 static int store_manifest(struct tree_writer *writer, struct weft_blob_id *out)
@@ -243,11 +274,11 @@ static int store_manifest(struct tree_writer *writer, struct weft_blob_id *out)
 /* Asks the hosts only if the tree has a sparse file. */
 static int check_holes(struct tree_writer *writer)
 {
-	for (uint32_t i = 0; writer->opts.keep_holes && i < writer->part_count; i++) {
+	for (uint32_t i = 0; writer->opts.compact && i < writer->part_count; i++) {
 		if (is_large(writer, i) && writer->tree.files[writer->contents[i].first].has_holes) {
 			int rc = weft__sparse_is_supported(writer->cache, writer->tree.deadline_ns);
 
-			writer->opts.keep_holes = rc > 0;
+			writer->keeps_holes = rc > 0;
 			return MIN(rc, 0);
 		}
 	}
@@ -264,9 +295,14 @@ static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 	writer->part_opts.user = writer;
 	if (rc == 0)
 		rc = parallel_for(writer->part_count, store_pack, writer);
-	for (uint32_t i = 0; rc == 0 && i < writer->part_count; i++)
-		if (is_large(writer, i))
+	for (uint32_t i = 0; rc == 0 && i < writer->part_count; i++) {
+		uint32_t entry = writer->contents[i].first;
+
+		if (is_large(writer, i) && writer->tree.files[entry].first_copy == entry)
 			rc = store_large(writer, i);
+		else if (is_large(writer, i))
+			repeat_large(writer, i);
+	}
 	if (rc == 0) {
 		report_progress(0, 0, writer);
 		copy_hard_links(&writer->tree);

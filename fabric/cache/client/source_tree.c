@@ -31,7 +31,8 @@ struct link_scope {
 
 int weft__source_blame(const struct source_tree *tree, const char *path, int status)
 {
-	return weft_set_error(-status, "cannot store %.150s/%.200s: %s", tree->root, path, weft_last_error());
+	return weft_set_error(-status, "cannot store %.150s%s%.200s: %s", tree->root, tree->is_file ? "" : "/",
+			      tree->is_file ? "" : path, weft_last_error());
 }
 
 int weft__source_too_large(const struct source_tree *tree, unsigned int limit, const char *what)
@@ -63,6 +64,10 @@ static const char *seek_entry(const struct source_tree *tree, struct source_curs
 	size_t len = slash ? (size_t)(slash + 1 - path) : 0;
 	char parent[PATH_MAX + 1];
 
+	if (tree->is_file) {
+		cursor->fd = AT_FDCWD;
+		return tree->root;
+	}
 	if (cursor->path && cursor->parent_len == len && memcmp(cursor->path, path, len) == 0)
 		return path + len;
 	weft__source_cursor_close(cursor);
@@ -185,17 +190,19 @@ static int read_link(struct tree_scan *scan, int parent, const char *name, unsig
 {
 	const struct weft_cache_put_opts *opts = scan->tree->opts;
 	ssize_t len = readlinkat(parent, name, scan->target, sizeof scan->target - 1);
+	struct stat target;
 
 	if (len <= 0)
 		return access_failed();
 	scan->target[len] = '\0';
 	if (!leaves_scope(scan->target, parent, name, depth, scope))
 		return 0;
-	if (opts->follow_links) {
-		if (fstatat(parent, name, info, 0) < 0)
-			return weft_set_error(WEFT_EINVAL, "cannot follow the link to %.100s: %m", scan->target);
+	if (opts->follow_links && fstatat(parent, name, &target, 0) == 0) {
+		*info = target;
 		scan->target[0] = '\0';
 		scan->tree->files[scan->tree->count - 1].is_followed = true;
+	} else if (opts->follow_links && errno != ENOENT && errno != ENOTDIR) {
+		return weft_set_error(WEFT_EINVAL, "cannot follow the link to %.100s: %m", scan->target);
 	} else if (opts->on_outside_link) {
 		opts->on_outside_link(scan->path, scan->target, opts->user);
 	} else {
@@ -237,7 +244,7 @@ static int add_entry(struct source_tree *tree, const char *path)
 		tree->files = files;
 		tree->capacity = capacity;
 	}
-	tree->files[tree->count] = (struct source_file){.first_link = tree->count};
+	tree->files[tree->count] = (struct source_file){.first_link = tree->count, .first_copy = tree->count};
 	tree->entries[tree->count] = (struct directory_entry){.path = strdup(path)};
 	return tree->entries[tree->count++].path ? 0 : weft__client_no_memory();
 }
@@ -336,28 +343,49 @@ static int find_hard_links(struct source_tree *tree)
 	qsort(linked, count, sizeof(struct source_file *), compare_inodes);
 	for (size_t i = 1; i < count; i++)
 		if (memcmp(&linked[i]->version, &linked[i - 1]->version, sizeof linked[i]->version) == 0)
-			linked[i]->first_link = linked[i - 1]->first_link;
+			linked[i]->first_copy = linked[i - 1]->first_copy;
 	free(linked);
 	return 0;
 }
 
+static int list_file(struct source_tree *tree, struct stat *info)
+{
+	int rc = add_entry(tree, WEFT_CACHE_SINGLE_FILE);
+
+	if (rc < 0)
+		return rc;
+	info->st_mode = S_IFREG | ACCESSPERMS; /* a blob has no mode either */
+	tree->files[0].is_followed = true;
+	record(tree, 0, info);
+	return 0;
+}
+
+static int list_directory(struct source_tree *tree)
+{
+	struct tree_scan *scan = calloc(1, sizeof *scan);
+	int rc;
+
+	if (!scan)
+		return weft__client_no_memory();
+	scan->tree = tree;
+	scan->ancestors[0] = tree->root_version;
+	rc = walk(scan, tree->fd, 1, (struct link_scope){tree->fd, 0});
+	free(scan);
+	return rc;
+}
+
 int weft__source_scan(struct source_tree *tree)
 {
-	struct tree_scan *scan;
 	int64_t latest_ns = 0;
 	struct stat info;
 	int rc;
 
-	tree->fd = open(tree->root, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	tree->is_file = tree->opts->compact && stat(tree->root, &info) == 0 && S_ISREG(info.st_mode);
+	tree->fd = open(tree->root, (tree->is_file ? O_PATH : O_RDONLY | O_DIRECTORY) | O_CLOEXEC);
 	if (tree->fd < 0 || fstat(tree->fd, &info) < 0)
 		return weft_set_error(weft_error_from_errno(errno), "cannot read %.300s: %m", tree->root);
-	scan = calloc(1, sizeof *scan);
-	if (!scan)
-		return weft__client_no_memory();
-	scan->tree = tree;
-	scan->ancestors[0] = tree->root_version = weft__file_version(&info);
-	rc = walk(scan, tree->fd, 1, (struct link_scope){tree->fd, 0});
-	free(scan);
+	tree->root_version = weft__file_version(&info);
+	rc = tree->is_file ? list_file(tree, &info) : list_directory(tree);
 	if (rc == 0)
 		rc = parallel_for(howmany(tree->count, BATCH_ENTRIES), record_batch, tree) ?: find_hard_links(tree);
 	for (uint32_t i = 0; rc == 0 && i < tree->count; i++)

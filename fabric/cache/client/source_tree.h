@@ -11,7 +11,8 @@
 
 struct source_file {
 	struct file_version version;
-	uint32_t first_link; /* the first entry with this inode: its own index, unless it is a further hard link */
+	uint32_t first_link; /* the first entry with this inode: its own index, unless it is stored as a hard link */
+	uint32_t first_copy; /* the same, whether or not hard links are stored */
 	bool is_followed;    /* a symbolic link that is stored as its target */
 	bool has_links, has_holes;
 };
@@ -23,6 +24,7 @@ struct source_tree {
 	uint64_t deadline_ns;
 
 	int fd;
+	bool is_file; /* the root is, and is the only entry */
 	struct file_version root_version;
 	struct directory_entry *entries; /* in the manifest's order; they own their strings */
 	struct source_file *files;       /* one for each entry */

@@ -80,10 +80,10 @@ struct weft_cache_put_opts {
 	void *user;
 	/* For a directory's symbolic links that are absolute or lead out of it. By default they are stored as links, and logged */
 	weft_cache_link_fn *on_outside_link; /* called instead of logging */
-	bool follow_links;                   /* store their targets instead */
-	/* Leave out the holes of a directory's sparse files, unless a host is older than 0.3. Libraries before 0.3
-	 * cannot open the result. */
-	bool keep_holes;
+	bool follow_links;                   /* store their targets instead, except those that do not exist */
+	/* Leave out the holes of a directory's sparse files, unless a host is older than 0.3, and keep its hard links if
+	 * copies would add half to its size. Either changes the id. Libraries before 0.3 cannot open a directory with holes */
+	bool compact;
 };
 
 /* Sets opts to the defaults. Thread: any. */

@@ -17,8 +17,12 @@ WEFT_BEGIN_DECLS
 #define WEFT_CACHE_DIRECTORY_PATH_MAX 4095   /* bytes of a path, or of a link's target */
 #define WEFT_CACHE_DIRECTORY_PARTS_MAX 25000 /* one for each file of 1 MiB or more, and for about 2 MiB of others */
 
+/* The only entry of a directory that stands for a single file. `weft cache get` and `run` give that file. */
+#define WEFT_CACHE_SINGLE_FILE ".weft-single-file"
+
 /*
  * Stores the tree under path: its files, directories and symbolic links, with their permission bits. opts may be NULL.
+ * With its option compact, path may also be a file, which becomes the entry WEFT_CACHE_SINGLE_FILE.
  * Borrows its arguments. Errors: -WEFT_ERANGE (above a limit), -WEFT_EINVAL (a device, pipe, socket or link that cannot
  * be followed), -WEFT_EVERSION (the holder is too old), -WEFT_EMFILE (each part needs a descriptor), -WEFT_EIO (an
  * entry changed meanwhile), and the errors of weft_cache_put_fd. Thread: any.
