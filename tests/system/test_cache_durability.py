@@ -139,8 +139,9 @@ def test_a_removal_that_cannot_be_recorded_names_the_host(cluster):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("origin_restarts", [False, True])
-def test_a_host_that_is_cut_off_orders_its_puts_and_removals(cluster, network, scratch, origin_restarts):
+@pytest.mark.parametrize("restarts, how", [("", None), ("h2", signal.SIGKILL), ("h3", signal.SIGKILL),
+                                           ("h3", signal.SIGTERM)])
+def test_a_host_that_is_cut_off_orders_its_puts_and_removals(cluster, network, scratch, restarts, how):
     first, origin, away = hosts = with_disks(cluster, 3, voters=1)
     before, after = (put(away, data, "--pin", "--wait") for data in (b"before", b"after"))
     network.block((first, away), (origin, away))
@@ -148,14 +149,30 @@ def test_a_host_that_is_cut_off_orders_its_puts_and_removals(cluster, network, s
     during = put(away, b"during", "--pin", "--wait")
     cache(origin, "rm", before, during, after, "--everywhere")
     assert put(away, b"after", "--pin", "--wait") == after
-    if origin_restarts:
-        cluster.restart(origin, how=signal.SIGKILL)
+    if restarts == origin.name:
+        cluster.restart(origin, how=how)
+    elif restarts:
+        away.member.stop(how)
+        cluster.start(away)
+        eventually(lambda: cache(away, "get", after, "--local", check=False).stdout == "after")
     network.block()
     await_states(hosts, all_alive(hosts))
     eventually(lambda: not any(blob in records(first) for blob in (before, during, after)))
     assert [path.name for path in scratch.glob("h3-cache/*.blob")] == [f"{after}.blob"]
     assert is_pinned(away, after) and counter(away, "blobs") == 1
     eventually(lambda: cache(first, "get", after, check=False).stdout == "after")
+    eventually(lambda: "@" not in (scratch / "h3-cache/weft-cache.index").read_text())
+
+
+def test_an_index_with_times_of_an_earlier_boot_loads(cluster, scratch):
+    (scratch / "h1-cache").mkdir()
+    (scratch / "h1-cache/weft-cache.index").write_text(GOLDEN.with_name("v3").read_text())
+    blobs = [line.split()[0] for line in GOLDEN.with_name("v3").read_text().splitlines()[1:-1]]
+    for blob, content in zip(blobs, ("kept", "left")):
+        (scratch / f"h1-cache/{blob}.blob").write_text(content)
+    host, = with_disks(cluster, 1, voters=1)
+    assert [cache(host, "get", blob).stdout for blob in blobs] == ["kept", "left"]
+    assert all(is_pinned(host, blob) for blob in blobs)
 
 
 def store_keys(host, namespace, keys, value):

@@ -24,7 +24,8 @@ int cache_names_list_ids(struct cache_names *names, struct weft_blob_id **ids, s
 
 /* Its user pointer is a struct cache_names. */
 weft_cache_removal_fn cache_names_write_removal;
-/* Reads the path of such a record. Thread: any. */
+/* Write and read the path of such a record. Thread: any. */
+char *cache_removal_format(const struct weft_cache_removal *removal, char path[WEFT_CACHE_NAME_MAX + 1]);
 bool cache_removal_parse(const char *path, struct weft_cache_removal *out);
 
 /* Whether a configuration key stores a cache name, and which. A removal counts as the name "*", since it can affect any blob. */

@@ -20,6 +20,7 @@ struct pin_list {
 	struct weft_cache_removal *removals;
 	size_t removal_count;
 	bool is_incomplete, hides_names;
+	bool is_current; /* the member had a leader, and was up to date */
 };
 
 static struct {
@@ -41,7 +42,7 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	if (shared.is_known)
 		rc = weft_cache_cluster_set_pins(shared.cluster, shared.list.items, shared.list.count)
 			     ?: weft_cache_cluster_set_removals(shared.cluster, shared.list.removals,
-								shared.list.removal_count);
+								shared.list.removal_count, shared.list.is_current);
 	pthread_mutex_unlock(&shared.lock);
 	if (rc < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "cache", "pins", WEFT_NEVER, "are not all applied: %s",
@@ -178,7 +179,7 @@ static void publish(struct pin_list *list)
 {
 	struct pin_list old = shared.list;
 
-	if (shared.is_known && old.hides_names == list->hides_names &&
+	if (shared.is_known && old.hides_names == list->hides_names && old.is_current == list->is_current &&
 	    is_equal(old.items, old.count, list->items, list->count, sizeof *old.items) &&
 	    is_equal(old.removals, old.removal_count, list->removals, list->removal_count, sizeof *old.removals))
 		return;
@@ -196,12 +197,15 @@ void cache_pins_follow(struct weft_member *member, bool hides_names)
 	static uint64_t scanned_revision, scanned_term, next_scan_ns;
 	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL), term = weft_member_leader_term(member);
-	struct pin_list list = {.hides_names = hides_names};
+	enum weft_member_phase phase = weft_member_phase(member);
+	bool is_stopping = phase == WEFT_MEMBER_DRAINING || phase == WEFT_MEMBER_DRAINED;
+	struct pin_list list = {.hides_names = hides_names,
+				.is_current = is_stopping ? shared.list.is_current : phase == WEFT_MEMBER_SERVING};
 
 	/* Until it first serves, the member replays old states. */
-	if ((!shared.is_known && weft_member_phase(member) != WEFT_MEMBER_SERVING) || now_ns < next_scan_ns ||
+	if ((!shared.is_known && phase != WEFT_MEMBER_SERVING) || now_ns < next_scan_ns ||
 	    (shared.is_known && revision == scanned_revision && term == scanned_term &&
-	     hides_names == shared.list.hides_names))
+	     hides_names == shared.list.hides_names && list.is_current == shared.list.is_current))
 		return;
 	weft_problem_clear("cache key", NULL);
 	scan(member, WEFT_CACHE_PINS_NAMESPACE "/", SIZE_MAX, read_pin,

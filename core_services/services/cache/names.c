@@ -3,7 +3,6 @@
  * Names go through an ordinary control connection to this member, so they work alike on voters and mirrors. A connection needs a
  * node and a thread, which start with the first use of a name. Jobs travel to that thread and back as work items.
  */
-#include <inttypes.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,7 +14,6 @@
 #include <weft/os.h>
 #include <weft_internal/cache_names.h>
 
-#define REMOVAL_VERSION ".v1." /* follows the id in the key of a removal */
 #define NAMESPACE "weft.cache"
 #define TIMEOUT_NS UINT64_C(10000000000)
 #define LOCAL_TIMEOUT_NS UINT64_C(2000000000)
@@ -73,34 +71,6 @@ bool cache_name_of_key(const char *ns, const char *path, char name[WEFT_CACHE_NA
 		return strcmp(ns, NAMESPACE) == 0;
 	stpcpy(name, "*");
 	return true;
-}
-
-static char *format_removal(const struct weft_cache_removal *removal, char path[WEFT_CACHE_NAME_MAX + 1])
-{
-	char id[WEFT_BLOB_ID_TEXT_BYTES];
-
-	snprintf(path, WEFT_CACHE_NAME_MAX + 1, "%s" REMOVAL_VERSION "%016" PRIx64 ".%016" PRIx64 ".%016" PRIx64 ".%u",
-		 weft_blob_id_format(&removal->id, id), removal->host, removal->origin, removal->serial, removal->uid);
-	return path;
-}
-
-/* Accepts only what format_removal writes. */
-bool cache_removal_parse(const char *path, struct weft_cache_removal *out)
-{
-	uint64_t *numbers[] = {&out->host, &out->origin, &out->serial};
-	char text[WEFT_CACHE_NAME_MAX + 1], *at = text + WEFT_BLOB_ID_TEXT_BYTES - 1;
-
-	if (strlen(path) < WEFT_BLOB_ID_TEXT_BYTES + strlen(REMOVAL_VERSION))
-		return false;
-	snprintf(text, sizeof text, "%s", path);
-	*at = '\0';
-	at += strlen(REMOVAL_VERSION);
-	for (size_t i = 0; i < sizeof numbers / sizeof(uint64_t *); i++) {
-		*numbers[i] = strtoull(at, &at, 16);
-		at += *at == '.';
-	}
-	out->uid = (uint32_t)strtoul(at, NULL, 10);
-	return weft_blob_id_parse(text, &out->id) == 0 && strcmp(format_removal(out, text), path) == 0;
 }
 
 static bool is_for_removal(const struct name_job *job)
@@ -395,7 +365,7 @@ void cache_names_write_removal(const struct weft_cache_removal *removal, bool is
 	if (!job)
 		return;
 	job->kind = is_added ? JOB_ADD_REMOVAL : JOB_ERASE_REMOVAL;
-	format_removal(removal, job->entry.name);
+	cache_removal_format(removal, job->entry.name);
 	enqueue(names, job);
 }
 

@@ -7,6 +7,7 @@
 #include "holder/holder.h"
 
 #include <inttypes.h>
+#include <sys/param.h>
 
 struct cache_blob *weft__blob_find(struct weft_cache_holder *holder, const struct weft_blob_id *id)
 {
@@ -95,7 +96,7 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	owner->shared |= wanted.shared;
 	owner->is_part &= wanted.is_part;
 	owner->pinned |= wanted.pinned;
-	owner->put_ns = wanted.put_ns ?: owner->put_ns;
+	owner->put_ns = MAX(owner->put_ns, wanted.put_ns);
 	owner->indirect_pins += wanted.indirect_pins;
 	if (pins) {
 		owner->user->pinned_bytes += blob->size_bytes;

@@ -6,6 +6,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/os.h>
 #include <weft/problem.h>
@@ -117,6 +118,34 @@ void weft__disk_changed(struct cache_blob *blob, bool is_withdrawal)
 	weft__disk_schedule(disk);
 }
 
+static bool has_pins_since(const struct weft_cache_holder *holder, uint64_t since_ns)
+{
+	const struct s3fifo_queue *queues[] = {&holder->fifo.main, &holder->fifo.small};
+
+	for (size_t queue = 0; queue < 2; queue++) {
+		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries) {
+			const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
+
+			for (unsigned int i = 0; blob->pins && i < blob->owner_count; i++)
+				if (blob->owners[i].put_ns >= since_ns)
+					return true;
+		}
+	}
+	return false;
+}
+
+void weft__holder_keep_put_times(struct weft_cache_holder *holder, uint64_t since_ns)
+{
+	struct cache_disk *disk = holder->disk;
+
+	WEFT_ASSERT(since_ns);
+	if (!disk || (since_ns != WEFT_NEVER && since_ns >= disk->times_from_ns))
+		return;
+	disk->times_from_ns = since_ns;
+	disk->change_count += since_ns == WEFT_NEVER ? disk->has_times : has_pins_since(holder, since_ns);
+	weft__disk_schedule(disk);
+}
+
 bool weft__disk_drop_unloaded(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
 {
 	struct cache_disk *disk = holder->disk;
@@ -183,6 +212,20 @@ bool weft__holder_has_restored(const struct weft_cache_holder *holder, const str
 
 /* ---- life cycle ---- */
 
+/* A time namespace has a monotonic clock of its own. 0 if it is unknown. */
+static uint64_t read_boot(void)
+{
+	FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
+	struct stat namespace = {0};
+	char text[64];
+	bool is_read = file && fgets(text, sizeof text, file);
+
+	if (file)
+		(void)fclose(file);
+	(void)stat("/proc/self/ns/time", &namespace);
+	return is_read ? weft_hash_string(text) + namespace.st_ino : 0;
+}
+
 static int lock_directory(struct cache_disk *disk)
 {
 	if ((mkdir(disk->path, S_IRWXU) < 0 && errno != EEXIST) ||
@@ -205,6 +248,8 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 				    .path = strdup(opts->disk_dir),
 				    .fd = -1,
 				    .budget_bytes = opts->disk_budget_bytes,
+				    .boot = read_boot(),
+				    .times_from_ns = opts->join_timeout_ns ? CACHE_EARLIER_BOOT_NS : WEFT_NEVER,
 				    .step.run = step};
 	weft__background_init(&disk->thread, holder->worker, &holder->background.cpus, 1);
 	weft_timer_init(&disk->commit_timer, on_commit_timer, disk);

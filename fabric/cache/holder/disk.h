@@ -51,6 +51,9 @@ struct cache_disk {
 	struct disk_entry *unloaded; /* intact but not restored, so the index keeps them for the next start */
 	struct disk_entry *restored; /* the plain pins that the load has restored */
 	size_t unloaded_count, restored_count;
+	uint64_t boot;          /* identifies the monotonic clock */
+	uint64_t times_from_ns; /* the index has the times of puts from then on */
+	bool has_times;         /* the last commit has some */
 	bool is_closing;
 };
 

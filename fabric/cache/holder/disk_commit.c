@@ -107,10 +107,16 @@ static bool is_written(const struct cache_blob *blob)
 
 static struct disk_entry entry_of(const struct cache_blob *blob, const struct cache_owner *owner)
 {
+	struct cache_disk *disk = blob->file->holder->disk;
+	bool has_time = owner->put_ns >= disk->times_from_ns;
+
+	disk->has_times |= has_time;
 	return (struct disk_entry){.id = blob->id,
 				   .uid = owner->user->uid,
 				   .is_shared = owner->shared,
-				   .is_part = owner->is_part};
+				   .is_part = owner->is_part,
+				   .put_boot = has_time ? disk->boot : 0,
+				   .put_ns = has_time ? owner->put_ns : 0};
 }
 
 static void add_blob(struct cache_disk *disk, struct cache_blob *blob)
@@ -161,6 +167,7 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 		on_committed(&commit->job, weft__holder_no_memory());
 		return false;
 	}
+	disk->has_times = false;
 	for (size_t i = 0; i < disk->unloaded_count; i++) {
 		commit->entries[commit->count++] = disk->unloaded[i];
 		commit->files[commit->file_count++] = disk->unloaded[i].id;

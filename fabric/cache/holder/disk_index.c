@@ -11,16 +11,18 @@
 
 static char *format_entry(const struct disk_entry *entry, char line[DISK_LINE_BYTES])
 {
-	char id[WEFT_BLOB_ID_TEXT_BYTES], key[18] = "";
+	char id[WEFT_BLOB_ID_TEXT_BYTES], key[18] = "", time[40] = "";
 
 	if (entry->is_kept && entry->key)
 		snprintf(key, sizeof key, " %016" PRIx64, entry->key);
-	snprintf(line, DISK_LINE_BYTES, "%s %c%c%c%c %u%s\n", weft_blob_id_format(&entry->id, id),
+	if (entry->put_ns)
+		snprintf(time, sizeof time, " @%016" PRIx64 ":%" PRIu64, entry->put_boot, entry->put_ns);
+	snprintf(line, DISK_LINE_BYTES, "%s %c%c%c%c %u%s%s\n", weft_blob_id_format(&entry->id, id),
 		 entry->is_shared ? 's' : '-', entry->is_pinned ? 'p' : '-',
 		 !entry->is_kept                    ? '-'
 		 : entry->is_for_host && entry->key ? 'h'
 						    : 'c',
-		 entry->is_part ? 'd' : '-', entry->uid, key);
+		 entry->is_part ? 'd' : '-', entry->uid, key, time);
 	return line;
 }
 
@@ -37,7 +39,11 @@ static bool parse_entry(const char *line, struct disk_entry *entry)
 				     .is_kept = line[FLAGS_AT + 2] != '-',
 				     .is_for_host = line[FLAGS_AT + 2] == 'h',
 				     .is_part = line[FLAGS_AT + 3] == 'd'};
-	entry->key = strtoull(rest, NULL, 16);
+	entry->key = strtoull(rest, &rest, 16);
+	if (strncmp(rest, " @", 2) == 0) {
+		entry->put_boot = strtoull(rest + 2, &rest, 16);
+		entry->put_ns = strtoull(rest + (*rest == ':'), NULL, 10);
+	}
 	memcpy(id, line, sizeof id - 1);
 	id[sizeof id - 1] = '\0';
 	return weft_blob_id_parse(id, &entry->id) == 0 && strcmp(format_entry(entry, again), line) == 0;
@@ -63,9 +69,12 @@ static int read_entries(FILE *file, struct disk_entry **entries, size_t *count)
 	return weft_set_error(WEFT_EPROTO, "it is truncated");
 }
 
-/* Version 1 is written where it suffices, so that more programs can read the directory. */
+/* The lowest version that suffices is written, so that more programs can read the directory. */
 static const char *heading_for(const struct disk_entry *entries, size_t count)
 {
+	for (size_t i = 0; i < count; i++)
+		if (entries[i].put_ns)
+			return HEADING "3\n";
 	for (size_t i = 0; i < count; i++)
 		if (entries[i].is_kept && entries[i].key)
 			return HEADING "2\n";
@@ -81,8 +90,8 @@ int weft__disk_index_read(FILE *file, struct disk_entry **entries, size_t *count
 
 	if (!fgets(line, sizeof line, file) || strncmp(line, HEADING, strlen(HEADING)) != 0)
 		return weft_set_error(WEFT_EPROTO, "it is not an index of weft's cache");
-	if (strcmp(line, HEADING "1\n") != 0 && strcmp(line, HEADING "2\n") != 0)
-		return weft_set_error(WEFT_EVERSION, "it has another format than version 1 or 2");
+	if (strcmp(line, HEADING "1\n") != 0 && strcmp(line, HEADING "2\n") != 0 && strcmp(line, HEADING "3\n") != 0)
+		return weft_set_error(WEFT_EVERSION, "it has another format than version 1, 2 or 3");
 	rc = read_entries(file, &found, &found_count);
 	if (rc == 0 && strcmp(line, heading_for(found, found_count)) != 0)
 		rc = weft_set_error(WEFT_EPROTO, "its lines do not fit its version");

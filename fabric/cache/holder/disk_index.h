@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-#define DISK_LINE_BYTES 112
+#define DISK_LINE_BYTES 144
 
 /* One owner of one blob, or one keep. */
 struct disk_entry {
@@ -19,6 +19,7 @@ struct disk_entry {
 	bool is_kept, is_for_host; /* a keep, and its kind */
 	bool is_part;              /* as in cache_owner */
 	uint64_t key;              /* of a keep; version 1 has none */
+	uint64_t put_boot, put_ns; /* when it was put or pinned, or 0 if the cluster's removals all came later */
 };
 
 /* Gives entries, for free(). -WEFT_EVERSION, -WEFT_EPROTO, -WEFT_ENOMEM. */

@@ -169,6 +169,11 @@ static int allocate(struct disk_load *load, struct cache_user *user)
 	return submit_file_job(load, weft__file_allocate_step);
 }
 
+static uint64_t put_time(const struct cache_disk *disk, const struct disk_entry *entry)
+{
+	return !entry->put_ns || (disk->boot && entry->put_boot == disk->boot) ? entry->put_ns : CACHE_EARLIER_BOOT_NS;
+}
+
 /* Results as for a request's handler. */
 static int load_entry(struct disk_load *load, const struct disk_entry *entry)
 {
@@ -176,6 +181,7 @@ static int load_entry(struct disk_load *load, const struct disk_entry *entry)
 	struct cache_owner owner = {.user = weft__holder_user(holder, entry->uid),
 				    .shared = entry->is_shared,
 				    .is_part = entry->is_part,
+				    .put_ns = put_time(load->disk, entry),
 				    .indirect_pins = 1};
 	struct cache_blob *blob = weft__blob_find(holder, &entry->id);
 
@@ -238,7 +244,7 @@ static void finish(struct disk_load *load)
 
 	for (size_t i = 0; i < load->count; i++) {
 		const struct disk_entry *entry = &load->entries[i];
-		bool is_removed = weft__removal_is_recorded(holder, &entry->id, entry->uid);
+		bool is_removed = !entry->put_ns && weft__removal_is_recorded(holder, &entry->id, entry->uid);
 		int rc = load->results[i].is_loaded && !is_removed ? restore_pin(disk, entry) : 0;
 
 		if (rc < 0)
@@ -342,6 +348,9 @@ int weft__disk_load_start(struct cache_disk *disk, bool awaits_removals)
 	disk->restored = calloc(load->count + 1, sizeof *disk->restored);
 	if (!load->results || !disk->restored)
 		return weft__holder_no_memory();
+	for (size_t i = 0; i < load->count; i++)
+		if (load->entries[i].put_ns)
+			disk->times_from_ns = CACHE_EARLIER_BOOT_NS;
 	if (awaits_removals && load->count)
 		weft_timer_set(worker, &load->start_timer, weft_worker_renew_now(worker) + REMOVALS_WAIT_NS);
 	else

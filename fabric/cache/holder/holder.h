@@ -21,7 +21,8 @@
 
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
 #define CACHE_ANY_UID UINT32_MAX
-#define CACHE_STEP_EXTENTS 8                             /* of at most a huge page each */
+#define CACHE_EARLIER_BOOT_NS 1 /* as a put's time, which cannot be compared with times before this boot */
+#define CACHE_STEP_EXTENTS 8    /* of at most a huge page each */
 #define CACHE_BASE_MIN_BYTES (4 * WEFT_BLOB_CHUNK_BYTES) /* smaller blobs share no chunks with other versions */
 
 struct cache_user {
@@ -70,7 +71,7 @@ struct cache_owner {
 	struct cache_user *user;
 	bool shared, pinned;
 	bool is_part;               /* owned only for directories that list it */
-	uint64_t put_ns;            /* of its last put or pin since the holder started, or 0 */
+	uint64_t put_ns;            /* of its last put or pin; 0 if no recorded removal can be older */
 	unsigned int indirect_pins; /* by this user's pinned directories and keeps */
 	unsigned int keeps;         /* of the blob itself; they count above too */
 };
@@ -361,6 +362,8 @@ void weft__keeps_withdraw(struct weft_cache_holder *holder, const struct weft_bl
 int weft__remove_here(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 /* Whether the cluster removed it while this host was away. Neither the disk nor a client's mapping may restore it then. */
 bool weft__removal_is_recorded(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
+/* Whether a get should wait, because a recorded removal may be about to take the blob. */
+bool weft__removal_is_pending(const struct weft_cache_holder *holder, const struct weft_blob_id *id);
 /* At the end of the load. */
 void weft__removals_apply(struct weft_cache_holder *holder);
 void weft__removals_close(struct weft_cache_holder *holder);

@@ -105,6 +105,11 @@ int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_
  */
 int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
 			       uint64_t latest_ns, bool is_exact);
+/*
+ * A put or pin from since_ns on may follow a removal that this host has yet to learn of or to erase, so the directory on disk
+ * keeps its time. The earliest time holds until a call with WEFT_NEVER.
+ */
+void weft__holder_keep_put_times(struct weft_cache_holder *holder, uint64_t since_ns);
 /* All removals that this host has missed have been passed to it, so the directory on disk can be loaded. */
 void weft__holder_removals_known(struct weft_cache_holder *holder);
 

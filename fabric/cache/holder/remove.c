@@ -4,10 +4,14 @@
  */
 #include "holder/holder.h"
 
+#define ORDER_WAIT_NS UINT64_C(7000000000) /* for which gets wait for the other hosts to give a record's age */
+
 struct recorded_removal {
 	struct weft_list link;
 	struct weft_blob_id id;
 	uint32_t uid;
+	struct weft_timer wait_timer; /* set while gets wait for its exact time */
+	bool is_unordered;
 };
 
 #define REMOVAL_OF(at) WEFT_CONTAINER_OF(at, struct recorded_removal, link)
@@ -75,27 +79,69 @@ bool weft__removal_is_recorded(const struct weft_cache_holder *holder, const str
 	return false;
 }
 
+bool weft__removal_is_pending(const struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	WEFT_LIST_FOR_EACH(at, &holder->removals)
+		if (weft_timer_is_set(&REMOVAL_OF(at)->wait_timer) && cache_id_equal(&REMOVAL_OF(at)->id, id))
+			return true;
+	return false;
+}
+
+static void end_wait(struct weft_timer *timer, void *user)
+{
+	struct weft_cache_holder *holder = user;
+
+	weft_timer_cancel(holder->worker, timer);
+	weft__holder_wake(holder);
+}
+
+/* NULL without memory. */
+static struct recorded_removal *note_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id,
+					     uint32_t uid)
+{
+	struct recorded_removal *removal;
+
+	WEFT_LIST_FOR_EACH(at, &holder->removals)
+		if (REMOVAL_OF(at)->uid == uid && cache_id_equal(&REMOVAL_OF(at)->id, id))
+			return REMOVAL_OF(at);
+	removal = malloc(sizeof *removal);
+	if (removal) {
+		*removal = (struct recorded_removal){.id = *id, .uid = uid};
+		weft_timer_init(&removal->wait_timer, end_wait, holder);
+		weft_list_push_back(&holder->removals, &removal->link);
+	}
+	return removal;
+}
+
+enum put_order { PUT_BEFORE, PUT_AFTER, PUT_UNORDERED };
+
+static enum put_order order_of(uint64_t put_ns, uint64_t latest_ns, bool is_exact)
+{
+	if (put_ns == CACHE_EARLIER_BOOT_NS)
+		return is_exact && latest_ns > put_ns ? PUT_BEFORE : PUT_UNORDERED;
+	return put_ns > latest_ns ? PUT_AFTER : put_ns && !is_exact ? PUT_UNORDERED : PUT_BEFORE;
+}
+
 int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
 			       uint64_t latest_ns, bool is_exact)
 {
+	struct recorded_removal *removal = note_removal(holder, id, uid);
 	struct cache_blob *blob = weft__blob_find(holder, id);
 	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
+	enum put_order order = order_of(owner ? owner->put_ns : 0, latest_ns, is_exact);
 	int rc;
 
-	if (!weft__removal_is_recorded(holder, id, uid)) {
-		struct recorded_removal *removal = malloc(sizeof *removal);
-
-		if (!removal)
-			return weft__holder_no_memory();
-		*removal = (struct recorded_removal){.id = *id, .uid = uid};
-		weft_list_push_back(&holder->removals, &removal->link);
-	}
+	if (!removal)
+		return weft__holder_no_memory();
 	if (weft__holder_is_loading(holder, NULL, 0)) /* pinned directories and keeps are not complete yet */
 		return -WEFT_EAGAIN;
-	if (owner && owner->put_ns > latest_ns)
-		return weft__disk_await_withdrawals(holder, id);
-	if (owner && owner->put_ns && !is_exact)
-		return 1;
+	if (order == PUT_UNORDERED && !removal->is_unordered)
+		weft_timer_set(holder->worker, &removal->wait_timer, weft_worker_now(holder->worker) + ORDER_WAIT_NS);
+	else if (order != PUT_UNORDERED && removal->is_unordered)
+		end_wait(&removal->wait_timer, holder);
+	removal->is_unordered = order == PUT_UNORDERED;
+	if (order != PUT_BEFORE)
+		return order == PUT_AFTER ? weft__disk_await_withdrawals(holder, id) : 1;
 	rc = weft__holder_remove_own(holder, id, uid);
 	if (rc != -WEFT_EBUSY)
 		return rc < 0 ? rc : 0;
@@ -111,6 +157,8 @@ void weft__removals_apply(struct weft_cache_holder *holder)
 
 void weft__removals_close(struct weft_cache_holder *holder)
 {
-	WEFT_LIST_FOR_EACH(at, &holder->removals)
+	WEFT_LIST_FOR_EACH(at, &holder->removals) {
+		weft_timer_cancel(holder->worker, &REMOVAL_OF(at)->wait_timer);
 		free(REMOVAL_OF(at));
+	}
 }

@@ -5,6 +5,7 @@
  *
  * A put that came after the removal must stay. A host that was cut off cannot tell which came first, so it asks the others for the
  * record's age. Each age is a lower bound. The origin's is exact if it has not restarted, since the removal ends when it sees the record.
+ * The times of puts are kept on disk for as long as this host may lack a record, or has one, so that the order outlasts a restart.
  */
 #include "transfer/transfer.h"
 
@@ -17,6 +18,7 @@
 #define ERASE_INTERVAL_NS (30000 * TRANSFER_MS)
 #define WITNESS_WAIT_NS (5000 * TRANSFER_MS) /* for better answers, since a witness may have been cut off too */
 #define UNDECIDED_NS (30000 * TRANSFER_MS)   /* after which a record of unknown age is a problem */
+#define DETECTION_NS (10000 * TRANSFER_MS)   /* for which a member may be cut off before it notices */
 
 struct removal_record {
 	struct weft_cache_removal removal;
@@ -205,10 +207,11 @@ void weft__records_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 }
 
 int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const struct weft_cache_removal *removals,
-				    size_t count)
+				    size_t count, bool is_current)
 {
 	struct removal_record *records = calloc(count + 1, sizeof *records);
 	uint64_t now_ns = weft_worker_renew_now(cluster->worker);
+	bool needs_times = !is_current;
 
 	if (!records)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the recorded removals");
@@ -221,12 +224,15 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 							     .seen_ns = now_ns,
 							     .latest_ns = now_ns,
 							     .exact_ns = WEFT_NEVER};
+		needs_times |= removals[i].host == cluster->self;
 	}
 	free(cluster->records);
 	cluster->records = records;
 	cluster->record_count = count;
 	weft__records_on_timer(&cluster->records_timer, cluster);
-	if (cluster->holder)
-		weft__holder_removals_known(cluster->holder);
+	if (!cluster->holder)
+		return 0;
+	weft__holder_keep_put_times(cluster->holder, needs_times ? now_ns - MIN(now_ns - 1, DETECTION_NS) : WEFT_NEVER);
+	weft__holder_removals_known(cluster->holder);
 	return 0;
 }

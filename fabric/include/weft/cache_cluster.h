@@ -90,11 +90,12 @@ WEFT_API int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, con
 
 /*
  * Replaces the recorded removals, and applies those for this member. Call it after weft_cache_cluster_set_pins. A
- * holder with join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Copies its arguments.
- * Errors: -WEFT_ENOMEM. Thread: the worker's owner.
+ * holder with join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Pass false for is_current
+ * when this member loses contact with the records' storage, and true when it has caught up; disk_dir keeps the times
+ * of puts in between. Copies its arguments. Errors: -WEFT_ENOMEM. Thread: the worker's owner.
  */
 WEFT_API int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster,
-					     const struct weft_cache_removal *removals, size_t count);
+					     const struct weft_cache_removal *removals, size_t count, bool is_current);
 
 /* Refuses broadcasts and hand-overs of other members from now on. Returns whether this host has any blob.
  * Thread: the worker's owner. */

@@ -16,3 +16,9 @@ foreach(name weft__holder_acquire weft__holder_release weft__holder_stats weft__
              weft_work_post weft_worker_now)
   target_link_options(cache_serve_ut PRIVATE -Wl,--wrap=${name})
 endforeach()
+
+weft_unit_test(cache_durability_ut fabric LABELS threaded)
+target_link_libraries(cache_durability_ut PRIVATE weft_test_cache)
+foreach(name weft__listeners_open weft__listeners_close weft__remote_request_done weft__remote_request_wants_progress)
+  target_link_options(cache_durability_ut PRIVATE -Wl,--wrap=${name})
+endforeach()
