@@ -243,6 +243,9 @@ def test_ranks_share_one_tree_which_goes_with_the_last(host, scratch):
     first, *others = ranks = [start_rank(host, weft, blob) for _ in range(8)]
     path, = set(map(path_of, ranks))
     assert counter(host, "run_copied_bytes") == 2 * MIB + len("small")
+    (path.parent / "watches").unlink()  # as if the process that had them has ended
+    others.append(start_rank(host, weft, blob))
+    assert path_of(others[-1]) == path
     for rank in others:
         rank.stop()
     assert (path / "lib/small").read_text() == "small"
@@ -251,7 +254,7 @@ def test_ranks_share_one_tree_which_goes_with_the_last(host, scratch):
 
 
 @pytest.mark.parametrize("damage", ["rm lib/small", "echo other >lib/small", "touch lib/new", "chmod 0 weights",
-                                    "rm ../list"])
+                                    "rm ../list ../watches", "rm ../watches; echo other >lib/small"])
 def test_a_damaged_tree_is_left_to_its_users(host, scratch, damage):
     weft = unprivileged_weft(scratch)
     blob = put(host, scratch / "tree", "--shared")

@@ -219,6 +219,8 @@ static int write_content(struct invocation *in, const struct shared_tree *tree, 
 	(void)fchmod(root, source->mode_mask);
 	if (rc == 0 && !tree_check_record(tree->fd, root, source))
 		rc = weft_set_error(WEFT_EIO, "%.400s: %m", tree->path);
+	if (rc == 0)
+		(void)tree_check_passes(tree->fd, root); /* for the next process */
 	close(root);
 	if (rc == 0 && renameat(tree->fd, PARTIAL, tree->fd, COMPLETE) < 0)
 		rc = weft_set_error(WEFT_EIO, "%.400s: %m", tree->path);

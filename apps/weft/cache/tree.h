@@ -45,7 +45,7 @@ int tree_copy(struct invocation *in, const struct weft_cache_directory *director
 
 /* Records, in parent, the state of a tree that has just been written to root. Fails with errno. */
 bool tree_check_record(int parent, int root, const struct tree_source *source);
-/* Whether the tree is still in that state. */
+/* Whether the tree is still in that state. It may keep a descriptor open, which speeds up other processes' checks. */
 bool tree_check_passes(int parent, int root);
 
 /* ---- shared_tree.c ---- */

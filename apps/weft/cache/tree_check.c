@@ -2,11 +2,16 @@
 /*
  * Notices that a shared tree has changed since it was written. A list beside the tree has a hash of each entry's metadata, followed
  * by its path. A directory's time covers added entries.
+ *
+ * Comparing all entries is too slow for each start. So a process that does it first sets a one-shot inotify watch on each directory.
+ * Any change makes the kernel drop a watch, so later processes only look whether /proc still lists the same watches.
  */
 #include "cache/tree.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/mman.h>
 #include <sys/param.h>
 #include <sys/stat.h>
@@ -15,6 +20,9 @@
 #include <weft_internal/parallel.h>
 
 #define LIST "list"
+#define WATCHES "watches" /* a symbolic link whose text is a hash and the path of what was hashed */
+#define WATCHES_BYTES 96
+#define CHANGES (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_CREATE | IN_DELETE | IN_MOVE)
 #define BATCH_ENTRIES 256
 #define BATCHES_MAX (WEFT_CACHE_DIRECTORY_ENTRIES_MAX / BATCH_ENTRIES + 2)
 #define TICK_MAX_MS 20
@@ -24,12 +32,15 @@ struct tree_check {
 	const char *batches[BATCHES_MAX + 1]; /* the last one is the end */
 };
 
-/* Not the change time, which a hard link from elsewhere alters, nor the inode number, which overlayfs may not keep. */
+/* ---- the list ---- */
+
+/* Its lowest bit marks a directory. A hard link from elsewhere alters the change time, and overlayfs may alter inode numbers. */
 static uint64_t hash_of(const struct stat *info)
 {
 	uint64_t hash = weft_hash_u64((uint64_t)info->st_size ^ (uint64_t)info->st_mode << 48);
 
-	return weft_hash_u64(hash ^ (uint64_t)info->st_mtim.tv_sec << 30 ^ (uint64_t)info->st_mtim.tv_nsec);
+	hash = weft_hash_u64(hash ^ (uint64_t)info->st_mtim.tv_sec << 30 ^ (uint64_t)info->st_mtim.tv_nsec);
+	return hash << 1 | S_ISDIR(info->st_mode);
 }
 
 /* File times advance in ticks, so a write within the last one could leave its time as it is. */
@@ -123,7 +134,72 @@ static size_t split_into_batches(struct tree_check *check, const char *at, const
 	return 0;
 }
 
-bool tree_check_passes(int parent, int root)
+/* ---- the watches ---- */
+
+/* Writes the text of the link WATCHES for that file in /proc. */
+static bool describe_watches(const char *path, char text[WATCHES_BYTES])
+{
+	FILE *file = fopen(path, "re");
+	uint64_t hash = 0;
+	char line[256];
+	bool is_read;
+
+	if (!file)
+		return false;
+	while (fgets(line, sizeof line, file))
+		hash = weft_hash_u64(hash ^ weft_hash_string(line));
+	is_read = !ferror(file);
+	(void)fclose(file);
+	return is_read && snprintf(text, WATCHES_BYTES, "%016" PRIx64 "%s", hash, path) < WATCHES_BYTES;
+}
+
+static bool has_all_watches(int parent)
+{
+	char recorded[WATCHES_BYTES] = "", current[WATCHES_BYTES];
+
+	return readlinkat(parent, WATCHES, recorded, sizeof recorded - 1) > 0 && strchr(recorded, '/') &&
+	       describe_watches(strchr(recorded, '/'), current) && strcmp(recorded, current) == 0;
+}
+
+/* Gives a descriptor and the link's text, or -1 if the host's limits do not allow it. */
+static int add_watches(int root, const char *at, const char *end, char text[WATCHES_BYTES])
+{
+	char pid[16] = "", path[PATH_MAX + 32];
+	int fd = inotify_init1(IN_CLOEXEC);
+	bool is_watched = fd >= 0 && readlink("/proc/self", pid, sizeof pid - 1) > 0;
+
+	for (; is_watched && at < end; at += strlen(at) + 1) {
+		uint64_t hash;
+
+		memcpy(&hash, at, sizeof hash);
+		at += sizeof hash;
+		if (hash & 1) {
+			snprintf(path, sizeof path, "/proc/self/fd/%d/%s", root, at);
+			is_watched = inotify_add_watch(fd, path, CHANGES | IN_ONESHOT) >= 0;
+		}
+	}
+	snprintf(path, sizeof path, "/proc/%s/fdinfo/%d", pid, fd);
+	if (is_watched && describe_watches(path, text))
+		return fd;
+	if (fd >= 0)
+		close(fd);
+	return -1;
+}
+
+/* The watches come first, so that no change falls between the two. They stay until this process ends. */
+static bool watch_and_compare(int parent, struct tree_check *check, size_t batch_count)
+{
+	char text[WATCHES_BYTES];
+	int fd = add_watches(check->root, check->batches[0], check->batches[batch_count], text);
+	bool passes = parallel_for(batch_count, check_batch, check) == 0;
+
+	(void)unlinkat(parent, WATCHES, 0);
+	if (fd >= 0 && (!passes || symlinkat(text, parent, WATCHES) < 0))
+		close(fd);
+	return passes;
+}
+
+static bool matches_list(int parent, int root)
 {
 	int fd = openat(parent, LIST, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 	struct tree_check check = {.root = root};
@@ -139,7 +215,12 @@ bool tree_check_passes(int parent, int root)
 	if (list == MAP_FAILED)
 		return false;
 	count = split_into_batches(&check, list, list + info.st_size);
-	passes = count && parallel_for(count, check_batch, &check) == 0;
+	passes = count && watch_and_compare(parent, &check, count);
 	munmap(list, (size_t)info.st_size);
 	return passes;
+}
+
+bool tree_check_passes(int parent, int root)
+{
+	return has_all_watches(parent) || matches_list(parent, root);
 }

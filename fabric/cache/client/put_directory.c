@@ -294,7 +294,8 @@ static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 	writer->part_opts.on_progress = report_progress;
 	writer->part_opts.user = writer;
 	if (rc == 0)
-		rc = parallel_for(writer->part_count, store_pack, writer);
+		rc = parallel_for_threads(writer->part_count, 2, store_pack,
+					  writer); /* each waits while its pack is hashed */
 	for (uint32_t i = 0; rc == 0 && i < writer->part_count; i++) {
 		uint32_t entry = writer->contents[i].first;
 

@@ -46,7 +46,7 @@ static inline void *parallel_thread(void *run)
 }
 
 /* Calls task for each index below count. The first error skips the tasks that have not begun, and is the result. */
-static inline int parallel_for(size_t count, parallel_task_fn *task, void *user)
+static inline int parallel_for_threads(size_t count, size_t threads_per_cpu, parallel_task_fn *task, void *user)
 {
 	struct parallel_run run = {.task = task, .user = user, .count = count};
 	pthread_t threads[PARALLEL_THREADS_MAX - 1];
@@ -56,7 +56,7 @@ static inline int parallel_for(size_t count, parallel_task_fn *task, void *user)
 
 	if (sched_getaffinity(0, sizeof cpus, &cpus) == 0)
 		cpu_count = (size_t)CPU_COUNT(&cpus);
-	while (started + 1 < PARALLEL_THREADS_MAX && started + 1 < cpu_count && started + 1 < count &&
+	while (started + 1 < PARALLEL_THREADS_MAX && started + 1 < threads_per_cpu * cpu_count && started + 1 < count &&
 	       weft_thread_start(parallel_thread, &run, 0, &threads[started]) == 0)
 		started++;
 	parallel_work(&run, true);
@@ -64,6 +64,12 @@ static inline int parallel_for(size_t count, parallel_task_fn *task, void *user)
 		pthread_join(threads[--started], NULL);
 	rc = atomic_load_explicit(&run.status, memory_order_relaxed);
 	return rc < 0 ? weft_set_error(-rc, "%s", run.error) : 0;
+}
+
+/* For tasks that never wait. */
+static inline int parallel_for(size_t count, parallel_task_fn *task, void *user)
+{
+	return parallel_for_threads(count, 1, task, user);
 }
 
 #endif
