@@ -52,6 +52,28 @@ void tree_remove(int parent, const char *name) /* NOLINT(misc-no-recursion): as 
 	(void)unlinkat(parent, name, AT_REMOVEDIR);
 }
 
+void tree_cursor_close(struct tree_cursor *cursor)
+{
+	if (cursor->fd >= 0)
+		close(cursor->fd);
+	cursor->fd = -1;
+}
+
+const char *tree_cursor_seek(struct tree_cursor *cursor, const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	size_t len = slash ? (size_t)(slash + 1 - path) : 0;
+	char parent[PATH_MAX + 1];
+
+	if (cursor->fd >= 0 && cursor->parent_len == len && memcmp(cursor->path, path, len) == 0)
+		return path + len;
+	tree_cursor_close(cursor);
+	snprintf(parent, sizeof parent, "%.*s.", (int)len, path);
+	*cursor = (struct tree_cursor){cursor->root, openat(cursor->root, parent, O_PATH | O_DIRECTORY | O_CLOEXEC),
+				       path, len};
+	return cursor->fd < 0 ? NULL : path + len;
+}
+
 void tree_set_owner_mode(int parent, const char *path, mode_t mode)
 {
 	struct stat info;
@@ -139,9 +161,10 @@ static bool write_extent(struct extraction *extraction, int fd, const char *data
 	return true;
 }
 
-static bool write_file(struct extraction *extraction, const struct weft_cache_entry *entry)
+static bool write_file(struct extraction *extraction, int parent, const char *name,
+		       const struct weft_cache_entry *entry)
 {
-	int fd = openat(extraction->root, entry->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+	int fd = openat(parent, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
 			entry->mode & extraction->source->mode_mask);
 	bool is_written;
 	int error;
@@ -174,7 +197,7 @@ static bool write_link(struct extraction *extraction, const struct weft_cache_en
 	}
 	/* Some file systems have no hard links, and the others limit their number. */
 	return !entry->hard_link || linkat(extraction->root, entry->hard_link, extraction->root, entry->path, 0) == 0 ||
-	       write_file(extraction, entry);
+	       write_file(extraction, extraction->root, entry->path, entry);
 }
 
 /* ---- the tree ---- */
@@ -187,18 +210,23 @@ static int failed(const struct extraction *extraction, const char *path)
 static int write_batch(size_t batch, bool is_caller, void *user)
 {
 	struct extraction *extraction = user;
+	struct tree_cursor cursor = {.root = extraction->root, .fd = -1};
+	int rc = is_interrupted(extraction) ? failed(extraction, "") : 0;
 
 	(void)is_caller;
-	if (is_interrupted(extraction))
-		return failed(extraction, "");
-	for (size_t i = batch * BATCH_ENTRIES; i < MIN((batch + 1) * BATCH_ENTRIES, extraction->count); i++) {
+	for (size_t i = batch * BATCH_ENTRIES; rc == 0 && i < MIN((batch + 1) * BATCH_ENTRIES, extraction->count);
+	     i++) {
 		struct weft_cache_entry entry = tree_entry(extraction->source, i);
+		const char *name;
 
-		if (S_ISREG(entry.mode) && !entry.hard_link && !stays_in_memory(extraction->source, &entry) &&
-		    !write_file(extraction, &entry))
-			return failed(extraction, entry.path);
+		if (!S_ISREG(entry.mode) || entry.hard_link || stays_in_memory(extraction->source, &entry))
+			continue;
+		name = tree_cursor_seek(&cursor, entry.path);
+		if (!name || !write_file(extraction, cursor.fd, name, &entry))
+			rc = failed(extraction, entry.path);
 	}
-	return 0;
+	tree_cursor_close(&cursor);
+	return rc;
 }
 
 static uint64_t copied_bytes(const struct tree_source *source, const struct weft_cache_entry *entry)

@@ -23,6 +23,17 @@ struct tree_source {
 	sigset_t signals;                                             /* see tree_block_signals */
 };
 
+/* Keeps the directory of the last entry open, which shortens lookups. Set root, and fd to -1. */
+struct tree_cursor {
+	int root, fd;
+	const char *path; /* of that entry; kept */
+	size_t parent_len;
+};
+
+/* Opens the entry's directory as cursor->fd, and returns its last component. NULL with errno. */
+const char *tree_cursor_seek(struct tree_cursor *cursor, const char *path);
+void tree_cursor_close(struct tree_cursor *cursor);
+
 size_t tree_count(const struct tree_source *source);
 struct weft_cache_entry tree_entry(const struct tree_source *source, size_t index);
 /* The size of its files. */

@@ -86,34 +86,25 @@ bool tree_check_record(int parent, int root, const struct tree_source *source)
 	return fclose(list) == 0 && is_listed;
 }
 
-/* Each directory is opened once for its entries in a row, which shortens the lookups. */
 static int check_batch(size_t batch, bool is_caller, void *user)
 {
 	const struct tree_check *check = user;
-	char parent_path[PATH_MAX + 1] = "";
-	int parent = -1, rc = 0;
+	struct tree_cursor cursor = {.root = check->root, .fd = -1};
+	int rc = 0;
 
 	(void)is_caller;
 	for (const char *at = check->batches[batch]; rc == 0 && at < check->batches[batch + 1]; at += strlen(at) + 1) {
-		const char *path = at + sizeof(uint64_t), *slash = strrchr(path, '/');
-		size_t len = slash ? (size_t)(slash + 1 - path) : 0;
+		const char *name;
 		struct stat info;
 		uint64_t hash;
 
 		memcpy(&hash, at, sizeof hash);
-		at = path;
-		if (len && (strlen(parent_path) != len || memcmp(parent_path, path, len) != 0)) {
-			if (parent >= 0)
-				close(parent);
-			snprintf(parent_path, sizeof parent_path, "%.*s", (int)len, path);
-			parent = openat(check->root, parent_path, O_PATH | O_DIRECTORY | O_CLOEXEC);
-		}
-		if (fstatat(len ? parent : check->root, path + len, &info, AT_SYMLINK_NOFOLLOW) < 0 ||
-		    hash_of(&info) != hash)
+		at += sizeof hash;
+		name = tree_cursor_seek(&cursor, at);
+		if (!name || fstatat(cursor.fd, name, &info, AT_SYMLINK_NOFOLLOW) < 0 || hash_of(&info) != hash)
 			rc = -WEFT_EIO;
 	}
-	if (parent >= 0)
-		close(parent);
+	tree_cursor_close(&cursor);
 	return rc;
 }
 

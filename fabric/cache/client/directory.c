@@ -108,9 +108,12 @@ static int find_hard_links(struct weft_cache_directory *directory)
 {
 	uint32_t entry_count = directory->manifest.entry_count, count = 0;
 	struct file_place *places = calloc(entry_count + 1, sizeof *places);
+	uint64_t *next_offsets = calloc(directory->manifest.part_count + 1, sizeof *next_offsets);
+	bool may_repeat = false;
 
 	directory->first_links = calloc(entry_count + 1, sizeof *directory->first_links);
-	if (!places || !directory->first_links) {
+	if (!places || !next_offsets || !directory->first_links) {
+		free(next_offsets);
 		free(places);
 		return weft__client_no_memory();
 	}
@@ -118,10 +121,15 @@ static int find_hard_links(struct weft_cache_directory *directory)
 		struct directory_entry entry = weft__directory_entry(&directory->manifest, i);
 
 		directory->first_links[i] = i;
-		if (entry.size_bytes)
+		if (entry.size_bytes) { /* without hard links, the offsets in a part only grow */
+			may_repeat |= entry.offset < next_offsets[entry.part];
+			next_offsets[entry.part] = (uint64_t)entry.offset + 1;
 			places[count++] = (struct file_place){entry.part,      entry.offset,     entry.mode,
 							      entry.is_sparse, entry.size_bytes, i};
+		}
 	}
+	free(next_offsets);
+	count = may_repeat ? count : 0;
 	qsort(places, count, sizeof *places, compare_places);
 	for (uint32_t i = 1; i < count; i++)
 		if (memcmp(&places[i], &places[i - 1], offsetof(struct file_place, index)) == 0)
