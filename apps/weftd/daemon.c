@@ -128,6 +128,7 @@ static void set_unready(struct daemon *daemon, const char *reason)
 
 static void follow_services(struct daemon *daemon)
 {
+	overlay_follow_store(daemon->overlay);
 	set_unready(daemon, overlay_unready_reason(daemon->overlay, daemon->phase == WEFT_MEMBER_SERVING));
 }
 

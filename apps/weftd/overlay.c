@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/config.h>
 #include <weft/hash.h>
 #include <weft/log.h>
@@ -22,12 +23,14 @@
 #include <weft/problem.h>
 
 #define POLL_NS UINT64_C(100000000)
+#define IDLE_POLL_NS UINT64_C(250000000) /* the period of the member's own timer */
 #define ADMISSION_WAIT_NS UINT64_C(5000000000)
 #define RESTART_WAIT_NS UINT64_C(2000000000) /* for a member to learn that it was removed while it was down */
 #define MIRRORS_POLL_NS UINT64_C(1000000000)
 #define LEAVE_TIMEOUT_NS UINT64_C(2000000000)
 #define LEAVE_POLL_NS UINT64_C(5000000)
-#define LINK_IDLE_NS UINT64_C(5000000000)
+#define LINK_IDLE_NS UINT64_C(10000000000)
+#define LINK_IDLE_PROBES 100 /* neighbours are pinged at least this often, even under load */
 
 struct overlay {
 	struct service_context context;
@@ -45,6 +48,7 @@ struct overlay {
 	/* The runner's: what it has passed on. */
 	struct weft_timer poll;
 	struct weft_work_item stop, reload;
+	uint64_t revision; /* of the store at the last poll */
 	uint64_t group, peers_hash, roster_hash, topology_revision;
 	uint64_t start_ns;                     /* from when it runs even if the member does not serve */
 	uint64_t mirrors_revision, mirrors_ns; /* of the store when the mirrors were read, and when to look again */
@@ -186,10 +190,11 @@ static void stop(struct weft_work_item *item, unsigned int events)
 static int attach(struct overlay *overlay)
 {
 	const struct weft_plan_entry *place = overlay->cores->overlay;
-	const struct weft_attach_opts opts = {.size = sizeof opts,
-					      .idle = place ? place->idle : overlay->context.setup->node.idle,
-					      .link_idle_ns = LINK_IDLE_NS,
-					      .initial_memory_bytes = 1 << 20};
+	const struct weft_attach_opts opts = {
+		.size = sizeof opts,
+		.idle = place ? place->idle : overlay->context.setup->node.idle,
+		.link_idle_ns = MAX(LINK_IDLE_NS, LINK_IDLE_PROBES * overlay->context.setup->probe_interval_ns),
+		.initial_memory_bytes = 1 << 20};
 	int rc = cores_bind(overlay->cores, overlay->context.setup, place);
 
 	if (rc == 0)
@@ -341,6 +346,23 @@ static bool may_start(struct overlay *overlay, uint64_t now_ns)
 	return now_ns >= overlay->start_ns || weft_member_phase(overlay->context.member) == WEFT_MEMBER_SERVING;
 }
 
+/* Aligned, to share a wake-up with the member's own timer. */
+static void poll_within(struct overlay *overlay, uint64_t period_ns)
+{
+	struct weft_worker *runner = weft_member_worker(overlay->context.member);
+	uint64_t due_ns = (weft_worker_now(runner) / period_ns + 1) * period_ns;
+
+	if (!weft_timer_is_set(&overlay->poll) || due_ns < overlay->poll.deadline_ns)
+		weft_timer_set(runner, &overlay->poll, due_ns);
+}
+
+void overlay_follow_store(struct overlay *overlay)
+{
+	if (overlay && !overlay->is_leaving &&
+	    overlay->revision != weft_member_changes(overlay->context.member, 0, NULL, NULL))
+		poll_within(overlay, POLL_NS);
+}
+
 void overlay_update(struct overlay *overlay)
 {
 	struct weft_worker *runner;
@@ -349,14 +371,16 @@ void overlay_update(struct overlay *overlay)
 	if (!overlay || overlay->is_leaving)
 		return;
 	runner = weft_member_worker(overlay->context.member);
-	/* Aligned, to share a wake-up with the member's own timer. */
-	weft_timer_set(runner, &overlay->poll, (weft_worker_now(runner) / POLL_NS + 1) * POLL_NS);
+	overlay->revision = weft_member_changes(overlay->context.member, 0, NULL, NULL);
+	poll_within(overlay, overlay->group ? IDLE_POLL_NS : POLL_NS);
 	service_table_update(overlay->services);
 	group = admission_check(&overlay->admission, overlay->group != 0, weft_worker_now(runner))
 			? weft_member_group(overlay->context.member)
 			: 0;
 	if (group) /* first, so that a mesh never runs without it */
 		update_roster(overlay, weft_worker_now(runner));
+	if (group && group != overlay->group) /* the mesh's first seeds */
+		update_peers(overlay);
 	if (may_start(overlay, weft_worker_now(runner)) && group != overlay->group &&
 	    post(overlay, apply_group, json_integer((json_int_t)group))) {
 		overlay->group = group;

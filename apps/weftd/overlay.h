@@ -19,6 +19,8 @@ void overlay_seed(struct overlay *overlay, const char *seed);
 void overlay_reload(struct overlay *overlay);
 /* Passes on what has changed in the member, without waiting for the next poll. */
 void overlay_update(struct overlay *overlay);
+/* Brings the next poll forward if the store has changed. After each turn. */
+void overlay_follow_store(struct overlay *overlay);
 /* As service_table_unready_reason. */
 const char *overlay_unready_reason(struct overlay *overlay, bool is_serving);
 /* Begins to leave gracefully. */

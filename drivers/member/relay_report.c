@@ -8,6 +8,7 @@
 #include "member/switch_private.h"
 
 #include <arpa/inet.h>
+#include <unistd.h>
 #include <weft/problem.h>
 
 #define LASTS_NS UINT64_C(4000000000) /* an idle path repeats its report every one or two seconds */
@@ -54,6 +55,8 @@ void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__r
 	const struct weft_net_piece piece = {.data = &report, .len_bytes = sizeof report};
 
 	if (!port->line) /* without the member nothing is relayed */
+		return;
+	if (port->line->peer.pid == getpid()) /* weftd's own traffic is light, and nobody need open a firewall for it */
 		return;
 	raise_problem(&report, socket->range);
 	(void)weft__member_put(port->line, NULL, (struct member_meta){.kind = MEMBER_REPORT}, &piece, 1);

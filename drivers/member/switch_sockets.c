@@ -15,6 +15,7 @@
 
 /* Trying every port of a full range takes milliseconds, so that result is remembered for this long. */
 #define FULL_NS UINT64_C(1000000000)
+#define OWN_RANGE_MIN 16 /* a smaller range is left to programs, and the member's own threads go through its queues */
 #define FIRST_UNPRIVILEGED 1024u
 
 int weft_switch_parse_ports(const char *text, uint16_t *first, uint16_t *last)
@@ -69,8 +70,8 @@ int weft__switch_make_socket(void *user, const struct weft_peer_identity *peer, 
 	struct switch_sockets *sockets = &sw->sockets;
 	int fd;
 
-	/* The member's own workers are on the network's queues already. */
-	if (!sockets->range.first || peer->pid == getpid())
+	if (!sockets->range.first ||
+	    (peer->pid == getpid() && sockets->range.last - sockets->range.first < OWN_RANGE_MIN - 1))
 		return -WEFT_ENOTSUP;
 	note->len_bytes = sizeof sockets->range;
 	memcpy(note->bytes, &sockets->range, sizeof sockets->range);

@@ -102,6 +102,7 @@ static void woken(struct weft_fd_watch *watch, uint32_t events, void *user)
 	(void)events;
 	port->stats.wakes += port->armed;
 	port->armed = false;
+	port->is_readable = true;
 }
 
 static int take_socket(struct udp_net *net, unsigned int index)
@@ -186,7 +187,7 @@ static void port_arm(struct weft_net_port *base, bool on)
 	port->is_about_to_sleep = on;
 	if (!on)
 		return;
-	port->armed = true;
+	port->armed = port->is_near_sleep = true;
 	port->got = 0;
 	if (!port->watched)
 		watch(port);

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft_internal/idle.h>
 
 #define FORGET_MAX 4096u
 #define LONG_BYTES 16384u
@@ -275,13 +276,24 @@ static int receive_one(int fd, struct mmsghdr *header)
 	return len < 0 ? -1 : 1;
 }
 
+/* Whether the next sleep will end at once if there is a packet, and comes so soon that it need not be looked for now. */
+static __attribute__((noinline)) bool leaves_to_epoll(struct udp_port *port)
+{
+	bool is_readable = port->is_readable;
+
+	if (port->is_about_to_sleep)
+		return port->watched;
+	port->is_readable = false;
+	port->is_near_sleep = port->watched && weft__worker_is_between_sleeps(port->worker);
+	return port->is_near_sleep && !is_readable;
+}
+
 static bool receive(struct udp_port *port)
 {
 	struct udp_rx *rx = &port->rx;
 	int got;
 
-	if (WEFT_UNLIKELY(port->is_about_to_sleep) &&
-	    port->watched) /* then the sleep ends at once if there is a packet */
+	if (WEFT_UNLIKELY(port->is_near_sleep) && leaves_to_epoll(port))
 		return false;
 	for (unsigned int i = 0; i < rx->message_count; i++) {
 		rx->headers[i].msg_hdr.msg_namelen = sizeof rx->from[i];

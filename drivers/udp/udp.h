@@ -129,9 +129,11 @@ struct udp_port {
 	unsigned int next_flow;
 	bool watched, watch_failed;
 	bool is_about_to_sleep;
-	bool armed;       /* slept, perhaps, since something came */
-	unsigned int got; /* calls that brought something since it last slept */
-	bool segments_rx; /* its socket takes packets that were put together */
+	bool is_near_sleep; /* from then until the worker stays awake */
+	bool is_readable;   /* epoll has said so since the last read */
+	bool armed;         /* slept, perhaps, since something came */
+	unsigned int got;   /* calls that brought something since it last slept */
+	bool segments_rx;   /* its socket takes packets that were put together */
 	struct udp_shortcut shortcut;
 	struct weft_net_stats stats;
 	struct udp_tx tx;

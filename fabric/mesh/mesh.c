@@ -132,7 +132,8 @@ static int start_overlay(struct weft_mesh *mesh, const struct weft_mesh_opts *op
 			       .addresses = opts->advertise ?: list_addresses(mesh->node, addresses),
 			       .zone = opts->zone ?: "",
 			       .topology = opts->topology ?: "hyparview",
-			       .probe_interval_ns = opts->probe_interval_ns},
+			       .probe_interval_ns = opts->probe_interval_ns,
+			       .has_link_state = true},
 		.io = {.send = weft__mesh_peers_send, .user = mesh},
 	};
 

@@ -103,6 +103,9 @@ bool weft__mesh_sample(void *user);
 
 /* Fills in the callbacks that lead to the services. */
 void weft__mesh_services_io(struct weft__overlay_io *io);
+/* As weft_mesh_send, but over existing links, and without a trace context. */
+int weft__mesh_send_control(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data,
+			    size_t len_bytes);
 /* As weft_mesh_send, but ahead of other messages where there is a direct link. It may be lost or reordered without a report. */
 int weft__mesh_send_priority(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data,
 			     size_t len_bytes);

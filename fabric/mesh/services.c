@@ -151,10 +151,23 @@ int weft_mesh_serve(struct weft_mesh *mesh, unsigned int service, const struct w
 	return rc;
 }
 
+int weft__mesh_send_control(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data,
+			    size_t len_bytes)
+{
+	int rc;
+
+	weft__mesh_begin(mesh);
+	rc = weft__router_send_control(mesh->overlay.router, member, service, data, len_bytes);
+	weft__mesh_end(mesh);
+	return rc;
+}
+
 int weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data, size_t len_bytes)
 {
 	int rc;
 
+	if (service < WEFT_OVERLAY_SERVICES && WEFT__MESH_CONTROL_SERVICES & 1u << service)
+		return weft__mesh_send_control(mesh, member, service, data, len_bytes);
 	weft__mesh_begin(mesh);
 	rc = check_service(service) ?: send_message(mesh, &member, service, data, len_bytes);
 	weft__mesh_end(mesh);

@@ -25,6 +25,7 @@
 #include <weft/opts.h>
 #include <weft/random.h>
 #include <weft/version.h>
+#include <weft_internal/idle.h>
 
 const char *weft_node_degraded(const struct weft_node *node, unsigned int index)
 {
@@ -146,6 +147,8 @@ static int open_runner(struct weft_node *node)
 
 	weft_worker_opts_init(&opts, sizeof opts);
 	opts.name = "weft-runner";
+	if (node->core.opts.expects_heartbeats)
+		opts.backstop_ns = WEFT__QUIET_BACKSTOP_NS;
 	opts.idle = WEFT_IDLE_BLOCK;
 	opts.user = node;
 	if (node->core.simulation)

@@ -94,6 +94,8 @@ int weft__context_open(struct weft_node *node, const char *name, int numa, const
 	strcpy(context->name, name);
 	label_worker(context);
 	opts.user = context;
+	if (node->core.opts.expects_heartbeats)
+		opts.backstop_ns = WEFT__QUIET_BACKSTOP_NS;
 	if (node->core.simulation)
 		weft__simulated_worker_opts(node->core.simulation, &opts);
 	rc = init_parts(context);

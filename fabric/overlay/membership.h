@@ -19,6 +19,7 @@ struct weft__membership_opts {
 	uint64_t probe_interval_ns;                     /* 0: the default */
 	struct weft__directory *directory;              /* kept; NULL: its own */
 	bool ignores_proximity; /* keeps its random neighbours, as a baseline for measurements */
+	bool has_link_state;    /* the router floods lists of neighbours; each simulated member would hold them all */
 	/* For the protocols above, each before the application hears of the change. Being neighbours is symmetric, apart from
 	 * messages in flight. A member is gone when it is dead, has left or has restarted; neighbour_down comes first. */
 	void (*neighbour_up)(void *user, uint64_t id);
@@ -58,6 +59,13 @@ bool weft__membership_locate(const struct weft__membership *membership, uint64_t
 void weft__membership_each(const struct weft__membership *membership, weft_overlay_member_fn *visit, void *user);
 void weft__membership_each_neighbour(const struct weft__membership *membership, weft_overlay_member_fn *visit,
 				     void *user);
+/* Whether this member publishes its links, and routes over those of others. Only hyparview needs that. */
+bool weft__membership_uses_link_state(const struct weft__membership *membership);
+/* Visits the neighbours that take link state. *sent_change is the visitor's, and returns to 0 when frames may have been lost. */
+void weft__membership_each_link_state_peer(const struct weft__membership *membership,
+					   void (*visit)(uint64_t id, uint64_t *sent_change, void *user), void *user);
+/* The probe interval, as the size of the cluster and local health stretch it. */
+uint64_t weft__membership_round_ns(const struct weft__membership *membership);
 unsigned int weft__membership_count(const struct weft__membership *membership, enum weft_overlay_state state);
 /* Whether the topology allows a link to this member. mesh and hyparview allow any; the others only those they name. */
 bool weft__membership_may_link(const struct weft__membership *membership, uint64_t id);

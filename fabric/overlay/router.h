@@ -32,6 +32,9 @@ int weft__router_avoid(struct weft__router *router, const uint64_t *ids, size_t 
 /* As weft_mesh_send. */
 int weft__router_send(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
 		      size_t len_bytes);
+/* The same over existing links, for rare messages that may go to any member. It opens a link only if those fail. */
+int weft__router_send_control(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
+			      size_t len_bytes);
 /* At most once, ahead of routed messages. -WEFT_EUNREACHABLE without a direct link, -WEFT_EAGAIN. */
 int weft__router_send_datagram(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
 			       size_t len_bytes);

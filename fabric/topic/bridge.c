@@ -18,7 +18,9 @@
 
 static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
-	return weft__topic_host_send(TOPIC_HOST(peer), false, frame, len_bytes);
+	const struct topic_host *host = TOPIC_HOST(peer);
+
+	return weft__mesh_send_control(host->table->endpoint->bridge->mesh, host->id, MESH_SERVICE, frame, len_bytes);
 }
 
 static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)

@@ -31,6 +31,7 @@
 #define LEAK_NS 5000000u
 #define BACKSTOP_MAX_NS 1000000000u
 #define BACKSTOP_SHIFT_MAX 4u
+#define BETWEEN_SLEEPS_TURNS 8u
 #define SCORE_ON 4u
 #define SCORE_MAX 20u
 
@@ -63,6 +64,17 @@ void weft__worker_expect_heartbeats(struct weft_worker *worker)
 {
 	if (worker->idle.strategy == WEFT_IDLE_ADAPTIVE || worker->idle.strategy == WEFT_IDLE_YIELD)
 		worker->idle.must_earn_spin = worker->fenced = true;
+}
+
+bool weft__worker_is_between_sleeps(const struct weft_worker *worker)
+{
+	return worker->turn_count < worker->awake_turn;
+}
+
+static bool sleeps_at_once(const struct weft_worker *worker)
+{
+	return (worker->idle.must_earn_spin || worker->idle.strategy == WEFT_IDLE_LINGER) &&
+	       !weft__linger_is_earned(&worker->idle.linger);
 }
 
 static bool look_at_switches(struct weft_worker *worker);
@@ -207,6 +219,8 @@ static void sleep_until(struct weft_worker *worker, uint64_t deadline_ns)
 	} else {
 		worker->idle.vain_sleeps = 0;
 	}
+	if (count >= 0 && sleeps_at_once(worker))
+		worker->awake_turn = worker->turn_count + BETWEEN_SLEEPS_TURNS;
 	/* The wait has fetched what there was. */
 	weft__fds_fetched(worker);
 	if (weft__fds_dispatch(worker) > 0)

@@ -130,7 +130,7 @@ void weft_worker_close(struct weft_worker **worker)
 /* A system call takes as long as some messages: with traffic it is made seldom, so that few of them wait for it. */
 static bool fds_due(const struct weft_worker *worker)
 {
-	if (worker->callbacks == 0)
+	if (worker->callbacks == 0 || worker->turn_count < worker->awake_turn)
 		return worker->fetch_ns == 0; /* there may still be a wake-up of our own to take away */
 	return worker->now_ns >= worker->fetch_ns || worker->is_virtual ||
 	       (worker->eager > 0 && worker->idle.turns >= WEFT__TURNS_PER_TICK);

@@ -108,6 +108,7 @@ struct weft_worker {
 	uint64_t backstop_ns;
 	uint32_t sleep_number; /* of the last sleep */
 	uint64_t turn_count;
+	uint64_t awake_turn; /* see weft__worker_is_between_sleeps */
 	struct weft__sampling sampling;
 
 	/* fds. */

@@ -102,7 +102,11 @@ static void start(unsigned int index, const char *topology)
 		.boot_id = boots,
 		.seed = boots,
 		.now_ns = now_ns,
-		.membership = {.name = names[index], .addresses = "net:1", .zone = "z", .topology = topology},
+		.membership = {.name = names[index],
+			       .addresses = "net:1",
+			       .zone = "z",
+			       .topology = topology,
+			       .has_link_state = true},
 		.io = {.send = send_frame,
 		       .on_member = check_member,
 		       .on_message = on_message,
@@ -168,6 +172,8 @@ static void command(unsigned int index, uint64_t other, unsigned int value)
 
 	if (value < 96) {
 		weft__broadcast_send(overlay->broadcast, 8, payload, value);
+	} else if (value < 192 && value % 2) {
+		weft__router_send_control(overlay->router, other, 8, payload, value);
 	} else if (value < 192) {
 		weft__router_send(overlay->router, other, 8, payload, value);
 	} else if (value < 224) {

@@ -68,21 +68,20 @@ class Process:
 class Host:
     """Network, mount and UTS namespaces. `weft` and `weftd` are on PATH; no WEFT_ variable is inherited."""
 
-    def __init__(self, name, directory):
+    def __init__(self, name, directory, *more_namespaces):
         self.name, self.directory = name, directory
+        self._namespaces = ["--net", "--mount", "--uts", *more_namespaces]
         self.address = None
         self.processes = []
         self.env = {key: value for key, value in os.environ.items() if not key.startswith("WEFT_")}
         self.env["PATH"] = f"{BUILD}/apps/weft:{BUILD}/apps/weftd:{os.environ['PATH']}"
         script = f"hostname {name} && ip link set lo up && echo && exec sleep infinity"
-        self._holder = subprocess.Popen(["unshare", "--net", "--mount", "--uts", "sh", "-c", script],
-                                        stdout=subprocess.PIPE)
+        self._holder = subprocess.Popen(["unshare", *self._namespaces, "sh", "-c", script], stdout=subprocess.PIPE)
         assert self._holder.stdout.readline(), "cannot create a host"
         self.pid = self._holder.pid
 
     def _enter(self, command):
-        return ["nsenter", f"--target={self.pid}", "--net", "--mount", "--uts", f"--wd={self.directory}",
-                *map(str, command)]
+        return ["nsenter", f"--target={self.pid}", *self._namespaces, f"--wd={self.directory}", *map(str, command)]
 
     def run(self, *command, env=None, check=True, **options):
         """Runs a command to its end and returns the CompletedProcess. With check, it must exit with 0."""
@@ -111,7 +110,7 @@ class Host:
     def close(self):
         for process in self.processes:
             process.kill()
-            print(f"---- {self.name}: {' '.join(process.command[6:])}")
+            print(f"---- {self.name}: {' '.join(process.command[3 + len(self._namespaces):])}")
             print(process.stdout[-2000:] + process.stderr[-4000:])
         self._holder.kill()
         self._holder.communicate()
@@ -147,6 +146,31 @@ class Network:
     def close(self):
         for host in [*self.hosts, *filter(None, [self.switch])]:
             host.close()
+
+
+class LargeNetwork(Network):
+    """For up to `size` hosts, which share as little of the kernel as real ones do.
+
+    Each has its own System V memory. Nothing is flooded: there is no IPv6, and neighbour entries are static.
+    """
+
+    def __init__(self, directory, size):
+        super().__init__(directory)
+        self.switch = Host("switch", directory)
+        self.switch.run("ip", "link", "add", "br0", "up", "type", "bridge")
+        self._addresses = [(f"10.77.{n // 256}.{n % 256}", f"02:00:00:00:{n // 256:02x}:{n % 256:02x}")
+                           for n in range(1, size + 1)]
+        self._neighbours = "".join(f"neigh add {ip} lladdr {mac} dev eth0\n" for ip, mac in self._addresses)
+
+    def host(self):
+        host = Host(f"h{len(self.hosts) + 1}", self.directory, "--ipc")
+        host.address, mac = self._addresses[len(self.hosts)]
+        self.hosts.append(host)
+        self.switch.run("ip", "link", "add", host.name, "up", "master", "br0", "type", "veth",
+                        "peer", "name", "eth0", "address", mac, "netns", host.pid)
+        host.run("ip", "-batch", "-", input=f"link set eth0 addrgenmode none\naddr add {host.address}/16 dev eth0\n"
+                                            f"link set eth0 up\n{self._neighbours}")
+        return host
 
 
 def compile_c(source, output, *flags):

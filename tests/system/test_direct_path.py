@@ -50,8 +50,10 @@ class Pair:
 
 
 def metric(host, name):
+    """Of the programs. weftd has direct paths of its own."""
     lines = host.run("weft", "stats", "--prometheus", name).stdout.splitlines()
-    return sum(float(line.rpartition(" ")[2]) for line in lines if line.startswith(name))
+    return sum(float(line.rpartition(" ")[2]) for line in lines
+               if line.startswith(name) and f'node="{host.name}"' not in line)
 
 
 def firewall(host, rule):

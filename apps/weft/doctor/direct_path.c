@@ -60,7 +60,7 @@ static void direct_path(const struct machine *machine, struct finding *out)
 		else
 			direct += series->value;
 	if (out->severity == SEVERITY_OK)
-		measured(out, "running programs have %.0f direct paths, and report none as blocked", direct);
+		measured(out, "running programs and weftd have %.0f direct paths, and report none as blocked", direct);
 	weft_metrics_close(&metrics);
 }
 

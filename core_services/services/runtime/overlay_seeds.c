@@ -6,24 +6,61 @@
 #include <weft/log.h>
 
 #define SEEDS_MAX 1024
-#define SEED_INTERVAL_NS UINT64_C(250000000)
+#define SEED_INTERVAL_NS UINT64_C(500000000)
 
-static void note_alive(const struct weft_overlay_member *member, void *is_alive)
+struct seed_search {
+	const char *host_port; /* with the colon before it */
+	bool is_alive;
+};
+
+static void note_alive(const struct weft_overlay_member *member, void *search)
 {
-	*(bool *)is_alive = member->state == WEFT_OVERLAY_ALIVE;
+	((struct seed_search *)search)->is_alive = member->state == WEFT_OVERLAY_ALIVE;
+}
+
+/* The network's name is left out: a seed says udp where a member on a shared network says member. */
+static void match_address(const struct weft_overlay_member *member, void *user)
+{
+	struct seed_search *search = user;
+	const char *at = strstr(member->addresses, search->host_port);
+
+	search->is_alive |= at && strchr("+", at[strlen(search->host_port)]) && member->state == WEFT_OVERLAY_ALIVE;
+}
+
+static bool has_name(const char *seed)
+{
+	return seed[strcspn(seed, "=:")] != ':';
 }
 
 /* False: it is in the overlay already. */
 static bool try_seed(struct overlay_seeds *seeds, const char *seed)
 {
 	char name[WEFT_NAME_MAX + 1];
-	bool is_alive = false;
+	struct seed_search search = {.host_port = strchr(seed, ':')};
 
 	snprintf(name, sizeof name, "%.*s", (int)strcspn(seed, "="), seed);
-	weft_mesh_find(seeds->mesh, weft_overlay_id(name), note_alive, &is_alive);
-	if (!is_alive && weft_mesh_join(seeds->mesh, seed) < 0) /* Raft warns of the same seed */
+	if (has_name(seed))
+		weft_mesh_find(seeds->mesh, weft_overlay_id(name), note_alive, &search);
+	else
+		weft_mesh_members(seeds->mesh, match_address, &search);
+	if (!search.is_alive && weft_mesh_join(seeds->mesh, seed) < 0) /* Raft warns of the same seed */
 		weft_log(WEFT_LOG_DEBUG, "overlay", "unused seed %s why %s", seed, weft_last_error());
-	return !is_alive;
+	return !search.is_alive;
+}
+
+/* A random one. Asking for a name costs a handshake, so the first has one; but the named ones may all be down. */
+static void *choose_seed(struct overlay_seeds *seeds)
+{
+	void *chosen[2] = {NULL};
+	uint64_t counts[2] = {0};
+
+	for (void *at = json_object_iter(seeds->untried); at; at = json_object_iter_next(seeds->untried, at)) {
+		bool is_named = has_name(json_object_iter_key(at));
+
+		if (weft_random_below(&seeds->random, ++counts[is_named]) == 0)
+			chosen[is_named] = at;
+	}
+	return chosen[seeds->try_count % 2 == 0] ?: chosen[true] ?: chosen[false];
 }
 
 /* One at a time, in random order: the first usually brings in the others, and hosts that start together would swamp them. */
@@ -33,13 +70,12 @@ static void try_next_seed(struct weft_timer *timer, void *user)
 	bool has_tried = false;
 
 	while (!has_tried && json_object_size(seeds->untried)) {
-		void *at = json_object_iter(seeds->untried);
+		void *at = choose_seed(seeds);
 
-		for (uint64_t skip = weft_random_below(&seeds->random, json_object_size(seeds->untried)); skip; skip--)
-			at = json_object_iter_next(seeds->untried, at);
 		has_tried = try_seed(seeds, json_object_iter_key(at));
 		json_object_del(seeds->untried, json_object_iter_key(at));
 	}
+	seeds->try_count += has_tried;
 	if (has_tried)
 		weft_timer_set(seeds->worker, timer, weft_worker_now(seeds->worker) + SEED_INTERVAL_NS);
 }

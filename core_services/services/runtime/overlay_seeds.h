@@ -15,6 +15,7 @@ struct overlay_seeds {
 	json_t *untried; /* a set */
 	struct weft_timer timer;
 	struct weft_random random;
+	unsigned int try_count;
 };
 
 void overlay_seeds_init(struct overlay_seeds *seeds, uint64_t random_seed);

@@ -62,7 +62,7 @@ struct service_ops {
 	/* All services have caught up. */
 	void (*ready)(struct weftd_service *service);
 
-	/* Every 100 ms, and when the member's phase changes. */
+	/* Within 100 ms of a change in the store, at least every 250 ms, and when the member's phase changes. */
 	void (*update)(struct weftd_service *service);
 	/* A reload has changed the access rules. */
 	void (*reload)(struct weftd_service *service);

@@ -22,7 +22,7 @@
 #define POLL_NS UINT64_C(5000000)
 #define JOINING_POLL_NS UINT64_C(50000000)
 #define HEALTH_POLL_NS UINT64_C(500000000)
-#define STUCK_UPDATES 50u /* of the runner, which are 100 ms apart; a pause of the whole process counts as one */
+#define STUCK_UPDATES 25u /* of the runner, which are 100 to 250 ms apart; a pause of the whole process counts as one */
 #define STUCK_PROBES 10u  /* of a data worker, one with each check of health */
 #define SUBSCRIBERS_NS UINT64_C(5000000000) /* one may be stopped, or never catch up */
 

@@ -53,6 +53,7 @@ static int open_own_node(const struct weft_control_opts *opts, const struct door
 	node.worker_count = 0;
 	/* Its thread has no core of its own, and may share one with the member. */
 	node.idle = opts->sleeps_at_once ? WEFT_IDLE_BLOCK : WEFT_IDLE_YIELD;
+	node.expects_heartbeats = opts->sleeps_at_once; /* for its rare back-stop */
 	node.memory_max_bytes = OWN_NODE_BYTES;
 	node.runtime_dir = opts->runtime_dir;
 	node.allowed_uids = doors->uids + 1;

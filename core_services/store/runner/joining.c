@@ -12,7 +12,8 @@
 
 #define PAUSE_MIN_NS (5 * RUNNER_MS)
 #define PAUSE_MAX_NS (500 * RUNNER_MS)
-#define SEEDS_NS (2000 * RUNNER_MS) /* that founders wait for silent seeds, which may know of a cluster */
+#define SEEDS_NS (2000 * RUNNER_MS)     /* that founders wait for silent seeds, which may know of a cluster */
+#define FIRST_SEED_NS (500 * RUNNER_MS) /* for which one seed is asked alone */
 #define SEEDS_FIRST 4u
 #define SEEDS_DOUBLE_NS (750 * RUNNER_MS)
 #define HINDERED_NS (3000 * RUNNER_MS)
@@ -126,12 +127,14 @@ static bool is_worth_greeting(const struct replica *replica, const struct peer *
 	return peer->greeted_ns >= peer->asked_ns && (peer->is_founder || peer->was_admitted || !peer->greeted_ns);
 }
 
-/* Discovery may give every host all others as seeds, and each costs a link. A founder must ask them all; others start with a few. */
+/* Discovery may give every host all others as seeds, and each costs a link. A founder must ask them all; others start with one. */
 static unsigned int seed_limit(const struct replica *replica, uint64_t now_ns)
 {
-	uint64_t doublings = (now_ns - replica->joining.settled_ns) / SEEDS_DOUBLE_NS;
+	uint64_t waited_ns = now_ns - replica->joining.settled_ns;
 
-	return replica->opts.founders ? SEEDS_MAX : SEEDS_FIRST << MIN(doublings, 8);
+	if (replica->opts.founders)
+		return SEEDS_MAX;
+	return waited_ns < FIRST_SEED_NS ? 1 : SEEDS_FIRST << MIN(waited_ns / SEEDS_DOUBLE_NS, 8);
 }
 
 void weft__joining_review(struct replica *replica, uint64_t now_ns)

@@ -195,7 +195,8 @@ static bool drain(struct replica *replica, uint64_t now_ns)
 void weft__review(struct weft_timer *timer, void *user)
 {
 	struct replica *replica = user;
-	uint64_t now_ns = weft_worker_renew_now(replica->worker), next_ns = now_ns + PERIOD_NS;
+	uint64_t now_ns = weft_worker_renew_now(replica->worker),
+		 next_ns = (now_ns / PERIOD_NS + 1) * PERIOD_NS; /* aligned, to share a wake-up */
 	struct timespec wall;
 
 	if (replica->failed)

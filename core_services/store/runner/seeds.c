@@ -59,15 +59,13 @@ int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *t
 	return 1;
 }
 
+/* The probe does not retry by itself, because the refusal that tells the name costs a handshake each time. */
 static void ask_name(struct seed *seed, struct peers *peers, unsigned int index)
 {
 	char probe[WEFT_NAME_MAX + 1];
-	struct weft_sender_opts opts;
 
 	name_probe(index, probe);
-	weft_sender_opts_init(&opts, sizeof opts);
-	opts.wait_for_peer = true;
-	(void)weft_sender_open(peers->worker, peers->channels[PEER_TALK], probe, &opts,
+	(void)weft_sender_open(peers->worker, peers->channels[PEER_TALK], probe, NULL,
 			       &seed->probe); /* or the next time */
 }
 
@@ -95,6 +93,8 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 		snprintf(seed->name, sizeof seed->name, "%s", answered);
 		weft_sender_close(&seed->probe);
 		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS;
+	} else if (seed->probe && weft_sender_status(seed->probe) != -WEFT_EAGAIN) {
+		weft_sender_close(&seed->probe);
 	}
 	if (strcmp(seed->name, weft_node_name(peers->node)) == 0)
 		return true;

@@ -25,6 +25,9 @@ enum weft__mesh_service_number {
 	WEFT__MESH_FIRST_EXTENDED = 128,
 };
 
+/* These reach all members in rounds, so their messages travel over existing links. */
+#define WEFT__MESH_CONTROL_SERVICES (1u << WEFT__MESH_QUERIES | 1u << WEFT__MESH_TOPOLOGY_PROBE)
+
 #define WEFT__MESH_EXTENDED_COUNT 16 /* up to 128 need no change of the protocol */
 #define WEFT__MESH_EXTENDED_PREFIX_BYTES 2
 #define WEFT__MESH_EXTENDED_MESSAGE_MAX (WEFT_OVERLAY_MESSAGE_MAX - WEFT__MESH_EXTENDED_PREFIX_BYTES)

@@ -5,11 +5,15 @@
  */
 #include "overlay/membership/state.h"
 
+#include <sys/param.h>
+
 #define SUSPECT_ROUNDS 3     /* of failed probes before a suspicion */
 #define DEAD_ROUNDS 4        /* of suspicion before the verdict */
 #define CONNECT_ROUNDS 3     /* more, if the link has yet to be opened */
 #define DROP_ROUNDS 8        /* of silence before a link is given up */
 #define UNWITNESSED_FACTOR 3 /* if no helper answers, this member may be the one that is cut off */
+#define CONNECT_FACTOR 4     /* a new link is not silent until it has taken this much longer than recent ones */
+#define CONNECT_DECAY 32     /* of connect_ns, in rounds */
 #define BACKOFF_MAX 8
 #define HEALTH_MAX 15
 #define LATE_ROUNDS_MAX 4
@@ -116,7 +120,7 @@ void weft__membership_link_down(struct weft__membership *m, uint64_t id)
 
 	if (!peer || !is_live(entry_at(m, peer->slot)) || m->is_superseded)
 		return;
-	peer->next_batch_ns = 0;
+	peer->next_batch_ns = peer->sent_link_change = 0;
 	if (!peer->is_neighbour) {
 		weft__bitmap_fini(&peer->pending);
 		peer->is_behind = false;
@@ -140,7 +144,8 @@ static void judge(struct weft__membership *m, struct weft__member_peer *peer)
 		weft__members_declare(m, peer->slot, WEFT_OVERLAY_DEAD);
 		return;
 	}
-	probe_indirectly(m, peer);
+	if (peer->has_answered || peer->failed_rounds > CONNECT_ROUNDS) /* each helper may need a handshake too */
+		probe_indirectly(m, peer);
 	if (peer->failed_rounds < SUSPECT_ROUNDS * factor + (peer->has_answered ? 0 : CONNECT_ROUNDS))
 		return;
 	peer->suspect_rounds++;
@@ -186,6 +191,15 @@ static bool is_ping_due(const struct weft__membership *m, const struct weft__mem
 	return !peer->ping_ns || now_ns - peer->exchange_ns >= period_ns || now_ns - peer->ping_ns >= 4 * period_ns;
 }
 
+/* Silence leads to more link requests, so slow handshakes must not count as silence, or they would make each other slower. */
+static bool is_overdue(const struct weft__membership *m, const struct weft__member_peer *peer)
+{
+	uint64_t connect_ns = peer->has_answered ? 0
+						 : MIN(CONNECT_FACTOR * m->connect_ns, DROP_ROUNDS * m->interval_ns);
+
+	return peer->is_awaited && now_of(m) - peer->awaited_ns >= MAX(m->interval_ns / 2, connect_ns);
+}
+
 void weft__detector_round(struct weft__membership *m, bool is_late)
 {
 	/* Answers may be waiting unread after a late tick. A member that is always late must still make progress. */
@@ -200,11 +214,12 @@ void weft__detector_round(struct weft__membership *m, bool is_late)
 	for (unsigned int i = 0; i < m->peer_count; i++) {
 		struct weft__member_peer *peer = m->peers[i];
 
-		if (counts && peer->is_awaited && now_of(m) - peer->awaited_ns >= m->interval_ns / 2)
+		if (counts && is_overdue(m, peer))
 			count_silence(m, peer);
 		if (is_ping_due(m, peer))
 			weft__heartbeat_ping(m, peer);
 	}
+	m->connect_ns -= m->connect_ns / CONNECT_DECAY;
 	if (counts)
 		weft__members_round(m);
 }

@@ -6,10 +6,11 @@
 #include "overlay/membership/state.h"
 
 enum {
-	FLAG_ACCEPTS = 1,   /* the receiver's link request */
-	FLAG_NEIGHBOUR = 2, /* the sender counts the receiver as one */
-	FLAG_JOIN = 4,      /* echoed by the acknowledgement */
-	FLAG_KNOWS = 8,     /* the receiver is in the sender's table */
+	FLAG_ACCEPTS = 1,     /* the receiver's link request */
+	FLAG_NEIGHBOUR = 2,   /* the sender counts the receiver as one */
+	FLAG_JOIN = 4,        /* echoed by the acknowledgement */
+	FLAG_KNOWS = 8,       /* the receiver is in the sender's table */
+	FLAG_LINK_STATE = 16, /* the sender takes lists of neighbours */
 };
 
 struct heartbeat {
@@ -33,6 +34,7 @@ static void send_heartbeat(struct weft__membership *m, uint64_t to, enum weft__m
 
 	if (peer)
 		flags |= (peer->granted ? FLAG_ACCEPTS : 0u) | (peer->is_neighbour ? FLAG_NEIGHBOUR : 0u);
+	flags |= m->opts.has_link_state ? FLAG_LINK_STATE : 0u;
 	weft__encode_uint(&out, flags | (entry ? FLAG_KNOWS : 0u), 1);
 	weft__encode_uint(&out, peer ? peer->request : LINK_NONE, 1);
 	weft__encode_uint(&out, time_ns, 8);
@@ -100,6 +102,7 @@ static void update_link(struct weft__membership *m, struct weft__member_peer *pe
 	if (granted != peer->granted || was_accepted != peer->is_accepted)
 		weft__membership_schedule(m, true);
 	peer->granted = granted;
+	peer->has_link_state = beat->flags & FLAG_LINK_STATE;
 	/* The peer has dropped the link in between, so the protocols above must start afresh at this end too. */
 	if (peer->is_confirmed && !(beat->flags & FLAG_NEIGHBOUR))
 		weft__peers_set_neighbour(m, peer, false);
@@ -108,6 +111,9 @@ static void update_link(struct weft__membership *m, struct weft__member_peer *pe
 		uint64_t sample_ns = now_of(m) - beat->time_ns;
 
 		peer->rtt_ns = peer->rtt_ns ? (3 * peer->rtt_ns + sample_ns) / 4 : sample_ns;
+		if (!peer->rtt_samples && sample_ns > m->connect_ns)
+			m->connect_ns = sample_ns;
+		peer->rtt_samples += peer->rtt_samples < SETTLED_RTT_SAMPLES;
 		if (!peer->min_rtt_ns || sample_ns < peer->min_rtt_ns)
 			peer->min_rtt_ns = sample_ns;
 	}

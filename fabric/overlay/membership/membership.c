@@ -219,6 +219,24 @@ void weft__membership_each_neighbour(const struct weft__membership *m, weft_over
 	}
 }
 
+bool weft__membership_uses_link_state(const struct weft__membership *m)
+{
+	return m->opts.has_link_state && m->topology.kind == TOPOLOGY_HYPARVIEW;
+}
+
+void weft__membership_each_link_state_peer(const struct weft__membership *m,
+					   void (*visit)(uint64_t id, uint64_t *sent_change, void *user), void *user)
+{
+	for (unsigned int i = 0; i < m->peer_count; i++)
+		if (m->peers[i]->is_neighbour && m->peers[i]->has_link_state)
+			visit(m->peers[i]->id, &m->peers[i]->sent_link_change, user);
+}
+
+uint64_t weft__membership_round_ns(const struct weft__membership *m)
+{
+	return m->interval_ns;
+}
+
 unsigned int weft__membership_count(const struct weft__membership *m, enum weft_overlay_state state)
 {
 	return state <= WEFT_OVERLAY_LEFT ? m->counts[state] : 0;

@@ -59,6 +59,7 @@ void weft__peers_set_neighbour(struct weft__membership *m, struct weft__member_p
 		return;
 	peer->is_neighbour = is_neighbour;
 	peer->is_confirmed = false;
+	peer->sent_link_change = 0;
 	weft__membership_schedule(m, true);
 	if (!is_neighbour) {
 		m->neighbour_count--;

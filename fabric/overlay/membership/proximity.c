@@ -9,7 +9,7 @@
 #define GAIN_MIN_NS (2 * OVERLAY_MS) /* below this, a difference may be scheduling noise */
 #define PINGS 3                      /* the first also pays for the handshake */
 #define TIMEOUT_ROUNDS 30
-#define FAILURES_MAX 100 /* the pause after n failures is n * n / 8 rounds */
+#define FAILURES_MAX 100 /* the pause after n failures is n * n / 8 rounds; after this many, until a member changes */
 
 /* NULL: there is no optional link but the candidate's. */
 static struct weft__member_peer *farthest_link(const struct weft__membership *m)
@@ -63,6 +63,8 @@ void weft__proximity_round(struct weft__membership *m)
 
 	farthest = m->topology.kind == TOPOLOGY_HYPARVIEW && !m->opts.ignores_proximity ? farthest_link(m) : NULL;
 	search->rounds++;
+	if (search->failures == FAILURES_MAX && now_of(m) - m->changed_ns <= m->interval_ns)
+		search->failures--;
 	if (search->candidate) {
 		candidate = weft__peers_find(m, search->candidate);
 		if (!farthest || !candidate || !is_stable(entry_at(m, candidate->slot)) ||
@@ -70,11 +72,14 @@ void weft__proximity_round(struct weft__membership *m)
 			end_attempt(m, false);
 		else if (!search->is_requested)
 			measure(m, candidate, farthest);
-	} else if (farthest && farthest->min_rtt_ns > GAIN_MIN_NS && m->is_settled &&
+	} else if (farthest && farthest->min_rtt_ns > GAIN_MIN_NS && m->is_settled && search->failures < FAILURES_MAX &&
 		   search->rounds > search->failures * search->failures / 8) {
+		if (farthest->rtt_samples < SETTLED_RTT_SAMPLES) {
+			if (!farthest->is_awaited)
+				weft__heartbeat_ping(m, farthest);
+			return;
+		}
 		search->rounds = 0;
-		/* A link that has only just opened may merely seem far. */
-		weft__heartbeat_ping(m, farthest);
 		candidate = weft__neighbours_candidate(m);
 		if (candidate)
 			search->candidate = candidate->id;

@@ -13,8 +13,9 @@
 #include <weft/errors.h>
 
 #define OVERLAY_SECOND (1000 * OVERLAY_MS)
-#define HEALTH_STEP 4 /* each step adds the normal length to a round */
-#define DIGEST_BITS 8 /* the top bits of an id select its range */
+#define HEALTH_STEP 4         /* each step adds the normal length to a round */
+#define SETTLED_RTT_SAMPLES 4 /* a link that has only just opened may merely seem far */
+#define DIGEST_BITS 8         /* the top bits of an id select its range */
 #define DIGEST_RANGES (1u << DIGEST_BITS)
 
 enum weft__membership_message {
@@ -60,7 +61,9 @@ struct weft__member_peer {
 	bool is_accepted;                /* the peer has accepted request */
 	bool is_neighbour;
 	bool is_confirmed; /* the peer has said that it is a neighbour too */
+	bool has_link_state;
 	uint64_t requested_ns;
+	uint64_t sent_link_change;
 
 	bool is_monitored; /* this member suspects it if it is silent */
 	bool is_chosen;    /* by the current run of the topology's policy */
@@ -72,7 +75,8 @@ struct weft__member_peer {
 	unsigned int suspect_rounds;
 	unsigned int backoff; /* suspicions that it has refuted while it was silent */
 	uint64_t awaited_ns, ping_ns, exchange_ns, rtt_ns;
-	uint64_t min_rtt_ns; /* free of handshakes and queueing; 0: unknown */
+	uint64_t min_rtt_ns;      /* free of handshakes and queueing; 0: unknown */
+	unsigned int rtt_samples; /* up to SETTLED_RTT_SAMPLES */
 
 	bool is_target; /* of gossip */
 	bool is_behind; /* the last batch did not hold all pending records */
@@ -126,6 +130,7 @@ struct weft__membership {
 	uint64_t interval_ns, round_ns; /* of a round; when the next is due */
 	unsigned int health;            /* Lifeguard's local health: 0 is good */
 	unsigned int late_rounds;
+	uint64_t connect_ns; /* the longest recent first round trip, which includes the handshake */
 
 	struct weft__topology topology;
 	uint64_t hub;

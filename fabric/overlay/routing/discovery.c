@@ -9,6 +9,8 @@
 #define RETRY_DOUBLINGS_MAX 3
 #define AVOID_SEARCHES_MAX 3
 #define REVIEW_NS (4000 * OVERLAY_MS) /* and up to half as much again */
+#define DIRECT_NS (5000 * OVERLAY_MS) /* after a message that was worth a link, that link is still open */
+#define PATH_RETRY_NS (20 * OVERLAY_MS)
 #define REQUESTS_MAX 16384
 #define REQUEST_LIFETIME_NS (4000 * OVERLAY_MS)
 #define REQUEST_COPIES_MAX 8
@@ -247,6 +249,8 @@ static void set_route(struct weft__router *router, struct weft__route_session *s
 		      const struct weft__route_path *path)
 {
 	session->route = *path;
+	session->follows_links = false;
+	session->path_deadline_ns = 0;
 	session->discoveries = 0;
 	session->discover_ns = WEFT_NEVER;
 	schedule_review(router, session);
@@ -260,7 +264,52 @@ void weft__discovery_reset(struct weft__router *router, struct weft__route_sessi
 	session->is_reviewing = session->is_queued = false;
 	session->discoveries = has_failed && weft__session_is_waiting(session);
 	session->timeout_ns = session->discover_ns = WEFT_NEVER;
+	if (session->follows_links && session->discoveries) { /* the direct link has not been tried yet */
+		session->discoveries = 0;
+		session->direct_until_ns = router->context->now_ns + DIRECT_NS;
+	}
+	session->follows_links = false;
 	weft__router_wake_at(router, router->context->now_ns);
+}
+
+void weft__discovery_choose(struct weft__router *router, struct weft__route_session *session, bool may_connect)
+{
+	if (may_connect)
+		session->direct_until_ns = router->context->now_ns + DIRECT_NS;
+	/* An old path may have links that have closed since. */
+	if (may_connect ? session->follows_links
+			: !weft__session_is_waiting(session) && router->context->now_ns >= session->direct_until_ns &&
+				  weft__membership_uses_link_state(router->membership))
+		weft__discovery_reset(router, session, false);
+}
+
+/* True if the session has got a path over existing links, or waits for one. The links of a new member take a moment to spread. */
+static bool follow_links(struct weft__router *router, struct weft__route_session *session)
+{
+	uint64_t now_ns = router->context->now_ns;
+	struct weft__route_path path;
+
+	if (now_ns < session->direct_until_ns || session->discoveries ||
+	    !weft__membership_uses_link_state(router->membership))
+		return false;
+	if (weft__link_state_path(router, session->peer->id, &path)) {
+		session->route = path;
+		session->follows_links = path.count > 2;
+		session->path_deadline_ns = 0;
+		session->discover_ns = WEFT_NEVER;
+		weft__transfer_restart(router, session);
+		return true;
+	}
+	if (!session->path_deadline_ns)
+		session->path_deadline_ns = now_ns +
+					    ROUTING_LINK_ROUNDS * weft__membership_round_ns(router->membership);
+	if (now_ns >= session->path_deadline_ns) {
+		session->direct_until_ns = now_ns + DIRECT_NS;
+		return false;
+	}
+	session->discover_ns = now_ns + PATH_RETRY_NS;
+	weft__router_wake_at(router, session->discover_ns);
+	return true;
 }
 
 bool weft__discovery_prepare(struct weft__router *router, struct weft__route_session *session)
@@ -272,14 +321,14 @@ bool weft__discovery_prepare(struct weft__router *router, struct weft__route_ses
 						     !weft__membership_may_link(router->membership, session->peer->id)))
 		weft__discovery_reset(router, session, false);
 	session->topology_version = version;
-	if (session->route.count > 2 && session->review_ns <= now_ns) {
+	if (session->route.count > 2 && !session->follows_links && session->review_ns <= now_ns) {
 		/* The present route is measured first, to have a cost to compare with. */
 		schedule_review(router, session);
 		session->is_reviewing = true;
 		weft__ping_send(router, session);
 	}
-	if (session->route.count)
-		return true;
+	if (session->route.count || follow_links(router, session))
+		return session->route.count > 0;
 	if (!session->discoveries && weft__route_may_use(router, session->peer->id))
 		set_route(router, session, &(struct weft__route_path){2, {router->context->id, session->peer->id}});
 	else if (session->discover_ns == WEFT_NEVER || session->discover_ns <= now_ns)

@@ -38,6 +38,7 @@ int weft__router_ping(struct weft__router *router, uint64_t to, uint64_t cookie)
 	if (!ping)
 		return weft_set_error(WEFT_EAGAIN, "no room for a ping beside the %u unanswered ones: try again later",
 				      router->ping_count);
+	weft__discovery_choose(router, session, true);
 	has_route = weft__discovery_prepare(router, session);
 	*ping = (struct route_ping){.cookie = cookie, .started_ns = router->context->now_ns};
 	weft_list_push_back(&session->pings, &ping->link);

@@ -23,11 +23,13 @@ enum {
 	ROUTING_REQUEST, /* flooded; its path grows by each relay */
 	ROUTING_REPLY,
 	ROUTING_DATAGRAM, /* has no path */
+	ROUTING_LINKS,    /* has no path either */
 };
 
 #define ROUTING_PATH_MAX (WEFT_OVERLAY_HOPS_MAX + 1)
 #define ROUTING_FIELDS_BYTES (ROUTING_PATH_MAX * 8 + 64) /* room for any frame but for its payload */
 #define ROUTING_WINDOW_BYTES OVERLAY_MIB
+#define ROUTING_LINK_ROUNDS 3                /* of probing, for which a link-state path may be unknown or silent */
 #define ROUTING_IDLE_NS (10000 * OVERLAY_MS) /* until buffers and routes are freed */
 
 /* From the source to the target, without a repeated member. */
@@ -89,12 +91,23 @@ struct weft__route_session {
 	struct weft__route_path route; /* count 0: none */
 	uint64_t route_cost_ns, route_rtt_ns, topology_version;
 	uint64_t discover_ns, review_ns;
-	unsigned int discoveries; /* since the route was lost */
-	bool is_reviewing;        /* the next PONG starts a search for a cheaper route */
+	unsigned int discoveries;  /* since the route was lost */
+	uint64_t direct_until_ns;  /* all messages may open a link until then */
+	uint64_t path_deadline_ns; /* of the wait for a link-state path; 0: none is awaited */
+	bool follows_links;        /* the route is such a path */
+	bool is_reviewing;         /* the next PONG starts a search for a cheaper route */
 
 	struct weft__route_path ack_route; /* the reverse of the last message's path */
 	size_t unacked_received_bytes;
 	uint64_t ack_ns;
+};
+
+struct weft__link_state {
+	struct weft_hash_table by_id;
+	struct weft_list records; /* in the order of their last changes */
+	uint64_t change_count;
+	uint64_t batch_ns, sweep_ns, tree_expiry_ns;
+	bool is_due, is_own_stale;
 };
 
 struct weft__router {
@@ -104,6 +117,7 @@ struct weft__router {
 	struct weft_list peers_by_use, sessions;
 	struct weft_list requests; /* seen lately, oldest first */
 	struct weft_list queues;   /* of relayed frames that wait for a link */
+	struct weft__link_state links;
 	uint64_t deadline_ns;
 	uint64_t start; /* above every number that a forgotten peer has seen */
 	uint64_t avoided[WEFT_MESH_AVOIDED_MAX], avoided_until_ns; /* ids, or 0 */
@@ -151,6 +165,8 @@ void weft__probe_encode(struct weft__encoder *out, const struct weft__route_prob
 /* Echoes a probe to its source. */
 void weft__probe_answer(struct weft__router *router, const struct weft__route_header *header, unsigned int type,
 			const struct weft__route_probe *probe);
+/* Before a message or ping: says whether it is worth a link of its own. */
+void weft__discovery_choose(struct weft__router *router, struct weft__route_session *session, bool may_connect);
 /* Makes sure that the session has a route, or is looking for one. True if it has one. */
 bool weft__discovery_prepare(struct weft__router *router, struct weft__route_session *session);
 /* Drops the route. If it has failed, not even a direct link is used before it has answered. */
@@ -163,6 +179,15 @@ void weft__discovery_answered(struct weft__router *router, struct weft__route_se
 			      const struct weft__route_path *path, const struct weft__route_probe *probe);
 /* Forgets the requests that were seen before time_ns. */
 void weft__discovery_expire(struct weft__router *router, uint64_t time_ns);
+
+/* link_state.c */
+/* This member's links have changed. */
+void weft__link_state_changed(struct weft__router *router);
+bool weft__link_state_receive(struct weft__router *router, struct weft__overlay_frame *frame);
+void weft__link_state_tick(struct weft__router *router);
+/* The shortest path over existing links. False: none is known. */
+bool weft__link_state_path(struct weft__router *router, uint64_t to, struct weft__route_path *out);
+void weft__link_state_close(struct weft__router *router);
 
 /* datagram.c */
 bool weft__datagram_receive(struct weft__router *router, struct weft__overlay_frame *frame);

@@ -24,6 +24,7 @@ int weft__router_open(struct weft__overlay_context *context, const struct weft__
 	weft_list_init(&router->sessions);
 	weft_list_init(&router->requests);
 	weft_list_init(&router->queues);
+	weft_list_init(&router->links.records);
 	*out = router;
 	return 0;
 }
@@ -56,6 +57,7 @@ void weft__router_close(struct weft__router **router)
 		free_session(self, session_at(link));
 	weft__forward_expire(self, WEFT_NEVER);
 	weft__discovery_expire(self, WEFT_NEVER);
+	weft__link_state_close(self);
 	weft_hash_table_fini(&self->peers, free_peer);
 	free(self);
 	*router = NULL;
@@ -186,6 +188,8 @@ bool weft__router_receive(struct weft__router *router, struct weft__overlay_fram
 
 	if (frame->type == ROUTING_DATAGRAM)
 		return weft__datagram_receive(router, frame);
+	if (frame->type == ROUTING_LINKS)
+		return weft__link_state_receive(router, frame);
 	if (frame->type > ROUTING_REPLY || !weft__route_decode_header(router, frame, &header))
 		return false;
 	if (frame->type == ROUTING_REQUEST)
@@ -199,6 +203,7 @@ void weft__router_tick(struct weft__router *router)
 {
 	uint64_t now_ns = router->context->now_ns;
 
+	weft__link_state_tick(router);
 	if (router->deadline_ns <= now_ns) {
 		router->deadline_ns = WEFT_NEVER;
 		/* Callbacks may add sessions, but never remove or reorder them. */
@@ -233,6 +238,7 @@ int weft__router_avoid(struct weft__router *router, const uint64_t *ids, size_t 
 		return weft_set_error(WEFT_EINVAL, "at most %d links can be avoided", WEFT_MESH_AVOIDED_MAX);
 	for (size_t i = 0; i < WEFT_MESH_AVOIDED_MAX; i++)
 		router->avoided[i] = i < count ? ids[i] : 0;
+	router->links.tree_expiry_ns = 0;
 	router->avoided_until_ns = duration_ns < WEFT_NEVER - now_ns ? now_ns + duration_ns : WEFT_NEVER;
 	WEFT_LIST_FOR_EACH(link, &router->sessions)
 		for (size_t i = 0; i < count; i++)
@@ -274,7 +280,11 @@ void weft__router_writable(struct weft__router *router, uint64_t id)
 
 void weft__router_link_down(struct weft__router *router, uint64_t id)
 {
+	struct weft_overlay_member member;
+
 	weft__forward_drop(router, id);
+	if (weft__membership_find(router->membership, id, &member) && member.is_neighbour)
+		weft__link_state_changed(router); /* the neighbour may have missed records */
 	WEFT_LIST_FOR_EACH(link, &router->sessions)
 		if (starts_at(session_at(link), id) ||
 		    (session_at(link)->is_queued && session_at(link)->peer->id == id))
@@ -284,6 +294,7 @@ void weft__router_link_down(struct weft__router *router, uint64_t id)
 void weft__router_neighbour_up(struct weft__router *router, uint64_t id)
 {
 	router->neighbour_count++;
+	weft__link_state_changed(router);
 	WEFT_LIST_FOR_EACH(link, &router->sessions)
 		if (session_at(link)->peer->id == id && session_at(link)->route.count != 2)
 			weft__discovery_reset(router, session_at(link), false);
@@ -292,6 +303,7 @@ void weft__router_neighbour_up(struct weft__router *router, uint64_t id)
 void weft__router_neighbour_down(struct weft__router *router, uint64_t id)
 {
 	router->neighbour_count -= router->neighbour_count > 0;
+	weft__link_state_changed(router);
 	if (weft__membership_may_link(router->membership, id))
 		return;
 	WEFT_LIST_FOR_EACH(link, &router->sessions)
@@ -302,6 +314,7 @@ void weft__router_neighbour_down(struct weft__router *router, uint64_t id)
 void weft__router_member_gone(struct weft__router *router, uint64_t id)
 {
 	weft__forward_drop(router, id);
+	router->links.tree_expiry_ns = 0;
 	WEFT_LIST_FOR_EACH(link, &router->sessions) {
 		struct weft__route_session *session = session_at(link);
 

@@ -5,6 +5,7 @@
  */
 #include "overlay/routing/private.h"
 
+#include <sys/param.h>
 #include <weft/errors.h>
 
 #define ACK_DELAY_NS (2 * OVERLAY_MS)
@@ -29,6 +30,8 @@ void weft__transfer_watch(struct weft__router *router, struct weft__route_sessio
 {
 	uint64_t delay_ns = (TIMEOUT_NS << session->timeouts) + 2 * session->ack_delay_ns;
 
+	if (session->follows_links) /* a failure costs a handshake, which an overloaded cluster can least afford */
+		delay_ns = MAX(delay_ns, ROUTING_LINK_ROUNDS * weft__membership_round_ns(router->membership));
 	if (!weft__session_is_waiting(session) || !session->route.count) {
 		session->timeout_ns = WEFT_NEVER;
 	} else if (session->timeout_ns == WEFT_NEVER) {
@@ -98,8 +101,8 @@ static bool is_window_full(const struct weft__route_session *session)
 	return weft__log_bytes_from(&session->unacked, 0) >= ROUTING_WINDOW_BYTES;
 }
 
-int weft__router_send(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
-		      size_t len_bytes)
+static int send_message(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
+			size_t len_bytes, bool may_connect)
 {
 	uint64_t now_ns = router->context->now_ns;
 	struct weft__route_session *session;
@@ -120,6 +123,7 @@ int weft__router_send(struct weft__router *router, uint64_t to, unsigned int ser
 		return weft_set_error_static(WEFT_EAGAIN,
 					     "the window to that member is full: try again after on_writable");
 	}
+	weft__discovery_choose(router, session, may_connect);
 	copy = weft__log_append(&session->unacked, len_bytes, service, (int64_t)now_ns);
 	if (!copy)
 		return weft_set_error_static(WEFT_ENOMEM, "no memory for a message to another member");
@@ -132,6 +136,18 @@ int weft__router_send(struct weft__router *router, uint64_t to, unsigned int ser
 	if (weft__discovery_prepare(router, session))
 		transmit(router, session);
 	return 0;
+}
+
+int weft__router_send(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
+		      size_t len_bytes)
+{
+	return send_message(router, to, service, data, len_bytes, true);
+}
+
+int weft__router_send_control(struct weft__router *router, uint64_t to, unsigned int service, const void *data,
+			      size_t len_bytes)
+{
+	return send_message(router, to, service, data, len_bytes, false);
 }
 
 static void release(struct weft__route_session *session, uint64_t seq)
@@ -314,6 +330,7 @@ void weft__transfer_tick(struct weft__router *router, struct weft__route_session
 	} else {
 		session->discover_ns = WEFT_NEVER;
 		session->discoveries = 0;
+		session->path_deadline_ns = 0;
 	}
 	undelivered = session->undelivered;
 	session->undelivered = 0;

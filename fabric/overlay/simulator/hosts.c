@@ -160,6 +160,7 @@ int weft_overlay_sim_start(struct weft_overlay_sim *sim, unsigned int host, uint
 			       .addresses = address,
 			       .zone = "",
 			       .topology = sim->opts.topology,
+			       .has_link_state = sim->has_link_state,
 			       .probe_interval_ns = sim->opts.probe_interval_ns,
 			       .directory = sim->directory},
 		.io = {.send = weft__overlay_sim_send,

@@ -34,6 +34,7 @@ struct weft_overlay_sim {
 	uint64_t now_ns, trace;
 	uint64_t ns_per_byte; /* on every link */
 	bool is_out_of_memory;
+	bool has_link_state; /* for hosts that start from now on */
 	struct weft_random random;
 	struct weft__directory *directory;
 	struct weft__overlay_sim_host *hosts;

@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <weft/clock.h>
 #include <weft/errors.h>
+#include <weft/log.h>
 
 static void fail(struct weft__connect_attempt *attempt, unsigned int refusal)
 {
@@ -34,6 +35,14 @@ static void refuse(struct weft__connect_attempt *attempt, enum weft__refusal ref
 	fail(attempt, refusal);
 }
 
+static void log_handshake(const struct weft__connect_attempt *attempt)
+{
+	char text[WEFT_NET_TEXT_MAX];
+
+	attempt->route->port->driver->address_write(&attempt->route->to, text);
+	weft_log(WEFT_LOG_DEBUG, "security", "begins a handshake with %s", text);
+}
+
 void weft__tls_client_begin(struct weft__connect_attempt *attempt, const struct weft__handshake *cookie)
 {
 	struct weft__path_device *device = attempt->device;
@@ -58,6 +67,7 @@ void weft__tls_client_begin(struct weft__connect_attempt *attempt, const struct 
 		weft__attempt_end(attempt, -WEFT_ENOMEM, "no memory for a security handshake");
 		return;
 	}
+	log_handshake(attempt);
 	attempt->handshake.form = WEFT__FORM_TLS;
 	attempt->listener_steer = cookie->steer;
 	attempt->had_timeout = false;

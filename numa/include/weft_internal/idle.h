@@ -7,10 +7,19 @@
 
 #include <weft/worker.h>
 
+/* For the threads of a node that expects heartbeats. They are fenced, and so miss no wake-up. */
+#define WEFT__QUIET_BACKSTOP_NS UINT64_C(5000000000)
+
 /*
  * For a worker that gets heartbeats even when nobody uses it (decision 0088). With WEFT_IDLE_ADAPTIVE or WEFT_IDLE_YIELD, it then
  * sleeps at once until work keeps coming, and runs no membarrier. Thread: its opener, before anything else uses the worker.
  */
 void weft__worker_expect_heartbeats(struct weft_worker *worker);
+
+/*
+ * Whether the worker has just woken, and will sleep again as soon as a turn finds nothing. That sleep reports the descriptors that
+ * are ready, so polling them meanwhile would waste system calls. This lasts a few turns at most. Thread: owner.
+ */
+bool weft__worker_is_between_sleeps(const struct weft_worker *worker);
 
 #endif

@@ -7,3 +7,5 @@ weft_unit_test(membership_topology_ut fabric SOURCES membership_cluster.c LABELS
 weft_unit_test(membership_scale_ut fabric SOURCES membership_cluster.c LABELS simulation)
 weft_unit_test(membership_links_ut fabric LABELS sequential)
 target_include_directories(membership_links_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(link_state_ut fabric SOURCES membership_cluster.c LABELS sequential)
+target_include_directories(link_state_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

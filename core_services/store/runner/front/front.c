@@ -14,8 +14,9 @@
 
 #define SCRATCH_BYTES (8u << 20)
 #define TICK_NS (100 * FRONT_MS)
-#define VOUCH_NS (1000 * FRONT_MS) /* for so long readers believe a member that has stopped */
-#define TURN_NS 100000             /* after which further guests wait, and raft has its turn */
+#define IDLE_TICK_NS (250 * FRONT_MS) /* without clients; the period of the review */
+#define VOUCH_NS (1000 * FRONT_MS)    /* for so long readers believe a member that has stopped */
+#define TURN_NS 100000                /* after which further guests wait, and raft has its turn */
 
 int weft__front_propose(struct front *front, const Pb__Command *command, replica_done_fn *done, void *user)
 {
@@ -88,6 +89,7 @@ static void tick(struct weft_timer *timer, void *user)
 {
 	struct front *front = user;
 	uint64_t now_ns = weft_worker_now(front->worker);
+	uint64_t tick_ns = weft_list_empty(&front->guests) ? IDLE_TICK_NS : TICK_NS;
 
 	vouch(front);
 	weft__front_door_resume(front);
@@ -96,7 +98,7 @@ static void tick(struct weft_timer *timer, void *user)
 	weft__backup_check(front, now_ns);
 	weft__feeds_reassure(front);
 	weft__front_sweep(front, now_ns);
-	weft_timer_set(front->worker, timer, now_ns - now_ns % TICK_NS + TICK_NS); /* aligned, to share a wake-up */
+	weft_timer_set(front->worker, timer, now_ns - now_ns % tick_ns + tick_ns); /* aligned, to share a wake-up */
 }
 
 static void stir_all(struct weft_timer *timer, void *user)

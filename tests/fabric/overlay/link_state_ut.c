@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Control messages over existing links, in a simulated cluster.
+ */
+#include "membership_cluster.h"
+#include "overlay/simulator/simulator.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+
+#define HOSTS 100u
+
+static struct {
+	unsigned int received[HOSTS], undelivered;
+	unsigned int new_links; /* frames to a member that is not a neighbour */
+	unsigned int link_state_frames;
+} seen;
+
+static int count_frame(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
+		       unsigned int iov_count)
+{
+	const struct weft__overlay_sim_host *host = user;
+	unsigned int type = ((const uint8_t *)iov[0].iov_base)[1];
+	struct weft_overlay_member member;
+
+	if (type >= OVERLAY_TYPES_ROUTING)
+		seen.new_links += !weft__membership_find(host->overlay.membership, to, &member) || !member.is_neighbour;
+	seen.link_state_frames += type == OVERLAY_TYPES_ROUTING + 7;
+	return weft__overlay_sim_send(user, to, class, iov, iov_count);
+}
+
+static void on_message(unsigned int host, const struct weft_overlay_message *message, void *user)
+{
+	(void)user;
+	CU_ASSERT(message->len_bytes == 1 && *(const uint8_t *)message->data == seen.received[host]);
+	seen.received[host]++;
+}
+
+static void on_undelivered(unsigned int host, uint64_t member, uint64_t count, void *user)
+{
+	(void)host, (void)member, (void)user;
+	seen.undelivered += (unsigned int)count;
+}
+
+static void start(unsigned int host, bool has_link_state)
+{
+	cluster.sim->has_link_state = has_link_state;
+	cluster_start(host, host ? 0 : 1);
+	cluster.sim->hosts[host].overlay.context.io.send = count_frame;
+}
+
+/* Every nth host is of a version without link state; 0: none is. */
+static void form(unsigned int count, unsigned int nth)
+{
+	cluster_open(HOSTS, "hyparview", suite_seed());
+	cluster.sim->opts.on_message = on_message;
+	cluster.sim->opts.on_undelivered = on_undelivered;
+	for (unsigned int host = 0; host < count; host++)
+		start(host, !nth || host % nth != nth - 1);
+	CU_ASSERT_FATAL(cluster_reaches(cluster_is_stable, 10 * SECOND));
+	cluster_run(3 * SECOND);
+	memset(&seen, 0, sizeof seen);
+}
+
+static void send_to(unsigned int from, unsigned int to, uint8_t number)
+{
+	struct weft__overlay_sim_host *host = &cluster.sim->hosts[from];
+
+	CU_ASSERT_EQUAL(weft__router_send_control(weft__overlay_sim_input_begin(host)->router,
+						  weft_overlay_sim_id(cluster.sim, to), 1, &number, 1),
+			0);
+	weft__overlay_sim_input_end(host);
+}
+
+static void send_to_all(uint8_t number)
+{
+	for (unsigned int to = 1; to < HOSTS; to++)
+		if (weft_overlay_sim_is_running(cluster.sim, to))
+			send_to(0, to, number);
+}
+
+static bool have_all_received(unsigned int count)
+{
+	for (unsigned int host = 1; host < HOSTS; host++)
+		if (weft_overlay_sim_is_running(cluster.sim, host) && seen.received[host] != count)
+			return false;
+	return !seen.undelivered;
+}
+
+static void rounds_reach_all_members_without_a_new_link_or_idle_traffic(void)
+{
+	form(HOSTS, 0);
+	for (uint8_t round = 0; round < 3; round++) {
+		send_to_all(round);
+		cluster_run(10 * MS);
+		CU_ASSERT(have_all_received(round + 1u));
+		cluster_run(10 * SECOND);
+	}
+	CU_ASSERT_EQUAL(seen.new_links, 0);
+	CU_ASSERT_EQUAL(seen.link_state_frames, 0);
+	cluster_close();
+}
+
+static bool knows_newcomer(void)
+{
+	return weft_overlay_sim_state(cluster.sim, 50, HOSTS - 1) == WEFT_OVERLAY_ALIVE;
+}
+
+static void a_message_waits_for_the_links_of_a_member_that_has_just_joined(void)
+{
+	form(HOSTS - 1, 0);
+	start(HOSTS - 1, true);
+	CU_ASSERT_FATAL(cluster_reaches(knows_newcomer, SECOND));
+	send_to(50, HOSTS - 1, 0);
+	cluster_run(SECOND);
+	CU_ASSERT_EQUAL(seen.received[HOSTS - 1], 1);
+	CU_ASSERT_EQUAL(seen.new_links, 0);
+	CU_ASSERT(seen.link_state_frames < 30 * HOSTS);
+	cluster_close();
+}
+
+static void a_restarted_member_replaces_the_links_of_its_predecessor(void)
+{
+	form(HOSTS, 0);
+	for (unsigned int host = 0; host < HOSTS; host += 5) {
+		weft_overlay_sim_kill(cluster.sim, host);
+		start(host, true);
+		cluster_run(SECOND);
+	}
+	CU_ASSERT_FATAL(cluster_reaches(cluster_is_stable, 10 * SECOND));
+	cluster_run(3 * SECOND);
+	seen.new_links = 0;
+	send_to_all(0);
+	cluster_run(10 * MS);
+	CU_ASSERT(have_all_received(1));
+	CU_ASSERT_EQUAL(seen.new_links, 0);
+	cluster_close();
+}
+
+static void silent_relays_delay_messages_by_less_than_their_detection(void)
+{
+	form(HOSTS, 0);
+	for (unsigned int host = 1; host < HOSTS; host++)
+		if (cluster_are_neighbours(0, host))
+			weft_overlay_sim_kill(cluster.sim, host);
+	send_to_all(0);
+	send_to_all(1);
+	cluster_run(600 * MS);
+	CU_ASSERT(have_all_received(2));
+	cluster_close();
+}
+
+static void members_without_link_state_are_reached_and_get_none(void)
+{
+	form(HOSTS, 2);
+	send_to_all(0);
+	cluster_run(SECOND);
+	CU_ASSERT(have_all_received(1));
+	CU_ASSERT_EQUAL(cluster.sim->hosts[1].overlay.context.stats.relayed, 0);
+	cluster_close();
+}
+
+static void an_ordinary_message_takes_a_direct_link_and_keeps_its_order(void)
+{
+	unsigned int far = 1;
+
+	form(HOSTS, 0);
+	while (cluster_are_neighbours(0, far))
+		far++;
+	send_to(0, far, 0);
+	CU_ASSERT_EQUAL(weft_overlay_sim_send(cluster.sim, 0, far, &(uint8_t){1}, 1), 0);
+	send_to(0, far, 2);
+	cluster_run(SECOND);
+	CU_ASSERT_EQUAL(seen.received[far], 3);
+	CU_ASSERT(seen.new_links > 0);
+	cluster_close();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(rounds_reach_all_members_without_a_new_link_or_idle_traffic),
+		SUITE_CASE(a_message_waits_for_the_links_of_a_member_that_has_just_joined),
+		SUITE_CASE(a_restarted_member_replaces_the_links_of_its_predecessor),
+		SUITE_CASE(silent_relays_delay_messages_by_less_than_their_detection),
+		SUITE_CASE(members_without_link_state_are_reached_and_get_none),
+		SUITE_CASE(an_ordinary_message_takes_a_direct_link_and_keeps_its_order),
+	};
+
+	return suite_main("link state", cases, SUITE_COUNT(cases), argc, argv);
+}

@@ -1,0 +1,96 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A large cluster of real members. With -s it prints what each step costs a member; MEMBERS sets another size."""
+import contextlib
+import json
+import os
+import statistics
+import time
+
+import pytest
+
+from cluster import Cluster, all_alive, states
+from harness import LargeNetwork, eventually
+from scale_helpers import COUNT_HANDSHAKES, await_ready, cpu_s, handshakes, memory_bytes, packets
+from topic_helpers import numbers, subscribe
+
+pytestmark = pytest.mark.full
+
+MEMBERS = int(os.environ.get("MEMBERS", 256))
+PATIENCE = 60 + MEMBERS
+IDLE_S = 20
+
+
+@pytest.fixture
+def cluster(scratch):
+    network = LargeNetwork(scratch, MEMBERS + 1)
+    yield Cluster(network)
+    network.close()
+
+
+@contextlib.contextmanager
+def step(cluster, name):
+    def counts():
+        return {host: (cpu_s(host) * 1000, packets(host), handshakes([host])) for host in cluster.running()}
+    before, began = counts(), time.monotonic()
+    yield
+    took = time.monotonic() - began
+    costs = [[now - then for now, then in zip(after, before.get(host, (0, 0, 0)))] for host, after in counts().items()]
+    cpu, sent, begun = zip(*costs)
+    print(f"\n{name}: {took:.1f} s, {sum(begun)} handshakes; mean member {statistics.mean(cpu):.0f} ms of CPU, "
+          f"{statistics.mean(sent):.0f} packets; busiest {max(cpu):.0f} ms, {max(sent)} packets", end="", flush=True)
+
+
+def await_view(observers, expected):
+    for host in observers:
+        eventually(lambda: states(host) == expected, f"{host.name} sees all members", PATIENCE)
+
+
+def top(host):
+    return json.loads(host.run("weft", "top", "--json", "-n", 1, "--timeout", "20s").stdout)
+
+
+def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
+    hosts = cluster.create(MEMBERS, *COUNT_HANDSHAKES)
+    first, observers = hosts[0], hosts[::MEMBERS // 4]
+    with step(cluster, f"start of {MEMBERS}"):
+        for host in hosts:
+            cluster.start(host)
+        await_ready(hosts, PATIENCE)
+        await_view(observers, all_alive(hosts))
+    time.sleep(IDLE_S / 2)
+    with step(cluster, "idle"):
+        time.sleep(IDLE_S)
+    print(f"\nmean member: {statistics.mean(map(memory_bytes, hosts)) / (1 << 20):.0f} MiB", end="")
+
+    with step(cluster, "one join"):
+        hosts.append(cluster.add())
+        cluster.start(hosts[-1])
+        await_ready(hosts[-1:], PATIENCE)
+        await_view(observers, all_alive(hosts))
+        time.sleep(2)
+    with step(cluster, "one subscription"):
+        subscribe(hosts[-1], "unused")
+        time.sleep(2)
+
+    with step(cluster, "a topic to all"):
+        subscribers = [host.start("weft", "sub", "--count", 100, "all") for host in hosts[1:]]
+        first.run("weft", "pub", "--wait", len(subscribers), "all", input=numbers(100), timeout=PATIENCE)
+        assert all(each.wait() == 0 and each.stdout == numbers(100) for each in subscribers)
+    with step(cluster, "a broadcast of 1 MiB"):
+        blob = first.run("weft", "cache", "put", "-", input="weft" * (1 << 18)).stdout.split()[0]
+        first.run("weft", "cache", "broadcast", blob, timeout=PATIENCE)
+        assert all(blob in host.run("weft", "cache", "ls", "--json").stdout for host in observers)
+    with step(cluster, "weft top"):
+        eventually(lambda: len((view := top(first))["members"]) == len(hosts) and not view["missing"], "all answer")
+
+    victims = hosts[5::10]
+    survivors = [host for host in hosts if host not in victims]
+    with step(cluster, f"death of {len(victims)}"):
+        for host in victims:
+            cluster.kill(host)
+        await_view([host for host in observers if host in survivors],
+                   all_alive(survivors) | {host.name: "dead" for host in victims})
+    eventually(lambda: set(top(first)["missing"]) == {host.name for host in victims}, "only the dead are missing")
+    survivors[-1].run("weft", "config", "set", "--timeout", "30s", "scale/key", "value")
+    assert "value" in first.run("weft", "config", "get", "--timeout", "30s", "scale/key").stdout
+    assert cluster.running() == survivors
