@@ -49,6 +49,7 @@ static int insert(struct fid_av *fid, const void *addresses, size_t count, fi_ad
 		return -FI_EBADFLAGS;
 	if ((count && !addresses) || (flags & FI_SYNC_ERR && !context))
 		return -FI_EINVAL;
+	wfi_ompi_fix_buffered_sends();
 	wfi_enter(av->domain);
 	for (size_t i = 0; i < count; i++) {
 		struct wfi_address address;

@@ -8,6 +8,7 @@
  * - A peer's death fails the posted receives. They name no source, and nothing else would end the job.
  */
 #include "open_mpi.h"
+#include "common/buffered_send.h"
 #include "provider.h"
 #include "redirect.h"
 
@@ -18,6 +19,7 @@
 #define EXCLUSIVE ((uint64_t)1 << 63) /* in a reader-writer lock of osc/rdma; the low bits count readers */
 
 static int (*mpi_finalized)(int *flag);
+static struct wmpi_pml_sends *_Atomic pml_sends;
 
 static int match_library(struct dl_phdr_info *library, size_t size, void *argument)
 {
@@ -138,6 +140,27 @@ static void ignore_freed_memory(void *libmpi)
 		unregister(callback);
 }
 
+/* mca_pml is a table of functions, in which version 5 has one more before pml_isend_init. */
+static void find_pml_sends(void *libmpi)
+{
+	int (*get_version)(char *text, int *len) = dlsym(libmpi, "PMPI_Get_library_version");
+	void **table = wfi_ompi_variable(libmpi, "mca_pml");
+	char version[256] = "";
+
+	if (get_version && table)
+		get_version(version, &(int){0});
+	if (strstr(version, "MPI v4.") || strstr(version, "MPI v5.0."))
+		pml_sends = (void *)(table + (strstr(version, "MPI v4.") ? 9 : 10));
+	else
+		WFI_WARN("cannot apply a workaround to this Open MPI: use MPI_Bsend instead of MPI_Bsend_init");
+}
+
+void wfi_ompi_fix_buffered_sends(void)
+{
+	if (pml_sends)
+		wmpi_fix_buffered_sends(pml_sends);
+}
+
 static void prepare_process(void)
 {
 	void *libmpi = dlopen(loaded_library("/libmpi.so"), RTLD_LAZY);
@@ -147,10 +170,10 @@ static void prepare_process(void)
 		mpi_finalized = dlsym(libmpi, "PMPI_Finalized");
 		wfi_ompi_fix_spawn(libmpi);
 		ignore_freed_memory(libmpi);
+		find_pml_sends(libmpi);
 	}
 	if (btl)
 		wfi_redirect(dlopen(btl, RTLD_LAZY), "", "sleep", sleep_unless_finalizing);
-	wfi_ompi_fix_buffered_sends();
 	fix_windows();
 	wfi_redirect_mpi("PMPI_Dist_graph_create", find_graph_calls, create_graph);
 }

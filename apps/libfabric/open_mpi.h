@@ -16,7 +16,6 @@ bool wfi_ompi_fix_segment_names(void *library);
 /* Call it on every rank or on none: it adds collectives to the creation of a window. */
 bool wfi_ompi_fix_uneven_windows(void *library);
 
-void wfi_ompi_fix_buffered_sends(void);
 /* Does nothing in version 4, which does not need it. */
 void wfi_ompi_fix_spawn(void *libmpi);
 

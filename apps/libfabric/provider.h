@@ -408,6 +408,8 @@ bool wfi_is_mpi_library(const void *code);
 /* Whether the caller is an Open MPI without MPI_THREAD_MULTIPLE. Version 4.1 asks for locks even then. */
 bool wfi_ompi_is_serialized(const void *caller);
 void wfi_ompi_configure(struct wfi_ep *ep);
+/* btl/ofi inserts its first address once Open MPI has selected its pml, which this needs. Does nothing in other programs. */
+void wfi_ompi_fix_buffered_sends(void);
 /* Whether the endpoint is btl/ofi's, and the rank has reached MPI_Finalize. */
 bool wfi_ompi_is_finalizing(const struct wfi_ep *ep);
 /* Sees an atomic operation that has been applied to target, and may change the value that it fetched. */

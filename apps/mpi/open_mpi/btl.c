@@ -2,10 +2,12 @@
 /*
  * The BTL: Open MPI's pml ob1 matches messages, and this moves them, on one host and between hosts.
  */
-#include "buffered_send.h"
+#include "common/buffered_send.h"
 #include "transport.h"
 
 #include <linux/membarrier.h>
+#include <ompi/mca/pml/pml.h>
+#include <ompi/request/request.h>
 #include <opal/class/opal_free_list.h>
 #include <opal/datatype/opal_convertor.h>
 #include <sys/syscall.h>
@@ -14,6 +16,16 @@
 #define PREFIX_BYTES sizeof(struct wompi_btl_header)
 #define SMALL_BYTES 1022
 #define MATCH_TAG (MCA_BTL_TAG_PML + 1) /* of ob1's eager messages */
+
+#define MATCHES(theirs, first, member, ours, our_member) \
+	(offsetof(theirs, member) - offsetof(theirs, first) == offsetof(ours, our_member))
+
+_Static_assert(MATCHES(mca_pml_base_module_t, pml_isend_init, pml_send, struct wmpi_pml_sends, send) &&
+		       MATCHES(ompi_request_t, req_status, req_state, struct wmpi_request, state) &&
+		       MATCHES(ompi_request_t, req_status, req_free, struct wmpi_request, release) &&
+		       MATCHES(ompi_request_t, req_status, req_complete_cb_data, struct wmpi_request, callback_data) &&
+		       MCA_PML_BASE_SEND_BUFFERED == WMPI_SEND_BUFFERED,
+	       "common/buffered_send.h describes this Open MPI");
 
 struct mca_btl_base_endpoint_t {
 	struct wompi_peer *_Atomic peer; /* looked up at first use */
@@ -59,7 +71,7 @@ static int add_procs(mca_btl_base_module_t *btl, size_t count, opal_proc_t **pro
 		     struct mca_btl_base_endpoint_t **endpoints, opal_bitmap_t *reachable)
 {
 	(void)btl;
-	wompi_fix_buffered_sends();
+	wmpi_fix_buffered_sends((void *)&mca_pml.pml_isend_init);
 	for (size_t i = 0; i < count; i++) {
 		if (procs[i] == opal_proc_local_get())
 			continue;

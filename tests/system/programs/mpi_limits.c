@@ -57,6 +57,7 @@ static void sends(int words)
 
 	for (int mode = 0; mode < COUNT(inits); mode++) {
 		MPI_Request receive, send, copy;
+		int index;
 
 		inits[mode](out, words, MPI_INT, right, 0, WORLD, &send);
 		copy = send;
@@ -69,13 +70,13 @@ static void sends(int words)
 			else if (step % 2)
 				MPI_Startall(1, &send);
 			else
-				MPI_Start(&send);
-			MPI_Wait(&send, MPI_STATUS_IGNORE);
+				MPI_Start(&copy); /* as in a program that keeps its handles in two arrays */
+			MPI_Waitany(1, &send, &index, MPI_STATUS_IGNORE);
+			CHECK(index == (step == RESTARTS ? MPI_UNDEFINED : 0) && send == copy);
 			memset(out, 0, (size_t)words * sizeof *out);
 			MPI_Wait(&receive, MPI_STATUS_IGNORE);
 			CHECK(has(in, words, 1, 10 * mode + step + left, 1));
 		}
-		CHECK(send == copy || words > 250);
 		MPI_Request_free(&send);
 	}
 }
@@ -84,25 +85,30 @@ static void sends(int words)
 static void buffered_columns(int words)
 {
 	MPI_Datatype column;
-	MPI_Request send;
+	MPI_Request send, copy;
+	MPI_Comm comm;
 
+	MPI_Comm_dup(WORLD, &comm);
 	MPI_Type_vector(words, 1, 2, MPI_INT, &column);
 	MPI_Type_commit(&column);
-	MPI_Bsend_init(out, 1, column, right, 0, WORLD, &send);
+	MPI_Bsend_init(out, 1, column, right, 0, comm, &send);
+	copy = send;
 	MPI_Type_free(&column);
 	for (int first = 0; first < 2 * RESTARTS; first += RESTARTS) {
 		for (int step = first; step < first + RESTARTS; step++) {
 			for (long i = 0; i < words; i++)
 				out[2 * i] = step + (int)i;
-			MPI_Start(&send);
+			MPI_Start(step % 2 ? &send : &copy);
 			MPI_Wait(&send, MPI_STATUS_IGNORE);
+			CHECK(send == copy);
 		}
 		for (int step = first; step < first + RESTARTS; step++) {
-			MPI_Recv(in, words, MPI_INT, left, 0, WORLD, MPI_STATUS_IGNORE);
+			MPI_Recv(in, words, MPI_INT, left, 0, comm, MPI_STATUS_IGNORE);
 			CHECK(has(in, words, 1, step, 1));
 		}
 		MPI_Barrier(WORLD);
 	}
+	MPI_Comm_free(&comm);
 	MPI_Request_free(&send);
 }
 
@@ -217,8 +223,9 @@ static void scattered_pairs(MPI_Win window, int words)
 int main(void)
 {
 	/* In bytes, with and without headers: 1 KiB, 4 KiB, 8 KiB, 16 KiB, 48 KiB, 64 KiB and 256 KiB. */
-	static const int sizes[] = {0,    1,     252,   253,   257,   1010,  1011,  1025,  2048,  2049, 4096,
-				    4097, 12288, 12289, 16360, 16370, 16371, 16385, 65535, 65536, 65537};
+	static const int sizes[] = {0,     1,     242,   243,   252,   253,   257,  1010,  1011,
+				    1020,  1021,  1025,  2048,  2049,  4096,  4097, 12288, 12289,
+				    16360, 16370, 16371, 16385, 65535, 65536, 65537};
 	static char buffered[8 * sizeof out];
 	MPI_Comm three;
 	MPI_Win window;
@@ -234,10 +241,10 @@ int main(void)
 	MPI_Win_create(memory, sizeof memory, sizeof *memory, MPI_INFO_NULL, WORLD, &window);
 	for (int i = 0; i < COUNT(sizes); i++) {
 		sends(sizes[i]);
+		buffered_columns(sizes[i]);
 		collectives(i % 2 ? three : WORLD, sizes[i]);
 		accesses(window, sizes[i], MPI_INT, sizes[i], sizes[i] > 4097 || i % 2);
 	}
-	buffered_columns(20000);
 	scattered_accesses(window, 1100);
 	if (has_components)
 		scattered_pairs(window, 1600);
