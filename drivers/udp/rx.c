@@ -17,6 +17,7 @@
 
 #define FORGET_MAX 4096u
 #define LONG_BYTES 16384u
+#define SINGLE_CALLS 15u
 
 int weft__udp_rx_init(struct udp_rx *rx)
 {
@@ -253,16 +254,23 @@ static bool is_to_follow(const struct udp_port *port)
 }
 
 /*
- * For how many messages to ask next time. After silence one comes, mostly: to be asked for others too would make it later. Who is
- * to follow the net asks for more than there are, to find out when there are none.
+ * For how many messages to ask next time. After silence one comes, mostly: to be asked for others too would make it later. The
+ * same holds while they come one at a time. Who is to follow the net asks for more than there are, to find out when there are
+ * none.
  */
-static unsigned int ask_next(const struct udp_port *port)
+static unsigned int ask_next(struct udp_port *port)
 {
-	const struct udp_rx *rx = &port->rx;
+	struct udp_rx *rx = &port->rx;
 
 	if (is_to_follow(port))
 		return UDP_RX_MESSAGES;
-	if (!rx->message_count)
+	if (rx->message_count == 1 && rx->asked > 1)
+		rx->singles_left = SINGLE_CALLS;
+	else if (!rx->message_count)
+		rx->singles_left = 0;
+	else if (rx->singles_left)
+		rx->singles_left--;
+	if (!rx->message_count || rx->singles_left)
 		return 1;
 	return rx->headers[rx->message_count - 1].msg_len > LONG_BYTES ? UDP_RX_LONG : UDP_RX_MESSAGES;
 }

@@ -14,9 +14,9 @@ enum verdict { FULL, AGAIN, LOST };
 
 static uint32_t length_of(const struct weft_net_tx *packet)
 {
-	uint32_t len = 0;
+	uint32_t len = packet->pieces[0].len_bytes;
 
-	for (unsigned int i = 0; i < packet->piece_count; i++)
+	for (unsigned int i = 1; WEFT_UNLIKELY(i < packet->piece_count); i++)
 		len += packet->pieces[i].len_bytes;
 	return len;
 }
@@ -175,13 +175,13 @@ static enum verdict judge(int error, const struct weft_net_tx *packet, bool toge
 static void count_packets(struct udp_port *port, struct udp_sender *sender, const struct weft_net_tx *packets,
 			  unsigned int count)
 {
-	for (unsigned int i = 0; i < count; i++) {
-		uint32_t len = length_of(&packets[i]);
+	uint64_t len = 0;
 
-		sender->taken_bytes += len;
-		port->stats.tx_bytes += len;
-		port->stats.copied_bytes += len;
-	}
+	for (unsigned int i = 0; i < count; i++)
+		len += length_of(&packets[i]);
+	sender->taken_bytes += len;
+	port->stats.tx_bytes += len;
+	port->stats.copied_bytes += len;
 	port->stats.tx_packets += count;
 	port->stats.copies += count;
 }

@@ -86,6 +86,7 @@ struct udp_rx {
 	struct weft_pool *pool;                 /* NULL until a caller of rx_buffer wants to lend what comes */
 	struct weft_buf *bufs[UDP_RX_MESSAGES]; /* of that pool, in place of the messages' own bytes; or NULL */
 	unsigned int asked;                     /* for so many, in one call */
+	unsigned int singles_left;              /* calls that ask for one, before another looks for more */
 	unsigned int message, message_count;    /* the next one to hand up, and how many came */
 	/* of the message that is being handed up */
 	const unsigned char *at;

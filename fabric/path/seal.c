@@ -40,10 +40,13 @@ void weft__chunk_checksum_write(unsigned char *headers, const void *chunk, uint3
 
 unsigned char *weft__packet_gather(struct weft_net_tx *packet, unsigned char *to)
 {
-	uint32_t len_bytes = 0;
+	uint32_t len_bytes = packet->pieces[0].len_bytes;
+	uint32_t crc = weft_crc32c(0, packet->pieces[0].data, len_bytes);
 
-	for (unsigned int i = 0; i < packet->piece_count; len_bytes += packet->pieces[i++].len_bytes)
-		memcpy(to + len_bytes, packet->pieces[i].data, packet->pieces[i].len_bytes);
+	memcpy(to, packet->pieces[0].data, len_bytes);
+	for (unsigned int i = 1; i < packet->piece_count; len_bytes += packet->pieces[i++].len_bytes)
+		crc = weft__crc32c_copy(crc, to + len_bytes, packet->pieces[i].data, packet->pieces[i].len_bytes);
+	put_tag(to, crc);
 	packet->pieces[0] = (struct weft_net_piece){.data = to, .len_bytes = len_bytes};
 	packet->piece_count = 1;
 	return to + weft__frame_padded(len_bytes);

@@ -14,7 +14,7 @@
 
 /* The first piece begins with the packet header, is writable, and has 0 in the tag. Thread: any. */
 void weft__checksum_write(struct weft_net_tx *packet);
-/* Copies the pieces into one at `to`, and returns where the next packet goes. Thread: any. */
+/* The same, while it copies the pieces into one at `to`. Returns where the next packet goes. Thread: any. */
 unsigned char *weft__packet_gather(struct weft_net_tx *packet, unsigned char *to);
 /* False: the packet is damaged. It must be at least as long as its header. Thread: any. */
 bool weft__checksum_is_valid(const struct weft_net_rx *packet);

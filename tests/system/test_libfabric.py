@@ -277,6 +277,13 @@ def test_small_accesses_share_packets(network, scenes, path):
     assert int(eth0[1]) + int(eth0[9]) < 5000
 
 
+def test_an_eager_message_crosses_the_kernel_in_one_gso_send(network, scenes):
+    if not has_components():
+        pytest.skip("built without components for this Open MPI")
+    hosts = network.host(), network.host()
+    assert hosts[0].run(*mpirun(hosts, scenes, "ping-pong"), env=settings(hosts[0])).stdout.count("done") == 2
+
+
 @pytest.mark.full
 def test_a_job_on_one_host_can_spawn_on_another(network, scenes, path):
     hosts = network.host(), network.host()

@@ -15,9 +15,12 @@
 static struct weft__incoming *find(struct weft__path *path, uint8_t stream, uint32_t sequence)
 {
 	const struct weft_hash_table *index = &weft__path_port(path)->incoming.index;
+	struct weft__incoming *filling = weft__path_port(path)->incoming.filling;
 
 	if (!path->incoming.count)
 		return NULL;
+	if (filling && filling->path == path && filling->stream == stream && filling->sequence == sequence)
+		return filling; /* which saves the hash */
 	WEFT_HASH_FOR_EACH(node, index, weft__message_hash(index, path, stream, sequence)) {
 		struct weft__incoming *incoming = WEFT_CONTAINER_OF(node, struct weft__incoming, in_index);
 

@@ -254,30 +254,34 @@ static int read_on(struct weft__path_port *port, struct weft__path *path, struct
 	return 0;
 }
 
-/* The burst's next frame for the layer above; false: there is none. With up NULL, it stops before that frame. */
-static __attribute__((noinline)) bool next_frame(struct weft__path_port *port, struct weft_rx_frame *up)
+enum step { STEP_FRAME, STEP_PACKET_DONE, STEP_STOP };
+
+/* Reads up to the next frame for the layer above, or to the end of a packet. With up NULL, it stops before that frame. */
+static __attribute__((noinline)) enum step next_frame(struct weft__path_port *port, struct weft_rx_frame *up)
 {
 	for (;;) {
 		struct weft__path *path = port->rx.packet_path;
 		int rc;
 
 		if (port->rx.ready_path && take_ready(port, up))
-			return true;
+			return STEP_FRAME;
 		if (port->incoming.offered)
-			return false;
+			return STEP_STOP;
 		if (!path && port->rx.packet_at < port->rx.packet_count)
 			path = port->rx.packet_path = packet_begin(port, &port->rx.packets[port->rx.packet_at]);
 		if (!path) {
 			if (port->rx.packet_at >= port->rx.packet_count)
-				return false;
+				return STEP_STOP;
 			port->rx.packet_at++;
 			continue;
 		}
 		rc = read_on(port, path, up);
 		if (rc == 1)
-			return true;
-		if (rc == 0)
+			return STEP_FRAME;
+		if (rc == 0) {
 			packet_leave(port);
+			return STEP_PACKET_DONE;
+		}
 	}
 }
 
@@ -365,10 +369,13 @@ static bool is_read(const struct weft__path_port *port)
 static __attribute__((flatten, noinline)) unsigned int take_burst(struct weft__path_port *port,
 								  struct weft_rx_frame *frames, unsigned int max)
 {
-	for (unsigned int count = 0;; count++) {
+	for (unsigned int count = 0;;) {
+		enum step step;
+
 		count += take_in_order(port, frames + count, max - count);
-		if (count == max || is_read(port) || !next_frame(port, &frames[count]))
+		if (count == max || is_read(port) || (step = next_frame(port, &frames[count])) == STEP_STOP)
 			return count;
+		count += step == STEP_FRAME;
 	}
 }
 
@@ -438,7 +445,8 @@ void weft__path_process_control(struct weft__path_port *port)
 			weft__port_time_arrival(port);
 	}
 	port->rx.polled_since_reap = false;
-	(void)next_frame(port, NULL);
+	while (next_frame(port, NULL) == STEP_PACKET_DONE)
+		continue;
 	weft__ack_process_deferred(port);
 	if (!weft_list_empty(&port->lifecycle.ended))
 		weft__paths_report_down(port);

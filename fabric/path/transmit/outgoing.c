@@ -13,9 +13,16 @@
 #define QUANTUM_BYTES 16384u
 #define SCALE_RTT_NS 250000u /* the round trip for which the limits of a path are made */
 #define SCALE_MAX 64u
+#define SOCKET_SCALE 2u /* of the allowance, for messages that need no grant */
 
-_Static_assert(WEFT__LARGE_HEADER + WEFT__HEAD_BESIDE_MAX + WEFT__CHUNK_HEADER <= WEFT__LITTLE_BYTES,
-	       "the frames of a large message go beside the head of their packet");
+_Static_assert(WEFT__LARGE_HEADER + WEFT__HEAD_BESIDE_MAX + WEFT__FRAME_HEADER <= WEFT__GRAIN_BYTES &&
+		       WEFT__GRAIN_BYTES + WEFT__CHUNK_HEADER <= WEFT__LITTLE_BYTES,
+	       "the frames of a large message, with their padding, go beside the head of their packet");
+
+static bool is_on_socket(const struct weft__path *path)
+{
+	return path->net->driver->caps & WEFT_NET_UDP_SOCKET;
+}
 
 /* A limit per round trip caps throughput, so the limits on large messages are multiplied by this on long paths. */
 static unsigned int scale_of(const struct weft__path *path)
@@ -47,11 +54,21 @@ static uint32_t ahead_max(const struct weft__path *path)
 	return scale_of(path) > 1 ? WEFT__AHEAD_LARGE_FAR : WEFT__AHEAD_LARGE;
 }
 
-/* A receiver that has lowered it is congested, or short of memory. */
-static uint32_t allowance_of(const struct weft__path *path)
+/*
+ * A receiver that has lowered it is congested, or short of memory. When two programs exchange messages and then compute, the
+ * previous message is still unacknowledged. If the next one had to wait for a grant, it would wait for its sender's next poll.
+ */
+static uint32_t allowance_for(const struct weft__outgoing *outgoing)
 {
-	return path->outgoing.allowance_bytes *
-	       (path->outgoing.allowance_bytes == WEFT__UNSCHEDULED_BYTES ? scale_of(path) : 1);
+	const struct weft__path *path = outgoing->path;
+	unsigned int scale = scale_of(path);
+
+	if (path->outgoing.allowance_bytes != WEFT__UNSCHEDULED_BYTES)
+		return path->outgoing.allowance_bytes;
+	if (scale < SOCKET_SCALE && outgoing->total_bytes <= WEFT__UNSCHEDULED_BYTES && is_on_socket(path) &&
+	    path->peer_features & WEFT__FEATURE_LONG_PATHS)
+		scale = SOCKET_SCALE;
+	return WEFT__UNSCHEDULED_BYTES * scale;
 }
 
 /* On a long path, a message that needs no grant is sent in one turn, and the next begins without waiting for it to arrive. */
@@ -69,7 +86,7 @@ static bool has_work(const struct weft__outgoing *outgoing)
 static void take_allowance(struct weft__outgoing *outgoing)
 {
 	struct weft__path *path = outgoing->path;
-	uint32_t all_bytes = allowance_of(path);
+	uint32_t all_bytes = allowance_for(outgoing);
 	uint32_t left_bytes = path->outgoing.unscheduled_bytes < all_bytes
 				      ? (all_bytes - path->outgoing.unscheduled_bytes) & ~(WEFT__GRAIN_BYTES - 1)
 				      : 0;
@@ -212,6 +229,9 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 
 	if (frame->head_len_bytes > WEFT__HEAD_BESIDE_MAX)
 		return -WEFT_EMSGSIZE;
+	if (port->ack.deferred_path == path && path->state == WEFT__PATH_UP &&
+	    path->outgoing.unscheduled_bytes + total_bytes > WEFT__UNSCHEDULED_BYTES)
+		weft__ack_process_deferred(port); /* it may return a part of the allowance */
 	if (path->state != WEFT__PATH_UP)
 		return -WEFT_EAGAIN;
 	if (path->outgoing.count >= outgoing_max(path, class_, stream) ||
@@ -335,16 +355,29 @@ static uint32_t chunk_len(const struct weft__outgoing *outgoing, uint32_t header
 	return left <= room ? (uint32_t)left : room & ~(WEFT__GRAIN_BYTES - 1);
 }
 
+/* A PING fills the space between a LARGE frame and the chunk, if weft__outgoing_next has left any. */
+static void write_padding(unsigned char *to, uint32_t len_bytes)
+{
+	if (!len_bytes)
+		return;
+	memset(to, 0, len_bytes);
+	weft__padded_ping_write(to, len_bytes - WEFT__FRAME_HEADER);
+}
+
 void weft__outgoing_write(const struct weft__unit *unit, unsigned char *to)
 {
 	const struct weft__outgoing *outgoing = unit->outgoing;
 	uint64_t end_bytes = unit->chunk_offset + unit->chunk_len_bytes;
 
 	if (unit->tells) {
+		uint32_t large_bytes = weft__frame_padded(WEFT__LARGE_HEADER + outgoing->head_len_bytes);
+
 		weft__large_write(to, outgoing->class_, outgoing->stream, outgoing->sequence, outgoing->meta,
 				  outgoing->total_bytes, outgoing->head_len_bytes,
 				  !outgoing->granted_bytes && outgoing->total_bytes);
 		memcpy(to + WEFT__LARGE_HEADER, outgoing->head, sizeof outgoing->head); /* with the zeros that pad it */
+		if (unit->chunk_len_bytes)
+			write_padding(to + large_bytes, unit->len_bytes - WEFT__CHUNK_HEADER - large_bytes);
 	}
 	if (unit->chunk_len_bytes)
 		weft__chunk_write(to + unit->len_bytes - WEFT__CHUNK_HEADER, outgoing->stream, outgoing->sequence,
@@ -394,6 +427,10 @@ __attribute__((noinline, flatten)) struct weft__unit *weft__outgoing_next(struct
 	weft__unit_mark_data(unit);
 	if (!outgoing->told) {
 		unit->len_bytes = weft__frame_padded(WEFT__LARGE_HEADER + outgoing->head_len_bytes);
+		/* GSO needs packets of equal length, so the frame takes the place of exactly one grain of the chunk. */
+		if (is_on_socket(path) &&
+		    outgoing->granted_bytes > 2 * (uint64_t)chunk_len(outgoing, unit->len_bytes + WEFT__CHUNK_HEADER))
+			unit->len_bytes = WEFT__GRAIN_BYTES;
 		unit->tells = outgoing->told = true;
 	}
 	if (outgoing->sent_bytes < outgoing->granted_bytes)

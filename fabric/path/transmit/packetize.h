@@ -78,14 +78,15 @@ static inline void weft__port_renew_clock(struct weft__path_port *port)
 }
 
 /*
- * Seals a packet of a burst. For a net that wants one buffer, it is first copied to *staging, which advances; the checksum then
- * reads it from the cache. Encryption makes that copy by itself.
+ * Seals a packet of a burst. For a net that wants one buffer, it is copied to *staging, which advances, in the same pass as the
+ * checksum. Encryption makes that copy by itself.
  */
 static inline void weft__burst_seal(struct weft__path *path, struct weft_net_tx *packet, unsigned char **staging)
 {
 	if (!path->keys && path->route->port->driver->caps & WEFT_NET_CONTIGUOUS)
 		*staging = weft__packet_gather(packet, *staging);
-	weft__packet_seal(path, packet);
+	else
+		weft__packet_seal(path, packet);
 }
 
 /* Once the pacer lets a burst begin, the burst may run this far ahead: single packets cost as much as a full one. */

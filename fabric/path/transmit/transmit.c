@@ -207,11 +207,15 @@ static bool fits(struct weft__path *path, const struct weft__unit *unit, uint32_
 		       flight_room(path, weft__recovery_urgent_room(&path->recovery), WEFT__URGENT_BYTES);
 }
 
-/* GSO needs packets of equal length, so on a socket a delayed ACK skips full chunks and waits for a shorter packet. */
+/* GSO needs packets of equal length, so on a socket a delayed ACK skips full packets and waits for a shorter or the last one. */
 static bool takes_ack(const struct weft__path *path, const struct weft__unit *unit)
 {
-	return !unit->chunk_len_bytes || path->ack.immediate || !(path->net->driver->caps & WEFT_NET_UDP_SOCKET) ||
-	       weft__unit_packet_bytes(unit) + WEFT__GRAIN_BYTES <= weft__path_payload(path);
+	if (path->ack.immediate || !(path->net->driver->caps & WEFT_NET_UDP_SOCKET))
+		return true;
+	if (unit->chunk_len_bytes)
+		return weft__unit_packet_bytes(unit) + WEFT__GRAIN_BYTES <= weft__path_payload(path);
+	return unit->messages < 2 ||
+	       (weft_list_empty(&path->scheduler.waiting[unit->queue]) && !path->scheduler.open[unit->queue]);
 }
 
 /*

@@ -2,6 +2,9 @@
 /*
  * What MPI ranks do in test_libfabric.py. Each prints "done" if all was right.
  */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* NOLINT(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+#endif
 #include <fcntl.h>
 #include <mpi.h>
 #include <sched.h>
@@ -12,6 +15,8 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -31,6 +36,30 @@ static int rank;
 int sched_yield(void)
 {
 	return usleep(200);
+}
+
+static int whole_sends;
+
+/* weft's UDP driver calls this. */
+int sendmmsg(int fd, struct mmsghdr *messages, unsigned int count, int flags)
+{
+	int sent = (int)syscall(SYS_sendmmsg, fd, messages, count, flags);
+
+	whole_sends += sent > 0 && messages[0].msg_len > 16384;
+	return sent;
+}
+
+static void ping_pong(void)
+{
+	enum { TRIPS = 100 };
+	static char data[16384];
+
+	for (int i = 0; i < 2 * TRIPS; i++)
+		if (i % 2 == rank)
+			MPI_Send(data, sizeof data, MPI_CHAR, !rank, 0, WORLD);
+		else
+			MPI_Recv(data, sizeof data, MPI_CHAR, !rank, 0, WORLD, MPI_STATUS_IGNORE);
+	CHECK(whole_sends > TRIPS / 2);
 }
 
 /* Rank 0 sends count words, which rank 1 probes for and checks. */
@@ -300,6 +329,8 @@ int main(int argc, char **argv)
 			remap();
 		else if (!strcmp(argv[i], "column"))
 			column();
+		else if (!strcmp(argv[i], "ping-pong"))
+			ping_pong();
 		else if (!strcmp(argv[i], "flood"))
 			flood();
 		else if (!strcmp(argv[i], "limit"))
