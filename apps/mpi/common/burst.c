@@ -10,6 +10,7 @@
 #define IMMEDIATE_SENDS 2u
 #define LONG_BURST 16u /* the next burst is expected to be long too, so none of its sends goes out at once */
 #define GAP_MAX_NS 20000u
+#define UNTIMED_SENDS 7u /* in a row */
 
 bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns)
 {
@@ -19,6 +20,12 @@ bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now
 	}
 	burst->polls = polls;
 	burst->last_ns = now_ns;
+	burst->untimed = 0;
 	burst->count += burst->count < LONG_BURST;
 	return burst->follows_long || burst->count > IMMEDIATE_SENDS;
+}
+
+bool wmpi_burst_skips_clock(struct wmpi_burst *burst, uint64_t polls)
+{
+	return burst->count == LONG_BURST && polls == burst->polls && burst->untimed++ < UNTIMED_SENDS;
 }

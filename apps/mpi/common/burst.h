@@ -14,10 +14,13 @@
 struct wmpi_burst {
 	uint64_t polls, last_ns; /* at the last send */
 	unsigned int count;      /* up to the length of a long one */
+	unsigned int untimed;    /* sends since last_ns */
 	bool follows_long;
 };
 
 /* Counts a send, and returns whether it should wait for the next ones. polls is wmpi_polls. */
 bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns);
+/* Call it only while sends are held. True: this one continues a long burst and waits too, without the call above. */
+bool wmpi_burst_skips_clock(struct wmpi_burst *burst, uint64_t polls);
 
 #endif

@@ -95,9 +95,11 @@ bool wmpi_flush_soon(struct wmpi_progress *progress, uint64_t now_ns, bool may_f
 	bool was_holding = atomic_load_explicit(&progress->holds_sends, memory_order_relaxed);
 
 	atomic_store_explicit(&progress->holds_sends, true, memory_order_relaxed);
-	if (now_ns - progress->held_ns < RENEW_NS || (was_holding && !may_flush))
+	if (!was_holding)
+		progress->burst_ns = now_ns;
+	if (was_holding ? !may_flush || now_ns - progress->burst_ns < RENEW_NS : now_ns - progress->held_ns < RENEW_NS)
 		return false;
-	progress->held_ns = now_ns;
+	progress->held_ns = progress->burst_ns = now_ns;
 	set_hold_timer(progress);
 	return was_holding;
 }

@@ -35,6 +35,7 @@ struct wmpi_progress {
 	_Atomic uint64_t polls;     /* by the application */
 	_Atomic unsigned int contenders; /* application threads that wait for the lock */
 	uint64_t held_ns;                /* when hold_fd was set */
+	uint64_t burst_ns;               /* when the first of the held sends was made */
 	int period_ms, wake_fd, hold_fd;
 	int epoll_fd; /* the user adds the workers' descriptors */
 	const struct wmpi_progress_ops *ops;

@@ -16,6 +16,7 @@
 #define PREFIX_BYTES sizeof(struct wompi_btl_header)
 #define SMALL_BYTES 1022
 #define MATCH_TAG (MCA_BTL_TAG_PML + 1) /* of ob1's eager messages */
+#define MATCH_BYTES 14                  /* their header */
 
 #define MATCHES(theirs, first, member, ours, our_member) \
 	(offsetof(theirs, member) - offsetof(theirs, first) == offsetof(ours, our_member))
@@ -215,9 +216,11 @@ static void fill(unsigned char *bytes, mca_btl_base_tag_t tag, const void *heade
 		 const void *data, size_t size)
 {
 	memcpy(bytes, &(struct wompi_btl_header){WOMPI_BTL, tag}, PREFIX_BYTES);
-	memcpy(bytes + PREFIX_BYTES, header, header_bytes);
-	if (size)
-		memcpy(bytes + PREFIX_BYTES + header_bytes, data, size);
+	if (WEFT_LIKELY(header_bytes == MATCH_BYTES))
+		memcpy(bytes + PREFIX_BYTES, header, MATCH_BYTES); /* without a call */
+	else
+		memcpy(bytes + PREFIX_BYTES, header, header_bytes);
+	wompi_copy_bytes(bytes + PREFIX_BYTES + header_bytes, data, size);
 }
 
 /* Builds the message in weft's buffer, which saves a copy. */

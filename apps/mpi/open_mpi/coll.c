@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The collective component: barrier, and small broadcasts and reductions. They combine the ranks of each host first, so that one
- * rank for each host uses the network. Larger ones, whose time is that of their data, and operations that the program defines go
- * to the component below.
+ * rank for each host uses the network. A large allreduce uses ring.c. The rest, and operations that the program
+ * defines, go to the component below.
  */
 #include "communicator.h"
 #include "datatype.h"
+#include "ring.h"
 
 #include <ompi/mca/coll/coll.h>
 #include <ompi/op/op.h>
 
 #define BCAST_BYTES_MAX ((size_t)1 << 30)
-#define PRIORITY 45 /* above tuned and han; below those that wrap other components */
+#define RING_SHARE_BYTES_MIN ((size_t)128 << 10) /* for each rank; with less, the many steps of a ring cost too much */
+#define PRIORITY 45                              /* above tuned and han; below those that wrap other components */
 
 enum wompi_module_state { MODULE_UNUSED, MODULE_OPENING, MODULE_OPEN };
 
@@ -181,11 +183,25 @@ static int outcome(struct wompi_communicator *communicator)
 	return was_truncated ? MPI_ERR_TRUNCATE : MPI_SUCCESS;
 }
 
-static bool is_small_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
+static bool is_plain_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
 {
 	return ompi_op_is_intrinsic(op) && ompi_datatype_is_predefined(type) &&
-	       type->super.size == (size_t)(type->super.ub - type->super.lb) && count > 0 &&
-	       type->super.size * (size_t)count <= WOMPI_COLLECTIVE_BYTES;
+	       type->super.size == (size_t)(type->super.ub - type->super.lb) && count > 0;
+}
+
+static bool is_small_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
+{
+	return is_plain_reduction(count, type, op) && type->super.size * (size_t)count <= WOMPI_COLLECTIVE_BYTES;
+}
+
+static WOMPI_RARE int allreduce_large(const void *in, void *out, int count, ompi_datatype_t *type, ompi_op_t *op,
+				      ompi_communicator_t *comm, struct wompi_module *module)
+{
+	if (!is_plain_reduction(count, type, op) ||
+	    type->super.size * (size_t)count < RING_SHARE_BYTES_MIN * (size_t)ompi_comm_size(comm) ||
+	    !is_open(module, comm))
+		return module->allreduce(in, out, count, type, op, comm, module->allreduce_module);
+	return wompi_ring_allreduce(&module->communicator, in == MPI_IN_PLACE ? out : in, out, (size_t)count, type, op);
 }
 
 static int barrier(ompi_communicator_t *comm, mca_coll_base_module_t *base)
@@ -200,8 +216,8 @@ static int barrier(ompi_communicator_t *comm, mca_coll_base_module_t *base)
 	return outcome(&module->communicator);
 }
 
-static int allreduce(const void *in, void *out, int count, ompi_datatype_t *type, ompi_op_t *op,
-		     ompi_communicator_t *comm, mca_coll_base_module_t *base)
+static __attribute__((flatten)) int allreduce(const void *in, void *out, int count, ompi_datatype_t *type,
+					      ompi_op_t *op, ompi_communicator_t *comm, mca_coll_base_module_t *base)
 {
 	struct wompi_module *module = module_of(base);
 	struct wompi_part parts[2];
@@ -209,10 +225,10 @@ static int allreduce(const void *in, void *out, int count, ompi_datatype_t *type
 		&module->communicator, parts, parts + 1, type->super.size * (size_t)count, op, type, count};
 
 	if (!is_small_reduction(count, type, op) || !is_open(module, comm))
-		return module->allreduce(in, out, count, type, op, comm, module->allreduce_module);
-	memcpy(call.mine->data, in == MPI_IN_PLACE ? out : in, call.len_bytes);
+		return allreduce_large(in, out, count, type, op, comm, module);
+	wompi_copy_bytes(call.mine->data, in == MPI_IN_PLACE ? out : in, call.len_bytes);
 	run_allreduce(&call);
-	memcpy(out, call.mine->data, call.len_bytes);
+	wompi_copy_bytes(out, call.mine->data, call.len_bytes);
 	return outcome(call.communicator);
 }
 

@@ -49,6 +49,21 @@ static void group_by_host(struct wompi_communicator *communicator, struct wompi_
 		}
 }
 
+/* Sorts the ranks by the numbers of their hosts, so that one link of the ring enters each host and one leaves it. */
+static void form_ring(struct wompi_communicator *communicator, struct wompi_introduction *all, int size)
+{
+	int at = 0;
+
+	for (int i = 0; i < size; i++)
+		all[i].host = (uint64_t)communicator->members[all[i].rank].host;
+	qsort(all, (size_t)size, sizeof *all, by_host);
+	while (at + 1 < size && all[at].rank != communicator->rank)
+		at++;
+	communicator->ring.position = at;
+	communicator->ring.previous = all[(at ?: size) - 1].rank;
+	communicator->ring.next = all[at + 1 < size ? at + 1 : 0].rank;
+}
+
 int wompi_communicator_open(struct wompi_communicator *communicator, ompi_communicator_t *comm)
 {
 	int size = ompi_comm_size(comm), error;
@@ -68,8 +83,10 @@ int wompi_communicator_open(struct wompi_communicator *communicator, ompi_commun
 	mine = (struct wompi_introduction){wompi.host, (uint32_t)communicator->number, communicator->rank};
 	error = comm->c_coll->coll_allgather(&mine, sizeof mine, MPI_BYTE, all, sizeof mine, MPI_BYTE, comm,
 					     comm->c_coll->coll_allgather_module);
-	if (!error)
+	if (!error) {
 		group_by_host(communicator, all, size);
+		form_ring(communicator, all, size);
+	}
 	free(all);
 	return error;
 }
@@ -108,7 +125,7 @@ void wompi_send_part(struct wompi_communicator *communicator, int rank, struct w
 static void take(struct wompi_communicator *communicator, const void *data, size_t len_bytes)
 {
 	communicator->was_truncated |= len_bytes > communicator->awaited.len_bytes;
-	memcpy(communicator->awaited.to, data, MIN(len_bytes, communicator->awaited.len_bytes));
+	wompi_copy_bytes(communicator->awaited.to, data, MIN(len_bytes, communicator->awaited.len_bytes));
 	communicator->awaited.to = NULL;
 	/* Pairs with the load in wompi_receive_part. */
 	atomic_store_explicit(&communicator->awaited.has_arrived, true, memory_order_release);

@@ -29,7 +29,10 @@ struct wompi_communicator {
 	int number, rank, size, host_count, local_count;
 	struct wompi_member *members; /* NULL until it is open */
 	int *leaders, *locals;        /* each host's first rank, and this host's ranks */
-	bool was_truncated;           /* ranks disagreed about a size */
+	struct {
+		int position, previous, next;
+	} ring;             /* of all ranks, host by host */
+	bool was_truncated; /* ranks disagreed about a size */
 	struct {
 		int source;
 		void *to; /* NULL: nobody waits */

@@ -17,6 +17,7 @@
 
 #define SECOND UINT64_C(1000000000)
 #define TAKE_OVER_MS 10
+#define WINDOW_MESSAGES 8192 /* returning credit takes a packet for each quarter of it */
 
 struct wompi_transport wompi;
 
@@ -197,9 +198,13 @@ static int open_node(void)
 static int open_channels(struct wompi_node *node)
 {
 	struct weft_channel **channels = node->channels;
-	int rc = weft_channel_open(node->node, "mpi", NULL, &channels[WOMPI_ORDERED])
-			 ?: weft_channel_open(node->node, "mpi-data", NULL, &channels[WOMPI_DATA]);
+	struct weft_channel_opts opts;
+	int rc;
 
+	weft_channel_opts_init(&opts, sizeof opts);
+	opts.window_messages = WINDOW_MESSAGES;
+	rc = weft_channel_open(node->node, "mpi", &opts, &channels[WOMPI_ORDERED])
+		     ?: weft_channel_open(node->node, "mpi-data", NULL, &channels[WOMPI_DATA]);
 	if (rc < 0)
 		return rc;
 	weft_channel_handle(channels[WOMPI_ORDERED], wompi_on_message, NULL);

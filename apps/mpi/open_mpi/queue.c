@@ -23,6 +23,9 @@ static WOMPI_RARE int send_in_burst(struct wompi_peer *peer, const void *bytes, 
 
 	if (weft_worker_in_callback(wompi.remote.worker)) /* an answer waits only for the end of the poll */
 		return weft_send_more(sender, bytes, len_bytes);
+	if (atomic_load_explicit(&wompi.progress.holds_sends, memory_order_relaxed) &&
+	    wmpi_burst_skips_clock(&peer->burst, wmpi_polls(&wompi.progress)))
+		return weft_send_more(sender, bytes, len_bytes);
 	now_ns = weft_worker_renew_now(wompi.remote.worker);
 	waits = wmpi_burst_continues(&peer->burst, wmpi_polls(&wompi.progress), now_ns);
 	rc = waits ? weft_send_more(sender, bytes, len_bytes) : weft_send(sender, bytes, len_bytes);

@@ -115,6 +115,21 @@ struct wompi_transport {
 extern struct wompi_transport wompi;
 extern WOMPI_EXPORT mca_btl_base_component_t mca_btl_weft_component;
 
+/* Short messages take less time to copy than a call of memcpy does. Thread: any. */
+static inline void wompi_copy_bytes(void *to, const void *from, size_t len_bytes)
+{
+	if (len_bytes >= 8 && len_bytes <= 16) {
+		memcpy(to, from, 8);
+		memcpy((char *)to + len_bytes - 8, (const char *)from + len_bytes - 8, 8);
+	} else if (len_bytes > 16 && len_bytes <= 128) {
+		for (size_t at = 0; at < len_bytes - 16; at += 16)
+			memcpy((char *)to + at, (const char *)from + at, 16);
+		memcpy((char *)to + len_bytes - 16, (const char *)from + len_bytes - 16, 16);
+	} else if (len_bytes) {
+		memcpy(to, from, len_bytes);
+	}
+}
+
 /* ---- node.c ---- */
 
 /* Opens the node and publishes its address, or ends the process. Outside wompi_enter, like wompi_close. */

@@ -33,6 +33,20 @@ static void only_the_burst_after_a_long_one_waits_from_its_first_send(void)
 	CU_ASSERT_FALSE(wmpi_burst_continues(&burst, 2, 1000));
 }
 
+static void a_long_burst_reads_the_clock_for_every_eighth_send(void)
+{
+	struct wmpi_burst burst = {0};
+	unsigned int timed = 0;
+
+	for (int i = 0; i < 16 + 32; i++)
+		if (!wmpi_burst_skips_clock(&burst, 0)) {
+			wmpi_burst_continues(&burst, 0, 1000);
+			timed++;
+		}
+	CU_ASSERT_EQUAL(timed, 16 + 4);
+	CU_ASSERT_FALSE(wmpi_burst_skips_clock(&burst, 1));
+}
+
 static void a_poll_ends_a_burst(void)
 {
 	CU_ASSERT_EQUAL(count_held(1000, 1), 0);
@@ -49,6 +63,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {SUITE_CASE(all_but_the_first_two_of_a_burst_wait),
 						  SUITE_CASE(only_the_burst_after_a_long_one_waits_from_its_first_send),
+						  SUITE_CASE(a_long_burst_reads_the_clock_for_every_eighth_send),
 						  SUITE_CASE(a_poll_ends_a_burst),
 						  SUITE_CASE(sends_with_pauses_between_them_do_not_wait)};
 

@@ -112,6 +112,24 @@ static void buffered_columns(int words)
 	MPI_Request_free(&send);
 }
 
+static void allreduces(MPI_Comm comm, int words)
+{
+	int ranks, own;
+
+	MPI_Comm_size(comm, &ranks);
+	MPI_Comm_rank(comm, &own);
+	fill(out, words, own);
+	in[words] = -1;
+	MPI_Allreduce(out, in, words, MPI_INT, MPI_MAX, comm);
+	CHECK(has(in, words, 1, ranks - 1, 1) && has(out, words, 1, own, 1));
+	MPI_Allreduce(MPI_IN_PLACE, in, words, MPI_INT, MPI_SUM, comm);
+	CHECK(has(in, words, 1, ranks - 1, ranks));
+	MPI_Allreduce(out, in, words, MPI_INT, MPI_SUM, comm);
+	for (int i = 0; i < words; i++)
+		CHECK(in[i] == ranks * i + ranks * (ranks - 1) / 2);
+	CHECK(in[words] == -1);
+}
+
 static void collectives(MPI_Comm comm, int words)
 {
 	int ranks, own, mixes;
@@ -135,11 +153,7 @@ static void collectives(MPI_Comm comm, int words)
 			   MPI_INT, MPI_SUM, root, comm);
 		CHECK(own != root || has(root % 2 ? out : in, words, 1, root, ranks));
 	}
-	fill(out, words, own);
-	MPI_Allreduce(out, in, words, MPI_INT, MPI_MAX, comm);
-	CHECK(has(in, words, 1, ranks - 1, 1));
-	MPI_Allreduce(MPI_IN_PLACE, in, words, MPI_INT, MPI_SUM, comm);
-	CHECK(has(in, words, 1, ranks - 1, ranks));
+	allreduces(comm, words);
 	MPI_Type_free(&column);
 }
 
@@ -227,7 +241,7 @@ int main(void)
 				    1020,  1021,  1025,  2048,  2049,  4096,  4097, 12288, 12289,
 				    16360, 16370, 16371, 16385, 65535, 65536, 65537};
 	static char buffered[8 * sizeof out];
-	MPI_Comm three;
+	MPI_Comm three, mixed;
 	MPI_Win window;
 
 	has_components = !strcmp(getenv("OMPI_MCA_btl") ?: "", "self,weft");
@@ -245,6 +259,13 @@ int main(void)
 		collectives(i % 2 ? three : WORLD, sizes[i]);
 		accesses(window, sizes[i], MPI_INT, sizes[i], sizes[i] > 4097 || i % 2);
 	}
+	/* Around 128 KiB for each rank, where the ring begins, with ranks that alternate between hosts. */
+	MPI_Comm_split(WORLD, 0, rank % 2, &mixed);
+	for (int words = 131071; words <= 131075; words += 2) {
+		allreduces(mixed, words);
+		allreduces(three, words);
+	}
+	MPI_Comm_free(&mixed);
 	scattered_accesses(window, 1100);
 	if (has_components)
 		scattered_pairs(window, 1600);
