@@ -105,6 +105,7 @@ class Cluster:
         The last `mirrors` hosts are mirrors. The first `voters` of the others found the cluster and are its seeds.
         """
         assert not self.hosts
+        assert voters % 2, "weftd accepts only an odd number of voters"
         self._options = options if voters == 3 else ("--voters", voters, *options)
         self._settings = Settings(**settings)
         for index in range(count):

@@ -4,18 +4,20 @@ import contextlib
 import ctypes
 import os
 import pathlib
+import re
 import shutil
 import signal
 
 import pytest
 
 from cache_helpers import assert_gets, cache, put, random_file
-from cluster import ask, states, succeed
-from harness import eventually
+from cluster import all_alive, ask, await_states, states, succeed
+from harness import SOURCE, eventually
 from topic_helpers import account, numbers, publish, subscribe
 
 MISSING = "ab" * 32
 NOT_FOUND, UNREACHABLE = 3, 5
+CLONE = "has a copy of the data directory of a running member"
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
 
@@ -58,20 +60,43 @@ def test_a_duplicate_that_restarts_and_hears_nobody_stays_out_of_the_overlay(clu
     assert_stays_out(clone)
 
 
-@pytest.mark.full
-@pytest.mark.parametrize("mirrors", [0, 1], ids=["member", "mirror"])
-def test_a_copy_of_a_data_directory_takes_no_part_in_the_overlay(cluster, mirrors):
-    first, original = cluster.up(2, voters=1, mirrors=mirrors)
-    if mirrors:
+def start_clone(cluster, original):
+    clone = cluster.add(*original.options, "--name", original.name)
+    shutil.copytree(cluster.directory / f"{original.name}-data", cluster.directory / f"{clone.name}-data")
+    cluster.start(clone)
+    return clone
+
+
+@pytest.mark.parametrize("which", ["leader", *(pytest.param(which, marks=pytest.mark.full)
+                                               for which in ("member", "unreachable member", "mirror"))])
+def test_a_clone_is_refused_and_stays_out_while_the_original_restarts(cluster, network, which):
+    first, second = cluster.up(2, voters=1, mirrors=int(which == "mirror"))
+    original, other = (first, second) if which == "leader" else (second, first)
+    if which == "mirror":
         succeed(first, "config", "get", "-n", "weft", "mirrors/h2")
-    subscriber, before = subscribe(original, "feed", "--json"), boot_ids(first)
-    clone = cluster.add("--name", original.name, *("--role", "mirror") * mirrors)
-    shutil.copytree(cluster.directory / "h2-data", cluster.directory / "h3-data")
-    cluster.start(clone).expect("is without a leader")
-    assert_stays_out(clone)
-    first.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
-    assert boot_ids(first) == before and not states(clone)
-    eventually(lambda: list(account(subscriber).values()) == [(10, 0)])
+    subscriber, before = subscribe(original, "feed", "--json"), boot_ids(other)
+    if which == "unreachable member":  # so only the leader can tell
+        original.run("ip", "route", "add", "blackhole", "10.77.0.3")
+    clone = start_clone(cluster, original)
+    clone.member.expect(CLONE)
+    assert CLONE in clone.run("weft", "status", check=False).stdout
+    other.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
+    assert boot_ids(other) == before and not states(clone)
+    cluster.restart(original, how=signal.SIGKILL)
+    await_states([first, second], all_alive([first, second]))
+    other.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
+    eventually(lambda: list(account(subscriber).values()) == [(10, 0)] * 2)
+    assert clone.address not in succeed(other, "status") and not states(clone)
+
+
+@pytest.mark.full
+def test_a_directory_moves_to_another_host_and_its_old_host_is_then_refused(cluster):
+    first, old = cluster.up(2, voters=1)
+    cluster.kill(old)
+    moved = start_clone(cluster, old)
+    eventually(lambda: ask(moved, "status").get("ready"))
+    cluster.start(old).expect(CLONE)
+    assert moved.address in succeed(first, "status") and ask(moved, "status")["ready"]
 
 
 @pytest.mark.full
@@ -155,8 +180,32 @@ def test_a_mirror_that_restarts_without_a_leader_joins_the_overlay(cluster):
     for host in second, third, mirror:
         cluster.kill(host)
     eventually(lambda: not ask(first, "status", "--timeout", "1s"))
+    golden = (SOURCE / "tests/system/admitted-v1.txt").read_text()
+    assert (cluster.directory / "h4-data/admitted").read_text() == golden
     cluster.start(mirror)
     eventually(lambda: states(mirror).get("h1") == "alive")
+    cluster.kill(mirror)
+    (cluster.directory / "h4-data/admitted").write_text(golden.replace("admitted 1", "admitted 2"))
+    cluster.start(mirror)
+    assert_stays_out(mirror)
+
+
+@pytest.mark.full
+def test_a_host_whose_service_fails_to_start_is_not_ready(cluster):
+    host, = cluster.up(1)
+    eventually(lambda: ask(host, "status").get("ready"))
+    names = set(re.findall(r"@(weft/\d+/@[0-9a-f]{16}@0)\n", host.run("cat", "/proc/net/unix").stdout))
+    cluster.stop(host)
+    occupy = """import signal, socket, sys
+held = {name: socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) for name in sys.argv[1:]}
+for name, each in held.items():
+    each.bind("\\0" + name)
+print("bound", flush=True)
+signal.pause()"""
+    host.start("python3", "-c", occupy, *names).expect("bound")
+    cluster.start(host)
+    eventually(lambda: "a service has failed to start" in host.run("weft", "status", check=False).stdout)
+    assert (ask(host, "status")["ready"], ask(host, "status")["state"]) == (False, "degraded")
 
 
 @contextlib.contextmanager

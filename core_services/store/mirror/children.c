@@ -240,3 +240,11 @@ uint64_t weft__mirror_poll_children(struct mirror *mirror)
 	serve_reads(mirror);
 	return deadline_ns;
 }
+
+uint64_t weft__mirror_child_id(const struct mirror *mirror, const char *name)
+{
+	FOR_EACH_CHILD(child, mirror)
+		if (strcmp(child->link.name, name) == 0)
+			return child->id;
+	return 0;
+}

@@ -95,7 +95,11 @@ struct mirror_record {
 	char parent[RAFT_NAME_MAX + 1];
 	enum mirror_state state;
 	uint64_t applied_index, first_heard_ns, heard_ns;
-	uint64_t contested_until_ns; /* its previous address may still report: a copied directory has the same id */
+	/* Its previous address may still report, since a copied directory has the same id. */
+	struct mirror_contest {
+		uint64_t addresses; /* a hash of both */
+		uint64_t since_ns, until_ns;
+	} contested;
 	bool is_duplicate;
 };
 
@@ -109,6 +113,8 @@ void weft__mirror_close(struct mirror **mirror);
 /* Becomes a mirror whose state has the entries up to applied_index. If it is one already, only takes the membership. Copies. */
 void weft__mirror_start(struct mirror *mirror, const struct raft_membership *membership, uint64_t applied_index,
 			uint64_t now_ns);
+/* The id of the child with that name, or 0. */
+uint64_t weft__mirror_child_id(const struct mirror *mirror, const char *name);
 /* While that is set, a mirror reports itself as lagging at best. */
 void weft__mirror_set_unready(struct mirror *mirror, bool is_unready);
 /* As leader it gives mirrors at most this margin, since its successor may allow for no more. */

@@ -6,6 +6,7 @@
 #include "mirror/mirror_private.h"
 
 #include <stdlib.h>
+#include <weft/hash.h>
 
 #define REPORT_NS (400 * MIRROR_MS) /* with every second heartbeat */
 #define FLUSH_NS (20 * MIRROR_MS)   /* short, so that a report from any depth is acknowledged in time */
@@ -59,6 +60,23 @@ static struct mirror_record *find_or_add(struct mirror *mirror, const Pb__Presen
 	return record;
 }
 
+/* Two addresses that keep reporting are a mirror and its clone. Then the name stays where it is until both are silent. */
+static void note_address(struct mirror *mirror, struct mirror_record *record, const char *address)
+{
+	uint64_t addresses = weft_hash_string(record->member.address) ^ weft_hash_string(address);
+	struct mirror_contest *contest = &record->contested;
+
+	if (!record->heard_ns || mirror_record_is_silent(record, mirror->now_ns)) {
+		*contest = (struct mirror_contest){0};
+	} else if (addresses && (addresses != contest->addresses || mirror->now_ns >= contest->until_ns)) {
+		*contest = (struct mirror_contest){addresses, mirror->now_ns, record->heard_ns + MIRROR_SILENT_NS};
+	} else if (addresses && contest->until_ns != MIRROR_NEVER) {
+		contest->until_ns = record->heard_ns + MIRROR_SILENT_NS;
+		if (mirror->now_ns > contest->since_ns + MIRROR_SILENT_NS)
+			contest->until_ns = MIRROR_NEVER;
+	}
+}
+
 static int store(struct mirror *mirror, const Pb__Presence *report)
 {
 	struct mirror_record *record;
@@ -75,8 +93,7 @@ static int store(struct mirror *mirror, const Pb__Presence *report)
 		mirror->presence.was_full = true;
 		return 0;
 	}
-	if (record->heard_ns && strcmp(record->member.address, report->address) != 0)
-		record->contested_until_ns = record->heard_ns + MIRROR_SILENT_NS;
+	note_address(mirror, record, report->address);
 	memcpy(record->member.address, report->address, strlen(report->address) + 1);
 	memcpy(record->parent, report->parent, strlen(report->parent) + 1);
 	record->member.flags = (uint16_t)report->flags;

@@ -66,7 +66,7 @@ void weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn
 	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
 		visit(&(struct weft_member_mirror){record->member.name, record->member.address,
 						   !mirror_record_is_silent(record, now_ns),
-						   record->is_duplicate || now_ns < record->contested_until_ns},
+						   record->is_duplicate || now_ns < record->contested.until_ns},
 		      user);
 }
 
@@ -133,7 +133,10 @@ enum weft_member_admission weft_member_admission(const struct weft_member *membe
 	const struct replica *replica = &member->replica;
 	const struct raft_member *own = find_member(member, replica->self.id);
 
-	if (replica->joining.is_removed || (replica->joining.is_duplicate && !replica->current))
+	if (replica->clone.state == CLONE_CHECKING)
+		return WEFT_ADMISSION_PENDING;
+	if (replica->joining.is_removed || replica->clone.state == CLONE_REFUSED ||
+	    (replica->joining.is_duplicate && !replica->current))
 		return WEFT_ADMISSION_REFUSED;
 	if (replica->mirroring.is_mirror)
 		return WEFT_ADMITTED_AS_MIRROR;

@@ -257,7 +257,9 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	const struct namesake *namesake;
 	struct peer *peer;
 
-	if (!misfit && is_sound(greeting) && admit_as_mirror(replica, name, greeting, message->group != 0))
+	if (!misfit && is_sound(greeting) &&
+	    (!weft__clone_admits_greeting(replica, name, greeting) ||
+	     admit_as_mirror(replica, name, greeting, message->group != 0)))
 		return;
 	peer = misfit || is_sound(greeting) ? weft__peers_want(&replica->peers, name, false) : NULL;
 	if (!peer) {

@@ -142,6 +142,8 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	struct joining *joining = &replica->joining;
 	bool heard_all, is_over = weft__joining_is_over(replica);
 
+	if (weft__clone_review(replica, now_ns))
+		return;
 	joining->is_removed &= !replica->current;
 	joining->is_duplicate &= !replica->current;
 	if (is_over || now_ns > joining->hindered_ns + HINDERED_NS)

@@ -143,7 +143,7 @@ void weft__leading_review(struct replica *replica, uint64_t now_ns)
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
 		if (!weft__replica_leads(replica) || now_ns > PEER_OF(at)->greeted_ns + RUNNER_APPLIES_NS)
 			PEER_OF(at)->applies = false;
-	if (!replica->status.may_change)
+	if (!replica->status.may_change || replica->peers.is_offline)
 		return;
 	weft__leading_roster(replica, &roster);
 	if (!next_change(replica, &roster, &change))

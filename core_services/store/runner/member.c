@@ -77,6 +77,8 @@ int weft_member_open(const struct weft_member_opts *opts, struct weft_member **o
 	if (rc == 0)
 		rc = weft__pump_start(replica);
 	if (rc == 0)
+		weft__clone_check_start(replica);
+	if (rc == 0)
 		rc = weft__front_open(replica, replica->node, &replica->opts, &replica->front);
 	if (weft_error_scope_end(&scope, rc) == 0) {
 		replica->sampler = (struct weft_sampler){.sample = weft__replica_sample, .user = replica};
@@ -104,6 +106,7 @@ void weft_member_close(struct weft_member **member)
 		weft__front_close(&replica->front);
 	weft__pump_stop(replica);
 	weft__seeds_rest(&replica->joining.seeds);
+	weft_sender_close(&replica->clone.probe);
 	weft__peers_close(&replica->peers);
 	weft_node_close(&replica->node);
 	weft__mirror_close(&replica->mirroring.protocol);

@@ -223,6 +223,8 @@ static struct peer *want(struct peers *peers, const char *name, bool is_member, 
 {
 	struct peer *peer = weft__peers_named(peers, name);
 
+	if (peers->is_offline)
+		return NULL;
 	if (!peer && weft__runner_name_valid(name, WEFT_NAME_MAX) && strcmp(name, weft_node_name(peers->node)) != 0 &&
 	    (is_member || peers->count < PEERS_STRANGERS_MAX))
 		peer = add(peers, name);
@@ -252,7 +254,7 @@ struct peer *weft__peers_want_mirror(struct peers *peers, const char *name)
 void weft__peers_prune(struct peers *peers)
 {
 	WEFT_LIST_FOR_EACH(at, &peers->all)
-		if (weft_worker_now(peers->worker) > PEER_OF(at)->expires_ns)
+		if (peers->is_offline || weft_worker_now(peers->worker) > PEER_OF(at)->expires_ns)
 			drop(PEER_OF(at));
 }
 
@@ -281,10 +283,12 @@ static void deliver(struct peers *peers, const struct weft_rx *rx)
 
 	while (lane < PEER_LANES - 1 && peers->channels[lane] != rx->channel)
 		lane++;
-	if (!rx->len_bytes || rx->len_bytes > RAFT_MESSAGE_MAX_BYTES)
+	if (!rx->len_bytes || rx->len_bytes > RAFT_MESSAGE_MAX_BYTES || peers->is_offline)
 		return;
+	peers->incarnation = rx->peer_incarnation;
 	memcpy(peers->in, rx->data, rx->len_bytes); /* what is lent may change while it is read */
 	peers->calls.receive(peers->calls.user, lane, rx->peer, peers->in, rx->len_bytes);
+	peers->incarnation = 0;
 }
 
 void weft__peers_reply(struct peers *peers, const void *data, size_t len_bytes)

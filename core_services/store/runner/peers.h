@@ -21,6 +21,15 @@ struct namesake {
 	bool applies, is_duplicate;
 };
 
+/* The process that speaks under a peer's name (clones.c). Processes are told apart by their nodes' incarnations. */
+struct peer_process {
+	uint64_t incarnation;           /* 0: none is known, or its link has broken */
+	uint64_t id, heard_ns;          /* id 0: it has not told it */
+	uint64_t newcomer, newcomer_ns; /* another one with that id, and since when it waits; 0: none */
+	uint64_t probed_ns;
+	uint64_t refused; /* a clone, which stays out even while the original is down */
+};
+
 struct peer {
 	struct weft_list link;
 	uint64_t id; /* of the member that has this name; 0: not known */
@@ -52,6 +61,7 @@ struct peer {
 	uint64_t asked_ns; /* when the periodic greeting last went to it */
 	uint64_t heard_ns; /* by raft, as a member */
 	struct namesake namesakes[PEER_NAMESAKES_MAX];
+	struct peer_process process;
 };
 
 struct peers_calls {
@@ -72,8 +82,10 @@ struct peers {
 	uint64_t next_warning_ns;
 	struct weft_list all;
 	unsigned int count;
-	struct weft_rx *rx; /* the message that is being received, unless it is a reply */
-	char *in, *out;     /* of RAFT_MESSAGE_MAX_BYTES; `out` is for who makes a message */
+	struct weft_rx *rx;   /* the message that is being received, unless it is a reply */
+	uint64_t incarnation; /* of its sender, also for a reply */
+	bool is_offline;      /* nothing is received, no peer can be wanted, and the next prune drops them all */
+	char *in, *out;       /* of RAFT_MESSAGE_MAX_BYTES; `out` is for who makes a message */
 };
 
 #define PEER_OF(at) WEFT_CONTAINER_OF(at, struct peer, link)

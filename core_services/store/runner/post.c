@@ -102,6 +102,8 @@ static bool receive_raft(struct replica *replica, const char *name, const void *
 
 	if ((member && strcmp(member->name, name) != 0) || (!member && peer && strcmp(peer->name, name) != 0))
 		return false;
+	if (!weft__clone_admits(replica, peer, id, true))
+		return true;
 	rc = weft__replica_step(replica, &(struct raft_event){RAFT_RECEIVE, id, .data = data, .len_bytes = len_bytes});
 	if (rc == -WEFT_ECONFLICT) {
 		weft_log(
@@ -139,12 +141,15 @@ static bool receive_talk(struct replica *replica, const char *name, const void *
 	if (weft__greeting_misfit(replica, message) || !message->group || !replica->raft || !peer ||
 	    !(peer->id || peer->has_mirror_lanes))
 		return false;
-	weft__admin_receive(replica, peer, message);
+	if (weft__clone_admits(replica, peer, 0, false))
+		weft__admin_receive(replica, peer, message);
 	return true;
 }
 
 static bool receive_mirror(struct replica *replica, const char *name, const void *data, size_t len_bytes)
 {
+	if (!weft__clone_admits(replica, weft__peers_named(&replica->peers, name), 0, false))
+		return true;
 	replica->stirred = true;
 	return replica->raft && weft__mirror_receive(replica->mirroring.protocol, name, data, len_bytes,
 						     weft_worker_renew_now(replica->worker)) == 0;
@@ -166,6 +171,8 @@ void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool 
 
 	if (replica->failed)
 		return;
+	if (!up)
+		peer->process.incarnation = 0;
 	if (lane >= PEER_MIRROR) {
 		if (!up)
 			weft__mirror_peer_down(replica->mirroring.protocol, peer->name);

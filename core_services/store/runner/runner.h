@@ -28,6 +28,14 @@
 #define RUNNER_APPLIES_NS (2000 * RUNNER_MS) /* one wants to be let in for so long after its last greeting */
 /* A removed member recognises this text from a leader of any version, so it must not change. */
 #define RUNNER_REMOVED "was removed from the cluster: `weft raft add` lets it in again"
+/* Likewise. */
+#define RUNNER_CLONE "has a copy of the data directory of a running member: empty it, and choose another name"
+
+struct clone_check {
+	enum clone_state { CLONE_NONE, CLONE_CHECKING, CLONE_REFUSED } state;
+	struct weft_sender *probe; /* while it checks: to its own name at its previous address */
+	uint64_t deadline_ns;
+};
 
 struct joining {
 	struct seeds seeds;
@@ -104,6 +112,7 @@ struct replica {
 	struct pending pending;
 	struct gather gather;
 	struct joining joining;
+	struct clone_check clone;
 	struct snapshots snapshots;
 	struct mirroring mirroring;
 	struct member_lease lease;
@@ -282,6 +291,19 @@ const char *weft__greeting_misfit(const struct replica *replica, const Pb__PeerM
 const struct namesake *weft__namesakes_hear(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message);
 /* One that may be the member itself, back without its memory, and wants its place; or NULL. */
 const struct namesake *weft__namesakes_heir(const struct peer *peer, uint64_t now_ns);
+
+/* clones.c */
+/* Once Raft is started. Keeps a member that has a new address offline until it has checked the previous one. */
+void weft__clone_check_start(struct replica *replica);
+/* Whether the member is offline. */
+bool weft__clone_review(struct replica *replica, uint64_t now_ns);
+/*
+ * Whether the message that is being received counts as the peer's, which may be NULL. id is its sender's, or 0 if it does not say.
+ * may_replace: a sender with another id has a right to the name.
+ */
+bool weft__clone_admits(struct replica *replica, struct peer *peer, uint64_t id, bool may_replace);
+/* The same, and it sends and receives refusals. */
+bool weft__clone_admits_greeting(struct replica *replica, const char *name, const Pb__Greeting *greeting);
 
 /* own_name.c */
 /* Reports seeds that lead to another member with this one's name, here and to that member. With each round of greetings. */

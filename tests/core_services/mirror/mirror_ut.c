@@ -312,7 +312,7 @@ static void a_restarted_mirror_replaces_its_record(void)
 }
 
 /* As a root would pass it on. */
-static int report(uint64_t id, const char *name)
+static int report_from(uint64_t id, const char *name, const char *address)
 {
 	Pb__MirrorMessage message = MIRROR_MESSAGE(PRESENCE);
 	Pb__Presence record = PB__PRESENCE__INIT, *records = &record;
@@ -321,12 +321,35 @@ static int report(uint64_t id, const char *name)
 
 	record.id = id;
 	record.name = (char *)name;
+	record.address = (char *)address;
 	list.records = &records;
 	list.n_records = 1;
 	message.group = TREE_GROUP;
 	message.data = mirror_bytes(inner, pb__presence_list__pack(&list, inner));
 	return weft__mirror_receive(tree.leader->mirror, "h1", outer, pb__mirror_message__pack(&message, outer),
 				    tree.now_ns);
+}
+
+static int report(uint64_t id, const char *name)
+{
+	return report_from(id, name, "");
+}
+
+static void a_name_stays_contested_while_a_clone_reports_alone(void)
+{
+	const struct mirror_record *record;
+
+	tree_open(9, 3, 3, NULL);
+	tree_run(500 * MS);
+	for (unsigned int i = 0; i < 30; i++) {
+		CU_ASSERT_EQUAL(report_from(99, "m", i < 10 && i % 2 ? "original" : "clone"), 0);
+		tree_run(500 * MS);
+	}
+	record = weft__mirror_record(tree.leader->mirror, 0);
+	CU_ASSERT(tree.now_ns < record->contested.until_ns);
+	tree_run(MIRROR_SILENT_NS);
+	CU_ASSERT(report_from(99, "m", "clone") == 0 && tree.now_ns >= record->contested.until_ns);
+	tree_close();
 }
 
 static void the_leader_reports_duplicate_names_and_a_full_table(void)
@@ -436,6 +459,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_zone_is_fed_from_within_or_by_one_link),
 		SUITE_CASE(a_leader_without_mirror_support_grants_no_lease),
 		SUITE_CASE(a_restarted_mirror_replaces_its_record),
+		SUITE_CASE(a_name_stays_contested_while_a_clone_reports_alone),
 		SUITE_CASE(the_leader_reports_duplicate_names_and_a_full_table),
 		SUITE_CASE(the_tree_survives_random_failures),
 	};
