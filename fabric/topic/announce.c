@@ -217,7 +217,7 @@ static size_t changes_frame(struct topic_core *core, const struct topic_group *g
 	return out.len_bytes;
 }
 
-/* What a bridge tells its sessions of the other hosts. */
+/* What a bridge tells its sessions of the other hosts. A session sends its id as the digest. */
 struct hosts_status {
 	uint64_t digest;
 	bool are_complete;
@@ -287,7 +287,7 @@ void weft__topic_interest_poll(struct topic_core *core)
 	WEFT_LIST_FOR_EACH(at, &core->groups)
 		commit(core, GROUP(at));
 	if (core->is_interest_due && !core->data_worker) {
-		struct hosts_status hosts = {0};
+		struct hosts_status hosts = {.digest = core->session_id};
 
 		if (core->is_bridge)
 			hosts.digest = weft__topic_interested_hosts(core, &hosts.are_complete);

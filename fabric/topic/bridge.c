@@ -5,9 +5,11 @@
  */
 #include "topic/bridge.h"
 #include "mesh/mesh.h"
+#include "topic/recordings_file.h"
 
 #include <unistd.h>
 #include <weft/opts.h>
+#include <weft/problem.h>
 #include <weft_internal/mesh_services.h>
 
 #define MESH_SERVICE WEFT__MESH_TOPICS
@@ -273,10 +275,26 @@ int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge)
 	return !survey.awaited || (survey.neighbours && survey.agreeing == survey.neighbours) ? 0 : -WEFT_EAGAIN;
 }
 
+/* The list of a bridge that is starting may be older than the saved one. */
+static void save_recordings(struct topic_endpoint *endpoint)
+{
+	if (endpoint->core.is_starting || !endpoint->core.recordings)
+		return;
+	if (weft__topic_recordings_save(endpoint) == 0)
+		weft_problem_clear("recordings", "file");
+	else if (weft_problem_raise(WEFT_PROBLEM_WARNING, "recordings", "file", WEFT_NEVER, "cannot be written"))
+		weft_log(WEFT_LOG_WARN, "topic", "publishers will not know the recordings while weftd is down: %s",
+			 weft_last_error());
+}
+
 int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, const struct weft_recording *recordings,
 				     unsigned int count)
 {
-	return weft__topic_recordings_set(topic_endpoint_core(&bridge->endpoint), recordings, count);
+	int rc = weft__topic_recordings_set(topic_endpoint_core(&bridge->endpoint), recordings, count);
+
+	if (rc == 0)
+		save_recordings(&bridge->endpoint);
+	return rc;
 }
 
 void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready)
@@ -287,6 +305,7 @@ void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready
 		core->startup_deadline_ns = topic_after(weft_worker_renew_now(core->worker), core->grace_ns);
 	core->is_starting = !is_ready;
 	core->is_interest_due = true;
+	save_recordings(&bridge->endpoint);
 }
 
 /* Publishers keep what blocking readers lack. For the others, the bridge may have the only copy. */

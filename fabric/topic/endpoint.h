@@ -48,6 +48,7 @@ struct topic_endpoint {
 	unsigned int undiscovered_count; /* connections that we made and that have not told their interest */
 	unsigned int unanswered_count;   /* the same, without a time limit */
 	uint64_t bridge_deadline_ns;     /* of its discovery */
+	uint64_t reload_ns;              /* when it may read the saved recordings again */
 	struct topic_peer absent_bridge; /* the state of a session's bridge, while it is away */
 	/* Runs before each poll of the protocol. May be NULL. */
 	void (*prepare)(struct topic_endpoint *endpoint);

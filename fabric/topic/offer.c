@@ -24,6 +24,7 @@ bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
 	out->flush_end = weft__decode_uint(in, 8);
 	out->data_worker = topic_decode_worker(in);
 	out->head = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
+	out->session = weft__decode_uint(in, 8);
 	return true;
 }
 
@@ -117,6 +118,9 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	if (!weft__topic_offer_decode(in, &offer) || !start || (offer.end && offer.end < topic_max(start, known)) ||
 	    (stream && stream->zone == TOPIC_ZONE_NONE))
 		return false;
+	/* The channel outlives a session. The sender is about to close the reader of our predecessor, which would look like a loss. */
+	if (offer.session && offer.session != core->session_id && !core->is_bridge)
+		return true;
 	if ((!stream || !topic_is_fed_by(stream, peer)) &&
 	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : offer.topic))
 		return true;

@@ -242,9 +242,11 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 	/* The list of a weftd that is starting may be older than ours. */
 	bool has_recordings = flags & TOPIC_STATUS_RECORDINGS && !(flags & TOPIC_STATUS_STARTING && core->recordings);
 
-	if (in->failed ||
-	    (has_recordings && topic_is_bridge(peer) && !core->is_bridge && !weft__topic_recordings_receive(core, in)))
+	if (in->failed || (has_recordings && topic_is_bridge(peer) && !core->is_bridge &&
+			   !weft__topic_recordings_receive(core, in, TOPIC_FROM_WEFTD)))
 		return false;
+	if (topic_is_bridge(peer) && !(flags & (TOPIC_STATUS_RECORDINGS | TOPIC_STATUS_STARTING)))
+		weft__topic_recordings_drop_saved(core, TOPIC_FROM_WEFTD); /* this version has no recordings */
 	peer->status.flags = (unsigned int)flags | TOPIC_STATUS_KNOWN;
 	peer->status.startup_deadline_ns = topic_after(core->now_ns, startup_ns);
 	peer->status.version = version;

@@ -38,10 +38,11 @@ struct topic_peer_liveness {
 
 /* peer.c: what its last status has said. */
 struct topic_peer_status {
-	unsigned int flags;                /* TOPIC_STATUS_...; 0: it has sent none, as version 0.1 never does */
-	uint64_t version;                  /* of the interest that it describes */
-	uint64_t digest, recovered_digest; /* weft__topic_interested_hosts of a bridge: now, and before its restart */
-	uint64_t startup_deadline_ns;      /* until when publishers should wait for a bridge that is starting */
+	unsigned int flags; /* TOPIC_STATUS_...; 0: it has sent none, as version 0.1 never does */
+	uint64_t version;   /* of the interest that it describes */
+	uint64_t digest,
+		recovered_digest;     /* a session's id, or weft__topic_interested_hosts: now, and before a restart */
+	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
 };
 
 /* interest.c */

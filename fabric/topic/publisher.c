@@ -2,6 +2,7 @@
 /*
  * Publishers.
  */
+#include "topic/recordings_file.h"
 #include "topic/session.h"
 
 #include <weft/opts.h>
@@ -27,6 +28,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	if (!publisher)
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
 	weft_worker_renew_now(topics->endpoint.worker);
+	weft__topic_recordings_load(&topics->endpoint);
 	rc = weft__topic_publisher_open(topic_endpoint_core(&topics->endpoint), topic, &publisher->stream);
 	if (rc < 0) {
 		free(publisher);
@@ -109,6 +111,7 @@ static int check_delivery(const struct topic_stream *stream, bool is_owed)
 static void end(struct weft_publisher *publisher)
 {
 	weft_worker_renew_now(publisher->topics->endpoint.worker);
+	weft__topic_recordings_load(&publisher->topics->endpoint);
 	if (!publisher->stream->end)
 		weft__topic_stream_end(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream,
 				       publisher->stream->next);
@@ -421,6 +424,7 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 	struct topic_core *core = &publisher->topics->endpoint.core;
 	int rc;
 
+	weft__topic_recordings_load(&publisher->topics->endpoint);
 	weft__topic_stream_flush(core, publisher->stream, publisher->stream->next);
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		weft__topic_stream_flush(core, CHILD(at)->stream, CHILD(at)->stream->next);

@@ -241,8 +241,9 @@ bool weft__topic_recording_explain(const struct topic_core *core, const struct t
 	if (slowest)
 		weft_set_error(
 			WEFT_ETIMEDOUT,
-			"topic \"%s\": fewer than %u recorders of the recording %s have all messages; start them",
-			stream->topic, slowest->copies, slowest->name);
+			"topic \"%s\": fewer than %u recorders of the recording %s have all messages; start them%s",
+			stream->topic, slowest->copies, slowest->name,
+			core->recordings->source == TOPIC_FROM_FILE ? ", and a weftd that this user can reach" : "");
 	return slowest;
 }
 
@@ -251,8 +252,10 @@ bool weft__topic_recording_explain(const struct topic_core *core, const struct t
 /* What was published before the first list needs its copies too. Messages that are no longer kept cannot get them. */
 static void match_from_start(struct topic_core *core, struct topic_stream *stream)
 {
+	bool was_recorded = stream->recording.matches;
+
 	weft__topic_recording_match(core, stream);
-	if (!stream->recording.matches)
+	if (was_recorded || !stream->recording.matches)
 		return;
 	stream->recording.end = stream->floor;
 	stream->owed = topic_max(stream->owed, stream->floor - 1);
@@ -261,7 +264,7 @@ static void match_from_start(struct topic_core *core, struct topic_stream *strea
 /* Takes the list. */
 static int adopt(struct topic_core *core, struct topic_recordings *list)
 {
-	bool is_first = !core->recordings;
+	bool is_first = !core->recordings || core->recordings->source == TOPIC_FROM_FILE;
 
 	for (struct topic_recording *at = list->items; at < list->items + list->count; at++) {
 		at->hash = weft__recording_hash(at->name);
@@ -272,6 +275,7 @@ static int adopt(struct topic_core *core, struct topic_recordings *list)
 	}
 	if (core->recordings && core->recordings->count == list->count &&
 	    memcmp(core->recordings->items, list->items, list->count * sizeof *list->items) == 0) {
+		core->recordings->source = list->source;
 		free(list);
 		return 0;
 	}
@@ -286,13 +290,21 @@ static int adopt(struct topic_core *core, struct topic_recordings *list)
 	return 0;
 }
 
-static struct topic_recordings *new_list(size_t count)
+static struct topic_recordings *new_list(size_t count, enum topic_recordings_source source)
 {
 	struct topic_recordings *list = calloc(1, sizeof *list + count * sizeof *list->items);
 
 	if (list)
-		list->count = (unsigned int)count;
+		*list = (struct topic_recordings){(unsigned int)count, source};
 	return list;
+}
+
+void weft__topic_recordings_drop_saved(struct topic_core *core, enum topic_recordings_source source)
+{
+	struct topic_recordings *list;
+
+	if (core->recordings && core->recordings->source == TOPIC_FROM_FILE && (list = new_list(0, source)))
+		adopt(core, list);
 }
 
 int weft__topic_recordings_set(struct topic_core *core, const struct weft_recording *recordings, unsigned int count)
@@ -304,7 +316,7 @@ int weft__topic_recordings_set(struct topic_core *core, const struct weft_record
 	for (unsigned int i = 0; i < count; i++)
 		if (strlen(recordings[i].name) > WEFT_NAME_MAX || strlen(recordings[i].pattern) > WEFT_TOPIC_NAME_MAX)
 			return weft_set_error(WEFT_EINVAL, "a recording's name or pattern is too long");
-	list = new_list(count);
+	list = new_list(count, TOPIC_FROM_WEFTD);
 	if (!list)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the recordings");
 	for (unsigned int i = 0; i < count; i++) {
@@ -336,10 +348,11 @@ static void decode_string(struct weft__decoder *in, char *out, size_t size_bytes
 		memcpy(out, bytes, len);
 }
 
-bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in)
+bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,
+				    enum topic_recordings_source source)
 {
 	uint64_t count = weft__decode_uint(in, 1);
-	struct topic_recordings *list = count <= WEFT_RECORDINGS_MAX ? new_list(count) : NULL;
+	struct topic_recordings *list = count <= WEFT_RECORDINGS_MAX ? new_list(count, source) : NULL;
 
 	for (unsigned int i = 0; list && i < count; i++) {
 		list->items[i].copies = (unsigned int)weft__decode_uint(in, 1);

@@ -24,6 +24,7 @@ struct topic_receipts {
 
 struct topic_recordings {
 	unsigned int count;
+	enum topic_recordings_source { TOPIC_FROM_WEFTD, TOPIC_FROM_FILE } source;
 	struct topic_recording {
 		uint64_t hash;
 		unsigned int copies;
@@ -37,7 +38,10 @@ _Static_assert(WEFT_RECORDINGS_MAX <= 64, "a stream has a bit for each");
 int weft__topic_recordings_set(struct topic_core *core, const struct weft_recording *recordings, unsigned int count);
 void weft__topic_recordings_encode(const struct topic_core *core, struct weft__encoder *out);
 /* False: it is malformed, or memory is short. */
-bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in);
+bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,
+				    enum topic_recordings_source source);
+/* Empties a list that came from the file. */
+void weft__topic_recordings_drop_saved(struct topic_core *core, enum topic_recordings_source source);
 
 /* For a stream that is published here: when it opens, and in each poll. */
 void weft__topic_recording_match(struct topic_core *core, struct topic_stream *stream);

@@ -21,6 +21,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->worker = worker;
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
+	core->session_id = weft_hash_u64(seed) | 1;
 	core->full_since_ns = WEFT_NEVER;
 	core->limits = (struct topic_limits){TOPIC_STREAMS_MAX, IDLE_STREAMS_MAX, TOMBSTONES, TOMBSTONE_NS,
 					     HEAP_LIMIT_BYTES};

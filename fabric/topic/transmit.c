@@ -214,6 +214,8 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	weft__encode_uint(&out, stream->publish.flush_end, 8);
 	weft__encode_uint(&out, core->data_worker, 1);
 	weft__encode_uint(&out, topic_max(topic_head(stream), stream->offer.head), 8);
+	if (!reader->peer->member && !topic_is_bridge(reader->peer))
+		weft__encode_uint(&out, reader->peer->status.digest, 8);
 	return out.len_bytes;
 }
 

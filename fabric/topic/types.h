@@ -240,6 +240,7 @@ struct topic_ack {
 
 struct topic_offer {
 	uint64_t sent, end, age_ns, block_limit_ns, flush_end, head;
+	uint64_t session; /* that it is meant for; 0: any */
 	uint8_t flags, data_worker;
 	char topic[WEFT_TOPIC_NAME_MAX + 1];
 };
@@ -322,6 +323,7 @@ struct topic_core {
 	uint64_t full_since_ns, full_ns; /* the first and last offer in a row that found no room; WEFT_NEVER: none */
 	uint64_t quiet_until_ns;         /* about that */
 	struct topic_recordings *recordings; /* NULL: not known yet */
+	uint64_t session_id;                 /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

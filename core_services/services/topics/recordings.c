@@ -7,7 +7,8 @@
 #include <weft_internal/replay_topics.h>
 
 #define PREFIX RECORDINGS_NAMESPACE "/"
-#define KEY_BYTES 2048 /* holds any key, or the search would not advance */
+#define KEY_BYTES 2048                  /* holds any key, or the search would not advance */
+#define SAVE_NS UINT64_C(3600000000000) /* or a cleaner of /var/tmp would take the saved list for unused */
 
 static void apply(struct weft_work_item *item, unsigned int events)
 {
@@ -100,15 +101,18 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
 	/* Until it first serves, the member has an old state. For a new session, that is better than none. */
 	bool is_known = recordings->is_known || weft_member_phase(member) == WEFT_MEMBER_SERVING;
+	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
+	bool is_due = is_known != recordings->is_known || now_ns >= recordings->save_ns;
 	struct recording_list list;
 
-	if (is_known == recordings->is_known && revision == recordings->revision)
+	if (!is_due && revision == recordings->revision)
 		return;
 	recordings->revision = revision;
 	read_list(member, &list);
-	if (is_known == recordings->is_known && list.count == recordings->list.count &&
+	if (!is_due && list.count == recordings->list.count &&
 	    memcmp(list.items, recordings->list.items, list.count * sizeof *list.items) == 0)
 		return;
+	recordings->save_ns = now_ns + SAVE_NS;
 	pthread_mutex_lock(&recordings->lock);
 	recordings->list = list;
 	recordings->is_known = is_known;

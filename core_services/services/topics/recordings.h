@@ -20,7 +20,7 @@ struct recording_list {
 };
 
 struct daemon_recordings {
-	uint64_t revision; /* the runner's: that it has read */
+	uint64_t revision, save_ns; /* the runner's: that it has read, and when to pass it on again */
 
 	pthread_mutex_t
 		lock; /* of the rest; only the runner changes list and is_known, and only the overlay is_applied */

@@ -21,3 +21,5 @@ weft_unit_test(cluster_ut fabric SOURCES cluster_sim.c LABELS sequential simulat
 target_include_directories(cluster_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(receipts_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
 target_include_directories(receipts_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(reopen_ut fabric LABELS threaded)
+target_include_directories(reopen_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

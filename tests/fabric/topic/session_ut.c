@@ -5,7 +5,6 @@
 #include "link/table.h"
 #include "patience.h"
 #include "suite.h"
-#include "topic/session.h"
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
@@ -207,8 +206,6 @@ static void a_callback_can_close_its_subscriber_and_a_node_can_open_another_sess
 		OK(weft_publisher_close(&publisher));
 		UNTIL(weft_topics_drain(sides[0].topics, 0) == 0); /* or the next session could get its last messages */
 		OK(weft_topics_close(&side->topics));
-		/* Or the next session could get frames that are meant for this one, and report a loss of contact. */
-		UNTIL(sides[0].topics->endpoint.peers.count == SIDES - 2);
 		OK(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &side->topics));
 	}
 	close_sides();
