@@ -195,13 +195,33 @@ def test_a_released_file_opens_on_a_full_disk_and_is_migrated_later(host):
     assert host.run("head", "-c", 8, disk / "application.log").stdout == "WFTEVTS\2"
 
 
-def test_a_rule_that_has_to_forget_an_event_raises_a_problem(host, program):
+def test_a_rule_keeps_its_oldest_events_and_raises_a_problem_at_its_limit(host, program):
     start(host, "--founders", 1)
     rules = {"undo": {"type": "paid", "followed_by": "refunded", "within": "1h", "emit": "alarm.undo"}}
     host.run("weft", "config", "set", "-n", "weft", "events/rules", json.dumps(rules), *TIMEOUT)
     host.member.expect("applies 1 event rule")
-    host.run(program("event_user"), "paid", 4200, 16)
+    oldest = emit(host, "paid")
+    host.run(program("event_user"), "paid", 262200, 16)
     eventually(lambda: "may miss matches" in host.run("weft", "stats", "--json", "weft_problem", check=False).stdout)
+    emit(host, "refunded")
+    assert oldest in json.dumps(eventually(lambda: query(host, "alarm.undo")))
+
+
+@pytest.mark.parametrize("step", [86400, -86400])
+def test_a_clock_that_was_wrong_affects_neither_order_nor_queries(host, step):
+    clock = SteppedClock(host.directory)
+    host.env.update(clock.env(host))
+    clock.step(host, 0)
+    start(host, "--founders", 1, "--event-dir", "events")
+    emitted = [emit(host, "job")]
+    for seconds in step, 0:
+        clock.step(host, seconds)
+        emitted.append(emit(host, "job"))
+    for _ in range(2):
+        assert field(query(host, "job"), "id") == field(query(host, "job", "--since", "10m"), "id") == emitted
+        host.member.stop(signal.SIGKILL)
+        start(host, "--founders", 1, "--event-dir", "events")
+    assert len(query(host, "weft.clock.stepped")) == 2
 
 
 def test_a_subscription_starts_at_the_present_after_the_clock_was_ahead(host):

@@ -4,21 +4,32 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <weft/hash.h>
+#include <sys/param.h>
 #include <weft/parse.h>
 #include <weft/problem.h>
+#include <weft_internal/hash_table.h>
 
 #define RULES_MAX 64
-#define PENDING_MAX 4096 /* of one rule; then the oldest is forgotten */
+#define PENDING_MAX 262144u   /* of all rules; then they take no more */
+#define PENDING_RESERVE 4096u /* each rule may have so many anyway */
 #define COUNT_MAX 1000
+#define NEAR_MAX (2 * COUNT_MAX + 1) /* more would have matched */
 #define WITHIN_MAX_NS UINT64_C(86400000000000)
 #define LATENESS_NS UINT64_C(30000000000) /* for which events from a slow host are awaited */
 
+enum rule_role { RULE_FIRST, RULE_THEN, RULE_ROLES };
+
+/* The pending events of a rule that have one correlation id, by role and in the order of their arrival. */
+struct rule_group {
+	struct weft_hash_node node;
+	struct weft_list events[RULE_ROLES];
+};
+
 /* An event that may yet be part of a match. */
 struct rule_event {
-	uint64_t key, time_ns, id, seen_ns;
-	bool is_first, is_then;
-	bool is_used;
+	uint64_t time_ns, id, seen_ns;
+	struct rule_group *group;
+	struct weft_list in_rule, in_group[RULE_ROLES];
 };
 
 struct event_rule {
@@ -26,17 +37,46 @@ struct event_rule {
 	const char *name, *types, *then, *emit; /* then is NULL in a rule that counts */
 	uint64_t count, within_ns;
 	bool is_per_correlation;
-	size_t first, end; /* of pending, numbered without wrapping */
-	struct rule_event pending[PENDING_MAX];
+	struct weft_hash_table groups;
+	struct weft_list pending;
+	size_t pending_count;
 };
 
 struct event_rules {
 	struct weft_value *definitions;
 	char types[WEFT_EVENT_TYPES_MAX + 1];
-	struct rule_event *matches[PENDING_MAX]; /* scratch space */
-	size_t count;
+	struct rule_event *matches[NEAR_MAX]; /* scratch space */
+	size_t count, pending_count;
 	struct event_rule rules[];
 };
+
+static void forget(struct event_rules *rules, struct event_rule *rule, struct rule_event *event)
+{
+	struct rule_group *group = event->group;
+
+	weft_list_remove(&event->in_rule);
+	weft_list_remove(&event->in_group[RULE_FIRST]);
+	weft_list_remove(&event->in_group[RULE_THEN]);
+	free(event);
+	rule->pending_count--;
+	rules->pending_count--;
+	if (!weft_list_empty(&group->events[RULE_FIRST]) || !weft_list_empty(&group->events[RULE_THEN]))
+		return;
+	weft_hash_table_remove(&rule->groups, &group->node);
+	free(group);
+}
+
+/* Forgets the events that arrived before that time. */
+static void expire(struct event_rules *rules, struct event_rule *rule, uint64_t before_ns)
+{
+	WEFT_LIST_FOR_EACH(at, &rule->pending) {
+		struct rule_event *event = WEFT_CONTAINER_OF(at, struct rule_event, in_rule);
+
+		if (event->seen_ns >= before_ns)
+			return;
+		forget(rules, rule, event);
+	}
+}
 
 static int parse_field(struct event_rule *rule, const char *key, struct weft_value value)
 {
@@ -108,6 +148,7 @@ int weft__event_rules_open(const struct weft_value *definitions, struct event_ru
 	for (; rc == 0 && rules->count < count; rules->count++) {
 		struct event_rule *rule = &rules->rules[rules->count];
 
+		weft_list_init(&rule->pending);
 		rule->name = weft_value_key(rules->definitions, rules->count);
 		if (parse_rule(rules, rule, weft_value_at(rules->definitions, rules->count)) < 0)
 			rc = weft_set_error(WEFT_EINVAL, "rule \"%.64s\": %s", rule->name, weft_last_error());
@@ -121,6 +162,10 @@ int weft__event_rules_open(const struct weft_value *definitions, struct event_ru
 
 void weft__event_rules_close(struct event_rules **rules)
 {
+	for (size_t i = 0; *rules && i < (*rules)->count; i++) {
+		expire(*rules, &(*rules)->rules[i], UINT64_MAX);
+		weft_hash_table_fini(&(*rules)->rules[i].groups, NULL);
+	}
 	if (*rules)
 		weft_value_free(&(*rules)->definitions);
 	free(*rules);
@@ -132,38 +177,52 @@ const char *weft__event_rules_types(const struct event_rules *rules)
 	return rules->types;
 }
 
-static struct rule_event *remember(struct event_rule *rule, const struct rule_event *event)
+static struct rule_group *find_group(const struct event_rule *rule, uint64_t key)
 {
-	for (; rule->first < rule->end; rule->first++) {
-		const struct rule_event *oldest = &rule->pending[rule->first % PENDING_MAX];
+	struct weft_hash_node *node = weft_hash_table_first(&rule->groups, key);
 
-		if (oldest->is_used || event->seen_ns - oldest->seen_ns > rule->within_ns + LATENESS_NS)
-			continue;
-		if (rule->end - rule->first < PENDING_MAX)
-			break;
-		if (event->seen_ns - oldest->seen_ns > rule->within_ns || event->seen_ns < rule->problem_due_ns)
-			continue;
-		rule->problem_due_ns = event->seen_ns + WEFT_PROBLEM_RECENT_NS / 2;
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "event rule", rule->name, WEFT_PROBLEM_RECENT_NS,
-				   "may miss matches: more than %d events wait for one", (int)PENDING_MAX);
-	}
-	rule->pending[rule->end % PENDING_MAX] = *event;
-	return &rule->pending[rule->end++ % PENDING_MAX];
+	return node ? WEFT_CONTAINER_OF(node, struct rule_group, node) : NULL;
 }
 
-/* The unused events that have its key and are near enough in time, itself included, in the order of their arrival. */
-static size_t find_near(struct event_rule *rule, const struct rule_event *event, struct rule_event **near)
+/* False: there is no room. The older events stay, since they have been waiting for their matches for longer. */
+static bool remember(struct event_rules *rules, struct event_rule *rule, const struct rule_event *event, uint64_t key,
+		     const bool has_role[RULE_ROLES])
 {
-	size_t count = 0;
+	bool is_full = rules->pending_count >= PENDING_MAX && rule->pending_count >= PENDING_RESERVE;
+	struct rule_event *copy = is_full ? NULL : malloc(sizeof *copy);
+	struct rule_group *group = find_group(rule, key);
 
-	for (size_t i = rule->first; i < rule->end; i++) {
-		struct rule_event *other = &rule->pending[i % PENDING_MAX];
-
-		if (other->key == event->key && !other->is_used && other->time_ns + rule->within_ns >= event->time_ns &&
-		    event->time_ns + rule->within_ns >= other->time_ns)
-			near[count++] = other;
+	if (copy && !group && weft_hash_table_reserve(&rule->groups, rule->groups.count + 1) &&
+	    (group = malloc(sizeof *group))) {
+		weft_list_init(&group->events[RULE_FIRST]);
+		weft_list_init(&group->events[RULE_THEN]);
+		weft_hash_table_insert(&rule->groups, &group->node, key);
 	}
-	return count;
+	if (!copy || !group) {
+		free(copy);
+		return false;
+	}
+	*copy = *event;
+	copy->group = group;
+	weft_list_push_back(&rule->pending, &copy->in_rule);
+	for (int role = 0; role < RULE_ROLES; role++) {
+		weft_list_init(&copy->in_group[role]);
+		if (has_role[role])
+			weft_list_push_back(&group->events[role], &copy->in_group[role]);
+	}
+	rule->pending_count++;
+	rules->pending_count++;
+	return true;
+}
+
+static struct rule_event *event_at(struct weft_list *link, int role)
+{
+	return WEFT_CONTAINER_OF(link - role, struct rule_event, in_group);
+}
+
+static bool is_near(const struct event_rule *rule, const struct rule_event *a, const struct rule_event *b)
+{
+	return a->time_ns + rule->within_ns >= b->time_ns && b->time_ns + rule->within_ns >= a->time_ns;
 }
 
 static int compare_times(const void *left, const void *right)
@@ -173,37 +232,43 @@ static int compare_times(const void *left, const void *right)
 	return (a->time_ns > b->time_ns) - (a->time_ns < b->time_ns);
 }
 
-/* Each of these uses up the events of a match, and gives its first and its last. */
-static bool match_count(const struct event_rule *rule, struct rule_event **near, size_t count,
-			struct rule_event *ends[2])
+/* Each of these puts the events of a match with the new one into `out`, in the order of their times, and returns their number. */
+static size_t match_count(const struct event_rule *rule, struct rule_group *group, struct rule_event *event,
+			  struct rule_event **out)
 {
+	size_t count = 0;
+
+	if (group)
+		WEFT_LIST_FOR_EACH(at, &group->events[RULE_FIRST])
+			if (count < NEAR_MAX - 1 && is_near(rule, event, event_at(at, RULE_FIRST)))
+				out[count++] = event_at(at, RULE_FIRST);
+	out[count++] = event;
 	if (count >= rule->count)
-		qsort(near, count, sizeof *near, compare_times);
+		qsort(out, count, sizeof *out, compare_times);
 	for (size_t i = 0; i + rule->count <= count; i++) {
-		ends[0] = near[i];
-		ends[1] = near[i + rule->count - 1];
-		if (ends[1]->time_ns - ends[0]->time_ns > rule->within_ns)
+		if (out[i + rule->count - 1]->time_ns - out[i]->time_ns > rule->within_ns)
 			continue;
-		for (size_t j = 0; j < rule->count; j++)
-			near[i + j]->is_used = true;
-		return true;
+		memmove(out, out + i, rule->count * sizeof *out);
+		return rule->count;
 	}
-	return false;
+	return 0;
 }
 
-static bool match_sequence(struct rule_event *event, struct rule_event **near, size_t count, struct rule_event *ends[2])
+static size_t match_sequence(const struct event_rule *rule, struct rule_group *group, struct rule_event *event,
+			     const bool has_role[RULE_ROLES], struct rule_event **out)
 {
-	for (size_t i = 0; i < count; i++) {
-		bool is_later = near[i]->time_ns > event->time_ns;
-
-		ends[0] = is_later ? event : near[i];
-		ends[1] = is_later ? near[i] : event;
-		if (near[i] != event && ends[0]->is_first && ends[1]->is_then) {
-			ends[0]->is_used = ends[1]->is_used = true;
-			return true;
+	for (int role = 0; group && role < RULE_ROLES; role++) {
+		if (!has_role[!role])
+			continue;
+		out[!role] = event;
+		WEFT_LIST_FOR_EACH(at, &group->events[role]) {
+			out[role] = event_at(at, role);
+			if (is_near(rule, event, out[role]) &&
+			    (out[role]->time_ns > event->time_ns) == (role == RULE_THEN))
+				return 2;
 		}
 	}
-	return false;
+	return 0;
 }
 
 static void fire(const struct event_rule *rule, const char *correlation, struct rule_event *const ends[2],
@@ -223,25 +288,43 @@ static void fire(const struct event_rule *rule, const char *correlation, struct 
 	emit(&event, user);
 }
 
+static void report_full(struct event_rule *rule, uint64_t now_ns)
+{
+	if (now_ns < rule->problem_due_ns)
+		return;
+	rule->problem_due_ns = now_ns + WEFT_PROBLEM_RECENT_NS / 2;
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "event rule", rule->name, WEFT_PROBLEM_RECENT_NS,
+			   "may miss matches: it refuses new events, since %u wait for one", PENDING_MAX);
+}
+
 void weft__event_rules_feed(struct event_rules *rules, const struct weft_event *event, uint64_t now_ns,
 			    event_rule_fn *emit, void *user)
 {
+	struct rule_event seen = {.time_ns = event->time_ns, .id = event->id, .seen_ns = now_ns};
+	struct rule_event **matches = rules->matches;
+
 	if (strncmp(event->source, EVENT_RULE_SOURCE, strlen(EVENT_RULE_SOURCE)) == 0) /* or rules could loop */
 		return;
 	for (struct event_rule *rule = rules->rules; rule < rules->rules + rules->count; rule++) {
-		struct rule_event seen = {.time_ns = event->time_ns, .id = event->id, .seen_ns = now_ns}, *added,
-				  *ends[2];
+		const bool has_role[RULE_ROLES] = {weft__event_types_match(rule->types, event->type),
+						   rule->then && weft__event_types_match(rule->then, event->type)};
+		uint64_t key;
 		size_t count;
 
-		seen.is_first = weft__event_types_match(rule->types, event->type);
-		seen.is_then = rule->then && weft__event_types_match(rule->then, event->type);
-		if ((!seen.is_first && !seen.is_then) || (rule->is_per_correlation && !*event->correlation))
+		expire(rules, rule, now_ns - MIN(now_ns, rule->within_ns + LATENESS_NS));
+		if ((!has_role[RULE_FIRST] && !has_role[RULE_THEN]) ||
+		    (rule->is_per_correlation && !*event->correlation))
 			continue;
-		seen.key = rule->is_per_correlation ? weft_hash_string(event->correlation) : 0;
-		added = remember(rule, &seen);
-		count = find_near(rule, added, rules->matches);
-		if (rule->then ? match_sequence(added, rules->matches, count, ends)
-			       : match_count(rule, rules->matches, count, ends))
-			fire(rule, event->correlation, ends, emit, user);
+		key = rule->is_per_correlation ? weft_hash_string(event->correlation) : 0;
+		count = rule->then ? match_sequence(rule, find_group(rule, key), &seen, has_role, matches)
+				   : match_count(rule, find_group(rule, key), &seen, matches);
+		if (count)
+			fire(rule, event->correlation, (struct rule_event *[]){matches[0], matches[count - 1]}, emit,
+			     user);
+		else if (!remember(rules, rule, &seen, key, has_role))
+			report_full(rule, now_ns);
+		for (size_t i = 0; i < count; i++)
+			if (matches[i] != &seen)
+				forget(rules, rule, matches[i]);
 	}
 }

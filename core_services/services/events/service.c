@@ -50,11 +50,6 @@ bool weft__event_service_allows(const char *type, void *user)
 	return subject->is_allowed;
 }
 
-uint64_t weft__event_service_now(const struct weft_event_service *service)
-{
-	return weft__event_uptime_ns() + service->position_offset;
-}
-
 static void announce(struct weft_event_service *service)
 {
 	if (!weft_list_empty(&service->waiting))
@@ -63,20 +58,47 @@ static void announce(struct weft_event_service *service)
 		weft__event_service_wake(service, &service->write_timer, WRITE_DELAY_NS);
 }
 
-int weft_event_service_emit(struct weft_event_service *service, const struct weft_event *given)
+/* Returns the position, and the wall clock at that moment. A pause between the readings would look like a step. */
+static uint64_t read_clocks(const struct weft_event_service *service, uint64_t *wall_ns)
 {
-	struct weft_event event = *given;
-	int rc = weft__event_check(&event);
+	uint64_t before_ns;
 
-	if (rc < 0)
-		return rc;
+	do {
+		before_ns = weft__event_uptime_ns();
+		*wall_ns = weft__event_wall_ns();
+	} while (weft__event_uptime_ns() - before_ns > EVENTS_MS);
+	return before_ns + service->position_offset;
+}
+
+static void append_own(struct weft_event_service *service, struct weft_event event, uint64_t now)
+{
 	event.source = event.source ?: "weftd:";
 	event.time_ns = event.time_ns ?: weft__event_wall_ns();
 	while (!event.id)
 		event.id = weft_hash_u64(service->next_id++);
-	weft__event_store_append(&service->store, &event, weft__event_service_now(service));
+	weft__event_store_append(&service->store, &event, now);
 	announce(service);
-	return 0;
+}
+
+uint64_t weft__event_service_now(struct weft_event_service *service)
+{
+	char data[EVENT_CLOCK_DATA_BYTES];
+	uint64_t wall_ns, now = read_clocks(service, &wall_ns);
+
+	if (weft__event_clock_update(&service->clock, &service->store, now, wall_ns, data))
+		append_own(service,
+			   (struct weft_event){.type = EVENT_CLOCK_STEPPED, .data = data, .len_bytes = strlen(data)},
+			   now);
+	return now;
+}
+
+int weft_event_service_emit(struct weft_event_service *service, const struct weft_event *given)
+{
+	int rc = weft__event_check(given);
+
+	if (rc == 0)
+		append_own(service, *given, weft__event_service_now(service));
+	return rc;
 }
 
 /* At most once a second, since it takes a lock. It names no service, which access rules may hide. */
@@ -245,7 +267,7 @@ static void on_rx(struct weft_rx *rx, void *user)
 static int open_store(struct weft_event_service *service)
 {
 	size_t memory_bytes = service->opts.memory_bytes ?: 64 << 20;
-	uint64_t now_ns = weft__event_wall_ns();
+	uint64_t now_ns = weft__event_wall_ns(), now;
 	int rc;
 
 	if (memory_bytes < 8 << 20 || memory_bytes > 1 << 30)
@@ -256,6 +278,9 @@ static int open_store(struct weft_event_service *service)
 		rc = weft__event_disk_open(service->opts.dir, &service->store, service->worker, on_written, service,
 					   &service->disk);
 	service->position_offset = MAX(service->store.last, weft__event_wall_ns()) - weft__event_uptime_ns();
+	now = read_clocks(service, &now_ns);
+	if (rc == 0)
+		weft__event_clock_init(&service->clock, &service->store, now, now_ns);
 	return rc;
 }
 
@@ -301,6 +326,7 @@ void weft_event_service_close(struct weft_event_service **service_ptr)
 		finish_flush(service, WEFT_CONTAINER_OF(at, struct pending_flush, link),
 			     weft_set_error_static(WEFT_EPEERRESET, "weftd is exiting, so the events may be lost"));
 	if (service->channel) {
+		(void)weft__event_service_now(service); /* the clock may have stepped since the last event */
 		weft_channel_handle(service->channel, NULL, NULL);
 		weft__daemon_channel_put(service->channel);
 	}

@@ -5,6 +5,7 @@
 #ifndef WEFT_EVENTS_SERVICE_H
 #define WEFT_EVENTS_SERVICE_H
 
+#include "events/clock.h"
 #include "events/disk.h"
 #include "events/rules.h"
 
@@ -31,7 +32,8 @@ struct weft_event_service {
 	uint64_t next_id;
 	struct event_store store;
 	uint64_t position_offset; /* from the uptime to a position */
-	struct event_disk *disk;  /* may be NULL */
+	struct event_clock clock;
+	struct event_disk *disk; /* may be NULL */
 	struct weft_timer write_timer;
 	struct weft_list flushes;
 	struct emit_refusal refusals[REFUSALS_MAX];
@@ -68,8 +70,8 @@ int weft__event_service_authorize(const struct weft_event_service *service, enum
 				  struct weft_access_request request);
 /* Its user is a struct event_subject. Sets the last error, unless request.is_filter. */
 event_visible_fn weft__event_service_allows;
-/* The present as a position. It starts from the wall clock, but does not follow its steps. */
-uint64_t weft__event_service_now(const struct weft_event_service *service);
+/* The present as a position. It starts from the wall clock, but does not follow its steps: it corrects the store after one. */
+uint64_t weft__event_service_now(struct weft_event_service *service);
 void weft__event_service_wake(struct weft_event_service *service, struct weft_timer *timer, uint64_t delay_ns);
 
 /* service_read.c. The first takes a local program's request, and returns an error to reply with. */

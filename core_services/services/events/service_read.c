@@ -101,7 +101,7 @@ static void answer(struct weft_event_service *service, struct pending_read *pend
 }
 
 /* Positions and the wall clock differ once that has stepped. */
-static uint64_t position_at(const struct weft_event_service *service, uint64_t time_ns)
+static uint64_t position_at(struct weft_event_service *service, uint64_t time_ns)
 {
 	uint64_t now = weft__event_service_now(service); /* first, so that a pause here skips no event */
 	uint64_t wall_ns = weft__event_wall_ns();
