@@ -1,19 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Named recordings (docs/guide/replay.md)."""
 import json
+import os
 import shutil
 import subprocess
 
 import pytest
 
+from clock_helpers import SteppedClock
 from cluster import ask
-from harness import eventually
+from harness import SOURCE, eventually
 from replay_helpers import record, store
 from topic_helpers import numbers, publish, subscribe
 
 
-def join(host, *options, directory=None):
-    return record(host, "--name", "orders", *options, directory=directory or f"{host.name}-log")
+def join(host, *options, directory=None, env=None):
+    return record(host, "--name", "orders", *options, directory=directory or f"{host.name}-log", env=env)
 
 
 def drain(host, *options):
@@ -103,13 +105,15 @@ def test_recordings_are_listed_changed_and_ended(cluster):
     host, = cluster.up(1)
     recorder = join(host, "--copies", 2)
     assert ask(host, "topics", "recordings", "ls") == {"recordings": [
-        {"name": "orders", "pattern": "t.>", "copies": 2, "recorders": [{"id": recorder.id, "host": host.name}]}]}
+        {"name": "orders", "pattern": "t.>", "copies": 2,
+         "recorders": [{"id": recorder.id, "host": host.name, "disk_failing": False}]}]}
     host.run("weft", "topics", "recordings", "set", "orders", "t.>", "--copies", 1)
     table = host.run("weft", "topics", "recordings", "ls").stdout
     assert table.split()[5:] == ["orders", "t.>", "1", recorder.id, host.name]
     for status, text, command in [(4, "has the pattern", "recordings set orders u"),
                                   (3, "no recording", "recordings end x"),
                                   (4, "has the pattern", "record u --dir other --name orders"),
+                                  (4, "1 copies, not 3", "record t.> --dir other --name orders --copies 3"),
                                   (2, "name is", "recordings set a/b u"),
                                   (2, "invalid pattern", "recordings set a u..v"),
                                   (2, "--copies", "recordings set a u --copies 9"),
@@ -117,6 +121,9 @@ def test_recordings_are_listed_changed_and_ended(cluster):
                                   (3, "no recorder", "recordings forget orders 0123456789abcdef")]:
         done = host.run("weft", "topics", *command.split(), check=False)
         assert done.returncode == status and text in done.stderr, done
+    assert recorder.stop() == 0
+    recorder = join(host, "--copies", 2)
+    assert "1 copies, not 2" in recorder.stderr
     host.run("weft", "topics", "recordings", "end", "orders")
     assert recorder.stop() == 0
     assert "has ended" in join(host).stderr
@@ -174,25 +181,27 @@ def test_a_weftd_that_is_not_ready_holds_publishers_to_the_recordings_on_its_dis
         cluster.kill(host)
     cluster.start(first)
 
-    def is_refused():
+    def needs_copies():
         done = first.run("weft", "pub", "--timeout", "2s", "t.a", input="1\n", check=False)
         return done.returncode == 5 and "recording" in done.stderr
-    eventually(is_refused)
+    eventually(needs_copies)
     assert first.run("weft", "pub", "other", input="1\n").returncode == 0
 
 
 @pytest.mark.full
-def test_a_recorder_that_is_cut_off_reports_that_until_it_has_caught_up(cluster, network):
+@pytest.mark.parametrize("side", ["leader", "minority"])
+def test_a_recorder_that_is_cut_off_reports_that_until_it_has_caught_up(cluster, network, side):
     first, second = cluster.up(2, "--grace", "1s", voters=1)
-    join(first)
-    isolated = join(second)
-    assert drain(second, "--recorder", isolated.id) == ""
+    near, far = (first, second) if side == "leader" else (second, first)
+    join(far)
+    isolated = join(near)
+    assert drain(near, "--recorder", isolated.id) == ""
 
     def replay():
-        return second.run("weft", "sub", "--until-caught-up", "--recorder", isolated.id, "t.>")
+        return near.run("weft", "sub", "--until-caught-up", "--recorder", isolated.id, "t.>")
     network.block((first, second))
     eventually(lambda: "cut off" in replay().stderr)
-    eventually(lambda: first.run("weft", "pub", "t.a", input="meanwhile\n", check=False).returncode == 0)
+    eventually(lambda: far.run("weft", "pub", "t.a", input="meanwhile\n", check=False).returncode == 0)
     network.block()
     assert "meanwhile" in eventually(lambda: not (done := replay()).stderr and done.stdout)
 
@@ -235,3 +244,128 @@ def test_forgetting_the_only_copy_keeps_its_loss_reported(cluster):
     store(first, "t.a", "3\n")
     replayed = first.run("weft", "sub", "--until-caught-up", "t.>")
     assert replayed.stdout == "1\n3\n" and "was not running" in replayed.stderr
+
+
+def is_refused(host, *wrapper):
+    done = host.run(*wrapper, "weft", "pub", "--timeout", "1s", "t.a", input="refused\n", check=False)
+    assert done.returncode == 0 or "a weftd that this user can reach" in done.stderr, done
+    return done.returncode != 0
+
+
+def saved_files(host):
+    return set(host.run("find", "/var/tmp", "-name", "weft-recordings-*").stdout.split())
+
+
+def test_a_publisher_needs_its_copies_while_its_weftd_is_down(cluster):
+    first, second = cluster.up(2, voters=1)
+    before = saved_files(second)
+    join(first, "--copies", 1)
+    store(second, "t.a", "1\n")
+    cluster.kill(second)
+    assert is_refused(second)
+    second.run("weft", "pub", "other", input="1\n")
+    assert not is_refused(cluster.add()), "it has never had a weftd"
+    waiting = publish(second, "t.a")
+    waiting.finish(2, 3)
+    cluster.start(second)
+    assert waiting.wait() == 0 and drain(first) == numbers(3)
+    first.run("weft", "topics", "recordings", "end", "orders")
+    eventually(lambda: saved_files(second) == before)
+    cluster.kill(second)
+    assert not is_refused(second)
+
+
+@pytest.mark.full
+def test_the_saved_recordings_have_a_stable_format_and_only_trusted_owners(cluster):
+    host, = cluster.up(1)
+    before = saved_files(host)
+    host.run("weft", "topics", "recordings", "set", "orders", "t.>", "--copies", 2)
+    files = eventually(lambda: len(new := saved_files(host) - before) == 2 and new)
+    golden = bytes.fromhex((SOURCE / "tests/system/saved-recordings-v1.hex").read_text())
+    assert all(host.run("cat", path, text=False).stdout == golden for path in files)
+    if os.geteuid() == 0 and "4294967295" in open("/proc/self/uid_map").read():
+        assert is_refused(host, "setpriv", "--reuid", 65534, "--regid", 65534, "--clear-groups")
+    cluster.kill(host)
+    for path in files:
+        host.run("truncate", "--size", 12, path)
+    assert "is damaged" in host.run("weft", "pub", "t.a", input="1\n").stderr
+    for path in files:
+        host.run("sh", "-c", f"rm {path}; cat >{path}4242", input=golden, text=False)
+    assert not is_refused(host), "the name is not its owner's"
+
+
+def test_a_copy_of_a_recorders_directory_is_refused(cluster, scratch):
+    first, second = cluster.up(2, voters=1)
+    original = join(first)
+    store(first, "t.a", "1\n")
+    shutil.copytree(scratch / "h1-log", scratch / "copy")
+    for host in first, second:
+        done = host.run("weft", "topics", "record", "t.>", "--dir", "copy", "--name", "orders", check=False)
+        assert done.returncode != 0 and f"running recorder {original.id}" in done.stderr
+    assert original.stop() == 0
+    assert join(second, directory="copy").id == original.id and drain(first) == "1\n"
+
+
+def test_one_full_disk_holds_up_nobody_and_shows_in_the_status(cluster, scratch):
+    host, = cluster.up(1)
+    disk = scratch / "disk"
+    host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=256k", "none", disk)
+    join(host)
+    full = join(host, directory=disk / "log")
+    host.run("sh", "-c", f"cat /dev/zero >{disk}/filler", check=False)
+    store(host, "t.a", numbers(10000))
+    eventually(lambda: f"{full.id} of orders on h1 cannot write" in host.run("weft", "status").stdout)
+    assert ask(host, "status")["state"] == "degraded"
+    assert bool(drain(host) == numbers(10000))
+
+    def replay():
+        return host.run("weft", "sub", "--until-caught-up", "--recorder", full.id, "t.>")
+    assert "was not running" in replay().stderr
+    host.run("mount", "-o", "remount,size=16m", disk)
+    assert bool(eventually(lambda: not (done := replay()).stderr and done.stdout) == numbers(10000))
+    eventually(lambda: ask(host, "status")["state"] == "healthy")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("wrong", ["source", "fetcher"])
+def test_a_clock_that_was_wrong_leaves_no_trace_in_fetched_times(cluster, scratch, wrong):
+    host, = cluster.up(1)
+    clock = SteppedClock(scratch)
+    source = join(host, env=clock.env(host) if wrong == "source" else None)
+    store(host, "t.a", "1\n")
+    recorded_ns = json.loads(drain(host, "--json"))["time_ns"]
+    clock.step(host, 86400)
+    store(host, "t.b", "2\n")
+    for _ in range(2):
+        fetcher = join(host, directory="new", env=clock.env(host) if wrong == "fetcher" else None)
+        clock.step(host, 0)
+        store(host, "t.c", "3\n")
+        fetched = json.loads(drain(host, "--json", "--recorder", fetcher.id).splitlines()[0])
+        assert abs(fetched["time_ns"] - recorded_ns) < 60e9
+        assert fetcher.stop() == 0
+    assert source.stop() == 0
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_intact_copy", [True, False])
+def test_a_new_recorder_reports_damage_only_if_no_other_has_that_part(cluster, scratch, has_intact_copy):
+    host, = cluster.up(1)
+    if has_intact_copy:
+        join(host, directory="intact")
+    damaged = join(host, directory="damaged")
+    for start in range(1, 3000, 1000):
+        store(host, "t.a", numbers(start + 999, start), subscribers=1 + has_intact_copy)
+    assert damaged.stop() == 0
+    with max((scratch / "damaged").glob("*.wal"), key=lambda path: path.stat().st_size).open("r+b") as file:
+        file.seek(60000)
+        file.write(b"XXXXXXXX")
+    join(host, directory="damaged").expect("is damaged")
+    new = join(host, directory="new")
+
+    def replay():
+        return host.run("weft", "sub", "--until-caught-up", "--recorder", new.id, "t.>")
+    if has_intact_copy:
+        lines = eventually(lambda: not (done := replay()).stderr and done.stdout).split()
+        assert bool(sorted(lines, key=int) == numbers(3000).split())
+    else:
+        eventually(lambda: "damaged" in replay().stderr)

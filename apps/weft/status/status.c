@@ -8,19 +8,36 @@
 #include <inttypes.h>
 #include <string.h>
 #include <weft/raft.h>
+#include <weft/replay.h>
+
+#define RECORDINGS_NS UINT64_C(500000000)
 
 static const char *const phases[] = {"joining", "seeking", "serving", "draining", "drained", "failed"};
 
 struct verdict {
 	unsigned int voters, working, unwell;
 	unsigned int starting; /* of the working voters */
+	json_t *recorders;     /* those that cannot write */
 	const char *word;
 	int exit_status;
 };
 
-static struct verdict judge(const struct weft_raft_status *status)
+static int add_failing_recorders(const struct weft_recording_info *info, void *list)
 {
-	struct verdict verdict = {.word = "unavailable", .exit_status = STATUS_UNAVAILABLE};
+	for (unsigned int i = 0; i < info->recorder_count; i++)
+		if (info->is_disk_failing[i])
+			json_array_append_new(list, json_pack("{so ss ss}", "id",
+							      json_sprintf("%016" PRIx64, info->recorders[i]),
+							      "recording", info->name, "host", info->hosts[i]));
+	return 0;
+}
+
+static struct verdict judge(const struct weft_raft_status *status, json_t *recorders)
+{
+	struct verdict verdict = {.recorders = recorders,
+				  .unwell = (unsigned int)json_array_size(recorders),
+				  .word = "unavailable",
+				  .exit_status = STATUS_UNAVAILABLE};
 
 	for (unsigned int i = 0; i < status->member_count; i++) {
 		const struct weft_raft_member *member = &status->members[i];
@@ -116,6 +133,7 @@ static void print_json(const struct weft_raft_status *status, const struct verdi
 	json_object_set_new(json, "ready", json_boolean(weft_raft_status_is_ready(status)));
 	add_storage_json(json, weft_raft_status_storage(status));
 	json_object_set_new(json, "members", members);
+	json_object_set(json, "failing_recorders", verdict->recorders);
 	add_mirrors_json(json, weft_raft_status_mirrors(status));
 	print_json_line(json);
 }
@@ -182,6 +200,16 @@ static void print_mirrors(const struct weft_raft_mirrors *mirrors)
 	putchar('\n');
 }
 
+static void print_recorders(const json_t *recorders)
+{
+	const json_t *each;
+	size_t i;
+
+	json_array_foreach(recorders, i, each)
+		printf("recorder  %s of %s on %s cannot write to its disk\n", text_field(each, "id"),
+		       text_field(each, "recording"), text_field(each, "host"));
+}
+
 static void print_text(const struct weft_raft_status *status, const struct verdict *verdict, bool in_full)
 {
 	printf("cluster   %s is %s", status->cluster, verdict->word);
@@ -192,6 +220,7 @@ static void print_text(const struct weft_raft_status *status, const struct verdi
 	       status->revision, status->hindrance[0] ? ": " : "", status->hindrance);
 	print_storage(weft_raft_status_storage(status));
 	print_mirrors(weft_raft_status_mirrors(status));
+	print_recorders(verdict->recorders);
 	if (in_full) {
 		printf("group     %016" PRIx64 ", term %" PRIu64 "%s\n", status->group, status->term,
 		       status->quiet ? ", quiet" : "");
@@ -214,21 +243,27 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 	struct weft_raft_status *status = NULL;
 	struct cluster cluster = {0};
 	struct verdict verdict;
+	json_t *recorders;
 	int exit_status;
 
 	parse_arguments(&(struct argp){options, cluster_parser, .doc = help}, argc, argv, &cluster);
 	exit_status = cluster_connect(&cluster);
 	if (!exit_status)
 		exit_status = cluster_status(weft_raft_status(cluster.control, cluster_deadline(&cluster), &status));
+	recorders = status ? json_array() : NULL;
+	if (status && status->phase == WEFT_MEMBER_SERVING && status->leader[0]) /* the rules may deny it */
+		(void)weft_recording_list(cluster.control, weft_clock_now(weft_clock_real()) + RECORDINGS_NS,
+					  add_failing_recorders, recorders);
 	cluster_disconnect(&cluster);
 	if (!status)
 		return exit_status;
-	verdict = judge(status);
+	verdict = judge(status, recorders);
 	if (cluster.json)
 		print_json(status, &verdict);
 	else
 		print_text(status, &verdict, in_full);
 	weft_raft_status_free(&status);
+	json_decref(recorders);
 	return verdict.exit_status;
 }
 

@@ -46,8 +46,8 @@ static int add_recording(const struct weft_recording_info *info, void *list)
 
 	for (unsigned int i = 0; i < info->recorder_count; i++)
 		json_array_append_new(recorders,
-				      json_pack("{so ss}", "id", json_sprintf("%016" PRIx64, info->recorders[i]),
-						"host", info->hosts[i]));
+				      json_pack("{so ss sb}", "id", json_sprintf("%016" PRIx64, info->recorders[i]),
+						"host", info->hosts[i], "disk_failing", info->is_disk_failing[i]));
 	if (json_array_append_new(list, json_pack("{ss ss si so}", "name", info->name, "pattern", info->pattern,
 						  "copies", (int)info->copies, "recorders", recorders)) < 0)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the list");

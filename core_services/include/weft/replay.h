@@ -79,7 +79,7 @@ struct weft_recorder_opts {
 	uint64_t max_age_ns;          /* of a message; at least 1 s. Default 0: no limit */
 	/* The named recording to join. The first start in a directory creates it if it does not exist. Default NULL: none */
 	const char *recording;
-	unsigned int copies; /* if it creates the recording: as in weft_recording_set. Default 0: 1 */
+	unsigned int copies; /* as in weft_recording_set. Default 0: the existing recording's, or 1 */
 };
 
 /* Sets opts to the defaults. Thread: any. */
@@ -87,14 +87,16 @@ WEFT_API void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t si
 /*
  * Subscribes to pattern in a session of its own, and creates or recovers the log in dir; opts may be NULL. Copies its
  * arguments. The caller owns the result. Errors: -WEFT_EINVAL, -WEFT_EBUSY (dir is in use), -WEFT_EPROTO (it holds
- * something else), -WEFT_EVERSION, the errors of the file system and those of weft_topics_open. With a recording also
- * those of weft_recording_set, and -WEFT_ENOSPC (it has WEFT_RECORDERS_MAX recorders). Thread: any.
+ * something else), -WEFT_EEXIST (it is a copy of a running recorder's), -WEFT_EVERSION, the errors of the file system and
+ * those of weft_topics_open. With a recording also those of weft_recording_set, -WEFT_ENOSPC (it has WEFT_RECORDERS_MAX
+ * recorders), and -WEFT_ECONFLICT (dir is new, and the recording has other copies). Thread: any.
  */
 WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const struct weft_recorder_opts *opts,
 				struct weft_recorder **out);
 /*
  * Records and serves replays until the deadline. While the disk is full or fails, it logs that, retries, and keeps publishers
- * waiting. Returns 0, -WEFT_EACCES (weftd's rules) or -WEFT_ENOMEM, after which it can only be closed. Thread: one at a time.
+ * waiting, unless its recording has enough other recorders. Returns 0, -WEFT_EACCES (weftd's rules), or -WEFT_EEXIST (as
+ * above) or -WEFT_ENOMEM, after which it can only be closed. Thread: one at a time.
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
 /* Returns whether the recorder serves replays. A recorder of a named recording first fetches what it lacks from the
@@ -112,8 +114,9 @@ WEFT_API int weft_recorder_close(struct weft_recorder **recorder);
 struct weft_recording_info {
 	const char *name, *pattern;
 	unsigned int copies, recorder_count;
-	uint64_t recorders[WEFT_RECORDERS_MAX]; /* the ids of those that have joined, whether they run or not */
-	const char *hosts[WEFT_RECORDERS_MAX];  /* the members where they last started */
+	uint64_t recorders[WEFT_RECORDERS_MAX];   /* the ids of those that have joined, whether they run or not */
+	const char *hosts[WEFT_RECORDERS_MAX];    /* the members where they last started */
+	bool is_disk_failing[WEFT_RECORDERS_MAX]; /* the last thing that it reported is that it cannot write */
 };
 
 /* Borrows recording. Anything but 0 ends the listing, which returns it. */

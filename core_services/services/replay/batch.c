@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/batch.h"
 
-static int set_time(struct recorder_batch *batch, uint64_t fetched_ns)
+static int set_time(struct recorder_batch *batch, struct replay_time fetched)
 {
-	if (fetched_ns == batch->fetched_ns)
+	if (memcmp(&fetched, &batch->fetched, sizeof fetched) == 0)
 		return 0;
-	batch->fetched_ns = fetched_ns;
-	return weft__replay_encode_note(&batch->records, &(struct replay_note){NOTE_TIME, .time_ns = fetched_ns});
+	batch->fetched = fetched;
+	return weft__replay_encode_note(&batch->records, &(struct replay_note){NOTE_TIME, .time = fetched});
 }
 
 /* Only other recorders can fill a gap. */
@@ -27,7 +27,7 @@ static int advance(struct recorder_batch *batch, uint64_t publisher, uint64_t pr
 }
 
 /* After a restart, the publishers' histories repeat messages that the log has, and may not reach back to its end. */
-int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_message *message, uint64_t fetched_ns)
+int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_message *message, struct replay_time fetched)
 {
 	uint64_t progress = weft__sequences_get(&batch->publishers, message->publisher);
 	uint64_t block = batch->source->log.end;
@@ -37,12 +37,12 @@ int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_messag
 		progress = PROGRESS_AT_START;
 	if (!message->missed && progress >= progress_after(message) &&
 	    (rc = weft__gaps_fill(&batch->source->gaps, message, block)) > 0)
-		return set_time(batch, fetched_ns) ?: weft__replay_encode_as(&batch->records, REPLAY_LATE, message);
+		return set_time(batch, fetched) ?: weft__replay_encode_as(&batch->records, REPLAY_LATE, message);
 	while (rc == 0 && progress < progress_after(message)) {
 		struct weft_topic_message due = weft__sequences_due(progress, message);
 
 		progress = progress_after(&due);
-		rc = set_time(batch, fetched_ns) ?: weft__replay_encode(&batch->records, &due);
+		rc = set_time(batch, fetched) ?: weft__replay_encode(&batch->records, &due);
 		rc = rc ?: note_gap(batch, &due, block);
 		rc = rc ?: advance(batch, due.publisher, progress, block);
 	}
@@ -51,7 +51,7 @@ int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_messag
 
 int weft__batch_add_note(struct recorder_batch *batch, const struct replay_note *note)
 {
-	return set_time(batch, 0) ?: weft__replay_encode_note(&batch->records, note);
+	return set_time(batch, (struct replay_time){0}) ?: weft__replay_encode_note(&batch->records, note);
 }
 
 int weft__batch_add_checkpoint(struct recorder_batch *batch, uint64_t count)
@@ -85,5 +85,5 @@ int weft__batch_recover(struct recorder_batch *batch, const struct replay_record
 void weft__batch_clear(struct recorder_batch *batch)
 {
 	weft__replay_clear(&batch->records);
-	batch->fetched_ns = 0;
+	batch->fetched = (struct replay_time){0};
 }

@@ -12,13 +12,13 @@ struct recorder_batch {
 	struct replay_source *source;     /* its gaps include those of the batch */
 	struct sequence_table publishers; /* as of the end of the batch */
 	struct replay_buffer records;     /* not durable yet */
-	uint64_t fetched_ns;              /* in their last NOTE_TIME */
+	struct replay_time fetched;       /* in their last NOTE_TIME */
 	uint64_t gap_count;               /* of those that it has ever reported */
 	bool expects_first;               /* a new publisher's earlier messages count as missed */
 };
 
-/* fetched_ns: when another recorder took it, or 0 for a live one. Each of these: -WEFT_ENOMEM. */
-int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_message *message, uint64_t fetched_ns);
+/* fetched: when another recorder took it, or zeros for a live one. Each of these: -WEFT_ENOMEM. */
+int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_message *message, struct replay_time fetched);
 int weft__batch_add_note(struct recorder_batch *batch, const struct replay_note *note);
 /* Adds the progress of that many recent publishers, so that it outlives their messages. */
 int weft__batch_add_checkpoint(struct recorder_batch *batch, uint64_t count);

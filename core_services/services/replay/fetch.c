@@ -16,17 +16,25 @@ struct replay_fetch {
 	struct replay_buffer *out;
 	size_t empty_bytes;             /* of out, before the first entry */
 	const struct weft_list *latest; /* how far the index has been searched */
-	uint64_t sent_ns;               /* in the last NOTE_TIME */
+	struct replay_time sent;        /* in the last NOTE_TIME */
+	uint64_t age_ns;                /* of the next record, for another recorder; else 0 */
 };
 
 /* Goes through the records of a block. */
 struct block_reader {
 	const struct recording_block *block;
+	const struct recording_segment *segment;
 	struct replay_input in;
 	struct replay_record record;
 	struct replay_place before, after;
-	uint64_t fetched_ns; /* not 0: the record came from another recorder, which took it at this time */
+	struct replay_time fetched; /* not zeros: the record came from another recorder, which took it at this time */
 };
+
+static struct block_reader read_block(const struct replay_fetch *fetch, const struct recording_block *block)
+{
+	return (struct block_reader){block, weft__recording_segment(&fetch->source->log, block->position),
+				     .in = block->records};
+}
 
 static bool next_record(struct block_reader *reader)
 {
@@ -36,19 +44,31 @@ static bool next_record(struct block_reader *reader)
 	reader->after = (struct replay_place){reader->block->position,
 					      reader->block->records.left_bytes - reader->in.left_bytes};
 	if (reader->record.note.kind == NOTE_TIME)
-		reader->fetched_ns = reader->record.note.time_ns;
+		reader->fetched = reader->record.note.time;
 	return true;
 }
 
 static uint64_t time_of(const struct block_reader *reader)
 {
-	return reader->fetched_ns ?: reader->block->time_ns;
+	return recording_time(reader->segment, reader->fetched) ?: reader->block->time_ns;
+}
+
+/* The wall clock may be wrong right now, but the uptime is not. 0: unknown. */
+static uint64_t age_of(const struct block_reader *reader, const struct recorder_clock *clock)
+{
+	const struct recording_segment *segment = reader->segment;
+	uint64_t age_ns = clock->uptime_ns - (time_of(reader) - segment->correction_ns - segment->epoch.offset_ns);
+
+	if (!segment->epoch.boot || segment->epoch.boot != clock->epoch.boot ||
+	    (reader->fetched.wall_ns && !reader->fetched.offset_ns))
+		return 0;
+	return (uint64_t)MAX((int64_t)age_ns, 1);
 }
 
 static bool is_too_old(const struct replay_fetch *fetch, const struct block_reader *reader)
 {
 	return reader->block->time_ns < fetch->position->since_ns ||
-	       (reader->fetched_ns && reader->fetched_ns < fetch->request->query.since_ns);
+	       (reader->fetched.wall_ns && time_of(reader) < fetch->request->query.since_ns);
 }
 
 static const struct replay_mark *start_in(const struct recording *log, const struct replay_request *request)
@@ -116,8 +136,10 @@ static int add_entry(struct replay_fetch *fetch, struct weft_topic_message messa
 	if (fetch->out->len_bytes > fetch->empty_bytes &&
 	    fetch->out->len_bytes + message.len_bytes > MIN(request->max_bytes ?: SIZE_MAX, REPLAY_REPLY_BYTES))
 		return REPLY_IS_FULL;
-	if (time_ns != fetch->sent_ns && time_ns != UINT64_MAX)
-		rc = add_note(fetch, &(struct replay_note){NOTE_TIME, .time_ns = fetch->sent_ns = time_ns});
+	if ((time_ns != fetch->sent.wall_ns || fetch->age_ns != fetch->sent.age_ns) && time_ns != UINT64_MAX) {
+		fetch->sent = (struct replay_time){time_ns, .age_ns = fetch->age_ns};
+		rc = add_note(fetch, &(struct replay_note){NOTE_TIME, .time = fetch->sent});
+	}
 	fetch->position->place = after;
 	return rc ?: add_place(fetch->out, after) ?: weft__replay_encode(fetch->out, &message);
 }
@@ -172,7 +194,7 @@ static int add_fill(struct replay_fetch *fetch, struct gap_walk *walk, const str
 {
 	struct recording_block block = {0};
 	int rc = weft__recording_read(&fetch->source->log, fill->block, &block);
-	struct block_reader reader = {.block = &block, .in = block.records};
+	struct block_reader reader = read_block(fetch, &block);
 
 	while (rc == 0 && walk->rest.sequence < fill->end && next_record(&reader)) {
 		const struct weft_topic_message *message = &reader.record.message;
@@ -273,6 +295,7 @@ static int add_record(struct replay_fetch *fetch, const struct block_reader *rea
 	if (record->type != REPLAY_NOTE &&
 	    (!*record->message.topic || !weft__replay_covers(fetch->request->query.pattern, record->message.topic)))
 		return 0;
+	fetch->age_ns = is_peer ? age_of(reader, &fetch->source->clock) : 0;
 	if (reader->after.block < fetch->position->last_before)
 		return record->type != REPLAY_NOTE && is_latest(fetch, reader)
 			       ? add_entry(fetch, record->message, time_of(reader), reader->after)
@@ -293,7 +316,7 @@ static int add_record(struct replay_fetch *fetch, const struct block_reader *rea
 
 static int add_block(struct replay_fetch *fetch, const struct recording_block *block)
 {
-	struct block_reader reader = {.block = block, .in = block->records};
+	struct block_reader reader = read_block(fetch, block);
 	int rc = 0;
 
 	if (block->time_ns < fetch->position->since_ns)
@@ -309,7 +332,8 @@ static int add_block(struct replay_fetch *fetch, const struct recording_block *b
 int weft__fetch(struct replay_source *source, const struct replay_request *request, struct replay_position *position,
 		struct replay_buffer *out)
 {
-	struct replay_fetch fetch = {source, request, position, out, out->len_bytes, source->latest.entries.next, 0};
+	struct replay_fetch fetch = {source, request,        position,
+				     out,    out->len_bytes, .latest = source->latest.entries.next};
 	struct recording *log = &source->log;
 	struct recording_block block = {0};
 	int rc = report_skipped(&fetch);
@@ -323,7 +347,11 @@ int weft__fetch(struct replay_source *source, const struct replay_request *reque
 			position->place = (struct replay_place){block.end, 0};
 		rc = rc == BLOCK_IS_REPLACED ? 0 : rc;
 	}
-	if (position->place.block == log->end)
-		position->since_ns = 0;
+	if (position->place.block != log->end)
+		return MIN(rc, 0);
+	position->since_ns = 0;
+	fetch.empty_bytes = out->len_bytes; /* so that the report fits */
+	if (rc == 0 && source->is_behind && !(request->flags & (REPLAY_PEER | REPLAY_WAIT)))
+		rc = add_loss(&fetch, WEFT_REPLAY_LOSS_DOWNTIME, UINT64_MAX, position->place);
 	return MIN(rc, 0);
 }

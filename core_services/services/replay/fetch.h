@@ -5,6 +5,7 @@
 #ifndef WEFT_REPLAY_FETCH_H
 #define WEFT_REPLAY_FETCH_H
 
+#include "replay/clock.h"
 #include "replay/gaps.h"
 #include "replay/latest.h"
 
@@ -13,6 +14,8 @@ struct replay_source {
 	struct recording log;
 	struct latest_index latest;
 	struct gap_index gaps;
+	struct recorder_clock clock;
+	bool is_behind; /* publishers have gone on without it, and the log cannot say so yet */
 };
 
 /* Where this log's answer to the request begins. Its recorder is 0 if the log cannot answer. */

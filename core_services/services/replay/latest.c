@@ -45,21 +45,26 @@ void weft__latest_fini(struct latest_index *index)
 
 static uint64_t time_of(const struct latest_entry *entry, const struct recording *log)
 {
-	return entry->time_ns + (entry->is_fetched ? 0 : weft__recording_correction(log, entry->after.block));
+	return entry->time_ns +
+	       (entry->is_fetched ? 0 : weft__recording_segment(log, entry->after.block)->correction_ns);
 }
 
 int weft__latest_add(struct latest_index *index, const struct recording *log, const struct recording_block *block)
 {
 	struct replay_input in = block->records;
 	struct replay_record record;
+	const struct recording_segment *segment = weft__recording_segment(log, block->position);
 	uint64_t fetched_ns = 0;
+	bool is_fetched = false;
 
 	while (weft__replay_decode(&in, &record)) {
 		const struct weft_topic_message *message = &record.message;
 		struct latest_entry *entry;
 
-		if (record.note.kind == NOTE_TIME)
-			fetched_ns = record.note.time_ns;
+		if (record.note.kind == NOTE_TIME) {
+			fetched_ns = recording_time(segment, record.note.time);
+			is_fetched = fetched_ns && !record.note.time.offset_ns;
+		}
 		if (!*message->topic)
 			continue;
 		entry = weft__latest_find(index, message->topic, message->missed);
@@ -73,8 +78,8 @@ int weft__latest_add(struct latest_index *index, const struct recording *log, co
 		entry->after = (struct replay_place){block->position, block->records.left_bytes - in.left_bytes};
 		entry->publisher = message->publisher;
 		entry->sequence = message->sequence;
-		entry->time_ns = fetched_ns ?: block->time_ns;
-		entry->is_fetched = fetched_ns;
+		entry->time_ns = fetched_ns ? fetched_ns - (is_fetched ? 0 : segment->correction_ns) : block->time_ns;
+		entry->is_fetched = is_fetched;
 		weft_list_remove(&entry->link);
 		weft_list_push_back(&index->entries, &entry->link);
 	}

@@ -14,7 +14,7 @@ struct latest_entry {
 	struct weft_list link;
 	struct replay_place after;
 	uint64_t publisher, sequence, time_ns;
-	bool is_report, is_fetched; /* fetched: from another recorder, whose time needs no correction */
+	bool is_report, is_fetched; /* fetched: its time is by another host's clock, and gets no correction */
 	char topic[];
 };
 

@@ -104,11 +104,12 @@ int weft__recording_read(struct recording *log, uint64_t position, struct record
 	return 0;
 }
 
-uint64_t weft__recording_correction(const struct recording *log, uint64_t position)
+const struct recording_segment *weft__recording_segment(const struct recording *log, uint64_t position)
 {
+	static const struct recording_segment none;
 	size_t i = segment_at(log, position);
 
-	return i < log->count ? log->segments[i].correction_ns : 0;
+	return i < log->count ? &log->segments[i] : &none;
 }
 
 uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns)

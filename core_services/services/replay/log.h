@@ -61,6 +61,12 @@ static inline uint64_t recording_start(const struct recording *log)
 	return log->count ? log->segments[0].start : log->end;
 }
 
+/* The time of a NOTE_TIME in that segment, corrected like its blocks' times. 0 stays 0. */
+static inline uint64_t recording_time(const struct recording_segment *segment, struct replay_time time)
+{
+	return time.wall_ns + (time.offset_ns ? segment->epoch.offset_ns + segment->correction_ns - time.offset_ns : 0);
+}
+
 /* Whether other recorders may have messages of its downtime that it lacks. */
 static inline bool recording_is_incomplete(const struct recording *log)
 {
@@ -72,8 +78,8 @@ int weft__recording_append(struct recording *log, struct replay_input records, u
 			   struct recording_block *out);
 /* The first intact block from any position on, or an empty one at the end. Its records are valid until the next read. */
 int weft__recording_read(struct recording *log, uint64_t position, struct recording_block *out);
-/* What reading adds to the time of the block there. */
-uint64_t weft__recording_correction(const struct recording *log, uint64_t position);
+/* The segment of the block there. At the end of the log it is all zeros. */
+const struct recording_segment *weft__recording_segment(const struct recording *log, uint64_t position);
 /* A position before all blocks from that time on, and before what is deleted or damaged ahead of them. */
 uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns);
 /* Deletes segments, but not the last, while the log exceeds max_bytes or they end at or before that position. */

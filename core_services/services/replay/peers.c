@@ -5,9 +5,12 @@
 
 #include <sys/param.h>
 #include <weft/log.h>
+#include <weft/raft.h>
 
 #define JOIN_NS (5 * REPLAY_SECOND_NS)
 #define REFRESH_NS (REPLAY_SECOND_NS / 4)
+#define STATUS_NS REPLAY_SECOND_NS
+#define SKEW_NS REPLAY_SECOND_NS               /* clocks that differ by less count as equal */
 #define FILLING_MAX_NS (30 * REPLAY_SECOND_NS) /* replays wait meanwhile */
 
 #define FOR_EACH_PEER(peer, all) \
@@ -17,17 +20,21 @@
 static int join(struct recorder_peers *peers, unsigned int copies, bool may_create, uint64_t timeout_ns)
 {
 	bool is_added = false;
-	const struct recording_change change = {
-		peers->name,          peers->pattern, copies, may_create, .joining = peers->batch->source->log.id,
-		.is_added = &is_added};
+	const struct recording_change change = {peers->name,
+						peers->pattern,
+						copies ?: 1,
+						may_create,
+						.joining = peers->batch->source->log.id,
+						.checks_copies = copies,
+						.is_disk_failing = peers->is_disk_failing,
+						.is_added = &is_added};
 
 	return weft__recording_change(peers->control, &change, replay_now() + timeout_ns) ?: is_added;
 }
 
-static int note_loss(struct recorder_peers *peers)
+static int note_loss(struct recorder_peers *peers, uint64_t reason)
 {
-	return weft__batch_add_note(peers->batch,
-				    &(struct replay_note){NOTE_LOSS, .reason = WEFT_REPLAY_LOSS_DOWNTIME});
+	return weft__batch_add_note(peers->batch, &(struct replay_note){NOTE_LOSS, .reason = reason});
 }
 
 /* A directory that has joined before needs no leader, and must not bring back a recording that was ended. */
@@ -45,7 +52,11 @@ int weft__recorder_peers_open(struct recorder_peers *peers, const struct weft_re
 	rc = weft_control_open_async(&opts, &peers->control);
 	if (rc < 0)
 		return rc;
-	rc = join(peers, given->copies ?: 1, is_new, is_new ? 2 * JOIN_NS : JOIN_NS);
+	rc = join(peers, given->copies, is_new, is_new ? 2 * JOIN_NS : JOIN_NS);
+	if (rc == -WEFT_ECONFLICT && !is_new && given->copies) { /* a change of the copies must not break restarts */
+		weft_log(WEFT_LOG_WARN, "fallback", "%s", weft_last_error());
+		rc = join(peers, 0, false, JOIN_NS);
+	}
 	if (is_new || (rc != -WEFT_ENOENT && rc != -WEFT_ETIMEDOUT))
 		return rc;
 	if (rc == -WEFT_ENOENT)
@@ -87,7 +98,8 @@ int weft__recorder_peers_add_marks(struct recorder_peers *peers)
 
 	FOR_EACH_PEER(peer, peers)
 	if (rc == 0 && peer->mark.recorder)
-		rc = weft__batch_add_note(peers->batch, &(struct replay_note){NOTE_MARK, .mark = peer->mark});
+		rc = weft__batch_add_note(peers->batch,
+					  &(struct replay_note){NOTE_MARK, .mark = recorder_peer_mark(peer)});
 	return rc;
 }
 
@@ -117,12 +129,13 @@ static int follow(struct recorder_peers *peers, struct recorder_peer *peer)
 	return 0;
 }
 
-static bool is_listed(const struct weft_recording_info *info, uint64_t recorder)
+/* Its index, or -1. */
+static int find_listed(const struct weft_recording_info *info, uint64_t recorder)
 {
 	for (unsigned int i = 0; i < info->recorder_count; i++)
 		if (info->recorders[i] == recorder)
-			return true;
-	return false;
+			return (int)i;
+	return -1;
 }
 
 /* An acknowledged message that is not here is with `copies` others, so all but one of those may be away. */
@@ -145,10 +158,12 @@ static int apply_list(struct recorder_peers *peers, const struct weft_recording_
 	{
 		const struct replay_note last = {NOTE_MARK, .mark = {peer->mark.recorder, .echo = REPLAY_FORGOTTEN}};
 
-		if (!peer->mark.recorder || is_listed(info, peer->mark.recorder))
+		if (!peer->mark.recorder || find_listed(info, peer->mark.recorder) >= 0)
 			continue;
-		if (has_gap && !peer->caught_up_ns) /* it may have had the only copies */
-			rc = rc ?: note_loss(peers);
+		if ((has_gap && !peer->caught_up_ns) || peer->loss.is_pending) /* it may have had the only copies */
+			rc = rc ?: note_loss(peers, WEFT_REPLAY_LOSS_DOWNTIME);
+		FOR_EACH_PEER(other, peers)
+		other->copied[peer - peers->peers] = (struct replay_place){0};
 		rc = rc ?: weft__batch_add_note(peers->batch, &last);
 		weft__reader_close(&peer->reader);
 		*peer = (struct recorder_peer){0};
@@ -156,31 +171,69 @@ static int apply_list(struct recorder_peers *peers, const struct weft_recording_
 	for (unsigned int i = 0; rc == 0 && i < info->recorder_count; i++) {
 		struct recorder_peer *peer = find_peer(peers, info->recorders[i]) ?: find_peer(peers, 0);
 
-		if (!peer || peer->reader.requests || info->recorders[i] == peers->batch->source->log.id)
+		if (!peer || info->recorders[i] == peers->batch->source->log.id)
 			continue;
 		peer->mark.recorder = info->recorders[i];
-		rc = follow(peers, peer);
+		snprintf(peer->host, sizeof peer->host, "%s", info->hosts[i]);
+		rc = peer->reader.requests ? 0 : follow(peers, peer);
 	}
+	peers->spare_count = info->recorder_count - MIN(info->copies, info->recorder_count);
 	return rc;
 }
 
-/* Without a leader, silent recorders may be on the other side of a partition, and acknowledge messages without this one. */
-static int check_isolation(struct recorder_peers *peers)
+int weft__recorder_peers_note_downtime(struct recorder_peers *peers)
 {
-	uint64_t silent = 0, now_ns = replay_now();
-
-	FOR_EACH_PEER(peer, peers)
-	silent += peer->reader.requests && now_ns >= peer->reader.heard_ns + READER_SILENCE_NS;
-	if (!peers->is_complete || silent < (peers->batch->source->log.completion.copies ?: 1))
-		return 0;
 	peers->is_complete = false;
 	FOR_EACH_PEER(peer, peers)
 	{
 		peer->caught_up_ns = 0;
-		if (peer->reader.requests) /* a reply that is on its way does not cover the partition */
+		if (peer->reader.requests) /* a reply that is on its way does not cover the downtime */
 			weft__reader_ask(&peer->reader, peer->reader.request.query.position, false);
 	}
 	return weft__batch_add_note(peers->batch, &(struct replay_note){.kind = NOTE_DOWNTIME});
+}
+
+static bool is_host_up(const struct weft_raft_status *status, const char *name)
+{
+	const struct weft_raft_mirrors *mirrors = weft_raft_status_mirrors(status);
+
+	for (unsigned int i = 0; i < status->member_count + mirrors->count; i++) {
+		const struct weft_raft_member *host = i < status->member_count
+							      ? &status->members[i]
+							      : &mirrors->members[i - status->member_count];
+
+		if (strcmp(host->name, name) == 0)
+			return host->health != WEFT_RAFT_SILENT && host->health != WEFT_RAFT_UNKNOWN;
+	}
+	return mirrors->count < mirrors->total; /* those that are left out are well */
+}
+
+/* status may be NULL. */
+static bool may_be_partitioned(struct recorder_peers *peers, const struct weft_raft_status *status)
+{
+	uint64_t silent = 0, now_ns = replay_now();
+
+	FOR_EACH_PEER(peer, peers)
+	silent += peer->reader.requests && now_ns >= peer->reader.heard_ns + READER_SILENCE_NS &&
+		  !(status && is_host_up(status, peer->host));
+	return silent >= (peers->batch->source->log.completion.copies ?: 1);
+}
+
+/* Silent recorders may be on the other side of a partition, and acknowledge messages, unless the leader hears their hosts. */
+static int check_partition(struct recorder_peers *peers, bool is_current)
+{
+	struct weft_raft_status *status = NULL;
+	bool is_partitioned;
+
+	if (!peers->is_complete || peers->is_disk_failing || !may_be_partitioned(peers, NULL) ||
+	    replay_now() < peers->status_ns)
+		return 0;
+	peers->status_ns = replay_now() + STATUS_NS;
+	if (is_current)
+		(void)weft_raft_status(peers->control, peers->status_ns, &status);
+	is_partitioned = may_be_partitioned(peers, status);
+	weft_raft_status_free(&status);
+	return is_partitioned ? weft__recorder_peers_note_downtime(peers) : 0;
 }
 
 static int refresh(struct recorder_peers *peers)
@@ -196,15 +249,17 @@ static int refresh(struct recorder_peers *peers)
 	is_current = weft_config_revision(peers->control, WEFT_CONFIG_LOCAL, &(uint64_t){0}) == 0;
 	peers->refresh_ns = replay_now() + REFRESH_NS;
 	peers->copies = 0;
-	if (!is_current && (rc = check_isolation(peers)) < 0)
+	if ((rc = check_partition(peers, is_current)) < 0)
 		return rc;
 	if (weft_config_fetch(peers->control, RECORDINGS_NAMESPACE, peers->name, WEFT_CONFIG_STALE, 0, &entry) < 0)
 		return 0;
 	if (weft__recording_parse(entry, &info) && strcmp(info.pattern, peers->pattern) == 0) {
+		int own = find_listed(&info, peers->batch->source->log.id);
+
 		rc = apply_list(peers, &info);
-		if (is_listed(&info, peers->batch->source->log.id))
-			peers->copies = is_current ? info.copies : 0;
-		else if (is_current && join(peers, 1, false, REFRESH_NS) < 0)
+		peers->copies = is_current && own >= 0 ? info.copies : 0;
+		if (is_current && (own < 0 || info.is_disk_failing[own] != peers->is_disk_failing) &&
+		    join(peers, 0, false, REFRESH_NS) < 0)
 			peers->refresh_ns = replay_now() + JOIN_NS;
 	}
 	free(entry);
@@ -213,27 +268,53 @@ static int refresh(struct recorder_peers *peers)
 
 /* ---- fetching ---- */
 
+/* Ties the time to this host's uptime, so that it is corrected like the others. The peer's wall clock may be wrong. */
+static struct replay_time local_time(const struct recorder_peers *peers, const struct recorder_peer *peer,
+				     struct replay_time time)
+{
+	struct recorder_clock clock = peers->batch->source->clock;
+	uint64_t delay_ns = replay_now() - peer->reader.asked_ns, latest_ns;
+
+	if (!time.age_ns)
+		return time;
+	(void)weft__recorder_clock_update(&clock);
+	latest_ns = recorder_clock_now(&clock) - MIN(time.age_ns, recorder_clock_now(&clock) - 1);
+	if (time.wall_ns > latest_ns + SKEW_NS || time.wall_ns + delay_ns + SKEW_NS < latest_ns)
+		time.wall_ns = latest_ns;
+	return (struct replay_time){time.wall_ns, .offset_ns = clock.epoch.offset_ns};
+}
+
+static void take_mark(struct recorder_peers *peers, struct recorder_peer *peer, const struct replay_mark *mark)
+{
+	struct recorder_peer *source = mark->recorder ? find_peer(peers, mark->recorder) : NULL;
+
+	if (mark->recorder == peers->batch->source->log.id)
+		peer->mark.echo = mark->place.block;
+	else if (source)
+		source->copied[peer - peers->peers] = mark->place;
+}
+
 static int take_entries(struct recorder_peers *peers, struct recorder_peer *peer, struct replay_input entries)
 {
 	struct replay_record record;
 	struct replay_place after;
-	uint64_t time_ns = 0;
+	const struct replay_mark before = recorder_peer_mark(peer);
+	struct replay_time time = {0};
 	int rc = 0;
 
 	while (rc == 0 && weft__replay_decode_entry(&entries, &after, &record)) {
 		const struct weft_topic_message *message = &record.message;
 
 		if (record.note.kind == NOTE_TIME)
-			time_ns = record.note.time_ns;
-		else if (record.note.kind == NOTE_MARK && record.note.mark.recorder == peers->batch->source->log.id)
-			peer->mark.echo = record.note.mark.place.block;
+			time = local_time(peers, peer, record.note.time);
+		else if (record.note.kind == NOTE_MARK)
+			take_mark(peers, peer, &record.note.mark);
 		else if (record.type == REPLAY_NOTE || !weft__replay_covers(peers->pattern, message->topic))
 			continue;
 		else if (message->publisher)
-			rc = weft__batch_add(peers->batch, message, time_ns);
+			rc = weft__batch_add(peers->batch, message, time);
 		else if (!peers->is_complete) /* otherwise this recorder was running, and has that part itself */
-			rc = weft__batch_add_note(peers->batch,
-						  &(struct replay_note){NOTE_LOSS, .reason = message->sequence});
+			peer->loss = (struct peer_loss){true, message->sequence, after, before};
 	}
 	return rc;
 }
@@ -281,6 +362,28 @@ static bool has_asked_all(struct recorder_peers *peers, uint64_t now_ns)
 	return peers->state == PEERS_FILLING || peers->copies || now_ns >= peers->state_ns + READER_SILENCE_NS;
 }
 
+/* Whether a peer without losses has passed that part of the other's log, and so has its messages. */
+static bool is_loss_covered(struct recorder_peers *peers, const struct recorder_peer *peer)
+{
+	FOR_EACH_PEER(other, peers)
+	if (other->caught_up_ns && !other->loss.is_pending &&
+	    !replay_is_before(peer->copied[other - peers->peers], peer->loss.end))
+		return true;
+	return false;
+}
+
+static int settle_losses(struct recorder_peers *peers)
+{
+	int rc = 0;
+
+	FOR_EACH_PEER(peer, peers)
+	if (rc == 0 && peer->loss.is_pending && !is_loss_covered(peers, peer))
+		rc = note_loss(peers, peer->loss.reason);
+	FOR_EACH_PEER(peer, peers)
+	peer->loss.is_pending = false;
+	return rc;
+}
+
 static int check_complete(struct recorder_peers *peers)
 {
 	const struct recording *log = &peers->batch->source->log;
@@ -290,8 +393,10 @@ static int check_complete(struct recorder_peers *peers)
 	    (missing && peers->state == PEERS_STARTING))
 		return 0;
 	peers->is_complete = true;
-	return weft__batch_add_note(peers->batch,
-				    &(struct replay_note){NOTE_COMPLETE, .completion = {log->end, peers->copies}});
+	return settle_losses(peers)
+		       ?: weft__batch_add_note(peers->batch,
+					       &(struct replay_note){NOTE_COMPLETE,
+								     .completion = {log->end, peers->copies}});
 }
 
 int weft__recorder_peers_poll(struct recorder_peers *peers)

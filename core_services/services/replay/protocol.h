@@ -74,7 +74,13 @@ struct replay_note {
 	uint64_t kind;
 	union {
 		struct replay_mark mark;
-		uint64_t time_ns;
+		struct replay_time {
+			uint64_t wall_ns;
+			union {
+				uint64_t offset_ns; /* in a log: as in the epoch of wall_ns. 0: another host's clock */
+				uint64_t age_ns;    /* in a reply to a recorder: by the sender's uptime. 0: unknown */
+			};
+		} time;
 		uint64_t reason;    /* an enum weft_replay_loss */
 		uint64_t recording; /* the hash of its name, or 0 */
 		struct replay_epoch {

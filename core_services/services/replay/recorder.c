@@ -2,7 +2,7 @@
 /*
  * A recorder takes the messages that have arrived, writes them as one block, and only then acknowledges them.
  */
-#include "replay/clock.h"
+#include "replay/clone.h"
 #include "replay/peers.h"
 #include "replay/recordings.h"
 #include "replay/server.h"
@@ -21,17 +21,18 @@
 #define TICK_NS (REPLAY_SECOND_NS / 4) /* for retries, expiry and marks */
 
 struct weft_recorder {
-	struct weft_subscriber *requests, *messages;
+	struct weft_subscriber *requests, *messages; /* the second is NULL while publishers go on without it */
 	struct replay_source source;
 	struct replay_server server;
 	struct recorder_batch batch;
 	struct recorder_peers peers;
-	struct recorder_clock clock;
+	struct recorder_clone_check clone;
 	uint64_t max_bytes, max_age_ns, segment_bytes;
 	uint64_t retry_ns; /* not 0 while the disk fails */
 	uint64_t marks_ns; /* when a block next gets marks */
 	bool has_more;
-	bool is_out_of_memory; /* a message may be taken but not in the batch, so nothing more is acknowledged */
+	/* It is a clone, or a message may be taken but not in the batch. Either way nothing more is acknowledged. */
+	int error;
 };
 
 void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t size)
@@ -46,10 +47,11 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 	struct weft_subscriber *subscribers[2 + WEFT_RECORDERS_MAX] = {recorder->requests, recorder->messages};
 	struct recorder_peer *peers[2 + WEFT_RECORDERS_MAX] = {0};
 	uint64_t block_bytes = recorder->retry_ns ? UINT64_MAX : MIN(BLOCK_BYTES, recorder->segment_bytes);
-	unsigned int count = recorder->retry_ns ? 1 : 2;
+	bool is_taking = !recorder->retry_ns && recorder->messages;
+	unsigned int count = is_taking ? 2 : 1;
 	int rc = 0;
 
-	for (unsigned int i = 0; !recorder->retry_ns && i < WEFT_RECORDERS_MAX; i++) {
+	for (unsigned int i = 0; is_taking && i < WEFT_RECORDERS_MAX; i++) {
 		peers[count] = &recorder->peers.peers[i];
 		subscribers[count] = peers[count]->reader.replies;
 		count += subscribers[count] != NULL;
@@ -62,7 +64,7 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 		if (rc == 0 && index == 0)
 			weft__replay_server_receive(&recorder->server, message);
 		else if (rc == 0 && index == 1)
-			rc = weft__batch_add(&recorder->batch, message, 0);
+			rc = weft__batch_add(&recorder->batch, message, (struct replay_time){0});
 		else if (rc == 0)
 			rc = weft__recorder_peers_receive(&recorder->peers, peers[index], message);
 	}
@@ -74,7 +76,7 @@ static int add_checkpoint(struct weft_recorder *recorder)
 {
 	const struct recording *log = &recorder->source.log;
 	struct recorder_batch *batch = &recorder->batch;
-	int rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_CLOCK, .epoch = recorder->clock.epoch});
+	int rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_CLOCK, .epoch = recorder->source.clock.epoch});
 
 	if (rc == 0 && log->completion.before)
 		rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_COMPLETE, .completion = log->completion});
@@ -87,16 +89,16 @@ static bool needs_segment(const struct weft_recorder *recorder)
 	const struct recording_segment *last = log->writing.file.fd < 0 ? NULL : &log->segments[log->count - 1];
 
 	return !last || last->end - last->start + recorder->batch.records.len_bytes > recorder->segment_bytes ||
-	       last->epoch.offset_ns != recorder->clock.epoch.offset_ns ||
-	       (recorder->max_age_ns &&
-		recorder_clock_now(&recorder->clock) - last->first_ns > recorder->max_age_ns / SEGMENTS_PER_LIMIT);
+	       last->epoch.offset_ns != recorder->source.clock.epoch.offset_ns ||
+	       (recorder->max_age_ns && recorder_clock_now(&recorder->source.clock) - last->first_ns >
+						recorder->max_age_ns / SEGMENTS_PER_LIMIT);
 }
 
 static int write_batch(struct weft_recorder *recorder, struct recording_block *out)
 {
 	struct recorder_batch *batch = &recorder->batch;
 	size_t len_bytes = batch->records.len_bytes;
-	uint64_t fetched_ns = batch->fetched_ns;
+	struct replay_time fetched = batch->fetched;
 	bool starts_segment = needs_segment(recorder);
 	int rc = starts_segment ? add_checkpoint(recorder) : 0;
 
@@ -107,10 +109,41 @@ static int write_batch(struct weft_recorder *recorder, struct recording_block *o
 	if (rc == 0)
 		rc = weft__recording_append(&recorder->source.log,
 					    (struct replay_input){batch->records.data, batch->records.len_bytes},
-					    recorder_clock_now(&recorder->clock), starts_segment, out);
+					    recorder_clock_now(&recorder->source.clock), starts_segment, out);
 	batch->records.len_bytes = len_bytes;
-	batch->fetched_ns = fetched_ns;
+	batch->fetched = fetched;
 	return rc;
+}
+
+static int subscribe_to_messages(struct weft_recorder *recorder)
+{
+	struct weft_subscriber_opts opts;
+
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.history = WEFT_TOPIC_HISTORY_MAX;
+	opts.manual_ack = true;
+	opts.in_place = true;
+	opts.recording = recorder->peers.control ? recorder->peers.name : NULL;
+	opts.recorder = recorder->source.log.id;
+	opts.required = !opts.recording; /* one recorder of a recording may go while the others have the messages */
+	return weft_subscriber_open(recorder->server.topics, recorder->server.pattern, &opts, &recorder->messages);
+}
+
+/* If the other recorders can make the copies, this one gets out of the publishers' way, and fetches the messages later. */
+static void note_failed_write(struct weft_recorder *recorder)
+{
+	if (!recorder->retry_ns)
+		weft_log(WEFT_LOG_ERROR, "recorder", "%s, because %s",
+			 recorder->peers.spare_count ? "leaves the messages to the other recorders" : "publishers wait",
+			 weft_last_error());
+	weft_problem_raise(WEFT_PROBLEM_CRITICAL, "recorder", recorder->source.log.dir.path, WEFT_NEVER,
+			   "cannot be written");
+	recorder->retry_ns = replay_now() + TICK_NS;
+	recorder->peers.is_disk_failing = true;
+	if (!recorder->peers.spare_count)
+		return;
+	weft_subscriber_close(&recorder->messages);
+	recorder->source.is_behind = true;
 }
 
 static int commit(struct weft_recorder *recorder)
@@ -121,10 +154,7 @@ static int commit(struct weft_recorder *recorder)
 	int rc;
 
 	if (write_batch(recorder, &block) < 0) {
-		if (!recorder->retry_ns)
-			weft_log(WEFT_LOG_ERROR, "recorder", "publishers wait, because %s", weft_last_error());
-		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "recorder", path, WEFT_NEVER, "cannot be written");
-		recorder->retry_ns = replay_now() + TICK_NS;
+		note_failed_write(recorder);
 		return 0;
 	}
 	if (recorder->retry_ns) {
@@ -132,18 +162,22 @@ static int commit(struct weft_recorder *recorder)
 		weft_problem_clear("recorder", path);
 	}
 	recorder->retry_ns = 0;
+	recorder->peers.is_disk_failing = false;
 	rc = weft__latest_add(&source->latest, &source->log, &block);
 	weft__batch_clear(&recorder->batch);
+	source->is_behind = !recorder->messages;
+	if (rc == 0 && source->is_behind)
+		rc = subscribe_to_messages(recorder) ?: weft__recorder_peers_note_downtime(&recorder->peers);
 	return rc;
 }
 
 /* True: the wall clock has stepped. */
 static bool read_clock(struct weft_recorder *recorder)
 {
-	int64_t step_ns = weft__recorder_clock_update(&recorder->clock);
+	int64_t step_ns = weft__recorder_clock_update(&recorder->source.clock);
 
 	if (step_ns)
-		weft__recorder_clock_correct(&recorder->clock, &recorder->source.log);
+		weft__recorder_clock_correct(&recorder->source.clock, &recorder->source.log);
 	if (step_ns >= (int64_t)REPLAY_SECOND_NS || step_ns <= -(int64_t)REPLAY_SECOND_NS)
 		weft_log(WEFT_LOG_WARN, "recorder", "the wall clock has stepped by %+.0f s", (double)step_ns / 1e9);
 	return step_ns;
@@ -154,19 +188,23 @@ static int step(struct weft_recorder *recorder, uint64_t deadline_ns)
 	struct replay_source *source = &recorder->source;
 	int rc = receive(recorder, recorder->has_more ? 0 : MIN(deadline_ns, replay_now() + TICK_NS));
 	bool has_stepped = read_clock(recorder);
-	uint64_t expired = weft__recorder_clock_expired(&recorder->clock, &source->log, recorder->max_age_ns);
+	uint64_t expired = weft__recorder_clock_expired(&recorder->source.clock, &source->log, recorder->max_age_ns);
 
 	rc = rc ?: weft__recorder_peers_poll(&recorder->peers);
+	rc = rc
+		     ?: weft__recorder_clone_check_poll(&recorder->clone, &source->log,
+							!recorder->peers.control || recorder->peers.copies);
 	/* The last segment holds the log's position, so it can expire only when it has a successor. */
 	if (rc == 0 && replay_now() >= recorder->retry_ns &&
-	    (recorder->batch.records.len_bytes || recorder->retry_ns || has_stepped || expired == source->log.end))
+	    (recorder->batch.records.len_bytes || recorder->retry_ns || source->is_behind || has_stepped ||
+	     expired == source->log.end))
 		rc = commit(recorder);
 	if (rc < 0)
 		return rc;
-	if (!recorder->batch.records.len_bytes) {
+	if (!recorder->batch.records.len_bytes && recorder->messages) {
 		weft_subscriber_ack(recorder->messages);
 		for (size_t i = 0; i < WEFT_RECORDERS_MAX; i++)
-			recorder->server.marks[i] = recorder->peers.peers[i].mark;
+			recorder->server.marks[i] = recorder_peer_mark(&recorder->peers.peers[i]);
 	}
 	recorder->has_more = weft__replay_server_poll(&recorder->server, recorder->peers.state == PEERS_FOLLOWING);
 	weft__recording_trim(&source->log, recorder->max_bytes, expired);
@@ -179,12 +217,13 @@ int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
 	int rc;
 
-	if (recorder->is_out_of_memory)
-		return weft__replay_no_memory();
+	if (recorder->error)
+		return recorder->error == -WEFT_ENOMEM ? weft__replay_no_memory()
+						       : weft__recorder_clone_error(&recorder->source.log);
 	do
 		rc = step(recorder, deadline_ns);
 	while (rc == 0 && replay_now() < deadline_ns);
-	recorder->is_out_of_memory = rc == -WEFT_ENOMEM;
+	recorder->error = rc == -WEFT_ENOMEM || rc == -WEFT_EEXIST ? rc : 0;
 	return rc;
 }
 
@@ -215,8 +254,8 @@ static int recover(struct weft_recorder *recorder, bool is_guarded)
 	struct recording *log = &recorder->source.log;
 	int rc = weft__recording_recover(log, recover_block, recorder);
 
-	weft__recorder_clock_init(&recorder->clock);
-	weft__recorder_clock_correct(&recorder->clock, log);
+	weft__recorder_clock_init(&recorder->source.clock);
+	weft__recorder_clock_correct(&recorder->source.clock, log);
 	/* The first start with a name may have ended after it saved the identity, but before it wrote its notes. */
 	is_guarded &= log->downtime_end || log->completion.before;
 	recorder->batch.expects_first = log->end || log->recording;
@@ -250,20 +289,6 @@ static int subscribe_to_requests(struct weft_recorder *recorder, const char *pat
 	return rc;
 }
 
-static int subscribe_to_messages(struct weft_recorder *recorder, const char *recording)
-{
-	struct weft_subscriber_opts opts;
-
-	weft_subscriber_opts_init(&opts, sizeof opts);
-	opts.history = WEFT_TOPIC_HISTORY_MAX;
-	opts.manual_ack = true;
-	opts.in_place = true;
-	opts.recording = recording;
-	opts.recorder = recorder->source.log.id;
-	opts.required = !recording; /* one recorder of a recording may go while the others have the messages */
-	return weft_subscriber_open(recorder->server.topics, recorder->server.pattern, &opts, &recorder->messages);
-}
-
 static int start(struct weft_recorder *recorder, const char *pattern, const char *dir,
 		 const struct weft_recorder_opts *opts)
 {
@@ -276,18 +301,18 @@ static int start(struct weft_recorder *recorder, const char *pattern, const char
 		return rc;
 	recorder->server.source = &recorder->source;
 	rc = weft__recording_open(log, dir);
+	rc = rc ?: weft__recorder_clone_check_start(&recorder->clone, log, &recorder->server);
 	if (rc == 0 && recording)
 		rc = weft__recorder_peers_open(&recorder->peers, opts);
 	is_guarded = rc == 0 && recording && recording == log->recording;
 	rc = MIN(rc, 0) ?: weft__recording_save_identity(log, recording);
-	rc = rc
-		     ?: subscribe_to_messages(recorder,
-					      opts->recording); /* so that publishers wait during a long recovery */
+	rc = rc ?: subscribe_to_messages(recorder); /* so that publishers wait during a long recovery */
 	return rc ?: recover(recorder, is_guarded);
 }
 
 static void free_recorder(struct weft_recorder *recorder)
 {
+	weft__reader_close(&recorder->clone.reader);
 	weft__recorder_peers_close(&recorder->peers);
 	weft__replay_server_close(&recorder->server);
 	weft_topics_close(&recorder->server.topics);
@@ -305,6 +330,7 @@ int weft_recorder_open(const char *pattern, const char *dir, const struct weft_r
 {
 	struct weft_recorder_opts full;
 	struct weft_recorder *recorder;
+	char why[512];
 	uint64_t key;
 	int rc = WEFT_OPTS_TAKE(weft_recorder_opts, &full, opts) ?: weft_random_system(&key);
 
@@ -332,11 +358,13 @@ int weft_recorder_open(const char *pattern, const char *dir, const struct weft_r
 	weft__gaps_init(&recorder->source.gaps);
 	weft_list_init(&recorder->server.clients);
 	rc = start(recorder, pattern, dir, &full);
-	if (rc < 0)
-		free_recorder(recorder);
-	else
+	if (rc == 0) {
 		*out = recorder;
-	return rc;
+		return 0;
+	}
+	snprintf(why, sizeof why, "%s", weft_last_error());
+	free_recorder(recorder);
+	return weft_set_error(-rc, "%s", why);
 }
 
 uint64_t weft_recorder_id(const struct weft_recorder *recorder)

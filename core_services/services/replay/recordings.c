@@ -14,6 +14,7 @@ bool weft__recording_parse(const struct weft_config_entry *entry, struct weft_re
 	struct weft_value pattern = weft_value_find(&entry->value, "pattern");
 	struct weft_value copies = weft_value_find(&entry->value, "copies");
 	struct weft_value recorders = weft_value_find(&entry->value, "recorders");
+	struct weft_value failing = weft_value_find(&entry->value, "failing");
 
 	if (pattern.type != WEFT_VALUE_STRING || copies.type != WEFT_VALUE_INTEGER || copies.integer < 1 ||
 	    copies.integer > WEFT_RECORDERS_MAX)
@@ -24,6 +25,8 @@ bool weft__recording_parse(const struct weft_config_entry *entry, struct weft_re
 
 		out->recorders[out->recorder_count] = strtoull(weft_value_key(&recorders, i), NULL, 16);
 		out->hosts[out->recorder_count] = host.type == WEFT_VALUE_STRING ? host.string : "";
+		out->is_disk_failing[out->recorder_count] =
+			weft_value_find(&failing, weft_value_key(&recorders, i)).type == WEFT_VALUE_STRING;
 		out->recorder_count += out->recorders[out->recorder_count] != 0;
 	}
 	return true;
@@ -69,6 +72,11 @@ static int apply(const struct recording_change *change, const char *host, struct
 		return weft_set_error(WEFT_ECONFLICT,
 				      "the recording \"%s\" has the pattern %s: use that, or another name",
 				      change->name, info->pattern);
+	if (change->checks_copies && change->copies != info->copies)
+		return weft_set_error(
+			WEFT_ECONFLICT,
+			"the recording \"%s\" has %u copies, not %u: change that with `weft topics recordings set`",
+			change->name, info->copies, change->copies);
 	info->copies = change->sets_copies ? change->copies : info->copies;
 	while (i < info->recorder_count && info->recorders[i] != (change->joining ?: change->leaving))
 		i++;
@@ -83,9 +91,11 @@ static int apply(const struct recording_change *change, const char *host, struct
 	if (change->leaving) {
 		info->recorders[i] = info->recorders[--info->recorder_count];
 		info->hosts[i] = info->hosts[info->recorder_count];
+		info->is_disk_failing[i] = info->is_disk_failing[info->recorder_count];
 	} else if (change->joining) {
 		info->recorders[i] = change->joining;
 		info->hosts[i] = host;
+		info->is_disk_failing[i] = change->is_disk_failing;
 		if (change->is_added && i == info->recorder_count)
 			*change->is_added = true;
 		info->recorder_count += i == info->recorder_count;
@@ -95,23 +105,28 @@ static int apply(const struct recording_change *change, const char *host, struct
 
 static int encode(const struct weft_recording_info *info, struct weft_value **out)
 {
-	struct weft_field fields[WEFT_RECORDERS_MAX];
+	struct weft_field fields[WEFT_RECORDERS_MAX], failing_fields[WEFT_RECORDERS_MAX];
+	struct weft_value *recorders = NULL, *failing = NULL;
 	char ids[WEFT_RECORDERS_MAX][17];
-	struct weft_value *recorders;
+	size_t failing_count = 0;
 	int rc;
 
 	for (unsigned int i = 0; i < info->recorder_count; i++) {
 		snprintf(ids[i], sizeof ids[i], "%016" PRIx64, info->recorders[i]);
 		fields[i] = (struct weft_field){ids[i], weft_value_string(info->hosts[i])};
+		if (info->is_disk_failing[i])
+			failing_fields[failing_count++] = (struct weft_field){ids[i], weft_value_string("disk")};
 	}
 	rc = weft_value_map(fields, info->recorder_count, &recorders);
-	if (rc < 0)
-		return rc;
-	fields[0] = (struct weft_field){"pattern", weft_value_string(info->pattern)};
-	fields[1] = (struct weft_field){"copies", weft_value_integer(info->copies)};
-	fields[2] = (struct weft_field){"recorders", *recorders};
-	rc = weft_value_map(fields, 3, out);
+	if (rc == 0 && (rc = weft_value_map(failing_fields, failing_count, &failing)) == 0) {
+		fields[0] = (struct weft_field){"pattern", weft_value_string(info->pattern)};
+		fields[1] = (struct weft_field){"copies", weft_value_integer(info->copies)};
+		fields[2] = (struct weft_field){"recorders", *recorders};
+		fields[3] = (struct weft_field){"failing", *failing};
+		rc = weft_value_map(fields, failing_count ? 4 : 3, out);
+	}
 	weft_value_free(&recorders);
+	weft_value_free(&failing);
 	return rc;
 }
 

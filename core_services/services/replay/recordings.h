@@ -20,6 +20,8 @@ struct recording_change {
 	unsigned int copies;
 	bool may_create, sets_copies; /* otherwise copies counts only if it creates the recording */
 	uint64_t joining, leaving;    /* recorders, or 0 */
+	bool checks_copies;           /* -WEFT_ECONFLICT if the recording has other copies */
+	bool is_disk_failing;         /* of `joining` */
 	bool *is_added;               /* unless NULL, set if `joining` is missing from the list */
 };
 

@@ -180,7 +180,7 @@ static int pass_recorded(struct weft_replay *replay)
 	const struct replay_record *record = &replay->recorded;
 
 	if (record->note.kind == NOTE_TIME)
-		replay->recorded_ns = record->note.time_ns;
+		replay->recorded_ns = record->note.time.wall_ns;
 	else if (record->note.kind == NOTE_MARK)
 		weft__cursor_add_mark(cursor, &record->note.mark);
 	else if (record->type != REPLAY_NOTE && weft__cursor_pass(cursor, &record->message, replay->recorded_end) < 0)

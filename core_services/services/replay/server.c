@@ -78,7 +78,7 @@ void weft__replay_server_receive(struct replay_server *server, const struct weft
 	struct replay_position start;
 	struct replay_client *client;
 
-	if (!weft__replay_decode_request(message, &request) ||
+	if (!weft__replay_decode_request(message, &request) || request.query.id == server->own_query ||
 	    !weft__replay_covers(server->pattern, request.query.pattern))
 		return;
 	client = find_client(server, &request.query);
@@ -151,7 +151,10 @@ bool weft__replay_server_poll(struct replay_server *server, bool serves_replays)
 
 	WEFT_LIST_FOR_EACH(at, &server->clients) {
 		struct replay_client *client = CLIENT(at);
-		bool is_served = serves_replays || client->request.flags & REPLAY_PEER;
+		/* One that is behind leaves a new replay to the others at first. */
+		bool is_served = client->request.flags & REPLAY_PEER ||
+				 (serves_replays &&
+				  (!server->source->is_behind || client->request.recorder || client->is_repeated));
 
 		if (client->is_pending && is_served)
 			serve(server, client);

@@ -106,7 +106,7 @@ static void record(const char *letters, uint64_t sequence, uint64_t fetched_ns)
 	for (; *letters; letters++) {
 		const struct weft_topic_message message = letter(letters, sequence++, topic);
 
-		CU_ASSERT(weft__batch_add(&batch, &message, fetched_ns) == 0);
+		CU_ASSERT(weft__batch_add(&batch, &message, (struct replay_time){.wall_ns = fetched_ns}) == 0);
 	}
 	CU_ASSERT(commit(1000, false) == 0);
 }
