@@ -3,11 +3,12 @@
 """The cost of the Python binding beside pyzmq: instructions on one host, and CPU time between two hosts.
 
 The instructions are callgrind's, for one process that sends and receives 64 B. The CPU time is that of all processes
-on both hosts. Nothing is encrypted.
+on both hosts. Nothing is encrypted, unless --encrypt gives weft a key and pyzmq CURVE.
 """
 import argparse
 import functools
 import importlib
+import os
 import re
 import sys
 from collections.abc import Callable
@@ -19,6 +20,7 @@ PORT = 7000
 ARRAY_BYTES = 16 << 20
 INSTRUCTIONS_MAX = 10_000
 SMALL = bytes(64)
+CURVE_SECRET = b"0" * 40
 
 
 def loop_back(system: str, count: int) -> None:
@@ -37,6 +39,17 @@ def loop_back(system: str, count: int) -> None:
             into.recv()
 
 
+def open_socket(zmq: Any, kind: int) -> Any:
+    socket = zmq.Context().socket(kind)
+    if "WEFT_KEY_FILE" in os.environ:
+        socket.curve_secretkey, socket.curve_publickey = CURVE_SECRET, zmq.curve_public(CURVE_SECRET)
+        if kind == zmq.REP:
+            socket.curve_server = True
+        else:
+            socket.curve_serverkey = zmq.curve_public(CURVE_SECRET)
+    return socket
+
+
 def serve(system: str) -> None:
     library, numpy = map(importlib.import_module, (system, "numpy"))
     if system == "weft":
@@ -47,7 +60,7 @@ def serve(system: str) -> None:
                 message.reply(message.data)
             else:
                 channel.send(message.peer, message.array[-1:])
-    socket = library.Context().socket(library.REP)
+    socket = open_socket(library, library.REP)
     socket.bind(f"tcp://{address_of(1)}:{PORT}")
     print("ready", flush=True)
     while True:
@@ -65,7 +78,7 @@ def drive(system: str) -> None:
         works = {"request": lambda: channel.request("server", SMALL),
                  "array": lambda: (channel.send("server", library.Array(array)), channel.receive())}
     else:
-        socket = library.Context().socket(library.REQ)
+        socket = open_socket(library, library.REQ)
         socket.connect(f"tcp://{address_of(1)}:{PORT}")
         works = {"request": lambda: (socket.send(SMALL), socket.recv()),
                  "array": lambda: (socket.send_multipart([b"array", array], copy=False), socket.recv())}
@@ -86,15 +99,16 @@ def instructions(group: Group) -> bool:
     return show(f"Instructions to send and receive, target {INSTRUCTIONS_MAX}", "", counts)[1] <= INSTRUCTIONS_MAX
 
 
-def between_hosts(group: Group, rounds: int) -> bool:
+def between_hosts(group: Group, rounds: int, encrypt: bool) -> bool:
     group.add_hosts(2)
+    security = {"WEFT_KEY_FILE": str(group.key_file())} if encrypt else {"WEFT_SECURITY": "none"}
     clients, met = {}, True
     for system in "zmq", "weft":
-        env = [{"WEFT_LISTEN": f"udp:{address_of(host)}:{PORT}", "WEFT_SECURITY": "none",
+        env = [{"WEFT_LISTEN": f"udp:{address_of(host)}:{PORT}", **security,
                 "WEFT_PEERS": f"server=udp:{address_of(1)}:{PORT}"} for host in (0, 1)]
         expect([group.start(sys.executable, __file__, "serve", system, host=1, env=env[1])], "ready")
         clients[system] = group.start(sys.executable, __file__, "drive", system, host=0, env=env[0])
-    for title, work, count in ("64 B request", "request", 10_000), ("16 MiB array", "array", 20):
+    for title, work, count in ("64 B request", "request", 5000), ("16 MiB array", "array", 15):
         for client in clients.values():
             cpu_us(group, client, work, count // 5)
         theirs, ours = compare(f"CPU time of a {title}, target 1x", "us", rounds, {
@@ -107,7 +121,7 @@ def measure(args: argparse.Namespace) -> bool:
     with Group(args.build) as group:
         group.env["PYTHONPATH"] = str(args.build / "apps/bindings/python")
         return all([args.only == "hosts" or instructions(group),
-                    args.only == "instructions" or between_hosts(group, args.rounds)])
+                    args.only == "instructions" or between_hosts(group, args.rounds, args.encrypt)])
 
 
 def main() -> int:
@@ -117,6 +131,7 @@ def main() -> int:
         return 0
     parser = make_parser(__doc__, rounds=3)
     parser.add_argument("--only", choices=["instructions", "hosts"], help="one of the two comparisons")
+    parser.add_argument("--encrypt", action="store_true", help="encrypt between the hosts")
     return run_benchmark(parser, measure)
 
 

@@ -87,13 +87,15 @@ bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work)
 	uint64_t deadline_ns = timeout_ns == WEFT_NEVER ? WEFT_NEVER : py_now() + timeout_ns;
 	bool worked = loop->head != NULL; /* some calls, such as weft_flush, run the worker too */
 
-	if (worked && until_work)
+	if (worked && (until_work || timeout_ns != WEFT_NEVER))
 		deadline_ns = 0;
 	loop->interrupts = 0;
 	do {
 		unsigned int done = weft_worker_turn(loop->worker, deadline_ns);
 
 		worked |= done > loop->interrupts;
+		if (loop->head && timeout_ns != WEFT_NEVER)
+			return true;
 	} while (loop->interrupts == 0 && !(worked && until_work) && py_now() < deadline_ns);
 	return worked;
 }

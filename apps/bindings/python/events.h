@@ -45,7 +45,8 @@ void py_loop_free(struct py_loop *loop);
 void py_enter(struct py_loop *loop);
 /* Ends the current or the next py_turn. Needs no lock. */
 void py_interrupt(struct py_loop *loop);
-/* Runs the worker until the timeout, an interrupt or, if asked, any work. Returns whether there was work. */
+/* Runs the worker until the timeout, an interrupt or, if asked, any work. With a timeout, an event ends it too. Returns
+ * whether there was work. */
 bool py_turn(struct py_loop *loop, uint64_t timeout_ns, bool until_work);
 /* Runs the worker once. */
 void py_poll(struct py_loop *loop);

@@ -65,7 +65,8 @@ struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int depth,
                               void (*on_readable)(struct weft_subscriber *, void *); ...; };
 struct weft_publisher_opts { bool high_priority; uint64_t block_limit_ns; uint32_t history; ...; };
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
-struct weft_replay_opts { bool last; uint64_t since_ns, recorder; const char *cursor; ...; };
+struct weft_replay_opts { bool last, until_caught_up; uint64_t since_ns, recorder;
+                          const char *cursor, *recording; ...; };
 struct weft_blob_id { ...; };
 struct weft_blob { const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_name { struct weft_blob_id id; ...; };

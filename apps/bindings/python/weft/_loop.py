@@ -301,7 +301,8 @@ class Loop:
             if self.closing and not (self._closed.is_set() and self.loans) or self._evicting:
                 self.turn(0)
             elif self._sleepers:
-                self.turn(RETRY_NS)
+                # A large message takes many turns, and those who wait for its event need none of them.
+                self.turn(RETRY_NS, until_work=id(None) in self._sleepers)
             else:
                 # Stays in C, so that peers and locks are served even while another thread keeps the GIL.
                 self.turn(NEVER, until_work=False)

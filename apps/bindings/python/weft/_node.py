@@ -142,14 +142,18 @@ class Node(Handle):
         return self._loop.call(lambda: Subscriber(self, self._session(), pattern, opts))
 
     def replay(self, pattern: str, since: Literal["start", "last"] | datetime | float = "start", *,
-               cursor: str | None = None, recorder: str | None = None) -> Replay:
-        """Reads recorded messages, then live ones. A number is a time as from time.time(). A cursor overrides since."""
+               cursor: str | None = None, recorder: str | None = None, recording: str | None = None,
+               until_caught_up: bool = False) -> Replay:
+        """Reads recorded messages, then live ones. A number is a time as from time.time(). A cursor overrides since.
+
+        With until_caught_up, iteration ends with the log, and receive() then raises ClosedError.
+        """
         if isinstance(since, str) and since not in ("start", "last"):
             raise ValueError(f"{since!r} is not start, last or a time")
         seconds = 0 if isinstance(since, str) else since.timestamp() if isinstance(since, datetime) else since
-        text = optional(cursor)
+        text, name = optional(cursor), optional(recording)
         opts = options("replay", last=since == "last", since_ns=int(max(seconds, 0) * 1e9), cursor=text,
-                       recorder=int(recorder or "0", 16))
+                       recorder=int(recorder or "0", 16), recording=name, until_caught_up=until_caught_up)
         return self._loop.call(lambda: Replay(self, self._session(), pattern, opts))
 
     def _loan(self, size: int, *, timeout: float | None = None) -> Operation[Loan]:

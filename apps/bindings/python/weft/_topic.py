@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
 from ._array import MAGIC, Array, NDArray, as_array
-from ._base import AGAIN, Buffer, Error, address_of, check, decode, encode, error, ffi, lib, read_only
+from ._base import AGAIN, Buffer, ClosedError, Error, address_of, check, decode, encode, error, ffi, lib, read_only
 from ._channel import COPY_MAX_BYTES, Loan, prepare
 from ._loop import SHORT_TIMEOUT_S, Handle, Loop, Operation, awaitable, blocking, loops, pop, stalled
 
@@ -206,6 +206,7 @@ class Replay(Subscriber):
 
     def __init__(self, node: Handle, session: Any, pattern: str, opts: Any) -> None:
         self._node, self._loop = node, node._loop
+        self._has_ended = False
         self._replay = replay = ffi.new("struct weft_replay **")
         check(lib.weft_replay_open(session, encode(pattern), opts, replay))
         patterns = self._loop.blocking_patterns
@@ -225,8 +226,24 @@ class Replay(Subscriber):
             if (status := lib.weft_replay_next(self._replay[0], 0, out)) != -lib.WEFT_ETIMEDOUT:
                 break
             yield None
+        self._has_ended = status == -lib.WEFT_ECLOSED
         check(status)
         return _copy(out[0])
+
+    def __iter__(self) -> Iterator[TopicMessage]:
+        try:
+            yield from super().__iter__()
+        except ClosedError:
+            if not self._has_ended:
+                raise
+
+    async def __aiter__(self) -> AsyncIterator[TopicMessage]:
+        try:
+            while True:
+                yield await self.receive_async()
+        except ClosedError:
+            if not self._has_ended:
+                raise
 
     def _cursor(self) -> str | None:
         self._check_open()
