@@ -9,7 +9,7 @@ module_test_() ->
      [{spawn, {timeout, 120, Test}}
       || Test <- [fun sizes/0, fun back_pressure/0, fun owner_exit/0, fun misuse/0, fun topics/0,
                   fun large_topic_message/0, fun waiting_send_sleeps/0, fun many_senders/0, fun cache/0,
-                  fun bulk/0, fun stop/0]]}.
+                  fun bulk/0, fun requests/0, fun abandoned_requests/0, fun stop/0]]}.
 
 peer_name_test() ->
     ?assertEqual(<<"a.host.example">>, weft:peer_name('a@host.example')),
@@ -23,6 +23,54 @@ loopback(Name, Options) ->
     {Channel, Sender}.
 
 next(Channel) -> receive {weft, Channel, <<"me">>, Data} -> Data end.
+
+call(Channel, Data) -> receive {weft_request, Channel, <<"me">>, Call, Data} -> Call end.
+
+requests() ->
+    {_, Refused} = loopback("one-way", #{}),
+    ?assertMatch({error, {enotsup, _}}, weft:request(Refused, "x", infinity)),
+    {Channel, Sender} = loopback("requests", #{requests => true, max_message_bytes => 3 bsl 20}),
+    [begin
+         Data = binary:copy(<<Size>>, Size),
+         {ok, Request} = weft:send_request(Sender, Data, 60000),
+         Call = call(Channel, Data),
+         ?assertMatch({ok, Ms} when Ms > 0 andalso Ms < 61000, weft:time_left(Call)),
+         ok = weft:reply(Call, [Data]),
+         ?assertMatch({error, {eclosed, _}}, weft:reply(Call, "twice")),
+         ?assert({ok, Data} =:= receive {weft_reply, Request, Result} -> Result end)
+     end || Size <- [0, 1, 70000, 3 bsl 20]],
+    {ok, Failing} = weft:send_request(Sender, "fail", infinity),
+    Failed = call(Channel, <<"fail">>),
+    ?assertEqual({ok, infinity}, weft:time_left(Failed)),
+    ?assertError(badarg, weft:reply_error(Failed, nonsense)),
+    ok = weft:reply_error(Failed, enoent),
+    ?assertMatch({error, {enoent, _}}, receive {weft_reply, Failing, Error} -> Error end),
+    {ok, Open} = weft:send_request(Sender, "open", infinity),
+    Late = call(Channel, <<"open">>),
+    ok = weft:close(Channel),
+    ?assertMatch({error, {eclosed, _}}, receive {weft_reply, Open, Closed} -> Closed end),
+    _ = weft:reply(Late, "late").
+
+abandoned_requests() ->
+    {Channel, Sender} = loopback("abandoned", #{requests => true, active => 2}),
+    Ends = fun(Call, Code) -> until(fun() -> case weft:time_left(Call) of {error, {Code, _}} -> true; _ -> false end end) end,
+    Caller = spawn(fun() -> weft:request(Sender, "killed", infinity) end),
+    Killed = call(Channel, <<"killed">>),
+    exit(Caller, kill),
+    Ends(Killed, ecanceled),
+    {ok, Request} = weft:send_request(Sender, "canceled", infinity),
+    Canceled = call(Channel, <<"canceled">>),
+    ok = weft:close(Request),
+    Ends(Canceled, ecanceled),
+    ?assertMatch({error, {etimedout, _}}, weft:request(Sender, "expired", 20)),
+    timer:sleep(100),
+    ok = weft:set_active(Channel, true),
+    {ok, _} = weft:send_request(Sender, "next", infinity),
+    ?assertEqual(<<"next">>, receive {weft_request, Channel, _, _, Data} -> Data end),
+    Test = self(),
+    spawn(fun() -> Test ! {brief, loopback("brief", #{requests => true})}, receive {weft_request, _, _, _, _} -> ok end end),
+    {ok, Brief} = receive {brief, {Other, _}} -> weft:open_sender(Other, weft:name(), #{}) end,
+    ?assertMatch({error, {eclosed, _}}, weft:request(Brief, "x", infinity)).
 
 sizes() ->
     {Channel, Sender} = loopback("sizes", #{max_message_bytes => 3 bsl 20}),

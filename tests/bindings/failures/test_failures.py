@@ -74,3 +74,24 @@ def test_erlang_replays_a_recording_and_resumes_at_its_cursor(host):
                end,
         Take(#{cursor => Take(#{})}), Take(#{since => last}), ok = weft:stop(), halt()."""
     assert host.run("erl", "-noshell", "-eval", script, env=ENV).stdout == "123"
+
+
+@pytest.mark.parametrize("command", [
+    (sys.executable, "-c", """if True:
+        import weft
+        for message in weft.Node().replay("orders", recording="shop", until_caught_up=True):
+            print(message.data.decode(), end="")"""),
+    pytest.param(("erl", "-noshell", "-eval", """
+        {ok, Replay} = weft:replay("orders", #{recording => "shop", until_caught_up => true}),
+        Next = fun Next() ->
+                   receive
+                       {weft_topic, Replay, _, Data} -> io:put_chars(Data), Next();
+                       {weft_error, Replay, {eclosed, _}} -> halt()
+                   end
+               end,
+        Next()."""), marks=NEEDS_ERLANG)], ids=["python", "erlang"])
+def test_a_replay_of_a_named_recording_ends_with_the_log(cluster, command):
+    host, = cluster.up(1)
+    host.start("weft", "topics", "record", "orders", "--dir", "log", "--name", "shop")
+    host.run("weft", "pub", "--wait", "1", "orders", input="1\n2\n3\n")
+    assert host.run(*command, env=ENV).stdout == "123"

@@ -41,10 +41,10 @@ static void on_message(struct weft_rx *rx, void *user)
 	if (!env) /* the node is closing */
 		return;
 	if (rx->is_request) {
-		weft_reply_error(rx, -WEFT_ENOTSUP);
-		return;
-	}
-	if (!nif_bulk_keep(handle, rx)) {
+		if (!nif_accept_request(handle, rx))
+			return;
+		charge_copy(env, rx->len_bytes);
+	} else if (!nif_bulk_keep(handle, rx)) {
 		nif_add_message(handle, rx->peer, rx->tag, nif_binary(env, rx->data, rx->len_bytes));
 		charge_copy(env, rx->len_bytes);
 	}
@@ -57,7 +57,7 @@ void nif_channel_resume(struct nif_handle *handle)
 	weft_channel_handle(handle->channel, on_message, handle);
 }
 
-/* open_channel(Node, Name, Priority, MaxMessageBytes, Credit): it delivers nothing before set_active. */
+/* open_channel(Node, Name, Priority, MaxMessageBytes, Credit, Requests): it delivers nothing before set_active. */
 NIF(open_channel)
 {
 	struct weft_channel_opts opts;
@@ -66,12 +66,13 @@ NIF(open_channel)
 	unsigned int priority;
 	ERL_NIF_TERM result;
 	const char *name;
-	int rc, credit;
+	int rc, credit, requests;
 
 	weft_channel_opts_init(&opts, sizeof opts);
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &name) ||
 	    !name || !enif_get_uint(env, argv[2], &priority) ||
-	    !enif_get_ulong(env, argv[3], &opts.max_message_bytes) || !enif_get_int(env, argv[4], &credit))
+	    !enif_get_ulong(env, argv[3], &opts.max_message_bytes) || !enif_get_int(env, argv[4], &credit) ||
+	    !enif_get_int(env, argv[5], &requests))
 		return enif_make_badarg(env);
 	opts.window_messages = credit < 0 ? WINDOW_MESSAGES : COUNTED_WINDOW_MESSAGES;
 	opts.priority = (enum weft_priority)priority;
@@ -83,6 +84,7 @@ NIF(open_channel)
 	if (rc)
 		return nif_status(env, rc);
 	handle = nif_handle_new(node, NIF_CHANNEL);
+	handle->takes_requests = requests;
 	handle->bulk = priority == WEFT_PRIORITY_BULK;
 	handle->large = opts.max_message_bytes > NIF_LARGE_BYTES;
 	result = nif_handle_result(env, handle, weft_channel_open(node->node, name, &opts, &handle->channel));

@@ -39,6 +39,7 @@ struct nif_node {
 	int fd;          /* a duplicate of the worker's, because enif_select decides when it is closed */
 	int listener_fd; /* a duplicate of weft_dist_exit's, or -1 */
 	bool armed;
+	bool has_failed_requests;       /* that the next poll reports */
 	bool is_filling;                /* a bulk send has more slices to copy */
 	unsigned int polls_until_abort; /* of the links to peers that have exited; 0: there are none */
 	struct nif_incoming incoming;
@@ -47,7 +48,7 @@ struct nif_node {
 	ERL_NIF_TERM events;       /* of this poll, newest first */
 };
 
-enum nif_kind { NIF_CLOSED, NIF_CHANNEL, NIF_SENDER, NIF_PUBLISHER, NIF_SUBSCRIBER };
+enum nif_kind { NIF_CLOSED, NIF_CHANNEL, NIF_SENDER, NIF_PUBLISHER, NIF_SUBSCRIBER, NIF_REQUEST, NIF_CALL };
 
 /* The result of sending what ports have queued. Several streams report their greatest. */
 enum nif_progress { NIF_DRAINED, NIF_BLOCKED, NIF_MORE };
@@ -65,8 +66,11 @@ struct nif_handle {
 	const struct weft_topic_message *pending; /* too long for a normal scheduler: the next poll copies it */
 	struct weft_loan *outgoing;               /* the bulk message that the server is sending */
 	size_t filled_bytes;
+	struct weft_op *op; /* of a request, until it has ended */
+	int status;         /* of a request that has failed outside a poll */
+	struct weft_call *call;
 
-	bool bulk;
+	bool bulk, takes_requests;
 	long credit;  /* messages left to deliver; negative: no limit */
 	bool blocked; /* a send met back-pressure, and no event has come since */
 	bool large;   /* its next message may exceed NIF_LARGE_BYTES */
@@ -77,6 +81,8 @@ struct nif_handle {
 	X(ok)        \
 	X(error)     \
 	X(again)     \
+	X(request)   \
+	X(reply)     \
 	X(more) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed) X(resume) X(yield) X(sleep)
 #define NIF_ATOM_FIELD(name) ERL_NIF_TERM is_##name;
 extern struct nif_atoms {
@@ -114,6 +120,8 @@ bool nif_use_credit(struct nif_handle *handle);
 struct nif_handle *nif_handle_new(struct nif_node *node, enum nif_kind kind);
 /* Takes a new handle: lists it and returns {ok, Handle} if rc is 0, else the error. */
 ERL_NIF_TERM nif_handle_result(ErlNifEnv *env, struct nif_handle *handle, int rc);
+/* Marks a listed handle as closed, and drops the list's reference. */
+void nif_forget(struct nif_handle *handle);
 void nif_forget_handles(struct nif_node *node);
 /* Sends a few batches of each stream. */
 enum nif_progress nif_send_streams(struct nif_node *node);
@@ -128,6 +136,13 @@ extern struct nif_replay_calls {
 	typeof(weft_replay_next) *next;
 	typeof(weft_replay_cursor) *cursor;
 } nif_replay_calls;
+
+/* ---- request.c ---- */
+
+/* Turns a request into an event. False if it has been refused. Only while polling. */
+bool nif_accept_request(struct nif_handle *channel, struct weft_rx *rx);
+/* Only while polling. */
+void nif_report_failed_requests(struct nif_node *node);
 
 /* ---- bulk.c ---- */
 
@@ -167,16 +182,19 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(poll, 2, 0)                     \
 	X(set_active, 2, NIF_DIRTY)       \
 	X(close, 1, NIF_DIRTY)            \
-	X(open_channel, 5, NIF_DIRTY)     \
+	X(open_channel, 6, NIF_DIRTY)     \
 	X(open_sender, 3, NIF_DIRTY)      \
 	X(send, 3, 0)                     \
+	X(request, 3, 0)                  \
+	X(reply, 2, 0)                    \
+	X(time_left, 1, NIF_DIRTY)        \
 	X(cancel_send, 1, NIF_DIRTY)      \
 	X(open_stream, 2, NIF_DIRTY)      \
 	X(open_publisher, 5, NIF_DIRTY)   \
 	X(subscribe, 7, NIF_DIRTY)        \
 	X(ack, 1, NIF_DIRTY)              \
 	X(flush, 2, NIF_DIRTY)            \
-	X(replay, 6, NIF_DIRTY)           \
+	X(replay, 8, NIF_DIRTY)           \
 	X(cursor, 1, NIF_DIRTY)           \
 	X(subscribers, 1, NIF_DIRTY)      \
 	X(cache_open, 3, NIF_DIRTY)       \

@@ -95,7 +95,7 @@ ERL_NIF_TERM nif_handle_result(ErlNifEnv *env, struct nif_handle *handle, int rc
 	return nif_result(env, 0, enif_make_resource(env, handle));
 }
 
-static void forget(struct nif_handle *handle)
+void nif_forget(struct nif_handle *handle)
 {
 	handle->kind = NIF_CLOSED;
 	handle->node->large_handles -= handle->large;
@@ -109,7 +109,7 @@ void nif_forget_handles(struct nif_node *node)
 
 	while ((link = weft_list_pop_front(&node->handles)) || (link = weft_list_pop_front(&node->subscribers)) ||
 	       (link = weft_list_pop_front(&node->streams)))
-		forget(WEFT_CONTAINER_OF(link, struct nif_handle, link));
+		nif_forget(WEFT_CONTAINER_OF(link, struct nif_handle, link));
 }
 
 enum nif_progress nif_send_streams(struct nif_node *node)
@@ -268,6 +268,8 @@ NIF(poll)
 	worked |= poll_worker(node);
 	worked |= nif_bulk_receive(node, NIF_SLICE_BYTES) || node->is_filling;
 	node->is_filling = false;
+	if (node->has_failed_requests)
+		nif_report_failed_requests(node);
 	if (node->polls_until_abort && (!worked || --node->polls_until_abort == 0)) {
 		abort_exited_peers(node);
 		worked = true;
@@ -348,6 +350,10 @@ static int close_handle(struct nif_handle *handle)
 	nif_bulk_discard(handle);
 	if (handle->kind == NIF_SENDER)
 		weft_sender_close(&handle->sender);
+	if (handle->op)
+		weft_op_cancel(handle->op);
+	if (handle->kind == NIF_CALL)
+		(void)weft_call_reply(handle->call, -WEFT_ECLOSED, NULL, 0);
 	if (handle->kind == NIF_PUBLISHER)
 		rc = weft_publisher_close(&handle->publisher);
 	if (handle->replay)
@@ -361,12 +367,12 @@ static int close_handle(struct nif_handle *handle)
 			if (other->kind == NIF_SENDER && other->channel == handle->channel) {
 				nif_bulk_discard(other);
 				weft_sender_close(&other->sender);
-				forget(other);
+				nif_forget(other);
 			}
 		}
 		weft_channel_close(&handle->channel);
 	}
-	forget(handle);
+	nif_forget(handle);
 	return rc;
 }
 

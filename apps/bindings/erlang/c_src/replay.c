@@ -26,7 +26,7 @@ static int load_library(void)
 	return 0;
 }
 
-/* replay(Node, Pattern, Last, SinceNs, Cursor, Recorder): it delivers nothing before set_active. */
+/* replay(Node, Pattern, Last, SinceNs, Cursor, Recorder, Recording, UntilCaughtUp): it delivers nothing before set_active. */
 NIF(replay)
 {
 	struct weft_replay_opts opts = {.size = sizeof opts};
@@ -34,13 +34,15 @@ NIF(replay)
 	struct nif_node *node;
 	ERL_NIF_TERM result;
 	const char *pattern;
-	int rc, last;
+	int rc, last, until_caught_up;
 
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) || !nif_get_text(env, argv[1], &pattern) ||
 	    !pattern || !enif_get_int(env, argv[2], &last) || !enif_get_uint64(env, argv[3], &opts.since_ns) ||
-	    !nif_get_text(env, argv[4], &opts.cursor) || !enif_get_uint64(env, argv[5], &opts.recorder))
+	    !nif_get_text(env, argv[4], &opts.cursor) || !enif_get_uint64(env, argv[5], &opts.recorder) ||
+	    !nif_get_text(env, argv[6], &opts.recording) || !enif_get_int(env, argv[7], &until_caught_up))
 		return enif_make_badarg(env);
 	opts.last = last;
+	opts.until_caught_up = until_caught_up;
 	rc = nif_enter(node);
 	if (rc)
 		return nif_status(env, rc);

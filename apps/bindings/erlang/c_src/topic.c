@@ -26,6 +26,8 @@ static size_t deliver(struct nif_handle *handle)
 	if (rc == -WEFT_ETIMEDOUT)
 		return SIZE_MAX;
 	term = enif_make_resource(env, handle);
+	if (rc == -WEFT_ECLOSED) /* every further call would report the end again */
+		handle->credit = 0;
 	if (rc) {
 		nif_add_event(handle->node,
 			      enif_make_tuple3(env, ATOM(closed), term, nif_reason(env, rc, weft_last_error())));

@@ -1,5 +1,5 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @doc Channels, topics and the cache. See docs/bindings/erlang.md.
+%% @doc Channels, requests, topics and the cache. See docs/bindings/erlang.md.
 %%
 %% A handle belongs to the process that opened it: that process gets its messages, and the handle closes when it exits. Any
 %% process may use it. A bad argument raises an exception in the caller.
@@ -7,13 +7,17 @@
 
 -export([start/1, stop/0, name/0, peer_name/1, set_peer/2, close/1, set_active/2]).
 -export([open_channel/2, open_sender/3, send/2, send/3, flush/1]).
+-export([request/3, send_request/3, reply/2, reply_error/2, time_left/1]).
 -export([open_publisher/1, open_publisher/2, publish/2, publish/3, flush/2, subscribers/1]).
 -export([subscribe/2, ack/1, replay/2, cursor/1]).
 -export([cache_put/2, cache_get/2]).
--export_type([channel/0, sender/0, publisher/0, subscriber/0, priority/0, active/0, reason/0, error/0, message/0]).
+-export_type([channel/0, sender/0, request/0, call/0, publisher/0, subscriber/0, priority/0, active/0, reason/0, error/0,
+              message/0]).
 
 -type channel() :: reference().
 -type sender() :: reference().
+-type request() :: reference().
+-type call() :: reference().
 -type publisher() :: reference().
 -type subscriber() :: reference().
 -type priority() :: urgent | high | normal | bulk.
@@ -21,6 +25,8 @@
 -type reason() :: {Code :: atom(), Text :: binary()}.
 -type error() :: {error, reason()}.
 -type message() :: {weft, channel(), Peer :: binary(), Data :: binary()}
+                 | {weft_request, channel(), Peer :: binary(), call(), Data :: binary()}
+                 | {weft_reply, request(), {ok, binary()} | error()}
                  | {weft_topic, subscriber(), Topic :: binary(), Data :: binary()}
                  | {weft_missed, subscriber(), Topic :: binary(), pos_integer() | undefined}
                  | {weft_passive, channel() | subscriber()}
@@ -63,21 +69,23 @@ set_peer(Node, Addresses) when is_atom(Node) -> set_peer(peer_name(Node), Addres
 set_peer(Name, Addresses) -> weft_node:call({set_peer, iolist_to_binary(Name), iolist_to_binary(Addresses)}).
 
 %% @doc Closes a handle. A channel closes with its senders. An error says that a publisher's messages may be lost.
--spec close(channel() | sender() | publisher() | subscriber()) -> ok | error().
+%% Closing a request cancels it, and closing a call answers it with `eclosed'.
+-spec close(channel() | sender() | request() | call() | publisher() | subscriber()) -> ok | error().
 close(Handle) -> weft_node:close(Handle).
 
 %% @doc Lets N more messages through, or all.
 -spec set_active(channel() | subscriber(), active()) -> ok | error().
 set_active(Handle, Active) -> weft_nif:set_active(Handle, credit(Active)).
 
--spec open_channel(iodata(), #{priority => priority(), max_message_bytes => pos_integer(), active => active()}) ->
-          {ok, channel()} | error().
+-spec open_channel(iodata(), #{priority => priority(), max_message_bytes => pos_integer(), active => active(),
+                               requests => boolean()}) -> {ok, channel()} | error().
 open_channel(Name, Options) ->
-    check(Options, [priority, max_message_bytes, active]),
+    check(Options, [priority, max_message_bytes, active, requests]),
     Priority = choice(priority, Options, normal, #{urgent => 0, high => 1, normal => 2, bulk => 3}),
     MaxBytes = maps:get(max_message_bytes, Options, ?MAX_MESSAGE_BYTES),
-    open_receiver(fun(Node, Credit) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, MaxBytes, Credit) end,
-                  Options).
+    Requests = flag(requests, Options),
+    Open = fun(Node, Credit) -> weft_nif:open_channel(Node, iolist_to_binary(Name), Priority, MaxBytes, Credit, Requests) end,
+    open_receiver(Open, Options).
 
 %% @doc Opens a sender to the channel of the same name at a weft node or an Erlang node. It connects in the background,
 %% but the caller waits while an Erlang node on another host is looked up.
@@ -98,6 +106,26 @@ send(Sender, Data) -> send(Sender, Data, infinity).
 %% @doc Sends a copy. Under back-pressure the caller waits; after `etimedout' nothing has been sent.
 -spec send(sender(), iodata(), timeout()) -> ok | error().
 send(Sender, Data, Timeout) -> weft_node:send(Sender, 0, Data, Timeout).
+
+%% @doc Sends a request and waits for its reply. The server learns of the timeout, and of an exit of the caller.
+-spec request(sender(), iodata(), timeout()) -> {ok, binary()} | error().
+request(Sender, Data, Timeout) -> weft_request:call(Sender, Data, Timeout).
+
+%% @doc Like request/3, but the result comes as the message `{weft_reply, Request, Result}'.
+-spec send_request(sender(), iodata(), timeout()) -> {ok, request()} | error().
+send_request(Sender, Data, Timeout) -> weft_request:start(Sender, Data, Timeout).
+
+-spec reply(call(), iodata()) -> ok | error().
+reply(Call, Data) -> weft_request:reply(Call, iolist_to_binary(Data)).
+
+%% @doc Answers with a weft error, such as `enoent'.
+-spec reply_error(call(), atom()) -> ok | error().
+reply_error(Call, Code) when is_atom(Code) -> weft_request:reply(Call, Code).
+
+%% @doc The milliseconds for which the requester still waits. Once it has stopped, the error is `etimedout', `ecanceled' or
+%% `epeerreset'. The call must be answered or closed in any case.
+-spec time_left(call()) -> {ok, timeout()} | error().
+time_left(Call) -> weft_nif:time_left(Call).
 
 %% @doc Waits until all that was sent on channels has reached its peers. An error other than `etimedout' reports a loss.
 -spec flush(timeout()) -> ok | error().
@@ -148,10 +176,10 @@ subscribe(Pattern, Options) ->
 ack(Subscriber) -> weft_nif:ack(Subscriber).
 
 %% @doc Subscribes to recorded messages, and then live ones. A number as `since' is in nanoseconds since 1970.
--spec replay(iodata(), #{since => start | last | non_neg_integer(), cursor | recorder => iodata(), active => active()}) ->
-          {ok, subscriber()} | error().
+-spec replay(iodata(), #{since => start | last | non_neg_integer(), cursor | recorder | recording => iodata(),
+                         until_caught_up => boolean(), active => active()}) -> {ok, subscriber()} | error().
 replay(Pattern, Options) ->
-    check(Options, [since, cursor, recorder, active]),
+    check(Options, [since, cursor, recorder, recording, until_caught_up, active]),
     {Last, SinceNs} = case maps:get(since, Options, start) of
                           start -> {0, 0};
                           last -> {1, 0};
@@ -159,7 +187,9 @@ replay(Pattern, Options) ->
                           Other -> error({bad_option, {since, Other}})
                       end,
     {Cursor, Recorder} = {text(cursor, Options), binary_to_integer(iolist_to_binary(maps:get(recorder, Options, "0")), 16)},
-    open_receiver(fun(Node, _) -> weft_nif:replay(Node, iolist_to_binary(Pattern), Last, SinceNs, Cursor, Recorder) end, Options).
+    {Recording, Until} = {text(recording, Options), flag(until_caught_up, Options)},
+    Open = fun(Node, _) -> weft_nif:replay(Node, iolist_to_binary(Pattern), Last, SinceNs, Cursor, Recorder, Recording, Until) end,
+    open_receiver(Open, Options).
 
 %% @doc The option `cursor' that resumes a replay after all that has been sent to the owner.
 -spec cursor(subscriber()) -> {ok, binary()} | error().

@@ -25,7 +25,7 @@
 
 -spec open(reference()) -> {ok, state()} | weft:error().
 open(Node) ->
-    case weft_nif:open_channel(Node, ?CHANNEL, 2, ?MAX_MESSAGE_BYTES, -1) of
+    case weft_nif:open_channel(Node, ?CHANNEL, 2, ?MAX_MESSAGE_BYTES, -1, 0) of
         {ok, Channel} ->
             ok = weft_nif:set_active(Channel, -1),
             {ok, #state{channel = Channel}};

@@ -2,9 +2,10 @@
 %% @private The functions of c_src/, which describes them.
 -module(weft_nif).
 
--export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/5, open_sender/3,
+-export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/6, open_sender/3,
          send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3, cache_put/5,
-         cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/6, cursor/1]).
+         cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/8, cursor/1,
+         request/3, reply/2, time_left/1]).
 -export_type([event/0, text/0]).
 -compile({no_auto_import, [open_port/2]}).
 
@@ -13,6 +14,8 @@
 -type event() :: {message, reference(), Peer :: binary(), Tag :: non_neg_integer(), binary()}
                | {topic, reference(), Topic :: binary(), binary()}
                | {missed, reference(), Topic :: binary(), pos_integer() | undefined}
+               | {request, reference(), Peer :: binary(), Call :: reference(), binary()}
+               | {reply, reference(), result(binary())}
                | {passive | resume, reference()}
                | {closed, reference(), weft:reason()}.
 
@@ -69,14 +72,23 @@ set_active(_Handle, _Credit) -> ?NIF.
 -spec close(reference()) -> ok | weft:error().
 close(_Handle) -> ?NIF.
 
--spec open_channel(reference(), binary(), 0..3, pos_integer(), integer()) -> result(reference()).
-open_channel(_Node, _Name, _Priority, _MaxMessageBytes, _Credit) -> ?NIF.
+-spec open_channel(reference(), binary(), 0..3, pos_integer(), integer(), 0 | 1) -> result(reference()).
+open_channel(_Node, _Name, _Priority, _MaxMessageBytes, _Credit, _Requests) -> ?NIF.
 
 -spec open_sender(reference(), binary(), 0 | 1) -> result(reference()).
 open_sender(_Channel, _Peer, _WaitForPeer) -> ?NIF.
 
 -spec send(reference(), non_neg_integer(), [binary()]) -> ok | again | more | weft:error().
 send(_Handle, _Tag, _Pieces) -> ?NIF.
+
+-spec request(reference(), binary(), timeout()) -> result(reference()) | again.
+request(_Sender, _Data, _Timeout) -> ?NIF.
+
+-spec reply(reference(), binary() | atom()) -> ok | again | weft:error().
+reply(_Call, _DataOrCode) -> ?NIF.
+
+-spec time_left(reference()) -> result(timeout()).
+time_left(_Call) -> ?NIF.
 
 -spec cancel_send(reference()) -> ok.
 cancel_send(_Sender) -> ?NIF.
@@ -96,8 +108,8 @@ subscribe(_Node, _Pattern, _Policy, _History, _Depth, _ManualAck, _Required) -> 
 -spec ack(reference()) -> ok | weft:error().
 ack(_Subscriber) -> ?NIF.
 
--spec replay(reference(), binary(), 0 | 1, non_neg_integer(), text(), non_neg_integer()) -> result(reference()).
-replay(_Node, _Pattern, _Last, _SinceNs, _Cursor, _Recorder) -> ?NIF.
+-spec replay(reference(), binary(), 0 | 1, non_neg_integer(), text(), non_neg_integer(), text(), 0 | 1) -> result(reference()).
+replay(_Node, _Pattern, _Last, _SinceNs, _Cursor, _Recorder, _Recording, _UntilCaughtUp) -> ?NIF.
 
 -spec cursor(reference()) -> result(binary()).
 cursor(_Replay) -> ?NIF.

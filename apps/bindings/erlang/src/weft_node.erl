@@ -192,13 +192,10 @@ handle_call(Request, {Caller, _}, State) ->
 
 request(name, _, State) ->
     {State#state.name, State};
-request({open, Open}, Caller, #state{node = Node, owners = Owners} = State) ->
+request({open, Open}, Caller, #state{node = Node} = State) ->
     case Open(Node) of
-        {ok, Handle} ->
-            Monitor = monitor(process, Caller, [{tag, {owner_down, Handle}}]),
-            {{ok, Handle}, State#state{owners = Owners#{Handle => {Caller, Monitor}}}};
-        Error ->
-            {Error, State}
+        {ok, Handle} -> {{ok, Handle}, own(Handle, Caller, State)};
+        Error -> {Error, State}
     end;
 request({flush, Publisher}, _, State) ->
     {Result, Events} = weft_nif:flush(State#state.node, Publisher),
@@ -236,9 +233,8 @@ request({dist_channel, undefined}, _, #state{dist = Dist} = State) ->
 request({dist_channel, Acceptor}, _, #state{dist = Dist} = State) ->
     {{ok, weft_dist_input:channel(Dist)}, State#state{dist = weft_dist_input:request({accept, Acceptor}, Dist)}}.
 
-handle_cast({forget, Handle}, #state{owners = Owners} = State) ->
-    _ = [demonitor(Monitor, [flush]) || #{Handle := {_, Monitor}} <- [Owners]],
-    {noreply, State#state{owners = maps:remove(Handle, Owners)}, {continue, poll}};
+handle_cast({forget, Handle}, State) ->
+    {noreply, forget(Handle, State), {continue, poll}};
 handle_cast({dist, Request}, #state{dist = Dist} = State) when Dist =/= undefined ->
     {noreply, State#state{dist = weft_dist_input:request(Request, Dist)}, {continue, poll}};
 handle_cast({abort_peer, Sender}, State) ->
@@ -317,10 +313,23 @@ event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->
 event({resume, Sender}, #state{dist = Dist} = State) when Dist =/= undefined ->
     weft_dist_input:resume(Sender, Dist),
     State;
+event({request, Channel, Peer, Call, Data}, #state{owners = Owners} = State) ->
+    case Owners of
+        #{Channel := {Owner, _}} -> notify(Call, {weft_request, Channel, Peer, Call, Data}, own(Call, Owner, State));
+        #{} -> _ = weft_nif:close(Call), State
+    end;
+event({reply, Request, Result}, State) -> forget(Request, notify(Request, {weft_reply, Request, Result}, State));
 event({topic, Handle, Topic, Data}, State) -> notify(Handle, {weft_topic, Handle, Topic, Data}, State);
 event({missed, Handle, Topic, Count}, State) -> notify(Handle, {weft_missed, Handle, Topic, Count}, State);
 event({passive, Handle}, State) -> notify(Handle, {weft_passive, Handle}, State);
 event({closed, Handle, Reason}, State) -> notify(Handle, {weft_error, Handle, Reason}, State).
+
+own(Handle, Owner, #state{owners = Owners} = State) ->
+    State#state{owners = Owners#{Handle => {Owner, monitor(process, Owner, [{tag, {owner_down, Handle}}])}}}.
+
+forget(Handle, #state{owners = Owners} = State) ->
+    _ = [demonitor(Monitor, [flush]) || #{Handle := {_, Monitor}} <- [Owners]],
+    State#state{owners = maps:remove(Handle, Owners)}.
 
 notify(Handle, Message, #state{owners = Owners} = State) ->
     _ = [Owner ! Message || #{Handle := {Owner, _}} <- [Owners]],

@@ -1,0 +1,60 @@
+%% SPDX-License-Identifier: Apache-2.0
+%% @private Sends requests and replies, and waits in the caller while there is no room for one.
+-module(weft_request).
+
+-export([start/3, call/3, reply/2]).
+
+-define(RETRY_MS, 1).
+-define(REPLY_TIMEOUT_MS, 5000).
+
+-spec start(reference(), iodata(), timeout()) -> {ok, reference()} | weft:error().
+start(Sender, Data, infinity) -> start_until(Sender, iolist_to_binary(Data), infinity);
+start(Sender, Data, Ms) when is_integer(Ms), Ms >= 0 -> start_until(Sender, iolist_to_binary(Data), now_ms() + Ms).
+
+%% The server starts it, so that it knows the owner before it can poll the reply.
+start_until(Sender, Binary, Deadline) ->
+    case weft_node:call_running({open, fun(_) -> weft_nif:request(Sender, Binary, time_left(Deadline)) end}) of
+        again ->
+            case time_left(Deadline) of
+                0 -> {error, {etimedout, <<"the receiver is not there or is behind; nothing was sent">>}};
+                _ -> timer:sleep(?RETRY_MS), start_until(Sender, Binary, Deadline)
+            end;
+        Result ->
+            Result
+    end.
+
+-spec call(reference(), iodata(), timeout()) -> {ok, binary()} | weft:error().
+call(Sender, Data, Timeout) ->
+    Server = whereis(weft_node),
+    case start(Sender, Data, Timeout) of
+        {ok, Request} ->
+            Monitor = monitor(process, case Server of undefined -> weft_node; _ -> Server end),
+            receive
+                {weft_reply, Request, Result} -> demonitor(Monitor, [flush]), Result;
+                {'DOWN', Monitor, _, _, _} -> {error, {eclosed, <<"the weft node has stopped">>}}
+            end;
+        Error ->
+            Error
+    end.
+
+-spec reply(reference(), binary() | atom()) -> ok | weft:error().
+reply(Call, Answer) -> reply(Call, Answer, now_ms() + ?REPLY_TIMEOUT_MS).
+
+reply(Call, Answer, Deadline) ->
+    case weft_nif:reply(Call, Answer) of
+        again ->
+            case time_left(Deadline) of
+                0 -> {error, {eagain, <<"there is no buffer for the reply; the request is still open">>}};
+                _ -> timer:sleep(?RETRY_MS), reply(Call, Answer, Deadline)
+            end;
+        {error, {eclosed, _}} = Error ->
+            Error;
+        Result ->
+            gen_server:cast(weft_node, {forget, Call}),
+            Result
+    end.
+
+time_left(infinity) -> infinity;
+time_left(Deadline) -> max(Deadline - now_ms(), 0).
+
+now_ms() -> erlang:monotonic_time(millisecond).
