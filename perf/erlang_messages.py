@@ -2,12 +2,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """CPU time of Foundation.BEAM.Messages beside Erlang's own calls, and of Mnesia over weft beside TCP, on two hosts.
 
-The CPU time is that of all processes on both hosts. Nothing is encrypted. It needs Elixir, and the build target
-product. "unconfirmed" is send_optimized with `confirm: false`.
+The CPU time is that of all processes on both hosts. Nothing is encrypted, unless --encrypt gives weft a key and
+Erlang its TLS carrier. weftd has direct ports either way. It needs Elixir, openssl, and the build target product.
 """
 import argparse
 import functools
 import sys
+from pathlib import Path
 
 from runner import SOURCE, Group, Process, address_of, compare, cpu_us, expect, make_parser, run_benchmark
 
@@ -15,13 +16,28 @@ SCRIPT = SOURCE / "perf/erlang/messages.exs"
 PORT = 7100
 
 
+def tls_options(group: Group) -> Path:
+    pem, options = group.directory / "erlang.pem", group.directory / "tls.conf"
+    group.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=bench", "-keyout", pem,
+              "-out", pem)
+    options.write_text(f'[{{server, [{{certfile, "{pem}"}}]}}, {{client, [{{verify, verify_none}}]}}].')
+    return options
+
+
+def erlang_carrier(args: argparse.Namespace) -> str:
+    return "inet_tls" if args.encrypt else "inet_tcp"
+
+
 def start_pair(group: Group, name: str, carrier: str, port: int, *options: object) -> Process:
     """Returns the client."""
+    flags = f"-proto_dist {carrier} -start_epmd false -erl_epmd_port {port}"
+    if carrier == "inet_tls":
+        flags += f" -ssl_dist_optfile {tls_options(group)}"
+
     def start(host: int, *arguments: object) -> Process:
-        env = {"WEFT_LISTEN": f"udp:{address_of(host)}:{port}", "WEFT_SECURITY": "none"} if carrier == "weft" else {}
-        process = group.start("elixir", "--erl", f"-proto_dist {carrier} -start_epmd false -erl_epmd_port {port}",
-                              "--name", f"{name}@{address_of(host)}", "--cookie", "bench", *options, SCRIPT,
-                              *arguments, host=host, env=env)
+        env = {"WEFT_LISTEN": f"udp:{address_of(host)}:{port}"} if carrier == "weft" else {}
+        process = group.start("elixir", "--erl", flags, "--name", f"{name}@{address_of(host)}", "--cookie", "bench",
+                              *options, SCRIPT, *arguments, host=host, env=env)
         expect([process], "ready")
         return process
 
@@ -43,26 +59,27 @@ def messages(args: argparse.Namespace) -> bool:
         group.env.update(LC_ALL="C.UTF-8", MIX_ENV="prod", MIX_BUILD_ROOT=str(args.build / "perf/mix"))
         group.run("sh", "-c", 'cd "$0" && mix compile', SOURCE / "apps/bindings/foundation")
         group.add_hosts(2)
-        group.start_cluster(2, "--security", "none")
+        group.start_cluster(2, *([] if args.encrypt else ["--security", "none", "--direct-ports", "62000-62999"]))
         ebin = args.build / "perf/mix/prod/lib/foundation/ebin"
-        client = start_pair(group, "messages", "inet_tcp", PORT, "-pa", ebin)
+        client = start_pair(group, "messages", erlang_carrier(args), PORT, "-pa", ebin)
         return all([row(group, args.rounds, count, 1, {work: (client, work) for work in works}) for count, works in (
-            (200_000, ("send", "unconfirmed")), (5000, ("send", "send_optimized")),
-            (5000, ("GenServer.call", "Messages.call")))])
+            (100_000, ("send", "send_optimized")), (2000, ("GenServer.call", "Messages.call")))])
 
 
 def mnesia(args: argparse.Namespace) -> bool:
     with Group(args.build) as group:
         group.env.update(LC_ALL="C.UTF-8", ERL_LIBS=str(args.build / "apps/bindings/erlang"))
+        group.env.update({"WEFT_KEY_FILE": str(group.key_file())} if args.encrypt else {"WEFT_SECURITY": "none"})
         group.add_hosts(2)
         systems = {f"Mnesia over {carrier}": (start_pair(group, carrier, carrier, PORT + index), "transaction")
-                   for index, carrier in enumerate(("inet_tcp", "weft"))}
-        return row(group, args.rounds, 3000, 1, systems)
+                   for index, carrier in enumerate((erlang_carrier(args), "weft"))}
+        return row(group, args.rounds, 1500, 1, systems)
 
 
 def main() -> int:
     parser = make_parser(__doc__, rounds=3)
     parser.add_argument("--only", choices=["messages", "mnesia"], help="one of the two comparisons")
+    parser.add_argument("--encrypt", action="store_true", help="encrypt between the hosts")
     return run_benchmark(parser, lambda args: all([part(args) for part in (messages, mnesia)
                                                    if args.only in (None, part.__name__)]))
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Elixir package foundation between hosts."""
 import os
+import re
 import shutil
 import subprocess
 
@@ -112,6 +113,29 @@ def test_calls_blobs_and_a_rollout_cross_the_network(cluster, elixir):
         {:ok, %{phase: :completed, from: "old", to: "new"}} = Rollout.status()
         meet.()""", "-pa", BUILD / "apps/bindings/erlang/weft/ebin")
     assert (client.wait(), server.wait()) == (0, 0)
+
+
+def test_a_burst_that_an_outage_cuts_short_is_reported(cluster, elixir):
+    _, first, second = cluster.up(3, voters=1)
+    receiver = elixir(second, """
+        :ok = Messages.listen()
+        :ok = Foundation.ProcessRegistry.register_global(:sink, self())
+        meet.()
+        for n <- Stream.iterate(1, &(&1 + 1)) do
+          ^n = receive do: (got -> got), after: (3000 -> IO.puts("got #{n - 1}"); System.halt())
+          if n == 5000, do: IO.puts("flowing")
+        end""")
+    sender = elixir(first, """
+        meet.()
+        results = Stream.map(Stream.iterate(1, &(&1 + 1)), &{&1, Messages.send_optimized({:global, :sink}, &1)})
+        {n, {:error, error}} = Enum.find(results, &(elem(&1, 1) != :ok))
+        errors = [error | for({:error, later} <- [Messages.flush(patient)], do: later)]
+        IO.puts("delivered #{n - 1 - Enum.sum(for it <- errors, do: it.context[:unconfirmed] || 0)} of #{n}")""")
+    receiver.expect("flowing")
+    second.run(*"ip link set eth0 down".split())
+    assert (sender.wait(), receiver.wait()) == (0, 0)
+    delivered, tried = map(int, re.findall(r"delivered (\d+) of (\d+)", sender.stdout)[0])
+    assert 4000 < delivered <= int(re.findall(r"got (\d+)", receiver.stdout)[0]) <= tried
 
 
 def test_a_singleton_is_killed_before_it_starts_elsewhere(cluster, elixir):

@@ -11,11 +11,15 @@
 #define FOUNDATION_BRIDGE_H
 
 #include <weft/control.h>
+#include <weft/request.h>
+#include <weft/topic.h>
 
 #define ARGS_MAX 8
 #define DATA_MAX_BYTES ((size_t)1 << 30)
 /* Returned by an operation whose callback will reply. */
 #define PENDING 1
+/* Returned by request_beam while there is no link. */
+#define UNCONNECTED 2
 /* The id of a request whose result nobody waits for. */
 #define NO_REPLY_ID (UINT64_C(1) << 56)
 
@@ -36,7 +40,7 @@ struct port_operation {
 
 /* Each ends with an empty entry. */
 extern const struct port_operation store_operations[], registry_operations[], messaging_operations[],
-	cache_operations[], direct_operations[], rollout_operations[];
+	cache_operations[], direct_operations[], rollout_operations[], batch_operations[], replay_operations[];
 
 extern struct weft_control *bridge_control;
 extern struct weft_control_opts bridge_opts;
@@ -60,6 +64,19 @@ void handle_add(const struct port_request *request, void *object, handle_close_f
 void **cached(const char *kind, const char *name);
 /* Turns the worker for a moment. False at the deadline, or once the port is closed. */
 bool wait_to_retry(uint64_t deadline_ns);
+/* As weft_request, to the BEAM that has this registry name. After UNCONNECTED and -WEFT_EAGAIN, nothing was sent. */
+int request_beam(const char *name, const void *data, size_t len_bytes, uint64_t deadline_ns, weft_reply_fn *on_reply,
+		 void *user, struct weft_op **op);
+/* These two run after each turn of the worker, and return the latest time for the next. */
+uint64_t send_batches(void);
+uint64_t poll_replays(void);
+/* Whether the input may hold messages that their senders count as sent. */
+bool uses_batches(void);
+/* Delivers the remaining batches once the port is closed, and prints any loss. */
+void drain_batches(void);
+void close_replays(void);
+/* The program's session, which is opened for the first topic that it is asked for. */
+int topic_session(const char *topic, struct weft_topics **out);
 /* Waits until what was published is delivered. */
 int close_topics(void);
 /* Exits if an allocation has failed. */

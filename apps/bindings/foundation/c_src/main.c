@@ -92,13 +92,9 @@ static int close_handle(const struct port_request *request)
 static const struct port_operation *find_operation(const char *name)
 {
 	static const struct port_operation own[] = {{"close", "s", close_handle}, {0}};
-	const struct port_operation *tables[] = {own,
-						 store_operations,
-						 registry_operations,
-						 messaging_operations,
-						 cache_operations,
-						 direct_operations,
-						 rollout_operations};
+	const struct port_operation *tables[] = {batch_operations, direct_operations,   own,
+						 store_operations, registry_operations, messaging_operations,
+						 cache_operations, replay_operations,   rollout_operations};
 
 	for (size_t i = 0; i < sizeof tables / sizeof *tables; i++)
 		for (const struct port_operation *operation = tables[i]; operation->name; operation++)
@@ -119,7 +115,8 @@ static int run_request(const struct port_request *request)
 			return weft_set_error(WEFT_EINVAL, "the text \"%s\" is followed by a zero byte",
 					      request->arg[i]);
 	/* These notice a closed port themselves. An immediate exit would lose the messages that were accepted earlier. */
-	exits_in_order = strcmp(operation->name, "publish") == 0 || strcmp(operation->name, "flush") == 0;
+	exits_in_order = uses_batches() || strncmp(operation->name, "publish", strlen("publish")) == 0 ||
+			 strcmp(operation->name, "flush") == 0;
 	return operation->run(request);
 }
 
@@ -136,8 +133,10 @@ static bool run_next(void)
 	/* A copy, because more input may move the buffer while the operation waits. */
 	frame = memcpy(allocated(malloc(len_bytes + 1)), input + input_start + 4, len_bytes);
 	input_start += 4 + len_bytes;
-	rc = request_parse(frame, len_bytes, &request) ?: run_request(&request);
-	if (rc != PENDING && (uintptr_t)request.id != NO_REPLY_ID)
+	rc = request_parse(frame, len_bytes, &request);
+	if (rc == 0 && (!is_port_closed || strcmp(request.operation, "enqueue") == 0))
+		rc = run_request(&request);
+	if (rc != PENDING && !is_port_closed && (uintptr_t)request.id != NO_REPLY_ID)
 		reply_status(rc, request.id);
 	free(frame);
 	return true;
@@ -213,7 +212,7 @@ static int open_node(struct weft_node **out)
 	opts.name = name;
 	opts.role = WEFT_NODE_LEAF;
 	opts.worker_count = 0;
-	opts.idle = WEFT_IDLE_YIELD;
+	opts.idle = WEFT_IDLE_BLOCK; /* polling would cost more than the wake-up, and take a core from the BEAM */
 	/* The networks that the environment names are for the BEAM's own node. */
 	opts.listen = listen && strcmp(listen, "none") == 0 ? "none" : "auto";
 	opts.peers = opts.share = "none";
@@ -244,14 +243,19 @@ int main(int argc, char **argv)
 		rc = weft_worker_add_fd(weft_control_worker(bridge_control), &watch);
 	if (rc < 0)
 		give_up(rc);
-	while (!is_port_closed) {
+	for (uint64_t wake_ns = WEFT_NEVER, replay_ns; !is_port_closed;) {
 		exits_in_order = true;
-		weft_worker_turn(weft_control_worker(bridge_control), WEFT_NEVER);
-		while (!is_port_closed && run_next())
+		weft_worker_turn(weft_control_worker(bridge_control), wake_ns);
+		while (run_next())
 			continue;
+		wake_ns = send_batches();
+		replay_ns = poll_replays();
+		wake_ns = replay_ns < wake_ns ? replay_ns : wake_ns;
 	}
 	signal(SIGTERM, SIG_DFL);
 	weft_worker_remove_fd(weft_control_worker(bridge_control), &watch);
+	drain_batches();
+	close_replays();
 	if (close_topics() < 0)
 		fprintf(stderr, "weft-foundation-port: channel messages may be lost: %s\n", weft_last_error());
 	_exit(0);

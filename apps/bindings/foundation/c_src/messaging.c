@@ -135,6 +135,15 @@ static int open_topics(const char *topic)
 	return weft_topics_open(weft_control_node(bridge_control), weft_control_worker(bridge_control), &opts, &topics);
 }
 
+int topic_session(const char *topic, struct weft_topics **out)
+{
+	int rc = open_topics(topic);
+
+	if (rc == 0)
+		*out = topics;
+	return rc;
+}
+
 /* The BEAM's standard error may be a pipe, whose reader would wait for as long as this program does. */
 static void release_stderr(uint64_t stall_ns)
 {
@@ -181,13 +190,18 @@ int close_topics(void)
 	return weft_topics_close(&topics) ?: rc;
 }
 
-static int open_publisher(const char *topic, struct weft_publisher **out)
+static int open_publisher(const struct port_request *r, struct weft_publisher **out)
 {
+	const char *topic = r->arg[0];
 	struct weft_publisher_opts opts;
 	int rc;
 
 	weft_publisher_opts_init(&opts, sizeof opts);
 	opts.high_priority = starts_with(topic, "foundation.coordination.");
+	if (r->arg_count > 2) {
+		opts.block_limit_ns = strtoull(r->arg[2], NULL, 10) * 1000000;
+		opts.history = (uint32_t)strtoul(r->arg[3], NULL, 10) ?: WEFT_TOPIC_HISTORY_NONE;
+	}
 	rc = open_topics(topic) ?: weft_publisher_open(topics, topic, &opts, out);
 	if (rc)
 		return rc;
@@ -208,12 +222,12 @@ static int flush(const struct port_request *r)
 	return rc;
 }
 
-/* topic, data */
+/* topic, data, and optionally the limits of a new publisher: block limit in milliseconds or 0, and history */
 static int publish(const struct port_request *r)
 {
 	void **slot = cached("publisher", r->arg[0]);
 	struct weft_publisher *publisher = *slot;
-	int rc = publisher ? 0 : open_publisher(r->arg[0], &publisher);
+	int rc = publisher ? 0 : open_publisher(r, &publisher);
 
 	if (rc < 0)
 		return rc;
@@ -292,6 +306,7 @@ const struct port_operation messaging_operations[] = {
 	{"watch_json", "ss", subscribe_to_events},
 	{"flush", "", flush},
 	{"publish", "sb", publish},
+	{"publish_with", "sbss", publish},
 	{"subscribe", "ss", subscribe_to_topic},
 	{"subscribe_with", "ssss", subscribe_to_topic},
 	{"set_metric", "ss", set_metric},

@@ -100,6 +100,7 @@ void reply(void *id, const char *kind, const char *fields, ...)
 	size_t len_bytes = 0;
 	FILE *out = allocated(open_memstream(&frame, &len_bytes));
 	va_list args;
+	bool is_row;
 
 	fputc(VERSION, out);
 	put_header(out, SMALL_TUPLE, 3, 1);
@@ -127,8 +128,10 @@ void reply(void *id, const char *kind, const char *fields, ...)
 	if (fclose(out) != 0)
 		_exit(1);
 	put_big_endian(stdout, len_bytes, 4);
+	/* A status follows every row, and one write wakes the BEAM only once. */
+	is_row = strcmp(kind, "row") == 0;
 	/* A broken pipe means that the port is closed, which the end of the input reports too. */
-	if ((fwrite(frame, 1, len_bytes, stdout) != len_bytes || fflush(stdout) != 0) && errno != EPIPE)
+	if ((fwrite(frame, 1, len_bytes, stdout) != len_bytes || (!is_row && fflush(stdout) != 0)) && errno != EPIPE)
 		_exit(1);
 	free(frame);
 }

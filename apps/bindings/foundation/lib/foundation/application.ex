@@ -28,7 +28,7 @@ defmodule Foundation.Application do
   # The port programs deliver the rest by themselves, but a container's end would kill them.
   @impl true
   def prep_stop(state) do
-    Foundation.Cluster.Pipeline.drain(5_000)
+    _ = Foundation.Cluster.Pipeline.flush(5_000)
     _ = Foundation.BEAM.Channels.flush()
     state
   end

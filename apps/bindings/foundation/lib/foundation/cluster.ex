@@ -28,13 +28,15 @@ defmodule Foundation.Cluster do
   ]
 
   # The valid values of options.
-  @options [
+  @options %{
     health_status: [:healthy, :unhealthy, :draining, :any],
     workload: [:low_latency, :high_throughput, :massive_scale, :event_driven],
     mode: [:off, :advise, :act],
     by: [:latency, :load, :both],
     pin: [true, false],
     confirm: [true, false],
+    until_caught_up: [true, false],
+    block_limit: 1..0xFFFFFFFF,
     policy: [:block, :drop_oldest, :latest],
     depth: 1..4096,
     history: 0..4096,
@@ -47,7 +49,7 @@ defmodule Foundation.Cluster do
     weight: 1..65_535,
     if_revision: 0..0xFFFFFFFFFFFFFFFF,
     window: 0..0xFFFFFFFFFFFFFFFF
-  ]
+  }
 
   @doc "The setting `:cluster` as a keyword list, or `nil` if it does not ask to join. Raises if it is invalid."
   @spec settings() :: keyword() | nil
@@ -99,8 +101,10 @@ defmodule Foundation.Cluster do
 
   @doc false
   @spec check_options(keyword()) :: :ok | error()
+  def check_options([]), do: :ok
+
   def check_options(opts) do
-    each(Keyword.take(opts, Keyword.keys(@options)) -- [timeout: :infinity], fn {key, value} ->
+    each(Enum.filter(opts, fn {key, _value} -> is_map_key(@options, key) end) -- [timeout: :infinity], fn {key, value} ->
       if value in @options[key],
         do: :ok,
         else: error(:invalid_argument, "#{key} must be in #{inspect(@options[key])}, got #{inspect(value)}")

@@ -457,7 +457,7 @@ defmodule Foundation.ClusterTest do
     assert_receive {:channel_message, :data, {:pong, ^ref}, _}
   end
 
-  test "by default a send is in the mailbox when it returns, and a name is looked up each time", %{peer: peer} do
+  test "a send can be confirmed each time, and a name leads to its present holder", %{peer: peer} do
     on(peer, """
     pid = spawn(fn -> for _ <- 1..100, do: receive(do: (_ -> :ok)) end)
     [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:hundred, pid, timeout: 60_000)]
@@ -465,7 +465,7 @@ defmodule Foundation.ClusterTest do
 
     Consensus.start_cluster()
     {:ok, target} = ServiceRegistry.route_to_best_instance(:hundred)
-    for _ <- 1..100, do: :ok = Messages.send_optimized(target, 1, @wait)
+    for _ <- 1..100, do: :ok = Messages.send_optimized(target, 1, [confirm: true] ++ @wait)
     refute Process.get(Foundation.Cluster.Pipeline)
     assert failure(Messages.send_optimized(target, 1, confirm: :maybe)) == :invalid_argument
 
@@ -476,6 +476,165 @@ defmodule Foundation.ClusterTest do
       assert ProcessRegistry.unregister_global(:moving) == :ok
       assert failure(Messages.call({:global, :moving}, {:get, & &1}, @wait)) == :not_found
     end
+
+    for _ <- 1..3 do
+      start_counter(peer, "Foundation.ProcessRegistry.register_global(:moving, pid)")
+      for _ <- 1..200, do: :ok = Messages.send_optimized({:global, :moving}, 1, @wait)
+      assert Messages.call({:global, :moving}, 0, @wait) == {:ok, 200}
+      assert on(peer, "Foundation.ProcessRegistry.unregister_global(:moving)") == :ok
+    end
+
+    Consensus.start_cluster()
+    assert failure(Messages.send_optimized({:global, :moving}, 1, @wait)) == :not_found
+  end
+
+  # A listener that counts its messages, and answers any call with the count.
+  defp start_counter(peer, register) do
+    on(peer, """
+    count = fn count, n -> receive do
+      {:"$gen_call", from, _} -> GenServer.reply(from, n); count.(count, n)
+      _ -> count.(count, n + 1)
+    end end
+    pid = spawn(fn -> count.(count, 0) end)
+    [:ok, :ok] = [Messages.listen(pid), #{register}]
+    """)
+
+    Consensus.start_cluster()
+  end
+
+  # Sends until one more message leaves without a confirmation, and returns how many it has sent.
+  defp send_into_burst(destination, sent \\ 0) do
+    assert Messages.send_optimized(destination, 1, @wait) == :ok
+    if :ets.info(Foundation.Cluster.Pipeline, :size) > 0, do: sent + 1, else: send_into_burst(destination, sent + 1)
+  end
+
+  test "instances take turns in a burst, and no process overtakes the bursts of others", %{peer: peer} do
+    for _ <- 1..2, do: start_counter(peer, "Discovery.register_service(:pair, pid, timeout: 60_000)")
+    {:ok, instances} = Discovery.discover_services(service_type: :pair)
+    burst = fn _ -> for _ <- 1..1500, do: :ok = Messages.send_optimized({:service, :pair}, 1, @wait) end
+    Stream.run(Task.async_stream(1..4, burst, max_concurrency: 4, timeout: :infinity))
+    assert Enum.map(instances, &Messages.call(&1, 0, @wait)) == [ok: 3000, ok: 3000]
+  end
+
+  test "a cluster-wide call does not overtake a burst", %{peer: peer} do
+    start_counter(peer, "Discovery.register_service(:fenced, pid, timeout: 60_000)")
+    start = System.monotonic_time(:millisecond)
+    send_into_burst({:service, :fenced})
+    assert State.increment(:fenced) == :ok
+    # The call waits for a stalled receiver for only a second.
+    assert :ets.info(Foundation.Cluster.Pipeline, :size) == 0 or System.monotonic_time(:millisecond) - start >= 1000
+  end
+
+  test "a burst arrives although its BEAM halts" do
+    assert [:ok, :ok] = [Messages.listen(), ProcessRegistry.register_global(:last_words, self())]
+    sender = start_peer("c")
+
+    on(sender, """
+    Consensus.start_cluster()
+    spawn(fn ->
+      for n <- 1..3000, do: :ok = Messages.send_optimized({:global, :last_words}, n, max_queue: 9000, timeout: 60_000)
+      System.halt()
+    end)
+    """)
+
+    for n <- 1..3000, do: assert(receive(do: (got when is_integer(got) -> got), after: (60_000 -> nil)) == n)
+  end
+
+  @tag cluster: :full
+  @tag :capture_log
+  test "a sender learns that a burst has ended with its port program or the receiver's" do
+    receiver = start_peer("c")
+    start_counter(receiver, "Discovery.register_service(:doomed, pid, timeout: 60_000)")
+    bridge = Foundation.Cluster.Inbox.Bridge
+    kill = &({_, 0} = System.cmd("sh", ["-c", "kill -KILL #{&1}"]))
+    program = "elem(Port.info(hd(:sys.get_state(#{inspect(bridge)}).ports), :os_pid), 1)"
+
+    for victim <- [fn -> elem(Code.eval_string(program), 0) end, fn -> on(receiver, program) end] do
+      # The receiver's BEAM holds up the next batch.
+      on(receiver, """
+      :sys.install(Foundation.Cluster.Inbox, {fn
+        _, {:in, {:request, [_, <<?B, _::binary>>, _]}}, _ -> :persistent_term.put(:held, true); receive do: (:go -> :done)
+        state, _, _ -> state
+      end, nil})
+      """)
+
+      send_into_burst({:service, :doomed})
+      assert failure(Messages.flush(timeout: 50)) in [:backpressure, :timeout]
+      eventually(fn -> on(receiver, ":persistent_term.erase(:held)") end)
+      kill.(victim.())
+      eventually(fn -> :ets.info(Foundation.Cluster.Pipeline, :size) == 0 end)
+      assert {:error, %{context: %{unconfirmed: 1}}} = Messages.send_optimized({:service, :doomed}, 1, @wait)
+      assert Messages.flush(@wait) == :ok
+      on(receiver, "send(Foundation.Cluster.Inbox, :go)")
+    end
+
+    :peer.stop(receiver)
+  end
+
+  test "a server learns that its caller has gone, and gets no expired call", %{peer: peer} do
+    assert [:ok, :ok] = [Messages.listen(), ProcessRegistry.register_global(:abandoned, self())]
+    call = &"Consensus.start_cluster(); Messages.call({:global, :abandoned}, #{&1}, timeout: #{&2})"
+    on(peer, "Process.register(spawn(fn -> #{call.(1, ":infinity")} end), :caller)")
+    assert_receive {:"$gen_call", from, 1}
+    assert Messages.caller_waiting?(from)
+    on(peer, "Process.exit(Process.whereis(:caller), :kill)")
+    eventually(fn -> not Messages.caller_waiting?(from) end)
+    GenServer.reply(from, :late)
+
+    :sys.suspend(Foundation.Cluster.Inbox)
+    outcome = on(peer, call.(2, 200))
+    Process.sleep(100)
+    :sys.resume(Foundation.Cluster.Inbox)
+    assert failure(outcome) == :timeout
+    on(peer, "spawn(fn -> #{call.(3, 60_000)} end)")
+    assert_receive {:"$gen_call", from, 3}
+    GenServer.reply(from, :ok)
+    refute_received {:"$gen_call", _from, 2}
+  end
+
+  test "a channel is replayed from a recorder, and a publisher's limits apply", %{directory: directory} do
+    record =
+      "weft topics record foundation.gossip.all --dir #{directory}/gossip --name gossip --member a & read line; kill $!"
+
+    recorder = Port.open({:spawn_executable, "/bin/sh"}, [:stderr_to_stdout, args: ["-c", record]])
+    sender = start_peer("c")
+    assert failure(on(sender, "Channels.set_limits(:gossip, block_limit: 0)")) == :invalid_argument
+    assert on(sender, "Channels.set_limits(:gossip, history: 1, block_limit: 60_000)") == :ok
+    assert failure(Channels.replay(:gossip, cursor: "?")) == :invalid_argument
+    assert failure(Channels.replay(:gossip, since: 5)) == :invalid_argument
+    assert Channels.replay(:gossip) == :ok
+
+    eventually(fn ->
+      on(sender, "Channels.broadcast(:gossip, :ready)")
+      receive do: ({:channel_message, :gossip, :ready, _} -> true), after: (50 -> false)
+    end)
+
+    on(sender, "for n <- 1..3, do: :ok = Channels.broadcast(:gossip, n, timeout: 60_000)")
+    assert_receive {:channel_message, :gossip, 1, %{cursor: cursor}}
+    for n <- 2..3, do: assert_receive({:channel_message, :gossip, ^n, _})
+    assert Channels.unsubscribe(:gossip) == :ok
+
+    eventually(fn ->
+      assert Channels.replay(:gossip, cursor: cursor, recording: "gossip", until_caught_up: true) == :ok
+      assert_receive {:channel_replay_ended, :gossip, :caught_up}
+      receive do: ({:channel_message, :gossip, 3, _} -> true), after: (0 -> false)
+    end)
+
+    assert_received {:channel_message, :gossip, 2, _}
+    refute_received {:channel_message, :gossip, 1, _}
+    assert {_, 0} = weft(~w(topics recordings end gossip --member a))
+    Port.close(recorder)
+
+    assert failure(on(sender, "Channels.set_limits(:gossip, history: 2)")) == :conflict
+
+    late =
+      Task.async(fn ->
+        :ok = Channels.subscribe(:gossip, history: 3)
+        receive do: ({:channel_message, :gossip, n, _} when n in 1..3 -> n)
+      end)
+
+    assert Task.await(late, 60_000) == 3
+    :peer.stop(sender)
   end
 
   test "a subscriber gets the history once, and its policy applies", %{peer: peer} do
@@ -508,7 +667,7 @@ defmodule Foundation.ClusterTest do
     assert [:ok, :ok] = [Messages.listen(), ProcessRegistry.register_global(:burst, self())]
 
     start =
-      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000, confirm: false] ++ &2); "
+      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000] ++ &2); "
 
     assert [[:ok], refused, :ok] =
              on(
@@ -544,7 +703,7 @@ defmodule Foundation.ClusterTest do
     {:ok, target} = ServiceRegistry.route_to_best_instance(:brief)
 
     ExUnit.CaptureLog.capture_log(fn ->
-      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, [confirm: false] ++ @wait) end)
+      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, @wait) end)
       assert failure(Enum.find(results, &(&1 != :ok))) == :not_found
       assert Messages.flush(@wait) == :ok
     end)

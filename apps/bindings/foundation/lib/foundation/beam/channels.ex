@@ -57,9 +57,72 @@ defmodule Foundation.BEAM.Channels do
     end)
   end
 
+  @doc """
+  Like `subscribe/2` for a channel's broadcasts, but begins with those that a recorder of `foundation.CHANNEL.all` has. The map
+  in each message also has a `:cursor`. `{:channel_replay_ended, channel, reason}` is the last message, with `:caught_up` or an error.
+
+  The options are `:since` (`:start`, `:last` or a `DateTime`), `:cursor` to resume after a message, `:recorder` or `:recording`
+  to choose the log, and `until_caught_up: true` to end with the log. `unsubscribe/1` ends a replay too.
+  """
+  @spec replay(channel(), keyword()) :: :ok | Cluster.error()
+  def replay(channel, opts \\ []) when channel in @channels do
+    owner = self()
+    on_lost = &send(owner, {:channel_replay_ended, channel, end_reason(&1)})
+
+    handle = [
+      bridge: @bridges[channel],
+      key: {:replay, owner},
+      on_event: &deliver(owner, "", channel, &1),
+      on_lost: on_lost
+    ]
+
+    with :ok <- Cluster.check_options(opts, [:since, :cursor, :recorder, :recording, :until_caught_up]),
+         {:ok, since} <- since(Keyword.get(opts, :since, :start)),
+         :ok <- check_recorder(opts[:recorder] || "0"),
+         choices = for(key <- [:cursor, :recorder, :recording, :until_caught_up], do: opts[key] || ""),
+         {:ok, _} <- Bridge.open(:replay, [topic(channel, "all"), since | choices], handle),
+         do: :ok
+  end
+
+  defp since(:start), do: {:ok, 0}
+  defp since(:last), do: {:ok, :last}
+  defp since(%DateTime{} = time), do: {:ok, max(DateTime.to_unix(time, :nanosecond), 0)}
+
+  defp since(other),
+    do: Cluster.error(:invalid_argument, "since must be :start, :last or a DateTime, got #{inspect(other)}")
+
+  defp check_recorder(id) do
+    if is_binary(id) and id =~ ~r/\A[[:xdigit:]]{1,16}\z/,
+      do: :ok,
+      else: Cluster.error(:invalid_argument, "recorder must be an id in hexadecimal, got #{inspect(id)}")
+  end
+
+  defp end_reason(%{context: %{weft_error: "WEFT_ECLOSED"}}), do: :caught_up
+  defp end_reason(error), do: {:error, error}
+
+  @doc """
+  Sets the limits of this BEAM's publishers on a channel. Once it has sent on the channel, a change gives `:conflict`.
+
+  A subscriber that takes no message for `:block_limit` milliseconds (no limit by default) stops holding up the sender, and
+  gets a gap. `:history` (4096) is how many delivered messages are kept for subscribers that come later.
+  """
+  @spec set_limits(channel(), keyword()) :: :ok | Cluster.error()
+  def set_limits(channel, opts) when channel in @channels do
+    with :ok <- Cluster.check_options(opts -- [block_limit: :infinity], [:block_limit, :history]) do
+      limits = [with(:infinity <- Keyword.get(opts, :block_limit, 0), do: 0), Keyword.get(opts, :history, 4096)]
+
+      if Counters.add({channel, :messages_sent}, 0) == 0 or limits == limits(channel),
+        do: :persistent_term.put({__MODULE__, channel}, limits),
+        else: Cluster.error(:conflict, "set the limits of #{inspect(channel)} before sending on it")
+    end
+  end
+
+  defp limits(channel), do: :persistent_term.get({__MODULE__, channel}, [0, 4096])
+
   @spec unsubscribe(channel()) :: :ok | Cluster.error()
   def unsubscribe(channel) when channel in @channels do
-    each_topic(channel, &Bridge.close({&1, self()}, bridge: @bridges[channel]))
+    close = &Bridge.close({&1, self()}, bridge: @bridges[channel])
+    with :ok <- close.(:replay), do: each_topic(channel, close)
   end
 
   @doc """
@@ -74,7 +137,8 @@ defmodule Foundation.BEAM.Channels do
     with {:ok, to} <- look_up(destination, timeout: max(Keyword.get(opts, :timeout, 0), 5_000)),
          {:ok, group, address} <- resolve(to),
          {:ok, binary} <- Term.encode({"#{node()}", Context.current(), message}),
-         :ok <- Bridge.run(:publish, [topic(channel, group), [<<byte_size(address)::16>>, address, binary]], opts) do
+         data = [<<byte_size(address)::16>>, address, binary],
+         :ok <- Bridge.run(:publish_with, [topic(channel, group), data | limits(channel)], opts) do
       Counters.add({channel, :messages_sent}, 1)
       Counters.add({channel, :bytes_sent}, byte_size(binary))
       :ok
@@ -156,15 +220,16 @@ defmodule Foundation.BEAM.Channels do
 
   defp look_up(destination, _opts), do: {:ok, destination}
 
-  defp deliver(_owner, address, _channel, [<<size::16, to::binary-size(size), _::binary>>])
+  defp deliver(_owner, address, _channel, [<<size::16, to::binary-size(size), _::binary>> | _])
        when to != "" and to != address,
        do: :ok
 
   defp deliver(owner, _address, channel, fields) do
-    with [<<size::16, _to::binary-size(size), binary::binary>>] <- fields,
+    with [<<size::16, _to::binary-size(size), binary::binary>> | cursor] <- fields,
          {:ok, {node, context, message}} when is_map(context) <- Term.decode(binary) do
       Counters.add({channel, :messages_received}, 1)
-      send(owner, {:channel_message, channel, message, %{node: Term.to_node(node), context: context}})
+      details = Enum.into(cursor, %{node: Term.to_node(node), context: context}, &{:cursor, &1})
+      send(owner, {:channel_message, channel, message, details})
     else
       _ ->
         Counters.add({channel, :errors}, 1)

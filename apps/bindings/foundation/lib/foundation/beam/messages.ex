@@ -28,49 +28,49 @@ defmodule Foundation.BEAM.Messages do
   def listen(pid \\ self()) when node(pid) == node(), do: Inbox.listen(pid)
 
   @doc """
-  Returns once the message is in the receiver's mailbox. While that holds `:max_queue` (1000) messages it waits, and
-  after `:timeout` (5000 ms) the error is `:backpressure`.
+  Returns once the message is in the receiver's mailbox, except in a burst. While the mailbox holds `:max_queue` (1000)
+  messages it waits, and after `:timeout` (5000 ms) the error is `:backpressure`.
 
-  With `confirm: false` a burst is much faster, and `:ok` means only that the message is accepted. After 16 messages to one
-  destination, each within 50 ms of the last, it returns as soon as the receiver has room, and reuses a name's lookup for
-  50 ms. Order is kept. If such messages are lost, that is logged, and `flush/1` or a later send or call to that receiver
-  returns the error instead of sending, with their number as `:unconfirmed` in its context.
+  A burst begins after 16 confirmed messages to one process in another BEAM, each within 10 ms of the last. The call then
+  returns once the port program has a message for which the mailbox has room. At least every 50 ms one message is confirmed
+  again. This BEAM's later messages and cluster-wide calls do not overtake a burst, and a halt does not cut it short.
+
+  If messages of a burst may be lost, that is logged, and `flush/1` or a later send or call to that destination returns the
+  error instead of sending, with their number as `:unconfirmed` in its context.
+
+  `confirm: true` waits for every message. `config :foundation, confirm_sends: true` makes that the default.
   """
   @spec send_optimized(destination(), term(), keyword()) :: :ok | Cluster.error()
-  def send_optimized(destination, message, opts \\ [])
-  def send_optimized(destination, message, confirm: false), do: send_unconfirmed(destination, message, [])
+  def send_optimized(destination, message, opts \\ []) do
+    picked = Destination.cached(destination)
 
-  def send_optimized(destination, message, opts) do
-    case Keyword.pop(opts, :confirm, true) do
-      {true, opts} ->
-        send_with_backpressure(destination, message, Keyword.put_new(opts, :strategy, :queue))
-
-      {false, opts} ->
-        with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]),
-             do: send_unconfirmed(destination, message, opts)
-
-      _other ->
-        Cluster.check_options(opts)
-    end
-  end
-
-  defp send_unconfirmed(destination, message, opts) do
-    now = :erlang.monotonic_time(:millisecond)
-    cached = Destination.cached(destination, now)
-
-    with {:ok, target} <- cached,
-         true <- Pipeline.push(target, message, Keyword.get(opts, :max_queue, @max_queue), now) do
+    with {:ok, target, _condition} <- picked,
+         true <- Pipeline.push(target, destination, message, opts) do
       :ok
     else
-      _ -> with {:ok, _} <- request(destination, cached, {:send, message}, :queue, opts), do: :ok
+      _ -> send_confirmed(destination, picked, message, opts)
     end
   end
 
-  @doc "Waits up to `:timeout` (5000 ms) until all that the caller has sent is in its receivers' mailboxes."
+  defp send_confirmed(destination, picked, message, opts) do
+    case Keyword.pop(opts, :confirm, Application.get_env(:foundation, :confirm_sends, false)) do
+      {confirm, _opts} when not is_boolean(confirm) ->
+        Cluster.check_options(confirm: confirm)
+
+      {confirm, rest} ->
+        if Keyword.get(rest, :strategy, :queue) == :queue do
+          action = if confirm, do: {:send, message}, else: {:send, message, opts}
+          with {:ok, _} <- request(destination, picked, action, :queue, Keyword.delete(rest, :strategy)), do: :ok
+        else
+          send_with_strategy(destination, picked, message, rest)
+        end
+    end
+  end
+
+  @doc "Waits up to `:timeout` (5000 ms) until this BEAM's messages are in their mailboxes, and returns a loss of the caller's."
   @spec flush(keyword()) :: :ok | Cluster.error()
   def flush(opts \\ []) do
-    with :ok <- Cluster.check_options(opts, [:timeout]),
-         do: Pipeline.close_all(Cluster.deadline(Keyword.get(opts, :timeout, @timeout_ms)))
+    with :ok <- Cluster.check_options(opts, [:timeout]), do: Pipeline.flush(Keyword.get(opts, :timeout, @timeout_ms))
   end
 
   @doc """
@@ -79,14 +79,18 @@ defmodule Foundation.BEAM.Messages do
   `:drop` and `:redirect` give it 1 s to clear.
   """
   @spec send_with_backpressure(destination(), term(), keyword()) :: :ok | Cluster.error()
-  def send_with_backpressure(destination, message, opts \\ []) do
+  def send_with_backpressure(destination, message, opts \\ []),
+    do: send_with_strategy(destination, Destination.cached(destination), message, opts)
+
+  defp send_with_strategy(destination, picked, message, opts) do
     case Keyword.pop(opts, :strategy, :drop) do
       {{:redirect, other}, opts} ->
-        with {:error, %{error_type: :backpressure}} <- send_with_backpressure(destination, message, opts),
+        with {:error, %{error_type: :backpressure, context: context}} when not is_map_key(context, :unconfirmed) <-
+               send_with_strategy(destination, picked, message, opts),
              do: send_with_backpressure(other, message, opts)
 
       {strategy, opts} when strategy in [:drop, :queue] ->
-        with {:ok, _} <- request(destination, nil, {:send, message}, strategy, opts), do: :ok
+        with {:ok, _} <- request(destination, picked, {:send, message}, strategy, opts), do: :ok
 
       _other ->
         Cluster.error(:invalid_argument, "strategy must be :drop, :queue or {:redirect, destination}")
@@ -98,35 +102,57 @@ defmodule Foundation.BEAM.Messages do
   server exits. The server gets the caller's context by `Foundation.Distributed.Context.with_caller/2`.
   """
   @spec call(destination(), term(), keyword()) :: {:ok, term()} | Cluster.error()
-  def call(destination, request, opts \\ []) do
-    # A name may have passed to another process since the last call.
-    cached = if is_pid(destination), do: Destination.cached(destination, Cluster.deadline(0))
-    request(destination, cached, {:call, request}, :queue, opts)
-  end
+  def call(destination, request, opts \\ []),
+    do: request(destination, Destination.cached(destination), {:call, request}, :queue, opts)
 
   @doc "In `handle_call/3`: the milliseconds for which the caller of `call/3` still waits. `:infinity` for other callers."
   @spec time_left(GenServer.from()) :: timeout()
-  def time_left({_pid, [_alias, Context, _context, deadline]}), do: Cluster.time_left(deadline)
+  def time_left({_pid, [_alias, Context, _context, deadline, _number]}), do: Cluster.time_left(deadline)
   def time_left(_from), do: :infinity
 
-  defp request(destination, cached, action, strategy, opts) do
-    with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]),
-         timeout = Keyword.get(opts, :timeout, @timeout_ms),
-         deadline = Cluster.deadline(timeout),
-         look_up = fn -> Destination.resolve(destination, timeout: Cluster.time_left(deadline)) end,
-         {:ok, target} <- cached || retry(look_up, &no_leader?/1, connect_deadline(deadline)),
-         {:ok, atoms} <- Pipeline.close(target, deadline) do
-      terms = %{max_queue: Keyword.get(opts, :max_queue, @max_queue), timeout: timeout, atoms: cached && atoms}
-      attempt = fn -> attempt(target, action, terms, Cluster.time_left(deadline)) end
+  @doc "In `handle_call/3` or later: false once the caller of `call/3` has timed out or exited. True for other callers."
+  @spec caller_waiting?(GenServer.from()) :: boolean()
+  def caller_waiting?({pid, [_alias, Context, _context, deadline, number]}),
+    do: Cluster.time_left(deadline) != 0 and Inbox.waiting?(pid, number)
 
-      case with_strategy(strategy, fn -> when_connected(attempt, deadline) end, deadline) do
-        :noproc when cached != nil ->
-          Destination.forget(destination)
-          request(destination, nil, action, strategy, Keyword.put(opts, :timeout, Cluster.time_left(deadline)))
+  def caller_waiting?(_from), do: true
 
-        outcome ->
-          result(outcome)
+  # The action {:send, message, options} may begin or continue a burst.
+  defp request(destination, picked, action, strategy, opts) do
+    with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]), :ok <- Pipeline.check(destination) do
+      if tuple_size(action) == 2, do: Pipeline.end_burst()
+      deadline = Cluster.deadline(Keyword.get(opts, :timeout, @timeout_ms))
+      max_queue = Keyword.get(opts, :max_queue, @max_queue)
+
+      request = %{
+        destination: destination,
+        action: action,
+        strategy: strategy,
+        max_queue: max_queue,
+        deadline: deadline
+      }
+
+      with {:ok, {_beam, _address} = target, condition} <- picked,
+           outcome when outcome not in [:moved, :noproc] <- deliver(request, target, condition) do
+        result(outcome)
+      else
+        _ -> look_up_and_deliver(request, picked)
       end
+    end
+  end
+
+  defp look_up_and_deliver(%{deadline: deadline} = request, picked) do
+    look_up = fn -> Destination.resolve(request.destination, picked, timeout: Cluster.time_left(deadline)) end
+
+    with {:ok, target, _condition} <- retry(look_up, &no_leader?/1, connect_deadline(deadline)),
+         do: result(deliver(request, target, []))
+  end
+
+  defp deliver(%{deadline: deadline} = request, target, condition) do
+    with :ok <- if(is_pid(target), do: :ok, else: Pipeline.await(request.destination, target, deadline)) do
+      terms = Map.put(request, :condition, condition)
+      attempt = fn -> attempt(target, request.action, terms, Cluster.time_left(deadline)) end
+      with_strategy(request.strategy, fn -> when_connected(attempt, deadline) end, deadline)
     end
   end
 
@@ -163,7 +189,7 @@ defmodule Foundation.BEAM.Messages do
   end
 
   defp attempt(pid, action, terms, timeout) when is_pid(pid),
-    do: Inbox.deliver(pid, action, terms.max_queue, timeout, Context.current())
+    do: Inbox.deliver(pid, {elem(action, 0), elem(action, 1)}, terms.max_queue, timeout, Context.current())
 
   defp attempt(target, {:call, _} = action, terms, timeout) do
     entries = for entry <- Map.to_list(Context.current()), {:ok, binary} <- [Term.encode(entry)], do: binary
@@ -171,40 +197,34 @@ defmodule Foundation.BEAM.Messages do
     with {:answer, answer} <- ask(target, action, terms, timeout, trailer), do: decode_reply(answer)
   end
 
-  # `atoms` is nil outside a burst, and then the sender asks for no credit.
-  defp attempt(target, {:send, message} = action, terms, timeout) do
-    sender = if terms.atoms, do: sender_id(), else: ""
+  defp attempt(target, {:send, _} = action, terms, timeout) do
+    with {:answer, answer} <- ask(target, action, terms, timeout, ""),
+         {:ok, outcome} <- Term.decode(answer),
+         do: outcome
+  end
 
-    with {:answer, answer} <- ask(target, action, terms, timeout, sender),
+  defp attempt(target, {:send, message, opts}, terms, timeout) do
+    pipeline = Pipeline.next(target)
+    sender = if Pipeline.burst?(pipeline), do: Cluster.id() <> List.to_string(:erlang.pid_to_list(self())), else: ""
+
+    with {:answer, answer} <- ask(target, {:send, message}, terms, timeout, sender),
          {:ok, outcome, trailer} <- Term.split(answer) do
-      with <<credit::32>> when credit > 0 <- trailer,
-           {:ok, _binary, atoms} <- Term.encode(message, terms.atoms),
-           do: Pipeline.open(target, credit, terms.max_queue, atoms, &send_batch(target, &1, terms, sender))
-
+      # A receiver that runs weft 0.2.0 gives no credit.
+      credit = if byte_size(trailer) == 4, do: :binary.decode_unsigned(trailer), else: 0
+      Pipeline.confirmed(pipeline, target, credit, {terms.destination, message, opts})
       outcome
     end
   end
 
-  defp sender_id, do: Cluster.id() <> List.to_string(:erlang.pid_to_list(self()))
-
-  # No caller waits for a batch, so a short timeout would only lose it.
-  defp send_batch(target, binaries, terms, sender) do
-    deadline = Cluster.deadline(max(terms.timeout, @timeout_ms))
-
-    attempt = fn ->
-      with {:answer, answer} <- ask(target, {:batch, binaries}, terms, Cluster.time_left(deadline), sender),
-           {:ok, outcome} <- Term.decode(answer),
-           do: outcome
-    end
-
-    with {:ok, nil} <- result(with_strategy(:queue, fn -> when_connected(attempt, deadline) end, deadline)), do: :ok
-  end
-
   defp ask({beam, address}, action, terms, timeout, trailer) do
     with {:ok, binary} <- Term.encode({address, action, terms.max_queue, timeout}) do
-      case exchange([Inbox.name(beam), [binary, trailer]], bridge: Inbox.Bridge, timeout: timeout) do
+      operation = if terms.condition == [], do: :request, else: :request_if
+      opts = [bridge: Inbox.Bridge, timeout: timeout, cancel: elem(action, 0) == :call]
+
+      case exchange(operation, [Inbox.name(beam), [binary, trailer] | terms.condition], opts) do
         {:ok, [[answer]]} -> {:answer, answer}
         {:ok, [["unconnected", reason]]} -> {:unconnected, reason}
+        {:ok, [["moved", _name]]} -> :moved
         failure -> failure
       end
     end
@@ -226,18 +246,14 @@ defmodule Foundation.BEAM.Messages do
   end
 
   # This host may not have heard yet that the other BEAM listens.
-  defp exchange(args, opts) do
-    with {:error, %{error_type: :not_found}} <- Bridge.call(:request, args, opts),
-         :ok <- Bridge.run(:sync, [], opts),
-         {:error, %{error_type: :not_found}} <- Bridge.call(:request, args, opts),
+  defp exchange(operation, args, opts) do
+    with {:error, %{error_type: :not_found}} <- Bridge.call(operation, args, opts),
+         :ok <- Bridge.run(:sync, [], Keyword.delete(opts, :cancel)),
+         {:error, %{error_type: :not_found}} <- Bridge.call(operation, args, opts),
          do: :noproc
   end
 
   defp result({tag, _} = result) when tag in [:ok, :error], do: result
   defp result({:unconnected, reason}), do: Cluster.error(:cluster_unavailable, "nothing was sent: #{reason}")
-  defp result(:full), do: Cluster.error(:backpressure, "the receiver's mailbox is full, so nothing was sent")
-  defp result(:noproc), do: Cluster.error(:not_found, "the receiver has exited, or has not called Messages.listen/1")
-  defp result(:timeout), do: Cluster.error(:timeout, "the server has not replied in time")
-  defp result(:exit), do: Cluster.error(:canceled, "the server has exited during the call")
-  defp result(_other), do: Cluster.error(:unsafe_term, "the receiver lacks an atom, or has replied with a function")
+  defp result(outcome), do: Inbox.error(outcome)
 end

@@ -22,10 +22,13 @@ defmodule Foundation.Cluster.Bridge do
   @type result :: {:ok, [list()]} | Cluster.error()
   @type argument :: iodata() | atom() | integer()
 
-  @doc "Returns the rows of an operation. Options: `:timeout`, `:bridge`, and `:dedicated` for a port of its own."
+  @doc """
+  Returns the rows of an operation. Options: `:timeout`, `:bridge`, `:dedicated` for a port of its own, and `:cancel` to
+  cancel a request to another BEAM if the caller exits.
+  """
   @spec call(atom(), [argument()], keyword()) :: result()
   def call(op, args, opts \\ []) do
-    with {:ok, _id, rows} <- submit(op, args, opts, %{}), do: {:ok, rows}
+    with {:ok, _id, rows} <- submit(op, args, opts, %{cancel: opts[:cancel]}), do: {:ok, rows}
   end
 
   @doc "Like `call/3`, for an operation that has no rows."
@@ -40,6 +43,10 @@ defmodule Foundation.Cluster.Bridge do
     frame = encode([@no_reply_id, op, deadline(@timeout) | args])
     with :ok <- check_size(frame), do: GenServer.cast(bridge, {:command, frame})
   end
+
+  @doc "The start of a frame that has no reply, for a caller that writes to the port itself."
+  @spec command(atom(), [argument()], timeout()) :: binary()
+  def command(op, args, timeout), do: IO.iodata_to_binary(encode([@no_reply_id, op, deadline(timeout) | args]))
 
   @doc """
   Opens a handle. Besides those of `call/3`, the options are:
@@ -58,6 +65,7 @@ defmodule Foundation.Cluster.Bridge do
 
   @spec close(term(), keyword()) :: :ok | Cluster.error()
   def close(key, opts \\ []) do
+    Cluster.Pipeline.fence()
     with {:ok, _id, _rows} <- request(opts[:bridge] || __MODULE__, {:close, key}), do: :ok
   end
 
@@ -66,6 +74,8 @@ defmodule Foundation.Cluster.Bridge do
     with :ok <- Cluster.check_options(opts),
          encode = if(is_function(args), do: fn -> encode(args.()) end, else: constant(encode(args))),
          :ok <- if(is_list(args), do: check_size(encode.()), else: :ok) do
+      # Lookups tell nobody of earlier messages, and Foundation.BEAM.Messages keeps its own order.
+      if op != :instances and opts[:bridge] != Cluster.Inbox.Bridge, do: Cluster.Pipeline.fence()
       defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
       defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
       deadline = deadline(Keyword.get(opts, :timeout, @timeout))
@@ -130,6 +140,8 @@ defmodule Foundation.Cluster.Bridge do
     end
   end
 
+  def handle_call({:port, key}, _from, state), do: {:reply, state.requests[state.keys[key]][:port], state}
+
   def handle_call({:close, key}, from, state) do
     case find(state, key) do
       {id, %{port: port}} when port != nil -> {:noreply, remove(state, id, from)}
@@ -157,7 +169,12 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   def handle_info({:DOWN, monitor, :process, _pid, _reason}, state) do
-    {:noreply, remove(state, state.monitors[monitor], nil)}
+    id = state.monitors[monitor]
+
+    with %{cancel: true, port: port} when port != nil <- state.requests[id],
+         do: send(port, {self(), {:command, command(:cancel, [id], :infinity)}})
+
+    {:noreply, remove(state, id, nil)}
   end
 
   def handle_info(:retry, state) do
@@ -198,7 +215,7 @@ defmodule Foundation.Cluster.Bridge do
   defp find(state, key), do: if(id = state.keys[key], do: {id, state.requests[id]})
 
   defp add(%{next_id: id} = state, request) do
-    monitor = if request.handle or request.dedicated, do: Process.monitor(request.owner)
+    monitor = if request.handle || request.dedicated || request[:cancel], do: Process.monitor(request.owner)
     monitors = if monitor, do: Map.put(state.monitors, monitor, id), else: state.monitors
     requests = Map.put(state.requests, id, Map.put(request, :monitor, monitor))
     keys = if request.key, do: Map.put(state.keys, request.key, id), else: state.keys

@@ -2,38 +2,42 @@
 defmodule Foundation.Cluster.Destination do
   @moduledoc false
   # Finds the process that a destination of Foundation.BEAM.Messages stands for. A lookup crosses the port program, so
-  # a process that sends a burst to one destination keeps the result for a moment, in its process dictionary.
+  # a process keeps the result in its process dictionary. For a name it also keeps a condition, by which the port program
+  # checks that the lookup would still have that result when it sends a request.
   alias Foundation.Cluster
   alias Foundation.Cluster.{Counters, Identifier, Inbox, Instance}
   alias Foundation.Distributed.Discovery
 
-  @burst_messages 16
-  @keep_ms 50
-  @entries_max 64
+  @entries_max 256
 
-  @type result :: {:ok, Inbox.target() | pid()} | Cluster.error()
+  @typedoc "The last arguments of the operation `request_if`, or none."
+  @type condition :: [binary()]
+  @type found :: {:ok, Inbox.target() | pid(), condition()}
 
-  @doc "The target, if the caller is in a burst and has looked it up recently."
-  @spec cached(term(), integer()) :: result() | nil
-  def cached(destination, now) do
+  @doc "A target from the caller's last lookup."
+  @spec cached(term()) :: found() | Cluster.error() | nil
+  def cached(destination) do
     case Process.get(__MODULE__) do
-      %{^destination => {_count, expires, [_ | _] = targets}} when now < expires -> pick(destination, targets)
+      %{^destination => {targets, condition}} -> with {:ok, to} <- pick(destination, targets), do: {:ok, to, condition}
       _ -> nil
     end
   end
 
-  @spec forget(term()) :: term()
-  def forget(destination), do: Process.put(__MODULE__, Map.delete(Process.get(__MODULE__, %{}), destination))
-
-  @doc "Looks the target up, and counts that towards a burst."
-  @spec resolve(term(), keyword()) :: result()
-  def resolve(destination, opts) do
+  @doc "Looks the target up. It keeps the one that `cached/1` has picked if it can, so that no instance loses its turn."
+  @spec resolve(term(), found() | Cluster.error() | nil, keyword()) :: found() | Cluster.error()
+  def resolve(destination, picked, opts) do
     if is_pid(destination) and Identifier.local?(destination) do
-      {:ok, destination}
+      {:ok, destination, []}
     else
-      with {:ok, targets} <- targets(destination, opts) do
-        remember(destination, targets, Cluster.deadline(0))
-        pick(destination, targets)
+      entries = Map.delete(Process.get(__MODULE__, %{}), destination)
+      entries = if map_size(entries) < @entries_max, do: entries, else: %{}
+      Process.put(__MODULE__, entries)
+
+      with {:ok, targets, condition} <- targets(destination, opts),
+           kept = Enum.find(targets, &(picked != nil and &1 == {:ok, elem(picked, 1)})),
+           {:ok, target} <- kept || pick(destination, targets) do
+        Process.put(__MODULE__, Map.put(entries, destination, {targets, condition}))
+        {:ok, target, condition}
       end
     end
   end
@@ -60,37 +64,36 @@ defmodule Foundation.Cluster.Destination do
     end
   end
 
-  defp remember(destination, targets, now) do
-    recent? = &match?({_count, expires, _targets} when now < expires + @keep_ms, &1)
-    entries = Process.get(__MODULE__, %{})
-    entries = if map_size(entries) < @entries_max, do: entries, else: Map.filter(entries, &recent?.(elem(&1, 1)))
-    count = if recent?.(entries[destination]), do: elem(entries[destination], 0) + 1, else: 1
-    entry = if count >= @burst_messages, do: {count, now + @keep_ms, targets}, else: {count, now, []}
-    Process.put(__MODULE__, Map.put(entries, destination, entry))
-  end
-
   defp pick(_destination, [target]), do: target
   defp pick({:service, name}, targets), do: Enum.at(targets, rem(Counters.add({:route, name}, 1), length(targets)))
 
-  defp targets(pid, opts) when is_pid(pid), do: with({:ok, _} = found <- locate(pid, opts), do: {:ok, [found]})
-  defp targets(%Instance{} = instance, _opts), do: {:ok, [target(instance)]}
+  defp targets(pid, opts) when is_pid(pid), do: with({:ok, _} = found <- locate(pid, opts), do: {:ok, [found], []})
+  defp targets(%Instance{} = instance, _opts), do: {:ok, [target(instance)], []}
 
   defp targets({:service, name}, opts) do
     case Discovery.find([service_type: "#{name}"], opts) do
       {:ok, []} -> Cluster.error(:not_found, "the service #{name} has no healthy instance that fits")
-      {:ok, instances} -> {:ok, Enum.map(instances, &target/1)}
+      {:ok, instances} -> {:ok, Enum.map(instances, &target/1), condition("services", name, "healthy", instances)}
       error -> error
     end
   end
 
   defp targets({:global, name}, opts) do
-    with {:ok, instance} <- Cluster.ProcessRegistry.lookup_instance(name, opts), do: targets(instance, opts)
+    with {:ok, instance} <- Cluster.ProcessRegistry.lookup_instance(name, opts),
+         do: {:ok, [target(instance)], condition("processes", name, "any", [instance])}
   end
 
   defp targets(other, _opts) do
     text = "a destination is a pid, an instance, {:service, name} or {:global, name}, got #{inspect(other)}"
     Cluster.error(:invalid_argument, text)
   end
+
+  defp condition(kind, name, filter, instances),
+    do: [
+      Cluster.registry_name(kind, name),
+      filter,
+      for(%{token: token} <- instances, into: "", do: <<token::native-64>>)
+    ]
 
   defp target(%Instance{beam: nil, name: name}), do: Cluster.error(:not_found, "#{name} is not an Erlang process")
 

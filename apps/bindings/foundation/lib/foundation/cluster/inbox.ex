@@ -4,9 +4,12 @@ defmodule Foundation.Cluster.Inbox do
   # The receiving side of Foundation.BEAM.Messages. Only listeners are reachable: a message to a system process could
   # run any code.
   #
-  # A request is {address, {:send | :call | :batch, content}, max_queue, timeout}. Its trailer (see Term.split/1) is the
+  # A request is {address, {:send | :call, content}, max_queue, timeout}. Its trailer (see Term.split/1) is the
   # id of a sender that wants credit, or the entries of a caller's context. The trailer of an answer is the credit, or the
   # names of the atoms in a reply.
+  #
+  # A sender with credit sends batches: each message follows its batch_header/2 and its 32-bit size. The answer is empty, or
+  # has what was not delivered, as %{pipeline => {messages, reason}}.
   use GenServer
   alias Foundation.Cluster
   alias Foundation.Cluster.{Bridge, Instance, Term}
@@ -26,11 +29,28 @@ defmodule Foundation.Cluster.Inbox do
   @spec name(String.t()) :: String.t()
   def name(beam), do: Cluster.registry_name("cluster", "inbox-#{beam}")
 
+  @spec batch_header(pos_integer(), String.t()) :: binary()
+  def batch_header(pipeline, address), do: <<?B, pipeline::64, byte_size(address)::16, address::binary>>
+
+  @doc "The error for an outcome of a delivery."
+  @spec error(term()) :: Cluster.error()
+  def error(:full), do: Cluster.error(:backpressure, "the receiver's mailbox is full, so nothing was sent")
+  def error(:noproc), do: Cluster.error(:not_found, "the receiver has exited, or has not called Messages.listen/1")
+  def error(:timeout), do: Cluster.error(:timeout, "the server has not replied in time")
+  def error(:exit), do: Cluster.error(:canceled, "the server has exited during the call")
+  def error(_other), do: Cluster.error(:unsafe_term, "the receiver lacks an atom, or has replied with a function")
+
+  @doc "Whether the caller of a call may still be waiting. `number` is `nil` if the caller is local."
+  @spec waiting?(pid(), integer() | nil) :: boolean()
+  def waiting?(pid, nil), do: Process.alive?(pid)
+  def waiting?(_pid, number), do: Bridge.call(:check_call, [number], bridge: @bridge) != {:ok, [[0]]}
+
   @spec listen(pid()) :: :ok | Cluster.error()
   def listen(pid), do: Bridge.request(__MODULE__, {:listen, pid})
 
-  @spec deliver(pid(), {:send | :call, term()}, pos_integer(), timeout(), map()) :: {:ok, term()} | atom()
-  def deliver(pid, {kind, message}, max_queue, timeout, context) do
+  @spec deliver(pid(), {:send | :call, term()}, pos_integer(), timeout(), map(), integer() | nil) ::
+          {:ok, term()} | atom()
+  def deliver(pid, {kind, message}, max_queue, timeout, context, number \\ nil) do
     case Process.info(pid, :message_queue_len) do
       nil ->
         :noproc
@@ -39,7 +59,7 @@ defmodule Foundation.Cluster.Inbox do
         :full
 
       _ when kind == :call ->
-        call(pid, message, timeout, context)
+        call(pid, message, timeout, [Context, context, Cluster.deadline(timeout), number])
 
       _ ->
         send(pid, message)
@@ -47,12 +67,12 @@ defmodule Foundation.Cluster.Inbox do
     end
   end
 
-  defp call(pid, _message, _timeout, _context) when pid == self(), do: :exit
+  defp call(pid, _message, _timeout, _tag) when pid == self(), do: :exit
 
   # As GenServer.call/3, with more in the tag. OTP's behaviours reply to the alias at its head.
-  defp call(pid, message, timeout, context) do
+  defp call(pid, message, timeout, tag) do
     monitor = :erlang.monitor(:process, pid, alias: :demonitor)
-    send(pid, {:"$gen_call", {self(), [[:alias | monitor], Context, context, Cluster.deadline(timeout)]}, message})
+    send(pid, {:"$gen_call", {self(), [[:alias | monitor] | tag]}, message})
     with :timeout <- await_reply(monitor, timeout), do: await_reply(monitor, 0)
   end
 
@@ -78,7 +98,7 @@ defmodule Foundation.Cluster.Inbox do
     server = self()
     opts = [bridge: @bridge, key: :serve, reopen: true, on_event: &send(server, {:request, &1})]
 
-    case Bridge.open(:serve, [name(Cluster.id())], opts) do
+    case Bridge.open(:serve_with_deadlines, [name(Cluster.id())], opts) do
       {:ok, _} ->
         unless Map.has_key?(listeners, pid), do: Process.monitor(pid)
         {:reply, :ok, Map.put_new(listeners, pid, %{})}
@@ -89,12 +109,19 @@ defmodule Foundation.Cluster.Inbox do
   end
 
   @impl true
-  def handle_info({:request, [number, binary]}, listeners) do
+  def handle_info({:request, [number, <<?B, _::binary>> = batch, _deadline]}, listeners) do
+    lost = deliver_batch(batch, {nil, nil}, listeners, %{})
+    :ok = Bridge.cast(:answer, [number, if(lost == %{}, do: "", else: :erlang.term_to_binary(lost))], @bridge)
+    {:noreply, listeners}
+  end
+
+  def handle_info({:request, [number, binary, deadline]}, listeners) do
     with {:ok, {address, {kind, content}, max_queue, timeout}, trailer}
-         when is_binary(address) and kind in [:send, :call, :batch] and is_integer(max_queue) and
+         when is_binary(address) and kind in [:send, :call] and is_integer(max_queue) and
                 (timeout in 0..0xFFFFFFFF or timeout == :infinity) <- Term.split(binary),
          pid = Instance.decode_pid(address),
          {:ok, grants} <- Map.fetch(listeners, pid) do
+      timeout = if deadline == 0, do: timeout, else: min(timeout, max(deadline - System.os_time(:millisecond), 0))
       request = %{number: number, pid: pid, max_queue: max_queue, timeout: timeout, trailer: trailer}
       {:noreply, %{listeners | pid => accept(kind, content, request, grants)}}
     else
@@ -115,27 +142,21 @@ defmodule Foundation.Cluster.Inbox do
     outcome = deliver(pid, {:send, message}, request.max_queue, 0, %{})
     now = Cluster.deadline(0)
     others = Map.filter(grants, fn {holder, {_messages, expires}} -> holder != sender and expires > now end)
-    credit = if outcome == {:ok, nil} and byte_size(sender) in 1..64, do: credit(request, others), else: 0
+    wants_credit? = outcome == {:ok, nil} and byte_size(sender) in 1..64
+    credit = if wants_credit?, do: credit(request, others), else: 0
     answer(request.number, outcome, <<credit::32>>)
-    if credit > 0, do: Map.put(others, :binary.copy(sender), {credit, now + 2 * credit_ms()}), else: others
+    if wants_credit?, do: Map.put(others, :binary.copy(sender), {credit, now + 2 * credit_ms()}), else: others
   end
 
-  defp accept(:batch, binaries, %{pid: pid, trailer: sender} = request, grants) do
-    outcome = if Process.alive?(pid), do: deliver_all(pid, binaries), else: :noproc
-    answer(request.number, outcome, "")
-
-    case grants do
-      %{^sender => {left, expires}} when outcome == {:ok, nil} ->
-        %{grants | sender => {max(left - length(binaries), 0), expires}}
-
-      _ ->
-        grants
-    end
+  defp accept(:call, _message, %{timeout: 0} = request, grants) do
+    answer(request.number, :timeout, "")
+    grants
   end
 
   defp accept(:call, message, request, grants) do
     spawn(fn ->
-      outcome = deliver(request.pid, {:call, message}, request.max_queue, request.timeout, context(request.trailer))
+      %{pid: pid, max_queue: max_queue, timeout: timeout} = request
+      outcome = deliver(pid, {:call, message}, max_queue, timeout, context(request.trailer), request.number)
 
       case Term.encode(outcome, %{}) do
         {:ok, binary, atoms} ->
@@ -150,27 +171,41 @@ defmodule Foundation.Cluster.Inbox do
     grants
   end
 
-  # A part of the room is left for senders that have no credit yet.
+  # Senders get equal shares, and a part of the room is left for those that have no credit yet.
   defp credit(request, others) do
     {_, length} = Process.info(request.pid, :message_queue_len) || {nil, request.max_queue}
     room = request.max_queue - length - Enum.sum(for {_sender, {messages, _expires}} <- others, do: messages)
-    div(room * 3, 4) |> min(@credit_max) |> max(0)
+    div(min(room, div(request.max_queue, map_size(others) + 1)) * 3, 4) |> min(@credit_max) |> max(0)
   end
 
-  defp deliver_all(_pid, []), do: {:ok, nil}
+  defp deliver_batch("", _receiver, _listeners, lost), do: lost
 
-  defp deliver_all(pid, [binary | rest]) do
-    case Term.split(binary) do
-      {:ok, message, _trailer} ->
-        send(pid, message)
-        deliver_all(pid, rest)
+  defp deliver_batch(
+         <<?B, id::64, n::16, address::binary-size(n), size::32, binary::binary-size(size), rest::binary>>,
+         receiver,
+         listeners,
+         lost
+       ) do
+    receiver = if elem(receiver, 0) == address, do: receiver, else: {address, listener(address, listeners)}
 
-      {:error, _} ->
-        :unsafe_term
+    # The copy keeps a message's binaries from holding the whole batch in memory.
+    with {_address, pid} when pid != nil and not is_map_key(lost, id) <- receiver,
+         {:ok, message} <- Term.decode(:binary.copy(binary)) do
+      send(pid, message)
+      deliver_batch(rest, receiver, listeners, lost)
+    else
+      failure ->
+        first = {1, if(match?({:error, _}, failure), do: :unsafe_term, else: :noproc)}
+        deliver_batch(rest, receiver, listeners, Map.update(lost, id, first, &put_elem(&1, 0, elem(&1, 0) + 1)))
     end
   end
 
-  defp deliver_all(_pid, _malformed), do: :unsafe_term
+  defp deliver_batch(_malformed, _receiver, _listeners, _lost), do: :unsafe_term
+
+  defp listener(address, listeners) do
+    pid = Instance.decode_pid(address)
+    if is_map_key(listeners, pid) and Process.alive?(pid), do: pid
+  end
 
   # An entry with an atom that this BEAM lacks is left out, instead of failing the call.
   defp context(""), do: %{}

@@ -1,146 +1,238 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Foundation.Cluster.Pipeline do
   @moduledoc false
-  # Messages that are sent without waiting for their confirmation, on credit from the receiver's BEAM. Each grant of
-  # credit has a process, which sends what has accumulated as one request, and one request at a time. The sender keeps its
-  # pipelines in its process dictionary, and closes one before it sends to that target in any other way.
+  # Messages that are sent without waiting for their confirmation, on credit from the receiver's BEAM. The sender writes
+  # each to the port program (c_src/batch.c), which keeps the order of all senders and outlives a halt of this BEAM.
+  #
+  # A sender has a pipeline for each target in its process dictionary. Until the port program has reported a message, it
+  # counts in the table of this module's name, as {id, count, sender, destination, target}. A loss waits for its sender in
+  # the other table, as {{sender, id}, count, destination, target, error}.
+  use Agent
   require Logger
   alias Foundation.Cluster
-  alias Foundation.Cluster.{Inbox, Term}
+  alias Foundation.Cluster.{Bridge, Inbox, Term}
 
-  @enforce_keys [:pid, :counters, :expires, :max_queue, :atoms]
-  defstruct @enforce_keys
+  @enforce_keys [:streak, :atomics, :atoms]
+  defstruct @enforce_keys ++ [:destination, :opts, :expires, :port, :row, :command, :header]
 
-  @supervisor __MODULE__.Supervisor
-  @bytes_per_credit 4_096
+  @bridge Inbox.Bridge
+  @losses __MODULE__.Losses
+  @burst_messages 16
+  @pause_ms 10
+  @bytes_per_credit 1_024
   @message_max_bytes 65_536
   @atoms_max 1_024
   @pipelines_max 64
-  # Positions in `counters`.
+  # Positions in `atomics`.
   @credit 1
-  @unconfirmed 2
+  @last_send_ms 2
 
-  @type atoms :: %{atom() => true}
+  @opaque t :: %__MODULE__{}
 
-  @spec child_spec(term()) :: Supervisor.child_spec()
-  def child_spec(_arg), do: Task.Supervisor.child_spec(name: @supervisor)
-
-  @doc "`atoms` are those that the receiver has. `transmit` sends a list of encoded messages."
-  @spec open(Inbox.target(), pos_integer(), pos_integer(), atoms(), ([binary()] -> :ok | Cluster.error())) :: :ok
-  def open(target, credit, max_queue, atoms, transmit) do
-    {owner, counters} = {self(), :atomics.new(2, [])}
-    :atomics.put(counters, @credit, credit)
-
-    {:ok, pid} =
-      Task.Supervisor.start_child(@supervisor, fn -> run(Process.monitor(owner), counters, transmit, :ok) end)
-
-    expires = Cluster.deadline(Inbox.credit_ms())
-    pipeline = %__MODULE__{pid: pid, counters: counters, expires: expires, max_queue: max_queue, atoms: atoms}
-    Process.put(__MODULE__, Map.put(prune(all()), target, pipeline))
-    :ok
-  catch
-    :exit, _application_stopped -> :ok
+  @spec start_link(term()) :: Agent.on_start()
+  def start_link(_arg) do
+    create = fn -> for name <- [__MODULE__, @losses], do: :ets.new(name, [:named_table, :public, :ordered_set]) end
+    Agent.start_link(create, name: __MODULE__)
   end
 
-  @doc "False if the message needs a confirmation: there is no credit, it is large, or the receiver may lack an atom."
-  @spec push(Inbox.target() | pid(), term(), pos_integer(), integer()) :: boolean()
-  def push(target, message, max_queue, now) do
-    with %{^target => %{max_queue: ^max_queue, expires: expires, atoms: atoms} = pipeline} when now < expires <- all(),
+  @doc "Counts a confirmed message, and takes back the caller's credit for the target."
+  @spec next(Inbox.target()) :: t()
+  def next(target) do
+    now = Cluster.deadline(0)
+
+    case all() do
+      %{^target => %{atomics: atomics, atoms: atoms} = pipeline} ->
+        :atomics.put(atomics, @credit, 0)
+        streak = if now - :atomics.get(atomics, @last_send_ms) < @pause_ms, do: pipeline.streak + 1, else: 1
+        %__MODULE__{streak: streak, atomics: atomics, atoms: if(map_size(atoms) < @atoms_max, do: atoms, else: %{})}
+
+      _ ->
+        %__MODULE__{streak: 1, atomics: :atomics.new(2, []), atoms: %{}}
+    end
+  end
+
+  @spec burst?(t()) :: boolean()
+  def burst?(pipeline), do: pipeline.streak >= @burst_messages
+
+  @doc "Stores the result of `next/1` once its message is confirmed, with the credit that came with the confirmation."
+  @spec confirmed(t(), Inbox.target(), non_neg_integer(), {term(), term(), keyword()}) :: :ok
+  def confirmed(pipeline, target, credit, {destination, message, opts}) do
+    pipeline =
+      with true <- credit > 0,
+           {:ok, _binary, atoms} <- Term.encode(message, pipeline.atoms),
+           port when is_port(port) <- watch() do
+        :atomics.put(pipeline.atomics, @credit, credit)
+        open(%{pipeline | atoms: atoms, port: port, destination: destination, opts: opts}, target)
+      else
+        _ -> pipeline
+      end
+
+    :atomics.put(pipeline.atomics, @last_send_ms, Cluster.deadline(0))
+    Process.put(__MODULE__, Map.put(prune(all()), target, pipeline))
+    :ok
+  end
+
+  defp open(pipeline, {beam, address} = target) do
+    id = System.unique_integer([:positive, :monotonic])
+
+    %{
+      pipeline
+      | expires: Cluster.deadline(Inbox.credit_ms()),
+        row: {id, 0, self(), pipeline.destination, target},
+        command: Bridge.command(:enqueue, [Inbox.name(beam), id], Keyword.get(pipeline.opts, :timeout, 0)),
+        header: Inbox.batch_header(id, address)
+    }
+  end
+
+  defp watch do
+    with owner when is_pid(owner) <- Process.whereis(__MODULE__),
+         opts = [bridge: @bridge, owner: owner, key: __MODULE__, on_event: &report/1, on_lost: &lose_all/1],
+         {:ok, _} <- Bridge.open(:watch_batches, [], opts),
+         do: Bridge.request(@bridge, {:port, __MODULE__})
+  end
+
+  @doc """
+  False if the message needs a confirmation: the sender has paused or has no credit, the message is large, or the receiver
+  may lack one of its atoms.
+  """
+  @spec push(Inbox.target() | pid(), term(), term(), keyword()) :: boolean()
+  def push(target, destination, message, opts) do
+    with %{^target => %{destination: ^destination, opts: ^opts, atoms: atoms, atomics: atomics} = pipeline} <- all(),
+         now = :erlang.monotonic_time(:millisecond),
+         true <- now < pipeline.expires and now - :atomics.get(atomics, @last_send_ms) < @pause_ms,
          {:ok, binary, used} when map_size(used) == map_size(atoms) <- Term.encode(message, atoms),
          size when size <= @message_max_bytes <- byte_size(binary),
-         true <- :atomics.sub_get(pipeline.counters, @credit, 1 + div(size, @bytes_per_credit)) >= 0 do
-      :atomics.add(pipeline.counters, @unconfirmed, 1)
-      send(pipeline.pid, binary)
-      true
+         true <- :atomics.sub_get(atomics, @credit, 1 + div(size, @bytes_per_credit)) >= 0 do
+      :atomics.put(atomics, @last_send_ms, now)
+      write(pipeline, binary)
     else
       _ -> false
     end
   end
 
-  @doc "Waits until the target has all messages, and returns the atoms that it is known to have."
-  @spec close(Inbox.target() | pid(), integer() | :infinity) :: {:ok, atoms()} | Cluster.error()
-  def close(target, deadline) do
-    with {%__MODULE__{} = pipeline, others} <- Map.pop(all(), target, {:ok, %{}}),
-         :atomics.put(pipeline.counters, @credit, 0),
-         outcome when outcome != :timeout <- if(idle?(pipeline), do: :ok, else: await(pipeline.pid, deadline)) do
-      send(pipeline.pid, :stop)
-      Process.put(__MODULE__, others)
-      with :ok <- outcome, do: {:ok, if(map_size(pipeline.atoms) < @atoms_max, do: pipeline.atoms, else: %{})}
-    else
-      :timeout -> Cluster.error(:backpressure, "earlier messages are still under way, so nothing was sent")
-      {none, _others} -> none
-    end
+  defp write(%{row: row, header: header} = pipeline, binary) do
+    size = byte_size(binary)
+    :ets.update_counter(__MODULE__, elem(row, 0), 1, row)
+    frame = [pipeline.command, <<byte_size(header) + 4 + size::32>>, header, <<size::32>>, binary, 0]
+    :erlang.port_command(pipeline.port, frame, [:nosuspend]) or withdraw(row)
+  rescue
+    # The port program or the application has stopped.
+    ArgumentError -> withdraw(row)
   end
 
-  @doc "Closes the caller's pipelines."
-  @spec close_all(integer() | :infinity) :: :ok | Cluster.error()
-  def close_all(deadline), do: Cluster.each(Map.keys(all()), &with({:ok, _atoms} <- close(&1, deadline), do: :ok))
+  defp withdraw(row) do
+    settle(elem(row, 0), 1)
+    false
+  end
 
-  @doc "Waits for the pipelines of all processes."
-  @spec drain(timeout()) :: :ok
-  def drain(timeout) do
-    deadline = Cluster.deadline(timeout)
-    Enum.each(Task.Supervisor.children(@supervisor), &await(&1, deadline))
-  catch
-    :exit, _not_started -> :ok
+  @doc """
+  Lets the messages that this BEAM has accepted arrive before one to `target`. Returns an error if they do not, or if the
+  caller has lost messages to that destination or target.
+  """
+  @spec await(term(), Inbox.target(), integer() | :infinity) :: :ok | Cluster.error()
+  def await(destination, {beam, _address} = target, deadline) do
+    with :ok <- if(empty?(__MODULE__), do: :ok, else: await_batches(Inbox.name(beam), Cluster.time_left(deadline))),
+         do: take_loss(&(&1 == destination or &2 == target))
+  end
+
+  @doc "Returns a loss of the caller's messages to this destination, once."
+  @spec check(term()) :: :ok | Cluster.error()
+  def check(destination), do: take_loss(fn lost, _target -> lost == destination end)
+
+  @doc "Runs before any other cluster-wide call, which must not overtake messages and may change what a name stands for."
+  @spec fence() :: :ok
+  def fence do
+    end_burst()
+    _ = await_batches("", 10_000)
+    :ok
+  end
+
+  @doc "Makes the caller's next message to each target wait for its confirmation."
+  @spec end_burst() :: :ok
+  def end_burst, do: Enum.each(all(), fn {_target, pipeline} -> :atomics.put(pipeline.atomics, @credit, 0) end)
+
+  @doc "Waits for the messages of all processes, and returns a loss of the caller's."
+  @spec flush(timeout()) :: :ok | Cluster.error()
+  def flush(timeout) do
+    end_burst()
+    with :ok <- await_batches("*", timeout), do: take_loss(fn _destination, _target -> true end)
+  end
+
+  defp await_batches(name, timeout) do
+    if empty?(__MODULE__), do: :ok, else: Bridge.run(:await_batches, [name], bridge: @bridge, timeout: timeout)
   end
 
   defp all, do: Process.get(__MODULE__, %{})
-  defp idle?(pipeline), do: :atomics.get(pipeline.counters, @unconfirmed) == 0
+  defp empty?(table), do: :ets.info(table, :size) in [0, :undefined]
 
   defp prune(pipelines) when map_size(pipelines) < @pipelines_max, do: pipelines
 
   defp prune(pipelines) do
-    now = Cluster.deadline(0)
-    Map.reject(pipelines, fn {_target, it} -> it.expires <= now and idle?(it) and send(it.pid, :stop) end)
+    since = Cluster.deadline(-@pause_ms)
+    Map.filter(pipelines, fn {_target, pipeline} -> :atomics.get(pipeline.atomics, @last_send_ms) > since end)
   end
 
-  defp await(pid, deadline) do
-    GenServer.call(pid, :sync, Cluster.time_left(deadline))
-  catch
-    :exit, {:timeout, _} -> :timeout
-    :exit, _ -> Cluster.error(:cluster_unavailable, "earlier messages may be lost: the application has stopped")
-  end
+  defp take_loss(wanted?) do
+    own = if empty?(@losses), do: [], else: :ets.match_object(@losses, {{self(), :_}, :_, :_, :_, :_})
+    taken = for {key, _, to, target, _} <- own, wanted?.(to, target), loss <- :ets.take(@losses, key), do: loss
 
-  # After a failure it sends nothing more, so that the receiver sees no gap before the sender has been told.
-  defp run(monitor, counters, transmit, outcome) do
-    receive do
-      binary when is_binary(binary) ->
-        batch = gather([binary])
-        outcome = with :ok <- outcome, do: confirm(transmit.(batch), length(batch), counters)
-        run(monitor, counters, transmit, outcome)
-
-      {:"$gen_call", from, :sync} ->
-        GenServer.reply(from, count_loss(outcome, counters))
-        run(monitor, counters, transmit, outcome)
-
-      message when message == :stop or elem(message, 1) == monitor ->
-        :ok
+    with [{_key, _count, _destination, _target, error} | _] <- taken do
+      count = taken |> Enum.map(&elem(&1, 1)) |> Enum.sum()
+      message = "#{count} earlier messages may be lost: #{error.message}"
+      {:error, %{error | message: message, context: Map.put(error.context, :unconfirmed, count)}}
+    else
+      [] -> :ok
     end
   end
 
-  defp gather(batch) do
-    receive do
-      binary when is_binary(binary) -> gather([binary | batch])
-    after
-      0 -> Enum.reverse(batch)
+  # The rest runs in the bridge. A loss is stored before its messages stop counting, so that a sender sees one or the other.
+  defp report([runs | outcome]) do
+    runs = for <<id::native-64, count::native-64 <- runs>>, do: {id, count}
+    for {id, count, {:error, error}} <- losses(runs, outcome), do: lose(id, count, error)
+    for {id, count} <- runs, do: settle(id, count)
+  end
+
+  defp losses(_runs, [""]), do: []
+  defp losses(runs, [code, text]), do: for({id, count} <- runs, do: {id, count, Cluster.weft_error(code, text)})
+
+  defp losses(runs, [answer]) do
+    case Term.decode(answer) do
+      {:ok, %{} = lost} ->
+        for {id, {count, reason}} when is_integer(count) <- Map.to_list(lost), do: {id, count, Inbox.error(reason)}
+
+      _ ->
+        for {id, count} <- runs, do: {id, count, Inbox.error(:unsafe_term)}
     end
   end
 
-  defp confirm(:ok, count, counters), do: :atomics.sub(counters, @unconfirmed, count)
-
-  # The sender may never call again.
-  defp confirm({:error, error}, _count, counters) do
-    :atomics.put(counters, @credit, 0)
-    Logger.error("Foundation: messages sent with `confirm: false` may be lost: #{error.message}")
-    {:error, error}
+  defp lose_all(error) do
+    for {id, count, _sender, _destination, _target} <- rows(), count > 0 do
+      lose(id, count, error)
+      settle(id, count)
+    end
   end
 
-  defp count_loss(:ok, _counters), do: :ok
+  defp rows, do: if(empty?(__MODULE__), do: [], else: :ets.tab2list(__MODULE__))
 
-  defp count_loss({:error, error}, counters) do
-    count = :atomics.get(counters, @unconfirmed)
-    message = "the last #{count} messages to this receiver may be lost: #{error.message}"
-    {:error, %{error | message: message, context: Map.put(error.context, :unconfirmed, count)}}
+  # It is logged, because the sender may never call again.
+  defp lose(id, count, error) do
+    for {^id, _count, sender, destination, target} <- :ets.lookup(__MODULE__, id) do
+      if :ets.update_counter(@losses, {sender, id}, count, {nil, 0, destination, target, error}) == count do
+        Logger.error("Foundation: messages to #{inspect(destination)} may be lost: #{error.message}")
+
+        for {{pid, _} = key, _, _, _, _} <- :ets.tab2list(@losses),
+            not Process.alive?(pid),
+            do: :ets.delete(@losses, key)
+      end
+    end
+  rescue
+    ArgumentError -> Logger.error("Foundation: messages may be lost: #{error.message}")
+  end
+
+  defp settle(id, count) do
+    if :ets.update_counter(__MODULE__, id, {2, -count, 0, 0}) == 0,
+      do: :ets.match_delete(__MODULE__, {id, 0, :_, :_, :_})
+  rescue
+    ArgumentError -> false
   end
 end

@@ -13,7 +13,7 @@ defmodule Foundation.Cluster.Supervisor do
       :ignore
     else
       # A script ends without stopping its applications.
-      if Cluster.id() == "", do: System.at_exit(fn _status -> Cluster.Pipeline.drain(5_000) end)
+      if Cluster.id() == "", do: System.at_exit(fn _status -> Cluster.Pipeline.flush(5_000) end)
       Cluster.create_id()
       # Large or slow operations get their own port programs, which start on first use.
       slow = [Cluster.Inbox.Bridge, Foundation.BEAM.Memory.Bridge, Foundation.Distributed.Routing.Bridge]
@@ -23,7 +23,7 @@ defmodule Foundation.Cluster.Supervisor do
       users =
         for module <- [Cluster.Inbox, Cluster.Config, Cluster.Survey, Cluster.Telemetry], do: server(module, module)
 
-      Supervisor.init([Cluster.Counters | bridges] ++ users ++ [Cluster.Pipeline], strategy: :rest_for_one)
+      Supervisor.init([Cluster.Counters | bridges] ++ [Cluster.Pipeline | users], strategy: :rest_for_one)
     end
   end
 

@@ -33,7 +33,7 @@ defmodule Foundation.Distributed.Context do
   BEAM, entries that have a function, or an atom that this BEAM lacks, are left out.
   """
   @spec with_caller(GenServer.from(), (() -> result)) :: result when result: term()
-  def with_caller({_pid, [_alias, __MODULE__, context, _deadline]}, fun), do: with_global_context(context, fun)
+  def with_caller({_pid, [_alias, __MODULE__, context | _]}, fun), do: with_global_context(context, fun)
   def with_caller(_from, fun), do: fun.()
 
   @doc "Returns a function that runs `fun` in the caller's context, for example in a task."
