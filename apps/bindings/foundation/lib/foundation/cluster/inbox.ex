@@ -195,12 +195,15 @@ defmodule Foundation.Cluster.Inbox do
       deliver_batch(rest, receiver, listeners, lost)
     else
       failure ->
-        first = {1, if(match?({:error, _}, failure), do: :unsafe_term, else: :noproc)}
+        first = {1, reason(failure)}
         deliver_batch(rest, receiver, listeners, Map.update(lost, id, first, &put_elem(&1, 0, elem(&1, 0) + 1)))
     end
   end
 
   defp deliver_batch(_malformed, _receiver, _listeners, _lost), do: :unsafe_term
+
+  defp reason({:error, _undecodable}), do: :unsafe_term
+  defp reason({_address, _no_listener}), do: :noproc
 
   defp listener(address, listeners) do
     pid = Instance.decode_pid(address)

@@ -168,7 +168,7 @@ defmodule Foundation.Cluster.Pipeline do
   defp prune(pipelines) when map_size(pipelines) < @pipelines_max, do: pipelines
 
   defp prune(pipelines) do
-    since = Cluster.deadline(-@pause_ms)
+    since = Cluster.deadline(0) - @pause_ms
     Map.filter(pipelines, fn {_target, pipeline} -> :atomics.get(pipeline.atomics, @last_send_ms) > since end)
   end
 
