@@ -4,19 +4,23 @@
  */
 #include "shm/shm.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/os.h>
 
 #define BACKLOG 128
+#define SWEEP_MAX 64 /* probes at a start, so that starting many nodes is not quadratic in them */
 #define FILE_CHECK_NS UINT64_C(1000000000)
 
 #ifndef SO_PEERPIDFD
@@ -29,6 +33,38 @@ static const char *own_dir(const struct shm_device *device)
 }
 
 /* ---- listening ---- */
+
+/* A datagram socket cannot connect to a node, so the probe wakes none. It is refused only if no socket is bound to the file. */
+static void remove_if_stale(const char *dir, const struct dirent *entry, int probe)
+{
+	struct sockaddr_un address;
+	socklen_t len = weft__local_address(&address, dir, geteuid(), "%s", entry->d_name);
+	struct stat info;
+
+	if (len && connect(probe, (struct sockaddr *)&address, len) < 0 && errno == ECONNREFUSED &&
+	    lstat(address.sun_path, &info) == 0 && S_ISSOCK(info.st_mode))
+		unlink(address.sun_path);
+}
+
+/* Most names are never used again, so the files of killed nodes would pile up. With the directory's lock. */
+static void sweep(const char *path)
+{
+	int probe = WEFT_CLOSE_ON_FORK(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0));
+	DIR *dir = probe < 0 ? NULL : opendir(path);
+	uint64_t count = 0, at = weft_hash_u64(weft_clock_now(weft_clock_real())) >> 1;
+
+	if (dir) {
+		while (readdir(dir))
+			count++;
+		rewinddir(dir);
+		for (const struct dirent *entry; (entry = readdir(dir)); at++)
+			if (at % (count / SWEEP_MAX + 1) == 0 && !strchr(entry->d_name, '@')) /* those are not nodes' */
+				remove_if_stale(path, entry, probe);
+		closedir(dir);
+	}
+	if (probe >= 0)
+		close(probe);
+}
 
 static int open_listener(struct shm_device *device, int *out)
 {
@@ -45,6 +81,8 @@ static int open_listener(struct shm_device *device, int *out)
 	fd = weft__local_lock(dir, name->is_in_user_dir ? WEFT__LOCAL_DIR_EXISTING : WEFT__LOCAL_DIR_PRIVATE, true,
 			      &lock)
 		     ?: weft__local_listen(name, BACKLOG);
+	if (fd >= 0 && lock >= 0)
+		sweep(dir);
 	weft__local_unlock(lock);
 	if (fd == -WEFT_EADDRINUSE)
 		return weft_set_error(WEFT_EADDRINUSE,
