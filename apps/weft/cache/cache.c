@@ -3,6 +3,7 @@
  * `weft cache`: parses a subcommand's arguments, connects and runs it.
  */
 #include "cache/cache.h"
+#include "common/runtime_dir.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -124,7 +125,7 @@ uint64_t cache_deadline(const struct invocation *in)
 	return in->cluster.timeout_ns ? in->deadline_ns : cluster_deadline(&in->cluster);
 }
 
-int cache_connect(struct invocation *in)
+static int open_cache(struct invocation *in)
 {
 	struct weft_cache_opts opts = {.size = sizeof opts, .cluster = in->cluster.name, .member = in->cluster.member};
 	int rc = weft_cache_open(&opts, cache_deadline(in), &in->cache);
@@ -138,6 +139,17 @@ int cache_connect(struct invocation *in)
 		return weft_set_error(-rc, "%s", reason);
 	in->cluster.name = opts.cluster;
 	return 0;
+}
+
+int cache_connect(struct invocation *in)
+{
+	int rc = open_cache(in);
+
+	if (rc == -WEFT_ECONNREFUSED && runtime_dir_adopt(in->cluster.name))
+		rc = open_cache(in);
+	if (rc == -WEFT_ECONNREFUSED)
+		runtime_dir_explain(in->cluster.name);
+	return rc;
 }
 
 int cache_explain_timeout(int rc, uint64_t deadline_ns, const char *doing)

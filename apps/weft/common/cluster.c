@@ -4,6 +4,8 @@
  */
 #include "common/cluster.h"
 
+#include "common/runtime_dir.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <weft/clock.h>
@@ -60,6 +62,7 @@ int cluster_connect(struct cluster *cluster)
 	struct weft_control_opts opts;
 	int rc;
 
+	runtime_dir_adopt(cluster->name);
 	weft_control_opts_init(&opts, sizeof opts);
 	if (cluster->name)
 		opts.cluster = cluster->name;
@@ -70,6 +73,8 @@ int cluster_connect(struct cluster *cluster)
 	rc = weft_control_open(&opts, cluster_deadline(cluster), &cluster->control);
 	if (rc == 0)
 		cluster->node = weft_control_node(cluster->control);
+	else if (rc == -WEFT_ECONNREFUSED || rc == -WEFT_ETIMEDOUT)
+		runtime_dir_explain(cluster->name);
 	return rc == -WEFT_ENOENT ? command_fail() : cluster_status(rc); /* not what was asked for is missing */
 }
 

@@ -3,6 +3,7 @@
  * weft pub: publishes the lines of standard input.
  */
 #include "common/cluster.h"
+#include "common/runtime_dir.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -151,7 +152,7 @@ int command_pub(int argc, char **argv)
 	weft_topics_opts_init(&opts, sizeof opts);
 	opts.cluster = pub.cluster.name;
 	opts.member = pub.cluster.member;
-	opts.expects_weftd = true;
+	opts.expects_weftd = !runtime_dir_warn(opts.cluster);
 	if (pub.cluster.timeout_ns)
 		opts.linger_ns = pub.cluster.timeout_ns;
 	pub.opts.timeout_ns = pub.cluster.timeout_ns;

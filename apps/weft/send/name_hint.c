@@ -4,30 +4,14 @@
  */
 #include "send/name_hint.h"
 
+#include "common/runtime_dir.h"
+
 #include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include <weft/parse.h>
-
-#define LISTENS 0x10000u
-#define SEQPACKET 5u
-
-/* The socket's name, if it listens for packets in sequence, as nodes do; in the kernel's line, whose end is cut off. */
-static const char *socket_of(char *line)
-{
-	unsigned int flags, type;
-	int at = 0;
-
-	line[strcspn(line, "\n")] = 0;
-	if (sscanf(line, "%*x: %*x %*x %x %x %*x %*u %n", &flags, &type, &at) < 2 || !at)
-		return NULL;
-	for (const char *c = line + at; *c; c++)
-		if (!isgraph((unsigned char)*c))
-			return NULL; /* none of ours, and not to be shown */
-	return flags == LISTENS && type == SEQPACKET ? line + at : NULL;
-}
 
 /* "@weft/UID/NAME" of another user. */
 static bool is_other_user(const char *socket, const char *name, unsigned long *uid)
@@ -87,7 +71,7 @@ bool name_hint_find(const char *name, char *text, size_t size_bytes)
 	char line[512];
 
 	while (sockets && !found && fgets(line, sizeof line, sockets)) {
-		const char *socket = socket_of(line);
+		const char *socket = listener_in_line(line);
 
 		found = socket && describe(socket, name, text, size_bytes);
 	}

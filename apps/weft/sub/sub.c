@@ -3,6 +3,7 @@
  * weft sub: prints the messages of the topics that match a pattern.
  */
 #include "common/cluster.h"
+#include "common/runtime_dir.h"
 #include "common/stream.h"
 
 #include <inttypes.h>
@@ -289,6 +290,7 @@ int command_sub(int argc, char **argv)
 	opts.member = sub.cluster.member;
 	stream_catch_signals();
 	signal(SIGPIPE, SIG_DFL); /* `weft sub t | head` ends quietly */
+	runtime_dir_warn(opts.cluster);
 	rc = weft_topics_open(NULL, NULL, &opts, &topics);
 	if (rc == 0)
 		rc = sub.is_replay ? open_replay(&sub, topics)

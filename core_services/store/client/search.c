@@ -137,12 +137,13 @@ static void note_nobody(struct weft_control *control)
 {
 	const struct doors *doors = &control->doors;
 	const char *users = "this user: start one with weftd or weft up; for another user's, use sudo -u weft or "
-			    "WEFT_ALLOWED_UIDS";
+			    "WEFT_ALLOWED_UIDS; for one with a runtime_dir, set WEFT_RUNTIME_DIR";
 
 	if (doors->uid_count > 1 && *doors->dir)
 		users = "this user: start one with weftd or weft up; another user's must list this one in allowed_uids";
 	else if (doors->uid_count > 1)
-		users = "this user or the allowed ones: start one with weftd or weft up";
+		users = "this user or the allowed ones: start one with weftd or weft up; for one with a runtime_dir, set "
+			"WEFT_RUNTIME_DIR";
 	note(control, -WEFT_ECONNREFUSED, "no member %s%sof cluster \"%s\" runs on this machine for %s",
 	     control->wanted, *control->wanted ? " " : "", doors->cluster, users);
 }

@@ -175,7 +175,7 @@ static int find_holder(struct weft_cache *cache, uint64_t deadline_ns)
 		return weft_set_error(
 			WEFT_ECONNREFUSED,
 			"no cache of cluster \"%s\"%s%s runs on this host; start weftd or `weft cache serve`, "
-			"or set WEFT_ALLOWED_UIDS if another user runs it",
+			"or set WEFT_ALLOWED_UIDS if another user runs it, or WEFT_RUNTIME_DIR if it has a runtime_dir",
 			where->cluster, *where->member ? " and member " : "", where->member);
 	if (rc < 0)
 		return rc;
