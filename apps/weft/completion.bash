@@ -44,6 +44,7 @@ _weft_verbs()
 	events) echo "emit tail query chain" ;;
 	service) echo "apply ls scale restart logs rm supervise" ;;
 	token) echo "create ls revoke" ;;
+	access) echo "apply show check remove" ;;
 	pki) echo "key init issue revoke" ;;
 	topics) echo "ls record recordings" ;;
 	work) echo "submit serve status requeue rm" ;;
@@ -168,6 +169,9 @@ _weft_options()
 	leave) echo "--force --dir= --timeout= --json --help" ;;
 	token-create) echo "--ttl= --dir= --timeout= --json --help" ;;
 	token-ls | token-revoke) echo "--dir= --timeout= --json --help" ;;
+	access-apply) echo "--force --cluster= --member= --timeout= --json --help" ;;
+	access-check) echo "--user= --host= --file= --cluster= --member= --timeout= --json --help" ;;
+	access-*) echo "--cluster= --member= --timeout= --json --help" ;;
 	pki-key) echo "--application= --help" ;;
 	pki-init) echo "--days= --help" ;;
 	pki-issue) echo "--member --ca= --output= --days= --help" ;;
@@ -225,6 +229,9 @@ _weft_value()
 	init--ttl | token-create--ttl) words="10m 1h 24h" ;;
 	init--address | init--port | join--address | join--port | join--server) ;;
 	join--token-file) _weft_files -f "$word" ;;
+	access-check--file | access-check-f) _weft_files -f "$word" ;;
+	access-check--user | access-check-u) words=$(compgen -u) ;;
+	access-check--host) words=$(_weft_nodes) ;;
 	pki-key--application) _weft_files -f "$word" ;;
 	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
 	pki-*--days) words="30 90 365 3650" ;;
@@ -283,7 +290,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim pki init join leave token help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim access pki init join leave token help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -317,6 +324,8 @@ _weft()
 		send,* | ping,*) words=$(_weft_nodes) ;;
 		run,* | analyze,*) _weft_files -f "$word" ;;
 		service-apply,* | service-supervise,*) _weft_files -f "$word" ;;
+		access-apply,*) _weft_files -f "$word" ;;
+		access-check,*) words="read write" ;;
 		share,*) words="udp: dpdk:" ;;
 		pki-revoke,* | backup,* | restore,*) _weft_files -f "$word" ;;
 		pki-init,* | raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;

@@ -57,6 +57,7 @@ static const struct command commands[] = {
 	{"raft", "manage the cluster's members and their data directories", command_raft},
 	{"backup", "save the cluster's state to a file", command_backup},
 	{"restore", "found a new cluster from a backup", command_restore},
+	{"access", "store, show and check the cluster's access rules", command_access},
 	{"pki", "make shared keys and certificates", command_pki},
 	{"", "Hosts and networks", NULL},
 	{"info", "show cores, plan, memory, devices and what is degraded", command_info},

@@ -4,7 +4,6 @@
  */
 #include "daemon.h"
 
-#include "access/access_keys.h"
 #include "watch.h"
 
 #include <errno.h>
@@ -185,6 +184,13 @@ static void follow_signals(struct weft_fd_watch *watch, uint32_t events, void *u
 	}
 }
 
+void daemon_reauthorize(struct daemon *daemon)
+{
+	weft_member_set_authorize(daemon->member, access_limits_users(&daemon->access) ? access_authorize : NULL);
+	overlay_reload(daemon->overlay);
+	weft_log(WEFT_LOG_INFO, "weftd", "changed the access rules");
+}
+
 static int serve(struct daemon *daemon)
 {
 	struct weft_worker *worker = weft_member_worker(daemon->member);
@@ -207,6 +213,8 @@ static int serve(struct daemon *daemon)
 	enter_phase(daemon);
 	while (daemon->phase < WEFT_MEMBER_DRAINED) {
 		weft_worker_turn(worker, WEFT_NEVER);
+		if (stored_rules_follow(&daemon->stored_rules, daemon->member))
+			daemon_reauthorize(daemon);
 		if (weft_member_phase(daemon->member) != daemon->phase)
 			enter_phase(daemon);
 		if (!daemon->stopping_ns)
@@ -270,18 +278,6 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 			 "no discovery: it waits to be found; founders 1 would begin a cluster");
 }
 
-static int authorize_host(const struct weft_access_request *request, void *access)
-{
-	struct daemon *daemon = WEFT_CONTAINER_OF(access, struct daemon, access);
-
-	if (rules_have_certificates(daemon->access.rules))
-		return 0;
-	if (request->is_write && !request->member && !weft_member_leader_term(daemon->member))
-		return 0;                               /* the leader checks this host's changes */
-	access_keys_load_rules(daemon->member, access); /* they may have changed since the last poll */
-	return access_authorize_stored(request, access);
-}
-
 int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores)
 {
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
@@ -291,7 +287,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 		setup->node.memory_max_bytes = setup_memory_for(setup, 2 + cores->worker_count);
 	setup->member.authorize = setup->rules ? access_authorize : NULL;
 	setup->member.authorize_user = &daemon.access;
-	setup->member.authorize_host = authorize_host;
+	setup->member.authorize_host = access_authorize_stored;
 	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();
@@ -301,6 +297,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 		rc = cores_occupy(cores, setup);
 	if (rc == 0)
 		rc = weft_member_open(&setup->member, &daemon.member);
+	if (rc == 0)
+		rc = stored_rules_init(&daemon.stored_rules, &daemon.access, daemon.member, setup->member.data_dir);
 	if (rc == 0 && setup->has_overlay)
 		rc = overlay_open(setup, cores, daemon.member, &daemon.overlay);
 	if (rc == 0 && setup->http.ss_family != AF_UNSPEC)
@@ -320,6 +318,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	overlay_close(&daemon.overlay);
 	if (daemon.member)
 		weft_member_close(&daemon.member);
+	stored_rules_fini(&daemon.stored_rules);
 	access_fini(&daemon.access);
 	notifier_fini(&daemon.notifier);
 	return rc;

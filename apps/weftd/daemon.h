@@ -5,7 +5,7 @@
 #ifndef WEFTD_DAEMON_H
 #define WEFTD_DAEMON_H
 
-#include "access/access.h"
+#include "access/stored_rules.h"
 #include "cores.h"
 #include "events/daemon/events.h"
 #include "http.h"
@@ -22,6 +22,7 @@ struct daemon {
 	struct overlay *overlay; /* NULL: it is off */
 	struct http *http;       /* NULL: it is off */
 	struct access access;
+	struct stored_rules stored_rules;
 	struct notifier notifier;
 	struct weft_timer report; /* to the service manager */
 	struct weft_timer ready_timeout, hand_over;
@@ -37,5 +38,7 @@ struct daemon {
 int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores);
 /* Reads the settings again, and follows them as far as it can. Gives a remark for the status, "" if all is well. */
 const char *daemon_reload(struct daemon *daemon);
+/* Has the member and the services take over changed access rules. */
+void daemon_reauthorize(struct daemon *daemon);
 
 #endif

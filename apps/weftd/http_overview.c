@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "http_overview.h"
 
+#include "access/access.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <weft/os.h>
@@ -15,6 +17,7 @@ struct http_overview {
 	struct weft_control_opts control_opts;
 	struct overview overview;
 	struct host_summary summary; /* used when there is no overlay */
+	const struct access *access;
 	bool has_overlay;
 
 	pthread_mutex_t lock; /* for the rest */
@@ -40,6 +43,8 @@ static char *collect(struct http_overview *collector)
 	if (collector->has_overlay && !overview->control &&
 	    weft_control_open(&collector->control_opts, now_ns() + SECOND_NS, &overview->control) < 0)
 		return NULL;
+	/* An HTTP client is anonymous, so no access rule grants it anything. */
+	overview->is_restricted = access_limits_users(collector->access);
 	view = collector->has_overlay ? overview_of_cluster(overview) : overview_of_host(&collector->summary);
 	text = json_dumps(view, JSON_COMPACT | JSON_REAL_PRECISION(6));
 	json_decref(view);
@@ -129,13 +134,12 @@ int http_overview_open(const struct setup *setup, struct http_overview **out)
 
 	if (!collector)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the overview");
-	/* An HTTP client is anonymous, so no access rule grants it anything. */
-	*collector = (struct http_overview){
-		.overview = {.timeout_ns = SECOND_NS, .is_restricted = setup->settings->of[SETTING_RULES].text != NULL},
-		.summary = {.host = setup->node.name, .scope = WEFT_METRICS_MEMBER},
-		.has_overlay = setup->has_overlay,
-		.lock = PTHREAD_MUTEX_INITIALIZER,
-		.wake = PTHREAD_COND_INITIALIZER};
+	*collector = (struct http_overview){.overview = {.timeout_ns = SECOND_NS},
+					    .access = setup->member.authorize_user,
+					    .summary = {.host = setup->node.name, .scope = WEFT_METRICS_MEMBER},
+					    .has_overlay = setup->has_overlay,
+					    .lock = PTHREAD_MUTEX_INITIALIZER,
+					    .wake = PTHREAD_COND_INITIALIZER};
 	collector->control_opts = setup->control;
 	rc = weft_thread_start(run, collector, 0, &collector->thread);
 	if (rc < 0)

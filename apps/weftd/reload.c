@@ -22,12 +22,9 @@ static bool differs(const struct settings *old, const struct settings *new, enum
 
 static void apply_rules(struct daemon *daemon, struct setup *new)
 {
-	if (!new->rules || differs(daemon->setup->settings, new->settings, SETTING_RULES) ||
-	    !access_replace(&daemon->access, &new->rules))
-		return;
-	weft_member_reauthorize(daemon->member);
-	overlay_reload(daemon->overlay);
-	weft_log(WEFT_LOG_INFO, "weftd", "changed the access rules");
+	if (new->rules && !differs(daemon->setup->settings, new->settings, SETTING_RULES) &&
+	    access_replace(&daemon->access, &new->rules))
+		daemon_reauthorize(daemon);
 }
 
 static int apply(struct daemon *daemon, struct setup *new)

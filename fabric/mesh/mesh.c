@@ -8,6 +8,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 #include <weft/opts.h>
+#include <weft_internal/boot_id.h>
 
 #define ADDRESS_COUNT_MAX 4
 #define WINDOW_BYTES (1u << 20)
@@ -125,7 +126,8 @@ static int start_overlay(struct weft_mesh *mesh, const struct weft_mesh_opts *op
 	struct weft__overlay_opts overlay = {
 		.cluster = cluster && *cluster ? cluster : "weft",
 		.cluster_id = opts->cluster_id,
-		.boot_id = weft_siphash(key, "boot", 4),
+		.boot_id = weft__boot_id_make(weft_siphash(key, "boot", 4),
+					      weft_overlay_id(weft_node_name(mesh->node))),
 		.seed = weft_siphash(key, "seed", 4),
 		.now_ns = now_ns,
 		.membership = {.name = weft_node_name(mesh->node),

@@ -571,3 +571,22 @@ def test_erlang_nodes_call_each_other(commit, old_prefix, network, host_count, s
          || Size <- [0, 64, 65536, 10000000], Data <- [rand:bytes(Size)]],
         halt()""")
     assert caller.wait() == 0
+
+
+@FROM_0_2
+def test_cluster_rules_name_a_member_that_is_too_old_to_enforce_them(versions, cluster):
+    new, old = cluster.create(2, voters=1)
+    cluster.start(new)
+    cluster.start(old, weftd=versions["old"].weftd)
+    cluster.await_ready()
+    assert [member["version"] for member in status(new)["members"]] == [status(new)["version"], "0.2.0 or older"]
+    rules = json.dumps({"rules": [{"certificates": ["*"], "write": ["config:*"]}]})
+    for host in new, old:
+        refused = host.run("weft", "access", "apply", "-", input=rules, check=False)
+        assert refused.returncode == 1 and "too old" in refused.stderr
+    forced = new.run("weft", "access", "apply", "-", "--force", "--json", input=rules, check=False)
+    assert forced.returncode == 5 and json.loads(forced.stdout)["unconfirmed"] == ["h2"]
+    assert status(new)["rules_not_enforced_by"] == ["h2"]
+    assert "the rules of the cluster" in old.run("weft", "state", "set", "flag", 1, check=False).stderr
+    cluster.restart(old, weftd=("weftd",))
+    assert "the rules of the cluster" in old.run("weft", "events", "emit", "deploy", check=False).stderr

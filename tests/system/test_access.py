@@ -173,7 +173,8 @@ def test_other_members_enforce_the_rules_for_a_certificate(network):
     """The second host's own rules allow it everything."""
     first, second = start_pair(network, """rules:
       - {certificates: [h1], write: ["config:*", "topic:>", "cache:*"]}
-      - {certificates: [h2*], write: [config:edge, "topic:edge.>", cache:edge/*]}""", "rules: []")
+      - {certificates: [h2*], write: [config:edge, "topic:edge.>", cache:edge/*]}""",
+                               'rules: [{certificates: ["*"], write: ["config:*", "topic:>", "cache:*"]}]')
     (second.directory / "blob").write_text("data")
     second.run("weft", "config", "set", "-n", "edge", "key", "1")
     second.run("weft", "cache", "put", "--name", "edge/a", "blob")

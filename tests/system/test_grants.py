@@ -214,12 +214,12 @@ def test_other_hosts_contain_a_limited_host_that_has_no_rules(cluster, role):
     trusted.run(*submit, "granted")
     assert worker.stdout == "granted"
 
-    blob = limited.run("weft", "cache", "put", "-", input="data").stdout.strip()
-    denied(limited, "h1", "weft", "cache", "broadcast", blob)
-    first.member.expect("denied certificate h2: write cache:<any>")
     blob = first.run("weft", "cache", "put", "-", input="secret").stdout.strip()
-    assert limited.run("weft", "cache", "get", blob, check=False).stdout == ""
-    first.member.expect("denied certificate h2: read cache:<any>")
+    for command in ("cache", "put", "-"), ("cache", "get", blob), ("config", "set", "key", 1):
+        denied(limited, "the rules of the cluster must grant it", "weft", *command, input="data")
+    first.start("weft", "sub", "orders")
+    denied(limited, "rules", "weft", "pub", "--wait", 1, "--timeout", "60s", "orders", input="1\n")
+    denied(limited, "write event:deploy", "weft", "events", "emit", "deploy")
 
     trusted.run("weft", "state", "set", "core", "kept")
     succeed(limited, "state", "get", "core")
@@ -252,6 +252,16 @@ def test_a_leader_without_rules_applies_the_stored_ones_until_they_are_deleted(c
     assert limited.run("weft", "config", "set", "-n", "core", "key", 1, "--timeout", "2s", check=False).returncode != 0
     leader.member.expect("denied certificate h3: write config:core")
     denied(limited, "certificate h3 may not write config:*", "weft", "raft", "remove", "h2", "--timeout", "60s")
+    blob = limited.run("weft", "cache", "put", "-", input="data").stdout.strip()
+    denied(limited, "h1", "weft", "cache", "broadcast", blob)
+    leader.member.expect("denied certificate h3: write cache:<any>")
+    blob = leader.run("weft", "cache", "put", "-", input="secret").stdout.strip()
+    assert limited.run("weft", "cache", "get", blob, check=False).stdout == ""
+    leader.member.expect("denied certificate h3: read cache:<any>")
+    for host in limited, ruled:
+        host.run("weft", "events", "emit", f"from.{host.name}")
+    assert [json.loads(line)["type"] for line in
+            succeed(leader, "events", "query", "from.*", "--json").splitlines()] == ["from.h2"]
     for problem in "h1 lacks the certificate rules", "h3 has other certificate rules":
         eventually(lambda: problem in succeed(leader, "top", "-n", 1), problem)
     assert "h2 has other" not in succeed(leader, "top", "-n", 1)

@@ -55,6 +55,7 @@ int command_raft(int argc, char **argv);
 int command_backup(int argc, char **argv);
 int command_restore(int argc, char **argv);
 int command_sim(int argc, char **argv);
+int command_access(int argc, char **argv);
 int command_pki(int argc, char **argv);
 int command_init(int argc, char **argv);
 int command_join(int argc, char **argv);

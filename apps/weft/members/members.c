@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <string.h>
+#include <weft_internal/boot_id.h>
 
 #define FLUSH_NS UINT64_C(100000000)
 
@@ -17,12 +18,12 @@ struct members {
 
 static void print_table(const json_t *members)
 {
-	json_t *table = table_new("NAME\tSTATE\tREASON\tZONE\tADDRESS"), *member;
+	json_t *table = table_new("NAME\tSTATE\tREASON\tZONE\tVERSION\tADDRESS"), *member;
 	size_t i;
 
 	json_array_foreach(members, i, member)
-		table_row(table, "%s\t%s\t%s\t%s\t%s", text_field(member, "name"), text_field(member, "state"),
-			  text_field(member, "reason"), text_field(member, "zone"),
+		table_row(table, "%s\t%s\t%s\t%s\t%s\t%s", text_field(member, "name"), text_field(member, "state"),
+			  text_field(member, "reason"), text_field(member, "zone"), text_field(member, "version"),
 			  *text_field(member, "addresses") ? text_field(member, "addresses") : "(this host)");
 	table_print(table, 0);
 }
@@ -41,11 +42,12 @@ static void print_members(const struct cluster *cluster, json_t *object)
 
 static json_t *member_json(const struct weft_overlay_member *member)
 {
-	return json_pack("{ss ss ss ss ss sI so sb sI}", "name", member->name, "state",
+	return json_pack("{ss ss ss ss ss sI so sb sI ss}", "name", member->name, "state",
 			 weft_overlay_state_name(member->state), "reason", weft_overlay_reason_name(member->reason),
 			 "addresses", member->addresses, "zone", member->zone, "incarnation",
 			 (json_int_t)member->incarnation, "boot_id", json_sprintf("%016" PRIx64, member->boot_id),
-			 "neighbour", member->is_neighbour, "rtt_ns", (json_int_t)member->rtt_ns);
+			 "neighbour", member->is_neighbour, "rtt_ns", (json_int_t)member->rtt_ns, "version",
+			 WEFT__MEMBER_VERSION(member));
 }
 
 static void print_change(const struct cluster *cluster, const struct weft_overlay_member *member)

@@ -4,6 +4,7 @@
  */
 #include "common/cluster.h"
 #include "raft/raft.h"
+#include "status/maintenance.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -99,7 +100,8 @@ static void add_mirrors_json(json_t *json, const struct weft_raft_mirrors *mirro
 					       (json_int_t)mirrors->total, "mirrors", list));
 }
 
-static void print_json(const struct weft_raft_status *status, const struct verdict *verdict)
+static void print_json(const struct weft_raft_status *status, const struct verdict *verdict,
+		       const struct maintenance *maintenance)
 {
 	const struct {
 		const char *name;
@@ -135,6 +137,7 @@ static void print_json(const struct weft_raft_status *status, const struct verdi
 	json_object_set_new(json, "members", members);
 	json_object_set(json, "failing_recorders", verdict->recorders);
 	add_mirrors_json(json, weft_raft_status_mirrors(status));
+	maintenance_add_json(maintenance, status, !verdict->exit_status, json);
 	print_json_line(json);
 }
 
@@ -148,16 +151,17 @@ static const struct weft_raft_member *member_at(const struct weft_raft_status *s
 	return i - status->member_count < mirrors->count ? &mirrors->members[i - status->member_count] : NULL;
 }
 
-static void print_members(const struct weft_raft_status *status, bool in_full)
+static void print_members(const struct weft_raft_status *status, const struct maintenance *maintenance, bool in_full)
 {
 	const struct weft_raft_member *member;
-	json_t *table = table_new(in_full ? "NAME\tROLE\tHEALTH\t>STORED\tON\t>PRIORITY\tID\tADDRESS"
-					  : "NAME\tROLE\tHEALTH\tADDRESS");
+	json_t *table = table_new(in_full ? "NAME\tROLE\tHEALTH\t>STORED\tON\t>PRIORITY\tID\tVERSION\tADDRESS"
+					  : "NAME\tROLE\tHEALTH\tVERSION\tADDRESS");
 
 	for (unsigned int i = 0; (member = member_at(status, i)); i++) {
 		const char *role = strcmp(member->name, status->leader) == 0 ? "leader"
 									     : weft_member_role_name(member->role);
 		const char *address = member->address[0] ? member->address : "(this machine)";
+		const char *version = maintenance_version(maintenance, member->name) ?: "";
 		char health[48];
 
 		if (member->silent_ns)
@@ -168,11 +172,11 @@ static void print_members(const struct weft_raft_status *status, bool in_full)
 		else
 			snprintf(health, sizeof health, "%s", weft_raft_health_name(member->health));
 		if (in_full)
-			table_row(table, "%s\t%s\t%s\t%" PRIu64 "\t%s\t%u\t%016" PRIx64 "\t%s", member->name, role,
+			table_row(table, "%s\t%s\t%s\t%" PRIu64 "\t%s\t%u\t%016" PRIx64 "\t%s\t%s", member->name, role,
 				  health, member->match_index, member->durable ? "disk" : "memory", member->priority,
-				  member->id, address);
+				  member->id, version, address);
 		else
-			table_row(table, "%s\t%s\t%s\t%s", member->name, role, health, address);
+			table_row(table, "%s\t%s\t%s\t%s\t%s", member->name, role, health, version, address);
 	}
 	putchar('\n');
 	table_print(table, 0);
@@ -210,7 +214,8 @@ static void print_recorders(const json_t *recorders)
 		       text_field(each, "recording"), text_field(each, "host"));
 }
 
-static void print_text(const struct weft_raft_status *status, const struct verdict *verdict, bool in_full)
+static void print_text(const struct weft_raft_status *status, const struct verdict *verdict,
+		       const struct maintenance *maintenance, bool in_full)
 {
 	printf("cluster   %s is %s", status->cluster, verdict->word);
 	if (!verdict->exit_status)
@@ -221,6 +226,7 @@ static void print_text(const struct weft_raft_status *status, const struct verdi
 	print_storage(weft_raft_status_storage(status));
 	print_mirrors(weft_raft_status_mirrors(status));
 	print_recorders(verdict->recorders);
+	maintenance_print(maintenance, status, !verdict->exit_status);
 	if (in_full) {
 		printf("group     %016" PRIx64 ", term %" PRIu64 "%s\n", status->group, status->term,
 		       status->quiet ? ", quiet" : "");
@@ -234,7 +240,7 @@ static void print_text(const struct weft_raft_status *status, const struct verdi
 		       status->pending, status->shed, status->refused);
 	}
 	if (status->member_count)
-		print_members(status, in_full);
+		print_members(status, maintenance, in_full);
 }
 
 static int show(int argc, char **argv, bool in_full, const char *help)
@@ -242,6 +248,7 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 	static const struct argp_option options[] = {CLUSTER_OPTIONS, {0}};
 	struct weft_raft_status *status = NULL;
 	struct cluster cluster = {0};
+	struct maintenance maintenance;
 	struct verdict verdict;
 	json_t *recorders;
 	int exit_status;
@@ -254,14 +261,17 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 	if (status && status->phase == WEFT_MEMBER_SERVING && status->leader[0]) /* the rules may deny it */
 		(void)weft_recording_list(cluster.control, weft_clock_now(weft_clock_real()) + RECORDINGS_NS,
 					  add_failing_recorders, recorders);
+	if (status)
+		maintenance_collect(&cluster, status, &maintenance);
 	cluster_disconnect(&cluster);
 	if (!status)
 		return exit_status;
 	verdict = judge(status, recorders);
 	if (cluster.json)
-		print_json(status, &verdict);
+		print_json(status, &verdict, &maintenance);
 	else
-		print_text(status, &verdict, in_full);
+		print_text(status, &verdict, &maintenance, in_full);
+	maintenance_fini(&maintenance);
 	weft_raft_status_free(&status);
 	json_decref(recorders);
 	return verdict.exit_status;
@@ -274,7 +284,7 @@ int command_status(int argc, char **argv)
 {
 	return show(
 		argc, argv, false,
-		"Shows whether the cluster is available, its leader, and the health of each member and mirror." EXITS);
+		"Shows whether the cluster is available, its leader, the health and version of each member and mirror, and whether a restart or a rollback is safe." EXITS);
 }
 
 int command_raft_status(int argc, char **argv)

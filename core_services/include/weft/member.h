@@ -193,6 +193,11 @@ WEFT_API int weft_member_seed(struct weft_member *member, const char *seed);
 WEFT_API int weft_member_set_policy(struct weft_member *member, const struct weft_member_policy *policy);
 /* Call it when the answers of `authorize` change. Other users' processes reconnect, and keep their sessions. Thread: owner. */
 WEFT_API void weft_member_reauthorize(struct weft_member *member);
+/*
+ * Replaces the option `authorize`, which may be NULL, and acts like weft_member_reauthorize. If there was no function before, all
+ * processes reconnect. It does not change members_only. Do not call it from a callback of the member. Thread: owner.
+ */
+WEFT_API void weft_member_set_authorize(struct weft_member *member, weft_authorize_fn *authorize);
 typedef void weft_member_voucher_fn(const char *ns, const char *path, void *user);
 /*
  * Calls visit for each configuration key that should exist to vouch for a local process: one that may submit fast tasks to a queue,

@@ -12,27 +12,56 @@
 #define LOG_INTERVAL_NS UINT64_C(1000000000)
 #define LOG_BURST 20
 
+static void summarize(struct access *access)
+{
+	atomic_store_explicit(&access->has_any, access->sets.file || access->sets.stored, memory_order_relaxed);
+	atomic_store_explicit(&access->limits_users, access->sets.file || access->sets.is_applied,
+			      memory_order_relaxed);
+}
+
 void access_init(struct access *access, const char *member, struct weft_value **rules)
 {
-	*access = (struct access){member, geteuid(), PTHREAD_MUTEX_INITIALIZER, .rules = *rules};
+	*access = (struct access){member, geteuid(), .lock = PTHREAD_MUTEX_INITIALIZER, .sets.file = *rules};
 	*rules = NULL;
+	summarize(access);
 }
 
 void access_fini(struct access *access)
 {
-	weft_value_free(&access->rules);
-	weft_value_free(&access->stored_rules);
+	weft_value_free(&access->sets.file);
+	weft_value_free(&access->sets.stored);
 }
 
 bool access_replace(struct access *access, struct weft_value **rules)
 {
-	struct weft_value *old = access->rules;
+	struct weft_value *old = access->sets.file;
 
 	pthread_mutex_lock(&access->lock);
-	access->rules = *rules;
+	access->sets.file = *rules;
 	pthread_mutex_unlock(&access->lock);
 	*rules = old;
-	return !weft_value_equal(old, access->rules);
+	return !weft_value_equal(old, access->sets.file);
+}
+
+void access_replace_stored(struct access *access, struct weft_value *rules, bool is_applied, uint64_t hash)
+{
+	pthread_mutex_lock(&access->lock);
+	weft_value_free(&access->sets.stored);
+	access->sets.stored = rules;
+	access->sets.is_applied = is_applied;
+	access->stored_hash = hash;
+	summarize(access);
+	pthread_mutex_unlock(&access->lock);
+}
+
+bool access_limits_users(const struct access *access)
+{
+	return atomic_load_explicit(&access->limits_users, memory_order_relaxed);
+}
+
+bool access_has_rules(const struct access *access)
+{
+	return atomic_load_explicit(&access->has_any, memory_order_relaxed);
 }
 
 /* With the lock. certificate NULL: the user is denied. whose NULL: the rules are the stored ones. */
@@ -78,20 +107,39 @@ static struct weft_access_request translate(struct weft_access_request request, 
 	return request;
 }
 
+/* Both with the lock. rules may be NULL; whose is as for deny. */
+static int check_user(struct access *access, const struct weft_value *rules, const char *whose,
+		      const struct weft_access_request *request)
+{
+	if (!rules || request->member || !request->uid || request->uid == access->own_uid ||
+	    rules_allow_user(rules, request->uid, request))
+		return 0;
+	return deny(access, request, NULL, whose);
+}
+
+static int check_host(struct access *access, const struct weft_value *rules, const char *whose,
+		      const struct weft_access_request *request)
+{
+	const char *certificate = request->member ?: access->member;
+
+	return rules_allow_certificate(rules, certificate, request) ? 0 : deny(access, request, certificate, whose);
+}
+
 int access_authorize(const struct weft_access_request *given, void *user)
 {
 	char name[WEFT_CACHE_NAME_MAX + 1];
-	struct weft_access_request request = translate(*given, name);
+	struct weft_access_request request;
 	struct access *access = user;
-	const char *certificate = request.member ?: access->member;
-	int rc = 0;
+	int rc;
 
+	if (!access_has_rules(access))
+		return 0;
+	request = translate(*given, name);
 	pthread_mutex_lock(&access->lock);
-	if (!request.member && request.uid && request.uid != access->own_uid &&
-	    !rules_allow_user(access->rules, request.uid, &request))
-		rc = deny(access, &request, NULL, access->member);
-	else if (!rules_allow_certificate(access->rules, certificate, &request))
-		rc = deny(access, &request, certificate, access->member);
+	rc = check_user(access, access->sets.file, access->member, &request);
+	rc = rc ?: check_user(access, rule_sets_for_users(&access->sets), NULL, &request);
+	rc = rc ?: check_host(access, access->sets.file, access->member, &request);
+	rc = rc ?: check_host(access, rule_sets_for_hosts(&access->sets), NULL, &request);
 	pthread_mutex_unlock(&access->lock);
 	return rc;
 }
@@ -101,13 +149,10 @@ int access_authorize_stored(const struct weft_access_request *given, void *user)
 	char name[WEFT_CACHE_NAME_MAX + 1];
 	struct weft_access_request request = translate(*given, name);
 	struct access *access = user;
-	const char *certificate = request.member ?: access->member;
-	int rc = 0;
+	int rc;
 
 	pthread_mutex_lock(&access->lock);
-	if (access->stored_rules && !rules_have_certificates(access->rules) &&
-	    !rules_allow_certificate(access->stored_rules, certificate, &request))
-		rc = deny(access, &request, certificate, NULL);
+	rc = check_host(access, rule_sets_for_hosts(&access->sets), NULL, &request);
 	pthread_mutex_unlock(&access->lock);
 	return rc;
 }
@@ -115,16 +160,13 @@ int access_authorize_stored(const struct weft_access_request *given, void *user)
 int access_authorize_local(const struct weft_access_request *request, void *user)
 {
 	struct access *access = user;
-	bool has_rules;
 	int rc = 0;
 
 	pthread_mutex_lock(&access->lock);
-	has_rules = access->rules;
 	if (access->exclusion && request->is_write) /* the change would be lost, or spread after a readmission */
 		rc = weft_set_error(WEFT_EACCES, "member %s %s", access->member, access->exclusion);
 	else if (access->awaits_stored_rules && request->is_write)
 		rc = weft_set_error(WEFT_EAGAIN, "weftd is starting");
 	pthread_mutex_unlock(&access->lock);
-	rc = rc ?: access_authorize_stored(request, access);
-	return rc == 0 && has_rules ? access_authorize(request, access) : rc;
+	return rc ?: access_authorize(request, access);
 }

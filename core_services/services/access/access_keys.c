@@ -5,7 +5,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <weft/config.h>
 #include <weft/problem.h>
 
 #define REMOVED_PREFIX ACCESS_NAMESPACE "/" ACCESS_REMOVED_FOLDER
@@ -30,30 +29,6 @@ json_t *access_keys_removed(const struct weft_member *member)
 	for (; weft_member_config_next(member, REMOVED_PREFIX, after, key, sizeof key) == 0; stpcpy(after, key))
 		json_object_set_new(names, key + strlen(REMOVED_PREFIX), json_true());
 	return names;
-}
-
-void access_keys_load_rules(const struct weft_member *member, struct access *access)
-{
-	static char buffer[ACCESS_VALUE_MAX_BYTES];
-	static uint64_t revision;
-	struct weft_config_entry entry = {0};
-	struct weft_value *rules = NULL;
-	int rc = weft_member_config_get(member, ACCESS_NAMESPACE, ACCESS_RULES_PATH, buffer, sizeof buffer, &entry);
-
-	if (entry.revision == revision)
-		return;
-	revision = entry.revision;
-	weft_problem_clear("key", ACCESS_RULES_PATH);
-	if (rc == 0 && (entry.value.type != WEFT_VALUE_STRING ||
-			rules_parse(ACCESS_RULES_PATH, entry.value.string, entry.value.len_bytes, &rules) < 0)) {
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "key", ACCESS_RULES_PATH, WEFT_NEVER,
-				   "is ignored: this version cannot read the rules in it");
-		return;
-	}
-	pthread_mutex_lock(&access->lock);
-	weft_value_free(&access->stored_rules);
-	access->stored_rules = rules;
-	pthread_mutex_unlock(&access->lock);
 }
 
 static void exclude(struct weft_work_item *item, unsigned int events)
@@ -114,17 +89,19 @@ static void load_removed(const struct weft_member *member, const char *self)
 static void check_self(struct weft_member *member, struct access *access, bool is_waiting)
 {
 	bool is_revoked = weft_node_is_revoked(weft_member_node(member));
+	const struct weft_value *from_files = access->sets.is_applied ? NULL : access->sets.stored;
 
 	if (is_revoked)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "host", access->member, PROBLEM_NS, REVOKED);
-	else if (access->stored_rules && !rules_have_certificates(access->rules))
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
-				   "lacks the certificate rules: copy them, or delete the key " ACCESS_RULES_PATH);
-	else if (access->stored_rules && !rules_equal_certificates(access->rules, access->stored_rules))
+	else if (from_files && !rules_have_certificates(access->sets.file))
+		weft_problem_raise(
+			WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
+			"lacks the certificate rules: use `weft access apply`, or delete the key " ACCESS_RULES_PATH);
+	else if (from_files && !rules_equal_certificates(access->sets.file, from_files))
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
 				   "has other certificate rules than the cluster: give all hosts the same");
 	pthread_mutex_lock(&access->lock);
-	access->awaits_stored_rules = is_waiting && !rules_have_certificates(access->rules);
+	access->awaits_stored_rules = is_waiting && !rules_have_certificates(access->sets.file);
 	access->exclusion = is_revoked ? REVOKED : weft_member_is_removed(member) ? REMOVED : NULL;
 	pthread_mutex_unlock(&access->lock);
 }
@@ -137,7 +114,6 @@ void access_keys_follow(struct weft_member *member, const struct setup *setup)
 	if (!*setup->node.tls_dir || weft_member_phase(member) == WEFT_MEMBER_SERVING)
 		wait_end_ns = now_ns;
 	wait_end_ns = wait_end_ns ?: now_ns + RULES_WAIT_NS;
-	access_keys_load_rules(member, setup->member.authorize_user);
 	load_removed(member, setup->node.name);
 	check_self(member, setup->member.authorize_user, now_ns < wait_end_ns);
 }
@@ -147,8 +123,19 @@ static void update_access(struct weftd_service *service)
 	access_keys_follow(service->context->member, service->context->setup);
 }
 
+/* The other services reload in the same call, so they are done before a query's answer leaves this thread. */
+static void confirm_rules(struct weftd_service *service)
+{
+	struct access *access = service->context->setup->member.authorize_user;
+
+	pthread_mutex_lock(&access->lock);
+	access->enforced_hash = access->sets.is_applied ? access->stored_hash : 0;
+	pthread_mutex_unlock(&access->lock);
+}
+
 static int init_access(struct weftd_service *service)
 {
+	confirm_rules(service);
 	update_access(service);
 	return 0;
 }
@@ -169,5 +156,6 @@ const struct service_ops access_service = {
 	.init = init_access,
 	.attach = attach_access,
 	.update = update_access,
+	.reload = confirm_rules,
 	.detach = detach_access,
 };

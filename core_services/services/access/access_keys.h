@@ -11,17 +11,13 @@
 #include <jansson.h>
 #include <weft/member.h>
 
-#define ACCESS_NAMESPACE "weft"
-#define ACCESS_RULES_PATH "access/certificates" /* the text of a rules file */
 #define ACCESS_REMOVED_FOLDER "access/removed/" /* a key for each host */
 #define ACCESS_ALIASES_PATH "access/aliases"    /* a JSON object: the names that problems hide, by alias */
 #define ACCESS_VALUE_MAX_BYTES (1u << 20)
 
 /* Gives an object whose keys are the removed hosts, or NULL. Thread: the runner. */
 json_t *access_keys_removed(const struct weft_member *member);
-/* Updates the stored rules. Thread: the runner. */
-void access_keys_load_rules(const struct weft_member *member, struct access *access);
-/* Applies changes of all the keys. Call it regularly, from before the services start. Thread: the runner. */
+/* Applies changes of the removed hosts. Call it regularly, from before the services start. Thread: the runner. */
 void access_keys_follow(struct weft_member *member, const struct setup *setup);
 
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/hash.h>
 
 static const char schema_text[] =
 	"type: map\n"
@@ -40,6 +41,22 @@ static const char *pattern_of(const char *grant, enum weft_resource resource)
 	return strncmp(grant, prefixes[resource], len) == 0 ? grant + len : NULL;
 }
 
+bool rules_parse_request(const char *text, struct weft_access_request *request)
+{
+	for (request->resource = 0; request->resource < sizeof prefixes / sizeof *prefixes; request->resource++) {
+		request->name = pattern_of(text, request->resource);
+		if (request->name)
+			return *request->name &&
+			       (request->resource > WEFT_RESOURCE_REGISTRY || !strchr(request->name, '/'));
+	}
+	return false;
+}
+
+uint64_t rules_hash(const char *text)
+{
+	return weft_siphash((const uint64_t[2]){0}, text, strlen(text)) >> 1 | 1;
+}
+
 static bool is_pattern(const char *text, char wildcard)
 {
 	size_t len = strcspn(text, "*> ");
@@ -68,7 +85,7 @@ static const char *check_user(struct weft_value user)
 {
 	if (user.type == WEFT_VALUE_INTEGER || strcmp(user.string, "*") == 0)
 		return NULL;
-	return "write a user's number, which `id -u NAME` prints, or \"*\"";
+	return "write a user's number without quotes, which `id -u NAME` prints, or \"*\"";
 }
 
 static const char *check_certificate(struct weft_value name)
@@ -145,55 +162,79 @@ static bool has_grant(const struct weft_value *rule, const char *key, const stru
 	return false;
 }
 
-/* The subject is a certificate's name, or else uid. */
-static bool allow(const struct weft_value *rules, const char *name, uint32_t uid,
+size_t rules_find(const struct weft_value *rules, const char *certificate, uint32_t uid,
 		  const struct weft_access_request *request)
 {
-	bool has_subjects = false;
-
 	for (size_t i = 0; i < weft_value_count(rules); i++) {
 		struct weft_value rule = weft_value_at(rules, i);
-		struct weft_value subjects = weft_value_find(&rule, name ? "certificates" : "users");
+		struct weft_value subjects = weft_value_find(&rule, certificate ? "certificates" : "users");
 		bool applies = false;
 
 		for (size_t j = 0; !applies && j < weft_value_count(&subjects); j++) {
 			struct weft_value subject = weft_value_at(&subjects, j);
 
-			applies = name ? matches(subject.string, '*', name, false)
-				       : subject.type == WEFT_VALUE_STRING || subject.integer == uid;
-			has_subjects = true;
+			applies = certificate ? matches(subject.string, '*', certificate, false)
+					      : subject.type == WEFT_VALUE_STRING || subject.integer == uid;
 		}
 		if (applies &&
 		    (has_grant(&rule, "write", request) || (!request->is_write && has_grant(&rule, "read", request))))
-			return true;
+			return i + 1;
 	}
-	return name && !has_subjects;
+	return 0;
 }
 
 bool rules_allow_user(const struct weft_value *rules, uint32_t uid, const struct weft_access_request *request)
 {
-	return allow(rules, NULL, uid, request);
+	return rules_find(rules, NULL, uid, request) != 0;
 }
 
 bool rules_allow_certificate(const struct weft_value *rules, const char *name,
 			     const struct weft_access_request *request)
 {
-	return allow(rules, name, 0, request);
+	return !rules_have_certificates(rules) || rules_find(rules, name, 0, request) != 0;
+}
+
+static bool has_subjects(struct weft_value rule, const char *key)
+{
+	struct weft_value subjects = weft_value_find(&rule, key);
+
+	return weft_value_count(&subjects) > 0;
 }
 
 static bool has_certificates(struct weft_value rule)
 {
-	struct weft_value names = weft_value_find(&rule, "certificates");
+	return has_subjects(rule, "certificates");
+}
 
-	return weft_value_count(&names) > 0;
+static bool any_has_subjects(const struct weft_value *rules, const char *key)
+{
+	for (size_t i = 0; rules && i < weft_value_count(rules); i++)
+		if (has_subjects(weft_value_at(rules, i), key))
+			return true;
+	return false;
 }
 
 bool rules_have_certificates(const struct weft_value *rules)
 {
-	for (size_t i = 0; rules && i < weft_value_count(rules); i++)
-		if (has_certificates(weft_value_at(rules, i)))
-			return true;
-	return false;
+	return any_has_subjects(rules, "certificates");
+}
+
+bool rules_bind_users(bool has_file, const struct weft_value *applied)
+{
+	return !has_file || any_has_subjects(applied, "users");
+}
+
+const struct weft_value *rule_sets_for_users(const struct rule_sets *sets)
+{
+	return sets->is_applied && rules_bind_users(sets->file, sets->stored) ? sets->stored : NULL;
+}
+
+/* Certificate rules that came from some member's file yield to those of this host's file. */
+const struct weft_value *rule_sets_for_hosts(const struct rule_sets *sets)
+{
+	return rules_have_certificates(sets->stored) && (sets->is_applied || !rules_have_certificates(sets->file))
+		       ? sets->stored
+		       : NULL;
 }
 
 static bool is_same_for_certificates(struct weft_value a, struct weft_value b)

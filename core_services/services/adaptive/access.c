@@ -30,8 +30,7 @@ static bool is_limited(const struct setup *setup)
 {
 	const struct weft_access_request all = {.name = "*", .is_write = true, .is_filter = true};
 
-	return (setup->member.authorize && access_authorize(&all, setup->member.authorize_user) < 0) ||
-	       access_authorize_stored(&all, setup->member.authorize_user) < 0;
+	return access_authorize(&all, setup->member.authorize_user) < 0;
 }
 
 /* Rules that limit the leader would stop it from changing or deleting them. */
@@ -41,10 +40,10 @@ bool adaptive_has_unstored_rules(const struct weft_member *member, const struct 
 	const struct access *access = setup->member.authorize_user;
 	const char *leader;
 
-	if (access->stored_rules || !rules_have_certificates(access->rules) || !weft_member_is_voter(member))
+	if (access->sets.stored || !rules_have_certificates(access->sets.file) || !weft_member_is_voter(member))
 		return false;
 	leader = weft_member_leader_name(member);
-	return leader && rules_allow_certificate(access->rules, leader, &all) && !is_limited(setup);
+	return leader && rules_allow_certificate(access->sets.file, leader, &all) && !is_limited(setup);
 }
 
 void adaptive_publish(const struct setup *setup, const char *path, const char *text)
@@ -86,9 +85,8 @@ static void note_host(const char *name, bool is_removed, void *names)
 static int collect(struct weft_member *member, void *user)
 {
 	struct access_update *keys = user;
-	struct access *access = keys->setup->member.authorize_user;
+	const struct access *access = keys->setup->member.authorize_user;
 
-	access_keys_load_rules(member, access);
 	keys->stored = access_keys_removed(member);
 	keys->wanted = json_copy(keys->stored);
 	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(member, keys->setup)))
@@ -98,7 +96,9 @@ static int collect(struct weft_member *member, void *user)
 		keys->stored_mirrors = roster_mirrors(member);
 		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors, keys->leading_ns);
 	}
-	return rules_have_certificates(access->rules) ? rules_format_certificates(access->rules, &keys->rules) : 0;
+	if (access->sets.is_applied || !rules_have_certificates(access->sets.file))
+		return 0;
+	return rules_format_certificates(access->sets.file, &keys->rules);
 }
 
 static void publish_hosts(const struct setup *setup, json_t *names, const json_t *except, const char *text)

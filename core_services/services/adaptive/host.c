@@ -3,6 +3,7 @@
  * Opens, ticks and closes the policies, by the modes in the cluster's configuration.
  */
 #include "host.h"
+#include "access/access.h"
 
 #include "events/daemon/events.h"
 #include "runtime/service.h"
@@ -85,7 +86,7 @@ void adaptive_report(const char *target, const char *failure)
 {
 	char subject[256], alias[ADAPTIVE_ALIAS_BYTES];
 
-	if (host.setup->member.authorize) {
+	if (access_limits_users(host.setup->member.authorize_user)) {
 		adaptive_alias(target, alias);
 		target = alias;
 		failure = *failure ? "weftd's log says why" : "";

@@ -181,7 +181,7 @@ uint64_t workloads_check(const struct setup *setup)
 	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(false)
 											: NULL;
 
-	hides_names = setup->member.authorize;
+	hides_names = access_limits_users(setup->member.authorize_user);
 	aliases = json_object();
 	json_decref(waited);
 	waited = waiting;

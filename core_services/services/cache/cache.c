@@ -2,6 +2,7 @@
 /*
  * The holder of this host's cache, and its transfers between hosts.
  */
+#include "access/access.h"
 #include "cache_pins.h"
 #include "runtime/service.h"
 
@@ -54,7 +55,7 @@ static int cache_open(struct weftd_service *service)
 		opts.share_bytes = of[SETTING_CACHE_SHARE].number;
 	if (setup->has_overlay && (of[SETTING_DISCOVERY].text || of[SETTING_LISTEN].text || of[SETTING_SHARE].text))
 		opts.join_timeout_ns = JOIN_TIMEOUT_NS;
-	opts.authorize = setup->member.authorize;
+	opts.authorize = access_authorize;
 	opts.authorize_user = setup->member.authorize_user;
 	opts.disk_dir = of[SETTING_CACHE_DIR].text;
 	if (of[SETTING_CACHE_DIR_BUDGET].text)
@@ -104,7 +105,8 @@ static int cache_attach(struct weftd_service *service)
 
 static void cache_update(struct weftd_service *service)
 {
-	cache_pins_follow(service->context->member, service->context->setup->member.authorize);
+	cache_pins_follow(service->context->member,
+			  access_limits_users(service->context->setup->member.authorize_user));
 }
 
 static bool cache_hand_over(struct weftd_service *service)

@@ -239,13 +239,30 @@ static void take_read(struct weft_event_service *service, const struct weft_over
 	start_read(service, pending);
 }
 
+/* The other host checks what its programs emit, but it may lack the rules. Its weftd's own events need no grant. */
+static bool may_have_emitted(struct event_subject *emitter, const struct event_record *record)
+{
+	const char *source = event_record_view(record).source;
+
+	return strcmp(source, "weftd:") == 0 || strncmp(source, EVENT_RULE_SOURCE, strlen(EVENT_RULE_SOURCE)) == 0 ||
+	       weft__event_service_allows(record->text, emitter);
+}
+
 static void pass_page_on(struct weft_event_service *service, struct pending_read *pending,
 			 const struct weft_overlay_message *message)
 {
 	struct events_page *page = memcpy(service->buffer, message->data, message->len_bytes);
 	struct event_subject subject = subject_of(service, pending);
+	char host[WEFT_NAME_MAX + 1];
+	struct event_subject emitter = {.service = service,
+					.kind = EVENTS_EMIT,
+					.request = {.member = host, .is_filter = true}};
 	size_t len_bytes = sizeof *page;
 
+	if (!weft_mesh_find(service->mesh, message->origin, copy_name, host)) {
+		fail_read(service, pending, -WEFT_EAGAIN);
+		return;
+	}
 	if (!weft__events_page_is_valid(page, message->len_bytes)) {
 		fail_read(service, pending, -WEFT_EPROTO);
 		return;
@@ -254,7 +271,7 @@ static void pass_page_on(struct weft_event_service *service, struct pending_read
 		const struct event_record *record = (const void *)(service->buffer + at);
 
 		size = event_record_size(record);
-		if (!weft__event_service_allows(record->text, &subject))
+		if (!weft__event_service_allows(record->text, &subject) || !may_have_emitted(&emitter, record))
 			continue;
 		if (len_bytes < at)
 			memmove(service->buffer + len_bytes, record, size);

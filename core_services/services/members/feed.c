@@ -10,6 +10,7 @@
 #include <weft/assert.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft_internal/boot_id.h>
 
 #define WAIT_MAX_NS UINT64_C(2000000000) /* so that readers notice a stopped weftd, and dead readers are forgotten */
 
@@ -20,11 +21,12 @@ struct feed_change {
 
 static json_t *member_json(const struct weft_overlay_member *member)
 {
-	return json_pack("{ss ss ss ss ss sI so sb sI}", "name", member->name, "state",
+	return json_pack("{ss ss ss ss ss sI so sb sI ss}", "name", member->name, "state",
 			 weft_overlay_state_name(member->state), "reason", weft_overlay_reason_name(member->reason),
 			 "addresses", member->addresses, "zone", member->zone, "incarnation",
 			 (json_int_t)member->incarnation, "boot_id", json_sprintf("%016" PRIx64, member->boot_id),
-			 "neighbour", member->is_neighbour, "rtt_ns", (json_int_t)member->rtt_ns);
+			 "neighbour", member->is_neighbour, "rtt_ns", (json_int_t)member->rtt_ns, "version",
+			 WEFT__MEMBER_VERSION(member));
 }
 
 static void append_member(const struct weft_overlay_member *member, void *list)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <time.h>
 #include <weft/metrics_reader.h>
+#include <weft/version.h>
 #include <weft_internal/query.h>
 
 /* Takes the snapshot. NULL after an error. */
@@ -58,11 +59,17 @@ int metrics_query_add(struct queries *queries, const char *name)
 					      .name = "weft_daemon_start_time_seconds",
 					      .label_count = 1,
 					      .labels = &(struct weft_label){"node", name}};
-	struct weft_metric *start_time;
-	int rc = weft_metric_open(&opts, &start_time);
+	const struct weft_metric_opts info_opts = {.size = sizeof info_opts,
+						   .name = "weft_daemon_info",
+						   .label_count = 2,
+						   .labels = (struct weft_label[]){{"node", name},
+										   {"version", weft_version()}}};
+	struct weft_metric *start_time, *info;
+	int rc = weft_metric_open(&opts, &start_time) ?: weft_metric_open(&info_opts, &info);
 
 	if (rc < 0)
 		return rc;
+	weft_metric_set(info, 1);
 	weft_metric_set(start_time, (int64_t)time(NULL) * 1000000000);
 	queries_add_kind(queries, &(struct query_kind){.name = "metrics",
 						       .answer = answer,

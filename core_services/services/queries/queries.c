@@ -1,23 +1,35 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Cluster-wide queries, with the kinds for metrics and `weft top`.
+ * Cluster-wide queries, with the kinds for metrics, `weft top` and each host's own state.
  */
+#include "queries/host.h"
 #include "runtime/service.h"
 
 #include <weft_internal/overview.h>
 #include <weft_internal/query.h>
 
+struct query_kinds {
+	struct host_summary summary;
+	struct host_query host;
+};
+
 static int init_queries(struct weftd_service *service)
 {
 	struct service_context *context = service->context;
+	const struct setup *setup = context->setup;
+	struct query_kinds *kinds = service->state;
 	const char *name = weft_node_name(context->node);
 	int rc = queries_open(&context->queries) ?: metrics_query_add(context->queries, name);
 
-	if (rc < 0)
+	if (rc < 0) {
 		queries_close(&context->queries);
-	else
-		summary_query_add(context->queries, service->state, name);
-	return rc;
+		return rc;
+	}
+	summary_query_add(context->queries, &kinds->summary, name);
+	kinds->host = (struct host_query){setup->member.authorize_user, setup->member.data_dir,
+					  setup->settings->of[SETTING_EVENT_DIR].text};
+	host_query_add(context->queries, &kinds->host);
+	return 0;
 }
 
 static void close_queries(struct weftd_service *service)
@@ -28,11 +40,11 @@ static void close_queries(struct weftd_service *service)
 static void fini_queries(struct weftd_service *service)
 {
 	close_queries(service); /* they are still open if weftd has failed to start */
-	summary_fini(service->state);
+	summary_fini(&((struct query_kinds *)service->state)->summary);
 }
 
 const struct service_ops queries_service = {
-	.state_bytes = sizeof(struct host_summary),
+	.state_bytes = sizeof(struct query_kinds),
 	.init = init_queries,
 	.close = close_queries,
 	.fini = fini_queries,

@@ -2,6 +2,7 @@
 /*
  * The bridge that carries topics between hosts.
  */
+#include "access/access.h"
 #include "recordings.h"
 #include "runtime/service.h"
 
@@ -26,11 +27,11 @@ static void follow_recordings(struct weftd_service *service)
 
 static void authorize_topics(struct weftd_service *service)
 {
-	const struct weft_member_opts *member = &service->context->setup->member;
+	struct access *access = service->context->setup->member.authorize_user;
 	struct daemon_topics *topics = service->state;
 
-	if (topics->bridge)
-		weft_topic_bridge_authorize(topics->bridge, member->authorize, member->authorize_user);
+	if (topics->bridge) /* a bridge that checks also copies more */
+		weft_topic_bridge_authorize(topics->bridge, access_has_rules(access) ? access_authorize : NULL, access);
 }
 
 static int open_bridge(struct weftd_service *service)

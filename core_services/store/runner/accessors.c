@@ -189,7 +189,8 @@ uint64_t weft_member_changes(const struct weft_member *member, uint64_t after, w
 	const struct store *store = weft__state_store(member->replica.state);
 	struct change change;
 
-	for (uint64_t i = weft__history_seek(store, after + 1); visit && weft__history_at(store, i, &change) == 0; i++)
+	for (uint64_t i = visit ? weft__history_seek(store, after + 1) : 0;
+	     visit && weft__history_at(store, i, &change) == 0; i++)
 		visit_change(&change, visit, user);
 	return weft__store_revision(store);
 }

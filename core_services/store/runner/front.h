@@ -34,6 +34,8 @@ void weft__front_cancel_backup(struct front *front, const char *why);
 
 /* As weft_member_reauthorize. */
 void weft__front_reauthorize(struct front *front);
+/* The member has got an authorize function, and had none before. */
+void weft__front_start_authorizing(struct front *front);
 /* As weft_member_vouchers. */
 void weft__front_vouchers(const struct front *front, weft_member_voucher_fn *visit, void *user);
 /* Whether the leader may accept the payload that another member proposes. front may be NULL. -WEFT_EACCES, -WEFT_ESTALE. */

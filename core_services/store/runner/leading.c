@@ -14,6 +14,17 @@ static bool is_limited(const struct replica *replica, const char *name)
 	       !weft__front_limits_member(replica->front, replica->self.name);
 }
 
+bool weft__replica_may_lift_lock_out(const struct replica *replica, const char *name)
+{
+	const struct raft_membership *membership = weft__replica_membership(replica);
+	const struct raft_member *asker = membership ? weft__roles_named(membership, name ?: replica->self.name) : NULL;
+
+	for (unsigned int i = 0; asker && i < membership->count; i++)
+		if (!weft__front_limits_member(replica->front, membership->members[i].name))
+			return false;
+	return asker && asker->voter;
+}
+
 void weft__leading_roster(const struct replica *replica, struct cluster_roster *out)
 {
 	out->membership = weft__raft_membership(replica->raft);

@@ -156,6 +156,17 @@ void weft_member_reauthorize(struct weft_member *member)
 	weft__front_reauthorize(member->replica.front);
 }
 
+void weft_member_set_authorize(struct weft_member *member, weft_authorize_fn *authorize)
+{
+	bool is_first = authorize && !member->replica.opts.authorize;
+
+	member->replica.opts.authorize = authorize;
+	if (is_first)
+		weft__front_start_authorizing(member->replica.front);
+	else
+		weft__front_reauthorize(member->replica.front);
+}
+
 void weft_member_vouchers(const struct weft_member *member, weft_member_voucher_fn *visit, void *user)
 {
 	weft__front_vouchers(member->replica.front, visit, user);

@@ -131,6 +131,7 @@ struct weft__grant {
 #define WEFT__QUERY_GRANTS(X) \
 	X("metrics", OPEN) \
 	X("summary", OPEN) \
+	X("host",    OPEN) \
 	X("health",  MEMBERS_ONLY) /* each answer ages the history */
 
 #define WEFT__GRANT_OPEN {.scope = WEFT__SCOPE_OPEN}

@@ -212,6 +212,12 @@ void stand_in_close(struct replica *replica)
 	weft__state_close(&replica->state);
 }
 
+bool weft__replica_may_lift_lock_out(const struct replica *replica, const char *name)
+{
+	(void)replica, (void)name;
+	return false;
+}
+
 bool weft__replica_is_upgrading(const struct replica *replica)
 {
 	(void)replica;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "events.h"
+#include "access/access.h"
 
 #include "config_event.h"
 #include "runtime/service.h"
@@ -133,7 +134,7 @@ static int events_open(struct weftd_service *service)
 	const struct weft_event_service_opts opts = {.size = sizeof opts,
 						     .memory_bytes = of[SETTING_EVENT_MEMORY].number,
 						     .dir = of[SETTING_EVENT_DIR].text,
-						     .authorize = setup->member.authorize,
+						     .authorize = access_authorize,
 						     .authorize_user = setup->member.authorize_user};
 	int rc;
 

@@ -152,9 +152,9 @@ static void add_overlay(const struct overview *overview, json_t *view, json_t *m
 
 	json_array_foreach(json_object_get(table, "members"), i, item)
 		json_object_set_new(members, row_text(item, "name"),
-				    json_pack("{ss ss ss ss}", "name", row_text(item, "name"), "state",
+				    json_pack("{ss ss ss ss ss}", "name", row_text(item, "name"), "state",
 					      row_text(item, "state"), "zone", row_text(item, "zone"), "addresses",
-					      row_text(item, "addresses")));
+					      row_text(item, "addresses"), "version", row_text(item, "version")));
 	snprintf(request, sizeof request, "{\"op\":\"query\",\"kind\":\"" SUMMARY_QUERY_KIND "\",\"timeout_ns\":%ju}",
 		 (uintmax_t)overview->timeout_ns);
 	if (table)

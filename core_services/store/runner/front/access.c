@@ -15,7 +15,8 @@
 #include <weft/service.h>
 #include <weft_internal/grants.h>
 
-#define STORED_RULES_PATH "access/certificates" /* in the namespace weft */
+#define STORED_RULES_PATH "access/certificates" /* these two are in the namespace weft */
+#define APPLIED_RULES_PATH "access/rules"
 #define USER_VIEW(at) WEFT_CONTAINER_OF(at, struct user_view, link)
 #define KEY_ROW(path, grant) {path, WEFT__GRANT_##grant},
 #define SECRET_ROW(ns, path, grant) {ns, path, WEFT__GRANT_##grant},
@@ -156,13 +157,33 @@ static bool changes(const Pb__Operation *op, const char *target)
 /* Without rules of this host, any allowed user could otherwise lock root out, or lift the limits on other hosts. */
 static int ask_rules_change(const struct front *front, uint32_t uid, const Pb__Operation *op)
 {
-	if (front->opts->authorize || is_operator(uid) || !changes(op, STORED_RULES_PATH) ||
+	if (front->opts->authorize || is_operator(uid) ||
+	    !(changes(op, STORED_RULES_PATH) || changes(op, APPLIED_RULES_PATH)) ||
 	    (op->what == PB__OPERATION__WHAT__DELETE_PREFIX && !has_stored_rules(front)))
 		return 0;
 	return weft_set_error(WEFT_EACCES,
 			      "user %u may not change the cluster's certificate rules: an access rule must grant "
 			      "write on config:*",
 			      uid);
+}
+
+/* Applied rules may lock every member out, after --force or a restore to other hosts. Then any voter may replace them. */
+static bool lifts_lock_out(const struct front *front, struct weft_access_request request, const Pb__Transaction *txn)
+{
+	static const char key[] = "cweft/" APPLIED_RULES_PATH;
+
+	if (!is_operator(request.uid) || !txn->n_operations || txn->n_compares)
+		return false;
+	for (size_t i = 0; i < txn->n_operations; i++) {
+		const Pb__Operation *op = txn->operations[i];
+
+		if ((op->what != PB__OPERATION__WHAT__PUT && op->what != PB__OPERATION__WHAT__DELETE) ||
+		    !(changes(op, STORED_RULES_PATH) || changes(op, APPLIED_RULES_PATH)))
+			return false;
+	}
+	return weft__store_get(front_store(front), (struct key){key, sizeof key - 1},
+			       weft__state_revision(front_state(front))) &&
+	       weft__replica_may_lift_lock_out(front->replica, request.member);
 }
 
 static int ask_transaction(const struct front *front, struct weft__grant grant, struct weft_access_request request,
@@ -177,6 +198,8 @@ static int ask_transaction(const struct front *front, struct weft__grant grant, 
 		return weft_set_error(WEFT_EACCES,
 				      "user %u may not change weft.enrollment: only root and weftd's user may",
 				      request.uid);
+	if (key_count && lifts_lock_out(front, request, txn))
+		return 0;
 	request.name = txn->ns;
 	if (!txn->n_operations && !txn->n_compares)
 		return ask(front, grant, request);
@@ -391,6 +414,13 @@ void weft__user_views_update(struct front *front)
 		has_failed |= weft__filtered_update(USER_VIEW(at)->filtered) < 0;
 	if (has_failed)
 		weft__front_reauthorize(front);
+}
+
+/* A client learns only when it connects that there are rules, so then all must reconnect. */
+void weft__front_start_authorizing(struct front *front)
+{
+	WEFT_LIST_FOR_EACH(at, &front->guests)
+		weft__guest_dismiss(WEFT_CONTAINER_OF(at, struct guest, link));
 }
 
 /* They connect again, keep their sessions, and get new views. */

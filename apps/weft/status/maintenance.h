@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The part of `weft status` for an upgrade: versions, and whether a restart or a rollback is safe.
+ */
+#ifndef STATUS_MAINTENANCE_H
+#define STATUS_MAINTENANCE_H
+
+#include "common/cluster.h"
+
+#include <weft/raft.h>
+
+struct maintenance {
+	json_t *hosts; /* from hosts_list, or NULL */
+	json_t *own;   /* this host's answer to the query "host", or NULL */
+};
+
+/* Asks the local weftd. What it does not answer within a second stays unknown. */
+void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status, struct maintenance *out);
+void maintenance_fini(struct maintenance *maintenance);
+/* NULL: unknown. */
+const char *maintenance_version(const struct maintenance *maintenance, const char *member);
+/* Adds to the JSON of `weft status`, and to its members and mirrors. */
+void maintenance_add_json(const struct maintenance *maintenance, const struct weft_raft_status *status,
+			  bool is_available, json_t *json);
+void maintenance_print(const struct maintenance *maintenance, const struct weft_raft_status *status, bool is_available);
+
+#endif

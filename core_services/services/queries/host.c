@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The query "host", for `weft access` and `weft status`. The answer has an object for each host, by name:
+ *
+ *     rules_hash, has_rules_file   the applied rules that it enforces (0: none), and whether it has a file too
+ *     uid                          weftd's user
+ *     checks                       for {"check": {"host", "uid", "grant", "write"}}, from that host: see rules_explain
+ *     rollback_obstacles           for {"rollback": true}: why version 0.2.0 must not replace this weftd
+ */
+#include "queries/host.h"
+
+#include "access/access.h"
+
+#include <dirent.h>
+#include <fnmatch.h>
+#include <string.h>
+#include <weft_internal/query.h>
+
+/* Each append log has a seal, and version 0.2.0 opens none of them. */
+static bool has_append_log(const char *path)
+{
+	DIR *dir = path ? opendir(path) : NULL;
+	bool is_found = false;
+
+	for (const struct dirent *entry; dir && !is_found && (entry = readdir(dir));)
+		is_found = fnmatch("*.seal", entry->d_name, 0) == 0;
+	if (dir)
+		closedir(dir);
+	return is_found;
+}
+
+static json_t *rollback_obstacles(const struct host_query *host, bool has_applied_rules)
+{
+	json_t *obstacles = json_array();
+
+	if (has_append_log(host->data_dir))
+		json_array_append_new(obstacles, json_string("data_dir has replicated data in a newer format"));
+	if (has_append_log(host->event_dir))
+		json_array_append_new(obstacles, json_string("event_dir has events in a newer format"));
+	if (has_applied_rules)
+		json_array_append_new(obstacles, json_string("it would not enforce the cluster's access rules"));
+	return obstacles;
+}
+
+/* With the lock. NULL: the question is for another host, or malformed. */
+static json_t *explain(const struct access *access, json_t *check)
+{
+	struct weft_access_request request = {0};
+	const char *host, *grant;
+	json_int_t uid;
+	int is_write;
+
+	if (json_unpack(check, "{ss sI ss sb}", "host", &host, "uid", &uid, "grant", &grant, "write", &is_write) < 0 ||
+	    strcmp(host, access->member) != 0 || !rules_parse_request(grant, &request))
+		return NULL;
+	request.uid = (uint32_t)uid;
+	request.is_write = is_write;
+	return rules_explain(&access->sets, host, !request.uid || request.uid == access->own_uid, &request);
+}
+
+static json_t *answer(const json_t *request, void *user)
+{
+	const struct host_query *host = user;
+	struct access *access = host->access;
+	uint64_t hash;
+	json_t *own;
+
+	pthread_mutex_lock(&access->lock);
+	hash = access->enforced_hash;
+	own = json_pack("{sI sb sI so*}", "rules_hash", (json_int_t)hash, "has_rules_file", access->sets.file != NULL,
+			"uid", (json_int_t)access->own_uid, "checks",
+			explain(access, json_object_get(request, "check")));
+	pthread_mutex_unlock(&access->lock);
+	if (json_is_true(json_object_get(request, "rollback")))
+		json_object_set_new(own, "rollback_obstacles", rollback_obstacles(host, hash != 0));
+	return json_pack("{so}", access->member, own);
+}
+
+static json_t *merge(const json_t *request, json_t *answers, void *user)
+{
+	json_t *merged = json_object();
+
+	(void)request, (void)user;
+	for (size_t i = 0; i < json_array_size(answers); i++)
+		json_object_update(merged, json_array_get(answers, i));
+	return merged;
+}
+
+void host_query_add(struct queries *queries, struct host_query *host)
+{
+	queries_add_kind(queries, &(struct query_kind){.name = "host",
+						       .answer = answer,
+						       .merge = merge,
+						       .is_open = true,
+						       .is_slow = true,
+						       .user = host});
+}

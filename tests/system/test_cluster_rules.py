@@ -1,0 +1,165 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`weft access`: rules that are stored once, and that every host enforces (docs/operate/access.md)."""
+import json
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from access_helpers import NOBODY, USER
+from cluster import ask, succeed
+from harness import SOURCE, eventually
+
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
+EVERYTHING = ["config:*", "registry:*", "topic:>", "cache:*", "event:*", "state:*"]
+CORE = {"certificates": ["h1"], "write": EVERYTHING}
+EDGE = {"certificates": ["h2"], "write": ["topic:metrics.>", "config:edge"]}
+BY_CLUSTER = "the rules of the cluster must grant it"
+WRITES = [("config", "set", "key", 1), ("registry", "register", "it", "--", "true"), ("cache", "put", "-"),
+          ("events", "emit", "deploy"), ("state", "set", "flag", 1)]
+
+
+def apply(host, *rules, options=(), weft=("weft",), check=True):
+    return host.run(*weft, "access", "apply", "-", "--timeout", "60s", *options, input=json.dumps({"rules": rules}),
+                    check=check)
+
+
+def refusal(host, *command):
+    done = host.run(*command, input="data\n", check=False)
+    assert done.returncode == 1, done
+    return done.stderr
+
+
+def verdict(host, *question):
+    done = host.run("weft", "access", "check", "--json", *question, check=False)
+    answer = json.loads(done.stdout)
+    assert done.returncode == (not answer["allowed"])
+    return [(check["subject"], check["rules"], check["rule"]) for check in answer["checks"]]
+
+
+def test_every_service_enforces_applied_rules_until_they_are_removed(cluster):
+    core, edge = cluster.up(2, voters=1, security="tls")
+    assert core.run("weft", "access", "show", check=False).returncode == 3
+    orders = core.start("weft", "sub", "orders")
+    publisher = edge.start("weft", "pub", "--wait", 1, "orders", stdin=subprocess.PIPE)
+    publisher.popen.stdin.write(b"early\n")
+    publisher.popen.stdin.flush()
+    orders.expect("early")
+
+    assert "on 2 hosts" in apply(core, CORE, EDGE).stdout
+    for command in WRITES:
+        assert BY_CLUSTER in refusal(edge, "weft", *command), command
+        core.run("weft", *command, input="data")
+    for command in ("pub", "orders"), ("sub", "orders"), ("access", "remove"):
+        refusal(edge, "weft", *command)
+    publisher.popen.stdin.write(b"late\n")
+    publisher.popen.stdin.close()
+    assert publisher.wait() == 1 and orders.stdout == "early\n"
+    metrics = core.start("weft", "sub", "-n", 1, "metrics.>")
+    edge.run("weft", "pub", "--wait", 1, "metrics.load", input="7\n")
+    metrics.expect("7")
+    edge.run("weft", "config", "set", "-n", "edge", "key", 1)
+
+    assert ask(edge, "access", "show")["rules"] == [CORE, EDGE]
+    assert verdict(core, "--host", "h2", "write", "topic:metrics.load") == [("host", "cluster", 2)]
+    assert verdict(edge, "write", "topic:orders") == [("host", "cluster", None)]
+    assert "granted by rule 1 of the cluster" in edge.run("weft", "access", "check", "--host", "h1", "read",
+                                                          "state:flag").stdout
+    core.run("weft", "access", "remove", "--timeout", "60s")
+    for command in *WRITES, ("pub", "orders"):
+        edge.run("weft", *command, input="data\n")
+    assert not list(cluster.directory.glob("*-data/access-rules"))
+
+
+@needs_root
+def test_users_need_a_grant_from_the_cluster_and_from_the_hosts_file(cluster):
+    host, = cluster.up(1, "--allowed-uids", USER, voters=1)
+    assert "may not change the cluster's" in apply(host, {"users": ["*"], "write": EVERYTHING}, weft=NOBODY,
+                                                   check=False).stderr
+    host.run("weft", "config", "set", "-n", "secret", "key", "public")
+    watch = host.start(*NOBODY, "config", "watch", "-n", "secret")
+    eventually(lambda: host.run("weft", "config", "set", "-n", "secret", "tick", os.urandom(4).hex() + "x") and
+               "tick" in watch.stdout, "the watch")
+    apply(host, {"users": [USER], "write": ["config:shop", "config:bank"]})
+    host.run("weft", "config", "set", "-n", "secret", "key", "hidden")
+    assert watch.wait() != 0 and "hidden" not in watch.stdout
+    assert host.run(*NOBODY, "config", "get", "-n", "secret", "key", check=False).stdout == ""
+    for command in WRITES:
+        assert f"user {USER} may not" in refusal(host, *NOBODY, *command), command
+    host.run(*NOBODY, "config", "set", "-n", "bank", "key", 1)
+
+    (cluster.directory / "own").write_text(json.dumps({"rules": [{"users": [USER], "write": ["config:s*"]}]}))
+    cluster.restart(host, "--rules", "own")
+    host.run(*NOBODY, "config", "set", "-n", "shop", "key", 1)
+    assert "the rules of member h1" in refusal(host, *NOBODY, "config", "set", "-n", "bank", "key", 2)
+    assert BY_CLUSTER in refusal(host, *NOBODY, "config", "set", "-n", "secret", "key", 2)
+    assert verdict(host, "--user", USER, "write", "config:bank") == [("user", "cluster", 1), ("user", "file", None)]
+    apply(host, CORE)  # these name no users
+    host.run(*NOBODY, "config", "set", "-n", "secret", "key", 2)
+
+
+@needs_root
+def test_a_lock_out_needs_force_and_a_voter_can_end_it(cluster):
+    voter, learner = cluster.up(2, "--allowed-uids", USER, voters=1)
+    assert "lock this host out" in apply(voter, EDGE, check=False).stderr
+    assert voter.run("weft", "access", "show", check=False).returncode == 3
+    apply(voter, CORE, {"users": [USER], "write": ["config:*"]})
+    assert "lock you out" in apply(voter, CORE, weft=NOBODY, check=False).stderr
+    apply(voter, EDGE, options=["--force"])
+    assert BY_CLUSTER in refusal(voter, "weft", "config", "set", "key", 1)
+    assert BY_CLUSTER in refusal(learner, "weft", "access", "remove")
+    refusal(voter, *NOBODY, "access", "remove")
+    apply(voter, CORE)
+    voter.run("weft", "config", "set", "key", 1)
+
+
+@pytest.mark.parametrize("mirrors", [0, pytest.param(1, marks=pytest.mark.full)])
+def test_the_rules_outlast_a_restart_without_a_leader(cluster, mirrors):
+    core, edge = cluster.up(2, voters=1, mirrors=mirrors)
+    apply(core, CORE, EDGE)
+    for host in edge, core:
+        cluster.kill(host)
+    cluster.start(edge)
+    for command in ("events", "emit", "deploy"), ("state", "set", "flag", 1), ("cache", "put", "-"):
+        def attempt():
+            done = edge.run("weft", *command, input="data", check=False)
+            assert done.returncode != 0, command
+            return BY_CLUSTER in done.stderr
+        eventually(attempt, f"{command} is denied")
+
+
+@pytest.mark.full
+def test_a_host_that_does_not_confirm_is_named_and_catches_up(cluster):
+    core, edge = cluster.up(2, voters=1)
+    edge.member.popen.send_signal(signal.SIGSTOP)
+    done = apply(core, CORE, EDGE, options=["--timeout", "3s", "--json"], check=False)
+    assert done.returncode == 5 and json.loads(done.stdout)["unconfirmed"] == ["h2"]
+    edge.member.popen.send_signal(signal.SIGCONT)
+    edge.member.expect("changed the access rules")
+    assert BY_CLUSTER in refusal(edge, "weft", "events", "emit", "deploy")
+
+
+def test_the_saved_rules_of_version_1_open_and_damaged_ones_stop_weftd(cluster):
+    host, = cluster.create(1, voters=1)
+    saved = cluster.directory / "h1-data/access-rules"
+    saved.parent.mkdir(0o700)
+    golden = SOURCE / "tests/system/access-rules-v1"
+    saved.write_text(golden.read_text().replace("topic", "cache"))
+    assert cluster.start(host).wait() != 0 and "access-rules is damaged" in host.member.stderr
+    shutil.copy(golden, saved)
+    cluster.start(host, "--founders", 3)
+    eventually(lambda: BY_CLUSTER in host.run("weft", "cache", "put", "-", input="data", check=False).stderr)
+
+
+def test_unreadable_rules_change_nothing(cluster):
+    host, = cluster.up(1, voters=1)
+    apply(host, {"certificates": ["h1"], "write": ["config:*"]})
+    for text, why in [("", "is required"), ("rules: [{users: [1], read: [shop]}]", "rule 1"),
+                      ("#" * 65537, "limit of 64 KiB")]:
+        done = host.run("weft", "access", "apply", "-", input=text, check=False)
+        assert done.returncode == 1 and why in done.stderr
+    host.run("weft", "config", "set", "-n", "weft", "access/rules", "nonsense")
+    eventually(lambda: "access/rules is ignored" in succeed(host, "top", "-n", 1), "the problem")
+    assert BY_CLUSTER in refusal(host, "weft", "events", "emit", "deploy")

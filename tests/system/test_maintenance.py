@@ -1,0 +1,50 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What an operator needs for an upgrade: versions, and whether a restart or a rollback is safe; and finding weftd."""
+import json
+
+from cluster import ask, status, succeed
+from harness import eventually
+
+
+def test_versions_and_the_safety_of_a_restart_and_a_rollback_are_shown(cluster):
+    hosts = first, _, third, mirror = cluster.up(4, mirrors=1)
+    version = first.run("weftd", "--version").stdout.split()[1]
+    expected = {host.name: version for host in hosts}
+
+    def by_name(members, field):
+        return {member["name"]: member.get(field) for member in members}
+
+    def listed(field):
+        now = status(first)
+        return by_name(now["members"] + now["mirrors"], field)
+    eventually(lambda: listed("version") == expected, "the versions in the status")
+    assert by_name(ask(mirror, "members")["members"], "version") == expected
+    eventually(lambda: by_name(ask(first, "top", "-n", 1)["members"], "version") == expected, "the overview")
+    assert version in succeed(first, "members")
+    assert f'version="{version}"' in succeed(first, "stats", "--prometheus", "weft_daemon_info")
+
+    eventually(lambda: "any one host can be restarted now" in succeed(first, "status"), "a safe restart")
+    eventually(lambda: status(first)["can_roll_back"], "a safe rollback")
+    first.run("weft", "state", "set", "flag", 1)
+    eventually(lambda: "rollback  to 0.2.0 is not safe on h1: data_dir" in succeed(first, "status"), "a newer format")
+
+    cluster.kill(third)
+    eventually(lambda: listed("can_restart") == {"h1": False, "h2": False, "h3": True, "h4": True}, "an unsafe restart")
+    assert not status(first)["can_restart"]
+    eventually(lambda: "could leave 1 of 3 voters" in succeed(first, "status"), "the reason")
+
+
+def test_commands_find_a_runtime_directory_in_run_and_name_any_other(host):
+    host.run("mount", "-t", "tmpfs", "-o", "mode=755", "run", "/run")
+    for directory in "/run/fabric", "/run/deeper/weft":
+        host.run("mkdir", "-p", "-m", "700", directory)
+        weftd = host.weftd("--founders", 1, "--runtime-dir", directory)
+        eventually(lambda: host.run("weft", "status", env={"WEFT_RUNTIME_DIR": directory}, check=False).returncode == 0)
+        advice = f"set WEFT_RUNTIME_DIR={directory}"
+        if directory == "/run/fabric":
+            assert json.loads(host.run("weft", "status", "--json").stdout)["phase"] == "serving"
+            succeed(host, "cache", "ls")
+        for command in ("status", "--timeout", "200ms"), ("cache", "ls"), ("pub", "news"):
+            env = {"WEFT_RUNTIME_DIR": ""} if directory == "/run/fabric" else {}
+            assert advice in host.run("weft", *command, env=env, input="", check=False).stderr, command
+        assert weftd.stop() == 0
