@@ -14,5 +14,6 @@ endforeach()
 
 add_subdirectory(adaptive)
 add_subdirectory(daemon)
+add_subdirectory(enrollment)
 add_subdirectory(supervisor)
 weft_unit_test(opts_ut core_services)

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs docs/operate/deploy.md on three fresh Debian systems that boot systemd. `prepare` makes their root."""
+"""Runs deploy.md and manual-setup.md on three fresh Debian systems that boot systemd. `prepare` makes their root."""
 import os
 import re
 import subprocess
@@ -13,9 +13,9 @@ pytestmark = pytest.mark.full
 ROOT = BUILD / "tests/packages/debs/root"
 
 
-def guide():
+def guide(text):
     """Yields each command as (host or "all", command, expected lines), with the test network's addresses."""
-    text = (SOURCE / "docs/operate/deploy.md").read_text().replace("10.0.0.", "10.77.0.")
+    text = text.replace("10.0.0.", "10.77.0.")
     pattern = r"^    (all|h\d)# (.*<<END\n(?s:.*?)^    END\n|.*\n)((?:    (?!\w+# ).*\n)*)"
     for where, command, output in re.findall(pattern, text, re.MULTILINE):
         yield where, re.sub(r"^    ", "", command, flags=re.MULTILINE), [line.strip() for line in output.splitlines()]
@@ -99,20 +99,47 @@ def check_supervision(client, host):
     assert host.run("systemctl show --value --property Result weft-supervisor") == "success\n"
 
 
-def test_three_empty_hosts_become_a_cluster(systems):
-    h1, h2, h3 = systems.values()
-    commands = list(guide())
-    page = (SOURCE / "docs/operate/deploy.md").read_text()
-    assert len(commands) == len(re.findall(r"^    \w+# ", page, re.MULTILINE))
+def follow(page, systems):
+    """Runs a page's commands, and returns one for each time that a reader types it."""
+    text = (SOURCE / "docs/operate" / page).read_text()
+    commands, typed, token = list(guide(text)), [], None
+    assert len(commands) == len(re.findall(r"^    \w+# ", text, re.MULTILINE))
     for where, command, expected in commands:
         for system in systems.values() if where == "all" else [systems[where]]:
+            typed.append(command)
             if expected or "who-call who" in command:  # a reader would repeat it while the cluster settles
                 attempt = f"{command.strip()} && echo done || :"
                 eventually(lambda: {*expected, "done"} <= set(system.run(attempt).splitlines()), command)
+            elif command == "weft init\n":
+                token = re.search(r"weft join (\S+)", system.run(command))[1]
             else:
-                system.run(command)
-    assert h1.run("sudo -u weft who-call who 4").count("answered") == 4
+                system.run(command.replace("TOKEN", str(token)))
+    return typed
 
+
+def test_a_cluster_can_be_set_up_by_hand(systems):
+    follow("manual-setup.md", systems)
+    assert "set up by hand" in systems["h1"].run("! weft init 2>&1")
+
+
+def check_leaving_and_joining_again(voter, host):
+    host.run("weft leave")
+    assert host.run("systemctl is-enabled weftd || :; systemctl is-active weftd || :") == "disabled\ninactive\n"
+    assert not host.run("find /etc/weft/weftd.yaml /var/lib/weft/* 2>/dev/null || :")
+    token = voter.run("weft token create")
+    for _ in range(2):
+        host.run(f"weft join {token}")
+    eventually(lambda: host.run("stat -c '%U %a' /var/lib/weft/tls/ca.key || :") == "weft 600\n", "it votes again")
+
+
+def test_three_empty_hosts_become_a_cluster(systems):
+    h1, h2, h3 = systems.values()
+    typed = [command for command in follow("deploy.md", systems) if not command.startswith("apt-get")]
+    assert typed.index("sudo -u weft who-call who 4\n") < 8
+    assert h1.run("sudo -u weft who-call who 4").count("answered") == 4
+    assert "needs root" in h1.run("! sudo -u nobody weft token create 2>&1")
+
+    check_leaving_and_joining_again(h3, h1)
     check_supervision(h1, h2)
 
     # After a power failure, the first host boots without waiting for the others.

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cluster import all_alive, await_states, status, succeed
-from harness import eventually
+from harness import BUILD, eventually
 
 FAKETIME = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
 
@@ -95,7 +95,7 @@ def test_the_cluster_outlives_its_first_host_and_goes_on_admitting(network):
     # The lost host's vote, and with it the key, go to the new one.
     serial = certificate(h1, "-serial").split("=")[1]
     assert not tls(h4, "ca.key").exists()
-    weft(h2, "leave", "h1")
+    assert "may still have the CA's key" in weft(h2, "leave", "h1").stderr
     await_key_holders([h2, h3, h4], [h2, h3, h4])
     for host in h2, h3, h4:
         eventually(lambda: serial in host.run("openssl", "crl", "-text", "-in", tls(host, "ca.crl")).stdout)
@@ -261,6 +261,7 @@ def test_a_member_without_the_key_does_not_get_the_secret(network):
     assert_untouched(h3)
 
 
+@pytest.mark.full
 def test_failed_attempts_are_limited_by_address(network):
     h1, token = init(network)
     h2, h3 = network.host(), network.host()
@@ -353,3 +354,39 @@ def test_the_key_can_be_kept_offline_and_a_backup_gets_a_new_ca(network):
     start(h2)
     assert succeed(h2, "config", "get", "greeting") == "without the key\n"
     assert len(answer(h1, "token", "ls")["tokens"]) == 1
+
+
+@pytest.mark.full
+def test_members_share_a_host_without_root_and_over_ipv6(host, scratch):
+    nobody = "setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"
+    scratch.chmod(0o777)
+    common = "--address", "::1", "--json"
+    first = json.loads(host.run(*nobody, "weft", "init", "--dir", "it's a", "--name", "a", *common).stdout)
+    host.start(*nobody, "sh", "-c", first["command"])
+    succeed(host, "config", "ls", weft=(*nobody, "weft"))
+    arguments = "weft", "join", first["token"], "--dir", "b", "--name", "b", *common
+    assert "choose another with --port" in host.run(*nobody, *arguments, check=False).stderr
+    second = json.loads(host.run(*nobody, *arguments, "--port", "7001").stdout)
+    host.start(*nobody, "sh", "-c", second["command"])
+    succeed(host, "config", "set", "--member", "b", "greeting", "hello", weft=(*nobody, "weft"))
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not (BUILD / "libweft-dpdk.so").exists(), reason="built without DPDK")
+def test_a_nic_that_is_set_up_for_bypass_is_used(network):
+    h1, h2 = network.host(), network.host()
+    token = None
+    for host in h1, h2:
+        # The record of `weft nic setup`, in an /etc of the host's own.
+        etc = host.directory / f"{host.name}-etc"
+        address = host.address.replace("10.77.", "10.79.") + ":7000"
+        record = {"version": 1, "pci": "0000:3b:00.0", "interface": "eth1", "user": "root", "address": address}
+        (etc / "weft/nics").mkdir(parents=True)
+        (etc / "weft/nics/0000:3b:00.0.json").write_text(json.dumps(record))
+        host.run("mount", "-t", "overlay", "none", "-o", f"ro,lowerdir={etc}:/etc", "/etc")
+        token = answer(host, "join", token, "--nic", "eth1")["token"] if token else answer(host, "init")["token"]
+        settings = (host.directory / host.name / "weftd.yaml").read_text()
+        assert f'share: "dpdk:{address}"' in settings and 'dpdk_device: "0000:3b:00.0"' in settings
+        start(host, "--dpdk-device", "net_af_packet0,iface=eth0", "--devices", "none",
+              env={"WEFT_DPDK_HUGE_PAGES": "no", "WEFT_MODULE_PATH": str(BUILD)})
+    succeed(h2, "config", "set", "greeting", "hello")

@@ -16,7 +16,7 @@ enum { OPTION_DIR = 0x2000, OPTION_NAME, OPTION_NIC, OPTION_ADDRESS, OPTION_PORT
 	{"json", OPTION_JSON, NULL, 0, "print JSON", 1}
 #define MEMBER_OPTIONS \
 	{"name", OPTION_NAME, "NAME", 0, "the member's name (default: the host name)", 0}, \
-	{"nic", OPTION_NIC, "NIC", 0, "the NIC to use, by interface name or PCI address", 0}, \
+	{"nic", OPTION_NIC, "NIC", 0, "the NIC to use (default: one that is set up for kernel bypass, if any)", 0}, \
 	{"address", OPTION_ADDRESS, "IP", 0, "the member's address (default: the NIC's)", 0}, \
 	{"port", OPTION_PORT, "N", 0, "its UDP and TCP port (default: 7000)", 0}
 /* clang-format on */

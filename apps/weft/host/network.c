@@ -2,12 +2,15 @@
 #include "host/network.h"
 
 #include <errno.h>
+#include <glob.h>
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <poll.h>
+#include <pwd.h>
 #include <string.h>
 #include <unistd.h>
 
+#define NIC_RECORDS "/etc/weft/nics"
 #define PORT_DEFAULT 7000
 #define PROBE_MS 200
 #define PROBE_ROUNDS 30 /* a weftd that has just started sends no resets for some seconds */
@@ -107,14 +110,63 @@ static int choose_kernel(const char *nic, const char *address, const union ip_ad
 	return weft_set_error(WEFT_ENODEV, "%s has no IP address, or is down", nic ?: "this host");
 }
 
+/* Gives the record that `weft nic setup` keeps of that NIC, or without one of the first NIC that is set up for that user; or NULL. */
+static json_t *find_bypass_nic(const char *nic, const char *user)
+{
+	json_t *found = NULL;
+	glob_t files;
+
+	if (glob(NIC_RECORDS "/*.json", 0, NULL, &files) != 0)
+		return NULL;
+	for (size_t i = 0; !found && i < files.gl_pathc; i++) {
+		json_t *record = json_load_file(files.gl_pathv[i], 0, NULL);
+
+		if (nic ? strcmp(nic, text_field(record, "pci")) == 0 ||
+				    strcmp(nic, text_field(record, "interface")) == 0
+			: strcmp(user, text_field(record, "user")) == 0)
+			found = json_incref(record);
+		json_decref(record);
+	}
+	globfree(&files);
+	return found;
+}
+
+static int choose_bypass(const struct install *install, const json_t *record, const char *user, struct network *out)
+{
+	const char *device = text_field(record, "pci");
+
+	if (strcmp(user, text_field(record, "user")) != 0)
+		return weft_set_error(WEFT_EACCES, "%s is set up for the user %s, but weftd runs as %s", device,
+				      text_field(record, "user"), user);
+	snprintf(out->device, sizeof out->device, "%s", device);
+	if (install->address)
+		return parse_host(install->address, &out->bypass);
+	if (ip_address_parse(text_field(record, "address"), &out->bypass) < 0)
+		return weft_set_error(WEFT_EINVAL,
+				      "%s is set up for kernel bypass, but has no address: give --nic and --address",
+				      device);
+	return 0;
+}
+
 int network_choose(const struct install *install, const union ip_address *peer, struct network *out)
 {
+	const struct passwd *entry = getpwuid(install->uid);
+	const char *user = entry ? entry->pw_name : "?";
+	json_t *record = install->nic || !install->address ? find_bypass_nic(install->nic, user) : NULL;
 	int rc;
 
 	*out = (struct network){.device = ""};
-	rc = choose_kernel(install->nic, install->address, peer, out);
+	if (record)
+		rc = choose_bypass(install, record, user, out) ?: choose_kernel(NULL, NULL, peer, out);
+	else
+		rc = choose_kernel(install->nic, install->address, peer, out);
 	ip_address_set_port(&out->kernel, install->port ?: PORT_DEFAULT);
-	ip_address_set_port(&out->bypass, install->port ?: PORT_DEFAULT);
+	if (install->port || install->address)
+		ip_address_set_port(&out->bypass, install->port ?: PORT_DEFAULT);
+	/* Several members on one host need a name for each shared network. */
+	if (install->dir && install->port && install->port != PORT_DEFAULT)
+		snprintf(out->share_name, sizeof out->share_name, "member-%u=", install->port);
+	json_decref(record);
 	return rc;
 }
 
@@ -191,10 +243,12 @@ const char *network_settings(const struct network *network, char out[NETWORK_SET
 
 	ip_address_format(&network->kernel, kernel);
 	if (network->bypass.any.sa_family)
-		snprintf(out, NETWORK_SETTINGS_BYTES, "share: \"dpdk:%s\"\ndpdk_device: \"%s\"\nenrollment: \"%s\"\n",
-			 ip_address_format(&network->bypass, bypass), network->device, kernel);
+		snprintf(out, NETWORK_SETTINGS_BYTES,
+			 "share: \"dpdk:%s\"\ndpdk_device: \"%s\"\ndevices: \"%s\"\nenrollment: \"%s\"\n",
+			 ip_address_format(&network->bypass, bypass), network->device, network->device, kernel);
 	else
-		snprintf(out, NETWORK_SETTINGS_BYTES, "share: \"udp:%s\"\nenrollment: \"%s\"\n", kernel, kernel);
+		snprintf(out, NETWORK_SETTINGS_BYTES, "share: \"%sudp:%s\"\nenrollment: \"%s\"\n", network->share_name,
+			 kernel, kernel);
 	return out;
 }
 

@@ -12,9 +12,11 @@ struct network {
 	union ip_address bypass; /* family 0: none */
 	char device[32];         /* the PCI address of the NIC for bypass */
 	char nic[32];
+	char share_name[16]; /* "NAME=", or "" for the default */
 };
 
-/* Follows --nic and --address. Without them, the kernel's address is the one that reaches `peer`, or the default route if that is NULL. */
+/* Follows --nic and --address. Without them, it prefers a NIC that `weft nic setup` has prepared. By default, the kernel's
+ * address is the one that reaches `peer`, or the default route if that is NULL. */
 int network_choose(const struct install *install, const union ip_address *peer, struct network *out);
 /* Checks that both ports are free. Gives a socket on the UDP port, or -1 with bypass. */
 int network_reserve(const struct network *network, int *udp_fd);

@@ -231,7 +231,8 @@ static int stay_in_cluster(struct join *join)
 		return weft_set_error(
 			WEFT_EEXIST,
 			"this host is a member of another cluster than the token's: run `weft leave` first");
-	if (rc == 0 && enrollment_call(&join->client, json_pack("{ss}", "type", "status"), NULL) == -WEFT_EPERM)
+	if (rc == 0 &&
+	    enrollment_call(&join->client, json_pack("{ss}", "type", "status"), NULL) == -ENROLLMENT_EREMOVED)
 		return weft_set_error(WEFT_EEXIST, "%s: run `weft leave` here, and then join again", weft_last_error());
 	rc = rc ?: start(install);
 	if (rc == 0)

@@ -38,7 +38,13 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 static int ask_to_remove(struct enrollment_client *client, const char *name)
 {
-	return enrollment_call(client, json_pack("{ssss}", "type", "leave", "name", name), NULL);
+	json_t *reply = NULL;
+	int rc = enrollment_call(client, json_pack("{ssss}", "type", "leave", "name", name), &reply);
+
+	if (flag_field(reply, "was_voter"))
+		fprintf(stderr, "weft leave: %s was a voter, so its disk may still have the CA's key: wipe it\n", name);
+	json_decref(reply);
+	return rc;
 }
 
 /* Passes on the vote and the CA's key. If no other host takes them, this one keeps its role. */
@@ -64,7 +70,7 @@ static int remove_self(const struct install *install, struct enrollment_client *
 	if (rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT)
 		return weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
 				      weft_last_error());
-	return rc == -WEFT_EPERM ? 0 : rc; /* it has been removed already */
+	return rc == -ENROLLMENT_EREMOVED ? 0 : rc; /* it has been removed already */
 }
 
 static void report(const struct leave *leave, const char *name)

@@ -20,7 +20,7 @@ struct enrollment_client {
 int enrollment_client_init(struct enrollment_client *client, const char *tls_dir, uint64_t timeout_ns);
 /*
  * Takes the request, and gives the reply unless that is NULL. Errors: the server's; -WEFT_EUNREACHABLE; -WEFT_ETIMEDOUT (the servers
- * cannot act now); -WEFT_EACCES (also for a server of another cluster); -WEFT_EPERM (this host is not a member any more).
+ * cannot act now); -WEFT_EACCES (also for a server of another cluster); -ENROLLMENT_EREMOVED (this host is not a member any more).
  */
 int enrollment_call(struct enrollment_client *client, json_t *request, json_t **reply);
 /* Lends the reply's certificate in PEM, if it is from that CA and for that key. */

@@ -9,8 +9,10 @@
 #include <jansson.h>
 #include <openssl/ssl.h>
 #include <stdbool.h>
+#include <weft/errors.h>
 
 #define SERVER_OU "weft-enrollment" /* in the server's certificate; only a holder of the CA's key has such a one */
+#define ENROLLMENT_EREMOVED WEFT_EPEERRESET /* the caller is not a member; nothing else returns this code */
 #define REQUEST_MAX_BYTES 4096u
 #define REPLY_MAX_BYTES (4u << 20)
 

@@ -147,7 +147,7 @@ static void answer(struct listener *listener, struct client *client, const json_
 		json_object_set_new(request.reply, "error", json_integer(-rc));
 		json_object_set_new(request.reply, "message", json_string(weft_last_error()));
 	}
-	if (rc == -WEFT_EACCES || rc == -WEFT_EPERM || rc == -WEFT_EPROTO)
+	if (rc == -WEFT_EACCES || rc == -ENROLLMENT_EREMOVED || rc == -WEFT_EPROTO)
 		note_failure(listener, client);
 	else if (rc < 0 && rc != -WEFT_ETIMEDOUT)
 		log_refusal(listener, &client->peer, weft_last_error());

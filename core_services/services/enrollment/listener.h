@@ -18,7 +18,7 @@ struct enrollment_request {
 	json_t *reply;     /* an object for the handler to fill */
 };
 
-/* The client gets the error and its message. -WEFT_EACCES, -WEFT_EPERM and -WEFT_EPROTO count as failed attempts. */
+/* The client gets the error and its message. -WEFT_EACCES, -ENROLLMENT_EREMOVED and -WEFT_EPROTO count as failed attempts. */
 typedef int listener_handler_fn(const struct enrollment_request *request, void *user);
 
 struct listener;

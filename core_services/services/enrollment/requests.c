@@ -99,7 +99,9 @@ static int check_not_revoked(struct call *call)
 		rc = weft__pem_crls(text, "the CRLs", &crls);
 	for (int i = 0; rc == 0 && i < sk_X509_CRL_num(crls); i++)
 		if (X509_CRL_get0_by_cert(sk_X509_CRL_value(crls, i), NULL, call->request->certificate) == 1)
-			rc = weft_set_error(WEFT_EPERM, "the certificate of %s is revoked", call->caller);
+			rc = weft_set_error(WEFT_EACCES,
+					    "the certificate of %s is revoked: run `weft leave %s` on a voter",
+					    call->caller, call->caller);
 	sk_X509_CRL_pop_free(crls, X509_CRL_free);
 	free(text);
 	return rc;
@@ -118,8 +120,8 @@ static int check_host(struct call *call)
 	memcpy(call->caller, identity.name, sizeof call->caller);
 	rc = call_find_host(call, call->caller, &enrolled);
 	if (rc == 0 && (!enrolled || X509_issuer_and_serial_cmp(enrolled, certificate) != 0))
-		rc = weft_set_error(WEFT_EPERM, "%s has been removed from the cluster, or did not join with a token",
-				    call->caller);
+		rc = weft_set_error(ENROLLMENT_EREMOVED,
+				    "%s has been removed from the cluster, or did not join with a token", call->caller);
 	X509_free(enrolled);
 	return rc ?: check_not_revoked(call);
 }
@@ -241,7 +243,10 @@ static int dispatch(struct call *call, const struct handler *handler)
 	rc = handler->authority == NEEDS_TOKEN ? check_token(call) : check_host(call);
 	if (rc == 0 && handler->authority == NEEDS_VOTER)
 		rc = call_check_voter(call);
-	return rc ?: handler->handle(call);
+	if (rc < 0)
+		return rc;
+	rc = handler->handle(call);
+	return rc == -ENROLLMENT_EREMOVED ? -WEFT_ETIMEDOUT : rc; /* from a link, and not about the caller */
 }
 
 int enrollment_handle(const struct enrollment_request *request, void *user)

@@ -72,6 +72,9 @@ static int remove_host(struct call *call, X509 *certificate)
 
 	weft__certificate_identity(certificate, &identity);
 	snprintf(path, sizeof path, MIRROR_PATH, WEFT_NAME_MAX, identity.name);
+	rc = call_reply(call, "was_voter", json_boolean(records_is_voter(records, identity.name)));
+	if (rc < 0)
+		return rc;
 	if (records_member(records, identity.name))
 		rc = weft_raft_remove(records->control, identity.name, records->deadline_ns);
 	else
