@@ -189,9 +189,9 @@ int install_check_unused(struct install *install, bool may_have_data)
 static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *place)
 {
 	(void)status, (void)type;
-	if (place->level == 0 || (place->level == 1 && strcmp(path + place->base, "lost+found") == 0))
+	if (place->level == 0 || strcmp(path + place->base, "lost+found") == 0)
 		return 0;
-	return remove(path);
+	return remove(path) < 0 && errno != EBUSY ? -1 : 0; /* a mount point stays */
 }
 
 static int empty_directory(const char *path)
@@ -199,8 +199,7 @@ static int empty_directory(const char *path)
 	char inside[PATH_MAX];
 
 	/* The directory itself may be a link. */
-	return nftw(file_path(path, ".", inside), remove_entry, 16, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) != 0 &&
-			       errno != ENOENT
+	return nftw(file_path(path, ".", inside), remove_entry, 16, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT
 		       ? file_error("empty", path)
 		       : 0;
 }
