@@ -4,6 +4,7 @@
 
 The CPU time is that of all processes on both hosts. Nothing is encrypted, unless --encrypt gives weft a key and
 Erlang its TLS carrier. weftd has direct ports either way. It needs Elixir, openssl, and the build target product.
+"send_optimized" has the default options, and "unconfirmed" is send_optimized with `confirm: false`.
 """
 import argparse
 import functools
@@ -14,6 +15,8 @@ from runner import SOURCE, Group, Process, address_of, compare, cpu_us, expect, 
 
 SCRIPT = SOURCE / "perf/erlang/messages.exs"
 PORT = 7100
+COUNTS = {"send": 100_000, "unconfirmed": 100_000, "send_optimized": 2000, "GenServer.call": 2000,
+          "Messages.call": 2000, "transaction": 1500}
 
 
 def tls_options(group: Group) -> Path:
@@ -45,10 +48,11 @@ def start_pair(group: Group, name: str, carrier: str, port: int, *options: objec
     return start(0, "client", f"{name}@{address_of(1)}")
 
 
-def row(group: Group, rounds: int, count: int, target: float, systems: dict[str, tuple[Process, str]]) -> bool:
-    runs = {label: functools.partial(cpu_us, group, client, work, count) for label, (client, work) in systems.items()}
+def row(group: Group, rounds: int, target: float, systems: dict[str, tuple[Process, str]]) -> bool:
+    runs = {label: functools.partial(cpu_us, group, client, work, COUNTS[work])
+            for label, (client, work) in systems.items()}
     for client, work in systems.values():
-        cpu_us(group, client, work, count // 10)
+        cpu_us(group, client, work, COUNTS[work] // 10)
     theirs, ours = compare(f"CPU time of one, target {target}x", "us", rounds, runs)
     return ours <= target * theirs
 
@@ -62,8 +66,8 @@ def messages(args: argparse.Namespace) -> bool:
         group.start_cluster(2, *([] if args.encrypt else ["--security", "none", "--direct-ports", "62000-62999"]))
         ebin = args.build / "perf/mix/prod/lib/foundation/ebin"
         client = start_pair(group, "messages", erlang_carrier(args), PORT, "-pa", ebin)
-        return all([row(group, args.rounds, count, 1, {work: (client, work) for work in works}) for count, works in (
-            (100_000, ("send", "send_optimized")), (2000, ("GenServer.call", "Messages.call")))])
+        return all([row(group, args.rounds, 1, {work: (client, work) for work in works}) for works in (
+            ("send", "send_optimized"), ("send", "unconfirmed"), ("GenServer.call", "Messages.call"))])
 
 
 def mnesia(args: argparse.Namespace) -> bool:
@@ -73,7 +77,7 @@ def mnesia(args: argparse.Namespace) -> bool:
         group.add_hosts(2)
         systems = {f"Mnesia over {carrier}": (start_pair(group, carrier, carrier, PORT + index), "transaction")
                    for index, carrier in enumerate((erlang_carrier(args), "weft"))}
-        return row(group, args.rounds, 1500, 1, systems)
+        return row(group, args.rounds, 1, systems)
 
 
 def main() -> int:

@@ -19,6 +19,11 @@ defmodule Client do
     {:ok, ^count} = Messages.call(@sink, :count)
   end
 
+  def run("unconfirmed", count, _pid) do
+    repeat(count, fn -> :ok = Messages.send_optimized(@sink, {:data, @data}, confirm: false) end)
+    {:ok, ^count} = Messages.call(@sink, :count)
+  end
+
   def run("send", count, pid) do
     repeat(count, fn -> send(pid, {:data, @data}) end)
     ^count = GenServer.call(pid, :count, :infinity)

@@ -127,6 +127,7 @@ def test_a_burst_that_an_outage_cuts_short_is_reported(cluster, elixir):
         end""")
     sender = elixir(first, """
         meet.()
+        Application.put_env(:foundation, :confirm_sends, false)
         results = Stream.map(Stream.iterate(1, &(&1 + 1)), &{&1, Messages.send_optimized({:global, :sink}, &1)})
         {n, {:error, error}} = Enum.find(results, &(elem(&1, 1) != :ok))
         errors = [error | for({:error, later} <- [Messages.flush(patient)], do: later)]

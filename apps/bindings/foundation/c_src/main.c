@@ -120,16 +120,24 @@ static int run_request(const struct port_request *request)
 	return operation->run(request);
 }
 
+static bool has_request(void)
+{
+	size_t available = input_end - input_start;
+
+	return available >= 4 && read_length(input + input_start) <= available - 4;
+}
+
 /* Returns whether a whole request had arrived. */
 static bool run_next(void)
 {
 	struct port_request request = {0};
-	size_t available = input_end - input_start, len_bytes;
+	size_t len_bytes;
 	char *frame;
 	int rc;
 
-	if (available < 4 || (len_bytes = read_length(input + input_start)) > available - 4)
+	if (!has_request())
 		return false;
+	len_bytes = read_length(input + input_start);
 	/* A copy, because more input may move the buffer while the operation waits. */
 	frame = memcpy(allocated(malloc(len_bytes + 1)), input + input_start + 4, len_bytes);
 	input_start += 4 + len_bytes;
@@ -243,11 +251,13 @@ int main(int argc, char **argv)
 		rc = weft_worker_add_fd(weft_control_worker(bridge_control), &watch);
 	if (rc < 0)
 		give_up(rc);
-	for (uint64_t wake_ns = WEFT_NEVER, replay_ns; !is_port_closed;) {
-		exits_in_order = true;
-		weft_worker_turn(weft_control_worker(bridge_control), wake_ns);
+	exits_in_order = true;
+	/* Polling a replay may turn the worker, and so read requests or the end of the input. */
+	for (uint64_t wake_ns = WEFT_NEVER, replay_ns; !is_port_closed || has_request();) {
+		if (!has_request())
+			weft_worker_turn(weft_control_worker(bridge_control), wake_ns);
 		while (run_next())
-			continue;
+			exits_in_order = true;
 		wake_ns = send_batches();
 		replay_ns = poll_replays();
 		wake_ns = replay_ns < wake_ns ? replay_ns : wake_ns;

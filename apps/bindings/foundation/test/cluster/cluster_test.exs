@@ -13,6 +13,7 @@ defmodule Foundation.ClusterTest do
   @moduletag cluster: :quick
   @moduletag timeout: 180_000
   @wait [timeout: 60_000]
+  @burst [confirm: false, timeout: 60_000]
   @patient [timeout: 60_000, doubt: 60_000]
 
   setup_all do
@@ -457,7 +458,7 @@ defmodule Foundation.ClusterTest do
     assert_receive {:channel_message, :data, {:pong, ^ref}, _}
   end
 
-  test "a send can be confirmed each time, and a name leads to its present holder", %{peer: peer} do
+  test "by default each send is confirmed, and a name leads to its present holder", %{peer: peer} do
     on(peer, """
     pid = spawn(fn -> for _ <- 1..100, do: receive(do: (_ -> :ok)) end)
     [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:hundred, pid, timeout: 60_000)]
@@ -465,9 +466,17 @@ defmodule Foundation.ClusterTest do
 
     Consensus.start_cluster()
     {:ok, target} = ServiceRegistry.route_to_best_instance(:hundred)
-    for _ <- 1..100, do: :ok = Messages.send_optimized(target, 1, [confirm: true] ++ @wait)
+    for _ <- 1..100, do: :ok = Messages.send_optimized(target, 1, @wait)
     refute Process.get(Foundation.Cluster.Pipeline)
     assert failure(Messages.send_optimized(target, 1, confirm: :maybe)) == :invalid_argument
+    start_counter(peer, "Discovery.register_service(:configured, pid, timeout: 60_000)")
+    on_exit(fn -> Application.delete_env(:foundation, :confirm_sends) end)
+    Application.put_env(:foundation, :confirm_sends, false)
+    assert Messages.send_optimized({:service, :configured}, 1, [confirm: true] ++ @wait) == :ok
+    refute Process.get(Foundation.Cluster.Pipeline)
+    assert Messages.send_optimized({:service, :configured}, 1, @wait) == :ok
+    assert Process.get(Foundation.Cluster.Pipeline)
+    Application.delete_env(:foundation, :confirm_sends)
 
     for n <- 1..3 do
       {:ok, agent} = Agent.start_link(fn -> n end)
@@ -479,13 +488,13 @@ defmodule Foundation.ClusterTest do
 
     for _ <- 1..3 do
       start_counter(peer, "Foundation.ProcessRegistry.register_global(:moving, pid)")
-      for _ <- 1..200, do: :ok = Messages.send_optimized({:global, :moving}, 1, @wait)
+      for _ <- 1..200, do: :ok = Messages.send_optimized({:global, :moving}, 1, @burst)
       assert Messages.call({:global, :moving}, 0, @wait) == {:ok, 200}
       assert on(peer, "Foundation.ProcessRegistry.unregister_global(:moving)") == :ok
     end
 
     Consensus.start_cluster()
-    assert failure(Messages.send_optimized({:global, :moving}, 1, @wait)) == :not_found
+    assert failure(Messages.send_optimized({:global, :moving}, 1, @burst)) == :not_found
   end
 
   # A listener that counts its messages, and answers any call with the count.
@@ -504,14 +513,14 @@ defmodule Foundation.ClusterTest do
 
   # Sends until one more message leaves without a confirmation, and returns how many it has sent.
   defp send_into_burst(destination, sent \\ 0) do
-    assert Messages.send_optimized(destination, 1, @wait) == :ok
+    assert Messages.send_optimized(destination, 1, @burst) == :ok
     if :ets.info(Foundation.Cluster.Pipeline, :size) > 0, do: sent + 1, else: send_into_burst(destination, sent + 1)
   end
 
   test "instances take turns in a burst, and no process overtakes the bursts of others", %{peer: peer} do
     for _ <- 1..2, do: start_counter(peer, "Discovery.register_service(:pair, pid, timeout: 60_000)")
     {:ok, instances} = Discovery.discover_services(service_type: :pair)
-    burst = fn _ -> for _ <- 1..1500, do: :ok = Messages.send_optimized({:service, :pair}, 1, @wait) end
+    burst = fn _ -> for _ <- 1..1500, do: :ok = Messages.send_optimized({:service, :pair}, 1, @burst) end
     Stream.run(Task.async_stream(1..4, burst, max_concurrency: 4, timeout: :infinity))
     assert Enum.map(instances, &Messages.call(&1, 0, @wait)) == [ok: 3000, ok: 3000]
   end
@@ -532,7 +541,7 @@ defmodule Foundation.ClusterTest do
     on(sender, """
     Consensus.start_cluster()
     spawn(fn ->
-      for n <- 1..3000, do: :ok = Messages.send_optimized({:global, :last_words}, n, max_queue: 9000, timeout: 60_000)
+      for n <- 1..3000, do: :ok = Messages.send_optimized({:global, :last_words}, n, #{inspect([max_queue: 9000] ++ @burst)})
       System.halt()
     end)
     """)
@@ -603,6 +612,7 @@ defmodule Foundation.ClusterTest do
     assert failure(Channels.replay(:gossip, cursor: "?")) == :invalid_argument
     assert failure(Channels.replay(:gossip, since: 5)) == :invalid_argument
     assert Channels.replay(:gossip) == :ok
+    assert failure(Channels.replay(:gossip, since: :last)) == :conflict
 
     eventually(fn ->
       on(sender, "Channels.broadcast(:gossip, :ready)")
@@ -667,7 +677,7 @@ defmodule Foundation.ClusterTest do
     assert [:ok, :ok] = [Messages.listen(), ProcessRegistry.register_global(:burst, self())]
 
     start =
-      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000] ++ &2); "
+      "Consensus.start_cluster(); post = &Messages.send_optimized({:global, :burst}, &1, [max_queue: 5000, confirm: false] ++ &2); "
 
     assert [[:ok], refused, :ok] =
              on(
@@ -703,7 +713,7 @@ defmodule Foundation.ClusterTest do
     {:ok, target} = ServiceRegistry.route_to_best_instance(:brief)
 
     ExUnit.CaptureLog.capture_log(fn ->
-      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, @wait) end)
+      results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, @burst) end)
       assert failure(Enum.find(results, &(&1 != :ok))) == :not_found
       assert Messages.flush(@wait) == :ok
     end)

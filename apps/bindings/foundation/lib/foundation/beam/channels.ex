@@ -63,6 +63,7 @@ defmodule Foundation.BEAM.Channels do
 
   The options are `:since` (`:start`, `:last` or a `DateTime`), `:cursor` to resume after a message, `:recorder` or `:recording`
   to choose the log, and `until_caught_up: true` to end with the log. `unsubscribe/1` ends a replay too.
+  While the caller has a replay of the channel, another gives `:conflict`.
   """
   @spec replay(channel(), keyword()) :: :ok | Cluster.error()
   def replay(channel, opts \\ []) when channel in @channels do
@@ -72,6 +73,7 @@ defmodule Foundation.BEAM.Channels do
     handle = [
       bridge: @bridges[channel],
       key: {:replay, owner},
+      exclusive: true,
       on_event: &deliver(owner, "", channel, &1),
       on_lost: on_lost
     ]

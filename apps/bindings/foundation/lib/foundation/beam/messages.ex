@@ -28,17 +28,18 @@ defmodule Foundation.BEAM.Messages do
   def listen(pid \\ self()) when node(pid) == node(), do: Inbox.listen(pid)
 
   @doc """
-  Returns once the message is in the receiver's mailbox, except in a burst. While the mailbox holds `:max_queue` (1000)
-  messages it waits, and after `:timeout` (5000 ms) the error is `:backpressure`.
+  Returns once the message is in the receiver's mailbox. While that holds `:max_queue` (1000) messages it waits, and
+  after `:timeout` (5000 ms) the error is `:backpressure`.
+
+  `confirm: false` allows bursts, in which `:ok` means only that the message is accepted.
+  `config :foundation, confirm_sends: false` makes that the default.
 
   A burst begins after 16 confirmed messages to one process in another BEAM, each within 10 ms of the last. The call then
   returns once the port program has a message for which the mailbox has room. At least every 50 ms one message is confirmed
-  again. This BEAM's later messages and cluster-wide calls do not overtake a burst, and a halt does not cut it short.
+  again. This BEAM's later messages and cluster-wide calls wait for a burst, and a halt does not cut it short.
 
   If messages of a burst may be lost, that is logged, and `flush/1` or a later send or call to that destination returns the
   error instead of sending, with their number as `:unconfirmed` in its context.
-
-  `confirm: true` waits for every message. `config :foundation, confirm_sends: true` makes that the default.
   """
   @spec send_optimized(destination(), term(), keyword()) :: :ok | Cluster.error()
   def send_optimized(destination, message, opts \\ []) do
@@ -53,7 +54,7 @@ defmodule Foundation.BEAM.Messages do
   end
 
   defp send_confirmed(destination, picked, message, opts) do
-    case Keyword.pop(opts, :confirm, Application.get_env(:foundation, :confirm_sends, false)) do
+    case Keyword.pop(opts, :confirm, Application.get_env(:foundation, :confirm_sends, true)) do
       {confirm, _opts} when not is_boolean(confirm) ->
         Cluster.check_options(confirm: confirm)
 

@@ -52,6 +52,7 @@ defmodule Foundation.Cluster.Bridge do
   Opens a handle. Besides those of `call/3`, the options are:
 
     * `:owner`, by default the caller, and `:key`, under which `close/2` finds it. Opening a key twice has no effect.
+    * `:exclusive`: opening a key twice gives `:conflict` instead.
     * `:name`, the registry name that it holds.
     * `:on_open`, `:on_event` and `:on_lost`, which run in the bridge and must not block.
     * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
@@ -59,7 +60,8 @@ defmodule Foundation.Cluster.Bridge do
   """
   @spec open(atom(), [argument()] | (() -> [argument()]), keyword()) :: result()
   def open(op, args, opts) do
-    handle = opts |> Keyword.take([:owner, :key, :name, :on_open, :on_event, :on_lost, :reopen, :passive]) |> Map.new()
+    keys = [:owner, :key, :exclusive, :name, :on_open, :on_event, :on_lost, :reopen, :passive]
+    handle = opts |> Keyword.take(keys) |> Map.new()
     with {:ok, _id, rows} <- submit(op, args, opts, Map.put(handle, :handle, true)), do: {:ok, rows}
   end
 
@@ -124,7 +126,7 @@ defmodule Foundation.Cluster.Bridge do
   @impl true
   def handle_call({:submit, request}, from, state) do
     case request.key && find(state, request.key) do
-      {id, %{from: nil}} ->
+      {id, %{from: nil}} when not is_map_key(request, :exclusive) ->
         {:reply, {:ok, id, []}, state}
 
       {_id, _opening} ->
