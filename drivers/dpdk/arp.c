@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * ARP and neighbour discovery. A frame is sent at once or dropped, since the requester retransmits.
+ * ARP, neighbour discovery and replies to ping. A frame is sent at once or dropped, since the requester retransmits.
  */
 #include "dpdk/dpdk.h"
 
@@ -39,7 +39,7 @@ static __attribute__((noinline, cold)) void send_control(struct dpdk_port *port,
 		rte_pktmbuf_free(mbuf);
 		return;
 	}
-	rte_pktmbuf_trim(mbuf, (uint16_t)(FRAME_NEIGHBOUR_MAX - write(bytes, &port->net->own, about)));
+	rte_pktmbuf_trim(mbuf, (uint16_t)(FRAME_NEIGHBOUR_MAX - write(bytes, &port->own, about)));
 	weft__dpdk_tag(&port->net->device, mbuf);
 	weft__dpdk_send_one(port, mbuf);
 }
@@ -70,4 +70,20 @@ void weft__dpdk_neighbour_input(struct dpdk_port *port, const struct eth_frame *
 			      weft_worker_now(port->worker));
 	if (frame->kind == FRAME_QUESTION)
 		send_control(port, write_reply, &frame->from);
+}
+
+void weft__dpdk_answer_ping(struct dpdk_port *port, const struct rte_mbuf *request)
+{
+	const uint8_t *bytes = rte_pktmbuf_mtod(request, const uint8_t *);
+	uint32_t len_bytes = weft__frame_echo_bytes(bytes, request->data_len, &port->own);
+	struct rte_mbuf *reply = len_bytes ? rte_pktmbuf_alloc(port->net->device.pool) : NULL;
+	char *to = reply ? rte_pktmbuf_append(reply, (uint16_t)len_bytes) : NULL;
+
+	if (!to) {
+		rte_pktmbuf_free(reply);
+		return;
+	}
+	weft__frame_echo_reply(memcpy(to, bytes, len_bytes), len_bytes);
+	weft__dpdk_tag(&port->net->device, reply);
+	weft__dpdk_send_one(port, reply);
 }

@@ -3,8 +3,9 @@
  * Zero-copy transmit: pieces that the device reads in place. Each holds a reference to its buffer until the PMD frees the
  * mbuf. That happens in whichever thread has the queue, which only sets a flag: the buffer's owner drops the reference.
  *
- * PMDs free sent mbufs only when they need the descriptors. So where nothing follows, fillers do: short frames to the NIC's
- * own MAC address, which no switch forwards.
+ * PMDs free sent mbufs only when they need the descriptors, or when asked, if they support that. What is left then is pushed out by
+ * fillers: short frames to the NIC's own MAC address, which no switch forwards. While fillers exceed their share of the frames,
+ * pieces are copied, which needs none.
  */
 #include "dpdk/dpdk.h"
 
@@ -20,6 +21,7 @@
 #define FILL_NS 50000                /* between bursts of fillers, so that no packet waits behind many */
 #define FILLERS_MAX (4 * DPDK_HOLDS) /* where so many did not help, more do not */
 #define FILLER_BYTES 60u
+#define FILLERS_SAVED 1024 /* the most that earlier traffic pays for */
 #define CLOSE_BURSTS 200u
 #define EXTERNAL_CLOSE_BURSTS 10000u /* about 1 s, with the timer's slack */
 
@@ -73,16 +75,39 @@ static bool collect(struct dpdk_holds *holds)
 	return holds->count;
 }
 
-static void write_filler(const struct dpdk_net *net, struct rte_mbuf *mbuf)
+static void write_filler(const struct dpdk_port *port, struct rte_mbuf *mbuf)
 {
 	uint8_t *bytes = rte_pktmbuf_mtod(mbuf, uint8_t *);
 
 	memset(bytes, 0, FILLER_BYTES);
-	memcpy(bytes + ETHER_TO, net->own.mac, FRAME_MAC_BYTES);
-	memcpy(bytes + ETHER_FROM, net->own.mac, FRAME_MAC_BYTES);
+	memcpy(bytes + ETHER_TO, port->own.mac, FRAME_MAC_BYTES);
+	memcpy(bytes + ETHER_FROM, port->own.mac, FRAME_MAC_BYTES);
 	weft__put16(bytes + ETHER_TYPE, TYPE_LOCAL); /* without CLOSE_TEXT it is ignored */
 	mbuf->pkt_len = mbuf->data_len = FILLER_BYTES;
-	weft__dpdk_tag(&net->device, mbuf);
+	weft__dpdk_tag(&port->net->device, mbuf);
+}
+
+static void charge_fillers(struct dpdk_port *port, unsigned int count)
+{
+	int64_t percent = port->net->device.memory.filler_percent;
+	int64_t earliest = (int64_t)port->stats.tx_packets - FILLERS_SAVED * (100 - percent) / percent;
+
+	port->holds->fillers += count;
+	port->attach_from = RTE_MAX(port->attach_from, earliest) + count * (100 - percent) / percent;
+}
+
+/* Asks the PMD to free what it has sent; whether it has freed anything. Intel's keep the last few dozen descriptors. */
+static bool clean_up(struct dpdk_port *port)
+{
+	struct dpdk_device *device = &port->net->device;
+	int freed = 0;
+
+	if (!weft__dpdk_trylock(port->tx_lock))
+		return false;
+	if (weft__dpdk_queues_are_usable(device))
+		freed = rte_eth_tx_done_cleanup(device->id, port->queue, 0);
+	weft__dpdk_unlock(port->tx_lock);
+	return freed > 0;
 }
 
 static void fill(struct dpdk_port *port)
@@ -93,8 +118,8 @@ static void fill(struct dpdk_port *port)
 	    rte_pktmbuf_alloc_bulk(port->net->device.pool, mbufs, DPDK_BURST) != 0)
 		return;
 	for (unsigned int i = 0; i < DPDK_BURST; i++)
-		write_filler(port->net, mbufs[i]);
-	port->holds->fillers += weft__dpdk_send_some(port, mbufs, DPDK_BURST);
+		write_filler(port, mbufs[i]);
+	charge_fillers(port, weft__dpdk_send_some(port, mbufs, DPDK_BURST));
 }
 
 static bool is_overdue(struct dpdk_port *port, uint64_t now_ns)
@@ -119,7 +144,7 @@ bool weft__dpdk_attach_reap(struct dpdk_port *port)
 	now_ns = weft_worker_now(port->worker);
 	if (now_ns >= holds->check_ns) {
 		holds->check_ns = now_ns + FILL_NS;
-		if (is_overdue(port, now_ns))
+		if (is_overdue(port, now_ns) && !clean_up(port))
 			fill(port);
 	}
 	return true;
@@ -186,6 +211,8 @@ struct rte_mbuf *weft__dpdk_attach(struct dpdk_port *port, const struct weft_net
 	/* Checksums go by pairs of bytes. */
 	if (last->len_bytes < port->attach_bytes || !last->buf || before_bytes % 2 || !is_reached(port, last->buf))
 		return NULL;
+	if ((int64_t)port->stats.tx_packets < port->attach_from)
+		return NULL;
 	frame = rte_pktmbuf_alloc(device->pool);
 	if (!frame || !(frame->next = refer(port, last))) {
 		rte_pktmbuf_free(frame);
@@ -248,7 +275,8 @@ void weft__dpdk_attach_close(struct dpdk_port *port)
 	for (unsigned int i = 0; i < EXTERNAL_CLOSE_BURSTS && collect(port->holds); i++) {
 		if (i >= CLOSE_BURSTS && !holds_external(port->holds))
 			break;
-		fill(port);
+		if (!clean_up(port))
+			fill(port);
 		nanosleep(&pause, NULL);
 	}
 	if (collect(port->holds) && holds_external(port->holds))

@@ -13,6 +13,7 @@
 #define VLAN_MOST 4094u
 #define MTU_LEAST 1280u
 #define MTU_MOST 9216u
+#define FILLER_PERCENT 5u
 
 /* A number of the environment's; 0: not set. */
 static int read_number(const char *name, unsigned long least, unsigned long most, unsigned long *out)
@@ -114,6 +115,15 @@ static int choose_vlan(struct dpdk_device *device)
 	return rc;
 }
 
+static int choose_filler_share(struct dpdk_device *device)
+{
+	unsigned long wanted;
+	int rc = read_number("WEFT_DPDK_FILLER_PERCENT", 1, 100, &wanted);
+
+	device->memory.filler_percent = wanted ? (unsigned int)wanted : FILLER_PERCENT;
+	return rc;
+}
+
 int weft__dpdk_choose(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 {
 	struct dpdk_device *device = &net->device;
@@ -121,6 +131,8 @@ int weft__dpdk_choose(struct dpdk_net *net, const struct rte_eth_dev_info *info)
 
 	if (rc == 0)
 		rc = choose_mtu(net, info);
+	if (rc == 0)
+		rc = choose_filler_share(device);
 	return rc == 0 ? choose_vlan(device) : rc;
 }
 
@@ -243,7 +255,6 @@ int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *in
 int weft__dpdk_reconfigure(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
-	struct rte_ether_addr ours, now;
 	struct rte_eth_dev_info info;
 	int rc = rte_eth_dev_info_get(device->id, &info);
 
@@ -251,9 +262,8 @@ int weft__dpdk_reconfigure(struct dpdk_net *net)
 		rc = configure(net, &info);
 	if (rc >= 0)
 		rc = set_mtu(device);
-	/* A virtual function without an assigned address draws a new one. */
-	memcpy(&ours, net->own.mac, sizeof ours);
-	if (rc >= 0 && rte_eth_macaddr_get(device->id, &now) == 0 && !rte_is_same_ether_addr(&ours, &now))
-		rc = rte_eth_dev_default_mac_addr_set(device->id, &ours);
+	/* A virtual function may have been given another address, and may not be allowed to set the old one. */
+	if (rc >= 0)
+		weft__dpdk_read_mac(net);
 	return rc >= 0 ? set_up_queues(device) : rc;
 }

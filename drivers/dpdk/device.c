@@ -182,8 +182,9 @@ static int refuse_used(const struct dpdk_net *net)
 static _Atomic bool used[RTE_MAX_ETHPORTS];
 
 /* Ring devices have none, and get a locally administered one, made from the IP address. */
-static void find_mac(struct dpdk_net *net)
+void weft__dpdk_read_mac(struct dpdk_net *net)
 {
+	uint64_t word = 0;
 	const struct frame_host *host = &net->own.host;
 	struct rte_ether_addr mac;
 
@@ -192,6 +193,8 @@ static void find_mac(struct dpdk_net *net)
 		memcpy(mac.addr_bytes + 2, host->bytes + (host->version == 4 ? 0 : 12), 4);
 	}
 	memcpy(net->own.mac, mac.addr_bytes, FRAME_MAC_BYTES);
+	memcpy(&word, mac.addr_bytes, FRAME_MAC_BYTES);
+	atomic_store_explicit(&net->mac, word, memory_order_relaxed);
 }
 
 static int open_found(struct dpdk_net *net)
@@ -226,14 +229,12 @@ static int open_found(struct dpdk_net *net)
 		rc = weft__dpdk_configure(net, &info);
 	if (rc < 0)
 		return rc;
-	find_mac(net);
+	weft__dpdk_read_mac(net);
 	rc = weft__dpdk_link_start(net);
 	/* A client whose server is absent is started again later. */
 	if (rc < 0 && !device->restarts)
 		return weft__dpdk_no_device(net->spec.device, "does not start", rc);
-	net->own.mark = FRAME_CHOOSES;
-	if ((!net->takes_all || net->worker_count > 1) && device->steers)
-		net->own.mark |= FRAME_STEERS;
+	net->steers = (!net->takes_all || net->worker_count > 1) && device->steers;
 	if (device->isolated && net->runner && (rc = weft__dpdk_neighbour_socket_open(net)) < 0)
 		return rc;
 	return weft__dpdk_await_link(net);

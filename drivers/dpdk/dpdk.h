@@ -16,6 +16,7 @@
 #include "dpdk/neighbours.h"
 #include "dpdk/spec.h"
 #include "dpdk/steer.h"
+#include "dpdk/watchdog.h"
 #include "dpdk/xdp.h"
 #include "ip/address.h"
 
@@ -45,6 +46,7 @@ struct dpdk_meta {
 /* The try-lock of one direction of one queue. */
 struct dpdk_queue_lock {
 	_Alignas(WEFT_CACHE_LINE) _Atomic bool taken;
+	_Atomic bool had_frames;    /* since the watchdog's last check */
 	_Atomic uint64_t polled_ns; /* when its own worker last polled it, roughly */
 };
 
@@ -75,10 +77,14 @@ struct dpdk_device {
 	unsigned int closing_checks; /* checks since peer_closing was set */
 	struct dpdk_queue_lock rx[DPDK_QUEUES_MAX], tx[DPDK_QUEUES_MAX];
 	struct dpdk_memory memory;
-	uint16_t port_mtu;        /* at least mtu: an isolated port keeps the kernel's */
-	unsigned int start_lcore; /* whose list has the PMD's timers */
-	_Atomic bool reset_asked; /* by the PMD or a closing port, in any thread */
-	bool resetting;           /* until that has succeeded; the runner's */
+	uint16_t port_mtu;              /* at least mtu: an isolated port keeps the kernel's */
+	unsigned int start_lcore;       /* whose list has the PMD's timers */
+	_Atomic bool reset_asked;       /* by the PMD or a closing port, in any thread */
+	bool resetting;                 /* until that has succeeded; the runner's */
+	unsigned int failed_resets;     /* in a row; the runner's */
+	bool has_problem;               /* the runner's */
+	unsigned int announcements_due; /* the runner's */
+	struct watchdog watchdog;       /* the runner's */
 };
 
 struct dpdk_port;
@@ -95,9 +101,10 @@ struct dpdk_net {
 	bool takes_all;            /* its ports, from 0 on, are the queues of a switch */
 	unsigned int worker_count; /* 0: not known */
 	unsigned int checked;      /* enum frame_checked: by whoever receives */
-	struct frame_end own;
-	bool reads_plain;         /* frame_plain.c is enough for most frames, */
-	struct frame_plain plain; /* and these are ours */
+	struct frame_end own;      /* its mac is the runner's, and may change in a reset */
+	_Atomic uint64_t mac;      /* the same, for the ports */
+	bool steers;               /* the source port selects the queue, as found when it was opened */
+	bool reads_plain;          /* frame_plain.c is enough for most frames */
 	struct dpdk_spec spec;
 	struct dpdk_device device;
 	struct weft_worker *runner; /* NULL: it will have no ports */
@@ -120,10 +127,10 @@ struct dpdk_route {
 	struct frame_end to; /* its mac is known once it was */
 	struct neighbour *neighbour;
 	bool own;           /* to this net itself */
-	bool direct;        /* the neighbour is the host itself, no gateway */
 	bool from_own_port; /* the next frame comes from our own port, whichever worker it is for */
 	uint8_t flow;       /* from 1, if the route is spread */
 	struct frame_template template;
+	uint64_t template_mac;   /* our own, when it was made */
 	uint64_t template_state; /* the neighbour's state that it was made for */
 	unsigned int
 		template_worker; /* and leads to that worker of the host's: see steer.h. 0: to none in particular */
@@ -170,6 +177,9 @@ struct dpdk_port {
 	struct dpdk_net *net;
 	struct weft_worker *worker;
 	struct rte_ring *ring;
+	uint64_t mac; /* net->mac as last seen, which the next two are made from */
+	struct frame_end own;
+	struct frame_plain plain;
 	uint16_t queue; /* its own, or another worker's */
 	bool owns_queue;
 	uint8_t next_flow;
@@ -188,6 +198,7 @@ struct dpdk_port {
 	struct rte_mbuf *batch[DPDK_BURST]; /* under construction for one call of the device */
 	struct weft_net_stats stats;
 	uint32_t attach_bytes;    /* pieces of so many are worth attaching; UINT32_MAX: none is */
+	int64_t attach_from;      /* the value of stats.tx_packets at which the fillers so far are paid for */
 	struct weft_pool *pool;   /* its worker's */
 	struct dpdk_holds *holds; /* NULL: it copies all */
 };
@@ -239,6 +250,8 @@ int weft__dpdk_run_control(struct dpdk_device *device, int (*work)(struct dpdk_d
 /* -WEFT_ENODEV, -WEFT_EADDRINUSE, -WEFT_ENOMEM, -WEFT_EINVAL ... */
 int weft__dpdk_device_open(struct dpdk_net *net);
 void weft__dpdk_device_close(struct dpdk_net *net);
+/* Reads the MAC address that the device has now. Thread: init, or runner. */
+void weft__dpdk_read_mac(struct dpdk_net *net);
 /* The error of a device that something is wrong with; rc is DPDK's. */
 int weft__dpdk_no_device(const char *device, const char *what, int rc);
 
@@ -249,7 +262,7 @@ int weft__dpdk_read_mtu(unsigned long *out);
 int weft__dpdk_choose(struct dpdk_net *net, const struct rte_eth_dev_info *info);
 /* With what was chosen, and buffers. */
 int weft__dpdk_configure(struct dpdk_net *net, const struct rte_eth_dev_info *info);
-/* The same after a reset, with as many queues as before. Returns DPDK's error. */
+/* The same after a reset, with as many queues as before and the MAC address that it has now. Returns DPDK's error. */
 int weft__dpdk_reconfigure(struct dpdk_net *net);
 /* Has the device lead packets to the queues of the workers that they are for, as steer.h says; false: it cannot. */
 bool weft__dpdk_steer(const struct dpdk_net *net);
@@ -303,10 +316,14 @@ bool weft__dpdk_untag(const struct dpdk_device *device, struct rte_mbuf *frame);
 /* ---- arp.c ---- */
 void weft__dpdk_neighbour_input(struct dpdk_port *port, const struct eth_frame *frame);
 void weft__dpdk_announce(struct dpdk_port *port);
+/* Replies if the frame is a ping for us. Borrows it. */
+void weft__dpdk_answer_ping(struct dpdk_port *port, const struct rte_mbuf *request);
 /* Sends an ARP request or neighbour solicitation for the route's next hop, if one is due. */
 void weft__dpdk_resolve(struct dpdk_port *port, struct dpdk_route *route, uint64_t now_ns);
 
 /* ---- rx.c ---- */
+/* Has the port use the net's current MAC address. */
+void weft__dpdk_port_adopt_mac(struct dpdk_port *port);
 unsigned int weft__dpdk_rx(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
 /* Gives back what was handed up, and what lies in the ring. */
 void weft__dpdk_rx_forget(struct dpdk_port *port);

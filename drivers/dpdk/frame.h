@@ -17,7 +17,7 @@
 #define FRAME_V4_HEAD_BYTES 42u /* Ethernet, IP and UDP as they are written here */
 #define FRAME_V6_HEAD_BYTES 62u
 #define FRAME_HEAD_MAX FRAME_V6_HEAD_BYTES
-#define FRAME_NEIGHBOUR_MAX 94u /* the longest ARP or neighbour discovery frame */
+#define FRAME_NEIGHBOUR_MAX 86u /* the longest ARP or neighbour discovery frame */
 
 /* A host of one IP. Unused bytes are 0. */
 struct frame_host {
@@ -25,17 +25,10 @@ struct frame_host {
 	uint8_t bytes[16];
 };
 
-/* What a host of weft's says of itself to those that it asks and answers; others say nothing, and do not mind. */
-enum frame_mark {
-	FRAME_CHOOSES = 1 << 0, /* it sends from any port: see steer.h */
-	FRAME_STEERS = 1 << 1,  /* its device leads packets to workers by the port that they come from */
-};
-
 /* One end of what is sent over UDP. */
 struct frame_end {
 	struct frame_host host;
 	uint8_t mac[FRAME_MAC_BYTES];
-	uint8_t mark; /* enum frame_mark */
 	uint16_t port;
 };
 
@@ -118,6 +111,13 @@ uint32_t weft__frame_write_answer(uint8_t *bytes, const struct frame_end *own, c
 /* The close message of a point-to-point link. */
 uint32_t weft__frame_write_farewell(uint8_t *bytes, const struct frame_end *own);
 
+/* ---- frame_echo.c ---- */
+
+/* The length, without padding, of a valid ICMP or ICMPv6 echo request for `own`; 0: the frame is something else. */
+uint32_t weft__frame_echo_bytes(const uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own);
+/* Turns such a request into its reply. */
+void weft__frame_echo_reply(uint8_t *bytes, uint32_t len_bytes);
+
 /* ---- frame_checksum.c ---- */
 
 /* The sum of 16-bit words in the order of bytes of this machine, to go on with; and folded, ready to be stored as it is. */
@@ -171,9 +171,6 @@ enum {
 	ND_TARGET = 8,
 	ND_OPTION = 24,
 	ND_BYTES = 32,
-
-	MARK_BITS = 6,
-	MARK_BYTES = 8,
 };
 
 #define TYPE_V4 0x0800u
@@ -182,6 +179,7 @@ enum {
 #define TYPE_LOCAL 0x88b5u /* IEEE 802's local experimental EtherType */
 #define CLOSE_TEXT "weft farewell"
 #define CLOSE_BYTES 13u
+#define PROTOCOL_ICMP 1u
 #define PROTOCOL_UDP 17u
 #define PROTOCOL_ICMP6 58u
 #define ND_SOLICITATION 135u
@@ -191,11 +189,6 @@ enum {
 #define ND_HOPS 255u
 #define OPTION_FROM_MAC 1u
 #define OPTION_MAC 2u
-/* An option of neighbour discovery that is free for experiments (RFC 4727); behind ARP, where padding would be, the same. */
-#define MARK                               \
-	{                                  \
-		253, 1, 'w', 'e', 'f', 't' \
-	}
 #define ARP_REQUEST 1u
 #define ARP_REPLY 2u
 

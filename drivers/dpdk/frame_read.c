@@ -44,13 +44,6 @@ static bool is_one_mac(const uint8_t *mac)
 	return !(mac[0] & 1) && memcmp(mac, none, sizeof none) != 0;
 }
 
-static uint8_t read_mark(const uint8_t *bytes, uint32_t len_bytes)
-{
-	static const uint8_t mark[MARK_BYTES] = MARK;
-
-	return len_bytes >= MARK_BYTES && memcmp(bytes, mark, MARK_BITS) == 0 ? bytes[MARK_BITS] : 0;
-}
-
 /* ---- ARP ---- */
 
 static void read_arp(const struct frame_parser *reader, const uint8_t *arp, uint32_t len_bytes)
@@ -67,7 +60,6 @@ static void read_arp(const struct frame_parser *reader, const uint8_t *arp, uint
 		return;
 	set_host(&out->from.host, 4, arp + ARP_FROM);
 	memcpy(out->from.mac, arp + ARP_FROM_MAC, FRAME_MAC_BYTES);
-	out->from.mark = read_mark(arp + ARP_BYTES, len_bytes - ARP_BYTES);
 	if (operation == ARP_REQUEST && is_own(reader, 4, arp + ARP_TO))
 		out->kind = FRAME_QUESTION;
 	/* A reply to us, or a gratuitous ARP. */
@@ -77,8 +69,8 @@ static void read_arp(const struct frame_parser *reader, const uint8_t *arp, uint
 
 /* ---- neighbour discovery ---- */
 
-/* The MAC address among the options, and the mark; NULL if there is none, or they are broken. */
-static const uint8_t *find_mac(const uint8_t *option, uint32_t len_bytes, uint8_t kind, uint8_t *mark)
+/* The MAC address among the options; NULL if there is none, or they are broken. */
+static const uint8_t *find_mac(const uint8_t *option, uint32_t len_bytes, uint8_t kind)
 {
 	const uint8_t *mac = NULL;
 
@@ -89,7 +81,6 @@ static const uint8_t *find_mac(const uint8_t *option, uint32_t len_bytes, uint8_
 			return NULL;
 		if (option[0] == kind && option_bytes == 8)
 			mac = option + 2;
-		*mark |= read_mark(option, option_bytes);
 		option += option_bytes;
 		len_bytes -= option_bytes;
 	}
@@ -100,7 +91,6 @@ static void read_icmp6(const struct frame_parser *reader, const uint8_t *ip, con
 {
 	struct eth_frame *out = reader->out;
 	const uint8_t *who = icmp + ND_TARGET, *mac;
-	uint8_t mark = 0;
 	bool asks;
 
 	if (len_bytes < ND_OPTION || ip[V6_HOPS] != ND_HOPS || icmp[ND_TYPE + 1] != 0 ||
@@ -110,7 +100,7 @@ static void read_icmp6(const struct frame_parser *reader, const uint8_t *ip, con
 		    weft__frame_sum(icmp, len_bytes, weft__frame_sum_pseudo(ip, 6, PROTOCOL_ICMP6, len_bytes))) != 0)
 		return;
 	asks = icmp[ND_TYPE] == ND_SOLICITATION;
-	mac = find_mac(icmp + ND_OPTION, len_bytes - ND_OPTION, asks ? OPTION_FROM_MAC : OPTION_MAC, &mark);
+	mac = find_mac(icmp + ND_OPTION, len_bytes - ND_OPTION, asks ? OPTION_FROM_MAC : OPTION_MAC);
 	/* Duplicate address detection has no source address, and is ignored. */
 	if (!mac || !is_one_mac(mac) || !is_one_host(6, ip + V6_FROM) || is_own(reader, 6, ip + V6_FROM))
 		return;
@@ -118,7 +108,6 @@ static void read_icmp6(const struct frame_parser *reader, const uint8_t *ip, con
 		return;
 	set_host(&out->from.host, 6, asks ? ip + V6_FROM : who);
 	memcpy(out->from.mac, mac, FRAME_MAC_BYTES);
-	out->from.mark = mark;
 	out->kind = asks ? FRAME_QUESTION : FRAME_ANSWER;
 }
 

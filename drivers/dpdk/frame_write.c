@@ -130,18 +130,6 @@ void weft__frame_seal_by_device(uint8_t *frame, const struct frame_template *tem
 static const uint8_t all_macs[FRAME_MAC_BYTES] = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff};
 static const uint8_t no_mac[FRAME_MAC_BYTES];
 
-/* Returns its length. */
-static uint32_t put_mark(uint8_t *at, const struct frame_end *own)
-{
-	static const uint8_t mark[MARK_BYTES] = MARK;
-
-	if (!own->mark)
-		return 0;
-	memcpy(at, mark, sizeof mark);
-	at[MARK_BITS] = own->mark;
-	return MARK_BYTES;
-}
-
 static uint32_t put_arp(uint8_t *bytes, uint32_t operation, const struct frame_end *own, const uint8_t *ether_to,
 			const uint8_t *to_mac, const uint8_t *to)
 {
@@ -154,14 +142,14 @@ static uint32_t put_arp(uint8_t *bytes, uint32_t operation, const struct frame_e
 	memcpy(arp + ARP_FROM, own->host.bytes, 4);
 	memcpy(arp + ARP_TO_MAC, to_mac, FRAME_MAC_BYTES);
 	memcpy(arp + ARP_TO, to, 4);
-	return FRAME_ETHER_BYTES + ARP_BYTES + put_mark(arp + ARP_BYTES, own);
+	return FRAME_ETHER_BYTES + ARP_BYTES;
 }
 
 static uint32_t put_nd(uint8_t *bytes, uint8_t type, uint8_t flags, const struct frame_end *own,
 		       const uint8_t *ether_to, const uint8_t *to, const uint8_t *target)
 {
 	uint8_t *ip = put_ether(bytes, ether_to, own->mac, TYPE_V6);
-	uint32_t len = ND_BYTES + put_mark(ip + V6_BYTES + ND_BYTES, own);
+	uint32_t len = ND_BYTES;
 	uint8_t *icmp = put_v6(ip, own->host.bytes, to, PROTOCOL_ICMP6, len);
 
 	memset(icmp, 0, ND_BYTES);

@@ -13,12 +13,16 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 #include <weft/parse.h>
+#include <weft/problem.h>
 
 #define CHECK_NS UINT64_C(100000000)
-#define CUT_CHECKS 3u    /* until it is more than a flap: paths fail over then */
-#define DOWN_CHECKS 5u   /* before it is started again */
-#define FLUSH_CHECKS 10u /* before the device is restarted to free the node's buffers */
-#define RESET_CHECKS 10u /* between attempts to recover from a reset */
+#define CUT_CHECKS 3u     /* until it is more than a flap: paths fail over then */
+#define DOWN_CHECKS 5u    /* before it is started again */
+#define FLUSH_CHECKS 10u  /* before the device is restarted to free the node's buffers */
+#define RESET_CHECKS 10u  /* between attempts to recover from a reset */
+#define PROBLEM_RESETS 3u /* in a row that fail or do not help */
+#define PROBLEM "NIC"
+#define ANNOUNCEMENTS 3u /* one each check, since a switch may drop the first */
 #define LOCK_TRIES 4096u
 #define SECOND_NS UINT64_C(1000000000)
 #define LINK_TIMEOUT_NS (10 * SECOND_NS) /* ixgbe allows a link 9 s */
@@ -178,11 +182,29 @@ static int on_reset(uint16_t id, enum rte_eth_event_type event, void *user, void
 	return 0;
 }
 
+static void log_reset(struct dpdk_net *net, int rc, bool has_new_mac)
+{
+	struct dpdk_device *device = &net->device;
+	const uint8_t *mac = net->own.mac;
+
+	device->failed_resets = rc < 0 ? device->failed_resets + 1 : 0;
+	if (has_new_mac)
+		weft_log(WEFT_LOG_WARN, "dpdk", "%.120s now has the MAC address %02x:%02x:%02x:%02x:%02x:%02x",
+			 net->spec.device, mac[0], mac[1], mac[2], mac[3], mac[4], mac[5]);
+	if (rc < 0)
+		weft_log(device->failed_resets == 1 ? WEFT_LOG_WARN : WEFT_LOG_DEBUG, "dpdk",
+			 "the reset of %.120s failed, and is repeated each second: %s", net->spec.device,
+			 rte_strerror(-rc));
+	else
+		weft_log(WEFT_LOG_INFO, "dpdk", "the reset of %.120s is complete", net->spec.device);
+}
+
 /* Virtual functions and ENA leave this to the application. It fails until the physical function is back. */
 static void recover(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 	bool asked = atomic_load_explicit(&device->reset_asked, memory_order_relaxed);
+	uint64_t mac = atomic_load_explicit(&net->mac, memory_order_relaxed);
 	int rc;
 
 	if (asked && !device->resetting)
@@ -199,10 +221,78 @@ static void recover(struct dpdk_net *net)
 		rc = start(device);
 	device->resetting = rc < 0;
 	unlock_all(device);
-	if (rc < 0)
-		weft_log(WEFT_LOG_DEBUG, "dpdk", "the reset of %.120s failed: %s", net->spec.device, rte_strerror(-rc));
-	else
-		weft_log(WEFT_LOG_INFO, "dpdk", "the reset of %.120s is complete", net->spec.device);
+	device->announcements_due = ANNOUNCEMENTS;
+	log_reset(net, rc, mac != atomic_load_explicit(&net->mac, memory_order_relaxed));
+}
+
+static bool take_had_frames(struct dpdk_queue_lock *locks, unsigned int count)
+{
+	bool had_frames = false;
+
+	for (unsigned int i = 0; i < count; i++)
+		had_frames |= atomic_exchange_explicit(&locks[i].had_frames, false, memory_order_relaxed);
+	return had_frames;
+}
+
+/* Not every PMD asks for the reset that it needs: igb's virtual functions do not. */
+static void run_watchdog(struct dpdk_net *net, bool up)
+{
+	struct dpdk_device *device = &net->device;
+	struct watchdog_sample sample = {.is_up = up,
+					 .has_offered = take_had_frames(device->tx, device->queue_count),
+					 .has_received = take_had_frames(device->rx, device->queue_count),
+					 .tx_counter = WATCHDOG_UNKNOWN};
+	enum watchdog_verdict verdict;
+	struct rte_eth_stats stats;
+
+	/* An isolated port gets only weft's packets, so its silence says nothing, and the kernel watches the NIC. */
+	if (!device->memory.nic || device->isolated)
+		return;
+	if (up && !sample.has_received && weft__watchdog_needs_counter(&device->watchdog) &&
+	    rte_eth_stats_get(device->id, &stats) == 0)
+		sample.tx_counter = stats.opackets;
+	verdict = weft__watchdog_check(&device->watchdog, &sample);
+	if (verdict == WATCHDOG_OK)
+		return;
+	weft_log(WEFT_LOG_WARN, "dpdk", "resetting %.120s: its link is up, but it %s nothing", net->spec.device,
+		 verdict == WATCHDOG_TX_STALLED ? "sends" : "receives");
+	device->resetting = true;
+	atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
+}
+
+static void report_problem(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+	bool had_problem = device->has_problem;
+
+	device->has_problem = device->failed_resets >= PROBLEM_RESETS || device->watchdog.resets >= PROBLEM_RESETS;
+	if (device->has_problem)
+		weft_problem_raise(
+			WEFT_PROBLEM_CRITICAL, PROBLEM, net->spec.device, WEFT_NEVER, "%s",
+			device->failed_resets >= PROBLEM_RESETS
+				? "cannot be reset: check its physical function, or restart the process"
+				: "passes no traffic although it was reset: check the switch and the other hosts");
+	else if (had_problem)
+		weft_problem_clear(PROBLEM, net->spec.device);
+}
+
+/* A gratuitous ARP or neighbour advertisement, from the runner, which may have no port. */
+static void announce(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(device->pool);
+	bool is_sent = false;
+
+	if (mbuf && spin_trylock(device->tx)) {
+		mbuf->pkt_len = weft__frame_write_answer(rte_pktmbuf_mtod(mbuf, uint8_t *), &net->own, NULL);
+		mbuf->data_len = (uint16_t)mbuf->pkt_len;
+		weft__dpdk_tag(device, mbuf);
+		is_sent = weft__dpdk_queues_are_usable(device) && rte_eth_tx_burst(device->id, 0, &mbuf, 1) == 1;
+		weft__dpdk_unlock(device->tx);
+	}
+	device->announcements_due -= is_sent;
+	if (!is_sent)
+		rte_pktmbuf_free(mbuf);
 }
 
 static void check_nic(struct dpdk_net *net, bool up)
@@ -229,6 +319,10 @@ static void check(struct weft_timer *timer, void *user)
 	up = weft__dpdk_link_is_up(device);
 	weft_timer_set(net->runner, timer, weft_clock_now(weft_worker_clock(net->runner)) + CHECK_NS);
 	log_link_state(net, up);
+	if (up && device->announcements_due)
+		announce(net);
+	run_watchdog(net, up);
+	report_problem(net);
 	weft__dpdk_memif_check(device, up);
 	device->down_checks = up ? 0 : device->down_checks + 1;
 	if (device->down_checks == CUT_CHECKS && net->cut)
@@ -282,6 +376,8 @@ void weft__dpdk_link_end(struct dpdk_net *net)
 		usleep(LINK_POLL_US);
 	if (net->runner)
 		weft_timer_cancel(net->runner, &net->timer);
+	if (net->device.has_problem)
+		weft_problem_clear(PROBLEM, net->spec.device);
 	weft__dpdk_memif_close(net);
 	/* After a start that is still to come: that thread does one thing after the other. */
 	weft__dpdk_run_control(&net->device, end);

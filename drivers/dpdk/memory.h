@@ -63,6 +63,7 @@ struct dpdk_memory {
 	bool maps_alone;        /* what is mapped for other NICs is not for this one */
 	_Atomic bool paused;    /* the link is down: the device might keep what it got now */
 	struct weft_arena *arena;
+	unsigned int filler_percent; /* of all frames, at most */
 	struct dpdk_store *store;
 	_Atomic bool asked;                      /* for one of these: */
 	_Atomic uint8_t segments[DPDK_SEGMENTS]; /* enum mapping of dma.c */

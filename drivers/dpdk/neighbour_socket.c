@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * ARP and neighbour discovery on an isolated port. mlx5 can neither match an ARP target nor duplicate a frame, so a flow rule
+ * ARP, neighbour discovery and ping on an isolated port. mlx5 can neither match an ARP target nor duplicate a frame, so a flow rule
  * would take the kernel's ARP too. The runner reads copies from a packet socket on the kernel's interface, and answers there.
  */
 #include "dpdk/dpdk.h"
@@ -15,13 +15,12 @@
 #include <weft/errors.h>
 #include <weft/os.h>
 
-#define FRAME_BYTES 256u /* longer ones are not neighbour discovery of interest */
+#define FRAME_BYTES 10240u /* covers a ping of the largest MTU */
 
 /* The requester retransmits if the reply is lost. */
-static void answer(const struct dpdk_net *net, const struct frame_end *to)
+static void send_frame(const struct dpdk_net *net, uint8_t *bytes, uint32_t len)
 {
-	uint8_t bytes[FRAME_NEIGHBOUR_MAX], tag[4];
-	uint32_t len = weft__frame_write_answer(bytes, &net->own, to);
+	uint8_t tag[4];
 	struct iovec parts[] = {{bytes, ETHER_TYPE},
 				{tag, net->device.vlan ? sizeof tag : 0},
 				{bytes + ETHER_TYPE, len - ETHER_TYPE}};
@@ -40,16 +39,23 @@ static void receive(struct weft_fd_watch *watch, uint32_t events, void *user)
 
 	(void)events;
 	for (unsigned int i = 0; i < DPDK_BURST && (len = recv(watch->fd, bytes, sizeof bytes, 0)) >= 0; i++) {
+		uint32_t echo_bytes = weft__frame_echo_bytes(bytes, (uint32_t)len, &net->own);
+
+		if (echo_bytes) {
+			weft__frame_echo_reply(bytes, echo_bytes);
+			send_frame(net, bytes, echo_bytes);
+			continue;
+		}
 		weft__eth_frame_read(bytes, (uint32_t)len, &net->own, 0, &frame);
 		if (frame.kind == FRAME_QUESTION || frame.kind == FRAME_ANSWER)
 			weft__neighbours_hear(&net->neighbours, &frame.from, frame.kind == FRAME_QUESTION,
 					      weft_clock_now(weft_worker_clock(net->runner)));
 		if (frame.kind == FRAME_QUESTION)
-			answer(net, &frame.from);
+			send_frame(net, bytes, weft__frame_write_answer(bytes, &net->own, &frame.from));
 	}
 }
 
-/* ARP and ICMPv6 of our VLAN. The kernel has moved the tag out of the frame, and leaves a stale one where there is none. */
+/* ARP, ICMP and ICMPv6 of our VLAN. The kernel has moved the tag out of the frame, and leaves a stale one where there is none. */
 static int attach_filter(int fd, uint16_t vlan)
 {
 	struct sock_filter code[] = {
@@ -57,9 +63,12 @@ static int attach_filter(int fd, uint16_t vlan)
 		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0, 2, 0),
 		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, (uint32_t)(SKF_AD_OFF + SKF_AD_VLAN_TAG)),
 		BPF_STMT(BPF_ALU | BPF_AND | BPF_K, 0xfff),
-		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, vlan, 0, 6),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, vlan, 0, 9),
 		BPF_STMT(BPF_LD | BPF_H | BPF_ABS, ETHER_TYPE),
-		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TYPE_ARP, 3, 0),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TYPE_ARP, 6, 0),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TYPE_V4, 0, 2),
+		BPF_STMT(BPF_LD | BPF_B | BPF_ABS, FRAME_ETHER_BYTES + V4_PROTOCOL),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, PROTOCOL_ICMP, 3, 4),
 		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, TYPE_V6, 0, 3),
 		BPF_STMT(BPF_LD | BPF_B | BPF_ABS, FRAME_ETHER_BYTES + V6_NEXT),
 		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, PROTOCOL_ICMP6, 0, 1),

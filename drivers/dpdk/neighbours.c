@@ -150,11 +150,6 @@ void weft__neighbour_host(const struct neighbour *neighbour, struct frame_host *
 
 static void note(struct neighbour *neighbour, uint64_t mac, uint64_t now_ns)
 {
-	uint64_t before = atomic_load_explicit(&neighbour->mac, memory_order_relaxed);
-
-	/* A kernel or a switch may reply for the same NIC without the mark; its packets still come from any port. */
-	if (!((before ^ mac) << 16))
-		mac |= before & ((uint64_t)FRAME_CHOOSES << NEIGHBOUR_MARK);
 	atomic_store_explicit(&neighbour->mac, mac, memory_order_relaxed);
 	atomic_store_explicit(&neighbour->heard_ns, now_ns, memory_order_relaxed);
 	atomic_store_explicit(&neighbour->wait_ns, 0, memory_order_relaxed);
@@ -165,7 +160,7 @@ bool weft__neighbours_hear(struct neighbours *all, const struct frame_end *peer,
 {
 	struct host_words words = words_of(&peer->host);
 	struct neighbour *added;
-	uint64_t word = KNOWN | (uint64_t)peer->mark << NEIGHBOUR_MARK;
+	uint64_t word = KNOWN;
 	bool found = false;
 
 	for (unsigned int i = 0; i < FRAME_MAC_BYTES; i++)
@@ -191,6 +186,11 @@ bool weft__neighbour_mac(struct neighbour *neighbour, uint8_t *mac)
 	return word != 0;
 }
 
+void weft__neighbour_expire(struct neighbour *neighbour)
+{
+	atomic_store_explicit(&neighbour->heard_ns, 0, memory_order_relaxed);
+}
+
 enum neighbour_ask weft__neighbour_ask(struct neighbour *neighbour, uint64_t now_ns)
 {
 	uint64_t next_ns = atomic_load_explicit(&neighbour->next_ask_ns, memory_order_relaxed);
@@ -198,7 +198,7 @@ enum neighbour_ask weft__neighbour_ask(struct neighbour *neighbour, uint64_t now
 	bool known = atomic_load_explicit(&neighbour->mac, memory_order_relaxed) != 0;
 	uint64_t wait_ns;
 
-	if (now_ns < next_ns || (known && now_ns < heard_ns + FRESH_NS))
+	if (now_ns < next_ns || (known && heard_ns && now_ns < heard_ns + FRESH_NS))
 		return ASK_NOBODY;
 	wait_ns = known ? WAIT_MAX_NS : atomic_load_explicit(&neighbour->wait_ns, memory_order_relaxed) * 2;
 	if (wait_ns < WAIT_FIRST_NS)
@@ -209,5 +209,5 @@ enum neighbour_ask weft__neighbour_ask(struct neighbour *neighbour, uint64_t now
 						     memory_order_relaxed, memory_order_relaxed))
 		return ASK_NOBODY;
 	atomic_store_explicit(&neighbour->wait_ns, wait_ns, memory_order_relaxed);
-	return known && now_ns < heard_ns + STALE_NS ? ASK_HIM : ASK_ALL;
+	return known && heard_ns && now_ns < heard_ns + STALE_NS ? ASK_HIM : ASK_ALL;
 }

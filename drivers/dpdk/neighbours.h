@@ -11,7 +11,6 @@
 #include <stdatomic.h>
 
 #define NEIGHBOURS_MAX 1024u
-#define NEIGHBOUR_MARK 56u /* the mark's shift in neighbour.mac */
 
 /* What to do about a host now. */
 enum neighbour_ask { ASK_NOBODY, ASK_HIM, ASK_ALL };
@@ -19,7 +18,7 @@ enum neighbour_ask { ASK_NOBODY, ASK_HIM, ASK_ALL };
 struct neighbour {
 	_Atomic uint32_t users;   /* routes; whoever holds it reads what host it is */
 	_Atomic uint64_t host[3]; /* struct frame_host, in words */
-	_Atomic uint64_t mac;     /* with the mark; 0: not known */
+	_Atomic uint64_t mac;     /* 0: not known */
 	_Atomic uint64_t heard_ns, next_ask_ns, wait_ns;
 };
 
@@ -38,16 +37,13 @@ void weft__neighbour_host(const struct neighbour *neighbour, struct frame_host *
 bool weft__neighbours_hear(struct neighbours *all, const struct frame_end *peer, bool asked, uint64_t now_ns);
 /* False: not known. Thread: any. */
 bool weft__neighbour_mac(struct neighbour *neighbour, uint8_t *mac);
-/* The MAC address and the mark, in one word that changes with either; 0: not known. Thread: any. */
+/* The MAC address as one word; 0: not known. Thread: any. */
 static inline uint64_t weft__neighbour_state(const struct neighbour *neighbour)
 {
 	return atomic_load_explicit(&neighbour->mac, memory_order_relaxed);
 }
-/* enum frame_mark. Thread: any. */
-static inline unsigned int weft__neighbour_mark(const struct neighbour *neighbour)
-{
-	return (unsigned int)(weft__neighbour_state(neighbour) >> NEIGHBOUR_MARK);
-}
+/* The neighbour is silent, and may have another MAC address: requests are broadcast from now on. Thread: any. */
+void weft__neighbour_expire(struct neighbour *neighbour);
 /* Whether a unicast or broadcast request is due; only one caller is told so. Thread: any. */
 enum neighbour_ask weft__neighbour_ask(struct neighbour *neighbour, uint64_t now_ns);
 

@@ -38,7 +38,7 @@ static void find_degraded(struct dpdk_net *net)
 		degrade(net,
 			"dpdk: its memory is not in huge pages, which costs speed: sysctl vm.nr_hugepages=128 before it "
 			"starts");
-	if (net->worker_count > 1 && !(net->own.mark & FRAME_STEERS))
+	if (net->worker_count > 1 && !net->steers)
 		degrade(net,
 			"dpdk: %s, so workers hand packets over to each other: with a NIC that hashes (RSS), and a queue "
 			"for each worker, packets reach the right one",
@@ -155,7 +155,6 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		return rc;
 	}
 	net->reads_plain = net->own.host.version == 4 && !net->device.vlan && net->checked & FRAME_CHECKED_UDP;
-	weft__frame_plain_init(&net->plain, &net->own);
 	find_degraded(net);
 	*out = (struct weft_net *)(void *)net;
 	return 0;
@@ -231,6 +230,7 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 		return rc;
 	}
 	port->worker = opts->worker;
+	weft__dpdk_port_adopt_mac(port);
 	/* The runner, and workers beyond the number of queues, share the queues of others. */
 	worker = opts->index + net->takes_all;
 	port->queue = (uint16_t)((worker ? worker - 1 : 0) % net->device.queue_count);

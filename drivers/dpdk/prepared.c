@@ -30,7 +30,7 @@ static __attribute__((flatten, noinline)) bool prepare(struct dpdk_port *port, c
 	struct dpdk_net *net = port->net;
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	bool is_pattern = !route->from_own_port;
-	const struct frame_template *template = weft__dpdk_template_for(net, packet);
+	const struct frame_template *template = weft__dpdk_template_for(port, packet);
 	uint32_t len = packet->pieces[0].len_bytes, header_bytes;
 	struct dpdk_prepared *next = &port->prepared;
 	struct rte_mbuf *mbuf = next->mbuf;

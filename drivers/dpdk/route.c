@@ -53,7 +53,6 @@ static int find_next_hop(struct dpdk_net *net, struct dpdk_route *route)
 		return weft_set_error(WEFT_EINVAL,
 				      "dpdk: %s is not in the network of %s: WEFT_DPDK_DEVICE names no gateway to it",
 				      text, own);
-	route->direct = next == &route->to.host;
 	route->neighbour = weft__neighbour_get(&net->neighbours, next);
 	if (!route->neighbour)
 		return weft_set_error(WEFT_ENOSPC, "dpdk: more than %u destination hosts for %s", NEIGHBOURS_MAX, own);
@@ -77,18 +76,18 @@ int weft__dpdk_route_open(struct weft_net_port *base, const struct weft_net_addr
 		return rc;
 	}
 	route->base.payload_max = payload_of(net);
-	weft__frame_template(&route->template, &net->own, &route->to);
+	weft__frame_template(&route->template, &weft__dpdk_port_of(base)->own, &route->to);
 	*out = &route->base;
 	return 0;
 }
 
-/* A host that chooses ports has but one net, so any port of its is that one's. */
+/* With RSS, the handshake asks peers to choose their source ports (steer.h). */
 bool weft__dpdk_is_also_from(const struct weft_net_route *base, const struct weft_net_address *from)
 {
 	const struct dpdk_route *route = WEFT_CONTAINER_OF(base, struct dpdk_route, base);
 	struct frame_end end;
 
-	if (!route->direct || !(weft__neighbour_mark(route->neighbour) & FRAME_CHOOSES))
+	if (route->own || !weft__dpdk_port_of(base->port)->net->steers)
 		return false;
 	weft__dpdk_end_of(from, &end);
 	return memcmp(&end.host, &route->to.host, sizeof end.host) == 0;
@@ -102,6 +101,8 @@ void weft__dpdk_route_refresh(struct weft_net_route *base)
 	if (port->prepared.route == base)
 		weft__dpdk_unprepare(port);
 	weft__dpdk_route_of(base)->from_own_port = true;
+	if (!weft__dpdk_route_of(base)->own)
+		weft__neighbour_expire(weft__dpdk_route_of(base)->neighbour);
 }
 
 bool weft__dpdk_route_spread(struct weft_net_route *base, enum weft_net_spread how)
@@ -111,9 +112,7 @@ bool weft__dpdk_route_spread(struct weft_net_route *base, enum weft_net_spread h
 
 	if (port->prepared.route == base)
 		weft__dpdk_unprepare(port);
-	route->flow = how != WEFT_SPREAD_NONE && port->net->takes_all && !route->own
-			      ? 1 + port->next_flow++ % STEER_FLOWS
-			      : 0;
+	route->flow = how != WEFT_SPREAD_NONE && !route->own ? 1 + port->next_flow++ % STEER_FLOWS : 0;
 	route->template_worker = UINT_MAX; /* the next frame makes a new template */
 	return route->flow;
 }

@@ -107,6 +107,7 @@ static __attribute__((noinline, cold)) void take_other(struct dpdk_port *port, s
 		port->stats.rx_dropped++;
 		break;
 	case FRAME_FOREIGN:
+		weft__dpdk_answer_ping(port, mbuf);
 		break;
 	}
 	rte_pktmbuf_free(mbuf);
@@ -124,11 +125,11 @@ static __attribute__((flatten, noinline)) bool take_frame(struct dpdk_port *port
 		return false;
 	}
 	if (!weft__dpdk_untag(&port->net->device, mbuf)) {
-		take_other(port, mbuf, &(struct eth_frame){.kind = FRAME_FOREIGN});
+		rte_pktmbuf_free(mbuf);
 		return false;
 	}
 	bytes = rte_pktmbuf_mtod(mbuf, const uint8_t *);
-	weft__eth_frame_read(bytes, mbuf->data_len, &port->net->own, port->net->checked | checked(mbuf), &frame);
+	weft__eth_frame_read(bytes, mbuf->data_len, &port->own, port->net->checked | checked(mbuf), &frame);
 	if (frame.kind != FRAME_UDP || frame.payload_bytes < WEFT_NET_STEER_BYTES) {
 		take_other(port, mbuf, &frame);
 		return false;
@@ -160,7 +161,7 @@ static __attribute__((noinline, flatten)) bool predict(struct dpdk_port *port, c
 {
 	struct weft_net_rx *packet = &port->predicted.packet;
 	const uint8_t *ip = bytes + FRAME_ETHER_BYTES;
-	uint32_t len_bytes = port->net->reads_plain ? weft__frame_plain_read(bytes, frame_bytes, &port->net->plain) : 0;
+	uint32_t len_bytes = port->net->reads_plain ? weft__frame_plain_read(bytes, frame_bytes, &port->plain) : 0;
 
 	if (len_bytes < WEFT_NET_STEER_BYTES)
 		return false;
@@ -253,6 +254,7 @@ static unsigned int poll_queue(struct dpdk_port *port, bool is_other, struct wef
 	weft__dpdk_unlock(lock);
 	if (!count)
 		return 0;
+	atomic_store_explicit(&lock->had_frames, true, memory_order_relaxed);
 	port->reply_turns = 0;
 	if (WEFT_LIKELY(count == 1 && take_plain(port, mbufs[0], packets)))
 		return 1;
@@ -356,6 +358,16 @@ static __attribute__((noinline, flatten)) unsigned int take_any(struct dpdk_port
 	return count;
 }
 
+__attribute__((noinline, cold)) void weft__dpdk_port_adopt_mac(struct dpdk_port *port)
+{
+	port->mac = atomic_load_explicit(&port->net->mac, memory_order_relaxed);
+	port->own = (struct frame_end){.host = port->net->own.host, .port = port->net->own.port};
+	memcpy(port->own.mac, &port->mac, FRAME_MAC_BYTES);
+	weft__frame_plain_init(&port->plain, &port->own);
+	port->predicted.frame_bytes = 0;
+	weft__dpdk_unprepare(port);
+}
+
 __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, struct weft_net_rx *packets,
 						    unsigned int max)
 {
@@ -363,6 +375,8 @@ __attribute__((flatten)) unsigned int weft__dpdk_rx(struct weft_net_port *base, 
 
 	weft__dpdk_join();
 	release(port);
+	if (WEFT_UNLIKELY(port->mac != atomic_load_explicit(&port->net->mac, memory_order_relaxed)))
+		weft__dpdk_port_adopt_mac(port);
 	if (WEFT_UNLIKELY(max < DPDK_BURST || !rte_ring_empty(port->ring)))
 		return take_any(port, packets, max);
 	return poll_queues(port, packets, DPDK_BURST);

@@ -2,7 +2,7 @@
 /*
  * How a sender leads packets to the right queue of a receiver whose device chooses queues by a hash (receive side scaling):
  * all receivers hash with the same key, and the last bits of the hash are the number of the queue; of two addresses and two
- * ports the one that a packet comes from is free, so senders choose it. Pure.
+ * ports the one that a packet comes from is free, so senders choose it, if the handshake has agreed on that. Pure.
  */
 #ifndef STEER_H
 #define STEER_H

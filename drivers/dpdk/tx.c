@@ -45,31 +45,30 @@ void weft__dpdk_offload_checksum(const struct dpdk_net *net, const struct frame_
 }
 
 /* Frames come from the port that leads them to the worker. The runner's come from our own, which is how hosts get to know it. */
-static __attribute__((noinline, cold)) void make_template(const struct dpdk_net *net, struct dpdk_route *route,
+static __attribute__((noinline, cold)) void make_template(const struct dpdk_port *port, struct dpdk_route *route,
 							  uint64_t state, unsigned int worker)
 {
-	struct frame_end from = net->own;
+	struct frame_end from = port->own;
 
 	(void)weft__neighbour_mac(route->neighbour, route->to.mac);
-	if (worker % WEFT_NET_LEAF_STRIDE || (worker && route->flow))
-		from.port = weft__steer_port(&net->own, &route->to, weft_net_queue_of(worker, STEER_BUCKETS),
+	if (worker)
+		from.port = weft__steer_port(&port->own, &route->to, weft_net_queue_of(worker, STEER_BUCKETS),
 					     route->flow);
 	weft__frame_template(&route->template, &from, &route->to);
 	route->template_state = state;
+	route->template_mac = port->mac;
 	route->template_worker = worker;
 }
 
-const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net, const struct weft_net_tx *packet)
+const struct frame_template *weft__dpdk_template_for(const struct dpdk_port *port, const struct weft_net_tx *packet)
 {
 	struct dpdk_route *route = weft__dpdk_route_of(packet->route);
 	uint64_t state = weft__neighbour_state(route->neighbour);
-	bool steers = (route->flow || (state >> NEIGHBOUR_MARK & FRAME_STEERS && route->direct)) &&
-		      !route->from_own_port;
-	unsigned int worker = steers ? weft__get16(packet->pieces[0].data) : 0;
+	unsigned int worker = route->flow && !route->from_own_port ? weft__get16(packet->pieces[0].data) : 0;
 
 	route->from_own_port = false;
-	if (state != route->template_state || worker != route->template_worker)
-		make_template(net, route, state, worker);
+	if (state != route->template_state || worker != route->template_worker || port->mac != route->template_mac)
+		make_template(port, route, state, worker);
 	return &route->template;
 }
 
@@ -90,7 +89,7 @@ static void finish_frame(const struct dpdk_net *net, const struct frame_template
 static struct rte_mbuf *make_frame(struct dpdk_port *port, const struct weft_net_tx *packet, uint32_t len)
 {
 	struct dpdk_net *net = port->net;
-	const struct frame_template *template = weft__dpdk_template_for(net, packet);
+	const struct frame_template *template = weft__dpdk_template_for(port, packet);
 	struct rte_mbuf *mbuf = rte_pktmbuf_alloc(net->device.pool);
 	uint32_t header_bytes;
 	uint8_t *frame;
@@ -112,7 +111,7 @@ static __attribute__((noinline, flatten)) struct rte_mbuf *make_chain(struct dpd
 								      const struct weft_net_tx *packet, uint32_t len)
 {
 	struct dpdk_net *net = port->net;
-	const struct frame_template *template = weft__dpdk_template_for(net, packet);
+	const struct frame_template *template = weft__dpdk_template_for(port, packet);
 	struct rte_mbuf *mbuf = weft__dpdk_attach(port, packet, len, template->header_bytes);
 	uint8_t *frame;
 
@@ -137,6 +136,7 @@ unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf *
 		return 0;
 	sent = weft__dpdk_queues_are_usable(device) ? rte_eth_tx_burst(device->id, port->queue, mbufs, (uint16_t)count)
 						    : 0;
+	atomic_store_explicit(&port->tx_lock->had_frames, true, memory_order_relaxed);
 	weft__dpdk_unlock(port->tx_lock);
 	return sent;
 }
@@ -394,7 +394,7 @@ __attribute__((flatten)) unsigned int weft__dpdk_reserve_batch(struct dpdk_port 
 	if (!fit || !is_ready(port, weft__dpdk_route_of(first->route)) ||
 	    rte_pktmbuf_alloc_bulk(net->device.pool, port->batch, fit) != 0)
 		return 0;
-	template = weft__dpdk_template_for(net, first);
+	template = weft__dpdk_template_for(port, first);
 	for (unsigned int i = 0; i < fit; i++) {
 		struct rte_mbuf *mbuf = port->batch[i];
 		uint8_t *frame = rte_pktmbuf_mtod(mbuf, uint8_t *);

@@ -10,7 +10,7 @@
 #include <string.h>
 
 /* The headers for a packet whose neighbour is known. */
-const struct frame_template *weft__dpdk_template_for(const struct dpdk_net *net, const struct weft_net_tx *packet);
+const struct frame_template *weft__dpdk_template_for(const struct dpdk_port *port, const struct weft_net_tx *packet);
 /* Leaves UDP's checksum to a device that can do it. */
 void weft__dpdk_offload_checksum(const struct dpdk_net *net, const struct frame_template *template,
 				 struct rte_mbuf *mbuf, uint8_t *frame, uint32_t len);

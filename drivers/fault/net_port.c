@@ -83,7 +83,7 @@ int weft__fault_net_route_open(struct weft_net_port *base, const struct weft_net
 		return rc;
 	}
 	route->base.port = base;
-	route->base.to = *to;
+	route->base.to = route->below->to;
 	route->base.payload_max = route->below->payload_max;
 	base->reap_due = port->below->reap_due;
 	*out = &route->base;

@@ -168,6 +168,19 @@ void weft__ip_address_host(const struct weft_net_address *address, struct weft_n
 	weft__ip_address_set_port(out, 0);
 }
 
+static bool has_scope(const struct weft_net_address *address)
+{
+	static const uint8_t none[LEN_V6 - SCOPE_AT];
+
+	return kind_of(address) == KIND_V6 && memcmp(address->bytes + SCOPE_AT, none, sizeof none) != 0;
+}
+
+void weft__ip_address_localize(struct weft_net_address *address, const struct weft_net_address *own)
+{
+	if (has_scope(address) && has_scope(own))
+		memcpy(address->bytes + SCOPE_AT, own->bytes + SCOPE_AT, LEN_V6 - SCOPE_AT);
+}
+
 bool weft__ip_address_is_wildcard(const struct weft_net_address *address)
 {
 	static const uint8_t unspecified[16];

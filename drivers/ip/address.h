@@ -35,6 +35,8 @@ bool weft__ip_address_is_host(const struct weft_net_address *address);     /* ca
 bool weft__ip_address_is_wildcard(const struct weft_net_address *address); /* whatever this machine has */
 /* Without its port; of those that stay on this machine there is one. */
 void weft__ip_address_host(const struct weft_net_address *address, struct weft_net_address *out);
+/* A link-local address gets the interface of `own`, if that is one too: interface numbers mean nothing on another host. */
+void weft__ip_address_localize(struct weft_net_address *address, const struct weft_net_address *own);
 uint16_t weft__ip_address_port(const struct weft_net_address *address);
 void weft__ip_address_set_port(struct weft_net_address *address, uint16_t port);
 

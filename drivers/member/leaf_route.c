@@ -86,7 +86,9 @@ int weft__leaf_route_open(struct weft_net_port *base, const struct weft_net_addr
 		return rc;
 	}
 	route->id = port->free_count ? port->free_ids[--port->free_count] : (uint16_t)port->route_count++;
-	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = payload_max_of(port->net, to)};
+	route->base = (struct weft_net_route){.port = base, .to = *to};
+	weft__ip_address_localize(&route->base.to, &port->net->address);
+	route->base.payload_max = payload_max_of(port->net, &route->base.to);
 	port->routes[route->id] = route;
 	*out = &route->base;
 	return 0;

@@ -18,7 +18,6 @@
 #define SWITCH_HELD 64u          /* bursts that a queue returns late; beyond that the oldest goes at once */
 #define SWITCH_BULK_BYTES 16384u /* a shorter loan is no bulk */
 #define SWITCH_BURST_MAX_NS 100000u
-#define SWITCH_SOURCES 64u
 #define SWITCH_BATCH (2 * MEMBER_BURST_PACKETS)
 #define SWITCH_NIC_LOANS 256u   /* that a queue's NIC may hold; more are copied */
 #define SWITCH_PORT_REGIONS 32u /* segments that are registered for one port of a leaf */
@@ -54,7 +53,6 @@ struct switch_line {
 	struct weft_list link;              /* of the queue's ended ones */
 	struct weft_net_route **routes;
 	uint32_t route_capacity;
-	uint16_t sources[SWITCH_SOURCES]; /* by the hash of a source host: a route that leads there */
 	struct switch_counts counts;
 	struct member_parts parts;
 	struct weft_rx_frame payloads; /* that wait for their headers, if loan_data is set */

@@ -7,7 +7,6 @@
 
 #include <sys/param.h>
 #include <weft/errors.h>
-#include <weft/hash.h>
 
 #define CONNECT_SPAN_NS UINT64_C(1000000)
 /* A shorter run is copied, so that a leaf's quota bounds the memory that it holds. */
@@ -44,39 +43,6 @@ static bool admit_connect(struct weft_switch_queue *queue, const struct weft_net
 
 /* ---- to a connection ---- */
 
-static bool leads_to_host(const struct switch_line *line, uint32_t id, const struct weft_net_address *host)
-{
-	struct weft_net_address to;
-
-	if (id >= line->route_capacity || !line->routes[id])
-		return false;
-	line->queue->card->driver->host(&line->routes[id]->to, &to);
-	return memcmp(&to, host, sizeof to) == 0;
-}
-
-/* Senders vary their source port to reach a queue (decision 0031), but a leaf knows each peer by one address. */
-static const struct weft_net_address *source_for(struct switch_line *line, const struct weft_net_address *from)
-{
-	const struct weft_net_driver *driver = line->queue->card->driver;
-	struct weft_net_address host;
-	uint16_t *cached;
-
-	if (line->queue->sw->queue_count == 1 || !driver->is_also_from || !driver->host)
-		return from;
-	driver->host(from, &host);
-	cached = &line->sources[weft_hash_bytes(&host, sizeof host) % SWITCH_SOURCES];
-	if (!leads_to_host(line, *cached, &host)) {
-		uint32_t id = 0;
-
-		while (id < line->route_capacity && !leads_to_host(line, id, &host))
-			id++;
-		if (id == line->route_capacity)
-			return from;
-		*cached = (uint16_t)id;
-	}
-	return weft_net_is_from(line->routes[*cached], from) ? &line->routes[*cached]->to : from;
-}
-
 static void count_received(struct switch_line *line, const struct weft_net_rx *packets, unsigned int count,
 			   bool is_copied)
 {
@@ -90,7 +56,7 @@ static void count_received(struct switch_line *line, const struct weft_net_rx *p
 
 void weft__switch_hand_over(struct switch_line *line, const struct weft_net_rx *packet)
 {
-	struct member_ends ends = {*source_for(line, &packet->from), packet->to};
+	struct member_ends ends = {packet->from, packet->to};
 	struct weft_net_piece pieces[] = {{.data = &ends, .len_bytes = sizeof ends},
 					  {.data = packet->data, .len_bytes = packet->len_bytes}};
 	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn, .delay_us = line->queue->delay_us};
@@ -140,7 +106,7 @@ static void forward_burst(struct switch_line *line, const struct weft_net_rx *pa
 	struct weft_switch_queue *queue = line->queue;
 	uint32_t len_bytes = (count - 1) * packets[0].len_bytes + packets[count - 1].len_bytes;
 	struct weft_buf *buf = len_bytes >= LEND_MIN_BYTES ? buffer_of(queue->card, packets, count) : NULL;
-	struct member_ends ends = {*source_for(line, &packets[0].from), packets[0].to};
+	struct member_ends ends = {packets[0].from, packets[0].to};
 	struct member_meta meta = {.kind = MEMBER_BURST_ENDS, .delay_us = queue->delay_us};
 	struct weft_net_piece pieces[MEMBER_BURST] = {{.data = &ends, .len_bytes = sizeof ends}};
 	int rc = weft__member_put(line->path, NULL, meta, pieces, 1);

@@ -4,6 +4,7 @@
  */
 #include "ud/ud.h"
 #include "verbs/error.h"
+#include "verbs/wanted.h"
 
 #include <weft/assert.h>
 
@@ -16,7 +17,7 @@ int weft__ud_region_open(struct weft_net *base, const struct weft_driver_region 
 	if (!region->sends || net->attr.max_sge < 2)
 		return 0;
 	net->regions[region->index] = ibv_reg_mr(net->domain, (void *)(uintptr_t)region->data, region->len_bytes,
-						 IBV_ACCESS_RELAXED_ORDERING);
+						 weft__verbs_ordering());
 	return net->regions[region->index] ? 0 : weft__verbs_region_error(false);
 }
 

@@ -126,6 +126,7 @@ int weft__udp_route_open(struct weft_net_port *port, const struct weft_net_addre
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
 	route->base.port = port;
 	route->base.to = *to;
+	weft__ip_address_localize(&route->base.to, &net->address);
 	route->sender = weft__udp_port_of(port)->senders;
 	rc = address_to(net, route);
 	if (rc < 0) {

@@ -7,6 +7,7 @@
  * a peer that was lent some of it knows.
  */
 #include "verbs/verbs.h"
+#include "verbs/wanted.h"
 
 #include <weft/random.h>
 
@@ -21,7 +22,7 @@ static struct ibv_mr *register_at(struct verbs_device *device, const struct weft
 				  uint64_t address_shift, unsigned int access)
 {
 	return ibv_reg_mr_iova(device->domain, (void *)(uintptr_t)region->data, region->len_bytes,
-			       (uintptr_t)region->data + address_shift, access | IBV_ACCESS_RELAXED_ORDERING);
+			       (uintptr_t)region->data + address_shift, access | weft__verbs_ordering());
 }
 
 static int open_send(struct verbs_device *device, const struct weft_driver_region *region, struct verbs_region *own)

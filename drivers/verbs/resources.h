@@ -5,18 +5,16 @@
 #ifndef VERBS_RESOURCES_H
 #define VERBS_RESOURCES_H
 
+#include "verbs/wanted.h"
+
 #include <infiniband/verbs.h>
 #include <weft/segment.h>
 
-/*
- * Some CPUs, such as AMD EPYC, need PCIe relaxed ordering for full DMA throughput. It is safe because the drivers read data only
- * after its completion, and never poll memory. Kernels and NICs that lack it ignore the flag.
- */
 static inline struct ibv_mr *weft__verbs_register(struct ibv_pd *domain, const struct weft_segment *segment,
 						  unsigned int access)
 {
 	return ibv_reg_mr(domain, segment->base, segment->len_bytes,
-			  access | IBV_ACCESS_LOCAL_WRITE | IBV_ACCESS_RELAXED_ORDERING);
+			  access | IBV_ACCESS_LOCAL_WRITE | weft__verbs_ordering());
 }
 
 /* Inline data saves the NIC a DMA read. Its limit cannot be queried, so this tries smaller sizes. opts->cap has the result. */

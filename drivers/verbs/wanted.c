@@ -31,6 +31,18 @@ int weft__verbs_check_transport(struct ibv_device *device)
 			      name);
 }
 
+static const char *relaxed_ordering(void)
+{
+	const char *text = secure_getenv("WEFT_RDMA_RELAXED_ORDERING");
+
+	return text && *text ? text : "yes";
+}
+
+unsigned int weft__verbs_ordering(void)
+{
+	return strcmp(relaxed_ordering(), "no") == 0 ? 0 : IBV_ACCESS_RELAXED_ORDERING;
+}
+
 int weft__verbs_check_wanted(void)
 {
 	const char *wanted = weft__verbs_wanted();
@@ -38,8 +50,12 @@ int weft__verbs_check_wanted(void)
 	bool found = false;
 	size_t len = 0;
 	int count = 0, rc = 0;
-	struct ibv_device **all = ibv_get_device_list(&count);
+	struct ibv_device **all;
 
+	if (weft__verbs_ordering() && strcmp(relaxed_ordering(), "yes") != 0)
+		return weft_set_error(WEFT_EINVAL, "WEFT_RDMA_RELAXED_ORDERING is \"%.20s\": write yes or no",
+				      relaxed_ordering());
+	all = ibv_get_device_list(&count);
 	for (int i = 0; all && i < count; i++) {
 		const char *name = ibv_get_device_name(all[i]);
 

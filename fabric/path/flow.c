@@ -12,13 +12,44 @@
 #define REFRESH_NS UINT64_C(100000000) /* of silence beyond two round trips, until the route is refreshed */
 #define FAILURES_MAX 2u                /* one can be ordinary packet loss */
 
+static bool accepts_any_port(struct weft_net_port *listener, const struct weft_net_address *peer)
+{
+	const struct weft_net_driver *driver = listener->driver;
+	struct weft_net_address host;
+	struct weft_net_route *route;
+	bool accepts;
+
+	if (!(driver->caps & WEFT_NET_OWNS) || !driver->host || driver->route_open(listener, peer, &route) < 0)
+		return false;
+	driver->host(peer, &host);
+	accepts = weft_net_is_from(route, &host);
+	driver->route_close(&route);
+	return accepts;
+}
+
+uint64_t weft__flow_features(struct weft_net_port *listener, const struct weft_net_address *peer)
+{
+	return WEFT__FEATURES | (accepts_any_port(listener, peer) ? WEFT__FEATURE_RSS : 0);
+}
+
 /* A peer with a socket of its own has its own flows already, and a stateful firewall may let it hear only our shared port. */
 static bool may_vary_ports(const struct weft__path *path)
 {
 	const struct weft_net_port *net = weft__path_port(path)->net;
 
-	return path->peer_features & WEFT__FEATURE_SOURCE_PORTS && path->peer_steer >= WEFT_NET_LEAF_STRIDE &&
-	       net->steer >= WEFT_NET_LEAF_STRIDE && net->driver->host;
+	if (!net->driver->host)
+		return false;
+	return path->peer_features & WEFT__FEATURE_RSS ||
+	       (path->peer_features & WEFT__FEATURE_SOURCE_PORTS && path->peer_steer >= WEFT_NET_LEAF_STRIDE &&
+		(net->steer >= WEFT_NET_LEAF_STRIDE || net->driver->caps & WEFT_NET_OWNS));
+}
+
+static bool may_peer_vary_ports(const struct weft__path *path)
+{
+	const struct weft_net_port *net = weft__path_port(path)->net;
+
+	return path->peer_features & WEFT__FEATURE_SOURCE_PORTS && net->steer >= WEFT_NET_LEAF_STRIDE &&
+	       net->driver->host;
 }
 
 static bool spread(struct weft__path *path, enum weft_net_spread how)
@@ -49,7 +80,8 @@ static bool is_peer_host(const struct weft__path *path, const struct weft_net_ad
 
 bool weft__flow_is_relayed_from(const struct weft__path *path, const struct weft_net_address *from)
 {
-	return weft_net_is_from(path->migration.relayed, from) || (may_vary_ports(path) && is_peer_host(path, from));
+	return weft_net_is_from(path->migration.relayed, from) ||
+	       (may_peer_vary_ports(path) && is_peer_host(path, from));
 }
 
 __attribute__((noinline)) bool weft__flow_accept_source(struct weft__path *path, const struct weft_net_rx *packet)

@@ -2,6 +2,7 @@
 /*
  * Between two shared NICs, all paths would have the same addresses and ports. So each sends from one of several source ports, by
  * which bonds, ECMP and RSS spread them. A path keeps its port, and so its packets stay in order.
+ * A node with its own NIC and several queues asks for the same, since the source port selects the queue.
  */
 #ifndef PATH_FLOW_H
 #define PATH_FLOW_H
@@ -26,6 +27,8 @@ struct weft__port_flow {
 	struct weft_net_address source;
 };
 
+/* The features to announce in a handshake with this peer. Thread: runner. */
+uint64_t weft__flow_features(struct weft_net_port *listener, const struct weft_net_address *peer);
 /* Before the path's first packet, when it has its relayed route. */
 void weft__flow_begin(struct weft__path *path);
 /* Whether the peer's shared NIC may send from that address. */

@@ -46,6 +46,7 @@ enum weft__feature {
 	WEFT__FEATURE_KEEPALIVE = 1 << 5,    /* its runner replies to keepalive requests */
 	WEFT__FEATURE_MIGRATION = 1 << 6,    /* it replies to route probes */
 	WEFT__FEATURE_SOURCE_PORTS = 1 << 7, /* it accepts any source port of a shared NIC (flow.h) */
+	WEFT__FEATURE_RSS = 1 << 8,          /* its own NIC chooses a worker by source port, and accepts any (flow.h) */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
 #define WEFT__FEATURES                                                                                            \

@@ -50,9 +50,9 @@ struct weft__path {
 	uint16_t peer_steer;
 	uint8_t state; /* enum weft__path_state */
 	uint8_t down_reason;
-	uint8_t peer_features; /* enum weft__feature */
-	uint8_t tag_bytes;     /* that encryption adds to a packet */
-	bool has_own_port;     /* its relayed route is spread (flow.h) */
+	uint16_t peer_features; /* enum weft__feature */
+	uint8_t tag_bytes;      /* that encryption adds to a packet */
+	bool has_own_port;      /* its relayed route is spread (flow.h) */
 	struct weft__path_fast fast;
 	struct weft_list in_port, in_dirty;
 	struct weft__path_lifecycle lifecycle;

@@ -45,6 +45,18 @@ static void check_plain(const uint8_t *bytes, uint32_t len_bytes)
 		abort();
 }
 
+/* A reply is never a request, so two hosts cannot keep each other busy. */
+static void check_echo(uint8_t *bytes, uint32_t len_bytes, const struct frame_end *own)
+{
+	uint32_t echo_bytes = weft__frame_echo_bytes(bytes, len_bytes, own);
+
+	if (!echo_bytes)
+		return;
+	weft__frame_echo_reply(bytes, echo_bytes);
+	if (echo_bytes > len_bytes || weft__frame_echo_bytes(bytes, len_bytes, own))
+		abort();
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	const struct frame_end *own;
@@ -60,6 +72,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	memcpy(bytes, data + 1, len_bytes - 1);
 	weft__eth_frame_read(bytes, (uint32_t)len_bytes - 1, own, (data[0] >> 1) & 3u, &frame);
 	check_plain(bytes, (uint32_t)len_bytes - 1);
+	check_echo(bytes, (uint32_t)len_bytes - 1, own);
 	free(bytes);
 	if (frame.kind > FRAME_FAREWELL)
 		abort();

@@ -1,10 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The DPDK settings in weftd's file reach the driver."""
+"""The DPDK settings in weftd's file reach the driver, and its address answers ping."""
 import signal
 
 import pytest
 
-from harness import BUILD
+from harness import BUILD, eventually
 
 pytestmark = pytest.mark.skipif(not (BUILD / "libweft-dpdk.so").exists(), reason="built without DPDK")
 
@@ -35,3 +35,14 @@ def test_wrong_eal_arguments_are_named(host, scratch):
     daemon = start(host, scratch, "dpdk_eal_args: --iova-mode=sideways\n")
     assert daemon.wait() == 1
     assert "check WEFT_DPDK_EAL_ARGS" in daemon.stderr
+
+
+@pytest.mark.parametrize("own, peer", [("10.77.0.101", None), ("fd00:7::101", "fd00:7::2/64")])
+def test_the_address_answers_ping(network, own, peer):
+    host, other = network.host(), network.host()
+    if peer:
+        other.run("ip", "addr", "add", peer, "dev", "eth0", "nodad")
+    env = {"WEFT_DPDK_HUGE_PAGES": "no", "WEFT_DPDK_DEVICE": "net_af_packet0,iface=eth0", "WEFT_SECURITY": "none"}
+    host.start("weft", "share", f"dpdk:[{own}]:7000" if peer else f"dpdk:{own}:7000", env=env).expect("is shared")
+    for size in 56, 1401:
+        eventually(lambda: other.run("busybox", "ping", "-c1", "-W1", "-s", size, own, check=False).returncode == 0)

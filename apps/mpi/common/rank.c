@@ -41,6 +41,7 @@ const char *const wmpi_inherited_variables[] = {"FI_WEFT_NETWORK",
 						"WEFT_TRUST",
 						"WEFT_VERBS_DEVICE",
 						"WEFT_RDMA_TRAFFIC_CLASS",
+						"WEFT_RDMA_RELAXED_ORDERING",
 						NULL};
 
 static bool is_set(const char *variable)

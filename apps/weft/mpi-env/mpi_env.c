@@ -350,12 +350,19 @@ static void explain(const struct mpi_env *env)
 /* Ranks that ssh starts get only the printed variables. WEFT_LISTEN is left out, because it differs for each process. */
 static int forward_settings(json_t *variables)
 {
-	static const char *const names[] = {"FI_WEFT_SHM",        "FI_WEFT_SINGLE_COPY",
-					    "FI_WEFT_STATS",      "WEFT_CLUSTER",
-					    "WEFT_CONGESTION",    "WEFT_CONNECT_TIMEOUT",
-					    "WEFT_LOG",           "WEFT_MEMBER",
-					    "WEFT_PEER_TIMEOUT",  "WEFT_RDMA_TRAFFIC_CLASS",
-					    "WEFT_STALL_TIMEOUT", "WEFT_TRUST",
+	static const char *const names[] = {"FI_WEFT_SHM",
+					    "FI_WEFT_SINGLE_COPY",
+					    "FI_WEFT_STATS",
+					    "WEFT_CLUSTER",
+					    "WEFT_CONGESTION",
+					    "WEFT_CONNECT_TIMEOUT",
+					    "WEFT_LOG",
+					    "WEFT_MEMBER",
+					    "WEFT_PEER_TIMEOUT",
+					    "WEFT_RDMA_RELAXED_ORDERING",
+					    "WEFT_RDMA_TRAFFIC_CLASS",
+					    "WEFT_STALL_TIMEOUT",
+					    "WEFT_TRUST",
 					    "WEFT_VERBS_DEVICE"};
 	int rc = 0;
 

@@ -131,7 +131,8 @@ static void attempt_begin(struct weft__path_device *device, struct weft__connect
 	attempt->device = device;
 	attempt->handshake.form = WEFT__FORM_CONNECT;
 	attempt->handshake.incarnation = device->opts.incarnation;
-	attempt->handshake.features |= WEFT__FEATURES | weft__device_mode(device);
+	attempt->handshake.features |= weft__flow_features(device->listener, &attempt->route->to) |
+				       weft__device_mode(device);
 	attempt->handshake.code = weft__net_port_steer(device->listener);
 	*(device->opts.security ? &attempt->hello : &attempt->handshake.hello) = *mine;
 	attempt->timeout_ns = timeout_ns;
@@ -172,18 +173,22 @@ int weft__path_connect(struct weft_port *base, const char *to, const struct weft
 	if (rc < 0)
 		return rc;
 	attempt = calloc(1, sizeof *attempt);
-	if (!attempt || !(attempt->path = weft__path_new(device, port, &address))) {
+	if (!attempt)
+		return weft_set_error(WEFT_ENOMEM, "cannot connect to %s: no memory", to);
+	rc = device->driver->route_open(device->listener, &address, &attempt->route);
+	if (rc < 0) {
+		free(attempt);
+		return rc;
+	}
+	/* The route has the address as this host sees it, which differs for a link-local one. */
+	attempt->path = weft__path_new(device, port, &attempt->route->to);
+	if (!attempt->path) {
+		device->driver->route_close(&attempt->route);
 		free(attempt);
 		return weft_set_error(
 			WEFT_ENOMEM,
 			"cannot connect to %s: no memory, or the limit of %u paths (%u to one host) is reached", to,
 			WEFT__PORT_SLOTS, WEFT__SOURCE_PATHS);
-	}
-	rc = device->driver->route_open(device->listener, &address, &attempt->route);
-	if (rc < 0) {
-		weft__path_discard(attempt->path);
-		free(attempt);
-		return rc;
 	}
 	attempt->path->handshake.request = request;
 	attempt->handshake.from_path = attempt->path->id;

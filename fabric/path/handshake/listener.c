@@ -111,7 +111,7 @@ void weft__listener_accept(struct weft__path_device *device, const struct weft__
 	struct weft__handshake mine = {.form = WEFT__FORM_ACCEPT,
 				       .to_path = request->from_path,
 				       .incarnation = device->opts.incarnation,
-				       .features = WEFT__FEATURES};
+				       .features = weft__flow_features(device->listener, &packet->from)};
 	struct weft__path_port *port;
 	struct weft_port *base = NULL;
 	struct accepted_path *accepted;

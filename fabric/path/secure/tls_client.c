@@ -50,7 +50,7 @@ void weft__tls_client_begin(struct weft__connect_attempt *attempt, const struct 
 
 	if (!mode && device->opts.security->allow_plaintext && !attempt->renewed) {
 		weft__tls_log_plaintext(device, &attempt->route->to);
-		attempt->handshake.features = WEFT__FEATURES;
+		attempt->handshake.features &= ~(uint64_t)WEFT__FEATURE_MODES;
 		attempt->handshake.hello = attempt->hello;
 		weft__attempt_send(attempt);
 		return;

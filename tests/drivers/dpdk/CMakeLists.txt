@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # What is pure of the driver is tested everywhere; the driver itself by the conformance suite of nets, where DPDK is.
-foreach(name frame_plain_ut frame_read_ut frame_write_ut neighbours_ut dpdk_spec_ut steer_ut)
+foreach(name frame_plain_ut frame_read_ut frame_write_ut neighbours_ut dpdk_spec_ut steer_ut watchdog_ut)
   weft_unit_test(${name} base)
   target_link_libraries(${name} PRIVATE weft_dpdk_pure)
 endforeach()
@@ -54,6 +54,12 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
     set_tests_properties(dpdk_copies_ut PROPERTIES ENVIRONMENT
                          "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_HUGE_PAGES=no")
   endif()
+  weft_unit_test(nic_faults_ut fabric LABELS dpdk once)
+  target_link_libraries(nic_faults_ut PRIVATE weft_nic_model)
+  set_target_properties(nic_faults_ut PROPERTIES ENABLE_EXPORTS ON)
+  add_dependencies(nic_faults_ut weft_dpdk)
+  set_tests_properties(nic_faults_ut PROPERTIES ENVIRONMENT
+                       "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR};WEFT_DPDK_HUGE_PAGES=no")
   weft_unit_test(dpdk_lending_ut fabric LABELS dpdk once full)
   target_link_libraries(dpdk_lending_ut PRIVATE weft_nic_model)
   set_tests_properties(dpdk_lending_ut PROPERTIES ENVIRONMENT

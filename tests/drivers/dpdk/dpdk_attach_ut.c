@@ -466,6 +466,7 @@ int main(int argc, char **argv)
 		 directory, directory);
 	setenv("WEFT_DPDK_DEVICE", cards ? cards : memif, 1);
 	setenv("WEFT_DPDK_QUEUES", "1", 1);
+	setenv("WEFT_DPDK_FILLER_PERCENT", "100", 1);
 	if (!cards) /* other tests take them, too */
 		setenv("WEFT_DPDK_HUGE_PAGES", "no", 1);
 	status = suite_main("pieces attached", cases + !cards, (unsigned int)SUITE_COUNT(cases) - !cards, argc, argv);

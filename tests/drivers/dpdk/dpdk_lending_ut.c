@@ -199,9 +199,10 @@ static uint64_t await_copies_without_trust(double most)
 	port = port_of(&hosts[1]);
 	leaf_port_of(port->net)->trusts_member = false;
 	await_copies(NULL, NULL, most);
-	before = port->stats.copied_bytes;
+	/* The credits that the receiver sends count as copies too. */
+	before = port->stats.copied_bytes - port->stats.tx_inline_bytes;
 	copies_of(NULL, NULL, NULL, NULL);
-	return port->stats.copied_bytes - before - MESSAGE_BYTES;
+	return port->stats.copied_bytes - port->stats.tx_inline_bytes - before - MESSAGE_BYTES;
 }
 
 static void another_users_member_adds_copies_of_what_is_parsed_only(void)

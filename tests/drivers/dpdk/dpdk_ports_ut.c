@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Proves that packets for a worker come from the port that leads them to it, to a host that asks for that and no other. The host is
+ * Proves that packets for a worker come from the port that leads them to it, on a route that is spread and no other. The host is
  * played by hand, at the other end of a device made of rings.
  */
 #include "dpdk/steer.h"
@@ -118,20 +118,18 @@ static bool may_choose(const struct weft_net_route *route, const struct frame_en
 
 static void a_host_that_asks_for_it_gets_packets_from_chosen_ports(void)
 {
-	const struct frame_end him = {.host = {4, {10, 9, 0, 2}},
-				      .mac = {2, 0, 0, 0, 0, 2},
-				      .mark = FRAME_CHOOSES | FRAME_STEERS,
-				      .port = 7001};
+	const struct frame_end him = {.host = {4, {10, 9, 0, 2}}, .mac = {2, 0, 0, 0, 0, 2}, .port = 7001};
 	struct weft_net_route *route;
 	struct frame_end own;
 
 	node_open(&near, 1, (unsigned int[]){1});
 	route = get_to_know(&him, "10.9.0.2:7001", &own);
-	CU_ASSERT_EQUAL(port_towards(route, &him, WORKER), weft__steer_port(&own, &him, WORKER - 1, 0));
-	CU_ASSERT_EQUAL(port_towards(route, &him, 1), weft__steer_port(&own, &him, 0, 0));
+	CU_ASSERT_TRUE(node_driver->route_spread(route, WEFT_SPREAD_ANY));
+	CU_ASSERT_EQUAL(port_towards(route, &him, WORKER), weft__steer_port(&own, &him, WORKER - 1, 1));
+	CU_ASSERT_EQUAL(port_towards(route, &him, 1), weft__steer_port(&own, &him, 0, 1));
 	/* His runner learns by it who we are. */
 	CU_ASSERT_EQUAL(port_towards(route, &him, 0), own.port);
-	CU_ASSERT_TRUE(may_choose(route, &him, &own));
+	CU_ASSERT_FALSE(may_choose(route, &him, &own)); /* we have one queue */
 	node_driver->route_close(&route);
 	node_close(&near);
 }
@@ -188,7 +186,7 @@ static bool reaches(struct weft_net_route *route, const struct frame_end *own, c
 
 	packet.pieces[0] = (struct weft_net_piece){node_packet(bytes, sizeof bytes, worker, 0), sizeof bytes, NULL};
 	return route->port->tx(route->port, &packet, 1) == 1 && take(him, FRAME_UDP, &frame) &&
-	       frame.from.port == weft__steer_port(own, him, worker - 1, 0);
+	       frame.from.port == weft__steer_port(own, him, worker - 1, 1);
 }
 
 static void a_prepared_frame_is_for_one_worker_of_one_host_where_he_was(void)
@@ -197,12 +195,14 @@ static void a_prepared_frame_is_for_one_worker_of_one_host_where_he_was(void)
 	struct weft_net_route *route, *other_route;
 	uint8_t bytes[FRAME_NEIGHBOUR_MAX];
 
-	him.mark = FRAME_CHOOSES | FRAME_STEERS;
 	other = him;
 	other.host.bytes[3] = 3; /* behind the same hardware address */
 	node_open(&near, 1, (unsigned int[]){1});
 	route = get_to_know(&him, "10.9.0.2:7001", &own);
 	other_route = get_to_know(&other, "10.9.0.3:7001", &own);
+	CU_ASSERT_TRUE(node_driver->route_spread(route, WEFT_SPREAD_ANY));
+	for (unsigned int i = 0; i < STEER_FLOWS; i++) /* until it has the same flow */
+		CU_ASSERT_TRUE(node_driver->route_spread(other_route, WEFT_SPREAD_ANY));
 	CU_ASSERT_TRUE(reaches(route, &own, &him, WORKER) && reaches(route, &own, &him, WORKER));
 	CU_ASSERT_TRUE(reaches(route, &own, &him, 1));
 	CU_ASSERT_TRUE(reaches(other_route, &own, &other, 1) && reaches(route, &own, &him, 1));

@@ -87,36 +87,6 @@ static void questions_and_answers_are_as_they_always_were(void)
 	CU_ASSERT_TRUE(is_golden("announce6", bytes, weft__frame_write_answer(bytes, &golden_own6, NULL)));
 }
 
-/* Others find it where they look for padding, or for an option that they do not know. */
-static void what_a_host_says_of_itself_is_read_again(void)
-{
-	static const struct {
-		const struct frame_end *own, *him;
-	} cases[] = {{&golden_own4, &golden_him4}, {&golden_own6, &golden_him6}};
-
-	for (unsigned int i = 0; i < 4; i++) {
-		const struct frame_end *him = cases[i / 2].him;
-		struct frame_end own = *cases[i / 2].own;
-		uint8_t plain[GOLDEN_MAX], marked[GOLDEN_MAX];
-		uint32_t plain_len, len;
-		struct eth_frame frame;
-
-		plain_len = i % 2 ? weft__frame_write_answer(plain, &own, him)
-				  : weft__frame_write_question(plain, &own, &him->host, NULL);
-		own.mark = FRAME_CHOOSES | FRAME_STEERS;
-		len = i % 2 ? weft__frame_write_answer(marked, &own, him)
-			    : weft__frame_write_question(marked, &own, &him->host, NULL);
-		CU_ASSERT_EQUAL(len, plain_len + MARK_BYTES);
-		CU_ASSERT_TRUE(len <= FRAME_NEIGHBOUR_MAX);
-		weft__eth_frame_read(marked, len, him, 0, &frame);
-		CU_ASSERT_EQUAL(frame.kind, i % 2 ? FRAME_ANSWER : FRAME_QUESTION);
-		CU_ASSERT_EQUAL(frame.from.mark, own.mark);
-		weft__eth_frame_read(plain, plain_len, him, 0, &frame);
-		CU_ASSERT_EQUAL(frame.kind, i % 2 ? FRAME_ANSWER : FRAME_QUESTION);
-		CU_ASSERT_EQUAL(frame.from.mark, 0);
-	}
-}
-
 /* As RFC 1071 says it, of bytes that are mostly ones, so that much is carried. */
 static void sums_are_right_at_any_length(void)
 {
@@ -159,7 +129,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(packets_are_as_they_always_were),
 		SUITE_CASE(what_a_device_sums_comes_out_the_same),
 		SUITE_CASE(questions_and_answers_are_as_they_always_were),
-		SUITE_CASE(what_a_host_says_of_itself_is_read_again),
 		SUITE_CASE(sums_are_right_at_any_length),
 		SUITE_CASE(a_sum_of_nothing_is_never_written),
 	};

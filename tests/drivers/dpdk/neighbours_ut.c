@@ -23,7 +23,7 @@ static void begin(void)
 
 static bool hear(const struct frame_host *host, const uint8_t *from, bool asked, uint64_t now_ns)
 {
-	struct frame_end end = {.host = *host, .mark = from[5] ? FRAME_STEERS : 0};
+	struct frame_end end = {.host = *host};
 
 	memcpy(end.mac, from, FRAME_MAC_BYTES);
 	return weft__neighbours_hear(&all, &end, asked, now_ns);
@@ -69,7 +69,6 @@ static void one_who_was_heard_is_known_and_left_alone_for_a_while(void)
 	CU_ASSERT_TRUE(hear(&him, mac, false, BEGIN_NS));
 	CU_ASSERT_TRUE(weft__neighbour_mac(neighbour, found));
 	CU_ASSERT_EQUAL(memcmp(found, mac, sizeof mac), 0);
-	CU_ASSERT_EQUAL(weft__neighbour_mark(neighbour), FRAME_STEERS);
 	CU_ASSERT_EQUAL(weft__neighbour_ask(neighbour, BEGIN_NS + 10000 * MS), ASK_NOBODY);
 	/* Then he alone is asked, later all; his word holds meanwhile, until he says otherwise. */
 	CU_ASSERT_EQUAL(weft__neighbour_ask(neighbour, BEGIN_NS + 16000 * MS), ASK_HIM);
@@ -82,22 +81,19 @@ static void one_who_was_heard_is_known_and_left_alone_for_a_while(void)
 	CU_ASSERT_EQUAL(weft__neighbour_ask(neighbour, BEGIN_NS + 32000 * MS), ASK_NOBODY);
 }
 
-/* As the kernel of his machine does, or a switch that answers for him. */
-static void an_answer_without_a_mark_takes_no_chosen_ports_from_the_same_card(void)
+static void a_silent_neighbour_is_resolved_again_once_a_second(void)
 {
-	struct frame_end end = {.host = him, .mac = {2, 0, 0, 0, 0, 7}, .mark = FRAME_CHOOSES | FRAME_STEERS};
 	struct neighbour *neighbour;
 
 	begin();
 	neighbour = weft__neighbour_get(&all, &him);
-	CU_ASSERT_TRUE(weft__neighbours_hear(&all, &end, false, BEGIN_NS));
-	CU_ASSERT_EQUAL(weft__neighbour_mark(neighbour), FRAME_CHOOSES | FRAME_STEERS);
-	end.mark = 0;
-	CU_ASSERT_TRUE(weft__neighbours_hear(&all, &end, false, BEGIN_NS + MS));
-	CU_ASSERT_EQUAL(weft__neighbour_mark(neighbour), FRAME_CHOOSES);
-	end.mac[5]++;
-	CU_ASSERT_TRUE(weft__neighbours_hear(&all, &end, false, BEGIN_NS + 2 * MS));
-	CU_ASSERT_EQUAL(weft__neighbour_mark(neighbour), 0);
+	CU_ASSERT_TRUE(hear(&him, mac, false, BEGIN_NS));
+	weft__neighbour_expire(neighbour);
+	CU_ASSERT_EQUAL(weft__neighbour_ask(neighbour, BEGIN_NS + MS), ASK_ALL);
+	CU_ASSERT_TRUE(hear(&him, mac, false, BEGIN_NS + 2 * MS));
+	weft__neighbour_expire(neighbour);
+	CU_ASSERT_EQUAL(weft__neighbour_ask(neighbour, BEGIN_NS + 900 * MS), ASK_NOBODY);
+	CU_ASSERT_EQUAL(weft__neighbour_ask(neighbour, BEGIN_NS + 1100 * MS), ASK_ALL);
 }
 
 static void who_neither_is_sent_to_nor_asked_is_not_remembered(void)
@@ -236,7 +232,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(one_who_does_not_answer_is_asked_for_ever_less_often),
 		SUITE_CASE(only_one_who_looks_is_told_to_ask),
 		SUITE_CASE(one_who_was_heard_is_known_and_left_alone_for_a_while),
-		SUITE_CASE(an_answer_without_a_mark_takes_no_chosen_ports_from_the_same_card),
+		SUITE_CASE(a_silent_neighbour_is_resolved_again_once_a_second),
 		SUITE_CASE(who_neither_is_sent_to_nor_asked_is_not_remembered),
 		SUITE_CASE(who_was_sent_to_or_asked_for_us_is_known_at_the_next_time),
 		SUITE_CASE(a_full_table_says_so_and_has_room_again_later),

@@ -73,7 +73,7 @@ static bool is_refused(const char *words)
 /* Three: the table's length is no multiple of it. */
 static void check_steering(void)
 {
-	CU_ASSERT_TRUE(arrives(1, 100));
+	CU_ASSERT_TRUE(node_driver->route_spread(route, WEFT_SPREAD_ANY) && arrives(1, 100));
 	for (unsigned int worker = 1; worker <= 3; worker++) {
 		unsigned int before = nics[1].queues[worker - 1].filled;
 
@@ -199,6 +199,8 @@ static void a_virtual_function_gets_the_queues_that_it_accepts(void)
 
 static void a_virtual_function_recovers_from_a_reset(void)
 {
+	uint64_t got;
+
 	use("iavf", "dpdk4", 3);
 	open_both();
 	CU_ASSERT_TRUE(arrives(1, 100));
@@ -206,6 +208,9 @@ static void a_virtual_function_recovers_from_a_reset(void)
 	nic_fail(&nics[1]);
 	CU_ASSERT_TRUE_FATAL(NODES_UNTIL((usleep(1000), nics[1].resets == 1)));
 	CU_ASSERT_EQUAL(far.cuts, 1); /* links could fail over meanwhile */
+	got = far.ports[0].got;
+	CU_ASSERT_TRUE(NODES_UNTIL((usleep(1000), node_send(route, 1, ++number, 100)) &&
+				   far.ports[0].got > got)); /* at its new MAC address */
 	check_steering();
 	close_both();
 }

@@ -23,12 +23,12 @@ static const struct nic_family families[] = {
 	{"mlx5", "mlx5_pci", .max_mtu = 9978, .table_size = 512, .queues = 1024, .granted_queues = 1024, .vector = 4,
 	 .kept = 32, .key_bytes = 40, .bifurcated = true},
 	{"i40e", "net_i40e", .max_mtu = 9702, .table_size = 512, .queues = 192, .granted_queues = 192, .vector = 8,
-	 .kept = NIC_SLOTS, .key_bytes = 52},
+	 .kept = NIC_SLOTS, .key_bytes = 52, .cleanup_step = 32},
 	{"iavf", "net_iavf", .max_mtu = 9702, .table_size = 64, .queues = 256, .granted_queues = 16, .vector = 8,
-	 .kept = NIC_SLOTS, .key_bytes = 52, .random_mac = true},
+	 .kept = NIC_SLOTS, .key_bytes = 52, .random_mac = true, .cleanup_step = 32},
 	{"ena", "net_ena", .max_mtu = 9001, .table_size = 128, .queues = 8, .granted_queues = 8, .vector = 1,
 	 .kept = 256, .key_bytes = 40, .mtu_by_call = true, .needs_prepare = true, .ignores_key = true,
-	 .watchdog = true},
+	 .watchdog = true, .cleanup_step = 1},
 };
 
 const struct nic_family *nic_family;
@@ -353,6 +353,35 @@ WEFT_API int rte_eth_dev_reset(uint16_t port_id)
 	nic->mtu = RTE_ETHER_MTU;
 	nic->mac.addr_bytes[1] += nic_family->random_mac;
 	return 0;
+}
+
+WEFT_API int rte_eth_stats_get(uint16_t port_id, struct rte_eth_stats *stats)
+{
+	pthread_mutex_lock(&nic_lock);
+	*stats = (struct rte_eth_stats){.opackets = nic_of(port_id)->transmitted};
+	pthread_mutex_unlock(&nic_lock);
+	return 0;
+}
+
+WEFT_API int rte_eth_tx_done_cleanup(uint16_t port_id, uint16_t queue_id, uint32_t free_cnt)
+{
+	struct nic_queue *queue = &nic_of(port_id)->queues[queue_id];
+	int freed = 0;
+
+	(void)free_cnt;
+	if (!nic_family->cleanup_step)
+		return -ENOTSUP;
+	pthread_mutex_lock(&nic_lock);
+	if (queue->sent - queue->cleaned > nic_family->kept)
+		queue->cleaned = queue->sent - nic_family->kept;
+	for (; !queue->nic->is_hung && queue->cleaned < queue->sent - queue->sent % nic_family->cleanup_step; freed++) {
+		struct rte_mbuf **slot = &queue->tx[queue->cleaned++ % nic_family->kept];
+
+		rte_pktmbuf_free(*slot);
+		*slot = NULL;
+	}
+	pthread_mutex_unlock(&nic_lock);
+	return freed;
 }
 
 WEFT_API int rte_eth_link_get_nowait(uint16_t port_id, struct rte_eth_link *link)

@@ -30,13 +30,15 @@ struct nic_family {
 	bool ignores_key;
 	bool watchdog;   /* reports a failure only from a DPDK timer */
 	bool random_mac; /* draws another address in each reset */
+	uint16_t
+		cleanup_step; /* rte_eth_tx_done_cleanup frees up to a multiple of so many sent frames; 0: it is not supported */
 };
 
 struct nic_queue {
 	struct rte_mempool *pool;
 	struct rte_mbuf *rx[NIC_SLOTS], *tx[NIC_SLOTS];
 	unsigned int taken, filled, posted; /* of rx: running counts */
-	unsigned int sent;
+	unsigned int sent, cleaned;
 	struct nic *nic;
 };
 
@@ -50,7 +52,8 @@ struct nic {
 	uint16_t id, queue_count, mtu;
 	unsigned int interface;
 	struct rte_ether_addr mac;
-	bool exists, configured, started, isolated, all_multicast, hashes, failed;
+	bool exists, configured, started, isolated, all_multicast, hashes;
+	bool failed;  /* it passes nothing until it is reset; a test may set it */
 	bool is_hung; /* it keeps the frames that it holds and drops new ones, until stopped; a test may set it */
 	uint64_t tx_offloads;
 	uint8_t key[NIC_KEY_BYTES];
@@ -65,6 +68,7 @@ struct nic {
 	unsigned int link_polls;     /* the link is down for so many more queries; a test may set it before the probe */
 	unsigned int refused_resets; /* so many more fail; a test may set it */
 	unsigned int resets, failed_refills;
+	uint64_t transmitted, fillers; /* frames, and those of them to its own address */
 };
 
 extern const struct nic_family *nic_family;

@@ -165,6 +165,8 @@ static uint16_t nic_transmit(void *user, struct rte_mbuf **mbufs, uint16_t count
 		*slot = mbufs[i];
 		for (const struct rte_mbuf *part = mbufs[i]; part; len += part->data_len, part = part->next)
 			memcpy(frame + len, rte_pktmbuf_mtod(part, const void *), part->data_len);
+		nic->transmitted += is_working(nic);
+		nic->fillers += memcmp(frame, &nic->mac, sizeof nic->mac) == 0;
 		if (is_working(nic) && offload(nic, mbufs[i], frame))
 			arrive(&nics[nic == nics], frame, len);
 	}

@@ -202,58 +202,12 @@ static void each_leaf_gets_a_queue_and_its_packets_from_the_other(void)
 	hub_remove(&hub);
 }
 
-static bool is_any_source(const struct weft_net_route *route, const struct weft_net_address *from)
-{
-	(void)route;
-	(void)from;
-	return true;
-}
-
-static bool comes_from(struct leaf *leaf, const struct weft_net_address *from)
-{
-	struct weft_net_rx packet;
-
-	weft_worker_poll(leaf->worker);
-	return leaf->port->rx(leaf->port, &packet, 1) && memcmp(&packet.from, from, sizeof *from) == 0;
-}
-
-/* As when a DPDK peer chooses its source port to reach a queue. */
-static void a_leaf_sees_its_peers_own_address_whatever_the_source_port(void)
-{
-	struct weft_net_driver driver = *weft_net_driver_find("udp");
-	struct weft_net_tx packet = {.pieces = {{bytes[0], write_packet(0, 3), NULL}}, .piece_count = 1};
-	struct other peer, other_port;
-	struct weft_net_address own;
-	struct leaf leaf;
-
-	driver.is_also_from = is_any_source;
-	hub.driver = &driver;
-	hub.has_two_queues = true;
-	hub_open(&hub);
-	leaf_open(&leaf, &hub, "leaf");
-	other_open(&peer);
-	other_open(&other_port);
-	leaf.port->driver->address(leaf.net, &own);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(send_burst(other_port.port, &own, leaf.port->steer),
-				      comes_from(&leaf, &other_port.address)));
-	CU_ASSERT_EQUAL_FATAL(leaf.port->driver->route_open(leaf.port, &peer.address, &packet.route), 0);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(((void)leaf.port->tx(leaf.port, &packet, 1),
-				       send_burst(other_port.port, &own, leaf.port->steer)),
-				      comes_from(&leaf, &peer.address)));
-	leaf.port->driver->route_close(&packet.route);
-	other_close(&other_port);
-	other_close(&peer);
-	leaf_close(&leaf);
-	hub_remove(&hub);
-}
-
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(bursts_cross_the_switch_by_reference),
 		SUITE_CASE(a_trusted_members_packets_are_read_in_place_even_across_its_restart),
 		SUITE_CASE(each_leaf_gets_a_queue_and_its_packets_from_the_other),
-		SUITE_CASE(a_leaf_sees_its_peers_own_address_whatever_the_source_port),
 	};
 
 	return suite_main("bursts and queues of a switch", cases, SUITE_COUNT(cases), argc, argv);

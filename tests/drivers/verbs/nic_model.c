@@ -131,7 +131,9 @@ EXPORT int ibv_query_device(struct ibv_context *context, struct ibv_device_attr 
 /* libibverbs implements ibv_reg_mr with this. */
 EXPORT struct ibv_mr *ibv_reg_mr_iova2(struct ibv_pd *pd, void *addr, size_t length, uint64_t iova, unsigned int access)
 {
-	if (!(access & IBV_ACCESS_RELAXED_ORDERING)) {
+	const char *setting = getenv("WEFT_RDMA_RELAXED_ORDERING");
+
+	if (!(access & IBV_ACCESS_RELAXED_ORDERING) != (setting && strcmp(setting, "no") == 0)) {
 		errno = EINVAL;
 		return NULL;
 	}

@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "dpdk/watchdog.h"
+
+#include <sys/param.h>
+
+/* Fewer may be frames that need no reply, such as announcements. */
+#define SENDING_CHECKS 5u
+#define OFFERED_CHECKS 2u
+
+bool weft__watchdog_needs_counter(const struct watchdog *watchdog)
+{
+	return watchdog->sending_checks >= OFFERED_CHECKS;
+}
+
+static enum watchdog_verdict judge(const struct watchdog *watchdog)
+{
+	unsigned int backoff = MIN(watchdog->resets, WATCHDOG_BACKOFF_MAX);
+
+	if (watchdog->sending_checks < SENDING_CHECKS)
+		return WATCHDOG_OK;
+	if (watchdog->stalled_checks >= WATCHDOG_STALL_CHECKS << backoff && watchdog->offered_checks >= OFFERED_CHECKS)
+		return WATCHDOG_TX_STALLED;
+	/* A host that has never had a peer is most likely alone. */
+	return watchdog->has_received && watchdog->silent_checks >= WATCHDOG_SILENCE_CHECKS << backoff
+		       ? WATCHDOG_RX_SILENT
+		       : WATCHDOG_OK;
+}
+
+enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const struct watchdog_sample *sample)
+{
+	enum watchdog_verdict verdict;
+
+	if (sample->has_received) {
+		*watchdog = (struct watchdog){.has_received = true};
+		return WATCHDOG_OK;
+	}
+	watchdog->sending_checks += sample->has_offered;
+	watchdog->silent_checks += watchdog->sending_checks > 0;
+	if (sample->tx_counter == WATCHDOG_UNKNOWN || sample->tx_counter != watchdog->tx_counter) {
+		watchdog->tx_counter = sample->tx_counter;
+		watchdog->stalled_checks = watchdog->offered_checks = 0;
+	} else {
+		watchdog->offered_checks += sample->has_offered;
+		watchdog->stalled_checks += watchdog->offered_checks > 0;
+	}
+	verdict = sample->is_up ? judge(watchdog) : WATCHDOG_OK;
+	if (verdict != WATCHDOG_OK || !sample->is_up)
+		*watchdog = (struct watchdog){.has_received = watchdog->has_received,
+					      .resets = watchdog->resets + (verdict != WATCHDOG_OK)};
+	return verdict;
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Decides when a NIC whose link is up has stopped working. Pure.
+ *
+ * A NIC that is given frames and receives none is either stuck or alone. If its own counter says that it sends none, it is stuck.
+ * Otherwise only a reset tells the two apart, so that is tried later, and ever more rarely.
+ */
+#ifndef DPDK_WATCHDOG_H
+#define DPDK_WATCHDOG_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* Times count checks, so that a stall of the process is not held against the NIC. */
+#define WATCHDOG_STALL_CHECKS 20u
+#define WATCHDOG_SILENCE_CHECKS 100u
+#define WATCHDOG_BACKOFF_MAX 6u /* doublings of those */
+#define WATCHDOG_UNKNOWN UINT64_MAX
+
+enum watchdog_verdict { WATCHDOG_OK, WATCHDOG_TX_STALLED, WATCHDOG_RX_SILENT };
+
+/* All 0 at first. */
+struct watchdog {
+	bool has_received; /* ever */
+	unsigned int silent_checks,
+		sending_checks;      /* since the first unanswered frame; those of them with frames to send */
+	unsigned int stalled_checks; /* since tx_counter changed */
+	unsigned int offered_checks; /* those of them with frames to send */
+	uint64_t tx_counter;
+	unsigned int resets; /* since the last frame was received */
+};
+
+/* What has happened since the previous check. */
+struct watchdog_sample {
+	bool is_up, has_offered, has_received;
+	uint64_t tx_counter; /* the frames that the NIC has sent, or WATCHDOG_UNKNOWN */
+};
+
+/* Whether the next sample needs tx_counter, which is slow to read on a virtual function. */
+bool weft__watchdog_needs_counter(const struct watchdog *watchdog);
+/* Anything but WATCHDOG_OK asks for a reset. */
+enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const struct watchdog_sample *sample);
+
+#endif

@@ -1,0 +1,196 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Whole nodes on the NIC models, through the faults of a data centre.
+ */
+#include "nic_model.h"
+#include "patience.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft/problem.h>
+#include <weft/region.h>
+#include <weft/weft.h>
+
+#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
+#define UNTIL(condition) CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(poll_both(), condition))
+
+static struct weft_node *nodes[2];
+static struct weft_channel *channels[2];
+static struct weft_sender *sender;
+static unsigned char data[1 << 20];
+static unsigned int received, completions;
+static eth_tx_burst_t transmit;
+static _Atomic unsigned int steered_frames;
+
+static void on_message(struct weft_rx *rx, void *user)
+{
+	(void)rx;
+	(void)user;
+	received++;
+}
+
+static void poll_both(void)
+{
+	weft_worker_poll(weft_node_worker(nodes[0], 0));
+	weft_worker_poll(weft_node_worker(nodes[1], 0));
+}
+
+static void carry(size_t len_bytes)
+{
+	unsigned int expected = received + 1;
+
+	UNTIL(weft_send(sender, data, len_bytes) == 0);
+	UNTIL(received == expected);
+}
+
+static void open_both(const char *family, const char *queues)
+{
+	CU_ASSERT_TRUE_FATAL(nic_model_use(family));
+	setenv("WEFT_DPDK_QUEUES", queues, 1);
+	for (unsigned int i = 0; i < 2; i++) {
+		struct weft_node_opts opts;
+
+		weft_node_opts_init(&opts, sizeof opts);
+		opts.name = i ? "receiver" : "sender";
+		opts.worker_count = 0;
+		opts.listen = i ? "dpdk:10.9.0.2:7000" : "dpdk:10.9.0.1:7000";
+		opts.peers_elsewhere = true;
+		opts.security = "none";
+		opts.linger_ns = 1;
+		opts.peer_timeout_ns = opts.connect_timeout_ns = PATIENCE_NS;
+		OK(weft_node_open(&opts, &nodes[i]));
+		OK(weft_channel_open(nodes[i], "test", NULL, &channels[i]));
+		weft_channel_handle(channels[i], on_message, NULL);
+	}
+	OK(weft_node_set_peer(nodes[0], "receiver", "dpdk:10.9.0.2:7000"));
+	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], "receiver", NULL, &sender));
+	carry(64);
+}
+
+static void close_both(void)
+{
+	weft_node_close(&nodes[0]);
+	weft_node_close(&nodes[1]);
+}
+
+static uint16_t count_steered(void *queue, struct rte_mbuf **frames, uint16_t count)
+{
+	for (uint16_t i = 0; i < count; i++) {
+		const uint8_t *bytes = rte_pktmbuf_mtod(frames[i], const uint8_t *);
+
+		steered_frames += bytes[13] == 0 && (bytes[34] << 8 | bytes[35]) != 7000;
+	}
+	return transmit(queue, frames, count);
+}
+
+static void the_handshake_agrees_on_source_ports(void)
+{
+	for (unsigned int has_rss = 0; has_rss < 2; has_rss++) {
+		open_both("i40e", has_rss ? "2" : "1");
+		steered_frames = 0;
+		transmit = rte_eth_fp_ops[nics->id].tx_pkt_burst;
+		rte_eth_fp_ops[nics->id].tx_pkt_burst = count_steered;
+		for (unsigned int i = 0; i < 20; i++)
+			carry(64);
+		CU_ASSERT_TRUE(has_rss ? steered_frames >= 10 : !steered_frames);
+		close_both();
+	}
+}
+
+static void a_new_mac_address_is_adopted(void)
+{
+	struct rte_ether_addr before;
+
+	open_both("iavf", "2");
+	before = nics->mac;
+	nic_fail(nics);
+	UNTIL(nics->resets == 1);
+	for (unsigned int i = 0; i < 100; i++) /* more than go without an ACK */
+		carry(100000);
+	CU_ASSERT_FALSE(rte_is_same_ether_addr(&before, &nics->mac));
+	close_both();
+}
+
+static void a_nic_that_fails_silently_is_reset(void)
+{
+	open_both("i40e", "1");
+	nics->failed = true;
+	carry(64);
+	CU_ASSERT_EQUAL(nics->resets, 1);
+	close_both();
+}
+
+/* Whether the driver has raised its problem: raising the same one again then changes nothing. */
+static bool is_problem_raised(void)
+{
+	bool is_new = weft_problem_raise(WEFT_PROBLEM_CRITICAL, "NIC", "fffe:00:00.0", WEFT_NEVER,
+					 "cannot be reset: check its physical function, or restart the process");
+
+	if (is_new)
+		weft_problem_clear("NIC", NULL);
+	usleep(1000);
+	return !is_new;
+}
+
+static void resets_that_keep_failing_are_a_problem_until_one_succeeds(void)
+{
+	open_both("iavf", "1");
+	nics->refused_resets = UINT32_MAX;
+	nic_fail(nics);
+	UNTIL(is_problem_raised());
+	nics->refused_resets = 0;
+	UNTIL(!is_problem_raised());
+	close_both();
+}
+
+static void on_completion(void *user)
+{
+	(void)user;
+	completions++;
+}
+
+/* A completion waits until the NIC has freed the message, so each one needs the queue flushed. */
+static void fillers_stay_a_small_share_of_the_frames(void)
+{
+	static const struct {
+		const char *family;
+		size_t len_bytes;
+		bool needs_fillers;
+	} cases[] = {{"i40e", 20000, true}, {"i40e", 100000, true}, {"i40e", sizeof data, true}, {"ena", 20000, false}};
+
+	for (size_t i = 0; i < RTE_DIM(cases); i++) {
+		struct weft_region *region;
+		struct weft_loan *loan;
+
+		open_both(cases[i].family, "1");
+		OK(weft_region_open(nodes[0], data, sizeof data, WEFT_REGION_SEND, &region));
+		for (completions = 0; nics->transmitted < 5000;) {
+			unsigned int expected = completions + 1;
+
+			OK(weft_loan_wrap(weft_node_worker(nodes[0], 0), region, data, cases[i].len_bytes,
+					  on_completion, NULL, &loan));
+			UNTIL(weft_send_loan(sender, loan, NULL) == 0);
+			UNTIL(completions == expected);
+		}
+		CU_ASSERT_EQUAL(nics->fillers > 0, cases[i].needs_fillers);
+		CU_ASSERT_TRUE(nics->fillers <= nics->transmitted / 20 + 32);
+		UNTIL(weft_region_close(&region) == 0);
+		close_both();
+	}
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(the_handshake_agrees_on_source_ports),
+		SUITE_CASE(a_new_mac_address_is_adopted),
+		SUITE_CASE(a_nic_that_fails_silently_is_reset),
+		SUITE_CASE(resets_that_keep_failing_are_a_problem_until_one_succeeds),
+		SUITE_CASE(fillers_stay_a_small_share_of_the_frames),
+	};
+
+	return suite_main("faults of NICs", cases, SUITE_COUNT(cases), argc, argv);
+}
