@@ -46,6 +46,7 @@ _weft_verbs()
 	token) echo "create ls revoke" ;;
 	access) echo "apply show check remove" ;;
 	pki) echo "key init issue revoke" ;;
+	nic) echo "ls setup" ;;
 	topics) echo "ls record recordings" ;;
 	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
@@ -176,6 +177,8 @@ _weft_options()
 	pki-init) echo "--days= --help" ;;
 	pki-issue) echo "--member --ca= --output= --days= --help" ;;
 	pki-revoke) echo "--ca= --help" ;;
+	nic-ls) echo "--json --root= --help" ;;
+	nic-setup) echo "--user= --address= --huge-pages= --dry-run --undo --json --root= --help" ;;
 	work-submit) echo "--lines --fast --capabilities= --input= --locality-wait= --attempts= --retry-delay= --task-timeout= --capacity= --cluster= --member= --timeout= --json --help" ;;
 	work-serve) echo "--slots= --capabilities= --lease= --cluster= --member= --timeout= --json --help" ;;
 	work-status | work-requeue | work-rm) echo "--cluster= --member= --timeout= --json --help" ;;
@@ -235,6 +238,10 @@ _weft_value()
 	pki-key--application) _weft_files -f "$word" ;;
 	pki-*--ca | pki-issue--out) _weft_files -d "$word" ;;
 	pki-*--days) words="30 90 365 3650" ;;
+	nic-*--root | nic-*-r) _weft_files -d "$word" ;;
+	nic-setup--user | nic-setup-u) words=$(compgen -u) ;;
+	nic-setup--huge-pages) words="128 512 1024" ;;
+	nic-setup--address | nic-setup-a) ;;
 	work-*--locality-wait | work-*--retry-delay | work-*--task-timeout | work-*--lease) words="100ms 1s 10s 1m" ;;
 	work-*--capa* | work-*--input | work-*--attempts | work-*--slots) ;;
 	pki-issue--member) return 1 ;; # takes no value here
@@ -290,7 +297,7 @@ _weft()
 	local word=${COMP_WORDS[COMP_CWORD]} before=${COMP_WORDS[COMP_CWORD - 1]} command=${COMP_WORDS[1]:-} words=
 	COMPREPLY=()
 	if ((COMP_CWORD == 1)); then
-		mapfile -t COMPREPLY < <(compgen -W "info doctor selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim access pki init join leave token help --help --version" -- "$word")
+		mapfile -t COMPREPLY < <(compgen -W "info doctor nic selftest send recv pub sub topics share run mpi-env perf up status top advise stats members overlay ping trace errors analyze cache work config registry service lock elect barrier state events raft backup restore sim access pki init join leave token help --help --version" -- "$word")
 		return
 	fi
 	if words=$(_weft_verbs "$command"); then
@@ -327,6 +334,7 @@ _weft()
 		access-apply,*) _weft_files -f "$word" ;;
 		access-check,*) words="read write" ;;
 		share,*) words="udp: dpdk:" ;;
+		nic-setup,*) words=$(ls /sys/class/net 2>/dev/null) ;;
 		pki-revoke,* | backup,* | restore,*) _weft_files -f "$word" ;;
 		pki-init,* | raft-inspect,* | raft-recover,*) _weft_files -d "$word" ;;
 		esac

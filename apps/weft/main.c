@@ -61,6 +61,7 @@ static const struct command commands[] = {
 	{"pki", "make shared keys and certificates", command_pki},
 	{"", "Hosts and networks", NULL},
 	{"info", "show cores, plan, memory, devices and what is degraded", command_info},
+	{"nic", "list the NICs, or set one up for kernel bypass", command_nic},
 	{"ping", "measure the round trip to a member, and show the route", command_ping},
 	{"selftest", "check the network between two hosts, and write a report", command_selftest},
 	{"share", "share a NIC or socket with the other processes on this host", command_share},

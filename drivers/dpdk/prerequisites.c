@@ -152,7 +152,7 @@ static bool lacks_nic(const char *nic, char *text, size_t size)
 	if (!read_link(nic, "subsystem", driver, sizeof driver))
 		snprintf(text, size, "there is no such NIC");
 	else if (!read_link(nic, "driver", driver, sizeof driver))
-		snprintf(text, size, "no driver is bound to it: dpdk-devbind.py -b vfio-pci %.12s", nic);
+		snprintf(text, size, "no driver is bound to it: weft nic setup %.12s", nic);
 	else if (weft__dpdk_is_bifurcated(nic))
 		return lacks_capability(driver, text, size) || lacks_memory(NIC_MIB, text, size);
 	else if (strcmp(driver, "vfio-pci") == 0)
@@ -160,7 +160,7 @@ static bool lacks_nic(const char *nic, char *text, size_t size)
 	else if (strstr(driver, "uio"))
 		return lacks_physical_addresses(text, size);
 	else
-		snprintf(text, size, "the kernel's driver %s has it: dpdk-devbind.py -b vfio-pci %.12s", driver, nic);
+		snprintf(text, size, "the kernel's driver %s has it: weft nic setup %.12s", driver, nic);
 	return true;
 }
 

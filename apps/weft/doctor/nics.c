@@ -18,7 +18,7 @@
 /* Names are empty where the NIC has no such thing. */
 struct nic {
 	char pci[NAME_BYTES], driver[NAME_BYTES], interface[NAME_BYTES], rdma[NAME_BYTES], link_layer[NAME_BYTES];
-	uint64_t numa, mtu;
+	uint64_t numa, mtu, speed_mbps;
 	bool has_iommu, is_iwarp;
 };
 
@@ -80,6 +80,8 @@ static void read_ports(const char *root, struct nic *nic)
 
 	snprintf(path, sizeof path, "/sys/class/net/%s/mtu", nic->interface);
 	nic->mtu = system_number(root, path);
+	snprintf(path, sizeof path, "/sys/class/net/%s/speed", nic->interface);
+	nic->speed_mbps = system_number(root, path);
 	snprintf(path, sizeof path, "/sys/class/infiniband/%s/node_type", nic->rdma);
 	nic->is_iwarp = system_number(root, path) == NODE_TYPE_IWARP;
 	snprintf(path, sizeof path, "/sys/class/infiniband/%s/ports/1/link_layer", nic->rdma);
@@ -122,7 +124,7 @@ static json_t *advise_dpdk(const struct nic *nic)
 		return advice("yes", setting, "no IOMMU is used: needs root and huge pages");
 	return advice("setup", setting,
 		      nic->has_iommu
-			      ? "bind it to vfio-pci, which takes it from the kernel"
+			      ? "`weft nic setup` binds it to vfio-pci, which takes it from the kernel"
 			      : "enable the IOMMU and bind it to vfio-pci, or bind it to a uio driver; either takes "
 				"it from the kernel");
 }
@@ -181,12 +183,13 @@ static json_t *number_or_null(uint64_t number)
 static void add_nic(json_t *nics, const char *root, struct nic *nic)
 {
 	read_ports(root, nic);
-	json_array_append_new(nics, json_pack("{s:o,s:o,s:o,s:o,s:o,s:o,s:{s:o,s:o,s:o,s:o}}", "pci",
+	json_array_append_new(nics, json_pack("{s:o,s:o,s:o,s:o,s:o,s:o,s:o,s:{s:o,s:o,s:o,s:o}}", "pci",
 					      name_or_null(nic->pci), "interface", name_or_null(nic->interface),
 					      "rdma_device", name_or_null(nic->rdma), "driver",
 					      name_or_null(nic->driver), "numa_node", number_or_null(nic->numa), "mtu",
-					      number_or_null(nic->mtu), "networks", "udp", advise_udp(nic), "dpdk",
-					      advise_dpdk(nic), "verbs", advise_verbs(nic), "ud", advise_ud(nic)));
+					      number_or_null(nic->mtu), "speed_mbps", number_or_null(nic->speed_mbps),
+					      "networks", "udp", advise_udp(nic), "dpdk", advise_dpdk(nic), "verbs",
+					      advise_verbs(nic), "ud", advise_ud(nic)));
 }
 
 static void list_directory(const char *root, const char *directory, glob_t *out)

@@ -1,0 +1,122 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`weft nic` on a copy of sysfs: lists, plans and refusals. tests/guest/nic_check makes real changes."""
+import json
+import os
+import shutil
+
+import pytest
+
+PCI = "0000:3b:00.0"
+
+
+def put(path, text):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(f"{text}\n")
+
+
+def add_device(root, pci, driver, pci_class="0x020000"):
+    device = root / "sys/bus/pci/devices" / pci
+    for name, text in {"class": pci_class, "numa_node": 1, "vendor": "0x8086", "device": "0x1572"}.items():
+        put(device / name, text)
+    (device / "driver").symlink_to(f"../../drivers/{driver}")
+    (root / "sys/kernel/iommu_groups/7/devices" / pci).mkdir(parents=True)
+    (device / "iommu_group").symlink_to(root / "sys/kernel/iommu_groups/7")
+    return device
+
+
+@pytest.fixture(name="root")
+def root_fixture(scratch):
+    root = scratch / "root"
+    (add_device(root, PCI, "i40e") / "net/eth0").mkdir(parents=True)
+    put(root / "sys/class/net/eth0/speed", 25000)
+    return root
+
+
+def plan(host, root, *words):
+    return host.run("weft", "nic", "setup", "--dry-run", "--root", root, *words, check=False)
+
+
+def refusal(host, root, *words):
+    done = plan(host, root, "--user", "root", *(words or ["eth0"]))
+    assert done.returncode == 1 and not done.stdout
+    return done.stderr
+
+
+def test_ls(host, root):
+    row = host.run("weft", "nic", "ls", "--root", root).stdout.splitlines()[1].split()
+    assert row == [PCI, "eth0", "1", "25", "Gb/s", "i40e", "yes", "setup", "no", "no", "-"]
+    nic, = json.loads(host.run("weft", "nic", "ls", "--root", root, "--json").stdout)["nics"]
+    assert (nic["speed_mbps"], nic["set_up_for"]) == (25000, None)
+
+
+def test_a_dry_run_prints_the_steps_and_settings(network, root):
+    host = network.host()
+    before = sorted(root.rglob("*"))
+    lines = plan(host, root, "--user", "nobody", "--huge-pages", 64, "eth0").stdout.splitlines()
+    assert {"# would reserve 64 huge pages of 2 MiB on NUMA node 1", "# would give /dev/vfio/7 to the user nobody",
+            f"# would bind {PCI} to vfio-pci, which removes eth0", f"share: dpdk:{host.address}:7000"} < set(lines)
+    assert sorted(root.rglob("*")) == before
+
+
+def test_mlx5_is_not_bound_and_may_carry_the_default_route(network, root):
+    host, device = network.host(), root / "sys/bus/pci/devices" / PCI
+    host.run("ip", "route", "add", "default", "via", "10.77.0.254")
+    os.unlink(device / "driver")
+    os.unlink(device / "iommu_group")
+    (device / "driver").symlink_to("../../drivers/mlx5_core")
+    report = json.loads(plan(host, root, "--user", "root", "--json", "--address", "10.77.0.9:7001", "3b:00.0").stdout)
+    assert report["steps"] and not any("bind" in step for step in report["steps"])
+    assert report["settings"] == {"share": "dpdk:10.77.0.9:7001", "dpdk_device": PCI, "devices": PCI}
+
+
+@pytest.mark.parametrize("route", ["default via 10.77.0.254", "default via 10.77.0.254 table 9", "::/0 dev eth0",
+                                   "default nexthop dev lo nexthop via 10.77.0.254"])
+def test_the_default_route_is_refused(network, root, route):
+    host = network.host()
+    host.run("ip", "route", "add", *route.split())
+    assert "carries the default route" in refusal(host, root)
+
+
+def test_a_login_is_refused(network, root):
+    host, other = network.host(), network.host()
+    script = "import socket, time; {}; print('ready', flush=True); time.sleep(600)"
+    host.start("python3", "-c", script.format(
+        "s = socket.create_server(('', 2222), family=socket.AF_INET6, dualstack_ipv6=True)")).expect("ready")
+    connect = f"s = socket.create_connection(('{host.address}', 2222))"
+    other.start("python3", "-c", script.format(connect)).expect("ready")
+    assert f"connection with {other.address}, which may be a login" in refusal(host, root)
+
+
+def test_other_obstacles_are_named(network, root):
+    host, device = network.host(), root / "sys/bus/pci/devices" / PCI
+    assert "no PCI NIC" in refusal(host, root, "eth9")
+    assert "no user" in refusal(host, root, "--user", "nonesuch", "eth0")
+    assert "nothing to undo" in plan(host, root, "--undo", "eth0").stderr
+    add_device(root, "0000:3b:00.1", "nvme", "0x010802")
+    assert "shares its IOMMU group with 0000:3b:00.1" in refusal(host, root)
+    os.unlink(device / "iommu_group")
+    assert "intel_iommu=on" in refusal(host, root)
+    put(root / "sys/class/net/eth0/upper_bond0", "")
+    assert "carries the interface bond0" in refusal(host, root)
+    put(device / "sriov_numvfs", 2)
+    assert "has virtual functions" in refusal(host, root)
+    put(root / f"etc/weft/nics/{PCI}.json", "{")
+    assert "is damaged" in refusal(host, root)
+
+
+def test_a_record_of_version_1_is_read(host, root):
+    put(root / f"etc/weft/nics/{PCI}.json", json.dumps({
+        "version": 1, "pci": PCI, "model": "0x8086:0x1572", "binds": True, "user": "root", "huge_pages": 128,
+        "numa_node": 1, "address": "10.0.0.1:7000", "interface": "eth7", "driver": "i40e", "driver_override": "",
+        "saved": {"up": True, "mtu": 1500, "mac": "02:00:00:00:00:01", "addresses": ["10.0.0.1/24"], "routes": []}}))
+    assert f"bind {PCI} to i40e, and restore eth7" in plan(host, root, "--undo", "eth7").stdout
+    assert "other options" in refusal(host, root, "--huge-pages", 64, "eth7")
+    shutil.rmtree(root / "sys/bus/pci/devices" / PCI)
+    assert "absent or replaced" in refusal(host, root, "eth7")
+    assert "release 128 huge pages" in plan(host, root, "--undo", "eth7").stdout
+
+
+@pytest.mark.parametrize("words", [[], ["eth0", "eth1"], ["--huge-pages", "1", "eth0"],
+                                   ["--address", "10.0.0.1", "eth0"], ["--undo", "--user", "root", "eth0"]])
+def test_usage_errors(host, root, words):
+    assert plan(host, root, *words).returncode == 2
