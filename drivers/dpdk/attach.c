@@ -102,7 +102,7 @@ static bool clean_up(struct dpdk_port *port)
 	struct dpdk_device *device = &port->net->device;
 	int freed = 0;
 
-	if (!weft__dpdk_trylock(port->tx_lock))
+	if (device->skips_cleanup || !weft__dpdk_trylock(port->tx_lock))
 		return false;
 	if (weft__dpdk_queues_are_usable(device))
 		freed = rte_eth_tx_done_cleanup(device->id, port->queue, 0);

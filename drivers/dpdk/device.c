@@ -32,7 +32,8 @@ static const struct driver {
 	bool reads_peer_ring; /* reads the peer's ring index for each transmit burst, even an empty one */
 	/* Its checksum offload needs rte_eth_tx_prepare for each burst, and may lack one IP version: weft does without. */
 	bool needs_prepare;
-	bool has_timers; /* its watchdog runs only if the application runs DPDK's timers */
+	bool has_timers;    /* its watchdog runs only if the application runs DPDK's timers */
+	bool skips_cleanup; /* its rte_eth_tx_done_cleanup walks the ring without a bound */
 } drivers[] = {
 	{"net_memif", REACH_ANY, .copies = 1, .restart_devarg = "role=client", .uses_interrupt_thread = true,
 	 .reads_peer_ring = true, .why = "memif copies each packet into shared memory and out of it",
@@ -46,6 +47,7 @@ static const struct driver {
 	{"net_tap", REACH_POOL, .copies = 1, .makes_syscalls = true,
 	 .why = "tap copies each packet into the kernel and out of it"},
 	{"net_ena", .needs_prepare = true, .has_timers = true},
+	{"net_e1000_igb", .skips_cleanup = true},
 	{"net_virtio_user", REACH_EAL, .copies = 0},
 	{"net_vhost", REACH_ANY, .copies = 1, .why = "vhost copies each packet into shared memory and out of it"},
 };
@@ -218,6 +220,7 @@ static int open_found(struct dpdk_net *net)
 	device->interface = info.if_index;
 	device->needs_prepare = driver->needs_prepare;
 	device->has_timers = driver->has_timers;
+	device->skips_cleanup = driver->skips_cleanup;
 	device->isolated = strstr(info.driver_name, "mlx");
 	find_reach(net, &info);
 	rc = weft__dpdk_choose(net, &info);

@@ -57,12 +57,12 @@ struct dpdk_device {
 	bool uses_interrupt_thread; /* it is started and ended in DPDK's interrupt thread */
 	bool jumbo;                 /* how long packets are is not DPDK's business, which takes all for short */
 	bool counts_from_pool;      /* it finds bytes by arithmetic on the pool, so that they stay where it put them */
-	bool makes_syscalls, reads_peer_ring; /* see the drivers in device.c */
-	bool tx_checksum_offload;             /* it puts checksums into what it sends */
-	bool is_down;                         /* the link state that was last logged; the runner's */
-	bool isolated;                        /* the kernel shares the port: see isolate.c */
-	bool steers;                          /* RSS is set up as steer.h says */
-	bool needs_prepare, has_timers;       /* see the drivers in device.c */
+	bool makes_syscalls, reads_peer_ring;          /* see the drivers in device.c */
+	bool tx_checksum_offload;                      /* it puts checksums into what it sends */
+	bool is_down;                                  /* the link state that was last logged; the runner's */
+	bool isolated;                                 /* the kernel shares the port: see isolate.c */
+	bool steers;                                   /* RSS is set up as steer.h says */
+	bool needs_prepare, has_timers, skips_cleanup; /* see the drivers in device.c */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
