@@ -372,7 +372,7 @@ void overlay_update(struct overlay *overlay)
 		return;
 	runner = weft_member_worker(overlay->context.member);
 	overlay->revision = weft_member_changes(overlay->context.member, 0, NULL, NULL);
-	poll_within(overlay, overlay->group ? IDLE_POLL_NS : POLL_NS);
+	poll_within(overlay, IDLE_POLL_NS);
 	service_table_update(overlay->services);
 	group = admission_check(&overlay->admission, overlay->group != 0, weft_worker_now(runner))
 			? weft_member_group(overlay->context.member)

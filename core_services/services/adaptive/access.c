@@ -14,6 +14,7 @@
 #include <weft/problem.h>
 #include <weft/random.h>
 
+#define MIRRORS_PER_COMMIT 64
 #define FAILURE_NS UINT64_C(10000000000)
 
 void adaptive_alias(const char *name, char out[ADAPTIVE_ALIAS_BYTES])
@@ -112,22 +113,54 @@ static void publish_hosts(const struct setup *setup, json_t *names, const json_t
 	}
 }
 
+/* Every commit goes to every mirror, so hosts that start together are listed in few. */
+struct mirror_changes {
+	struct weft_config_op ops[MIRRORS_PER_COMMIT];
+	char paths[MIRRORS_PER_COMMIT][sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX];
+	unsigned int count;
+};
+
+static void commit_mirrors(const struct setup *setup, struct mirror_changes *changes)
+{
+	const struct weft_config_txn txn = {.ns = ROSTER_NAMESPACE, .ops = changes->ops, .op_count = changes->count};
+	struct weft_control *control;
+
+	changes->count = 0;
+	if (!txn.op_count || is_limited(setup))
+		return;
+	control = adaptive_control(false);
+	if (!control || weft_config_commit(control, &txn, adaptive_deadline(), NULL) < 0)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", ROSTER_MIRRORS_FOLDER, FAILURE_NS,
+				   "cannot be written: %s", weft_last_error());
+}
+
+/* A NULL address deletes the key. */
+static void change_mirror(const struct setup *setup, struct mirror_changes *changes, const char *name,
+			  const char *address)
+{
+	char *path = changes->paths[changes->count];
+
+	snprintf(path, sizeof *changes->paths, ROSTER_MIRRORS_FOLDER "%s", name);
+	changes->ops[changes->count++] = address ? (struct weft_config_op){.path = path,
+									   .value = weft_value_string(address)}
+						 : (struct weft_config_op){.action = WEFT_CONFIG_DELETE, .path = path};
+	if (changes->count == MIRRORS_PER_COMMIT)
+		commit_mirrors(setup, changes);
+}
+
 static void publish_mirrors(const struct setup *setup, json_t *stored, json_t *wanted)
 {
-	char path[sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX];
+	struct mirror_changes changes = {0};
 	const char *name;
 	json_t *address;
 
-	json_object_foreach(wanted, name, address) {
-		snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+	json_object_foreach(wanted, name, address)
 		if (!json_equal(address, json_object_get(stored, name)))
-			adaptive_publish(setup, path, json_string_value(address));
-	}
-	json_object_foreach(stored, name, address) {
-		snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+			change_mirror(setup, &changes, name, json_string_value(address));
+	json_object_foreach(stored, name, address)
 		if (!json_object_get(wanted, name))
-			adaptive_publish(setup, path, NULL);
-	}
+			change_mirror(setup, &changes, name, NULL);
+	commit_mirrors(setup, &changes);
 }
 
 void adaptive_publish_access(const struct setup *setup, uint64_t leading_ns)

@@ -3,6 +3,7 @@
 
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/assert.h>
 #include <weft/log.h>
 #include <weft/problem.h>
@@ -21,6 +22,8 @@
 
 #define POLL_NS UINT64_C(5000000)
 #define JOINING_POLL_NS UINT64_C(50000000)
+#define POLL_MAX_NS UINT64_C(250000000)
+#define POLL_DIVISOR 8 /* of the time waited so far, which gives the time to the next poll */
 #define HEALTH_POLL_NS UINT64_C(500000000)
 #define STUCK_UPDATES 25u /* of the runner, which are 100 to 250 ms apart; a pause of the whole process counts as one */
 #define STUCK_PROBES 10u  /* of a data worker, one with each check of health */
@@ -39,6 +42,7 @@ struct service_table {
 	struct weftd_service services[SERVICE_COUNT];
 	size_t init_count, open_count;
 	struct weft_timer readiness;
+	uint64_t attached_ns;
 	const char *failure; /* why a service does not run on the current mesh, or NULL */
 
 	/* Between the two threads. They guard no other data, so relaxed. */
@@ -144,7 +148,12 @@ static void poll_readiness(struct weft_timer *timer, void *user)
 			reason = own;
 	}
 	if (reason) {
-		report(table, reason, reason == service_joining ? JOINING_POLL_NS : POLL_NS);
+		uint64_t waited_ns = weft_worker_now(table->context->worker) - table->attached_ns;
+		uint64_t least_ns = reason == service_joining ? JOINING_POLL_NS : POLL_NS;
+
+		report(table, reason,
+		       table->context->mesh ? MAX(least_ns, MIN(waited_ns / POLL_DIVISOR, POLL_MAX_NS))
+					    : HEALTH_POLL_NS);
 		return;
 	}
 	for (size_t i = 0; i < SERVICE_COUNT; i++)
@@ -170,6 +179,9 @@ void service_table_attach(struct service_table *table)
 {
 	WEFT_ASSERT(table->open_count == SERVICE_COUNT && table->context->mesh);
 	table->failure = NULL;
+	table->attached_ns = weft_worker_now(table->context->worker);
+	if (weft_timer_is_set(&table->readiness))
+		weft_timer_set(table->context->worker, &table->readiness, table->attached_ns + POLL_NS);
 	for (size_t i = 0; i < SERVICE_COUNT; i++) {
 		if (!ops[i]->attach || ops[i]->attach(&table->services[i]) == 0)
 			continue;

@@ -153,6 +153,14 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		weft__seeds_rest(&joining->seeds);
 		return;
 	}
+	if (!replica->raft && !replica->opts.founders && joining->seeds.count &&
+	    weft__seeds_back_off(&joining->seeds, &replica->peers,
+				 replica->review.deadline_ns ? now_ns - MIN(now_ns, replica->review.deadline_ns) : 0,
+				 replica->self.id)) {
+		joining->settled_ns = now_ns; /* the next attempt begins with one seed again */
+		joining->greet_ns = now_ns + PAUSE_MAX_NS;
+		return;
+	}
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&
 		    (joining->seeds.count || !replica->opts.expects_seeds);
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&

@@ -6,9 +6,17 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
+#include <weft/hash.h>
 #include <weft/log.h>
 
 #define ASK_AGAIN_NS UINT64_C(3000000000)
+#define SILENCE_NS UINT64_C(2500000000) /* a little longer than a connect waits */
+#define PAUSE_NS UINT64_C(1000000000)
+#define PAUSE_DOUBLINGS_MAX 2u
+#define OVERLOAD_LATE_NS UINT64_C(20000000)
+#define OVERLOAD_PAUSE_NS UINT64_C(16000000000)
+#define OVERLOAD_DELAYS_MAX 12u
 #define WARN_NS UINT64_C(2000000000)
 
 static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
@@ -54,6 +62,7 @@ int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *t
 	weft_sender_close(&seeds->all[seeds->next].probe);
 	weft_sender_close(&seeds->all[seeds->next].own_name);
 	seeds->all[seeds->next] = seed;
+	seeds->heard_ns = seeds->pause_end_ns = 0;
 	seeds->next = (seeds->next + 1) % SEEDS_MAX;
 	seeds->count += seeds->count < SEEDS_MAX;
 	return 1;
@@ -84,15 +93,17 @@ static void warn_of_bare_name(struct seed *seed, struct peers *peers)
 			seed->name, seed->name);
 }
 
-static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
+static bool sow(struct seeds *seeds, struct peers *peers, unsigned int index)
 {
+	struct seed *seed = &seeds->all[index];
 	const char *answered = seed->probe ? weft_sender_stranger(seed->probe) : NULL;
 	struct peer *peer;
 
 	if (answered) {
 		snprintf(seed->name, sizeof seed->name, "%s", answered);
 		weft_sender_close(&seed->probe);
-		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS;
+		seeds->heard_ns = weft_worker_now(peers->worker);
+		seed->again_ns = seeds->heard_ns + ASK_AGAIN_NS;
 	} else if (seed->probe && weft_sender_status(seed->probe) != -WEFT_EAGAIN) {
 		weft_sender_close(&seed->probe);
 	}
@@ -118,8 +129,41 @@ bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limi
 	unsigned int heard = 0;
 
 	for (unsigned int i = 0; i < seeds->count && i < limit; i++)
-		heard += sow(&seeds->all[i], peers, i);
+		heard += sow(seeds, peers, i);
 	return heard == seeds->count;
+}
+
+static bool has_link(const struct peers *peers)
+{
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		if (PEER_OF(at)->outlets[PEER_TALK].ready)
+			return true;
+	return false;
+}
+
+/*
+ * Hosts that start together can send their seeds more connects than those can answer in time, and then none succeeds. So the pauses
+ * are random and grow. They grow more while this machine is overloaded, since the seeds may share it.
+ */
+bool weft__seeds_back_off(struct seeds *seeds, struct peers *peers, uint64_t late_ns, uint64_t salt)
+{
+	uint64_t now_ns = weft_worker_now(peers->worker), span_ns = PAUSE_NS << MIN(seeds->pauses, PAUSE_DOUBLINGS_MAX);
+	bool is_overloaded = late_ns > OVERLOAD_LATE_NS && seeds->delays < OVERLOAD_DELAYS_MAX;
+
+	if (!seeds->heard_ns || has_link(peers) ||
+	    (seeds->pause_end_ns && now_ns >= seeds->pause_end_ns && !is_overloaded)) {
+		seeds->heard_ns = now_ns;
+		seeds->pause_end_ns = 0;
+	}
+	if (seeds->pause_end_ns ? now_ns < seeds->pause_end_ns : now_ns < seeds->heard_ns + SILENCE_NS)
+		return seeds->pause_end_ns;
+	seeds->pauses++;
+	seeds->delays += is_overloaded;
+	seeds->pause_end_ns = now_ns + weft_hash_u64(salt + now_ns) % (is_overloaded ? OVERLOAD_PAUSE_NS : span_ns);
+	weft__seeds_rest(seeds);
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		PEER_OF(at)->expires_ns = 0;
+	return true;
 }
 
 void weft__seeds_rest(struct seeds *seeds)

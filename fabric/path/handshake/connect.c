@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/hash.h>
 
@@ -78,10 +79,15 @@ static void send_request(struct weft__connect_attempt *attempt)
 
 void weft__attempt_send(struct weft__connect_attempt *attempt)
 {
+	uint64_t now_ns = weft__device_now(attempt->device),
+		 floor_ns = attempt->device->driver->timing.probe_floor_ns * 4;
+	/* A peer that was slow to answer one step is not sent the next one more often than that. */
+	uint64_t took_ns = attempt->steps ? now_ns + attempt->timeout_ns - attempt->give_up_ns : 0;
+
 	/* Each step has the whole timeout: starting again would only add to the work of a peer that is slow. */
 	if (attempt->steps++ < TIMED_STEPS_MAX)
-		attempt->give_up_ns = weft__device_now(attempt->device) + attempt->timeout_ns;
-	attempt->wait_ns = attempt->device->driver->timing.probe_floor_ns * 4;
+		attempt->give_up_ns = now_ns + attempt->timeout_ns;
+	attempt->wait_ns = attempt->steps <= TIMED_STEPS_MAX ? MAX(floor_ns, MIN(took_ns, WAIT_MAX_NS)) : floor_ns;
 	send_request(attempt);
 }
 
