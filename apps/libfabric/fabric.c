@@ -72,7 +72,7 @@ static int domain_close(struct fid *fid)
 
 	if (domain->users)
 		return -FI_EBUSY;
-	wmpi_progress_stop(&domain->progress);
+	weft__progress_stop(&domain->progress);
 	atomic_fetch_sub_explicit(&domain->fabric->users, 1, memory_order_relaxed);
 	free(domain);
 	return 0;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Polling a domain's endpoints, blocking calls and wait objects. common/progress.h decides which thread polls.
+ * Polling a domain's endpoints, blocking calls and wait objects. weft_internal/progress.h decides which thread polls.
  */
 #include "provider.h"
 
@@ -22,7 +22,7 @@ static uint64_t now_ns(void)
 	return weft_clock_now(weft_clock_real());
 }
 
-static struct wfi_domain *domain_of(struct wmpi_progress *progress)
+static struct wfi_domain *domain_of(struct weft__progress *progress)
 {
 	return WEFT_CONTAINER_OF(progress, struct wfi_domain, progress);
 }
@@ -63,21 +63,21 @@ static bool poll_endpoints(struct wfi_domain *domain, bool by_application)
 
 void wfi_enter(struct wfi_domain *domain)
 {
-	wmpi_enter(&domain->progress);
+	weft__progress_enter(&domain->progress);
 }
 
 void wfi_leave(struct wfi_domain *domain)
 {
 	bool has_sleepers = domain->sleepers;
 
-	wmpi_leave(&domain->progress);
+	weft__progress_leave(&domain->progress);
 	if (WEFT_UNLIKELY(has_sleepers))
-		wmpi_hand_over(&domain->progress);
+		weft__progress_hand_over(&domain->progress);
 }
 
 void wfi_progress_inline(struct wfi_domain *domain)
 {
-	wmpi_count_poll(&domain->progress);
+	weft__progress_count_poll(&domain->progress);
 	poll_endpoints(domain, true);
 }
 
@@ -107,7 +107,7 @@ bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argume
 		at_ns = now_ns();
 		if (at_ns >= deadline_ns)
 			return false;
-		if (at_ns - start_ns < WMPI_SPIN_NS &&
+		if (at_ns - start_ns < WEFT__PROGRESS_SPIN_NS &&
 		    !atomic_load_explicit(&domain->progress.contenders, memory_order_relaxed))
 			continue;
 		left_ns = MIN(deadline_ns - at_ns, 999 * MS);
@@ -122,13 +122,13 @@ bool wfi_block(struct wfi_domain *domain, bool (*is_ready)(void *), void *argume
 
 /* ---- for the progress thread ---- */
 
-static void take_workers(struct wmpi_progress *progress)
+static void take_workers(struct weft__progress *progress)
 {
 	WEFT_LIST_FOR_EACH(link, &domain_of(progress)->endpoints)
 		weft_worker_take(ep_at(link)->worker);
 }
 
-static bool poll_in_background(struct wmpi_progress *progress)
+static bool poll_in_background(struct weft__progress *progress)
 {
 	return poll_endpoints(domain_of(progress), false);
 }
@@ -142,7 +142,7 @@ static uint64_t backlog_period_ns(struct wfi_ep *ep)
 	return weft_list_empty(&ep->backlog) ? 1000 * MS : 250 * MS;
 }
 
-static bool arm(struct wmpi_progress *progress, uint64_t at_ns, uint64_t *next_ns)
+static bool arm(struct weft__progress *progress, uint64_t at_ns, uint64_t *next_ns)
 {
 	WEFT_LIST_FOR_EACH(link, &domain_of(progress)->endpoints) {
 		struct wfi_ep *ep = ep_at(link);
@@ -155,7 +155,7 @@ static bool arm(struct wmpi_progress *progress, uint64_t at_ns, uint64_t *next_n
 	return true;
 }
 
-static void disarm(struct wmpi_progress *progress)
+static void disarm(struct weft__progress *progress)
 {
 	WEFT_LIST_FOR_EACH(link, &domain_of(progress)->endpoints)
 		weft_worker_disarm(ep_at(link)->worker);
@@ -163,9 +163,9 @@ static void disarm(struct wmpi_progress *progress)
 
 int wfi_progress_start(struct wfi_domain *domain, const struct fi_domain_attr *attr, bool is_serialized)
 {
-	static const struct wmpi_progress_ops ops = {take_workers, poll_in_background, arm, disarm};
-	int rc = wmpi_progress_start(&domain->progress, &ops, is_serialized || attr->threading == FI_THREAD_DOMAIN,
-				     attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10);
+	static const struct weft__progress_ops ops = {take_workers, poll_in_background, arm, disarm};
+	int rc = weft__progress_start(&domain->progress, &ops, is_serialized || attr->threading == FI_THREAD_DOMAIN,
+				      attr->data_progress == FI_PROGRESS_AUTO ? 1 : 10);
 
 	return -wfi_error_of(rc);
 }
@@ -234,7 +234,7 @@ int wfi_wait_try(struct wfi_wait *wait, bool (*is_ready)(void *), void *argument
 	wfi_leave(wait->domain);
 	if (ready)
 		return -FI_EAGAIN;
-	wmpi_hand_over(&wait->domain->progress);
+	weft__progress_hand_over(&wait->domain->progress);
 	return 0;
 }
 

@@ -10,10 +10,10 @@
 #include "address.h"
 #include "common/burst.h"
 #include "common/contention.h"
-#include "common/progress.h"
 #include "common/rank.h"
 #include "region.h"
 #include "wire.h"
+#include <weft_internal/progress.h>
 
 #include <pthread.h>
 #include <rdma/fi_cm.h>
@@ -86,7 +86,7 @@ struct wfi_domain {
 	_Atomic unsigned int skipped_polls; /* while it is unused */
 
 	/* progress.c */
-	struct wmpi_progress progress;
+	struct weft__progress progress;
 	_Atomic uint32_t events;  /* a futex that changes with each completion while there are sleepers */
 	unsigned int sleepers;    /* application threads in a blocking call */
 	unsigned int armed_waits; /* wait objects that the application may be sleeping on */

@@ -25,11 +25,11 @@ static WFI_RARE int send_remote(struct wfi_peer *peer, const void *data, size_t 
 	if (len_bytes > WMPI_HELD_BYTES || weft_worker_in_callback(ep->worker) || !(how.flags || ep->is_mpi))
 		return weft_send_with(peer->sender, data, len_bytes, &how);
 	now_ns = weft_worker_renew_now(ep->worker);
-	if (wmpi_burst_continues(&peer->burst, wmpi_polls(&ep->domain->progress), now_ns))
+	if (wmpi_burst_continues(&peer->burst, weft__progress_polls(&ep->domain->progress), now_ns))
 		how.flags = WEFT_MORE;
 	rc = weft_send_with(peer->sender, data, len_bytes, &how);
 	/* The flush below covers only this endpoint. */
-	if (how.flags && !wmpi_flush_soon(&ep->domain->progress, now_ns, endpoints->next == endpoints->prev))
+	if (how.flags && !weft__progress_flush_soon(&ep->domain->progress, now_ns, endpoints->next == endpoints->prev))
 		return rc;
 	if (how.flags)
 		weft_sender_flush(peer->sender);

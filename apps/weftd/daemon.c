@@ -4,6 +4,7 @@
  */
 #include "daemon.h"
 
+#include "runtime/connection.h"
 #include "watch.h"
 
 #include <errno.h>
@@ -296,6 +297,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	if (rc == 0)
 		rc = cores_occupy(cores, setup);
 	if (rc == 0)
+		rc = own_connection_create(&setup->control, &setup->connection);
+	if (rc == 0)
 		rc = weft_member_open(&setup->member, &daemon.member);
 	if (rc == 0)
 		rc = stored_rules_init(&daemon.stored_rules, &daemon.access, daemon.member, setup->member.data_dir);
@@ -316,6 +319,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	http_close(&daemon.http);
 	weft_discovery_close(&daemon.discovery);
 	overlay_close(&daemon.overlay);
+	own_connection_destroy(&setup->connection);
 	if (daemon.member)
 		weft_member_close(&daemon.member);
 	stored_rules_fini(&daemon.stored_rules);

@@ -2,6 +2,7 @@
 #include "http_overview.h"
 
 #include "access/access.h"
+#include "runtime/connection.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +15,7 @@
 
 struct http_overview {
 	pthread_t thread;
-	struct weft_control_opts control_opts;
+	struct own_connection *connection;
 	struct overview overview;
 	struct host_summary summary; /* used when there is no overlay */
 	const struct access *access;
@@ -40,12 +41,13 @@ static char *collect(struct http_overview *collector)
 	json_t *view;
 	char *text;
 
-	if (collector->has_overlay && !overview->control &&
-	    weft_control_open(&collector->control_opts, now_ns() + SECOND_NS, &overview->control) < 0)
+	if (collector->has_overlay && !(overview->control = own_connection_enter(collector->connection)))
 		return NULL;
 	/* An HTTP client is anonymous, so no access rule grants it anything. */
 	overview->is_restricted = access_limits_users(collector->access);
 	view = collector->has_overlay ? overview_of_cluster(overview) : overview_of_host(&collector->summary);
+	if (collector->has_overlay)
+		own_connection_leave(collector->connection);
 	text = json_dumps(view, JSON_COMPACT | JSON_REAL_PRECISION(6));
 	json_decref(view);
 	if (!text)
@@ -53,11 +55,14 @@ static char *collect(struct http_overview *collector)
 	return text;
 }
 
-static void disconnect(struct overview *overview)
+static void disconnect(struct http_overview *collector)
 {
-	overview_fini(overview);
-	if (overview->control)
-		weft_control_close(&overview->control);
+	bool has_entered = collector->overview.control && own_connection_enter(collector->connection);
+
+	overview_fini(&collector->overview);
+	collector->overview.control = NULL;
+	if (has_entered)
+		own_connection_leave(collector->connection);
 }
 
 /* With the lock. */
@@ -68,17 +73,14 @@ static void publish(struct http_overview *collector, char *text, const char *err
 	snprintf(collector->error, sizeof collector->error, "%s", error);
 }
 
-/* With the lock. A connection must be turned meanwhile, or its worker would count as busy. */
+/* With the lock. It always pauses, so that the connection's other users get their turn. */
 static void pause_until(struct http_overview *collector, uint64_t deadline_ns)
 {
-	while (!collector->is_closing && now_ns() < deadline_ns) {
+	do {
 		pthread_mutex_unlock(&collector->lock);
-		if (collector->overview.control)
-			weft_worker_turn(weft_control_worker(collector->overview.control), now_ns() + STEP_NS);
-		else
-			nanosleep(&(struct timespec){.tv_nsec = STEP_NS}, NULL);
+		nanosleep(&(struct timespec){.tv_nsec = STEP_NS}, NULL);
 		pthread_mutex_lock(&collector->lock);
-	}
+	} while (!collector->is_closing && now_ns() < deadline_ns);
 }
 
 static void *run(void *argument)
@@ -96,7 +98,7 @@ static void *run(void *argument)
 		if (is_wanted)
 			text = collect(collector);
 		else
-			disconnect(&collector->overview);
+			disconnect(collector);
 		pthread_mutex_lock(&collector->lock);
 		publish(collector, text, is_wanted && !text ? weft_last_error() : "");
 		if (is_wanted)
@@ -105,7 +107,7 @@ static void *run(void *argument)
 			pthread_cond_wait(&collector->wake, &collector->lock);
 	}
 	pthread_mutex_unlock(&collector->lock);
-	disconnect(&collector->overview);
+	disconnect(collector);
 	return NULL;
 }
 
@@ -140,7 +142,7 @@ int http_overview_open(const struct setup *setup, struct http_overview **out)
 					    .has_overlay = setup->has_overlay,
 					    .lock = PTHREAD_MUTEX_INITIALIZER,
 					    .wake = PTHREAD_COND_INITIALIZER};
-	collector->control_opts = setup->control;
+	collector->connection = setup->connection;
 	rc = weft_thread_start(run, collector, 0, &collector->thread);
 	if (rc < 0)
 		free(collector);

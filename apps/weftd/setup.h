@@ -34,8 +34,9 @@ struct setup {
 	struct settings *settings;
 	struct weft_member_opts member;
 	struct weft_node_opts node;
-	struct weft_control_opts control; /* for a connection to this member */
-	struct weft_value *rules;         /* NULL: there are none, or the daemon has taken them */
+	struct weft_control_opts control;  /* for a connection to this member */
+	struct own_connection *connection; /* the one that services share, while the daemon runs */
+	struct weft_value *rules;          /* NULL: there are none, or the daemon has taken them */
 	struct share shares[SHARES_MAX];
 	char devices[SHARES_MAX][ITEM_BYTES];
 	unsigned int share_count, device_count;

@@ -10,6 +10,7 @@
 
 #include <pthread.h>
 #include <weft/job.h>
+#include <weft_internal/progress.h>
 
 /* Messages travel in chunks of this size. Larger ones could overtake each other, and would not be pipelined. */
 #define JOB_CHUNK_BYTES ((size_t)64 << 10)
@@ -35,13 +36,6 @@ struct job_host {
 	char name[65];
 };
 
-struct job_progress {
-	pthread_mutex_t lock; /* whoever holds it may use the worker */
-	pthread_t thread;
-	bool running;        /* there is a thread */
-	bool paused, ending; /* under the lock */
-};
-
 struct weft_job {
 	struct weft_worker *worker;
 	struct weft_channel *channels[JOB_CHANNEL_COUNT];
@@ -53,7 +47,8 @@ struct weft_job {
 	uint64_t deadline_ns;    /* for all waiting; WEFT_NEVER once the job has started */
 	uint64_t check_ns;       /* when a waiting call next looks at whether it waits in vain */
 	struct job_tree tree;
-	struct job_progress progress;
+	struct weft__progress progress;
+	bool has_progress_thread;
 
 	enum job_failure failure;
 	unsigned int failed_rank, noticed_by;

@@ -5,90 +5,40 @@
  */
 #include "job/job_private.h"
 
-#include <time.h>
-#include <weft/os.h>
-
-#define IDLE_PAUSE_NS 20000000
-#define BUSY_PAUSE_NS 1000000
-#define POLLS_PER_ROUND 33 /* timers and descriptors are looked at every 32nd */
-#define STACK_BYTES ((size_t)1 << 20)
-
-/* Whether the caller is a handler on the thread, which holds the lock. */
-static _Thread_local bool is_progress_thread;
-
-static void *run(void *argument)
-{
-	struct weft_job *job = argument;
-	struct job_progress *progress = &job->progress;
-	bool ending = false;
-
-	is_progress_thread = true;
-	pthread_setname_np(pthread_self(), "weft-progress");
-	while (!ending) {
-		unsigned int work = 0;
-
-		if (pthread_mutex_trylock(&progress->lock) == 0) {
-			ending = progress->ending;
-			if (!progress->paused && !ending) {
-				weft_worker_take(job->worker);
-				for (unsigned int i = 0; i < POLLS_PER_ROUND; i++)
-					work += weft_worker_poll(job->worker);
-			}
-			pthread_mutex_unlock(&progress->lock);
-		}
-		if (!ending)
-			nanosleep(&(struct timespec){.tv_nsec = work ? BUSY_PAUSE_NS : IDLE_PAUSE_NS}, NULL);
-	}
-	return NULL;
-}
+#define PAUSE_MS 20 /* without a call, before the progress thread takes over */
 
 int weft__job_progress_start(struct weft_job *job)
 {
-	struct job_progress *progress = &job->progress;
-	pthread_mutexattr_t recursive;
 	int rc;
 
-	if (job->host_count == 1)
-		return 0;
-	/* Handlers may ask for the worker while a call that waits holds the lock. */
-	pthread_mutexattr_init(&recursive);
-	pthread_mutexattr_settype(&recursive, PTHREAD_MUTEX_RECURSIVE);
-	pthread_mutex_init(&progress->lock, &recursive);
-	pthread_mutexattr_destroy(&recursive);
-	progress->running = true;
-	rc = weft_thread_start(run, job, STACK_BYTES, &progress->thread);
-	if (rc < 0)
-		progress->running = false;
+	job->has_progress_thread = job->host_count > 1;
+	rc = job->has_progress_thread ? weft__progress_start_worker(&job->progress, job->worker, PAUSE_MS) : 0;
+	job->has_progress_thread &= rc == 0;
 	return rc;
 }
 
 void weft__job_progress_stop(struct weft_job *job)
 {
-	struct job_progress *progress = &job->progress;
-
-	if (!progress->running)
+	if (!job->has_progress_thread)
 		return;
-	pthread_mutex_lock(&progress->lock);
-	progress->ending = true;
-	pthread_mutex_unlock(&progress->lock);
-	pthread_join(progress->thread, NULL);
-	pthread_mutex_destroy(&progress->lock);
-	progress->running = false;
+	weft__progress_stop(&job->progress);
+	job->has_progress_thread = false;
 	weft_worker_take(job->worker);
 }
 
 static void acquire(struct weft_job *job)
 {
-	if (job->progress.running) {
-		pthread_mutex_lock(&job->progress.lock);
-		weft_worker_take(job->worker);
-	}
+	if (!job->has_progress_thread)
+		return;
+	weft__progress_enter_locked(&job->progress);
+	weft__progress_count_poll(&job->progress);
+	weft_worker_take(job->worker);
 }
 
 int weft__job_leave(struct weft_job *job, int rc)
 {
-	if (job->progress.running)
-		pthread_mutex_unlock(&job->progress.lock);
+	if (job->has_progress_thread)
+		weft__progress_leave(&job->progress);
 	return rc;
 }
 
@@ -103,7 +53,7 @@ int weft__job_enter(struct weft_job *job)
 struct weft_worker *weft_job_worker(struct weft_job *job)
 {
 	acquire(job);
-	job->progress.paused |= !is_progress_thread;
+	job->progress.is_paused |= !pthread_equal(pthread_self(), job->progress.thread);
 	weft__job_leave(job, 0);
 	return job->worker;
 }
@@ -111,6 +61,6 @@ struct weft_worker *weft_job_worker(struct weft_job *job)
 void weft_job_release_worker(struct weft_job *job)
 {
 	acquire(job);
-	job->progress.paused = false;
+	job->progress.is_paused = false;
 	weft__job_leave(job, 0);
 }

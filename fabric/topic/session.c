@@ -8,6 +8,25 @@
 #include <unistd.h>
 #include <weft/opts.h>
 
+#define PAUSE_MS 1              /* without a call, before the progress thread takes over */
+#define POLL_NS UINT64_C(50000) /* calls that need not wait still turn the worker this often */
+
+void weft__topic_enter_own(struct weft_topics *topics)
+{
+	struct weft_worker *worker = topics->endpoint.worker;
+	uint64_t now_ns;
+
+	weft__progress_enter_locked(&topics->progress);
+	weft__progress_count_poll(&topics->progress);
+	if (!weft_worker_is_owner(worker))
+		weft_worker_take(worker);
+	now_ns = weft_worker_renew_now(worker);
+	if (now_ns - topics->polled_ns >= POLL_NS) {
+		topics->polled_ns = now_ns;
+		weft_worker_poll(worker);
+	}
+}
+
 void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size)
 {
 	const struct weft_topics_opts defaults = {.discovery_timeout_ns = TOPIC_DISCOVERY_NS,
@@ -129,7 +148,7 @@ static int start(struct weft_topics *topics, struct weft_node *node, struct weft
 		endpoint->is_bridge_accounted_for =
 			warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts);
 	if (rc == 0 && topics->own_node)
-		rc = weft__topic_progress_start(topics);
+		rc = weft__progress_start_worker(&topics->progress, endpoint->worker, PAUSE_MS);
 	if (rc < 0)
 		weft__topic_endpoint_close(endpoint);
 	return rc;
@@ -228,9 +247,8 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 	*topics_ptr = NULL;
 	if (!topics || weft_worker_forked(topics->endpoint.worker))
 		return 0;
-	topic_enter(topics);
 	if (topics->own_node)
-		weft__topic_progress_stop(topics);
+		weft__progress_stop(&topics->progress);
 	core = &topics->endpoint.core;
 	WEFT_LIST_FOR_EACH(at, &core->subscriptions)
 		weft__topic_subscriber_free(WEFT_CONTAINER_OF(at, struct weft_subscriber, subscription.link));

@@ -10,6 +10,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <weft_internal/metrics.h>
+#include <weft_internal/progress.h>
 
 #define TOPIC_UNDELIVERED_TEXT                                                                                          \
 	"messages may not have reached subscribers: a recorder or other required subscriber has gone, a recording has " \
@@ -19,18 +20,10 @@
 #define TOPIC_DENIED_TEXT "weftd's rules deny it, so it is limited to this host; weftd's log has the details"
 
 /* The thread that turns a blocking session's worker while the application is elsewhere. */
-struct topic_progress {
-	pthread_mutex_t lock; /* whoever holds it owns the worker */
-	pthread_t thread, owner;
-	_Atomic uint64_t calls; /* written under the lock; the thread waits until it stands still */
-	uint64_t polled_ns;
-	int wake_fd;
-	bool is_armed, is_stopping;
-};
-
 struct weft_topics {
 	struct weft_node *own_node; /* NULL: the session is on the application's worker */
-	struct topic_progress progress;
+	struct weft__progress progress;
+	uint64_t polled_ns;
 	struct weft_list publishers, blocked; /* blocked: publishers that are owed on_writable */
 	struct weft_timer retry_timer;        /* for those that wait for memory */
 	struct weft_subscriber *delivering;   /* NULL once its callback has closed it */
@@ -67,24 +60,20 @@ static inline void topic_count_published(struct weft_publisher *publisher, size_
 	publisher->metrics->queue = publisher->stream->queue.messages;
 }
 
-/* ---- progress.c ---- */
-
-int weft__topic_progress_start(struct weft_topics *topics);
-/* Between enter and leave; it leaves, and the caller owns the worker for good. */
-void weft__topic_progress_stop(struct weft_topics *topics);
-void weft__topic_progress_enter(struct weft_topics *topics);
+/* Enters the progress module, which runs the worker of a blocking session when the application does not. */
+void weft__topic_enter_own(struct weft_topics *topics);
 
 /* Every call on a session is between these two. They cost a session on a worker nothing but the test. */
 static inline void topic_enter(struct weft_topics *topics)
 {
 	if (topics->own_node)
-		weft__topic_progress_enter(topics);
+		weft__topic_enter_own(topics);
 }
 
 static inline int topic_leave(struct weft_topics *topics, int result)
 {
 	if (topics->own_node)
-		pthread_mutex_unlock(&topics->progress.lock);
+		weft__progress_leave(&topics->progress);
 	return result;
 }
 

@@ -18,7 +18,7 @@ struct wmpi_burst {
 	bool follows_long;
 };
 
-/* Counts a send, and returns whether it should wait for the next ones. polls is wmpi_polls. */
+/* Counts a send, and returns whether it should wait for the next ones. polls is weft__progress_polls. */
 bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns);
 /* Call it only while sends are held. True: this one continues a long burst and waits too, without the call above. */
 bool wmpi_burst_skips_clock(struct wmpi_burst *burst, uint64_t polls);

@@ -270,7 +270,7 @@ void wompi_open(void)
 		wompi_abort("%s", weft_last_error());
 	describe_node();
 	wmpi_registrations_init(&wompi.registrations, wompi.local.node);
-	if (wmpi_progress_start(&wompi.progress, &wompi_progress_ops, !opal_using_threads(), TAKE_OVER_MS) < 0)
+	if (weft__progress_start(&wompi.progress, &wompi_progress_ops, !opal_using_threads(), TAKE_OVER_MS) < 0)
 		wompi_abort("%s", weft_last_error());
 	watch(&wompi.local);
 	wompi_publish_address();
@@ -298,7 +298,7 @@ void wompi_close(void)
 	uint64_t deadline_ns;
 
 	opal_progress_unregister(wompi_progress);
-	wmpi_progress_stop(&wompi.progress);
+	weft__progress_stop(&wompi.progress);
 	wompi.is_closing = true;
 	weft_timer_cancel(wompi.local.worker, &wompi.loss_timer);
 	/* A rank of another job, which does not share the barrier of MPI_Finalize, may still need what is queued. */

@@ -74,7 +74,7 @@ static inline unsigned int poll_worker(void)
 
 void wompi_poll(void)
 {
-	wmpi_count_poll(&wompi.progress);
+	weft__progress_count_poll(&wompi.progress);
 	poll_worker();
 }
 
@@ -109,7 +109,7 @@ int wompi_progress(void)
 			: wompi.is_polling_directly)
 		return 0;
 	wompi_enter();
-	wmpi_count_poll(&wompi.progress);
+	weft__progress_count_poll(&wompi.progress);
 	wompi.stored_bytes = 0;
 	wompi.is_polling_directly = !has_threads && !wompi.is_running_tasks;
 	count = poll_worker();
@@ -134,7 +134,7 @@ void wompi_wait(unsigned int *spins)
 
 /* ---- for the progress thread ---- */
 
-static void take_worker(struct wmpi_progress *progress)
+static void take_worker(struct weft__progress *progress)
 {
 	(void)progress;
 	weft_worker_take(wompi.local.worker);
@@ -142,13 +142,13 @@ static void take_worker(struct wmpi_progress *progress)
 		weft_worker_take(wompi.remote.worker);
 }
 
-static bool poll_in_background(struct wmpi_progress *progress)
+static bool poll_in_background(struct weft__progress *progress)
 {
 	progress->is_paused = wompi.stored_bytes > STORED_BYTES_MAX;
 	return progress->is_paused ? wompi_send_backlog() : poll_worker();
 }
 
-static bool arm(struct wmpi_progress *progress, uint64_t now_ns, uint64_t *next_ns)
+static bool arm(struct weft__progress *progress, uint64_t now_ns, uint64_t *next_ns)
 {
 	(void)progress;
 	if (!weft_worker_arm(wompi.local.worker))
@@ -166,7 +166,7 @@ static bool arm(struct wmpi_progress *progress, uint64_t now_ns, uint64_t *next_
 	return true;
 }
 
-static void disarm(struct wmpi_progress *progress)
+static void disarm(struct weft__progress *progress)
 {
 	(void)progress;
 	weft_worker_disarm(wompi.local.worker);
@@ -174,4 +174,4 @@ static void disarm(struct wmpi_progress *progress)
 		weft_worker_disarm(wompi.remote.worker);
 }
 
-const struct wmpi_progress_ops wompi_progress_ops = {take_worker, poll_in_background, arm, disarm};
+const struct weft__progress_ops wompi_progress_ops = {take_worker, poll_in_background, arm, disarm};

@@ -24,12 +24,12 @@ static WOMPI_RARE int send_in_burst(struct wompi_peer *peer, const void *bytes, 
 	if (weft_worker_in_callback(wompi.remote.worker)) /* an answer waits only for the end of the poll */
 		return weft_send_more(sender, bytes, len_bytes);
 	if (atomic_load_explicit(&wompi.progress.holds_sends, memory_order_relaxed) &&
-	    wmpi_burst_skips_clock(&peer->burst, wmpi_polls(&wompi.progress)))
+	    wmpi_burst_skips_clock(&peer->burst, weft__progress_polls(&wompi.progress)))
 		return weft_send_more(sender, bytes, len_bytes);
 	now_ns = weft_worker_renew_now(wompi.remote.worker);
-	waits = wmpi_burst_continues(&peer->burst, wmpi_polls(&wompi.progress), now_ns);
+	waits = wmpi_burst_continues(&peer->burst, weft__progress_polls(&wompi.progress), now_ns);
 	rc = waits ? weft_send_more(sender, bytes, len_bytes) : weft_send(sender, bytes, len_bytes);
-	if (waits && !wmpi_flush_soon(&wompi.progress, now_ns, true))
+	if (waits && !weft__progress_flush_soon(&wompi.progress, now_ns, true))
 		return rc;
 	if (waits)
 		weft_sender_flush(sender);

@@ -9,10 +9,10 @@
 
 #include "common/burst.h"
 #include "common/contention.h"
-#include "common/progress.h"
 #include "common/rank.h"
 #include "common/registrations.h"
 #include "wire.h"
+#include <weft_internal/progress.h>
 
 #include <ompi_config.h>
 
@@ -88,7 +88,7 @@ enum wompi_network { WOMPI_NETWORK_SHARED, WOMPI_NETWORK_RESERVED, WOMPI_NETWORK
 #define WOMPI_SEPARATE_SUFFIX "-net" /* of that node's name */
 
 struct wompi_transport {
-	struct wmpi_progress progress;
+	struct weft__progress progress;
 	struct wompi_node local;  /* its node is NULL while the BTL is not in use */
 	struct wompi_node remote; /* for other hosts; a copy of local if the network is shared */
 	enum wompi_network network;
@@ -153,7 +153,7 @@ static inline void *wompi_numbered(enum wompi_table table, uint64_t number)
 
 /* ---- poll.c ---- */
 
-extern const struct wmpi_progress_ops wompi_progress_ops;
+extern const struct weft__progress_ops wompi_progress_ops;
 weft_rx_fn wompi_on_message;
 /* Polls, and runs the tasks. Returns how much it did. Outside wompi_enter. */
 int wompi_progress(void);
@@ -165,15 +165,15 @@ void wompi_wait(unsigned int *spins);
 static inline void wompi_enter(void)
 {
 	if (WEFT_UNLIKELY(opal_using_threads()))
-		wmpi_enter_concurrently(&wompi.progress);
+		weft__progress_enter_concurrently(&wompi.progress);
 	else if (!wompi.is_polling_directly)
-		wmpi_enter(&wompi.progress);
+		weft__progress_enter(&wompi.progress);
 }
 
 static inline void wompi_leave(void)
 {
 	if (!wompi.is_polling_directly)
-		wmpi_leave(&wompi.progress);
+		weft__progress_leave(&wompi.progress);
 }
 
 /* Polls until the condition, which is read between wompi_enter and wompi_leave, holds. Outside wompi_enter. */

@@ -9,13 +9,14 @@
 #include <weft/control.h>
 
 struct cache_names;
+struct own_connection;
 
 /* Its user pointer is a struct cache_names. */
 extern const struct weft_cache_name_backend cache_names_backend;
 
-/* *holder is told of changes, and must be set before the backend is used. Copies member, and keeps its strings and the rest. */
-int cache_names_open(const struct weft_control_opts *member, struct weft_worker *worker,
-		     struct weft_cache_holder **holder, struct cache_names **out);
+/* *holder is told of changes, and must be set before the backend is used. Keeps its arguments. */
+int cache_names_open(struct own_connection *connection, struct weft_worker *worker, struct weft_cache_holder **holder,
+		     struct cache_names **out);
 /* Before the holder is closed, with no turn of the worker in between. */
 void cache_names_close(struct cache_names **names);
 

@@ -59,7 +59,7 @@ void adaptive_publish(const struct setup *setup, const char *path, const char *t
 		return;
 	if (is_limited(setup))
 		return;
-	control = adaptive_control(false);
+	control = adaptive_control();
 	if (control && (text ? weft_config_set(control, ACCESS_NAMESPACE, path, value, adaptive_deadline(), NULL)
 			     : weft_config_delete(control, ACCESS_NAMESPACE, path, adaptive_deadline(), NULL)) == 0)
 		return;
@@ -128,7 +128,7 @@ static void commit_mirrors(const struct setup *setup, struct mirror_changes *cha
 	changes->count = 0;
 	if (!txn.op_count || is_limited(setup))
 		return;
-	control = adaptive_control(false);
+	control = adaptive_control();
 	if (!control || weft_config_commit(control, &txn, adaptive_deadline(), NULL) < 0)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", ROSTER_MIRRORS_FOLDER, FAILURE_NS,
 				   "cannot be written: %s", weft_last_error());

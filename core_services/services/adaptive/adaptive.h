@@ -56,11 +56,10 @@ int adaptive_query(const char *kind, json_t *request, json_t **out);
 int adaptive_config_get(const char *ns, const char *path, void *buffer, size_t size_bytes,
 			struct weft_config_entry *out);
 /*
- * A connection to this member, for changes, lists, the registry and events; NULL: see the last error. It costs a node, so ask for
- * it only when there is work. It is closed after a minute without a call of this function, unless an open policy has passed
- * keep, as one must that holds a watch or handle. It is turned between ticks.
+ * Enters weftd's connection (runtime/connection.h) until the end of the tick; NULL: see the last error. The first use costs a node,
+ * so ask only when there is work. Callbacks may run on other threads in between, so enter it before touching what they use.
  */
-struct weft_control *adaptive_control(bool keep);
+struct weft_control *adaptive_control(void);
 /* ADAPTIVE_TIMEOUT_NS from now. */
 uint64_t adaptive_deadline(void);
 

@@ -166,8 +166,13 @@ int adaptive_query(const char *kind, json_t *request, json_t **out)
 
 	sem_init(&query.done, 0, 0);
 	rc = adaptive_call_mesh(start_query, &query);
-	if (rc == 0)
+	if (rc == 0) {
+		bool had_control = adaptive_release_control(); /* nothing would turn it during the wait */
+
 		wait_for(&query.done);
+		if (had_control)
+			(void)adaptive_control();
+	}
 	sem_destroy(&query.done);
 	json_decref(query.query);
 	if (rc == 0 && !query.result)

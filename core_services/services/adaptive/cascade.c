@@ -4,6 +4,7 @@
  */
 #include "adaptive.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
@@ -15,6 +16,7 @@
 #define CHAIN_MAX 16
 
 struct cascade_watch {
+	char denial[WEFT_ERROR_BYTES]; /* for the next tick to report */
 	struct cascade cascade;
 	struct weft_events *events;
 	unsigned int errors, spans; /* in this round */
@@ -78,9 +80,11 @@ static void log_problem(struct cascade_watch *watch)
 
 static void on_status(const char *host, int status, void *user)
 {
+	struct cascade_watch *watch = user;
+
 	(void)host;
 	if (status == -WEFT_EACCES) /* a host that is down is reported elsewhere */
-		log_problem(user);
+		snprintf(watch->denial, sizeof watch->denial, "%s", weft_last_error());
 }
 
 static void subscribe(struct cascade_watch *watch)
@@ -88,7 +92,7 @@ static void subscribe(struct cascade_watch *watch)
 	const struct weft_event_filter filter = {.size = sizeof filter, .types = WEFT_EVENT_ERROR "," WEFT_EVENT_SPAN};
 	const struct weft_event_subscription_opts opts = {
 		.size = sizeof opts, .filter = &filter, .on_event = on_event, .on_status = on_status, .user = watch};
-	struct weft_control *control = adaptive_control(true);
+	struct weft_control *control = adaptive_control();
 	struct weft_event_subscription *subscription;
 
 	if (control && weft_events_open(control, &watch->events) == 0 &&
@@ -112,6 +116,13 @@ static void tick_cascade(void *state, struct adaptive_tick *tick)
 
 	(void)tick;
 	if (watch->events)
+		(void)adaptive_control();
+	if (*watch->denial) {
+		weft_set_error(WEFT_EACCES, "%s", watch->denial);
+		log_problem(watch);
+		*watch->denial = '\0';
+	}
+	if (watch->events)
 		weft__cascade_end_round(&watch->cascade, adaptive_emit, NULL);
 	else
 		subscribe(watch);
@@ -122,6 +133,8 @@ static void close_cascade(void *state)
 {
 	struct cascade_watch *watch = state;
 
+	if (watch->events)
+		(void)adaptive_control();
 	weft__cascade_withdraw(&watch->cascade, adaptive_emit, NULL);
 	if (watch->events)
 		weft_events_close(&watch->events);

@@ -6,6 +6,7 @@
 #include "access/access.h"
 
 #include "events/daemon/events.h"
+#include "runtime/connection.h"
 #include "runtime/service.h"
 
 #include <stdio.h>
@@ -20,7 +21,6 @@
 #define INTERVAL_DEFAULT_MS 10000
 #define INTERVAL_MIN_MS 50
 #define INTERVAL_MAX_MS 3600000
-#define CONTROL_IDLE_NS (60 * SECOND_NS)
 
 #define ROW(name, purpose) {#name, POLICY_PREFIX #name, POLICY_EVENT #name, &name##_policy},
 static const struct {
@@ -38,16 +38,10 @@ struct adaptive_inputs {
 };
 
 struct adaptive_slot {
-	bool is_open, keeps_control, is_off;
+	bool is_open, is_off;
 	void *state;
 	uint64_t term, next_ns, interval_ns, watched_revision;
 };
-
-static void on_wake(struct weft_work_item *item, unsigned int events)
-{
-	(void)item;
-	(void)events;
-}
 
 static struct {
 	const struct setup *setup;
@@ -57,18 +51,16 @@ static struct {
 	struct weft_member *member;
 	uint64_t revision, warned_revision;
 
-	pthread_mutex_t lock; /* the runner writes the next three under it, and the thread the fourth */
+	pthread_mutex_t lock; /* the runner writes the next three under it */
 	struct adaptive_inputs inputs;
 	bool has_news, is_stopping;
-	struct weft_control *control;
 	pthread_cond_t wake;
-	struct weft_work_item wake_item; /* instead, while the thread turns the connection */
 
 	/* The thread's. */
 	struct adaptive_slot slots[POLICY_COUNT];
 	size_t running;
-	uint64_t control_used_ns;
-} host = {.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER, .wake_item.run = on_wake};
+	struct weft_control *control; /* while it has entered the connection */
+} host = {.lock = PTHREAD_MUTEX_INITIALIZER, .wake = PTHREAD_COND_INITIALIZER};
 
 static uint64_t now_ns(void)
 {
@@ -137,34 +129,24 @@ int adaptive_local_metrics(const char *match, struct weft_metrics **out)
 	return rc;
 }
 
-struct weft_control *adaptive_control(bool keep)
+struct weft_control *adaptive_control(void)
 {
-	struct weft_control *control = host.control;
+	if (!host.control)
+		host.control = own_connection_enter(host.setup->connection);
+	return host.control;
+}
 
-	if (!control && weft_control_open(&host.setup->control, adaptive_deadline(), &control) < 0)
-		return NULL;
-	pthread_mutex_lock(&host.lock);
-	host.control = control;
-	pthread_mutex_unlock(&host.lock);
-	host.slots[host.running].keeps_control |= keep;
-	host.control_used_ns = now_ns();
-	return control;
+bool adaptive_release_control(void)
+{
+	bool had_it = host.control;
+
+	if (had_it)
+		own_connection_leave(host.setup->connection);
+	host.control = NULL;
+	return had_it;
 }
 
 /* ---- the thread ---- */
-
-static void close_control(void)
-{
-	struct weft_control *control = host.control;
-
-	if (!control)
-		return;
-	pthread_mutex_lock(&host.lock);
-	weft_work_cancel(weft_control_worker(control), &host.wake_item);
-	host.control = NULL;
-	pthread_mutex_unlock(&host.lock);
-	weft_control_close(&control);
-}
 
 static void close_policy(size_t index)
 {
@@ -227,13 +209,8 @@ static void sleep_until(uint64_t deadline_ns)
 	left_ns += (uint64_t)until.tv_nsec;
 	until = (struct timespec){until.tv_sec + (time_t)(left_ns / SECOND_NS), (long)(left_ns % SECOND_NS)};
 	pthread_mutex_lock(&host.lock);
-	if (!host.has_news && !host.control)
+	if (!host.has_news)
 		pthread_cond_clockwait(&host.wake, &host.lock, CLOCK_MONOTONIC, &until);
-	while (!host.has_news && host.control && now_ns() < deadline_ns) {
-		pthread_mutex_unlock(&host.lock);
-		weft_worker_turn(weft_control_worker(host.control), deadline_ns);
-		pthread_mutex_lock(&host.lock);
-	}
 	pthread_mutex_unlock(&host.lock);
 }
 
@@ -258,14 +235,13 @@ static void *run(void *argument)
 	pthread_setname_np(pthread_self(), "weft-adaptive");
 	while (take_inputs(&inputs, true)) {
 		uint64_t next_ns = vouchers_update(inputs.vouchers_hash, now_ns());
-		bool keeps_control = false;
 
 		/* A policy may block, so the next one gets fresh inputs. */
 		for (size_t i = 0; i < POLICY_COUNT && take_inputs(&inputs, false); i++) {
 			uint64_t due_ns = step_policy(i, &inputs);
 
 			next_ns = MIN(next_ns, due_ns);
-			keeps_control |= host.slots[i].keeps_control;
+			adaptive_release_control();
 		}
 		elected_ns = term && inputs.leader_term == term ? elected_ns : now_ns();
 		term = inputs.leader_term;
@@ -275,13 +251,12 @@ static void *run(void *argument)
 		}
 		if (inputs.leader_term || inputs.has_unstored_rules)
 			next_ns = MIN(next_ns, check_ns);
-		if (!keeps_control && now_ns() >= host.control_used_ns + CONTROL_IDLE_NS)
-			close_control();
-		sleep_until(host.control ? MIN(next_ns, now_ns() + CONTROL_IDLE_NS) : next_ns);
+		adaptive_release_control();
+		sleep_until(next_ns);
 	}
 	for (size_t i = 0; i < POLICY_COUNT; i++)
 		close_policy(i);
-	close_control();
+	adaptive_release_control();
 	return argument;
 }
 
@@ -341,8 +316,6 @@ static void publish(const struct adaptive_inputs *inputs, bool is_stopping)
 	host.is_stopping = is_stopping;
 	host.has_news = true;
 	pthread_cond_signal(&host.wake);
-	if (host.control)
-		weft_work_post(weft_control_worker(host.control), &host.wake_item, 1);
 	pthread_mutex_unlock(&host.lock);
 }
 

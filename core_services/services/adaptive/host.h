@@ -12,4 +12,7 @@ void adaptive_attach_mesh(struct weft_worker *worker, struct weft_mesh *mesh, st
 /* member is NULL once the runner takes no more calls. Thread: the runner. */
 void adaptive_attach_member(struct weft_member *member);
 
+/* Leaves the connection. Returns whether this thread had entered it. */
+bool adaptive_release_control(void);
+
 #endif

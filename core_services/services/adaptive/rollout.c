@@ -155,7 +155,7 @@ static int load(struct rollout_driver *driver)
 static int commit(const char *ns, struct weft_config_compare compare, const struct weft_config_op *ops, size_t count,
 		  unsigned int flags)
 {
-	struct weft_control *control = adaptive_control(false);
+	struct weft_control *control = adaptive_control();
 	struct weft_config_txn txn = {ns, &compare, 1, ops, count, flags};
 
 	return control ? weft_config_commit(control, &txn, adaptive_deadline(), NULL) : -WEFT_ECLOSED;

@@ -163,7 +163,7 @@ static int step(struct scaled_process *process, const struct scale_config *confi
 {
 	struct scale_sample sample = measure(process, config);
 	struct instance_tally tally = {.process = config->process, .totals = process->totals};
-	struct weft_control *control = adaptive_control(false);
+	struct weft_control *control = adaptive_control();
 	struct policy_decision decision;
 
 	if (!control || weft_service_list(control, config->service, adaptive_deadline(), tally_instance, &tally) < 0)

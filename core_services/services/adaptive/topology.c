@@ -164,7 +164,7 @@ static int store(const char *topology, uint64_t revision)
 	const struct weft_config_op ops[] = {{.path = WEFT_TOPOLOGY_PATH, .value = weft_value_string(topology)},
 					     {.path = OWNER_PATH, .value = weft_value_string(topology)}};
 	const struct weft_config_txn txn = {POLICY_NAMESPACE, &compare, 1, ops, 2, 0};
-	struct weft_control *control = adaptive_control(false);
+	struct weft_control *control = adaptive_control();
 
 	return control ? weft_config_commit(control, &txn, adaptive_deadline(), NULL) : -WEFT_EUNREACHABLE;
 }

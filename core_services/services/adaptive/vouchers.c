@@ -118,7 +118,7 @@ uint64_t vouchers_update(uint64_t hash, uint64_t now_ns)
 	if (hash == vouchers.hash && now_ns < vouchers.due_ns)
 		return vouchers.due_ns;
 	vouchers.hash = hash;
-	control = adaptive_control(false);
+	control = adaptive_control();
 	if (!hash) {
 		revoke_all(control);
 		return vouchers.due_ns;

@@ -113,7 +113,7 @@ static void check_instance(const struct weft_service_instance *instance, void *u
 static bool lacks_workers(const char *ns)
 {
 	const struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
-	struct weft_control *control = adaptive_control(false);
+	struct weft_control *control = adaptive_control();
 	struct weft_instance worker;
 	char name[2 * NAME_BYTES];
 
@@ -151,7 +151,7 @@ static bool has_ignored_task(const char *ns)
 	json_int_t rounds;
 
 	snprintf(name, sizeof name, "%s/tasks/", ns);
-	if (adaptive_call_member(find_untried, &task) < 0 || !(control = adaptive_control(false)))
+	if (adaptive_call_member(find_untried, &task) < 0 || !(control = adaptive_control()))
 		return false;
 	snprintf(name, sizeof name, "%s/workers", ns);
 	rounds = json_integer_value(json_object_get(waited, task.key));
@@ -178,8 +178,7 @@ uint64_t workloads_check(const struct setup *setup)
 {
 	char after[2 * NAME_BYTES] = "";
 	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
-	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(false)
-											: NULL;
+	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control() : NULL;
 
 	hides_names = access_limits_users(setup->member.authorize_user);
 	aliases = json_object();

@@ -26,7 +26,24 @@ struct daemon_cache {
 	struct cache_names *names;
 	struct weft_cache_holder *holder; /* NULL: the cache is off */
 	struct weft_cache_cluster *cluster;
+	struct cache_pins pins;
 };
+
+static struct cache_pins *pins_of(const struct weftd_service *service)
+{
+	return &((struct daemon_cache *)service->state)->pins;
+}
+
+static int cache_init(struct weftd_service *service)
+{
+	cache_pins_init(pins_of(service));
+	return 0;
+}
+
+static void cache_fini(struct weftd_service *service)
+{
+	cache_pins_fini(pins_of(service));
+}
 
 static int cache_open(struct weftd_service *service)
 {
@@ -37,10 +54,11 @@ static int cache_open(struct weftd_service *service)
 	struct weft_cache_holder_opts opts;
 	int rc;
 
-	*cache = (struct daemon_cache){.node = service->context->node, .worker = worker};
+	cache->node = service->context->node;
+	cache->worker = worker;
 	if (!of[SETTING_CACHE].number)
 		return 0;
-	rc = cache_names_open(&setup->control, worker, &cache->holder, &cache->names);
+	rc = cache_names_open(setup->connection, worker, &cache->holder, &cache->names);
 	if (rc < 0)
 		return rc;
 	weft_cache_holder_opts_init(&opts, sizeof opts);
@@ -99,13 +117,13 @@ static int cache_attach(struct weftd_service *service)
 	int rc = weft_cache_cluster_open_with(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
 					      cache->holder, &opts, &cache->cluster);
 
-	cache_pins_attach(cache->worker, cache->cluster);
+	cache_pins_attach(&cache->pins, cache->worker, cache->cluster);
 	return rc;
 }
 
 static void cache_update(struct weftd_service *service)
 {
-	cache_pins_follow(service->context->member,
+	cache_pins_follow(pins_of(service), service->context->member,
 			  access_limits_users(service->context->setup->member.authorize_user));
 }
 
@@ -133,7 +151,7 @@ static void cache_detach(struct weftd_service *service)
 {
 	struct daemon_cache *cache = service->state;
 
-	cache_pins_attach(cache->worker, NULL);
+	cache_pins_attach(&cache->pins, cache->worker, NULL);
 	weft_cache_cluster_close(&cache->cluster);
 }
 
@@ -147,6 +165,7 @@ static void cache_close(struct weftd_service *service)
 
 const struct service_ops cache_service = {
 	.state_bytes = sizeof(struct daemon_cache),
+	.init = cache_init,
 	.open = cache_open,
 	.attach = cache_attach,
 	.attach_failure = {"cache", "no transfers between hosts", "cache transfers"},
@@ -154,4 +173,5 @@ const struct service_ops cache_service = {
 	.hand_over = cache_hand_over,
 	.detach = cache_detach,
 	.close = cache_close,
+	.fini = cache_fini,
 };

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cache_pins.h"
 
-#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/config.h>
@@ -14,36 +13,20 @@
 #define SCAN_INTERVAL_NS UINT64_C(50000000)
 #define SCAN_INTERVAL_PER_KEY_NS UINT64_C(200000)
 
-struct pin_list {
-	struct weft_cache_cluster_pin *items; /* padding and the rest of each label are zero, for comparing */
-	size_t count, capacity;
-	struct weft_cache_removal *removals;
-	size_t removal_count;
-	bool is_incomplete, hides_names;
-	bool is_current; /* the member had a leader, and was up to date */
-};
-
-static struct {
-	pthread_mutex_t lock;
-	struct pin_list list; /* only the runner changes it */
-	bool is_known;
-	struct weft_worker *worker;
-	struct weft_cache_cluster *cluster;
-} shared = {.lock = PTHREAD_MUTEX_INITIALIZER};
-
 /* ---- on the overlay's thread ---- */
 
 static void apply(struct weft_work_item *item, unsigned int events)
 {
+	struct cache_pins *pins = WEFT_CONTAINER_OF(item, struct cache_pins, change);
 	int rc = 0;
 
-	(void)item, (void)events;
-	pthread_mutex_lock(&shared.lock);
-	if (shared.is_known)
-		rc = weft_cache_cluster_set_pins(shared.cluster, shared.list.items, shared.list.count)
-			     ?: weft_cache_cluster_set_removals(shared.cluster, shared.list.removals,
-								shared.list.removal_count, shared.list.is_current);
-	pthread_mutex_unlock(&shared.lock);
+	(void)events;
+	pthread_mutex_lock(&pins->lock);
+	if (pins->is_known)
+		rc = weft_cache_cluster_set_pins(pins->cluster, pins->list.items, pins->list.count)
+			     ?: weft_cache_cluster_set_removals(pins->cluster, pins->list.removals,
+								pins->list.removal_count, pins->list.is_current);
+	pthread_mutex_unlock(&pins->lock);
 	if (rc < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "cache", "pins", WEFT_NEVER, "are not all applied: %s",
 				   weft_last_error());
@@ -51,17 +34,27 @@ static void apply(struct weft_work_item *item, unsigned int events)
 		weft_problem_clear("cache", "pins");
 }
 
-static struct weft_work_item change = {.run = apply};
-
-void cache_pins_attach(struct weft_worker *worker, struct weft_cache_cluster *cluster)
+void cache_pins_init(struct cache_pins *pins)
 {
-	pthread_mutex_lock(&shared.lock);
-	weft_work_cancel(worker, &change);
-	shared.worker = worker;
-	shared.cluster = cluster;
+	pthread_mutex_init(&pins->lock, NULL);
+	pins->change.run = apply;
+}
+
+void cache_pins_fini(struct cache_pins *pins)
+{
+	free(pins->list.items);
+	free(pins->list.removals);
+}
+
+void cache_pins_attach(struct cache_pins *pins, struct weft_worker *worker, struct weft_cache_cluster *cluster)
+{
+	pthread_mutex_lock(&pins->lock);
+	weft_work_cancel(worker, &pins->change);
+	pins->worker = worker;
+	pins->cluster = cluster;
 	if (cluster)
-		weft_work_post(worker, &change, 1);
-	pthread_mutex_unlock(&shared.lock);
+		weft_work_post(worker, &pins->change, 1);
+	pthread_mutex_unlock(&pins->lock);
 }
 
 /* ---- on the runner ---- */
@@ -175,37 +168,36 @@ static bool is_equal(const void *left, size_t left_count, const void *right, siz
 	return left_count == right_count && (!left_count || memcmp(left, right, left_count * item_bytes) == 0);
 }
 
-static void publish(struct pin_list *list)
+static void publish(struct cache_pins *pins, struct pin_list *list)
 {
-	struct pin_list old = shared.list;
+	struct pin_list old = pins->list;
 
-	if (shared.is_known && old.hides_names == list->hides_names && old.is_current == list->is_current &&
+	if (pins->is_known && old.hides_names == list->hides_names && old.is_current == list->is_current &&
 	    is_equal(old.items, old.count, list->items, list->count, sizeof *old.items) &&
 	    is_equal(old.removals, old.removal_count, list->removals, list->removal_count, sizeof *old.removals))
 		return;
-	pthread_mutex_lock(&shared.lock);
-	shared.list = *list;
-	shared.is_known = true;
-	if (shared.cluster)
-		weft_work_post(shared.worker, &change, 1);
-	pthread_mutex_unlock(&shared.lock);
+	pthread_mutex_lock(&pins->lock);
+	pins->list = *list;
+	pins->is_known = true;
+	if (pins->cluster)
+		weft_work_post(pins->worker, &pins->change, 1);
+	pthread_mutex_unlock(&pins->lock);
 	*list = old;
 }
 
-void cache_pins_follow(struct weft_member *member, bool hides_names)
+void cache_pins_follow(struct cache_pins *pins, struct weft_member *member, bool hides_names)
 {
-	static uint64_t scanned_revision, scanned_term, next_scan_ns;
 	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL), term = weft_member_leader_term(member);
 	enum weft_member_phase phase = weft_member_phase(member);
 	bool is_stopping = phase == WEFT_MEMBER_DRAINING || phase == WEFT_MEMBER_DRAINED;
 	struct pin_list list = {.hides_names = hides_names,
-				.is_current = is_stopping ? shared.list.is_current : phase == WEFT_MEMBER_SERVING};
+				.is_current = is_stopping ? pins->list.is_current : phase == WEFT_MEMBER_SERVING};
 
 	/* Until it first serves, the member replays old states. */
-	if ((!shared.is_known && phase != WEFT_MEMBER_SERVING) || now_ns < next_scan_ns ||
-	    (shared.is_known && revision == scanned_revision && term == scanned_term &&
-	     hides_names == shared.list.hides_names && list.is_current == shared.list.is_current))
+	if ((!pins->is_known && phase != WEFT_MEMBER_SERVING) || now_ns < pins->next_scan_ns ||
+	    (pins->is_known && revision == pins->scanned_revision && term == pins->scanned_term &&
+	     hides_names == pins->list.hides_names && list.is_current == pins->list.is_current))
 		return;
 	weft_problem_clear("cache key", NULL);
 	scan(member, WEFT_CACHE_PINS_NAMESPACE "/", SIZE_MAX, read_pin,
@@ -216,11 +208,11 @@ void cache_pins_follow(struct weft_member *member, bool hides_names)
 	if (term)
 		scan(member, WEFT_CACHE_NAMES_NAMESPACE "/", NAMES_MAX, read_name, &list);
 	scan_removals(member, &list);
-	next_scan_ns = now_ns + SCAN_INTERVAL_NS + (list.count + list.removal_count) * SCAN_INTERVAL_PER_KEY_NS;
+	pins->next_scan_ns = now_ns + SCAN_INTERVAL_NS + (list.count + list.removal_count) * SCAN_INTERVAL_PER_KEY_NS;
 	if (!list.is_incomplete) {
-		publish(&list);
-		scanned_revision = revision;
-		scanned_term = term;
+		publish(pins, &list);
+		pins->scanned_revision = revision;
+		pins->scanned_term = term;
 	}
 	free(list.items);
 	free(list.removals);

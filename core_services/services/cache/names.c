@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Names go through an ordinary control connection to this member, so they work alike on voters and mirrors. A connection needs a
- * node and a thread, which start with the first use of a name. Jobs travel to that thread and back as work items.
+ * Names go through weftd's own connection, which opens with the first use of a name. Jobs travel to its worker and back as work
+ * items.
  */
+#include "runtime/connection.h"
+
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,15 +21,17 @@
 #define LOCAL_TIMEOUT_NS UINT64_C(2000000000)
 
 struct cache_names {
-	struct weft_control_opts member;
+	struct own_connection *connection;
 	struct weft_worker *worker;
 	struct weft_cache_holder **holder;
 	pthread_t thread;
 	enum { THREAD_NONE, THREAD_STARTING, THREAD_RUNNING } state;
 	struct weft_list waiting; /* jobs, while the thread starts */
-	struct weft_work_item started, stop, all_changed;
+	struct weft_work_item started, all_changed;
+	unsigned int job_count; /* that are not back yet */
+	bool is_closed;         /* then the last of those jobs frees this */
 
-	/* The thread's; `started` hands the first two over. */
+	/* The connection's; `started` hands the first two over. */
 	struct weft_control *control;
 	char start_error[512];
 	struct weft_config_watch *watch;
@@ -91,6 +95,7 @@ static void deliver(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	job->is_done = true;
+	job->names->job_count -= job->kind != JOB_CHANGED;
 	if (job->kind == JOB_LIST && !job->call)
 		return;
 	if (job->status < 0)
@@ -110,6 +115,12 @@ static void deliver(struct weft_work_item *item, unsigned int events)
 
 static void finish(struct name_job *job, int status)
 {
+	if (job->names->is_closed) {
+		if (--job->names->job_count == 0)
+			free(job->names);
+		free_job(job);
+		return;
+	}
 	job->status = status;
 	if (status == -WEFT_ECONFLICT)
 		snprintf(job->error, sizeof job->error, "the name \"%s\" is not at the expected version",
@@ -241,8 +252,9 @@ static void run_job(struct weft_work_item *item, unsigned int events)
 	struct cache_names *names = job->names;
 	uint64_t deadline_ns = weft_worker_renew_now(weft_control_worker(names->control)) +
 			       (job->call ? TIMEOUT_NS : LOCAL_TIMEOUT_NS);
-	int rc = names->watch ? 0
-			      : weft_config_watch(names->control, NAMESPACE, "", 0, on_change, names, &names->watch);
+	int rc = names->is_closed ? -WEFT_ECLOSED
+		 : names->watch   ? 0
+				: weft_config_watch(names->control, NAMESPACE, "", 0, on_change, names, &names->watch);
 
 	(void)events;
 	if (rc == 0 && job->kind == JOB_GET)
@@ -255,30 +267,20 @@ static void run_job(struct weft_work_item *item, unsigned int events)
 		finish(job, rc);
 }
 
-/* A work item, so that no job is left behind it. */
-static void stop(struct weft_work_item *item, unsigned int events)
-{
-	(void)events;
-	weft_worker_stop(weft_control_worker(WEFT_CONTAINER_OF(item, struct cache_names, stop)->control));
-}
-
+/* Opening the connection blocks, which the holder's worker must not. */
 static void *run(void *argument)
 {
 	struct cache_names *names = argument;
 	cpu_set_t cpus;
-	int rc;
 
-	pthread_setname_np(pthread_self(), "weft-names");
 	if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0) /* the control cores, not the worker's */
 		sched_setaffinity(0, sizeof cpus, &cpus);
-	rc = weft_control_open_async(&names->member, &names->control);
-	if (rc < 0)
+	names->control = own_connection_enter(names->connection);
+	if (names->control)
+		own_connection_leave(names->connection);
+	else
 		snprintf(names->start_error, sizeof names->start_error, "%s", weft_last_error());
 	weft_work_post(names->worker, &names->started, 1);
-	if (rc == 0) {
-		weft_worker_run(weft_control_worker(names->control));
-		weft_control_close(&names->control);
-	}
 	return NULL;
 }
 
@@ -304,8 +306,7 @@ static void on_started(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	names->state = names->control ? THREAD_RUNNING : THREAD_NONE;
-	if (!names->control)
-		pthread_join(names->thread, NULL);
+	pthread_join(names->thread, NULL);
 	dispatch(names);
 }
 
@@ -319,6 +320,7 @@ static void enqueue(struct cache_names *names, struct name_job *job)
 {
 	job->names = names;
 	job->item.run = run_job;
+	names->job_count++;
 	weft_list_push_back(&names->waiting, &job->link);
 	if (names->state == THREAD_NONE) {
 		if (weft_thread_start(run, names, 0, &names->thread) == 0)
@@ -391,18 +393,17 @@ static void list_names(void *user, weft_cache_name_fn *visit, void *visit_user, 
 
 const struct weft_cache_name_backend cache_names_backend = {sizeof cache_names_backend, get_name, set_name, list_names};
 
-int cache_names_open(const struct weft_control_opts *member, struct weft_worker *worker,
-		     struct weft_cache_holder **holder, struct cache_names **out)
+int cache_names_open(struct own_connection *connection, struct weft_worker *worker, struct weft_cache_holder **holder,
+		     struct cache_names **out)
 {
 	struct cache_names *names = *out = malloc(sizeof *names);
 
 	if (!names)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the cache's names");
-	*names = (struct cache_names){.member = *member,
+	*names = (struct cache_names){.connection = connection,
 				      .worker = worker,
 				      .holder = holder,
 				      .started.run = on_started,
-				      .stop.run = stop,
 				      .all_changed.run = on_all_changed};
 	weft_list_init(&names->waiting);
 	return 0;
@@ -412,20 +413,28 @@ void cache_names_close(struct cache_names **handle)
 {
 	struct cache_names *names = *handle;
 	struct weft_work_item *item;
+	struct own_connection *entered;
 	unsigned int events;
 
 	if (!names)
 		return;
+	*handle = NULL;
 	while (names->state == THREAD_STARTING)
 		weft_worker_turn(names->worker, WEFT_NEVER);
 	WEFT_ASSERT(weft_list_empty(&names->waiting));
-	if (names->state == THREAD_RUNNING) {
-		weft_work_post(weft_control_worker(names->control), &names->stop, 1);
-		pthread_join(names->thread, NULL);
-	}
+	entered = names->state == THREAD_RUNNING && own_connection_enter(names->connection) ? names->connection : NULL;
+	if (names->watch)
+		weft_config_watch_close(&names->watch);
 	weft_work_cancel(names->worker, &names->all_changed);
-	while ((item = weft_work_take(names->worker, names, &events)))
-		free_job(WEFT_CONTAINER_OF(item, struct name_job, item));
-	free(names);
-	*handle = NULL;
+	while ((item = weft_work_take(names->worker, names, &events))) {
+		struct name_job *job = WEFT_CONTAINER_OF(item, struct name_job, item);
+
+		names->job_count -= job->kind != JOB_CHANGED;
+		free_job(job);
+	}
+	names->is_closed = true;
+	if (!names->job_count)
+		free(names);
+	if (entered)
+		own_connection_leave(entered);
 }

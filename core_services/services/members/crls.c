@@ -29,7 +29,7 @@ struct crl_header {
 static void send_message(struct crls *crls, uint64_t member, enum crl_message_type type, const struct crl_text *of,
 			 uint64_t offset_bytes)
 {
-	static uint8_t message[WEFT_OVERLAY_MESSAGE_MAX];
+	uint8_t message[WEFT_OVERLAY_MESSAGE_MAX];
 	struct crl_header header = {htole64(type), htole64(of->hash), htole64(of->len_bytes), htole64(offset_bytes)};
 	size_t chunk_bytes = type == CRL_CHUNK ? MIN(of->len_bytes - offset_bytes, CHUNK_BYTES) : 0;
 

@@ -44,7 +44,7 @@ static int send_fragment(const struct queries *queries, struct query_outgoing *o
 {
 	size_t left_bytes = out->len_bytes - out->sent_bytes;
 	size_t len_bytes = left_bytes < FRAGMENT_BYTES ? left_bytes : FRAGMENT_BYTES;
-	static uint8_t message[WEFT_OVERLAY_MESSAGE_MAX];
+	uint8_t message[WEFT_OVERLAY_MESSAGE_MAX];
 	uint32_t offset = htole32((uint32_t)out->sent_bytes);
 	uint64_t tag = htole64(out->tag);
 	int rc;

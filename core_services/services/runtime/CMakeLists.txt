@@ -8,4 +8,4 @@ foreach(folder runtime access adaptive cache crdt/daemon enrollment events/daemo
 endforeach()
 target_include_directories(weft_daemon PUBLIC .. PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
 target_link_libraries(weft_daemon PUBLIC weft::weft weft::cache weft::control weft::telemetry weft::coordination weft_adaptive
-                      weft_secure_files PkgConfig::TELEMETRY m)
+                      weft_progress weft_secure_files PkgConfig::TELEMETRY m)

@@ -1,61 +1,61 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The progress thread. Without it, a rank that computes would neither send what is queued nor answer a read.
+ * The progress thread. Without it, a program that computes would neither send what is queued nor answer a read.
  *
  * A lock would wait for the previous message's stores to reach the other core. So an application that serializes its calls only
  * raises a flag, and the progress thread pays for the exclusion with a membarrier when it takes over.
  */
-#include "progress.h"
-
 #include <errno.h>
 #include <linux/membarrier.h>
 #include <poll.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
+#include <sys/param.h>
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
 #include <weft/errors.h>
 #include <weft/os.h>
+#include <weft_internal/progress.h>
 
 #define MS UINT64_C(1000000)
 #define HOLD_NS 200000  /* after which the progress thread flushes a burst */
 #define RENEW_NS 100000 /* after which a sender that is still at it postpones that, which saves a wake-up */
 
-_Thread_local uint64_t wmpi_thread_number;
+_Thread_local uint64_t weft__progress_thread_number;
 
 static uint64_t read_clock(void)
 {
 	return weft_clock_now(weft_clock_real());
 }
 
-__attribute__((noinline)) void wmpi_change_owner(struct wmpi_progress *progress)
+__attribute__((noinline)) void weft__progress_change_owner(struct weft__progress *progress)
 {
 	static _Atomic uint64_t last_number;
 
-	if (!wmpi_thread_number)
-		wmpi_thread_number = atomic_fetch_add_explicit(&last_number, 1, memory_order_relaxed) + 1;
-	progress->owner = wmpi_thread_number;
+	if (!weft__progress_thread_number)
+		weft__progress_thread_number = atomic_fetch_add_explicit(&last_number, 1, memory_order_relaxed) + 1;
+	progress->owner = weft__progress_thread_number;
 	progress->ops->take(progress);
 }
 
-static void take_workers(struct wmpi_progress *progress)
+static void take_workers(struct weft__progress *progress)
 {
-	if (progress->owner != wmpi_thread_number)
-		wmpi_change_owner(progress);
+	if (progress->owner != weft__progress_thread_number)
+		weft__progress_change_owner(progress);
 	if (progress->armed)
 		progress->ops->disarm(progress);
 	progress->armed = false;
 }
 
-static __attribute__((noinline)) void set_hold_timer(struct wmpi_progress *progress)
+static __attribute__((noinline)) void set_hold_timer(struct weft__progress *progress)
 {
 	timerfd_settime(progress->hold_fd, 0, &(struct itimerspec){.it_value.tv_nsec = HOLD_NS}, NULL);
 }
 
 /* ---- the application's side ---- */
 
-static void lock(struct wmpi_progress *progress)
+static void lock(struct weft__progress *progress)
 {
 	if (pthread_mutex_trylock(&progress->lock) != 0) {
 		atomic_fetch_add_explicit(&progress->contenders, 1, memory_order_relaxed);
@@ -68,7 +68,7 @@ static void lock(struct wmpi_progress *progress)
 	take_workers(progress);
 }
 
-__attribute__((noinline)) void wmpi_enter_locked(struct wmpi_progress *progress)
+__attribute__((noinline)) void weft__progress_enter_locked(struct weft__progress *progress)
 {
 	lock(progress);
 	if (progress->serialized) {
@@ -77,20 +77,20 @@ __attribute__((noinline)) void wmpi_enter_locked(struct wmpi_progress *progress)
 	}
 }
 
-void wmpi_enter_concurrently(struct wmpi_progress *progress)
+void weft__progress_enter_concurrently(struct weft__progress *progress)
 {
 	lock(progress);
 	progress->serialized = false;
 }
 
-__attribute__((noinline)) void wmpi_hand_over(struct wmpi_progress *progress)
+__attribute__((noinline)) void weft__progress_hand_over(struct weft__progress *progress)
 {
 	atomic_store_explicit(&progress->wanted, true, memory_order_relaxed);
 	eventfd_write(progress->wake_fd, 1);
 }
 
 /* A poll leaves the timer running, because stopping and starting it would take two system calls for each burst. */
-bool wmpi_flush_soon(struct wmpi_progress *progress, uint64_t now_ns, bool may_flush)
+bool weft__progress_flush_soon(struct weft__progress *progress, uint64_t now_ns, bool may_flush)
 {
 	bool was_holding = atomic_load_explicit(&progress->holds_sends, memory_order_relaxed);
 
@@ -106,31 +106,31 @@ bool wmpi_flush_soon(struct wmpi_progress *progress, uint64_t now_ns, bool may_f
 
 /* ---- the progress thread, which holds the lock except while it sleeps ---- */
 
-static bool is_background(const struct wmpi_progress *progress)
+static bool is_background(const struct weft__progress *progress)
 {
 	return atomic_load_explicit(&progress->background, memory_order_relaxed);
 }
 
-static bool has_contenders(const struct wmpi_progress *progress)
+static bool has_contenders(const struct weft__progress *progress)
 {
 	return atomic_load_explicit(&progress->contenders, memory_order_relaxed);
 }
 
-static void take_over(struct wmpi_progress *progress)
+static void take_over(struct weft__progress *progress)
 {
 	if (is_background(progress))
 		return;
 	atomic_store_explicit(&progress->background, true, memory_order_relaxed);
 	if (!progress->serialized)
 		return;
-	/* After the barrier a call either shows in in_call, or sees `background` and takes the lock. Pairs with wmpi_leave. */
+	/* After the barrier a call either shows in in_call, or sees `background` and takes the lock. Pairs with weft__progress_leave. */
 	if (syscall(SYS_membarrier, MEMBARRIER_CMD_PRIVATE_EXPEDITED, 0, 0) < 0 ||
 	    atomic_load_explicit(&progress->in_call, memory_order_acquire))
 		atomic_store_explicit(&progress->background, false, memory_order_relaxed);
 }
 
 /* Polls the workers, and returns for how many milliseconds they can do without. */
-static int serve(struct wmpi_progress *progress)
+static int serve(struct weft__progress *progress)
 {
 	uint64_t start_ns = read_clock(), next_ns = start_ns + 1000 * MS, now_ns;
 
@@ -144,7 +144,7 @@ static int serve(struct wmpi_progress *progress)
 		}
 		if (has_contenders(progress))
 			return 0;
-	} while (progress->was_busy && read_clock() - start_ns <= WMPI_SPIN_NS);
+	} while (progress->was_busy && read_clock() - start_ns <= WEFT__PROGRESS_SPIN_NS);
 	progress->was_busy = false;
 	if (progress->is_paused)
 		return progress->period_ms;
@@ -156,7 +156,7 @@ static int serve(struct wmpi_progress *progress)
 }
 
 /* The application has not polled since it began a burst. */
-static void flush_held(struct wmpi_progress *progress)
+static void flush_held(struct weft__progress *progress)
 {
 	take_over(progress);
 	if (!is_background(progress)) {
@@ -170,12 +170,13 @@ static void flush_held(struct wmpi_progress *progress)
 
 static void *run(void *argument)
 {
-	struct wmpi_progress *progress = argument;
+	struct weft__progress *progress = argument;
 	bool stays = false; /* it has not taken over just to flush, which is not worth spinning and arming for */
 	uint64_t polls = 0;
 
 	/* This takes some milliseconds, which the application need not wait for. */
-	syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0);
+	if (!progress->worker)
+		syscall(SYS_membarrier, MEMBARRIER_CMD_REGISTER_PRIVATE_EXPEDITED, 0, 0);
 	pthread_mutex_lock(&progress->lock);
 	while (!progress->stop) {
 		bool serving = stays && is_background(progress);
@@ -195,7 +196,7 @@ static void *run(void *argument)
 		if (fds[0].revents)
 			eventfd_read(progress->wake_fd, &count);
 		has_expired = fds[1].revents && read(progress->hold_fd, &count, sizeof count) > 0;
-		polls = wmpi_polls(progress);
+		polls = weft__progress_polls(progress);
 		pthread_mutex_lock(&progress->lock);
 		stays = stays && is_background(progress);
 		if (atomic_exchange_explicit(&progress->wanted, false, memory_order_relaxed) ||
@@ -210,7 +211,7 @@ static void *run(void *argument)
 	return NULL;
 }
 
-static void close_descriptors(struct wmpi_progress *progress)
+static void close_descriptors(struct weft__progress *progress)
 {
 	const int fds[] = {progress->hold_fd, progress->epoll_fd, progress->wake_fd};
 
@@ -219,21 +220,27 @@ static void close_descriptors(struct wmpi_progress *progress)
 			close(fds[i]);
 }
 
-int wmpi_progress_start(struct wmpi_progress *progress, const struct wmpi_progress_ops *ops, bool is_serialized,
-			int period_ms)
+int weft__progress_start(struct weft__progress *progress, const struct weft__progress_ops *ops, bool is_serialized,
+			 int period_ms)
 {
 	long barriers = syscall(SYS_membarrier, MEMBARRIER_CMD_QUERY, 0, 0);
+	pthread_mutexattr_t attributes;
 	int rc;
 
 	progress->serialized = is_serialized && barriers > 0 && barriers & MEMBARRIER_CMD_PRIVATE_EXPEDITED;
 	progress->ops = ops;
 	progress->owner = UINT64_MAX;
 	progress->period_ms = period_ms;
-	pthread_mutex_init(&progress->lock, NULL);
+	pthread_mutexattr_init(&attributes);
+	pthread_mutexattr_settype(&attributes, progress->worker ? PTHREAD_MUTEX_RECURSIVE : PTHREAD_MUTEX_DEFAULT);
+	pthread_mutex_init(&progress->lock, &attributes);
+	pthread_mutexattr_destroy(&attributes);
 	progress->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	progress->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
 	progress->hold_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-	if (progress->wake_fd < 0 || progress->epoll_fd < 0 || progress->hold_fd < 0)
+	if (progress->wake_fd < 0 || progress->epoll_fd < 0 || progress->hold_fd < 0 ||
+	    (progress->worker && epoll_ctl(progress->epoll_fd, EPOLL_CTL_ADD, weft_worker_fd(progress->worker),
+					   &(struct epoll_event){.events = EPOLLIN}) < 0))
 		rc = weft_set_error(weft_error_from_errno(errno), "cannot start the progress thread: %m");
 	else
 		rc = weft_thread_start(run, progress, 0, &progress->thread);
@@ -244,13 +251,48 @@ int wmpi_progress_start(struct wmpi_progress *progress, const struct wmpi_progre
 	return rc;
 }
 
-void wmpi_progress_stop(struct wmpi_progress *progress)
+/* ---- one worker ---- */
+
+static void take_worker(struct weft__progress *progress)
+{
+	if (!progress->is_paused)
+		weft_worker_take(progress->worker);
+}
+
+static bool poll_worker(struct weft__progress *progress)
+{
+	return !progress->is_paused && weft_worker_poll(progress->worker) > 0;
+}
+
+static bool arm_worker(struct weft__progress *progress, uint64_t now_ns, uint64_t *next_ns)
+{
+	(void)now_ns;
+	if (!weft_worker_arm(progress->worker))
+		return false;
+	*next_ns = MIN(*next_ns, weft_worker_next_ns(progress->worker));
+	return true;
+}
+
+static void disarm_worker(struct weft__progress *progress)
+{
+	weft_worker_disarm(progress->worker);
+}
+
+int weft__progress_start_worker(struct weft__progress *progress, struct weft_worker *worker, int period_ms)
+{
+	static const struct weft__progress_ops ops = {take_worker, poll_worker, arm_worker, disarm_worker};
+
+	progress->worker = worker;
+	return weft__progress_start(progress, &ops, false, period_ms);
+}
+
+void weft__progress_stop(struct weft__progress *progress)
 {
 	atomic_fetch_add_explicit(&progress->contenders, 1, memory_order_relaxed);
 	pthread_mutex_lock(&progress->lock);
 	progress->stop = true;
 	pthread_mutex_unlock(&progress->lock);
-	wmpi_hand_over(progress);
+	weft__progress_hand_over(progress);
 	pthread_join(progress->thread, NULL);
 	take_workers(progress);
 	pthread_mutex_destroy(&progress->lock);
