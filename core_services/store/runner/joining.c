@@ -153,11 +153,10 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		weft__seeds_rest(&joining->seeds);
 		return;
 	}
-	if (!replica->raft && !replica->opts.founders && joining->seeds.count &&
-	    weft__seeds_back_off(&joining->seeds, &replica->peers,
-				 replica->review.deadline_ns ? now_ns - MIN(now_ns, replica->review.deadline_ns) : 0,
-				 replica->self.id)) {
-		joining->settled_ns = now_ns; /* the next attempt begins with one seed again */
+	if (replica->raft)
+		joining->seeds.pauses = 0;
+	else if (!replica->opts.founders && joining->seeds.count &&
+		 weft__seeds_back_off(&joining->seeds, &replica->peers, replica->self.id)) {
 		joining->greet_ns = now_ns + PAUSE_MAX_NS;
 		return;
 	}

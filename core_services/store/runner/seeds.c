@@ -13,10 +13,8 @@
 #define ASK_AGAIN_NS UINT64_C(3000000000)
 #define SILENCE_NS UINT64_C(2500000000) /* a little longer than a connect waits */
 #define PAUSE_NS UINT64_C(1000000000)
-#define PAUSE_DOUBLINGS_MAX 2u
-#define OVERLOAD_LATE_NS UINT64_C(20000000)
-#define OVERLOAD_PAUSE_NS UINT64_C(16000000000)
-#define OVERLOAD_DELAYS_MAX 12u
+#define PAUSE_DOUBLINGS_MAX 4u
+#define SHARES 3u /* of the seeds; after a pause only one share is asked */
 #define WARN_NS UINT64_C(2000000000)
 
 static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
@@ -62,7 +60,7 @@ int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *t
 	weft_sender_close(&seeds->all[seeds->next].probe);
 	weft_sender_close(&seeds->all[seeds->next].own_name);
 	seeds->all[seeds->next] = seed;
-	seeds->heard_ns = seeds->pause_end_ns = 0;
+	seeds->heard_ns = seeds->pause_end_ns = seeds->pauses = 0;
 	seeds->next = (seeds->next + 1) % SEEDS_MAX;
 	seeds->count += seeds->count < SEEDS_MAX;
 	return 1;
@@ -115,6 +113,8 @@ static bool sow(struct seeds *seeds, struct peers *peers, unsigned int index)
 		return peer->greeted_ns != 0;
 	}
 	warn_of_bare_name(seed, peers);
+	if (peer && !peer->address[0])
+		weft__peer_locate(peer, seed->address);
 	if (peer && answered)
 		weft__peer_locate(peer, seed->address);
 	else if (peer && !seed->nameless)
@@ -122,15 +122,6 @@ static bool sow(struct seeds *seeds, struct peers *peers, unsigned int index)
 	else if (seed->nameless && !seed->probe && weft_worker_now(peers->worker) >= seed->again_ns)
 		ask_name(seed, peers, index);
 	return false;
-}
-
-bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit)
-{
-	unsigned int heard = 0;
-
-	for (unsigned int i = 0; i < seeds->count && i < limit; i++)
-		heard += sow(seeds, peers, i);
-	return heard == seeds->count;
 }
 
 static bool has_link(const struct peers *peers)
@@ -141,25 +132,34 @@ static bool has_link(const struct peers *peers)
 	return false;
 }
 
+bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit)
+{
+	unsigned int heard = 0;
+	bool asks_share = seeds->pauses && !has_link(peers);
+
+	for (unsigned int i = 0; i < seeds->count; i++)
+		if (asks_share ? i % SHARES == seeds->share : i < limit)
+			heard += sow(seeds, peers, i);
+	return heard == seeds->count;
+}
+
 /*
  * Hosts that start together can send their seeds more connects than those can answer in time, and then none succeeds. So the pauses
- * are random and grow. They grow more while this machine is overloaded, since the seeds may share it.
+ * are random, and grow.
  */
-bool weft__seeds_back_off(struct seeds *seeds, struct peers *peers, uint64_t late_ns, uint64_t salt)
+bool weft__seeds_back_off(struct seeds *seeds, struct peers *peers, uint64_t salt)
 {
 	uint64_t now_ns = weft_worker_now(peers->worker), span_ns = PAUSE_NS << MIN(seeds->pauses, PAUSE_DOUBLINGS_MAX);
-	bool is_overloaded = late_ns > OVERLOAD_LATE_NS && seeds->delays < OVERLOAD_DELAYS_MAX;
 
-	if (!seeds->heard_ns || has_link(peers) ||
-	    (seeds->pause_end_ns && now_ns >= seeds->pause_end_ns && !is_overloaded)) {
+	if (!seeds->heard_ns || has_link(peers) || (seeds->pause_end_ns && now_ns >= seeds->pause_end_ns)) {
 		seeds->heard_ns = now_ns;
 		seeds->pause_end_ns = 0;
 	}
-	if (seeds->pause_end_ns ? now_ns < seeds->pause_end_ns : now_ns < seeds->heard_ns + SILENCE_NS)
+	if (seeds->pause_end_ns || now_ns < seeds->heard_ns + SILENCE_NS)
 		return seeds->pause_end_ns;
 	seeds->pauses++;
-	seeds->delays += is_overloaded;
-	seeds->pause_end_ns = now_ns + weft_hash_u64(salt + now_ns) % (is_overloaded ? OVERLOAD_PAUSE_NS : span_ns);
+	seeds->share = (unsigned int)((salt + seeds->pauses) % MIN(SHARES, seeds->count));
+	seeds->pause_end_ns = now_ns + span_ns / 2 + weft_hash_u64(salt + now_ns) % (span_ns / 2);
 	weft__seeds_rest(seeds);
 	WEFT_LIST_FOR_EACH(at, &peers->all)
 		PEER_OF(at)->expires_ns = 0;
