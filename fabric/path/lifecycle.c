@@ -10,14 +10,12 @@
 
 #include <stdlib.h>
 #include <weft/errors.h>
-#include <weft_internal/idle.h>
 
 #define DEAD_PROBES 2u /* that a peer must have missed before it times out */
 #define IDLE_PING_NS UINT64_C(1000000000)
 /* A closing path drains its data for at most this long, and then sends CLOSE at most this often. */
 #define LINGER_NS UINT64_C(1000000000)
 #define CLOSE_ATTEMPTS 4u
-#define QUIET_PATHS_MAX 32u /* looking at more would cost as much as a wake-up */
 
 static void on_timer(struct weft_timer *timer, void *user);
 
@@ -311,7 +309,7 @@ void weft__path_schedule(struct weft__path *path)
 	weft__path_wake_by(path, sooner_of(deadline_ns, keep_deadline(path)));
 }
 
-static void postpone_timer(struct weft__path *path)
+void weft__path_postpone_timer(struct weft__path *path)
 {
 	/* With more in flight, is_dead relies on the early timer. So does paced data whose time has just come. */
 	if (!path || path->state != WEFT__PATH_UP || path->recovery.packets_in_flight > DEAD_PROBES ||
@@ -321,25 +319,10 @@ static void postpone_timer(struct weft__path *path)
 	weft__path_schedule(path);
 }
 
-/* On a worker that only gets heartbeats, nothing would carry a delayed ACK, and its timer would cost a wake-up. */
-static void send_delayed_acks(struct weft__path_port *port)
-{
-	if (port->stats.paths > QUIET_PATHS_MAX || !weft__worker_is_between_sleeps(port->worker))
-		return;
-	WEFT_LIST_FOR_EACH(at, &port->paths) {
-		struct weft__path *path = WEFT_CONTAINER_OF(at, struct weft__path, in_port);
-
-		if (path->state != WEFT__PATH_UP || !path->ack.pending)
-			continue;
-		weft__path_acknowledge(path);
-		postpone_timer(path);
-	}
-}
-
 void weft__paths_before_sleep(struct weft__path_port *port)
 {
-	send_delayed_acks(port);
-	postpone_timer(port->lifecycle.early);
+	weft__acks_before_sleep(port);
+	weft__path_postpone_timer(port->lifecycle.early);
 	port->lifecycle.early = NULL;
 }
 

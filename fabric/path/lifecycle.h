@@ -59,5 +59,7 @@ void weft__path_wake_by(struct weft__path *path, uint64_t deadline_ns);
 /* Before the worker sleeps: moves such a timer to its real deadline, which saves a wake-up. */
 void weft__paths_before_sleep(struct weft__path_port *port);
 void weft__path_free(struct weft__path *path);
+/* Moves a timer that would fire too early, where that is safe. Accepts NULL. */
+void weft__path_postpone_timer(struct weft__path *path);
 
 #endif

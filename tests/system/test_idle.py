@@ -7,7 +7,7 @@ import pytest
 
 from cluster import Cluster, ask
 from harness import LargeNetwork
-from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, handshakes
+from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready
 from topic_helpers import subscribe
 
 

@@ -7,9 +7,12 @@
 
 #include "path/path_private.h"
 
+#include <weft_internal/idle.h>
+
 /* Drivers with coarse timers have a high cost per packet: over udp, one ACK covers up to 250. */
 #define ACK_DELAY_NS_A_PACKET 2000u
-#define GAP_PACKETS 3u /* RFC 9002, section 6.1.1 */
+#define QUIET_PATHS_MAX 32u /* looking at more would cost as much as a wake-up */
+#define GAP_PACKETS 3u      /* RFC 9002, section 6.1.1 */
 
 /* ---- when to send one ---- */
 
@@ -62,6 +65,20 @@ void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool a
 		weft__path_dirty(path);
 	else if (port->ack.deferred_path != path) /* else processing the deferred ACK sets the timer */
 		weft__path_wake_by(path, path->ack.due_ns);
+}
+
+void weft__acks_before_sleep(struct weft__path_port *port)
+{
+	if (port->stats.paths > QUIET_PATHS_MAX || !weft__worker_is_between_sleeps(port->worker))
+		return;
+	WEFT_LIST_FOR_EACH(at, &port->paths) {
+		struct weft__path *path = WEFT_CONTAINER_OF(at, struct weft__path, in_port);
+
+		if (path->state != WEFT__PATH_UP || !path->ack.pending)
+			continue;
+		weft__path_acknowledge(path);
+		weft__path_postpone_timer(path);
+	}
 }
 
 /* ---- received ones ---- */

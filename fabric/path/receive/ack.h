@@ -34,6 +34,8 @@ bool weft__ack_follows_a_gap(const struct weft__path *path);
 /* An ack-eliciting packet was accepted. signals_congestion: it came out of order or with an ECN mark. */
 void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool ack_now);
 
+/* On a worker that only gets heartbeats, sends the delayed ACKs: nothing would carry them, and a timer costs a wake-up. */
+void weft__acks_before_sleep(struct weft__path_port *port);
 /* Tells loss recovery what it needs to know of the port, before it gets an ACK. */
 void weft__ack_note_port(struct weft__path *path);
 /* Processes an ACK of a path that has not ended. False: the path has ended or was freed. */
