@@ -17,6 +17,7 @@ struct py_loop {
 	struct weft_worker *worker;
 	struct py_event *head, **tail;
 	struct py_event *spare; /* reports that not even an error could be queued */
+	struct py_event *unclaimed;
 	unsigned int copies;
 };
 
@@ -122,21 +123,63 @@ struct py_event *py_next(struct py_loop *loop)
 	return event;
 }
 
+static void add_unclaimed(struct py_event *event)
+{
+	event->next_unclaimed = current->unclaimed;
+	if (event->next_unclaimed != NULL)
+		event->next_unclaimed->unclaimed_link = &event->next_unclaimed;
+	event->unclaimed_link = &current->unclaimed;
+	current->unclaimed = event;
+}
+
+static void remove_unclaimed(struct py_event *event)
+{
+	if (event->unclaimed_link == NULL)
+		return;
+	*event->unclaimed_link = event->next_unclaimed;
+	if (event->next_unclaimed != NULL)
+		event->next_unclaimed->unclaimed_link = event->unclaimed_link;
+	event->unclaimed_link = NULL;
+}
+
 void py_event_free(struct py_event *event)
 {
-	if (event->call != NULL)
+	if (event->call != NULL) {
+		remove_unclaimed(event);
 		weft_call_reply(event->call, -WEFT_ECANCELED, NULL, 0);
+	}
 	if (event->loan != NULL)
 		weft_loan_release(event->loan);
 	current->copies -= event->is_copy;
 	free(event);
 }
 
-bool py_event_is_abandoned(const struct py_event *event)
+static bool is_abandoned(int call_status)
 {
-	int rc = event->call != NULL ? weft_call_status(event->call) : 0;
+	return call_status == -WEFT_ETIMEDOUT || call_status == -WEFT_ECANCELED;
+}
 
-	return rc == -WEFT_ETIMEDOUT || rc == -WEFT_ECANCELED;
+bool py_event_claim(struct py_event *event)
+{
+	if (event->call == NULL)
+		return !event->is_abandoned;
+	remove_unclaimed(event);
+	return !is_abandoned(weft_call_status(event->call));
+}
+
+/* Gives back the calls of queued requests that the program would skip, so that they do not keep new requests out. */
+static void release_abandoned(void)
+{
+	for (struct py_event *event = current->unclaimed; event != NULL; event = event->next_unclaimed) {
+		int status = weft_call_status(event->call);
+
+		if (!is_abandoned(status))
+			continue;
+		remove_unclaimed(event);
+		weft_call_reply(event->call, status, NULL, 0);
+		event->call = NULL;
+		event->is_abandoned = true;
+	}
 }
 
 int py_reader_peek(struct py_reader *reader)
@@ -225,16 +268,25 @@ void py_on_message(struct weft_rx *rx, void *user)
 {
 	struct weft_call *call = NULL;
 	struct py_event *event;
+	int rc = rx->is_request ? weft_rx_defer(rx, &call) : 0;
 
-	if (rx->is_request && weft_rx_defer(rx, &call) < 0) {
-		weft_reply_error(rx, -WEFT_EBUSY);
+	if (rc == -WEFT_EAGAIN) {
+		release_abandoned();
+		rc = weft_rx_defer(rx, &call);
+	}
+	if (rc < 0) {
+		weft_reply_error(rx, rc);
 		return;
 	}
 	event = push_message(user, rx);
-	if (event != NULL)
-		event->call = call;
-	else if (call != NULL)
+	if (call == NULL)
+		return;
+	if (event == NULL) {
 		weft_call_reply(call, -WEFT_ENOMEM, NULL, 0);
+		return;
+	}
+	event->call = call;
+	add_unclaimed(event);
 }
 
 static void on_reply(struct weft_rx *reply, int status, void *user)

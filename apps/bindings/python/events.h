@@ -24,6 +24,8 @@ struct py_event {
 	struct weft_loan *loan; /* holds data, and with it the sender's window */
 	struct weft_call *call; /* of a request that is not answered yet */
 	bool is_copy;           /* of a message, which has returned its sender's credit */
+	bool is_abandoned;      /* a request whose call has been given back before the program saw it */
+	struct py_event *next_unclaimed, **unclaimed_link; /* the list of requests that the program has yet to see */
 };
 
 /* A subscriber, whose queue gets an event when a read that found nothing is worth repeating. */
@@ -54,8 +56,8 @@ void py_poll(struct py_loop *loop);
 struct py_event *py_next(struct py_loop *loop);
 struct py_event *py_peek(struct py_loop *loop);
 void py_event_free(struct py_event *event);
-/* Whether it is a request that has expired or was canceled. */
-bool py_event_is_abandoned(const struct py_event *event);
+/* Call it before handing a message to the program. False for a request that has expired or was canceled. */
+bool py_event_claim(struct py_event *event);
 /* Fills the reader's message or status, unless it has one. Returns 0, that status or -WEFT_ETIMEDOUT. */
 int py_reader_peek(struct py_reader *reader);
 

@@ -136,7 +136,7 @@ static struct py_event *await_small(struct fast_path *fast, PyObject *queue, boo
 	while (!(event = first_of(queue)))
 		if (!turn(fast, &end_ns, may_wait))
 			return NULL;
-	return event->status || event->len_bytes > COPY_MAX_BYTES || py_event_is_abandoned(event) ? NULL : event;
+	return event->status || event->len_bytes > COPY_MAX_BYTES || !py_event_claim(event) ? NULL : event;
 }
 
 /* As enter, and borrows the data if it is small. */

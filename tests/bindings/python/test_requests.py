@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Deadlines and cancellation in Python, and who is woken for a message."""
 import asyncio
+import math
 import sys
 
 import pytest
@@ -36,11 +37,51 @@ def test_a_server_sees_deadlines_and_cancellations():
         await asyncio.sleep(0.2)
         assert bytes(await into.receive_async(timeout=PATIENCE)) == b"marker"
 
+        task, request = await ask(b"infinite", math.inf)
+        assert request.time_left is None
+        request.reply()
+        await task
+
         task, request = await ask(b"endless", None)
         assert request.time_left is None
         out.close()
         assert eventually(lambda: cause(request)) == "WEFT_EPEERRESET"
         await asyncio.gather(task, return_exceptions=True)
+
+    with weft.Node("a") as a, weft.Node("b") as b:
+        asyncio.run(run(a.channel("c"), b.channel("c")))
+
+
+def test_only_requests_that_are_awaited_count_against_the_limit():
+    async def run(out, into):
+        def ask(data):
+            return asyncio.create_task(out.request_async("b", data, timeout=3600))
+
+        held = []
+        while True:
+            task = ask(b"held")
+            receipt = asyncio.create_task(into.receive_async())
+            await asyncio.wait([task, receipt], timeout=PATIENCE, return_when=asyncio.FIRST_COMPLETED)
+            if task.done():
+                receipt.cancel()
+                await asyncio.wait([receipt])
+                break
+            held.append(receipt.result())
+            task.cancel()
+        assert len(held) > 900 and task.exception().name == "WEFT_EAGAIN"
+
+        # One call is free from here on, and each canceled request has to give it back.
+        held.pop().close()
+        for _ in range(3):
+            task = ask(b"canceled")
+            await asyncio.sleep(0.05)
+            assert task.cancel()
+            await asyncio.wait([task])
+        task = ask(b"live")
+        await asyncio.sleep(0.05)
+        request = await into.receive_async(timeout=PATIENCE)
+        request.reply(bytes(request))
+        assert await task == b"live"
 
     with weft.Node("a") as a, weft.Node("b") as b:
         asyncio.run(run(a.channel("c"), b.channel("c")))

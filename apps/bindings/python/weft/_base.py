@@ -122,7 +122,7 @@ def options(kind: str, **fields: Any) -> Any:
 def deadline(timeout: float | None) -> int:
     if timeout is None and sys.is_finalizing():
         timeout = LINGER_S
-    return NEVER if timeout is None else min(int(lib.py_now()) + int(max(min(timeout, 1e10), 0) * 1e9), NEVER)
+    return NEVER if timeout is None or timeout >= 1e10 else int(lib.py_now()) + int(max(timeout, 0) * 1e9)
 
 
 def on_release(target: object, function: Callable[..., object], *arguments: object) -> None:

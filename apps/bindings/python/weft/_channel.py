@@ -358,7 +358,7 @@ class Channel(Handle):
 
     def _receive(self) -> Operation[Message]:
         since, queue = 0.0, self._queue
-        while not queue or lib.py_event_is_abandoned(first(queue)):
+        while not queue or not lib.py_event_claim(first(queue)):
             self._check_open()
             if queue:
                 lib.py_event_free(pop(queue))

@@ -734,6 +734,15 @@ defmodule Foundation.ClusterTest do
     assert {:ok, {seen, left, atom}} = Context.with_global_context(context, call)
     assert {seen, "#{atom}"} == {Map.delete(context, "callback"), "made_by_the_server"}
     assert left in 1..60_000
+
+    on(peer, """
+    pid = spawn(fn -> receive do {:"$gen_call", from, _} -> GenServer.reply(from, &String.upcase/1) end end)
+    [:ok, :ok] = [Messages.listen(pid), Discovery.register_service(:function, pid, timeout: 60_000)]
+    """)
+
+    Consensus.start_cluster()
+    assert {:error, error} = Messages.call({:service, :function}, 1, @wait)
+    assert {error.error_type, error.message} == {:unsafe_term, "the call has run, but its reply has a function"}
   end
 
   test "errors are correlated across BEAMs", %{peer: peer} do

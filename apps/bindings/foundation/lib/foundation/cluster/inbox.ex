@@ -38,6 +38,7 @@ defmodule Foundation.Cluster.Inbox do
   def error(:noproc), do: Cluster.error(:not_found, "the receiver has exited, or has not called Messages.listen/1")
   def error(:timeout), do: Cluster.error(:timeout, "the server has not replied in time")
   def error(:exit), do: Cluster.error(:canceled, "the server has exited during the call")
+  def error(:unsafe_reply), do: Cluster.error(:unsafe_term, "the call has run, but its reply has a function")
   def error(_other), do: Cluster.error(:unsafe_term, "the receiver lacks an atom, or has replied with a function")
 
   @doc "Whether the caller of a call may still be waiting. `number` is `nil` if the caller is local."
@@ -164,7 +165,7 @@ defmodule Foundation.Cluster.Inbox do
           Bridge.cast(:answer, [request.number, [binary, names, <<byte_size(names)::32>>]], @bridge)
 
         {:error, _} ->
-          answer(request.number, :unsafe_term, "")
+          answer(request.number, :unsafe_reply, "")
       end
     end)
 
