@@ -153,13 +153,6 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		weft__seeds_rest(&joining->seeds);
 		return;
 	}
-	if (replica->raft)
-		joining->seeds.pauses = 0;
-	else if (!replica->opts.founders && joining->seeds.count &&
-		 weft__seeds_back_off(&joining->seeds, &replica->peers, replica->self.id)) {
-		joining->greet_ns = now_ns + PAUSE_MAX_NS;
-		return;
-	}
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&
 		    (joining->seeds.count || !replica->opts.expects_seeds);
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&

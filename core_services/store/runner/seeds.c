@@ -6,15 +6,9 @@
 
 #include <stdio.h>
 #include <string.h>
-#include <sys/param.h>
-#include <weft/hash.h>
 #include <weft/log.h>
 
 #define ASK_AGAIN_NS UINT64_C(3000000000)
-#define SILENCE_NS UINT64_C(2500000000) /* a little longer than a connect waits */
-#define PAUSE_NS UINT64_C(1000000000)
-#define PAUSE_DOUBLINGS_MAX 4u
-#define SHARES 3u /* of the seeds; after a pause only one share is asked */
 #define WARN_NS UINT64_C(2000000000)
 
 static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
@@ -60,7 +54,6 @@ int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *t
 	weft_sender_close(&seeds->all[seeds->next].probe);
 	weft_sender_close(&seeds->all[seeds->next].own_name);
 	seeds->all[seeds->next] = seed;
-	seeds->heard_ns = seeds->pause_end_ns = seeds->pauses = 0;
 	seeds->next = (seeds->next + 1) % SEEDS_MAX;
 	seeds->count += seeds->count < SEEDS_MAX;
 	return 1;
@@ -91,17 +84,15 @@ static void warn_of_bare_name(struct seed *seed, struct peers *peers)
 			seed->name, seed->name);
 }
 
-static bool sow(struct seeds *seeds, struct peers *peers, unsigned int index)
+static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 {
-	struct seed *seed = &seeds->all[index];
 	const char *answered = seed->probe ? weft_sender_stranger(seed->probe) : NULL;
 	struct peer *peer;
 
 	if (answered) {
 		snprintf(seed->name, sizeof seed->name, "%s", answered);
 		weft_sender_close(&seed->probe);
-		seeds->heard_ns = weft_worker_now(peers->worker);
-		seed->again_ns = seeds->heard_ns + ASK_AGAIN_NS;
+		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS;
 	} else if (seed->probe && weft_sender_status(seed->probe) != -WEFT_EAGAIN) {
 		weft_sender_close(&seed->probe);
 	}
@@ -113,8 +104,6 @@ static bool sow(struct seeds *seeds, struct peers *peers, unsigned int index)
 		return peer->greeted_ns != 0;
 	}
 	warn_of_bare_name(seed, peers);
-	if (peer && !peer->address[0])
-		weft__peer_locate(peer, seed->address);
 	if (peer && answered)
 		weft__peer_locate(peer, seed->address);
 	else if (peer && !seed->nameless)
@@ -124,46 +113,13 @@ static bool sow(struct seeds *seeds, struct peers *peers, unsigned int index)
 	return false;
 }
 
-static bool has_link(const struct peers *peers)
-{
-	WEFT_LIST_FOR_EACH(at, &peers->all)
-		if (PEER_OF(at)->outlets[PEER_TALK].ready)
-			return true;
-	return false;
-}
-
 bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit)
 {
 	unsigned int heard = 0;
-	bool asks_share = seeds->pauses && !has_link(peers);
 
-	for (unsigned int i = 0; i < seeds->count; i++)
-		if (asks_share ? i % SHARES == seeds->share : i < limit)
-			heard += sow(seeds, peers, i);
+	for (unsigned int i = 0; i < seeds->count && i < limit; i++)
+		heard += sow(&seeds->all[i], peers, i);
 	return heard == seeds->count;
-}
-
-/*
- * Hosts that start together can send their seeds more connects than those can answer in time, and then none succeeds. So the pauses
- * are random, and grow.
- */
-bool weft__seeds_back_off(struct seeds *seeds, struct peers *peers, uint64_t salt)
-{
-	uint64_t now_ns = weft_worker_now(peers->worker), span_ns = PAUSE_NS << MIN(seeds->pauses, PAUSE_DOUBLINGS_MAX);
-
-	if (!seeds->heard_ns || has_link(peers) || (seeds->pause_end_ns && now_ns >= seeds->pause_end_ns)) {
-		seeds->heard_ns = now_ns;
-		seeds->pause_end_ns = 0;
-	}
-	if (seeds->pause_end_ns || now_ns < seeds->heard_ns + SILENCE_NS)
-		return seeds->pause_end_ns;
-	seeds->pauses++;
-	seeds->share = (unsigned int)((salt + seeds->pauses) % MIN(SHARES, seeds->count));
-	seeds->pause_end_ns = now_ns + span_ns / 2 + weft_hash_u64(salt + now_ns) % (span_ns / 2);
-	weft__seeds_rest(seeds);
-	WEFT_LIST_FOR_EACH(at, &peers->all)
-		PEER_OF(at)->expires_ns = 0;
-	return true;
 }
 
 void weft__seeds_rest(struct seeds *seeds)

@@ -21,9 +21,6 @@ struct seeds {
 		uint64_t warn_ns;  /* when a bare name that has not answered is reported; 0: never */
 	} all[SEEDS_MAX];
 	unsigned int count, next;
-	uint64_t heard_ns;          /* when a seed last answered, or the last pause ended */
-	uint64_t pause_end_ns;      /* 0: there is no pause */
-	unsigned int pauses, share; /* how many there have been; which share of the seeds is asked */
 };
 
 /* As weft_member_seed; 1: it is new. */
@@ -33,8 +30,6 @@ int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *t
  * member.
  */
 bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit);
-/* Whether a new member should leave its seeds alone for now, because none has answered. salt differs between members. */
-bool weft__seeds_back_off(struct seeds *seeds, struct peers *peers, uint64_t salt);
 /* Stops asking for names. */
 void weft__seeds_rest(struct seeds *seeds);
 
