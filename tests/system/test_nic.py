@@ -6,6 +6,8 @@ import shutil
 
 import pytest
 
+from harness import BUILD
+
 PCI = "0000:3b:00.0"
 
 
@@ -102,6 +104,19 @@ def test_other_obstacles_are_named(network, root):
     assert "has virtual functions" in refusal(host, root)
     put(root / f"etc/weft/nics/{PCI}.json", "{")
     assert "is damaged" in refusal(host, root)
+
+
+def test_names_stay_text(host, root, scratch):
+    for user in "@wheel", "*", "two words", "root\n*":
+        assert "limits.conf cannot name" in refusal(host, root, "--user", user, "eth0")
+    program = shutil.copy(BUILD / "apps/weft/weft", scratch / "weft%h")
+    done = host.run(program, "nic", "setup", "--dry-run", "--root", root, "--user", "root", "eth0", check=False,
+                    env={"LD_LIBRARY_PATH": str(BUILD)})
+    assert done.returncode == 1 and "special in a systemd unit" in done.stderr
+    interfaces = root / "sys/bus/pci/devices" / PCI / "net"
+    (interfaces / "eth0").rename(interfaces / "eth[0]")
+    put(root / "sys/class/net/eth[0]/upper_bond0", "")
+    assert "carries the interface bond0" in refusal(host, root, "eth[0]")
 
 
 def test_a_record_of_version_1_is_read(host, root):

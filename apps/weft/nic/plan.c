@@ -7,6 +7,7 @@
 #include "host/system.h"
 #include "nic/setup.h"
 
+#include <dirent.h>
 #include <glob.h>
 #include <pwd.h>
 #include <stdarg.h>
@@ -152,17 +153,24 @@ static int check_iommu(const struct nic_setup *setup)
 static int check_dependents(const struct nic_setup *setup, const char *interface)
 {
 	char path[PATH_MAX], count[NIC_NAME_BYTES];
-	glob_t found = {0};
+	const struct dirent *entry;
+	DIR *directory;
 	int rc = 0;
 
 	if (*attribute(setup, "sriov_numvfs", count) && strcmp(count, "0") != 0)
 		return weft_set_error(WEFT_EBUSY,
 				      "%s has virtual functions, which need its kernel driver: set one of them up",
 				      setup->pci);
-	if (*interface && glob(nic_path(setup, path, "/sys/class/net/%s/upper_*", interface), 0, NULL, &found) == 0)
-		rc = weft_set_error(WEFT_EBUSY, "%s carries the interface %s: detach that first, or choose another NIC",
-				    interface, basename(found.gl_pathv[0]) + strlen("upper_"));
-	globfree(&found);
+	/* Not with glob, because the name may contain its special characters. */
+	directory = *interface ? opendir(nic_path(setup, path, "/sys/class/net/%s", interface)) : NULL;
+	if (!directory)
+		return 0;
+	while (rc == 0 && (entry = readdir(directory)))
+		if (strncmp(entry->d_name, "upper_", strlen("upper_")) == 0)
+			rc = weft_set_error(WEFT_EBUSY,
+					    "%s carries the interface %s: detach that first, or choose another NIC",
+					    interface, entry->d_name + strlen("upper_"));
+	closedir(directory);
 	return rc;
 }
 
@@ -179,6 +187,22 @@ static int check_binding(const struct nic_setup *setup, json_t **saved)
 				      "using it: unbind it first",
 				      setup->pci, driver);
 	return check_dependents(setup, interface) ?: (*interface ? interface_save(interface, saved) : 0) ?: check_iommu(setup);
+}
+
+/* The user's name goes into limits.conf, and this program's path into a unit that runs as root. */
+static int check_names(const char *user)
+{
+	char program[PATH_MAX] = "";
+
+	if (strpbrk(user, " \t\r\n#:") || strspn(user, "@%*"))
+		return weft_set_error(WEFT_EINVAL,
+				      "limits.conf cannot name the user \"%.64s\": choose another with --user", user);
+	if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 && strpbrk(program, "\"'\\%$\t\r\n"))
+		return weft_set_error(
+			WEFT_EINVAL,
+			"the path %.200s has a character that is special in a systemd unit: install weft elsewhere",
+			program);
+	return 0;
 }
 
 /* ---- the record ---- */
@@ -249,7 +273,8 @@ int nic_plan(struct nic_setup *setup, const char *user, unsigned int huge_pages,
 	const json_t *dpdk = json_object_get(json_object_get(setup->nic, "networks"), "dpdk");
 	bool binds = strncmp(text_field(setup->nic, "driver"), "mlx", 3) != 0;
 	json_t *saved = NULL;
-	int rc = setup->was_recorded ? check_record(setup, user, huge_pages, address) : 0;
+	int rc = setup->was_recorded ? check_record(setup, user, huge_pages, address)
+				     : check_names(user ?: DEFAULT_USER);
 
 	if (rc < 0)
 		return rc;
