@@ -264,11 +264,14 @@ static void report_problem(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 	bool had_problem = device->has_problem;
+	/* A healthy NIC also receives nothing if its peers are down. */
+	bool is_broken = device->failed_resets >= PROBLEM_RESETS || device->watchdog.was_stalled;
 
 	device->has_problem = device->failed_resets >= PROBLEM_RESETS || device->watchdog.resets >= PROBLEM_RESETS;
 	if (device->has_problem)
 		weft_problem_raise(
-			WEFT_PROBLEM_CRITICAL, PROBLEM, net->spec.device, WEFT_NEVER, "%s",
+			is_broken ? WEFT_PROBLEM_CRITICAL : WEFT_PROBLEM_WARNING, PROBLEM, net->spec.device, WEFT_NEVER,
+			"%s",
 			device->failed_resets >= PROBLEM_RESETS
 				? "cannot be reset: check its physical function, or restart the process"
 				: "passes no traffic although it was reset: check the switch and the other hosts");

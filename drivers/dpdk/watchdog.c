@@ -21,9 +21,15 @@ static enum watchdog_verdict judge(const struct watchdog *watchdog)
 	if (watchdog->stalled_checks >= WATCHDOG_STALL_CHECKS << backoff && watchdog->offered_checks >= OFFERED_CHECKS)
 		return WATCHDOG_TX_STALLED;
 	/* A host that has never had a peer is most likely alone. */
-	return watchdog->has_received && watchdog->silent_checks >= WATCHDOG_SILENCE_CHECKS << backoff
+	return watchdog->has_received && watchdog->silent_checks >= WATCHDOG_SILENCE_CHECKS << watchdog->silence_backoff
 		       ? WATCHDOG_RX_SILENT
 		       : WATCHDOG_OK;
+}
+
+static void restart_counts(struct watchdog *watchdog)
+{
+	watchdog->silent_checks = watchdog->sending_checks = watchdog->stalled_checks = watchdog->offered_checks = 0;
+	watchdog->tx_counter = 0;
 }
 
 enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const struct watchdog_sample *sample)
@@ -31,7 +37,11 @@ enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const stru
 	enum watchdog_verdict verdict;
 
 	if (sample->has_received) {
-		*watchdog = (struct watchdog){.has_received = true};
+		restart_counts(watchdog);
+		watchdog->has_received = true;
+		watchdog->resets = 0;
+		if (watchdog->silence_backoff && ++watchdog->traffic_checks >= WATCHDOG_TRAFFIC_CHECKS)
+			watchdog->silence_backoff = 0;
 		return WATCHDOG_OK;
 	}
 	watchdog->sending_checks += sample->has_offered;
@@ -45,7 +55,12 @@ enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const stru
 	}
 	verdict = sample->is_up ? judge(watchdog) : WATCHDOG_OK;
 	if (verdict != WATCHDOG_OK || !sample->is_up)
-		*watchdog = (struct watchdog){.has_received = watchdog->has_received,
-					      .resets = watchdog->resets + (verdict != WATCHDOG_OK)};
+		restart_counts(watchdog);
+	if (verdict != WATCHDOG_OK) {
+		watchdog->resets++;
+		watchdog->was_stalled = verdict == WATCHDOG_TX_STALLED;
+		watchdog->silence_backoff = MIN(watchdog->silence_backoff + 1, WATCHDOG_BACKOFF_MAX);
+		watchdog->traffic_checks = 0;
+	}
 	return verdict;
 }

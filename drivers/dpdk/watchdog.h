@@ -14,7 +14,8 @@
 /* Times count checks, so that a stall of the process is not held against the NIC. */
 #define WATCHDOG_STALL_CHECKS 20u
 #define WATCHDOG_SILENCE_CHECKS 100u
-#define WATCHDOG_BACKOFF_MAX 6u /* doublings of those */
+#define WATCHDOG_BACKOFF_MAX 6u      /* doublings of those */
+#define WATCHDOG_TRAFFIC_CHECKS 100u /* with received frames, which end the backoff for silence */
 #define WATCHDOG_UNKNOWN UINT64_MAX
 
 enum watchdog_verdict { WATCHDOG_OK, WATCHDOG_TX_STALLED, WATCHDOG_RX_SILENT };
@@ -28,6 +29,10 @@ struct watchdog {
 	unsigned int offered_checks; /* those of them with frames to send */
 	uint64_t tx_counter;
 	unsigned int resets; /* since the last frame was received */
+	bool was_stalled;    /* the last of them was for WATCHDOG_TX_STALLED */
+	/* A switch's own frames, such as LLDP, arrive without any peer, so a few frames do not end this backoff. */
+	unsigned int silence_backoff;
+	unsigned int traffic_checks; /* with received frames, since the last reset */
 };
 
 /* What has happened since the previous check. */

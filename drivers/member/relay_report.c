@@ -9,6 +9,7 @@
 
 #include <arpa/inet.h>
 #include <unistd.h>
+#include <weft/log.h>
 #include <weft/problem.h>
 
 #define LASTS_NS UINT64_C(4000000000) /* an idle path repeats its report every one or two seconds */
@@ -47,6 +48,21 @@ static void raise_problem(const struct member_report *report, struct weft__port_
 		RAISE(OWN_HOST, SLOWER "weftd is older than 0.3.0. Upgrade it");
 }
 
+/* weftd's own traffic is light, and nobody need open a firewall for it. So it raises no problem, and logs each cause once. */
+static void log_own_fallback(enum weft__relay_cause cause, struct weft__port_range range)
+{
+	static _Atomic unsigned int logged_causes; /* guards no other data */
+
+	if (atomic_fetch_or_explicit(&logged_causes, 1u << cause, memory_order_relaxed) & 1u << cause)
+		return;
+	weft_log(WEFT_LOG_INFO, "member", "Raft and the overlay use the shared port instead of direct_ports %u-%u: %s",
+		 range.first, range.last,
+		 cause == WEFT__RELAY_BLOCKED    ? "a firewall or NAT drops direct packets"
+		 : cause == WEFT__RELAY_OLD_PEER ? "a peer is older than 0.3.0"
+		 : cause == WEFT__RELAY_NO_PORT  ? "all ports of the range are in use"
+						 : "weftd got no socket");
+}
+
 void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__relay_cause cause,
 				const struct weft_net_address *peer)
 {
@@ -56,8 +72,10 @@ void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__r
 
 	if (!port->line) /* without the member nothing is relayed */
 		return;
-	if (port->line->peer.pid == getpid()) /* weftd's own traffic is light, and nobody need open a firewall for it */
+	if (port->line->peer.pid == getpid()) {
+		log_own_fallback(cause, socket->range);
 		return;
+	}
 	raise_problem(&report, socket->range);
 	(void)weft__member_put(port->line, NULL, (struct member_meta){.kind = MEMBER_REPORT}, &piece, 1);
 	weft__member_turn(port->shm);

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from cluster import ask
+from cluster import ask, succeed
 from harness import eventually
 
 RANGE = "62000-62999"
@@ -111,6 +111,21 @@ def test_a_firewall_costs_no_request_and_the_printed_rule_opens_it(cluster, prog
         pair.await_replies(20)
         firewall(host, "")
         pair.await_direct(1)
+
+
+def test_a_cluster_needs_only_the_shared_port_and_logs_the_fallback(cluster):
+    hosts = cluster.create(3)
+    for host in hosts:
+        firewall(host, "udp dport != 7000 drop")
+        cluster.start(host)
+    cluster.await_ready()
+    for host in hosts:
+        host.member.expect(f"use the shared port instead of direct_ports {RANGE}: a firewall")
+    assert not problems(hosts[0])
+    cluster.kill(hosts[0])
+    succeed(hosts[1], "config", "set", "test/key", "value")
+    assert "value" in succeed(hosts[2], "config", "get", "test/key")
+    assert hosts[1].member.stderr.count("a firewall or NAT") == 1
 
 
 def test_a_range_that_is_taken_or_used_up_is_reported_and_then_used(cluster, program):

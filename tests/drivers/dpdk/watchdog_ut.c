@@ -36,10 +36,12 @@ static void a_nic_that_sends_nothing_is_reset_soon(void)
 	watchdog = (struct watchdog){0};
 	CU_ASSERT_TRUE(checks_until_reset(true, 1, false) < WATCHDOG_STALL_CHECKS + 5);
 	CU_ASSERT_EQUAL(verdict, WATCHDOG_TX_STALLED);
+	CU_ASSERT_TRUE(watchdog.was_stalled);
 }
 
 static void one_that_only_receives_nothing_is_reset_ever_more_rarely(void)
 {
+	watchdog = (struct watchdog){0};
 	receive();
 	for (unsigned int i = 0; i < WATCHDOG_BACKOFF_MAX + 2; i++) {
 		CU_ASSERT_EQUAL(checks_until_reset(true, 10, true),
@@ -48,6 +50,19 @@ static void one_that_only_receives_nothing_is_reset_ever_more_rarely(void)
 	}
 	receive();
 	CU_ASSERT_EQUAL(watchdog.resets, 0);
+}
+
+static void stray_frames_do_not_end_the_backoff_but_traffic_does(void)
+{
+	watchdog = (struct watchdog){0};
+	for (unsigned int i = 0; i < 4; i++) {
+		receive();
+		CU_ASSERT_EQUAL(checks_until_reset(true, 10, true), WATCHDOG_SILENCE_CHECKS << i);
+		CU_ASSERT_FALSE(watchdog.was_stalled);
+	}
+	for (unsigned int i = 0; i < WATCHDOG_TRAFFIC_CHECKS; i++)
+		receive();
+	CU_ASSERT_EQUAL(checks_until_reset(true, 10, true), WATCHDOG_SILENCE_CHECKS);
 }
 
 static void one_that_is_idle_or_down_or_never_had_a_peer_is_left_alone(void)
@@ -65,6 +80,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_nic_that_sends_nothing_is_reset_soon),
 		SUITE_CASE(one_that_only_receives_nothing_is_reset_ever_more_rarely),
+		SUITE_CASE(stray_frames_do_not_end_the_backoff_but_traffic_does),
 		SUITE_CASE(one_that_is_idle_or_down_or_never_had_a_peer_is_left_alone),
 	};
 
