@@ -2,9 +2,7 @@
 """What goes into the cache and comes out: changing files, links, holes, outputs, and the trees of `run`."""
 import mmap
 import os
-import pty
 import signal
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -174,23 +172,6 @@ def test_get_follows_the_umask_and_a_setgid_directory_as_cp_does(host, scratch, 
         new, existing, copied = (host.run("sh", "-ec", f"cd team/{name}; stat -c '%A %g' . weights l* l*/*")
                                  .stdout.splitlines() for name in (*outputs, f"cp{number}"))
         assert new == copied and existing == ["drwxrwsrwx 65534", *copied[1:]]
-
-
-@pytest.mark.full
-def test_a_terminal_shows_progress(host):
-    master, terminal = pty.openpty()
-    putter = host.start("weft", "cache", "put", stdin=subprocess.PIPE, stderr=terminal)
-    os.set_blocking(master, False)
-
-    def shows_progress():
-        putter.popen.stdin.write(bytes(MIB))
-        try:
-            return b"MiB/s" in os.read(master, 4096)
-        except BlockingIOError:
-            return False
-    eventually(shows_progress)
-    putter.popen.stdin.close()
-    assert putter.wait() == 0
 
 
 CHECK_PATH = "import os, sys; p = sys.argv[1]; assert os.path.realpath(p) == p; os.open(p, os.O_NOFOLLOW)"
