@@ -244,7 +244,7 @@ static int run_in_copy(const struct invocation *in, const struct run_content *co
 }
 
 /* Returns an exit status, or an error if the command has not run. Links to this process's descriptors cannot be shared. */
-static int run_copied(struct invocation *in, struct run_content *content, bool may_copy)
+static int run_copied(struct invocation *in, struct run_content *content, bool must_copy)
 {
 	struct shared_tree tree;
 	int rc = open_tree(content, in->no_copy ? content->pid : "", &tree);
@@ -252,7 +252,7 @@ static int run_copied(struct invocation *in, struct run_content *content, bool m
 	if (rc < 0)
 		return rc;
 	if (!shared_tree_is_complete(&tree))
-		rc = may_copy ? fill_tree(in, content, &tree) : -WEFT_EAGAIN;
+		rc = must_copy || !passthrough_is_likely() ? fill_tree(in, content, &tree) : -WEFT_EAGAIN;
 	if (!in->no_copy) /* the parts may be evicted now */
 		weft_cache_directory_close(&content->directory);
 	if (rc == 0)
@@ -282,7 +282,7 @@ static int run_content(struct invocation *in, struct run_content *content)
 
 	if (!uses_path(in) || (in->no_copy && !is_directory))
 		return cluster_status(open_directory(in, content)) ?: run_from_memory(in, content);
-	rc = run_copied(in, content, in->copy || in->no_copy || !passthrough_is_likely());
+	rc = run_copied(in, content, in->copy || in->no_copy);
 	if (rc == -WEFT_EAGAIN && (rc = open_directory(in, content)) == 0 && (rc = run_mounted(in, content)) < 0)
 		rc = run_copied(in, content, true);
 	if (rc >= 0 || is_directory || in->copy)

@@ -22,6 +22,7 @@
 #define LIST "list"
 #define WATCHES "watches" /* a symbolic link whose text is a hash and the path of what was hashed */
 #define WATCHES_BYTES 96
+#define READ_BYTES 32768 /* stdio would read /proc in steps of 1 KiB */
 #define CHANGES (IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_CREATE | IN_DELETE | IN_MOVE)
 #define BATCH_ENTRIES 256
 #define BATCHES_MAX (WEFT_CACHE_DIRECTORY_ENTRIES_MAX / BATCH_ENTRIES + 2)
@@ -132,11 +133,12 @@ static bool describe_watches(const char *path, char text[WATCHES_BYTES])
 {
 	FILE *file = fopen(path, "re");
 	uint64_t hash = 0;
-	char line[256];
+	char line[256], buffer[READ_BYTES];
 	bool is_read;
 
 	if (!file)
 		return false;
+	(void)setvbuf(file, buffer, _IOFBF, sizeof buffer);
 	while (fgets(line, sizeof line, file))
 		hash = weft_hash_u64(hash ^ weft_hash_string(line));
 	is_read = !ferror(file);
