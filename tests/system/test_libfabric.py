@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The Open MPI components and the libfabric provider between real processes, and `weft mpi-env`."""
 import json
+import shlex
 import signal
 import stat
 
@@ -47,6 +48,11 @@ def test_a_killed_rank_ends_the_rank_that_waits_for_it(host, scenes, path):
                      env=local_settings(host, path))
     job.expect("weft-fi: lost")
     job.expect("BTL OFI will now abort" if path else "rank 0 ends the job")
+
+
+def test_the_launcher_reports_the_signal_that_killed_a_rank(host, scenes, path):
+    done = host.run(*mpirun([host, host], scenes, "death"), env=local_settings(host, path), check=False)
+    assert done.returncode == 128 + signal.SIGKILL
 
 
 def test_ranks_without_a_network_are_told_the_fix(network, scenes, path):
@@ -121,6 +127,7 @@ def test_a_rank_with_another_key_is_refused(network, scenes, path):
     script = f'[ "$OMPI_COMM_WORLD_RANK" = 0 ] || export WEFT_KEY_FILE={other}; exec {scenes} 1'
     done = hosts[0].run(*mpirun(hosts, "sh", "-c", script), env=settings(hosts[0], *path), check=False)
     assert done.returncode != 0 and "done" not in done.stdout and "permission denied" in done.stderr
+    assert "all hosts have the same key in /" in done.stderr
 
 
 @pytest.mark.full
@@ -290,6 +297,21 @@ def test_a_job_on_one_host_can_spawn_on_another(network, scenes, path):
     printed = mpi_env(hosts[0], "--mpirun", "--stats", *path).stdout
     done = hosts[0].run(*mpirun(hosts, "-n", 1, scenes, "spawn", options=printed.split()))
     assert done.stdout.count("done") == 2 and counters(done.stderr)["network_peers"] == 2
+
+
+@pytest.mark.parametrize("shell", ['exec {}', pytest.param('eval "exec" {}', marks=pytest.mark.full)])
+def test_every_program_of_an_mpmd_job_gets_the_settings(network, scenes, path, shell):
+    hosts = network.host(), network.host()
+    printed = mpi_env(hosts[0], "--mpirun", "--stats", *path).stdout
+    start = shlex.join(map(str, mpirun(hosts)))
+    command = f"{start} $OPTIONS -x OWN=1 -n 1 {scenes} 1 : -n 1 {scenes} 1"
+    done = hosts[0].run("sh", "-c", shell.format(command), env={"OPTIONS": printed})
+    assert done.stdout.count("done") == 2 and counters(done.stderr)["network_peers"] == 2
+
+
+def test_mpi_env_does_not_claim_that_an_unexamined_mpich_uses_weft(host):
+    note = mpi_env(host, "--mpi=mpich").stderr
+    assert "no MPICH was examined" in note and "ch4:ofi" in note and "MPICH uses weft" not in note
 
 
 def test_finalizing_does_not_sleep(host, scenes, path):

@@ -175,6 +175,11 @@ void wmpi_warn_of_failure(const char *peer, const char *theirs, const char *ours
 		weft_log_print("weft-fi: lost %s%s%s: it exited or stopped answering. To outlast a longer pause or "
 			       "network outage, raise WEFT_PEER_TIMEOUT on all ranks",
 			       peer, *theirs ? " at " : "", theirs);
+	else if (was_reached && cause == -WEFT_EPEERRESET)
+		weft_log_print("weft-fi: lost %s: it exited or was killed", peer);
+	else if (is_remote && cause == -WEFT_EACCES && is_set("WEFT_KEY_FILE"))
+		weft_log_print("weft-fi: cannot reach %s%s%s: %s. Check that all hosts have the same key in %s", peer,
+			       *theirs ? " at " : "", theirs, weft_error_text(cause), getenv("WEFT_KEY_FILE"));
 	else if (was_reached || !*theirs || cause == -WEFT_EACCES)
 		weft_log_print("weft-fi: %s %s%s%s: %s", was_reached ? "lost" : "cannot reach", peer,
 			       *theirs ? " at " : "", theirs, weft_error_text(cause));

@@ -7,7 +7,9 @@
 #include "transport.h"
 
 #include <ompi/runtime/mpiruntime.h>
+#include <time.h>
 #include <weft/hash.h>
+#include <weft/log.h>
 #if OPAL_MAJOR_VERSION >= 5
 #include <opal/mca/pmix/pmix-internal.h>
 #define MODEX_SCOPE PMIX_GLOBAL
@@ -15,6 +17,8 @@
 #include <opal/mca/pmix/pmix.h>
 #define MODEX_SCOPE OPAL_PMIX_GLOBAL
 #endif
+
+#define LAUNCHER_WAIT_S 1u
 
 /* What a rank publishes. */
 struct wompi_address {
@@ -125,6 +129,11 @@ static void set_in_handshake(struct wompi_queue *queue, bool in_handshake)
 static _Noreturn void end_job(const struct wompi_peer *peer, int cause)
 {
 	wmpi_warn_of_failure(peer->name, peer->addresses, wompi.addresses, peer->was_reached, peer->is_remote, cause);
+	if (peer->was_reached && !peer->is_remote) {
+		/* The launcher reports the first exit that it sees, which should be the peer's, with its signal. */
+		weft_log_flush(LAUNCHER_WAIT_S * UINT64_C(1000000000));
+		nanosleep(&(struct timespec){.tv_sec = LAUNCHER_WAIT_S}, NULL);
+	}
 	wompi_abort("it cannot go on without %s", peer->name);
 }
 

@@ -5,6 +5,7 @@
 #include "common/cluster.h"
 #include "common/command.h"
 #include "default_key.h"
+#include "global_variables.h"
 #include "implementation.h"
 
 #include <ctype.h>
@@ -324,6 +325,8 @@ static void explain(const struct mpi_env *env)
 {
 	if (env->mpi.family == MPI_NOT_FOUND)
 		note("no mpirun is on PATH, so these settings are for Open MPI; for MPICH, give --mpi=mpich");
+	else if (env->mpi.family == MPI_MPICH && !*env->mpi.launcher)
+		note("no MPICH was examined. Only one with the device ch4:ofi uses weft; others, such as Debian's, ignore these settings and do not encrypt: to check yours, give --mpi its launcher");
 	else if (env->mpi.family == MPI_MPICH)
 		note(strcmp(env->network, "shm")
 			     ? "MPICH uses weft between hosts, and its own shared memory within a host"
@@ -405,7 +408,7 @@ static void print_word(const char *value)
 }
 
 /* Settings of Open MPI's launcher itself, which -x does not reach. */
-static void print_launcher_options(const struct mpi_env *env)
+static void print_launcher_options(json_t *variables, const struct mpi_env *env)
 {
 	bool prte = env->mpi.release >= MPI_RELEASE(5, 0, 0);
 	const char *limits = launcher_limits(prte ? PRTE_LIMITS : OPAL_LIMITS);
@@ -415,6 +418,7 @@ static void print_launcher_options(const struct mpi_env *env)
 		print_word(limits);
 		putchar('\n');
 	}
+	mpi_print_global_variables(variables, env->mpi.release);
 }
 
 /* MPICH's launcher takes as many descriptors as Open MPI's, but cannot raise its own limit. */
@@ -479,7 +483,7 @@ int command_mpi_env(int argc, char **argv)
 		return flush_output(0);
 	}
 	if (env.mpirun && env.mpi.family != MPI_MPICH)
-		print_launcher_options(&env);
+		print_launcher_options(variables, &env);
 	if (!env.mpirun && env.mpi.family == MPI_MPICH)
 		print_ulimit();
 	json_object_foreach(variables, name, value) {
