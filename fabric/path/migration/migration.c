@@ -43,9 +43,24 @@ static void open_direct_route(struct weft__path *path)
 		socket->driver->arm(socket, true);
 }
 
+/* Nothing is received at a flow's own port, so a peer that has restarted could not answer with a reset. NULL: use the flow. */
+static struct weft_net_route *open_shared_route(struct weft__path *path, const struct weft__path_probe *probe)
+{
+	struct weft_net_port *net = weft__path_port(path)->net;
+	struct weft_net_route *shared;
+
+	if (probe->is_direct || probe->is_reply || !path->has_own_port ||
+	    path->migration.prober.state != WEFT__PROBER_CHECKING ||
+	    net->driver->route_open(net, &path->to, &shared) < 0)
+		return NULL;
+	weft_net_route_from(shared, &path->own);
+	return shared;
+}
+
 static void send_probe(struct weft__path *path, const struct weft__path_probe *probe)
 {
-	struct weft_net_route *route = probe->is_direct ? path->migration.direct : path->migration.relayed;
+	struct weft_net_route *shared = open_shared_route(path, probe);
+	struct weft_net_route *route = probe->is_direct ? path->migration.direct : shared ?: path->migration.relayed;
 	struct weft_net_port *net = probe->is_direct ? weft__path_port(path)->migration.polled
 						     : weft__path_port(path)->net;
 	unsigned char bytes[WEFT__PAYLOAD_LEAST];
@@ -60,6 +75,8 @@ static void send_probe(struct weft__path *path, const struct weft__path_probe *p
 		tx.pieces[0].len_bytes = MAX(MIN(route->payload_max, sizeof bytes), WEFT__KEEPALIVE_BYTES);
 	weft__route_probe_write(path, probe, bytes, tx.pieces[0].len_bytes);
 	(void)net->tx(net, &tx, 1);
+	if (shared)
+		net->driver->route_close(&shared);
 }
 
 /* Acts on what the prober has decided. */
