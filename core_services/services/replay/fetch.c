@@ -271,13 +271,15 @@ static int report_skipped(struct replay_fetch *fetch)
 	const struct replay_place place = fetch->position->place;
 	const struct replay_mark *start = start_in(log, request);
 	uint64_t from = latest ? latest->after.block : 0;
+	bool is_own = request->query.position.recorder == log->id;
 
-	if (request->query.position.recorder == log->id ||
+	if (request->flags & REPLAY_PEER || (is_own && request->query.serial != 1) ||
 	    replay_is_before(weft__fetch_start(log, request).place, place))
 		return 0;
-	if (recording_is_incomplete(log) && (start ? log->downtime_end <= place.block : request->query.last))
+	if (recording_is_incomplete(log) &&
+	    (is_own || start ? log->downtime_end <= place.block : request->query.last || request->query.since_ns))
 		return add_loss(fetch, WEFT_REPLAY_LOSS_DOWNTIME, 0, place);
-	if (start || !request->query.last)
+	if (is_own || start || !request->query.last)
 		return 0;
 	if (log->loss_end > from)
 		return add_loss(fetch, log->loss_reason, 0, place);

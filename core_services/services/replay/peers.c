@@ -177,6 +177,7 @@ static int apply_list(struct recorder_peers *peers, const struct weft_recording_
 		snprintf(peer->host, sizeof peer->host, "%s", info->hosts[i]);
 		rc = peer->reader.requests ? 0 : follow(peers, peer);
 	}
+	peers->last_copies = info->copies;
 	peers->spare_count = info->recorder_count - MIN(info->copies, info->recorder_count);
 	return rc;
 }
@@ -208,32 +209,79 @@ static bool is_host_up(const struct weft_raft_status *status, const char *name)
 	return mirrors->count < mirrors->total; /* those that are left out are well */
 }
 
+/* How many other recorders can acknowledge a message without this one. */
+static uint64_t least_copies(const struct recorder_peers *peers)
+{
+	return MIN(peers->batch->source->log.completion.copies, peers->last_copies) ?: 1;
+}
+
+static bool is_silent(const struct recorder_peer *peer, uint64_t now_ns)
+{
+	return peer->reader.requests && now_ns >= peer->reader.heard_ns + READER_SILENCE_NS;
+}
+
 /* status may be NULL. */
 static bool may_be_partitioned(struct recorder_peers *peers, const struct weft_raft_status *status)
 {
 	uint64_t silent = 0, now_ns = replay_now();
 
 	FOR_EACH_PEER(peer, peers)
-	silent += peer->reader.requests && now_ns >= peer->reader.heard_ns + READER_SILENCE_NS &&
-		  !(status && is_host_up(status, peer->host));
-	return silent >= (peers->batch->source->log.completion.copies ?: 1);
+	silent += is_silent(peer, now_ns) && !(status && is_host_up(status, peer->host));
+	return silent >= least_copies(peers);
 }
 
 /* Silent recorders may be on the other side of a partition, and acknowledge messages, unless the leader hears their hosts. */
 static int check_partition(struct recorder_peers *peers, bool is_current)
 {
 	struct weft_raft_status *status = NULL;
+	uint64_t now_ns = replay_now();
 	bool is_partitioned;
 
 	if (!peers->is_complete || peers->is_disk_failing || !may_be_partitioned(peers, NULL) ||
-	    replay_now() < peers->status_ns)
+	    now_ns < peers->status_ns)
 		return 0;
-	peers->status_ns = replay_now() + STATUS_NS;
+	peers->status_ns = now_ns + STATUS_NS;
 	if (is_current)
 		(void)weft_raft_status(peers->control, peers->status_ns, &status);
 	is_partitioned = may_be_partitioned(peers, status);
+	FOR_EACH_PEER(peer, peers)
+	if (status && is_silent(peer, now_ns) && is_host_up(status, peer->host))
+		peer->absent_ns = now_ns - READER_SILENCE_NS; /* the leader too needs time to notice a partition */
 	weft_raft_status_free(&status);
 	return is_partitioned ? weft__recorder_peers_note_downtime(peers) : 0;
+}
+
+/* A request that does not wait is left alone, or a stream of new replays could keep its reply from ever counting. */
+void weft__recorder_peers_ask_since(struct recorder_peers *peers, uint64_t time_ns)
+{
+	FOR_EACH_PEER(peer, peers)
+	if (peer->reader.requests && peer->reader.request.flags & REPLAY_WAIT && peer->caught_up_ns < time_ns &&
+	    peers->spare_count)
+		weft__reader_ask(&peer->reader, peer->reader.request.query.position, false);
+}
+
+static uint64_t accounted_ns(const struct recorder_peer *peer)
+{
+	return peer->reader.requests ? MAX(peer->caught_up_ns, peer->absent_ns) : UINT64_MAX;
+}
+
+/* An acknowledged message that is not here is with as many others as there are copies, so all but one of those may lag. */
+uint64_t weft__recorder_peers_complete_ns(struct recorder_peers *peers)
+{
+	uint64_t complete_ns = UINT64_MAX;
+
+	if (!peers->is_complete || !peers->spare_count)
+		return UINT64_MAX;
+	FOR_EACH_PEER(peer, peers)
+	{
+		uint64_t lagging = 0;
+
+		FOR_EACH_PEER(other, peers)
+		lagging += accounted_ns(other) <= accounted_ns(peer);
+		if (lagging >= least_copies(peers))
+			complete_ns = MIN(complete_ns, accounted_ns(peer));
+	}
+	return complete_ns;
 }
 
 static int refresh(struct recorder_peers *peers)

@@ -12,6 +12,7 @@ struct recorder_peer {
 	struct replay_mark mark;     /* as of the end of the batch. Recorder 0: the slot is free */
 	struct replay_reader reader; /* open once the configuration lists the peer */
 	uint64_t caught_up_ns;       /* the batch has all that the peer had at this time; 0: not yet */
+	uint64_t absent_ns;          /* it was not recording behind a partition at this time */
 	char host[WEFT_NAME_MAX + 1];
 	/* What it has reported as lost while this recorder catches up. Another may still have that part. */
 	struct peer_loss {
@@ -42,6 +43,7 @@ struct recorder_peers {
 	uint64_t gap_count;       /* the batch's, then */
 	uint64_t refresh_ns;      /* when to read the configuration again */
 	unsigned int copies;      /* 0: the list of recorders may be out of date */
+	unsigned int last_copies; /* in the last list that it has read */
 	unsigned int spare_count; /* how many listed recorders there are beyond the copies */
 	uint64_t status_ns;       /* when it may ask for the hosts' health again */
 	bool is_disk_failing;     /* the owner sets it */
@@ -61,6 +63,10 @@ int weft__recorder_peers_receive(struct recorder_peers *peers, struct recorder_p
 				 const struct weft_topic_message *message);
 int weft__recorder_peers_poll(struct recorder_peers *peers);
 int weft__recorder_peers_add_marks(struct recorder_peers *peers);
+/* Makes sure that each peer is asked for all that it has at that time or later. */
+void weft__recorder_peers_ask_since(struct recorder_peers *peers, uint64_t time_ns);
+/* The time up to which the batch has, or reports as missing, all that publishers have had acknowledged. */
+uint64_t weft__recorder_peers_complete_ns(struct recorder_peers *peers);
 /* Publishers may have gone on without this recorder. Its replays report that until the others have filled the gap. */
 int weft__recorder_peers_note_downtime(struct recorder_peers *peers);
 

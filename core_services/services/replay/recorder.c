@@ -206,6 +206,10 @@ static int step(struct weft_recorder *recorder, uint64_t deadline_ns)
 		for (size_t i = 0; i < WEFT_RECORDERS_MAX; i++)
 			recorder->server.marks[i] = recorder_peer_mark(&recorder->peers.peers[i]);
 	}
+	weft__recorder_peers_ask_since(&recorder->peers, recorder->server.newest_ns);
+	/* The batch is written, unless the disk fails. Then publishers wait, or the replay reports that it is behind. */
+	recorder->server.complete_ns = recorder->retry_ns ? UINT64_MAX
+							  : weft__recorder_peers_complete_ns(&recorder->peers);
 	recorder->has_more = weft__replay_server_poll(&recorder->server, recorder->peers.state == PEERS_FOLLOWING);
 	weft__recording_trim(&source->log, recorder->max_bytes, expired);
 	weft__latest_trim(&source->latest, recording_start(&source->log));

@@ -12,7 +12,7 @@ struct replay_client {
 	struct weft_publisher *replies;
 	struct replay_request request;
 	struct replay_position position; /* how far the log has been searched for it */
-	uint64_t heard_ns;
+	uint64_t began_ns, heard_ns;
 	bool is_pending, is_repeated;
 };
 
@@ -67,6 +67,9 @@ static struct replay_client *open_client(struct replay_server *server, const str
 		send_status(server, &request->query, REPLAY_REFUSED);
 		return NULL;
 	}
+	client->began_ns = replay_now();
+	if (!(request->flags & REPLAY_PEER))
+		server->newest_ns = client->began_ns;
 	weft_list_push_back(&server->clients, &client->link);
 	server->client_count++;
 	return client;
@@ -129,7 +132,10 @@ static void serve(struct replay_server *server, struct replay_client *client)
 	rc = rc ?: weft__fetch(server->source, &client->request, &client->position, out);
 	has_entries = out->len_bytes > empty_bytes;
 	reply.next = client->position;
-	reply.is_at_end = reply.next.place.block == server->source->log.end;
+	/* The first end tells a replay that it has caught up, so it waits until no other recorder can have more. */
+	reply.is_at_end = reply.next.place.block == server->source->log.end &&
+			  (client->request.flags & (REPLAY_PEER | REPLAY_WAIT) ||
+			   client->began_ns <= server->complete_ns);
 	if (rc == 0 && reply.is_at_end)
 		rc = add_marks(server, client);
 	if (rc < 0) {

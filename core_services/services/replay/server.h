@@ -13,7 +13,9 @@ struct replay_server {
 	struct replay_mark marks[WEFT_RECORDERS_MAX]; /* as of the end of the log */
 	struct weft_list clients;
 	unsigned int client_count;
-	uint64_t own_query; /* the id of the recorder's search for its original, which it must not answer */
+	uint64_t newest_ns;   /* when the newest replay began */
+	uint64_t complete_ns; /* the owner sets it: the log has or reports all that was acknowledged by then */
+	uint64_t own_query;   /* the id of the recorder's search for its original, which it must not answer */
 	struct replay_buffer reply;
 	char pattern[WEFT_REPLAY_PATTERN_MAX + 1];
 };
