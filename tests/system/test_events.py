@@ -186,6 +186,7 @@ def test_a_released_file_opens_on_a_full_disk_and_is_migrated_later(host):
     stored = field(query(host, "order.*"), "id")
     assert len(stored) == 2 and host.member.stop() == 0
     start(host)
+    host.member.expect("cannot write events")
     host.run("mount", "-o", "remount,size=16m", disk)
     host.member.expect(f"writes events to {disk} again")
     stored += emit(host, "order.sent"), emit(host, "order.sent")
@@ -222,6 +223,28 @@ def test_a_clock_that_was_wrong_affects_neither_order_nor_queries(host, step):
         host.member.stop(signal.SIGKILL)
         start(host, "--founders", 1, "--event-dir", "events")
     assert len(query(host, "weft.clock.stepped")) == 2
+
+
+@pytest.mark.parametrize("step, is_fixed_while_down", [(86400, False), (-86400, True)])
+def test_a_restart_while_the_clock_is_wrong_affects_neither_order_nor_queries(host, scratch, step, is_fixed_while_down):
+    clock = SteppedClock(host.directory)
+    host.env.update(clock.env(host))
+    of_another_boot = bytes.fromhex((SOURCE / "tests/system/event-clock-v1.hex").read_text())
+    (scratch / "events").mkdir()
+    (scratch / "events/clock").write_bytes(of_another_boot)
+    start(host, "--founders", 1, "--event-dir", "events")
+    saved = (scratch / "events/clock").read_bytes()
+    assert saved != of_another_boot and (saved[:8], len(saved)) == (of_another_boot[:8], len(of_another_boot))
+    emitted = [emit(host, "job")]
+    clock.step(host, step)
+    emitted.append(emit(host, "job"))
+    for seconds in 0 if is_fixed_while_down else step, 0:
+        host.member.stop(signal.SIGKILL)
+        clock.step(host, seconds)
+        start(host, "--founders", 1, "--event-dir", "events")
+        emitted.append(emit(host, "job"))
+        clock.step(host, 0)
+        assert field(query(host, "job"), "id") == field(query(host, "job", "--since", "10m"), "id") == emitted
 
 
 def test_a_subscription_starts_at_the_present_after_the_clock_was_ahead(host):

@@ -1,13 +1,26 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "events/clock.h"
 
+#include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <weft/hash.h>
 
 #define STEP_MIN_NS (1000 * EVENTS_MS)
 #define LASTING_NS (3600000 * EVENTS_MS) /* a clock that has not stepped for so long keeps its events' times */
+
+#define SIGNATURE "WFTCLCK\1" /* the last byte is the version */
+
+struct origin_file {
+	char signature[8];
+	struct event_clock_origin origin;
+	uint64_t checksum;
+};
 
 /* The events in (after, end] whose times were their positions plus offset_ns move by step_ns. */
 struct clock_step {
@@ -44,16 +57,84 @@ static uint64_t field_of(const struct event_record *record, const char *key)
 	return at ? (uint64_t)strtoll(at + strlen(key), NULL, 10) : 0;
 }
 
-void weft__event_clock_init(struct event_clock *clock, struct event_store *store, uint64_t now, uint64_t wall_ns)
+/* Ties the origin to this boot. A time namespace has an uptime of its own. 0: the boot is unknown. */
+static uint64_t checksum(const struct event_clock_origin *origin)
+{
+	int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+	struct stat namespace = {0};
+	char boot[64] = "";
+
+	if (fd < 0)
+		return 0;
+	(void)!read(fd, boot, sizeof boot - 1);
+	close(fd);
+	(void)stat("/proc/self/ns/time", &namespace);
+	return weft_siphash((const uint64_t[2]){weft_hash_string(boot), namespace.st_ino}, origin, sizeof *origin);
+}
+
+static int open_origin(const char *dir, int flags)
+{
+	char path[PATH_MAX];
+
+	if (!dir || snprintf(path, sizeof path, "%s/clock", dir) >= (int)sizeof path)
+		return -1;
+	return open(path, flags | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+}
+
+bool weft__event_clock_load(const char *dir, struct event_clock_origin *out)
+{
+	int fd = open_origin(dir, O_RDONLY);
+	struct origin_file file;
+	bool is_valid = fd >= 0 && read(fd, &file, sizeof file) == sizeof file &&
+			memcmp(file.signature, SIGNATURE, sizeof file.signature) == 0 && file.checksum &&
+			file.checksum == checksum(&file.origin);
+
+	if (fd >= 0)
+		close(fd);
+	if (is_valid)
+		*out = file.origin;
+	return is_valid;
+}
+
+/* Without the file, the next start counts as a boot. The events' own files report a disk that fails. */
+void weft__event_clock_save(const char *dir, const struct event_clock_origin *origin)
+{
+	struct origin_file file = {.origin = *origin, .checksum = checksum(origin)};
+	int fd = open_origin(dir, O_WRONLY | O_CREAT | O_TRUNC);
+
+	if (fd < 0)
+		return;
+	memcpy(file.signature, SIGNATURE, sizeof file.signature);
+	(void)!write(fd, &file, sizeof file);
+	close(fd);
+}
+
+void weft__event_clock_init(struct event_clock *clock, struct event_store *store,
+			    const struct event_clock_origin *origin)
 {
 	struct event_iterator at = weft__event_ring_seek(&store->rings[EVENT_CLASS_WEFT], 0);
 
-	for (; at.record; weft__event_ring_advance(&at))
-		if (strcmp(at.record->text, EVENT_CLOCK_STEPPED) == 0)
-			correct(store, &(struct clock_step){field_of(at.record, "\"after\":"), at.record->position - 1,
-							    field_of(at.record, "\"offset_ns\":"),
-							    field_of(at.record, "\"step_ns\":")});
-	*clock = (struct event_clock){wall_ns - now, now, store->last};
+	*clock = (struct event_clock){origin->offset_ns, origin->start, origin->start};
+	for (; at.record; weft__event_ring_advance(&at)) {
+		struct clock_step step;
+
+		if (strcmp(at.record->text, EVENT_CLOCK_STEPPED) != 0)
+			continue;
+		step = (struct clock_step){field_of(at.record, "\"after\":"), at.record->position - 1,
+					   field_of(at.record, "\"offset_ns\":"), field_of(at.record, "\"step_ns\":")};
+		correct(store, &step);
+		if (at.record->position > origin->start)
+			*clock = (struct event_clock){step.offset_ns + step.step_ns, at.record->position, step.after};
+	}
+}
+
+uint64_t weft__event_clock_newest(const struct event_store *store)
+{
+	uint64_t newest = 0;
+
+	for (int i = 0; i < EVENT_CLASSES; i++)
+		newest = MAX(newest, store->rings[i].last);
+	return newest;
 }
 
 bool weft__event_clock_update(struct event_clock *clock, struct event_store *store, uint64_t now, uint64_t wall_ns,
@@ -63,7 +144,7 @@ bool weft__event_clock_update(struct event_clock *clock, struct event_store *sto
 
 	if (magnitude(step.step_ns) < STEP_MIN_NS)
 		return false;
-	if (now - clock->stepped >= LASTING_NS)
+	if (weft__event_clock_newest(store) >= clock->stepped + LASTING_NS) /* the step may lie long before now */
 		step.after = store->last;
 	correct(store, &step);
 	*clock = (struct event_clock){wall_ns - now, now, step.after};

@@ -17,8 +17,21 @@ struct event_clock {
 	uint64_t unsettled; /* the events after this position follow the next step */
 };
 
-/* For a store that has just been loaded. now is a position, and wall_ns the same moment. */
-void weft__event_clock_init(struct event_clock *clock, struct event_store *store, uint64_t now, uint64_t wall_ns);
+/* How positions began in this boot. It is saved beside the events, so that a restart can tell how the wall clock has stepped. */
+struct event_clock_origin {
+	uint64_t position_offset; /* from the uptime to a position */
+	uint64_t offset_ns;       /* as in struct event_clock */
+	uint64_t start;           /* earlier boots have the positions up to this one */
+};
+
+/* False: dir, which may be NULL, has none of this boot. */
+bool weft__event_clock_load(const char *dir, struct event_clock_origin *out);
+void weft__event_clock_save(const char *dir, const struct event_clock_origin *origin);
+/* For a store that has just been loaded. */
+void weft__event_clock_init(struct event_clock *clock, struct event_store *store,
+			    const struct event_clock_origin *origin);
+/* The position of the newest event, or 0. */
+uint64_t weft__event_clock_newest(const struct event_store *store);
 /* True: the clock has stepped, and data is that of the event to store. */
 bool weft__event_clock_update(struct event_clock *clock, struct event_store *store, uint64_t now, uint64_t wall_ns,
 			      char data[EVENT_CLOCK_DATA_BYTES]);

@@ -267,21 +267,32 @@ static void on_rx(struct weft_rx *rx, void *user)
 static int open_store(struct weft_event_service *service)
 {
 	size_t memory_bytes = service->opts.memory_bytes ?: 64 << 20;
-	uint64_t now_ns = weft__event_wall_ns(), now;
+	struct event_clock_origin origin = {0};
+	bool is_same_boot = weft__event_clock_load(service->opts.dir, &origin);
+	uint64_t now = is_same_boot ? weft__event_uptime_ns() + origin.position_offset : weft__event_wall_ns(), wall_ns;
 	int rc;
 
 	if (memory_bytes < 8 << 20 || memory_bytes > 1 << 30)
 		return weft_set_error(WEFT_EINVAL, "memory_bytes must be 8 MiB to 1 GiB");
 	rc = weft__event_store_init(&service->store, memory_bytes);
-	service->store.last = service->store.restarted = now_ns;
+	service->store.last = service->store.restarted = now;
 	if (rc == 0 && service->opts.dir)
 		rc = weft__event_disk_open(service->opts.dir, &service->store, service->worker, on_written, service,
 					   &service->disk);
-	service->position_offset = MAX(service->store.last, weft__event_wall_ns()) - weft__event_uptime_ns();
-	now = read_clocks(service, &now_ns);
-	if (rc == 0)
-		weft__event_clock_init(&service->clock, &service->store, now, now_ns);
-	return rc;
+	if (rc < 0)
+		return rc;
+	/* Version 0.2 may have written the files meanwhile, with positions from a wall clock that was ahead. */
+	if (!is_same_boot || weft__event_clock_newest(&service->store) > now) {
+		origin.start = service->store.last;
+		service->position_offset = MAX(origin.start, weft__event_wall_ns()) - weft__event_uptime_ns();
+		origin.position_offset = service->position_offset;
+		now = read_clocks(service, &wall_ns);
+		origin.offset_ns = wall_ns - now;
+		weft__event_clock_save(service->opts.dir, &origin);
+	}
+	service->position_offset = origin.position_offset;
+	weft__event_clock_init(&service->clock, &service->store, &origin);
+	return 0;
 }
 
 int weft_event_service_open(struct weft_node *node, struct weft_worker *worker,
