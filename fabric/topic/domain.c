@@ -13,8 +13,8 @@
 #include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
-#include <weft/hash.h>
 #include <weft/os.h>
+#include <weft_internal/saved_recordings.h>
 
 static int check_name(const char *what, const char *name)
 {
@@ -28,7 +28,6 @@ int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topic
 {
 	const char *cluster = weft__local_setting(opts->cluster, "WEFT_CLUSTER", "weft");
 	const char *dir = weft__local_setting(opts->runtime_dir, "WEFT_RUNTIME_DIR", "");
-	char name[2 * WEFT_NAME_MAX + 2];
 	int rc;
 
 	*domain = (struct topic_domain){.fd = -1};
@@ -38,9 +37,7 @@ int weft__topic_domain_init(struct topic_domain *domain, const struct weft_topic
 	if (strlen(dir) >= sizeof domain->dir)
 		return weft_set_error(WEFT_EINVAL, "directory %s is too long for a socket's path", dir);
 	snprintf(domain->dir, sizeof domain->dir, "%s", dir);
-	/* Both names together would not fit into a socket's address. The key is fixed: all versions must agree on the result. */
-	snprintf(name, sizeof name, "%s/%s", cluster, member);
-	domain->id = weft_siphash((const uint64_t[2]){0}, name, strlen(name));
+	domain->id = weft__topic_domain_id(cluster, member);
 	rc = weft__local_users(opts->allowed_uids, opts->allowed_uid_count, &domain->uids, &domain->uid_count);
 	if (rc == 0 && weft__local_find_user_dir(dir, &domain->user_dir)) {
 		/* The bridge forwards between sessions that refuse each other's user. It cannot interpret a container's ids. */

@@ -4,6 +4,9 @@
 #include <stdio.h>
 #include <weft_internal/replay_topics.h>
 
+#define SAVED_LIST_ADVICE \
+	", and a weftd that this user can reach; if the cluster is gone, delete /var/tmp/weft-recordings-*"
+
 /* ---- receipts ---- */
 
 /* A recorder that has restarted or moved may appear twice. */
@@ -216,8 +219,9 @@ void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *st
 	has_recorders = least_covered(core, stream, false, &slowest) != 0;
 	WEFT_ASSERT(slowest);
 	if (part->state == TOPIC_RECORDED && has_timed_out(core, stream, has_recorders)) {
-		weft_log(WEFT_LOG_WARN, "topic", "too few recorders of %s have the messages of topic %s", slowest->name,
-			 stream->topic);
+		weft_log(WEFT_LOG_WARN, "topic", "too few recorders of %s have the messages of topic %s%s",
+			 slowest->name, stream->topic,
+			 core->recordings->source == TOPIC_FROM_FILE ? "; start them" SAVED_LIST_ADVICE : "");
 		set_state(core, stream, TOPIC_RECORDERS_ABSENT);
 	}
 	if (part->state == TOPIC_RECORDERS_ABSENT && part->end < stream->next) {
@@ -243,7 +247,7 @@ bool weft__topic_recording_explain(const struct topic_core *core, const struct t
 			WEFT_ETIMEDOUT,
 			"topic \"%s\": fewer than %u recorders of the recording %s have all messages; start them%s",
 			stream->topic, slowest->copies, slowest->name,
-			core->recordings->source == TOPIC_FROM_FILE ? ", and a weftd that this user can reach" : "");
+			core->recordings->source == TOPIC_FROM_FILE ? SAVED_LIST_ADVICE : "");
 	return slowest;
 }
 

@@ -296,8 +296,12 @@ def test_hosts_leave_one_by_one_and_pass_on_the_key(network):
     weft(h3, "leave")
     assert tls(h1, "ca.key").exists() and succeed(h1, "config", "get", "greeting") == "hello\n"
     assert h1.run("openssl", "crl", "-text", "-in", tls(h1, "ca.crl")).stdout.count("Serial Number") == 3
+    publish = "weft", "pub", "--timeout", "1s", "orders"
+    succeed(h1, "topics", "recordings", "set", "orders", "orders")
+    eventually(lambda: h1.run(*publish, input="1\n", check=False).returncode == 5)
     weft(h1, "leave", "--force")
     assert h1.member.wait() == 0 and not list((h1.directory / "h1").iterdir())
+    h1.run(*publish, input="1\n")
 
 
 @pytest.mark.full

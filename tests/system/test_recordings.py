@@ -197,10 +197,11 @@ def test_a_recorder_that_is_cut_off_reports_that_until_it_has_caught_up(cluster,
     isolated = join(near)
     assert drain(near, "--recorder", isolated.id) == ""
 
-    def replay():
-        return near.run("weft", "sub", "--until-caught-up", "--recorder", isolated.id, "t.>")
+    def replay(*options):
+        return near.run("weft", "sub", "--until-caught-up", "--recorder", isolated.id, *options, "t.>")
     network.block((first, second))
-    eventually(lambda: "cut off" in replay().stderr)
+    for options in (), ("--cursor", "cursor"), ("--cursor", "cursor"), ("--from", "1s"):
+        assert "cut off" in replay(*options).stderr, options
     eventually(lambda: far.run("weft", "pub", "t.a", input="meanwhile\n", check=False).returncode == 0)
     network.block()
     assert "meanwhile" in eventually(lambda: not (done := replay()).stderr and done.stdout)
@@ -252,6 +253,10 @@ def is_refused(host, *wrapper):
     return done.returncode != 0
 
 
+def has_other_users():
+    return os.geteuid() == 0 and "4294967295" in open("/proc/self/uid_map").read()
+
+
 def saved_files(host):
     return set(host.run("find", "/var/tmp", "-name", "weft-recordings-*").stdout.split())
 
@@ -283,15 +288,29 @@ def test_the_saved_recordings_have_a_stable_format_and_only_trusted_owners(clust
     files = eventually(lambda: len(new := saved_files(host) - before) == 2 and new)
     golden = bytes.fromhex((SOURCE / "tests/system/saved-recordings-v1.hex").read_text())
     assert all(host.run("cat", path, text=False).stdout == golden for path in files)
-    if os.geteuid() == 0 and "4294967295" in open("/proc/self/uid_map").read():
+    if has_other_users():
         assert is_refused(host, "setpriv", "--reuid", 65534, "--regid", 65534, "--clear-groups")
     cluster.kill(host)
     for path in files:
         host.run("truncate", "--size", 12, path)
     assert "is damaged" in host.run("weft", "pub", "t.a", input="1\n").stderr
+    if not has_other_users():
+        return
     for path in files:
-        host.run("sh", "-c", f"rm {path}; cat >{path}4242", input=golden, text=False)
-    assert not is_refused(host), "the name is not its owner's"
+        host.run("sh", "-c", f"cat >{path}; chown 33 {path}", input=golden, text=False)
+    assert not is_refused(host), "its owner is not trusted"
+    cluster.start(host)
+    eventually(lambda: len(saved_files(host) - before - files) == 2, "weftd needs no name that is taken")
+
+
+def test_the_recordings_of_a_trial_cluster_end_with_it(host):
+    before = saved_files(host)
+    trial = host.start("weft", "up", "--members", 1)
+    trial.expect("is up")
+    host.run("weft", "topics", "recordings", "set", "orders", "t.>")
+    eventually(lambda: len(saved_files(host) - before) == 2)
+    assert trial.stop() == 0
+    assert saved_files(host) == before and not is_refused(host)
 
 
 def test_a_copy_of_a_recorders_directory_is_refused(cluster, scratch):

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `weft leave`: removes this host or another from the cluster, and revokes its certificate. */
 #include "host/install.h"
+#include "settings.h"
 
 #include <string.h>
+#include <weft_internal/saved_recordings.h>
 
 enum { OPTION_FORCE = 256 };
 
@@ -73,6 +75,20 @@ static int remove_self(const struct install *install, struct enrollment_client *
 	return rc == -ENROLLMENT_EREMOVED ? 0 : rc; /* it has been removed already */
 }
 
+/* Or this host's publishers would keep waiting for the cluster's recorders. Damaged settings must not keep the host from leaving. */
+static int delete_saved_recordings(const struct install *install)
+{
+	struct settings *settings;
+	int rc;
+
+	if (settings_read(install->settings, NULL, &settings) < 0)
+		return weft__saved_recordings_delete("weft", install->name, "");
+	rc = weft__saved_recordings_delete(settings->of[SETTING_CLUSTER].text, install->name,
+					   settings->of[SETTING_RUNTIME_DIR].text ?: "");
+	settings_free(&settings);
+	return rc;
+}
+
 static void report(const struct leave *leave, const char *name)
 {
 	if (leave->install.json)
@@ -101,7 +117,7 @@ int command_leave(int argc, char **argv)
 	if (rc == 0 && leave.name && strcasecmp(leave.name, install->name) != 0)
 		rc = ask_to_remove(&client, leave.name);
 	else if (rc == 0)
-		rc = (leave.is_forced ? 0 : remove_self(install, &client)) ?: install_stop(install) ?: install_remove(install);
+		rc = (leave.is_forced ? 0 : remove_self(install, &client)) ?: install_stop(install) ?: delete_saved_recordings(install) ?: install_remove(install);
 	if (rc == 0)
 		report(&leave, leave.name ?: install->name);
 	return cluster_status(rc);

@@ -14,6 +14,7 @@
 #include <sys/signalfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <weft_internal/saved_recordings.h>
 
 #define STARTING_MAX 16u
 #define START_ANYWAY_MS 100
@@ -244,6 +245,8 @@ static int supervise(struct run *run)
 		}
 		fflush(stdout);
 	}
+	for (unsigned int i = 0; !up->data_dir && i < up->count; i++) /* the recordings have ended with the cluster */
+		(void)weft__saved_recordings_delete(up->cluster, up->members[i].name, getenv("WEFT_RUNTIME_DIR") ?: "");
 	return run->status;
 }
 

@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include <weft_internal/saved_recordings.h>
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include <weft/errors.h>
+
+#define SHARED_DIR "/var/tmp"           /* any user can write there, and it survives a reboot */
+#define SYSTEM_DATA_DIR "/var/lib/weft" /* its owner runs the system's weftd */
+#define PREFIX_BYTES 40
+#define PATH_BYTES SAVED_RECORDINGS_PATH_BYTES
+#define OPEN_FLAGS (O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
+#define INITIAL_NETNS_COOKIE 1
+#ifndef SO_NETNS_COOKIE
+#define SO_NETNS_COOKIE 71
+#endif
+
+/* Abstract sockets reach as far as the network namespace. Only the initial one is the same after a reboot. */
+static uint64_t network_namespace(void)
+{
+	int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	socklen_t len = sizeof(uint64_t);
+	struct stat namespace = {0};
+	uint64_t cookie = 0;
+	char boot[40] = "";
+
+	if (fd >= 0) {
+		(void)getsockopt(fd, SOL_SOCKET, SO_NETNS_COOKIE, &cookie, &len);
+		close(fd);
+	}
+	if (!cookie) /* before Linux 5.14 */
+		return stat("/proc/self/ns/net", &namespace) == 0 ? namespace.st_ino : 0;
+	fd = cookie == INITIAL_NETNS_COOKIE ? -1 : open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
+	if (fd >= 0) {
+		cookie += read(fd, boot, sizeof boot - 1) > 0 ? weft_hash_string(boot) : 0;
+		close(fd);
+	}
+	return cookie;
+}
+
+/* Of the names in the shared directory. Their ends are random, or another user could take a name first. */
+static void shared_prefix(uint64_t domain, const char *dir, char out[PREFIX_BYTES])
+{
+	uint64_t scope = *dir ? weft_siphash((const uint64_t[2]){0}, dir, strlen(dir)) : network_namespace();
+
+	snprintf(out, PREFIX_BYTES, "weft-recordings-%016" PRIx64 "-", domain + scope);
+}
+
+/* A container sees only this one. */
+static void runtime_path(uint64_t domain, const char *dir, char out[PATH_BYTES])
+{
+	snprintf(out, PATH_BYTES, "%s/@%016" PRIx64 "@recordings", dir, domain);
+}
+
+/* The next regular file with that prefix. */
+static bool next_shared(DIR *shared, const char *prefix, char path[PATH_BYTES], struct stat *file)
+{
+	for (const struct dirent *entry; shared && (entry = readdir(shared));) {
+		if (strncmp(entry->d_name, prefix, strlen(prefix)) != 0)
+			continue;
+		snprintf(path, PATH_BYTES, SHARED_DIR "/%s", entry->d_name);
+		if (lstat(path, file) == 0 && S_ISREG(file->st_mode))
+			return true;
+	}
+	return false;
+}
+
+static int failed(const char *verb, const char *path)
+{
+	return weft_set_error(weft_error_from_errno(errno), "cannot %s %s: %s", verb, path, strerror(errno));
+}
+
+static int delete_file(const char *path)
+{
+	return unlink(path) == 0 || errno == ENOENT || errno == EROFS ? 0 : failed("delete", path);
+}
+
+/* Completes the name, which ends with XXXXXX. The file becomes readable for all only when it is whole. */
+static int create(char *path, const void *data, size_t len_bytes)
+{
+	int fd = mkostemp(path, O_CLOEXEC), rc = 0;
+
+	if (fd < 0)
+		return failed("write", path);
+	errno = ENOSPC; /* for a short write */
+	if (write(fd, data, len_bytes) != (ssize_t)len_bytes || fchmod(fd, 0644) < 0) {
+		rc = failed("write", path);
+		unlink(path);
+	}
+	close(fd);
+	return rc;
+}
+
+static int write_shared(const char *prefix, const void *data, size_t len_bytes)
+{
+	char newest[PATH_BYTES], path[PATH_BYTES];
+	struct stat file;
+	DIR *shared;
+	int rc;
+
+	snprintf(newest, sizeof newest, SHARED_DIR "/%sXXXXXX", prefix);
+	rc = len_bytes ? create(newest, data, len_bytes) : 0;
+	shared = rc == 0 ? opendir(SHARED_DIR) : NULL;
+	if (!shared)
+		return rc;
+	while (next_shared(shared, prefix, path, &file))
+		if (file.st_uid == geteuid() && strcmp(path, newest) != 0)
+			rc = delete_file(path) ?: rc;
+	closedir(shared);
+	return rc;
+}
+
+static int write_runtime(const char *path, const void *data, size_t len_bytes)
+{
+	char draft[PATH_BYTES + 8];
+	int rc;
+
+	if (!len_bytes)
+		return delete_file(path);
+	snprintf(draft, sizeof draft, "%s.XXXXXX", path);
+	rc = create(draft, data, len_bytes);
+	if (rc == 0 && rename(draft, path) < 0) {
+		rc = failed("write", path);
+		unlink(draft);
+	}
+	return rc;
+}
+
+int weft__saved_recordings_write(uint64_t domain, const char *dir, const void *data, size_t len_bytes)
+{
+	char prefix[PREFIX_BYTES], path[PATH_BYTES];
+	int rc;
+
+	shared_prefix(domain, dir, prefix);
+	runtime_path(domain, dir, path);
+	rc = write_shared(prefix, data, len_bytes);
+	return (*dir ? write_runtime(path, data, len_bytes) : 0) ?: rc;
+}
+
+/* A member also serves the programs that name none. */
+int weft__saved_recordings_delete(const char *cluster, const char *member, const char *dir)
+{
+	int rc = weft__saved_recordings_write(weft__topic_domain_id(cluster, member), dir, NULL, 0);
+
+	return weft__saved_recordings_write(weft__topic_domain_id(cluster, ""), dir, NULL, 0) ?: rc;
+}
+
+/* Any other user could make publishers fail. */
+static bool is_trusted(const struct stat *file, const uint32_t *uids, unsigned int uid_count)
+{
+	struct stat data_dir;
+
+	for (unsigned int i = 0; i < uid_count; i++)
+		if (uids[i] == file->st_uid)
+			return true;
+	return file->st_uid == 0 || file->st_uid == geteuid() ||
+	       (stat(SYSTEM_DATA_DIR, &data_dir) == 0 && file->st_uid == data_dir.st_uid);
+}
+
+int weft__saved_recordings_open(uint64_t domain, const char *dir, const uint32_t *uids, unsigned int uid_count,
+				char path[PATH_BYTES])
+{
+	char prefix[PREFIX_BYTES], candidate[PATH_BYTES];
+	struct stat file, newest = {.st_mtime = -1};
+	DIR *shared;
+	int fd;
+
+	runtime_path(domain, dir, path);
+	fd = *dir ? open(path, OPEN_FLAGS) : -1;
+	if (fd >= 0 || !(shared = opendir(SHARED_DIR)))
+		return fd;
+	shared_prefix(domain, dir, prefix);
+	while (next_shared(shared, prefix, candidate, &file)) {
+		if (!(file.st_mode & S_IROTH) || file.st_mtime <= newest.st_mtime ||
+		    !is_trusted(&file, uids, uid_count))
+			continue;
+		newest = file;
+		memcpy(path, candidate, PATH_BYTES);
+	}
+	closedir(shared);
+	fd = newest.st_mode ? open(path, OPEN_FLAGS) : -1;
+	if (fd < 0 || (fstat(fd, &file) == 0 && file.st_uid == newest.st_uid))
+		return fd;
+	close(fd); /* it was deleted meanwhile, and another user has taken the name */
+	return -1;
+}
