@@ -249,6 +249,16 @@ static int send_unqueued(struct mesh_queue *queue, const void *data, size_t len_
 	return queue->is_full ? -WEFT_EAGAIN : -WEFT_EUNREACHABLE;
 }
 
+/* A new process can refute the death of one at another address only if the reply reaches it, and the old link may still be up. */
+static bool has_moved(const struct mesh_peer *peer)
+{
+	struct weft_overlay_member member;
+
+	return weft__membership_find(peer->mesh->overlay.membership, peer->id, &member) &&
+	       member.state > WEFT_OVERLAY_SUSPECT && weft__overlay_locate(&peer->mesh->overlay, peer->id, &member) &&
+	       *member.addresses && weft_hash_string(member.addresses) != peer->addresses_hash;
+}
+
 int weft__mesh_peers_send(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
 			  unsigned int iov_count)
 {
@@ -260,6 +270,8 @@ int weft__mesh_peers_send(void *user, uint64_t to, enum weft__overlay_class clas
 	if (!peer)
 		return weft_set_error_static(WEFT_ENOMEM, "no memory for a link of the overlay");
 	queue = &peer->queues[class];
+	if (class == OVERLAY_CONTROL && mesh->rx && queue->sender && has_moved(peer))
+		fail(peer);
 	if (queue->len_bytes >= QUEUE_MAX_BYTES) {
 		queue->is_full = true;
 		return weft_set_error_static(WEFT_EAGAIN, "the queue to a member is full: try again at on_writable");

@@ -36,7 +36,7 @@ struct weft__overlay_io {
 	/*
 	 * Copies one frame for a member in the table, or a seed. The link is opened on demand and closed when unused. Frames of
 	 * one class arrive once and in order, or weft__overlay_link_down follows. -WEFT_EAGAIN: the link's queue for that class
-	 * is full, and weft__overlay_writable follows. Calls nothing in the overlay but weft__overlay_locate.
+	 * is full, and weft__overlay_writable follows. Calls nothing in the overlay but weft__overlay_locate and weft__membership_find.
 	 */
 	int (*send)(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
 		    unsigned int iov_count);

@@ -90,6 +90,37 @@ def test_a_clone_is_refused_and_stays_out_while_the_original_restarts(cluster, n
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("which", ["new mirror", "restarted mirror", "copied mirror", "copied member"])
+def test_a_host_that_returns_after_another_has_taken_its_name_is_told_and_stays_out(cluster, which):
+    first, original = cluster.up(2, voters=1, mirrors=int("mirror" in which))
+    eventually(lambda: ask(original, "status").get("ready"))
+    if "mirror" in which:
+        succeed(first, "config", "get", "-n", "weft", "mirrors/h2")
+    original.member.popen.send_signal(signal.SIGSTOP)
+    if "copied" in which:
+        successor = start_clone(cluster, original)
+    else:
+        cluster.start(successor := cluster.add(*original.options, "--name", original.name))
+    eventually(lambda: ask(successor, "status").get("ready"))
+    subscriber = subscribe(successor, "feed", "--json")
+    await_states([first, successor], {"h1": "alive", "h2": "alive"})
+    logged = len(first.member.stderr)
+    if which == "restarted mirror":
+        cluster.kill(original)
+        cluster.start(original)
+    else:
+        original.member.popen.send_signal(signal.SIGCONT)
+    reason = CLONE if "copied" in which else "another mirror has this name"
+    eventually(lambda: reason in original.run("weft", "status", check=False).stdout)
+    eventually(lambda: not states(original))
+    assert_stays_out(original)
+    await_states([first, successor], {"h1": "alive", "h2": "alive"})
+    first.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
+    eventually(lambda: list(account(subscriber).values()) == [(10, 0)])
+    assert ask(successor, "status")["ready"] and "h2 is alive reason restarted" not in first.member.stderr[logged:]
+
+
+@pytest.mark.full
 def test_a_directory_moves_to_another_host_and_its_old_host_is_then_refused(cluster):
     first, old = cluster.up(2, voters=1)
     cluster.kill(old)
@@ -234,3 +265,18 @@ def test_a_host_with_a_stuck_thread_is_not_ready(cluster, thread, reason):
         eventually(lambda: f"{reason} does not respond" in host.run("weft", "status").stdout)
         assert ask(host, "status")["ready"] is False
     eventually(lambda: ask(host, "status").get("ready"))
+
+
+@pytest.mark.full
+def test_a_member_that_crashes_and_restarts_resets_its_encrypted_paths(cluster):
+    first, second = cluster.up(2, voters=1, security="tls")
+
+    def is_reset():  # a slow restart lets the paths time out first
+        eventually(lambda: ask(second, "status").get("ready"))
+        succeed(first, "ping", "h2", "--count", 3)
+        before = len(first.member.stderr)
+        cluster.restart(second, how=signal.SIGKILL)
+        eventually(lambda: "has lost its link to h2" in first.member.stderr[before:])
+        log = first.member.stderr[before:]
+        return "has reset the path" in log and "does not answer" not in log
+    eventually(is_reset)

@@ -26,9 +26,8 @@ bool admission_check(struct admission *admission, bool has_joined, uint64_t now_
 	struct weft_member *member = admission->member;
 	enum weft_member_admission state = weft_member_admission(member);
 
-	admission->refusal = roster_refuses(member, weft_node_name(weft_member_node(member)))
-				     ? "another mirror has this name: give this one another"
-				     : NULL;
+	admission->refusal = roster_refuses(member, weft_node_name(weft_member_node(member))) ? ROSTER_NAME_IS_TAKEN
+											      : NULL;
 	if (state == WEFT_ADMISSION_REFUSED || admission->refusal) {
 		admission->outage_ns = WEFT_NEVER;
 		save(admission, false);

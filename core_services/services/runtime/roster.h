@@ -8,9 +8,7 @@
 
 #include <jansson.h>
 #include <weft/member.h>
-
-#define ROSTER_NAMESPACE "weft"
-#define ROSTER_MIRRORS_FOLDER "mirrors/"
+#include <weft_internal/roster_keys.h>
 
 /* Gives an object with each listed mirror's address by name, or NULL without memory. */
 json_t *roster_mirrors(const struct weft_member *member);

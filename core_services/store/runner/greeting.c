@@ -5,8 +5,11 @@
  */
 #include "runner/runner.h"
 
+#include <stdio.h>
 #include <string.h>
+#include <weft/config.h>
 #include <weft/problem.h>
+#include <weft_internal/roster_keys.h>
 
 #define CONTACTS_MAX 16
 #define HOLD_NS (3000 * RUNNER_MS)
@@ -130,6 +133,17 @@ void weft__greet(struct replica *replica, struct peer *peer)
 	greet(replica, peer, NULL, NULL);
 }
 
+static bool is_listed_elsewhere(struct replica *replica, const char *name, const char *address)
+{
+	char path[sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX], buffer[2 * RAFT_ADDRESS_MAX];
+	struct weft_config_entry entry;
+
+	snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
+	return weft_member_config_get(WEFT_CONTAINER_OF(replica, struct weft_member, replica), ROSTER_NAMESPACE, path,
+				      buffer, sizeof buffer, &entry) == 0 &&
+	       entry.value.type == WEFT_VALUE_STRING && strcmp(entry.value.string, address) != 0;
+}
+
 /* Any current member can tell a newcomer to be a mirror. It only replies, and keeps no peer: a seed may hear thousands. */
 static bool admit_as_mirror(struct replica *replica, const char *name, const Pb__Greeting *asked, bool has_joined)
 {
@@ -150,6 +164,8 @@ static bool admit_as_mirror(struct replica *replica, const char *name, const Pb_
 							       greeting.membership.data);
 	describe_self(replica, &greeting);
 	greeting.is_answer = greeting.welcome = true;
+	/* A parent takes only one child of a name, so the mirror may never get to read the roster itself. */
+	greeting.is_duplicate = is_listed_elsewhere(replica, name, asked->address);
 	message.greeting = &greeting;
 	weft__post_talk(replica, NULL, &message);
 	return true;
@@ -249,6 +265,21 @@ static void hear_as_new(struct replica *replica, struct peer *peer, const Pb__Pe
 		weft__greet(replica, peer); /* only an answer counts */
 }
 
+/* A mirror that has moved is listed elsewhere too, so it first gets its time to find a parent. */
+static void hear_of_duplicate(struct replica *replica)
+{
+	if (replica->current || (replica->mirroring.is_mirror && weft__mirroring_is_settled(replica)))
+		return;
+	replica->joining.is_duplicate = true;
+	if (replica->mirroring.is_mirror)
+		weft__joining_hindered(replica, ROSTER_NAME_IS_TAKEN);
+	else
+		weft__joining_hindered(
+			replica,
+			"another member is named %s: give this one another name, or end the other and `weft raft remove` it",
+			replica->self.name);
+}
+
 void weft__greeting_receive(struct replica *replica, const char *name, const Pb__PeerMessage *message)
 {
 	const char *misfit = weft__greeting_misfit(replica, message);
@@ -292,13 +323,8 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 		peer->applies = false;
 	if (greeting->membership.len && message->group && replica->raft && own_mirror_threshold(replica))
 		weft__mirroring_start(replica, greeting->membership.data, greeting->membership.len);
-	if (greeting->is_answer && greeting->is_duplicate && !replica->current) {
-		replica->joining.is_duplicate = true;
-		weft__joining_hindered(
-			replica,
-			"another member is named %s: give this one another name, or end the other and `weft raft remove` it",
-			replica->self.name);
-	}
+	if (greeting->is_answer && greeting->is_duplicate)
+		hear_of_duplicate(replica);
 	replica->joining.is_removed |= !replica->current && replica->joining.was_admitted &&
 				       strcmp(greeting->hindrance, RUNNER_REMOVED) == 0;
 	if (greeting->hindrance[0] && !replica->current)

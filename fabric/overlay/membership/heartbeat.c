@@ -143,6 +143,8 @@ bool weft__heartbeat_receive(struct weft__membership *m, struct weft__overlay_fr
 
 	if (!decode(m, frame, &beat))
 		return false;
+	if (is_ack && beat.time_ns >= m->resumed_ns) /* it answers a ping from after the stall */
+		m->stale_until_ns = 0;
 	has_refuted = beat.flags & FLAG_KNOWS && weft__members_refute(m, &beat.receiver);
 	if (m->is_superseded)
 		return true;

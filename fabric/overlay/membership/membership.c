@@ -9,6 +9,9 @@
 #define PROBE_INTERVAL_MAX_NS (60 * OVERLAY_SECOND)
 #define UNPACED_MEMBERS 64
 #define UPDATES_PER_ROUND 5
+#define REPLACEABLE_NS (2 * OVERLAY_SECOND) /* of silence, after which a cluster gives a name to another process */
+#define STALE_NS (OVERLAY_SECOND / 2)       /* for the frames that were queued during a stall */
+#define YIELD_NS (5 * OVERLAY_SECOND)       /* for its owner to learn that it is replaced, and to close it */
 #define STALL_MAX_NS (120 * OVERLAY_SECOND) /* well below the life of a tombstone */
 
 static int add_self(struct weft__membership *m, const struct weft__membership_opts *opts)
@@ -101,6 +104,11 @@ void weft__membership_schedule(struct weft__membership *m, bool is_stale)
 /* After a long stall the table and the queued frames may name members whose tombstones have expired everywhere else. */
 static void check_stall(struct weft__membership *m)
 {
+	if (m->joined_ns && now_of(m) >= m->round_ns + REPLACEABLE_NS) {
+		m->resumed_ns = now_of(m);
+		m->stale_until_ns = now_of(m) + STALE_NS;
+		m->yield_until_ns = now_of(m) + YIELD_NS;
+	}
 	if (now_of(m) < m->round_ns + STALL_MAX_NS)
 		return;
 	m->round_ns = m->deaf_until_ns = now_of(m) + m->interval_ns;
@@ -124,6 +132,8 @@ static void run_round(struct weft__membership *m)
 {
 	bool is_late = now_of(m) - m->round_ns > m->interval_ns / 2;
 
+	if (m->joined_ns && live_count(m) == 1) /* it is cut off */
+		m->yield_until_ns = now_of(m) + YIELD_NS;
 	if (m->is_leaving) {
 		weft__leave_round(m);
 	} else {

@@ -119,7 +119,10 @@ struct weft__membership {
 	uint64_t healing_until_ns; /* death reports wait until then */
 	unsigned int name_conflicts;
 	uint64_t name_conflict_ns, rival_boot_id;
-	uint64_t joined_ns; /* when it first learned of another member */
+	/* After an absence, a successor may have its name. Until the first, it refutes nothing; until the second, no other process. */
+	uint64_t stale_until_ns, yield_until_ns;
+	uint64_t resumed_ns; /* after its last stall */
+	uint64_t joined_ns;  /* when it first learned of another member */
 	bool is_established, is_full;
 
 	struct weft__member_peer **peers; /* sorted by id */

@@ -266,6 +266,9 @@ bool weft__members_refute(struct weft__membership *m, const struct weft__member_
 
 	if (!is_live(&self) || compare(m, record, &self) <= 0 || incarnation > INCARNATION_MAX)
 		return false;
+	if (now_of(m) <
+	    (is_other_process && record->state == WEFT_OVERLAY_ALIVE ? m->yield_until_ns : m->stale_until_ns))
+		return false;
 	if (is_other_process && record->state == WEFT_OVERLAY_ALIVE && loses_name(m, record->boot_id))
 		return false;
 	if (!is_other_process) {

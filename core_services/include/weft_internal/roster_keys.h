@@ -1,0 +1,10 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The configuration has a key for each mirror, which holds the address that has a right to the name. Not installed. */
+#ifndef WEFT_INTERNAL_ROSTER_KEYS_H
+#define WEFT_INTERNAL_ROSTER_KEYS_H
+
+#define ROSTER_NAMESPACE "weft"
+#define ROSTER_MIRRORS_FOLDER "mirrors/"
+#define ROSTER_NAME_IS_TAKEN "another mirror has this name: give this one another"
+
+#endif
