@@ -52,6 +52,8 @@ def test_every_service_enforces_applied_rules_until_they_are_removed(cluster):
     for command in WRITES:
         assert BY_CLUSTER in refusal(edge, "weft", *command), command
         core.run("weft", *command, input="data")
+    assert BY_CLUSTER in refusal(edge, "weft", "pub", "unheard")
+    edge.run("weft", "pub", "metrics.unheard", input="data\n")
     for command in ("pub", "orders"), ("sub", "orders"), ("access", "remove"):
         refusal(edge, "weft", *command)
     publisher.popen.stdin.write(b"late\n")
@@ -139,6 +141,26 @@ def test_a_host_that_does_not_confirm_is_named_and_catches_up(cluster):
     edge.member.popen.send_signal(signal.SIGCONT)
     edge.member.expect("changed the access rules")
     assert BY_CLUSTER in refusal(edge, "weft", "events", "emit", "deploy")
+
+
+def test_a_member_that_the_overlay_has_not_seen_is_named_until_it_is_removed(cluster):
+    core, edge = cluster.up(2, voters=1)
+    for host in edge, core:
+        cluster.kill(host)
+    cluster.start(core)
+    eventually(lambda: core.run("weft", "config", "set", "key", 1, check=False).returncode == 0 and
+               core.run("weft", "members", check=False).returncode == 0, "the restart")
+    done = apply(core, CORE, EDGE, options=["--timeout", "2s", "--json"], check=False)
+    assert done.returncode == 5 and json.loads(done.stdout)["unconfirmed"] == ["h2"]
+    core.run("weft", "raft", "remove", "h2")
+    assert "on 1 host" in apply(core, CORE).stdout
+
+
+def test_a_dead_member_that_is_removed_need_not_confirm(cluster):
+    core, edge = cluster.up(2, voters=1)
+    cluster.kill(edge)
+    core.run("weft", "raft", "remove", "h2")
+    assert "on 1 host" in apply(core, CORE, options=["--timeout", "15s"]).stdout
 
 
 def test_the_saved_rules_of_version_1_open_and_damaged_ones_stop_weftd(cluster):

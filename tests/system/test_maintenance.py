@@ -25,13 +25,31 @@ def test_versions_and_the_safety_of_a_restart_and_a_rollback_are_shown(cluster):
 
     eventually(lambda: "any one host can be restarted now" in succeed(first, "status"), "a safe restart")
     eventually(lambda: status(first)["can_roll_back"], "a safe rollback")
-    first.run("weft", "state", "set", "flag", 1)
-    eventually(lambda: "rollback  to 0.2.0 is not safe on h1: data_dir" in succeed(first, "status"), "a newer format")
 
     cluster.kill(third)
+    eventually(lambda: "may not be safe: no answer from h3\n" in succeed(first, "status"), "an unknown host")
+    assert status(first)["can_roll_back"] is None
+    first.run("weft", "state", "set", "flag", 1)
+    eventually(lambda: "rollback  to 0.2.0 is not safe: h1: data_dir" in succeed(first, "status"), "a newer format")
     eventually(lambda: listed("can_restart") == {"h1": False, "h2": False, "h3": True, "h4": True}, "an unsafe restart")
     assert not status(first)["can_restart"]
     eventually(lambda: "could leave 1 of 3 voters" in succeed(first, "status"), "the reason")
+
+
+def test_a_rollback_is_not_safe_if_another_host_or_a_recording_needs_this_version(cluster):
+    first, second = cluster.up(2, voters=1)
+
+    def expect(obstacle):
+        eventually(lambda: status(first)["rollback_obstacles"] == [obstacle], obstacle)
+        assert status(first)["can_roll_back"] is False
+    cluster.restart(second, "--cache-dir", "cache")
+    eventually(lambda: status(first)["can_roll_back"], "a safe rollback")
+    cluster.restart(second, "--cache-dir-budget", "1GiB")
+    expect("h2: the setting cache_dir_budget is newer")
+    first.run("weft", "cache", "put", "-", "--name", "model", "--copies", 2, "--wait", input="data")
+    eventually(lambda: "h2: cache_dir has an index in a newer format" in status(first)["rollback_obstacles"])
+    first.start("weft", "topics", "record", "orders", "--dir", "log", "--name", "orders")
+    expect("the cluster has named recordings")
 
 
 def test_commands_find_a_runtime_directory_in_run_and_name_any_other(host):

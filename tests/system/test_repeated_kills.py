@@ -40,7 +40,7 @@ def run_and_kill(near, far, tag, wrapper):
 
 
 def census(host, directory):
-    """Memory is in units of 128 KiB, because the history of the store and the events grow up to their limits."""
+    """Memory is in units of 32 KiB, because each round adds some KiB to the log and the events, up to their limits."""
     process = Path(f"/proc/{host.member.popen.pid}")
     eventually(lambda: not succeed(host, "config", "leases", "--json"), "the leases end")
     metrics = succeed(host, "stats", "--prometheus")
@@ -48,7 +48,7 @@ def census(host, directory):
             "sockets": len(host.run("cat", "/proc/net/unix", "/proc/net/udp").stdout.splitlines()),
             "descriptors": len(list((process / "fd").iterdir())),
             "shared mappings": len(re.findall(r" r.-s ", (process / "maps").read_text())),
-            "memory": int(re.search(r"RssAnon:\s+(\d+)", (process / "status").read_text())[1]) // 128,
+            "memory": int(re.search(r"RssAnon:\s+(\d+)", (process / "status").read_text())[1]) // 32,
             "registry": len(succeed(host, "registry", "ls").splitlines()),
             # Problems name the killed programs, but they expire, and their number has a limit.
             "series": len(re.findall(r"^weft_(?!problem)\w+(?<!_bucket)\{", metrics, re.M))}
@@ -63,6 +63,9 @@ def test_nothing_piles_up(cluster, wrapper, tmp_path_factory):
     for host in near, far:
         cluster.start(host)
     cluster.await_ready()
+    # These keep 10 KiB for each series of a program until 5 minutes after its end, which is longer than the test.
+    for policy in "anomaly", "limit":
+        near.run("weft", "config", "set", "-n", "weft", f"adaptive/{policy}", "off")
     counts = []
     for phase in range(3):
         for number in range(ROUNDS):

@@ -20,6 +20,7 @@
 struct access_change {
 	struct cluster cluster;
 	const char *file;
+	char host[WEFT_NAME_MAX + 1];
 	bool needs_file, is_forced;
 	struct weft_yaml text;
 	struct weft_value *rules; /* NULL: they are removed */
@@ -44,7 +45,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 static int check_lock_out(const struct access_change *change)
 {
 	const struct weft_access_request all = {.resource = WEFT_RESOURCE_CONFIG, .name = "*", .is_write = true};
-	const char *host = weft_control_member(change->cluster.control);
+	const char *host = change->host;
 	json_t *answers, *own;
 	bool is_limited;
 
@@ -55,7 +56,7 @@ static int check_lock_out(const struct access_change *change)
 			host);
 	if (!geteuid() || rules_allow_user(change->rules, geteuid(), &all))
 		return 0;
-	answers = hosts_ask(&change->cluster, NULL, true, QUERY_NS);
+	answers = hosts_ask(&change->cluster, NULL, NULL, QUERY_NS);
 	own = json_object_get(answers, host);
 	is_limited = integer_field(own, "uid") != geteuid() &&
 		     rules_bind_users(flag_field(own, "has_rules_file"), change->rules);
@@ -108,25 +109,27 @@ static int store(struct access_change *change)
 	return rc;
 }
 
-/* Adds to confirmed, and gives the names of the other hosts. One that has stopped loads the rules when it starts. */
-static json_t *ask_for_confirmation(const struct access_change *change, json_t *confirmed)
+/* Adds to both, and gives the names of the unconfirmed hosts. One that has stopped loads the rules when it starts. */
+static json_t *ask_for_confirmation(const struct access_change *change, json_t *confirmed, json_t *expected)
 {
 	json_int_t hash = change->rules ? (json_int_t)rules_hash(change->text.text) : 0;
-	json_t *answers = hosts_ask(&change->cluster, NULL, false, QUERY_NS), *hosts = hosts_list(&change->cluster);
+	json_t *answers = hosts_ask(&change->cluster, NULL, expected, QUERY_NS), *hosts = hosts_list(&change->cluster);
 	json_t *others = json_array(), *host;
 	const char *name;
 
 	json_object_foreach(answers, name, host)
 		if (integer_field(host, "rules_hash") == hash)
 			json_object_set(confirmed, name, host);
-	json_object_foreach(hosts, name, host) {
+	json_object_update(expected, hosts);
+	json_object_foreach(expected, name, host) {
 		const char *state = text_field(host, "state");
 
-		if (!json_object_get(confirmed, name) && strcmp(state, "left") != 0)
+		if (!json_object_get(confirmed, name) && strcmp(state, "left") != 0 &&
+		    !hosts_is_removed(&change->cluster, name))
 			json_array_append_new(others, json_string(name));
 	}
-	if (!hosts)
-		json_array_append_new(others, json_string(weft_control_member(change->cluster.control)));
+	if ((!hosts || !answers) && !json_array_size(others))
+		json_array_append_new(others, json_string(change->host));
 	json_decref(answers);
 	json_decref(hosts);
 	return others;
@@ -135,10 +138,10 @@ static json_t *ask_for_confirmation(const struct access_change *change, json_t *
 static int await_hosts(const struct access_change *change)
 {
 	uint64_t deadline_ns = cluster_deadline(&change->cluster);
-	json_t *confirmed = json_object(), *others;
+	json_t *confirmed = json_object(), *expected = json_object(), *others;
 	int status = 0;
 
-	while (json_array_size(others = ask_for_confirmation(change, confirmed)) &&
+	while (json_array_size(others = ask_for_confirmation(change, confirmed, expected)) &&
 	       weft_clock_now(weft_clock_real()) < deadline_ns) {
 		json_decref(others);
 		overlay_pause(&change->cluster, PAUSE_NS);
@@ -155,6 +158,7 @@ static int await_hosts(const struct access_change *change)
 		printf("%s the rules on %zu host%s, at revision %" PRIu64 "\n", change->rules ? "applied" : "removed",
 		       json_object_size(confirmed), json_object_size(confirmed) == 1 ? "" : "s", change->revision);
 	json_decref(confirmed);
+	json_decref(expected);
 	json_decref(others);
 	return status;
 }
@@ -164,6 +168,8 @@ static int run(struct access_change *change)
 	int status = change->file ? cluster_status(access_read_file(change->file, &change->text, &change->rules)) : 0;
 
 	status = status ?: cluster_connect(&change->cluster);
+	if (!status)
+		hosts_own_name(&change->cluster, change->host);
 	if (!status && change->rules && !change->is_forced)
 		status = cluster_status(check_lock_out(change) ?: check_versions(&change->cluster));
 	status = status ?: cluster_status(store(change)) ?: await_hosts(change);

@@ -18,6 +18,7 @@ enum { OPTION_HOST = 0x100 };
 struct access_question {
 	struct cluster cluster;
 	const char *file, *host, *user, *action, *grant;
+	char own_host[WEFT_NAME_MAX + 1];
 	struct weft_access_request request;
 };
 
@@ -69,12 +70,13 @@ static json_t *ask_host(const struct access_question *question)
 	json_t *request = json_pack("{s{ss sI ss sb}}", "check", "host", question->host, "uid",
 				    (json_int_t)question->request.uid, "grant", question->grant, "write",
 				    question->request.is_write);
-	json_t *answers = hosts_ask(&question->cluster, request,
-				    strcmp(question->host, weft_control_member(question->cluster.control)) == 0,
-				    QUERY_NS);
+	const char *own = weft_control_member(question->cluster.control);
+	json_t *missing = own && strcmp(question->host, own) == 0 ? NULL : json_object();
+	json_t *answers = hosts_ask(&question->cluster, request, missing, QUERY_NS);
 	json_t *checks = json_incref(json_object_get(json_object_get(answers, question->host), "checks"));
 
 	json_decref(answers);
+	json_decref(missing);
 	return checks;
 }
 
@@ -158,7 +160,7 @@ int command_access_check(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &question);
 	status = question.file && question.host ? 0 : cluster_connect(&question.cluster);
 	if (!status) {
-		question.host = question.host ?: weft_control_member(question.cluster.control);
+		question.host = question.host ?: hosts_own_name(&question.cluster, question.own_host);
 		checks = question.file ? NULL : ask_host(&question);
 		status = checks ? 0 : cluster_status(evaluate(&question, &checks));
 	}

@@ -4,27 +4,79 @@
 #include "common/hosts.h"
 
 #include <string.h>
+#include <weft_internal/boot_id.h>
 
 #define TIMEOUT_NS UINT64_C(1000000000)
 #define ROLLBACK_VERSION "0.2.0"
 #define REASON_BYTES 160
 
-void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status, struct maintenance *out)
+static void add_obstacles(json_t *obstacles, const char *host, const json_t *answer)
+{
+	json_t *reason;
+	size_t i;
+
+	json_array_foreach(json_object_get(answer, "rollback_obstacles"), i, reason)
+		json_array_append_new(obstacles, json_sprintf("%s: %s", host, json_string_value(reason) ?: "?"));
+}
+
+/* A member that has stopped, or runs no overlay, is not asked, but its files count too. */
+static void check_other_hosts(const struct cluster *cluster, const struct weft_raft_status *status,
+			      struct maintenance *out)
+{
+	const struct weft_raft_mirrors *mirrors = weft_raft_status_mirrors(status);
+	json_t *expected = json_object(), *answers = NULL, *host;
+	const char *name;
+
+	for (unsigned int i = 0; i < status->member_count; i++)
+		json_object_set_new(expected, status->members[i].name, json_true());
+	for (unsigned int i = 0; i < mirrors->count; i++)
+		json_object_set_new(expected, mirrors->members[i].name, json_true());
+	json_object_foreach(out->hosts, name, host)
+		if (strcmp(text_field(host, "state"), "left") != 0)
+			json_object_set_new(expected, name, json_true());
+	if (status->leader[0])
+		answers = hosts_ask(cluster, json_pack("{sb}", "rollback", true), expected, TIMEOUT_NS);
+	json_object_foreach(answers, name, host)
+		add_obstacles(out->obstacles, name, host);
+	json_object_foreach(expected, name, host)
+		if (!json_object_get(answers, name) && strcmp(name, status->name) != 0 &&
+		    strcmp(maintenance_version(out, name) ?: "", WEFT__VERSION_OLD) != 0 &&
+		    !hosts_is_removed(cluster, name))
+			json_array_append_new(out->unchecked, json_string(name));
+	json_decref(answers);
+	json_decref(expected);
+}
+
+void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status, bool has_recordings,
+			 struct maintenance *out)
 {
 	struct cluster hurried = *cluster;
 	json_t *answers;
 
 	hurried.timeout_ns = TIMEOUT_NS;
 	*out = (struct maintenance){.hosts = status->phase == WEFT_MEMBER_JOINING ? NULL : hosts_list(&hurried)};
-	answers = out->hosts ? hosts_ask(cluster, json_pack("{sb}", "rollback", true), true, TIMEOUT_NS) : NULL;
+	answers = out->hosts ? hosts_ask(cluster, json_pack("{sb}", "rollback", true), NULL, TIMEOUT_NS) : NULL;
 	out->own = json_incref(json_object_get(answers, status->name));
 	json_decref(answers);
+	if (!out->own)
+		return;
+	out->obstacles = json_array();
+	out->unchecked = json_array();
+	add_obstacles(out->obstacles, status->name, out->own);
+	if (integer_field(out->own, "rules_hash"))
+		json_array_append_new(out->obstacles, json_string("the cluster has applied access rules"));
+	if (has_recordings)
+		json_array_append_new(out->obstacles, json_string("the cluster has named recordings"));
+	if (!json_array_size(out->obstacles))
+		check_other_hosts(&hurried, status, out);
 }
 
 void maintenance_fini(struct maintenance *maintenance)
 {
 	json_decref(maintenance->hosts);
 	json_decref(maintenance->own);
+	json_decref(maintenance->obstacles);
+	json_decref(maintenance->unchecked);
 }
 
 const char *maintenance_version(const struct maintenance *maintenance, const char *member)
@@ -74,7 +126,8 @@ void maintenance_add_json(const struct maintenance *maintenance, const struct we
 			  bool is_available, json_t *json)
 {
 	static const char *const lists[] = {"members", "mirrors"};
-	json_t *obstacles = json_object_get(maintenance->own, "rollback_obstacles"), *member;
+	json_t *obstacles = maintenance->obstacles, *member;
+	bool is_known = json_array_size(obstacles) || (obstacles && !json_array_size(maintenance->unchecked));
 	char text[REASON_BYTES];
 	const char *risk;
 	size_t i;
@@ -89,29 +142,35 @@ void maintenance_add_json(const struct maintenance *maintenance, const struct we
 		}
 	}
 	risk = restart_risk(status, is_available, NULL, text);
-	json_object_update_new(json, json_pack("{ss? sb ss? so? sO? so}", "version",
-					       maintenance_version(maintenance, status->name), "can_restart", !risk,
-					       "restart_risk", risk, "can_roll_back",
-					       obstacles ? json_boolean(!json_array_size(obstacles)) : NULL,
-					       "rollback_obstacles", obstacles, "rules_not_enforced_by",
-					       hosts_without_rules(maintenance)));
+	json_object_update_new(json,
+			       json_pack("{ss? sb ss? so? sO? sO? so}", "version",
+					 maintenance_version(maintenance, status->name), "can_restart", !risk,
+					 "restart_risk", risk, "can_roll_back",
+					 is_known ? json_boolean(!json_array_size(obstacles)) : NULL,
+					 "rollback_obstacles", obstacles, "rollback_unchecked", maintenance->unchecked,
+					 "rules_not_enforced_by", hosts_without_rules(maintenance)));
+}
+
+static void print_rollback(const struct maintenance *maintenance)
+{
+	printf("rollback  to " ROLLBACK_VERSION " ");
+	if (json_array_size(maintenance->obstacles))
+		printf("is not safe: %s\n", hosts_join(maintenance->obstacles, "; ", (char[1024]){0}, 1024));
+	else if (json_array_size(maintenance->unchecked))
+		printf("may not be safe: no answer from %s\n", HOSTS_TEXT(maintenance->unchecked));
+	else
+		puts("is still safe on every host (not checked: recorders, and sparse files in the cache)");
 }
 
 void maintenance_print(const struct maintenance *maintenance, const struct weft_raft_status *status, bool is_available)
 {
-	json_t *obstacles = json_object_get(maintenance->own, "rollback_obstacles");
 	json_t *older = hosts_without_rules(maintenance);
 	char text[REASON_BYTES];
 	const char *risk = restart_risk(status, is_available, NULL, text);
 
 	printf("restart   %s%s\n", risk ? "not safe: " : "any one host can be restarted now", risk ?: "");
-	if (obstacles) {
-		printf("rollback  to " ROLLBACK_VERSION " is %s on %s",
-		       json_array_size(obstacles) ? "not safe" : "still safe", status->name);
-		for (size_t i = 0; i < json_array_size(obstacles); i++)
-			printf("%s %s", i ? ";" : ":", json_string_value(json_array_get(obstacles, i)) ?: "?");
-		putchar('\n');
-	}
+	if (maintenance->own)
+		print_rollback(maintenance);
 	if (json_array_size(older))
 		printf("access    the cluster's rules are not enforced by %s: upgrade weftd there\n",
 		       HOSTS_TEXT(older));

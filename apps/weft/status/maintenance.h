@@ -12,10 +12,13 @@
 struct maintenance {
 	json_t *hosts; /* from hosts_list, or NULL */
 	json_t *own;   /* this host's answer to the query "host", or NULL */
+	json_t *obstacles,
+		*unchecked; /* why a rollback is not safe, and the hosts that have not said; both NULL if own is */
 };
 
-/* Asks the local weftd. What it does not answer within a second stays unknown. */
-void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status, struct maintenance *out);
+/* Asks the local weftd, and the others unless that rules out a rollback. What is not answered within a second stays unknown. */
+void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status, bool has_recordings,
+			 struct maintenance *out);
 void maintenance_fini(struct maintenance *maintenance);
 /* NULL: unknown. */
 const char *maintenance_version(const struct maintenance *maintenance, const char *member);

@@ -23,13 +23,22 @@ struct verdict {
 	int exit_status;
 };
 
-static int add_failing_recorders(const struct weft_recording_info *info, void *list)
+struct recordings_seen {
+	bool has_any;
+	json_t *failing; /* recorders */
+};
+
+static int note_recording(const struct weft_recording_info *info, void *user)
 {
+	struct recordings_seen *seen = user;
+
+	seen->has_any = true;
 	for (unsigned int i = 0; i < info->recorder_count; i++)
 		if (info->is_disk_failing[i])
-			json_array_append_new(list, json_pack("{so ss ss}", "id",
-							      json_sprintf("%016" PRIx64, info->recorders[i]),
-							      "recording", info->name, "host", info->hosts[i]));
+			json_array_append_new(seen->failing,
+					      json_pack("{so ss ss}", "id",
+							json_sprintf("%016" PRIx64, info->recorders[i]), "recording",
+							info->name, "host", info->hosts[i]));
 	return 0;
 }
 
@@ -250,30 +259,30 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 	struct cluster cluster = {0};
 	struct maintenance maintenance;
 	struct verdict verdict;
-	json_t *recorders;
+	struct recordings_seen seen = {0};
 	int exit_status;
 
 	parse_arguments(&(struct argp){options, cluster_parser, .doc = help}, argc, argv, &cluster);
 	exit_status = cluster_connect(&cluster);
 	if (!exit_status)
 		exit_status = cluster_status(weft_raft_status(cluster.control, cluster_deadline(&cluster), &status));
-	recorders = status ? json_array() : NULL;
+	seen.failing = status ? json_array() : NULL;
 	if (status && status->phase == WEFT_MEMBER_SERVING && status->leader[0]) /* the rules may deny it */
 		(void)weft_recording_list(cluster.control, weft_clock_now(weft_clock_real()) + RECORDINGS_NS,
-					  add_failing_recorders, recorders);
+					  note_recording, &seen);
 	if (status)
-		maintenance_collect(&cluster, status, &maintenance);
+		maintenance_collect(&cluster, status, seen.has_any, &maintenance);
 	cluster_disconnect(&cluster);
 	if (!status)
 		return exit_status;
-	verdict = judge(status, recorders);
+	verdict = judge(status, seen.failing);
 	if (cluster.json)
 		print_json(status, &verdict, &maintenance);
 	else
 		print_text(status, &verdict, &maintenance, in_full);
 	maintenance_fini(&maintenance);
 	weft_raft_status_free(&status);
-	json_decref(recorders);
+	json_decref(seen.failing);
 	return verdict.exit_status;
 }
 

@@ -11,8 +11,7 @@
 #include <jansson.h>
 #include <weft/member.h>
 
-#define ACCESS_REMOVED_FOLDER "access/removed/" /* a key for each host */
-#define ACCESS_ALIASES_PATH "access/aliases"    /* a JSON object: the names that problems hide, by alias */
+#define ACCESS_ALIASES_PATH "access/aliases" /* a JSON object: the names that problems hide, by alias */
 #define ACCESS_VALUE_MAX_BYTES (1u << 20)
 
 /* Gives an object whose keys are the removed hosts, or NULL. Thread: the runner. */

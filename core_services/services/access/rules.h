@@ -13,6 +13,7 @@
 #define ACCESS_NAMESPACE "weft"
 #define ACCESS_APPLIED_PATH "access/rules"      /* the text that `weft access apply` has stored */
 #define ACCESS_RULES_PATH "access/certificates" /* the text of a rules file with only certificate rules */
+#define ACCESS_REMOVED_FOLDER "access/removed/" /* a key for each host */
 
 /* The rules of one host. A request needs a grant from its file, and from the stored rules as far as they apply. */
 struct rule_sets {

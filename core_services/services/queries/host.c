@@ -5,14 +5,17 @@
  *     rules_hash, has_rules_file   the applied rules that it enforces (0: none), and whether it has a file too
  *     uid                          weftd's user
  *     checks                       for {"check": {"host", "uid", "grant", "write"}}, from that host: see rules_explain
- *     rollback_obstacles           for {"rollback": true}: why version 0.2.0 must not replace this weftd
+ *     rollback_obstacles           for {"rollback": true}: which of this host's files and settings version 0.2.0 refuses
  */
 #include "queries/host.h"
 
 #include "access/access.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <fnmatch.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <weft_internal/query.h>
 
@@ -20,7 +23,7 @@
 static bool has_append_log(const char *path)
 {
 	DIR *dir = path ? opendir(path) : NULL;
-	bool is_found = false;
+	bool is_found = path && !dir && errno != ENOENT; /* what cannot be read is not called safe */
 
 	for (const struct dirent *entry; dir && !is_found && (entry = readdir(dir));)
 		is_found = fnmatch("*.seal", entry->d_name, 0) == 0;
@@ -29,7 +32,25 @@ static bool has_append_log(const char *path)
 	return is_found;
 }
 
-static json_t *rollback_obstacles(const struct host_query *host, bool has_applied_rules)
+/* Version 0.2.0 reads only version 1, which fabric/cache/holder/disk_index.c writes while that suffices. */
+static bool has_newer_cache_index(const char *dir)
+{
+	char path[PATH_MAX], line[32];
+	bool is_newer;
+	FILE *file;
+
+	if (!dir)
+		return false;
+	snprintf(path, sizeof path, "%s/weft-cache.index", dir);
+	file = fopen(path, "re");
+	if (!file)
+		return errno != ENOENT;
+	is_newer = !fgets(line, sizeof line, file) || strcmp(line, "weft cache index 1\n") != 0;
+	fclose(file);
+	return is_newer;
+}
+
+static json_t *rollback_obstacles(const struct host_query_sources *host)
 {
 	json_t *obstacles = json_array();
 
@@ -37,8 +58,10 @@ static json_t *rollback_obstacles(const struct host_query *host, bool has_applie
 		json_array_append_new(obstacles, json_string("data_dir has replicated data in a newer format"));
 	if (has_append_log(host->event_dir))
 		json_array_append_new(obstacles, json_string("event_dir has events in a newer format"));
-	if (has_applied_rules)
-		json_array_append_new(obstacles, json_string("it would not enforce the cluster's access rules"));
+	if (has_newer_cache_index(host->cache_dir))
+		json_array_append_new(obstacles, json_string("cache_dir has an index in a newer format"));
+	if (host->newer_setting)
+		json_array_append_new(obstacles, json_sprintf("the setting %s is newer", host->newer_setting));
 	return obstacles;
 }
 
@@ -60,19 +83,17 @@ static json_t *explain(const struct access *access, json_t *check)
 
 static json_t *answer(const json_t *request, void *user)
 {
-	const struct host_query *host = user;
+	const struct host_query_sources *host = user;
 	struct access *access = host->access;
-	uint64_t hash;
 	json_t *own;
 
 	pthread_mutex_lock(&access->lock);
-	hash = access->enforced_hash;
-	own = json_pack("{sI sb sI so*}", "rules_hash", (json_int_t)hash, "has_rules_file", access->sets.file != NULL,
-			"uid", (json_int_t)access->own_uid, "checks",
+	own = json_pack("{sI sb sI so*}", "rules_hash", (json_int_t)access->enforced_hash, "has_rules_file",
+			access->sets.file != NULL, "uid", (json_int_t)access->own_uid, "checks",
 			explain(access, json_object_get(request, "check")));
 	pthread_mutex_unlock(&access->lock);
 	if (json_is_true(json_object_get(request, "rollback")))
-		json_object_set_new(own, "rollback_obstacles", rollback_obstacles(host, hash != 0));
+		json_object_set_new(own, "rollback_obstacles", rollback_obstacles(host));
 	return json_pack("{so}", access->member, own);
 }
 
@@ -86,7 +107,7 @@ static json_t *merge(const json_t *request, json_t *answers, void *user)
 	return merged;
 }
 
-void host_query_add(struct queries *queries, struct host_query *host)
+void host_query_add(struct queries *queries, struct host_query_sources *host)
 {
 	queries_add_kind(queries, &(struct query_kind){.name = "host",
 						       .answer = answer,

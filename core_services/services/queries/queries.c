@@ -5,13 +5,25 @@
 #include "queries/host.h"
 #include "runtime/service.h"
 
+#include <string.h>
 #include <weft_internal/overview.h>
 #include <weft_internal/query.h>
 
 struct query_kinds {
 	struct host_summary summary;
-	struct host_query host;
+	struct host_query_sources host;
 };
+
+static const char *newer_setting(const struct settings *settings)
+{
+	static const enum setting_id ids[] = {SETTING_ENROLLMENT, SETTING_CERTIFICATE_LIFETIME, SETTING_DIRECT_PORTS,
+					      SETTING_CACHE_DIR_BUDGET};
+
+	for (size_t i = 0; i < sizeof ids / sizeof *ids; i++)
+		if (strcmp(settings->of[ids[i]].origin, "default") != 0)
+			return setting_table[ids[i]].key;
+	return NULL;
+}
 
 static int init_queries(struct weftd_service *service)
 {
@@ -26,8 +38,10 @@ static int init_queries(struct weftd_service *service)
 		return rc;
 	}
 	summary_query_add(context->queries, &kinds->summary, name);
-	kinds->host = (struct host_query){setup->member.authorize_user, setup->member.data_dir,
-					  setup->settings->of[SETTING_EVENT_DIR].text};
+	kinds->host = (struct host_query_sources){setup->member.authorize_user, setup->member.data_dir,
+						  setup->settings->of[SETTING_EVENT_DIR].text,
+						  setup->settings->of[SETTING_CACHE_DIR].text,
+						  newer_setting(setup->settings)};
 	host_query_add(context->queries, &kinds->host);
 	return 0;
 }

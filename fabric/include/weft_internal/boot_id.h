@@ -2,7 +2,7 @@
 /*
  * A member's boot id also carries its version, because every release relays the id unchanged and refuses a longer member record.
  * From the top: 32 random bits, a 16-bit checksum, and the version (major 4 bits, minor 7, patch 5). The ids of 0.2.0 and earlier
- * are all random, so one in 65,536 of them passes for a version: use it to inform, not to choose a protocol.
+ * are all random, so one in 500,000 of them passes for a version: use it to inform, not to choose a protocol.
  */
 #ifndef WEFT_INTERNAL_BOOT_ID_H
 #define WEFT_INTERNAL_BOOT_ID_H
@@ -36,7 +36,7 @@ static inline const char *weft__boot_id_version(uint64_t boot_id, uint64_t membe
 {
 	unsigned int version = boot_id & 0xffff;
 
-	if (boot_id != weft__boot_id_with_checksum(boot_id, member_id))
+	if (version >> 12 > WEFT_VERSION_MAJOR + 1 || boot_id != weft__boot_id_with_checksum(boot_id, member_id))
 		return WEFT__VERSION_OLD;
 	snprintf(text, WEFT__VERSION_TEXT_BYTES, "%u.%u.%u", version >> 12, version >> 5 & 127, version & 31);
 	return text;
