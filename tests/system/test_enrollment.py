@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`weft init`, `join`, `token` and `leave` with --dir. tests/packages runs them under systemd."""
+import base64
 import json
 import re
 import shlex
@@ -169,6 +170,7 @@ def test_running_a_command_again_changes_nothing(network):
     token, before = re.search(r"weft join (\S+)", printed)[1], contents(h1)
     assert f"weftd --config {h1.directory}/h1/weftd.yaml" in printed
     assert answer(h1, "init")["token"] == token
+    assert "no effect" in weft(h1, "init", "--cluster", "other").stderr
     assert "not running" in refusal(h2, "join", token, "--timeout", "100ms", exit_status=5)
     start(h1)
     weft(h2, "join", token)
@@ -214,6 +216,64 @@ def test_only_voters_have_the_key_and_manage_the_cluster(network):
     weft(mirror, "leave")
     assert mirror.member.wait() == 0
     weft(mirror, "join", token)
+
+
+def test_a_host_cannot_give_itself_a_vote_or_a_token(network):
+    voters, token = three_voters(network)
+    learner, mirror = join(network, token, "--role", "voter"), join(network, token, "--role", "mirror")
+    h1, hosts = voters[0], [*voters, learner, mirror]
+    await_states([h1], all_alive(hosts))
+    for host in learner, mirror:
+        succeed(host, "config", "set", "greeting", "hello")
+        for command in ("add", host.name, "--role", "voter"), ("add", "h2", "--role", "learner"), ("remove", "h2"):
+            assert "is not a voter" in host.run("weft", "raft", *command, check=False).stderr
+        assert host.run("weft", "config", "set", "-n", "weft.enrollment", "tokens/x", "y", "--timeout", "1s",
+                        check=False).returncode
+    assert "tokens/x" not in succeed(h1, "config", "ls", "-n", "weft.enrollment", "tokens/")
+    await_key_holders(hosts, voters)
+
+    succeed(voters[1], "raft", "add", learner.name, "--role", "voter")
+    eventually(tls(learner, "ca.key").exists)
+
+
+@pytest.mark.full
+def test_a_core_dump_of_a_voter_lacks_the_key(network):
+    hosts, _ = three_voters(network)
+    lines = tls(hosts[0], "ca.key").read_text().splitlines()[1:-1]
+    scalar = base64.b64decode("".join(lines))[36:68]
+    for host in hosts[:2]:  # one has sent the key, and one has received it
+        host.run("gcore", "-o", host.name, str(host.member.pid))
+        core = (host.directory / f"{host.name}.{host.member.pid}").read_bytes()
+        assert not any(secret in core for secret in [scalar, scalar[::-1], lines[1].encode()])
+
+
+def test_leaving_deletes_only_what_it_may_and_can_be_repeated(network):
+    h1, token = init(network)
+    h2 = network.host()
+    data = h2.directory / "h2/data"
+    data.mkdir(parents=True)
+    for name in "results.csv", ".git":
+        (data / name).touch()
+        for command in ["init"], ["join", token]:
+            assert "is not empty" in refusal(h2, *command, exit_status=4)
+        (data / name).unlink()
+
+    weft(h2, "join", token)
+    start(h2)
+    h2.await_cluster()
+    h2.member.kill()
+    assert "not stopped cleanly" in refusal(h2, "leave")
+    start(h2)
+    h2.await_cluster()
+
+    stuck = data / "stuck"
+    stuck.mkdir()
+    h2.run("sh", "-ec", f"mount -t tmpfs none {stuck}; touch {stuck}/tls; mount -o remount,ro {stuck}")
+    assert "cannot empty" in refusal(h2, "leave")
+    assert tls(h2, "tls.crt").exists() and enrolled(h1) == 1
+    h2.run("umount", stuck)
+    weft(h2, "leave")
+    assert not data.exists()
 
 
 CLIENT = """
@@ -277,6 +337,32 @@ def test_failed_attempts_are_limited_by_address(network):
                       "print('connected', flush=True); time.sleep(100)")
     silent.expect("connected")
     weft(h3, "join", token)
+
+
+SILENT = """
+import select, socket, sys, time
+def connect(source):
+    return socket.create_connection((sys.argv[1], 7000), source_address=(f"127.0.0.{source}", 0))
+def is_closed(connection, seconds):
+    return bool(select.select([connection], [], [], seconds)[0])
+began = time.monotonic()
+held = [connect(2) for _ in range(8)]
+assert is_closed(connect(2), 60) and not any(is_closed(each, 0) for each in held), "8 from one address"
+held += [connect(source) for source in range(3, 10) for _ in range(8)]
+waiting = connect(10)
+waiting.sendall(b"this is not TLS")
+assert is_closed(waiting, 60) and time.monotonic() - began >= 10, "64 in all, for 10 s"
+assert all(is_closed(each, 60) for each in held)
+"""
+
+
+@pytest.mark.full
+def test_connections_are_limited_in_number_and_time(network):
+    h1, token = init(network)
+    weft(h1, "token", "ls")
+    h1.run("python3", "-c", SILENT, h1.address)
+    h1.member.expect("sent no request in time")
+    weft(network.host(), "join", token)
 
 
 def test_hosts_leave_one_by_one_and_pass_on_the_key(network):

@@ -18,6 +18,7 @@
 #define SYSTEM_SETTINGS "/etc/weft/weftd.yaml"
 #define SYSTEM_DATA_DIR "/var/lib/weft"
 #define SYSTEM_USER "weft"
+#define STORE_IDENTITY_FILE "identity" /* `weft restore` writes it last */
 #define SECOND_NS UINT64_C(1000000000)
 #define STOP_POLL_US 20000
 #define STOP_POLLS 30000 /* ten minutes, as in the unit */
@@ -149,13 +150,15 @@ int install_open_member(struct install *install, struct enrollment_client *clien
 
 /* ---- writing them ---- */
 
-static bool has_entries(const char *path)
+/* Programs may leave hidden files in the system's data directory, which is the home of weftd's user. */
+static bool has_entries(const char *path, bool counts_hidden)
 {
 	DIR *directory = opendir(path);
 	bool has_any = false;
 
 	for (const struct dirent *entry; directory && (entry = readdir(directory));)
-		has_any |= *entry->d_name != '.' && strcmp(entry->d_name, "tls") != 0 &&
+		has_any |= (counts_hidden || *entry->d_name != '.') && strcmp(entry->d_name, ".") != 0 &&
+			   strcmp(entry->d_name, "..") != 0 && strcmp(entry->d_name, "tls") != 0 &&
 			   strcmp(entry->d_name, "lost+found") != 0;
 	if (directory)
 		closedir(directory);
@@ -174,9 +177,11 @@ int install_check_unused(struct install *install, bool may_have_data)
 		return weft_set_error(WEFT_EEXIST,
 				      "%s exists, so this host is set up by hand: move it away to start afresh",
 				      install->settings);
-	if ((!may_have_data && has_entries(install->data_dir)) ||
-	    (has_entries(install->tls_dir) && !file_exists(install->tls_dir, SERVERS_FILE)))
-		return weft_set_error(WEFT_EEXIST, "%s has the files of another member: move them away to start afresh",
+	/* `weft leave` would delete whatever is there now. */
+	if ((!(may_have_data && file_exists(install->data_dir, STORE_IDENTITY_FILE)) &&
+	     has_entries(install->data_dir, install->dir)) ||
+	    (has_entries(install->tls_dir, true) && !file_exists(install->tls_dir, SERVERS_FILE)))
+		return weft_set_error(WEFT_EEXIST, "%s is not empty: move its files away to start afresh",
 				      install->data_dir);
 	if (!install->dir && access("/run/systemd/system", F_OK) < 0)
 		return weft_set_error(WEFT_ENODEV, "systemd is not running: use --dir");
@@ -194,14 +199,32 @@ static int remove_entry(const char *path, const struct stat *status, int type, s
 	return remove(path) < 0 && errno != EBUSY ? -1 : 0; /* a mount point stays */
 }
 
-static int empty_directory(const char *path)
+/* nftw starts at "DIRECTORY/.", so the TLS directory is on level 1. */
+static int remove_data_entry(const char *path, const struct stat *status, int type, struct FTW *place)
+{
+	const char *top = path + place->base;
+
+	for (int level = place->level; level > 1; level--)
+		for (top--; top[-1] != '/'; top--)
+			;
+	return strcspn(top, "/") == strlen("tls") && strncmp(top, "tls", strlen("tls")) == 0
+		       ? 0
+		       : remove_entry(path, status, type, place);
+}
+
+static int remove_entries(const char *path, int (*visit)(const char *, const struct stat *, int, struct FTW *))
 {
 	char inside[PATH_MAX];
 
 	/* The directory itself may be a link. */
-	return nftw(file_path(path, ".", inside), remove_entry, 16, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT
+	return nftw(file_path(path, ".", inside), visit, 16, FTW_DEPTH | FTW_PHYS) != 0 && errno != ENOENT
 		       ? file_error("empty", path)
 		       : 0;
+}
+
+static int empty_directory(const char *path)
+{
+	return remove_entries(path, remove_entry);
 }
 
 int install_begin(struct install *install, const struct servers *servers)
@@ -277,10 +300,15 @@ void install_undo(const struct install *install)
 	weft_set_error(WEFT_EIO, "%s", message);
 }
 
+/* The certificate goes after the data and the CA's key, so that the command can be repeated if it fails halfway. */
 int install_remove(const struct install *install)
 {
-	int rc = remove_settings(install) ?: act_as_owner(install, true) ?: empty_directory(install->data_dir);
+	char path[PATH_MAX];
+	int rc = remove_settings(install) ?: act_as_owner(install, true) ?: remove_entries(install->data_dir, remove_data_entry);
 
+	if (rc == 0 && unlink(file_path(install->tls_dir, CA_KEY_FILE, path)) < 0 && errno != ENOENT)
+		rc = file_error("remove", path);
+	rc = rc ?: empty_directory(install->data_dir);
 	if (rc == 0 && install->dir)
 		rmdir(install->data_dir);
 	return rc;

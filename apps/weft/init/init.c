@@ -10,6 +10,8 @@
 #define CLUSTER_NAME_MAX 32
 #define FIRST_LIFETIME_S (90 * WEFT__DAY_S) /* weftd renews it if its settings say less */
 
+static const char default_cluster[] = "weft";
+
 struct init {
 	struct install install;
 	const char *cluster;
@@ -114,8 +116,9 @@ static int find_token(const struct install *install, struct token *out)
 	return rc;
 }
 
-static int keep_cluster(const struct install *install)
+static int keep_cluster(const struct init *init)
 {
+	const struct install *install = &init->install;
 	struct token token;
 	int rc = install_start(install);
 	bool has_token = rc == 0 && find_token(install, &token) == 0;
@@ -124,6 +127,10 @@ static int keep_cluster(const struct install *install)
 		return rc;
 	if (!has_token)
 		fprintf(stderr, "weft init: there is no new token: %s\n", weft_last_error());
+	if (init->cluster != default_cluster || install->nic || install->address || install->port)
+		fprintf(stderr,
+			"weft init: --cluster, --nic, --address and --port have no effect now: %s stays as it is\n",
+			install->settings);
 	install_report(install, "is a member of a cluster already.", has_token ? &token : NULL, true);
 	return 0;
 }
@@ -133,10 +140,10 @@ int command_init(int argc, char **argv)
 	static const struct argp argp = {
 		options, parse,
 		.doc = "Makes this host the first of a new encrypted cluster, and prints a token for `weft join`." INSTALL_EXIT_STATUS};
-	struct init init = {.cluster = "weft"};
+	struct init init = {.cluster = default_cluster};
 
 	parse_arguments(&argp, argc, argv, &init);
 	return cluster_status(install_open(&init.install)
-				      ?: init.install.is_member ? keep_cluster(&init.install)
+				      ?: init.install.is_member ? keep_cluster(&init)
 								: create_cluster(&init));
 }

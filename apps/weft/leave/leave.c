@@ -4,6 +4,7 @@
 #include "settings.h"
 
 #include <string.h>
+#include <sys/stat.h>
 #include <weft_internal/saved_recordings.h>
 
 enum { OPTION_FORCE = 256 };
@@ -52,9 +53,12 @@ static int ask_to_remove(struct enrollment_client *client, const char *name)
 /* Passes on the vote and the CA's key. If no other host takes them, this one keeps its role. */
 static int give_up_vote(struct enrollment_client *client)
 {
-	int rc = enrollment_call(client, json_pack("{ss}", "type", "demote"), NULL);
+	json_t *reply = NULL;
+	int rc = enrollment_call(client, json_pack("{ss}", "type", "demote"), &reply);
 	char message[512];
 
+	rc = rc ?: servers_parse(message_text(reply, "servers"), &client->servers);
+	json_decref(reply);
 	if (rc == 0 || !client->may_have_acted)
 		return rc;
 	snprintf(message, sizeof message, "%s", weft_last_error());
@@ -63,12 +67,33 @@ static int give_up_vote(struct enrollment_client *client)
 	return weft_set_error(-rc, "%s", message);
 }
 
+/* weftd may have stopped before it learned who has taken over, and a repeated command must find them. */
+static int save_servers(const struct install *install, const struct servers *servers)
+{
+	char path[PATH_MAX], text[SERVERS_TEXT_BYTES];
+
+	return file_write(file_path(install->tls_dir, SERVERS_FILE, path), servers_format(servers, text), false);
+}
+
+static int check_handed_over(const struct install *install)
+{
+	char path[PATH_MAX];
+	struct stat status;
+
+	if (stat(file_path(install->tls_dir, LOCK_FILE, path), &status) < 0 || status.st_size == 0)
+		return 0;
+	return weft_set_error(
+		WEFT_EIO,
+		"weftd has not stopped cleanly, so this host may have data that no other has: start weftd, or give that data up with `weft leave %s` on a voter; then run this command again",
+		install->name);
+}
+
 /* weftd stops before it is removed, so that it can still hand over the data that only it has. */
 static int remove_self(const struct install *install, struct enrollment_client *client)
 {
 	int rc = give_up_vote(client);
 
-	rc = rc ?: install_stop(install) ?: ask_to_remove(client, install->name);
+	rc = rc ?: install_stop(install) ?: save_servers(install, &client->servers) ?: check_handed_over(install) ?: ask_to_remove(client, install->name);
 	if (rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT)
 		return weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
 				      weft_last_error());

@@ -230,7 +230,9 @@ static void ask(struct enrollment_client *client, SSL_CTX *context, const union 
 		own.kind = is_transient(own.rc) ? OUTCOME_UNREACHABLE : OUTCOME_UNUSABLE;
 	} else if (own.rc == 0) {
 		own.rc = exchange(&attempt, request, reply);
-		own.kind = is_transient(own.rc) ? OUTCOME_BUSY : OUTCOME_FINAL;
+		own.kind = own.rc == -WEFT_EUNREACHABLE ? OUTCOME_UNREACHABLE
+			   : is_transient(own.rc)       ? OUTCOME_BUSY
+							: OUTCOME_FINAL;
 	}
 	if (own.rc == -WEFT_ECANCELED)
 		own.kind = OUTCOME_FINAL;

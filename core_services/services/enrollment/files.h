@@ -10,7 +10,8 @@
 #define CA_KEY_FILE "ca.key"           /* only on voters */
 #define SERVERS_FILE "servers"         /* the addresses of the hosts that have the CA's key */
 #define FIRST_TOKEN_FILE "first-token" /* from `weft init`, until weftd has stored it */
-#define LOCK_FILE "lock"               /* weftd holds a POSIX lock on it, which tells its process id */
+/* weftd holds a POSIX lock on it, which tells its process id. It has one byte from weftd's start until weftd has handed over. */
+#define LOCK_FILE "lock"
 
 /* Sets the error message from errno, and returns its code. */
 int file_error(const char *verb, const char *path);

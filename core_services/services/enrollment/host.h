@@ -18,6 +18,11 @@ struct enrollment_host {
 	int stop_fd; /* readable once weftd stops */
 };
 
+static inline bool enrollment_is_stopping(const struct enrollment_host *host)
+{
+	return poll(&(struct pollfd){host->stop_fd, POLLIN, 0}, 1, 0) > 0;
+}
+
 /* requests.c. Its user is the host. */
 listener_handler_fn enrollment_handle;
 /* Gives the key of a PKCS #10 request in PEM, if it is a P-256 key and has signed it. */
@@ -25,6 +30,8 @@ int enrollment_read_csr(const char *text, EVP_PKEY **out);
 
 /* maintenance.c. Follows the store: the CRL, the servers, and whether this host should have the CA's key. */
 int enrollment_follow_store(const struct enrollment_host *host);
+/* Leaves the process's memory out of core dumps from now on. Call it before using the CA's key. */
+void enrollment_protect_memory(void);
 /* For a host that was removed, and cannot read the store. */
 int enrollment_follow_removal(const struct enrollment_host *host);
 /* Renews the host's certificate if that is due, and sets when it is due next, in seconds since 1970. */

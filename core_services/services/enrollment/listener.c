@@ -149,7 +149,7 @@ static void answer(struct listener *listener, struct client *client, const json_
 	}
 	if (rc == -WEFT_EACCES || rc == -ENROLLMENT_EREMOVED || rc == -WEFT_EPROTO)
 		note_failure(listener, client);
-	else if (rc < 0 && rc != -WEFT_ETIMEDOUT)
+	else if (rc < 0 && rc != -WEFT_ETIMEDOUT && rc != -WEFT_EUNREACHABLE)
 		log_refusal(listener, &client->peer, weft_last_error());
 	client->reply = request.reply;
 	client->state = CLIENT_REPLY;

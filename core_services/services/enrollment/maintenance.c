@@ -5,8 +5,10 @@
 #include "enrollment/host.h"
 #include "enrollment/records.h"
 
+#include <fcntl.h>
 #include <string.h>
 #include <sys/param.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 #include <weft/log.h>
 
@@ -55,14 +57,27 @@ static int store_first_records(const struct enrollment_host *host, struct record
 
 /* ---- the CA's key ---- */
 
+/* OpenSSL and Jansson copy the key to the ordinary heap. Unlike PR_SET_DUMPABLE, the filter leaves /proc/PID readable. */
+void enrollment_protect_memory(void)
+{
+	int fd = open("/proc/self/coredump_filter", O_WRONLY | O_CLOEXEC);
+
+	if (fd < 0 || write(fd, "0", 1) != 1)
+		prctl(PR_SET_DUMPABLE, 0);
+	if (fd >= 0)
+		close(fd);
+}
+
 static int fetch_key(const struct enrollment_host *host)
 {
 	char path[PATH_MAX];
 	json_t *reply = NULL;
 	EVP_PKEY *key = NULL;
 	X509 *ca = NULL;
-	int rc = ask_servers(host, json_pack("{ss}", "type", "ca-key"), &reply);
+	int rc;
 
+	enrollment_protect_memory();
+	rc = ask_servers(host, json_pack("{ss}", "type", "ca-key"), &reply);
 	rc = rc ?: weft__pem_private_key(message_text(reply, "key"), "the reply", &key);
 	rc = rc ?: file_read_certificate(host->tls_dir, WEFT__PART_CA, &ca);
 	if (rc == 0 && !X509_check_private_key(ca, key))

@@ -5,6 +5,7 @@
  *   hosts/NAME     the certificate that the host got when it joined; NAME is in lower case
  *   tokens/ID      a token's digest, a space and its expiry, under a lease
  *   servers/NAME   the address of a host that has the CA's key
+ *   left/NAME      empty, under a lease: a mirror that has left, and that the roster may still list
  *   crl            the CA's revocation list
  *   changed        a number that changes with the servers and the CRL
  */
@@ -21,6 +22,7 @@
 #define RECORDS_CHANGED "changed"
 #define RECORDS_CRL "crl"
 #define RECORDS_HOSTS "hosts/"
+#define RECORDS_LEFT "left/"
 #define RECORDS_SERVERS "servers/"
 #define RECORDS_TOKENS "tokens/"
 #define RECORDS_PATH_BYTES (16 + WEFT_NAME_MAX)

@@ -235,8 +235,12 @@ static const struct handler {
 
 static int dispatch(struct call *call, const struct handler *handler)
 {
-	int rc = records_open(call->host->control, &call->records);
+	int rc;
 
+	/* Without a leader each request takes seconds, and strangers can queue many. */
+	if (enrollment_is_stopping(call->host))
+		return weft_set_error(WEFT_ETIMEDOUT, "its weftd is stopping");
+	rc = records_open(call->host->control, &call->records);
 	/* The caller is still unknown, so it is not told the cause, which names hosts. */
 	if (rc < 0)
 		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has no leader now: see `weft status` on a voter");

@@ -96,6 +96,19 @@ static int enroll(struct call *call, const char *name, EVP_PKEY *key, X509 *enro
 	return call_reply_pem(call, "certificate", text) ?: call_reply_file(call, "ca", "ca.crt") ?: call_reply_file(call, "crl", "ca.crl");
 }
 
+/* Whether a host that has not joined with a token has the name. */
+static bool is_in_use(struct call *call, const char *name)
+{
+	struct weft_config_entry *left = NULL;
+	char path[RECORDS_PATH_BYTES];
+	bool is_used;
+
+	(void)records_get(&call->records, records_path(RECORDS_LEFT, name, path), &left);
+	is_used = left ? records_member(&call->records, name) != NULL : call_is_in_roster(call, name);
+	free(left);
+	return is_used;
+}
+
 /* A host that has lost the reply asks again with the same key. */
 int handle_join(struct call *call)
 {
@@ -105,7 +118,7 @@ int handle_join(struct call *call)
 	int rc = member_name_check(name) ?: enrollment_read_csr(message_text(call->message, "csr"), &key);
 
 	rc = rc ?: call_find_host(call, name, &enrolled);
-	if (rc == 0 && (enrolled ? EVP_PKEY_eq(X509_get0_pubkey(enrolled), key) != 1 : call_is_in_roster(call, name)))
+	if (rc == 0 && (enrolled ? EVP_PKEY_eq(X509_get0_pubkey(enrolled), key) != 1 : is_in_use(call, name)))
 		rc = weft_set_error(
 			WEFT_EEXIST,
 			"the name %s is taken: choose another with --name, or run `weft leave %s` on a voter if that host is gone",

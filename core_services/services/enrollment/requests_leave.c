@@ -3,21 +3,35 @@
 #include "enrollment/requests.h"
 
 #include <string.h>
-#include <sys/param.h>
 #include <weft/log.h>
+
+#define LEFT_NS UINT64_C(300000000000)
+
+/* Only for a host that still has the CA's key. Any other could lift the role that an operator has given it. */
+static int undo_demotion(struct call *call)
+{
+	struct records *records = &call->records;
+	struct weft_config_entry *server = NULL;
+	char path[RECORDS_PATH_BYTES];
+	int rc = records_get(records, records_path(RECORDS_SERVERS, call->caller, path), &server);
+
+	if (server && records_member(records, call->caller))
+		rc = weft_raft_add(records->control, call->caller, WEFT_MEMBER_AUTO, records->deadline_ns);
+	free(server);
+	return rc;
+}
 
 /* Succeeds once the cluster needs neither the caller's vote nor its copy of the CA's key. */
 int handle_demote(struct call *call)
 {
 	struct records *records = &call->records;
 	bool is_voter = records_is_voter(records, call->caller);
+	char text[SERVERS_TEXT_BYTES];
 	struct servers servers;
 	int rc;
 
 	if (json_is_true(json_object_get(call->message, "undo")))
-		return records_member(records, call->caller)
-			       ? weft_raft_add(records->control, call->caller, WEFT_MEMBER_AUTO, records->deadline_ns)
-			       : 0;
+		return undo_demotion(call);
 	if (is_voter && records->status->member_count == 1)
 		return weft_set_error(WEFT_ENOTSUP,
 				      "no other host can take over from %s: `weft leave --force` deletes the cluster",
@@ -29,7 +43,7 @@ int handle_demote(struct call *call)
 			WEFT_ETIMEDOUT,
 			"no other host has taken over the vote and the CA's key from %s: see `weft status`",
 			call->caller);
-	return MIN(rc, 0);
+	return rc < 0 ? rc : call_reply(call, "servers", json_string(servers_format(&servers, text)));
 }
 
 /* The new CRL has all that the store, this host's file and other members have revoked. */
@@ -62,6 +76,18 @@ static int revoke_host(struct call *call, const char *name, const X509 *certific
 	return ca_close(&ca, rc);
 }
 
+/* The leader lists a mirror again if it has just heard from it, and forgets it only after a minute. */
+static int note_mirror_left(struct records *records, const char *name)
+{
+	char path[RECORDS_PATH_BYTES];
+	struct weft_config_op op = {.action = WEFT_CONFIG_SET,
+				    .path = records_path(RECORDS_LEFT, name, path),
+				    .value = weft_value_string("")};
+
+	return weft_config_lease_grant(records->control, LEFT_NS, records->deadline_ns, &op.lease)
+		       ?: records_commit(records, &op, 1, NULL, 0, false);
+}
+
 /* The record goes last, so that a request that has failed halfway can be repeated. */
 static int remove_host(struct call *call, X509 *certificate)
 {
@@ -78,7 +104,9 @@ static int remove_host(struct call *call, X509 *certificate)
 	if (records_member(records, identity.name))
 		rc = weft_raft_remove(records->control, identity.name, records->deadline_ns);
 	else
-		rc = weft_config_delete(records->control, MIRRORS_NAMESPACE, path, records->deadline_ns, NULL);
+		rc = note_mirror_left(records, identity.name)
+			     ?: weft_config_delete(records->control, MIRRORS_NAMESPACE, path, records->deadline_ns,
+						   NULL);
 	if (rc == 0 || rc == -WEFT_ENOENT)
 		rc = revoke_host(call, identity.name, certificate);
 	if (rc == 0)
@@ -94,7 +122,7 @@ int handle_leave(struct call *call)
 	int rc = member_name_check(name) ?: strcasecmp(name, call->caller) == 0 ? 0 : call_check_voter(call);
 
 	if (rc == 0 && strcasecmp(name, call->host->name) == 0)
-		return weft_set_error(WEFT_ETIMEDOUT,
+		return weft_set_error(WEFT_EUNREACHABLE,
 				      "no voter other than %s has answered, and it cannot remove itself", name);
 	rc = rc ?: call_find_host(call, name, &enrolled);
 	if (rc == 0 && !enrolled)

@@ -18,10 +18,11 @@
 #include <weft/log.h>
 #include <weft/os.h>
 #include <weft/problem.h>
+#include <weft_internal/secure_memory.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
 #define RETRY_MIN_NS (100 * MILLISECOND_NS)
-#define RETRY_REPORTED_NS (10000 * MILLISECOND_NS) /* a failure is reported once its retries are this far apart */
+#define RETRY_REPORTED_NS (1000 * MILLISECOND_NS) /* a failure is reported once its retries are this far apart */
 #define RETRY_MAX_NS (60000 * MILLISECOND_NS)
 
 /* The member's state. The revision of RECORDS_CHANGED is in the bits above these. */
@@ -86,6 +87,8 @@ static void maintain(struct enrollment *enrollment)
 	} steps[] = {{"CA", follow_member}, {"renewal", renew}, {"listener", update_listener}};
 	bool has_failed = false;
 
+	if (file_exists(enrollment->host.tls_dir, CA_KEY_FILE))
+		enrollment_protect_memory();
 	for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
 		if (steps[i].run(enrollment) == 0) {
 			weft_problem_clear("enrollment", steps[i].subject);
@@ -128,6 +131,7 @@ static void *run(void *argument)
 		     timeout_ms_until(MIN(deadline_ns, enrollment->retry_ns)));
 		if (fds[FD_STOP].revents)
 			break;
+		weft__secret_begin(); /* a core dump has the registers in any case */
 		if (enrollment->listener)
 			listener_serve(enrollment->listener, fds + FD_COUNT);
 		if (fds[FD_WAKE].revents || fds[FD_RENEWAL].revents || now_ns() >= enrollment->retry_ns) {
@@ -135,6 +139,7 @@ static void *run(void *argument)
 			eventfd_read(enrollment->fds[FD_RENEWAL], &count);
 			maintain(enrollment);
 		}
+		weft__secret_end(0);
 	}
 	listener_close(&enrollment->listener);
 	atomic_store_explicit(&enrollment->has_ended, true, memory_order_relaxed);
@@ -190,6 +195,8 @@ static int start(struct enrollment *enrollment)
 				   0600);
 	if (enrollment->lock_fd < 0 || fcntl(enrollment->lock_fd, F_SETLK, &(struct flock){.l_type = F_WRLCK}) < 0)
 		return file_error("lock", path);
+	if (ftruncate(enrollment->lock_fd, 1) < 0 || fsync(enrollment->lock_fd) < 0)
+		return file_error("write", path);
 	enrollment->host.stop_fd = enrollment->fds[FD_STOP] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	enrollment->fds[FD_WAKE] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	enrollment->fds[FD_RENEWAL] = timerfd_create(CLOCK_REALTIME, TFD_CLOEXEC | TFD_NONBLOCK);
@@ -226,6 +233,8 @@ static void fini_enrollment(struct weftd_service *service)
 
 	if (!enrollment->is_running)
 		return;
+	if (enrollment_is_stopping(&enrollment->host) && ftruncate(enrollment->lock_fd, 0) < 0)
+		weft_log(WEFT_LOG_DEBUG, "enrollment", "cannot record that weftd has handed over");
 	eventfd_write(enrollment->fds[FD_STOP], 1);
 	pthread_join(enrollment->thread, NULL);
 	close_descriptors(enrollment);

@@ -2,6 +2,7 @@
 /*
  * What operators ask (wire/admin.proto): each call takes a step towards a goal, and says whether that is reached.
  */
+#include "runner/ca_guard.h"
 #include "runner/runner.h"
 
 #include <stdlib.h>
@@ -67,6 +68,8 @@ static int add(struct replica *replica, const struct cluster_roster *roster, con
 				      admin->name);
 	change.member.flags = (uint16_t)((change.member.flags & ~ROLE_GIVEN_MASK) | admin->role << ROLE_GIVEN_SHIFT);
 	if (!record || record->flags != change.member.flags) {
+		if (weft__ca_guard_check_member(replica, admin->origin) < 0)
+			return -WEFT_EACCES;
 		weft__leading_change(replica, &change);
 		return wait_for("the change is not committed yet");
 	}
@@ -84,6 +87,8 @@ static int remove_member(struct replica *replica, const struct cluster_roster *r
 
 	if (!record)
 		return 0;
+	if (strcmp(admin->origin, record->name) != 0 && weft__ca_guard_check_member(replica, admin->origin) < 0)
+		return -WEFT_EACCES;
 	if (record->voter && !weft__roles_can_spare(roster, record))
 		return weft_set_error(
 			WEFT_EAGAIN,

@@ -2,6 +2,7 @@
 /*
  * What a leader does by itself: lets in who asks, and keeps the wanted number of voters (cluster/roles.h).
  */
+#include "runner/ca_guard.h"
 #include "runner/runner.h"
 
 #include <inttypes.h>
@@ -40,6 +41,7 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 	for (unsigned int i = 0; i < out->membership->count; i++)
 		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))
 			out->progress[i] = (struct raft_progress){.heard_ns = out->now_ns};
+	weft__ca_guard_limit_roster(replica, out);
 }
 
 void weft__leading_change(struct replica *replica, const struct roles_change *change)

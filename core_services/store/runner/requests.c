@@ -2,6 +2,7 @@
 /*
  * What the front asks of the group (replica.h). It is queued, and stepped in the next turn: the front asks from inside callbacks.
  */
+#include "runner/ca_guard.h"
 #include "runner/runner.h"
 
 #include <string.h>
@@ -99,7 +100,7 @@ int weft__requests_check(const void *command, size_t len_bytes, void *user)
 			 replica->self.name);
 		replica->has_refused_newer = true;
 	}
-	return rc ?: weft__front_authorize_forwarded(replica->front, command, len_bytes);
+	return rc ?: weft__ca_guard_check_command(replica, command, len_bytes) ?: weft__front_authorize_forwarded(replica->front, command, len_bytes);
 }
 
 /* A disk that is not well says nothing of what a commit takes. Much at once fills writes without waiting. */
