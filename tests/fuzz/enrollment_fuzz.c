@@ -55,7 +55,7 @@ static SSL_CTX *self_signed_context(void)
 static void read_message(const uint8_t *data, size_t size)
 {
 	static SSL_CTX *context;
-	struct connection client, server;
+	struct enrollment_connection client, server;
 	json_t *message = NULL;
 	int fds[2], rc;
 

@@ -66,7 +66,7 @@ static unsigned int rank(const struct ifaddrs *interface, const union ip_address
 }
 
 /* Finds the best address among those that match. nic and wanted may be NULL. */
-static bool find_interface(const char *nic, const union ip_address *wanted, struct network *out)
+static bool find_interface(const char *nic, const union ip_address *wanted, struct host_network *out)
 {
 	char default_interface[IF_NAMESIZE];
 	struct ifaddrs *all = NULL;
@@ -92,7 +92,7 @@ static bool find_interface(const char *nic, const union ip_address *wanted, stru
 	return best;
 }
 
-static int choose_kernel(const char *nic, const char *address, const union ip_address *peer, struct network *out)
+static int choose_kernel(const char *nic, const char *address, const union ip_address *peer, struct host_network *out)
 {
 	union ip_address wanted = {.v6 = {0}};
 
@@ -131,7 +131,8 @@ static json_t *find_bypass_nic(const char *nic, const char *user)
 	return found;
 }
 
-static int choose_bypass(const struct install *install, const json_t *record, const char *user, struct network *out)
+static int choose_bypass(const struct install *install, const json_t *record, const char *user,
+			 struct host_network *out)
 {
 	const char *device = text_field(record, "pci");
 
@@ -148,14 +149,14 @@ static int choose_bypass(const struct install *install, const json_t *record, co
 	return 0;
 }
 
-int network_choose(const struct install *install, const union ip_address *peer, struct network *out)
+int network_choose(const struct install *install, const union ip_address *peer, struct host_network *out)
 {
 	const struct passwd *entry = getpwuid(install->uid);
 	const char *user = entry ? entry->pw_name : "?";
 	json_t *record = install->nic || !install->address ? find_bypass_nic(install->nic, user) : NULL;
 	int rc;
 
-	*out = (struct network){.device = ""};
+	*out = (struct host_network){.device = ""};
 	if (record)
 		rc = choose_bypass(install, record, user, out) ?: choose_kernel(NULL, NULL, peer, out);
 	else
@@ -186,7 +187,7 @@ static int bind_to(const union ip_address *address, int type)
 	return rc;
 }
 
-int network_reserve(const struct network *network, int *udp_fd)
+int network_reserve(const struct host_network *network, int *udp_fd)
 {
 	int fd = bind_to(&network->kernel, SOCK_STREAM);
 
@@ -200,7 +201,7 @@ int network_reserve(const struct network *network, int *udp_fd)
 	return 0;
 }
 
-int network_check_udp(const struct network *network, int udp_fd, const char *seed)
+int network_check_udp(const struct host_network *network, int udp_fd, const char *seed)
 {
 	/* An encrypted packet for a port that no process has, which a shared NIC answers with a reset (docs/internals/wire.md). */
 	static const uint8_t probe[64] = {[1] = 127, [2] = 0x20, [3] = 1, [15] = 1};
@@ -237,7 +238,7 @@ int network_check_udp(const struct network *network, int udp_fd, const char *see
 	return 0;
 }
 
-const char *network_settings(const struct network *network, char out[NETWORK_SETTINGS_BYTES])
+const char *network_settings(const struct host_network *network, char out[NETWORK_SETTINGS_BYTES])
 {
 	char kernel[ADDRESS_TEXT_BYTES], bypass[ADDRESS_TEXT_BYTES];
 
@@ -252,7 +253,7 @@ const char *network_settings(const struct network *network, char out[NETWORK_SET
 	return out;
 }
 
-const char *network_describe(const struct network *network, char out[NETWORK_SETTINGS_BYTES])
+const char *network_describe(const struct host_network *network, char out[NETWORK_SETTINGS_BYTES])
 {
 	bool is_bypass = network->bypass.any.sa_family;
 	char text[ADDRESS_TEXT_BYTES];

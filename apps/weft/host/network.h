@@ -7,7 +7,7 @@
 
 #define NETWORK_SETTINGS_BYTES 512
 
-struct network {
+struct host_network {
 	union ip_address kernel; /* for enrollment, and for the member unless it bypasses the kernel */
 	union ip_address bypass; /* family 0: none */
 	char device[32];         /* the PCI address of the NIC for bypass */
@@ -17,13 +17,13 @@ struct network {
 
 /* Follows --nic and --address. Without them, it prefers a NIC that `weft nic setup` has prepared. By default, the kernel's
  * address is the one that reaches `peer`, or the default route if that is NULL. */
-int network_choose(const struct install *install, const union ip_address *peer, struct network *out);
+int network_choose(const struct install *install, const union ip_address *peer, struct host_network *out);
 /* Checks that both ports are free. Gives a socket on the UDP port, or -1 with bypass. */
-int network_reserve(const struct network *network, int *udp_fd);
+int network_reserve(const struct host_network *network, int *udp_fd);
 /* Checks that the probes of a server have arrived at that socket, and that the member at `seed` answers it. */
-int network_check_udp(const struct network *network, int udp_fd, const char *seed);
+int network_check_udp(const struct host_network *network, int udp_fd, const char *seed);
 /* The lines of weftd.yaml, and "udp:10.0.0.1:7000 on eth0". Both return out. */
-const char *network_settings(const struct network *network, char out[NETWORK_SETTINGS_BYTES]);
-const char *network_describe(const struct network *network, char out[NETWORK_SETTINGS_BYTES]);
+const char *network_settings(const struct host_network *network, char out[NETWORK_SETTINGS_BYTES]);
+const char *network_describe(const struct host_network *network, char out[NETWORK_SETTINGS_BYTES]);
 
 #endif

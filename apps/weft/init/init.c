@@ -37,7 +37,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
-static int write_files(const struct init *init, const struct network *network, struct token *token)
+static int write_files(const struct init *init, const struct host_network *network, struct token *token)
 {
 	const struct install *install = &init->install;
 	const struct ca_request request = {.name = install->name,
@@ -69,7 +69,7 @@ static int create_cluster(struct init *init)
 	struct install *install = &init->install;
 	char description[NETWORK_SETTINGS_BYTES], summary[2 * NETWORK_SETTINGS_BYTES];
 	struct token token = {.servers.count = 1};
-	struct network network;
+	struct host_network network;
 	int udp_fd = -1;
 	/* Data without settings is from `weft restore`. */
 	int rc = install_check_unused(install, true) ?: network_choose(install, NULL, &network) ?: network_reserve(&network, &udp_fd);

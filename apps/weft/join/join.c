@@ -20,7 +20,7 @@ struct join {
 	const char *token_text, *token_file, *server;
 	struct token token;
 	struct enrollment_client client;
-	struct network network;
+	struct host_network network;
 	EVP_PKEY *key;
 	json_t *request;
 	char cluster[WEFT_NAME_MAX + 1];

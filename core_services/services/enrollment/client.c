@@ -17,9 +17,9 @@
 #define MESSAGE_BYTES 512
 
 /* One request to one server. */
-struct attempt {
+struct enrollment_attempt {
 	struct enrollment_client *client;
-	struct connection connection;
+	struct enrollment_connection connection;
 	char server[ADDRESS_TEXT_BYTES];
 	bool is_foreign;
 };
@@ -55,7 +55,7 @@ static bool has_server_unit(const X509 *certificate)
 static int verify_server(X509_STORE_CTX *context, void *user)
 {
 	STACK_OF(X509) *chain = X509_STORE_CTX_get0_untrusted(context), *trusted = sk_X509_new_null();
-	struct attempt *attempt = user;
+	struct enrollment_attempt *attempt = user;
 	char fingerprint[DIGEST_TEXT_BYTES];
 	bool is_valid;
 
@@ -106,7 +106,7 @@ static int await(const struct enrollment_client *client, int fd, short events, i
 	return count > 0 ? 0 : -WEFT_ETIMEDOUT;
 }
 
-static int connect_to(struct attempt *attempt, const union ip_address *server, SSL_CTX *context)
+static int connect_to(struct enrollment_attempt *attempt, const union ip_address *server, SSL_CTX *context)
 {
 	union ip_address *source = &attempt->client->source;
 	int fd = socket(server->any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), error = 0;
@@ -137,7 +137,7 @@ static int connect_to(struct attempt *attempt, const union ip_address *server, S
 }
 
 /* Whether to repeat the step that has returned *rc. */
-static bool has_waited(struct attempt *attempt, int *rc)
+static bool has_waited(struct enrollment_attempt *attempt, int *rc)
 {
 	if (*rc != -WEFT_EAGAIN)
 		return false;
@@ -147,7 +147,7 @@ static bool has_waited(struct attempt *attempt, int *rc)
 	return *rc == 0;
 }
 
-static int handshake(struct attempt *attempt)
+static int handshake(struct enrollment_attempt *attempt)
 {
 	int rc;
 
@@ -187,7 +187,7 @@ static bool is_transient(int rc)
 	return rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT || rc == -WEFT_EPIPE;
 }
 
-static int exchange(struct attempt *attempt, const json_t *request, json_t **out)
+static int exchange(struct enrollment_attempt *attempt, const json_t *request, json_t **out)
 {
 	json_t *reply = NULL;
 	int rc;
@@ -220,7 +220,7 @@ struct outcome {
 static void ask(struct enrollment_client *client, SSL_CTX *context, const union ip_address *server,
 		const json_t *request, json_t **reply, struct outcome *outcome)
 {
-	struct attempt attempt = {.client = client, .connection.fd = -1};
+	struct enrollment_attempt attempt = {.client = client, .connection.fd = -1};
 	struct outcome own = {.kind = OUTCOME_UNREACHABLE};
 
 	ip_address_format(server, attempt.server);

@@ -34,9 +34,9 @@ SSL_CTX *connection_context(void)
 	return context;
 }
 
-int connection_open(struct connection *connection, SSL_CTX *context, int fd, bool is_server)
+int connection_open(struct enrollment_connection *connection, SSL_CTX *context, int fd, bool is_server)
 {
-	*connection = (struct connection){.fd = fd, .ssl = SSL_new(context), .events = POLLIN};
+	*connection = (struct enrollment_connection){.fd = fd, .ssl = SSL_new(context), .events = POLLIN};
 	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
 	if (!connection->ssl || !SSL_set_fd(connection->ssl, fd))
 		return weft__openssl_error(WEFT_ENOMEM, "cannot open a TLS connection");
@@ -44,22 +44,22 @@ int connection_open(struct connection *connection, SSL_CTX *context, int fd, boo
 	return 0;
 }
 
-static void end_message(struct connection *connection)
+static void end_message(struct enrollment_connection *connection)
 {
 	weft__secret_free(connection->buffer);
 	connection->buffer = NULL;
 	connection->len_bytes = connection->done_bytes = 0;
 }
 
-void connection_close(struct connection *connection)
+void connection_close(struct enrollment_connection *connection)
 {
 	end_message(connection);
 	SSL_free(connection->ssl);
 	close(connection->fd);
-	*connection = (struct connection){.fd = -1};
+	*connection = (struct enrollment_connection){.fd = -1};
 }
 
-static int result_of(struct connection *connection, int returned)
+static int result_of(struct enrollment_connection *connection, int returned)
 {
 	int error = SSL_get_error(connection->ssl, returned);
 
@@ -77,13 +77,13 @@ static int result_of(struct connection *connection, int returned)
 	}
 }
 
-int connection_handshake(struct connection *connection)
+int connection_handshake(struct enrollment_connection *connection)
 {
 	ERR_clear_error();
 	return result_of(connection, SSL_do_handshake(connection->ssl));
 }
 
-int connection_send(struct connection *connection, const json_t *message)
+int connection_send(struct enrollment_connection *connection, const json_t *message)
 {
 	int rc;
 
@@ -104,7 +104,7 @@ int connection_send(struct connection *connection, const json_t *message)
 	return rc;
 }
 
-static int fill(struct connection *connection, void *buffer, size_t len_bytes)
+static int fill(struct enrollment_connection *connection, void *buffer, size_t len_bytes)
 {
 	int rc = 0;
 
@@ -119,7 +119,7 @@ static int fill(struct connection *connection, void *buffer, size_t len_bytes)
 	return rc;
 }
 
-int connection_receive(struct connection *connection, size_t max_bytes, json_t **out)
+int connection_receive(struct enrollment_connection *connection, size_t max_bytes, json_t **out)
 {
 	json_t *message;
 	int rc;

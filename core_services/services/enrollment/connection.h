@@ -16,7 +16,7 @@
 #define REQUEST_MAX_BYTES 4096u
 #define REPLY_MAX_BYTES (4u << 20)
 
-struct connection {
+struct enrollment_connection {
 	int fd;
 	SSL *ssl;
 	short events; /* what to poll for after -WEFT_EAGAIN */
@@ -28,13 +28,13 @@ struct connection {
 /* NULL, with the error message set, if it fails. */
 SSL_CTX *connection_context(void);
 /* Takes fd. Call connection_close also after an error. */
-int connection_open(struct connection *connection, SSL_CTX *context, int fd, bool is_server);
-void connection_close(struct connection *connection);
+int connection_open(struct enrollment_connection *connection, SSL_CTX *context, int fd, bool is_server);
+void connection_close(struct enrollment_connection *connection);
 
 /* Repeat these three while they return -WEFT_EAGAIN. -WEFT_EPIPE: the peer has closed the connection. -WEFT_EPROTO. */
-int connection_handshake(struct connection *connection);
-int connection_send(struct connection *connection, const json_t *message);
-int connection_receive(struct connection *connection, size_t max_bytes, json_t **out);
+int connection_handshake(struct enrollment_connection *connection);
+int connection_send(struct enrollment_connection *connection, const json_t *message);
+int connection_receive(struct enrollment_connection *connection, size_t max_bytes, json_t **out);
 
 /* "" and 0 if the field is missing or has another type. */
 static inline const char *message_text(const json_t *message, const char *key)

@@ -20,13 +20,13 @@
 
 struct client {
 	enum { CLIENT_UNUSED, CLIENT_HANDSHAKE, CLIENT_REQUEST, CLIENT_REPLY } state;
-	struct connection connection;
+	struct enrollment_connection connection;
 	union ip_address peer;
 	uint64_t deadline_ns;
 	json_t *reply;
 };
 
-struct listener {
+struct enrollment_listener {
 	int fd;
 	SSL_CTX *context;
 	listener_handler_fn *handle;
@@ -64,9 +64,9 @@ static int use_ca(SSL_CTX *context, const char *tls_dir)
 }
 
 int listener_open(const union ip_address *address, const char *tls_dir, listener_handler_fn *handle, void *user,
-		  struct listener **out)
+		  struct enrollment_listener **out)
 {
-	struct listener *listener = calloc(1, sizeof *listener);
+	struct enrollment_listener *listener = calloc(1, sizeof *listener);
 	char text[ADDRESS_TEXT_BYTES];
 	int rc;
 
@@ -96,9 +96,9 @@ static void drop(struct client *client)
 	*client = (struct client){.state = CLIENT_UNUSED};
 }
 
-void listener_close(struct listener **listener_ptr)
+void listener_close(struct enrollment_listener **listener_ptr)
 {
-	struct listener *listener = *listener_ptr;
+	struct enrollment_listener *listener = *listener_ptr;
 
 	if (!listener)
 		return;
@@ -114,7 +114,7 @@ void listener_close(struct listener **listener_ptr)
 
 /* ---- failed attempts ---- */
 
-static void log_refusal(struct listener *listener, const union ip_address *peer, const char *why)
+static void log_refusal(struct enrollment_listener *listener, const union ip_address *peer, const char *why)
 {
 	char text[ADDRESS_TEXT_BYTES];
 
@@ -128,7 +128,7 @@ static void log_refusal(struct listener *listener, const union ip_address *peer,
 	listener->unlogged = 0;
 }
 
-static void note_failure(struct listener *listener, const struct client *client)
+static void note_failure(struct enrollment_listener *listener, const struct client *client)
 {
 	log_refusal(listener, &client->peer, weft_last_error());
 	limiter_note_failure(&listener->limiter, &client->peer, now_ns());
@@ -136,7 +136,7 @@ static void note_failure(struct listener *listener, const struct client *client)
 
 /* ---- connections ---- */
 
-static void answer(struct listener *listener, struct client *client, const json_t *message)
+static void answer(struct enrollment_listener *listener, struct client *client, const json_t *message)
 {
 	struct enrollment_request request = {message, client->peer, SSL_get0_peer_certificate(client->connection.ssl),
 					     json_object()};
@@ -157,7 +157,7 @@ static void answer(struct listener *listener, struct client *client, const json_
 }
 
 /* Returns 0 when the reply has been sent. */
-static int advance(struct listener *listener, struct client *client)
+static int advance(struct enrollment_listener *listener, struct client *client)
 {
 	json_t *message = NULL;
 	int rc = 0;
@@ -171,7 +171,7 @@ static int advance(struct listener *listener, struct client *client)
 	return client->state == CLIENT_REPLY ? connection_send(&client->connection, client->reply) : rc;
 }
 
-static void admit(struct listener *listener, struct client *client)
+static void admit(struct enrollment_listener *listener, struct client *client)
 {
 	union ip_address peer = {.v6 = {0}};
 	int fd = accept4(listener->fd, &peer.any, &(socklen_t){sizeof peer}, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -192,7 +192,7 @@ static void admit(struct listener *listener, struct client *client)
 		drop(client);
 }
 
-uint64_t listener_prepare(const struct listener *listener, struct pollfd fds[LISTENER_FDS])
+uint64_t listener_prepare(const struct enrollment_listener *listener, struct pollfd fds[LISTENER_FDS])
 {
 	uint64_t deadline_ns = listener->paused_until_ns ?: WEFT_NEVER;
 
@@ -210,7 +210,7 @@ uint64_t listener_prepare(const struct listener *listener, struct pollfd fds[LIS
 	return deadline_ns;
 }
 
-void listener_serve(struct listener *listener, const struct pollfd fds[LISTENER_FDS])
+void listener_serve(struct enrollment_listener *listener, const struct pollfd fds[LISTENER_FDS])
 {
 	uint64_t polled_ns = now_ns(); /* the time that handlers take does not count against other clients' input */
 	struct client *unused = NULL;

@@ -21,14 +21,14 @@ struct enrollment_request {
 /* The client gets the error and its message. -WEFT_EACCES, -ENROLLMENT_EREMOVED and -WEFT_EPROTO count as failed attempts. */
 typedef int listener_handler_fn(const struct enrollment_request *request, void *user);
 
-struct listener;
+struct enrollment_listener;
 
 /* Needs the CA's key in tls_dir, but does not keep it. */
 int listener_open(const union ip_address *address, const char *tls_dir, listener_handler_fn *handle, void *user,
-		  struct listener **out);
-void listener_close(struct listener **listener);
+		  struct enrollment_listener **out);
+void listener_close(struct enrollment_listener **listener);
 /* Fills in what to poll. Returns when to call listener_serve at the latest, or WEFT_NEVER. */
-uint64_t listener_prepare(const struct listener *listener, struct pollfd fds[LISTENER_FDS]);
-void listener_serve(struct listener *listener, const struct pollfd fds[LISTENER_FDS]);
+uint64_t listener_prepare(const struct enrollment_listener *listener, struct pollfd fds[LISTENER_FDS]);
+void listener_serve(struct enrollment_listener *listener, const struct pollfd fds[LISTENER_FDS]);
 
 #endif

@@ -35,7 +35,7 @@ static int remove_file(const struct enrollment_host *host, const char *name)
 /* ---- the first start ---- */
 
 /* A store that was restored from a backup has the records of an earlier CA. */
-static int store_first_records(const struct enrollment_host *host, struct records *records)
+static int store_first_records(const struct enrollment_host *host, struct enrollment_records *records)
 {
 	char path[PATH_MAX], key[RECORDS_PATH_BYTES], *text = NULL, *certificate = NULL;
 	struct weft_config_op ops[] = {{.action = WEFT_CONFIG_DELETE_PREFIX, .path = ""},
@@ -101,7 +101,7 @@ static int delete_key(const struct enrollment_host *host)
 }
 
 /* Lists or delists this host as a server. */
-static int announce(const struct enrollment_host *host, struct records *records, bool is_server)
+static int announce(const struct enrollment_host *host, struct enrollment_records *records, bool is_server)
 {
 	char path[RECORDS_PATH_BYTES], address[ADDRESS_TEXT_BYTES];
 	struct weft_config_op op = {.action = is_server ? WEFT_CONFIG_SET : WEFT_CONFIG_DELETE,
@@ -118,7 +118,7 @@ static int announce(const struct enrollment_host *host, struct records *records,
 }
 
 /* The key is deleted only while a working voter has it, and after this host has stopped counting as a holder. */
-static int follow_role(const struct enrollment_host *host, struct records *records, bool has_other_holder)
+static int follow_role(const struct enrollment_host *host, struct enrollment_records *records, bool has_other_holder)
 {
 	bool is_voter = records_is_voter(records, host->name);
 
@@ -148,7 +148,7 @@ static int save_servers(const struct enrollment_host *host, const struct servers
 int enrollment_follow_store(const struct enrollment_host *host)
 {
 	struct weft_config_entry *crl = NULL;
-	struct records records;
+	struct enrollment_records records;
 	struct servers servers;
 	int rc = records_open(host->control, &records), others;
 

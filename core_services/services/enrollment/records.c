@@ -12,17 +12,17 @@
 #define TASK_NS (4 * SECOND_NS)
 #define OPS_MAX 4
 
-int records_open(const struct weft_control_opts *opts, struct records *out)
+int records_open(const struct weft_control_opts *opts, struct enrollment_records *out)
 {
 	int rc;
 
-	*out = (struct records){.deadline_ns = weft_clock_now(weft_clock_real()) + TASK_NS};
+	*out = (struct enrollment_records){.deadline_ns = weft_clock_now(weft_clock_real()) + TASK_NS};
 	rc = weft_control_open(opts, out->deadline_ns, &out->control);
 	rc = rc ?: weft_control_sync(out->control, out->deadline_ns);
 	return rc ?: weft_raft_status(out->control, out->deadline_ns, &out->status);
 }
 
-void records_close(struct records *records)
+void records_close(struct enrollment_records *records)
 {
 	if (records->status)
 		weft_raft_status_free(&records->status);
@@ -38,7 +38,7 @@ const char *records_path(const char *folder, const char *name, char out[RECORDS_
 	return out;
 }
 
-int records_get(struct records *records, const char *path, struct weft_config_entry **out)
+int records_get(struct enrollment_records *records, const char *path, struct weft_config_entry **out)
 {
 	struct weft_config_entry *entry = NULL;
 	int rc = weft_config_fetch(records->control, RECORDS_NAMESPACE, path, WEFT_CONFIG_LOCAL, records->deadline_ns,
@@ -60,7 +60,7 @@ static int collect(const struct weft_config_entry *entry, void *all)
 	return 0;
 }
 
-int records_list(struct records *records, const char *folder, json_t **out)
+int records_list(struct enrollment_records *records, const char *folder, json_t **out)
 {
 	const struct weft_config_range range = {.ns = RECORDS_NAMESPACE, .prefix = folder};
 	json_t *all = json_object();
@@ -73,8 +73,8 @@ int records_list(struct records *records, const char *folder, json_t **out)
 	return rc;
 }
 
-int records_commit(struct records *records, const struct weft_config_op *ops, size_t count, const char *guarded,
-		   uint64_t revision, bool notify)
+int records_commit(struct enrollment_records *records, const struct weft_config_op *ops, size_t count,
+		   const char *guarded, uint64_t revision, bool notify)
 {
 	const struct weft_config_compare compare = {.test = WEFT_CONFIG_IF_REVISION,
 						    .path = guarded,
@@ -92,7 +92,7 @@ int records_commit(struct records *records, const struct weft_config_op *ops, si
 	return weft_config_commit(records->control, &txn, records->deadline_ns, NULL);
 }
 
-int records_add_token(struct records *records, const struct token *token)
+int records_add_token(struct enrollment_records *records, const struct token *token)
 {
 	char digest[DIGEST_TEXT_BYTES], path[RECORDS_PATH_BYTES], text[DIGEST_TEXT_BYTES + 24];
 	int64_t ttl_s = token->expires_s - time(NULL);
@@ -110,7 +110,7 @@ int records_add_token(struct records *records, const struct token *token)
 		       ?: records_commit(records, &op, 1, NULL, 0, false);
 }
 
-const struct weft_raft_member *records_member(const struct records *records, const char *name)
+const struct weft_raft_member *records_member(const struct enrollment_records *records, const char *name)
 {
 	for (unsigned int i = 0; i < records->status->member_count; i++)
 		if (strcasecmp(records->status->members[i].name, name) == 0)
@@ -118,14 +118,14 @@ const struct weft_raft_member *records_member(const struct records *records, con
 	return NULL;
 }
 
-bool records_is_voter(const struct records *records, const char *name)
+bool records_is_voter(const struct enrollment_records *records, const char *name)
 {
 	const struct weft_raft_member *member = records_member(records, name);
 
 	return member && member->role == WEFT_MEMBER_VOTER;
 }
 
-static bool is_working_voter(const struct records *records, const char *name)
+static bool is_working_voter(const struct enrollment_records *records, const char *name)
 {
 	enum weft_raft_health health = records_is_voter(records, name) ? records_member(records, name)->health
 								       : WEFT_RAFT_UNKNOWN;
@@ -133,7 +133,7 @@ static bool is_working_voter(const struct records *records, const char *name)
 	return health != WEFT_RAFT_UNKNOWN && health != WEFT_RAFT_SILENT;
 }
 
-int records_servers(struct records *records, const char *except, struct servers *out)
+int records_servers(struct enrollment_records *records, const char *except, struct servers *out)
 {
 	json_t *all = NULL, *address;
 	const char *name;

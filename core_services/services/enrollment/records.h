@@ -28,30 +28,30 @@
 #define RECORDS_PATH_BYTES (16 + WEFT_NAME_MAX)
 
 /* A connection that lasts for one task, so that an idle host has none. Calls block until one common deadline. */
-struct records {
+struct enrollment_records {
 	struct weft_control *control;
 	uint64_t deadline_ns;
 	struct weft_raft_status *status;
 };
 
 /* Waits until reads include all that is committed. Call records_close also after an error. */
-int records_open(const struct weft_control_opts *opts, struct records *out);
-void records_close(struct records *records);
+int records_open(const struct weft_control_opts *opts, struct enrollment_records *out);
+void records_close(struct enrollment_records *records);
 
 const char *records_path(const char *folder, const char *name, char out[RECORDS_PATH_BYTES]);
 /* Gives a string's entry, for free(3). If there is none, *out is NULL and the result is 0. */
-int records_get(struct records *records, const char *path, struct weft_config_entry **out);
+int records_get(struct enrollment_records *records, const char *path, struct weft_config_entry **out);
 /* Gives the strings in a folder by name. */
-int records_list(struct records *records, const char *folder, json_t **out);
+int records_list(struct enrollment_records *records, const char *folder, json_t **out);
 /* Applies up to four operations, if `guarded` is NULL or was last changed at `revision`. With notify, all hosts look again. */
-int records_commit(struct records *records, const struct weft_config_op *ops, size_t count, const char *guarded,
-		   uint64_t revision, bool notify);
-int records_add_token(struct records *records, const struct token *token);
+int records_commit(struct enrollment_records *records, const struct weft_config_op *ops, size_t count,
+		   const char *guarded, uint64_t revision, bool notify);
+int records_add_token(struct enrollment_records *records, const struct token *token);
 
 /* A member of Raft, or NULL. Case is ignored, as in certificates. */
-const struct weft_raft_member *records_member(const struct records *records, const char *name);
-bool records_is_voter(const struct records *records, const char *name);
+const struct weft_raft_member *records_member(const struct enrollment_records *records, const char *name);
+bool records_is_voter(const struct enrollment_records *records, const char *name);
 /* Gets the servers, with the working voters first. Returns how many of those have another name than `except`. */
-int records_servers(struct records *records, const char *except, struct servers *out);
+int records_servers(struct enrollment_records *records, const char *except, struct servers *out);
 
 #endif

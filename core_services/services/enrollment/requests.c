@@ -6,14 +6,14 @@
 #include <sys/param.h>
 #include <weft/log.h>
 
-int call_reply(struct call *call, const char *key, json_t *value)
+int call_reply(struct enrollment_call *call, const char *key, json_t *value)
 {
 	return json_object_set_new(call->request->reply, key, value) < 0
 		       ? weft_set_error(WEFT_ENOMEM, "no memory for the reply")
 		       : 0;
 }
 
-int call_reply_pem(struct call *call, const char *key, char *text)
+int call_reply_pem(struct enrollment_call *call, const char *key, char *text)
 {
 	int rc = call_reply(call, key, text ? json_string(text) : NULL);
 
@@ -21,14 +21,14 @@ int call_reply_pem(struct call *call, const char *key, char *text)
 	return rc;
 }
 
-int call_reply_file(struct call *call, const char *key, const char *name)
+int call_reply_file(struct enrollment_call *call, const char *key, const char *name)
 {
 	char path[PATH_MAX], *text = NULL;
 
 	return weft__file_read(file_path(call->host->tls_dir, name, path), &text) ?: call_reply_pem(call, key, text);
 }
 
-int call_find_host(struct call *call, const char *name, X509 **out)
+int call_find_host(struct enrollment_call *call, const char *name, X509 **out)
 {
 	struct weft_config_entry *entry = NULL;
 	STACK_OF(X509) *chain = NULL;
@@ -43,7 +43,7 @@ int call_find_host(struct call *call, const char *name, X509 **out)
 	return rc;
 }
 
-bool call_is_in_roster(struct call *call, const char *name)
+bool call_is_in_roster(struct enrollment_call *call, const char *name)
 {
 	char path[RECORDS_PATH_BYTES], buffer[1024];
 	struct weft_config_entry entry;
@@ -54,7 +54,7 @@ bool call_is_in_roster(struct call *call, const char *name)
 			       &entry) == 0;
 }
 
-int call_list_servers(struct call *call, struct servers *out)
+int call_list_servers(struct enrollment_call *call, struct servers *out)
 {
 	int rc = records_servers(&call->records, "", out);
 
@@ -67,7 +67,7 @@ int call_list_servers(struct call *call, struct servers *out)
 
 enum authority { NEEDS_TOKEN, NEEDS_HOST /* whose certificate may have expired */, NEEDS_VOTER };
 
-static int check_token(struct call *call)
+static int check_token(struct enrollment_call *call)
 {
 	int64_t expires_s = message_number(call->message, "expires");
 	char digest[DIGEST_TEXT_BYTES], path[RECORDS_PATH_BYTES];
@@ -89,7 +89,7 @@ static int check_token(struct call *call)
 	return rc;
 }
 
-static int check_not_revoked(struct call *call)
+static int check_not_revoked(struct enrollment_call *call)
 {
 	STACK_OF(X509_CRL) *crls = NULL;
 	char *text = NULL;
@@ -107,7 +107,7 @@ static int check_not_revoked(struct call *call)
 	return rc;
 }
 
-static int check_host(struct call *call)
+static int check_host(struct enrollment_call *call)
 {
 	X509 *certificate = call->request->certificate, *enrolled = NULL;
 	struct weft__identity identity = {0};
@@ -126,7 +126,7 @@ static int check_host(struct call *call)
 	return rc ?: check_not_revoked(call);
 }
 
-int call_check_voter(struct call *call)
+int call_check_voter(struct enrollment_call *call)
 {
 	if (X509_cmp_current_time(X509_get0_notAfter(call->request->certificate)) <= 0)
 		return weft_set_error(WEFT_EACCES,
@@ -140,7 +140,7 @@ int call_check_voter(struct call *call)
 
 /* ---- keys and certificates ---- */
 
-static int handle_renew(struct call *call)
+static int handle_renew(struct enrollment_call *call)
 {
 	int64_t lifetime_s = message_number(call->message, "lifetime");
 	char *text = NULL;
@@ -152,7 +152,7 @@ static int handle_renew(struct call *call)
 	return rc ?: call_reply_pem(call, "certificate", text);
 }
 
-static int handle_ca_key(struct call *call)
+static int handle_ca_key(struct enrollment_call *call)
 {
 	weft_log(WEFT_LOG_INFO, "enrollment", "sends the CA's key to the voter %s", call->caller);
 	return call_reply_file(call, "key", CA_KEY_FILE);
@@ -160,7 +160,7 @@ static int handle_ca_key(struct call *call)
 
 /* ---- tokens ---- */
 
-static int handle_token_create(struct call *call)
+static int handle_token_create(struct enrollment_call *call)
 {
 	int64_t ttl_s = message_number(call->message, "ttl");
 	char text[TOKEN_TEXT_BYTES], digest[DIGEST_TEXT_BYTES];
@@ -182,7 +182,7 @@ static int handle_token_create(struct call *call)
 	return call_reply(call, "token", json_string(token_format(&token, text)));
 }
 
-static int handle_token_list(struct call *call)
+static int handle_token_list(struct enrollment_call *call)
 {
 	json_t *stored = NULL, *tokens = json_object(), *value;
 	int rc = records_list(&call->records, RECORDS_TOKENS, &stored);
@@ -198,7 +198,7 @@ static int handle_token_list(struct call *call)
 	return call_reply(call, "tokens", tokens) ?: rc;
 }
 
-static int handle_token_revoke(struct call *call)
+static int handle_token_revoke(struct enrollment_call *call)
 {
 	const char *id = message_text(call->message, "id");
 	char path[RECORDS_PATH_BYTES];
@@ -220,7 +220,7 @@ static int handle_token_revoke(struct call *call)
 static const struct handler {
 	const char *type;
 	enum authority authority;
-	int (*handle)(struct call *call);
+	int (*handle)(struct enrollment_call *call);
 } handlers[] = {
 	{"join", NEEDS_TOKEN, handle_join},
 	{"status", NEEDS_HOST, handle_status},
@@ -233,7 +233,7 @@ static const struct handler {
 	{"token-revoke", NEEDS_VOTER, handle_token_revoke},
 };
 
-static int dispatch(struct call *call, const struct handler *handler)
+static int dispatch(struct enrollment_call *call, const struct handler *handler)
 {
 	int rc;
 
@@ -255,7 +255,7 @@ static int dispatch(struct call *call, const struct handler *handler)
 
 int enrollment_handle(const struct enrollment_request *request, void *user)
 {
-	struct call call = {.host = user, .request = request, .message = request->message};
+	struct enrollment_call call = {.host = user, .request = request, .message = request->message};
 	const char *type = message_text(request->message, "type");
 	int rc = weft_set_error(WEFT_EPROTO, "this version of weftd does not know the request");
 

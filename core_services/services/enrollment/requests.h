@@ -10,29 +10,29 @@
 #define MIRRORS_NAMESPACE "weft"
 #define MIRROR_PATH "mirrors/%.*s"
 
-struct call {
+struct enrollment_call {
 	const struct enrollment_host *host;
 	const struct enrollment_request *request;
 	const json_t *message;
-	struct records records;
+	struct enrollment_records records;
 	char caller[WEFT__SECURE_NAME_MAX + 1]; /* the name in its certificate */
 };
 
 /* Add a field to the reply. The first two take the value. The file is in the TLS directory. */
-int call_reply(struct call *call, const char *key, json_t *value);
-int call_reply_pem(struct call *call, const char *key, char *text);
-int call_reply_file(struct call *call, const char *key, const char *name);
+int call_reply(struct enrollment_call *call, const char *key, json_t *value);
+int call_reply_pem(struct enrollment_call *call, const char *key, char *text);
+int call_reply_file(struct enrollment_call *call, const char *key, const char *name);
 
 /* Gives the certificate with which that host joined, or NULL. */
-int call_find_host(struct call *call, const char *name, X509 **out);
-bool call_is_in_roster(struct call *call, const char *name);
-int call_list_servers(struct call *call, struct servers *out);
+int call_find_host(struct enrollment_call *call, const char *name, X509 **out);
+bool call_is_in_roster(struct enrollment_call *call, const char *name);
+int call_list_servers(struct enrollment_call *call, struct servers *out);
 /* -WEFT_EACCES unless the caller is a voter whose certificate has not expired. */
-int call_check_voter(struct call *call);
+int call_check_voter(struct enrollment_call *call);
 
-int handle_join(struct call *call);
-int handle_status(struct call *call);
-int handle_demote(struct call *call);
-int handle_leave(struct call *call);
+int handle_join(struct enrollment_call *call);
+int handle_status(struct enrollment_call *call);
+int handle_demote(struct enrollment_call *call);
+int handle_leave(struct enrollment_call *call);
 
 #endif

@@ -30,7 +30,7 @@ int enrollment_read_csr(const char *text, EVP_PKEY **out)
 }
 
 /* Lets the new host see whether its UDP port is open. It goes only to the address that has shown the token. */
-static void probe_port(const struct call *call)
+static void probe_port(const struct enrollment_call *call)
 {
 	int64_t port = message_number(call->message, "port");
 	union ip_address from = call->host->address, to = call->request->peer;
@@ -54,7 +54,7 @@ static void add_seed(json_t *seeds, const struct weft_raft_member *member)
 }
 
 /* The first seed is this host, which is known to be up. */
-static int describe_cluster(struct call *call)
+static int describe_cluster(struct enrollment_call *call)
 {
 	const struct weft_raft_status *status = call->records.status;
 	const struct weft_raft_member *self = records_member(&call->records, call->host->name);
@@ -74,7 +74,7 @@ static int describe_cluster(struct call *call)
 	return rc ?: call_reply(call, "cluster", json_string(status->cluster));
 }
 
-static int enroll(struct call *call, const char *name, EVP_PKEY *key, X509 *enrolled)
+static int enroll(struct enrollment_call *call, const char *name, EVP_PKEY *key, X509 *enrolled)
 {
 	const struct ca_request request = {.name = name, .lifetime_s = call->host->lifetime_s, .public_key = key};
 	char path[RECORDS_PATH_BYTES], peer[ADDRESS_TEXT_BYTES], digest[DIGEST_TEXT_BYTES], *text = NULL;
@@ -97,7 +97,7 @@ static int enroll(struct call *call, const char *name, EVP_PKEY *key, X509 *enro
 }
 
 /* Whether a host that has not joined with a token has the name. */
-static bool is_in_use(struct call *call, const char *name)
+static bool is_in_use(struct enrollment_call *call, const char *name)
 {
 	struct weft_config_entry *left = NULL;
 	char path[RECORDS_PATH_BYTES];
@@ -110,7 +110,7 @@ static bool is_in_use(struct call *call, const char *name)
 }
 
 /* A host that has lost the reply asks again with the same key. */
-int handle_join(struct call *call)
+int handle_join(struct enrollment_call *call)
 {
 	const char *name = message_text(call->message, "name");
 	X509 *enrolled = NULL;
@@ -133,7 +133,7 @@ int handle_join(struct call *call)
 	return rc;
 }
 
-int handle_status(struct call *call)
+int handle_status(struct enrollment_call *call)
 {
 	if (json_is_true(json_object_get(call->message, "wait")) && !call_is_in_roster(call, call->caller))
 		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has not heard from the weftd of %s", call->caller);

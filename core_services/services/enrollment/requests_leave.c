@@ -8,9 +8,9 @@
 #define LEFT_NS UINT64_C(300000000000)
 
 /* Only for a host that still has the CA's key. Any other could lift the role that an operator has given it. */
-static int undo_demotion(struct call *call)
+static int undo_demotion(struct enrollment_call *call)
 {
-	struct records *records = &call->records;
+	struct enrollment_records *records = &call->records;
 	struct weft_config_entry *server = NULL;
 	char path[RECORDS_PATH_BYTES];
 	int rc = records_get(records, records_path(RECORDS_SERVERS, call->caller, path), &server);
@@ -22,9 +22,9 @@ static int undo_demotion(struct call *call)
 }
 
 /* Succeeds once the cluster needs neither the caller's vote nor its copy of the CA's key. */
-int handle_demote(struct call *call)
+int handle_demote(struct enrollment_call *call)
 {
-	struct records *records = &call->records;
+	struct enrollment_records *records = &call->records;
 	bool is_voter = records_is_voter(records, call->caller);
 	char text[SERVERS_TEXT_BYTES];
 	struct servers servers;
@@ -47,7 +47,7 @@ int handle_demote(struct call *call)
 }
 
 /* The new CRL has all that the store, this host's file and other members have revoked. */
-static int revoke_host(struct call *call, const char *name, const X509 *certificate)
+static int revoke_host(struct enrollment_call *call, const char *name, const X509 *certificate)
 {
 	char host[RECORDS_PATH_BYTES], server[RECORDS_PATH_BYTES], *known = NULL, *text = NULL;
 	struct weft_config_op ops[] = {{.action = WEFT_CONFIG_SET, .path = RECORDS_CRL},
@@ -77,7 +77,7 @@ static int revoke_host(struct call *call, const char *name, const X509 *certific
 }
 
 /* The leader lists a mirror again if it has just heard from it, and forgets it only after a minute. */
-static int note_mirror_left(struct records *records, const char *name)
+static int note_mirror_left(struct enrollment_records *records, const char *name)
 {
 	char path[RECORDS_PATH_BYTES];
 	struct weft_config_op op = {.action = WEFT_CONFIG_SET,
@@ -89,9 +89,9 @@ static int note_mirror_left(struct records *records, const char *name)
 }
 
 /* The record goes last, so that a request that has failed halfway can be repeated. */
-static int remove_host(struct call *call, X509 *certificate)
+static int remove_host(struct enrollment_call *call, X509 *certificate)
 {
-	struct records *records = &call->records;
+	struct enrollment_records *records = &call->records;
 	struct weft__identity identity;
 	char path[RECORDS_PATH_BYTES];
 	int rc;
@@ -115,7 +115,7 @@ static int remove_host(struct call *call, X509 *certificate)
 	return rc;
 }
 
-int handle_leave(struct call *call)
+int handle_leave(struct enrollment_call *call)
 {
 	const char *name = message_text(call->message, "name");
 	X509 *enrolled = NULL;

@@ -38,7 +38,7 @@ struct enrollment {
 	_Atomic bool has_ended; /* written by the thread; relaxed too */
 
 	/* The thread's. */
-	struct listener *listener;
+	struct enrollment_listener *listener;
 	uint64_t retry_ns, backoff_ns;
 };
 
