@@ -101,7 +101,7 @@ def test_a_small_budget_or_an_unreadable_index_deletes_nothing(host, scratch):
     assert holder.stop() == 0 and "budget" in holder.stderr
     index = scratch / "disk/weft-cache.index"
     text = index.read_text()
-    for bad, why in ((text[:-4], "truncated"), (text.replace("index 1", "index 3"), "another format"),
+    for bad, why in ((text[:-4], "truncated"), (text.replace("index 1", "index 4"), "another format"),
                      (text.replace("-p--", "-x--"), "line 2"), ("", "not an index")):
         index.write_text(bad)
         assert why in cache(host, "serve", "--dir", "disk", check=False).stderr

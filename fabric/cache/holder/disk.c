@@ -67,6 +67,16 @@ static void on_commit_timer(struct weft_timer *timer, void *disk)
 	weft__disk_schedule(disk);
 }
 
+/* An old time would keep a removed blob if no host knows the record's exact age, so another commit drops it. */
+static void on_recent_timer(struct weft_timer *timer, void *user)
+{
+	struct cache_disk *disk = user;
+
+	(void)timer;
+	disk->change_count++;
+	weft__disk_schedule(disk);
+}
+
 /* A withdrawal is committed at once, because its caller waits. */
 static uint64_t commit_due_ns(const struct cache_disk *disk)
 {
@@ -250,15 +260,16 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 				    .budget_bytes = opts->disk_budget_bytes,
 				    .boot = read_boot(),
 				    .times_from_ns = opts->join_timeout_ns ? CACHE_EARLIER_BOOT_NS : WEFT_NEVER,
+				    .is_member = opts->join_timeout_ns > 0,
 				    .step.run = step};
 	weft__background_init(&disk->thread, holder->worker, &holder->background.cpus, 1);
 	weft_timer_init(&disk->commit_timer, on_commit_timer, disk);
 	weft_timer_init(&disk->retry_timer, on_retry, disk);
+	weft_timer_init(&disk->recent_timer, on_recent_timer, disk);
 	weft_list_init(&disk->queued);
 	weft_list_init(&disk->failed);
 	holder->disk = disk;
-	return (disk->path ? lock_directory(disk) : weft__holder_no_memory())
-		       ?: weft__disk_load_start(disk, opts->join_timeout_ns > 0);
+	return (disk->path ? lock_directory(disk) : weft__holder_no_memory()) ?: weft__disk_load_start(disk);
 }
 
 static void run_now(struct cache_job *job)
@@ -280,6 +291,7 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	weft_work_cancel(holder->worker, &disk->step);
 	weft_timer_cancel(holder->worker, &disk->commit_timer);
 	weft_timer_cancel(holder->worker, &disk->retry_timer);
+	weft_timer_cancel(holder->worker, &disk->recent_timer);
 	weft__background_fini(&disk->thread);
 	weft__disk_load_stop(disk);
 	weft__disk_retry_writes(disk);

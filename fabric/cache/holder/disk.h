@@ -3,6 +3,9 @@
  * The directory that keeps pinned blobs through a restart. disk_load.c reads it after the start. From then on disk_write.c adds
  * files, disk_commit.c makes the index follow the pins, and disk.c schedules both. All I/O after the index is read runs on a
  * thread of its own, where a commit can overtake a long write.
+ *
+ * A member may be cut off for a while before it notices, so each commit also saves the times of recent puts. They go into a second
+ * file of the index's format, because version 0.2.0 refuses an index with times.
  */
 #ifndef CACHE_HOLDER_DISK_H
 #define CACHE_HOLDER_DISK_H
@@ -11,6 +14,8 @@
 #include "holder/holder.h"
 
 #define DISK_INDEX "weft-cache.index"
+#define DISK_RECENT "weft-cache.recent"
+#define DISK_RECENT_NS UINT64_C(10000000000) /* at least DETECTION_NS in transfer/records.c */
 #define DISK_TEMPORARY "weft-cache.new"
 #define DISK_SUFFIX ".blob"
 #define DISK_NAME_BYTES (WEFT_BLOB_ID_TEXT_BYTES + sizeof DISK_SUFFIX)
@@ -28,7 +33,8 @@ struct disk_commit {
 	struct cache_job job;
 	struct disk_entry *entries; /* NULL unless a commit is running */
 	struct weft_blob_id *files; /* that it must not delete */
-	size_t count, file_count;
+	struct disk_entry *recent;  /* for DISK_RECENT */
+	size_t count, file_count, recent_count;
 	uint64_t taken_at, indexed_bytes;
 	bool has_deleted;
 };
@@ -40,7 +46,7 @@ struct cache_disk {
 	uint64_t budget_bytes, file_bytes; /* 0: no budget */
 	struct cache_background thread;
 	struct weft_work_item step;
-	struct weft_timer commit_timer, retry_timer;
+	struct weft_timer commit_timer, retry_timer, recent_timer;
 	uint64_t last_commit_ns;
 	struct disk_load *load; /* NULL once that has ended */
 	struct disk_write write;
@@ -54,6 +60,7 @@ struct cache_disk {
 	uint64_t boot;          /* identifies the monotonic clock */
 	uint64_t times_from_ns; /* the index has the times of puts from then on */
 	bool has_times;         /* the last commit has some */
+	bool is_member;         /* of a cluster, which may record removals for it */
 	bool is_closing;
 };
 
@@ -73,8 +80,8 @@ void weft__disk_retry_writes(struct cache_disk *disk);
 void weft__disk_report_failure(struct cache_disk *disk);
 
 /* disk_load.c */
-/* Reads the index, and starts to load its blobs. With awaits_removals, that waits for weft__holder_removals_known. */
-int weft__disk_load_start(struct cache_disk *disk, bool awaits_removals);
+/* Reads the index, and starts to load its blobs. In a cluster, that waits for weft__holder_removals_known. */
+int weft__disk_load_start(struct cache_disk *disk);
 /* After the disk's thread has ended, and before the holder's do, because freeing a file needs them. */
 void weft__disk_load_stop(struct cache_disk *disk);
 /* After all background threads have ended. */

@@ -312,9 +312,9 @@ void weft__holder_removals_known(struct weft_cache_holder *holder)
 		begin(&load->start_timer, load);
 }
 
-static int read_index(struct disk_load *load)
+static int read_entries(const struct cache_disk *disk, const char *name, struct disk_entry **entries, size_t *count)
 {
-	int fd = openat(load->disk->fd, DISK_INDEX, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc;
+	int fd = openat(disk->fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc;
 	FILE *file = fd < 0 ? NULL : fdopen(fd, "r");
 
 	if (!file) {
@@ -323,12 +323,42 @@ static int read_index(struct disk_load *load)
 			close(fd);
 		return rc;
 	}
-	rc = weft__disk_index_read(file, &load->entries, &load->count);
+	rc = weft__disk_index_read(file, entries, count);
 	(void)fclose(file);
 	return rc;
 }
 
-int weft__disk_load_start(struct cache_disk *disk, bool awaits_removals)
+static int compare_owners(const void *left, const void *right)
+{
+	const struct disk_entry *one = left, *other = right;
+
+	return memcmp(&one->id, &other->id, sizeof one->id) ?: (one->uid > other->uid) - (one->uid < other->uid);
+}
+
+/* A time from an earlier boot is ignored, or a host that lost power just after a pin would keep the blob against a removal. */
+static void add_recent_times(struct disk_load *load)
+{
+	const struct cache_disk *disk = load->disk;
+	struct disk_entry *recent = NULL;
+	size_t count = 0;
+
+	if (read_entries(disk, DISK_RECENT, &recent, &count) < 0)
+		weft_log(WEFT_LOG_WARN, "cache", "ignoring %s/" DISK_RECENT ": %s", disk->path, weft_last_error());
+	if (count)
+		qsort(recent, count, sizeof *recent, compare_owners);
+	for (size_t i = 0; count && i < load->count; i++) {
+		struct disk_entry *entry = &load->entries[i];
+		const struct disk_entry *found = bsearch(entry, recent, count, sizeof *recent, compare_owners);
+
+		if (found && found->put_boot == disk->boot && found->put_ns > put_time(disk, entry)) {
+			entry->put_boot = found->put_boot;
+			entry->put_ns = found->put_ns;
+		}
+	}
+	free(recent);
+}
+
+int weft__disk_load_start(struct cache_disk *disk)
 {
 	struct weft_worker *worker = disk->holder->worker;
 	struct disk_load *load = disk->load = calloc(1, sizeof *load);
@@ -340,7 +370,7 @@ int weft__disk_load_start(struct cache_disk *disk, bool awaits_removals)
 	weft_timer_init(&load->start_timer, begin, load);
 	load->disk = disk;
 	load->fd = -1;
-	if (read_index(load) < 0)
+	if (read_entries(disk, DISK_INDEX, &load->entries, &load->count) < 0)
 		return weft_set_error(WEFT_EIO,
 				      "cannot read %.200s/" DISK_INDEX ": %s; to give up its blobs, remove that file",
 				      disk->path, weft_last_error());
@@ -348,10 +378,12 @@ int weft__disk_load_start(struct cache_disk *disk, bool awaits_removals)
 	disk->restored = calloc(load->count + 1, sizeof *disk->restored);
 	if (!load->results || !disk->restored)
 		return weft__holder_no_memory();
+	if (disk->is_member && disk->boot)
+		add_recent_times(load);
 	for (size_t i = 0; i < load->count; i++)
 		if (load->entries[i].put_ns)
 			disk->times_from_ns = CACHE_EARLIER_BOOT_NS;
-	if (awaits_removals && load->count)
+	if (disk->is_member && load->count)
 		weft_timer_set(worker, &load->start_timer, weft_worker_renew_now(worker) + REMOVALS_WAIT_NS);
 	else
 		begin(&load->start_timer, load);

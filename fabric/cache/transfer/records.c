@@ -120,7 +120,10 @@ void weft__records_on_age_query(struct weft_cache_cluster *cluster, uint64_t fro
 	weft__transfer_send(cluster, from, &answer);
 }
 
-/* The age counts from when the query was sent, so that a slow answer errs in favour of the put. */
+/*
+ * The age counts from when the query was sent, so that a slow answer errs in favour of the put. An answer that was delayed could
+ * therefore keep a removed blob, and is ignored. The limit grows, so that a slow link gets a result too.
+ */
 void weft__records_on_age(struct weft_cache_cluster *cluster, uint64_t from,
 			  const struct weft__transfer_message *answer)
 {
@@ -129,6 +132,8 @@ void weft__records_on_age(struct weft_cache_cluster *cluster, uint64_t from,
 	uint64_t now_ns = weft_worker_now(cluster->worker), asked_ns = answer->tag;
 
 	if (!record || record->is_applied || asked_ns < record->seen_ns || asked_ns > now_ns)
+		return;
+	if (now_ns - asked_ns > POLL_NS + (now_ns - record->seen_ns) / 4)
 		return;
 	record->latest_ns = MIN(record->latest_ns, asked_ns - MIN(answer->members[1], asked_ns));
 	if (answer->flags & TRANSFER_WITNESS)
