@@ -208,6 +208,23 @@ def test_a_recorder_that_is_cut_off_reports_that_until_it_has_caught_up(cluster,
 
 
 @pytest.mark.full
+def test_a_recorder_that_is_cut_off_from_the_leader_reports_what_a_new_recorder_may_have(cluster, network):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    isolated = join(second)
+    assert drain(second) == ""
+
+    def replay():
+        return second.run("weft", "sub", "--until-caught-up", "--recorder", isolated.id, "t.>")
+    network.block((first, second))
+    assert "cut off" in replay().stderr
+    join(first)
+    eventually(lambda: first.run("weft", "pub", "t.a", input="meanwhile\n", check=False).returncode == 0)
+    assert "cut off" in replay().stderr
+    network.block()
+    assert "meanwhile" in eventually(lambda: not (done := replay()).stderr and done).stdout
+
+
+@pytest.mark.full
 def test_a_log_keeps_its_downtime_if_its_first_start_with_a_name_is_interrupted(cluster, scratch):
     host, = cluster.up(1)
     assert record(host).stop() == 0

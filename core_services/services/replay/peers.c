@@ -254,6 +254,10 @@ static int check_partition(struct recorder_peers *peers, bool is_current)
 /* A request that does not wait is left alone, or a stream of new replays could keep its reply from ever counting. */
 void weft__recorder_peers_ask_since(struct recorder_peers *peers, uint64_t time_ns)
 {
+	if (time_ns > peers->confirmed_ns && !peers->unconfirmed_ns) {
+		peers->unconfirmed_ns = time_ns;
+		peers->refresh_ns = 0;
+	}
 	FOR_EACH_PEER(peer, peers)
 	if (peer->reader.requests && peer->reader.request.flags & REPLAY_WAIT && peer->caught_up_ns < time_ns &&
 	    peers->spare_count)
@@ -268,10 +272,10 @@ static uint64_t accounted_ns(const struct recorder_peer *peer)
 /* An acknowledged message that is not here is with as many others as there are copies, so all but one of those may lag. */
 uint64_t weft__recorder_peers_complete_ns(struct recorder_peers *peers)
 {
-	uint64_t complete_ns = UINT64_MAX;
+	uint64_t complete_ns = peers->is_complete ? peers->confirmed_ns : UINT64_MAX;
 
 	if (!peers->is_complete || !peers->spare_count)
-		return UINT64_MAX;
+		return complete_ns;
 	FOR_EACH_PEER(peer, peers)
 	{
 		uint64_t lagging = 0;
@@ -282,6 +286,21 @@ uint64_t weft__recorder_peers_complete_ns(struct recorder_peers *peers)
 			complete_ns = MIN(complete_ns, accounted_ns(peer));
 	}
 	return complete_ns;
+}
+
+/* A recorder may have joined behind a partition that the member has not noticed yet, so a replay needs a linearizable read. */
+static int fetch_list(struct recorder_peers *peers, bool is_current, struct weft_config_entry **out)
+{
+	uint64_t now_ns = replay_now();
+	bool confirms = is_current && peers->unconfirmed_ns;
+	int rc = weft_config_fetch(peers->control, RECORDINGS_NAMESPACE, peers->name,
+				   confirms ? WEFT_CONFIG_LINEARIZABLE : WEFT_CONFIG_STALE, now_ns + STATUS_NS, out);
+
+	if (confirms && (rc == 0 || rc == -WEFT_ENOENT)) {
+		peers->confirmed_ns = now_ns;
+		peers->unconfirmed_ns = 0;
+	}
+	return rc;
 }
 
 static int refresh(struct recorder_peers *peers)
@@ -299,7 +318,7 @@ static int refresh(struct recorder_peers *peers)
 	peers->copies = 0;
 	if ((rc = check_partition(peers, is_current)) < 0)
 		return rc;
-	if (weft_config_fetch(peers->control, RECORDINGS_NAMESPACE, peers->name, WEFT_CONFIG_STALE, 0, &entry) < 0)
+	if (fetch_list(peers, is_current, &entry) < 0)
 		return 0;
 	if (weft__recording_parse(entry, &info) && strcmp(info.pattern, peers->pattern) == 0) {
 		int own = find_listed(&info, peers->batch->source->log.id);
@@ -456,6 +475,9 @@ int weft__recorder_peers_poll(struct recorder_peers *peers)
 		return 0;
 	peers->state_ns = peers->state_ns ?: now_ns;
 	rc = now_ns >= peers->refresh_ns ? refresh(peers) : 0;
+	if (rc == 0 && peers->is_complete && !peers->is_disk_failing && peers->unconfirmed_ns &&
+	    now_ns >= peers->unconfirmed_ns + READER_SILENCE_NS)
+		rc = weft__recorder_peers_note_downtime(peers);
 	FOR_EACH_PEER(peer, peers)
 	if (peer->reader.requests && now_ns >= peer->reader.retry_ns)
 		weft__reader_repeat(&peer->reader);

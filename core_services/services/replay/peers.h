@@ -42,6 +42,8 @@ struct recorder_peers {
 	uint64_t state_ns;        /* since when */
 	uint64_t gap_count;       /* the batch's, then */
 	uint64_t refresh_ns;      /* when to read the configuration again */
+	uint64_t confirmed_ns;    /* the list has every recorder that had joined by then */
+	uint64_t unconfirmed_ns;  /* when a replay after that time began; 0: none has */
 	unsigned int copies;      /* 0: the list of recorders may be out of date */
 	unsigned int last_copies; /* in the last list that it has read */
 	unsigned int spare_count; /* how many listed recorders there are beyond the copies */
@@ -63,7 +65,7 @@ int weft__recorder_peers_receive(struct recorder_peers *peers, struct recorder_p
 				 const struct weft_topic_message *message);
 int weft__recorder_peers_poll(struct recorder_peers *peers);
 int weft__recorder_peers_add_marks(struct recorder_peers *peers);
-/* Makes sure that each peer is asked for all that it has at that time or later. */
+/* Makes sure that the leader is asked for the list, and each peer for all that it has, at that time or later. */
 void weft__recorder_peers_ask_since(struct recorder_peers *peers, uint64_t time_ns);
 /* The time up to which the batch has, or reports as missing, all that publishers have had acknowledged. */
 uint64_t weft__recorder_peers_complete_ns(struct recorder_peers *peers);

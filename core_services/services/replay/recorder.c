@@ -190,6 +190,7 @@ static int step(struct weft_recorder *recorder, uint64_t deadline_ns)
 	bool has_stepped = read_clock(recorder);
 	uint64_t expired = weft__recorder_clock_expired(&recorder->source.clock, &source->log, recorder->max_age_ns);
 
+	weft__recorder_peers_ask_since(&recorder->peers, recorder->server.newest_ns);
 	rc = rc ?: weft__recorder_peers_poll(&recorder->peers);
 	rc = rc
 		     ?: weft__recorder_clone_check_poll(&recorder->clone, &source->log,
@@ -206,7 +207,6 @@ static int step(struct weft_recorder *recorder, uint64_t deadline_ns)
 		for (size_t i = 0; i < WEFT_RECORDERS_MAX; i++)
 			recorder->server.marks[i] = recorder_peer_mark(&recorder->peers.peers[i]);
 	}
-	weft__recorder_peers_ask_since(&recorder->peers, recorder->server.newest_ns);
 	/* The batch is written, unless the disk fails. Then publishers wait, or the replay reports that it is behind. */
 	recorder->server.complete_ns = recorder->retry_ns ? UINT64_MAX
 							  : weft__recorder_peers_complete_ns(&recorder->peers);
