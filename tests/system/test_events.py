@@ -247,6 +247,26 @@ def test_a_restart_while_the_clock_is_wrong_affects_neither_order_nor_queries(ho
         assert field(query(host, "job"), "id") == field(query(host, "job", "--since", "10m"), "id") == emitted
 
 
+@pytest.mark.parametrize("after_boot", [[0], [0, 86400]], ids=["step was wrong", "boot is wrong"])
+def test_a_reboot_that_undoes_a_step_ahead_affects_neither_order_nor_queries(host, scratch, after_boot):
+    clock = SteppedClock(host.directory)
+    host.env.update(clock.env(host))
+    start(host, "--founders", 1, "--event-dir", "events")
+    emitted = [emit(host, "job")]
+    clock.step(host, 86400)
+    emitted.append(emit(host, "job"))
+    for is_reboot in True, False, True:
+        host.member.stop(signal.SIGKILL)
+        if is_reboot:
+            (scratch / "events/clock").unlink()
+            clock.step(host, 0)
+        start(host, "--founders", 1, "--event-dir", "events")
+        for seconds in after_boot:
+            clock.step(host, seconds)
+            emitted.append(emit(host, "job"))
+        assert field(query(host, "job"), "id") == field(query(host, "job", "--since", "10m"), "id") == emitted
+
+
 def test_a_subscription_starts_at_the_present_after_the_clock_was_ahead(host):
     clock = SteppedClock(host.directory)
     host.weftd("--founders", 1, env=clock.env(host))

@@ -109,12 +109,27 @@ void weft__event_clock_save(const char *dir, const struct event_clock_origin *or
 	close(fd);
 }
 
+/*
+ * Whether this boot began with the clock that an earlier boot had before it stepped ahead, so that the stored times lie in the
+ * future. first_offset_ns is from before those steps.
+ */
+static bool is_step_undone(const struct event_clock *earlier, uint64_t first_offset_ns,
+			   const struct event_clock_origin *origin)
+{
+	int64_t ahead_ns = (int64_t)(earlier->offset_ns - first_offset_ns);
+	int64_t future_ns = (int64_t)(earlier->stepped + earlier->offset_ns - origin->start - origin->offset_ns);
+
+	return ahead_ns > 0 && future_ns > ahead_ns / 2 &&
+	       origin->offset_ns - first_offset_ns + STEP_MIN_NS < LASTING_NS;
+}
+
 void weft__event_clock_init(struct event_clock *clock, struct event_store *store,
 			    const struct event_clock_origin *origin)
 {
 	struct event_iterator at = weft__event_ring_seek(&store->rings[EVENT_CLASS_WEFT], 0);
+	uint64_t first_offset_ns = 0;
 
-	*clock = (struct event_clock){origin->offset_ns, origin->start, origin->start};
+	*clock = (struct event_clock){0};
 	for (; at.record; weft__event_ring_advance(&at)) {
 		struct clock_step step;
 
@@ -123,9 +138,16 @@ void weft__event_clock_init(struct event_clock *clock, struct event_store *store
 		step = (struct clock_step){field_of(at.record, "\"after\":"), at.record->position - 1,
 					   field_of(at.record, "\"offset_ns\":"), field_of(at.record, "\"step_ns\":")};
 		correct(store, &step);
-		if (at.record->position > origin->start)
-			*clock = (struct event_clock){step.offset_ns + step.step_ns, at.record->position, step.after};
+		if (step.after != clock->unsettled)
+			first_offset_ns = step.offset_ns;
+		*clock = (struct event_clock){step.offset_ns + step.step_ns, at.record->position, step.after};
 	}
+	if (clock->stepped > origin->start)
+		return;
+	if (is_step_undone(clock, first_offset_ns, origin))
+		clock->stepped = origin->start; /* the next update sees the step back */
+	else
+		*clock = (struct event_clock){origin->offset_ns, origin->start, origin->start};
 }
 
 uint64_t weft__event_clock_newest(const struct event_store *store)
