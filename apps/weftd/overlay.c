@@ -58,7 +58,7 @@ struct overlay {
 
 	/* The thread's. */
 	struct overlay_seeds seeds;
-	json_t *roster; /* an array of names */
+	json_t *roster; /* its keys are the names */
 };
 
 /* ---- on the overlay's thread ---- */
@@ -80,11 +80,11 @@ static void reload(struct weft_work_item *item, unsigned int events)
 
 static void pass_roster(struct overlay *overlay)
 {
-	size_t count = json_array_size(overlay->roster);
-	const char **names = calloc(count + 1, sizeof *names);
+	const char **names = calloc(json_object_size(overlay->roster) + 1, sizeof *names);
+	size_t count = 0;
 
-	for (size_t i = 0; names && i < count; i++)
-		names[i] = json_string_value(json_array_get(overlay->roster, i));
+	for (void *at = json_object_iter(overlay->roster); names && at; at = json_object_iter_next(overlay->roster, at))
+		names[count++] = json_object_iter_key(at);
 	if (overlay->context.mesh &&
 	    (!names || weft_mesh_set_roster(overlay->context.mesh, names, count, overlay->context.grace_ns) < 0))
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "memory", WEFT_NEVER,
@@ -265,7 +265,7 @@ static void list_host(const char *name, const char *address, bool has_overlay, v
 {
 	(void)address;
 	if (has_overlay)
-		json_array_append_new(names, json_string(name));
+		json_object_set_new(names, name, json_true());
 }
 
 /* False: they are as before. */
@@ -285,19 +285,22 @@ static bool read_mirrors(struct overlay *overlay, uint64_t now_ns)
 	return has_changed;
 }
 
+/* Without a leader this host cannot know that its name is still its own, so it leaves itself out, and does not contest it. */
 static void update_roster(struct overlay *overlay, uint64_t now_ns)
 {
-	uint64_t hash = 1;
-	const char *name;
-	json_t *names, *address;
+	bool is_serving = weft_member_phase(overlay->context.member) == WEFT_MEMBER_SERVING;
+	uint64_t hash = 1 + is_serving;
+	const char *own = weft_node_name(overlay->context.node);
+	json_t *names;
 
 	weft_member_peers(overlay->context.member, hash_peer, &hash);
 	if (!read_mirrors(overlay, now_ns) && hash == overlay->roster_hash)
 		return;
-	names = json_array();
+	names = json_object();
 	weft_member_peers(overlay->context.member, list_host, names);
-	json_object_foreach(overlay->mirrors, name, address)
-		list_host(name, NULL, true, names);
+	json_object_update(names, overlay->mirrors);
+	json_object_del(names, own);
+	list_host(own, NULL, is_serving, names);
 	overlay->roster_hash = post(overlay, apply_roster, names) ? hash : 0;
 }
 

@@ -4,6 +4,7 @@
  * who "all hosts" are, because a member that has just started knows only those that have answered.
  */
 #include "mesh/mesh.h"
+#include "overlay/own_name.h"
 
 #include <stdio.h>
 
@@ -71,13 +72,17 @@ void weft__mesh_roster_update(struct weft_mesh *mesh, const struct weft_overlay_
 int weft_mesh_set_roster(struct weft_mesh *mesh, const char *const *names, size_t count, uint64_t grace_ns)
 {
 	struct mesh_roster *roster = &mesh->roster;
+	bool has_self = false;
 
 	for (size_t i = 0; i < count; i++) {
 		if (!*names[i] || strlen(names[i]) > WEFT_NAME_MAX)
 			return weft_set_error(WEFT_EINVAL, "roster: a name has 1 to %d bytes", WEFT_NAME_MAX);
-		if (weft_overlay_id(names[i]) != mesh->overlay.context.id && !find_or_add(mesh, names[i]))
+		if (weft_overlay_id(names[i]) == mesh->overlay.context.id)
+			has_self = true;
+		else if (!find_or_add(mesh, names[i]))
 			return weft_set_error(WEFT_ENOMEM, "no memory for the roster");
 	}
+	weft__membership_set_unconfirmed(mesh->overlay.membership, !has_self);
 	roster->version++;
 	roster->grace_ns = grace_ns;
 	for (size_t i = 0; i < count; i++)

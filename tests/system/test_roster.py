@@ -7,6 +7,7 @@ import pathlib
 import re
 import shutil
 import signal
+import time
 
 import pytest
 
@@ -121,6 +122,31 @@ def test_a_host_that_returns_after_another_has_taken_its_name_is_told_and_stays_
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("how", ["resumed", "restarted"])
+def test_a_host_that_returns_without_a_leader_leaves_its_name_to_its_successor(cluster, how):
+    leader, witness, original = cluster.up(3, voters=1, mirrors=1)
+    succeed(leader, "config", "get", "-n", "weft", "mirrors/h3")
+    await_states([witness, original], {"h1": "alive", "h2": "alive", "h3": "alive"})
+    original.member.popen.send_signal(signal.SIGSTOP)
+    cluster.start(successor := cluster.add(*original.options, "--name", original.name))
+    eventually(lambda: ask(successor, "status").get("ready"))
+    subscriber = subscribe(successor, "feed", "--json")
+    eventually(lambda: "h3 is alive reason restarted" in witness.member.stderr)
+    cluster.kill(leader)
+    eventually(lambda: not ask(witness, "status", "--timeout", "1s"))
+    logged = len(witness.member.stderr)
+    if how == "restarted":
+        cluster.kill(original)
+        cluster.start(original)
+    else:
+        original.member.popen.send_signal(signal.SIGCONT)
+    time.sleep(12)  # well beyond the 5 s for which any member yields after a stall
+    assert "h3 is alive reason restarted" not in witness.member.stderr[logged:]
+    witness.run("weft", "pub", "--wait", 1, "feed", input=numbers(10))
+    eventually(lambda: list(account(subscriber).values()) == [(10, 0)])
+
+
+@pytest.mark.full
 def test_a_directory_moves_to_another_host_and_its_old_host_is_then_refused(cluster):
     first, old = cluster.up(2, voters=1)
     cluster.kill(old)
@@ -215,9 +241,10 @@ def test_a_mirror_that_restarts_without_a_leader_joins_the_overlay(cluster):
     assert (cluster.directory / "h4-data/admitted").read_text() == golden
     cluster.start(mirror)
     eventually(lambda: states(mirror).get("h1") == "alive")
+    eventually(lambda: boot_ids(first)["h4"] == boot_ids(mirror)["h4"] and states(first)["h4"] == "alive")
     cluster.kill(mirror)
     (cluster.directory / "h4-data/admitted").write_text(golden.replace("admitted 1", "admitted 2"))
-    cluster.start(mirror)
+    cluster.start(mirror).expect("is without a leader")
     assert_stays_out(mirror)
 
 

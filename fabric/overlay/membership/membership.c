@@ -11,7 +11,7 @@
 #define UPDATES_PER_ROUND 5
 #define REPLACEABLE_NS (2 * OVERLAY_SECOND) /* of silence, after which a cluster gives a name to another process */
 #define STALE_NS (OVERLAY_SECOND / 2)       /* for the frames that were queued during a stall */
-#define YIELD_NS (5 * OVERLAY_SECOND)       /* for its owner to learn that it is replaced, and to close it */
+#define YIELD_NS (5 * OVERLAY_SECOND)       /* for its owner to notice that its name is in doubt */
 #define STALL_MAX_NS (120 * OVERLAY_SECOND) /* well below the life of a tombstone */
 
 static int add_self(struct weft__membership *m, const struct weft__membership_opts *opts)

@@ -123,7 +123,7 @@ struct weft__membership {
 	uint64_t stale_until_ns, yield_until_ns;
 	uint64_t resumed_ns; /* after its last stall */
 	uint64_t joined_ns;  /* when it first learned of another member */
-	bool is_established, is_full;
+	bool is_established, is_full, is_unconfirmed;
 
 	struct weft__member_peer **peers; /* sorted by id */
 	unsigned int peer_count, peer_capacity, neighbour_count;

@@ -3,6 +3,7 @@
  * The member table: which of two reports wins, refutation, flap damping and expiry.
  */
 #include "overlay/membership/state.h"
+#include "overlay/own_name.h"
 
 #include <weft/log.h>
 #include <weft/problem.h>
@@ -258,6 +259,11 @@ static bool loses_name(struct weft__membership *m, uint64_t rival_boot_id)
 	return true;
 }
 
+void weft__membership_set_unconfirmed(struct weft__membership *m, bool is_unconfirmed)
+{
+	m->is_unconfirmed = is_unconfirmed;
+}
+
 bool weft__members_refute(struct weft__membership *m, const struct weft__member_record *record)
 {
 	struct weft__member_entry self = m->entries[m->self];
@@ -265,6 +271,8 @@ bool weft__members_refute(struct weft__membership *m, const struct weft__member_
 	uint32_t incarnation = record->incarnation + (is_other_process ? RESTART_STEP : 1);
 
 	if (!is_live(&self) || compare(m, record, &self) <= 0 || incarnation > INCARNATION_MAX)
+		return false;
+	if (is_other_process && record->state <= WEFT_OVERLAY_SUSPECT && m->is_unconfirmed)
 		return false;
 	if (now_of(m) <
 	    (is_other_process && record->state == WEFT_OVERLAY_ALIVE ? m->yield_until_ns : m->stale_until_ns))
