@@ -69,8 +69,8 @@ struct weft_mesh_host {
 };
 typedef void weft_mesh_host_fn(const struct weft_mesh_host *host, void *user);
 
-/* Names the hosts that belong to the cluster, instead of those of the last call. Copies its arguments.
- * Errors: -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
+/* Names the hosts that belong to the cluster, instead of those of the last call. Copies its arguments. A member that
+ * is not among them takes its name from no other live process. Errors: -WEFT_EINVAL, -WEFT_ENOMEM. Thread: owner. */
 WEFT_API int weft_mesh_set_roster(struct weft_mesh *mesh, const char *const *names, size_t count, uint64_t grace_ns);
 /*
  * Calls visit for each host that an answer about all hosts must cover: this one, the named ones, and other members until they
