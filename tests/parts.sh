@@ -26,7 +26,7 @@ declare -A phases=(
 
 # The other tests labelled full, by name. The phase fabric takes those that match no pattern, so that none is left out.
 declare -A topics=(
-	[store]='test_(access|backup|config|coord|credentials|discovery|founder|grants|join|lock|member|mirrors|names|revoc|security)'
+	[store]='test_(access|backup|config|coord|credentials|discovery|enroll|founder|grants|lock|member|mirrors|names|revoc|security)'
 	[services]='test_(adaptive|guards|healing|monitoring|otlp|overlay|problems|rollout|roster|services|supervision|tracing|work)'
 	[data]='test_(cache|events|inference|recordings|replay|topics)|install_conda'
 	[faults]='test_(faults|outages|restarts|scale)'

@@ -10,6 +10,8 @@ from harness import LargeNetwork
 from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready
 from topic_helpers import subscribe
 
+pytestmark = pytest.mark.full
+
 
 @pytest.fixture
 def cluster(scratch):
@@ -31,7 +33,6 @@ def test_an_idle_member_makes_fewer_than_300_system_calls_a_second(cluster, scra
         assert 0 < len(calls) < 300 * (time.monotonic() - began)
 
 
-@pytest.mark.full
 def test_idle_rounds_queries_and_subscriptions_need_no_handshake_and_a_join_few(cluster):
     hosts = cluster.create(24, *COUNT_HANDSHAKES)
     for host in hosts:

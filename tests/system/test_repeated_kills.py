@@ -11,6 +11,7 @@ import pytest
 from cluster import succeed
 from harness import eventually
 
+pytestmark = pytest.mark.full
 ROUNDS = 8
 CONTAINER = "unshare", "--pid", "--net", "--ipc", "--mount", "--mount-proc", "--fork", "--kill-child"
 
@@ -54,7 +55,6 @@ def census(host, directory):
             "series": len(re.findall(r"^weft_(?!problem)\w+(?<!_bucket)\{", metrics, re.M))}
 
 
-@pytest.mark.full
 @pytest.mark.parametrize("wrapper", [(), CONTAINER], ids=["programs", "containers"])
 def test_nothing_piles_up(cluster, wrapper, tmp_path_factory):
     directory = tmp_path_factory.mktemp("run")
