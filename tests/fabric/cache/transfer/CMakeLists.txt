@@ -19,6 +19,7 @@ endforeach()
 
 weft_unit_test(cache_durability_ut fabric LABELS threaded)
 target_link_libraries(cache_durability_ut PRIVATE weft_test_cache)
+target_include_directories(cache_durability_ut PRIVATE "${PROJECT_SOURCE_DIR}/tests/fabric")
 foreach(name weft__listeners_open weft__listeners_close weft__remote_request_done weft__remote_request_wants_progress)
   target_link_options(cache_durability_ut PRIVATE -Wl,--wrap=${name})
 endforeach()

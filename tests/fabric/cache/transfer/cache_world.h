@@ -8,8 +8,8 @@
 
 #include "suite.h"
 
-#include "../../mesh/world.h"
 #include "holder/disk.h"
+#include "mesh/world.h"
 #include "transfer/transfer.h"
 
 #include <dirent.h>
