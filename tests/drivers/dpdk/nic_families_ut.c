@@ -211,6 +211,7 @@ static void a_virtual_function_recovers_from_a_reset(void)
 	got = far.ports[0].got;
 	CU_ASSERT_TRUE(NODES_UNTIL((usleep(1000), node_send(route, 1, ++number, 100)) &&
 				   far.ports[0].got > got)); /* at its new MAC address */
+	CU_ASSERT_TRUE(arrives(1, 100)); /* so that none of those is left for a steered packet to overtake */
 	check_steering();
 	close_both();
 }
