@@ -82,7 +82,7 @@ static void read_message(const uint8_t *data, size_t size)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	char *text = strndup((const char *)data, size);
+	char *text = strndup(size ? (const char *)data : "", size);
 
 	if (size && data[0] == 'm')
 		read_message(data + 1, size - 1);

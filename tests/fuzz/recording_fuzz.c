@@ -67,7 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	char path[] = "/dev/shm/weft-recording-fuzz-XXXXXX";
 	struct replay_request request = {.query.pattern = ">", .flags = REPLAY_NOTES};
-	struct replay_source source;
+	struct replay_source source = {0};
 	struct recorder_batch batch = {.source = &source};
 	struct recording *log = &source.log;
 

@@ -100,9 +100,8 @@ int adaptive_config_get(const char *ns, const char *path, void *buffer, size_t s
 	return revision ? 0 : -WEFT_ENOENT;
 }
 
-struct weft_control *adaptive_control(bool keep)
+struct weft_control *adaptive_control(void)
 {
-	(void)keep;
 	return (struct weft_control *)&revision;
 }
 
