@@ -54,7 +54,7 @@ static void open_both(const char *family, const char *queues)
 		struct weft_node_opts opts;
 
 		weft_node_opts_init(&opts, sizeof opts);
-		opts.name = i ? "receiver" : "sender";
+		opts.name = i ? "faults-receiver" : "faults-sender";
 		opts.worker_count = 0;
 		opts.listen = i ? "dpdk:10.9.0.2:7000" : "dpdk:10.9.0.1:7000";
 		opts.peers_elsewhere = true;
@@ -65,8 +65,8 @@ static void open_both(const char *family, const char *queues)
 		OK(weft_channel_open(nodes[i], "test", NULL, &channels[i]));
 		weft_channel_handle(channels[i], on_message, NULL);
 	}
-	OK(weft_node_set_peer(nodes[0], "receiver", "dpdk:10.9.0.2:7000"));
-	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], "receiver", NULL, &sender));
+	OK(weft_node_set_peer(nodes[0], "faults-receiver", "dpdk:10.9.0.2:7000"));
+	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], "faults-receiver", NULL, &sender));
 	carry(64);
 }
 
