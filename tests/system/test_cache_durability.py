@@ -164,19 +164,11 @@ def test_a_host_that_is_cut_off_orders_its_puts_and_removals(cluster, network, s
     eventually(lambda: "@" not in (scratch / "h3-cache/weft-cache.index").read_text())
 
 
-@pytest.mark.full
-def test_a_recent_pin_has_its_time_beside_an_index_of_version_1(cluster, scratch):
+def test_a_healthy_host_keeps_an_index_of_version_1(cluster, scratch):
     host, = with_disks(cluster, 1, voters=1)
     blob = put(host, b"recent", "--pin", "--wait")
-    index, recent = (scratch / f"h1-cache/weft-cache.{name}" for name in ("index", "recent"))
+    index = scratch / "h1-cache/weft-cache.index"
     eventually(lambda: index.read_text() == f"weft cache index 1\n{blob} -p-- 0\nend\n")
-    assert recent.read_text().startswith(f"weft cache index 3\n{blob} -p-- 0 @")
-    cluster.kill(host)
-    recent.write_text("damaged")
-    cluster.start(host)
-    host.await_cluster()
-    assert cache(host, "get", blob).stdout == "recent"
-    eventually(lambda: not recent.exists())
 
 
 def test_an_index_with_times_of_an_earlier_boot_loads(cluster, scratch):
@@ -198,10 +190,8 @@ def store_keys(host, namespace, keys, value):
 def test_a_removal_record_of_version_1_is_applied(cluster, scratch):
     host, = with_disks(cluster, 1, voters=1)
     removed, stays = (put(host, data, "--pin", "--wait") for data in (b"removed", b"stays"))
-    cluster.stop(host)
-    (scratch / "h1-cache/weft-cache.recent").unlink(missing_ok=True)  # no host can give the age of this record
-    cluster.start(host)
-    host.await_cluster()
+    eventually(lambda: "@" not in (scratch / "h1-cache/weft-cache.index").read_text())
+    cluster.restart(host)
     store_keys(host, "weft.cache.removals", GOLDEN_REMOVAL.read_text().split(), 1)
     eventually(lambda: removed not in records(host))
     assert [cache(host, "get", blob, check=False).returncode for blob in (removed, stays)] == [3, 0]

@@ -58,7 +58,7 @@ static int cache_open(struct weftd_service *service)
 	cache->worker = worker;
 	if (!of[SETTING_CACHE].number)
 		return 0;
-	rc = cache_names_open(setup->connection, worker, &cache->holder, &cache->names);
+	rc = cache_names_open(setup->connection, worker, &cache->holder, &cache->cluster, &cache->names);
 	if (rc < 0)
 		return rc;
 	weft_cache_holder_opts_init(&opts, sizeof opts);
@@ -113,6 +113,7 @@ static int cache_attach(struct weftd_service *service)
 						     .data_worker_count = service->context->data_worker_count,
 						     .registers_chunks = sends_plain_over_dpdk(service->context->setup),
 						     .write_removal = cache->names ? cache_names_write_removal : NULL,
+						     .check_removals = cache->names ? cache_names_check_removals : NULL,
 						     .user = cache->names};
 	int rc = weft_cache_cluster_open_with(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
 					      cache->holder, &opts, &cache->cluster);

@@ -25,7 +25,7 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	if (pins->is_known)
 		rc = weft_cache_cluster_set_pins(pins->cluster, pins->list.items, pins->list.count)
 			     ?: weft_cache_cluster_set_removals(pins->cluster, pins->list.removals,
-								pins->list.removal_count, pins->list.is_current);
+								pins->list.removal_count);
 	pthread_mutex_unlock(&pins->lock);
 	if (rc < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "cache", "pins", WEFT_NEVER, "are not all applied: %s",
@@ -172,7 +172,7 @@ static void publish(struct cache_pins *pins, struct pin_list *list)
 {
 	struct pin_list old = pins->list;
 
-	if (pins->is_known && old.hides_names == list->hides_names && old.is_current == list->is_current &&
+	if (pins->is_known && old.hides_names == list->hides_names &&
 	    is_equal(old.items, old.count, list->items, list->count, sizeof *old.items) &&
 	    is_equal(old.removals, old.removal_count, list->removals, list->removal_count, sizeof *old.removals))
 		return;
@@ -190,14 +190,12 @@ void cache_pins_follow(struct cache_pins *pins, struct weft_member *member, bool
 	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL), term = weft_member_leader_term(member);
 	enum weft_member_phase phase = weft_member_phase(member);
-	bool is_stopping = phase == WEFT_MEMBER_DRAINING || phase == WEFT_MEMBER_DRAINED;
-	struct pin_list list = {.hides_names = hides_names,
-				.is_current = is_stopping ? pins->list.is_current : phase == WEFT_MEMBER_SERVING};
+	struct pin_list list = {.hides_names = hides_names};
 
 	/* Until it first serves, the member replays old states. */
 	if ((!pins->is_known && phase != WEFT_MEMBER_SERVING) || now_ns < pins->next_scan_ns ||
 	    (pins->is_known && revision == pins->scanned_revision && term == pins->scanned_term &&
-	     hides_names == pins->list.hides_names && list.is_current == pins->list.is_current))
+	     hides_names == pins->list.hides_names))
 		return;
 	weft_problem_clear("cache key", NULL);
 	scan(member, WEFT_CACHE_PINS_NAMESPACE "/", SIZE_MAX, read_pin,

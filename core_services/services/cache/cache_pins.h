@@ -16,7 +16,6 @@ struct pin_list {
 	struct weft_cache_removal *removals;
 	size_t removal_count;
 	bool is_incomplete, hides_names;
-	bool is_current; /* the member had a leader, and was up to date */
 };
 
 struct cache_pins {

@@ -24,6 +24,7 @@ struct cache_names {
 	struct own_connection *connection;
 	struct weft_worker *worker;
 	struct weft_cache_holder **holder;
+	struct weft_cache_cluster **cluster;
 	pthread_t thread;
 	enum { THREAD_NONE, THREAD_STARTING, THREAD_RUNNING } state;
 	struct weft_list waiting; /* jobs, while the thread starts */
@@ -46,11 +47,21 @@ struct name_job {
 	struct weft_work_item item;
 	struct weft_list link;
 	struct cache_names *names;
-	enum { JOB_GET, JOB_SET, JOB_DELETE, JOB_LIST, JOB_CHANGED, JOB_ADD_REMOVAL, JOB_ERASE_REMOVAL } kind;
+	enum {
+		JOB_GET,
+		JOB_SET,
+		JOB_DELETE,
+		JOB_LIST,
+		JOB_CHANGED,
+		JOB_ADD_REMOVAL,
+		JOB_ERASE_REMOVAL,
+		JOB_CHECK
+	} kind;
 	struct weft_cache_name_call *call; /* NULL for weftd's own listing */
 	bool is_done;                      /* that has come back */
 	struct named_blob entry;
 	uint64_t if_version;
+	uint64_t host, token; /* of a check for removals */
 	weft_cache_name_fn *visit;
 	void *visit_user;
 	struct named_blob *listed;
@@ -106,7 +117,9 @@ static void deliver(struct weft_work_item *item, unsigned int events)
 		weft_cache_holder_name_changed(*job->names->holder, job->entry.name);
 	else if (job->kind == JOB_ADD_REMOVAL && job->status < 0)
 		weft_log(WEFT_LOG_WARN, "cache", "cannot record a removal: %s", job->error);
-	else if (!is_for_removal(job))
+	else if (job->kind == JOB_CHECK && job->status == 0 && *job->names->cluster)
+		weft_cache_cluster_confirm_no_removals(*job->names->cluster, job->token);
+	else if (job->call)
 		weft_cache_name_call_done(job->call, job->status, &job->entry.value);
 	free_job(job);
 }
@@ -222,6 +235,14 @@ static int on_entry(const struct weft_config_entry *entry, void *user)
 	return 0;
 }
 
+static int refuse_own_removal(const struct weft_config_entry *entry, void *user)
+{
+	const struct name_job *job = user;
+	struct weft_cache_removal removal;
+
+	return cache_removal_parse(entry->path, &removal) && removal.host == job->host ? -WEFT_EEXIST : 0;
+}
+
 static void on_listed(int status, uint64_t as_of, void *user)
 {
 	(void)as_of;
@@ -249,6 +270,7 @@ static void run_job(struct weft_work_item *item, unsigned int events)
 	struct name_job *job = WEFT_CONTAINER_OF(item, struct name_job, item);
 	const struct weft_config_range all = {NAMESPACE, "", 0,
 					      job->call ? WEFT_CONFIG_LINEARIZABLE : WEFT_CONFIG_STALE};
+	const struct weft_config_range removals = {WEFT_CACHE_REMOVALS_NAMESPACE, "", 0, WEFT_CONFIG_LINEARIZABLE};
 	struct cache_names *names = job->names;
 	uint64_t deadline_ns = weft_worker_renew_now(weft_control_worker(names->control)) +
 			       (job->call ? TIMEOUT_NS : LOCAL_TIMEOUT_NS);
@@ -261,6 +283,8 @@ static void run_job(struct weft_work_item *item, unsigned int events)
 		rc = weft_control_sync_async(names->control, deadline_ns, on_synced, job);
 	else if (rc == 0 && job->kind == JOB_LIST)
 		rc = weft_config_list_async(names->control, &all, deadline_ns, on_entry, on_listed, job);
+	else if (rc == 0 && job->kind == JOB_CHECK)
+		rc = weft_config_list_async(names->control, &removals, deadline_ns, refuse_own_removal, on_listed, job);
 	else if (rc == 0)
 		rc = is_for_removal(job) ? commit_removal(job, deadline_ns) : commit(job, deadline_ns);
 	if (rc < 0)
@@ -371,6 +395,16 @@ void cache_names_write_removal(const struct weft_cache_removal *removal, bool is
 	enqueue(names, job);
 }
 
+void cache_names_check_removals(uint64_t host, uint64_t token, void *names)
+{
+	struct name_job *job = malloc(sizeof *job);
+
+	if (!job)
+		return;
+	*job = (struct name_job){.kind = JOB_CHECK, .host = host, .token = token};
+	enqueue(names, job);
+}
+
 static void get_name(void *user, const char *name, struct weft_cache_name_call *call)
 {
 	submit(user, name, &(struct name_job){.kind = JOB_GET, .call = call});
@@ -394,7 +428,7 @@ static void list_names(void *user, weft_cache_name_fn *visit, void *visit_user, 
 const struct weft_cache_name_backend cache_names_backend = {sizeof cache_names_backend, get_name, set_name, list_names};
 
 int cache_names_open(struct own_connection *connection, struct weft_worker *worker, struct weft_cache_holder **holder,
-		     struct cache_names **out)
+		     struct weft_cache_cluster **cluster, struct cache_names **out)
 {
 	struct cache_names *names = *out = malloc(sizeof *names);
 
@@ -403,6 +437,7 @@ int cache_names_open(struct own_connection *connection, struct weft_worker *work
 	*names = (struct cache_names){.connection = connection,
 				      .worker = worker,
 				      .holder = holder,
+				      .cluster = cluster,
 				      .started.run = on_started,
 				      .all_changed.run = on_all_changed};
 	weft_list_init(&names->waiting);

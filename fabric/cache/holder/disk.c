@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/hash.h>
@@ -67,16 +68,6 @@ static void on_commit_timer(struct weft_timer *timer, void *disk)
 	weft__disk_schedule(disk);
 }
 
-/* An old time would keep a removed blob if no host knows the record's exact age, so another commit drops it. */
-static void on_recent_timer(struct weft_timer *timer, void *user)
-{
-	struct cache_disk *disk = user;
-
-	(void)timer;
-	disk->change_count++;
-	weft__disk_schedule(disk);
-}
-
 /* A withdrawal is committed at once, because its caller waits. */
 static uint64_t commit_due_ns(const struct cache_disk *disk)
 {
@@ -116,10 +107,15 @@ static void step(struct weft_work_item *item, unsigned int events)
 
 void weft__disk_changed(struct cache_blob *blob, bool is_withdrawal)
 {
-	struct cache_disk *disk = blob->file->holder->disk;
+	struct weft_cache_holder *holder = blob->file->holder;
+	struct cache_disk *disk = holder->disk;
 
 	if (!disk || disk->is_closing)
 		return;
+	for (unsigned int i = 0; i < blob->owner_count; i++)
+		disk->newest_put_ns = MAX(disk->newest_put_ns, blob->owners[i].put_ns);
+	if (holder->remote && weft__holder_has_unconfirmed_puts(holder))
+		holder->remote->check_removals(holder->remote_user);
 	blob->changed_at = ++disk->change_count;
 	if (is_withdrawal && blob->disk_state == BLOB_WRITTEN && !disk->load)
 		disk->withdrawn_at = disk->change_count;
@@ -128,31 +124,21 @@ void weft__disk_changed(struct cache_blob *blob, bool is_withdrawal)
 	weft__disk_schedule(disk);
 }
 
-static bool has_pins_since(const struct weft_cache_holder *holder, uint64_t since_ns)
+bool weft__holder_has_unconfirmed_puts(const struct weft_cache_holder *holder)
 {
-	const struct s3fifo_queue *queues[] = {&holder->fifo.main, &holder->fifo.small};
+	const struct cache_disk *disk = holder->disk;
 
-	for (size_t queue = 0; queue < 2; queue++) {
-		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries) {
-			const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
-
-			for (unsigned int i = 0; blob->pins && i < blob->owner_count; i++)
-				if (blob->owners[i].put_ns >= since_ns)
-					return true;
-		}
-	}
-	return false;
+	return disk && disk->is_member && disk->newest_put_ns && disk->newest_put_ns >= disk->confirmed_ns;
 }
 
-void weft__holder_keep_put_times(struct weft_cache_holder *holder, uint64_t since_ns)
+void weft__holder_confirm_puts(struct weft_cache_holder *holder, uint64_t before_ns)
 {
 	struct cache_disk *disk = holder->disk;
 
-	WEFT_ASSERT(since_ns);
-	if (!disk || (since_ns != WEFT_NEVER && since_ns >= disk->times_from_ns))
+	if (!disk || before_ns <= disk->confirmed_ns)
 		return;
-	disk->times_from_ns = since_ns;
-	disk->change_count += since_ns == WEFT_NEVER ? disk->has_times : has_pins_since(holder, since_ns);
+	disk->confirmed_ns = before_ns;
+	disk->change_count += disk->has_times;
 	weft__disk_schedule(disk);
 }
 
@@ -259,13 +245,11 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 				    .fd = -1,
 				    .budget_bytes = opts->disk_budget_bytes,
 				    .boot = read_boot(),
-				    .times_from_ns = opts->join_timeout_ns ? CACHE_EARLIER_BOOT_NS : WEFT_NEVER,
 				    .is_member = opts->join_timeout_ns > 0,
 				    .step.run = step};
 	weft__background_init(&disk->thread, holder->worker, &holder->background.cpus, 1);
 	weft_timer_init(&disk->commit_timer, on_commit_timer, disk);
 	weft_timer_init(&disk->retry_timer, on_retry, disk);
-	weft_timer_init(&disk->recent_timer, on_recent_timer, disk);
 	weft_list_init(&disk->queued);
 	weft_list_init(&disk->failed);
 	holder->disk = disk;
@@ -291,7 +275,6 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	weft_work_cancel(holder->worker, &disk->step);
 	weft_timer_cancel(holder->worker, &disk->commit_timer);
 	weft_timer_cancel(holder->worker, &disk->retry_timer);
-	weft_timer_cancel(holder->worker, &disk->recent_timer);
 	weft__background_fini(&disk->thread);
 	weft__disk_load_stop(disk);
 	weft__disk_retry_writes(disk);

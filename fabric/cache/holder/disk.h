@@ -4,8 +4,8 @@
  * files, disk_commit.c makes the index follow the pins, and disk.c schedules both. All I/O after the index is read runs on a
  * thread of its own, where a commit can overtake a long write.
  *
- * A member may be cut off for a while before it notices, so each commit also saves the times of recent puts. They go into a second
- * file of the index's format, because version 0.2.0 refuses an index with times.
+ * A member may be cut off without knowing it. So the index has the time of each put until the cluster confirms that no removal
+ * precedes the put.
  */
 #ifndef CACHE_HOLDER_DISK_H
 #define CACHE_HOLDER_DISK_H
@@ -14,8 +14,6 @@
 #include "holder/holder.h"
 
 #define DISK_INDEX "weft-cache.index"
-#define DISK_RECENT "weft-cache.recent"
-#define DISK_RECENT_NS UINT64_C(10000000000) /* at least DETECTION_NS in transfer/records.c */
 #define DISK_TEMPORARY "weft-cache.new"
 #define DISK_SUFFIX ".blob"
 #define DISK_NAME_BYTES (WEFT_BLOB_ID_TEXT_BYTES + sizeof DISK_SUFFIX)
@@ -33,8 +31,7 @@ struct disk_commit {
 	struct cache_job job;
 	struct disk_entry *entries; /* NULL unless a commit is running */
 	struct weft_blob_id *files; /* that it must not delete */
-	struct disk_entry *recent;  /* for DISK_RECENT */
-	size_t count, file_count, recent_count;
+	size_t count, file_count;
 	uint64_t taken_at, indexed_bytes;
 	bool has_deleted;
 };
@@ -46,7 +43,7 @@ struct cache_disk {
 	uint64_t budget_bytes, file_bytes; /* 0: no budget */
 	struct cache_background thread;
 	struct weft_work_item step;
-	struct weft_timer commit_timer, retry_timer, recent_timer;
+	struct weft_timer commit_timer, retry_timer;
 	uint64_t last_commit_ns;
 	struct disk_load *load; /* NULL once that has ended */
 	struct disk_write write;
@@ -58,7 +55,8 @@ struct cache_disk {
 	struct disk_entry *restored; /* the plain pins that the load has restored */
 	size_t unloaded_count, restored_count;
 	uint64_t boot;          /* identifies the monotonic clock */
-	uint64_t times_from_ns; /* the index has the times of puts from then on */
+	uint64_t confirmed_ns;  /* puts before then precede all removals that this host has yet to apply */
+	uint64_t newest_put_ns; /* of the blobs that the index has or will have */
 	bool has_times;         /* the last commit has some */
 	bool is_member;         /* of a cluster, which may record removals for it */
 	bool is_closing;

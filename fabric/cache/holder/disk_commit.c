@@ -16,18 +16,16 @@
 /* ---- on the disk's thread ---- */
 
 /* Fails with errno. */
-static bool write_entries(const struct cache_disk *disk, const char *name, const struct disk_entry *entries,
-			  size_t count, bool syncs)
+static bool write_index(const struct cache_disk *disk)
 {
-	int fd = weft__disk_create(disk, TEMPORARY, (count + 1) * DISK_LINE_BYTES), error;
+	int fd = weft__disk_create(disk, TEMPORARY, (disk->commit.count + 1) * DISK_LINE_BYTES), error;
 	FILE *file = fd < 0 ? NULL : fdopen(fd, "w");
 	bool is_written = false;
 
 	if (file) {
-		weft__disk_index_write(file, entries, count);
-		is_written = fflush(file) == 0 && !ferror(file) &&
-			     (!syncs || (fsync(fd) == 0 && fsync(disk->fd) == 0)) &&
-			     renameat(disk->fd, TEMPORARY, disk->fd, name) == 0 && (!syncs || fsync(disk->fd) == 0);
+		weft__disk_index_write(file, disk->commit.entries, disk->commit.count);
+		is_written = fflush(file) == 0 && !ferror(file) && fsync(fd) == 0 && fsync(disk->fd) == 0 &&
+			     renameat(disk->fd, TEMPORARY, disk->fd, DISK_INDEX) == 0 && fsync(disk->fd) == 0;
 	}
 	error = errno;
 	if (file)
@@ -38,22 +36,6 @@ static bool write_entries(const struct cache_disk *disk, const char *name, const
 		(void)unlinkat(disk->fd, TEMPORARY, 0);
 	errno = error;
 	return is_written;
-}
-
-/* Fails with errno. The recent times go first, so that no put is listed without its time. They count only in this boot, so need no sync. */
-static bool write_index(const struct cache_disk *disk)
-{
-	const struct disk_commit *commit = &disk->commit;
-	int error = 0;
-
-	if (!commit->recent_count)
-		(void)unlinkat(disk->fd, DISK_RECENT, 0);
-	else if (!write_entries(disk, DISK_RECENT, commit->recent, commit->recent_count, false))
-		error = errno;
-	if (!write_entries(disk, DISK_INDEX, commit->entries, commit->count, true))
-		return false;
-	errno = error;
-	return !error;
 }
 
 static int compare_ids(const void *left, const void *right)
@@ -113,7 +95,6 @@ static void on_committed(struct cache_job *job, int status)
 		weft__disk_retry_writes(disk);
 	free(commit->entries);
 	free(commit->files);
-	free(commit->recent);
 	commit->entries = NULL;
 	weft__disk_schedule(disk);
 	weft__holder_wake(disk->holder);
@@ -165,26 +146,16 @@ static void add_keep(struct cache_disk *disk, const struct cache_keep *keep)
 		disk->commit.entries[disk->commit.count++] = entry;
 }
 
-/* Leaves in the index only the times that it must have, and copies those and the recent ones for the other file. */
+/* Leaves in the index only the times that it must have, because version 0.2.0 refuses an index with times. */
 static void select_times(struct cache_disk *disk)
 {
 	struct disk_commit *commit = &disk->commit;
-	uint64_t now_ns = weft_worker_now(disk->holder->worker);
-	uint64_t recent_ns = MIN(disk->times_from_ns, now_ns - MIN(now_ns, DISK_RECENT_NS));
 
 	disk->has_times = false;
 	for (struct disk_entry *entry = commit->entries; entry < commit->entries + commit->count; entry++) {
-		bool is_recent = disk->is_member && entry->put_boot == disk->boot &&
-				 entry->put_ns > CACHE_EARLIER_BOOT_NS && entry->put_ns >= recent_ns;
-
-		if (is_recent)
-			commit->recent[commit->recent_count++] = *entry;
-		if (entry->put_ns >= disk->times_from_ns)
-			disk->has_times = true;
-		else
+		if (!disk->is_member || entry->put_ns < disk->confirmed_ns)
 			entry->put_ns = 0;
-		if (is_recent && !entry->put_ns && !disk->is_closing)
-			weft_timer_set(disk->holder->worker, &disk->recent_timer, now_ns + DISK_RECENT_NS);
+		disk->has_times |= entry->put_ns != 0;
 	}
 }
 
@@ -200,9 +171,8 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 	*commit = (struct disk_commit){.job = {.step = commit_step, .done = on_committed},
 				       .entries = calloc(room, sizeof *commit->entries),
 				       .files = calloc(room, sizeof *commit->files),
-				       .recent = calloc(room, sizeof *commit->recent),
 				       .taken_at = disk->change_count};
-	if (!commit->entries || !commit->files || !commit->recent) {
+	if (!commit->entries || !commit->files) {
 		on_committed(&commit->job, weft__holder_no_memory());
 		return false;
 	}

@@ -181,7 +181,7 @@ static int load_entry(struct disk_load *load, const struct disk_entry *entry)
 	struct cache_owner owner = {.user = weft__holder_user(holder, entry->uid),
 				    .shared = entry->is_shared,
 				    .is_part = entry->is_part,
-				    .put_ns = put_time(load->disk, entry),
+				    .put_ns = entry->put_ns,
 				    .indirect_pins = 1};
 	struct cache_blob *blob = weft__blob_find(holder, &entry->id);
 
@@ -312,9 +312,9 @@ void weft__holder_removals_known(struct weft_cache_holder *holder)
 		begin(&load->start_timer, load);
 }
 
-static int read_entries(const struct cache_disk *disk, const char *name, struct disk_entry **entries, size_t *count)
+static int read_entries(const struct cache_disk *disk, struct disk_entry **entries, size_t *count)
 {
-	int fd = openat(disk->fd, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc;
+	int fd = openat(disk->fd, DISK_INDEX, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc;
 	FILE *file = fd < 0 ? NULL : fdopen(fd, "r");
 
 	if (!file) {
@@ -326,36 +326,6 @@ static int read_entries(const struct cache_disk *disk, const char *name, struct 
 	rc = weft__disk_index_read(file, entries, count);
 	(void)fclose(file);
 	return rc;
-}
-
-static int compare_owners(const void *left, const void *right)
-{
-	const struct disk_entry *one = left, *other = right;
-
-	return memcmp(&one->id, &other->id, sizeof one->id) ?: (one->uid > other->uid) - (one->uid < other->uid);
-}
-
-/* A time from an earlier boot is ignored, or a host that lost power just after a pin would keep the blob against a removal. */
-static void add_recent_times(struct disk_load *load)
-{
-	const struct cache_disk *disk = load->disk;
-	struct disk_entry *recent = NULL;
-	size_t count = 0;
-
-	if (read_entries(disk, DISK_RECENT, &recent, &count) < 0)
-		weft_log(WEFT_LOG_WARN, "cache", "ignoring %s/" DISK_RECENT ": %s", disk->path, weft_last_error());
-	if (count)
-		qsort(recent, count, sizeof *recent, compare_owners);
-	for (size_t i = 0; count && i < load->count; i++) {
-		struct disk_entry *entry = &load->entries[i];
-		const struct disk_entry *found = bsearch(entry, recent, count, sizeof *recent, compare_owners);
-
-		if (found && found->put_boot == disk->boot && found->put_ns > put_time(disk, entry)) {
-			entry->put_boot = found->put_boot;
-			entry->put_ns = found->put_ns;
-		}
-	}
-	free(recent);
 }
 
 int weft__disk_load_start(struct cache_disk *disk)
@@ -370,7 +340,7 @@ int weft__disk_load_start(struct cache_disk *disk)
 	weft_timer_init(&load->start_timer, begin, load);
 	load->disk = disk;
 	load->fd = -1;
-	if (read_entries(disk, DISK_INDEX, &load->entries, &load->count) < 0)
+	if (read_entries(disk, &load->entries, &load->count) < 0)
 		return weft_set_error(WEFT_EIO,
 				      "cannot read %.200s/" DISK_INDEX ": %s; to give up its blobs, remove that file",
 				      disk->path, weft_last_error());
@@ -378,11 +348,10 @@ int weft__disk_load_start(struct cache_disk *disk)
 	disk->restored = calloc(load->count + 1, sizeof *disk->restored);
 	if (!load->results || !disk->restored)
 		return weft__holder_no_memory();
-	if (disk->is_member && disk->boot)
-		add_recent_times(load);
-	for (size_t i = 0; i < load->count; i++)
-		if (load->entries[i].put_ns)
-			disk->times_from_ns = CACHE_EARLIER_BOOT_NS;
+	for (struct disk_entry *entry = load->entries; entry < load->entries + load->count; entry++) {
+		entry->put_ns = put_time(disk, entry);
+		disk->newest_put_ns = MAX(disk->newest_put_ns, entry->put_ns);
+	}
 	if (disk->is_member && load->count)
 		weft_timer_set(worker, &load->start_timer, weft_worker_renew_now(worker) + REMOVALS_WAIT_NS);
 	else

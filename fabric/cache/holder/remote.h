@@ -48,6 +48,8 @@ struct cache_remote_ops {
 	void (*cancel)(void *user, struct cache_remote_request *request);
 	/* weft__region_acquire may succeed now, or the directory on disk is loaded. Must not call the holder. */
 	void (*resume)(void *user);
+	/* weft__holder_has_unconfirmed_puts is true. Must not call the holder. */
+	void (*check_removals)(void *user);
 	/* A blob has become available here, or no longer is. May be NULL. Must not call the holder. */
 	void (*changed)(void *user, const struct weft_blob_id *id, bool present);
 };
@@ -105,11 +107,10 @@ int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_
  */
 int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
 			       uint64_t latest_ns, bool is_exact);
-/*
- * A put or pin from since_ns on may follow a removal that this host has yet to learn of or to erase, so the directory on disk
- * keeps its time. The earliest time holds until a call with WEFT_NEVER.
- */
-void weft__holder_keep_put_times(struct weft_cache_holder *holder, uint64_t since_ns);
+/* Whether the directory on disk must keep the time of a put or pin, because that may follow a removal for this host. */
+bool weft__holder_has_unconfirmed_puts(const struct weft_cache_holder *holder);
+/* No removal was recorded for this host at some time from before_ns on, so earlier puts precede all that it has yet to apply. */
+void weft__holder_confirm_puts(struct weft_cache_holder *holder, uint64_t before_ns);
 /* All removals that this host has missed have been passed to it, so the directory on disk can be loaded. */
 void weft__holder_removals_known(struct weft_cache_holder *holder);
 

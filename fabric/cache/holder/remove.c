@@ -2,7 +2,7 @@
 /*
  * Removing blobs. A removal succeeds only when the directory on disk can no longer bring the blob back.
  */
-#include "holder/holder.h"
+#include "holder/disk.h"
 
 #define ORDER_WAIT_NS UINT64_C(7000000000) /* for which gets wait for the other hosts to give a record's age */
 
@@ -128,7 +128,8 @@ int weft__holder_apply_removal(struct weft_cache_holder *holder, const struct we
 	struct recorded_removal *removal = note_removal(holder, id, uid);
 	struct cache_blob *blob = weft__blob_find(holder, id);
 	struct cache_owner *owner = blob ? weft__blob_owner(blob, uid) : NULL;
-	enum put_order order = order_of(owner ? owner->put_ns : 0, latest_ns, is_exact);
+	bool may_follow = owner && !(holder->disk && owner->put_ns < holder->disk->confirmed_ns);
+	enum put_order order = order_of(may_follow ? owner->put_ns : 0, latest_ns, is_exact);
 	int rc;
 
 	if (!removal)

@@ -303,7 +303,8 @@ static int take_opts(struct weft_cache_cluster *cluster, struct weft_node *node,
 		cluster->data_workers[0] = cluster->worker;
 	cluster->data_worker_count = opts.data_worker_count ?: 1;
 	cluster->write_removal = opts.write_removal;
-	cluster->write_removal_user = opts.user;
+	cluster->check_removals = opts.check_removals;
+	cluster->removals_user = opts.user;
 	cluster->send_node = opts.registers_chunks ? node : cluster->rdma_node;
 	return 0;
 }
@@ -319,6 +320,7 @@ static void init_parts(struct weft_cache_cluster *cluster)
 		weft_list_init(lists[i]);
 	weft_timer_init(&cluster->tick, on_tick, cluster);
 	weft_timer_init(&cluster->records_timer, weft__records_on_timer, cluster);
+	weft_timer_init(&cluster->check_timer, weft__records_on_check_timer, cluster);
 	weft_timer_init(&cluster->hand_back_timer, weft__hand_back_on_timer, cluster);
 }
 
@@ -344,6 +346,7 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 						    .remove = weft__removal_start,
 						    .count_copies = weft__census_request,
 						    .count_older = weft__features_count_older,
+						    .check_removals = weft__records_schedule_check,
 						    .cancel = cancel,
 						    .resume = resume};
 	struct weft_mesh_service service = {.size = sizeof service,
@@ -417,6 +420,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 		weft__holder_set_remote(cluster->holder, NULL, NULL);
 	weft_timer_cancel(cluster->worker, &cluster->tick);
 	weft_timer_cancel(cluster->worker, &cluster->records_timer);
+	weft_timer_cancel(cluster->worker, &cluster->check_timer);
 	weft_timer_cancel(cluster->worker, &cluster->hand_back_timer);
 	weft_work_cancel(cluster->worker, &cluster->step);
 	free(cluster->records);

@@ -5,7 +5,7 @@
  *
  * A put that came after the removal must stay. A host that was cut off cannot tell which came first, so it asks the others for the
  * record's age. Each age is a lower bound. The origin's is exact if it has not restarted, since the removal ends when it sees the record.
- * The times of puts are kept on disk for as long as this host may lack a record, or has one, so that the order outlasts a restart.
+ * The time of a put stays on disk until a later read of the records finds none for this host, so that the order outlasts a restart.
  */
 #include "transfer/transfer.h"
 
@@ -18,7 +18,6 @@
 #define ERASE_INTERVAL_NS (30000 * TRANSFER_MS)
 #define WITNESS_WAIT_NS (5000 * TRANSFER_MS) /* for better answers, since a witness may have been cut off too */
 #define UNDECIDED_NS (30000 * TRANSFER_MS)   /* after which a record of unknown age is a problem */
-#define DETECTION_NS (10000 * TRANSFER_MS)   /* for which a member may be cut off before it notices */
 
 struct removal_record {
 	struct weft_cache_removal removal;
@@ -53,7 +52,7 @@ bool weft__records_is_applied(const struct weft_cache_cluster *cluster, uint64_t
 void weft__records_add(const struct weft_cache_cluster *cluster, const struct weft_cache_removal *removal)
 {
 	if (cluster->write_removal)
-		cluster->write_removal(removal, true, cluster->write_removal_user);
+		cluster->write_removal(removal, true, cluster->removals_user);
 }
 
 bool weft__records_ban(const struct weft_cache_cluster *cluster, uint64_t host, const struct weft_blob_id *id)
@@ -141,6 +140,45 @@ void weft__records_on_age(struct weft_cache_cluster *cluster, uint64_t from,
 	weft__records_wake(cluster);
 }
 
+/* ---- confirming that puts precede all records ---- */
+
+static bool needs_check(const struct weft_cache_cluster *cluster)
+{
+	for (size_t i = 0; i < cluster->record_count; i++)
+		if (cluster->records[i].removal.host == cluster->self)
+			return false;
+	return cluster->records && cluster->check_removals && weft__holder_has_unconfirmed_puts(cluster->holder);
+}
+
+/* A check confirms only the puts that are strictly older, hence the nanosecond. */
+void weft__records_schedule_check(void *user)
+{
+	struct weft_cache_cluster *cluster = user;
+
+	if (!weft_timer_is_set(&cluster->check_timer))
+		weft_timer_set(cluster->worker, &cluster->check_timer, weft_worker_now(cluster->worker) + 1);
+}
+
+void weft__records_on_check_timer(struct weft_timer *timer, void *user)
+{
+	struct weft_cache_cluster *cluster = user;
+	uint64_t now_ns = weft_worker_now(cluster->worker);
+
+	if (!needs_check(cluster))
+		return;
+	weft_timer_set(cluster->worker, timer, now_ns + INTERVAL_NS);
+	cluster->check_removals(cluster->self, now_ns, cluster->removals_user);
+}
+
+void weft_cache_cluster_confirm_no_removals(struct weft_cache_cluster *cluster, uint64_t token)
+{
+	if (!cluster->holder)
+		return;
+	weft__holder_confirm_puts(cluster->holder, token);
+	weft_timer_cancel(cluster->worker, &cluster->check_timer);
+	weft__records_schedule_check(cluster);
+}
+
 /* ---- applying and erasing ---- */
 
 /* Returns when it needs attention again. */
@@ -175,7 +213,7 @@ static uint64_t advance(struct weft_cache_cluster *cluster, struct removal_recor
 								     .member_count = 1,
 								     .members = {removal->serial}});
 	else if (cluster->write_removal)
-		cluster->write_removal(removal, false, cluster->write_removal_user);
+		cluster->write_removal(removal, false, cluster->removals_user);
 	record->due_ns = now_ns + (record->is_applied ? ERASE_INTERVAL_NS : INTERVAL_NS);
 	return record->due_ns;
 }
@@ -212,11 +250,10 @@ void weft__records_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 }
 
 int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const struct weft_cache_removal *removals,
-				    size_t count, bool is_current)
+				    size_t count)
 {
 	struct removal_record *records = calloc(count + 1, sizeof *records);
 	uint64_t now_ns = weft_worker_renew_now(cluster->worker);
-	bool needs_times = !is_current;
 
 	if (!records)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the recorded removals");
@@ -229,7 +266,6 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 							     .seen_ns = now_ns,
 							     .latest_ns = now_ns,
 							     .exact_ns = WEFT_NEVER};
-		needs_times |= removals[i].host == cluster->self;
 	}
 	free(cluster->records);
 	cluster->records = records;
@@ -237,7 +273,7 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 	weft__records_on_timer(&cluster->records_timer, cluster);
 	if (!cluster->holder)
 		return 0;
-	weft__holder_keep_put_times(cluster->holder, needs_times ? now_ns - MIN(now_ns - 1, DETECTION_NS) : WEFT_NEVER);
+	weft__records_schedule_check(cluster);
 	weft__holder_removals_known(cluster->holder);
 	return 0;
 }

@@ -54,8 +54,9 @@ struct weft_cache_cluster {
 	struct removal_record *records; /* NULL until they are known */
 	size_t record_count;
 	weft_cache_removal_fn *write_removal; /* may be NULL */
-	void *write_removal_user;
-	struct weft_timer records_timer, hand_back_timer;
+	weft_cache_check_fn *check_removals;  /* may be NULL */
+	void *removals_user;
+	struct weft_timer records_timer, check_timer, hand_back_timer;
 
 	bool is_draining;                  /* it refuses pushes */
 	struct cache_hand_over *hand_over; /* NULL until that starts */
@@ -276,7 +277,9 @@ bool weft__records_ban(const struct weft_cache_cluster *cluster, uint64_t host, 
 void weft__records_exclude(const struct weft_cache_cluster *cluster, struct weft__transfer_message *query);
 /* A member may have returned. */
 void weft__records_wake(struct weft_cache_cluster *cluster);
-weft_timer_fn weft__records_on_timer;
+/* Its argument is the cluster. */
+void weft__records_schedule_check(void *user);
+weft_timer_fn weft__records_on_timer, weft__records_on_check_timer;
 transfer_handler_fn weft__records_on_report, weft__records_on_age_query, weft__records_on_age;
 
 /* ---- broadcast.c ---- */

@@ -35,6 +35,11 @@ struct weft_cache_removal {
 
 /* Starts to add or erase a record in durable, cluster-wide storage. It is repeated until it shows. Borrows removal. */
 typedef void weft_cache_removal_fn(const struct weft_cache_removal *removal, bool is_added, void *user);
+/*
+ * Starts a linearizable read of that storage. If it finds no record for host, pass token to
+ * weft_cache_cluster_confirm_no_removals. The call is repeated each second until then.
+ */
+typedef void weft_cache_check_fn(uint64_t host, uint64_t token, void *user);
 
 struct weft_cache_cluster_opts {
 	size_t size;
@@ -46,6 +51,7 @@ struct weft_cache_cluster_opts {
 	/* Chunks are sent from regions (weft/region.h), which saves a DPDK NIC a copy. With verbs they always are. Default false */
 	bool registers_chunks;
 	weft_cache_removal_fn *write_removal; /* default: none, so a removal fails while a host is away */
+	weft_cache_check_fn *check_removals;  /* default: none, so disk_dir keeps the times of all puts */
 	void *user;                           /* kept */
 };
 
@@ -90,12 +96,14 @@ WEFT_API int weft_cache_cluster_set_pins(struct weft_cache_cluster *cluster, con
 
 /*
  * Replaces the recorded removals, and applies those for this member. Call it after weft_cache_cluster_set_pins. A
- * holder with join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Pass false for is_current
- * when this member loses contact with the records' storage, and true when it has caught up; disk_dir keeps the times
- * of puts in between. Copies its arguments. Errors: -WEFT_ENOMEM. Thread: the worker's owner.
+ * holder with join_timeout_ns loads its disk_dir only after the first call, or after 10 s. Copies its arguments.
+ * Errors: -WEFT_ENOMEM. Thread: the worker's owner.
  */
 WEFT_API int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster,
-					     const struct weft_cache_removal *removals, size_t count, bool is_current);
+					     const struct weft_cache_removal *removals, size_t count);
+
+/* Answers a call of check_removals, so that disk_dir can drop the times of earlier puts. Thread: the worker's owner. */
+WEFT_API void weft_cache_cluster_confirm_no_removals(struct weft_cache_cluster *cluster, uint64_t token);
 
 /* Refuses broadcasts and hand-overs of other members from now on. Returns whether this host has any blob.
  * Thread: the worker's owner. */

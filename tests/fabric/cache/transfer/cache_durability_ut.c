@@ -125,7 +125,6 @@ static void a_put_outlasts_a_crash_before_the_host_notices_a_partition(void)
 	open_caches();
 	after = put(0, 1, true);
 	pass(SECOND);
-	caches.of[0].knows_store = false; /* so that it is not told */
 	cut_off(0, true);
 	before = put(0, 2, true);
 	pass(SECOND);
@@ -133,7 +132,6 @@ static void a_put_outlasts_a_crash_before_the_host_notices_a_partition(void)
 	remove_everywhere(1, &after);
 	pass(SECOND);
 	put_and_wait(0, 1);
-	CU_ASSERT(!caches.of[0].holder->disk->has_times); /* the index is one that version 0.2.0 opens */
 	crash(0);
 	cut_off(0, false);
 	start(0);
@@ -143,16 +141,36 @@ static void a_put_outlasts_a_crash_before_the_host_notices_a_partition(void)
 	close_caches();
 }
 
+/* The removals predate this boot. The simulated clock does not restart, so the test gives their times itself. */
+static void a_put_outlasts_a_reboot_before_the_host_notices_a_partition(void)
+{
+	struct weft_blob_id before, after;
+
+	open_caches();
+	caches.of[0].holder->disk->boot++;
+	after = put(0, 1, true);
+	before = put(0, 2, true);
+	pass(SECOND);
+	cut_off(0, true);
+	put_and_wait(0, 1);
+	restart(0);
+	CU_ASSERT_EQUAL(weft__holder_apply_removal(caches.of[0].holder, &after, 0, 0, true), 1);
+	UNTIL(SECOND, weft__holder_apply_removal(caches.of[0].holder, &before, 0, 0, true) == 0);
+	CU_ASSERT(has_blob(0, &after) && is_on_disk(0, &after));
+	CU_ASSERT(!has_blob(0, &before) && !is_on_disk(0, &before));
+	close_caches();
+}
+
 /* Nobody can give the record's exact age, so a time from before the crash would keep the blob. */
-static void remove_without_witnesses(uint64_t uptime_ns, bool reboots)
+static void remove_without_witnesses(bool reboots)
 {
 	struct weft_blob_id id;
 
 	open_caches();
 	caches.of[0].holder->disk->boot += reboots;
 	id = put(0, 1, true);
-	pass(uptime_ns);
-	CU_ASSERT(is_on_disk(0, &id));
+	pass(SECOND);
+	CU_ASSERT(is_on_disk(0, &id) && !caches.of[0].holder->disk->has_times);
 	crash(0);
 	remove_everywhere(1, &id);
 	restart(1);
@@ -164,10 +182,10 @@ static void remove_without_witnesses(uint64_t uptime_ns, bool reboots)
 	close_caches();
 }
 
-static void the_time_of_a_put_on_a_healthy_host_ends_soon_or_with_the_boot(void)
+static void a_confirmed_put_yields_to_any_removal(void)
 {
-	remove_without_witnesses(21 * SECOND, false);
-	remove_without_witnesses(SECOND, true);
+	remove_without_witnesses(false);
+	remove_without_witnesses(true);
 }
 
 static void a_delayed_age_does_not_keep_a_removed_blob(void)
@@ -176,9 +194,9 @@ static void a_delayed_age_does_not_keep_a_removed_blob(void)
 	struct weft_blob_id id;
 
 	open_caches();
+	cut_off(0, true);
 	id = put(0, 1, true);
 	pass(SECOND);
-	cut_off(0, true);
 	remove_everywhere(1, &id);
 	read_store(&caches.of[0]);
 	age.tag = weft_worker_now(caches.of[0].cluster->worker);
@@ -277,7 +295,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_removal_takes_exactly_the_puts_that_came_before_it),
 		SUITE_CASE(a_put_outlasts_a_crash_before_the_host_notices_a_partition),
-		SUITE_CASE(the_time_of_a_put_on_a_healthy_host_ends_soon_or_with_the_boot),
+		SUITE_CASE(a_put_outlasts_a_reboot_before_the_host_notices_a_partition),
+		SUITE_CASE(a_confirmed_put_yields_to_any_removal),
 		SUITE_CASE(a_delayed_age_does_not_keep_a_removed_blob),
 		SUITE_CASE(a_put_from_an_earlier_boot_yields_only_to_a_removal_in_this_one),
 		SUITE_CASE(a_version_is_released_only_when_the_next_has_all_its_copies),

@@ -37,7 +37,8 @@ struct cache {
 	struct weft_cache_holder *holder;
 	struct weft_cache_cluster *cluster;
 	char directory[PATH_MAX];
-	bool is_cut_off, knows_store;
+	bool is_cut_off;
+	uint64_t token;     /* of a check that found no record and is not answered yet, or 0 */
 	uint64_t update_ns; /* when it next reads the store, or WEFT_NEVER */
 };
 
@@ -84,9 +85,27 @@ static inline void write_record(const struct weft_cache_removal *removal, bool i
 static inline void read_store(struct cache *cache)
 {
 	cache->update_ns = WEFT_NEVER;
-	cache->knows_store = true;
 	OK(weft_cache_cluster_set_pins(cache->cluster, &caches.pin, caches.pin.copies != 0));
-	OK(weft_cache_cluster_set_removals(cache->cluster, caches.records, caches.record_count, true));
+	OK(weft_cache_cluster_set_removals(cache->cluster, caches.records, caches.record_count));
+}
+
+static inline void check_records(uint64_t host, uint64_t token, void *user)
+{
+	struct cache *cache = user;
+
+	for (size_t i = 0; i < caches.record_count; i++)
+		if (caches.records[i].host == host)
+			return;
+	if (!cache->is_cut_off)
+		cache->token = token;
+}
+
+static inline void answer_check(struct cache *cache)
+{
+	if (cache->cluster && cache->token && draw(2)) {
+		weft_cache_cluster_confirm_no_removals(cache->cluster, cache->token);
+		cache->token = 0;
+	}
 }
 
 /* ---- time ---- */
@@ -116,6 +135,8 @@ static inline void pass(uint64_t duration_ns)
 		for (struct cache *cache = caches.of; cache < caches.of + CACHES; cache++)
 			if (cache->cluster && !cache->is_cut_off && weft_clock_now(world.clock) >= cache->update_ns)
 				read_store(cache);
+		for (struct cache *cache = caches.of; cache < caches.of + CACHES; cache++)
+			answer_check(cache);
 		weft_simulation_run(world.simulation, weft_clock_now(world.clock) + STEP_NS, await_threads, NULL);
 		await_threads(NULL);
 		if (caches.check)
@@ -136,7 +157,10 @@ static inline void start(unsigned int index)
 	static const char *const names[CACHES] = {"h0", "h1", "h2"};
 	struct cache *cache = &caches.of[index];
 	struct host *host = open_node(index);
-	const struct weft_cache_cluster_opts opts = {.size = sizeof opts, .write_removal = write_record, .user = cache};
+	const struct weft_cache_cluster_opts opts = {.size = sizeof opts,
+						     .write_removal = write_record,
+						     .check_removals = check_records,
+						     .user = cache};
 	const struct weft_cache_holder_opts holder_opts = {.size = sizeof holder_opts,
 							   .budget_bytes = 16 << 20,
 							   .join_timeout_ns = 5 * SECOND,
@@ -148,7 +172,7 @@ static inline void start(unsigned int index)
 	OK(weft_cache_holder_open(host->worker, &holder_opts, &cache->holder));
 	OK(weft_cache_cluster_open_with(host->node, host->worker, "mesh", host->mesh, cache->holder, &opts,
 					&cache->cluster));
-	cache->knows_store = false;
+	cache->token = 0;
 	cache->update_ns = weft_clock_now(world.clock) + draw(SECOND);
 }
 
@@ -185,8 +209,6 @@ static inline void cut_off(unsigned int index, bool is_cut)
 		OK(weft_sim_cut(network, world.hosts[index].name, world.hosts[i].name, is_cut));
 	}
 	cache->is_cut_off = is_cut;
-	if (is_cut && cache->cluster && cache->knows_store)
-		OK(weft_cache_cluster_set_removals(cache->cluster, caches.records, caches.record_count, false));
 	cache->update_ns = weft_clock_now(world.clock) + draw(2 * SECOND);
 }
 
