@@ -247,13 +247,14 @@ def test_a_restart_while_the_clock_is_wrong_affects_neither_order_nor_queries(ho
         assert field(query(host, "job"), "id") == field(query(host, "job", "--since", "10m"), "id") == emitted
 
 
-@pytest.mark.parametrize("after_boot", [[0], [0, 86400]], ids=["step was wrong", "boot is wrong"])
-def test_a_reboot_that_undoes_a_step_ahead_affects_neither_order_nor_queries(host, scratch, after_boot):
+@pytest.mark.parametrize("step", [86400, -86400])
+@pytest.mark.parametrize("steps_again", [False, True], ids=["step was wrong", "boot is wrong"])
+def test_a_reboot_that_undoes_a_step_affects_neither_order_nor_queries(host, scratch, step, steps_again):
     clock = SteppedClock(host.directory)
     host.env.update(clock.env(host))
     start(host, "--founders", 1, "--event-dir", "events")
     emitted = [emit(host, "job")]
-    clock.step(host, 86400)
+    clock.step(host, step)
     emitted.append(emit(host, "job"))
     for is_reboot in True, False, True:
         host.member.stop(signal.SIGKILL)
@@ -261,7 +262,7 @@ def test_a_reboot_that_undoes_a_step_ahead_affects_neither_order_nor_queries(hos
             (scratch / "events/clock").unlink()
             clock.step(host, 0)
         start(host, "--founders", 1, "--event-dir", "events")
-        for seconds in after_boot:
+        for seconds in [0, step][:1 + steps_again]:
             clock.step(host, seconds)
             emitted.append(emit(host, "job"))
         assert field(query(host, "job"), "id") == field(query(host, "job", "--since", "10m"), "id") == emitted

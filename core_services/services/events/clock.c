@@ -13,6 +13,7 @@
 
 #define STEP_MIN_NS (1000 * EVENTS_MS)
 #define LASTING_NS (3600000 * EVENTS_MS) /* a clock that has not stepped for so long keeps its events' times */
+#define BACK_STEP_SHARE 24
 
 #define SIGNATURE "WFTCLCK\1" /* the last byte is the version */
 
@@ -110,17 +111,18 @@ void weft__event_clock_save(const char *dir, const struct event_clock_origin *or
 }
 
 /*
- * Whether this boot began with the clock that an earlier boot had before it stepped ahead, so that the stored times lie in the
- * future. first_offset_ns is from before those steps.
+ * Whether this boot began with the clock that an earlier boot had before it stepped; first_offset_ns is from before those steps.
+ * After a step ahead, the stored times then lie in the future. After a step back, the host could also have been down for as long as
+ * the step, so the times must match closely.
  */
 static bool is_step_undone(const struct event_clock *earlier, uint64_t first_offset_ns,
 			   const struct event_clock_origin *origin)
 {
-	int64_t ahead_ns = (int64_t)(earlier->offset_ns - first_offset_ns);
-	int64_t future_ns = (int64_t)(earlier->stepped + earlier->offset_ns - origin->start - origin->offset_ns);
+	int64_t step_ns = (int64_t)(earlier->offset_ns - first_offset_ns);
+	int64_t since_step_ns = (int64_t)(origin->start + origin->offset_ns - earlier->stepped - first_offset_ns);
+	int64_t limit_ns = step_ns > 0 ? step_ns / 2 : (int64_t)MIN(-(uint64_t)step_ns / BACK_STEP_SHARE, LASTING_NS);
 
-	return ahead_ns > 0 && future_ns > ahead_ns / 2 &&
-	       origin->offset_ns - first_offset_ns + STEP_MIN_NS < LASTING_NS;
+	return step_ns && since_step_ns < limit_ns && origin->offset_ns - first_offset_ns + STEP_MIN_NS < LASTING_NS;
 }
 
 void weft__event_clock_init(struct event_clock *clock, struct event_store *store,
@@ -145,7 +147,7 @@ void weft__event_clock_init(struct event_clock *clock, struct event_store *store
 	if (clock->stepped > origin->start)
 		return;
 	if (is_step_undone(clock, first_offset_ns, origin))
-		clock->stepped = origin->start; /* the next update sees the step back */
+		clock->stepped = origin->start; /* the next update sees the opposite step */
 	else
 		*clock = (struct event_clock){origin->offset_ns, origin->start, origin->start};
 }
