@@ -289,6 +289,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	setup->member.authorize = setup->rules ? access_authorize : NULL;
 	setup->member.authorize_user = &daemon.access;
 	setup->member.authorize_host = access_authorize_stored;
+	setup_fill_services(setup, &daemon.access);
 	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();
@@ -297,7 +298,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	if (rc == 0)
 		rc = cores_occupy(cores, setup);
 	if (rc == 0)
-		rc = own_connection_create(&setup->control, &setup->connection);
+		rc = own_connection_create(&setup->control, &setup->services.connection);
 	if (rc == 0)
 		rc = weft_member_open(&setup->member, &daemon.member);
 	if (rc == 0)
@@ -319,7 +320,7 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	http_close(&daemon.http);
 	weft_discovery_close(&daemon.discovery);
 	overlay_close(&daemon.overlay);
-	own_connection_destroy(&setup->connection);
+	own_connection_destroy(&setup->services.connection);
 	if (daemon.member)
 		weft_member_close(&daemon.member);
 	stored_rules_fini(&daemon.stored_rules);

@@ -137,12 +137,12 @@ int http_overview_open(const struct setup *setup, struct http_overview **out)
 	if (!collector)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the overview");
 	*collector = (struct http_overview){.overview = {.timeout_ns = SECOND_NS},
-					    .access = setup->member.authorize_user,
+					    .access = setup->services.access,
 					    .summary = {.host = setup->node.name, .scope = WEFT_METRICS_MEMBER},
 					    .has_overlay = setup->has_overlay,
 					    .lock = PTHREAD_MUTEX_INITIALIZER,
 					    .wake = PTHREAD_COND_INITIALIZER};
-	collector->connection = setup->connection;
+	collector->connection = setup->services.connection;
 	rc = weft_thread_start(run, collector, 0, &collector->thread);
 	if (rc < 0)
 		free(collector);

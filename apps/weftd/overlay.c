@@ -7,13 +7,11 @@
 #include "data_workers.h"
 #include "runtime/admission.h"
 #include "runtime/overlay_seeds.h"
-#include "runtime/roster.h"
 #include "runtime/service_table.h"
 
 #include <semaphore.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 #include <sys/param.h>
 #include <weft/config.h>
 #include <weft/hash.h>
@@ -36,6 +34,7 @@ struct overlay {
 	struct service_context context;
 
 	/* Constant while the thread runs. */
+	const struct setup *setup;
 	const struct cores *cores;
 	const char *address, *topology;
 	struct service_table *services;
@@ -86,7 +85,7 @@ static void pass_roster(struct overlay *overlay)
 	for (void *at = json_object_iter(overlay->roster); names && at; at = json_object_iter_next(overlay->roster, at))
 		names[count++] = json_object_iter_key(at);
 	if (overlay->context.mesh &&
-	    (!names || weft_mesh_set_roster(overlay->context.mesh, names, count, overlay->context.grace_ns) < 0))
+	    (!names || weft_mesh_set_roster(overlay->context.mesh, names, count, overlay->setup->member.grace_ns) < 0))
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "memory", WEFT_NEVER,
 				   "was too short for the roster: restart weftd");
 	free(names);
@@ -101,20 +100,19 @@ static void apply_roster(struct overlay *overlay, json_t *roster)
 
 static void apply_group(struct overlay *overlay, json_t *group)
 {
-	const struct setup *setup = overlay->context.setup;
 	struct weft_mesh_opts opts;
 
 	close_mesh(overlay);
 	if (!json_integer_value(group))
 		return;
 	weft_mesh_opts_init(&opts, sizeof opts);
-	opts.cluster = setup->member.cluster;
+	opts.cluster = overlay->setup->member.cluster;
 	opts.cluster_id = (uint64_t)json_integer_value(group);
 	opts.worker_name = WEFT_MEMBERS_WORKER;
 	opts.advertise = overlay->address;
-	opts.zone = setup->member.zone;
+	opts.zone = overlay->setup->member.zone;
 	opts.topology = overlay->topology;
-	opts.probe_interval_ns = setup->probe_interval_ns;
+	opts.probe_interval_ns = overlay->setup->probe_interval_ns;
 	if (weft_mesh_open(overlay->context.node, overlay->context.worker, &opts, &overlay->context.mesh) < 0) {
 		weft_log(WEFT_LOG_ERROR, "overlay", "no overlay until a restart: %s", weft_last_error());
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "weftd", "overlay", WEFT_NEVER,
@@ -190,12 +188,12 @@ static void stop(struct weft_work_item *item, unsigned int events)
 static int attach(struct overlay *overlay)
 {
 	const struct weft_plan_entry *place = overlay->cores->overlay;
-	const struct weft_attach_opts opts = {
-		.size = sizeof opts,
-		.idle = place ? place->idle : overlay->context.setup->node.idle,
-		.link_idle_ns = MAX(LINK_IDLE_NS, LINK_IDLE_PROBES * overlay->context.setup->probe_interval_ns),
-		.initial_memory_bytes = 1 << 20};
-	int rc = cores_bind(overlay->cores, overlay->context.setup, place);
+	const struct weft_attach_opts opts = {.size = sizeof opts,
+					      .idle = place ? place->idle : overlay->setup->node.idle,
+					      .link_idle_ns = MAX(LINK_IDLE_NS,
+								  LINK_IDLE_PROBES * overlay->setup->probe_interval_ns),
+					      .initial_memory_bytes = 1 << 20};
+	int rc = cores_bind(overlay->cores, overlay->setup, place);
 
 	if (rc == 0)
 		rc = weft_attach_with(overlay->context.node, WEFT_MEMBERS_WORKER, &opts, &overlay->context.worker);
@@ -221,9 +219,8 @@ static void leave(struct overlay *overlay)
 static void *run(void *argument)
 {
 	struct overlay *overlay = argument;
-	int rc;
+	int rc = overlay->start_error = attach(overlay);
 
-	rc = overlay->start_error = attach(overlay);
 	sem_post(&overlay->started);
 	if (rc < 0)
 		return NULL;
@@ -454,7 +451,12 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 
 	if (!overlay)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the overlay");
-	*overlay = (struct overlay){.context = {.setup = setup, .node = weft_member_node(member), .member = member},
+	*overlay = (struct overlay){.context = {.config = &setup->services,
+						.node = weft_member_node(member),
+						.member = member,
+						.data_worker_count = cores->worker_count,
+						.pool_cpus = &cores->pool},
+				    .setup = setup,
 				    .cores = cores,
 				    .address = weft_member_address(member),
 				    .topology = setup->settings->of[SETTING_TOPOLOGY].text,
@@ -462,12 +464,9 @@ int overlay_open(const struct setup *setup, const struct cores *cores, struct we
 				    .reload.run = reload};
 	overlay->start_ns = weft_worker_renew_now(weft_member_worker(member)) + RESTART_WAIT_NS;
 	admission_init(&overlay->admission, member, setup->member.data_dir, overlay->start_ns + RESTART_WAIT_NS);
-	overlay->context.grace_ns = setup->member.grace_ns;
 	sem_init(&overlay->started, 0, 0);
 	weft_timer_init(&overlay->poll, on_poll, overlay);
 	overlay_seeds_init(&overlay->seeds, weft_node_incarnation(overlay->context.node));
-	overlay->context.data_worker_count = cores->worker_count;
-	overlay->context.pool_cpus = &cores->pool;
 	rc = data_workers_open(setup, cores, overlay->context.node, overlay->context.data_workers,
 			       &overlay->data_workers);
 	if (rc == 0)

@@ -5,6 +5,7 @@
 #ifndef WEFTD_SETUP_H
 #define WEFTD_SETUP_H
 
+#include "runtime/config.h"
 #include "settings.h"
 
 #include <weft/address.h>
@@ -12,7 +13,6 @@
 #include <weft/member.h>
 
 #define SHARES_MAX 16
-#define DATA_WORKERS_MAX 32
 #define UIDS_MAX 64
 #define LISTENED_MAX 16
 #define ITEM_BYTES (2 * WEFT_NAME_MAX + 2 + WEFT_HOST_PORT_MAX) /* NAME=NET:HOST:PORT */
@@ -34,9 +34,9 @@ struct setup {
 	struct settings *settings;
 	struct weft_member_opts member;
 	struct weft_node_opts node;
-	struct weft_control_opts control;  /* for a connection to this member */
-	struct own_connection *connection; /* the one that services share, while the daemon runs */
-	struct weft_value *rules;          /* NULL: there are none, or the daemon has taken them */
+	struct weft_control_opts control; /* for a connection to this member */
+	struct service_config services;   /* while the daemon runs */
+	struct weft_value *rules;         /* NULL: there are none, or the daemon has taken them */
 	struct share shares[SHARES_MAX];
 	char devices[SHARES_MAX][ITEM_BYTES];
 	unsigned int share_count, device_count;
@@ -59,5 +59,7 @@ size_t setup_memory_for(const struct setup *setup, unsigned int worker_count);
 void setup_fini(struct setup *setup);
 /* Part of reading the settings, after those of security. */
 int setup_fill_direct_ports(struct setup *setup);
+/* Keeps access. The caller sets the connection. */
+void setup_fill_services(struct setup *setup, struct access *access);
 
 #endif

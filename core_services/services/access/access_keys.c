@@ -14,12 +14,16 @@
 #define REVOKED "is revoked: issue a new certificate"
 #define REMOVED "was removed from the cluster: see `weft raft add`"
 
-static struct {
-	pthread_mutex_t lock;
+struct access_service {
+	uint64_t wait_end_ns; /* for the stored rules; the runner's */
+
+	/* Keeps the removed hosts out of the mesh. */
+	struct weft_work_item exclusion;
+	pthread_mutex_t lock; /* for the rest; only the runner changes names */
 	json_t *names;
 	struct weft_worker *worker;
 	struct weft_mesh *mesh;
-} excluded = {.lock = PTHREAD_MUTEX_INITIALIZER};
+};
 
 json_t *access_keys_removed(const struct weft_member *member)
 {
@@ -33,32 +37,31 @@ json_t *access_keys_removed(const struct weft_member *member)
 
 static void exclude(struct weft_work_item *item, unsigned int events)
 {
+	struct access_service *state = WEFT_CONTAINER_OF(item, struct access_service, exclusion);
 	size_t count = 0;
 	uint64_t *ids;
 
-	(void)item, (void)events;
-	pthread_mutex_lock(&excluded.lock);
-	ids = calloc(json_object_size(excluded.names) + 1, sizeof *ids);
-	for (void *at = json_object_iter(excluded.names); ids && at; at = json_object_iter_next(excluded.names, at))
+	(void)events;
+	pthread_mutex_lock(&state->lock);
+	ids = calloc(json_object_size(state->names) + 1, sizeof *ids);
+	for (void *at = json_object_iter(state->names); ids && at; at = json_object_iter_next(state->names, at))
 		ids[count++] = weft_overlay_id(json_object_iter_key(at));
-	pthread_mutex_unlock(&excluded.lock);
-	if (!ids || weft_mesh_exclude(excluded.mesh, ids, count) < 0)
+	pthread_mutex_unlock(&state->lock);
+	if (!ids || weft_mesh_exclude(state->mesh, ids, count) < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "overlay", "memory", WEFT_NEVER,
 				   "was too short to shut removed hosts out: restart weftd");
 	free(ids);
 }
 
-static struct weft_work_item exclusion = {.run = exclude};
-
-static void set_mesh(struct weft_worker *worker, struct weft_mesh *mesh)
+static void set_mesh(struct access_service *state, struct weft_worker *worker, struct weft_mesh *mesh)
 {
-	pthread_mutex_lock(&excluded.lock);
-	weft_work_cancel(worker, &exclusion);
-	excluded.worker = worker;
-	excluded.mesh = mesh;
-	pthread_mutex_unlock(&excluded.lock);
+	pthread_mutex_lock(&state->lock);
+	weft_work_cancel(worker, &state->exclusion);
+	state->worker = worker;
+	state->mesh = mesh;
+	pthread_mutex_unlock(&state->lock);
 	if (mesh)
-		exclude(&exclusion, 0);
+		exclude(&state->exclusion, 0);
 }
 
 static void readmit(const char *name, const char *address, bool has_overlay, void *names)
@@ -68,22 +71,22 @@ static void readmit(const char *name, const char *address, bool has_overlay, voi
 }
 
 /* Raft's list overrides the keys, which an older leader does not delete. */
-static void load_removed(const struct weft_member *member, const char *self)
+static void load_removed(struct access_service *state, const struct weft_member *member, const char *self)
 {
 	json_t *names = access_keys_removed(member);
 
 	json_object_del(names, self);
 	weft_member_peers(member, readmit, names);
-	if (!names || json_equal(names, excluded.names)) {
+	if (!names || json_equal(names, state->names)) {
 		json_decref(names);
 		return;
 	}
-	pthread_mutex_lock(&excluded.lock);
-	json_decref(excluded.names);
-	excluded.names = names;
-	if (excluded.mesh)
-		weft_work_post(excluded.worker, &exclusion, 1);
-	pthread_mutex_unlock(&excluded.lock);
+	pthread_mutex_lock(&state->lock);
+	json_decref(state->names);
+	state->names = names;
+	if (state->mesh)
+		weft_work_post(state->worker, &state->exclusion, 1);
+	pthread_mutex_unlock(&state->lock);
 }
 
 static void check_self(struct weft_member *member, struct access *access, bool is_waiting)
@@ -106,27 +109,24 @@ static void check_self(struct weft_member *member, struct access *access, bool i
 	pthread_mutex_unlock(&access->lock);
 }
 
-void access_keys_follow(struct weft_member *member, const struct setup *setup)
-{
-	static uint64_t wait_end_ns;
-	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
-
-	if (!*setup->node.tls_dir || weft_member_phase(member) == WEFT_MEMBER_SERVING)
-		wait_end_ns = now_ns;
-	wait_end_ns = wait_end_ns ?: now_ns + RULES_WAIT_NS;
-	load_removed(member, setup->node.name);
-	check_self(member, setup->member.authorize_user, now_ns < wait_end_ns);
-}
-
 static void update_access(struct weftd_service *service)
 {
-	access_keys_follow(service->context->member, service->context->setup);
+	const struct service_config *config = service->context->config;
+	struct weft_member *member = service->context->member;
+	struct access_service *state = service->state;
+	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
+
+	if (!*config->node->tls_dir || weft_member_phase(member) == WEFT_MEMBER_SERVING)
+		state->wait_end_ns = now_ns;
+	state->wait_end_ns = state->wait_end_ns ?: now_ns + RULES_WAIT_NS;
+	load_removed(state, member, config->node->name);
+	check_self(member, config->access, now_ns < state->wait_end_ns);
 }
 
 /* The other services reload in the same call, so they are done before a query's answer leaves this thread. */
 static void confirm_rules(struct weftd_service *service)
 {
-	struct access *access = service->context->setup->member.authorize_user;
+	struct access *access = service->context->config->access;
 
 	pthread_mutex_lock(&access->lock);
 	access->enforced_hash = access->sets.is_applied ? access->stored_hash : 0;
@@ -135,27 +135,35 @@ static void confirm_rules(struct weftd_service *service)
 
 static int init_access(struct weftd_service *service)
 {
+	*(struct access_service *)service->state = (struct access_service){.exclusion.run = exclude,
+									   .lock = PTHREAD_MUTEX_INITIALIZER};
 	confirm_rules(service);
 	update_access(service);
 	return 0;
 }
 
-/* Keeps the removed hosts out of the mesh. */
 static int attach_access(struct weftd_service *service)
 {
-	set_mesh(service->context->worker, service->context->mesh);
+	set_mesh(service->state, service->context->worker, service->context->mesh);
 	return 0;
 }
 
 static void detach_access(struct weftd_service *service)
 {
-	set_mesh(service->context->worker, NULL);
+	set_mesh(service->state, service->context->worker, NULL);
+}
+
+static void fini_access(struct weftd_service *service)
+{
+	json_decref(((struct access_service *)service->state)->names);
 }
 
 const struct service_ops access_service = {
+	.state_bytes = sizeof(struct access_service),
 	.init = init_access,
 	.attach = attach_access,
 	.update = update_access,
 	.reload = confirm_rules,
 	.detach = detach_access,
+	.fini = fini_access,
 };

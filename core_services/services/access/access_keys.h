@@ -6,7 +6,6 @@
 #define WEFTD_ACCESS_KEYS_H
 
 #include "access/access.h"
-#include "setup.h"
 
 #include <jansson.h>
 #include <weft/member.h>
@@ -16,7 +15,5 @@
 
 /* Gives an object whose keys are the removed hosts, or NULL. Thread: the runner. */
 json_t *access_keys_removed(const struct weft_member *member);
-/* Applies changes of the removed hosts. Call it regularly, from before the services start. Thread: the runner. */
-void access_keys_follow(struct weft_member *member, const struct setup *setup);
 
 #endif

@@ -27,27 +27,27 @@ void adaptive_alias(const char *name, char out[ADAPTIVE_ALIAS_BYTES])
 }
 
 /* Such a host does not speak for the cluster. */
-static bool is_limited(const struct setup *setup)
+static bool is_limited(const struct service_config *config)
 {
 	const struct weft_access_request all = {.name = "*", .is_write = true, .is_filter = true};
 
-	return access_authorize(&all, setup->member.authorize_user) < 0;
+	return access_authorize(&all, config->access) < 0;
 }
 
 /* Rules that limit the leader would stop it from changing or deleting them. */
-bool adaptive_has_unstored_rules(const struct weft_member *member, const struct setup *setup)
+bool adaptive_has_unstored_rules(const struct weft_member *member, const struct service_config *config)
 {
 	const struct weft_access_request all = {.resource = WEFT_RESOURCE_CONFIG, .name = "*", .is_write = true};
-	const struct access *access = setup->member.authorize_user;
+	const struct access *access = config->access;
 	const char *leader;
 
 	if (access->sets.stored || !rules_have_certificates(access->sets.file) || !weft_member_is_voter(member))
 		return false;
 	leader = weft_member_leader_name(member);
-	return leader && rules_allow_certificate(access->sets.file, leader, &all) && !is_limited(setup);
+	return leader && rules_allow_certificate(access->sets.file, leader, &all) && !is_limited(config);
 }
 
-void adaptive_publish(const struct setup *setup, const char *path, const char *text)
+void adaptive_publish(const struct service_config *config, const char *path, const char *text)
 {
 	static char buffer[ACCESS_VALUE_MAX_BYTES];
 	struct weft_value value = weft_value_string(text ?: "");
@@ -57,7 +57,7 @@ void adaptive_publish(const struct setup *setup, const char *path, const char *t
 
 	if (rc == -WEFT_ECLOSED || (text ? rc == 0 && weft_value_equal(&entry.value, &value) : rc == -WEFT_ENOENT))
 		return;
-	if (is_limited(setup))
+	if (is_limited(config))
 		return;
 	control = adaptive_control();
 	if (control && (text ? weft_config_set(control, ACCESS_NAMESPACE, path, value, adaptive_deadline(), NULL)
@@ -71,7 +71,7 @@ struct access_update {
 	json_t *stored_mirrors, *wanted_mirrors;
 	uint64_t leading_ns;
 	char *rules;
-	const struct setup *setup;
+	const struct service_config *config;
 };
 
 static void note_host(const char *name, bool is_removed, void *names)
@@ -86,11 +86,11 @@ static void note_host(const char *name, bool is_removed, void *names)
 static int collect(struct weft_member *member, void *user)
 {
 	struct access_update *keys = user;
-	const struct access *access = keys->setup->member.authorize_user;
+	const struct access *access = keys->config->access;
 
 	keys->stored = access_keys_removed(member);
 	keys->wanted = json_copy(keys->stored);
-	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(member, keys->setup)))
+	if (!keys->wanted || (!weft_member_leader_term(member) && !adaptive_has_unstored_rules(member, keys->config)))
 		return -WEFT_EAGAIN;
 	if (weft_member_leader_term(member)) {
 		weft_member_hosts(member, note_host, keys->wanted);
@@ -102,14 +102,14 @@ static int collect(struct weft_member *member, void *user)
 	return rules_format_certificates(access->sets.file, &keys->rules);
 }
 
-static void publish_hosts(const struct setup *setup, json_t *names, const json_t *except, const char *text)
+static void publish_hosts(const struct service_config *config, json_t *names, const json_t *except, const char *text)
 {
 	char path[sizeof ACCESS_REMOVED_FOLDER + WEFT_NAME_MAX];
 
 	for (void *at = json_object_iter(names); at; at = json_object_iter_next(names, at)) {
 		snprintf(path, sizeof path, ACCESS_REMOVED_FOLDER "%s", json_object_iter_key(at));
 		if (!json_object_get(except, json_object_iter_key(at)))
-			adaptive_publish(setup, path, text);
+			adaptive_publish(config, path, text);
 	}
 }
 
@@ -120,13 +120,13 @@ struct mirror_changes {
 	unsigned int count;
 };
 
-static void commit_mirrors(const struct setup *setup, struct mirror_changes *changes)
+static void commit_mirrors(const struct service_config *config, struct mirror_changes *changes)
 {
 	const struct weft_config_txn txn = {.ns = ROSTER_NAMESPACE, .ops = changes->ops, .op_count = changes->count};
 	struct weft_control *control;
 
 	changes->count = 0;
-	if (!txn.op_count || is_limited(setup))
+	if (!txn.op_count || is_limited(config))
 		return;
 	control = adaptive_control();
 	if (!control || weft_config_commit(control, &txn, adaptive_deadline(), NULL) < 0)
@@ -135,7 +135,7 @@ static void commit_mirrors(const struct setup *setup, struct mirror_changes *cha
 }
 
 /* A NULL address deletes the key. */
-static void change_mirror(const struct setup *setup, struct mirror_changes *changes, const char *name,
+static void change_mirror(const struct service_config *config, struct mirror_changes *changes, const char *name,
 			  const char *address)
 {
 	char *path = changes->paths[changes->count];
@@ -145,10 +145,10 @@ static void change_mirror(const struct setup *setup, struct mirror_changes *chan
 									   .value = weft_value_string(address)}
 						 : (struct weft_config_op){.action = WEFT_CONFIG_DELETE, .path = path};
 	if (changes->count == MIRRORS_PER_COMMIT)
-		commit_mirrors(setup, changes);
+		commit_mirrors(config, changes);
 }
 
-static void publish_mirrors(const struct setup *setup, json_t *stored, json_t *wanted)
+static void publish_mirrors(const struct service_config *config, json_t *stored, json_t *wanted)
 {
 	struct mirror_changes changes = {0};
 	const char *name;
@@ -156,24 +156,24 @@ static void publish_mirrors(const struct setup *setup, json_t *stored, json_t *w
 
 	json_object_foreach(wanted, name, address)
 		if (!json_equal(address, json_object_get(stored, name)))
-			change_mirror(setup, &changes, name, json_string_value(address));
+			change_mirror(config, &changes, name, json_string_value(address));
 	json_object_foreach(stored, name, address)
 		if (!json_object_get(wanted, name))
-			change_mirror(setup, &changes, name, NULL);
-	commit_mirrors(setup, &changes);
+			change_mirror(config, &changes, name, NULL);
+	commit_mirrors(config, &changes);
 }
 
-void adaptive_publish_access(const struct setup *setup, uint64_t leading_ns)
+void adaptive_publish_access(const struct service_config *config, uint64_t leading_ns)
 {
-	struct access_update keys = {.setup = setup, .leading_ns = leading_ns};
+	struct access_update keys = {.config = config, .leading_ns = leading_ns};
 
 	if (adaptive_call_member(collect, &keys) == 0) {
-		publish_hosts(setup, keys.wanted, keys.stored, "");
-		publish_hosts(setup, keys.stored, keys.wanted, NULL);
+		publish_hosts(config, keys.wanted, keys.stored, "");
+		publish_hosts(config, keys.stored, keys.wanted, NULL);
 		if (keys.rules)
-			adaptive_publish(setup, ACCESS_RULES_PATH, keys.rules);
+			adaptive_publish(config, ACCESS_RULES_PATH, keys.rules);
 		if (keys.wanted_mirrors)
-			publish_mirrors(setup, keys.stored_mirrors, keys.wanted_mirrors);
+			publish_mirrors(config, keys.stored_mirrors, keys.wanted_mirrors);
 	}
 	json_decref(keys.stored_mirrors);
 	json_decref(keys.wanted_mirrors);

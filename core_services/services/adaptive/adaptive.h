@@ -6,7 +6,7 @@
 #ifndef WEFTD_ADAPTIVE_H
 #define WEFTD_ADAPTIVE_H
 
-#include "setup.h"
+#include "runtime/config.h"
 
 #include <weft/config.h>
 #include <weft/metrics_reader.h>
@@ -17,11 +17,11 @@
 
 struct adaptive_tick {
 	struct policy_context context;
-	const struct setup *setup; /* its settings may be reloaded meanwhile: read them in adaptive_call_member */
-	const char *self;          /* this member's name */
-	uint64_t leader_term;      /* 0: this member does not lead */
-	uint64_t interval_ns;      /* the cluster's setting */
-	uint64_t next_ns;          /* of the next tick: one interval from now, unless the policy changes it */
+	const struct service_config *config;
+	const char *self;     /* this member's name */
+	uint64_t leader_term; /* 0: this member does not lead */
+	uint64_t interval_ns; /* the cluster's setting */
+	uint64_t next_ns;     /* of the next tick: one interval from now, unless the policy changes it */
 };
 
 /* A policy is open while its mode is not off, and if is_leader_only, for one term of this member's leadership. */
@@ -68,18 +68,18 @@ int adaptive_call_member(int (*fn)(struct weft_member *member, void *user), void
 int adaptive_call_mesh(int (*fn)(struct weft_mesh *mesh, void *user), void *user);
 
 /* workloads.c: no policy, but it shares their thread on the leader. Returns when to call it again. */
-uint64_t workloads_check(const struct setup *setup);
+uint64_t workloads_check(const struct service_config *config);
 
 /* vouchers.c, on every member. The hash changes with the submitters; it is taken on the runner. Returns when to call it again. */
 uint64_t vouchers_hash(const struct weft_member *member);
 uint64_t vouchers_update(uint64_t hash, uint64_t now_ns);
 
 /* access.c, on the leader. */
-void adaptive_publish_access(const struct setup *setup, uint64_t leading_ns);
+void adaptive_publish_access(const struct service_config *config, uint64_t leading_ns);
 /* Whether it should publish its certificate rules even if it does not lead. Thread: the runner. */
-bool adaptive_has_unstored_rules(const struct weft_member *member, const struct setup *setup);
+bool adaptive_has_unstored_rules(const struct weft_member *member, const struct service_config *config);
 /* Sets a key of access_keys.h if it differs; NULL deletes it. A failure is a problem. */
-void adaptive_publish(const struct setup *setup, const char *path, const char *text);
+void adaptive_publish(const struct service_config *config, const char *path, const char *text);
 #define ADAPTIVE_ALIAS_BYTES 10
 /* What a problem shows in place of a name under access rules, since everyone can read problems. */
 void adaptive_alias(const char *name, char out[ADAPTIVE_ALIAS_BYTES]);

@@ -44,7 +44,7 @@ struct adaptive_slot {
 };
 
 static struct {
-	const struct setup *setup;
+	const struct service_config *config;
 	pthread_t thread;
 
 	/* The runner's. */
@@ -78,7 +78,7 @@ void adaptive_report(const char *target, const char *failure)
 {
 	char subject[256], alias[ADAPTIVE_ALIAS_BYTES];
 
-	if (access_limits_users(host.setup->member.authorize_user)) {
+	if (access_limits_users(host.config->access)) {
 		adaptive_alias(target, alias);
 		target = alias;
 		failure = *failure ? "weftd's log says why" : "";
@@ -132,7 +132,7 @@ int adaptive_local_metrics(const char *match, struct weft_metrics **out)
 struct weft_control *adaptive_control(void)
 {
 	if (!host.control)
-		host.control = own_connection_enter(host.setup->connection);
+		host.control = own_connection_enter(host.config->connection);
 	return host.control;
 }
 
@@ -141,7 +141,7 @@ bool adaptive_release_control(void)
 	bool had_it = host.control;
 
 	if (had_it)
-		own_connection_leave(host.setup->connection);
+		own_connection_leave(host.config->connection);
 	host.control = NULL;
 	return had_it;
 }
@@ -163,8 +163,8 @@ static uint64_t step_policy(size_t index, const struct adaptive_inputs *inputs)
 	struct adaptive_slot *slot = &host.slots[index];
 	struct adaptive_tick tick = {.context = {now_ns(), (enum policy_mode)inputs->of[index].mode,
 						 inputs->has_quorum},
-				     .setup = host.setup,
-				     .self = host.setup->node.name,
+				     .config = host.config,
+				     .self = host.config->node->name,
 				     .leader_term = inputs->leader_term,
 				     .interval_ns = inputs->interval_ns,
 				     .next_ns = now_ns() + inputs->interval_ns};
@@ -246,8 +246,8 @@ static void *run(void *argument)
 		elected_ns = term && inputs.leader_term == term ? elected_ns : now_ns();
 		term = inputs.leader_term;
 		if ((inputs.leader_term || inputs.has_unstored_rules) && now_ns() >= check_ns) {
-			adaptive_publish_access(host.setup, now_ns() - elected_ns);
-			check_ns = inputs.leader_term ? workloads_check(host.setup) : now_ns() + SECOND_NS;
+			adaptive_publish_access(host.config, now_ns() - elected_ns);
+			check_ns = inputs.leader_term ? workloads_check(host.config) : now_ns() + SECOND_NS;
 		}
 		if (inputs.leader_term || inputs.has_unstored_rules)
 			next_ns = MIN(next_ns, check_ns);
@@ -327,7 +327,7 @@ static void adaptive_update(struct weftd_service *service)
 
 	inputs.leader_term = weft_member_leader_term(host.member);
 	inputs.has_quorum = weft_member_phase(host.member) == WEFT_MEMBER_SERVING;
-	inputs.has_unstored_rules = inputs.has_quorum && adaptive_has_unstored_rules(host.member, host.setup);
+	inputs.has_unstored_rules = inputs.has_quorum && adaptive_has_unstored_rules(host.member, host.config);
 	inputs.vouchers_hash = vouchers_hash(host.member);
 	if (revision != host.revision || !inputs.interval_ns) {
 		host.revision = revision;
@@ -341,7 +341,7 @@ static int adaptive_init(struct weftd_service *service)
 {
 	const struct service_context *context = service->context;
 
-	host.setup = context->setup;
+	host.config = context->config;
 	host.member = context->member;
 	for (size_t i = 0; i < POLICY_COUNT; i++) {
 		struct query_kind kind;
@@ -349,7 +349,7 @@ static int adaptive_init(struct weftd_service *service)
 		if (!table[i].policy->query)
 			continue;
 		kind = *table[i].policy->query;
-		kind.user = kind.user ?: (void *)host.setup->node.name;
+		kind.user = kind.user ?: (void *)host.config->node->name;
 		queries_add_kind(context->queries, &kind);
 	}
 	adaptive_attach_member(host.member);

@@ -302,7 +302,7 @@ static double value_with_labels(struct weft_metrics *metrics, const char *name, 
 static void tick_limit(void *state, struct adaptive_tick *tick)
 {
 	struct weft_metrics *metrics = collect(state, "weft_store_*_bytes,weft_pool_*_bytes,weft_cache_*_bytes");
-	const char *directory = tick->setup->member.data_dir;
+	const char *directory = tick->config->member->data_dir;
 	double now_s = (double)tick->context.now_ns / 1e9;
 	char key[KEY_BYTES], what[128];
 	struct statvfs disk;

@@ -44,11 +44,11 @@ static void report(enum weft_problem_level level, const char *kind, const char *
 	weft_problem_raise(level, kind, hides_names ? alias : name, HOLD_NS, "%s", text);
 }
 
-static void publish_aliases(const struct setup *setup)
+static void publish_aliases(const struct service_config *config)
 {
 	char *text = json_object_size(aliases) ? json_dumps(aliases, JSON_COMPACT) : NULL;
 
-	adaptive_publish(setup, ACCESS_ALIASES_PATH, text);
+	adaptive_publish(config, ACCESS_ALIASES_PATH, text);
 	free(text);
 	json_decref(aliases);
 }
@@ -174,13 +174,13 @@ static void check_queue(const char *ns)
 		report(WEFT_PROBLEM_WARNING, "queue", name, "has dead letters: see `weft work status`");
 }
 
-uint64_t workloads_check(const struct setup *setup)
+uint64_t workloads_check(const struct service_config *config)
 {
 	char after[2 * NAME_BYTES] = "";
 	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
 	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control() : NULL;
 
-	hides_names = access_limits_users(setup->member.authorize_user);
+	hides_names = access_limits_users(config->access);
 	aliases = json_object();
 	json_decref(waited);
 	waited = waiting;
@@ -192,6 +192,6 @@ uint64_t workloads_check(const struct setup *setup)
 		check_queue(queues.key);
 		snprintf(after, sizeof after, "%s/\xff", queues.key); /* UTF-8 has no such byte */
 	}
-	publish_aliases(setup);
+	publish_aliases(config);
 	return weft_clock_now(weft_clock_real()) + PERIOD_NS;
 }

@@ -7,7 +7,6 @@
 #include "runtime/service.h"
 
 #include <stdlib.h>
-#include <string.h>
 #include <weft/cache_cluster.h>
 #include <weft/log.h>
 #include <weft/members.h>
@@ -17,7 +16,6 @@
 _Static_assert(WEFT_CACHE_MESH_SERVICE == WEFT__MESH_CACHE, "the public number is the listed one");
 _Static_assert(DATA_WORKERS_MAX <= WEFT_CACHE_DATA_WORKERS_MAX, "the cache uses all data workers");
 
-#define JOIN_TIMEOUT_NS UINT64_C(5000000000)
 #define HAND_OVER_POLL_NS UINT64_C(5000000)
 
 struct daemon_cache {
@@ -47,62 +45,39 @@ static void cache_fini(struct weftd_service *service)
 
 static int cache_open(struct weftd_service *service)
 {
-	const struct setup *setup = service->context->setup;
+	const struct service_config *config = service->context->config;
 	struct weft_worker *worker = service->context->worker;
 	struct daemon_cache *cache = service->state;
-	const struct setting *of = setup->settings->of;
-	struct weft_cache_holder_opts opts;
+	struct weft_cache_holder_opts opts = config->cache;
 	int rc;
 
 	cache->node = service->context->node;
 	cache->worker = worker;
-	if (!of[SETTING_CACHE].number)
+	if (!config->has_cache)
 		return 0;
-	rc = cache_names_open(setup->connection, worker, &cache->holder, &cache->cluster, &cache->names);
+	rc = cache_names_open(config->connection, worker, &cache->holder, &cache->cluster, &cache->names);
 	if (rc < 0)
 		return rc;
-	weft_cache_holder_opts_init(&opts, sizeof opts);
-	opts.cluster = setup->member.cluster;
-	opts.member = setup->node.name;
-	opts.runtime_dir = setup->node.runtime_dir;
-	opts.allowed_uids = setup->node.allowed_uids;
-	opts.allowed_uid_count = setup->node.allowed_uid_count;
-	if (of[SETTING_CACHE_BUDGET].text)
-		opts.budget_bytes = of[SETTING_CACHE_BUDGET].number;
-	if (of[SETTING_CACHE_SHARE].text)
-		opts.share_bytes = of[SETTING_CACHE_SHARE].number;
-	if (setup->has_overlay && (of[SETTING_DISCOVERY].text || of[SETTING_LISTEN].text || of[SETTING_SHARE].text))
-		opts.join_timeout_ns = JOIN_TIMEOUT_NS;
+	opts.cluster = config->member->cluster;
+	opts.member = config->node->name;
+	opts.runtime_dir = config->node->runtime_dir;
+	opts.allowed_uids = config->node->allowed_uids;
+	opts.allowed_uid_count = config->node->allowed_uid_count;
 	opts.authorize = access_authorize;
-	opts.authorize_user = setup->member.authorize_user;
-	opts.disk_dir = of[SETTING_CACHE_DIR].text;
-	if (of[SETTING_CACHE_DIR_BUDGET].text)
-		opts.disk_budget_bytes = of[SETTING_CACHE_DIR_BUDGET].number;
+	opts.authorize_user = config->access;
 	opts.pool_cpus = service->context->pool_cpus;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);
 	if (rc < 0) {
 		cache_names_close(&cache->names);
-		return settings_blame(setup->settings,
-				      rc == -WEFT_EINVAL                 ? SETTING_CACHE_BUDGET
-				      : rc == -WEFT_EIO && opts.disk_dir ? SETTING_CACHE_DIR
-									 : SETTING_CACHE,
-				      rc);
+		return config->blame(config->settings,
+				     rc == -WEFT_EINVAL                 ? "cache_budget"
+				     : rc == -WEFT_EIO && opts.disk_dir ? "cache_dir"
+									: "cache",
+				     rc);
 	}
 	return 0;
-}
-
-/* With keys, the NIC reads encryption's output and not the blob. */
-static bool sends_plain_over_dpdk(const struct setup *setup)
-{
-	bool has_dpdk = false;
-
-	for (unsigned int i = 0; i < setup->share_count; i++)
-		has_dpdk |= strcmp(setup->shares[i].net->name, "dpdk") == 0;
-	for (unsigned int i = 0; i < setup->listened_count; i++)
-		has_dpdk |= strcmp(setup->listened[i]->name, "dpdk") == 0;
-	return has_dpdk && strcmp(setup->security, "none") == 0;
 }
 
 static int cache_attach(struct weftd_service *service)
@@ -111,7 +86,8 @@ static int cache_attach(struct weftd_service *service)
 	const struct weft_cache_cluster_opts opts = {.size = sizeof opts,
 						     .data_workers = service->context->data_workers,
 						     .data_worker_count = service->context->data_worker_count,
-						     .registers_chunks = sends_plain_over_dpdk(service->context->setup),
+						     .registers_chunks =
+							     service->context->config->sends_plain_over_dpdk,
 						     .write_removal = cache->names ? cache_names_write_removal : NULL,
 						     .check_removals = cache->names ? cache_names_check_removals : NULL,
 						     .user = cache->names};
@@ -125,7 +101,7 @@ static int cache_attach(struct weftd_service *service)
 static void cache_update(struct weftd_service *service)
 {
 	cache_pins_follow(pins_of(service), service->context->member,
-			  access_limits_users(service->context->setup->member.authorize_user));
+			  access_limits_users(service->context->config->access));
 }
 
 static bool cache_hand_over(struct weftd_service *service)

@@ -14,7 +14,7 @@ struct enrollment_host {
 	union ip_address address;
 	long lifetime_s; /* of certificates */
 	struct weft_node *node;
-	const struct weft_control_opts *control;
+	struct own_connection *connection;
 	int stop_fd; /* readable once weftd stops */
 };
 

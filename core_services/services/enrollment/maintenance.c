@@ -68,7 +68,7 @@ void enrollment_protect_memory(void)
 		close(fd);
 }
 
-static int fetch_key(const struct enrollment_host *host)
+static int fetch_key(const struct enrollment_host *host, struct enrollment_records *records)
 {
 	char path[PATH_MAX];
 	json_t *reply = NULL;
@@ -77,7 +77,9 @@ static int fetch_key(const struct enrollment_host *host)
 	int rc;
 
 	enrollment_protect_memory();
+	own_connection_leave(records->connection); /* other services would wait for the servers too */
 	rc = ask_servers(host, json_pack("{ss}", "type", "ca-key"), &reply);
+	own_connection_reenter(records->connection);
 	rc = rc ?: weft__pem_private_key(message_text(reply, "key"), "the reply", &key);
 	rc = rc ?: file_read_certificate(host->tls_dir, WEFT__PART_CA, &ca);
 	if (rc == 0 && !X509_check_private_key(ca, key))
@@ -123,7 +125,7 @@ static int follow_role(const struct enrollment_host *host, struct enrollment_rec
 	bool is_voter = records_is_voter(records, host->name);
 
 	if (!file_exists(host->tls_dir, CA_KEY_FILE))
-		return announce(host, records, false) ?: !is_voter ? 0 : fetch_key(host) ?: announce(host, records, true);
+		return announce(host, records, false) ?: !is_voter ? 0 : fetch_key(host, records) ?: announce(host, records, true);
 	if (is_voter)
 		return announce(host, records, true);
 	if (!has_other_holder)
@@ -150,7 +152,7 @@ int enrollment_follow_store(const struct enrollment_host *host)
 	struct weft_config_entry *crl = NULL;
 	struct enrollment_records records;
 	struct servers servers;
-	int rc = records_open(host->control, &records), others;
+	int rc = records_open(host->connection, &records), others;
 
 	if (rc == 0 && file_exists(host->tls_dir, FIRST_TOKEN_FILE))
 		rc = store_first_records(host, &records);

@@ -12,13 +12,13 @@
 #define TASK_NS (4 * SECOND_NS)
 #define OPS_MAX 4
 
-int records_open(const struct weft_control_opts *opts, struct enrollment_records *out)
+int records_open(struct own_connection *connection, struct enrollment_records *out)
 {
 	int rc;
 
-	*out = (struct enrollment_records){.deadline_ns = weft_clock_now(weft_clock_real()) + TASK_NS};
-	rc = weft_control_open(opts, out->deadline_ns, &out->control);
-	rc = rc ?: weft_control_sync(out->control, out->deadline_ns);
+	*out = (struct enrollment_records){.connection = connection, .control = own_connection_begin_task(connection)};
+	out->deadline_ns = weft_clock_now(weft_clock_real()) + TASK_NS;
+	rc = out->control ? weft_control_sync(out->control, out->deadline_ns) : -WEFT_EUNREACHABLE;
 	return rc ?: weft_raft_status(out->control, out->deadline_ns, &out->status);
 }
 
@@ -27,7 +27,8 @@ void records_close(struct enrollment_records *records)
 	if (records->status)
 		weft_raft_status_free(&records->status);
 	if (records->control)
-		weft_control_close(&records->control);
+		own_connection_end_task(records->connection);
+	records->control = NULL;
 }
 
 const char *records_path(const char *folder, const char *name, char out[RECORDS_PATH_BYTES])

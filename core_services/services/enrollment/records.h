@@ -13,6 +13,7 @@
 #define WEFT_ENROLLMENT_RECORDS_H
 
 #include "enrollment/token.h"
+#include "runtime/connection.h"
 
 #include <jansson.h>
 #include <weft/config.h>
@@ -27,15 +28,16 @@
 #define RECORDS_TOKENS "tokens/"
 #define RECORDS_PATH_BYTES (16 + WEFT_NAME_MAX)
 
-/* A connection that lasts for one task, so that an idle host has none. Calls block until one common deadline. */
+/* Holds weftd's connection for one task. Calls block until one common deadline. */
 struct enrollment_records {
+	struct own_connection *connection;
 	struct weft_control *control;
 	uint64_t deadline_ns;
 	struct weft_raft_status *status;
 };
 
 /* Waits until reads include all that is committed. Call records_close also after an error. */
-int records_open(const struct weft_control_opts *opts, struct enrollment_records *out);
+int records_open(struct own_connection *connection, struct enrollment_records *out);
 void records_close(struct enrollment_records *records);
 
 const char *records_path(const char *folder, const char *name, char out[RECORDS_PATH_BYTES]);

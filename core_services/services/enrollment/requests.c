@@ -240,7 +240,7 @@ static int dispatch(struct enrollment_call *call, const struct handler *handler)
 	/* Without a leader each request takes seconds, and strangers can queue many. */
 	if (enrollment_is_stopping(call->host))
 		return weft_set_error(WEFT_ETIMEDOUT, "its weftd is stopping");
-	rc = records_open(call->host->control, &call->records);
+	rc = records_open(call->host->connection, &call->records);
 	/* The caller is still unknown, so it is not told the cause, which names hosts. */
 	if (rc < 0)
 		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has no leader now: see `weft status` on a voter");

@@ -212,19 +212,18 @@ static int start(struct enrollment *enrollment)
 
 static int init_enrollment(struct weftd_service *service)
 {
-	const struct setup *setup = service->context->setup;
-	const struct setting *of = setup->settings->of;
+	const struct service_config *config = service->context->config;
 	struct enrollment *enrollment = service->state;
 	struct enrollment_host *host = &enrollment->host;
 
-	if (!of[SETTING_ENROLLMENT].text)
+	if (!config->enrollment_address)
 		return 0;
-	host->lifetime_s = (long)(of[SETTING_CERTIFICATE_LIFETIME].number / (1000 * MILLISECOND_NS));
+	host->lifetime_s = (long)(config->certificate_lifetime_ns / (1000 * MILLISECOND_NS));
 	host->node = service->context->node;
-	host->control = &setup->control;
+	host->connection = config->connection;
 	snprintf(host->name, sizeof host->name, "%s", weft_node_name(host->node));
-	snprintf(host->tls_dir, sizeof host->tls_dir, "%s", setup->node.tls_dir);
-	return ip_address_parse(of[SETTING_ENROLLMENT].text, &host->address) ?: start(enrollment);
+	snprintf(host->tls_dir, sizeof host->tls_dir, "%s", config->node->tls_dir);
+	return ip_address_parse(config->enrollment_address, &host->address) ?: start(enrollment);
 }
 
 static void fini_enrollment(struct weftd_service *service)

@@ -5,7 +5,6 @@
 #include "queries/host.h"
 #include "runtime/service.h"
 
-#include <string.h>
 #include <weft_internal/overview.h>
 #include <weft_internal/query.h>
 
@@ -14,21 +13,10 @@ struct query_kinds {
 	struct host_query_sources host;
 };
 
-static const char *newer_setting(const struct settings *settings)
-{
-	static const enum setting_id ids[] = {SETTING_ENROLLMENT, SETTING_CERTIFICATE_LIFETIME, SETTING_DIRECT_PORTS,
-					      SETTING_CACHE_DIR_BUDGET};
-
-	for (size_t i = 0; i < sizeof ids / sizeof *ids; i++)
-		if (strcmp(settings->of[ids[i]].origin, "default") != 0)
-			return setting_table[ids[i]].key;
-	return NULL;
-}
-
 static int init_queries(struct weftd_service *service)
 {
 	struct service_context *context = service->context;
-	const struct setup *setup = context->setup;
+	const struct service_config *config = context->config;
 	struct query_kinds *kinds = service->state;
 	const char *name = weft_node_name(context->node);
 	int rc = queries_open(&context->queries) ?: metrics_query_add(context->queries, name);
@@ -38,10 +26,8 @@ static int init_queries(struct weftd_service *service)
 		return rc;
 	}
 	summary_query_add(context->queries, &kinds->summary, name);
-	kinds->host = (struct host_query_sources){setup->member.authorize_user, setup->member.data_dir,
-						  setup->settings->of[SETTING_EVENT_DIR].text,
-						  setup->settings->of[SETTING_CACHE_DIR].text,
-						  newer_setting(setup->settings)};
+	kinds->host = (struct host_query_sources){config->access, config->member->data_dir, config->event_dir,
+						  config->cache.disk_dir, config->newer_setting};
 	host_query_add(context->queries, &kinds->host);
 	return 0;
 }

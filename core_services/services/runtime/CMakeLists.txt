@@ -6,6 +6,6 @@ foreach(folder runtime access adaptive cache crdt/daemon enrollment events/daemo
   file(GLOB sources CONFIGURE_DEPENDS "../${folder}/*.c")
   target_sources(weft_daemon PRIVATE ${sources})
 endforeach()
-target_include_directories(weft_daemon PUBLIC .. PRIVATE "${PROJECT_SOURCE_DIR}/apps/weftd")
+target_include_directories(weft_daemon PUBLIC ..)
 target_link_libraries(weft_daemon PUBLIC weft::weft weft::cache weft::control weft::telemetry weft::coordination weft_adaptive
                       weft_progress weft_secure_files PkgConfig::TELEMETRY m)

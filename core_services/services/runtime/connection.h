@@ -22,4 +22,12 @@ void own_connection_destroy(struct own_connection **connection);
 struct weft_control *own_connection_enter(struct own_connection *connection);
 void own_connection_leave(struct own_connection *connection);
 
+/*
+ * Enter and leave, for a rare task that keeps nothing in the connection. If only such tasks have used the connection, it closes
+ * after the last of them, so that an idle host has none. A task may leave and reenter.
+ */
+struct weft_control *own_connection_begin_task(struct own_connection *connection);
+void own_connection_reenter(struct own_connection *connection);
+void own_connection_end_task(struct own_connection *connection);
+
 #endif

@@ -5,7 +5,7 @@
 #ifndef WEFTD_SERVICE_H
 #define WEFTD_SERVICE_H
 
-#include "setup.h"
+#include "runtime/config.h"
 
 #include <jansson.h>
 #include <weft/cpuset.h>
@@ -16,11 +16,10 @@ extern const char service_joining[];
 
 /* What all services share. */
 struct service_context {
-	const struct setup *setup; /* a reload changes its settings: after open, read them only on the runner */
+	const struct service_config *config;
 	struct weft_node *node;
 	struct weft_member *member; /* the runner's */
 	struct queries *queries;    /* add kinds in init */
-	uint64_t grace_ns;
 
 	/*
 	 * For bulk data. Peers reach them as MEMBER/data0, MEMBER/data1 and so on. They run from before init until after close. The

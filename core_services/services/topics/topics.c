@@ -27,7 +27,7 @@ static void follow_recordings(struct weftd_service *service)
 
 static void authorize_topics(struct weftd_service *service)
 {
-	struct access *access = service->context->setup->member.authorize_user;
+	struct access *access = service->context->config->access;
 	struct daemon_topics *topics = service->state;
 
 	if (topics->bridge) /* a bridge that checks also copies more */
@@ -37,17 +37,17 @@ static void authorize_topics(struct weftd_service *service)
 static int open_bridge(struct weftd_service *service)
 {
 	const struct service_context *context = service->context;
-	const struct setup *setup = context->setup;
+	const struct service_config *config = context->config;
 	struct daemon_topics *topics = service->state;
 	struct weft_topics_opts opts;
 	int rc;
 
 	weft_topics_opts_init(&opts, sizeof opts);
-	opts.cluster = setup->member.cluster;
-	opts.grace_ns = setup->member.grace_ns;
-	opts.runtime_dir = setup->node.runtime_dir;
-	opts.allowed_uids = setup->node.allowed_uids;
-	opts.allowed_uid_count = setup->node.allowed_uid_count;
+	opts.cluster = config->member->cluster;
+	opts.grace_ns = config->member->grace_ns;
+	opts.runtime_dir = config->node->runtime_dir;
+	opts.allowed_uids = config->node->allowed_uids;
+	opts.allowed_uid_count = config->node->allowed_uid_count;
 	opts.data_workers = context->data_workers;
 	opts.data_worker_count = context->data_worker_count;
 	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);

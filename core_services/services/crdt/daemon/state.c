@@ -24,9 +24,8 @@ struct daemon_state {
 static int open_state(struct weftd_service *service)
 {
 	const struct service_context *context = service->context;
-	const struct weft_member_opts *member = &context->setup->member;
 	const struct weft_state_service_opts opts = {sizeof opts, access_authorize_local, events_emit,
-						     member->authorize_user, member->data_dir};
+						     context->config->access, context->config->member->data_dir};
 	struct daemon_state *state = service->state;
 	int rc = weft_state_service_open(context->node, context->worker, &opts, &state->replica);
 

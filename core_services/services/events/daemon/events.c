@@ -129,13 +129,12 @@ static void events_close(struct weftd_service *service)
 static int events_open(struct weftd_service *service)
 {
 	const struct service_context *context = service->context;
-	const struct setup *setup = context->setup;
-	const struct setting *of = setup->settings->of;
+	const struct service_config *config = context->config;
 	const struct weft_event_service_opts opts = {.size = sizeof opts,
-						     .memory_bytes = of[SETTING_EVENT_MEMORY].number,
-						     .dir = of[SETTING_EVENT_DIR].text,
+						     .memory_bytes = config->event_memory_bytes,
+						     .dir = config->event_dir,
 						     .authorize = access_authorize,
-						     .authorize_user = setup->member.authorize_user};
+						     .authorize_user = config->access};
 	int rc;
 
 	set_worker(context->worker);
@@ -143,8 +142,7 @@ static int events_open(struct weftd_service *service)
 	if (rc == 0)
 		return 0;
 	events_close(service);
-	return settings_blame(setup->settings,
-			      opts.dir && rc != -WEFT_ENOMEM ? SETTING_EVENT_DIR : SETTING_EVENT_MEMORY, rc);
+	return config->blame(config->settings, opts.dir && rc != -WEFT_ENOMEM ? "event_dir" : "event_memory", rc);
 }
 
 static int events_attach(struct weftd_service *service)
