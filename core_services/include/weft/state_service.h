@@ -17,7 +17,7 @@ struct weft_state_service;
 
 struct weft_state_service_opts {
 	size_t size;
-	weft_authorize_fn *authorize; /* asked about WEFT_RESOURCE_STATE; default: all is allowed */
+	weft_authorize_fn *authorize; /* asked about WEFT_RESOURCE_STATE, also for other members; default: allows all */
 	void (*on_event)(const struct weft_event *event, void *user); /* borrows event; may be NULL */
 	void *user;                                                   /* kept, for both */
 	const char *data_dir; /* the member's, in which it keeps a file; default: it is only in memory */

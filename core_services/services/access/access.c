@@ -162,6 +162,8 @@ int access_authorize_local(const struct weft_access_request *request, void *user
 	struct access *access = user;
 	int rc = 0;
 
+	if (request->member)
+		return access_authorize(request, access);
 	pthread_mutex_lock(&access->lock);
 	if (access->exclusion && request->is_write) /* the change would be lost, or spread after a readmission */
 		rc = weft_set_error(WEFT_EACCES, "member %s %s", access->member, access->exclusion);

@@ -39,7 +39,7 @@ bool access_has_rules(const struct access *access);
 weft_authorize_fn access_authorize;
 /* The same for the host alone, by the stored rules alone. */
 weft_authorize_fn access_authorize_stored;
-/* access_authorize, for what no other host can check: replicated data. -WEFT_EAGAIN: the stored rules are not known yet. */
+/* access_authorize, for replicated data, whose changes no other host confirms. -WEFT_EAGAIN: the stored rules are not known yet. */
 weft_authorize_fn access_authorize_local;
 
 #endif

@@ -95,3 +95,16 @@ int weft__crdt_catch_up(struct crdt_neighbours *neighbours, struct crdt_replica 
 	replica->is_starting = rc < 0 && !neighbours->synced_count;
 	return rc;
 }
+
+void weft__crdt_sample_neighbour(const struct weft_overlay_member *member, void *user)
+{
+	struct neighbour_sample *sample = user;
+	uint64_t slot = sample->count;
+
+	if (!member->is_neighbour)
+		return;
+	if (++sample->count > CRDT_FANOUT)
+		slot = weft_random_below(sample->random, sample->count);
+	if (slot < CRDT_FANOUT)
+		sample->ids[slot] = member->id;
+}

@@ -8,6 +8,7 @@
 #include "crdt/replica.h"
 
 #include <weft/mesh.h>
+#include <weft/random.h>
 
 #define CRDT_FANOUT 8     /* the most neighbours that are synced with, or get a digest in one round */
 #define CRDT_TRIED_MAX 32 /* while no sync has succeeded */
@@ -24,6 +25,14 @@ struct crdt_neighbours {
 	bool has_reachable;                      /* one of those answers probes */
 };
 
+/* Up to CRDT_FANOUT of the `count` neighbours, chosen at random. */
+struct neighbour_sample {
+	struct weft_random *random;
+	uint64_t ids[CRDT_FANOUT], count;
+};
+
+/* For weft_mesh_members, with a struct neighbour_sample. */
+weft_overlay_member_fn weft__crdt_sample_neighbour;
 /* Starts the next sync if the last has ended. False: no neighbour is left for now. */
 bool weft__crdt_neighbours_step(struct crdt_neighbours *neighbours, struct crdt_replica *replica,
 				const struct weft_mesh *mesh);

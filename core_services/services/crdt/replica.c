@@ -82,7 +82,8 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 	return rc;
 }
 
-int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t len_bytes)
+/* from 0: they are not from a peer. */
+static int merge(struct crdt_replica *replica, uint64_t from, const char *records, size_t len_bytes)
 {
 	const struct crdt_record *record;
 
@@ -90,12 +91,19 @@ int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t l
 		record = weft__crdt_decode(records + at, len_bytes - at);
 		if (!record || !record->dot.seq || record->dot.seq > record->last || record->last > SEQ_MAX)
 			return -WEFT_EPROTO;
+		if (from && replica->admits && !replica->admits(from, record, replica->user))
+			continue;
 		if (record->time_ns <= replica->time.wall_ns + CLOCK_AHEAD_MAX_NS)
 			replica->clock_ns = MAX(replica->clock_ns, record->time_ns);
 		if (join(replica, record) < 0)
 			return -WEFT_ENOMEM;
 	}
 	return 0;
+}
+
+int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t len_bytes)
+{
+	return merge(replica, 0, records, len_bytes);
 }
 
 /* ---- anti-entropy ---- */
@@ -296,7 +304,7 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 		memcpy(&replica->in, data, len_bytes);
 	if (header->version != CRDT_VERSION || header->kind > CRDT_PAGE ||
 	    ((header->kind == CRDT_DELTA || header->kind == CRDT_PAGE) &&
-	     weft__crdt_merge(replica, replica->in.body, body_bytes) < 0))
+	     merge(replica, from, replica->in.body, body_bytes) < 0))
 		replica->rejected++;
 	else if (header->kind == CRDT_PAGE)
 		on_page(replica, from, replica->store.changes != changes);

@@ -74,6 +74,7 @@ struct crdt_replica {
 	void (*send)(uint64_t to, const void *data, size_t len_bytes, void *user); /* must not call back */
 	void (*on_conflict)(const struct weft_state_item *item, void *user);       /* with a write of this replica */
 	void (*on_change)(const struct crdt_record *record, void *user);           /* after it is joined; may be NULL */
+	bool (*admits)(uint64_t from, const struct crdt_record *record, void *user); /* before that; may be NULL */
 	void *user;
 
 	struct crdt_time time; /* the owner sets it before each call */

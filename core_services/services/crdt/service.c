@@ -2,6 +2,7 @@
 /*
  * Runs a replica on the overlay, and serves the programs of its host.
  */
+#include "crdt/admission.h"
 #include "crdt/disk.h"
 #include "crdt/neighbours.h"
 #include "crdt/problems.h"
@@ -43,6 +44,7 @@ struct weft_state_service {
 	struct weft_list waiters, writers;
 	struct crdt_disk *disk; /* NULL without a data directory */
 	struct crdt_neighbours neighbours;
+	struct crdt_admission admission;
 	uint64_t stopping_ns; /* when the hand-over began or last had a neighbour; 0: it has not begun */
 	uint64_t announced_changes;
 	struct weft_random random;
@@ -137,24 +139,6 @@ static void on_conflict(const struct weft_state_item *item, void *user)
 
 /* ---- the overlay ---- */
 
-struct neighbour_sample {
-	struct weft_random *random;
-	uint64_t ids[CRDT_FANOUT], count;
-};
-
-static void sample_neighbour(const struct weft_overlay_member *member, void *user)
-{
-	struct neighbour_sample *sample = user;
-	uint64_t slot = sample->count;
-
-	if (!member->is_neighbour)
-		return;
-	if (++sample->count > CRDT_FANOUT)
-		slot = weft_random_below(sample->random, sample->count);
-	if (slot < CRDT_FANOUT)
-		sample->ids[slot] = member->id;
-}
-
 /* Anti-entropy makes up for whatever is not sent. */
 static void send_message(uint64_t to, const void *data, size_t len_bytes, void *user)
 {
@@ -168,9 +152,16 @@ static void send_message(uint64_t to, const void *data, size_t len_bytes, void *
 		return;
 	}
 	if (to == CRDT_NEIGHBOURS)
-		weft_mesh_members(service->mesh, sample_neighbour, &sample);
+		weft_mesh_members(service->mesh, weft__crdt_sample_neighbour, &sample);
 	for (size_t i = 0; i < MIN(sample.count, CRDT_FANOUT); i++)
 		(void)weft_mesh_send(service->mesh, sample.ids[i], WEFT_STATE_MESH_SERVICE, data, len_bytes);
+}
+
+static bool admits(uint64_t from, const struct crdt_record *record, void *user)
+{
+	struct weft_state_service *service = user;
+
+	return weft__crdt_admits(&service->admission, &service->opts, service->mesh, &service->replica, from, record);
 }
 
 static void on_message(const struct weft_overlay_message *message, void *user)
@@ -449,6 +440,7 @@ int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 	service->replica.send = send_message;
 	service->replica.on_conflict = on_conflict;
 	service->replica.on_change = on_change;
+	service->replica.admits = admits;
 	service->replica.user = service;
 	weft_list_init(&service->waiters);
 	weft_list_init(&service->writers);
