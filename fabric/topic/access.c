@@ -116,6 +116,75 @@ bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer
 	return true;
 }
 
+/* ---- publishers without subscribers ---- */
+
+enum { CHECK_QUESTION, CHECK_ALLOWED, CHECK_DENIED }; /* in place of a sequence number */
+
+static struct topic_peer *bridge_with_rules(const struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_is_bridge(TOPIC_PEER(at)) && !topic_is_away(TOPIC_PEER(at)) &&
+		    topic_says(TOPIC_PEER(at), TOPIC_STATUS_RULES))
+			return TOPIC_PEER(at);
+	return NULL;
+}
+
+void weft__topic_check_begin(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->readers_opened || stream->check != TOPIC_CHECK_NONE ||
+	    (!topic_is_awaited(core, stream) && !bridge_with_rules(core)))
+		return;
+	stream->check = TOPIC_CHECK_DUE;
+	topic_touch(core, stream);
+}
+
+/* A weftd that does not answer holds nobody up for long, since the messages go nowhere in any case. */
+void weft__topic_check_poll(struct topic_core *core, struct topic_stream *stream)
+{
+	struct topic_peer *bridge = bridge_with_rules(core);
+	struct weft__encoder out;
+
+	if (!bridge && topic_is_awaited(core, stream))
+		return;
+	if (stream->check == TOPIC_CHECK_DUE)
+		stream->check_deadline_ns = topic_after(core->now_ns, TOPIC_FIRST_ANSWER_NS);
+	stream->check = TOPIC_CHECK_SENT;
+	if (!bridge || core->now_ns >= stream->check_deadline_ns) {
+		stream->check = TOPIC_CHECK_NONE;
+		return;
+	}
+	out = topic_frame(core, TOPIC_CHECK, stream->id, CHECK_QUESTION);
+	weft__encode_bytes(&out, stream->topic, strlen(stream->topic));
+	(void)bridge->transport->send_control(bridge, out.buffer, out.len_bytes);
+	topic_wake_at(core, stream, topic_after(core->now_ns, TOPIC_HEARTBEAT_NS));
+}
+
+bool weft__topic_check_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t verdict,
+			       struct weft__decoder *in)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	char topic[WEFT_TOPIC_NAME_MAX + 1] = "";
+	struct weft__encoder out;
+
+	if (!core->is_bridge) {
+		if (stream && stream->check == TOPIC_CHECK_SENT && topic_is_bridge(peer)) {
+			stream->check = verdict == CHECK_DENIED ? TOPIC_CHECK_DENIED : TOPIC_CHECK_NONE;
+			topic_touch(core, stream);
+		}
+		return true;
+	}
+	if (peer->member || in->left_bytes > WEFT_TOPIC_NAME_MAX ||
+	    !weft__topic_is_valid(memcpy(topic, in->next, in->left_bytes), false))
+		return false;
+	verdict = allows(core, peer, TOPIC_ACCESS_PUBLISH, (struct weft_access_request){.name = topic}) ? CHECK_ALLOWED
+													: CHECK_DENIED;
+	out = topic_frame(core, TOPIC_CHECK, id, verdict);
+	(void)peer->transport->send_control(peer, out.buffer, out.len_bytes); /* or the session asks again */
+	return true;
+}
+
+/* ---- changes of the rules ---- */
+
 void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *authorize, void *user)
 {
 	core->authorize = authorize;

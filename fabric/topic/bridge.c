@@ -199,6 +199,8 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	bridge->boot_id = mesh->overlay.context.boot_id;
 	bridge->uid = geteuid();
 	bridge->endpoint.bridge = bridge;
+	bridge->endpoint.core.on_newer_format = full.on_newer_format;
+	bridge->endpoint.core.newer_format_user = full.newer_format_user;
 	bridge->hosts = (struct topic_hosts){.endpoint = &bridge->endpoint,
 					     .transport = &transport,
 					     .on_down = discard_outboxes};

@@ -4,6 +4,8 @@
  */
 #include "topic/protocol.h"
 
+#include <weft_internal/replay_topics.h>
+
 #define OF_PEER(at) WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)
 
 struct topic_interest *weft__topic_interest_find(const struct topic_node *pattern, const struct topic_peer *peer)
@@ -152,6 +154,9 @@ static bool receive_pattern(struct topic_core *core, struct topic_peer *peer, ui
 	interest->version = version;
 	if (demand)
 		weft__topic_check_pattern(core, peer, pattern);
+	/* Only recorders take replays' requests, and sessions of version 0.2.0 send no id. */
+	if (demand && core->on_newer_format && !peer->member && peer->status.digest && weft__is_replay_request(pattern))
+		core->on_newer_format(core->newer_format_user);
 	update(core, interest, demand);
 	return true;
 }

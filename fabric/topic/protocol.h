@@ -30,6 +30,11 @@ bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *pee
 void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
 bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id,
 				const struct weft__decoder *in);
+/* For a stream that is published here. The check is skipped if the stream has had a reader, or weftd has no rules. */
+void weft__topic_check_begin(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_check_poll(struct topic_core *core, struct topic_stream *stream);
+bool weft__topic_check_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t verdict,
+			       struct weft__decoder *in);
 /* Also applies it to the streams that there are. */
 void weft__topic_set_authorizer(struct topic_core *core, weft_authorize_fn *authorize, void *user);
 

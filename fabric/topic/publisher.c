@@ -85,7 +85,7 @@ static bool is_delivered(const void *argument)
 		if (!is_delivered(CHILD(at)))
 			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream) &&
-	       !topic_awaits_recorders(publisher->stream);
+	       !topic_awaits_recorders(publisher->stream) && !topic_awaits_check(publisher->stream);
 }
 
 /* Sets the last error after a wait has timed out. */
@@ -103,7 +103,7 @@ static int timed_out(const struct weft_publisher *publisher, bool (*is_done)(con
 
 static int check_delivery(const struct topic_stream *stream, bool is_owed)
 {
-	if (topic_is_denied(stream))
+	if (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED)
 		return weft_set_error(WEFT_EACCES, "publishing on \"%s\": " TOPIC_DENIED_TEXT, stream->topic);
 	return is_owed ? weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic) : 0;
 }
@@ -112,9 +112,11 @@ static void end(struct weft_publisher *publisher)
 {
 	weft_worker_renew_now(publisher->topics->endpoint.worker);
 	weft__topic_recordings_load(&publisher->topics->endpoint);
-	if (!publisher->stream->end)
-		weft__topic_stream_end(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream,
-				       publisher->stream->next);
+	if (publisher->stream->end)
+		return;
+	weft__topic_check_begin(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream);
+	weft__topic_stream_end(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream,
+			       publisher->stream->next);
 }
 
 static int check_closed(struct weft_publisher *publisher)
@@ -404,7 +406,7 @@ static bool is_flushed(const void *argument)
 		if (!is_flushed(CHILD(at)))
 			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->publish.burst &&
-	       !topic_awaits_recorders(stream);
+	       !topic_awaits_recorders(stream) && !topic_awaits_check(stream);
 }
 
 /* Each loss counts once, or a host that was removed would fail all flushes. Our own weftd counts for as long as it is away. */
@@ -419,23 +421,40 @@ static bool take_loss(struct topic_stream *stream)
 	return is_lost;
 }
 
+static void begin_flush(struct topic_core *core, struct topic_stream *stream)
+{
+	if (!stream->publish.is_flushing) /* or a flush that is repeated without a timeout would never end */
+		weft__topic_check_begin(core, stream);
+	stream->publish.is_flushing = true;
+	weft__topic_stream_flush(core, stream, stream->next);
+}
+
+static int end_flush(struct topic_stream *stream)
+{
+	int rc = check_delivery(stream, take_loss(stream));
+
+	stream->publish.is_flushing = false;
+	stream->check = TOPIC_CHECK_NONE; /* the rules may change */
+	return rc;
+}
+
 static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 {
 	struct topic_core *core = &publisher->topics->endpoint.core;
 	int rc;
 
 	weft__topic_recordings_load(&publisher->topics->endpoint);
-	weft__topic_stream_flush(core, publisher->stream, publisher->stream->next);
+	begin_flush(core, publisher->stream);
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
-		weft__topic_stream_flush(core, CHILD(at)->stream, CHILD(at)->stream->next);
+		begin_flush(core, CHILD(at)->stream);
 	rc = weft__topic_wait(publisher->topics, timeout_ns, is_flushed, publisher);
 	if (rc == -WEFT_ETIMEDOUT)
 		timed_out(publisher, is_flushed, "has not taken all messages in time");
 	if (rc < 0)
 		return rc;
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
-		rc = check_delivery(CHILD(at)->stream, take_loss(CHILD(at)->stream)) ?: rc;
-	return check_delivery(publisher->stream, take_loss(publisher->stream)) ?: rc;
+		rc = end_flush(CHILD(at)->stream) ?: rc;
+	return end_flush(publisher->stream) ?: rc;
 }
 
 int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)

@@ -253,6 +253,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 		return weft__topic_status_receive(core, peer, id, sequence, in);
 	case TOPIC_DENIED:
 		return weft__topic_denial_receive(core, peer, id, in);
+	case TOPIC_CHECK:
+		return weft__topic_check_receive(core, peer, id, sequence, in);
 	case TOPIC_TRACE:
 		return weft__topic_trace_receive(core, peer, id, sequence, in);
 	case TOPIC_REFUSED:

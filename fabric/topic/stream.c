@@ -43,6 +43,7 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream)
 	if (!reader)
 		return NULL;
 	stream->readers_opened++;
+	stream->check = TOPIC_CHECK_NONE;
 	reader->stream = stream;
 	reader->start = reader->cursor = topic_max(topic_head(stream), stream->offer.head);
 	weft_list_init(&reader->in_subscription);
@@ -353,11 +354,15 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
 	if (stream->zone == TOPIC_ZONE_NONE) {
 		weft__topic_report_blocking(core, stream);
-		if (stream->state == TOPIC_STREAM_PUBLISHING || !weft_list_empty(&stream->readers) ||
-		    topic_is_awaited(core, stream) || topic_awaits_recorders(stream))
+		if (topic_awaits_check(stream))
+			weft__topic_check_poll(core, stream);
+		if (topic_awaits_check(stream) || stream->state == TOPIC_STREAM_PUBLISHING ||
+		    !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream) ||
+		    topic_awaits_recorders(stream))
 			return;
 		core->has_undelivered |= stream->owed && stream->state != TOPIC_STREAM_FAILED;
-		core->has_denied |= topic_is_denied(stream) && stream->state != TOPIC_STREAM_FAILED;
+		core->has_denied |= (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED) &&
+				    stream->state != TOPIC_STREAM_FAILED;
 		if (stream->obstacle == TOPIC_UNREACHED && !stream->owed)
 			weft_log(
 				WEFT_LOG_WARN, "fallback",

@@ -35,7 +35,11 @@ struct topic_stream_publish {
 	uint64_t batch_until_ns; /* a burst that begins before this is batched from its first message */
 	uint64_t flush_end;      /* the publisher waits until the messages below are acknowledged */
 	uint64_t reported_owed;  /* by the last flush */
+	bool is_flushing;        /* the last flush has timed out, or is waiting */
 };
+
+/* access.c: weftd sees no stream without a subscriber, so a flush or a close asks it whether the rules allow the topic. */
+enum topic_check_state { TOPIC_CHECK_NONE, TOPIC_CHECK_DUE, TOPIC_CHECK_SENT, TOPIC_CHECK_DENIED };
 
 /* transmit.c: how links have treated the stream in this poll. Ordered. */
 enum topic_link_use {
@@ -156,6 +160,8 @@ struct topic_stream {
 	enum topic_obstacle obstacle;
 	enum topic_link_use link_use;
 	struct topic_stream_publish publish;
+	enum topic_check_state check;
+	uint64_t check_deadline_ns;
 	struct topic_stream_offer offer;
 	struct topic_stream_receive receive;
 	struct topic_stream_ack ack;
@@ -175,6 +181,11 @@ static inline uint64_t topic_head(const struct topic_stream *stream)
 static inline bool topic_has_priority(const struct topic_stream *stream)
 {
 	return stream->flags & TOPIC_OFFER_PRIORITY;
+}
+
+static inline bool topic_awaits_check(const struct topic_stream *stream)
+{
+	return stream->check == TOPIC_CHECK_DUE || stream->check == TOPIC_CHECK_SENT;
 }
 
 static inline bool topic_is_denied(const struct topic_stream *stream)

@@ -45,6 +45,7 @@
 #define TOPIC_STATUS_LOST_BRIDGE 4u
 #define TOPIC_STATUS_STARTING 8u
 #define TOPIC_STATUS_RECORDINGS 16u
+#define TOPIC_STATUS_RULES 32u    /* the bridge has access rules, and answers TOPIC_CHECK */
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
@@ -74,6 +75,7 @@ enum topic_frame_type {
 	TOPIC_STATUS,
 	TOPIC_CHANGES,
 	TOPIC_REFUSED,
+	TOPIC_CHECK,
 };
 
 struct topic_header {
@@ -333,6 +335,8 @@ struct topic_core {
 	void (*on_stream)(struct topic_core *core, struct topic_stream *stream, bool is_open);
 	weft_authorize_fn *authorize; /* of a bridge; may be NULL */
 	void *authorize_user;
+	void (*on_newer_format)(void *user); /* of a bridge: see weft_topics_opts */
+	void *newer_format_user;
 	uint64_t malformed;
 	uint8_t frame[TOPIC_FRAME_MAX_BYTES];
 };

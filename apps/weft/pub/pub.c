@@ -15,7 +15,6 @@
 
 #define READ_BYTES ((size_t)64 << 10)
 #define MESSAGE_MAX_BYTES ((size_t)1 << 30)
-#define RULES_NS UINT64_C(2000000000)
 
 enum { OPTION_WHOLE = 0x2000, OPTION_BLOCK_LIMIT, OPTION_HISTORY };
 
@@ -23,7 +22,7 @@ struct pub {
 	struct cluster cluster;
 	const char *topic;
 	uint64_t subscribers, messages;
-	bool is_whole, had_subscriber;
+	bool is_whole;
 	struct weft_publisher_opts opts;
 	struct weft_publisher *publisher;
 	char *buffer; /* starts with the unfinished message */
@@ -103,38 +102,6 @@ static int publish(struct pub *pub, const char *data, size_t len_bytes)
 	return weft_publish(pub->publisher, data, len_bytes);
 }
 
-static void note_subscribers(struct pub *pub)
-{
-	pub->had_subscriber = pub->had_subscriber || weft_publisher_subscribers(pub->publisher) > 0;
-}
-
-/* weftd checks a publisher only once it has a subscriber for it. Without an answer from weftd, nothing counts as denied. */
-static int check_rules(const struct pub *pub)
-{
-	const struct weft_access_request request = {.uid = WEFT_ACCESS_SELF,
-						    .resource = WEFT_RESOURCE_TOPIC,
-						    .name = pub->topic,
-						    .is_write = true};
-	uint64_t deadline_ns = weft_clock_now(weft_clock_real()) + RULES_NS;
-	struct weft_control_opts opts;
-	struct weft_control *control;
-	char reason[WEFT_ERROR_BYTES];
-	int rc;
-
-	weft_control_opts_init(&opts, sizeof opts);
-	opts.cluster = pub->cluster.name ?: opts.cluster;
-	opts.member = pub->cluster.member;
-	opts.sleeps_at_once = true;
-	if (weft_control_open(&opts, deadline_ns, &control) < 0)
-		return 0;
-	while ((rc = weft_control_authorize(control, &request)) == -WEFT_EAGAIN &&
-	       weft_clock_now(weft_clock_real()) < deadline_ns)
-		weft_worker_turn(weft_control_worker(control), deadline_ns);
-	snprintf(reason, sizeof reason, "%s", weft_last_error());
-	weft_control_close(&control);
-	return rc == -WEFT_EACCES ? weft_set_error(rc, "%s", reason) : 0;
-}
-
 static int publish_input(struct pub *pub)
 {
 	ssize_t len;
@@ -142,7 +109,6 @@ static int publish_input(struct pub *pub)
 	while ((len = read_more(pub)) > 0) {
 		char *line = pub->buffer, *end = pub->buffer + pub->len_bytes;
 
-		note_subscribers(pub);
 		for (char *at = end - len; !pub->is_whole && (at = memchr(at, '\n', (size_t)(end - at))); line = ++at) {
 			int rc = publish(pub, line, (size_t)(at - line));
 
@@ -199,12 +165,8 @@ int command_pub(int argc, char **argv)
 	}
 	status = status_of(rc == 0 ? publish_input(&pub) : rc);
 	free(pub.buffer);
-	if (status == 0)
-		note_subscribers(&pub);
 	rc = weft_topics_close(&topics);
 	status = status ? status : status_of(rc);
-	if (status == 0 && !pub.had_subscriber && !pub.subscribers)
-		status = status_of(check_rules(&pub));
 	if (status == 0 && pub.cluster.json)
 		print_json_line(json_pack("{s:s,s:I}", "publisher", id, "messages", (json_int_t)pub.messages));
 	return status;

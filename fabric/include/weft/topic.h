@@ -62,6 +62,9 @@ struct weft_topics_opts {
 	unsigned int data_worker_count;
 	/* For a session: log a warning if no weftd is running. Default false: only if there is a sign that one is missing */
 	bool expects_weftd;
+	/* For a bridge: called on its worker when a recorder starts whose directory version 0.2.0 cannot open. May be NULL */
+	void (*on_newer_format)(void *user);
+	void *newer_format_user; /* kept */
 };
 
 /* Sets opts to the defaults. Thread: any. */
@@ -124,7 +127,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
  * if blocking subscribers may lack messages because a weftd stayed away beyond grace_ns, or a receiver had too many
  * publishers. A subscriber that exits or dies is no error, unless it is `required` and lacks messages. For a named
  * recording (weft/replay.h) it also waits until enough recorders have the messages, and returns -WEFT_EUNREACHABLE if
- * too few run for 30 s. Thread: session.
+ * too few run for 30 s. -WEFT_EACCES: weftd's rules deny the topic, and the publisher has a subscriber that needs weftd,
+ * or has had none. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
@@ -163,7 +167,7 @@ WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigne
 /*
  * Waits until subscribers of other sessions with WEFT_TOPIC_BLOCK have taken all messages, and named recordings have
  * them. Errors: as above, and -WEFT_EUNREACHABLE as weft_publisher_close: once for each loss, and for as long as this
- * host's weftd is away. Thread: session.
+ * host's weftd is away. -WEFT_EACCES as weft_publisher_close. Thread: session.
  */
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
 /* Like weft_publisher_flush, but with a deadline. Thread: session. */

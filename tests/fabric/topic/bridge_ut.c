@@ -306,12 +306,52 @@ static void data_workers_must_have_their_names_and_threads(void)
 	close_members();
 }
 
+static int deny_writes(const struct weft_access_request *request, void *prefix)
+{
+	return request->is_write && strncmp(request->name, prefix, strlen(prefix)) == 0 ? -WEFT_EACCES : 0;
+}
+
+static int flush(struct weft_publisher *publisher)
+{
+	int rc = 0;
+
+	UNTIL((rc = weft_publisher_flush(publisher, 0)) != -WEFT_ETIMEDOUT);
+	return rc;
+}
+
+static void a_denied_publisher_without_subscribers_cannot_flush(void)
+{
+	static char prefix[] = "secret.";
+	struct weft_publisher *denied, *allowed;
+	struct weft_subscriber *subscriber;
+
+	open_member(&members[0], WORKERS);
+	open_member(&members[1], 0);
+	weft_topic_bridge_authorize(members[0].bridge, deny_writes, prefix);
+	OK(weft_publisher_open(members[0].topics, "secret.a", NULL, &denied));
+	OK(weft_publisher_open(members[0].topics, "public.a", NULL, &allowed));
+	OK(weft_publish(denied, "x", 1));
+	OK(weft_publish(allowed, "x", 1));
+	UNTIL(flush(denied) == -WEFT_EACCES);
+	OK(flush(allowed));
+
+	/* The rules do not apply to a subscriber that needs no bridge. */
+	OK(weft_subscriber_open(members[0].topics, "secret.a", NULL, &subscriber));
+	OK(flush(denied));
+	prefix[0] = '\0';
+	CU_ASSERT_EQUAL(flush(allowed), -WEFT_EACCES);
+	weft_topic_bridge_authorize(members[0].bridge, NULL, NULL);
+	OK(flush(allowed));
+	close_members();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(streams_cross_between_any_numbers_of_data_workers),
 		SUITE_CASE(relayed_frames_cost_data_workers_no_lock_and_no_allocation),
 		SUITE_CASE(a_session_cannot_flood_a_stalled_data_worker_and_loses_nothing),
+		SUITE_CASE(a_denied_publisher_without_subscribers_cannot_flush),
 		SUITE_CASE(data_workers_must_have_their_names_and_threads),
 	};
 	static char cluster[32];
