@@ -52,7 +52,7 @@ def test_every_service_enforces_applied_rules_until_they_are_removed(cluster):
     for command in WRITES:
         assert BY_CLUSTER in refusal(edge, "weft", *command), command
         core.run("weft", *command, input="data")
-    assert BY_CLUSTER in refusal(edge, "weft", "pub", "unheard")
+    assert "rules deny" in refusal(edge, "weft", "pub", "unheard")
     edge.run("weft", "pub", "metrics.unheard", input="data\n")
     for command in ("pub", "orders"), ("sub", "orders"), ("access", "remove"):
         refusal(edge, "weft", *command)
@@ -73,6 +73,56 @@ def test_every_service_enforces_applied_rules_until_they_are_removed(cluster):
     for command in *WRITES, ("pub", "orders"):
         edge.run("weft", *command, input="data\n")
     assert not list(cluster.directory.glob("*-data/access-rules"))
+
+
+def test_a_host_applies_its_own_rules_to_what_it_receives(cluster):
+    core, edge = cluster.create(2, voters=1, security="tls")
+    for host, grants in (core, ["state:edge/*"]), (edge, EVERYTHING):
+        (cluster.directory / f"{host.name}.rules").write_text(
+            json.dumps({"rules": [CORE, {"certificates": ["h2"], "write": grants}]}))
+        cluster.start(host, "--rules", f"{host.name}.rules")
+    cluster.await_ready()
+    apply(core, CORE, {"certificates": ["h2"], "write": EVERYTHING})
+    assert "the rules of member h1" in refusal(edge, "weft", "config", "set", "key", 1, "--timeout", "60s")
+
+    def value(host, name):
+        return host.run("weft", "state", "get", name, check=False).stdout.strip()
+    for name in "changed", "removed":
+        core.run("weft", "state", "set", name, "old")
+        eventually(lambda: value(edge, name) == "old")
+    for command in ("set", "changed", "new"), ("rm", "removed"), ("set", "added", "new"), ("set", "edge/own", "new"):
+        edge.run("weft", "state", *command)
+    core.member.expect("denied certificate h2: write state:added")
+    assert edge.member.stop() == 0  # it has handed over, so h1 has also pulled all that differs
+    assert [value(core, name) for name in ("changed", "removed", "added", "edge/own")] == ["old", "old", "", "new"]
+
+
+@pytest.mark.full
+def test_the_leaders_denial_reaches_a_mirror_below_another(cluster):
+    leader, *mirrors = cluster.create(10, voters=1, mirrors=9)  # a parent has at most 8 children
+    (cluster.directory / "own").write_text(json.dumps({"rules": [CORE]}))
+    cluster.start(leader, "--rules", "own")
+    for host in mirrors:
+        cluster.start(host)
+    cluster.await_ready()
+    apply(leader, {"certificates": ["*"], "write": EVERYTHING})
+    assert any(each["parent"] != "h1" for each in ask(leader, "status")["mirrors"])
+    for host in mirrors:
+        assert "the rules of member h1" in refusal(host, "weft", "config", "set", "key", 1, "--timeout", "60s")
+
+
+def test_replicated_data_from_before_the_rules_still_spreads(cluster):
+    core, edge, late = cluster.up(3, voters=1)
+    core.run("weft", "state", "set", "removed", "old")
+    eventually(lambda: late.run("weft", "state", "get", "removed", check=False).returncode == 0)
+    assert late.member.stop() == 0
+    edge.run("weft", "state", "set", "added", "new")
+    edge.run("weft", "state", "rm", "removed")
+    eventually(lambda: core.run("weft", "state", "get", "removed", check=False).returncode == 3)
+    apply(core, CORE, EDGE, {"certificates": ["h3"], "read": EVERYTHING})
+    cluster.start(late)
+    eventually(lambda: late.run("weft", "state", "get", "added", check=False).stdout == "new\n" and
+               late.run("weft", "state", "get", "removed", check=False).returncode == 3)
 
 
 @needs_root

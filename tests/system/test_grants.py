@@ -249,7 +249,7 @@ def test_a_leader_without_rules_applies_the_stored_ones_until_they_are_deleted(c
     cluster.await_ready()
 
     succeed(limited, "config", "set", "-n", "edge", "key", 1)
-    assert limited.run("weft", "config", "set", "-n", "core", "key", 1, "--timeout", "2s", check=False).returncode != 0
+    denied(limited, "h3 may not write config:core", "weft", "config", "set", "-n", "core", "key", 1, "--timeout", "60s")
     leader.member.expect("denied certificate h3: write config:core")
     denied(limited, "certificate h3 may not write config:*", "weft", "raft", "remove", "h2", "--timeout", "60s")
     blob = limited.run("weft", "cache", "put", "-", input="data").stdout.strip()

@@ -171,7 +171,8 @@ bool weft__roles_lack_voters(const struct cluster_roster *roster)
 	unsigned int count = 0;
 
 	FOR_EACH_MEMBER(member, roster->membership)
-	count += weft__roles_may_vote(roster, member) && !is_long_dead(roster, member);
+	count += weft__roles_may_vote(roster, member) &&
+		 (!is_long_dead(roster, member) || (roster->guards_votes && member->voter));
 	return count < roster->voters_wanted;
 }
 
@@ -183,6 +184,12 @@ static bool is_eligible(const struct cluster_roster *roster, const struct raft_m
 	       weft__roles_may_vote(roster, member);
 }
 
+/* Whether it can only fill a vacancy, in the order of joining. */
+static bool is_guarded(const struct cluster_roster *roster, const struct raft_member *member)
+{
+	return roster->guards_votes && !member->voter && !(member->flags & ROLE_GIVEN_MASK);
+}
+
 /* The higher, the better its claim to a vote. */
 static unsigned int rank(const struct cluster_roster *roster, const struct raft_member *member)
 {
@@ -190,6 +197,8 @@ static unsigned int rank(const struct cluster_roster *roster, const struct raft_
 		return 0;
 	if (is_long_dead(roster, member) || is_outdated(roster, member) || is_limited(roster, member))
 		return 1;
+	if (is_guarded(roster, member))
+		return 2;
 	return 2 + ((weft__role_of(member) == ROLE_VOTER) << 10 | is_working(roster, member) << 9 |
 		    member->priority << 1 | (member->id == roster->leader));
 }
@@ -222,6 +231,8 @@ static bool wants_promotion(const struct cluster_roster *roster, const struct ce
 	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst) ||
 	    is_limited(roster, census->worst))
 		return census->voters <= roster->voters_wanted;
+	if (is_guarded(roster, census->best))
+		return census->voters < roster->voters_wanted && (census->voters % 2 == 0 || census->eligible >= 2);
 	if (weft__role_of(census->best) == ROLE_VOTER)
 		return living < ROLES_VOTERS_MAX + (weft__role_of(census->worst) == ROLE_AUTO ? 1u : 0u);
 	return living < roster->voters_wanted && (census->dead || census->voters % 2 == 0 || census->eligible >= 2);

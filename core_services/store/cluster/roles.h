@@ -42,6 +42,8 @@ struct cluster_roster {
 	unsigned int level_needed; /* by a voter, for the features that are in use */
 	bool level_may_rise;       /* a new leader has yet to hear which those are */
 	uint64_t replace_ns;
+	/* A vote brings the CA's key. So a dead voter keeps its place, and a member's own role and priority get it no vote. */
+	bool guards_votes;
 };
 
 struct roles_change {

@@ -23,7 +23,7 @@ static bool has_record(const struct replica *replica, const char *folder, const 
 			       weft__state_revision(replica->state));
 }
 
-static bool is_enrolled(const struct replica *replica)
+bool weft__ca_guard_is_on(const struct replica *replica)
 {
 	return has_record(replica, "", "changed");
 }
@@ -33,7 +33,7 @@ static int check(const struct replica *replica, const char *name)
 {
 	const struct raft_member *member = weft__roles_named(weft__replica_membership(replica), name);
 
-	if (!is_enrolled(replica) || (member && member->voter) || has_record(replica, "servers/", name))
+	if (!weft__ca_guard_is_on(replica) || (member && member->voter) || has_record(replica, "servers/", name))
 		return 0;
 	return weft_set_error(WEFT_EACCES, "%s is not a voter: run this on one, such as %s", name, replica->self.name);
 }
@@ -63,20 +63,4 @@ int weft__ca_guard_check_command(struct replica *replica, const void *data, size
 	member = weft__raft_membership_find(weft__replica_membership(replica), head.member);
 	session = command->session ? weft__session_find(replica->state, command->session) : NULL;
 	return check(replica, member ? member->name : session ? session->member_name : "");
-}
-
-void weft__ca_guard_limit_roster(const struct replica *replica, struct cluster_roster *roster)
-{
-	const struct raft_membership *membership = roster->membership;
-	unsigned int voters = 0;
-
-	for (unsigned int i = 0; i < membership->count; i++)
-		voters += membership->members[i].voter && weft__role_of(&membership->members[i]) <= ROLE_VOTER &&
-			  (roster->progress[i].answers ||
-			   roster->now_ns < roster->progress[i].heard_ns + roster->replace_ns);
-	if (voters < roster->voters_wanted || !is_enrolled(replica))
-		return;
-	for (unsigned int i = 0; i < membership->count; i++)
-		roster->is_limited[i] |= !membership->members[i].voter &&
-					 weft__role_of(&membership->members[i]) == ROLE_VOTER;
 }

@@ -6,14 +6,13 @@
 #ifndef WEFT_RUNNER_CA_GUARD_H
 #define WEFT_RUNNER_CA_GUARD_H
 
-#include "cluster/roles.h"
 #include "runner/replica.h"
 
+/* Whether the cluster is from `weft init`. */
+bool weft__ca_guard_is_on(const struct replica *replica);
 /* Whether that member may change the members; "" is the leader itself. -WEFT_EACCES. */
 int weft__ca_guard_check_member(const struct replica *replica, const char *name);
 /* Whether the leader may accept a forwarded payload. -WEFT_EACCES. */
 int weft__ca_guard_check_command(struct replica *replica, const void *data, size_t len_bytes);
-/* While there are enough voters, limits the members that ask for a vote in their own settings. */
-void weft__ca_guard_limit_roster(const struct replica *replica, struct cluster_roster *roster);
 
 #endif

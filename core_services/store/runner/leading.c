@@ -41,7 +41,7 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 	for (unsigned int i = 0; i < out->membership->count; i++)
 		if (!weft__raft_progress(replica->raft, out->membership->members[i].id, &out->progress[i]))
 			out->progress[i] = (struct raft_progress){.heard_ns = out->now_ns};
-	weft__ca_guard_limit_roster(replica, out);
+	out->guards_votes = weft__ca_guard_is_on(replica);
 }
 
 void weft__leading_change(struct replica *replica, const struct roles_change *change)
@@ -102,7 +102,7 @@ static bool recruit_mirror(const struct replica *replica, const struct cluster_r
 		if (record->state == MIRROR_CURRENT && !mirror_record_is_silent(record, roster->now_ns) &&
 		    weft__roles_may_vote(roster, &record->member) && !is_limited(replica, record->member.name) &&
 		    !weft__roles_named(roster->membership, record->member.name) &&
-		    (!best || record->member.priority > best->member.priority))
+		    (!best || (!roster->guards_votes && record->member.priority > best->member.priority)))
 			best = record;
 	return best && weft__roles_admit(roster, &best->member, change);
 }

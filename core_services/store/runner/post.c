@@ -141,7 +141,11 @@ static bool receive_talk(struct replica *replica, const char *name, const void *
 	if (weft__greeting_misfit(replica, message) || !message->group || !replica->raft || !peer ||
 	    !(peer->id || peer->has_mirror_lanes))
 		return false;
-	if (weft__clone_admits(replica, peer, 0, false))
+	if (!weft__clone_admits(replica, peer, 0, false))
+		return true;
+	if (*message->denial)
+		weft__requests_denied(replica, message);
+	else
 		weft__admin_receive(replica, peer, message);
 	return true;
 }

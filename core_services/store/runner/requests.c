@@ -15,6 +15,8 @@
 #define PASSED_ON_NS (500 * RUNNER_MS)
 #define GATHERED_MAX_BYTES (32u << 10)
 #define ADMIN_MAX_BYTES 192
+#define ROUTE_MAX 16
+#define DENIAL_MAX_BYTES 4096
 
 static int ask(struct replica *replica, enum pending_queue queue, size_t len_bytes, replica_done_fn *done, void *user,
 	       char **data)
@@ -89,6 +91,55 @@ int weft__replica_admin(struct replica *replica, const void *admin, size_t len_b
 	return rc;
 }
 
+/* Sends a denial to the next name of its route. If it is lost, the proposal is retransmitted and denied again. */
+static void forward_denial(struct replica *replica, Pb__PeerMessage *message)
+{
+	struct peer *peer = weft__peers_named(&replica->peers, message->route[--message->n_route]);
+
+	if (peer && pb__peer_message__get_packed_size(message) <= DENIAL_MAX_BYTES)
+		weft__post_talk(replica, peer, message);
+}
+
+/* Tells the proposer the last error. A mirror is reached through its ancestors. */
+static void send_denial(struct replica *replica, const void *command)
+{
+	Pb__PeerMessage message = PB__PEER_MESSAGE__INIT;
+	const struct mirror_record *record;
+	const struct raft_member *member;
+	struct command_head head;
+	char *route[ROUTE_MAX];
+
+	memcpy(&head, command, sizeof head);
+	member = weft__raft_membership_find(weft__replica_membership(replica), head.member);
+	for (unsigned int i = 0; !member && (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
+		member = record->member.id == head.member ? &record->member : NULL;
+	for (const char *name = member ? member->name : NULL;
+	     name && strcmp(name, replica->self.name) != 0 && message.n_route < ROUTE_MAX;) {
+		route[message.n_route++] = (char *)name;
+		record = weft__roles_named(weft__replica_membership(replica), name)
+				 ? NULL
+				 : weft__mirroring_find(replica, name);
+		name = record ? record->parent : NULL;
+	}
+	message.ticket = head.ticket;
+	message.denial = (char *)weft_last_error();
+	message.route = route;
+	if (message.n_route)
+		forward_denial(replica, &message);
+}
+
+void weft__requests_denied(struct replica *replica, Pb__PeerMessage *message)
+{
+	struct pending_request *request = weft__pending_find(&replica->pending, message->ticket);
+
+	if (message->n_route)
+		forward_denial(replica, message);
+	else if (request && request->queue <= PENDING_PROPOSED)
+		weft__pending_end(&replica->pending, request, -WEFT_EACCES, message->denial,
+				  strnlen(message->denial, WEFT_ERROR_BYTES - 1));
+	replica->stirred = true;
+}
+
 /* In the log it would stop each member, at each start anew. */
 int weft__requests_check(const void *command, size_t len_bytes, void *user)
 {
@@ -100,7 +151,11 @@ int weft__requests_check(const void *command, size_t len_bytes, void *user)
 			 replica->self.name);
 		replica->has_refused_newer = true;
 	}
-	return rc ?: weft__ca_guard_check_command(replica, command, len_bytes) ?: weft__front_authorize_forwarded(replica->front, command, len_bytes);
+	rc = rc ?: weft__ca_guard_check_command(replica, command, len_bytes);
+	rc = rc ?: weft__front_authorize_forwarded(replica->front, command, len_bytes);
+	if (rc == -WEFT_EACCES && weft__replica_leads(replica))
+		send_denial(replica, command);
+	return rc;
 }
 
 /* A disk that is not well says nothing of what a commit takes. Much at once fills writes without waiting. */

@@ -204,6 +204,8 @@ const char *weft__post_name(const struct replica *replica, uint64_t id);
 /* requests.c */
 /* For raft_opts.check, with the replica. */
 int weft__requests_check(const void *command, size_t len_bytes, void *user);
+/* Ends the proposal that the leader has denied, or passes the message on. */
+void weft__requests_denied(struct replica *replica, Pb__PeerMessage *message);
 /* Steps raft with what has been asked. */
 void weft__requests_feed(struct replica *replica);
 void weft__requests_readable(struct replica *replica, uint64_t ticket);

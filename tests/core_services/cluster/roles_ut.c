@@ -15,6 +15,7 @@
 
 static struct raft_membership membership;
 static struct cluster_roster roster;
+static bool guards_votes;
 
 static void make(const char *cluster, unsigned int voters)
 {
@@ -23,7 +24,8 @@ static void make(const char *cluster, unsigned int voters)
 					 .now_ns = 100,
 					 .voters_wanted = voters,
 					 .level_needed = FEATURE_LEVEL_MIRRORS,
-					 .replace_ns = 50};
+					 .replace_ns = 50,
+					 .guards_votes = guards_votes};
 	membership.count = (unsigned int)strlen(cluster);
 	for (unsigned int i = 0; i < membership.count; i++) {
 		struct raft_member *member = &membership.members[i];
@@ -87,6 +89,21 @@ static void roles_that_are_asked_for_come_first(void)
 	CU_ASSERT_STRING_EQUAL(settle("AALa", 3), "AAlA");
 	CU_ASSERT_STRING_EQUAL(settle("ASL", 3), "ASL");
 	CU_ASSERT_STRING_EQUAL(settle("Vvvvvvvv", 3), "VVVVVVVv");
+}
+
+static void guarded_votes_fill_only_vacancies_in_the_order_of_joining(void)
+{
+	guards_votes = true;
+	CU_ASSERT_STRING_EQUAL(settle("Aaav", 3), "AAAv");
+	CU_ASSERT_STRING_EQUAL(settle("AAAv", 3), "AAAv");
+	CU_ASSERT_STRING_EQUAL(settle("AAav", 3), "AAAv");
+	CU_ASSERT_STRING_EQUAL(settle("AALav", 3), "AAlAv");
+	CU_ASSERT_STRING_EQUAL(settle("AADav", 3), "AADav");
+	make("AAD", 3);
+	CU_ASSERT(!weft__roles_lack_voters(&roster));
+	make("AAd", 3);
+	CU_ASSERT(weft__roles_lack_voters(&roster));
+	guards_votes = false;
 }
 
 static void any_cluster_settles_and_keeps_its_majority(void)
@@ -198,6 +215,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(who_is_not_fit_gets_no_vote),
 		SUITE_CASE(a_voter_is_replaced_only_when_it_is_long_dead_and_another_is_there),
 		SUITE_CASE(roles_that_are_asked_for_come_first),
+		SUITE_CASE(guarded_votes_fill_only_vacancies_in_the_order_of_joining),
 		SUITE_CASE(any_cluster_settles_and_keeps_its_majority),
 		SUITE_CASE(a_newcomer_takes_a_name_only_from_one_that_is_silent),
 		SUITE_CASE(a_member_that_moves_keeps_its_vote_and_the_role_that_it_was_given),

@@ -3,6 +3,7 @@
  * Turns keys and commands into questions for the member's authorize function, and keeps a filtered view for each user.
  */
 #include "registry/name.h"
+#include "runner/ca_guard.h"
 #include "runner/front/front_private.h"
 #include "state/lease.h"
 #include "state/session.h"
@@ -280,6 +281,12 @@ int weft__guest_authorize_admin(const struct guest *guest, const uint8_t *body, 
 
 	if (admin && *admin->origin)
 		return weft_set_error(WEFT_EACCES, "only a member may name the origin of a request");
+	if (admin && (admin->what == PB__ADMIN__WHAT__ADD || admin->what == PB__ADMIN__WHAT__REMOVE) &&
+	    !is_operator(guest->who.uid) && weft__ca_guard_is_on(guest->front->replica))
+		return weft_set_error(
+			WEFT_EACCES,
+			"user %u may not change the members, because a vote brings the CA's key: only root and weftd's user may",
+			guest->who.uid);
 	return ask(guest->front, admin ? WEFT__GRANT_OF(admin_grants, admin->what) : (struct weft__grant){0},
 		   request_of(guest));
 }
