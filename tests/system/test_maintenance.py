@@ -49,7 +49,26 @@ def test_a_rollback_is_not_safe_if_another_host_or_a_recording_needs_this_versio
     first.run("weft", "cache", "put", "-", "--name", "model", "--copies", 2, "--wait", input="data")
     eventually(lambda: "h2: cache_dir has an index in a newer format" in status(first)["rollback_obstacles"])
     first.start("weft", "topics", "record", "orders", "--dir", "log", "--name", "orders")
-    expect("the cluster has named recordings")
+    eventually(lambda: "the cluster has named recordings" in status(first)["rollback_obstacles"])
+
+
+def test_a_rollback_is_not_safe_after_any_recorder_or_a_sparse_file(cluster):
+    host, _ = cluster.up(2, voters=1)
+    (cluster.directory / "tree").mkdir()
+    with open(cluster.directory / "tree/image", "wb") as image:
+        image.write(b"data")
+        image.truncate(64 << 20)
+    host.run("weft", "cache", "put", "tree", "--expand")
+    eventually(lambda: status(host)["can_roll_back"], "a safe rollback")
+    eventually(lambda: "full size" not in host.run("weft", "cache", "put", "tree").stderr, "a sparse file")
+    recorder = host.start("weft", "topics", "record", "orders", "--dir", "log")
+    eventually(lambda: len(status(host)["rollback_obstacles"] or ()) == 2, "both obstacles")
+    recorder.stop()
+    cluster.restart(host)
+    eventually(lambda: "a recorder" in succeed(host, "status") and "sparse files" in succeed(host, "status"))
+    for marker in cluster.directory.glob("h1-data/had-*"):
+        marker.unlink()
+    eventually(lambda: status(host)["can_roll_back"], "a safe rollback")
 
 
 def test_commands_find_a_runtime_directory_in_run_and_name_any_other(host):

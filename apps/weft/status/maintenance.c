@@ -2,6 +2,7 @@
 #include "status/maintenance.h"
 
 #include "common/hosts.h"
+#include "enrollment/records.h"
 
 #include <string.h>
 #include <weft_internal/boot_id.h>
@@ -47,6 +48,32 @@ static void check_other_hosts(const struct cluster *cluster, const struct weft_r
 	json_decref(expected);
 }
 
+/* A voter lists itself as a server once it has the key. */
+static void find_key_holders(const struct cluster *cluster, const struct weft_raft_status *status,
+			     struct maintenance *out)
+{
+	bool has_any = false;
+
+	out->without_key = json_array();
+	for (const struct weft_raft_member *at = status->members; at < status->members + status->member_count; at++) {
+		char path[RECORDS_PATH_BYTES], buffer[512];
+		struct weft_config_entry entry;
+		bool has_key = weft_config_get(cluster->control, RECORDS_NAMESPACE,
+					       records_path(RECORDS_SERVERS, at->name, path), WEFT_CONFIG_STALE, buffer,
+					       sizeof buffer, &entry) == 0;
+
+		has_any |= has_key;
+		if (at->role == WEFT_MEMBER_VOTER && !has_key) {
+			json_array_append_new(out->without_key, json_string(at->name));
+		} else if (at->role == WEFT_MEMBER_VOTER && at->health != WEFT_RAFT_SILENT) {
+			out->key_holders++;
+			out->key_holder = at->name;
+		}
+	}
+	if (!has_any)
+		json_array_clear(out->without_key);
+}
+
 void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status, bool has_recordings,
 			 struct maintenance *out)
 {
@@ -55,6 +82,7 @@ void maintenance_collect(const struct cluster *cluster, const struct weft_raft_s
 
 	hurried.timeout_ns = TIMEOUT_NS;
 	*out = (struct maintenance){.hosts = status->phase == WEFT_MEMBER_JOINING ? NULL : hosts_list(&hurried)};
+	find_key_holders(cluster, status, out);
 	answers = out->hosts ? hosts_ask(cluster, json_pack("{sb}", "rollback", true), NULL, TIMEOUT_NS) : NULL;
 	out->own = json_incref(json_object_get(answers, status->name));
 	json_decref(answers);
@@ -75,6 +103,7 @@ void maintenance_fini(struct maintenance *maintenance)
 {
 	json_decref(maintenance->hosts);
 	json_decref(maintenance->own);
+	json_decref(maintenance->without_key);
 	json_decref(maintenance->obstacles);
 	json_decref(maintenance->unchecked);
 }
@@ -85,8 +114,8 @@ const char *maintenance_version(const struct maintenance *maintenance, const cha
 }
 
 /* Why a restart of that member, or with NULL of any one, would interrupt the cluster or risk data. NULL: it would not. */
-static const char *restart_risk(const struct weft_raft_status *status, bool is_available, const char *name,
-				char text[REASON_BYTES])
+static const char *restart_risk(const struct maintenance *maintenance, const struct weft_raft_status *status,
+				bool is_available, const char *name, char text[REASON_BYTES])
 {
 	unsigned int voters = 0, ready = 0;
 	bool is_counted = !name;
@@ -95,6 +124,11 @@ static const char *restart_risk(const struct weft_raft_status *status, bool is_a
 		return "the cluster is unavailable";
 	if (!weft_raft_status_is_ready(status) && (!name || strcmp(name, status->name) != 0))
 		return "this host is not ready";
+	if (json_array_size(maintenance->without_key) && maintenance->key_holders == 1 &&
+	    (!name || strcmp(name, maintenance->key_holder) == 0)) {
+		snprintf(text, REASON_BYTES, "only %s has the CA's key", maintenance->key_holder);
+		return text;
+	}
 	for (const struct weft_raft_member *at = status->members; at < status->members + status->member_count; at++) {
 		bool is_named = name && strcmp(at->name, name) == 0;
 		bool is_ready_voter = at->role == WEFT_MEMBER_VOTER &&
@@ -136,12 +170,13 @@ void maintenance_add_json(const struct maintenance *maintenance, const struct we
 		json_array_foreach(json_object_get(json, lists[list]), i, member) {
 			const char *name = text_field(member, "name");
 
-			json_object_update_new(member, json_pack("{ss? sb}", "version",
-								 maintenance_version(maintenance, name), "can_restart",
-								 !restart_risk(status, is_available, name, text)));
+			json_object_update_new(member,
+					       json_pack("{ss? sb}", "version", maintenance_version(maintenance, name),
+							 "can_restart",
+							 !restart_risk(maintenance, status, is_available, name, text)));
 		}
 	}
-	risk = restart_risk(status, is_available, NULL, text);
+	risk = restart_risk(maintenance, status, is_available, NULL, text);
 	json_object_update_new(json,
 			       json_pack("{ss? sb ss? so? sO? sO? so}", "version",
 					 maintenance_version(maintenance, status->name), "can_restart", !risk,
@@ -149,6 +184,7 @@ void maintenance_add_json(const struct maintenance *maintenance, const struct we
 					 is_known ? json_boolean(!json_array_size(obstacles)) : NULL,
 					 "rollback_obstacles", obstacles, "rollback_unchecked", maintenance->unchecked,
 					 "rules_not_enforced_by", hosts_without_rules(maintenance)));
+	json_object_set(json, "voters_without_ca_key", maintenance->without_key);
 }
 
 static void print_rollback(const struct maintenance *maintenance)
@@ -159,15 +195,18 @@ static void print_rollback(const struct maintenance *maintenance)
 	else if (json_array_size(maintenance->unchecked))
 		printf("may not be safe: no answer from %s\n", HOSTS_TEXT(maintenance->unchecked));
 	else
-		puts("is still safe on every host (not checked: recorders, and sparse files in the cache)");
+		puts("is still safe on every host");
 }
 
 void maintenance_print(const struct maintenance *maintenance, const struct weft_raft_status *status, bool is_available)
 {
 	json_t *older = hosts_without_rules(maintenance);
 	char text[REASON_BYTES];
-	const char *risk = restart_risk(status, is_available, NULL, text);
+	const char *risk = restart_risk(maintenance, status, is_available, NULL, text);
 
+	if (json_array_size(maintenance->without_key))
+		printf("CA key    is missing on %s%s\n", HOSTS_TEXT(maintenance->without_key),
+		       maintenance->key_holders ? "" : ", so no host can join or leave until one that has it returns");
 	printf("restart   %s%s\n", risk ? "not safe: " : "any one host can be restarted now", risk ?: "");
 	if (maintenance->own)
 		print_rollback(maintenance);

@@ -10,8 +10,11 @@
 #include <weft/raft.h>
 
 struct maintenance {
-	json_t *hosts; /* from hosts_list, or NULL */
-	json_t *own;   /* this host's answer to the query "host", or NULL */
+	json_t *hosts;            /* from hosts_list, or NULL */
+	json_t *own;              /* this host's answer to the query "host", or NULL */
+	json_t *without_key;      /* the voters that lack the CA's key, in a cluster where a member has it */
+	unsigned int key_holders; /* the other voters that are not silent */
+	const char *key_holder;   /* one of those */
 	json_t *obstacles,
 		*unchecked; /* why a rollback is not safe, and the hosts that have not said; both NULL if own is */
 };

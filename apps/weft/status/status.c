@@ -8,6 +8,7 @@
 
 #include <inttypes.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/raft.h>
 #include <weft/replay.h>
 
@@ -17,8 +18,9 @@ static const char *const phases[] = {"joining", "seeking", "serving", "draining"
 
 struct verdict {
 	unsigned int voters, working, unwell;
-	unsigned int starting; /* of the working voters */
-	json_t *recorders;     /* those that cannot write */
+	unsigned int starting;   /* of the working voters */
+	unsigned int spare_keys; /* how many voters may fail before none that works has the CA's key */
+	json_t *recorders;       /* those that cannot write */
 	const char *word;
 	int exit_status;
 };
@@ -42,7 +44,8 @@ static int note_recording(const struct weft_recording_info *info, void *user)
 	return 0;
 }
 
-static struct verdict judge(const struct weft_raft_status *status, json_t *recorders)
+static struct verdict judge(const struct weft_raft_status *status, json_t *recorders,
+			    const struct maintenance *maintenance)
 {
 	struct verdict verdict = {.recorders = recorders,
 				  .unwell = (unsigned int)json_array_size(recorders),
@@ -60,6 +63,9 @@ static struct verdict judge(const struct weft_raft_status *status, json_t *recor
 		verdict.unwell += member->health != WEFT_RAFT_WELL;
 	}
 	verdict.unwell += weft_raft_status_storage(status)->quota_full + weft_raft_status_mirrors(status)->unwell;
+	verdict.spare_keys = json_array_size(maintenance->without_key) ? MAX(maintenance->key_holders, 1) - 1
+								       : verdict.voters;
+	verdict.unwell += (unsigned int)json_array_size(maintenance->without_key);
 	verdict.unwell += !weft_raft_status_is_ready(status); /* the leader may not know yet */
 	if (status->phase == WEFT_MEMBER_SERVING && status->leader[0] && 2 * verdict.working > verdict.voters) {
 		verdict.word = verdict.unwell || verdict.voters % 2 == 0 ? "degraded" : "healthy";
@@ -73,7 +79,7 @@ static unsigned int tolerance(const struct verdict *verdict)
 {
 	unsigned int ready = verdict->working - verdict->starting, majority = verdict->voters / 2 + 1;
 
-	return verdict->exit_status || ready < majority ? 0 : ready - majority;
+	return verdict->exit_status || ready < majority ? 0 : MIN(ready - majority, verdict->spare_keys);
 }
 
 static json_t *member_json(const struct weft_raft_member *member)
@@ -275,7 +281,7 @@ static int show(int argc, char **argv, bool in_full, const char *help)
 	cluster_disconnect(&cluster);
 	if (!status)
 		return exit_status;
-	verdict = judge(status, seen.failing);
+	verdict = judge(status, seen.failing, &maintenance);
 	if (cluster.json)
 		print_json(status, &verdict, &maintenance);
 	else

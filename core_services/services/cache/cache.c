@@ -4,6 +4,7 @@
  */
 #include "access/access.h"
 #include "cache_pins.h"
+#include "queries/host.h"
 #include "runtime/service.h"
 
 #include <stdlib.h>
@@ -66,6 +67,8 @@ static int cache_open(struct weftd_service *service)
 	opts.authorize = access_authorize;
 	opts.authorize_user = config->access;
 	opts.pool_cpus = service->context->pool_cpus;
+	opts.on_newer_format = host_note_sparse_file;
+	opts.newer_format_user = service->context->host_query;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);

@@ -13,11 +13,58 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft_internal/query.h>
+
+/* weftd cannot see a stopped recorder's directory, or a manifest that is only on disk. So it remembers them in empty files. */
+enum marker { MARKER_RECORDER, MARKER_SPARSE_FILE, MARKER_COUNT };
+
+static const struct {
+	const char *file, *obstacle;
+} markers[MARKER_COUNT] = {
+	[MARKER_RECORDER] = {"had-recorder", "a recorder has written its directory in a newer format"},
+	[MARKER_SPARSE_FILE] = {"had-sparse-file", "the cache has stored sparse files in a newer format"},
+};
+
+static const char *marker_path(const struct host_query_sources *host, enum marker marker, char out[PATH_MAX])
+{
+	snprintf(out, PATH_MAX, "%s/%s", host->data_dir, markers[marker].file);
+	return out;
+}
+
+static void mark(struct host_query_sources *host, enum marker marker)
+{
+	char path[PATH_MAX];
+	int fd = host->data_dir ? open(marker_path(host, marker, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
+
+	if (fd >= 0)
+		close(fd);
+	else
+		atomic_fetch_or_explicit(&host->unsaved, 1u << marker, memory_order_relaxed);
+}
+
+static bool is_marked(const struct host_query_sources *host, enum marker marker)
+{
+	char path[PATH_MAX];
+
+	return atomic_load_explicit(&host->unsaved, memory_order_relaxed) & 1u << marker ||
+	       (host->data_dir && access(marker_path(host, marker, path), F_OK) == 0);
+}
+
+void host_note_recorder(void *host)
+{
+	mark(host, MARKER_RECORDER);
+}
+
+void host_note_sparse_file(void *host)
+{
+	mark(host, MARKER_SPARSE_FILE);
+}
 
 /* Each append log has a seal, and version 0.2.0 opens none of them. */
 static bool has_append_log(const char *path)
@@ -60,6 +107,9 @@ static json_t *rollback_obstacles(const struct host_query_sources *host)
 		json_array_append_new(obstacles, json_string("event_dir has events in a newer format"));
 	if (has_newer_cache_index(host->cache_dir))
 		json_array_append_new(obstacles, json_string("cache_dir has an index in a newer format"));
+	for (enum marker marker = 0; marker < MARKER_COUNT; marker++)
+		if (is_marked(host, marker))
+			json_array_append_new(obstacles, json_string(markers[marker].obstacle));
 	if (host->newer_setting)
 		json_array_append_new(obstacles, json_sprintf("the setting %s is newer", host->newer_setting));
 	return obstacles;

@@ -5,15 +5,21 @@
 #ifndef WEFTD_HOST_QUERY_H
 #define WEFTD_HOST_QUERY_H
 
+#include <stdatomic.h>
+
 struct queries;
 
 struct host_query_sources {
 	struct access *access;
 	const char *data_dir, *event_dir, *cache_dir; /* or NULL */
-	const char *newer_setting; /* the key of one that is set, and that version 0.2.0 refuses; or NULL */
+	const char *newer_setting;    /* the key of one that is set, and that version 0.2.0 refuses; or NULL */
+	_Atomic unsigned int unsaved; /* a bit for each marker that could not be saved in data_dir; relaxed */
 };
 
 /* Keeps host, until the queries have closed. */
 void host_query_add(struct queries *queries, struct host_query_sources *host);
+/* These two take a struct host_query_sources, and mark the host as having what version 0.2.0 refuses. Thread: any. */
+void host_note_recorder(void *host);
+void host_note_sparse_file(void *host);
 
 #endif

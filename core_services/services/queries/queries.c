@@ -27,8 +27,9 @@ static int init_queries(struct weftd_service *service)
 	}
 	summary_query_add(context->queries, &kinds->summary, name);
 	kinds->host = (struct host_query_sources){config->access, config->member->data_dir, config->event_dir,
-						  config->cache.disk_dir, config->newer_setting};
+						  config->cache.disk_dir, .newer_setting = config->newer_setting};
 	host_query_add(context->queries, &kinds->host);
+	context->host_query = &kinds->host;
 	return 0;
 }
 

@@ -18,8 +18,9 @@ extern const char service_joining[];
 struct service_context {
 	const struct service_config *config;
 	struct weft_node *node;
-	struct weft_member *member; /* the runner's */
-	struct queries *queries;    /* add kinds in init */
+	struct weft_member *member;            /* the runner's */
+	struct queries *queries;               /* add kinds in init */
+	struct host_query_sources *host_query; /* from the first open on */
 
 	/*
 	 * For bulk data. Peers reach them as MEMBER/data0, MEMBER/data1 and so on. They run from before init until after close. The

@@ -3,6 +3,7 @@
  * The bridge that carries topics between hosts.
  */
 #include "access/access.h"
+#include "queries/host.h"
 #include "recordings.h"
 #include "runtime/service.h"
 
@@ -48,6 +49,8 @@ static int open_bridge(struct weftd_service *service)
 	opts.runtime_dir = config->node->runtime_dir;
 	opts.allowed_uids = config->node->allowed_uids;
 	opts.allowed_uid_count = config->node->allowed_uid_count;
+	opts.on_newer_format = host_note_recorder;
+	opts.newer_format_user = context->host_query;
 	opts.data_workers = context->data_workers;
 	opts.data_worker_count = context->data_worker_count;
 	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);

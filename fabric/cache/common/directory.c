@@ -72,6 +72,14 @@ struct directory_part weft__directory_part(const struct directory_manifest *mani
 	return part;
 }
 
+bool weft__directory_has_sparse_file(const struct directory_manifest *manifest)
+{
+	for (uint32_t i = 0; i < manifest->entry_count; i++)
+		if (get32(manifest->entries + i * ENTRY_BYTES) & MODE_SPARSE)
+			return true;
+	return false;
+}
+
 struct directory_entry weft__directory_entry(const struct directory_manifest *manifest, uint32_t index)
 {
 	const uint8_t *record = manifest->entries + index * ENTRY_BYTES;

@@ -41,6 +41,7 @@ bool weft__directory_has_magic(const void *data, uint64_t size_bytes);
 /* Reads the header, which is enough for weft__directory_part. -WEFT_EINVAL (no manifest), -WEFT_EVERSION, -WEFT_EPROTO. */
 int weft__directory_parse(const void *data, uint64_t size_bytes, struct directory_manifest *out);
 struct directory_part weft__directory_part(const struct directory_manifest *manifest, uint32_t index);
+bool weft__directory_has_sparse_file(const struct directory_manifest *manifest);
 
 /*
  * Checks the entries, which the functions below rely on. Afterwards each path is unique and relative, has no "." or "..", and

@@ -242,6 +242,8 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 	weft__s3fifo_insert(&holder->fifo, &blob->entry);
 	if (blob->is_directory)
 		weft_list_push_back(&holder->directories, &blob->directory_link);
+	if (blob->is_directory && holder->on_newer_format && weft__directory_has_sparse_file(&manifest))
+		holder->on_newer_format(holder->newer_format_user);
 	if (size_bytes >= CACHE_BASE_MIN_BYTES)
 		weft_list_push_back(&holder->bases, &blob->base_link);
 	announce(holder, blob, true);

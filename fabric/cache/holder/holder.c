@@ -187,6 +187,8 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	holder->worker = worker;
 	holder->authorize = opts.authorize;
 	holder->authorize_user = opts.authorize_user;
+	holder->on_newer_format = opts.on_newer_format;
+	holder->newer_format_user = opts.newer_format_user;
 	rc = set_limits(holder, &opts);
 	if (rc == 0)
 		rc = init_tables(holder, &opts);

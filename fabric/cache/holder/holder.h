@@ -184,6 +184,8 @@ struct weft_cache_holder {
 	void *backend_user;
 	weft_authorize_fn *authorize; /* may be NULL */
 	void *authorize_user;
+	void (*on_newer_format)(void *user); /* may be NULL */
+	void *newer_format_user;
 	uint64_t name_version;
 	const struct cache_remote_ops *remote;
 	void *remote_user;

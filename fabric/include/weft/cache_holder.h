@@ -56,6 +56,9 @@ struct weft_cache_holder_opts {
 	const struct weft_cpuset *pool_cpus; /* where the thread pool runs; default: where the main thread may */
 	uint64_t
 		disk_budget_bytes; /* for the blobs in disk_dir; default: as much as leaves 1 GiB, or a quarter of the disk, free */
+	/* Called on the worker when the holder gets a directory with sparse files, which version 0.2.0 refuses. May be NULL */
+	void (*on_newer_format)(void *user);
+	void *newer_format_user; /* kept */
 };
 
 /* Sets opts to the defaults. Thread: any. */

@@ -62,10 +62,11 @@ struct weft__grant {
 	X("rollout/",     WRITE(CONFIG, ALL)) \
 	X("events/rules", WRITE(EVENT, ALL))
 
-/* Reading these keys needs more than read on their namespace. A final dot or, in a path, slash makes a prefix. */
+/* Reading these keys needs another grant than read on their namespace. A final dot or, in a path, slash makes a prefix. */
 #define WEFT__SECRET_GRANTS(X) \
 	X("work.", WEFT__TASK_TOKEN_PATH,     WRITE(CONFIG, NAMED)) \
 	X("work.", WEFT__TASK_VOUCHER_FOLDER, WRITE(CONFIG, NAMED)) \
+	X("weft.enrollment/", "servers/",     OPEN) \
 	X("weft/", "access/aliases",          READ(CONFIG, ALL))
 
 /* Checked by each member up to the leader. */
