@@ -20,8 +20,8 @@ discovery:
   # - etcd http://10.0.0.9:2379
   - static udp:10.0.0.1:7000 udp:10.0.0.2:7000 udp:10.0.0.3:7000
 
-# It serves its own user: `sudo -u weft weft status`. Others, root too, must stand here, and set
-# WEFT_ALLOWED_UIDS=$(id -u weft) themselves.
+# It serves its own user: `sudo -u weft weft status`. That user can read the keys, so run programs as others.
+# List them here, root too, and run `id -u weft >/etc/weft/weftd.uid`.
 # allowed_uids: [0, 1000]
 # For containers, which mount it. All programs then set WEFT_RUNTIME_DIR instead of WEFT_ALLOWED_UIDS.
 # runtime_dir: /run/weft

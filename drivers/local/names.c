@@ -4,6 +4,7 @@
  */
 #include "shared_dir.h"
 
+#include <fcntl.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -93,10 +94,29 @@ int weft__local_users(const uint32_t *allowed, unsigned int allowed_count, uint3
 	return rc;
 }
 
+static int add_weftd_user(uint32_t **uids, unsigned int *count)
+{
+	int fd = open(WEFT__WEFTD_UID_FILE, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	char text[16] = "";
+	uint64_t uid;
+	ssize_t len;
+
+	if (fd < 0)
+		return 0;
+	len = read(fd, text, sizeof text - 1);
+	close(fd);
+	text[strcspn(text, "\n")] = '\0';
+	if (len < 0 || weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
+		return weft_set_error(WEFT_EINVAL, WEFT__WEFTD_UID_FILE " has no user id: write `id -u weft` to it");
+	return add_user(uids, count, (uint32_t)uid);
+}
+
 int weft__local_users_from_environment(uint32_t **uids, unsigned int *count)
 {
 	const char *text = weft__local_setting(NULL, "WEFT_ALLOWED_UIDS", "none");
 
+	if (!secure_getenv("WEFT_ALLOWED_UIDS") && !weft__local_setting(NULL, "WEFT_RUNTIME_DIR", NULL))
+		return add_weftd_user(uids, count);
 	return strcmp(text, "none") == 0 ? 0
 					 : weft_parse_list(text, ',', parse_user, &(struct local_users){uids, count});
 }

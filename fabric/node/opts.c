@@ -16,6 +16,7 @@
 #include <unistd.h>
 #include <weft/opts.h>
 #include <weft/parse.h>
+#include <weft_internal/local_socket.h>
 
 #define MEMORY_MIN_BYTES ((size_t)8 << 20)
 
@@ -107,42 +108,22 @@ static int require_part(void *user, const char *word)
 	return weft_set_error(WEFT_EINVAL, "WEFT_REQUIRE: \"%.40s\" is not one of %s", word, known);
 }
 
-static int allow_uid(struct weft_node *node, uint32_t uid)
-{
-	uint32_t *uids = reallocarray(node->allowed_uids, node->core.opts.allowed_uid_count + 1, sizeof *uids);
-
-	if (!uids)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
-	uids[node->core.opts.allowed_uid_count++] = uid;
-	node->core.opts.allowed_uids = node->allowed_uids = uids;
-	return 0;
-}
-
-static int allow_uid_text(void *node, char *text)
-{
-	uint64_t uid;
-
-	if (weft_parse_number(text, 0, UINT32_MAX - 1, &uid) < 0)
-		return weft_set_error(
-			WEFT_EINVAL, "WEFT_ALLOWED_UIDS: \"%.40s\" is not the number of a user: `id -u NAME` prints it",
-			text);
-	return allow_uid(node, (uint32_t)uid);
-}
-
 /* The caller's list, even an empty one, overrides the environment. */
 static int take_allowed_uids(struct weft_node *node, const uint32_t *uids, unsigned int count)
 {
 	static const uint32_t no_uids;
-	const char *text = uids || node->core.simulation ? NULL : secure_getenv("WEFT_ALLOWED_UIDS");
+	unsigned int *taken = &node->core.opts.allowed_uid_count;
 	int rc = 0;
 
+	*taken = uids ? count : 0;
+	if (*taken && !(node->allowed_uids = calloc(count, sizeof *uids)))
+		return weft_set_error(WEFT_ENOMEM, "no memory for a list of users");
+	if (*taken)
+		memcpy(node->allowed_uids, uids, count * sizeof *uids);
+	else if (!uids && !node->core.simulation)
+		rc = weft__local_users_from_environment(&node->allowed_uids, taken);
 	/* Never NULL: a node that is opened with these options must not fall back to the environment. */
-	node->core.opts.allowed_uids = &no_uids;
-	node->core.opts.allowed_uid_count = 0;
-	if (text && strcmp(text, "none") != 0)
-		return weft_parse_list(text, ',', allow_uid_text, node);
-	for (unsigned int i = 0; uids && rc == 0 && i < count; i++)
-		rc = allow_uid(node, uids[i]);
+	node->core.opts.allowed_uids = node->allowed_uids ?: &no_uids;
 	return rc;
 }
 

@@ -89,8 +89,8 @@ def check_supervision(client, host):
     host.run("echo 'user: weft-service' >/etc/weft/supervisor.yaml; systemctl enable --now weft-supervisor")
     command = "[/bin/sh, -c, 'id -un; grep CapEff /proc/self/status; exec sleep 1000']"
     client.run(f'echo "{{name: demo, children: [{{name: who, command: {command}}}]}}" >/tmp/demo.yaml')
-    client.run("sudo -u weft weft service apply --timeout 60s /tmp/demo.yaml")
-    logs = "sudo -u weft weft service logs demo || :"
+    client.run("weft service apply --timeout 60s /tmp/demo.yaml")
+    logs = "weft service logs demo || :"
     eventually(lambda: re.search(r"weft-service\n.*CapEff:\s*0+\n", client.run(logs)), "the service's output")
     running = "grep -lx sleep /proc/[0-9]*/comm 2>/dev/null || :"
     eventually(lambda: host.run(running), "the service runs")
@@ -125,7 +125,7 @@ def test_a_cluster_can_be_set_up_by_hand(systems):
 def check_leaving_and_joining_again(voter, host):
     host.run("weft leave")
     assert host.run("systemctl is-enabled weftd || :; systemctl is-active weftd || :") == "disabled\ninactive\n"
-    assert not host.run("find /etc/weft/weftd.yaml /var/lib/weft/* 2>/dev/null || :")
+    assert not host.run("find /etc/weft/weftd.* /var/lib/weft/* 2>/dev/null || :")
     token = voter.run("weft token create")
     for _ in range(2):
         host.run(f"weft join {token}")
@@ -135,8 +135,11 @@ def check_leaving_and_joining_again(voter, host):
 def test_three_empty_hosts_become_a_cluster(systems):
     h1, h2, h3 = systems.values()
     typed = [command for command in follow("deploy.md", systems) if not command.startswith("apt-get")]
-    assert typed.index("sudo -u weft who-call who 4\n") < 8
-    assert h1.run("sudo -u weft who-call who 4").count("answered") == 4
+    assert typed.index("sudo -u weft-service who-call who 4\n") < 8
+    assert h1.run("sudo -u weft-service who-call who 4").count("answered") == 4
+    assert "Permission denied" in h1.run("! sudo -u weft-service cat /var/lib/weft/tls/ca.key 2>&1")
+    assert "allowed_uids" in h1.run("! sudo -u nobody weft status 2>&1")
+    assert "healthy" in h1.run("sudo -u weft weft status")
     assert "needs root" in h1.run("! sudo -u nobody weft token create 2>&1")
 
     check_leaving_and_joining_again(h3, h1)
@@ -148,7 +151,7 @@ def test_three_empty_hosts_become_a_cluster(systems):
     h1.boot()
     assert "without a leader" in h1.run("systemctl status weftd")
     h2.boot()
-    assert h1.run("sudo -u weft weft config get --timeout 60s greeting") == "hello\n"
+    assert h1.run("weft config get --timeout 60s greeting") == "hello\n"
 
     # The other packages install, their modules are found, and purging keeps the data.
     h1.run("apt-get install -y --no-install-recommends ./debs/*.deb")

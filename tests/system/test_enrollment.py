@@ -130,6 +130,10 @@ def test_each_refusal_names_its_cause_and_leaves_nothing_behind(network):
         assert "clock" in refusal(h2, "join", token, env={"LD_PRELOAD": str(FAKETIME), "FAKETIME": offset,
                                                           "FAKETIME_DONT_FAKE_MONOTONIC": "1",
                                                           "ASAN_OPTIONS": "verify_asan_link_order=0"})
+    assert "loopback" in refusal(h2, "join", token, "--address", "127.0.0.1", "--timeout", "100ms")
+    h2.run("sh", "-ec", "mkdir small; mount -t tmpfs -o size=8k none small")
+    assert "1 MiB free" in h2.run("weft", "join", token, "--dir", "small/h2", check=False).stderr
+    assert not h2.run("ls", "small").stdout
     assert_untouched(h2)
     assert enrolled(h1) == 1
     for logged in "has expired", "is wrong", "is taken":
@@ -170,7 +174,9 @@ def test_running_a_command_again_changes_nothing(network):
     token, before = re.search(r"weft join (\S+)", printed)[1], contents(h1)
     assert f"weftd --config {h1.directory}/h1/weftd.yaml" in printed
     assert answer(h1, "init")["token"] == token
-    assert "no effect" in weft(h1, "init", "--cluster", "other").stderr
+    assert answer(h1, "init", "--cluster", "weft", "--port", 7000)["token"] == token
+    for option in ("--cluster", "other"), ("--port", 7100):
+        assert "another cluster name or port" in refusal(h1, "init", *option, exit_status=4)
     assert "not running" in refusal(h2, "join", token, "--timeout", "100ms", exit_status=5)
     start(h1)
     weft(h2, "join", token)
@@ -208,9 +214,20 @@ def test_only_voters_have_the_key_and_manage_the_cluster(network):
         assert "not a voter" in refusal(host, "leave", "h1")
         assert "not a voter" in request(host, h1, {"type": "ca-key"}, "tls")["message"]
     assert "needs a member's certificate" in request(learner, h1, {"type": "ca-key"})["message"]
-    done = h1.run("setpriv", "--reuid=1001", "--regid=1001", "--clear-groups", "weft", "config", "set", "-n",
-                  "weft.enrollment", "tokens/x", "y", env={"WEFT_ALLOWED_UIDS": "0"}, check=False)
-    assert "may not change weft.enrollment" in done.stderr
+
+    # Another user's programs find weftd through the file that `weft init` writes without --dir.
+    (h1.directory / "etc/weft").mkdir(parents=True)
+    (h1.directory / "etc/weft/weftd.uid").write_text("0\n")
+    h1.run("mount", "-t", "overlay", "none", "-o", f"ro,lowerdir={h1.directory}/etc:/etc", "/etc")
+    user = "setpriv", "--reuid=1001", "--regid=1001", "--clear-groups"
+    subscriber = learner.start("weft", "sub", "-n", 1, "news")
+    h1.run(*user, "weft", "pub", "--wait", 1, "news", input="hello\n")
+    subscriber.expect("hello")
+    h1.run(*user, "weft", "cache", "put", "-", input="data")
+    for command, cause in [(("weft", "config", "set", "-n", "weft.enrollment", "tokens/x", "y"), "weft.enrollment"),
+                           (("weft", "raft", "add", "h2", "--role", "voter"), "may not change the members"),
+                           (("cat", tls(h1, "ca.key")), "Permission denied")]:
+        assert cause in h1.run(*user, *command, check=False).stderr
 
     # A mirror's name is free again as soon as it has left.
     weft(mirror, "leave")
@@ -219,21 +236,46 @@ def test_only_voters_have_the_key_and_manage_the_cluster(network):
 
 
 def test_a_host_cannot_give_itself_a_vote_or_a_token(network):
-    voters, token = three_voters(network)
-    learner, mirror = join(network, token, "--role", "voter"), join(network, token, "--role", "mirror")
-    h1, hosts = voters[0], [*voters, learner, mirror]
+    voters, token = three_voters(network, "--replace-after", "1s")
+    first = join(network, token)
+    first.await_cluster()
+    eager = join(network, token, "--role", "voter", "--priority", 255)
+    mirror = join(network, token, "--role", "mirror")
+    (h1, h2, h3), hosts = voters, [*voters, first, eager, mirror]
     await_states([h1], all_alive(hosts))
-    for host in learner, mirror:
+    for host in eager, mirror:
         succeed(host, "config", "set", "greeting", "hello")
-        for command in ("add", host.name, "--role", "voter"), ("add", "h2", "--role", "learner"), ("remove", "h2"):
-            assert "is not a voter" in host.run("weft", "raft", *command, check=False).stderr
-        assert host.run("weft", "config", "set", "-n", "weft.enrollment", "tokens/x", "y", "--timeout", "1s",
-                        check=False).returncode
+        for command in [("raft", "add", host.name, "--role", "voter"), ("raft", "add", "h2", "--role", "learner"),
+                        ("raft", "remove", "h2"), ("config", "set", "-n", "weft.enrollment", "tokens/x", "y")]:
+            assert "is not a voter" in host.run("weft", *command, "--timeout", "60s", check=False).stderr
     assert "tokens/x" not in succeed(h1, "config", "ls", "-n", "weft.enrollment", "tokens/")
-    await_key_holders(hosts, voters)
 
-    succeed(voters[1], "raft", "add", learner.name, "--role", "voter")
-    eventually(tls(learner, "ca.key").exists)
+    # A dead voter keeps its place. Once it is removed, the host that joined first gets the vote.
+    h3.member.kill()
+    eventually(lambda: status(h1)["members"] and max(each["silent_ns"] for each in status(h1)["members"]) > 2e9)
+    await_key_holders(hosts, voters)
+    assert "no majority" in refusal(h1, "leave", "h2", "--timeout", "100ms", exit_status=5)
+    weft(h1, "leave", "h3")
+    await_key_holders([h1, h2, first, eager, mirror], [h1, h2, first])
+    succeed(h2, "raft", "add", eager.name, "--role", "voter")
+    eventually(tls(eager, "ca.key").exists)
+
+
+def test_status_counts_on_no_voter_that_lacks_the_key(network):
+    h1, token = init(network)
+    h2, h3 = network.host(), network.host()
+    for host in h2, h3:
+        weft(host, "join", token)
+    h1.run("nft", "-f", "-", input="table ip f {\nchain c {\ntype filter hook input priority 0\n"
+           "tcp dport 7000 reject with tcp reset\n}\n}\n")
+    for host in h2, h3:
+        start(host)
+    eventually(lambda: [(each["role"], each["health"]) for each in status(h1)["members"]] == [("voter", "well")] * 3)
+    text = succeed(h1, "status")
+    assert "degraded: 3 of 3 voters work, 0 more may fail" in text and "only h1 has the CA's key" in text
+    assert sorted(status(h2)["voters_without_ca_key"]) == ["h2", "h3"]
+    h1.run("nft", "flush", "ruleset")
+    eventually(lambda: status(h2)["failure_tolerance"] == 1 and status(h2)["can_restart"])
 
 
 @pytest.mark.full

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "host/install.h"
 
+#include "settings.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -12,14 +14,18 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <weft_internal/local_socket.h>
 
 #define SYSTEM_SETTINGS "/etc/weft/weftd.yaml"
 #define SYSTEM_DATA_DIR "/var/lib/weft"
 #define SYSTEM_USER "weft"
+#define PROGRAM_USER "weft-service"
 #define STORE_IDENTITY_FILE "identity" /* `weft restore` writes it last */
 #define SECOND_NS UINT64_C(1000000000)
+#define FREE_MIN_BYTES (1u << 20)
 #define STOP_POLL_US 20000
 #define STOP_POLLS 30000 /* ten minutes, as in the unit */
 #define SETTINGS_HEADER "# Written by `weft init` or `weft join`. You may add to it: weftd(1) has every setting.\n"
@@ -148,6 +154,30 @@ int install_open_member(struct install *install, struct enrollment_client *clien
 	return rc ?: enrollment_client_init(client, install->tls_dir, install->timeout_ns);
 }
 
+int install_check_same(const struct install *install, const char *cluster)
+{
+	union ip_address address;
+	struct settings *settings;
+	const char *enrollment;
+	bool differs;
+	int rc = cluster || install->port ? settings_read(install->settings, NULL, &settings) : 1;
+
+	if (install->nic || install->address)
+		fprintf(stderr, "weft: --nic and --address have no effect now: %s stays as it is\n", install->settings);
+	if (rc != 0)
+		return rc < 0 ? rc : 0;
+	enrollment = settings->of[SETTING_ENROLLMENT].text;
+	differs = (cluster && strcmp(cluster, settings->of[SETTING_CLUSTER].text) != 0) ||
+		  (install->port && enrollment && ip_address_parse(enrollment, &address) == 0 &&
+		   ntohs(address.v4.sin_port) != install->port);
+	settings_free(&settings);
+	return differs ? weft_set_error(
+				 WEFT_EEXIST,
+				 "this host is a member already, and %s has another cluster name or port: run `weft leave` first",
+				 install->settings)
+		       : 0;
+}
+
 /* ---- writing them ---- */
 
 /* Programs may leave hidden files in the system's data directory, which is the home of weftd's user. */
@@ -230,6 +260,7 @@ static int empty_directory(const char *path)
 int install_begin(struct install *install, const struct servers *servers)
 {
 	char path[PATH_MAX], text[SERVERS_TEXT_BYTES];
+	struct statvfs disk;
 	int rc = act_as_owner(install, false);
 
 	snprintf(path, sizeof path, "%s", install->data_dir);
@@ -242,6 +273,10 @@ int install_begin(struct install *install, const struct servers *servers)
 	rc = act_as_owner(install, true) ?: rc;
 	if (rc == 0 && mkdir(install->tls_dir, 0700) < 0 && errno != EEXIST)
 		rc = file_error("create", install->tls_dir);
+	/* A disk that fills up later would leave the name taken in the cluster. */
+	if (rc == 0 && statvfs(install->tls_dir, &disk) == 0 && disk.f_blocks &&
+	    disk.f_bavail * disk.f_frsize < FREE_MIN_BYTES)
+		rc = weft_set_error(WEFT_ENOSPC, "the disk of %s has less than 1 MiB free", install->data_dir);
 	rc = rc ?: empty_directory(install->tls_dir);
 	return rc ?: file_write(file_path(install->tls_dir, SERVERS_FILE, path), servers_format(servers, text), false);
 }
@@ -255,6 +290,26 @@ static void print_setting(FILE *stream, const char *key, const char *value)
 	json_dumpf(text, stream, JSON_ENCODE_ANY);
 	fputc('\n', stream);
 	json_decref(text);
+}
+
+/* Programs must not run as weftd's user, who can read the keys. */
+static void print_allowed_users(FILE *stream)
+{
+	const struct passwd *user = getpwnam(PROGRAM_USER);
+
+	fputs("# The users whose programs may connect. Run none as " SYSTEM_USER ", who can read the keys.\n", stream);
+	if (user)
+		fprintf(stream, "allowed_uids: [0, %u]\n", user->pw_uid);
+	else
+		fputs("allowed_uids: [0]\n", stream);
+}
+
+static int write_weftd_uid(const struct install *install)
+{
+	char text[16];
+
+	snprintf(text, sizeof text, "%u\n", install->uid);
+	return file_write(WEFT__WEFTD_UID_FILE, text, false);
 }
 
 int install_commit(const struct install *install, const char *lines, const char *certificate)
@@ -271,10 +326,13 @@ int install_commit(const struct install *install, const char *lines, const char 
 	print_setting(stream, "data_dir", install->data_dir);
 	print_setting(stream, "tls_dir", install->tls_dir);
 	fputs(lines, stream);
+	if (!install->dir)
+		print_allowed_users(stream);
 	memcpy(directory, install->settings, sizeof directory);
 	rc = fclose(stream) != 0 ? weft_set_error(WEFT_ENOMEM, "no memory for the settings")
 				 : act_as_owner(install, false);
 	rc = rc ?: file_make_directory(dirname(directory)) ?: file_write(install->settings, text, false);
+	rc = rc ?: install->dir ? 0 : write_weftd_uid(install);
 	free(text);
 	return act_as_owner(install, true) ?: rc ?: file_write_part(install->tls_dir, WEFT__PART_CERT, certificate);
 }
@@ -283,6 +341,8 @@ static int remove_settings(const struct install *install)
 {
 	int rc = act_as_owner(install, false);
 
+	if (rc == 0 && !install->dir && unlink(WEFT__WEFTD_UID_FILE) < 0 && errno != ENOENT)
+		rc = file_error("remove", WEFT__WEFTD_UID_FILE);
 	return rc ?: unlink(install->settings) < 0 && errno != ENOENT ? file_error("remove", install->settings) : 0;
 }
 

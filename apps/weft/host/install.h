@@ -48,6 +48,8 @@ error_t install_option(struct install *install, int key, const char *arg);
 int install_open(struct install *install);
 /* For a command that needs a member. */
 int install_open_member(struct install *install, struct enrollment_client *client);
+/* For a member: refuses a port or a cluster, which may be NULL, that differs from its settings. */
+int install_check_same(const struct install *install, const char *cluster);
 
 /* Checks that no other setup is in the way, and completes the name. */
 int install_check_unused(struct install *install, bool may_have_data);

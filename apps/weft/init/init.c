@@ -120,17 +120,14 @@ static int keep_cluster(const struct init *init)
 {
 	const struct install *install = &init->install;
 	struct token token;
-	int rc = install_start(install);
+	int rc = install_check_same(install, init->cluster == default_cluster ? NULL : init->cluster)
+			 ?: install_start(install);
 	bool has_token = rc == 0 && find_token(install, &token) == 0;
 
 	if (rc < 0)
 		return rc;
 	if (!has_token)
 		fprintf(stderr, "weft init: there is no new token: %s\n", weft_last_error());
-	if (init->cluster != default_cluster || install->nic || install->address || install->port)
-		fprintf(stderr,
-			"weft init: --cluster, --nic, --address and --port have no effect now: %s stays as it is\n",
-			install->settings);
 	install_report(install, "is a member of a cluster already.", has_token ? &token : NULL, true);
 	return 0;
 }

@@ -179,7 +179,8 @@ static int enroll(struct join *join)
 	rc = rc ?: enrollment_call(&join->client, json_incref(join->request), &reply) ?: save_reply(join, reply);
 	json_decref(reply);
 	if (rc < 0 && join->client.may_have_acted && rc != -WEFT_EEXIST)
-		return weft_set_error(-rc, "%s; run this command again to finish joining", weft_last_error());
+		return weft_set_error(-rc, "%s; the name is reserved for this host, so run the same command again",
+				      weft_last_error());
 	if (rc < 0)
 		install_undo(install);
 	return rc;
@@ -225,7 +226,7 @@ static int join_cluster(struct join *join)
 static int stay_in_cluster(struct join *join)
 {
 	const struct install *install = &join->install;
-	int rc = enrollment_client_init(&join->client, install->tls_dir, 0);
+	int rc = install_check_same(install, NULL) ?: enrollment_client_init(&join->client, install->tls_dir, 0);
 
 	if (rc == 0 && strcmp(join->client.fingerprint, join->token.fingerprint) != 0)
 		return weft_set_error(

@@ -119,7 +119,7 @@ static void report(const struct leave *leave, const char *name)
 	if (leave->install.json)
 		print_json_line(json_pack("{sssb}", "name", name, "revoked", !leave->is_forced));
 	else if (leave->is_forced)
-		printf("The files of %s are deleted. If its cluster still exists, run `weft leave %s` on a voter.\n",
+		printf("The files of %s are deleted. If its cluster has other hosts, run `weft leave %s` on a voter.\n",
 		       name, name);
 	else
 		printf("%s has left the cluster, and its certificate is revoked.\n", name);

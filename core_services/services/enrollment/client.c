@@ -129,9 +129,14 @@ static int connect_to(struct enrollment_attempt *attempt, const union ip_address
 		return getsockname(fd, &source->any, &(socklen_t){sizeof *source}) < 0
 			       ? file_error("connect to", attempt->server)
 			       : 0;
+	if (error == EINVAL && source->any.sa_family)
+		return weft_set_error(
+			WEFT_EINVAL,
+			"cannot connect to %s from this host's address: a loopback address reaches no other host",
+			attempt->server);
 	return weft_set_error(WEFT_EUNREACHABLE, "cannot connect to %s: %s; %s, or a firewall blocks TCP port %s",
 			      attempt->server, strerror(error),
-			      error == ECONNREFUSED ? "its weftd is not running or is not a voter"
+			      error == ECONNREFUSED ? "its weftd is not running, or is not a voter with the CA's key"
 						    : "the host is down or has no route",
 			      strrchr(attempt->server, ':') + 1);
 }

@@ -25,7 +25,9 @@ socklen_t weft__local_address(struct sockaddr_un *out, const char *dir, uint32_t
 
 /* Gives this user and then those allowed, each once, for free(3) even after an error. allowed may be NULL. -WEFT_ENOMEM. */
 int weft__local_users(const uint32_t *allowed, unsigned int allowed_count, uint32_t **uids, unsigned int *count);
-/* Adds those in $WEFT_ALLOWED_UIDS. -WEFT_EINVAL, -WEFT_ENOMEM. */
+/* `weft init` and `weft join` write the id of weftd's user there, so that other users' programs need no variable. */
+#define WEFT__WEFTD_UID_FILE "/etc/weft/weftd.uid"
+/* Adds those in $WEFT_ALLOWED_UIDS or, without that and $WEFT_RUNTIME_DIR, in that file. -WEFT_EINVAL, -WEFT_ENOMEM. */
 int weft__local_users_from_environment(uint32_t **uids, unsigned int *count);
 /* Who is at the other end, and whether that is one of these users. The uid is UINT32_MAX if it is unknown. */
 bool weft__local_peer(int fd, const uint32_t *uids, unsigned int count, struct ucred *peer);
