@@ -11,6 +11,8 @@
 #include <weft/log.h>
 #include <weft/os.h>
 
+#define POLL_SECONDS 5
+
 static _Atomic uint64_t stamp_read; /* relaxed: it guards no other data */
 
 /* 0: there is no such regular file. */
@@ -35,7 +37,7 @@ static void *run(void *file)
 	for (uint64_t told = atomic_load_explicit(&stamp_read, memory_order_relaxed);;) {
 		uint64_t stamp;
 
-		sleep(1);
+		sleep(POLL_SECONDS);
 		stamp = stamp_of(file);
 		if (stamp != told && stamp != atomic_load_explicit(&stamp_read, memory_order_relaxed))
 			weft_log(WEFT_LOG_INFO, "weftd", "settings file %s %s", (const char *)file,

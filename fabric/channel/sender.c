@@ -120,6 +120,7 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 		free(sender);
 		return rc;
 	}
+	sender->link->may_use_inbound |= full.addresses && full.inbound_incarnation;
 	weft_list_push_back(&endpoint->senders, &sender->in_endpoint);
 	*out = sender;
 	return 0;

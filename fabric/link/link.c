@@ -240,6 +240,44 @@ static void take_path(struct weft__link *link, struct weft_path *path, const str
 	weft__on_link_up(link);
 }
 
+static bool has_rx_lane(const struct weft__link *link)
+{
+	for (unsigned int id = 0; id < link->lanes.number_count; id++)
+		if (weft__rx_lane_at(link, id))
+			return true;
+	return false;
+}
+
+/*
+ * Both ends have connected to each other at once. With two links, no reply could carry an ACK. An end gives up its own
+ * path if its incarnation is higher, or if the peer has opened a lane on the other, and so keeps that. Returns the link that stays.
+ */
+static struct weft__link *claim_simultaneous(struct weft__link *link, const struct weft_path *path)
+{
+	if (link->peer_incarnation || !link->may_use_inbound ||
+	    link->context->node->incarnation == path->peer.incarnation)
+		return NULL;
+	WEFT__FOR_EACH_LINK(other, link->context, link->peer) {
+		if (other->state != WEFT__LINK_UP || other->path->port != path->port ||
+		    other->peer_incarnation != path->peer.incarnation || !weft__link_same_user(other, path) ||
+		    !link_serves(other, &(struct weft__selector){0}) || !weft_list_empty(&other->users.senders) ||
+		    (link->context->node->incarnation < path->peer.incarnation && !has_rx_lane(other)))
+			continue;
+		other->selector = link->selector;
+		return other;
+	}
+	return NULL;
+}
+
+/* The peer's connection was accepted before ours was begun: that one stays. The peer may have taken ours meanwhile. */
+static struct weft__link *find_duplicate(struct weft__link *link, const struct weft_path *path)
+{
+	struct weft__link *other = link->context->node->incarnation > path->peer.incarnation ? weft__link_up_like(link)
+											     : NULL;
+
+	return other && weft__link_same_user(other, path) ? other : claim_simultaneous(link, path);
+}
+
 void weft__link_path_up(void *port_user, struct weft_path *path, const struct weft_hello *theirs, void *request)
 {
 	struct weft__context *context = port_user;
@@ -278,9 +316,7 @@ void weft__link_path_up(void *port_user, struct weft_path *path, const struct we
 		path->port->driver->disconnect(path);
 		return;
 	}
-	/* The peer's connection was accepted before ours was begun: that one stays. The peer may have taken ours meanwhile. */
-	if (link && context->node->incarnation > path->peer.incarnation && (other = weft__link_up_like(link)) &&
-	    weft__link_same_user(other, path)) {
+	if (link && (other = find_duplicate(link, path))) {
 		weft__link_merge(link, other);
 		(void)weft__idle_say_close(path, 0);
 		path->port->driver->disconnect(path);

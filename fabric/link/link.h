@@ -131,6 +131,7 @@ struct weft__link {
 	uint8_t peer_role;
 	bool peer_reads_series : 1, peer_reads_trace : 1, peer_reads_tracestate : 1, peer_reads_deadlines : 1;
 	bool had_tolerant_lane : 1, had_other_lane : 1; /* see pending.h */
+	bool may_use_inbound : 1;                       /* a sender has set inbound_incarnation */
 	bool is_probe;                                  /* see standby_probe.h */
 	char peer[];                                    /* as senders name it: "NODE" or "NODE/WORKER" */
 };

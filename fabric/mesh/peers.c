@@ -199,6 +199,8 @@ static int open_sender(struct mesh_queue *queue)
 	/* One link for both directions saves a handshake, and lets replies carry the acknowledgements. */
 	if (mesh->rx && member.boot_id == mesh->overlay.sender_boot_id)
 		opts.inbound_incarnation = mesh->rx->peer_incarnation;
+	else /* the handshake tells the incarnation, if the member connects to us at the same time */
+		opts.inbound_incarnation = UINT64_MAX;
 	peer->addresses_hash = weft_hash_string(member.addresses);
 	return weft_sender_open(mesh->worker, mesh->channels[queue - peer->queues], name, &opts, &queue->sender);
 }

@@ -24,9 +24,11 @@
 #define JOINING_POLL_NS UINT64_C(50000000)
 #define POLL_MAX_NS UINT64_C(250000000)
 #define POLL_DIVISOR 8 /* of the time waited so far, which gives the time to the next poll */
-#define HEALTH_POLL_NS UINT64_C(500000000)
+#define HEALTH_POLL_NS UINT64_C(600000000)
+#define HEALTH_SLACK_NS UINT64_C(200000000) /* a check comes this much early, if the thread is awake anyway */
+#define CHECKS_PER_PROBE 4u                 /* while the data workers answer, since a probe wakes them */
 #define STUCK_UPDATES 25u /* of the runner, which are 100 to 250 ms apart; a pause of the whole process counts as one */
-#define STUCK_PROBES 10u  /* of a data worker, one with each check of health */
+#define STUCK_PROBES 8u   /* of a data worker, one with each check of health */
 #define SUBSCRIBERS_NS UINT64_C(5000000000) /* one may be stopped, or never catch up */
 
 #define DECLARE(name) extern const struct service_ops name##_service;
@@ -42,6 +44,8 @@ struct service_table {
 	struct weftd_service services[SERVICE_COUNT];
 	size_t init_count, open_count;
 	struct weft_timer readiness;
+	struct weft_sampler early_check;
+	unsigned int check_count;
 	uint64_t attached_ns;
 	const char *failure; /* why a service does not run on the current mesh, or NULL */
 
@@ -117,12 +121,14 @@ static void answer_probe(struct weft_worker *worker, const struct weft_message *
 /* False: one is stuck. A probe that finds the mailbox full counts as unanswered. */
 static bool probe_data_workers(struct service_table *table)
 {
-	bool do_all_answer = true;
+	bool is_due = table->check_count++ % CHECKS_PER_PROBE == 0, do_all_answer = true;
 
 	for (unsigned int i = 0; i < table->context->data_worker_count; i++) {
 		_Atomic unsigned int *unanswered = &table->unanswered_probes[i];
 		const struct weft_message probe = {.run = answer_probe, .with.pointers = {unanswered}};
 
+		if (!is_due && !atomic_load_explicit(unanswered, memory_order_relaxed))
+			continue;
 		do_all_answer &= atomic_fetch_add_explicit(unanswered, 1, memory_order_relaxed) < STUCK_PROBES;
 		(void)weft_worker_post(table->context->data_workers[i], &probe);
 	}
@@ -133,6 +139,16 @@ static void poll_health(struct weft_timer *timer, void *user)
 {
 	(void)timer;
 	report(user, probe_data_workers(user) ? find_fault(user) : "a data worker does not respond", HEALTH_POLL_NS);
+}
+
+/* Samplers wake nobody, so the check shares a wake-up with the failure detector. */
+static bool poll_health_early(void *user)
+{
+	struct service_table *table = user;
+
+	if (weft_worker_now(table->context->worker) + HEALTH_SLACK_NS >= table->readiness.deadline_ns)
+		poll_health(&table->readiness, table);
+	return false;
 }
 
 static void poll_readiness(struct weft_timer *timer, void *user)
@@ -160,6 +176,8 @@ static void poll_readiness(struct weft_timer *timer, void *user)
 		CALL(table, i, ready);
 	weft_timer_init(timer, poll_health, table);
 	poll_health(timer, table);
+	table->early_check = (struct weft_sampler){.sample = poll_health_early, .user = table};
+	weft_worker_add_sampler(table->context->worker, &table->early_check);
 }
 
 int service_table_open(struct service_table *table)
@@ -221,6 +239,7 @@ void service_table_hand_over(struct service_table *table)
 	bool is_complete = true;
 
 	weft_timer_cancel(worker, &table->readiness);
+	weft_worker_remove_sampler(worker, &table->early_check);
 	for (size_t i = SERVICE_COUNT; i-- > 0;) {
 		if (ops[i]->waits_for_subscribers && !deadline_ns)
 			deadline_ns = weft_worker_renew_now(worker) + SUBSCRIBERS_NS;

@@ -197,14 +197,16 @@ static bool attach(int index, uint64_t netns, int only_pid, struct metrics_segme
 	return true;
 }
 
-/* The daemon that comes first in the kernel's table reports the host's applications. */
-static bool reports_applications(int last_index, uint64_t netns)
+/* The daemon that comes first in the kernel's table reports the host's applications. Skips *first_index over foreign segments. */
+static bool reports_applications(int *first_index, int last_index, uint64_t netns)
 {
 	struct metrics_segment segment;
 
 	for (int i = 0; i <= last_index; i++) {
-		if (!attach(i, netns, 0, &segment))
+		if (!attach(i, netns, 0, &segment)) {
+			*first_index += i == *first_index;
 			continue;
+		}
 		shmdt(segment.header);
 		if (segment.is_daemon)
 			return segment.pid == getpid();
@@ -220,7 +222,7 @@ int weft_metrics_collect(struct weft_metrics *metrics, enum weft_metrics_scope s
 	struct weft_metrics_query full;
 	struct metrics_segment segment;
 	struct shm_info info;
-	int last_index, own = getpid(), rc = WEFT_OPTS_TAKE(weft_metrics_query, &full, query);
+	int first_index = 0, last_index, own = getpid(), rc = WEFT_OPTS_TAKE(weft_metrics_query, &full, query);
 
 	if (rc < 0)
 		return rc;
@@ -229,9 +231,9 @@ int weft_metrics_collect(struct weft_metrics *metrics, enum weft_metrics_scope s
 	last_index = shmctl(0, SHM_INFO, (struct shmid_ds *)(void *)&info);
 	if (last_index < 0)
 		return weft_set_error(WEFT_ENOSYS, "metrics need System V shared memory: shmctl: %m");
-	if (scope == WEFT_METRICS_MEMBER && !reports_applications(last_index, netns))
+	if (scope == WEFT_METRICS_MEMBER && !reports_applications(&first_index, last_index, netns))
 		scope = WEFT_METRICS_PROCESS;
-	for (int i = 0; rc == 0 && i <= last_index; i++) {
+	for (int i = first_index; rc == 0 && i <= last_index; i++) {
 		if (!attach(i, netns, scope == WEFT_METRICS_PROCESS ? own : 0, &segment))
 			continue;
 		if (scope != WEFT_METRICS_MEMBER || !segment.is_daemon || segment.pid == own)

@@ -170,6 +170,9 @@ static void set_tick(struct weft_control *control)
 
 	if (weft_timer_is_set(&control->tick) && (control->ticks_fast || !fast))
 		return;
+	/* The slow tick looks for a better member, and for a leader that can take over the session. */
+	if (!fast && *control->wanted && control->session.phase != SESSION_PUT_OFF)
+		return;
 	control->ticks_fast = fast;
 	weft_timer_set(control->worker, &control->tick,
 		       weft_worker_now(control->worker) + (fast ? FAST_TICK_NS : SLOW_TICK_NS));

@@ -16,7 +16,8 @@
 
 #define WRITING_NS UINT64_C(10000000) /* between checks while records are written, */
 #define PER_FILE_NS UINT64_C(100000)  /* and more for each segment, so that they take about 1 % of a core */
-#define IDLE_NS UINT64_C(1000000000)
+#define READ_NS UINT64_C(1000000000)  /* between checks that read records back */
+#define IDLE_NS UINT64_C(5000000000)  /* an idle check only reports early what the next write would find */
 
 static int lost(const struct verify *verify, const char *name, const char *how)
 {
@@ -167,7 +168,9 @@ uint64_t weft__verify_due_ns(const struct verify *verify, bool writes)
 {
 	if (verify->busy)
 		return UINT64_MAX;
-	return verify->began_ns + (writes ? WRITING_NS + PER_FILE_NS * verify->compaction->count : IDLE_NS);
+	if (writes)
+		return verify->began_ns + WRITING_NS + PER_FILE_NS * verify->compaction->count;
+	return verify->began_ns + (verify->error ? READ_NS : IDLE_NS);
 }
 
 static struct verify_open open_of(const struct segment *segment)
@@ -182,7 +185,7 @@ void weft__verify_start(struct verify *verify, const struct segment *current, co
 	verify->open[0] = open_of(current);
 	verify->open[1] = open_of(spare);
 	verify->checks_identity = verify->has_identity;
-	verify->reads = verify->error || now_ns >= verify->read_ns + IDLE_NS;
+	verify->reads = verify->error || now_ns >= verify->read_ns + READ_NS;
 	if (verify->reads)
 		verify->read_ns = now_ns;
 	verify->began_ns = now_ns;

@@ -7,6 +7,7 @@
 #include <sys/param.h>
 
 /* Behind a firewall the socket gets nothing, and a system call in each poll would slow the relayed paths. */
+#define TIMEOUTS_BEFORE_CHECK 3u
 #define IDLE_SOCKET_SKIPS 63u
 
 static uint64_t now_of(const struct weft__path *path)
@@ -155,9 +156,14 @@ void weft__migration_begin(struct weft__path *path)
 	start(path);
 }
 
+/*
+ * A peer that is descheduled misses a PTO or two, and a round of probes costs both hosts dozens of system calls. So a quiet path
+ * waits. With larger packets it cannot, or the MTU search would take a blocked route for a narrow one.
+ */
 void weft__migration_on_timeout(struct weft__path *path)
 {
-	if (path->migration.direct)
+	if (path->migration.direct &&
+	    (path->recovery.probes >= TIMEOUTS_BEFORE_CHECK || path->recovery.bytes_in_flight > WEFT__ALWAYS_FITS))
 		follow_prober(path, weft__prober_on_timeout(&path->migration.prober, now_of(path), timeout_of(path)));
 }
 
