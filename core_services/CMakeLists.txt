@@ -4,7 +4,7 @@ pkg_check_modules(CONTROL REQUIRED IMPORTED_TARGET GLOBAL libprotobuf-c liburing
 
 file(GLOB headers RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}/include/weft" CONFIGURE_DEPENDS include/weft/*.h)
 weft_layer(weft_core_services USES weft_fabric weft_drivers weft_numa weft_base HEADERS ${headers})
-target_link_libraries(weft_core_services PRIVATE weft_messages PkgConfig::CONTROL m)
+target_link_libraries(weft_core_services PRIVATE weft_progress weft_messages PkgConfig::CONTROL m)
 target_include_directories(weft_core_services PRIVATE store)
 foreach(part wire raft storage value view state config registry guard dispatch cluster mirror client runner)
   add_subdirectory(store/${part})

@@ -36,7 +36,7 @@ add_library(weft_test_services STATIC $<TARGET_OBJECTS:weft_core_services>)
 target_include_directories(weft_test_services INTERFACE "${PROJECT_SOURCE_DIR}/core_services/store"
                            "${PROJECT_SOURCE_DIR}/core_services/services"
                            "${PROJECT_SOURCE_DIR}/core_services/include")
-target_link_libraries(weft_test_services INTERFACE weft_messages m)
+target_link_libraries(weft_test_services INTERFACE weft_progress weft_messages m)
 set(WEFT_TEST_LAYERS_core_services ${WEFT_TEST_LAYERS_fabric} weft_test_services)
 function(weft_unit_test name layer)
   cmake_parse_arguments(arg "" "" "SOURCES;LABELS" ${ARGN})

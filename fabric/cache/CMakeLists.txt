@@ -8,4 +8,4 @@ add_library(weft_cache_objects OBJECT ${sources})
 target_sources(weft_cache_objects PUBLIC FILE_SET public_headers TYPE HEADERS
                BASE_DIRS "${PROJECT_SOURCE_DIR}/fabric/include" FILES ${headers})
 target_include_directories(weft_cache_objects PRIVATE "${CMAKE_CURRENT_SOURCE_DIR}")
-target_link_libraries(weft_cache_objects PUBLIC weft_fabric weft_drivers weft_numa weft_base PRIVATE PkgConfig::CRYPTO)
+target_link_libraries(weft_cache_objects PUBLIC weft_progress weft_fabric weft_drivers weft_numa weft_base PRIVATE PkgConfig::CRYPTO)

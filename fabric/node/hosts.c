@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Looks host names up with getaddrinfo, which cannot be interrupted: a lookup that is no longer wanted is left to its thread.
+ * The resolver's answers for a node's peers. A lookup that is no longer wanted is left to its thread.
  */
 #include "node/hosts.h"
 
 #include <ctype.h>
-#include <errno.h>
-#include <netdb.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +12,7 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 #include <weft/os.h>
+#include <weft_internal/resolver.h>
 
 #define FRESH_NS UINT64_C(1000000000)       /* an older answer is refreshed when it is needed */
 #define REFRESH_WAIT_NS UINT64_C(250000000) /* after this a slow name server is not waited for */
@@ -23,7 +21,7 @@
 #define THREADS_MAX 64
 
 struct lookup {
-	_Atomic bool is_released; /* by the thread or by the host; the second of them frees it */
+	struct weft__lookup_shared shared;
 	char name[WEFT_HOST_MAX + 1], why[WEFT_ERROR_BYTES];
 	struct weft__ips ips;
 	uint64_t ended_ns;
@@ -50,49 +48,30 @@ static void name_of(const char *address, char name[WEFT_HOST_MAX + 1])
 
 /* ---- one lookup ---- */
 
-static void add_family(const struct addrinfo *list, int family, struct weft__ips *ips)
+static void add_ip(const struct addrinfo *address, const char *ip, void *user)
 {
-	char ip[sizeof ips->texts[0] - 2];
+	struct weft__ips *ips = user;
 
-	for (; list && ips->count < WEFT__HOST_IPS_MAX; list = list->ai_next)
-		if (list->ai_family == family &&
-		    getnameinfo(list->ai_addr, list->ai_addrlen, ip, sizeof ip, NULL, 0, NI_NUMERICHOST) == 0)
-			snprintf(ips->texts[ips->count++], sizeof ips->texts[0], family == AF_INET ? "%s" : "[%s]", ip);
+	if (ips->count < WEFT__HOST_IPS_MAX && strlen(ip) < sizeof ips->texts[0] - 2)
+		snprintf(ips->texts[ips->count++], sizeof ips->texts[0], address->ai_family == AF_INET ? "%s" : "[%s]",
+			 ip);
 }
 
-/* IPv4 comes first whatever this machine prefers, so that a listener and its peers choose the same address. */
+/* out starts as zeros. */
 static int resolve(const char *name, struct weft__ips *out)
 {
-	struct addrinfo hints = {.ai_socktype = SOCK_DGRAM}, *list;
-	int status = getaddrinfo(name, NULL, &hints, &list);
+	int rc = weft__resolve(name, NULL, add_ip, out);
 
-	if (status != 0)
-		return weft_set_error(WEFT_EUNREACHABLE, "host \"%s\" cannot be resolved: %s", name,
-				      status == EAI_SYSTEM ? strerror(errno) : gai_strerror(status));
-	memset(out, 0, sizeof *out);
-	add_family(list, AF_INET, out);
-	add_family(list, AF_INET6, out);
-	freeaddrinfo(list);
-	return out->count ? 0 : weft_set_error(WEFT_EUNREACHABLE, "host \"%s\" has no IP address", name);
+	return rc < 0 || out->count ? rc : weft_set_error(WEFT_EUNREACHABLE, "host \"%s\" has no IP address", name);
 }
 
-static void release(struct lookup *lookup)
-{
-	/* pairs with itself on the other side, and with the acquire in collect */
-	if (atomic_exchange_explicit(&lookup->is_released, true, memory_order_acq_rel))
-		free(lookup);
-}
-
-static void *run_lookup(void *arg)
+static void run_lookup(void *arg)
 {
 	struct lookup *lookup = arg;
 
-	pthread_setname_np(pthread_self(), "weft-lookup");
 	if (resolve(lookup->name, &lookup->ips) < 0)
 		snprintf(lookup->why, sizeof lookup->why, "%s", weft_last_error());
 	lookup->ended_ns = now_ns();
-	release(lookup);
-	return NULL;
 }
 
 static void start_lookup(struct weft__host *host)
@@ -102,7 +81,8 @@ static void start_lookup(struct weft__host *host)
 	host->began_ns = now_ns();
 	if (lookup) {
 		memcpy(lookup->name, host->name, sizeof host->name);
-		if (weft_thread_start(run_lookup, lookup, 0, NULL) == 0) {
+		atomic_init(&lookup->shared.references, 1);
+		if (weft__lookup_start(&lookup->shared, run_lookup, lookup) == 0) {
 			host->lookup = lookup;
 			return;
 		}
@@ -127,8 +107,7 @@ static void collect(struct weft__host *host)
 {
 	struct lookup *lookup = host->lookup;
 
-	/* pairs with the exchange in release */
-	if (!lookup || !atomic_load_explicit(&lookup->is_released, memory_order_acquire))
+	if (!lookup || !weft__lookup_is_done(&lookup->shared))
 		return;
 	if (lookup->ips.count && (*host->why || memcmp(&host->ips, &lookup->ips, sizeof host->ips) != 0)) {
 		weft_log(host->has_warned ? WEFT_LOG_INFO : WEFT_LOG_DEBUG, "discovery", "resolved host %s address %s",
@@ -212,7 +191,7 @@ void weft__hosts_fini(struct weft__hosts *hosts)
 	for (struct weft__host *host; (host = hosts->first); free(host)) {
 		hosts->first = host->next;
 		if (host->lookup)
-			release(host->lookup);
+			weft__lookup_release(&host->lookup->shared);
 	}
 }
 

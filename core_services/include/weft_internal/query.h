@@ -38,15 +38,17 @@ struct query_kind {
 /* Borrows result. */
 typedef void query_done_fn(json_t *result, void *user);
 
-/* Thread: the runner, whose CPUs the background thread inherits. */
-int queries_open(struct queries **out);
+struct job_pool;
+
+/* Keeps jobs, a pool of one thread for the slow kinds. Thread: any. */
+int queries_open(struct job_pool *jobs, struct queries **out);
 /* Copies. Before the first queries_attach. */
 void queries_add_kind(struct queries *queries, const struct query_kind *kind);
 /* NULL: there is no such kind. */
 const struct query_kind *queries_find_kind(const struct queries *queries, const char *name);
 /* Runs queries on this mesh; NULL before it is closed, which ends those in progress. */
 void queries_attach(struct queries *queries, struct weft_worker *worker, struct weft_mesh *mesh, const char *name);
-/* Waits for a slow answer in progress. Accepts NULL. */
+/* After the pool has completed its jobs. Accepts NULL. */
 void queries_close(struct queries **queries);
 
 /*

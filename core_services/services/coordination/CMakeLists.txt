@@ -4,7 +4,7 @@
 file(GLOB_RECURSE sources CONFIGURE_DEPENDS *.c ../crdt/*.c ../supervisor/*.c)
 list(FILTER sources EXCLUDE REGEX "/daemon/[^/]*$")
 add_library(weft_coordination_objects OBJECT ${sources} ../../store/storage/directory.c ../../store/storage/file.c ../../store/storage/format.c
-            ../../store/storage/append_log.c ../../store/storage/jobs.c ../adaptive/model/rollout_codec.c ../../store/client/daemon_client.c)
+            ../../store/storage/append_log.c ../adaptive/model/rollout_codec.c ../../store/client/daemon_client.c)
 target_include_directories(weft_coordination_objects PRIVATE .. ../../store ../../include)
 target_link_libraries(weft_coordination_objects PRIVATE weft_telemetry weft_control weft_fabric weft_drivers weft_numa weft_base
                       PkgConfig::TELEMETRY Threads::Threads m)

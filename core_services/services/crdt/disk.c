@@ -3,7 +3,6 @@
 
 #include "crdt/file.h"
 #include "storage/append_log.h"
-#include "storage/jobs.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,6 +15,7 @@
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft/problem.h>
+#include <weft_internal/job_pool.h>
 
 #define FILE_NAME "replicated-data"
 #define DAMAGED_NAME FILE_NAME ".damaged"
@@ -27,7 +27,7 @@ struct crdt_disk {
 	struct weft_worker *worker;
 	void (*on_progress)(void *user); /* gets the replica's user */
 	struct directory dir;
-	struct jobs jobs;
+	struct job_pool jobs;
 	struct weft_fd_watch completions;
 	struct weft_timer timer;
 	struct crdt_frame queued;
@@ -37,7 +37,7 @@ struct crdt_disk {
 	char error[384]; /* of the last write */
 
 	/* The thread's while is_writing. */
-	struct job job;
+	struct pool_job job;
 	struct crdt_frame writing;
 	struct append_log log;
 };
@@ -49,7 +49,7 @@ static const char signature[] = "WFRD\x97\xdc\xd0\x44\2\0\0\0\x18\0\0\0APPENDED"
 /* ---- on the thread ---- */
 
 /* In several blocks, so that damage costs only some of the records. */
-static int append(struct job *job)
+static int append(struct pool_job *job)
 {
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
 	const struct crdt_frame *frame = &disk->writing;
@@ -63,7 +63,7 @@ static int append(struct job *job)
 	return rc ?: weft__append_log_commit(&disk->log, true);
 }
 
-static int replace(struct job *job)
+static int replace(struct pool_job *job)
 {
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
 	int rc;
@@ -83,20 +83,21 @@ static void clear(struct crdt_frame *frame)
 	*frame = (struct crdt_frame){0};
 }
 
-static void on_written(struct job *job, int rc)
+static void on_written(struct pool_job *job, int rc)
 {
 	struct crdt_disk *disk = WEFT_CONTAINER_OF(job, struct crdt_disk, job);
+	bool was_failing = *disk->error;
 
+	snprintf(disk->error, sizeof disk->error, "%s", rc < 0 ? weft_last_error() : "");
 	if (rc < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "state", "file", WEFT_NEVER, "cannot be written: %s",
-				   job->why);
-	else if (*disk->error)
+				   disk->error);
+	else if (was_failing)
 		weft_problem_clear("state", "file");
-	if (rc < 0 && !*disk->error)
-		weft_log(WEFT_LOG_ERROR, "state", "replicated data is only in memory: %s", job->why);
-	else if (rc == 0 && *disk->error)
+	if (rc < 0 && !was_failing)
+		weft_log(WEFT_LOG_ERROR, "state", "replicated data is only in memory: %s", disk->error);
+	else if (rc == 0 && was_failing)
 		weft_log(WEFT_LOG_INFO, "state", "replicated data is on disk again");
-	snprintf(disk->error, sizeof disk->error, "%s", rc < 0 ? job->why : "");
 	if (rc < 0)
 		disk->limit_bytes = 0; /* after a failed fsync, the file's content is unknown */
 	else
@@ -126,7 +127,7 @@ static void start_write(struct weft_timer *timer, void *user)
 	disk->queued = (struct crdt_frame){0};
 	disk->writing_changes = store->changes;
 	disk->is_writing = true;
-	weft__jobs_add(&disk->jobs, &disk->job, is_snapshot ? replace : append, on_written);
+	weft__job_pool_add(&disk->jobs, &disk->job, is_snapshot ? replace : append, on_written);
 }
 
 void weft__crdt_disk_add(struct crdt_disk *disk, const struct crdt_record *record)
@@ -141,7 +142,7 @@ static void reap(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	(void)events;
 	eventfd_read(watch->fd, &(eventfd_t){0});
-	weft__jobs_reap(&((struct crdt_disk *)user)->jobs);
+	weft__job_pool_reap(&((struct crdt_disk *)user)->jobs);
 }
 
 static void await_write(struct crdt_disk *disk)
@@ -244,7 +245,7 @@ int weft__crdt_disk_open(const char *dir, struct crdt_replica *replica, struct w
 	rc = weft__directory_open(&disk->dir, dir) ?: load(disk);
 	if (rc == 0 && (disk->completions.fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)) < 0)
 		rc = weft_set_error(weft_error_from_errno(errno), "no descriptor for replicated data: eventfd: %m");
-	rc = rc ?: weft__jobs_start(&disk->jobs, "weft-state", disk->completions.fd) ?: weft_worker_add_fd(worker, &disk->completions);
+	rc = rc ?: weft__job_pool_start(&disk->jobs, "weft-state", disk->completions.fd) ?: weft_worker_add_fd(worker, &disk->completions);
 	disk->is_watching = rc == 0;
 	if (rc < 0)
 		weft__crdt_disk_close(&disk);
@@ -266,7 +267,7 @@ void weft__crdt_disk_close(struct crdt_disk **disk_ptr)
 		weft__crdt_disk_flush(disk);
 		weft_worker_remove_fd(disk->worker, &disk->completions);
 	}
-	weft__jobs_stop(&disk->jobs);
+	weft__job_pool_fini(&disk->jobs);
 	weft_timer_cancel(disk->worker, &disk->timer);
 	if (disk->completions.fd >= 0)
 		close(disk->completions.fd);

@@ -8,7 +8,6 @@
 #include "discovery/dns_answer.h"
 
 #include <errno.h>
-#include <netdb.h>
 #include <poll.h>
 #include <resolv.h>
 #include <stdio.h>
@@ -18,8 +17,10 @@
 #include <sys/param.h>
 #include <unistd.h>
 #include <weft/os.h>
+#include <weft_internal/resolver.h>
 
 struct weft__lookup {
+	struct weft__lookup_shared shared;
 	char server[WEFT__SEED_MAX + 1], prefix[WEFT__SEED_MAX + 2];
 	uint64_t configuration; /* the stamp of the resolver's files when it began */
 	int done_fd;
@@ -77,22 +78,14 @@ static int query(struct task *task, int type, weft__dns_record_fn *on_record)
 	return 0;
 }
 
-static int get_addresses(const char *host, const char *port, struct addrinfo **out)
+static void on_resolved(const struct addrinfo *address, const char *ip, void *task)
 {
-	struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICSERV};
-	int status = getaddrinfo(host, port, &hints, out);
-
-	if (status == 0)
-		return 0;
-	return weft_set_error(WEFT_EUNREACHABLE, "host \"%.255s\" cannot be resolved: %s", host,
-			      status == EAI_SYSTEM ? strerror(errno) : gai_strerror(status));
+	(void)address;
+	on_address(task, ip, 0);
 }
 
 static int find_addresses(struct task *task)
 {
-	struct addrinfo *list;
-	char ip[NI_MAXHOST];
-
 	/* getaddrinfo might hand the question to a caching daemon, which would ask its own servers. */
 	if (*task->lookup->server) {
 		(void)query(task, ns_t_a, on_address);
@@ -101,13 +94,16 @@ static int find_addresses(struct task *task)
 			return 0;
 	}
 	task->ttl_s = 0; /* getaddrinfo does not tell */
-	if (get_addresses(task->name, NULL, &list) < 0)
-		return -WEFT_EUNREACHABLE;
-	for (const struct addrinfo *at = list; at; at = at->ai_next)
-		if (getnameinfo(at->ai_addr, at->ai_addrlen, ip, sizeof ip, NULL, 0, NI_NUMERICHOST) == 0)
-			on_address(task, ip, 0);
-	freeaddrinfo(list);
-	return 0;
+	return weft__resolve(task->name, NULL, on_resolved, task);
+}
+
+static void keep_first(const struct addrinfo *address, const char *ip, void *user)
+{
+	struct sockaddr_in6 *first = user;
+
+	(void)ip;
+	if (!first->sin6_family)
+		memcpy(first, address->ai_addr, MIN(address->ai_addrlen, sizeof *first));
 }
 
 /* Makes it this thread's only name server. glibc keeps IPv6 servers in an extension, which it frees with the thread. */
@@ -116,28 +112,26 @@ static int use_server(const char *server)
 	char host[WEFT__SEED_MAX + 1];
 	const char *port = strrchr(server, ':');
 	int bracket = *server == '[';
-	struct sockaddr_in6 *v6;
-	struct addrinfo *list;
+	struct sockaddr_in6 *address = calloc(1, sizeof *address);
 
+	if (!address)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a name server");
 	snprintf(host, sizeof host, "%.*s", (int)(port - server) - 2 * bracket, server + bracket);
-	if (get_addresses(host, port + 1, &list) < 0)
+	if (weft__resolve(host, port + 1, keep_first, address) < 0) {
+		free(address);
 		return -WEFT_EUNREACHABLE;
-	v6 = calloc(1, sizeof *v6);
-	if (v6) {
-		for (int i = 0; i < MAXNS; i++) {
-			free(_res._u._ext.nsaddrs[i]);
-			_res._u._ext.nsaddrs[i] = NULL;
-		}
-		memcpy(v6, list->ai_addr, MIN(list->ai_addrlen, sizeof *v6));
-		memset(&_res.nsaddr_list[0], 0, sizeof _res.nsaddr_list[0]);
-		if (list->ai_family == AF_INET)
-			memcpy(&_res.nsaddr_list[0], v6, sizeof _res.nsaddr_list[0]);
-		_res._u._ext.nsaddrs[0] = v6;
-		_res._u._ext.nscount = 0;
-		_res.nscount = 1;
 	}
-	freeaddrinfo(list);
-	return v6 ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for a name server");
+	for (int i = 0; i < MAXNS; i++) {
+		free(_res._u._ext.nsaddrs[i]);
+		_res._u._ext.nsaddrs[i] = NULL;
+	}
+	memset(&_res.nsaddr_list[0], 0, sizeof _res.nsaddr_list[0]);
+	if (address->sin6_family == AF_INET)
+		memcpy(&_res.nsaddr_list[0], address, sizeof _res.nsaddr_list[0]);
+	_res._u._ext.nsaddrs[0] = address;
+	_res._u._ext.nscount = 0;
+	_res.nscount = 1;
+	return 0;
 }
 
 static int resolve(struct task *task)
@@ -154,16 +148,12 @@ static int resolve(struct task *task)
 
 /* ---- threads ---- */
 
-static void unlock_or_free(struct weft__lookup *lookup)
+static void fini_lookup(struct weft__lookup_shared *shared)
 {
-	bool is_unused = lookup->is_abandoned && !lookup->running;
+	struct weft__lookup *lookup = WEFT_CONTAINER_OF(shared, struct weft__lookup, shared);
 
-	pthread_mutex_unlock(&lookup->lock);
-	if (!is_unused)
-		return;
 	close(lookup->done_fd);
 	pthread_mutex_destroy(&lookup->lock);
-	free(lookup);
 }
 
 /* Under the lock. */
@@ -176,18 +166,15 @@ static void count_end(struct weft__lookup *lookup, int rc, uint32_t ttl_s)
 		eventfd_write(lookup->done_fd, 1);
 }
 
-static void *run_task(void *arg)
+static void run_task(void *arg)
 {
 	struct task *task = arg;
-	int rc;
+	int rc = resolve(task);
 
-	pthread_setname_np(pthread_self(), "weft-lookup");
-	rc = resolve(task);
 	pthread_mutex_lock(&task->lookup->lock);
 	count_end(task->lookup, rc, task->ttl_s);
-	unlock_or_free(task->lookup);
+	pthread_mutex_unlock(&task->lookup->lock);
 	free(task);
-	return NULL;
 }
 
 static int start_thread(const struct task *model, const char *name)
@@ -199,7 +186,7 @@ static int start_thread(const struct task *model, const char *name)
 		return weft_set_error(WEFT_ENOMEM, "no memory to look up \"%.255s\"", name);
 	*task = *model;
 	snprintf(task->name, sizeof task->name, "%s", name);
-	rc = weft_thread_start(run_task, task, 0, NULL);
+	rc = weft__lookup_start(&task->lookup->shared, run_task, task);
 	if (rc < 0)
 		free(task);
 	return rc;
@@ -236,6 +223,7 @@ static struct weft__lookup *begin(const struct weft__question *question)
 		free(lookup);
 		return NULL;
 	}
+	lookup->shared = (struct weft__lookup_shared){1, fini_lookup};
 	pthread_mutex_init(&lookup->lock, NULL);
 	lookup->configuration = configuration_stamp();
 	lookup->seeds.ttl_ns = UINT64_MAX;
@@ -253,7 +241,8 @@ void weft__lookup_abandon(struct weft__lookup **pending)
 		return;
 	pthread_mutex_lock(&(*pending)->lock);
 	(*pending)->is_abandoned = true;
-	unlock_or_free(*pending);
+	pthread_mutex_unlock(&(*pending)->lock);
+	weft__lookup_release(&(*pending)->shared);
 	*pending = NULL;
 }
 

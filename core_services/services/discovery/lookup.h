@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Name lookups by libc. They may take minutes and cannot be interrupted, so they run on threads that nobody has to wait for.
+ * Looks seeds up by their A, AAAA or SRV records, on the resolver's threads.
  */
 #ifndef DISCOVERY_LOOKUP_H
 #define DISCOVERY_LOOKUP_H

@@ -5,9 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <sched.h>
-#include <semaphore.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -16,6 +13,7 @@
 #include <weft/log.h>
 #include <weft/os.h>
 #include <weft/problem.h>
+#include <weft_internal/job_pool.h>
 
 #define RETRY_NS (1000 * EVENTS_MS)
 
@@ -31,13 +29,11 @@ struct event_disk {
 	void (*on_progress)(void *user);
 	void *user;
 	struct directory dir;
-	pthread_t thread;
-	sem_t wake; /* hands files and result to the thread, which hands them back by `done` */
-	struct weft_work_item done;
-	struct class_files files[EVENT_CLASSES];
-	char result[256], error[256]; /* why the thread's write failed, and the last one that is done; or "" */
-	bool is_writing;
-	_Atomic bool is_closing;
+	struct job_pool writer;
+	struct pool_job job;
+	struct class_files files[EVENT_CLASSES]; /* the job's while is_writing */
+	char error[256];                         /* why the last write failed, or "" */
+	bool is_writing, is_closing;
 	struct weft_timer retry;
 	uint64_t copied, written; /* positions */
 };
@@ -56,23 +52,12 @@ static int write_frames(struct event_disk *disk)
 	return 0;
 }
 
-static void *run_writer(void *argument)
+static int write_step(struct pool_job *job)
 {
-	struct event_disk *disk = argument;
-	cpu_set_t cpus;
-
-	pthread_setname_np(pthread_self(), "weft-events");
-	if (sched_getaffinity(getpid(), sizeof cpus, &cpus) == 0) /* the main thread's, not the worker's */
-		sched_setaffinity(0, sizeof cpus, &cpus);
-	for (;;) {
-		while (sem_wait(&disk->wake) < 0)
-			continue;
-		if (atomic_load_explicit(&disk->is_closing, memory_order_relaxed))
-			return NULL;
-		snprintf(disk->result, sizeof disk->result, "%s", write_frames(disk) < 0 ? weft_last_error() : "");
-		weft_work_post(disk->worker, &disk->done, 1);
-	}
+	return write_frames(WEFT_CONTAINER_OF(job, struct event_disk, job));
 }
+
+static job_done_fn on_done;
 
 /* False: there is nothing to write. */
 static bool copy_frames(struct event_disk *disk)
@@ -100,7 +85,7 @@ void weft__event_disk_write(struct event_disk *disk)
 		return;
 	disk->is_writing = copy_frames(disk);
 	if (disk->is_writing)
-		sem_post(&disk->wake);
+		weft__job_pool_add(&disk->writer, &disk->job, write_step, on_done);
 	else
 		disk->written = disk->copied;
 }
@@ -126,13 +111,16 @@ static void set_error(struct event_disk *disk, const char *error)
 	snprintf(disk->error, sizeof disk->error, "%s", error);
 }
 
-static void on_done(struct weft_work_item *item, unsigned int events)
+static void on_done(struct pool_job *job, int status)
 {
-	struct event_disk *disk = WEFT_CONTAINER_OF(item, struct event_disk, done);
+	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, job);
+	char error[sizeof disk->error];
 
-	(void)events;
+	if (disk->is_closing)
+		return;
 	disk->is_writing = false;
-	set_error(disk, disk->result);
+	snprintf(error, sizeof error, "%s", status < 0 ? weft_last_error() : "");
+	set_error(disk, error);
 	if (*disk->error)
 		weft_timer_set(disk->worker, &disk->retry, weft_worker_now(disk->worker) + RETRY_NS);
 	else
@@ -181,7 +169,6 @@ static void free_disk(struct event_disk *disk)
 		free(disk->files[i].frame);
 	}
 	weft__directory_close(&disk->dir);
-	sem_destroy(&disk->wake);
 	free(disk);
 }
 
@@ -197,18 +184,18 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 				    .worker = worker,
 				    .on_progress = on_progress,
 				    .user = user,
-				    .dir = {.fd = -1, .lock_fd = -1},
-				    .done.run = on_done};
+				    .dir = {.fd = -1, .lock_fd = -1}};
 	for (int i = 0; i < EVENT_CLASSES; i++)
 		disk->files[i].file = weft__event_file(&disk->dir, i, &store->rings[i]);
-	sem_init(&disk->wake, 0, 0);
 	weft_timer_init(&disk->retry, on_retry, disk);
-	rc = load(disk, dir) ?: weft_thread_start(run_writer, disk, 0, &disk->thread);
-	if (rc < 0)
+	rc = load(disk, dir);
+	if (rc < 0) {
 		free_disk(disk);
-	else
-		*out = disk;
-	return rc;
+		return rc;
+	}
+	weft__job_pool_init(&disk->writer, "weft-events", worker, NULL, 1);
+	*out = disk;
+	return 0;
 }
 
 void weft__event_disk_close(struct event_disk **disk_ptr)
@@ -218,10 +205,8 @@ void weft__event_disk_close(struct event_disk **disk_ptr)
 
 	if (!disk)
 		return;
-	atomic_store_explicit(&disk->is_closing, true, memory_order_relaxed);
-	sem_post(&disk->wake);
-	pthread_join(disk->thread, NULL);
-	weft_work_cancel(disk->worker, &disk->done);
+	disk->is_closing = true;
+	weft__job_pool_fini(&disk->writer);
 	weft_timer_cancel(disk->worker, &disk->retry);
 	while (rc == 0 && copy_frames(disk))
 		rc = write_frames(disk);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What queries run on: the mesh, with a queue for what its window has no room for, and a thread for slow answers.
+ * What queries run on: the mesh, with a queue for what its window has no room for, and the job pool for slow answers.
  */
 #include "queries/query_private.h"
 
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/assert.h>
-#include <weft/os.h>
+#include <weft_internal/job_pool.h>
 
 #define FRAGMENT_BYTES (WEFT_OVERLAY_MESSAGE_MAX - QUERY_HEADER_BYTES)
 #define OUTBOX_MAX_BYTES (64u << 20)
@@ -22,7 +22,8 @@ struct query_outgoing {
 };
 
 struct query_job {
-	struct weft_list link;
+	struct pool_job base;
+	struct queries *queries;
 	const struct query_kind *kind;
 	uint64_t tag;
 	json_t *request, *answer;
@@ -103,70 +104,40 @@ bool query_send(struct queries *queries, uint64_t member, enum query_message typ
 
 /* ---- slow answers ---- */
 
-static void *run_jobs(void *argument)
+static int run_job(struct pool_job *base)
 {
-	struct queries *queries = argument;
+	struct query_job *job = WEFT_CONTAINER_OF(base, struct query_job, base);
 
-	pthread_mutex_lock(&queries->background.lock);
-	while (!queries->background.is_closing) {
-		struct query_job *job;
-
-		if (weft_list_empty(&queries->background.waiting)) {
-			pthread_cond_wait(&queries->background.wake, &queries->background.lock);
-			continue;
-		}
-		job = WEFT_CONTAINER_OF(weft_list_pop_front(&queries->background.waiting), struct query_job, link);
-		pthread_mutex_unlock(&queries->background.lock);
-		job->answer = job->parts ? job->kind->merge(job->request, job->parts, job->kind->user)
-					 : job->kind->answer(job->request, job->kind->user);
-		pthread_mutex_lock(&queries->background.lock);
-		weft_list_push_back(&queries->background.finished, &job->link);
-		weft_work_post(queries->worker, &queries->background.collect, 1);
-	}
-	pthread_mutex_unlock(&queries->background.lock);
-	return NULL;
+	job->answer = job->parts ? job->kind->merge(job->request, job->parts, job->kind->user)
+				 : job->kind->answer(job->request, job->kind->user);
+	return 0;
 }
 
-static void end_jobs(struct queries *queries, struct weft_list *jobs)
+static void end_job(struct pool_job *base, int status)
 {
-	pthread_mutex_lock(&queries->background.lock);
-	WEFT_LIST_FOR_EACH(at, jobs) {
-		struct query_job *job = WEFT_CONTAINER_OF(at, struct query_job, link);
+	struct query_job *job = WEFT_CONTAINER_OF(base, struct query_job, base);
 
-		WEFT_ASSERT(queries->background.job_count > 0);
-		query_on_own_answer(queries, job->tag, job->answer);
-		queries->background.job_count--;
-		json_decref(job->request);
-		json_decref(job->parts);
-		free(job);
-	}
-	weft_list_init(jobs);
-	pthread_mutex_unlock(&queries->background.lock);
-}
-
-static void collect_jobs(struct weft_work_item *item, unsigned int events)
-{
-	struct queries *queries = WEFT_CONTAINER_OF(item, struct queries, background.collect);
-
-	(void)events;
-	end_jobs(queries, &queries->background.finished);
+	(void)status; /* a job that has not run has no answer */
+	WEFT_ASSERT(job->queries->job_count > 0);
+	job->queries->job_count--;
+	query_on_own_answer(job->queries, job->tag, job->answer);
+	json_decref(job->request);
+	json_decref(job->parts);
+	free(job);
 }
 
 static struct query_job *new_job(const struct queries *queries, const struct query_kind *kind)
 {
-	return kind->is_slow && queries->background.job_count < QUERIES_MAX ? malloc(sizeof(struct query_job)) : NULL;
+	return kind->is_slow && queries->job_count < QUERIES_MAX ? malloc(sizeof(struct query_job)) : NULL;
 }
 
 static void submit(struct queries *queries, struct query_job *job)
 {
-	queries->background.job_count++;
-	pthread_mutex_lock(&queries->background.lock);
-	if (job->parts) /* its deadline may have come already */
-		weft_list_push_front(&queries->background.waiting, &job->link);
-	else
-		weft_list_push_back(&queries->background.waiting, &job->link);
-	pthread_cond_signal(&queries->background.wake);
-	pthread_mutex_unlock(&queries->background.lock);
+	queries->job_count++;
+	job->queries = queries;
+	/* The deadline of a merge may have come already. */
+	job->base = (struct pool_job){.step = run_job, .done = end_job, .is_urgent = job->parts != NULL};
+	weft__job_pool_submit(queries->jobs, &job->base);
 }
 
 void query_ask_self(struct queries *queries, const struct query_kind *kind, const json_t *request, uint64_t tag)
@@ -197,26 +168,17 @@ bool query_merge_later(struct queries *queries, const struct query_kind *kind, c
 
 /* ---- opening and closing ---- */
 
-int queries_open(struct queries **out)
+int queries_open(struct job_pool *jobs, struct queries **out)
 {
 	struct queries *queries = malloc(sizeof *queries);
-	int rc;
 
 	if (!queries)
 		return weft_set_error(WEFT_ENOMEM, "no memory for queries");
-	*queries = (struct queries){.background = {.lock = PTHREAD_MUTEX_INITIALIZER,
-						   .wake = PTHREAD_COND_INITIALIZER,
-						   .collect.run = collect_jobs}};
+	*queries = (struct queries){.jobs = jobs};
 	weft_list_init(&queries->running);
 	weft_list_init(&queries->outbox);
-	weft_list_init(&queries->background.waiting);
-	weft_list_init(&queries->background.finished);
-	rc = weft_thread_start(run_jobs, queries, 0, &queries->background.thread);
-	if (rc < 0)
-		free(queries);
-	else
-		*out = queries;
-	return rc;
+	*out = queries;
+	return 0;
 }
 
 void queries_add_kind(struct queries *queries, const struct query_kind *kind)
@@ -247,8 +209,7 @@ void queries_attach(struct queries *queries, struct weft_worker *worker, struct 
 	queries->mesh = mesh;
 	if (!mesh)
 		return;
-	if (!queries->worker) /* once: the background thread reads it */
-		queries->worker = worker;
+	queries->worker = worker;
 	queries->self = weft_overlay_id(name);
 	(void)weft_mesh_serve(mesh, WEFT__MESH_QUERIES, &service); /* free in a new mesh */
 }
@@ -259,17 +220,7 @@ void queries_close(struct queries **queries_ptr)
 
 	if (!queries)
 		return;
-	WEFT_ASSERT(!queries->mesh);
-	pthread_mutex_lock(&queries->background.lock);
-	queries->background.is_closing = true;
-	pthread_cond_signal(&queries->background.wake);
-	pthread_mutex_unlock(&queries->background.lock);
-	pthread_join(queries->background.thread, NULL);
-	if (queries->worker)
-		weft_work_cancel(queries->worker, &queries->background.collect);
-	end_jobs(queries, &queries->background.waiting);
-	end_jobs(queries, &queries->background.finished);
-	WEFT_ASSERT(queries->background.job_count == 0 && queries->outbox_bytes == 0);
+	WEFT_ASSERT(!queries->mesh && queries->job_count == 0 && queries->outbox_bytes == 0);
 	free(queries);
 	*queries_ptr = NULL;
 }

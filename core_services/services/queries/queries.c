@@ -19,7 +19,7 @@ static int init_queries(struct weftd_service *service)
 	const struct service_config *config = context->config;
 	struct query_kinds *kinds = service->state;
 	const char *name = weft_node_name(context->node);
-	int rc = queries_open(&context->queries) ?: metrics_query_add(context->queries, name);
+	int rc = queries_open(context->jobs, &context->queries) ?: metrics_query_add(context->queries, name);
 
 	if (rc < 0) {
 		queries_close(&context->queries);

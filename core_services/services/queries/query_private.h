@@ -30,16 +30,8 @@ struct queries {
 	struct weft_list running, outbox;
 	unsigned int running_count;
 	size_t outbox_bytes;
-
-	struct {
-		pthread_t thread;
-		pthread_mutex_t lock; /* for the lists and is_closing */
-		pthread_cond_t wake;
-		struct weft_list waiting, finished;
-		bool is_closing;
-		struct weft_work_item collect;
-		unsigned int job_count;
-	} background;
+	struct job_pool *jobs;
+	unsigned int job_count;
 };
 
 /* query.c */

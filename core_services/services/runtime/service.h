@@ -34,6 +34,8 @@ struct service_context {
 
 	/* The overlay thread's. */
 	struct weft_worker *worker;
+	/* One thread for what would block this one. Submit from open on; all jobs have completed before the first close. */
+	struct job_pool *jobs;
 	struct weft_mesh *mesh; /* from attach to detach */
 	json_t *raft_members;   /* "addresses" and "has_overlay" by name; NULL until they are known */
 };

@@ -7,6 +7,7 @@
 #include <weft/assert.h>
 #include <weft/log.h>
 #include <weft/problem.h>
+#include <weft_internal/job_pool.h>
 
 /* They start in this order and stop in reverse, so each may use those before it. */
 #define SERVICES(X)   \
@@ -43,6 +44,7 @@ struct service_table {
 	struct service_context *context;
 	struct weftd_service services[SERVICE_COUNT];
 	size_t init_count, open_count;
+	struct job_pool jobs;
 	struct weft_timer readiness;
 	struct weft_sampler early_check;
 	unsigned int check_count;
@@ -183,6 +185,7 @@ static void poll_readiness(struct weft_timer *timer, void *user)
 int service_table_open(struct service_table *table)
 {
 	WEFT_ASSERT(table->init_count == SERVICE_COUNT && table->open_count == 0);
+	weft__job_pool_init(&table->jobs, "weft-services", table->context->worker, NULL, 1);
 	for (size_t i = 0; i < SERVICE_COUNT; table->open_count = ++i) {
 		int rc = ops[i]->open ? ops[i]->open(&table->services[i]) : 0;
 
@@ -262,6 +265,7 @@ void service_table_detach(struct service_table *table)
 void service_table_close(struct service_table *table)
 {
 	WEFT_ASSERT(!table->context->mesh && !weft_timer_is_set(&table->readiness));
+	weft__job_pool_fini(&table->jobs);
 	while (table->open_count) {
 		size_t i = --table->open_count;
 
@@ -278,6 +282,7 @@ int service_table_init(struct service_context *context, struct service_table **o
 	if (!table)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the services");
 	table->context = context;
+	context->jobs = &table->jobs;
 	atomic_init(&table->unready_reason, service_joining);
 	weft_timer_init(&table->readiness, poll_readiness, table);
 	for (size_t i = 0; i < SERVICE_COUNT; table->init_count = ++i) {

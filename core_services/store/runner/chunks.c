@@ -51,8 +51,8 @@ static void send_chunk(struct replica *replica, const struct chunk *chunk)
 
 	if (chunk->snapshot_index != weft__storage_snapshot(replica->storage)->index)
 		return;
-	if (chunk->fetch.job.rc < 0)
-		weft__snapshots_unreadable(replica, chunk->fetch.job.why);
+	if (chunk->fetch.rc < 0)
+		weft__snapshots_unreadable(replica, chunk->fetch.why);
 	else if (peer)
 		weft__peer_send(peer, PEER_SNAPSHOT, chunk->message, chunk->len_bytes);
 }

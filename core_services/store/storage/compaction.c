@@ -60,7 +60,7 @@ void weft__compaction_release(struct compaction *compaction, const struct record
 	compaction->needed.snapshot = record->snapshot_number;
 }
 
-static int sweep(struct job *job)
+static int sweep(struct pool_job *job)
 {
 	struct compaction *compaction = WEFT_CONTAINER_OF(job, struct compaction, job);
 
@@ -71,7 +71,7 @@ static int sweep(struct job *job)
 	return 0;
 }
 
-static void swept(struct job *job, int rc)
+static void swept(struct pool_job *job, int rc)
 {
 	struct compaction *compaction = WEFT_CONTAINER_OF(job, struct compaction, job);
 
@@ -80,11 +80,11 @@ static void swept(struct job *job, int rc)
 	compaction->sweeping = false;
 }
 
-void weft__compaction_sweep(struct compaction *compaction, struct jobs *jobs)
+void weft__compaction_sweep(struct compaction *compaction, struct job_pool *jobs)
 {
 	if (compaction->sweeping || memcmp(&compaction->needed, &compaction->swept, sizeof compaction->swept) == 0)
 		return;
 	compaction->swept = compaction->needed;
 	compaction->sweeping = true;
-	weft__jobs_add(jobs, &compaction->job, sweep, swept);
+	weft__job_pool_add(jobs, &compaction->job, sweep, swept);
 }

@@ -7,7 +7,8 @@
 
 #include "storage/directory.h"
 #include "storage/format.h"
-#include "storage/jobs.h"
+
+#include <weft_internal/job_pool.h>
 
 struct record_place {
 	uint64_t sequence, offset_bytes;
@@ -30,7 +31,7 @@ struct compaction {
 	struct {
 		uint64_t segment, snapshot;
 	} needed, swept;
-	struct job job;
+	struct pool_job job;
 	bool sweeping;
 	uint64_t free_bytes, found_free_bytes; /* of the file system: as last seen, and by the job */
 };
@@ -43,6 +44,6 @@ void weft__compaction_note(struct compaction *compaction, const struct record_he
 uint64_t weft__compaction_oldest(const struct compaction *compaction, uint64_t snapshot_index);
 /* A record that has been noted is durable: what it does not need may go. */
 void weft__compaction_release(struct compaction *compaction, const struct record_head *record);
-void weft__compaction_sweep(struct compaction *compaction, struct jobs *jobs);
+void weft__compaction_sweep(struct compaction *compaction, struct job_pool *jobs);
 
 #endif

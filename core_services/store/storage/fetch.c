@@ -4,19 +4,23 @@
  */
 #include "storage/storage_private.h"
 
+#include <stdio.h>
 #include <weft/assert.h>
 
-static int read_bytes(struct job *job)
+static int read_bytes(struct pool_job *job)
 {
 	struct storage_fetch *fetch = WEFT_CONTAINER_OF(job, struct storage_fetch, job);
 
 	return weft__snapshot_read(fetch->snapshot, fetch->offset_bytes, fetch->out, fetch->len_bytes);
 }
 
-static void fetched(struct job *job, int rc)
+static void fetched(struct pool_job *job, int rc)
 {
-	job->rc = rc;
-	WEFT_CONTAINER_OF(job, struct storage_fetch, job)->done = true;
+	struct storage_fetch *fetch = WEFT_CONTAINER_OF(job, struct storage_fetch, job);
+
+	fetch->rc = rc;
+	snprintf(fetch->why, sizeof fetch->why, "%s", rc < 0 ? weft_last_error() : "");
+	fetch->done = true;
 }
 
 void weft__storage_snapshot_fetch(struct storage *storage, struct storage_fetch *fetch)
@@ -24,7 +28,7 @@ void weft__storage_snapshot_fetch(struct storage *storage, struct storage_fetch 
 	WEFT_ASSERT(storage->snapshot && fetch->offset_bytes + fetch->len_bytes <= storage->snapshot->meta.len_bytes);
 	fetch->snapshot = storage->snapshot;
 	if (storage->on_disk)
-		weft__jobs_add(&storage->bulk, &fetch->job, read_bytes, fetched);
+		weft__job_pool_add(&storage->bulk, &fetch->job, read_bytes, fetched);
 	else
 		fetched(&fetch->job, read_bytes(&fetch->job));
 }

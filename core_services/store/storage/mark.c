@@ -22,7 +22,7 @@ void weft__mark_note(struct mark *mark, const struct record_head *record, uint64
 	mark->wanted_ns = now_ns;
 }
 
-static int move(struct job *job)
+static int move(struct pool_job *job)
 {
 	struct mark *mark = WEFT_CONTAINER_OF(job, struct mark, job);
 	struct file from = weft__file(mark->dir, FILE_MARK, mark->named);
@@ -35,19 +35,19 @@ static int move(struct job *job)
 	return 0;
 }
 
-static void moved(struct job *job, int rc)
+static void moved(struct pool_job *job, int rc)
 {
 	(void)rc;
 	WEFT_CONTAINER_OF(job, struct mark, job)->moving = false;
 }
 
-void weft__mark_poll(struct mark *mark, struct jobs *jobs)
+void weft__mark_poll(struct mark *mark, struct job_pool *jobs)
 {
 	if (mark->moving || mark->asked == mark->wanted)
 		return;
 	mark->asked = mark->wanted;
 	mark->moving = true;
-	weft__jobs_add(jobs, &mark->job, move, moved);
+	weft__job_pool_add(jobs, &mark->job, move, moved);
 }
 
 void weft__mark_close(struct mark *mark)

@@ -8,11 +8,12 @@
 
 #include "storage/directory.h"
 #include "storage/format.h"
-#include "storage/jobs.h"
+
+#include <weft_internal/job_pool.h>
 
 /* Begins as zeros, with dir and what the directory has as `named`. */
 struct mark {
-	struct job job;
+	struct pool_job job;
 	const struct directory *dir;
 	uint64_t sequence, segment_number; /* of the last durable record that is no seal */
 	uint64_t wanted, wanted_ns;
@@ -22,7 +23,7 @@ struct mark {
 
 /* A record has become durable. */
 void weft__mark_note(struct mark *mark, const struct record_head *record, uint64_t segment_number, uint64_t now_ns);
-void weft__mark_poll(struct mark *mark, struct jobs *jobs);
+void weft__mark_poll(struct mark *mark, struct job_pool *jobs);
 /* After the jobs have stopped. Waits. */
 void weft__mark_close(struct mark *mark);
 

@@ -23,7 +23,7 @@ void weft__read_ahead_start(struct read_ahead *ahead)
 	event_fd = eventfd(0, EFD_CLOEXEC);
 	if (event_fd < 0)
 		goto unmap;
-	if (weft__jobs_start(&ahead->jobs, "weft-replay", event_fd) < 0)
+	if (weft__job_pool_start(&ahead->jobs, "weft-replay", event_fd) < 0)
 		goto close_event;
 	ahead->memory = memory;
 	return;
@@ -38,12 +38,12 @@ void weft__read_ahead_stop(struct read_ahead *ahead)
 {
 	if (!ahead->memory)
 		return;
-	weft__jobs_stop(&ahead->jobs);
+	weft__job_pool_fini(&ahead->jobs);
 	close(ahead->jobs.event_fd);
 	munmap(ahead->memory, MEMORY_BYTES);
 }
 
-static int fill(struct job *job)
+static int fill(struct pool_job *job)
 {
 	struct read_slot *slot = WEFT_CONTAINER_OF(job, struct read_slot, job);
 	ssize_t got = 0;
@@ -57,7 +57,7 @@ static int fill(struct job *job)
 	return 0;
 }
 
-static void on_filled(struct job *job, int rc)
+static void on_filled(struct pool_job *job, int rc)
 {
 	(void)rc;
 	WEFT_CONTAINER_OF(job, struct read_slot, job)->busy = false;
@@ -70,7 +70,7 @@ const struct read_slot *weft__read_ahead_wait(struct read_ahead *ahead, size_t n
 
 	while (slot->busy) {
 		eventfd_read(ahead->jobs.event_fd, &count);
-		weft__jobs_reap(&ahead->jobs);
+		weft__job_pool_reap(&ahead->jobs);
 	}
 	return slot;
 }
@@ -85,5 +85,5 @@ void weft__read_ahead_ask(struct read_ahead *ahead, size_t n, struct file file)
 	*slot = (struct read_slot){.file = file,
 				   .data = ahead->memory + n % READ_AHEAD_SLOTS * SLOT_BYTES,
 				   .busy = true};
-	weft__jobs_add(&ahead->jobs, &slot->job, fill, on_filled);
+	weft__job_pool_add(&ahead->jobs, &slot->job, fill, on_filled);
 }

@@ -7,13 +7,14 @@
 #define WEFT_STORAGE_READ_AHEAD_H
 
 #include "storage/directory.h"
-#include "storage/jobs.h"
+
+#include <weft_internal/job_pool.h>
 
 #define READ_AHEAD_SLOTS 4u
 
 /* The beginning of a file: all of a segment of the usual size. */
 struct read_slot {
-	struct job job;
+	struct pool_job job;
 	struct file file;
 	char *data;
 	size_t len_bytes;
@@ -22,7 +23,7 @@ struct read_slot {
 
 /* Begins as zeros. */
 struct read_ahead {
-	struct jobs jobs;
+	struct job_pool jobs;
 	struct read_slot slots[READ_AHEAD_SLOTS];
 	char *memory;
 };

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
@@ -53,7 +54,7 @@ static int allocate(struct segment *segment)
 	return 0;
 }
 
-static int make(struct job *job)
+static int make(struct pool_job *job)
 {
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
 	struct file *file = &segment->file;
@@ -75,22 +76,23 @@ static int make(struct job *job)
 	return rc;
 }
 
-static void made(struct job *job, int rc)
+static void made(struct pool_job *job, int rc)
 {
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
 
 	segment->rc = rc;
+	snprintf(segment->why, sizeof segment->why, "%s", rc < 0 ? weft_last_error() : "");
 	segment->stage = rc < 0 || segment->goal_bytes == segment->size_bytes ? SEGMENT_SETTLED : SEGMENT_UNFILLED;
 }
 
-void weft__segment_fill(struct segment *segment, struct jobs *jobs, uint64_t len_bytes)
+void weft__segment_fill(struct segment *segment, struct job_pool *jobs, uint64_t len_bytes)
 {
 	segment->goal_bytes = MIN(segment->goal_bytes + len_bytes, segment->size_bytes);
 	segment->stage = SEGMENT_BUSY;
-	weft__jobs_add(jobs, &segment->job, make, made);
+	weft__job_pool_add(jobs, &segment->job, make, made);
 }
 
-struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uint64_t size_bytes, bool zeroed)
+struct segment *weft__segment_make(struct directory *dir, struct job_pool *jobs, uint64_t size_bytes, bool zeroed)
 {
 	struct segment *segment = calloc(1, sizeof *segment);
 
@@ -105,7 +107,7 @@ struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uin
 	return segment;
 }
 
-static int retire(struct job *job)
+static int retire(struct pool_job *job)
 {
 	struct segment *segment = WEFT_CONTAINER_OF(job, struct segment, job);
 
@@ -116,15 +118,15 @@ static int retire(struct job *job)
 	return 0;
 }
 
-static void retired(struct job *job, int rc)
+static void retired(struct pool_job *job, int rc)
 {
 	(void)rc;
 	free(WEFT_CONTAINER_OF(job, struct segment, job));
 }
 
-void weft__segment_retire(struct segment **segment, struct jobs *jobs)
+void weft__segment_retire(struct segment **segment, struct job_pool *jobs)
 {
 	if (*segment)
-		weft__jobs_add(jobs, &(*segment)->job, retire, retired);
+		weft__job_pool_add(jobs, &(*segment)->job, retire, retired);
 	*segment = NULL;
 }

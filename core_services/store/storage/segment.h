@@ -6,18 +6,19 @@
 #define WEFT_STORAGE_SEGMENT_H
 
 #include "storage/directory.h"
-#include "storage/jobs.h"
+
+#include <weft_internal/job_pool.h>
 
 #define SEGMENT_PIECE_BYTES ((size_t)64 << 10) /* of zeros: a commit behind them hardly notices */
 
 enum segment_stage {
 	SEGMENT_BUSY, /* its job has it */
 	SEGMENT_UNFILLED,
-	SEGMENT_SETTLED, /* it is there, durably, or rc and the job say why not */
+	SEGMENT_SETTLED, /* it is there, durably, or rc and why say why not */
 };
 
 struct segment {
-	struct job job;
+	struct pool_job job;
 	struct file file;
 	uint64_t number, inode;
 	uint64_t size_bytes;              /* allocated beforehand; it grows when that does not do */
@@ -28,16 +29,17 @@ struct segment {
 	bool asynchronous; /* a write over its zeros can be begun without waiting for the disk */
 	enum segment_stage stage;
 	int rc;
+	char why[384];
 };
 
 /*
  * Writing over zeros changes no metadata, so its sync waits for no journal. One that is zeroed gets a first piece of them, and settles
  * when it has been filled. Gives; NULL: no memory.
  */
-struct segment *weft__segment_make(struct directory *dir, struct jobs *jobs, uint64_t size_bytes, bool zeroed);
+struct segment *weft__segment_make(struct directory *dir, struct job_pool *jobs, uint64_t size_bytes, bool zeroed);
 /* Up to so many more zeros, in whole blocks, for one that is unfilled. */
-void weft__segment_fill(struct segment *segment, struct jobs *jobs, uint64_t len_bytes);
+void weft__segment_fill(struct segment *segment, struct job_pool *jobs, uint64_t len_bytes);
 /* Takes one that is not busy, or NULL. Its file goes too unless a record in it is durable. */
-void weft__segment_retire(struct segment **segment, struct jobs *jobs);
+void weft__segment_retire(struct segment **segment, struct job_pool *jobs);
 
 #endif

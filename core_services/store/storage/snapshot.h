@@ -7,10 +7,11 @@
 
 #include "storage/directory.h"
 #include "storage/format.h"
-#include "storage/jobs.h"
+
+#include <weft_internal/job_pool.h>
 
 struct snapshot_block {
-	struct job job;
+	struct pool_job job;
 	struct snapshot *snapshot;
 	uint64_t position;
 	uint32_t len_bytes;
@@ -22,9 +23,9 @@ struct snapshot {
 	struct raft_snapshot meta;
 	uint64_t number;
 	size_t head_bytes;
-	struct file file;  /* the jobs', until it is durable */
-	struct jobs *jobs; /* NULL: it is in memory, or only read */
-	struct job finish, release;
+	struct file file;      /* the jobs', until it is durable */
+	struct job_pool *jobs; /* NULL: it is in memory, or only read */
+	struct pool_job finish, release;
 	struct snapshot_block *filling, *cached;
 	uint64_t stored_bytes;
 	bool finished, durable;
@@ -51,12 +52,12 @@ int weft__snapshot_verify(struct snapshot *snapshot);
 void weft__snapshot_free(struct snapshot *snapshot);
 
 /* dir and jobs are kept, and both NULL for one in memory. Gives. -WEFT_ENOMEM. */
-int weft__snapshot_begin(struct directory *dir, struct jobs *jobs, const struct raft_snapshot *meta,
+int weft__snapshot_begin(struct directory *dir, struct job_pool *jobs, const struct raft_snapshot *meta,
 			 struct snapshot **out);
 /* An error ends the snapshot. */
 int weft__snapshot_append(struct snapshot *snapshot, const void *data, size_t len_bytes);
 void weft__snapshot_finish(struct snapshot *snapshot);
 /* Takes one that is a file, and frees it by a job. The file of one that is abandoned goes too. */
-void weft__snapshot_release(struct snapshot *snapshot, struct jobs *jobs, bool abandoned);
+void weft__snapshot_release(struct snapshot *snapshot, struct job_pool *jobs, bool abandoned);
 
 #endif

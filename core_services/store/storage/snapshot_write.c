@@ -27,7 +27,7 @@ static void make_head(const struct snapshot *snapshot, struct snapshot_head *hea
 	weft__stamp_set(head, SNAPSHOT_MAGIC, offsetof(struct snapshot_head, membership) + len_bytes);
 }
 
-int weft__snapshot_begin(struct directory *dir, struct jobs *jobs, const struct raft_snapshot *meta,
+int weft__snapshot_begin(struct directory *dir, struct job_pool *jobs, const struct raft_snapshot *meta,
 			 struct snapshot **out)
 {
 	struct snapshot *snapshot = calloc(1, sizeof *snapshot);
@@ -76,7 +76,7 @@ static void note_error(struct snapshot *snapshot, int rc)
 	weft_log(WEFT_LOG_WARN, "storage", "a snapshot is abandoned: %s", weft_last_error());
 }
 
-static int write_block(struct job *job)
+static int write_block(struct pool_job *job)
 {
 	const unsigned int and_wait = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
 	struct snapshot_block *block = WEFT_CONTAINER_OF(job, struct snapshot_block, job);
@@ -94,7 +94,7 @@ static int write_block(struct job *job)
 	return end_job(snapshot, rc);
 }
 
-static void block_written(struct job *job, int rc)
+static void block_written(struct pool_job *job, int rc)
 {
 	struct snapshot_block *block = WEFT_CONTAINER_OF(job, struct snapshot_block, job);
 
@@ -121,7 +121,7 @@ static void keep_in_memory(struct snapshot *snapshot, struct snapshot_block *blo
 static void store_filling(struct snapshot *snapshot)
 {
 	if (snapshot->jobs)
-		weft__jobs_add(snapshot->jobs, &snapshot->filling->job, write_block, block_written);
+		weft__job_pool_add(snapshot->jobs, &snapshot->filling->job, write_block, block_written);
 	else
 		keep_in_memory(snapshot, snapshot->filling);
 	snapshot->filling = NULL;
@@ -150,7 +150,7 @@ int weft__snapshot_append(struct snapshot *snapshot, const void *data, size_t le
 	return snapshot->error;
 }
 
-static int publish(struct job *job)
+static int publish(struct pool_job *job)
 {
 	struct snapshot *snapshot = WEFT_CONTAINER_OF(job, struct snapshot, finish);
 	struct file final = weft__file(snapshot->file.dir, FILE_SNAPSHOT, snapshot->number);
@@ -162,7 +162,7 @@ static int publish(struct job *job)
 	return end_job(snapshot, rc < 0 ? rc : weft__file_publish(&snapshot->file, final.name));
 }
 
-static void published(struct job *job, int rc)
+static void published(struct pool_job *job, int rc)
 {
 	struct snapshot *snapshot = WEFT_CONTAINER_OF(job, struct snapshot, finish);
 
@@ -178,12 +178,12 @@ void weft__snapshot_finish(struct snapshot *snapshot)
 	if (snapshot->filling)
 		store_filling(snapshot);
 	if (snapshot->jobs)
-		weft__jobs_add(snapshot->jobs, &snapshot->finish, publish, published);
+		weft__job_pool_add(snapshot->jobs, &snapshot->finish, publish, published);
 	else
 		snapshot->durable = !snapshot->error;
 }
 
-static int release(struct job *job)
+static int release(struct pool_job *job)
 {
 	struct snapshot *snapshot = WEFT_CONTAINER_OF(job, struct snapshot, release);
 
@@ -193,14 +193,14 @@ static int release(struct job *job)
 	return 0;
 }
 
-static void released(struct job *job, int rc)
+static void released(struct pool_job *job, int rc)
 {
 	(void)rc;
 	weft__snapshot_free(WEFT_CONTAINER_OF(job, struct snapshot, release));
 }
 
-void weft__snapshot_release(struct snapshot *snapshot, struct jobs *jobs, bool abandoned)
+void weft__snapshot_release(struct snapshot *snapshot, struct job_pool *jobs, bool abandoned)
 {
 	atomic_store_explicit(&snapshot->abandoned, abandoned, memory_order_relaxed);
-	weft__jobs_add(jobs, &snapshot->release, release, released);
+	weft__job_pool_add(jobs, &snapshot->release, release, released);
 }

@@ -72,7 +72,7 @@ static int open_on_disk(struct storage *storage, const struct storage_opts *opts
 	storage->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	if (storage->event_fd < 0)
 		return weft_set_error(weft_error_from_errno(errno), "no eventfd for storage: %s", strerror(errno));
-	rc = weft__jobs_start(&storage->bulk, "weft-snapshot", storage->event_fd);
+	rc = weft__job_pool_start(&storage->bulk, "weft-snapshot", storage->event_fd);
 	if (rc == 0)
 		rc = weft__wal_open(&storage->wal, &storage->dir, opts->dir, opts->segment_bytes, storage->event_fd);
 	if (rc < 0 || !scan->is_new)
@@ -133,7 +133,7 @@ void weft__storage_close(struct storage **handle)
 	if (!storage)
 		return;
 	release(storage, &storage->draft, true);
-	weft__jobs_stop(&storage->bulk);
+	weft__job_pool_fini(&storage->bulk);
 	weft__wal_close(&storage->wal);
 	while (storage->released)
 		free_some(storage);
@@ -269,7 +269,7 @@ bool weft__storage_poll(struct storage *storage, uint64_t now_ns)
 
 	if (storage->on_disk) {
 		weft__wal_poll(&storage->wal, now_ns);
-		weft__jobs_reap(&storage->bulk);
+		weft__job_pool_reap(&storage->bulk);
 		weft__mark_poll(&storage->wal.mark, &storage->bulk);
 		weft__compaction_sweep(&storage->wal.compaction, &storage->bulk);
 	} else if (storage->released) {

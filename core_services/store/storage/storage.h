@@ -10,7 +10,8 @@
 #define WEFT_STORAGE_STORAGE_H
 
 #include "raft/entry.h"
-#include "storage/jobs.h"
+
+#include <weft_internal/job_pool.h>
 
 #define STORAGE_SNAPSHOT_BACKLOG_BYTES (8u << 20)
 
@@ -44,8 +45,10 @@ struct storage_fetch {
 	uint64_t offset_bytes;
 	void *out;
 	size_t len_bytes;
-	bool done; /* then job.rc and job.why say how it went */
-	struct job job;
+	bool done; /* then rc and why say how it went */
+	int rc;
+	char why[384];
+	struct pool_job job;
 	struct snapshot *snapshot;
 };
 

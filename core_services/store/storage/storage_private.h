@@ -18,7 +18,7 @@ struct storage {
 	struct directory dir;
 	struct scan scan; /* until it is replayed */
 	struct wal wal;
-	struct jobs bulk; /* snapshots and removals, which the log must not queue behind */
+	struct job_pool bulk; /* snapshots and removals, which the log must not queue behind */
 };
 
 #endif

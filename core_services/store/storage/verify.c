@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -112,7 +113,7 @@ static int check_numbered(const struct verify *verify, enum file_kind kind, uint
 	return number ? check_file(verify, file.name, inode, NULL) : 0;
 }
 
-static int check(struct job *job)
+static int check(struct pool_job *job)
 {
 	struct verify *verify = WEFT_CONTAINER_OF(job, struct verify, job);
 	const struct compaction *compaction = verify->compaction;
@@ -132,14 +133,14 @@ static int check(struct job *job)
 	return rc;
 }
 
-static void checked(struct job *job, int rc)
+static void checked(struct pool_job *job, int rc)
 {
 	struct verify *verify = WEFT_CONTAINER_OF(job, struct verify, job);
 
 	verify->busy = false;
 	verify->error = rc;
 	if (rc < 0)
-		memcpy(verify->why, job->why, sizeof verify->why);
+		snprintf(verify->why, sizeof verify->why, "%s", weft_last_error());
 }
 
 int weft__verify_open(struct verify *verify, const struct directory *dir, const char *path,
@@ -151,14 +152,14 @@ int weft__verify_open(struct verify *verify, const struct directory *dir, const 
 	if (verify->cwd_fd == -1)
 		return weft__file_failed(&(struct file){.dir = dir}, "opened", errno);
 	verify->path = strdup(path);
-	return verify->path ? weft__jobs_start(&verify->jobs, "weft-verify", event_fd) : weft__storage_no_memory();
+	return verify->path ? weft__job_pool_start(&verify->jobs, "weft-verify", event_fd) : weft__storage_no_memory();
 }
 
 void weft__verify_close(struct verify *verify)
 {
 	if (!verify->dir)
 		return;
-	weft__jobs_stop(&verify->jobs);
+	weft__job_pool_fini(&verify->jobs);
 	if (verify->cwd_fd >= 0)
 		close(verify->cwd_fd);
 	free(verify->path);
@@ -190,5 +191,5 @@ void weft__verify_start(struct verify *verify, const struct segment *current, co
 		verify->read_ns = now_ns;
 	verify->began_ns = now_ns;
 	verify->busy = true;
-	weft__jobs_add(&verify->jobs, &verify->job, check, checked);
+	weft__job_pool_add(&verify->jobs, &verify->job, check, checked);
 }

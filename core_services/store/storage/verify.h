@@ -16,8 +16,8 @@ struct verify_open {
 };
 
 struct verify {
-	struct jobs jobs;
-	struct job job;
+	struct job_pool jobs;
+	struct pool_job job;
 	bool busy;
 	int error; /* of the last check that has ended */
 	char why[384];
@@ -42,7 +42,7 @@ int weft__verify_open(struct verify *verify, const struct directory *dir, const 
 void weft__verify_close(struct verify *verify);
 /* When the next check is due; UINT64_MAX while it is busy. writes: a record is about to be written. */
 uint64_t weft__verify_due_ns(const struct verify *verify, bool writes);
-/* Either segment may be NULL. It is busy until weft__jobs_reap finds it done. */
+/* Either segment may be NULL. It is busy until weft__job_pool_reap finds it done. */
 void weft__verify_start(struct verify *verify, const struct segment *current, const struct segment *spare,
 			uint64_t now_ns);
 

@@ -23,7 +23,7 @@
 
 int weft__wal_open(struct wal *wal, struct directory *dir, const char *path, size_t segment_bytes, int event_fd)
 {
-	int rc = weft__jobs_start(&wal->jobs, "weft-wal", event_fd);
+	int rc = weft__job_pool_start(&wal->jobs, "weft-wal", event_fd);
 
 	if (rc < 0)
 		return rc;
@@ -51,7 +51,7 @@ static void take_segment(struct wal *wal, uint64_t now_ns)
 		return;
 	wal->segment_error = wal->coming->rc;
 	if (wal->segment_error) {
-		back_off(wal, wal->coming->job.why, now_ns);
+		back_off(wal, wal->coming->why, now_ns);
 		weft__segment_retire(&wal->coming, &wal->jobs);
 	}
 	wal->spare = wal->coming;
@@ -205,8 +205,8 @@ static uint64_t idle_check_due_ns(const struct wal *wal)
 
 void weft__wal_poll(struct wal *wal, uint64_t now_ns)
 {
-	weft__jobs_reap(&wal->jobs);
-	weft__jobs_reap(&wal->verify.jobs);
+	weft__job_pool_reap(&wal->jobs);
+	weft__job_pool_reap(&wal->verify.jobs);
 	take_segment(wal, now_ns);
 	if (now_ns >= seal_due_ns(wal) && weft__batches_add_seal(&wal->batches) < 0)
 		wal->ended_ns = now_ns;
@@ -282,13 +282,13 @@ void weft__wal_close(struct wal *wal)
 	if (weft__wal_flush(wal) == 0 && wal->unsealed && weft__batches_add_seal(&wal->batches) == 0)
 		weft__wal_flush(wal);
 	weft__verify_close(&wal->verify);
-	for (weft__jobs_reap(&wal->jobs); wal->coming && wal->coming->stage == SEGMENT_BUSY;
-	     weft__jobs_reap(&wal->jobs))
+	for (weft__job_pool_reap(&wal->jobs); wal->coming && wal->coming->stage == SEGMENT_BUSY;
+	     weft__job_pool_reap(&wal->jobs))
 		wait_for_event(wal);
 	weft__segment_retire(&wal->coming, &wal->jobs);
 	weft__segment_retire(&wal->spare, &wal->jobs);
 	weft__segment_retire(&wal->current, &wal->jobs);
-	weft__jobs_stop(&wal->jobs);
+	weft__job_pool_fini(&wal->jobs);
 	weft__mark_close(&wal->mark);
 	weft__writer_close(&wal->writer);
 	weft__batches_free(&wal->batches);

@@ -18,7 +18,7 @@ struct wal {
 	struct directory *dir;
 	uint64_t segment_bytes;
 	uint64_t zeros_owed_bytes, zeros_due_ns; /* for the segment that is coming */
-	struct jobs jobs;
+	struct job_pool jobs;
 	struct writer writer;
 	struct batches batches;
 	struct compaction compaction;

@@ -34,7 +34,7 @@ static void pin_threads(struct io_uring *ring)
 #endif
 }
 
-void weft__writer_open(struct writer *writer, struct jobs *jobs)
+void weft__writer_open(struct writer *writer, struct job_pool *jobs)
 {
 	int rc = io_uring_queue_init(2, &writer->ring, 0);
 
@@ -57,7 +57,7 @@ void weft__writer_close(struct writer *writer)
 	writer->has_ring = false;
 }
 
-static int write_waiting(struct job *job)
+static int write_waiting(struct pool_job *job)
 {
 	struct writer *writer = WEFT_CONTAINER_OF(job, struct writer, job);
 	ssize_t put = pwritev2(writer->file->fd, &writer->bytes, 1, (off_t)writer->offset_bytes, RWF_DSYNC);
@@ -66,7 +66,7 @@ static int write_waiting(struct job *job)
 	return 0;
 }
 
-static void written(struct job *job, int rc)
+static void written(struct pool_job *job, int rc)
 {
 	(void)rc;
 	WEFT_CONTAINER_OF(job, struct writer, job)->finished = true;
@@ -86,7 +86,7 @@ static void submit(struct writer *writer, bool at_once)
 			return;
 		do_without_ring(writer, rc < 0 ? -rc : EAGAIN);
 	}
-	weft__jobs_add(writer->jobs, &writer->job, write_waiting, written);
+	weft__job_pool_add(writer->jobs, &writer->job, write_waiting, written);
 }
 
 void weft__writer_start(struct writer *writer, const struct file *file, void *data, size_t len_bytes,

@@ -6,15 +6,15 @@
 #define WEFT_STORAGE_WRITER_H
 
 #include "storage/directory.h"
-#include "storage/jobs.h"
 
 #include <liburing.h>
+#include <weft_internal/job_pool.h>
 
 struct writer {
 	struct io_uring ring;
 	bool has_ring, busy, finished;
-	struct jobs *jobs;
-	struct job job;
+	struct job_pool *jobs;
+	struct pool_job job;
 	const struct file *file;
 	struct iovec bytes;
 	uint64_t offset_bytes;
@@ -22,7 +22,7 @@ struct writer {
 };
 
 /* Keeps jobs, whose descriptor tells of its completions either way. */
-void weft__writer_open(struct writer *writer, struct jobs *jobs);
+void weft__writer_open(struct writer *writer, struct job_pool *jobs);
 /* When it is not busy. Harmless on zeros. */
 void weft__writer_close(struct writer *writer);
 /* Keeps file and data while it is busy. at_once: the caller's own thread begins it, which saves waking another. */

@@ -87,15 +87,15 @@ static void step(struct weft_work_item *item, unsigned int events)
 	if (disk->load || disk->commit.entries)
 		return;
 	if (disk->write.blob && !(written && written->pins))
-		weft__background_cancel(&disk->thread, &disk->write.job);
+		weft__job_pool_cancel(&disk->thread, &disk->write.job);
 	if (disk->change_count > disk->attempted_at && weft_worker_now(worker) >= commit_due_ns(disk)) {
 		disk->last_commit_ns = weft_worker_now(worker);
 		if (weft__disk_commit_prepare(disk))
-			weft__background_submit(&disk->thread, &disk->commit.job);
+			weft__job_pool_submit(&disk->thread, &disk->commit.job);
 		return;
 	}
 	if (!disk->write.blob && weft__disk_write_prepare(disk))
-		weft__background_submit(&disk->thread, &disk->write.job);
+		weft__job_pool_submit(&disk->thread, &disk->write.job);
 	if (disk->change_count > disk->attempted_at)
 		weft_timer_set(worker, &disk->commit_timer, commit_due_ns(disk));
 	else if (disk->committed_at == disk->change_count && weft_list_empty(&disk->queued) &&
@@ -247,7 +247,7 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 				    .boot = read_boot(),
 				    .is_member = opts->join_timeout_ns > 0,
 				    .step.run = step};
-	weft__background_init(&disk->thread, holder->worker, &holder->background.cpus, 1);
+	weft__job_pool_init(&disk->thread, "weft-cache", holder->worker, &holder->background.cpus, 1);
 	weft_timer_init(&disk->commit_timer, on_commit_timer, disk);
 	weft_timer_init(&disk->retry_timer, on_retry, disk);
 	weft_list_init(&disk->queued);
@@ -256,7 +256,7 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 	return (disk->path ? lock_directory(disk) : weft__holder_no_memory()) ?: weft__disk_load_start(disk);
 }
 
-static void run_now(struct cache_job *job)
+static void run_now(struct pool_job *job)
 {
 	int rc;
 
@@ -275,7 +275,7 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	weft_work_cancel(holder->worker, &disk->step);
 	weft_timer_cancel(holder->worker, &disk->commit_timer);
 	weft_timer_cancel(holder->worker, &disk->retry_timer);
-	weft__background_fini(&disk->thread);
+	weft__job_pool_fini(&disk->thread);
 	weft__disk_load_stop(disk);
 	weft__disk_retry_writes(disk);
 	if (disk->withdrawn_at > disk->committed_at && weft__disk_commit_prepare(disk)) /* makes room */

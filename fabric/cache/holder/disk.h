@@ -21,14 +21,14 @@
 #define DISK_PROBLEM "cache directory"
 
 struct disk_write {
-	struct cache_job job;
+	struct pool_job job;
 	struct cache_ref *blob; /* NULL unless a write is running */
 	int fd;
 	uint64_t written_bytes;
 };
 
 struct disk_commit {
-	struct cache_job job;
+	struct pool_job job;
 	struct disk_entry *entries; /* NULL unless a commit is running */
 	struct weft_blob_id *files; /* that it must not delete */
 	size_t count, file_count;
@@ -41,7 +41,7 @@ struct cache_disk {
 	char *path;
 	int fd;                            /* locked */
 	uint64_t budget_bytes, file_bytes; /* 0: no budget */
-	struct cache_background thread;
+	struct job_pool thread;
 	struct weft_work_item step;
 	struct weft_timer commit_timer, retry_timer;
 	uint64_t last_commit_ns;

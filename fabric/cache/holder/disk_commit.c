@@ -64,7 +64,7 @@ static void delete_others(struct cache_disk *disk)
 }
 
 /* The files go even if the index fails: that needs no free space, and a blob without its file does not come back. */
-static int commit_step(struct cache_job *job)
+static int commit_step(struct pool_job *job)
 {
 	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, commit.job);
 	bool is_written = write_index(disk);
@@ -78,7 +78,7 @@ static int commit_step(struct cache_job *job)
 
 /* ---- on the worker ---- */
 
-static void on_committed(struct cache_job *job, int status)
+static void on_committed(struct pool_job *job, int status)
 {
 	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, commit.job);
 	struct disk_commit *commit = &disk->commit;

@@ -19,7 +19,7 @@ enum load_stage { STAGE_NEXT, STAGE_OPENED, STAGE_ALLOCATED, STAGE_READ, STAGE_H
 
 struct disk_load {
 	struct cache_task task;
-	struct cache_job job;
+	struct pool_job job;
 	struct cache_disk *disk;
 	struct disk_entry *entries;
 	struct {
@@ -59,7 +59,7 @@ static int read_some(struct disk_load *load, uint8_t *data)
 	return load->read_bytes == load->size_bytes ? 0 : got ? CACHE_PENDING : damaged();
 }
 
-static int read_step(struct cache_job *job)
+static int read_step(struct pool_job *job)
 {
 	struct disk_load *load = WEFT_CONTAINER_OF(job, struct disk_load, job);
 
@@ -67,7 +67,7 @@ static int read_step(struct cache_job *job)
 }
 
 /* Also reads a small blob. */
-static int open_step(struct cache_job *job)
+static int open_step(struct pool_job *job)
 {
 	struct disk_load *load = WEFT_CONTAINER_OF(job, struct disk_load, job);
 	char name[DISK_NAME_BYTES];
@@ -105,17 +105,17 @@ static void resume(struct disk_load *load, int status)
 		return;
 	}
 	load->stage++;
-	load->status = weft__cache_error_save(status, &load->error);
+	load->status = weft__error_save(status, &load->error);
 	weft__holder_wait(load->disk->holder, &load->task);
 	weft__holder_wake(load->disk->holder);
 }
 
-static void on_job_done(struct cache_job *job, int status)
+static void on_job_done(struct pool_job *job, int status)
 {
 	resume(WEFT_CONTAINER_OF(job, struct disk_load, job), status);
 }
 
-static void on_file_job_done(struct cache_job *job, int status)
+static void on_file_job_done(struct pool_job *job, int status)
 {
 	struct disk_load *load = WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user;
 
@@ -123,14 +123,14 @@ static void on_file_job_done(struct cache_job *job, int status)
 	resume(load, status);
 }
 
-static int submit(struct disk_load *load, int (*step)(struct cache_job *job))
+static int submit(struct disk_load *load, int (*step)(struct pool_job *job))
 {
-	load->job = (struct cache_job){.step = step, .done = on_job_done};
-	weft__background_submit(&load->disk->thread, &load->job);
+	load->job = (struct pool_job){.step = step, .done = on_job_done};
+	weft__job_pool_submit(&load->disk->thread, &load->job);
 	return CACHE_PENDING;
 }
 
-static int submit_file_job(struct disk_load *load, int (*step)(struct cache_job *job))
+static int submit_file_job(struct disk_load *load, int (*step)(struct pool_job *job))
 {
 	load->has_file_job = true;
 	weft__file_submit(load->file, step, on_file_job_done, load);
@@ -279,7 +279,7 @@ static void run(struct cache_task *task)
 
 	for (; load->next < load->count; load->next++) {
 		const struct disk_entry *entry = &load->entries[load->next];
-		int rc = weft__cache_error_restore(load->status, &load->error) ?: load_entry(load, entry);
+		int rc = weft__error_restore(load->status, &load->error) ?: load_entry(load, entry);
 
 		if (rc == -WEFT_EAGAIN)
 			weft__holder_wait(holder, task);

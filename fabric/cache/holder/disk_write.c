@@ -24,7 +24,7 @@ int weft__disk_create(const struct cache_disk *disk, const char *name, uint64_t 
 	return -1;
 }
 
-static int write_step(struct cache_job *job)
+static int write_step(struct pool_job *job)
 {
 	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, write.job);
 	struct disk_write *out = &disk->write;
@@ -64,7 +64,7 @@ static void conclude(struct cache_disk *disk, struct cache_blob *blob, int statu
 	}
 }
 
-static void on_written(struct cache_job *job, int status)
+static void on_written(struct pool_job *job, int status)
 {
 	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, write.job);
 	struct cache_blob *blob = weft__blob_find(disk->holder, &disk->write.blob->id);

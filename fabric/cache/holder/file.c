@@ -174,7 +174,7 @@ static int seal(struct cache_file *file)
 	return rc;
 }
 
-int weft__file_seal_step(struct cache_job *job)
+int weft__file_seal_step(struct pool_job *job)
 {
 	return seal(WEFT_CONTAINER_OF(job, struct cache_file, job));
 }
@@ -192,42 +192,41 @@ static int start_hashing(struct cache_file *file)
 	return weft__cache_map(file->fd, file->mapped_bytes, PROT_READ, &file->data);
 }
 
-static int hash_chunk(struct cache_job *job, uint64_t index)
+static int hash_chunk(struct pool_job *job, uint64_t index)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	const uint8_t *chunk = file->data + index * WEFT_BLOB_CHUNK_BYTES;
 
-	weft__background_move_to_page(chunk);
+	weft__job_pool_move_to_page(chunk);
 	return weft__cache_digest(chunk, cache_chunk_bytes(file->size_bytes, index), &file->digests[index]);
 }
 
-int weft__file_hash_step(struct cache_job *job)
+int weft__file_hash_step(struct pool_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 
 	if (!file->digests)
-		return start_hashing(file) ?: cache_job_split(job, hash_chunk, cache_chunk_count(file->size_bytes));
+		return start_hashing(file) ?: pool_job_split(job, hash_chunk, cache_chunk_count(file->size_bytes));
 	/* Drops our page tables, so that the blob does not count as the holder's resident memory. */
 	(void)madvise(file->data, file->mapped_bytes, MADV_DONTNEED);
 	return weft__cache_id_of_digests(file->size_bytes, file->digests, &file->id);
 }
 
-static enum cache_memory_use memory_use(const struct cache_file *file)
+static enum job_memory_use memory_use(const struct cache_file *file)
 {
 	if (!file->refs)
-		return CACHE_FREES_MEMORY;
-	return file->write_fd >= 0 && file->allocated_bytes < file->size_bytes ? CACHE_TAKES_MEMORY
-									       : CACHE_KEEPS_MEMORY;
+		return JOB_FREES_MEMORY;
+	return file->write_fd >= 0 && file->allocated_bytes < file->size_bytes ? JOB_TAKES_MEMORY : JOB_KEEPS_MEMORY;
 }
 
-void weft__file_submit(struct cache_file *file, int (*step)(struct cache_job *job),
-		       void (*done)(struct cache_job *job, int status), void *user)
+void weft__file_submit(struct cache_file *file, int (*step)(struct pool_job *job),
+		       void (*done)(struct pool_job *job, int status), void *user)
 {
 	file->job.step = step;
 	file->job.done = done;
 	file->job.memory_use = memory_use(file);
 	file->job_user = user;
-	weft__background_submit(&file->holder->background, &file->job);
+	weft__job_pool_submit(&file->holder->background, &file->job);
 }
 
 struct cache_file *weft__mapping_retain(const struct cache_ref *ref)
@@ -246,7 +245,7 @@ void weft__mapping_release(struct cache_file *file)
 	free(file);
 }
 
-static int close_step(struct cache_job *job)
+static int close_step(struct pool_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 
@@ -263,7 +262,7 @@ static int close_step(struct cache_job *job)
 	return 0;
 }
 
-static void closed(struct cache_job *job, int status)
+static void closed(struct pool_job *job, int status)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 

@@ -202,7 +202,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 		free(holder);
 		return rc;
 	}
-	weft__background_init(&holder->background, worker, opts.pool_cpus, CACHE_THREADS_MAX);
+	weft__job_pool_init(&holder->background, "weft-cache", worker, opts.pool_cpus, JOB_POOL_THREADS_MAX);
 	weft_timer_init(&holder->join_timer, on_join_timeout, holder);
 	holder->expects_cluster = opts.join_timeout_ns;
 	if (opts.join_timeout_ns) {
@@ -246,7 +246,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	weft__removals_close(holder);
 	remove_blobs(&holder->fifo.small);
 	remove_blobs(&holder->fifo.main);
-	weft__background_fini(&holder->background);
+	weft__job_pool_fini(&holder->background);
 	weft__disk_close(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->orphans) /* only the name backend has any left */
 		weft__cache_request_resume(WEFT_CONTAINER_OF(at, struct cache_request, client_link), 0);

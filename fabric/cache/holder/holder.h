@@ -10,15 +10,16 @@
 
 #include "common/protocol.h"
 #include "common/rendezvous.h"
-#include "holder/background.h"
 #include "holder/remote.h"
 #include "holder/s3fifo.h"
+#include <weft_internal/job_pool.h>
 
 #include <stdatomic.h>
 #include <stdio.h>
 #include <weft_internal/hash_table.h>
 #include <weft_internal/metrics.h>
 
+#define CACHE_PENDING JOB_PENDING /* also the result of a request that is not finished yet */
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
 #define CACHE_ANY_UID UINT32_MAX
 #define CACHE_EARLIER_BOOT_NS 1 /* as a put's time, which cannot be compared with times before this boot */
@@ -48,7 +49,7 @@ struct cache_file {
 	struct cache_digest *digests; /* NULL if the blob was put into a slab */
 	struct weft_blob_id id;       /* the result of hashing */
 	/* its one job */
-	struct cache_job job;
+	struct pool_job job;
 	uint64_t allocated_bytes;
 	struct {
 		bool is_huge, is_misplaced;
@@ -163,7 +164,7 @@ struct cache_listener {
 
 struct weft_cache_holder {
 	struct weft_worker *worker;
-	struct cache_background background;
+	struct job_pool background;
 	struct weft_cache_stats stats;
 	uint64_t disk_bytes, reused_bytes, run_copied_bytes; /* see struct weft_cache_storage_stats */
 	struct cache_transfer_stats transfer_stats;
@@ -271,15 +272,15 @@ void weft__file_charge(struct cache_file *file, struct cache_user *user, uint64_
 void weft__file_use(struct cache_file *file);
 void weft__file_unref(struct cache_file *file);
 /* Runs one of the steps below as the file's job. The caller keeps a reference until done. */
-void weft__file_submit(struct cache_file *file, int (*step)(struct cache_job *job),
-		       void (*done)(struct cache_job *job, int status), void *user);
-int weft__file_seal_step(struct cache_job *job);
+void weft__file_submit(struct cache_file *file, int (*step)(struct pool_job *job),
+		       void (*done)(struct pool_job *job, int status), void *user);
+int weft__file_seal_step(struct pool_job *job);
 /* Seals the file if necessary, and sets its digests and id. */
-int weft__file_hash_step(struct cache_job *job);
+int weft__file_hash_step(struct pool_job *job);
 
 /* memory.c */
 /* Gives the file its size and its pages. Leaves it mapped if keep_writable is set. */
-int weft__file_allocate_step(struct cache_job *job);
+int weft__file_allocate_step(struct pool_job *job);
 
 /* region.c */
 weft_timer_fn weft__regions_expire;

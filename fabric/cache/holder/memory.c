@@ -114,14 +114,14 @@ static int populate_extent(struct cache_file *file, uint64_t index, int node)
 	return 0;
 }
 
-static int allocate_extent(struct cache_job *job, uint64_t index)
+static int allocate_extent(struct pool_job *job, uint64_t index)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	struct node_set nodes = {{0}};
 	int node = file->numa_node, rc;
 
 	if (node == WEFT_CACHE_NUMA_ANY) { /* by first touch, so that a policy from numactl still holds */
-		weft__background_move_to_node(file->near_node);
+		weft__job_pool_move_to_node(file->near_node);
 		return populate_extent(file, index, node);
 	}
 	rc = allowed_nodes(node, &nodes);
@@ -129,7 +129,7 @@ static int allocate_extent(struct cache_job *job, uint64_t index)
 		return rc;
 	if (node == WEFT_CACHE_NUMA_INTERLEAVE)
 		node = interleaved_node(&nodes, extent_offset(file, index) / CACHE_HUGE_BYTES);
-	weft__background_move_to_node(node);
+	weft__job_pool_move_to_node(node);
 	rc = prefer_node(node) ?: populate_extent(file, index, node);
 	(void)syscall(SYS_set_mempolicy, MPOL_DEFAULT, NULL, 0);
 	return rc;
@@ -190,11 +190,11 @@ static int start_extents(struct cache_file *file)
 	while (file->extent_count < CACHE_STEP_EXTENTS && extent_offset(file, file->extent_count) < file->size_bytes)
 		file->extent_count++;
 	if (file->extent_count > 1)
-		return cache_job_split(&file->job, allocate_extent, file->extent_count);
+		return pool_job_split(&file->job, allocate_extent, file->extent_count);
 	return file->extent_count ? allocate_extent(&file->job, 0) : 0;
 }
 
-int weft__file_allocate_step(struct cache_job *job)
+int weft__file_allocate_step(struct pool_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	int rc = file->extent_count ? 0 : start_extents(file);

@@ -12,7 +12,7 @@
 enum chunk_state { CHUNK_MISSING, CHUNK_VERIFYING, CHUNK_VALID };
 
 struct partial_chunk {
-	struct cache_job job;
+	struct pool_job job;
 	struct cache_partial *partial;
 	enum chunk_state state;
 };
@@ -46,7 +46,7 @@ static void unref(struct cache_partial *partial)
 	free(partial);
 }
 
-static void on_sealed(struct cache_job *job, int status)
+static void on_sealed(struct pool_job *job, int status)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	struct cache_partial *partial = file->job_user;
@@ -81,14 +81,14 @@ static void seal_if_complete(struct cache_partial *partial)
 }
 
 /* Ends after each step, so that chunks can arrive while the rest is allocated. */
-static int allocate_step(struct cache_job *job)
+static int allocate_step(struct pool_job *job)
 {
 	int rc = weft__file_allocate_step(job);
 
 	return rc == CACHE_PENDING && !job->part_count ? 0 : rc;
 }
 
-static void on_allocated(struct cache_job *job, int status);
+static void on_allocated(struct pool_job *job, int status);
 
 static void allocate_ahead(struct cache_partial *partial)
 {
@@ -99,7 +99,7 @@ static void allocate_ahead(struct cache_partial *partial)
 	weft__file_submit(partial->file, allocate_step, on_allocated, partial);
 }
 
-static void on_allocated(struct cache_job *job, int status)
+static void on_allocated(struct pool_job *job, int status)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	struct cache_partial *partial = file->job_user;
@@ -253,7 +253,7 @@ bool weft__partial_is_in_base(const struct cache_partial *partial, uint64_t inde
 	       memcmp(&base->digests[index], &partial->digests[index], sizeof *partial->digests) == 0;
 }
 
-static int verify_step(struct cache_job *job)
+static int verify_step(struct pool_job *job)
 {
 	const struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job);
 	const struct cache_partial *partial = chunk->partial;
@@ -263,7 +263,7 @@ static int verify_step(struct cache_job *job)
 	struct cache_digest digest;
 	int rc;
 
-	weft__background_move_to_page(partial->file->writable + offset);
+	weft__job_pool_move_to_page(partial->file->writable + offset);
 	if (weft__partial_is_in_base(partial, index)) { /* the base is sealed, and was verified */
 		memcpy(partial->file->writable + offset, partial->base->data + offset, len_bytes);
 		return 0;
@@ -274,7 +274,7 @@ static int verify_step(struct cache_job *job)
 	return rc;
 }
 
-static void on_verified(struct cache_job *job, int status)
+static void on_verified(struct pool_job *job, int status)
 {
 	struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job);
 	struct cache_partial *partial = chunk->partial;
@@ -302,7 +302,7 @@ void weft__partial_verify(struct cache_partial *partial, uint64_t index)
 							partial,
 							CHUNK_VERIFYING};
 	partial->refs++;
-	weft__background_submit(&partial->holder->background, &partial->chunks[index].job);
+	weft__job_pool_submit(&partial->holder->background, &partial->chunks[index].job);
 	partial->wanted_count = MIN(MAX(partial->wanted_count, index + ALLOCATE_AHEAD_CHUNKS),
 				    cache_chunk_count(partial->ref.size_bytes));
 	allocate_ahead(partial);
@@ -320,6 +320,6 @@ void weft__partial_close(struct cache_partial *partial)
 	if (partial->complete)
 		weft__holder_release(partial->complete);
 	if (partial->file)
-		weft__background_cancel(&partial->holder->background, &partial->file->job);
+		weft__job_pool_cancel(&partial->holder->background, &partial->file->job);
 	unref(partial);
 }

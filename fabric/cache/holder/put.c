@@ -79,12 +79,12 @@ int weft__handle_put(struct cache_request *request)
 	return finish_put(request, blob, false, SOCKET_COPIES + 1);
 }
 
-static void on_job_done(struct cache_job *job, int status)
+static void on_job_done(struct pool_job *job, int status)
 {
 	weft__cache_request_resume(WEFT_CONTAINER_OF(job, struct cache_file, job)->job_user, status);
 }
 
-static int run_job(struct cache_request *request, int (*step)(struct cache_job *job))
+static int run_job(struct cache_request *request, int (*step)(struct pool_job *job))
 {
 	request->state = CACHE_IN_JOB;
 	weft__file_submit(request->file, step, on_job_done, request);

@@ -13,7 +13,7 @@
 #define IDLE_NS UINT64_C(100000000)
 
 struct cache_region {
-	struct cache_job job; /* opens or closes it, with a reference to the file */
+	struct pool_job job; /* opens or closes it, with a reference to the file */
 	struct weft_list link, file_link;
 	struct cache_file *file;
 	struct weft_node *node;
@@ -25,13 +25,13 @@ struct cache_region {
 
 #define REGION_OF(pointer, field) WEFT_CONTAINER_OF(pointer, struct cache_region, field)
 
-static void submit(struct cache_region *region, int (*step)(struct cache_job *job),
-		   void (*done)(struct cache_job *job, int status))
+static void submit(struct cache_region *region, int (*step)(struct pool_job *job),
+		   void (*done)(struct pool_job *job, int status))
 {
-	region->job = (struct cache_job){.step = step, .done = done};
+	region->job = (struct pool_job){.step = step, .done = done};
 	region->is_busy = true;
 	region->file->refs++;
-	weft__background_submit(&region->file->holder->background, &region->job);
+	weft__job_pool_submit(&region->file->holder->background, &region->job);
 }
 
 static void resume_transfers(const struct weft_cache_holder *holder)
@@ -43,13 +43,13 @@ static void resume_transfers(const struct weft_cache_holder *holder)
 /* ---- closing ---- */
 
 /* It is busy only with a loan that has outlasted the cluster's close. The node ends it then. */
-static int close_step(struct cache_job *job)
+static int close_step(struct pool_job *job)
 {
 	(void)weft_region_close(&REGION_OF(job, job)->region);
 	return 0;
 }
 
-static void on_closed(struct cache_job *job, int status)
+static void on_closed(struct pool_job *job, int status)
 {
 	struct cache_region *region = REGION_OF(job, job);
 	struct cache_file *file = region->file;
@@ -111,7 +111,7 @@ void weft__regions_free(struct cache_file *file)
 
 /* ---- opening ---- */
 
-static int open_step(struct cache_job *job)
+static int open_step(struct pool_job *job)
 {
 	struct cache_region *region = REGION_OF(job, job);
 	const struct cache_file *file = region->file;
@@ -122,7 +122,7 @@ static int open_step(struct cache_job *job)
 				&region->region);
 }
 
-static void on_opened(struct cache_job *job, int status)
+static void on_opened(struct pool_job *job, int status)
 {
 	struct cache_region *region = REGION_OF(job, job);
 	struct cache_file *file = region->file;

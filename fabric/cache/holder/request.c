@@ -58,7 +58,7 @@ void weft__cache_request_cancel(struct cache_request *request)
 	if (request->state == CACHE_IN_REMOTE)
 		holder->remote->cancel(holder->remote_user, &request->remote);
 	if (request->state == CACHE_IN_JOB)
-		weft__background_cancel(&holder->background, &request->file->job);
+		weft__job_pool_cancel(&holder->background, &request->file->job);
 	if (request->state == CACHE_IN_JOB || request->state == CACHE_IN_BACKEND) {
 		weft_list_remove(&request->client_link);
 		weft_list_push_back(&holder->orphans, &request->client_link);
@@ -77,7 +77,7 @@ void weft__cache_request_reply(struct cache_request *request, const void *payloa
 static void run(struct cache_task *task)
 {
 	struct cache_request *request = WEFT_CONTAINER_OF(task, struct cache_request, task);
-	int rc = weft__cache_error_restore(request->status, &request->error);
+	int rc = weft__error_restore(request->status, &request->error);
 
 	if (rc == 0) {
 		rc = handlers[request->header.type](request);
@@ -106,12 +106,12 @@ void weft__cache_request_start(struct cache_client *client, struct cache_request
 	weft_list_init(&request->kind_link);
 	weft_list_push_back(&client->requests, &request->client_link);
 	if (++client->request_count > REQUESTS_MAX)
-		request->status = weft__cache_error_save(
+		request->status = weft__error_save(
 			weft_set_error(WEFT_EBUSY, "a connection to the cache may have %d calls and writers",
 				       REQUESTS_MAX),
 			&request->error);
 	else if (weft__cache_request_authorize(request) < 0)
-		request->status = weft__cache_error_save(-WEFT_EACCES, &request->error);
+		request->status = weft__error_save(-WEFT_EACCES, &request->error);
 	run(&request->task);
 }
 
@@ -133,7 +133,7 @@ void weft__cache_request_resume(struct cache_request *request, int status)
 		return;
 	}
 	request->state = CACHE_IDLE;
-	request->status = weft__cache_error_save(status, &request->error);
+	request->status = weft__error_save(status, &request->error);
 	weft__holder_wait(request->holder, &request->task);
 	weft__holder_wake(request->holder);
 }

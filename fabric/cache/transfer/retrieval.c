@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "transfer/retrieval.h"
 
-#include "holder/background.h"
 #include "transfer/fetch.h"
+#include <weft_internal/job_pool.h>
 
 #include <stdlib.h>
 
@@ -41,7 +41,7 @@ void weft__retrieval_fetched(struct fetch_waiter *waiter, int status)
 	waiter->has_fetched = waiter->fetch->uid == retrieval->uid; /* another user may have other sources */
 	waiter->fetch = NULL;
 	if (waiter->has_fetched && status < 0 && !retrieval->status)
-		retrieval->status = weft__cache_error_save(status, &retrieval->error);
+		retrieval->status = weft__error_save(status, &retrieval->error);
 }
 
 static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *waiter)
@@ -102,7 +102,7 @@ static int read_manifest(struct cache_retrieval *retrieval)
 
 static int advance(struct cache_retrieval *retrieval)
 {
-	int rc = weft__cache_error_restore(retrieval->status, &retrieval->error), status = 0;
+	int rc = weft__error_restore(retrieval->status, &retrieval->error), status = 0;
 
 	if (rc == 0 && !retrieval->blob)
 		rc = advance_waiter(retrieval, &retrieval->waiters[0]) ?: read_manifest(retrieval);

@@ -73,7 +73,7 @@ static void open_host(struct host *host)
 	OK(weft_attach(host->node, "mesh", &host->worker));
 	OK(weft_mesh_open(host->node, host->worker, &opts, &host->mesh));
 	OK(weft_mesh_join(host->mesh, "h0"));
-	OK(queries_open(&host->queries));
+	OK(queries_open(NULL, &host->queries));
 	queries_add_kind(host->queries,
 			 &(struct query_kind){.name = "names", .answer = answer, .merge = merge, .user = host});
 	queries_attach(host->queries, host->worker, host->mesh, host->name);

@@ -110,7 +110,7 @@ static inline void answer_check(struct cache *cache)
 
 /* ---- time ---- */
 
-static inline bool is_idle(struct cache_background *pool)
+static inline bool is_idle(struct job_pool *pool)
 {
 	bool result;
 
