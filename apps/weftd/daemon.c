@@ -293,7 +293,11 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	access_init(&daemon.access, setup->node.name, &setup->rules);
 	if (rc == 0)
 		rc = prepare_process();
-	events_set_log_level((enum weft_log_level)setup->settings->of[SETTING_LOG].number);
+	if (rc == 0)
+		rc = events_create(&setup->services.events);
+	if (rc == 0)
+		events_set_log_level(setup->services.events,
+				     (enum weft_log_level)setup->settings->of[SETTING_LOG].number);
 	notify(&daemon.notifier, "STATUS=reading its data directory\n");
 	if (rc == 0)
 		rc = cores_occupy(cores, setup);

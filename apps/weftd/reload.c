@@ -39,7 +39,7 @@ static int apply(struct daemon *daemon, struct setup *new)
 		rc = weft_member_set_policy(daemon->member, &new->member.policy);
 	if (rc < 0)
 		return rc;
-	events_set_log_level((enum weft_log_level)of[SETTING_LOG].number);
+	events_set_log_level(daemon->setup->services.events, (enum weft_log_level)of[SETTING_LOG].number);
 	apply_rules(daemon, new);
 	return 0;
 }

@@ -59,7 +59,7 @@ size_t setup_memory_for(const struct setup *setup, unsigned int worker_count);
 void setup_fini(struct setup *setup);
 /* Part of reading the settings, after those of security. */
 int setup_fill_direct_ports(struct setup *setup);
-/* Keeps access. The caller sets the connection. */
+/* Keeps access. The caller sets the connection and the events. */
 void setup_fill_services(struct setup *setup, struct access *access);
 
 #endif

@@ -92,17 +92,23 @@ int weft_config_commit(struct weft_control *control, const struct weft_config_tx
 	return 0;
 }
 
-int adaptive_config_get(const char *ns, const char *path, void *buffer, size_t size_bytes,
+int adaptive_config_get(struct adaptive *host, const char *ns, const char *path, void *buffer, size_t size_bytes,
 			struct weft_config_entry *out)
 {
-	(void)ns, (void)path, (void)buffer, (void)size_bytes;
+	(void)host, (void)ns, (void)path, (void)buffer, (void)size_bytes;
 	out->revision = revision;
 	return revision ? 0 : -WEFT_ENOENT;
 }
 
-struct weft_control *adaptive_control(void)
+struct weft_control *adaptive_control(struct adaptive *host)
 {
+	(void)host;
 	return (struct weft_control *)&revision;
+}
+
+void *adaptive_scratch(struct adaptive *host)
+{
+	return host;
 }
 
 uint64_t adaptive_deadline(void)
@@ -110,8 +116,9 @@ uint64_t adaptive_deadline(void)
 	return WEFT_NEVER;
 }
 
-int adaptive_call_mesh(int (*fn)(struct weft_mesh *mesh, void *user), void *user)
+int adaptive_call_mesh(struct adaptive *host, int (*fn)(struct weft_mesh *mesh, void *user), void *user)
 {
+	(void)host;
 	return fn(NULL, user);
 }
 
@@ -146,6 +153,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 					    .interval_ns = 1};
 	size_t at = 1;
 
+	tick.lasting = tick.lasting ?: calloc(1, topology_policy.lasting_bytes);
+	WEFT_ASSERT(tick.lasting);
 	member_count = len_bytes ? 2u * data[0] : 0;
 	revision = broadcasts = 0;
 	policy_service.on_message = NULL; /* a new overlay */

@@ -4,7 +4,7 @@
  * deletes the rules, and any voter stores its own if there are none. The leader also lists the mirrors (roster.h).
  */
 #include "access/access_keys.h"
-#include "adaptive.h"
+#include "host.h"
 #include "runtime/roster.h"
 
 #include <stdio.h>
@@ -17,9 +17,11 @@
 #define MIRRORS_PER_COMMIT 64
 #define FAILURE_NS UINT64_C(10000000000)
 
-void adaptive_alias(const char *name, char out[ADAPTIVE_ALIAS_BYTES])
+_Static_assert(ACCESS_VALUE_MAX_BYTES <= ADAPTIVE_SCRATCH_BYTES, "a key fits");
+
+void adaptive_alias(struct adaptive *host, const char *name, char out[ADAPTIVE_ALIAS_BYTES])
 {
-	static uint64_t key[2]; /* secret, or names could be guessed and checked */
+	uint64_t *key = host->alias_key;
 
 	if (!key[1] && (weft_random_system(&key[0]) ?: weft_random_system(&key[1])) < 0)
 		name = "";
@@ -47,19 +49,18 @@ bool adaptive_has_unstored_rules(const struct weft_member *member, const struct 
 	return leader && rules_allow_certificate(access->sets.file, leader, &all) && !is_limited(config);
 }
 
-void adaptive_publish(const struct service_config *config, const char *path, const char *text)
+void adaptive_publish(struct adaptive *host, const char *path, const char *text)
 {
-	static char buffer[ACCESS_VALUE_MAX_BYTES];
 	struct weft_value value = weft_value_string(text ?: "");
 	struct weft_config_entry entry;
 	struct weft_control *control;
-	int rc = adaptive_config_get(ACCESS_NAMESPACE, path, buffer, sizeof buffer, &entry);
+	int rc = adaptive_config_get(host, ACCESS_NAMESPACE, path, host->scratch, ACCESS_VALUE_MAX_BYTES, &entry);
 
 	if (rc == -WEFT_ECLOSED || (text ? rc == 0 && weft_value_equal(&entry.value, &value) : rc == -WEFT_ENOENT))
 		return;
-	if (is_limited(config))
+	if (is_limited(host->config))
 		return;
-	control = adaptive_control();
+	control = adaptive_control(host);
 	if (control && (text ? weft_config_set(control, ACCESS_NAMESPACE, path, value, adaptive_deadline(), NULL)
 			     : weft_config_delete(control, ACCESS_NAMESPACE, path, adaptive_deadline(), NULL)) == 0)
 		return;
@@ -102,14 +103,14 @@ static int collect(struct weft_member *member, void *user)
 	return rules_format_certificates(access->sets.file, &keys->rules);
 }
 
-static void publish_hosts(const struct service_config *config, json_t *names, const json_t *except, const char *text)
+static void publish_hosts(struct adaptive *host, json_t *names, const json_t *except, const char *text)
 {
 	char path[sizeof ACCESS_REMOVED_FOLDER + WEFT_NAME_MAX];
 
 	for (void *at = json_object_iter(names); at; at = json_object_iter_next(names, at)) {
 		snprintf(path, sizeof path, ACCESS_REMOVED_FOLDER "%s", json_object_iter_key(at));
 		if (!json_object_get(except, json_object_iter_key(at)))
-			adaptive_publish(config, path, text);
+			adaptive_publish(host, path, text);
 	}
 }
 
@@ -120,23 +121,22 @@ struct mirror_changes {
 	unsigned int count;
 };
 
-static void commit_mirrors(const struct service_config *config, struct mirror_changes *changes)
+static void commit_mirrors(struct adaptive *host, struct mirror_changes *changes)
 {
 	const struct weft_config_txn txn = {.ns = ROSTER_NAMESPACE, .ops = changes->ops, .op_count = changes->count};
 	struct weft_control *control;
 
 	changes->count = 0;
-	if (!txn.op_count || is_limited(config))
+	if (!txn.op_count || is_limited(host->config))
 		return;
-	control = adaptive_control();
+	control = adaptive_control(host);
 	if (!control || weft_config_commit(control, &txn, adaptive_deadline(), NULL) < 0)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", ROSTER_MIRRORS_FOLDER, FAILURE_NS,
 				   "cannot be written: %s", weft_last_error());
 }
 
 /* A NULL address deletes the key. */
-static void change_mirror(const struct service_config *config, struct mirror_changes *changes, const char *name,
-			  const char *address)
+static void change_mirror(struct adaptive *host, struct mirror_changes *changes, const char *name, const char *address)
 {
 	char *path = changes->paths[changes->count];
 
@@ -145,10 +145,10 @@ static void change_mirror(const struct service_config *config, struct mirror_cha
 									   .value = weft_value_string(address)}
 						 : (struct weft_config_op){.action = WEFT_CONFIG_DELETE, .path = path};
 	if (changes->count == MIRRORS_PER_COMMIT)
-		commit_mirrors(config, changes);
+		commit_mirrors(host, changes);
 }
 
-static void publish_mirrors(const struct service_config *config, json_t *stored, json_t *wanted)
+static void publish_mirrors(struct adaptive *host, json_t *stored, json_t *wanted)
 {
 	struct mirror_changes changes = {0};
 	const char *name;
@@ -156,24 +156,24 @@ static void publish_mirrors(const struct service_config *config, json_t *stored,
 
 	json_object_foreach(wanted, name, address)
 		if (!json_equal(address, json_object_get(stored, name)))
-			change_mirror(config, &changes, name, json_string_value(address));
+			change_mirror(host, &changes, name, json_string_value(address));
 	json_object_foreach(stored, name, address)
 		if (!json_object_get(wanted, name))
-			change_mirror(config, &changes, name, NULL);
-	commit_mirrors(config, &changes);
+			change_mirror(host, &changes, name, NULL);
+	commit_mirrors(host, &changes);
 }
 
-void adaptive_publish_access(const struct service_config *config, uint64_t leading_ns)
+void adaptive_publish_access(struct adaptive *host, uint64_t leading_ns)
 {
-	struct access_update keys = {.config = config, .leading_ns = leading_ns};
+	struct access_update keys = {.config = host->config, .leading_ns = leading_ns};
 
-	if (adaptive_call_member(collect, &keys) == 0) {
-		publish_hosts(config, keys.wanted, keys.stored, "");
-		publish_hosts(config, keys.stored, keys.wanted, NULL);
+	if (adaptive_call_member(host, collect, &keys) == 0) {
+		publish_hosts(host, keys.wanted, keys.stored, "");
+		publish_hosts(host, keys.stored, keys.wanted, NULL);
 		if (keys.rules)
-			adaptive_publish(config, ACCESS_RULES_PATH, keys.rules);
+			adaptive_publish(host, ACCESS_RULES_PATH, keys.rules);
 		if (keys.wanted_mirrors)
-			publish_mirrors(config, keys.stored_mirrors, keys.wanted_mirrors);
+			publish_mirrors(host, keys.stored_mirrors, keys.wanted_mirrors);
 	}
 	json_decref(keys.stored_mirrors);
 	json_decref(keys.wanted_mirrors);

@@ -16,6 +16,7 @@
 #define CHAIN_MAX 16
 
 struct cascade_watch {
+	struct adaptive *host;
 	char denial[WEFT_ERROR_BYTES]; /* for the next tick to report */
 	struct cascade cascade;
 	struct weft_events *events;
@@ -72,7 +73,7 @@ static void on_event(const struct weft_event *event, void *user)
 
 static void log_problem(struct cascade_watch *watch)
 {
-	adaptive_report("errors", weft_last_error());
+	adaptive_report(watch->host, "errors", weft_last_error());
 	if (!watch->has_logged)
 		weft_log(WEFT_LOG_WARN, "adaptive", "errors and spans are not followed: %s", weft_last_error());
 	watch->has_logged = true;
@@ -92,7 +93,7 @@ static void subscribe(struct cascade_watch *watch)
 	const struct weft_event_filter filter = {.size = sizeof filter, .types = WEFT_EVENT_ERROR "," WEFT_EVENT_SPAN};
 	const struct weft_event_subscription_opts opts = {
 		.size = sizeof opts, .filter = &filter, .on_event = on_event, .on_status = on_status, .user = watch};
-	struct weft_control *control = adaptive_control();
+	struct weft_control *control = adaptive_control(watch->host);
 	struct weft_event_subscription *subscription;
 
 	if (control && weft_events_open(control, &watch->events) == 0 &&
@@ -105,9 +106,13 @@ static void subscribe(struct cascade_watch *watch)
 
 static int open_cascade(struct adaptive_tick *tick, void **state)
 {
-	(void)tick;
-	*state = calloc(1, sizeof(struct cascade_watch));
-	return *state ? 0 : weft_set_error(WEFT_ENOMEM, "no memory to count failures");
+	struct cascade_watch *opened = calloc(1, sizeof *opened);
+
+	if (!opened)
+		return weft_set_error(WEFT_ENOMEM, "no memory to count failures");
+	opened->host = tick->host;
+	*state = opened;
+	return 0;
 }
 
 static void tick_cascade(void *state, struct adaptive_tick *tick)
@@ -116,14 +121,14 @@ static void tick_cascade(void *state, struct adaptive_tick *tick)
 
 	(void)tick;
 	if (watch->events)
-		(void)adaptive_control();
+		(void)adaptive_control(watch->host);
 	if (*watch->denial) {
 		weft_set_error(WEFT_EACCES, "%s", watch->denial);
 		log_problem(watch);
 		*watch->denial = '\0';
 	}
 	if (watch->events)
-		weft__cascade_end_round(&watch->cascade, adaptive_emit, NULL);
+		weft__cascade_end_round(&watch->cascade, adaptive_emit, watch->host);
 	else
 		subscribe(watch);
 	watch->errors = watch->spans = 0;
@@ -134,8 +139,8 @@ static void close_cascade(void *state)
 	struct cascade_watch *watch = state;
 
 	if (watch->events)
-		(void)adaptive_control();
-	weft__cascade_withdraw(&watch->cascade, adaptive_emit, NULL);
+		(void)adaptive_control(watch->host);
+	weft__cascade_withdraw(&watch->cascade, adaptive_emit, watch->host);
 	if (watch->events)
 		weft_events_close(&watch->events);
 	free(watch);

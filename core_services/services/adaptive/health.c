@@ -54,7 +54,7 @@ static int start_leading(struct health_state *state, const struct adaptive_tick 
 	state->heal = state->heal ?: malloc(sizeof *state->heal);
 	if (!state->heal)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the health policy");
-	weft__heal_init(state->heal, tick->interval_ns, adaptive_emit, NULL);
+	weft__heal_init(state->heal, tick->interval_ns, adaptive_emit, state->record.host);
 	for (size_t i = 0; i < json_array_size(hosts); i++)
 		weft__heal_adopt(state->heal, text_at(hosts, i), "");
 	for (size_t i = 0; i < json_array_size(links); i++)
@@ -82,7 +82,7 @@ static void review_leadership(struct health_state *state)
 	if (!is_drained && state->is_transfer_withheld) {
 		weft__policy_decide(&decision, "move leadership", state->self, "Leadership stays with %s", state->self);
 		decision.outcome = POLICY_RESOLVED;
-		adaptive_emit(&decision, NULL);
+		adaptive_emit(&decision, state->record.host);
 		state->is_transfer_withheld = false;
 	}
 	if (!is_drained && state->recovered_rounds < TRANSFER_ROUNDS)
@@ -93,7 +93,7 @@ static void review_leadership(struct health_state *state)
 	else if (!is_drained)
 		weft__policy_add_evidence(&decision, "time since recovery", "rounds", state->recovered_rounds, NAN);
 	if (decision.outcome != POLICY_WITHHELD || !state->is_transfer_withheld)
-		adaptive_emit(&decision, NULL);
+		adaptive_emit(&decision, state->record.host);
 	state->is_transfer_withheld = decision.outcome == POLICY_WITHHELD;
 	state->transfer_wait_rounds = state->is_transfer_withheld ? HEAL_CONFIRM_ROUNDS : TRANSFER_ROUNDS;
 }
@@ -110,7 +110,7 @@ static int lead(struct health_state *state, const struct adaptive_tick *tick, bo
 		return rc;
 	if (tick->context.mode == POLICY_OFF)
 		weft__heal_step(state->heal, &tick->context, &(struct health_report){0}, 0);
-	else if (health_measure(state->heal, &tick->context, &member_count) < 0)
+	else if (health_measure(tick->host, state->heal, &tick->context, &member_count) < 0)
 		return 0; /* the overlay is not up yet, or busy: the next round will do */
 	state->next_round_ns = tick->context.now_ns + tick->interval_ns * (1 + member_count / MEMBERS_PER_INTERVAL);
 	rc = health_apply(&state->record, state->heal);
@@ -130,7 +130,7 @@ static void report_failure(struct health_state *state, bool has_failed)
 			    has_failed ? "cannot" : "can again");
 	weft__policy_set_outcome(&decision, has_failed ? POLICY_FAILED : POLICY_RESOLVED,
 				 has_failed ? weft_last_error() : "");
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, state->record.host);
 }
 
 static void tick_health(void *user, struct adaptive_tick *tick)
@@ -148,7 +148,8 @@ static void tick_health(void *user, struct adaptive_tick *tick)
 		report_failure(state, rc < 0);
 	state->avoid_ns = AVOID_INTERVALS * (tick->interval_ns + ADAPTIVE_TIMEOUT_NS);
 	if (state->avoids || json_array_size(json_object_get(state->record.json, "links")))
-		(void)adaptive_call_mesh(avoid_links, state); /* without a mesh there is nothing to route */
+		(void)adaptive_call_mesh(state->record.host, avoid_links,
+					 state); /* without a mesh there is nothing to route */
 }
 
 static int open_health(struct adaptive_tick *tick, void **out)
@@ -158,6 +159,7 @@ static int open_health(struct adaptive_tick *tick, void **out)
 	if (!state)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the health policy");
 	state->self = tick->self;
+	state->record.host = tick->host;
 	*out = state;
 	return 0;
 }
@@ -174,6 +176,9 @@ static void close_health(void *user)
 const struct adaptive_policy health_policy = {.runs_when_off = true,
 					      .watched_path = HEALTH_RECORD_PATH,
 					      .query = &health_query,
+					      .lasting_bytes = sizeof(struct health_history),
+					      .init = health_history_init,
+					      .fini = health_history_fini,
 					      .open = open_health,
 					      .tick = tick_health,
 					      .close = close_health};

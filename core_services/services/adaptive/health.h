@@ -11,10 +11,23 @@
 
 /* ---- health_query.c ---- */
 
+/* The query's user. It belongs to the thread of the slow queries. */
+struct health_history {
+	const char *self;
+	json_t *counters; /* by series */
+	json_t *peers;    /* by name: sent, lost, lowest_rtt_s, and in one round rtt_s */
+	double average_available_bytes;
+	uint64_t sampled_ns;
+};
+
+void health_history_init(void *history, const char *self);
+void health_history_fini(void *history);
+
 /* Its request is ignored. The answer is {NAME: {"sync_s", "memory_growth", "links": {PEER: [SENT, LOST, DELAY_S]}}}. */
 extern const struct query_kind health_query;
 /* Asks all members, and makes a step with their answers. */
-int health_measure(struct heal *heal, const struct policy_context *context, size_t *member_count);
+int health_measure(struct adaptive *adaptive, struct heal *heal, const struct policy_context *context,
+		   size_t *member_count);
 
 /* ---- health_actions.c ---- */
 
@@ -26,11 +39,12 @@ int health_measure(struct heal *heal, const struct policy_context *context, size
 #define HEALTH_RECORD_PATH POLICY_PREFIX "health-actions"
 
 struct health_record {
+	struct adaptive *host;
 	json_t *json;
 	uint64_t revision;
 };
 
-/* Replaces *record, which may be all zero. A missing key gives an empty record. */
+/* Replaces *record, which needs only its host. A missing key gives an empty record. */
 int health_record_load(struct health_record *record);
 /* Makes the record and the registry match heal. */
 int health_apply(struct health_record *record, struct heal *heal);

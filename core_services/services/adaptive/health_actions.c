@@ -20,9 +20,9 @@
 
 int health_record_load(struct health_record *record)
 {
-	static char buffer[RECORD_MAX_BYTES];
 	struct weft_config_entry entry = {0};
-	int rc = adaptive_config_get(POLICY_NAMESPACE, HEALTH_RECORD_PATH, buffer, sizeof buffer, &entry);
+	int rc = adaptive_config_get(record->host, POLICY_NAMESPACE, HEALTH_RECORD_PATH, adaptive_scratch(record->host),
+				     RECORD_MAX_BYTES, &entry);
 	json_t *json = NULL;
 
 	if (rc == -WEFT_ENOENT)
@@ -38,7 +38,7 @@ int health_record_load(struct health_record *record)
 				      HEALTH_RECORD_PATH);
 	}
 	json_decref(record->json);
-	*record = (struct health_record){json, entry.revision};
+	*record = (struct health_record){record->host, json, entry.revision};
 	return 0;
 }
 
@@ -54,13 +54,13 @@ static int update_record(struct health_record *record, json_t *changes)
 	if (json_object_update_new(json, changes) < 0 || !(text = json_dumps(json, JSON_COMPACT))) {
 		rc = weft_set_error(WEFT_ENOMEM, "no memory for the record of actions");
 	} else if (!json_equal(json, record->json)) {
-		control = adaptive_control();
+		control = adaptive_control(record->host);
 		rc = control ? weft_config_cas(control, POLICY_NAMESPACE, HEALTH_RECORD_PATH, record->revision,
 					       weft_value_string(text), adaptive_deadline(), &result)
 			     : -WEFT_EUNREACHABLE;
 		if (rc == 0) {
 			json_decref(record->json);
-			*record = (struct health_record){json_incref(json), result.revision};
+			*record = (struct health_record){record->host, json_incref(json), result.revision};
 		}
 	}
 	free(text);
@@ -152,7 +152,7 @@ static int drain_instances(struct weft_control *control, const struct drain_plan
 static int apply_to_instances(struct health_record *record, struct heal *heal)
 {
 	const struct weft_filter all = {.tolerated = WEFT_ANY_CONDITION};
-	struct weft_control *control = adaptive_control();
+	struct weft_control *control = adaptive_control(record->host);
 	struct drain_plan plan = {heal, json_object_get(record->json, "instances"), json_object(), json_object()};
 	int rc = control ? weft_registry_list(control, NULL, &all, adaptive_deadline(), survey_instance, &plan, NULL)
 			 : -WEFT_EUNREACHABLE;
@@ -220,7 +220,7 @@ void health_move_leadership(struct health_record *record, struct heal *heal, con
 			    struct policy_decision *decision)
 {
 	const char *subject = is_return ? json_string_value(json_object_get(record->json, "former_leader")) : self;
-	struct weft_control *control = adaptive_control();
+	struct weft_control *control = adaptive_control(record->host);
 	struct weft_raft_status *status = NULL;
 	int rc = control ? weft_raft_status(control, adaptive_deadline(), &status) : -WEFT_EUNREACHABLE;
 	const char *successor = rc == 0 ? choose_successor(status, heal, is_return ? subject : NULL) : NULL;

@@ -11,13 +11,16 @@
 
 #define PEER_FORGOTTEN_PACKETS 0.01
 
-/* The background thread's. */
-static struct {
-	json_t *counters; /* by series */
-	json_t *peers;    /* by name: sent, lost, lowest_rtt_s, and in one round rtt_s */
-	double average_available_bytes;
-	uint64_t sampled_ns;
-} history;
+void health_history_init(void *history, const char *self)
+{
+	((struct health_history *)history)->self = self;
+}
+
+void health_history_fini(void *history)
+{
+	json_decref(((struct health_history *)history)->counters);
+	json_decref(((struct health_history *)history)->peers);
+}
 
 static double number(const json_t *object, const char *key)
 {
@@ -31,9 +34,9 @@ static void set_number(json_t *object, const char *key, double value)
 	json_object_set_new(object, key, json_real(value));
 }
 
-static double measure_memory(void)
+static double measure_memory(struct health_history *history)
 {
-	uint64_t now_ns = weft_clock_now(weft_clock_real()), elapsed_ns = now_ns - history.sampled_ns;
+	uint64_t now_ns = weft_clock_now(weft_clock_real()), elapsed_ns = now_ns - history->sampled_ns;
 	double total_kib = 0, available_kib = -1;
 	FILE *file = fopen("/proc/meminfo", "re");
 	char line[128];
@@ -46,14 +49,14 @@ static double measure_memory(void)
 	}
 	if (file)
 		fclose(file);
-	history.sampled_ns = now_ns;
+	history->sampled_ns = now_ns;
 	return available_kib < 0 ? NAN
-				 : weft__health_memory_growth(&history.average_available_bytes, 1024 * available_kib,
+				 : weft__health_memory_growth(&history->average_available_bytes, 1024 * available_kib,
 							      1024 * total_kib, (double)elapsed_ns / 1e9);
 }
 
 /* Each series is followed on its own, because a sum goes down when a link closes. */
-static void add_path_series(const struct weft_series *series, json_t *counters)
+static void add_path_series(struct health_history *history, const struct weft_series *series, json_t *counters)
 {
 	const char *label = weft_series_label(series, "peer");
 	char name[HEALTH_NAME_BYTES], key[(WEFT_METRIC_LABELS_MAX + 1) * (WEFT_METRIC_TEXT_MAX + 1)];
@@ -63,9 +66,9 @@ static void add_path_series(const struct weft_series *series, json_t *counters)
 	json_t *peer;
 
 	snprintf(name, sizeof name, "%.*s", (int)strcspn(label, "/"), label);
-	if (!json_object_get(history.peers, name))
-		json_object_set_new(history.peers, name, json_pack("{sf sf}", "sent", 0.0, "lost", 0.0));
-	peer = json_object_get(history.peers, name);
+	if (!json_object_get(history->peers, name))
+		json_object_set_new(history->peers, name, json_pack("{sf sf}", "sent", 0.0, "lost", 0.0));
+	peer = json_object_get(history->peers, name);
 	if (strstr(series->name, "_rtt_")) {
 		/* The best of the links to a peer: one to a busy thread says little about the network. */
 		if (series->value > 0) {
@@ -76,22 +79,22 @@ static void add_path_series(const struct weft_series *series, json_t *counters)
 	}
 	for (unsigned int i = 0; i < series->label_count && len < sizeof key; i++)
 		len += (size_t)snprintf(key + len, sizeof key - len, " %s", series->labels[i].value);
-	before = number(history.counters, key);
+	before = number(history->counters, key);
 	increase = series->value >= before ? series->value - before : series->value;
 	set_number(counters, key, series->value);
-	if (history.counters) /* else it is the whole past */
+	if (history->counters) /* else it is the whole past */
 		set_number(peer, field,
 			   number(peer, field) + (strstr(series->name, "_spurious_") ? -increase : increase));
 }
 
 /* Gives the links, and ages their counts for the next round. */
-static json_t *take_links(void)
+static json_t *take_links(struct health_history *history)
 {
 	json_t *links = json_object(), *peer;
 	const char *name;
 	void *next;
 
-	json_object_foreach_safe(history.peers, next, name, peer)
+	json_object_foreach_safe(history->peers, next, name, peer)
 	{
 		double sent = number(peer, "sent"), lost = fmax(0, number(peer, "lost"));
 		double delay_s = number(peer, "rtt_s") - number(peer, "lowest_rtt_s");
@@ -101,7 +104,7 @@ static json_t *take_links(void)
 		set_number(peer, "sent", sent * HEALTH_DECAY);
 		set_number(peer, "lost", lost * HEALTH_DECAY);
 		if (json_object_del(peer, "rtt_s") < 0 && sent < PEER_FORGOTTEN_PACKETS)
-			json_object_del(history.peers, name);
+			json_object_del(history->peers, name);
 	}
 	return links;
 }
@@ -112,6 +115,7 @@ static json_t *answer(const json_t *request, void *user)
 						 .match = "weft_path_sent_packets_total,weft_path_lost_packets_total,"
 							  "weft_path_spurious_losses_total,weft_path_rtt_seconds,"
 							  "weft_raft_sync_seconds"};
+	struct health_history *history = user;
 	struct weft_metrics *metrics = NULL;
 	double sync_s = NAN;
 	json_t *counters;
@@ -122,20 +126,20 @@ static json_t *answer(const json_t *request, void *user)
 		return NULL;
 	}
 	counters = json_object();
-	history.peers = history.peers ?: json_object();
+	history->peers = history->peers ?: json_object();
 	for (size_t i = 0; i < weft_metrics_count(metrics); i++) {
 		const struct weft_series *series = weft_metrics_at(metrics, i);
 
 		if (strcmp(series->name, "weft_raft_sync_seconds") == 0)
 			sync_s = series->value > 0 ? series->value : NAN;
 		else if (strncmp(series->name, "weft_path_", 10) == 0)
-			add_path_series(series, counters);
+			add_path_series(history, series, counters);
 	}
 	weft_metrics_close(&metrics);
-	json_decref(history.counters);
-	history.counters = counters;
-	return json_pack("{s{so* so* so}}", (const char *)user, "sync_s", json_real(sync_s), "memory_growth",
-			 json_real(measure_memory()), "links", take_links());
+	json_decref(history->counters);
+	history->counters = counters;
+	return json_pack("{s{so* so* so}}", history->self, "sync_s", json_real(sync_s), "memory_growth",
+			 json_real(measure_memory(history)), "links", take_links(history));
 }
 
 static json_t *merge(const json_t *request, json_t *answers, void *user)
@@ -174,7 +178,8 @@ static size_t read_links(json_t *answers, const json_t *indices, struct health_l
 	return count;
 }
 
-int health_measure(struct heal *heal, const struct policy_context *context, size_t *member_count)
+int health_measure(struct adaptive *adaptive, struct heal *heal, const struct policy_context *context,
+		   size_t *member_count)
 {
 	json_t *result, *answers, *indices, *host;
 	size_t host_count = 0, link_count = 0;
@@ -182,7 +187,7 @@ int health_measure(struct heal *heal, const struct policy_context *context, size
 	struct health_host *hosts;
 	struct health_link *links;
 	const char *name;
-	int rc = adaptive_query(health_query.name, NULL, &result);
+	int rc = adaptive_query(adaptive, health_query.name, NULL, &result);
 
 	if (rc < 0)
 		return rc;

@@ -69,7 +69,7 @@ static void run_rule(struct settings_watch *watch, size_t index, struct weft_met
 		for (unsigned int l = 0; l < series->label_count; l++)
 			snprintf(subject + strlen(subject), sizeof subject - strlen(subject), " %s=%s",
 				 series->labels[l].name, series->labels[l].value);
-		weft__recommend_observe(&watch->recommender, rule, subject, inputs, adaptive_emit, NULL);
+		weft__recommend_observe(&watch->recommender, rule, subject, inputs, adaptive_emit, tick->host);
 	}
 }
 
@@ -96,7 +96,7 @@ static void tick_settings(void *state, struct adaptive_tick *tick)
 		watch->previous[i] = now;
 	}
 	watch->previous_ns = tick->context.now_ns;
-	weft__recommend_end_round(&watch->recommender, adaptive_emit, NULL);
+	weft__recommend_end_round(&watch->recommender, adaptive_emit, tick->host);
 	weft_metrics_close(&all);
 }
 

@@ -21,6 +21,7 @@
 _Static_assert(ROLLOUT_NAME_MAX == WEFT_NAME_MAX, "a host is known by the name of its member");
 
 struct rollout_driver {
+	struct adaptive *host;
 	uint64_t revision; /* of the state below; 0: none is loaded */
 	bool is_valid;
 	bool is_applied; /* the key and its watchers are up to date with that state */
@@ -91,7 +92,8 @@ static void take_sample(struct rollout_driver *driver, const struct adaptive_tic
 		end = stpcpy(stpcpy(end, m ? "," : ""), driver->rollout.metrics[m].name);
 	driver->sample.leader = tick->self;
 	driver->sample.host_count = 0;
-	adaptive_query("metrics", json_pack("{ss% ss}", "match", match, (size_t)(end - match), "by", "host"), &result);
+	adaptive_query(driver->host, "metrics",
+		       json_pack("{ss% ss}", "match", match, (size_t)(end - match), "by", "host"), &result);
 	answer = json_object_get(result, "answer");
 	if (json_is_string(answer) && weft_metrics_open(&metrics) == 0 &&
 	    weft_metrics_decode(metrics, json_string_value(answer), json_string_length(answer)) < 0)
@@ -109,7 +111,8 @@ static void take_sample(struct rollout_driver *driver, const struct adaptive_tic
 static int load_target(struct rollout_driver *driver)
 {
 	struct weft_config_entry key;
-	int rc = adaptive_config_get(POLICY_NAMESPACE, ROLLOUT_KEY, driver->buffer, sizeof driver->key, &key);
+	int rc = adaptive_config_get(driver->host, POLICY_NAMESPACE, ROLLOUT_KEY, driver->buffer, sizeof driver->key,
+				     &key);
 
 	if (rc < 0)
 		return rc;
@@ -123,18 +126,19 @@ static int load_target(struct rollout_driver *driver)
 	if (strcmp(driver->ns, ACCESS_NAMESPACE) == 0 &&
 	    strcmp(driver->path + strspn(driver->path, "/"), ACCESS_RULES_PATH) == 0)
 		return weft_set_error(WEFT_EACCES, "a rollout cannot change the certificate rules");
-	rc = adaptive_config_get(POLICY_NAMESPACE, ROLLOUT_FROM, driver->from_buffer, sizeof driver->from_buffer,
-				 &driver->from);
+	rc = adaptive_config_get(driver->host, POLICY_NAMESPACE, ROLLOUT_FROM, driver->from_buffer,
+				 sizeof driver->from_buffer, &driver->from);
 	return rc
-		       ?: adaptive_config_get(POLICY_NAMESPACE, ROLLOUT_TO, driver->to_buffer, sizeof driver->to_buffer,
-					      &driver->to);
+		       ?: adaptive_config_get(driver->host, POLICY_NAMESPACE, ROLLOUT_TO, driver->to_buffer,
+					      sizeof driver->to_buffer, &driver->to);
 }
 
 /* 0: a rollout is in progress. -WEFT_ENOENT: there is no state. */
 static int load(struct rollout_driver *driver)
 {
 	struct weft_config_entry state;
-	int rc = adaptive_config_get(POLICY_NAMESPACE, ROLLOUT_STATE, driver->buffer, sizeof driver->buffer, &state);
+	int rc = adaptive_config_get(driver->host, POLICY_NAMESPACE, ROLLOUT_STATE, driver->buffer,
+				     sizeof driver->buffer, &state);
 
 	if (rc < 0)
 		return rc;
@@ -148,14 +152,14 @@ static int load(struct rollout_driver *driver)
 		if (rc < 0)
 			weft_log(WEFT_LOG_WARN, "adaptive", "the rollout is ignored: %s", weft_last_error());
 	}
-	adaptive_report(ROLLOUT_STATE, driver->is_valid ? "" : "its keys are invalid");
+	adaptive_report(driver->host, ROLLOUT_STATE, driver->is_valid ? "" : "its keys are invalid");
 	return driver->is_valid && driver->rollout.phase < ROLLOUT_COMPLETED ? 0 : -WEFT_ECANCELED;
 }
 
-static int commit(const char *ns, struct weft_config_compare compare, const struct weft_config_op *ops, size_t count,
-		  unsigned int flags)
+static int commit(const struct rollout_driver *driver, const char *ns, struct weft_config_compare compare,
+		  const struct weft_config_op *ops, size_t count, unsigned int flags)
 {
-	struct weft_control *control = adaptive_control();
+	struct weft_control *control = adaptive_control(driver->host);
 	struct weft_config_txn txn = {ns, &compare, 1, ops, count, flags};
 
 	return control ? weft_config_commit(control, &txn, adaptive_deadline(), NULL) : -WEFT_ECLOSED;
@@ -200,7 +204,7 @@ static void announce(const struct rollout_driver *driver)
 	decision.evidence_count = driver->decision.evidence_count;
 	memcpy(decision.evidence, driver->decision.evidence, sizeof decision.evidence);
 	weft__policy_set_outcome(&decision, is_reverted ? POLICY_REVERTED : POLICY_APPLIED, rollout->reason);
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, driver->host);
 }
 
 /* Stores the state and the canaries as one revision. Whatever comes of it, the next tick loads what the store has. */
@@ -221,7 +225,7 @@ static int save(struct rollout_driver *driver)
 		stpcpy(stpcpy(driver->host_paths[i], ROLLOUT_HOSTS), driver->rollout.hosts[i].name);
 		driver->ops[count++] = set_op(driver->host_paths[i], weft_value_boolean(true));
 	}
-	rc = commit(POLICY_NAMESPACE, unchanged, driver->ops, count, 0);
+	rc = commit(driver, POLICY_NAMESPACE, unchanged, driver->ops, count, 0);
 	weft_value_free(&state);
 	return rc;
 }
@@ -230,7 +234,8 @@ static int save(struct rollout_driver *driver)
 static int check_key(struct rollout_driver *driver, const struct weft_value *value, uint64_t *revision)
 {
 	struct weft_config_entry entry;
-	int rc = adaptive_config_get(driver->ns, driver->path, driver->buffer, sizeof driver->buffer, &entry);
+	int rc = adaptive_config_get(driver->host, driver->ns, driver->path, driver->buffer, sizeof driver->buffer,
+				     &entry);
 
 	if (rc == -WEFT_ECLOSED)
 		return rc;
@@ -277,12 +282,13 @@ static int check_unchanged(struct rollout_driver *driver, uint64_t *revision)
 	if (rc < 0 || *revision <= (uint64_t)driver->rollout.id)
 		return rc;
 	op = set_op(ROLLOUT_REWRITTEN, weft_value_integer((int64_t)*revision));
-	rc = adaptive_config_get(POLICY_NAMESPACE, op.path, driver->buffer, sizeof driver->buffer, &known);
+	rc = adaptive_config_get(driver->host, POLICY_NAMESPACE, op.path, driver->buffer, sizeof driver->buffer,
+				 &known);
 	if (rc == 0 && weft_value_equal(&known.value, &op.value))
 		return 0;
-	rc = adaptive_call_member(find_author, &(struct author_search){.revision = *revision});
+	rc = adaptive_call_member(driver->host, find_author, &(struct author_search){.revision = *revision});
 	if (rc == 0)
-		(void)commit(POLICY_NAMESPACE, same_state, &op, 1, 0); /* or at the next check */
+		(void)commit(driver, POLICY_NAMESPACE, same_state, &op, 1, 0); /* or at the next check */
 	return rc;
 }
 
@@ -292,7 +298,7 @@ static int set_key(struct rollout_driver *driver, struct weft_value value, unsig
 	struct weft_config_compare old = {.path = driver->path};
 	struct weft_config_op op = set_op(driver->path, value);
 
-	return check_unchanged(driver, &old.revision) ?: commit(driver->ns, old, &op, 1, flags);
+	return check_unchanged(driver, &old.revision) ?: commit(driver, driver->ns, old, &op, 1, flags);
 }
 
 /* Takes the canaries' watchers back to the old value. They need this after a direct write of that value, too. */
@@ -301,7 +307,7 @@ static int restore_key(struct rollout_driver *driver)
 	struct weft_config_compare old = {.path = driver->path};
 	struct weft_config_op op = set_op(driver->path, driver->from.value);
 
-	return check_key(driver, &op.value, &old.revision) ?: commit(driver->ns, old, &op, 1, 0);
+	return check_key(driver, &op.value, &old.revision) ?: commit(driver, driver->ns, old, &op, 1, 0);
 }
 
 /* ---- the policy ---- */
@@ -386,13 +392,14 @@ static void clean_up(struct rollout_driver *driver)
 	bool was_running = driver->is_valid && driver->rollout.phase < ROLLOUT_COMPLETED; /* so the target is loaded */
 	int rc;
 
-	if ((!was_running && load_target(driver) < 0) || commit(POLICY_NAMESPACE, absent, &delete_hosts, 1, 0) < 0)
+	if ((!was_running && load_target(driver) < 0) ||
+	    commit(driver, POLICY_NAMESPACE, absent, &delete_hosts, 1, 0) < 0)
 		return;
 	rc = restore_key(driver);
 	if (rc < 0 && !is_refusal(rc))
 		return;
 	driver->is_valid = false;
-	(void)commit(POLICY_NAMESPACE, absent, &delete_all, 1, 0);
+	(void)commit(driver, POLICY_NAMESPACE, absent, &delete_all, 1, 0);
 	if (!was_running || rc == -WEFT_ECONFLICT) /* the key was promoted, or changed directly */
 		return;
 	weft__rollout_revert(&driver->rollout, ROLLOUT_STATE " was deleted");
@@ -427,9 +434,13 @@ static void tick_rollout(void *state, struct adaptive_tick *tick)
 
 static int open_rollout(struct adaptive_tick *tick, void **state)
 {
-	(void)tick;
-	*state = calloc(1, sizeof(struct rollout_driver));
-	return *state ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for the state of a rollout");
+	struct rollout_driver *opened = calloc(1, sizeof *opened);
+
+	if (!opened)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the state of a rollout");
+	opened->host = tick->host;
+	*state = opened;
+	return 0;
 }
 
 static void close_rollout(void *state)

@@ -18,6 +18,7 @@
 #define RULES_MAX 64
 
 struct scaled_process {
+	struct adaptive *host;
 	struct weft_value *definition; /* NULL: the slot is free */
 	char name[sizeof((struct policy_decision *)0)->subject];
 	struct scaler scaler;
@@ -47,14 +48,14 @@ static void report_problem(struct scaled_process *process, const char *problem)
 	struct policy_decision decision;
 
 	if (*problem)
-		adaptive_report(process->name, problem);
+		adaptive_report(process->host, process->name, problem);
 	if (strncmp(process->problem, problem, sizeof process->problem - 1) == 0)
 		return;
 	snprintf(process->problem, sizeof process->problem, "%s", problem);
 	weft__policy_decide(&decision, "check", process->name, "Scaling of %s %s", process->name,
 			    *problem ? "is impaired" : "is no longer impaired");
 	weft__policy_set_outcome(&decision, *problem ? POLICY_FAILED : POLICY_RESOLVED, process->problem);
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, process->host);
 }
 
 static bool has_labels(const struct weft_series *series, const struct weft_value *labels)
@@ -66,11 +67,11 @@ static bool has_labels(const struct weft_series *series, const struct weft_value
 }
 
 /* Gives the metric's sum for each process that has it. */
-static json_t *read_totals(const struct scale_config *config, bool *is_gauge, bool *is_complete)
+static json_t *read_totals(struct adaptive *host, const struct scale_config *config, bool *is_gauge, bool *is_complete)
 {
 	json_t *result = NULL, *totals = json_object();
 	struct weft_metrics *metrics = NULL;
-	int rc = adaptive_query("metrics", json_pack("{ss}", "match", config->rule.metric), &result);
+	int rc = adaptive_query(host, "metrics", json_pack("{ss}", "match", config->rule.metric), &result);
 	const json_t *answer = json_object_get(result, "answer");
 
 	rc = rc ?: weft_metrics_open(&metrics);
@@ -99,7 +100,7 @@ static struct scale_sample measure(struct scaled_process *process, const struct 
 {
 	struct scale_sample sample = {.load = NAN};
 	bool is_gauge = false;
-	json_t *totals = read_totals(config, &is_gauge, &sample.is_complete), *total;
+	json_t *totals = read_totals(process->host, config, &is_gauge, &sample.is_complete), *total;
 	uint64_t now_ns = weft_clock_now(weft_clock_real());
 	const char *key;
 
@@ -156,14 +157,14 @@ static void announce_hosts(struct scaled_process *process, const struct scale_co
 	weft__policy_add_evidence(&decision, "hosts", "", hosts, NAN);
 	weft__policy_add_evidence(&decision, "instances", "", count, NAN);
 	weft__policy_set_outcome(&decision, context->mode == POLICY_ACT ? POLICY_APPLIED : POLICY_ADVISED, "");
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, process->host);
 }
 
 static int step(struct scaled_process *process, const struct scale_config *config, const struct adaptive_tick *tick)
 {
 	struct scale_sample sample = measure(process, config);
 	struct instance_tally tally = {.process = config->process, .totals = process->totals};
-	struct weft_control *control = adaptive_control();
+	struct weft_control *control = adaptive_control(process->host);
 	struct policy_decision decision;
 
 	if (!control || weft_service_list(control, config->service, adaptive_deadline(), tally_instance, &tally) < 0)
@@ -182,7 +183,7 @@ static int step(struct scaled_process *process, const struct scale_config *confi
 			else
 				sample.count = process->scaler.desired;
 		}
-		adaptive_emit(&decision, NULL);
+		adaptive_emit(&decision, process->host);
 	}
 	announce_hosts(process, config, tick->context.mode == POLICY_ACT ? sample.count : process->scaler.desired,
 		       &tick->context);
@@ -208,7 +209,7 @@ static void retire(struct scaled_process *process)
 	if (process->scaler.reported) {
 		weft__policy_decide(&decision, "scale", process->name, "The rule for %s has changed", process->name);
 		weft__policy_set_outcome(&decision, POLICY_RESOLVED, "");
-		adaptive_emit(&decision, NULL);
+		adaptive_emit(&decision, process->host);
 	}
 	drop(process);
 }
@@ -231,6 +232,7 @@ static struct scaled_process *state_of(struct autoscaler *autoscaler, const char
 	}
 	if (!process || (!process->definition && weft_value_copy(rule, &process->definition) < 0))
 		return NULL;
+	process->host = autoscaler->key.host;
 	snprintf(process->name, sizeof process->name, "%s", name);
 	return process;
 }
@@ -239,8 +241,8 @@ static void tick_scale(void *state, struct adaptive_tick *tick)
 {
 	struct autoscaler *autoscaler = state;
 	struct weft_config_entry entry = {0};
-	int rc = adaptive_config_get(WEFT_SERVICE_NAMESPACE, RULES_PATH, autoscaler->buffer, sizeof autoscaler->buffer,
-				     &entry);
+	int rc = adaptive_config_get(tick->host, WEFT_SERVICE_NAMESPACE, RULES_PATH, autoscaler->buffer,
+				     sizeof autoscaler->buffer, &entry);
 	size_t count = rc == 0 ? weft_value_count(&entry.value) : 0;
 	uint64_t deadline_ns = adaptive_deadline();
 
@@ -274,10 +276,10 @@ static int open_scale(struct adaptive_tick *tick, void **state)
 {
 	struct autoscaler *autoscaler = calloc(1, sizeof *autoscaler);
 
-	(void)tick;
 	if (!autoscaler)
 		return weft_set_error(WEFT_ENOMEM, "no memory for forecasts of load");
 	snprintf(autoscaler->key.name, sizeof autoscaler->key.name, WEFT_SERVICE_NAMESPACE "/" RULES_PATH);
+	autoscaler->key.host = tick->host;
 	*state = autoscaler;
 	return 0;
 }

@@ -33,6 +33,7 @@ struct watched {
 };
 
 struct watch {
+	struct adaptive *host;
 	struct watched *series[SERIES_MAX]; /* sorted by key */
 	size_t count;
 	uint64_t tick;
@@ -56,7 +57,7 @@ static void report_problem(struct watch *watch, const char *problem)
 {
 	if (!watch->has_logged)
 		weft_log(WEFT_LOG_WARN, "adaptive", "some metrics are not watched as configured: %s", problem);
-	adaptive_report("metrics", problem);
+	adaptive_report(watch->host, "metrics", problem);
 	watch->has_logged = watch->has_problem = true;
 }
 
@@ -122,7 +123,7 @@ static void resolve(const struct watch *watch, struct watched *watched, const ch
 	snprintf(text, sizeof text, "%.200s on %.64s %s", watched->key, watch->self, how);
 	begin_decision(watch, watched, text, &decision);
 	weft__policy_set_outcome(&decision, POLICY_RESOLVED, "");
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, watch->host);
 }
 
 /* Ends a tick, and forgets the series that have been absent for so many. */
@@ -164,6 +165,7 @@ static int open_watch(struct adaptive_tick *tick, void **state)
 	if (!watch)
 		return weft_set_error(WEFT_ENOMEM, "no memory to watch metrics");
 	snprintf(watch->self, sizeof watch->self, "%s", tick->self);
+	watch->host = tick->host;
 	*state = watch;
 	return 0;
 }
@@ -223,7 +225,7 @@ static void check_series(struct watch *watch, const struct weft_series *series, 
 	begin_decision(watch, watched, text, &decision);
 	weft__policy_add_evidence(&decision, series->name, unit_of(series), value, result.expected);
 	weft__policy_add_evidence(&decision, "score", "", result.score, threshold);
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, watch->host);
 	watched->is_reported = true;
 }
 
@@ -234,8 +236,8 @@ static void tick_anomaly(void *state, struct adaptive_tick *tick)
 	struct weft_config_entry entry;
 	struct weft_metrics *metrics;
 	char buffer[4096];
-	int rc = adaptive_config_get(POLICY_NAMESPACE, POLICY_PREFIX "anomaly_threshold", buffer, sizeof buffer,
-				     &entry);
+	int rc = adaptive_config_get(tick->host, POLICY_NAMESPACE, POLICY_PREFIX "anomaly_threshold", buffer,
+				     sizeof buffer, &entry);
 
 	if (rc == 0 && entry.value.type == WEFT_VALUE_FLOAT && entry.value.real > 0)
 		threshold = entry.value.real;
@@ -243,7 +245,8 @@ static void tick_anomaly(void *state, struct adaptive_tick *tick)
 		threshold = (double)entry.value.integer;
 	else if (rc == 0 || rc == -WEFT_ETRUNCATED)
 		report_problem(state, "adaptive/anomaly_threshold must be a number above 0");
-	rc = adaptive_config_get(POLICY_NAMESPACE, POLICY_PREFIX "anomaly_metrics", buffer, sizeof buffer, &entry);
+	rc = adaptive_config_get(tick->host, POLICY_NAMESPACE, POLICY_PREFIX "anomaly_metrics", buffer, sizeof buffer,
+				 &entry);
 	if (rc == 0 && entry.value.type == WEFT_VALUE_STRING)
 		match = entry.value.string;
 	else if (rc == 0 || rc == -WEFT_ETRUNCATED)
@@ -279,7 +282,7 @@ static void check_limit(struct watch *watch, struct watched *watched, const char
 	weft__policy_add_evidence(&decision, "limit", "bytes", limit, NAN);
 	if (isfinite(remaining_s))
 		weft__policy_add_evidence(&decision, "remaining", "s", remaining_s, NAN);
-	adaptive_emit(&decision, NULL);
+	adaptive_emit(&decision, watch->host);
 	watched->is_reported = true;
 }
 

@@ -4,7 +4,7 @@
  * supervisor or worker runs. A cluster that has neither pays for two lookups.
  */
 #include "access/access_keys.h"
-#include "adaptive.h"
+#include "host.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,31 +26,28 @@
 struct key_search {
 	const char *prefix, *after;
 	char key[NAME_BYTES];
+	void *record; /* for find_untried */
 };
 
-/* For how many rounds each subject has been waiting or restarting, as of this round and of the last. */
-static json_t *waiting, *waited;
-/* With access rules, the names behind this round's aliases. */
-static json_t *aliases;
-static bool hides_names;
-
-static void report(enum weft_problem_level level, const char *kind, const char *name, const char *text)
+static void report(struct adaptive *host, enum weft_problem_level level, const char *kind, const char *name,
+		   const char *text)
 {
 	char alias[ADAPTIVE_ALIAS_BYTES];
 
-	adaptive_alias(name, alias);
-	if (hides_names && json_object_size(aliases) < ALIASES_MAX)
-		json_object_set_new(aliases, alias, json_string(name));
-	weft_problem_raise(level, kind, hides_names ? alias : name, HOLD_NS, "%s", text);
+	adaptive_alias(host, name, alias);
+	if (host->workloads.hides_names && json_object_size(host->workloads.aliases) < ALIASES_MAX)
+		json_object_set_new(host->workloads.aliases, alias, json_string(name));
+	weft_problem_raise(level, kind, host->workloads.hides_names ? alias : name, HOLD_NS, "%s", text);
 }
 
-static void publish_aliases(const struct service_config *config)
+static void publish_aliases(struct adaptive *host)
 {
-	char *text = json_object_size(aliases) ? json_dumps(aliases, JSON_COMPACT) : NULL;
+	char *text = json_object_size(host->workloads.aliases) ? json_dumps(host->workloads.aliases, JSON_COMPACT)
+							       : NULL;
 
-	adaptive_publish(config, ACCESS_ALIASES_PATH, text);
+	adaptive_publish(host, ACCESS_ALIASES_PATH, text);
 	free(text);
-	json_decref(aliases);
+	json_decref(host->workloads.aliases);
 }
 
 static int search_member(struct weft_member *member, void *user)
@@ -60,60 +57,60 @@ static int search_member(struct weft_member *member, void *user)
 	return weft_member_config_next(member, search->prefix, search->after, search->key, sizeof search->key);
 }
 
-static bool has_keys(const char *ns, const char *folder)
+static bool has_keys(struct adaptive *host, const char *ns, const char *folder)
 {
 	char prefix[2 * NAME_BYTES];
 
 	snprintf(prefix, sizeof prefix, "%s/%s", ns, folder);
-	return adaptive_call_member(search_member, &(struct key_search){.prefix = prefix, .after = ""}) == 0;
+	return adaptive_call_member(host, search_member, &(struct key_search){.prefix = prefix, .after = ""}) == 0;
 }
 
-static bool has_waited_long(const char *subject)
+static bool has_waited_long(struct adaptive *host, const char *subject)
 {
-	json_int_t rounds = json_integer_value(json_object_get(waited, subject)) + 1;
+	json_int_t rounds = json_integer_value(json_object_get(host->workloads.waited, subject)) + 1;
 
-	json_object_set_new(waiting, subject, json_integer(rounds));
+	json_object_set_new(host->workloads.waiting, subject, json_integer(rounds));
 	return rounds > SETTLE_ROUNDS;
 }
 
 /* A crash loop that is slower than the restart limit never fails its service. */
-static bool keeps_restarting(const struct weft_service_instance *instance, const char *subject)
+static bool keeps_restarting(struct adaptive *host, const struct weft_service_instance *instance, const char *subject)
 {
 	json_int_t restarts = (json_int_t)instance->restarts, before = restarts;
 	int streak = 0, quiet_rounds = 0;
 	char key[2 * NAME_BYTES];
 
 	snprintf(key, sizeof key, "%s %s", subject, instance->instance);
-	(void)json_unpack(json_object_get(waited, key), "[Iii]", &before, &streak, &quiet_rounds);
+	(void)json_unpack(json_object_get(host->workloads.waited, key), "[Iii]", &before, &streak, &quiet_rounds);
 	quiet_rounds = restarts > before ? 0 : quiet_rounds + 1;
 	streak = quiet_rounds > LOOP_QUIET_ROUNDS ? 0 : streak + (restarts > before);
-	json_object_set_new(waiting, key, json_pack("[Iii]", restarts, streak, quiet_rounds));
+	json_object_set_new(host->workloads.waiting, key, json_pack("[Iii]", restarts, streak, quiet_rounds));
 	return streak >= LOOP_RESTARTS;
 }
 
 static void check_instance(const struct weft_service_instance *instance, void *user)
 {
 	const char *state = instance->state;
+	struct adaptive *host = user;
 	char subject[NAME_BYTES];
 
-	(void)user;
 	snprintf(subject, sizeof subject, "%s/%s", instance->service, instance->process);
 	if (strcmp(state, "failed") == 0)
-		report(WEFT_PROBLEM_CRITICAL, "service", instance->service,
+		report(host, WEFT_PROBLEM_CRITICAL, "service", instance->service,
 		       "has failed at its restart limit: fix it, and run `weft service restart`");
-	else if (keeps_restarting(instance, subject))
-		report(WEFT_PROBLEM_WARNING, "process", subject, "keeps restarting: see `weft service logs`");
-	else if (strcmp(state, "running") != 0 && strcmp(state, "none") != 0 && !json_object_get(waiting, subject) &&
-		 has_waited_long(subject))
-		report(WEFT_PROBLEM_WARNING, "process", subject,
+	else if (keeps_restarting(host, instance, subject))
+		report(host, WEFT_PROBLEM_WARNING, "process", subject, "keeps restarting: see `weft service logs`");
+	else if (strcmp(state, "running") != 0 && strcmp(state, "none") != 0 &&
+		 !json_object_get(host->workloads.waiting, subject) && has_waited_long(host, subject))
+		report(host, WEFT_PROBLEM_WARNING, "process", subject,
 		       strcmp(state, "unplaced") == 0 ? "is unplaced: no supervisor's host fits it"
 						      : "has an instance that is not running: see `weft service ls`");
 }
 
-static bool lacks_workers(const char *ns)
+static bool lacks_workers(struct adaptive *host, const char *ns)
 {
 	const struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
-	struct weft_control *control = adaptive_control();
+	struct weft_control *control = adaptive_control(host);
 	struct weft_instance worker;
 	char name[2 * NAME_BYTES];
 
@@ -124,14 +121,13 @@ static bool lacks_workers(const char *ns)
 /* Finds a queue's first task if it has had no attempt, which would have rewritten it. */
 static int find_untried(struct weft_member *member, void *user)
 {
-	static char record[TASK_BYTES];
 	struct key_search *search = user;
 	struct weft_config_entry entry;
 	char ns[NAME_BYTES];
 	int rc = search_member(member, search);
 
 	snprintf(ns, sizeof ns, "%.*s", (int)strcspn(search->key, "/"), search->key);
-	rc = rc ?: weft_member_config_get(member, ns, search->key + strlen(ns) + 1, record, sizeof record, &entry);
+	rc = rc ?: weft_member_config_get(member, ns, search->key + strlen(ns) + 1, search->record, TASK_BYTES, &entry);
 	return rc ?: entry.revision == entry.created ? 0 : -WEFT_ENOENT;
 }
 
@@ -142,56 +138,57 @@ static int stop_at_busy(const struct weft_instance *worker, void *user)
 }
 
 /* Only the rounds in which all workers are idle count: a busy one may take it next. */
-static bool has_ignored_task(const char *ns)
+static bool has_ignored_task(struct adaptive *host, const char *ns)
 {
 	const struct weft_filter any = {.tolerated = WEFT_ANY_CONDITION};
 	char name[2 * NAME_BYTES];
-	struct key_search task = {.prefix = name, .after = ""};
+	struct key_search task = {.prefix = name, .after = "", .record = adaptive_scratch(host)};
 	struct weft_control *control;
 	json_int_t rounds;
 
 	snprintf(name, sizeof name, "%s/tasks/", ns);
-	if (adaptive_call_member(find_untried, &task) < 0 || !(control = adaptive_control()))
+	if (adaptive_call_member(host, find_untried, &task) < 0 || !(control = adaptive_control(host)))
 		return false;
 	snprintf(name, sizeof name, "%s/workers", ns);
-	rounds = json_integer_value(json_object_get(waited, task.key));
+	rounds = json_integer_value(json_object_get(host->workloads.waited, task.key));
 	rounds += weft_registry_list(control, name, &any, adaptive_deadline(), stop_at_busy, NULL, NULL) == 0;
-	json_object_set_new(waiting, task.key, json_integer(rounds));
+	json_object_set_new(host->workloads.waiting, task.key, json_integer(rounds));
 	return rounds > SETTLE_ROUNDS;
 }
 
-static void check_queue(const char *ns)
+static void check_queue(struct adaptive *host, const char *ns)
 {
 	const char *name = ns + strlen(QUEUE_PREFIX);
-	bool has_tasks = has_keys(ns, "tasks/"), is_unserved = has_tasks && lacks_workers(ns);
+	bool has_tasks = has_keys(host, ns, "tasks/"), is_unserved = has_tasks && lacks_workers(host, ns);
 
-	if (is_unserved && has_waited_long(ns))
-		report(WEFT_PROBLEM_WARNING, "queue", name, "has tasks, but no worker");
-	else if (has_tasks && !is_unserved && has_ignored_task(ns))
-		report(WEFT_PROBLEM_WARNING, "queue", name,
+	if (is_unserved && has_waited_long(host, ns))
+		report(host, WEFT_PROBLEM_WARNING, "queue", name, "has tasks, but no worker");
+	else if (has_tasks && !is_unserved && has_ignored_task(host, ns))
+		report(host, WEFT_PROBLEM_WARNING, "queue", name,
 		       "has a task that no worker takes: check their capabilities, and that they run");
-	else if (has_keys(ns, "dead/"))
-		report(WEFT_PROBLEM_WARNING, "queue", name, "has dead letters: see `weft work status`");
+	else if (has_keys(host, ns, "dead/"))
+		report(host, WEFT_PROBLEM_WARNING, "queue", name, "has dead letters: see `weft work status`");
 }
 
-uint64_t workloads_check(const struct service_config *config)
+uint64_t workloads_check(struct adaptive *host)
 {
 	char after[2 * NAME_BYTES] = "";
 	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
-	struct weft_control *control = has_keys(WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control() : NULL;
+	struct weft_control *control = has_keys(host, WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(host)
+											      : NULL;
 
-	hides_names = access_limits_users(config->access);
-	aliases = json_object();
-	json_decref(waited);
-	waited = waiting;
-	waiting = json_object();
+	host->workloads.hides_names = access_limits_users(host->config->access);
+	host->workloads.aliases = json_object();
+	json_decref(host->workloads.waited);
+	host->workloads.waited = host->workloads.waiting;
+	host->workloads.waiting = json_object();
 	if (control) /* if this fails, the cluster has a problem of its own */
-		(void)weft_service_list(control, NULL, adaptive_deadline(), check_instance, NULL);
-	while (adaptive_call_member(search_member, &queues) == 0) {
+		(void)weft_service_list(control, NULL, adaptive_deadline(), check_instance, host);
+	while (adaptive_call_member(host, search_member, &queues) == 0) {
 		queues.key[strcspn(queues.key, "/")] = '\0';
-		check_queue(queues.key);
+		check_queue(host, queues.key);
 		snprintf(after, sizeof after, "%s/\xff", queues.key); /* UTF-8 has no such byte */
 	}
-	publish_aliases(config);
+	publish_aliases(host);
 	return weft_clock_now(weft_clock_real()) + PERIOD_NS;
 }

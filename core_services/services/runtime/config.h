@@ -15,6 +15,7 @@ struct service_config {
 	const struct weft_node_opts *node;
 	struct access *access;
 	struct own_connection *connection;
+	struct own_events *events;
 
 	const char *enrollment_address; /* NULL: enrollment is off */
 	uint64_t certificate_lifetime_ns;

@@ -21,11 +21,21 @@ struct daemon_state {
 	bool has_given_up;
 };
 
+static int authorize(const struct weft_access_request *request, void *service)
+{
+	return access_authorize_local(request, ((struct weftd_service *)service)->context->config->access);
+}
+
+static void emit(const struct weft_event *event, void *service)
+{
+	events_emit(((struct weftd_service *)service)->context->config->events, event);
+}
+
 static int open_state(struct weftd_service *service)
 {
 	const struct service_context *context = service->context;
-	const struct weft_state_service_opts opts = {sizeof opts, access_authorize_local, events_emit,
-						     context->config->access, context->config->member->data_dir};
+	const struct weft_state_service_opts opts = {sizeof opts, authorize, emit, service,
+						     context->config->member->data_dir};
 	struct daemon_state *state = service->state;
 	int rc = weft_state_service_open(context->node, context->worker, &opts, &state->replica);
 

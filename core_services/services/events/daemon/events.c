@@ -33,35 +33,51 @@ struct queued_event {
 	char data[]; /* of each event, with a zero byte */
 };
 
-static struct weft_event_service *store;
-static _Atomic enum weft_log_level printed_level; /* guards no other data, so relaxed */
-
-static void drain(struct weft_work_item *item, unsigned int events);
-
-static struct {
-	pthread_mutex_t lock;
+struct own_events {
+	struct weft_event_service *store;          /* the overlay thread's */
+	_Atomic enum weft_log_level printed_level; /* guards no other data, so relaxed */
+	struct weft_work_item item;
+	pthread_mutex_t lock;       /* for the rest */
 	struct weft_worker *worker; /* NULL: there is no service */
 	struct weft_list list;
 	size_t len_bytes, dropped;
-	struct weft_work_item item;
-} queue = {PTHREAD_MUTEX_INITIALIZER, .list = {&queue.list, &queue.list}, .item.run = drain};
+};
 
-/* The runner's. */
-static struct {
+/* Configuration changes travel in batches: a wake-up of the overlay's thread for each would cost more than the change. */
+struct change_summary {
+	struct own_events *own;
+	const char *self;
+	bool is_leader;
+	uint64_t revision;  /* of the transaction whose event is begun: there is one for all its keys */
+	uint64_t key_count; /* 0: none is begun */
+	size_t event_count;
+	char *end;
+	char batch[BATCH_BYTES + CONFIG_EVENT_MAX_BYTES];
+};
+
+/* The service's state, which belongs to the runner. */
+struct event_observer {
 	uint64_t term;           /* in which it leads, or 0 */
 	uint64_t revision;       /* that it has seen */
 	uint64_t rules_revision; /* that it applies, or 0 */
 	bool has_served;
-} observed;
+	struct change_summary summary;
+	_Alignas(max_align_t) char rules[1 << 16];
+};
+
+static struct own_events *own_of(const struct weftd_service *service)
+{
+	return service->context->config->events;
+}
 
 /* ---- on the overlay's thread ---- */
 
-static void apply_rules(const struct queued_event *queued)
+static void apply_rules(struct own_events *own, const struct queued_event *queued)
 {
 	struct weft_value rules;
 	bool has_rules = weft_value_decode(queued->data, queued->len_bytes, &rules) == 0;
 
-	if (weft_event_service_set_rules(store, has_rules ? &rules : NULL) < 0) {
+	if (weft_event_service_set_rules(own->store, has_rules ? &rules : NULL) < 0) {
 		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", weft_last_error());
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "are ignored: %s",
 				   weft_last_error());
@@ -70,38 +86,38 @@ static void apply_rules(const struct queued_event *queued)
 	}
 }
 
-static void emit_all(const struct queued_event *queued)
+static void emit_all(struct own_events *own, const struct queued_event *queued)
 {
 	struct weft_event event = {.type = queued->type, .correlation = queued->correlation};
 
 	for (size_t at = 0; at < queued->len_bytes; at += event.len_bytes + 1) {
 		event.data = queued->data + at;
 		event.len_bytes = strlen(queued->data + at);
-		weft_event_service_emit(store, &event);
+		weft_event_service_emit(own->store, &event);
 	}
 }
 
 static void drain(struct weft_work_item *item, unsigned int events)
 {
+	struct own_events *own = WEFT_CONTAINER_OF(item, struct own_events, item);
 	struct queued_event *queued;
 	size_t dropped;
 
-	(void)item;
 	(void)events;
 	do {
 		struct weft_list *link;
 
-		pthread_mutex_lock(&queue.lock);
-		link = weft_list_pop_front(&queue.list);
+		pthread_mutex_lock(&own->lock);
+		link = weft_list_pop_front(&own->list);
 		queued = link ? WEFT_CONTAINER_OF(link, struct queued_event, link) : NULL;
-		queue.len_bytes -= queued ? sizeof *queued + queued->len_bytes : 0;
-		dropped = link ? 0 : queue.dropped;
-		queue.dropped -= dropped;
-		pthread_mutex_unlock(&queue.lock);
-		if (queued && store && !queued->type)
-			apply_rules(queued);
-		else if (queued && store)
-			emit_all(queued);
+		own->len_bytes -= queued ? sizeof *queued + queued->len_bytes : 0;
+		dropped = link ? 0 : own->dropped;
+		own->dropped -= dropped;
+		pthread_mutex_unlock(&own->lock);
+		if (queued && own->store && !queued->type)
+			apply_rules(own, queued);
+		else if (queued && own->store)
+			emit_all(own, queued);
 		free(queued);
 	} while (queued);
 	if (dropped)
@@ -109,27 +125,29 @@ static void drain(struct weft_work_item *item, unsigned int events)
 			 dropped);
 }
 
-static void set_worker(struct weft_worker *worker)
+static void set_worker(struct own_events *own, struct weft_worker *worker)
 {
-	pthread_mutex_lock(&queue.lock);
-	if (queue.worker)
-		weft_work_cancel(queue.worker, &queue.item);
-	queue.worker = worker;
-	pthread_mutex_unlock(&queue.lock);
+	pthread_mutex_lock(&own->lock);
+	if (own->worker)
+		weft_work_cancel(own->worker, &own->item);
+	own->worker = worker;
+	pthread_mutex_unlock(&own->lock);
 }
 
 static void events_close(struct weftd_service *service)
 {
-	(void)service;
-	set_worker(NULL);
-	drain(&queue.item, 0);
-	weft_event_service_close(&store);
+	struct own_events *own = own_of(service);
+
+	set_worker(own, NULL);
+	drain(&own->item, 0);
+	weft_event_service_close(&own->store);
 }
 
 static int events_open(struct weftd_service *service)
 {
 	const struct service_context *context = service->context;
 	const struct service_config *config = context->config;
+	struct own_events *own = config->events;
 	const struct weft_event_service_opts opts = {.size = sizeof opts,
 						     .memory_bytes = config->event_memory_bytes,
 						     .dir = config->event_dir,
@@ -137,8 +155,8 @@ static int events_open(struct weftd_service *service)
 						     .authorize_user = config->access};
 	int rc;
 
-	set_worker(context->worker);
-	rc = weft_event_service_open(context->node, context->worker, &opts, &store);
+	set_worker(own, context->worker);
+	rc = weft_event_service_open(context->node, context->worker, &opts, &own->store);
 	if (rc == 0)
 		return 0;
 	events_close(service);
@@ -147,31 +165,30 @@ static int events_open(struct weftd_service *service)
 
 static int events_attach(struct weftd_service *service)
 {
-	(void)weft_event_service_attach(store, service->context->mesh); /* its number is free in a new mesh */
+	(void)weft_event_service_attach(own_of(service)->store,
+					service->context->mesh); /* its number is free in a new mesh */
 	return 0;
 }
 
 static void events_detach(struct weftd_service *service)
 {
-	(void)service;
-	(void)weft_event_service_attach(store, NULL);
+	(void)weft_event_service_attach(own_of(service)->store, NULL);
 }
 
 static bool events_hand_over(struct weftd_service *service)
 {
-	(void)service;
-	return weft_event_service_hand_over(store) == 0;
+	return weft_event_service_hand_over(own_of(service)->store) == 0;
 }
 
-void events_emit(const struct weft_event *event, void *user)
+void events_emit(struct own_events *own, const struct weft_event *event)
 {
-	(void)user;
-	weft_event_service_emit(store, event);
+	weft_event_service_emit(own->store, event);
 }
 
 /* ---- on any thread ---- */
 
-static bool post(const char *type, const char *correlation, const void *data, size_t len_bytes, size_t count)
+static bool post(struct own_events *own, const char *type, const char *correlation, const void *data, size_t len_bytes,
+		 size_t count)
 {
 	struct queued_event *queued = malloc(sizeof *queued + len_bytes);
 	bool is_queued;
@@ -182,26 +199,26 @@ static bool post(const char *type, const char *correlation, const void *data, si
 			 correlation);
 		memcpy(queued->data, data, len_bytes);
 	}
-	pthread_mutex_lock(&queue.lock);
-	is_queued = queued && queue.worker && queue.len_bytes < QUEUED_MAX_BYTES;
+	pthread_mutex_lock(&own->lock);
+	is_queued = queued && own->worker && own->len_bytes < QUEUED_MAX_BYTES;
 	if (is_queued) {
-		weft_list_push_back(&queue.list, &queued->link);
-		queue.len_bytes += sizeof *queued + len_bytes;
-		weft_work_post(queue.worker, &queue.item, 1);
-	} else if (queue.worker) {
-		queue.dropped += count;
+		weft_list_push_back(&own->list, &queued->link);
+		own->len_bytes += sizeof *queued + len_bytes;
+		weft_work_post(own->worker, &own->item, 1);
+	} else if (own->worker) {
+		own->dropped += count;
 	}
-	pthread_mutex_unlock(&queue.lock);
+	pthread_mutex_unlock(&own->lock);
 	if (!is_queued)
 		free(queued);
 	return is_queued;
 }
 
-void events_record(const char *type, const char *correlation, json_t *data)
+void events_record(struct own_events *own, const char *type, const char *correlation, json_t *data)
 {
 	char *text = json_dumps(data, JSON_COMPACT);
 
-	post(type, correlation, text ?: "{}", strlen(text ?: "{}") + 1, 1);
+	post(own, type, correlation, text ?: "{}", strlen(text ?: "{}") + 1, 1);
 	free(text);
 	json_decref(data);
 }
@@ -222,37 +239,40 @@ json_t *events_text(const char *text)
 
 static void log_sink(enum weft_log_level level, const char *component, const char *line, void *user)
 {
+	struct own_events *own = user;
 	bool is_failover = strcmp(component, "fallback") == 0 && strstr(line, " uses driver ");
 
-	if (level <= atomic_load_explicit(&printed_level, memory_order_relaxed))
-		weft_log_to_stderr(level, component, line, user);
+	if (level <= atomic_load_explicit(&own->printed_level, memory_order_relaxed))
+		weft_log_to_stderr(level, component, line, NULL);
 	if (level <= WEFT_LOG_WARN)
-		events_record(is_failover ? "weft.link.failover" : "weft.warning", component,
+		events_record(own, is_failover ? "weft.link.failover" : "weft.warning", component,
 			      json_pack("{ss so}", "component", component, "message", events_text(line)));
 }
 
 /* ---- on the runner ---- */
 
-void events_set_log_level(enum weft_log_level level)
+int events_create(struct own_events **out)
 {
-	atomic_store_explicit(&printed_level, level, memory_order_relaxed);
-	weft_log_set_sink(log_sink, level > WEFT_LOG_WARN ? level : WEFT_LOG_WARN, NULL);
+	struct own_events *own = malloc(sizeof *own);
+
+	if (!own)
+		return weft_set_error(WEFT_ENOMEM, "no memory for weftd's events");
+	*own = (struct own_events){.item.run = drain, .lock = PTHREAD_MUTEX_INITIALIZER};
+	weft_list_init(&own->list);
+	*out = own;
+	return 0;
 }
 
-/* Configuration changes travel in batches: a wake-up of the overlay's thread for each would cost more than the change. */
-struct change_summary {
-	const char *self;
-	uint64_t revision;  /* of the transaction whose event is begun: there is one for all its keys */
-	uint64_t key_count; /* 0: none is begun */
-	size_t event_count;
-	char *end;
-	char batch[BATCH_BYTES + CONFIG_EVENT_MAX_BYTES];
-};
+void events_set_log_level(struct own_events *own, enum weft_log_level level)
+{
+	atomic_store_explicit(&own->printed_level, level, memory_order_relaxed);
+	weft_log_set_sink(log_sink, level > WEFT_LOG_WARN ? level : WEFT_LOG_WARN, own);
+}
 
 static void post_batch(struct change_summary *summary)
 {
 	if (summary->event_count)
-		post("weft.config.changed", "", summary->batch, (size_t)(summary->end - summary->batch),
+		post(summary->own, "weft.config.changed", "", summary->batch, (size_t)(summary->end - summary->batch),
 		     summary->event_count);
 	summary->event_count = 0;
 	summary->end = summary->batch;
@@ -292,7 +312,7 @@ static const struct instance_events *events_of(const struct weft_instance *insta
 	return row;
 }
 
-static void record_instance(const struct weft_member_change *change)
+static void record_instance(struct own_events *own, const struct weft_member_change *change)
 {
 	const struct weft_instance *instance = change->instance;
 	const struct instance_events *events = events_of(instance);
@@ -306,7 +326,7 @@ static void record_instance(const struct weft_member_change *change)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "instance", instance->peer, WEFT_PROBLEM_RECENT_NS,
 				   "has ended on %s without unregistering", instance->member);
 	if (type)
-		events_record(type, instance->name,
+		events_record(own, type, instance->name,
 			      json_pack("{ss ss so* sI sb}", "name", instance->name, "member", instance->member,
 					"program", events_text(instance->program), "token", (json_int_t)instance->token,
 					"unique", instance->unique));
@@ -317,14 +337,14 @@ static void on_change(const struct weft_member_change *change, void *user)
 {
 	struct change_summary *summary = user;
 
-	if (change->member ? strcmp(change->member, summary->self) != 0 : !observed.term)
+	if (change->member ? strcmp(change->member, summary->self) != 0 : !summary->is_leader)
 		return;
 	if (change->revision != summary->revision)
 		finish_transaction(summary);
 	if (change->instance) {
 		if (!summary->key_count) /* events stay in the order of their revisions */
 			post_batch(summary);
-		record_instance(change);
+		record_instance(summary->own, change);
 	} else if (summary->key_count++ == 0) {
 		summary->revision = change->revision;
 		summary->end = config_event_begin(summary->end, change);
@@ -332,18 +352,17 @@ static void on_change(const struct weft_member_change *change, void *user)
 }
 
 /* The leader alone applies the rules, so that each match is reported once. */
-static void update_rules(const struct weft_member *member)
+static void update_rules(struct own_events *own, struct event_observer *observed, const struct weft_member *member)
 {
-	static char buffer[1 << 16];
 	struct weft_config_entry entry = {0};
-	int rc = observed.term
-			 ? weft_member_config_get(member, RULES_NAMESPACE, RULES_PATH, buffer, sizeof buffer, &entry)
-			 : -WEFT_ENOENT;
+	int rc = observed->term ? weft_member_config_get(member, RULES_NAMESPACE, RULES_PATH, observed->rules,
+							 sizeof observed->rules, &entry)
+				: -WEFT_ENOENT;
 
 	if (rc == -WEFT_ETRUNCATED)
 		entry.revision = UINT64_MAX;
-	if (entry.revision == observed.rules_revision ||
-	    !post(NULL, "", buffer, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0), 1))
+	if (entry.revision == observed->rules_revision ||
+	    !post(own, NULL, "", observed->rules, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0), 1))
 		return;
 	weft_problem_clear("key", RULES_PATH);
 	if (rc == -WEFT_ETRUNCATED) {
@@ -351,7 +370,7 @@ static void update_rules(const struct weft_member *member)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "key", RULES_PATH, WEFT_NEVER,
 				   "is ignored: it exceeds 64 KiB");
 	}
-	observed.rules_revision = entry.revision;
+	observed->rules_revision = entry.revision;
 }
 
 /* Records what has happened in the member since the last call. */
@@ -359,28 +378,33 @@ static void events_observe(struct weftd_service *service)
 {
 	const struct weft_member *member = service->context->member;
 	const char *name = weft_node_name(service->context->node);
-	static struct change_summary summary;
-	uint64_t previous_term = observed.term;
+	struct own_events *own = own_of(service);
+	struct event_observer *observed = service->state;
+	struct change_summary *summary = &observed->summary;
+	uint64_t previous_term = observed->term;
 
-	summary.self = name;
-	summary.end = summary.batch;
-	observed.term = weft_member_leader_term(member);
-	update_rules(member);
-	if (observed.term && observed.term != previous_term)
-		events_record("weft.leader.elected", name,
-			      json_pack("{ss sI}", "member", name, "term", (json_int_t)observed.term));
+	observed->term = weft_member_leader_term(member);
+	summary->own = own;
+	summary->self = name;
+	summary->is_leader = observed->term != 0;
+	summary->end = summary->batch;
+	update_rules(own, observed, member);
+	if (observed->term && observed->term != previous_term)
+		events_record(own, "weft.leader.elected", name,
+			      json_pack("{ss sI}", "member", name, "term", (json_int_t)observed->term));
 	/* Until it serves it replays its log, which is old news. */
-	observed.revision = weft_member_changes(member, observed.revision, observed.has_served ? on_change : NULL,
-						&summary);
-	finish_transaction(&summary);
-	post_batch(&summary);
-	if (!observed.has_served && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
-		observed.has_served = true;
-		events_record("weft.member.started", name, json_pack("{ss}", "member", name));
+	observed->revision = weft_member_changes(member, observed->revision, observed->has_served ? on_change : NULL,
+						 summary);
+	finish_transaction(summary);
+	post_batch(summary);
+	if (!observed->has_served && weft_member_phase(member) == WEFT_MEMBER_SERVING) {
+		observed->has_served = true;
+		events_record(own, "weft.member.started", name, json_pack("{ss}", "member", name));
 	}
 }
 
 const struct service_ops events_service = {
+	.state_bytes = sizeof(struct event_observer),
 	.open = events_open,
 	.attach = events_attach,
 	.update = events_observe,
