@@ -13,6 +13,7 @@ from harness import eventually
 
 pytestmark = pytest.mark.full
 ROUNDS = 8
+PHASES_MAX = 8
 CONTAINER = "unshare", "--pid", "--net", "--ipc", "--mount", "--mount-proc", "--fork", "--kill-child"
 
 
@@ -66,11 +67,13 @@ def test_nothing_piles_up(cluster, wrapper, tmp_path_factory):
     # These keep 10 KiB for each series of a program until 5 minutes after its end, which is longer than the test.
     for policy in "anomaly", "limit":
         near.run("weft", "config", "set", "-n", "weft", f"adaptive/{policy}", "off")
-    counts = []
-    for phase in range(3):
+    # weftd opens some things when it first needs them, and touches the pages of fixed buffers as they fill. So a count may grow
+    # for some phases, but not in all.
+    counts, growing = [], None
+    while growing != set() and len(counts) < PHASES_MAX:
         for number in range(ROUNDS):
-            run_and_kill(near, far, f"p{phase}-{number}", wrapper)
+            run_and_kill(near, far, f"p{len(counts)}-{number}", wrapper)
         counts.append(census(near, directory))
-    # weftd opens some things when it first needs them, so a count may grow in one phase, but not in both.
-    first, second, third = counts
-    assert [key for key in first if min(second[key] - first[key], third[key] - second[key]) >= ROUNDS / 2] == [], counts
+        growing = {key for key in counts[0]
+                   if all(after[key] - before[key] >= ROUNDS / 2 for before, after in zip(counts, counts[1:]))}
+    assert not growing, counts
