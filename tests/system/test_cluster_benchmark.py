@@ -38,8 +38,11 @@ def test_cpu_time_is_booked_to_the_roles_that_take_part(scratch):
     assert done.returncode in (0, 1)
     for row in json.loads(file.read_text())["rows"]:
         client, server, *daemons = row["roles_us"].values()
-        assert client > 0 and server > 0 and row["to_tls"] > 0 and row["to_tcp"] > 0
-        assert all(daemons) == (row["name"].split("/")[1] not in ("tcp", "tls", "memif-own")), row
+        workload, transport = row["name"].split("/")[:2]
+        has_daemons = transport not in ("tcp", "tls", "memif-own")
+        assert client > 0 and row["to_tls"] > 0 and row["to_tcp"] > 0
+        assert all(daemons) == has_daemons, row
+        assert server > 0 or (workload == "fetch" and has_daemons), row  # weftd itself serves a blob
 
 
 def test_a_row_that_exceeds_its_limit_is_reported_and_the_next_one_runs(scratch):
