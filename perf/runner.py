@@ -48,8 +48,8 @@ def run_benchmark(parser: argparse.ArgumentParser, measure: Callable[[argparse.N
         parser.error("--rounds must be at least 1")
     if not os.environ.pop("WEFT_PERF_ISOLATED", ""):
         user = ["--map-root-user"] if os.geteuid() else []
-        os.execvpe("unshare", ["unshare", *user, "--net", "--pid", "--kill-child", "--mount-proc", sys.executable,
-                               "-B", *sys.argv], {**os.environ, "WEFT_PERF_ISOLATED": "1"})
+        os.execvpe("unshare", ["unshare", *user, "--net", "--ipc", "--pid", "--kill-child", "--mount-proc",
+                               sys.executable, "-B", *sys.argv], {**os.environ, "WEFT_PERF_ISOLATED": "1"})
     os.environ["PATH"] += ":/usr/sbin"
     for each in signal.SIGINT, signal.SIGTERM:
         signal.signal(each, lambda number, _: sys.exit(128 + number))  # so that groups remove their files

@@ -245,7 +245,7 @@ static struct weft_config_entry read_key(struct adaptive *host, const char *path
 	/* The revision of a larger value is unknown, so any change may be one of it. */
 	if (weft_member_config_get(host->context->member, POLICY_NAMESPACE, path, host->key_buffer,
 				   sizeof host->key_buffer, &entry) == -WEFT_ETRUNCATED)
-		entry.revision = host->revision;
+		entry.revision = atomic_load_explicit(&host->revision, memory_order_relaxed);
 	return entry;
 }
 
@@ -280,7 +280,7 @@ static void read_config(struct adaptive *host, struct adaptive_inputs *inputs)
 		if (table[i].policy->watched_path)
 			inputs->of[i].watched_revision = read_key(host, table[i].policy->watched_path).revision;
 	}
-	host->warned_revision = host->revision;
+	host->warned_revision = atomic_load_explicit(&host->revision, memory_order_relaxed);
 }
 
 static void publish(struct adaptive *host, const struct adaptive_inputs *inputs, bool is_stopping)
@@ -305,8 +305,8 @@ static void adaptive_update(struct weftd_service *service)
 	inputs.has_unstored_rules = inputs.has_quorum &&
 				    adaptive_has_unstored_rules(host->context->member, host->config);
 	inputs.vouchers_hash = vouchers_hash(host->context->member);
-	if (revision != host->revision || !inputs.interval_ns) {
-		host->revision = revision;
+	if (revision != atomic_load_explicit(&host->revision, memory_order_relaxed) || !inputs.interval_ns) {
+		atomic_store_explicit(&host->revision, revision, memory_order_relaxed);
 		read_config(host, &inputs);
 	}
 	if (memcmp(&inputs, &host->inputs, sizeof inputs) != 0)

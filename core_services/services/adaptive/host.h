@@ -10,6 +10,7 @@
 
 #include <pthread.h>
 #include <semaphore.h>
+#include <stdatomic.h>
 
 #define POLICY_INDEX(name, purpose) POLICY_INDEX_##name,
 enum { POLICIES(POLICY_INDEX) POLICY_COUNT };
@@ -52,7 +53,8 @@ struct vouchers {
 struct workloads {
 	json_t *waiting,
 		*waited; /* for how many rounds each subject has been waiting or restarting, as of this round and the last */
-	json_t *aliases; /* with access rules, the names behind this round's aliases */
+	json_t *aliases;         /* with access rules, the names behind this round's aliases */
+	uint64_t empty_revision; /* one more than the store's when it had no service and no queue, or 0 */
 	bool hides_names;
 };
 
@@ -65,7 +67,8 @@ struct adaptive {
 	struct adaptive_call call;
 
 	/* The runner's. */
-	uint64_t revision, warned_revision;
+	_Atomic uint64_t revision; /* of the store; the thread reads it too, relaxed, since it guards no other data */
+	uint64_t warned_revision;
 	_Alignas(max_align_t) char key_buffer[1 << 16];
 
 	pthread_mutex_t lock; /* the runner writes the next three under it */

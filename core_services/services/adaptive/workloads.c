@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Finds supervised services and work queues that need an operator. The leader does it, because the trouble may be that no
- * supervisor or worker runs. A cluster that has neither pays for two lookups.
+ * supervisor or worker runs. A cluster that has neither is checked only after a change of the store.
  */
 #include "access/access_keys.h"
 #include "host.h"
@@ -170,12 +170,13 @@ static void check_queue(struct adaptive *host, const char *ns)
 		report(host, WEFT_PROBLEM_WARNING, "queue", name, "has dead letters: see `weft work status`");
 }
 
-uint64_t workloads_check(struct adaptive *host)
+/* False: there is neither a service nor a queue. */
+static bool check_all(struct adaptive *host)
 {
 	char after[2 * NAME_BYTES] = "";
 	struct key_search queues = {.prefix = QUEUE_PREFIX, .after = after};
-	struct weft_control *control = has_keys(host, WEFT_SERVICE_NAMESPACE, "v1/services/") ? adaptive_control(host)
-											      : NULL;
+	bool has_services = has_keys(host, WEFT_SERVICE_NAMESPACE, "v1/services/");
+	struct weft_control *control = has_services ? adaptive_control(host) : NULL;
 
 	host->workloads.hides_names = access_limits_users(host->config->access);
 	host->workloads.aliases = json_object();
@@ -190,5 +191,14 @@ uint64_t workloads_check(struct adaptive *host)
 		snprintf(after, sizeof after, "%s/\xff", queues.key); /* UTF-8 has no such byte */
 	}
 	publish_aliases(host);
+	return has_services || *after;
+}
+
+uint64_t workloads_check(struct adaptive *host)
+{
+	uint64_t revision = atomic_load_explicit(&host->revision, memory_order_relaxed) + 1;
+
+	if (revision != host->workloads.empty_revision)
+		host->workloads.empty_revision = check_all(host) ? 0 : revision;
 	return weft_clock_now(weft_clock_real()) + PERIOD_NS;
 }

@@ -77,6 +77,14 @@ static void expect_read(struct weft_event_service *service)
 	service->expected_until_ns = now_ns + NEXT_READ_NS;
 }
 
+/* At the read's deadline. The minimum lets many reads share a sweep. */
+static void sweep_later(struct weft_event_service *service, const struct pending_read *pending)
+{
+	uint64_t now_ns = weft_worker_now(service->worker);
+
+	weft__event_service_wake(service, &service->read_timer, MAX(pending->deadline_ns, now_ns + SWEEP_NS) - now_ns);
+}
+
 static void answer(struct weft_event_service *service, struct pending_read *pending)
 {
 	struct event_subject subject = subject_of(service, pending);
@@ -92,7 +100,7 @@ static void answer(struct weft_event_service *service, struct pending_read *pend
 		has_news |= page->dropped[i] > page->after;
 	if (pending->read.may_wait && !has_news && weft_worker_now(service->worker) < pending->deadline_ns) {
 		pending->read.after = page->next;
-		weft__event_service_wake(service, &service->read_timer, SWEEP_NS);
+		sweep_later(service, pending);
 	} else if (!send_page(service, pending, page, len_bytes, 0)) {
 		weft__event_service_wake(service, &service->read_timer, EVENTS_MS);
 	} else if (is_subscriber) {
@@ -122,13 +130,14 @@ void weft__event_service_answer_reads(struct weft_timer *timer, void *user)
 {
 	struct weft_event_service *service = user;
 
+	(void)timer;
 	WEFT_LIST_FOR_EACH(at, &service->waiting)
 		answer(service, WEFT_CONTAINER_OF(at, struct pending_read, link));
 	WEFT_LIST_FOR_EACH(at, &service->forwarded) {
 		struct pending_read *pending = WEFT_CONTAINER_OF(at, struct pending_read, link);
 
 		if (weft_worker_now(service->worker) < pending->deadline_ns) { /* they are in that order */
-			weft__event_service_wake(service, timer, SWEEP_NS);
+			sweep_later(service, pending);
 			break;
 		}
 		fail_read(service, pending, -WEFT_ETIMEDOUT);
@@ -192,7 +201,7 @@ static void forward(struct weft_event_service *service, struct pending_read *pen
 	if (rc < 0)
 		fail_read(service, pending, rc);
 	else
-		weft__event_service_wake(service, &service->read_timer, SWEEP_NS);
+		sweep_later(service, pending);
 }
 
 int weft__event_service_read(struct weft_event_service *service, struct weft_rx *rx, uint32_t uid)
