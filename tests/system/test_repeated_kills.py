@@ -67,8 +67,8 @@ def test_nothing_piles_up(cluster, wrapper, tmp_path_factory):
     # These keep 10 KiB for each series of a program until 5 minutes after its end, which is longer than the test.
     for policy in "anomaly", "limit":
         near.run("weft", "config", "set", "-n", "weft", f"adaptive/{policy}", "off")
-    # weftd opens some things when it first needs them, and touches the pages of fixed buffers as they fill. So a count may grow
-    # for some phases, but not in all.
+    # weftd opens some things when it first needs them, and touches the pages of fixed buffers as they fill.
+    # So a count may grow for some phases, but not in all.
     counts, growing = [], None
     while growing != set() and len(counts) < PHASES_MAX:
         for number in range(ROUNDS):
