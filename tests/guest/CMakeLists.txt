@@ -109,6 +109,15 @@ if(TARGET dpdk_attach_ut)
   weft_guest_test(cards_without_iommu -n 1 -m 768 -p 192 -t 240 -u -e virtio-net-pci -e e1000e -f $<TARGET_FILE:weft_dpdk>
                   -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/cards_check"
                   env "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}" cards_check no-iommu)
+  weft_guest_test(nic_setup_and_drivers -n 2 -c 1 -m 768 -t 540 -E igb -E igb@1 -E vmxnet3 -f $<TARGET_FILE:weft_dpdk>
+                  -w $<TARGET_FILE:weft_cli> -w "${CMAKE_CURRENT_SOURCE_DIR}/nic_check" -w "${CMAKE_CURRENT_SOURCE_DIR}/nic_lib"
+                  env "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}" nic_check)
+  set_tests_properties(nic_setup_and_drivers PROPERTIES TIMEOUT 600)
+  if(TARGET weftd AND TARGET weft_secure AND TARGET weft_fi)
+    add_test(NAME igb_cluster COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/igb_cluster_test" "${PROJECT_BINARY_DIR}")
+    set_tests_properties(igb_cluster PROPERTIES TIMEOUT 900 PROCESSORS 2 RUN_SERIAL ON SKIP_RETURN_CODE 77
+                         LABELS "once;guest;full")
+  endif()
 endif()
 
 add_test(NAME guest_runner COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/run_test")

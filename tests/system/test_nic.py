@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`weft nic` on a copy of sysfs: lists, plans and refusals."""
+"""`weft nic` on a copy of sysfs: lists, plans and refusals. tests/guest/nic_check makes real changes."""
 import json
 import os
 import shutil
