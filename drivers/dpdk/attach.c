@@ -5,7 +5,7 @@
  *
  * PMDs free sent mbufs only when they need the descriptors, or when asked, if they support that. What is left then is pushed out by
  * fillers: short frames to the NIC's own MAC address, which no switch forwards. While fillers exceed their share of the frames,
- * pieces are copied, which needs none.
+ * pieces are copied, which needs none. If nothing makes the PMD free a piece, the watchdog resets the NIC.
  */
 #include "dpdk/dpdk.h"
 
@@ -14,12 +14,13 @@
 #include <time.h>
 #include <weft/errors.h>
 
-#define ATTACH_BYTES 1280u           /* shorter pieces are copied sooner than attached */
-#define EXTERNAL_BYTES 16384u        /* shorter loans with a completion are not worth the fillers that it needs */
-#define KEEP_NS UINT64_C(100000000)  /* a device may keep a piece so long, */
-#define WANTED_NS UINT64_C(1000000)  /* or so long after the last one, when memory is short or a completion waits */
-#define FILL_NS 50000                /* between bursts of fillers, so that no packet waits behind many */
-#define FILLERS_MAX (4 * DPDK_HOLDS) /* where so many did not help, more do not */
+#define ATTACH_BYTES 1280u            /* shorter pieces are copied sooner than attached */
+#define EXTERNAL_BYTES 16384u         /* shorter loans with a completion are not worth the fillers that it needs */
+#define KEEP_NS UINT64_C(100000000)   /* a device may keep a piece so long, */
+#define WANTED_NS UINT64_C(1000000)   /* or so long after the last one, when memory is short or a completion waits */
+#define STUCK_NS UINT64_C(1000000000) /* in which it frees none: the watchdog is told */
+#define FILL_NS 50000                 /* between bursts of fillers, so that no packet waits behind many */
+#define FILLERS_MAX (4 * DPDK_HOLDS)  /* where so many did not help, more do not */
 #define FILLER_BYTES 60u
 #define FILLERS_SAVED 1024 /* the most that earlier traffic pays for */
 #define CLOSE_BURSTS 200u
@@ -134,6 +135,15 @@ static bool is_overdue(struct dpdk_port *port, uint64_t now_ns)
 	       (holds->wanted && now_ns >= hold_at(holds, holds->count - 1)->since_ns + WANTED_NS);
 }
 
+static bool is_stuck(struct dpdk_holds *holds, uint64_t now_ns)
+{
+	if (holds->first != holds->checked_first) {
+		holds->checked_first = holds->first;
+		holds->progress_ns = now_ns;
+	}
+	return now_ns >= RTE_MAX(holds->progress_ns, hold_at(holds, 0)->since_ns) + STUCK_NS;
+}
+
 bool weft__dpdk_attach_reap(struct dpdk_port *port)
 {
 	struct dpdk_holds *holds = port->holds;
@@ -146,6 +156,8 @@ bool weft__dpdk_attach_reap(struct dpdk_port *port)
 		holds->check_ns = now_ns + FILL_NS;
 		if (is_overdue(port, now_ns) && !clean_up(port))
 			fill(port);
+		if (is_stuck(holds, now_ns))
+			atomic_store_explicit(&port->tx_lock->keeps_buffers, true, memory_order_relaxed);
 	}
 	return true;
 }

@@ -32,8 +32,9 @@ static const struct driver {
 	bool reads_peer_ring; /* reads the peer's ring index for each transmit burst, even an empty one */
 	/* Its checksum offload needs rte_eth_tx_prepare for each burst, and may lack one IP version: weft does without. */
 	bool needs_prepare;
-	bool has_timers;    /* its watchdog runs only if the application runs DPDK's timers */
-	bool skips_cleanup; /* its rte_eth_tx_done_cleanup walks the ring without a bound */
+	bool has_timers;     /* its watchdog runs only if the application runs DPDK's timers */
+	bool skips_cleanup;  /* its rte_eth_tx_done_cleanup walks the ring without a bound */
+	bool reads_mac_once; /* when it is probed, and it has no rte_eth_dev_reset */
 } drivers[] = {
 	{"net_memif", REACH_ANY, .copies = 1, .restart_devarg = "role=client", .uses_interrupt_thread = true,
 	 .reads_peer_ring = true, .why = "memif copies each packet into shared memory and out of it",
@@ -47,6 +48,7 @@ static const struct driver {
 	{"net_tap", REACH_POOL, .copies = 1, .makes_syscalls = true,
 	 .why = "tap copies each packet into the kernel and out of it"},
 	{"net_ena", .needs_prepare = true, .has_timers = true},
+	{"net_e1000_igb_vf", .skips_cleanup = true, .reads_mac_once = true},
 	{"net_e1000_igb", .skips_cleanup = true},
 	{"net_virtio_user", REACH_EAL, .copies = 0},
 	{"net_vhost", REACH_ANY, .copies = 1, .why = "vhost copies each packet into shared memory and out of it"},
@@ -96,24 +98,6 @@ static void write_devargs(const char *device, bool jumbo, char *out, size_t size
 	snprintf(out, size, "%s%s", device, more ? more : "");
 }
 
-/* A NIC's port need not be named after it: mlx5 appends the name of a bond. */
-static bool find_port(const char *device, uint16_t *id)
-{
-	char name[SPEC_DEVICE_MAX];
-	struct rte_dev_iterator ports;
-
-	snprintf(name, sizeof name, "%.*s", (int)strcspn(device, ","), device);
-	if (rte_eth_dev_get_port_by_name(name, id) == 0)
-		return true;
-	if (!weft__dpdk_is_pci(device) || rte_eth_iterator_init(&ports, name) < 0)
-		return false;
-	*id = rte_eth_iterator_next(&ports);
-	if (*id == RTE_MAX_ETHPORTS)
-		return false;
-	rte_eth_iterator_cleanup(&ports);
-	return true;
-}
-
 /* One that is there already, of the application's or of the bus, is not made again. */
 static int find(struct dpdk_net *net)
 {
@@ -124,7 +108,7 @@ static int find(struct dpdk_net *net)
 
 	if (rc < 0)
 		return rc;
-	if (find_port(net->spec.device, &device->id))
+	if (weft__dpdk_find_port(net->spec.device, &device->id))
 		return 0;
 	rc = weft__interface_is_free(net->spec.device);
 	if (rc == 0)
@@ -133,10 +117,10 @@ static int find(struct dpdk_net *net)
 		return rc;
 	write_devargs(net->spec.device, mtu > RTE_ETHER_MTU, devargs, sizeof devargs);
 	weft__dpdk_clear_last_error();
-	rc = rte_dev_probe(devargs);
+	rc = weft__dpdk_probe(devargs);
 	if (rc < 0)
 		return weft__dpdk_no_device(net->spec.device, "is not available", rc);
-	if (!find_port(net->spec.device, &device->id))
+	if (!weft__dpdk_find_port(net->spec.device, &device->id))
 		return weft__dpdk_no_device(net->spec.device, "is not a network device", ENODEV);
 	device->probed = true;
 	return 0;
@@ -222,6 +206,7 @@ static int open_found(struct dpdk_net *net)
 	device->has_timers = driver->has_timers;
 	device->skips_cleanup = driver->skips_cleanup;
 	device->isolated = strstr(info.driver_name, "mlx");
+	device->memory.is_replugged = driver->reads_mac_once && (device->probed || !weft__dpdk_is_adopted());
 	find_reach(net, &info);
 	rc = weft__dpdk_choose(net, &info);
 	if (rc == 0 && device->isolated)

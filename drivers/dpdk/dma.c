@@ -10,6 +10,7 @@
 #include <pthread.h>
 #include <rte_dev.h>
 #include <rte_memory.h>
+#include <rte_vfio.h>
 #include <unistd.h>
 #include <weft/log.h>
 
@@ -48,14 +49,33 @@ static bool is_used(const struct weft_segment *segment)
 	return false;
 }
 
-static bool map_first(struct rte_device *nic, const struct weft_segment *segment)
+static int dma_map(const struct dpdk_memory *memory, const struct weft_segment *segment)
+{
+	uintptr_t at = (uintptr_t)segment->base;
+
+	return memory->is_replugged
+		       ? rte_vfio_container_dma_map(RTE_VFIO_DEFAULT_CONTAINER_FD, at, at, segment->len_bytes)
+		       : rte_dev_dma_map(memory->nic, segment->base, at, segment->len_bytes);
+}
+
+static void dma_unmap(const struct dpdk_memory *memory, const struct weft_segment *segment)
+{
+	uintptr_t at = (uintptr_t)segment->base;
+
+	if (memory->is_replugged)
+		rte_vfio_container_dma_unmap(RTE_VFIO_DEFAULT_CONTAINER_FD, at, at, segment->len_bytes);
+	else
+		rte_dev_dma_unmap(memory->nic, segment->base, at, segment->len_bytes);
+}
+
+static bool map_first(const struct dpdk_memory *memory, const struct weft_segment *segment)
 {
 	size_t page_bytes = segment->pages == WEFT_PAGES_HUGETLB ? RTE_PGSIZE_2M : (size_t)getpagesize();
 	bool known = is_used(segment);
 
 	if (!known && rte_extmem_register(segment->base, segment->len_bytes, NULL, 0, page_bytes) != 0)
 		return false;
-	if (rte_dev_dma_map(nic, segment->base, (uintptr_t)segment->base, segment->len_bytes) == 0)
+	if (dma_map(memory, segment) == 0)
 		return true;
 	if (!known)
 		rte_extmem_unregister(segment->base, segment->len_bytes);
@@ -69,7 +89,7 @@ bool weft__dpdk_map(const struct dpdk_memory *memory, const struct weft_segment 
 
 	pthread_mutex_lock(&lock);
 	use = use_of(memory, segment);
-	mapped = use && (use->count || map_first(memory->nic, segment));
+	mapped = use && (use->count || map_first(memory, segment));
 	if (mapped)
 		use->count++;
 	pthread_mutex_unlock(&lock);
@@ -83,7 +103,7 @@ void weft__dpdk_unmap(const struct dpdk_memory *memory, const struct weft_segmen
 	pthread_mutex_lock(&lock);
 	use = use_of(memory, segment);
 	if (use && use->count && !--use->count) {
-		rte_dev_dma_unmap(memory->nic, segment->base, (uintptr_t)segment->base, segment->len_bytes);
+		dma_unmap(memory, segment);
 		if (!is_used(segment))
 			rte_extmem_unregister(segment->base, segment->len_bytes);
 	}

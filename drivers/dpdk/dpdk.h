@@ -46,7 +46,9 @@ struct dpdk_meta {
 /* The try-lock of one direction of one queue. */
 struct dpdk_queue_lock {
 	_Alignas(WEFT_CACHE_LINE) _Atomic bool taken;
-	_Atomic bool had_frames;    /* since the watchdog's last check */
+	_Atomic bool had_frames;    /* since the watchdog's last check, as are the next two */
+	_Atomic bool was_full;      /* it took no frame of a burst */
+	_Atomic bool keeps_buffers; /* neither cleanup nor fillers make it free what it has sent */
 	_Atomic uint64_t polled_ns; /* when its own worker last polled it, roughly */
 };
 
@@ -63,6 +65,9 @@ struct dpdk_device {
 	bool isolated;                                 /* the kernel shares the port: see isolate.c */
 	bool steers;                                   /* RSS is set up as steer.h says */
 	bool needs_prepare, has_timers, skips_cleanup; /* see the drivers in device.c */
+	bool is_unplugged;                             /* a reset has removed its port: see hotplug.c. The runner's */
+	int vfio_fd;                                   /* while it is unplugged; -1: it is not of vfio */
+	char pci[RTE_DEV_NAME_MAX_LEN];                /* the name of that descriptor's device */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
@@ -214,6 +219,8 @@ static inline unsigned int weft__dpdk_port_for(const struct dpdk_net *net, const
 int weft__dpdk_start(const struct dpdk_spec *first);
 /* Runs the timers that a PMD has set in this lcore, unless DPDK is the application's. Thread: runner. */
 void weft__dpdk_run_timers(unsigned int lcore);
+/* Whether the application has started it. */
+bool weft__dpdk_is_adopted(void);
 /* Whether its memory is in huge pages. */
 bool weft__dpdk_has_huge_pages(void);
 /* The calling thread becomes one of DPDK's, until it ends. */
@@ -254,6 +261,14 @@ void weft__dpdk_device_close(struct dpdk_net *net);
 void weft__dpdk_read_mac(struct dpdk_net *net);
 /* The error of a device that something is wrong with; rc is DPDK's. */
 int weft__dpdk_no_device(const char *device, const char *what, int rc);
+
+/* ---- hotplug.c. Those that return an int give DPDK's error ---- */
+bool weft__dpdk_find_port(const char *device, uint16_t *id);
+int weft__dpdk_probe(const char *devargs);
+/* Closes the port, and removes its device if we have probed it. */
+void weft__dpdk_remove(struct dpdk_device *device);
+/* Resets a stopped device, whose port must then be configured again. After a failure, the port may be absent. Thread: runner. */
+int weft__dpdk_reset(struct dpdk_net *net);
 
 /* ---- configure.c ---- */
 /* WEFT_DPDK_MTU; 0: not set. -WEFT_EINVAL. */

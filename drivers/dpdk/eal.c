@@ -309,6 +309,11 @@ int weft__dpdk_start(const struct dpdk_spec *first)
 	return rc;
 }
 
+bool weft__dpdk_is_adopted(void)
+{
+	return adopted;
+}
+
 bool weft__dpdk_has_huge_pages(void)
 {
 	return rte_eal_has_hugepages();

@@ -5,7 +5,6 @@
 #include "dpdk/dpdk.h"
 
 #include <rte_alarm.h>
-#include <rte_dev.h>
 #include <rte_errno.h>
 #include <rte_pause.h>
 #include <stdlib.h>
@@ -65,13 +64,10 @@ static int stop(struct dpdk_device *device)
 /* One that was the application's before stays so. */
 static int end(struct dpdk_device *device)
 {
-	struct rte_eth_dev_info info;
-
 	stop(device);
 	weft__dpdk_pool_unmap(device);
 	/* Its queues hold buffers, so it goes before them. */
-	if (device->probed && rte_eth_dev_info_get(device->id, &info) == 0 && rte_eth_dev_close(device->id) == 0)
-		rte_dev_remove(info.device);
+	weft__dpdk_remove(device);
 	return 0;
 }
 
@@ -214,8 +210,8 @@ static void recover(struct dpdk_net *net)
 		return;
 	atomic_store_explicit(&device->reset_asked, false, memory_order_relaxed);
 	stop(device);
-	rc = rte_eth_dev_reset(device->id);
-	if (rc >= 0 || rc == -ENOTSUP)
+	rc = weft__dpdk_reset(net);
+	if (rc >= 0)
 		rc = weft__dpdk_reconfigure(net);
 	if (rc >= 0)
 		rc = start(device);
@@ -225,37 +221,48 @@ static void recover(struct dpdk_net *net)
 	log_reset(net, rc, mac != atomic_load_explicit(&net->mac, memory_order_relaxed));
 }
 
-static bool take_had_frames(struct dpdk_queue_lock *locks, unsigned int count)
+static bool take_flag(_Atomic bool *flag)
 {
-	bool had_frames = false;
+	return atomic_exchange_explicit(flag, false, memory_order_relaxed);
+}
 
-	for (unsigned int i = 0; i < count; i++)
-		had_frames |= atomic_exchange_explicit(&locks[i].had_frames, false, memory_order_relaxed);
-	return had_frames;
+static struct watchdog_sample take_sample(struct dpdk_device *device, bool up)
+{
+	struct watchdog_sample sample = {.is_up = up, .tx_counter = WATCHDOG_UNKNOWN};
+	struct rte_eth_stats stats;
+
+	for (unsigned int i = 0; i < device->queue_count; i++) {
+		bool has_sent = take_flag(&device->tx[i].had_frames), was_full = take_flag(&device->tx[i].was_full);
+
+		sample.has_stuck_queue |= take_flag(&device->tx[i].keeps_buffers) || (was_full && !has_sent);
+		/* An isolated port gets only weft's packets, so its silence says nothing, and the kernel watches the NIC. */
+		sample.has_offered |= (has_sent || was_full) && !device->isolated;
+		sample.has_received |= take_flag(&device->rx[i].had_frames);
+	}
+	if (up && !sample.has_received && weft__watchdog_needs_counter(&device->watchdog) &&
+	    rte_eth_stats_get(device->id, &stats) == 0)
+		sample.tx_counter = stats.opackets;
+	return sample;
 }
 
 /* Not every PMD asks for the reset that it needs: igb's virtual functions do not. */
 static void run_watchdog(struct dpdk_net *net, bool up)
 {
+	static const char *const symptoms[] = {[WATCHDOG_TX_STALLED] = "it sends nothing",
+					       [WATCHDOG_RX_SILENT] = "it receives nothing",
+					       [WATCHDOG_QUEUE_STUCK] = "a transmit queue keeps its buffers"};
 	struct dpdk_device *device = &net->device;
-	struct watchdog_sample sample = {.is_up = up,
-					 .has_offered = take_had_frames(device->tx, device->queue_count),
-					 .has_received = take_had_frames(device->rx, device->queue_count),
-					 .tx_counter = WATCHDOG_UNKNOWN};
+	struct watchdog_sample sample;
 	enum watchdog_verdict verdict;
-	struct rte_eth_stats stats;
 
-	/* An isolated port gets only weft's packets, so its silence says nothing, and the kernel watches the NIC. */
-	if (!device->memory.nic || device->isolated)
+	if (!device->memory.nic)
 		return;
-	if (up && !sample.has_received && weft__watchdog_needs_counter(&device->watchdog) &&
-	    rte_eth_stats_get(device->id, &stats) == 0)
-		sample.tx_counter = stats.opackets;
+	sample = take_sample(device, up);
 	verdict = weft__watchdog_check(&device->watchdog, &sample);
 	if (verdict == WATCHDOG_OK)
 		return;
-	weft_log(WEFT_LOG_WARN, "dpdk", "resetting %.120s: its link is up, but it %s nothing", net->spec.device,
-		 verdict == WATCHDOG_TX_STALLED ? "sends" : "receives");
+	weft_log(WEFT_LOG_WARN, "dpdk", "resetting %.120s: its link is up, but %s", net->spec.device,
+		 symptoms[verdict]);
 	device->resetting = true;
 	atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
 }
@@ -267,7 +274,8 @@ static void report_problem(struct dpdk_net *net)
 	/* A healthy NIC also receives nothing if its peers are down. */
 	bool is_broken = device->failed_resets >= PROBLEM_RESETS || device->watchdog.was_stalled;
 
-	device->has_problem = device->failed_resets >= PROBLEM_RESETS || device->watchdog.resets >= PROBLEM_RESETS;
+	device->has_problem = device->failed_resets >= PROBLEM_RESETS || device->watchdog.resets >= PROBLEM_RESETS ||
+			      device->watchdog.stuck_resets >= PROBLEM_RESETS;
 	if (device->has_problem)
 		weft_problem_raise(
 			is_broken ? WEFT_PROBLEM_CRITICAL : WEFT_PROBLEM_WARNING, PROBLEM, net->spec.device, WEFT_NEVER,

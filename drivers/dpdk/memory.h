@@ -38,10 +38,12 @@ struct dpdk_hold {
 /* Those of one port, oldest first. Its worker's. */
 struct dpdk_holds {
 	unsigned int first, count;
-	unsigned int fillers; /* sent since one has gone */
-	uint64_t check_ns;    /* when it is next asked whether some are needed */
-	uint64_t misses;      /* of the worker's pool, as last seen */
-	bool wanted;          /* it has lacked memory while they were held, or a completion waits for one */
+	unsigned int fillers;       /* sent since one has gone */
+	uint64_t check_ns;          /* when it is next asked whether some are needed */
+	unsigned int checked_first; /* first, at the last check */
+	uint64_t progress_ns;       /* when a check last found it changed */
+	uint64_t misses;            /* of the worker's pool, as last seen */
+	bool wanted;                /* it has lacked memory while they were held, or a completion waits for one */
 	struct dpdk_hold at[DPDK_HOLDS];
 };
 
@@ -61,6 +63,7 @@ struct dpdk_memory {
 	const char *why;        /* all packets are copied; NULL: they are not */
 	struct rte_device *nic; /* NULL: it is none */
 	bool maps_alone;        /* what is mapped for other NICs is not for this one */
+	bool is_replugged;      /* a reset replaces nic, so only the runner may use that: see hotplug.c */
 	_Atomic bool paused;    /* the link is down: the device might keep what it got now */
 	struct weft_arena *arena;
 	unsigned int filler_percent; /* of all frames, at most */

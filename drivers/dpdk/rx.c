@@ -254,7 +254,9 @@ static unsigned int poll_queue(struct dpdk_port *port, bool is_other, struct wef
 	weft__dpdk_unlock(lock);
 	if (!count)
 		return 0;
-	atomic_store_explicit(&lock->had_frames, true, memory_order_relaxed);
+	/* A NIC that has lost its MAC address still gets broadcasts, so they do not count. One frame is sample enough. */
+	if (rte_is_unicast_ether_addr(rte_pktmbuf_mtod(mbufs[0], const struct rte_ether_addr *)))
+		atomic_store_explicit(&lock->had_frames, true, memory_order_relaxed);
 	port->reply_turns = 0;
 	if (WEFT_LIKELY(count == 1 && take_plain(port, mbufs[0], packets)))
 		return 1;

@@ -136,7 +136,7 @@ unsigned int weft__dpdk_give_to_device(struct dpdk_port *port, struct rte_mbuf *
 		return 0;
 	sent = weft__dpdk_queues_are_usable(device) ? rte_eth_tx_burst(device->id, port->queue, mbufs, (uint16_t)count)
 						    : 0;
-	atomic_store_explicit(&port->tx_lock->had_frames, true, memory_order_relaxed);
+	atomic_store_explicit(sent ? &port->tx_lock->had_frames : &port->tx_lock->was_full, true, memory_order_relaxed);
 	weft__dpdk_unlock(port->tx_lock);
 	return sent;
 }

@@ -32,7 +32,7 @@ static void restart_counts(struct watchdog *watchdog)
 	watchdog->tx_counter = 0;
 }
 
-enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const struct watchdog_sample *sample)
+static enum watchdog_verdict check_traffic(struct watchdog *watchdog, const struct watchdog_sample *sample)
 {
 	enum watchdog_verdict verdict;
 
@@ -63,4 +63,29 @@ enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const stru
 		watchdog->traffic_checks = 0;
 	}
 	return verdict;
+}
+
+static enum watchdog_verdict check_queues(struct watchdog *watchdog, const struct watchdog_sample *sample)
+{
+	if (!sample->is_up || !sample->has_stuck_queue) {
+		watchdog->stuck_checks = 0;
+		if (watchdog->stuck_resets && ++watchdog->unstuck_checks >= WATCHDOG_TRAFFIC_CHECKS)
+			watchdog->stuck_resets = 0;
+		return WATCHDOG_OK;
+	}
+	watchdog->unstuck_checks = 0;
+	if (++watchdog->stuck_checks < WATCHDOG_STALL_CHECKS << MIN(watchdog->stuck_resets, WATCHDOG_BACKOFF_MAX))
+		return WATCHDOG_OK;
+	restart_counts(watchdog);
+	watchdog->stuck_checks = 0;
+	watchdog->stuck_resets++;
+	watchdog->was_stalled = true;
+	return WATCHDOG_QUEUE_STUCK;
+}
+
+enum watchdog_verdict weft__watchdog_check(struct watchdog *watchdog, const struct watchdog_sample *sample)
+{
+	enum watchdog_verdict verdict = check_traffic(watchdog, sample);
+
+	return verdict == WATCHDOG_OK ? check_queues(watchdog, sample) : verdict;
 }

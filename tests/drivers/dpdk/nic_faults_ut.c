@@ -182,6 +182,75 @@ static void fillers_stay_a_small_share_of_the_frames(void)
 	}
 }
 
+static void a_nic_that_keeps_a_sent_buffer_is_reset(void)
+{
+	struct weft_region *region;
+	struct weft_loan *loan;
+
+	open_both("i40e", "1");
+	nics->keeps_a_payload = true;
+	completions = 0;
+	OK(weft_region_open(nodes[0], data, sizeof data, WEFT_REGION_SEND, &region));
+	OK(weft_loan_wrap(weft_node_worker(nodes[0], 0), region, data, 100000, on_completion, NULL, &loan));
+	received = 0;
+	UNTIL(weft_send_loan(sender, loan, NULL) == 0);
+	UNTIL(received == 1);
+	UNTIL((carry(64), completions == 1)); /* with traffic, so that the NIC is never silent */
+	CU_ASSERT_EQUAL(nics->resets, 1);
+	UNTIL(weft_region_close(&region) == 0);
+	close_both();
+}
+
+static uint16_t refuse_all(void *queue, struct rte_mbuf **frames, uint16_t count)
+{
+	(void)queue;
+	(void)frames;
+	(void)count;
+	return 0;
+}
+
+/* The second NIC sends a frame of an unknown type to the first, or to all. */
+static void receive_a_stray_frame(bool is_broadcast)
+{
+	struct rte_mbuf *frame = rte_pktmbuf_alloc(nics[1].queues->pool);
+
+	CU_ASSERT_PTR_NOT_NULL_FATAL(frame);
+	memset(rte_pktmbuf_append(frame, RTE_ETHER_MIN_LEN), 0xff, RTE_ETHER_MIN_LEN);
+	if (!is_broadcast)
+		memcpy(rte_pktmbuf_mtod(frame, void *), &nics->mac, sizeof nics->mac);
+	transmit(nics[1].queues, &frame, 1);
+	usleep(1000);
+}
+
+static void a_queue_that_stays_full_is_reset_although_frames_arrive(void)
+{
+	unsigned int expected;
+
+	open_both("i40e", "1");
+	transmit = rte_eth_fp_ops[nics->id].tx_pkt_burst;
+	rte_eth_fp_ops[nics->id].tx_pkt_burst = refuse_all;
+	expected = received + 1;
+	UNTIL(weft_send(sender, data, 64) == 0);
+	UNTIL((receive_a_stray_frame(false), received == expected));
+	CU_ASSERT_EQUAL(nics->resets, 1);
+	close_both();
+}
+
+static void a_nic_that_receives_only_broadcasts_is_reset(void)
+{
+	unsigned int expected;
+
+	open_both("i40e", "1");
+	transmit = rte_eth_fp_ops[nics->id].tx_pkt_burst;
+	pthread_mutex_lock(&nic_lock);
+	nics->mac.addr_bytes[4] ^= 1; /* as an administrator may change that of a virtual function */
+	pthread_mutex_unlock(&nic_lock);
+	UNTIL((receive_a_stray_frame(true), (void)weft_send(sender, data, 64), nics->resets == 1));
+	expected = received + 1000;
+	UNTIL(((void)weft_send(sender, data, 64), received >= expected));
+	close_both();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -190,6 +259,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_nic_that_fails_silently_is_reset),
 		SUITE_CASE(resets_that_keep_failing_are_a_problem_until_one_succeeds),
 		SUITE_CASE(fillers_stay_a_small_share_of_the_frames),
+		SUITE_CASE(a_nic_that_keeps_a_sent_buffer_is_reset),
+		SUITE_CASE(a_queue_that_stays_full_is_reset_although_frames_arrive),
+		SUITE_CASE(a_nic_that_receives_only_broadcasts_is_reset),
 	};
 
 	return suite_main("faults of NICs", cases, SUITE_COUNT(cases), argc, argv);

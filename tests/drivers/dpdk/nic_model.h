@@ -55,6 +55,8 @@ struct nic {
 	bool exists, configured, started, isolated, all_multicast, hashes;
 	bool failed;  /* it passes nothing until it is reset; a test may set it */
 	bool is_hung; /* it keeps the frames that it holds and drops new ones, until stopped; a test may set it */
+	bool keeps_a_payload; /* the next attached one, until stopped; a test may set it */
+	struct rte_mbuf *kept_payload;
 	uint64_t tx_offloads;
 	uint8_t key[NIC_KEY_BYTES];
 	uint16_t table[NIC_TABLE];

@@ -163,6 +163,10 @@ static uint16_t nic_transmit(void *user, struct rte_mbuf **mbufs, uint16_t count
 
 		rte_pktmbuf_free(*slot);
 		*slot = mbufs[i];
+		if (nic->keeps_a_payload && !nic->kept_payload && mbufs[i]->next) {
+			nic->kept_payload = mbufs[i]->next;
+			rte_mbuf_refcnt_update(nic->kept_payload, 1);
+		}
 		for (const struct rte_mbuf *part = mbufs[i]; part; len += part->data_len, part = part->next)
 			memcpy(frame + len, rte_pktmbuf_mtod(part, const void *), part->data_len);
 		nic->transmitted += is_working(nic);
@@ -196,7 +200,9 @@ void nic_start_queues(struct nic *nic)
 void nic_stop_queues(struct nic *nic)
 {
 	pthread_mutex_lock(&nic_lock);
-	nic->started = nic->is_hung = false;
+	nic->started = nic->is_hung = nic->keeps_a_payload = false;
+	rte_pktmbuf_free(nic->kept_payload);
+	nic->kept_payload = NULL;
 	for (struct nic_queue *queue = nic->queues; queue < nic->queues + nic->queue_count; queue++) {
 		while (queue->taken != queue->posted)
 			rte_pktmbuf_free(queue->rx[queue->taken++ % NIC_SLOTS]);

@@ -75,12 +75,37 @@ static void one_that_is_idle_or_down_or_never_had_a_peer_is_left_alone(void)
 	CU_ASSERT_EQUAL(checks_until_reset(false, 1, false), NEVER);
 }
 
+static unsigned int checks_with_a_stuck_queue(bool is_up, unsigned int period)
+{
+	struct watchdog_sample sample = {.is_up = is_up, .has_offered = true, .has_received = true};
+	unsigned int checks = 0;
+
+	for (verdict = WATCHDOG_OK; verdict == WATCHDOG_OK && checks < NEVER; checks++) {
+		sample.has_stuck_queue = checks % period == 0;
+		verdict = weft__watchdog_check(&watchdog, &sample);
+	}
+	return checks;
+}
+
+static void a_stuck_queue_is_reset_although_frames_arrive(void)
+{
+	watchdog = (struct watchdog){0};
+	for (unsigned int i = 0; i < 3; i++) {
+		CU_ASSERT_EQUAL(checks_with_a_stuck_queue(true, 1), WATCHDOG_STALL_CHECKS << i);
+		CU_ASSERT_EQUAL(verdict, WATCHDOG_QUEUE_STUCK);
+	}
+	CU_ASSERT_EQUAL(checks_with_a_stuck_queue(true, 2), NEVER);
+	CU_ASSERT_EQUAL(checks_with_a_stuck_queue(false, 1), NEVER);
+	CU_ASSERT_EQUAL(checks_with_a_stuck_queue(true, 1), WATCHDOG_STALL_CHECKS);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_nic_that_sends_nothing_is_reset_soon),
 		SUITE_CASE(one_that_only_receives_nothing_is_reset_ever_more_rarely),
 		SUITE_CASE(stray_frames_do_not_end_the_backoff_but_traffic_does),
+		SUITE_CASE(a_stuck_queue_is_reset_although_frames_arrive),
 		SUITE_CASE(one_that_is_idle_or_down_or_never_had_a_peer_is_left_alone),
 	};
 
