@@ -178,7 +178,7 @@ _weft_options()
 	pki-issue) echo "--member --ca= --output= --days= --help" ;;
 	pki-revoke) echo "--ca= --help" ;;
 	nic-ls) echo "--json --root= --help" ;;
-	nic-setup) echo "--user= --address= --huge-pages= --dry-run --undo --json --root= --help" ;;
+	nic-setup) echo "--user= --address= --huge-pages= --no-unit --dry-run --undo --json --root= --help" ;;
 	work-submit) echo "--lines --fast --capabilities= --input= --locality-wait= --attempts= --retry-delay= --task-timeout= --capacity= --cluster= --member= --timeout= --json --help" ;;
 	work-serve) echo "--slots= --capabilities= --lease= --cluster= --member= --timeout= --json --help" ;;
 	work-status | work-requeue | work-rm) echo "--cluster= --member= --timeout= --json --help" ;;

@@ -54,10 +54,10 @@ def test_ls(host, root):
 def test_a_dry_run_prints_the_steps_and_settings(network, root):
     host = network.host()
     before = sorted(root.rglob("*"))
-    lines = plan(host, root, "--user", "nobody", "--huge-pages", 64, "eth0").stdout.splitlines()
+    lines = plan(host, root, "--user", "nobody", "--huge-pages", 64, "--no-unit", "eth0").stdout.splitlines()
     assert {"# would reserve 64 huge pages of 2 MiB on NUMA node 1", "# would give /dev/vfio/7 to the user nobody",
             f"# would bind {PCI} to vfio-pci, which removes eth0", f"share: dpdk:{host.address}:7000"} < set(lines)
-    assert sorted(root.rglob("*")) == before
+    assert sorted(root.rglob("*")) == before and not any(f"weft-nic-{PCI}.service" in line for line in lines)
 
 
 def test_mlx5_is_not_bound_and_may_carry_the_default_route(network, root):
@@ -66,7 +66,8 @@ def test_mlx5_is_not_bound_and_may_carry_the_default_route(network, root):
     os.unlink(device / "driver")
     os.unlink(device / "iommu_group")
     (device / "driver").symlink_to("../../drivers/mlx5_core")
-    report = json.loads(plan(host, root, "--user", "root", "--json", "--address", "10.77.0.9:7001", "3b:00.0").stdout)
+    words = "--user", "root", "--json", "--no-unit", "--address", "10.77.0.9:7001", "3b:00.0"
+    report = json.loads(plan(host, root, *words).stdout)
     assert report["steps"] and not any("bind" in step for step in report["steps"])
     assert report["settings"] == {"share": "dpdk:10.77.0.9:7001", "dpdk_device": PCI, "devices": PCI}
 
@@ -106,13 +107,21 @@ def test_other_obstacles_are_named(network, root):
     assert "is damaged" in refusal(host, root)
 
 
-def test_names_stay_text(host, root, scratch):
-    for user in "@wheel", "*", "two words", "root\n*":
-        assert "limits.conf cannot name" in refusal(host, root, "--user", user, "eth0")
-    program = shutil.copy(BUILD / "apps/weft/weft", scratch / "weft%h")
+@pytest.mark.parametrize("path, reason", [("build/weft", "not installed"), ("bin/weft", "other users can change"),
+                                          ("bin/weft%h", "special in a systemd unit")])
+def test_the_unit_runs_only_an_installed_program(network, root, scratch, path, reason):
+    host = network.host()
+    (scratch / path).parent.mkdir()
+    (scratch / path).parent.chmod(0o777)
+    program = shutil.copy(BUILD / "apps/weft/weft", scratch / path)
     done = host.run(program, "nic", "setup", "--dry-run", "--root", root, "--user", "root", "eth0", check=False,
                     env={"LD_LIBRARY_PATH": str(BUILD)})
-    assert done.returncode == 1 and "special in a systemd unit" in done.stderr
+    assert done.returncode == 1 and reason in done.stderr
+
+
+def test_names_stay_text(host, root):
+    for user in "@wheel", "*", "two words", "root\n*":
+        assert "limits.conf cannot name" in refusal(host, root, "--user", user, "eth0")
     interfaces = root / "sys/bus/pci/devices" / PCI / "net"
     (interfaces / "eth0").rename(interfaces / "eth[0]")
     put(root / "sys/class/net/eth[0]/upper_bond0", "")

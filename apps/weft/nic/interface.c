@@ -262,15 +262,14 @@ int interface_restore(const char *name, const json_t *saved)
 			       mac); /* a virtual function may not be allowed to */
 	json_decref(links);
 	snprintf(mtu, sizeof mtu, "%lld", (long long)integer_field(saved, "mtu"));
-	rc = rc
-		     ?: RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "mtu", mtu,
-				 flag_field(saved, "up") ? "up" : "down");
+	rc = RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "mtu", mtu) ?: rc;
+	rc = RUN_TOOL(NULL, "ip", "link", "set", "dev", name, flag_field(saved, "up") ? "up" : "down") ?: rc;
 	json_array_foreach(json_object_get(saved, "addresses"), i, value)
-		rc = rc ?: RUN_TOOL(NULL, "ip", "address", "replace", json_string_value(value) ?: "", "dev", name);
+		rc = RUN_TOOL(NULL, "ip", "address", "replace", json_string_value(value) ?: "", "dev", name) ?: rc;
 	/* Those without a gateway go first, since they may lead to one. */
 	for (unsigned int has_gateway = 0; has_gateway < 2; has_gateway++)
 		json_array_foreach(json_object_get(saved, "routes"), i, value)
-			if (rc == 0 && (*text_field(value, "gateway") != 0) == has_gateway)
-				rc = restore_route(name, value);
+			if ((*text_field(value, "gateway") != 0) == has_gateway)
+				rc = restore_route(name, value) ?: rc;
 	return rc;
 }

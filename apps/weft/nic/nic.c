@@ -18,12 +18,12 @@
 #define HUGE_PAGES_LEAST 32u
 #define HUGE_PAGES_MOST (1u << 20)
 
-enum { KEY_UNDO = 256, KEY_HUGE_PAGES };
+enum { KEY_UNDO = 256, KEY_HUGE_PAGES, KEY_NO_UNIT };
 
 struct nic_options {
 	const char *root, *name, *user, *address;
 	unsigned int huge_pages;
-	bool takes_name, json, dry_run, undo;
+	bool takes_name, json, dry_run, undo, no_unit;
 };
 
 static const char *parse_address(const char *text)
@@ -53,6 +53,8 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		options->address = parse_address(arg);
 	else if (key == KEY_UNDO)
 		options->undo = true;
+	else if (key == KEY_NO_UNIT)
+		options->no_unit = true;
 	else if (key == KEY_HUGE_PAGES)
 		options->huge_pages = (unsigned int)parse_number("--huge-pages", arg, HUGE_PAGES_LEAST,
 								 HUGE_PAGES_MOST);
@@ -174,6 +176,7 @@ static int command_setup(int argc, char **argv)
 		{"user", 'u', "NAME", 0, "the user who may open the NIC (weft)", 0},
 		{"address", 'a', "IP:PORT", 0, "the address for the share line (the interface's, with port 7000)", 0},
 		{"huge-pages", KEY_HUGE_PAGES, "N", 0, "reserve N more pages of 2 MiB on the NIC's NUMA node (128)", 0},
+		{"no-unit", KEY_NO_UNIT, NULL, 0, "install no systemd unit, so that a boot does not repeat it", 0},
 		{"dry-run", 'n', NULL, 0, "print the steps, and change nothing", 0},
 		{"undo", KEY_UNDO, NULL, 0, "give the NIC back to the kernel, and remove the set-up", 0},
 		{"json", 'j', NULL, 0, "print JSON", 0},
@@ -194,9 +197,10 @@ static int command_setup(int argc, char **argv)
 		usage_error("which NIC? `weft nic ls` lists them");
 	if (*options.root && !options.dry_run)
 		usage_error("--root needs --dry-run");
-	if (options.undo && (options.user || options.address || options.huge_pages))
-		usage_error("--undo takes no --user, --address or --huge-pages");
+	if (options.undo && (options.user || options.address || options.huge_pages || options.no_unit))
+		usage_error("--undo takes no --user, --address, --huge-pages or --no-unit");
 	setup.root = options.root;
+	setup.no_unit = options.no_unit;
 	steps = json_array();
 	rc = (options.dry_run ? 0 : begin_changes()) ?: nic_find(&setup, options.name);
 	if (rc == 0 && options.undo)

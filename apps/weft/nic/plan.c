@@ -12,6 +12,7 @@
 #include <pwd.h>
 #include <stdarg.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
 
@@ -189,19 +190,47 @@ static int check_binding(const struct nic_setup *setup, json_t **saved)
 	return check_dependents(setup, interface) ?: (*interface ? interface_save(interface, saved) : 0) ?: check_iommu(setup);
 }
 
-/* The user's name goes into limits.conf, and this program's path into a unit that runs as root. */
-static int check_names(const char *user)
+static int check_user_name(const char *user)
 {
-	char program[PATH_MAX] = "";
-
 	if (strpbrk(user, " \t\r\n#:") || strspn(user, "@%*"))
 		return weft_set_error(WEFT_EINVAL,
 				      "limits.conf cannot name the user \"%.64s\": choose another with --user", user);
-	if (readlink("/proc/self/exe", program, sizeof program - 1) > 0 && strpbrk(program, "\"'\\%$\t\r\n"))
+	return 0;
+}
+
+static bool only_root_can_change(const char *path)
+{
+	struct stat status;
+
+	return stat(path, &status) == 0 && status.st_uid == 0 && !(status.st_mode & S_IWOTH) &&
+	       (!(status.st_mode & S_IWGRP) || status.st_gid == 0);
+}
+
+/* The unit runs this program as root at each boot, so it must last, and be nobody else's. A build tree has it in no bin. */
+static int check_program(void)
+{
+	char path[PATH_MAX] = "", *slash;
+
+	if (readlink("/proc/self/exe", path, sizeof path - 1) <= 0)
+		return weft_set_error(WEFT_ENOENT, "this program's path is unknown: mount /proc, or use --no-unit");
+	if (strpbrk(path, "\"'\\%$\t\r\n"))
 		return weft_set_error(
 			WEFT_EINVAL,
 			"the path %.200s has a character that is special in a systemd unit: install weft elsewhere",
-			program);
+			path);
+	slash = strrchr(path, '/');
+	if (!slash || slash - path < 4 || strncmp(slash - 4, "/bin", 4) != 0)
+		return weft_set_error(
+			WEFT_EINVAL,
+			"each boot would run %.200s, which is not installed: run an installed weft, or use --no-unit",
+			path);
+	for (; (slash = strrchr(path, '/')); *slash = '\0')
+		if (!only_root_can_change(path))
+			return weft_set_error(
+				WEFT_EACCES,
+				"each boot would run this program as root, but other users can change %.200s: "
+				"install weft elsewhere, or use --no-unit",
+				path);
 	return 0;
 }
 
@@ -233,12 +262,12 @@ static json_t *new_record(const struct nic_setup *setup, bool binds, const char 
 
 	if (strcmp(attribute(setup, "driver_override", override), "(null)") == 0)
 		*override = '\0';
-	return json_pack("{s:i,s:s,s:s,s:b,s:s,s:i,s:O,s:o,s:s,s:s,s:s,s:O?}", "version", RECORD_VERSION, "pci",
+	return json_pack("{s:i,s:s,s:s,s:b,s:s,s:i,s:O,s:o,s:s,s:s,s:s,s:O?,s:b}", "version", RECORD_VERSION, "pci",
 			 setup->pci, "model", model_of(setup, model), "binds", binds, "user", user, "huge_pages",
 			 (int)huge_pages, "numa_node", json_object_get(setup->nic, "numa_node"), "address",
 			 address ? json_string(address) : default_address(saved), "interface",
 			 text_field(setup->nic, "interface"), "driver", text_field(setup->nic, "driver"),
-			 "driver_override", override, "saved", saved);
+			 "driver_override", override, "saved", saved, "no_unit", setup->no_unit);
 }
 
 static int check_record(const struct nic_setup *setup, const char *user, unsigned int huge_pages, const char *address)
@@ -250,6 +279,7 @@ static int check_record(const struct nic_setup *setup, const char *user, unsigne
 				      setup->pci);
 	if ((user && strcmp(user, text_field(setup->record, "user")) != 0) ||
 	    (address && strcmp(address, text_field(setup->record, "address")) != 0) ||
+	    (setup->no_unit && !flag_field(setup->record, "no_unit")) ||
 	    (huge_pages && huge_pages != integer_field(setup->record, "huge_pages")))
 		return weft_set_error(WEFT_EEXIST, "%s is set up with other options: use --undo first", setup->pci);
 	return 0;
@@ -274,7 +304,7 @@ int nic_plan(struct nic_setup *setup, const char *user, unsigned int huge_pages,
 	bool binds = strncmp(text_field(setup->nic, "driver"), "mlx", 3) != 0;
 	json_t *saved = NULL;
 	int rc = setup->was_recorded ? check_record(setup, user, huge_pages, address)
-				     : check_names(user ?: DEFAULT_USER);
+				     : check_user_name(user ?: DEFAULT_USER);
 
 	if (rc < 0)
 		return rc;
@@ -288,6 +318,8 @@ int nic_plan(struct nic_setup *setup, const char *user, unsigned int huge_pages,
 		binds = flag_field(setup->record, "binds");
 	}
 	rc = (binds ? check_binding(setup, &saved) : 0) ?: find_user(setup, user ?: DEFAULT_USER);
+	if (rc == 0 && !setup->was_recorded && !setup->no_unit)
+		rc = check_program();
 	if (rc == 0 && !setup->was_recorded) {
 		setup->record = new_record(setup, binds, user ?: DEFAULT_USER, huge_pages ?: DEFAULT_HUGE_PAGES,
 					   address, saved);

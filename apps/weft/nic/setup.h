@@ -22,6 +22,7 @@ struct nic_setup {
 	json_t *nic;    /* as in nics_find; NULL: it is recorded, but absent */
 	json_t *record; /* see new_record in plan.c */
 	bool was_recorded;
+	bool no_unit; /* the option */
 	uid_t uid;
 	gid_t gid;
 };
@@ -44,9 +45,22 @@ const char *nic_path(const struct nic_setup *setup, char path[PATH_MAX], const c
 int nic_apply(struct nic_setup *setup, bool is_dry_run, json_t *done);
 int nic_undo(struct nic_setup *setup, bool is_dry_run, json_t *done);
 
+/* flags are added to O_WRONLY. */
+int nic_write_text(const char *path, int flags, const char *text);
+
+/* ---- binding.c ---- */
+int nic_bind(const struct nic_setup *setup);
+/* Gives it back to its recorded driver, and restores its interface. After a failure, the next call does what is left. */
+int nic_unbind(const struct nic_setup *setup);
+/* Whether it has neither vfio-pci nor the recorded driver: another NIC has the slot, or the operator has rebound it. */
+bool nic_has_other_driver(const struct nic_setup *setup);
+/* The first name that matches in the NIC's sysfs directory, or "". Returns name. */
+const char *nic_first_entry(const struct nic_setup *setup, const char *pattern, char name[NIC_NAME_BYTES]);
+
 /* ---- interface.c: what the kernel does with an interface ---- */
 /* Fails if it carries a default route or a connection. Else gives its addresses, routes and link settings. */
 int interface_save(const char *name, json_t **out);
+/* Goes on after a failure, and returns the last one. */
 int interface_restore(const char *name, const json_t *saved);
 /* Runs a program from PATH or /usr/sbin. Gives its standard output in *output, if that is not NULL. */
 int run_tool(const char *const argv[], char **output);

@@ -8,7 +8,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <glob.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -16,12 +15,9 @@
 #include <weft/errors.h>
 
 #define UNITS "/etc/systemd/system"
-#define DEVICE "/sys/bus/pci/devices/%s"
 #define PAGES_MARKER "/run/weft-nic-%s.pages" /* exists while its huge pages are reserved, so not after a reboot */
 #define GENERATED "# Written by `weft nic setup`, and removed by its --undo.\n"
 #define TEXT_BYTES (PATH_MAX + 512)
-#define INTERFACE_POLLS 100u
-#define INTERFACE_POLL_US 50000u
 
 struct step {
 	/* Writes what applying or reverting it does. */
@@ -39,7 +35,7 @@ static int cannot(const char *verb, const char *path)
 	return weft_set_error(weft_error_from_errno(errno), "cannot %s %.200s: %s", verb, path, strerror(errno));
 }
 
-static int write_text(const char *path, int flags, const char *text)
+int nic_write_text(const char *path, int flags, const char *text)
 {
 	int fd = open(path, O_WRONLY | O_CLOEXEC | flags, 0644), rc = 0;
 
@@ -138,7 +134,7 @@ static int write_file(struct nic_setup *setup, const struct step *step)
 	content = step->content(setup);
 	if (!content)
 		return cannot("prepare", path);
-	rc = write_text(nic_path(setup, other, "%s.new", path), O_CREAT | O_TRUNC, content);
+	rc = nic_write_text(nic_path(setup, other, "%s.new", path), O_CREAT | O_TRUNC, content);
 	if (rc == 0 && rename(other, path) < 0)
 		rc = cannot("write", path);
 	if (rc < 0)
@@ -174,7 +170,7 @@ static int resize_pool(const char *path, uint64_t count)
 	char text[32];
 
 	snprintf(text, sizeof text, "%llu", (unsigned long long)count);
-	return write_text(path, 0, text);
+	return nic_write_text(path, 0, text);
 }
 
 static void describe_pages(const struct nic_setup *setup, const struct step *step, bool reverts, char text[TEXT_BYTES])
@@ -214,7 +210,7 @@ static int reserve_pages(struct nic_setup *setup, const struct step *step)
 			"lower --huge-pages",
 			(unsigned long long)(system_number("", pool) - before), (unsigned long long)count);
 	if (rc == 0)
-		rc = write_text(nic_path(setup, marker, PAGES_MARKER, setup->pci), O_CREAT, "");
+		rc = nic_write_text(nic_path(setup, marker, PAGES_MARKER, setup->pci), O_CREAT, "");
 	if (rc < 0)
 		(void)resize_pool(pool, before);
 	return rc;
@@ -264,75 +260,16 @@ static bool is_bound(const struct nic_setup *setup, const struct step *step)
 	return strcmp(nic_link(setup, "driver", driver), "vfio-pci") == 0;
 }
 
-/* driver "": none. */
-static int rebind(const struct nic_setup *setup, const char *driver, const char *override)
-{
-	char path[PATH_MAX], now[NIC_NAME_BYTES];
-	int rc = write_text(nic_path(setup, path, DEVICE "/driver_override", setup->pci), 0,
-			    *override ? override : "\n");
-
-	if (rc < 0 || strcmp(nic_link(setup, "driver", now), driver) == 0)
-		return rc;
-	if (*now)
-		rc = write_text(nic_path(setup, path, DEVICE "/driver/unbind", setup->pci), 0, setup->pci);
-	if (rc == 0 && *driver)
-		rc = write_text(nic_path(setup, path, "/sys/bus/pci/drivers/%s/bind", driver), 0, setup->pci);
-	return rc;
-}
-
 static int bind_vfio(struct nic_setup *setup, const struct step *step)
 {
-	int rc = access("/sys/bus/pci/drivers/vfio-pci", F_OK) == 0 ? 0 : RUN_TOOL(NULL, "modprobe", "vfio-pci");
-
 	(void)step;
-	if (rc == 0 && access("/sys/module/vfio_iommu_type1", F_OK) < 0)
-		(void)RUN_TOOL(NULL, "modprobe", "vfio_iommu_type1"); /* it may be built in */
-	return rc ?: rebind(setup, "vfio-pci", "vfio-pci");
-}
-
-/* The first name that matches in the NIC's sysfs directory, or "". */
-static const char *first_entry(const struct nic_setup *setup, const char *pattern, char name[NIC_NAME_BYTES])
-{
-	char path[PATH_MAX];
-	glob_t found = {0};
-
-	(void)glob(nic_path(setup, path, DEVICE "/%s", setup->pci, pattern), 0, NULL, &found);
-	snprintf(name, NIC_NAME_BYTES, "%s", found.gl_pathc ? basename(found.gl_pathv[0]) : "");
-	globfree(&found);
-	return name;
-}
-
-static int restore_interface(const struct nic_setup *setup)
-{
-	const char *wanted = text_field(setup->record, "interface");
-	char name[NIC_NAME_BYTES] = "";
-
-	/* udev gives it its name a moment after the driver has made it. */
-	for (unsigned int i = 0; i < INTERFACE_POLLS && strcmp(name, wanted) != 0; i++) {
-		usleep(INTERFACE_POLL_US);
-		if (!*first_entry(setup, "net/*", name))
-			first_entry(setup, "virtio*/net/*", name);
-	}
-	if (!*name)
-		return weft_set_error(WEFT_ENODEV, "%s has its driver again, but no interface: see dmesg", setup->pci);
-	if (strcmp(name, wanted) != 0 && RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "name", wanted) < 0)
-		wanted = name;
-	return interface_restore(wanted, json_object_get(setup->record, "saved"));
+	return nic_bind(setup);
 }
 
 static int unbind_vfio(struct nic_setup *setup, const struct step *step)
 {
-	const char *driver = text_field(setup->record, "driver");
-	char now[NIC_NAME_BYTES];
-	bool has_left = strcmp(nic_link(setup, "driver", now), driver) != 0;
-	int rc;
-
 	(void)step;
-	if (has_left && *now &&
-	    strcmp(now, "vfio-pci") != 0) /* another NIC has the slot, or the operator has rebound it */
-		return 0;
-	rc = rebind(setup, driver, text_field(setup->record, "driver_override"));
-	return rc == 0 && has_left && *text_field(setup->record, "interface") ? restore_interface(setup) : rc;
+	return nic_unbind(setup);
 }
 
 /* ---- the device file ---- */
@@ -344,7 +281,7 @@ static const char *device_file(const struct nic_setup *setup, char path[PATH_MAX
 	if (needs_binding(setup))
 		return nic_path(setup, path, "/dev/vfio/%s", *nic_link(setup, "iommu_group", name) ? name : "GROUP");
 	return nic_path(setup, path, "/dev/infiniband/%s",
-			*first_entry(setup, "infiniband_verbs/*", name) ? name : "uverbs");
+			*nic_first_entry(setup, "infiniband_verbs/*", name) ? name : "uverbs");
 }
 
 static void describe_owner(const struct nic_setup *setup, const struct step *step, bool reverts, char text[TEXT_BYTES])
@@ -406,6 +343,8 @@ static const struct step steps[] = {
 
 static bool is_needed(const struct nic_setup *setup, const struct step *step)
 {
+	if (step->content == unit_content || step == &steps[STEP_COUNT - 1])
+		return !flag_field(setup->record, "no_unit");
 	return step->apply != bind_vfio || (needs_binding(setup) && setup->nic);
 }
 
@@ -488,7 +427,7 @@ int nic_undo(struct nic_setup *setup, bool is_dry_run, json_t *done)
 				      setup->pci);
 	rc = is_dry_run ? 0 : check_unused(setup);
 	for (size_t i = STEP_COUNT; i-- > 0 && rc == 0;) {
-		if (!is_needed(setup, &steps[i]))
+		if (!is_needed(setup, &steps[i]) || (steps[i].apply == bind_vfio && nic_has_other_driver(setup)))
 			continue;
 		note(setup, &steps[i], true, done);
 		rc = is_dry_run ? 0 : steps[i].revert(setup, &steps[i]);
