@@ -6,6 +6,7 @@
 cores=-j$(nproc)
 more=-j$((2 * $(nproc)))
 ci_labels='ci|consumer|fuzz|guest|lint|simulation'
+nic_tests='igb_cluster|nic_setup_and_drivers'
 
 # A phase is a preset, what to build there, and the arguments of ctest.
 declare -A phases=(
@@ -15,7 +16,8 @@ declare -A phases=(
 	[tsan]="tsan threaded_tests $more -L ^threaded$"
 	[lint]="release integration_tests $cores -L ^lint$"
 	[lint-full]="release integration_tests $cores -L ^lint$ -L ^full$"
-	[guest]="release all $cores -L ^guest$"
+	[guest]="release all $cores -L ^guest$ -E ^($nic_tests)$"
+	[nics]="release all $cores -L ^guest$ -R ^($nic_tests)$"
 	[release-fuzz]="release all $more -L ^fuzz$"
 	[asan-apps]="asan all $more -LE ^(unit|fuzz|once)$"
 	[tsan-rest]="tsan all $more -LE ^(threaded|once|sequential|apps)$"
@@ -52,5 +54,5 @@ declare -A phases_of=(
 	[clang]=clang-tests
 	[fuzz]="release-fuzz fuzz"
 )
-parts=(release checks lint fabric store services data faults jobs bindings upgrade guest builds packages distributions
-	asan tsan clang fuzz)
+parts=(release checks lint fabric store services data faults jobs bindings upgrade guest nics builds packages
+	distributions asan tsan clang fuzz)
