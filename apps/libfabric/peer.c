@@ -189,6 +189,8 @@ static void warn_of_failure(const struct wfi_peer *peer, int cause)
 		if (av->table[i].id == peer->id)
 			wfi_address_networks(&av->table[i], theirs);
 	wmpi_warn_of_failure(name, theirs, ours, was_reached, peer->remote, cause);
+	if (peer->ep->is_ompi_btl && was_reached && !peer->remote) /* btl/ofi aborts on the error that follows */
+		wmpi_wait_for_launcher();
 }
 
 static void report_deferred_loss(struct weft_timer *timer, void *user)

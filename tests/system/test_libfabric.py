@@ -168,8 +168,10 @@ def test_losing_a_peer_during_finalization_does_not_fail_the_job(network, scenes
                          ids=["once", "twice", "udp"])
 def test_a_message_beyond_2_gib(host, scenes, copies, path):
     words = (1 << 28) + 1000
-    done = host.run(*mpirun([host, host], scenes, words), env={**local_settings(host, path), **copies},
-                    timeout=240)
+    env = local_settings(host, path)
+    if path and "FI_WEFT_SHM" in copies:
+        env = {**settings(host, *path), "OMPI_MCA_btl": "self,ofi"}
+    done = host.run(*mpirun([host, host], scenes, words), env={**env, **copies}, timeout=240)
     assert done.stdout.count("done") == 2
     seen = counters(done.stderr)
     assert seen["received_bytes"] + seen["single_copy_bytes"] >= 8 * words

@@ -5,6 +5,7 @@
 #include "rank.h"
 
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,10 +13,12 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
 
+#define LAUNCHER_WAIT_S 1u
 #define DESCRIPTORS 65536
 #define HANDSHAKE_DESCRIPTORS 4
 #define HANDSHAKE_STALL_NS UINT64_C(2000000000)
@@ -188,6 +191,16 @@ void wmpi_warn_of_failure(const char *peer, const char *theirs, const char *ours
 			       ours, weft_error_text(cause),
 			       is_set("WEFT_LISTEN") ? "WEFT_LISTEN"
 						     : "the interface: FI_WEFT_IFACE, or weft mpi-env --iface");
+}
+
+void wmpi_wait_for_launcher(void)
+{
+	static atomic_flag has_waited = ATOMIC_FLAG_INIT; /* orders nothing else */
+
+	if (atomic_flag_test_and_set(&has_waited))
+		return;
+	weft_log_flush(LAUNCHER_WAIT_S * UINT64_C(1000000000));
+	nanosleep(&(struct timespec){.tv_sec = LAUNCHER_WAIT_S}, NULL);
 }
 
 void wmpi_print_counters(struct weft_node *node, const char *addresses, const struct wmpi_counters *counters)

@@ -46,6 +46,8 @@ void wmpi_set_in_handshake(struct wmpi_handshakes *handshakes, bool *flag, bool 
 /* Says why a peer has failed, and what to do. theirs and ours are addresses; theirs is empty if unknown. */
 void wmpi_warn_of_failure(const char *peer, const char *theirs, const char *ours, bool was_reached, bool is_remote,
 			  int cause);
+/* The launcher reports the first exit that it sees, which should be that of a lost local peer. Sleeps once per process. */
+void wmpi_wait_for_launcher(void);
 void wmpi_print_counters(struct weft_node *node, const char *addresses, const struct wmpi_counters *counters);
 
 #endif

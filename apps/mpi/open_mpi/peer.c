@@ -18,8 +18,6 @@
 #define MODEX_SCOPE OPAL_PMIX_GLOBAL
 #endif
 
-#define LAUNCHER_WAIT_S 1u
-
 /* What a rank publishes. */
 struct wompi_address {
 	uint32_t version, has_separate_network;
@@ -129,11 +127,8 @@ static void set_in_handshake(struct wompi_queue *queue, bool in_handshake)
 static _Noreturn void end_job(const struct wompi_peer *peer, int cause)
 {
 	wmpi_warn_of_failure(peer->name, peer->addresses, wompi.addresses, peer->was_reached, peer->is_remote, cause);
-	if (peer->was_reached && !peer->is_remote) {
-		/* The launcher reports the first exit that it sees, which should be the peer's, with its signal. */
-		weft_log_flush(LAUNCHER_WAIT_S * UINT64_C(1000000000));
-		nanosleep(&(struct timespec){.tv_sec = LAUNCHER_WAIT_S}, NULL);
-	}
+	if (peer->was_reached && !peer->is_remote)
+		wmpi_wait_for_launcher();
 	wompi_abort("it cannot go on without %s", peer->name);
 }
 
