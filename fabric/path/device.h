@@ -5,6 +5,7 @@
 #ifndef PATH_DEVICE_H
 #define PATH_DEVICE_H
 
+#include "path/handshake/slow_listeners.h"
 #include "path/path.h"
 #include "path/path_private.h"
 #include "path/secure/tls.h"
@@ -37,6 +38,7 @@ struct weft__path_device {
 	uint64_t id_key[2]; /* path ids are keyed hashes of id_count, so that one reveals nothing about another */
 	uint64_t id_count;
 	struct weft_list connects; /* attempts in progress */
+	struct weft__slow_listeners slow;
 	struct weft__accepted_table *accepted;
 	bool mtu_logged;      /* that a route's MTU is too small for the handshake */
 	bool version_logged;  /* that a peer has another version */

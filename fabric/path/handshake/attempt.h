@@ -18,7 +18,9 @@ struct weft__connect_attempt {
 	struct weft_timer timer;
 	struct weft__path_device *device;
 	uint64_t wait_ns, timeout_ns, give_up_ns;
-	unsigned int steps; /* messages sent, without retransmissions */
+	uint64_t first_step_ns; /* how long the cookie took */
+	uint64_t delay_ns;      /* of its listener, if that is slow */
+	unsigned int steps;     /* messages sent, without retransmissions */
 	int error;
 	const char *why;
 

@@ -15,6 +15,7 @@
 #define GIVE_UP_NS UINT64_C(2000000000)
 #define TIMED_STEPS_MAX 4u /* the rest share the last timeout, so that a peer cannot draw a handshake out */
 #define WAIT_MAX_NS UINT64_C(500000000)
+#define SLOW_TIMEOUT_DELAYS 2 /* by which the timeout grows for a slow listener */
 
 static void attempt_drop(struct weft__connect_attempt *attempt)
 {
@@ -74,7 +75,13 @@ static void send_request(struct weft__connect_attempt *attempt)
 	weft__handshake_send(attempt->device, attempt->route, attempt->listener_steer, &attempt->handshake);
 	weft_timer_set(attempt->device->opts.runner, &attempt->timer,
 		       weft__device_now(attempt->device) + attempt->wait_ns);
-	attempt->wait_ns = attempt->wait_ns * 2 < WAIT_MAX_NS ? attempt->wait_ns * 2 : WAIT_MAX_NS;
+	attempt->wait_ns = MIN(2 * attempt->wait_ns, MAX(WAIT_MAX_NS, attempt->delay_ns));
+}
+
+/* Without the time that this thread has stalled. */
+static uint64_t step_took_ns(const struct weft__connect_attempt *attempt)
+{
+	return attempt->steps ? weft__device_now(attempt->device) + attempt->timeout_ns - attempt->give_up_ns : 0;
 }
 
 void weft__attempt_send(struct weft__connect_attempt *attempt)
@@ -82,12 +89,18 @@ void weft__attempt_send(struct weft__connect_attempt *attempt)
 	uint64_t now_ns = weft__device_now(attempt->device),
 		 floor_ns = attempt->device->driver->timing.probe_floor_ns * 4;
 	/* A peer that was slow to answer one step is not sent the next one more often than that. */
-	uint64_t took_ns = attempt->steps ? now_ns + attempt->timeout_ns - attempt->give_up_ns : 0;
+	uint64_t took_ns = step_took_ns(attempt);
+	struct weft__slow_listener *slow = weft__slow_listener_find(&attempt->device->slow, &attempt->route->to,
+								    now_ns);
 
+	if (slow && attempt->steps && took_ns < slow->delay_ns / 4)
+		slow->delay_ns = 2 * took_ns; /* it has caught up */
+	attempt->delay_ns = slow ? slow->delay_ns : 0;
 	/* Each step has the whole timeout: starting again would only add to the work of a peer that is slow. */
 	if (attempt->steps++ < TIMED_STEPS_MAX)
 		attempt->give_up_ns = now_ns + attempt->timeout_ns;
 	attempt->wait_ns = attempt->steps <= TIMED_STEPS_MAX ? MAX(floor_ns, MIN(took_ns, WAIT_MAX_NS)) : floor_ns;
+	attempt->wait_ns = MAX(attempt->wait_ns, attempt->delay_ns);
 	send_request(attempt);
 }
 
@@ -110,7 +123,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 	attempt->had_timeout = true;
 	if (attempt->route->payload_max < WEFT__PAYLOAD_MIN)
 		fail_by_mtu(attempt);
-	else if (now_ns < attempt->give_up_ns)
+	else if (now_ns < attempt->give_up_ns + SLOW_TIMEOUT_DELAYS * attempt->delay_ns)
 		send_request(attempt);
 	else
 		weft__attempt_end(attempt, -WEFT_EUNREACHABLE, "no reply from that address");
@@ -219,6 +232,20 @@ static struct weft__connect_attempt *find_attempt(struct weft__path_device *devi
 	return NULL;
 }
 
+/* Only attempts that are in flight count, so that strangers cannot fill the table. */
+static void slow_down(struct weft__path_device *device, const struct weft_net_address *listener, uint64_t delay_ns)
+{
+	WEFT_LIST_FOR_EACH(at, &device->connects) {
+		struct weft__connect_attempt *attempt = WEFT_CONTAINER_OF(at, struct weft__connect_attempt, link);
+
+		if (memcmp(&attempt->route->to, listener, sizeof *listener) != 0 || delay_ns <= attempt->delay_ns)
+			continue;
+		attempt->delay_ns = MIN(delay_ns, WEFT__SLOW_DELAY_MAX_NS);
+		attempt->wait_ns = MAX(attempt->wait_ns, attempt->delay_ns);
+		weft__slow_listener_note(&device->slow, listener, delay_ns, weft__device_now(device));
+	}
+}
+
 /* A slow listener answers each retransmission with another cookie, so only the first one is answered at once. */
 static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__handshake *reply)
 {
@@ -228,8 +255,11 @@ static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__
 		return;
 	attempt->handshake.has_cookie = true;
 	memcpy(attempt->handshake.cookie, reply->cookie, WEFT__COOKIE_BYTES);
-	if (!is_first)
+	if (!is_first) {
+		slow_down(attempt->device, &attempt->route->to, attempt->first_step_ns);
 		return;
+	}
+	attempt->first_step_ns = step_took_ns(attempt);
 	if (attempt->handshake.features & WEFT__FEATURE_MODES && !attempt->session)
 		weft__tls_client_begin(attempt, reply);
 	else
@@ -241,6 +271,8 @@ void weft__connect_on_reply(struct weft__path_device *device, const struct weft_
 {
 	struct weft__connect_attempt *attempt = find_attempt(device, handshake, &packet->from);
 
+	if (!attempt && handshake->form == WEFT__FORM_COOKIE)
+		slow_down(device, &packet->from, GIVE_UP_NS);
 	if (!attempt)
 		return;
 	switch (handshake->form) {

@@ -91,6 +91,7 @@ static void follow_prober(struct weft__path *path, bool has_new_round)
 		path->route = is_direct ? migration->direct : migration->relayed;
 		path->net = is_direct ? port->migration.polled : port->net;
 		path->recovery.timing = path->net->driver->timing; /* a socket wants fewer ACKs than a shared NIC */
+		weft__ack_adapt_timeout(path);
 		path->ack.extra_threshold = 0;
 		path->fast.is_clear = false;
 		port->migration.direct_count += is_direct ? 1 : -1;
@@ -149,6 +150,7 @@ void weft__migration_begin(struct weft__path *path)
 {
 	path->migration.relayed = path->route;
 	path->net = weft__path_port(path)->net;
+	weft__ack_adapt_timeout(path);
 	weft__flow_begin(path);
 	path->migration.reported_ns = weft_worker_now(weft__path_port(path)->worker);
 	weft__prober_init(&path->migration.prober);

@@ -7,10 +7,13 @@
 
 #include "path/path_private.h"
 
+#include <sys/param.h>
 #include <weft_internal/idle.h>
 
 /* Drivers with coarse timers have a high cost per packet: over udp, one ACK covers up to 250. */
 #define ACK_DELAY_NS_A_PACKET 2000u
+#define LATE_MAX_NS UINT64_C(500000000)
+#define LATE_HALF_LIFE_NS UINT64_C(4000000000)
 #define QUIET_PATHS_MAX 32u /* looking at more would cost as much as a wake-up */
 #define GAP_PACKETS 3u      /* RFC 9002, section 6.1.1 */
 
@@ -74,6 +77,8 @@ void weft__acks_before_sleep(struct weft__path_port *port)
 	WEFT_LIST_FOR_EACH(at, &port->paths) {
 		struct weft__path *path = WEFT_CONTAINER_OF(at, struct weft__path, in_port);
 
+		if (path->state == WEFT__PATH_UP && port->ack.late_ns)
+			weft__ack_adapt_timeout(path);
 		if (path->state != WEFT__PATH_UP || !path->ack.pending)
 			continue;
 		weft__path_acknowledge(path);
@@ -82,6 +87,38 @@ void weft__acks_before_sleep(struct weft__path_port *port)
 }
 
 /* ---- received ones ---- */
+
+static uint64_t recent_late_ns(const struct weft__path_port *port)
+{
+	uint64_t halvings = (weft_worker_now(port->worker) - port->ack.late_at_ns) / LATE_HALF_LIFE_NS;
+
+	return halvings < 64 ? port->ack.late_ns >> halvings : 0;
+}
+
+void weft__ack_adapt_timeout(struct weft__path *path)
+{
+	path->recovery.timing.probe_floor_ns = MAX(path->net->driver->timing.probe_floor_ns,
+						   recent_late_ns(weft__path_port(path)));
+}
+
+/*
+ * Each timeout costs probes on two routes, and their replies. If hosts lack CPU, that would multiply their heartbeats and keep them
+ * overloaded. So a worker that only has heartbeats waits longer once timeouts on several paths have proved needless.
+ */
+static void note_late_ack(struct weft__path *path, const struct weft__ack *ack)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	uint64_t late_ns = weft__recovery_lateness_ns(&path->recovery, path->lifecycle.last_rx_ns, ack);
+
+	if (!late_ns || !weft__worker_is_between_sleeps(port->worker))
+		return;
+	if (port->ack.late_path && port->ack.late_path != path->id && 2 * late_ns >= recent_late_ns(port)) {
+		port->ack.late_ns = MIN(2 * late_ns, LATE_MAX_NS);
+		port->ack.late_at_ns = weft_worker_now(port->worker);
+	}
+	port->ack.late_path = path->id;
+	weft__ack_adapt_timeout(path);
+}
 
 void weft__ack_note_port(struct weft__path *path)
 {
@@ -106,6 +143,8 @@ static __attribute__((noinline)) bool process(struct weft__path *path, const str
 	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
 
 	weft__ack_note_port(path);
+	if (WEFT_UNLIKELY(path->recovery.probes))
+		note_late_ack(path, ack);
 	if (weft__recovery_acknowledged(&path->recovery, path->lifecycle.last_rx_ns, ack) < 0) {
 		weft__path_violation(path, "an acknowledgement of what was never sent");
 		return false;

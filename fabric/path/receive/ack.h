@@ -27,6 +27,8 @@ struct weft__port_ack {
 	struct weft__path *deferred_path; /* NULL: none waits */
 	uint32_t fast_path_bytes; /* of its packet, if the fast path took that and the budget has yet to count it */
 	struct weft__ack deferred;
+	uint64_t late_ns, late_at_ns; /* how long late ACKs have taken, and when that was last seen */
+	uint64_t late_path;           /* the id of the path with the last one */
 };
 
 /* Whether a gap lies within the last few packets, whose ACKs tell the sender of the loss. */
@@ -36,6 +38,8 @@ void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool a
 
 /* On a worker that only gets heartbeats, sends the delayed ACKs: nothing would carry them, and a timer costs a wake-up. */
 void weft__acks_before_sleep(struct weft__path_port *port);
+/* Keeps the path's probe timeout above the delay of the port's recent late ACKs. */
+void weft__ack_adapt_timeout(struct weft__path *path);
 /* Tells loss recovery what it needs to know of the port, before it gets an ACK. */
 void weft__ack_note_port(struct weft__path *path);
 /* Processes an ACK of a path that has not ended. False: the path has ended or was freed. */

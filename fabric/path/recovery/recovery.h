@@ -154,6 +154,8 @@ uint64_t weft__recovery_deadline(const struct weft__recovery *recovery);
 enum weft__recovery_due weft__recovery_due(struct weft__recovery *recovery, uint64_t now_ns, uint64_t looked_ns);
 /* The probe timeout (PTO), with its backoff. */
 uint64_t weft__recovery_probe_ns(const struct weft__recovery *recovery);
+/* After a PTO, and before the ACK is processed: how long it took, if it was delayed and nothing was lost; else 0. */
+uint64_t weft__recovery_lateness_ns(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack);
 /* The unit of the oldest packet that is neither acknowledged nor lost; NULL: none. For probes. */
 void *weft__recovery_oldest(const struct weft__recovery *recovery);
 

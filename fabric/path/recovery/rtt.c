@@ -80,6 +80,23 @@ uint64_t weft__rtt_probe_ns(const struct weft__recovery *recovery)
 		   recovery->timing.probe_floor_ns);
 }
 
+uint64_t weft__recovery_lateness_ns(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack)
+{
+	struct weft__sent_queue *queue = &recovery->sent;
+	uint32_t at = weft__sent_find(queue, ack->ranges[0].last);
+	uint64_t prompt_ns = recovery->timing.granularity_ns +
+			     (recovery->min_rtt_ns == NEVER ? 0 : recovery->min_rtt_ns);
+	const struct weft__sent *oldest;
+
+	/* A prompt answer to the last probe means that an earlier ACK was lost. */
+	if (!recovery->packets_in_flight || at == queue->tail || now_ns < weft__sent_at(queue, at)->sent_ns + prompt_ns)
+		return 0;
+	oldest = weft__sent_at(queue, queue->oldest_in_flight);
+	return oldest->number >= ack->ranges[0].first && oldest->number <= ack->ranges[0].last
+		       ? now_ns - oldest->sent_ns
+		       : 0;
+}
+
 /* Whether a host, or a silence of several PTOs, accounts for this long RTT. */
 static bool is_pause(const struct weft__recovery *recovery, uint64_t rtt_ns, uint64_t host_ns)
 {

@@ -365,6 +365,7 @@ void weft__path_probe(struct weft__path *path)
 	struct weft_net_tx tx;
 	uint32_t len_bytes;
 
+	weft__ack_adapt_timeout(path);
 	weft__migration_on_timeout(path);
 	/* A peer may stall for hours, and must not use up the port's units. Any ACK exposes the losses. */
 	if (path->recovery.probes > TRACKED_PROBES) {

@@ -96,6 +96,31 @@ static void who_stood_still_while_he_knocked_is_let_in(void)
 	world_close();
 }
 
+/* Its answers to the first attempt come too late, and show that it is slow but there. */
+static void a_listener_that_is_slower_than_the_timeout_is_reached(void)
+{
+	struct side_end *end = &world.near.ends[0];
+
+	world_open(201, 0);
+	world.far.stopped = true;
+	CU_ASSERT_EQUAL(side_connect(end, world.far.name, 0, &world), 0);
+	CU_ASSERT_TRUE(WORLD_WITHIN(3000 * MS, end->failures));
+	CU_ASSERT_EQUAL(side_connect(end, world.far.name, 0, &world), 0);
+	world_pass(1500 * MS);
+	world.near.stopped = true;
+	for (unsigned int step = 0; step < 2; step++) {
+		world.far.stopped = false;
+		world_pass(10 * MS);
+		world.far.stopped = true;
+		world.near.stopped = false;
+		world_pass(step ? 10 * MS : 3000 * MS);
+	}
+	CU_ASSERT_EQUAL(end->ups, 1);
+	CU_ASSERT_EQUAL(end->failures, 1);
+	world.far.stopped = false;
+	world_close();
+}
+
 static unsigned int take_nothing(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count)
 {
 	(void)port;
@@ -128,6 +153,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(all_comes_when_it_goes_on_in_time),
 		SUITE_CASE(who_was_given_up_finds_out),
 		SUITE_CASE(who_stood_still_while_he_knocked_is_let_in),
+		SUITE_CASE(a_listener_that_is_slower_than_the_timeout_is_reached),
 	};
 
 	return suite_main("path stopped", cases, SUITE_COUNT(cases), argc, argv);
