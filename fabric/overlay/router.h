@@ -40,6 +40,8 @@ int weft__router_send_datagram(struct weft__router *router, uint64_t to, unsigne
 			       size_t len_bytes);
 /* Measures a round trip on the route that messages take; io.on_route follows, once. -WEFT_EUNREACHABLE, -WEFT_EAGAIN. */
 int weft__router_ping(struct weft__router *router, uint64_t to, uint64_t cookie);
+/* How much longer than usual control messages may take, because of overload or many changes of links. */
+uint64_t weft__router_lag_ns(const struct weft__router *router);
 /* Whether frames may be sent straight to this member. */
 bool weft__route_may_use(const struct weft__router *router, uint64_t id);
 

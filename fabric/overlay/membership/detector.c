@@ -114,6 +114,16 @@ void weft__detector_raise_health(struct weft__membership *m)
 	m->health = m->health + 2 * HEALTH_STEP < HEALTH_MAX ? m->health + 2 * HEALTH_STEP : HEALTH_MAX;
 }
 
+/* One slow peer is that peer's fault. Several mean that this member, the network or the whole cluster is overloaded. */
+void weft__detector_note_delay(struct weft__membership *m, const struct weft__member_peer *peer, uint64_t delay_ns)
+{
+	if (delay_ns < m->opts.probe_interval_ns / 2)
+		return;
+	if (m->slow_peer && m->slow_peer != peer->id)
+		m->health = MIN(m->health + HEALTH_STEP, HEALTH_MAX);
+	m->slow_peer = peer->id;
+}
+
 void weft__membership_link_down(struct weft__membership *m, uint64_t id)
 {
 	struct weft__member_peer *peer = weft__peers_find(m, id);

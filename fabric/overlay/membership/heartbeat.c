@@ -116,6 +116,7 @@ static void update_link(struct weft__membership *m, struct weft__member_peer *pe
 		peer->rtt_samples += peer->rtt_samples < SETTLED_RTT_SAMPLES;
 		if (!peer->min_rtt_ns || sample_ns < peer->min_rtt_ns)
 			peer->min_rtt_ns = sample_ns;
+		weft__detector_note_delay(m, peer, sample_ns - peer->min_rtt_ns);
 	}
 }
 

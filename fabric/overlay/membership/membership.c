@@ -8,6 +8,8 @@
 #define PROBE_INTERVAL_MIN_NS OVERLAY_MS
 #define PROBE_INTERVAL_MAX_NS (60 * OVERLAY_SECOND)
 #define UNPACED_MEMBERS 64
+#define UNTHROTTLED_MEMBERS 32
+#define JOINS_HOLD_MAX_NS OVERLAY_SECOND
 #define UPDATES_PER_ROUND 5
 #define REPLACEABLE_NS (2 * OVERLAY_SECOND) /* of silence, after which a cluster gives a name to another process */
 #define STALE_NS (OVERLAY_SECOND / 2)       /* for the frames that were queued during a stall */
@@ -146,6 +148,21 @@ static void run_round(struct weft__membership *m)
 	m->round_ns = (is_late ? now_of(m) : m->round_ns) + m->interval_ns;
 }
 
+/* Hosts that start together would each be passed on separately by every member. Changes of state are never held back. */
+static void flush_gossip(struct weft__membership *m)
+{
+	bool has_pending = false;
+
+	if (now_of(m) < m->joins.next_ns && now_of(m) >= m->urgent_until_ns)
+		return; /* each round brings another update */
+	for (unsigned int i = 0; i < m->peer_count; i++) {
+		has_pending |= m->peers[i]->pending.count > 0;
+		weft__gossip_flush(m, m->peers[i]);
+	}
+	if (has_pending && live_count(m) > UNTHROTTLED_MEMBERS && m->topology.kind == TOPOLOGY_HYPARVIEW)
+		weft__throttle_hold(&m->joins, now_of(m), MIN(m->interval_ns, JOINS_HOLD_MAX_NS), JOINS_HOLD_MAX_NS);
+}
+
 static void update(struct weft__membership *m)
 {
 	m->update_ns = WEFT_NEVER;
@@ -155,8 +172,7 @@ static void update(struct weft__membership *m)
 		if (!m->is_leaving)
 			weft__neighbours_update(m);
 	}
-	for (unsigned int i = 0; i < m->peer_count; i++)
-		weft__gossip_flush(m, m->peers[i]);
+	flush_gossip(m);
 	weft__member_peers_prune(m);
 }
 
@@ -245,6 +261,11 @@ void weft__membership_each_link_state_peer(const struct weft__membership *m,
 uint64_t weft__membership_round_ns(const struct weft__membership *m)
 {
 	return m->interval_ns;
+}
+
+bool weft__membership_is_overloaded(const struct weft__membership *m)
+{
+	return m->health >= HEALTH_STEP;
 }
 
 unsigned int weft__membership_count(const struct weft__membership *m, enum weft_overlay_state state)

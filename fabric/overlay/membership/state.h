@@ -8,6 +8,7 @@
 
 #include "overlay/membership/directory.h"
 #include "overlay/membership/topology.h"
+#include "overlay/throttle.h"
 
 #include <weft/clock.h>
 #include <weft/errors.h>
@@ -129,10 +130,13 @@ struct weft__membership {
 	unsigned int peer_count, peer_capacity, neighbour_count;
 	struct weft__member_peer *targets;
 	uint64_t sync_ns, differs_since_ns;
+	struct weft__throttle joins; /* of gossip that has only new members to report */
+	uint64_t urgent_until_ns;    /* after any other change */
 
 	uint64_t interval_ns, round_ns; /* of a round; when the next is due */
 	unsigned int health;            /* Lifeguard's local health: 0 is good */
 	unsigned int late_rounds;
+	uint64_t slow_peer;  /* the last one whose acknowledgement was slow */
 	uint64_t connect_ns; /* the longest recent first round trip, which includes the handshake */
 
 	struct weft__topology topology;
@@ -252,6 +256,8 @@ bool weft__heartbeat_receive(struct weft__membership *m, struct weft__overlay_fr
 /* detector.c */
 void weft__detector_round(struct weft__membership *m, bool is_late);
 void weft__detector_raise_health(struct weft__membership *m);
+/* An acknowledgement has taken delay_ns longer than the peer's fastest. */
+void weft__detector_note_delay(struct weft__membership *m, const struct weft__member_peer *peer, uint64_t delay_ns);
 void weft__detector_refuted(struct weft__membership *m, uint64_t id);
 bool weft__detector_receive(struct weft__membership *m, struct weft__overlay_frame *frame);
 

@@ -117,6 +117,8 @@ static void store(struct weft__membership *m, uint32_t slot, struct weft__member
 	if (is_live(&old) && (is_other_process || !is_live(&entry)))
 		retire(m, id, true);
 	weft__gossip_spread(m, slot);
+	if (old.profile)
+		m->urgent_until_ns = now_of(m) + m->interval_ns;
 	weft__membership_schedule(m, is_other_process || old.state != entry.state);
 	if (is_other_process || old.state != entry.state) {
 		struct weft_overlay_member member;

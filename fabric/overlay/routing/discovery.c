@@ -11,6 +11,7 @@
 #define REVIEW_NS (4000 * OVERLAY_MS) /* and up to half as much again */
 #define DIRECT_NS (5000 * OVERLAY_MS) /* after a message that was worth a link, that link is still open */
 #define PATH_RETRY_NS (20 * OVERLAY_MS)
+#define CHEAP_FLOOD_MEMBERS 32
 #define REQUESTS_MAX 16384
 #define REQUEST_LIFETIME_NS (4000 * OVERLAY_MS)
 #define REQUEST_COPIES_MAX 8
@@ -134,10 +135,14 @@ static void spread(struct path_search *request)
 static unsigned int relay_limit(const struct weft__router *router, const struct weft__route_session *session)
 {
 	const char *topology = weft__membership_topology(router->membership, NULL, NULL);
-	unsigned int limit = session->route.count ? session->route.count - 1 : 1 + session->discoveries / 2;
+	bool is_large = weft__membership_count(router->membership, WEFT_OVERLAY_ALIVE) > CHEAP_FLOOD_MEMBERS;
+	unsigned int limit = session->route.count ? session->route.count - 1
+						  : 1 + session->discoveries / (is_large ? 6 : 2);
 
 	if (strcmp(topology, "mesh") != 0 && strcmp(topology, "hyparview") != 0)
 		return WEFT_OVERLAY_HOPS_MAX - 1;
+	if (weft__membership_is_overloaded(router->membership)) /* each relay may need a handshake with the target */
+		return session->discoveries > RETRY_DOUBLINGS_MAX;
 	return limit < WEFT_OVERLAY_HOPS_MAX ? limit : WEFT_OVERLAY_HOPS_MAX - 1;
 }
 
@@ -157,6 +162,8 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 		.relay_limit = relay_limit(router, session),
 	};
 
+	if (weft__membership_is_overloaded(router->membership))
+		doublings++;
 	if (session->discoveries >= AVOID_SEARCHES_MAX)
 		router->avoided_until_ns = 0; /* a bad link is better than none */
 	context->stats.route_discoveries++;
@@ -266,7 +273,8 @@ void weft__discovery_reset(struct weft__router *router, struct weft__route_sessi
 	session->timeout_ns = session->discover_ns = WEFT_NEVER;
 	if (session->follows_links && session->discoveries) { /* the direct link has not been tried yet */
 		session->discoveries = 0;
-		session->direct_until_ns = router->context->now_ns + DIRECT_NS;
+		if (!weft__session_is_patient(router, session))
+			session->direct_until_ns = router->context->now_ns + DIRECT_NS;
 	}
 	session->follows_links = false;
 	weft__router_wake_at(router, router->context->now_ns);
@@ -286,7 +294,7 @@ void weft__discovery_choose(struct weft__router *router, struct weft__route_sess
 /* True if the session has got a path over existing links, or waits for one. The links of a new member take a moment to spread. */
 static bool follow_links(struct weft__router *router, struct weft__route_session *session)
 {
-	uint64_t now_ns = router->context->now_ns;
+	uint64_t now_ns = router->context->now_ns, round_ns = weft__membership_round_ns(router->membership);
 	struct weft__route_path path;
 
 	if (now_ns < session->direct_until_ns || session->discoveries ||
@@ -301,13 +309,12 @@ static bool follow_links(struct weft__router *router, struct weft__route_session
 		return true;
 	}
 	if (!session->path_deadline_ns)
-		session->path_deadline_ns = now_ns +
-					    ROUTING_LINK_ROUNDS * weft__membership_round_ns(router->membership);
-	if (now_ns >= session->path_deadline_ns) {
+		session->path_deadline_ns = now_ns + ROUTING_LINK_ROUNDS * round_ns;
+	if (now_ns >= session->path_deadline_ns + weft__router_lag_ns(router)) {
 		session->direct_until_ns = now_ns + DIRECT_NS;
 		return false;
 	}
-	session->discover_ns = now_ns + PATH_RETRY_NS;
+	session->discover_ns = now_ns + (now_ns < session->path_deadline_ns ? PATH_RETRY_NS : round_ns);
 	weft__router_wake_at(router, session->discover_ns);
 	return true;
 }

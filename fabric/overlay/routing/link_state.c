@@ -11,6 +11,8 @@
 #define RECORD_MAX_BYTES (17 + 8 * NEIGHBOURS_MAX)
 #define BATCH_BYTES 16384
 #define BATCH_INTERVAL_NS (100 * OVERLAY_MS)
+#define BATCH_INTERVAL_MAX_NS (2000 * OVERLAY_MS)
+#define TYPICAL_HOPS 4
 #define TREE_LIFETIME_NS (1000 * OVERLAY_MS) /* the router does not hear of suspicions */
 #define ORPHAN_NS (60000 * OVERLAY_MS)       /* for which a record may wait for its member to appear in the table */
 #define VERSION_STEP (UINT64_C(1) << 24)     /* the boot id fills the bits below, so that two processes differ */
@@ -57,7 +59,7 @@ static void schedule(struct weft__router *router)
 {
 	router->links.is_due = true;
 	router->links.tree_expiry_ns = 0;
-	weft__overlay_wake_at(router->context, router->links.batch_ns);
+	weft__overlay_wake_at(router->context, router->links.batches.next_ns);
 }
 
 static void mark_changed(struct weft__router *router, struct link_record *record, uint64_t from)
@@ -176,8 +178,8 @@ void weft__link_state_tick(struct weft__router *router)
 {
 	struct weft__link_state *links = &router->links;
 
-	if (links->is_due && router->context->now_ns >= links->batch_ns) {
-		links->batch_ns = router->context->now_ns + BATCH_INTERVAL_NS;
+	if (links->is_due && router->context->now_ns >= links->batches.next_ns) {
+		weft__throttle_hold(&links->batches, router->context->now_ns, BATCH_INTERVAL_NS, BATCH_INTERVAL_MAX_NS);
 		if (router->context->now_ns >= links->sweep_ns)
 			drop_orphans(router);
 		if (links->is_own_stale && weft__membership_uses_link_state(router->membership))
@@ -186,7 +188,7 @@ void weft__link_state_tick(struct weft__router *router)
 		weft__membership_each_link_state_peer(router->membership, send_batch, router);
 	}
 	if (links->is_due)
-		weft__overlay_wake_at(router->context, links->batch_ns);
+		weft__overlay_wake_at(router->context, links->batches.next_ns);
 }
 
 void weft__link_state_changed(struct weft__router *router)
@@ -194,6 +196,28 @@ void weft__link_state_changed(struct weft__router *router)
 	router->links.is_own_stale = true;
 	if (weft__membership_uses_link_state(router->membership))
 		schedule(router);
+}
+
+static void count_peer(uint64_t id, uint64_t *sent_change, void *count)
+{
+	(void)id, (void)sent_change;
+	++*(unsigned int *)count;
+}
+
+uint64_t weft__router_lag_ns(const struct weft__router *router)
+{
+	const struct weft__throttle *batches = &router->links.batches;
+	unsigned int count = 0;
+
+	/* Among members without link state, a missing path may never come. */
+	weft__membership_each_link_state_peer(router->membership, count_peer, &count);
+	if (count < router->neighbour_count)
+		return 0;
+	if (weft__membership_is_overloaded(router->membership))
+		return TYPICAL_HOPS * BATCH_INTERVAL_MAX_NS;
+	return router->context->now_ns < batches->next_ns + batches->hold_ns
+		       ? TYPICAL_HOPS * (batches->hold_ns - BATCH_INTERVAL_NS)
+		       : 0;
 }
 
 void weft__link_state_close(struct weft__router *router)

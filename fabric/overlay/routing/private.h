@@ -10,6 +10,7 @@
 
 #include "overlay/message_log.h"
 #include "overlay/router.h"
+#include "overlay/throttle.h"
 
 #include <weft/clock.h>
 #include <weft/mesh.h>
@@ -30,6 +31,7 @@ enum {
 #define ROUTING_FIELDS_BYTES (ROUTING_PATH_MAX * 8 + 64) /* room for any frame but for its payload */
 #define ROUTING_WINDOW_BYTES OVERLAY_MIB
 #define ROUTING_LINK_ROUNDS 3                /* of probing, for which a link-state path may be unknown or silent */
+#define ROUTING_TIMEOUTS_MAX 4               /* in a row that are counted; each doubles the next */
 #define ROUTING_IDLE_NS (10000 * OVERLAY_MS) /* until buffers and routes are freed */
 
 /* From the source to the target, without a repeated member. */
@@ -106,7 +108,8 @@ struct weft__link_state {
 	struct weft_hash_table by_id;
 	struct weft_list records; /* in the order of their last changes */
 	uint64_t change_count;
-	uint64_t batch_ns, sweep_ns, tree_expiry_ns;
+	struct weft__throttle batches;
+	uint64_t sweep_ns, tree_expiry_ns;
 	bool is_due, is_own_stale;
 };
 
@@ -217,6 +220,13 @@ void weft__transfer_tick(struct weft__router *router, struct weft__route_session
 static inline bool weft__session_is_waiting(const struct weft__route_session *session)
 {
 	return !weft__log_is_empty(&session->unacked) || !weft_list_empty(&session->pings);
+}
+
+/* Whether silence is put down to overload. A search or a handshake for every late message would make that permanent. */
+static inline bool weft__session_is_patient(const struct weft__router *router,
+					    const struct weft__route_session *session)
+{
+	return session->timeouts < ROUTING_TIMEOUTS_MAX && weft__membership_is_overloaded(router->membership);
 }
 
 static inline bool weft__route_is_at_target(const struct weft__route_header *header)

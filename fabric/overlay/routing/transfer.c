@@ -13,7 +13,6 @@
 #define CONGESTION_WINDOW_MIN_BYTES ACK_BYTES
 #define TIMEOUT_NS (200 * OVERLAY_MS)
 #define TIMEOUT_MAX_NS (3000 * OVERLAY_MS)
-#define TIMEOUT_DOUBLINGS_MAX 4
 #define CHEAP_RETRANSMIT_BYTES (32 * OVERLAY_KIB)
 #define GIVE_UP_NS (15000 * OVERLAY_MS)
 
@@ -304,12 +303,17 @@ static void time_out(struct weft__router *router, struct weft__route_session *se
 {
 	bool is_direct = session->route.count == 2;
 
-	session->timeouts += session->timeouts < TIMEOUT_DOUBLINGS_MAX;
+	session->timeouts += session->timeouts < ROUTING_TIMEOUTS_MAX;
 	session->congestion_window_bytes /= 2;
 	if (session->congestion_window_bytes < CONGESTION_WINDOW_MIN_BYTES)
 		session->congestion_window_bytes = CONGESTION_WINDOW_MIN_BYTES;
+	if (weft__session_is_patient(router, session) && !session->follows_links) {
+		session->timeout_ns = WEFT_NEVER;
+		weft__transfer_watch(router, session);
+		return;
+	}
 	weft__discovery_reset(router, session, true);
-	session->is_queued = is_direct && session->timeouts < TIMEOUT_DOUBLINGS_MAX &&
+	session->is_queued = is_direct && session->timeouts < ROUTING_TIMEOUTS_MAX &&
 			     weft__log_bytes_from(&session->unacked, 0) > CHEAP_RETRANSMIT_BYTES;
 }
 

@@ -7,13 +7,14 @@
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
+#include <stdio.h>
 
 #define HOSTS 100u
 
 static struct {
 	unsigned int received[HOSTS], undelivered;
 	unsigned int new_links; /* frames to a member that is not a neighbour */
-	unsigned int link_state_frames;
+	unsigned int link_state_frames, record_frames;
 } seen;
 
 static int count_frame(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
@@ -26,6 +27,7 @@ static int count_frame(void *user, uint64_t to, enum weft__overlay_class class, 
 	if (type >= OVERLAY_TYPES_ROUTING)
 		seen.new_links += !weft__membership_find(host->overlay.membership, to, &member) || !member.is_neighbour;
 	seen.link_state_frames += type == OVERLAY_TYPES_ROUTING + 7;
+	seen.record_frames += type == OVERLAY_TYPES_MEMBERSHIP + 3;
 	return weft__overlay_sim_send(user, to, class, iov, iov_count);
 }
 
@@ -176,6 +178,67 @@ static void an_ordinary_message_takes_a_direct_link_and_keeps_its_order(void)
 	cluster_close();
 }
 
+/* All hosts get the CPU only now and then, as on an oversubscribed machine. */
+static void run_overloaded(uint64_t duration_ns)
+{
+	struct weft_random random;
+
+	weft_random_seed(&random, suite_seed() + weft_overlay_sim_now(cluster.sim));
+	for (uint64_t ns = 0; ns < duration_ns; ns += 10 * MS) {
+		for (unsigned int host = 0; host < HOSTS; host++)
+			if (cluster.sim->hosts[host].paused_until_ns <= cluster.sim->now_ns)
+				weft_overlay_sim_pause(cluster.sim, host,
+						       (100 + weft_random_below(&random, 300)) * MS + 5 * MS);
+		cluster_run(10 * MS);
+	}
+}
+
+static void late_messages_of_an_overloaded_cluster_open_few_links(void)
+{
+	form(HOSTS, 0);
+	run_overloaded(5 * SECOND);
+	CU_ASSERT(weft__membership_is_overloaded(cluster.sim->hosts[0].overlay.membership));
+	seen.new_links = 0;
+	send_to_all(0);
+	run_overloaded(6 * SECOND);
+	CU_ASSERT(seen.new_links < HOSTS);
+	cluster_run(20 * SECOND);
+	CU_ASSERT(have_all_received(1));
+	CU_ASSERT(!weft__membership_is_overloaded(cluster.sim->hosts[0].overlay.membership));
+	cluster_close();
+}
+
+static void one_slow_neighbour_is_not_taken_for_overload(void)
+{
+	bool is_overloaded = false;
+
+	form(HOSTS, 0);
+	for (unsigned int step = 0; step < 500; step++) {
+		if (step % 25 == 0)
+			weft_overlay_sim_pause(cluster.sim, 0, 200 * MS);
+		cluster_run(10 * MS);
+		for (unsigned int host = 1; host < HOSTS; host++)
+			is_overloaded |= weft__membership_is_overloaded(cluster.sim->hosts[host].overlay.membership);
+	}
+	CU_ASSERT(!is_overloaded);
+	cluster_close();
+}
+
+static void a_run_of_joins_is_flooded_in_batches(void)
+{
+	form(HOSTS / 2, 0);
+	for (unsigned int host = HOSTS / 2; host < HOSTS; host++) {
+		start(host, true);
+		cluster_run(200 * MS);
+	}
+	CU_ASSERT(cluster_reaches(cluster_is_stable, 10 * SECOND));
+	printf("%u records, %u lists ", seen.record_frames, seen.link_state_frames);
+	/* Fewer frames per member and join than a member has neighbours. */
+	CU_ASSERT(seen.link_state_frames < 2 * HOSTS * HOSTS / 2);
+	CU_ASSERT(seen.record_frames < 3 * HOSTS * HOSTS / 2);
+	cluster_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -185,6 +248,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(silent_relays_delay_messages_by_less_than_their_detection),
 		SUITE_CASE(members_without_link_state_are_reached_and_get_none),
 		SUITE_CASE(an_ordinary_message_takes_a_direct_link_and_keeps_its_order),
+		SUITE_CASE(late_messages_of_an_overloaded_cluster_open_few_links),
+		SUITE_CASE(one_slow_neighbour_is_not_taken_for_overload),
+		SUITE_CASE(a_run_of_joins_is_flooded_in_batches),
 	};
 
 	return suite_main("link state", cases, SUITE_COUNT(cases), argc, argv);
