@@ -7,7 +7,8 @@
 #include <string.h>
 #include <weft/opts.h>
 
-#define COOKIE_BITS 56     /* the service's number travels above them */
+#define COOKIE_BITS 56 /* the service's number travels above them */
+#define EVENT_POLL_BYTES 2048
 #define EXTENDED_MARK 0xff /* then the number. Neither JSON nor a CRL message starts with it */
 
 #define CALL(mesh, service, callback, ...)                \
@@ -75,6 +76,16 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 		CALL(mesh, &mesh->services[i], on_member, member, mesh->services[i].user);
 }
 
+/* A loss is reported with the origin's next broadcast, whatever its service. Topics must hear of it: it may have had interest. */
+static void report_missed(struct weft_mesh *mesh, struct weft_overlay_message message)
+{
+	const struct weft_mesh_service *topics = &mesh->services[WEFT__MESH_TOPICS];
+
+	message.service = WEFT__MESH_TOPICS;
+	message.len_bytes = 0;
+	CALL(mesh, topics, on_message, &message, topics->user);
+}
+
 static void on_message(const struct weft_overlay_message *message, void *user)
 {
 	struct weft_mesh *mesh = user;
@@ -83,6 +94,8 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 	WEFT_ASSERT(message->service < WEFT_OVERLAY_SERVICES);
 	if (weft__mesh_excludes(mesh, message->origin))
 		return;
+	if (message->missed && message->is_broadcast && message->service != WEFT__MESH_TOPICS)
+		report_missed(mesh, *message);
 	if (message->service == WEFT__MESH_TRACE)
 		weft__mesh_receive_traced(mesh, *message, on_message);
 	else if (carries_extended(message))
@@ -162,11 +175,19 @@ int weft__mesh_send_control(struct weft_mesh *mesh, uint64_t member, unsigned in
 	return rc;
 }
 
+static bool follows_links(unsigned int service, size_t len_bytes)
+{
+	/* A subscriber polls every host, and most have nothing to report. */
+	if (service == WEFT__MESH_EVENTS)
+		return len_bytes <= EVENT_POLL_BYTES;
+	return service < WEFT_OVERLAY_SERVICES && WEFT__MESH_CONTROL_SERVICES & 1u << service;
+}
+
 int weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data, size_t len_bytes)
 {
 	int rc;
 
-	if (service < WEFT_OVERLAY_SERVICES && WEFT__MESH_CONTROL_SERVICES & 1u << service)
+	if (follows_links(service, len_bytes))
 		return weft__mesh_send_control(mesh, member, service, data, len_bytes);
 	weft__mesh_begin(mesh);
 	rc = check_service(service) ?: send_message(mesh, &member, service, data, len_bytes);

@@ -9,6 +9,7 @@
 
 #define GROUP(at) WEFT_CONTAINER_OF(at, struct topic_group, link)
 #define PATTERN(at) WEFT_CONTAINER_OF(at, struct topic_node, in_patterns)
+#define BROADCAST_HOSTS_MIN 8u
 #define SHORT_LIST_BYTES 1024u /* not worth asking a silent host whether it accepts changes */
 
 static bool refuses(const struct topic_group *group, uint32_t uid)
@@ -187,14 +188,14 @@ uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct to
 	return sum | 1;
 }
 
-static size_t list_frame(struct topic_core *core, const struct topic_peer *peer)
+/* due is of enum topic_due. */
+static size_t list_frame(struct topic_core *core, const struct topic_peer *peer, unsigned int due)
 {
 	const struct topic_group *group = peer->group;
-	uint64_t digest = peer->announce.due & TOPIC_DUE_REPLY && peer->member ? weft__topic_hosts_digest(core, peer)
-									       : 0;
+	uint64_t digest = due & TOPIC_DUE_REPLY && peer->member ? weft__topic_hosts_digest(core, peer) : 0;
 	struct weft__encoder out = topic_frame(core, TOPIC_INTEREST, digest, group->version);
 
-	weft__encode_uint(&out, !!(peer->announce.due & TOPIC_DUE_QUERY), 1);
+	weft__encode_uint(&out, !!(due & TOPIC_DUE_QUERY), 1);
 	if (group->wildcard) {
 		encode_pattern(&out, group->wildcard - TOPIC_DEMAND_DROPPING, ">");
 		return out.len_bytes;
@@ -256,6 +257,49 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	return true;
 }
 
+static bool takes_changes(const struct topic_peer *peer)
+{
+	const struct topic_group *group = peer->group;
+
+	return peer->status.flags && peer->announce.version && peer->announce.version + 1 == group->version &&
+	       group->changes.len_bytes && !group->changes.failed;
+}
+
+static bool awaits_broadcast(const struct topic_peer *peer)
+{
+	return peer->takes_broadcast_interest && !topic_is_away(peer) && peer->group->version > 1 &&
+	       peer->announce.version != peer->group->version;
+}
+
+/*
+ * One broadcast replaces a message to each host. It is not in order with those, so it carries no status, which has no version.
+ * A host without a status counts as complete, so an incomplete bridge must tell each host. So must one whose list has grown long,
+ * once, to learn who takes changes.
+ */
+static void broadcast_interest(struct topic_core *core)
+{
+	struct topic_route route = {0};
+	unsigned int count = 0;
+	bool is_change = true;
+
+	WEFT_LIST_FOR_EACH(at, &core->peers) {
+		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS && !topic_is_away(TOPIC_PEER(at)))
+			is_change &= takes_changes(TOPIC_PEER(at));
+		if (awaits_broadcast(TOPIC_PEER(at)) && count++ == 0)
+			route.peer = TOPIC_PEER(at);
+	}
+	if (count < BROADCAST_HOSTS_MIN || core->is_incomplete ||
+	    (!is_change && route.peer->group->list_bytes > SHORT_LIST_BYTES))
+		return;
+	if (route.peer->transport->broadcast(&route, core->frame,
+					     is_change ? changes_frame(core, route.peer->group)
+						       : list_frame(core, route.peer, 0)) < 0)
+		return;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (awaits_broadcast(TOPIC_PEER(at)))
+			TOPIC_PEER(at)->announce.version = route.peer->group->version;
+}
+
 /* False: the transport took nothing. */
 static bool announce(struct topic_core *core, struct topic_peer *peer, const struct hosts_status *hosts)
 {
@@ -264,9 +308,7 @@ static bool announce(struct topic_core *core, struct topic_peer *peer, const str
 	bool is_implied = peer->zone == TOPIC_ZONE_HOSTS && group->version == 1;
 	bool is_asked = peer->announce.due & (TOPIC_DUE_QUERY | TOPIC_DUE_REPLY);
 	bool is_due = is_asked || (peer->announce.version != group->version && !is_implied);
-	bool is_change = !is_asked && peer->status.flags && peer->announce.version &&
-			 peer->announce.version + 1 == group->version && group->changes.len_bytes &&
-			 !group->changes.failed;
+	bool is_change = !is_asked && takes_changes(peer);
 
 	if (!send_status(core, peer, hosts,
 			 peer->announce.due & (TOPIC_DUE_STATUS | TOPIC_DUE_PROBE) || (is_due && !is_change)))
@@ -274,7 +316,8 @@ static bool announce(struct topic_core *core, struct topic_peer *peer, const str
 	if (!is_due)
 		return true;
 	if (peer->transport->send_control(peer, core->frame,
-					  is_change ? changes_frame(core, group) : list_frame(core, peer)) < 0)
+					  is_change ? changes_frame(core, group)
+						    : list_frame(core, peer, peer->announce.due)) < 0)
 		return false;
 	peer->announce.version = group->version;
 	peer->announce.due &= ~(unsigned int)(TOPIC_DUE_QUERY | TOPIC_DUE_REPLY);
@@ -290,8 +333,10 @@ void weft__topic_interest_poll(struct topic_core *core)
 	if (core->is_interest_due && !core->data_worker) {
 		struct hosts_status hosts = {.digest = core->session_id};
 
-		if (core->is_bridge)
+		if (core->is_bridge) {
 			hosts.digest = weft__topic_interested_hosts(core, &hosts.are_complete);
+			broadcast_interest(core);
+		}
 		WEFT_LIST_FOR_EACH(at, &core->peers)
 			if (!topic_is_away(TOPIC_PEER(at)) || topic_is_silent(TOPIC_PEER(at)))
 				is_done &= announce(core, TOPIC_PEER(at), &hosts);

@@ -15,6 +15,7 @@
 #define MESH_SERVICE WEFT__MESH_TOPICS
 #define QUERIED_NEIGHBOURS 3
 #define QUERY_ALL_NS UINT64_C(500000000)
+#define QUERY_ALL_MAX_NS UINT64_C(30000000000)
 #define QUERY_TIMEOUT_NS UINT64_C(3000000000) /* a host of version 0.1.0 without subscribers never replies */
 #define REVIEW_NS UINT64_C(200000000)
 
@@ -113,6 +114,8 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 		return;
 	if (message->missed)
 		resync(bridge, host);
+	if (message->missed && !message->len_bytes) /* the mesh only reports a loss */
+		return;
 	weft__topic_bridge_receive(&bridge->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 				   message->data, message->len_bytes);
 }
@@ -242,6 +245,15 @@ struct interest_survey {
 	unsigned int neighbours, agreeing, awaited;
 };
 
+static void postpone_query_all(struct weft_topic_bridge *bridge, uint64_t now_ns)
+{
+	uint64_t wait_ns = QUERY_ALL_NS + weft__router_lag_ns(bridge->mesh->overlay.router);
+
+	if (!bridge->query_all_ns || now_ns <= bridge->query_all_ns)
+		bridge->query_all_ns = topic_min(topic_max(now_ns + wait_ns, bridge->query_all_ns),
+						 bridge->first_query_ns + QUERY_ALL_MAX_NS);
+}
+
 /* Hosts announce their interest unasked, so a few neighbours can confirm that none is missing. Asking all would connect to all. */
 static void survey_host(const struct weft_overlay_member *member, void *user)
 {
@@ -257,7 +269,9 @@ static void survey_host(const struct weft_overlay_member *member, void *user)
 	survey->neighbours += is_sample;
 	survey->agreeing += is_sample && host->peer.interest.hosts_digest ==
 						 weft__topic_hosts_digest(&bridge->endpoint.core, &host->peer);
-	if (!host->queried_ns && (is_sample || (!is_known && survey->now_ns > bridge->first_query_ns + QUERY_ALL_NS))) {
+	if (!bridge->query_all_ns || (is_sample && !host->queried_ns))
+		postpone_query_all(bridge, survey->now_ns);
+	if (!host->queried_ns && (is_sample || (!is_known && survey->now_ns > bridge->query_all_ns))) {
 		host->queried_ns = survey->now_ns;
 		topic_request(&bridge->endpoint.core, &host->peer, TOPIC_DUE_QUERY);
 	}
@@ -268,13 +282,19 @@ int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge)
 {
 	const struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
 	struct interest_survey survey = {bridge, .now_ns = core->now_ns};
+	bool is_confirmed;
 
 	if (core->is_discovering)
 		return -WEFT_EAGAIN;
+	if (bridge->query_all_ns && weft__membership_is_overloaded(bridge->mesh->overlay.membership))
+		postpone_query_all(bridge, survey.now_ns);
 	weft_mesh_members(bridge->mesh, survey_host, &survey);
+	is_confirmed = survey.neighbours && survey.agreeing == survey.neighbours;
+	if (is_confirmed) /* the caller may go on asking while it waits for something else */
+		bridge->first_query_ns = bridge->query_all_ns = 0;
 	if (core->is_interest_stale || core->is_interest_due)
 		return -WEFT_EAGAIN;
-	return !survey.awaited || (survey.neighbours && survey.agreeing == survey.neighbours) ? 0 : -WEFT_EAGAIN;
+	return !survey.awaited || is_confirmed ? 0 : -WEFT_EAGAIN;
 }
 
 /* The list of a bridge that is starting may be older than the saved one. */

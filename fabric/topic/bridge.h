@@ -84,7 +84,8 @@ struct weft_topic_bridge {
 	struct topic_hosts hosts;
 	uint64_t own_id, boot_id;
 	uint32_t uid;
-	uint64_t first_query_ns;
+	uint64_t first_query_ns; /* of the catch-up */
+	uint64_t query_all_ns;   /* when it stops relying on its neighbours */
 	bool is_handing_over;
 	bool is_incomplete; /* as the shards were told */
 

@@ -90,9 +90,17 @@ static unsigned int index_of(const struct topic_peer *peer)
 	return (unsigned int)(WEFT_CONTAINER_OF(TOPIC_HOST(peer)->table, struct sim_host, hosts) - sim.hosts);
 }
 
+static bool is_interest(const void *frame)
+{
+	unsigned int type = topic_decode_header(&(struct weft__decoder){frame, TOPIC_HEADER_BYTES, false}).type;
+
+	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS;
+}
+
 static int host_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
 	observe(frame);
+	sim.interest_frames += is_interest(frame);
 	return weft_overlay_sim_send(sim.overlay, index_of(peer),
 				     (unsigned int)weft_overlay_sim_host(sim.overlay, TOPIC_HOST(peer)->id), frame,
 				     len_bytes);
@@ -107,7 +115,8 @@ static int host_send(const struct topic_route *route, const void *frame, size_t 
 
 static int host_broadcast(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
-	sim.broadcasts++;
+	sim.interest_frames += is_interest(frame);
+	sim.broadcasts += !is_interest(frame);
 	return weft_overlay_sim_broadcast(sim.overlay, index_of(route->peer), frame, len_bytes);
 }
 
@@ -157,6 +166,9 @@ static void handle(struct sim_host *host, const struct sim_event *event)
 
 	if (event->kind == EVENT_MEMBER) {
 		weft__topic_hosts_update(&host->hosts, &event->member);
+		peer = weft__topic_host_find(&host->hosts, event->member.id);
+		if (peer) /* simulated boot ids carry no version */
+			peer->peer.takes_broadcast_interest = true;
 		return;
 	}
 	peer = event->kind == EVENT_FRAME ? weft__topic_host_of(&host->hosts, &event->message)

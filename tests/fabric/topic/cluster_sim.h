@@ -43,6 +43,7 @@ struct cluster_sim {
 	bool takes_damped_for_dead;   /* a fault that the checks must find */
 	void (*on_refusal)(uint64_t); /* with the stream's id */
 	uint64_t broadcasts, damped;
+	uint64_t interest_frames; /* between hosts; a broadcast counts once */
 };
 
 extern struct cluster_sim sim;

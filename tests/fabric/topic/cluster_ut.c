@@ -406,6 +406,26 @@ static void the_member_table_does_not_cut_a_long_grace_time_short(void)
 	close_run();
 }
 
+static void a_subscription_takes_one_broadcast_and_reaches_every_host(void)
+{
+	memset(&run, 0, sizeof run);
+	sim_open(SIM_HOSTS_MAX, "hyparview", TOPIC_GRACE_NS, seed);
+	for (unsigned int i = 0; i < 3 * SECOND / SIM_STEP_NS; i++)
+		sim_step();
+	sim.interest_frames = 0;
+	add_sink(4, "news", 0);
+	for (unsigned int i = 0; i < SECOND / SIM_STEP_NS; i++)
+		sim_step();
+	CU_ASSERT_EQUAL(sim.interest_frames, 1);
+	for (unsigned int host = 0; host < SIM_HOSTS_MAX; host++) {
+		const struct topic_host *subscriber = weft__topic_host_find(&sim.hosts[host].hosts,
+									    weft_overlay_sim_id(sim.overlay, 4));
+
+		CU_ASSERT(host == 4 || subscriber->peer.interest.pattern_bytes == sizeof "news" + 1);
+	}
+	close_run();
+}
+
 static bool finds(enum scenario scenario, enum planted_fault fault, const char *words)
 {
 	for (unsigned int i = 0; i < seed_count; i++)
@@ -431,6 +451,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(outages_within_the_grace_time_lose_nothing_but_at_a_limit),
 		SUITE_CASE(what_longer_outages_lose_is_reported),
 		SUITE_CASE(the_member_table_does_not_cut_a_long_grace_time_short),
+		SUITE_CASE(a_subscription_takes_one_broadcast_and_reaches_every_host),
 		SUITE_CASE(the_checks_find_duplicates_if_sessions_forget_streams),
 		SUITE_CASE(the_checks_find_a_host_that_damping_cuts_off),
 	};
