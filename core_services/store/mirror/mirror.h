@@ -113,6 +113,8 @@ void weft__mirror_close(struct mirror **mirror);
 /* Becomes a mirror whose state has the entries up to applied_index. If it is one already, only takes the membership. Copies. */
 void weft__mirror_start(struct mirror *mirror, const struct raft_membership *membership, uint64_t applied_index,
 			uint64_t now_ns);
+/* A Raft member has taken so long to answer. The search for a parent slows down accordingly. */
+void weft__mirror_note_rtt(struct mirror *mirror, uint64_t rtt_ns);
 /* The id of the child with that name, or 0. */
 uint64_t weft__mirror_child_id(const struct mirror *mirror, const char *name);
 /* While that is set, a mirror reports itself as lagging at best. */

@@ -60,7 +60,8 @@ struct mirror_child {
 
 struct mirror_search {
 	struct mirror_link candidate;
-	uint64_t next_ns; /* when the candidate is given up, or the next one is asked */
+	uint64_t next_ns;          /* when the candidate is given up, or the next one is asked */
+	uint64_t asked_ns, rtt_ns; /* of the last request; of a recent slow answer, which may include a handshake */
 	unsigned int failures, redirects;
 	unsigned int position; /* in the order of preference among the roots, in quarters */
 };

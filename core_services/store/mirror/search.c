@@ -15,6 +15,8 @@
 #define LOAD_STALL_NS (10000 * MIRROR_MS)
 #define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
 #define PAUSE_MIN_NS (4 * MIRROR_MS)
+#define BACKOFF_RTTS 8
+#define BACKOFF_MAX_NS (5000 * MIRROR_MS)
 #define DOUBLINGS_MAX 7u
 #define TRIES_PER_ROOT 4 /* if only its descendants refuse: they may be just starting */
 
@@ -53,10 +55,21 @@ static const struct raft_member *nth_root(const struct mirror *mirror, unsigned 
 	return NULL;
 }
 
+/* Each further candidate costs a handshake, so a busy cluster is asked less often, and gets longer to answer. */
+static uint64_t backoff_ns(const struct mirror_search *search)
+{
+	return MIN(BACKOFF_RTTS * search->rtt_ns, BACKOFF_MAX_NS);
+}
+
+void weft__mirror_note_rtt(struct mirror *mirror, uint64_t rtt_ns)
+{
+	mirror->search.rtt_ns = MAX(rtt_ns, mirror->search.rtt_ns / 2);
+}
+
 void weft__mirror_candidate_failed(struct mirror *mirror)
 {
 	struct mirror_search *search = &mirror->search;
-	uint64_t pause_ns = PAUSE_MIN_NS << MIN(search->failures, DOUBLINGS_MAX);
+	uint64_t pause_ns = (PAUSE_MIN_NS << MIN(search->failures, DOUBLINGS_MAX)) + backoff_ns(search);
 
 	search->candidate.attachment = 0;
 	search->position += search->redirects ? 1 : TRIES_PER_ROOT;
@@ -75,7 +88,9 @@ static void ask(struct mirror *mirror, const char *name, const char *address)
 		return;
 	}
 	weft__mirror_link_set(&search->candidate, name, address, weft_random_next(&mirror->random) | 1);
-	search->next_ns = mirror->now_ns + REPLY_TIMEOUT_NS * (1 + MIN(search->failures, DOUBLINGS_MAX) / 2);
+	search->next_ns = mirror->now_ns + REPLY_TIMEOUT_NS * (1 + MIN(search->failures, DOUBLINGS_MAX) / 2) +
+			  backoff_ns(search);
+	search->asked_ns = mirror->now_ns;
 	attach.id = mirror->opts.self->id;
 	attach.address = (char *)mirror->opts.self->address;
 	attach.zone = (char *)mirror->opts.zone;
@@ -87,6 +102,7 @@ int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *
 {
 	struct mirror_search *search = &mirror->search;
 
+	weft__mirror_note_rtt(mirror, mirror->now_ns - search->asked_ns);
 	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT) {
 		weft__mirror_drop_parent(mirror);
 		mirror->parent = search->candidate;
@@ -120,7 +136,7 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 	    mirror->now_ns < unacked_ns) {
 		weft__mirror_detach(mirror, &search->candidate);
 		search->failures = search->position = 0;
-		search->next_ns = 0;
+		search->next_ns = search->rtt_ns = 0;
 		return MIN(mirror->latest.end_ns - margin_ns, unacked_ns);
 	}
 	if (mirror->now_ns < search->next_ns)

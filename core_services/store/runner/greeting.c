@@ -321,7 +321,8 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	}
 	if (!message->group)
 		peer->applies = false;
-	if (greeting->membership.len && message->group && replica->raft && own_mirror_threshold(replica))
+	if (greeting->membership.len && message->group && replica->raft && own_mirror_threshold(replica) &&
+	    !weft__joining_backs_off(replica))
 		weft__mirroring_start(replica, greeting->membership.data, greeting->membership.len);
 	if (greeting->is_answer && greeting->is_duplicate)
 		hear_of_duplicate(replica);

@@ -16,6 +16,12 @@
 #define FIRST_SEED_NS (500 * RUNNER_MS) /* for which one seed is asked alone */
 #define SEEDS_FIRST 4u
 #define SEEDS_DOUBLE_NS (750 * RUNNER_MS)
+#define NEWCOMER_NS (20 * RUNNER_MS) /* between two greetings to newcomers, however many wait */
+#define SLOW_NAME_NS \
+	(3000 * RUNNER_MS) /* a seed that starts late answers sooner, or the attempt would have timed out */
+#define BACKOFF_RTTS 32
+#define BACKOFF_MAX_NS (60000 * RUNNER_MS)
+#define BACKOFFS_MAX 5 /* so that a slow network cannot keep a member out */
 #define HINDERED_NS (3000 * RUNNER_MS)
 
 bool weft__joining_is_over(const struct replica *replica)
@@ -120,6 +126,13 @@ bool weft__joining_is_founder(const struct replica *replica)
  */
 static bool is_worth_greeting(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
+	bool is_newcomer = peer->greeted_ns && !peer->is_founder && !peer->was_admitted && !peer->id;
+
+	if (is_newcomer && now_ns < peer->asked_ns + replica->peers.count * NEWCOMER_NS)
+		return false;
+	if (!replica->opts.founders &&
+	    (weft__peer_owes_reply(peer) || now_ns < peer->asked_ns + weft__peers_backoff_ns(&replica->peers)))
+		return false;
 	if (replica->opts.founders || now_ns >= peer->asked_ns + PAUSE_MAX_NS)
 		return true;
 	if (replica->status.leader && !replica->mirroring.is_mirror)
@@ -130,11 +143,40 @@ static bool is_worth_greeting(const struct replica *replica, const struct peer *
 /* Discovery may give every host all others as seeds, and each costs a link. A founder must ask them all; others start with one. */
 static unsigned int seed_limit(const struct replica *replica, uint64_t now_ns)
 {
-	uint64_t waited_ns = now_ns - replica->joining.settled_ns;
+	uint64_t waited_ns = now_ns -
+			     MIN(replica->joining.settled_ns + weft__peers_backoff_ns(&replica->peers), now_ns);
 
 	if (replica->opts.founders)
 		return SEEDS_MAX;
 	return waited_ns < FIRST_SEED_NS ? 1 : SEEDS_FIRST << MIN(waited_ns / SEEDS_DOUBLE_NS, 8);
+}
+
+/*
+ * Hosts that start together would take the CPU that the voters need to elect a leader and admit them. So a newcomer that gets slow
+ * answers closes its links, and returns at a random time. Silence is no reason for that: the seeds may just start later.
+ */
+bool weft__joining_backs_off(struct replica *replica)
+{
+	struct joining *joining = &replica->joining;
+	struct peers *peers = &replica->peers;
+	uint64_t now_ns = weft_worker_now(replica->worker), random = weft_hash_u64(replica->self.id + now_ns);
+	uint64_t name_ns = weft__seeds_collect(&joining->seeds, peers), pause_ns;
+
+	if (replica->opts.founders || joining->was_admitted || replica->status.leader || replica->mirroring.is_mirror)
+		return false;
+	if (now_ns < joining->resume_ns)
+		return true;
+	if (joining->backoffs == BACKOFFS_MAX || (name_ns < SLOW_NAME_NS && !peers->is_slow))
+		return false;
+	pause_ns = random %
+		   (1 + MIN(BACKOFF_RTTS * MAX(peers->rtt_ns, name_ns / 3) << joining->backoffs, BACKOFF_MAX_NS));
+	weft_log(WEFT_LOG_INFO, "member", "%s waits for %u ms, because its seeds are overloaded", replica->self.name,
+		 (unsigned int)(pause_ns / RUNNER_MS));
+	joining->backoffs++;
+	peers->is_slow = false;
+	joining->settled_ns = joining->resume_ns = now_ns + pause_ns;
+	weft__seeds_withdraw(&joining->seeds, peers, random);
+	return true;
 }
 
 void weft__joining_review(struct replica *replica, uint64_t now_ns)
@@ -151,6 +193,10 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	if (is_over) {
 		joining->settled_ns = now_ns;
 		weft__seeds_rest(&joining->seeds);
+		return;
+	}
+	if (weft__joining_backs_off(replica)) {
+		joining->greet_ns = joining->resume_ns;
 		return;
 	}
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&

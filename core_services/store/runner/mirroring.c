@@ -206,6 +206,7 @@ void weft__mirroring_start(struct replica *replica, const void *membership, size
 		set_mode(replica, true);
 	}
 	weft__mirror_start(mirroring->protocol, &members, replica->state_index, weft_worker_now(replica->worker));
+	weft__mirror_note_rtt(mirroring->protocol, replica->peers.rtt_ns);
 }
 
 void weft__mirroring_status(const struct replica *replica, struct mirror_status *out)

@@ -17,6 +17,9 @@
 #define MIRROR_UNWANTED_NS UINT64_C(3000000000)
 #define TRIED_NS UINT64_C(3000000000)
 #define BY_NAME_NS UINT64_C(1000000000) /* then the address is tried too */
+#define SLOW_RTT_NS UINT64_C(200000000)
+#define BACKOFF_RTTS 16
+#define BACKOFF_MAX_NS UINT64_C(5000000000)
 #define WAITING_MAX_BYTES (8u << 20)
 #define PARCEL_COST_BYTES 4096 /* so that one who stands still is not kept hours of heartbeats */
 #define PULSE_MAX_BYTES 256
@@ -79,6 +82,8 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	(void)cause;
 	outlet->ready = event == WEFT_SENDER_READY || event == WEFT_SENDER_WRITABLE;
 	flush(outlet);
+	if (outlet == &peer->outlets[PEER_TALK] && outlet->ready != was_ready)
+		peer->request_ns = 0;
 	if (outlet->ready == was_ready && (was_ready || !had_queue) && !(outlet->dropped && !outlet->waiting_bytes))
 		return;
 	outlet->dropped = false;
@@ -156,13 +161,26 @@ static void check_link(struct peer *peer)
 			reopen_outlets(peer, true);
 			weft_sender_close(&peer->address_probe);
 		}
-	} else if (peer->address[0] && now_ns > peer->progress_ns + (peer->by_address ? TRIED_NS : BY_NAME_NS)) {
+	} else if (peer->address[0] && now_ns > peer->progress_ns + (peer->by_address ? TRIED_NS : BY_NAME_NS) +
+							weft__peers_backoff_ns(peers)) {
 		if (peer->by_address)
 			reopen_outlets(peer, false);
 		peer->progress_ns = now_ns;
 		(void)weft_sender_open(peers->worker, peers->channels[PEER_TALK], peer->name, &opts,
 				       &peer->address_probe); /* or later */
 	}
+}
+
+/* A single slow answer may be due to a stall, or to a peer that has only just started. */
+void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns)
+{
+	peers->rtt_ns = MIN(rtt_ns, peers->last_rtt_ns);
+	peers->last_rtt_ns = rtt_ns;
+}
+
+uint64_t weft__peers_backoff_ns(const struct peers *peers)
+{
+	return MIN(BACKOFF_RTTS * peers->rtt_ns, BACKOFF_MAX_NS);
 }
 
 void weft__peers_check_links(struct peers *peers)
@@ -328,8 +346,18 @@ static void on_message(struct weft_rx *rx, void *user)
 
 static void on_reply(struct weft_rx *reply, int status, void *user)
 {
-	if (status == 0)
-		deliver(user, reply);
+	struct peers *peers = user;
+	struct peer *peer;
+
+	if (status != 0)
+		return;
+	peer = weft__peers_named(peers, reply->peer);
+	if (peer && peer->request_ns) {
+		weft__peers_note_rtt(peers, weft_worker_now(peers->worker) - peer->request_ns);
+		peers->is_slow = peers->rtt_ns >= SLOW_RTT_NS;
+		peer->request_ns = 0;
+	}
+	deliver(peers, reply);
 }
 
 void weft__peer_ask(struct peer *peer, const void *data, size_t len_bytes)
@@ -340,6 +368,13 @@ void weft__peer_ask(struct peer *peer, const void *data, size_t len_bytes)
 	if (!outlet->ready || outlet->waiting_bytes ||
 	    weft_request(outlet->sender, data, len_bytes, deadline_ns, on_reply, peer->peers, NULL) < 0)
 		weft__peer_send(peer, PEER_TALK, data, len_bytes);
+	else
+		peer->request_ns = weft_worker_now(peer->peers->worker);
+}
+
+bool weft__peer_owes_reply(const struct peer *peer)
+{
+	return peer->request_ns && weft_worker_now(peer->peers->worker) < peer->request_ns + TRIED_NS;
 }
 
 int weft__peers_open(struct peers *peers, struct weft_node *node, const struct peers_calls *calls)

@@ -58,8 +58,9 @@ struct peer {
 	const char *hindrance, *misfit; /* what has been logged against it */
 	bool is_removed;                /* by this leader, and not admitted since */
 
-	uint64_t asked_ns; /* when the periodic greeting last went to it */
-	uint64_t heard_ns; /* by raft, as a member */
+	uint64_t asked_ns;   /* when the periodic greeting last went to it */
+	uint64_t request_ns; /* when the request that awaits its reply was sent; 0: none does */
+	uint64_t heard_ns;   /* by raft, as a member */
 	struct namesake namesakes[PEER_NAMESAKES_MAX];
 	struct peer_process process;
 };
@@ -80,6 +81,9 @@ struct peers {
 	bool members_only; /* on this host, only root and own_uid can be members */
 	uint32_t own_uid;
 	uint64_t next_warning_ns;
+	/* How busy the cluster is: the round trip of the latest request to any peer, and the lesser of the latest two. */
+	uint64_t last_rtt_ns, rtt_ns;
+	bool is_slow; /* set by each reply, if rtt_ns means overload */
 	struct weft_list all;
 	unsigned int count;
 	struct weft_rx *rx;   /* the message that is being received, unless it is a reply */
@@ -104,6 +108,9 @@ struct peer *weft__peers_want_mirror(struct peers *peers, const char *name);
 void weft__peers_prune(struct peers *peers);
 /* Call it periodically: connects by address to those whose names lead to no member. */
 void weft__peers_check_links(struct peers *peers);
+void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns);
+/* How much longer to wait before a retry, so that a busy cluster gets less work. Negligible while replies are prompt. */
+uint64_t weft__peers_backoff_ns(const struct peers *peers);
 
 /* Where it says that it is. */
 void weft__peer_locate(struct peer *peer, const char *address);
@@ -114,6 +121,8 @@ void weft__peer_hearsay(struct peer *peer, const char *address);
 void weft__peer_send(struct peer *peer, enum peer_lane lane, const void *data, size_t len_bytes);
 /* The same on PEER_TALK, so that it can be replied to, unless the last one is still under way. */
 void weft__peer_ask(struct peer *peer, const void *data, size_t len_bytes);
+/* Whether such a request is still in flight. */
+bool weft__peer_owes_reply(const struct peer *peer);
 
 /* While a message is received: these mean the very node that has sent it, whoever else has its name. */
 void weft__peers_reply(struct peers *peers, const void *data, size_t len_bytes);

@@ -45,6 +45,8 @@ struct joining {
 	uint64_t hold_ns;    /* no cluster is begun before: one has been heard of */
 	uint64_t greet_ns;   /* when all are greeted next */
 	uint64_t pause_ns;
+	uint64_t resume_ns; /* until then it leaves overloaded seeds alone */
+	unsigned int backoffs;
 	bool was_admitted;
 	bool is_removed;       /* a leader has said so, and it has not served since */
 	bool is_duplicate;     /* it has been told so, and tells each later leader */
@@ -315,6 +317,8 @@ void weft__own_name_heard(struct replica *replica, const Pb__Greeting *greeting)
 
 /* joining.c */
 /* Whether it serves, and its record is as it should be: then it greets nobody. */
+/* Whether a new member leaves its seeds alone for now, because they are overloaded. */
+bool weft__joining_backs_off(struct replica *replica);
 bool weft__joining_is_over(const struct replica *replica);
 /* Something has happened: greets again at once. */
 void weft__joining_hurry(struct replica *replica);

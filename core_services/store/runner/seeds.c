@@ -6,9 +6,11 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/log.h>
 
 #define ASK_AGAIN_NS UINT64_C(3000000000)
+#define HANDSHAKE_RTTS 3
 #define WARN_NS UINT64_C(2000000000)
 
 static void name_probe(unsigned int index, char name[WEFT_NAME_MAX + 1])
@@ -65,6 +67,7 @@ static void ask_name(struct seed *seed, struct peers *peers, unsigned int index)
 	char probe[WEFT_NAME_MAX + 1];
 
 	name_probe(index, probe);
+	seed->probe_ns = weft_worker_now(peers->worker);
 	(void)weft_sender_open(peers->worker, peers->channels[PEER_TALK], probe, NULL,
 			       &seed->probe); /* or the next time */
 }
@@ -84,18 +87,35 @@ static void warn_of_bare_name(struct seed *seed, struct peers *peers)
 			seed->name, seed->name);
 }
 
+uint64_t weft__seeds_collect(struct seeds *seeds, struct peers *peers)
+{
+	uint64_t longest_ns = 0;
+
+	for (unsigned int i = 0; i < seeds->count; i++) {
+		struct seed *seed = &seeds->all[i];
+		const char *name = seed->probe ? weft_sender_stranger(seed->probe) : NULL;
+		uint64_t took_ns = weft_worker_now(peers->worker) - seed->probe_ns;
+
+		if (name) {
+			snprintf(seed->name, sizeof seed->name, "%s", name);
+			seed->has_answered = true;
+			weft__peers_note_rtt(peers, took_ns / HANDSHAKE_RTTS);
+			longest_ns = MAX(longest_ns, took_ns);
+		}
+		if (name || (seed->probe && weft_sender_status(seed->probe) != -WEFT_EAGAIN))
+			weft_sender_close(&seed->probe);
+	}
+	return longest_ns;
+}
+
 static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 {
-	const char *answered = seed->probe ? weft_sender_stranger(seed->probe) : NULL;
+	bool answered = seed->has_answered;
 	struct peer *peer;
 
-	if (answered) {
-		snprintf(seed->name, sizeof seed->name, "%s", answered);
-		weft_sender_close(&seed->probe);
-		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS;
-	} else if (seed->probe && weft_sender_status(seed->probe) != -WEFT_EAGAIN) {
-		weft_sender_close(&seed->probe);
-	}
+	seed->has_answered = false;
+	if (answered)
+		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS + weft__peers_backoff_ns(peers);
 	if (strcmp(seed->name, weft_node_name(peers->node)) == 0)
 		return true;
 	peer = weft__peers_want(peers, seed->name, false);
@@ -117,8 +137,11 @@ bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limi
 {
 	unsigned int heard = 0;
 
-	for (unsigned int i = 0; i < seeds->count && i < limit; i++)
-		heard += sow(&seeds->all[i], peers, i);
+	for (unsigned int i = 0; i < seeds->count && i < limit; i++) {
+		unsigned int index = (seeds->first + i) % seeds->count;
+
+		heard += sow(&seeds->all[index], peers, index);
+	}
 	return heard == seeds->count;
 }
 
@@ -128,4 +151,19 @@ void weft__seeds_rest(struct seeds *seeds)
 		weft_sender_close(&seeds->all[i].probe);
 		weft_sender_close(&seeds->all[i].own_name);
 	}
+}
+
+void weft__seeds_withdraw(struct seeds *seeds, struct peers *peers, uint64_t random)
+{
+	weft__seeds_rest(seeds);
+	for (unsigned int i = 0; i < seeds->count; i++) {
+		unsigned int index = (unsigned int)((random % seeds->count + i) % seeds->count);
+		struct seed *seed = &seeds->all[index];
+
+		seed->has_answered = seed->nameless && *seed->name;
+		if (*seed->name)
+			seeds->first = index;
+	}
+	WEFT_LIST_FOR_EACH(at, &peers->all)
+		PEER_OF(at)->expires_ns = 0;
 }

@@ -17,10 +17,13 @@ struct seeds {
 		struct weft_sender *probe;
 		struct weft_sender *own_name; /* to whoever has this member's name there: see own_name.c */
 		bool is_self;
+		bool has_answered; /* and has yet to be made a peer */
 		uint64_t again_ns; /* when it is asked again, if that one is not reached */
+		uint64_t probe_ns; /* when the probe was opened */
 		uint64_t warn_ns;  /* when a bare name that has not answered is reported; 0: never */
 	} all[SEEDS_MAX];
 	unsigned int count, next;
+	unsigned int first; /* to be asked */
 };
 
 /* As weft_member_seed; 1: it is new. */
@@ -30,7 +33,11 @@ int weft__join_seeds_add(struct seeds *seeds, struct peers *peers, const char *t
  * member.
  */
 bool weft__seeds_sow(struct seeds *seeds, struct peers *peers, unsigned int limit);
+/* Notes the names that have come. Returns the longest time that one of them took, or 0. */
+uint64_t weft__seeds_collect(struct seeds *seeds, struct peers *peers);
 /* Stops asking for names. */
 void weft__seeds_rest(struct seeds *seeds);
+/* Also gives up all peers. The next seed to be asked is a random one whose name is known. */
+void weft__seeds_withdraw(struct seeds *seeds, struct peers *peers, uint64_t random);
 
 #endif
