@@ -36,8 +36,8 @@ def await_ready(hosts, timeout):
 
 
 def cpu_s(host):
-    tasks = Path(f"/proc/{host.member.pid}/task").glob("*/schedstat")
-    return sum(int(task.read_text().split()[0]) for task in tasks) / 1e9
+    """Reads the process's CPU clock, whose id is as clock_getcpuclockid(3) makes it."""
+    return time.clock_gettime(~host.member.pid << 3 | 2)
 
 
 def packets(host):

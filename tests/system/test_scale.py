@@ -40,6 +40,12 @@ def step(cluster, name):
           f"{statistics.mean(sent):.0f} packets; busiest {max(cpu):.0f} ms, {max(sent)} packets", end="", flush=True)
 
 
+def start(cluster, host):
+    """Each host gets one CPU. If all saw the whole machine, all would pin their control threads to its first CPU."""
+    cpus = sorted(os.sched_getaffinity(0))
+    cluster.start(host, weftd=("taskset", "-c", cpus[cluster.hosts.index(host) % len(cpus)], "weftd"))
+
+
 def await_view(observers, expected):
     for host in observers:
         eventually(lambda: states(host) == expected, f"{host.name} sees all members", PATIENCE)
@@ -54,7 +60,7 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
     first, observers = hosts[0], hosts[::MEMBERS // 4]
     with step(cluster, f"start of {MEMBERS}"):
         for host in hosts:
-            cluster.start(host)
+            start(cluster, host)
         await_ready(hosts, PATIENCE)
         await_view(observers, all_alive(hosts))
     time.sleep(IDLE_S / 2)
@@ -64,7 +70,7 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
 
     with step(cluster, "one join"):
         hosts.append(cluster.add())
-        cluster.start(hosts[-1])
+        start(cluster, hosts[-1])
         await_ready(hosts[-1:], PATIENCE)
         await_view(observers, all_alive(hosts))
         time.sleep(2)
