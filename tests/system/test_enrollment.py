@@ -74,6 +74,11 @@ def certificate(host, *options):
     return host.run("openssl", "x509", "-in", tls(host, "tls.crt"), "-noout", *options).stdout.strip()
 
 
+def await_expiry(host):
+    eventually(lambda: host.run("openssl", "x509", "-checkend", "0", "-in", tls(host, "tls.crt"),
+                                check=False).returncode == 1)
+
+
 def enrolled(host):
     return succeed(host, "config", "ls", "-n", "weft.enrollment", "hosts/").count("hosts/")
 
@@ -435,8 +440,12 @@ def test_hosts_leave_one_by_one_and_pass_on_the_key(network):
 @pytest.mark.full
 def test_certificates_renew_themselves_also_after_they_have_expired(network):
     short = "--certificate-lifetime", "6s"
-    h1, token = init(network, *short)
+    # Hosts join and leave only while h1 has a long certificate, because a stall of 2 s lets a short one expire.
+    h1, token = init(network)
     h2 = join(network, token, *short)
+    h2.await_cluster()
+    h1.member.stop()
+    start(h1, *short)
     serial = certificate(h2, "-serial")
     for host in h1, h2:
         eventually(lambda: host.member.stderr.count("has renewed its certificate") >= 3)
@@ -446,15 +455,15 @@ def test_certificates_renew_themselves_also_after_they_have_expired(network):
     for host in h2, h1:
         assert host.member.stop(signal.SIGTERM) == 0
     for host in h1, h2:
-        eventually(lambda: host.run("openssl", "x509", "-checkend", "0", "-in", tls(host, "tls.crt"),
-                                    check=False).returncode == 1)
-    for host in h2, h1:
-        start(host, *short)
+        await_expiry(host)
+    start(h2, *short)
+    start(h1)
     succeed(h2, "config", "set", "greeting", "again")
 
     # A host that was removed gets no other certificate, and can only clean up.
     weft(h1, "leave", "h2")
     h1.member.expect("h2 has been removed")
+    await_expiry(h2)
     assert "weft leave" in refusal(h2, "join", token, exit_status=4)
     weft(h2, "leave")
     weft(h2, "join", token)
