@@ -195,7 +195,7 @@ static void print_rollback(const struct maintenance *maintenance)
 	else if (json_array_size(maintenance->unchecked))
 		printf("may not be safe: no answer from %s\n", HOSTS_TEXT(maintenance->unchecked));
 	else
-		puts("is still safe on every host");
+		puts("is still safe on every host (not checked: recorders that ran without weftd)");
 }
 
 void maintenance_print(const struct maintenance *maintenance, const struct weft_raft_status *status, bool is_available)
