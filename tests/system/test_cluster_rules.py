@@ -93,7 +93,10 @@ def test_a_host_applies_its_own_rules_to_what_it_receives(cluster):
     for command in ("set", "changed", "new"), ("rm", "removed"), ("set", "added", "new"), ("set", "edge/own", "new"):
         edge.run("weft", "state", *command)
     core.member.expect("denied certificate h2: write state:added")
+    edge.member.expect("another host denies replicated data")
+    eventually(lambda: "denied by another host" in edge.run("weft", "stats", "problem").stdout, "the problem")
     assert edge.member.stop() == 0  # it has handed over, so h1 has also pulled all that differs
+    assert "no other host has confirmed the replicated data" in edge.member.stderr
     assert [value(core, name) for name in ("changed", "removed", "added", "edge/own")] == ["old", "old", "", "new"]
 
 

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "crdt/problems.h"
 
+#include <weft/log.h>
 #include <weft/problem.h>
+
+#define DENIED_NS (10000 * CRDT_MS) /* anti-entropy repeats a denial about once a second */
 
 static void update(bool *is_raised, bool holds, const char *subject, const char *text)
 {
@@ -21,4 +24,9 @@ void weft__crdt_problems_update(struct crdt_problems *raised, const struct crdt_
 		       store->bytes > (size_t)CRDT_BYTES_MAX / 10 * 9,
 	       "entries", "use over 90 % of their limit: remove some");
 	update(&raised->has_overflow, replica->overflows > 0, "counter", "has overflowed: `weft state get` names it");
+	if (raised->denials != replica->denials &&
+	    weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "changes", DENIED_NS,
+			       "from this host are denied by another host's access rules"))
+		weft_log(WEFT_LOG_WARN, "access", "another host denies replicated data from this one");
+	raised->denials = replica->denials;
 }

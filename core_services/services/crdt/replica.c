@@ -24,6 +24,8 @@
 /* In a page, and only after TAG_WANTS_STATUS: an older peer needs its tag back unchanged. */
 #define TAG_IS_STARTING (UINT64_C(1) << 60)
 #define TAG_FLAGS (TAG_WANTS_EXPIRED | TAG_IS_DISCARDING | TAG_WANTS_STATUS | TAG_IS_STARTING)
+/* The tag of an empty delta, which older peers ignore: the sender has denied some of the receiver's records. */
+#define TAG_DENIAL 1
 
 static void transmit(struct crdt_replica *replica, uint64_t to, struct crdt_message *message, enum crdt_kind kind,
 		     size_t body_bytes)
@@ -82,21 +84,28 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 	return rc;
 }
 
-/* from 0: they are not from a peer. */
+/* from 0: they are not from a peer. A denial precedes the next pull, which would acknowledge a page that is handed over. */
 static int merge(struct crdt_replica *replica, uint64_t from, const char *records, size_t len_bytes)
 {
 	const struct crdt_record *record;
+	bool has_denied = false;
 
 	for (size_t at = 0; at < len_bytes; at += record->size) {
 		record = weft__crdt_decode(records + at, len_bytes - at);
 		if (!record || !record->dot.seq || record->dot.seq > record->last || record->last > SEQ_MAX)
 			return -WEFT_EPROTO;
-		if (from && replica->admits && !replica->admits(from, record, replica->user))
+		if (from && replica->admits && !replica->admits(from, record, replica->user)) {
+			has_denied = true;
 			continue;
+		}
 		if (record->time_ns <= replica->time.wall_ns + CLOCK_AHEAD_MAX_NS)
 			replica->clock_ns = MAX(replica->clock_ns, record->time_ns);
 		if (join(replica, record) < 0)
 			return -WEFT_ENOMEM;
+	}
+	if (has_denied) {
+		replica->out.header = (struct crdt_header){.tag = TAG_DENIAL};
+		transmit(replica, from, &replica->out, CRDT_DELTA, 0);
 	}
 	return 0;
 }
@@ -293,6 +302,12 @@ static void on_digest(struct crdt_replica *replica, uint64_t from)
 	}
 }
 
+static void on_denial(struct crdt_replica *replica, uint64_t from)
+{
+	replica->denials++;
+	replica->sync.is_partial |= is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
+}
+
 void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void *data, size_t len_bytes)
 {
 	const struct crdt_header *header = &replica->in.header;
@@ -312,6 +327,8 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 		on_pull(replica, from, body_bytes / sizeof(struct crdt_summary));
 	else if (header->kind != CRDT_DELTA)
 		on_digest(replica, from);
+	else if (!body_bytes && header->tag == TAG_DENIAL)
+		on_denial(replica, from);
 }
 
 void weft__crdt_expedite(struct crdt_replica *replica)

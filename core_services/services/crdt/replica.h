@@ -62,7 +62,7 @@ struct crdt_sync {
 	uint64_t peer; /* 0: none */
 	enum crdt_direction direction;
 	bool is_done;
-	bool is_partial;                  /* the source was starting, or the destination is about to lose its data */
+	bool is_partial;                  /* the source was starting, or the destination will not keep all the data */
 	struct crdt_cursor acked, served; /* the start and end of the last page that was handed over */
 	uint64_t progress_ns, retry_ns, timeout_ns;
 };
@@ -86,6 +86,7 @@ struct crdt_replica {
 	uint64_t round_ns, interval_ns;        /* of digests */
 	uint64_t scanned_changes;              /* when conflicts were counted */
 	uint64_t conflicts, repairs, rejected; /* for metrics */
+	uint64_t denials;                      /* of its records, that peers have reported */
 	size_t overflows;                      /* counters whose sum is out of range */
 	struct {
 		uint64_t tag, deadline_ns;
