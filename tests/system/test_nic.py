@@ -128,16 +128,49 @@ def test_names_stay_text(host, root):
     assert "carries the interface bond0" in refusal(host, root, "eth[0]")
 
 
+def add_record(root, pci, interface):
+    put(root / f"etc/weft/nics/{pci}.json", json.dumps({
+        "version": 1, "pci": pci, "model": "0x8086:0x1572", "binds": True, "user": "root", "huge_pages": 128,
+        "numa_node": 1, "address": "10.0.0.1:7000", "interface": interface, "driver": "i40e", "driver_override": "",
+        "saved": {"up": True, "mtu": 1500, "mac": "02:00:00:00:00:01", "routes": [],
+                  "addresses": [{"local": "10.0.0.1", "prefixlen": 24, "scope": "global"}]}}))
+
+
 def test_a_record_of_version_1_is_read(host, root):
-    put(root / f"etc/weft/nics/{PCI}.json", json.dumps({
-        "version": 1, "pci": PCI, "model": "0x8086:0x1572", "binds": True, "user": "root", "huge_pages": 128,
-        "numa_node": 1, "address": "10.0.0.1:7000", "interface": "eth7", "driver": "i40e", "driver_override": "",
-        "saved": {"up": True, "mtu": 1500, "mac": "02:00:00:00:00:01", "addresses": ["10.0.0.1/24"], "routes": []}}))
+    add_record(root, PCI, "eth7")
     assert f"bind {PCI} to i40e, and restore eth7" in plan(host, root, "--undo", "eth7").stdout
     assert "other options" in refusal(host, root, "--huge-pages", 64, "eth7")
     shutil.rmtree(root / "sys/bus/pci/devices" / PCI)
     assert "absent or replaced" in refusal(host, root, "eth7")
     assert "release 128 huge pages" in plan(host, root, "--undo", "eth7").stdout
+
+
+def test_undo_finds_a_nic_whose_name_another_has_taken(host, root):
+    add_device(root, "0000:5e:00.0", "vfio-pci")
+    add_record(root, "0000:5e:00.0", "eth0")
+    assert "bind 0000:5e:00.0 to i40e, and restore eth0" in plan(host, root, "--undo", "eth0").stdout
+    add_record(root, "0000:5f:00.0", "eth0")
+    assert "several NICs had the name eth0" in plan(host, root, "--undo", "eth0").stderr
+
+
+def test_two_nics_of_one_iommu_group_are_set_up_at_a_boot(network, root):
+    host = network.host()
+    add_device(root, "0000:3b:00.1", "i40e")
+    add_record(root, PCI, "eth0")
+    assert "shares its IOMMU group" in refusal(host, root, PCI)
+    add_record(root, "0000:3b:00.1", "eth1")
+    assert f"bind {PCI} to vfio-pci" in plan(host, root, PCI).stdout
+
+
+def test_a_function_with_several_interfaces_is_refused(network, root):
+    (root / "sys/bus/pci/devices" / PCI / "net/eth1").mkdir()
+    assert "has both eth0 and eth1" in refusal(network.host(), root, "--no-unit", "eth0")
+
+
+def test_a_multipath_route_is_refused(network, root):
+    host = network.host()
+    host.run("ip", "route", "add", *"10.8.0.0/16 nexthop dev lo nexthop via 10.77.0.254".split())
+    assert "multipath route to 10.8.0.0/16" in refusal(host, root, "--no-unit", "eth0")
 
 
 @pytest.mark.parametrize("words", [[], ["eth0", "eth1"], ["--huge-pages", "1", "eth0"],

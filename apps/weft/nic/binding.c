@@ -67,8 +67,10 @@ static int restore_interface(const struct nic_setup *setup)
 	}
 	if (!*name)
 		return weft_set_error(WEFT_ENODEV, "%s has its driver again, but no interface: see dmesg", setup->pci);
+	/* Linux before 6.2 renames only an interface that is down. */
 	if (strcmp(name, wanted) != 0)
-		rc = RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "name", wanted);
+		rc = RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "down")
+			     ?: RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "name", wanted);
 	return interface_restore(rc == 0 ? wanted : name, json_object_get(setup->record, "saved")) ?: rc;
 }
 

@@ -5,6 +5,7 @@
 #include "common/output.h"
 #include "nic/setup.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <spawn.h>
 #include <stdlib.h>
@@ -14,7 +15,7 @@
 #include <unistd.h>
 #include <weft/errors.h>
 
-#define WORDS_MAX 24
+#define WORDS_MAX 40
 
 /* Gives. */
 static char *read_all(int fd)
@@ -104,7 +105,7 @@ static bool is_through(const json_t *route, const char *name)
 /* The kernel, a routing daemon or a DHCP client makes the others again. */
 static bool is_static(const json_t *route)
 {
-	return !json_object_get(route, "type") && json_object_get(route, "dev") &&
+	return !json_object_get(route, "type") &&
 	       (!*text_field(route, "protocol") || strcmp(text_field(route, "protocol"), "static") == 0);
 }
 
@@ -122,6 +123,12 @@ static int save_routes(const char *name, const char *family, json_t *saved)
 					    "%s carries the default route, and DPDK would take it from the kernel: "
 					    "choose another NIC or a virtual function",
 					    name);
+		else if (is_static(route) && json_object_get(route, "nexthops"))
+			rc = weft_set_error(
+				WEFT_EBUSY,
+				"%s is a next hop of the multipath route to %s, which the kernel may delete with it: "
+				"change that route first",
+				name, text_field(route, "dst"));
 		else if (is_static(route))
 			json_array_append(saved, route);
 	}
@@ -194,19 +201,26 @@ static int check_connections(const char *name, const json_t *link)
 
 /* ---- saving and restoring ---- */
 
+static bool has_flag(const json_t *object, const char *flag)
+{
+	json_t *value;
+	size_t i;
+
+	json_array_foreach(json_object_get(object, "flags"), i, value)
+		if (strcmp(json_string_value(value) ?: "", flag) == 0)
+			return true;
+	return false;
+}
+
 static json_t *describe(const json_t *link)
 {
 	json_t *addresses = json_array(), *value;
-	bool is_up = false;
 	size_t i;
 
-	json_array_foreach(json_object_get(link, "flags"), i, value)
-		is_up |= strcmp(json_string_value(value) ?: "", "UP") == 0;
 	json_array_foreach(json_object_get(link, "addr_info"), i, value)
-		if (strcmp(text_field(value, "scope"), "global") == 0 && !flag_field(value, "dynamic"))
-			json_array_append_new(addresses, json_sprintf("%s/%d", text_field(value, "local"),
-								      (int)integer_field(value, "prefixlen")));
-	return json_pack("{s:b,s:I,s:s,s:o,s:[]}", "up", is_up, "mtu", integer_field(link, "mtu"), "mac",
+		if (!flag_field(value, "dynamic"))
+			json_array_append(addresses, value);
+	return json_pack("{s:b,s:I,s:s,s:o,s:[]}", "up", has_flag(link, "UP"), "mtu", integer_field(link, "mtu"), "mac",
 			 text_field(link, "address"), "addresses", addresses, "routes");
 }
 
@@ -228,25 +242,70 @@ int interface_save(const char *name, json_t **out)
 	return rc;
 }
 
+struct command_line {
+	const char *words[WORDS_MAX];
+	char numbers[WORDS_MAX][24]; /* the text of the words that are numbers */
+	size_t count;
+};
+
+/* Adds the keyword with the field's text or number, or alone if the field is true. A missing field adds nothing. */
+static void add_option(struct command_line *line, const char *keyword, const json_t *object, const char *field)
+{
+	const json_t *value = json_object_get(object, field);
+
+	assert(line->count + 2 < WORDS_MAX);
+	if (json_is_string(value) || json_is_integer(value) || json_is_true(value))
+		line->words[line->count++] = keyword;
+	if (json_is_string(value)) {
+		line->words[line->count++] = json_string_value(value);
+	} else if (json_is_integer(value)) {
+		snprintf(line->numbers[line->count], sizeof *line->numbers, "%lld",
+			 (long long)json_integer_value(value));
+		line->words[line->count] = line->numbers[line->count];
+		line->count++;
+	}
+}
+
+static int restore_address(const char *name, const json_t *address)
+{
+	static const char *const options[] = {"broadcast", "scope", "metric", "noprefixroute", "nodad"};
+	const char *local = text_field(address, "local"), *peer = text_field(address, "address");
+	char prefix[NIC_NAME_BYTES];
+	struct command_line line = {.words = {"ip", "address", "replace", "dev", name, "local"}, .count = 6};
+
+	snprintf(prefix, sizeof prefix, "%s/%d", *peer ? peer : local, (int)integer_field(address, "prefixlen"));
+	if (*peer) {
+		line.words[line.count++] = local;
+		line.words[line.count++] = "peer";
+	}
+	line.words[line.count++] = prefix;
+	for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+		add_option(&line, options[i], address, options[i]);
+	if (strchr(text_field(address, "label"), ':')) /* the default label is the interface's name */
+		add_option(&line, "label", address, "label");
+	return run_tool(line.words, NULL);
+}
+
 static int restore_route(const char *name, const json_t *route)
 {
-	static const char *const keywords[][2] = {{"gateway", "via"},
-						  {"table", "table"},
-						  {"protocol", "proto"},
-						  {"prefsrc", "src"}};
-	const char *words[WORDS_MAX] = {"ip", "route", "replace", text_field(route, "dst"), "dev", name, "metric"};
-	char metric[32];
-	size_t count = 7;
+	static const char *const options[][2] = {{"via", "gateway"}, {"table", "table"},   {"proto", "protocol"},
+						 {"src", "prefsrc"}, {"metric", "metric"}, {"from", "from"}};
+	static const char *const metrics[] = {"mtu", "advmss", "initcwnd", "initrwnd"};
+	const json_t *via = json_object_get(route, "via"); /* a gateway of the other address family */
+	struct command_line line = {.words = {"ip", "route", "replace", text_field(route, "dst"), "dev", name},
+				    .count = 6};
 
-	snprintf(metric, sizeof metric, "%lld", (long long)integer_field(route, "metric"));
-	words[count++] = metric;
-	for (size_t i = 0; i < sizeof keywords / sizeof *keywords; i++) {
-		if (!*text_field(route, keywords[i][0]))
-			continue;
-		words[count++] = keywords[i][1];
-		words[count++] = text_field(route, keywords[i][0]);
+	for (size_t i = 0; i < sizeof options / sizeof *options; i++)
+		add_option(&line, options[i][0], route, options[i][1]);
+	for (size_t i = 0; i < sizeof metrics / sizeof *metrics; i++)
+		add_option(&line, metrics[i], json_array_get(json_object_get(route, "metrics"), 0), metrics[i]);
+	if (via) {
+		add_option(&line, "via", via, "family");
+		line.words[line.count++] = text_field(via, "host");
 	}
-	return run_tool(words, NULL);
+	if (has_flag(route, "onlink"))
+		line.words[line.count++] = "onlink";
+	return run_tool(line.words, NULL);
 }
 
 int interface_restore(const char *name, const json_t *saved)
@@ -265,7 +324,7 @@ int interface_restore(const char *name, const json_t *saved)
 	rc = RUN_TOOL(NULL, "ip", "link", "set", "dev", name, "mtu", mtu) ?: rc;
 	rc = RUN_TOOL(NULL, "ip", "link", "set", "dev", name, flag_field(saved, "up") ? "up" : "down") ?: rc;
 	json_array_foreach(json_object_get(saved, "addresses"), i, value)
-		rc = RUN_TOOL(NULL, "ip", "address", "replace", json_string_value(value) ?: "", "dev", name) ?: rc;
+		rc = restore_address(name, value) ?: rc;
 	/* Those without a gateway go first, since they may lead to one. */
 	for (unsigned int has_gateway = 0; has_gateway < 2; has_gateway++)
 		json_array_foreach(json_object_get(saved, "routes"), i, value)

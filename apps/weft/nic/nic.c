@@ -202,7 +202,7 @@ static int command_setup(int argc, char **argv)
 	setup.root = options.root;
 	setup.no_unit = options.no_unit;
 	steps = json_array();
-	rc = (options.dry_run ? 0 : begin_changes()) ?: nic_find(&setup, options.name);
+	rc = (options.dry_run ? 0 : begin_changes()) ?: nic_find(&setup, options.name, options.undo);
 	if (rc == 0 && options.undo)
 		rc = nic_undo(&setup, options.dry_run, steps);
 	else if (rc == 0)

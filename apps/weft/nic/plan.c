@@ -66,20 +66,30 @@ static bool is_named(const json_t *object, const char *name)
 		(strncmp(pci, "0000:", 5) == 0 && strcmp(pci + 5, name) == 0));
 }
 
-static void find_recorded(struct nic_setup *setup, const char *name)
+static bool has_record(const struct nic_setup *setup, const char *pci)
+{
+	char path[PATH_MAX];
+
+	return access(nic_path(setup, path, NIC_RECORDS "/%s.json", pci), F_OK) == 0;
+}
+
+/* Returns how many records have that name. */
+static unsigned int find_recorded(struct nic_setup *setup, const char *name)
 {
 	char pattern[PATH_MAX];
 	glob_t found = {0};
+	unsigned int count = 0;
 
 	(void)glob(nic_path(setup, pattern, NIC_RECORDS "/*.json"), 0, NULL, &found);
-	for (size_t i = 0; i < found.gl_pathc && !*setup->pci; i++) {
+	for (size_t i = 0; i < found.gl_pathc; i++) {
 		json_t *record = json_load_file(found.gl_pathv[i], 0, NULL);
 
-		if (is_named(record, name))
+		if (is_named(record, name) && count++ == 0)
 			snprintf(setup->pci, sizeof setup->pci, "%s", text_field(record, "pci"));
 		json_decref(record);
 	}
 	globfree(&found);
+	return count;
 }
 
 static json_t *find_present(const char *root, const char *name)
@@ -94,23 +104,27 @@ static json_t *find_present(const char *root, const char *name)
 	return found;
 }
 
-int nic_find(struct nic_setup *setup, const char *name)
+int nic_find(struct nic_setup *setup, const char *name, bool is_undo)
 {
 	char path[PATH_MAX];
 
 	setup->nic = find_present(setup->root, name);
-	if (setup->nic) {
-		snprintf(setup->pci, sizeof setup->pci, "%s", text_field(setup->nic, "pci"));
-	} else {
-		find_recorded(setup, name);
+	snprintf(setup->pci, sizeof setup->pci, "%s", text_field(setup->nic, "pci"));
+	if (!setup->nic || (is_undo && !has_record(setup, setup->pci))) {
+		if (find_recorded(setup, name) > 1)
+			return weft_set_error(
+				WEFT_EINVAL,
+				"several NICs had the name %.64s: give the PCI address, which `weft nic ls` shows",
+				name);
+		json_decref(setup->nic);
 		setup->nic = find_present(setup->root, setup->pci);
 	}
 	if (!*setup->pci)
 		return weft_set_error(WEFT_ENODEV, "there is no PCI NIC \"%.64s\": `weft nic ls` lists them", name);
-	setup->was_recorded = access(nic_path(setup, path, NIC_RECORDS "/%s.json", setup->pci), F_OK) == 0;
+	setup->was_recorded = has_record(setup, setup->pci);
 	if (!setup->was_recorded)
 		return 0;
-	setup->record = json_load_file(path, 0, NULL);
+	setup->record = json_load_file(nic_path(setup, path, NIC_RECORDS "/%s.json", setup->pci), 0, NULL);
 	if (integer_field(setup->record, "version") != RECORD_VERSION ||
 	    strcmp(text_field(setup->record, "pci"), setup->pci) != 0)
 		return weft_set_error(WEFT_EINVAL,
@@ -138,12 +152,15 @@ static int check_iommu(const struct nic_setup *setup)
 	for (size_t i = 0; i < found.gl_pathc && rc == 0; i++) {
 		const char *other = basename(found.gl_pathv[i]);
 
+		/* At a boot, the kernel has all of them, and each one's unit would wait for the others. */
+		if (setup->was_recorded && has_record(setup, other))
+			continue;
 		link_name(nic_path(setup, path, "/sys/bus/pci/devices/%s/driver", other), driver);
 		if (*driver && strcmp(other, setup->pci) != 0 && strcmp(driver, "vfio-pci") != 0 &&
 		    strcmp(driver, "pcieport") != 0 && strcmp(driver, "pci-stub") != 0)
 			rc = weft_set_error(
 				WEFT_EBUSY,
-				"%s shares its IOMMU group with %s, which the kernel's %s drives: unbind that device, or use another slot",
+				"%s shares its IOMMU group with %s, which the kernel's %s drives: unbind that device, now and at each boot, or use another slot",
 				setup->pci, other, driver);
 	}
 	globfree(&found);
@@ -175,6 +192,23 @@ static int check_dependents(const struct nic_setup *setup, const char *interface
 	return rc;
 }
 
+/* Some NICs have all their ports on one PCI function. Only one interface is checked and restored. */
+static int check_one_interface(const struct nic_setup *setup)
+{
+	char path[PATH_MAX];
+	glob_t found = {0};
+	int rc = 0;
+
+	(void)glob(nic_path(setup, path, "/sys/bus/pci/devices/%s/net/*", setup->pci), 0, NULL, &found);
+	if (found.gl_pathc > 1)
+		rc = weft_set_error(
+			WEFT_EBUSY,
+			"%s has both %s and %s, and DPDK would take them all: choose another NIC, or unbind it first",
+			setup->pci, basename(found.gl_pathv[0]), basename(found.gl_pathv[1]));
+	globfree(&found);
+	return rc;
+}
+
 /* Gives the interface's settings in *saved, if it has one. */
 static int check_binding(const struct nic_setup *setup, json_t **saved)
 {
@@ -187,7 +221,7 @@ static int check_binding(const struct nic_setup *setup, json_t **saved)
 				      "%s has the driver %s but no interface here, so a container or a program may be "
 				      "using it: unbind it first",
 				      setup->pci, driver);
-	return check_dependents(setup, interface) ?: (*interface ? interface_save(interface, saved) : 0) ?: check_iommu(setup);
+	return check_dependents(setup, interface) ?: check_one_interface(setup) ?: (*interface ? interface_save(interface, saved) : 0) ?: check_iommu(setup);
 }
 
 static int check_user_name(const char *user)
@@ -238,11 +272,16 @@ static int check_program(void)
 
 static json_t *default_address(const json_t *saved)
 {
-	const char *first = json_string_value(json_array_get(json_object_get(saved, "addresses"), 0));
+	json_t *address;
+	size_t i;
 
-	if (!first)
-		return json_string("ADDRESS:7000");
-	return json_sprintf(strchr(first, ':') ? "[%.*s]:7000" : "%.*s:7000", (int)strcspn(first, "/"), first);
+	json_array_foreach(json_object_get(saved, "addresses"), i, address) {
+		const char *host = text_field(address, "local");
+
+		if (strcmp(text_field(address, "scope"), "global") == 0)
+			return json_sprintf(strchr(host, ':') ? "[%s]:7000" : "%s:7000", host);
+	}
+	return json_string("ADDRESS:7000");
 }
 
 static const char *model_of(const struct nic_setup *setup, char model[2 * NIC_NAME_BYTES])

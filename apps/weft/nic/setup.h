@@ -30,8 +30,11 @@ struct nic_setup {
 /* Functions that return an int give 0, or a negative error with a message. */
 
 /* ---- plan.c ---- */
-/* Finds a NIC by its PCI address, its interface, or the interface that it had, and reads its record. */
-int nic_find(struct nic_setup *setup, const char *name);
+/*
+ * Finds a NIC by its PCI address, its interface, or the interface that it had, and reads its record. With is_undo, a recorded NIC
+ * takes precedence over an unrecorded one that has its name now.
+ */
+int nic_find(struct nic_setup *setup, const char *name, bool is_undo);
 /* Refuses a NIC that must not be set up, and makes a record unless there is one. Options that are NULL or 0 get defaults. */
 int nic_plan(struct nic_setup *setup, const char *user, unsigned int huge_pages, const char *address);
 /* The last component of a link in the NIC's sysfs directory, or "". Returns name. */
@@ -58,7 +61,7 @@ bool nic_has_other_driver(const struct nic_setup *setup);
 const char *nic_first_entry(const struct nic_setup *setup, const char *pattern, char name[NIC_NAME_BYTES]);
 
 /* ---- interface.c: what the kernel does with an interface ---- */
-/* Fails if it carries a default route or a connection. Else gives its addresses, routes and link settings. */
+/* Fails if it carries a default or multipath route, or a connection. Else gives its addresses, routes and link settings. */
 int interface_save(const char *name, json_t **out);
 /* Goes on after a failure, and returns the last one. */
 int interface_restore(const char *name, const json_t *saved);

@@ -110,14 +110,17 @@ static bool has_file(const struct nic_setup *setup, const struct step *step)
 	return lstat(file_of(setup, step, path), &status) == 0;
 }
 
-static void make_parents(char *path)
+static int make_parents(char *path)
 {
 	for (char *slash = strchr(path + 1, '/'); slash; slash = strchr(slash + 1, '/')) {
 		*slash = '\0';
-		if (mkdir(path, 0755) == 0) /* if it fails and that matters, so does the file */
+		if (mkdir(path, 0755) == 0)
 			(void)chmod(path, 0755);
+		else if (errno != EEXIST)
+			return cannot("create", path);
 		*slash = '/';
 	}
+	return 0;
 }
 
 static int write_file(struct nic_setup *setup, const struct step *step)
@@ -126,7 +129,9 @@ static int write_file(struct nic_setup *setup, const struct step *step)
 	int rc;
 
 	file_of(setup, step, path);
-	make_parents(path);
+	rc = make_parents(path);
+	if (rc < 0)
+		return rc;
 	if (!step->content)
 		return symlink(nic_path(setup, other, UNITS "/weft-nic-%s.service", setup->pci), path) < 0
 			       ? cannot("create", path)
