@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/config.h>
 #include <weft/problem.h>
 #include <weft_internal/roster_keys.h>
@@ -95,6 +96,9 @@ static void describe_self(const struct replica *replica, Pb__Greeting *greeting)
 	greeting->priority = replica->self.priority;
 	greeting->was_admitted = replica->joining.was_admitted;
 	greeting->mirror_threshold = own_mirror_threshold(replica);
+	greeting->peer_count = replica->peers.count;
+	if (replica->raft) /* a mirror has few peers, however large its cluster is */
+		greeting->peer_count = MAX(greeting->peer_count, weft__replica_membership(replica)->count);
 }
 
 static void greet(struct replica *replica, struct peer *peer, const Pb__Greeting *asked,
@@ -221,6 +225,7 @@ static void note(struct replica *replica, struct peer *peer, const Pb__Greeting 
 	peer->was_admitted = greeting->was_admitted;
 	peer->is_founder = greeting->backs != 0;
 	peer->mirror_threshold = greeting->mirror_threshold;
+	replica->peers.cluster_size = MAX(replica->peers.cluster_size, MAX(greeting->peer_count, 1));
 	weft__peer_locate(peer, greeting->address);
 	for (size_t i = 0; !replica->current && i < greeting->n_contacts; i++) {
 		struct peer *contact = weft__peers_want(&replica->peers, greeting->contacts[i]->name, false);

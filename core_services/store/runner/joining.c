@@ -166,7 +166,10 @@ bool weft__joining_backs_off(struct replica *replica)
 		return false;
 	if (now_ns < joining->resume_ns)
 		return true;
-	if (joining->backoffs == BACKOFFS_MAX || (name_ns < SLOW_NAME_NS && !peers->is_slow))
+	if (joining->backoffs == BACKOFFS_MAX || weft__peers_are_few(peers))
+		return false;
+	/* A slow reply may precede the first greeting, which tells whether the cluster is small. */
+	if (name_ns < SLOW_NAME_NS && !(peers->is_slow && peers->cluster_size))
 		return false;
 	pause_ns = random %
 		   (1 + MIN(BACKOFF_RTTS * MAX(peers->rtt_ns, name_ns / 3) << joining->backoffs, BACKOFF_MAX_NS));

@@ -18,6 +18,7 @@
 #define TRIED_NS UINT64_C(3000000000)
 #define BY_NAME_NS UINT64_C(1000000000) /* then the address is tried too */
 #define SLOW_RTT_NS UINT64_C(200000000)
+#define FEW_PEERS_MAX 12u
 #define BACKOFF_RTTS 16
 #define BACKOFF_MAX_NS UINT64_C(5000000000)
 #define WAITING_MAX_BYTES (8u << 20)
@@ -178,9 +179,14 @@ void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns)
 	peers->last_rtt_ns = rtt_ns;
 }
 
+bool weft__peers_are_few(const struct peers *peers)
+{
+	return peers->cluster_size && peers->cluster_size <= FEW_PEERS_MAX;
+}
+
 uint64_t weft__peers_backoff_ns(const struct peers *peers)
 {
-	return MIN(BACKOFF_RTTS * peers->rtt_ns, BACKOFF_MAX_NS);
+	return weft__peers_are_few(peers) ? 0 : MIN(BACKOFF_RTTS * peers->rtt_ns, BACKOFF_MAX_NS);
 }
 
 void weft__peers_check_links(struct peers *peers)

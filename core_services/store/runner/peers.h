@@ -83,7 +83,8 @@ struct peers {
 	uint64_t next_warning_ns;
 	/* How busy the cluster is: the round trip of the latest request to any peer, and the lesser of the latest two. */
 	uint64_t last_rtt_ns, rtt_ns;
-	bool is_slow; /* set by each reply, if rtt_ns means overload */
+	bool is_slow;              /* set by each reply, if rtt_ns means overload */
+	unsigned int cluster_size; /* the highest peer count in any greeting; 0: none has come */
 	struct weft_list all;
 	unsigned int count;
 	struct weft_rx *rx;   /* the message that is being received, unless it is a reply */
@@ -109,6 +110,8 @@ void weft__peers_prune(struct peers *peers);
 /* Call it periodically: connects by address to those whose names lead to no member. */
 void weft__peers_check_links(struct peers *peers);
 void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns);
+/* Whether the cluster is known to be too small to overload its seeds. Slow replies then mean distance or a stall. */
+bool weft__peers_are_few(const struct peers *peers);
 /* How much longer to wait before a retry, so that a busy cluster gets less work. Negligible while replies are prompt. */
 uint64_t weft__peers_backoff_ns(const struct peers *peers);
 

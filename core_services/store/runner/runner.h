@@ -316,9 +316,9 @@ void weft__own_name_check(struct replica *replica);
 void weft__own_name_heard(struct replica *replica, const Pb__Greeting *greeting);
 
 /* joining.c */
-/* Whether it serves, and its record is as it should be: then it greets nobody. */
 /* Whether a new member leaves its seeds alone for now, because they are overloaded. */
 bool weft__joining_backs_off(struct replica *replica);
+/* Whether it serves, and its record is as it should be: then it greets nobody. */
 bool weft__joining_is_over(const struct replica *replica);
 /* Something has happened: greets again at once. */
 void weft__joining_hurry(struct replica *replica);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What keeps founders from beginning a second cluster. The members are in this thread, so one can end between any two turns.
+ * What keeps founders from beginning a second cluster, and when newcomers back off. The members are in this thread, so one can
+ * end between any two turns.
  */
 #include "expect.h"
 #include "runner/runner.h"
@@ -127,11 +128,54 @@ static void nobody_is_elected_until_all_founders_have_entered_and_one_may_start_
 	OK(system(removal));
 }
 
+static void turn_for(struct replica *replica, uint64_t span_ns)
+{
+	for (uint64_t end_ns = in_ms(0) + span_ns; in_ms(0) < end_ns;)
+		weft_worker_turn(replica->worker, end_ns);
+}
+
+/* How often a newcomer backs off from a seed that takes 250 ms to answer, and has that many other peers. */
+static unsigned int count_backoffs(unsigned int other_peers)
+{
+	struct replica *seed, *newcomer;
+	unsigned int backoffs;
+	char name[48];
+
+	prepare(1, NULL);
+	founders[1].opts.founders = 0;
+	seed = start(0, 1);
+	UNTIL(seed->current);
+	newcomer = start(1, 1);
+	for (int i = 0; i < 40 && !newcomer->status.leader && !newcomer->joining.backoffs; i++) {
+		for (unsigned int peer = 0; peer < other_peers; peer++) {
+			snprintf(name, sizeof name, "%s-%u", founders[0].name, peer);
+			HOLDS(weft__peers_want(&seed->peers, name, false));
+		}
+		turn_for(seed, 250 * MS);
+		turn_for(newcomer, 20 * MS);
+		newcomer->peers.rtt_ns = 0; /* skips the pause between greetings */
+	}
+	backoffs = newcomer->joining.backoffs;
+	newcomer->joining.resume_ns = 0; /* skips the wait */
+	weft__joining_hurry(newcomer);
+	UNTIL(newcomer->current);
+	weft_member_close(&founders[1].member);
+	weft_member_close(&founders[0].member);
+	return backoffs;
+}
+
+static void a_newcomer_backs_off_from_a_slow_seed_only_if_that_has_many_peers(void)
+{
+	IS(count_backoffs(0), 0);
+	IS(count_backoffs(16), 1);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_founder_waits_a_while_for_seeds_that_are_looked_up_or_silent),
 		SUITE_CASE(nobody_is_elected_until_all_founders_have_entered_and_one_may_start_again),
+		SUITE_CASE(a_newcomer_backs_off_from_a_slow_seed_only_if_that_has_many_peers),
 	};
 
 	return suite_main("joining", cases, SUITE_COUNT(cases), argc, argv);
