@@ -97,8 +97,10 @@ static uint64_t recent_late_ns(const struct weft__path_port *port)
 
 void weft__ack_adapt_timeout(struct weft__path *path)
 {
-	path->recovery.timing.probe_floor_ns = MAX(path->net->driver->timing.probe_floor_ns,
-						   recent_late_ns(weft__path_port(path)));
+	const struct weft__path_port *port = weft__path_port(path);
+	uint64_t late_ns = weft__worker_is_between_sleeps(port->worker) ? recent_late_ns(port) : 0;
+
+	path->recovery.timing.probe_floor_ns = MAX(path->net->driver->timing.probe_floor_ns, late_ns);
 }
 
 /*
@@ -143,6 +145,8 @@ static __attribute__((noinline)) bool process(struct weft__path *path, const str
 	uint32_t bytes_in_flight = path->yield.bytes_in_flight;
 
 	weft__ack_note_port(path);
+	if (WEFT_UNLIKELY(weft__path_port(path)->ack.late_ns))
+		weft__ack_adapt_timeout(path);
 	if (WEFT_UNLIKELY(path->recovery.probes))
 		note_late_ack(path, ack);
 	if (weft__recovery_acknowledged(&path->recovery, path->lifecycle.last_rx_ns, ack) < 0) {
@@ -175,6 +179,8 @@ static bool process_routine(struct weft__path *path, const struct weft__ack *ack
 	    !(handle = weft__recovery_acknowledged_oldest(&path->recovery, path->lifecycle.last_rx_ns, ack)))
 		return false;
 	weft__unit_acked_when_clear(path, handle);
+	if (WEFT_UNLIKELY(port->ack.late_ns))
+		weft__ack_adapt_timeout(path);
 	path->recovery.is_low_latency = weft__port_is_low_latency(port);
 	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
 	path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;

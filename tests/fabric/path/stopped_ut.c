@@ -121,6 +121,22 @@ static void a_listener_that_is_slower_than_the_timeout_is_reached(void)
 	world_close();
 }
 
+static void a_busy_worker_drops_the_probe_timeout_that_late_acks_have_raised(void)
+{
+	struct weft__path *path;
+	struct weft__path_port *port;
+
+	meet(202);
+	path = WEFT_CONTAINER_OF(world.near.ends[0].path, struct weft__path, base);
+	port = weft__path_port(path);
+	path->recovery.timing.probe_floor_ns = port->ack.late_ns = 500 * MS;
+	port->ack.late_at_ns = world_now_ns();
+	send_all(&world.near.ends[0]);
+	CU_ASSERT_TRUE(WORLD_WITHIN(2000 * MS, world.far.ends[0].got == MESSAGES));
+	CU_ASSERT_EQUAL(path->recovery.timing.probe_floor_ns, path->net->driver->timing.probe_floor_ns);
+	world_close();
+}
+
 static unsigned int take_nothing(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count)
 {
 	(void)port;
@@ -154,6 +170,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(who_was_given_up_finds_out),
 		SUITE_CASE(who_stood_still_while_he_knocked_is_let_in),
 		SUITE_CASE(a_listener_that_is_slower_than_the_timeout_is_reached),
+		SUITE_CASE(a_busy_worker_drops_the_probe_timeout_that_late_acks_have_raised),
 	};
 
 	return suite_main("path stopped", cases, SUITE_COUNT(cases), argc, argv);
