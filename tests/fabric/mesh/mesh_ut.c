@@ -123,6 +123,30 @@ static void a_member_replies_on_the_link_that_it_was_reached_by(void)
 	close_world();
 }
 
+static void members_that_connect_at_once_keep_one_link(void)
+{
+	struct weft_node_stats stats;
+
+	open_world(0, NULL);
+	for (unsigned int i = 0; i < 8; i++) {
+		struct host *host = open_node(i);
+
+		(void)snprintf(host->advertise, sizeof host->advertise, "sim:h%u", i);
+		open_mesh(host, "h0");
+	}
+	WITHIN(10 * SECOND, all_see(8));
+	OK(weft_mesh_switch(world.hosts[0].mesh, "mesh", 0));
+	run(20 * SECOND);
+	for (unsigned int i = 1; i < 8; i++) {
+		weft_node_describe(world.hosts[i].node, &stats);
+		CU_ASSERT_EQUAL(stats.links, 7);
+	}
+	flood(&world.hosts[7], 0, 200);
+	for (unsigned int i = 0; i < 7; i++)
+		WITHIN(20 * SECOND, world.hosts[i].received == 200);
+	close_world();
+}
+
 static void a_seed_without_an_overlay_is_rarely_tried(void)
 {
 	uint64_t before;
@@ -222,6 +246,31 @@ static void the_roster_keeps_named_hosts_whatever_their_state(void)
 	close_world();
 }
 
+static void count_missed(const struct weft_overlay_message *message, void *missed)
+{
+	CU_ASSERT_EQUAL(message->len_bytes, 0);
+	*(uint64_t *)missed += message->missed;
+}
+
+static void topics_hear_of_a_lost_broadcast_from_that_of_another_service(void)
+{
+	uint64_t missed = 0;
+	const struct weft_mesh_service topics = {.size = sizeof topics, .on_message = count_missed, .user = &missed};
+	struct inbox other = {0};
+
+	open_world(2, "h0");
+	OK(weft_mesh_serve(world.hosts[1].mesh, WEFT__MESH_TOPICS, &topics));
+	serve_inbox(1, SERVICE + 1, &other);
+	OK(weft_sim_cut(weft_simulation_network(world.simulation), "h0", "h1", true));
+	OK(weft_mesh_broadcast(world.hosts[0].mesh, WEFT__MESH_TOPICS, "interest", 8));
+	OK(weft_mesh_broadcast(world.hosts[0].mesh, SERVICE + 1, "x", 1));
+	run(60 * SECOND); /* the history keeps only the last one */
+	OK(weft_sim_cut(weft_simulation_network(world.simulation), "h0", "h1", false));
+	WITHIN(120 * SECOND, other.count == 1);
+	CU_ASSERT_EQUAL(missed, 1);
+	close_world();
+}
+
 static void wrong_calls_are_refused(void)
 {
 	static const char *const seeds[] = {"", "=udp:10.0.0.1:1", "a b", "a=nonsense", "nonsense:1"};
@@ -250,9 +299,11 @@ int main(int argc, char **argv)
 		SUITE_CASE(messages_are_relayed_around_a_cut_link),
 		SUITE_CASE(links_that_are_not_used_are_closed),
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
+		SUITE_CASE(members_that_connect_at_once_keep_one_link),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
 		SUITE_CASE(extended_services_reach_only_members_that_have_them),
 		SUITE_CASE(the_roster_keeps_named_hosts_whatever_their_state),
+		SUITE_CASE(topics_hear_of_a_lost_broadcast_from_that_of_another_service),
 		SUITE_CASE(wrong_calls_are_refused),
 	};
 

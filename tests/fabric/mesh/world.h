@@ -27,7 +27,7 @@
 	} while (0)
 
 struct host {
-	char name[16];
+	char name[16], advertise[24];
 	struct weft_node *node;
 	struct weft_worker *worker;
 	struct weft_mesh *mesh;
@@ -105,6 +105,7 @@ static inline void open_mesh(struct host *host, const char *seed)
 	weft_mesh_opts_init(&opts, sizeof opts);
 	opts.cluster = "test";
 	opts.worker_name = "mesh";
+	opts.advertise = *host->advertise ? host->advertise : NULL;
 	OK(weft_attach(host->node, "mesh", &host->worker));
 	OK(weft_mesh_open(host->node, host->worker, &opts, &host->mesh));
 	OK(weft_mesh_serve(host->mesh, SERVICE, &service));
