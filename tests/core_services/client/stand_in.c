@@ -4,6 +4,8 @@
  */
 #include "stand_in.h"
 
+#include "runner/ca_guard.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -219,6 +221,12 @@ bool weft__replica_may_lift_lock_out(const struct replica *replica, const char *
 }
 
 bool weft__replica_is_upgrading(const struct replica *replica)
+{
+	(void)replica;
+	return false;
+}
+
+bool weft__ca_guard_is_on(const struct replica *replica)
 {
 	(void)replica;
 	return false;
