@@ -174,6 +174,19 @@ def test_stages_at_once_share_the_caches_and_end_silently(slurm):
 
 
 @pytest.mark.full
+def test_a_stage_works_where_a_nodes_own_name_means_loopback(slurm):
+    for node in slurm.nodes:
+        hosts = node.run("cat", "/etc/hosts").stdout.replace(f"{node.address} ", "127.0.1.1 ")
+        (slurm.directory / f"hosts-{node.name}").write_text(hosts)
+        node.run("mount", "--bind", slurm.directory / f"hosts-{node.name}", "/etc/hosts")
+    try:
+        assert len(slurm.sbatch("#!/bin/bash -e\nweft cache stage script\n", "--nodes=2").strip()) == 64
+    finally:
+        for node in slurm.nodes:
+            node.run("umount", "/etc/hosts")
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("cause", ["port", "setting"])
 def test_a_stage_that_cannot_start_the_caches_says_why(slurm, cause):
     taker = slurm.nodes[1].start("python3", "-uc", "import socket, time; s = socket.socket(type=socket.SOCK_DGRAM); "

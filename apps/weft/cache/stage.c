@@ -27,13 +27,18 @@
 	"srun --overlap --kill-on-bad-exit --mpi=none --export=ALL --nodes=\"$SLURM_JOB_NUM_NODES\" " \
 	"--ntasks=\"$SLURM_JOB_NUM_NODES\" --ntasks-per-node=1 "
 
+/* A node's own name often resolves to loopback there, which the other nodes cannot reach. */
+#define OWN_ADDRESS                                                                                     \
+	"$(case $(getent ahosts \"$SLURMD_NODENAME\") in (127.* | ::1* | \"\") set -- $(hostname -I); " \
+	"echo \"${1:-127.0.0.1}\" ;; (*) echo \"$SLURMD_NODENAME\" ;; esac)"
+
 /* Both get weft's path, the cluster's name and one more argument. The key travels on srun's input, and never gets a file name. */
 static const char start_script[] =
 	"\"$1\" pki key | " ON_EACH_NODE "--job-name=weft-cache --input=all sh -ec '"
 	"file=$(mktemp); exec 3<\"$file\" 4>\"$file\"; rm \"$file\"; cat >&4; PATH=${1%/*}:${1%/*}/../weftd:$PATH; "
 	"WEFT_SECURITY=key WEFT_KEY_FILE=/proc/self/fd/3 exec weftd --cluster \"$2\" --log error --voters 1 "
-	"--listen \"udp:$SLURMD_NODENAME:$3\" --discovery \"static udp:$4:$3\" "
-	"--founders $((SLURM_NODEID == 0)) 4>&-' - \"$@\" \"$SLURMD_NODENAME\"";
+	"--listen \"udp:" OWN_ADDRESS ":$3\" --discovery \"static udp:$4:$3\" "
+	"--founders $((SLURM_NODEID == 0)) 4>&-' - \"$@\" \"" OWN_ADDRESS "\"";
 /* Status 3 and 5: that node's weftd has not started or joined yet. */
 static const char fetch_script[] =
 	"exec " ON_EACH_NODE "--job-name=weft-stage --input=none sh -c 'end=$(($(date +%s) + 120)); "
