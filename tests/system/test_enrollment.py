@@ -488,7 +488,8 @@ def test_the_key_can_be_kept_offline_and_a_backup_gets_a_new_ca(network):
     succeed(h1, "backup", "backup")
     for host in h1, h2:
         weft(host, "leave", "--force")
-    h1.run("weft", "restore", "backup", "--data-dir", "h1/data", "--name", "h1")
+    h1.run("weft", "restore", "backup", "--data-dir", "h1/data", "--name", "restored")
+    assert "member restored" in weft(h1, "init", "--name", "h1", check=False).stderr
     new_token = answer(h1, "init")["token"]
     start(h1)
     weft(h2, "join", new_token)

@@ -24,6 +24,7 @@
 #define SYSTEM_USER "weft"
 #define PROGRAM_USER "weft-service"
 #define STORE_IDENTITY_FILE "identity" /* `weft restore` writes it last */
+#define IDENTITY_NAME_OFFSET 40        /* of the member's name in that file */
 #define SECOND_NS UINT64_C(1000000000)
 #define FREE_MIN_BYTES (1u << 20)
 #define STOP_POLL_US 20000
@@ -195,12 +196,34 @@ static bool has_entries(const char *path, bool counts_hidden)
 	return has_any;
 }
 
+/* weftd opens restored data only under the name that `weft restore` gave it. */
+static int adopt_restored_name(struct install *install)
+{
+	char path[PATH_MAX], name[WEFT_NAME_MAX + 1] = "";
+	int fd;
+
+	snprintf(path, sizeof path, "%s/" STORE_IDENTITY_FILE, install->data_dir);
+	fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	if (fd < 0)
+		return 0;
+	(void)!pread(fd, name, sizeof name - 1, IDENTITY_NAME_OFFSET);
+	close(fd);
+	if (member_name_check(name) < 0)
+		return weft_set_error(WEFT_EIO, "%.300s is damaged: restore the backup again", path);
+	if (*install->name && strcmp(install->name, name) != 0)
+		return weft_set_error(WEFT_EEXIST, "%.300s holds the data of member %s: leave out --name",
+				      install->data_dir, name);
+	stpcpy(install->name, name);
+	return 0;
+}
+
 int install_check_unused(struct install *install, bool may_have_data)
 {
 	char *text = NULL;
 	bool is_ours = access(install->settings, F_OK) < 0 ||
 		       (weft__file_read(install->settings, &text) == 0 &&
 			strncmp(text, SETTINGS_HEADER, strlen(SETTINGS_HEADER)) == 0);
+	int rc;
 
 	weft__secret_free(text);
 	if (!is_ours)
@@ -215,6 +238,9 @@ int install_check_unused(struct install *install, bool may_have_data)
 				      install->data_dir);
 	if (!install->dir && access("/run/systemd/system", F_OK) < 0)
 		return weft_set_error(WEFT_ENODEV, "systemd is not running: use --dir");
+	rc = may_have_data ? adopt_restored_name(install) : 0;
+	if (rc < 0)
+		return rc;
 	if (!*install->name)
 		gethostname(install->name, sizeof install->name - 1);
 	return member_name_check(install->name) < 0 ? weft_set_error(WEFT_EINVAL, "give --name: %s", weft_last_error())
