@@ -144,6 +144,15 @@ static bool is_stuck(struct dpdk_holds *holds, uint64_t now_ns)
 	return now_ns >= RTE_MAX(holds->progress_ns, hold_at(holds, 0)->since_ns) + STUCK_NS;
 }
 
+/* Once the fillers are used up, the report stands, since a worker that is rarely polled cannot repeat it for each check. */
+static void report_stuck(struct dpdk_port *port)
+{
+	struct dpdk_queue_lock *queue = port->tx_lock;
+
+	atomic_store_explicit(port->holds->fillers < FILLERS_MAX ? &queue->keeps_buffers : &queue->needs_reset, true,
+			      memory_order_relaxed);
+}
+
 bool weft__dpdk_attach_reap(struct dpdk_port *port)
 {
 	struct dpdk_holds *holds = port->holds;
@@ -157,7 +166,7 @@ bool weft__dpdk_attach_reap(struct dpdk_port *port)
 		if (is_overdue(port, now_ns) && !clean_up(port))
 			fill(port);
 		if (is_stuck(holds, now_ns))
-			atomic_store_explicit(&port->tx_lock->keeps_buffers, true, memory_order_relaxed);
+			report_stuck(port);
 	}
 	return true;
 }

@@ -205,6 +205,7 @@ static int open_found(struct dpdk_net *net)
 	device->needs_prepare = driver->needs_prepare;
 	device->has_timers = driver->has_timers;
 	device->skips_cleanup = driver->skips_cleanup;
+	device->reads_mac_once = driver->reads_mac_once;
 	device->isolated = strstr(info.driver_name, "mlx");
 	device->memory.is_replugged = driver->reads_mac_once && (device->probed || !weft__dpdk_is_adopted());
 	find_reach(net, &info);

@@ -49,6 +49,7 @@ struct dpdk_queue_lock {
 	_Atomic bool had_frames;    /* since the watchdog's last check, as are the next two */
 	_Atomic bool was_full;      /* it took no frame of a burst */
 	_Atomic bool keeps_buffers; /* neither cleanup nor fillers make it free what it has sent */
+	_Atomic bool needs_reset;   /* it has kept a buffer through all fillers; until a reset, or a loss of the link */
 	_Atomic uint64_t polled_ns; /* when its own worker last polled it, roughly */
 };
 
@@ -65,6 +66,8 @@ struct dpdk_device {
 	bool isolated;                                 /* the kernel shares the port: see isolate.c */
 	bool steers;                                   /* RSS is set up as steer.h says */
 	bool needs_prepare, has_timers, skips_cleanup; /* see the drivers in device.c */
+	bool reads_mac_once;                           /* likewise */
+	bool keeps_mac;                                /* the last reset could not read the MAC address; the runner's */
 	bool is_unplugged;                             /* a reset has removed its port: see hotplug.c. The runner's */
 	int vfio_fd;                                   /* while it is unplugged; -1: it is not of vfio */
 	char pci[RTE_DEV_NAME_MAX_LEN];                /* the name of that descriptor's device */

@@ -124,6 +124,7 @@ int weft__dpdk_reset(struct dpdk_net *net)
 		rc = replug(net);
 		pthread_mutex_unlock(&lock);
 	}
+	net->device.keeps_mac = net->device.reads_mac_once && rc == -ENOTSUP;
 	/* Without a reset, stopping and starting it has to do. */
 	return rc == -ENOTSUP && !net->device.is_unplugged ? 0 : rc;
 }

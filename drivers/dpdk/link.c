@@ -178,6 +178,32 @@ static int on_reset(uint16_t id, enum rte_eth_event_type event, void *user, void
 	return 0;
 }
 
+static int register_reset_callback(struct dpdk_device *device)
+{
+	return rte_eth_dev_callback_register(device->id, RTE_ETH_EVENT_INTR_RESET, on_reset, device);
+}
+
+static void unregister_reset_callback(struct dpdk_device *device)
+{
+	/* -EAGAIN: it is running. */
+	while (rte_eth_dev_callback_unregister(device->id, RTE_ETH_EVENT_INTR_RESET, on_reset, device) == -EAGAIN)
+		usleep(LINK_POLL_US);
+}
+
+/* DPDK keeps a removed port's callbacks for the next port with that number, and refuses to unregister them meanwhile. */
+static int reset(struct dpdk_net *net)
+{
+	struct dpdk_device *device = &net->device;
+	int rc;
+
+	if (!device->memory.is_replugged)
+		return weft__dpdk_reset(net);
+	if (!device->is_unplugged)
+		unregister_reset_callback(device);
+	rc = weft__dpdk_reset(net);
+	return rc < 0 ? rc : register_reset_callback(device);
+}
+
 static void log_reset(struct dpdk_net *net, int rc, bool has_new_mac)
 {
 	struct dpdk_device *device = &net->device;
@@ -187,6 +213,10 @@ static void log_reset(struct dpdk_net *net, int rc, bool has_new_mac)
 	if (has_new_mac)
 		weft_log(WEFT_LOG_WARN, "dpdk", "%.120s now has the MAC address %02x:%02x:%02x:%02x:%02x:%02x",
 			 net->spec.device, mac[0], mac[1], mac[2], mac[3], mac[4], mac[5]);
+	if (rc >= 0 && device->keeps_mac)
+		weft_log(WEFT_LOG_WARN, "dpdk",
+			 "cannot read the MAC address of %.120s again: if it has changed, restart the process",
+			 net->spec.device);
 	if (rc < 0)
 		weft_log(device->failed_resets == 1 ? WEFT_LOG_WARN : WEFT_LOG_DEBUG, "dpdk",
 			 "the reset of %.120s failed, and is repeated each second: %s", net->spec.device,
@@ -210,12 +240,14 @@ static void recover(struct dpdk_net *net)
 		return;
 	atomic_store_explicit(&device->reset_asked, false, memory_order_relaxed);
 	stop(device);
-	rc = weft__dpdk_reset(net);
+	rc = reset(net);
 	if (rc >= 0)
 		rc = weft__dpdk_reconfigure(net);
 	if (rc >= 0)
 		rc = start(device);
 	device->resetting = rc < 0;
+	for (unsigned int i = 0; i < device->queue_count; i++)
+		atomic_store_explicit(&device->tx[i].needs_reset, false, memory_order_relaxed);
 	unlock_all(device);
 	device->announcements_due = ANNOUNCEMENTS;
 	log_reset(net, rc, mac != atomic_load_explicit(&net->mac, memory_order_relaxed));
@@ -234,7 +266,10 @@ static struct watchdog_sample take_sample(struct dpdk_device *device, bool up)
 	for (unsigned int i = 0; i < device->queue_count; i++) {
 		bool has_sent = take_flag(&device->tx[i].had_frames), was_full = take_flag(&device->tx[i].was_full);
 
-		sample.has_stuck_queue |= take_flag(&device->tx[i].keeps_buffers) || (was_full && !has_sent);
+		if (!up)
+			atomic_store_explicit(&device->tx[i].needs_reset, false, memory_order_relaxed);
+		sample.has_stuck_queue |= take_flag(&device->tx[i].keeps_buffers) || (was_full && !has_sent) ||
+					  atomic_load_explicit(&device->tx[i].needs_reset, memory_order_relaxed);
 		/* An isolated port gets only weft's packets, so its silence says nothing, and the kernel watches the NIC. */
 		sample.has_offered |= (has_sent || was_full) && !device->isolated;
 		sample.has_received |= take_flag(&device->rx[i].had_frames);
@@ -267,6 +302,15 @@ static void run_watchdog(struct dpdk_net *net, bool up)
 	atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
 }
 
+static const char *problem_text(const struct dpdk_device *device)
+{
+	if (device->failed_resets >= PROBLEM_RESETS)
+		return "cannot be reset: check its physical function, or restart the process";
+	return device->keeps_mac
+		       ? "passes no traffic although it was reset: if its MAC address has changed, restart the process"
+		       : "passes no traffic although it was reset: check the switch and the other hosts";
+}
+
 static void report_problem(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
@@ -277,12 +321,8 @@ static void report_problem(struct dpdk_net *net)
 	device->has_problem = device->failed_resets >= PROBLEM_RESETS || device->watchdog.resets >= PROBLEM_RESETS ||
 			      device->watchdog.stuck_resets >= PROBLEM_RESETS;
 	if (device->has_problem)
-		weft_problem_raise(
-			is_broken ? WEFT_PROBLEM_CRITICAL : WEFT_PROBLEM_WARNING, PROBLEM, net->spec.device, WEFT_NEVER,
-			"%s",
-			device->failed_resets >= PROBLEM_RESETS
-				? "cannot be reset: check its physical function, or restart the process"
-				: "passes no traffic although it was reset: check the switch and the other hosts");
+		weft_problem_raise(is_broken ? WEFT_PROBLEM_CRITICAL : WEFT_PROBLEM_WARNING, PROBLEM, net->spec.device,
+				   WEFT_NEVER, "%s", problem_text(device));
 	else if (had_problem)
 		weft_problem_clear(PROBLEM, net->spec.device);
 }
@@ -355,7 +395,7 @@ void weft__dpdk_link_init(struct dpdk_net *net)
 
 int weft__dpdk_link_start(struct dpdk_net *net)
 {
-	int rc = rte_eth_dev_callback_register(net->device.id, RTE_ETH_EVENT_INTR_RESET, on_reset, &net->device);
+	int rc = register_reset_callback(&net->device);
 
 	if (rc == 0)
 		rc = weft__dpdk_run_control(&net->device, start);
@@ -381,10 +421,7 @@ int weft__dpdk_await_link(const struct dpdk_net *net)
 
 void weft__dpdk_link_end(struct dpdk_net *net)
 {
-	/* -EAGAIN: it is running. */
-	while (rte_eth_dev_callback_unregister(net->device.id, RTE_ETH_EVENT_INTR_RESET, on_reset, &net->device) ==
-	       -EAGAIN)
-		usleep(LINK_POLL_US);
+	unregister_reset_callback(&net->device);
 	if (net->runner)
 		weft_timer_cancel(net->runner, &net->timer);
 	if (net->device.has_problem)

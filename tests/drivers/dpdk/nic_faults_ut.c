@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/log.h>
 #include <weft/problem.h>
 #include <weft/region.h>
 #include <weft/weft.h>
@@ -23,7 +24,7 @@ static struct weft_sender *sender;
 static unsigned char data[1 << 20];
 static unsigned int received, completions;
 static eth_tx_burst_t transmit;
-static _Atomic unsigned int steered_frames;
+static _Atomic unsigned int steered_frames, mac_warnings;
 
 static void on_message(struct weft_rx *rx, void *user)
 {
@@ -146,6 +147,48 @@ static void resets_that_keep_failing_are_a_problem_until_one_succeeds(void)
 	close_both();
 }
 
+static void a_virtual_function_recovers_from_failed_probes(void)
+{
+	open_both("igbvf", "1");
+	nics->next_mac_byte = 7;
+	nics->refused_resets = 2;
+	nic_fail(nics);
+	carry(100000);
+	CU_ASSERT_EQUAL(nics->mac.addr_bytes[4], 7);
+	CU_ASSERT_PTR_NOT_NULL(nics->on_reset);
+	close_both();
+}
+
+static void a_node_that_closes_without_its_port_leaves_no_callback(void)
+{
+	open_both("igbvf", "1");
+	nics->refused_resets = UINT32_MAX;
+	nic_fail(nics);
+	UNTIL(!nics->exists);
+	close_both();
+	nics->refused_resets = 0;
+	CU_ASSERT_PTR_NULL(nics->on_reset);
+}
+
+static void count_mac_warnings(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level;
+	(void)component;
+	(void)user;
+	mac_warnings += strstr(line, "cannot read the MAC address") != NULL;
+}
+
+static void a_reset_that_cannot_read_the_mac_address_says_so(void)
+{
+	weft_log_set_sink(count_mac_warnings, WEFT_LOG_WARN, NULL);
+	open_both("igbvf", "1");
+	weft_node_close(&nodes[0]); /* which frees the lower port number */
+	nics[1].on_reset(nics[1].id, RTE_ETH_EVENT_INTR_RESET, nics[1].on_reset_user, NULL);
+	CU_ASSERT_TRUE(PATIENCE_UNTIL(weft_worker_poll(weft_node_worker(nodes[1], 0)), mac_warnings == 1));
+	weft_node_close(&nodes[1]);
+	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
+}
+
 static void on_completion(void *user)
 {
 	(void)user;
@@ -182,7 +225,8 @@ static void fillers_stay_a_small_share_of_the_frames(void)
 	}
 }
 
-static void a_nic_that_keeps_a_sent_buffer_is_reset(void)
+/* The first NIC never frees a part of this message. */
+static struct weft_region *send_a_kept_buffer(void)
 {
 	struct weft_region *region;
 	struct weft_loan *loan;
@@ -195,7 +239,25 @@ static void a_nic_that_keeps_a_sent_buffer_is_reset(void)
 	received = 0;
 	UNTIL(weft_send_loan(sender, loan, NULL) == 0);
 	UNTIL(received == 1);
+	return region;
+}
+
+static void a_nic_that_keeps_a_sent_buffer_is_reset(void)
+{
+	struct weft_region *region = send_a_kept_buffer();
+
 	UNTIL((carry(64), completions == 1)); /* with traffic, so that the NIC is never silent */
+	CU_ASSERT_EQUAL(nics->resets, 1);
+	UNTIL(weft_region_close(&region) == 0);
+	close_both();
+}
+
+static void a_kept_buffer_is_noticed_by_a_worker_that_is_rarely_polled(void)
+{
+	struct weft_region *region = send_a_kept_buffer();
+
+	UNTIL(nics->fillers >= UINT64_C(8) * NIC_SLOTS || completions);
+	UNTIL((usleep(250000), carry(64), completions == 1));
 	CU_ASSERT_EQUAL(nics->resets, 1);
 	UNTIL(weft_region_close(&region) == 0);
 	close_both();
@@ -258,8 +320,12 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_new_mac_address_is_adopted),
 		SUITE_CASE(a_nic_that_fails_silently_is_reset),
 		SUITE_CASE(resets_that_keep_failing_are_a_problem_until_one_succeeds),
+		SUITE_CASE(a_virtual_function_recovers_from_failed_probes),
+		SUITE_CASE(a_node_that_closes_without_its_port_leaves_no_callback),
+		SUITE_CASE(a_reset_that_cannot_read_the_mac_address_says_so),
 		SUITE_CASE(fillers_stay_a_small_share_of_the_frames),
 		SUITE_CASE(a_nic_that_keeps_a_sent_buffer_is_reset),
+		SUITE_CASE(a_kept_buffer_is_noticed_by_a_worker_that_is_rarely_polled),
 		SUITE_CASE(a_queue_that_stays_full_is_reset_although_frames_arrive),
 		SUITE_CASE(a_nic_that_receives_only_broadcasts_is_reset),
 	};

@@ -26,6 +26,8 @@ static const struct nic_family families[] = {
 	 .kept = NIC_SLOTS, .key_bytes = 52, .cleanup_step = 32},
 	{"iavf", "net_iavf", .max_mtu = 9702, .table_size = 64, .queues = 256, .granted_queues = 16, .vector = 8,
 	 .kept = NIC_SLOTS, .key_bytes = 52, .random_mac = true, .cleanup_step = 32},
+	{"igbvf", "net_e1000_igb_vf", .max_mtu = 9000, .table_size = 128, .queues = 1, .granted_queues = 1, .vector = 1,
+	 .kept = NIC_SLOTS, .key_bytes = 40},
 	{"ena", "net_ena", .max_mtu = 9001, .table_size = 128, .queues = 8, .granted_queues = 8, .vector = 1,
 	 .kept = 256, .key_bytes = 40, .mtu_by_call = true, .needs_prepare = true, .ignores_key = true,
 	 .watchdog = true, .cleanup_step = 1},
@@ -79,10 +81,18 @@ WEFT_API int rte_dev_probe(const char *devargs)
 	unsigned int i = index_of(devargs);
 	struct nic *nic = &nics[i];
 	struct ifreq request = {.ifr_mtu = 0};
-	int rc = REAL(rte_dev_probe)(null_name(devargs));
+	uint8_t mac_byte = nic->next_mac_byte;
+	int rc;
 
+	if (nic->refused_resets) {
+		nic->refused_resets--;
+		return -EIO;
+	}
+	rc = REAL(rte_dev_probe)(null_name(devargs));
+	pthread_mutex_lock(&nic_lock);
 	*nic = (struct nic){.exists = true, .mtu = RTE_ETHER_MTU, .link_polls = nic->link_polls};
-	nic->mac = (struct rte_ether_addr){.addr_bytes = {2, 0, 0, 0, 0, (uint8_t)(i + 1)}};
+	nic->mac = (struct rte_ether_addr){.addr_bytes = {2, 0, 0, 0, mac_byte, (uint8_t)(i + 1)}};
+	pthread_mutex_unlock(&nic_lock);
 	if (nic_family->bifurcated && nic_ask_kernel(i, SIOCGIFHWADDR, &request)) {
 		memcpy(&nic->mac, request.ifr_hwaddr.sa_data, sizeof nic->mac);
 		nic->interface = if_nametoindex(request.ifr_name);
@@ -311,6 +321,16 @@ WEFT_API int rte_eth_dev_callback_register(uint16_t port_id, enum rte_eth_event_
 		nic_of(port_id)->on_reset_user = cb_arg;
 	}
 	return REAL(rte_eth_dev_callback_register)(port_id, event, cb_fn, cb_arg);
+}
+
+WEFT_API int rte_eth_dev_callback_unregister(uint16_t port_id, enum rte_eth_event_type event, rte_eth_dev_cb_fn cb_fn,
+					     void *cb_arg)
+{
+	int rc = REAL(rte_eth_dev_callback_unregister)(port_id, event, cb_fn, cb_arg);
+
+	if (rc == 0 && event == RTE_ETH_EVENT_INTR_RESET)
+		nic_of(port_id)->on_reset = NULL;
+	return rc;
 }
 
 WEFT_API int rte_eth_dev_start(uint16_t port_id)

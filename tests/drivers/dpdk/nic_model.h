@@ -68,7 +68,8 @@ struct nic {
 	rte_eth_dev_cb_fn on_reset;
 	void *on_reset_user;
 	unsigned int link_polls;     /* the link is down for so many more queries; a test may set it before the probe */
-	unsigned int refused_resets; /* so many more fail; a test may set it */
+	unsigned int refused_resets; /* so many more fail, as do probes; a test may set it */
+	uint8_t next_mac_byte;       /* the fifth of the address that a probe finds; a test may set it */
 	unsigned int resets, failed_refills;
 	uint64_t transmitted, fillers; /* frames, and those of them to its own address */
 };
