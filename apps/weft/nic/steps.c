@@ -15,7 +15,7 @@
 #include <weft/errors.h>
 
 #define UNITS "/etc/systemd/system"
-#define PAGES_MARKER "/run/weft-nic-%s.pages" /* exists while its huge pages are reserved, so not after a reboot */
+#define PAGES_MARKER "/run/weft-nic-%s.pages" /* the number of huge pages reserved for it in this boot */
 #define GENERATED "# Written by `weft nic setup`, and removed by its --undo.\n"
 #define TEXT_BYTES (PATH_MAX + 512)
 
@@ -189,19 +189,26 @@ static void describe_pages(const struct nic_setup *setup, const struct step *ste
 			 (int)integer_field(setup->record, "numa_node"));
 }
 
-static bool has_pages(const struct nic_setup *setup, const struct step *step)
+static uint64_t reserved_pages(const struct nic_setup *setup)
 {
 	char path[PATH_MAX];
+	uint64_t count = system_number("", nic_path(setup, path, PAGES_MARKER, setup->pci));
 
+	return count == SYSTEM_UNKNOWN ? 0 : count;
+}
+
+/* An earlier set-up whose record was deleted may have left fewer pages. */
+static bool has_pages(const struct nic_setup *setup, const struct step *step)
+{
 	(void)step;
-	return access(nic_path(setup, path, PAGES_MARKER, setup->pci), F_OK) == 0;
+	return reserved_pages(setup) >= (uint64_t)integer_field(setup->record, "huge_pages");
 }
 
 static int reserve_pages(struct nic_setup *setup, const struct step *step)
 {
-	char pool[PATH_MAX], marker[PATH_MAX];
+	char pool[PATH_MAX], marker[PATH_MAX], text[32];
 	uint64_t before = system_number("", pool_of(setup, pool)),
-		 count = (uint64_t)integer_field(setup->record, "huge_pages");
+		 wanted = (uint64_t)integer_field(setup->record, "huge_pages"), count = wanted - reserved_pages(setup);
 	int rc;
 
 	(void)step;
@@ -214,8 +221,9 @@ static int reserve_pages(struct nic_setup *setup, const struct step *step)
 			"the NIC's NUMA node has free memory for only %llu of %llu huge pages: free some, or "
 			"lower --huge-pages",
 			(unsigned long long)(system_number("", pool) - before), (unsigned long long)count);
+	snprintf(text, sizeof text, "%llu\n", (unsigned long long)wanted);
 	if (rc == 0)
-		rc = nic_write_text(nic_path(setup, marker, PAGES_MARKER, setup->pci), O_CREAT, "");
+		rc = nic_write_text(nic_path(setup, marker, PAGES_MARKER, setup->pci), O_CREAT | O_TRUNC, text);
 	if (rc < 0)
 		(void)resize_pool(pool, before);
 	return rc;
@@ -224,11 +232,11 @@ static int reserve_pages(struct nic_setup *setup, const struct step *step)
 static int release_pages(struct nic_setup *setup, const struct step *step)
 {
 	char path[PATH_MAX];
-	uint64_t now = system_number("", pool_of(setup, path)),
-		 count = (uint64_t)integer_field(setup->record, "huge_pages");
+	uint64_t now = system_number("", pool_of(setup, path)), count = reserved_pages(setup);
 	int rc;
 
-	if (!has_pages(setup, step))
+	(void)step;
+	if (!count)
 		return 0;
 	rc = now == SYSTEM_UNKNOWN ? 0 : resize_pool(path, now > count ? now - count : 0);
 	if (rc == 0)
