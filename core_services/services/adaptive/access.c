@@ -17,6 +17,7 @@
 #define MIRRORS_PER_COMMIT 64
 #define FAILURE_NS UINT64_C(10000000000)
 
+/* NOLINTNEXTLINE(misc-redundant-expression): the two limits are independent */
 _Static_assert(ACCESS_VALUE_MAX_BYTES <= ADAPTIVE_SCRATCH_BYTES, "a key fits");
 
 void adaptive_alias(struct adaptive *host, const char *name, char out[ADAPTIVE_ALIAS_BYTES])

@@ -57,6 +57,14 @@ static void registrations_and_probes_outlive_a_member(void)
 	parties_end();
 }
 
+/* A lookup also fails while a preempted member is in the middle of a change. */
+static bool is_gone(struct party *witness, const char *name)
+{
+	struct weft_instance instance;
+
+	return weft_registry_lookup(witness->control, name, &registered, &instance) == -WEFT_ENOENT;
+}
+
 static void when_a_session_ends_a_shared_name_comes_back_and_a_unique_one_does_not(void)
 {
 	struct party *worker, *boss, *witness;
@@ -70,10 +78,12 @@ static void when_a_session_ends_a_shared_name_comes_back_and_a_unique_one_does_n
 	EVENTUALLY(worker->told.conditions == WEFT_DRAINING ||
 		   (weft_registry_drain(witness->control, "worker", 0, true, patience_end_ns()), false));
 	cluster_signal(&cluster, 1, SIGSTOP);
-	EVENTUALLY(!token_of(witness, "boss", &registered) && !token_of(witness, "worker", &registered));
+	EVENTUALLY(is_gone(witness, "boss") && is_gone(witness, "worker"));
 	cluster_signal(&cluster, 1, SIGCONT);
-	EVENTUALLY(boss->events[WEFT_REGISTRATION_LOST] && worker->events[WEFT_REGISTRATION_REGAINED]);
-	CU_ASSERT(worker->events[WEFT_REGISTRATION_LOST] && worker->told.token > token);
+	EVENTUALLY(boss->events[WEFT_REGISTRATION_LOST]);
+	EVENTUALLY(worker->events[WEFT_REGISTRATION_LOST]);
+	EVENTUALLY(worker->events[WEFT_REGISTRATION_REGAINED]);
+	CU_ASSERT(worker->told.token > token);
 	CU_ASSERT_EQUAL(worker->told.conditions, WEFT_DRAINING);
 	CU_ASSERT_EQUAL(boss->events[WEFT_REGISTRATION_LOST], 1);
 	party_register(boss, "other");

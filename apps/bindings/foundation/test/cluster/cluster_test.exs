@@ -715,6 +715,9 @@ defmodule Foundation.ClusterTest do
     ExUnit.CaptureLog.capture_log(fn ->
       results = Stream.repeatedly(fn -> Messages.send_optimized(target, 1, @burst) end)
       assert failure(Enum.find(results, &(&1 != :ok))) == :not_found
+      # A batch that was still in flight is lost too, and is reported once.
+      flushed = Messages.flush(@wait)
+      assert flushed == :ok or failure(flushed) == :not_found
       assert Messages.flush(@wait) == :ok
     end)
   end
