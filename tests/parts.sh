@@ -8,19 +8,19 @@ more=-j$((2 * $(nproc)))
 ci_labels='ci|consumer|fuzz|guest|lint|simulation'
 nic_tests='igb_cluster|nic_setup_and_drivers'
 
-# A phase is a preset, what to build there, and the arguments of ctest.
+# A phase is a preset, what to build there (- for nothing), and the arguments of ctest.
 declare -A phases=(
 	[release]="release user_tests $more -LE ^(full|$ci_labels)$"
 	[release-ci]="release integration_tests $more -L ^($ci_labels)$ -LE ^(full|fuzz)$"
 	[asan]="asan unit_tests $more -L ^(unit|fuzz)$ -LE ^full$"
 	[tsan]="tsan threaded_tests $more -L ^threaded$"
 	[lint]="release integration_tests $cores -L ^lint$"
-	[lint-full]="release integration_tests $cores -L ^lint$ -L ^full$"
-	[guest]="release all $cores -L ^guest$ -E ^($nic_tests)$"
-	[nics]="release all $cores -L ^guest$ -R ^($nic_tests)$"
+	[lint-full]="release product $cores -L ^lint$ -L ^full$"
+	[guest]="release user_tests $cores -L ^guest$ -E ^($nic_tests)$"
+	[nics]="release product $cores -L ^guest$ -R ^($nic_tests)$"
 	[release-fuzz]="release all $more -L ^fuzz$"
-	[asan-apps]="asan all $more -LE ^(unit|fuzz|once)$"
-	[tsan-rest]="tsan all $more -LE ^(threaded|once|sequential|apps)$"
+	[asan-apps]="asan integration_tests $more -LE ^(unit|fuzz|once)$"
+	[tsan-rest]="tsan unit_tests $more -LE ^(threaded|once|sequential|apps)$"
 	[clang-tests]="clang all $more -LE ^(once|apps)$"
 	[fuzz]="fuzz fuzzers $cores -L ^fuzz$"
 	[quick]="release all $more -LE ^(full|guest|consumer)$"
@@ -31,28 +31,31 @@ declare -A topics=(
 	[store]='test_(access|backup|config|coord|credentials|discovery|enroll|founder|grants|lock|member|mirrors|names|revoc|security)'
 	[services]='test_(adaptive|guards|healing|monitoring|otlp|overlay|problems|rollout|roster|services|supervision|tracing|work)'
 	[data]='test_(cache|events|inference|recordings|replay|topics)|install_conda'
-	[faults]='test_(faults|outages|restarts|scale)'
-	[jobs]='test_(job|libfabric|many_ranks|mpi|slurm)|install_mpi'
+	[faults]='test_(faults|outages|restarts)'
+	[scale]='test_(many_ranks|scale)'
+	[jobs]='test_(job|libfabric|mpi|slurm)|install_mpi'
 	[bindings]='erlang|foundation|test_(arrays|erlang|foundation|python)'
 	[upgrade]='test_released'
 	[builds]='test_build_types|aarch64|oldest_libraries'
 	[packages]='debs|test_deployment'
 	[distributions]='quickstart_(bookworm|trixie)'
 )
-full="release all $cores -L ^full$ -LE ^(guest|lint)$"
+# The tests of these topics compile weft themselves.
+declare -A target_of=([builds]=- [packages]=- [distributions]=-)
+full="$cores -L ^full$ -LE ^(guest|lint)$"
 for topic in "${!topics[@]}"; do
-	phases[$topic]="$full -R ^(${topics[$topic]})"
+	phases[$topic]="release ${target_of[$topic]:-integration_tests} $full -R ^(${topics[$topic]})"
 done
-phases[fabric]="$full -E ^($(IFS='|' && echo "${topics[*]}"))"
+phases[fabric]="release all $full -E ^($(IFS='|' && echo "${topics[*]}"))"
 
 # A part of --full is one phase with the same name, unless it is listed here.
 declare -A phases_of=(
 	[checks]="release-ci asan tsan"
 	[lint]=lint-full
+	[fabric]="fabric release-fuzz"
 	[asan]=asan-apps
 	[tsan]=tsan-rest
 	[clang]=clang-tests
-	[fuzz]="release-fuzz fuzz"
 )
-parts=(release checks lint fabric store services data faults jobs bindings upgrade guest nics builds packages
-	distributions asan tsan clang fuzz)
+parts=(release checks lint fabric store services data faults scale jobs bindings upgrade guest nics builds
+	packages distributions asan tsan clang fuzz)
