@@ -4,8 +4,11 @@
  * ended is used again with its memory, so a steady stream of them allocates nothing.
  */
 #include "client/control_private.h"
+#include "wire/command.pb-c.h"
 
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define CALLS_MAX_BYTES (16u << 20)
 #define BODY_STEP_BYTES 256u
@@ -105,6 +108,8 @@ static void end(struct weft_control *control, struct client_call *call, int stat
 		free(call->body);
 		call->body = NULL;
 	}
+	free(call->denial);
+	call->denial = NULL;
 	call->sequence = 0;
 	call->on_answer = NULL;
 	unlist(calls, call);
@@ -150,6 +155,27 @@ static bool goes_on(const struct client_call *call, int code)
 	return code == WEFT_EUNREACHABLE || code == WEFT_ETIMEDOUT || code == WEFT_ECLOSED || code == WEFT_EAGAIN;
 }
 
+/*
+ * The rules may have changed since an earlier copy of a denied command was accepted. So an empty command with its sequence follows.
+ * The session answers that with the earlier result if there is one. Otherwise it is invalid, and no late copy can take effect.
+ */
+static void confirm_denial(struct weft_control *control, struct client_call *call)
+{
+	call->denial = strdup(control->denial); /* without it, the whole command is repeated */
+	unlist(&control->calls, call);
+	weft_list_push_front(&control->calls.commands, &call->link);
+	control->stirred = true;
+}
+
+static bool is_invalid(struct weft_control *control, const struct frame *frame, const uint8_t *body)
+{
+	const Pb__Result *result = frame->code ? NULL
+					       : pb__result__unpack(weft__scratch_reset(&control->unpacked),
+								    frame->len_bytes, body);
+
+	return result && result->code == WEFT_EINVAL;
+}
+
 void weft__calls_answered(struct weft_control *control, const struct frame *frame, const uint8_t *body)
 {
 	struct calls *calls = &control->calls;
@@ -160,6 +186,11 @@ void weft__calls_answered(struct weft_control *control, const struct frame *fram
 	if (goes_on(call, frame->code)) {
 		unlist(calls, call);
 		weft_list_push_back(&calls->put_off, &call->link);
+	} else if (frame->code == WEFT_EACCES && call->kind == FRAME_COMMAND && call->is_repeated && !call->denial) {
+		confirm_denial(control, call);
+	} else if (call->denial && (frame->code == WEFT_EACCES || is_invalid(control, frame, body))) {
+		snprintf(control->denial, sizeof control->denial, "%s", call->denial);
+		end(control, call, -WEFT_EACCES, NULL, 0);
 	} else {
 		end(control, call, -frame->code, body, frame->len_bytes);
 	}

@@ -122,6 +122,7 @@ struct client_call {
 	uint64_t deadline_ns;
 	enum frame_kind kind;
 	bool is_out, is_repeated;
+	char *denial;         /* of a repeated command, which is now sent without its body; or NULL */
 	answer_fn *on_answer; /* NULL: it is free */
 	struct client_then then;
 	uint8_t *body;

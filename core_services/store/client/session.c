@@ -100,6 +100,7 @@ bool weft__client_session_send(struct weft_control *control, struct client_call 
 {
 	struct client_session *session = &control->session;
 	struct frame frame = {.kind = FRAME_COMMAND, .number = call->number};
+	size_t body_bytes = call->denial ? 0 : call->len_bytes;
 	uint8_t fields[3 * FIELD_MAX_BYTES], *end;
 
 	if (session->phase != SESSION_ATTACHED ||
@@ -112,10 +113,10 @@ bool weft__client_session_send(struct weft_control *control, struct client_call 
 	end = put_varint_field(fields, FIELD_SESSION, session->id);
 	end = put_varint_field(end, FIELD_SEQUENCE, call->sequence);
 	end = put_varint_field(end, FIELD_UNANSWERED, session->answered + 1);
-	frame.len_bytes = (uint32_t)((size_t)(end - fields) + call->len_bytes);
+	frame.len_bytes = (uint32_t)((size_t)(end - fields) + body_bytes);
 	weft__frames_append(&control->outbox, &frame, sizeof frame);
 	weft__frames_append(&control->outbox, fields, (size_t)(end - fields));
-	weft__frames_append(&control->outbox, call->body, call->len_bytes);
+	weft__frames_append(&control->outbox, call->body, body_bytes);
 	return true;
 }
 

@@ -46,6 +46,7 @@ int weft__pending_add(struct pending *pending, enum pending_queue queue, size_t 
 	errand->data = large ? large : errand->small;
 	errand->len_bytes = (uint32_t)len_bytes;
 	errand->queue = queue;
+	errand->is_retransmitted = false;
 	weft_list_push_back(&pending->queues[queue], &errand->link);
 	pending->lengths[queue]++;
 	pending->count++;
@@ -87,6 +88,7 @@ void weft__pending_recall(struct pending *pending)
 		weft_list_remove(&errand->link);
 		weft_list_push_front(&pending->queues[PENDING_UNSENT], &errand->link);
 		errand->queue = PENDING_UNSENT;
+		errand->is_retransmitted = true;
 	}
 	pending->lengths[PENDING_UNSENT] += pending->lengths[PENDING_PROPOSED];
 	pending->lengths[PENDING_PROPOSED] = 0;

@@ -32,6 +32,7 @@ struct pending_request {
 	char *data;
 	uint32_t len_bytes;
 	enum pending_queue queue;
+	bool is_retransmitted;
 	_Alignas(8) char small[192];
 };
 

@@ -132,9 +132,14 @@ void weft__requests_denied(struct replica *replica, Pb__PeerMessage *message)
 {
 	struct pending_request *request = weft__pending_find(&replica->pending, message->ticket);
 
+	if (request && request->queue > PENDING_PROPOSED)
+		request = NULL;
 	if (message->n_route)
 		forward_denial(replica, message);
-	else if (request && request->queue <= PENDING_PROPOSED)
+	else if (request && request->is_retransmitted) /* another copy may be in the log: see client/calls.c */
+		weft__pending_end(&replica->pending, request,
+				  weft_set_error(WEFT_EAGAIN, "the leader has denied a retransmit"), NULL, 0);
+	else if (request)
 		weft__pending_end(&replica->pending, request, -WEFT_EACCES, message->denial,
 				  strnlen(message->denial, WEFT_ERROR_BYTES - 1));
 	replica->stirred = true;

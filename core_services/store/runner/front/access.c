@@ -255,6 +255,8 @@ static int ask_command(const struct front *front, struct weft_access_request req
 	if (!front->opts->authorize && is_operator(request.uid) && !has_stored_rules(front))
 		return 0;
 	switch (command->what_case) {
+	case PB__COMMAND__WHAT__NOT_SET: /* changes nothing, and gets the result of an earlier copy: see client/calls.c */
+		return 0;
 	case PB__COMMAND__WHAT_TRANSACTION:
 		return ask_transaction(front, grant, request, command->transaction);
 	case PB__COMMAND__WHAT_REGISTRY: /* the state refuses a name that is not valid */
