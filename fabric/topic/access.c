@@ -120,11 +120,11 @@ bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer
 
 enum { CHECK_QUESTION, CHECK_ALLOWED, CHECK_DENIED }; /* in place of a sequence number */
 
+/* It may be away. */
 static struct topic_peer *bridge_with_rules(const struct topic_core *core)
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_is_bridge(TOPIC_PEER(at)) && !topic_is_away(TOPIC_PEER(at)) &&
-		    topic_says(TOPIC_PEER(at), TOPIC_STATUS_RULES))
+		if (topic_is_bridge(TOPIC_PEER(at)) && topic_has_rules(TOPIC_PEER(at)))
 			return TOPIC_PEER(at);
 	return NULL;
 }
@@ -132,13 +132,13 @@ static struct topic_peer *bridge_with_rules(const struct topic_core *core)
 void weft__topic_check_begin(struct topic_core *core, struct topic_stream *stream)
 {
 	if (stream->readers_opened || stream->check != TOPIC_CHECK_NONE ||
-	    (!topic_is_awaited(core, stream) && !bridge_with_rules(core)))
+	    (!topic_is_awaited(core, stream) && !bridge_with_rules(core) && !core->silent_bridges))
 		return;
 	stream->check = TOPIC_CHECK_DUE;
 	topic_touch(core, stream);
 }
 
-/* A weftd that does not answer holds nobody up for long, since the messages go nowhere in any case. */
+/* A weftd gets its grace time to answer. After that the messages may have been denied, which is no success. */
 void weft__topic_check_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	struct topic_peer *bridge = bridge_with_rules(core);
@@ -146,16 +146,23 @@ void weft__topic_check_poll(struct topic_core *core, struct topic_stream *stream
 
 	if (!bridge && topic_is_awaited(core, stream))
 		return;
+	if (!bridge) {
+		stream->check = core->silent_bridges && !stream->readers_opened ? TOPIC_CHECK_UNANSWERED
+										: TOPIC_CHECK_NONE;
+		return;
+	}
 	if (stream->check == TOPIC_CHECK_DUE)
-		stream->check_deadline_ns = topic_after(core->now_ns, TOPIC_FIRST_ANSWER_NS);
+		stream->check_deadline_ns = topic_after(core->now_ns,
+							topic_max(TOPIC_FIRST_ANSWER_NS, bridge->liveness.grace_ns));
 	stream->check = TOPIC_CHECK_SENT;
-	if (!bridge || core->now_ns >= stream->check_deadline_ns) {
-		stream->check = TOPIC_CHECK_NONE;
+	if (topic_is_gone(bridge) || core->now_ns >= stream->check_deadline_ns) {
+		stream->check = stream->readers_opened ? TOPIC_CHECK_NONE : TOPIC_CHECK_UNANSWERED;
 		return;
 	}
 	out = topic_frame(core, TOPIC_CHECK, stream->id, CHECK_QUESTION);
 	weft__encode_bytes(&out, stream->topic, strlen(stream->topic));
-	(void)bridge->transport->send_control(bridge, out.buffer, out.len_bytes);
+	if (!topic_is_away(bridge))
+		(void)bridge->transport->send_control(bridge, out.buffer, out.len_bytes);
 	topic_wake_at(core, stream, topic_after(core->now_ns, TOPIC_HEARTBEAT_NS));
 }
 

@@ -21,10 +21,18 @@ static void stop_waiting(struct connection *connection)
 	connection->is_awaited = false;
 }
 
+static bool is_given_grace(const struct connection *connection)
+{
+	return connection->slot == TOPIC_BRIDGE_SLOT && connection->endpoint->bridge_deadline_ns &&
+	       !connection->endpoint->core.is_bridge;
+}
+
 void weft__topic_discovered(struct connection *connection)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 
+	if (connection->is_unanswered && !connection->is_awaited && is_given_grace(connection))
+		endpoint->core.silent_bridges--;
 	if (connection->is_unanswered && --endpoint->unanswered_count == 0) {
 		endpoint->core.is_incomplete = false;
 		endpoint->core.is_interest_due = true;
@@ -64,6 +72,7 @@ void weft__topic_discovery_timed_out(struct weft_timer *timer, void *user)
 		}
 		if (may_want_any(CONNECTION(at)))
 			warn_of_silence(CONNECTION(at));
+		endpoint->core.silent_bridges += is_given_grace(CONNECTION(at));
 		stop_waiting(CONNECTION(at));
 	}
 }

@@ -179,6 +179,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);
 	weft__topic_announce_reset(core, peer, has_restarted);
 	if (has_restarted) {
+		peer->status.had_rules = topic_has_rules(peer);
 		peer->status.flags = 0;
 		peer->status.version = 0;
 		weft__topic_interests_inherit(peer);

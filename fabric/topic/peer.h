@@ -43,6 +43,7 @@ struct topic_peer_status {
 	uint64_t digest,
 		recovered_digest;     /* a session's id, or weft__topic_interested_hosts: now, and before a restart */
 	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
+	bool had_rules;               /* before its last restart */
 };
 
 /* interest.c */
@@ -144,6 +145,12 @@ static inline bool topic_is_timed_out(const struct topic_peer *peer)
 static inline bool topic_says(const struct topic_peer *peer, unsigned int status_flag)
 {
 	return peer->status.flags & status_flag;
+}
+
+/* A bridge that has restarted keeps its rules until it sends a status. */
+static inline bool topic_has_rules(const struct topic_peer *peer)
+{
+	return peer->status.flags ? topic_says(peer, TOPIC_STATUS_RULES) : peer->status.had_rules;
 }
 
 /* Whether a recovering peer can tell that it has found all subscribers. */

@@ -105,6 +105,11 @@ static int check_delivery(const struct topic_stream *stream, bool is_owed)
 {
 	if (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED)
 		return weft_set_error(WEFT_EACCES, "publishing on \"%s\": " TOPIC_DENIED_TEXT, stream->topic);
+	if (topic_is_unchecked(stream))
+		return weft_set_error(
+			WEFT_EUNREACHABLE,
+			"topic \"%s\": no subscriber got the messages, and weftd does not answer whether it allows them: check weftd, and publish them again",
+			stream->topic);
 	return is_owed ? weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic) : 0;
 }
 

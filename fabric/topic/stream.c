@@ -360,7 +360,8 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		    !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream) ||
 		    topic_awaits_recorders(stream))
 			return;
-		core->has_undelivered |= stream->owed && stream->state != TOPIC_STREAM_FAILED;
+		core->has_undelivered |= (stream->owed || topic_is_unchecked(stream)) &&
+					 stream->state != TOPIC_STREAM_FAILED;
 		core->has_denied |= (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED) &&
 				    stream->state != TOPIC_STREAM_FAILED;
 		if (stream->obstacle == TOPIC_UNREACHED && !stream->owed)

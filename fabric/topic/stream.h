@@ -39,7 +39,13 @@ struct topic_stream_publish {
 };
 
 /* access.c: weftd sees no stream without a subscriber, so a flush or a close asks it whether the rules allow the topic. */
-enum topic_check_state { TOPIC_CHECK_NONE, TOPIC_CHECK_DUE, TOPIC_CHECK_SENT, TOPIC_CHECK_DENIED };
+enum topic_check_state {
+	TOPIC_CHECK_NONE,
+	TOPIC_CHECK_DUE,
+	TOPIC_CHECK_SENT,
+	TOPIC_CHECK_DENIED,
+	TOPIC_CHECK_UNANSWERED
+};
 
 /* transmit.c: how links have treated the stream in this poll. Ordered. */
 enum topic_link_use {
@@ -186,6 +192,12 @@ static inline bool topic_has_priority(const struct topic_stream *stream)
 static inline bool topic_awaits_check(const struct topic_stream *stream)
 {
 	return stream->check == TOPIC_CHECK_DUE || stream->check == TOPIC_CHECK_SENT;
+}
+
+/* Whether it has messages that weftd may have denied. */
+static inline bool topic_is_unchecked(const struct topic_stream *stream)
+{
+	return stream->check == TOPIC_CHECK_UNANSWERED && stream->next > 1;
 }
 
 static inline bool topic_is_denied(const struct topic_stream *stream)

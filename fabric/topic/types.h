@@ -320,7 +320,8 @@ struct topic_core {
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */
 	bool has_denied;      /* or while it was denied */
 	bool has_lost_bridge;
-	bool is_starting; /* a bridge that may not know all subscriptions of other hosts yet */
+	unsigned int silent_bridges; /* that have not answered this session at all within the grace time */
+	bool is_starting;            /* a bridge that may not know all subscriptions of other hosts yet */
 	uint64_t startup_deadline_ns;
 	uint64_t full_since_ns, full_ns; /* the first and last offer in a row that found no room; WEFT_NEVER: none */
 	uint64_t quiet_until_ns;         /* about that */

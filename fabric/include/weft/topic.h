@@ -128,7 +128,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
  * publishers. A subscriber that exits or dies is no error, unless it is `required` and lacks messages. For a named
  * recording (weft/replay.h) it also waits until enough recorders have the messages, and returns -WEFT_EUNREACHABLE if
  * too few run for 30 s. -WEFT_EACCES: weftd's rules deny the topic, and the publisher has a subscriber that needs weftd,
- * or has had none. Thread: session.
+ * or has had none. One that has had none gets -WEFT_EUNREACHABLE if a weftd that may have rules does not answer within
+ * grace_ns. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 
