@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """What an operator needs for an upgrade: versions, and whether a restart or a rollback is safe; and finding weftd."""
 import json
+import signal
+
+import pytest
 
 from cluster import ask, status, succeed
 from harness import eventually
@@ -69,6 +72,18 @@ def test_a_rollback_is_not_safe_after_any_recorder_or_a_sparse_file(cluster):
     for marker in cluster.directory.glob("h1-data/had-*"):
         marker.unlink()
     eventually(lambda: status(host)["can_roll_back"], "a safe rollback")
+
+
+@pytest.mark.ci
+def test_a_rollback_marker_is_synced_to_disk(cluster):
+    host, = cluster.up(1, voters=1)
+    tracer = host.start("strace", "--follow-forks", "--decode-fds=path", "--trace=fsync", "--output", "trace",
+                        "--attach", host.member.pid)
+    tracer.expect("attached")
+    host.start("weft", "topics", "record", "orders", "--dir", "log")
+    eventually(lambda: "h1-data>" in (cluster.directory / "trace").read_text().partition("/had-recorder>")[2],
+               "the file and then its directory are synced")
+    tracer.stop(signal.SIGINT)
 
 
 def test_commands_find_a_runtime_directory_in_run_and_name_any_other(host):

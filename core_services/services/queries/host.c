@@ -37,15 +37,29 @@ static const char *marker_path(const struct host_query_sources *host, enum marke
 	return out;
 }
 
-static void mark(struct host_query_sources *host, enum marker marker)
+static bool sync_path(const char *path, int flags)
 {
-	char path[PATH_MAX];
-	int fd = host->data_dir ? open(marker_path(host, marker, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
+	int fd = open(path, flags | O_CLOEXEC, 0600);
+	bool is_synced = fd >= 0 && fsync(fd) == 0;
 
 	if (fd >= 0)
 		close(fd);
-	else
-		atomic_fetch_or_explicit(&host->unsaved, 1u << marker, memory_order_relaxed);
+	return is_synced;
+}
+
+/* The marker must be as durable as the data that it stands for. The caller's worker waits for the disk only the first time. */
+static void mark(struct host_query_sources *host, enum marker marker)
+{
+	char path[PATH_MAX];
+	bool is_saved = false;
+
+	if (host->data_dir) {
+		marker_path(host, marker, path);
+		if (atomic_load_explicit(&host->synced, memory_order_relaxed) & 1u << marker && access(path, F_OK) == 0)
+			return;
+		is_saved = sync_path(path, O_WRONLY | O_CREAT) && sync_path(host->data_dir, O_RDONLY | O_DIRECTORY);
+	}
+	atomic_fetch_or_explicit(is_saved ? &host->synced : &host->unsaved, 1u << marker, memory_order_relaxed);
 }
 
 static bool is_marked(const struct host_query_sources *host, enum marker marker)

@@ -14,6 +14,7 @@ struct host_query_sources {
 	const char *data_dir, *event_dir, *cache_dir; /* or NULL */
 	const char *newer_setting;    /* the key of one that is set, and that version 0.2.0 refuses; or NULL */
 	_Atomic unsigned int unsaved; /* a bit for each marker that could not be saved in data_dir; relaxed */
+	_Atomic unsigned int synced;  /* and for each that this process has synced to disk; relaxed */
 };
 
 /* Keeps host, until the queries have closed. */
