@@ -169,6 +169,19 @@ def test_a_blocked_port_is_named(network, blocked, rule, cause):
     weft(h2, "join", token)
 
 
+def test_a_token_with_the_joining_hosts_own_address_is_explained(network):
+    h1, h2 = network.host(), network.host()
+    for host in h1, h2:
+        host.run("ip", "address", "add", "10.0.2.15/32", "dev", "eth0")
+    token = answer(h1, "init", "--address", "10.0.2.15")["token"]
+    start(h1)
+    said = refusal(h2, "join", token, "--timeout", "100ms", exit_status=5)
+    assert "this host's own address" in said and said.endswith("not running\n") and "weft init --nic" in said
+    assert_untouched(h2)
+    assert "`weft leave`, with --force" in weft(h1, "init", "--nic", "eth0").stderr
+    eventually(lambda: "rollback  to 0.2.0 does not apply" in h1.run("weft", "status", check=False).stdout)
+
+
 def test_running_a_command_again_changes_nothing(network):
     h1, h2 = network.host(), network.host()
 
@@ -488,7 +501,7 @@ def test_the_key_can_be_kept_offline_and_a_backup_gets_a_new_ca(network):
     succeed(h1, "backup", "backup")
     for host in h1, h2:
         weft(host, "leave", "--force")
-    h1.run("weft", "restore", "backup", "--data-dir", "h1/data", "--name", "restored")
+    assert "`weft init`" in h1.run("weft", "restore", "backup", "--data-dir", "h1/data", "--name", "restored").stdout
     assert "member restored" in weft(h1, "init", "--name", "h1", check=False).stderr
     new_token = answer(h1, "init")["token"]
     start(h1)

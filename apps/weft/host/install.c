@@ -164,7 +164,9 @@ int install_check_same(const struct install *install, const char *cluster)
 	int rc = cluster || install->port ? settings_read(install->settings, NULL, &settings) : 1;
 
 	if (install->nic || install->address)
-		fprintf(stderr, "weft: --nic and --address have no effect now: %s stays as it is\n", install->settings);
+		fprintf(stderr,
+			"weft: --nic and --address have no effect now: %s stays as it is. To change them, first run `weft leave`, with --force on a cluster's only host\n",
+			install->settings);
 	if (rc != 0)
 		return rc < 0 ? rc : 0;
 	enrollment = settings->of[SETTING_ENROLLMENT].text;

@@ -130,7 +130,8 @@ int command_restore(int argc, char **argv)
 		return command_fail();
 	print_backup(restore.verify ? "verified" : "restored", &info, restore.json);
 	if (!restore.verify && !restore.json)
-		printf("Start weftd with --cluster %s --name %s --data-dir %s, then the other members with empty directories.\n",
+		printf("Run `weft init` on this host, then `weft join` on the others.\n"
+		       "Or start weftd with --cluster %s --name %s --data-dir %s, then the other members with empty directories.\n",
 		       restore.cluster ?: info.cluster, restore.name, restore.dir);
 	return 0;
 }

@@ -78,11 +78,14 @@ void maintenance_collect(const struct cluster *cluster, const struct weft_raft_s
 			 struct maintenance *out)
 {
 	struct cluster hurried = *cluster;
+	struct weft_config_entry entry;
 	json_t *answers;
 
 	hurried.timeout_ns = TIMEOUT_NS;
 	*out = (struct maintenance){.hosts = status->phase == WEFT_MEMBER_JOINING ? NULL : hosts_list(&hurried)};
 	find_key_holders(cluster, status, out);
+	out->is_enrolled = weft_config_get(cluster->control, RECORDS_NAMESPACE, RECORDS_CHANGED, WEFT_CONFIG_STALE,
+					   (char[512]){0}, 512, &entry) == 0;
 	answers = out->hosts ? hosts_ask(cluster, json_pack("{sb}", "rollback", true), NULL, TIMEOUT_NS) : NULL;
 	out->own = json_incref(json_object_get(answers, status->name));
 	json_decref(answers);
@@ -190,7 +193,9 @@ void maintenance_add_json(const struct maintenance *maintenance, const struct we
 static void print_rollback(const struct maintenance *maintenance)
 {
 	printf("rollback  to " ROLLBACK_VERSION " ");
-	if (json_array_size(maintenance->obstacles))
+	if (json_array_size(maintenance->obstacles) && maintenance->is_enrolled)
+		puts("does not apply: a cluster from `weft init` needs a newer version");
+	else if (json_array_size(maintenance->obstacles))
 		printf("is not safe: %s\n", hosts_join(maintenance->obstacles, "; ", (char[1024]){0}, 1024));
 	else if (json_array_size(maintenance->unchecked))
 		printf("may not be safe: no answer from %s\n", HOSTS_TEXT(maintenance->unchecked));

@@ -15,6 +15,7 @@ struct maintenance {
 	json_t *without_key;      /* the voters that lack the CA's key, in a cluster where a member has it */
 	unsigned int key_holders; /* the other voters that are not silent */
 	const char *key_holder;   /* one of those */
+	bool is_enrolled;         /* the cluster is from `weft init` */
 	json_t *obstacles,
 		*unchecked; /* why a rollback is not safe, and the hosts that have not said; both NULL if own is */
 };

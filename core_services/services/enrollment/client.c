@@ -106,6 +106,20 @@ static int await(const struct enrollment_client *client, int fd, short events, i
 	return count > 0 ? 0 : -WEFT_ETIMEDOUT;
 }
 
+/* Connecting a UDP socket sends nothing. The route to an address of this host starts at that address. */
+static bool is_own_address(const union ip_address *address)
+{
+	union ip_address source = {.v6 = {0}};
+	int fd = socket(address->any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	bool is_own = fd >= 0 && connect(fd, &address->any, ip_address_len(address)) == 0 &&
+		      getsockname(fd, &source.any, &(socklen_t){sizeof source}) == 0 &&
+		      ip_address_is_same_host(&source, address);
+
+	if (fd >= 0)
+		close(fd);
+	return is_own;
+}
+
 static int connect_to(struct enrollment_attempt *attempt, const union ip_address *server, SSL_CTX *context)
 {
 	union ip_address *source = &attempt->client->source;
@@ -133,6 +147,11 @@ static int connect_to(struct enrollment_attempt *attempt, const union ip_address
 		return weft_set_error(
 			WEFT_EINVAL,
 			"cannot connect to %s from this host's address: a loopback address reaches no other host",
+			attempt->server);
+	if (!attempt->client->tls_dir && is_own_address(server))
+		return weft_set_error(
+			WEFT_EUNREACHABLE,
+			"cannot connect to %s, which is this host's own address: if the cluster's first host is another one, run `weft leave --force` there, and then `weft init --nic` with a NIC that this host can reach; otherwise its weftd is not running",
 			attempt->server);
 	return weft_set_error(WEFT_EUNREACHABLE, "cannot connect to %s: %s; %s, or a firewall blocks TCP port %s",
 			      attempt->server, strerror(error),

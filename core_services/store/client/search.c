@@ -136,7 +136,7 @@ static void stop_waiting(struct weft_control *control, struct weft_fd_watch *kno
 static void note_nobody(struct weft_control *control)
 {
 	const struct doors *doors = &control->doors;
-	const char *users = "this user: start one with weftd or weft up; for another user's, use sudo -u weft or "
+	const char *users = "this user: start one with weftd or weft up; for another user's, set its allowed_uids and "
 			    "WEFT_ALLOWED_UIDS; for one with a runtime_dir, set WEFT_RUNTIME_DIR";
 
 	if (doors->uid_count > 1 && *doors->dir)
