@@ -590,3 +590,32 @@ def test_cluster_rules_name_a_member_that_is_too_old_to_enforce_them(versions, c
     assert "the rules of the cluster" in old.run("weft", "state", "set", "flag", 1, check=False).stderr
     cluster.restart(old, weftd=("weftd",))
     assert "the rules of the cluster" in old.run("weft", "events", "emit", "deploy", check=False).stderr
+
+
+@FROM_0_2
+def test_removals_of_replicated_data_cross_versions(versions, cluster):
+    new, old = cluster.create(2, voters=1)
+    cluster.start(new)
+    cluster.start(old, weftd=versions["old"].weftd)
+    cluster.await_ready()
+    names = ["in-delta", "in-page", "by-old", "kept"]
+
+    def present(host):
+        return [name for name in names if host.run("weft", "state", "get", name, check=False).returncode == 0]
+    for name in names:
+        new.run("weft", "state", "set", name, 1)
+    eventually(lambda: present(old) == names)
+    new.run("weft", "state", "rm", "in-delta")
+    old.run("weft", "state", "rm", "by-old")
+    eventually(lambda: present(old) == present(new) == ["in-page", "kept"])
+    cluster.stop(old)
+    new.run("weft", "state", "rm", "in-page")
+    cluster.start(old)
+    eventually(lambda: present(old) == ["kept"])
+    for host in new, old:  # the old version has saved the tombstones as it got them
+        cluster.stop(host)
+    for weftd in versions["old"].weftd, ("weftd",):
+        cluster.start(old, weftd=weftd)
+        eventually(lambda: present(old) == ["kept"])
+        cluster.kill(old)
+        assert "damaged" not in old.member.stderr

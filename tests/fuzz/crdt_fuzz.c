@@ -36,6 +36,17 @@ static void check_item(const struct weft_state_item *item, void *user)
 		abort();
 }
 
+/* Reads the text of entries and tombstones, as the access rules do. */
+static int check_record(uint64_t from, const struct crdt_record *record, void *user)
+{
+	(void)user;
+	if (!crdt_has_author(record) || weft__crdt_has_accepted(&replica.store, record))
+		return 0;
+	if (strlen(record->text) > WEFT_STATE_NAME_MAX || strlen(crdt_host(record)) > WEFT_NAME_MAX)
+		abort();
+	return *record->text == 'd' ? -WEFT_EACCES : from && *record->text == 'w' ? -WEFT_EAGAIN : 0;
+}
+
 static void load_as_file(const uint8_t *data, size_t len_bytes)
 {
 	char *aligned = malloc(len_bytes + 1);
@@ -60,6 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	replica.host = "host";
 	replica.send = check_message;
 	replica.on_conflict = check_item;
+	replica.check = check_record;
 	for (size_t at = 0, size; at + 2 <= len_bytes; at += 2 + size) {
 		size = MIN((size_t)(data[at] | data[at + 1] << 8), len_bytes - at - 2);
 		replica.time.wall_ns = replica.time.now_ns += CRDT_RETENTION_NS / 2;

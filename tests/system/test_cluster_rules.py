@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -93,8 +94,8 @@ def test_a_host_applies_its_own_rules_to_what_it_receives(cluster):
     for command in ("set", "changed", "new"), ("rm", "removed"), ("set", "added", "new"), ("set", "edge/own", "new"):
         edge.run("weft", "state", *command)
     core.member.expect("denied certificate h2: write state:added")
-    edge.member.expect("another host denies replicated data")
-    eventually(lambda: "denied by another host" in edge.run("weft", "stats", "problem").stdout, "the problem")
+    edge.member.expect("the rules deny replicated data")
+    eventually(lambda: "denied by access rules" in edge.run("weft", "stats", "problem").stdout, "the problem")
     assert edge.member.stop() == 0  # it has handed over, so h1 has also pulled all that differs
     assert "no other host has confirmed the replicated data" in edge.member.stderr
     assert [value(core, name) for name in ("changed", "removed", "added", "edge/own")] == ["old", "old", "", "new"]
@@ -126,6 +127,95 @@ def test_replicated_data_from_before_the_rules_still_spreads(cluster):
     cluster.start(late)
     eventually(lambda: late.run("weft", "state", "get", "added", check=False).stdout == "new\n" and
                late.run("weft", "state", "get", "removed", check=False).returncode == 3)
+
+
+def test_the_removal_of_a_host_that_missed_the_rules_spreads_only_if_they_permit_it(cluster):
+    core, edge, reader = cluster.up(3, voters=1, security="tls")
+
+    def names(host):
+        return [name for name in ("kept", "edge/own")
+                if not host.run("weft", "state", "get", name, check=False).returncode]
+    for name in "kept", "edge/own":
+        core.run("weft", "state", "set", name, "old")
+    eventually(lambda: names(edge) == names(reader) == ["kept", "edge/own"])
+    cluster.network.block((edge, core), (edge, reader))
+    rules = CORE, {"certificates": ["h2"], "write": ["state:edge/*"]}, {"certificates": ["*"], "read": EVERYTHING}
+    assert apply(core, *rules, options=["--timeout", "3s"], check=False).returncode == 5
+    reader.member.expect("changed the access rules")
+    for name in "kept", "edge/own":
+        edge.run("weft", "state", "rm", name)
+    cluster.kill(edge)
+    cluster.network.block((edge, core))  # so the permitted removal must pass a host that may write nothing
+    cluster.start(edge)
+    eventually(lambda: names(core) == ["kept"], "the permitted removal")
+    edge.member.expect("the rules deny replicated data")
+    cluster.network.block()
+    late = cluster.join()
+    cluster.stop(edge)
+    assert names(core) == names(reader) == names(late) == ["kept"]
+    core.run("weft", "state", "rm", "kept")
+    eventually(lambda: not names(late))
+
+
+@needs_root
+@pytest.mark.parametrize("repeated_by", ["program", pytest.param("member", marks=pytest.mark.full)])
+def test_a_write_that_is_repeated_under_new_rules_is_denied_only_if_it_has_no_effect(cluster, program, repeated_by):
+    file = cluster.directory / "rules"
+    file.write_text(json.dumps({"rules": [{"users": [USER], "certificates": ["*"], "write": EVERYTHING}]}))
+    hosts = cluster.up(4, "--rules", "rules", "--allowed-uids", USER, "--election-timeout", "2s")
+    leader = cluster.leader()
+    followers = [host for host in hosts[:3] if host is not leader]
+    host = leader if repeated_by == "program" else hosts[3]
+    writer = host.start(*NOBODY[:-1], program("line_writer"), stdin=subprocess.PIPE)
+
+    def write(key):
+        writer.popen.stdin.write(f"{key}\n".encode())
+        writer.popen.stdin.flush()
+        writer.expect(f"writing {key}")
+    write("first")
+    writer.expect("first: done")
+    for each in followers:
+        each.member.popen.send_signal(signal.SIGSTOP)
+    write("second")
+    time.sleep(0.1)  # usually the leader has appended it by then; either outcome is checked
+    file.write_text(json.dumps({"rules": [{"certificates": ["h1", "h2", "h3"], "write": EVERYTHING}]}))
+    leader.member.popen.send_signal(signal.SIGHUP)
+    time.sleep(1.2)  # until the retransmit
+    for each in followers:
+        each.member.popen.send_signal(signal.SIGCONT)
+    writer.expect("second: ")
+    leader.run("weft", "config", "set", "later", 1, "--timeout", "60s")
+    is_stored = leader.run("weft", "config", "get", "second", check=False).returncode == 0
+    assert ("second: done" if is_stored else "second: WEFT_EACCES") in writer.stdout
+
+
+def test_a_repeated_write_that_never_took_effect_is_denied(cluster, program):
+    host, = cluster.up(1, voters=1)
+    writer = host.start(program("line_writer"), stdin=subprocess.PIPE, bufsize=0)
+    writer.popen.stdin.write(b"first\n")
+    writer.expect("first: done")
+    host.member.popen.send_signal(signal.SIGSTOP)
+    writer.popen.stdin.write(b"second\n")
+    writer.expect("writing second")
+    (cluster.directory / "rules").write_text(json.dumps({"rules": [{"certificates": ["h1"], "read": EVERYTHING}]}))
+    cluster.restart(host, "--rules", "rules", how=signal.SIGKILL)
+    writer.expect("second: WEFT_EACCES")
+    assert host.run("weft", "config", "get", "second", check=False).returncode == 3
+
+
+def test_a_publisher_without_subscribers_fails_if_weftd_does_not_answer(cluster):
+    host, = cluster.up(1, voters=1)
+    apply(host, {"certificates": ["h1"], "write": ["config:*"]})
+    earlier = host.start("weft", "pub", "unheard", stdin=subprocess.PIPE)
+    time.sleep(0.3)  # usually it has met weftd by then, unlike the later one
+    host.member.popen.send_signal(signal.SIGSTOP)
+    later = host.start("weft", "pub", "unheard", stdin=subprocess.PIPE)
+    for publisher in earlier, later:
+        publisher.popen.stdin.write(b"data\n")
+        publisher.popen.stdin.close()
+    for publisher in earlier, later:
+        assert publisher.wait() != 0 and "a weftd stayed away" in publisher.stderr
+    host.member.popen.send_signal(signal.SIGCONT)
 
 
 @needs_root

@@ -11,7 +11,7 @@
  *   -WEFT_EINVAL        a bad argument, or the object has another type
  *   -WEFT_EACCES        the access rules do not allow it
  *   -WEFT_EMSGSIZE      the value or the result is too large
- *   -WEFT_EQUOTA        the store is full
+ *   -WEFT_EQUOTA        the store is full, or other hosts have denied too many of this host's removals
  *   -WEFT_EIO           the change was made, but weftd cannot write it to its disk
  *   -WEFT_ECONNREFUSED  that weftd holds no replicated data
  *   -WEFT_ETIMEDOUT, -WEFT_EPEERRESET   the change may have been made

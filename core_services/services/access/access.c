@@ -162,13 +162,16 @@ int access_authorize_local(const struct weft_access_request *request, void *user
 	struct access *access = user;
 	int rc = 0;
 
-	if (request->member)
-		return access_authorize(request, access);
 	pthread_mutex_lock(&access->lock);
-	if (access->exclusion && request->is_write) /* the change would be lost, or spread after a readmission */
+	if (request->member) { /* what this host accepts, all others accept from it */
+		if (access->awaits_stored_rules && strcmp(request->member, access->member) != 0)
+			rc = -WEFT_EAGAIN;
+	} else if (access->exclusion &&
+		   request->is_write) { /* the change would be lost, or spread after a readmission */
 		rc = weft_set_error(WEFT_EACCES, "member %s %s", access->member, access->exclusion);
-	else if (access->awaits_stored_rules && request->is_write)
+	} else if (access->awaits_stored_rules && request->is_write && !rules_have_certificates(access->sets.file)) {
 		rc = weft_set_error(WEFT_EAGAIN, "weftd is starting");
+	}
 	pthread_mutex_unlock(&access->lock);
 	return rc ?: access_authorize(request, access);
 }

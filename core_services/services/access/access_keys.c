@@ -104,7 +104,7 @@ static void check_self(struct weft_member *member, struct access *access, bool i
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "host", access->member, PROBLEM_NS,
 				   "has other certificate rules than the cluster: give all hosts the same");
 	pthread_mutex_lock(&access->lock);
-	access->awaits_stored_rules = is_waiting && !rules_have_certificates(access->sets.file);
+	access->awaits_stored_rules = is_waiting;
 	access->exclusion = is_revoked ? REVOKED : weft_member_is_removed(member) ? REMOVED : NULL;
 	pthread_mutex_unlock(&access->lock);
 }

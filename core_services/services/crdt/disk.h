@@ -15,7 +15,7 @@ int weft__crdt_disk_open(const char *dir, struct crdt_replica *replica, struct w
 			 void (*on_progress)(void *user), struct crdt_disk **out);
 /* Flushes first. */
 void weft__crdt_disk_close(struct crdt_disk **disk);
-/* Queues a record that has changed the store. Copies. */
+/* Queues a record that has changed the store. One that only confirms tombstones waits for the next write. Copies. */
 void weft__crdt_disk_add(struct crdt_disk *disk, const struct crdt_record *record);
 /* Blocks until all that is queued is durable, or has failed. */
 void weft__crdt_disk_flush(struct crdt_disk *disk);

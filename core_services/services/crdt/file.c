@@ -36,18 +36,16 @@ void weft__crdt_frame_add(struct crdt_frame *frame, const struct crdt_record *re
 
 void weft__crdt_frame_add_store(struct crdt_frame *frame, const struct crdt_store *store)
 {
-	struct crdt_range range;
+	const struct crdt_record *removal;
+	struct crdt_record run;
 
 	for (size_t i = 0; i < store->entries.count; i++)
 		weft__crdt_frame_add(frame, store->entries.at[i]);
 	for (size_t i = 0; i < store->origins.count; i++) {
 		const struct crdt_origin *origin = store->origins.at[i];
 
-		for (uint64_t seq = 0; weft__crdt_next_removed(origin, seq, &range); seq = range.last + 1)
-			weft__crdt_frame_add(frame, &(struct crdt_record){{origin->replica, range.first},
-									  range.last,
-									  origin->changed_ns,
-									  .size = sizeof(struct crdt_record)});
+		for (uint64_t seq = 0; (removal = weft__crdt_next_removal(origin, seq, &run)); seq = removal->last + 1)
+			weft__crdt_frame_add(frame, removal);
 	}
 }
 

@@ -26,7 +26,7 @@ void weft__crdt_problems_update(struct crdt_problems *raised, const struct crdt_
 	update(&raised->has_overflow, replica->overflows > 0, "counter", "has overflowed: `weft state get` names it");
 	if (raised->denials != replica->denials &&
 	    weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "changes", DENIED_NS,
-			       "from this host are denied by another host's access rules"))
-		weft_log(WEFT_LOG_WARN, "access", "another host denies replicated data from this one");
+			       "from this host are denied by access rules, and stay in its copy"))
+		weft_log(WEFT_LOG_WARN, "access", "the rules deny replicated data from this host");
 	raised->denials = replica->denials;
 }

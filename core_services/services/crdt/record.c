@@ -47,8 +47,10 @@ const struct crdt_record *weft__crdt_decode(const void *data, size_t len_bytes)
 	if (len_bytes < sizeof *record || record->size < sizeof *record || record->size > len_bytes ||
 	    record->size > CRDT_RECORD_MAX || record->size % 8 || record->type > WEFT_STATE_COUNTER)
 		return NULL;
-	if (record->type == CRDT_REMOVAL)
+	if (record->type == CRDT_REMOVAL && !crdt_has_author(record))
 		return record;
+	if (record->type == CRDT_REMOVAL && record->last != record->dot.seq)
+		return NULL;
 	text_bytes = record->size - sizeof *record;
 	for (int i = 0; i < 3 && at < text_bytes; i++)
 		at += strnlen(record->text + at, text_bytes - at) + 1;

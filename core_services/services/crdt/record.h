@@ -18,24 +18,33 @@ struct crdt_dot {
 	uint64_t replica, seq;
 };
 
-/* An entry, which is the value of one write; or a removal of the dots from dot.seq to last. */
+/*
+ * An entry, which is the value of one write; or a removal of the dots from dot.seq to last. A removal with text is a tombstone: it
+ * covers one dot, and names the object and the host that removed it. Older versions read it as a removal, and skip the text.
+ */
 struct crdt_record {
 	struct crdt_dot dot;
 	uint64_t last;
 	uint64_t time_ns;
 	int64_t amount;     /* of a counter */
-	uint64_t epoch;     /* of a counter; see types.c */
+	uint64_t epoch;     /* of a counter, see types.c; of a tombstone, its replica's shared_ns */
 	uint32_t conflicts; /* in a reply; in the store, whether the conflict has been reported */
 	uint16_t size;      /* in all, a multiple of 8 */
 	uint16_t value_bytes;
 	uint64_t type;
-	char text[]; /* of an entry: name, key, host and value, each followed by a zero byte */
+	char text[]; /* name, key, host and value, each followed by a zero byte */
 };
 
 union crdt_record_buffer {
 	struct crdt_record record;
 	char bytes[CRDT_RECORD_MAX];
 };
+
+/* Whether it is an entry or a tombstone. */
+static inline bool crdt_has_author(const struct crdt_record *record)
+{
+	return record->size > sizeof *record;
+}
 
 static inline const char *crdt_key(const struct crdt_record *entry)
 {

@@ -23,9 +23,13 @@
 #define TAG_WANTS_STATUS (UINT64_C(1) << 61)
 /* In a page, and only after TAG_WANTS_STATUS: an older peer needs its tag back unchanged. */
 #define TAG_IS_STARTING (UINT64_C(1) << 60)
-#define TAG_FLAGS (TAG_WANTS_EXPIRED | TAG_IS_DISCARDING | TAG_WANTS_STATUS | TAG_IS_STARTING)
+/* Set in every pull. A peer that keeps tombstones clears it in its page. */
+#define TAG_LACKS_TOMBSTONES (UINT64_C(1) << 59)
+#define TAG_FLAGS (TAG_WANTS_EXPIRED | TAG_IS_DISCARDING | TAG_WANTS_STATUS | TAG_IS_STARTING | TAG_LACKS_TOMBSTONES)
 /* The tag of an empty delta, which older peers ignore: the sender has denied some of the receiver's records. */
 #define TAG_DENIAL 1
+/* In a digest's cursor, which older peers ignore: the sender's state includes removals that nobody else may have accepted. */
+#define DIGEST_HAS_TOMBSTONES 1
 
 static void transmit(struct crdt_replica *replica, uint64_t to, struct crdt_message *message, enum crdt_kind kind,
 		     size_t body_bytes)
@@ -53,12 +57,27 @@ static void flush_delta(struct crdt_replica *replica)
 	replica->delta_bytes = 0;
 }
 
+static bool is_own(const struct crdt_replica *replica, const struct crdt_record *record)
+{
+	return crdt_has_author(record) && strcmp(crdt_host(record), replica->host) == 0;
+}
+
+/* A removal that is not this host's tombstone shows that another host has accepted it. */
 static int join(struct crdt_replica *replica, const struct crdt_record *record)
 {
-	uint64_t changes = replica->store.changes;
-	int rc = weft__crdt_join(&replica->store, record);
+	struct crdt_store *store = &replica->store;
+	uint64_t changes = store->changes;
+	bool has_confirmed = false;
+	int rc;
 
-	if (replica->store.changes != changes && replica->on_change)
+	if (record->type == CRDT_REMOVAL && is_own(replica, record)) {
+		rc = weft__crdt_join_tombstone(store, record);
+		replica->shared_ns = MAX(replica->shared_ns, record->epoch); /* restores it from the disk */
+	} else {
+		rc = weft__crdt_join(store, record);
+		has_confirmed = record->type == CRDT_REMOVAL && weft__crdt_confirm(store, record);
+	}
+	if ((store->changes != changes || has_confirmed) && replica->on_change)
 		replica->on_change(record, replica->user);
 	return rc;
 }
@@ -67,6 +86,7 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 {
 	const struct crdt_origin *own = weft__crdt_origin(&replica->store, replica->id);
 	const struct crdt_range *last = own && own->seen.count ? own->seen.at[own->seen.count - 1] : NULL;
+	bool is_held = replica->store.tombstones >= CRDT_TOMBSTONES_HOLD;
 	int rc;
 
 	/* Only a wall clock that has stepped back leaves it so far ahead. A write replaces what it has seen anyway. */
@@ -74,14 +94,41 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 		replica->clock_ns = 0;
 	/* Nanoseconds are fine enough to serve as the logical part too. */
 	record->time_ns = replica->clock_ns = MAX(replica->clock_ns + 1, replica->time.wall_ns);
-	if (record->type != CRDT_REMOVAL) {
+	if (!is_held || replica->shared_ns > replica->clock_ns)
+		replica->shared_ns = replica->clock_ns;
+	if (record->type == CRDT_REMOVAL) {
+		record->epoch = replica->shared_ns;
+	} else {
 		record->last = last ? last->last + 1 : 1;
 		record->dot = (struct crdt_dot){replica->id, record->last};
 	}
 	rc = join(replica, record);
-	while (rc == 0 && !append(&replica->delta, &replica->delta_bytes, record, record->size))
+	while (rc == 0 && !is_held && !append(&replica->delta, &replica->delta_bytes, record, record->size))
 		flush_delta(replica);
+	if (replica->store.tombstones >= CRDT_TOMBSTONES_HOLD / 8) /* so that a busy host gets them confirmed in time */
+		weft__crdt_expedite(replica);
 	return rc;
+}
+
+int weft__crdt_commit_removal(struct crdt_replica *replica, const struct crdt_record *entry)
+{
+	const struct weft_state_item item = {entry->text, "", .host = replica->host};
+	union crdt_record_buffer buffer;
+	int rc = 0;
+
+	if (replica->store.tombstones >= CRDT_TOMBSTONES_HOLD && entry->time_ns > replica->shared_ns &&
+	    is_own(replica, entry))
+		buffer.record = (struct crdt_record){.size = sizeof buffer.record};
+	else
+		rc = weft__crdt_encode(&item, &buffer);
+	buffer.record.dot = entry->dot;
+	buffer.record.last = entry->dot.seq;
+	return rc ?: weft__crdt_commit(replica, &buffer.record);
+}
+
+bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica)
+{
+	return replica->in.header.kind == CRDT_DELTA || replica->in.header.tag & TAG_LACKS_TOMBSTONES;
 }
 
 /* from 0: they are not from a peer. A denial precedes the next pull, which would acknowledge a page that is handed over. */
@@ -89,12 +136,16 @@ static int merge(struct crdt_replica *replica, uint64_t from, const char *record
 {
 	const struct crdt_record *record;
 	bool has_denied = false;
+	int rc;
 
 	for (size_t at = 0; at < len_bytes; at += record->size) {
 		record = weft__crdt_decode(records + at, len_bytes - at);
 		if (!record || !record->dot.seq || record->dot.seq > record->last || record->last > SEQ_MAX)
 			return -WEFT_EPROTO;
-		if (from && replica->admits && !replica->admits(from, record, replica->user)) {
+		rc = from && replica->check ? replica->check(from, record, replica->user) : 0;
+		if (rc == -WEFT_EAGAIN)
+			return rc;
+		if (rc < 0) {
 			has_denied = true;
 			continue;
 		}
@@ -123,7 +174,8 @@ int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t l
  */
 static bool is_expired(const struct crdt_replica *replica, const struct crdt_origin *origin)
 {
-	return !origin->entries.count && origin->changed_ns + CRDT_RETENTION_NS < replica->time.wall_ns;
+	return !origin->entries.count && !origin->tombstones.count &&
+	       origin->changed_ns + CRDT_RETENTION_NS < replica->time.wall_ns;
 }
 
 static uint64_t digest(const struct crdt_replica *replica)
@@ -138,11 +190,13 @@ static uint64_t digest(const struct crdt_replica *replica)
 
 static void send_digest(struct crdt_replica *replica, uint64_t to, enum crdt_kind kind)
 {
-	replica->out.header = (struct crdt_header){.tag = digest(replica)};
+	replica->out.header = (struct crdt_header){.tag = digest(replica),
+						   .cursor.phase = replica->store.tombstones ? DIGEST_HAS_TOMBSTONES
+											     : 0};
 	transmit(replica, to, &replica->out, kind, 0);
 }
 
-/* An origin whose summary does not fit is sent in full. */
+/* An origin whose summary does not fit is sent in full. One with tombstones gets a wrong hash, so that the page confirms them. */
 static void send_pull(struct crdt_replica *replica, uint64_t to)
 {
 	size_t body_bytes = 0;
@@ -151,7 +205,7 @@ static void send_pull(struct crdt_replica *replica, uint64_t to)
 		const struct crdt_origin *origin = replica->store.origins.at[i];
 		const struct crdt_range *first = origin->seen.count ? origin->seen.at[0] : NULL;
 		struct crdt_summary summary = {origin->replica, first && first->first == 1 ? first->last : 0,
-					       weft__crdt_origin_hash(origin)};
+					       weft__crdt_origin_hash(origin) + origin->tombstones.count};
 
 		if (replica->store.origins.count <= SUMMARIES_MAX || !is_expired(replica, origin))
 			append(&replica->out, &body_bytes, &summary, sizeof summary);
@@ -160,36 +214,54 @@ static void send_pull(struct crdt_replica *replica, uint64_t to)
 	replica->out.header = (struct crdt_header){.tag = replica->pull.tag, .cursor = replica->pull.cursor};
 	if (!replica->has_caught_up || replica->store.origins.count <= SUMMARIES_MAX)
 		replica->out.header.tag |= TAG_WANTS_EXPIRED;
-	replica->out.header.tag |= TAG_WANTS_STATUS | (replica->is_discarding ? TAG_IS_DISCARDING : 0);
+	replica->out.header.tag |= TAG_WANTS_STATUS | TAG_LACKS_TOMBSTONES |
+				   (replica->is_discarding ? TAG_IS_DISCARDING : 0);
 	transmit(replica, to, &replica->out, CRDT_PULL, body_bytes);
 }
 
-/* Adds the origin's records from the cursor on. False: the page is full. */
-static bool fill_page(struct crdt_message *page, size_t *body_bytes, const struct crdt_origin *origin, uint64_t prefix)
+static bool is_syncing(const struct crdt_replica *replica, enum crdt_direction direction)
 {
-	struct crdt_dot *dot = &page->header.cursor.dot;
-	struct crdt_range range;
+	return replica->sync.peer && !replica->sync.is_done && replica->sync.direction == direction;
+}
 
-	if (page->header.cursor.phase == CRDT_ENTRIES) {
+static void on_denial(struct crdt_replica *replica, uint64_t from)
+{
+	replica->denials++;
+	replica->sync.is_partial |= is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
+}
+
+/* Leaves out this host's own change if its rules deny that by now, because the peer may not have them yet. False: the page is full. */
+static bool add_to_page(struct crdt_replica *replica, uint64_t to, size_t *body_bytes, const struct crdt_record *record)
+{
+	if (replica->check && is_own(replica, record) && replica->check(0, record, replica->user) < 0) {
+		on_denial(replica, to);
+		return true;
+	}
+	return append(&replica->out, body_bytes, record, record->size);
+}
+
+/* Adds the origin's records from the cursor on. False: the page is full. */
+static bool fill_page(struct crdt_replica *replica, uint64_t to, size_t *body_bytes, const struct crdt_origin *origin,
+		      uint64_t prefix)
+{
+	struct crdt_dot *dot = &replica->out.header.cursor.dot;
+	const struct crdt_record *removal;
+	struct crdt_record run;
+
+	if (replica->out.header.cursor.phase == CRDT_ENTRIES) {
 		for (size_t i = weft__crdt_seek_seq(origin, MAX(dot->seq, prefix + 1)); i < origin->entries.count;
 		     i++) {
 			const struct crdt_record *entry = origin->entries.at[i];
 
 			*dot = entry->dot;
-			if (!append(page, body_bytes, entry, entry->size))
+			if (!add_to_page(replica, to, body_bytes, entry))
 				return false;
 		}
 		return true;
 	}
-	for (; weft__crdt_next_removed(origin, dot->seq, &range); dot->seq = range.last + 1) {
-		const struct crdt_record removal = {{origin->replica, range.first},
-						    range.last,
-						    origin->changed_ns,
-						    .size = sizeof removal};
-
-		if (!append(page, body_bytes, &removal, sizeof removal))
+	for (; (removal = weft__crdt_next_removal(origin, dot->seq, &run)); dot->seq = removal->last + 1)
+		if (!add_to_page(replica, to, body_bytes, removal))
 			return false;
-	}
 	return true;
 }
 
@@ -198,11 +270,6 @@ static int compare_summaries(const void *a, const void *b)
 	uint64_t x = ((const struct crdt_summary *)a)->replica, y = ((const struct crdt_summary *)b)->replica;
 
 	return (x > y) - (x < y);
-}
-
-static bool is_syncing(const struct crdt_replica *replica, enum crdt_direction direction)
-{
-	return replica->sync.peer && !replica->sync.is_done && replica->sync.direction == direction;
 }
 
 static void note_progress(struct crdt_replica *replica, bool is_done)
@@ -238,7 +305,9 @@ static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_
 	bool wants_expired = replica->in.header.tag & TAG_WANTS_EXPIRED;
 	bool has_room = true, is_hand_over = is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
 
+	replica->shared_ns = MAX(replica->shared_ns, replica->clock_ns);
 	replica->out.header = replica->in.header;
+	replica->out.header.tag &= ~TAG_LACKS_TOMBSTONES;
 	if (replica->is_starting && replica->in.header.tag & TAG_WANTS_STATUS)
 		replica->out.header.tag |= TAG_IS_STARTING;
 	if (is_hand_over) {
@@ -258,7 +327,7 @@ static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_
 				continue;
 			if (origin->replica > cursor->dot.replica)
 				cursor->dot = (struct crdt_dot){origin->replica, 0};
-			has_room = fill_page(&replica->out, &body_bytes, origin, theirs ? theirs->prefix : 0);
+			has_room = fill_page(replica, from, &body_bytes, origin, theirs ? theirs->prefix : 0);
 		}
 		if (has_room)
 			*cursor = (struct crdt_cursor){.phase = cursor->phase + 1};
@@ -290,22 +359,34 @@ static void on_page(struct crdt_replica *replica, uint64_t from, bool has_change
 		replica->has_caught_up = true;
 }
 
-static void on_digest(struct crdt_replica *replica, uint64_t from)
+/* For when a peer without tombstones has the same state: it has accepted every removal. */
+static void confirm_all(struct crdt_replica *replica)
 {
-	bool is_pulling = replica->time.now_ns < replica->pull.deadline_ns || is_syncing(replica, CRDT_CATCH_UP);
+	for (size_t i = 0; replica->store.tombstones && i < replica->store.origins.count; i++) {
+		const struct crdt_origin *origin = replica->store.origins.at[i];
 
-	if (replica->in.header.tag != digest(replica)) {
-		if (replica->in.header.kind == CRDT_DIGEST)
-			send_digest(replica, from, CRDT_DIGEST_REPLY);
-		if (!is_pulling) /* or a new host would fetch everything from each neighbour */
-			send_pull(replica, from);
+		while (origin->tombstones.count) { /* from the end, which moves no others */
+			const struct crdt_record *last = origin->tombstones.at[origin->tombstones.count - 1];
+
+			(void)join(replica, &(struct crdt_record){last->dot, last->last,
+								  .size = sizeof *last}); /* needs no memory */
+		}
 	}
 }
 
-static void on_denial(struct crdt_replica *replica, uint64_t from)
+static void on_digest(struct crdt_replica *replica, uint64_t from)
 {
-	replica->denials++;
-	replica->sync.is_partial |= is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
+	const struct crdt_header *header = &replica->in.header;
+	bool is_pulling = replica->time.now_ns < replica->pull.deadline_ns || is_syncing(replica, CRDT_CATCH_UP);
+	bool differs = header->tag != digest(replica);
+
+	if (!differs && !(header->cursor.phase & DIGEST_HAS_TOMBSTONES))
+		confirm_all(replica);
+	if (header->kind == CRDT_DIGEST && (differs || header->cursor.phase & DIGEST_HAS_TOMBSTONES))
+		send_digest(replica, from, CRDT_DIGEST_REPLY);
+	if ((differs || replica->store.tombstones) &&
+	    !is_pulling) /* or a new host would fetch everything from each neighbour */
+		send_pull(replica, from);
 }
 
 void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void *data, size_t len_bytes)
@@ -313,14 +394,17 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 	const struct crdt_header *header = &replica->in.header;
 	size_t body_bytes = len_bytes - sizeof *header;
 	uint64_t changes = replica->store.changes;
+	int rc = 0;
 
 	replica->in.header.version = 0;
 	if (len_bytes >= sizeof *header && len_bytes <= sizeof replica->in)
 		memcpy(&replica->in, data, len_bytes);
-	if (header->version != CRDT_VERSION || header->kind > CRDT_PAGE ||
-	    ((header->kind == CRDT_DELTA || header->kind == CRDT_PAGE) &&
-	     merge(replica, from, replica->in.body, body_bytes) < 0))
-		replica->rejected++;
+	if (header->version != CRDT_VERSION || header->kind > CRDT_PAGE)
+		rc = -WEFT_EPROTO;
+	else if (header->kind == CRDT_DELTA || header->kind == CRDT_PAGE)
+		rc = merge(replica, from, replica->in.body, body_bytes);
+	if (rc < 0)
+		replica->rejected += rc != -WEFT_EAGAIN;
 	else if (header->kind == CRDT_PAGE)
 		on_page(replica, from, replica->store.changes != changes);
 	else if (header->kind == CRDT_PULL)

@@ -12,6 +12,8 @@
 #define CRDT_BYTES_MAX (8u << 20)
 #define CRDT_RETENTION_NS (CRDT_MS * 1000 * 3600 * 24 * 7) /* the age at which origins expire */
 #define CRDT_EXPIRED_MAX 65536                             /* origins that are kept only to remember their removals */
+#define CRDT_TOMBSTONES_HOLD 8192                          /* from here on, changes are not broadcast: see shared_ns */
+#define CRDT_TOMBSTONES_MAX 131072                         /* stops local removals and overwrites */
 
 /* Destinations, beside the id of a peer. */
 #define CRDT_EVERYONE 0
@@ -41,8 +43,9 @@ struct crdt_summary {
 
 struct crdt_header {
 	uint32_t version, kind;
-	uint64_t tag;              /* the digest, or the number of a pull and its page */
-	struct crdt_cursor cursor; /* where a pull begins, or the page after this one */
+	uint64_t tag; /* the digest, or the number of a pull and its page */
+	struct crdt_cursor
+		cursor; /* where a pull begins, or the page after this one; a digest has flags in its phase */
 };
 
 struct crdt_message {
@@ -67,6 +70,12 @@ struct crdt_sync {
 	uint64_t progress_ns, retry_ns, timeout_ns;
 };
 
+/*
+ * Whether a peer's record may be joined or, with from 0, this host's own be sent in a page. -WEFT_EAGAIN: it cannot tell yet, so the
+ * rest of the message counts as lost. Any other error skips the record.
+ */
+typedef int crdt_check_fn(uint64_t from, const struct crdt_record *record, void *user);
+
 /* Zero it and set the first group. */
 struct crdt_replica {
 	uint64_t id; /* random, never used again */
@@ -74,7 +83,7 @@ struct crdt_replica {
 	void (*send)(uint64_t to, const void *data, size_t len_bytes, void *user); /* must not call back */
 	void (*on_conflict)(const struct weft_state_item *item, void *user);       /* with a write of this replica */
 	void (*on_change)(const struct crdt_record *record, void *user);           /* after it is joined; may be NULL */
-	bool (*admits)(uint64_t from, const struct crdt_record *record, void *user); /* before that; may be NULL */
+	crdt_check_fn *check;                                                      /* may be NULL */
 	void *user;
 
 	struct crdt_time time; /* the owner sets it before each call */
@@ -82,11 +91,16 @@ struct crdt_replica {
 	bool is_discarding;    /* it is stopping, and has no disk */
 
 	struct crdt_store store;
-	uint64_t clock_ns;                     /* the hybrid logical clock */
+	uint64_t clock_ns; /* the hybrid logical clock */
+	/*
+	 * The clock when a change last left this host. Its later entries exist nowhere else, so removing them needs no tombstone.
+	 * That bounds the tombstones of a host that is alone.
+	 */
+	uint64_t shared_ns;
 	uint64_t round_ns, interval_ns;        /* of digests */
 	uint64_t scanned_changes;              /* when conflicts were counted */
 	uint64_t conflicts, repairs, rejected; /* for metrics */
-	uint64_t denials;                      /* of its records, that peers have reported */
+	uint64_t denials;                      /* of its records, by peers or by its own check */
 	size_t overflows;                      /* counters whose sum is out of range */
 	struct {
 		uint64_t tag, deadline_ns;
@@ -107,6 +121,10 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 void weft__crdt_expedite(struct crdt_replica *replica);
 /* Joins a local change and queues it for the peers. Sets its time, and an entry's dot. -WEFT_ENOMEM. */
 int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record);
+/* Commits the removal of one of the store's entries. -WEFT_ENOMEM. */
+int weft__crdt_commit_removal(struct crdt_replica *replica, const struct crdt_record *entry);
+/* Whether the sender of the message in replica->in sends its own removals without tombstones, as version 0.2.0 does. */
+bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica);
 /* Joins untrusted, aligned records. -WEFT_EPROTO (without a last error), -WEFT_ENOMEM. */
 int weft__crdt_merge(struct crdt_replica *replica, const char *records, size_t len_bytes);
 /* Replaces the sync; peer 0 ends it. Once sync.is_done, the receiving side has all that the other has now. */
@@ -118,7 +136,7 @@ typedef void crdt_item_fn(const struct weft_state_item *item, void *user);
 
 /* Sets, adds or increments, by the item's type. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EQUOTA, -WEFT_ERANGE, -WEFT_ENOMEM. */
 int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item *item);
-/* key "" removes the object. -WEFT_ENOENT. */
+/* key "" removes the object. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
 int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char *key);
 void weft__crdt_read(const struct crdt_store *store, const char *pattern, enum weft_state_rule rule,
 		     crdt_item_fn *visit, void *user);

@@ -157,11 +157,11 @@ static void send_message(uint64_t to, const void *data, size_t len_bytes, void *
 		(void)weft_mesh_send(service->mesh, sample.ids[i], WEFT_STATE_MESH_SERVICE, data, len_bytes);
 }
 
-static bool admits(uint64_t from, const struct crdt_record *record, void *user)
+static int check(uint64_t from, const struct crdt_record *record, void *user)
 {
 	struct weft_state_service *service = user;
 
-	return weft__crdt_admits(&service->admission, &service->opts, service->mesh, &service->replica, from, record);
+	return weft__crdt_check(&service->admission, &service->opts, service->mesh, &service->replica, from, record);
 }
 
 static void on_message(const struct weft_overlay_message *message, void *user)
@@ -440,7 +440,7 @@ int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 	service->replica.send = send_message;
 	service->replica.on_conflict = on_conflict;
 	service->replica.on_change = on_change;
-	service->replica.admits = admits;
+	service->replica.check = check;
 	service->replica.user = service;
 	weft_list_init(&service->waiters);
 	weft_list_init(&service->writers);

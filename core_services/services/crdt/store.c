@@ -196,6 +196,73 @@ int weft__crdt_join(struct crdt_store *store, const struct crdt_record *record)
 	return 0;
 }
 
+/* The origin's first tombstone from seq on, or NULL. */
+static const struct crdt_record *next_tombstone(const struct crdt_origin *origin, uint64_t seq)
+{
+	size_t i = lower_bound(&origin->tombstones, seq_is_before, &seq);
+
+	return i < origin->tombstones.count ? origin->tombstones.at[i] : NULL;
+}
+
+static bool has_dot(const struct crdt_index *records, uint64_t seq)
+{
+	size_t i = lower_bound(records, seq_is_before, &seq);
+
+	return i < records->count && ((const struct crdt_record *)records->at[i])->dot.seq == seq;
+}
+
+int weft__crdt_join_tombstone(struct crdt_store *store, const struct crdt_record *tombstone)
+{
+	struct crdt_origin *origin = weft__crdt_origin(store, tombstone->dot.replica)
+					     ?: add_origin(store, tombstone->dot.replica);
+	struct crdt_record *copy = origin && reserve(&origin->tombstones) ? malloc(tombstone->size) : NULL;
+	int rc;
+
+	if (!copy)
+		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
+	rc = weft__crdt_join(store, tombstone);
+	if (rc < 0 || has_dot(&origin->tombstones, tombstone->dot.seq)) {
+		free(copy);
+		return rc;
+	}
+	memcpy(copy, tombstone, tombstone->size);
+	insert(&origin->tombstones, lower_bound(&origin->tombstones, seq_is_before, &copy->dot.seq), copy);
+	store->tombstones++;
+	return 0;
+}
+
+bool weft__crdt_confirm(struct crdt_store *store, const struct crdt_record *removal)
+{
+	struct crdt_origin *origin = store->tombstones ? weft__crdt_origin(store, removal->dot.replica) : NULL;
+	struct crdt_index *index;
+	size_t first, end;
+
+	if (!origin)
+		return false;
+	index = &origin->tombstones;
+	first = lower_bound(index, seq_is_before, &removal->dot.seq);
+	end = lower_bound(index, seq_is_before, &(uint64_t){removal->last + 1});
+	if (first == end)
+		return false;
+	for (size_t i = first; i < end; i++)
+		free(index->at[i]);
+	memmove(index->at + first, index->at + end, (index->count - end) * sizeof *index->at);
+	index->count -= end - first;
+	store->tombstones -= end - first;
+	return true;
+}
+
+bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_record *record)
+{
+	const struct crdt_origin *origin = weft__crdt_origin(store, record->dot.replica);
+	uint64_t seq = record->dot.seq;
+	size_t i = origin ? lower_bound(&origin->seen, range_is_before, &seq) : 0;
+
+	if (!origin || i == origin->seen.count || ((const struct crdt_range *)origin->seen.at[i])->first > seq)
+		return false;
+	return record->type != CRDT_REMOVAL || (!has_dot(&origin->entries, seq) && !has_dot(&origin->tombstones, seq));
+}
+
 uint64_t weft__crdt_origin_hash(const struct crdt_origin *origin)
 {
 	uint64_t hash = weft_hash_u64(weft_hash_u64(origin->replica) + origin->changed_ns) + origin->entries_hash;
@@ -205,7 +272,7 @@ uint64_t weft__crdt_origin_hash(const struct crdt_origin *origin)
 	return weft_hash_u64(hash);
 }
 
-bool weft__crdt_next_removed(const struct crdt_origin *origin, uint64_t seq, struct crdt_range *out)
+static bool next_removed(const struct crdt_origin *origin, uint64_t seq, struct crdt_range *out)
 {
 	size_t live = weft__crdt_seek_seq(origin, seq);
 
@@ -225,12 +292,30 @@ bool weft__crdt_next_removed(const struct crdt_origin *origin, uint64_t seq, str
 	return false;
 }
 
+const struct crdt_record *weft__crdt_next_removal(const struct crdt_origin *origin, uint64_t seq,
+						  struct crdt_record *run)
+{
+	const struct crdt_record *tombstone = next_tombstone(origin, seq);
+	struct crdt_range range;
+
+	if (!next_removed(origin, seq, &range))
+		return NULL;
+	if (tombstone && tombstone->dot.seq == range.first)
+		return tombstone;
+	*run = (struct crdt_record){{origin->replica, range.first},
+				    tombstone ? MIN(range.last, tombstone->dot.seq - 1) : range.last,
+				    origin->changed_ns,
+				    .size = sizeof *run};
+	return run;
+}
+
 void weft__crdt_forget(struct crdt_store *store, size_t index)
 {
 	struct crdt_origin *origin = take(&store->origins, index);
 
 	free_all(&origin->seen);
 	free_all(&origin->entries);
+	free_all(&origin->tombstones);
 	free(origin);
 }
 

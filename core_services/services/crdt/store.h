@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The dot store that all types share (Almeida, Shoker and Baquero, "Delta State Replicated Data Types"): the live entries, and a
- * causal context of all dots seen. A dot that is in the context but has no entry has been removed, so removals leave no
- * tombstones. Any set of records is a delta, and joining records is idempotent and commutative.
+ * causal context of all dots seen. A dot that is in the context but has no entry has been removed, so a removal needs no
+ * lasting record. Any set of records is a delta, and joining records is idempotent and commutative.
+ *
+ * Access rules need a removal's object and author, which the context lacks. So the author keeps a tombstone until another host has
+ * accepted the removal, and sends that in its place.
  */
 #ifndef WEFT_CRDT_STORE_H
 #define WEFT_CRDT_STORE_H
@@ -22,10 +25,11 @@ struct crdt_range {
 /* One replica's part of the store. */
 struct crdt_origin {
 	uint64_t replica;
-	uint64_t changed_ns;       /* the latest write or removal of one of its dots */
-	uint64_t entries_hash;     /* a sum, so the order of joins does not matter */
-	struct crdt_index seen;    /* of struct crdt_range, with gaps between them */
-	struct crdt_index entries; /* by seq */
+	uint64_t changed_ns;          /* the latest write or removal of one of its dots */
+	uint64_t entries_hash;        /* a sum, so the order of joins does not matter */
+	struct crdt_index seen;       /* of struct crdt_range, with gaps between them */
+	struct crdt_index entries;    /* by seq */
+	struct crdt_index tombstones; /* by seq; this host's removals of these dots */
 };
 
 /* All zero is an empty store. */
@@ -33,13 +37,20 @@ struct crdt_store {
 	struct crdt_index origins; /* by replica */
 	struct crdt_index entries; /* by name, type, key and dot */
 	size_t bytes;              /* of the entries */
+	size_t tombstones;         /* of all origins */
 	uint64_t changes;
 };
 
 /* record has a valid dot. It has no effect after -WEFT_ENOMEM. */
 int weft__crdt_join(struct crdt_store *store, const struct crdt_record *record);
+/* The same for a tombstone, of which it keeps a copy. */
+int weft__crdt_join_tombstone(struct crdt_store *store, const struct crdt_record *tombstone);
+/* Drops the tombstones that the removal covers. Returns whether there were any. */
+bool weft__crdt_confirm(struct crdt_store *store, const struct crdt_record *removal);
+/* Whether the store has the effect of that entry or tombstone already, and not through a tombstone of its own. */
+bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_record *record);
 void weft__crdt_store_fini(struct crdt_store *store);
-/* Forgets origins.at[index], which has no entries. */
+/* Forgets origins.at[index], which has no entries and no tombstones. */
 void weft__crdt_forget(struct crdt_store *store, size_t index);
 
 /* NULL: the store has nothing of that replica. */
@@ -50,7 +61,8 @@ uint64_t weft__crdt_origin_hash(const struct crdt_origin *origin);
 size_t weft__crdt_seek_seq(const struct crdt_origin *origin, uint64_t seq);
 /* The index of the first entry that does not sort before these. */
 size_t weft__crdt_seek(const struct crdt_store *store, const char *name, uint64_t type, const char *key);
-/* Finds the origin's first run of removed dots from seq on. False: there is none. */
-bool weft__crdt_next_removed(const struct crdt_origin *origin, uint64_t seq, struct crdt_range *out);
+/* The origin's first removal from seq on: a tombstone, or a run of other removed dots, written to *run. NULL: there is none. */
+const struct crdt_record *weft__crdt_next_removal(const struct crdt_origin *origin, uint64_t seq,
+						  struct crdt_record *run);
 
 #endif

@@ -65,14 +65,6 @@ static bool is_later(const struct crdt_record *a, const struct crdt_record *b)
 	return a->time_ns != b->time_ns ? a->time_ns > b->time_ns : a->dot.replica > b->dot.replica;
 }
 
-static void remove_at(struct crdt_replica *replica, size_t index)
-{
-	struct crdt_dot dot = entry_at(&replica->store, index)->dot;
-
-	/* The dot is in the context already, so this needs no memory. */
-	(void)weft__crdt_commit(replica, &(struct crdt_record){dot, dot.seq, .size = sizeof(struct crdt_record)});
-}
-
 /* ---- counters ---- */
 
 static const struct crdt_record *best_base(const struct crdt_store *store, struct entry_span span)
@@ -172,6 +164,16 @@ static int check_write(const struct crdt_store *store, const struct weft_state_i
 	return 0;
 }
 
+static int check_tombstones(const struct crdt_store *store, const char *name)
+{
+	if (store->tombstones < CRDT_TOMBSTONES_MAX)
+		return 0;
+	return weft_set_error(
+		WEFT_EQUOTA,
+		"%s: no other host has accepted this host's last 131,072 removals and overwrites: check the access rules",
+		name);
+}
+
 static bool replaces(const struct crdt_replica *replica, const struct crdt_record *record,
 		     const struct crdt_record *old)
 {
@@ -204,26 +206,27 @@ int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item 
 		return weft_set_error(WEFT_EQUOTA,
 				      "%s: the replicated data is at its limit of 65,536 entries or 8 MiB: remove some",
 				      item.name);
-	rc = weft__crdt_commit(replica, record);
+	rc = (old_bytes ? check_tombstones(store, item.name) : 0) ?: weft__crdt_commit(replica, record);
 	for (size_t i = span.end + 1; rc == 0 && i-- > span.first;)
 		if (replaces(replica, record, entry_at(store, i)))
-			remove_at(replica, i);
+			rc = weft__crdt_commit_removal(replica, entry_at(store, i));
 	return rc;
 }
 
 int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char *key)
 {
 	uint64_t changes = replica->store.changes;
+	int rc = check_tombstones(&replica->store, name);
 
 	for (uint64_t type = WEFT_STATE_REGISTER; type <= WEFT_STATE_COUNTER; type++) {
 		struct entry_span span = find(&replica->store, name, type, *key ? key : NULL);
 
-		while (span.end > span.first)
-			remove_at(replica, --span.end);
+		while (rc == 0 && span.end > span.first)
+			rc = weft__crdt_commit_removal(replica, entry_at(&replica->store, --span.end));
 	}
-	if (changes == replica->store.changes)
+	if (rc == 0 && changes == replica->store.changes)
 		return weft_set_error(WEFT_ENOENT, "%s%s%.80s does not exist on this host", name, *key ? " " : "", key);
-	return 0;
+	return rc;
 }
 
 /* ---- reading ---- */

@@ -41,16 +41,16 @@ static int64_t change_at_random(unsigned int host)
 
 static void join_store(struct crdt_store *into, const struct crdt_store *from)
 {
-	struct crdt_range range;
+	const struct crdt_record *removal;
+	struct crdt_record run;
 
 	for (size_t i = 0; i < from->entries.count; i++)
 		CU_ASSERT_EQUAL(weft__crdt_join(into, from->entries.at[i]), 0);
 	for (size_t i = 0; i < from->origins.count; i++) {
 		const struct crdt_origin *origin = from->origins.at[i];
 
-		for (uint64_t seq = 0; weft__crdt_next_removed(origin, seq, &range); seq = range.last + 1)
-			weft__crdt_join(into,
-					&(struct crdt_record){{origin->replica, range.first}, .last = range.last});
+		for (uint64_t seq = 0; (removal = weft__crdt_next_removal(origin, seq, &run)); seq = removal->last + 1)
+			weft__crdt_join(into, removal);
 	}
 }
 

@@ -49,7 +49,7 @@ static void heal(void)
 	CU_ASSERT_TRUE_FATAL(have_converged());
 }
 
-static void partition(void)
+static inline void partition(void)
 {
 	net.side[0] = net.side[1] = 1;
 }
