@@ -23,6 +23,8 @@
 #include "link/upcalls.h"
 #include "wire/meta.h"
 
+#include <weft/links.h>
+
 #define BOTH_CLASSES ((1 << WEFT_CLASS_COUNT) - 1)
 #define PATIENCE_NS UINT64_C(1000000000)
 #define READ_NS (PATIENCE_NS / 10) /* the last part of it, which a stall of this worker does not use up */
@@ -67,6 +69,24 @@ static bool is_quiet(const struct weft__link *link)
 	       !link->lanes.closes_due[1] && weft_list_empty(&link->users.replies) &&
 	       weft_list_empty(&link->lanes.tx_dirty) && weft_list_empty(&link->lanes.rx_dirty) && lanes_quiet(link) &&
 	       !link->users.call_count && weft__senders_are_quiet(link);
+}
+
+void weft_worker_close_unused_links(struct weft_worker *worker, uint64_t idle_ns)
+{
+	struct weft__links *links = weft__links(weft__context_of(worker));
+
+	links->idle_ns = idle_ns;
+	links->keeps_used = true;
+}
+
+static bool is_remote(const struct weft__link *link)
+{
+	return link->peer_uid == UINT32_MAX;
+}
+
+static bool is_kept(const struct weft__link *link)
+{
+	return weft__links(link->context)->keeps_used && !(is_remote(link) && weft_list_empty(&link->users.senders));
 }
 
 /* ---- asking ---- */
@@ -164,7 +184,7 @@ void weft__idle_look(struct weft_timer *timer, void *user)
 			continue;
 		any = true;
 		look_at(link, now_ns);
-		if (now_ns - link->idle.active_ns >= weft__links(context)->idle_ns && may_ask(link))
+		if (now_ns - link->idle.active_ns >= weft__links(context)->idle_ns && !is_kept(link) && may_ask(link))
 			ask(link);
 	}
 	if (any)
@@ -223,7 +243,7 @@ static void asked(struct weft__link *link, unsigned int class_, uint32_t round)
 	if (link->idle.asked_classes != BOTH_CLASSES)
 		return;
 	link->idle.asked_classes = 0;
-	if (!is_quiet(link)) {
+	if (!is_quiet(link) || (is_remote(link) && is_kept(link))) {
 		tell(link, WEFT__IDLE_NO, 1u << WEFT_CLASS_EXPRESS, round);
 		return;
 	}

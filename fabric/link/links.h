@@ -42,6 +42,7 @@ struct weft__links {
 	struct weft__link_table table;
 	struct weft_timer idle_timer; /* idle.c: looks for links without traffic */
 	uint64_t idle_ns;             /* after which it closes them; 0: never */
+	bool keeps_used;              /* weft_worker_close_unused_links */
 	struct weft__loss loss;
 };
 

@@ -9,6 +9,7 @@
 #include "path/transmit/control_frames.h"
 
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 
 #define DEAD_PROBES 2u /* that a peer must have missed before it times out */
@@ -24,10 +25,12 @@ static uint64_t now_of(const struct weft__path *path)
 	return weft_worker_now(weft__path_port(path)->worker);
 }
 
-/* Three pings fit into the timeout, so that a short one also holds for an idle path. */
+/* Three pings fit into the timeout, so that a short one also holds for an idle path. One end waits longer, and so need not ping. */
 static uint64_t ping_ns(const struct weft__path *path)
 {
-	return weft__path_timeout_ns(path) < 3 * IDLE_PING_NS ? weft__path_timeout_ns(path) / 3 : IDLE_PING_NS;
+	uint64_t span_ns = MIN(weft__path_timeout_ns(path) / 3, IDLE_PING_NS);
+
+	return path->handshake.request ? span_ns : span_ns + span_ns / 8;
 }
 
 static uint64_t later_of(uint64_t a, uint64_t b)

@@ -10,11 +10,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft/links.h>
 #include <weft/log.h>
 #include <weft/request.h>
 
 #define UNWANTED_NS UINT64_C(15000000000)
 #define MIRROR_UNWANTED_NS UINT64_C(3000000000)
+#define UNUSED_LINK_NS UINT64_C(8000000000) /* or a seed would keep a link to every host that it has admitted */
 #define TRIED_NS UINT64_C(3000000000)
 #define BY_NAME_NS UINT64_C(1000000000) /* then the address is tried too */
 #define SLOW_RTT_NS UINT64_C(200000000)
@@ -400,6 +402,7 @@ int weft__peers_open(struct peers *peers, struct weft_node *node, const struct p
 
 	*peers = (struct peers){.node = node, .worker = weft_node_worker(node, 0), .calls = *calls};
 	weft_list_init(&peers->all);
+	weft_worker_close_unused_links(peers->worker, UNUSED_LINK_NS);
 	peers->in = malloc(RAFT_MESSAGE_MAX_BYTES);
 	peers->out = malloc(RAFT_MESSAGE_MAX_BYTES);
 	if (!peers->in || !peers->out)

@@ -7,6 +7,7 @@
 #include <cstring>
 #include <string>
 #include <unistd.h>
+#include <weft/links.h>
 #include <weft/weft.h>
 
 namespace
@@ -150,6 +151,7 @@ void open_sender()
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_event;
 	opts.user = &sender;
+	weft_worker_close_unused_links(near.worker, 0);
 	REQUIRE(weft_sender_open(near.worker, near.channel, weft_node_name(far.node), &opts, &sender) == 0);
 	weft_sender_abort_peer(sender); // does nothing yet
 	REQUIRE(weft_sender_wait(sender, 0) == -WEFT_ETIMEDOUT);

@@ -38,3 +38,5 @@ if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
   set_tests_properties(cut_ut PROPERTIES TIMEOUT 120 SKIP_RETURN_CODE 77 LABELS "unit;dpdk" ENVIRONMENT
     "WEFT_MODULE_PATH=${PROJECT_BINARY_DIR}")
 endif()
+add_test(NAME unused_links_over_udp COMMAND link_idle_ut close_only_remote_links)
+set_tests_properties(unused_links_over_udp PROPERTIES TIMEOUT 600 LABELS unit ENVIRONMENT "PAIR_NET=udp")

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/links.h>
 
 #define IDLE_NS UINT64_C(2000000)
 
@@ -63,6 +64,29 @@ static void a_link_without_traffic_is_closed_and_opened_by_the_next_send(void)
 	CU_ASSERT_EQUAL(pair.events[WEFT_SENDER_READY], 1);
 	CU_ASSERT_EQUAL(pair.events[WEFT_SENDER_LOST], 0);
 	CU_ASSERT_TRUE(pair.events[WEFT_SENDER_WRITABLE] >= 19);
+	pair_close(&pair);
+}
+
+static bool stays_open(struct pair *pair)
+{
+	uint64_t end_ns = weft_worker_renew_now(pair->near_worker) + 25 * IDLE_NS;
+
+	return PAIR_UNTIL(pair, !links_of(pair->near) || weft_worker_renew_now(pair->near_worker) > end_ns) &&
+	       links_of(pair->near);
+}
+
+static void a_worker_may_close_only_remote_links_without_senders(void)
+{
+	unsigned int got = 0;
+	struct pair pair;
+
+	pair_open_idle(&pair, NULL, pair_is_apart() ? IDLE_NS : 0);
+	weft_worker_close_unused_links(pair.near_worker, IDLE_NS);
+	weft_channel_handle(pair.far_channel, count, &got);
+	pair_connect(&pair);
+	CU_ASSERT_TRUE(stays_open(&pair));
+	weft_sender_close(&pair.sender);
+	CU_ASSERT_TRUE(pair_is_apart() ? both_closed(&pair) : stays_open(&pair));
 	pair_close(&pair);
 }
 
@@ -295,6 +319,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_link_without_traffic_is_closed_and_opened_by_the_next_send),
+		SUITE_CASE(a_worker_may_close_only_remote_links_without_senders),
 		SUITE_CASE(both_sides_may_wake_a_link_at_once),
 		SUITE_CASE(nothing_is_lost_when_traffic_and_closing_cross),
 		SUITE_CASE(a_link_with_a_loan_out_stays_until_it_is_home),
