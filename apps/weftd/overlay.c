@@ -19,6 +19,7 @@
 #include <weft/members.h>
 #include <weft/os.h>
 #include <weft/problem.h>
+#include <weft_internal/idle.h>
 
 #define POLL_NS UINT64_C(100000000)
 #define IDLE_POLL_NS UINT64_C(250000000) /* the period of the member's own timer */
@@ -350,7 +351,7 @@ static bool may_start(struct overlay *overlay, uint64_t now_ns)
 static void poll_within(struct overlay *overlay, uint64_t period_ns)
 {
 	struct weft_worker *runner = weft_member_worker(overlay->context.member);
-	uint64_t due_ns = (weft_worker_now(runner) / period_ns + 1) * period_ns;
+	uint64_t due_ns = weft__period_end_ns(runner, period_ns, weft_node_incarnation(overlay->context.node));
 
 	if (!weft_timer_is_set(&overlay->poll) || due_ns < overlay->poll.deadline_ns)
 		weft_timer_set(runner, &overlay->poll, due_ns);

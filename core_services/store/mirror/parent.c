@@ -6,6 +6,8 @@
 
 void weft__mirror_drop_parent(struct mirror *mirror)
 {
+	if (mirror->depth && !mirror->search.candidate.attachment) /* its pause relied on this parent */
+		mirror->search.next_ns = 0;
 	weft__mirror_detach(mirror, &mirror->parent);
 	weft__mirror_cancel_load(mirror);
 	mirror->depth = 0;

@@ -18,6 +18,7 @@
 #define BACKOFF_RTTS 8
 #define BACKOFF_MAX_NS (5000 * MIRROR_MS)
 #define DOUBLINGS_MAX 7u
+#define ATTACHED_DOUBLINGS 5u
 #define TRIES_PER_ROOT 4 /* if only its descendants refuse: they may be just starting */
 
 /* Higher is better: own zone first, the leader last, and otherwise spread by hash. A zone without roots sticks together. */
@@ -69,7 +70,10 @@ void weft__mirror_note_rtt(struct mirror *mirror, uint64_t rtt_ns)
 void weft__mirror_candidate_failed(struct mirror *mirror)
 {
 	struct mirror_search *search = &mirror->search;
-	uint64_t pause_ns = (PAUSE_MIN_NS << MIN(search->failures, DOUBLINGS_MAX)) + backoff_ns(search);
+	/* A parent renews the lease by itself once there is a leader again, so until then all mirrors need not try all roots. */
+	unsigned int doublings = MIN(search->failures, DOUBLINGS_MAX) +
+				 (mirror->parent.attachment ? ATTACHED_DOUBLINGS : 0);
+	uint64_t pause_ns = (PAUSE_MIN_NS << doublings) + backoff_ns(search);
 
 	search->candidate.attachment = 0;
 	search->position += search->redirects ? 1 : TRIES_PER_ROOT;
@@ -143,7 +147,10 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 		return search->next_ns;
 	if (search->candidate.attachment) {
 		weft__mirror_candidate_failed(mirror);
-	} else {
+		return search->next_ns;
+	}
+	search->next_ns = mirror->opts.calls->busy_until ? mirror->opts.calls->busy_until(mirror->opts.user) : 0;
+	if (!search->next_ns) {
 		root = nth_root(mirror, search->position / TRIES_PER_ROOT);
 		search->redirects = 0;
 		ask(mirror, root ? root->name : "", root ? root->address : "");

@@ -13,6 +13,7 @@
 #include <weft_internal/roster_keys.h>
 
 #define CONTACTS_MAX 16
+#define NEWCOMER_CONTACTS 3
 #define HOLD_NS (3000 * RUNNER_MS)
 
 struct contacts {
@@ -214,6 +215,16 @@ static void turn_away(struct replica *replica, struct peer *peer, const Pb__Gree
 		weft__post_talk(replica, peer, &message);
 }
 
+/* Raft's few members need each other. A crowd of mirrors and newcomers that connected to them all would keep them from electing. */
+static size_t contacts_wanted(const struct replica *replica, const Pb__Greeting *greeting)
+{
+	if (replica->current)
+		return 0;
+	if (replica->mirroring.is_mirror)
+		return greeting->is_answer ? 1 : 0; /* a root that has lost its leader greets its children too */
+	return replica->opts.founders || replica->joining.was_admitted ? CONTACTS_MAX : NEWCOMER_CONTACTS;
+}
+
 static void note(struct replica *replica, struct peer *peer, const Pb__Greeting *greeting)
 {
 	peer->said = (struct raft_member){.id = greeting->id,
@@ -227,7 +238,7 @@ static void note(struct replica *replica, struct peer *peer, const Pb__Greeting 
 	peer->mirror_threshold = greeting->mirror_threshold;
 	replica->peers.cluster_size = MAX(replica->peers.cluster_size, MAX(greeting->peer_count, 1));
 	weft__peer_locate(peer, greeting->address);
-	for (size_t i = 0; !replica->current && i < greeting->n_contacts; i++) {
+	for (size_t i = 0; i < MIN(greeting->n_contacts, contacts_wanted(replica, greeting)); i++) {
 		struct peer *contact = weft__peers_want(&replica->peers, greeting->contacts[i]->name, false);
 
 		if (contact)

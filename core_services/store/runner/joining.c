@@ -151,9 +151,31 @@ static unsigned int seed_limit(const struct replica *replica, uint64_t now_ns)
 	return waited_ns < FIRST_SEED_NS ? 1 : SEEDS_FIRST << MIN(waited_ns / SEEDS_DOUBLE_NS, 8);
 }
 
+bool weft__joining_lacks_cpu(struct replica *replica)
+{
+	struct overload *overload = &replica->joining.overload;
+	uint64_t now_ns = weft_worker_now(replica->worker);
+	bool was_waiting = overload->since_ns;
+
+	if (!weft__overload_check(overload, now_ns, weft_hash_u64(replica->self.id + now_ns)))
+		return false;
+	if (!was_waiting)
+		weft_log(WEFT_LOG_INFO, "member", "%s waits, because its machine is overloaded", replica->self.name);
+	return true;
+}
+
+static bool withdraw(struct replica *replica, uint64_t until_ns, uint64_t random)
+{
+	replica->peers.is_slow = false;
+	replica->joining.settled_ns = replica->joining.resume_ns = until_ns;
+	weft__seeds_withdraw(&replica->joining.seeds, &replica->peers, random);
+	return true;
+}
+
 /*
  * Hosts that start together would take the CPU that the voters need to elect a leader and admit them. So a newcomer that gets slow
- * answers closes its links, and returns at a random time. Silence is no reason for that: the seeds may just start later.
+ * answers, or whose machine is overloaded, closes its links and returns at a random time. Silence is no reason for that: the seeds
+ * may just start later.
  */
 bool weft__joining_backs_off(struct replica *replica)
 {
@@ -166,7 +188,11 @@ bool weft__joining_backs_off(struct replica *replica)
 		return false;
 	if (now_ns < joining->resume_ns)
 		return true;
-	if (joining->backoffs == BACKOFFS_MAX || weft__peers_are_few(peers))
+	if (weft__peers_are_few(peers))
+		return false;
+	if (weft__joining_lacks_cpu(replica))
+		return withdraw(replica, joining->overload.until_ns, random);
+	if (joining->backoffs == BACKOFFS_MAX)
 		return false;
 	/* A slow reply may precede the first greeting, which tells whether the cluster is small. */
 	if (name_ns < SLOW_NAME_NS && !(peers->is_slow && peers->cluster_size))
@@ -176,10 +202,7 @@ bool weft__joining_backs_off(struct replica *replica)
 	weft_log(WEFT_LOG_INFO, "member", "%s waits for %u ms, because its seeds are overloaded", replica->self.name,
 		 (unsigned int)(pause_ns / RUNNER_MS));
 	joining->backoffs++;
-	peers->is_slow = false;
-	joining->settled_ns = joining->resume_ns = now_ns + pause_ns;
-	weft__seeds_withdraw(&joining->seeds, peers, random);
-	return true;
+	return withdraw(replica, now_ns + pause_ns, random);
 }
 
 void weft__joining_review(struct replica *replica, uint64_t now_ns)
@@ -200,6 +223,11 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	}
 	if (weft__joining_backs_off(replica)) {
 		joining->greet_ns = joining->resume_ns;
+		return;
+	}
+	if (replica->mirroring.is_mirror && weft__joining_lacks_cpu(replica)) {
+		joining->greet_ns = joining->overload.until_ns;
+		weft__seeds_rest(&joining->seeds);
 		return;
 	}
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&

@@ -11,6 +11,7 @@
 #include <weft/problem.h>
 
 #define UNCONFIRMED_NS (2000 * RUNNER_MS) /* without a lease for so long, a mirror contacts its seeds again */
+#define ATTACHED_NS (15000 * RUNNER_MS)   /* one that still has a parent waits once or twice that long too */
 
 static void send_message(void *user, const char *name, const char *address, enum mirror_lane lane, const void *data,
 			 size_t len_bytes)
@@ -145,6 +146,13 @@ static void table_full(void *user, const char *name)
 			   "exceed the limit of %d: stop some", MIRRORS_MAX);
 }
 
+static uint64_t busy_until(void *user)
+{
+	struct replica *replica = user;
+
+	return weft__joining_lacks_cpu(replica) ? replica->joining.overload.until_ns : 0;
+}
+
 int weft__mirroring_open(struct replica *replica)
 {
 	static const struct mirror_calls calls = {
@@ -160,6 +168,7 @@ int weft__mirroring_open(struct replica *replica)
 		.load_end = load_end,
 		.duplicate = duplicate,
 		.table_full = table_full,
+		.busy_until = busy_until,
 	};
 	struct mirror_opts opts;
 
@@ -217,10 +226,13 @@ void weft__mirroring_status(const struct replica *replica, struct mirror_status 
 bool weft__mirroring_is_settled(const struct replica *replica)
 {
 	struct mirror_status status;
+	uint64_t wait_ns = UNCONFIRMED_NS;
 
 	weft__mirroring_status(replica, &status);
-	return weft_worker_now(replica->worker) <
-	       MAX(status.lease_end_ns, replica->mirroring.since_ns) + UNCONFIRMED_NS;
+	/* With a parent it has lost only the leader. The seeds may be electing the next one, and all mirrors would come at once. */
+	if (status.parent[0] && status.lease_end_ns)
+		wait_ns += ATTACHED_NS + replica->self.id % ATTACHED_NS;
+	return weft_worker_now(replica->worker) < MAX(status.lease_end_ns, replica->mirroring.since_ns) + wait_ns;
 }
 
 bool weft__mirroring_review(struct replica *replica)

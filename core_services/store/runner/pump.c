@@ -7,12 +7,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/param.h>
 
 /* Of entries in a turn, so that who catches up still answers heartbeats; and as much as has come, so that no backlog grows. */
 #define APPLY_MAX_BYTES (128u << 10)
 /* The same in time, since a short command can be much work. */
 #define APPLY_MAX_NS (2 * RUNNER_MS)
 #define APPLY_NS_PER_BYTE 8u
+#define ALARM_SLACK_NS (10 * RUNNER_MS)
 
 void weft__replica_fail(struct replica *replica, const char *doing, int error)
 {
@@ -210,15 +212,17 @@ static void advance_alarm(struct replica *replica, uint64_t deadline_ns)
 		weft_timer_set(replica->worker, &replica->alarm, deadline_ns);
 }
 
+/* A deadline that has moved far is followed, or an idle member would wake for nothing. */
 static void set_alarm(struct replica *replica)
 {
-	advance_alarm(replica, weft__storage_status(replica->storage)->deadline_ns);
-	if (replica->raft)
-		advance_alarm(replica, weft__raft_deadline(replica->raft));
-	if (replica->mirroring.deadline_ns)
-		advance_alarm(replica, replica->mirroring.deadline_ns);
-	if (replica->gather.deadline_ns)
-		advance_alarm(replica, replica->gather.deadline_ns);
+	uint64_t deadline_ns = MIN(weft__storage_status(replica->storage)->deadline_ns,
+				   replica->raft ? weft__raft_deadline(replica->raft) : WEFT_NEVER);
+
+	deadline_ns = MIN(deadline_ns, replica->mirroring.deadline_ns ?: WEFT_NEVER);
+	deadline_ns = MIN(deadline_ns, replica->gather.deadline_ns ?: WEFT_NEVER);
+	if (weft_timer_is_set(&replica->alarm) && deadline_ns > replica->alarm.deadline_ns + ALARM_SLACK_NS)
+		weft_timer_cancel(replica->worker, &replica->alarm);
+	advance_alarm(replica, deadline_ns);
 }
 
 static unsigned int pump(void *user)

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <time.h>
 #include <weft/raft.h>
+#include <weft_internal/idle.h>
 
 #define PERIOD_NS (250 * RUNNER_MS)
 #define HURRIED_NS (10 * RUNNER_MS)
@@ -197,7 +198,7 @@ void weft__review(struct weft_timer *timer, void *user)
 {
 	struct replica *replica = user;
 	uint64_t now_ns = weft_worker_renew_now(replica->worker),
-		 next_ns = (now_ns / PERIOD_NS + 1) * PERIOD_NS; /* aligned, to share a wake-up */
+		 next_ns = weft__period_end_ns(replica->worker, PERIOD_NS, weft_node_incarnation(replica->node));
 	struct timespec wall;
 
 	if (replica->failed)
@@ -210,7 +211,8 @@ void weft__review(struct weft_timer *timer, void *user)
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		log_quota(replica);
-		if (!replica->mirroring.is_mirror || !weft__mirroring_is_settled(replica))
+		if (!replica->mirroring.is_mirror ||
+		    !(weft__mirroring_is_settled(replica) || weft__joining_lacks_cpu(replica)))
 			keep_links(replica);
 		weft__gap_review(replica, now_ns);
 		weft__snapshots_review(replica, now_ns);

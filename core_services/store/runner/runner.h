@@ -12,6 +12,7 @@
 #include "mirror/mirror.h"
 #include "runner/front.h"
 #include "runner/gather.h"
+#include "runner/overload.h"
 #include "runner/pending.h"
 #include "runner/seeds.h"
 #include "storage/storage.h"
@@ -40,6 +41,7 @@ struct clone_check {
 struct joining {
 	struct seeds seeds;
 	struct founding founding;
+	struct overload overload;
 	uint64_t began_ns;
 	uint64_t settled_ns; /* when it last needed no seeds, or began */
 	uint64_t hold_ns;    /* no cluster is begun before: one has been heard of */
@@ -318,6 +320,8 @@ void weft__own_name_heard(struct replica *replica, const Pb__Greeting *greeting)
 /* joining.c */
 /* Whether a new member leaves its seeds alone for now, because they are overloaded. */
 bool weft__joining_backs_off(struct replica *replica);
+/* Whether it must open no link for now, because its machine is overloaded. For a member outside Raft. */
+bool weft__joining_lacks_cpu(struct replica *replica);
 /* Whether it serves, and its record is as it should be: then it greets nobody. */
 bool weft__joining_is_over(const struct replica *replica);
 /* Something has happened: greets again at once. */

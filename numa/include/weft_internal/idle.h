@@ -22,4 +22,12 @@ void weft__worker_expect_heartbeats(struct weft_worker *worker);
  */
 bool weft__worker_is_between_sleeps(const struct weft_worker *worker);
 
+/* The end of the current period. Timers with one phase share a wake-up; members on one machine must differ in it. */
+static inline uint64_t weft__period_end_ns(const struct weft_worker *worker, uint64_t period_ns, uint64_t phase)
+{
+	uint64_t now_ns = weft_worker_now(worker);
+
+	return now_ns + period_ns - (now_ns + phase % period_ns) % period_ns;
+}
+
 #endif

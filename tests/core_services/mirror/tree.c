@@ -173,6 +173,15 @@ static void on_table_full(void *user, const char *name)
 	tree.overflows++;
 }
 
+static uint64_t on_search(void *user)
+{
+	(void)user;
+	if (tree.now_ns < tree.busy_until_ns)
+		return tree.busy_until_ns;
+	tree.searches++;
+	return 0;
+}
+
 static void start(struct tree_host *host)
 {
 	static const struct mirror_calls calls = {
@@ -188,6 +197,7 @@ static void start(struct tree_host *host)
 		.load_end = on_load_end,
 		.duplicate = on_duplicate,
 		.table_full = on_table_full,
+		.busy_until = on_search,
 	};
 	const struct mirror_opts opts = {
 		.self = &host->self,

@@ -39,9 +39,17 @@ static void prepare(unsigned int wanted, const char *dir)
 	}
 }
 
+static unsigned int run_queue_length;
+
+static unsigned int read_run_queue(void)
+{
+	return run_queue_length;
+}
+
 static struct replica *start(int index, int seeds)
 {
 	OK(weft_member_open(&founders[index].opts, &founders[index].member));
+	founders[index].member->replica.joining.overload.run_queue_length = read_run_queue;
 	for (int i = 0; i < seeds; i++)
 		OK(weft_member_seed(founders[index].member, founders[i].name));
 	return &founders[index].member->replica;
@@ -170,12 +178,48 @@ static void a_newcomer_backs_off_from_a_slow_seed_only_if_that_has_many_peers(vo
 	IS(count_backoffs(16), 1);
 }
 
+static void slow_seeds_make_a_newcomer_wait_five_times_at_most(void)
+{
+	struct replica *newcomer;
+	unsigned int waits = 0;
+
+	prepare(0, NULL);
+	newcomer = start(0, 0);
+	newcomer->peers.cluster_size = 100;
+	for (int i = 0; i < 10; i++) {
+		newcomer->peers.is_slow = true;
+		newcomer->joining.resume_ns = 0; /* skips the wait */
+		waits += weft__joining_backs_off(newcomer);
+	}
+	IS(waits, 5);
+	weft_member_close(&founders[0].member);
+}
+
+static void on_an_overloaded_machine_founders_go_first(void)
+{
+	struct replica *seed, *newcomer;
+
+	prepare(1, NULL);
+	founders[1].opts.founders = 0;
+	run_queue_length = WEFT__RUN_QUEUE_OVERLOADED + 1;
+	seed = start(0, 1);
+	newcomer = start(1, 1);
+	UNTIL(seed->current && newcomer->joining.resume_ns);
+	HOLDS(!newcomer->peers.count && !newcomer->raft);
+	run_queue_length = 0;
+	UNTIL(newcomer->current);
+	weft_member_close(&founders[1].member);
+	weft_member_close(&founders[0].member);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_founder_waits_a_while_for_seeds_that_are_looked_up_or_silent),
 		SUITE_CASE(nobody_is_elected_until_all_founders_have_entered_and_one_may_start_again),
 		SUITE_CASE(a_newcomer_backs_off_from_a_slow_seed_only_if_that_has_many_peers),
+		SUITE_CASE(slow_seeds_make_a_newcomer_wait_five_times_at_most),
+		SUITE_CASE(on_an_overloaded_machine_founders_go_first),
 	};
 
 	return suite_main("joining", cases, SUITE_COUNT(cases), argc, argv);
