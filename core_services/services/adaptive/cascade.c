@@ -91,8 +91,12 @@ static void on_status(const char *host, int status, void *user)
 static void subscribe(struct cascade_watch *watch)
 {
 	const struct weft_event_filter filter = {.size = sizeof filter, .types = WEFT_EVENT_ERROR "," WEFT_EVENT_SPAN};
-	const struct weft_event_subscription_opts opts = {
-		.size = sizeof opts, .filter = &filter, .on_event = on_event, .on_status = on_status, .user = watch};
+	const struct weft_event_subscription_opts opts = {.size = sizeof opts,
+							  .filter = &filter,
+							  .on_event = on_event,
+							  .on_status = on_status,
+							  .user = watch,
+							  .is_background = true};
 	struct weft_control *control = adaptive_control(watch->host);
 	struct weft_event_subscription *subscription;
 

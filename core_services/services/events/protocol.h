@@ -15,6 +15,7 @@
 
 #include "events/record.h"
 
+#include <sys/param.h>
 #include <weft/overlay.h>
 #include <weft_internal/daemon_client.h>
 
@@ -22,6 +23,7 @@
 #define EVENTS_PAGE_MAX WEFT_OVERLAY_MESSAGE_MAX
 #define EVENTS_MS UINT64_C(1000000)
 #define EVENTS_WAIT_NS (2000 * EVENTS_MS) /* for which a READ waits for a matching event */
+#define EVENTS_WAITS_MAX 16u
 #define EVENTS_READ_TIMEOUT_NS (EVENTS_WAIT_NS + 4000 * EVENTS_MS)
 
 enum events_kind { EVENTS_EMIT = 1, EVENTS_FLUSH, EVENTS_HOSTS, EVENTS_READ, EVENTS_PAGE };
@@ -39,10 +41,10 @@ struct events_header {
 /* Unused parents are not sent. */
 struct events_read {
 	struct events_header header;
-	uint64_t host;  /* its overlay id */
-	uint64_t after; /* a position; 0: from the oldest */
-	uint32_t last;  /* not 0: skip what is certainly not among the latest so many matches */
-	uint32_t may_wait;
+	uint64_t host;     /* its overlay id */
+	uint64_t after;    /* a position; 0: from the oldest */
+	uint32_t last;     /* not 0: skip what is certainly not among the latest so many matches */
+	uint32_t may_wait; /* so many times EVENTS_WAIT_NS; a host of version 0.2.0 waits at most once */
 	struct event_filter filter;
 };
 
@@ -57,6 +59,12 @@ struct events_page {
 static inline size_t events_read_size(const struct events_read *read)
 {
 	return offsetof(struct events_read, filter.parents) + read->filter.parent_count * sizeof(uint64_t);
+}
+
+/* What a read may wait beyond EVENTS_WAIT_NS. */
+static inline uint64_t events_extra_wait_ns(const struct events_read *read)
+{
+	return read->may_wait ? (MIN(read->may_wait, EVENTS_WAITS_MAX) - 1) * EVENTS_WAIT_NS : 0;
 }
 
 /* Copies untrusted bytes and checks the copy. */

@@ -146,7 +146,8 @@ int weft_event_service_set_rules(struct weft_event_service *service, const struc
 							  .on_event = on_event,
 							  .on_gap = on_gap,
 							  .on_status = on_status,
-							  .user = service};
+							  .user = service,
+							  .is_background = true};
 	struct weft_event_subscription *subscription;
 	int rc;
 

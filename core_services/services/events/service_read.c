@@ -136,11 +136,10 @@ void weft__event_service_answer_reads(struct weft_timer *timer, void *user)
 	WEFT_LIST_FOR_EACH(at, &service->forwarded) {
 		struct pending_read *pending = WEFT_CONTAINER_OF(at, struct pending_read, link);
 
-		if (weft_worker_now(service->worker) < pending->deadline_ns) { /* they are in that order */
+		if (weft_worker_now(service->worker) < pending->deadline_ns)
 			sweep_later(service, pending);
-			break;
-		}
-		fail_read(service, pending, -WEFT_ETIMEDOUT);
+		else
+			fail_read(service, pending, -WEFT_ETIMEDOUT);
 	}
 }
 
@@ -163,6 +162,7 @@ static int new_read(struct weft_event_service *service, const void *data, size_t
 		free(pending);
 		return -WEFT_EINVAL;
 	}
+	pending->deadline_ns += events_extra_wait_ns(&pending->read);
 	weft_list_init(&pending->link);
 	service->read_count++;
 	*out = pending;
@@ -193,7 +193,7 @@ static void forward(struct weft_event_service *service, struct pending_read *pen
 	int rc;
 
 	read->header.cookie = service->next_cookie++;
-	pending->deadline_ns = weft_worker_now(service->worker) + FORWARD_TIMEOUT_NS;
+	pending->deadline_ns = weft_worker_now(service->worker) + FORWARD_TIMEOUT_NS + events_extra_wait_ns(read);
 	weft_list_push_back(&service->forwarded, &pending->link);
 	rc = service->mesh
 		     ? weft_mesh_send(service->mesh, read->host, WEFT_EVENT_MESH_SERVICE, read, events_read_size(read))

@@ -10,6 +10,7 @@
 #include <weft/opts.h>
 
 #define LIST_INTERVAL_NS (1000 * EVENTS_MS)
+#define HOSTS_PER_WAIT 16u /* so that a background subscription polls 8 quiet hosts a second */
 #define BUSY_RETRY_NS (2 * EVENTS_MS)
 #define ERROR_RETRY_NS (250 * EVENTS_MS)
 
@@ -144,8 +145,11 @@ static void read_host(struct host_reader *host)
 	read->last = subscription->is_query && !host->position ? subscription->last : 0;
 	/* The first answer says soon that the host is there, and fixes the position in it. */
 	read->may_wait = !subscription->is_query && host->end && !host->status && !subscription->status;
-	rc = weft__events_call(subscription->events, read, events_read_size(read), now_ns + EVENTS_READ_TIMEOUT_NS,
-			       on_page, host, &host->call);
+	if (subscription->opts.is_background)
+		read->may_wait *= (uint32_t)MIN(howmany(subscription->host_count, HOSTS_PER_WAIT), EVENTS_WAITS_MAX);
+	rc = weft__events_call(subscription->events, read, events_read_size(read),
+			       now_ns + EVENTS_READ_TIMEOUT_NS + events_extra_wait_ns(read), on_page, host,
+			       &host->call);
 	if (rc < 0) {
 		host->retry_ns = retry_time(subscription, rc, &host->backoff_ns);
 		set_status(subscription, NULL, rc);
