@@ -8,7 +8,8 @@
 #include <weft/opts.h>
 
 #define COOKIE_BITS 56 /* the service's number travels above them */
-#define EVENT_POLL_BYTES 2048
+#define SHORT_MESSAGE_BYTES 2048
+#define FEW_MEMBERS 32u
 #define EXTENDED_MARK 0xff /* then the number. Neither JSON nor a CRL message starts with it */
 
 #define CALL(mesh, service, callback, ...)                \
@@ -175,11 +176,15 @@ int weft__mesh_send_control(struct weft_mesh *mesh, uint64_t member, unsigned in
 	return rc;
 }
 
-static bool follows_links(unsigned int service, size_t len_bytes)
+static bool follows_links(const struct weft_mesh *mesh, unsigned int service, size_t len_bytes)
 {
 	/* A subscriber polls every host, and most have nothing to report. */
 	if (service == WEFT__MESH_EVENTS)
-		return len_bytes <= EVENT_POLL_BYTES;
+		return len_bytes <= SHORT_MESSAGE_BYTES;
+	/* The origin of a broadcast or a removal exchanges a few short messages with every host. */
+	if (service == WEFT__MESH_CACHE)
+		return len_bytes <= SHORT_MESSAGE_BYTES &&
+		       weft__membership_count(mesh->overlay.membership, WEFT_OVERLAY_ALIVE) > FEW_MEMBERS;
 	return service < WEFT_OVERLAY_SERVICES && WEFT__MESH_CONTROL_SERVICES & 1u << service;
 }
 
@@ -187,7 +192,7 @@ int weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int service
 {
 	int rc;
 
-	if (follows_links(service, len_bytes))
+	if (follows_links(mesh, service, len_bytes))
 		return weft__mesh_send_control(mesh, member, service, data, len_bytes);
 	weft__mesh_begin(mesh);
 	rc = check_service(service) ?: send_message(mesh, &member, service, data, len_bytes);

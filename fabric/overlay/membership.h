@@ -18,8 +18,9 @@ struct weft__membership_opts {
 	const char *name, *addresses, *zone, *topology; /* copied */
 	uint64_t probe_interval_ns;                     /* 0: the default */
 	struct weft__directory *directory;              /* kept; NULL: its own */
-	bool ignores_proximity; /* keeps its random neighbours, as a baseline for measurements */
-	bool has_link_state;    /* the router floods lists of neighbours; each simulated member would hold them all */
+	bool ignores_proximity;  /* keeps its random neighbours, as a baseline for measurements */
+	bool (*lacks_cpu)(void); /* whether the machine is overloaded; may be NULL */
+	bool has_link_state;     /* the router floods lists of neighbours; each simulated member would hold them all */
 	/* For the protocols above, each before the application hears of the change. Being neighbours is symmetric, apart from
 	 * messages in flight. A member is gone when it is dead, has left or has restarted; neighbour_down comes first. */
 	void (*neighbour_up)(void *user, uint64_t id);
@@ -61,6 +62,8 @@ void weft__membership_each_neighbour(const struct weft__membership *membership, 
 				     void *user);
 /* Whether this member publishes its links, and routes over those of others. Only hyparview needs that. */
 bool weft__membership_uses_link_state(const struct weft__membership *membership);
+/* Whether that member has said in a heartbeat that it takes link state. */
+bool weft__membership_has_link_state(const struct weft__membership *membership, uint64_t id);
 /* Visits the neighbours that take link state. *sent_change is the visitor's, and returns to 0 when frames may have been lost. */
 void weft__membership_each_link_state_peer(const struct weft__membership *membership,
 					   void (*visit)(uint64_t id, uint64_t *sent_change, void *user), void *user);

@@ -42,6 +42,8 @@ int weft__router_send_datagram(struct weft__router *router, uint64_t to, unsigne
 int weft__router_ping(struct weft__router *router, uint64_t to, uint64_t cookie);
 /* How much longer than usual control messages may take, because of overload or many changes of links. */
 uint64_t weft__router_lag_ns(const struct weft__router *router);
+/* Whether that process is known to flood its links, as those of version 0.3.0 and later do. */
+bool weft__router_has_link_state(const struct weft__router *router, uint64_t id, uint64_t boot_id);
 /* Whether frames may be sent straight to this member. */
 bool weft__route_may_use(const struct weft__router *router, uint64_t id);
 

@@ -265,10 +265,10 @@ static bool takes_changes(const struct topic_peer *peer)
 	       group->changes.len_bytes && !group->changes.failed;
 }
 
-static bool awaits_broadcast(const struct topic_peer *peer)
+static bool awaits_broadcast(struct topic_peer *peer)
 {
-	return peer->takes_broadcast_interest && !topic_is_away(peer) && peer->group->version > 1 &&
-	       peer->announce.version != peer->group->version;
+	return peer->transport->takes_broadcast_interest && !topic_is_away(peer) && peer->group->version > 1 &&
+	       peer->announce.version != peer->group->version && peer->transport->takes_broadcast_interest(peer);
 }
 
 /*

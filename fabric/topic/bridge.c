@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include <weft/opts.h>
 #include <weft/problem.h>
+#include <weft_internal/idle.h>
 #include <weft_internal/mesh_services.h>
 
 #define MESH_SERVICE WEFT__MESH_TOPICS
@@ -37,9 +38,18 @@ static int broadcast_frame(const struct topic_route *any, const void *frame, siz
 				   len_bytes);
 }
 
+static bool takes_broadcast_interest(struct topic_peer *peer)
+{
+	const struct topic_host *host = TOPIC_HOST(peer);
+
+	return weft__router_has_link_state(host->table->endpoint->bridge->mesh->overlay.router, host->id,
+					   host->boot_id);
+}
+
 static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
 						 .broadcast = broadcast_frame,
+						 .takes_broadcast_interest = takes_broadcast_interest,
 						 .on_gone = weft__topic_host_gone};
 
 static void discard_outboxes(struct topic_host *host)
@@ -76,7 +86,7 @@ static void review(struct weft_timer *timer, void *user)
 	pthread_mutex_unlock(&bridge->lock);
 	if (has_streams)
 		weft_timer_set(bridge->endpoint.worker, timer,
-			       (weft_worker_now(bridge->endpoint.worker) / REVIEW_NS + 1) * REVIEW_NS);
+			       weft__period_end_ns(bridge->endpoint.worker, REVIEW_NS, bridge->boot_id));
 }
 
 static void start_reviews(struct weft_work_item *item, unsigned int events)

@@ -46,8 +46,10 @@ struct topic_host {
 
 	/* In a shard. */
 	struct weft_list links;
-	uint64_t incarnation;   /* of its node; 0: it has sent nothing directly */
-	uint64_t received;      /* messages that have come directly */
+	uint64_t incarnation;      /* of its node; 0: it has sent nothing directly */
+	uint64_t received;         /* messages that have come directly */
+	unsigned int relayed_acks; /* since relayed_ns, for lack of a link */
+	uint64_t relayed_ns;
 	size_t routed_bytes[2]; /* on their way to its outboxes, or in them */
 };
 
@@ -127,6 +129,7 @@ struct topic_task {
 		TOPIC_TASK_SENT,     /* its data is a frame for the router or the broadcast tree */
 	} kind;
 	bool has_priority;
+	bool is_relayed; /* it takes the overlay's existing links */
 	size_t len_bytes;
 	_Alignas(8) uint8_t data[];
 };
@@ -184,6 +187,8 @@ void weft__topic_shard_on_stream(struct topic_core *core, struct topic_stream *s
 
 /* On a shard: these pass the frame to the mesh's thread, which has the router. -WEFT_EAGAIN. */
 topic_send_fn weft__topic_routed_send, weft__topic_routed_broadcast;
+/* As weft__topic_routed_send, for a frame that is not worth a handshake. */
+topic_send_fn weft__topic_routed_relay;
 /* On a shard, after frames to the host may have been lost. */
 void weft__topic_routed_resync(struct topic_host *host);
 /* On the mesh's thread. Errors as weft_mesh_send. */

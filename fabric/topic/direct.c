@@ -14,6 +14,8 @@
 #define PROBE_TIMEOUT_NS UINT64_C(400000000)
 #define BACKOFF_MIN_NS UINT64_C(1000000000)
 #define BACKOFF_MAX_NS UINT64_C(30000000000)
+#define RELAYED_ACKS_MAX 32u /* within RELAYED_NS, after which a link is cheaper */
+#define RELAYED_NS UINT64_C(10000000000)
 
 /* An empty message whose delivery shows that the link works. It may outlive the link. */
 struct direct_probe {
@@ -200,6 +202,24 @@ static int sender_for(const struct topic_route *route, struct weft_sender **out)
 	return 0;
 }
 
+/* A stream that is broadcast would otherwise cost its host a handshake with every other, for a few offers and acknowledgements. */
+static bool needs_link(const struct topic_route *route, enum topic_frame_type type)
+{
+	struct topic_host *host = TOPIC_HOST(route->peer);
+	const struct topic_core *core = &host->table->endpoint->core;
+
+	if (core->host_count < TOPIC_MANY_HOSTS || route->has_priority || host->incarnation ||
+	    !weft_list_empty(&host->links))
+		return true;
+	if (type != TOPIC_ACK)
+		return type != TOPIC_OFFER && type != TOPIC_CLOSE;
+	if (core->now_ns >= host->relayed_ns + RELAYED_NS) {
+		host->relayed_ns = core->now_ns;
+		host->relayed_acks = 0;
+	}
+	return ++host->relayed_acks > RELAYED_ACKS_MAX;
+}
+
 static int send_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
 	const struct weft_send_opts how = {.size = sizeof how,
@@ -209,8 +229,11 @@ static int send_frame(const struct topic_route *route, const void *frame, size_t
 					   .immediate = FRAME_WORD,
 					   .partition_key = route->lane};
 	struct weft_sender *sender;
-	int rc = sender_for(route, &sender);
+	int rc;
 
+	if (!needs_link(route, ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1]))
+		return weft__topic_routed_relay(route, frame, len_bytes);
+	rc = sender_for(route, &sender);
 	if (rc == -WEFT_ENOTSUP)
 		return weft__topic_routed_send(route, frame, len_bytes);
 	return rc ?: weft_send_with(sender, frame, len_bytes, &how);

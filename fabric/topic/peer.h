@@ -83,9 +83,8 @@ struct topic_peer_window {
 struct topic_peer {
 	const struct topic_transport *transport;
 	enum topic_zone zone;
-	const char *member;            /* the name of another host; NULL for a session */
-	bool takes_broadcast_interest; /* a host that notices the loss of any broadcast */
-	uint32_t uid, pid;             /* of a session */
+	const char *member; /* the name of another host; NULL for a session */
+	uint32_t uid, pid;  /* of a session */
 	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
 	struct weft__decoder allowed_uids;
 	/* A bridge is the local weftd, whose end does not end the subscribers behind it. */

@@ -36,6 +36,9 @@ static void drain(struct weft_topic_bridge *bridge, struct topic_outbox *outbox)
 
 		if (outbox == &bridge->broadcasts)
 			rc = weft_mesh_broadcast(bridge->mesh, WEFT__MESH_TOPICS, task->data, task->len_bytes);
+		else if (host && task->is_relayed)
+			rc = weft__mesh_send_control(bridge->mesh, host->id, WEFT__MESH_TOPICS, task->data,
+						     task->len_bytes);
 		else if (host)
 			rc = weft__topic_host_send(host, task->has_priority, task->data, task->len_bytes);
 		if (rc == -WEFT_EAGAIN) {
@@ -173,16 +176,27 @@ static int post(struct topic_task task, size_t *used_bytes, const void *frame, s
 	return 0;
 }
 
-int weft__topic_routed_send(const struct topic_route *route, const void *frame, size_t len_bytes)
+static int post_to_host(const struct topic_route *route, bool is_relayed, const void *frame, size_t len_bytes)
 {
 	struct topic_host *host = TOPIC_HOST(route->peer);
 	const struct topic_task task = {.shard = TOPIC_SHARD(host->table->endpoint),
 					.run = on_sent,
 					.peer = {host->id, true},
 					.value = host->boot_id,
-					.has_priority = route->has_priority};
+					.has_priority = route->has_priority,
+					.is_relayed = is_relayed};
 
 	return post(task, &host->routed_bytes[route->has_priority], frame, len_bytes);
+}
+
+int weft__topic_routed_send(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	return post_to_host(route, false, frame, len_bytes);
+}
+
+int weft__topic_routed_relay(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	return post_to_host(route, true, frame, len_bytes);
 }
 
 int weft__topic_routed_broadcast(const struct topic_route *route, const void *frame, size_t len_bytes)

@@ -358,7 +358,7 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 	return true;
 }
 
-static void maintain(struct topic_core *core, struct topic_reader *reader)
+static void maintain(struct topic_core *core, struct topic_reader *reader, unsigned int hosts)
 {
 	struct topic_stream *stream = reader->stream;
 
@@ -384,7 +384,9 @@ static void maintain(struct topic_core *core, struct topic_reader *reader)
 					 reader->base == UINT64_MAX);
 		if (reader->heartbeat_ns && topic_is_bridge(reader->peer) && !core->is_bridge)
 			weft__topic_peer_watch(core, reader->peer);
-		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+		reader->heartbeat_ns = core->now_ns + TOPIC_HEARTBEAT_NS * (reader->peer->zone == TOPIC_ZONE_HOSTS
+										    ? 1 + hosts / TOPIC_MANY_HOSTS
+										    : 1);
 	}
 	if (reader->is_offer_due && !reader->is_closing)
 		send_offer(core, reader);
@@ -411,11 +413,23 @@ static void send_data(struct topic_core *core, struct topic_reader *reader, stru
 			       !topic_is_away(reader->peer);
 }
 
+/* The hosts share a stream's heartbeats, whose rate thus has a bound. */
+static unsigned int count_hosts(const struct topic_core *core, const struct topic_stream *stream)
+{
+	unsigned int count = 0;
+
+	if (core->host_count >= TOPIC_MANY_HOSTS)
+		WEFT_LIST_FOR_EACH(at, &stream->readers)
+			count += TOPIC_READER(at)->peer && TOPIC_READER(at)->peer->zone == TOPIC_ZONE_HOSTS;
+	return count;
+}
+
 void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 {
 	const struct topic_reader *front = core->host_count && !topic_has_priority(stream) ? broadcast(core, stream)
 											   : NULL;
 	const struct topic_position level = {front ? front->cursor : 0, front ? front->offset : 0};
+	unsigned int hosts = count_hosts(core, stream);
 
 	stream->link_use = TOPIC_LINK_OPEN;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
@@ -427,6 +441,6 @@ void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 		if (reader->is_offer_due && !reader->is_closing && !topic_is_away(reader->peer))
 			send_offer(core, reader);
 		send_data(core, reader, level);
-		maintain(core, reader);
+		maintain(core, reader, hosts);
 	}
 }

@@ -51,6 +51,7 @@
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
+#define TOPIC_MANY_HOSTS 16u /* from which a host saves on links and heartbeats */
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
@@ -113,6 +114,8 @@ struct topic_transport {
 	int (*send_loan)(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan);
 	/* To every peer of TOPIC_ZONE_HOSTS; NULL in other zones. */
 	topic_send_fn *broadcast;
+	/* Whether a host notices the loss of any broadcast, and so may be told of interest by one. NULL in other zones. */
+	bool (*takes_broadcast_interest)(struct topic_peer *peer);
 	/* Its grace time has passed. It may remove and free the peer. May be NULL. */
 	void (*on_gone)(struct topic_peer *peer);
 };

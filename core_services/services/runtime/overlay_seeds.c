@@ -6,25 +6,32 @@
 #include <weft/log.h>
 
 #define SEEDS_MAX 1024
+#define DEAD_SEED_ASKERS 8
 #define SEED_INTERVAL_NS UINT64_C(500000000)
 
 struct seed_search {
+	uint64_t id;           /* 0: the seed has no name */
 	const char *host_port; /* with the colon before it */
-	bool is_alive;
+	bool is_alive, is_known;
+	unsigned int member_count;
 };
 
-static void note_alive(const struct weft_overlay_member *member, void *search)
+/* The network's name is left out: a seed says udp where a member on a shared network says member. */
+static bool is_seed(const struct weft_overlay_member *member, const struct seed_search *search)
 {
-	((struct seed_search *)search)->is_alive = member->state == WEFT_OVERLAY_ALIVE;
+	const char *at = search->id ? NULL : strstr(member->addresses, search->host_port);
+
+	return member->id == search->id || (at && strchr("+", at[strlen(search->host_port)]));
 }
 
-/* The network's name is left out: a seed says udp where a member on a shared network says member. */
-static void match_address(const struct weft_overlay_member *member, void *user)
+static void note_member(const struct weft_overlay_member *member, void *user)
 {
 	struct seed_search *search = user;
-	const char *at = strstr(member->addresses, search->host_port);
+	bool is_live = member->state <= WEFT_OVERLAY_SUSPECT;
 
-	search->is_alive |= at && strchr("+", at[strlen(search->host_port)]) && member->state == WEFT_OVERLAY_ALIVE;
+	search->member_count += is_live;
+	search->is_known |= is_seed(member, search);
+	search->is_alive |= is_live && is_seed(member, search);
 }
 
 static bool has_name(const char *seed)
@@ -32,20 +39,22 @@ static bool has_name(const char *seed)
 	return seed[strcspn(seed, "=:")] != ':';
 }
 
-/* False: it is in the overlay already. */
+/* False: it is in the overlay already, or left to other members. */
 static bool try_seed(struct overlay_seeds *seeds, const char *seed)
 {
 	char name[WEFT_NAME_MAX + 1];
 	struct seed_search search = {.host_port = strchr(seed, ':')};
 
 	snprintf(name, sizeof name, "%.*s", (int)strcspn(seed, "="), seed);
-	if (has_name(seed))
-		weft_mesh_find(seeds->mesh, weft_overlay_id(name), note_alive, &search);
-	else
-		weft_mesh_members(seeds->mesh, match_address, &search);
-	if (!search.is_alive && weft_mesh_join(seeds->mesh, seed) < 0) /* Raft warns of the same seed */
+	search.id = has_name(seed) ? weft_overlay_id(name) : 0;
+	weft_mesh_members(seeds->mesh, note_member, &search);
+	/* A seed that is taken for dead may only be overloaded, so few members ask it. */
+	if (search.is_alive ||
+	    (search.is_known && weft_random_below(&seeds->random, search.member_count + 1) > DEAD_SEED_ASKERS))
+		return false;
+	if (weft_mesh_join(seeds->mesh, seed) < 0) /* Raft warns of the same seed */
 		weft_log(WEFT_LOG_DEBUG, "overlay", "unused seed %s why %s", seed, weft_last_error());
-	return !search.is_alive;
+	return true;
 }
 
 /* A random one. Asking for a name costs a handshake, so the first has one; but the named ones may all be down. */

@@ -5,10 +5,19 @@
  */
 #include "overlay/broadcast/private.h"
 
+#include <sys/param.h>
+
 /* Delays grow with the number of neighbours, which bounds the rate of announcements in a large mesh. */
 #define LAZY_NS_PER_NEIGHBOUR (4 * OVERLAY_MS)
 #define LAZY_MAX_NS (1000 * OVERLAY_MS)
 #define URGENT_NS_PER_NEIGHBOUR UINT64_C(10000)
+#define ACK_DELAY_NS (4 * OVERLAY_MS)
+#define UNPACED_MEMBERS 32u
+#define UNPACED_STARTS 8u
+#define STARTS_HALF_LIFE_NS (4000 * OVERLAY_MS)
+#define PACED_NS_PER_START (32 * OVERLAY_MS)
+#define PACED_ROUNDS_MAX 2
+#define PACED_MAX_BYTES (16 * OVERLAY_KIB) /* far below the smallest window */
 #define REPAIR_NS (100 * OVERLAY_MS)
 #define REPAIR_DOUBLINGS_MAX 4
 
@@ -22,14 +31,52 @@ struct ihave_entry {
 	uint64_t origin, boot_id, next, round, flags;
 };
 
-static void schedule(struct weft__broadcast *broadcast, bool is_urgent)
+static void decay_starts(struct weft__broadcast *broadcast)
+{
+	uint64_t halvings = (broadcast->context->now_ns - broadcast->starts_ns) / STARTS_HALF_LIFE_NS;
+
+	broadcast->starts = halvings < 32 ? broadcast->starts >> halvings : 0;
+	broadcast->starts_ns += halvings * STARTS_HALF_LIFE_NS;
+}
+
+void weft__announce_note_start(struct weft__broadcast *broadcast)
+{
+	decay_starts(broadcast);
+	broadcast->starts++;
+}
+
+/*
+ * When many members start to broadcast, their trees grow together, so that each exchange between neighbours serves many of them.
+ * A long stream is not delayed, because its origin may be waiting for its window. Nor is the own one, whose origin may leave.
+ */
+static uint64_t pace_ns(struct weft__broadcast *broadcast, const struct weft__broadcast_stream *stream)
+{
+	decay_starts(broadcast);
+	if (broadcast->starts <= UNPACED_STARTS || !stream || stream == broadcast->own ||
+	    weft__log_bytes_from(&stream->history, 0) > PACED_MAX_BYTES ||
+	    weft__membership_count(broadcast->membership, WEFT_OVERLAY_ALIVE) <= UNPACED_MEMBERS)
+		return 0;
+	return MIN((broadcast->starts - UNPACED_STARTS) * PACED_NS_PER_START,
+		   PACED_ROUNDS_MAX * weft__membership_round_ns(broadcast->membership));
+}
+
+/* stream is the one that has changed, or NULL. */
+static void schedule(struct weft__broadcast *broadcast, const struct weft__broadcast_stream *stream, bool is_urgent)
 {
 	uint64_t delay_ns = broadcast->neighbours_by_id.count *
 			    (is_urgent ? URGENT_NS_PER_NEIGHBOUR : LAZY_NS_PER_NEIGHBOUR);
 
 	if (!weft_list_empty(&broadcast->neighbours))
 		weft__broadcast_schedule(broadcast, &broadcast->announce_ns,
-					 delay_ns < LAZY_MAX_NS ? delay_ns : LAZY_MAX_NS);
+					 MIN(delay_ns + pace_ns(broadcast, stream), LAZY_MAX_NS));
+}
+
+uint64_t weft__announce_ack_delay_ns(struct weft__broadcast *broadcast, const struct weft__broadcast_stream *stream)
+{
+	if (!pace_ns(broadcast, stream) || weft_list_empty(&broadcast->neighbours))
+		return ACK_DELAY_NS;
+	schedule(broadcast, stream, false);
+	return broadcast->announce_ns - MIN(broadcast->announce_ns, broadcast->context->now_ns);
 }
 
 void weft__announce_change(struct weft__broadcast *broadcast, struct weft__broadcast_stream *stream, bool is_urgent)
@@ -38,7 +85,7 @@ void weft__announce_change(struct weft__broadcast *broadcast, struct weft__broad
 	stream->version = ++broadcast->version;
 	weft_list_remove(&stream->link);
 	weft_list_push_back(&broadcast->streams, &stream->link);
-	schedule(broadcast, is_urgent);
+	schedule(broadcast, stream, is_urgent);
 }
 
 void weft__announce_sync(struct weft__broadcast *broadcast, struct weft__broadcast_neighbour *neighbour,
@@ -50,7 +97,7 @@ void weft__announce_sync(struct weft__broadcast *broadcast, struct weft__broadca
 	if (delay_ns)
 		weft__broadcast_schedule(broadcast, &broadcast->announce_ns, delay_ns);
 	else
-		schedule(broadcast, true);
+		schedule(broadcast, NULL, true);
 }
 
 static void encode_entry(struct weft__encoder *out, const struct weft__broadcast_stream *stream, bool is_request)
@@ -131,7 +178,8 @@ static void start_repair_timer(struct weft__broadcast *broadcast, struct weft__b
 	struct weft_overlay_member parent;
 	uint64_t rtt_ns = weft__membership_find(broadcast->membership, stream->parent->id, &parent) ? parent.rtt_ns : 0;
 
-	weft__broadcast_set_timer(broadcast, stream, &stream->repair_ns, (REPAIR_NS << doublings) + 2 * rtt_ns);
+	weft__broadcast_set_timer(broadcast, stream, &stream->repair_ns,
+				  (REPAIR_NS << doublings) + 2 * rtt_ns + 4 * pace_ns(broadcast, stream));
 }
 
 void weft__announce_expect(struct weft__broadcast *broadcast, struct weft__broadcast_stream *stream, uint64_t next,
@@ -233,7 +281,7 @@ bool weft__announce_receive(struct weft__broadcast *broadcast, struct weft__over
 		return true; /* if it becomes one, the sync makes up for this */
 	if ((flags & IHAVE_SYNC) && neighbour->announced) {
 		neighbour->announced = 0;
-		schedule(broadcast, true);
+		schedule(broadcast, NULL, true);
 	}
 	weft__encode_uint(&answers, 0, 1);
 	while (in->left_bytes) {

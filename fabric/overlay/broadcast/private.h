@@ -61,6 +61,7 @@ struct weft__broadcast_stream {
 	uint64_t origin, boot_id;
 	struct weft__message_log history; /* history.next is the message that is due; times are those of sending */
 	int64_t started_ns;               /* when the origin sent message 0 */
+	uint64_t active_ns;               /* when its last message arrived */
 	uint64_t round;
 	uint64_t version; /* of its last change */
 	uint64_t missed;  /* not yet reported */
@@ -88,6 +89,8 @@ struct weft__broadcast {
 	struct weft_list neighbours;
 	uint64_t version;
 	uint64_t timers_ns, announce_ns, sweep_ns;
+	unsigned int starts;        /* streams that have begun or resumed lately; it decays */
+	uint64_t starts_ns;         /* when it last did */
 	size_t allocated_bytes;     /* by all histories */
 	unsigned int large_streams; /* those that share the budget for histories */
 
@@ -143,6 +146,10 @@ void weft__tree_remove_children(struct weft__broadcast *broadcast, struct weft__
 
 /* announce.c */
 bool weft__announce_receive(struct weft__broadcast *broadcast, struct weft__overlay_frame *frame);
+/* A stream has begun, or resumed after a pause. */
+void weft__announce_note_start(struct weft__broadcast *broadcast);
+/* When an acknowledgement that is not urgent leaves. While many streams begin, all go with the next announcement. */
+uint64_t weft__announce_ack_delay_ns(struct weft__broadcast *broadcast, const struct weft__broadcast_stream *stream);
 /* The stream has changed. It is urgent if neighbours may be waiting for it. */
 void weft__announce_change(struct weft__broadcast *broadcast, struct weft__broadcast_stream *stream, bool is_urgent);
 /* Exchanges the positions of all streams with a neighbour, after delay_ns. */

@@ -8,7 +8,7 @@
 #include <weft/errors.h>
 
 #define EDGES_MAX (1u << 20)
-#define ACK_DELAY_NS (4 * OVERLAY_MS)
+#define PAUSE_NS (2000 * OVERLAY_MS) /* after which a stream counts as beginning again */
 #define AGE_MAX_NS (INT64_C(1) << 61)
 #define DATA_OLDEST 0x01 /* the sender has no earlier message */
 
@@ -65,7 +65,7 @@ void weft__tree_remove_child(struct weft__broadcast *broadcast, struct weft__bro
 	if (!edge)
 		return;
 	free_edge(broadcast, edge);
-	weft__broadcast_set_timer(broadcast, stream, &stream->ack_ns, ACK_DELAY_NS);
+	weft__broadcast_set_timer(broadcast, stream, &stream->ack_ns, weft__announce_ack_delay_ns(broadcast, stream));
 }
 
 void weft__tree_remove_children(struct weft__broadcast *broadcast, struct weft__broadcast_stream *stream)
@@ -197,7 +197,8 @@ static void schedule_ack(struct weft__broadcast *broadcast, struct weft__broadca
 	bool is_large = unacked_bytes >=
 			weft__log_bytes_from(&stream->history, seq) + weft__stream_window_bytes(broadcast) / 4;
 
-	weft__broadcast_set_timer(broadcast, stream, &stream->ack_ns, is_large ? 0 : ACK_DELAY_NS);
+	weft__broadcast_set_timer(broadcast, stream, &stream->ack_ns,
+				  is_large ? 0 : weft__announce_ack_delay_ns(broadcast, stream));
 }
 
 /* If it is lost, the next unwanted message causes another. */
@@ -266,6 +267,9 @@ static void accept_message(struct weft__broadcast *broadcast, struct weft__broad
 
 	if (stream->has_position || stream->started_ns >= joined_ns)
 		stream->missed += seq - stream->history.next;
+	if (!stream->has_position || context->now_ns >= stream->active_ns + PAUSE_NS)
+		weft__announce_note_start(broadcast);
+	stream->active_ns = context->now_ns;
 	stream->has_position = true;
 	if (!weft__stream_store(broadcast, stream, seq, message, sent_ns)) {
 		weft__announce_expect(broadcast, stream, seq + 1, 0);

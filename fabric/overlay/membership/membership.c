@@ -9,7 +9,8 @@
 #define PROBE_INTERVAL_MAX_NS (60 * OVERLAY_SECOND)
 #define UNPACED_MEMBERS 64
 #define UNTHROTTLED_MEMBERS 32
-#define JOINS_HOLD_MAX_NS OVERLAY_SECOND
+#define JOINS_HOLD_ROUNDS 8
+#define JOINS_HOLD_MAX_NS (4 * OVERLAY_SECOND)
 #define UPDATES_PER_ROUND 5
 #define REPLACEABLE_NS (2 * OVERLAY_SECOND) /* of silence, after which a cluster gives a name to another process */
 #define STALE_NS (OVERLAY_SECOND / 2)       /* for the frames that were queued during a stall */
@@ -130,9 +131,18 @@ static uint64_t scaled_interval(const struct weft__membership *m)
 	return m->opts.probe_interval_ns * halves / 2 * (1 + m->health / HEALTH_STEP);
 }
 
+/* Members that share an overloaded machine run on time while they starve its busiest ones. A small cluster adds little to that. */
+static bool lacks_cpu(struct weft__membership *m)
+{
+	if (!m->opts.lacks_cpu || live_count(m) <= UNTHROTTLED_MEMBERS || (!m->health && now_of(m) < m->cpu_check_ns))
+		return false;
+	m->cpu_check_ns = now_of(m) + OVERLAY_SECOND;
+	return m->opts.lacks_cpu();
+}
+
 static void run_round(struct weft__membership *m)
 {
-	bool is_late = now_of(m) - m->round_ns > m->interval_ns / 2;
+	bool is_late = now_of(m) - m->round_ns > m->interval_ns / 2 || lacks_cpu(m);
 
 	if (m->joined_ns && live_count(m) == 1) /* it is cut off */
 		m->yield_until_ns = now_of(m) + YIELD_NS;
@@ -160,7 +170,8 @@ static void flush_gossip(struct weft__membership *m)
 		weft__gossip_flush(m, m->peers[i]);
 	}
 	if (has_pending && live_count(m) > UNTHROTTLED_MEMBERS && m->topology.kind == TOPOLOGY_HYPARVIEW)
-		weft__throttle_hold(&m->joins, now_of(m), MIN(m->interval_ns, JOINS_HOLD_MAX_NS), JOINS_HOLD_MAX_NS);
+		weft__throttle_hold(&m->joins, now_of(m), MIN(m->interval_ns, OVERLAY_SECOND),
+				    MIN(JOINS_HOLD_ROUNDS * m->interval_ns, JOINS_HOLD_MAX_NS));
 }
 
 static void update(struct weft__membership *m)
@@ -248,6 +259,13 @@ void weft__membership_each_neighbour(const struct weft__membership *m, weft_over
 bool weft__membership_uses_link_state(const struct weft__membership *m)
 {
 	return m->opts.has_link_state && m->topology.kind == TOPOLOGY_HYPARVIEW;
+}
+
+bool weft__membership_has_link_state(const struct weft__membership *m, uint64_t id)
+{
+	const struct weft__member_peer *peer = weft__peers_find(m, id);
+
+	return peer && peer->has_link_state;
 }
 
 void weft__membership_each_link_state_peer(const struct weft__membership *m,

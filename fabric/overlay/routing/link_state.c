@@ -11,7 +11,8 @@
 #define RECORD_MAX_BYTES (17 + 8 * NEIGHBOURS_MAX)
 #define BATCH_BYTES 16384
 #define BATCH_INTERVAL_NS (100 * OVERLAY_MS)
-#define BATCH_INTERVAL_MAX_NS (2000 * OVERLAY_MS)
+#define BATCH_ROUNDS_MAX 16 /* of probing, which are longer in a large cluster */
+#define BATCH_INTERVAL_MAX_NS (4000 * OVERLAY_MS)
 #define TYPICAL_HOPS 4
 #define TREE_LIFETIME_NS (1000 * OVERLAY_MS) /* the router does not hear of suspicions */
 #define ORPHAN_NS (60000 * OVERLAY_MS)       /* for which a record may wait for its member to appear in the table */
@@ -36,16 +37,23 @@ static uint64_t hash_of(const struct weft__router *router, uint64_t id)
 	return weft_siphash(router->context->hash_key, &id, sizeof id);
 }
 
+static struct link_record *find(const struct weft__router *router, uint64_t id, uint64_t hash)
+{
+	WEFT_HASH_FOR_EACH(node, &router->links.by_id, hash)
+		if (WEFT_CONTAINER_OF(node, struct link_record, by_id)->id == id)
+			return WEFT_CONTAINER_OF(node, struct link_record, by_id);
+	return NULL;
+}
+
 /* NULL at the limit or without memory. */
 static struct link_record *find_or_add(struct weft__router *router, uint64_t id)
 {
 	struct weft__link_state *links = &router->links;
 	uint64_t hash = hash_of(router, id);
-	struct link_record *record;
+	struct link_record *record = find(router, id, hash);
 
-	WEFT_HASH_FOR_EACH(node, &links->by_id, hash)
-		if (WEFT_CONTAINER_OF(node, struct link_record, by_id)->id == id)
-			return WEFT_CONTAINER_OF(node, struct link_record, by_id);
+	if (record)
+		return record;
 	if (links->by_id.count == WEFT_OVERLAY_MEMBERS_MAX ||
 	    !weft_hash_table_reserve(&links->by_id, links->by_id.count + 1) || !(record = malloc(sizeof *record)))
 		return NULL;
@@ -174,12 +182,19 @@ static void drop_orphans(struct weft__router *router)
 	}
 }
 
+static uint64_t longest_hold_ns(const struct weft__router *router)
+{
+	return MAX(MIN(BATCH_ROUNDS_MAX * weft__membership_round_ns(router->membership), BATCH_INTERVAL_MAX_NS),
+		   BATCH_INTERVAL_NS);
+}
+
 void weft__link_state_tick(struct weft__router *router)
 {
 	struct weft__link_state *links = &router->links;
 
 	if (links->is_due && router->context->now_ns >= links->batches.next_ns) {
-		weft__throttle_hold(&links->batches, router->context->now_ns, BATCH_INTERVAL_NS, BATCH_INTERVAL_MAX_NS);
+		weft__throttle_hold(&links->batches, router->context->now_ns, BATCH_INTERVAL_NS,
+				    longest_hold_ns(router));
 		if (router->context->now_ns >= links->sweep_ns)
 			drop_orphans(router);
 		if (links->is_own_stale && weft__membership_uses_link_state(router->membership))
@@ -214,10 +229,18 @@ uint64_t weft__router_lag_ns(const struct weft__router *router)
 	if (count < router->neighbour_count)
 		return 0;
 	if (weft__membership_is_overloaded(router->membership))
-		return TYPICAL_HOPS * BATCH_INTERVAL_MAX_NS;
+		return TYPICAL_HOPS * longest_hold_ns(router);
 	return router->context->now_ns < batches->next_ns + batches->hold_ns
 		       ? TYPICAL_HOPS * (batches->hold_ns - BATCH_INTERVAL_NS)
 		       : 0;
+}
+
+bool weft__router_has_link_state(const struct weft__router *router, uint64_t id, uint64_t boot_id)
+{
+	const struct link_record *record = find(router, id, hash_of(router, id));
+
+	return weft__membership_has_link_state(router->membership, id) ||
+	       (record && record->version && record->version % VERSION_STEP == boot_id % VERSION_STEP);
 }
 
 void weft__link_state_close(struct weft__router *router)

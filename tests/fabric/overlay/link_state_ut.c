@@ -3,6 +3,7 @@
  * Control messages over existing links, in a simulated cluster.
  */
 #include "membership_cluster.h"
+#include "overlay/membership/state.h"
 #include "overlay/simulator/simulator.h"
 #include "suite.h"
 
@@ -14,7 +15,7 @@
 static struct {
 	unsigned int received[HOSTS], undelivered;
 	unsigned int new_links; /* frames to a member that is not a neighbour */
-	unsigned int link_state_frames, record_frames;
+	unsigned int link_state_frames, record_frames, announcements;
 } seen;
 
 static int count_frame(void *user, uint64_t to, enum weft__overlay_class class, const struct iovec *iov,
@@ -28,13 +29,15 @@ static int count_frame(void *user, uint64_t to, enum weft__overlay_class class, 
 		seen.new_links += !weft__membership_find(host->overlay.membership, to, &member) || !member.is_neighbour;
 	seen.link_state_frames += type == OVERLAY_TYPES_ROUTING + 7;
 	seen.record_frames += type == OVERLAY_TYPES_MEMBERSHIP + 3;
+	seen.announcements += type == OVERLAY_TYPES_BROADCAST + 1;
 	return weft__overlay_sim_send(user, to, class, iov, iov_count);
 }
 
 static void on_message(unsigned int host, const struct weft_overlay_message *message, void *user)
 {
 	(void)user;
-	CU_ASSERT(message->len_bytes == 1 && *(const uint8_t *)message->data == seen.received[host]);
+	CU_ASSERT(message->len_bytes == 1 &&
+		  (message->is_broadcast || *(const uint8_t *)message->data == seen.received[host]));
 	seen.received[host]++;
 }
 
@@ -239,6 +242,63 @@ static void a_run_of_joins_is_flooded_in_batches(void)
 	cluster_close();
 }
 
+static void a_run_of_first_broadcasts_is_announced_in_batches(void)
+{
+	form(HOSTS, 0);
+	for (unsigned int host = 0; host < HOSTS; host++) {
+		CU_ASSERT_EQUAL(weft_overlay_sim_broadcast(cluster.sim, host, "", 1), 0);
+		cluster_run(30 * MS);
+		if (host == 0)
+			CU_ASSERT(have_all_received(1));
+	}
+	cluster_run(3 * SECOND);
+	CU_ASSERT(have_all_received(HOSTS - 1));
+	printf("%u announcements ", seen.announcements);
+	CU_ASSERT(seen.announcements < 2 * HOSTS * HOSTS); /* alone, each costs a member one for each neighbour */
+	cluster_close();
+}
+
+static bool lacks_cpu(void)
+{
+	return true;
+}
+
+static bool is_death_known(void)
+{
+	return weft_overlay_sim_state(cluster.sim, 0, 1) == WEFT_OVERLAY_DEAD;
+}
+
+static void on_an_overloaded_machine_a_death_is_found_later(void)
+{
+	form(HOSTS, 0);
+	for (unsigned int host = 0; host < HOSTS; host++)
+		cluster.sim->hosts[host].overlay.membership->opts.lacks_cpu = lacks_cpu;
+	cluster_run(2 * SECOND);
+	weft_overlay_sim_pause(cluster.sim, 1, 5 * SECOND);
+	cluster_clear_events();
+	cluster_run(6 * SECOND);
+	CU_ASSERT_EQUAL(cluster_events(WEFT_OVERLAY_UNRESPONSIVE), 0);
+	weft_overlay_sim_kill(cluster.sim, 1);
+	CU_ASSERT(cluster_reaches(is_death_known, 60 * SECOND));
+	cluster_close();
+}
+
+static void only_members_that_have_shown_it_count_as_having_link_state(void)
+{
+	const struct weft__router *router;
+
+	form(HOSTS, 10);
+	router = cluster.sim->hosts[0].overlay.router;
+	for (unsigned int host = 1; host < HOSTS; host++) {
+		const struct weft__overlay_context *other = &cluster.sim->hosts[host].overlay.context;
+
+		CU_ASSERT_EQUAL(weft__router_has_link_state(router, other->id, other->boot_id), host % 10 != 9);
+		CU_ASSERT(cluster_are_neighbours(0, host) ||
+			  !weft__router_has_link_state(router, other->id, other->boot_id + 1));
+	}
+	cluster_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -251,6 +311,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(late_messages_of_an_overloaded_cluster_open_few_links),
 		SUITE_CASE(one_slow_neighbour_is_not_taken_for_overload),
 		SUITE_CASE(a_run_of_joins_is_flooded_in_batches),
+		SUITE_CASE(a_run_of_first_broadcasts_is_announced_in_batches),
+		SUITE_CASE(on_an_overloaded_machine_a_death_is_found_later),
+		SUITE_CASE(only_members_that_have_shown_it_count_as_having_link_state),
 	};
 
 	return suite_main("link state", cases, SUITE_COUNT(cases), argc, argv);

@@ -120,9 +120,16 @@ static int host_broadcast(const struct topic_route *route, const void *frame, si
 	return weft_overlay_sim_broadcast(sim.overlay, index_of(route->peer), frame, len_bytes);
 }
 
+static bool takes_broadcast_interest(struct topic_peer *peer)
+{
+	(void)peer;
+	return true;
+}
+
 static const struct topic_transport remote = {.send = host_send,
 					      .send_control = host_control,
 					      .broadcast = host_broadcast,
+					      .takes_broadcast_interest = takes_broadcast_interest,
 					      .on_gone = weft__topic_host_gone};
 
 static void on_member(unsigned int host, const struct weft_overlay_member *member, void *user)
@@ -166,9 +173,6 @@ static void handle(struct sim_host *host, const struct sim_event *event)
 
 	if (event->kind == EVENT_MEMBER) {
 		weft__topic_hosts_update(&host->hosts, &event->member);
-		peer = weft__topic_host_find(&host->hosts, event->member.id);
-		if (peer) /* simulated boot ids carry no version */
-			peer->peer.takes_broadcast_interest = true;
 		return;
 	}
 	peer = event->kind == EVENT_FRAME ? weft__topic_host_of(&host->hosts, &event->message)
