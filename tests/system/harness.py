@@ -158,6 +158,7 @@ class LargeNetwork(Network):
         super().__init__(directory)
         self.switch = Host("switch", directory)
         self.switch.run("ip", "link", "add", "br0", "up", "type", "bridge")
+        self.switch.run("sysctl", "--ignore", "net.bridge.bridge-nf-call-iptables=0")  # as on a real switch
         self._addresses = [(f"10.77.{n // 256}.{n % 256}", f"02:00:00:00:{n // 256:02x}:{n % 256:02x}")
                            for n in range(1, size + 1)]
         self._neighbours = "".join(f"neigh add {ip} lladdr {mac} dev eth0\n" for ip, mac in self._addresses)

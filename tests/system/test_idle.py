@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """An idle cluster is quiet, and a join or a subscription does not connect to everyone."""
+import json
+import re
 import signal
 import time
 
 import pytest
 
 from cluster import Cluster, ask
-from harness import LargeNetwork
-from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready
-from topic_helpers import subscribe
+from harness import LargeNetwork, eventually
+from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, handshakes
+from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.full
 
@@ -46,3 +48,25 @@ def test_idle_rounds_queries_and_subscriptions_need_no_handshake_and_a_join_few(
     cluster.start(hosts[-1])
     await_ready(hosts[-1:], 60)
     assert await_no_handshakes(hosts, 2) - before < len(hosts) * 2 // 3  # about 9, and more if the machine stalls
+
+
+def test_seeds_keep_no_links_and_wide_topics_and_rules_need_none(cluster):
+    hosts = cluster.create(24, *COUNT_HANDSHAKES, "--mirror-threshold", 4)
+    for host in hosts:
+        cluster.start(host)
+    await_ready(hosts, 120)
+    rules = {"echo": {"type": "ping", "count": 1, "within": "1h", "emit": "pong"}}
+    hosts[0].run("weft", "config", "set", "-n", "weft", "--timeout", "60s", "events/rules", json.dumps(rules))
+    closed = re.compile(r"link peer h\d+ idle action closed")
+    eventually(lambda: sum(bool(closed.search(host.member.stderr)) for host in hosts) > len(hosts) // 3,
+               "mirrors close their links to the seeds")
+    before = await_no_handshakes(hosts, 8)  # longer than a background read waits, so each has been renewed
+
+    subscribers = [host.start("weft", "sub", "--count", 100, "all") for host in hosts[1:]]
+    hosts[0].run("weft", "pub", "--wait", len(subscribers), "all", input=numbers(100))
+    assert all(each.wait() == 0 and each.stdout == numbers(100) for each in subscribers)
+    assert handshakes(hosts) - before < len(subscribers)
+
+    follower = hosts[0].start("weft", "events", "tail", "--from-start", "pong")
+    hosts[-1].run("weft", "events", "emit", "ping")
+    follower.expect("pong")

@@ -10,7 +10,7 @@ import pytest
 
 from cluster import Cluster, all_alive, states
 from harness import LargeNetwork, eventually
-from scale_helpers import COUNT_HANDSHAKES, await_ready, cpu_s, handshakes, memory_bytes, packets
+from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, cpu_s, handshakes, memory_bytes, packets
 from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.full
@@ -63,7 +63,7 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
             start(cluster, host)
         await_ready(hosts, PATIENCE)
         await_view(observers, all_alive(hosts))
-    time.sleep(IDLE_S / 2)
+    await_no_handshakes(hosts, IDLE_S / 2, PATIENCE)
     with step(cluster, "idle"):
         time.sleep(IDLE_S)
     print(f"\nmean member: {statistics.mean(map(memory_bytes, hosts)) / (1 << 20):.0f} MiB", end="")
@@ -82,6 +82,8 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
         subscribers = [host.start("weft", "sub", "--count", 100, "all") for host in hosts[1:]]
         first.run("weft", "pub", "--wait", len(subscribers), "all", input=numbers(100), timeout=PATIENCE)
         assert all(each.wait() == 0 and each.stdout == numbers(100) for each in subscribers)
+    with step(cluster, "the end of those subscriptions"):
+        time.sleep(IDLE_S / 2)
     with step(cluster, "a broadcast of 1 MiB"):
         blob = first.run("weft", "cache", "put", "-", input="weft" * (1 << 18)).stdout.split()[0]
         first.run("weft", "cache", "broadcast", blob, timeout=PATIENCE)
