@@ -25,7 +25,7 @@ static uint64_t now_of(const struct weft__path *path)
 	return weft_worker_now(weft__path_port(path)->worker);
 }
 
-/* Three pings fit into the timeout, so that a short one also holds for an idle path. One end waits longer, and so need not ping. */
+/* Several pings fit into the timeout, so that a short one also holds for an idle path. The listener waits longer, and rarely pings. */
 static uint64_t ping_ns(const struct weft__path *path)
 {
 	uint64_t span_ns = MIN(weft__path_timeout_ns(path) / 3, IDLE_PING_NS);

@@ -220,6 +220,19 @@ static void request_resync(struct topic_shard *shard)
 		atomic_store(&shard->is_resync_due, false);
 }
 
+/* An acknowledgement that took the router may have been overtaken by a direct one. An offer gets a current one. */
+static void confirm_ack(struct topic_core *core, const struct topic_host *host, uint64_t id)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, &host->peer) : NULL;
+
+	if (!reader || reader->direct_messages == host->received)
+		return;
+	reader->direct_messages = host->received;
+	reader->is_offer_due = true;
+	topic_touch(core, stream);
+}
+
 static void receive_posted(struct topic_shard *shard, const struct topic_task *task)
 {
 	struct topic_host *host = task->peer.is_host ? weft__topic_host_find(&shard->hosts, task->peer.id) : NULL;
@@ -228,6 +241,8 @@ static void receive_posted(struct topic_shard *shard, const struct topic_task *t
 	if (session || topic_host_is_up(host))
 		weft__topic_receive_body(topic_endpoint_core(&shard->endpoint), session ? &session->peer : &host->peer,
 					 &task->header, &(struct weft__decoder){task->data, task->len_bytes, false});
+	if (topic_host_is_up(host) && task->header.type == TOPIC_ACK)
+		confirm_ack(topic_endpoint_core(&shard->endpoint), host, task->header.id);
 }
 
 /* False: no shard has the stream, or is to have it. own: the shard that the frame came to, or NULL. */

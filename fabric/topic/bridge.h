@@ -35,8 +35,9 @@ struct topic_host {
 	struct topic_hosts *table;
 	struct weft_hash_node by_id;
 	uint64_t id, boot_id;
-	bool is_added;   /* the protocol knows the peer */
-	bool is_expired; /* from the member table; it is freed when its grace time has passed too */
+	bool is_added;     /* the protocol knows the peer */
+	bool repairs_acks; /* it asks again when a relayed acknowledgement arrives after a direct one */
+	bool is_expired;   /* from the member table; it is freed when its grace time has passed too */
 	enum topic_reach reach;
 	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
 

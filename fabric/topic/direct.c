@@ -213,6 +213,8 @@ static bool needs_link(const struct topic_route *route, enum topic_frame_type ty
 		return true;
 	if (type != TOPIC_ACK)
 		return type != TOPIC_OFFER && type != TOPIC_CLOSE;
+	if (!host->repairs_acks)
+		return true;
 	if (core->now_ns >= host->relayed_ns + RELAYED_NS) {
 		host->relayed_ns = core->now_ns;
 		host->relayed_acks = 0;

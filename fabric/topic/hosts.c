@@ -5,6 +5,7 @@
 #include "topic/bridge.h"
 
 #include <stdio.h>
+#include <weft_internal/boot_id.h>
 
 static void log_no_memory(void)
 {
@@ -92,6 +93,7 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 		return;
 	snprintf(host->name, sizeof host->name, "%s", member->name);
 	host->peer.member = host->name;
+	host->repairs_acks = strcmp(WEFT__MEMBER_VERSION(member), WEFT__VERSION_OLD) != 0;
 	if (host->is_added)
 		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);
 	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))

@@ -26,6 +26,12 @@ static struct topic_host *host_of(const struct topic_task *task)
 	return topic_host_is_up(host) && host->boot_id == task->value ? host : NULL;
 }
 
+/* The links of a host that has just joined may take seconds to become known, and a publisher does not wait that long. */
+static bool has_path(const struct weft_topic_bridge *bridge, const struct topic_host *host)
+{
+	return weft__router_has_link_state(bridge->mesh->overlay.router, host->id, host->boot_id);
+}
+
 /* After any other error than a full router, a heartbeat finds that the frame is missing. */
 static void drain(struct weft_topic_bridge *bridge, struct topic_outbox *outbox)
 {
@@ -36,7 +42,7 @@ static void drain(struct weft_topic_bridge *bridge, struct topic_outbox *outbox)
 
 		if (outbox == &bridge->broadcasts)
 			rc = weft_mesh_broadcast(bridge->mesh, WEFT__MESH_TOPICS, task->data, task->len_bytes);
-		else if (host && task->is_relayed)
+		else if (host && task->is_relayed && has_path(bridge, host))
 			rc = weft__mesh_send_control(bridge->mesh, host->id, WEFT__MESH_TOPICS, task->data,
 						     task->len_bytes);
 		else if (host)

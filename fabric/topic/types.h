@@ -213,6 +213,7 @@ struct topic_reader {
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
 	uint64_t mark;
 	uint64_t heartbeat_ns, heard_ns, offered_ns;
+	uint64_t direct_messages;  /* that its host had sent when its last acknowledgement came through the router */
 	unsigned int depth;        /* it keeps only so many of the newest messages; 0: all */
 	uint64_t received, window; /* the first message that has not arrived, and the first of the current window */
 	size_t window_bytes;

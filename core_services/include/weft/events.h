@@ -113,8 +113,8 @@ struct weft_event_subscription_opts {
 	 * subscription keeps trying, and continues where it was */
 	void (*on_status)(const char *host, int status, void *user);
 	void *user;
-	/* Among more than 16 hosts, it polls quiet ones less often, down to every 32 s. Events arrive as promptly, but a hung weftd is
-	 * noticed that much later. The local weftd must be of version 0.3.0 or later. Default false */
+	/* Among more than 16 hosts, it polls quiet ones less often, down to every 32 s. Events arrive as promptly, unless a reply is lost
+	 * or a weftd hangs; that is noticed so much later. The local weftd must be of version 0.3.0 or later. Default false */
 	bool is_background;
 };
 

@@ -18,8 +18,8 @@
 #define BACKOFF_RTTS 8
 #define BACKOFF_MAX_NS (5000 * MIRROR_MS)
 #define DOUBLINGS_MAX 7u
-#define ATTACHED_DOUBLINGS 5u
-#define TRIES_PER_ROOT 4 /* if only its descendants refuse: they may be just starting */
+#define URGENT_ATTEMPTS 4u /* of a mirror without a parent, however busy its host is */
+#define TRIES_PER_ROOT 4   /* if only its descendants refuse: they may be just starting */
 
 /* Higher is better: own zone first, the leader last, and otherwise spread by hash. A zone without roots sticks together. */
 static uint64_t preference(const struct mirror *mirror, const struct raft_member *root)
@@ -70,10 +70,7 @@ void weft__mirror_note_rtt(struct mirror *mirror, uint64_t rtt_ns)
 void weft__mirror_candidate_failed(struct mirror *mirror)
 {
 	struct mirror_search *search = &mirror->search;
-	/* A parent renews the lease by itself once there is a leader again, so until then all mirrors need not try all roots. */
-	unsigned int doublings = MIN(search->failures, DOUBLINGS_MAX) +
-				 (mirror->parent.attachment ? ATTACHED_DOUBLINGS : 0);
-	uint64_t pause_ns = (PAUSE_MIN_NS << doublings) + backoff_ns(search);
+	uint64_t pause_ns = (PAUSE_MIN_NS << MIN(search->failures, DOUBLINGS_MAX)) + backoff_ns(search);
 
 	search->candidate.attachment = 0;
 	search->position += search->redirects ? 1 : TRIES_PER_ROOT;
@@ -122,6 +119,15 @@ int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *
 	return message->type == PB__MIRROR_MESSAGE__TYPE__DETACH ? 0 : -WEFT_EPROTO;
 }
 
+/* An election leaves all mirrors with a parent and without a lease, whereas the death of a parent concerns only a few. */
+static uint64_t busy_until(const struct mirror *mirror)
+{
+	if (!mirror->opts.calls->busy_until ||
+	    (!mirror->parent.attachment && mirror->search.failures < URGENT_ATTEMPTS))
+		return 0;
+	return mirror->opts.calls->busy_until(mirror->opts.user);
+}
+
 uint64_t weft__mirror_poll_search(struct mirror *mirror)
 {
 	uint64_t overdue_ns = MIN(OVERDUE_NS + mirror->depth * OVERDUE_PER_LEVEL_NS, MIRROR_LEASE_NS);
@@ -149,7 +155,7 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 		weft__mirror_candidate_failed(mirror);
 		return search->next_ns;
 	}
-	search->next_ns = mirror->opts.calls->busy_until ? mirror->opts.calls->busy_until(mirror->opts.user) : 0;
+	search->next_ns = busy_until(mirror);
 	if (!search->next_ns) {
 		root = nth_root(mirror, search->position / TRIES_PER_ROOT);
 		search->redirects = 0;

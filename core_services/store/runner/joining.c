@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/hash.h>
+#include <weft_internal/roster_keys.h>
 
 #define PAUSE_MIN_NS (5 * RUNNER_MS)
 #define PAUSE_MAX_NS (500 * RUNNER_MS)
@@ -21,7 +22,8 @@
 	(3000 * RUNNER_MS) /* a seed that starts late answers sooner, or the attempt would have timed out */
 #define BACKOFF_RTTS 32
 #define BACKOFF_MAX_NS (60000 * RUNNER_MS)
-#define BACKOFFS_MAX 5 /* so that a slow network cannot keep a member out */
+#define BACKOFFS_MAX 5  /* so that a slow network cannot keep a member out */
+#define FEW_MIRRORS 16u /* which cannot overload the voters */
 #define HINDERED_NS (3000 * RUNNER_MS)
 
 bool weft__joining_is_over(const struct replica *replica)
@@ -151,12 +153,26 @@ static unsigned int seed_limit(const struct replica *replica, uint64_t now_ns)
 	return waited_ns < FIRST_SEED_NS ? 1 : SEEDS_FIRST << MIN(waited_ns / SEEDS_DOUBLE_NS, 8);
 }
 
+static bool has_many_mirrors(struct replica *replica)
+{
+	static const char prefix[] = ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER;
+	const struct weft_member *member = WEFT_CONTAINER_OF(replica, struct weft_member, replica);
+	char key[sizeof prefix + WEFT_NAME_MAX], after[sizeof key] = "";
+	unsigned int count = 0;
+
+	for (; count <= FEW_MIRRORS && weft_member_config_next(member, prefix, after, key, sizeof key) == 0; count++)
+		strcpy(after, key);
+	return count > FEW_MIRRORS;
+}
+
 bool weft__joining_lacks_cpu(struct replica *replica)
 {
 	struct overload *overload = &replica->joining.overload;
 	uint64_t now_ns = weft_worker_now(replica->worker);
-	bool was_waiting = overload->since_ns;
+	bool was_waiting = overload->state == OVERLOAD_WAITING;
 
+	if (replica->mirroring.is_mirror && !has_many_mirrors(replica))
+		return false;
 	if (!weft__overload_check(overload, now_ns, weft_hash_u64(replica->self.id + now_ns)))
 		return false;
 	if (!was_waiting)

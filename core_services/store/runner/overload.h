@@ -12,13 +12,14 @@
 
 #define OVERLOAD_END (WEFT__RUN_QUEUE_OVERLOADED / 2) /* the length at which a member that waits goes on */
 #define OVERLOAD_PAUSE_MAX_NS UINT64_C(16000000000)
-/* Each such time that it has waited raises OVERLOAD_END by as much again, so that no load keeps a member out. */
+/* Each such time that it has waited raises both limits by OVERLOAD_END, so that no load keeps a member out. */
 #define OVERLOAD_PATIENCE_NS UINT64_C(60000000000)
 
 struct overload {
 	unsigned int (*run_queue_length)(void);
-	uint64_t since_ns; /* of this run of pauses; 0: there is none */
-	uint64_t until_ns;
+	enum { OVERLOAD_NONE, OVERLOAD_WAITING, OVERLOAD_TOLERATED } state;
+	uint64_t since_ns; /* when the state was last OVERLOAD_NONE */
+	uint64_t until_ns; /* the end of the pause, or the last check */
 };
 
 /* Whether the member must wait, until until_ns. Outside a pause it reads the length of the run queue. */

@@ -142,13 +142,15 @@ static bool lacks_cpu(struct weft__membership *m)
 
 static void run_round(struct weft__membership *m)
 {
-	bool is_late = now_of(m) - m->round_ns > m->interval_ns / 2 || lacks_cpu(m);
+	bool is_late = now_of(m) - m->round_ns > m->interval_ns / 2;
 
 	if (m->joined_ns && live_count(m) == 1) /* it is cut off */
 		m->yield_until_ns = now_of(m) + YIELD_NS;
 	if (m->is_leaving) {
 		weft__leave_round(m);
 	} else {
+		if (lacks_cpu(m))
+			weft__detector_raise_health(m);
 		weft__detector_round(m, is_late);
 		weft__neighbours_round(m);
 		weft__join_round(m);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How often mirrors look for a parent, under a virtual clock. */
+/* When mirrors look for a parent, under a virtual clock. */
 #include "suite.h"
 #include "tree.h"
 
@@ -25,43 +25,44 @@ static bool are_all_current(void)
 	return true;
 }
 
-static void without_a_leader_mirrors_search_ever_less_often(void)
+static void without_cpu_and_a_leader_mirrors_wait_for_their_parents(void)
 {
 	grow();
-	tree.searches = 0;
+	tree.busy_until_ns = tree.now_ns + 60000 * MS;
+	tree.attaches = 0;
 	tree_elect(NULL);
-	tree_run(60000 * MS);
-	CU_ASSERT(tree.searches > MIRRORS && tree.searches < 16 * MIRRORS);
+	tree_run(10000 * MS);
+	CU_ASSERT(!are_all_current());
 	tree_elect(&tree.hosts[1]);
 	tree_run(1500 * MS);
 	CU_ASSERT(are_all_current());
+	CU_ASSERT_EQUAL(tree.attaches, 0);
 	tree_close();
 }
 
-static void a_mirror_that_loses_its_parent_during_a_long_pause_searches_at_once(void)
-{
-	grow();
-	tree_elect(NULL);
-	tree_run(60000 * MS);
-	tree_kill(&tree.hosts[0]);
-	tree_elect(&tree.hosts[1]);
-	tree_run(3000 * MS);
-	CU_ASSERT(are_all_current());
-	tree_close();
-}
-
-static void a_mirror_that_lacks_cpu_puts_its_search_off(void)
+static void without_cpu_a_mirror_still_replaces_a_dead_parent(void)
 {
 	struct tree_host *orphan;
 
 	grow();
 	for (orphan = &tree.hosts[tree.root_count]; tree_parent(orphan)->is_root;)
 		orphan++;
-	tree.busy_until_ns = tree.now_ns + 5000 * MS;
+	tree.busy_until_ns = tree.now_ns + 60000 * MS;
+	tree.attaches = 0;
 	tree_kill(tree_parent(orphan));
-	tree_run(4900 * MS);
-	CU_ASSERT(!tree_parent(orphan));
 	tree_run(2000 * MS);
+	CU_ASSERT(are_all_current() && tree.attaches > 0);
+	tree_close();
+}
+
+static void mirrors_leave_a_root_that_stays_cut_off_after_a_long_outage(void)
+{
+	grow();
+	tree_elect(NULL);
+	tree_run(30000 * MS);
+	tree.hosts[2].is_cut_off = true;
+	tree_elect(&tree.hosts[1]);
+	tree_run(5000 * MS);
 	CU_ASSERT(are_all_current());
 	tree_close();
 }
@@ -69,9 +70,9 @@ static void a_mirror_that_lacks_cpu_puts_its_search_off(void)
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
-		SUITE_CASE(without_a_leader_mirrors_search_ever_less_often),
-		SUITE_CASE(a_mirror_that_loses_its_parent_during_a_long_pause_searches_at_once),
-		SUITE_CASE(a_mirror_that_lacks_cpu_puts_its_search_off),
+		SUITE_CASE(without_cpu_and_a_leader_mirrors_wait_for_their_parents),
+		SUITE_CASE(without_cpu_a_mirror_still_replaces_a_dead_parent),
+		SUITE_CASE(mirrors_leave_a_root_that_stays_cut_off_after_a_long_outage),
 	};
 
 	return suite_main("mirror search", cases, SUITE_COUNT(cases), argc, argv);

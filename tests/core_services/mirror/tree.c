@@ -53,6 +53,7 @@ static void on_send(void *user, const char *name, const char *address, enum mirr
 {
 	struct tree_host *to = named(name);
 
+	tree.attaches += !((struct tree_host *)user)->is_root && tree_parent(user) != to && to && to->is_root;
 	(void)address;
 	if (to && to->mirror && !(to->is_root && ((struct tree_host *)user)->uplink == TREE_LOSES))
 		post(user, to, lane, data, len_bytes);
@@ -176,10 +177,7 @@ static void on_table_full(void *user, const char *name)
 static uint64_t on_search(void *user)
 {
 	(void)user;
-	if (tree.now_ns < tree.busy_until_ns)
-		return tree.busy_until_ns;
-	tree.searches++;
-	return 0;
+	return tree.now_ns < tree.busy_until_ns ? tree.busy_until_ns : 0;
 }
 
 static void start(struct tree_host *host)

@@ -60,6 +60,8 @@ static void no_load_keeps_a_member_out(void)
 
 	CU_ASSERT(waited_ns >= 99 * OVERLOAD_PATIENCE_NS);
 	CU_ASSERT(waited_ns <= 99 * OVERLOAD_PATIENCE_NS + OVERLOAD_PAUSE_MAX_NS);
+	for (int i = 0; i < 100; i++) /* joining takes many steps */
+		CU_ASSERT_EQUAL(wait_ns(&overload, overload.until_ns + SECOND, 101 * OVERLOAD_END - 1), 0);
 }
 
 static void an_old_pause_earns_no_patience(void)

@@ -274,12 +274,12 @@ static void on_an_overloaded_machine_a_death_is_found_later(void)
 	for (unsigned int host = 0; host < HOSTS; host++)
 		cluster.sim->hosts[host].overlay.membership->opts.lacks_cpu = lacks_cpu;
 	cluster_run(2 * SECOND);
-	weft_overlay_sim_pause(cluster.sim, 1, 5 * SECOND);
+	weft_overlay_sim_pause(cluster.sim, 1, 3 * SECOND / 2);
 	cluster_clear_events();
-	cluster_run(6 * SECOND);
+	cluster_run(2 * SECOND);
 	CU_ASSERT_EQUAL(cluster_events(WEFT_OVERLAY_UNRESPONSIVE), 0);
 	weft_overlay_sim_kill(cluster.sim, 1);
-	CU_ASSERT(cluster_reaches(is_death_known, 60 * SECOND));
+	CU_ASSERT(cluster_reaches(is_death_known, 8 * SECOND));
 	cluster_close();
 }
 
