@@ -1,12 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "crdt/record.h"
 
-#define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._/-"
+/* strspn would build a table of so many characters on every call, and each change checks its name several times. */
+static bool is_name_character(char c)
+{
+	return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '.' || c == '_' ||
+	       c == '/' || c == '-';
+}
 
 static int check_item(const struct weft_state_item *item)
 {
-	const char *end = item->name + strspn(item->name, NAME_CHARACTERS);
+	const char *end = item->name;
 
+	while (is_name_character(*end))
+		end++;
 	if (!*item->name || (*end && strcmp(end, "*") != 0) || strlen(item->name) > WEFT_STATE_NAME_MAX)
 		return weft_set_error(WEFT_EINVAL,
 				      "\"%.80s\" is not a valid name: use 1 to 255 letters, digits and ._/-",
