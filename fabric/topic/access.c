@@ -120,11 +120,12 @@ bool weft__topic_denial_receive(struct topic_core *core, struct topic_peer *peer
 
 enum { CHECK_QUESTION, CHECK_ALLOWED, CHECK_DENIED }; /* in place of a sequence number */
 
-/* It may be away. */
+/* It may be away. One that has exited and not returned in its grace time leaves a host without weftd, and so without rules. */
 static struct topic_peer *bridge_with_rules(const struct topic_core *core)
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_is_bridge(TOPIC_PEER(at)) && topic_has_rules(TOPIC_PEER(at)))
+		if (topic_is_bridge(TOPIC_PEER(at)) && topic_has_rules(TOPIC_PEER(at)) &&
+		    TOPIC_PEER(at)->state.contact != TOPIC_GONE)
 			return TOPIC_PEER(at);
 	return NULL;
 }
@@ -147,8 +148,11 @@ void weft__topic_check_poll(struct topic_core *core, struct topic_stream *stream
 	if (!bridge && topic_is_awaited(core, stream))
 		return;
 	if (!bridge) {
-		stream->check = core->silent_bridges && !stream->readers_opened ? TOPIC_CHECK_UNANSWERED
-										: TOPIC_CHECK_NONE;
+		/* A weftd that was asked may have exited since, or have returned without rules. */
+		bool is_unanswered = core->silent_bridges ||
+				     (stream->check == TOPIC_CHECK_SENT && core->has_lost_bridge);
+
+		stream->check = is_unanswered && !stream->readers_opened ? TOPIC_CHECK_UNANSWERED : TOPIC_CHECK_NONE;
 		return;
 	}
 	if (stream->check == TOPIC_CHECK_DUE)

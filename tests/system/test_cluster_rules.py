@@ -218,6 +218,19 @@ def test_a_publisher_without_subscribers_fails_if_weftd_does_not_answer(cluster)
     host.member.popen.send_signal(signal.SIGCONT)
 
 
+def test_a_publisher_without_subscribers_succeeds_once_its_host_has_no_weftd(cluster):
+    host, = cluster.up(1, "--grace", "1s", voters=1)
+    apply(host, {"certificates": ["h1"], "write": EVERYTHING})
+    earlier = host.start("weft", "pub", "unheard", stdin=subprocess.PIPE)
+    time.sleep(0.3)  # usually it has met weftd by then
+    cluster.kill(host)
+    host.run("weft", "pub", "unheard", input="data\n")
+    time.sleep(2)  # beyond the grace time
+    earlier.popen.stdin.write(b"data\n")
+    earlier.popen.stdin.close()
+    assert earlier.wait() == 0, earlier.stderr
+
+
 @needs_root
 def test_users_need_a_grant_from_the_cluster_and_from_the_hosts_file(cluster):
     host, = cluster.up(1, "--allowed-uids", USER, voters=1)
