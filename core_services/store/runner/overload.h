@@ -13,7 +13,7 @@
 #define OVERLOAD_END (WEFT__RUN_QUEUE_OVERLOADED / 2) /* the length at which a member that waits goes on */
 #define OVERLOAD_PAUSE_MAX_NS UINT64_C(16000000000)
 /* Each such time that it has waited raises both limits by OVERLOAD_END, so that no load keeps a member out. */
-#define OVERLOAD_PATIENCE_NS UINT64_C(60000000000)
+#define OVERLOAD_PATIENCE_NS UINT64_C(20000000000)
 
 struct overload {
 	unsigned int (*run_queue_length)(void);

@@ -122,6 +122,8 @@ static const char *why_not_serving(const struct replica *replica, char text[WHY_
 		return replica->starting;
 	if (replica->current || replica->joining.hindrance[0])
 		return replica->joining.hindrance;
+	if (weft_worker_now(replica->worker) < replica->joining.overload.until_ns)
+		return "it waits, because this machine has far more runnable threads than CPUs";
 	if (replica->mirroring.is_mirror)
 		return replica->status.leader
 			       ? "it is a mirror, and is catching up with its parent"
