@@ -58,6 +58,7 @@ def top(host):
 def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
     hosts = cluster.create(MEMBERS, *COUNT_HANDSHAKES)
     first, observers = hosts[0], hosts[::MEMBERS // 4]
+    origin = hosts[3]  # no voter, because a host gets only its share of the CPU however much it has to do
     with step(cluster, f"start of {MEMBERS}"):
         for host in hosts:
             start(cluster, host)
@@ -79,14 +80,14 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
         time.sleep(2)
 
     with step(cluster, "a topic to all"):
-        subscribers = [host.start("weft", "sub", "--count", 100, "all") for host in hosts[1:]]
-        first.run("weft", "pub", "--wait", len(subscribers), "all", input=numbers(100), timeout=PATIENCE)
+        subscribers = [host.start("weft", "sub", "--count", 100, "all") for host in hosts if host is not origin]
+        origin.run("weft", "pub", "--wait", len(subscribers), "all", input=numbers(100), timeout=PATIENCE)
         assert all(each.wait() == 0 and each.stdout == numbers(100) for each in subscribers)
     with step(cluster, "the end of those subscriptions"):
         time.sleep(IDLE_S / 2)
     with step(cluster, "a broadcast of 1 MiB"):
-        blob = first.run("weft", "cache", "put", "-", input="weft" * (1 << 18)).stdout.split()[0]
-        first.run("weft", "cache", "broadcast", blob, timeout=PATIENCE)
+        blob = origin.run("weft", "cache", "put", "-", input="weft" * (1 << 18)).stdout.split()[0]
+        origin.run("weft", "cache", "broadcast", blob, timeout=PATIENCE)
         assert all(blob in host.run("weft", "cache", "ls", "--json").stdout for host in observers)
     with step(cluster, "weft top"):
         eventually(lambda: len((view := top(first))["members"]) == len(hosts) and not view["missing"], "all answer")

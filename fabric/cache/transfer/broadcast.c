@@ -10,7 +10,7 @@
 #include <sys/param.h>
 
 #define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
-#define PUSH_INTERVAL_PER_HOST_NS (2 * TRANSFER_MS)
+#define PUSH_INTERVAL_PER_HOST_NS (32 * TRANSFER_MS)     /* receivers report their result unasked */
 #define UNANSWERED_MAX 20                                /* pushes, after which a receiver is given up */
 #define CHAIN_BYTES_PER_HOST (4 * WEFT_BLOB_CHUNK_BYTES) /* each hop delays the last host by a chunk */
 

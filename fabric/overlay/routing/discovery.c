@@ -273,7 +273,7 @@ void weft__discovery_reset(struct weft__router *router, struct weft__route_sessi
 	session->timeout_ns = session->discover_ns = WEFT_NEVER;
 	if (session->follows_links && session->discoveries) { /* the direct link has not been tried yet */
 		session->discoveries = 0;
-		if (!weft__session_is_patient(router, session))
+		if (!weft__membership_is_overloaded(router->membership))
 			session->direct_until_ns = router->context->now_ns + DIRECT_NS;
 	}
 	session->follows_links = false;
