@@ -26,10 +26,11 @@ struct crdt_record {
 	struct crdt_dot dot;
 	uint64_t last;
 	uint64_t time_ns;
-	int64_t amount;     /* of a counter */
-	uint64_t epoch;     /* of a counter, see types.c; of a tombstone, its replica's shared_ns */
-	uint32_t conflicts; /* in a reply; in the store, whether the conflict has been reported */
-	uint16_t size;      /* in all, a multiple of 8 */
+	int64_t amount; /* of a counter */
+	uint64_t epoch; /* of a counter, see types.c; of a tombstone, its replica's shared_ns or CRDT_ALL_SHARED */
+	uint32_t
+		conflicts; /* in a reply; in the store, whether the conflict is reported, or the tombstone was made here */
+	uint16_t size;     /* in all, a multiple of 8 */
 	uint16_t value_bytes;
 	uint64_t type;
 	char text[]; /* name, key, host and value, each followed by a zero byte */

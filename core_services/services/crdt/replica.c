@@ -5,6 +5,8 @@
  */
 #include "crdt/replica.h"
 
+#include "crdt/tombstones.h"
+
 #include <stdlib.h>
 #include <sys/param.h>
 
@@ -48,6 +50,16 @@ static bool append(struct crdt_message *message, size_t *body_bytes, const void 
 	return true;
 }
 
+static bool append_record(struct crdt_message *message, size_t *body_bytes, const struct crdt_record *record)
+{
+	if (!append(message, body_bytes, record, record->size))
+		return false;
+	/* This field concerns only the host that stores the record. */
+	memset(message->body + *body_bytes - record->size + offsetof(struct crdt_record, conflicts), 0,
+	       sizeof record->conflicts);
+	return true;
+}
+
 /* ---- deltas ---- */
 
 static void flush_delta(struct crdt_replica *replica)
@@ -55,11 +67,6 @@ static void flush_delta(struct crdt_replica *replica)
 	if (replica->delta_bytes)
 		transmit(replica, CRDT_EVERYONE, &replica->delta, CRDT_DELTA, replica->delta_bytes);
 	replica->delta_bytes = 0;
-}
-
-static bool is_own(const struct crdt_replica *replica, const struct crdt_record *record)
-{
-	return crdt_has_author(record) && strcmp(crdt_host(record), replica->host) == 0;
 }
 
 /* A removal that is not this host's tombstone shows that another host has accepted it. */
@@ -70,9 +77,8 @@ static int join(struct crdt_replica *replica, const struct crdt_record *record)
 	bool has_confirmed = false;
 	int rc;
 
-	if (record->type == CRDT_REMOVAL && is_own(replica, record)) {
+	if (record->type == CRDT_REMOVAL && crdt_is_own(replica, record)) {
 		rc = weft__crdt_join_tombstone(store, record);
-		replica->shared_ns = MAX(replica->shared_ns, record->epoch); /* restores it from the disk */
 	} else {
 		rc = weft__crdt_join(store, record);
 		has_confirmed = record->type == CRDT_REMOVAL && weft__crdt_confirm(store, record);
@@ -94,36 +100,22 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 		replica->clock_ns = 0;
 	/* Nanoseconds are fine enough to serve as the logical part too. */
 	record->time_ns = replica->clock_ns = MAX(replica->clock_ns + 1, replica->time.wall_ns);
+	if (replica->shared_ns == CRDT_ALL_SHARED && !replica->has_peer) /* or each restart would add tombstones */
+		weft__crdt_set_epochs(&replica->store, replica->clock_ns);
 	if (!is_held || replica->shared_ns > replica->clock_ns)
 		replica->shared_ns = replica->clock_ns;
 	if (record->type == CRDT_REMOVAL) {
-		record->epoch = replica->shared_ns;
+		record->epoch = replica->has_peer ? CRDT_ALL_SHARED : replica->shared_ns;
 	} else {
 		record->last = last ? last->last + 1 : 1;
 		record->dot = (struct crdt_dot){replica->id, record->last};
 	}
 	rc = join(replica, record);
-	while (rc == 0 && !is_held && !append(&replica->delta, &replica->delta_bytes, record, record->size))
+	while (rc == 0 && !is_held && !append_record(&replica->delta, &replica->delta_bytes, record))
 		flush_delta(replica);
 	if (replica->store.tombstones >= CRDT_TOMBSTONES_HOLD / 8) /* so that a busy host gets them confirmed in time */
 		weft__crdt_expedite(replica);
 	return rc;
-}
-
-int weft__crdt_commit_removal(struct crdt_replica *replica, const struct crdt_record *entry)
-{
-	const struct weft_state_item item = {entry->text, "", .host = replica->host};
-	union crdt_record_buffer buffer;
-	int rc = 0;
-
-	if (replica->store.tombstones >= CRDT_TOMBSTONES_HOLD && entry->time_ns > replica->shared_ns &&
-	    is_own(replica, entry))
-		buffer.record = (struct crdt_record){.size = sizeof buffer.record};
-	else
-		rc = weft__crdt_encode(&item, &buffer);
-	buffer.record.dot = entry->dot;
-	buffer.record.last = entry->dot.seq;
-	return rc ?: weft__crdt_commit(replica, &buffer.record);
 }
 
 bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica)
@@ -135,6 +127,7 @@ bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica)
 static int merge(struct crdt_replica *replica, uint64_t from, const char *records, size_t len_bytes)
 {
 	const struct crdt_record *record;
+	union crdt_record_buffer renamed;
 	bool has_denied = false;
 	int rc;
 
@@ -151,7 +144,7 @@ static int merge(struct crdt_replica *replica, uint64_t from, const char *record
 		}
 		if (record->time_ns <= replica->time.wall_ns + CLOCK_AHEAD_MAX_NS)
 			replica->clock_ns = MAX(replica->clock_ns, record->time_ns);
-		if (join(replica, record) < 0)
+		if (join(replica, from ? record : weft__crdt_restore(replica, record, &renamed)) < 0)
 			return -WEFT_ENOMEM;
 	}
 	if (has_denied) {
@@ -233,11 +226,11 @@ static void on_denial(struct crdt_replica *replica, uint64_t from)
 /* Leaves out this host's own change if its rules deny that by now, because the peer may not have them yet. False: the page is full. */
 static bool add_to_page(struct crdt_replica *replica, uint64_t to, size_t *body_bytes, const struct crdt_record *record)
 {
-	if (replica->check && is_own(replica, record) && replica->check(0, record, replica->user) < 0) {
+	if (replica->check && crdt_is_own(replica, record) && replica->check(0, record, replica->user) < 0) {
 		on_denial(replica, to);
 		return true;
 	}
-	return append(&replica->out, body_bytes, record, record->size);
+	return append_record(&replica->out, body_bytes, record);
 }
 
 /* Adds the origin's records from the cursor on. False: the page is full. */
@@ -305,6 +298,8 @@ static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_
 	bool wants_expired = replica->in.header.tag & TAG_WANTS_EXPIRED;
 	bool has_room = true, is_hand_over = is_syncing(replica, CRDT_HAND_OVER) && from == replica->sync.peer;
 
+	if (replica->is_saving && replica->is_saving(replica->peer_changes, replica->user))
+		return; /* the peer retransmits the pull */
 	replica->shared_ns = MAX(replica->shared_ns, replica->clock_ns);
 	replica->out.header = replica->in.header;
 	replica->out.header.tag &= ~TAG_LACKS_TOMBSTONES;
@@ -393,9 +388,11 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 {
 	const struct crdt_header *header = &replica->in.header;
 	size_t body_bytes = len_bytes - sizeof *header;
-	uint64_t changes = replica->store.changes;
+	uint64_t changes;
 	int rc = 0;
 
+	weft__crdt_note_peer(replica);
+	changes = replica->store.changes;
 	replica->in.header.version = 0;
 	if (len_bytes >= sizeof *header && len_bytes <= sizeof replica->in)
 		memcpy(&replica->in, data, len_bytes);

@@ -84,6 +84,7 @@ struct crdt_replica {
 	void (*on_conflict)(const struct weft_state_item *item, void *user);       /* with a write of this replica */
 	void (*on_change)(const struct crdt_record *record, void *user);           /* after it is joined; may be NULL */
 	crdt_check_fn *check;                                                      /* may be NULL */
+	bool (*is_saving)(uint64_t changes, void *user); /* whether the disk is still short of them; may be NULL */
 	void *user;
 
 	struct crdt_time time; /* the owner sets it before each call */
@@ -97,6 +98,8 @@ struct crdt_replica {
 	 * That bounds the tombstones of a host that is alone.
 	 */
 	uint64_t shared_ns;
+	bool has_peer;                         /* a message has arrived since the start: see CRDT_ALL_SHARED */
+	uint64_t peer_changes;                 /* the store's `changes` that must be on disk before it answers a pull */
 	uint64_t round_ns, interval_ns;        /* of digests */
 	uint64_t scanned_changes;              /* when conflicts were counted */
 	uint64_t conflicts, repairs, rejected; /* for metrics */
@@ -121,8 +124,6 @@ void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void 
 void weft__crdt_expedite(struct crdt_replica *replica);
 /* Joins a local change and queues it for the peers. Sets its time, and an entry's dot. -WEFT_ENOMEM. */
 int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record);
-/* Commits the removal of one of the store's entries. -WEFT_ENOMEM. */
-int weft__crdt_commit_removal(struct crdt_replica *replica, const struct crdt_record *entry);
 /* Whether the sender of the message in replica->in sends its own removals without tombstones, as version 0.2.0 does. */
 bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica);
 /* Joins untrusted, aligned records. -WEFT_EPROTO (without a last error), -WEFT_ENOMEM. */
@@ -134,7 +135,8 @@ void weft__crdt_sync(struct crdt_replica *replica, uint64_t peer, enum crdt_dire
 
 typedef void crdt_item_fn(const struct weft_state_item *item, void *user);
 
-/* Sets, adds or increments, by the item's type. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EQUOTA, -WEFT_ERANGE, -WEFT_ENOMEM. */
+/* Sets, adds or increments, by the item's type. -WEFT_EINVAL, -WEFT_EMSGSIZE, -WEFT_EQUOTA, -WEFT_ERANGE, -WEFT_ENOMEM.
+ * It has no effect after an error. */
 int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item *item);
 /* key "" removes the object. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
 int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char *key);

@@ -249,6 +249,13 @@ static void on_change(const struct crdt_record *record, void *user)
 		weft__crdt_disk_add(service->disk, record);
 }
 
+static bool is_saving(uint64_t changes, void *user)
+{
+	const struct weft_state_service *service = user;
+
+	return service->disk && weft__crdt_disk_status(service->disk, changes) == -WEFT_EAGAIN;
+}
+
 static void on_disk_progress(void *user)
 {
 	struct weft_state_service *service = user;
@@ -441,6 +448,7 @@ int weft_state_service_open(struct weft_node *node, struct weft_worker *worker,
 	service->replica.on_conflict = on_conflict;
 	service->replica.on_change = on_change;
 	service->replica.check = check;
+	service->replica.is_saving = is_saving;
 	service->replica.user = service;
 	weft_list_init(&service->waiters);
 	weft_list_init(&service->writers);

@@ -29,17 +29,22 @@ static size_t lower_bound(const struct crdt_index *index, bool (*is_before)(cons
 	return low;
 }
 
-/* Makes room for one more. */
-static bool reserve(struct crdt_index *index)
+static bool reserve_more(struct crdt_index *index, size_t more)
 {
+	size_t capacity = 2 * (index->count + more);
 	void **at;
 
-	if (index->count < index->capacity)
+	if (index->count + more <= index->capacity)
 		return true;
-	at = reallocarray(index->at, 2 * index->capacity + 2, sizeof *at);
+	at = reallocarray(index->at, capacity, sizeof *at);
 	if (at)
-		*index = (struct crdt_index){at, index->count, 2 * index->capacity + 2};
+		*index = (struct crdt_index){at, index->count, capacity};
 	return at != NULL;
+}
+
+static bool reserve(struct crdt_index *index)
+{
+	return reserve_more(index, 1);
 }
 
 static void insert(struct crdt_index *index, size_t position, void *item)
@@ -211,13 +216,33 @@ static bool has_dot(const struct crdt_index *records, uint64_t seq)
 	return i < records->count && ((const struct crdt_record *)records->at[i])->dot.seq == seq;
 }
 
+int weft__crdt_reserve_tombstone(struct crdt_store *store, uint64_t replica, size_t size)
+{
+	struct crdt_origin *origin = weft__crdt_origin(store, replica);
+	bool has_room = origin && reserve(&store->spares) && reserve_more(&origin->tombstones, store->spares.count + 1);
+	void *spare = has_room ? malloc(size) : NULL;
+
+	if (!spare)
+		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
+	store->spares.at[store->spares.count++] = spare;
+	return 0;
+}
+
+void weft__crdt_free_spares(struct crdt_store *store)
+{
+	while (store->spares.count)
+		free(store->spares.at[--store->spares.count]);
+}
+
 int weft__crdt_join_tombstone(struct crdt_store *store, const struct crdt_record *tombstone)
 {
 	struct crdt_origin *origin = weft__crdt_origin(store, tombstone->dot.replica)
 					     ?: add_origin(store, tombstone->dot.replica);
-	struct crdt_record *copy = origin && reserve(&origin->tombstones) ? malloc(tombstone->size) : NULL;
+	struct crdt_record *copy = NULL;
 	int rc;
 
+	if (origin && reserve(&origin->tombstones))
+		copy = store->spares.count ? store->spares.at[--store->spares.count] : malloc(tombstone->size);
 	if (!copy)
 		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
 	rc = weft__crdt_join(store, tombstone);
@@ -325,5 +350,6 @@ void weft__crdt_store_fini(struct crdt_store *store)
 		weft__crdt_forget(store, store->origins.count - 1);
 	free(store->origins.at);
 	free(store->entries.at);
+	free_all(&store->spares);
 	*store = (struct crdt_store){0};
 }

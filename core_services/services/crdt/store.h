@@ -36,6 +36,7 @@ struct crdt_origin {
 struct crdt_store {
 	struct crdt_index origins; /* by replica */
 	struct crdt_index entries; /* by name, type, key and dot */
+	struct crdt_index spares;  /* memory for the tombstones of the write in progress */
 	size_t bytes;              /* of the entries */
 	size_t tombstones;         /* of all origins */
 	uint64_t changes;
@@ -45,6 +46,10 @@ struct crdt_store {
 int weft__crdt_join(struct crdt_store *store, const struct crdt_record *record);
 /* The same for a tombstone, of which it keeps a copy. */
 int weft__crdt_join_tombstone(struct crdt_store *store, const struct crdt_record *tombstone);
+/* Allocates what joining one more tombstone needs, for an entry of that replica. All must have the same size. -WEFT_ENOMEM. */
+int weft__crdt_reserve_tombstone(struct crdt_store *store, uint64_t replica, size_t size);
+/* Frees what is reserved and unused. Call it before joining a tombstone of another size. */
+void weft__crdt_free_spares(struct crdt_store *store);
 /* Drops the tombstones that the removal covers. Returns whether there were any. */
 bool weft__crdt_confirm(struct crdt_store *store, const struct crdt_record *removal);
 /* Whether the store has the effect of that entry or tombstone already, and not through a tombstone of its own. */

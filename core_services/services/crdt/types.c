@@ -9,6 +9,7 @@
  * epochs before its own. Only the best base counts.
  */
 #include "crdt/replica.h"
+#include "crdt/tombstones.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
@@ -182,6 +183,23 @@ static bool replaces(const struct crdt_replica *replica, const struct crdt_recor
 	return record->type != WEFT_STATE_COUNTER || old->dot.replica == replica->id;
 }
 
+/* Nothing may fail once the new entry is committed, or a program that retries would increment twice. */
+static int overwrite(struct crdt_replica *replica, struct entry_span span, struct crdt_record *record)
+{
+	struct crdt_store *store = &replica->store;
+	int rc = 0;
+
+	for (size_t i = span.first; rc == 0 && i < span.end; i++)
+		if (replaces(replica, record, entry_at(store, i)))
+			rc = weft__crdt_reserve_removal(replica, entry_at(store, i));
+	rc = rc ?: weft__crdt_commit(replica, record);
+	for (size_t i = span.end + 1; rc == 0 && i-- > span.first;)
+		if (replaces(replica, record, entry_at(store, i)))
+			rc = weft__crdt_commit_removal(replica, entry_at(store, i));
+	weft__crdt_free_spares(store);
+	return rc;
+}
+
 int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item *given)
 {
 	const struct crdt_store *store = &replica->store;
@@ -206,11 +224,7 @@ int weft__crdt_write(struct crdt_replica *replica, const struct weft_state_item 
 		return weft_set_error(WEFT_EQUOTA,
 				      "%s: the replicated data is at its limit of 65,536 entries or 8 MiB: remove some",
 				      item.name);
-	rc = (old_bytes ? check_tombstones(store, item.name) : 0) ?: weft__crdt_commit(replica, record);
-	for (size_t i = span.end + 1; rc == 0 && i-- > span.first;)
-		if (replaces(replica, record, entry_at(store, i)))
-			rc = weft__crdt_commit_removal(replica, entry_at(store, i));
-	return rc;
+	return (old_bytes ? check_tombstones(store, item.name) : 0) ?: overwrite(replica, span, record);
 }
 
 int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char *key)

@@ -4,6 +4,7 @@
  */
 #include "crdt/admission.h"
 #include "crdt/file.h"
+#include "fault.h"
 #include "replicas.h"
 #include "suite.h"
 
@@ -16,6 +17,7 @@ enum rules_state { WITHOUT_RULES, AWAITING_RULES, WITH_RULES };
 
 static enum rules_state rules[HOSTS];
 static struct crdt_admission admissions[HOSTS];
+static bool is_edge_read_only;
 
 uint64_t fake_overlay_id(const char *name) __asm__("__wrap_weft_overlay_id");
 bool fake_mesh_find(const struct weft_mesh *mesh, uint64_t id, weft_overlay_member_fn *visit,
@@ -40,7 +42,9 @@ static int authorize(const struct weft_access_request *request, void *user)
 
 	if (state != WITH_RULES)
 		return state == AWAITING_RULES ? -WEFT_EAGAIN : 0;
-	return host == RELAY || (host == EDGE && strncmp(request->name, "edge", 4) != 0) ? -WEFT_EACCES : 0;
+	if (host == EDGE)
+		return is_edge_read_only || strncmp(request->name, "edge", 4) != 0 ? -WEFT_EACCES : 0;
+	return host == RELAY ? -WEFT_EACCES : 0;
 }
 
 static int check(uint64_t from, const struct crdt_record *record, void *user)
@@ -58,20 +62,42 @@ static void start_empty(unsigned int host)
 	admissions[host] = (struct crdt_admission){0};
 }
 
+/* The first digit of a name is the host's index. */
+static void restart_as(unsigned int host, const char *name, struct crdt_frame *file)
+{
+	start_empty(host);
+	replicas[host].host = name;
+	CU_ASSERT_EQUAL(weft__crdt_merge(at(host), file->data, file->len_bytes), 0);
+	free(file->data);
+	*file = (struct crdt_frame){0};
+}
+
 static void restart_from_disk(unsigned int host)
 {
 	struct crdt_frame frame = {0};
 
 	weft__crdt_frame_add_store(&frame, &replicas[host].store);
-	start_empty(host);
-	CU_ASSERT_EQUAL(weft__crdt_merge(at(host), frame.data, frame.len_bytes), 0);
-	free(frame.data);
+	restart_as(host, replicas[host].host, &frame);
+}
+
+static struct crdt_frame files[HOSTS];
+
+static void append_to_file(const struct crdt_record *record, void *user)
+{
+	weft__crdt_frame_add(&files[(struct crdt_replica *)user - replicas], record);
+}
+
+static void start_file(unsigned int host)
+{
+	weft__crdt_frame_add_store(&files[host], &replicas[host].store);
+	replicas[host].on_change = append_to_file;
 }
 
 /* Each key of the three maps has another author. */
 static void begin(uint64_t seed)
 {
 	reset(seed);
+	is_edge_read_only = false;
 	for (unsigned int host = 0; host < HOSTS; host++) {
 		rules[host] = WITHOUT_RULES;
 		start_empty(host);
@@ -256,6 +282,132 @@ static void too_many_tombstones_refuse_removals_and_overwrites(void)
 	put(EDGE, WEFT_STATE_REGISTER, "new", "", "x");
 }
 
+static void write_while_holding_changes(void)
+{
+	begin(suite_seed());
+	restart_from_disk(EDGE);
+	apply_rules_without_edge();
+	while (replicas[EDGE].store.tombstones < CRDT_TOMBSTONES_HOLD)
+		put(EDGE, WEFT_STATE_REGISTER, "busy", "", "x");
+	put(EDGE, WEFT_STATE_REGISTER, "edge/new", "", "x");
+	run(1);
+}
+
+static void a_restarted_host_remembers_that_its_entries_were_pulled(void)
+{
+	for (int is_snapshot = 0; is_snapshot < 2; is_snapshot++) {
+		write_while_holding_changes();
+		start_file(EDGE);
+		net.side[EDGE] = 0;
+		run(300);
+		assert_on_others("edge/new", "=x ");
+		if (is_snapshot) {
+			files[EDGE].len_bytes = 0;
+			start_file(EDGE);
+		}
+		restart_as(EDGE, "h0", &files[EDGE]);
+		is_edge_read_only = true;
+		CU_ASSERT_EQUAL(weft__crdt_remove(at(EDGE), "edge/new", ""), 0);
+		run(300);
+		assert_on_others("edge/new", "=x ");
+	}
+}
+
+static bool is_stalled(uint64_t changes, void *user)
+{
+	(void)user;
+	return changes > 0;
+}
+
+static void a_pull_waits_until_the_disk_records_that_the_host_has_a_peer(void)
+{
+	write_while_holding_changes();
+	replicas[EDGE].is_saving = is_stalled;
+	net.side[EDGE] = 0;
+	run(300);
+	assert_on_others("edge/new", "");
+	replicas[EDGE].is_saving = NULL;
+	run(300);
+	assert_on_others("edge/new", "=x ");
+}
+
+static void a_host_that_has_lost_its_peers_keeps_few_tombstones_across_restarts(void)
+{
+	write_while_holding_changes();
+	net.side[EDGE] = 0;
+	run(300);
+	for (int i = 0; i < 5; i++)
+		put(EDGE, WEFT_STATE_REGISTER, "edge/new", "", "x");
+	CU_ASSERT_EQUAL(replicas[EDGE].store.tombstones, CRDT_TOMBSTONES_HOLD + 1);
+	for (int i = 0; i < 5; i++) {
+		restart_from_disk(EDGE);
+		put(EDGE, WEFT_STATE_REGISTER, "edge/new", "", "y");
+		put(EDGE, WEFT_STATE_REGISTER, "edge/new", "", "z");
+	}
+	/* Only the first restart adds any: for the entry that it loads, and for its first write. */
+	CU_ASSERT_EQUAL(replicas[EDGE].store.tombstones, CRDT_TOMBSTONES_HOLD + 3);
+}
+
+static void a_renamed_host_keeps_its_tombstones(void)
+{
+	begin(suite_seed());
+	apply_rules_without_edge();
+	start_file(EDGE);
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(EDGE), "kept", ""), 0);
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(EDGE), "edge", ""), 0);
+	restart_as(EDGE, "h0-with-a-longer-name", &files[EDGE]);
+	restart_from_disk(EDGE);
+	net.side[EDGE] = 0;
+	run(500);
+	assert_on_others("edge", "");
+	assert_on_others("kept", ALL_KEPT);
+	CU_ASSERT_EQUAL(replicas[EDGE].store.tombstones, 6);
+}
+
+static void a_renamed_host_does_not_adopt_tombstones_that_it_received(void)
+{
+	for (unsigned int is_pulled = 0; is_pulled < 2; is_pulled++) {
+		begin(suite_seed());
+		start_file(RELAY);
+		net.side[1] = is_pulled;
+		CU_ASSERT_EQUAL(weft__crdt_remove(at(1), "core", ""), 0);
+		run(1);
+		net.side[1] = net.side[RELAY] = 1;
+		run(300);
+		restart_as(RELAY, "h2-renamed", &files[RELAY]);
+		CU_ASSERT_STRING_EQUAL(show(RELAY, "core", WEFT_STATE_ALL), "");
+		CU_ASSERT_EQUAL(replicas[RELAY].store.tombstones, 0);
+	}
+}
+
+/* The register has a concurrent value from each host, so that one write needs several tombstones. */
+static void a_write_that_runs_out_of_memory_has_no_effect(void)
+{
+	const struct weft_state_item items[] = {{"counter", "", .count = 1, .type = WEFT_STATE_COUNTER},
+						{"register", "", "new", 3, .type = WEFT_STATE_REGISTER}};
+
+	for (uint64_t seed = suite_seed(), i = 0; i < 20; i++) {
+		uint64_t before;
+		int rc;
+
+		reset(seed);
+		increment(EDGE, 1);
+		for (unsigned int host = 0; host < HOSTS; host++)
+			put(host, WEFT_STATE_REGISTER, "register", "", replicas[host].host);
+		heal();
+		before = fingerprint(&replicas[EDGE].store);
+		fault_arm((unsigned int)i / 2);
+		rc = weft__crdt_write(at(EDGE), &items[i % 2]);
+		CU_ASSERT_EQUAL(rc, fault_disarm() ? -WEFT_ENOMEM : 0);
+		if (rc < 0) {
+			CU_ASSERT_EQUAL(fingerprint(&replicas[EDGE].store), before);
+			CU_ASSERT_EQUAL(weft__crdt_write(at(EDGE), &items[i % 2]), 0);
+		}
+		heal();
+		assert_on_others(items[i % 2].name, i % 2 ? "=new " : "2");
+	}
+}
+
 /* The file has the tombstone with which h0 has removed dot 2 of replica 7 from "kept". */
 static void a_stored_tombstone_is_kept_only_by_its_author(void)
 {
@@ -285,6 +437,12 @@ int main(int argc, char **argv)
 		SUITE_CASE(hosts_that_all_keep_writing_get_their_tombstones_confirmed),
 		SUITE_CASE(a_host_that_is_alone_keeps_few_tombstones_and_still_names_what_others_have),
 		SUITE_CASE(too_many_tombstones_refuse_removals_and_overwrites),
+		SUITE_CASE(a_restarted_host_remembers_that_its_entries_were_pulled),
+		SUITE_CASE(a_pull_waits_until_the_disk_records_that_the_host_has_a_peer),
+		SUITE_CASE(a_host_that_has_lost_its_peers_keeps_few_tombstones_across_restarts),
+		SUITE_CASE(a_renamed_host_keeps_its_tombstones),
+		SUITE_CASE(a_renamed_host_does_not_adopt_tombstones_that_it_received),
+		SUITE_CASE(a_write_that_runs_out_of_memory_has_no_effect),
 		SUITE_CASE(a_stored_tombstone_is_kept_only_by_its_author),
 	};
 
