@@ -22,6 +22,12 @@ defmodule Foundation.ClusterSupport do
     Port.open({:spawn_executable, "/bin/sh"}, [:binary, args: ["-c", script, "sh" | args]])
   end
 
+  # The agent that owns the ports can outlive setup_all, and the next module's members have the same names.
+  def stop_members(agent) do
+    Process.exit(agent, :kill)
+    eventually(fn -> Enum.all?(Path.wildcard("/proc/[0-9]*/comm"), &(File.read(&1) != {:ok, "weftd\n"})) end)
+  end
+
   def signal_weftd(name, signal) do
     send_signal = fn %{^name => port} ->
       Port.command(port, signal <> "\n")

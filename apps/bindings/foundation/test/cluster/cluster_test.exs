@@ -19,12 +19,13 @@ defmodule Foundation.ClusterTest do
   setup_all do
     directory = Path.join(System.tmp_dir!(), "foundation-#{System.pid()}")
     File.mkdir_p!(directory)
-    {:ok, _} = Agent.start_link(fn -> Map.new(~w(a b c), &{&1, start_weftd(&1, directory)}) end, name: :members)
+    {:ok, agent} = Agent.start_link(fn -> Map.new(~w(a b c), &{&1, start_weftd(&1, directory)}) end, name: :members)
     for member <- ~w(a b c), do: eventually(fn -> match?({_, 0}, weft(~w(config ls --member #{member}))) end)
     restart_application(member: "a")
 
     on_exit(fn ->
       restart_application(nil)
+      stop_members(agent)
       eventually(fn -> match?({:ok, _}, File.rm_rf(directory)) end)
     end)
 

@@ -16,12 +16,13 @@ defmodule Foundation.PoliciesTest do
     directory = Path.join(System.tmp_dir!(), "policies-#{System.pid()}")
     File.mkdir_p!(directory)
     start = fn -> for name <- ~w(a b c d e f g h), do: start_weftd(name, directory, if(name < "d", do: 3, else: 0)) end
-    {:ok, _} = Agent.start_link(start)
+    {:ok, agent} = Agent.start_link(start)
     for member <- ~w(a b c d e f g h), do: eventually(fn -> match?({_, 0}, weft(~w(config ls --member #{member}))) end)
     restart_application(member: "a")
 
     on_exit(fn ->
       restart_application(nil)
+      stop_members(agent)
       eventually(fn -> match?({:ok, _}, File.rm_rf(directory)) end)
     end)
 
