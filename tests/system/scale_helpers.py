@@ -1,11 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Counts what the members of a cluster do. They must run with COUNT_HANDSHAKES."""
+import os
 import time
 from pathlib import Path
 
 from harness import eventually
 
 COUNT_HANDSHAKES = "--log", "debug"
+
+
+def start_on_one_cpu(cluster, host):
+    """Each host gets one CPU. If all saw the whole machine, all would pin their control threads to its first CPU."""
+    cpus = sorted(os.sched_getaffinity(0))
+    cluster.start(host, weftd=("taskset", "-c", cpus[cluster.hosts.index(host) % len(cpus)], "weftd"))
 
 
 def handshakes(hosts):

@@ -9,7 +9,7 @@ import pytest
 
 from cluster import Cluster, ask
 from harness import LargeNetwork, eventually
-from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, handshakes
+from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, handshakes, start_on_one_cpu
 from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.full
@@ -38,14 +38,15 @@ def test_an_idle_member_makes_fewer_than_300_system_calls_a_second(cluster, scra
 def test_idle_rounds_queries_and_subscriptions_need_no_handshake_and_a_join_few(cluster):
     hosts = cluster.create(24, *COUNT_HANDSHAKES)
     for host in hosts:
-        cluster.start(host)
+        start_on_one_cpu(cluster, host)
     await_ready(hosts, 120)
     before = await_no_handshakes(hosts, 20)  # two rounds of the policies
     subscribe(hosts[-1], "news")
+    assert await_no_handshakes(hosts, 2) == before
     assert len(ask(hosts[-2], "top", "-n", 1)["members"]) == len(hosts)
     assert await_no_handshakes(hosts, 2) == before
     hosts.append(cluster.add())
-    cluster.start(hosts[-1])
+    start_on_one_cpu(cluster, hosts[-1])
     await_ready(hosts[-1:], 60)
     assert await_no_handshakes(hosts, 2) - before < len(hosts) * 2 // 3  # about 9, and more if the machine stalls
 
@@ -53,7 +54,7 @@ def test_idle_rounds_queries_and_subscriptions_need_no_handshake_and_a_join_few(
 def test_seeds_keep_no_links_and_wide_topics_and_rules_need_none(cluster):
     hosts = cluster.create(24, *COUNT_HANDSHAKES, "--mirror-threshold", 4)
     for host in hosts:
-        cluster.start(host)
+        start_on_one_cpu(cluster, host)
     await_ready(hosts, 120)
     rules = {"echo": {"type": "ping", "count": 1, "within": "1h", "emit": "pong"}}
     hosts[0].run("weft", "config", "set", "-n", "weft", "--timeout", "60s", "events/rules", json.dumps(rules))

@@ -10,7 +10,8 @@ import pytest
 
 from cluster import Cluster, all_alive, states
 from harness import LargeNetwork, eventually
-from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, cpu_s, handshakes, memory_bytes, packets
+from scale_helpers import (COUNT_HANDSHAKES, await_no_handshakes, await_ready, cpu_s, handshakes, memory_bytes, packets,
+                           start_on_one_cpu)
 from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.full
@@ -40,12 +41,6 @@ def step(cluster, name):
           f"{statistics.mean(sent):.0f} packets; busiest {max(cpu):.0f} ms, {max(sent)} packets", end="", flush=True)
 
 
-def start(cluster, host):
-    """Each host gets one CPU. If all saw the whole machine, all would pin their control threads to its first CPU."""
-    cpus = sorted(os.sched_getaffinity(0))
-    cluster.start(host, weftd=("taskset", "-c", cpus[cluster.hosts.index(host) % len(cpus)], "weftd"))
-
-
 def await_view(observers, expected):
     for host in observers:
         eventually(lambda: states(host) == expected, f"{host.name} sees all members", PATIENCE)
@@ -61,7 +56,7 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
     origin = hosts[3]  # no voter, because a host gets only its share of the CPU however much it has to do
     with step(cluster, f"start of {MEMBERS}"):
         for host in hosts:
-            start(cluster, host)
+            start_on_one_cpu(cluster, host)
         await_ready(hosts, PATIENCE)
         await_view(observers, all_alive(hosts))
     await_no_handshakes(hosts, IDLE_S / 2, PATIENCE)
@@ -71,7 +66,7 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
 
     with step(cluster, "one join"):
         hosts.append(cluster.add())
-        start(cluster, hosts[-1])
+        start_on_one_cpu(cluster, hosts[-1])
         await_ready(hosts[-1:], PATIENCE)
         await_view(observers, all_alive(hosts))
         time.sleep(2)
