@@ -12,6 +12,8 @@
 #define OVERDUE_NS (600 * MIRROR_MS)
 #define OVERDUE_PER_LEVEL_NS (200 * MIRROR_MS)
 #define UNACKED_NS (1500 * MIRROR_MS) /* the same for reports that the leader has not acknowledged */
+/* For once or twice this long, a mirror relies on its ancestors to find a leader. */
+#define LEADERLESS_NS (10000 * MIRROR_MS)
 #define LOAD_STALL_NS (10000 * MIRROR_MS)
 #define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
 #define PAUSE_MIN_NS (4 * MIRROR_MS)
@@ -128,12 +130,27 @@ static uint64_t busy_until(const struct mirror *mirror)
 	return mirror->opts.calls->busy_until(mirror->opts.user);
 }
 
-uint64_t weft__mirror_poll_search(struct mirror *mirror)
+/*
+ * Until when the parent is good enough. While a root knows no leader only its own children search, and they take their subtrees
+ * along. The voters would otherwise have a handshake with every mirror just when they must hold an election.
+ */
+static uint64_t content_until(const struct mirror *mirror)
 {
 	uint64_t overdue_ns = MIN(OVERDUE_NS + mirror->depth * OVERDUE_PER_LEVEL_NS, MIRROR_LEASE_NS);
-	uint64_t margin_ns = MIRROR_LEASE_NS - overdue_ns;
-	uint64_t unacked_ns = MAX(mirror->presence.acked_ns, mirror->route_changed_ns) + UNACKED_NS +
-			      mirror->depth * OVERDUE_PER_LEVEL_NS;
+	uint64_t lease_ns = mirror->latest.end_ns - MIN(MIRROR_LEASE_NS - overdue_ns, mirror->latest.end_ns);
+	uint64_t acked_ns = MAX(mirror->presence.acked_ns, mirror->route_changed_ns) + UNACKED_NS +
+			    mirror->depth * OVERDUE_PER_LEVEL_NS;
+	uint64_t wait_ns = mirror->leader ? overdue_ns : LEADERLESS_NS + mirror->opts.self->id % LEADERLESS_NS;
+	uint64_t relies_ns = MIN(mirror->parent.heard_ns + overdue_ns, mirror->route_changed_ns + wait_ns);
+
+	if (!mirror->parent.attachment)
+		return 0;
+	return MAX(MIN(lease_ns, acked_ns), mirror->depth > 1 ? relies_ns : 0);
+}
+
+uint64_t weft__mirror_poll_search(struct mirror *mirror)
+{
+	uint64_t content_ns = content_until(mirror);
 	struct mirror_search *search = &mirror->search;
 	const struct raft_member *root;
 
@@ -142,12 +159,11 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 		weft__mirror_detach(mirror, &search->candidate);
 		return mirror->loaded_ns + LOAD_STALL_NS;
 	}
-	if (mirror->parent.attachment && mirror->now_ns + margin_ns < mirror->latest.end_ns &&
-	    mirror->now_ns < unacked_ns) {
+	if (mirror->now_ns < content_ns) {
 		weft__mirror_detach(mirror, &search->candidate);
 		search->failures = search->position = 0;
 		search->next_ns = search->rtt_ns = 0;
-		return MIN(mirror->latest.end_ns - margin_ns, unacked_ns);
+		return content_ns;
 	}
 	if (mirror->now_ns < search->next_ns)
 		return search->next_ns;

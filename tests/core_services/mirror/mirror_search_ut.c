@@ -40,6 +40,40 @@ static void without_cpu_and_a_leader_mirrors_wait_for_their_parents(void)
 	tree_close();
 }
 
+/* How many mirrors below other mirrors ask a root during an outage of that length, or in the election that ends it. */
+static unsigned int deep_searches(uint64_t outage_ns, unsigned int *deep_count)
+{
+	bool is_deep[TREE_HOSTS_MAX] = {false};
+	unsigned int count = 0;
+
+	grow();
+	*deep_count = 0;
+	for (unsigned int i = tree.root_count; i < tree.count; i++) {
+		is_deep[i] = !tree_parent(&tree.hosts[i])->is_root;
+		*deep_count += is_deep[i];
+		tree.hosts[i].attaches = 0;
+	}
+	tree_elect(NULL);
+	tree_run(outage_ns);
+	tree_elect(&tree.hosts[1]);
+	tree_commit(2);
+	tree_run(3000 * MS);
+	CU_ASSERT(are_all_current());
+	for (unsigned int i = tree.root_count; i < tree.count; i++)
+		count += is_deep[i] && tree.hosts[i].attaches;
+	tree_close();
+	return count;
+}
+
+static void only_the_children_of_roots_search_unless_an_outage_is_long(void)
+{
+	unsigned int deep_count, count = deep_searches(9000 * MS, &deep_count);
+
+	CU_ASSERT(count == 0 && deep_count > 0);
+	count = deep_searches(21000 * MS, &deep_count);
+	CU_ASSERT_EQUAL(count, deep_count);
+}
+
 static void without_cpu_a_mirror_still_replaces_a_dead_parent(void)
 {
 	struct tree_host *orphan;
@@ -71,6 +105,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(without_cpu_and_a_leader_mirrors_wait_for_their_parents),
+		SUITE_CASE(only_the_children_of_roots_search_unless_an_outage_is_long),
 		SUITE_CASE(without_cpu_a_mirror_still_replaces_a_dead_parent),
 		SUITE_CASE(mirrors_leave_a_root_that_stays_cut_off_after_a_long_outage),
 	};

@@ -51,11 +51,13 @@ static void post(struct tree_host *from, struct tree_host *to, enum mirror_lane 
 static void on_send(void *user, const char *name, const char *address, enum mirror_lane lane, const void *data,
 		    size_t len_bytes)
 {
-	struct tree_host *to = named(name);
+	struct tree_host *from = user, *to = named(name);
+	bool is_attach = !from->is_root && tree_parent(from) != to && to && to->is_root;
 
-	tree.attaches += !((struct tree_host *)user)->is_root && tree_parent(user) != to && to && to->is_root;
+	tree.attaches += is_attach;
+	from->attaches += is_attach;
 	(void)address;
-	if (to && to->mirror && !(to->is_root && ((struct tree_host *)user)->uplink == TREE_LOSES))
+	if (to && to->mirror && !(to->is_root && from->uplink == TREE_LOSES))
 		post(user, to, lane, data, len_bytes);
 }
 

@@ -29,6 +29,7 @@ struct tree_host {
 	uint64_t deadline_ns;
 	struct tree_state state, saving, loading;
 	unsigned int saved_pieces, snapshots_loaded;
+	unsigned int attaches;                          /* its part of tree.attaches */
 	uint64_t read_asked, read_answered, read_index; /* the index is what was committed when it was asked */
 	uint64_t barrier_read;
 };
