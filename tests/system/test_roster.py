@@ -232,6 +232,25 @@ def test_a_mirror_keeps_its_name_when_it_moves_to_another_address(cluster):
 
 
 @pytest.mark.full
+def test_a_leader_delists_a_mirror_after_a_silent_minute_but_not_after_its_own_stall(cluster):
+    leader, dead, paused = cluster.up(3, voters=1, mirrors=2)
+
+    def is_listed(mirror):
+        return leader.run("weft", "config", "get", "-n", "weft", f"mirrors/{mirror.name}", check=False).returncode == 0
+    eventually(lambda: is_listed(dead) and is_listed(paused))
+    cluster.kill(dead)
+    eventually(lambda: time.sleep(1) or not is_listed(dead), "the dead mirror is delisted", 120)
+    for host in paused, leader:
+        host.member.popen.send_signal(signal.SIGSTOP)
+    time.sleep(2)
+    leader.member.popen.send_signal(signal.SIGCONT)
+    leader.member.expect("has stalled")
+    time.sleep(5)
+    assert is_listed(paused)
+    paused.member.popen.send_signal(signal.SIGCONT)
+
+
+@pytest.mark.full
 def test_a_mirror_that_restarts_without_a_leader_joins_the_overlay(cluster):
     first, second, third, mirror = cluster.up(4, mirrors=1)
     for host in second, third, mirror:

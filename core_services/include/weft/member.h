@@ -145,8 +145,12 @@ struct weft_member_mirror {
 	bool is_duplicate; /* it joined while another mirror of that name was running */
 };
 typedef void weft_member_mirror_fn(const struct weft_member_mirror *mirror, void *user);
-/* On the leader, calls visit for each mirror that it has heard in the last minute. Borrows user. Thread: owner. */
-WEFT_API void weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user);
+/*
+ * On the leader, calls visit, unless that is NULL, for each mirror that it has heard in the last minute. The list starts empty after
+ * an election, and whenever the leader has been unable to serve. Returns the nanoseconds since then, or 0 on any other member.
+ * Borrows user. Thread: owner.
+ */
+WEFT_API uint64_t weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user);
 /*
  * Reads the member's own copy of the configuration, like weft_config_get with WEFT_CONFIG_STALE. Copies the value to
  * buffer, which must not be NULL; *out keeps buffer and path. Errors: -WEFT_ENOENT, -WEFT_ETRUNCATED, -WEFT_EINVAL.

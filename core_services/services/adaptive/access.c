@@ -71,7 +71,6 @@ void adaptive_publish(struct adaptive *host, const char *path, const char *text)
 struct access_update {
 	json_t *stored, *wanted;
 	json_t *stored_mirrors, *wanted_mirrors;
-	uint64_t leading_ns;
 	char *rules;
 	const struct service_config *config;
 };
@@ -97,7 +96,7 @@ static int collect(struct weft_member *member, void *user)
 	if (weft_member_leader_term(member)) {
 		weft_member_hosts(member, note_host, keys->wanted);
 		keys->stored_mirrors = roster_mirrors(member);
-		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors, keys->leading_ns);
+		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors);
 	}
 	if (access->sets.is_applied || !rules_have_certificates(access->sets.file))
 		return 0;
@@ -164,9 +163,9 @@ static void publish_mirrors(struct adaptive *host, json_t *stored, json_t *wante
 	commit_mirrors(host, &changes);
 }
 
-void adaptive_publish_access(struct adaptive *host, uint64_t leading_ns)
+void adaptive_publish_access(struct adaptive *host)
 {
-	struct access_update keys = {.config = host->config, .leading_ns = leading_ns};
+	struct access_update keys = {.config = host->config};
 
 	if (adaptive_call_member(host, collect, &keys) == 0) {
 		publish_hosts(host, keys.wanted, keys.stored, "");

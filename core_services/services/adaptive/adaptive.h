@@ -86,7 +86,7 @@ uint64_t vouchers_hash(const struct weft_member *member);
 uint64_t vouchers_update(struct adaptive *host, uint64_t hash, uint64_t now_ns);
 
 /* access.c, on the leader. */
-void adaptive_publish_access(struct adaptive *host, uint64_t leading_ns);
+void adaptive_publish_access(struct adaptive *host);
 /* Whether it should publish its certificate rules even if it does not lead. Thread: the runner. */
 bool adaptive_has_unstored_rules(const struct weft_member *member, const struct service_config *config);
 /* Sets a key of access_keys.h if it differs; NULL deletes it. A failure is a problem. */

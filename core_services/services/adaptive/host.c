@@ -205,7 +205,7 @@ static void *run(void *argument)
 {
 	struct adaptive *host = argument;
 	struct adaptive_inputs inputs;
-	uint64_t check_ns = 0, term = 0, elected_ns = 0;
+	uint64_t check_ns = 0;
 
 	pthread_setname_np(pthread_self(), "weft-adaptive");
 	while (take_inputs(host, &inputs, true)) {
@@ -218,10 +218,8 @@ static void *run(void *argument)
 			next_ns = MIN(next_ns, due_ns);
 			adaptive_release_control(host);
 		}
-		elected_ns = term && inputs.leader_term == term ? elected_ns : now_ns();
-		term = inputs.leader_term;
 		if ((inputs.leader_term || inputs.has_unstored_rules) && now_ns() >= check_ns) {
-			adaptive_publish_access(host, now_ns() - elected_ns);
+			adaptive_publish_access(host);
 			check_ns = inputs.leader_term ? workloads_check(host) : now_ns() + SECOND_NS;
 		}
 		if (inputs.leader_term || inputs.has_unstored_rules)

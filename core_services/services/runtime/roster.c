@@ -71,10 +71,11 @@ static void delist(const char *name, const char *address, bool has_overlay, void
 	json_object_del(mirrors, name);
 }
 
-json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored, uint64_t leading_ns)
+json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored)
 {
-	struct mirror_survey survey = {stored, leading_ns < FORGET_NS ? json_copy(stored) : json_object(),
-				       json_object(), leading_ns >= HEARD_ALL_NS};
+	uint64_t age_ns = weft_member_mirrors(member, NULL, NULL);
+	struct mirror_survey survey = {stored, age_ns < FORGET_NS ? json_copy(stored) : json_object(), json_object(),
+				       age_ns >= HEARD_ALL_NS};
 
 	weft_member_mirrors(member, note_mirror, &survey);
 	weft_member_peers(member, delist, survey.wanted);

@@ -13,7 +13,7 @@
 /* Gives an object with each listed mirror's address by name, or NULL without memory. */
 json_t *roster_mirrors(const struct weft_member *member);
 /* On the leader: gives the object that the store should hold instead of stored, which it borrows. NULL without memory. */
-json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored, uint64_t leading_ns);
+json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored);
 /* Whether this member is a mirror whose name the roster gives to another address. */
 bool roster_refuses(const struct weft_member *member, const char *name);
 

@@ -149,6 +149,8 @@ const struct raft_membership *weft__mirror_membership(const struct mirror *mirro
 /* On the leader: the mirrors, sorted by name; NULL beyond the last. Borrowed until the next call that is not const. */
 const struct mirror_record *weft__mirror_record(const struct mirror *mirror, unsigned int nth);
 unsigned int weft__mirror_count(const struct mirror *mirror);
+/* For how long this member has collected the records; 0: it does not lead. */
+uint64_t weft__mirror_table_age_ns(const struct mirror *mirror, uint64_t now_ns);
 /* Whether this member has led long enough to have heard of every live mirror. */
 bool weft__mirror_knows_all(const struct mirror *mirror, uint64_t now_ns);
 /* On the leader: whether that mirror is heard, or one of its name that is still restoring, or it is too early to tell. */

@@ -342,9 +342,16 @@ unsigned int weft__mirror_count(const struct mirror *mirror)
 	return mirror->presence.count;
 }
 
+uint64_t weft__mirror_table_age_ns(const struct mirror *mirror, uint64_t now_ns)
+{
+	uint64_t since_ns = mirror->presence.leads_since_ns;
+
+	return since_ns && now_ns > since_ns ? now_ns - since_ns : 0;
+}
+
 bool weft__mirror_knows_all(const struct mirror *mirror, uint64_t now_ns)
 {
-	return mirror->presence.leads_since_ns && now_ns >= mirror->presence.leads_since_ns + MIRROR_SILENT_NS;
+	return weft__mirror_table_age_ns(mirror, now_ns) >= MIRROR_SILENT_NS;
 }
 
 bool weft__mirror_is_present(const struct mirror *mirror, uint64_t id, const char *name, uint64_t now_ns)

@@ -55,19 +55,20 @@ void weft_member_hosts(const struct weft_member *member, weft_member_host_fn *vi
 			visit(mirror->member.name, false, user);
 }
 
-void weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user)
+uint64_t weft_member_mirrors(const struct weft_member *member, weft_member_mirror_fn *visit, void *user)
 {
 	const struct replica *replica = &member->replica;
 	uint64_t now_ns = weft_worker_now(replica->worker);
 	const struct mirror_record *record;
 
 	if (!weft__replica_leads(replica))
-		return;
-	for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
+		return 0;
+	for (unsigned int i = 0; visit && (record = weft__mirror_record(replica->mirroring.protocol, i)); i++)
 		visit(&(struct weft_member_mirror){record->member.name, record->member.address,
 						   !mirror_record_is_silent(record, now_ns),
 						   record->is_duplicate || now_ns < record->contested.until_ns},
 		      user);
+	return weft__mirror_table_age_ns(replica->mirroring.protocol, now_ns);
 }
 
 int weft_member_config_get(const struct weft_member *member, const char *ns, const char *path, void *buffer,
