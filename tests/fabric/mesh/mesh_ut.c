@@ -147,6 +147,50 @@ static void members_that_connect_at_once_keep_one_link(void)
 	close_world();
 }
 
+static unsigned int links_of(const struct host *host)
+{
+	struct weft_node_stats stats;
+
+	weft_node_describe(host->node, &stats);
+	return stats.links;
+}
+
+/* From the last host. */
+static void send_to_others(unsigned int service, uint32_t number, size_t len_bytes)
+{
+	const uint32_t message[1024] = {number};
+
+	for (unsigned int i = 0; i < HOSTS_MAX - 1; i++)
+		OK(weft_mesh_send(world.hosts[HOSTS_MAX - 1].mesh, weft_overlay_id(world.hosts[i].name), service,
+				  message, len_bytes));
+}
+
+static void among_33_members_short_messages_open_no_link_and_keep_their_order(void)
+{
+	static const unsigned int services[] = {WEFT__MESH_CACHE, WEFT__MESH_EVENTS};
+	const struct host *from = &world.hosts[HOSTS_MAX - 1];
+
+	for (const unsigned int *service = services; service < services + SUITE_COUNT(services); service++) {
+		open_world(HOSTS_MAX, "h0");
+		for (struct host *host = world.hosts; host < from; host++)
+			OK(weft_mesh_serve(host->mesh, *service,
+					   &(struct weft_mesh_service){.size = sizeof(struct weft_mesh_service),
+								       .on_message = on_message,
+								       .user = host}));
+		run(5 * SECOND);
+		send_to_others(*service, 0, 2048);
+		run(SECOND);
+		CU_ASSERT(links_of(from) < HOSTS_MAX / 2);
+		for (uint32_t number = 1; number <= 3; number++)
+			send_to_others(*service, number, 2048 + (number == 2));
+		run(SECOND);
+		CU_ASSERT(links_of(from) >= HOSTS_MAX - 1);
+		for (const struct host *host = world.hosts; host < from; host++)
+			CU_ASSERT_EQUAL(host->received, 4);
+		close_world();
+	}
+}
+
 static void a_seed_without_an_overlay_is_rarely_tried(void)
 {
 	uint64_t before;
@@ -300,6 +344,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(links_that_are_not_used_are_closed),
 		SUITE_CASE(a_member_replies_on_the_link_that_it_was_reached_by),
 		SUITE_CASE(members_that_connect_at_once_keep_one_link),
+		SUITE_CASE(among_33_members_short_messages_open_no_link_and_keep_their_order),
 		SUITE_CASE(a_seed_without_an_overlay_is_rarely_tried),
 		SUITE_CASE(extended_services_reach_only_members_that_have_them),
 		SUITE_CASE(the_roster_keeps_named_hosts_whatever_their_state),

@@ -14,7 +14,7 @@
 
 #define MS UINT64_C(1000000)
 #define SECOND (1000 * MS)
-#define HOSTS_MAX 16
+#define HOSTS_MAX 33
 #define SERVICE 9
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
 #define WITHIN(duration_ns, condition)                                         \

@@ -4,6 +4,7 @@
  */
 #include "membership_cluster.h"
 #include "overlay/membership/state.h"
+#include "overlay/routing/private.h"
 #include "overlay/simulator/simulator.h"
 #include "suite.h"
 
@@ -242,6 +243,39 @@ static void a_run_of_joins_is_flooded_in_batches(void)
 	cluster_close();
 }
 
+/* Rounds of a second bring both holds to their limit of 4 s, and the lists of so many members do not fit into one batch. */
+static void the_longest_holds_and_full_batches_lose_no_join_and_no_list(void)
+{
+	const unsigned int hosts = 300, late = 20;
+	uint64_t longest_joins_ns = 0, longest_lists_ns = 0;
+	const struct weft__overlay *first;
+	unsigned int unknown = 0;
+
+	cluster_open(hosts, "hyparview", suite_seed());
+	cluster.sim->opts.probe_interval_ns = 500 * MS;
+	first = &cluster.sim->hosts[0].overlay;
+	for (unsigned int host = 0; host < hosts; host++) {
+		start(host, true);
+		if (host < hosts - late)
+			continue;
+		cluster_run(SECOND);
+		longest_joins_ns = MAX(longest_joins_ns, first->membership->joins.hold_ns);
+		longest_lists_ns = MAX(longest_lists_ns, first->router->links.batches.hold_ns);
+	}
+	CU_ASSERT(longest_joins_ns == 4 * SECOND && longest_lists_ns == 4 * SECOND);
+	cluster_run(40 * SECOND);
+	CU_ASSERT(cluster_agrees());
+	for (unsigned int host = 0; host < hosts; host++)
+		for (unsigned int other = 0; other < hosts; other++) {
+			const struct weft__overlay_context *context = &cluster.sim->hosts[other].overlay.context;
+
+			unknown += !weft__router_has_link_state(cluster.sim->hosts[host].overlay.router, context->id,
+								context->boot_id);
+		}
+	CU_ASSERT_EQUAL(unknown, 0);
+	cluster_close();
+}
+
 static void a_run_of_first_broadcasts_is_announced_in_batches(void)
 {
 	form(HOSTS, 0);
@@ -311,6 +345,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(late_messages_of_an_overloaded_cluster_open_few_links),
 		SUITE_CASE(one_slow_neighbour_is_not_taken_for_overload),
 		SUITE_CASE(a_run_of_joins_is_flooded_in_batches),
+		SUITE_CASE(the_longest_holds_and_full_batches_lose_no_join_and_no_list),
 		SUITE_CASE(a_run_of_first_broadcasts_is_announced_in_batches),
 		SUITE_CASE(on_an_overloaded_machine_a_death_is_found_later),
 		SUITE_CASE(only_members_that_have_shown_it_count_as_having_link_state),

@@ -136,14 +136,18 @@ static void on_message(const struct weft_topic_message *message, void *user)
 		  bytes[message->len_bytes - 1] == (uint8_t)message->sequence);
 }
 
-static void open_members(unsigned int first_workers, unsigned int second_workers)
+static void join_members(unsigned int first_workers, unsigned int second_workers)
+{
+	open_member(&members[0], first_workers);
+	open_member(&members[1], second_workers);
+	OK(weft_mesh_join(members[1].mesh, weft_node_name(members[0].node)));
+}
+
+static void open_streams(void)
 {
 	struct weft_subscriber_opts subscriber_opts;
 	struct weft_subscriber *subscriber;
 
-	open_member(&members[0], first_workers);
-	open_member(&members[1], second_workers);
-	OK(weft_mesh_join(members[1].mesh, weft_node_name(members[0].node)));
 	weft_subscriber_opts_init(&subscriber_opts, sizeof subscriber_opts);
 	subscriber_opts.on_message = on_message;
 	OK(weft_subscriber_open(members[1].topics, "t.*", &subscriber_opts, &subscriber));
@@ -153,6 +157,12 @@ static void open_members(unsigned int first_workers, unsigned int second_workers
 		UNTIL(weft_publisher_subscribers(publishers[i]) == 1);
 		sent[i] = received[i] = 0;
 	}
+}
+
+static void open_members(unsigned int first_workers, unsigned int second_workers)
+{
+	join_members(first_workers, second_workers);
+	open_streams();
 }
 
 static void publish(unsigned int count)
@@ -290,6 +300,53 @@ static void a_session_cannot_flood_a_stalled_data_worker_and_loses_nothing(void)
 	close_members();
 }
 
+/* These three run on the member's data worker. The first makes its protocol count further hosts, once it knows the other member. */
+static int add_many_hosts(void *member)
+{
+	struct topic_core *core = &((struct member *)member)->bridge->shards[0].endpoint.core;
+
+	if (!core->host_count)
+		return -WEFT_EAGAIN;
+	core->host_count += TOPIC_MANY_HOSTS;
+	return 0;
+}
+
+static int remove_many_hosts(void *member)
+{
+	((struct member *)member)->bridge->shards[0].endpoint.core.host_count -= TOPIC_MANY_HOSTS;
+	return 0;
+}
+
+/* How many acknowledgements the subscriber's host had wanted to relay when it opened its link; 0: it has none. */
+static int acks_before_link(void *unused)
+{
+	const struct topic_host *host = weft__topic_host_find(&members[1].bridge->shards[0].hosts,
+							      members[0].bridge->own_id);
+
+	(void)unused;
+	return weft_list_empty(&host->links) ? 0 : (int)host->relayed_acks;
+}
+
+static void among_many_hosts_acknowledgements_move_to_a_link_and_nothing_is_lost(void)
+{
+	for (unsigned int is_routed = 0; is_routed < 2; is_routed++) {
+		int acks;
+
+		join_members(1, 1);
+		for (unsigned int i = 0; i < 2; i++)
+			UNTIL(weft_work_call(members[i].workers[0], add_many_hosts, &members[i]) == 0);
+		if (is_routed) /* as a broadcast is, so that the subscriber's host gets nothing directly */
+			use_router(&members[0], &members[1]);
+		open_streams();
+		publish_rounds();
+		acks = weft_work_call(members[1].workers[0], acks_before_link, NULL);
+		CU_ASSERT(is_routed ? acks == 33 : acks > 0);
+		for (unsigned int i = 0; i < 2; i++)
+			OK(weft_work_call(members[i].workers[0], remove_many_hosts, &members[i]));
+		close_members();
+	}
+}
+
 static void data_workers_must_have_their_names_and_threads(void)
 {
 	struct member *member = &members[0];
@@ -352,6 +409,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(relayed_frames_cost_data_workers_no_lock_and_no_allocation),
 		SUITE_CASE(a_session_cannot_flood_a_stalled_data_worker_and_loses_nothing),
 		SUITE_CASE(a_denied_publisher_without_subscribers_cannot_flush),
+		SUITE_CASE(among_many_hosts_acknowledgements_move_to_a_link_and_nothing_is_lost),
 		SUITE_CASE(data_workers_must_have_their_names_and_threads),
 	};
 	static char cluster[32];

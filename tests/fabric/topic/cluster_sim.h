@@ -11,7 +11,7 @@
 #include <weft/overlay_sim.h>
 #include <weft/simulation.h>
 
-#define SIM_HOSTS_MAX 9u
+#define SIM_HOSTS_MAX (TOPIC_MANY_HOSTS + 1)
 #define SIM_MS UINT64_C(1000000)
 #define SIM_STEP_NS (5 * SIM_MS)
 

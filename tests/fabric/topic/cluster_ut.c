@@ -14,6 +14,7 @@
 #define SECOND (1000 * SIM_MS)
 #define FEEDS_MAX 1024u
 #define MESSAGE_WORDS 64
+#define BROADCAST_HOSTS 9u /* the fewest among which a bridge broadcasts */
 #define SINKS_MAX (SIM_HOSTS_MAX + 2)
 #define FAULTS_NS (70 * SECOND)
 #define WAIT_MAX_NS (80 * SECOND) /* for one publisher; the stalling subscriber takes up to 35 s at a time */
@@ -62,6 +63,7 @@ static struct {
 
 static uint64_t seed;
 static unsigned int seed_count = 6;
+static bool is_wide;
 
 static uint64_t below(uint64_t bound)
 {
@@ -316,7 +318,10 @@ static void open_run(uint64_t number, uint64_t grace_ns)
 	static const char *const topologies[] = {"hyparview", "mesh", "client-server:h0,h1,h2"};
 
 	memset(&run, 0, sizeof run);
-	sim_open(number % 6 == 5 ? SIM_HOSTS_MAX : 4, topologies[number % 3], grace_ns, number);
+	sim_open(is_wide           ? SIM_HOSTS_MAX
+		 : number % 6 == 5 ? BROADCAST_HOSTS
+				   : 4,
+		 topologies[number % 3], grace_ns, number);
 	sim.on_refusal = on_refusal;
 	for (unsigned int i = 0; i < sim.host_count; i++) {
 		sim.hosts[i].session.on_finished = on_finished;
@@ -381,6 +386,13 @@ static void outages_within_the_grace_time_lose_nothing_but_at_a_limit(void)
 	CU_ASSERT(reached.refusals && reached.doubts && reached.full_sessions);
 }
 
+static void the_slower_heartbeats_of_many_hosts_lose_nothing(void)
+{
+	is_wide = true;
+	CU_ASSERT_PTR_NULL(simulate(OUTAGES, seed, NO_FAULT));
+	is_wide = false;
+}
+
 static void what_longer_outages_lose_is_reported(void)
 {
 	explore(LONG_OUTAGES);
@@ -409,7 +421,7 @@ static void the_member_table_does_not_cut_a_long_grace_time_short(void)
 static void a_subscription_takes_one_broadcast_and_reaches_every_host(void)
 {
 	memset(&run, 0, sizeof run);
-	sim_open(SIM_HOSTS_MAX, "hyparview", TOPIC_GRACE_NS, seed);
+	sim_open(BROADCAST_HOSTS, "hyparview", TOPIC_GRACE_NS, seed);
 	for (unsigned int i = 0; i < 3 * SECOND / SIM_STEP_NS; i++)
 		sim_step();
 	sim.interest_frames = 0;
@@ -417,7 +429,7 @@ static void a_subscription_takes_one_broadcast_and_reaches_every_host(void)
 	for (unsigned int i = 0; i < SECOND / SIM_STEP_NS; i++)
 		sim_step();
 	CU_ASSERT_EQUAL(sim.interest_frames, 1);
-	for (unsigned int host = 0; host < SIM_HOSTS_MAX; host++) {
+	for (unsigned int host = 0; host < BROADCAST_HOSTS; host++) {
 		const struct topic_host *subscriber = weft__topic_host_find(&sim.hosts[host].hosts,
 									    weft_overlay_sim_id(sim.overlay, 4));
 
@@ -449,6 +461,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(repeated_short_stalls_lose_nothing),
 		SUITE_CASE(outages_within_the_grace_time_lose_nothing_but_at_a_limit),
+		SUITE_CASE(the_slower_heartbeats_of_many_hosts_lose_nothing),
 		SUITE_CASE(what_longer_outages_lose_is_reported),
 		SUITE_CASE(the_member_table_does_not_cut_a_long_grace_time_short),
 		SUITE_CASE(a_subscription_takes_one_broadcast_and_reaches_every_host),

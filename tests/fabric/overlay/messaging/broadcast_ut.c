@@ -234,6 +234,32 @@ static void an_origin_that_leaves_at_once_is_heard_by_all(void)
 	scenario_close();
 }
 
+/* Among more than 32 members, so many first broadcasts make each member delay its announcements. */
+static void pacing_loses_nothing_and_spares_a_long_stream(void)
+{
+	const unsigned int hosts = 48, long_origin = 0, short_origin = 1, leaver = 2, victim = 3;
+
+	scenario_open(hosts, hosts, "hyparview");
+	for (unsigned int i = victim + 1; i < hosts; i++)
+		CU_ASSERT_EQUAL(scenario_send(i, ALL, 100), 0);
+	scenario_run(1000 * MS);
+	CU_ASSERT(scenario_send(long_origin, ALL, 20000) == 0);
+	scenario_run(50 * MS);
+	CU_ASSERT_EQUAL(scenario_complete(long_origin), hosts - 1);
+	scenario_run(500 * MS);
+	CU_ASSERT(scenario_send(short_origin, ALL, 100) == 0 && scenario_send(leaver, ALL, 100) == 0);
+	scenario_run(50 * MS);
+	CU_ASSERT(scenario_complete(short_origin) < hosts - 1);
+
+	weft_overlay_sim_leave(scenario.sim, leaver);
+	weft_overlay_sim_kill(scenario.sim, victim);
+	scenario_stream(short_origin, ALL, LARGE, HISTORY_MESSAGES + 1); /* it outgrows the pacing, and its history */
+	scenario_run(5000 * MS);
+	for (unsigned int i = 0; i < hosts; i++)
+		CU_ASSERT(i == victim || scenario_complete(i) == hosts - 2 - (i != leaver));
+	scenario_close();
+}
+
 static void switching_topologies_loses_nothing(void)
 {
 	const char *topologies[] = {"hyparview", "client-server:h2", scenario_line(10, false), "mesh"};
@@ -271,6 +297,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_short_partition_is_repaired_and_a_long_one_reported),
 		SUITE_CASE(survivors_agree_on_a_dead_origin_and_follow_its_successor),
 		SUITE_CASE(an_origin_that_leaves_at_once_is_heard_by_all),
+		SUITE_CASE(pacing_loses_nothing_and_spares_a_long_stream),
 		SUITE_CASE(switching_topologies_loses_nothing),
 	};
 
