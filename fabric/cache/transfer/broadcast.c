@@ -314,7 +314,8 @@ static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *bro
 		struct broadcast_receiver *receiver = &broadcast->receivers[i];
 
 		if (receiver->status == -WEFT_EAGAIN && now_ns >= receiver->push_ns && retry(cluster, broadcast, i))
-			receiver->push_ns = now_ns + PUSH_INTERVAL_NS + broadcast->count * PUSH_INTERVAL_PER_HOST_NS;
+			receiver->push_ns = now_ns + PUSH_INTERVAL_NS +
+					    (receiver->unanswered ? broadcast->count * PUSH_INTERVAL_PER_HOST_NS : 0);
 		is_pending |= receiver->status == -WEFT_EAGAIN;
 	}
 	if (!is_pending)
