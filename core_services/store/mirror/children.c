@@ -206,6 +206,7 @@ static void send_heartbeat(struct mirror *mirror, struct mirror_child *child)
 	heartbeat.acked = acked;
 	heartbeat.n_acked = weft__mirror_collect_acked(mirror, child, acked);
 	heartbeat.margin_ns = mirror->presence.margin_ns;
+	heartbeat.is_searching = mirror->search.is_announced;
 	weft__mirror_send(mirror, &child->link, &heartbeat);
 }
 

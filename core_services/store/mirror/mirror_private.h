@@ -63,7 +63,10 @@ struct mirror_search {
 	uint64_t next_ns;          /* when the candidate is given up, or the next one is asked */
 	uint64_t asked_ns, rtt_ns; /* of the last request; of a recent slow answer, which may include a handshake */
 	unsigned int failures, redirects;
-	unsigned int position; /* in the order of preference among the roots, in quarters */
+	unsigned int position;                    /* in the order of preference among the roots, in quarters */
+	bool is_announced;                        /* is_searching in the heartbeats to the children */
+	bool parent_searches;                     /* the same in the parent's last heartbeat */
+	uint64_t parent_since_ns, parent_last_ns; /* the first and the last heartbeat in a row that said so */
 };
 
 struct mirror_reads {
@@ -195,6 +198,7 @@ uint64_t weft__mirror_poll_parent(struct mirror *mirror);
 /* search.c */
 int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *message);
 void weft__mirror_candidate_failed(struct mirror *mirror);
+void weft__mirror_note_parent_search(struct mirror *mirror, bool is_searching);
 uint64_t weft__mirror_poll_search(struct mirror *mirror);
 
 /* presence.c */

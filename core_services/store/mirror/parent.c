@@ -11,6 +11,7 @@ void weft__mirror_drop_parent(struct mirror *mirror)
 	weft__mirror_detach(mirror, &mirror->parent);
 	weft__mirror_cancel_load(mirror);
 	mirror->depth = 0;
+	mirror->search.parent_last_ns = 0;
 	mirror->received_bytes = mirror->acked_bytes = 0;
 	mirror->forwarded_index = mirror->proposals.last_index;
 	weft__mirror_next_batch(mirror);
@@ -59,6 +60,7 @@ static int on_heartbeat(struct mirror *mirror, const Pb__MirrorMessage *heartbea
 		(void)weft__raft_membership_decode(members->data, members->len, &mirror->members);
 	take_path(mirror, heartbeat);
 	weft__mirror_on_acked(mirror, heartbeat);
+	weft__mirror_note_parent_search(mirror, heartbeat->is_searching);
 	end_ns = heartbeat->time_ns + MIN(heartbeat->lease_ns, mirror->now_ns - heartbeat->time_ns + MIRROR_LEASE_NS);
 	if (heartbeat->lease_ns && end_ns > mirror->latest.end_ns)
 		mirror->latest = (struct mirror_lease){heartbeat->index, end_ns};

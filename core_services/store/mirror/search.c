@@ -12,8 +12,7 @@
 #define OVERDUE_NS (600 * MIRROR_MS)
 #define OVERDUE_PER_LEVEL_NS (200 * MIRROR_MS)
 #define UNACKED_NS (1500 * MIRROR_MS) /* the same for reports that the leader has not acknowledged */
-/* For once or twice this long, a mirror relies on its ancestors to find a leader. */
-#define LEADERLESS_NS (10000 * MIRROR_MS)
+#define RELY_NS (10000 * MIRROR_MS)   /* a mirror leaves the search to an ancestor for once or twice that */
 #define LOAD_STALL_NS (10000 * MIRROR_MS)
 #define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
 #define PAUSE_MIN_NS (4 * MIRROR_MS)
@@ -130,40 +129,71 @@ static uint64_t busy_until(const struct mirror *mirror)
 	return mirror->opts.calls->busy_until(mirror->opts.user);
 }
 
-/*
- * Until when the parent is good enough. While a root knows no leader only its own children search, and they take their subtrees
- * along. The voters would otherwise have a handshake with every mirror just when they must hold an election.
- */
-static uint64_t content_until(const struct mirror *mirror)
+void weft__mirror_note_parent_search(struct mirror *mirror, bool is_searching)
 {
-	uint64_t overdue_ns = MIN(OVERDUE_NS + mirror->depth * OVERDUE_PER_LEVEL_NS, MIRROR_LEASE_NS);
-	uint64_t lease_ns = mirror->latest.end_ns - MIN(MIRROR_LEASE_NS - overdue_ns, mirror->latest.end_ns);
+	struct mirror_search *search = &mirror->search;
+
+	if (is_searching && !(search->parent_searches && search->parent_last_ns))
+		search->parent_since_ns = mirror->now_ns;
+	if (is_searching)
+		search->parent_last_ns = mirror->now_ns;
+	search->parent_searches = is_searching;
+}
+
+static uint64_t overdue_ns(const struct mirror *mirror)
+{
+	return MIN(OVERDUE_NS + mirror->depth * OVERDUE_PER_LEVEL_NS, MIRROR_LEASE_NS);
+}
+
+/* Until when the parent's leases and the leader's acknowledgements are in time. */
+static uint64_t served_until(const struct mirror *mirror)
+{
+	uint64_t lease_ns = mirror->latest.end_ns - MIN(MIRROR_LEASE_NS - overdue_ns(mirror), mirror->latest.end_ns);
 	uint64_t acked_ns = MAX(mirror->presence.acked_ns, mirror->route_changed_ns) + UNACKED_NS +
 			    mirror->depth * OVERDUE_PER_LEVEL_NS;
-	uint64_t wait_ns = mirror->leader ? overdue_ns : LEADERLESS_NS + mirror->opts.self->id % LEADERLESS_NS;
-	uint64_t relies_ns = MIN(mirror->parent.heard_ns + overdue_ns, mirror->route_changed_ns + wait_ns);
 
-	if (!mirror->parent.attachment)
+	return mirror->parent.attachment ? MIN(lease_ns, acked_ns) : 0;
+}
+
+/*
+ * An ancestor that searches takes its subtree along. If all of that searched, the voters would have a handshake with every mirror
+ * just when they must hold an election.
+ */
+static uint64_t relies_until(const struct mirror *mirror)
+{
+	const struct mirror_search *search = &mirror->search;
+
+	if (!search->parent_last_ns)
 		return 0;
-	return MAX(MIN(lease_ns, acked_ns), mirror->depth > 1 ? relies_ns : 0);
+	return MIN(search->parent_last_ns + overdue_ns(mirror),
+		   search->parent_since_ns + RELY_NS + mirror->opts.self->id % RELY_NS);
+}
+
+static void announce(struct mirror *mirror, bool is_searching)
+{
+	if (is_searching && !mirror->search.is_announced)
+		mirror->heartbeat_ns = 0;
+	mirror->search.is_announced = is_searching;
 }
 
 uint64_t weft__mirror_poll_search(struct mirror *mirror)
 {
-	uint64_t content_ns = content_until(mirror);
+	uint64_t served_ns = served_until(mirror), wait_ns = MAX(served_ns, relies_until(mirror));
+	bool is_loading = mirror->loaded_bytes && mirror->now_ns < mirror->loaded_ns + LOAD_STALL_NS;
 	struct mirror_search *search = &mirror->search;
 	const struct raft_member *root;
 
+	announce(mirror, !is_loading && (mirror->now_ns >= served_ns || search->parent_searches));
 	/* Another parent would start the snapshot again, and on a slow link the snapshot itself makes leases late. */
-	if (mirror->loaded_bytes && mirror->now_ns < mirror->loaded_ns + LOAD_STALL_NS) {
+	if (is_loading) {
 		weft__mirror_detach(mirror, &search->candidate);
 		return mirror->loaded_ns + LOAD_STALL_NS;
 	}
-	if (mirror->now_ns < content_ns) {
+	if (mirror->now_ns < wait_ns) {
 		weft__mirror_detach(mirror, &search->candidate);
 		search->failures = search->position = 0;
 		search->next_ns = search->rtt_ns = 0;
-		return content_ns;
+		return mirror->now_ns < served_ns ? served_ns : wait_ns;
 	}
 	if (mirror->now_ns < search->next_ns)
 		return search->next_ns;

@@ -40,19 +40,27 @@ static void without_cpu_and_a_leader_mirrors_wait_for_their_parents(void)
 	tree_close();
 }
 
+enum outage { LEADER_STEPS_DOWN, LEADER_DIES, LEADER_STALLS };
+
 /* How many mirrors below other mirrors ask a root during an outage of that length, or in the election that ends it. */
-static unsigned int deep_searches(uint64_t outage_ns, unsigned int *deep_count)
+static unsigned int deep_searches(enum outage outage, uint64_t outage_ns, unsigned int *deep_count)
 {
 	bool is_deep[TREE_HOSTS_MAX] = {false};
 	unsigned int count = 0;
 
 	grow();
+	tree_elect(&tree.hosts[2]); /* unlike the first leader, it has a subtree */
+	tree_run(3000 * MS);
+	CU_ASSERT(tree_status(tree.leader).child_count > 0);
 	*deep_count = 0;
 	for (unsigned int i = tree.root_count; i < tree.count; i++) {
 		is_deep[i] = !tree_parent(&tree.hosts[i])->is_root;
 		*deep_count += is_deep[i];
 		tree.hosts[i].attaches = 0;
 	}
+	tree.leader->is_paused = outage == LEADER_STALLS;
+	if (outage == LEADER_DIES)
+		tree_kill(tree.leader);
 	tree_elect(NULL);
 	tree_run(outage_ns);
 	tree_elect(&tree.hosts[1]);
@@ -67,11 +75,13 @@ static unsigned int deep_searches(uint64_t outage_ns, unsigned int *deep_count)
 
 static void only_the_children_of_roots_search_unless_an_outage_is_long(void)
 {
-	unsigned int deep_count, count = deep_searches(9000 * MS, &deep_count);
+	for (enum outage outage = LEADER_STEPS_DOWN; outage <= LEADER_STALLS; outage++) {
+		unsigned int deep_count, count = deep_searches(outage, 7000 * MS, &deep_count);
 
-	CU_ASSERT(count == 0 && deep_count > 0);
-	count = deep_searches(21000 * MS, &deep_count);
-	CU_ASSERT_EQUAL(count, deep_count);
+		CU_ASSERT(count == 0 && deep_count > 0);
+		count = deep_searches(outage, 21000 * MS, &deep_count);
+		CU_ASSERT_EQUAL(count, deep_count);
+	}
 }
 
 static void without_cpu_a_mirror_still_replaces_a_dead_parent(void)
