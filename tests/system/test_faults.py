@@ -14,6 +14,8 @@ from faults.nemesis import Nemesis, schedule
 from faults.recording import Recording
 from faults.workloads import WORKLOADS, Lock, Singleton, settled
 
+pytestmark = pytest.mark.ci
+
 
 def await_progress(workloads):
     before = {workload: workload.progress() for workload in workloads}
