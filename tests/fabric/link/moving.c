@@ -23,7 +23,9 @@ static void on_line(enum weft_log_level level, const char *component, const char
 	__atomic_fetch_add(&moving->on_udp, strstr(line, "goes on driver udp") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->on_first, strstr(line, "goes on driver fault+") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->broken, strstr(line, "path broken") != NULL, __ATOMIC_RELAXED);
-	__atomic_fetch_add(&moving->silent, strstr(line, "carries no data") != NULL, __ATOMIC_RELAXED);
+	/* If turns are slow, the path times out before the failback has polled its probe for the last time. */
+	__atomic_fetch_add(&moving->silent, strstr(line, "carries no data") || strstr(line, "the path is given up"),
+			   __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->reached, strstr(line, "answers at address 1") != NULL, __ATOMIC_RELAXED);
 	__atomic_fetch_add(&moving->unreached, level == WEFT_LOG_WARN && strstr(line, "not reached at udp:127.0.0.1:"),
 			   __ATOMIC_RELAXED);
