@@ -38,7 +38,10 @@ if(TARGET PkgConfig::WEFT_DPDK)
   target_link_libraries(peer_ethdev PRIVATE PkgConfig::WEFT_DPDK)
 endif()
 
-# An MPI program is built by the MPI's own compiler.
+# An MPI program is built by the MPI's own compiler, which does not link the sanitizers that our libraries would need.
+if(WEFT_SANITIZE)
+  return()
+endif()
 foreach(mpi openmpi mpich)
   find_program(MPICC_${mpi} mpicc.${mpi})
   if(NOT MPICC_${mpi})
