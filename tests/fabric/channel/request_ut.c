@@ -162,7 +162,7 @@ static void a_request_can_be_answered_later(void)
 static void a_deadline_ends_a_request_and_the_late_reply_answers_nobody(void)
 {
 	unsigned int count = 0;
-	uint64_t value = 7;
+	uint64_t value = 7, timeout_ns = 2000000;
 	struct end end = {0}, second;
 	struct pair pair;
 
@@ -170,10 +170,11 @@ static void a_deadline_ends_a_request_and_the_late_reply_answers_nobody(void)
 	weft_channel_handle(pair.far_channel, defer, &count);
 	pair_connect(&pair);
 	/* A request that expires on its way is not served, so it is repeated with more time. */
-	for (uint64_t timeout_ns = 2000000; !count; timeout_ns *= 2) {
+	while (!count) {
 		CU_ASSERT_EQUAL(ask(&pair, 1, weft_clock_now(weft_clock_real()) + timeout_ns, &end, NULL), 0);
 		CU_ASSERT_TRUE(PAIR_UNTIL(&pair, end.calls == 1));
 		CU_ASSERT_EQUAL(end.status, -WEFT_ETIMEDOUT);
+		timeout_ns *= 2;
 	}
 	weft_channel_handle(pair.far_channel, add_one, NULL);
 	CU_ASSERT_EQUAL(ask(&pair, 100, WEFT_NEVER, &second, NULL), 0);
@@ -186,7 +187,7 @@ static void a_deadline_ends_a_request_and_the_late_reply_answers_nobody(void)
 
 static void a_distant_deadline_fires_no_timers_and_delays_no_earlier_one(void)
 {
-	uint64_t now_ns = weft_clock_now(weft_clock_real());
+	uint64_t now_ns = weft_clock_now(weft_clock_real()), timeout_ns = 5000000;
 	struct weft_worker_stats before, after;
 	struct end distant, soon = {0};
 	unsigned int count = 0;
@@ -204,9 +205,10 @@ static void a_distant_deadline_fires_no_timers_and_delays_no_earlier_one(void)
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, weft_clock_now(weft_clock_real()) > now_ns + 100000000));
 	weft_worker_describe(pair.near_worker, &after);
 	CU_ASSERT_TRUE(after.timers_fired - before.timers_fired < 20);
-	for (uint64_t timeout_ns = 5000000; count < 2; timeout_ns *= 2) {
+	while (count < 2) {
 		CU_ASSERT_EQUAL(ask(&pair, 2, weft_clock_now(weft_clock_real()) + timeout_ns, &soon, NULL), 0);
 		CU_ASSERT_TRUE(PAIR_UNTIL(&pair, soon.calls == 1));
+		timeout_ns *= 2;
 	}
 	CU_ASSERT_EQUAL(soon.status, -WEFT_ETIMEDOUT);
 	CU_ASSERT_EQUAL(distant.calls, 0);
