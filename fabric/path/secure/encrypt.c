@@ -10,6 +10,7 @@
 #include "path/table.h"
 
 #include <endian.h>
+#include <stdatomic.h>
 #include <sys/param.h>
 #include <weft/errors.h>
 
@@ -145,16 +146,22 @@ __attribute__((noinline)) unsigned int weft__encrypt_tx(struct weft__path *path,
 
 /* ---- receiving ---- */
 
-static __attribute__((noinline, cold)) void enter_next_epoch(struct weft__path *path)
+static bool is_ready(struct weft__next_key *next)
 {
-	struct weft__path_keys *keys = path->keys;
-	struct weft__cipher *old = keys->rx;
+	/* acquire: pairs with the release in derive() of renew.c */
+	return atomic_load_explicit(&next->state, memory_order_acquire) == WEFT__KEY_READY;
+}
 
-	keys->rx = keys->rx_next;
-	keys->rx_next = old;
-	keys->has_rx_next = false;
-	keys->rx_epoch = epoch_after(keys->rx_epoch);
-	weft__path_wake_by(path, weft_worker_now(weft__path_port(path)->worker)); /* the timer derives the next key */
+/* The runner overwrites the old key with the one after the next. */
+static __attribute__((noinline, cold)) void enter_next_epoch(struct weft__path *path, struct weft__cipher **current,
+							     struct weft__next_key *next, uint8_t *epoch)
+{
+	struct weft__cipher *old = *current;
+
+	*current = next->cipher;
+	next->cipher = old;
+	*epoch = epoch_after(*epoch);
+	weft__keys_want_next(path, next);
 }
 
 /* `to` has a copy of the header. Packets that a key update has overtaken are dropped, and retransmitted. */
@@ -166,15 +173,15 @@ static bool decrypt(struct weft__path *path, struct weft_net_rx *packet, unsigne
 
 	if (WEFT_UNLIKELY(packet->len_bytes < WEFT__PACKET_HEADER + WEFT__SECURE_TAG_BYTES ||
 			  packet->len_bytes > PACKET_MAX || path->state == WEFT__PATH_ENDED ||
-			  (is_next && (to[EPOCH_AT] != epoch_after(keys->rx_epoch) || !keys->has_rx_next))))
+			  (is_next && (to[EPOCH_AT] != epoch_after(keys->rx_epoch) || !is_ready(&keys->rx_next)))))
 		return false;
 	nonce_of(to, nonce);
-	if (!keys->module->open(is_next ? keys->rx_next : keys->rx, nonce, to, WEFT__PACKET_HEADER,
+	if (!keys->module->open(is_next ? keys->rx_next.cipher : keys->rx, nonce, to, WEFT__PACKET_HEADER,
 				(const unsigned char *)packet->data + WEFT__PACKET_HEADER,
 				packet->len_bytes - WEFT__PACKET_HEADER, to + WEFT__PACKET_HEADER))
 		return false;
 	if (WEFT_UNLIKELY(is_next))
-		enter_next_epoch(path);
+		enter_next_epoch(path, &keys->rx, &keys->rx_next, &keys->rx_epoch);
 	to[EPOCH_AT] = 0;
 	packet->data = to;
 	packet->len_bytes -= WEFT__SECURE_TAG_BYTES;
@@ -235,19 +242,20 @@ __attribute__((noinline)) void weft__decrypt_burst(struct weft__path_port *port)
 
 /* ---- key updates ---- */
 
-/* Without memory, the next timer tries again. */
 void weft__keys_update(struct weft__path *path)
 {
 	struct weft__path_keys *keys = path->keys;
 	uint64_t acked = path->recovery.largest_acked;
 
-	if (!keys->has_rx_next)
-		keys->has_rx_next = keys->module->cipher_next(keys->rx, &keys->rx_next) == 0;
+	/* Most paths never need a second key for sending. */
+	if (keys->seal_count >= WEFT__KEY_UPDATE_PACKETS / 16 &&
+	    atomic_load_explicit(&keys->tx_next.state, memory_order_relaxed) == WEFT__KEY_UNUSED)
+		weft__keys_want_next(path, &keys->tx_next);
 	/* The peer can follow by one epoch only, so it must have acknowledged a packet of this one (RFC 9001, section 6.1). */
 	if (keys->seal_count - keys->epoch_seal_count < WEFT__KEY_UPDATE_PACKETS || acked == UINT64_MAX ||
-	    acked < keys->epoch_number || keys->module->cipher_next(keys->tx, &keys->tx) < 0)
+	    acked < keys->epoch_number || !is_ready(&keys->tx_next))
 		return;
-	keys->tx_epoch = epoch_after(keys->tx_epoch);
+	enter_next_epoch(path, &keys->tx, &keys->tx_next, &keys->tx_epoch);
 	keys->epoch_seal_count = keys->seal_count;
 	keys->epoch_number = path->recovery.next_number;
 }

@@ -22,16 +22,23 @@ enum weft__verdict {
 	WEFT__VERDICT_UNTRUSTED, /* its credentials are no longer accepted */
 };
 
+/* The key of the next epoch. While it is wanted, the runner owns the cipher, and the worker keeps the current key. */
+struct weft__next_key {
+	_Atomic enum { WEFT__KEY_UNUSED, WEFT__KEY_WANTED, WEFT__KEY_READY } state;
+	struct weft__cipher *cipher;
+};
+
 struct weft__path_keys {
 	/* the worker's */
 	const struct weft__secure *module;
-	struct weft__cipher *tx, *rx, *rx_next;
+	struct weft__cipher *tx, *rx;
 	uint32_t seal_count;       /* part of the nonce: a packet number is used again if the net refuses the packet */
 	uint32_t epoch_seal_count; /* seal_count when tx_epoch began */
 	uint64_t epoch_number;     /* the first packet number of tx_epoch */
 	uint64_t query_ns;         /* until then, resets are ignored */
 	uint8_t tx_epoch, rx_epoch;
-	bool has_rx_next;
+
+	struct weft__next_key tx_next, rx_next;
 
 	/* Flags without data, so relaxed; but for is_released. */
 	_Atomic bool was_reset;   /* from the worker */
@@ -75,6 +82,8 @@ void weft__renewals_stop(struct weft__path_device *device);
 bool weft__keys_install(struct weft__path *path, struct weft__session *session);
 /* The path is being freed. Thread: its owner. */
 void weft__keys_release(struct weft__path *path);
+/* Has the runner derive one of the path's next keys. Thread: the port's. */
+void weft__keys_want_next(struct weft__path *path, struct weft__next_key *next);
 /* A reset proves nothing: has the runner ask the peer whether it still has the path. Thread: the port's. */
 void weft__keys_on_reset(struct weft__path *path);
 /* Whether the new session is with the same holder of credentials, which still cover its node's name. */

@@ -23,6 +23,25 @@ static struct weft__path_keys *keys_at(struct weft_list *link)
 	return WEFT_CONTAINER_OF(link, struct weft__path_keys, in_device);
 }
 
+/* Without memory, the next check tries again. */
+static void derive(const struct weft__path_keys *keys, struct weft__cipher *const *current, struct weft__next_key *next)
+{
+	/* acquire: pairs with the release in weft__keys_want_next() */
+	if (atomic_load_explicit(&next->state, memory_order_acquire) == WEFT__KEY_WANTED &&
+	    keys->module->cipher_next(*current, &next->cipher) == 0)
+		/* release: pairs with the acquire in is_ready() of encrypt.c */
+		atomic_store_explicit(&next->state, WEFT__KEY_READY, memory_order_release);
+}
+
+void weft__keys_want_next(struct weft__path *path, struct weft__next_key *next)
+{
+	struct weft__path_device *device = weft__path_port(path)->device;
+
+	/* release: pairs with the acquire in derive() */
+	atomic_store_explicit(&next->state, WEFT__KEY_WANTED, memory_order_release);
+	weft_work_post(device->opts.runner, &device->secure.on_reset, 0);
+}
+
 bool weft__keys_install(struct weft__path *path, struct weft__session *session)
 {
 	struct weft__path_keys *keys = calloc(1, sizeof *keys);
@@ -32,7 +51,8 @@ bool weft__keys_install(struct weft__path *path, struct weft__session *session)
 	keys->module = session->security->module;
 	keys->tx = session->tx;
 	keys->rx = session->rx;
-	keys->has_rx_next = keys->module->cipher_next(keys->rx, &keys->rx_next) == 0; /* spares the worker */
+	atomic_init(&keys->rx_next.state, WEFT__KEY_WANTED);
+	derive(keys, &keys->rx, &keys->rx_next);
 	keys->tx_epoch = keys->rx_epoch = 1;
 	keys->session = session;
 	keys->address = path->to;
@@ -63,7 +83,8 @@ static void keys_free(struct weft__path_keys *keys)
 	weft_list_remove(&keys->in_device);
 	keys->module->cipher_close(keys->tx);
 	keys->module->cipher_close(keys->rx);
-	keys->module->cipher_close(keys->rx_next);
+	keys->module->cipher_close(keys->tx_next.cipher);
+	keys->module->cipher_close(keys->rx_next.cipher);
 	weft__session_close(keys->session);
 	free(keys);
 }
@@ -155,6 +176,8 @@ static void check(struct weft__path_device *device, struct weft__path_keys *keys
 {
 	bool was_reset = atomic_exchange_explicit(&keys->was_reset, false, memory_order_relaxed);
 
+	derive(keys, &keys->tx, &keys->tx_next);
+	derive(keys, &keys->rx, &keys->rx_next);
 	if (weft__session_recheck(keys->session) && !keys->untrusted_ns)
 		keys->untrusted_ns = now_ns + UNTRUSTED_NS;
 	if (atomic_load_explicit(&keys->verdict, memory_order_relaxed))

@@ -145,6 +145,9 @@ static void keys_are_updated_through_all_epochs_but_only_once_acknowledged(void)
 
 	begin(1472, 0, NULL);
 	keys = path_of(&test.a)->keys;
+	keys->seal_count += WEFT__KEY_UPDATE_PACKETS / 2; /* by which time the runner has derived the next key */
+	pass(1100 * MS);
+	CU_ASSERT(keys->tx_next.state == WEFT__KEY_READY && keys->tx_epoch == 1);
 	for (unsigned int i = 1; i < 300; i++) {
 		carry(5000, 2);
 		pass(10 * MS);
