@@ -334,7 +334,6 @@ struct weft__channel_activity weft__channel_activity(struct weft_channel *channe
 		if (!endpoint)
 			continue;
 		sum.received_messages += __atomic_load_n(&endpoint->metrics->received_messages, __ATOMIC_RELAXED);
-		sum.received_bytes += __atomic_load_n(&endpoint->metrics->received_bytes, __ATOMIC_RELAXED);
 		sum.unanswered += atomic_load_explicit(&endpoint->unanswered, memory_order_relaxed);
 		sum.lanes += atomic_load_explicit(&endpoint->lane_count, memory_order_relaxed);
 	}

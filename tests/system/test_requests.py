@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A service and its callers through restarts and limits (docs/guide/requests.md)."""
 import os
+import signal
 import time
 from pathlib import Path
 
@@ -39,6 +40,18 @@ def test_no_call_fails_while_each_weftd_and_the_server_restart(cluster, program)
     assert_no_failure(caller)
 
 
+def test_a_shutdown_waits_for_empty_requests_but_not_for_probes(cluster, program):
+    far, near = cluster.up(2, "--grace", "1m", voters=1)
+    server = serve(far, program, "probed")
+    caller = near.start(program("requests"), "call", 100, 1, 0)
+    await_replies(caller)
+    near.member.popen.send_signal(signal.SIGSTOP)  # so that the caller does not hear of the drain
+    server.popen.terminate()
+    await_replies(caller, 8)
+    assert_no_failure(caller)
+    assert server.wait() == 0
+
+
 @pytest.mark.parametrize("of_server, of_caller", [(["unique"], []), ([], ["strict"])])
 def test_unique_names_and_strict_routes_need_weftd(cluster, program, of_server, of_caller):
     host, = cluster.up(1, voters=1)
@@ -49,10 +62,22 @@ def test_unique_names_and_strict_routes_need_weftd(cluster, program, of_server, 
     caller.expect("failed WEFT_ESTALE")
 
 
+def test_no_call_fails_while_another_host_leaves(cluster, program):
+    far, near, other = cluster.up(3, voters=1)
+    serve(far, program)
+    caller = near.start(program("requests"), "call", 200, 1, 0)
+    await_replies(caller)
+    cluster.stop(other)
+    far.run("weft", "leave", other.name, "--force", "--dir", far.name)
+    await_replies(caller, 10)
+    assert_no_failure(caller)
+
+
 @pytest.mark.parametrize("has_own_port", [False, True])
 def test_requests_end_when_the_registry_and_the_host_report_an_exit(cluster, program, has_own_port):
     near, far = cluster.up(2, voters=1)
-    env = {"WEFT_LISTEN": f"udp:{far.address}:7100", "WEFT_KEY_FILE": "h2.key"} if has_own_port else None
+    certificates = next((cluster.directory / far.name).rglob("tls.crt")).parent
+    env = {"WEFT_LISTEN": f"udp:{far.address}:7100", "WEFT_TLS_DIR": str(certificates)} if has_own_port else None
     server = serve(far, program, env=env)
     caller = near.start(program("requests"), "call", 1, 1, 50000)
     server.expect("serving")

@@ -11,16 +11,26 @@
 #define QUIET_NS (100 * CLIENT_MS)
 #define QUIET_WITH_SENDERS_NS (1000 * CLIENT_MS)
 
-/* On a probed channel, traffic is measured in bytes, so that the empty probes do not prolong the wait. */
-static int wait_until_quiet(struct weft_control *control, struct weft_channel *channel, bool is_probed,
-			    uint64_t deadline_ns)
+/* Probes cannot be told from other empty requests, and would prolong the wait. */
+static void stop_probes(struct weft_control *control, const struct name *name)
+{
+	struct registration *registration = weft__registration_find(control, name);
+
+	if (!registration || !registration->wanted || !*registration->wish.probe)
+		return;
+	*registration->wish.probe = 0;
+	registration->outdated = true;
+	registration_kick(registration);
+}
+
+static int wait_until_quiet(struct weft_control *control, struct weft_channel *channel, uint64_t deadline_ns)
 {
 	uint64_t active_ns = 0, last_traffic = UINT64_MAX;
 	int rc;
 
 	do {
 		struct weft__channel_activity activity = weft__channel_activity(channel);
-		uint64_t traffic = is_probed ? activity.received_bytes : activity.received_messages;
+		uint64_t traffic = activity.received_messages;
 		uint64_t now_ns = weft_clock_now(weft_clock_real());
 
 		if (traffic != last_traffic)
@@ -43,7 +53,6 @@ int weft_registry_shutdown(struct weft_control *control, const char *name, struc
 	struct weft_error_scope scope;
 	struct client_wait wait;
 	struct name parsed;
-	bool is_probed;
 	int rc = weft__client_wait_begin(control, &wait) ?: weft__name_parse(&parsed, name);
 
 	if (rc < 0)
@@ -53,14 +62,15 @@ int weft_registry_shutdown(struct weft_control *control, const char *name, struc
 	registration = weft__registration_find(control, &parsed);
 	if (!registration || !registration->wanted)
 		return weft_set_error(WEFT_ENOENT, "this connection has not registered %s", name_text(&parsed));
-	is_probed = strcmp(registration->wish.probe, weft_channel_name(channel)) == 0;
 	weft_error_scope_begin(&scope);
 	rc = registration->held.token ? weft_registry_drain(control, name, registration->held.token, true, deadline_ns)
 				      : -WEFT_ENOENT;
 	if (rc == -WEFT_ENOENT) /* the instance was lost with its session, and must not come back */
 		rc = weft_registry_unregister(control, name, deadline_ns);
-	if (rc == 0)
-		rc = wait_until_quiet(control, channel, is_probed, deadline_ns);
+	if (rc == 0) {
+		stop_probes(control, &parsed);
+		rc = wait_until_quiet(control, channel, deadline_ns);
+	}
 	if (rc == 0)
 		rc = weft_registry_unregister(control, name, deadline_ns);
 	return weft_error_scope_end(&scope, rc);

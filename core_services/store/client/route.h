@@ -25,6 +25,7 @@ struct target {
 	struct breaker breaker; /* open while it is ejected */
 	bool retired;           /* it gets nothing new, and is freed when nothing is outstanding */
 	bool unconfirmed;       /* not told again since the watch began anew */
+	bool is_draining;       /* but in use, until another instance is connected */
 	bool chosen;
 	bool is_unique;
 	uint64_t rank; /* the lowest are chosen */
@@ -101,6 +102,8 @@ int weft__route_send_guarded(struct weft_route *route, const void *data, size_t 
 
 /* Begins to follow the name. */
 int weft__route_follow(struct weft_route *route);
+/* Retires the targets that drain, unless the route has no other yet and is still connecting to one. */
+void weft__route_retire_draining(struct weft_route *route);
 
 /* Opens the target's sender. False: it is to be tried again. */
 bool weft__route_connect(struct target *target);

@@ -84,6 +84,7 @@ void weft__route_check(struct weft_timer *timer, void *user)
 			log_once(target);
 		}
 	}
+	weft__route_retire_draining(route);
 }
 
 /* ---- the sender ---- */
@@ -99,6 +100,7 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	if (event == WEFT_SENDER_READY) {
 		target->failed_checks = 0;
 		target->is_logged = false;
+		weft__route_retire_draining(route);
 	} else if (event != WEFT_SENDER_WRITABLE) {
 		weft__route_check_soon(route);
 	}

@@ -9,6 +9,8 @@
 
 #include <stdlib.h>
 
+#define SUCCESSOR_CHECKS 2u /* for which a route waits, half a second each */
+
 static struct target *target_at(struct weft_list *link)
 {
 	return WEFT_CONTAINER_OF(link, struct target, link);
@@ -53,6 +55,49 @@ static void add(struct weft_route *route, const struct weft_instance *instance)
 	route_review_soon(route);
 }
 
+/* Make before break: a server that is replaced may drain before its callers have connected to the new one. */
+static bool awaits_successor(struct weft_route *route)
+{
+	bool is_connecting = false;
+
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
+		const struct target *target = target_at(at);
+
+		if (target->retired || target->is_draining)
+			continue;
+		if (target_is_ready(target))
+			return false;
+		is_connecting |= target->failed_checks < SUCCESSOR_CHECKS &&
+				 (target->chosen || weft_timer_is_set(&route->review));
+	}
+	return is_connecting && route->opts.policy != WEFT_PICK_OLDEST;
+}
+
+void weft__route_retire_draining(struct weft_route *route)
+{
+	if (awaits_successor(route)) {
+		weft__route_check_soon(route);
+		return;
+	}
+	WEFT_LIST_FOR_EACH(at, &route->targets)
+		if (target_at(at)->is_draining && !target_at(at)->retired) {
+			target_at(at)->retired = true;
+			route_review_soon(route);
+		}
+}
+
+/* False: the instance is no target, or has other conditions than draining. */
+static bool note_draining(struct weft_route *route, const struct weft_instance *instance)
+{
+	struct target *target = find(route, instance->token);
+
+	if (!target || (instance->conditions & ~route->opts.filter.tolerated) != WEFT_DRAINING)
+		return false;
+	target->is_draining = true;
+	weft__route_retire_draining(route);
+	return true;
+}
+
 static void update(struct weft_route *route, const struct weft_instance *instance, bool is_wanted)
 {
 	struct target *target = find(route, instance->token);
@@ -63,7 +108,7 @@ static void update(struct weft_route *route, const struct weft_instance *instanc
 			route_review_soon(route);
 		target->seat = seat_of(instance);
 		target->load = instance->load;
-		target->unconfirmed = false;
+		target->unconfirmed = target->is_draining = false;
 		return;
 	}
 	if (target) {
@@ -97,7 +142,8 @@ static void on_registry(enum weft_registry_event event, const struct weft_instan
 	switch (event) {
 	case WEFT_REGISTRY_ADDED:
 	case WEFT_REGISTRY_CHANGED:
-		update(route, instance, fits(route, instance));
+		if (!note_draining(route, instance))
+			update(route, instance, fits(route, instance));
 		break;
 	case WEFT_REGISTRY_REMOVED:
 	case WEFT_REGISTRY_EXPIRED:

@@ -32,7 +32,7 @@ WEFT_API bool weft__sender_is_peer_full(const struct weft_sender *sender);
 
 /* A channel's receiving side, summed over the workers. */
 struct weft__channel_activity {
-	uint64_t received_messages, received_bytes;
+	uint64_t received_messages;
 	unsigned int unanswered; /* requests that are queued, in a slow handler, or deferred */
 	unsigned int lanes;      /* that peers have open */
 };

@@ -136,6 +136,24 @@ static void requests_go_round_or_by_weight_to_those_that_fit(void)
 	end();
 }
 
+/* The successor has no handler at first, so the route cannot connect to it. */
+static void a_draining_instance_serves_for_a_while_if_its_successor_is_not_connected(void)
+{
+	uint64_t token, start_ns;
+
+	begin(WEFT_PICK_ROUND_ROBIN);
+	open_route();
+	join(a);
+	token = (uint64_t)pick();
+	weft_channel_handle(b->channel, NULL, NULL);
+	start_ns = weft_clock_now(weft_clock_real());
+	party_register(b, "it");
+	CU_ASSERT_EQUAL(weft_registry_drain(caller->control, "it", token, true, patience_end_ns()), 0);
+	EVENTUALLY(pick() == -WEFT_EAGAIN);
+	CU_ASSERT(weft_clock_now(weft_clock_real()) - start_ns > 400 * MS); /* a stall only adds to it */
+	end();
+}
+
 static void a_slow_instance_is_avoided_and_a_draining_one_finishes(void)
 {
 	begin(WEFT_PICK_LEAST_OUTSTANDING);
@@ -319,6 +337,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_route_follows_a_unique_name_to_its_next_owner),
 		SUITE_CASE(requests_go_round_or_by_weight_to_those_that_fit),
+		SUITE_CASE(a_draining_instance_serves_for_a_while_if_its_successor_is_not_connected),
 		SUITE_CASE(a_slow_instance_is_avoided_and_a_draining_one_finishes),
 		SUITE_CASE(a_full_route_says_when_there_is_room_and_a_closed_one_ends_its_requests),
 		SUITE_CASE(requests_pass_over_an_instance_whose_window_is_full),

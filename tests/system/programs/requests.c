@@ -2,8 +2,8 @@
 /*
  * A service and its open-loop caller, with default options, for test_requests.py. Both run until SIGTERM.
  *
- *   requests serve [unique]                  answers each request after the delay that it asks for, and then shuts down gracefully
- *   requests call RATE BURST DELAY_MS [strict]   sends RATE bursts a second, and prints each failure
+ *   requests serve [unique|probed]           answers each request after the delay that it asks for, and then shuts down gracefully
+ *   requests call RATE BURST DELAY_MS [strict]   sends RATE bursts a second, and prints each failure; they are empty without a delay, unless in bursts
  *   requests leak                            closes its node with a timer set
  *
  * The caller also prints its longest turn in CPU time, and the time of each failure, for measurements by hand.
@@ -61,23 +61,24 @@ static void finish(struct weft_timer *timer, void *user)
 static void handle(struct weft_rx *rx, void *user)
 {
 	struct job *job = calloc(1, sizeof *job);
-	uint64_t delay_ns;
+	uint64_t delay_ns = 0;
 
 	(void)user;
 	if (!answered++)
 		puts("serving");
-	memcpy(&delay_ns, rx->data, sizeof delay_ns);
+	memcpy(&delay_ns, rx->data, MIN(rx->len_bytes, sizeof delay_ns));
 	check(weft_rx_defer(rx, &job->call));
 	weft_timer_init(&job->timer, finish, job);
 	weft_timer_set(worker, &job->timer, now() + delay_ns);
 }
 
-static void serve(bool is_unique)
+static void serve(const char *option)
 {
 	struct weft_register_opts opts;
 
 	weft_register_opts_init(&opts, sizeof opts);
-	opts.unique = is_unique;
+	opts.unique = strcmp(option, "unique") == 0;
+	opts.probe = strcmp(option, "probed") == 0 ? "service" : NULL;
 	weft_channel_handle(channel, handle, NULL);
 	check(weft_registry_register(control, "service", &opts, WEFT_NEVER, NULL));
 	puts("ready");
@@ -122,8 +123,8 @@ static void call(uint64_t rate, uint64_t burst, uint64_t delay_ms, bool is_stric
 			continue;
 		due_ns = now() + 1000 * MS / rate;
 		for (uint64_t i = 0; !stops && i < burst && outstanding < opts.requests_max; i++) {
-			int rc = weft_route_request(route, request, sizeof request, now() + PATIENCE_NS, on_reply, NULL,
-						    NULL);
+			int rc = weft_route_request(route, request, delay_ms || burst > 1 ? sizeof request : 0,
+						    now() + PATIENCE_NS, on_reply, NULL, NULL);
 
 			outstanding++;
 			if (rc < 0)
@@ -154,7 +155,7 @@ int main(int argc, char **argv)
 		check(weft_control_open(&opts, WEFT_NEVER, &control));
 		check(weft_channel_open(opts.node, "service", NULL, &channel));
 		if (argc < 5)
-			serve(argc == 3);
+			serve(argc == 3 ? argv[2] : "");
 		else
 			call(strtoul(argv[2], NULL, 10), strtoul(argv[3], NULL, 10), strtoul(argv[4], NULL, 10),
 			     argc == 6);
