@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A queued request is a loan in its endpoint's list of waiting messages. So it keeps its place among the channel's messages, and
- * its share of the sender's window.
+ * its share of the sender's window. Beyond the table of loans it is copied to the heap: a worker that stopped reading would miss
+ * ACKs and cancellations too, and its peers would time out.
  */
 #include "channel/backlog.h"
 
@@ -17,6 +18,7 @@
 #define BATCH_NS (WEFT__SLOW_HANDLER_NS / 2)
 #define FAST_SLICE_NS UINT64_C(1000000)
 #define RESERVED_LOANS 640 /* for the handlers, and for other channels */
+#define HEAP_SHARE 4u      /* of memory_max_bytes */
 /* A stall costs one unbatched reply for each STALL_NS_PER_REQUEST of it, within these bounds. */
 #define PROBATION_MIN 64u
 #define PROBATION_MAX 65536u
@@ -74,19 +76,34 @@ static long room_of(const struct weft__context *context)
 	return (long)promises->free_loans - (long)promises->promised - RESERVED_LOANS;
 }
 
-bool weft__backlog_is_full(const struct weft__context *context)
+static bool has_heap_room(const struct weft__context *context, unsigned int shares)
 {
-	return room_of(context) < WEFT__RX_BURST;
+	return weft__channels(context)->loans.heap_bytes < context->node->opts.memory_max_bytes / HEAP_SHARE * shares;
 }
 
-/* A turn may read a few bursts into a full backlog before it serves, so an endpoint that has a queue may use some of the reserve. */
+bool weft__backlog_is_full(const struct weft__context *context)
+{
+	return room_of(context) < WEFT__RX_BURST && !has_heap_room(context, 1);
+}
+
+/* Fast handlers must be able to empty the backlog, or the worker would never stop copying. */
+bool weft__backlog_reads_ahead(const struct weft__context *context)
+{
+	const struct weft__backlog *backlog = &weft__channels(context)->backlog;
+
+	return !weft__backlog_is_full(context) &&
+	       (backlog->probation || backlog->count < WEFT__LOANS - RESERVED_LOANS - WEFT__RX_BURST ||
+		weft__replies_pile_up(context));
+}
+
+/* A turn may read a few bursts into a full backlog before it serves, so an endpoint that has a queue may exceed the limit. */
 bool weft__backlog_takes(const struct weft__rx_lane *lane)
 {
 	const struct weft__endpoint *endpoint = lane ? lane->endpoint : NULL;
 
 	return endpoint && !endpoint->channel->is_internal && endpoint->calls.handler && !endpoint->calls.place &&
 	       weft_list_empty(&endpoint->posted) &&
-	       room_of(endpoint->context) > (endpoint->queued_count ? -RESERVED_LOANS / 4 : 0);
+	       (room_of(endpoint->context) > 0 || has_heap_room(endpoint->context, endpoint->queued_count ? 2 : 1));
 }
 
 void weft__backlog_add(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame,
@@ -103,8 +120,11 @@ void weft__backlog_add(struct weft__rx_lane *lane, struct weft_rx *rx, const str
 		(void)weft_reply_error(rx, -WEFT_ETIMEDOUT);
 		return;
 	}
+	if (room_of(endpoint->context) <= 0)
+		rx->reserved[WEFT__RX_STATE] = WEFT__RX_TO_HEAP;
 	loan = weft__wait_for_taker(lane, rx, frame);
-	WEFT_ASSERT(loan);
+	if (!loan) /* the link has ended for lack of memory */
+		return;
 	loan->queued_at = endpoint;
 	loan->trace = weft__trace_parent(lane, frame);
 	endpoint->handler_only = false;
@@ -161,7 +181,22 @@ void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan
 	weft_loan_release(loan);
 }
 
-/* While replies pile up, a lane's requests wait until its earlier replies have left. A full backlog cannot afford that. */
+/* While replies pile up, a lane's requests wait until its earlier replies have left. */
+static bool may_run(const struct weft_loan *loan)
+{
+	return !loan->lane || loan->deadline_ns <= weft_worker_now(loan->context->worker) ||
+	       !(loan->lane->link->lanes.numbers[loan->lane->id].replies || weft__replies_are_full(loan->context));
+}
+
+static struct weft_loan *first_waiting(const struct weft__rx_lane *lane)
+{
+	WEFT_LIST_FOR_EACH(at, &lane->unexpected)
+		if (WEFT_CONTAINER_OF(at, struct weft_loan, in_lane)->waits)
+			return WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
+	return NULL;
+}
+
+/* A full backlog cannot let requests wait. The search goes by lane, except for the requests of closed lanes. */
 static struct weft_loan *next_of(const struct weft__endpoint *endpoint)
 {
 	bool may_wait = weft__replies_pile_up(endpoint->context) && !weft__backlog_is_full(endpoint->context);
@@ -171,8 +206,15 @@ static struct weft_loan *next_of(const struct weft__endpoint *endpoint)
 	WEFT_LIST_FOR_EACH(at, &endpoint->unexpected) {
 		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, link);
 
-		if (!may_wait || !loan->lane || loan->deadline_ns <= weft_worker_now(loan->context->worker) ||
-		    !loan->lane->link->lanes.numbers[loan->lane->id].replies)
+		if (!may_wait || may_run(loan))
+			return loan;
+		if (weft_list_empty(&weft__channels(endpoint->context)->loans.orphans))
+			break;
+	}
+	WEFT_LIST_FOR_EACH(at, &endpoint->lanes) {
+		struct weft_loan *loan = first_waiting(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint));
+
+		if (loan && may_run(loan))
 			return loan;
 	}
 	return NULL;
@@ -207,6 +249,10 @@ unsigned int weft__backlog_run(struct weft__context *context)
 	while ((loan = next_of(endpoint))) {
 		uint64_t now_ns;
 
+		if (loan->lane && &loan->link != endpoint->unexpected.next) { /* lanes that overtake go round-robin */
+			weft_list_remove(&loan->lane->in_endpoint);
+			weft_list_push_back(&endpoint->lanes, &loan->lane->in_endpoint);
+		}
 		channels->replies.is_next_queued = !channels->backlog.probation && endpoint->queued_count > 1;
 		weft__backlog_serve(endpoint, loan);
 		channels->replies.is_next_queued = false;

@@ -10,6 +10,7 @@
 #include "channel/endpoint.h"
 
 #define WEFT__SLOW_HANDLER_NS UINT64_C(100000)
+#define WEFT__PAUSE_SPANS 200u /* of a batch: 10 ms */
 
 void weft__backlog_init(struct weft__context *context);
 /* Queues the requests from now on, until enough handlers in a row were fast. stall_ns is what a slow one took, or 0. */
@@ -18,6 +19,8 @@ void weft__backlog_begin(struct weft__context *context, uint64_t stall_ns);
 bool weft__backlog_takes(const struct weft__rx_lane *lane);
 /* Whether another burst of requests would overflow the backlog. */
 bool weft__backlog_is_full(const struct weft__context *context);
+/* Whether the worker should read ahead before the next handler. */
+bool weft__backlog_reads_ahead(const struct weft__context *context);
 /* Queues a request for which weft__backlog_takes holds, or sheds it. timeout_ns is 0 without a deadline. */
 void weft__backlog_add(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame,
 		       uint64_t timeout_ns);

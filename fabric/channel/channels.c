@@ -57,6 +57,7 @@ void weft__channels_fini(struct weft__context *context)
 		weft_timer_cancel(context->worker, &channels->requests.sweep);
 	}
 	weft__callers_drop(context);
+	weft__heap_loans_free(context);
 	free(channels->traces.pending);
 	weft__table_free(channels->loans.table, WEFT__LOANS, sizeof *channels->loans.table);
 	weft__table_free(channels->loans.slots, WEFT__LOANS, channels->loans.slot_bytes);

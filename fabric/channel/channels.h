@@ -47,6 +47,7 @@ struct weft__reply_batch {
 	unsigned int link_count;  /* links with replies that wait for room */
 	uint64_t end_ticks;       /* of the batch; 0: the burst has had no request yet */
 	uint64_t span_ticks;
+	uint64_t burst_ticks;             /* when the last burst of requests began */
 	struct weft_clock *virtual_clock; /* NULL: ticks are those of weft_clock_ticks */
 	size_t queued_bytes;              /* of all replies that wait */
 	size_t heap_bytes;                /* allocated for those that found no buffer or operation */
@@ -70,6 +71,7 @@ struct weft__loan_table {
 	struct weft_loan *table;
 	char *slots; /* one per loan, for a message copied out of the ring */
 	size_t slot_bytes;
+	size_t heap_bytes; /* of the loans outside the table */
 };
 
 /* deferred.c */

@@ -17,9 +17,11 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/assert.h>
 
 #define NO_LOAN "all loans of the worker are in use: release some, or try again after a turn"
+#define HEAP_HEAD_BYTES roundup(sizeof(struct weft_loan), _Alignof(max_align_t))
 #define SPARED_BYTES ((size_t)64 * 1024)
 
 struct weft_loan *weft__loan_alloc(struct weft__context *context)
@@ -65,7 +67,7 @@ void weft__loan_free(struct weft_loan *loan)
 	struct weft__context *context = loan->context;
 	struct weft__links *links = weft__links(context);
 
-	WEFT_DASSERT(links->promises.free_loans < WEFT__LOANS);
+	WEFT_DASSERT(loan->is_on_heap || links->promises.free_loans < WEFT__LOANS);
 	if (loan->waits)
 		weft__waiting_taken(loan);
 	if (WEFT_UNLIKELY(loan->sender)) {
@@ -86,10 +88,28 @@ void weft__loan_free(struct weft_loan *loan)
 			loan->from->path->port->release(loan->from->path, loan->loan_id);
 		links->table.reap_due |= loan->from->state == WEFT__LINK_DOWN;
 		loan->from = NULL; /* for those who search the table */
+	} else if (WEFT_UNLIKELY(loan->is_on_heap)) {
+		weft__channels(context)->loans.heap_bytes -= HEAP_HEAD_BYTES + loan->len_bytes;
+		free(loan);
+		return;
 	}
 	weft_list_push_front(&weft__channels(context)->loans.free, &loan->link);
 	links->promises.free_loans++;
 	weft__promises_may_feed(context);
+}
+
+void weft__heap_loans_free(struct weft__context *context)
+{
+	if (!weft__channels(context)->loans.heap_bytes)
+		return;
+	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->loans.kept) {
+		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
+
+		if (loan->is_on_heap) {
+			free(loan->sender);
+			free(loan);
+		}
+	}
 }
 
 void weft__loans_forget_lane(struct weft__context *context, const struct weft__rx_lane *lane)
@@ -223,14 +243,31 @@ static void borrow_message(struct weft_loan *loan, struct weft__link *link, stru
 	rx->reserved[WEFT__RX_STATE] |= WEFT__RX_BORROWED;
 }
 
+static __attribute__((noinline)) struct weft_loan *alloc_on_heap(struct weft__context *context, size_t len_bytes)
+{
+	struct weft_loan *loan = malloc(HEAP_HEAD_BYTES + len_bytes);
+
+	if (!loan)
+		return weft__loan_alloc(context);
+	*loan = (struct weft_loan){.context = context, .holds = 1, .is_on_heap = true};
+	weft_list_init(&loan->link);
+	weft_list_init(&loan->in_lane);
+	weft__channels(context)->loans.heap_bytes += HEAP_HEAD_BYTES + len_bytes;
+	return loan;
+}
+
 int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
 			const struct weft_rx_frame *frame, struct weft_loan **out)
 {
-	struct weft_loan *loan = weft__loan_alloc(link->context);
+	struct weft_loan *loan = WEFT_UNLIKELY(rx->reserved[WEFT__RX_STATE] & WEFT__RX_TO_HEAP)
+					 ? alloc_on_heap(link->context, rx->len_bytes)
+					 : weft__loan_alloc(link->context);
 
 	if (!loan)
 		return weft_set_error_static(WEFT_EAGAIN, NO_LOAN);
-	if (!frame->loan_data)
+	if (WEFT_UNLIKELY(loan->is_on_heap))
+		copy_message(loan, rx, (char *)loan + HEAP_HEAD_BYTES);
+	else if (!frame->loan_data)
 		copy_small(loan, rx);
 	else if (!copy_lent(loan, rx, frame))
 		borrow_message(loan, link, rx, frame);

@@ -21,6 +21,7 @@ struct weft_loan {
 	struct weft_buf *buf;       /* to fill, a copy, or external; NULL: with from, or in its own place */
 	struct weft__link *from;    /* whose memory it is; NULL: ours */
 	struct weft__rx_lane *lane; /* whose window it uses; NULL: none */
+	bool is_on_heap;            /* with its bytes behind it, and not in the table */
 	/* while it waits for a taker */
 	bool waits;
 	struct weft__link *waits_of; /* whose share of the waiting ones it is; NULL: that link has ended */
@@ -47,6 +48,8 @@ void weft__loan_free(struct weft_loan *loan);
  * it uses; NULL: none, it is a reply. -WEFT_EAGAIN: all loans are in use. */
 int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
 			const struct weft_rx_frame *frame, struct weft_loan **out);
+/* The worker closes: frees the loans outside the table that the application still keeps. */
+void weft__heap_loans_free(struct weft__context *context);
 /* The lane has gone: kept loans use nobody's window any more. */
 void weft__loans_forget_lane(struct weft__context *context, const struct weft__rx_lane *lane);
 

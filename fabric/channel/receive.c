@@ -326,13 +326,20 @@ static inline struct weft__link *link_of(const struct weft_rx_frame *frame)
 	return WEFT_LIKELY(link && link->state == WEFT__LINK_UP) ? link : NULL;
 }
 
-/* Before the first request of a burst. If the burst has a cancellation, its requests are queued so that it finds them. */
+/*
+ * Before the first request of a burst. If the burst has a cancellation, its requests are queued so that it finds them. After a pause
+ * they are queued too: batching pays only in dense traffic, and any handler may turn out slow.
+ */
 static __attribute__((noinline)) void begin_batch(struct weft__context *context)
 {
 	struct weft__channels *channels = weft__channels(context);
 	const struct weft_rx_frame *first = channels->burst.at, *last = channels->burst.end - 1;
+	uint64_t now_ticks = weft__batch_ticks(&channels->replies);
 
-	channels->replies.end_ticks = weft__batch_ticks(&channels->replies) + channels->replies.span_ticks;
+	if (now_ticks - channels->replies.burst_ticks > WEFT__PAUSE_SPANS * channels->replies.span_ticks)
+		weft__backlog_begin(context, 0);
+	channels->replies.burst_ticks = now_ticks;
+	channels->replies.end_ticks = now_ticks + channels->replies.span_ticks;
 	if (last->path == first->path && last->meta == first->meta + weft__meta(0, 0, 0, (uint32_t)(last - first)))
 		return; /* all are messages of one lane */
 	while (last != first && weft__meta_kind(last->meta) != WEFT__CANCEL)
@@ -409,18 +416,14 @@ void weft__receive_burst(struct weft__context *context, unsigned int rail, unsig
 	receive_frames(context, burst->frames);
 }
 
-static __attribute__((noinline)) bool receive_lone_call(struct weft__link *link, const struct weft_rx_frame *frame)
+static __attribute__((noinline)) void receive_lone_request(struct weft__link *link, const struct weft_rx_frame *frame)
 {
-	struct weft__rx_burst *burst = &weft__channels(link->context)->burst;
-	unsigned int kind = weft__meta_kind(frame->meta);
+	receive_request(link, frame);
+}
 
-	burst->depth++;
-	if (kind == WEFT__REQUEST)
-		receive_request(link, frame);
-	else if (kind == WEFT__REPLY)
-		weft__request_reply(link, frame);
-	burst->depth--;
-	return kind == WEFT__REQUEST || kind == WEFT__REPLY;
+static __attribute__((noinline)) void receive_lone_reply(struct weft__link *link, const struct weft_rx_frame *frame)
+{
+	weft__request_reply(link, frame);
 }
 
 bool weft__receive_lone(struct weft__context *context)
@@ -428,5 +431,17 @@ bool weft__receive_lone(struct weft__context *context)
 	const struct weft_rx_frame *frame = weft__channels(context)->burst.frames;
 	struct weft__link *link = link_of(frame);
 
-	return WEFT_LIKELY(link && receive_small_data(link, frame)) || !link || receive_lone_call(link, frame);
+	if (WEFT_LIKELY(link && receive_small_data(link, frame)) || !link)
+		return true;
+	if (weft__meta_kind(frame->meta) == WEFT__REQUEST) {
+		weft__channels(context)->burst.depth++;
+		receive_lone_request(link, frame);
+	} else if (weft__meta_kind(frame->meta) == WEFT__REPLY) {
+		weft__channels(context)->burst.depth++;
+		receive_lone_reply(link, frame);
+	} else {
+		return false;
+	}
+	weft__channels(context)->burst.depth--;
+	return true;
 }

@@ -20,6 +20,7 @@ enum weft__rx_slot {
 #define WEFT__RX_ANSWERED 2
 #define WEFT__RX_BORROWED 4 /* kept where it lies: the frame's loan is given back later */
 #define WEFT__RX_FAILED 8   /* an error is queued in place of its reply */
+#define WEFT__RX_TO_HEAP 16 /* its loan is to be allocated outside the table */
 
 /* Handles one frame of a link that is up, other than a request or reply. */
 void weft__receive(struct weft__link *link, const struct weft_rx_frame *frame);

@@ -12,8 +12,10 @@
 #include "trace/error_chain.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #define REPLIES_HELD_MAX 15u
+#define ASSURED_SHARE 256u /* of memory_max_bytes: what a link may always have in flight */
 
 /* Whether what is handled next is another request over the same path. */
 static bool another_request_is_here(const struct weft__context *context, const struct weft_path *path)
@@ -75,12 +77,22 @@ static bool tx_lent(const struct weft__reply_to *to, bool is_error, struct weft_
 	return false;
 }
 
+/* The second half of the pool is for requesters that acknowledge their replies. A buffer can be much larger than its reply. */
+static bool has_had_its_share(const struct weft__link *link, const struct weft_buf *buf, size_t len_bytes)
+{
+	const struct weft_driver *driver = link->path->port->driver;
+	size_t assured_bytes = link->context->node->opts.memory_max_bytes / ASSURED_SHARE;
+
+	return driver->unacked_bytes && buf->pool && weft__pool_is_half_used(link->context) &&
+	       driver->unacked_bytes(link->path) > len_bytes * MAX(1, assured_bytes / buf->capacity_bytes);
+}
+
 bool weft__reply_tx(const struct weft__reply_to *to, bool is_error, const void *data, struct weft_buf *buf,
 		    size_t len_bytes)
 {
 	if (weft__reply_is_small(to->link, len_bytes))
 		return tx_small(to, is_error, buf ? buf->data : data, len_bytes);
-	return buf && tx_lent(to, is_error, buf, len_bytes);
+	return buf && !has_had_its_share(to->link, buf, len_bytes) && tx_lent(to, is_error, buf, len_bytes);
 }
 
 int weft__reply_copy(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes)

@@ -56,6 +56,10 @@ static inline bool weft__reply_is_small(const struct weft__link *link, size_t le
 bool weft__replies_wait(const struct weft__reply_to *to);
 /* Whether so many bytes of replies wait that the worker should run fewer requests. */
 bool weft__replies_pile_up(const struct weft__context *context);
+/* Whether so many wait that it should run none. */
+bool weft__replies_are_full(const struct weft__context *context);
+/* Whether buffers take half of memory_max_bytes. */
+bool weft__pool_is_half_used(const struct weft__context *context);
 /* Sends a reply now or later. Takes the reference to buf; without one, it copies data. -WEFT_ENOMEM. */
 int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void *data, struct weft_buf *buf,
 		     size_t len_bytes);

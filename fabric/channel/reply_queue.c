@@ -42,6 +42,20 @@ bool weft__replies_pile_up(const struct weft__context *context)
 	return weft__channels(context)->replies.queued_bytes > context->node->opts.memory_max_bytes / PILE_SHARE;
 }
 
+/* Only the first replies of many links get this far; see copy_to_heap. */
+bool weft__replies_are_full(const struct weft__context *context)
+{
+	return weft__channels(context)->replies.heap_bytes / 5 > context->node->opts.memory_max_bytes / 4;
+}
+
+bool weft__pool_is_half_used(const struct weft__context *context)
+{
+	struct weft_pool_stats pool;
+
+	weft_pool_describe(context->pool, &pool);
+	return pool.total_bytes - pool.free_bytes > context->node->opts.memory_max_bytes / 2;
+}
+
 /* -WEFT_EAGAIN while the pool grows, or its buffers are in use. */
 static int copy_to_pool(struct weft__context *context, const void *data, size_t len_bytes, struct weft_buf **out)
 {
@@ -134,7 +148,8 @@ static void dequeue(struct weft__link *link, struct weft_op *op)
 static bool may_take_buffer(const struct weft__link *link)
 {
 	return !link->users.reply_count ||
-	       (op_at(link->users.replies.prev)->as.reply.buf && !weft__replies_pile_up(link->context));
+	       (op_at(link->users.replies.prev)->as.reply.buf && !weft__replies_pile_up(link->context) &&
+		!weft__pool_is_half_used(link->context));
 }
 
 int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void *data, struct weft_buf *buf,

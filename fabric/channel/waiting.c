@@ -6,6 +6,7 @@
 #include "channel/backlog.h"
 #include "channel/deliver.h"
 #include "channel/loan.h"
+#include "channel/receive.h"
 #include "link/promise.h"
 
 #include <weft/assert.h>
@@ -16,7 +17,8 @@
 struct weft_loan *weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_rx *rx,
 				       const struct weft_rx_frame *frame)
 {
-	struct weft_loan *loan = weft__promise_is_kept(lane) ? weft__message_hold(lane, rx, frame) : NULL;
+	bool has_room = rx->reserved[WEFT__RX_STATE] & WEFT__RX_TO_HEAP || weft__promise_is_kept(lane);
+	struct weft_loan *loan = has_room ? weft__message_hold(lane, rx, frame) : NULL;
 
 	/* It was within its credit, and cannot be lost without ending the link. */
 	if (!loan) {
@@ -39,13 +41,13 @@ void weft__waiting_taken(struct weft_loan *loan)
 {
 	WEFT_DASSERT(loan->waits);
 	WEFT_DASSERT(loan->waits_of ? loan->waits_of->promises.waiting > 0
-				    : weft__channels(loan->context)->loans.left_count > 0);
+				    : loan->queued_at || weft__channels(loan->context)->loans.left_count > 0);
 	if (loan->waits_of) {
 		loan->waits_of->promises.waiting--;
 		loan->waits_of->promises.waiting_closed -= !loan->lane;
 		weft__promise_recount(loan->waits_of);
 		weft__promises_may_feed(loan->context);
-	} else {
+	} else if (!loan->queued_at) {
 		weft__channels(loan->context)->loans.left_count--;
 	}
 	loan->waits = false;
@@ -70,6 +72,8 @@ void weft__waiting_left(struct weft__link *link)
 			continue;
 		link->promises.waiting--;
 		loan->waits_of = NULL;
+		if (loan->queued_at) /* the backlog has a limit of its own */
+			continue;
 		loans->left_count++;
 		if (loans->left_count > LEFT_MAX) { /* what comes before it stays whole */
 			weft__loan_free(loan);

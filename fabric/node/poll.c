@@ -144,7 +144,7 @@ static bool read_ahead(struct weft__context *context)
 	unsigned int bursts = 0;
 
 	for (unsigned int misses = 0;
-	     bursts < READ_AHEAD_BURSTS && misses < READ_AHEAD_MISSES && !weft__backlog_is_full(context); bursts++) {
+	     bursts < READ_AHEAD_BURSTS && misses < READ_AHEAD_MISSES && weft__backlog_reads_ahead(context); bursts++) {
 		uint64_t arrivals = backlog->arrivals;
 		bool has_read = false;
 

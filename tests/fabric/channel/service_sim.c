@@ -33,6 +33,8 @@ void service_stall(uint64_t span_ns)
 		weft_clock_virtual_set(service.clock, MIN(end_ns, service_now() + STEP_NS));
 		poll_worker(weft__node_runner(service.server));
 		for (unsigned int i = 0; i < CLIENTS; i++) {
+			if (!service.clients[i].node)
+				continue;
 			poll_worker(weft__node_runner(service.clients[i].node));
 			if (!service.clients[i].is_paused)
 				poll_worker(weft_node_worker(service.clients[i].node, 0));
@@ -117,6 +119,8 @@ static struct weft_channel *open_node(const char *name, size_t memory_max_bytes,
 	OK(weft_simulation_node_open(service.simulation, &opts, node));
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.flags = service.opts.channel_flags;
+	if (service.opts.window)
+		channel_opts.window_messages = channel_opts.request_window = service.opts.window;
 	OK(weft_channel_open(*node, "service", &channel_opts, &channel));
 	return channel;
 }

@@ -34,6 +34,7 @@ struct request {
 struct service_opts {
 	uint64_t seed, channel_flags, link_idle_ns;
 	size_t memory_max_bytes; /* 0: the default, with which no reply may fail */
+	unsigned int window;     /* of messages and requests; 0: the default */
 	double loss;
 };
 

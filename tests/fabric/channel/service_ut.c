@@ -2,6 +2,7 @@
 /*
  * A service under open-loop load, in simulation. WEFT_TEST_SEED chooses other runs.
  */
+#include "channel/channels.h"
 #include "channel/endpoint.h"
 #include "service_sim.h"
 #include "suite.h"
@@ -9,6 +10,7 @@
 #include <CUnit/Basic.h>
 #include <math.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <weft_internal/requests.h>
 
 static struct load {
@@ -136,6 +138,19 @@ static void a_reply_does_not_wait_for_slow_handlers(void)
 	}
 }
 
+static void replies_are_not_batched_after_a_pause(void)
+{
+	open_after(500);
+	service_run(20 * MS);
+	burst(10, (struct request){0});
+	burst(1, (struct request){.handler_ns = 100 * MS});
+	service_stall(MS);
+	service_settle();
+	for (unsigned int i = 500; i < service.count; i++)
+		CU_ASSERT(service.requests[i].ended_ns - service.requests[i].replied_ns < MS);
+	service_close();
+}
+
 static void cancel_all_soon(void)
 {
 	if (service_now() >= next_ns)
@@ -190,6 +205,78 @@ static void replies_beyond_the_memory_limit_wait_or_fail(void)
 		CU_ASSERT(is_deferred ? service.answered > 32 && service.answered < 100 : service.answered == 101);
 		service_close();
 	}
+}
+
+static void fill_windows(unsigned int clients, struct request request)
+{
+	for (request.client = 0; request.client < clients; request.client++)
+		burst(1024, request);
+}
+
+static void clients_that_do_not_read_fail_no_reply_and_delay_no_other_client(void)
+{
+	service_open((struct service_opts){.seed = suite_seed(), .memory_max_bytes = 32u << 20});
+	fill_windows(3, (struct request){.reply_bytes = 70000});
+	for (unsigned int i = 0; i < 3; i++) {
+		service_run(MS);
+		service.clients[i].is_paused = true;
+	}
+	service_run(100 * MS);
+	burst(10, (struct request){.client = 3, .reply_bytes = REPLY_MAX_BYTES});
+	service_run(100 * MS);
+	CU_ASSERT(service.requests[service.count - 1].ended_ns > 0);
+	for (unsigned int i = 0; i < 3; i++)
+		service.clients[i].is_paused = false;
+	service_settle();
+	CU_ASSERT_EQUAL(service.answered, service.count);
+	service_close();
+}
+
+static void cancellations_are_read_behind_thousands_of_requests(void)
+{
+	unsigned int run = 0;
+
+	open_after(0);
+	fill_windows(CLIENTS, (struct request){.handler_ns = 10 * MS});
+	next_ns = service_now() + 300 * MS;
+	service.on_step = cancel_all_soon;
+	service_run(SECOND);
+	for (unsigned int i = 0; i < service.count; i++)
+		run += service.requests[i].started_ns != 0;
+	CU_ASSERT(run < 40 && metrics()->canceled == service.count - run);
+	service_close();
+}
+
+static void the_queued_requests_of_clients_that_have_exited_run(void)
+{
+	open_after(0);
+	fill_windows(CLIENTS, (struct request){.handler_ns = 200 * US});
+	service_run(100 * MS);
+	service.epoch++; /* they may fail */
+	for (unsigned int i = 0; i < CLIENTS; i++)
+		weft_node_close(&service.clients[i].node);
+	service_run(SECOND);
+	for (unsigned int i = 0; i < service.count; i++)
+		CU_ASSERT_FATAL(service.requests[i].started_ns > 0);
+	service_close();
+}
+
+static void a_full_backlog_stops_growing_and_loses_nothing(void)
+{
+	const size_t max_bytes = 12u << 20;
+	size_t peak_bytes = 0;
+
+	service_open((struct service_opts){.seed = suite_seed(), .memory_max_bytes = max_bytes, .window = 4096});
+	for (unsigned int i = 0; i < 4; i++)
+		fill_windows(CLIENTS, (struct request){.handler_ns = 100 * US});
+	for (unsigned int i = 0; i < 100; i++) {
+		service_run(10 * MS);
+		peak_bytes = MAX(peak_bytes, weft__channels(service.channel->endpoints[0]->context)->loans.heap_bytes);
+	}
+	CU_ASSERT(peak_bytes > max_bytes / 5 && peak_bytes < max_bytes / 3);
+	service_settle();
+	CU_ASSERT_EQUAL(service.answered, service.count);
+	service_close();
 }
 
 static void requests_wait_for_an_idle_link_at_any_stage_of_its_close(void)
@@ -290,6 +377,11 @@ int main(int argc, char **argv)
 		SUITE_CASE(canceled_requests_do_not_run),
 		SUITE_CASE(a_new_server_keeps_a_burst_of_large_replies),
 		SUITE_CASE(replies_beyond_the_memory_limit_wait_or_fail),
+		SUITE_CASE(replies_are_not_batched_after_a_pause),
+		SUITE_CASE(clients_that_do_not_read_fail_no_reply_and_delay_no_other_client),
+		SUITE_CASE(cancellations_are_read_behind_thousands_of_requests),
+		SUITE_CASE(the_queued_requests_of_clients_that_have_exited_run),
+		SUITE_CASE(a_full_backlog_stops_growing_and_loses_nothing),
 		SUITE_CASE(requests_wait_for_an_idle_link_at_any_stage_of_its_close),
 		SUITE_CASE(a_request_runs_although_its_sender_has_closed),
 		SUITE_CASE(a_request_outlasts_failed_attempts_to_reopen_its_link),
