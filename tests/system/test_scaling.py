@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from cluster import ask
 from harness import BUILD, HAS_OTHER_USERS, SOURCE, eventually
 from supervision_helpers import NOBODY, SLEEP, apply, running, supervise
 
@@ -76,3 +77,22 @@ def test_a_caller_is_warned_when_its_server_fails(host):
     eventually(outage_is_announced)
     subscriber.expect("resolved")
     assert {one["subject"] for one in decisions(host, "cascade", "warn")} == {"shop"}
+
+
+def test_cascade_pauses_while_the_rules_deny_its_events(cluster):
+    host, = cluster.up(1, voters=1)
+    configure(host, "weft/adaptive/interval_ms", 50)
+
+    def grant(*grants):
+        host.run("weft", "access", "apply", "-", "--timeout", "60s",
+                 input=json.dumps({"rules": [{"certificates": [host.name], "write": grants}]}))
+
+    def has_problem():
+        return any("cascade" in row["subject"] for row in ask(host, "top", "-n", 1).get("problems", []))
+    grant("config:*")
+    host.member.expect("errors and spans are not followed")
+    time.sleep(1.5)
+    assert host.member.stderr.count("read event:weft.error") <= 1
+    eventually(has_problem)
+    grant("config:*", "event:*")
+    eventually(lambda: not has_problem())

@@ -4,7 +4,8 @@
  */
 #include "adaptive.h"
 
-#include <stdio.h>
+#include "access/access.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
@@ -17,11 +18,10 @@
 
 struct cascade_watch {
 	struct adaptive *host;
-	char denial[WEFT_ERROR_BYTES]; /* for the next tick to report */
 	struct cascade cascade;
 	struct weft_events *events;
 	unsigned int errors, spans; /* in this round */
-	bool has_logged;
+	bool has_logged, is_denied;
 };
 
 static const char *text_of(const json_t *object, const char *key)
@@ -79,24 +79,11 @@ static void log_problem(struct cascade_watch *watch)
 	watch->has_logged = true;
 }
 
-static void on_status(const char *host, int status, void *user)
-{
-	struct cascade_watch *watch = user;
-
-	(void)host;
-	if (status == -WEFT_EACCES) /* a host that is down is reported elsewhere */
-		snprintf(watch->denial, sizeof watch->denial, "%s", weft_last_error());
-}
-
 static void subscribe(struct cascade_watch *watch)
 {
 	const struct weft_event_filter filter = {.size = sizeof filter, .types = WEFT_EVENT_ERROR "," WEFT_EVENT_SPAN};
-	const struct weft_event_subscription_opts opts = {.size = sizeof opts,
-							  .filter = &filter,
-							  .on_event = on_event,
-							  .on_status = on_status,
-							  .user = watch,
-							  .is_background = true};
+	const struct weft_event_subscription_opts opts = {
+		.size = sizeof opts, .filter = &filter, .on_event = on_event, .user = watch, .is_background = true};
 	struct weft_control *control = adaptive_control(watch->host);
 	struct weft_event_subscription *subscription;
 
@@ -119,22 +106,36 @@ static int open_cascade(struct adaptive_tick *tick, void **state)
 	return 0;
 }
 
+/* A denied subscription would retry, and each attempt would be logged. */
+static bool may_read(const struct adaptive_tick *tick, const char *type)
+{
+	const struct weft_access_request request = {.resource = WEFT_RESOURCE_EVENT, .name = type, .is_filter = true};
+
+	return access_authorize(&request, tick->config->access) == 0;
+}
+
 static void tick_cascade(void *state, struct adaptive_tick *tick)
 {
 	struct cascade_watch *watch = state;
+	bool is_allowed = may_read(tick, WEFT_EVENT_ERROR) && may_read(tick, WEFT_EVENT_SPAN);
 
-	(void)tick;
-	if (watch->events)
+	if (watch->events) {
 		(void)adaptive_control(watch->host);
-	if (*watch->denial) {
-		weft_set_error(WEFT_EACCES, "%s", watch->denial);
-		log_problem(watch);
-		*watch->denial = '\0';
-	}
-	if (watch->events)
 		weft__cascade_end_round(&watch->cascade, adaptive_emit, watch->host);
-	else
+	}
+	if (!is_allowed && !watch->is_denied) {
+		weft_set_error_static(WEFT_EACCES,
+				      "the access rules must grant this host read on event:" WEFT_EVENT_ERROR
+				      " and event:" WEFT_EVENT_SPAN);
+		log_problem(watch);
+		weft__cascade_withdraw(&watch->cascade, adaptive_emit, watch->host);
+		if (watch->events)
+			weft_events_close(&watch->events);
+	} else if (is_allowed && !watch->events) {
+		adaptive_report(watch->host, "errors", "");
 		subscribe(watch);
+	}
+	watch->is_denied = !is_allowed;
 	watch->errors = watch->spans = 0;
 }
 

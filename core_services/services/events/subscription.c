@@ -12,6 +12,7 @@
 #define LIST_INTERVAL_NS (1000 * EVENTS_MS)
 #define HOSTS_PER_WAIT 16u /* so that a background subscription polls 8 quiet hosts a second */
 #define BUSY_RETRY_NS (2 * EVENTS_MS)
+#define DENIED_RETRY_NS (10000 * EVENTS_MS) /* weftd logs each denial */
 #define ERROR_RETRY_NS (250 * EVENTS_MS)
 
 static void free_subscription(struct weft_event_subscription *subscription)
@@ -73,6 +74,8 @@ static uint64_t retry_time(struct weft_event_subscription *subscription, int sta
 	uint64_t retry_ns;
 
 	*backoff_ns = status == -WEFT_EAGAIN ? MIN(2 * *backoff_ns ?: BUSY_RETRY_NS, ERROR_RETRY_NS) : ERROR_RETRY_NS;
+	if (status == -WEFT_EACCES && subscription->opts.is_background)
+		*backoff_ns = DENIED_RETRY_NS;
 	retry_ns = weft_worker_now(subscription->events->daemon.worker) + *backoff_ns;
 	wake_by(subscription, retry_ns);
 	return retry_ns;
