@@ -9,7 +9,7 @@ module_test_() ->
      [{spawn, {timeout, 120, Test}}
       || Test <- [fun sizes/0, fun back_pressure/0, fun owner_exit/0, fun misuse/0, fun topics/0,
                   fun large_topic_message/0, fun waiting_send_sleeps/0, fun many_senders/0, fun cache/0,
-                  fun bulk/0, fun requests/0, fun abandoned_requests/0, fun stop/0]]}.
+                  fun bulk/0, fun requests/0, fun abandoned_requests/0, fun shedding/0, fun stop/0]]}.
 
 peer_name_test() ->
     ?assertEqual(<<"a.host.example">>, weft:peer_name('a@host.example')),
@@ -71,6 +71,24 @@ abandoned_requests() ->
     spawn(fun() -> Test ! {brief, loopback("brief", #{requests => true})}, receive {weft_request, _, _, _, _} -> ok end end),
     {ok, Brief} = receive {brief, {Other, _}} -> weft:open_sender(Other, weft:name(), #{}) end,
     ?assertMatch({error, {eclosed, _}}, weft:request(Brief, "x", infinity)).
+
+%% A stall can make a round's requests expire before any is shed.
+shedding() ->
+    {Channel, Sender} = loopback("shedding", #{requests => true, active => true}),
+    IsShed = fun(Call) ->
+        Left = weft:time_left(Call),
+        case {weft:start_call(Call), Left} of
+            {ok, _} -> timer:sleep(50), ok = weft:reply(Call, ""), false;
+            {{error, {etimedout, _}}, {ok, Ms}} -> Ms > 10;
+            {{error, {etimedout, _}}, _} -> false
+        end
+    end,
+    until(fun() ->
+        Requests = [Request || _ <- lists:seq(1, 12), {ok, Request} <- [weft:send_request(Sender, "x", 500)]],
+        lists:member(true, [receive {weft_request, Channel, _, Call, _} -> IsShed(Call) after 500 -> false end || _ <- Requests])
+    end),
+    {ok, _} = weft:send_request(Sender, "patient", infinity),
+    ?assertEqual(ok, weft:start_call(call(Channel, <<"patient">>))).
 
 sizes() ->
     {Channel, Sender} = loopback("sizes", #{max_message_bytes => 3 bsl 20}),

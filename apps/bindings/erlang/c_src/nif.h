@@ -227,6 +227,7 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(request, 3, 0)                   \
 	X(reply, 2, 0)                     \
 	X(time_left, 1, NIF_DIRTY)         \
+	X(start_call, 1, NIF_DIRTY)        \
 	X(cancel_send, 1, NIF_DIRTY)       \
 	X(open_stream, 2, NIF_DIRTY)       \
 	X(open_publisher, 5, NIF_DIRTY)    \

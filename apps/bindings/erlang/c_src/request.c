@@ -150,6 +150,22 @@ NIF(reply)
 	return nif_status(env, rc);
 }
 
+/* start_call(Call) -> ok, or the error that the call is to be answered with */
+NIF(start_call)
+{
+	struct nif_handle *handle;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle))
+		return enif_make_badarg(env);
+	rc = enter_call(env, handle);
+	if (rc)
+		return nif_status(env, rc);
+	rc = weft_call_start(handle->call);
+	nif_leave(env, handle->node);
+	return rc ? enif_make_tuple2(env, ATOM(error), nif_reason(env, rc, weft_error_text(rc))) : nif_status(env, 0);
+}
+
 /* time_left(Call) -> {ok, Milliseconds | infinity}, or the error that says why the requester no longer waits */
 NIF(time_left)
 {

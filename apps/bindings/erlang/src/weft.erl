@@ -7,7 +7,7 @@
 
 -export([start/1, stop/0, name/0, peer_name/1, set_peer/2, close/1, set_active/2]).
 -export([open_channel/2, open_sender/3, send/2, send/3, flush/1]).
--export([request/3, send_request/3, reply/2, reply_error/2, time_left/1]).
+-export([request/3, send_request/3, reply/2, reply_error/2, time_left/1, start_call/1]).
 -export([open_publisher/1, open_publisher/2, publish/2, publish/3, flush/2, subscribers/1]).
 -export([subscribe/2, ack/1, replay/2, cursor/1]).
 -export([cache_put/2, cache_get/2]).
@@ -126,6 +126,15 @@ reply_error(Call, Code) when is_atom(Code) -> weft_request:reply(Call, Code).
 %% `epeerreset'. The call must be answered or closed in any case.
 -spec time_left(call()) -> {ok, timeout()} | error().
 time_left(Call) -> weft_nif:time_left(Call).
+
+%% @doc Call it once, before you work on a request. After an error, skip the work: the requester no longer waits, or the
+%% request is shed because the server is overloaded. The call has then been answered.
+-spec start_call(call()) -> ok | error().
+start_call(Call) ->
+    case weft_nif:start_call(Call) of
+        ok -> ok;
+        {error, {Code, _}} = Error -> _ = reply_error(Call, Code), Error
+    end.
 
 %% @doc Waits until all that was sent on channels has reached its peers. An error other than `etimedout' reports a loss.
 -spec flush(timeout()) -> ok | error().

@@ -5,7 +5,7 @@
 -export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/6, open_sender/3,
          send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3, cache_put/5,
          cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/8, cursor/1,
-         request/3, reply/2, time_left/1, open_poll_port/1, prepare_poll_port/1, port_events/1]).
+         request/3, reply/2, time_left/1, start_call/1, open_poll_port/1, prepare_poll_port/1, port_events/1]).
 -export_type([event/0, text/0]).
 -compile({no_auto_import, [open_port/2]}).
 
@@ -102,6 +102,9 @@ reply(_Call, _DataOrCode) -> ?NIF.
 
 -spec time_left(reference()) -> result(timeout()).
 time_left(_Call) -> ?NIF.
+
+-spec start_call(reference()) -> ok | weft:error().
+start_call(_Call) -> ?NIF.
 
 -spec cancel_send(reference()) -> ok.
 cancel_send(_Sender) -> ?NIF.

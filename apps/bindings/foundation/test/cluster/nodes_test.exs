@@ -57,6 +57,9 @@ defmodule Foundation.NodesTest do
   def handle_call(:caller, from, kept),
     do: {:reply, {Context.with_caller(from, &Context.current/0), Messages.time_left(from)}, kept}
 
+  def handle_call({:work, ms}, from, kept),
+    do: Messages.with_shedding(from, kept, fn -> {:reply, Process.sleep(ms), kept} end)
+
   def handle_call(:wait, from, kept), do: {:noreply, [from | kept]}
   def handle_call(:waiting, _from, kept), do: {:reply, Enum.count(kept, &Messages.caller_waiting?/1), kept}
   def handle_call(:release, _from, kept), do: {:reply, Enum.each(kept, &GenServer.reply(&1, :released)), []}
@@ -70,6 +73,18 @@ defmodule Foundation.NodesTest do
   def handle_info(term, kept), do: {:noreply, [term | kept]}
 
   for role <- [:client, :stranger] do
+    test "an overloaded server sheds the calls of the #{role} early, unless they have no deadline", context do
+      {peer, to} = {context[unquote(role)], start_server(context.server)}
+      call = fn timeout -> Task.async(fn -> :timer.tc(Messages, :call, [to, {:work, 50}, [timeout: timeout]]) end) end
+
+      eventually(fn ->
+        timeouts = List.duplicate(400, 12) ++ [:infinity]
+        results = run(peer, fn -> timeouts |> Enum.map(call) |> Task.await_many(:infinity) end)
+        assert {_us, {:ok, :ok}} = List.last(results)
+        Enum.any?(results, &match?({us, {:error, %{error_type: :timeout}}} when us < 390_000, &1))
+      end)
+    end
+
     test "terms, order and context reach a server from the #{role}", context do
       peer = context[unquote(role)]
       {to, terms} = {start_server(context.server), generate_terms(100)}

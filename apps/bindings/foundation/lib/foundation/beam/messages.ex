@@ -126,6 +126,24 @@ defmodule Foundation.BEAM.Messages do
 
   def caller_waiting?(_from), do: true
 
+  @doc """
+  In `handle_call/3`: returns the result of `fun`, unless the call has expired, or the server is overloaded and would
+  miss its deadline. Then the caller of `call/3` gets the error `:timeout` at once, and the result is `{:noreply, state}`.
+  """
+  @spec with_shedding(GenServer.from(), state, (() -> result)) :: result | {:noreply, state}
+        when state: term(), result: term()
+  def with_shedding(from, state, fun) do
+    case {Cluster.Shedder.run(time_left(from), fun), from} do
+      {{:ok, result}, _from} ->
+        result
+
+      {:shed, {_pid, [[:alias | reply_to] | _]}} ->
+        _ = :erlang.send(reply_to, {reply_to, :shed}, [:noconnect, :nosuspend])
+        Foundation.Telemetry.emit_counter([:foundation, :messages, :shed], %{})
+        {:noreply, state}
+    end
+  end
+
   # The action {:send, message, options} may begin or continue a burst.
   defp request(destination, picked, action, strategy, opts, notify \\ nil) do
     with :ok <- Cluster.check_options(opts, [:timeout, :max_queue]), :ok <- Pipeline.check(destination) do

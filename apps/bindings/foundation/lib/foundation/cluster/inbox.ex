@@ -124,6 +124,7 @@ defmodule Foundation.Cluster.Inbox do
   defp await_reply(monitor, deadline, number) do
     receive do
       {[[:alias | ^monitor] | _], reply} -> {:ok, reply}
+      {^monitor, :shed} -> :timeout
       {:DOWN, ^monitor, :process, _pid, _reason} -> :exit
     after
       min(Cluster.time_left(deadline), if(number, do: @check_caller_ms, else: :infinity)) ->

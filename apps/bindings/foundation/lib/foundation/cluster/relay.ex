@@ -51,7 +51,7 @@ defmodule Foundation.Cluster.Relay do
       end
 
     Process.demonitor(reply_to, [:flush])
-    flush(reply_to, outcome)
+    with :shed <- flush(reply_to, outcome), do: :timeout
   end
 
   # A reply may arrive just after the timeout, or just before the news of the server's exit.
