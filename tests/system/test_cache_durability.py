@@ -99,7 +99,7 @@ def test_keeps_of_both_index_versions_load(cluster, scratch):
 
 
 @pytest.mark.parametrize("how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.full)])
-def test_a_returning_host_applies_a_removal(cluster, scratch, how):
+def test_a_returning_host_applies_a_removal(cluster, network, scratch, how):
     first, second, away = with_disks(cluster, 3, voters=1)
     (scratch / "tree").mkdir()
     (scratch / "tree/weights").write_bytes(os.urandom(MIB))
@@ -112,9 +112,15 @@ def test_a_returning_host_applies_a_removal(cluster, scratch, how):
     away.member.stop(how)
     cache(first, "rm", tree, mapped, "--everywhere")
     assert disks_with(scratch, tree) == ["h3-cache"] and tree in records(first)
+
+    # The program offers its mapping to the new holder before that can learn of the removal.
+    network.block((away, first), (away, second))
     cluster.start(away)
+    eventually(lambda: ask(away, "cache", "stat").get("recovered"), "the mapped blob is back")
+    assert cache(away, "get", mapped, "-o", "copy", "--timeout", "200ms", check=False).returncode == 5
+    network.block()
     for host in away, second:
-        for blob in tree, mapped:
+        for blob in mapped, tree:
             assert cache(host, "get", blob, "-o", "copy", check=False).returncode in (3, 5)
     eventually(lambda: tree not in records(first) and mapped not in records(first))
     assert [path.name for path in scratch.glob("h3-cache/*.blob")] == [f"{stays}.blob"]

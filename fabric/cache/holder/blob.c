@@ -73,6 +73,14 @@ static void recharge(struct cache_blob *blob)
 		weft__file_charge(blob->file, blob->owners[payer].user, blob->file->size_bytes);
 }
 
+void weft__holder_count_plain_pins(struct weft_cache_holder *holder, int change)
+{
+	holder->plain_pin_count += (size_t)change;
+	if (holder->on_plain_pins && (holder->plain_pin_count || !weft__holder_is_loading(holder, NULL, 0)))
+		holder->on_plain_pins(holder->plain_pin_count || weft__holder_has_unloaded(holder),
+				      holder->plain_pins_user);
+}
+
 static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 {
 	struct weft_cache_stats *stats = &blob->file->holder->stats;
@@ -95,6 +103,8 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	}
 	owner->shared |= wanted.shared;
 	owner->is_part &= wanted.is_part;
+	if (wanted.pinned && !owner->pinned)
+		weft__holder_count_plain_pins(blob->file->holder, 1);
 	owner->pinned |= wanted.pinned;
 	owner->put_ns = MAX(owner->put_ns, wanted.put_ns);
 	owner->indirect_pins += wanted.indirect_pins;
@@ -142,6 +152,7 @@ void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner)
 	if (!owner->pinned)
 		return;
 	owner->pinned = false;
+	weft__holder_count_plain_pins(blob->file->holder, -1);
 	weft__parts_unpin(blob, owner->user->uid);
 	account_unpin(blob, owner);
 }

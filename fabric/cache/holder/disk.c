@@ -142,6 +142,11 @@ void weft__holder_confirm_puts(struct weft_cache_holder *holder, uint64_t before
 	weft__disk_schedule(disk);
 }
 
+bool weft__holder_has_unloaded(const struct weft_cache_holder *holder)
+{
+	return holder->disk && (holder->disk->load || holder->disk->unloaded_count);
+}
+
 bool weft__disk_drop_unloaded(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
 {
 	struct cache_disk *disk = holder->disk;
@@ -154,6 +159,7 @@ bool weft__disk_drop_unloaded(struct weft_cache_holder *holder, const struct wef
 	if (!disk || count == disk->unloaded_count)
 		return false;
 	disk->unloaded_count = count;
+	weft__holder_count_plain_pins(holder, 0);
 	disk->withdrawn_at = ++disk->change_count;
 	weft__disk_schedule(disk);
 	return true;

@@ -13,8 +13,6 @@
 #include <weft/log.h>
 #include <weft/problem.h>
 
-#define REMOVALS_WAIT_NS UINT64_C(10000000000) /* after that, a host without a majority still gets its blobs back */
-
 enum load_stage { STAGE_NEXT, STAGE_OPENED, STAGE_ALLOCATED, STAGE_READ, STAGE_HASHED };
 
 struct disk_load {
@@ -28,7 +26,6 @@ struct disk_load {
 	} * results;
 	size_t count, next;
 	bool is_incomplete;
-	struct weft_timer start_timer;
 
 	/* Of the next entry's blob */
 	enum load_stage stage;
@@ -265,6 +262,7 @@ static void finish(struct disk_load *load)
 	load->entries = NULL;
 	weft__disk_load_close(disk);
 	weft__removals_apply(holder);
+	weft__holder_count_plain_pins(holder, 0);
 	disk->withdrawn_at = ++disk->change_count;
 	weft__disk_schedule(disk);
 	weft__holder_wake(holder);
@@ -277,6 +275,10 @@ static void run(struct cache_task *task)
 	struct disk_load *load = WEFT_CONTAINER_OF(task, struct disk_load, task);
 	struct weft_cache_holder *holder = load->disk->holder;
 
+	if (load->count && weft_timer_is_set(&holder->removals_timer)) {
+		weft__holder_wait(holder, task);
+		return;
+	}
 	for (; load->next < load->count; load->next++) {
 		const struct disk_entry *entry = &load->entries[load->next];
 		int rc = weft__error_restore(load->status, &load->error) ?: load_entry(load, entry);
@@ -293,23 +295,6 @@ static void run(struct cache_task *task)
 		end_entry(load);
 	}
 	finish(load);
-}
-
-static void begin(struct weft_timer *timer, void *user)
-{
-	struct disk_load *load = user;
-
-	weft_timer_cancel(load->disk->holder->worker, timer);
-	weft__holder_wait(load->disk->holder, &load->task);
-	weft__holder_wake(load->disk->holder);
-}
-
-void weft__holder_removals_known(struct weft_cache_holder *holder)
-{
-	struct disk_load *load = holder->disk ? holder->disk->load : NULL;
-
-	if (load && weft_timer_is_set(&load->start_timer))
-		begin(&load->start_timer, load);
 }
 
 static int read_entries(const struct cache_disk *disk, struct disk_entry **entries, size_t *count)
@@ -330,14 +315,12 @@ static int read_entries(const struct cache_disk *disk, struct disk_entry **entri
 
 int weft__disk_load_start(struct cache_disk *disk)
 {
-	struct weft_worker *worker = disk->holder->worker;
 	struct disk_load *load = disk->load = calloc(1, sizeof *load);
 
 	if (!load)
 		return weft__holder_no_memory();
 	load->task = (struct cache_task){.run = run, .started_at = ++disk->holder->clock};
 	weft_list_init(&load->task.link);
-	weft_timer_init(&load->start_timer, begin, load);
 	load->disk = disk;
 	load->fd = -1;
 	if (read_entries(disk, &load->entries, &load->count) < 0)
@@ -352,10 +335,8 @@ int weft__disk_load_start(struct cache_disk *disk)
 		entry->put_ns = put_time(disk, entry);
 		disk->newest_put_ns = MAX(disk->newest_put_ns, entry->put_ns);
 	}
-	if (disk->is_member && load->count)
-		weft_timer_set(worker, &load->start_timer, weft_worker_renew_now(worker) + REMOVALS_WAIT_NS);
-	else
-		begin(&load->start_timer, load);
+	weft__holder_wait(disk->holder, &load->task);
+	weft__holder_wake(disk->holder);
 	return 0;
 }
 
@@ -383,7 +364,6 @@ void weft__disk_load_close(struct cache_disk *disk)
 	WEFT_ASSERT(!load->file);
 	weft_list_remove(&load->task.link);
 	free(load->error);
-	weft_timer_cancel(disk->holder->worker, &load->start_timer);
 	free(load->results);
 	free(load->entries);
 	free(load);

@@ -74,7 +74,8 @@ int weft__handle_get(struct cache_request *request)
 	if (weft__holder_is_loading(holder, NULL, 0) &&
 	    (is_missing || weft__removal_is_recorded(holder, &request->header.id, CACHE_ANY_UID)))
 		return -WEFT_EAGAIN;
-	if (weft__removal_is_pending(holder, &request->header.id))
+	if (weft__removal_is_pending(holder, &request->header.id) ||
+	    (blob && blob->is_recovered && weft_timer_is_set(&holder->removals_timer)))
 		return -WEFT_EAGAIN;
 	if (is_missing && may_fetch && weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;

@@ -189,6 +189,8 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	holder->authorize_user = opts.authorize_user;
 	holder->on_newer_format = opts.on_newer_format;
 	holder->newer_format_user = opts.newer_format_user;
+	holder->on_plain_pins = opts.on_plain_pins;
+	holder->plain_pins_user = opts.plain_pins_user;
 	rc = set_limits(holder, &opts);
 	if (rc == 0)
 		rc = init_tables(holder, &opts);
@@ -205,6 +207,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	weft__job_pool_init(&holder->background, "weft-cache", worker, opts.pool_cpus, JOB_POOL_THREADS_MAX);
 	weft_timer_init(&holder->join_timer, on_join_timeout, holder);
 	holder->expects_cluster = opts.join_timeout_ns;
+	weft__removals_init(holder);
 	if (opts.join_timeout_ns) {
 		uint64_t now_ns = weft_worker_renew_now(worker);
 
@@ -215,11 +218,13 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	holder->sampler = (struct weft_sampler){.sample = weft__holder_sample, .user = holder};
 	weft_worker_add_sampler(worker, &holder->sampler);
 	rc = opts.disk_dir ? weft__disk_open(holder, &opts) : 0;
-	if (rc < 0)
+	if (rc < 0) {
 		weft_cache_holder_close(&holder);
-	else
-		*out = holder;
-	return rc;
+		return rc;
+	}
+	weft__holder_count_plain_pins(holder, 0);
+	*out = holder;
+	return 0;
 }
 
 static void remove_blobs(struct s3fifo_queue *queue)
@@ -235,6 +240,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	if (!holder)
 		return;
 	*holder_pointer = NULL;
+	holder->on_plain_pins = NULL; /* the pins stay on disk */
 	weft_worker_remove_sampler(holder->worker, &holder->sampler);
 	weft__metric_group_close(holder->metrics, sizeof(struct weft__cache_metrics));
 	weft__listeners_close(holder);
@@ -251,6 +257,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	WEFT_LIST_FOR_EACH(at, &holder->orphans) /* only the name backend has any left */
 		weft__cache_request_resume(WEFT_CONTAINER_OF(at, struct cache_request, client_link), 0);
 	WEFT_ASSERT(holder->stats.files == 0 && holder->stats.used_bytes == 0 && holder->stats.pinned_bytes == 0);
+	WEFT_ASSERT(holder->plain_pin_count == 0);
 	weft_work_cancel(holder->worker, &holder->wake);
 	weft_timer_cancel(holder->worker, &holder->recall_timer);
 	weft_timer_cancel(holder->worker, &holder->region_timer);

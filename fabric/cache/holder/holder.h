@@ -91,6 +91,7 @@ struct cache_blob {
 	unsigned int owner_count;
 	unsigned int pins; /* owners who pin it, or a directory that lists it */
 	bool is_directory;
+	bool is_recovered; /* from a client's mapping, and not put since */
 	struct weft_list directory_link, base_link;
 	uint64_t marked_at; /* directory.c */
 	/* disk.c */
@@ -175,7 +176,8 @@ struct weft_cache_holder {
 	struct weft_list users, clients, tasks, orphans, offers, watches, recalls, sparse_slabs, directories, bases;
 	struct weft_work_item wake;
 	struct weft_timer recall_timer, listen_timer;
-	struct weft_timer join_timer; /* set while requests for other hosts wait */
+	struct weft_timer join_timer;     /* set while requests for other hosts wait */
+	struct weft_timer removals_timer; /* set until the removals that this host has missed are known */
 	bool expects_cluster;
 	struct weft_hash_table blobs, holds, names;
 	struct s3fifo fifo;
@@ -185,6 +187,9 @@ struct weft_cache_holder {
 	void *backend_user;
 	weft_authorize_fn *authorize; /* may be NULL */
 	void *authorize_user;
+	size_t plain_pin_count;                          /* including the keeps for other hosts */
+	void (*on_plain_pins)(bool has_any, void *user); /* may be NULL */
+	void *plain_pins_user;
 	void (*on_newer_format)(void *user); /* may be NULL */
 	void *newer_format_user;
 	uint64_t name_version;
@@ -330,6 +335,8 @@ void weft__blob_unpin_indirectly(struct cache_blob *blob, struct cache_owner *ow
 void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner);
 void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset);
 void weft__blob_remove(struct cache_blob *blob, bool evicted);
+/* Adds `change` to plain_pin_count, and calls on_plain_pins. */
+void weft__holder_count_plain_pins(struct weft_cache_holder *holder, int change);
 
 /* directory.c. A blob that is not a directory has no parts. */
 bool weft__parts_are_present(const struct cache_blob *directory, uint32_t uid);
@@ -361,6 +368,7 @@ void weft__keeps_withdraw(struct weft_cache_holder *holder, const struct weft_bl
 			  bool with_superseded);
 
 /* remove.c */
+void weft__removals_init(struct weft_cache_holder *holder);
 /* As weft_cache_remove, without the wait for the disk. -WEFT_EAGAIN until a wake-up. */
 int weft__remove_here(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 /* Whether the cluster removed it while this host was away. Neither the disk nor a client's mapping may restore it then. */

@@ -45,6 +45,7 @@ int weft__holder_keep(struct weft_cache_holder *holder, const struct cache_keep 
 	}
 	weft__blob_owner(blob, wanted->uid)->keeps++;
 	*keep = *wanted;
+	weft__holder_count_plain_pins(holder, keep->kind == KEEP_FOR_HOST);
 	weft_list_push_back(&holder->keeps, &keep->link);
 	return 0;
 }
@@ -56,6 +57,7 @@ void weft__holder_unkeep(struct weft_cache_holder *holder, struct cache_keep *ke
 
 	WEFT_ASSERT(owner && owner->keeps);
 	owner->keeps--;
+	weft__holder_count_plain_pins(holder, -(keep->kind == KEEP_FOR_HOST));
 	weft__parts_unpin(blob, keep->uid);
 	weft__blob_unpin_indirectly(blob, owner);
 	weft_list_remove(&keep->link);

@@ -38,6 +38,7 @@ static int finish_put(struct cache_request *request, struct cache_blob *blob, bo
 	struct weft_cache_stats *stats = &request->holder->stats;
 
 	request->reply.id = blob->id;
+	blob->is_recovered = is_recovery(request) && (!duplicate || blob->is_recovered);
 	if (is_recovery(request)) {
 		stats->recovered += !duplicate;
 		return weft__hold_open(request->client, request->header.tag, blob);

@@ -56,6 +56,8 @@ struct cache_remote_ops {
 
 /* Keeps ops. Before setting NULL, end all requests and release all references and partial blobs. */
 void weft__holder_set_remote(struct weft_cache_holder *holder, const struct cache_remote_ops *ops, void *user);
+/* Whether the directory on disk may have blobs that are not in memory: it is still being read, or they did not fit. */
+bool weft__holder_has_unloaded(const struct weft_cache_holder *holder);
 /* Another member is known: ends the wait of join_timeout_ns. */
 void weft__holder_joined(struct weft_cache_holder *holder);
 struct weft_worker *weft__holder_worker(const struct weft_cache_holder *holder);

@@ -4,7 +4,8 @@
  */
 #include "holder/disk.h"
 
-#define ORDER_WAIT_NS UINT64_C(7000000000) /* for which gets wait for the other hosts to give a record's age */
+#define REMOVALS_WAIT_NS UINT64_C(10000000000) /* after that, a host without a majority still gets its blobs back */
+#define ORDER_WAIT_NS UINT64_C(7000000000)     /* for which gets wait for the other hosts to give a record's age */
 
 struct recorded_removal {
 	struct weft_list link;
@@ -95,6 +96,20 @@ static void end_wait(struct weft_timer *timer, void *user)
 	weft__holder_wake(holder);
 }
 
+void weft__removals_init(struct weft_cache_holder *holder)
+{
+	weft_timer_init(&holder->removals_timer, end_wait, holder);
+	if (holder->expects_cluster)
+		weft_timer_set(holder->worker, &holder->removals_timer,
+			       weft_worker_renew_now(holder->worker) + REMOVALS_WAIT_NS);
+}
+
+void weft__holder_removals_known(struct weft_cache_holder *holder)
+{
+	if (weft_timer_is_set(&holder->removals_timer))
+		end_wait(&holder->removals_timer, holder);
+}
+
 /* NULL without memory. */
 static struct recorded_removal *note_removal(struct weft_cache_holder *holder, const struct weft_blob_id *id,
 					     uint32_t uid)
@@ -158,6 +173,7 @@ void weft__removals_apply(struct weft_cache_holder *holder)
 
 void weft__removals_close(struct weft_cache_holder *holder)
 {
+	weft_timer_cancel(holder->worker, &holder->removals_timer);
 	WEFT_LIST_FOR_EACH(at, &holder->removals) {
 		weft_timer_cancel(holder->worker, &REMOVAL_OF(at)->wait_timer);
 		free(REMOVAL_OF(at));

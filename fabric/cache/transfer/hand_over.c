@@ -276,7 +276,7 @@ bool weft_cache_cluster_blobs(const struct weft_cache_cluster *cluster, weft_cac
 {
 	if (cluster->holder && visit)
 		weft__holder_owners(cluster->holder, visit_blob, &(struct blob_visitor){visit, user});
-	return !cluster->holder || !weft__holder_is_loading(cluster->holder, NULL, 0);
+	return !cluster->holder || !weft__holder_has_unloaded(cluster->holder);
 }
 
 bool weft_cache_cluster_drain(struct weft_cache_cluster *cluster)

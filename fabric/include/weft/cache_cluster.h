@@ -107,8 +107,8 @@ WEFT_API void weft_cache_cluster_confirm_no_removals(struct weft_cache_cluster *
 
 /* Borrows id. is_pinned: by a user of this host, or for the cluster. */
 typedef void weft_cache_blob_fn(const struct weft_blob_id *id, bool is_pinned, void *user);
-/* Calls visit, unless that is NULL, for each blob on this host, once for each owner. Returns false while disk_dir is
- * being loaded, so that there may be more. Thread: the worker's owner. */
+/* Calls visit, unless that is NULL, for each blob on this host, once for each owner. Returns false if disk_dir may
+ * have more, because it is being loaded or some did not fit. Thread: the worker's owner. */
 WEFT_API bool weft_cache_cluster_blobs(const struct weft_cache_cluster *cluster, weft_cache_blob_fn *visit, void *user);
 
 /* Refuses broadcasts and hand-overs of other members from now on. Returns whether this host has any blob.

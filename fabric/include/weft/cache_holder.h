@@ -59,6 +59,10 @@ struct weft_cache_holder_opts {
 	/* Called on the worker when the holder gets a directory with sparse files, which version 0.2.0 refuses. May be NULL */
 	void (*on_newer_format)(void *user);
 	void *newer_format_user; /* kept */
+	/* Called on the worker with whether the holder has pins that are not cluster-wide: once disk_dir has been read, and
+	 * when that may have changed. May be NULL */
+	void (*on_plain_pins)(bool has_any, void *user);
+	void *plain_pins_user; /* kept */
 };
 
 /* Sets opts to the defaults. Thread: any. */
