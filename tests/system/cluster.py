@@ -140,6 +140,7 @@ class Cluster:
         host.options += options
         chosen = host.settings = dataclasses.replace(host.settings, **settings)
         if chosen.security == "enrolled":
+            assert chosen == Settings("enrolled", weftd=chosen.weftd, env=chosen.env), "see formed-by-hand.txt"
             host.member = host.start(*chosen.weftd, "--config", self._enroll(host), *host.options, env=chosen.env)
             return host.member
         if chosen.driver == "dpdk":

@@ -45,7 +45,7 @@ def start_gets(origin, hosts, blob):
     limit(origin, "8mbit")
     readers = []
     for host in hosts:
-        readers.append(host.start("weft", "cache", "get", blob, "-o", host.name))
+        readers.append(host.start("weft", "cache", "get", blob, "-o", f"{host.name}-copy"))
         eventually(lambda: counter(host, "reserved_bytes"))
     origin.run("tc", "qdisc", "del", "dev", "eth0", "root")
     return readers
@@ -56,7 +56,7 @@ def test_eight_gets_at_once_share_their_chunks(cluster, scratch):
     path = random_file(scratch, 32 * MIB)
     readers = start_gets(origin, others, put(origin, path))
     assert [reader.wait() for reader in readers] == [0] * 8
-    assert all((scratch / host.name).read_bytes() == path.read_bytes() for host in others)
+    assert all((scratch / f"{host.name}-copy").read_bytes() == path.read_bytes() for host in others)
     served = [counter(host, "served_bytes") for host in cluster.hosts]
     assert max(served) <= 1.2 * 32 * MIB, served
 

@@ -332,7 +332,8 @@ def test_a_cluster_has_one_stream_of_events(cluster, program):
     parents = field(query(hosts[0], "alarm.*"), "parent")
     assert len(parents) == len(set(parents))
 
-    change, = eventually(lambda: query(hosts[0], "weft.config.changed"), "the change")
+    change, = eventually(lambda: [each for each in query(hosts[0], "weft.config.changed")
+                                  if "weft.enrollment/" not in each["data"]], "the change")
     assert change["host"] == "h2" and json.loads(change["data"])["key"] == "weft/events/rules"
     elections = eventually(lambda: complete(hosts[0], "query", "weft.leader.elected"), "an election")
     terms = [json.loads(data)["term"] for data in field(elections)]

@@ -80,6 +80,8 @@ def single(cluster):
 @needs_root
 def test_leases_need_a_grant_and_are_limited_listed_and_revoked_by_user(cluster, single, program):
     tool = *NOBODY[:-1], program("leases")
+    first_token, = eventually(lambda: leases(single, "weft"))
+    single.run("weft", "config", "revoke", first_token["lease"])
     single.run("weft", "config", "set", "-n", "secret", "key", 1, "--ttl", "1h")
     roots, = leases(single, "weft")
     assert (roots["uid"], roots["member"], roots["key"]) == (0, "h1", "secret/key")

@@ -39,7 +39,7 @@ def network(scratch):
 @pytest.fixture
 def cluster(network, request):
     """cluster.up(3) starts weftd on three hosts; see cluster.py."""
-    return Cluster(network, enrolls=request.path.name not in BY_HAND)
+    return Cluster(network, enrolls={request.path.name, request.node.originalname}.isdisjoint(BY_HAND))
 
 
 @pytest.fixture(scope="session")
