@@ -7,6 +7,7 @@ import json
 import os
 import random
 import re
+import signal
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,7 +20,8 @@ from cluster import all_alive, await_states, status, succeed
 from cluster_files import record_command
 from harness import BUILD, SOURCE, compile_c, eventually
 from perf_helpers import PATIENT
-from random_operator import Operator
+from random_operator import SEED, Operator
+from repair_helpers import weft as administer
 from replay_helpers import reopen_upgrade
 from topic_helpers import account, numbers
 from traffic import Traffic
@@ -347,13 +349,28 @@ def test_a_cluster_from_weft_init_admits_hosts_and_records_during_a_rolling_upgr
 @pytest.mark.parametrize("commit", ["da019cb8"], indirect=True)
 def test_a_random_operator_upgrades_and_repairs_a_released_cluster(versions, cluster):
     old = versions["old"]
-    operator = Operator(cluster, 1, old.weft, old.weftd)
+    operator = Operator(cluster, SEED, old.weft, old.weftd)
     for weftd in ("weftd",), old.weftd:  # all hosts can go back until the upgrade is finished
         for host in operator.hosts:
             cluster.restart(host, weftd=weftd)
         operator.check()
-    operator.run(["wipe", "upgrade"])
-    operator.run(["lose_majority"])
+    assert "upgrade the voters" in administer(operator.hosts[0], "leave", status=4).stderr
+    operator.run(["wipe", "readdress", "upgrade"])
+    operator.run(["lose_majority", "leave", "reimage"])
+
+
+@pytest.mark.parametrize("commit", ["da019cb8"], indirect=True)
+def test_an_old_host_leaves_with_its_pins_once_it_is_upgraded(versions, cluster):
+    voter, host = cluster.create(2, voters=1, security="enrolled")
+    cluster.start(voter)
+    cluster.start(host, "--cache-dir", "h2/data/store/cache", weftd=versions["old"].weftd)
+    cluster.await_ready()
+    blob = host.run("weft", "cache", "put", "-", "--pin", "--wait", input="model").stdout.strip()
+    for asker in voter, host:
+        assert "upgrade it" in administer(asker, "leave", "h2", status=4).stderr
+    cluster.restart(host, how=signal.SIGKILL, weftd=("weftd",))
+    administer(host, "leave")
+    assert succeed(voter, "cache", "get", blob) == "model"
 
 
 @ONLY_0_2

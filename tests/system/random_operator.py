@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """Maintains and repairs a cluster in a seeded random order, only by the manual's commands, while it is in use."""
 import json
+import os
 import random
 import shutil
 
 from cluster import Cluster, ask, status, succeed
 from harness import Host, Process, eventually
-from repair_helpers import advice, await_healthy, damage, readdress, weft, wipe
+from repair_helpers import advice, await_healthy, await_pins_reported, damage, pin, readdress, weft, wipe
 from topic_helpers import numbers
 
+SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
 STEPS = "join", "leave", "wipe", "damage", "reimage", "readdress", "upgrade", "power_cut", "lose_majority"
 RECORD = "weft", "topics", "record", "orders", "--name", "orders", "--copies", 2, "--dir"
 # All hosts share the working directory, so flock(1) sees a second holder of the cluster's lock.
@@ -28,6 +30,7 @@ class Operator:
         self.hosts = cluster.create(3, security="enrolled")
         self.programs: dict[Host, list[Process]] = {}
         self.rounds = self.moves = 0
+        self.plain_pins: dict[str, str] = {}  # the content of each id
         self.excused: set[str] = set()
         for name in "acknowledged", "holders":
             (self.directory / name).touch()
@@ -48,6 +51,8 @@ class Operator:
         for step in steps:
             host = self.random.choice(self.hosts)
             print(f"step: {step} {host.name}", flush=True)
+            content = f"plain {self.rounds}"  # the step's host has the only copy
+            self.plain_pins[pin(host, content)] = content
             getattr(self, step)(host)
             self.check()
         assert self.acknowledged() and "0" in (self.directory / "holders").read_text().split()
@@ -76,9 +81,11 @@ class Operator:
         stored = reader.run("weft", "config", "ls", "-n", "load", *patient).stdout
         assert not [key for key in expected if key not in stored]
         assert reader.run("weft", "sub", "--from", "start", "--count", count, "orders").stdout == numbers(count)
-        for pin in range(1, self.rounds + 1):
-            eventually(lambda: ask(reader, "cache", "copies", f"pin{pin}").get("complete"), f"the copies of pin{pin}")
-            assert reader.run("weft", "cache", "get", f"pin{pin}", *patient).stdout == numbers(pin)
+        for each in range(1, self.rounds + 1):
+            eventually(lambda: ask(reader, "cache", "copies", f"pin{each}").get("complete"), f"the copies of pin{each}")
+            assert reader.run("weft", "cache", "get", f"pin{each}", *patient).stdout == numbers(each)
+        for blob, content in self.plain_pins.items():
+            assert reader.run("weft", "cache", "get", blob, *patient).stdout == content
         assert "99" not in (self.directory / "holders").read_text().split(), "two hosts have held one lock"
 
     def voters(self, but: Host | None = None) -> list[Host]:
@@ -138,9 +145,14 @@ class Operator:
 
     def reimage(self, host: Host) -> None:
         recorder = self.programs[host][0]
+        await_pins_reported(host)
         self.crash(host)
+        for path in (self.directory / host.name).rglob("*.blob"):
+            self.plain_pins.pop(path.stem, None)
         shutil.rmtree(self.directory / host.name)
-        weft(self.voters(but=host)[0], "leave", host.name)
+        voter = self.voters(but=host)[0]
+        forced = advice(weft(voter, "leave", host.name, status=4).stderr, f"leave {host.name}")
+        assert "are lost" in weft(voter, *forced).stderr
         self.forget_recorder(host, recorder)
         self.start(host)
 

@@ -7,6 +7,8 @@ from subprocess import CompletedProcess
 from cluster import ask
 from harness import Host, eventually
 
+BRIEF = "--timeout", "100ms"
+
 
 def weft(host: Host, *command: object, status: int | None = 0) -> CompletedProcess[str]:
     """Runs a command on the host's files. With status None, it may fail."""
@@ -46,6 +48,24 @@ def damage(host: Host) -> None:
 def readdress(host: Host, address: str) -> None:
     host.run("ip", "-batch", "-", input=f"addr del {host.address}/24 dev eth0\naddr add {address}/24 dev eth0\n")
     host.address = address
+
+
+def fake_clock(offset: str) -> dict[str, str]:
+    return {"LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME": offset}
+
+
+def await_hindrance(host: Host, words: str) -> str:
+    return eventually(lambda: words in (said := host.run("weft", "status", check=False).stdout) and said, words)
+
+
+def await_pins_reported(host: Host, has_any: bool = True) -> None:
+    get = "weft", "config", "get", "-n", "weft.enrollment", f"pins/{host.name}"
+    eventually(lambda: host.run(*get, check=False).returncode == (0 if has_any else 3), f"the pins of {host.name}")
+
+
+def pin(host: Host, content: str) -> str:
+    return host.run("weft", "cache", "put", "-", "--pin", "--wait", input=content).stdout.strip()
 
 
 def await_healthy(hosts: list[Host]) -> None:

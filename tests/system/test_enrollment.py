@@ -180,6 +180,10 @@ def test_a_token_with_the_joining_hosts_own_address_is_explained(network):
     assert_untouched(h2)
     assert "`weft leave`, with --force" in weft(h1, "init", "--nic", "eth0").stderr
     eventually(lambda: "rollback  to 0.2.0 does not apply" in h1.run("weft", "status", check=False).stdout)
+    weft(h1, "leave", "--force")
+    token = answer(h1, "init", "--nic", "eth0")["token"]
+    start(h1)
+    weft(h2, "join", token)
 
 
 def test_running_a_command_again_changes_nothing(network):

@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """`weft status`, `top`, the metrics and `weft leave` agree on a cluster's health; and `weft upgrade`."""
+import signal
+
 import pytest
 
 from cluster import Cluster, ask, status, succeed
 from harness import eventually
-from repair_helpers import advice, await_healthy, weft
+from repair_helpers import advice, await_healthy, await_pins_reported, path_of, pin, weft
 from replay_helpers import record
 
 
@@ -27,6 +29,80 @@ def test_the_last_copy_of_a_pin_survives_a_crash_and_keeps_its_host_from_leaving
     cluster.kill(h1)
     cluster.start(h1)
     assert succeed(h1, "cache", "get", "model") == model
+
+
+def test_an_unnamed_pin_of_a_dead_host_is_given_up_only_by_force(cluster: Cluster) -> None:
+    h1, h2 = cluster.up(2, voters=1)
+    blob = pin(h2, "model")
+    await_pins_reported(h2)
+    assert "has the last copy" in weft(h1, "leave", "H2", status=4).stderr
+    weft(h1, "leave", "h9", status=3)
+    cluster.kill(h2)
+    assert "are lost" in weft(h1, *advice(weft(h1, "leave", "h2", status=4).stderr, "leave h2")).stderr
+    assert "move the files" in weft(h2, "leave", status=4).stderr
+    (path_of(h2, "data_dir") / f"cache/{blob}.blob").rename(cluster.directory / "saved")
+    weft(h2, "leave")
+    assert succeed(h1, "cache", "put", "saved").strip() == blob
+
+
+@pytest.mark.full
+def test_a_dead_host_is_needed_for_an_inherited_pin_but_not_for_one_that_has_ended(cluster: Cluster) -> None:
+    h1, h2, h3 = cluster.up(3, voters=1)
+    blob = pin(h3, "model")
+    succeed(h2, "cache", "get", blob)  # a host that has a copy inherits the pin
+    weft(h3, "leave")
+    await_pins_reported(h2)
+    cluster.kill(h2)
+    assert "pinned there" in weft(h1, "leave", "h2", status=4).stderr
+    cluster.start(h2)
+    succeed(h2, "cache", "pin", "--undo", blob)
+    await_pins_reported(h2, False)
+    cluster.kill(h2)
+    weft(h1, "leave", "h2")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("option", ["--cache-budget=16MiB", "--cache=off"])
+def test_a_pin_that_weftd_has_not_loaded_keeps_its_host_from_leaving(cluster: Cluster, option: str) -> None:
+    h1, h2 = cluster.up(2, voters=1)
+    content = "x" * (20 << 20)
+    blob = pin(h2, content)
+    cluster.restart(h2, option, how=signal.SIGKILL)
+    assert "`weft leave h2 --force`" in weft(h2, "leave", status=None).stderr
+    h2.options = h1.options
+    cluster.restart(h2, how=signal.SIGKILL)
+    weft(h2, "leave")
+    assert succeed(h1, "cache", "get", blob) == content
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("by_voter, statuses", [(True, [0, 4]), (False, [0, 0])])
+def test_hosts_that_leave_at_once_do_not_count_on_each_other(cluster: Cluster, by_voter: bool, statuses: list) -> None:
+    voter, *leaving = cluster.up(3, voters=1)
+    blob, = {pin(host, "model") for host in leaving}
+    askers = [voter, voter] if by_voter else leaving
+    voter.member.popen.send_signal(signal.SIGSTOP)  # so that the requests arrive together
+    commands = [asker.start("weft", "leave", host.name, "--dir", asker.name, "--timeout", "50s")
+                for asker, host in zip(askers, leaving)]
+    eventually(lambda: voter.run("ss", "-Htn", "sport = :7000").stdout.count("ESTAB") >= 2)
+    voter.member.popen.send_signal(signal.SIGCONT)
+    assert sorted(command.wait() for command in commands) == statuses
+    assert succeed(voter, "cache", "get", blob) == "model"
+
+
+@pytest.mark.full
+def test_a_recorder_on_another_host_lets_a_host_leave(cluster: Cluster) -> None:
+    hosts = h1, h2 = cluster.up(2, voters=1)
+    first = record(h2, "--name", "orders", directory="h2-log")
+    h1.run("weft", "pub", "--timeout", "50s", "t.new", input="kept\n")
+    assert "start a recorder on another host" in weft(h2, "leave", status=4).stderr
+    record(h1, "--name", "orders", directory="h1-log")
+    await_healthy(hosts)
+    weft(h2, "leave")
+    first.kill()
+    succeed(h1, "topics", "recordings", "forget", "orders", first.stdout.split()[-1])
+    await_healthy([h1])
+    assert succeed(h1, "sub", "--from", "start", "--count", 1, "t.new") == "kept\n"
 
 
 @pytest.mark.full

@@ -8,14 +8,9 @@ from pathlib import Path
 import pytest
 
 from cluster import Cluster, status, succeed
-from harness import SOURCE, Host, eventually
-from repair_helpers import advice, await_healthy, damage, path_of, readdress, settings, weft, wipe
-
-BRIEF = "--timeout", "100ms"
-
-
-def await_hindrance(host: Host, words: str) -> str:
-    return eventually(lambda: words in (said := host.run("weft", "status", check=False).stdout) and said, words)
+from harness import SOURCE, eventually
+from repair_helpers import (BRIEF, advice, await_healthy, await_hindrance, damage, fake_clock, path_of, readdress,
+                            settings, weft, wipe)
 
 
 def test_a_lost_or_damaged_log_is_replaced_from_the_same_cluster(cluster: Cluster) -> None:
@@ -196,10 +191,8 @@ def test_a_voter_outlives_the_only_host_that_the_rules_let_administer(cluster: C
 def test_a_cluster_works_after_its_first_clock_is_set_back(cluster: Cluster) -> None:
     h1, h2 = cluster.create(2, voters=1, security="enrolled")
     init = "weft", "init", "--dir", "h1", "--json"
-    clock = {"LD_PRELOAD": str(next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))),
-             "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-    assert "clock" in h1.run(*init, env={**clock, "FAKETIME": "-30y"}, check=False).stderr
-    cluster.token = json.loads(h1.run(*init, env={**clock, "FAKETIME": "+2d"}).stdout)["token"]
+    assert "clock" in h1.run(*init, env=fake_clock("-30y"), check=False).stderr
+    cluster.token = json.loads(h1.run(*init, env=fake_clock("+2d")).stdout)["token"]
     for host in h1, h2:
         cluster.start(host)
         host.await_cluster()

@@ -179,6 +179,9 @@ static void classify(const struct install *install, struct diagnosis *found)
 			found, FAULT_COPY,
 			"this host is a copy of %s, which runs at %s: run `weft leave --force` here, and then `weft join` under another name",
 			install->name, message_text(found->reply, "running_at"));
+	else if (found->has_leader && !found->reply && !is_serving(found) &&
+		 (found->is_running || has_bad_log(install, found)))
+		found->fault = FAULT_REFUSED;
 	else if (is_other_cluster(found))
 		compare_with_recovery(found);
 	else if (has_bad_log(install, found) &&

@@ -16,6 +16,7 @@ enum host_fault {
 	FAULT_OTHER_CLUSTER, /* the voters that answer have another cluster id */
 	FAULT_COPY,          /* another host runs with this one's credentials */
 	FAULT_REMOVED,
+	FAULT_REFUSED, /* the voters that answer do not accept this host's certificate */
 };
 
 struct diagnosis {

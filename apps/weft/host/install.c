@@ -115,7 +115,9 @@ static int read_settings(struct install *install)
 	snprintf(install->data_dir, sizeof install->data_dir, "%s%s", install->home,
 		 file_exists(install->home, STORE_IDENTITY_FILE) ? "" : "/" STORE_SUBDIRECTORY);
 	snprintf(install->tls_dir, sizeof install->tls_dir, "%s/tls", install->home);
+	snprintf(install->cache_dir, sizeof install->cache_dir, "%.*s/cache", PATH_MAX / 2 - 8, install->data_dir);
 	stpcpy(install->cluster, "weft");
+	stpcpy(install->configured_name, "NAME");
 	install->has_settings = access(install->settings, F_OK) == 0;
 	if (!install->has_settings)
 		return 0;
@@ -132,6 +134,7 @@ static int read_settings(struct install *install)
 	snprintf(install->cluster, sizeof install->cluster, "%s", of[SETTING_CLUSTER].text);
 	snprintf(install->cache_dir, sizeof install->cache_dir, "%s", of[SETTING_CACHE_DIR].text ?: "");
 	snprintf(install->runtime_dir, sizeof install->runtime_dir, "%s", of[SETTING_RUNTIME_DIR].text ?: "");
+	snprintf(install->configured_name, sizeof install->configured_name, "%s", of[SETTING_NAME].text ?: "NAME");
 	if (!*install->name && !file_exists(install->tls_dir, "tls.crt") &&
 	    !file_exists(install->data_dir, STORE_IDENTITY_FILE))
 		snprintf(install->name, sizeof install->name, "%s", of[SETTING_NAME].text ?: "");
@@ -236,19 +239,48 @@ static int adopt_restored_name(struct install *install)
 	return 0;
 }
 
-int install_check_unused(struct install *install, bool may_have_data)
+/* Whether weftd can read the text, which is NULL without memory. */
+static int check_settings(const struct install *install, const char *text)
 {
-	char *text = NULL;
-	bool is_restored = may_have_data && file_exists(install->data_dir, STORE_IDENTITY_FILE);
-	bool is_ours = !install->has_settings || (weft__file_read(install->settings, &text) == 0 &&
-						  strncmp(text, SETTINGS_HEADER, strlen(SETTINGS_HEADER)) == 0);
+	struct settings *settings = NULL;
 	int rc;
 
-	weft__secret_free(text);
-	if (!is_ours)
-		return weft_set_error(WEFT_EEXIST,
-				      "%s exists, so this host is set up by hand: move it away to start afresh",
-				      install->settings);
+	if (!text)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the settings");
+	rc = settings_read_file(NULL, &settings) ?: settings_take_yaml(settings, install->settings, text, strlen(text));
+	settings_free(&settings);
+	return rc;
+}
+
+/* Tries an edit in memory, because one that fails after the enrollment would leave the name taken. */
+static int check_editable(const struct install *install)
+{
+	char *old = NULL, *text = NULL;
+	int rc = weft__file_read(install->settings, &old);
+
+	if (rc == 0 && !install->enrollment.any.sa_family && !strstr(old, SETTINGS_HEADER))
+		rc = weft_set_error(WEFT_EEXIST,
+				    "%s exists, so this host is set up by hand: move it away to start afresh",
+				    install->settings);
+	if (rc == 0)
+		text = settings_text_merge(old, "name: a\n");
+	if (rc == 0 && (!*old || check_settings(install, text) < 0))
+		rc = weft_set_error(
+			WEFT_EINVAL,
+			"cannot edit %s: save it as UTF-8, with each setting on a line of its own and no braces",
+			install->settings);
+	weft__secret_free(old);
+	free(text);
+	return rc;
+}
+
+int install_check_unused(struct install *install, bool may_have_data)
+{
+	bool is_restored = may_have_data && file_exists(install->data_dir, STORE_IDENTITY_FILE);
+	int rc = install->has_settings ? check_editable(install) : 0;
+
+	if (rc < 0)
+		return rc;
 	if (may_have_data && !is_restored && install->has_settings && !file_exists(install->tls_dir, FIRST_TOKEN_FILE))
 		return weft_set_error(
 			WEFT_EEXIST,
@@ -336,23 +368,23 @@ static int write_weftd_uid(const struct install *install)
 	return file_write(WEFT__WEFTD_UID_FILE, text, false);
 }
 
-/* Only text that weftd can read replaces the file. */
-static int write_settings(const struct install *install, const char *text)
+/* Keeps the previous text, unless that is NULL, in a second file. */
+static int write_settings(const struct install *install, const char *old, const char *text)
 {
-	struct settings *settings = NULL;
-	int rc = text ? settings_read_file(NULL, &settings) : weft_set_error(WEFT_ENOMEM, "no memory for the settings");
+	char backup[PATH_MAX];
+	int rc = check_settings(install, text);
 
-	if (text)
-		rc = rc ?: settings_take_yaml(settings, install->settings, text, strlen(text)) ?: file_write(install->settings, text, false);
-	settings_free(&settings);
-	return rc;
+	snprintf(backup, sizeof backup, "%s.old", install->settings);
+	if (rc == 0 && old)
+		rc = file_write(backup, old, true);
+	return rc ?: file_write(install->settings, text, false);
 }
 
 int install_commit(const struct install *install, const char *lines, const char *certificate)
 {
-	char *text = NULL, *old = NULL, directory[sizeof install->settings], own[PATH_MAX * 2];
+	char *text, *own = NULL, *old = NULL, directory[sizeof install->settings];
 	size_t len;
-	FILE *stream = open_memstream(&text, &len);
+	FILE *stream = open_memstream(&own, &len);
 	int rc;
 
 	if (!stream)
@@ -360,18 +392,17 @@ int install_commit(const struct install *install, const char *lines, const char 
 	rc = install_act_as_owner(install, false)
 		     ?: install->has_settings ? weft__file_read(install->settings, &old)
 					      : 0;
-	snprintf(own, sizeof own, "name: \"%s\"\n%s", install->name, lines);
-	settings_text_merge(stream, old ?: SETTINGS_HEADER, own);
+	fprintf(stream, "name: \"%s\"\n%s", install->name, lines);
 	if (!old) {
 		print_setting(stream, "data_dir", install->data_dir);
 		print_setting(stream, "tls_dir", install->tls_dir);
 	}
 	if (!old && !install->dir)
 		print_allowed_users(stream);
-	if (fclose(stream) != 0)
-		rc = weft_set_error(WEFT_ENOMEM, "no memory for the settings");
+	text = fclose(stream) == 0 ? settings_text_merge(old ?: SETTINGS_HEADER, own) : NULL;
+	free(own);
 	memcpy(directory, install->settings, sizeof directory);
-	rc = rc ?: file_make_directory(dirname(directory)) ?: write_settings(install, text);
+	rc = rc ?: file_make_directory(dirname(directory)) ?: write_settings(install, old, text);
 	rc = rc ?: install->dir ? 0 : write_weftd_uid(install);
 	weft__secret_free(old);
 	free(text);
@@ -380,16 +411,18 @@ int install_commit(const struct install *install, const char *lines, const char 
 
 int install_set_address(const struct install *install, const union ip_address *address)
 {
-	char from[ADDRESS_TEXT_BYTES], to[ADDRESS_TEXT_BYTES], backup[PATH_MAX], *old = NULL, *text = NULL;
+	char from[ADDRESS_TEXT_BYTES], to[ADDRESS_TEXT_BYTES], *old = NULL, *text = NULL;
 	int rc = install_act_as_owner(install, false) ?: weft__file_read(install->settings, &old);
 
 	*strrchr(ip_address_format(&install->enrollment, from), ':') = 0;
 	*strrchr(ip_address_format(address, to), ':') = 0;
-	snprintf(backup, sizeof backup, "%s.old", install->settings);
-	if (old && !strstr(old, from))
+	if (old && readlink(install->settings, &(char){0}, 1) > 0)
+		rc = weft_set_error(WEFT_EINVAL, "%s is a symbolic link: change %s to %s in its target",
+				    install->settings, from, to);
+	else if (old && !strstr(old, from))
 		rc = weft_set_error(WEFT_EINVAL, "%s spells the address %s differently: change it by hand",
 				    install->settings, from);
-	rc = rc ?: file_write(backup, old, true) ?: write_settings(install, text = settings_text_replace(old, from, to));
+	rc = rc ?: write_settings(install, old, text = settings_text_replace(old, from, to));
 	weft__secret_free(old);
 	free(text);
 	return install_act_as_owner(install, true) ?: rc;

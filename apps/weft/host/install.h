@@ -46,8 +46,9 @@ struct install {
 	bool has_settings;
 	uid_t uid; /* weftd's user and group */
 	gid_t gid;
-	bool is_member;        /* it has been set up, and `name` is the member's */
-	unsigned int new_dirs; /* how many directories install_begin has created above tls_dir */
+	char configured_name[WEFT_NAME_MAX + 1]; /* for messages, if the certificate cannot be read */
+	bool is_member;                          /* it has been set up, and `name` is the member's */
+	unsigned int new_dirs;                   /* how many directories install_begin has created above tls_dir */
 };
 
 /* For the default of a command's parser. */

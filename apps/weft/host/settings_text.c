@@ -3,35 +3,57 @@
 
 #include <ctype.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
+
+#define BOM "\ufeff"
 
 static const char *next_line(const char *line)
 {
-	line = strchrnul(line, '\n');
-	return line + (*line != 0);
+	line += strcspn(line, "\r\n");
+	line += *line == '\r';
+	return line + (*line == '\n');
 }
 
 static bool has_key_of(const char *lines, const char *line)
 {
-	size_t len = strcspn(line, ": \n");
+	const char *key = line + strspn(line, " \"'");
+	size_t len = strcspn(key, ":\"' \t\r\n");
 
 	for (; *lines; lines = next_line(lines))
-		if (strncmp(lines, line, len) == 0 && lines[len] == ':')
+		if (strncmp(lines, key, len) == 0 && lines[len] == ':')
 			return true;
 	return false;
 }
 
-void settings_text_merge(FILE *stream, const char *old, const char *lines)
+char *settings_text_merge(const char *old, const char *lines)
 {
+	const char *newline = strstr(old, "\r\n") ? "\r\n" : "\n";
 	bool is_replaced = false;
+	int key_indent = -1;
+	size_t size_bytes;
+	char *copy = NULL;
+	FILE *stream = open_memstream(&copy, &size_bytes);
 
+	if (!stream)
+		return NULL;
+	old += strncmp(old, BOM, strlen(BOM)) == 0 ? strlen(BOM) : 0;
 	for (; *old; old = next_line(old)) {
-		if (isalpha((unsigned char)*old)) /* other lines continue a value, or are comments */
+		int indent = (int)strspn(old, " ");
+		unsigned char first = (unsigned char)old[indent];
+
+		/* Other lines continue a value, or are comments. */
+		if ((isalpha(first) || first == '"' || first == '\'') && (key_indent < 0 || indent == key_indent)) {
+			key_indent = indent;
 			is_replaced = has_key_of(lines, old) || has_key_of("founders:", old);
-		if (!is_replaced || *old == '#')
-			fprintf(stream, "%.*s\n", (int)strcspn(old, "\n"), old);
+		}
+		if ((!is_replaced || first == '#') && strncmp(old, "...", 3) != 0) /* "..." would end the document */
+			fprintf(stream, "%.*s%s", (int)strcspn(old, "\r\n"), old, newline);
 	}
-	fputs(lines, stream);
+	for (; *lines; lines = next_line(lines))
+		fprintf(stream, "%*s%.*s%s", MAX(key_indent, 0), "", (int)strcspn(lines, "\n"), lines, newline);
+	return fclose(stream) == 0 ? copy : NULL;
 }
 
 char *settings_text_replace(const char *text, const char *from, const char *to)

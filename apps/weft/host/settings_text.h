@@ -3,11 +3,11 @@
 #ifndef HOST_SETTINGS_TEXT_H
 #define HOST_SETTINGS_TEXT_H
 
-#include <stdio.h>
+/* Both give text for free(3), or NULL without memory. */
 
-/* Writes `old` without `founders` and the settings that `lines` has, and then `lines`. */
-void settings_text_merge(FILE *stream, const char *old, const char *lines);
-/* Gives a copy, for free(3), with each address `from` replaced; NULL without memory. */
+/* `old` without `founders` and the settings that `lines` has, and then `lines`. */
+char *settings_text_merge(const char *old, const char *lines);
+/* `text` with each address `from` replaced. */
 char *settings_text_replace(const char *text, const char *from, const char *to);
 
 #endif

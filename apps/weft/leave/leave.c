@@ -6,14 +6,22 @@
 #include <sys/stat.h>
 #include <weft_internal/saved_recordings.h>
 
-#define UNCHECKED 1 /* the host has not said what data it has */
+#define STALE 1
+#define LEAVE_THERE "run `weft leave` there while its weftd runs"
 
 enum { OPTION_FORCE = 256 };
+/* A hand-over accounts for the blobs itself, so the checks around it leave them out. */
+enum leave_check { CHECK_ALL, CHECK_BEFORE_HAND_OVER, CHECK_AFTER_HAND_OVER };
 
 struct leave {
 	struct install install;
 	const char *name;
 	bool is_forced;
+
+	/* From the last check. */
+	bool has_answered; /* the host has listed its blobs */
+	bool may_have_pins;
+	json_int_t crl_revision;
 };
 
 static const struct argp_option options[] = {
@@ -39,17 +47,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
-static int ask_to_remove(struct enrollment_client *client, const char *name)
-{
-	json_t *reply = NULL;
-	int rc = enrollment_call(client, json_pack("{ssss}", "type", "leave", "name", name), &reply);
-
-	if (flag_field(reply, "was_voter"))
-		fprintf(stderr, "weft leave: %s was a voter, so its disk may still have the CA's key: wipe it\n", name);
-	json_decref(reply);
-	return rc;
-}
-
 /* Passes on the vote and the CA's key. If no other host takes them, this one keeps its role. */
 static int give_up_vote(struct enrollment_client *client)
 {
@@ -67,38 +64,75 @@ static int give_up_vote(struct enrollment_client *client)
 	return weft_set_error(-rc, "%s", message);
 }
 
-/* hands_over: its weftd is about to stop and pass its blobs on, so they are checked afterwards. */
-static int check_not_needed(struct enrollment_client *client, const char *name, bool hands_over)
+static int refuse(const char *name, const char *reason, const char *remedy)
+{
+	return weft_set_error(WEFT_EEXIST, "%s %s: %s, or give that up with `weft leave %s --force`", name, reason,
+			      remedy, name);
+}
+
+static int check_not_needed(struct leave *leave, struct enrollment_client *client, const char *name,
+			    enum leave_check check)
 {
 	json_t *reply = NULL, *need;
-	int rc = enrollment_call(client, json_pack("{ssss}", "type", "status", "leaving", name), &reply);
 	size_t i;
+	int rc;
 
+	if (leave->is_forced)
+		return 0;
+	rc = enrollment_call(client,
+			     json_pack("{sssssb}", "type", "status", "leaving", name, "running",
+				       check == CHECK_BEFORE_HAND_OVER),
+			     &reply);
 	json_array_foreach(json_object_get(reply, "needs"), i, need) {
 		bool is_cache = strcmp(text_field(need, "service"), "cache") == 0;
 
-		if (!hands_over || !is_cache)
-			rc = weft_set_error(WEFT_EEXIST, "%s %s: %s, or give that up with `weft leave %s --force`",
-					    name, text_field(need, "text"),
-					    is_cache ? "run `weft leave` there while its weftd runs"
-						     : "start a recorder on another host",
-					    name);
+		if (check == CHECK_ALL || !is_cache)
+			rc = refuse(name, text_field(need, "text"),
+				    is_cache ? LEAVE_THERE : "start a recorder on another host");
 	}
-	if (rc == 0 && !hands_over && !flag_field(reply, "has_answered"))
-		rc = UNCHECKED;
 	if (reply && !json_object_get(reply, "needs"))
-		fprintf(stderr, "weft leave: the voter is too old to say whether a recording needs %s\n", name);
+		rc = refuse(name, "may have the last copy of some data, which an older voter cannot check",
+			    "upgrade the voters");
+	if (rc == 0 && flag_field(reply, "is_older"))
+		rc = refuse(name, "runs an older weftd, and may have the last copy of blobs that are pinned there",
+			    "upgrade it");
+	leave->has_answered = flag_field(reply, "has_answered");
+	leave->may_have_pins = flag_field(reply, "may_have_pins");
+	leave->crl_revision = json_integer_value(json_object_get(reply, "crl_revision"));
 	client->may_have_acted = false;
 	json_decref(reply);
 	return rc;
 }
 
-static int remove_other(const struct leave *leave, struct enrollment_client *client)
+/* Returns STALE, and removes nothing, if another host has left since the check: it may have had the other copy. */
+static int ask_to_remove(const struct leave *leave, struct enrollment_client *client, const char *name)
 {
-	int checked = leave->is_forced ? UNCHECKED : check_not_needed(client, leave->name, false);
-	int rc = checked < 0 ? checked : ask_to_remove(client, leave->name);
+	json_t *reply = NULL, *checked = leave->is_forced ? NULL : json_integer(leave->crl_revision);
+	int rc = enrollment_call(client,
+				 json_pack("{ss ss so*}", "type", "leave", "name", name, "crl_revision", checked),
+				 &reply);
 
-	if (rc == 0 && checked == UNCHECKED)
+	if (flag_field(reply, "was_voter"))
+		fprintf(stderr, "weft leave: %s was a voter, so its disk may still have the CA's key: wipe it\n", name);
+	if (flag_field(reply, "is_stale"))
+		rc = STALE;
+	json_decref(reply);
+	return rc;
+}
+
+static int remove_other(struct leave *leave, struct enrollment_client *client)
+{
+	int rc;
+
+	do {
+		rc = check_not_needed(leave, client, leave->name, CHECK_ALL);
+		if (rc == 0 && !leave->has_answered && leave->may_have_pins)
+			rc = refuse(leave->name,
+				    "does not answer, and may have the last copy of blobs that are pinned there",
+				    LEAVE_THERE);
+		rc = rc ?: ask_to_remove(leave, client, leave->name);
+	} while (rc == STALE);
+	if (rc == 0 && !leave->has_answered)
 		fprintf(stderr, "weft leave: any blobs or replicated data that only %s had are lost\n", leave->name);
 	return rc;
 }
@@ -124,19 +158,22 @@ static int hand_over(const struct leave *leave)
 }
 
 /* An earlier hand-over proves nothing, since the hosts that took the blobs may have lost them. */
-static int check_self(const struct install *install, struct enrollment_client *client)
+static int check_self(struct leave *leave, struct enrollment_client *client)
 {
-	int rc = check_not_needed(client, install->name, install_find_weftd(install));
+	const struct install *install = &leave->install;
+	int rc = check_not_needed(leave, client, install->name,
+				  install_find_weftd(install) ? CHECK_BEFORE_HAND_OVER : CHECK_ALL);
 
-	if (rc == UNCHECKED && files_exist(install->cache_dir, "*.blob"))
-		return weft_set_error(
-			WEFT_EEXIST,
-			"this host may have the last copy of some blobs: start weftd and run this command again, or give them up with `weft leave %s --force`",
-			install->name);
-	return rc < 0 ? rc : 0;
+	if (rc == 0 && !leave->has_answered && files_exist(install->cache_dir, "*.blob"))
+		return refuse(install->name, "may have the last copy of some blobs",
+			      "start weftd and run this command again");
+	if (rc == -ENROLLMENT_EREMOVED && files_exist(install->cache_dir, "*.blob"))
+		return refuse(install->name, "has been removed, but may have the last copy of some blobs",
+			      "move the files *.blob out of its cache_dir");
+	return rc;
 }
 
-static int remove_self(const struct leave *leave, struct enrollment_client *client)
+static int remove_self(struct leave *leave, struct enrollment_client *client)
 {
 	const struct install *install = &leave->install;
 	struct diagnosis found;
@@ -148,11 +185,13 @@ static int remove_self(const struct leave *leave, struct enrollment_client *clie
 		rc = weft_set_error(WEFT_EEXIST, "%s", found.text);
 	client->group = found.group;
 	diagnosis_fini(&found);
-	rc = rc ?: leave->is_forced ? 0 : check_self(install, client);
+	rc = rc ?: leave->is_forced ? 0 : check_self(leave, client);
 	rc = rc ?: stops_first ? hand_over(leave) : 0;
 	rc = rc ?: give_up_vote(client) ?: install_stop(install);
 	/* weftd may have stopped before it learned who has taken over, and a repeated command must find them. */
-	rc = rc ?: install_save_servers(install, &client->servers) ?: hand_over(leave) ?: ask_to_remove(client, install->name);
+	rc = rc ?: install_save_servers(install, &client->servers) ?: hand_over(leave);
+	while (rc == 0 && (rc = ask_to_remove(leave, client, install->name)) == STALE)
+		rc = check_not_needed(leave, client, install->name, CHECK_AFTER_HAND_OVER);
 	if (rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT)
 		return weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
 				      weft_last_error());
@@ -190,13 +229,13 @@ int command_leave(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &leave);
 	install->ignores_bad_settings = is_local = leave.is_forced && !leave.name;
 	rc = install_open_member(install, &client);
-	if (is_local && install->is_member)
-		rc = delete_files(install); /* even if they are damaged */
+	if (is_local && (install->is_member || (rc == -WEFT_ENOENT && install->enrollment.any.sa_family)))
+		rc = delete_files(install); /* even if the credentials are damaged or lost */
 	else if (rc == 0 && leave.name && strcasecmp(leave.name, install->name) != 0)
 		rc = remove_other(&leave, &client);
 	else if (rc == 0)
 		rc = remove_self(&leave, &client) ?: delete_files(install);
 	if (rc == 0)
-		report(&leave, leave.name ?: install->name, is_local);
+		report(&leave, leave.name ?: *install->name ? install->name : install->configured_name, is_local);
 	return cluster_status(rc);
 }

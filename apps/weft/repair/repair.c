@@ -63,6 +63,16 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	return key >= OPTION_DRY_RUN && key <= OPTION_DATA_DIR ? 0 : install_option(&repair->install, key, arg);
 }
 
+static int check_key(const char *tls_dir)
+{
+	char path[PATH_MAX];
+	EVP_PKEY *key = NULL;
+	int rc = file_read_pem(file_path(tls_dir, "tls.key", path), &key, NULL, NULL);
+
+	EVP_PKEY_free(key);
+	return rc;
+}
+
 static int open_host(struct repair *repair)
 {
 	struct install *install = &repair->install;
@@ -74,6 +84,11 @@ static int open_host(struct repair *repair)
 		return file_exists(install->data_dir, ".") ? 0 : file_error("use", install->data_dir);
 	}
 	rc = install_open(install);
+	if (install->is_member && (rc < 0 || check_key(install->tls_dir) < 0))
+		return weft_set_error(
+			WEFT_ENOENT,
+			"%s: restore that file, or run `weft leave --force`, which deletes this host's data, and then `weft join`",
+			weft_last_error());
 	if (rc == 0 && !install->has_settings)
 		return weft_set_error(WEFT_ENOENT,
 				      "there is no %s: give --dir, or --data-dir for a member that was set up by hand",
@@ -82,7 +97,7 @@ static int open_host(struct repair *repair)
 		return weft_set_error(
 			WEFT_ENOENT,
 			"the credentials in %s are missing: mount their disk, or run `weft leave %s` on a voter and then `weft join` here",
-			install->tls_dir, *install->name ? install->name : "NAME");
+			install->tls_dir, install->configured_name);
 	return rc;
 }
 
@@ -178,6 +193,9 @@ static int plan(struct repair *repair)
 
 	if (found->fault == FAULT_COPY || found->fault == FAULT_REMOVED)
 		return weft_set_error(WEFT_EEXIST, "nothing was changed, because this host needs new credentials");
+	if (found->fault == FAULT_REFUSED && !repair->discards_log)
+		return weft_set_error(WEFT_EEXIST,
+				      "nothing was changed, because the voters that answer refuse this host");
 	rc = plan_address(repair) ?: repair->recovers ? plan_recovery(repair) : plan_log(repair);
 	if (rc < 0)
 		return rc;
@@ -249,8 +267,8 @@ static int take_step(struct repair *repair, enum repair_step step)
 
 static int run(struct repair *repair)
 {
-	static const char *const faults[] = {"none", "stopped",       "not-serving", "no-cluster",
-					     "log",  "other-cluster", "copy",        "removed"};
+	static const char *const faults[] = {"none",          "stopped", "not-serving", "no-cluster", "log",
+					     "other-cluster", "copy",    "removed",     "refused"};
 	const struct install *install = &repair->install;
 	char command[START_COMMAND_BYTES] = "";
 	json_t *taken = json_array();

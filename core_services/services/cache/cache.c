@@ -72,6 +72,8 @@ static int cache_open(struct weftd_service *service)
 	opts.pool_cpus = service->context->pool_cpus;
 	opts.on_newer_format = host_note_sparse_file;
 	opts.newer_format_user = service->context->host_query;
+	opts.on_plain_pins = service->context->on_plain_pins;
+	opts.plain_pins_user = service->context->plain_pins_user;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);
@@ -129,7 +131,7 @@ static bool cache_hand_over(struct weftd_service *service)
 	size_t count;
 	int rc = 0;
 
-	if (!cache->cluster || !weft_cache_cluster_blobs(cache->cluster, NULL, NULL))
+	if (!cache->holder || !cache->cluster || !weft_cache_cluster_blobs(cache->cluster, NULL, NULL))
 		service->context->has_last_copy |= has_saved_blobs(service->context->config->cache.disk_dir);
 	if (!cache->cluster || !weft_cache_cluster_drain(cache->cluster))
 		return true;

@@ -34,11 +34,13 @@ int enrollment_client_init(struct enrollment_client *client, const char *tls_dir
 
 	*client = (struct enrollment_client){.tls_dir = tls_dir, .timeout_ns = timeout_ns, .cancel_fd = -1};
 	if (rc == 0 && servers_parse(text, &client->servers) < 0)
-		rc = weft_set_error(WEFT_EINVAL, "%s: %s", path, weft_last_error());
+		rc = weft_set_error(WEFT_EINVAL, "%s: %s; start weftd, which replaces the file", path,
+				    weft_last_error());
 	rc = rc ?: file_read_certificate(tls_dir, WEFT__PART_CA, &ca);
-	if (rc == 0)
+	if (rc == 0) {
 		certificate_fingerprint(ca, client->fingerprint);
-	(void)cluster_file_read(tls_dir, &cluster); /* weftd replaces a damaged one */
+		(void)cluster_file_read(tls_dir, &cluster); /* weftd replaces a damaged one */
+	}
 	client->group = group_of(cluster);
 	json_decref(cluster);
 	X509_free(ca);

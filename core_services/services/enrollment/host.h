@@ -36,6 +36,8 @@ struct enrollment_records;
 int enrollment_store_recovery(const struct enrollment_host *host, struct enrollment_records *records);
 /* Leaves the process's memory out of core dumps from now on. Call it before using the CA's key. */
 void enrollment_protect_memory(void);
+/* Records in the store whether this host has plain pins, so that `weft leave` knows it when the host is down. */
+int enrollment_report_pins(const struct enrollment_host *host, bool has_any);
 /* For a host that was removed, and cannot read the store. */
 int enrollment_follow_removal(const struct enrollment_host *host);
 /* Renews the host's certificate if that is due, and sets when it is due next, in seconds since 1970. */

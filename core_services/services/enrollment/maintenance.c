@@ -194,6 +194,21 @@ int enrollment_follow_store(const struct enrollment_host *host)
 	return rc;
 }
 
+/* Only voters may write the records. */
+int enrollment_report_pins(const struct enrollment_host *host, bool has_any)
+{
+	struct enrollment_records records;
+	int rc = records_open(host->connection, &records) ?: records_has_pins(&records, host->name);
+	bool is_stale = rc == !has_any, is_voter = is_stale && records_is_voter(&records, host->name);
+
+	if (is_voter)
+		rc = records_set_pins(&records, host->name, has_any);
+	records_close(&records);
+	if (is_stale && !is_voter)
+		rc = ask_servers(host, json_pack("{sssb}", "type", "pins", "any", has_any), NULL);
+	return MIN(rc, 0);
+}
+
 int enrollment_follow_removal(const struct enrollment_host *host)
 {
 	struct enrollment_client client;

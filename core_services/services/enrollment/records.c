@@ -112,6 +112,27 @@ int records_add_token(struct enrollment_records *records, const struct token *to
 		       ?: records_commit(records, &op, 1, NULL, 0, false);
 }
 
+int records_has_pins(struct enrollment_records *records, const char *name)
+{
+	char path[RECORDS_PATH_BYTES];
+	struct weft_config_entry *entry = NULL;
+	int rc = records_get(records, records_path(RECORDS_PINS, name, path), &entry) ?: entry != NULL;
+
+	free(entry);
+	return rc;
+}
+
+int records_set_pins(struct enrollment_records *records, const char *name, bool has_any)
+{
+	char path[RECORDS_PATH_BYTES];
+	struct weft_config_op op = {.action = has_any ? WEFT_CONFIG_SET : WEFT_CONFIG_DELETE,
+				    .path = records_path(RECORDS_PINS, name, path)};
+
+	if (has_any)
+		op.value = weft_value_string("");
+	return records_commit(records, &op, 1, NULL, 0, false);
+}
+
 const struct weft_raft_member *records_member(const struct enrollment_records *records, const char *name)
 {
 	for (unsigned int i = 0; i < records->status->member_count; i++)

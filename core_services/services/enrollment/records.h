@@ -6,6 +6,7 @@
  *   tokens/ID      a token's digest, a space and its expiry, under a lease
  *   servers/NAME   the address of a host that has the CA's key
  *   left/NAME      empty, under a lease: a mirror that has left, and that the roster may still list
+ *   pins/NAME      empty: a host that has plain pins in its cache
  *   recovered/ID   the last term and index that a recovery has kept of the cluster with that id
  *   crl            the CA's revocation list
  *   changed        a number that changes with the servers and the CRL
@@ -25,6 +26,7 @@
 #define RECORDS_CRL "crl"
 #define RECORDS_HOSTS "hosts/"
 #define RECORDS_LEFT "left/"
+#define RECORDS_PINS "pins/"
 #define RECORDS_RECOVERED "recovered/"
 #define RECORDS_SERVERS "servers/"
 #define RECORDS_TOKENS "tokens/"
@@ -51,6 +53,9 @@ int records_list(struct enrollment_records *records, const char *folder, json_t 
 int records_commit(struct enrollment_records *records, const struct weft_config_op *ops, size_t count,
 		   const char *guarded, uint64_t revision, bool notify);
 int records_add_token(struct enrollment_records *records, const struct token *token);
+/* Returns 1 if that host has reported plain pins, else 0 or an error. */
+int records_has_pins(struct enrollment_records *records, const char *name);
+int records_set_pins(struct enrollment_records *records, const char *name, bool has_any);
 
 /* A member of Raft, or NULL. Case is ignored, as in certificates. */
 const struct weft_raft_member *records_member(const struct enrollment_records *records, const char *name);

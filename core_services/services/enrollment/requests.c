@@ -225,6 +225,7 @@ static const struct handler {
 	{"join", NEEDS_TOKEN, handle_join},
 	{"status", NEEDS_HOST, handle_status},
 	{"renew", NEEDS_HOST, handle_renew},
+	{"pins", NEEDS_HOST, handle_pins},
 	{"demote", NEEDS_HOST, handle_demote},
 	{"leave", NEEDS_HOST, handle_leave},
 	{"ca-key", NEEDS_VOTER, handle_ca_key},

@@ -26,6 +26,10 @@ int call_reply_file(struct enrollment_call *call, const char *key, const char *n
 
 /* Gives the certificate with which that host joined, or NULL. */
 int call_find_host(struct enrollment_call *call, const char *name, X509 **out);
+/* Like call_find_host, but -WEFT_ENOENT if there is none. */
+int call_find_leaving_host(struct enrollment_call *call, const char *name, X509 **out);
+/* Gives the revision of the stored CRL, which every removal of a host changes. */
+int call_crl_revision(struct enrollment_call *call, json_int_t *out);
 bool call_is_in_roster(struct enrollment_call *call, const char *name);
 int call_list_servers(struct enrollment_call *call, struct servers *out);
 /* -WEFT_EACCES unless the caller is a voter whose certificate has not expired. */
@@ -33,6 +37,7 @@ int call_check_voter(struct enrollment_call *call);
 
 int handle_join(struct enrollment_call *call);
 int handle_status(struct enrollment_call *call);
+int handle_pins(struct enrollment_call *call);
 int handle_demote(struct enrollment_call *call);
 int handle_leave(struct enrollment_call *call);
 

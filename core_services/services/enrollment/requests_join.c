@@ -141,36 +141,67 @@ static int describe_caller(struct enrollment_call *call)
 	return rc ?: records_list(&call->records, RECORDS_RECOVERED, &recoveries) ?: call_reply(call, "recovered", recoveries);
 }
 
-/* Whether a host that runs has yet to list its blobs. One of version 0.3.0 never will. */
-static bool owes_answer(const struct enrollment_call *call, const struct health *health, const char *name)
+/* The caller knows better than the leader whether its own weftd has just stopped. */
+static bool is_running(const struct enrollment_call *call, const char *name)
 {
 	const struct weft_raft_member *member;
 
-	for (unsigned int i = 0; (member = health_member_at(call->records.status, i)); i++) {
-		const json_t *host = json_object_get(health->hosts, member->name);
-
-		if (strcasecmp(member->name, name) == 0 && strcasecmp(name, call->caller) != 0)
-			return member->health != WEFT_RAFT_SILENT && !health_has_copies_of(health, member->name) &&
-			       (!host || json_object_get(host, "format"));
-	}
+	if (strcasecmp(name, call->caller) == 0)
+		return json_is_true(json_object_get(call->message, "running"));
+	for (unsigned int i = 0; (member = health_member_at(call->records.status, i)); i++)
+		if (strcmp(member->name, name) == 0)
+			return member->health != WEFT_RAFT_SILENT;
 	return false;
 }
 
-/* For `weft leave`. */
-static int describe_needs(struct enrollment_call *call, const char *name)
+/* A removed host answers until its revocation has spread, and its copies must not count. */
+static bool counts_removed_host(struct enrollment_call *call, const struct health *health)
 {
-	struct health health;
-	int rc;
+	bool has_any = false;
+	const char *name;
+	json_t *value;
 
+	json_object_foreach(json_object_get(health->copies, "hosts"), name, value) {
+		X509 *enrolled = NULL;
+
+		has_any |= !is_in_use(call, name) && (call_find_host(call, name, &enrolled) < 0 || !enrolled);
+		X509_free(enrolled);
+	}
+	return has_any;
+}
+
+/* For `weft leave`. A host that runs must list its blobs, unless it has version 0.3.0, which cannot. */
+static int describe_needs(struct enrollment_call *call, const char *leaving)
+{
+	struct weft__identity identity;
+	const char *name = identity.name;
+	X509 *enrolled = NULL;
+	struct health health;
+	json_int_t revision = 0;
+	bool is_older, may_have_pins;
+	int rc = member_name_check(leaving) ?: call_find_leaving_host(call, leaving, &enrolled);
+
+	if (rc < 0)
+		return rc;
+	weft__certificate_identity(enrolled, &identity);
+	X509_free(enrolled);
+	/* Hosts report their pins only once the upgrade is finished. */
+	may_have_pins = weft_control_format(call->records.control) < WEFT_FORMAT_0_4 ||
+			records_has_pins(&call->records, name);
+	rc = call_crl_revision(call, &revision) ?: call_reply(call, "crl_revision", json_integer(revision));
 	health_collect(call->records.control, call->records.status, HEALTH_ALL_COPIES, &health);
-	if (!health.copies || owes_answer(call, &health, name))
+	is_older = json_object_get(health.hosts, name) &&
+		   !json_object_get(json_object_get(health.hosts, name), "format");
+	if (!health.copies || counts_removed_host(call, &health) ||
+	    (is_running(call, name) && !is_older && !health_has_copies_of(&health, name)))
 		rc = weft_set_error(
 			WEFT_ETIMEDOUT,
-			"it is not known what data only %.64s has: try again, or give it up with `weft leave %.64s --force`",
+			"it is not known what data only %.64s has: fix what `weft status` shows and try again, or give it up with `weft leave %.64s --force`",
 			name, name);
-	else
-		rc = call_reply(call, "needs", health_needs(&health, name))
-			     ?: call_reply(call, "has_answered", json_boolean(health_has_copies_of(&health, name)));
+	rc = rc ?: call_reply(call, "needs", health_needs(&health, name));
+	rc = rc ?: call_reply(call, "may_have_pins", json_boolean(may_have_pins));
+	rc = rc ?: call_reply(call, "is_older", json_boolean(is_older));
+	rc = rc ?: call_reply(call, "has_answered", json_boolean(health_has_copies_of(&health, name)));
 	health_fini(&health);
 	return rc;
 }

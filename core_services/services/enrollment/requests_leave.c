@@ -7,6 +7,11 @@
 
 #define LEFT_NS UINT64_C(300000000000)
 
+int handle_pins(struct enrollment_call *call)
+{
+	return records_set_pins(&call->records, call->caller, json_is_true(json_object_get(call->message, "any")));
+}
+
 /* Only for a host that still has the CA's key. Any other could lift the role that an operator has given it. */
 static int undo_demotion(struct enrollment_call *call)
 {
@@ -49,9 +54,11 @@ int handle_demote(struct enrollment_call *call)
 /* The new CRL has all that the store, this host's file and other members have revoked. */
 static int revoke_host(struct enrollment_call *call, const char *name, const X509 *certificate)
 {
-	char host[RECORDS_PATH_BYTES], server[RECORDS_PATH_BYTES], *known = NULL, *text = NULL;
+	char host[RECORDS_PATH_BYTES], server[RECORDS_PATH_BYTES], pins[RECORDS_PATH_BYTES], *known = NULL,
+											     *text = NULL;
 	struct weft_config_op ops[] = {{.action = WEFT_CONFIG_SET, .path = RECORDS_CRL},
 				       {.action = WEFT_CONFIG_DELETE, .path = records_path(RECORDS_HOSTS, name, host)},
+				       {.action = WEFT_CONFIG_DELETE, .path = records_path(RECORDS_PINS, name, pins)},
 				       {.action = WEFT_CONFIG_DELETE,
 					.path = records_path(RECORDS_SERVERS, name, server)}};
 	struct weft_config_entry *stored = NULL;
@@ -115,22 +122,44 @@ static int remove_host(struct enrollment_call *call, X509 *certificate)
 	return rc;
 }
 
+int call_find_leaving_host(struct enrollment_call *call, const char *name, X509 **out)
+{
+	int rc = call_find_host(call, name, out);
+
+	if (rc == 0 && !*out)
+		return weft_set_error(
+			WEFT_ENOENT,
+			"no host %s has joined with a token; for other hosts, use `weft raft remove` and `weft pki revoke`",
+			name);
+	return rc;
+}
+
+int call_crl_revision(struct enrollment_call *call, json_int_t *out)
+{
+	struct weft_config_entry *crl = NULL;
+	int rc = records_get(&call->records, RECORDS_CRL, &crl);
+
+	*out = crl ? (json_int_t)crl->revision : 0;
+	free(crl);
+	return rc;
+}
+
 int handle_leave(struct enrollment_call *call)
 {
 	const char *name = message_text(call->message, "name");
+	const json_t *checked = json_object_get(call->message, "crl_revision");
+	json_int_t revision = 0;
 	X509 *enrolled = NULL;
 	int rc = member_name_check(name) ?: strcasecmp(name, call->caller) == 0 ? 0 : call_check_voter(call);
 
 	if (rc == 0 && strcasecmp(name, call->host->name) == 0)
 		return weft_set_error(WEFT_EUNREACHABLE,
 				      "no voter other than %s has answered, and it cannot remove itself", name);
-	rc = rc ?: call_find_host(call, name, &enrolled);
-	if (rc == 0 && !enrolled)
-		return weft_set_error(
-			WEFT_ENOENT,
-			"no host %s has joined with a token; for other hosts, use `weft raft remove` and `weft pki revoke`",
-			name);
-	rc = rc ?: remove_host(call, enrolled);
+	rc = rc ?: call_find_leaving_host(call, name, &enrolled) ?: call_crl_revision(call, &revision);
+	if (rc == 0 && checked && json_integer_value(checked) != revision)
+		rc = call_reply(call, "is_stale", json_true());
+	else if (rc == 0)
+		rc = remove_host(call, enrolled);
 	X509_free(enrolled);
 	return rc;
 }

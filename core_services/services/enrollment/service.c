@@ -25,22 +25,27 @@
 #define RETRY_MIN_NS (100 * MILLISECOND_NS)
 #define RETRY_REPORTED_NS (1000 * MILLISECOND_NS) /* a failure is reported once its retries are this far apart */
 #define RETRY_MAX_NS (60000 * MILLISECOND_NS)
+#define UNPINNED_NS \
+	(2000 * MILLISECOND_NS) /* a host reports no pins only after this time, so that short pins cause few writes */
 
-/* The member's state. The bits above these change with RECORDS_CHANGED and with the addresses of Raft's members. */
-enum { VIEW_SERVING = 1, VIEW_VOTER = 2, VIEW_REMOVED = 4, VIEW_BITS = 3 };
+/* The member's state. The bits above these change with RECORDS_CHANGED, the plain pins and the addresses of Raft's members. */
+enum { VIEW_SERVING = 1, VIEW_VOTER = 2, VIEW_REMOVED = 4, VIEW_FINISHED = 8, VIEW_BITS = 4 };
 enum { FD_STOP, FD_WAKE, FD_RENEWAL, FD_COUNT };
+enum plain_pins { PINS_UNKNOWN, PINS_NONE, PINS_SOME };
 
 struct enrollment {
 	struct enrollment_host host;
 	int fds[FD_COUNT], lock_fd;
 	pthread_t thread;
 	bool is_running;
-	_Atomic uint64_t view;  /* written by the runner; relaxed, since it guards no other data */
-	_Atomic bool has_ended; /* written by the thread; relaxed too */
+	_Atomic uint64_t view;            /* written by the runner; relaxed, since it guards no other data */
+	_Atomic bool has_ended;           /* written by the thread; relaxed too */
+	_Atomic uint64_t pinned_until_ns; /* 0 while unknown; written by the overlay's thread; relaxed too */
 
 	/* The thread's. */
 	struct enrollment_listener *listener;
 	uint64_t retry_ns, backoff_ns;
+	enum plain_pins reported;
 };
 
 /* ---- on its thread ---- */
@@ -48,6 +53,28 @@ struct enrollment {
 static uint64_t now_ns(void)
 {
 	return weft_clock_now(weft_clock_real());
+}
+
+/* Thread: any. */
+static enum plain_pins plain_pins(struct enrollment *enrollment)
+{
+	uint64_t until_ns = atomic_load_explicit(&enrollment->pinned_until_ns, memory_order_relaxed);
+
+	return !until_ns ? PINS_UNKNOWN : now_ns() < until_ns ? PINS_SOME : PINS_NONE;
+}
+
+static int report_pins(struct enrollment *enrollment)
+{
+	uint64_t view = atomic_load_explicit(&enrollment->view, memory_order_relaxed);
+	enum plain_pins pins = plain_pins(enrollment);
+	int rc;
+
+	if (pins == enrollment->reported || !(view & VIEW_SERVING) || !(view & VIEW_FINISHED) ||
+	    file_exists(enrollment->host.tls_dir, FIRST_TOKEN_FILE))
+		return 0;
+	rc = enrollment_report_pins(&enrollment->host, pins == PINS_SOME);
+	enrollment->reported = rc == 0 ? pins : PINS_UNKNOWN;
+	return rc;
 }
 
 static int follow_member(struct enrollment *enrollment)
@@ -85,7 +112,7 @@ static void maintain(struct enrollment *enrollment)
 	static const struct {
 		const char *subject;
 		int (*run)(struct enrollment *enrollment);
-	} steps[] = {{"CA", follow_member}, {"renewal", renew}, {"listener", update_listener}};
+	} steps[] = {{"CA", follow_member}, {"renewal", renew}, {"listener", update_listener}, {"pins", report_pins}};
 	bool has_failed = false;
 
 	if (file_exists(enrollment->host.tls_dir, CA_KEY_FILE))
@@ -149,6 +176,17 @@ static void *run(void *argument)
 
 /* ---- on the overlay's thread ---- */
 
+static void on_plain_pins(bool has_any, void *user)
+{
+	struct enrollment *enrollment = user;
+	uint64_t old_ns = atomic_load_explicit(&enrollment->pinned_until_ns, memory_order_relaxed);
+	uint64_t until_ns = has_any ? WEFT_NEVER : MIN(old_ns ?: 1, now_ns() + UNPINNED_NS);
+
+	atomic_store_explicit(&enrollment->pinned_until_ns, until_ns, memory_order_relaxed);
+	if (has_any && old_ns <= now_ns())
+		eventfd_write(enrollment->fds[FD_WAKE], 1);
+}
+
 /* The member keeps serving until the thread has finished its task, which would otherwise wait for its deadline. */
 static bool hand_over_enrollment(struct weftd_service *service)
 {
@@ -179,10 +217,11 @@ static void update_enrollment(struct weftd_service *service)
 	if (!enrollment->is_running)
 		return;
 	(void)weft_member_config_get(member, RECORDS_NAMESPACE, RECORDS_CHANGED, buffer, sizeof buffer, &entry);
-	view = entry.revision;
+	view = entry.revision << 2 | plain_pins(enrollment);
 	weft_member_peers(member, hash_address, &view);
 	view = view << VIEW_BITS | (weft_member_phase(member) == WEFT_MEMBER_SERVING ? VIEW_SERVING : 0) |
-	       (weft_member_is_voter(member) ? VIEW_VOTER : 0) | (weft_member_is_removed(member) ? VIEW_REMOVED : 0);
+	       (weft_member_is_voter(member) ? VIEW_VOTER : 0) | (weft_member_is_removed(member) ? VIEW_REMOVED : 0) |
+	       (weft_member_format(member) >= WEFT_FORMAT_0_4 ? VIEW_FINISHED : 0);
 	if (atomic_exchange_explicit(&enrollment->view, view, memory_order_relaxed) != view)
 		eventfd_write(enrollment->fds[FD_WAKE], 1);
 }
@@ -228,6 +267,8 @@ static int init_enrollment(struct weftd_service *service)
 	if (!config->enrollment_address)
 		return 0;
 	host->lifetime_s = (long)(config->certificate_lifetime_ns / (1000 * MILLISECOND_NS));
+	service->context->on_plain_pins = on_plain_pins;
+	service->context->plain_pins_user = enrollment;
 	host->node = service->context->node;
 	host->data_dir = config->member->data_dir;
 	host->connection = config->connection;
