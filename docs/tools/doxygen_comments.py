@@ -3,7 +3,8 @@
 
 Copies public headers into DIRECTORY with their plain comments marked up for Doxygen, so that the headers need no
 markup. The first comment describes the header. Any other describes the code before it on its line, or else the
-declarations that follow it, up to an empty line or the next comment.
+declarations that follow it, up to an empty line or the next comment. DIRECTORY/groups.dox arranges the headers as
+weft(7) lists them.
 """
 import re
 import sys
@@ -50,6 +51,39 @@ def see_also(source: str) -> str:
     return "@see " + ", ".join(["weft(7) for the rules on errors, ownership and threads", *examples])
 
 
+def usage(name: str, source: str) -> str:
+    """Says how to include and link a header. One that is not part of libweft names its library in its first comment."""
+    library = re.search(r"(?:lib|-l)(weft-[a-z]+)", source.partition("#ifndef")[0])
+    return f"<tt>\\#include \\<weft/{name}.h\\></tt> (pkg-config: <tt>{library[1] if library else 'weft'}</tt>)"
+
+
+def superseded_note(declaration: str, source: str) -> str:
+    """Points from a call with a timeout to its form with a deadline, if there is one."""
+    call = re.match(r"WEFT_API .*?(\w+)\([^)]*\btimeout_ns", declaration)
+    if not call or f"{call[1]}_until(" not in source:
+        return ""
+    return f"\n@note This call takes a timeout. It is superseded by {call[1]}_until(), which takes a deadline."
+
+
+def groups(overview: str, names: set[str]) -> str:
+    """Returns Doxygen groups for the sections and subsections in which weft(7) lists these headers."""
+    def group(title: str, text: str, members: list[str]) -> str:
+        name = title.lower().replace(" ", "_")
+        return f"/** @defgroup {name} {title.capitalize()}\n@brief {text}\n@{{ */\n{''.join(members)}/** @}} */\n"
+
+    def subgroup(subsection: str) -> str:
+        headers = [name for name in re.findall(r'weft_(\w+) "?\(3\)', subsection) if name in names]
+        return group(subsection.partition("\n")[0], "", [f"/** @addtogroup weft_{name} */\n" for name in headers])
+
+    parts = []
+    for section in overview.split("\n.SH "):
+        head, *subsections = section.split("\n.SS ")
+        if subsections:
+            title, _, text = head.partition("\n")
+            parts.append(group(title, text, [subgroup(subsection) for subsection in subsections]))
+    return "".join(parts)
+
+
 def convert(name: str, source: str) -> str:
     description: list[str] = []
     body = []
@@ -64,17 +98,20 @@ def convert(name: str, source: str) -> str:
             description.append(pending)
             pending, is_used = "", True
         elif not re.match(r"#\s*(if|else|endif|include|undef|define \w+_H$)|struct \w+;|_Static_assert", item):
-            body.append((f"/** {pending} */\n" if pending else "") + mark_members(item))
+            body.append((f"/** {pending}{superseded_note(item, source)} */\n" if pending else "") + mark_members(item))
             is_used = True
     summary = re.split(r"[.:;]\s|\.$| \(", description[0])[0].replace("\n", " ").replace("\\", "")
-    text = "\n\n".join([f"<tt>\\#include \\<weft/{name}.h\\></tt>", *description, see_also(source)])
+    text = "\n\n".join([usage(name, source), *description, see_also(source)])
     return "\n".join([f"/** @defgroup weft_{name} {name}.h: {summary}", "", text, "@{ */", *body, "/** @} */\n"])
 
 
 def main() -> None:
     directory = Path(sys.argv[1])
     directory.mkdir()
-    for header in map(Path, sys.argv[2:]):
+    headers = [Path(argument) for argument in sys.argv[2:]]
+    overview = Path("docs/man/weft.7").read_text("utf-8")
+    (directory / "groups.dox").write_text(groups(overview, {header.stem for header in headers}), "utf-8")
+    for header in headers:
         (directory / header.name).write_text(convert(header.stem, header.read_text("utf-8")), "utf-8")
 
 

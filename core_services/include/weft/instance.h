@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Instances, and policies for picking one. An instance is the record of one process under one name in the registry
- * (weft/registry.h).
+ * (weft/registry.h). In libweft-control.so.
  */
 #ifndef WEFT_INSTANCE_H
 #define WEFT_INSTANCE_H

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * All of the public API that applications need.
+ * The headers for messages, requests and topics. Include others, such as weft/simple.h or weft/cache.h, yourself.
  */
 #ifndef WEFT_WEFT_H
 #define WEFT_WEFT_H
