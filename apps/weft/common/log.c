@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What commands show of the library's log, on standard error (docs/decisions/0035).
+ * What commands show of the library's log, on standard error. By default that is errors and fallbacks,
+ * because users ignore warnings that appear in every run.
  */
 #include "common/command.h"
 
