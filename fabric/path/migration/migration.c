@@ -119,17 +119,6 @@ static bool is_data_network(unsigned int kind)
 	return kind != WEFT__DIRECT_SOCKET && kind != WEFT__ROUTE_RELAYED;
 }
 
-/* Another network has another MTU. */
-static void reset_packet_size(struct weft__path *path)
-{
-	struct weft__congestion *congestion = &path->recovery.congestion;
-
-	weft__mtu_init(&path->recovery.mtu, path->net->payload_least ?: WEFT__PAYLOAD_LEAST);
-	congestion->packet_bytes = path->route->payload_max;
-	congestion->at.window_bytes = MAX(congestion->at.window_bytes,
-					  (uint64_t)WEFT__CONGESTION_MIN_PACKETS * congestion->packet_bytes);
-}
-
 static void switch_route(struct weft__path *path, unsigned int kind)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -141,8 +130,10 @@ static void switch_route(struct weft__path *path, unsigned int kind)
 	weft__ack_adapt_timeout(path);
 	path->ack.extra_threshold = 0;
 	path->fast.is_clear = false;
-	if (is_data_network(kind) || is_data_network(migration->kind))
-		reset_packet_size(path);
+	if (is_data_network(kind) || is_data_network(migration->kind)) {
+		weft__recovery_restart(&path->recovery, now_of(path), path->route->payload_max);
+		weft__mtu_init(&path->recovery.mtu, path->net->payload_least ?: WEFT__PAYLOAD_LEAST);
+	}
 	port->migration.path_counts[migration->kind]--;
 	port->migration.path_counts[kind]++;
 	migration->kind = (uint8_t)kind;
@@ -212,7 +203,7 @@ static void start(struct weft__path *path)
 	if (!socket || (socket->state != WEFT__SOCKET_OPEN && !socket->is_data_worker) || !is_peer_a_leaf(path))
 		return;
 	for (unsigned int kind = 0; kind < direct_count(path); kind++)
-		if (socket->ports[kind].port &&
+		if (socket->ports[kind].port && !path->migration.direct[kind].prober.own_port &&
 		    path->peer_features & (kind ? WEFT__FEATURE_DATA_NETWORKS : WEFT__FEATURE_MIGRATION))
 			follow_prober(path, kind,
 				      weft__prober_start(&path->migration.direct[kind].prober,

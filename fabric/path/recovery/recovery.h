@@ -96,6 +96,8 @@ struct weft__recovery {
 void weft__recovery_init(struct weft__recovery *recovery, const struct weft_net_timing *timing,
 			 const struct weft__congestion_control *control, uint32_t packet_bytes,
 			 const struct weft__recovery_events *events, void *user);
+/* For another network: resets the window and the RTT, which packets in flight then leave alone (RFC 9000, section 9.4). */
+void weft__recovery_restart(struct weft__recovery *recovery, uint64_t now_ns, uint32_t packet_bytes);
 /* Forgets all packets without an event, and gives its memory back. */
 void weft__recovery_drop(struct weft__recovery *recovery);
 /* For an idle path: frees the ring of sent packets if nothing is in flight. */

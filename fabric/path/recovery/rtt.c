@@ -124,3 +124,14 @@ __attribute__((noinline)) void weft__rtt_sample(struct weft__recovery *recovery,
 		measured(recovery, now_ns, sent, ack->delay_ns, host_ns);
 	}
 }
+
+/* The smoothed RTT times the probes until the first sample replaces it. */
+void weft__recovery_restart(struct weft__recovery *recovery, uint64_t now_ns, uint32_t packet_bytes)
+{
+	weft__congestion_init(&recovery->congestion, recovery->congestion.control, packet_bytes);
+	recovery->congestion.at.recovery_start_ns = now_ns;
+	recovery->timed_from = recovery->next_number;
+	recovery->min_rtt_ns = recovery->measured_ns = recovery->lost_since_ns = NEVER;
+	recovery->queue = (struct weft__queue_estimate){0};
+	recovery->anew.left = 0;
+}

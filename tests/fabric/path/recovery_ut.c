@@ -102,6 +102,27 @@ static void three_later_ones_tell_of_a_loss(void)
 	CU_ASSERT_TRUE(sender_window() < 65536);
 }
 
+static void another_network_gets_its_own_window_and_rtt(void)
+{
+	uint64_t initial_bytes, old, next;
+
+	sender_begin();
+	initial_bytes = sender_window();
+	sender_begin_with_rtt(MS);
+	sender.recovery.congestion.at.window_bytes = 100 * initial_bytes;
+	old = sender_send(12);
+	sender.now_ns += MS;
+	weft__recovery_restart(&sender.recovery, sender.now_ns, PACKET);
+	next = sender_send(1);
+	sender_ack(old);
+	sender.now_ns += 20 * MS;
+	sender_ack(next);
+	CU_ASSERT_EQUAL(sender.lost_count, 9);
+	CU_ASSERT_EQUAL(sender.recovery.min_rtt_ns, 20 * MS);
+	CU_ASSERT_EQUAL(sender.recovery.smoothed_rtt_ns, 20 * MS);
+	CU_ASSERT_TRUE(sender_window() >= initial_bytes && sender_window() <= initial_bytes + PACKET);
+}
+
 static void a_loss_where_no_queue_stands_is_no_congestion(void)
 {
 	uint64_t first;
@@ -345,6 +366,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_room_is_what_the_window_leaves),
 		SUITE_CASE(without_memory_there_is_no_room),
 		SUITE_CASE(where_no_more_can_be_remembered_a_probe_gives_up_the_oldest),
+		SUITE_CASE(another_network_gets_its_own_window_and_rtt),
 		SUITE_CASE(dropping_forgets_without_a_word),
 	};
 	int status = suite_main("recovery", cases, SUITE_COUNT(cases), argc, argv);
