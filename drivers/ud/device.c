@@ -42,11 +42,29 @@ static bool fits(const struct ud_net *net, const struct weft_net_address *addres
 	return memcmp(&wanted, address, sizeof wanted) == 0;
 }
 
+/* Whether that entry of the GID table is a RoCE v2 address that the net can have. */
+static bool gid_fits(const struct ud_net *net, struct ibv_context *context, int index, struct weft_net_address *out)
+{
+	struct ibv_gid_entry entry;
+
+	return ibv_query_gid_ex(context, net->nic_port, (uint32_t)index, &entry, 0) == 0 &&
+	       entry.gid_type == IBV_GID_TYPE_ROCE_V2 && address_of(&entry.gid, out) && fits(net, out);
+}
+
+bool weft__ud_refresh_gid(struct ud_net *net)
+{
+	struct weft_net_address address;
+
+	for (int i = 0; i <= UINT8_MAX; i++, net->gid_index++)
+		if (gid_fits(net, net->context, net->gid_index, &address))
+			return true;
+	return false;
+}
+
 static bool take_nic_port(struct ud_net *net, struct ibv_context *context, uint8_t nic_port)
 {
 	struct weft_net_address address;
 	struct ibv_port_attr attr;
-	struct ibv_gid_entry entry;
 
 	if (ibv_query_port(context, nic_port, &attr) || attr.active_mtu < IBV_MTU_1024)
 		return false;
@@ -55,8 +73,7 @@ static bool take_nic_port(struct ud_net *net, struct ibv_context *context, uint8
 	if (attr.link_layer != IBV_LINK_LAYER_ETHERNET)
 		return weft__ud_infiniband_take(net, context, nic_port, &attr);
 	for (int i = 0; i < attr.gid_tbl_len && i <= UINT8_MAX; i++) {
-		if (ibv_query_gid_ex(context, nic_port, (uint32_t)i, &entry, 0) ||
-		    entry.gid_type != IBV_GID_TYPE_ROCE_V2 || !address_of(&entry.gid, &address) || !fits(net, &address))
+		if (!gid_fits(net, context, i, &address))
 			continue;
 		weft__ip_address_set_port(&address, weft__ip_address_port(&net->address));
 		net->address = address;

@@ -10,9 +10,8 @@
 #include <fcntl.h>
 #include <sched.h>
 #include <stdlib.h>
-#include <sys/resource.h>
-#include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/memlock.h>
 
 #define MARK UINT64_MAX /* the id of a receive that is only there to be flushed */
 #define FLUSH_NS UINT64_C(5000000000)
@@ -203,12 +202,10 @@ void weft__ud_port_free(struct ud_port *port)
 static void fit_memlock_limit(struct ud_port *port)
 {
 	size_t slot_bytes = UD_HEADROOM + port->net->payload_max;
-	struct rlimit limit;
+	rlim_t limit_bytes = weft__memlock_limit_bytes();
 
-	if (geteuid() == 0 || getrlimit(RLIMIT_MEMLOCK, &limit) < 0)
-		return;
 	while (port->rx_count > RX_SLOTS_MIN &&
-	       slot_bytes * (port->rx_count + port->tx_count) > limit.rlim_cur / PORTS_PER_LIMIT) {
+	       slot_bytes * (port->rx_count + port->tx_count) > limit_bytes / PORTS_PER_LIMIT) {
 		port->rx_count /= 2;
 		port->tx_count /= 2;
 	}

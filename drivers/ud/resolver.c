@@ -240,21 +240,29 @@ void weft__ud_peer_free(struct ud_peer *peer)
  */
 static struct ud_peer *peer_try(struct ud_net *net, const struct ud_message *message, const struct weft_net_address *at)
 {
+	/* Shared, because each worker has a net on the same runner. Relaxed: a torn entry costs or delays one attempt. */
+	static struct unreachable {
+		_Atomic uint64_t name, until_ns;
+	} table[UD_UNREACHABLE];
 	const struct weft_clock *clock = weft_worker_clock(net->runner);
-	uint64_t begin_ns = weft_clock_now(clock), until_ns, name;
-	struct weft_net_address host;
-	struct ud_unreachable *unreachable;
+	uint64_t begin_ns = weft_clock_now(clock), until_ns, before_ns, name;
+	struct weft_net_address hosts[2];
+	struct unreachable *entry;
 	struct ud_peer *peer;
 
-	weft__ip_address_host(at, &host);
-	name = name_of(net, &host);
-	unreachable = &net->unreachable[name % UD_UNREACHABLE];
-	if (unreachable->name == name && begin_ns < unreachable->until_ns)
+	weft__ip_address_host(&net->address, &hosts[0]);
+	weft__ip_address_host(at, &hosts[1]);
+	name = weft_siphash((const uint64_t[2]){0}, hosts, sizeof hosts);
+	entry = &table[name % UD_UNREACHABLE];
+	before_ns = atomic_load_explicit(&entry->until_ns, memory_order_relaxed);
+	if (atomic_load_explicit(&entry->name, memory_order_relaxed) == name && begin_ns < before_ns)
 		return NULL;
-	peer = peer_new(net, message, at);
+	peer = net->lid || weft__ud_refresh_gid(net) ? peer_new(net, message, at) : NULL;
 	until_ns = begin_ns + (weft_clock_now(clock) - begin_ns) * BACKOFF_FACTOR;
-	if (!peer && until_ns > unreachable->until_ns)
-		*unreachable = (struct ud_unreachable){name, until_ns};
+	if (!peer && until_ns > before_ns) {
+		atomic_store_explicit(&entry->name, name, memory_order_relaxed);
+		atomic_store_explicit(&entry->until_ns, until_ns, memory_order_relaxed);
+	}
 	return peer;
 }
 

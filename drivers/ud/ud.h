@@ -100,12 +100,6 @@ struct ud_lookup {
 	_Atomic bool is_done;
 };
 
-/* A host that has replied, but to which the device has found no route. */
-struct ud_unreachable {
-	uint64_t name; /* of its address without the port */
-	uint64_t until_ns;
-};
-
 /* A host that has looked this net up over InfiniBand. */
 struct ud_source {
 	uint8_t host[16]; /* written once, before lid */
@@ -140,7 +134,6 @@ struct ud_net {
 	struct weft_fd_watch watch; /* for the device's asynchronous events */
 	struct weft_timer timer;
 	struct ud_lookup *lookups[UD_LOOKUPS];
-	struct ud_unreachable unreachable[UD_UNREACHABLE];
 	struct weft_list later;
 	unsigned int lookup_count;
 	unsigned int next_slot;
@@ -221,6 +214,8 @@ static inline uint32_t weft__ud_number(const struct ud_peer *peer, const unsigne
 /* Finds the device that has the net's address, or any, which then is the net's. -WEFT_ENODEV, -WEFT_ENOMEM. Thread: init. */
 int weft__ud_device_open(struct ud_net *net);
 void weft__ud_device_close(struct ud_net *net);
+/* Updates gid_index, which changes when a RoCE address is removed and added again. False: the address is gone. Thread: runner. */
+bool weft__ud_refresh_gid(struct ud_net *net);
 /* Logs the device's asynchronous events. Thread: runner. */
 int weft__ud_device_watch(struct ud_net *net);
 void weft__ud_device_unwatch(struct ud_net *net);
