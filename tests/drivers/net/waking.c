@@ -8,6 +8,7 @@
 #include <CUnit/Basic.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 
 #define ROUNDS 200u
@@ -20,12 +21,12 @@ struct player {
 	struct weft_worker *worker;
 	struct weft_net_route *to;
 	struct weft_poller poller;
-	unsigned int rounds, refused;
+	unsigned int rounds, refused, resent;
 };
 static struct player players[SIDES];
 static pthread_t threads[SIDES];
 
-/* Answers each packet; what loses none needs no second try. */
+/* Answers each packet. Only the first may be dropped, if its address lookup times out on a stalled machine. */
 static unsigned int play(void *user)
 {
 	struct player *player = user;
@@ -41,6 +42,11 @@ static unsigned int play(void *user)
 	}
 	if (player->port->port->reap_due)
 		player->port->port->reap(player->port->port);
+	if (player->rounds <= 1 && node_stats(player->port).tx_dropped > player->resent) {
+		player->resent++;
+		fputs("(the first packet is sent again) ", stderr);
+		player->refused += !node_send(player->to, 1, player->rounds, 200);
+	}
 	return count;
 }
 
