@@ -6,7 +6,8 @@
 cores=-j$(nproc)
 more=-j$((2 * $(nproc)))
 ci_labels='ci|consumer|fuzz|guest|lint|simulation'
-nic_tests='igb_cluster|nic_setup_and_drivers|guest_downloads|test_server_defaults_full'
+nic_tests='igb_cluster|nic_setup_and_drivers'
+server_tests='guest_downloads|test_server_defaults_full'
 
 # A phase is a preset, what to build there (- for nothing), and the arguments of ctest.
 declare -A phases=(
@@ -16,8 +17,9 @@ declare -A phases=(
 	[tsan]="tsan threaded_tests $more -L ^threaded$"
 	[lint]="release integration_tests $cores -L ^lint$"
 	[lint-full]="release product $cores -L ^lint$ -L ^full$"
-	[guest]="release user_tests $cores -L ^guest$ -E ^($nic_tests)$"
+	[guest]="release user_tests $cores -L ^guest$ -E ^($nic_tests|$server_tests)$"
 	[nics]="release product $cores -L ^guest$ -R ^($nic_tests)$"
+	[servers]="release product $cores -L ^guest$ -R ^($server_tests)$"
 	[release-fuzz]="release all $more -L ^fuzz$"
 	[asan-apps]="asan integration_tests $more -LE ^(unit|fuzz|once)$"
 	[tsan-rest]="tsan unit_tests $more -LE ^(threaded|once|sequential|apps)$"
@@ -57,5 +59,5 @@ declare -A phases_of=(
 	[tsan]=tsan-rest
 	[clang]=clang-tests
 )
-parts=(release checks lint fabric store services data faults scale jobs bindings upgrade guest nics builds
+parts=(release checks lint fabric store services data faults scale jobs bindings upgrade guest nics servers builds
 	packages distributions asan tsan clang fuzz)

@@ -11,12 +11,13 @@ import threading
 import time
 from pathlib import Path
 
-from harness import BUILD, SOURCE
+from harness import BUILD, SOURCE, compile_c
 
 HERE = Path(__file__).parent
-SECONDS = 600  # for one command on an emulated CPU
-TIMEOUTS = ("WEFT_PEER_TIMEOUT=120s WEFT_CONNECT_TIMEOUT=120s WEFT_ELECTION_TIMEOUT=20s WEFT_PROBE_INTERVAL=5s "
-            "WEFT_REQUEST_TIMEOUT=60s WEFT_GRACE=120s")
+SECONDS = 900  # for one command on an emulated CPU
+SLOWDOWN = 5  # of the guests' clocks, so that on a busy machine they have time for more than timer interrupts
+TIMEOUTS = ("WEFT_PEER_TIMEOUT=40s WEFT_CONNECT_TIMEOUT=40s WEFT_ELECTION_TIMEOUT=5s WEFT_PROBE_INTERVAL=2s "
+            "WEFT_REQUEST_TIMEOUT=30s WEFT_GRACE=120s WEFT_DPDK_LINK_TIMEOUT=120s")
 
 
 class Switch:
@@ -59,6 +60,7 @@ def prepare(directory: Path) -> None:
     for name, target in ("weftd.sysusers", "sysusers.d"), ("60-weft.conf", "sysctl.d"):
         (directory / "usr/lib" / target).mkdir(exist_ok=True)
         shutil.copy(SOURCE / "apps/packaging/debian" / name, directory / "usr/lib" / target / "60-weft.conf")
+    compile_c(HERE / "slow_clock.c", directory / "slow_clock.so", "-shared", "-fPIC")
     kernel = Path(output_of(HERE / "kernel", "--modules"))
     (directory / "kernel").symlink_to(kernel)
     output_of("sh", "-ec", f"""mkdir -p {directory}/ram/bin {directory}/ram/lib; cd {directory}/ram
@@ -94,8 +96,10 @@ class Server:
         self.replies = self.line.makefile(errors="replace")
         ends = [far_end, management.plug(), fast.plug()]
         fds = [end.fileno() for end in ends]
-        self.qemu = subprocess.Popen(shlex.split(f"""setpriv --pdeathsig KILL {output_of(HERE / "qemu")}
-            -M q35 -accel tcg,thread=multi -cpu Westmere -smp 4,sockets=4 -m 2048 -nodefaults -display none
+        # One thread runs all CPUs: on a busy machine, separate threads would spin while they wait for each other.
+        self.qemu = subprocess.Popen(shlex.split(f"""setpriv --pdeathsig KILL
+            env LD_PRELOAD=./slow_clock.so SLOWDOWN={SLOWDOWN} {output_of(HERE / "qemu")}
+            -M q35 -accel tcg,thread=single -cpu Westmere -smp 4,sockets=4 -m 2048 -nodefaults -display none
             -object memory-backend-ram,id=m0,size=1G -numa node,nodeid=0,cpus=0,memdev=m0
             -object memory-backend-ram,id=m1,size=1G -numa node,nodeid=1,cpus=1-3,memdev=m1
             -serial file:{self.name}.console -chardev socket,id=line,fd={fds[0]} -serial chardev:line
@@ -109,8 +113,10 @@ class Server:
             -device pcie-root-port,id=slot0,bus=far,chassis=1,pref64-reserve=32M
             -device igb,netdev=fast,bus=slot0,mac=02:00:00:00:01:0{number},romfile=
             -kernel kernel -initrd initrd -append 'console=ttyS0 quiet mitigations=off no_timer_check tsc=reliable
-                nowatchdog intel_iommu=on iommu=pt number={number} mtu={mtu}'""".replace("\n", " ")),
-                                     cwd=directory, pass_fds=fds, stdin=subprocess.DEVNULL, start_new_session=True)
+                nowatchdog nokaslr norandmaps cryptomgr.notests rodata=off init_on_alloc=0 numa_balancing=disable
+                audit=0 lsm=capability initcall_blacklist=tracer_init_tracefs,ftrace_check_for_weak_functions
+                intel_iommu=on iommu=pt number={number} mtu={mtu}'""".replace("\n", " ")),
+                                     cwd=directory, pass_fds=fds, stdin=subprocess.DEVNULL)
         for end in ends:
             end.close()
 
@@ -128,8 +134,8 @@ class Server:
         """Runs a command as root in /root. It must succeed, with `repeats` after some time."""
         deadline = time.monotonic() + SECONDS * repeats / 2
         while True:
-            self.line.sendall(f"(eval {shlex.quote(command)}) </dev/null | cat; "
-                              "echo == status $PIPESTATUS\n".encode())
+            self.line.sendall(f"timeout {SECONDS // SLOWDOWN - 20} bash -c {shlex.quote(command)} </dev/null 2>&1 "
+                              "| cat; echo == status $PIPESTATUS\n".encode())
             status, output = self.result()
             print(f"{time.strftime('%T')} {self.name}# {command}\n{output}", end="", flush=True)
             if status == 0:
@@ -137,8 +143,13 @@ class Server:
             assert time.monotonic() < deadline, self.run("journalctl -n 60")
             time.sleep(3)
 
+    def await_boot(self) -> None:
+        self.result()
+        self.run("grep -x up /sys/class/net/eth1/operstate", repeats=True)
+
     def reboot(self) -> None:
         self.line.sendall(b"sync; systemctl reboot --force --force\n")
+        self.result()
 
     def close(self) -> None:
         self.qemu.kill()

@@ -3,25 +3,31 @@
 import contextlib
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from harness import SOURCE
+from harness import SOURCE, compile_c
 from servers import Server, Switch, prepare
 
 pytestmark = pytest.mark.full
 MIB = 1 << 20
 SLOW = "--timeout 4m"
+MPI_ENV = "weft mpi-env --mpi=mpirun.openmpi --mpirun"
 
 
 class Rack:
     def __init__(self, directory: Path, has_roce: bool) -> None:
         prepare(directory)
+        compile_c(SOURCE / "tests/system/programs/echo_load.c", directory / "usr/bin/echo_load")
         self.management, self.fast = Switch(), Switch()
         self.protocol = "roce" if has_roce else "other"
         self.hosts = [Server(directory, i, self.management, self.fast, 4200 if has_roce else 1500) for i in (1, 2, 3)]
+
+    def on_each(self, step: Callable[[Server], None]) -> None:
+        list(ThreadPoolExecutor().map(step, self.hosts))
 
     def close(self) -> None:
         for host in self.hosts:
@@ -59,31 +65,36 @@ def follow_guide(rack: Rack) -> None:
 def fetch(rack: Rack) -> None:
     h1, h2, _ = rack.hosts
     digest = h1.run("head -c 4M /dev/urandom | tee model.bin | md5sum")
-    blob = h1.run(f"weft cache put model.bin --name model {SLOW}").split()[0]
+    blob = h1.run(f"weft cache put model.bin --name model {SLOW}").split()[-1]
     h2.run(f"weft cache get {blob} -o fetched {SLOW}", repeats=True)
     assert h2.run("md5sum <fetched") == digest
 
 
-def check_traffic(rack: Rack, shared_address: str) -> None:
+def check_traffic(rack: Rack) -> None:
     h1, h2, _ = rack.hosts
-    with rack.crossing("requests", 300 * 200):
-        h1.run("sudo -u weft-service who-call who 300 >answers; test $(grep -c answered answers) = 300")
+    h2.run("sudo -u weft-service echo_load serve echo >service 2>&1 &")
+    with rack.crossing("requests", MIB):
+        h1.run("sudo -u weft-service echo_load call echo | grep -m 1 'replies 60'")
     with rack.crossing("a topic", MIB):
         h2.run(f"weft sub 'news.>' {SLOW} >news 2>&1 &")
         h1.run(f"seq -f %01000g 3000 | weft pub news.today --wait 1 {SLOW}")
         h2.run("test $(grep -c 0000 news) = 3000", repeats=True)
     with rack.crossing("a fetch", 2 * MIB):
         fetch(rack)
+
+
+def check_jobs(rack: Rack, shared_address: str) -> None:
+    h1, h2, _ = rack.hosts
     # mpi-env creates the job's key in a home directory, which the hosts of a real cluster share.
-    options = h1.run("weft mpi-env --mpi=mpirun.openmpi --mpirun 2>/dev/null").strip()
-    key = re.findall(r"WEFT_KEY_FILE='?([^\s']+)", options)[0]
+    key = re.findall(r"-x WEFT_KEY_FILE=(\S+)", h1.run(f"{MPI_ENV} | grep '^-x WEFT_KEY'"))[0]
     h2.run(f"mkdir -p {Path(key).parent}; umask 77; echo {h1.run(f'base64 -w0 {key}')} | base64 -d >{key}")
     with rack.crossing("weft perf", MIB):
         h2.run(f"weft perf bw --listen member: --key-file {key} >server 2>&1 &")
         h2.run("grep 'listens on' server", repeats=True)
         h1.run(f"weft perf bw --to member:{shared_address}:7000 --key-file {key}", repeats=True)
     with rack.crossing("an MPI job", MIB):
-        printed = h1.run(f"mpirun.openmpi --allow-run-as-root -H h1,h2 {options} NPopenmpi -i -n 2 -l 65536 -u 262144")
+        printed = h1.run(f"mpirun.openmpi $({MPI_ENV}) --allow-run-as-root -H h1,h2 "
+                         "NPopenmpi -i -n 2 -l 65536 -u 262144")
         assert "Integrity check passed" in printed and "failed" not in printed
 
 
@@ -103,15 +114,26 @@ def check_placement(host: Server) -> None:
     host.run("systemctl stop hello")
 
 
+def add_soft_roce(host: Server) -> None:
+    host.await_boot()
+    host.run("modprobe -a crc32_generic rdma_rxe rdma_ucm && rdma link add rxe0 type rxe netdev eth1")
+
+
+def set_up_dpdk(host: Server) -> None:
+    host.await_boot()
+    # From the node without huge pages, where DPDK must not start.
+    assert "10.2.0.0/16@10.1.0.254" in host.run("taskset -c 0 weft nic setup eth1")
+    host.reboot()
+    host.run("systemctl is-active 'weft-nic-*' && ip route | grep default && ! dmesg | grep 'ordering cycle'")
+
+
 def test_soft_roce(tmp_path: Path) -> None:
     with contextlib.closing(Rack(tmp_path, has_roce=True)) as rack:
-        for host in rack.hosts:
-            host.result()
-            host.run("grep -x up /sys/class/net/eth1/operstate", repeats=True)
-            host.run("modprobe -a crc32_generic rdma_rxe rdma_ucm && rdma link add rxe0 type rxe netdev eth1")
+        rack.on_each(add_soft_roce)
         follow_guide(rack)
         check_placement(rack.hosts[1])
-        check_traffic(rack, "10.0.0.2")
+        check_traffic(rack)
+        check_jobs(rack, "10.0.0.2")
         h1 = rack.hosts[0]
         assert int(h1.run("cat /sys/class/infiniband/rxe0/ports/1/hw_counters/sent_pkts")) > 5 * MIB / 4096
         h1.run("! weft status | grep slower", repeats=True)
@@ -124,14 +146,8 @@ def test_soft_roce(tmp_path: Path) -> None:
 
 def test_dpdk_after_a_reboot(tmp_path: Path) -> None:
     with contextlib.closing(Rack(tmp_path, has_roce=False)) as rack:
-        for host in rack.hosts:
-            host.result()
-            # From the node without huge pages, where DPDK must not start.
-            assert "10.2.0.0/16@10.1.0.254" in host.run("taskset -c 0 weft nic setup eth1")
-            host.reboot()
-        for host in rack.hosts:
-            host.result()
-            host.run("systemctl is-active 'weft-nic-*' && ip route | grep default && ! dmesg | grep 'ordering cycle'")
+        rack.on_each(set_up_dpdk)
         follow_guide(rack)
         check_placement(rack.hosts[1])
-        check_traffic(rack, "10.1.0.2")
+        check_traffic(rack)
+        check_jobs(rack, "10.1.0.2")
