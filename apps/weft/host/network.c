@@ -88,8 +88,7 @@ static int choose_kernel(const char *nic, const char *address, const union ip_ad
 	return weft_set_error(WEFT_ENODEV, "%s has no IP address, or is down", nic ?: "this host");
 }
 
-/* Gives the record that `weft nic setup` keeps of that NIC, or without one of the first NIC that is set up for that user; or NULL. */
-static json_t *find_bypass_nic(const char *nic, const char *user)
+json_t *network_find_bypass(const char *nic, const char *user)
 {
 	json_t *found = NULL;
 	glob_t files;
@@ -101,7 +100,7 @@ static json_t *find_bypass_nic(const char *nic, const char *user)
 
 		if (nic ? strcmp(nic, text_field(record, "pci")) == 0 ||
 				    strcmp(nic, text_field(record, "interface")) == 0
-			: strcmp(user, text_field(record, "user")) == 0)
+			: !user || strcmp(user, text_field(record, "user")) == 0)
 			found = json_incref(record);
 		json_decref(record);
 	}
@@ -148,7 +147,7 @@ int network_choose(const struct install *install, const union ip_address *peer, 
 {
 	const struct passwd *entry = getpwuid(install->uid);
 	const char *user = entry ? entry->pw_name : "?";
-	json_t *record = install->nic || !install->address ? find_bypass_nic(install->nic, user) : NULL;
+	json_t *record = install->nic || !install->address ? network_find_bypass(install->nic, user) : NULL;
 	int rc;
 
 	*out = (struct host_network){.device = ""};

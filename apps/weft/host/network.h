@@ -5,6 +5,7 @@
 
 #include "host/install.h"
 
+#include <jansson.h>
 #include <weft_internal/nic.h>
 
 #define NETWORK_SETTINGS_BYTES 1536
@@ -22,6 +23,8 @@ struct host_network {
 /* Follows --nic and --address. Without them, it prefers a NIC that `weft nic setup` has prepared. By default, the kernel's
  * address is the one that reaches `peer`, or the default route if that is NULL, and the fastest NIC carries the data. */
 int network_choose(const struct install *install, const union ip_address *peer, struct host_network *out);
+/* Gives the record that `weft nic setup` keeps of that NIC, or else of that user's first NIC, or NULL. Both may be NULL for any. */
+json_t *network_find_bypass(const char *nic, const char *user);
 /* Checks that both ports are free. Gives a socket on the UDP port, or -1 with bypass. */
 int network_reserve(const struct host_network *network, int *udp_fd);
 /* Checks that the probes of a server have arrived at that socket, and that the member at `seed` answers it. */
