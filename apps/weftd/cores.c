@@ -210,8 +210,7 @@ static int check_pinning(const struct weft_plan *plan)
 
 static bool is_bypass(const struct cores *cores, const struct setup *setup, unsigned int share)
 {
-	return strcmp(setup->shares[share].net->name, "udp") != 0 ||
-	       (!share && strncmp(cores->data_networks, "ud:", 3) == 0 && weft_net_driver_find("ud"));
+	return strcmp(setup->shares[share].net->name, "udp") != 0 || (!share && cores->has_rdma);
 }
 
 enum weft_idle cores_idle(const struct cores *cores, const struct setup *setup, unsigned int index)
@@ -310,6 +309,8 @@ int cores_init(struct cores *cores, const struct setup *setup, bool is_dry_run)
 	for (unsigned int i = 0; i < MAX(setup->share_count, 1); i++)
 		data_network_nic(setup, i, &cores->nics[i]);
 	data_network_list(setup, cores->nics, cores->data_networks);
+	cores->has_rdma = *cores->data_networks && strncmp(cores->data_networks, "udp:", 4) != 0 &&
+			  data_network_opens_rdma(setup, is_dry_run);
 	weft_topology_opts_init(&opts, sizeof opts);
 	opts.devices = setup->device_count;
 	rc = weft_topology_open(&opts, &cores->topology);
@@ -402,7 +403,7 @@ static int open_share(struct cores *cores, const struct setup *setup, unsigned i
 	if (rc < 0)
 		return settings_blame(setup->settings, SETTING_SHARE, rc);
 	if (share->net->caps & WEFT_NET_OWNS && strcmp(share->name, WEFT_SWITCH_NAME) == 0)
-		cores->marker_fd = weft__nic_announce_shared_dpdk();
+		cores->marker_fd = weft__nic_announce_shared_dpdk(cores->nics[index].speed_mbps);
 	if (!cores->is_pinned)
 		weft_log(WEFT_LOG_INFO, "weftd", "shares %s as %s without dedicated cores cause %s", share->address,
 			 share->name,

@@ -15,6 +15,7 @@ struct cores {
 	struct weft_plan *plan;
 	struct weft__nic nics[SHARES_MAX];       /* of each shared network */
 	char data_networks[DATA_NETWORKS_BYTES]; /* of the first */
+	bool has_rdma;                           /* one of those is RDMA, and it opened at the start */
 	struct weft_cpuset allowed,
 		taken;            /* the CPUs that weftd may use, and those that other processes have claimed */
 	int claims_fd, marker_fd; /* positive if open; the second announces a shared DPDK NIC */

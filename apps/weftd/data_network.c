@@ -4,10 +4,12 @@
 #include <jansson.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #define ALLOW_VERBS ",allow-unencrypted-verbs"
 #define WAIT_S 30u
+#define BOOT_S 300 /* later, a NIC that is down is not about to come up */
 
 enum data_driver { DRIVER_AUTO, DRIVER_UDP, DRIVER_UD, DRIVER_VERBS }; /* the setting's choices */
 
@@ -109,10 +111,12 @@ void data_network_nic(const struct setup *setup, unsigned int share, struct weft
 	if (!weft__nic_of_address(*data                ? data
 				  : setup->share_count ? setup->shares[share].address
 						       : setup->node.listen,
-				  out))
-		*out = (struct weft__nic){.numa_node = -1};
-	else if (!*out->name)
+				  out)) {
+		if (!*data || !weft__nic_unconfigured_rdma(out))
+			*out = (struct weft__nic){.numa_node = -1};
+	} else if (!*out->name) {
 		out->speed_mbps = recorded_speed_mbps(out->pci);
+	}
 	if (out->numa_node < 0)
 		weft_cpuset_zero(&out->cpus);
 }
@@ -120,9 +124,11 @@ void data_network_nic(const struct setup *setup, unsigned int share, struct weft
 void data_network_wait(const struct setup *setup)
 {
 	const char *address = setup->settings->of[SETTING_DATA_ADDRESS].text;
+	struct timespec uptime = {0};
 	struct weft__nic nic;
 
-	for (unsigned int i = 0; address && i < WAIT_S; i++) {
+	clock_gettime(CLOCK_BOOTTIME, &uptime);
+	for (unsigned int i = 0; address && uptime.tv_sec < BOOT_S && i < WAIT_S; i++) {
 		data_network_nic(setup, 0, &nic);
 		if (nic.is_running)
 			return;
@@ -142,7 +148,49 @@ void data_network_list(const struct setup *setup, const struct weft__nic *nic, c
 	if (!shares_udp(setup) || !has_direct_ports(setup))
 		return;
 	if (of[SETTING_DATA_DRIVER].number == DRIVER_AUTO ? nic->has_rdma : of[SETTING_DATA_DRIVER].number >= DRIVER_UD)
-		len = (size_t)snprintf(out, DATA_NETWORKS_BYTES, "ud:%s", data_host(setup, host));
+		len = (size_t)snprintf(out, DATA_NETWORKS_BYTES, "%s:%s",
+				       of[SETTING_DATA_DRIVER].number == DRIVER_VERBS ? "verbs" : "ud",
+				       data_host(setup, host));
 	if (of[SETTING_DATA_ADDRESS].text)
 		snprintf(out + len, DATA_NETWORKS_BYTES - len, "%sudp:%s", len ? "," : "", data_host(setup, host));
+}
+
+bool data_network_opens_rdma(const struct setup *setup, bool is_dry_run)
+{
+	const struct weft_net_driver *driver = weft_net_driver_find("ud");
+	char host[WEFT__NIC_HOST_BYTES], address[WEFT_NET_TEXT_MAX];
+	struct weft_net_port_opts port_opts;
+	struct weft_net_port *port;
+	struct weft_net_opts opts;
+	struct weft_net *net;
+	bool opens = false;
+
+	if (!driver || is_dry_run)
+		return driver;
+	snprintf(address, sizeof address, "%s:0", data_host(setup, host));
+	weft_net_opts_init(&opts, sizeof opts);
+	weft_net_port_opts_init(&port_opts, sizeof port_opts);
+	opts.address = address;
+	opts.takes_all = true;
+	if (weft_worker_open(NULL, &opts.runner) < 0)
+		return false;
+	port_opts.worker = opts.runner;
+	if (weft_net_open(driver, &opts, &net) == 0) {
+		opens = weft_net_port_open(driver, net, &port_opts, &port) == 0;
+		if (opens)
+			driver->port_close(&port);
+		driver->close(&net);
+	}
+	weft_worker_close(&opts.runner);
+	return opens;
+}
+
+void data_network_check_verbs(struct setup *setup)
+{
+	char *verbs = strstr(setup->shared_listen, ",verbs:");
+
+	if (!verbs || data_network_opens_rdma(setup, false))
+		return;
+	fprintf(stderr, "weftd: does without verbs until its next start: %s\n", weft_last_error());
+	*verbs = 0;
 }

@@ -153,8 +153,10 @@ static int act(const struct arguments *arguments)
 		status = refuse();
 	else if (arguments->action == 'n')
 		status = dry_run(&setup, &cores, arguments->as_json) < 0 ? weft_fail("weftd") : 0;
-	else
+	else {
+		data_network_check_verbs(&setup);
 		status = daemon_run(origins, &setup, &cores) < 0;
+	}
 	if (status && !arguments->action && setup.settings->of[SETTING_ENROLLMENT].text)
 		fputs("weftd: if this host has lost files or has a new address, run `weft repair`\n", stderr);
 	cores_fini(&cores);

@@ -45,7 +45,15 @@ struct leaf_socket {
 		unsigned int (*tx)(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
 		unsigned int (*rx)(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
 	} unfenced[WEFT__DIRECT_KINDS];
-	char data_error[160]; /* why the fastest data network did not open */
+};
+
+/* The runner opens a worker's ports on the data networks, and tries again while one is missing. */
+struct leaf_data {
+	struct weft__direct_port opened[WEFT__DIRECT_KINDS]; /* constant once open */
+	struct weft_work_item handover;                      /* to the worker; its events are bits by kind */
+	struct weft_timer retry;
+	uint64_t retry_ns;
+	char error[256]; /* why the fastest missing one did not open; guarded by the net's lock */
 };
 
 struct leaf_port {
@@ -80,6 +88,7 @@ struct leaf_port {
 	uint16_t relay_delay_us; /* of the last packet received */
 	struct weft_net_stats stats;
 	struct leaf_socket socket;
+	struct leaf_data data;
 };
 
 struct leaf_net {
@@ -146,11 +155,15 @@ void weft__leaf_socket_init(struct leaf_port *port);
 void weft__leaf_socket_connected(struct leaf_port *port);
 /* The member has announced its features. */
 void weft__leaf_socket_on_heartbeat(struct leaf_port *port);
+/* The socket has got another port. */
+void weft__leaf_socket_on_port(struct leaf_port *port);
 void weft__leaf_socket_close(struct leaf_port *port);
 
 /* ---- leaf_data.c ---- */
 /* Opens a worker's ports on the data networks, as far as it can. weft__leaf_socket_close closes them. Thread: init, or runner. */
 void weft__leaf_data_open(struct leaf_port *port);
+/* Stops the retries, and leaves all open ports in the socket. Thread: as port_close. */
+void weft__leaf_data_stop(struct leaf_port *port);
 
 /* ---- direct_port.c ---- */
 /* Whether a port of this net can use the queue. If so, the net is paired with its switch until either closes. */

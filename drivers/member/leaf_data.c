@@ -8,11 +8,14 @@
 #include "udp/handover.h"
 
 #include <stdio.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 #include <weft/random.h>
 
 #define V4_OFFSET 12 /* in a mapped address */
+#define RETRY_MIN_NS UINT64_C(1000000000)
+#define RETRY_MAX_NS UINT64_C(16000000000)
 
 static int open_udp(struct leaf_port *port, const struct weft_net_address *address, struct weft_net_port **out)
 {
@@ -51,7 +54,7 @@ static int open_rdma(struct leaf_port *port, const struct weft_net_address *addr
 
 static int open_at_free_port(struct leaf_port *port, enum weft__direct_kind kind)
 {
-	struct weft__direct_port *direct = &port->socket.shown.ports[kind];
+	struct weft__direct_port *direct = &port->data.opened[kind];
 	struct weft_net_address address = port->net->data.hosts[kind];
 	struct weft__port_range range = port->net->data.range;
 	int count = range.last - range.first + 1, rc = -WEFT_EADDRINUSE;
@@ -68,21 +71,78 @@ static int open_at_free_port(struct leaf_port *port, enum weft__direct_kind kind
 	return rc == -WEFT_EADDRINUSE ? weft_set_error(rc, "all ports of direct_ports are in use") : rc;
 }
 
-void weft__leaf_data_open(struct leaf_port *port)
+static void note_failure(struct leaf_port *port)
+{
+	pthread_mutex_lock(&port->net->lock);
+	snprintf(port->data.error, sizeof port->data.error, "%s", weft_last_error());
+	pthread_mutex_unlock(&port->net->lock);
+	if (port->data.retry_ns == RETRY_MIN_NS)
+		weft_log(WEFT_LOG_WARN, "member",
+			 "a data network does not open cause %s action the worker uses a slower one, and tries again",
+			 weft_last_error());
+	weft_timer_set(port->net->runner, &port->data.retry,
+		       weft_clock_now(weft_worker_clock(port->net->runner)) + port->data.retry_ns);
+}
+
+/* Returns a bit for each kind that it has opened. */
+static unsigned int open_missing(struct leaf_port *port)
 {
 	struct weft_error_scope scope;
+	unsigned int kinds = 0;
 
-	port->socket.shown.fastest = member_fastest_kind(&port->net->data);
 	weft_error_scope_begin(&scope);
 	for (enum weft__direct_kind kind = WEFT__DIRECT_UDP; kind < WEFT__DIRECT_KINDS; kind++) {
-		if (!port->net->data.hosts[kind].len_bytes || open_at_free_port(port, kind) == 0)
+		if (!port->net->data.hosts[kind].len_bytes || port->data.opened[kind].port)
 			continue;
-		snprintf(port->socket.data_error, sizeof port->socket.data_error, "%s", weft_last_error());
-		weft_log(WEFT_LOG_WARN, "member",
-			 "a data network does not open cause %s action the worker uses a slower one",
-			 weft_last_error());
+		if (open_at_free_port(port, kind) == 0)
+			kinds |= 1u << kind;
+		else
+			note_failure(port);
 	}
 	weft_error_scope_end(&scope, 0);
+	return kinds;
+}
+
+static void add_to_socket(struct leaf_port *port, unsigned int kinds)
+{
+	for (unsigned int kind = 0; kind < WEFT__DIRECT_KINDS; kind++)
+		if (kinds & 1u << kind)
+			port->socket.shown.ports[kind] = port->data.opened[kind];
+}
+
+static void on_handover(struct weft_work_item *item, unsigned int kinds)
+{
+	struct leaf_port *port = WEFT_CONTAINER_OF(item, struct leaf_port, data.handover);
+
+	add_to_socket(port, kinds);
+	weft__leaf_socket_on_port(port);
+}
+
+static void on_retry(struct weft_timer *timer, void *user)
+{
+	struct leaf_port *port = user;
+	unsigned int kinds;
+
+	(void)timer;
+	port->data.retry_ns = MIN(2 * port->data.retry_ns, RETRY_MAX_NS);
+	kinds = open_missing(port);
+	if (kinds)
+		weft_work_post(port->worker, &port->data.handover, kinds);
+}
+
+void weft__leaf_data_open(struct leaf_port *port)
+{
+	port->socket.shown.fastest = member_fastest_kind(&port->net->data);
+	port->data = (struct leaf_data){.handover.run = on_handover, .retry_ns = RETRY_MIN_NS};
+	weft_timer_init(&port->data.retry, on_retry, port);
+	add_to_socket(port, open_missing(port));
+}
+
+void weft__leaf_data_stop(struct leaf_port *port)
+{
+	if (weft_timer_is_set(&port->data.retry))
+		weft_timer_cancel(port->net->runner, &port->data.retry);
+	add_to_socket(port, weft_work_cancel(port->worker, &port->data.handover));
 }
 
 struct weft_net_address weft__data_port_address(const struct in6_addr *ip, uint16_t number)
@@ -92,4 +152,16 @@ struct weft_net_address weft__data_port_address(const struct in6_addr *ip, uint1
 
 	weft__ip_address_join(is_v4 ? 4 : 6, ip->s6_addr + (is_v4 ? V4_OFFSET : 0), number, &address);
 	return address;
+}
+
+bool weft__data_verbs_address(struct weft_net_port *port, char text[WEFT_NET_TEXT_MAX])
+{
+	const struct member_data_networks *data = &leaf_port_of(port)->net->data;
+	struct weft_net_address address = data->hosts[WEFT__DIRECT_RDMA];
+
+	if (!data->is_trusted)
+		return false;
+	weft__ip_address_set_port(&address, 0);
+	weft__ip_address_write(&address, text);
+	return true;
 }

@@ -190,6 +190,8 @@ static void port_close(struct weft_net_port **out)
 {
 	struct leaf_port *port = leaf_port_of(*out);
 
+	if (port->base.index)
+		weft__leaf_data_stop(port);
 	if (port == port->net->runner_port)
 		port->net->is_runner_port_open = false;
 	else if (port->queue)

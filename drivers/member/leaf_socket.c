@@ -47,23 +47,25 @@ static void fence(struct leaf_port *port)
 	for (unsigned int kind = 0; kind < WEFT__DIRECT_KINDS; kind++) {
 		struct weft_net_port *direct = port->socket.shown.ports[kind].port;
 
-		if (!direct)
+		if (!direct || direct->tx == drop_tx)
 			continue;
 		port->socket.unfenced[kind] = (struct leaf_unfenced){direct->tx, direct->rx};
 		direct->user = &port->socket.unfenced[kind];
 		direct->tx = drop_tx;
 		direct->rx = drop_rx;
 	}
-	weft_log(WEFT_LOG_WARN, "member",
-		 "the shared network has been silent for a minute: %s action direct paths stop until it is back",
-		 port->net->member + 1);
 }
 
 /* The member answers an announcement with its own. */
 static void send_heartbeat(struct leaf_port *port)
 {
-	if (port->socket.missed_heartbeats++ == FENCE_HEARTBEATS)
+	if (port->socket.missed_heartbeats++ == FENCE_HEARTBEATS) {
 		fence(port);
+		weft_log(
+			WEFT_LOG_WARN, "member",
+			"the shared network has been silent for a minute: %s action direct paths stop until it is back",
+			port->net->member + 1);
+	}
 	if (port->line)
 		(void)weft__member_announce(port->line, MEMBER_FEATURE_BURSTS);
 	set_timer(port, HEARTBEAT_NS);
@@ -115,8 +117,8 @@ static void on_answer(void *user, int fd, const struct weft_hello *note)
 						: WEFT__SOCKET_FAILED;
 	if (shown->state != WEFT__SOCKET_NOT_OFFERED)
 		set_timer(port, shown->state == WEFT__SOCKET_OPEN ? HEARTBEAT_NS : RETRY_NS);
-	if (shown->state == WEFT__SOCKET_OPEN && shown->on_open)
-		shown->on_open(shown->user);
+	if (shown->state == WEFT__SOCKET_OPEN)
+		weft__leaf_socket_on_port(port);
 }
 
 static void ask(struct leaf_port *port)
@@ -154,6 +156,14 @@ void weft__leaf_socket_connected(struct leaf_port *port)
 	weft_timer_cancel(port->worker, &port->socket.timer);
 	port->socket.shown.state = WEFT__SOCKET_UNANSWERED;
 	ask(port);
+}
+
+void weft__leaf_socket_on_port(struct leaf_port *port)
+{
+	if (port->socket.missed_heartbeats > FENCE_HEARTBEATS)
+		fence(port);
+	if (port->socket.shown.on_open)
+		port->socket.shown.on_open(port->socket.shown.user);
 }
 
 void weft__leaf_socket_close(struct leaf_port *port)

@@ -59,6 +59,7 @@ struct member_accept {
 struct member_data_networks {
 	struct weft__port_range range;
 	struct weft_net_address hosts[WEFT__DIRECT_KINDS]; /* empty: there is none of that kind */
+	uint8_t is_trusted;                                /* programs also listen on verbs, at the RDMA address */
 };
 
 static inline enum weft__direct_kind member_fastest_kind(const struct member_data_networks *networks)

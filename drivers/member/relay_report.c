@@ -80,7 +80,7 @@ static void raise_data_problem(const struct member_report *report, const struct 
 	} else {
 		snprintf(subject, sizeof subject, "from %s%s", error ? "" : "a program on ", own);
 		cause = error ?: "the program cannot open it";
-		advice = error ? "Fix that, and restart the process"
+		advice = error ? "The process keeps trying"
 			       : "It needs the host's network, and for RDMA /dev/infiniband and a higher ulimit -l";
 	}
 	weft_problem_raise(WEFT_PROBLEM_WARNING, WEFT__DATA_PROBLEM, subject, LASTS_NS,
@@ -110,8 +110,11 @@ void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__r
 	const struct member_report report = {.peer = *peer, .cause = (uint8_t)cause};
 	const struct weft_net_piece piece = {.data = &report, .len_bytes = sizeof report};
 
-	if (cause >= WEFT__DATA_NOT_OPEN)
-		raise_data_problem(&report, &port->net->address, socket->fastest, port->socket.data_error);
+	/* The worker waits for no lock, since the report is repeated. */
+	if (cause >= WEFT__DATA_NOT_OPEN && pthread_mutex_trylock(&port->net->lock) == 0) {
+		raise_data_problem(&report, &port->net->address, socket->fastest, port->data.error);
+		pthread_mutex_unlock(&port->net->lock);
+	}
 	if (!port->line) /* without the member nothing is relayed */
 		return;
 	if (port->line->peer.pid == getpid()) {

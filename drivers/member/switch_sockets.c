@@ -39,11 +39,12 @@ int weft_switch_parse_ports(const char *text, uint16_t *first, uint16_t *last)
 static int read_data_network(void *user, char *item)
 {
 	struct member_data_networks *data = user;
-	struct weft_net_address *host =
-		&data->hosts[strncmp(item, "ud:", 3) == 0 ? WEFT__DIRECT_RDMA : WEFT__DIRECT_UDP];
+	bool is_verbs = strncmp(item, "verbs:", 6) == 0, is_rdma = is_verbs || strncmp(item, "ud:", 3) == 0;
+	struct weft_net_address *host = &data->hosts[is_rdma ? WEFT__DIRECT_RDMA : WEFT__DIRECT_UDP];
 	char text[WEFT_NET_TEXT_MAX] = "";
 
-	if (strncmp(item, "ud:", 3) == 0 || strncmp(item, "udp:", 4) == 0)
+	data->is_trusted |= is_verbs;
+	if (is_rdma || strncmp(item, "udp:", 4) == 0)
 		snprintf(text, sizeof text, "%.70s:1", strchr(item, ':') + 1);
 	if (host->len_bytes || weft__ip_address_read(text, host) < 0 || !weft__ip_address_is_host(host))
 		return weft_set_error(WEFT_EINVAL, "\"%.60s\" is not a data network: write ud:IP, udp:IP or both",

@@ -176,6 +176,8 @@ static void arm(struct weft_port *base, bool on)
 
 	WEFT_DASSERT(weft_worker_is_owner(port->worker));
 	if (on) {
+		if (!port->is_watched)
+			port->is_watched = weft_worker_add_fd(port->worker, &port->events_watch) == 0;
 		ibv_req_notify_cq(port->cq, 0);
 		return;
 	}

@@ -132,7 +132,6 @@ int weft__verbs_port_open(struct weft_device *base, const struct weft_port_opts 
 	if (rc == 0) {
 		weft__verbs_receives_take(port);
 		port->events_watch = (struct weft_fd_watch){.fd = port->events->fd, .events = EPOLLIN, .lazy = true};
-		rc = weft_worker_add_fd(opts->worker, &port->events_watch);
 	}
 	if (rc < 0) {
 		port_free(port);
@@ -191,6 +190,7 @@ void weft__verbs_port_close(struct weft_port **out)
 	}
 	weft__verbs_run_pending(port->worker, port); /* what the last turn posted */
 	weft_timer_cancel(port->worker, &port->look);
-	weft_worker_remove_fd(port->worker, &port->events_watch);
+	if (port->is_watched)
+		weft_worker_remove_fd(port->worker, &port->events_watch);
 	port_free(port);
 }

@@ -264,6 +264,7 @@ struct verbs_port {
 	uint64_t loan_quota_bytes;
 	struct ibv_comp_channel *events;
 	struct weft_fd_watch events_watch;
+	bool is_watched; /* from the first sleep on, since the port may open while its worker runs */
 	struct ibv_cq *cq;
 	int completions; /* that it has room for, beside those of all that is in flight */
 	struct ibv_srq *srq;

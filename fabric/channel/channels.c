@@ -61,5 +61,6 @@ void weft__channels_fini(struct weft__context *context)
 	free(channels->traces.pending);
 	weft__table_free(channels->loans.table, WEFT__LOANS, sizeof *channels->loans.table);
 	weft__table_free(channels->loans.slots, WEFT__LOANS, channels->loans.slot_bytes);
+	weft__table_free(channels->loans.large_slots, WEFT__LOANS, WEFT__LARGE_SLOT_BYTES);
 	weft__table_free(channels->calls.table, WEFT__CALLS, sizeof *channels->calls.table);
 }

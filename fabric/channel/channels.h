@@ -71,7 +71,8 @@ struct weft__loan_table {
 	struct weft_loan *table;
 	char *slots; /* one per loan, for a message copied out of the ring */
 	size_t slot_bytes;
-	size_t heap_bytes; /* of the loans outside the table */
+	size_t heap_bytes;          /* of the loans outside the table */
+	unsigned char *large_slots; /* of WEFT__LARGE_SLOT_BYTES; NULL unless verbs was added later */
 };
 
 /* deferred.c */

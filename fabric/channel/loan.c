@@ -208,13 +208,27 @@ int weft__loan_slots_init(struct weft__context *context, bool may_join)
 	return loans->slots ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
 }
 
+int weft__loan_slots_add_large(struct weft__context *context)
+{
+	struct weft__loan_table *loans = &weft__channels(context)->loans;
+
+	if (!loans->large_slots)
+		loans->large_slots = weft__table_new(WEFT__LOANS, WEFT__LARGE_SLOT_BYTES);
+	return loans->large_slots ? 0 : weft_set_error(WEFT_ENOMEM, "no memory for messages that are kept");
+}
+
 /* A message of the ring, which is gone after the callback: to where there is always room for it. */
 static void copy_small(struct weft_loan *loan, const struct weft_rx *rx)
 {
 	struct weft__loan_table *loans = &weft__channels(loan->context)->loans;
+	size_t index = (size_t)(loan - loans->table);
 
-	WEFT_ASSERT(rx->len_bytes <= loans->slot_bytes);
-	copy_message(loan, rx, loans->slots + (size_t)(loan - loans->table) * loans->slot_bytes);
+	if (WEFT_LIKELY(rx->len_bytes <= loans->slot_bytes)) {
+		copy_message(loan, rx, loans->slots + index * loans->slot_bytes);
+		return;
+	}
+	WEFT_ASSERT(loans->large_slots && rx->len_bytes <= WEFT__LARGE_SLOT_BYTES);
+	copy_message(loan, rx, loans->large_slots + index * WEFT__LARGE_SLOT_BYTES);
 }
 
 /*

@@ -41,6 +41,8 @@ struct weft_loan {
 
 /* Gives each loan a slot for a small message, once the ports are open. may_join: a network may come later. -WEFT_ENOMEM. */
 int weft__loan_slots_init(struct weft__context *context, bool may_join);
+/* Adds slots for the longer inline messages of verbs, before a running worker gets such a port. Thread: runner. */
+int weft__loan_slots_add_large(struct weft__context *context);
 struct weft_loan *weft__loan_alloc(struct weft__context *context);
 /* Releases its buffer, borrowed memory and window, and frees it, however many hold it. */
 void weft__loan_free(struct weft_loan *loan);

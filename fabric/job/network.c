@@ -56,7 +56,8 @@ static bool has_rdma(const char *interface)
 {
 	struct weft__nic nic;
 
-	return weft__nic_choose(&(struct weft__nic_query){.goal = WEFT__NIC_RDMA, .name = interface}, &nic) &&
+	return (interface ? weft__nic_choose(&(struct weft__nic_query){.name = interface}, &nic)
+			  : weft__nic_for_data(&nic)) &&
 	       nic.is_running && nic.has_rdma;
 }
 
@@ -116,9 +117,10 @@ int weft__job_open_fastest(const struct weft_node_opts *opts, const char *interf
 	char reason[256];
 	int rc;
 
+	if (!interface && weft__nic_has_shared_dpdk())
+		return open_with_shared_nic(opts, explains, out);
 	if (!has_rdma(interface))
-		return !interface && weft__nic_has_shared_dpdk() ? open_with_shared_nic(opts, explains, out)
-								 : weft_node_open(opts, out);
+		return weft_node_open(opts, out);
 	if (open_with_rdma(opts, allows_verbs ? "verbs" : "ud", interface, out) == 0) {
 		if (explains && !allows_verbs)
 			weft_log_print(

@@ -78,9 +78,9 @@ static int connect_by(struct weft__link *link, unsigned int candidate, const str
 	if (!candidate && !may_be_local(link))
 		return -WEFT_ECONNREFUSED;
 	if (candidate && !weft__link_address(link, candidate, &address))
-		return -WEFT_EUNREACHABLE; /* forgotten since the worker looked */
-	if (!link->context->ports[address.rail])
-		return -WEFT_EAGAIN; /* the rail is being added */
+		return -WEFT_EUNREACHABLE;       /* forgotten since the worker looked */
+	if (!link->context->ports[address.rail]) /* the rail is optional, or is being added */
+		return node->rails[address.rail].is_optional ? -WEFT_EUNREACHABLE : -WEFT_EAGAIN;
 	rc = weft__address_resolve(node, &link->connect.ip, &address);
 	if (rc < 0)
 		return rc;

@@ -11,7 +11,8 @@
 #include "link/links.h"
 
 #define WEFT__LOANS 2048
-#define WEFT__LINK_LOANS 256 /* of the loans: for peers that have none */
+#define WEFT__LARGE_SLOT_BYTES 4096u /* a packet of verbs */
+#define WEFT__LINK_LOANS 256         /* of the loans: for peers that have none */
 
 /* How many of the free ones are for links that have none. */
 static inline long weft__loans_of_links(const struct weft__context *context)

@@ -109,7 +109,7 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	if (!context) {
 		rc = -WEFT_ENOENT;
 	} else if (!context->ports[rail - node->core.rails]) {
-		rc = -WEFT_EAGAIN; /* the rail is being added */
+		rc = rail->is_optional ? -WEFT_ECONNREFUSED : -WEFT_EAGAIN; /* else the rail is being added */
 	} else if (hello.flags & WEFT__RESUMES) {
 		rc = 0; /* of a link that is counted already */
 	} else if (!(hello.flags & WEFT__OWN_LINK) && node->core.incarnation > peer->incarnation &&

@@ -226,6 +226,17 @@ int weft__rail_open_shared(struct weft_node *node, const char *name, const char 
 	return open_network(node, &opts, &network, address);
 }
 
+int weft__rail_open_verbs(struct weft_node *node, const char *address)
+{
+	struct weft__network network = {0};
+	int rc = weft__network_find(node, "verbs", &network);
+
+	if (rc < 0)
+		return rc;
+	node->core.rails[node->core.rail_count].is_optional = true;
+	return open_network(node, NULL, &network, address);
+}
+
 /* ---- where a peer is ---- */
 
 /* The same host with a port that is free, for an address with a port; NULL: it has none. */

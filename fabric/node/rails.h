@@ -24,6 +24,8 @@ struct weft__opening {
 int weft__rails_open(struct weft_node *node, const struct weft_node_opts *opts);
 /* Adds a rail on the network that this machine shares under that name, unless the node has one. Thread: runner. */
 int weft__rail_open_shared(struct weft_node *node, const char *name, const char *congestion);
+/* Adds an optional rail over verbs. Thread: runner. */
+int weft__rail_open_verbs(struct weft_node *node, const char *address);
 void weft__rails_close(struct weft_node *node);
 /* The network that an address of a peer names. Once the opening is over no module is loaded for it. Thread: init; then any. */
 int weft__rail_network(const struct weft__opening *opening, const char *name, struct weft__network *out);

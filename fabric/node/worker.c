@@ -50,6 +50,8 @@ static int open_ports(struct weft__context *context, struct weft_worker *within)
 	int rc = 0;
 
 	context->port_count = context->node->rail_count;
+	if (context->node->rails[context->port_count - 1].is_optional) /* weft__join_open_ports adds it */
+		context->port_count--;
 	for (unsigned int i = 0; rc == 0 && i < context->port_count; i++)
 		rc = open_port(context, i, queue);
 	context->has_networks = context->port_count > 1 || context->node->rails[0].datagrams;

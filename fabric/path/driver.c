@@ -70,6 +70,11 @@ const char *weft__path_degraded(const struct weft_device *base, unsigned int i)
 	return device->driver->degraded ? device->driver->degraded(device->net, i) : NULL;
 }
 
+bool weft__path_verbs_address(const struct weft_device *base, char text[WEFT_NET_TEXT_MAX])
+{
+	return weft__data_verbs_address(((const struct weft__path_device *)(const void *)base)->listener, text);
+}
+
 void weft__path_set_peer_timeout(struct weft_device *base, uint64_t timeout_ns)
 {
 	struct weft__path_device *device = (struct weft__path_device *)(void *)base;

@@ -85,6 +85,8 @@ bool weft__path_report_relayed(struct weft_path *path);
 
 /* The i-th thing that a device's net could not have; NULL past the end. Borrowed until close. Thread: runner, or init. */
 const char *weft__path_degraded(const struct weft_device *device, unsigned int i);
+/* For a device over the driver "member": as weft__data_verbs_address. Thread: any. */
+bool weft__path_verbs_address(const struct weft_device *device, char text[WEFT_NET_TEXT_MAX]);
 /* Thread: any. */
 void weft__path_set_peer_timeout(struct weft_device *device, uint64_t timeout_ns);
 

@@ -15,6 +15,7 @@
 #include <weft/errors.h>
 
 #define INTERFACES "/sys/class/net/"
+#define DEVICES "{,lower_*/,lower_*/lower_*/}device" /* of an interface, and of those below it */
 #define PATH_BYTES 256
 #define HOST_BITS 128u
 
@@ -74,7 +75,7 @@ static bool read_hardware(struct weft__nic *nic)
 	glob_t devices = {0};
 	bool found;
 
-	snprintf(path, sizeof path, INTERFACES "%s/{,lower_*/,lower_*/lower_*/}device", nic->name);
+	snprintf(path, sizeof path, INTERFACES "%s/" DEVICES, nic->name);
 	found = glob(path, GLOB_BRACE, NULL, &devices) == 0 && realpath(devices.gl_pathv[0], path);
 	globfree(&devices);
 	/* A virtio device is a child of its PCI function. */
@@ -83,15 +84,15 @@ static bool read_hardware(struct weft__nic *nic)
 	return found;
 }
 
-/* An RDMA device names the interface of each GID. Unlike device/infiniband, that covers bonds, VLANs and Soft-RoCE. */
+/* Soft-RoCE is not listed below its NIC's device, but it names the interface of each GID. */
 static bool has_rdma(const char *name)
 {
 	char text[PATH_BYTES];
 	glob_t names = {0};
 	bool found;
 
-	snprintf(text, sizeof text, INTERFACES "%s/device/infiniband", name);
-	found = access(text, F_OK) == 0;
+	snprintf(text, sizeof text, INTERFACES "%s/" DEVICES "/infiniband", name);
+	found = glob(text, GLOB_BRACE, NULL, &names) == 0;
 	if (!found && glob("/sys/class/infiniband/*/ports/*/gid_attrs/ndevs/?", GLOB_NOSORT, NULL, &names) == 0)
 		for (size_t i = 0; i < names.gl_pathc && !found; i++)
 			found = read_line(names.gl_pathv[i], "", text, sizeof text) && strcmp(text, name) == 0;
@@ -158,15 +159,15 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 	for (size_t i = first; i < sizeof mask; i++)
 		nic->prefix_bits += (unsigned int)__builtin_popcount(mask.s6_addr[i]);
 	nic->is_stable = is_stable(&nic->ip);
-	nic->has_default_route = !nic->is_loopback && has_default_route(nic);
+	/* A host that routes over several NICs has its own address on the loopback interface. */
+	nic->is_loopback = is_v4 ? nic->ip.s6_addr[first] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&nic->ip);
+	nic->has_default_route = !(entry->ifa_flags & IFF_LOOPBACK) && has_default_route(nic);
 }
 
 /* False: the entry does not match. */
 static bool describe(const struct weft__nic_query *query, const struct ifaddrs *entry, struct weft__nic *nic)
 {
-	*nic = (struct weft__nic){.numa_node = -1,
-				  .is_running = entry->ifa_flags & IFF_RUNNING,
-				  .is_loopback = entry->ifa_flags & IFF_LOOPBACK};
+	*nic = (struct weft__nic){.numa_node = -1, .is_running = entry->ifa_flags & IFF_RUNNING};
 	if (!(entry->ifa_flags & IFF_UP) || !read_ip(entry->ifa_addr, &nic->ip) ||
 	    (query->name && strcmp(query->name, entry->ifa_name) != 0) ||
 	    (query->ip && !IN6_ARE_ADDR_EQUAL(query->ip, &nic->ip)) ||
@@ -194,6 +195,13 @@ static bool is_local_bridge(const struct weft__nic *nic)
 	return false;
 }
 
+/* 169.254.0.0/16 is usually the USB link to the host's own BMC, with the same address on every host. */
+static bool is_link_local(const struct weft__nic *nic)
+{
+	return IN6_IS_ADDR_V4MAPPED(&nic->ip) && nic->ip.s6_addr[12] == 169 && nic->ip.s6_addr[13] == 254 &&
+	       !nic->has_rdma;
+}
+
 static bool is_near(const struct weft__nic *nic)
 {
 	struct weft_cpuset own = {0};
@@ -219,6 +227,8 @@ static uint64_t score(const struct weft__nic *nic, enum weft__nic_goal goal, boo
 	points = points << 1 | (goal == WEFT__NIC_REACHABLE && nic->has_default_route);
 	points = points << 1 | !is_local_bridge(nic);
 	points = points << 1 | nic->is_running;
+	points = points << 1 | !is_link_local(nic);
+	points = points << 1 | (strcmp(nic->name, "lo") != 0); /* its address may be a load balancer's */
 	points = points << 1 | (goal == WEFT__NIC_RDMA && nic->has_rdma);
 	points = points << 1 | nic->is_hardware;
 	points = points << 32 | nic->speed_mbps;
@@ -281,6 +291,26 @@ bool weft__nic_for_data(struct weft__nic *out)
 	return out->is_running && !out->is_loopback;
 }
 
+bool weft__nic_unconfigured_rdma(struct weft__nic *out)
+{
+	struct if_nameindex *all = if_nameindex();
+	bool found = false;
+
+	for (const struct if_nameindex *at = all; at && at->if_name && !found; at++) {
+		if (!has_rdma(at->if_name) || weft__nic_choose(&(struct weft__nic_query){.name = at->if_name}, out))
+			continue;
+		*out = (struct weft__nic){.numa_node = -1,
+					  .has_rdma = true,
+					  .speed_mbps = read_number(at->if_name, "speed")};
+		snprintf(out->name, sizeof out->name, "%s", at->if_name);
+		out->is_hardware = read_hardware(out);
+		found = true;
+	}
+	if (all)
+		if_freenameindex(all);
+	return found;
+}
+
 bool weft__nic_of_pci(const char *pci, struct weft__nic *out)
 {
 	int len = (int)strspn(pci, "0123456789abcdef:.");
@@ -328,10 +358,16 @@ bool weft__nic_of_address(const char *address, struct weft__nic *out)
 /* Joining a shared network that does not exist takes seconds to fail, so jobs look for this socket first. It carries nothing. */
 static const struct sockaddr_un marker = {.sun_family = AF_UNIX, .sun_path = "\0weft-shared-dpdk"};
 
-int weft__nic_announce_shared_dpdk(void)
+int weft__nic_announce_shared_dpdk(unsigned int speed_mbps)
 {
-	int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	struct weft__nic other;
+	int fd;
 
+	if (weft__nic_for_data(&other) &&
+	    (speed_mbps && other.speed_mbps && other.speed_mbps != speed_mbps ? other.speed_mbps > speed_mbps
+									      : other.has_rdma))
+		return -1;
+	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
 	if (fd < 0 || (bind(fd, (const struct sockaddr *)&marker, sizeof marker) == 0 && shutdown(fd, SHUT_RD) == 0))
 		return fd;
 	close(fd);

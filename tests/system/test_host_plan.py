@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -97,6 +98,17 @@ def test_rdma_that_does_not_open_is_named_and_udp_takes_its_nic(network: Network
     await_status(first, "from 10.77.0.2 uses a slower network than RDMA")
 
 
+def test_verbs_without_a_device_falls_back(network: Network, program) -> None:
+    first, second, _ = two_servers(network, 1500)
+    second.member.stop()
+    second.member = second.start("weftd", "-c", f"{second.name}/weftd.yaml", "--data-driver", "verbs")
+    second.await_cluster()
+    fetch(first, second)
+    second.start(program("echo_load"), "serve", "echo").expect("ready")
+    first.start(program("echo_load"), "call", "echo").expect("replies 8")
+    await_status(first, "from 10.77.0.2 uses a slower network than RDMA")
+
+
 def test_a_host_without_the_fast_nic_is_served_and_named(network: Network) -> None:
     first, _, token = two_servers(network, 1500)
     third = network.host()
@@ -114,10 +126,66 @@ def test_bad_settings_are_refused(host: Host, options: tuple[str, ...], text: st
     assert done.returncode == 2 and text in done.stderr
 
 
-def test_weftd_waits_for_a_late_data_nic(network: Network) -> None:
+def at_uptime(seconds: int) -> str:
+    offset = seconds - int(time.clock_gettime(time.CLOCK_BOOTTIME))
+    return f"exec unshare --fork --kill-child --time --boottime {offset}"
+
+
+def test_running_links_move_to_a_data_nic_that_comes_later(network: Network, program) -> None:
+    first, second, _ = two_servers(network, 1500)
+    second.member.stop()
+    second.run("ip", "address", "flush", "eth1")
+    second.member = second.start("sh", "-c", f"{at_uptime(3600)} weftd -c {second.name}/weftd.yaml 2>log")
+    second.await_cluster()
+    assert "waits for the data NIC" not in second.run("cat", "log").stdout
+    second.start(program("echo_load"), "serve", "echo").expect("ready")
+    first.start(program("echo_load"), "call", "echo")
+    await_status(first, "from a program on 10.77.0.2 uses a slower network")
+    second.run("ip", "address", "add", "10.78.0.2/24", "dev", "eth1")
+    eventually(lambda: re.search('node="echo_load.* 1$', first.run(
+        "weft", "stats", "--prometheus", "weft_path_data_nic").stdout, re.MULTILINE))
+    eventually(lambda: fetch(first, second) or fast_bytes(second) > 8 * MIB)
+
+
+def test_init_ignores_the_link_to_the_bmc(network: Network) -> None:
+    host = network.host()
+    host.run("sh", "-ec", """ip link add usb0 up type veth peer name bmc; ip link set bmc up
+        ip address add 169.254.3.1/24 dev usb0""")
+    eventually(lambda: "state UP" in host.run("ip", "link", "show", "usb0").stdout)
+    describe_nic(host, "usb0", 425)
+    describe_nic(host, "eth0", -1)
+    assert "usb0" not in host.run("weft", "init", "--dir", "h1").stdout
+
+
+def test_init_takes_the_address_on_lo_only_if_no_nic_has_one(network: Network) -> None:
+    host = network.host()
+    host.run("ip", "address", "add", "10.5.0.1/32", "dev", "lo")
+    assert "udp:10.77.0.1:7000 on eth0" in host.run("weft", "init", "--dir", "balanced").stdout
+    host.run("sh", "-ec", "ip address flush eth0; ip route add default dev eth0")
+    assert "udp:10.5.0.1:7000 on lo" in host.run("weft", "init", "--dir", "routed").stdout
+
+
+def test_info_shows_the_nic_that_is_set_up_for_dpdk(host: Host) -> None:
+    record = {"pci": "0000:b1:00.0", "address": "10.1.0.1:7000", "speed_mbps": 100000, "mtu": 9000}
+    printed = host.run("unshare", "-m", "sh", "-ec", f"""mount -t tmpfs none /etc; mkdir -p /etc/weft/nics
+        echo '{json.dumps(record)}' >/etc/weft/nics/0000:b1:00.0.json; weft info""").stdout
+    assert re.search("0000:b1:00.0 10.1.0.1  default for data traffic  mtu 9000  100 Gb/s.* DPDK", printed)
+
+
+def test_an_absent_data_address_is_expected_on_the_idle_rdma_nic(network: Network) -> None:
+    host = network.host()
+    host.run("ip", "link", "add", "ib0", "type", "veth")
+    describe_nic(host, "ib0", -1, "8-15", has_rdma=True)
+    host.run("weft", "init", "--dir", "h1")
+    plan = json.loads(host.run("weftd", "-c", "h1/weftd.yaml", "-n", "--json", "--data-address", "10.78.0.1",
+                               env={"HWLOC_SYNTHETIC": "package:2 numa:1 core:8 pu:1"}).stdout)
+    assert plan["data_networks"] == "ud:10.78.0.1,udp:10.78.0.1" and plan["workers"][0]["cpu"] >= 8
+
+
+def test_weftd_waits_for_the_data_nic_at_boot(network: Network) -> None:
     host = network.host()
     host.run("weft", "init", "--dir", "h1")
-    host.start("sh", "-c", "exec weftd -c h1/weftd.yaml --data-address 10.78.0.1 2>log")
+    host.start("sh", "-c", f"{at_uptime(10)} weftd -c h1/weftd.yaml --data-address 10.78.0.1 2>log")
     eventually(lambda: host.run("grep", "waits for the data NIC", "log", check=False).returncode == 0)
     host.run("ip", "address", "add", "10.78.0.1/24", "dev", "eth0")
     eventually(lambda: "10.78.0.1:" in host.run("ss", "-uan").stdout)

@@ -208,6 +208,12 @@ def test_ranks_use_the_dpdk_nic_of_weftd_where_there_is_one(cluster, network, ap
     hosts = [*cluster.up(2, voters=1, driver="dpdk"), network.host()]
     ranks = described("".join(outputs(start_step(hosts, app, "describe"))))
     assert [rank["address"].split(":")[0] for rank in ranks] == ["member", "member", "udp"]
+    # A kernel NIC with RDMA beats a DPDK device of unknown speed. Its RDMA is not real, which leaves udp.
+    hosts[1].run("sh", "-ec", "mount -t tmpfs none /sys/class/net; mkdir -p /sys/class/net/eth0/device/infiniband")
+    cluster.restart(hosts[1])
+    hosts[1].await_cluster()
+    ranks = described("".join(outputs(start_step(hosts, app, "describe"))))
+    assert [rank["address"].split(":")[0] for rank in ranks] == ["member", "udp", "udp"]
 
 
 def test_the_fastest_and_then_the_nearest_nic_is_chosen(network, app):
@@ -231,6 +237,9 @@ def test_the_fastest_and_then_the_nearest_nic_is_chosen(network, app):
         return described(said)[0]["address"].rsplit(":", 1)[0] if described(said) else said
 
     assert address({}) == "udp:10.77.0.103"
+    hosts[0].run("mkdir", "/sys/class/net/slow/device/infiniband")
+    ranks = start_step(hosts, app, "describe")
+    assert "RDMA" not in outputs(ranks)[0] + ranks[0].stderr
     assert address({"WEFT_JOB_NETWORK": "udp:slow"}) == "udp:10.77.0.101"
     assert address({"WEFT_LISTEN": "udp:10.77.0.102:0"}) == "udp:10.77.0.102"
     assert 'no interface "ib0" is up' in address({"WEFT_JOB_NETWORK": "udp:ib0"})

@@ -18,6 +18,7 @@
 #include <sys/param.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#include <weft_internal/nic.h>
 
 #define OPAL_LIMITS "OMPI_MCA_opal_set_max_sys_limits"
 #define PRTE_LIMITS "PRTE_MCA_prte_set_max_sys_limits" /* the launcher of Open MPI 5 */
@@ -344,7 +345,9 @@ static void explain(const struct mpi_env *env)
 		note("using the slower libfabric provider: for weft's components, give --mpi a launcher or a whole version");
 	if (strcmp(env->network, "auto") != 0)
 		return;
-	if (allows_verbs(env->security))
+	if (weft__nic_has_shared_dpdk())
+		note("hosts use weftd's DPDK NIC where both have one, and UDP otherwise");
+	else if (allows_verbs(env->security))
 		note("hosts use RDMA connections (verbs), unencrypted, where both have RDMA, and UDP otherwise");
 	else
 		note("hosts use encrypted RDMA datagrams (ud) where both have RDMA, and UDP otherwise; --trusted-fabric allows the faster RDMA connections (verbs), which are not encrypted");

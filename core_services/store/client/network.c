@@ -57,6 +57,17 @@ static void find_addresses(struct weft_control *control)
 	*addresses = 0;
 }
 
+void weft__network_addresses_for(const struct weft_control *control, bool is_own, char *text, size_t size_bytes)
+{
+	bool has_verbs = is_own && weft_node_address(control->node, 1, text, size_bytes) == 0 &&
+			 strncmp(text, "verbs:", 6) == 0;
+	size_t len = has_verbs ? strlen(text) : 0;
+
+	if ((size_t)snprintf(text + len, size_bytes - len, "%s%s", has_verbs ? "+" : "", control->network.addresses) >=
+	    size_bytes - len)
+		snprintf(text, size_bytes, "%s", control->network.addresses);
+}
+
 static void note_failure(struct weft_control *control, int error)
 {
 	struct network *network = &control->network;

@@ -35,6 +35,8 @@ void weft__network_close(struct weft_control *control);
 /* The connection has a new member. Copies. */
 void weft__network_offered(struct weft_control *control, const char *member, const struct network_offer *offer);
 void weft__network_want(struct weft_control *control);
+/* Writes the addresses of an instance on the joined network. That of the node itself may also have a verbs address. */
+void weft__network_addresses_for(const struct weft_control *control, bool is_own, char *text, size_t size_bytes);
 /* Asks the connected member for credentials, if they are needed. */
 void weft__network_send(struct weft_control *control);
 /* Reads them from the member's socket. False: the member has hung up. */

@@ -210,7 +210,8 @@ static void send_register(struct registration *registration)
 	if (registration->has_shared_address && !network->is_settled)
 		return; /* until weft__registrations_network_changed */
 	if (registration->has_shared_address && network->is_joined)
-		memcpy(registration->wish.addresses, network->addresses, sizeof network->addresses);
+		weft__network_addresses_for(registration->control, registration->node_id, registration->wish.addresses,
+					    sizeof registration->wish.addresses);
 	weft__record_encode(&registration->wish, &record);
 	weft__record_set_node_id(&record, registration->node_id);
 	message.what = PB__REGISTRY_COMMAND__WHAT__REGISTER;

@@ -62,7 +62,7 @@ struct weft__direct_socket {
 	struct weft__direct_port ports[WEFT__DIRECT_KINDS];
 	enum weft__direct_kind fastest; /* that the member names */
 	bool is_data_worker;            /* it runs on a queue of the member, and so needs no socket */
-	void (*on_open)(void *user);    /* set by the port's user; may be NULL */
+	void (*on_open)(void *user);    /* called whenever a port opens; may be NULL */
 	void *user;
 };
 
@@ -72,6 +72,8 @@ struct weft__direct_socket *weft__direct_socket_of(struct weft_net_port *port);
 struct weft_net_address weft__direct_socket_address(const struct weft_net_address *shared, uint16_t number);
 /* The address of a peer's port on a data network. Thread: any. */
 struct weft_net_address weft__data_port_address(const struct in6_addr *ip, uint16_t number);
+/* Writes "IP:0" if the member of that port lets programs listen on verbs there. Thread: any. */
+bool weft__data_verbs_address(struct weft_net_port *port, char text[WEFT_NET_TEXT_MAX]);
 /* Raises the problem, here and at the member, for a few seconds. Borrows. Thread: the worker of the leaf's port. */
 void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__relay_cause cause,
 				const struct weft_net_address *peer);

@@ -48,13 +48,18 @@ bool weft__nic_choose(const struct weft__nic_query *query, struct weft__nic *out
 bool weft__nic_for_data(struct weft__nic *out);
 /* Finds the NIC of a local address such as "udp:10.0.0.1:7000". For "dpdk:", that is the NIC in $WEFT_DPDK_DEVICE. */
 bool weft__nic_of_address(const char *address, struct weft__nic *out);
+/* Finds an RDMA NIC that is down or has no address. A data address that no NIC has yet is likely to appear there. */
+bool weft__nic_unconfigured_rdma(struct weft__nic *out);
 /* Describes the NIC whose PCI address begins that text. */
 bool weft__nic_of_pci(const char *pci, struct weft__nic *out);
 /* Reads one line of an interface's sysfs attribute. */
 bool weft__nic_attribute(const char *name, const char *attribute, char *text, int size_bytes);
 
-/* Tells jobs that this network namespace shares a DPDK NIC under the default name. Returns a descriptor to keep open, or -1. */
-int weft__nic_announce_shared_dpdk(void);
+/*
+ * Tells jobs that this network namespace shares a DPDK NIC under the default name, unless the kernel has a faster NIC, or an equal
+ * one with RDMA. A speed of 0 is unknown, and counts as equal. Returns a descriptor to keep open, or -1.
+ */
+int weft__nic_announce_shared_dpdk(unsigned int speed_mbps);
 bool weft__nic_has_shared_dpdk(void);
 
 #endif
