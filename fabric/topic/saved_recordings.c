@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/replace_file.h>
 
 #define SHARED_DIR "/var/tmp"           /* any user can write there, and it survives a reboot */
 #define SYSTEM_DATA_DIR "/var/lib/weft" /* its owner runs the system's weftd */
@@ -81,35 +82,56 @@ static int delete_file(const char *path)
 	return unlink(path) == 0 || errno == ENOENT || errno == EROFS ? 0 : failed("delete", path);
 }
 
-/* Completes the name, which ends with XXXXXX. The file becomes readable for all only when it is whole. */
-static int create(char *path, const void *data, size_t len_bytes)
+/* A sync would hold up the overlay's thread, so a file that has the data only gets a new time. */
+static bool touch_if_equal(const char *path, const void *data, size_t len_bytes)
 {
-	int fd = mkostemp(path, O_CLOEXEC), rc = 0;
+	char *saved = malloc(len_bytes + 1);
+	int fd = saved ? open(path, OPEN_FLAGS) : -1;
+	bool is_equal = fd >= 0 && read(fd, saved, len_bytes + 1) == (ssize_t)len_bytes &&
+			memcmp(saved, data, len_bytes) == 0 && fchmod(fd, 0644) == 0 && futimens(fd, NULL) == 0;
+
+	if (fd >= 0)
+		close(fd);
+	free(saved);
+	return is_equal;
+}
+
+/* Completes the draft's name, which ends with XXXXXX; path may be draft. The file becomes readable for all only when it is whole. */
+static int create(char *draft, const char *path, const void *data, size_t len_bytes)
+{
+	int fd = mkostemp(draft, O_CLOEXEC), rc = 0;
 
 	if (fd < 0)
 		return failed("write", path);
 	errno = ENOSPC; /* for a short write */
 	if (write(fd, data, len_bytes) != (ssize_t)len_bytes || fchmod(fd, 0644) < 0) {
 		rc = failed("write", path);
-		unlink(path);
+		unlink(draft);
 	}
+	rc = rc ?: weft__replace_file(fd, AT_FDCWD, draft, path);
 	close(fd);
 	return rc;
 }
 
 static int write_shared(const char *prefix, const void *data, size_t len_bytes)
 {
-	char newest[PATH_BYTES], path[PATH_BYTES];
+	char newest[PATH_BYTES] = "", path[PATH_BYTES];
+	DIR *shared = opendir(SHARED_DIR);
+	bool is_saved = !len_bytes;
 	struct stat file;
-	DIR *shared;
-	int rc;
+	int rc = 0;
 
-	snprintf(newest, sizeof newest, SHARED_DIR "/%sXXXXXX", prefix);
-	rc = len_bytes ? create(newest, data, len_bytes) : 0;
-	shared = rc == 0 ? opendir(SHARED_DIR) : NULL;
+	while (!is_saved && next_shared(shared, prefix, newest, &file))
+		is_saved = file.st_uid == geteuid() && touch_if_equal(newest, data, len_bytes);
+	if (!is_saved) {
+		snprintf(newest, sizeof newest, SHARED_DIR "/%sXXXXXX", prefix);
+		rc = create(newest, newest, data, len_bytes);
+		is_saved = rc == 0;
+	}
 	if (!shared)
 		return rc;
-	while (next_shared(shared, prefix, path, &file))
+	rewinddir(shared);
+	while (is_saved && next_shared(shared, prefix, path, &file))
 		if (file.st_uid == geteuid() && strcmp(path, newest) != 0)
 			rc = delete_file(path) ?: rc;
 	closedir(shared);
@@ -119,17 +141,11 @@ static int write_shared(const char *prefix, const void *data, size_t len_bytes)
 static int write_runtime(const char *path, const void *data, size_t len_bytes)
 {
 	char draft[PATH_BYTES + 8];
-	int rc;
 
 	if (!len_bytes)
 		return delete_file(path);
 	snprintf(draft, sizeof draft, "%s.XXXXXX", path);
-	rc = create(draft, data, len_bytes);
-	if (rc == 0 && rename(draft, path) < 0) {
-		rc = failed("write", path);
-		unlink(draft);
-	}
-	return rc;
+	return touch_if_equal(path, data, len_bytes) ? 0 : create(draft, path, data, len_bytes);
 }
 
 int weft__saved_recordings_write(uint64_t domain, const char *dir, const void *data, size_t len_bytes)
