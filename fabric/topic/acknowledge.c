@@ -132,8 +132,9 @@ static uint64_t owed_of(const struct topic_core *core, struct topic_stream *stre
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream)
 {
 	const struct topic_blocker blocker = weft__topic_blocker(stream);
+	uint64_t recorded = topic_awaits_recorders(stream) ? stream->recording.end : UINT64_MAX;
 	const struct topic_ack ack = {
-		.acked = topic_min(weft__topic_stream_acked(stream, true),
+		.acked = topic_min(topic_min(weft__topic_stream_acked(stream, true), recorded),
 				   stream->next + may_acknowledge_end(core, stream)),
 		.owed = owed_of(core, stream),
 		.refusal = weft__topic_stream_is_refused(stream) ? TOPIC_ACK_REFUSED : 0,

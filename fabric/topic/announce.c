@@ -54,12 +54,24 @@ static unsigned int kind_of(enum topic_demand demand)
 	return demand == TOPIC_DEMAND_PRIMARY ? TOPIC_KIND_PRIMARY : demand - (demand > TOPIC_DEMAND_PRIMARY);
 }
 
-/* Primaries exist only once every weftd knows their demand, but a session may be older. */
-static unsigned int kind_for(const struct topic_peer *peer, unsigned int kind)
+/*
+ * Only bridges are told which interest is a primary's. A primary does not block the sessions of its host, which could not fence
+ * it: they wait for its receipts instead. Old sessions cannot, so they reach it through the bridge.
+ */
+static unsigned int kind_for(const struct topic_core *core, const struct topic_peer *peer, unsigned int kind)
 {
-	bool is_session = peer->zone != TOPIC_ZONE_HOSTS && !topic_is_bridge(peer);
+	if (kind != TOPIC_KIND_PRIMARY || !topic_is_session(peer))
+		return kind;
+	if (core->is_bridge)
+		return kind_of(TOPIC_DEMAND_BLOCKING);
+	return kind_of(topic_is_old_session(peer) ? TOPIC_DEMAND_NONE : TOPIC_DEMAND_DROPPING);
+}
 
-	return kind == TOPIC_KIND_PRIMARY && is_session ? kind_of(TOPIC_DEMAND_BLOCKING) : kind;
+/* Whether the peer may be an old session, and would then get another list than its group. */
+static bool needs_own_list(const struct topic_core *core, const struct topic_peer *peer)
+{
+	return topic_is_old_session(peer) && (core->is_bridge ? core->recordings && core->recordings->replicated
+							      : peer->group->patterns[TOPIC_DEMAND_PRIMARY] != 0);
 }
 
 static void encode_pattern(struct weft__encoder *out, unsigned int kind, const char *pattern)
@@ -183,6 +195,20 @@ void weft__topic_announce_again(struct topic_core *core)
 	core->is_interest_stale = core->is_interest_due = true;
 }
 
+void weft__topic_announce_recordings(struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers) {
+		struct topic_group *group = TOPIC_PEER(at)->group;
+
+		if (group->zone != TOPIC_ZONE_HOSTS)
+			topic_request(core, TOPIC_PEER(at), TOPIC_DUE_STATUS);
+		if (topic_is_old_session(TOPIC_PEER(at))) {
+			group->version++;
+			group->changes.failed = true;
+		}
+	}
+}
+
 void weft__topic_announce_reset(struct topic_core *core, struct topic_peer *peer, bool has_restarted)
 {
 	peer->announce.version = 0;
@@ -207,21 +233,35 @@ static size_t list_frame(struct topic_core *core, const struct topic_peer *peer,
 {
 	const struct topic_group *group = peer->group;
 	uint64_t digest = due & TOPIC_DUE_REPLY && peer->member ? weft__topic_hosts_digest(core, peer) : 0;
-	struct weft__encoder out = topic_frame(core, TOPIC_INTEREST, digest, group->version);
+	uint64_t recordings = core->is_bridge && needs_own_list(core, peer) ? core->recordings->replicated : 0;
+	enum topic_demand wildcard = topic_max(group->wildcard, recordings ? TOPIC_DEMAND_BLOCKING : 0);
+	struct weft__encoder out = topic_frame(core, TOPIC_INTEREST, digest, group->version), header;
 
 	weft__encode_uint(&out, !!(due & TOPIC_DUE_QUERY), 1);
-	if (group->wildcard) {
-		encode_pattern(&out, kind_for(peer, kind_of(group->wildcard)) - 1, ">");
-		return out.len_bytes;
-	}
-	WEFT_LIST_FOR_EACH(at, &core->index.patterns) {
-		enum topic_demand demand = demand_for(group, PATTERN(at), NULL, TOPIC_DEMAND_REQUIRED);
+	header = out;
+	if (!group->wildcard) {
+		WEFT_LIST_FOR_EACH(at, &core->index.patterns) {
+			unsigned int kind = kind_for(core, peer,
+						     kind_of(demand_for(group, PATTERN(at), NULL,
+									TOPIC_DEMAND_REQUIRED)));
 
-		if (demand)
-			encode_pattern(&out, kind_for(peer, kind_of(demand)) - 1, PATTERN(at)->name);
+			if (kind)
+				encode_pattern(&out, kind - 1, PATTERN(at)->name);
+		}
 	}
-	WEFT_ASSERT(!out.failed);
-	return out.len_bytes;
+	/* The bridge blocks an old session also while a recording has no primary. A pattern's last entry counts. */
+	for (; recordings; recordings &= recordings - 1) {
+		const char *pattern = core->recordings->items[__builtin_ctzll(recordings)].pattern;
+		const struct topic_node *node = weft__topic_index_find(&core->index, pattern);
+
+		if (!node || demand_for(group, node, NULL, TOPIC_DEMAND_REQUIRED) <= TOPIC_DEMAND_DROPPING)
+			encode_pattern(&out, kind_of(TOPIC_DEMAND_BLOCKING) - 1, pattern);
+	}
+	if (!group->wildcard && !out.failed)
+		return out.len_bytes;
+	WEFT_ASSERT(wildcard);
+	encode_pattern(&header, (kind_for(core, peer, kind_of(wildcard)) ?: 1) - 1, ">");
+	return header.len_bytes;
 }
 
 static size_t changes_frame(struct topic_core *core, const struct topic_peer *peer)
@@ -232,7 +272,7 @@ static size_t changes_frame(struct topic_core *core, const struct topic_peer *pe
 	for (size_t at = 0; at < group->changes.len_bytes;) {
 		const char *pattern = (const char *)group->change_bytes + at + 1;
 
-		encode_pattern(&out, kind_for(peer, group->change_bytes[at]), pattern);
+		encode_pattern(&out, kind_for(core, peer, group->change_bytes[at]), pattern);
 		at += strlen(pattern) + 2;
 	}
 	return out.len_bytes;
@@ -328,8 +368,11 @@ static bool announce(struct topic_core *core, struct topic_peer *peer, const str
 	bool is_implied = peer->zone == TOPIC_ZONE_HOSTS && group->version == 1;
 	bool is_asked = peer->announce.due & (TOPIC_DUE_QUERY | TOPIC_DUE_REPLY);
 	bool is_due = is_asked || (peer->announce.version != group->version && !is_implied);
-	bool is_change = !is_asked && takes_changes(peer);
+	bool is_change = !is_asked && takes_changes(peer) && !needs_own_list(core, peer);
 
+	/* The session's first frame shows whether it is old. It may wait for ours in the same way. */
+	if (needs_own_list(core, peer) && !peer->status.flags && !peer->interest.version)
+		return send_status(core, peer, hosts, !peer->announce.flags);
 	if (!send_status(core, peer, hosts,
 			 peer->announce.due & (TOPIC_DUE_STATUS | TOPIC_DUE_PROBE) || (is_due && !is_change)))
 		return false;

@@ -9,69 +9,14 @@
 #include <weft/problem.h>
 
 #define PROBLEM_NS UINT64_C(1000000000)
-#define DEPOSED_NS UINT64_C(1000000000)
 #define HOP_NS UINT64_C(200000000)
 
-void weft__topic_note_receipt(struct topic_stream *stream, const struct topic_receipt *receipt)
-{
-	if (receipt->end <= topic_max(stream->blocking.recorded_end, receipt->first))
-		return;
-	stream->blocking.recording = receipt->recording;
-	stream->blocking.recorded_end = receipt->end;
-}
-
-static void find_two_primaries(struct topic_node *pattern, void *is_found)
-{
-	unsigned int count = 0;
-
-	WEFT_LIST_FOR_EACH(at, &pattern->interests)
-		count += TOPIC_INTEREST(at)->demand == TOPIC_DEMAND_PRIMARY;
-	*(bool *)is_found |= count > 1;
-}
-
-/* A bridge sees no receipts of a new primary on the publisher's host, but it sees its interest. */
-static bool has_successor(struct topic_core *core, const struct topic_reader *reader)
-{
-	bool is_found = false;
-
-	if (reader->is_for_primary && core->now_ns >= reader->waited_ns + DEPOSED_NS)
-		weft__topic_index_patterns(&core->index, reader->stream->topic, find_two_primaries, &is_found);
-	return is_found;
-}
-
-/* A primary that hangs cannot unsubscribe. The publisher keeps what is not recorded, so overrunning it loses nothing. */
-static bool is_deposed(const struct topic_core *core, const struct topic_reader *reader)
-{
-	const struct topic_stream_blocking *blocking = &reader->stream->blocking;
-	const struct topic_receipts *receipts = reader->receipts;
-	/* The stream's end counts as one more message. */
-	uint64_t recorded = blocking->recorded_end +
-			    (reader->stream->end && blocking->recorded_end == reader->stream->end);
-
-	if (!reader->peer || reader->acked >= recorded)
-		return false;
-	if (!receipts || !receipts->count)
-		return reader->is_for_primary;
-	for (unsigned int i = 0; i < receipts->count; i++)
-		if (receipts->items[i].recording != blocking->recording || receipts->items[i].end >= recorded)
-			return false;
-	if (core->is_bridge || topic_is_bridge(reader->peer))
-		return reader->is_for_primary;
-	/* A session is not told which interest is a primary's, but only the name of a replicated recording has a space. */
-	for (unsigned int i = 0; core->recordings && i < core->recordings->count; i++)
-		if (core->recordings->items[i].hash == blocking->recording)
-			return strchr(core->recordings->items[i].name, ' ');
-	return false;
-}
-
-static uint64_t limit_for(struct topic_core *core, const struct topic_reader *reader)
+static uint64_t limit_for(const struct topic_reader *reader)
 {
 	const struct topic_peer *peer = reader->peer;
 	unsigned int hops = !peer ? 0 : topic_is_bridge(peer) ? 3 : peer->zone == TOPIC_ZONE_HOSTS ? 2 : 1;
 
-	if (is_deposed(core, reader) || has_successor(core, reader))
-		return DEPOSED_NS;
-	return reader->stream->block_limit_ns ? topic_after(reader->stream->block_limit_ns, hops * HOP_NS) : WEFT_NEVER;
+	return topic_after(reader->stream->block_limit_ns, hops * HOP_NS);
 }
 
 static void set_overrun(struct topic_reader *reader, bool is_overrun)
@@ -101,10 +46,10 @@ static void limit_reader(struct topic_core *core, struct topic_reader *reader)
 			return;
 		set_overrun(reader, false);
 	}
-	deadline_ns = topic_after(reader->waited_ns, limit_for(core, reader));
+	deadline_ns = topic_after(reader->waited_ns, limit_for(reader));
 	if (core->now_ns >= deadline_ns)
 		set_overrun(reader, true);
-	else if (is_behind && deadline_ns != WEFT_NEVER)
+	else if (is_behind)
 		topic_wake_at(core, stream, deadline_ns);
 }
 
@@ -115,6 +60,13 @@ void weft__topic_limit_blocking(struct topic_core *core, struct topic_stream *st
 			limit_reader(core, TOPIC_READER(at));
 }
 
+/* A primary on the publisher's host holds the stream up only by its receipts. */
+static bool holds_up(const struct topic_reader *reader)
+{
+	return reader->is_blocking ||
+	       (reader->receipts && reader->receipts->count && reader->acked == topic_recording_hold(reader->stream));
+}
+
 struct topic_blocker weft__topic_blocker(const struct topic_stream *stream)
 {
 	const struct topic_reader *slowest = NULL;
@@ -123,7 +75,7 @@ struct topic_blocker weft__topic_blocker(const struct topic_stream *stream)
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		const struct topic_reader *reader = TOPIC_READER(at);
 
-		if (reader->peer && reader->is_blocking &&
+		if (reader->peer && holds_up(reader) &&
 		    reader->acked < (slowest ? slowest->acked : stream->next + !!stream->end))
 			slowest = reader;
 	}
@@ -163,7 +115,7 @@ void weft__topic_report_blocking(struct topic_core *core, struct topic_stream *s
 	uint64_t needed = UINT64_MAX, blocked_at = 0;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		if (TOPIC_READER(at)->is_blocking)
+		if (holds_up(TOPIC_READER(at)))
 			needed = topic_min(needed, TOPIC_READER(at)->acked ?: TOPIC_READER(at)->start);
 	if (stream->publish.metrics) {
 		stream->publish.metrics->subscribers = weft__topic_stream_subscribers(stream);

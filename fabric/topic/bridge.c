@@ -12,6 +12,7 @@
 #include <weft/problem.h>
 #include <weft_internal/idle.h>
 #include <weft_internal/mesh_services.h>
+#include <weft_internal/replay_topics.h>
 
 #define MESH_SERVICE WEFT__MESH_TOPICS
 #define QUERIED_NEIGHBOURS 3
@@ -319,14 +320,50 @@ static void save_recordings(struct topic_endpoint *endpoint)
 			 weft_last_error());
 }
 
+struct recordings_call {
+	struct topic_endpoint *endpoint;
+	const struct weft_recording *recordings;
+	unsigned int count;
+};
+
+static int set_recordings(void *argument)
+{
+	const struct recordings_call *call = argument;
+
+	return weft__topic_recordings_set(topic_endpoint_core(call->endpoint), call->recordings, call->count);
+}
+
 int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, const struct weft_recording *recordings,
 				     unsigned int count)
 {
-	int rc = weft__topic_recordings_set(topic_endpoint_core(&bridge->endpoint), recordings, count);
+	struct recordings_call call = {&bridge->endpoint, recordings, count};
+	int rc = set_recordings(&call);
 
+	for (unsigned int i = 0; rc == 0 && i < bridge->shard_count; i++) {
+		call.endpoint = &bridge->shards[i].endpoint;
+		rc = weft_work_call(call.endpoint->worker, set_recordings, &call);
+	}
 	if (rc == 0)
 		save_recordings(&bridge->endpoint);
 	return rc;
+}
+
+static int set_shard_primaries(void *argument)
+{
+	struct topic_shard *shard = argument;
+
+	weft__topic_primaries_set(topic_endpoint_core(&shard->endpoint), &shard->bridge->endpoint.core.primaries);
+	return 0;
+}
+
+void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge, const uint64_t sessions[WEFT_RECORDINGS_MAX])
+{
+	struct topic_primaries primaries = {.is_known = true};
+
+	memcpy(primaries.sessions, sessions, sizeof primaries.sessions);
+	weft__topic_primaries_set(topic_endpoint_core(&bridge->endpoint), &primaries);
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		weft_work_call(bridge->shards[i].endpoint.worker, set_shard_primaries, &bridge->shards[i]);
 }
 
 void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready)

@@ -65,6 +65,17 @@ static struct topic_interest *find_or_add(struct topic_core *core, struct topic_
 	return interest;
 }
 
+/* A deposed primary that hangs cannot unsubscribe. Ignoring a new one loses nothing, since publishers keep their messages. */
+static bool is_fenced(const struct topic_core *core, const struct topic_interest *interest)
+{
+	bool is_unlisted = interest->announced == TOPIC_DEMAND_PRIMARY && core->primaries.is_known &&
+			   topic_is_session(interest->peer);
+
+	for (size_t i = 0; is_unlisted && i < WEFT_RECORDINGS_MAX; i++)
+		is_unlisted = core->primaries.sessions[i] != interest->peer->status.digest;
+	return is_unlisted;
+}
+
 /* It may free the interest. */
 static void refresh(struct topic_core *core, struct topic_interest *interest)
 {
@@ -79,7 +90,7 @@ static void refresh(struct topic_core *core, struct topic_interest *interest)
 		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
 	else if (topic_is_timed_out(peer))
 		demand = interest->announced;
-	weft__topic_interest_set(core, interest, demand);
+	weft__topic_interest_set(core, interest, is_fenced(core, interest) ? TOPIC_DEMAND_NONE : demand);
 	weft__topic_interest_match(core, interest);
 	if (!demand)
 		interest_free(core, interest);
@@ -89,6 +100,15 @@ void weft__topic_interests_refresh(struct topic_core *core, struct topic_peer *p
 {
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		refresh(core, OF_PEER(at));
+}
+
+void weft__topic_primaries_set(struct topic_core *core, const struct topic_primaries *primaries)
+{
+	core->primaries = *primaries;
+	WEFT_LIST_FOR_EACH(peer, &core->peers)
+		WEFT_LIST_FOR_EACH(at, &TOPIC_PEER(peer)->interests)
+			if (OF_PEER(at)->announced == TOPIC_DEMAND_PRIMARY)
+				refresh(core, OF_PEER(at));
 }
 
 void weft__topic_interests_inherit(struct topic_peer *peer)

@@ -12,7 +12,7 @@ struct matching {
 	struct topic_peer *peer;
 	struct topic_subscription *subscription;
 	enum topic_demand demand;
-	bool has_subscriber; /* besides the primary of a recording */
+	bool has_primary, has_subscriber; /* the primary of a recording, and any other */
 };
 
 static void add_demand(struct topic_node *pattern, void *user)
@@ -21,8 +21,10 @@ static void add_demand(struct topic_node *pattern, void *user)
 	const struct topic_interest *interest = weft__topic_interest_find(pattern, matching->peer);
 	enum topic_demand demand = interest ? interest->demand : TOPIC_DEMAND_NONE;
 
-	matching->has_subscriber |= demand &&
-				    topic_max(interest->announced, interest->inherited) != TOPIC_DEMAND_PRIMARY;
+	if (demand && topic_max(interest->announced, interest->inherited) == TOPIC_DEMAND_PRIMARY)
+		matching->has_primary = true;
+	else if (demand)
+		matching->has_subscriber = true;
 	/* Publishers keep their messages for the next primary. Dropping subscribers may be hidden behind this demand. */
 	if (demand == TOPIC_DEMAND_PRIMARY)
 		demand = topic_is_away(matching->peer) || !interest->announced ? TOPIC_DEMAND_DROPPING
@@ -33,23 +35,25 @@ static void add_demand(struct topic_node *pattern, void *user)
 	matching->demand = topic_max(matching->demand, demand);
 }
 
-static enum topic_demand demand_of(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer,
-				   bool *is_for_primary)
+static enum topic_demand demand_of(struct topic_core *core, struct matching *matching)
 {
-	struct matching matching = {.stream = stream, .peer = peer};
+	const struct topic_stream *stream = matching->stream;
+	bool forwards = !stream->upstream || weft__topic_forwards(stream->upstream->group, matching->peer->group);
 
-	if (stream->upstream && !weft__topic_forwards(stream->upstream->group, peer->group))
+	if (forwards || stream->recording.matches)
+		weft__topic_index_patterns(&core->index, stream->topic, add_demand, matching);
+	/* An old session reaches even a local primary through the bridge, which has to see the receipts. */
+	if (!matching->demand || !(forwards || matching->has_primary))
 		return TOPIC_DEMAND_NONE;
-	weft__topic_index_patterns(&core->index, stream->topic, add_demand, &matching);
-	*is_for_primary = matching.demand && !matching.has_subscriber;
-	return matching.demand && weft__topic_may_read(core, peer, stream->topic) ? matching.demand : TOPIC_DEMAND_NONE;
+	return weft__topic_may_read(core, matching->peer, stream->topic) ? matching->demand : TOPIC_DEMAND_NONE;
 }
 
 static void match_peer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
 {
 	struct topic_reader *reader = weft__topic_reader_find(stream, peer);
-	bool is_new = !reader, is_for_primary = false;
-	enum topic_demand demand = demand_of(core, stream, peer, &is_for_primary);
+	struct matching matching = {.stream = stream, .peer = peer};
+	enum topic_demand demand = demand_of(core, &matching);
+	bool is_new = !reader;
 
 	if (is_new) {
 		if (!demand || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
@@ -62,8 +66,8 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		if (topic_is_undiscovered(peer) && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;
 	}
-	reader->is_for_primary = is_for_primary;
-	topic_note_primary(stream, is_for_primary);
+	reader->has_primary = matching.has_primary;
+	reader->is_for_primary = matching.has_primary && !matching.has_subscriber;
 	if (reader->refusal == TOPIC_REFUSED_BY_PEER)
 		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
 	/* After a timeout the subscriber may still be there, and the history may repair the loss. */

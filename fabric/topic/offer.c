@@ -76,6 +76,7 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 	stream->live = topic_max(stream->live, start);
 	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_RECEIVING, peer);
 	topic_restart_acks(stream);
+	weft__topic_recording_match(core, stream);
 	if (core->is_bridge || stream->next != stream->end)
 		weft__topic_stream_match(core, stream);
 }
@@ -140,6 +141,8 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	if (offer.flags & TOPIC_OFFER_SCALED)
 		weft__topic_scale(core, stream);
 	stream->offer.data_worker = offer.data_worker;
+	/* An offer can overtake the session's status, but old sessions also send no head. */
+	stream->offer.is_from_old_session = core->is_bridge && topic_is_old_session(peer) && !offer.head;
 	if (!topic_is_fed_by(stream, peer))
 		attach(core, stream, peer, start);
 	else if (offer.sent == UINT64_MAX ||

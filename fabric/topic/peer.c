@@ -190,7 +190,8 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 
 		if (reader && has_restarted)
 			restart_reader(reader);
-		if (reader && was_timed_out) /* what it lacks was dropped here, so its seek must go upstream */
+		/* What the reader lacks may have been dropped here, so its seek must go upstream. */
+		if (reader && (was_timed_out || reader->has_primary))
 			reader->base = UINT64_MAX;
 		if (reader)
 			reader->heard_ns = core->now_ns;
@@ -233,6 +234,7 @@ void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer)
 	if (!topic_is_recovering(peer))
 		peer->status.recovered_digest = peer->status.digest;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS; /* our own status depends on it */
+	core->is_interest_due |= !peer->announce.version;        /* announce.c may wait for the peer's version */
 }
 
 bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer, uint64_t digest, uint64_t version,

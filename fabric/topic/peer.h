@@ -109,6 +109,17 @@ static inline bool topic_is_bridge(const struct topic_peer *peer)
 	return peer->kind == TOPIC_PEER_BRIDGE;
 }
 
+static inline bool topic_is_session(const struct topic_peer *peer)
+{
+	return peer->zone != TOPIC_ZONE_HOSTS && !topic_is_bridge(peer);
+}
+
+/* A session of version 0.2.0 or older sends no id, and does not know recordings. */
+static inline bool topic_is_old_session(const struct topic_peer *peer)
+{
+	return topic_is_session(peer) && !peer->status.digest;
+}
+
 static inline bool topic_is_undiscovered(const struct topic_peer *peer)
 {
 	return peer->origin == TOPIC_WAS_FIRST && !peer->interest.version;

@@ -98,8 +98,6 @@ void weft__topic_receipts_receive(struct topic_reader *reader, struct weft__deco
 		all[i].end = weft__decode_uint(in, 8);
 	}
 	store(&reader->receipts, all, in->failed ? 0 : count);
-	for (unsigned int i = 0; !in->failed && i < count; i++)
-		weft__topic_note_receipt(reader->stream, &all[i]);
 }
 
 /* A recorder of this host can finish with a stream before the session has heard of the recording. */
@@ -157,7 +155,7 @@ static uint64_t least_covered(const struct topic_core *core, const struct topic_
 
 static void set_state(struct topic_core *core, struct topic_stream *stream, enum topic_recording_state state)
 {
-	WEFT_ASSERT(stream->zone == TOPIC_ZONE_NONE && state != stream->recording.state);
+	WEFT_ASSERT(state != stream->recording.state);
 	WEFT_ASSERT(state != TOPIC_RECORDERS_ABSENT || stream->recording.state == TOPIC_RECORDED);
 	WEFT_ASSERT((state == TOPIC_UNRECORDED) == !stream->recording.matches);
 	stream->recording.state = state;
@@ -176,10 +174,13 @@ static void announce_end(struct topic_stream *stream)
 void weft__topic_recording_match(struct topic_core *core, struct topic_stream *stream)
 {
 	struct topic_stream_recording *part = &stream->recording;
+	uint64_t eligible = core->recordings && stream->zone == TOPIC_ZONE_NONE ? UINT64_MAX : 0;
 
+	if (core->recordings && stream->upstream && stream->offer.is_from_old_session)
+		eligible = core->recordings->replicated;
 	part->matches = 0;
-	for (unsigned int i = 0; core->recordings && i < core->recordings->count; i++)
-		if (weft__topic_matches(core->recordings->items[i].pattern, stream->topic) &&
+	for (unsigned int i = 0; eligible && i < core->recordings->count; i++)
+		if (eligible >> i & 1 && weft__topic_matches(core->recordings->items[i].pattern, stream->topic) &&
 		    !weft__is_replay_topic(stream->topic))
 			part->matches |= UINT64_C(1) << i;
 	if (part->matches && part->state == TOPIC_UNRECORDED) {
@@ -200,7 +201,7 @@ static bool has_timed_out(struct topic_core *core, struct topic_stream *stream, 
 	struct topic_stream_recording *part = &stream->recording;
 	uint64_t deadline_ns;
 
-	if (part->end == stream->next || (has_recorders && !stream->block_limit_ns)) {
+	if (part->end >= stream->next || (has_recorders && !stream->block_limit_ns)) {
 		part->since_ns = 0;
 		return false;
 	}
@@ -217,7 +218,7 @@ void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *st
 	uint64_t before = part->end;
 	bool has_recorders;
 
-	part->end = topic_min(topic_max(least_covered(core, stream, true, &slowest), before), stream->next);
+	part->end = topic_min(topic_max(least_covered(core, stream, true, &slowest), before), topic_head(stream));
 	part->since_ns = part->end > before ? 0 : part->since_ns;
 	has_recorders = least_covered(core, stream, false, &slowest) != 0;
 	WEFT_ASSERT(slowest);
@@ -275,6 +276,7 @@ static int adopt(struct topic_core *core, struct topic_recordings *list)
 
 	for (struct topic_recording *at = list->items; at < list->items + list->count; at++) {
 		at->hash = weft__recording_hash(at->name);
+		list->replicated |= (uint64_t)weft__is_replicated_name(at->name) << (at - list->items);
 		if (!at->copies || at->copies > UINT8_MAX || !weft__topic_is_valid(at->pattern, true)) {
 			free(list);
 			return weft_set_error(WEFT_EINVAL, "a recording needs a valid pattern, and 1 to 255 copies");
@@ -288,12 +290,16 @@ static int adopt(struct topic_core *core, struct topic_recordings *list)
 	}
 	free(core->recordings);
 	core->recordings = list;
-	WEFT_LIST_FOR_EACH(at, &core->streams)
-		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE)
-			(is_first ? match_from_start : weft__topic_recording_match)(core, TOPIC_STREAM(at));
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (core->is_bridge && TOPIC_PEER(at)->zone != TOPIC_ZONE_HOSTS)
-			topic_request(core, TOPIC_PEER(at), TOPIC_DUE_STATUS);
+	WEFT_LIST_FOR_EACH(at, &core->streams) {
+		struct topic_stream *stream = TOPIC_STREAM(at);
+
+		(is_first && stream->zone == TOPIC_ZONE_NONE ? match_from_start : weft__topic_recording_match)(core,
+													       stream);
+		if (stream->upstream && stream->recording.matches)
+			weft__topic_stream_match(core, stream);
+	}
+	if (core->is_bridge)
+		weft__topic_announce_recordings(core);
 	return 0;
 }
 
@@ -302,7 +308,7 @@ static struct topic_recordings *new_list(size_t count, enum topic_recordings_sou
 	struct topic_recordings *list = calloc(1, sizeof *list + count * sizeof *list->items);
 
 	if (list)
-		*list = (struct topic_recordings){(unsigned int)count, source};
+		*list = (struct topic_recordings){.count = (unsigned int)count, .source = source};
 	return list;
 }
 

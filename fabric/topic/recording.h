@@ -3,6 +3,8 @@
  * Named recordings. A bridge tells its sessions of them. A recorder's acknowledgements carry a receipt for what it has on disk,
  * and each hop passes on the receipts of its readers. A publisher keeps its messages until enough receipts cover them. It also
  * withholds its end until then, so that the route stays open for a recorder that starts later.
+ *
+ * For a replicated recording, a bridge does the same on behalf of its old sessions, by withholding its acknowledgements.
  */
 #ifndef WEFT_TOPIC_RECORDING_H
 #define WEFT_TOPIC_RECORDING_H
@@ -25,6 +27,7 @@ struct topic_receipts {
 struct topic_recordings {
 	unsigned int count;
 	enum topic_recordings_source { TOPIC_FROM_WEFTD, TOPIC_FROM_FILE } source;
+	uint64_t replicated; /* a bit for each item */
 	struct topic_recording {
 		uint64_t hash;
 		unsigned int copies;
@@ -43,7 +46,12 @@ bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decode
 /* Empties a list that came from the file. */
 void weft__topic_recordings_drop_saved(struct topic_core *core, enum topic_recordings_source source);
 
-/* For a stream that is published here: when it opens, and in each poll. */
+/* announce.c: tells a bridge's sessions that the list has changed. */
+void weft__topic_announce_recordings(struct topic_core *core);
+/* interest.c: makes a bridge ignore the other sessions that claim to be primaries. */
+void weft__topic_primaries_set(struct topic_core *core, const struct topic_primaries *primaries);
+
+/* When a stream is published here, or gains or loses its upstream; and in each poll of a recorded one. */
 void weft__topic_recording_match(struct topic_core *core, struct topic_stream *stream);
 void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *stream);
 /* Sets the last error for a wait that has timed out, and returns true, if the stream waits for a recording. */
@@ -54,8 +62,6 @@ uint64_t weft__topic_receipts_hash(const struct topic_stream *stream);
 void weft__topic_receipts_encode(const struct topic_stream *stream, struct weft__encoder *out);
 /* From the rest of an acknowledgement. */
 void weft__topic_receipts_receive(struct topic_reader *reader, struct weft__decoder *in);
-/* blocking.c: a receipt shows that another primary of its recording, which stays behind it, is deposed. */
-void weft__topic_note_receipt(struct topic_stream *stream, const struct topic_receipt *receipt);
 /* Before the reader is freed. */
 void weft__topic_receipts_release(struct topic_reader *reader);
 
@@ -67,7 +73,8 @@ static inline uint64_t topic_recording_hold(const struct topic_stream *stream)
 
 static inline bool topic_awaits_recorders(const struct topic_stream *stream)
 {
-	return stream->recording.state != TOPIC_UNRECORDED && stream->recording.end < stream->next;
+	return stream->recording.state != TOPIC_UNRECORDED &&
+	       stream->recording.end < topic_max(stream->next, stream->end);
 }
 
 #endif

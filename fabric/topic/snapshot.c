@@ -32,7 +32,9 @@ static size_t encode(struct topic_endpoint *endpoint)
 
 	out.len_bytes = HEADER_BYTES;
 	WEFT_LIST_FOR_EACH(at, &endpoint->core.subscriptions)
-		weft__encode_bytes(&out, TOPIC_SUBSCRIPTION(at)->pattern, strlen(TOPIC_SUBSCRIPTION(at)->pattern) + 1);
+		if (!TOPIC_SUBSCRIPTION(at)->copies) /* publishers wait for receipts, and not for one primary */
+			weft__encode_bytes(&out, TOPIC_SUBSCRIPTION(at)->pattern,
+					   strlen(TOPIC_SUBSCRIPTION(at)->pattern) + 1);
 	if (out.failed) {
 		memcpy(endpoint->input + HEADER_BYTES, ">", 2);
 		out.len_bytes = HEADER_BYTES + 2;

@@ -196,6 +196,7 @@ void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *str
 	if (stream->next < stream->end && !core->is_bridge && weft__topic_stream_acked(stream, true) != UINT64_MAX)
 		stream->owed = stream->next;
 	weft__topic_stream_seek(stream, stream->end && !core->is_bridge ? stream->end : stream->next);
+	weft__topic_recording_match(core, stream);
 	topic_touch(core, stream);
 }
 
@@ -343,7 +344,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		stream->ended_ns = core->now_ns;
 	stream->polled_end = stream->next == stream->end ? stream->end : 0;
 	weft__topic_burst_end(core, stream);
-	if (stream->block_limit_ns || stream->blocking.recording || stream->blocking.has_primary)
+	if (stream->block_limit_ns)
 		weft__topic_limit_blocking(core, stream);
 	if (stream->recording.state != TOPIC_UNRECORDED)
 		weft__topic_recording_poll(core, stream);

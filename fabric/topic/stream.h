@@ -57,6 +57,7 @@ enum topic_link_use {
 /* offer.c: what its upstream's offers have said. */
 struct topic_stream_offer {
 	uint8_t data_worker;          /* the upstream's, as in topic_route */
+	bool is_from_old_session;     /* see topic_is_old_session; only a bridge sets it */
 	uint64_t head;                /* after the newest message that the upstream knew */
 	struct topic_position lagged; /* where it stood when an offer last showed the sender ahead */
 	/* Subscriptions that were open at resume_ns have had the stream before, and continue at resume_at; 0: none has. */
@@ -107,9 +108,7 @@ struct topic_stream_scaling {
 
 /* blocking.c */
 struct topic_stream_blocking {
-	bool has_primary;                 /* a reader is, or was, the primary of a recording */
-	uint64_t recording, recorded_end; /* of the furthest receipt that a reader has given; zeros: none has */
-	uint64_t at, since_ns;            /* the message that it waits at, and since when; 0: it does not */
+	uint64_t at, since_ns; /* the message that it waits at, and since when; 0: it does not */
 	enum { TOPIC_NO_PROBLEM, TOPIC_PROBLEM_RAISED } problem;
 };
 
@@ -119,7 +118,7 @@ enum topic_recording_state {
 	TOPIC_RECORDERS_ABSENT, /* it has waited too long, and counts its messages as lost until they return */
 };
 
-/* recording.c: of a stream that is published here. */
+/* recording.c: of a stream that is published here, or by a bridge's old session. */
 struct topic_stream_recording {
 	enum topic_recording_state state;
 	uint64_t matches;            /* a bit for each of the core's recordings */
@@ -257,11 +256,6 @@ static inline void topic_count_frame(struct topic_stream *stream, size_t len_byt
 	stream->ack.frames++;
 	stream->ack.bytes += len_bytes;
 	stream->ack.fresh_bytes += len_bytes;
-}
-
-static inline void topic_note_primary(struct topic_stream *stream, bool is_primary)
-{
-	stream->blocking.has_primary |= is_primary;
 }
 
 static inline void topic_note_link(struct topic_stream *stream, enum topic_link_use use)

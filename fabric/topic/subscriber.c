@@ -60,6 +60,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	subscriber->subscription.has_manual_ack = opts->manual_ack && opts->policy == WEFT_TOPIC_BLOCK;
 	subscriber->subscription.is_required = opts->required && opts->policy == WEFT_TOPIC_BLOCK;
 	subscriber->subscription.recording = weft__recording_hash(opts->recording);
+	subscriber->subscription.copies = opts->recording && weft__is_replicated_name(opts->recording);
 	subscriber->subscription.recorder = opts->recorder;
 	subscriber->subscription.is_in_place = opts->in_place;
 	if (opts->policy != WEFT_TOPIC_BLOCK)
@@ -346,7 +347,6 @@ void weft__subscriber_set_replicas(struct weft_subscriber *subscriber, unsigned 
 	topic_enter(subscriber->topics);
 	subscription->copies = copies;
 	subscription->replicas = replicas;
-	weft__topic_interest_set(core, &subscription->interest, TOPIC_DEMAND_PRIMARY);
 	WEFT_LIST_FOR_EACH(at, &subscription->readers) {
 		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription);
 
@@ -354,4 +354,9 @@ void weft__subscriber_set_replicas(struct weft_subscriber *subscriber, unsigned 
 		topic_touch(core, reader->stream);
 	}
 	topic_leave(subscriber->topics, 0);
+}
+
+uint64_t weft__topics_id(const struct weft_topics *topics)
+{
+	return topics->endpoint.core.session_id;
 }

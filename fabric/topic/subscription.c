@@ -56,6 +56,8 @@ bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *s
 
 	if (!node)
 		return false;
+	if (subscription->copies)
+		blocking = TOPIC_DEMAND_PRIMARY;
 	subscription->opened_ns = core->now_ns;
 	weft_list_init(&subscription->in_ready);
 	weft_list_init(&subscription->ready);

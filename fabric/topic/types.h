@@ -199,7 +199,8 @@ struct topic_reader {
 	bool is_blocking, is_required;
 	bool is_overrun; /* it would block, but has exceeded the publisher's limit */
 	bool is_waited_for;
-	bool is_for_primary;           /* its peer has announced only TOPIC_DEMAND_PRIMARY for the stream */
+	bool has_primary;              /* its peer has announced TOPIC_DEMAND_PRIMARY for the stream */
+	bool is_for_primary;           /* and no other demand */
 	uint64_t waited_at, waited_ns; /* acked, and since when messages have waited there */
 	uint64_t catch_up_at;          /* where it blocks again; 0: it has not moved yet */
 
@@ -302,6 +303,12 @@ struct topic_limits {
 	size_t heap_bytes;
 };
 
+/* The sessions that the store names as primaries of recordings. */
+struct topic_primaries {
+	bool is_known;
+	uint64_t sessions[WEFT_RECORDINGS_MAX];
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -349,6 +356,7 @@ struct topic_core {
 	void *authorize_user;
 	void (*on_newer_format)(void *user); /* of a bridge: see weft_topics_opts */
 	void *newer_format_user;
+	struct topic_primaries primaries; /* of a bridge */
 	uint64_t malformed;
 	uint8_t frame[TOPIC_FRAME_MAX_BYTES];
 };

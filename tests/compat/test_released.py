@@ -22,7 +22,7 @@ from harness import BUILD, SOURCE, compile_c, eventually
 from perf_helpers import PATIENT
 from random_operator import SEED, Operator
 from repair_helpers import weft as administer
-from replay_helpers import reopen_upgrade
+from replay_helpers import drain, join as join_recording, reopen_upgrade
 from topic_helpers import account, numbers
 from traffic import Traffic
 
@@ -273,12 +273,12 @@ def test_a_rolling_upgrade_keeps_recordings_pins_and_replicated_data(versions, c
 
 @FROM_0_3_AND_LAST_IN_CI
 def test_a_released_recording_changes_over_and_serves_released_programs(versions, cluster):
-    old, new = versions["old"], versions["new"]
+    old, new, name = versions["old"], versions["new"], "n" * 64
     first, second = hosts = cluster.up(2, voters=1)
     reopen_upgrade(hosts)
 
     def record(host, version):
-        process = host.start(*version.weft, "topics", "record", "t", "--dir", f"{host.name}-log", "--name", "orders",
+        process = host.start(*version.weft, "topics", "record", "t", "--dir", f"{host.name}-log", "--name", name,
                              "--copies", 2)
         process.expect(" as recorder ")
         return process
@@ -299,13 +299,37 @@ def test_a_released_recording_changes_over_and_serves_released_programs(versions
     eventually(lambda: "in-sync" in succeed(first, "topics", "recordings", "ls"))
     first.run(*old.weft, "pub", "t", input=numbers(30, 21))
     assert resume(first) == resume(second) == numbers(30, 11)
-    first.run(*old.weft, "topics", "recordings", "set", "orders", "t", "--copies", 1)
+    first.run(*old.weft, "topics", "recordings", "set", name, "t", "--copies", 1)
     recorders[first].kill()
     second.run(*old.weft, "pub", "t", input=numbers(40, 31))
     assert resume(first) == resume(second) == numbers(40, 31)
     recorders[second].kill()
-    first.start(*old.weft, "topics", "record", "t", "--dir", "late", "--name", "orders").expect(" as recorder ")
+    first.start(*old.weft, "topics", "record", "t", "--dir", "late", "--name", name).expect(" as recorder ")
     assert first.run(*old.weft, "pub", "--timeout", "2s", "t", input="41\n", check=False).returncode == 5
+
+
+@FROM_0_2
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "stopped"])
+def test_released_publishers_lose_nothing_during_an_election(versions, cluster, how):
+    hosts = cluster.up(3, voters=1)
+    primary, backup = map(join_recording, hosts[:2])
+    script = 'topic=$1; shift; (seq 10; until [ -e go ]; do sleep 0.1; done; seq 11 20000) | "$@" pub "$topic"'
+
+    def start_all(prefix):
+        return {f"{prefix}.{host.name}": host.start("sh", "-c", script, "-", f"{prefix}.{host.name}",
+                                                    *versions["old"].weft) for host in hosts}
+    publishers = start_all("t.early")
+    eventually(lambda: drain(hosts[0]).count("\n") == 30)
+    backup.popen.send_signal(signal.SIGSTOP)
+    primary.popen.send_signal(how)
+    (cluster.directory / "go").touch()
+    publishers |= start_all("t.late")
+    assert hosts[2].run("weft", "pub", "--timeout", "2s", "t.x", input="x\n", check=False).returncode == 5
+    backup.popen.send_signal(signal.SIGCONT)
+    for topic, publisher in publishers.items():
+        assert publisher.wait() == 0
+        done = hosts[1].run("weft", "sub", "--until-caught-up", topic)
+        assert bool(done.stdout == numbers(20000)) and done.stderr == ""
 
 
 @FROM_0_3_AND_LAST_IN_CI

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "recordings.h"
 
+#include <stdlib.h>
 #include <weft/config.h>
 #include <weft/problem.h>
 #include <weft/replay.h>
@@ -15,12 +16,17 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	struct daemon_recordings *recordings = WEFT_CONTAINER_OF(item, struct daemon_recordings, change);
 	const struct recording_list *list = &recordings->list;
 	struct weft_recording items[WEFT_RECORDINGS_MAX];
+	uint64_t primaries[WEFT_RECORDINGS_MAX] = {0};
 	int rc = 0;
 
 	(void)events;
 	pthread_mutex_lock(&recordings->lock);
-	for (unsigned int i = 0; i < list->count; i++)
+	for (unsigned int i = 0; i < list->count; i++) {
 		items[i] = (struct weft_recording){list->items[i].name, list->items[i].pattern, list->items[i].copies};
+		primaries[i] = list->items[i].primary;
+	}
+	if (recordings->is_known)
+		weft__topic_bridge_set_primaries(recordings->bridge, primaries);
 	if (recordings->is_known || list->count)
 		rc = weft_topic_bridge_set_recordings(recordings->bridge, items, list->count);
 	recordings->is_applied = recordings->is_known;
@@ -70,8 +76,12 @@ static bool read_recording(const struct weft_member *member, const char *name, s
 	out->copies = (unsigned int)copies.integer;
 	stpcpy(stpcpy(path, name), RECORDING_VIEW_SUFFIX);
 	if (weft_member_config_get(member, RECORDINGS_NAMESPACE, path, buffer, sizeof buffer, &view) == 0 &&
-	    view.revision >= entry.created)
+	    view.revision >= entry.created) {
+		struct weft_value primary = weft_value_find(&view.value, "incarnation");
+
 		weft__replicated_name(name, out->name);
+		out->primary = primary.type == WEFT_VALUE_STRING ? strtoull(primary.string, NULL, 16) : 0;
+	}
 	return true;
 }
 

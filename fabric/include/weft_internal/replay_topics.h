@@ -17,15 +17,21 @@
 #define REPLAY_STATUSES REPLAY_PREFIX "peers." /* between recorders; the id is the recording's hash */
 #define REPLAY_BLOCKS REPLAY_PREFIX "block."   /* likewise; the id is the receiver's */
 #define RECORDING_VIEW_SUFFIX "/view"          /* of the key that a replicated recording has beside its own */
+#define RECORDING_REPLICATED " (replicated)"
 #define REPLAY_WILDCARD '+'
 #define RECORDINGS_NAMESPACE "weft.recordings" /* of the configuration; docs/internals/replay.md has its values */
 
 /*
- * Makes a recorder's subscriber the primary of its recording. What it acknowledges then counts as `copies` copies, and it counts
- * as `replicas` subscribers. Thread: session.
+ * For a primary, which subscribes with a weft__replicated_name. What it acknowledges counts as `copies` copies, and it counts as
+ * `replicas` subscribers. Thread: session.
  */
 WEFT_API void weft__subscriber_set_replicas(struct weft_subscriber *subscriber, unsigned int copies,
 					    unsigned int replicas);
+/* The session's random id, which is odd. Thread: any. */
+WEFT_API uint64_t weft__topics_id(const struct weft_topics *topics);
+/* Makes the bridge ignore primaries whose sessions do not have one of these ids. Unused entries are 0. Thread: the bridge's. */
+WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
+					       const uint64_t sessions[WEFT_RECORDINGS_MAX]);
 
 /* Stands for a named recording in frames and files. 0 for NULL, and never otherwise. */
 static inline uint64_t weft__recording_hash(const char *name)
@@ -36,14 +42,17 @@ static inline uint64_t weft__recording_hash(const char *name)
 /* Publishers know a replicated recording by this name, so that they do not count a recorder of version 0.3.0. Returns out. */
 static inline const char *weft__replicated_name(const char *name, char out[WEFT_NAME_MAX + 1])
 {
-	static const char suffix[] = " (replicated)";
-	size_t len = strnlen(name, WEFT_NAME_MAX);
-
-	memcpy(out, name, len);
-	for (size_t i = 0; suffix[i] && len < WEFT_NAME_MAX; i++)
-		out[len++] = suffix[i];
-	out[len] = 0;
+	if (strlen(name) + strlen(RECORDING_REPLICATED) <= WEFT_NAME_MAX)
+		stpcpy(stpcpy(out, name), RECORDING_REPLICATED);
+	else
+		snprintf(out, WEFT_NAME_MAX + 1, "%.32s~%016llx" RECORDING_REPLICATED, name,
+			 (unsigned long long)weft__recording_hash(name));
 	return out;
+}
+
+static inline bool weft__is_replicated_name(const char *name)
+{
+	return strstr(name, RECORDING_REPLICATED);
 }
 
 static inline bool weft__is_replay_topic(const char *name)

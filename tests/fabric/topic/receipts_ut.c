@@ -14,11 +14,13 @@
 
 static struct sink recorders[HOSTS];
 static bool is_running[HOSTS];
+static bool is_hung[HOSTS];
+static const char *name = "r";
 static uint8_t disks[MESSAGES_MAX + 1]; /* for each message, a bit for each recorder that has it */
 
 static void set_copies(unsigned int copies)
 {
-	const struct weft_recording recordings[] = {{"other", "b.\xc3\xa4", 3}, {"r", "a.>", copies}};
+	const struct weft_recording recordings[] = {{"other", "b.\xc3\xa4", 3}, {name, "a.>", copies}};
 
 	CU_ASSERT_FATAL(weft__topic_recordings_set(net.cores[NET_BRIDGE(0)], recordings, copies ? 2 : 1) == 0);
 }
@@ -38,7 +40,8 @@ static void set_running(unsigned int host, bool runs)
 	if (runs && !is_running[host]) {
 		*subscription = (struct topic_subscription){.pattern = "a.>",
 							    .history = WEFT_TOPIC_HISTORY_MAX,
-							    .recording = weft__recording_hash("r"),
+							    .recording = weft__recording_hash(name),
+							    .copies = weft__is_replicated_name(name),
 							    .recorder = host + 1};
 		CU_ASSERT_FATAL(weft__topic_subscribe(net.cores[NET_APP(host)], subscription));
 	} else if (!runs && is_running[host]) {
@@ -54,7 +57,7 @@ static void record(unsigned int steps)
 		for (unsigned int host = 0; host < HOSTS; host++) {
 			const struct weft_topic_message *message;
 
-			while (is_running[host] &&
+			while (is_running[host] && !is_hung[host] &&
 			       (message = weft__topic_take(net.cores[NET_APP(host)], &recorders[host].subscription)))
 				if (!message->missed)
 					disks[message->sequence] |= (uint8_t)(1u << host);
@@ -183,6 +186,45 @@ static void the_first_list_covers_the_messages_before_it(void)
 	}
 }
 
+static void elect(unsigned int host)
+{
+	const struct topic_primaries primaries = {true, {net.cores[NET_APP(host)]->session_id}};
+
+	set_running(host, false);
+	is_hung[host] = false;
+	set_running(host, true);
+	for (unsigned int i = 0; i < HOSTS; i++) {
+		record((unsigned int)weft_random_below(&net.random, 50));
+		weft__topic_primaries_set(net.cores[NET_BRIDGE(i)], &primaries);
+	}
+}
+
+static void publishers_go_on_without_deposed_primaries_that_hang(void)
+{
+	name = "r" RECORDING_REPLICATED;
+	for (unsigned int run = 0; run < SEEDS; run++) {
+		begin(run, 1);
+		while (sink_count) { /* a primary's session has no other subscription */
+			sink_count--;
+			weft__topic_unsubscribe(net.cores[sinks[sink_count].node], &sinks[sink_count].subscription);
+		}
+		net.fault_rate = run % 2 ? 0.02 : 0;
+		for (unsigned int turn = 0; turn < HOSTS; turn++) {
+			is_hung[(run + turn) % HOSTS] = true;
+			elect((run + turn + 1) % HOSTS);
+			for (unsigned int steps = 0; published < (turn + 1) * MESSAGES_MAX / HOSTS; steps++) {
+				CU_ASSERT_FATAL(steps < STEPS_MAX);
+				if (!try_publish())
+					record(1);
+			}
+		}
+		CU_ASSERT(close_within(WAIT_STEPS / 2) && have_copies(1, published + 1, 1));
+		end(false);
+	}
+	memset(is_hung, 0, sizeof is_hung);
+	name = "r";
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -192,6 +234,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_first_list_covers_the_messages_before_it),
 		SUITE_CASE(ending_the_recording_releases_its_publishers),
 		SUITE_CASE(a_session_keeps_the_recordings_while_its_weftd_restarts),
+		SUITE_CASE(publishers_go_on_without_deposed_primaries_that_hang),
 	};
 
 	seed = suite_seed();

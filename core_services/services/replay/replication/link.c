@@ -5,7 +5,6 @@
 
 #include <stdlib.h>
 #include <sys/param.h>
-#include <weft/random.h>
 #include <weft_internal/recorder_offsets.h>
 
 #define RANGE_MAX_BYTES (UINT64_C(2) << 30)
@@ -34,11 +33,10 @@ int weft__replication_link_open(struct replica_link *link, struct weft_topics *t
 	if (link->status)
 		return 0;
 	*link = (struct replica_link){topics, .pattern = pattern, .log = log, .opened_ns = replay_now()};
-	rc = weft_random_system(&link->incarnation);
-	link->incarnation |= 1;
+	link->incarnation = weft__topics_id(topics); /* by which weftd recognizes the primary */
 	weft_subscriber_opts_init(&opts, sizeof opts);
 	opts.history = 1; /* for a message that is published before this subscription is known there */
-	rc = rc ?: weft_subscriber_open(topics, topic_of(link, REPLAY_BLOCKS, log->id, topic), &opts, &link->blocks);
+	rc = weft_subscriber_open(topics, topic_of(link, REPLAY_BLOCKS, log->id, topic), &opts, &link->blocks);
 	opts.policy = WEFT_TOPIC_LATEST;
 	rc = rc
 		     ?: weft_subscriber_open(topics, topic_of(link, REPLAY_STATUSES, log->recording, topic), &opts,

@@ -27,7 +27,7 @@ struct link_fragment {
 	struct replica_range range;
 };
 
-_Static_assert(sizeof(struct link_status) == 248 && sizeof(struct link_fragment) == 72, "the formats");
+_Static_assert(sizeof(struct link_status) == 264 && sizeof(struct link_fragment) == 72, "the formats");
 
 struct link_peer {
 	uint64_t recorder, status_publisher, heard_ns;
