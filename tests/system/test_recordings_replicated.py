@@ -4,11 +4,13 @@ import os
 import random
 import shutil
 import signal
+from pathlib import Path
 
 import pytest
 
 from cluster import ask
 from harness import SOURCE, eventually
+from repair_helpers import path_of
 from replay_helpers import drain, join, record, reopen_upgrade, store
 from topic_helpers import numbers, publish, subscribe
 
@@ -41,6 +43,25 @@ def replace_disks(recorders, *options):
         shutil.rmtree(host.directory / f"{host.name}-log")
         host.run("weft", "topics", "recordings", "forget", "orders", recorder.id)
         recorders[host] = join(host, *options)
+
+
+def damage(host, word):
+    path, = (path for path in host.directory.glob(f"{host.name}-log/*.wal") if word in path.read_bytes())
+    with path.open("r+b") as file:
+        os.pwrite(file.fileno(), b"X", path.read_bytes().index(word))
+
+
+def start_recorder(host, directory):
+    return host.start("weft", "topics", "record", "t.>", "--dir", directory, "--name", "orders")
+
+
+def restore(cluster, host):
+    cluster.stop(host)
+    data_dir = path_of(host, "data_dir")
+    shutil.rmtree(data_dir)
+    host.run("weft", "restore", "backup", "--name", host.name, "--data-dir", data_dir)
+    cluster.start(host)
+    host.await_cluster()
 
 
 def test_a_recorder_that_was_down_gets_the_same_order_and_offsets(cluster):
@@ -118,11 +139,6 @@ def test_damage_is_repaired_from_an_intact_copy(cluster, scratch):
     text = "".join(f"message {number}\n" for number in range(4))
     for line in text.splitlines(True):
         store(first, "t.a", line)
-
-    def damage(host, word):
-        path, = (path for path in scratch.glob(f"{host.name}-log/*.wal") if word in path.read_bytes())
-        with path.open("r+b") as file:
-            os.pwrite(file.fileno(), b"X", path.read_bytes().index(word))
     damage(first, b"message 1")
     damage(second, b"message 3")
     assert_all_replay(recorders, text)
@@ -223,22 +239,30 @@ def test_a_primary_that_is_cut_off_acknowledges_nothing_and_drops_its_tail(clust
     first, second = cluster.up(2, "--grace", "10m", voters=1)
     recorders = {host: join(host) for host in (second, first)}
     store(first, "t.a", "1\n")
+    store(first, "t.bulk", ("x" * 9999 + "\n") * 400)
+    before = drain(first)
+
+    def read_bytes():
+        return int(Path(f"/proc/{recorders[second].pid}/io").read_text().split()[1])
     network.block((first, second))
     waiting = publish(second, "t.a")
     waiting.finish(3, 3)
     store(first, "t.a", "2\n")
     partial = second.run("weft", "sub", "--until-caught-up", "t.a")
     assert "cut off" in partial.stderr and "3" not in partial.stdout and waiting.popen.poll() is None
+    already_read = read_bytes()
     network.block()
     assert waiting.wait() == 0
     by_role(recorders)
-    assert_all_replay(recorders, numbers(3))
+    assert read_bytes() - already_read < len(before) / 2, "the truncation has read the log again"
+    assert_all_replay(recorders, before + numbers(3, 2))
 
 
 @pytest.mark.full
 def test_publishers_go_on_without_a_primary_that_is_stopped(cluster):
     hosts = cluster.up(2, voters=1)
     stopped, _ = map(join, hosts)
+    readers = [subscribe(host, "t.>", "--count", 20002) for host in hosts]
     publishers = [publish(host, f"t.{host.name}") for host in hosts]
     for publisher in publishers:
         publisher.send(1, 1)
@@ -248,7 +272,8 @@ def test_publishers_go_on_without_a_primary_that_is_stopped(cluster):
         publisher.finish(2, 10000)
     assert all(publisher.wait() == 0 for publisher in publishers)
     for host in hosts:
-        store(host, "t.new", "1\n")
+        assert host.run("weft", "pub", "t.new", input="1\n").stderr == ""
+    assert all(reader.wait() == 0 and "missed" not in reader.stderr for reader in readers)
     stopped.popen.send_signal(signal.SIGCONT)
     assert drain(hosts[1], "--recorder", stopped.id).count("\n") == 20002
 
@@ -281,6 +306,109 @@ def test_the_age_limit_empties_all_replicas(cluster, scratch):
     assert not list(scratch.glob("*-log/000000000000.wal"))
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("change", ["in-sync set", "recorders"])
+def test_a_restored_store_waits_for_the_recorder_that_has_all_messages(cluster, change):
+    host, = cluster.up(1)
+    directories = ["ahead", "behind"] if change == "in-sync set" else ["behind"]
+    recorders = {directory: join(host, directory=directory) for directory in directories}
+    store(host, "t.a", "1\n")
+    host.run("weft", "backup", "backup")
+    ahead = recorders.get("ahead") or join(host, directory="ahead")
+    recorders["behind"].kill()
+    store(host, "t.a", "2\n")
+    ahead.kill()
+    restore(cluster, host)
+    start_recorder(host, "behind").expect("no working primary")
+    assert not listing(host)["primary"]
+    join(host, directory="ahead")
+    store(host, "t.a", "3\n")
+    assert drain(host) == drain(host, "--recorder", recorders["behind"].id) == numbers(3)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("is_lost", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_a_restore_reports_a_loss_only_without_the_last_primary(cluster, is_lost):
+    host, = cluster.up(1)
+    first, second = join(host), join(host, directory="second")
+    host.run("weft", "backup", "backup")
+    first.kill()
+    store(host, "t.a", "1\n")
+    if is_lost:
+        second.kill()
+    restore(cluster, host)
+    if is_lost:
+        host.run("weft", "topics", "recordings", "forget", "orders", second.id)
+    join(host)
+    store(host, "t.a", "2\n")
+    done = host.run("weft", "sub", "--until-caught-up", "t.a")
+    assert (done.stdout, "missed" in done.stderr) == ("2\n" if is_lost else "1\n2\n", is_lost)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("directory", ["first", "empty"])
+def test_a_cursor_of_a_recorder_that_the_restored_store_never_knew_reports_the_loss(cluster, directory):
+    host, = cluster.up(1)
+    first = join(host, directory="first")
+    host.run("weft", "backup", "backup")
+    first.kill()
+    forget = "weft", "topics", "recordings", "forget", "orders", first.id
+    resume = "weft", "sub", "--until-caught-up", "--cursor", "cursor", "t.a"
+    host.run(*forget)
+    second = join(host, directory="second")
+    store(host, "t.a", numbers(100))
+    assert host.run(*resume).stdout == numbers(100)
+    second.kill()
+    restore(cluster, host)
+    if directory == "empty":
+        host.run(*forget)
+    join(host, directory=directory)
+    assert "may have missed" in host.run(*resume).stderr
+    store(host, "t.a", "new\n")
+    assert drain(host, "--cursor", "cursor") == "new\n"
+
+
+@pytest.mark.full
+def test_the_changeover_waits_until_damaged_logs_are_merged(cluster):
+    first, second = hosts = cluster.up(2, voters=1)
+    reopen_upgrade(hosts)
+    recorders = join_all(hosts)
+    lines = [f"message {number}\n" for number in range(5)]
+    for line in lines[:4]:
+        store(first, "t.a", line)
+    damage(first, b"message 1")
+    damage(second, b"message 2")
+    first.run("weft", "upgrade", "finish")
+    recorders[first].expect("every log is damaged")
+    store(first, "t.a", lines[4])
+    join(first, directory="empty")
+    by_role(recorders)
+    for recorder in recorders.values():
+        done = first.run("weft", "sub", "--until-caught-up", "--recorder", recorder.id, "t.a")
+        assert sorted(done.stdout.splitlines(True)) == lines
+
+
+@pytest.mark.full
+def test_recording_goes_on_if_a_recorder_dies_during_the_changeover(cluster, scratch):
+    host, = cluster.up(1)
+    reopen_upgrade([host])
+    victim, *others = (join(host, "--copies", 2, directory=directory) for directory in "abc")
+    store(host, "t.a", "1\n")
+    os.mkfifo(scratch / "a/identity.draft")  # the victim hangs when it freezes
+    assert others[0].stop() == 0
+    host.run("weft", "upgrade", "finish")
+    start_recorder(host, "b")
+    eventually(lambda: (scratch / "c/replica").exists())
+    victim.kill()
+    store(host, "t.a", "2\n")
+    assert listing(host)["epoch"] == 0
+    (scratch / "a/identity.draft").unlink()
+    join(host, directory="a")
+    eventually(lambda: listing(host)["primary"])
+    store(host, "t.a", "3\n")
+    assert drain(host) == numbers(3)
+
+
 def test_a_stored_replica_and_its_view_keep_opening(cluster, scratch):
     host, = cluster.up(1)
     golden = SOURCE / "tests/core_services/replay/golden-3"
@@ -308,7 +436,7 @@ def test_acknowledged_messages_outlast_restarts_of_all_hosts(cluster):
         busy.kill()
         for host in hosts:
             cluster.start(host)
-            recorder = host.start("weft", "topics", "record", "t.>", "--dir", f"{host.name}-log", "--name", "orders")
+            recorder = start_recorder(host, f"{host.name}-log")
             recorder.id, recorders[host] = recorders[host].id, recorder
         for recorder in recorders.values():
             recorder.expect(" as recorder ")

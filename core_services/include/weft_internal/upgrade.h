@@ -30,4 +30,7 @@ static inline unsigned int weft__cluster_format(uint64_t group, const struct wef
 	return !group ? 0 : group == weft__group_make(group, WEFT_FORMAT_0_4) ? WEFT_FORMAT_0_4 : WEFT_FORMAT_0_3;
 }
 
+/* The random id of the connection's cluster, or 0 while that is unknown. Thread: owner. */
+WEFT_API uint64_t weft__control_group(const struct weft_control *control);
+
 #endif

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/batch.h"
 
+#include <sys/param.h>
+
 static int set_time(struct recorder_batch *batch, struct replay_time fetched)
 {
 	if (memcmp(&fetched, &batch->fetched, sizeof fetched) == 0)
@@ -12,7 +14,8 @@ static int set_time(struct recorder_batch *batch, struct replay_time fetched)
 /* Only other recorders can fill a gap. */
 static int note_gap(struct recorder_batch *batch, const struct weft_topic_message *report, uint64_t block)
 {
-	if (!report->missed || report->missed == WEFT_TOPIC_MISSED_UNKNOWN || !batch->source->log.recording)
+	if (!report->missed || report->missed == WEFT_TOPIC_MISSED_UNKNOWN || !batch->source->log.recording ||
+	    weft__gaps_find(&batch->source->gaps, report))
 		return 0;
 	batch->gap_count++;
 	return weft__gaps_add(&batch->source->gaps, report, block);
@@ -21,7 +24,9 @@ static int note_gap(struct recorder_batch *batch, const struct weft_topic_messag
 /* A publisher is remembered while the log has a record of it, so that the log never has a message twice. */
 static int advance(struct recorder_batch *batch, uint64_t publisher, uint64_t progress, uint64_t block)
 {
-	batch->publishers.stamp = block + 1;
+	if (block + 1 < batch->publishers.stamp && progress <= weft__sequences_get(&batch->publishers, publisher))
+		return 0; /* an old block that is read again must not make its publishers recent */
+	batch->publishers.stamp = MAX(batch->publishers.stamp, block + 1);
 	batch->publishers.needed_stamp = recording_start(&batch->source->log) + 1;
 	return weft__sequences_advance(&batch->publishers, publisher, progress);
 }
@@ -80,6 +85,19 @@ int weft__batch_recover(struct recorder_batch *batch, const struct replay_record
 	if (record->type == REPLAY_LATE && weft__gaps_fill(&batch->source->gaps, message, block) < 0)
 		return -WEFT_ENOMEM;
 	return note_gap(batch, message, block) ?: advance(batch, message->publisher, progress_after(message), block);
+}
+
+void weft__batch_roll_back(struct recorder_batch *batch, uint64_t block)
+{
+	struct replay_input in = {batch->records.data, batch->records.len_bytes};
+	struct replay_record record;
+
+	while (weft__replay_decode(&in, &record))
+		if (record.type == REPLAY_MESSAGE || record.type == REPLAY_REPORT)
+			weft__sequences_rewind(&batch->publishers, record.message.publisher,
+					       2 * record.message.sequence);
+	weft__gaps_truncate(&batch->source->gaps, block);
+	weft__batch_clear(batch);
 }
 
 void weft__batch_clear(struct recorder_batch *batch)

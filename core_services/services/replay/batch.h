@@ -22,8 +22,10 @@ int weft__batch_add(struct recorder_batch *batch, const struct weft_topic_messag
 int weft__batch_add_note(struct recorder_batch *batch, const struct replay_note *note);
 /* Adds the progress of that many recent publishers, so that it outlives their messages. */
 int weft__batch_add_checkpoint(struct recorder_batch *batch, uint64_t count);
-/* Learns a record that the log has in that block. */
+/* Learns a record that the log has in that block. Doing so again changes nothing. */
 int weft__batch_recover(struct recorder_batch *batch, const struct replay_record *record, uint64_t block);
+/* The records, whose block is at that position, may never be committed. Their messages no longer count as duplicates. */
+void weft__batch_roll_back(struct recorder_batch *batch, uint64_t block);
 /* The records are durable. */
 void weft__batch_clear(struct recorder_batch *batch);
 

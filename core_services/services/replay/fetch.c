@@ -5,7 +5,8 @@
 
 #define MESSAGE_MAX_BYTES (((size_t)1 << 30) - 2048)
 #define SCAN_BYTES ((size_t)4 << 20)
-#define BLOCK_COST_BYTES 2048 /* what reading a block counts for, besides its length */
+#define BLOCK_COST_BYTES 2048             /* what reading a block counts for, besides its length */
+#define LAG_MAX_BYTES (UINT64_C(1) << 36) /* of a replica that believes itself current */
 #define REPLY_IS_FULL 1
 #define AWAITS_REPAIR 3
 #define BLOCK_IS_REPLACED 2 /* another block was read, so the rest of this one has to be read again */
@@ -348,6 +349,15 @@ static int add_block(struct replay_fetch *fetch, const struct recording_block *b
 	return rc;
 }
 
+/* Another replica may have served a later position. But a cursor far beyond a current log is from a part that is lost. */
+static uint64_t end_for(const struct replay_source *source, const struct replay_request *request, uint64_t position)
+{
+	const struct recording *log = &source->log;
+	bool is_lost = request->query.serial == 1 && !source->is_behind && position > log->end + LAG_MAX_BYTES;
+
+	return MAX(recording_commit(log), log->shared.id && !is_lost ? position : 0);
+}
+
 int weft__fetch(struct replay_source *source, const struct replay_request *request, struct replay_position *position,
 		struct replay_buffer *out)
 {
@@ -355,8 +365,7 @@ int weft__fetch(struct replay_source *source, const struct replay_request *reque
 				     out,    out->len_bytes, .latest = source->latest.entries.next};
 	struct recording *log = &source->log;
 	struct recording_block block = {0};
-	/* Another replica may have served a later position. */
-	uint64_t end = MAX(recording_commit(log), log->shared.id ? position->place.block : 0);
+	uint64_t end = end_for(source, request, position->place.block);
 	uint64_t silent_flags = REPLAY_PEER | REPLAY_WAIT | (log->shared.id ? REPLAY_FOLLOWS : 0);
 	int rc = report_skipped(&fetch);
 

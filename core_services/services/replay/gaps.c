@@ -80,6 +80,29 @@ int weft__gaps_fill(struct gap_index *index, const struct weft_topic_message *me
 	return 1;
 }
 
+static void drop(struct gap_index *index, struct log_gap *gap)
+{
+	weft_hash_table_remove(&index->by_publisher, &gap->node);
+	weft_list_remove(&gap->link);
+	free(gap->fills);
+	free(gap);
+}
+
+void weft__gaps_truncate(struct gap_index *index, uint64_t position)
+{
+	WEFT_LIST_FOR_EACH(at, &index->gaps) {
+		struct log_gap *gap = WEFT_CONTAINER_OF(at, struct log_gap, link);
+		size_t kept = 0;
+
+		for (size_t i = 0; i < gap->fill_count; i++)
+			if (gap->fills[i].block < position)
+				gap->fills[kept++] = gap->fills[i];
+		gap->fill_count = kept;
+		if (gap->range.block >= position)
+			drop(index, gap);
+	}
+}
+
 void weft__gaps_trim(struct gap_index *index, uint64_t position)
 {
 	WEFT_LIST_FOR_EACH(at, &index->gaps) {
@@ -87,9 +110,6 @@ void weft__gaps_trim(struct gap_index *index, uint64_t position)
 
 		if (gap->range.block >= position)
 			break;
-		weft_hash_table_remove(&index->by_publisher, &gap->node);
-		weft_list_remove(at);
-		free(gap->fills);
-		free(gap);
+		drop(index, gap);
 	}
 }

@@ -39,6 +39,8 @@ struct log_gap *weft__gaps_find(const struct gap_index *index, const struct weft
 int weft__gaps_fill(struct gap_index *index, const struct weft_topic_message *message, uint64_t block);
 /* The index of the first fill that ends after the sequence number, or fill_count. */
 size_t weft__gap_seek(const struct log_gap *gap, uint64_t sequence);
+/* Forgets the reports and late messages from that position on. */
+void weft__gaps_truncate(struct gap_index *index, uint64_t position);
 /* Forgets the gaps that are reported below that position. */
 void weft__gaps_trim(struct gap_index *index, uint64_t position);
 

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <weft/log.h>
 #include <weft/registry.h>
+#include <weft_internal/upgrade.h>
 
 #define JOIN_NS (5 * REPLAY_SECOND_NS)
 #define REVIEW_NS (REPLAY_SECOND_NS / 4)
@@ -154,6 +155,33 @@ int weft__membership_poll(struct recorder_membership *membership)
 	return rc == -WEFT_EVERSION ? rc : 0;
 }
 
+bool weft__membership_relist(struct recorder_membership *membership, const struct replica_config *saved)
+{
+	const struct replica_config *config = &membership->stored.config;
+
+	if (!config->version || replica_has_view(config) || config->cluster == saved->cluster ||
+	    config->cluster == membership->relisted_cluster)
+		return true;
+	for (size_t i = 0; i < REPLICAS_MAX && saved->recorders[i]; i++) {
+		const struct recording_change change = {membership->name, .copies = 1, .joining = saved->recorders[i],
+							.is_absent = true, .is_registered = true};
+
+		/* An unlisted member of the in-sync set has been forgotten. */
+		if (replica_is_listed(config->recorders, change.joining) ||
+		    replica_is_listed(config->view.in_sync, change.joining))
+			continue;
+		if (replay_now() >= membership->relist_ns &&
+		    weft__recording_change(membership->control, &change, replay_now() + REPLAY_SECOND_NS) < 0) {
+			weft_log(WEFT_LOG_ERROR, "recorder", "cannot change the recording %s: %s", membership->name,
+				 weft_last_error());
+			membership->relist_ns = replay_now() + JOIN_NS;
+		}
+		return false;
+	}
+	membership->relisted_cluster = config->cluster;
+	return true;
+}
+
 static void on_swapped(int status, const struct weft_config_result *result, void *user)
 {
 	struct recorder_membership *membership = user;
@@ -167,7 +195,7 @@ static void on_swapped(int status, const struct weft_config_result *result, void
 
 void weft__membership_propose(struct recorder_membership *membership, const struct replica_view *view)
 {
-	if (membership->is_swapping)
+	if (membership->is_swapping || membership->stored.config.cluster != weft__control_group(membership->control))
 		return;
 	membership->is_swapping = weft__stored_config_swap(membership->control, membership->name, &membership->stored,
 							   view, on_swapped, membership) == 0;

@@ -21,6 +21,7 @@ struct recorder_membership {
 	enum { UNREGISTERED, REGISTERING, REGISTERED, REGISTRATION_DENIED } registration;
 	bool has_other_cluster, is_swapping;
 	uint64_t review_ns;
+	uint64_t relisted_cluster, relist_ns; /* see weft__membership_relist: where it is done, and when to try again */
 };
 
 /*
@@ -31,7 +32,9 @@ int weft__membership_open(struct recorder_membership *membership, const struct w
 void weft__membership_close(struct recorder_membership *membership);
 /* Runs the connection's callbacks, and updates `stored`. It may replace `control`. -WEFT_EVERSION. */
 int weft__membership_poll(struct recorder_membership *membership);
-/* Tries to replace the view of `stored`. A later poll shows the result. */
+/* Adds the saved recorders that a restored store lacks, since they may have messages. False: `stored` does not have them yet. */
+bool weft__membership_relist(struct recorder_membership *membership, const struct replica_config *saved);
+/* Tries a weft__stored_config_swap of `stored`. A later poll shows the result. */
 void weft__membership_propose(struct recorder_membership *membership, const struct replica_view *view);
 
 #endif

@@ -107,9 +107,9 @@ static int apply(const struct recording_change *change, const char *host, struct
 		info->hosts[i] = info->hosts[info->recorder_count];
 		info->is_disk_failing[i] = info->is_disk_failing[info->recorder_count];
 		info->is_down[i] = info->is_down[info->recorder_count];
-	} else if (change->joining) {
+	} else if (change->joining && !(change->is_absent && i < info->recorder_count)) {
 		info->recorders[i] = change->joining;
-		info->hosts[i] = host;
+		info->hosts[i] = change->is_absent ? "" : host;
 		info->is_disk_failing[i] = change->is_disk_failing;
 		info->is_down[i] = change->is_registered;
 		if (change->is_added && i == info->recorder_count)
@@ -288,7 +288,7 @@ static int list_recording(const struct weft_config_entry *entry, void *user)
 		return 0;
 	(void)weft__stored_config_read(listing->control, info.name, info.pattern, &stored);
 	info.epoch = stored.has_view ? view->epoch : 0;
-	info.primary = view->incarnation ? view->primary : 0;
+	info.primary = replica_has_view(&stored.config) && view->incarnation ? view->primary : 0;
 	for (unsigned int i = 0; i < info.recorder_count; i++) {
 		info.is_down[i] = info.is_down[i] && is_unregistered(listing->control, info.recorders[i]);
 		info.is_behind[i] = view->identity.id && !replica_is_listed(view->in_sync, info.recorders[i]);

@@ -23,6 +23,7 @@ struct recording_change {
 	unsigned int copies;
 	bool may_create, sets_copies;        /* otherwise copies counts only if it creates the recording */
 	uint64_t joining, leaving;           /* recorders, or 0 */
+	bool is_absent;                      /* `joining` is another recorder, and is only added if it is missing */
 	bool checks_copies;                  /* -WEFT_ECONFLICT if the recording has other copies */
 	bool is_disk_failing, is_registered; /* of `joining` */
 	/* Its log. The first recorder makes the recording replicated, if that is empty and the upgrade is finished. */

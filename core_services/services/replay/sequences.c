@@ -69,6 +69,14 @@ int weft__sequences_advance(struct sequence_table *table, uint64_t publisher, ui
 	return 0;
 }
 
+void weft__sequences_rewind(struct sequence_table *table, uint64_t publisher, uint64_t progress)
+{
+	struct sequence_entry *entry = find(table, publisher);
+
+	if (entry && progress < entry->progress)
+		entry->progress = progress;
+}
+
 void weft__sequences_remove(struct sequence_table *table, uint64_t publisher, uint64_t progress)
 {
 	struct sequence_entry *entry = find(table, publisher);

@@ -33,6 +33,8 @@ void weft__sequences_fini(struct sequence_table *table);
 uint64_t weft__sequences_get(const struct sequence_table *table, uint64_t publisher);
 /* Never lowers it. -WEFT_ENOMEM. */
 int weft__sequences_advance(struct sequence_table *table, uint64_t publisher, uint64_t progress);
+/* Never raises it. */
+void weft__sequences_rewind(struct sequence_table *table, uint64_t publisher, uint64_t progress);
 /* Forgets the publisher, unless it is beyond that progress. */
 void weft__sequences_remove(struct sequence_table *table, uint64_t publisher, uint64_t progress);
 

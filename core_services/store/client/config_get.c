@@ -184,3 +184,8 @@ unsigned int weft_control_format(struct weft_control *control)
 
 	return weft__cluster_format(control->group, rc == 0 ? &entry.value : NULL);
 }
+
+uint64_t weft__control_group(const struct weft_control *control)
+{
+	return control->group;
+}

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Runs the replicas of a named recording under a virtual clock, with kills, power loss, partitions, lost, damaged and failing
- * disks, retention and changes of the copies. A block is one message and takes one offset. The guarantees are checked after
- * each step. Arguments: the number of seeds, and the first.
+ * disks, retention, changes of the copies and restores of the store. A block is one message and takes one offset.
+ * The guarantees are checked after each step. Arguments: the number of seeds, and the first.
  */
-#include "replay/replication/replica.h"
+#include "replication_sim.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -12,46 +12,17 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { NODES = 4, PUBLISHERS = 2, OFFSETS = 1 << 15, RANGE_BLOCKS = 3, PACKETS = 256, RETAINED = 24, SEGMENT = 6 };
 enum { FAULTY_STEPS = 6000, CALM_STEPS = 12000, STEP_NS = 10000000 };
 
 #define CHECK(condition) ((condition) ? (void)0 : fail(#condition, __LINE__))
 #define FOR_EACH_RECORDER(each) for (struct node *each = world.nodes; (each) < world.nodes + world.count; (each)++)
-
-struct record {
-	unsigned int publisher, sequence, progress[PUBLISHERS];
-	bool is_checkpoint, is_destroyed; /* destroyed: a fault has taken what may have been the last copy */
-};
-
-struct node {
-	struct log_replica replica;
-	uint64_t id, start, end, read_floor;
-	struct replica_log saved;
-	uint16_t blocks[OFFSETS];                             /* indexes of records; 0: unreadable */
-	unsigned int progress[PUBLISHERS], taken[PUBLISHERS]; /* as a primary */
-	uint16_t scanned[OFFSETS]; /* the blocks that `progress` covers, whatever has happened to them since */
-	uint64_t led_epoch;
-	bool is_up, has_bad_disk, has_lost_power, is_reading, lacks_store;
-	unsigned int side;
-};
-
-struct packet {
-	enum { STATUS, RANGE, PROPOSAL } kind;
-	uint64_t due_ns, to, version;
-	union {
-		struct replica_status status;
-		struct replica_range range;
-		struct replica_view view;
-	};
-	uint16_t blocks[RANGE_BLOCKS];
-};
 
 static struct {
 	uint64_t seed, random, now_ns, last_id;
 	uint64_t commit, base, least_copies;
 	bool is_faulty, may_lose_all, has_lost_all;
 	unsigned int count, packet_count, record_count, acknowledged[PUBLISHERS];
-	struct replica_config store;
+	struct replica_config store, backup;
 	struct node nodes[NODES];
 	struct packet packets[PACKETS];
 	struct record records[OFFSETS];
@@ -59,7 +30,7 @@ static struct {
 	uint16_t offsets[PUBLISHERS][OFFSETS]; /* after each committed message */
 } world;
 
-static uint64_t total_messages, total_elections, total_repairs, total_unclean;
+static uint64_t total_messages, total_elections, total_repairs, total_unclean, total_restores;
 
 static void fail(const char *condition, int line)
 {
@@ -198,7 +169,7 @@ static void propose(void *user, const struct replica_view *view)
 
 static void swap_view(const struct replica_view *view)
 {
-	if (view->base != world.store.view.base) { /* replays will report a loss */
+	if (view->base > world.base) { /* replays will report a loss */
 		CHECK(world.has_lost_all);
 		world.base = view->base;
 		total_unclean++;
@@ -243,7 +214,9 @@ static void check(const struct node *node)
 	const struct log_replica *replica = &node->replica;
 
 	for (uint64_t at = node->start; at < replica->log.commit; at++) {
-		uint16_t block = node->blocks[at] ?: node->led_epoch == replica->log.epoch ? node->scanned[at] : 0;
+		uint16_t block = node->blocks[at]
+					 ?: node->led_epoch == replica->log.config.view.epoch ? node->scanned[at]
+											      : 0;
 
 		if (block && !world.committed[at])
 			learn_commit(at, block);
@@ -252,7 +225,8 @@ static void check(const struct node *node)
 	world.commit = MAX(world.commit, replica->log.commit);
 	for (uint64_t at = world.commit - MIN(world.commit, RETAINED - 1); at < world.commit; at++)
 		CHECK(!world.committed[at] || is_reported(at) || holders_of(at, NULL));
-	if (replica_leads(replica) && replica->config.view.epoch == world.store.view.epoch)
+	if (replica_leads(replica) && replica_has_view(&world.store) &&
+	    replica->config.view.epoch == world.store.view.epoch)
 		CHECK(node->end >= world.commit);
 	if (node->is_reading && weft__replication_is_current(replica))
 		CHECK(replica->log.commit >= node->read_floor);
@@ -294,7 +268,7 @@ static void take_message(struct node *node)
 	unsigned int publisher = draw(PUBLISHERS), sequence;
 	struct record *record = &world.records[world.record_count + 1];
 
-	if (node->led_epoch != node->replica.log.epoch) {
+	if (node->led_epoch != node->replica.log.config.view.epoch) {
 		scan(node);
 		if (weft__replication_lacks_progress(&node->replica))
 			return;
@@ -315,7 +289,7 @@ static void take_message(struct node *node)
 		node->progress[publisher] = sequence;
 	}
 	node->taken[publisher] = sequence;
-	node->led_epoch = node->replica.log.epoch;
+	node->led_epoch = node->replica.log.config.view.epoch;
 }
 
 static void deliver(struct node *node)
@@ -359,6 +333,8 @@ static void step(struct node *node, bool publishes)
 		take_message(node);
 	weft__replication_poll(replica);
 	check(node);
+	if (!replica_leads(replica))
+		node->led_epoch = 0;
 	if (draw(10) == 0)
 		node->saved.commit = replica->log.commit;
 	while (node->start + RETAINED < replica->log.commit) {
@@ -384,7 +360,7 @@ static void destroy_block(struct node *node, uint64_t at)
 static void replace_disk(struct node *node)
 {
 	const struct replica_view *view = &world.store.view;
-	uint64_t lost = 0;
+	uint64_t lost = replica_has_view(&world.store) ? 0 : REPLICAS_MAX;
 
 	for (size_t i = 0; i < REPLICAS_MAX && view->in_sync[i]; i++)
 		lost += view->in_sync[i] == node->id || !replica_is_listed(world.store.recorders, view->in_sync[i]);
@@ -399,6 +375,20 @@ static void replace_disk(struct node *node)
 	world.store.recorders[node - world.nodes] = node->id = ++world.last_id;
 	world.store.version++;
 	start(node);
+}
+
+static void restore_store(void)
+{
+	world.store.view = world.backup.view;
+	world.store.copies = world.backup.copies;
+	world.store.cluster++;
+	world.store.version++;
+	/* A forgotten recorder may have seen a later view than the others. */
+	FOR_EACH_RECORDER(node)
+		world.has_lost_all |= !node->saved.config.version ||
+				      memcmp(node->saved.config.recorders, world.store.recorders,
+					     sizeof world.store.recorders) != 0;
+	total_restores++;
 }
 
 static void disturb(struct node *node)
@@ -421,6 +411,11 @@ static void disturb(struct node *node)
 		destroy_block(node, node->end - 1 - draw(draw(2) ? 2 : RETAINED) % (node->end - node->start));
 	if (world.seed % 2 && strikes(1000))
 		replace_disk(node);
+	/* Nothing could tell of an unclean election once the store and all its voters have lost it. */
+	if (strikes(1000) || world.store.view.base > world.backup.view.base)
+		world.backup = world.store;
+	if (world.seed % 4 < 2 && world.backup.view.identity.id && strikes(1000))
+		restore_store();
 	if (strikes(1500)) {
 		world.store.copies = 1 + draw(world.count);
 		world.least_copies = MIN(world.least_copies, world.store.copies);
@@ -453,7 +448,7 @@ static void run(uint64_t seed)
 	world.count = 2 + draw(NODES - 1);
 	world.may_lose_all = draw(2);
 	world.least_copies = 1 + draw(world.count - 1);
-	world.store = (struct replica_config){1, world.least_copies, .view.epoch = 1};
+	world.store = (struct replica_config){1, 1, world.least_copies, .view.epoch = 1};
 	FOR_EACH_RECORDER(node) {
 		world.store.recorders[node - world.nodes] = node->id = ++world.last_id;
 		start(node);
@@ -483,7 +478,8 @@ int main(int argc, char **argv)
 
 	for (uint64_t seed = first; seed < first + count; seed++)
 		run(seed);
-	printf("%" PRIu64 " messages, %" PRIu64 " elections (%" PRIu64 " unclean), %" PRIu64 " repairs\n",
-	       total_messages, total_elections, total_unclean, total_repairs);
+	printf("%" PRIu64 " messages, %" PRIu64 " elections (%" PRIu64 " unclean), %" PRIu64 " repairs, %" PRIu64
+	       " restores\n",
+	       total_messages, total_elections, total_unclean, total_repairs, total_restores);
 	return 0;
 }

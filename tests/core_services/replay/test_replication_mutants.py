@@ -20,6 +20,9 @@ MISTAKES = {
     "blocks-of-another-epoch": ("range->epoch != replica->config.view.epoch", "false"),
     "offsets-are-reused": ("leads && replica->log.end < view->base", "false"),
     "primary-ignores-holes": ("replica->holes[i].end > replica->checkpoint", "false"),
+    "restored-view-is-trusted": (": saved->view;", ": config->view;"),
+    "oldest-view-is-restored": ("a->saved_epoch > b->saved_epoch", "a->saved_epoch < b->saved_epoch"),
+    "in-sync-set-is-not-saved": ("replica_is_newer(&replica->config, &log->config)", "false"),
     "stale-read": ("replica->read_end = UINT64_MAX;", ""),
 }
 

@@ -11,6 +11,7 @@
 
 #define WARN_NS (10 * REPLAY_SECOND_NS)
 #define MOVED_NAME "legacy"
+#define RANK_INTACT (UINT64_C(1) << 63)
 
 /* ---- the moved log ---- */
 
@@ -111,17 +112,23 @@ void weft__changeover_trim(struct weft_recorder *recorder)
 static int convert(struct weft_recorder *recorder)
 {
 	struct recording *log = &recorder->source.log;
-	struct replica_log state = {.identity = recorder->membership.stored.config.view.identity};
-	bool is_origin = state.identity.origin == log->id;
+	struct replica_log state = {.config = recorder->membership.stored.config};
+	bool is_origin = state.config.view.identity.origin == log->id;
 	int rc;
 
-	if (recorder->batch.publishers.by_id.count && (recorder->state.form == LOG_PRIVATE || !state.identity.origin))
+	if (recorder->batch.publishers.by_id.count &&
+	    (recorder->state.form == LOG_PRIVATE || !state.config.view.identity.origin))
 		return weft__recording_refuse_private(recorder->membership.name);
 	weft_subscriber_close(&recorder->messages);
 	weft__reader_close(&recorder->clone.reader);
 	weft__recorder_peers_close(&recorder->peers);
 	weft__replay_server_close(&recorder->server);
 	weft__batch_clear(&recorder->batch);
+	weft__sequences_fini(&recorder->batch.publishers);
+	weft__sequences_init(&recorder->batch.publishers);
+	weft__latest_trim(&recorder->source.latest, UINT64_MAX);
+	weft__gaps_trim(&recorder->source.gaps, UINT64_MAX);
+	log->loss_end = 0;
 	weft__append_log_close(&log->writing);
 	weft__append_log_close(&log->reading);
 	recorder->driver.is_ready = weft_recorder_is_ready(recorder);
@@ -131,6 +138,8 @@ static int convert(struct weft_recorder *recorder)
 	if (is_origin) {
 		state.start = recording_start(log);
 		state.commit = log->end;
+		/* An election may have left this log out, which the replica then has to find in the history. */
+		state.config.view.epoch = recorder->state.saved.config.view.epoch;
 	}
 	weft_log(WEFT_LOG_INFO, "recorder", "the recording %s changes over to a replicated log",
 		 recorder->membership.name);
@@ -184,7 +193,7 @@ static uint64_t rank_of(struct recording *log)
 
 	while (block.end < log->end && weft__recording_read(log, block.end, &block) == 0)
 		intact_bytes += block.end - block.position;
-	return (uint64_t)(intact_bytes == size_bytes) << 63 | (uint64_t)!log->loss_end << 62 |
+	return (intact_bytes == size_bytes ? RANK_INTACT : 0) | (uint64_t)!log->loss_end << 62 |
 	       (uint64_t)!recording_start(log) << 61 | (intact_bytes + 1);
 }
 
@@ -192,6 +201,7 @@ static void propose_own_log(struct weft_recorder *recorder)
 {
 	const struct recording *log = &recorder->source.log;
 	const struct replica_view view = {{recorder->link.incarnation, log->id, log->end},
+					  recorder->membership.stored.config.cluster,
 					  recorder->membership.stored.config.view.epoch,
 					  log->id,
 					  .quorum = 1,
@@ -204,11 +214,51 @@ static void propose_own_log(struct weft_recorder *recorder)
 	weft__membership_propose(&recorder->membership, &view);
 }
 
-static void warn_of_silence(struct weft_recorder *recorder)
+/* Damage in the chosen log would be permanent, although the other logs may have those messages. */
+static bool are_all_damaged(const struct weft_recorder *recorder)
+{
+	uint64_t ranks = 0;
+
+	REPLICA_FOR_EACH_PEER(peer, &recorder->link)
+		ranks |= peer->status.rank;
+	return ranks && !((ranks | recorder->changeover.rank) & RANK_INTACT);
+}
+
+/* A frozen recorder stays subscribed, so that publishers wait instead of giving up. */
+static void freeze(struct weft_recorder *recorder)
+{
+	const struct replica_log state = {.config = recorder->membership.stored.config};
+
+	recorder->peers.is_frozen = weft__recorder_note_write(
+		recorder, weft__state_file_save(&recorder->state, &recorder->source.log, LOG_FROZEN, &state, true));
+}
+
+/* A proposal that counts on the freeze can succeed until the version changes. */
+static void review_freeze(struct weft_recorder *recorder)
+{
+	struct recording *log = &recorder->source.log;
+
+	if (!replica_is_newer(&recorder->membership.stored.config, &recorder->state.saved.config)) {
+		if (phase_of_others(recorder) == LINK_EXITED)
+			weft__membership_propose(&recorder->membership, NULL);
+	} else if (!recorder->retry_ns &&
+		   weft__recorder_note_write(recorder, weft__recording_save_identity(log, log->recording))) {
+		recorder->state.form = LOG_PRIVATE;
+		recorder->peers.is_frozen = false;
+		recorder->source.is_behind = !recorder->messages;
+	}
+}
+
+static void warn_of_delay(struct weft_recorder *recorder)
 {
 	if (replay_now() < recorder->changeover.warn_ns)
 		return;
 	recorder->changeover.warn_ns = replay_now() + 6 * WARN_NS;
+	if (are_all_damaged(recorder))
+		weft_log(
+			WEFT_LOG_ERROR, "recorder",
+			"the changeover of %s waits because every log is damaged: start one more recorder in an empty directory, which merges them",
+			recorder->membership.name);
 	REPLICA_FOR_EACH_PEER(peer, &recorder->link)
 		if (peer->recorder && replay_now() >= peer->heard_ns + REPLICA_TIMEOUT_NS)
 			weft_log(WEFT_LOG_ERROR, "recorder",
@@ -235,19 +285,18 @@ int weft__changeover_poll(struct weft_recorder *recorder)
 	weft__replication_link_set_peers(link, stored->config.recorders);
 	while (rc == 0 && weft_subscriber_next(link->statuses, 0, &message) == 0)
 		rc = weft__replication_link_receive_status(link, message, &(struct link_peer *){NULL});
-	if (rc < 0 || recorder->retry_ns || recorder->batch.records.len_bytes ||
+	if (recorder->peers.is_frozen)
+		review_freeze(recorder);
+	if (rc < 0 || recorder->retry_ns || recorder->source.is_behind || recorder->batch.records.len_bytes ||
 	    recorder->peers.state == PEERS_STARTING)
 		return rc;
 	if (changeover->config_version != stored->config.version) /* a recorder may have joined, and taken messages */
 		*changeover = (struct recorder_changeover){stored->config.version, .rank = changeover->rank,
 							   .warn_ns = replay_now() + WARN_NS};
 	changeover->rank = changeover->rank ?: rank_of(log);
-	warn_of_silence(recorder);
-	if (!recorder->peers.is_frozen && phase_of_others(recorder) >= LINK_LEGACY &&
-	    weft__recorder_note_write(recorder, weft__state_file_save(&recorder->state, log, LOG_FROZEN,
-								      &(struct replica_log){0}, true)))
-		recorder->peers.is_frozen =
-			true; /* it stays subscribed, so that publishers wait instead of giving up */
+	warn_of_delay(recorder);
+	if (!recorder->peers.is_frozen && phase_of_others(recorder) >= LINK_LEGACY && !are_all_damaged(recorder))
+		freeze(recorder);
 	phase = !recorder->peers.is_frozen ? LINK_LEGACY : has_drained(recorder) ? LINK_DRAINED : LINK_FROZEN;
 	if (phase == changeover->phase && replay_now() < changeover->heartbeat_ns)
 		return 0;

@@ -5,6 +5,8 @@
  * When all listed recorders run this version, each *freezes*: it durably stops taking messages from publishers. When all are
  * frozen, each *drains* the others, so that all logs have the same messages. The best log then becomes the beginning of the
  * replicated one. The other recorders *move* theirs to a subdirectory, where it serves their cursors until it expires.
+ *
+ * A freeze holds for one version of the config. If a recorder falls silent, the others raise the version, and so *thaw*.
  */
 #ifndef WEFT_REPLAY_CHANGEOVER_H
 #define WEFT_REPLAY_CHANGEOVER_H

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <weft_internal/upgrade.h>
 
 #define VIEW_VERSION 1
 #define NUMBER_BYTES 17
@@ -21,8 +22,8 @@ _Static_assert(REPLICAS_MAX == WEFT_RECORDERS_MAX, "each recorder is a replica")
 static const struct view_field {
 	const char *name;
 	size_t offset, count;
-} fields[] = {FIELD(identity), FIELD(epoch), FIELD(primary),      FIELD(incarnation), FIELD(quorum),
-	      FIELD(in_sync),  FIELD(base),  FIELD(oldest_epoch), FIELD(history)};
+} fields[] = {FIELD(identity), FIELD(cluster), FIELD(epoch), FIELD(primary),      FIELD(incarnation),
+	      FIELD(quorum),   FIELD(in_sync), FIELD(base),  FIELD(oldest_epoch), FIELD(history)};
 
 const char *weft__view_path(const char *name, char path[VIEW_PATH_BYTES])
 {
@@ -81,6 +82,7 @@ int weft__stored_config_read(struct weft_control *control, const char *name, con
 	if (rc == 0 && weft__recording_parse(&entry, &info) && strcmp(info.pattern, pattern) == 0) {
 		stored.revision = entry.revision;
 		stored.config.copies = info.copies;
+		stored.config.cluster = weft__control_group(control);
 		memcpy(stored.config.recorders, info.recorders, sizeof info.recorders);
 		rc = weft_config_get(control, RECORDINGS_NAMESPACE, weft__view_path(name, path), WEFT_CONFIG_STALE,
 				     buffer, sizeof buffer, &view);
@@ -104,19 +106,20 @@ int weft__stored_config_read(struct weft_control *control, const char *name, con
 int weft__stored_config_swap(struct weft_control *control, const char *name, const struct stored_config *stored,
 			     const struct replica_view *view, weft_config_done_fn *done, void *user)
 {
-	char path[VIEW_PATH_BYTES];
-	struct weft_config_op op = {.action = WEFT_CONFIG_SET, .path = weft__view_path(name, path)};
+	char path[VIEW_PATH_BYTES], buffer[VALUE_BYTES];
 	const struct weft_config_compare compares[] = {{WEFT_CONFIG_IF_REVISION, name, .revision = stored->revision},
-						       {WEFT_CONFIG_IF_REVISION, path,
+						       {WEFT_CONFIG_IF_REVISION, weft__view_path(name, path),
 							.revision = stored->view_revision}};
+	struct weft_config_op op = {.action = WEFT_CONFIG_SET, .path = view ? path : name};
 	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, compares, 2, &op, 1, 0};
-	struct weft_value *value;
-	int rc = weft__view_encode(view, &value);
+	struct weft_config_entry entry = {0};
+	struct weft_value *value = NULL;
+	int rc = view ? weft__view_encode(view, &value)
+		      : weft_config_get(control, RECORDINGS_NAMESPACE, name, WEFT_CONFIG_STALE, buffer, sizeof buffer,
+					&entry);
 
-	if (rc < 0)
-		return rc;
-	op.value = *value;
-	rc = weft_config_commit_async(control, &txn, replay_now() + SWAP_NS, done, user);
+	op.value = value ? *value : entry.value;
+	rc = rc ?: weft_config_commit_async(control, &txn, replay_now() + SWAP_NS, done, user);
 	weft_value_free(&value);
 	return rc;
 }

@@ -29,7 +29,10 @@ bool weft__view_decode(const struct weft_value *value, struct replica_view *out)
  */
 int weft__stored_config_read(struct weft_control *control, const char *name, const char *pattern,
 			     struct stored_config *out);
-/* Replaces the view unless either key has changed. Errors and callback as in weft_config_commit_async. */
+/*
+ * Replaces the view unless either key has changed. With NULL it only raises the version, so that swaps in flight fail. Errors and
+ * callback as in weft_config_commit_async.
+ */
 int weft__stored_config_swap(struct weft_control *control, const char *name, const struct stored_config *stored,
 			     const struct replica_view *view, weft_config_done_fn *done, void *user);
 

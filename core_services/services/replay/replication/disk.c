@@ -8,6 +8,8 @@
 #include <sys/param.h>
 #include <weft/log.h>
 
+#define INDEX_STEP_NS (REPLICA_HEARTBEAT_NS / 8) /* so that heartbeats and commits go on while a long log is indexed */
+
 /* Gives the time as it is stored, which is the same on all replicas. */
 static int read_block(struct recording *log, uint64_t position, struct recording_block *out)
 {
@@ -39,42 +41,41 @@ static bool on_damage(struct replay_source *source, uint64_t start, uint64_t end
 	       (end > recording_start(&source->log) && replay_now() < recorder->driver.started_ns + REPLICA_TIMEOUT_NS);
 }
 
-static void scan_to(struct weft_recorder *recorder, uint64_t position)
+static void note_loss(struct recording *log, uint64_t end, uint64_t reason)
 {
-	struct recording *log = &recorder->source.log;
-	uint64_t start = MAX(recorder->driver.scanned_end, recording_start(log));
-
-	if (start >= position)
+	if (end < log->loss_end)
 		return;
-	on_damage(&recorder->source, start, position);
-	log->loss_end = position;
-	log->loss_reason = recording_loss_reason(log, start, position);
+	log->loss_end = end;
+	log->loss_reason = reason;
 }
 
-static int scan_block(const struct recording_block *block, void *user)
+/* Takes the next intact block, and indexes it if it is committed. */
+static int index_block(const struct recording_block *block, void *user)
 {
 	struct weft_recorder *recorder = user;
 	struct replica_driver *driver = &recorder->driver;
 	struct recording *log = &recorder->source.log;
+	uint64_t commit = driver->replica.log.commit;
+	uint64_t hole_start = MAX(driver->indexed_end, recording_start(log)), hole_end = MIN(block->position, commit);
 	struct replay_input in = block->records;
 	struct replay_record record;
 	int rc = 0;
 
-	scan_to(recorder, block->position);
-	driver->scanned_end = block->end;
+	if (hole_start < hole_end) {
+		on_damage(&recorder->source, hole_start, hole_end);
+		note_loss(log, hole_end, recording_loss_reason(log, hole_start, hole_end));
+	}
+	driver->indexed_end = MIN(block->end, commit);
+	if (block->position >= commit)
+		return 0;
 	while (rc == 0 && weft__replay_decode(&in, &record)) {
-		if (record.note.kind == NOTE_CLOCK) {
-			driver->replica.checkpoint = block->position;
-		} else if (record.note.kind == NOTE_LOSS) {
-			log->loss_end = block->end;
-			log->loss_reason = record.note.reason;
-		}
+		if (record.note.kind == NOTE_CLOCK)
+			driver->replica.checkpoint = MAX(driver->replica.checkpoint, block->position);
+		else if (record.note.kind == NOTE_LOSS)
+			note_loss(log, block->end, record.note.reason);
 		rc = weft__batch_recover(&recorder->batch, &record, block->position);
 	}
-	if (rc < 0 || block->end > driver->replica.log.commit)
-		return rc;
-	driver->indexed_end = block->end;
-	return weft__latest_add(&recorder->source.latest, log, block);
+	return rc ?: weft__latest_add(&recorder->source.latest, log, block);
 }
 
 static void note_bounds(struct weft_recorder *recorder)
@@ -84,12 +85,14 @@ static void note_bounds(struct weft_recorder *recorder)
 }
 
 /* The state file tells of segments that have vanished at either end. They become holes. */
-static int recover(struct weft_recorder *recorder)
+int weft__replication_disk_recover(struct weft_recorder *recorder)
 {
 	const struct replica_log *saved = &recorder->state.saved;
 	struct recording *log = &recorder->source.log;
-	int rc = weft__recording_recover(log, scan_block, recorder);
+	int rc;
 
+	recorder->source.on_damage = on_damage;
+	rc = weft__recording_recover(log, index_block, recorder);
 	if (rc == 0 && (log->end < saved->commit || !log->count))
 		rc = weft__recording_set_end(log, MAX(log->end, saved->commit));
 	if (rc == 0 && saved->start < MIN(recording_start(log), saved->commit)) {
@@ -97,34 +100,8 @@ static int recover(struct weft_recorder *recorder)
 		log->loss_end = MAX(log->loss_end, recording_start(log));
 		rc = weft__recording_insert_segment(log, saved->start);
 	}
-	return rc;
-}
-
-int weft__replication_disk_scan(struct weft_recorder *recorder, bool recovers)
-{
-	struct replica_driver *driver = &recorder->driver;
-	struct replay_source *source = &recorder->source;
-	struct recording_block block = {0};
-	int rc = 0;
-
-	if (!driver->led_epoch) { /* a primary also remembers what was in the blocks that have been damaged since */
-		weft__sequences_fini(&recorder->batch.publishers);
-		weft__sequences_init(&recorder->batch.publishers);
-	}
-	weft__latest_trim(&source->latest, UINT64_MAX);
-	weft__gaps_trim(&source->gaps, UINT64_MAX);
-	source->log.loss_end = driver->scanned_end = driver->indexed_end = driver->replica.checkpoint = 0;
-	source->on_damage = on_damage;
-	driver->needs_scan = false;
-	if (recovers)
-		rc = recover(recorder);
-	while (!recovers && rc == 0 && (rc = read_block(&source->log, block.end, &block)) == 0 &&
-	       block.position < block.end)
-		rc = scan_block(&block, recorder);
-	scan_to(recorder, source->log.end);
-	driver->scanned_end = source->log.end;
 	note_bounds(recorder);
-	weft__recorder_clock_correct(&source->clock, &source->log);
+	weft__recorder_clock_correct(&recorder->source.clock, log);
 	return rc;
 }
 
@@ -181,9 +158,7 @@ bool weft__replication_disk_write(void *user, const struct replica_range *range,
 	if (!is_tail)
 		weft_log(WEFT_LOG_INFO, "recorder", "%s is repaired from position %" PRIu64 " to %" PRIu64,
 			 log->dir.path, range->first, range->to);
-	/* The indexes have the blocks that were intact at the last scan. */
-	for (size_t i = 0; i < count; i++)
-		driver->needs_scan |= !is_tail ? range->first < log->loss_end : scan_block(&blocks[i], recorder) < 0;
+	driver->needs_reindex |= !is_tail && range->first < log->loss_end;
 	if (starts_segment)
 		weft__recorder_clock_correct(&recorder->source.clock, log);
 	note_copy(recorder, range->first);
@@ -197,7 +172,7 @@ bool weft__replication_disk_set_end(void *user, uint64_t end)
 	uint64_t before = recorder->source.log.end;
 	int rc = weft__recording_set_end(&recorder->source.log, end);
 
-	recorder->driver.needs_scan |= end != before;
+	recorder->driver.needs_reindex |= end < recorder->source.log.loss_end;
 	if (end != before)
 		note_copy(recorder, end);
 	return rc == 0 || weft__recorder_note_write(recorder, rc);
@@ -208,20 +183,20 @@ int weft__replication_disk_apply(struct weft_recorder *recorder)
 	struct replica_driver *driver = &recorder->driver;
 	const struct replica_log *replica = &driver->replica.log, *saved = &recorder->state.saved;
 	struct recording *log = &recorder->source.log;
+	uint64_t deadline_ns = replay_now() + INDEX_STEP_NS;
 	struct recording_block block;
 	int rc = 0;
 
 	note_bounds(recorder);
-	log->shared = replica->identity;
+	log->shared = replica->config.view.identity;
 	log->uncommitted_bytes = log->end - replica->commit;
-	while (rc == 0 && driver->indexed_end < replica->commit &&
-	       (rc = read_block(log, driver->indexed_end, &block)) == 0) {
-		if (block.position > driver->indexed_end)
-			on_damage(&recorder->source, driver->indexed_end, block.position);
-		if (block.position < replica->commit)
-			rc = weft__latest_add(&recorder->source.latest, log, &block);
-		driver->indexed_end = MIN(block.end, replica->commit);
+	if (driver->needs_reindex && !weft__replication_is_repairing(&driver->replica)) {
+		weft__latest_trim(&recorder->source.latest, UINT64_MAX);
+		log->loss_end = driver->indexed_end = 0;
+		driver->needs_reindex = false;
 	}
+	while (rc == 0 && driver->indexed_end < replica->commit && replay_now() < deadline_ns)
+		rc = read_block(log, driver->indexed_end, &block) ?: index_block(&block, recorder);
 	/* It needs no sync: a commit offset that is too low only makes replays wait for the next primary. */
 	if (replica->commit != saved->commit || replica->start != saved->start)
 		(void)weft__state_file_save(&recorder->state, log, LOG_REPLICATED, replica, false);

@@ -78,7 +78,7 @@ int weft__replication_driver_start(struct weft_recorder *recorder)
 	recorder->membership.log = JOINS_REPLICATED;
 	recorder->has_more = true;
 	weft__replication_link_set_peers(&recorder->link, recorder->membership.stored.config.recorders);
-	rc = rc ?: weft__replication_disk_scan(recorder, true) ?: weft__replication_disk_apply(recorder);
+	rc = rc ?: weft__replication_disk_recover(recorder) ?: weft__replication_disk_apply(recorder);
 	driver->started_ns = driver->progress_ns = replay_now();
 	driver->warn_ns = driver->progress_ns + SILENCE_NS;
 	return rc;
@@ -151,39 +151,46 @@ static void append(struct weft_recorder *recorder, bool needs_block)
 	    !(recorder->batch.records.len_bytes || (recorder->messages && (needs_block || recorder->retry_ns))) ||
 	    !weft__recorder_note_write(recorder, weft__recorder_write_batch(recorder, &block)))
 		return;
-	weft__batch_clear(&recorder->batch);
-	driver->replica.log.end = driver->scanned_end = block.end;
-	driver->replica.checkpoint = weft__recording_segment(&recorder->source.log, block.position)->start;
+	driver->replica.log.end = block.end;
 }
 
 static void step_down(struct weft_recorder *recorder)
 {
 	weft_subscriber_close(&recorder->messages);
-	recorder->driver.needs_scan |= recorder->batch.records.len_bytes != 0;
-	weft__batch_clear(&recorder->batch);
+	weft__batch_roll_back(&recorder->batch, recorder->driver.replica.log.commit);
 	recorder->driver.led_epoch = 0;
 }
 
-static int take_over(struct weft_recorder *recorder)
+/* The primary keeps the batch until its block is committed, so that it can roll it back. */
+static void poll_replica(struct weft_recorder *recorder)
+{
+	struct log_replica *replica = &recorder->driver.replica;
+	uint64_t commit = replica->log.commit;
+
+	weft__replication_set_time(replica, replay_now());
+	weft__replication_poll(replica);
+	if (recorder->driver.led_epoch && !replica_leads(replica))
+		step_down(recorder);
+	else if (replica->log.commit > commit)
+		weft__batch_clear(&recorder->batch);
+}
+
+static bool is_indexed(const struct replica_driver *driver)
+{
+	return driver->indexed_end == driver->replica.log.commit;
+}
+
+static void take_over(struct weft_recorder *recorder)
 {
 	struct replica_driver *driver = &recorder->driver;
-	struct log_replica *replica = &driver->replica;
-	bool needs_scan = driver->needs_scan;
-	int rc;
 
-	/* The messages in a hole must not count as duplicates, since they may never have been committed. */
-	for (size_t i = 0; i < replica->hole_count; i++)
-		needs_scan |= replica->holes[i].end > recorder->source.log.loss_end;
-	if (weft__replication_lacks_progress(replica))
-		return 0;
-	rc = needs_scan ? weft__replication_disk_scan(recorder, false) : 0;
-	if (rc < 0 || weft__replication_lacks_progress(replica))
-		return rc;
-	driver->led_epoch = replica->log.epoch;
+	/* It could not recognize duplicates yet. */
+	if (!is_indexed(driver) || driver->needs_reindex || weft__replication_lacks_progress(&driver->replica))
+		return;
+	driver->led_epoch = driver->replica.config.view.epoch;
 	weft__append_log_close(&recorder->source.log.writing); /* so that its first block is a checkpoint */
 	weft_log(WEFT_LOG_INFO, "recorder", "is the primary of %s in epoch %" PRIu64, recorder->membership.name,
 		 driver->led_epoch);
-	return 0;
 }
 
 static int serve_publishers(struct weft_recorder *recorder)
@@ -191,8 +198,10 @@ static int serve_publishers(struct weft_recorder *recorder)
 	struct replica_driver *driver = &recorder->driver;
 	const struct log_replica *replica = &driver->replica;
 	unsigned int running = weft__replication_running(replica), copies = (unsigned int)replica->config.copies;
-	int rc = !driver->led_epoch && replica_may_append(replica) ? take_over(recorder) : 0;
+	int rc = 0;
 
+	if (!driver->led_epoch && replica_may_append(replica))
+		take_over(recorder);
 	if (recorder->messages && replica_may_append(replica) && !recorder->batch.records.len_bytes)
 		weft_subscriber_ack(recorder->messages);
 	if (running < copies) /* publishers then see that recorders are missing, and wait only for a limited time */
@@ -263,7 +272,7 @@ static void report(struct weft_recorder *recorder)
 			      (peer->status.recorder && !replica->log.end && !is_in_sync);
 	}
 	/* An operator takes the next disk away once this recorder is ready, so it must have all that it can get. */
-	if (!weft__replication_is_repairing(replica))
+	if (!weft__replication_is_repairing(replica) && is_indexed(driver))
 		driver->is_ready |= (has_primary && is_level && is_in_sync) ||
 				    (!is_waiting && replica->now_ns >= driver->progress_ns + SILENCE_NS);
 	if (has_primary || !replica->config.version) {
@@ -294,6 +303,7 @@ static uint64_t next_wake(const struct weft_recorder *recorder)
 
 static int follow_store(struct weft_recorder *recorder)
 {
+	static const struct replica_config unlisted = {.version = 1}; /* with which the replica only waits */
 	const struct replica_config *config = &recorder->membership.stored.config;
 	struct replica_driver *driver = &recorder->driver;
 	int rc = weft__membership_poll(&recorder->membership);
@@ -302,6 +312,8 @@ static int follow_store(struct weft_recorder *recorder)
 	if (driver->replica.config.version && !config->version)
 		weft_log(WEFT_LOG_WARN, "fallback", "the recording %s has ended, so this recorder only serves replays",
 			 recorder->membership.name);
+	if (!weft__membership_relist(&recorder->membership, &driver->replica.log.config))
+		config = &unlisted;
 	weft__replication_configure(&driver->replica, config);
 	if (config->version)
 		weft__replication_link_set_peers(&recorder->link, config->recorders);
@@ -320,27 +332,25 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 	struct replay_source *source = &recorder->source;
 	uint64_t wake_ns = next_wake(recorder);
 	int rc = receive(recorder, MIN(deadline_ns, wake_ns));
-	bool has_stepped = weft__recorder_read_clock(recorder), is_repairing;
+	bool has_stepped = weft__recorder_read_clock(recorder);
 	uint64_t expired = weft__recorder_clock_expired(&source->clock, &source->log, recorder->max_age_ns);
 
 	if (rc < 0 || (rc = follow_store(recorder)) < 0)
 		return rc;
 	append(recorder,
 	       has_stepped || (expired && expired == source->log.end)); /* a segment expires only with a successor */
-	weft__replication_set_time(&driver->replica, replay_now());
-	weft__replication_poll(&driver->replica);
+	poll_replica(recorder);
 	if (driver->replica.role == REPLICA_DIVERGED)
 		return weft__recording_refuse_private(recorder->membership.name);
 	driver->is_sending = weft__replication_link_flush(&recorder->link);
-	is_repairing = weft__replication_is_repairing(&driver->replica);
-	if (driver->needs_scan && !is_repairing && !recorder->batch.records.len_bytes)
-		rc = weft__replication_disk_scan(recorder, false);
 	source->log.uncommitted_bytes = source->log.end - driver->replica.log.commit;
 	weft__recorder_trim(recorder, expired);
-	rc = rc ?: serve_publishers(recorder) ?: weft__replication_disk_apply(recorder);
+	rc = serve_publishers(recorder) ?: weft__replication_disk_apply(recorder);
+	if (rc == 0 && !driver->led_epoch) /* a new primary may have waited for the indexes */
+		rc = serve_publishers(recorder);
 	confirm_reads(recorder);
-	recorder->server.is_repairing = is_repairing;
-	recorder->has_more = weft__replay_server_poll(&recorder->server, true);
+	recorder->server.is_repairing = weft__replication_is_repairing(&driver->replica);
+	recorder->has_more = weft__replay_server_poll(&recorder->server, is_indexed(driver)) || !is_indexed(driver);
 	weft__changeover_trim(recorder);
 	report(recorder);
 	return rc;

@@ -9,10 +9,9 @@
 
 struct replica_driver {
 	struct log_replica replica;
-	uint64_t scanned_end,
-		indexed_end; /* of the blocks in the publishers' progress, and in the index of latest messages */
-	bool needs_scan;     /* those no longer match the log */
-	uint64_t led_epoch;  /* the epoch in which it has taken messages as the primary, or 0 */
+	uint64_t indexed_end; /* of the blocks in the indexes. Those are committed, so no truncation affects them */
+	bool needs_reindex;   /* a hole that the indexes have skipped is gone */
+	uint64_t led_epoch;   /* the epoch in which it has taken messages as the primary, or 0 */
 	/* A replay is served once the log is known to have all that was committed when the replay began. */
 	enum { READ_IDLE, READ_SYNC_DUE, READ_SYNCING, READ_SYNCED, READ_PROBING } read;
 	uint64_t read_ns, started_ns;
@@ -31,9 +30,9 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 bool weft__replication_disk_read(void *user, uint64_t to, struct replica_range *range, uint64_t limit);
 bool weft__replication_disk_write(void *user, const struct replica_range *range, const void *blocks);
 bool weft__replication_disk_set_end(void *user, uint64_t end);
-/* Recovers the log, or reads it again, to find its holes and the publishers' progress. */
-int weft__replication_disk_scan(struct weft_recorder *recorder, bool recovers);
-/* Shows replays what is committed, and saves that offset. */
+/* Reads the log after a start. */
+int weft__replication_disk_recover(struct weft_recorder *recorder);
+/* Indexes a limited number of committed blocks, shows replays what is committed, and saves that offset. */
 int weft__replication_disk_apply(struct weft_recorder *recorder);
 
 #endif

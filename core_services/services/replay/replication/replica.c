@@ -63,13 +63,16 @@ void weft__replication_configure(struct log_replica *replica, const struct repli
 {
 	const struct replica_view *view = &config->view;
 
-	if (config->version == replica->config.version || replica->role == REPLICA_DIVERGED)
+	if ((config->version == replica->config.version && config->cluster == replica->config.cluster) ||
+	    replica->role == REPLICA_DIVERGED)
 		return;
-	if (view->epoch != replica->config.view.epoch) {
+	if (view->epoch != replica->config.view.epoch || !replica_has_view(config)) {
 		replica->role = REPLICA_DETACHED;
 		replica->epoch_ns = replica->now_ns;
-		replica->primary_heard_ns = view->incarnation && view->primary != replica->recorder ? replica->now_ns
-												    : 0;
+		replica->primary_heard_ns = replica_has_view(config) && view->incarnation &&
+							    view->primary != replica->recorder
+						    ? replica->now_ns
+						    : 0;
 	}
 	replica->config = *config;
 	replica->proposal.epoch = replica->propose_ns = 0;
@@ -81,29 +84,34 @@ void weft__replication_configure(struct log_replica *replica, const struct repli
 			weft__replication_peer(replica, 0)->status.recorder = config->recorders[i];
 }
 
-/* Drops what the elections since the log's epoch have left out. That makes the log a prefix of the view's. */
-static bool reconcile(struct log_replica *replica)
+/* A replica acts only on a config that it has saved, so the replicas can repair a store that has lost its latest changes. */
+static bool save_config(struct log_replica *replica)
 {
-	const struct replica_view *view = &replica->config.view;
 	struct replica_log log = replica->log;
-	uint64_t end = log.epoch < view->oldest_epoch ? log.commit : log.end;
 
-	for (size_t i = 0; i < REPLICA_HISTORY_MAX; i++)
-		if (view->history[i].epoch > log.epoch)
-			end = MIN(end, view->history[i].start);
-	if (end < log.commit || (log.end && log.identity.id != view->identity.id)) {
-		replica->role = REPLICA_DIVERGED;
-		return false;
-	}
-	if (!weft__replication_note_write(replica, replica->ops->set_end(replica->user, end)))
-		return false;
-	log = replica->log;
-	log.identity = view->identity;
-	log.epoch = view->epoch;
+	log.config = replica->config;
 	if (!weft__replication_note_write(replica, replica->ops->save(replica->user, &log)))
 		return false;
 	replica->log = log;
 	return true;
+}
+
+/* Drops what the elections since the log's epoch have left out. That makes the log a prefix of the view's. */
+static bool reconcile(struct log_replica *replica)
+{
+	const struct replica_log *log = &replica->log;
+	const struct replica_view *view = &replica->config.view, *saved = &log->config.view;
+	uint64_t end = saved->epoch < view->oldest_epoch ? log->commit : log->end;
+
+	for (size_t i = 0; i < REPLICA_HISTORY_MAX; i++)
+		if (view->history[i].epoch > saved->epoch)
+			end = MIN(end, view->history[i].start);
+	if (end < log->commit ||
+	    (log->end && (saved->identity.id != view->identity.id || saved->epoch > view->epoch))) {
+		replica->role = REPLICA_DIVERGED;
+		return false;
+	}
+	return weft__replication_note_write(replica, replica->ops->set_end(replica->user, end)) && save_config(replica);
 }
 
 static void enter_epoch(struct log_replica *replica)
@@ -111,11 +119,11 @@ static void enter_epoch(struct log_replica *replica)
 	const struct replica_view *view = &replica->config.view;
 	bool leads = view->incarnation == replica->incarnation;
 
-	if (replica->log.epoch > view->epoch) { /* the swap succeeds only if the store was restored from a backup */
-		replica->proposal = (struct replica_view){.epoch = replica->log.epoch + 1};
+	/* The member's copy of the store may be behind the saved config. */
+	if (replica->config.cluster == replica->log.config.cluster &&
+	    replica->config.version < replica->log.config.version)
 		return;
-	}
-	if (view->identity.id && !reconcile(replica))
+	if (!reconcile(replica))
 		return;
 	if (leads && replica->log.end < view->base &&
 	    !weft__replication_note_write(replica, replica->ops->set_end(replica->user, view->base)))
@@ -189,7 +197,9 @@ static void update_status(struct log_replica *replica)
 	status->flags = (weft__replication_has_primary(replica) ? REPLICA_HAS_PRIMARY : 0) |
 			(replica->is_disk_failing ? REPLICA_DISK_FAILING : 0);
 	status->epoch = replica->role == REPLICA_DETACHED ? 0 : replica->config.view.epoch;
-	status->log_epoch = replica->log.epoch;
+	status->saved_epoch = replica->log.config.view.epoch;
+	status->saved_version = replica->log.config.version;
+	status->awaits_view = replica_has_view(&replica->config) ? 0 : replica->config.cluster;
 	status->start = replica->log.start;
 	status->commit = replica->log.commit;
 	status->end = replica->log.end;
@@ -201,11 +211,15 @@ void weft__replication_poll(struct log_replica *replica)
 {
 	struct replica_log *log = &replica->log;
 
-	if (replica->role == REPLICA_DETACHED && replica->config.version && replica->now_ns >= replica->disk_retry_ns)
+	if (replica->role == REPLICA_DETACHED && replica_has_view(&replica->config) &&
+	    replica->now_ns >= replica->disk_retry_ns)
 		enter_epoch(replica);
 	if (replica->role == REPLICA_DIVERGED)
 		return;
-	if (replica->role != REPLICA_DETACHED && replica->config.view.identity.id) {
+	if (replica->role != REPLICA_DETACHED && replica_is_newer(&replica->config, &log->config) &&
+	    !save_config(replica))
+		replica->role = REPLICA_DETACHED;
+	if (replica->role != REPLICA_DETACHED) {
 		REPLICA_FOR_EACH_PEER(peer, replica)
 			if (replica_shares_epoch(replica, peer))
 				log->commit = MAX(log->commit, MIN(peer->status.commit, log->end));
@@ -215,6 +229,8 @@ void weft__replication_poll(struct log_replica *replica)
 		weft__replication_lead(replica);
 	WEFT_ASSERT(log->commit <= log->end);
 	update_status(replica);
+	if (replica->status.awaits_view && !replica->proposal.epoch)
+		weft__replication_create_view(replica);
 	if (replica->role == REPLICA_BACKUP && !replica->proposal.epoch)
 		weft__replication_elect(replica);
 	if (replica->proposal.epoch && replica->now_ns >= replica->propose_ns) {

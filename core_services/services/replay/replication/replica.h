@@ -15,7 +15,7 @@
 
 #define REPLICAS_MAX 8
 #ifndef REPLICA_HISTORY_MAX /* the simulation lowers these two */
-#define REPLICA_HISTORY_MAX 16
+#define REPLICA_HISTORY_MAX 12
 #define REPLICA_JUMP (UINT64_C(1) << 46) /* offsets that an unclean election skips, so that none is used twice */
 #endif
 #define REPLICA_HEARTBEAT_NS UINT64_C(150000000)
@@ -29,6 +29,7 @@ struct replica_identity {
 
 struct replica_view {
 	struct replica_identity identity;
+	uint64_t cluster; /* whose store has written it; a restore or recovery gives the store another id */
 	uint64_t epoch;
 	uint64_t primary, incarnation; /* during an election: the last primary, and 0 */
 	uint64_t quorum, in_sync[REPLICAS_MAX];
@@ -41,17 +42,17 @@ struct replica_view {
 
 /* What the store says. Lists of ids end with zeros. */
 struct replica_config {
-	uint64_t version; /* changes with any other field; 0: there is no recording */
+	uint64_t version; /* rises with any change in one cluster; 0: there is no recording */
+	uint64_t cluster;
 	uint64_t copies, recorders[REPLICAS_MAX];
 	struct replica_view view;
 };
 
 /* What a replica keeps on disk. */
 struct replica_log {
-	struct replica_identity identity;
-	uint64_t epoch;      /* the last that it has entered */
-	uint64_t commit;     /* may be lower after a restart */
-	uint64_t start, end; /* the owner keeps these current; the log is durable up to end */
+	struct replica_config config; /* the newest that it has acted on */
+	uint64_t commit;              /* may be lower after a restart */
+	uint64_t start, end;          /* the owner keeps these current; the log is durable up to end */
 };
 
 enum replica_fetch_kind { REPLICA_FETCH_TAIL, REPLICA_FETCH_HOLE, REPLICA_FETCH_KINDS };
@@ -68,7 +69,9 @@ struct replica_fetch {
 struct replica_status {
 	uint64_t recorder, incarnation, flags;
 	uint64_t epoch; /* of the view that it follows, or 0 */
-	uint64_t log_epoch, start, commit, end;
+	uint64_t start, commit, end;
+	uint64_t saved_epoch, saved_version;  /* of the config on its disk */
+	uint64_t awaits_view;                 /* the cluster whose store has no valid view, or 0 */
 	uint64_t repairs;                     /* how often it has filled a hole */
 	uint64_t probe, probes[REPLICAS_MAX]; /* its own read probe, and those that a primary has seen */
 	struct replica_fetch fetches[REPLICA_FETCH_KINDS];
@@ -165,10 +168,22 @@ unsigned int weft__replication_running(const struct log_replica *replica);
 
 /* Between the files of the state machine. */
 struct replica_peer *weft__replication_peer(struct log_replica *replica, uint64_t recorder);
+void weft__replication_create_view(struct log_replica *replica);
 void weft__replication_elect(struct log_replica *replica);
 void weft__replication_lead(struct log_replica *replica);
 void weft__replication_transfer(struct log_replica *replica);
 bool weft__replication_note_write(struct log_replica *replica, bool has_succeeded);
+
+/* The view of a store that was restored may be out of date, so it counts as none. */
+static inline bool replica_has_view(const struct replica_config *config)
+{
+	return config->view.identity.id && config->view.cluster == config->cluster;
+}
+
+static inline bool replica_is_newer(const struct replica_config *config, const struct replica_config *saved)
+{
+	return config->version && (config->cluster != saved->cluster || config->version > saved->version);
+}
 
 static inline bool replica_leads(const struct log_replica *replica)
 {

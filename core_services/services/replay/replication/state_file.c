@@ -14,7 +14,7 @@ union state_sector {
 	char bytes[512];
 };
 
-_Static_assert(sizeof(struct state_record) == 88, "the format");
+_Static_assert(sizeof(struct state_record) == 480, "the format");
 
 int weft__state_file_load(struct state_file *state, const struct recording *log, uint64_t recording)
 {

@@ -7,6 +7,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#define EPOCH_JUMP (UINT64_C(1) << 24) /* past the epochs that only forgotten recorders have seen */
+
 static uint64_t count_of(const uint64_t ids[REPLICAS_MAX])
 {
 	uint64_t count = 0;
@@ -24,10 +26,63 @@ static void propose_election(struct log_replica *replica)
 	replica->proposal.incarnation = 0;
 }
 
+/* Whether recorders that are no longer listed could have changed the saved view, unseen by those that are. */
+static bool may_be_outdated(const struct replica_config *saved, const uint64_t listed[REPLICAS_MAX])
+{
+	const struct replica_view *view = &saved->view;
+	uint64_t missing = 0, missing_in_sync = 0;
+
+	for (size_t i = 0; i < REPLICAS_MAX && saved->recorders[i]; i++) {
+		if (replica_is_listed(listed, saved->recorders[i]))
+			continue;
+		if (saved->recorders[i] == view->primary)
+			return true;
+		missing++;
+		missing_in_sync += replica_is_listed(view->in_sync, saved->recorders[i]);
+	}
+	return missing && (!view->incarnation || missing_in_sync + view->quorum > count_of(view->in_sync));
+}
+
+static bool has_newer_config(const struct replica_status *a, const struct replica_status *b)
+{
+	if (a->saved_epoch != b->saved_epoch)
+		return a->saved_epoch > b->saved_epoch;
+	return a->saved_version != b->saved_version ? a->saved_version > b->saved_version : a->recorder < b->recorder;
+}
+
+/* Once all listed recorders wait for a view, the one that has saved the newest puts it back and begins an election. */
+void weft__replication_create_view(struct log_replica *replica)
+{
+	const struct replica_config *config = &replica->config, *saved = &replica->log.config;
+	struct replica_view *view = &replica->proposal;
+
+	if (!replica_is_listed(config->recorders, replica->recorder))
+		return;
+	REPLICA_FOR_EACH_PEER(peer, replica)
+		if (peer->status.recorder &&
+		    (!replica_is_running(replica, peer) || peer->status.awaits_view != config->cluster ||
+		     has_newer_config(&peer->status, &replica->status)))
+			return;
+	*view = !saved->version || (config->view.identity.id && config->view.epoch > saved->view.epoch) ? config->view
+													: saved->view;
+	view->cluster = config->cluster;
+	view->epoch = MAX(view->epoch, config->view.epoch) + (view->identity.id ? EPOCH_JUMP : 1);
+	view->incarnation = 0;
+	if (!view->identity.id) {
+		view->identity.id = view->incarnation = replica->incarnation;
+		view->primary = view->in_sync[0] = replica->recorder;
+		view->quorum = 1;
+	} else if (!saved->version || !config->view.identity.id || may_be_outdated(saved, config->recorders)) {
+		/* The election must be unclean. That includes a recording that was ended, since publishers went on. */
+		view->primary = view->quorum = 0;
+		/* A lost view may have made the same jump. The cluster's random id keeps their offsets apart. */
+		if (config->view.identity.id)
+			view->base += config->cluster % (16 * REPLICA_JUMP);
+	}
+}
+
 static bool is_better(const struct replica_status *a, const struct replica_status *b)
 {
-	if (a->log_epoch != b->log_epoch) /* only if the store has lost the view */
-		return a->log_epoch > b->log_epoch;
 	if (a->end != b->end)
 		return a->end > b->end;
 	if ((a->flags ^ b->flags) & REPLICA_DISK_FAILING)
@@ -48,12 +103,7 @@ static void propose_self(struct log_replica *replica, bool is_clean)
 	if (!is_clean) {
 		memcpy(view->in_sync, (uint64_t[REPLICAS_MAX]){replica->recorder}, sizeof view->in_sync);
 		view->quorum = 1;
-		view->base = view->identity.id || log->end ? MAX(view->base, log->end) + REPLICA_JUMP : 0;
-	}
-	if (!view->identity.id) {
-		view->identity = log->identity.id ? log->identity
-						  : (struct replica_identity){.id = replica->incarnation};
-		view->oldest_epoch = log->epoch;
+		view->base = MAX(view->base, log->end) + REPLICA_JUMP;
 	}
 	/* An election supersedes the earlier ones that began at the same offset or a later one. */
 	while (count < REPLICA_HISTORY_MAX && view->history[count].epoch && view->history[count].start < log->end)

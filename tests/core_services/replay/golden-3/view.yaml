@@ -1,10 +1,11 @@
 base: "0"
-epoch: "3"
-history: "3 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0"
-identity: fe0c241338074e95 0 0
-in_sync: "69c0962abad576c4 0 0 0 0 0 0 0"
-incarnation: fe0c241338074e95
+cluster: "90d8ea8c5a31e6d0"
+epoch: "6"
+history: "0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 0"
+identity: "6aa95adf7615961d 0 0"
+in_sync: dbbf8733c39991e3 0 0 0 0 0 0 0
+incarnation: "6aa95adf7615961d"
 oldest_epoch: "0"
-primary: "69c0962abad576c4"
+primary: dbbf8733c39991e3
 quorum: "1"
 version: 1
