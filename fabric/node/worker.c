@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft_internal/idle.h>
+#include <weft_internal/worker.h>
 
 static int open_port(struct weft__context *context, unsigned int rail, struct weft_switch_queue *queue)
 {
@@ -177,7 +178,7 @@ void weft__context_close(struct weft__context **context_ptr)
 	weft__channels_fini(context);
 	weft__context_close_pool(context);
 	if (context->worker)
-		weft_worker_close(&context->worker);
+		weft__worker_close_or_leak(&context->worker);
 	weft__ops_fini(context);
 	free(worker);
 	*context_ptr = NULL;

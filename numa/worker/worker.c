@@ -7,6 +7,7 @@
 
 #include <weft/assert.h>
 #include <weft/errors.h>
+#include <weft_internal/worker.h>
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -113,24 +114,41 @@ free_worker:
 	return rc;
 }
 
-/* Its owner would use the freed worker later, far from the cause. */
-static void require_closed(const struct weft_worker *worker, bool is_closed, const char *advice)
+/* Returns whether the worker is in use, and then prints what to close. */
+static bool report_use(const struct weft_worker *worker)
 {
-	if (!is_closed)
-		weft_log_print("weft: worker %s is closed while it is in use: before you close it or its node, %s",
-			       worker->name, advice);
-	WEFT_ASSERT(is_closed);
+	const char *advice;
+
+	if (!weft_list_empty(&worker->pollers))
+		advice = "close its routes, control connections, publishers and subscribers, and remove its pollers";
+	else if (!weft_list_empty(&worker->watches))
+		advice = "call weft_worker_remove_fd for its descriptors";
+	else if (!weft__wheel_empty(&worker->wheel))
+		advice = "call weft_route_close for its routes and weft_timer_cancel for its timers";
+	else
+		return false;
+	weft_log_print("weft: worker %s is closed while it is in use: before you close it or its node, %s",
+		       worker->name, advice);
+	return true;
+}
+
+void weft__worker_close_or_leak(struct weft_worker **worker)
+{
+	if (report_use(*worker))
+		atomic_fetch_sub_explicit(&(*worker)->fork_generation, 1, memory_order_relaxed);
+	else
+		weft_worker_close(worker);
+	*worker = NULL;
 }
 
 void weft_worker_close(struct weft_worker **worker)
 {
+	bool is_in_use;
+
 	if (*worker == NULL)
 		return;
-	require_closed(*worker, weft_list_empty(&(*worker)->pollers),
-		       "close its routes, control connections, publishers and subscribers, and remove its pollers");
-	require_closed(*worker, weft_list_empty(&(*worker)->watches), "call weft_worker_remove_fd for its descriptors");
-	require_closed(*worker, weft__wheel_empty(&(*worker)->wheel),
-		       "call weft_route_close for its routes and weft_timer_cancel for its timers");
+	is_in_use = report_use(*worker);
+	WEFT_ASSERT(!is_in_use); /* its user would touch the freed worker later, far from the cause */
 	weft__fds_close(*worker);
 	weft_mpsc_close(&(*worker)->mailbox);
 	weft__wheel_fini(&(*worker)->wheel);
@@ -177,6 +195,16 @@ static __attribute__((noinline)) unsigned int tick(struct weft_worker *worker)
 			worker->countdown = 0;
 	}
 	return done + fired;
+}
+
+bool weft__worker_has_due_timers(const struct weft_worker *worker)
+{
+	return !weft_list_empty(&worker->wheel.due);
+}
+
+uint64_t weft__worker_turn_count(const struct weft_worker *worker)
+{
+	return worker->turn_count;
 }
 
 static unsigned int poll_all(struct weft_worker *worker)

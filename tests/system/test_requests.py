@@ -135,5 +135,9 @@ def test_a_wrong_setting_is_named(host, program, variable):
     assert done.returncode == 1 and variable in done.stderr
 
 
-def test_closing_a_node_that_is_in_use_names_the_cause(host, program):
-    assert "weft_timer_cancel" in host.run(program("requests"), "leak", check=False).stderr
+def test_a_node_that_is_in_use_closes_and_names_the_cause(cluster, program):
+    host, = cluster.up(1, voters=1)
+    serve(host, program)
+    for what, advice in ("timer", "weft_timer_cancel"), ("route", ""), ("control", "close its routes"):
+        done = host.run(program("requests"), "leak", what, check=False)  # LeakSanitizer would fail it
+        assert done.stdout == "closed\n" and advice in done.stderr

@@ -4,7 +4,7 @@
  *
  *   requests serve [unique|probed]           answers each request after the delay that it asks for, and then shuts down gracefully
  *   requests call RATE BURST DELAY_MS [strict]   sends RATE bursts a second, and prints each failure; they are empty without a delay, unless in bursts
- *   requests leak                            closes its node with a timer set
+ *   requests leak timer|route|control        closes its node before that
  *
  * The caller also prints its longest turn in CPU time, and the time of each failure, for measurements by hand.
  */
@@ -135,11 +135,31 @@ static void call(uint64_t rate, uint64_t burst, uint64_t delay_ms, bool is_stric
 	weft_route_close(&route);
 }
 
+static void leak(struct weft_node *node, const char *what)
+{
+	struct weft_route *route = NULL;
+	struct weft_timer timer;
+
+	weft_timer_init(&timer, finish, NULL);
+	if (strcmp(what, "timer") == 0) {
+		weft_timer_set(worker, &timer, now() + PATIENCE_NS);
+	} else {
+		check(weft_route_open(control, channel, "service", NULL, &route));
+		check(weft_route_wait(route, now() + PATIENCE_NS));
+	}
+	if (strcmp(what, "control") != 0)
+		weft_control_close(&control);
+	weft_node_close(&node);
+	if (control)
+		weft_route_close(&route);
+	weft_control_close(&control);
+	puts("closed");
+}
+
 int main(int argc, char **argv)
 {
 	struct weft_control_opts opts;
 	struct weft_node_opts node_opts;
-	struct weft_timer timer;
 
 	setlinebuf(stdout);
 	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_INFO, NULL);
@@ -148,19 +168,17 @@ int main(int argc, char **argv)
 	weft_control_opts_init(&opts, sizeof opts);
 	check(weft_node_open(&node_opts, &opts.node));
 	worker = weft_node_worker(opts.node, 0);
+	check(weft_control_open(&opts, WEFT_NEVER, &control));
+	check(weft_channel_open(opts.node, "service", NULL, &channel));
 	if (strcmp(argv[1], "leak") == 0) {
-		weft_timer_init(&timer, finish, NULL);
-		weft_timer_set(worker, &timer, now() + PATIENCE_NS);
-	} else {
-		check(weft_control_open(&opts, WEFT_NEVER, &control));
-		check(weft_channel_open(opts.node, "service", NULL, &channel));
-		if (argc < 5)
-			serve(argc == 3 ? argv[2] : "");
-		else
-			call(strtoul(argv[2], NULL, 10), strtoul(argv[3], NULL, 10), strtoul(argv[4], NULL, 10),
-			     argc == 6);
-		weft_control_close(&control);
+		leak(opts.node, argv[2]);
+		return 0;
 	}
+	if (argc < 5)
+		serve(argc == 3 ? argv[2] : "");
+	else
+		call(strtoul(argv[2], NULL, 10), strtoul(argv[3], NULL, 10), strtoul(argv[4], NULL, 10), argc == 6);
+	weft_control_close(&control);
 	weft_node_close(&opts.node);
 	return 0;
 }
