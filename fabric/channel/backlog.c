@@ -31,6 +31,7 @@ void weft__backlog_init(struct weft__context *context)
 
 	batch->virtual_clock = weft_clock_is_virtual(clock) ? clock : NULL;
 	batch->span_ticks = batch->virtual_clock ? BATCH_NS : BATCH_NS * 1024 / (uint64_t)weft_clock_ticks_to_ns(1024);
+	weft__channels(context)->backlog.served_ns = weft_clock_now(clock);
 	weft__backlog_begin(context, 0);
 }
 

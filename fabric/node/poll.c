@@ -16,6 +16,7 @@
 #include <sched.h>
 #include <sys/param.h>
 #include <weft/assert.h>
+#include <weft_internal/worker.h>
 
 #define CALLBACKS_A_TURN 32
 /* What one turn copies of staged sends, so that urgent messages wait for at most so much; less while messages come in. */
@@ -25,6 +26,7 @@
 #define CALM_TURNS 256
 #define READ_AHEAD_BURSTS 4096 /* a network may return one request or cancellation at a time */
 #define READ_AHEAD_MISSES 64   /* bursts in a row without either */
+#define READ_AHEAD_FLUSH 32    /* bursts, after which the ACKs leave: else the senders would retransmit */
 #define SERVE_MIN_NS UINT64_C(1000000)
 
 static void reap_port(struct weft__context *context, struct weft_port *port)
@@ -153,21 +155,29 @@ static bool read_ahead(struct weft__context *context)
 		if (!has_read)
 			break;
 		misses = backlog->arrivals == arrivals ? misses + 1 : 0;
+		if ((bursts + 1) % READ_AHEAD_FLUSH == 0)
+			weft__batch_flush(context);
 	}
 	return bursts;
 }
 
 /*
- * The backlog gets as much time as has passed since it was last served: timers run between slow handlers, and a program that polls
+ * The backlog gets as much time as passes between two turns: timers run between slow handlers, and a program that polls
  * rarely still keeps up. The turn ends early for a reply that waits, but always leaves room for the next turn's bursts.
  */
 static __attribute__((noinline)) unsigned int serve_backlog(struct weft__context *context)
 {
 	struct weft__channels *channels = weft__channels(context);
 	uint64_t now_ns = weft_worker_renew_now(context->worker);
-	uint64_t until_ns = now_ns + MAX(now_ns - channels->backlog.served_ns, SERVE_MIN_NS);
+	uint64_t turn = weft__worker_turn_count(context->worker);
+	uint64_t gap_ns = (now_ns - channels->backlog.served_ns) / MAX(turn - weft__worker_of(context)->served_turn, 1);
+	uint64_t until_ns = now_ns + MAX(gap_ns, SERVE_MIN_NS);
 	unsigned int count = 0, served;
 
+	/* A turn runs only a few timers, and each client has one. So timers get up to as much time as the handlers took. */
+	if (now_ns < weft__worker_of(context)->timers_until_ns && weft__worker_has_due_timers(context->worker) &&
+	    !weft__backlog_is_full(context))
+		return 0;
 	do {
 		count += read_ahead(context);
 		do {
@@ -177,6 +187,8 @@ static __attribute__((noinline)) unsigned int serve_backlog(struct weft__context
 	} while (served && channels->backlog.count && count < 2 * WEFT__RX_BURST && !channels->replies.link_count &&
 		 weft_worker_now(context->worker) < until_ns);
 	channels->backlog.served_ns = weft_worker_now(context->worker);
+	weft__worker_of(context)->served_turn = turn;
+	weft__worker_of(context)->timers_until_ns = 2 * channels->backlog.served_ns - now_ns;
 	if (!served && channels->replies.link_count) /* the replies that hold it up may leave later in this turn */
 		weft__context_retry_soon(context);
 	return count;
@@ -423,6 +435,7 @@ static void context_disarm(void *user)
 		context->ports[i]->driver->arm(context->ports[i], false);
 	/* The sleep is not a gap between calls. */
 	weft__worker_of(context)->cadence.updated_ns = weft_clock_now(weft_worker_clock(context->worker));
+	weft__channels(context)->backlog.served_ns = weft__worker_of(context)->cadence.updated_ns;
 }
 
 struct weft_poller weft__context_poller(struct weft__context *context)

@@ -17,6 +17,8 @@ struct weft__worker {
 	uint64_t cadence_ticks,
 		cadence_step_ticks; /* its last update, and WEFT__CADENCE_NS; the step is UINT64_MAX in a simulation */
 	uint64_t packet_count;      /* of all networks, at the end of the last turn */
+	uint64_t timers_until_ns;   /* until then, due timers go before queued requests */
+	uint64_t served_turn;       /* the last that served queued requests */
 	bool has_skipped_clock;     /* in the last turn */
 	bool is_awaiting_connects;  /* the current turn is nested in one that waits */
 	unsigned int calm_turns;    /* since something came in, up to a limit */

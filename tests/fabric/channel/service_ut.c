@@ -151,6 +151,30 @@ static void replies_are_not_batched_after_a_pause(void)
 	service_close();
 }
 
+static void note_time(struct weft_timer *timer, void *fired_ns)
+{
+	(void)timer;
+	*(uint64_t *)fired_ns = service_now();
+}
+
+static void thousands_of_timers_wait_for_one_slow_handler(void)
+{
+	static struct weft_timer timers[2000];
+	uint64_t due_ns, fired_ns = 0;
+
+	open_after(0);
+	due_ns = service_now() + 15 * MS;
+	for (size_t i = 0; i < sizeof timers / sizeof *timers; i++) {
+		weft_timer_init(&timers[i], note_time, &fired_ns);
+		weft_timer_set(weft_node_worker(service.server, 0), &timers[i], due_ns);
+	}
+	burst(70, (struct request){.handler_ns = 10 * MS});
+	service_settle();
+	printf("the last one after %.1f ms ", (double)(fired_ns - due_ns) / MS);
+	CU_ASSERT(fired_ns >= due_ns && fired_ns < due_ns + 20 * MS);
+	service_close();
+}
+
 static void cancel_all_soon(void)
 {
 	if (service_now() >= next_ns)
@@ -377,6 +401,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(canceled_requests_do_not_run),
 		SUITE_CASE(a_new_server_keeps_a_burst_of_large_replies),
 		SUITE_CASE(replies_beyond_the_memory_limit_wait_or_fail),
+		SUITE_CASE(thousands_of_timers_wait_for_one_slow_handler),
 		SUITE_CASE(replies_are_not_batched_after_a_pause),
 		SUITE_CASE(clients_that_do_not_read_fail_no_reply_and_delay_no_other_client),
 		SUITE_CASE(cancellations_are_read_behind_thousands_of_requests),
