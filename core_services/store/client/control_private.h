@@ -88,6 +88,7 @@ struct views {
 	struct view *next;       /* of a new member that has yet to reach the floor */
 	uint64_t first_revision; /* of the first view, when it came */
 	bool has_first, has_unmapper;
+	struct view *replaced; /* still to be unmapped */
 	pthread_t unmapper;
 	struct {
 		_Alignas(WEFT_CACHE_LINE) _Atomic unsigned int count;
@@ -98,6 +99,8 @@ struct views {
 void weft__views_change(struct views *views, struct view *view);
 /* Before the application is told of a revision; and with 0 from time to time. */
 void weft__views_advance(struct views *views, uint64_t revision);
+/* Has a replaced view unmapped. That starts a thread, which would prolong the turn that connects. */
+void weft__views_release(struct views *views);
 /* The revision that a local read has at least. False: there has been no member yet. */
 bool weft__views_revision(struct views *views, uint64_t *out);
 /* Whether the member says that it is current, and has not been silent for long. */

@@ -167,7 +167,7 @@ static bool may_claim_again(struct weft_control *control)
 static void set_tick(struct weft_control *control)
 {
 	bool fast = control->calls.count || (!control->connected && !control->stranded) || control->views.next ||
-		    control->search.best.rank || may_claim_again(control);
+		    control->views.replaced || control->search.best.rank || may_claim_again(control);
 
 	if (weft_timer_is_set(&control->tick) && (control->ticks_fast || !fast))
 		return;
@@ -187,6 +187,8 @@ static unsigned int turn(void *user)
 		return 0;
 	control->stirred = false;
 	control->in_turn = true;
+	if (control->tick_due)
+		weft__views_release(&control->views);
 	if (control->line)
 		listen_to_member(control);
 	if (!control->line || control->tick_due || control->search.best.rank)

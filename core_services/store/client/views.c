@@ -69,12 +69,19 @@ static void raise_floor(struct views *views, uint64_t revision)
 			return;
 }
 
+void weft__views_release(struct views *views)
+{
+	retire(views, views->replaced);
+	views->replaced = NULL;
+}
+
 void weft__views_advance(struct views *views, uint64_t revision)
 {
 	if (views->next &&
 	    weft__view_revision(views->next) >= atomic_load_explicit(&views->floor, memory_order_relaxed)) {
+		weft__views_release(views);
 		/* a reader has either been counted or gets the new one; pairs with the load in read_view */
-		retire(views, atomic_exchange_explicit(&views->view, views->next, memory_order_seq_cst));
+		views->replaced = atomic_exchange_explicit(&views->view, views->next, memory_order_seq_cst);
 		/* pairs with the acquire in read_view */
 		atomic_store_explicit(&views->attended, true, memory_order_release);
 		views->next = NULL;
@@ -130,6 +137,7 @@ void weft__views_close(struct views *views)
 		pthread_join(views->unmapper, NULL);
 	weft__view_close(&view);
 	weft__view_close(&views->next);
+	weft__view_close(&views->replaced);
 }
 
 static int read_view(struct views *views, bool allow_stale, client_read_fn *look, void *user)
