@@ -17,6 +17,7 @@
 #define WARM_UP 2000u
 #define BATCH 64u
 #define BATCHES 101u
+#define EXTRA_BATCHES 2000u
 #define TURN_NS UINT64_C(1000)
 #define BULK_IN_FLIGHT 2u
 #define BULK_BATCH 16u
@@ -224,6 +225,19 @@ static __attribute__((noinline, used)) void counted_batch(void)
 	__asm__ volatile(""); /* not a tail call */
 }
 
+/* callgrind's pauses look like slow handlers, after which the server queues and copies requests for a while. Waits that out. */
+static void await_fast_path(void)
+{
+	static unsigned int extra_batches;
+	struct weft_node_stats before, after;
+
+	do {
+		weft_node_describe(server.node, &before);
+		workload(batch);
+		weft_node_describe(server.node, &after);
+	} while (after.copied_messages != before.copied_messages && extra_batches++ < EXTRA_BATCHES);
+}
+
 /* Returns whether it has done all that was asked for. */
 static bool prepare_bulk(const char *name)
 {
@@ -283,8 +297,11 @@ int main(int argc, char **argv)
 	}
 	if (!is_bulk || !prepare_bulk(argv[2])) {
 		workload(is_bulk ? batch : WARM_UP);
-		for (unsigned int i = 0; i < (is_bulk ? BULK_BATCHES : BATCHES); i++)
+		for (unsigned int i = 0; i < (is_bulk ? BULK_BATCHES : BATCHES); i++) {
+			if (is_request || send_window == request_more)
+				await_fast_path();
 			counted_batch();
+		}
 		printf("%u\n", is_bulk ? batch * BULK_BYTES / CHUNK_BYTES : BATCH);
 	}
 	stepped_clock_ns = 0;
