@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The roles are request, request-server and stalls. $RATE, $COUNT, $CPU and $POLLS are the settings. A latency counts from when the
+ * The roles are request, request-churn, request-server and stalls. $RATE, $COUNT, $CPU and $POLLS are the settings. A latency counts from when the
  * request was due, so a stall shows in every request that it delays.
  */
 #include "paced.h"
@@ -11,10 +11,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #define WORDS (PACED_BYTES / sizeof(uint64_t))
+#define OUTSTANDING_MAX 1024u /* as in a default route */
 
 static uint64_t *latencies_ns, start_ns, gap_ns, sent, answered;
 
@@ -56,7 +58,7 @@ static void call(uint64_t count)
 	while (answered < count) {
 		uint64_t request[WORDS] = {sent, [WORDS - 1] = ~sent}, due_ns, now_ns;
 
-		if (sent < count && now() >= start_ns + sent * gap_ns)
+		if (sent < count && sent - answered < OUTSTANDING_MAX && now() >= start_ns + sent * gap_ns)
 			sent += system_send(request);
 		due_ns = start_ns + sent * gap_ns;
 		now_ns = now();
@@ -75,6 +77,24 @@ static void measure_stalls(uint64_t count)
 	}
 }
 
+/* Each peer is a new process, which connects, makes one request and exits. */
+static _Noreturn void churn(void)
+{
+	for (uint64_t due_ns = now() + gap_ns;; due_ns += gap_ns) {
+		struct timespec due = {(time_t)(due_ns / SECOND_NS), (long)(due_ns % SECOND_NS)};
+		int status;
+
+		if (fork() == 0) {
+			system_open(false, false);
+			call(1);
+			_exit(0);
+		}
+		require(wait(&status) > 0 && status == 0, "a peer has failed");
+		dprintf(STDOUT_FILENO, "served\n");
+		clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &due, NULL);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	uint64_t rate = setting("RATE"), warm_count = rate / 4, count = warm_count + setting("COUNT");
@@ -82,12 +102,14 @@ int main(int argc, char **argv)
 	work_init(argc, argv);
 	latencies_ns = calloc(count + 1, sizeof *latencies_ns);
 	require(rate && latencies_ns, "RATE is not set, or COUNT is too large");
+	gap_ns = SECOND_NS / rate;
+	if (work_is("request-churn"))
+		churn();
 	if (!work_is("stalls"))
 		system_open(work_is("request-server"), setting("POLLS"));
 	paced_pin();
 	prctl(PR_SET_TIMERSLACK, 1);
 	work_ready();
-	gap_ns = SECOND_NS / rate;
 	start_ns = now();
 	(work_is("stalls") ? measure_stalls : call)(count);
 	printf("latencies");
