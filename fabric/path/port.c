@@ -96,16 +96,15 @@ static __attribute__((noinline)) void flush_dirty(struct weft__path_port *port)
 		weft_list_push_back(&due, first);
 	while ((first = weft_list_pop_front(&due))) {
 		struct weft__path *path = WEFT_CONTAINER_OF(first, struct weft__path, in_dirty);
-		uint32_t waiting_bytes = path->net->waiting_bytes;
-		bool sent = weft__path_transmit(path);
+		uint64_t number = path->recovery.next_number;
+		bool sent = weft__path_transmit(path), is_served = path->recovery.next_number != number;
 
 		if (path->ack.immediate)
 			weft__path_acknowledge(path);
 		if (sent)
 			continue;
 		weft__path_dirty(path); /* if it has not become so meanwhile */
-		if (path->net->waiting_bytes >
-		    waiting_bytes) { /* it has filled the net's queue: the others go first next time */
+		if (is_served) {        /* the net's queue may be full, so the others go first next time */
 			weft_list_remove(&path->in_dirty);
 			weft_list_push_back(&served, &path->in_dirty);
 		}

@@ -15,7 +15,10 @@
 /* A unit lies in one buffer of the pool, of 2 or 16 KiB. */
 #define SMALL_BUFFER_BYTES 2048u
 #define LARGE_BUFFER_BYTES 16384u
-/* A unit lost this often is probably being refused by the receiver, so the others may go first. */
+/*
+ * A unit lost this often may be refused by a receiver that waits for a large message, so the others may go first. Without large
+ * messages it keeps its place, since all that follows waits for it.
+ */
 #define REFUSED_LOSSES 4u
 /* A handle, from its lowest bits: slot, index in the burst, generation. */
 #define HANDLE_SLOT_BITS 16u
@@ -450,7 +453,7 @@ static void on_lost(void *user, void *handle)
 	}
 	if (unit->state == WEFT__UNIT_IN_FLIGHT) {
 		unit->state = WEFT__UNIT_WAITING;
-		if (++unit->losses % REFUSED_LOSSES) {
+		if (++unit->losses % REFUSED_LOSSES || !path->outgoing.count) {
 			weft_list_push_back(&path->scheduler.retransmit[unit->queue], &unit->link);
 		} else {
 			weft_list_push_back(&path->scheduler.waiting[unit->queue], &unit->link);

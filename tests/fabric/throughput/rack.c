@@ -111,6 +111,12 @@ static uint64_t span_ns(const struct rack_case *c)
 	return MAX(bytes * 8 / c->gbits, c->rtt_us * UINT64_C(12000));
 }
 
+/* It covers the handshake and slow start. The sender's own queue stretches the round trips of a fan-out to 0.6 ms. */
+static uint64_t warm_up_ns(const struct rack_case *c)
+{
+	return (c->pattern == RACK_FAN_OUT && c->peers > 16 ? 3 : 1) * span_ns(c) + c->rtt_us * UINT64_C(15000);
+}
+
 static struct weft_port *port_of(unsigned int worker)
 {
 	return weft__context_of(rack.workers[worker])->ports[0];
@@ -148,8 +154,7 @@ static struct rack_result measure(const struct rack_case *c, struct weft_clock *
 {
 	static struct rack_flow *flows[RACK_HOSTS_MAX * RACK_HOSTS_MAX];
 	unsigned int count = open_flows(flows), links = c->pattern == RACK_ALL_TO_ALL ? c->peers + 1 : 1;
-	/* The warm-up also covers the handshake and slow start. */
-	uint64_t start_ns = weft_clock_now(clock) + span_ns(c) + c->rtt_us * UINT64_C(15000);
+	uint64_t start_ns = weft_clock_now(clock) + warm_up_ns(c);
 	uint64_t all_bytes = 0, least_bytes = UINT64_MAX, early_bytes;
 	struct rack_result result = {0};
 
