@@ -192,6 +192,7 @@ const struct weft_driver weft__shm_driver = {
 	.share = shm_path_share,
 	.mapping_of = shm_path_mapping_of,
 	.arm = shm_port_arm,
+	.await_room = shm_port_await_room,
 	.describe = describe,
 	.copies = "no loans; small messages into the ring, and out of it for the reader",
 	.lent_bytes = lent_bytes,

@@ -103,6 +103,8 @@ void shm_loan_released(struct shm_path *path, const uint32_t *ids, unsigned int 
 		else
 			come_home(path, index);
 	}
+	if (WEFT_UNLIKELY(path->port->on_room) && !path->awaited) /* a sender may wait for these buffers */
+		shm_path_await_room(path, &path->tx[WEFT_CLASS_NORMAL]);
 }
 
 void shm_loans_home(struct shm_path *path)

@@ -149,7 +149,8 @@ struct shm_path {
 	struct shm_shares *books;           /* shares, as the worker has seen it; NULL before the first loan */
 	unsigned char shared[SHM_SEGMENTS]; /* of ours: enum shm_share */
 
-	struct shm_hot hot; /* of what we send */
+	struct shm_hot hot;     /* of what we send */
+	struct shm_tx *awaited; /* the ring whose room is to be reported, or NULL */
 
 	/* the runner's writes, the worker reads: made with the peer's first share */
 	_Atomic(struct shm_shares *) shares;
@@ -216,8 +217,9 @@ struct shm_port {
 	uint32_t cookies_out; /* lent or home, and not reaped: no more than home has room for */
 	struct weft_driver_stats stats;
 	struct weft_list in_device;
-	unsigned int burst;       /* places in scratch that are used in this turn */
-	struct shm_path *staging; /* whose ring the stage belongs to */
+	bool (*on_room)(struct weft_path *path); /* NULL: no sender waits */
+	unsigned int burst;                      /* places in scratch that are used in this turn */
+	struct shm_path *staging;                /* whose ring the stage belongs to */
 	struct shm_stage stage;
 	_Alignas(64) unsigned char scratch[SHM_BURST][SHM_SCRATCH_BYTES];
 };
@@ -247,13 +249,15 @@ struct shm_device {
 	struct weft_fd_watch died_watch;
 };
 
-/* ---- tx.c and rx.c: the hot part ---- */
+/* ---- tx.c, flush.c and rx.c: the hot part ---- */
 int shm_port_send(struct weft_path *path, enum weft_class class_, uint64_t meta, const void *data, uint32_t len_bytes,
 		  unsigned int flags);
 unsigned int shm_port_tx(struct weft_path *path, enum weft_class class_, const struct weft_tx_frame *frames,
 			 unsigned int count, unsigned int flags, int *why);
 unsigned int shm_port_rx(struct weft_port *port, struct weft_rx_frame *frames, unsigned int max);
 void shm_port_flush(struct weft_port *port);
+void shm_path_await_room(struct shm_path *path, struct shm_tx *tx);
+void shm_port_await_room(struct weft_port *port, bool (*on_room)(struct weft_path *path));
 void shm_port_arm(struct weft_port *port, bool on);
 
 /* ---- loans.c ---- */

@@ -95,6 +95,7 @@ static __attribute__((noinline)) int reserve_slow(struct shm_path *path, struct 
 	shm_port_publish(port);
 	if (tx == &path->tx[WEFT_CLASS_NORMAL])
 		shm_hot_full(path);
+	shm_path_await_room(path, tx);
 	return room < 0 ? -WEFT_EPROTO : -WEFT_EAGAIN;
 }
 
@@ -455,27 +456,4 @@ unsigned int shm_port_tx(struct weft_path *base, enum weft_class class_, const s
 			return tx_last_16(path, tx, frames, why);
 	}
 	return tx_any(path, tx, frames, count, flags, why);
-}
-
-void shm_port_flush(struct weft_port *base)
-{
-	struct shm_port *port = WEFT_CONTAINER_OF(base, struct shm_port, base);
-
-	shm_port_publish(port);
-	WEFT_LIST_FOR_EACH(at, &port->dirty) {
-		struct shm_path *path = WEFT_CONTAINER_OF(at, struct shm_path, in_dirty);
-
-		if (!shm_releases_flush(path))
-			continue;
-		path->dirty = false;
-		weft_list_remove(at);
-	}
-	base->flush_due = !weft_list_empty(&port->dirty);
-}
-
-void shm_path_dirty(struct shm_path *path)
-{
-	path->dirty = true;
-	path->port->base.flush_due = true;
-	weft_list_push_back(&path->port->dirty, &path->in_dirty);
 }

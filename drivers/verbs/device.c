@@ -231,6 +231,7 @@ static const struct weft_driver driver = {
 	.offer = weft__verbs_offer,
 	.place = weft__verbs_place,
 	.withdraw = weft__verbs_withdraw,
+	.await_room = weft__verbs_await_room,
 };
 
 WEFT_DRIVER_MODULE(driver);

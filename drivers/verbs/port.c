@@ -175,6 +175,7 @@ void weft__verbs_port_close(struct weft_port **out)
 
 	*out = NULL;
 	port->closing = true;
+	port->on_room = NULL;
 	drop_handshakes(port);
 	turn(port);
 	WEFT_LIST_FOR_EACH(at, &port->paths) {

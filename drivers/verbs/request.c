@@ -170,6 +170,19 @@ static void count_acked(struct verbs_path *path)
 		path->unacked_bytes = max_bytes;
 }
 
+void weft__verbs_await_room(struct weft_port *port, bool (*on_room)(struct weft_path *path))
+{
+	weft__verbs_port_of(port)->on_room = on_room;
+}
+
+static void report_room(struct verbs_path *path)
+{
+	struct verbs_port *port = path->port;
+
+	if (WEFT_UNLIKELY(port->on_room) && path->state == VERBS_UP && path->window && !port->on_room(&path->base))
+		port->on_room = NULL;
+}
+
 static void on_requested(struct verbs_port *port, const struct ibv_wc *done)
 {
 	struct verbs_path *path = weft__verbs_path_find(port, done->qp_num);
@@ -188,6 +201,7 @@ static void on_requested(struct verbs_port *port, const struct ibv_wc *done)
 	}
 	if (done->wr_id >> 60 == VERBS_REQUEST_SEND && index != VERBS_NO_SLOT)
 		weft__verbs_packet_give(path, &port->tx.slots[index]);
+	report_room(path);
 }
 
 /* NULL, or how the peer broke the protocol. Takes the slot if it is left with refs. */
@@ -249,6 +263,8 @@ static void on_received(struct verbs_port *port, const struct ibv_wc *done)
 	if (wrong) {
 		port->stats.violations++;
 		weft__verbs_path_end(path, WEFT_DOWN_VIOLATION, wrong);
+	} else if (path) {
+		report_room(path);
 	}
 	if (!slot->refs)
 		weft__verbs_slot_empty(port, slot);

@@ -269,6 +269,7 @@ struct verbs_port {
 	int completions; /* that it has room for, beside those of all that is in flight */
 	struct ibv_srq *srq;
 	uint64_t receives_posted;
+	bool (*on_room)(struct weft_path *path); /* NULL: no sender waits */
 	struct verbs_slots rx[VERBS_RX_PIECES], tx;
 	_Atomic unsigned int rx_made;  /* the runner makes them, */
 	unsigned int rx_taken;         /* and the worker takes them, */
@@ -442,6 +443,7 @@ void weft__verbs_ring(struct verbs_port *port);
 /* Looks at what is complete: at some of it, or at all. */
 void weft__verbs_harvest(struct verbs_port *port);
 void weft__verbs_harvest_all(struct verbs_port *port);
+void weft__verbs_await_room(struct weft_port *port, bool (*on_room)(struct weft_path *path));
 struct verbs_path *weft__verbs_path_find(struct verbs_port *port, uint32_t queue_pair);
 
 /* ---- tx.c ---- */

@@ -225,6 +225,16 @@ static bool on_room(struct weft_path *path)
 	return any;
 }
 
+static void await_room(const struct weft_sender *sender)
+{
+	struct weft_port *port = sender->path->port;
+
+	if (has_acks(sender))
+		weft__path_await_room(port, on_room);
+	else if (port->driver->size > offsetof(struct weft_driver, await_room) && port->driver->await_room)
+		port->driver->await_room(port, on_room);
+}
+
 static void block(struct weft_sender *sender)
 {
 	struct weft__context *context = sender->context;
@@ -237,8 +247,8 @@ static void block(struct weft_sender *sender)
 		weft_list_push_back(blocked, &sender->in_blocked);
 		context->retry.wait_ns = is_path_full(sender) ? context->retry.wait_ns : WEFT__RETRY_FIRST_NS;
 	}
-	if (has_acks(sender))
-		weft__path_await_room(sender->path->port, on_room);
+	if (sender->status == 0)
+		await_room(sender);
 	weft__context_retry_soon(context);
 }
 

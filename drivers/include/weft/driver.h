@@ -351,6 +351,9 @@ struct weft_driver {
 	/* Returns the peer's segment that holds this byte of a received loan. Borrowed until disconnect. May be
 	 * NULL. Thread: the port's worker. */
 	const struct weft_mapping *(*mapping_of)(struct weft_path *path, const void *loan_data);
+	/* After -WEFT_EAGAIN: has the port call on_room with each path that may have room again, until that returns false.
+	 * on_room does not call the driver. If NULL, senders try again on a timer. Thread: the port's worker. */
+	void (*await_room)(struct weft_port *port, bool (*on_room)(struct weft_path *path));
 };
 
 /*

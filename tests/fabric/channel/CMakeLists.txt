@@ -4,7 +4,7 @@ foreach(name arriving_ut deadline_ut large_ut latest_ut model_ut peers_ut placin
   weft_unit_test(${name} fabric)
   target_link_libraries(${name} PRIVATE weft_test_pair)
 endforeach()
-foreach(name arriving_ut deadline_ut send_many_ut traced_ut view_ut)
+foreach(name arriving_ut deadline_ut send_many_ut sender_ut traced_ut view_ut)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 endforeach()
 

@@ -3,6 +3,7 @@
  * Proves what a sender is told of a peer that leaves, is not there, or closes its channel and opens it again, and that
  * leaving loses nothing that was sent.
  */
+#include "context/context.h"
 #include "fabric/pair.h"
 #include "fork.h"
 #include "suite.h"
@@ -302,10 +303,39 @@ static void sends_that_succeed_without_room_leave_the_last_error(void)
 	}
 }
 
+static void count_any(struct weft_rx *rx, void *user)
+{
+	(void)rx;
+	++*(unsigned int *)user;
+}
+
+static void room_is_reported_without_the_retry_timer(void)
+{
+	static const size_t sizes[] = {8, 240, 1000, 5000};
+	static const unsigned char data[5000];
+	unsigned int sent = 0, got = 0;
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, count_any, &got);
+	pair_connect(&pair);
+	for (size_t round = 0; round < 4 * SUITE_COUNT(sizes); round++) {
+		unsigned int events = pair.events[WEFT_SENDER_WRITABLE], first = sent;
+
+		while (weft_send(pair.sender, data, sizes[round / 4]) == 0)
+			sent++;
+		if (sent > first) /* else it waits for the runner to provide memory */
+			weft_timer_cancel(pair.near_worker, &weft__context_of(pair.near_worker)->retry.timer);
+		CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, pair.events[WEFT_SENDER_WRITABLE] > events && got == sent));
+	}
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 #ifndef NDEBUG
+		SUITE_CASE(room_is_reported_without_the_retry_timer),
 		SUITE_CASE(a_send_from_the_wrong_thread_aborts_a_debug_build), /* first: it forks */
 #endif
 		SUITE_CASE(a_peer_that_leaves_ends_the_sender),
