@@ -47,7 +47,7 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 	[SETTING_RDMA_TRAFFIC_CLASS] = {"rdma_traffic_class", KIND_NUMBER, "N", NULL,
 		.help = "the IP traffic class of RoCE packets: DSCP * 4 + ECN (default: the system's)", .max = 255, .exported = true},
 	[SETTING_SECURITY] = {"security", KIND_LIST, "none|key|tls", NULL,
-		.help = "how traffic is protected; ',allow-plaintext' may follow (default: as key_file or tls_dir implies)"},
+		.help = "how traffic is protected; ',cipher=NAME' or ',allow-plaintext' may follow (default: as key_file or tls_dir implies)"},
 	[SETTING_KEY_FILE] = {"key_file", KIND_TEXT, "FILE", NULL,
 		.help = "the cluster's shared key, from `weft pki key`"},
 	[SETTING_TLS_DIR] = {"tls_dir", KIND_TEXT, "DIR", NULL,

@@ -16,6 +16,7 @@
 #include <weft/discovery.h>
 #include <weft/overlay.h>
 #include <weft/parse.h>
+#include <weft_internal/ciphers.h>
 
 /* ---- the items of lists ---- */
 
@@ -262,13 +263,18 @@ static int take_security_word(struct setup *setup, const char *text)
 {
 	bool is_mode = strcmp(text, "none") == 0 || strcmp(text, "key") == 0 || strcmp(text, "tls") == 0;
 	bool is_modifier = strcmp(text, "allow-plaintext") == 0 || strcmp(text, "allow-unencrypted-verbs") == 0;
+	bool is_cipher = strncmp(text, "cipher=", strlen("cipher=")) == 0;
 	size_t len = strlen(setup->security);
 
-	if (len ? !is_modifier || strcmp(setup->security, "none") == 0 || strstr(setup->security, text) : !is_mode)
-		return weft_set_error(WEFT_EINVAL,
-				      "\"%.40s\" is not one of none|key|tls, or after the last two allow-plaintext or "
-				      "allow-unencrypted-verbs",
-				      text);
+	if (is_cipher && (weft__cipher_policy_parse(strchr(text, '=') + 1) < 0 || strstr(setup->security, "cipher=")))
+		return weft_set_error(WEFT_EINVAL, "\"%.40s\": choose one cipher of " WEFT__CIPHER_POLICIES, text);
+	if (len ? !(is_modifier || is_cipher) || strcmp(setup->security, "none") == 0 || strstr(setup->security, text)
+		: !is_mode)
+		return weft_set_error(
+			WEFT_EINVAL,
+			"\"%.40s\" is not one of none|key|tls, or after the last two cipher=NAME, allow-plaintext or "
+			"allow-unencrypted-verbs",
+			text);
 	snprintf(setup->security + len, sizeof setup->security - len, "%s%s", len ? "," : "", text);
 	return 0;
 }

@@ -43,7 +43,7 @@ struct setup {
 	const struct weft_net_driver *listened[LISTENED_MAX];
 	unsigned int listened_count;
 	char shared_listen[WEFT_PEER_ADDRESSES_MAX * (WEFT_NAME_MAX + sizeof ",member:@")];
-	char security[64]; /* the mode and its modifiers; "": none was chosen */
+	char security[96]; /* the mode and its modifiers; "": none was chosen */
 	char advertise[2 * ITEM_BYTES];
 	uint32_t uids[UIDS_MAX];
 	bool has_overlay;

@@ -47,7 +47,8 @@ void weft__security_poll(struct weft__security *security, uint64_t now_ns)
 
 /* ---- the handshake ---- */
 
-struct weft__session *weft__session_open(struct weft__security *security, bool is_server, const uint8_t *key_hint)
+static struct weft__session *open_with(enum weft__aead aead, struct weft__security *security, bool is_server,
+				       const uint8_t *key_hint)
 {
 	struct weft__tls_opts opts = {.server = is_server, .key_hint = key_hint};
 	struct weft__session *session = security->module->secret_alloc(sizeof *session);
@@ -56,13 +57,26 @@ struct weft__session *weft__session_open(struct weft__security *security, bool i
 		return NULL;
 	session->security = security;
 	session->is_server = is_server;
+	session->aead = aead;
 	session->reloads = atomic_load_explicit(&security->reloads, memory_order_relaxed);
 	session->generation = atomic_load_explicit(&security->generation, memory_order_relaxed);
 	if (security->module->tls_open(security->credentials, &opts, &session->tls) == 0 &&
+	    (aead || security->module->tls_set_policy(session->tls, security->cipher_policy) == 0) &&
 	    (is_server || !weft__session_feed(session, NULL, 0)))
 		return session;
 	weft__session_close(session);
 	return NULL;
+}
+
+struct weft__session *weft__session_open(struct weft__security *security, bool is_server, const uint8_t *key_hint)
+{
+	return open_with(WEFT__AES_256_GCM, security, is_server, key_hint);
+}
+
+struct weft__session *weft__session_open_negotiated(struct weft__security *security, bool is_server,
+						    const uint8_t *key_hint)
+{
+	return open_with(WEFT__AEAD_NONE, security, is_server, key_hint);
 }
 
 void weft__session_close(struct weft__session *session)
@@ -96,6 +110,17 @@ static enum weft__refusal check_withdrawn(const struct weft__security *security)
 	return WEFT__REFUSAL_PROTOCOL;
 }
 
+static void log_fallback(const struct weft__session *session)
+{
+	struct weft__security *security = session->security;
+	unsigned int policy = security->cipher_policy;
+
+	if (weft__aead_name(policy) && policy != session->aead &&
+	    !atomic_exchange_explicit(&security->has_logged_fallback, true, memory_order_relaxed))
+		weft_log(WEFT_LOG_WARN, "security", "cannot agree on the cipher %s action %s is used",
+			 weft__aead_name(policy), weft__aead_name(session->aead));
+}
+
 static enum weft__refusal finish(struct weft__session *session)
 {
 	const struct weft__secure *module = session->security->module;
@@ -108,6 +133,10 @@ static enum weft__refusal finish(struct weft__session *session)
 		    0 ||
 	    module->tls_identity(tls, &session->identity) < 0)
 		return WEFT__REFUSAL_PROTOCOL;
+	if (!session->aead) {
+		session->aead = module->tls_aead(tls);
+		log_fallback(session);
+	}
 	session->auth.method = session->identity->certificate ? WEFT_AUTH_CERTIFICATE : WEFT_AUTH_KEY;
 	session->auth.uid = UINT32_MAX;
 	session->auth.member = session->identity->member;
@@ -162,21 +191,22 @@ void weft__session_seal_hello(struct weft__session *session, const void *fields,
 {
 	struct iovec text = {hello->bytes, hello->len_bytes};
 
-	WEFT_ASSERT(weft__session_is_done(session) && hello->len_bytes + WEFT__SECURE_TAG_BYTES <= WEFT_HELLO_MAX);
+	WEFT_ASSERT(weft__session_is_done(session) &&
+		    hello->len_bytes + weft__aead_tag_bytes(session->aead) <= WEFT_HELLO_MAX);
 	session->security->module->seal(session->tx, hello_nonce, fields, len_bytes, &text, 1, hello->bytes);
-	hello->len_bytes += WEFT__SECURE_TAG_BYTES;
+	hello->len_bytes += weft__aead_tag_bytes(session->aead);
 }
 
 bool weft__session_open_hello(struct weft__session *session, const void *fields, size_t len_bytes,
 			      struct weft_hello *hello)
 {
-	if (!weft__session_is_done(session) || hello->len_bytes < WEFT__SECURE_TAG_BYTES ||
+	if (!weft__session_is_done(session) || hello->len_bytes < weft__aead_tag_bytes(session->aead) ||
 	    !session->security->module->open(session->rx, hello_nonce, fields, len_bytes, hello->bytes,
 					     hello->len_bytes, hello->bytes)) {
 		malformed("the peer's hello is not authentic");
 		return false;
 	}
-	hello->len_bytes -= WEFT__SECURE_TAG_BYTES;
+	hello->len_bytes -= weft__aead_tag_bytes(session->aead);
 	return true;
 }
 

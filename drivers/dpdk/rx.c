@@ -198,6 +198,11 @@ static __attribute__((noinline, flatten)) unsigned int take_frames(struct dpdk_p
 {
 	unsigned int up = 0;
 
+	/* The NIC has just written them, so each frame's headers would be a cache miss of their own. */
+	for (unsigned int i = 0; i < count; i++) {
+		__builtin_prefetch(rte_pktmbuf_mtod(mbufs[i], char *));
+		__builtin_prefetch(rte_pktmbuf_mtod(mbufs[i], char *) + WEFT_CACHE_LINE);
+	}
 	for (unsigned int i = 0; i < count; i++)
 		up += take_plain(port, mbufs[i], &packets[up]) || take_frame(port, mbufs[i], &packets[up]);
 	return up;

@@ -394,6 +394,10 @@ __attribute__((flatten)) unsigned int weft__dpdk_reserve_batch(struct dpdk_port 
 	if (!fit || !is_ready(port, weft__dpdk_route_of(first->route)) ||
 	    rte_pktmbuf_alloc_bulk(net->device.pool, port->batch, fit) != 0)
 		return 0;
+	for (unsigned int i = 0; i < fit; i++) { /* so that the cache misses of their headers overlap */
+		__builtin_prefetch(rte_pktmbuf_mtod(port->batch[i], char *), 1);
+		__builtin_prefetch(rte_pktmbuf_mtod(port->batch[i], char *) + WEFT_CACHE_LINE, 1);
+	}
 	template = weft__dpdk_template_for(port, first);
 	for (unsigned int i = 0; i < fit; i++) {
 		struct rte_mbuf *mbuf = port->batch[i];

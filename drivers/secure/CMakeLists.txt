@@ -11,9 +11,10 @@ add_library(weft_secure_files OBJECT files.c keys.c memory.c x509.c)
 target_include_directories(weft_secure_files PUBLIC $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(weft_secure_files PUBLIC PkgConfig::WEFT_OPENSSL Threads::Threads)
 
-add_library(weft_secure_objects OBJECT cipher.c credentials.c crls.c delegate.c module.c problems.c snapshot.c tls.c verify.c)
+add_library(weft_secure_objects OBJECT aegis.c cipher.c credentials.c crls.c delegate.c module.c negotiate.c problems.c
+            snapshot.c tls.c verify.c)
 target_include_directories(weft_secure_objects PUBLIC ..)
-target_link_libraries(weft_secure_objects PUBLIC weft_secure_files)
+target_link_libraries(weft_secure_objects PUBLIC weft_secure_files ${CMAKE_DL_LIBS})
 find_library(WEFT_IPSEC_MB IPSec_MB)
 find_path(WEFT_IPSEC_MB_INCLUDE intel-ipsec-mb.h)
 if(WEFT_IPSEC_MB_INCLUDE)

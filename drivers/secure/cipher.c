@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* AES-256-GCM by libipsec-mb, which is several times faster on packets, or else by OpenSSL. */
+/* AEGIS by libsodium. AES-GCM by libipsec-mb, which is several times faster on packets, or else by OpenSSL. */
 #include "secure/module.h"
 
 #include <string.h>
@@ -12,17 +12,31 @@
 #endif
 
 #define TAG_BYTES WEFT__SECURE_TAG_BYTES
-#define GATHER_MAX_BYTES 512
+#define SHORT_KEY_BYTES 16
+#define NONCE_MAX_BYTES 32 /* of AEGIS-256 */
 
 struct weft__cipher {
-	EVP_CIPHER_CTX *openssl; /* NULL: libipsec-mb */
+	enum weft__aead aead;
+	EVP_CIPHER_CTX *openssl; /* NULL with the other libraries */
+	uint8_t key[WEFT__SECURE_KEY_BYTES];
 	uint8_t next_secret[WEFT__SECURE_KEY_BYTES];
 #ifdef WEFT_HAVE_IPSEC_MB
+	aes_gcm_enc_dec_t encrypt, decrypt;
 	struct gcm_key_data schedule;
 #endif
 };
 
-static EVP_CIPHER *aes_gcm;
+/* Written once, by weft__cipher_init(). */
+static struct {
+	bool is_available;
+	EVP_CIPHER *openssl;
+	struct weft__aegis aegis;
+} aeads[WEFT__AEAD_END];
+
+static bool is_aegis(enum weft__aead aead)
+{
+	return aead == WEFT__AEGIS_256 || aead == WEFT__AEGIS_128L;
+}
 
 #ifdef WEFT_HAVE_IPSEC_MB
 
@@ -41,21 +55,14 @@ static void ipsec_mb_init(void)
 static void ipsec_mb_seal(struct weft__cipher *cipher, const uint8_t *nonce, const void *header, size_t header_len,
 			  const struct iovec *pieces, unsigned int count, uint8_t *out)
 {
-	uint8_t gathered[GATHER_MAX_BYTES];
 	struct gcm_context_data state;
-	size_t len = 0;
 
-	for (unsigned int i = 0; i < count; i++)
-		len += pieces[i].iov_len;
-	if (count == 1 || len <= sizeof gathered) {
-		/* One call is faster than several. Not gathered in `out`, which other processes may be able to read. */
-		for (size_t i = 0, at = 0; count > 1 && i < count; at += pieces[i++].iov_len)
-			if (pieces[i].iov_len)
-				memcpy(gathered + at, pieces[i].iov_base, pieces[i].iov_len);
-		IMB_AES256_GCM_ENC(manager, &cipher->schedule, &state, out, count == 1 ? pieces->iov_base : gathered,
-				   len, nonce, header, header_len, out + len, TAG_BYTES);
+	if (count == 1) {
+		cipher->encrypt(&cipher->schedule, &state, out, pieces->iov_base, pieces->iov_len, nonce, header,
+				header_len, out + pieces->iov_len, TAG_BYTES);
 		return;
 	}
+	/* A program that still runs an older libweft passes several. */
 	IMB_AES256_GCM_INIT(manager, &cipher->schedule, &state, nonce, header, header_len);
 	for (unsigned int i = 0; i < count; out += pieces[i++].iov_len)
 		IMB_AES256_GCM_ENC_UPDATE(manager, &cipher->schedule, &state, out, pieces[i].iov_base,
@@ -69,9 +76,17 @@ static bool ipsec_mb_unseal(struct weft__cipher *cipher, const uint8_t *nonce, c
 	struct gcm_context_data state;
 	uint8_t tag[TAG_BYTES];
 
-	IMB_AES256_GCM_DEC(manager, &cipher->schedule, &state, out, sealed, len, nonce, header, header_len, tag,
-			   TAG_BYTES);
+	cipher->decrypt(&cipher->schedule, &state, out, sealed, len, nonce, header, header_len, tag, TAG_BYTES);
 	return CRYPTO_memcmp(tag, sealed + len, TAG_BYTES) == 0;
+}
+
+static void ipsec_mb_set_key(struct weft__cipher *cipher)
+{
+	bool is_short = cipher->aead == WEFT__AES_128_GCM;
+
+	cipher->encrypt = is_short ? manager->gcm128_enc : manager->gcm256_enc;
+	cipher->decrypt = is_short ? manager->gcm128_dec : manager->gcm256_dec;
+	(is_short ? manager->gcm128_pre : manager->gcm256_pre)(cipher->key, &cipher->schedule);
 }
 
 #else
@@ -112,9 +127,35 @@ static bool openssl_unseal(EVP_CIPHER_CTX *context, const uint8_t *nonce, const 
 	       EVP_DecryptFinal_ex(context, out, &written) > 0;
 }
 
+/*
+ * Pads the nonce with zeros. With a 128-bit key it is also masked by the unused key material, as in RFC 8446, section 5.3, so
+ * that one search cannot attack many sessions at once.
+ */
+static const uint8_t *expand_nonce(const struct weft__cipher *cipher, const uint8_t *nonce,
+				   uint8_t out[NONCE_MAX_BYTES])
+{
+	if (cipher->aead == WEFT__AES_256_GCM)
+		return nonce;
+	memset(out, 0, NONCE_MAX_BYTES);
+	memcpy(out, nonce, WEFT__SECURE_NONCE_BYTES);
+	if (cipher->aead != WEFT__AEGIS_256)
+		for (unsigned int i = 0; i < SHORT_KEY_BYTES; i++)
+			out[i] ^= cipher->key[SHORT_KEY_BYTES + i];
+	return out;
+}
+
 void weft__cipher_seal(struct weft__cipher *cipher, const uint8_t nonce[WEFT__SECURE_NONCE_BYTES], const void *header,
 		       size_t header_len, const struct iovec *pieces, unsigned int count, void *out)
 {
+	uint8_t expanded[NONCE_MAX_BYTES];
+
+	WEFT_ASSERT(count == 1 || cipher->aead == WEFT__AES_256_GCM);
+	nonce = expand_nonce(cipher, nonce, expanded);
+	if (is_aegis(cipher->aead)) {
+		aeads[cipher->aead].aegis.encrypt(out, NULL, pieces->iov_base, pieces->iov_len, header, header_len,
+						  NULL, nonce, cipher->key);
+		return;
+	}
 #ifdef WEFT_HAVE_IPSEC_MB
 	if (!cipher->openssl) {
 		ipsec_mb_seal(cipher, nonce, header, header_len, pieces, count, out);
@@ -127,6 +168,12 @@ void weft__cipher_seal(struct weft__cipher *cipher, const uint8_t nonce[WEFT__SE
 bool weft__cipher_unseal(struct weft__cipher *cipher, const uint8_t nonce[WEFT__SECURE_NONCE_BYTES], const void *header,
 			 size_t header_len, const void *sealed, size_t len, void *out)
 {
+	uint8_t expanded[NONCE_MAX_BYTES];
+
+	nonce = expand_nonce(cipher, nonce, expanded);
+	if (is_aegis(cipher->aead))
+		return aeads[cipher->aead].aegis.decrypt(out, NULL, NULL, sealed, len, header, header_len, nonce,
+							 cipher->key) == 0;
 	if (len < TAG_BYTES)
 		return false;
 #ifdef WEFT_HAVE_IPSEC_MB
@@ -140,42 +187,58 @@ bool weft__cipher_unseal(struct weft__cipher *cipher, const uint8_t nonce[WEFT__
 
 void weft__cipher_init(void)
 {
-	aes_gcm = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
+	aeads[WEFT__AES_256_GCM].openssl = EVP_CIPHER_fetch(NULL, "AES-256-GCM", NULL);
+	aeads[WEFT__AES_256_GCM].is_available = true;
+	if (EVP_default_properties_is_fips_enabled(NULL)) /* the other libraries would bypass the FIPS module */
+		return;
+	aeads[WEFT__AES_128_GCM].openssl = EVP_CIPHER_fetch(NULL, "AES-128-GCM", NULL);
+	aeads[WEFT__AES_128_GCM].is_available = aeads[WEFT__AES_128_GCM].openssl;
+	aeads[WEFT__AEGIS_256].is_available = weft__aegis_load("crypto_aead_aegis256", &aeads[WEFT__AEGIS_256].aegis);
+	aeads[WEFT__AEGIS_128L].is_available = weft__aegis_load("crypto_aead_aegis128l",
+								&aeads[WEFT__AEGIS_128L].aegis);
 #ifdef WEFT_HAVE_IPSEC_MB
-	if (!EVP_default_properties_is_fips_enabled(NULL)) /* libipsec-mb would bypass the FIPS module */
-		ipsec_mb_init();
+	ipsec_mb_init();
 #endif
+}
+
+bool weft__aead_is_available(enum weft__aead aead)
+{
+	weft__secure_init();
+	return aead < WEFT__AEAD_END && aeads[aead].is_available;
 }
 
 static int set_keys(struct weft__cipher *cipher, const uint8_t *material)
 {
 	if (cipher->openssl && !EVP_EncryptInit_ex2(cipher->openssl, NULL, material, NULL, NULL))
 		return weft__openssl_error(WEFT_EINVAL, "cannot set an AES key");
+	memcpy(cipher->key, material, sizeof cipher->key);
 #ifdef WEFT_HAVE_IPSEC_MB
-	if (!cipher->openssl)
-		IMB_AES256_GCM_PRE(manager, material, &cipher->schedule);
+	if (!cipher->openssl && !is_aegis(cipher->aead))
+		ipsec_mb_set_key(cipher);
 #endif
 	memcpy(cipher->next_secret, material + WEFT__SECURE_KEY_BYTES, sizeof cipher->next_secret);
 	return 0;
 }
 
-int weft__cipher_open(const uint8_t material[WEFT__SECURE_MATERIAL_BYTES], enum weft__cipher_backend backend,
-		      struct weft__cipher **out)
+int weft__aead_open(enum weft__aead aead, const uint8_t material[WEFT__SECURE_MATERIAL_BYTES],
+		    enum weft__cipher_backend backend, struct weft__cipher **out)
 {
 	struct weft__cipher *cipher;
 	int result = 0;
 
-	weft__secure_init();
+	if (!weft__aead_is_available(aead))
+		return weft_set_error(WEFT_ENOTSUP, "this host does not have that cipher");
 	if (backend == WEFT__CIPHER_IPSEC_MB && !manager)
 		return weft_set_error(WEFT_ENOTSUP, "this build has no libipsec-mb, or this CPU no AES instructions");
 	cipher = weft__secret_alloc(sizeof *cipher);
 	if (!cipher)
 		return -WEFT_ENOMEM;
 	weft__secret_begin();
-	if (backend == WEFT__CIPHER_OPENSSL || !manager) {
+	cipher->aead = aead;
+	if (!is_aegis(aead) && (backend == WEFT__CIPHER_OPENSSL || !manager)) {
 		cipher->openssl = EVP_CIPHER_CTX_new();
-		if (!cipher->openssl || !EVP_EncryptInit_ex2(cipher->openssl, aes_gcm, NULL, NULL, NULL))
-			result = weft__openssl_error(WEFT_ENOMEM, "cannot set up AES-256-GCM");
+		if (!cipher->openssl || !EVP_EncryptInit_ex2(cipher->openssl, aeads[aead].openssl, NULL, NULL, NULL))
+			result = weft__openssl_error(WEFT_ENOMEM, "cannot set up AES-GCM");
 	}
 	if (result == 0)
 		result = set_keys(cipher, material);
@@ -184,6 +247,12 @@ int weft__cipher_open(const uint8_t material[WEFT__SECURE_MATERIAL_BYTES], enum 
 	else
 		*out = cipher;
 	return weft__secret_end(result);
+}
+
+int weft__cipher_open(const uint8_t material[WEFT__SECURE_MATERIAL_BYTES], enum weft__cipher_backend backend,
+		      struct weft__cipher **out)
+{
+	return weft__aead_open(WEFT__AES_256_GCM, material, backend, out);
 }
 
 void weft__cipher_close(struct weft__cipher *cipher)
@@ -195,19 +264,21 @@ void weft__cipher_close(struct weft__cipher *cipher)
 
 int weft__cipher_next(const struct weft__cipher *cipher, struct weft__cipher **next)
 {
-	enum weft__cipher_backend backend = cipher->openssl ? WEFT__CIPHER_OPENSSL : WEFT__CIPHER_IPSEC_MB;
+	enum weft__cipher_backend backend = cipher->openssl ? WEFT__CIPHER_OPENSSL : WEFT__CIPHER_BEST;
 	uint8_t material[WEFT__SECURE_MATERIAL_BYTES];
 	int result;
 
 	weft__secret_begin();
 	result = weft__hkdf(cipher->next_secret, "weft key update", material, sizeof material);
 	if (result == 0)
-		result = *next ? set_keys(*next, material) : weft__cipher_open(material, backend, next);
+		result = *next ? set_keys(*next, material) : weft__aead_open(cipher->aead, material, backend, next);
 	explicit_bzero(material, sizeof material);
 	return weft__secret_end(result);
 }
 
 const char *weft__cipher_backend(const struct weft__cipher *cipher)
 {
+	if (is_aegis(cipher->aead))
+		return "libsodium";
 	return cipher->openssl ? "openssl" : "ipsec-mb";
 }

@@ -61,6 +61,10 @@ static const struct weft__secure table = {
 	.crls_export = weft__crls_export,
 	.crls_import = weft__credentials_import_crls,
 	.is_revoked = weft__credentials_are_revoked,
+	.aead_is_available = weft__aead_is_available,
+	.aead_open = weft__aead_open,
+	.tls_set_policy = weft__tls_set_policy,
+	.tls_aead = weft__tls_aead,
 };
 
 extern WEFT_API const struct weft__secure_module weft_secure_module;

@@ -118,11 +118,40 @@ int weft__tls_export(struct weft__tls *tls, const char *label, const void *conte
 int weft__tls_cipher(struct weft__tls *tls, const char *label, const void *context, size_t context_len,
 		     struct weft__cipher **out);
 int weft__tls_identity(struct weft__tls *tls, struct weft__identity **out);
+int weft__tls_set_policy(struct weft__tls *tls, unsigned int policy);
+enum weft__aead weft__tls_aead(const struct weft__tls *tls);
+
+/* ---- negotiate.c ---- */
+
+/* Gives a client its list of ciphers. False: no memory. */
+bool weft__negotiate_offer(SSL *ssl, unsigned int policy);
+/* The server's choice from such a list; WEFT__AEAD_NONE if nothing is in common. */
+enum weft__aead weft__negotiate_select(unsigned int policy, const unsigned char *list, size_t len);
+/* The cipher of a finished handshake; WEFT__AEAD_NONE if the server has chosen one that we did not offer. */
+enum weft__aead weft__negotiate_result(const SSL *ssl, unsigned int policy);
+
+/* ---- aegis.c ---- */
+
+/* libsodium's functions for one cipher, in combined mode. */
+struct weft__aegis {
+	int (*encrypt)(uint8_t *out, unsigned long long *out_len, const uint8_t *text, unsigned long long len,
+		       const uint8_t *header, unsigned long long header_len, const uint8_t *unused,
+		       const uint8_t *nonce, const uint8_t *key);
+	int (*decrypt)(uint8_t *out, unsigned long long *out_len, uint8_t *unused, const uint8_t *sealed,
+		       unsigned long long len, const uint8_t *header, unsigned long long header_len,
+		       const uint8_t *nonce, const uint8_t *key);
+};
+
+/* Finds the functions with this prefix. False: this host lacks the library or the instructions. */
+bool weft__aegis_load(const char *prefix, struct weft__aegis *out);
 
 /* ---- cipher.c ---- */
 
 /* Finds the back ends. Call once. */
 void weft__cipher_init(void);
+bool weft__aead_is_available(enum weft__aead aead);
+int weft__aead_open(enum weft__aead aead, const uint8_t material[WEFT__SECURE_MATERIAL_BYTES],
+		    enum weft__cipher_backend backend, struct weft__cipher **out);
 int weft__cipher_open(const uint8_t material[WEFT__SECURE_MATERIAL_BYTES], enum weft__cipher_backend backend,
 		      struct weft__cipher **out);
 void weft__cipher_close(struct weft__cipher *cipher);

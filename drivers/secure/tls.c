@@ -15,6 +15,8 @@ struct weft__tls {
 	bool verified, done;
 	enum weft__refusal refusal;
 	char *peer_name;
+	unsigned int policy;
+	enum weft__aead aead; /* once it is done */
 };
 
 /* ---- OpenSSL's callbacks: they return 0 to end the handshake ---- */
@@ -93,6 +95,20 @@ static int on_certificates(X509_STORE_CTX *context, void *unused)
 	return sk_X509_value(tls->peer.chain, 0) == X509_STORE_CTX_get0_cert(context) && accept_peer(tls);
 }
 
+static int on_alpn(SSL *ssl, const unsigned char **out, unsigned char *out_len, const unsigned char *list,
+		   unsigned int len, void *unused)
+{
+	const struct weft__tls *tls = SSL_get_app_data(ssl);
+	const char *name = weft__aead_name(weft__negotiate_select(tls->policy, list, len));
+
+	(void)unused;
+	if (!name)
+		return SSL_TLSEXT_ERR_NOACK;
+	*out = (const unsigned char *)name;
+	*out_len = (unsigned char)strlen(name);
+	return SSL_TLSEXT_ERR_OK;
+}
+
 SSL_CTX *weft__tls_context(void)
 {
 	/* FIPS mode has no X25519. Other hosts accept P-256 too, so that they can talk to such a peer. */
@@ -114,6 +130,7 @@ SSL_CTX *weft__tls_context(void)
 	SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
 	SSL_CTX_set_max_cert_list(context, WEFT__SECURE_FLIGHT_MAX);
 	SSL_CTX_set_client_hello_cb(context, on_client_hello, NULL);
+	SSL_CTX_set_alpn_select_cb(context, on_alpn, NULL);
 	SSL_CTX_set_psk_use_session_callback(context, on_offer_psk);
 	SSL_CTX_set_psk_find_session_callback(context, on_find_psk);
 	SSL_CTX_set_cert_verify_callback(context, on_certificates, NULL);
@@ -159,6 +176,7 @@ static int open_session(struct weft__snapshot *snapshot, const struct weft__tls_
 		return weft_set_error(WEFT_ENOMEM, "no memory for a TLS handshake");
 	}
 	tls->snapshot = snapshot;
+	tls->policy = WEFT__AES_256_GCM;
 	if (!start(tls, opts)) {
 		weft__tls_close(tls);
 		return weft__openssl_error(WEFT_ENOMEM, "cannot start a TLS handshake");
@@ -171,6 +189,14 @@ int weft__tls_open(struct weft__credentials *credentials, const struct weft__tls
 {
 	weft__secret_begin();
 	return weft__secret_end(open_session(weft__credentials_snapshot(credentials), opts, out));
+}
+
+int weft__tls_set_policy(struct weft__tls *tls, unsigned int policy)
+{
+	tls->policy = policy;
+	if (tls->peer.server && !weft__negotiate_offer(tls->ssl, policy))
+		return weft__openssl_error(WEFT_ENOMEM, "cannot offer ciphers");
+	return 0;
 }
 
 void weft__tls_close(struct weft__tls *tls)
@@ -204,6 +230,8 @@ static enum weft__refusal advance(struct weft__tls *tls, const void *data, size_
 				    tls->snapshot->source.origin[WEFT__PART_CERT], WEFT__SECURE_FLIGHT_MAX);
 	if (result > 0 && (!tls->verified || !tls->snapshot->keys != !SSL_session_reused(tls->ssl)))
 		return weft__refuse(WEFT__REFUSAL_PROTOCOL, "the peer finished the TLS handshake without credentials");
+	if (result > 0 && !(tls->aead = weft__negotiate_result(tls->ssl, tls->policy)))
+		return weft__refuse(WEFT__REFUSAL_PROTOCOL, "the peer chose a cipher that we did not offer");
 	tls->done = result > 0;
 	return WEFT__REFUSAL_NONE;
 }
@@ -264,9 +292,15 @@ int weft__tls_cipher(struct weft__tls *tls, const char *label, const void *conte
 	weft__secret_begin();
 	result = weft__tls_export(tls, label, context, context_len, material, sizeof material);
 	if (result == 0)
-		result = weft__cipher_open(material, WEFT__CIPHER_BEST, out);
+		result = weft__aead_open(tls->aead, material, WEFT__CIPHER_BEST, out);
 	explicit_bzero(material, sizeof material);
 	return weft__secret_end(result);
+}
+
+enum weft__aead weft__tls_aead(const struct weft__tls *tls)
+{
+	WEFT_ASSERT(tls->done);
+	return tls->aead;
 }
 
 int weft__tls_identity(struct weft__tls *tls, struct weft__identity **out)

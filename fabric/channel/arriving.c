@@ -94,6 +94,7 @@ bool weft__arriving_begin(struct weft__rx_lane *lane, const struct weft_rx *rx, 
 	op->as.posted.filler = lane;
 	lane->filled = op;
 	lane->target.buffer = op->as.posted.buffer;
+	lane->target.is_exposed = op == lane->answer; /* hooks name shared files, and the windows of one-sided writes */
 	return true;
 }
 

@@ -17,6 +17,7 @@
 #include <string.h>
 #include <weft/hash.h>
 #include <weft/opts.h>
+#include <weft_internal/ciphers.h>
 #include <weft_internal/requests.h>
 
 void weft_sender_opts_init(struct weft_sender_opts *opts, size_t size)
@@ -275,6 +276,16 @@ void weft__sender_suspect_peer(struct weft_sender *sender)
 bool weft__sender_is_peer_full(const struct weft_sender *sender)
 {
 	return sender->link && sender->link->is_peer_full;
+}
+
+const char *weft_sender_cipher(const struct weft_sender *sender)
+{
+	struct weft__path_metrics sample = {0};
+
+	WEFT__ASSERT_OWNER(sender->context);
+	if (sender->status == 0 && weft__link_ends_with_acks(sender->link))
+		weft__path_sample(sender->path, &sample);
+	return weft__aead_name((unsigned int)sample.cipher);
 }
 
 const char *weft_sender_stranger(const struct weft_sender *sender)

@@ -20,6 +20,7 @@ _Static_assert(WEFT_KEY_BYTES == WEFT__SECURE_KEY_BYTES && WEFT_NAME_MAX == WEFT
 #define EXPORT_VERSION 1u
 #define EXPORT_HEADER 2u
 enum { EXPORT_PLAINTEXT = 1 << 0, EXPORT_VERBS = 1 << 1 };
+#define EXPORT_POLICY_SHIFT 4u /* the upper bits hold the cipher policy */
 
 /* ---- options ---- */
 
@@ -48,6 +49,24 @@ static const char *setting_of(const struct weft_node_opts *opts)
 				   weft__option_or_environment(opts->tls_dir, "WEFT_TLS_DIR"));
 }
 
+static int read_cipher(struct weft__security *security, const char *name)
+{
+	int policy = weft__cipher_policy_parse(name);
+	const struct weft__secure *module;
+
+	if (policy < 0)
+		return weft_set_error(WEFT_EINVAL, "security: cipher \"%.40s\" is not " WEFT__CIPHER_POLICIES, name);
+	security->cipher_policy = (unsigned int)policy;
+	if (!weft__aead_name((unsigned int)policy) || !(module = weft__secure_load()) ||
+	    module->aead_is_available((enum weft__aead)policy))
+		return 0;
+	return weft_set_error(
+		WEFT_ENOTSUP,
+		"security: this host lacks %s. AEGIS needs libsodium 1.0.19 or later (libsodium.so.26) and "
+		"AES instructions, and FIPS mode has only AES-256-GCM",
+		name);
+}
+
 static int read_modifier(void *user, const char *word)
 {
 	struct weft__security *security = user;
@@ -56,9 +75,12 @@ static int read_modifier(void *user, const char *word)
 		security->allow_plaintext = true;
 	else if (strcmp(word, "allow-unencrypted-verbs") == 0)
 		security->allow_verbs = true;
+	else if (strncmp(word, "cipher=", strlen("cipher=")) == 0)
+		return read_cipher(security, word + strlen("cipher="));
 	else
-		return weft_set_error(WEFT_EINVAL,
-				      "security: \"%.40s\" is not allow-plaintext or allow-unencrypted-verbs", word);
+		return weft_set_error(
+			WEFT_EINVAL,
+			"security: \"%.40s\" is not allow-plaintext, allow-unencrypted-verbs or cipher=NAME", word);
 	return 0;
 }
 
@@ -156,6 +178,7 @@ int weft__security_open(struct weft_node *node, const struct weft_node_opts *opt
 	char name[WEFT_NAME_MAX + 1];
 	int rc = stays_local(opts) ? 0 : read_options(&node->security, opts, false);
 
+	shared->is_memory_shared = opts->members_only || node->core.opts.allowed_uid_count;
 	if (rc < 0 || opts->name || !shared->certificates)
 		return rc;
 	shared->module->credentials_identity(shared->credentials, &own);
@@ -207,6 +230,7 @@ static int export(struct weft__node_security *security, unsigned char *to, size_
 		return weft_set_error(WEFT_ERANGE, "the credentials need %zu bytes, not %zu", *len_bytes, size_bytes);
 	to[0] = EXPORT_VERSION;
 	to[1] = (shared->allow_plaintext ? EXPORT_PLAINTEXT : 0) | (shared->allow_verbs ? EXPORT_VERBS : 0);
+	to[1] |= (unsigned char)(shared->cipher_policy << EXPORT_POLICY_SHIFT);
 	memcpy(to + EXPORT_HEADER, security->exported.iov_base, security->exported.iov_len);
 	return 0;
 }
@@ -253,6 +277,7 @@ static int import(struct weft_node *node, const unsigned char *from, size_t len_
 	atomic_store_explicit(&security->is_withdrawn, false, memory_order_relaxed);
 	security->allow_plaintext = from[1] & EXPORT_PLAINTEXT;
 	security->allow_verbs = from[1] & EXPORT_VERBS;
+	security->cipher_policy = from[1] >> EXPORT_POLICY_SHIFT;
 	return 0;
 }
 

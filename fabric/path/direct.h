@@ -17,6 +17,7 @@ struct weft__incoming;
 struct weft__target {
 	char *buffer; /* with room for all of the message */
 	struct weft__incoming *incoming;
+	bool is_exposed; /* it may be read meanwhile, so it gets only authenticated bytes */
 };
 
 struct weft__offer {

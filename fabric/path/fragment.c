@@ -122,7 +122,7 @@ bool weft__fragment_read(const unsigned char *bytes, uint32_t len_bytes, struct 
  */
 static bool is_next_seal(struct weft__partial *partial, const struct weft__fragment *fragment)
 {
-	if (fragment->offset_bytes && fragment->seal_count != partial->seal_count + 1)
+	if (fragment->offset_bytes && ((fragment->seal_count - partial->seal_count) & ~WEFT__SEAL_CHUNK_AAD) != 1)
 		return false;
 	partial->seal_count = fragment->seal_count;
 	return true;

@@ -30,7 +30,7 @@
 #define WEFT__FLIGHT_BYTES (2u << 20) /* in flight on one path, whatever congestion control says. It grows too */
 #define WEFT__PAYLOAD_LEAST 1200u     /* of a packet that passes everywhere (RFC 8899: BASE_PLPMTU) */
 #define WEFT__PAYLOAD_MIN 576u        /* that a path needs: the length of the first packet of the handshake */
-#define WEFT__ALWAYS_FITS 560u        /* the same, less an authentication tag */
+#define WEFT__ALWAYS_FITS 544u        /* the same, less an authentication tag */
 #define WEFT__INLINE_MAX 1128u        /* fits into it with all headers */
 #define WEFT__HEAD_BESIDE_MAX 32u
 #define WEFT__ACK_PACKETS 16u /* the default ACK threshold */

@@ -34,6 +34,7 @@ void weft__path_sample(struct weft_path *base, struct weft__path_metrics *out)
 	out->in_flight_bytes = recovery->bytes_in_flight;
 	out->mtu_bytes = MIN(path->route->payload_max, recovery->mtu.most_bytes);
 	out->route_mtu_bytes = path->route->payload_max;
+	out->cipher = path->keys ? path->keys->session->aead : WEFT__AEAD_NONE;
 	out->direct = path->migration.kind != WEFT__ROUTE_RELAYED;
 	out->data_nic = path->migration.kind == WEFT__DIRECT_UDP;
 	out->rdma = path->migration.kind == WEFT__DIRECT_RDMA;

@@ -21,6 +21,8 @@
 #define WEFT__WIRE_VERSION 2u
 #define WEFT__PACKET_HEADER 24u
 #define WEFT__SEAL_COUNT_AT 4u
+/* In the seal count: the packet holds one chunk, whose header is associated data too. */
+#define WEFT__SEAL_CHUNK_AAD (UINT32_C(1) << 31)
 #define WEFT__FRAME_ALIGN 8u
 #define WEFT__STEERS_PER_NODE 128u
 
@@ -48,12 +50,13 @@ enum weft__feature {
 	WEFT__FEATURE_SOURCE_PORTS = 1 << 7, /* it accepts any source port of a shared NIC (flow.h) */
 	WEFT__FEATURE_RSS = 1 << 8,          /* its own NIC chooses a worker by source port, and accepts any (flow.h) */
 	WEFT__FEATURE_CREDIT = 1 << 9,       /* it advertises and respects credit for large messages (credit.h) */
+	WEFT__FEATURE_CHUNK_AAD = 1 << 10,   /* it reads and sets WEFT__SEAL_CHUNK_AAD */
 	WEFT__FEATURE_DATA_NETWORKS = 1 << 12, /* it replies to route probes for data networks */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
 #define WEFT__FEATURES                                                                                            \
 	(WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE | WEFT__FEATURE_MIGRATION | \
-	 WEFT__FEATURE_SOURCE_PORTS | WEFT__FEATURE_CREDIT | WEFT__FEATURE_DATA_NETWORKS)
+	 WEFT__FEATURE_SOURCE_PORTS | WEFT__FEATURE_CREDIT | WEFT__FEATURE_CHUNK_AAD | WEFT__FEATURE_DATA_NETWORKS)
 
 struct weft__packet_header {
 	uint16_t steer;

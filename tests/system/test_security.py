@@ -99,6 +99,24 @@ def test_hosts_in_fips_mode_talk_to_each_other_and_to_others(host, fips, mode):
         stream(host, host, ADDRESS, ADDRESS, *options, sender, receiver)
 
 
+def test_fips_mode_keeps_aes_256_gcm(host, fips):
+    write_key(host, "key")
+    fastest, fixed = (("--key-file", "key", "--security", f"key,cipher={name}") for name in ("fastest", "aes-128-gcm"))
+    sender, _ = stream(host, host, ADDRESS, ADDRESS, fixed, fastest, {}, fips)
+    assert "cannot agree on the cipher AES-128-GCM" in sender.stderr and "AES-256-GCM is used" in sender.stderr
+    refused = host.start("weft", "recv", "--listen", ADDRESS, *fixed, "inbox", env=fips)
+    assert refused.wait() != 0 and "FIPS mode has only AES-256-GCM" in refused.stderr
+
+
+def test_top_and_perf_name_the_cipher(cluster):
+    host, _ = cluster.up(2, "--security", "tls,cipher=aes-128-gcm")
+    eventually(lambda: "AES-128-GCM" in host.run("weft", "top", "-n", 1).stdout, "the cipher of a link")
+    write_key(host, "key")
+    report = host.run("weft", "perf", "bw", "--driver", "udp", "--duration", "100ms",
+                      env={"WEFT_KEY_FILE": "key", "WEFT_SECURITY": "key,cipher=aes-128-gcm"})
+    assert "with AES-128-GCM" in report.stdout
+
+
 def test_both_sides_say_why_a_handshake_fails(host):
     write_key(host, "one")
     write_key(host, "other")

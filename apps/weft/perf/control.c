@@ -275,6 +275,12 @@ json_t *perf_control_reply(const struct perf_control *control, unsigned int rank
 	return control->servers[rank].reply;
 }
 
+void perf_control_cipher(const struct perf_control *control, struct perf_result *result)
+{
+	if (control->ranks > 1)
+		perf_result_cipher(result, control->servers[1].sender);
+}
+
 int perf_control_describe(struct perf_control *control, struct perf_result *result)
 {
 	int rc = perf_control_call(control, json_pack("{s:s}", "command", "describe"));

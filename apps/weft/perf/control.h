@@ -35,5 +35,7 @@ int perf_control_call(struct perf_control *control, json_t *command);
 json_t *perf_control_reply(const struct perf_control *control, unsigned int rank);
 /* Appends the servers' hosts to the result's "hosts". */
 int perf_control_describe(struct perf_control *control, struct perf_result *result);
+/* Adds the cipher of the link to the first server. */
+void perf_control_cipher(const struct perf_control *control, struct perf_result *result);
 
 #endif

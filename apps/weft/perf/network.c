@@ -273,6 +273,8 @@ int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_si
 
 	if (rc == 0)
 		rc = perf_explain(&side, measure(&side, result)) ?: add_cpu_time(&side, result);
+	if (rc == 0)
+		perf_result_cipher(result, side.peer);
 	if (rc == 0 && side.control && opts->describe_hosts)
 		rc = perf_control_describe(side.control, result);
 	perf_control_close(&side, rc);

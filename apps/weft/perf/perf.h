@@ -206,6 +206,8 @@ void perf_figure(struct perf_result *result, const char *name, double value);
 int perf_distribution(struct perf_result *result, const char *name, struct weft_histogram **out);
 /* Adds the CPU time per message; server_ns is 0 if it is not known. */
 void perf_figure_cpu(struct perf_result *result, uint64_t client_ns, uint64_t server_ns);
+/* Adds the cipher of the sender, which may be NULL, if it has one. */
+void perf_result_cipher(struct perf_result *result, const struct weft_sender *sender);
 void perf_record_ticks(struct weft_histogram *histogram, uint64_t ticks);
 
 /* ---- process.c ---- */

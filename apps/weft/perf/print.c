@@ -145,6 +145,8 @@ void perf_print_text(const struct perf *perf)
 		printf(" over %s", driver_of(perf));
 	if (*perf->opts.networks.peers)
 		printf(" to %s", strchr(perf->opts.networks.peers, '=') + 1);
+	if (json_object_get(perf->result.details, "cipher"))
+		printf(" with %s", json_string_value(json_object_get(perf->result.details, "cipher")));
 	if (perf->opts.core_client >= 0)
 		printf(" cores %d,%d", perf->opts.core_client, perf->opts.core_server);
 	printf(" payload %s\n", perf->opts.touch ? "written and read" : "not touched");

@@ -89,8 +89,10 @@ int perf_pair(const struct perf_opts *opts, int (*serve)(struct perf_side *side)
 	side.peer_pid = child;
 	if (rc == 0)
 		rc = perf_explain(&side, measure(&side, result));
-	if (rc == 0)
+	if (rc == 0) {
+		perf_result_cipher(result, side.peer);
 		perf_figure_cpu(result, perf_cpu_ns(0) - side.cpu_ns[0], perf_cpu_ns(child) - side.cpu_ns[1]);
+	}
 	perf_child_stop(child, SIGTERM);
 	perf_network_end(&offer);
 	perf_side_close(&side);

@@ -40,6 +40,7 @@ static const struct perf_chart {
 static const struct perf_column settings[] = {
 	{"driver", "driver"},
 	{"security", "security"},
+	{"cipher", "cipher"},
 	{"pattern", "pattern"},
 	{"processes", "processes"},
 	{"workers", "workers per process"},

@@ -29,6 +29,14 @@ void perf_figure(struct perf_result *result, const char *name, double value)
 	result->figures[result->figure_count++].value = value;
 }
 
+void perf_result_cipher(struct perf_result *result, const struct weft_sender *sender)
+{
+	const char *cipher = sender ? weft_sender_cipher(sender) : NULL;
+
+	if (cipher)
+		json_object_set_new(result->details, "cipher", json_string(cipher));
+}
+
 void perf_figure_cpu(struct perf_result *result, uint64_t client_ns, uint64_t server_ns)
 {
 	if (!result->messages)

@@ -29,6 +29,8 @@ static void print_title(const json_t *first, const struct perf_opts *opts)
 		printf("%s%s", i ? ", " : " to ", opts->to[i]);
 	if (opts->network && json_object_get(first, "security"))
 		printf(", security %s", text_field(first, "security"));
+	if (json_object_get(first, "cipher"))
+		printf(", cipher %s", text_field(first, "cipher"));
 	if (opts->window)
 		printf(", window %u", opts->window);
 	if (opts->traffic)

@@ -208,6 +208,8 @@ int perf_traffic_measure(const struct perf_test *test, const struct perf_opts *o
 		rc = execute(&client, json_pack("{s:s, s:o}", "command", "connect", "peers",
 						perf_control_peers(client.side.control)));
 	rc = rc ?: run(&client, 0.1) ?: run(&client, 0.9) ?: add_up(&client, result); /* the first is the warm-up */
+	if (rc == 0 && !test->transport->uses_weftd)
+		perf_control_cipher(client.side.control, result);
 	if (rc == 0 && opts->describe_hosts && !opts->is_local)
 		rc = perf_control_describe(client.side.control, result);
 	close_client(&client, rc);

@@ -37,7 +37,7 @@ static const struct top_table tables[] = {
 		{"DROPS/s", "drops_per_s", AS_COUNT}, {"BUSY", "busy", AS_PERCENT}, {"CACHE", "cache_bytes", AS_BYTES}}},
 	{"links", 0, {
 		{"LINK FROM", "host", AS_TEXT}, {"TO", "name", AS_TEXT}, {"LOSS", "loss", AS_PERCENT},
-		{"RTT", "rtt_ns", AS_DURATION}, {"BYTES/s", "bytes_per_s", AS_BYTES}}},
+		{"RTT", "rtt_ns", AS_DURATION}, {"BYTES/s", "bytes_per_s", AS_BYTES}, {"CIPHER", "cipher", AS_TEXT}}},
 	{"channels", 0, {
 		{"CHANNEL", "name", AS_TEXT}, {"HOST", "host", AS_TEXT}, {"NODE", "node", AS_TEXT},
 		{"SENT/s", "sent_per_s", AS_COUNT}, {"RECV/s", "received_per_s", AS_COUNT}, {"QUEUED", "queued", AS_COUNT},

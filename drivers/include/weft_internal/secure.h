@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The interface of libweft-secure.so: credentials, TLS 1.3 handshakes over memory buffers, and AES-256-GCM. Not installed.
+ * The interface of libweft-secure.so: credentials, TLS 1.3 handshakes over memory buffers, and packet ciphers. Not installed.
  *
  * Functions that return int return 0 or a negative code, with the error message set. Secrets stay inside the module, in
  * memory that core dumps leave out. Every `close` accepts NULL. Credentials may be used by any thread; a session, an
@@ -13,13 +13,15 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>
+#include <weft_internal/ciphers.h>
 
 #define WEFT__SECURE_ABI 1
 #define WEFT__SECURE_KEY_BYTES 32
 #define WEFT__SECURE_KEY_ID_BYTES 8
 #define WEFT__SECURE_NONCE_BYTES 12
-#define WEFT__SECURE_TAG_BYTES 16
-#define WEFT__SECURE_MATERIAL_BYTES 64 /* an AES key, then the secret that the next epoch is derived from */
+#define WEFT__SECURE_TAG_BYTES 16      /* of AES-GCM */
+#define WEFT__SECURE_TAG_MAX 32        /* of AEGIS */
+#define WEFT__SECURE_MATERIAL_BYTES 64 /* a key, then the secret that the next epoch is derived from */
 #define WEFT__SECURE_FLIGHT_MAX 16384  /* the most that one step gives */
 #define WEFT__SECURE_NAME_MAX 255
 
@@ -77,6 +79,11 @@ struct weft__identity {
 };
 
 enum weft__cipher_backend { WEFT__CIPHER_BEST, WEFT__CIPHER_OPENSSL, WEFT__CIPHER_IPSEC_MB };
+
+static inline uint8_t weft__aead_tag_bytes(enum weft__aead aead)
+{
+	return aead == WEFT__AEGIS_256 || aead == WEFT__AEGIS_128L ? WEFT__SECURE_TAG_MAX : WEFT__SECURE_TAG_BYTES;
+}
 
 struct weft__secure {
 	size_t size;
@@ -140,9 +147,9 @@ struct weft__secure {
 	/* For the side that was refused: what the peer's number means and what to do. A static string, for any number. */
 	const char *(*explain)(unsigned int refusal);
 
-	/* ---- AES-256-GCM: one cipher is one direction and one epoch ---- */
+	/* ---- ciphers: each is for one direction and one epoch ---- */
 
-	/* WEFT_ENOTSUP: this build or CPU lacks the back end. */
+	/* AES-256-GCM. WEFT_ENOTSUP: this build or CPU lacks the back end. */
 	int (*cipher_open)(const uint8_t material[WEFT__SECURE_MATERIAL_BYTES], enum weft__cipher_backend backend,
 			   struct weft__cipher **out);
 	void (*cipher_close)(struct weft__cipher *cipher);
@@ -153,7 +160,8 @@ struct weft__secure {
 	 */
 	int (*cipher_next)(const struct weft__cipher *cipher, struct weft__cipher **next);
 	const char *(*cipher_backend)(const struct weft__cipher *cipher);
-	/* Data path. Writes the ciphertext of all pieces to `out`, then the tag. A piece may be exactly where it goes. */
+	/* Data path. Writes the ciphertext of all pieces to `out`, then the tag. A piece may be exactly where it goes.
+	 * Only AES-256-GCM takes more than one piece. */
 	void (*seal)(struct weft__cipher *cipher, const uint8_t nonce[WEFT__SECURE_NONCE_BYTES], const void *header,
 		     size_t header_len, const struct iovec *pieces, unsigned int count, void *out);
 	/* Data path. `len` includes the tag; `out` may be `sealed`. False: not authentic, and `out` must not be used. */
@@ -168,6 +176,17 @@ struct weft__secure {
 	int (*crls_import)(struct weft__credentials *credentials, const char *text);
 	/* Whether one of them lists our own certificate. */
 	bool (*is_revoked)(struct weft__credentials *credentials);
+
+	/* ---- the choice of cipher ---- */
+
+	bool (*aead_is_available)(enum weft__aead aead);
+	/* As cipher_open, for any available cipher. */
+	int (*aead_open)(enum weft__aead aead, const uint8_t material[WEFT__SECURE_MATERIAL_BYTES],
+			 enum weft__cipher_backend backend, struct weft__cipher **out);
+	/* Sets the cipher policy, before the first step. Without this call the session uses AES-256-GCM. */
+	int (*tls_set_policy)(struct weft__tls *tls, unsigned int policy);
+	/* The cipher that a finished handshake has chosen for tls_cipher. */
+	enum weft__aead (*tls_aead)(const struct weft__tls *tls);
 };
 
 /* What the module exports as weft_secure_module. */

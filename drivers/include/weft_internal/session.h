@@ -33,7 +33,10 @@ struct weft__security {
 	/* When a peer that we called last proved that our certificate is revoked, and `reloads` then. Relaxed: they only advise. */
 	_Atomic uint64_t revoked_ns;
 	_Atomic unsigned int revoked_reloads;
-	uint64_t reload_ns, recheck_ns; /* when those are due */
+	uint64_t reload_ns, recheck_ns;     /* when those are due */
+	_Atomic unsigned int cipher_policy; /* see ciphers.h; an import may change it */
+	_Atomic bool has_logged_fallback;
+	bool is_memory_shared; /* processes of other users can read the node's buffers */
 };
 
 struct weft__session {
@@ -54,6 +57,7 @@ struct weft__session {
 	unsigned char binding[WEFT__SESSION_BINDING_BYTES]; /* a secret of both ends that names the session */
 	uint64_t keepalive_key[2];             /* for SipHash, little-endian; never changes, and workers read it */
 	char node[WEFT__SESSION_NODE_MAX + 1]; /* the peer's name, once its hello was admitted */
+	enum weft__aead aead;                  /* WEFT__AEAD_NONE while it is being negotiated */
 };
 
 /* When the next warning may be logged, by a hash of host and reason. Zero-initialised. */
@@ -68,6 +72,9 @@ void weft__security_poll(struct weft__security *security, uint64_t now_ns);
 
 /* A client's stream then holds its first flight. key_hint may be NULL. Gives; NULL: no memory. */
 struct weft__session *weft__session_open(struct weft__security *security, bool is_server, const uint8_t *key_hint);
+/* The same, and the peers choose a cipher. Not for modules, which an older libweft without that choice may load. */
+struct weft__session *weft__session_open_negotiated(struct weft__security *security, bool is_server,
+						    const uint8_t *key_hint);
 /* Accepts NULL. */
 void weft__session_close(struct weft__session *session);
 /* Takes the next bytes of the peer's stream, and may append to ours. */

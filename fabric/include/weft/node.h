@@ -111,7 +111,8 @@ struct weft_node_opts {
 	 * variable says. Borrowed until weft_node_open returns */
 	const char *peers;
 	/* How traffic on networks is protected (docs/operate/security.md): "key" (a shared key), "tls"
-	 * (certificates) or "none". The first two may be followed by ",allow-plaintext" (peers without keys are
+	 * (certificates) or "none". The first two may be followed by ",cipher=NAME" (auto, the default, takes the
+	 * fastest 256-bit cipher; fastest also allows 128 bits; or one cipher), by ",allow-plaintext" (peers without keys are
 	 * served too, for a migration) and by ",allow-unencrypted-verbs" (verbs authenticates peers but encrypts
 	 * nothing). Default $WEFT_SECURITY, else the mode whose key or directory is set; without any, addresses
 	 * beyond this host give -WEFT_EACCES. Borrowed until weft_node_open returns */

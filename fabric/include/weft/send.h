@@ -102,6 +102,9 @@ WEFT_API int weft_sender_status(const struct weft_sender *sender);
 /* Returns the name of a different node that has answered at the peer's network address since the peer was last
  * there, or NULL if none has. The result is borrowed until the sender's next event. Thread: owner. */
 WEFT_API const char *weft_sender_stranger(const struct weft_sender *sender);
+/* Returns the name of the cipher that encrypts the sender's messages, such as "AES-256-GCM", or NULL if they are not
+ * encrypted or the link is not open. The string is static. Thread: owner. */
+WEFT_API const char *weft_sender_cipher(const struct weft_sender *sender);
 /* Return the peer's name and the user pointer of the options. The result is borrowed. Thread: owner. */
 WEFT_API const char *weft_sender_peer(const struct weft_sender *sender);
 WEFT_API void *weft_sender_user(const struct weft_sender *sender);

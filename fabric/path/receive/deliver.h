@@ -31,6 +31,13 @@ static inline bool weft__path_is_next_in_stream(const struct weft__path *path, c
 			   !(path->rx.held_streams[message->stream / 64] >> message->stream % 64 & 1));
 }
 
+/* Whether a packet has len_bytes behind a chunk's headers, no congestion mark, and the source of the packet before it. */
+static inline bool weft__series_may_continue(const struct weft_net_rx *packet, uint32_t len_bytes)
+{
+	return packet->len_bytes == WEFT__CHUNK_AT + len_bytes && packet->ecn != WEFT_ECN_CE &&
+	       memcmp(&packet->from, &packet[-1].from, sizeof packet->from) == 0;
+}
+
 static inline void weft__path_deliver(struct weft__path *path, uint64_t meta, const void *data, uint32_t len_bytes,
 				      struct weft_rx_frame *frame)
 {

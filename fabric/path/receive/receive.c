@@ -162,8 +162,8 @@ static struct weft__path *packet_begin(struct weft__path_port *port, struct weft
 	struct weft__packet_header header;
 	struct weft__path *path;
 
-	if (WEFT_UNLIKELY(port->shared.next))
-		weft__shared_copy(port, packet);
+	if (WEFT_UNLIKELY(port->rx.prepares_packets) && !weft__prepare_packet(port, packet))
+		return NULL;
 	if (WEFT_UNLIKELY(weft__is_fragment(packet)) && !weft__fragment_take(port))
 		return NULL;
 	if (weft__packet_header_read(packet->data, packet->len_bytes, &header) < 0 || header.form != WEFT__FORM_PATH ||

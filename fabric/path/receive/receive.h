@@ -37,8 +37,9 @@ struct weft__port_rx {
 	bool ack_eliciting, ack_now; /* of that packet */
 	bool delivered;              /* the layer above may read the burst until the next rx */
 	bool polled_since_reap;
-	bool prepares_bursts; /* they may be encrypted or shared */
-	bool clock_is_new;    /* the clock was read for this burst */
+	bool prepares_bursts;  /* they may be encrypted or shared */
+	bool prepares_packets; /* those of this burst need weft__prepare_packet */
+	bool clock_is_new;     /* the clock was read for this burst */
 	struct weft_net_rx packets[WEFT__NET_BURST];
 };
 

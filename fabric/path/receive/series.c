@@ -8,25 +8,15 @@
 
 #include <sys/param.h>
 
-static bool continues(const struct weft_net_rx *packet, uint32_t len_bytes)
-{
-	return packet->len_bytes == WEFT__CHUNK_AT + len_bytes && packet->ecn != WEFT_ECN_CE &&
-	       weft__chunk_packet_follows(packet->data, packet[-1].data, len_bytes) &&
-	       memcmp(&packet->from, &packet[-1].from, sizeof packet->from) == 0;
-}
-
 /* Returns how many of the count packets it has copied. */
-static unsigned int copy_chunks(const struct weft_net_rx *packets, unsigned int count, uint32_t len_bytes,
-				bool is_verified, char *to)
+static unsigned int copy_chunks(const struct weft_net_rx *packets, unsigned int count, uint32_t len_bytes, char *to)
 {
 	const struct weft_net_rx *packet = packets;
 
-	for (; packet < packets + count && continues(packet, len_bytes); packet++, to += len_bytes) {
-		if (is_verified)
-			memcpy(to, (const char *)packet->data + WEFT__CHUNK_AT, len_bytes);
-		else if (!weft__chunk_copy_is_valid(packet->data, len_bytes, to))
+	for (; packet < packets + count && weft__series_may_continue(packet, len_bytes); packet++, to += len_bytes)
+		if (!weft__chunk_packet_follows(packet->data, packet[-1].data, len_bytes) ||
+		    !weft__chunk_copy_is_valid(packet->data, len_bytes, to))
 			break;
-	}
 	return (unsigned int)(packet - packets);
 }
 
@@ -44,7 +34,9 @@ __attribute__((noinline, flatten)) void weft__series_receive(struct weft__path *
 	    port->rx.packet_number >= UINT64_MAX - count || weft__ack_follows_a_gap(path))
 		return;
 	to = weft__incoming_room(port->incoming.filling, &room_bytes);
-	count = copy_chunks(packets, (unsigned int)MIN(count, room_bytes / len_bytes), len_bytes, path->keys, to);
+	count = (unsigned int)MIN(count, room_bytes / len_bytes);
+	count = path->keys ? weft__decrypt_chunks(path, packets, count, len_bytes, to)
+			   : copy_chunks(packets, count, len_bytes, to);
 	if (!count)
 		return;
 	weft__incoming_appended(port->incoming.filling, len_bytes, count);

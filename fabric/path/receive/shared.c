@@ -35,16 +35,23 @@ __attribute__((noinline)) void weft__shared_copy(struct weft__path_port *port, s
 	port->stats.copied_bytes += packet->len_bytes;
 }
 
+bool weft__prepare_packet(struct weft__path_port *port, struct weft_net_rx *packet)
+{
+	if (port->secure.buffers)
+		return weft__decrypt_packet(port, packet);
+	if (port->shared.next)
+		weft__shared_copy(port, packet);
+	return true;
+}
+
 __attribute__((noinline)) void weft__prepare_burst(struct weft__path_port *port)
 {
 	bool is_shared = port->shared.copies && port->net->driver->is_rx_shared(port->net);
 
 	port->shared.next = is_shared ? port->shared.copies : NULL;
 	if (port->secure.buffers)
-		weft__decrypt_burst(port);
-	else if (port->rx.packet_count > 1)
-		return;
-	else if (port->shared.next) /* for the fast path */
-		weft__shared_copy(port, port->rx.packets);
-	port->shared.next = NULL;
+		weft__decrypt_begin(port);
+	port->rx.prepares_packets = port->rx.packet_count > 1;
+	if (port->rx.packet_count == 1) /* for the fast path */
+		port->rx.packet_count = weft__prepare_packet(port, port->rx.packets);
 }

@@ -22,7 +22,9 @@ bool weft__shared_init(struct weft__path_port *port);
 void weft__shared_fini(struct weft__path_port *port);
 /* Makes a packet of the current burst private. Only while shared.next is set. */
 void weft__shared_copy(struct weft__path_port *port, struct weft_net_rx *packet);
-/* Decrypts a new burst if the port has keys. Leaves shared.next set if its packets must still be copied before they are parsed. */
+/* Decrypts or copies a packet, so that it can be parsed. False: it was rejected. */
+bool weft__prepare_packet(struct weft__path_port *port, struct weft_net_rx *packet);
+/* Prepares a lone packet at once. For a longer burst it sets rx.prepares_packets. */
 void weft__prepare_burst(struct weft__path_port *port);
 
 #endif

@@ -36,6 +36,7 @@ struct weft__path_keys {
 	uint32_t epoch_seal_count; /* seal_count when tx_epoch began */
 	uint64_t epoch_number;     /* the first packet number of tx_epoch */
 	uint64_t query_ns;         /* until then, resets are ignored */
+	uint32_t chunk_aad;        /* WEFT__SEAL_CHUNK_AAD, or 0 if the peer lacks that feature */
 	uint8_t tx_epoch, rx_epoch;
 
 	struct weft__next_key tx_next, rx_next;
@@ -45,7 +46,7 @@ struct weft__path_keys {
 	_Atomic bool is_released; /* from the worker, which is done with all of this */
 	_Atomic uint8_t verdict;  /* from the runner: enum weft__verdict */
 
-	/* the runner's; session->auth never changes, and the worker reads it */
+	/* the runner's; session->auth and session->aead never change, and the worker reads them */
 	struct weft__session *session;
 	struct weft_list in_device;
 	struct weft_net_address address;
@@ -56,6 +57,8 @@ struct weft__path_keys {
 /* Where a port's packets are encrypted and decrypted to. NULL on a port without keys. */
 struct weft__port_secure {
 	struct weft__secure_buffers *buffers;
+	unsigned char *next;            /* where the next packet of the burst is decrypted to */
+	const struct weft_net_rx *last; /* the one that was decrypted last, or NULL */
 };
 
 /* ---- encrypt.c. Thread: the port's ---- */
@@ -65,11 +68,16 @@ bool weft__port_secure_init(struct weft__path_port *port);
 void weft__port_secure_fini(struct weft__path_port *port);
 /* As the net's tx, for at most WEFT__TX_BURST packets. The packets themselves are not changed. */
 unsigned int weft__encrypt_tx(struct weft__path *path, const struct weft_net_tx *packets, unsigned int count);
+/* Call it for each new burst. */
+void weft__decrypt_begin(struct weft__path_port *port);
 /*
- * Replaces the packets of the burst by their plain text, and removes those that are not authentic. Every packet that remains
- * belongs to an existing path, and was encrypted if that path has keys.
+ * Replaces a packet of the burst by its plain text, which lasts as long as the burst. True: it belongs to an existing path, and is
+ * authentic if that path has keys. False: it was rejected.
  */
-void weft__decrypt_burst(struct weft__path_port *port);
+bool weft__decrypt_packet(struct weft__path_port *port, struct weft_net_rx *packet);
+/* Decrypts up to count packets that continue the chunk in packets[-1], each with len_bytes of data, to `to`. Returns how many. */
+unsigned int weft__decrypt_chunks(struct weft__path *path, const struct weft_net_rx *packets, unsigned int count,
+				  uint32_t len_bytes, char *to);
 /* Key updates, from the path's timer. */
 void weft__keys_update(struct weft__path *path);
 

@@ -54,6 +54,7 @@ bool weft__keys_install(struct weft__path *path, struct weft__session *session)
 	atomic_init(&keys->rx_next.state, WEFT__KEY_WANTED);
 	derive(keys, &keys->rx, &keys->rx_next);
 	keys->tx_epoch = keys->rx_epoch = 1;
+	keys->chunk_aad = path->peer_features & WEFT__FEATURE_CHUNK_AAD ? WEFT__SEAL_CHUNK_AAD : 0;
 	keys->session = session;
 	keys->address = path->to;
 	session->tx = session->rx = NULL;
@@ -62,7 +63,7 @@ bool weft__keys_install(struct weft__path *path, struct weft__session *session)
 	session->out = NULL;
 	weft_list_push_back(&weft__path_port(path)->device->secure.keys, &keys->in_device);
 	path->keys = keys;
-	path->tag_bytes = WEFT__SECURE_TAG_BYTES;
+	path->tag_bytes = weft__aead_tag_bytes(session->aead);
 	return true;
 }
 

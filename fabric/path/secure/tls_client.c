@@ -60,9 +60,10 @@ void weft__tls_client_begin(struct weft__connect_attempt *attempt, const struct 
 		refuse(attempt, weft__tls_refuse_mode(device, mode));
 		return;
 	}
-	attempt->session = weft__session_open(device->opts.security, false,
-					      cookie->hello.len_bytes == WEFT__SECURE_KEY_ID_BYTES ? cookie->hello.bytes
-												   : NULL);
+	attempt->session = weft__session_open_negotiated(device->opts.security, false,
+							 cookie->hello.len_bytes == WEFT__SECURE_KEY_ID_BYTES
+								 ? cookie->hello.bytes
+								 : NULL);
 	if (!attempt->session) {
 		weft__attempt_end(attempt, -WEFT_ENOMEM, "no memory for a security handshake");
 		return;
@@ -136,6 +137,7 @@ void weft__tls_client_on_reply(struct weft__connect_attempt *attempt, const stru
 		refuse(attempt, refusal);
 		return;
 	}
+	attempt->path->peer_features = accept.features & WEFT__FEATURES; /* which the keys depend on */
 	if (!weft__keys_install(attempt->path, attempt->session)) {
 		weft__attempt_end(attempt, -WEFT_ENOMEM, "no memory for the path's keys");
 		return;

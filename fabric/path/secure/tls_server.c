@@ -78,7 +78,7 @@ static struct half_open *find_or_begin(struct weft__path_device *device, const s
 	entry = malloc(sizeof *entry);
 	if (!entry)
 		return NULL;
-	*entry = (struct half_open){.session = weft__session_open(device->opts.security, true, NULL),
+	*entry = (struct half_open){.session = weft__session_open_negotiated(device->opts.security, true, NULL),
 				    .from = *from,
 				    .from_path = request->from_path,
 				    .until_ns = weft__device_now(device) + 2 * WEFT__COOKIE_LIFE_NS,

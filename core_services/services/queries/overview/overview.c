@@ -74,6 +74,15 @@ static void name_target(const json_t *link, const json_t *members, const json_t 
 	json_decref(host);
 }
 
+/* The programs of a host may differ, for example during an upgrade. */
+static void add_cipher(json_t *pair, const char *cipher)
+{
+	const char *others = row_text(pair, "cipher");
+
+	if (!strstr(others, cipher))
+		json_object_set_new(pair, "cipher", json_sprintf("%s%s%s", others, *others ? "," : "", cipher));
+}
+
 /* One row for all links from one host to another. */
 static json_t *join_links(const json_t *links, json_t *members)
 {
@@ -101,6 +110,8 @@ static json_t *join_links(const json_t *links, json_t *members)
 		for (size_t j = 0; j < sizeof sums / sizeof *sums; j++)
 			row_add(pair, sums[j], fmax(0, row_number(link, sums[j])));
 		row_raise(pair, "rtt_ns", row_number(link, "rtt_ns"));
+		if (json_object_get(link, "cipher"))
+			add_cipher(pair, row_text(link, "cipher"));
 		if (json_object_get(link, "down"))
 			row_raise(pair, "down", 1);
 		if (json_object_get(link, "neighbour"))

@@ -5,6 +5,7 @@
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
+#include <weft_internal/ciphers.h>
 #include <weft_internal/overview.h>
 
 #define INTERVAL_MIN_SECONDS 0.5 /* a second viewer gets the same sample */
@@ -194,6 +195,13 @@ static void add_blocker(const struct summary_sample *sample, const struct weft_s
 			    *pid ? json_sprintf("process %s (node %s)", pid, peer) : json_sprintf("node %s", peer));
 }
 
+static void add_cipher(const struct summary_sample *sample, const struct weft_series *series)
+{
+	if (series->value >= WEFT__AES_256_GCM && series->value < WEFT__AEAD_END)
+		json_object_set_new(find_row(sample, LINKS, series), "cipher",
+				    json_string(weft__aead_name((unsigned int)series->value)));
+}
+
 static void add_series(struct summary_sample *sample, const struct weft_series *series)
 {
 	char key[KEY_BYTES];
@@ -203,6 +211,8 @@ static void add_series(struct summary_sample *sample, const struct weft_series *
 		add_problem(sample, series);
 	if (strcmp(series->name, "weft_channel_blocked_by") == 0)
 		add_blocker(sample, series);
+	if (strcmp(series->name, "weft_path_cipher") == 0)
+		add_cipher(sample, series);
 	if (strcmp(weft_series_label(series, "reason"), "superseded") == 0)
 		return; /* that is what a latest-value channel is for */
 	for (const struct summary_column *column = columns; column < columns + sizeof columns / sizeof *columns;

@@ -96,7 +96,8 @@
 	  "Largest datagram payload that the route claims to carry.") \
 	X(PATH, direct, "weft_path_direct", "", "1 if the path bypasses the shared NIC on a socket of its own.") \
 	X(PATH, data_nic, "weft_path_data_nic", "", "1 if the path has moved to UDP on the NIC of data_address.") \
-	X(PATH, rdma, "weft_path_rdma", "", "1 if the path has moved from the shared NIC to a queue pair of its own.")
+	X(PATH, rdma, "weft_path_rdma", "", "1 if the path has moved from the shared NIC to a queue pair of its own.") \
+	X(PATH, cipher, "weft_path_cipher", "", "0: none, 1: AES-256-GCM, 2: AEGIS-256, 3: AES-128-GCM, 4: AEGIS-128L.")
 
 /* Counted in place. */
 #define WEFT__PUBLISHER_METRICS(X) \
