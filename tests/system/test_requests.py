@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster import write_secret
 from harness import eventually
 
 
@@ -102,6 +103,35 @@ def test_both_sides_are_told_the_limit_on_clients(cluster, program):
     callers = [near.start(program("requests"), "call", 10, 1, 50000) for _ in range(4)]
     server.expect("links_max 3")
     eventually(lambda: any("WEFT_LINKS_MAX" in caller.stderr for caller in callers), "a caller's warning")
+
+
+@pytest.mark.full
+def test_a_default_server_takes_2000_clients_of_one_host_and_names_the_limit_beyond(network, program, scratch):
+    near, far = network.host(), network.host()
+    write_secret(scratch / "key", far.run("weft", "pki", "key").stdout)
+    address = f"udp:{far.address}:7100"
+
+    def start(host, listen, *words):
+        # The clients' 2,000 threads share the server's CPUs, and can starve it for longer than the default timeout.
+        timeout = os.environ.get("WEFT_TEST_PEER_TIMEOUT", "1m")
+        return host.start("nice", "-n", 19 if host is near else 0, program("many_clients"), *words,
+                          env={"WEFT_LISTEN": listen, "WEFT_KEY_FILE": "key", "WEFT_PEER_TIMEOUT": timeout})
+
+    def resident_kib():
+        return int(Path(f"/proc/{server.pid}/status").read_text().split("VmRSS:")[1].split()[0])
+    server, callers = start(far, address), []
+    server.expect("ready")
+    before = resident_kib()
+    for _ in range(10):
+        callers += [start(near, f"udp:{near.address}:0", address) for _ in range(4)]
+        for caller in callers:
+            caller.expect("ready")
+    print(f"{before} KiB without clients, and {(resident_kib() - before) / 2000:.0f} KiB for each")
+    start(near, f"udp:{near.address}:0", address).expect("WEFT_LINKS_MAX")
+    server.expect("links_max 4096")
+    for caller in callers:
+        caller.popen.terminate()
+    assert [caller.wait() for caller in callers] == [0] * 40
 
 
 @pytest.mark.ci
