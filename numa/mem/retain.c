@@ -11,6 +11,9 @@
 #include <sys/mman.h>
 #include <weft/errors.h>
 #include <weft/os.h>
+#include <weft_internal/retainable.h>
+
+#define RETAINED_ABOVE_BYTES 65536u /* see weft_memory_retain */
 
 struct weft_retained {
 	struct weft_retained *next;
@@ -102,4 +105,22 @@ void weft__mem_unmap(void *base, size_t len_bytes)
 	pthread_mutex_unlock(&lock);
 	if (!is_retained)
 		munmap(base, len_bytes);
+}
+
+void *weft__retainable_alloc(size_t len_bytes)
+{
+	void *memory;
+
+	if (len_bytes <= RETAINED_ABOVE_BYTES)
+		return aligned_alloc(WEFT_CACHE_LINE, mem_round_up(len_bytes, WEFT_CACHE_LINE));
+	memory = mmap(NULL, len_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	return memory == MAP_FAILED ? NULL : memory;
+}
+
+void weft__retainable_free(void *memory, size_t len_bytes)
+{
+	if (len_bytes <= RETAINED_ABOVE_BYTES)
+		free(memory);
+	else
+		weft__mem_unmap(memory, len_bytes);
 }

@@ -6,9 +6,8 @@
 
 #include "path/path_private.h"
 
-#include <stdlib.h>
-#include <sys/param.h>
 #include <weft_internal/external_buf.h>
+#include <weft_internal/retainable.h>
 
 struct spill {
 	struct weft__external_buf external;
@@ -21,7 +20,7 @@ static void release(struct weft__external_buf *external)
 	struct spill *spill = WEFT_CONTAINER_OF(external, struct spill, external);
 
 	spill->port->reassembly.spill_bytes -= external->buf.capacity_bytes;
-	free(spill);
+	weft__retainable_free(spill, sizeof *spill + external->buf.capacity_bytes);
 }
 
 __attribute__((noinline, cold)) struct weft_buf *weft__spill_get(struct weft__path_port *port, size_t len_bytes)
@@ -30,7 +29,7 @@ __attribute__((noinline, cold)) struct weft_buf *weft__spill_get(struct weft__pa
 
 	if (port->reassembly.spill_bytes + len_bytes > WEFT__SPILL_MAX_BYTES)
 		return NULL;
-	spill = aligned_alloc(WEFT_CACHE_LINE, sizeof *spill + roundup(len_bytes, WEFT_CACHE_LINE));
+	spill = weft__retainable_alloc(sizeof *spill + len_bytes);
 	if (!spill)
 		return NULL;
 	weft__external_buf_init(&spill->external, spill->data, len_bytes, release);

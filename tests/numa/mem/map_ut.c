@@ -11,6 +11,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 #include <weft/arena.h>
+#include <weft/os.h>
+#include <weft_internal/retainable.h>
 
 #define MIB ((size_t)1 << 20)
 #define INCARNATION 7
@@ -97,12 +99,26 @@ static void pieces_for_control_are_hidden_as_well(void)
 	weft_arena_close(&arena);
 }
 
+static void retained_memory_outside_the_pools_outlives_its_owner(void)
+{
+	char *memory = weft__retainable_alloc(MIB);
+	struct weft_retained *retained;
+
+	memory[MIB - 1] = 7;
+	CU_ASSERT_EQUAL_FATAL(weft_memory_retain(memory + 256, MIB - 256, &retained), 0);
+	weft__retainable_free(memory, MIB);
+	CU_ASSERT_EQUAL(memory[MIB - 1], 7);
+	weft_memory_release(retained);
+	CU_ASSERT_EQUAL(msync(memory, MIB, MS_ASYNC), -1);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(memory_that_nobody_hid_is_seen_not_to_be),
 		SUITE_CASE(segments_of_an_arena_and_what_peers_map_of_them_are_hidden),
 		SUITE_CASE(pieces_for_control_are_hidden_as_well),
+		SUITE_CASE(retained_memory_outside_the_pools_outlives_its_owner),
 	};
 
 	return suite_main("map", cases, SUITE_COUNT(cases), argc, argv);
