@@ -134,7 +134,7 @@ static bool report_use(const struct weft_worker *worker)
 
 void weft__worker_close_or_leak(struct weft_worker **worker)
 {
-	if (report_use(*worker))
+	if (report_use(*worker)) /* it then looks forked, so that closing what is left does nothing */
 		atomic_fetch_sub_explicit(&(*worker)->fork_generation, 1, memory_order_relaxed);
 	else
 		weft_worker_close(worker);

@@ -97,8 +97,8 @@ WEFT_API int weft_registry_report_load(struct weft_control *control, const char 
 
 /*
  * Begins or ends the draining of any process's instance, or for token 0 of all current instances of the name. A
- * draining instance stays registered and finishes its work, but is not picked. done may be NULL. Errors: -WEFT_ENOENT.
- * Thread: owner.
+ * draining instance stays registered and finishes its work, but is not picked. A route may use it for another second
+ * while it connects to the successor. done may be NULL. Errors: -WEFT_ENOENT. Thread: owner.
  */
 WEFT_API int weft_registry_drain(struct weft_control *control, const char *name, uint64_t token, bool draining,
 				 uint64_t deadline_ns);

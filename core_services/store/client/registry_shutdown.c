@@ -9,7 +9,7 @@
 
 /* A route closes its sender once it has heard of the drain. While a sender is open, its route may only be late. */
 #define QUIET_NS (100 * CLIENT_MS)
-#define QUIET_WITH_SENDERS_NS (1000 * CLIENT_MS)
+#define QUIET_WITH_SENDERS_NS (2000 * CLIENT_MS) /* above the second for which a route awaits a successor */
 
 /* Probes cannot be told from other empty requests, and would prolong the wait. */
 static void stop_probes(struct weft_control *control, const struct name *name)

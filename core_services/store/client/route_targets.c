@@ -86,12 +86,14 @@ void weft__route_retire_draining(struct weft_route *route)
 		}
 }
 
-/* False: the instance is no target, or has other conditions than draining. */
+/* False: the instance is no target, or draining is not the only reason to avoid it. */
 static bool note_draining(struct weft_route *route, const struct weft_instance *instance)
 {
 	struct target *target = find(route, instance->token);
+	struct weft_instance undrained = *instance;
 
-	if (!target || (instance->conditions & ~route->opts.filter.tolerated) != WEFT_DRAINING)
+	undrained.conditions &= ~(unsigned int)WEFT_DRAINING;
+	if (!target || fits(route, instance) || !fits(route, &undrained))
 		return false;
 	target->is_draining = true;
 	weft__route_retire_draining(route);

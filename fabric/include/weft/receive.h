@@ -41,7 +41,7 @@ WEFT_API int weft_rx_keep(struct weft_rx *rx, struct weft_loan **out);
  * Turns a message that was reassembled from datagrams into a read-only loan of the worker, without a copy. Unlike a
  * kept message, the loan can be lent to peers on this host, and counts against no window or quota of its sender, so the
  * caller has to limit how many it holds. The caller owns the result. Errors: -WEFT_ENOTSUP for any other message, and
- * for one that arrived while the pool was empty; -WEFT_EAGAIN while all loans are in use.
+ * for one that arrived while the pool was empty or the request queue long; -WEFT_EAGAIN while all loans are in use.
  * Thread: owner, inside the callback.
  */
 WEFT_API int weft_rx_adopt(struct weft_rx *rx, struct weft_loan **out);
