@@ -170,8 +170,13 @@ bool weft__membership_relist(struct recorder_membership *membership, const struc
 		if (replica_is_listed(config->recorders, change.joining) ||
 		    replica_is_listed(config->view.in_sync, change.joining))
 			continue;
-		if (replay_now() >= membership->relist_ns &&
-		    weft__recording_change(membership->control, &change, replay_now() + REPLAY_SECOND_NS) < 0) {
+		if (replay_now() < membership->relist_ns)
+			return false;
+		weft_log(
+			WEFT_LOG_WARN, "fallback",
+			"the restored recording %s waits for recorder %016llx: start it, or forget it while the others run",
+			membership->name, (unsigned long long)change.joining);
+		if (weft__recording_change(membership->control, &change, replay_now() + REPLAY_SECOND_NS) < 0) {
 			weft_log(WEFT_LOG_ERROR, "recorder", "cannot change the recording %s: %s", membership->name,
 				 weft_last_error());
 			membership->relist_ns = replay_now() + JOIN_NS;

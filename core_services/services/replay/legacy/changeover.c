@@ -186,13 +186,17 @@ static bool has_drained(struct weft_recorder *recorder)
 }
 
 /* An undamaged log ranks first, then one that has deleted nothing, then the largest. */
-static uint64_t rank_of(struct recording *log)
+static uint64_t rank_of(struct recording *log, uint64_t *damage_end)
 {
 	struct recording_block block = {.end = recording_start(log)};
 	uint64_t intact_bytes = 0, size_bytes = log->end - block.end;
 
-	while (block.end < log->end && weft__recording_read(log, block.end, &block) == 0)
+	*damage_end = 0;
+	for (uint64_t from = block.end; from < log->end && weft__recording_read(log, from, &block) == 0;
+	     from = block.end) {
 		intact_bytes += block.end - block.position;
+		*damage_end = block.position > from ? block.position : *damage_end;
+	}
 	return (intact_bytes == size_bytes ? RANK_INTACT : 0) | (uint64_t)!log->loss_end << 62 |
 	       (uint64_t)!recording_start(log) << 61 | (intact_bytes + 1);
 }
@@ -292,8 +296,11 @@ int weft__changeover_poll(struct weft_recorder *recorder)
 		return rc;
 	if (changeover->config_version != stored->config.version) /* a recorder may have joined, and taken messages */
 		*changeover = (struct recorder_changeover){stored->config.version, .rank = changeover->rank,
+							   .damage_end = changeover->damage_end,
 							   .warn_ns = replay_now() + WARN_NS};
-	changeover->rank = changeover->rank ?: rank_of(log);
+	if (!changeover->rank ||
+	    (changeover->damage_end && changeover->damage_end <= recording_start(log) && !recorder->peers.is_frozen))
+		changeover->rank = rank_of(log, &changeover->damage_end);
 	warn_of_delay(recorder);
 	if (!recorder->peers.is_frozen && phase_of_others(recorder) >= LINK_LEGACY && !are_all_damaged(recorder))
 		freeze(recorder);

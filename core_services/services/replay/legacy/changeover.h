@@ -18,6 +18,7 @@ struct recorder_changeover {
 	uint64_t phase, heartbeat_ns;       /* what it has announced, and when to repeat that */
 	uint64_t rank;                      /* of its log */
 	uint64_t warn_ns;                   /* when to log which recorders it waits for */
+	uint64_t damage_end;                /* of the last damage that the rank counts, or 0 */
 	struct replay_source moved;
 };
 

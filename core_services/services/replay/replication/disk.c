@@ -49,14 +49,13 @@ static void note_loss(struct recording *log, uint64_t end, uint64_t reason)
 	log->loss_reason = reason;
 }
 
-/* Takes the next intact block, and indexes it if it is committed. */
-static int index_block(const struct recording_block *block, void *user)
+/* Takes the first intact block from *end on. If it is committed, notes its losses and the publishers' progress. */
+static int scan_block(struct weft_recorder *recorder, const struct recording_block *block, uint64_t *end)
 {
-	struct weft_recorder *recorder = user;
 	struct replica_driver *driver = &recorder->driver;
 	struct recording *log = &recorder->source.log;
 	uint64_t commit = driver->replica.log.commit;
-	uint64_t hole_start = MAX(driver->indexed_end, recording_start(log)), hole_end = MIN(block->position, commit);
+	uint64_t hole_start = MAX(*end, recording_start(log)), hole_end = MIN(block->position, commit);
 	struct replay_input in = block->records;
 	struct replay_record record;
 	int rc = 0;
@@ -65,7 +64,7 @@ static int index_block(const struct recording_block *block, void *user)
 		on_damage(&recorder->source, hole_start, hole_end);
 		note_loss(log, hole_end, recording_loss_reason(log, hole_start, hole_end));
 	}
-	driver->indexed_end = MIN(block->end, commit);
+	*end = MIN(block->end, commit);
 	if (block->position >= commit)
 		return 0;
 	while (rc == 0 && weft__replay_decode(&in, &record)) {
@@ -75,7 +74,21 @@ static int index_block(const struct recording_block *block, void *user)
 			note_loss(log, block->end, record.note.reason);
 		rc = weft__batch_recover(&recorder->batch, &record, block->position);
 	}
-	return rc ?: weft__latest_add(&recorder->source.latest, log, block);
+	return rc;
+}
+
+static int index_block(const struct recording_block *block, void *user)
+{
+	struct weft_recorder *recorder = user;
+	struct replica_driver *driver = &recorder->driver;
+	bool is_level = driver->publishers_end == driver->indexed_end;
+	int rc = scan_block(recorder, block, &driver->indexed_end);
+
+	if (is_level)
+		driver->publishers_end = driver->indexed_end;
+	if (rc < 0 || block->position >= driver->replica.log.commit)
+		return rc;
+	return weft__latest_add(&recorder->source.latest, &recorder->source.log, block);
 }
 
 static void note_bounds(struct weft_recorder *recorder)
@@ -159,6 +172,8 @@ bool weft__replication_disk_write(void *user, const struct replica_range *range,
 		weft_log(WEFT_LOG_INFO, "recorder", "%s is repaired from position %" PRIu64 " to %" PRIu64,
 			 log->dir.path, range->first, range->to);
 	driver->needs_reindex |= !is_tail && range->first < log->loss_end;
+	if (!is_tail && range->to > driver->replica.checkpoint)
+		driver->publishers_end = MIN(driver->publishers_end, range->first);
 	if (starts_segment)
 		weft__recorder_clock_correct(&recorder->source.clock, log);
 	note_copy(recorder, range->first);
@@ -195,6 +210,11 @@ int weft__replication_disk_apply(struct weft_recorder *recorder)
 		log->loss_end = driver->indexed_end = 0;
 		driver->needs_reindex = false;
 	}
+	/* The publishers' progress comes first, because a new primary waits for it. */
+	while (rc == 0 && driver->publishers_end < replica->commit && driver->publishers_end != driver->indexed_end &&
+	       replay_now() < deadline_ns)
+		rc = read_block(log, driver->publishers_end, &block)
+			     ?: scan_block(recorder, &block, &driver->publishers_end);
 	while (rc == 0 && driver->indexed_end < replica->commit && replay_now() < deadline_ns)
 		rc = read_block(log, driver->indexed_end, &block) ?: index_block(&block, recorder);
 	/* It needs no sync: a commit offset that is too low only makes replays wait for the next primary. */

@@ -177,7 +177,7 @@ static void poll_replica(struct weft_recorder *recorder)
 
 static bool is_indexed(const struct replica_driver *driver)
 {
-	return driver->indexed_end == driver->replica.log.commit;
+	return MIN(driver->indexed_end, driver->publishers_end) == driver->replica.log.commit;
 }
 
 static void take_over(struct weft_recorder *recorder)
@@ -185,7 +185,7 @@ static void take_over(struct weft_recorder *recorder)
 	struct replica_driver *driver = &recorder->driver;
 
 	/* It could not recognize duplicates yet. */
-	if (!is_indexed(driver) || driver->needs_reindex || weft__replication_lacks_progress(&driver->replica))
+	if (driver->publishers_end < driver->replica.log.commit || weft__replication_lacks_progress(&driver->replica))
 		return;
 	driver->led_epoch = driver->replica.config.view.epoch;
 	weft__append_log_close(&recorder->source.log.writing); /* so that its first block is a checkpoint */
