@@ -10,8 +10,9 @@ from harness import BUILD, SOURCE, Host, compile_cxx
 
 pytestmark = pytest.mark.full
 BEAM = {"ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none", "LC_ALL": "C.UTF-8"}
-# These expect a stall or a refusal where this version delivers.
-SUPERSEDED_PYTHON = "test_a_stall_caused_by_kept_views_says_so"
+# Kept views stall a sender only with WEFT_PYTHON_IN_PLACE.
+STALL_TEST = "test_a_stall_caused_by_kept_views_says_so"
+# These expect the refusal of a new atom or of a name, which this version accepts. A function is still refused.
 SUPERSEDED_ELIXIR = {
     'assert_receive {:cluster_event_gap, "b"}': "assert_receive {:cluster_event, _}",
     'assert_raise ArgumentError, fn -> String.to_existing_atom("known_only_to_the_peer") end': "",
@@ -28,8 +29,9 @@ def old_source(request: pytest.FixtureRequest) -> Path:
 
 
 def test_python(old_source: Path) -> None:
-    run(SOURCE / "tests/system/run", BUILD, old_source / "tests/bindings/python", "--tier", "default",
-        "-k", f"not {SUPERSEDED_PYTHON}")
+    command = SOURCE / "tests/system/run", BUILD, old_source / "tests/bindings/python", "--tier", "default"
+    run(*command, "-k", f"not {STALL_TEST}")
+    run(*command, "-k", STALL_TEST, env={"WEFT_PYTHON_IN_PLACE": "1"})
 
 
 def test_cxx(old_source: Path, host: Host, scratch: Path) -> None:

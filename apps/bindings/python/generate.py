@@ -19,7 +19,7 @@ FUNCTIONS = {
                                    "publish_loan publisher_(opts_init|open|close|flush|subscribers) "
                                    "subscriber_(opts_init|open|close|ack|keep)",
     "fabric/include/weft/request.h": "call_(deadline|status)",
-    "fabric/include/weft/cache.h": "blob_(id_format|id_parse|release|writer_[a-z]+) "
+    "fabric/include/weft/cache.h": "blob_(fd|id_format|id_parse|release|writer_[a-z]+) "
                                    "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
     "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z]+)",
     "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce)",
@@ -55,7 +55,9 @@ enum weft_config_action { WEFT_CONFIG_SET, WEFT_CONFIG_DELETE, WEFT_CONFIG_DELET
 enum weft_control_event { WEFT_CONTROL_OTHER_CLUSTER, ... };
 enum weft_registry_event { WEFT_REGISTRY_ADDED, WEFT_REGISTRY_CHANGED, WEFT_REGISTRY_REMOVED, WEFT_REGISTRY_EXPIRED,
                            WEFT_REGISTRY_SYNCED, WEFT_REGISTRY_RESET, ... };
-struct weft_node_opts { const char *name, *listen, *peers; unsigned int worker_count; size_t memory_max_bytes; ...; };
+enum weft_pages { WEFT_PAGES_COLLAPSE, ... };
+struct weft_node_opts { const char *name, *listen, *peers; unsigned int worker_count; size_t memory_max_bytes;
+                        enum weft_pages pages; ...; };
 struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority priority;
                            size_t max_message_bytes, window_bytes; unsigned int window_messages; ...; };
 enum weft_sender_event { WEFT_SENDER_WAITING, ... };
@@ -72,7 +74,7 @@ struct weft_replay_opts { bool last, until_caught_up; uint64_t since_ns, recorde
 struct weft_blob_id { ...; };
 struct weft_blob { const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_name { struct weft_blob_id id; ...; };
-struct weft_cache_entry { const char *path; const void *data; uint64_t size_bytes; ...; };
+struct weft_cache_entry { const char *path; const void *data; uint64_t size_bytes; int fd; ...; };
 struct weft_cache_put_opts { bool shared, pin; ...; };
 struct weft_job_status { unsigned int rank; size_t len_bytes; ...; };
 struct weft_value { enum weft_value_type type; size_t len_bytes; int64_t integer; double real; bool boolean;

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy
 import pytest
 
-from harness import BUILD, PATIENCE
+from harness import BUILD, PATIENCE, eventually
 
 PACKAGE = str(BUILD / "apps/bindings/python")
 sys.path.insert(0, PACKAGE)
@@ -29,6 +29,12 @@ class OnlyDLPack:
 def pair():
     with weft.Node("a") as a, weft.Node("b") as b:
         yield a, a.channel("c"), b, b.channel("c")
+
+
+@pytest.fixture
+def no_expiry(monkeypatch):
+    for limit in "WAIT_MAX_S", "AGE_MAX_S":
+        monkeypatch.setattr(weft._views, limit, math.inf)
 
 
 def encoded(source):
@@ -61,7 +67,7 @@ def test_shapes_and_types_arrive(pair):
     assert bytes(into.receive(**WAIT)) == GRID.tobytes()
 
 
-def test_a_large_array_needs_no_setting_and_is_read_in_place(pair):
+def test_a_large_array_needs_no_setting_and_is_read_in_place(pair, no_expiry):
     a, out, b, into = pair
     sent = numpy.arange(12_500_000, dtype="f4").reshape(-1, 100)
     subscriber, publisher = b.subscribe("t"), a.publisher("t")
@@ -76,15 +82,14 @@ def test_a_large_array_needs_no_setting_and_is_read_in_place(pair):
         received += request.array, reply.result()
     publisher.publish(b"next", **WAIT)
     assert subscriber.receive(**WAIT).data == b"next"
-    with pytest.raises(weft.Timeout, match="keeps views of 3 messages"):
-        subscriber.receive(timeout=0)
+    assert b.copied_messages == 0
     for array in received:
         assert_same(array, sent)
         assert is_shared(array)
 
 
 @pytest.mark.parametrize("size, count", [(70_000, 300), (1_100_000, 70), (9_000_000, 8), (40_000_000, 2)])
-def test_kept_arrays_never_stall_a_sender(size, count):
+def test_kept_arrays_never_stall_a_sender(size, count, no_expiry):
     memory = {"memory_max_bytes": 256 << 20}
     with weft.Node("a", **memory) as a, weft.Node("b", **memory) as b, ThreadPoolExecutor() as pool:
         out, into = (node.channel("c", max_message_bytes=size + 64) for node in (a, b))
@@ -102,6 +107,86 @@ def test_kept_arrays_never_stall_a_sender(size, count):
             assert [(array[0], array[-1]) for array in kept] == [(number, number) for number in range(count)]
             assert not is_shared(kept[-1]) and is_shared(kept[0]) == (size < 32 << 20)
             kept.clear()
+
+
+@pytest.mark.parametrize("kind", ["channel", "topic", "reply"])
+def test_a_waiting_receiver_frees_a_sender_with_less_memory(kind, no_expiry, monkeypatch):
+    monkeypatch.setattr(weft._views, "WAIT_MAX_S", 0.1)
+    with ThreadPoolExecutor() as pool, weft.Node("a", memory_max_bytes=64 << 20) as a, weft.Node("b") as b:
+        out, into, subscriber, publisher = a.channel("c"), b.channel("c"), b.subscribe("t"), a.publisher("t")
+        publisher.wait_for_subscribers(**WAIT)
+        send, receive = {
+            "channel": (lambda array: out.send("b", array, **WAIT), lambda: into.receive(**WAIT).array),
+            "topic": (lambda array: publisher.publish(array, **WAIT), lambda: subscriber.receive(**WAIT).array),
+            "reply": (lambda array: out.receive(**WAIT).reply(array), lambda: into.request_array("a", b"", **WAIT)),
+        }[kind]
+        pool.submit(lambda: [send(weft.Array(numpy.full(1_000_000, number, "u1"))) for number in range(80)])
+        kept = [receive() for _ in range(80)]
+        assert all((array == number).all() for number, array in enumerate(kept))
+        assert not is_shared(kept[0]) and not is_shared(kept[-1])
+
+
+def test_an_idle_receiver_gives_old_buffers_back(pair, no_expiry, monkeypatch):
+    monkeypatch.setattr(weft._views, "AGE_MAX_S", 0.1)
+    _, out, b, into = pair
+    out.send("b", weft.Array(sent := numpy.arange(100_000)), **WAIT)
+    message = into.receive(**WAIT)
+    assert not isinstance(message.data.obj, bytes)
+    kept = message.array
+    eventually(lambda: not b._loop.loans)
+    out.send("b", weft.Array(-sent), **WAIT)
+    assert_same(kept, sent)
+    assert b.copied_messages == 1 and not is_shared(kept)
+
+
+def test_a_kept_loan_that_fills_the_window_does_not_block_the_next(no_expiry, monkeypatch):
+    monkeypatch.setattr(weft._views, "WAIT_MAX_S", 0.1)
+    memory = {"memory_max_bytes": 128 << 20}
+    with ThreadPoolExecutor() as pool, weft.Node("a", **memory) as a, weft.Node("b", **memory) as b:
+        out, into = a.channel("c"), b.channel("c")
+        pool.submit(lambda: [out.send("b", bytes([number]) * (20 << 20), **WAIT) for number in range(3)])
+        kept = [into.receive(**WAIT).data for _ in range(3)]
+        assert [data[-1] for data in kept] == [0, 1, 2]
+
+
+def test_the_environment_can_keep_views_in_place(monkeypatch):
+    monkeypatch.setenv("WEFT_PYTHON_IN_PLACE", "yes")
+    pytest.raises(ValueError, weft.Node)
+    monkeypatch.setenv("WEFT_PYTHON_IN_PLACE", "1")
+    with weft.Node("a") as a, weft.Node("b") as b:
+        subscriber, publisher = b.subscribe("t"), a.publisher("t")
+        publisher.wait_for_subscribers(**WAIT)
+        publisher.publish(weft.Array(numpy.ones(100_000)), **WAIT)
+        kept = subscriber.receive(**WAIT).array
+        with pytest.raises(weft.Timeout, match="keeps views of 1 messages"):
+            subscriber.receive(timeout=0)
+        assert is_shared(kept)
+
+
+@pytest.mark.parametrize("write", [
+    pytest.param("ctypes.memset(array.ctypes.data, 0, array.nbytes)", id="memset"),
+    pytest.param("torch.from_numpy(array).zero_()", id="pytorch", marks=pytest.mark.full)])
+def test_writes_stay_private_if_pytorch_is_imported_late(host, tmp_path, write):
+    if "torch" not in write:
+        (tmp_path / "torch.py").touch()
+    host.start("weft", "cache", "serve")
+    host.run(sys.executable, "-c", f"""if True:
+        import ctypes, numpy, weft
+        cache, a, b = weft.Cache(timeout=60), weft.Node("a"), weft.Node("b")
+        out, into, subscriber, publisher = a.channel("c"), b.channel("c"), b.subscribe("t"), a.publisher("t")
+        publisher.wait_for_subscribers()
+        kept, keys = [], []
+        for count in 1, 10_000, 500_000:
+            out.send("b", sent := weft.Array(numpy.ones(count)))
+            publisher.publish(sent)
+            keys.append(cache.put(sent))
+            kept += into.receive().array, subscriber.receive().array, cache.get_array(keys[-1])
+        import torch
+        for array in kept + [weft.as_array(cache.get(key)) for key in keys]:
+            assert array.all()
+            {write}
+            assert not array.any()
+        assert all(cache.get_array(key).all() for key in keys)""", env={"PYTHONPATH": f"{PACKAGE}:{tmp_path}"})
 
 
 def test_a_write_that_ignores_the_flag_is_harmless_once_pytorch_is_loaded(pair, monkeypatch):
@@ -174,8 +259,9 @@ def test_random_headers_are_refused_or_give_a_usable_array():
 
 
 @pytest.mark.full
-def test_pytorch_tensors_arrive(pair):
+def test_pytorch_tensors_arrive(pair, request):
     torch = pytest.importorskip("torch")
+    request.addfinalizer(lambda: sys.modules.pop("torch"))  # later tests expect views
     _, out, _, into = pair
     for dtype in torch.float32, torch.float16, torch.bfloat16, torch.int64:
         sent = torch.arange(24).reshape(4, 6).to(dtype).T

@@ -10,9 +10,12 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ._array import Array, NDArray, as_array
-from ._base import (NEVER, NULL, Buffer, check, closed, deadline, decode, encode, ffi, forked, lib, on_release, options,
-                    read_only, view)
+from ._base import (NEVER, NULL, Buffer, check, closed, deadline, decode, encode, error, ffi, forked, lib, on_release,
+                    options, read_only, view)
 from ._threaded import Threaded, awaitable, blocking
+from ._views import has_pytorch
+
+_SMALL_BLOB_BYTES = 1 << 20
 
 
 def _start(task: Callable[[], object]) -> None:
@@ -51,6 +54,18 @@ def _encode_path(path: str | os.PathLike[str]) -> bytes:
     if b"\0" in (encoded := os.fsencode(path)):
         raise ValueError("embedded null byte")
     return encoded
+
+
+def _blob_view(data: Any, size: int, fd: int, release: Callable[[], object], is_array: bool = False) -> memoryview:
+    """What PyTorch may write to is mapped copy-on-write. Small blobs and sparse files have no descriptor."""
+    shared = read_only(view(data, size, release, inherit=False))
+    if not size or not (is_array or has_pytorch()) or fd < 0 and size > _SMALL_BLOB_BYTES:
+        return shared
+    if fd < 0:
+        return read_only(memoryview(bytearray(shared)))
+    if not (private := lib.py_map_copy_on_write(fd, size)):
+        raise error(-lib.WEFT_ENOMEM, f"cannot map a blob of {size} bytes")
+    return read_only(view(private, size, lambda: (lib.py_unmap(private, size), shared), inherit=False))
 
 
 class _Client(Threaded):
@@ -149,7 +164,7 @@ class CachedDirectory:
 
         def release(_: _Tree = tree) -> None:
             """Keeps the tree open until it is called."""
-        return read_only(view(entry.data, entry.size_bytes, release, inherit=False))
+        return _blob_view(entry.data, entry.size_bytes, entry.fd, release)
 
     def close(self) -> None:
         """Releases the directory once no view is left."""
@@ -200,17 +215,20 @@ class Cache(_Client):
 
     def _get(self, key: str, *, timeout: float | None = None) -> memoryview:
         """Maps a blob read-only, after fetching it if only other hosts have it."""
+        return self._map(key, timeout)
+
+    def _map(self, key: str, timeout: float | None, is_array: bool = False) -> memoryview:
         connection, end, out = self._open(), deadline(timeout), ffi.new("struct weft_blob **")
         check(lib.weft_cache_get(connection.cache, connection.resolve(key, end), NULL, end, out))
         blob = out[0]
 
         def release(_: _Connection = connection) -> None:
             lib.weft_blob_release(blob)
-        return read_only(view(blob.data, blob.size_bytes, release, inherit=False))
+        return _blob_view(blob.data, blob.size_bytes, lib.weft_blob_fd(blob), release, is_array)
 
     def _get_array(self, key: str, *, timeout: float | None = None) -> NDArray:
         """Like get(), for a weft.Array. Returns a read-only numpy view of it."""
-        return as_array(self._get(key, timeout=timeout))
+        return as_array(self._map(key, timeout, is_array=True))
 
     def _put_directory(self, path: str | os.PathLike[str], *, shared: bool = False, pin: bool = False,
                        timeout: float | None = None) -> str:

@@ -209,6 +209,8 @@ class Channel(Handle):
 
     def _explain_views(self, only_if_full: bool = True) -> str:
         """Says which sender the views of received messages hold back, if any."""
+        if not self._loop.views.in_place:
+            return ""
         by_peer: dict[str, list[int]] = {}
         for peer, size in self._kept.copy().values():
             by_peer.setdefault(peer, []).append(size)
@@ -331,7 +333,7 @@ class Channel(Handle):
         try:
             if event.status:
                 raise error(event.status, f"{peer}: {decode(event.text)}")
-            return self._content(event, lambda: None)
+            return self._content(event, None, lambda: None)
         finally:
             lib.py_event_free(event)
 
@@ -367,11 +369,13 @@ class Channel(Handle):
         sizes = [size for sender, size in self._kept.values() if sender == peer]
         return 2 * len(sizes) >= WINDOW_MESSAGES or 2 * sum(sizes) >= int(self._window_bytes)
 
-    def _content(self, event: Any, released: Callable[[], object], is_half_full: bool = False) -> bytes | memoryview:
+    def _content(self, event: Any, source: int | None, released: Callable[[], object],
+                 is_half_full: bool = False) -> bytes | memoryview:
         """Takes the event's loan."""
         loan, event.loan = event.loan, NULL
-        if loan and self._loop.views.allows(event.data, event.len_bytes, is_half_full):
-            return self._loop.received_view(loan, event.len_bytes, released)
+        if (loan and self._loop.views.allows(event.data, event.len_bytes, source, is_half_full)
+                and (memory := self._loop.received_view(loan, event.len_bytes, source, released))):
+            return memory
         try:
             data: bytes = ffi.unpack(event.data, event.len_bytes)
             return data
@@ -397,7 +401,7 @@ class Channel(Handle):
         event = pop(queue)
         peer, loan = decode(event.text), event.loan
         try:
-            data = self._content(event, functools.partial(self._kept.pop, loan), self._is_half_full(peer))
+            data = self._content(event, id(queue), functools.partial(self._kept.pop, loan), self._is_half_full(peer))
         except BaseException:
             lib.py_event_free(event)
             raise

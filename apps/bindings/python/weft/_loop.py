@@ -25,7 +25,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from ._base import (LINGER_S, NEVER, ClosedError, Error, FastPath, Resource, Timeout, address_of, check_threads,
                     close_at_exit, closed, deadline, decode, encode, error, ffi, forked, lib, new_simple_queue,
                     read_only, view)
-from ._views import ViewBudget
+from ._views import CHECK_S, Views
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -49,7 +49,7 @@ _new_queue: Callable[[], Events] = deque  # calling the alias Events would be se
 
 
 class Loop:
-    def __init__(self, node: Any, views: ViewBudget, overload_status: int) -> None:
+    def __init__(self, node: Any, views: Views, overload_status: int) -> None:
         self.node, self.views = node, views
         self.name = decode(lib.weft_node_name(node[0]))
         self.worker = lib.weft_node_worker(node[0], 0)
@@ -134,8 +134,12 @@ class Loop:
         with contextlib.suppress(Error):
             self.call(self.turn, 0)
 
-    def view(self, loan: Any, size: int, released: Callable[[], object] = lambda: None) -> memoryview:
+    def view(self, loan: Any, size: int) -> memoryview:
         """A view that takes the loan, and releases it once all views made from it are gone."""
+        self.loans[loan] = size
+        return view(lib.weft_loan_data(loan), size, self._releaser(loan, lambda: None))
+
+    def _releaser(self, loan: Any, released: Callable[[], object]) -> Callable[[], None]:
         def release() -> None:
             del self.loans[loan]
             released()
@@ -148,17 +152,22 @@ class Loop:
             if self.closing:
                 self._dropped.put(loan)
 
-        self.loans[loan] = size
-        return view(lib.weft_loan_data(loan), size, defer)
+        return defer
 
-    def received_view(self, loan: Any, size: int, released: Callable[[], object] = lambda: None) -> memoryview:
-        """As view(), but read-only, and counted in the budget."""
-        def release() -> None:
+    def received_view(self, loan: Any, size: int, source: int | None,
+                      released: Callable[[], object] = lambda: None) -> memoryview | None:
+        """As view(), but read-only, and counted in the budget. After None, the caller still has the loan."""
+        def uncount() -> None:
             self.views.add(size, -1)
             released()
 
+        data, release = lib.weft_loan_data(loan), self._releaser(loan, uncount)
+        memory = view(data, size, release) if self.views.in_place else self.views.attach(data, size, source, release)
+        if memory is None:
+            return None
+        self.loans[loan] = size
         self.views.add(size, 1)
-        return read_only(self.view(loan, size, release))
+        return read_only(memory)
 
     def turn(self, timeout_ns: int, until_work: bool = True) -> bool:
         """Runs the worker, hands out its events and wakes those who wait for them."""
@@ -211,6 +220,7 @@ class Loop:
 
     def forget(self, handler: int) -> None:
         queue = self.queues.pop(handler, None)
+        self.views.kept_sources.discard(id(queue))
         while queue:
             lib.py_event_free(pop(queue))
 
@@ -228,6 +238,8 @@ class Loop:
         except StopIteration as end:
             return end.value
         keys[:] = id(queue),
+        if self.views.attached:
+            self.views.waited_for.add(id(queue))
         self._sleepers.setdefault(id(queue), {})[wake] = None
         return _WAITING
 
@@ -296,6 +308,12 @@ class Loop:
 
     def _retain_loans(self) -> bool:
         with self._lock:
+            self.views.detach_all()
+            if self.views.attached:  # there is no memory for a copy
+                self._evicting = False
+                return False
+            while self._deferred:
+                self._deferred.popleft()()
             for loan in self.loans.keys() - self._retained.keys():
                 out = ffi.new("struct weft_retained **")
                 if lib.weft_memory_retain(lib.weft_loan_data(loan), self.loans[loan], out) < 0:
@@ -307,6 +325,8 @@ class Loop:
     def _serve(self) -> None:
         with self._lock:
             lib.py_enter(self.native)
+            if self.views.is_due():
+                self.views.detach_expired(self._sleepers)
             while self._deferred:
                 self._deferred.popleft()()
             if self.closing and not (self._closed.is_set() and self.loans) or self._evicting:
@@ -316,12 +336,12 @@ class Loop:
                 self.turn(RETRY_NS, until_work=id(None) in self._sleepers)
             else:
                 # Stays in C, so that peers and locks are served even while another thread keeps the GIL.
-                self.turn(NEVER, until_work=False)
+                self.turn(int(CHECK_S * 1e9) if self.views.attached else NEVER, until_work=False)
         while self._contenders or not self._sleepers:
             self.fast.has_turned = False
             with contextlib.suppress(Empty):
                 self._wakeups.get(timeout=HANDOVER_S)
-            if not self.fast.has_turned or self._deferred or self.closing:
+            if not self.fast.has_turned or self._deferred or self.closing or self.views.is_due():
                 break
         while not self._wakeups.empty():
             self._wakeups.get()

@@ -15,7 +15,7 @@ from ._base import LINGER_S, NULL, check, check_threads, choice, deadline, encod
 from ._channel import WINDOW_MESSAGES, Channel, Loan, get_loan
 from ._loop import STALL_S, Handle, Loop, Operation, awaitable, blocking, loops
 from ._topic import Publisher, Replay, Subscriber, has_local_subscriber
-from ._views import ViewBudget
+from ._views import Views
 
 _named: "weakref.WeakValueDictionary[str, Node]" = weakref.WeakValueDictionary()
 
@@ -63,9 +63,9 @@ class Node(Handle):
 
     It replaces a node of the same name that an earlier notebook cell has opened.
 
-    in_place says whether large received messages are read without a copy. By default they are, unless the views that
-    the program keeps would soon stall a sender, or PyTorch is loaded. overload_error answers requests beyond the limit
-    of unanswered ones. It defaults to $WEFT_PYTHON_OVERLOAD_ERROR, else WEFT_EAGAIN.
+    in_place says whether large received messages are read without a copy. It defaults to $WEFT_PYTHON_IN_PLACE (0 or
+    1). Without either, they are, until kept views might stall a sender or PyTorch is loaded. overload_error answers
+    requests beyond the limit of unanswered ones. It defaults to $WEFT_PYTHON_OVERLOAD_ERROR, else WEFT_EAGAIN.
     """
     _cell: FrameType | None
 
@@ -74,8 +74,14 @@ class Node(Handle):
                  overload_error: Literal["WEFT_EAGAIN", "WEFT_EBUSY"] | None = None) -> None:
         overload = choice("", overload_error or os.environ.get("WEFT_PYTHON_OVERLOAD_ERROR") or "WEFT_EAGAIN",
                           "WEFT_EAGAIN WEFT_EBUSY")
+        if in_place is None and (setting := os.environ.get("WEFT_PYTHON_IN_PLACE")):
+            if setting not in ("0", "1"):
+                raise ValueError(f"WEFT_PYTHON_IN_PLACE is {setting!r}, but must be 0 or 1")
+            in_place = setting == "1"
         texts = {"name": optional(name), "listen": optional(listen), "peers": optional(peers)}
         opts = options("node", worker_count=0, memory_max_bytes=memory_max_bytes, **texts)
+        if not in_place and "dpdk:" not in (listen or os.environ.get("WEFT_LISTEN") or ""):
+            opts.pages = lib.WEFT_PAGES_COLLAPSE  # a view of hugetlb pages cannot be detached
         check_threads("node")
         self._cell = cell = _current_cell() if name else None
         if cell and (old := _named.get(name or "")) and old._cell and old._cell is not cell and (
@@ -84,7 +90,7 @@ class Node(Handle):
             old._loop.close(wait=False)
         self._topics = ffi.new("struct weft_topics **")
         self._loop = Loop(_open(opts, name, bool(listen or os.environ.get("WEFT_LISTEN")), cell),
-                          ViewBudget(memory_max_bytes, in_place), -overload)
+                          Views(memory_max_bytes, in_place), -overload)
         self._loop.cell_code = weakref.ref(cell.f_code) if cell else None
         self.name = self._loop.name
         _named[self.name] = self
@@ -105,6 +111,11 @@ class Node(Handle):
     def __del__(self) -> None:
         if hasattr(self, "_loop"):
             self._loop.close(wait=False)
+
+    @property
+    def copied_messages(self) -> int:
+        """How many received messages were copied that in_place=True would have left in place."""
+        return self._loop.views.copied
 
     def set_peer(self, name: str, addresses: str) -> None:
         """Says where a node on another host is, such as "udp:10.0.0.2:7000"."""

@@ -157,15 +157,16 @@ class Subscriber(Handle):
         """A large array where it is, if the budget allows it and it is in a loan that no other subscriber has."""
         out = ffi.new("struct weft_loan **")
         if (message.len_bytes <= COPY_MAX_BYTES or ffi.buffer(message.data, len(MAGIC))[:] != MAGIC
-                or not self._loop.views.allows(message.data, message.len_bytes)
+                or not self._loop.views.allows(message.data, message.len_bytes, id(self._queue))
                 or lib.weft_subscriber_keep(self._reader.subscriber, out) < 0):
             return None
-        if (loan := out[0]) in self._loop.loans:
+        loop, loan = self._loop, out[0]
+        start = address_of(message.data) - address_of(lib.weft_loan_data(loan))
+        data: Any = loan not in loop.loans and loop.received_view(loan, start + message.len_bytes, id(self._queue))
+        if not data:
             lib.weft_loan_release(loan)
             return None
-        start = address_of(message.data) - address_of(lib.weft_loan_data(loan))
-        data: Any = self._loop.received_view(loan, start + message.len_bytes)[start:]
-        return TopicMessage(decode(message.topic), data, message.sequence, 0)
+        return TopicMessage(decode(message.topic), data[start:], message.sequence, 0)
 
     def _receive(self) -> Operation[TopicMessage]:
         reader = self._reader
