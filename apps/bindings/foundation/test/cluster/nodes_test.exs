@@ -50,6 +50,8 @@ defmodule Foundation.NodesTest do
     via(name)
   end
 
+  def start_link(coordinator: _pid), do: GenServer.start_link(__MODULE__, [], name: via(:named_worker))
+
   def init([]), do: {:ok, []}
   def handle_call({:echo, term}, _from, kept), do: {:reply, term, kept}
   def handle_call(:self, _from, kept), do: {:reply, self(), kept}
@@ -222,11 +224,13 @@ defmodule Foundation.NodesTest do
         signal(os_pid, "STOP")
         results = for _ <- 1..8, do: Messages.call(pid, {:echo, :binary.copy("x", 4_000_000)}, timeout: 100)
         signal(os_pid, "CONT")
-        assert Enum.dedup(for {:error, error} <- results, do: error.error_type) == [:timeout, :backpressure]
+        # The kernel may take more bytes after a refusal, so the two errors can alternate.
+        assert Enum.uniq(for {:error, error} <- results, do: error.error_type) == [:timeout, :backpressure]
         assert Messages.call(to, :kept, @wait) == {:ok, [1]}
 
         relay = {Foundation.Cluster.Relay, node(pid)}
-        %{offset: offset} = Foundation.Cluster.Peer.of(pid, :infinity)
+        # This waits for the renewal, which would otherwise change the offset under the next call.
+        %{offset: offset} = :sys.get_state(Foundation.Cluster.Peer.of(pid, :infinity).pid, :infinity).peer
         :sys.suspend(relay)
         assert {:error, %{error_type: :timeout}} = Messages.call(pid, :stop, timeout: 10)
         Process.sleep(:erpc.call(node(pid), Foundation.Cluster, :time_left, [Foundation.Cluster.deadline(0) + offset]))
@@ -252,6 +256,29 @@ defmodule Foundation.NodesTest do
     assert Enum.uniq(Enum.map(Task.await_many(calls, :infinity), &failure/1)) == [:cluster_unavailable]
     nodes = fn -> Enum.frequencies_by(elem(Processes.ecosystem_info(system), 1).workers, &node(&1.pid)) end
     eventually(fn -> run(client, nodes) == %{other => 300} end)
+    assert run(client, fn -> Processes.shutdown_ecosystem(system) end) == :ok
+  end
+
+  test "a worker starts elsewhere once its lost node has given up its global name", %{client: client} do
+    doomed = start_node("c", 16)
+    connect(client, doomed)
+    lost = run(doomed, &node/0)
+    config = %{coordinator: None, workers: {__MODULE__, 1}, distribution: :cluster_wide, nodes: [lost]}
+    run(client, fn -> Logger.configure(level: :error) end)
+    {:ok, system} = run(client, fn -> Processes.spawn_ecosystem(config) end)
+    children = fn -> run(client, fn -> Supervisor.which_children(system.owner) end) end
+    before = children.()
+
+    # A stopped port program keeps the name, as a host without power does until its lease ends.
+    with_stopped_ports(doomed, Foundation.Cluster.Bridge, fn ->
+      assert run(client, fn -> Node.disconnect(lost) end)
+      eventually(fn -> children.() != before end)
+    end)
+
+    :peer.stop(doomed)
+    workers = fn -> for worker <- elem(Processes.ecosystem_info(system), 1).workers, do: node(worker.pid) end
+    eventually(fn -> run(client, workers) == [run(client, &node/0)] end)
+    assert {:ok, 1} = Messages.call(via(:named_worker), {:echo, 1}, @wait)
     assert run(client, fn -> Processes.shutdown_ecosystem(system) end) == :ok
   end
 

@@ -5,6 +5,7 @@ defmodule Foundation.BEAM.Processes do
   alias Foundation.{BEAM.Schedulers, Types.Error, Utils}
 
   @shutdown_ms 500
+  @name_retry_ms 1_000
   @details [:status, :memory, :message_queue_len]
 
   @type ecosystem_config :: %{:coordinator => module, :workers => {module, keyword | integer}, optional(atom) => term}
@@ -39,9 +40,9 @@ defmodule Foundation.BEAM.Processes do
     end
   end
 
-  # Each worker may move once for each node that is lost, which is no crash loop.
+  # Each worker may move once for each node that is lost, and try its name 7 times in a restart period. That is no crash loop.
   defp supervisor_spec(nodes) do
-    moves = if Enum.all?(nodes, &(&1 == node())), do: 0, else: length(nodes) * length(Node.list(:connected))
+    moves = if Enum.all?(nodes, &(&1 == node())), do: 0, else: length(nodes) * (length(Node.list(:connected)) + 7)
     start = {Supervisor, :start_link, [[], [strategy: :one_for_one, max_restarts: 100 + moves]]}
     %{id: :ecosystem, start: start, restart: :temporary, type: :supervisor}
   end
@@ -122,7 +123,7 @@ defmodule Foundation.BEAM.Processes do
     options = [coordinator: Process.get({__MODULE__, :coordinator})]
 
     cond do
-      Process.get({__MODULE__, id}) -> record(id, move(module, options, config))
+      Process.get({__MODULE__, id}) -> move(id, module, options, config)
       node == node() -> record(id, start_member(module, options, :worker))
       true -> record(id, start_on(node, module, options))
     end
@@ -133,13 +134,32 @@ defmodule Foundation.BEAM.Processes do
     result
   end
 
-  defp move(module, options, config) do
+  defp move(id, module, options, config) do
     node = next_node(config)
 
-    with {:error, reason} when reason != :noconnection <- start_on(node, module, options) do
-      Logger.error("Foundation cannot restart the worker #{inspect(module)} on #{node}: #{inspect(reason)}")
-      :ignore
+    case start_on(node, module, options) do
+      {:error, {:already_started, _owner}} ->
+        retry_later(id, module, node)
+
+      {:error, reason} when reason != :noconnection ->
+        Logger.error("Foundation cannot restart the worker #{inspect(module)} on #{node}: #{inspect(reason)}")
+        :ignore
+
+      result ->
+        record(id, result)
     end
+  end
+
+  # A lost host keeps its global names until their lease ends. The placeholder's exit makes the supervisor try again.
+  defp retry_later(id, module, node) do
+    unless Process.put({:waiting, id}, true),
+      do: Logger.warning("Foundation restarts the worker #{inspect(module)} once its name is free")
+
+    {connected, nodes} = Process.get(:placement)
+    Process.put(:placement, {connected, [node | nodes]})
+    placeholder = spawn_link(Process, :sleep, [:infinity])
+    {:ok, _timer} = :timer.kill_after(@name_retry_ms, placeholder)
+    {:ok, placeholder}
   end
 
   # Measuring the load takes 100 ms, so the workers of a lost node share one placement.
