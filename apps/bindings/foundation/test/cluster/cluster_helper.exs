@@ -27,8 +27,9 @@ defmodule Foundation.ClusterSupport do
   def start_weftd(name, directory, founders \\ 3) do
     args = ~w(--name #{name} --founders #{founders} --data-dir #{directory}/#{name} --discovery) ++ ["static a b c"]
 
+    # Publishers must keep waiting for a paused weftd, however long a test takes to resume it.
     script = """
-    weftd "$@" 2>>#{directory}/log &
+    weftd --grace 2m "$@" 2>>#{directory}/log &
     while read -r signal; do
       kill -$signal $!
       case $signal in TERM | KILL) wait; echo; exit; esac

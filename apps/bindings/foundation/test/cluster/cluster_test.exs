@@ -185,6 +185,7 @@ defmodule Foundation.ClusterTest do
     sender = start_peer("c")
     subscribe_to(sender, :events)
     monitor = Process.monitor(sender)
+    on_exit(fn -> signal_weftd("c", "CONT") end)
     signal_weftd("c", "STOP")
     on(sender, "for n <- 1..100, do: :ok = Channels.broadcast(:events, {n, <<0::800_000>>})")
     on(sender, "spawn(fn -> for _ <- 1..99, do: Channels.broadcast(:events, <<0::800_000>>, timeout: :infinity) end)")
