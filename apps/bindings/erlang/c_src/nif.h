@@ -58,12 +58,13 @@ struct nif_node {
 	bool is_filling;                /* a bulk send has more slices to copy */
 	unsigned int polls_until_abort; /* of the links to peers that have exited; 0: there are none */
 	struct nif_incoming incoming;
-	atomic_uint large_handles;      /* a hint that is read without the lock */
-	ErlNifEnv *env;                 /* set while the worker is polled */
-	ERL_NIF_TERM events;            /* of this poll, newest first */
-	ErlNifEnv *port_env;            /* for the events of a port's poll */
-	bool has_port_events;           /* `events` is in port_env, and waits for the server */
-	_Atomic(ErlDrvPort) timer_port; /* the last port to poll, whose timer stands for the worker's */
+	atomic_uint large_handles;  /* a hint that is read without the lock */
+	ErlNifEnv *env;             /* set while the worker is polled */
+	ERL_NIF_TERM events;        /* of this poll, newest first */
+	ErlNifEnv *port_env;        /* for the events of a port's poll */
+	bool has_port_events;       /* `events` is in port_env, and waits for the server */
+	struct weft_fd_watch timer; /* a timerfd, which wakes the poll port for the worker's timers; or fd is -1 */
+	uint64_t timer_deadline_ns; /* WEFT_NEVER: it is not set */
 	struct nif_poll_port poll_port;
 };
 
@@ -130,8 +131,6 @@ bool nif_get_text(ErlNifEnv *env, ERL_NIF_TERM term, const char **out);
 bool nif_is_dirty(void);
 /* Tries the node's lock for a few microseconds. */
 bool nif_try_lock(struct nif_node *node);
-/* The time until the worker's next timer, rounded down. */
-unsigned long nif_sleep_ms(struct nif_node *node);
 /* For a caller that holds the lock. False if the node is closed. */
 bool nif_take_worker(struct nif_node *node);
 /* Makes the caller the worker's owner. -WEFT_EAGAIN (never on a dirty scheduler), -WEFT_ECLOSED. */
@@ -152,7 +151,10 @@ enum nif_progress nif_send_streams(struct nif_node *node);
 
 /* ---- port_poll.c ---- */
 
-/* Polls in a callback of `port`, and sets its timer. False if it has woken the server to do that instead. */
+/* The worker's owner calls these two, and may repeat them. */
+int nif_timer_open(struct nif_node *node);
+void nif_timer_close(struct nif_node *node);
+/* Polls in a callback of `port`, and sets the timer. False if it has woken the server to do that instead. */
 bool nif_port_poll(struct nif_node *node, ErlDrvPort port, bool is_readable);
 /* These four run in callbacks of the poll port. */
 void nif_poll_port_start(struct nif_node *node, ErlDrvPort port);

@@ -163,6 +163,7 @@ NIF(open_node)
 	}
 	node = enif_alloc_resource(nif_node_type, sizeof *node);
 	*node = (struct nif_node){.node = opened, .worker = weft_node_worker(opened, 0), .fd = fd, .listener_fd = -1};
+	node->timer.fd = -1;
 	node->port_env = enif_alloc_env();
 	pthread_mutex_init(&node->lock, NULL);
 	weft_list_init(&node->handles);
@@ -251,7 +252,8 @@ static bool poll_worker(struct nif_node *node)
 	return turns > 0;
 }
 
-unsigned long nif_sleep_ms(struct nif_node *node)
+/* The time until the worker's next timer, rounded down. */
+static unsigned long sleep_ms(struct nif_node *node)
 {
 	uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);
 	uint64_t wait_ms = next_ns > now_ns ? (next_ns - now_ns) / 1000000 : 0;
@@ -289,16 +291,15 @@ NIF(poll)
 		abort_exited_peers(node);
 		worked = true;
 	}
-	atomic_store_explicit(&node->timer_port, NULL, memory_order_relaxed);
 	if (worked || !may_sleep || !weft_worker_arm(node->worker)) {
 		node->state = NIF_SERVER_POLLS;
 		outcome = worked || may_sleep ? ATOM(ok) : ATOM(again);
 	} else if (may_delegate && !node->large_handles) {
 		node->state = NIF_PORTS_POLL;
-		outcome = enif_make_tuple2(env, ATOM(delegate), enif_make_ulong(env, nif_sleep_ms(node) + 1));
+		outcome = enif_make_tuple2(env, ATOM(delegate), enif_make_ulong(env, sleep_ms(node) + 1));
 	} else {
 		node->state = NIF_SERVER_SLEEPS;
-		outcome = enif_make_ulong(env, nif_sleep_ms(node));
+		outcome = enif_make_ulong(env, sleep_ms(node));
 		enif_select(env, node->fd, ERL_NIF_SELECT_READ, node, NULL, ATOM(undefined));
 	}
 	events = nif_end_events(node);

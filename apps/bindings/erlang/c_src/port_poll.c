@@ -6,9 +6,14 @@
  */
 #include "nif.h"
 
+#include <errno.h>
+#include <sys/epoll.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
 #define TURNS_MAX 6
+#define NS_PER_S 1000000000
+#define TIMER_SLACK_NS 1000000 /* the resolution of the runtime's own timers */
 
 static ErlDrvEvent event_of(int fd)
 {
@@ -20,6 +25,64 @@ static void tell_server(ErlDrvPort port, ErlDrvTermData atom)
 	ErlDrvTermData term[] = {ERL_DRV_ATOM, atom};
 
 	erl_drv_output_term(driver_mk_port(port), term, 2);
+}
+
+static void on_timer(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	struct nif_node *node = user;
+	uint64_t expirations;
+
+	(void)events;
+	(void)!read(watch->fd, &expirations, sizeof expirations);
+	node->timer_deadline_ns = WEFT_NEVER;
+}
+
+int nif_timer_open(struct nif_node *node)
+{
+	int fd, rc;
+
+	if (node->timer.fd >= 0)
+		return 0;
+	fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+	if (fd < 0)
+		return weft_set_error(weft_error_from_errno(errno), "cannot create a timer: %m");
+	node->timer =
+		(struct weft_fd_watch){.fd = fd, .events = EPOLLIN, .ready = on_timer, .user = node, .lazy = true};
+	node->timer_deadline_ns = WEFT_NEVER;
+	rc = weft_worker_add_fd(node->worker, &node->timer);
+	if (rc) {
+		close(fd);
+		node->timer.fd = -1;
+	}
+	return rc;
+}
+
+void nif_timer_close(struct nif_node *node)
+{
+	if (node->timer.fd < 0)
+		return;
+	weft_worker_remove_fd(node->worker, &node->timer);
+	close(node->timer.fd);
+	node->timer.fd = -1;
+}
+
+/*
+ * The timer is never postponed, so most polls leave it alone. With a short port timer instead, the scheduler would reprogram the
+ * hardware timer before and after every sleep.
+ */
+static void set_timer(struct nif_node *node)
+{
+	uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);
+	uint64_t wait_ns = next_ns > now_ns ? next_ns - now_ns : 0;
+	struct itimerspec time = {0};
+
+	wait_ns = (wait_ns < NS_PER_S ? wait_ns : NS_PER_S) + TIMER_SLACK_NS;
+	if (node->timer_deadline_ns <= now_ns + wait_ns + TIMER_SLACK_NS)
+		return;
+	node->timer_deadline_ns = now_ns + wait_ns;
+	time.it_value = (struct timespec){.tv_sec = (time_t)(wait_ns / NS_PER_S),
+					  .tv_nsec = (long)(wait_ns % NS_PER_S)};
+	timerfd_settime(node->timer.fd, 0, &time, NULL);
 }
 
 /* False if work remains. */
@@ -34,7 +97,7 @@ static bool run_until_armed(struct nif_node *node, bool is_readable)
 }
 
 /* The caller holds the lock. False if the server must poll. */
-static bool poll_locked(struct nif_node *node, ErlDrvPort port, bool is_readable)
+static bool poll_locked(struct nif_node *node, bool is_readable)
 {
 	bool is_armed;
 
@@ -46,10 +109,8 @@ static bool poll_locked(struct nif_node *node, ErlDrvPort port, bool is_readable
 	is_armed = run_until_armed(node, is_readable);
 	node->has_port_events = !enif_is_empty_list(node->env, node->events);
 	node->env = NULL;
-	if (is_armed) {
-		atomic_store_explicit(&node->timer_port, port, memory_order_relaxed);
-		driver_set_timer(port, nif_sleep_ms(node) + 1);
-	}
+	if (is_armed)
+		set_timer(node);
 	return is_armed;
 }
 
@@ -58,7 +119,7 @@ bool nif_port_poll(struct nif_node *node, ErlDrvPort port, bool is_readable)
 	bool is_armed = false, has_events = false;
 
 	if (nif_try_lock(node)) {
-		is_armed = poll_locked(node, port, is_readable);
+		is_armed = poll_locked(node, is_readable);
 		has_events = node->has_port_events;
 		pthread_mutex_unlock(&node->lock);
 	}

@@ -49,6 +49,7 @@ static int drain_and_close(struct nif_node *node)
 	if (rc < 0)
 		fprintf(stderr, "weft: node %s: %s\n", weft_node_name(node->node), weft_last_error());
 	weft_error_scope_begin(&scope);
+	nif_timer_close(node);
 	weft_node_close(&node->node);
 	weft_error_scope_end(&scope, 0);
 	node->worker = NULL;

@@ -102,10 +102,13 @@ NIF(prepare_poll_port)
 	rc = nif_enter(handle->node);
 	if (rc)
 		return nif_status(env, rc);
-	handle->node->poll_port.fd = fcntl(handle->node->fd, F_DUPFD_CLOEXEC, 0);
-	if (handle->node->poll_port.fd < 0) {
-		rc = weft_set_error(weft_error_from_errno(errno), "cannot duplicate the worker's descriptor");
-	} else {
+	rc = nif_timer_open(handle->node);
+	if (rc == 0) {
+		handle->node->poll_port.fd = fcntl(handle->node->fd, F_DUPFD_CLOEXEC, 0);
+		if (handle->node->poll_port.fd < 0)
+			rc = weft_set_error(weft_error_from_errno(errno), "cannot duplicate the worker's descriptor");
+	}
+	if (rc == 0) {
 		enif_keep_resource(handle);
 		next_handle = handle;
 	}
@@ -338,18 +341,13 @@ static void on_timeout(ErlDrvData data)
 {
 	struct nif_node *node = ((struct nif_handle *)data)->node;
 	struct nif_stream *stream = ((struct nif_handle *)data)->stream;
-	ErlDrvPort port = stream ? stream->port : node->poll_port.port;
 
-	if (stream && stream->flush_countdown) {
-		if (--stream->flush_countdown && weft_clock_now(weft_clock_real()) < stream->flush_deadline_ns) {
-			driver_set_timer(port, 0);
-			return;
-		}
-		stream->flush_countdown = 0;
-		nif_port_poll(node, port, false);
-	} else if (atomic_load_explicit(&node->timer_port, memory_order_relaxed) == port) {
-		nif_port_poll(node, port, true);
+	if (--stream->flush_countdown && weft_clock_now(weft_clock_real()) < stream->flush_deadline_ns) {
+		driver_set_timer(stream->port, 0);
+		return;
 	}
+	stream->flush_countdown = 0;
+	nif_port_poll(node, stream->port, false);
 }
 
 static ErlDrvData on_start(ErlDrvPort port, char *command)

@@ -41,7 +41,7 @@ open_port({_, Id} = Key, Sender, #state{connections = Connections, ports = Ports
     case is_map_key(Key, Connections) andalso weft_nif:open_port(Sender, ?TAG(Id, ?DATA)) of
         {ok, Port} ->
             unlink(Port),
-            _ = monitor(port, Port), % its timer ends with it, so weft_node must poll
+            _ = monitor(port, Port), % it may end before it has transmitted, so weft_node must poll
             {{ok, Port}, update(Key, fun(Connection) -> Connection#connection{sender = Sender, port = Port} end,
                                 State#state{ports = Ports#{Sender => Port}})};
         _ ->

@@ -266,7 +266,7 @@ handle_info(port_events, State) ->
             Next = lists:foldl(fun event/2, State, Events),
             case should_spin(Events, State) of
                 true -> handle_info(poll, Next);
-                false -> {noreply, Next} % a port has polled last, and has set its timer
+                false -> {noreply, Next} % a port has polled last, and has set the timer
             end;
         _ ->
             handle_continue(poll, State)
