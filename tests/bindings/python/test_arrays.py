@@ -259,15 +259,17 @@ def test_random_headers_are_refused_or_give_a_usable_array():
 
 
 @pytest.mark.full
-def test_pytorch_tensors_arrive(pair, request):
-    torch = pytest.importorskip("torch")
-    request.addfinalizer(lambda: sys.modules.pop("torch"))  # later tests expect views
-    _, out, _, into = pair
-    for dtype in torch.float32, torch.float16, torch.bfloat16, torch.int64:
-        sent = torch.arange(24).reshape(4, 6).to(dtype).T
-        out.send("b", weft.Array(sent), **WAIT)
-        array = into.receive(**WAIT).array.copy()
-        received = torch.from_numpy(array.view("i2")).view(dtype) if array.dtype.names else torch.from_numpy(array)
-        assert received.dtype == dtype and torch.equal(received, sent)
-    out.send("b", weft.Array(torch.ones(100_000)), **WAIT)
-    assert torch.from_numpy(into.receive(**WAIT).array).add_(1).sum() == 200_000
+def test_pytorch_tensors_arrive(host):
+    """In a process of its own, because other tests expect views."""
+    host.run(sys.executable, "-c", """if True:
+        import torch, weft
+        a, b = weft.Node("a"), weft.Node("b")
+        out, into = a.channel("c"), b.channel("c")
+        for dtype in torch.float32, torch.float16, torch.bfloat16, torch.int64:
+            sent = torch.arange(24).reshape(4, 6).to(dtype).T
+            out.send("b", weft.Array(sent))
+            array = into.receive().array.copy()
+            received = torch.from_numpy(array.view("i2")).view(dtype) if array.dtype.names else torch.from_numpy(array)
+            assert received.dtype == dtype and torch.equal(received, sent)
+        out.send("b", weft.Array(torch.ones(100_000)))
+        assert torch.from_numpy(into.receive().array).add_(1).sum() == 200_000""", env={"PYTHONPATH": PACKAGE})

@@ -220,7 +220,7 @@ class Loop:
 
     def forget(self, handler: int) -> None:
         queue = self.queues.pop(handler, None)
-        self.views.kept_sources.discard(id(queue))
+        self.views.copy_until.pop(id(queue), None)
         while queue:
             lib.py_event_free(pop(queue))
 

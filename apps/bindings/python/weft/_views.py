@@ -4,6 +4,7 @@
 A receiver cannot tell how much memory its senders have left. So each view has a mapping of its own, and can be
 detached: a private copy replaces its pages at the same address, and the sender gets its buffer back.
 """
+import contextlib
 import dataclasses
 import os
 import sys
@@ -11,6 +12,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable
+from importlib.machinery import PathFinder
 from typing import Any
 
 from ._array import MAGIC
@@ -20,6 +22,7 @@ COPY_MAX_BYTES = 64 << 10  # shorter messages are always copied
 CHECK_S = 0.1
 WAIT_MAX_S = 1  # how long a view may be the reason why its receiver waits
 AGE_MAX_S = 10  # how long it may keep its sender from serving others
+_COPY_FOR_S = 60  # how long new messages are copied once the program is seen to collect them
 _BUFFER_MIN_BYTES = 1 << 20  # what a longer message may occupy at its sender
 _VIEWS_MAX = 512  # half of the loans that a link lends
 
@@ -42,7 +45,8 @@ class Views:
         self.copied = 0
         self.attached: dict[_View, bool] = {}  # whoever pops a view releases its loan
         self.waited_for: set[int] = set()  # the ids of queues, since the last check
-        self.kept_sources: set[int | None] = set()  # whose messages the program collects, so they are copied at once
+        self.copy_until: dict[int | None, float] = {}  # by source
+        self._has_logged = False
         self._detached: weakref.WeakSet[_View] = weakref.WeakSet()
         self._window_bytes = memory_max_bytes // 4  # what a sender with this node's memory lends
         self._count = self._bytes = 0
@@ -55,7 +59,8 @@ class Views:
         is_single_loan = not self._count and ffi.buffer(data, len(MAGIC))[:] != MAGIC  # it may have any size
         fits = (self._count < _VIEWS_MAX and 2 * self._bytes < self._window_bytes
                 and self._bytes + 2 * size <= self._window_bytes)
-        if is_channel_half_full or source in self.kept_sources or has_pytorch() or not (fits or is_single_loan):
+        is_collected = time.monotonic() < self.copy_until.get(source, 0)
+        if is_channel_half_full or is_collected or has_pytorch() or not (fits or is_single_loan):
             self.copied += 1
             return False
         return True
@@ -96,7 +101,7 @@ class Views:
                 self.copied += 1
                 # A loop holds one message while it waits for the next, so only a second shows a collection.
                 if any(other.source == entry.source for other in self._detached):
-                    self.kept_sources.add(entry.source)
+                    self.copy_until[entry.source] = time.monotonic() + _COPY_FOR_S
                 self._detached.add(entry)
                 self._release(entry)
 
@@ -114,9 +119,17 @@ class Views:
         for entry in self.attached.copy():
             if is_awaited := entry.source in waited_for or entry.source is None and bool(waited_for):
                 entry.waited_since = entry.waited_since or now
-            # The import hook misses a view that another thread makes just as the import begins.
+            # The import hook misses a PyTorch outside sys.path, and a view that is made just as the import begins.
             if now >= entry.expires or is_awaited and now >= entry.waited_since + WAIT_MAX_S or has_pytorch():
+                self._log_if_large(entry)
                 self._detach(entry)
+
+    def _log_if_large(self, entry: _View) -> None:
+        if 2 * entry.size > self._window_bytes and not self._has_logged:
+            self._has_logged = True
+            with contextlib.suppress(OSError, ValueError):
+                print(f"weft: copying a kept message of {entry.size} bytes, because it may hold up the next; "
+                      "set WEFT_PYTHON_IN_PLACE=1 to go on sharing it", file=sys.stderr)
 
 
 def has_pytorch() -> bool:
@@ -137,7 +150,8 @@ class _ImportHook:
             sys.meta_path.insert(0, self)
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> None:
-        if name == "torch":
+        # Libraries also look for PyTorch where it is not installed.
+        if name == "torch" and PathFinder.find_spec(name):
             for reference in self._nodes.valuerefs():
                 if views := reference():
                     views.detach_all()

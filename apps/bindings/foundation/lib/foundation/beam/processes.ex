@@ -146,6 +146,7 @@ defmodule Foundation.BEAM.Processes do
         :ignore
 
       result ->
+        Process.delete({:waiting, id})
         record(id, result)
     end
   end
