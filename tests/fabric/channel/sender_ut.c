@@ -335,9 +335,9 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 #ifndef NDEBUG
-		SUITE_CASE(room_is_reported_without_the_retry_timer),
 		SUITE_CASE(a_send_from_the_wrong_thread_aborts_a_debug_build), /* first: it forks */
 #endif
+		SUITE_CASE(room_is_reported_without_the_retry_timer),
 		SUITE_CASE(a_peer_that_leaves_ends_the_sender),
 		SUITE_CASE(a_peer_that_is_not_there_fails_the_sender),
 		SUITE_CASE(what_was_sent_before_leaving_still_arrives),
