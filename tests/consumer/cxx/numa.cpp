@@ -436,7 +436,7 @@ void call_workers()
 static const struct weft_driver nothing = {sizeof nothing, "nothing", 0,       nullptr, nullptr, nullptr, nullptr,
 					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr, nullptr,
 					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr, nullptr,
-					   nullptr,        nullptr,   nullptr, nullptr, nullptr};
+					   nullptr,        nullptr,   nullptr, nullptr, nullptr, nullptr};
 WEFT_DRIVER_MODULE(nothing);
 
 void call_drivers()
