@@ -18,7 +18,7 @@ target_sources(weft_fabric PRIVATE
                node/addresses.c node/attach.c node/cadence.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
                node/metrics.c node/networks.c node/node.c node/open_nodes.c node/opts.c node/place.c node/poll.c node/rails.c
                node/revocation.c node/run.c node/runner.c node/security.c node/share.c node/simulation.c node/timeouts.c
-               node/worker.c)
+               node/striping.c node/worker.c)
 target_link_libraries(weft_fabric PRIVATE m)
 add_subdirectory(path)
 add_subdirectory(trace)

@@ -17,6 +17,9 @@ target_link_libraries(cache-driver PRIVATE weft::cache)
 add_executable(crowd crowd.c)
 target_link_libraries(crowd PRIVATE weft::weft)
 
+add_executable(stream-driver stream_driver.c)
+target_link_libraries(stream-driver PRIVATE weft::weft)
+
 add_executable(event-driver event_driver.c)
 target_link_libraries(event-driver PRIVATE weft::telemetry)
 

@@ -10,6 +10,7 @@
 #include "node/node_private.h"
 #include "node/open_nodes.h"
 #include "node/share.h"
+#include "node/striping.h"
 #include "node/worker.h"
 
 #include <errno.h>
@@ -20,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft/opts.h>
@@ -103,6 +105,8 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 		return rc;
 	if (!node->base_count)
 		return -WEFT_EAGAIN; /* it is being opened: a driver turns the runner to wait for something */
+	if (weft__is_subflow_hello(&hello))
+		return weft__striping_accept(rail, &hello, mine, port);
 	weft__hello_peer(&hello, name);
 	pthread_mutex_lock(&node->core.lock);
 	context = choose_context(node, &hello);
@@ -136,9 +140,9 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 
 const struct weft_device_events weft__rail_events = {
 	.accept = accept_path,
-	.path_up = weft__link_path_up,
-	.connect_failed = weft__link_connect_failed,
-	.path_down = weft__link_path_down,
+	.path_up = weft__striping_path_up,
+	.connect_failed = weft__striping_connect_failed,
+	.path_down = weft__striping_path_down,
 	.more_memory = weft__context_more_memory,
 };
 
@@ -168,10 +172,19 @@ static int open_contexts(struct weft_node *node)
 	opts.idle = node->core.opts.idle;
 	node->own_count = node->core.opts.worker_count;
 	node->base_count = node->own_count ? node->own_count : 1;
-	for (unsigned int i = 0; rc == 0 && i < node->base_count; i++) {
+	node->context_count = MAX(node->base_count, node->striping.width);
+	for (unsigned int i = 0; rc == 0 && i < node->context_count; i++) {
+		bool only_stripes = i >= node->base_count;
+
+		if (only_stripes) { /* it has no core of its own */
+			opts.idle = WEFT_IDLE_LINGER;
+			opts.name = "weft-stripes";
+		}
 		rc = weft__context_open(node, "", node->threads[i].numa, &opts, NULL, &node->core.contexts[i]);
-		if (rc == 0)
+		if (rc == 0) {
 			node->core.contexts[i]->index = i;
+			node->core.contexts[i]->only_stripes = only_stripes;
+		}
 	}
 	return rc;
 }
@@ -199,13 +212,14 @@ static void *run_worker(void *argument)
 
 static int start_workers(struct weft_node *node)
 {
+	unsigned int first = node->own_count ? 0 : 1;
 	int rc = 0;
 
-	for (unsigned int i = 0; rc == 0 && i < node->own_count; i++)
+	for (unsigned int i = first; rc == 0 && i < node->context_count; i++)
 		rc = weft__thread_start(&node->threads[i], run_worker, node->core.contexts[i]);
 	/* Until a thread owns its worker, calls on it would run on the caller's.
 	 * acquire: pairs with the release in run_worker(). */
-	for (unsigned int i = 0; rc == 0 && i < node->own_count; i++)
+	for (unsigned int i = first; rc == 0 && i < node->context_count; i++)
 		while (!atomic_load_explicit(&weft__worker_of(node->core.contexts[i])->owned, memory_order_acquire))
 			sched_yield();
 	return rc;
@@ -239,6 +253,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	node->stop_fd = node->claims_fd = -1;
 	weft_list_init(&node->in_process);
 	weft__node_core_init(&node->core);
+	weft__striping_init(node);
 	node->core.simulation = simulation;
 	if (simulation)
 		weft__simulated_join(node);
@@ -258,7 +273,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	if (rc == 0)
 		rc = weft__rails_open(node, opts);
 	if (rc == 0)
-		rc = open_contexts(node);
+		rc = weft__striping_plan(node) ?: open_contexts(node);
 	if (rc == 0)
 		rc = weft__share_open(node, opts);
 	if (rc == 0 && !simulation)
@@ -287,7 +302,7 @@ int weft_node_open(const struct weft_node_opts *opts, struct weft_node **out)
 
 static void stop_workers(struct weft_node *node)
 {
-	for (unsigned int i = 0; i < node->own_count; i++) {
+	for (unsigned int i = 0; i < node->context_count; i++) {
 		if (!node->threads[i].started)
 			continue;
 		weft_worker_stop(node->core.contexts[i]->worker);
@@ -314,6 +329,7 @@ static void close_node(struct weft_node *node)
 		for (unsigned int turns = 0;
 		     node->core.contexts[i] && turns < 64 && weft_worker_poll(node->core.contexts[i]->worker);)
 			turns++;
+	weft__striping_cancel(node);
 	weft__share_close(node);
 	for (unsigned int i = WEFT__WORKERS_MAX; i-- > 0;)
 		if (node->core.contexts[i])
@@ -338,6 +354,7 @@ static void close_node(struct weft_node *node)
 	if (node->claims_fd >= 0)
 		close(node->claims_fd);
 	weft__node_core_fini(&node->core);
+	pthread_mutex_destroy(&node->striping.lock);
 	weft__hosts_fini(&node->hosts);
 	weft__node_opts_drop(node);
 	free(node);

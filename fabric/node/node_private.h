@@ -11,6 +11,7 @@
 #include "node/rails.h"
 #include "node/security.h"
 #include "node/simulated.h"
+#include "path/stripe/striping.h"
 
 #include <weft/cpuset.h>
 
@@ -41,8 +42,10 @@ struct weft_node {
 
 	uint64_t leaving; /* a bit for each context that is being detached; under core.lock */
 	struct weft__thread threads[WEFT__WORKERS_MAX];
-	unsigned int own_count;  /* the node's own workers */
-	unsigned int base_count; /* contexts that are not attached, first in the array: own_count, or 1 */
+	unsigned int own_count;     /* the node's own workers */
+	unsigned int base_count;    /* contexts that take links, first in the array: own_count, or 1 */
+	unsigned int context_count; /* those, and the ones that only carry subflows; attached ones follow */
+	struct weft__striping striping;
 
 	int stop_fd; /* eventfd: weft_node_stop */
 	_Atomic bool stopped;

@@ -6,6 +6,7 @@ target_sources(weft_fabric PRIVATE
                keepalive/message.c keepalive/monitor.c keepalive/responder.c
                migration/migration.c migration/prober.c migration/report.c
                secure/encrypt.c secure/renew.c secure/tls.c secure/tls_client.c secure/tls_server.c
+               stripe/group.c stripe/messages.c stripe/primary.c stripe/subflow.c
                transmit/admission.c transmit/burst.c transmit/chunks.c transmit/control_frames.c
                transmit/outgoing.c transmit/scheduler.c transmit/send.c
                transmit/split.c transmit/transmit.c transmit/unit.c

@@ -92,6 +92,8 @@ static void on_notice(struct weft_work_item *item, unsigned int events)
 		weft__resets_apply(port);
 	if (events & WEFT__PORT_VERDICTS)
 		weft__paths_apply_verdicts(port);
+	if (events & WEFT__PORT_STRIPES)
+		weft__stripes_run(port);
 	if (events & WEFT__PORT_HEARTBEAT)
 		atomic_fetch_add_explicit(&port->keepalive.heartbeat, 1, memory_order_relaxed);
 }

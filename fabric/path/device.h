@@ -23,6 +23,7 @@ enum weft__port_event {
 	WEFT__PORT_CLOSING = 1 << 2,   /* the item only frees what it holds */
 	WEFT__PORT_VERDICTS = 1 << 3,  /* some paths' keys have one */
 	WEFT__PORT_HEARTBEAT = 1 << 4, /* the runner checks whether the worker is polled */
+	WEFT__PORT_STRIPES = 1 << 5,   /* from another worker: stripes have been added or finished */
 };
 
 struct weft__accepted_table;

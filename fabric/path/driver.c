@@ -42,6 +42,13 @@ void weft__path_describe(struct weft_port *base, struct weft__path_stats *out)
 	*out = weft__port_of(base)->path_stats;
 }
 
+uint64_t weft__path_packet_count(struct weft_port *base)
+{
+	const struct weft__path_port *port = weft__port_of(base);
+
+	return port->path_stats.rx_packets + port->path_stats.tx_packets;
+}
+
 bool weft__path_is_low_latency(struct weft_port *port)
 {
 	return weft__port_is_low_latency(weft__port_of(port));

@@ -123,6 +123,7 @@ void weft__path_end(struct weft__path *path, enum weft_down_reason reason)
 
 	if (path->state != WEFT__PATH_UP)
 		return;
+	weft__stripes_stop(path);
 	path->lifecycle.lost_bytes = weft__path_unacked_bytes(&path->base);
 	stop(path);
 	path->state = WEFT__PATH_ENDED;
@@ -202,6 +203,7 @@ void weft__path_free(struct weft__path *path)
 	stop(path);
 	weft__incoming_drop(path, true);
 	assert_holds_nothing(path);
+	weft__stripes_free(path);
 	if (path->state == WEFT__PATH_UP)
 		port->stats.paths--;
 	port->slots[path->id % WEFT__PORT_SLOTS] = NULL;
@@ -226,6 +228,7 @@ void weft__path_disconnect(struct weft_path *base)
 
 	weft__port_assert_owner(port);
 	WEFT_DASSERT(path->state != WEFT__PATH_CLOSING);
+	weft__stripes_stop(path);
 	weft__incoming_drop(path, true);
 	weft__reorder_drop(path);
 	weft__credit_close(path);

@@ -148,6 +148,13 @@ void weft__credit_write(unsigned char *to, uint32_t number, uint32_t bytes, uint
 	put32(to + 12, message_limit);
 }
 
+void weft__stripe_frame_write(unsigned char *to, enum weft__frame_kind kind, unsigned int stream, uint32_t sequence,
+			      uint64_t value)
+{
+	header_write(to, kind, 0, stream, 0, sequence);
+	put64(to + 8, value);
+}
+
 void weft__plain_write(unsigned char *to, enum weft__frame_kind kind, uint32_t reason)
 {
 	header_write(to, kind, 0, 0, 0, reason);
@@ -278,6 +285,10 @@ static uint32_t frame_len(enum weft__frame_kind kind, uint32_t len_bytes)
 	case WEFT__FRAME_CREDIT:
 	case WEFT__FRAME_RETURN:
 		return len_bytes ? 0 : headers[kind]; /* they carry nothing */
+	case WEFT__FRAME_SUBFLOWS:
+	case WEFT__FRAME_SPLIT:
+	case WEFT__FRAME_COMPLETE:
+		return len_bytes ? 0 : WEFT__GRANT_BYTES;
 	}
 	return 0;
 }
@@ -385,6 +396,9 @@ int weft__frame_read(const unsigned char *packet, uint32_t len_bytes, uint32_t *
 		break;
 	case WEFT__FRAME_GRANT:
 	case WEFT__FRAME_ALLOW:
+	case WEFT__FRAME_SUBFLOWS:
+	case WEFT__FRAME_SPLIT:
+	case WEFT__FRAME_COMPLETE:
 		frame->offset_bytes = get64(from + 8);
 		break;
 	case WEFT__FRAME_CREDIT:

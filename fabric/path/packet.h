@@ -51,6 +51,7 @@ enum weft__feature {
 	WEFT__FEATURE_RSS = 1 << 8,          /* its own NIC chooses a worker by source port, and accepts any (flow.h) */
 	WEFT__FEATURE_CREDIT = 1 << 9,       /* it advertises and respects credit for large messages (credit.h) */
 	WEFT__FEATURE_CHUNK_AAD = 1 << 10,   /* it reads and sets WEFT__SEAL_CHUNK_AAD */
+	WEFT__FEATURE_STRIPES = 1 << 11,     /* it has workers for subflows (stripe/striping.h) */
 	WEFT__FEATURE_DATA_NETWORKS = 1 << 12, /* it replies to route probes for data networks */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
@@ -74,10 +75,13 @@ enum weft__frame_kind {
 	WEFT__FRAME_CHUNK,    /* some of its bytes */
 	WEFT__FRAME_GRANT,    /* receiver: bytes of that message up to there may come */
 	WEFT__FRAME_ACK,
-	WEFT__FRAME_CLOSE,  /* nothing more will come or be taken */
-	WEFT__FRAME_ALLOW,  /* receiver: so much of large messages may come without a grant */
-	WEFT__FRAME_CREDIT, /* the same, and how many of them may begin */
-	WEFT__FRAME_RETURN, /* sender: gives up unused credit */
+	WEFT__FRAME_CLOSE,    /* nothing more will come or be taken */
+	WEFT__FRAME_ALLOW,    /* receiver: so much of large messages may come without a grant */
+	WEFT__FRAME_CREDIT,   /* the same, and how many of them may begin */
+	WEFT__FRAME_RETURN,   /* sender: gives up unused credit */
+	WEFT__FRAME_SUBFLOWS, /* listener: subflows may join with this token */
+	WEFT__FRAME_SPLIT,    /* receiver: send the other stripes of that message on the subflows */
+	WEFT__FRAME_COMPLETE, /* receiver: they have all arrived */
 };
 
 /* Of all kinds: the first 8 bytes. */
@@ -154,6 +158,9 @@ void weft__grant_write(unsigned char *to, unsigned int stream, uint32_t sequence
 /* number: counts the path's ALLOW frames, so that a stale one is ignored. */
 void weft__allow_write(unsigned char *to, uint32_t number, uint64_t bytes);
 void weft__credit_write(unsigned char *to, uint32_t number, uint32_t bytes, uint32_t message_limit, bool recalls);
+/* A SUBFLOWS, SPLIT or COMPLETE frame, of WEFT__GRANT_BYTES. The value is read as offset_bytes. */
+void weft__stripe_frame_write(unsigned char *to, enum weft__frame_kind kind, unsigned int stream, uint32_t sequence,
+			      uint64_t value);
 void weft__plain_write(unsigned char *to, enum weft__frame_kind kind, uint32_t reason);
 /* So many bytes follow. */
 void weft__padded_ping_write(unsigned char *to, uint32_t padding_bytes);

@@ -16,6 +16,7 @@ struct weft__path_stats {
 	uint64_t bad_packets; /* altered, malformed, of another version, or for a path that is not there */
 	uint64_t resent;      /* retransmitted units */
 	uint64_t probes, refused, held;
+	uint64_t rx_stripes; /* that its subflows have completed */
 };
 
 /*

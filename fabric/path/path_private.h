@@ -32,6 +32,7 @@
 #include "path/seal.h"
 #include "path/secure/keys.h"
 #include "path/shares.h"
+#include "path/stripe/stripe.h"
 #include "path/transmit/admission.h"
 #include "path/transmit/outgoing.h"
 #include "path/transmit/scheduler.h"
@@ -80,6 +81,8 @@ struct weft__path {
 	struct weft__path_keepalive keepalive;
 	struct weft__path_migration migration;
 	struct weft__path_flow flow;
+	struct weft__stripe_primary *stripes; /* NULL until it has a message to stripe */
+	struct weft__subflow *subflow;        /* NULL unless it carries the stripes of another path */
 	uint64_t retransmits, ack_only_packets;
 	struct weft_net_address to, own; /* the peer's, and the local one that it uses; own may be empty */
 };
@@ -122,6 +125,7 @@ struct weft__path_port {
 	bool takes_notices;           /* under the device's lock */
 	unsigned int index;
 	struct weft__port_keepalive keepalive;
+	struct weft__port_stripes stripes;
 };
 
 static inline struct weft__path *weft__path_of(struct weft_path *path)
@@ -162,6 +166,12 @@ static inline uint32_t weft__path_payload(const struct weft__path *path)
 	most = path->recovery.min_rtt_ns != UINT64_MAX || !least || most < least ? most : least;
 	most = most > WEFT__PAYLOAD_MIN ? most : WEFT__PAYLOAD_MIN; /* a path below that is ended by its timer */
 	return most - path->tag_bytes;
+}
+
+/* The buffer that a net may keep for a chunk. A subflow can lose its access at any time, so the net must copy its chunks. */
+static inline struct weft_buf *weft__chunk_buf(const struct weft__outgoing *outgoing)
+{
+	return outgoing->path->subflow ? NULL : outgoing->buf;
 }
 
 /* See seal.h. */

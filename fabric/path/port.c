@@ -15,9 +15,9 @@
 static void init_lists(struct weft__path_port *port)
 {
 	struct weft_list *lists[] = {
-		&port->paths,          &port->lifecycle.closing, &port->tx.dirty,           &port->lifecycle.ended,
-		&port->reorder.free,   &port->reorder.delivered, &port->incoming.receiving, &port->credit.holders,
-		&port->grants.wanting, &port->reassembly.waiting};
+		&port->paths,          &port->lifecycle.closing,  &port->tx.dirty,           &port->lifecycle.ended,
+		&port->reorder.free,   &port->reorder.delivered,  &port->incoming.receiving, &port->credit.holders,
+		&port->grants.wanting, &port->reassembly.waiting, &port->stripes.primaries,  &port->stripes.subflows};
 
 	for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
 		weft_list_init(lists[i]);
@@ -284,6 +284,7 @@ void weft__path_port_close(struct weft_port **out)
 	*out = NULL;
 	port->tx.on_room = NULL;
 	weft__connects_cancel(device, port);
+	weft__stripes_port_close(port);
 	weft__port_stop_work(port);
 	weft__migration_port_close(port);
 	weft_list_init(&port->lifecycle.ended);

@@ -51,6 +51,7 @@ static int open_own_node(const struct weft_control_opts *opts, const struct door
 	node.name = name;
 	node.role = WEFT_NODE_LEAF;
 	node.worker_count = 0;
+	node.stripe_workers = 1;
 	/* Its thread has no core of its own, and may share one with the member. */
 	node.idle = opts->sleeps_at_once ? WEFT_IDLE_BLOCK : WEFT_IDLE_YIELD;
 	node.expects_heartbeats = opts->sleeps_at_once; /* for its rare back-stop */

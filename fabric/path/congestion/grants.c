@@ -42,10 +42,10 @@ static bool comes_before(const struct weft__incoming *one, const struct weft__in
 	return (int32_t)(one->number - other->number) < 0;
 }
 
-/* The bytes for which it has a buffer. */
+/* The bytes for which it has a buffer, and that no subflow carries. */
 static uint64_t room(const struct weft__incoming *incoming)
 {
-	return incoming->waits ? incoming->room_bytes : incoming->total_bytes;
+	return incoming->waits ? incoming->room_bytes : incoming->own_bytes;
 }
 
 static struct weft__incoming *wanting_at(const struct weft_list *link)
@@ -90,6 +90,8 @@ static bool grant(struct weft__incoming *incoming)
 	uint64_t end, least_bytes;
 	unsigned char *to;
 
+	if (weft__path_port(incoming->path)->stripes.node)
+		weft__stripes_split(incoming);
 	if (incoming->told_bytes >= room(incoming))
 		return true;
 	weft__budget_sample_rate(incoming->path);

@@ -212,6 +212,7 @@ int weft__path_connect(struct weft_port *base, const char *to, const struct weft
 	attempt->path->handshake.request = request;
 	attempt->handshake.from_path = attempt->path->id;
 	attempt->handshake.steer = weft__net_port_steer(port->net);
+	attempt->handshake.features = port->stripes.node ? WEFT__FEATURE_STRIPES : 0;
 	strcpy(attempt->handshake.wanted, wanted);
 	attempt_begin(device, attempt, mine, device->opts.connect_timeout_ns ?: GIVE_UP_NS);
 	return 0;

@@ -90,7 +90,7 @@ void weft__path_set_peer(struct weft__path *path, const struct weft__handshake *
 {
 	path->peer_id = handshake->from_path;
 	path->peer_steer = handshake->steer;
-	path->peer_features = handshake->features & (WEFT__FEATURES | WEFT__FEATURE_RSS);
+	path->peer_features = handshake->features & (WEFT__FEATURES | WEFT__FEATURE_RSS | WEFT__FEATURE_STRIPES);
 	path->base.peer.incarnation = handshake->incarnation;
 	*path->handshake.hello = handshake->hello;
 	weft__keepalive_register(path);

@@ -131,6 +131,7 @@ void weft__listener_accept(struct weft__path_device *device, const struct weft__
 	}
 	accepted->path->own = packet->to;
 	weft__path_set_peer(accepted->path, request);
+	mine.features |= port->stripes.node ? WEFT__FEATURE_STRIPES : 0;
 	mine.from_path = accepted->path->id;
 	mine.steer = weft__net_port_steer(port->net);
 	if (session) {

@@ -61,11 +61,13 @@ uint64_t weft__direct_answer(struct weft_port *port, const struct weft__offer *o
 
 	weft__port_of(port)->incoming.offered = NULL;
 	weft_buf_put(offer->buf);
+	if (incoming && incoming->path->stripes)
+		weft__stripes_on_answer(incoming, target);
 	if (!incoming || !target)
 		return 0;
 	incoming->target = target;
 	target->incoming = incoming;
-	return move(incoming, target->buffer, incoming->buf->data);
+	return move(incoming, target->buffer, incoming->buf->data) + weft__stripes_move(incoming);
 }
 
 static void part(struct weft__target *target)
@@ -84,12 +86,12 @@ bool weft__direct_finish(struct weft__target *target, const struct weft_rx_frame
 
 uint64_t weft__direct_withdraw(struct weft__target *target)
 {
-	const struct weft__incoming *incoming = target->incoming;
+	struct weft__incoming *incoming = target->incoming;
 
 	if (!incoming)
 		return 0;
 	part(target);
-	return move(incoming, incoming->buf->data, target->buffer);
+	return move(incoming, incoming->buf->data, target->buffer) + weft__stripes_move(incoming);
 }
 
 struct weft_buf *weft__direct_buffer(const struct weft_rx_frame *frame)

@@ -63,6 +63,7 @@ static struct weft__incoming *begin(struct weft__path *path, const struct weft__
 	incoming = WEFT_CONTAINER_OF(weft__free_list_get(&port->incoming.free), struct weft__incoming, link);
 	*incoming = (struct weft__incoming){.path = path,
 					    .total_bytes = frame->total_bytes,
+					    .own_bytes = frame->total_bytes,
 					    .granted_bytes = first_bytes,
 					    .number = port->incoming.next_number++,
 					    .sequence = frame->sequence,
@@ -189,7 +190,10 @@ static void count_stored(struct weft__incoming *incoming, uint64_t at, uint64_t 
 static void store(struct weft__incoming *incoming, uint64_t at, uint64_t end, const unsigned char *from)
 {
 	count_stored(incoming, at, end, 1);
-	memcpy(bytes_of(incoming) + at, from, end - at);
+	if (WEFT_UNLIKELY(incoming->path->subflow))
+		weft__subflow_store(incoming, at, end, from);
+	else
+		memcpy(bytes_of(incoming) + at, from, end - at);
 }
 
 static int take_chunk(struct weft__incoming *incoming, const struct weft__frame *frame)
@@ -268,6 +272,8 @@ int weft__incoming_take(struct weft__path *path, const struct weft__frame *frame
 		settle(incoming);
 		weft__path_port(path)->grants.due = true;
 	}
+	if (rc == 1 && WEFT_UNLIKELY(incoming->is_striped) && weft__incoming_has_own_part(incoming))
+		weft__stripes_wake(weft__path_port(path));
 	if (rc == 1 && (is_whole(incoming) || is_ripe(incoming)))
 		path->rx.held_streams[frame->stream / 64] |= UINT64_C(1) << frame->stream % 64;
 	return rc;
@@ -320,6 +326,21 @@ void weft__incoming_appended(struct weft__incoming *incoming, uint32_t len_bytes
 	incoming->base_bytes += bytes;
 	weft__budget_on_data(incoming, bytes);
 	count_stored(incoming, at, at + bytes, count);
+	if (incoming->path->subflow)
+		weft__subflow_store(incoming, at, at + bytes, NULL);
+}
+
+void weft__incoming_complete(struct weft__incoming *incoming)
+{
+	struct weft__path_port *port = weft__path_port(incoming->path);
+
+	WEFT_DASSERT(weft__incoming_has_own_part(incoming) && !port->rx.ready_path);
+	incoming->base_bytes = incoming->total_bytes;
+	settle(incoming);
+	incoming->path->rx.held_streams[incoming->stream / 64] |= UINT64_C(1) << incoming->stream % 64;
+	port->rx.ready_path = incoming->path;
+	port->rx.ready_stream = incoming->stream;
+	port->grants.due = true;
 }
 
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence)
@@ -368,11 +389,12 @@ void weft__incoming_lend(struct weft__incoming *incoming, struct weft_rx_frame *
 	port->stats.rx_loans++;
 }
 
-static void incoming_free(struct weft__incoming *incoming)
+void weft__incoming_free(struct weft__incoming *incoming)
 {
 	struct weft__path *path = incoming->path;
 	struct weft__path_port *port = weft__path_port(path);
 
+	WEFT_DASSERT(!incoming->is_striped);
 	if (incoming->target)
 		incoming->target->incoming = NULL;
 	if (port->incoming.offered == incoming)
@@ -397,7 +419,7 @@ void weft__incoming_release(struct weft_path *base, uint32_t loan_id)
 
 	weft__port_assert_owner(weft__path_port(path));
 	WEFT_ASSERT(loan_id < WEFT__PORT_INCOMING && incoming->path == path && incoming->lent);
-	incoming_free(incoming);
+	weft__incoming_free(incoming);
 }
 
 void weft__incoming_drop(struct weft__path *path, bool all)
@@ -406,6 +428,6 @@ void weft__incoming_drop(struct weft__path *path, bool all)
 		struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, link);
 
 		if (all || !incoming->lent)
-			incoming_free(incoming);
+			weft__incoming_free(incoming);
 	}
 }

@@ -26,6 +26,7 @@ struct weft__incoming {
 	struct weft__window *window;    /* NULL: first_bits serve */
 	struct weft__target *target;    /* where its bytes go; NULL: into buf */
 	uint64_t total_bytes;
+	uint64_t own_bytes;     /* that its path may grant; the rest is for subflows */
 	uint64_t base_bytes;    /* everything below has arrived */
 	uint64_t reached_bytes; /* nothing above has arrived */
 	uint64_t granted_bytes; /* the sender may send up to here */
@@ -43,7 +44,7 @@ struct weft__incoming {
 	uint32_t number;     /* among the port's incoming messages */
 	bool slow;           /* the sender does not use its grants */
 	bool granted;
-	bool has_head, offered, lent;
+	bool has_head, offered, lent, is_striped;
 	bool wanted;                               /* the sender has reported that it is blocked */
 	bool over;                                 /* the one message of its host that may exceed the quota */
 	bool extra;                                /* the one that may exceed the host's slots */
@@ -78,6 +79,14 @@ bool weft__incoming_append(struct weft__path *path, const struct weft__frame *ch
 /* After that: where more chunks go, and how many bytes of them at most; and counts those that were put there. */
 char *weft__incoming_room(const struct weft__incoming *incoming, uint64_t *room_bytes);
 void weft__incoming_appended(struct weft__incoming *incoming, uint32_t len_bytes, unsigned int count);
+/* Whether all has arrived that its own path carries. */
+static inline bool weft__incoming_has_own_part(const struct weft__incoming *incoming)
+{
+	return incoming->has_head && incoming->base_bytes >= incoming->own_bytes;
+}
+/* Subflows have received the rest. Makes its stream the port's ready one, of which there must be none. */
+void weft__incoming_complete(struct weft__incoming *incoming);
+void weft__incoming_free(struct weft__incoming *incoming);
 /* That message if it is complete, or NULL. */
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence);
 /* Offers the stream's next message, which is incomplete, if enough of it has arrived. */

@@ -107,6 +107,10 @@ static bool take_buffer(struct weft__incoming *incoming, uint64_t len_bytes, str
 {
 	struct weft__path_port *port = weft__path_port(incoming->path);
 
+	if (WEFT_UNLIKELY(incoming->path->subflow)) {
+		*out = weft__subflow_buffer(incoming);
+		return true;
+	}
 	if (weft_pool_get(port->pool, len_bytes ? len_bytes : 1, out) == 0)
 		return true;
 	weft__path_wants_memory(port, len_bytes);

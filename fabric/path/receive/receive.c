@@ -97,10 +97,10 @@ static enum outcome take_large(struct weft__path *path, const struct weft__frame
 
 	if (early < 0)
 		return TAKEN;
-	rc = weft__incoming_take(path, frame);
+	rc = path->subflow ? weft__subflow_take(path, frame) : weft__incoming_take(path, frame);
 	if (rc < 0)
 		return BROKEN;
-	if (!early && rc == 1)
+	if (!early && rc == 1 && !path->subflow)
 		look_for_more(path, frame->stream);
 	return rc == 1 ? TAKEN : REFUSED;
 }
@@ -129,7 +129,7 @@ static enum outcome take_frame(struct weft__path *path, const struct weft__frame
 	}
 	switch (frame->kind) {
 	case WEFT__FRAME_MESSAGE:
-		return take_message(path, frame, up);
+		return WEFT_UNLIKELY(path->subflow) ? take_large(path, frame) : take_message(path, frame, up);
 	case WEFT__FRAME_LARGE:
 	case WEFT__FRAME_CHUNK:
 		return take_large(path, frame);
@@ -139,6 +139,11 @@ static enum outcome take_frame(struct weft__path *path, const struct weft__frame
 	case WEFT__FRAME_ALLOW:
 	case WEFT__FRAME_CREDIT:
 		weft__admission_on_frame(path, frame);
+		return path->state != WEFT__PATH_ENDED ? TAKEN : BROKEN;
+	case WEFT__FRAME_SUBFLOWS:
+	case WEFT__FRAME_SPLIT:
+	case WEFT__FRAME_COMPLETE:
+		weft__stripes_on_frame(path, frame);
 		return path->state != WEFT__PATH_ENDED ? TAKEN : BROKEN;
 	case WEFT__FRAME_RETURN:
 		weft__credit_on_return(path, frame);
@@ -420,13 +425,6 @@ __attribute__((noinline)) void weft__port_time_arrival(struct weft__path_port *p
 	note_unseen(port, port->rx.polled_ns - port->rx.unseen_ns);
 	port->rx.clock_is_new = true;
 	port->base.flush_due = true; /* the end of the turn, after which the clock is no longer new */
-}
-
-uint64_t weft__path_packet_count(struct weft_port *base)
-{
-	const struct weft__path_port *port = weft__port_of(base);
-
-	return port->path_stats.rx_packets + port->path_stats.tx_packets;
 }
 
 bool weft__path_has_unread(struct weft_port *port)

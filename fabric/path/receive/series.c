@@ -20,7 +20,7 @@ static unsigned int copy_chunks(const struct weft_net_rx *packets, unsigned int 
 	return (unsigned int)(packet - packets);
 }
 
-__attribute__((noinline, flatten)) void weft__series_receive(struct weft__path *path)
+static void receive(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	const struct weft_net_rx *packets = &port->rx.packets[port->rx.packet_at];
@@ -46,4 +46,13 @@ __attribute__((noinline, flatten)) void weft__series_receive(struct weft__path *
 	weft__budget_on_packets(path, WEFT__CHUNK_AT + len_bytes, count);
 	path->ack.pending += count - 1;
 	weft__ack_schedule(path, false, false);
+}
+
+__attribute__((noinline, flatten)) void weft__series_receive(struct weft__path *path)
+{
+	if (path->subflow && !weft__subflow_enter(path->subflow))
+		return;
+	receive(path);
+	if (path->subflow)
+		weft__subflow_leave(path->subflow);
 }

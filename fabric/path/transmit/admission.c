@@ -87,7 +87,7 @@ static bool is_far_enough(const struct weft__tx_stream *stream, const struct wef
 				    MIN(allowance_bytes, weft__flight_max_bytes(&path->flight)));
 
 	return stream->begun_count >= LOOKAHEAD_MESSAGES &&
-	       stream->unacked_bytes * backlogged >= LOOKAHEAD_WINDOWS * window_bytes;
+	       stream->unacked_bytes * backlogged >= LOOKAHEAD_WINDOWS * window_bytes * weft__stripes_width(path);
 }
 
 static enum verdict try_begin(struct weft__outgoing *outgoing, uint32_t allowance_bytes, unsigned int backlogged)

@@ -48,8 +48,8 @@ static inline __attribute__((always_inline)) void build_as(enum form form, const
 	struct weft__path *path = outgoing->path;
 	struct weft__path_port *port = weft__path_port(path);
 	struct weft_net_route *route = path->route;
-	struct weft_buf *buf = outgoing->buf;
-	const char *chunk = buf->data + outgoing->offset_bytes + outgoing->sent_bytes;
+	struct weft_buf *buf = weft__chunk_buf(outgoing);
+	const char *chunk = outgoing->buf->data + outgoing->offset_bytes + outgoing->sent_bytes;
 	unsigned char *header = form == CONTIGUOUS ? port->tx.staging : (unsigned char *)port->tx.headers;
 	size_t stride = HEADERS_BYTES + (form == CONTIGUOUS ? chunk_bytes : 0);
 

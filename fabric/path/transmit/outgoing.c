@@ -153,7 +153,7 @@ static void enqueue(struct weft__outgoing *outgoing)
 int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	uint8_t id = port->stream_of(frame->meta, class_);
+	uint8_t id = WEFT_UNLIKELY(path->subflow) ? 0 : port->stream_of(frame->meta, class_);
 	uint64_t total_bytes = frame->loan_len_bytes;
 	struct weft__outgoing *outgoing;
 	struct weft__tx_stream *stream;
@@ -182,7 +182,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		.small_before = path->units.small_number,
 		.stream = stream ? stream : stream_new(path, id, class_),
 		.meta = frame->meta,
-		.head_len_bytes = frame->head_len_bytes,
+		.head_len_bytes = (uint16_t)frame->head_len_bytes,
 	};
 	if (frame->head_len_bytes)
 		memcpy(outgoing->head, frame->head, frame->head_len_bytes);
@@ -193,6 +193,8 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 	port->stats.loan_bytes += total_bytes;
 	port->stats.loans_out++;
 	enqueue(outgoing);
+	if (WEFT_UNLIKELY(port->stripes.node))
+		weft__stripes_want(path, total_bytes);
 	return 0;
 }
 
@@ -270,11 +272,13 @@ void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes,
 	if (outgoing->state != WEFT__OUTGOING_KNOWN || outgoing->arrived_bytes != outgoing->total_bytes)
 		return;
 	path->admission.idle_ns = path->lifecycle.last_rx_ns;
-	outgoing_free(outgoing);
+	if (WEFT_UNLIKELY(outgoing->is_striped))
+		weft__stripes_wake(weft__path_port(path));
+	else
+		outgoing_free(outgoing);
 }
 
-/* NULL: it has all its grants, so this one was repeated. */
-static struct weft__outgoing *find_ungranted(struct weft__path *path, const struct weft__frame *grant)
+struct weft__outgoing *weft__outgoing_find_ungranted(struct weft__path *path, const struct weft__frame *grant)
 {
 	for (unsigned int class_ = 0; class_ < WEFT_CLASS_COUNT; class_++) {
 		struct weft__tx_stream *stream = stream_find(path, grant->stream, class_);
@@ -293,7 +297,7 @@ static struct weft__outgoing *find_ungranted(struct weft__path *path, const stru
 
 void weft__outgoing_granted(struct weft__path *path, const struct weft__frame *frame)
 {
-	struct weft__outgoing *outgoing = find_ungranted(path, frame);
+	struct weft__outgoing *outgoing = weft__outgoing_find_ungranted(path, frame);
 
 	if (!outgoing)
 		return;
@@ -304,6 +308,9 @@ void weft__outgoing_granted(struct weft__path *path, const struct weft__frame *f
 	}
 	if (frame->offset_bytes <= outgoing->granted_bytes)
 		return;
+	if (WEFT_UNLIKELY(outgoing->is_striped) &&
+	    frame->offset_bytes > outgoing->total_bytes / weft__stripes_width(path))
+		weft__stripes_stop(path); /* the receiver has given up on the subflows */
 	outgoing->granted_bytes = frame->offset_bytes;
 	if (outgoing->granted_bytes == outgoing->total_bytes)
 		weft_list_remove(&outgoing->in_ungranted);
@@ -311,6 +318,24 @@ void weft__outgoing_granted(struct weft__path *path, const struct weft__frame *f
 		weft__outgoing_make_ready(outgoing);
 		weft__path_dirty(path);
 	}
+}
+
+void weft__outgoing_complete(struct weft__path *path, const struct weft__frame *frame)
+{
+	struct weft__outgoing *outgoing = weft__outgoing_find_ungranted(path, frame);
+
+	if (!outgoing)
+		return;
+	if (frame->offset_bytes < WEFT__STRIPE_MIN_BYTES || frame->offset_bytes != outgoing->granted_bytes ||
+	    frame->offset_bytes != outgoing->sent_bytes) {
+		weft__path_violation(path, "the completion of a message whose first stripe was not sent");
+		return;
+	}
+	weft_list_remove(&outgoing->in_ungranted);
+	outgoing->sent_bytes = outgoing->granted_bytes = outgoing->total_bytes;
+	weft__outgoing_arrived(outgoing, (uint32_t)(outgoing->total_bytes - frame->offset_bytes), false);
+	if (path->state == WEFT__PATH_CLOSING) /* it goes on closing when an ACK comes */
+		weft__path_request_ack(path);
 }
 
 void weft__outgoing_drop(struct weft__path *path)

@@ -49,7 +49,8 @@ struct weft__outgoing {
 	uint32_t unscheduled_bytes; /* its part of the path's allowance */
 	uint64_t meta;
 	enum weft__outgoing_state state;
-	uint32_t head_len_bytes;
+	uint16_t head_len_bytes;
+	bool is_striped;                           /* subflows may read it, so it cannot end */
 	unsigned char head[WEFT__HEAD_BESIDE_MAX]; /* weft_tx_frame.head */
 };
 
@@ -77,6 +78,10 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes, bool head);
 /* Handles a GRANT frame. It may end the path. */
 void weft__outgoing_granted(struct weft__path *path, const struct weft__frame *frame);
+/* The message that a frame names; NULL: it has all its grants, so the frame is a repetition. */
+struct weft__outgoing *weft__outgoing_find_ungranted(struct weft__path *path, const struct weft__frame *grant);
+/* Handles a COMPLETE frame. It may end the path. */
+void weft__outgoing_complete(struct weft__path *path, const struct weft__frame *frame);
 /* Begins the first queued message of a stream, whose unscheduled_bytes are set. */
 void weft__outgoing_begin(struct weft__outgoing *outgoing);
 void weft__outgoing_drop(struct weft__path *path);

@@ -101,7 +101,7 @@ static uint32_t build(struct weft__path *path, unsigned int i, const struct weft
 										outgoing->offset_bytes +
 										unit->chunk_offset,
 									.len_bytes = unit->chunk_len_bytes,
-									.buf = outgoing->buf};
+									.buf = weft__chunk_buf(outgoing)};
 		len_bytes += unit->chunk_len_bytes;
 	}
 	return len_bytes;
@@ -304,6 +304,8 @@ bool weft__path_transmit(struct weft__path *path)
 	size_t lacks_bytes;
 	bool is_cut_short;
 
+	if (WEFT_UNLIKELY(path->subflow) && !weft__subflow_enter(path->subflow))
+		return true;
 	if (path->net->waiting_bytes) { /* what is left of earlier turns is part of this one */
 		may_bytes -= (int32_t)path->net->waiting_bytes;
 		if (may_bytes <= 0 && (weft__scheduler_has_urgent(path) || !weft__scheduler_has_work(path)))
@@ -322,6 +324,8 @@ bool weft__path_transmit(struct weft__path *path)
 		if (lacks_bytes) /* some nets copy packets into buffers of ours */
 			weft__path_wants_memory(port, lacks_bytes);
 	} while (taken == count && (count >= WEFT__RECOVERY_BURST || is_cut_short));
+	if (WEFT_UNLIKELY(path->subflow))
+		weft__subflow_leave(path->subflow);
 	weft__path_schedule(path);
 	return taken == count && may_bytes > 0; /* an ACK or the timer resumes what waits for the window or the pacer */
 }
@@ -366,7 +370,7 @@ static struct weft__unit *take_for_probe(struct weft__path *path)
 	return next ? next : oldest;
 }
 
-void weft__path_probe(struct weft__path *path)
+static void probe(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	struct weft__unit *unit;
@@ -396,4 +400,13 @@ void weft__path_probe(struct weft__path *path)
 	} else if (unit->state != WEFT__UNIT_IN_FLIGHT) {
 		weft__scheduler_requeue(unit);
 	}
+}
+
+void weft__path_probe(struct weft__path *path)
+{
+	if (path->subflow && !weft__subflow_enter(path->subflow))
+		return;
+	probe(path);
+	if (path->subflow)
+		weft__subflow_leave(path->subflow);
 }
