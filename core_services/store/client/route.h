@@ -34,6 +34,7 @@ struct target {
 	bool predates_network; /* it was opened before the node joined the shared network */
 	bool lacks_channel;
 	bool is_logged;
+	uint64_t draining_ns;       /* since when it is draining */
 	unsigned int failed_checks; /* in a row */
 	char trouble[344];          /* what went wrong when the sender was opened */
 	uint64_t node_id;           /* 0: not known */

@@ -9,7 +9,8 @@
 
 #include <stdlib.h>
 
-#define SUCCESSOR_CHECKS 2u /* for which a route waits, half a second each */
+#define DRAINING_MAX_NS UINT64_C(1000000000) /* a shutdown waits longer, however many successors register */
+#define SUCCESSOR_CHECKS 2u                  /* for which a route waits, half a second each */
 
 static struct target *target_at(struct weft_list *link)
 {
@@ -75,15 +76,19 @@ static bool awaits_successor(struct weft_route *route)
 
 void weft__route_retire_draining(struct weft_route *route)
 {
-	if (awaits_successor(route)) {
+	bool waits = awaits_successor(route);
+
+	if (waits)
 		weft__route_check_soon(route);
-		return;
-	}
-	WEFT_LIST_FOR_EACH(at, &route->targets)
-		if (target_at(at)->is_draining && !target_at(at)->retired) {
-			target_at(at)->retired = true;
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
+		struct target *target = target_at(at);
+
+		if (target->is_draining && !target->retired &&
+		    (!waits || weft_worker_now(route->worker) - target->draining_ns >= DRAINING_MAX_NS)) {
+			target->retired = true;
 			route_review_soon(route);
 		}
+	}
 }
 
 /* False: the instance is no target, or draining is not the only reason to avoid it. */
@@ -95,6 +100,8 @@ static bool note_draining(struct weft_route *route, const struct weft_instance *
 	undrained.conditions &= ~(unsigned int)WEFT_DRAINING;
 	if (!target || fits(route, instance) || !fits(route, &undrained))
 		return false;
+	if (!target->is_draining)
+		target->draining_ns = weft_worker_now(route->worker);
 	target->is_draining = true;
 	weft__route_retire_draining(route);
 	return true;
