@@ -91,7 +91,7 @@ void weft__loan_free(struct weft_loan *loan)
 		loan->from = NULL; /* for those who search the table */
 	} else if (WEFT_UNLIKELY(loan->is_on_heap)) {
 		weft__channels(context)->loans.heap_bytes -= HEAP_HEAD_BYTES + loan->len_bytes;
-		weft__retainable_free(loan, HEAP_HEAD_BYTES + loan->len_bytes);
+		weft__retainable_free(loan, HEAP_HEAD_BYTES, loan->len_bytes);
 		return;
 	}
 	weft_list_push_front(&weft__channels(context)->loans.free, &loan->link);
@@ -108,7 +108,7 @@ void weft__heap_loans_free(struct weft__context *context)
 
 		if (loan->is_on_heap) {
 			free(loan->sender);
-			weft__retainable_free(loan, HEAP_HEAD_BYTES + loan->len_bytes);
+			weft__retainable_free(loan, HEAP_HEAD_BYTES, loan->len_bytes);
 		}
 	}
 }
@@ -260,7 +260,7 @@ static void borrow_message(struct weft_loan *loan, struct weft__link *link, stru
 
 static __attribute__((noinline)) struct weft_loan *alloc_on_heap(struct weft__context *context, size_t len_bytes)
 {
-	struct weft_loan *loan = weft__retainable_alloc(HEAP_HEAD_BYTES + len_bytes);
+	struct weft_loan *loan = weft__retainable_alloc(HEAP_HEAD_BYTES, len_bytes);
 
 	if (!loan)
 		return weft__loan_alloc(context);

@@ -107,20 +107,20 @@ void weft__mem_unmap(void *base, size_t len_bytes)
 		munmap(base, len_bytes);
 }
 
-void *weft__retainable_alloc(size_t len_bytes)
+void *weft__retainable_alloc(size_t head_bytes, size_t len_bytes)
 {
 	void *memory;
 
 	if (len_bytes <= RETAINED_ABOVE_BYTES)
-		return aligned_alloc(WEFT_CACHE_LINE, mem_round_up(len_bytes, WEFT_CACHE_LINE));
-	memory = mmap(NULL, len_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+		return aligned_alloc(WEFT_CACHE_LINE, mem_round_up(head_bytes + len_bytes, WEFT_CACHE_LINE));
+	memory = mmap(NULL, head_bytes + len_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 	return memory == MAP_FAILED ? NULL : memory;
 }
 
-void weft__retainable_free(void *memory, size_t len_bytes)
+void weft__retainable_free(void *memory, size_t head_bytes, size_t len_bytes)
 {
 	if (len_bytes <= RETAINED_ABOVE_BYTES)
 		free(memory);
 	else
-		weft__mem_unmap(memory, len_bytes);
+		weft__mem_unmap(memory, head_bytes + len_bytes);
 }

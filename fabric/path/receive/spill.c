@@ -20,7 +20,7 @@ static void release(struct weft__external_buf *external)
 	struct spill *spill = WEFT_CONTAINER_OF(external, struct spill, external);
 
 	spill->port->reassembly.spill_bytes -= external->buf.capacity_bytes;
-	weft__retainable_free(spill, sizeof *spill + external->buf.capacity_bytes);
+	weft__retainable_free(spill, sizeof *spill, external->buf.capacity_bytes);
 }
 
 __attribute__((noinline, cold)) struct weft_buf *weft__spill_get(struct weft__path_port *port, size_t len_bytes)
@@ -29,7 +29,7 @@ __attribute__((noinline, cold)) struct weft_buf *weft__spill_get(struct weft__pa
 
 	if (port->reassembly.spill_bytes + len_bytes > WEFT__SPILL_MAX_BYTES)
 		return NULL;
-	spill = weft__retainable_alloc(sizeof *spill + len_bytes);
+	spill = weft__retainable_alloc(sizeof *spill, len_bytes);
 	if (!spill)
 		return NULL;
 	weft__external_buf_init(&spill->external, spill->data, len_bytes, release);

@@ -7,9 +7,9 @@
 
 #include <stddef.h>
 
-/* Gives memory that is aligned to a cache line, or NULL. */
-void *weft__retainable_alloc(size_t len_bytes);
-/* Takes it back, with the same length. */
-void weft__retainable_free(void *memory, size_t len_bytes);
+/* Allocates memory for a header and a message, aligned to a cache line. Returns NULL on failure. */
+void *weft__retainable_alloc(size_t head_bytes, size_t len_bytes);
+/* Frees it, given the same lengths. */
+void weft__retainable_free(void *memory, size_t head_bytes, size_t len_bytes);
 
 #endif

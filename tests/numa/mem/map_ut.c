@@ -101,12 +101,12 @@ static void pieces_for_control_are_hidden_as_well(void)
 
 static void retained_memory_outside_the_pools_outlives_its_owner(void)
 {
-	char *memory = weft__retainable_alloc(MIB);
+	char *memory = weft__retainable_alloc(0, MIB);
 	struct weft_retained *retained;
 
 	memory[MIB - 1] = 7;
 	CU_ASSERT_EQUAL_FATAL(weft_memory_retain(memory + 256, MIB - 256, &retained), 0);
-	weft__retainable_free(memory, MIB);
+	weft__retainable_free(memory, 0, MIB);
 	CU_ASSERT_EQUAL(memory[MIB - 1], 7);
 	weft_memory_release(retained);
 	CU_ASSERT_EQUAL(msync(memory, MIB, MS_ASYNC), -1);
