@@ -81,7 +81,7 @@ static int add_endpoints(struct weft__node_core *node, struct weft_channel *chan
 	int rc = 0;
 
 	for (unsigned int i = 0; rc == 0 && i < WEFT__WORKERS_MAX; i++)
-		if (node->contexts[i] && !node->contexts[i]->only_stripes)
+		if (node->contexts[i] && !node->contexts[i]->is_stripe_worker)
 			rc = weft__endpoint_new(node->contexts[i], channel);
 	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++) {
 		struct weft__endpoint *endpoint = channel->endpoints[i];
@@ -299,7 +299,7 @@ static void set_on_all(struct weft_channel *channel, const struct callback_chang
 	pthread_mutex_lock(&node->lock);
 	remember(channel, &set->setting);
 	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++)
-		if (node->contexts[i] && !node->contexts[i]->only_stripes) {
+		if (node->contexts[i] && !node->contexts[i]->is_stripe_worker) {
 			atomic_fetch_add_explicit(&set->refs, 1, memory_order_relaxed);
 			set->items[i] = (struct set_item){.set = set, .context = node->contexts[i]};
 			weft__context_run(node->contexts[i], &set->items[i].item, apply_handler);

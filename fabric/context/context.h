@@ -74,8 +74,8 @@ struct weft__context {
 	struct weft_pool *pool;
 	unsigned int port_count; /* of ports, how many the worker polls */
 	bool has_networks;
-	bool only_stripes; /* it has no links or channels, so no callback runs on it */
-	bool closing;      /* accepts no more sends and requests */
+	bool is_stripe_worker; /* it has no links or channels, so no callback runs on it */
+	bool closing;          /* accepts no more sends and requests */
 	struct weft__op_table ops;
 	struct weft_port *ports[WEFT__RAILS_MAX]; /* one per rail; NULL for a moment after a rail is added */
 	struct weft_node_stats stats;             /* one writer: this worker */

@@ -172,18 +172,19 @@ static int open_contexts(struct weft_node *node)
 	opts.idle = node->core.opts.idle;
 	node->own_count = node->core.opts.worker_count;
 	node->base_count = node->own_count ? node->own_count : 1;
+	weft__striping_plan(node);
 	node->context_count = MAX(node->base_count, node->striping.width);
 	for (unsigned int i = 0; rc == 0 && i < node->context_count; i++) {
-		bool only_stripes = i >= node->base_count;
+		bool is_stripe_worker = i >= node->base_count;
 
-		if (only_stripes) { /* it has no core of its own */
+		if (is_stripe_worker) { /* it has no core of its own */
 			opts.idle = WEFT_IDLE_LINGER;
 			opts.name = "weft-stripes";
 		}
 		rc = weft__context_open(node, "", node->threads[i].numa, &opts, NULL, &node->core.contexts[i]);
 		if (rc == 0) {
 			node->core.contexts[i]->index = i;
-			node->core.contexts[i]->only_stripes = only_stripes;
+			node->core.contexts[i]->is_stripe_worker = is_stripe_worker;
 		}
 	}
 	return rc;
@@ -257,7 +258,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	node->core.simulation = simulation;
 	if (simulation)
 		weft__simulated_join(node);
-	rc = weft__node_opts_take(node, opts);
+	rc = weft__node_opts_take(node, opts) ?: weft__striping_read_options(node);
 	if (rc == 0)
 		rc = weft__security_open(node, opts);
 	if (rc == 0)
@@ -273,7 +274,7 @@ int weft__node_open(struct weft_simulation *simulation, const struct weft_node_o
 	if (rc == 0)
 		rc = weft__rails_open(node, opts);
 	if (rc == 0)
-		rc = weft__striping_plan(node) ?: open_contexts(node);
+		rc = open_contexts(node);
 	if (rc == 0)
 		rc = weft__share_open(node, opts);
 	if (rc == 0 && !simulation)

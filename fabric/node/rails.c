@@ -83,7 +83,8 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.runner = node->core.runner;
 	opts.arena = node->core.arena;
 	opts.incarnation = node->core.incarnation;
-	opts.worker_count = node->core.opts.worker_count;
+	opts.worker_count = node->striping.width > node->core.opts.worker_count ? node->striping.width
+										: node->core.opts.worker_count;
 	opts.allowed_uids = node->core.opts.allowed_uids;
 	opts.allowed_uid_count = node->core.opts.allowed_uid_count;
 	opts.connections_max = node->core.opts.connections_max;

@@ -188,19 +188,26 @@ static int read_option(const struct weft_node *node, const char *name, const cha
 	return 0;
 }
 
-int weft__striping_plan(struct weft_node *node)
+int weft__striping_read_options(struct weft_node *node)
 {
 	struct weft_node_opts *opts = &node->core.opts;
-	bool has_datagrams = node->join.is_allowed;
 	int rc = read_option(node, "stripe_workers", "WEFT_STRIPE_WORKERS", WEFT__STRIPES_MAX, &opts->stripe_workers);
 
 	rc = rc
 		     ?: read_option(node, "stripe_addresses", "WEFT_STRIPE_ADDRESSES", WEFT__ADDRESSES_MAX,
 				    &opts->stripe_addresses);
 	opts->stripe_addresses = opts->stripe_addresses ?: 1;
-	for (unsigned int i = 0; i < node->core.rail_count; i++)
-		has_datagrams |= node->core.rails[i].datagrams;
-	if (has_datagrams && opts->role & WEFT_NODE_LEAF)
+	if (opts->role & WEFT_NODE_LEAF)
 		node->striping.width = opts->stripe_workers ?: MIN(opts->worker_count, WEFT__STRIPES_MAX);
 	return rc;
+}
+
+void weft__striping_plan(struct weft_node *node)
+{
+	bool has_datagrams = node->join.is_allowed;
+
+	for (unsigned int i = 0; i < node->core.rail_count; i++)
+		has_datagrams |= node->core.rails[i].datagrams;
+	if (!has_datagrams)
+		node->striping.width = 0;
 }

@@ -10,8 +10,10 @@
 
 /* Cannot fail. */
 void weft__striping_init(struct weft_node *node);
-/* Reads the options, once the rails are open and before the workers are. -WEFT_EINVAL. */
-int weft__striping_plan(struct weft_node *node);
+/* Before the rails open. -WEFT_EINVAL. */
+int weft__striping_read_options(struct weft_node *node);
+/* After the rails have opened: a node that will never have datagrams does not stripe. */
+void weft__striping_plan(struct weft_node *node);
 /* Drops the connects that the stopped runner has not started. */
 void weft__striping_cancel(struct weft_node *node);
 

@@ -33,7 +33,8 @@ struct weft__senders {
 
 /* A peer host. All its paths have one share. Hosts are told apart by a keyed hash, so none can choose whom it shares with. */
 struct weft__path_source {
-	_Atomic uint32_t paths; /* the runner adds, the worker subtracts */
+	_Atomic uint32_t paths;    /* the runner adds, the worker subtracts */
+	_Atomic uint32_t subflows; /* among those; the worker counts them */
 	unsigned int has[WEFT__TABLES];
 	struct weft__senders senders; /* its paths */
 	uint64_t expected_bytes;      /* of large messages: granted or announced, but not received */

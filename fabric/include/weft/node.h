@@ -174,9 +174,9 @@ struct weft_node_opts {
 	 * those of the core plan or the opening thread. If that leaves only the core of a polling worker, the runner uses the
 	 * host's other CPUs. Borrowed until weft_node_open returns */
 	const char *runner_cores;
-	/* How many workers share the work of one large message over udp, dpdk, ud or member, if the peer has as many: 1 to 8. Those
-	 * that the node lacks are started as unpinned threads, which run no callbacks. Default (0): $WEFT_STRIPE_WORKERS, else
-	 * worker_count, up to 8 */
+	/* How many workers share the work of one large message over udp, dpdk, ud or member: 1 to 8. Two nodes use the smaller
+	 * number. Those that the node lacks start on the CPUs of the opening thread, and run no callbacks. Default (0):
+	 * $WEFT_STRIPE_WORKERS, else worker_count, up to 8 */
 	uint32_t stripe_workers;
 	/* Over how many of a peer's first addresses those workers are spread: 1 to 4. The networks should be equally fast.
 	 * Default (0): $WEFT_STRIPE_ADDRESSES, else 1 */

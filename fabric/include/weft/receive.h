@@ -119,7 +119,8 @@ struct weft_placement {
  * the packets to the buffer. weft keeps the buffer for as long as the sender takes, until the sender is lost, or until
  * the channel is closed. The same holds over verbs while the node has a region for receiving (weft/region.h), and a
  * buffer in such a region is filled without a copy. Over any driver, a hostile sender can change bytes after the hook
- * has seen them, so validate the message in done. Thread: owner.
+ * has seen them, so validate the message in done. Until then, parts of a striped message (stripe_workers in weft/node.h)
+ * that have not arrived may read as zeros. Thread: owner.
  */
 typedef int weft_place_fn(const struct weft_rx *rx, size_t total_len_bytes, struct weft_placement *out, void *user);
 /* Sets the hook that sees each message before posted receives and the handler do. NULL removes it. Keeps user.

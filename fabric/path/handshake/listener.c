@@ -81,7 +81,7 @@ void weft__listener_refuse(struct weft__path_device *device, const struct weft__
 	weft__listener_reply(device, packet, request, &refusal);
 }
 
-/* The paths of the sender's host on all ports; 0 for our own host. */
+/* The paths of the sender's host on all ports, without subflows; 0 for our own host. */
 static uint32_t count_of_machine(struct weft__path_device *device, const struct weft_net_rx *packet)
 {
 	unsigned int index = weft__source_index(device, &packet->from);
@@ -94,9 +94,13 @@ static uint32_t count_of_machine(struct weft__path_device *device, const struct 
 		return 0;
 	pthread_mutex_lock(&device->lock);
 	for (unsigned int i = 1; i < WEFT_NET_PORTS_MAX; i++)
-		if (device->ports[i])
-			count += atomic_load_explicit(&device->ports[i]->shares.sources[index].paths,
-						      memory_order_relaxed);
+		if (device->ports[i]) {
+			const struct weft__path_source *source = &device->ports[i]->shares.sources[index];
+			uint32_t paths = atomic_load_explicit(&source->paths, memory_order_relaxed);
+			uint32_t subflows = atomic_load_explicit(&source->subflows, memory_order_relaxed);
+
+			count += paths > subflows ? paths - subflows : 0;
+		}
 	pthread_mutex_unlock(&device->lock);
 	return count;
 }

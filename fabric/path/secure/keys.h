@@ -94,6 +94,8 @@ void weft__keys_release(struct weft__path *path);
 void weft__keys_want_next(struct weft__path *path, struct weft__next_key *next);
 /* A reset proves nothing: has the runner ask the peer whether it still has the path. Thread: the port's. */
 void weft__keys_on_reset(struct weft__path *path);
+/* Whether both are the same holder of credentials. */
+bool weft__is_same_auth(const struct weft_auth *one, const struct weft_auth *other);
 /* Whether the new session is with the same holder of credentials, which still cover its node's name. */
 bool weft__is_same_peer(const struct weft__session *old, const struct weft__session *new);
 /* The hello of a renewal of that path. */

@@ -100,11 +100,15 @@ static void end_path(struct weft__path_device *device, struct weft__path_keys *k
 	weft__ports_notify(device, WEFT__PORT_VERDICTS);
 }
 
+bool weft__is_same_auth(const struct weft_auth *one, const struct weft_auth *other)
+{
+	return one->method == other->method && one->member == other->member && one->delegated == other->delegated &&
+	       (one->method == WEFT_AUTH_KEY || strcmp(one->name, other->name) == 0); /* keys rotate */
+}
+
 bool weft__is_same_peer(const struct weft__session *old, const struct weft__session *new)
 {
-	return old->auth.member == new->auth.member && old->auth.delegated == new->auth.delegated &&
-	       (old->auth.method == WEFT_AUTH_KEY || strcmp(old->auth.name, new->auth.name) == 0) && /* keys rotate */
-	       !weft__session_check_name(new, old->node);
+	return weft__is_same_auth(&old->auth, &new->auth) && !weft__session_check_name(new, old->node);
 }
 
 static void take_identity(struct weft__path_keys *keys, struct weft__session *from)

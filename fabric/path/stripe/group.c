@@ -8,6 +8,9 @@
 #include <sched.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#define YIELDS_MAX 1000u
 
 static struct weft_auth auth_of(const struct weft__path *path)
 {
@@ -85,7 +88,7 @@ void weft__stripe_group_close(struct weft__stripe_group *group)
 
 bool weft__subflow_acquire(struct weft__subflow *subflow, enum weft__subflow_access access)
 {
-	for (;; sched_yield()) { /* the holder may need this core */
+	for (unsigned int attempt = 0;; attempt++) {
 		enum weft__subflow_access seen = WEFT__ACCESS_FREE;
 
 		/* acquire: pairs with weft__subflow_release(). */
@@ -94,6 +97,10 @@ bool weft__subflow_acquire(struct weft__subflow *subflow, enum weft__subflow_acc
 			return true;
 		if (seen == WEFT__ACCESS_REVOKED)
 			return false;
+		if (attempt < YIELDS_MAX)
+			sched_yield();
+		else
+			usleep(1); /* the holder may need this core, and have a lower priority */
 	}
 }
 
@@ -137,11 +144,9 @@ struct weft_port *weft__subflow_accept(struct weft__striping *striping, struct w
 
 static bool is_same_peer(const struct weft__stripe_group *group, const struct weft__path *path)
 {
-	const struct weft_auth *known = &group->peer_auth, auth = auth_of(path);
+	struct weft_auth auth = auth_of(path);
 
-	return group->peer_incarnation == path->base.peer.incarnation && known->method == auth.method &&
-	       known->member == auth.member && known->delegated == auth.delegated &&
-	       strcmp(known->name, auth.name) == 0;
+	return group->peer_incarnation == path->base.peer.incarnation && weft__is_same_auth(&group->peer_auth, &auth);
 }
 
 static void join(struct weft__stripe_group *group, struct weft__subflow *subflow, struct weft__path *path)
@@ -152,6 +157,7 @@ static void join(struct weft__stripe_group *group, struct weft__subflow *subflow
 	weft__external_buf_init(&subflow->empty, NULL, 0, NULL); /* its first reference is never dropped */
 	weft_list_push_back(&subflow->port->stripes.subflows, &subflow->in_port);
 	path->subflow = subflow;
+	atomic_fetch_add_explicit(&path->source->subflows, 1, memory_order_relaxed);
 	/* This keeps small messages off the fast paths, which would deliver them. */
 	memset(path->rx.held_streams, 0xff, sizeof path->rx.held_streams);
 	atomic_fetch_add_explicit(&group->refs, 1, memory_order_relaxed);

@@ -30,7 +30,7 @@ struct weft__rx_stripe {
 	uint64_t written_bytes; /* gaps below it hold zeros, so that a move exposes no stale memory */
 };
 
-/* Its worker writes the atomics with release, and the primary reads them with acquire. Both take the access. */
+/* Its worker writes the atomics, and the primary reads them. Both take the access. */
 struct weft__subflow {
 	_Atomic enum weft__subflow_access access;
 	_Atomic enum weft__subflow_state state;
@@ -60,7 +60,9 @@ struct weft__stripe_group {
 	_Atomic unsigned int refs;  /* the primary, and each subflow that is up */
 	_Atomic unsigned int width; /* 0 until the connector has named it */
 	_Atomic uint32_t tx_count,
-		rx_count;                /* the primary stores them with release, and the subflows load with acquire */
+		rx_count; /* the primary stores them with release, and the subflows load with acquire */
+	/* Whether the primary waits for a subflow, and must be woken. See await_done() in messages.c. */
+	_Atomic bool is_tx_awaited, is_rx_awaited;
 	struct weft__subflow subflows[]; /* one fewer than the node's width */
 };
 
@@ -125,6 +127,6 @@ void weft__stripes_on_split(struct weft__stripe_primary *primary, const struct w
 /* Completes what the subflows have finished, and updates lag_ns and tx_wait_ns. */
 void weft__stripes_collect(struct weft__stripe_primary *primary);
 /* After the group has closed. */
-void weft__stripes_take_back(struct weft__stripe_primary *primary);
+void weft__stripes_reclaim(struct weft__stripe_primary *primary);
 
 #endif

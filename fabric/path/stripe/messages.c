@@ -8,13 +8,18 @@
 #include <string.h>
 #include <sys/param.h>
 
-#define LEAD_MAX_NS UINT64_C(10000000000)
+#define PRIMARY_RELIEF_BYTES 49152u /* its stripe is shorter, because it also does the work for the whole message */
+#define LEAD_MAX_NS UINT64_C(2000000000)
 #define BLOCKING_FACTOR 8u      /* a message queues behind at most this many times its length from other streams */
 #define DEFER_BYTES_PER_NS 100u /* at 100 Gb/s, the message takes eight round trips */
 
 static uint64_t stripe_start(uint64_t total_bytes, unsigned int width, unsigned int index)
 {
-	return index == width ? total_bytes : total_bytes / width / WEFT__GRAIN_BYTES * WEFT__GRAIN_BYTES * index;
+	uint64_t each_bytes = (total_bytes + PRIMARY_RELIEF_BYTES) / width / WEFT__GRAIN_BYTES * WEFT__GRAIN_BYTES;
+
+	if (index == width)
+		return total_bytes;
+	return index ? index * each_bytes - PRIMARY_RELIEF_BYTES : 0;
 }
 
 static uint64_t stripe_len(uint64_t total_bytes, unsigned int width, unsigned int index)
@@ -32,14 +37,25 @@ static bool is_done(const struct weft__stripe_primary *primary, bool is_tx, uint
 {
 	for (unsigned int i = 1; i < primary->width; i++) {
 		const struct weft__subflow *subflow = &primary->group->subflows[i - 1];
-		/* acquire: pairs with the releases in subflow.c. */
+		/* seq_cst: pairs with report_done() in subflow.c. */
 		uint32_t done = atomic_load_explicit(is_tx ? &subflow->tx_done : &subflow->rx_done,
-						     memory_order_acquire);
+						     memory_order_seq_cst);
 
 		if ((int32_t)(done - number) <= 0)
 			return false;
 	}
 	return primary->width;
+}
+
+/* The same, and if they have not, they will wake the primary. */
+static bool await_done(const struct weft__stripe_primary *primary, bool is_tx, uint32_t number)
+{
+	if (is_done(primary, is_tx, number))
+		return true;
+	/* seq_cst: pairs with report_done() in subflow.c. */
+	atomic_store_explicit(is_tx ? &primary->group->is_tx_awaited : &primary->group->is_rx_awaited, true,
+			      memory_order_seq_cst);
+	return is_done(primary, is_tx, number);
 }
 
 /* ---- the sender ---- */
@@ -83,20 +99,29 @@ static void release_outgoing(struct weft__outgoing **slot)
 	weft__outgoing_arrived(outgoing, 0, false);
 }
 
+static bool has_delivered_message(const struct weft__stripe_primary *primary)
+{
+	for (unsigned int i = 0; i < WEFT__TX_STRIPES; i++)
+		if (primary->tx[i] && primary->tx[i]->arrived_bytes == primary->tx[i]->total_bytes)
+			return true;
+	return false;
+}
+
 static void collect_sent(struct weft__stripe_primary *primary)
 {
-	while (primary->tx_first != primary->tx_next && is_done(primary, true, primary->tx_first)) {
+	while (has_delivered_message(primary)) {
+		if (!await_done(primary, true, primary->tx_first)) {
+			primary->tx_wait_ns = MIN(primary->tx_wait_ns, now_of(primary));
+			return;
+		}
 		release_outgoing(&primary->tx[primary->tx_first++ % WEFT__TX_STRIPES]);
 		primary->tx_wait_ns = WEFT_NEVER;
 	}
-	for (unsigned int i = 0; i < WEFT__TX_STRIPES; i++)
-		if (primary->tx[i] && primary->tx[i]->arrived_bytes == primary->tx[i]->total_bytes)
-			primary->tx_wait_ns = MIN(primary->tx_wait_ns, now_of(primary));
 }
 
 /* ---- the receiver ---- */
 
-static void aim(struct weft__rx_stripe *stripe, const struct weft__incoming *incoming, unsigned int index)
+static void set_target(struct weft__rx_stripe *stripe, const struct weft__incoming *incoming, unsigned int index)
 {
 	stripe->target.buffer = (incoming->target ? incoming->target->buffer : incoming->buf->data) +
 				stripe_start(incoming->total_bytes, incoming->path->stripes->width, index);
@@ -116,7 +141,7 @@ static void ask_subflows(struct weft__stripe_primary *primary, struct weft__inco
 		struct weft__rx_stripe *stripe = &primary->group->subflows[i - 1].rx[slot];
 
 		*stripe = (struct weft__rx_stripe){.len_bytes = stripe_len(incoming->total_bytes, primary->width, i)};
-		aim(stripe, incoming, i);
+		set_target(stripe, incoming, i);
 	}
 	incoming->is_striped = true;
 	incoming->own_bytes = stripe_len(incoming->total_bytes, primary->width, 0);
@@ -180,7 +205,7 @@ static uint64_t move_stripes(struct weft__stripe_primary *primary, unsigned int 
 		const char *from = stripe->target.buffer;
 
 		(void)weft__subflow_acquire(subflow, WEFT__ACCESS_HELD);
-		aim(stripe, primary->rx[slot].incoming, i);
+		set_target(stripe, primary->rx[slot].incoming, i);
 		memcpy(stripe->target.buffer, from, stripe->written_bytes);
 		moved_bytes += stripe->written_bytes;
 		weft__subflow_release(subflow);
@@ -223,7 +248,7 @@ static bool complete(struct weft__incoming *incoming)
 	return true;
 }
 
-/* Each moment of work on its own stripes saves the primary one for each subflow. Waiting for them uses that up. */
+/* Alone, the primary would take `width` times as long as for its own stripes. So it may wait that long for the subflows. */
 static void count_lag(struct weft__stripe_primary *primary)
 {
 	uint64_t end_ns = now_of(primary);
@@ -231,8 +256,8 @@ static void count_lag(struct weft__stripe_primary *primary)
 	if (primary->rx_state == WEFT__STRIPES_WORKING) {
 		uint64_t age_ns = end_ns - primary->rx[primary->rx_first % WEFT__RX_STRIPES].split_ns;
 
-		primary->lag_ns -= (int64_t)((end_ns - primary->rx_state_ns) * (primary->width - 1));
-		primary->lag_ns = MAX(primary->lag_ns, -(int64_t)MIN(age_ns * (primary->width - 1), LEAD_MAX_NS));
+		primary->lag_ns -= (int64_t)((end_ns - primary->rx_state_ns) * primary->width);
+		primary->lag_ns = MAX(primary->lag_ns, -(int64_t)MIN(age_ns * primary->width, LEAD_MAX_NS));
 	} else if (primary->rx_state == WEFT__STRIPES_WAITING) {
 		if (is_done(primary, false, primary->rx_waited)) { /* a handler may have kept us from noticing */
 			end_ns = primary->rx_state_ns;
@@ -255,7 +280,7 @@ static void collect_received(struct weft__stripe_primary *primary)
 
 		if (*slot && !weft__incoming_has_own_part(*slot))
 			primary->rx_state = WEFT__STRIPES_WORKING;
-		else if (*slot && !is_done(primary, false, number))
+		else if (*slot && !await_done(primary, false, number))
 			primary->rx_state = primary->rx_state ?: WEFT__STRIPES_WAITING;
 		else if (*slot && !complete(*slot))
 			weft__stripes_wake(weft__path_port(primary->path));
@@ -267,11 +292,13 @@ static void collect_received(struct weft__stripe_primary *primary)
 
 void weft__stripes_collect(struct weft__stripe_primary *primary)
 {
+	atomic_store_explicit(&primary->group->is_tx_awaited, false, memory_order_relaxed);
+	atomic_store_explicit(&primary->group->is_rx_awaited, false, memory_order_relaxed);
 	collect_sent(primary);
 	collect_received(primary);
 }
 
-void weft__stripes_take_back(struct weft__stripe_primary *primary)
+void weft__stripes_reclaim(struct weft__stripe_primary *primary)
 {
 	for (unsigned int i = 0; i < WEFT__TX_STRIPES; i++)
 		if (primary->tx[i])

@@ -32,7 +32,7 @@ void weft__stripes_stop(struct weft__path *path)
 	primary->width = 0;
 	weft_list_remove(&primary->in_port);
 	weft_timer_cancel(weft__path_port(path)->worker, &primary->timer);
-	weft__stripes_take_back(primary);
+	weft__stripes_reclaim(primary);
 	weft__path_port(path)->grants.due = true;
 	if (now_of(path) - primary->opened_ns >= IDLE_NS)
 		primary->failures = 0;

@@ -24,7 +24,7 @@ struct weft__port_stripes {
 
 /* ---- primary.c ---- */
 
-/* A large message passes, so the path opens its subflows if it can have some. */
+/* A large message passes, so the path opens subflows if both nodes have workers for them. */
 void weft__stripes_want(struct weft__path *path, uint64_t total_bytes);
 /* How many workers carry the path's large messages. */
 unsigned int weft__stripes_width(const struct weft__path *path);

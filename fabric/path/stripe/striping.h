@@ -33,7 +33,7 @@ void weft__striping_enable(struct weft_port *port, struct weft__striping *stripi
 struct weft_port *weft__subflow_accept(struct weft__striping *striping, struct weft__subflow_id id);
 /* Handles path_up, and disconnects the path if its group does not take it. Thread: the path's worker. */
 void weft__subflow_up(struct weft__striping *striping, struct weft_path *base, struct weft__subflow_id id);
-/* If so, the answer to path_down is to disconnect it. */
+/* Whether the path is a subflow, which the node disconnects on path_down. */
 bool weft__is_subflow(struct weft_path *path);
 
 #endif

@@ -32,6 +32,14 @@ static void wake_primary(struct weft__subflow *subflow)
 	weft__subflow_leave(subflow);
 }
 
+static void report_done(struct weft__subflow *subflow, _Atomic uint32_t *done, uint32_t count, _Atomic bool *is_awaited)
+{
+	/* seq_cst: pairs with await_done() in messages.c, so that one of the two sees the other's store. */
+	atomic_store_explicit(done, count, memory_order_seq_cst);
+	if (atomic_load_explicit(is_awaited, memory_order_seq_cst))
+		wake_primary(subflow);
+}
+
 /* ---- sending ---- */
 
 static bool has_unstarted(const struct weft__subflow *subflow)
@@ -65,9 +73,7 @@ void weft__subflow_on_sent(struct weft__external_buf *external)
 
 	while (done != subflow->tx_started && !subflow->tx[done % WEFT__TX_STRIPES].external.buf.refs)
 		done++;
-	/* release: pairs with the acquire in is_done() of messages.c. */
-	atomic_store_explicit(&subflow->tx_done, done, memory_order_release);
-	wake_primary(subflow);
+	report_done(subflow, &subflow->tx_done, done, &subflow->group->is_tx_awaited);
 	if (has_unstarted(subflow))
 		weft__stripes_wake(subflow->port);
 }
@@ -79,20 +85,18 @@ static struct weft__rx_stripe *stripe_of(const struct weft__path *path, uint32_t
 	return &path->subflow->rx[sequence % WEFT__RX_STRIPES];
 }
 
-static void finish_stripes(struct weft__path *path)
+static void finish_stripes(struct weft__path *path, uint32_t asked)
 {
 	struct weft__subflow *subflow = path->subflow;
 	struct weft__incoming *incoming;
 
 	while ((incoming = weft__incoming_whole(path, 0, path->rx.next[0]))) {
 		weft__incoming_free(incoming);
-		subflow->port->rx.ack_now = true; /* the sender's completion waits for it */
+		path->ack.immediate |= !--asked; /* the sender's completion waits for it, and no packet follows */
 		subflow->port->path_stats.rx_stripes++;
 		atomic_store_explicit(&subflow->rx_done_ns, weft_worker_now(subflow->port->worker),
 				      memory_order_relaxed);
-		/* release: pairs with the acquire in is_done() of messages.c. */
-		atomic_store_explicit(&subflow->rx_done, ++path->rx.next[0], memory_order_release);
-		wake_primary(subflow);
+		report_done(subflow, &subflow->rx_done, ++path->rx.next[0], &subflow->group->is_rx_awaited);
 	}
 }
 
@@ -110,7 +114,7 @@ int weft__subflow_take(struct weft__path *path, const struct weft__frame *frame)
 	}
 	rc = weft__incoming_take(path, frame);
 	if (rc == 1)
-		finish_stripes(path);
+		finish_stripes(path, asked);
 	return rc;
 }
 
@@ -160,6 +164,7 @@ void weft__subflow_close(struct weft__subflow *subflow)
 void weft__subflow_detach(struct weft__subflow *subflow)
 {
 	weft_list_remove(&subflow->in_port);
+	atomic_fetch_sub_explicit(&subflow->path->source->subflows, 1, memory_order_relaxed);
 	/* release: pairs with state_of() in group.c. */
 	atomic_store_explicit(&subflow->state, WEFT__SUBFLOW_DOWN, memory_order_release);
 	wake_primary(subflow);

@@ -326,7 +326,7 @@ void weft__outgoing_complete(struct weft__path *path, const struct weft__frame *
 
 	if (!outgoing)
 		return;
-	if (frame->offset_bytes < WEFT__STRIPE_MIN_BYTES || frame->offset_bytes != outgoing->granted_bytes ||
+	if (frame->offset_bytes <= WEFT__UNSCHEDULED_BYTES || frame->offset_bytes != outgoing->granted_bytes ||
 	    frame->offset_bytes != outgoing->sent_bytes) {
 		weft__path_violation(path, "the completion of a message whose first stripe was not sent");
 		return;

@@ -291,7 +291,8 @@ uint64_t weft__path_unacked_bytes(struct weft_path *base)
 	WEFT_LIST_FOR_EACH(at, &path->outgoing.all) {
 		const struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(at, struct weft__outgoing, in_path);
 
-		bytes += WEFT__CHUNK_HEADER + outgoing->total_bytes - outgoing->arrived_bytes;
+		if (!outgoing->is_striped || outgoing->arrived_bytes < outgoing->total_bytes)
+			bytes += WEFT__CHUNK_HEADER + outgoing->total_bytes - outgoing->arrived_bytes;
 	}
 	return bytes;
 }

@@ -116,6 +116,11 @@ static uint32_t write_head(unsigned char *to, const struct weft__frame *f, const
 	case WEFT__FRAME_CREDIT:
 		weft__credit_write(to, f->sequence, (uint32_t)f->offset_bytes, f->message_limit, f->wants);
 		return WEFT__ALLOW_BYTES;
+	case WEFT__FRAME_SUBFLOWS:
+	case WEFT__FRAME_SPLIT:
+	case WEFT__FRAME_COMPLETE:
+		weft__stripe_frame_write(to, f->kind, f->stream, f->sequence, f->offset_bytes);
+		return WEFT__GRANT_BYTES;
 	default:
 		weft__plain_write(to, f->kind, f->sequence);
 		return WEFT__FRAME_HEADER;
@@ -141,8 +146,8 @@ static bool frame_is_golden(const struct weft__frame *frame, const struct weft__
 
 static void frames_are_written_and_read_as_they_were(void)
 {
-	static const char *const names[] = {"ping", "message", "large", "chunk",  "grant",
-					    "ack",  "close",   "allow", "credit", "return"};
+	static const char *const names[] = {"ping",  "message", "large",  "chunk",    "grant", "ack",     "close",
+					    "allow", "credit",  "return", "subflows", "split", "complete"};
 	static const struct weft__frame frames[] = {
 		{.kind = WEFT__FRAME_PING},
 		{.kind = WEFT__FRAME_MESSAGE, WITH_DATA, .class_ = WEFT_CLASS_NORMAL, .meta = META},
@@ -159,6 +164,9 @@ static void frames_are_written_and_read_as_they_were(void)
 		{.kind = WEFT__FRAME_ALLOW, .sequence = 42, .offset_bytes = 4096},
 		{.kind = WEFT__FRAME_CREDIT, .sequence = 42, .offset_bytes = 4096, .message_limit = 7, .wants = true},
 		{.kind = WEFT__FRAME_RETURN, .sequence = 42},
+		{.kind = WEFT__FRAME_SUBFLOWS, .stream = 7, .sequence = 42, .offset_bytes = META},
+		{.kind = WEFT__FRAME_SPLIT, .stream = 7, .sequence = 42, .offset_bytes = UINT64_C(3) << 32 | 5},
+		{.kind = WEFT__FRAME_COMPLETE, .stream = 7, .sequence = 42, .offset_bytes = 131072},
 	};
 	static const struct weft__ack ack = {
 		.delay_ns = 25000, .range_count = 2, .ranges = {{90, 100}, {65, 70}}, .ce_count = 3, .has_ecn = true};
