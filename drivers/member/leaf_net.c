@@ -243,8 +243,7 @@ static bool is_rx_shared(struct weft_net_port *port)
 const struct weft_net_driver weft__member_driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "member",
-	.caps = WEFT_NET_WAKES | WEFT_NET_ECN | WEFT_NET_CHECKSUM | WEFT_NET_SINGLE | WEFT_NET_SHORT_BURSTS |
-		WEFT_NET_RELAYED,
+	.caps = WEFT_NET_WAKES | WEFT_NET_ECN | WEFT_NET_SINGLE | WEFT_NET_SHORT_BURSTS | WEFT_NET_RELAYED,
 	/* Between those of the networks that it may be: two processes more have to have their turns. */
 	.timing = {.granularity_ns = 500000,
 		   .ack_delay_ns = 100000,

@@ -59,6 +59,7 @@ static int open_network(struct weft_switch *sw)
 	opts.arena = from->arena;
 	opts.clock = weft_worker_clock(from->runner);
 	opts.takes_all = true;
+	opts.checks_itself = true; /* the leaves verify a CRC or an authentication tag */
 	opts.worker_count = sw->queue_count;
 	return weft_net_open(from->driver, &opts, &sw->net);
 }
