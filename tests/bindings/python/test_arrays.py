@@ -271,5 +271,7 @@ def test_pytorch_tensors_arrive(host):
             array = into.receive().array.copy()
             received = torch.from_numpy(array.view("i2")).view(dtype) if array.dtype.names else torch.from_numpy(array)
             assert received.dtype == dtype and torch.equal(received, sent)
+        out.send("b", weft.Array(torch.tensor([1j, 2j]).conj().imag))
+        assert into.receive().array.tolist() == [-1, -2]
         out.send("b", weft.Array(torch.ones(100_000)))
         assert torch.from_numpy(into.receive().array).add_(1).sum() == 200_000""", env={"PYTHONPATH": PACKAGE})

@@ -49,6 +49,8 @@ def _to_numpy(source: Any) -> NDArray:
         return numpy.asarray(source)
     if not hasattr(source, "__dlpack__"):
         raise TypeError(f"{type(source).__name__} has neither __dlpack__ nor __array_interface__")
+    if hasattr(source, "resolve_neg"):  # PyTorch negates some views lazily, and exports them with the wrong sign
+        source = source.resolve_neg()
     capsule = _Capsule(source)
     values = numpy.from_dlpack(capsule)
     return values.view(capsule.dtype) if capsule.dtype else values
