@@ -72,10 +72,13 @@ void nif_timer_close(struct nif_node *node)
  */
 static void set_timer(struct nif_node *node)
 {
-	uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns = weft_worker_next_ns(node->worker);
-	uint64_t wait_ns = next_ns > now_ns ? next_ns - now_ns : 0;
+	uint64_t now_ns = weft_worker_renew_now(node->worker), next_ns, wait_ns;
 	struct itimerspec time = {0};
 
+	if (node->timer_deadline_ns <= now_ns + TIMER_SLACK_NS + TIMER_SLACK_NS) /* spares a search of the timers */
+		return;
+	next_ns = weft_worker_next_ns(node->worker);
+	wait_ns = next_ns > now_ns ? next_ns - now_ns : 0;
 	wait_ns = (wait_ns < NS_PER_S ? wait_ns : NS_PER_S) + TIMER_SLACK_NS;
 	if (node->timer_deadline_ns <= now_ns + wait_ns + TIMER_SLACK_NS)
 		return;

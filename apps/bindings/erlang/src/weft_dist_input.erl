@@ -82,10 +82,14 @@ request({remove, Key}, #state{connections = Connections, ports = Ports} = State)
 message(Peer, Tag, Data, #state{channel = Channel, acceptor = Acceptor, connections = Connections} = State) ->
     Key = {Peer, Tag bsr 2},
     case {Tag band 3, Connections} of
+        {?DATA, #{Key := #connection{active = true, closed = false, buffer = <<>>, port = Port} = Connection}} ->
+            case write_packets(Port, Data) of
+                <<>> -> State;
+                Rest -> State#state{connections = Connections#{Key := Connection#connection{buffer = Rest}}}
+            end;
         {?DATA, _} ->
-            update(Key, fun(#connection{buffer = <<>>} = Connection) -> Connection#connection{buffer = Data};
-                           (#connection{buffer = Old} = Connection) ->
-                                Connection#connection{buffer = <<Old/binary, Data/binary>>}
+            update(Key, fun(#connection{buffer = Old} = Connection) ->
+                            Connection#connection{buffer = <<Old/binary, Data/binary>>}
                         end, State);
         {?CLOSE, _} ->
             request({close, Key}, State);
@@ -118,14 +122,18 @@ deliver(#connection{closed = true, port = Port} = Connection) ->
     exit(Port, connection_closed), % from this process, so that it follows the packets
     Drained;
 deliver(#connection{port = Port, buffer = Buffer} = Connection) ->
+    Connection#connection{buffer = write_packets(Port, Buffer)}.
+
+%% Returns the start of an incomplete packet.
+write_packets(Port, Buffer) ->
     case whole_packets(Buffer, 0) of
         0 ->
-            Connection;
+            Buffer;
         Bytes ->
             {Packets, Rest} = split_binary(Buffer, Bytes),
             %% A closed port takes its controller with it.
             _ = try port_command(Port, Packets, [force]) catch error:_ -> closed end,
-            Connection#connection{buffer = case Rest of <<>> -> <<>>; _ -> Rest end}
+            case Rest of <<>> -> <<>>; _ -> Rest end
     end.
 
 whole_packets(<<Size:32, _:Size/binary, Rest/binary>>, Bytes) -> whole_packets(Rest, Bytes + 4 + Size);
