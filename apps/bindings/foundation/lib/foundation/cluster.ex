@@ -116,6 +116,8 @@ defmodule Foundation.Cluster do
 
   @doc false
   @spec check_options(keyword(), [atom()]) :: :ok | error()
+  def check_options([], _known), do: :ok
+
   def check_options(opts, known) do
     case Keyword.drop(opts, known) do
       [] -> check_options(opts)
@@ -141,12 +143,13 @@ defmodule Foundation.Cluster do
 
   @doc false
   @spec deadline(timeout()) :: integer() | :infinity
-  def deadline(timeout), do: if(is_integer(timeout), do: System.monotonic_time(:millisecond) + timeout, else: :infinity)
+  def deadline(timeout),
+    do: if(is_integer(timeout), do: :erlang.monotonic_time(:millisecond) + timeout, else: :infinity)
 
   @doc false
   @spec time_left(integer() | :infinity) :: timeout()
   def time_left(:infinity), do: :infinity
-  def time_left(deadline), do: max(deadline - System.monotonic_time(:millisecond), 0)
+  def time_left(deadline), do: max(deadline - :erlang.monotonic_time(:millisecond), 0)
 
   @doc false
   @spec registry_name(String.t(), term()) :: String.t()

@@ -172,8 +172,10 @@ defmodule Foundation.Cluster.Pipeline do
     Map.filter(pipelines, fn {_target, pipeline} -> :atomics.get(pipeline.atomics, @last_send_ms) > since end)
   end
 
-  defp take_loss(wanted?) do
-    own = if empty?(@losses), do: [], else: :ets.match_object(@losses, {{self(), :_}, :_, :_, :_, :_})
+  defp take_loss(wanted?), do: if(empty?(@losses), do: :ok, else: take_own_loss(wanted?))
+
+  defp take_own_loss(wanted?) do
+    own = :ets.match_object(@losses, {{self(), :_}, :_, :_, :_, :_})
     taken = for {key, _, to, target, _} <- own, wanted?.(to, target), loss <- :ets.take(@losses, key), do: loss
 
     with [{_key, _count, _destination, _target, error} | _] <- taken do
