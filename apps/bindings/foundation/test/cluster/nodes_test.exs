@@ -50,7 +50,10 @@ defmodule Foundation.NodesTest do
     via(name)
   end
 
-  def start_link(coordinator: _pid), do: GenServer.start_link(__MODULE__, [], name: via(:named_worker))
+  def start_link(coordinator: _pid) do
+    with {:error, _} = error <- GenServer.start_link(__MODULE__, [], name: via(:named_worker)),
+         do: if(:persistent_term.get(:refusal, :error) == :ignore, do: :ignore, else: error)
+  end
 
   def init([]), do: {:ok, []}
   def handle_call({:echo, term}, _from, kept), do: {:reply, term, kept}
@@ -259,27 +262,31 @@ defmodule Foundation.NodesTest do
     assert run(client, fn -> Processes.shutdown_ecosystem(system) end) == :ok
   end
 
-  test "a worker starts elsewhere once its lost node has given up its global name", %{client: client} do
-    doomed = start_node("c", 16)
-    connect(client, doomed)
-    lost = run(doomed, &node/0)
-    config = %{coordinator: None, workers: {__MODULE__, 1}, distribution: :cluster_wide, nodes: [lost]}
-    run(client, fn -> Logger.configure(level: :error) end)
-    {:ok, system} = run(client, fn -> Processes.spawn_ecosystem(config) end)
-    children = fn -> run(client, fn -> Supervisor.which_children(system.owner) end) end
-    before = children.()
+  for {refusal, n} <- [error: 16, ignore: 17] do
+    test "a worker that returns #{refusal} for a taken name starts elsewhere once that is free", %{client: client} do
+      doomed = start_node("c", unquote(n))
+      run(client, fn -> :persistent_term.put(:refusal, unquote(refusal)) end)
+      connect(client, doomed)
+      lost = run(doomed, &node/0)
+      config = %{coordinator: None, workers: {__MODULE__, 1}, distribution: :cluster_wide, nodes: [lost]}
+      run(client, fn -> Logger.configure(level: :error) end)
+      {:ok, system} = run(client, fn -> Processes.spawn_ecosystem(config) end)
+      children = fn -> run(client, fn -> Supervisor.which_children(system.owner) end) end
+      before = children.()
 
-    # A stopped port program keeps the name, as a host without power does until its lease ends.
-    with_stopped_ports(doomed, Foundation.Cluster.Bridge, fn ->
-      assert run(client, fn -> Node.disconnect(lost) end)
-      eventually(fn -> children.() != before end)
-    end)
+      # A stopped port program keeps the name, as a host without power does until its lease ends.
+      with_stopped_ports(doomed, Foundation.Cluster.Bridge, fn ->
+        assert run(client, fn -> Node.disconnect(lost) end)
+        eventually(fn -> children.() != before end)
+      end)
 
-    :peer.stop(doomed)
-    workers = fn -> for worker <- elem(Processes.ecosystem_info(system), 1).workers, do: node(worker.pid) end
-    eventually(fn -> run(client, workers) == [run(client, &node/0)] end)
-    assert {:ok, 1} = Messages.call(via(:named_worker), {:echo, 1}, @wait)
-    assert run(client, fn -> Processes.shutdown_ecosystem(system) end) == :ok
+      :peer.stop(doomed)
+      workers = fn -> for worker <- elem(Processes.ecosystem_info(system), 1).workers, do: node(worker.pid) end
+      eventually(fn -> run(client, workers) == [run(client, &node/0)] end)
+      assert {:ok, 1} = Messages.call(via(:named_worker), {:echo, 1}, @wait)
+      assert run(client, fn -> Processes.shutdown_ecosystem(system) end) == :ok
+      eventually(fn -> failure(ProcessRegistry.lookup_global(:named_worker)) == :not_found end)
+    end
   end
 
   test "a peer cannot fill the atom table, and functions need a setting" do

@@ -141,6 +141,10 @@ defmodule Foundation.BEAM.Processes do
       {:error, {:already_started, _owner}} ->
         retry_later(id, module, node)
 
+      # Many workers with a global name return this when the name is taken.
+      :ignore ->
+        retry_later(id, module, node)
+
       {:error, reason} when reason != :noconnection ->
         Logger.error("Foundation cannot restart the worker #{inspect(module)} on #{node}: #{inspect(reason)}")
         :ignore
