@@ -50,6 +50,18 @@ two_hosts_test_() ->
              ?CASE(restart_before_timeout(B, 'b@127.0.0.3', Env("127.0.0.3"), 'a@127.0.0.2'))]
      end}.
 
+%% Ports and weft_node contend for the worker. Without ticks, nothing would end a stall after a lost wake-up.
+calls_from_several_schedulers_test_() ->
+    Start = fun(Node) -> start(Node, [{"ERL_ZFLAGS", "+S 2:2 -kernel net_ticktime 3600"}]) end,
+    {setup, fun() -> lists:map(Start, [p@localhost, q@localhost]) end, fun(Peers) -> lists:foreach(fun peer:stop/1, Peers) end,
+     fun([Peer, _]) -> ?CASE([run(Peer, fun() -> parallel_calls(q@localhost) end) || _ <- lists:seq(1, 400)]) end}.
+
+parallel_calls(Node) ->
+    Call = fun(Data) -> [Data = erpc:call(Node, erlang, hd, [[Data]]) || _ <- lists:seq(1, 5)] end,
+    Monitors = [spawn_opt(fun() -> Call(<<0:(8000 * KB)>>) end, [monitor, {scheduler, 1 + KB rem 2}])
+                || KB <- [0, 1, 64, 65, 130, 321]],
+    [?assertEqual(normal, receive {'DOWN', Monitor, _, _, Reason} -> Reason end) || {_, Monitor} <- Monitors].
+
 rpc_and_large_terms(Node) ->
     ?assertEqual(Node, rpc:call(Node, erlang, node, [])),
     Protocol = case is_weft() of true -> weft; false -> tcp end,

@@ -28,6 +28,7 @@
                 waiting = #{} :: #{reference() => [{gen_server:from(), non_neg_integer(), [binary()], integer() | infinity}]},
                 dist :: weft_dist_input:state() | undefined,
                 poll_port :: port() | undefined, % opens with the first connection
+                delegated = false :: boolean(), % the last poll has resumed that port, so no further one is due
                 default_address :: binary(), % has the port at which a node is expected if its host names none
                 exit_listener :: binary() | false,
                 pacer :: pid(),
@@ -260,7 +261,8 @@ handle_info({{dist, Request}, _, _, _, _}, State) ->
     handle_cast({dist, Request}, State);
 handle_info(poll, State) ->
     handle_continue(poll, worked(now_us(), State));
-handle_info(port_events, State) ->
+%% Any message cancels the timeout. So if a poll is due, as after one that found the worker locked, the last clause applies.
+handle_info(port_events, #state{delegated = true} = State) ->
     case weft_nif:port_events(State#state.node) of
         [_ | _] = Events ->
             Next = lists:foldl(fun event/2, State, Events),
@@ -285,7 +287,7 @@ handle_continue(poll, #state{node = Node, last_work_us = Last, spin_us = SpinUs}
                             true -> {again, State}
                         end,
     {Outcome, Events} = weft_nif:poll(Node, IfIdle),
-    Next = lists:foldl(fun event/2, Retried, Events),
+    Next = lists:foldl(fun event/2, Retried#state{delegated = is_tuple(Outcome)}, Events),
     case Outcome of
         ok ->
             spin(retry(case should_spin(Events, Next) of true -> worked(Now, Next); false -> Next end));
