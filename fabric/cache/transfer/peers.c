@@ -137,7 +137,8 @@ bool weft__peers_send(struct weft_cache_cluster *cluster, uint64_t member, const
 
 	if (peer && peer->is_relayed)
 		return weft__transfer_send(cluster, member, message);
-	return peer && weft_send(peer->sender, buffer, weft__transfer_encode(message, false, buffer)) == 0;
+	/* The messages of a turn share a packet, so a busy thread spends less on each chunk. */
+	return peer && weft_send_more(peer->sender, buffer, weft__transfer_encode(message, false, buffer)) == 0;
 }
 
 static void drop(struct transfer_peer *peer)

@@ -171,7 +171,7 @@ static unsigned int stripes_in_use(const struct weft__scheduler *scheduler, cons
 void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, weft__request_fn *request, void *user)
 {
 	struct weft__source *end = scheduler->sources + scheduler->source_count;
-	unsigned int rounds = 0;
+	unsigned int rounds = 0, owed[SCHEDULER_SOURCES_MAX] = {0};
 
 	/* A source's time runs while it owes a piece, or does not accept a request. */
 	for (struct weft__source *source = scheduler->sources; source < end; source++) {
@@ -179,19 +179,21 @@ void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, wef
 			fail_source(scheduler, source);
 		if (source->has_failed)
 			source->heard_ns = 0;
+		owed[source - scheduler->sources] = owed_by(scheduler, source);
 		rounds = source->window > rounds ? source->window : rounds;
 	}
 	/* In rounds, so that a short blob is spread over the sources too. */
 	for (unsigned int round = 0; round < rounds; round++) {
 		for (struct weft__source *source = scheduler->sources; source < end; source++) {
-			unsigned int stripes = stripes_in_use(scheduler, source), owed = owed_by(scheduler, source);
+			unsigned int stripes = stripes_in_use(scheduler, source),
+				     *count = &owed[source - scheduler->sources];
 
-			if (!owed && !next_slot(scheduler, stripes))
+			if (!*count && !next_slot(scheduler, stripes))
 				source->heard_ns = 0;
 			else if (!source->heard_ns && !source->has_failed)
 				source->heard_ns = now_ns;
-			if (owed == round && owed < source->window)
-				request_one(scheduler, source, stripes, request, user);
+			if (*count == round && *count < source->window)
+				*count += request_one(scheduler, source, stripes, request, user);
 		}
 	}
 }

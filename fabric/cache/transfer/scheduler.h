@@ -12,7 +12,7 @@
 
 #define SCHEDULER_STRIPES 2
 #define SCHEDULER_ALL_STRIPES 3u
-#define SCHEDULER_WINDOW 32       /* pieces between request and verification */
+#define SCHEDULER_WINDOW 128      /* pieces between request and verification: six threads can each hash a batch */
 #define SCHEDULER_SOURCE_WINDOW 4 /* pieces that one source owes, for each pair of workers */
 #define SCHEDULER_SOURCE_WINDOW_MAX 16
 #define SCHEDULER_SOURCES_MAX 48

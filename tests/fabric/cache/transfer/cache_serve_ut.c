@@ -45,7 +45,7 @@ __typeof__(weft__holder_stats) __wrap_weft__holder_stats;
 __typeof__(weft__holder_transfer_stats) __wrap_weft__holder_transfer_stats;
 __typeof__(weft_mesh_find) __wrap_weft_mesh_find;
 __typeof__(weft_mesh_send) __wrap_weft_mesh_send;
-__typeof__(weft_send) __wrap_weft_send;
+__typeof__(weft_send_more) __wrap_weft_send_more;
 __typeof__(weft_sender_abort_peer) __wrap_weft_sender_abort_peer;
 __typeof__(weft_sender_close) __wrap_weft_sender_close;
 __typeof__(weft_sender_open) __wrap_weft_sender_open;
@@ -104,7 +104,7 @@ int __wrap_weft_mesh_send(struct weft_mesh *mesh, uint64_t member, unsigned int 
 	return 0;
 }
 
-int __wrap_weft_send(struct weft_sender *sender, const void *data, size_t len_bytes)
+int __wrap_weft_send_more(struct weft_sender *sender, const void *data, size_t len_bytes)
 {
 	(void)sender;
 	count_message(data, len_bytes);
