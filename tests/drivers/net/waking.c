@@ -4,12 +4,14 @@
  */
 #include "conformance.h"
 #include "node.h"
+#include "patience.h"
 
 #include <CUnit/Basic.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #define ROUNDS 200u
 #define SIDES 2u
@@ -22,9 +24,28 @@ struct player {
 	struct weft_net_route *to;
 	struct weft_poller poller;
 	unsigned int rounds, refused, resent;
+	_Atomic uint64_t sleeps; /* of its worker, before its last packet */
 };
 static struct player players[SIDES];
 static pthread_t threads[SIDES];
+
+static uint64_t sleeps_of(const struct player *player)
+{
+	struct weft_worker_stats stats;
+
+	weft_worker_describe(player->worker, &stats);
+	return stats.sleeps;
+}
+
+/* On a shared core, each answer may come before its receiver has gone to sleep. So some wait for that. */
+static void await_sleep(struct player *player)
+{
+	const struct player *other = &players[player == players];
+
+	if (player->rounds % 20 == 10)
+		(void)PATIENCE_UNTIL(usleep(100), sleeps_of(other) > other->sleeps);
+	player->sleeps = sleeps_of(player);
+}
 
 /* Answers each packet. Only the first may be dropped, if its address lookup times out on a stalled machine. */
 static unsigned int play(void *user)
@@ -35,6 +56,7 @@ static unsigned int play(void *user)
 
 	for (unsigned int i = 0; i < count; i++) {
 		player->rounds++;
+		await_sleep(player);
 		if (player->rounds <= ROUNDS)
 			player->refused += !node_send(player->to, 1, player->rounds, 200);
 		if (player->rounds >= ROUNDS)

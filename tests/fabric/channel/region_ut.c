@@ -9,7 +9,7 @@
 
 #include "channel/loan.h"
 #include "channel/sender.h"
-#include "path/path.h"
+#include "path/path_private.h"
 #include "suite.h"
 
 #include <stdlib.h>
@@ -390,7 +390,8 @@ static void failover_copies_for_a_path_that_cannot_lend(void)
 	without = *WEFT_CONTAINER_OF(driver, const struct weft__path_over, driver);
 	without.driver.can_lend = NULL;
 	port->driver = &without.driver;
-	break_path(pair.sender->path);
+	/* After break_path, the old path could still deliver the message while it closes. */
+	weft__path_end(weft__path_of(pair.sender->path), WEFT_DOWN_BROKEN);
 	expect_kept(0, LARGE);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, source.completions));
 	CU_ASSERT_EQUAL(stats_of(pair.near).copied_bytes, LARGE);
