@@ -61,6 +61,17 @@ def test_eight_gets_at_once_share_their_chunks(cluster, scratch):
     assert max(served) <= 1.2 * 32 * MIB, served
 
 
+def test_gets_share_their_chunks_after_a_pause(cluster, scratch):
+    origin, first, second = cluster.up(3, *PATIENT, voters=1)
+    blob = put(origin, random_file(scratch, 32 * MIB))
+    limit(origin, "8mbit")
+    reader = first.start("weft", "cache", "get", blob, "-o", "first")
+    eventually(lambda: counter(first, "reserved_bytes"))
+    origin.run("sh", "-c", f"kill -STOP {origin.member.pid}; sleep 1.5; kill -CONT {origin.member.pid}")
+    assert [each.wait() for each in (reader, *start_gets(origin, [second], blob))] == [0, 0]
+    assert counter(origin, "served_bytes") <= 1.2 * 32 * MIB
+
+
 def test_a_large_broadcast_to_few_hosts_follows_a_chain(cluster, scratch):
     origin, *others = cluster.up(5, *PATIENT, voters=1)
     path = random_file(scratch, 16 * MIB)

@@ -84,7 +84,8 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 	if (!request->blob)
 		return;
 	weft__hand_over_on_request(cluster, message);
-	weft__sharing_keep(cluster, &request->id);
+	weft__sharing_keep(cluster, &request->id,
+			   request->piece + SCHEDULER_SOURCE_WINDOW > cache_chunk_count(request->blob->size_bytes));
 	if (request->flags & TRANSFER_SHARING && !is_relayed && request->blob->size_bytes >= WEFT_BLOB_CHUNK_BYTES)
 		request->ancestor_count = weft__sharing_join(cluster, message, request->ancestors);
 }

@@ -19,6 +19,7 @@ struct sharing_group {
 	uint32_t uid;
 	uint64_t zone; /* a hash. Chunks should not take a detour through another zone */
 	uint64_t used_ns;
+	bool is_ending; /* one of the last chunks has been requested. Before that, silence means that a host has paused */
 	uint64_t *members;
 	size_t count;
 };
@@ -86,11 +87,14 @@ unsigned int weft__sharing_join(struct weft_cache_cluster *cluster, const struct
 	return count;
 }
 
-void weft__sharing_keep(struct weft_cache_cluster *cluster, const struct weft_blob_id *id)
+void weft__sharing_keep(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, bool is_ending)
 {
-	WEFT_LIST_FOR_EACH(at, &cluster->groups)
-		if (cache_id_equal(&GROUP_OF(at)->id, id))
-			GROUP_OF(at)->used_ns = weft_worker_now(cluster->worker);
+	WEFT_LIST_FOR_EACH(at, &cluster->groups) {
+		if (!cache_id_equal(&GROUP_OF(at)->id, id))
+			continue;
+		GROUP_OF(at)->used_ns = weft_worker_now(cluster->worker);
+		GROUP_OF(at)->is_ending |= is_ending;
+	}
 }
 
 static void drop(struct sharing_group *group)
@@ -103,7 +107,8 @@ static void drop(struct sharing_group *group)
 void weft__sharing_step(struct weft_cache_cluster *cluster)
 {
 	WEFT_LIST_FOR_EACH(at, &cluster->groups) {
-		if (weft_worker_now(cluster->worker) <= GROUP_OF(at)->used_ns + IDLE_NS)
+		if (weft_worker_now(cluster->worker) <=
+		    GROUP_OF(at)->used_ns + (GROUP_OF(at)->is_ending ? IDLE_NS : SCHEDULER_STALL_NS))
 			continue;
 		if (weft__serve_has_request(cluster, &GROUP_OF(at)->id))
 			GROUP_OF(at)->used_ns = weft_worker_now(cluster->worker);

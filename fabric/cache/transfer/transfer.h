@@ -244,7 +244,7 @@ void weft__serve_close(struct weft_cache_cluster *cluster);
 unsigned int weft__sharing_join(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request,
 				uint64_t *ancestors);
 /* The blob is still being transferred. */
-void weft__sharing_keep(struct weft_cache_cluster *cluster, const struct weft_blob_id *id);
+void weft__sharing_keep(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, bool is_ending);
 void weft__sharing_step(struct weft_cache_cluster *cluster);
 void weft__sharing_close(struct weft_cache_cluster *cluster);
 
