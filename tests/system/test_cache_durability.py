@@ -132,6 +132,27 @@ def test_a_returning_host_applies_a_removal(cluster, network, scratch, how):
 
 
 @pytest.mark.full
+def test_a_host_that_returns_to_no_majority_revives_no_blob(cluster):
+    voter, away, other = with_disks(cluster, 3, voters=1)
+    removed, stays = (put(away, data, "--pin", "--wait") for data in (b"removed", b"stays"))
+    for host in away, other:
+        cluster.kill(host)
+    cache(voter, "rm", removed, "--everywhere")
+    cluster.kill(voter)
+    for host in away, other:
+        cluster.start(host)
+    assert succeed(away, "cache", "get", stays, "--local") == "stays"
+    refused = cache(away, "get", removed, check=False)
+    assert refused.returncode == 5 and "may have been removed" in refused.stderr
+    eventually(lambda: states(other).get(away.name) == "alive")
+    assert cache(other, "get", removed, "--timeout", "3s", check=False).returncode == 5
+    assert cache(away, "get", put(away, b"new", "--pin", "--wait")).stdout == "new"
+    cluster.start(voter)
+    assert succeed(away, "cache", "get", stays) == "stays"
+    assert cache(away, "get", removed, "--local", check=False).returncode == 3
+
+
+@pytest.mark.full
 def test_a_removal_that_cannot_be_recorded_names_the_host(cluster):
     voter, other = with_disks(cluster, 2, voters=1)
     blob = put(voter, b"content", "--pin", "--wait")

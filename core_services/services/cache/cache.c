@@ -28,6 +28,8 @@ struct daemon_cache {
 	struct weft_cache_holder *holder; /* NULL: the cache is off */
 	struct weft_cache_cluster *cluster;
 	struct cache_pins pins;
+	size_t plain_pin_count;
+	bool is_stopping;
 };
 
 static struct cache_pins *pins_of(const struct weftd_service *service)
@@ -47,6 +49,30 @@ static void cache_fini(struct weftd_service *service)
 	cache_pins_fini(pins_of(service));
 }
 
+static bool has_saved_blobs(const char *disk_dir)
+{
+	DIR *directory = disk_dir ? opendir(disk_dir) : NULL;
+	bool has_any = false;
+
+	for (const struct dirent *entry; directory && !has_any && (entry = readdir(directory));)
+		has_any = strlen(entry->d_name) >= WEFT_BLOB_ID_TEXT_BYTES - 1;
+	if (directory)
+		closedir(directory);
+	return has_any;
+}
+
+static bool on_plain_pins(size_t count, void *user)
+{
+	const struct weftd_service *service = user;
+	struct service_context *context = service->context;
+	struct daemon_cache *cache = service->state;
+
+	/* The hand-over covers only the pins that exist when it begins. */
+	context->has_last_copy |= cache->is_stopping && count > cache->plain_pin_count;
+	cache->plain_pin_count = count;
+	return !context->on_plain_pins || context->on_plain_pins(count, context->plain_pins_user);
+}
+
 static int cache_open(struct weftd_service *service)
 {
 	const struct service_config *config = service->context->config;
@@ -57,8 +83,11 @@ static int cache_open(struct weftd_service *service)
 
 	cache->node = service->context->node;
 	cache->worker = worker;
-	if (!config->has_cache)
+	if (!config->has_cache) {
+		cache->pins.cannot_list = has_saved_blobs(opts.disk_dir);
+		on_plain_pins(cache->pins.cannot_list, service);
 		return 0;
+	}
 	rc = cache_names_open(config->connection, worker, &cache->holder, &cache->cluster, &cache->names);
 	if (rc < 0)
 		return rc;
@@ -72,8 +101,9 @@ static int cache_open(struct weftd_service *service)
 	opts.pool_cpus = service->context->pool_cpus;
 	opts.on_newer_format = host_note_sparse_file;
 	opts.newer_format_user = service->context->host_query;
-	opts.on_plain_pins = service->context->on_plain_pins;
-	opts.plain_pins_user = service->context->plain_pins_user;
+	opts.on_plain_pins = on_plain_pins;
+	opts.plain_pins_user = service;
+	opts.needs_removals = config->enrollment_address;
 	opts.names = &cache_names_backend;
 	opts.names_user = cache->names;
 	rc = weft_cache_holder_open(worker, &opts, &cache->holder);
@@ -112,18 +142,6 @@ static void cache_update(struct weftd_service *service)
 			  access_limits_users(service->context->config->access));
 }
 
-static bool has_saved_blobs(const char *disk_dir)
-{
-	DIR *directory = disk_dir ? opendir(disk_dir) : NULL;
-	bool has_any = false;
-
-	for (const struct dirent *entry; directory && !has_any && (entry = readdir(directory));)
-		has_any = strlen(entry->d_name) >= WEFT_BLOB_ID_TEXT_BYTES - 1;
-	if (directory)
-		closedir(directory);
-	return has_any;
-}
-
 static bool cache_hand_over(struct weftd_service *service)
 {
 	struct daemon_cache *cache = service->state;
@@ -131,6 +149,7 @@ static bool cache_hand_over(struct weftd_service *service)
 	size_t count;
 	int rc = 0;
 
+	cache->is_stopping = cache->pins.cannot_list = true;
 	if (!cache->holder || !cache->cluster || !weft_cache_cluster_blobs(cache->cluster, NULL, NULL))
 		service->context->has_last_copy |= has_saved_blobs(service->context->config->cache.disk_dir);
 	if (!cache->cluster || !weft_cache_cluster_drain(cache->cluster))

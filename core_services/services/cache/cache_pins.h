@@ -21,6 +21,7 @@ struct pin_list {
 struct cache_pins {
 	const char *member;                                    /* constant */
 	uint64_t scanned_revision, scanned_term, next_scan_ns; /* the runner's */
+	bool cannot_list; /* the overlay thread's: the cache is stopping, or is off and has blobs on disk */
 
 	pthread_mutex_t lock; /* for the rest */
 	struct pin_list list; /* only the runner changes it */

@@ -37,7 +37,7 @@ static json_t *answer(const json_t *request, void *user)
 	struct blob_listing listing = {json_object(), wants_all ? json_object() : NULL, json_string(pins->member)};
 	json_t *wanted = json_object(), *hosts = json_object();
 
-	if (pins->cluster && weft_cache_cluster_blobs(pins->cluster, add_blob, &listing))
+	if (pins->cluster && !pins->cannot_list && weft_cache_cluster_blobs(pins->cluster, add_blob, &listing))
 		json_object_set(hosts, pins->member, json_true());
 	pthread_mutex_lock(&pins->lock);
 	for (size_t i = 0; wants_all && i < pins->list.count; i++)

@@ -25,6 +25,7 @@
 #define RETRY_MIN_NS (100 * MILLISECOND_NS)
 #define RETRY_REPORTED_NS (1000 * MILLISECOND_NS) /* a failure is reported once its retries are this far apart */
 #define RETRY_MAX_NS (60000 * MILLISECOND_NS)
+#define REPORT_WAIT_NS (5000 * MILLISECOND_NS) /* so that a host that is cut off can still pin */
 #define UNPINNED_NS \
 	(2000 * MILLISECOND_NS) /* a host reports no pins only after this time, so that short pins cause few writes */
 
@@ -38,14 +39,17 @@ struct enrollment {
 	int fds[FD_COUNT], lock_fd;
 	pthread_t thread;
 	bool is_running;
-	_Atomic uint64_t view;            /* written by the runner; relaxed, since it guards no other data */
-	_Atomic bool has_ended;           /* written by the thread; relaxed too */
-	_Atomic uint64_t pinned_until_ns; /* 0 while unknown; written by the overlay's thread; relaxed too */
+	_Atomic uint64_t view;  /* written by the runner; relaxed, since it guards no other data */
+	_Atomic bool has_ended; /* written by the thread; relaxed too */
+
+	/* Sequentially consistent: either on_plain_pins sees that a report has begun, or report_pins sees the new pin. */
+	_Atomic uint64_t pinned_until_ns; /* 0 while unknown; written by the overlay's thread */
+	_Atomic enum plain_pins reported; /* written by the thread */
+	uint64_t report_deadline_ns;      /* the overlay thread's */
 
 	/* The thread's. */
 	struct enrollment_listener *listener;
 	uint64_t retry_ns, backoff_ns;
-	enum plain_pins reported;
 };
 
 /* ---- on its thread ---- */
@@ -55,25 +59,36 @@ static uint64_t now_ns(void)
 	return weft_clock_now(weft_clock_real());
 }
 
-/* Thread: any. */
+/* Thread: any. The load pairs with the store in on_plain_pins. */
 static enum plain_pins plain_pins(struct enrollment *enrollment)
 {
-	uint64_t until_ns = atomic_load_explicit(&enrollment->pinned_until_ns, memory_order_relaxed);
+	uint64_t until_ns = atomic_load_explicit(&enrollment->pinned_until_ns, memory_order_seq_cst);
 
 	return !until_ns ? PINS_UNKNOWN : now_ns() < until_ns ? PINS_SOME : PINS_NONE;
 }
 
-static int report_pins(struct enrollment *enrollment)
+/* Thread: any. The load of `reported` pairs with the stores in report_pins. */
+static bool is_report_due(struct enrollment *enrollment)
 {
 	uint64_t view = atomic_load_explicit(&enrollment->view, memory_order_relaxed);
-	enum plain_pins pins = plain_pins(enrollment);
+
+	return view & VIEW_SERVING && view & VIEW_FINISHED &&
+	       plain_pins(enrollment) != atomic_load_explicit(&enrollment->reported, memory_order_seq_cst);
+}
+
+static int report_pins(struct enrollment *enrollment)
+{
+	enum plain_pins pins;
 	int rc;
 
-	if (pins == enrollment->reported || !(view & VIEW_SERVING) || !(view & VIEW_FINISHED) ||
-	    file_exists(enrollment->host.tls_dir, FIRST_TOKEN_FILE))
+	if (!is_report_due(enrollment) || file_exists(enrollment->host.tls_dir, FIRST_TOKEN_FILE))
 		return 0;
+	/* Each store pairs with the load in is_report_due. */
+	atomic_store_explicit(&enrollment->reported, PINS_UNKNOWN, memory_order_seq_cst);
+	pins = plain_pins(enrollment);
 	rc = enrollment_report_pins(&enrollment->host, pins == PINS_SOME);
-	enrollment->reported = rc == 0 ? pins : PINS_UNKNOWN;
+	if (rc == 0)
+		atomic_store_explicit(&enrollment->reported, pins, memory_order_seq_cst);
 	return rc;
 }
 
@@ -176,15 +191,19 @@ static void *run(void *argument)
 
 /* ---- on the overlay's thread ---- */
 
-static void on_plain_pins(bool has_any, void *user)
+static bool on_plain_pins(bool has_any, void *user)
 {
 	struct enrollment *enrollment = user;
 	uint64_t old_ns = atomic_load_explicit(&enrollment->pinned_until_ns, memory_order_relaxed);
 	uint64_t until_ns = has_any ? WEFT_NEVER : MIN(old_ns ?: 1, now_ns() + UNPINNED_NS);
 
-	atomic_store_explicit(&enrollment->pinned_until_ns, until_ns, memory_order_relaxed);
-	if (has_any && old_ns <= now_ns())
+	/* The store pairs with the load in plain_pins. */
+	atomic_store_explicit(&enrollment->pinned_until_ns, until_ns, memory_order_seq_cst);
+	if (has_any && old_ns <= now_ns()) {
+		enrollment->report_deadline_ns = now_ns() + REPORT_WAIT_NS;
 		eventfd_write(enrollment->fds[FD_WAKE], 1);
+	}
+	return !has_any || !is_report_due(enrollment) || now_ns() >= enrollment->report_deadline_ns;
 }
 
 /* The member keeps serving until the thread has finished its task, which would otherwise wait for its deadline. */

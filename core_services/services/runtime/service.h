@@ -38,7 +38,7 @@ struct service_context {
 	struct job_pool *jobs;
 	struct weft_mesh *mesh; /* from attach to detach */
 	json_t *raft_members;   /* "addresses" and "has_overlay" by name; NULL until they are known */
-	void (*on_plain_pins)(bool has_any, void *user); /* for the cache's holder; set in init, or NULL */
+	bool (*on_plain_pins)(bool has_any, void *user); /* false while it records that; set in init, or NULL */
 	void *plain_pins_user;
 	bool has_last_copy; /* set in hand_over if no other host has confirmed some data; `weft leave` then keeps it */
 };

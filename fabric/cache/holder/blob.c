@@ -73,12 +73,13 @@ static void recharge(struct cache_blob *blob)
 		weft__file_charge(blob->file, blob->owners[payer].user, blob->file->size_bytes);
 }
 
-void weft__holder_count_plain_pins(struct weft_cache_holder *holder, int change)
+bool weft__holder_count_plain_pins(struct weft_cache_holder *holder, int change)
 {
 	holder->plain_pin_count += (size_t)change;
-	if (holder->on_plain_pins && (holder->plain_pin_count || !weft__holder_is_loading(holder, NULL, 0)))
-		holder->on_plain_pins(holder->plain_pin_count || weft__holder_has_unloaded(holder),
-				      holder->plain_pins_user);
+	if (!holder->on_plain_pins || (!holder->plain_pin_count && weft__holder_is_loading(holder, NULL, 0)))
+		return true;
+	return holder->on_plain_pins(holder->plain_pin_count + weft__holder_has_unloaded(holder),
+				     holder->plain_pins_user);
 }
 
 static int add_owner(struct cache_blob *blob, struct cache_owner wanted)

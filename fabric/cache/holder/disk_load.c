@@ -287,10 +287,14 @@ static void run(struct cache_task *task)
 			weft__holder_wait(holder, task);
 		if (rc == -WEFT_EAGAIN || rc == CACHE_PENDING)
 			return;
-		if (rc < 0)
+		if (rc < 0) {
 			report_failure(load, load->next, rc);
-		else if (load->stage != STAGE_NEXT) /* its file has been verified */
-			weft__disk_set_state(weft__blob_find(holder, &entry->id), BLOB_WRITTEN);
+		} else if (load->stage != STAGE_NEXT) { /* its file has been verified */
+			struct cache_blob *blob = weft__blob_find(holder, &entry->id);
+
+			blob->is_recovered = true;
+			weft__disk_set_state(blob, BLOB_WRITTEN);
+		}
 		load->results[load->next].is_loaded = rc == 0;
 		end_entry(load);
 	}

@@ -4,6 +4,7 @@
  */
 #include "holder/holder.h"
 
+#define SYNC_POLL_NS UINT64_C(2000000)
 #define PROGRESS_NS UINT64_C(50000000)
 
 static int ask_remote(struct cache_request *request, void (*ask)(void *user, struct cache_remote_request *request))
@@ -67,15 +68,16 @@ int weft__handle_get(struct cache_request *request)
 	bool may_fetch = !request->step && !(request->header.flags & CACHE_F_LOCAL);
 	bool is_missing = !blob || (request->header.flags & CACHE_F_DIRECTORY &&
 				    !weft__parts_are_present(blob, request->client->user->uid));
-	int rc = 0;
+	int rc = blob ? weft__holder_check_not_removed(holder, &blob->id) : 0;
 
+	if (rc == -WEFT_EAGAIN || (rc < 0 && !(request->header.flags & CACHE_F_LOCAL)))
+		return rc;
 	if (!blob && weft__offer_is_pending(request))
 		return -WEFT_EAGAIN;
 	if (weft__holder_is_loading(holder, NULL, 0) &&
 	    (is_missing || weft__removal_is_recorded(holder, &request->header.id, CACHE_ANY_UID)))
 		return -WEFT_EAGAIN;
-	if (weft__removal_is_pending(holder, &request->header.id) ||
-	    (blob && blob->is_recovered && weft_timer_is_set(&holder->removals_timer)))
+	if (weft__removal_is_pending(holder, &request->header.id))
 		return -WEFT_EAGAIN;
 	if (is_missing && may_fetch && weft_timer_is_set(&holder->join_timer))
 		return -WEFT_EAGAIN;
@@ -87,8 +89,7 @@ int weft__handle_get(struct cache_request *request)
 				      "cannot ask other hosts: this one is in no cluster; see weft status");
 	if (!blob)
 		return -WEFT_ENOENT;
-	if (must_unpack(request, blob->file))
-		rc = weft__slab_unpack(&request->task, blob);
+	rc = must_unpack(request, blob->file) ? weft__slab_unpack(&request->task, blob) : 0;
 	if (rc == 0)
 		rc = weft__hold_open(request->client, request->header.tag, blob);
 	if (rc < 0)
@@ -219,6 +220,10 @@ int weft__handle_sync(struct cache_request *request)
 	if (durability == DURABLE_FAILED)
 		return weft_set_error(
 			WEFT_EIO, "the blob is pinned, but cannot be saved on disk; `weft top` or the log says why");
+	if (!weft__holder_count_plain_pins(holder, 0)) {
+		weft_timer_set(holder->worker, &holder->sync_timer, weft_worker_now(holder->worker) + SYNC_POLL_NS);
+		return -WEFT_EAGAIN;
+	}
 	return durability == DURABLE_SOON ? -WEFT_EAGAIN : 0;
 }
 

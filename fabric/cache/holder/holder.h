@@ -91,7 +91,7 @@ struct cache_blob {
 	unsigned int owner_count;
 	unsigned int pins; /* owners who pin it, or a directory that lists it */
 	bool is_directory;
-	bool is_recovered; /* from a client's mapping, and not put since */
+	bool is_recovered; /* from the disk or a client's mapping, and not put since */
 	struct weft_list directory_link, base_link;
 	uint64_t marked_at; /* directory.c */
 	/* disk.c */
@@ -177,7 +177,9 @@ struct weft_cache_holder {
 	struct weft_work_item wake;
 	struct weft_timer recall_timer, listen_timer;
 	struct weft_timer join_timer;     /* set while requests for other hosts wait */
-	struct weft_timer removals_timer; /* set until the removals that this host has missed are known */
+	struct weft_timer removals_timer; /* set while requests wait for the removals that this host has missed */
+	struct weft_timer sync_timer;     /* polls on_plain_pins for a sync that waits */
+	bool needs_removals, knows_removals;
 	bool expects_cluster;
 	struct weft_hash_table blobs, holds, names;
 	struct s3fifo fifo;
@@ -188,7 +190,7 @@ struct weft_cache_holder {
 	weft_authorize_fn *authorize; /* may be NULL */
 	void *authorize_user;
 	size_t plain_pin_count;                          /* including the keeps for other hosts */
-	void (*on_plain_pins)(bool has_any, void *user); /* may be NULL */
+	bool (*on_plain_pins)(size_t count, void *user); /* may be NULL */
 	void *plain_pins_user;
 	void (*on_newer_format)(void *user); /* may be NULL */
 	void *newer_format_user;
@@ -335,8 +337,6 @@ void weft__blob_unpin_indirectly(struct cache_blob *blob, struct cache_owner *ow
 void weft__blob_disown(struct cache_blob *blob, struct cache_owner *owner);
 void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset);
 void weft__blob_remove(struct cache_blob *blob, bool evicted);
-/* Adds `change` to plain_pin_count, and calls on_plain_pins. */
-void weft__holder_count_plain_pins(struct weft_cache_holder *holder, int change);
 
 /* directory.c. A blob that is not a directory has no parts. */
 bool weft__parts_are_present(const struct cache_blob *directory, uint32_t uid);

@@ -115,6 +115,12 @@ bool weft__holder_has_unconfirmed_puts(const struct weft_cache_holder *holder);
 void weft__holder_confirm_puts(struct weft_cache_holder *holder, uint64_t before_ns);
 /* All removals that this host has missed have been passed to it, so the directory on disk can be loaded. */
 void weft__holder_removals_known(struct weft_cache_holder *holder);
+/* Sets the option needs_removals. */
+void weft__holder_require_removals(struct weft_cache_holder *holder);
+/* For a blob that may have been removed while this host was away: -WEFT_EAGAIN at first, and later -WEFT_EUNREACHABLE. */
+int weft__holder_check_not_removed(struct weft_cache_holder *holder, const struct weft_blob_id *id);
+/* Adds `change` to the number of plain pins. Returns false while on_plain_pins is recording them. */
+bool weft__holder_count_plain_pins(struct weft_cache_holder *holder, int change);
 
 /* Whether uid may read the blob and, if it is a directory, all its parts. */
 bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);

@@ -4,7 +4,7 @@
  */
 #include "holder/disk.h"
 
-#define REMOVALS_WAIT_NS UINT64_C(10000000000) /* after that, a host without a majority still gets its blobs back */
+#define REMOVALS_WAIT_NS UINT64_C(10000000000) /* after that, a host without a majority loads its disk anyway */
 #define ORDER_WAIT_NS UINT64_C(7000000000)     /* for which gets wait for the other hosts to give a record's age */
 
 struct recorded_removal {
@@ -106,8 +106,30 @@ void weft__removals_init(struct weft_cache_holder *holder)
 
 void weft__holder_removals_known(struct weft_cache_holder *holder)
 {
+	holder->knows_removals = true;
 	if (weft_timer_is_set(&holder->removals_timer))
 		end_wait(&holder->removals_timer, holder);
+}
+
+void weft__holder_require_removals(struct weft_cache_holder *holder)
+{
+	holder->needs_removals = true;
+}
+
+int weft__holder_check_not_removed(struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	const struct cache_blob *blob = holder->expects_cluster && !holder->knows_removals ? weft__blob_find(holder, id)
+											   : NULL;
+
+	if (!blob || !blob->is_recovered)
+		return 0;
+	if (weft_timer_is_set(&holder->removals_timer))
+		return -WEFT_EAGAIN;
+	if (!holder->needs_removals)
+		return 0;
+	return weft_set_error(
+		WEFT_EUNREACHABLE,
+		"the blob may have been removed while this host was away, and no majority answers: see `weft status`, or accept this host's copy with --local");
 }
 
 /* NULL without memory. */

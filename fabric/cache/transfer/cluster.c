@@ -375,6 +375,8 @@ int weft_cache_cluster_open_with(struct weft_node *node, struct weft_worker *wor
 		return rc;
 	}
 	if (holder) {
+		if (cluster->check_removals)
+			weft__holder_require_removals(holder);
 		weft__holder_set_remote(holder, &ops, cluster);
 		weft__holder_transfer_stats(holder)->data_worker_count = cluster->data_worker_count;
 	}

@@ -57,6 +57,8 @@ static int make_durable(struct weft_cache_cluster *cluster, const struct accepte
 			return -WEFT_ENOSPC;
 		is_pinned = true;
 	}
+	if (push->pinning_host && !weft__holder_count_plain_pins(cluster->holder, 0))
+		return -WEFT_EBUSY;
 	durability = is_pinned ? weft__holder_durability(cluster->holder, &push->message.id) : DURABLE_IN_MEMORY;
 	return durability == DURABLE_SOON ? -WEFT_EBUSY : durability == DURABLE_FAILED ? -WEFT_EIO : 0;
 }

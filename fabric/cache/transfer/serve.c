@@ -239,7 +239,7 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 			return -WEFT_EAGAIN;
 		return now_ns < request->expected_until_ns ? -WEFT_EAGAIN : rc;
 	}
-	return send_piece(request, request->blob);
+	return weft__holder_check_not_removed(cluster->holder, &request->id) ?: send_piece(request, request->blob);
 }
 
 /* Whether its stream has stalled or, while it is queued, all streams that it could be waiting for. */

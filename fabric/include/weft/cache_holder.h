@@ -59,9 +59,12 @@ struct weft_cache_holder_opts {
 	/* Called on the worker when the holder gets a directory with sparse files, which version 0.2.0 refuses. May be NULL */
 	void (*on_newer_format)(void *user);
 	void *newer_format_user; /* kept */
-	/* Called on the worker with whether the holder has pins that are not cluster-wide: once disk_dir has been read, and
-	 * when that may have changed. May be NULL */
-	void (*on_plain_pins)(bool has_any, void *user);
+	/* With join_timeout_ns: until weft_cache_cluster_set_removals, only gets with local_only get the blobs from before the
+	 * start. A cluster with check_removals implies it */
+	bool needs_removals;
+	/* Called on the worker with the number of pins that are not cluster-wide: once disk_dir has been read, and when that
+	 * may have changed. While it returns false, no pin is confirmed as durable, and it is called again. May be NULL */
+	bool (*on_plain_pins)(size_t count, void *user);
 	void *plain_pins_user; /* kept */
 };
 

@@ -13,7 +13,7 @@ weft_unit_test(cache_serve_ut fabric LABELS sequential)
 target_link_libraries(cache_serve_ut PRIVATE weft_test_cache)
 foreach(name weft__holder_acquire weft__holder_release weft__holder_stats weft__holder_transfer_stats weft_mesh_find
              weft_mesh_send weft_send_more weft_sender_abort_peer weft_sender_close weft_sender_open weft_sendv
-             weft_work_post weft_worker_now)
+             weft_work_post weft_worker_now weft__holder_check_not_removed)
   target_link_options(cache_serve_ut PRIVATE -Wl,--wrap=${name})
 endforeach()
 

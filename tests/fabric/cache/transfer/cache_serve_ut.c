@@ -40,6 +40,7 @@ static void count_message(const void *data, size_t len_bytes)
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(weft__holder_acquire) __wrap_weft__holder_acquire;
+__typeof__(weft__holder_check_not_removed) __wrap_weft__holder_check_not_removed;
 __typeof__(weft__holder_release) __wrap_weft__holder_release;
 __typeof__(weft__holder_stats) __wrap_weft__holder_stats;
 __typeof__(weft__holder_transfer_stats) __wrap_weft__holder_transfer_stats;
@@ -61,6 +62,12 @@ int __wrap_weft__holder_acquire(struct weft_cache_holder *holder, const struct w
 
 	(void)holder, (void)id, (void)uid;
 	*out = &blob;
+	return 0;
+}
+
+int __wrap_weft__holder_check_not_removed(struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	(void)holder, (void)id;
 	return 0;
 }
 
