@@ -4,10 +4,15 @@ import signal
 
 import pytest
 
+from cache_helpers import counter, limit
 from cluster import Cluster, ask, status, succeed
-from harness import eventually
-from repair_helpers import advice, await_healthy, await_pins_reported, path_of, pin, weft
+from harness import Host, Process, eventually
+from repair_helpers import BRIEF, advice, await_healthy, await_pins_reported, path_of, pin, weft
 from replay_helpers import record
+
+
+def start_leave(asker: Host, host: Host) -> Process:
+    return asker.start("weft", "leave", host.name, "--dir", asker.name, "--timeout", "50s")
 
 
 def test_the_last_copy_of_a_pin_survives_a_crash_and_keeps_its_host_from_leaving(cluster: Cluster) -> None:
@@ -34,7 +39,6 @@ def test_the_last_copy_of_a_pin_survives_a_crash_and_keeps_its_host_from_leaving
 def test_an_unnamed_pin_of_a_dead_host_is_given_up_only_by_force(cluster: Cluster) -> None:
     h1, h2 = cluster.up(2, voters=1)
     blob = pin(h2, "model")
-    await_pins_reported(h2)
     assert "has the last copy" in weft(h1, "leave", "H2", status=4).stderr
     weft(h1, "leave", "h9", status=3)
     cluster.kill(h2)
@@ -51,7 +55,6 @@ def test_a_dead_host_is_needed_for_an_inherited_pin_but_not_for_one_that_has_end
     blob = pin(h3, "model")
     succeed(h2, "cache", "get", blob)  # a host that has a copy inherits the pin
     weft(h3, "leave")
-    await_pins_reported(h2)
     cluster.kill(h2)
     assert "pinned there" in weft(h1, "leave", "h2", status=4).stderr
     cluster.start(h2)
@@ -68,7 +71,8 @@ def test_a_pin_that_weftd_has_not_loaded_keeps_its_host_from_leaving(cluster: Cl
     content = "x" * (20 << 20)
     blob = pin(h2, content)
     cluster.restart(h2, option, how=signal.SIGKILL)
-    assert "`weft leave h2 --force`" in weft(h2, "leave", status=None).stderr
+    for asker in h1, h2:
+        assert "`weft leave h2 --force`" in weft(asker, "leave", "h2", "--timeout", "3s", status=5).stderr
     h2.options = h1.options
     cluster.restart(h2, how=signal.SIGKILL)
     weft(h2, "leave")
@@ -82,12 +86,93 @@ def test_hosts_that_leave_at_once_do_not_count_on_each_other(cluster: Cluster, b
     blob, = {pin(host, "model") for host in leaving}
     askers = [voter, voter] if by_voter else leaving
     voter.member.popen.send_signal(signal.SIGSTOP)  # so that the requests arrive together
-    commands = [asker.start("weft", "leave", host.name, "--dir", asker.name, "--timeout", "50s")
-                for asker, host in zip(askers, leaving)]
+    commands = list(map(start_leave, askers, leaving))
     eventually(lambda: voter.run("ss", "-Htn", "sport = :7000").stdout.count("ESTAB") >= 2)
     voter.member.popen.send_signal(signal.SIGCONT)
     assert sorted(command.wait() for command in commands) == statuses
     assert succeed(voter, "cache", "get", blob) == "model"
+
+
+@pytest.mark.full
+def test_two_of_three_voters_leave_at_once(cluster: Cluster) -> None:
+    *leaving, last = cluster.up(3)
+    blob, = {pin(host, "model") for host in leaving}
+    commands = list(map(start_leave, leaving, leaving))
+    assert [command.wait() for command in commands] == [0, 0]
+    await_healthy([last])
+    assert succeed(last, "cache", "get", blob) == "model"
+
+
+@pytest.mark.full
+def test_only_one_of_the_last_two_recorders_leaves(cluster: Cluster) -> None:
+    voter, *leaving = cluster.up(3, voters=1)
+    for host in leaving:
+        record(host, "--name", "orders", directory=f"{host.name}-log")
+    voter.run("weft", "pub", "--timeout", "50s", "t.new", input="kept\n")
+    eventually(lambda: (seen := status(voter))["state"] == "healthy" and not seen["needs"])
+    commands = list(map(start_leave, leaving, leaving))
+    assert sorted(command.wait() for command in commands) == [0, 4]
+
+
+@pytest.mark.full
+def test_a_voter_without_a_cache_knows_the_last_copy_and_cannot_take_it(cluster: Cluster) -> None:
+    h1, h2 = cluster.up(2, voters=1, host_options={"h1": ["--cache=off"]})
+    blob = pin(h2, "model")
+    assert "has the last copy" in weft(h1, "leave", "h2", status=4).stderr
+    assert "has the last copy" in weft(h2, "leave", status=1).stderr
+    cluster.start(h2)
+    await_healthy([h1, h2])
+    weft(h1, "leave")
+    assert succeed(h2, "cache", "get", blob) == "model"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("event", ["pin", "removal", "interruption"])
+def test_a_hand_over_that_is_out_of_date_is_repeated(cluster: Cluster, event: str) -> None:
+    h1, h2, h3 = cluster.up(3, voters=1, host_options={"h3": ["--cache=off"]})
+    blobs = [pin(h2, "x" * (30 << 20))]
+    limit(h2, "8mbit")
+    command = start_leave(h2, h2)
+    eventually(lambda: counter(h1, "reserved_bytes"))
+    if event == "pin":
+        blobs.append(pin(h2, "late"))
+    elif event == "removal":
+        weft(h1, "leave", "h3", "--force")
+    else:
+        command.kill()
+        assert "repeat `weft leave h2`" in weft(h1, "leave", "h3", *BRIEF, status=4).stderr
+    h2.run("tc", "qdisc", "del", "dev", "eth0", "root")
+    assert command.wait() != 0 and h2.member.wait() == 0
+    assert "start weftd" in (command.stderr or weft(h2, "leave", "h2", status=4).stderr)
+    cluster.start(h2)
+    h2.await_cluster()
+    weft(h2, "leave")
+    assert all(ask(h1, "cache", "stat", blob)["pinned"] for blob in blobs)
+
+
+@pytest.mark.full
+def test_a_stopped_host_hands_its_replicated_data_over_again(cluster: Cluster) -> None:
+    h1, h2 = cluster.up(2, voters=1)
+    succeed(h2, "state", "set", "zone", "east")
+    cluster.stop(h2)
+    cluster.kill(h1)
+    (path_of(h1, "data_dir") / "replicated-data").unlink()
+    cluster.start(h1)
+    assert "start weftd" in weft(h2, "leave", status=4).stderr
+    cluster.start(h2)
+    await_healthy([h1, h2])
+    weft(h2, "leave")
+    assert "east" in succeed(h1, "state", "get", "zone")
+
+
+@pytest.mark.full
+def test_a_first_pin_is_confirmed_once_the_voters_know_of_it(cluster: Cluster) -> None:
+    h1, h2 = cluster.up(2, voters=1)
+    h2.run("nft", "add table ip t; add chain ip t c { type filter hook output priority 0; }; "
+           "add rule ip t c tcp dport 7000 numgen inc mod 1000 0 drop")  # delays the report by a retransmission
+    pin(h2, "model")
+    cluster.kill(h2)
+    assert "pinned there" in weft(h1, "leave", "h2", status=4).stderr
 
 
 @pytest.mark.full

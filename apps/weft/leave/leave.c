@@ -4,23 +4,23 @@
 
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include <weft_internal/saved_recordings.h>
 
 #define STALE 1
+#define LOCK_POLL_US 200000
 #define LEAVE_THERE "run `weft leave` there while its weftd runs"
 
 enum { OPTION_FORCE = 256 };
-/* A hand-over accounts for the blobs itself, so the checks around it leave them out. */
-enum leave_check { CHECK_ALL, CHECK_BEFORE_HAND_OVER, CHECK_AFTER_HAND_OVER };
 
 struct leave {
 	struct install install;
 	const char *name;
-	bool is_forced;
+	bool is_forced, has_lock;
 
 	/* From the last check. */
 	bool has_answered; /* the host has listed its blobs */
-	bool may_have_pins;
+	bool may_have_pins, has_majority_without;
 	json_int_t crl_revision;
 };
 
@@ -47,6 +47,47 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	return 0;
 }
 
+/* Waits for other hosts that are leaving, for the timeout each. */
+static int lock(struct leave *leave, struct enrollment_client *client, const char *name)
+{
+	char holder[WEFT_NAME_MAX + 1] = "";
+
+	for (uint64_t since_ns = 0;; usleep(LOCK_POLL_US)) {
+		json_t *reply = NULL;
+		int rc = enrollment_call(client, json_pack("{ssss}", "type", "lock", "name", name), &reply);
+		uint64_t time_ns = weft_clock_now(weft_clock_real());
+
+		if (strcmp(holder, message_text(reply, "holder")) != 0)
+			since_ns = time_ns;
+		snprintf(holder, sizeof holder, "%s", message_text(reply, "holder"));
+		json_decref(reply);
+		client->may_have_acted = false;
+		leave->has_lock = rc == 0 && !*holder;
+		if (!*holder)
+			return rc == -WEFT_EPROTO ? 0 : rc; /* version 0.3.0 has no lock */
+		if (time_ns - since_ns >= client->timeout_ns)
+			return weft_set_error(
+				WEFT_EEXIST,
+				"%s is leaving, and hosts leave one at a time: try again later, or repeat `weft leave %s` if that was interrupted",
+				holder, holder);
+	}
+}
+
+/* Releases the lock after a failure. Returns rc, and keeps its message. */
+static int unlock(const struct leave *leave, struct enrollment_client *client, const char *name, int rc)
+{
+	bool is_stopped = name == leave->install.name && !install_find_weftd(&leave->install);
+	char message[512];
+
+	if (rc == 0 || !leave->has_lock)
+		return rc;
+	snprintf(message, sizeof message, "%s", weft_last_error());
+	client->timeout_ns = leave->install.timeout_ns;
+	(void)enrollment_call(client, json_pack("{sssssb}", "type", "unlock", "name", name, "stopped", is_stopped),
+			      NULL);
+	return weft_set_error(-rc, "%s", message);
+}
+
 /* Passes on the vote and the CA's key. If no other host takes them, this one keeps its role. */
 static int give_up_vote(struct enrollment_client *client)
 {
@@ -70,8 +111,9 @@ static int refuse(const char *name, const char *reason, const char *remedy)
 			      remedy, name);
 }
 
+/* A hand-over accounts for the blobs itself, so the check before it leaves them out. */
 static int check_not_needed(struct leave *leave, struct enrollment_client *client, const char *name,
-			    enum leave_check check)
+			    bool will_hand_over)
 {
 	json_t *reply = NULL, *need;
 	size_t i;
@@ -80,13 +122,12 @@ static int check_not_needed(struct leave *leave, struct enrollment_client *clien
 	if (leave->is_forced)
 		return 0;
 	rc = enrollment_call(client,
-			     json_pack("{sssssb}", "type", "status", "leaving", name, "running",
-				       check == CHECK_BEFORE_HAND_OVER),
+			     json_pack("{sssssb}", "type", "status", "leaving", name, "running", will_hand_over),
 			     &reply);
 	json_array_foreach(json_object_get(reply, "needs"), i, need) {
 		bool is_cache = strcmp(text_field(need, "service"), "cache") == 0;
 
-		if (check == CHECK_ALL || !is_cache)
+		if (!will_hand_over || !is_cache)
 			rc = refuse(name, text_field(need, "text"),
 				    is_cache ? LEAVE_THERE : "start a recorder on another host");
 	}
@@ -98,13 +139,14 @@ static int check_not_needed(struct leave *leave, struct enrollment_client *clien
 			    "upgrade it");
 	leave->has_answered = flag_field(reply, "has_answered");
 	leave->may_have_pins = flag_field(reply, "may_have_pins");
+	leave->has_majority_without = flag_field(reply, "has_majority_without");
 	leave->crl_revision = json_integer_value(json_object_get(reply, "crl_revision"));
 	client->may_have_acted = false;
 	json_decref(reply);
 	return rc;
 }
 
-/* Returns STALE, and removes nothing, if another host has left since the check: it may have had the other copy. */
+/* Returns STALE, and removes nothing, if a host was removed by force since the check: it may have had the other copy. */
 static int ask_to_remove(const struct leave *leave, struct enrollment_client *client, const char *name)
 {
 	json_t *reply = NULL, *checked = leave->is_forced ? NULL : json_integer(leave->crl_revision);
@@ -125,7 +167,8 @@ static int remove_other(struct leave *leave, struct enrollment_client *client)
 	int rc;
 
 	do {
-		rc = check_not_needed(leave, client, leave->name, CHECK_ALL);
+		rc = leave->is_forced ? 0 : lock(leave, client, leave->name);
+		rc = rc ?: check_not_needed(leave, client, leave->name, false);
 		if (rc == 0 && !leave->has_answered && leave->may_have_pins)
 			rc = refuse(leave->name,
 				    "does not answer, and may have the last copy of blobs that are pinned there",
@@ -134,7 +177,7 @@ static int remove_other(struct leave *leave, struct enrollment_client *client)
 	} while (rc == STALE);
 	if (rc == 0 && !leave->has_answered)
 		fprintf(stderr, "weft leave: any blobs or replicated data that only %s had are lost\n", leave->name);
-	return rc;
+	return unlock(leave, client, leave->name, rc);
 }
 
 /* weftd stops before it is removed, so that it can still hand over the data that only it has. */
@@ -157,19 +200,17 @@ static int hand_over(const struct leave *leave)
 		status.st_size == HAND_OVER_FAILED ? ", make room on other hosts," : "", install->name);
 }
 
-/* An earlier hand-over proves nothing, since the hosts that took the blobs may have lost them. */
+/* An earlier hand-over proves nothing, since the hosts that took the data may have lost it. */
 static int check_self(struct leave *leave, struct enrollment_client *client)
 {
 	const struct install *install = &leave->install;
-	int rc = check_not_needed(leave, client, install->name,
-				  install_find_weftd(install) ? CHECK_BEFORE_HAND_OVER : CHECK_ALL);
+	bool is_running = install_find_weftd(install);
+	int rc = check_not_needed(leave, client, install->name, is_running);
 
-	if (rc == 0 && !leave->has_answered && files_exist(install->cache_dir, "*.blob"))
-		return refuse(install->name, "may have the last copy of some blobs",
+	if (rc == 0 && !is_running &&
+	    (files_exist(install->cache_dir, "*.blob") || files_exist(install->data_dir, "replicated-data")))
+		return refuse(install->name, "may have the last copy of some blobs or replicated data",
 			      "start weftd and run this command again");
-	if (rc == -ENROLLMENT_EREMOVED && files_exist(install->cache_dir, "*.blob"))
-		return refuse(install->name, "has been removed, but may have the last copy of some blobs",
-			      "move the files *.blob out of its cache_dir");
 	return rc;
 }
 
@@ -178,24 +219,30 @@ static int remove_self(struct leave *leave, struct enrollment_client *client)
 	const struct install *install = &leave->install;
 	struct diagnosis found;
 	int rc = diagnose(install, NULL, &found);
-	/* If the others are a majority, the vote goes last, so that a refusal leaves this host its role. */
-	bool stops_first = flag_field(found.reply, "has_majority_without") && client->servers.count > 1;
 
 	if (rc == 0 && found.fault == FAULT_COPY) /* it would remove the original */
 		rc = weft_set_error(WEFT_EEXIST, "%s", found.text);
 	client->group = found.group;
 	diagnosis_fini(&found);
+	rc = rc ?: lock(leave, client, install->name);
 	rc = rc ?: leave->is_forced ? 0 : check_self(leave, client);
-	rc = rc ?: stops_first ? hand_over(leave) : 0;
+	/* If the others are a majority, the vote goes last, so that a refusal leaves this host its role. */
+	if (rc == 0 && leave->has_majority_without && client->servers.count > 1)
+		rc = hand_over(leave);
 	rc = rc ?: give_up_vote(client) ?: install_stop(install);
+	if (rc == -ENROLLMENT_EREMOVED && !leave->is_forced && files_exist(install->cache_dir, "*.blob"))
+		return refuse(install->name, "has been removed, but may have the last copy of some blobs",
+			      "move the files *.blob out of its cache_dir");
 	/* weftd may have stopped before it learned who has taken over, and a repeated command must find them. */
 	rc = rc ?: install_save_servers(install, &client->servers) ?: hand_over(leave);
-	while (rc == 0 && (rc = ask_to_remove(leave, client, install->name)) == STALE)
-		rc = check_not_needed(leave, client, install->name, CHECK_AFTER_HAND_OVER);
+	rc = rc ?: ask_to_remove(leave, client, install->name);
+	if (rc == STALE)
+		rc = refuse(install->name, "may have handed its data to a host that has been removed since",
+			    "start weftd and run this command again");
 	if (rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT)
-		return weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
-				      weft_last_error());
-	return rc == -ENROLLMENT_EREMOVED ? 0 : rc; /* it has been removed already */
+		weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
+			       weft_last_error());
+	return rc == -ENROLLMENT_EREMOVED ? 0 : unlock(leave, client, install->name, rc);
 }
 
 /* With its saved recordings, this host's publishers would keep waiting for the cluster's recorders. */

@@ -5,9 +5,10 @@
  *   hosts/NAME     the certificate that the host got when it joined; NAME is in lower case
  *   tokens/ID      a token's digest, a space and its expiry, under a lease
  *   servers/NAME   the address of a host that has the CA's key
- *   left/NAME      empty, under a lease: a mirror that has left, and that the roster may still list
+ *   left/NAME      empty, under a lease: a host that has left, and that the roster or a recording may still list
  *   pins/NAME      empty: a host that has plain pins in its cache
  *   recovered/ID   the last term and index that a recovery has kept of the cluster with that id
+ *   leaving        under a lease: the name of the host that is leaving, unless the CRL is newer
  *   crl            the CA's revocation list
  *   changed        a number that changes with the servers and the CRL
  */
@@ -25,6 +26,7 @@
 #define RECORDS_CHANGED "changed"
 #define RECORDS_CRL "crl"
 #define RECORDS_HOSTS "hosts/"
+#define RECORDS_LEAVING "leaving"
 #define RECORDS_LEFT "left/"
 #define RECORDS_PINS "pins/"
 #define RECORDS_RECOVERED "recovered/"

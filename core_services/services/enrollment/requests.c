@@ -226,6 +226,8 @@ static const struct handler {
 	{"status", NEEDS_HOST, handle_status},
 	{"renew", NEEDS_HOST, handle_renew},
 	{"pins", NEEDS_HOST, handle_pins},
+	{"lock", NEEDS_HOST, handle_lock},
+	{"unlock", NEEDS_HOST, handle_unlock},
 	{"demote", NEEDS_HOST, handle_demote},
 	{"leave", NEEDS_HOST, handle_leave},
 	{"ca-key", NEEDS_VOTER, handle_ca_key},

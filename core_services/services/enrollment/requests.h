@@ -38,6 +38,8 @@ int call_check_voter(struct enrollment_call *call);
 int handle_join(struct enrollment_call *call);
 int handle_status(struct enrollment_call *call);
 int handle_pins(struct enrollment_call *call);
+int handle_lock(struct enrollment_call *call);
+int handle_unlock(struct enrollment_call *call);
 int handle_demote(struct enrollment_call *call);
 int handle_leave(struct enrollment_call *call);
 

@@ -196,7 +196,7 @@ static int describe_needs(struct enrollment_call *call, const char *leaving)
 	    (is_running(call, name) && !is_older && !health_has_copies_of(&health, name)))
 		rc = weft_set_error(
 			WEFT_ETIMEDOUT,
-			"it is not known what data only %.64s has: fix what `weft status` shows and try again, or give it up with `weft leave %.64s --force`",
+			"it is not known what data only %.64s has: turn its cache on if that is off, fix what `weft status` shows and try again, or give it up with `weft leave %.64s --force`",
 			name, name);
 	rc = rc ?: call_reply(call, "needs", health_needs(&health, name));
 	rc = rc ?: call_reply(call, "may_have_pins", json_boolean(may_have_pins));

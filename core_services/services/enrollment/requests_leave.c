@@ -4,7 +4,9 @@
 
 #include <string.h>
 #include <weft/log.h>
+#include <weft_internal/health.h>
 
+#define LEAVING_NS UINT64_C(660000000000) /* weftd may take ten minutes to stop */
 #define LEFT_NS UINT64_C(300000000000)
 
 int handle_pins(struct enrollment_call *call)
@@ -83,8 +85,8 @@ static int revoke_host(struct enrollment_call *call, const char *name, const X50
 	return ca_close(&ca, rc);
 }
 
-/* The leader lists a mirror again if it has just heard from it, and forgets it only after a minute. */
-static int note_mirror_left(struct enrollment_records *records, const char *name)
+/* The leader may list a removed mirror for another minute, and a removed host's recorders stay registered for a while. */
+static int note_left(struct enrollment_records *records, const char *name)
 {
 	char path[RECORDS_PATH_BYTES];
 	struct weft_config_op op = {.action = WEFT_CONFIG_SET,
@@ -106,14 +108,13 @@ static int remove_host(struct enrollment_call *call, X509 *certificate)
 	weft__certificate_identity(certificate, &identity);
 	snprintf(path, sizeof path, MIRROR_PATH, WEFT_NAME_MAX, identity.name);
 	rc = call_reply(call, "was_voter", json_boolean(records_is_voter(records, identity.name)));
+	rc = rc ?: note_left(records, identity.name);
 	if (rc < 0)
 		return rc;
 	if (records_member(records, identity.name))
 		rc = weft_raft_remove(records->control, identity.name, records->deadline_ns);
 	else
-		rc = note_mirror_left(records, identity.name)
-			     ?: weft_config_delete(records->control, MIRRORS_NAMESPACE, path, records->deadline_ns,
-						   NULL);
+		rc = weft_config_delete(records->control, MIRRORS_NAMESPACE, path, records->deadline_ns, NULL);
 	if (rc == 0 || rc == -WEFT_ENOENT)
 		rc = revoke_host(call, identity.name, certificate);
 	if (rc == 0)
@@ -144,13 +145,55 @@ int call_crl_revision(struct enrollment_call *call, json_int_t *out)
 	return rc;
 }
 
+static int check_may_remove(struct enrollment_call *call, const char *name)
+{
+	return member_name_check(name) ?: strcasecmp(name, call->caller) == 0 ? 0 : call_check_voter(call);
+}
+
+/* Hosts leave one at a time, or each would count on the other's vote and copies. A removal releases the lock. */
+int handle_lock(struct enrollment_call *call)
+{
+	const char *name = message_text(call->message, "name");
+	struct weft_config_op op = {WEFT_CONFIG_SET, RECORDS_LEAVING, weft_value_string(name), 0};
+	struct enrollment_records *records = &call->records;
+	struct weft_config_entry *lock = NULL;
+	json_int_t removal = 0;
+	int rc = check_may_remove(call, name) ?: call_crl_revision(call, &removal);
+
+	rc = rc ?: records_get(records, RECORDS_LEAVING, &lock);
+	if (lock && lock->revision > (uint64_t)removal && strcasecmp(lock->value.string, name) != 0)
+		rc = call_reply(call, "holder", json_string(lock->value.string));
+	else if (rc == 0)
+		rc = weft_config_lease_grant(records->control, LEAVING_NS, records->deadline_ns, &op.lease)
+			     ?: records_commit(records, &op, 1, RECORDS_LEAVING, lock ? lock->revision : 0, false);
+	free(lock);
+	return rc;
+}
+
+int handle_unlock(struct enrollment_call *call)
+{
+	const char *name = message_text(call->message, "name");
+	const struct weft_config_op op = {.action = WEFT_CONFIG_DELETE, .path = RECORDS_LEAVING};
+	const struct weft_raft_member *member = records_member(&call->records, name);
+	struct weft_config_entry *lock = NULL;
+	int rc;
+
+	if (json_is_true(json_object_get(call->message, "stopped")) && member && health_is_working_voter(member))
+		return weft_set_error(WEFT_ETIMEDOUT, "the leader still counts on the vote of %s", member->name);
+	rc = check_may_remove(call, name) ?: records_get(&call->records, RECORDS_LEAVING, &lock);
+	if (lock && strcasecmp(lock->value.string, name) == 0)
+		rc = records_commit(&call->records, &op, 1, RECORDS_LEAVING, lock->revision, false);
+	free(lock);
+	return rc;
+}
+
 int handle_leave(struct enrollment_call *call)
 {
 	const char *name = message_text(call->message, "name");
 	const json_t *checked = json_object_get(call->message, "crl_revision");
 	json_int_t revision = 0;
 	X509 *enrolled = NULL;
-	int rc = member_name_check(name) ?: strcasecmp(name, call->caller) == 0 ? 0 : call_check_voter(call);
+	int rc = check_may_remove(call, name);
 
 	if (rc == 0 && strcasecmp(name, call->host->name) == 0)
 		return weft_set_error(WEFT_EUNREACHABLE,

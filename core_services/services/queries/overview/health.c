@@ -21,6 +21,14 @@ static void add_need(json_t *needs, const char *host, const char *service, json_
 	json_array_append_new(needs, json_pack("{ss ss so}", "host", host, "service", service, "text", text));
 }
 
+static bool has_record(struct weft_control *control, const char *folder, const char *host)
+{
+	char path[RECORDS_PATH_BYTES], buffer[4096];
+
+	return weft_config_get(control, RECORDS_NAMESPACE, records_path(folder, host, path), WEFT_CONFIG_STALE, buffer,
+			       sizeof buffer, &(struct weft_config_entry){0}) == 0;
+}
+
 /* ---- Raft and the CA ---- */
 
 const struct weft_raft_member *health_member_at(const struct weft_raft_status *status, unsigned int index)
@@ -46,11 +54,7 @@ static void find_key_holders(struct weft_control *control, const struct weft_raf
 
 	out->without_key = json_array();
 	for (const struct weft_raft_member *at = status->members; at < status->members + status->member_count; at++) {
-		char path[RECORDS_PATH_BYTES], buffer[512];
-		struct weft_config_entry entry;
-		bool has_key = weft_config_get(control, RECORDS_NAMESPACE,
-					       records_path(RECORDS_SERVERS, at->name, path), WEFT_CONFIG_STALE, buffer,
-					       sizeof buffer, &entry) == 0;
+		bool has_key = has_record(control, RECORDS_SERVERS, at->name);
 
 		has_any |= has_key;
 		if (at->role == WEFT_MEMBER_VOTER && !has_key) {
@@ -109,9 +113,8 @@ const char *health_recording_fault(const struct weft_recording_info *info, bool 
 		       : NULL;
 }
 
-static int check_recording(const struct weft_recording_info *info, void *user)
+static void check_recording(const struct weft_recording_info *info, struct health *health)
 {
-	struct health *health = user;
 	bool is_critical;
 	const char *fault = health_recording_fault(info, &is_critical);
 
@@ -135,6 +138,23 @@ static int check_recording(const struct weft_recording_info *info, void *user)
 				 json_sprintf("has one of the %u recorders that the recording %s needs", info->copies,
 					      info->name));
 	}
+}
+
+struct recording_check {
+	struct weft_control *control;
+	struct health *health;
+};
+
+/* The recorders of a host that has left stay registered until their leases end. */
+static int on_recording(const struct weft_recording_info *listed, void *user)
+{
+	const struct recording_check *check = user;
+	struct weft_recording_info info = *listed;
+
+	for (unsigned int i = 0; i < info.recorder_count; i++)
+		info.is_down[i] |= has_record(check->control, RECORDS_LEFT, info.hosts[i]) &&
+				   !has_record(check->control, RECORDS_HOSTS, info.hosts[i]);
+	check_recording(&info, check->health);
 	return 0;
 }
 
@@ -208,7 +228,8 @@ static void count_last_copies(struct health *health)
 static void check_services(struct weft_control *control, enum health_detail detail, struct health *health)
 {
 	/* If the access rules deny the list, the leader's problems stand in for it. */
-	bool has_listed = weft_recording_list(control, after(QUERY_NS), check_recording, health) == 0;
+	bool has_listed = weft_recording_list(control, after(QUERY_NS), on_recording,
+					      &(struct recording_check){control, health}) == 0;
 	json_t *host, *fault;
 	const char *name;
 	size_t i;
