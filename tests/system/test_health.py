@@ -104,6 +104,14 @@ def test_two_of_three_voters_leave_at_once(cluster: Cluster) -> None:
 
 
 @pytest.mark.full
+def test_a_host_that_has_left_is_not_expected_to_take_copies(cluster: Cluster) -> None:
+    h1, _, h3 = cluster.up(3, voters=1)
+    weft(h3, "leave")
+    for name in "abcdef":  # the name decides which hosts come first
+        h1.run("weft", "cache", "put", "-", "--name", name, "--copies", 2, "--wait", input=name)
+
+
+@pytest.mark.full
 def test_only_one_of_the_last_two_recorders_leaves(cluster: Cluster) -> None:
     voter, *leaving = cluster.up(3, voters=1)
     for host in leaving:

@@ -73,6 +73,21 @@ struct member_filter {
 	enum weft__member_kind kind;
 };
 
+static void clear_if_found(const struct weft_mesh_host *host, void *id)
+{
+	if (host->id == *(uint64_t *)id)
+		*(uint64_t *)id = 0;
+}
+
+/* A member that has been removed from the roster will not return. */
+static bool may_return(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	if (!weft__absence_of(cluster, member))
+		return false;
+	weft_mesh_roster(cluster->mesh, clear_if_found, &member);
+	return !member;
+}
+
 static void list_member(const struct weft_overlay_member *member, void *user)
 {
 	const struct member_filter *filter = user;
@@ -80,7 +95,7 @@ static void list_member(const struct weft_overlay_member *member, void *user)
 
 	if (weft__transfer_is_running(member))
 		list->running_count++;
-	else if (filter->kind != MEMBERS_NOT_GONE || !weft__absence_of(filter->cluster, member->id))
+	else if (filter->kind != MEMBERS_NOT_GONE || !may_return(filter->cluster, member->id))
 		return;
 	if (member->id == filter->cluster->self || member->id == filter->except ||
 	    (filter->kind == MEMBERS_NEIGHBOURS && !member->is_neighbour))
