@@ -103,6 +103,8 @@ bool weft__mesh_sample(void *user);
 
 /* Fills in the callbacks that lead to the services. */
 void weft__mesh_services_io(struct weft__overlay_io *io);
+/* The member is no longer excluded. Its relayed messages were acknowledged and dropped, so this reports a loss. */
+void weft__mesh_services_readmit(struct weft_mesh *mesh, uint64_t id);
 /* As weft_mesh_send, but over existing links, and without a trace context. */
 int weft__mesh_send_control(struct weft_mesh *mesh, uint64_t member, unsigned int service, const void *data,
 			    size_t len_bytes);

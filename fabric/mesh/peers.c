@@ -332,7 +332,8 @@ bool weft__mesh_excludes(const struct weft_mesh *mesh, uint64_t member)
 
 int weft__mesh_peers_exclude(struct weft_mesh *mesh, const uint64_t *members, size_t count)
 {
-	uint64_t *sorted = calloc(count ?: 1, sizeof *sorted);
+	uint64_t *sorted = calloc(count ?: 1, sizeof *sorted), *old = mesh->excluded;
+	size_t old_count = mesh->excluded_count;
 
 	if (!sorted)
 		return weft_set_error_static(WEFT_ENOMEM, "no memory for the excluded members");
@@ -344,9 +345,12 @@ int weft__mesh_peers_exclude(struct weft_mesh *mesh, const uint64_t *members, si
 			fail(peer);
 	}
 	qsort(sorted, count, sizeof *sorted, compare_ids);
-	free(mesh->excluded);
 	mesh->excluded = sorted;
 	mesh->excluded_count = count;
+	for (size_t i = 0; i < old_count; i++)
+		if (!weft__mesh_excludes(mesh, old[i]))
+			weft__mesh_services_readmit(mesh, old[i]);
+	free(old);
 	return 0;
 }
 

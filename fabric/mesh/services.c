@@ -87,6 +87,16 @@ static void report_missed(struct weft_mesh *mesh, struct weft_overlay_message me
 	CALL(mesh, topics, on_message, &message, topics->user);
 }
 
+void weft__mesh_services_readmit(struct weft_mesh *mesh, uint64_t id)
+{
+	struct weft_overlay_member member;
+
+	if (weft__membership_find(mesh->overlay.membership, id, &member))
+		report_missed(mesh, (struct weft_overlay_message){.origin = id,
+								  .origin_boot_id = member.boot_id,
+								  .missed = 1});
+}
+
 static void on_message(const struct weft_overlay_message *message, void *user)
 {
 	struct weft_mesh *mesh = user;

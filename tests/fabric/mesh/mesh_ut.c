@@ -315,6 +315,29 @@ static void topics_hear_of_a_lost_broadcast_from_that_of_another_service(void)
 	close_world();
 }
 
+static void note_origin_of_loss(const struct weft_overlay_message *message, void *origin)
+{
+	if (message->missed)
+		*(uint64_t *)origin = message->origin;
+}
+
+static void topics_hear_of_a_loss_when_an_exclusion_ends(void)
+{
+	uint64_t ids[] = {weft_overlay_id("h1"), weft_overlay_id("h2")}, origin = 0;
+	const struct weft_mesh_service topics = {.size = sizeof topics,
+						 .on_message = note_origin_of_loss,
+						 .user = &origin};
+
+	open_world(3, "h0");
+	OK(weft_mesh_serve(world.hosts[0].mesh, WEFT__MESH_TOPICS, &topics));
+	OK(weft_mesh_exclude(world.hosts[0].mesh, ids, 1));
+	OK(weft_mesh_exclude(world.hosts[0].mesh, ids, 2));
+	CU_ASSERT_EQUAL(origin, 0);
+	OK(weft_mesh_exclude(world.hosts[0].mesh, ids, 1));
+	CU_ASSERT_EQUAL(origin, ids[1]);
+	close_world();
+}
+
 static void wrong_calls_are_refused(void)
 {
 	static const char *const seeds[] = {"", "=udp:10.0.0.1:1", "a b", "a=nonsense", "nonsense:1"};
@@ -349,6 +372,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(extended_services_reach_only_members_that_have_them),
 		SUITE_CASE(the_roster_keeps_named_hosts_whatever_their_state),
 		SUITE_CASE(topics_hear_of_a_lost_broadcast_from_that_of_another_service),
+		SUITE_CASE(topics_hear_of_a_loss_when_an_exclusion_ends),
 		SUITE_CASE(wrong_calls_are_refused),
 	};
 
