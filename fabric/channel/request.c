@@ -289,8 +289,9 @@ static struct weft_op *waiting(struct weft__link *link, const struct weft_rx_fra
 	return sender->requests[slot].op;
 }
 
-static void answer(struct weft__link *link, struct weft_op *op, const struct weft_rx_frame *frame, const char *data,
-		   size_t len_bytes)
+static inline __attribute__((always_inline)) void answer(struct weft__link *link, struct weft_op *op,
+							 const struct weft_rx_frame *frame, const char *data,
+							 size_t len_bytes)
 {
 	weft_reply_fn *on_reply = op->as.request.on_reply;
 	struct weft_sender *sender = op->as.request.sender;
