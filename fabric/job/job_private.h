@@ -12,8 +12,9 @@
 #include <weft/job.h>
 #include <weft_internal/progress.h>
 
-/* Messages travel in chunks of this size. Larger ones could overtake each other, and would not be pipelined. */
+/* Messages travel in chunks of this size, which are pipelined. A node that stripes needs larger ones between hosts. */
 #define JOB_CHUNK_BYTES ((size_t)64 << 10)
+#define JOB_STRIPED_CHUNK_BYTES ((size_t)1 << 20)
 #define JOB_PREFIX_BYTES sizeof "job-0123456789abcdef-"
 
 /* Collectives have their own channel, so that messages which nobody has received yet cannot hold them up. */
@@ -49,6 +50,7 @@ struct weft_job {
 	struct job_tree tree;
 	struct weft__progress progress;
 	bool has_progress_thread;
+	bool stripes; /* its node has several workers for large messages */
 
 	enum job_failure failure;
 	unsigned int failed_rank, noticed_by;

@@ -26,7 +26,11 @@ static int send_chunks(struct job_transfer *transfer)
 	int rc = WEFT_LIKELY(peer->senders[transfer->channel]) ? 0 : weft__job_connect(peer, transfer->channel);
 
 	while (rc == 0 && transfer->sending) {
-		size_t offset = transfer->sent_bytes, len = smaller(transfer->len_bytes - offset, JOB_CHUNK_BYTES);
+		size_t offset = transfer->sent_bytes;
+		/* A large first chunk could be written into a receive from any rank, which another rank's message then takes. */
+		bool is_striped = offset && job->stripes && peer->addresses;
+		size_t len = smaller(transfer->len_bytes - offset,
+				     is_striped ? JOB_STRIPED_CHUNK_BYTES : JOB_CHUNK_BYTES);
 
 		rc = weft_send_with(peer->senders[transfer->channel],
 				    len ? (const char *)transfer->data + offset : NULL, len, &how);

@@ -185,6 +185,10 @@ static int open_contexts(struct weft_node *node)
 		if (rc == 0) {
 			node->core.contexts[i]->index = i;
 			node->core.contexts[i]->is_stripe_worker = is_stripe_worker;
+		} else if (is_stripe_worker && rc == -WEFT_EQUOTA) {
+			weft_set_error(rc,
+				       "memory_max_bytes %zu is too small for %u stripe_workers (WEFT_STRIPE_WORKERS)",
+				       node->core.opts.memory_max_bytes, node->context_count);
 		}
 	}
 	return rc;

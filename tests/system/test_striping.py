@@ -64,3 +64,9 @@ def test_bad_values_are_refused(host, variable, limit):
     for value in "0", str(limit + 1), "-1", "two":
         done = host.run("weft", "recv", "inbox", env={variable: value}, check=False)
         assert done.returncode > 0 and f'{variable}: "{value}" is not a whole number' in done.stderr
+
+
+def test_a_job_stripes_its_messages(network):
+    hosts = [network.host(), network.host()]
+    start_step(hosts, "weft", "perf", "job", "--size", "4M", "--duration", "20s", env=STRIPED)
+    eventually(lambda: any(map(second_worker_sent_data, hosts)), "the second worker sends data")
