@@ -19,6 +19,7 @@
 #include "shm/layout.h"
 
 #include <string.h>
+#include <weft_internal/prefetch.h>
 #if defined(__SSE2__)
 #include <emmintrin.h>
 #endif
@@ -251,17 +252,6 @@ static inline unsigned char *shm_tx_begin(struct shm_tx *tx, uint32_t end)
 	return (unsigned char *)(unit + 1);
 }
 
-/* Fetches a line to write it. The built-in would only read it, unless the compiler is told of a newer processor; one
- * that does not know the instruction takes it for no operation. */
-static inline void shm_prefetch_own(const void *line)
-{
-#if defined(__x86_64__)
-	__asm__ __volatile__("prefetchw %0" : : "m"(*(const char *)line));
-#else
-	__builtin_prefetch(line, 1, 3);
-#endif
-}
-
 /* The lines of a later message are made ours while nobody polls them: the next one finds them there. */
 static inline void shm_tx_prefetch(const struct shm_tx *tx, uint32_t begin, uint32_t end)
 {
@@ -269,12 +259,12 @@ static inline void shm_tx_prefetch(const struct shm_tx *tx, uint32_t begin, uint
 
 	/* Two lines are an aligned pair, which the ring's end does not split. */
 	if (end - begin == 2 * SHM_LINE_UNITS) {
-		shm_prefetch_own(first);
-		shm_prefetch_own(first + SHM_LINE_UNITS);
+		weft__prefetch_for_write(first);
+		weft__prefetch_for_write(first + SHM_LINE_UNITS);
 		return;
 	}
 	for (uint32_t i = 0; i < end - begin; i += SHM_LINE_UNITS)
-		shm_prefetch_own(&tx->units[(begin + tx->ahead + i) & tx->mask]);
+		weft__prefetch_for_write(&tx->units[(begin + tx->ahead + i) & tx->mask]);
 }
 
 /* Publishes the message at tail, whose data is where shm_tx_begin said. */

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <weft/assert.h>
 #include <weft/opts.h>
+#include <weft_internal/prefetch.h>
 
 /* Larger copies go out at once despite WEFT_MORE, so that the receiver reads one while the next is copied. */
 #define BATCHED_COPY_MAX_BYTES 2048u
@@ -142,6 +143,9 @@ static int send_copied(struct weft_sender *sender, struct weft__tx_lane *lane, u
 		rc = weft__context_grow(context, len_bytes);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__sender_again(sender, true) : rc;
+	/* The next copy of the burst would otherwise wait for the receiver's cache to give up each line. */
+	if (tx_flags & WEFT_TX_MORE && len_bytes <= BATCHED_COPY_MAX_BYTES)
+		weft__pool_prefetch_next(buf, len_bytes);
 	memcpy(buf->data, data, len_bytes);
 	rc = send_buf(sender, lane, WEFT__DATA, meta_flags, head, head_len_bytes, buf, 0, len_bytes, NULL,
 		      len_bytes <= BATCHED_COPY_MAX_BYTES ? tx_flags : 0);

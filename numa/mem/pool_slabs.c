@@ -7,6 +7,8 @@
 
 #include "mem/pool_private.h"
 
+#include <weft_internal/prefetch.h>
+
 const uint32_t weft__mem_class_bytes[POOL_SLAB_CLASSES] = {256, 2048, 16384, 65536};
 
 void weft__mem_slabs_init(struct weft_pool *pool)
@@ -70,6 +72,15 @@ struct weft_buf *weft__mem_slab_get(struct weft_pool *pool, unsigned int size_cl
 		return take(pool, WEFT_CONTAINER_OF(link, struct weft_pool_block, link));
 	slab = refill(pool, size_class);
 	return slab ? take(pool, slab) : NULL;
+}
+
+void weft__pool_prefetch_next(const struct weft_buf *buf, size_t len_bytes)
+{
+	const struct weft_buf *next = buf->block->free;
+
+	WEFT_DASSERT(buf->size_class < POOL_SLAB_CLASSES && len_bytes <= buf->capacity_bytes);
+	for (size_t at = 0; next && at < len_bytes; at += WEFT_CACHE_LINE)
+		weft__prefetch_for_write(next->data + at);
 }
 
 void weft__mem_slab_put(struct weft_pool *pool, struct weft_buf *buf)
