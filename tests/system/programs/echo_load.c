@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/log.h>
 #include <weft/registry.h>
 #include <weft/route.h>
 #include <weft/weft.h>
@@ -78,6 +79,7 @@ int main(int argc, char **argv)
 	if (argc != 3)
 		return 2;
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
+	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.worker_count = 0;
 	opts.idle = WEFT_IDLE_BLOCK;
