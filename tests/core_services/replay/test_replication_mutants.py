@@ -12,7 +12,7 @@ MISTAKES = {
     "commit-with-one-copy": ("MAX(view->quorum, replica->config.copies)", "1"),
     "commit-ignores-copies": ("MAX(view->quorum, replica->config.copies)", "view->quorum"),
     "commit-ignores-proposal": ("if (next->epoch)", "if (false)"),
-    "too-few-voters": ("in_sync + view->quorum >", "in_sync + view->quorum >="),
+    "too-few-voters": ("= in_sync + view->quorum >", "= in_sync + view->quorum >="),
     "shortest-log-wins": ("a->end > b->end", "a->end < b->end"),
     "no-fencing": ("if (view->incarnation)", "if (false)"),
     "no-truncation": ("end = MIN(end, view->history[i].start);", ";"),
