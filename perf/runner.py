@@ -199,16 +199,16 @@ class Group:
     def ip(self, host: int, *commands: str) -> None:
         self.run("ip", "-batch", "-", host=host, stdin="\n".join(commands))
 
-    def add_hosts(self, count: int) -> None:
-        """Host N's eth0, with MTU 1500, leads to portN of the bridge br0 on the host SWITCH."""
+    def add_hosts(self, count: int, mtu: int = 1500) -> None:
+        """Host N's eth0 leads to portN of the bridge br0 on the host SWITCH."""
         holders = {host: self.start("unshare", "--net", "--uts", "sh", "-c",
                                     f"hostname h{host} && echo ready && exec sleep infinity")
                    for host in (SWITCH, *range(count))}
         expect(holders.values(), "ready")
         self.namespaces = {host: holder.popen.pid for host, holder in holders.items()}
         self.ip(SWITCH, "link add br0 up type bridge",
-                *(f"link add port{host} up master br0 type veth peer name eth0 address {mac_of(host)} "
-                  f"netns {self.namespaces[host]}" for host in range(count)))
+                *(f"link add port{host} up mtu {mtu} master br0 type veth peer name eth0 address {mac_of(host)} "
+                  f"mtu {mtu} netns {self.namespaces[host]}" for host in range(count)))
         # Static, because all namespaces share the kernel's limit of 1024 learned neighbours.
         neighbours = [f"neigh add {address_of(host)} lladdr {mac_of(host)} dev eth0" for host in range(count)]
         for host in range(count):

@@ -14,11 +14,11 @@ ROLES = ["sender", "receiver"]
 MIB = 1024
 
 
-def stream(build: Path, workers: int) -> list[list[int]]:
+def stream(build: Path, workers: int, mtu: int = 1500) -> list[list[int]]:
     """Microseconds per MiB, by role and worker."""
     cpus = [str(cpu) for cpu in sorted(os.sched_getaffinity(0))]
     with Group(build) as group:
-        group.add_hosts(2)
+        group.add_hosts(2, mtu)
         ends = [group.start("taskset", "--cpu-list", ",".join(cpus[host::2] or cpus), build / "perf/stream-driver",
                             role, workers, MIB, host=host,
                             env={"WEFT_LISTEN": f"udp:{address_of(host)}:7000", "WEFT_SECURITY": "key",
