@@ -234,7 +234,8 @@ void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer)
 	if (!topic_is_recovering(peer))
 		peer->status.recovered_digest = peer->status.digest;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS; /* our own status depends on it */
-	core->is_interest_due |= !peer->announce.version;        /* announce.c may wait for the peer's version */
+	core->is_interest_due |= peer->announce.version !=
+				 peer->group->version; /* announce.c may wait for the peer's version */
 }
 
 bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer, uint64_t digest, uint64_t version,

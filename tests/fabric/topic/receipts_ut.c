@@ -225,6 +225,30 @@ static void publishers_go_on_without_deposed_primaries_that_hang(void)
 	name = "r";
 }
 
+static void a_session_that_connects_during_an_election_finds_the_primary(void)
+{
+	name = "r" RECORDING_REPLICATED;
+	begin(0, 1);
+	while (sink_count) {
+		sink_count--;
+		weft__topic_unsubscribe(net.cores[sinks[sink_count].node], &sinks[sink_count].subscription);
+	}
+	step(100);
+	net_kill(NET_APP(0));
+	step(100);
+	net.is_stopped[NET_PUBLISHER] = true;
+	net_start(NET_APP(0));
+	step(20);
+	elect(0);
+	step(100);
+	net.is_stopped[NET_PUBLISHER] = false;
+	step(100);
+	CU_ASSERT(weft__topic_stream_subscribers(stream) > 0);
+	CU_ASSERT(close_within(WAIT_STEPS));
+	end(false);
+	name = "r";
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -235,6 +259,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(ending_the_recording_releases_its_publishers),
 		SUITE_CASE(a_session_keeps_the_recordings_while_its_weftd_restarts),
 		SUITE_CASE(publishers_go_on_without_deposed_primaries_that_hang),
+		SUITE_CASE(a_session_that_connects_during_an_election_finds_the_primary),
 	};
 
 	seed = suite_seed();
