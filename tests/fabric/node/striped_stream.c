@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "striped_stream.h"
 
-#include "context/context.h"
+#include "context/op.h"
 #include "path/path.h"
 
 #include <stdlib.h>
