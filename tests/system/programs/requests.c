@@ -7,6 +7,7 @@
  *   requests leak timer|route|control        closes its node before that
  *
  * The caller also prints its longest turn in CPU time, and the time of each failure, for measurements by hand.
+ * With REQUESTS_BLOCK set, the worker sleeps at once, so that a turn includes no idle polling.
  */
 #include <signal.h>
 #include <stdio.h>
@@ -165,6 +166,8 @@ int main(int argc, char **argv)
 	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_INFO, NULL);
 	weft_node_opts_init(&node_opts, sizeof node_opts);
 	node_opts.worker_count = 0;
+	if (getenv("REQUESTS_BLOCK"))
+		node_opts.idle = WEFT_IDLE_BLOCK;
 	weft_control_opts_init(&opts, sizeof opts);
 	check(weft_node_open(&node_opts, &opts.node));
 	worker = weft_node_worker(opts.node, 0);
