@@ -192,6 +192,6 @@ suggest_next_steps()
 	echo "weft doctor                 # check this host"
 	echo "weft up                     # start a trial cluster; then run weft top in another terminal"
 	$tour || echo "apps/quickstart --tour      # the registry, locks, work queues, tracing, rollouts and more"
-	echo "less docs/tutorial.md       # a first program; docs/guide/inference.md has a complete service"
+	echo "less docs/tutorial.md       # a first program; docs/walkthrough.md has a complete service"
 	printf 'cmake --build %q && sudo cmake --install %q    # build the rest, and install\n' "$build" "$build"
 }

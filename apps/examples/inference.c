@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A complete service (docs/guide/inference.md). `inference serve NAME` maps the model that the cache calls NAME, follows that name
+ * A complete service (docs/walkthrough.md). `inference serve NAME` maps the model that the cache calls NAME, follows that name
  * to new versions, answers requests as an instance of NAME, and publishes each result on the topic "results".
  * `inference ask NAME` sends each line of its input to an instance, and prints the answer.
  *

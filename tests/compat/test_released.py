@@ -453,7 +453,7 @@ def test_released_programs_read_a_tree_with_hard_links_and_keep_its_id(versions,
 
 @ONLY_LATER
 def test_the_documented_steps_keep_plain_pins_through_an_upgrade(versions, cluster):
-    steps, = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/guide/cache.md").read_text(), re.DOTALL | re.MULTILINE)
+    steps, = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/operate/upgrade.md").read_text(), re.S | re.M)
     before, after = re.split(r"#.*\n", steps)
     old, hosts = versions["old"], cluster.create(2, "--grace", "10m", voters=1)
     for host in hosts:

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""apps/examples/inference.c on three hosts, with the steps of docs/guide/inference.md."""
+"""apps/examples/inference.c on three hosts, with the steps of docs/walkthrough.md."""
 import contextlib
 import itertools
 import random

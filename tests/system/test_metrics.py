@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Metrics of real processes, as `weft stats` shows them."""
 import json
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -167,8 +168,15 @@ def test_limits_and_wrong_settings_are_explained(host, program, variable, value,
     assert done.returncode == 1 and message in done.stderr
 
 
-def test_the_documented_list_is_the_table(host):
-    assert host.run("weft", "stats", "--list").stdout in (SOURCE / "docs/reference/metrics.md").read_text()
+def test_the_list_has_every_metric_of_the_table_and_the_manual(host):
+    output = host.run("weft", "stats", "--list").stdout
+    assert "| `weft_worker_links` | gauge | node,worker | Open links. |\n" in output
+    listed = set(re.findall(r"^\| `(\w+)` \| (?:counter|gauge) \| [\w,]* \| .+ \|$", output, re.MULTILINE))
+    table = (SOURCE / "numa/base/include/weft_internal/metrics_table.h").read_text()
+    assert listed == set(re.findall(r'"(weft_\w+)"', table))
+    manual = "".join(page.read_text() for page in (SOURCE / "docs").rglob("*.md"))
+    named = set(re.findall(r"`(weft_\w+_(?:total|seconds|bytes|messages))`", manual))
+    assert named and named <= listed
 
 
 @pytest.mark.skipif(not Path("/usr/include/sys/sdt.h").exists() and not list(Path("/usr/include").glob("*/sys/sdt.h")),

@@ -12,7 +12,7 @@
 void stats_print_lines(struct weft_metrics *metrics, bool with_zeros);
 /* Gives an array. */
 json_t *stats_series_json(struct weft_metrics *metrics);
-/* weft's own metrics: the table of docs/reference/metrics.md, or JSON. */
+/* weft's own metrics: a Markdown table, or JSON. */
 void stats_print_list(bool as_json);
 
 #endif

@@ -24,7 +24,7 @@ enum weft_member_role {
 	WEFT_MEMBER_VOTER,   /* counts for majorities, and may lead */
 	WEFT_MEMBER_LEARNER, /* has the same data as a voter, but no vote */
 	WEFT_MEMBER_CLIENT,  /* only serves its host; needs no disk, and never becomes a voter */
-	/* Like a client, but outside Raft's member list, and fed by another member (docs/operate/mirrors.md) */
+	/* Like a client, but outside Raft's member list, and fed by another member (docs/operate/cluster.md) */
 	WEFT_MEMBER_MIRROR,
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Vouches for local submitters of fast tasks that are too old to send a submit token (docs/reference/work.md). A voucher is a key in the
+ * Vouches for local submitters of fast tasks that are too old to send a submit token (docs/guide/work.md). A voucher is a key in the
  * queue's namespace, so only a host that may write to the queue can make one.
  */
 #include "host.h"

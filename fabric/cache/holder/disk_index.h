@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The index of the cache's directory on disk. docs/reference/cache.md has the format.
+ * The index of the cache's directory on disk. docs/internals/cache-transfer.md has the format.
  */
 #ifndef CACHE_HOLDER_DISK_INDEX_H
 #define CACHE_HOLDER_DISK_INDEX_H

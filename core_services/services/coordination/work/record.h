@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A task's encoding, in the store and on the wire (docs/reference/work.md).
+ * A task's encoding, in the store and on the wire (docs/guide/work.md).
  */
 #ifndef WORK_RECORD_H
 #define WORK_RECORD_H

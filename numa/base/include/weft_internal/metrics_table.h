@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The one definition of weft's own metrics; not installed. All outputs and the list in docs/reference/metrics.md come from it.
+ * The one definition of weft's own metrics; not installed. All outputs come from it.
  *
  * A group's metrics share their labels and one record of counter memory. Processes of different versions read each other's
  * records, so groups and rows are only ever appended. A row is X(group, field, name, reason, help). The name's ending gives type
