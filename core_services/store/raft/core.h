@@ -55,6 +55,8 @@ struct raft_peer {
 	uint64_t told_index;    /* it has been told that this is committed */
 	uint64_t awaited_index; /* up to here it is told so at once */
 	size_t unasked_bytes;   /* sent since it was last asked to answer */
+	uint64_t rewound_index; /* where the last rejection has set next_index */
+	uint64_t rewound_beat;  /* and when, in heartbeats */
 	bool full;
 	bool recovering; /* from needing a snapshot until it has caught up: the log is kept for it */
 	struct raft_sending sending;

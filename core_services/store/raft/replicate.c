@@ -25,6 +25,16 @@ uint64_t weft__raft_commit_for(const struct raft *raft, const struct raft_peer *
 	return peer->mode == RAFT_MODE_PIPELINE ? MIN(raft->commit_index, peer->next_index - 1) : 0;
 }
 
+/*
+ * Every append that was under way is rejected, and the answer to a pulse can end the probe between two of those rejections.
+ * Believing the second would send the whole flight twice. If the flight is really lost, later heartbeats are rejected too.
+ */
+static bool is_duplicate_rejection(const struct raft *raft, const struct raft_peer *peer, uint64_t guess)
+{
+	return peer->mode == RAFT_MODE_PIPELINE && guess + 1 == peer->rewound_index && guess == peer->held_index &&
+	       raft->leading.beats < peer->rewound_beat + raft->timeout_beats / 2;
+}
+
 /* An old rejection is believed too. That costs a probe, and mends a member whose disk has lost what it had promised. */
 static void on_rejected(struct raft *raft, struct raft_peer *peer, const struct raft_head *head)
 {
@@ -36,9 +46,10 @@ static void on_rejected(struct raft *raft, struct raft_peer *peer, const struct 
 		peer->mode = RAFT_MODE_SNAPSHOT;
 		peer->recovering = true;
 		peer->sending = (struct raft_sending){0};
-	} else if (guess + 1 < peer->next_index) {
+	} else if (guess + 1 < peer->next_index && !is_duplicate_rejection(raft, peer, guess)) {
 		peer->mode = RAFT_MODE_PROBE;
-		peer->next_index = guess + 1;
+		peer->next_index = peer->rewound_index = guess + 1;
+		peer->rewound_beat = raft->leading.beats;
 		peer->held_index = guess;
 		peer->match_index = MIN(peer->match_index, guess);
 		peer->ask = true;

@@ -222,6 +222,35 @@ static void a_follower_whose_disk_has_lost_entries_gets_them_again(void)
 	CU_ASSERT_EQUAL(group.members[3].commands, 5);
 }
 
+static struct raft_head rejection;
+
+static void keep_rejection_and_lose_entries(const void *message, size_t len_bytes)
+{
+	const struct raft_head *head = message;
+
+	if (len_bytes == sizeof *head && head->type == RAFT_MSG_APPEND_REPLY && head->flags & RAFT_FLAG_REJECT)
+		rejection = *head;
+	if (head->type == RAFT_MSG_APPEND && head->count)
+		group.members[3].stopped = true;
+}
+
+static void a_duplicate_rejection_is_ignored_for_half_a_timeout(void)
+{
+	start(3);
+	group_isolate(3, true);
+	put_kib(5);
+	group_isolate(3, false);
+	group.tap = keep_rejection_and_lose_entries;
+	group_run(HEARTBEAT);
+	CU_ASSERT(group.members[3].stopped && !has_all(3));
+	group.tap = NULL;
+	group.members[3].stopped = false;
+	CU_ASSERT_EQUAL(STEP(1, RAFT_RECEIVE, .data = &rejection, .len_bytes = sizeof rejection), 0);
+	CU_ASSERT_EQUAL(group_run(0), 0);
+	group_run(TIMEOUT / 2);
+	CU_ASSERT(has_all(3));
+}
+
 static void a_lack_of_memory_is_as_a_lost_message(void)
 {
 	for (unsigned int skip = 0, failed = 1; failed; skip++) {
@@ -401,6 +430,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_log_behind_a_snapshot_under_way_is_kept_up_to_a_bound),
 		SUITE_CASE(snapshots_that_fail_are_tried_ever_more_seldom),
 		SUITE_CASE(a_follower_whose_disk_has_lost_entries_gets_them_again),
+		SUITE_CASE(a_duplicate_rejection_is_ignored_for_half_a_timeout),
 		SUITE_CASE(a_lack_of_memory_is_as_a_lost_message),
 		SUITE_CASE(a_beginning_without_memory_fails_cleanly),
 		SUITE_CASE(writes_that_do_not_fit_together_are_not_restored),
