@@ -147,8 +147,11 @@ def test_a_host_that_returns_to_no_majority_revives_no_blob(cluster):
     eventually(lambda: states(other).get(away.name) == "alive")
     assert cache(other, "get", removed, "--timeout", "3s", check=False).returncode == 5
     assert cache(away, "get", put(away, b"new", "--pin", "--wait")).stdout == "new"
+    waiting = away.start("weft", "cache", "get", stays, "--timeout", "60s")
+    impatient = cache(away, "get", stays, "--timeout", "1s", check=False)
+    assert impatient.returncode == 5 and "waiting for a majority" in impatient.stderr
     cluster.start(voter)
-    assert succeed(away, "cache", "get", stays) == "stays"
+    assert (waiting.wait(), waiting.stdout) == (0, "stays")
     assert cache(away, "get", removed, "--local", check=False).returncode == 3
 
 

@@ -5,6 +5,7 @@
 #include "holder/holder.h"
 
 #define SYNC_POLL_NS UINT64_C(2000000)
+#define MAJORITY_WAIT_NS UINT64_C(30000000000)
 #define PROGRESS_NS UINT64_C(50000000)
 
 static int ask_remote(struct cache_request *request, void (*ask)(void *user, struct cache_remote_request *request))
@@ -60,6 +61,25 @@ static bool must_unpack(const struct cache_request *request, const struct cache_
 	       (request->header.flags & CACHE_F_FILE || (!file->shared && file->user != request->client->user));
 }
 
+/* An election may be about to end, so a get waits for a majority before it fails with rc. */
+static int await_majority(struct cache_request *request, int rc)
+{
+	struct weft_cache_holder *holder = request->holder;
+	uint64_t now_ns = weft_worker_now(holder->worker);
+
+	if (!request->majority_deadline_ns) {
+		request->majority_deadline_ns = now_ns + MAJORITY_WAIT_NS;
+		weft__remote_request_progress(
+			&request->remote, 0, 0,
+			"waiting for a majority, because the blob may have been removed while this host was away");
+	}
+	if (now_ns >= request->majority_deadline_ns)
+		return rc;
+	if (!weft_timer_is_set(&holder->retry_timer))
+		weft_timer_set(holder->worker, &holder->retry_timer, now_ns + PROGRESS_NS);
+	return -WEFT_EAGAIN;
+}
+
 int weft__handle_get(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
@@ -70,8 +90,10 @@ int weft__handle_get(struct cache_request *request)
 				    !weft__parts_are_present(blob, request->client->user->uid));
 	int rc = blob ? weft__holder_check_not_removed(holder, &blob->id) : 0;
 
-	if (rc == -WEFT_EAGAIN || (rc < 0 && !(request->header.flags & CACHE_F_LOCAL)))
+	if (rc == -WEFT_EAGAIN)
 		return rc;
+	if (rc < 0 && !(request->header.flags & CACHE_F_LOCAL))
+		return await_majority(request, rc);
 	if (!blob && weft__offer_is_pending(request))
 		return -WEFT_EAGAIN;
 	if (weft__holder_is_loading(holder, NULL, 0) &&
@@ -221,7 +243,7 @@ int weft__handle_sync(struct cache_request *request)
 		return weft_set_error(
 			WEFT_EIO, "the blob is pinned, but cannot be saved on disk; `weft top` or the log says why");
 	if (!weft__holder_count_plain_pins(holder, 0)) {
-		weft_timer_set(holder->worker, &holder->sync_timer, weft_worker_now(holder->worker) + SYNC_POLL_NS);
+		weft_timer_set(holder->worker, &holder->retry_timer, weft_worker_now(holder->worker) + SYNC_POLL_NS);
 		return -WEFT_EAGAIN;
 	}
 	return durability == DURABLE_SOON ? -WEFT_EAGAIN : 0;

@@ -206,7 +206,7 @@ int weft_cache_holder_open(struct weft_worker *worker, const struct weft_cache_h
 	}
 	weft__job_pool_init(&holder->background, "weft-cache", worker, opts.pool_cpus, JOB_POOL_THREADS_MAX);
 	weft_timer_init(&holder->join_timer, wake_on_timer, holder);
-	weft_timer_init(&holder->sync_timer, wake_on_timer, holder);
+	weft_timer_init(&holder->retry_timer, wake_on_timer, holder);
 	holder->needs_removals = opts.needs_removals;
 	holder->expects_cluster = opts.join_timeout_ns;
 	weft__removals_init(holder);
@@ -263,7 +263,7 @@ void weft_cache_holder_close(struct weft_cache_holder **holder_pointer)
 	weft_work_cancel(holder->worker, &holder->wake);
 	weft_timer_cancel(holder->worker, &holder->recall_timer);
 	weft_timer_cancel(holder->worker, &holder->region_timer);
-	weft_timer_cancel(holder->worker, &holder->sync_timer);
+	weft_timer_cancel(holder->worker, &holder->retry_timer);
 	weft_timer_cancel(holder->worker, &holder->join_timer);
 	weft__name_table_fini(holder);
 	WEFT_LIST_FOR_EACH(at, &holder->users)

@@ -153,7 +153,7 @@ struct cache_request {
 	struct cache_remote_request remote;
 	struct cache_ref *fetched; /* keeps the blob from eviction until the get has its own hold */
 	struct weft_cache_name_call call;
-	uint64_t progress_ns;
+	uint64_t progress_ns, majority_deadline_ns;
 	size_t len_bytes;
 	char payload[]; /* followed by a zero */
 };
@@ -178,7 +178,7 @@ struct weft_cache_holder {
 	struct weft_timer recall_timer, listen_timer;
 	struct weft_timer join_timer;     /* set while requests for other hosts wait */
 	struct weft_timer removals_timer; /* set while requests wait for the removals that this host has missed */
-	struct weft_timer sync_timer;     /* polls on_plain_pins for a sync that waits */
+	struct weft_timer retry_timer;    /* runs the requests again that wait for on_plain_pins or a majority */
 	bool needs_removals, knows_removals;
 	bool expects_cluster;
 	struct weft_hash_table blobs, holds, names;
