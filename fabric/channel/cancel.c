@@ -20,9 +20,6 @@ void weft_op_cancel(struct weft_op *op)
 	case WEFT__OP_STAGED:
 		weft__staged_finish(op, -WEFT_ECANCELED);
 		break;
-	case WEFT__OP_PLACING:
-		weft__op_finish(op, -WEFT_ECANCELED);
-		break;
 	case WEFT__OP_LATEST:
 		weft__latest_drop(op->lane, -WEFT_ECANCELED);
 		break;

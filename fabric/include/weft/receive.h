@@ -84,7 +84,7 @@ typedef void weft_recv_fn(struct weft_op *op, int status, const struct weft_rece
  * Posts a buffer for the channel's first message at this worker for which (tag & mask) equals (wanted_tag & mask).
  * Messages and buffers are both matched oldest first, including messages that arrived before the call. Keeps buffer
  * until done is called, because a large message is copied in pieces between other work. If op is not NULL, it receives
- * the pending operation. Cancelling it during that copy discards the message.
+ * the pending operation. Once that copy has begun, it is too late to cancel, and done reports the message.
  *
  * Over a datagram network, a message of more than 64 KiB is written to the buffer as it arrives. The same holds over
  * verbs if the buffer lies in a region (weft/region.h). The message counts as received only when it is complete. If

@@ -183,7 +183,7 @@ static void a_posted_buffer_takes_a_large_message_that_comes_before_or_after_it(
 	free(buffer);
 }
 
-static void a_receive_can_be_cancelled_half_way(void)
+static void a_receive_cancelled_half_way_loses_no_message(void)
 {
 	char *buffer = calloc(1, LARGE);
 	struct got got = {0};
@@ -198,7 +198,8 @@ static void a_receive_can_be_cancelled_half_way(void)
 	CU_ASSERT_EQUAL(got.calls, 0);
 	weft_op_cancel(op);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got.calls == 1));
-	CU_ASSERT_EQUAL(got.status, -WEFT_ECANCELED);
+	CU_ASSERT_EQUAL(got.status, 0);
+	CU_ASSERT_TRUE(is_whole(buffer, LARGE));
 	CU_ASSERT_TRUE(all_home(&pair));
 	pair_close(&pair);
 	free(buffer);
@@ -341,7 +342,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_large_message_is_placed_whole_and_then_told_as_delivered),
 		SUITE_CASE(other_messages_arrive_while_a_large_one_is_copied),
 		SUITE_CASE(a_posted_buffer_takes_a_large_message_that_comes_before_or_after_it),
-		SUITE_CASE(a_receive_can_be_cancelled_half_way),
+		SUITE_CASE(a_receive_cancelled_half_way_loses_no_message),
 		SUITE_CASE(a_channel_closed_half_way_ends_what_is_being_placed),
 		SUITE_CASE(what_a_sender_that_is_gone_had_sent_is_still_placed),
 		SUITE_CASE(a_message_is_streamed_in_pieces_and_copied_nowhere),

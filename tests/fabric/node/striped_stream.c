@@ -93,8 +93,7 @@ void stream_toggle_receive(struct stream *stream)
 	if (stream->mode != STREAM_POSTED)
 		return;
 	if (stream->posted) {
-		if (stream->posted->kind == WEFT__OP_POSTED) /* cancelling the copy of a received message discards it */
-			weft_op_cancel(stream->posted);
+		weft_op_cancel(stream->posted);
 		return;
 	}
 	block = block_new(stream, stream->len_bytes ?: MIXED_MAX_BYTES);
