@@ -47,6 +47,13 @@ void weft__security_poll(struct weft__security *security, uint64_t now_ns)
 
 /* ---- the handshake ---- */
 
+static bool apply_policy(const struct weft__security *security, struct weft__tls *tls)
+{
+	if (security->allows_psk_only)
+		security->module->tls_allow_psk_only(tls);
+	return security->module->tls_set_policy(tls, security->cipher_policy) == 0;
+}
+
 static struct weft__session *open_with(enum weft__aead aead, struct weft__security *security, bool is_server,
 				       const uint8_t *key_hint)
 {
@@ -61,8 +68,7 @@ static struct weft__session *open_with(enum weft__aead aead, struct weft__securi
 	session->reloads = atomic_load_explicit(&security->reloads, memory_order_relaxed);
 	session->generation = atomic_load_explicit(&security->generation, memory_order_relaxed);
 	if (security->module->tls_open(security->credentials, &opts, &session->tls) == 0 &&
-	    (aead || security->module->tls_set_policy(session->tls, security->cipher_policy) == 0) &&
-	    (is_server || !weft__session_feed(session, NULL, 0)))
+	    (aead || apply_policy(security, session->tls)) && (is_server || !weft__session_feed(session, NULL, 0)))
 		return session;
 	weft__session_close(session);
 	return NULL;

@@ -65,6 +65,7 @@ static const struct weft__secure table = {
 	.aead_open = weft__aead_open,
 	.tls_set_policy = weft__tls_set_policy,
 	.tls_aead = weft__tls_aead,
+	.tls_allow_psk_only = weft__tls_allow_psk_only,
 };
 
 extern WEFT_API const struct weft__secure_module weft_secure_module;

@@ -119,6 +119,7 @@ int weft__tls_cipher(struct weft__tls *tls, const char *label, const void *conte
 		     struct weft__cipher **out);
 int weft__tls_identity(struct weft__tls *tls, struct weft__identity **out);
 int weft__tls_set_policy(struct weft__tls *tls, unsigned int policy);
+void weft__tls_allow_psk_only(struct weft__tls *tls);
 enum weft__aead weft__tls_aead(const struct weft__tls *tls);
 
 /* ---- negotiate.c ---- */

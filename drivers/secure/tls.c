@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* TLS 1.3 handshakes over memory buffers: an external PSK with ECDHE, or certificates on both sides. */
+/* TLS 1.3 handshakes over memory buffers: an external PSK with or without ECDHE, or certificates on both sides. */
 #include "secure/module.h"
 
 #include <openssl/err.h>
@@ -7,6 +7,8 @@
 #include <string.h>
 #include <weft/assert.h>
 #include <weft/errors.h>
+
+#define PSK_KE 0 /* the key exchange mode without ECDHE (RFC 8446, section 4.2.9) */
 
 struct weft__tls {
 	struct weft__snapshot *snapshot;
@@ -30,6 +32,23 @@ static int accept_peer(struct weft__tls *tls)
 	return tls->verified;
 }
 
+/* The PSK binder covers the client's modes, so nobody on the network can add this one. */
+static void prefer_psk_only(SSL *ssl)
+{
+	const unsigned char *modes;
+	size_t len;
+
+	if (!SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk_kex_modes, &modes, &len) || len < 2 ||
+	    !memchr(modes + 1, PSK_KE, len - 1))
+		return;
+#ifdef SSL_OP_PREFER_NO_DHE_KEX
+	SSL_set_options(ssl, SSL_OP_PREFER_NO_DHE_KEX);
+#else
+	/* Before 3.3, OpenSSL chooses the mode only if it shares no group with the client. After a failure, ECDHE is used. */
+	(void)SSL_set1_groups_list(ssl, "P-384");
+#endif
+}
+
 static int on_client_hello(SSL *ssl, int *alert, void *unused)
 {
 	struct weft__tls *tls = SSL_get_app_data(ssl);
@@ -37,6 +56,8 @@ static int on_client_hello(SSL *ssl, int *alert, void *unused)
 	size_t len;
 
 	(void)unused;
+	if (SSL_get_options(ssl) & SSL_OP_ALLOW_NO_DHE_KEX)
+		prefer_psk_only(ssl);
 	if (!SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_psk, &extension, &len) == !tls->snapshot->keys)
 		return SSL_CLIENT_HELLO_SUCCESS;
 	tls->refusal = weft__refuse(WEFT__REFUSAL_MODE, "%s", weft__explain(WEFT__REFUSAL_MODE));
@@ -197,6 +218,12 @@ int weft__tls_set_policy(struct weft__tls *tls, unsigned int policy)
 	if (tls->peer.server && !weft__negotiate_offer(tls->ssl, policy))
 		return weft__openssl_error(WEFT_ENOMEM, "cannot offer ciphers");
 	return 0;
+}
+
+void weft__tls_allow_psk_only(struct weft__tls *tls)
+{
+	if (tls->snapshot->keys)
+		SSL_set_options(tls->ssl, SSL_OP_ALLOW_NO_DHE_KEX);
 }
 
 void weft__tls_close(struct weft__tls *tls)

@@ -136,7 +136,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 
 	if (!device)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a device");
-	device->opts = *opts;
+	memcpy(&device->opts, opts, opts->size < sizeof *opts ? opts->size : sizeof *opts); /* libweft may be older */
 	if (!device->opts.stream_of)
 		device->opts.stream_of = by_class;
 	weft__put_offs_init(&device->put_offs, "verbs", opts->runner, opts->connect_timeout_ns);

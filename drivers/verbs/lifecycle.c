@@ -320,20 +320,36 @@ void weft__verbs_disconnect(struct weft_path *base)
 
 /* ---- keepalives ---- */
 
+/* The index of the path that gets this round-robin ping. Each node begins elsewhere, so together they soon reach any peer. */
+static uint64_t next_to_ping(struct verbs_port *port)
+{
+	uint64_t count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &port->paths)
+		count++;
+	return count ? (port->device->opts.incarnation + port->looks++) % count : 0;
+}
+
 void weft__verbs_look(struct weft_timer *timer, void *user)
 {
 	struct verbs_port *port = user;
+	uint64_t turn = next_to_ping(port), index = 0;
 
 	WEFT_LIST_FOR_EACH(at, &port->paths) {
 		struct verbs_path *path = WEFT_CONTAINER_OF(at, struct verbs_path, in_port);
+		/* The first ping after traffic does not wait, since it also completes what was sent before. */
+		bool has_turn = index++ == turn || !port->device->opts.round_robin_pings || !path->established ||
+				path->posted != path->pinged_posted;
 
 		/* Its device answers by itself, whether or not anybody there wants the path. */
 		if (path->state == VERBS_MADE && !path->established && ++path->silent_checks == SILENT_CHECKS)
 			weft__verbs_path_end(path, WEFT_DOWN_BROKEN, "the peer never sent anything on it");
 		/* A side that only receives would not notice a broken link: the device reports errors only for what it sends. */
-		if (path->state <= VERBS_UP && !path->ending && path->posted == path->checked_posted &&
-		    weft__verbs_has_room(path, VERBS_REQUESTS / 4))
+		if (has_turn && path->state <= VERBS_UP && !path->ending && path->posted == path->checked_posted &&
+		    weft__verbs_has_room(path, VERBS_REQUESTS / 4)) {
 			weft__verbs_say(path, VERBS_NOTHING, 0, 0);
+			path->pinged_posted = path->posted;
+		}
 		path->checked_posted = path->posted;
 	}
 	weft__verbs_ring(port);

@@ -206,6 +206,7 @@ struct verbs_path {
 	uint32_t posted, retired; /* work requests */
 	unsigned int unsignalled;
 	uint32_t checked_posted; /* as it was when it was last seen to */
+	uint32_t pinged_posted;  /* posted, after its last ping */
 	struct weft_list sending;
 	uint16_t serial; /* in the ids of its work requests */
 	uint16_t lent_free;
@@ -277,6 +278,7 @@ struct verbs_port {
 	struct weft_work_item wake;
 	struct weft_list in_device;
 	struct weft_timer look;
+	uint64_t looks;                       /* how often that timer has fired */
 	struct weft_list paths;               /* all that were not freed */
 	struct weft_hash_table by_queue_pair; /* of them */
 	struct weft_hash_bucket buckets[VERBS_BUCKETS];

@@ -199,6 +199,8 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 	node.name = name;
 	node.worker_count = 0;
 	node.peers_elsewhere = true;
+	/* The job's own key ends with the job, so forward secrecy would add little. */
+	node.flags |= WEFT_NODE_MANY_PEERS | (node.key == bootstrap->key ? WEFT_NODE_PSK_ONLY : 0);
 	job->stripes = (node.stripe_workers ?: strtoul(weft__job_getenv("WEFT_STRIPE_WORKERS") ?: "1", NULL, 10)) > 1;
 	/* A node gives another host at most half of its links. */
 	node.links_max += node.links_max < UINT32_MAX / 2 ? 2 * job->size : 0;

@@ -12,6 +12,7 @@
 #include "node/share.h"
 #include "node/striping.h"
 #include "node/worker.h"
+#include "path/path.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -117,6 +118,7 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	} else if (hello.flags & WEFT__RESUMES) {
 		rc = 0; /* of a link that is counted already */
 	} else if (!(hello.flags & WEFT__OWN_LINK) && node->core.incarnation > peer->incarnation &&
+		   !(rail->datagrams && weft__path_is_tie_broken(rail->device)) &&
 		   weft__connecting_to(context, name, peer->uid == UINT32_MAX)) {
 		rc = -WEFT_EBUSY; /* ours will do for both */
 	} else if (!has_room(node, context, peer)) {

@@ -66,6 +66,9 @@ static int check(const struct weft_node_opts *opts)
 	if (!opts->links_max || !opts->channels_max)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);
+	if (opts->flags & ~(uint64_t)(WEFT_NODE_MANY_PEERS | WEFT_NODE_PSK_ONLY))
+		return weft_set_error(WEFT_EINVAL, "flags %#llx: some are unknown; use a newer weft",
+				      (unsigned long long)opts->flags);
 	if (!opts->connections_max)
 		return weft_set_error(WEFT_EINVAL, "connections_max 0: to disable verbs, give no verbs address");
 	return 0;

@@ -91,6 +91,7 @@ static int rail_open(struct weft__rail *rail, struct weft_node *node, const stru
 	opts.peer_timeout_ns = node->core.opts.peer_timeout_ns;
 	opts.stall_timeout_ns = node->core.opts.stall_timeout_ns;
 	opts.connect_timeout_ns = node->core.opts.connect_timeout_ns;
+	opts.round_robin_pings = node->core.opts.flags & WEFT_NODE_MANY_PEERS;
 	opts.trusts_peers = trust && strcmp(trust, "job") == 0;
 	opts.events = &weft__rail_events;
 	opts.user = rail;

@@ -75,12 +75,15 @@ static int read_modifier(void *user, const char *word)
 		security->allow_plaintext = true;
 	else if (strcmp(word, "allow-unencrypted-verbs") == 0)
 		security->allow_verbs = true;
+	else if (strcmp(word, "forward-secrecy") == 0)
+		security->allows_psk_only = false;
 	else if (strncmp(word, "cipher=", strlen("cipher=")) == 0)
 		return read_cipher(security, word + strlen("cipher="));
 	else
 		return weft_set_error(
 			WEFT_EINVAL,
-			"security: \"%.40s\" is not allow-plaintext, allow-unencrypted-verbs or cipher=NAME", word);
+			"security: \"%.40s\" is not allow-plaintext, allow-unencrypted-verbs, forward-secrecy or cipher=NAME",
+			word);
 	return 0;
 }
 
@@ -92,6 +95,14 @@ static bool node_of(const struct weft_hello *bytes, char name[WEFT_NAME_MAX + 1]
 		return false;
 	strcpy(name, hello.node);
 	return true;
+}
+
+static bool is_shared_link(const struct weft_hello *bytes)
+{
+	struct weft__hello hello;
+
+	return weft__hello_decode(bytes, &hello) == 0 && !(hello.flags & (WEFT__RESUMES | WEFT__OWN_LINK)) &&
+	       !hello.worker[0] && !hello.target[0];
 }
 
 static int open_credentials(struct weft__security *security, const struct weft__credentials_opts *opts)
@@ -151,6 +162,7 @@ static int read_options(struct weft__node_security *security, const struct weft_
 			has_mode(text, "tls")
 				? "security tls needs --tls-dir or WEFT_TLS_DIR; `weft pki issue` makes the files"
 				: "security key needs --key-file or WEFT_KEY_FILE; `weft pki key` prints a key");
+	security->shared.allows_psk_only = opts->flags & WEFT_NODE_PSK_ONLY;
 	if (strchr(text, ','))
 		rc = weft__network_each(strchr(text, ',') + 1, ',', read_modifier, &security->shared);
 	return rc < 0 ? rc : open_credentials(&security->shared, &source);
@@ -179,6 +191,8 @@ int weft__security_open(struct weft_node *node, const struct weft_node_opts *opt
 	int rc = stays_local(opts) ? 0 : read_options(&node->security, opts, false);
 
 	shared->is_memory_shared = opts->members_only || node->core.opts.allowed_uid_count;
+	if (opts->flags & WEFT_NODE_MANY_PEERS && opts->worker_count <= 1)
+		shared->is_shared_link = is_shared_link;
 	if (rc < 0 || opts->name || !shared->certificates)
 		return rc;
 	shared->module->credentials_identity(shared->credentials, &own);

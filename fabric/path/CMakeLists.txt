@@ -3,9 +3,10 @@ target_sources(weft_fabric PRIVATE
                device.c driver.c fast_path.c flow.c fragment.c lifecycle.c metrics.c packet.c port.c seal.c shares.c
                handshake/accepted.c handshake/connect.c handshake/handshake.c handshake/hello.c handshake/listener.c
                handshake/reset.c
-               keepalive/message.c keepalive/monitor.c keepalive/responder.c
+               keepalive/message.c keepalive/monitor.c keepalive/ping.c keepalive/responder.c
                migration/migration.c migration/prober.c migration/report.c
-               secure/encrypt.c secure/renew.c secure/tls.c secure/tls_client.c secure/tls_server.c
+               secure/encrypt.c secure/renew.c secure/simultaneous.c
+               secure/tls.c secure/tls_client.c secure/tls_server.c
                stripe/group.c stripe/messages.c stripe/primary.c stripe/subflow.c
                transmit/admission.c transmit/burst.c transmit/chunks.c transmit/control_frames.c
                transmit/outgoing.c transmit/scheduler.c transmit/send.c

@@ -9,11 +9,8 @@
 #include "path/transmit/control_frames.h"
 
 #include <stdlib.h>
-#include <sys/param.h>
 #include <weft/errors.h>
 
-#define DEAD_PROBES 2u /* that a peer must have missed before it times out */
-#define IDLE_PING_NS UINT64_C(1000000000)
 /* A closing path drains its data for at most this long, and then sends CLOSE at most this often. */
 #define LINGER_NS UINT64_C(1000000000)
 #define CLOSE_ATTEMPTS 4u
@@ -23,14 +20,6 @@ static void on_timer(struct weft_timer *timer, void *user);
 static uint64_t now_of(const struct weft__path *path)
 {
 	return weft_worker_now(weft__path_port(path)->worker);
-}
-
-/* Several pings fit into the timeout, so that a short one also holds for an idle path. The listener waits longer, and rarely pings. */
-static uint64_t ping_ns(const struct weft__path *path)
-{
-	uint64_t span_ns = MIN(weft__path_timeout_ns(path) / 3, IDLE_PING_NS);
-
-	return path->handshake.request ? span_ns : span_ns + span_ns / 8;
 }
 
 static uint64_t later_of(uint64_t a, uint64_t b)
@@ -286,7 +275,7 @@ static uint64_t keep_deadline(struct weft__path *path)
 {
 	if (path->state == WEFT__PATH_CLOSING)
 		return path->lifecycle.closes_sent ? path->lifecycle.close_ns : linger_deadline(path);
-	return later_of(path->lifecycle.last_rx_ns, path->lifecycle.last_tx_ns) + ping_ns(path);
+	return weft__ping_deadline(path);
 }
 
 /* A reset comes through the runner, and may overtake the peer's last packets: the port reads those first. */
@@ -321,7 +310,7 @@ void weft__path_schedule(struct weft__path *path)
 void weft__path_postpone_timer(struct weft__path *path)
 {
 	/* With more in flight, is_dead relies on the early timer. So does paced data whose time has just come. */
-	if (!path || path->state != WEFT__PATH_UP || path->recovery.packets_in_flight > DEAD_PROBES ||
+	if (!path || path->state != WEFT__PATH_UP || path->recovery.packets_in_flight > WEFT__DEAD_PROBES ||
 	    weft__scheduler_has_work(path))
 		return;
 	weft_timer_cancel(weft__path_port(path)->worker, &path->lifecycle.timer);
@@ -342,20 +331,11 @@ static bool is_dead(const struct weft__path *path, uint64_t now_ns, bool probe_i
 				     weft__path_port(path)->rx.awake_ns);
 
 	/* A busy sender's packets elicit ACKs too, so it need not wait for the next probe. */
-	if (path->recovery.packets_in_flight > DEAD_PROBES &&
+	if (path->recovery.packets_in_flight > WEFT__DEAD_PROBES &&
 	    weft__path_port(path)->rx.polled_ns > since_ns + weft__path_timeout_ns(path))
 		return true;
-	return probe_is_due && path->recovery.probes >= DEAD_PROBES && now_ns - since_ns > weft__path_timeout_ns(path);
-}
-
-/* When a ping is due. A net whose link is down may take no packet; then nothing is in flight, and no probe times out. */
-static bool stays_stuck(struct weft__path *path)
-{
-	if (path->recovery.packets_in_flight || path->lifecycle.last_rx_ns >= path->lifecycle.last_tx_ns)
-		path->lifecycle.unsent_pings = 0;
-	else
-		path->lifecycle.unsent_pings++;
-	return path->lifecycle.unsent_pings * ping_ns(path) >= weft__path_timeout_ns(path);
+	return probe_is_due && path->recovery.probes >= WEFT__DEAD_PROBES &&
+	       now_ns - since_ns > weft__path_timeout_ns(path);
 }
 
 static void abort_path(struct weft__path *path, enum weft_down_reason reason)
@@ -405,16 +385,6 @@ void weft__path_give_up(struct weft__path *path, enum weft_down_reason reason)
 		 "peer at %s does not answer since_ms %llu probes %u action the path is given up", text,
 		 (unsigned long long)(now_of(path) - path->lifecycle.last_rx_ns) / 1000000, path->recovery.probes);
 	abort_path(path, reason);
-}
-
-static void keep_alive(struct weft__path *path)
-{
-	if (path->recovery.packets_in_flight > DEAD_PROBES) /* enough for is_dead; more would pile up during a stall */
-		(void)weft__path_ping_once(path);
-	else
-		(void)weft__path_ping(path);
-	path->lifecycle.last_tx_ns = now_of(path);
-	weft__recovery_rest(&path->recovery);
 }
 
 static enum weft__verdict verdict_of(const struct weft__path *path)
@@ -487,11 +457,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 			weft__path_continue_close(path);
 			return;
 		}
-		if (stays_stuck(path)) {
+		if (!weft__ping_on_deadline(path)) {
 			weft__path_give_up(path, WEFT_DOWN_BROKEN);
 			return;
 		}
-		keep_alive(path);
 	}
 	if (!weft__path_transmit(path))
 		weft__path_dirty(path);

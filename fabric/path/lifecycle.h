@@ -25,6 +25,7 @@ struct weft__path_lifecycle {
 	uint32_t unsent_pings; /* in a row, that the net did not take while the peer was silent */
 	struct weft_timer timer;
 	uint64_t last_rx_ns, last_tx_ns;
+	uint64_t idle_ns;          /* when it last left its pings to the port */
 	uint64_t waiting_since_ns; /* since when the peer owes an ACK, or the path is closing */
 };
 

@@ -53,6 +53,7 @@ enum weft__feature {
 	WEFT__FEATURE_CHUNK_AAD = 1 << 10,   /* it reads and sets WEFT__SEAL_CHUNK_AAD */
 	WEFT__FEATURE_STRIPES = 1 << 11,     /* it has workers for subflows (stripe/striping.h) */
 	WEFT__FEATURE_DATA_NETWORKS = 1 << 12, /* it replies to route probes for data networks */
+	WEFT__FEATURE_SHARED_LINK = 1 << 13,   /* either end may make this handshake (secure/simultaneous.c) */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
 #define WEFT__FEATURES                                                                                            \

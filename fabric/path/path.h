@@ -88,6 +88,8 @@ bool weft__path_report_relayed(struct weft_path *path);
 const char *weft__path_degraded(const struct weft_device *device, unsigned int i);
 /* For a device over the driver "member": as weft__data_verbs_address. Thread: any. */
 bool weft__path_verbs_address(const struct weft_device *device, char text[WEFT_NET_TEXT_MAX]);
+/* During the accept event: whether our own attempt to connect to that peer, if there is one, will yield. Thread: runner. */
+bool weft__path_is_tie_broken(const struct weft_device *device);
 /* Thread: any. */
 void weft__path_set_peer_timeout(struct weft_device *device, uint64_t timeout_ns);
 

@@ -215,6 +215,7 @@ int weft__path_port_open(struct weft_device *base, const struct weft_port_opts *
 	port->pool = opts->pool;
 	port->loan_quota_bytes = opts->loan_quota_bytes;
 	weft__budget_init(port);
+	weft_timer_init(&port->keepalive.ping_timer, weft__ping_next, port);
 	weft_timer_init(&port->grants.slow_timer, weft__grants_check_slow, port);
 	init_lists(port);
 	rc = make_tables(port);
@@ -291,6 +292,7 @@ void weft__path_port_close(struct weft_port **out)
 	close_paths(port);
 	if (port->timed.poll)
 		weft_worker_remove_poller(port->worker, &port->timed);
+	weft_timer_cancel(port->worker, &port->keepalive.ping_timer);
 	weft_timer_cancel(port->worker, &port->grants.slow_timer);
 	while (!weft_list_empty(&port->reorder.delivered))
 		weft__reorder_release(port, WEFT_CONTAINER_OF(port->reorder.delivered.next, struct weft__held, link));

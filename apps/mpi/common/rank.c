@@ -17,6 +17,7 @@
 #include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft/version.h>
 
 #define LAUNCHER_WAIT_S 1u
 #define DESCRIPTORS 65536
@@ -136,6 +137,8 @@ void wmpi_node_opts_init(struct weft_node_opts *opts)
 	opts->link_idle_ns = 0;
 	opts->links_max = 1 << 16;
 	opts->peers_elsewhere = true;
+	if (strverscmp(weft_version(), "0.4") >= 0) /* an older library refuses options that it does not know */
+		opts->flags = WEFT_NODE_MANY_PEERS | WEFT_NODE_PSK_ONLY;
 	opts->peer_timeout_ns = is_set("WEFT_PEER_TIMEOUT") ? 0 : WMPI_TIMEOUT_NS;
 	opts->connect_timeout_ns = is_set("WEFT_CONNECT_TIMEOUT") ? 0 : WMPI_TIMEOUT_NS;
 }

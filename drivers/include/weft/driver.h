@@ -239,6 +239,7 @@ struct weft_device_opts {
 	uint64_t peer_timeout_ns, connect_timeout_ns; /* see weft_node_opts; 0: the driver's default */
 	struct weft__security *security; /* the node's credentials, for drivers with `auth`; kept. NULL: plain text */
 	uint64_t stall_timeout_ns;       /* see weft_node_opts; 0: none */
+	uint64_t round_robin_pings;      /* not 0: a port pings one idle path at a time; see WEFT_NODE_MANY_PEERS */
 };
 
 /* The most memory of one node that a peer maps over a path. The path of a node that lends from more is closed. */

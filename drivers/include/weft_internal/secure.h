@@ -187,6 +187,9 @@ struct weft__secure {
 	int (*tls_set_policy)(struct weft__tls *tls, unsigned int policy);
 	/* The cipher that a finished handshake has chosen for tls_cipher. */
 	enum weft__aead (*tls_aead)(const struct weft__tls *tls);
+
+	/* Before the first step: with a shared key, skips the Diffie-Hellman exchange if the peer allows that too. */
+	void (*tls_allow_psk_only)(struct weft__tls *tls);
 };
 
 /* What the module exports as weft_secure_module. */

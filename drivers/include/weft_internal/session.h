@@ -37,6 +37,9 @@ struct weft__security {
 	_Atomic unsigned int cipher_policy; /* see ciphers.h; an import may change it */
 	_Atomic bool has_logged_fallback;
 	bool is_memory_shared; /* processes of other users can read the node's buffers */
+	bool allows_psk_only;  /* see WEFT_NODE_PSK_ONLY */
+	/* Whether a hello asks for the one link that two nodes share, whichever of them connects. NULL: none does. */
+	bool (*is_shared_link)(const struct weft_hello *hello);
 };
 
 struct weft__session {
@@ -72,7 +75,7 @@ void weft__security_poll(struct weft__security *security, uint64_t now_ns);
 
 /* A client's stream then holds its first flight. key_hint may be NULL. Gives; NULL: no memory. */
 struct weft__session *weft__session_open(struct weft__security *security, bool is_server, const uint8_t *key_hint);
-/* The same, and the peers choose a cipher. Not for modules, which an older libweft without that choice may load. */
+/* The same, and the peers choose a cipher and a key exchange mode. Not for modules, which an older libweft without that choice may load. */
 struct weft__session *weft__session_open_negotiated(struct weft__security *security, bool is_server,
 						    const uint8_t *key_hint);
 /* Accepts NULL. */

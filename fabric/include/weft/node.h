@@ -57,6 +57,17 @@ enum weft_require {
 	WEFT_REQUIRE_NETWORKS = 1 << 5,
 };
 
+/* Trade-offs for the ranks of a parallel job, each of which may talk to all others. */
+enum weft_node_flag {
+	/* Each worker pings one idle peer every 2 s, and takes hosts and their peers in turn. So idle traffic does not grow
+	 * with the peers, but one that dies while idle is noticed later. Two such nodes with one worker each also make only
+	 * one TLS handshake when they connect to each other at the same time */
+	WEFT_NODE_MANY_PEERS = 1 << 0,
+	/* With a shared key, two such nodes skip the Diffie-Hellman exchange (psk_ke in RFC 8446). That gives up forward
+	 * secrecy: whoever gets the key can read captured traffic. ",forward-secrecy" in "security" overrides the flag */
+	WEFT_NODE_PSK_ONLY = 1 << 1,
+};
+
 struct weft_node_opts {
 	size_t size;
 	/* [A-Za-z0-9._-], at most 64. Default PROGRAM-PID, with a random suffix if that is taken on this host.
@@ -181,6 +192,7 @@ struct weft_node_opts {
 	/* Over how many of a peer's first addresses those workers are spread: 1 to 4. The networks should be equally fast.
 	 * Default (0): $WEFT_STRIPE_ADDRESSES, else 1 */
 	uint32_t stripe_addresses;
+	uint64_t flags; /* weft_node_flag bits. Default none */
 };
 
 /* Sets opts to the defaults. Thread: any. */

@@ -15,6 +15,7 @@
 
 #define SLOTS 4096u
 #define BUCKETS 1024u
+#define RECENT 256u /* entries that are searched for a simultaneous open; missing one costs only a handshake */
 
 struct weft__accepted {
 	struct weft_hash_node in_index;
@@ -24,6 +25,7 @@ struct weft__accepted {
 	uint64_t incarnation;
 	uint64_t from_path;
 	uint32_t source;
+	bool is_shared_link;
 	uint64_t until_ns;
 };
 /* Not touched until the first request arrives. */
@@ -96,6 +98,21 @@ const struct weft__handshake *weft__accepted_find(const struct weft__path_device
 	return NULL;
 }
 
+bool weft__accepted_take_shared_link(struct weft__path_device *device, uint64_t incarnation)
+{
+	struct weft_list *all = &device->accepted->by_age, *at = all->prev;
+
+	for (unsigned int i = 0; i < RECENT && at != all; i++, at = at->prev) {
+		struct weft__accepted *accepted = WEFT_CONTAINER_OF(at, struct weft__accepted, by_age);
+
+		if (accepted->is_shared_link && accepted->incarnation == incarnation) {
+			accepted->is_shared_link = false;
+			return is_kept(device, accepted, weft__device_now(device));
+		}
+	}
+	return false;
+}
+
 static void forget_old(struct weft__path_device *device, uint64_t now_ns)
 {
 	struct weft__accepted_table *table = device->accepted;
@@ -134,6 +151,7 @@ void weft__accepted_add(struct weft__path_device *device, const struct weft__han
 					    .incarnation = request->incarnation,
 					    .from_path = request->from_path,
 					    .source = weft__source_index(device, from),
+					    .is_shared_link = request->features & WEFT__FEATURE_SHARED_LINK,
 					    .until_ns = weft__device_now(device) + WEFT__COOKIE_LIFE_NS};
 	weft_hash_table_insert(&table->index, &accepted->in_index, hash_of(device, request, from));
 	weft_list_push_back(&table->by_age, &accepted->by_age);

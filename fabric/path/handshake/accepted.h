@@ -24,5 +24,7 @@ bool weft__accepted_has_space(struct weft__path_device *device, const struct wef
 /* There must be space. Copies. */
 void weft__accepted_add(struct weft__path_device *device, const struct weft__handshake *request,
 			const struct weft_net_address *from, const struct weft__handshake *answer);
+/* Whether a recent request of that node had WEFT__FEATURE_SHARED_LINK. True only once, since its path may have ended. */
+bool weft__accepted_take_shared_link(struct weft__path_device *device, uint64_t incarnation);
 
 #endif

@@ -213,6 +213,9 @@ int weft__path_connect(struct weft_port *base, const char *to, const struct weft
 	attempt->handshake.from_path = attempt->path->id;
 	attempt->handshake.steer = weft__net_port_steer(port->net);
 	attempt->handshake.features = port->stripes.node ? WEFT__FEATURE_STRIPES : 0;
+	if (device->opts.security && device->opts.security->is_shared_link &&
+	    device->opts.security->is_shared_link(mine))
+		attempt->handshake.features |= WEFT__FEATURE_SHARED_LINK;
 	strcpy(attempt->handshake.wanted, wanted);
 	attempt_begin(device, attempt, mine, device->opts.connect_timeout_ns ?: GIVE_UP_NS);
 	return 0;
@@ -298,6 +301,8 @@ void weft__connect_on_reply(struct weft__path_device *device, const struct weft_
 			weft__attempt_end(attempt, -WEFT_EVERSION, "refused by a peer of another version");
 			break;
 		}
+		if (attempt->session && handshake->features & WEFT__FEATURE_SHARED_LINK)
+			break; /* for a duplicate CONNECT: the listener may still take our TLS handshake, and wait for it */
 		if (handshake->code == WEFT_EACCES && handshake->hello.len_bytes == 1) {
 			weft__tls_client_on_refusal(attempt, handshake);
 			break;

@@ -78,6 +78,8 @@ void weft__listener_refuse(struct weft__path_device *device, const struct weft__
 					  .to_path = request->from_path,
 					  .code = (uint32_t)-code};
 
+	if (request->form == WEFT__FORM_CONNECT)
+		refusal.features = request->features & WEFT__FEATURE_SHARED_LINK;
 	weft__listener_reply(device, packet, request, &refusal);
 }
 
@@ -121,6 +123,7 @@ void weft__listener_accept(struct weft__path_device *device, const struct weft__
 	struct accepted_path *accepted;
 	int rc;
 
+	device->secure.is_tie_broken = session && weft__simultaneous_applies(device, request);
 	rc = device->opts.events->accept(device->opts.user, &peer, &request->hello, &mine.hello, &base);
 	if (rc < 0) {
 		weft__listener_refuse(device, request, packet, rc);
@@ -166,6 +169,10 @@ static void on_request(struct weft__path_device *device, const struct weft__hand
 		weft__listener_refuse(device, request, packet, -WEFT_EVERSION);
 		return;
 	}
+	if (weft__simultaneous_refuses(device, request, &packet->from)) {
+		weft__listener_refuse(device, request, packet, -WEFT_EBUSY);
+		return;
+	}
 	if (!cookie_is_valid(device, &packet->from, request)) {
 		struct weft__handshake cookie = {.form = WEFT__FORM_COOKIE,
 						 .to_path = request->from_path,
@@ -176,6 +183,10 @@ static void on_request(struct weft__path_device *device, const struct weft__hand
 			cookie.steer = weft__net_port_steer(device->listener); /* a shared NIC needs it */
 			cookie.hello.len_bytes = WEFT__SECURE_KEY_ID_BYTES;
 			security->module->key_hint(security->credentials, cookie.hello.bytes);
+		}
+		if (weft__simultaneous_applies(device, request)) {
+			cookie.features |= WEFT__FEATURE_SHARED_LINK;
+			cookie.incarnation = device->opts.incarnation;
 		}
 		cookie_make(device, &packet->from, request, weft__device_now(device), cookie.cookie);
 		weft__listener_reply(device, packet, request, &cookie);

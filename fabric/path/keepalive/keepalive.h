@@ -13,6 +13,7 @@
 #include <weft_internal/port_probe.h>
 
 #define WEFT__PEER_TIMEOUT_NS UINT64_C(3000000000) /* the default */
+#define WEFT__DEAD_PROBES 2u                       /* that a peer must have missed before it times out */
 #define WEFT__KEEPALIVE_BYTES 40u
 #define WEFT__DATA_PROBE_BYTES 56u /* a route probe for a data network */
 
@@ -41,6 +42,8 @@ struct weft__path_keepalive {
 struct weft__port_keepalive {
 	_Atomic uint64_t heartbeat; /* the worker increments it when the runner asks. Relaxed: it guards no data */
 	struct weft__port_prober prober;
+	struct weft_timer ping_timer;                /* for round-robin pings */
+	const struct weft__path_source *pinged_host; /* which got the last of them */
 };
 
 /* ---- message.c. Thread: any ---- */
@@ -77,6 +80,15 @@ void weft__keepalive_check(struct weft__path *path);
 bool weft__keepalive_defers_timeout(const struct weft__path *path);
 /* False: the packet is not an authentic reply. */
 bool weft__keepalive_on_reply(struct weft__path_port *port, const struct weft_net_rx *packet);
+
+/* ---- ping.c. Thread: the port's ---- */
+
+/* When a path that is up must call weft__ping_on_deadline. */
+uint64_t weft__ping_deadline(const struct weft__path *path);
+/* Queues a ping, or leaves that to the port. False: the net has taken no ping for the whole peer timeout. */
+bool weft__ping_on_deadline(struct weft__path *path);
+/* The callback of a port's ping_timer. */
+void weft__ping_next(struct weft_timer *timer, void *user);
 
 /* ---- responder.c ---- */
 

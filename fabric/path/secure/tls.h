@@ -31,6 +31,7 @@ struct weft__device_secure {
 	struct weft_work_item on_reset;
 	struct weft__refusal_log log;
 	uint64_t plaintext_log_ns; /* when a peer without keys may be logged again */
+	bool is_tie_broken;        /* for the request that is being accepted */
 };
 
 /* ---- tls.c ---- */
@@ -70,5 +71,17 @@ bool weft__tls_server_on_request(struct weft__path_device *device, const struct 
 				 const struct weft_net_rx *packet);
 /* Drops the half-open handshakes that have timed out by then. */
 void weft__half_open_expire(struct weft__path_device *device, uint64_t now_ns);
+/* Whether that node has begun a handshake with WEFT__FEATURE_SHARED_LINK. */
+bool weft__half_open_has_shared_link(struct weft__path_device *device, uint64_t incarnation);
+
+/* ---- simultaneous.c ---- */
+
+/* Whether both the device and the sender of a request or cookie resolve a simultaneous open. */
+bool weft__simultaneous_applies(const struct weft__path_device *device, const struct weft__handshake *theirs);
+/* Whether one of our attempts wins over the request. */
+bool weft__simultaneous_refuses(struct weft__path_device *device, const struct weft__handshake *request,
+				const struct weft_net_address *from);
+/* Whether the peer's handshake wins over an attempt that has got its first cookie. */
+bool weft__simultaneous_yields(struct weft__connect_attempt *attempt, const struct weft__handshake *cookie);
 
 #endif

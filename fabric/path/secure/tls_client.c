@@ -60,6 +60,10 @@ void weft__tls_client_begin(struct weft__connect_attempt *attempt, const struct 
 		refuse(attempt, weft__tls_refuse_mode(device, mode));
 		return;
 	}
+	if (weft__simultaneous_yields(attempt, cookie)) {
+		weft__attempt_end(attempt, -WEFT_EBUSY, "the peer has connected first");
+		return;
+	}
 	attempt->session = weft__session_open_negotiated(device->opts.security, false,
 							 cookie->hello.len_bytes == WEFT__SECURE_KEY_ID_BYTES
 								 ? cookie->hello.bytes

@@ -15,6 +15,7 @@ struct half_open {
 	struct weft__session *session;
 	struct weft_net_address from;
 	uint64_t from_path, until_ns;
+	uint64_t incarnation; /* of a peer that asks for the shared link; else 0 */
 	unsigned int source;
 };
 
@@ -35,6 +36,14 @@ void weft__half_open_expire(struct weft__path_device *device, uint64_t now_ns)
 			return;
 		drop(device, entry);
 	}
+}
+
+bool weft__half_open_has_shared_link(struct weft__path_device *device, uint64_t incarnation)
+{
+	WEFT_LIST_FOR_EACH(at, &device->secure.half_open)
+		if (WEFT_CONTAINER_OF(at, struct half_open, link)->incarnation == incarnation)
+			return true;
+	return false;
 }
 
 /* A full table must not keep other hosts out: the host that has most gives up its newest, if it has `least` or more. */
@@ -82,6 +91,8 @@ static struct half_open *find_or_begin(struct weft__path_device *device, const s
 				    .from = *from,
 				    .from_path = request->from_path,
 				    .until_ns = weft__device_now(device) + 2 * WEFT__COOKIE_LIFE_NS,
+				    .incarnation = weft__simultaneous_applies(device, request) ? request->incarnation
+											       : 0,
 				    .source = source};
 	if (!entry->session) {
 		free(entry);

@@ -299,6 +299,14 @@ static void await_go(unsigned int unused)
 		must(weft_job_recv(job, (rank + i) % size, 0, NULL, 0, NULL));
 }
 
+/* All pairs talk once. Then each rank waits for a message that never comes. */
+static void fall_silent(unsigned int unused)
+{
+	await_go(unused);
+	puts("silent");
+	must(weft_job_recv(job, (rank + 1) % size, 1, NULL, 0, NULL));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
@@ -314,6 +322,7 @@ int main(int argc, char **argv)
 			 {"anyone", wait_for_anyone},
 			 {"compute", compute},
 			 {"await-go", await_go},
+			 {"silent", fall_silent},
 			 {"skip-broadcast", skip_broadcast},
 			 {"marker", send_marker}};
 	size_t i = 0;
