@@ -132,6 +132,13 @@ def check_leaving_and_joining_again(voter, host):
     eventually(lambda: host.run("stat -c '%U %a' /var/lib/weft/tls/ca.key || :") == "weft 600\n", "it votes again")
 
 
+def check_restoring(host):
+    steps, = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/operate/backup.md").read_text(), re.S | re.M)
+    host.run("weft leave --force; cp /var/tmp/weft.backup .")
+    host.run(steps)
+    assert host.run("weft config get --timeout 60s greeting") == "hello\n"
+
+
 def test_three_empty_hosts_become_a_cluster(systems):
     h1, h2, h3 = systems.values()
     typed = [command for command in follow("deploy.md", systems) if not command.startswith("apt-get")]
@@ -152,6 +159,8 @@ def test_three_empty_hosts_become_a_cluster(systems):
     assert "without a leader" in h1.run("systemctl status weftd")
     h2.boot()
     assert h1.run("weft config get --timeout 60s greeting") == "hello\n"
+
+    check_restoring(h1)
 
     # The other packages install, their modules are found, and purging keeps the data.
     h1.run("apt-get install -y --no-install-recommends ./debs/*.deb")
