@@ -1,301 +1,188 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the Python benchmarks share: options, isolation, processes, hosts, and weftd with the shipped settings."""
+"""Runs a benchmark in private namespaces, collects its samples, and reports them.
+
+A benchmark is a module that catalog.py lists. It has a function `measure(run)`, and may have `PARTS`, the names of
+the parts that can run alone, and a function `add_options(parser)`.
+"""
 import argparse
 import contextlib
-import json
+import fnmatch
+import importlib
+import math
 import os
 import signal
-import statistics
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-SOURCE = Path(__file__).resolve().parents[1]
-FIRST_PORT = 7000
-FOUNDERS = 3
-SWITCH = 253  # the host that connects the others
-TIMEOUT_SECONDS = 120
-FAILURES = OSError, RuntimeError, subprocess.SubprocessError
-# For many members on one machine. By default all would pin their control threads to the same CPU, and poll there.
-UNPINNED = "--control-cores", ",".join(map(str, os.sched_getaffinity(0))), "--control-idle", "block"
+from catalog import BENCHMARKS
+from groups import SOURCE, Group
+from results import rows, tables
+from results.origin import new_result
 
-Env = Mapping[str, str]
+WEFT = rows.WEFT
+UNPUBLISHED = "targets"  # the table for rows that only check a target
+UNFINISHED = "the rest"
 
 
-def make_parser(description: str | None, rounds: int = 0, positional_build: bool = False) -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(description=description, epilog="Exit status: 0 measured, "
-                                     "1 a target that it checks is missed, 2 something was not measured.")
+class Run:
+    def __init__(self, name: str, options: argparse.Namespace, parts: list[str]) -> None:
+        self.name, self.options, self.parts = name, options, parts
+        self.build: Path = options.build.resolve()
+        self.is_smoke: bool = options.smoke
+        self.deadline = time.monotonic() + options.budget
+        self.round = 0
+        self.result = new_result(self.build, self.is_smoke)
+        self.result.errors[UNFINISHED] = "the benchmark was stopped"
+
+    def rounds(self) -> Iterator[int]:
+        """At least one round, and more while they fit in the budget."""
+        for self.round in range(1 if self.is_smoke else self.options.rounds):
+            began = time.monotonic()
+            yield self.round
+            if 2 * time.monotonic() - began > self.deadline:
+                break
+
+    def repeat(self, measure_part: Callable[[str], None]) -> None:
+        """Measures the chosen parts in rounds. One that fails is left out from then on."""
+        for _ in self.rounds():
+            for part in self.parts:
+                if part not in self.result.errors:
+                    with self.attempt(part):
+                        measure_part(part)
+
+    def repeat_in_groups(self, parts: Mapping[str, Callable[["Run", Group], None]]) -> None:
+        """As repeat, with a new group for each part in each round."""
+        def measure_part(part: str) -> None:
+            with Group(self.build) as group:
+                parts[part](self, group)
+
+        self.repeat(measure_part)
+
+    @contextlib.contextmanager
+    def attempt(self, part: str) -> Iterator[None]:
+        began = time.monotonic()
+        try:
+            yield
+        except (OSError, RuntimeError, subprocess.SubprocessError, ArithmeticError, LookupError, ValueError) as error:
+            self.result.errors[part] = f"{type(error).__name__}: {error}"
+            self.save()
+        print(f"{part}: {self.result.errors.get(part, 'done')} ({time.monotonic() - began:.1f} s)", file=sys.stderr)
+
+    def add(self, table: str, label: str, unit: str, samples: Mapping[str, float],
+            details: Mapping[str, float] | None = None, distances: Mapping[str, str] | None = None,
+            **fields: Any) -> None:
+        """Adds one sample of each system to a row. The fields are those of rows.Row."""
+        if WEFT not in samples or not all(0 <= value < math.inf for value in samples.values()):
+            raise RuntimeError(f"{label} has no valid result: {samples}")
+        new = rows.Row(table, label, unit, **fields)
+        row = next((row for row in self.result.rows if (row.table, row.title) == (table, new.title)), new)
+        if row is new:
+            self.result.rows.append(row)
+        for kept, added in (row.samples, samples), (row.details, details or {}):
+            for name, value in added.items():
+                kept.setdefault(name, []).append(float(f"{value:.5g}"))
+        for name, distance in (distances or {}).items():
+            row.distances.setdefault(name, []).append(distance)
+        self.save()
+
+    def save(self) -> None:
+        if self.options.json:
+            signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM))  # so that the file is whole
+            rows.save(self.options.json, {self.name: self.result})
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGINT, signal.SIGTERM))
+
+    def report(self) -> int:
+        """Prints the rows, and returns the exit status."""
+        for table in dict.fromkeys(row.table for row in self.result.rows):
+            chosen = [row for row in self.result.rows if row.table == table]
+            print(f"\n## {table}\n{tables.by_row(chosen)}\n")
+            for row in chosen:
+                if more := [*row.details, *(name for name in row.samples if name not in (WEFT, row.peer))]:
+                    print(f"- {row.title}:", "; ".join(f"{name} {tables.number(row.median(name))}" for name in more))
+        missed = [row for row in self.result.rows if not row.meets_target and not self.is_smoke]
+        for row in missed:
+            print(f"missed: {row.table}: {row.title}: {tables.ratio_text(row) or tables.value_text(row)} is outside "
+                  f"{row.at_least or 0:g} to {row.at_most or math.inf:g}")
+        for part, reason in self.result.errors.items():
+            print(f"not measured: {part}: {reason}")
+        return 2 if self.result.errors else 1 if missed else 0
+
+
+def positive(text: str) -> float:
+    if not 0 < float(text) < 1e6:
+        raise ValueError(text)
+    return float(text)
+
+
+def make_parser(name: str, description: str | None) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(f"perf/run {name}", description=description, epilog="Exit status: 0 measured, "
+                                     "1 a target is missed, 2 something was not measured.")
+    parser.add_argument("patterns", nargs="*", metavar="PART", help="names or patterns (default: all)")
+    parser.add_argument("--list", action="store_true", help="print the names of the parts, and exit")
     parser.add_argument("--build", type=Path, default=SOURCE / "build/release",
                         help="the build to measure (default: build/release)")
-    if positional_build:
-        parser.add_argument("build", nargs="?", default=argparse.SUPPRESS, help="the same as --build")
-    if rounds:
-        parser.add_argument("--rounds", type=int, default=rounds, help=f"repetitions (default: {rounds})")
+    parser.add_argument("--rounds", type=int, default=BENCHMARKS[name].rounds, help="(default: %(default)s)")
+    parser.add_argument("--budget", type=float, default=BENCHMARKS[name].seconds, metavar="SECONDS",
+                        help="start no further round that would end later (default: %(default)s, unless --rounds "
+                        "is given)")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the samples to FILE")
+    parser.add_argument("--smoke", action="store_true", help="only check that it runs; the figures mean nothing")
     return parser
 
 
-def run_benchmark(parser: argparse.ArgumentParser, measure: Callable[[argparse.Namespace], bool | None]) -> int:
-    """Calls measure in private namespaces that no process outlives. If it checks targets, it returns the verdict."""
-    arguments = parser.parse_args()
-    arguments.build = Path(arguments.build).resolve()
-    if not (arguments.build / "libweft.so").exists():
-        parser.error(f"{arguments.build} has no libweft.so: build it, or name another directory with --build")
-    if getattr(arguments, "rounds", 1) < 1:
-        parser.error("--rounds must be at least 1")
+def matching(parts: list[str], patterns: list[str]) -> list[str]:
+    return [part for part in parts if any(fnmatch.fnmatchcase(f"{part}/", f"{pattern}/*") for pattern in patterns)]
+
+
+def exit_on_signals() -> None:
+    """By an exception, so that processes are stopped and files removed."""
+    for each in signal.SIGINT, signal.SIGTERM:
+        signal.signal(each, lambda number, _: sys.exit(128 + number))
+
+
+def isolate() -> None:
+    """Restarts the program in namespaces that no process outlives."""
     if not os.environ.pop("WEFT_PERF_ISOLATED", ""):
         user = ["--map-root-user"] if os.geteuid() else []
         os.execvpe("unshare", ["unshare", *user, "--net", "--ipc", "--pid", "--kill-child", "--mount-proc",
                                sys.executable, "-B", *sys.argv], {**os.environ, "WEFT_PERF_ISOLATED": "1"})
     os.environ["PATH"] += ":/usr/sbin"
-    for each in signal.SIGINT, signal.SIGTERM:
-        signal.signal(each, lambda number, _: sys.exit(128 + number))  # so that groups remove their files
-    try:
-        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-        return 1 if measure(arguments) is False else 0
-    except FAILURES as error:
-        print(f"{parser.prog}: not measured: {error}", file=sys.stderr)
-        return 2
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
-def show(title: str, unit: str, samples: Mapping[str, Sequence[float]]) -> list[float]:
-    """Prints each system's median, range and ratio to the first. Returns the medians."""
-    print(title)
-    medians = [statistics.median(values) for values in samples.values()]
-    for (label, values), median in zip(samples.items(), medians):
-        print(f"  {label:24} {median:9.3f} {unit:4} ({min(values):.3f} to {max(values):.3f})"
-              f"  {median / medians[0]:5.2f}x", flush=True)
-    return medians
-
-
-def compare(title: str, unit: str, rounds: int, systems: Mapping[str, Callable[[], float]]) -> list[float]:
-    """Runs the systems in turns, and shows them."""
-    results = [[measure() for measure in systems.values()] for _ in range(rounds)]
-    return show(title, unit, dict(zip(systems, zip(*results))))
-
-
-def wait_until(condition: Callable[[], object], what: str, seconds: float = TIMEOUT_SECONDS) -> None:
-    deadline = time.monotonic() + seconds
-    while not condition():
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"gave up waiting until {what}")
-        time.sleep(0.01)
-
-
-class Process:
-    """Both output streams go to one file, and standard input is a pipe."""
-
-    def __init__(self, command: list[str], env: dict[str, str], log: Path, host: int | None = None) -> None:
-        self.log, self.host = log, host
-        with log.open("w") as output:
-            self.popen = subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stdout=output, stderr=output,
-                                          start_new_session=True, bufsize=0)
-
-    def write(self, text: str) -> None:
-        assert self.popen.stdin
-        self.popen.stdin.write(text.encode())
-
-    def output(self) -> str:
-        return self.log.read_text(errors="replace")
-
-    def has_printed(self, text: str, count: int = 1) -> bool:
-        has_ended = self.popen.poll() is not None
-        if self.output().count(text) >= count:
-            return True
-        if has_ended:
-            raise RuntimeError(f"{self.popen.args!r} ended: {self.output()[-500:]}")
-        return False
-
-    def wait(self) -> None:
-        if self.popen.wait(TIMEOUT_SECONDS) != 0:
-            raise RuntimeError(f"{self.popen.args!r} failed: {self.output()[-500:]}")
-
-    def figure(self, word: str) -> int:
-        """The number that it has printed after this word."""
-        return int(self.output().split(f"{word} ")[1].split()[0])
-
-    def kill(self) -> None:
-        if self.popen.poll() is None:
-            os.killpg(self.popen.pid, signal.SIGKILL)
-            self.popen.wait()
-
-    def memory_mib(self) -> float:
-        """Resident memory, with shared libraries and huge pages counted in full."""
-        lines = Path(f"/proc/{self.popen.pid}/status").read_text().splitlines()
-        return sum(int(line.split()[1]) for line in lines if line.startswith(("VmRSS", "HugetlbPages"))) / 1024
-
-
-def expect(processes: Iterable[Process], text: str, count: int = 1, seconds: float = TIMEOUT_SECONDS) -> None:
-    for process in processes:
-        wait_until(lambda: process.has_printed(text, count), f"{process.popen.args!r} prints {text!r}", seconds)
-
-
-def address_of(host: int) -> str:
-    """Of a host that add_hosts has made."""
-    return f"10.0.0.{host + 1}"
-
-
-def mac_of(host: int) -> str:
-    return f"02:00:00:00:00:{host + 1:02x}"
-
-
-class Group:
-    """Processes that are killed together, and a directory for their files.
-
-    Hosts are numbered from 0. They share the loopback interface and differ in their runtime directories, unless
-    add_hosts gives each a network namespace.
-    """
-
-    def __init__(self, build: Path) -> None:
-        self.build = build
-        self._directory = tempfile.TemporaryDirectory(prefix="weft-")
-        self.directory = Path(self._directory.name)
-        self.processes: list[Process] = []
-        self.namespaces: dict[int, int] = {}  # for each host, the pid that keeps its namespaces
-        self.env = {key: value for key, value in os.environ.items() if not key.startswith("WEFT_")}
-        self.env["PATH"] = f"{build}/apps/weft:{build}/apps/weftd:{os.environ['PATH']}"
-        self.env["TMPDIR"] = self.env["XDG_CONFIG_HOME"] = str(self.directory)
-
-    def __enter__(self) -> "Group":
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        for pid in self.pids_on_hosts():  # MPI ranks leave their launcher's process group
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        for process in self.processes:
-            process.kill()
-        self._directory.cleanup()
-
-    def _on(self, host: int | None, command: Iterable[object], env: Env | None) -> tuple[list[str], dict[str, str]]:
-        words, variables = [str(word) for word in command], {**self.env, **(env or {})}
-        if host is not None and self.namespaces:
-            words = ["nsenter", f"--target={self.namespaces[host]}", "--net", "--uts", *words]
-        elif host is not None:
-            variables["WEFT_RUNTIME_DIR"] = f"{self.directory}/run{host}"
-            os.makedirs(variables["WEFT_RUNTIME_DIR"], mode=0o700, exist_ok=True)
-        return words, variables
-
-    def start(self, *command: object, host: int | None = None, env: Env | None = None) -> Process:
-        log = self.directory / f"{len(self.processes)}.log"
-        self.processes.append(Process(*self._on(host, command, env), log, host))
-        return self.processes[-1]
-
-    def run(self, *command: object, host: int | None = None, env: Env | None = None, stdin: str = "") -> str:
-        """Returns the standard output of a command that must succeed."""
-        words, variables = self._on(host, command, env)
-        done = subprocess.run(words, env=variables, input=stdin, capture_output=True, text=True,
-                              timeout=5 * TIMEOUT_SECONDS)
-        if done.returncode != 0:
-            raise RuntimeError(f"{' '.join(map(str, command))} failed: {done.stderr.strip()}")
-        return done.stdout
-
-    def weft(self, host: int, *arguments: str) -> Any:
-        return json.loads(self.run("weft", *arguments, "--json", "--timeout", "60s", host=host))
-
-    def ip(self, host: int, *commands: str) -> None:
-        self.run("ip", "-batch", "-", host=host, stdin="\n".join(commands))
-
-    def add_hosts(self, count: int, mtu: int = 1500) -> None:
-        """Host N's eth0 leads to portN of the bridge br0 on the host SWITCH."""
-        holders = {host: self.start("unshare", "--net", "--uts", "sh", "-c",
-                                    f"hostname h{host} && echo ready && exec sleep infinity")
-                   for host in (SWITCH, *range(count))}
-        expect(holders.values(), "ready")
-        self.namespaces = {host: holder.popen.pid for host, holder in holders.items()}
-        self.ip(SWITCH, "link add br0 up type bridge",
-                *(f"link add port{host} up mtu {mtu} master br0 type veth peer name eth0 address {mac_of(host)} "
-                  f"mtu {mtu} netns {self.namespaces[host]}" for host in range(count)))
-        # Static, because all namespaces share the kernel's limit of 1024 learned neighbours.
-        neighbours = [f"neigh add {address_of(host)} lladdr {mac_of(host)} dev eth0" for host in range(count)]
-        for host in range(count):
-            self.ip(host, "link set lo up", f"addr add {address_of(host)}/24 dev eth0", "link set eth0 up", *neighbours)
-
-    def limit_rate(self, host: int, device: str, mbit_per_second: int) -> None:
-        self.run("tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit_per_second}mbit",
-                 "burst", "128k", "latency", "20ms", host=host)
-
-    def pids_on_hosts(self) -> list[int]:
-        """The processes in the namespaces that add_hosts has made."""
-        found = {}
-        for pid in filter(str.isdigit, os.listdir("/proc")):
-            with contextlib.suppress(OSError):
-                found[int(pid)] = os.readlink(f"/proc/{pid}/ns/net")
-        ours = {found.get(pid) for pid in self.namespaces.values()}
-        return [pid for pid, namespace in found.items() if namespace in ours]
-
-    def cpu_ns(self) -> int:
-        """The CPU time that the living threads of those processes have used."""
-        total = 0
-        for pid in self.pids_on_hosts():
-            for path in Path(f"/proc/{pid}/task").glob("*/schedstat"):
-                with contextlib.suppress(OSError):
-                    total += int(path.read_text().split()[0])
-        return total
-
-    def mpirun(self) -> list[str]:
-        """The launcher for host 0, which Open MPI 5.0.7 recognises only as "h0". Remote ranks start on host 1."""
-        agent = self.directory / "agent"  # in place of ssh
-        agent.write_text(f'#!/bin/sh\nshift\nexec {" ".join(self._on(1, [], None)[0])} sh -c "$*"\n')
-        agent.chmod(0o755)
-        return ["mpirun.openmpi", "--allow-run-as-root", "--mca", "plm_rsh_agent", str(agent), "--mca", "rtc", "^hwloc"]
-
-    def key_file(self) -> Path:
-        path = self.directory / "cluster.key"
-        if not path.exists():
-            path.touch(mode=0o600)
-            path.write_text(self.run("weft", "pki", "key"))
-        return path
-
-    def member_address(self, host: int, driver: str = "udp") -> str:
-        if driver in ("dpdk", "memif"):
-            return f"dpdk:10.0.1.{host + 1}:{FIRST_PORT}"  # which the kernel must not use
-        return f"udp:{address_of(host)}:{FIRST_PORT}" if self.namespaces else f"udp:127.0.0.1:{FIRST_PORT + host}"
-
-    def memif_device(self, host: int) -> str:
-        """Joins hosts 0 and 1. The two spellings of the path let one process have both ends."""
-        socket, role = (f"{self.directory}/memif", "server") if host else (f"{self.directory}/./memif", "client")
-        return f"net_memif{host},role={role},id=0,socket={socket},socket-abstract=no"
-
-    def start_member(self, host: int, *options: object, founders: int = FOUNDERS, driver: str = "udp") -> Process:
-        """Starts weftd with the shipped weftd.yaml, and this host's name, addresses and paths."""
-        seeds = " ".join(self.member_address(seed, driver) for seed in range(founders))
-        name = self.memif_device(host) if driver == "memif" else "net_af_packet0,iface=eth0"
-        device = ["--dpdk-device", name] if driver in ("dpdk", "memif") else []
-        config, key = SOURCE / "apps/weftd/weftd.yaml", ["--key-file", self.key_file()]
-        if ("--security", "none") in zip(options, options[1:]):
-            (plain := self.directory / f"plain{host}.yaml").write_text(config.read_text().replace("\nkey_file", "\n#"))
-            config, key = plain, []
-        return self.start("weftd", "--config", config, "--name", f"m{host}",
-                          "--share", self.member_address(host, driver), *key,
-                          "--discovery", f"static {seeds}", "--founders", founders if host < founders else 0,
-                          "--data-dir", self.directory / f"data{host}", *device, *options, host=host)
-
-    def start_cluster(self, count: int, *options: object, batch: int = 0, driver: str = "udp") -> list[Process]:
-        """Starts members m0, m1 and so on, at once or in batches, and waits until all serve."""
-        members: list[Process] = []
-        for host in range(count):
-            if batch and host % batch == 0:
-                expect(members[-batch:], "weftd is serving")
-            members.append(self.start_member(host, *options, founders=FOUNDERS if count >= FOUNDERS else 1,
-                                             driver=driver))
-        expect(members, "weftd is serving")
-        return members
-
-    def await_members(self, hosts: list[int]) -> None:
-        """Waits until each of these hosts has exactly these as live members."""
-        def alive(host: int) -> set[str]:
-            return {member["name"] for member in self.weft(host, "members")["members"] if member["state"] == "alive"}
-        for host in hosts:
-            wait_until(lambda: alive(host) == {f"m{other}" for other in hosts}, f"m{host} knows who is alive")
-
-
-def cpu_us(group: Group, client: Process, work: str, count: int) -> float:
-    """The CPU time on all hosts for one unit of work, of a client that answers "WORK COUNT" with "done"."""
-    done, start_ns = client.output().count("done"), group.cpu_ns()
-    client.write(f"{work} {count}\n")
-    expect([client], "done", done + 1)
-    return (group.cpu_ns() - start_ns) / count / 1000
+def main(words: list[str]) -> int:
+    chooser = argparse.ArgumentParser("perf/run", description="Runs one benchmark. NAME --help describes it.")
+    chooser.add_argument("name", choices=list(BENCHMARKS), metavar="NAME", help=", ".join(BENCHMARKS))
+    name = chooser.parse_args(words[:1]).name
+    module = importlib.import_module(BENCHMARKS[name].module)
+    parser, parts = make_parser(name, module.__doc__), list(getattr(module, "PARTS", ["all"]))
+    if hasattr(module, "add_options"):
+        module.add_options(parser)
+    if any(word.startswith("--rounds") for word in words):
+        parser.set_defaults(budget=math.inf)
+    options = parser.parse_intermixed_args(words[1:])
+    for pattern in options.patterns:
+        if not matching(parts, [pattern]):
+            parser.error(f"no part matches {pattern}; --list shows them")
+    parts = matching(parts, options.patterns or ["*"])
+    if options.list:
+        print("\n".join(parts))
+        return 0
+    if not (options.build / "libweft.so").exists():
+        parser.error(f"{options.build} has no libweft.so: build it, or name another directory with --build")
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    if options.json and (options.json.is_dir() or not os.access(options.json.parent, os.W_OK)):
+        parser.error(f"{options.json} cannot be written")
+    isolate()
+    exit_on_signals()
+    run = Run(name, options, parts)
+    with run.attempt("all"):
+        module.measure(run)
+    del run.result.errors[UNFINISHED]
+    run.save()
+    return run.report()

@@ -37,6 +37,7 @@ declare -A topics=(
 	[scale]='test_(many_ranks|scale)'
 	[jobs]='test_(job|libfabric|mpi|slurm)|install_mpi'
 	[bindings]='erlang|foundation|test_(arrays|erlang|foundation|python)'
+	[benchmarks]='test_benchmarks'
 	[upgrade]='test_released'
 	[builds]='test_build_types|aarch64|oldest_libraries'
 	[packages]='debs|test_deployment'
@@ -60,4 +61,4 @@ declare -A phases_of=(
 	[clang]=clang-tests
 )
 parts=(release checks lint fabric store services data faults scale jobs bindings upgrade guest nics servers builds
-	packages distributions asan tsan clang fuzz)
+	benchmarks packages distributions asan tsan clang fuzz)

@@ -21,7 +21,7 @@
 struct floor_opts {
 	size_t size;         /* of this struct */
 	int receiver_core;   /* answers; default 0 */
-	int sender_core;     /* starts, and takes the times; default 1. Equal to receiver_core only for floor_yield */
+	int sender_core;     /* starts, and takes the times; default 1 */
 	uint64_t iterations; /* counted ones; 0 = each test's own default */
 	uint64_t warmup;     /* run before and not counted; 0 = a tenth of iterations */
 	uint64_t timeout_ns; /* the whole test is killed after this; default 10 s */
@@ -55,8 +55,6 @@ struct floor_rate {
  */
 int floor_rate(const struct floor_opts *opts, unsigned int burst, struct floor_rate *out);
 
-/* One core copies `bytes` from one place to another; both stay where the caches put them. Bytes count once. */
-int floor_memcpy(const struct floor_opts *opts, size_t bytes, struct floor_rate *out);
 /*
  * The sender writes every word of a buffer of `bytes` (a multiple of 64), hands it over by an 8-byte flag, and the
  * receiver reads every word. `buffers` (1 to 64) of them are in turn: with 1 the two wait for each other, with more
@@ -65,7 +63,6 @@ int floor_memcpy(const struct floor_opts *opts, size_t bytes, struct floor_rate 
 int floor_handover(const struct floor_opts *opts, size_t bytes, unsigned int buffers, struct floor_rate *out);
 
 enum floor_wake { FLOOR_WAKE_EVENTFD, FLOOR_WAKE_EPOLL, FLOOR_WAKE_FUTEX };
-const char *floor_wake_name(enum floor_wake kind);
 /*
  * One way, from before the system call that wakes to the sleeper's first instruction after its own: a blocking read of
  * an eventfd, epoll_wait on one, or a futex. The sleeper has slept for gap_ns (default with 0: 200,000) before, which
@@ -73,11 +70,5 @@ const char *floor_wake_name(enum floor_wake kind);
  */
 int floor_wake(const struct floor_opts *opts, enum floor_wake kind, uint64_t gap_ns, struct weft_histogram *histogram,
 	       struct floor_latency *out);
-
-/*
- * Round trip of one cache line between two processes on receiver_core, each calling sched_yield until it is its turn.
- * sender_core is not used. Default 50,000 iterations.
- */
-int floor_yield(const struct floor_opts *opts, struct weft_histogram *histogram, struct floor_latency *out);
 
 #endif

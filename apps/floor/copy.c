@@ -1,14 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * How fast one core copies memory, and how fast two pass buffers on that one fills and the other reads, without a copy.
+ * How fast two cores pass buffers on that one fills and the other reads, without a copy.
  */
 #include "limit.h"
 #include "pair_private.h"
 
 #include <weft/clock.h>
 #include <weft/errors.h>
-
-#include <string.h>
 
 #define BUFFERS_MAX 64u
 #define BYTES_MAX ((size_t)1 << 30)
@@ -29,23 +27,6 @@ _Static_assert(sizeof(struct copy_benchmark) <= HEADER_BYTES, "buffers start beh
 static uint64_t *buffer_at(struct copy_benchmark *copy, uint64_t index)
 {
 	return (uint64_t *)((unsigned char *)copy + HEADER_BYTES + index % copy->buffers * copy->bytes);
-}
-
-static void copier(void *shared)
-{
-	struct copy_benchmark *copy = shared;
-	uint64_t total = floor_limit_total(&copy->limit);
-
-	memset(buffer_at(copy, 0), 1, copy->bytes);
-	copy->start_ticks = weft_clock_ticks();
-	for (uint64_t i = 0; i < total; i++) {
-		memcpy(buffer_at(copy, 1), buffer_at(copy, 0), copy->bytes);
-		/* The copy has to happen each time. */
-		__asm__ volatile("" ::: "memory");
-		if (i + 1 == floor_limit_warmup(&copy->limit))
-			copy->start_ticks = weft_clock_ticks();
-	}
-	copy->end_ticks = weft_clock_ticks();
 }
 
 static void filler(void *shared)
@@ -108,8 +89,7 @@ static void rate_of(const struct copy_benchmark *copy, struct floor_rate *out)
 	out->bytes_per_second = out->messages_per_second * (double)copy->bytes;
 }
 
-static int copy_run(const struct floor_opts *opts, size_t bytes, unsigned int buffers, bool alone,
-		    struct floor_rate *out)
+static int copy_run(const struct floor_opts *opts, size_t bytes, unsigned int buffers, struct floor_rate *out)
 {
 	size_t mapped = HEADER_BYTES + bytes * buffers;
 	struct copy_benchmark *copy;
@@ -122,8 +102,8 @@ static int copy_run(const struct floor_opts *opts, size_t bytes, unsigned int bu
 	floor_limit_init(&copy->limit, opts);
 	copy->bytes = bytes;
 	copy->buffers = buffers;
-	err = floor__pair_run(opts, alone ? copier : filler, alone ? NULL : reader, shared);
-	if (!err && !alone && copy->sum != sum_expected(copy))
+	err = floor__pair_run(opts, filler, reader, shared);
+	if (!err && copy->sum != sum_expected(copy))
 		err = weft_set_error(WEFT_EIO, "the floor's reader read other bytes than were written");
 	if (!err)
 		rate_of(copy, out);
@@ -140,18 +120,6 @@ static uint64_t iterations_for(size_t bytes)
 	return iterations > 1000000 ? 1000000 : iterations;
 }
 
-int floor_memcpy(const struct floor_opts *opts, size_t bytes, struct floor_rate *out)
-{
-	struct floor_opts checked;
-	int err;
-
-	if (bytes < FLOOR_LINE || bytes > BYTES_MAX || bytes % FLOOR_LINE)
-		return weft_set_error(WEFT_EINVAL, "floor memcpy of %zu bytes: use a multiple of 64 up to 1 GiB",
-				      bytes);
-	err = floor__opts_check(opts, false, iterations_for(bytes), &checked);
-	return err ? err : copy_run(&checked, bytes, 2, true, out);
-}
-
 int floor_handover(const struct floor_opts *opts, size_t bytes, unsigned int buffers, struct floor_rate *out)
 {
 	struct floor_opts checked;
@@ -163,5 +131,5 @@ int floor_handover(const struct floor_opts *opts, size_t bytes, unsigned int buf
 				      "of 64 up to 1 GiB",
 				      buffers, bytes, BUFFERS_MAX);
 	err = floor__opts_check(opts, false, iterations_for(bytes), &checked);
-	return err ? err : copy_run(&checked, bytes, buffers, false, out);
+	return err ? err : copy_run(&checked, bytes, buffers, out);
 }

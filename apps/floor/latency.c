@@ -21,13 +21,6 @@ void floor_opts_init(struct floor_opts *opts, size_t size)
 	memcpy(opts, &defaults, size < sizeof defaults ? size : sizeof defaults);
 }
 
-const char *floor_wake_name(enum floor_wake kind)
-{
-	static const char *const names[] = {"eventfd", "epoll", "futex"};
-
-	return names[kind];
-}
-
 const double floor_sampled[FLOOR_SAMPLES] = {0, 1, 5, 10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.95, 99.99, 100};
 
 void floor_latency_from(const struct weft_histogram *histogram, struct floor_latency *out)

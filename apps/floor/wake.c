@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * What it costs to wake a process that sleeps in the kernel, and to take turns on one core.
+ * What it costs to wake a process that sleeps in the kernel.
  *
  * The waker waits until the sleeper says that it is about to sleep, gives it gap_ns more to be really asleep, takes the
  * time, and wakes it. The sleeper takes the time when it runs.
@@ -12,7 +12,6 @@
 
 #include <errno.h>
 #include <linux/futex.h>
-#include <sched.h>
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -179,43 +178,4 @@ int floor_wake(const struct floor_opts *opts, enum floor_wake kind, uint64_t gap
 	if (gap_ns > GAP_NS_MAX || kind > FLOOR_WAKE_FUTEX)
 		return weft_set_error(WEFT_EINVAL, "floor wake-up: no such kind, or a gap of over a second");
 	return wake_run(&checked, kind, gap_ns ? (double)gap_ns : GAP_NS, waker, sleeper, histogram, out);
-}
-
-static void yielder_first(void *shared)
-{
-	struct wake *wake = shared;
-	struct floor_timing timing;
-
-	floor_timing_start(&timing, wake->spans);
-	for (uint64_t i = 1; i <= wake->rounds; i++) {
-		/* Pairs with the acquire in yielder_second. */
-		atomic_store_explicit(&wake->ready, 2 * i - 1, memory_order_release);
-		/* Pairs with the release in yielder_second. */
-		while (atomic_load_explicit(&wake->ready, memory_order_acquire) != 2 * i)
-			sched_yield();
-		floor_timing_mark(&timing);
-		if (i == wake->warmup)
-			floor_timing_start(&timing, wake->spans);
-	}
-}
-
-static void yielder_second(void *shared)
-{
-	struct wake *wake = shared;
-
-	for (uint64_t i = 1; i <= wake->rounds; i++) {
-		/* Pairs with the release in yielder_first. */
-		while (atomic_load_explicit(&wake->ready, memory_order_acquire) != 2 * i - 1)
-			sched_yield();
-		/* Pairs with the acquire in yielder_first. */
-		atomic_store_explicit(&wake->ready, 2 * i, memory_order_release);
-	}
-}
-
-int floor_yield(const struct floor_opts *opts, struct weft_histogram *histogram, struct floor_latency *out)
-{
-	struct floor_opts checked;
-	int err = floor__opts_check(opts, true, 50000, &checked);
-
-	return err ? err : wake_run(&checked, FLOOR_WAKE_FUTEX, 0, yielder_first, yielder_second, histogram, out);
 }

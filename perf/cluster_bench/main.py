@@ -1,103 +1,72 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Measures weft with the shipped settings, beside TLS over TCP, nats-server and Open MPI doing the same work.
-
-It prints Markdown, and takes about five minutes. docs/reference/cluster-benchmark.md describes the method.
-"""
+"""Measures weft with the shipped settings, beside TLS over TCP, NATS and Open MPI doing the same work."""
 import argparse
-import fnmatch
-import json
-import os
-import re
-from pathlib import Path
+from dataclasses import replace
 
-from runner import FAILURES, Group, make_parser, run_benchmark
+from groups import MIB, Group
+from runner import UNPUBLISHED, WEFT, Run, positive
 
-from . import report
-from .programs import Programs, cmake_setting
-from .rows import MIB, Method, Row, cluster_rows, target_rows
+from .meter import Reading
+from .parts import Method, Part, Trial, cluster_parts, target_parts
+from .programs import Programs
+from .systems import Job
 
 SAMPLES = 3
+SLOWDOWN_MAX = 10  # against the peer, for a part without a target of its own
+PARTS = {part.name: part for part in (*target_parts(), *cluster_parts())}
 # Every program, network and way of measuring at least once.
-SMOKE_ROWS = ["target/idle-network/shared", "target/stream/one-core", "target/pause", "target/fairness/cubic",
-              "stream/local/hogs", "request/dpdk/idle", "stream/memif/idle", "topic/udp/idle", "fetch/udp/idle",
-              "mpi-stream/udp/idle"]
+SMOKE_PARTS = ["target/idle-network/shared", "target/stream/one-core", "target/pause", "target/fairness/cubic",
+               "stream/local/hogs", "request/dpdk/idle", "stream/memif/idle", "topic/udp/idle", "fetch/udp/idle",
+               "mpi-stream/udp/idle"]
+LABELS = {"stream": "1 MiB throughput", "request": "64 B request and reply", "topic": "64 B topic rate",
+          "fetch": "cache fetch throughput", "mpi-latency": "8 B MPI round trip", "mpi-stream": "1 MiB MPI throughput"}
+UNITS = {"request": "µs", "topic": "million/s", "stream": "MB/s", "fetch": "MB/s"}
 
 
-def matches(row: Row, pattern: str) -> bool:
-    return fnmatch.fnmatchcase(row.name, pattern) or fnmatch.fnmatchcase(row.name, f"{pattern}/*")
+def figure(job: Job, rate: float) -> float:
+    if job.role == "request":
+        return 1e6 / rate
+    return rate / 1e6 * (1 if job.role == "topic" else job.size_bytes)
 
 
-def choose_rows(arguments: argparse.Namespace) -> list[Row]:
-    patterns = arguments.rows or (SMOKE_ROWS if arguments.smoke else ["*"])
-    rows = *target_rows(), *cluster_rows((2 if arguments.smoke else 128) * MIB)
-    return [row for row in rows if any(matches(row, pattern) for pattern in patterns)]
+def costs(job: Job, side: str, trial: Trial) -> dict[str, float]:
+    """Per MiB, message or round trip."""
+    if not trial.costs:
+        return {}
+    total = Reading(*map(sum, zip(*trial.costs)))
+    units = total.operations * max(1, job.size_bytes // MIB)
+    found = {f"{side} CPU µs": total.cpu_seconds * 1e6 / units, f"{side} packets": total.packets / units}
+    if trial.counts_copies:
+        found[f"{side} copies"] = total.copied_bytes / (total.operations * job.size_bytes)
+    return found
 
 
-def describe(group: Group) -> report.Record:
-    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    return {"weft": group.run("weft", "--version").splitlines()[0],
-            "build_type": cmake_setting(group.build, "CMAKE_BUILD_TYPE"), "kernel": os.uname().release,
-            "cpu": model[1] if model else os.uname().machine, "cpus": len(os.sched_getaffinity(0)),
-            "load": os.getloadavg()[0]}
+def measure_part(run: Run, method: Method, part: Part) -> None:
+    job = replace(part.job, size_bytes=min(part.job.size_bytes, 2 * MIB)) if run.is_smoke else part.job
+    workload, place = part.name.removesuffix("/idle").split("/", 1)
+    table, label = (UNPUBLISHED, part.name) if part.target else (place, LABELS[workload])
+    least, most = part.target or ((0, SLOWDOWN_MAX) if job.role == "request" else (1 / SLOWDOWN_MAX, None))
+    for _ in range(1 if run.is_smoke else part.rounds):
+        ours, theirs = part.measure(method, replace(part, job=job))
+        details = costs(job, WEFT, ours) | costs(job, "peer", theirs)
+        for rate, other in zip(ours.rates, theirs.rates):
+            peer, other = ("both flows", rate + other) if part.is_share else (part.beside, other)
+            run.add(table, label, UNITS[job.role], {WEFT: figure(job, rate), peer: figure(job, other)}, details,
+                    at_least=least, at_most=most, is_baseline=part.is_share)
+            details = {}
 
 
-def measure_row(method: Method, row: Row, count: int) -> report.Record:
-    rounds = []
-    try:
-        for _ in range(count):
-            rounds.append(row.measure(method, row))
-            if rounds[-1][0].collapse:
-                break
-    except FAILURES as error:
-        return report.make_record(row, rounds, str(error))
-    return report.make_record(row, rounds)
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--seconds", type=positive, default=0.75, help="of each measurement (default: %(default)s)")
+    parser.add_argument("--limit", type=positive, metavar="SECONDS",
+                        help="a part fails if it completes nothing for this long (default: 8; smoke: 60)")
 
 
-def measure(arguments: argparse.Namespace) -> bool:
-    records: list[report.Record] = []
-    with Group(arguments.build) as group:
-        if arguments.smoke:
-            method = Method(Programs(group), 0.05, 1, arguments.limit or 60, pause_ms=100)
+def measure(run: Run) -> None:
+    with Group(run.build) as group:
+        if run.is_smoke:
+            run.parts = run.parts if run.options.patterns else SMOKE_PARTS
+            method = Method(Programs(group), 0.05, 1, run.options.limit or 60, pause_ms=100)
         else:
-            method = Method(Programs(group), arguments.seconds / SAMPLES, SAMPLES, arguments.limit or 8, pause_ms=3000)
-        document = {"version": 1, **describe(group), "smoke": arguments.smoke, "rows": records}
-        print("{weft} ({build_type}) on {cpus} CPUs of {cpu}, Linux {kernel}, load {load:.1f}\n".format(**document))
-        print(report.RESULTS_HEADER, flush=True)
-        for row in choose_rows(arguments):
-            records.append(measure_row(method, row, 1 if arguments.smoke else arguments.rounds * row.rounds))
-            print(report.result_line(records[-1]), flush=True)
-            if arguments.json:
-                arguments.json.write_text(json.dumps(document, indent=1) + "\n")
-    print(report.costs_and_notes(records), flush=True)
-    if failed := [record["name"] for record in records if record["status"] == "not measured"]:
-        raise RuntimeError(", ".join(failed))
-    if arguments.smoke:
-        return not any(record["weft"]["collapse"] for record in records)
-    return all(record["status"] in ("ok", "met") for record in records)
-
-
-def seconds(text: str) -> float:
-    if not 0 < float(text) < 1e6:
-        raise ValueError(text)
-    return float(text)
-
-
-def main() -> int:
-    parser = make_parser(__doc__, rounds=1)
-    parser.add_argument("rows", nargs="*", metavar="ROW",
-                        help="names or patterns, such as target, fetch/udp or '*/dpdk/idle' (default: all)")
-    parser.add_argument("--list", action="store_true", help="print the names of the rows, and exit")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
-    parser.add_argument("--seconds", type=seconds, default=1.2, help="how long each run is measured (default: 1.2)")
-    parser.add_argument("--limit", type=seconds, metavar="SECONDS",
-                        help="a run that completes nothing for this long has collapsed (default: 8; smoke: 60)")
-    parser.add_argument("--smoke", action="store_true", help="only check that some rows run; ignore their figures")
-    arguments = parser.parse_args()
-    rows = choose_rows(arguments)
-    for pattern in arguments.rows:
-        if not any(matches(row, pattern) for row in rows):
-            parser.error(f"no row matches {pattern}; --list shows them")
-    if arguments.list:
-        print("\n".join(row.name for row in rows))
-        return 0
-    return run_benchmark(parser, measure)
+            method = Method(Programs(group), run.options.seconds / SAMPLES, SAMPLES, run.options.limit or 8, 3000)
+        run.repeat(lambda name: measure_part(run, method, PARTS[name]))

@@ -1,12 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures a running workload from outside: its progress, and the CPU time, packets and copies of all hosts."""
-import contextlib
 import mmap
 import time
 from pathlib import Path
 from typing import NamedTuple
 
-from runner import SWITCH, Group
+from groups import SWITCH, Group, cpu_seconds
 
 DONE, PAUSE_MS, AFTER_PAUSE, CONNECTED, TIMED, ROLE_NS = range(6)  # struct progress in work.h
 ROLES = "client", "server", "client's weftd", "server's weftd"
@@ -14,7 +13,7 @@ AFTER_PAUSE_SECONDS = 0.1
 COPY_SLOTS, SLOT_WORDS = 4096, 8  # copies.c
 
 
-class Collapse(Exception):
+class Collapse(RuntimeError):
     """The workload has stalled, or one of its processes has failed."""
 
 
@@ -37,12 +36,6 @@ def shared_words(path: Path, count: int) -> memoryview:
     path.write_bytes(bytes(8 * count))
     with path.open("r+b") as file:
         return memoryview(mmap.mmap(file.fileno(), 0)).cast("Q")
-
-
-def cpu_seconds(pid: int) -> float:
-    with contextlib.suppress(OSError):
-        return time.clock_gettime(~pid << 3 | 2)  # clock_getcpuclockid, which Python lacks
-    return 0
 
 
 class Meter:

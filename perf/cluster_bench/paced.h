@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Open-loop requests for perf/open_loop.py. paced.c keeps the schedule and the statistics; each system has the three calls below.
+ * Open-loop requests for open_loop.py. paced.c keeps the schedule and the statistics; each system has the three calls below.
  */
 #ifndef PERF_CLUSTER_PACED_H
 #define PERF_CLUSTER_PACED_H

@@ -1,16 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Compiles the workloads against the build under test, which may be an older release that does not have them."""
-import re
 from pathlib import Path
 
-from runner import Group, address_of
+from groups import Group, address_of
+from results.origin import cmake_setting
 
 HERE = Path(__file__).resolve().parent
-
-
-def cmake_setting(build: Path, name: str) -> str:
-    found = re.search(rf"^{name}:\w+=(.*)", (build / "CMakeCache.txt").read_text(), re.MULTILINE)
-    return found[1] if found else ""
 
 
 class Programs:

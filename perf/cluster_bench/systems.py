@@ -3,7 +3,7 @@
 import json
 from dataclasses import dataclass
 
-from runner import FOUNDERS, Env, Group, address_of, expect
+from groups import FOUNDERS, Env, Group, address_of, expect
 
 from .programs import Programs
 

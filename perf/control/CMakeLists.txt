@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-add_executable(control_bench main.c disk.c ping.c put.c read.c visible.c watch.c)
+add_executable(control_bench main.c disk.c put.c read.c)
 set_target_properties(control_bench PROPERTIES OUTPUT_NAME control-bench)
 target_link_libraries(control_bench PRIVATE weft::control)
 

@@ -46,10 +46,6 @@ bool bench_more(struct bench *bench, uint64_t now_ns);
 void bench_put(struct bench *bench);
 void bench_read(struct bench *bench);
 void bench_get(struct bench *bench);
-void bench_lookup(struct bench *bench);
-void bench_visible(struct bench *bench);
-void bench_watch(struct bench *bench);
-void bench_ping(struct bench *bench);
 void bench_disk(struct bench *bench);
 void bench_etcd(struct bench *bench);
 

@@ -145,7 +145,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 
 static const struct argp_option options[] = {
 	{"clients", 'c', "N", 0, "each with a connection of its own (1)", 0},
-	{"window", 'w', "N", 0, "puts that each has under way; watches that each has (1)", 0},
+	{"window", 'w', "N", 0, "puts that each has under way (1)", 0},
 	{"keys", 'k', "N", 0, "that are used in turn (1000)", 0},
 	{"size", 's', "BYTES", 0, "of a value or record (64)", 0},
 	{"duration", 'd', "SECONDS", 0, "or until SIGTERM (1)", 0},
@@ -159,10 +159,6 @@ static const char help[] = "Measures the cluster of $WEFT_CLUSTER, in the namesp
 			   "  put [MEMBER]       changes\n"
 			   "  read [MEMBER]      linearizable reads of what put has left\n"
 			   "  get                local reads of it\n"
-			   "  watch MEMBER...    100 changes a second, until each watch has seen them\n"
-			   "  lookup             names in the registry\n"
-			   "  visible MEMBER...  registering, until a process at each member knows of it\n"
-			   "  ping               round trips between two nodes of one thread; no cluster\n"
 			   "  disk FILE [direct] records written and synced; no cluster\n"
 			   "  etcd PORT          as put, to etcd on 127.0.0.1 (if built with nghttp2)";
 
@@ -171,8 +167,7 @@ static const struct {
 	void (*run)(struct bench *bench);
 	int arguments_min;
 } tests[] = {
-	{"put", bench_put, 0},       {"read", bench_read, 0},       {"get", bench_get, 0},   {"watch", bench_watch, 1},
-	{"lookup", bench_lookup, 0}, {"visible", bench_visible, 1}, {"ping", bench_ping, 0}, {"disk", bench_disk, 1},
+	{"put", bench_put, 0},   {"read", bench_read, 0}, {"get", bench_get, 0}, {"disk", bench_disk, 1},
 #ifdef WITH_ETCD
 	{"etcd", bench_etcd, 1},
 #endif

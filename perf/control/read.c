@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reads of keys and names, in no order. Local ones are too short for the clock, and are timed by the hundred.
+ * Reads of keys, in no order. Local ones are too short for the clock, and are timed by the hundred.
  */
 #include "bench.h"
 
 #include <stdlib.h>
 #include <weft/hash.h>
-#include <weft/registry.h>
 
 #define BATCH 100
 
@@ -25,13 +24,6 @@ static int fetch(struct weft_control *control, const char *key)
 
 	free(entry);
 	return rc;
-}
-
-static int lookup(struct weft_control *control, const char *name)
-{
-	struct weft_instance instance;
-
-	return weft_registry_lookup(control, name, NULL, &instance);
 }
 
 static void time_reads(struct bench *bench, struct weft_control *control,
@@ -59,16 +51,4 @@ void bench_read(struct bench *bench)
 void bench_get(struct bench *bench)
 {
 	time_reads(bench, bench_connect(bench, NULL), get, BATCH);
-}
-
-void bench_lookup(struct bench *bench)
-{
-	struct weft_control *control = bench_connect(bench, NULL);
-	char name[BENCH_KEY_BYTES];
-
-	for (uint64_t i = 0; i < bench->keys; i++) {
-		bench_key(i, name);
-		bench_check(weft_registry_register(control, name, NULL, bench_deadline(), NULL));
-	}
-	time_reads(bench, control, lookup, BATCH);
 }

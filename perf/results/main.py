@@ -1,107 +1,123 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Runs the benchmarks, and writes their results to docs/reference/performance.md, README.md and docs/pictures.
+"""Runs the benchmarks, stores their results in perf/results/results.json, and generates the pages from that file.
 
-It takes about 20 minutes on two cores, and needs root and an otherwise idle machine. It first brings the build up to
-date. Each benchmark's raw output stays in publish/NAME of the build directory.
+It takes at most 20 minutes, after bringing the build up to date, and needs root and an otherwise idle machine.
+It saves after each benchmark, and goes on if one fails. Their output stays in the build's folder `publish`.
 """
 import argparse
-import shutil
+import os
 import signal
 import subprocess
 import sys
 import time
-from dataclasses import replace
 from pathlib import Path
 
-from runner import FAILURES, SOURCE
+from catalog import BENCHMARKS
+from groups import SOURCE
+from runner import UNPUBLISHED, exit_on_signals
 
-from . import pages
-from .benchmarks import BENCHMARKS, Origin, Run, find_origin, load_runs, measure
-from .figures import READERS, Tables
+from .origin import new_result
+from .pages import Pages
+from .rows import Result, load, save
+
+RESULTS = Path("perf/results/results.json")
+LIMIT_SECONDS = 1180
 
 
 def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(description=__doc__, epilog="Exit status: 0 done, 1 the pages were written but "
-                                     "some rows have no result, 2 they were not written.")
+    parser = argparse.ArgumentParser(description=__doc__, epilog="Exit status: 0 done, 1 a benchmark failed or a page "
+                                     "differs, 2 wrong usage or another error.")
     parser.add_argument("--build", type=Path, default=SOURCE / "build/release",
                         help="the build to measure (default: build/release)")
+    parser.add_argument("--root", type=Path, default=SOURCE, metavar="DIR",
+                        help="a copy of the pages and the result file, to use instead of the source tree's")
+    parser.add_argument("--scale", type=float, default=1, help="multiplies the time budgets and the limit")
+    parser.add_argument("--no-build", action="store_true", help="measure the build as it is")
     mode = parser.add_mutually_exclusive_group()
-    mode.add_argument("--only", action="append", choices=list(BENCHMARKS), metavar="NAME",
-                      help=f"rerun this benchmark and keep the other results; can be repeated: {', '.join(BENCHMARKS)}")
-    parser.add_argument("--update", action="append", choices=pages.SEPARATE, metavar="NAME",
-                        help="run only this benchmark, and leave the rest of the pages alone; needs no kept results; "
-                        f"can be repeated: {', '.join(pages.SEPARATE)}")
-    mode.add_argument("--render", action="store_true", help="measure nothing; write the pages from the kept results")
-    parser.add_argument("--quick", action="store_true",
-                        help="only check that the benchmarks run; results and pages go to publish-quick in the build")
-    parser.add_argument("--output", type=Path, metavar="DIR", help="write the pages under DIR, not in the source tree")
-    arguments = parser.parse_args()
-    if arguments.update and arguments.only:
-        parser.error("give either --update or --only")
-    return arguments
+    mode.add_argument("--only", action="extend", nargs="+", choices=list(BENCHMARKS), metavar="NAME",
+                      help=f"rerun these and keep the other results: {', '.join(BENCHMARKS)}")
+    mode.add_argument("--render", action="store_true", help="only generate the pages")
+    mode.add_argument("--check", nargs="*", type=Path, metavar="PAGE", help="only print how the pages differ")
+    return parser.parse_args()
 
 
-def check_origins(origins: dict[str, Origin]) -> None:
-    first, *others = origins
-    for name in others:
-        for key, value in vars(origins[name]).items():
-            if value != (expected := getattr(origins[first], key)):
-                raise RuntimeError(f"results cannot be mixed: {key} is {value} for {name}, but {expected} for {first}; "
-                                   "run all benchmarks again")
+def measure(name: str, build: Path, budget_seconds: float, limit_seconds: float) -> Result:
+    file = build / "publish" / f"{name}.json"
+    file.parent.mkdir(exist_ok=True)
+    file.unlink(missing_ok=True)
+    command = SOURCE / "perf/run", name, *BENCHMARKS[name].published, "--build", build, "--json", file
+    with file.with_suffix(".log").open("w") as log:
+        process = subprocess.Popen([*map(str, command), f"--budget={budget_seconds}"], stdin=subprocess.DEVNULL,
+                                   stdout=log, stderr=log, start_new_session=True)
+    try:
+        process.wait(limit_seconds)
+    except subprocess.TimeoutExpired:
+        print(f"{name}: stopped after {limit_seconds:.0f} s", flush=True)
+    finally:
+        stop(process)
+    result = load(file)[name] if file.exists() else new_result(build, False)
+    if not result.rows and not result.errors:
+        result.errors["all"] = f"see {log.name}"
+    return result
 
 
-def read_tables(name: str, run: Run) -> tuple[Tables, bool]:
-    """Also reports the rows without a result, and returns whether there are none."""
-    tables = READERS[name](run)
-    missing = [figure.label for table in tables.values() for figure in table.values() if not figure.is_complete]
-    if missing:
-        print(f"{name}: no result for {'; '.join(missing)}. See {run.directory}/output.txt", file=sys.stderr)
-    return tables, not missing
+def stop(process: subprocess.Popen[bytes]) -> None:
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGTERM)
+        try:
+            process.wait(5)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
 
 
-def measure_all(arguments: argparse.Namespace, build: Path, results: Path) -> None:
-    origin = find_origin(build, arguments.quick)
-    if arguments.only:
-        kept = {name: run.origin for name, run in load_runs(results).items() if name not in arguments.only}
-        check_origins({"this run": origin, **kept})
-    if not shutil.which("gnuplot"):
-        raise RuntimeError("gnuplot is missing: .ci/install-packages build perf installs it and the peers")
-    for target in ("product",) if arguments.update else ("all", "peers"):
-        subprocess.run(["cmake", "--build", build, "--target", target], check=True)
-    if not arguments.only and not arguments.update:
-        shutil.rmtree(results, ignore_errors=True)
-    for name in arguments.only or arguments.update or BENCHMARKS:
-        start = time.monotonic()
-        measure(name, build, results, origin)
-        is_complete = read_tables(name, load_runs(results)[name])[1]
-        print(f"{name}: {'done' if is_complete else 'incomplete'} after {time.monotonic() - start:.0f} s", flush=True)
-
-
-def render(results: Path, root: Path, update: list[str] | None) -> bool:
-    names = update or list(BENCHMARKS)
-    runs = {name: run for name, run in load_runs(results).items() if name in names}
-    if not runs or update and len(runs) < len(set(update)):
-        raise RuntimeError(f"{results} has no results" + (f" of {' or '.join(update)}" if update else ""))
-    if not update:
-        check_origins({name: run.origin for name, run in runs.items()})
-    some_run = next(iter(runs.values()))
-    parts = [read_tables(name, replace(runs.get(name, some_run), directory=results / name)) for name in names]
-    pages.write({name: table for tables, _ in parts for name, table in tables.items()}, runs, root, not update)
-    print(f"wrote {root / pages.PAGE} and {root / pages.README}")
-    return all(is_complete for _, is_complete in parts)
+def measure_all(names: list[str], build: Path, root: Path, scale: float) -> bool:
+    """The remaining benchmarks share the time that the earlier ones have left."""
+    failed, began = [], time.monotonic()
+    planned = [scale * BENCHMARKS[name].seconds for name in names]
+    for index, name in enumerate(names):
+        elapsed = time.monotonic() - began
+        budget = planned[index] * max(0, sum(planned) - elapsed) / sum(planned[index:])
+        limit = min(max(budget, planned[index]) * 1.5 + 40 * scale, LIMIT_SECONDS * scale - elapsed)
+        result = measure(name, build, budget, max(0, limit))
+        print(f"{name}: {len(result.rows)} rows in {time.monotonic() - began - elapsed:.0f} s", flush=True)
+        for part, reason in result.errors.items():
+            print(f"{name}: {part} failed: {reason}", flush=True)
+        failed += [name] * bool(result.errors)
+        result.rows = [row for row in result.rows if row.table != UNPUBLISHED]
+        result.errors = dict.fromkeys(result.errors, "failed")  # the reasons name this machine's files
+        results = load(root / RESULTS)
+        if result.rows or name not in results:  # otherwise the earlier result stays, under its own commit
+            results[name] = result
+        results = {each: results[each] for each in BENCHMARKS if each in results}
+        save(root / RESULTS, results)
+        try:
+            Pages(results, root).write()
+        except (OSError, subprocess.CalledProcessError) as error:  # the final check reports the stale page
+            print(f"perf/publish: {error}", file=sys.stderr)
+    if failed:
+        print(f"To rerun what failed: perf/publish --only {' '.join(failed)}")
+    return not failed
 
 
 def main() -> int:
     arguments = parse_arguments()
-    build = arguments.build.resolve()
-    results = build / ("publish-quick" if arguments.quick else "publish")
-    for each in signal.SIGINT, signal.SIGTERM:
-        signal.signal(each, lambda number, _: sys.exit(128 + number))  # so that the running benchmark is stopped
+    build, root, is_complete = arguments.build.resolve(), arguments.root.resolve(), True
+    exit_on_signals()
     try:
-        if not arguments.render:
-            measure_all(arguments, build, results)
-        root = arguments.output or (results if arguments.quick else SOURCE)
-        return 0 if render(results, root, arguments.update) else 1
-    except FAILURES as error:
+        if any(result.is_smoke for result in load(root / RESULTS).values()):
+            raise RuntimeError(f"{RESULTS} has the figures of a smoke run")
+        if arguments.render:
+            Pages(load(root / RESULTS), root).write()
+        elif arguments.check is None:
+            if not arguments.no_build:
+                subprocess.run(["cmake", "--build", build, "--target", "product", "rack_probe"], check=True)
+            is_complete = measure_all(arguments.only or list(BENCHMARKS), build, root, arguments.scale)
+        pages = Pages(load(root / RESULTS), root)
+        for difference in pages.differences(arguments.check or pages.texts):
+            print(difference)
+            is_complete = False
+        return 0 if is_complete else 1
+    except (OSError, RuntimeError, subprocess.SubprocessError) as error:
         print(f"perf/publish: {error}", file=sys.stderr)
         return 2

@@ -1,194 +1,145 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Turns tables into the marked blocks of the performance page and the README."""
-import json
+"""Generates the marked blocks of the manual and the README from the results.
+
+A block starts with `<!-- perf/publish: NAME -->` and ends with `<!-- end -->`. NAME is one of these:
+
+    TABLE | COLUMN...          the rows of that table, with further columns for details or systems
+    TABLE | variants           the same, with a column for each variant
+    TABLE | plot | FILE | TEXT a plot of that table in docs/pictures
+    origin, peers, behind, readme
+"""
+import os
 import re
-import shutil
-import subprocess
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from cluster_bench import cpu
-from cluster_bench.report import line, number
-from runner import SOURCE
+from . import plots, tables
+from .rows import WEFT, Results, Row
 
-from .benchmarks import Run
-from .figures import Figure, Table, Tables, Value, read_json
-
-PAGE, README, PICTURES = "docs/reference/performance.md", "README.md", "docs/pictures"
-SEPARATE = "cluster", "cpu"  # benchmarks whose parts name their own commit and machine
-BLOCK = re.compile(r"(<!-- perf/publish: ([\w ]+) -->\n).*?(<!-- end -->)", re.DOTALL)
-# For each table that has peers, how the list of where weft is behind links to it.
-SECTIONS = {
-    "udp": "[Between hosts over udp](#over-udp)", "busy": "[On busy cores](#on-busy-cores)",
-    "dpdk": "[Over DPDK's memif](#over-dpdk)", "local": "[Within a host](#within-a-host)",
-    "cpu": "[CPU time](#cpu-time-per-role)",
-    "host": "[On pinned cores](#one-host)", "network": "[Without encryption](#over-networks)",
-    "durable": "[Control plane](#the-control-plane)", "locks": "[Locks](#locks)", "topics": "[Topics](#topics)",
-    "replay": "[Recorded topics](#topics)", "cache": "[Cache](#the-cache)", "jobs": "[Native jobs](#parallel-jobs)"}
-INSTRUCTIONS = {
-    "shm round trip": "64 B round trip on one host", "shm request": "64 B request and reply",
-    "shm 32 requests": "32 B request and reply, 32 in flight", "shm burst": "64 B message, batched by `weft_send_more`",
-    "shm send_many": "64 B message, batched by `weft_send_many`", "MPI, pml ob1": "8 B `MPI_Send` and `MPI_Recv`",
-    "MPI, pml cm": "the same, with `--pml=cm`", "udp round trip": "64 B round trip over udp",
-    "dpdk round trip": "64 B round trip over DPDK", "dpdk sender": "sending one packet over DPDK",
-    "dpdk receiver": "receiving one packet over DPDK"}
-PLOT = """set terminal svg size 900,420 dynamic font 'sans-serif,13' background '#ffffff' noenhanced
-set title 'Between hosts with the shipped settings: above 1, weft is faster than its peer'
-set datafile separator '|'
-set logscale y 2
-set offsets 0.5, 0.5, graph 0.05, graph 0.05
-set format y '%.3gx'
-set grid
-set key below Left reverse samplen 1
-$speed <<END
-{rows}
-END
-plot for [i=1:3] $speed using ($0 + (i - 2) * 0.12):i + 1 with points pointtype 3 + 2 * i pointsize 1.2 \\
-    title word("udp 'udp, busy cores' 'DPDK memif'", i), \\
-    $speed using 0:(1):xtic(1) with dots notitle, 1 linecolor 'black' notitle
-"""
+PAGE = Path("docs/reference/performance.md")
+BLOCK = re.compile(r"^(<!-- perf/publish: ([^\n]+) -->\n).*?(<!-- end -->)", re.DOTALL | re.MULTILINE)
+# The README's rows: the table, the row's title there, and where it was measured.
+README_ROWS = [
+    ("udp", "64 B request and reply", "between hosts"),
+    ("udp", "1 MiB throughput", "between hosts"),
+    ("udp", "cache fetch throughput", "between hosts"),
+    ("topics", "64 B topic rate to 3 hosts", "between hosts"),
+    ("udp", "8 B MPI round trip", "between hosts"),
+    ("udp", "1 MiB MPI throughput", "between hosts"),
+    ("host latency", "64 B round trip, p50", "pinned"),
+    ("host rates", "64 B message rate, unbatched", "pinned"),
+    ("host throughput", "1 MiB throughput (copied)", "pinned"),
+    ("locks", "lock and unlock", "three members"),
+]
 
 
-def cells(figure: Figure) -> list[str]:
-    def text(value: Value | None) -> str:
-        return number(value.median, f" {figure.unit}") if value else figure.failure
+class Pages:
+    def __init__(self, results: Results, root: Path) -> None:
+        self.results, self.root = results, root
+        self.rows = [row for result in results.values() for row in result.rows]
+        self.plots: dict[Path, str] = {}  # the script of each picture that fill has met
+        paths = [root / PAGE, root / "README.md", *sorted((root / "docs").rglob("*.md"))]
+        self.texts = {path: text for path in paths if BLOCK.search(text := path.read_text())}
+        self.sections: dict[str, tuple[Path, str]] = {}  # the page and heading of each block
+        for path, text in self.texts.items():
+            for block in BLOCK.finditer(text):
+                heading = re.findall(r"^#+ (.*)", text[:block.start()], re.MULTILINE)[-1]
+                self.sections.setdefault(block[2].split(" | ")[0], (path, heading))
 
-    ratio = ""
-    if figure.ratio is not None:
-        ratio = number(figure.ratio, "x")
-        ratio = (f"**{ratio}**" if figure.is_behind else ratio) + " †" * figure.overlaps
-    rounds = str(figure.rounds) if figure.is_complete else ""
-    if figure.unit == "x":
-        return [figure.label, "", figure.peer, "", ratio or figure.failure, rounds]
-    theirs = text(figure.theirs) if figure.peer and figure.ours else ""
-    return [figure.label, text(figure.ours), figure.peer, theirs, ratio, rounds]
+    def link(self, table: str, page: Path) -> str:
+        path, heading = self.sections.get(table, (page, table))
+        anchor = re.sub(r"[^\w-]", "", heading.lower().replace(" ", "-"))
+        if path != self.root / PAGE:
+            heading = self.texts[path].splitlines()[0].lstrip("# ")
+        return f"[{heading}]({os.path.relpath(path, page.parent) * (path != page)}#{anchor})"
 
+    def benchmarks_of(self, rows: list[Row]) -> list[str]:
+        return [name for name, result in self.results.items() if any(row in result.rows for row in rows)]
 
-def markdown(figures: list[Figure], title: str = "measurement", has_rounds: bool = True) -> str:
-    """Leaves out empty columns."""
-    rows = [cells(figure) for figure in figures]
-    used = [column for column in range(6 if has_rounds else 5) if any(row[column] for row in rows)]
-    heading = [title, "weft", "peer" if 1 in used else "relative to", "its result", "ratio", "rounds"]
-    rule = "|" + "".join("---|" if column in (0, 2) else "--:|" for column in used)
-    first, *rest = (line(*(row[column] for column in used)) for row in (heading, *rows))
-    return "\n".join([first, rule, *rest])
+    def origin(self, names: Iterable[str]) -> str:
+        """One sentence, and one more for the benchmarks of each other commit or machine."""
+        groups: dict[tuple[str, str], list[str]] = {}
+        for name in names:
+            result = self.results[name]
+            build = f"on {result.date} with a {result.build_type} build of commit `{result.commit}`"
+            groups.setdefault((build, result.machine), []).append(f"`{name}`")
+        text = ""
+        for (build, machine), members in sorted(groups.items(), key=lambda group: -len(group[1])):
+            subject = f" The results of {', '.join(members)}" if text else "The results"
+            text += f"{subject} were measured {build}" + f", on {machine}" * (machine not in text) + "."
+        return text
 
+    def behind(self, page: Path) -> str:
+        sections: dict[str, dict[str, list[str]]] = {}
+        for table in self.sections:
+            for row in self.rows:
+                if row.table == table and row.is_behind:
+                    sections.setdefault(self.link(table, page), {}).setdefault(row.label, []).append(row.variant)
+        lines = [f"- {link}: " + "; ".join(label + f" ({', '.join(variants)})" * any(variants)
+                                           for label, variants in labels.items()) + "."
+                 for link, labels in sections.items()]
+        lines += [f"- These parts of `{name}` failed, so its results are incomplete: {', '.join(result.errors)}."
+                  for name, result in self.results.items() if result.errors]
+        return "\n".join(lines) or "No peer was ahead."
 
-def behind(tables: Tables, page: str) -> str:
-    """A section without a new table keeps its line on the page."""
-    lines = []
-    for name, section in SECTIONS.items():
-        if name not in tables:
-            lines += [kept for kept in page.splitlines() if kept.startswith(f"- {section}: ")]
-        elif labels := [figure.label + " †" * figure.overlaps for figure in tables[name].values() if figure.is_behind]:
-            lines.append(f"- {section}: {'; '.join(labels)}.")
-    return "\n".join(lines) or "No peer was ahead in what this run measured."
+    def readme(self, page: Path) -> str:
+        chosen = [(row, where) for table, title, where in README_ROWS for row in self.rows
+                  if (row.table, row.title) == (table, title)]
+        losses = sorted((row for row in self.rows if row.is_behind),
+                        key=lambda row: -max(row.ratio or 1, 1 / (row.ratio or 1)))
+        largest = list(dict.fromkeys(self.link(row.table, page) for row in losses))[:3]
+        compared = sum(bool(row.peer) and not row.is_baseline for row in self.rows)
+        return "\n\n".join([
+            self.origin(self.benchmarks_of([row for row, _ in chosen])),
+            tables.by_row([replace(row, label=f"{where}: {row.label}") for row, where in chosen]),
+            f"weft is behind in {len(losses)} of the manual's {compared} comparisons.\n"
+            + f"The largest differences are in these sections: {', '.join(largest)}.\n" * bool(largest)
+            + f"The performance page has [the full list]({PAGE}#where-weft-is-behind)."])
 
+    def caption(self, rows: list[Row]) -> str:
+        counts = sorted({len(row.counted(name)) for row in rows for name in (WEFT, row.peer) if name})
+        span = f"{counts[0]} to " * (len(counts) > 1) + f"{counts[-1]} sample" + "s" * (counts[-1] > 1)
+        distances = " or ".join(sorted({row.distance for row in rows} - {""}))
+        commands = " and ".join(f"`perf/run {name}`" for name in self.benchmarks_of(rows))
+        return f"*{commands}, {span}" + f", {distances} cores" * bool(distances) + ".*"
 
-def header(runs: dict[str, Run], name: str = "") -> str:
-    runs = {name: runs[name]} if name in runs else runs
-    origin, dates = next(iter(runs.values())).origin, sorted({run.date for run in runs.values()})
-    return ("**A quick run, whose figures mean nothing.** " * origin.is_quick
-            + f"Measured on {' and '.join(dates)} with a {origin.build_type.lower()} build of commit `{origin.commit}`"
-            + " with uncommitted changes" * origin.has_changes + f", on {origin.machine}.")
+    def block(self, page: Path, name: str, *options: str) -> str:
+        if name == "origin":
+            return self.origin(self.results)
+        if name == "peers":
+            packages = {package for result in self.results.values() for package in result.peers.split(", ")}
+            return f"The peers' Debian packages are {', '.join(sorted(packages))}."
+        if name in ("behind", "readme"):
+            return self.behind(page) if name == "behind" else self.readme(page)
+        if not (rows := [row for row in self.rows if row.table == name]):
+            return "This has not been measured."
+        if options[:1] == ("plot",):
+            picture = self.root / "docs/pictures" / options[1]
+            self.plots[picture] = plots.script(rows, options[2])
+            return f"![{options[2]}]({os.path.relpath(picture, page.parent)})"
+        table = tables.by_variant(rows) if options == ("variants",) else tables.by_row(rows, options)
+        return f"{table}\n\n{self.caption(rows)}"
 
+    def fill(self, page: Path, block: re.Match[str]) -> str:
+        return f"{block[1]}\n{self.block(page, *block[2].split(' | '))}\n\n{block[3]}"
 
-def chosen(table: Table, suffix: str, *keys: str) -> list[Figure]:
-    return [replace(table[key], label=table[key].label + suffix) for key in keys]
+    def write(self) -> None:
+        for page, text in self.texts.items():
+            page.write_text(BLOCK.sub(lambda block: self.fill(page, block), text))
+        for picture, script in self.plots.items():
+            if not plots.is_current(picture, script):
+                plots.draw(picture, script)
 
-
-def readme_blocks(tables: Tables, runs: dict[str, Run]) -> dict[str, str]:
-    def block(name: str, *parts: tuple[str, list[Figure]]) -> str:
-        return "\n\n".join([header(runs, name), *(markdown(rows, title, has_rounds=False) for title, rows in parts)])
-
-    blocks = {}
-    if "udp" in tables:
-        between = chosen(tables["udp"], "", "stream", "request", "topic", "fetch", "mpi-stream")
-        blocks["cluster"] = block("cluster", ("between hosts, encrypted over UDP", between),
-                                  ("within a host", chosen(tables["local"], "", "mpi-latency")))
-    if "cpu" in tables:
-        costs = chosen(tables["cpu"], "", "request/udp", "request/memif", "stream/udp", "stream/memif")
-        blocks["cpu"] = block("cpu", ("CPU time on both hosts", costs))
-    if "host" in tables:
-        pinned = chosen(tables["host"], ", pinned", "64 B round trip", "64 B message rate, unbatched",
-                        "1 MiB throughput, zero-copy")
-        blocks["host"] = block("host", ("on one host", pinned))
-    return blocks
-
-
-def plot_cluster(tables: Tables, path: Path) -> None:
-    def speed(figure: Figure) -> str:
-        return str(figure.ratio ** (-1 if figure.unit == "µs" else 1)) if figure.ratio else "NaN"
-
-    names = {"stream": "stream", "request": "request", "topic": "topic", "fetch": "cache fetch",
-             "mpi-latency": "MPI round trip", "mpi-stream": "MPI stream"}
-    rows = ["|".join([name, *(speed(tables[table][key]) for table in ("udp", "busy", "dpdk"))])
-            for key, name in names.items()]
-    path.unlink(missing_ok=True)
-    if any(figure.ratio for figure in tables["udp"].values()):
-        path.write_text(subprocess.check_output(["gnuplot"], input=PLOT.format(rows="\n".join(rows)), text=True))
-
-
-def pictures(tables: Tables, runs: dict[str, Run], folder: Path) -> dict[str, str]:
-    """Replaces the plots, and returns their blocks. A plot without data is removed."""
-    folder.mkdir(parents=True, exist_ok=True)
-    if "udp" in tables:
-        plot_cluster(tables, folder / "cluster.svg")
-    for name in ("latency.svg", "bandwidth.svg") if "host" in tables else ():
-        (folder / name).unlink(missing_ok=True)
-        if "host" in runs and runs["host"].read(name):
-            shutil.copyfile(runs["host"].directory / name, folder / name)
-    return {f"{name} plot": f"![{text}](../pictures/{name}.svg)" if (folder / f"{name}.svg").exists() else ""
-            for name, text in (("cluster", "Speed between hosts, relative to each peer"),
-                               ("latency", "Round trips of 64 bytes by percentile"),
-                               ("bandwidth", "Throughput by message size"))
-            if ("udp" if name == "cluster" else "host") in tables}
-
-
-def core_distance(runs: dict[str, Run]) -> str:
-    document = read_json(runs["host"], "compare.json") if "host" in runs else {}
-    if not document.get("states"):
-        return ""
-    state = document["states"][0]
-    return (f"The [core distance](#method) was *{state}*: a cache line's round trip took "
-            f"{document['lines_ns'][state]['median']:.0f} ns.")
-
-
-def instructions() -> str:
-    counts = json.loads((SOURCE / "perf/instructions.json").read_text())
-    return "\n".join([line("operation", "instructions"), "|---|--:|",
-                      *(line(label, f"{counts[name]:,}") for name, label in INSTRUCTIONS.items())])
-
-
-def fill(text: str, blocks: dict[str, str], is_whole: bool) -> str:
-    present = {found[2] for found in BLOCK.finditer(text)}
-    if different := blocks.keys() ^ present if is_whole else blocks.keys() - present:
-        raise RuntimeError(f"these blocks are missing from a page, or unknown: {', '.join(sorted(different))}")
-
-    def filled(found: re.Match[str]) -> str:
-        if found[2] not in blocks:
-            return found[0]
-        return found[1] + f"\n{blocks[found[2]]}\n\n" * bool(blocks[found[2]]) + found[3]
-
-    return BLOCK.sub(filled, text)
-
-
-def write(tables: Tables, runs: dict[str, Run], root: Path, is_whole: bool) -> None:
-    """Takes the prose from the source tree, and writes the pages and plots under root.
-
-    Unless is_whole, only the parts of these runs change, which must be among SEPARATE.
-    """
-    page, readme = ((SOURCE / name).read_text() for name in (PAGE, README))
-    blocks = {name: markdown(list(table.values())) for name, table in tables.items()}
-    blocks |= {f"{name} header": header(runs, name) for name in SEPARATE if is_whole or name in runs}
-    blocks |= {"behind": behind(tables, page), **pictures(tables, runs, root / PICTURES)}
-    if "cpu" in runs and (records := read_json(runs["cpu"], "cpu.json").get("rows")):
-        blocks["cpu"] = cpu.markdown(records)
-    if is_whole:
-        peers = next(iter(runs.values())).origin.peers
-        blocks |= {"header": header(runs), "distance": core_distance(runs),
-                   "peers": peers and f"The peers' packages are {peers}.", "instructions": instructions()}
-    texts = {PAGE: fill(page, blocks, is_whole), README: fill(readme, readme_blocks(tables, runs), is_whole)}
-    for name, text in texts.items():
-        (root / name).parent.mkdir(parents=True, exist_ok=True)
-        (root / name).write_text(text)
+    def differences(self, pages: Iterable[Path]) -> Iterator[str]:
+        """What in these pages and their pictures differs from the results, as "file:line: what"."""
+        advice = "differs from the result file; run perf/publish --render"
+        for page in pages:
+            for block in BLOCK.finditer(text := page.read_text()):
+                if block[0] != self.fill(page.resolve(), block):
+                    yield f"{page}:{len(text[:block.start()].splitlines()) + 1}: the block '{block[2]}' {advice}"
+        for picture, script in self.plots.items():
+            if not plots.is_current(picture, script):
+                yield f"{picture}:1: the plot {advice}"
+        for table in sorted({row.table for row in self.rows} - self.sections.keys()):
+            yield f"{PAGE}:1: no page shows the table '{table}'"

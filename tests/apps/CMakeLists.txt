@@ -64,11 +64,6 @@ set_tests_properties(quickstart_fallbacks_test quickstart_tour_test PROPERTIES T
                      LABELS "apps;once;full" ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 set_tests_properties(quickstart_test quickstart_fallbacks_test quickstart_tour_test PROPERTIES RUN_SERIAL ON)
 
-# Builds peers; measures, so nothing else is to run beside it.
-add_test(NAME compare_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/compare_test")
-set_tests_properties(compare_test PROPERTIES TIMEOUT 600 RUN_SERIAL ON LABELS "apps;once;full"
-                     ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
-
 # DPDK's environment, and what it finds on the way, stays until the end.
 # ThreadSanitizer sees nothing of the locks inside of DPDK.
 if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")

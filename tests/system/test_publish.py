@@ -1,85 +1,88 @@
 # SPDX-License-Identifier: Apache-2.0
-"""perf/publish --render writes the pages from kept benchmark output."""
+"""perf/publish keeps the result file, and generates the pages from it."""
 import json
-import re
 import subprocess
 
 import pytest
 
-from harness import SOURCE
+from harness import BUILD, SOURCE
 
-pytestmark = pytest.mark.ci  # needs gnuplot
-LOCKS = """lock and unlock      weft {:7} us  etcd    8000 us    2.0x  target 3x
-hand-over among 16   weft    9000 us  etcd    3000 us    0.3x  target 3x
-killed holder        weft     7.4 ms  target 50 ms
-"""
-CONTROL = """ c1  durable put p50, times etcd's       0.234 (0.218 to 0.250, 2 rounds, any)  at most 1  holds
- c1  durable puts/s of 64 clients, times etcd's  9 (9 to 9, 1 rounds, any)  at least 8  falls short: 2 rounds failed
-"""
-REPLAY = """Messages recorded (target: at least 3x)
-  JetStream                    0.200 M/s  (0.090 to 0.300)   1.00x
-  weft                         0.100 M/s  (0.080 to 0.110)   0.50x
-Messages replayed (target: at least 3x)
-"""
+pytestmark = pytest.mark.ci
+PAGE, RESULTS = "docs/reference/performance.md", "perf/results/results.json"
 
 
-def keep(scratch, name, text, file="output.txt", **changes):
-    directory = scratch / "publish" / name
-    directory.mkdir(parents=True)
-    origin = {"commit": "0123abcd", "has_changes": False, "build_type": "Release", "hostname": "h0",
-              "machine": "a machine", "peers": "", "is_quick": False, **changes}
-    (directory / "run.json").write_text(json.dumps({"origin": origin, "date": "2026-01-02", "rounds": 3}))
-    (directory / file).write_text(text)
+def row(label, unit, samples, **fields):
+    return {"table": "udp", "label": label, "unit": unit, "samples": samples, **fields}
 
 
-def render(scratch, *options):
-    return subprocess.run([SOURCE / "perf/publish", "--render", "--build", scratch, "--output", scratch / "pages",
-                           *options], capture_output=True, text=True)
+def store(root, *rows, **fields):
+    result = {"commit": "abc", "date": "2020-01-01", "build_type": "release", "machine": "a machine", "peers": "",
+              "rows": rows, **fields}
+    (root / RESULTS).write_text(json.dumps({"version": 2, "benchmarks": {"cluster": result}}))
 
 
-def test_results_reach_both_pages_although_other_benchmarks_failed(scratch):
-    rows = [{"name": "request/udp/idle", "status": "ok", "weft": {"samples": [90] * 9, "collapse": None},
-             "peer": {"samples": [45] * 9}},
-            {"name": "stream/udp/idle", "status": "collapsed", "weft": {"samples": [], "collapse": "exited"}}]
-    keep(scratch, "cluster", json.dumps({"rows": rows}), "cluster.json")
-    keep(scratch, "host", '{"rows": [', "compare.json")
-    keep(scratch, "locks", "".join(map(LOCKS.format, (7000, 4000, 3000))))
-    keep(scratch, "control", CONTROL)
-    keep(scratch, "replay", REPLAY)
-    done = render(scratch)
-    assert done.returncode == 1 and "jobs: no result for barrier" in done.stderr
-    page, readme = ((scratch / "pages" / name).read_text() for name in ("docs/reference/performance.md", "README.md"))
-    for text in page, readme:
-        assert "commit `0123abcd`" in text
-        assert "| 64 B request and reply | 90 µs | TLS over TCP | 45 µs | **2x** |" in text
-        assert "| 1 MiB throughput | collapsed |" in text
-    for line in ("| lock and unlock | 4 ms | etcd | 8 ms | 0.5x | 3 |", "| durable put latency | etcd | 0.234x | 2 |",
-                 "| durable put rate, 64 clients | etcd | not measured |", "| 1 KiB replay rate | not measured |"):
-        assert line in page
-    assert [line.split("): ")[1] for line in page.split("\n## ")[1].splitlines() if line.startswith("- ")] == [
-        "1 MiB throughput; 64 B request and reply.", "handover among 16 contenders.", "1 KiB recording rate †."]
-    assert "pictures/cluster.svg" in page and "pictures/latency.svg" not in page
-    assert "</svg>" in (scratch / "pages/docs/pictures/cluster.svg").read_text()
+def publish(root, *arguments, status=0):
+    done = subprocess.run([SOURCE / "perf/publish", "--root", root, *arguments], capture_output=True, text=True,
+                          timeout=600)
+    assert done.returncode == status, done.stdout + done.stderr
+    return done.stdout + done.stderr
 
 
-def test_an_update_rewrites_only_its_own_sections(scratch):
-    rows = [{"name": f"request/{system}", "roles_us": {"client": us / 4, "server": 3 * us / 4}, "totals_us": [us] * 3,
-             "to_tls": us / 20, "to_tcp": None} for system, us in (("tls", 20), ("udp", 40))]
-    keep(scratch, "cpu", json.dumps({"rows": rows}), "cpu.json")
-    keep(scratch, "locks", "", commit="4567cdef")
-    assert "1 MiB of a stream, weft over udp;" in render(scratch, "--update", "cpu").stderr
-    for name, line in [("docs/reference/performance.md", "| weft over udp | 10 µs | 30 µs |  |  | 40 µs | 2x |"),
-                       ("README.md", "| 64 B request and reply, weft over udp | 40 µs | TLS over TCP | 20 µs |")]:
-        before, after = ((root / name).read_text() for root in (SOURCE, scratch / "pages"))
-        assert line in after and "commit `0123abcd`" in after and "4567cdef" not in after
-        before, after = (re.sub(r"(?s)publish: cpu.*?<!-- end|- \[CPU time\][^\n]*\n", "", text)
-                         for text in (before, after))
-        assert before == after
+@pytest.fixture
+def root(scratch):
+    for folder in "docs/reference", "docs/pictures", "perf/results":
+        (scratch / folder).mkdir(parents=True)
+    for page, blocks in (PAGE, ["origin", "behind", "udp", "udp | plot | udp.svg | A plot", "zones | variants"]), \
+            ("README.md", ["readme"]):
+        (scratch / page).write_text("# Top\n" + "".join(f"<!-- perf/publish: {name} -->\n<!-- end -->\n"
+                                                        for name in blocks))
+    store(scratch, row("64 B request and reply", "µs", {"weft": [10, 22, 30], "TLS": [20, 40, 19], "gRPC": [50]}))
+    publish(scratch, "--render")
+    return scratch
 
 
-def test_results_of_different_commits_are_refused(scratch):
-    keep(scratch, "locks", "")
-    keep(scratch, "jobs", "", commit="4567cdef")
-    done = render(scratch)
-    assert done.returncode == 2 and "commit is 4567cdef for jobs, but 0123abcd for locks" in done.stderr
-    assert not (scratch / "pages").exists()
+def test_both_pages_show_the_ratio_of_medians_to_the_best_peer(root):
+    for page in PAGE, "README.md":
+        assert "64 B request and reply | 22 µs | 20 µs | **1.10x** † |" in (root / page).read_text()
+
+
+def test_the_list_has_every_loss_and_failure_but_no_win_or_baseline(root):
+    more, less = {"weft": [2], "TLS": [1]}, {"weft": [1], "TLS": [2]}
+    store(root, row("slow", "µs", more), row("quick", "µs", less), row("narrow", "MB/s", less, variant="plain"),
+          row("wide", "MB/s", more), row("bound", "µs", more, is_baseline=True), errors={"fetch": "failed"})
+    publish(root, "--render")
+    assert "- [Top](#top): slow; narrow (plain).\n- These parts of `cluster` failed" in (root / PAGE).read_text()
+    assert "behind in 2 of the manual's 4 comparisons" in (root / "README.md").read_text()
+
+
+@pytest.mark.parametrize("theirs, line, caption", [("far", "| 8 ns | 4 ns |", "1 to 3 samples, far cores"),
+                                                   ("mid", "| 2 ns | 4 ns |", "3 samples, mixed cores")])
+def test_systems_are_compared_at_a_core_distance_that_they_share(root, theirs, line, caption):
+    store(root, row("trip", "ns", {"weft": [1, 2, 8], "UCX": [4, 4, 4]},
+                    distances={"weft": ["near", "near", "far"], "UCX": [theirs] * 3}))
+    publish(root, "--render")
+    assert line in (root / PAGE).read_text() and caption in (root / PAGE).read_text()
+
+
+@pytest.mark.parametrize("file, old, new, status, message", [
+    ("README.md", "1.10x", "0.91x", 1, "README.md:2: the block 'readme' differs"),
+    (RESULTS, "[50]", "[60]", 1, "udp.svg:1: the plot differs"),
+    (RESULTS, '"udp"', '"new"', 1, "no page shows the table 'new'"),
+    (RESULTS, '"commit"', '"is_smoke": true, "commit"', 2, "smoke run"),
+    (RESULTS, '"version": 2', '"version": 3', 2, "its version is 3"),
+    (RESULTS, "}}}", "", 2, "is not a result file")])
+def test_the_check_finds(root, file, old, new, status, message):
+    assert publish(root, "--check") == ""
+    (root / file).write_text((root / file).read_text().replace(old, new))
+    assert message in publish(root, "--check", status=status)
+
+
+@pytest.mark.full
+def test_a_rerun_goes_on_after_a_failure_and_keeps_earlier_results(root):
+    (build := root / "build/perf").mkdir(parents=True)
+    for name in "libweft.so", "CMakeCache.txt", "perf/zones":  # but not the program of the benchmark "rack"
+        (build.parent / name).symlink_to(BUILD / name)
+    output = publish(root, "--build", build.parent, "--no-build", "--scale", "10", "--only", "rack", "zones", status=1)
+    assert "perf/publish --only rack\n" in output
+    for text in "| 22 µs |", "commit `abc`", "These parts of `rack` failed", "| near neighbours |":
+        assert text in (root / PAGE).read_text()

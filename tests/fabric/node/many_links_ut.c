@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * One simulated node with a link to each of many others, half of them made by either side, and what that costs. With
- * WEFT_TEST_LINKS there are so many (4000; 300 where the heap cannot be measured): perf/bars does so, and reads the figures.
+ * WEFT_TEST_LINKS there are so many (4000; 300 where the heap cannot be measured).
  */
 #include "suite.h"
 

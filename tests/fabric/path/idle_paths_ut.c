@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What a path costs on which nothing is said: memory of the heap, at each of its ends, over a simulated network. With
- * WEFT_TEST_PATHS there are so many (1,000), and it prints the figure: perf/bars does so.
+ * WEFT_TEST_PATHS there are so many (1,000), and it prints the figure.
  */
 #include "simulated.h"
 #include "suite.h"

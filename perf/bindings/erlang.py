@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Measures the CPU time of Erlang distribution over weft, TCP and TLS, and of Foundation.BEAM.Messages.
+
+The time is that of all processes on two hosts, and weft encrypts. It needs Elixir and Erlang's ssl application.
+"""
+from pathlib import Path
+
+from groups import SOURCE, Group, Process, address_of, cpu_us, expect
+from runner import WEFT, Run
+
+SCRIPT = Path(__file__).with_name("messages.exs")
+PORT = 7100
+COUNTS = {"send": 100_000, "unconfirmed": 100_000, "send_optimized": 2000, "GenServer.call": 2000,
+          "Messages.call": 2000, "transaction": 1500}
+
+
+def tls_options(group: Group) -> Path:
+    pem, options = group.directory / "erlang.pem", group.directory / "tls.conf"
+    group.run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=bench", "-keyout", pem,
+              "-out", pem)
+    options.write_text(f'[{{server, [{{certfile, "{pem}"}}]}}, {{client, [{{verify, verify_none}}]}}].')
+    return options
+
+
+def start_pair(group: Group, name: str, carrier: str, port: int, *options: object) -> Process:
+    """Returns the client."""
+    flags = f"-proto_dist {carrier} -start_epmd false -erl_epmd_port {port}"
+    key = str(group.key_file())
+    if carrier == "inet_tls":
+        flags += f" -ssl_dist_optfile {tls_options(group)}"
+
+    def start(host: int, *arguments: object) -> Process:
+        env = {"WEFT_LISTEN": f"udp:{address_of(host)}:{port}", "WEFT_KEY_FILE": key} if carrier == "weft" else {}
+        process = group.start("elixir", "--erl", flags, "--name", f"{name}@{address_of(host)}", "--cookie", "bench",
+                              *options, SCRIPT, *arguments, host=host, env=env)
+        expect([process], "ready")
+        return process
+
+    start(1, "server")
+    return start(0, "client", f"{name}@{address_of(1)}")
+
+
+def start_foundation(group: Group) -> dict[str, Process]:
+    group.env["PATH"] += f":{group.build}/apps/bindings/foundation/c_src"
+    group.env.update(LC_ALL="C.UTF-8", MIX_ENV="prod", MIX_BUILD_ROOT=str(group.build / "perf/mix"))
+    group.run("sh", "-c", 'cd "$0" && mix compile', SOURCE / "apps/bindings/foundation")
+    group.env["ERL_LIBS"] = str(group.build / "apps/bindings/erlang")
+    group.add_members(2)
+    ebin = group.build / "perf/mix/prod/lib/foundation/ebin"
+    return {name: start_pair(group, name, carrier, PORT + index, "-pa", ebin) for index, (name, carrier)
+            in enumerate([("tcp", "inet_tcp"), ("weft", "weft"), ("unconnected", "inet_tcp")])}
+
+
+def start_carriers(group: Group) -> list[Process]:
+    group.env.update(LC_ALL="C.UTF-8", ERL_LIBS=str(group.build / "apps/bindings/erlang"))
+    group.add_hosts(2)
+    return [start_pair(group, carrier, carrier, PORT + index)
+            for index, carrier in enumerate(("inet_tcp", "inet_tls", "weft"))]
+
+
+def cost_us(run: Run, group: Group, client: Process, work: str) -> float:
+    count = COUNTS[work] // (100 if run.is_smoke else 1)
+    if run.round == 0:
+        cpu_us(group, client, work, count // 10)  # warms up
+    return cpu_us(group, client, work, count)
+
+
+def measure_carriers(run: Run, group: Group, clients: list[Process]) -> None:
+    for label, work, of_tcp, of_tls in (("`GenServer.call`", "GenServer.call", 1.1, 0.8),
+                                        ("Mnesia transaction", "transaction", 1.2, 0.9), ("`send`", "send", 0.333, 1)):
+        tcp, tls, weft = (cost_us(run, group, client, work) for client in clients)
+        for peer, theirs, most in ("TCP", tcp, of_tcp), ("TLS", tls, of_tls):
+            run.add("erlang", label, "µs", {WEFT: weft, peer: theirs}, variant=f"against {peer}", at_most=most)
+
+
+def measure_foundation(run: Run, group: Group, clients: dict[str, Process]) -> None:
+    theirs = {work: cost_us(run, group, clients["tcp"], work) for work in ("GenServer.call", "send")}
+    for label, variant, client, work, peer, most in (
+            ("`Messages.call`", "TCP distribution", "tcp", "Messages.call", "GenServer.call", 1.3),
+            ("`Messages.call`", "weft's carrier", "weft", "Messages.call", "GenServer.call", 1.3),
+            ("`Messages.call`", "no distribution", "unconnected", "Messages.call", "GenServer.call", None),
+            ("`send_optimized`", "confirmed", "tcp", "send_optimized", "send", None),
+            ("`send_optimized`", "unconfirmed", "tcp", "unconfirmed", "send", None)):
+        run.add("erlang", label, "µs", {WEFT: cost_us(run, group, clients[client], work), f"`{peer}`": theirs[peer]},
+                variant=variant, at_most=most)
+
+
+def measure(run: Run) -> None:
+    with Group(run.build) as plain, Group(run.build) as cluster:
+        carriers, foundation = start_carriers(plain), start_foundation(cluster)
+        for _ in run.rounds():
+            measure_carriers(run, plain, carriers)
+            measure_foundation(run, cluster, foundation)

@@ -1,0 +1,35 @@
+# SPDX-License-Identifier: Apache-2.0
+"""All benchmarks. Each has a smoke test, and perf/publish runs them in this order."""
+from typing import NamedTuple
+
+
+class Benchmark(NamedTuple):
+    module: str
+    seconds: int  # its budget in perf/publish, which suits two cores
+    published: tuple[str, ...] = ()  # patterns for its parts; by default all
+    rounds: int = 5  # at most
+
+
+BENCHMARKS = {
+    "python": Benchmark("bindings.python", 12),
+    "jobs": Benchmark("hpc.jobs", 25),
+    "locks": Benchmark("control.locks", 25),
+    "cluster": Benchmark("cluster_bench.main", 210,
+                         ("*/udp/*", "*/memif/idle", "topic/local/idle", "mpi-*/local/idle")),
+    "host": Benchmark("transport.host", 95),
+    "mpi": Benchmark("hpc.mpi", 100),
+    "cpu": Benchmark("cluster_bench.cpu", 95),
+    "network": Benchmark("transport.network", 50),
+    "striping": Benchmark("transport.striping", 30),
+    "open-loop": Benchmark("cluster_bench.open_loop", 50),
+    "store": Benchmark("control.store", 40),
+    "weftd": Benchmark("control.weftd", 25),
+    "topics": Benchmark("data.topics", 40),
+    "recording": Benchmark("data.recording", 45),
+    "cache": Benchmark("data.cache", 70),
+    "erlang": Benchmark("bindings.erlang", 35),
+    "instructions": Benchmark("offline.instructions", 50, ("shm", "udp", "dpdk", "mpi", "python"), rounds=1),
+    "anomalies": Benchmark("offline.anomalies", 5, rounds=1),
+    "zones": Benchmark("offline.zones", 10, rounds=1),
+    "rack": Benchmark("offline.rack", 15, rounds=1),
+}

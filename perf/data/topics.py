@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Measures topics beside a plain channel and NATS with TLS, on four hosts with the shipped settings."""
+import json
+import statistics
+import time
+from collections.abc import Sequence
+
+from cluster_bench.programs import Programs
+from groups import Group, Process, address_of, expect
+from runner import WEFT, Run
+
+HOSTS = range(4)
+LATENCY_GAP_US = 500
+SESSIONS = 8
+
+
+def transfer(run: Run, group: Group, system: str, hosts: Sequence[int], count: int, gap_us: int = 0) -> float:
+    """From the first host to the others, in million messages per second or, with a gap, in microseconds."""
+    count //= 100 if run.is_smoke else 1
+    command = run.build / "perf/topic-driver", system, 64, count, gap_us
+    subscribers = [group.start(*command, host=host) for host in hosts[1:]]
+    expect(subscribers, "ready")
+    publisher = group.start(*command, len(subscribers), host=hosts[0])
+    expect(subscribers, "latency")
+    for process in publisher, *subscribers:
+        if system == "channel":
+            process.kill()
+        else:
+            process.wait()
+    if gap_us:
+        return statistics.mean(subscriber.figure("latency") for subscriber in subscribers) / 1e3
+    return count * 1e3 / (max(subscriber.figure("end") for subscriber in subscribers) - publisher.figure("start"))
+
+
+def remote(run: Run, group: Group) -> None:
+    group.add_members(len(HOSTS))
+    settings, tls = group.directory / "nats.conf", str(Programs(group).certificate())
+    settings.write_text(json.dumps({"listen": f"{address_of(0)}:4222", "max_pending": 1 << 30,
+                                    "tls": {"cert_file": tls, "key_file": tls}}, indent=1))
+    expect([group.start("nats-server", "-c", settings, host=0)], "Server is ready")
+    group.env["NATS_URL"] = f"tls://{address_of(0)}:4222"
+    systems = {"NATS": "nats", WEFT: "topic"}.items()
+    run.add("topics", "64 B topic rate to 3 hosts", "million/s",
+            {name: transfer(run, group, system, HOSTS, 1_000_000) for name, system in systems}, at_least=5)
+    run.add("topics", "64 B one-way latency to 3 hosts", "µs",
+            {name: transfer(run, group, system, HOSTS, 2000, LATENCY_GAP_US) for name, system in systems}, at_most=0.5)
+
+
+def local(run: Run, group: Group) -> None:
+    group.add_members(1)
+    channel, topic, blocking = (transfer(run, group, system, [0, 0], 5_000_000)
+                                for system in ("channel", "topic", "blocking"))
+    run.add("topics", "64 B rate on one host", "million/s", {WEFT: topic, "a weft channel": channel},
+            is_baseline=True, at_least=1.5)
+    run.add("topics", "the same, with a blocking session", "million/s", {WEFT: blocking})
+
+
+def memory(run: Run, group: Group) -> None:
+    """Of topics with one message each, in the kind of process that needs most. One round is enough."""
+    def start(role: str, host: int) -> list[Process]:
+        return [group.start(run.build / "perf/topic-driver", role, f"quiet{i}", each, host=host)
+                for i in range(SESSIONS)]
+
+    def used_mib() -> list[float]:
+        return [sum(map(Process.memory_mib, kind)) for kind in (publishers, subscribers, members[:1], members[1:2])]
+
+    if run.round:
+        return
+    each, members = 100 if run.is_smoke else 100_000 // SESSIONS, group.add_members(len(HOSTS))
+    publishers, subscribers = start("publish", 0), start("wildcard", 1)
+    expect(publishers + subscribers, "ready")
+    before = used_mib()
+    for subscriber in subscribers:
+        subscriber.write("\n")
+    time.sleep(2)  # so that the publishers know of them
+    for subscriber, publisher in zip(subscribers, publishers):
+        publisher.write("\n")
+        expect([subscriber, publisher], "done")
+    time.sleep(1)
+    most_mib = max(after - first for after, first in zip(used_mib(), before))
+    run.add("topics", "memory per quiet topic", "KiB", {WEFT: most_mib * 1024 / (SESSIONS * each)}, at_most=2)
+
+
+PARTS = {"remote": remote, "local": local, "memory": memory}
+
+
+def measure(run: Run) -> None:
+    run.repeat_in_groups(PARTS)
