@@ -19,7 +19,7 @@
 #endif
 #define BATCH_SECONDS 0.003
 #define ALLTOALL_BYTES 4096
-#define COUNTED_TRIPS 61
+#define COUNTED_TRIPS 151
 
 static int rank;
 static char *out, *in;

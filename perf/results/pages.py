@@ -71,14 +71,15 @@ class Pages:
         return text
 
     def behind(self, page: Path) -> str:
-        sections: dict[str, dict[str, list[str]]] = {}
+        sections: dict[str, list[str]] = {}
         for table in self.sections:
-            for row in self.rows:
-                if row.table == table and row.is_behind:
-                    sections.setdefault(self.link(table, page), {}).setdefault(row.label, []).append(row.variant)
-        lines = [f"- {link}: " + "; ".join(label + f" ({', '.join(variants)})" * any(variants)
-                                           for label, variants in labels.items()) + "."
-                 for link, labels in sections.items()]
+            for label in dict.fromkeys(row.label for row in self.rows if row.table == table and row.is_behind):
+                rows = [row for row in self.rows if (row.table, row.label) == (table, label)]
+                variants = [row.variant or "default" for row in rows if row.is_behind]
+                which = "all variants" if len(variants) == len(rows) > 3 else ", ".join(variants)
+                text = f"{label} ({which})" if any(row.variant for row in rows) else label
+                sections.setdefault(self.link(table, page), []).append(text)
+        lines = [f"- {link}: {'; '.join(labels)}." for link, labels in sections.items()]
         lines += [f"- These parts of `{name}` failed, so its results are incomplete: {', '.join(result.errors)}."
                   for name, result in self.results.items() if result.errors]
         return "\n".join(lines) or "No peer was ahead."

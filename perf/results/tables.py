@@ -40,6 +40,8 @@ def by_row(rows: Sequence[Row], columns: Sequence[str] = ()) -> str:
 
 def by_variant(rows: Sequence[Row]) -> str:
     """A column for each variant, with its ratio or, without a peer, its result."""
+    if len({(row.label, row.peer, value_text(row, row.peer)) for row in rows}) > len({row.label for row in rows}):
+        return by_row(rows)  # the variants met their peer at different core distances
     variants, lines = list(dict.fromkeys(row.variant for row in rows)), []
     for label, last in {row.label: row for row in rows}.items():
         cells = {row.variant: ratio_text(row) or value_text(row) for row in rows if row.label == label}

@@ -86,3 +86,11 @@ def test_a_rerun_goes_on_after_a_failure_and_keeps_earlier_results(root):
     assert "perf/publish --only rack\n" in output
     for text in "| 22 µs |", "commit `abc`", "These parts of `rack` failed", "| near neighbours |":
         assert text in (root / PAGE).read_text()
+
+
+def test_a_benchmark_that_exceeds_its_time_is_stopped_and_its_earlier_result_stays(root):
+    (build := root / "build").mkdir()
+    for name in "libweft.so", "CMakeCache.txt":
+        (build / name).symlink_to(BUILD / name)
+    output = publish(root, "--build", build, "--no-build", "--scale", "1e-6", "--only", "cluster", status=1)
+    assert "cluster: stopped after" in output and "| 22 µs |" in (root / PAGE).read_text()
