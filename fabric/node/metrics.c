@@ -16,6 +16,7 @@
 #include <weft/metrics.h>
 #include <weft/problem.h>
 #include <weft_internal/direct_socket.h>
+#include <weft_internal/sender_path.h>
 
 #define LINKS_PER_CALL 16
 #define PROBLEM_ROUNDS 64 /* of sampling, which outlast a problem that is not raised again */
@@ -44,6 +45,16 @@ static void open_path_record(struct weft__link *link, const struct weft__rail *r
 						rail->datagrams ? sizeof *link->path_metrics : sizeof(uint64_t), labels,
 						&context->metrics.unused);
 	link->path_metrics->info = 1;
+}
+
+const char *weft__sender_path(const struct weft_sender *sender, struct weft__path_metrics *out)
+{
+	struct weft__link *link = sender->link;
+	const struct weft__rail *rail = link && link->state == WEFT__LINK_UP ? rail_of(link) : NULL;
+
+	if (rail && rail->datagrams)
+		weft__path_sample(link->path, out);
+	return rail ? rail->driver->name : NULL;
 }
 
 static void sample_link(struct weft__link *link)

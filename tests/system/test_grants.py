@@ -47,8 +47,9 @@ def test_every_kind_of_query_has_a_row():
     source = "".join(file.read_text() for folder in folders for file in (SOURCE / folder).rglob("*.[ch]"))
     macros = dict(re.findall(r'#define (\w+) ("\w+")', source))
     kinds = re.findall(r"struct query_kind(?:\)| \w+ = )\{\s*(?:\.name = )?([^,]+)([^}]*)", source)
-    assert kinds and rows_of("QUERY") == {macros.get(name, name): "OPEN" if ".is_open" in fields else "MEMBERS_ONLY"
-                                          for name, fields in kinds}
+    assert kinds and rows_of("QUERY") == {
+        macros.get(name, name): "OPEN" if ".is_open" in fields else "WRITE" if ".auth" in fields else "MEMBERS_ONLY"
+        for name, fields in kinds}
 
 
 def write_rules(directory, *rules):

@@ -7,7 +7,7 @@
  *     {"op": "query", "kind": KIND, "request": ANY, "local": false, "timeout_ns": 2000000000}     (at most 4 KiB)
  * and gets the result:
  *     {"answer": ANY or null, "answered": COUNT, "missing": [NAME, ...]}
- * Only "op" and "kind" are required. "local" asks this member alone.
+ * Only "op" and "kind" are required. "local" asks this member alone, and "to": NAME that member alone.
  */
 #ifndef WEFT_INTERNAL_QUERY_H
 #define WEFT_INTERNAL_QUERY_H
@@ -33,6 +33,8 @@ struct query_kind {
 	/* Optional, with is_slow: runs first, on the overlay's thread, and gives what answer gets in place of request. */
 	json_t *(*prepare)(const struct weft_mesh *mesh);
 	void *user;
+	/* Instead of is_open: 0 if that local user may start the query, which it may change. */
+	int (*authorize)(json_t *query, uint32_t uid, void *user);
 };
 
 /* Borrows result. */

@@ -43,6 +43,17 @@ static void on_done(json_t *result, void *user)
 	weft_timer_set(worker, &query->expiry, weft_worker_renew_now(worker) + RESULT_KEPT_NS);
 }
 
+static int authorize(const struct query_kind *kind, const struct weft_rx *rx, json_t *request)
+{
+	uint32_t uid;
+
+	if (kind->is_open)
+		return 0;
+	if (!kind->authorize || weft_rx_uid(rx, &uid) < 0 || uid == UINT32_MAX)
+		return -WEFT_EACCES;
+	return kind->authorize(request, uid, kind->user);
+}
+
 static int start(struct overlay_api *api, const struct weft_rx *rx, json_t *request)
 {
 	const struct query_kind *kind = queries_find_kind(api->queries,
@@ -52,7 +63,7 @@ static int start(struct overlay_api *api, const struct weft_rx *rx, json_t *requ
 	int rc = !kind ? -WEFT_EINVAL : query && copy ? 0 : -WEFT_ENOMEM;
 
 	if (rc == 0)
-		rc = kind->is_open ? query_start(api->queries, copy, on_done, query) : -WEFT_EACCES;
+		rc = authorize(kind, rx, copy) ?: query_start(api->queries, copy, on_done, query);
 	json_decref(copy);
 	if (rc != 0) {
 		free(query);

@@ -300,18 +300,24 @@ static void run(struct query *query, const json_t *below)
 	WEFT_ASSERT(query->fanout >= 1 && query->fanout <= FANOUT_MAX);
 	spread(query, below, query->fanout);
 	schedule(query);
-	query_ask_self(query->queries, query->kind, query->request, query->tag);
+	if (query->awaits_self)
+		query_ask_self(query->queries, query->kind, query->request, query->tag);
 }
 
 struct query_targets {
 	uint64_t self;
 	json_t *by_state[WEFT_OVERLAY_LEFT]; /* one that has left is not missing */
+	const char *only;                    /* NULL: all */
+	bool has_self;
 };
 
 static void add_target(const struct weft_overlay_member *member, void *user)
 {
-	const struct query_targets *targets = user;
+	struct query_targets *targets = user;
 
+	if (targets->only && strcmp(member->name, targets->only) != 0)
+		return;
+	targets->has_self |= member->id == targets->self;
 	if (member->id != targets->self && member->state < WEFT_OVERLAY_LEFT)
 		json_array_append_new(targets->by_state[member->state], id_json(member->id));
 }
@@ -327,10 +333,14 @@ int query_start(struct queries *queries, json_t *json, query_done_fn *done, void
 		return rc;
 	query->done = done;
 	query->user = user;
-	targets = (struct query_targets){queries->self, {alive = json_array(), suspect = json_array(), query->missing}};
-	query->covers_roster = !json_is_true(json_object_get(json, "local"));
-	if (query->covers_roster)
+	targets = (struct query_targets){queries->self,
+					 {alive = json_array(), suspect = json_array(), query->missing},
+					 json_string_value(json_object_get(json, "to")),
+					 false};
+	query->covers_roster = !targets.only && !json_is_true(json_object_get(json, "local"));
+	if (query->covers_roster || targets.only)
 		weft_mesh_members(queries->mesh, add_target, &targets);
+	query->awaits_self = !targets.only || targets.has_self;
 	/* Two levels, as far as the fanout allows. */
 	while (query->fanout < FANOUT_MAX && query->fanout * query->fanout < json_array_size(alive))
 		query->fanout++;

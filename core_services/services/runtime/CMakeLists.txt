@@ -2,7 +2,7 @@
 # The services of weftd and their runtime. The library is not installed, and uses only the public functions of the other libraries.
 # If a service's folder also holds an installed library, its part in weftd is the subfolder daemon/.
 add_library(weft_daemon STATIC)
-foreach(folder runtime access adaptive cache crdt/daemon enrollment events/daemon members queries queries/overview topics)
+foreach(folder runtime access adaptive cache crdt/daemon enrollment events/daemon members perf queries queries/overview topics)
   file(GLOB sources CONFIGURE_DEPENDS "../${folder}/*.c")
   target_sources(weft_daemon PRIVATE ${sources})
 endforeach()

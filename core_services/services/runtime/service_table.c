@@ -16,6 +16,7 @@
 	X(events)     \
 	X(queries)    \
 	X(members)    \
+	X(perf)       \
 	X(topics)     \
 	X(cache)      \
 	X(state)      \

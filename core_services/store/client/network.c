@@ -11,6 +11,7 @@
 #include <weft/log.h>
 #include <weft/problem.h>
 #include <weft_internal/requests.h>
+#include <weft_internal/shared_network.h>
 
 #define POLL_NS CLIENT_MS
 #define RETRY_NS (2000 * CLIENT_MS)
@@ -175,6 +176,17 @@ void weft__network_want(struct weft_control *control)
 		return;
 	control->network.is_wanted = control->stirred = true;
 	set_timer(control, 0);
+}
+
+int weft__control_join_network(struct weft_control *control, char *addresses, size_t size_bytes)
+{
+	weft__network_want(control);
+	if (!control->network.is_settled)
+		return -WEFT_EAGAIN;
+	if (!control->network.is_joined)
+		return weft_set_error(WEFT_ENODEV, "%s", control->network.why_not);
+	weft__network_addresses_for(control, true, addresses, size_bytes);
+	return 0;
 }
 
 void weft__network_send(struct weft_control *control)

@@ -8,6 +8,7 @@
 
 #include <weft/access.h>
 
+#define WEFT__PERF_NAMESPACE "weft.perf"
 #define WEFT__TASK_TOKEN_PATH "submit-token"
 #define WEFT__TASK_VOUCHER_FOLDER "submitters/" /* then a node's incarnation, as 16 hexadecimal digits */
 #define WEFT__UID_ANONYMOUS (UINT32_MAX - 1)    /* a user of another host: only rules for "*" apply */
@@ -130,12 +131,13 @@ struct weft__grant {
 	X("ping",    OPEN) \
 	X("query",   OPEN) /* and the row of its kind */
 
-/* Cluster-wide queries. A kind that is not open is denied to programs, even without rules. */
+/* Cluster-wide queries. A kind for members only is denied to programs, even without rules. */
 #define WEFT__QUERY_GRANTS(X) \
 	X("metrics", OPEN) \
 	X("summary", OPEN) \
 	X("copies",  OPEN) \
 	X("host",    OPEN) \
+	X("perf",    WRITE(REGISTRY, NAMED)) /* WEFT__PERF_NAMESPACE; the other host checks again */ \
 	X("health",  MEMBERS_ONLY) /* each answer ages the history */
 
 #define WEFT__GRANT_OPEN {.scope = WEFT__SCOPE_OPEN}
