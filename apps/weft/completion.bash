@@ -140,7 +140,7 @@ _weft_options()
 	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
-	perf) echo "--size= --window= --count= --duration= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
+	perf) echo "--size= --window= --count= --duration= --interval= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	trace) echo "--cluster= --member= --timeout= --json --help" ;;
 	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;
@@ -214,7 +214,7 @@ _weft_value()
 	selftest--duration | selftest-d) words="100ms 1s 10s" ;;
 	perf--window | perf-w) words="1 4 16 32 64" ;;
 	perf--count | perf-n) words="1 2 4 8 16 32" ;;
-	perf--duration | perf-d) words="0.1 1 2 10" ;;
+	perf--duration | perf-d | perf--interval | perf-i) words="0.1 1 2 10" ;;
 	perf--pattern) words="one-way both incast all-to-all" ;;
 	perf--rate | perf-r) words="10k 100k 1M 10k..10M" ;;
 	perf--workers | perf--streams | perf--processes | perf--repeat) words="2 4 8" ;;
@@ -323,7 +323,7 @@ _weft()
 			if [ "${COMP_WORDS[2]}" = diff ] && ((COMP_CWORD > 2)); then
 				_weft_files -f "$word"
 			else
-				words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move job topic cache serve diff"
+				words="lat rate bw rpc loan fanout wake idle open mix pairs death soak move job topic cache cluster serve diff"
 			fi
 			;;
 		cache-put,* | cache-stage,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;

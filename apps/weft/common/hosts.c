@@ -10,6 +10,7 @@
 #include <weft_internal/boot_id.h>
 
 #define NAMES_SHOWN 3
+#define ANSWER_NS INT64_C(5000000000)
 
 const char *hosts_own_name(const struct cluster *cluster, char name[WEFT_NAME_MAX + 1])
 {
@@ -77,6 +78,16 @@ json_t *hosts_ask(const struct cluster *cluster, json_t *request, json_t *missin
 		json_object_set_new(missing, json_string_value(name), json_true());
 	json_decref(reply);
 	return answers;
+}
+
+int hosts_ask_one(const struct cluster *cluster, const char *host, const char *kind, json_t *request, json_t **result)
+{
+	const struct cluster patient = {.control = cluster->control, .timeout_ns = 2 * ANSWER_NS};
+
+	return overlay_query(&patient,
+			     json_pack("{ss ss ss so sI}", "op", "query", "kind", kind, "to", host, "request", request,
+				       "timeout_ns", (json_int_t)ANSWER_NS),
+			     result);
 }
 
 const char *hosts_join(const json_t *names, const char *separator, char *text, size_t size_bytes)

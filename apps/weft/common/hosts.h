@@ -21,6 +21,8 @@ json_t *hosts_older(json_t *hosts);
  * that hosts_list lacks. If missing is NULL, only this host is asked.
  */
 json_t *hosts_ask(const struct cluster *cluster, json_t *request, json_t *missing, uint64_t timeout_ns);
+/* Sends a query of that kind to one host. Takes request, and gives the result (weft_internal/query.h). */
+int hosts_ask_one(const struct cluster *cluster, const char *host, const char *kind, json_t *request, json_t **result);
 /* Writes "h1, h2, h3 and 3 more" for an array of strings. Returns text. */
 const char *hosts_join(const json_t *names, const char *separator, char *text, size_t size_bytes);
 #define HOSTS_TEXT(names) hosts_join(names, ", ", (char[256]){0}, 256)

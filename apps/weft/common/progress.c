@@ -40,20 +40,33 @@ void progress_start(struct progress *progress, const char *what, uint64_t total_
 	progress->terminal = isatty(STDERR_FILENO) && !isatty(data_fd);
 }
 
+static void print_bar(uint64_t done, uint64_t total)
+{
+	unsigned int filled = (unsigned int)((double)done / (double)total * BAR);
+
+	fputc('[', stderr);
+	for (unsigned int i = 0; i < BAR; i++)
+		fputc(i < filled ? '#' : '-', stderr);
+	fputs("] ", stderr);
+}
+
+void progress_step(const char *what, unsigned int done, unsigned int total)
+{
+	if (!isatty(STDERR_FILENO))
+		return;
+	fputc('\r', stderr);
+	print_bar(done, total);
+	fprintf(stderr, "%u/%u %s\033[K", done + 1, total, what);
+}
+
 static void print(const struct progress *progress, uint64_t done_bytes, uint64_t now_ns)
 {
 	double seconds = (double)(now_ns - progress->start_ns) / 1e9;
 	double mebibytes = (double)done_bytes / (1 << 20);
 
 	fprintf(stderr, "\r%s ", progress->what);
-	if (progress->total_bytes) {
-		unsigned int filled = (unsigned int)((double)done_bytes / (double)progress->total_bytes * BAR);
-
-		fputc('[', stderr);
-		for (unsigned int i = 0; i < BAR; i++)
-			fputc(i < filled ? '#' : '-', stderr);
-		fputs("] ", stderr);
-	}
+	if (progress->total_bytes)
+		print_bar(done_bytes, progress->total_bytes);
 	fprintf(stderr, "%.1f MiB, %.1f MiB/s\033[K", mebibytes, seconds > 0 ? mebibytes / seconds : 0);
 	fflush(stderr);
 }

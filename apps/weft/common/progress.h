@@ -17,6 +17,8 @@ struct progress {
 
 /* A line that says what is waited for, until progress_clear. */
 void progress_say(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* The same with a bar, for work in steps. */
+void progress_step(const char *what, unsigned int done, unsigned int total);
 void progress_clear(void);
 
 /* Clears the line. Shows nothing where the data itself goes to or comes from a terminal by data_fd. */

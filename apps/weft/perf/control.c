@@ -4,6 +4,7 @@
  */
 #include "perf/control.h"
 
+#include "perf/agent.h"
 #include "perf/protocol.h"
 
 #include <stdio.h>
@@ -23,6 +24,10 @@ struct perf_connection {
 	int status;           /* of the last request; -WEFT_EAGAIN while it is pending */
 	unsigned int pending; /* requests: an end may overtake a command */
 	json_t *reply;
+	const char *member; /* its host, if it is an agent */
+	bool gives_samples;
+	unsigned int pending_samples;
+	json_t *sample; /* not yet taken */
 };
 
 struct perf_control {
@@ -67,7 +72,7 @@ static void request(struct perf_control *control, struct perf_connection *server
 
 static int explain(const struct perf_connection *server)
 {
-	const char *where = *server->at.address ? server->at.address : server->at.name;
+	const char *where = server->member ?: *server->at.address ? server->at.address : server->at.name;
 	char reason[256];
 
 	if (server->status == 0)
@@ -114,8 +119,12 @@ static int connect_to(struct perf_control *control, struct perf_connection *serv
 	int rc = open_sender(control, server);
 
 	while (rc == 0 && (rc = weft_sender_wait(server->sender, perf_now() + PERF_MS)) == -WEFT_ETIMEDOUT) {
-		const char *name = weft_sender_stranger(server->sender);
+		const char *name = server->member ? NULL : weft_sender_stranger(server->sender);
 
+		if (server->member && perf_now() >= deadline_ns)
+			return weft_set_error(WEFT_ETIMEDOUT,
+					      "no connection to %s at %s: check the network and the firewall",
+					      server->member, server->at.address);
 		if (server->has_no_channel && strcmp(server->at.name, PERF_SERVER) != 0)
 			return weft_set_error(WEFT_ECONNREFUSED,
 					      "at that address there is \"%s\", not `weft perf serve`",
@@ -159,6 +168,29 @@ static int start(struct perf_control *control, unsigned int rank)
 	}
 	json_decref(plan);
 	server->is_started = rc == 0;
+	server->gives_samples = flag_field(server->reply, "samples");
+	return rc;
+}
+
+static int start_agent(struct perf_control *control, unsigned int rank)
+{
+	struct perf_connection *server = &control->servers[rank];
+	const struct cluster *cluster = &control->side->cluster;
+	const struct perf_opts *opts = control->side->opts;
+	json_t *output = NULL;
+	int rc;
+
+	server->member = opts->to[rank - 1];
+	rc = perf_agent_start(cluster, server->member, opts, json_pack("{ss}", "role", "server"))
+		     ?: perf_agent_wait(cluster, server->member, opts->id, &output);
+	if (rc < 0)
+		return rc;
+	to_ascii(text_field(output, "name"), server->at.name, sizeof server->at.name);
+	to_ascii(text_field(output, "address"), server->at.address, sizeof server->at.address);
+	json_decref(output);
+	rc = start(control, rank);
+	if (rc < 0)
+		perf_agent_stop(cluster, server->member, opts->id);
 	return rc;
 }
 
@@ -182,7 +214,7 @@ int perf_control_open(struct perf_side *side, const struct perf_address *started
 			snprintf(at->address, sizeof at->address, "%s", opts->to[rank - 1]);
 		for (char *comma = at->address; (comma = strchr(comma, ','));)
 			*comma = '+';
-		rc = start(control, rank);
+		rc = opts->by_name ? start_agent(control, rank) : start(control, rank);
 	}
 	return rc;
 }
@@ -222,8 +254,12 @@ void perf_control_close(struct perf_side *side, int status)
 	weft_channel_close(&control->channel);
 	while (is_pending(control)) /* the callbacks refer to control */
 		weft_worker_poll(side->worker);
-	for (unsigned int rank = 1; rank < control->ranks; rank++)
+	for (unsigned int rank = 1; rank < control->ranks; rank++) {
+		while (control->servers[rank].pending_samples)
+			weft_worker_poll(side->worker);
+		json_decref(control->servers[rank].sample);
 		json_decref(control->servers[rank].reply);
+	}
 	free(control);
 	side->control = NULL;
 	if (status < 0)
@@ -240,7 +276,8 @@ json_t *perf_control_peers(const struct perf_control *control)
 	json_t *peers = json_pack("[{s:s}]", "name", weft_node_name(control->side->node));
 
 	for (unsigned int rank = 1; rank < control->ranks; rank++)
-		json_array_append_new(peers, json_pack("{s:s, s:s}", "name", control->servers[rank].at.name, "address",
+		json_array_append_new(peers, json_pack("{s:s*, s:s, s:s}", "member", control->servers[rank].member,
+						       "name", control->servers[rank].at.name, "address",
 						       control->servers[rank].at.address));
 	return peers;
 }
@@ -273,6 +310,51 @@ int perf_control_call(struct perf_control *control, json_t *command)
 json_t *perf_control_reply(const struct perf_control *control, unsigned int rank)
 {
 	return control->servers[rank].reply;
+}
+
+bool perf_control_has_feature(const struct perf_control *control, const char *feature)
+{
+	for (unsigned int rank = 1; rank < control->ranks; rank++)
+		if (!flag_field(control->servers[rank].reply, feature))
+			return false;
+	return true;
+}
+
+static void on_sample(struct weft_rx *reply, int status, void *user)
+{
+	struct perf_connection *server = user;
+
+	server->pending_samples--;
+	json_decref(server->sample);
+	server->sample = status == 0 ? json_loadb(reply->data, reply->len_bytes, 0, NULL) : NULL;
+}
+
+void perf_control_request_samples(struct perf_control *control, bool with_nics)
+{
+	const char *text = with_nics ? "{\"command\":\"sample\",\"nics\":true}" : "{\"command\":\"sample\"}";
+
+	for (struct perf_connection *server = control->servers + 1; server < control->servers + control->ranks;
+	     server++)
+		if (server->gives_samples && server->is_started)
+			server->pending_samples += weft_request(server->sender, text, strlen(text), perf_now() + END_NS,
+								on_sample, server, NULL) == 0;
+}
+
+bool perf_control_take_samples(struct perf_control *control, json_t **samples)
+{
+	bool has_all = true;
+
+	for (unsigned int rank = 1; rank < control->ranks; rank++) {
+		struct perf_connection *server = &control->servers[rank];
+
+		has_all &= !server->pending_samples;
+		if (!json_object_get(server->sample, "time_ns"))
+			continue;
+		json_decref(samples[rank]);
+		samples[rank] = server->sample;
+		server->sample = NULL;
+	}
+	return has_all;
 }
 
 void perf_control_cipher(const struct perf_control *control, struct perf_result *result)

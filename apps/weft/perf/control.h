@@ -33,6 +33,12 @@ int perf_control_status(const struct perf_control *control);
 int perf_control_call(struct perf_control *control, json_t *command);
 /* Borrowed until the next command. */
 json_t *perf_control_reply(const struct perf_control *control, unsigned int rank);
+/* Whether all servers have named this feature in their reply to start. Only before the next command. */
+bool perf_control_has_feature(const struct perf_control *control, const char *feature);
+/* Asks the servers that give samples for one. It never waits. */
+void perf_control_request_samples(struct perf_control *control, bool with_nics);
+/* Replaces samples[rank] where a new one has come. Returns whether none is pending. */
+bool perf_control_take_samples(struct perf_control *control, json_t **samples);
 /* Appends the servers' hosts to the result's "hosts". */
 int perf_control_describe(struct perf_control *control, struct perf_result *result);
 /* Adds the cipher of the link to the first server. */

@@ -176,7 +176,7 @@ static int run(const struct perf_opts *opts, struct perf_result *result)
 
 const struct perf_test perf_death = {
 	.name = "death",
-	.help = "a killed peer: when the survivor is told",
+	.help = "time until a killed peer is noticed",
 	.default_len_bytes = (size_t)256 << 20,
 	.max_len_bytes = (size_t)1 << 30,
 	.run = run,

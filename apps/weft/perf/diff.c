@@ -160,8 +160,9 @@ static bool is_compared(const char *name)
 
 	if (part && strcmp(part, ".p50") != 0 && strcmp(part, ".p99") != 0)
 		return false;
-	return perf_unit_of(name) && strcmp(name, "size_bytes") != 0 && strcmp(name, "offered_per_second") != 0 &&
-	       strcmp(name, "duration_ns") != 0 && strncmp(name, "line_", 5) != 0;
+	return perf_unit_of(name) && strcmp(name, "size_bytes") != 0 && strcmp(name, "bits_per_second") != 0 &&
+	       strcmp(name, "offered_per_second") != 0 && strcmp(name, "duration_ns") != 0 &&
+	       strncmp(name, "line_", 5) != 0;
 }
 
 static const char *verdict(const char *name, const struct perf_spread *a, const struct perf_spread *b)

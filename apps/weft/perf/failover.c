@@ -227,7 +227,7 @@ static int run(const struct perf_opts *opts, struct perf_result *result)
 
 const struct perf_test perf_move = {
 	.name = "move",
-	.help = "the path to a peer breaks: time until messages arrive on another",
+	.help = "failover time to a peer's next address",
 	.default_len_bytes = 64,
 	.max_len_bytes = 65536,
 	.default_count = 20,

@@ -20,6 +20,7 @@ enum perf_unit perf_unit_of(const char *name)
 	} units[] = {{"_ns", PERF_NS},
 		     {"_bytes", PERF_BYTES},
 		     {"bytes_per_second", PERF_BYTES_PER_SECOND},
+		     {"bits_per_second", PERF_BITS_PER_SECOND},
 		     {"per_second", PERF_PER_SECOND},
 		     {"_percent", PERF_PERCENT},
 		     {"_share", PERF_SHARE}};
@@ -42,7 +43,8 @@ const char *perf_format(enum perf_unit unit, double value, char text[PERF_TEXT])
 					       [PERF_BYTES_PER_SECOND] = {" B/s", " kB/s", " MB/s", " GB/s"},
 					       [PERF_PER_SECOND] = {"/s", " k/s", " M/s", " G/s"},
 					       [PERF_PERCENT] = {" %"},
-					       [PERF_SHARE] = {""}};
+					       [PERF_SHARE] = {""},
+					       [PERF_BITS_PER_SECOND] = {" bit/s", " kbit/s", " Mbit/s", " Gbit/s"}};
 	double base = unit == PERF_BYTES ? 1024 : 1000;
 	unsigned int power = 0;
 
@@ -55,6 +57,19 @@ const char *perf_format(enum perf_unit unit, double value, char text[PERF_TEXT])
 	snprintf(text, PERF_TEXT, "%.*g%s", fabs(value) >= 999.5 ? (int)fmin(log10(fabs(value) + 0.5) + 1, 15) : 3,
 		 value, names[unit][power]);
 	return text;
+}
+
+const char *perf_format_field(const json_t *object, const char *name, char text[PERF_TEXT])
+{
+	const json_t *value = json_object_get(object, name);
+	size_t len = 0;
+
+	if (json_is_number(value))
+		return perf_format(perf_unit_of(name), json_number_value(value), text);
+	for (size_t i = 0; i < json_array_size(value) && len < PERF_TEXT; i++)
+		len += (size_t)snprintf(text + len, PERF_TEXT - len, "%s%.0f", i ? "," : "",
+					json_number_value(json_array_get(value, i)));
+	return len ? text : to_ascii(json_string_value(value) ?: json_is_array(value) ? "any" : "-", text, PERF_TEXT);
 }
 
 json_t *perf_flatten(const json_t *result)

@@ -2,6 +2,7 @@
 /*
  * The host that a test runs on: its CPUs, its hardware, and how much it disturbs a thread that never sleeps.
  */
+#include "common/hosts.h"
 #include "floor.h"
 #include "host/system.h"
 #include "perf/protocol.h"
@@ -218,12 +219,25 @@ void perf_noise_note(json_t *noisy, const char *host, double percent)
 
 void perf_noise_warn(FILE *file, json_t *noisy)
 {
+	json_t *names = json_array(), *percent;
+	bool is_one = json_object_size(noisy) == 1;
 	const char *host;
-	json_t *percent;
+	char text[256];
+	double most = 0;
 
-	json_object_foreach(noisy, host, percent)
-		fprintf(file, "Warning: host %s" PERF_NOISE_WARNING, to_ascii(host, (char[80]){0}, 80),
-			json_number_value(percent));
+	json_object_foreach(noisy, host, percent) {
+		json_array_append_new(names, json_string(host));
+		most = MAX(most, json_number_value(percent));
+	}
+	to_ascii(HOSTS_TEXT(names), text, sizeof text);
+	for (char *at = text; (at = strpbrk(at, "<&"));)
+		*at = '?';
+	if (json_array_size(names))
+		fprintf(file,
+			"Warning: %s %s %s too noisy to trust these results: a spinning thread lost %.0f %% of its time.\n"
+			"Stop other programs or choose idle cores, and run `weft doctor`.\n",
+			is_one ? "host" : "hosts", text, is_one ? "was" : "were", most);
+	json_decref(names);
 }
 
 /* The fastest of many copies, so that noise does not count twice. */

@@ -11,6 +11,7 @@
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { TAG_PAIR, TAG_ALL_TO_ALL, TAG_RESULT };
 enum { KIND_PING, KIND_DATA, KIND_END }; /* the first byte of a message within a pair */
@@ -101,29 +102,13 @@ static int follow(struct job_run *run, unsigned int peer)
 	return rc;
 }
 
-/* A round-robin tournament has an odd number of rounds. */
-static unsigned int round_count(unsigned int size)
-{
-	return (size - 1) | 1;
-}
-
-/* The circle method: over all rounds, each rank meets each other once. A result of size means a round off. */
-static unsigned int partner(unsigned int rank, unsigned int size, unsigned int round)
-{
-	uint64_t circle = round_count(size), peer = (round + circle - rank) % circle;
-
-	if (rank == circle)
-		return (unsigned int)(round * ((circle + 1) / 2) % circle);
-	return (unsigned int)(peer == rank ? circle : peer);
-}
-
 static int measure_pairs(struct job_run *run, unsigned int rounds, uint64_t duration_ns)
 {
 	uint64_t each_ns = duration_ns / rounds / 2;
 	int rc = 0;
 
 	for (uint64_t i = 0; i < rounds && rc == 0; i++) {
-		unsigned int peer = partner(run->rank, run->size, (unsigned int)(i * round_count(run->size) / rounds));
+		unsigned int peer = perf_partner(run->rank, run->size, (unsigned int)i, rounds);
 
 		if (run->rank == 0)
 			progress_say("measuring pairs: round %u of %u", (unsigned int)i + 1, rounds);
@@ -245,7 +230,7 @@ static int check_ranks(struct job_run *run, const struct perf_opts *opts)
 
 static int measure(struct job_run *run, const struct perf_opts *opts, struct perf_job_report *report)
 {
-	unsigned int rounds = opts->count < round_count(run->size) ? opts->count : round_count(run->size);
+	unsigned int rounds = MIN(opts->count, perf_round_count(run->size));
 	uint64_t duration_ns = (uint64_t)(opts->seconds * 1e9);
 	int rc = weft_histogram_open(&run->round_trips_ns);
 	json_t *noise;
@@ -295,6 +280,7 @@ int perf_job_main(const struct perf_opts *opts)
 	progress_clear();
 	if (rc == 0 && run.rank == 0) {
 		report.job = run.job;
+		report.host_count = weft_job_host_count(run.job);
 		report.pairs = run.pairs;
 		report.pair_count = run.pair_count;
 		rc = perf_job_analyze(&report);
@@ -306,9 +292,7 @@ int perf_job_main(const struct perf_opts *opts)
 		status = command_fail();
 	weft_histogram_close(&run.round_trips_ns);
 	json_decref(report.noisy_hosts);
-	free(report.host_names);
-	free(report.hosts);
-	free(report.links);
+	perf_job_report_free(&report);
 	free(run.pairs);
 	free(run.in);
 	free(run.out);

@@ -1,17 +1,37 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * `weft perf job`: turns the figures of pairs of ranks into those of links and hosts, and marks the slow ones.
+ * Pairs ranks up in rounds, turns the figures of the pairs into those of links and hosts, and marks the slow ones.
  */
 #include "perf/job.h"
+
+#include "common/packet_loss.h"
 
 #include <stdlib.h>
 
 #define SLOW_FACTOR 2
+#define LOSS_FACTOR 4
 
 struct analysis {
 	struct perf_figures *group; /* scratch space, with room for all pairs */
 	double *values;
 };
+
+/* A round-robin tournament has an odd number of rounds. */
+unsigned int perf_round_count(unsigned int size)
+{
+	return (size - 1) | 1;
+}
+
+/* The circle method: over all rounds, each rank meets each other once. */
+unsigned int perf_partner(unsigned int rank, unsigned int size, unsigned int index, unsigned int rounds)
+{
+	uint64_t circle = perf_round_count(size), round = index * circle / rounds,
+		 peer = (round + circle - rank) % circle;
+
+	if (rank == circle)
+		return (unsigned int)(round * ((circle + 1) / 2) % circle);
+	return (unsigned int)(peer == rank ? circle : peer);
+}
 
 static int compare_ends(const void *left, const void *right)
 {
@@ -42,6 +62,10 @@ static struct perf_figures quantile(struct analysis *analysis, const struct perf
 		analysis->values[i] = pairs[i].bytes_per_second;
 	qsort(analysis->values, count, sizeof(double), compare_values);
 	result.bytes_per_second = analysis->values[count - 1 - at];
+	for (size_t i = 0; i < count; i++)
+		analysis->values[i] = pairs[i].lost_percent;
+	qsort(analysis->values, count, sizeof(double), compare_values);
+	result.lost_percent = (float)analysis->values[at];
 	return result;
 }
 
@@ -59,10 +83,16 @@ static size_t merge(struct analysis *analysis, struct perf_figures *pairs, size_
 	return merged;
 }
 
-static bool is_slow(const struct perf_figures *pair, const struct perf_summary *summary)
+/* A link that is full drops packets too, so loss counts only well above what the others have. */
+const char *perf_job_symptom(const struct perf_job_report *report, const struct perf_figures *pair,
+			     const struct perf_summary *summary)
 {
-	return pair->round_trip_ns > summary->typical.round_trip_ns * SLOW_FACTOR ||
-	       pair->bytes_per_second < summary->typical.bytes_per_second / SLOW_FACTOR;
+	if (pair->lost_percent > LOSS_WARN_PERCENT + (double)summary->typical.lost_percent * LOSS_FACTOR)
+		return "loss";
+	if (pair->bytes_per_second < summary->typical.bytes_per_second / SLOW_FACTOR)
+		return "throughput";
+	return pair->round_trip_ns > summary->typical.round_trip_ns * SLOW_FACTOR + report->margin_ns ? "latency"
+												      : NULL;
 }
 
 /* Typical is the best quartile and not the median, because in a small job most links touch the slow host. */
@@ -81,7 +111,7 @@ static void summarize(struct analysis *analysis, struct perf_job_report *report,
 	summary->worst = quantile(analysis, analysis->group, summary->count, 1);
 	for (size_t i = 0; i < report->link_count; i++)
 		if ((report->links[i].a == report->links[i].b) == within_hosts)
-			report->links[i].is_slow = is_slow(&report->links[i], summary);
+			report->links[i].is_slow = perf_job_symptom(report, &report->links[i], summary);
 }
 
 /* A host is slow if even its better links are. With a single link, either end may be at fault. */
@@ -94,17 +124,18 @@ static void judge_host(struct analysis *analysis, struct perf_job_report *report
 			analysis->group[count++] = report->links[i];
 	if (count)
 		report->hosts[host] = quantile(analysis, analysis->group, count, 0.25);
-	report->hosts[host].is_slow = count > 1 && is_slow(&report->hosts[host], &report->between_hosts);
+	report->hosts[host].is_slow = count > 1 &&
+				      perf_job_symptom(report, &report->hosts[host], &report->between_hosts);
 }
 
 static void analyze(struct analysis *analysis, struct perf_job_report *report)
 {
-	for (unsigned int rank = 0; rank < weft_job_size(report->job); rank++)
+	for (unsigned int rank = 0; report->job && rank < weft_job_size(report->job); rank++)
 		report->host_names[weft_job_host_of(report->job, rank)] = weft_job_host_name(report->job, rank);
 	report->pair_count = merge(analysis, report->pairs, report->pair_count, 1); /* the worse direction */
 	for (size_t i = 0; i < report->pair_count; i++) {
-		unsigned int a = weft_job_host_of(report->job, report->pairs[i].a);
-		unsigned int b = weft_job_host_of(report->job, report->pairs[i].b);
+		unsigned int a = report->job ? weft_job_host_of(report->job, report->pairs[i].a) : report->pairs[i].a;
+		unsigned int b = report->job ? weft_job_host_of(report->job, report->pairs[i].b) : report->pairs[i].b;
 
 		report->links[i] = report->pairs[i];
 		report->links[i].a = a < b ? a : b;
@@ -113,7 +144,7 @@ static void analyze(struct analysis *analysis, struct perf_job_report *report)
 	report->link_count = merge(analysis, report->links, report->pair_count, 0.5);
 	summarize(analysis, report, true);
 	summarize(analysis, report, false);
-	for (unsigned int host = 0; host < weft_job_host_count(report->job); host++)
+	for (unsigned int host = 0; host < report->host_count; host++)
 		judge_host(analysis, report, host);
 	for (size_t i = 0; i < report->link_count; i++) {
 		struct perf_figures *link = &report->links[i];
@@ -130,8 +161,8 @@ int perf_job_analyze(struct perf_job_report *report)
 	int rc = 0;
 
 	report->links = calloc(report->pair_count, sizeof *report->links);
-	report->hosts = calloc(weft_job_host_count(report->job), sizeof *report->hosts);
-	report->host_names = calloc(weft_job_host_count(report->job), sizeof *report->host_names);
+	report->hosts = calloc(report->host_count, sizeof *report->hosts);
+	report->host_names = calloc(report->host_count, sizeof *report->host_names);
 	if (analysis.group && analysis.values && report->links && report->hosts && report->host_names)
 		analyze(&analysis, report);
 	else
@@ -139,4 +170,11 @@ int perf_job_analyze(struct perf_job_report *report)
 	free(analysis.values);
 	free(analysis.group);
 	return rc;
+}
+
+void perf_job_report_free(struct perf_job_report *report)
+{
+	free(report->host_names);
+	free(report->hosts);
+	free(report->links);
 }

@@ -87,8 +87,9 @@ static unsigned int run(struct perf_side *side, uint64_t *spans, unsigned int co
 	ping();
 	while (pong.span != pong.spans_end && *status == 0) {
 		weft_worker_turn(side->worker, WEFT_NEVER);
+		side->counters.messages = pong.received;
 		/* A sender that waits for its peer has no room for as long as that is gone. */
-		if (pong.status == -WEFT_EAGAIN && side->lost)
+		if (side->lost)
 			*status = side->lost;
 		else if (pong.status == -WEFT_EAGAIN)
 			pong.status = weft_send(side->peer, side->payload, side->opts->len_bytes);

@@ -48,6 +48,7 @@ int perf_measure(struct perf *perf)
 
 	if (rc < 0)
 		return rc;
+	perf->opts.id = perf_random_id();
 	say_until_when(perf);
 	if (opts->describe_hosts)
 		json_object_set_new(perf->result.details, "hosts", json_pack("[o]", describe_host(opts)));

@@ -48,6 +48,7 @@ void perf_network_to(struct perf_opts *opts, const char *address)
 	stream_set_peer(&opts->networks, PERF_SERVER, address);
 	opts->to[0] = address;
 	opts->to_count = 1;
+	opts->by_name = !strchr(address, ':');
 	opts->network = true;
 }
 
@@ -65,6 +66,8 @@ void perf_network_peers(struct perf_opts *opts, char *addresses)
 			if (strcmp(opts->to[i], address) == 0)
 				usage_error("--peers has '%.80s' twice, but a server takes one test at a time",
 					    address);
+		if (opts->by_name != !strchr(address, ':'))
+			usage_error("--peers takes either names of members or addresses, not both");
 		stream_set_peer(&checked, PERF_SERVER, address);
 		opts->to[opts->to_count++] = address;
 	}
@@ -273,6 +276,7 @@ int perf_network_far(const struct perf_opts *opts, int (*measure)(struct perf_si
 
 	if (rc == 0)
 		rc = perf_explain(&side, measure(&side, result)) ?: add_cpu_time(&side, result);
+	perf_monitor_end(&side, rc, result);
 	if (rc == 0)
 		perf_result_cipher(result, side.peer);
 	if (rc == 0 && side.control && opts->describe_hosts)

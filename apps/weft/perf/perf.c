@@ -7,25 +7,23 @@
 
 #include "common/command.h"
 #include "common/security.h"
+#include "perf/agent.h"
+#include "perf/cluster.h"
 #include "perf/protocol.h"
-#include "perf/sweep.h"
-#include "perf/traffic.h"
 
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <weft/net.h>
 #include <weft/parse.h>
 
-static const struct perf_test *const tests[] = {&perf_lat,    &perf_rate,  &perf_bw,   &perf_rpc,  &perf_loan,
-						&perf_fanout, &perf_wake,  &perf_idle, &perf_open, &perf_mix,
-						&perf_pairs,  &perf_death, &perf_soak, &perf_move, &perf_job,
-						&perf_topic,  &perf_cache};
+static const struct perf_test *const tests[] = {&perf_lat,    &perf_rate,  &perf_bw,     &perf_rpc,  &perf_loan,
+						&perf_fanout, &perf_wake,  &perf_idle,   &perf_open, &perf_mix,
+						&perf_pairs,  &perf_death, &perf_soak,   &perf_move, &perf_job,
+						&perf_topic,  &perf_cache, &perf_cluster};
 #define TEST_COUNT (sizeof tests / sizeof *tests)
 #define TEST_NAMES \
-	"lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move, job, topic, cache"
-#define THREADS_MAX 256
+	"lat, rate, bw, rpc, loan, fanout, wake, idle, open, mix, pairs, death, soak, move, job, topic, cache, cluster"
 #define SECOND_NS UINT64_C(1000000000)
 
 enum {
@@ -54,9 +52,9 @@ struct perf_arguments {
 static const struct argp_option options[] = {
 	{"size", 's', "SIZE", 0,
 	 "payload size, or a sweep such as 64,1K,64K or 64..1M "
-	 "(default 64; 32 for rpc, 64 KiB for fanout, 1 MiB for bw, loan, cache and job); for death the memory that each "
+	 "(default 64; 32 for rpc, 64 KiB for fanout, 256 KiB for cluster, 1 MiB for bw, loan, cache and job); for death the memory that each "
 	 "side holds (256 MiB), for soak the longest message (256 KiB). At most 8 KiB for mix, 64 KiB for rpc, idle and pairs, "
-	 "64 MiB for lat, rate, topic and soak, 256 MiB for bw, loan, cache, fanout and job, 1 GiB for death",
+	 "8 MiB for cluster, 64 MiB for lat, rate, topic and soak, 256 MiB for bw, loan, cache, fanout and job, 1 GiB for death",
 	 0},
 	{"window", 'w', "N", 0, "messages in a burst, requests or bulk messages in flight (1; 4 for mix; at most 1024)",
 	 0},
@@ -64,16 +62,17 @@ static const struct argp_option options[] = {
 	{"count", 'n', "N", 0,
 	 "readers of fanout (4, at most 32), links of idle (127, at most 200), pairs of pairs (4, at most 64), messages of "
 	 "soak (100000, at most 1000000000), failovers of move (20, at most 1000), "
-	 "peers that each rank of job measures (64)",
+	 "peers that each rank of job measures (64), rounds of cluster (15)",
 	 0},
-	{"duration", 'd', "TIME", 0, "how long to measure: 10ms to 1h (2s)", 0},
+	{"duration", 'd', "TIME", 0, "how long to measure: 10ms to 1h (2s; 1s for each pair of cluster)", 0},
+	{"interval", 'i', "TIME", 0, "between hosts, report this often: 100ms to 1h, or 0 for never (1s)", 0},
 	{"cores", 'c', "A,B", 0, "CPUs of client and server, or none (default: the first two allowed)", 0},
 	{"no-touch", KEY_NO_TOUCH, NULL, 0, "neither write nor read the payload", 0},
 	{"spin", KEY_SPIN, NULL, 0, "busy-poll instead of sleeping", 0},
 	{"driver", 'D', "NAME", 0,
 	 "shm, or a network such as udp, over loopback or with --to: lat, rate, bw, rpc, loan, mix and soak (shm)", 0},
-	{"to", 't', "ADDRESS", 0, "the server's address, as in udp:10.0.0.2:7000", 0},
-	{"peers", KEY_PEERS, "ADDRESS,...", 0, "instead of --to: the addresses of several servers (at most 63)", 0},
+	{"to", 't', "PEER", 0, "a member's name, or a server's address as in udp:10.0.0.2:7000", 0},
+	{"peers", KEY_PEERS, "PEER,...", 0, "instead of --to: several members or servers (at most 63)", 0},
 	{"listen", 'l', "ADDRESS", 0,
 	 "the address to serve at, as in udp:10.0.0.2:7000; with a TEST, for one measurement", 0},
 	{"security", KEY_SECURITY, "MODE", 0, SECURITY_HELP, 0},
@@ -208,6 +207,11 @@ static error_t parse_test(int key, char *arg, struct perf_arguments *arguments)
 		perf->opts.seconds = (double)parse_duration_in("--duration", arg, SECOND_NS / 100, 3600 * SECOND_NS) /
 				     1e9;
 		return 0;
+	case 'i':
+		perf->opts.interval_ns = strcmp(arg, "0") == 0 ? 0
+							       : parse_duration_in("--interval", arg, SECOND_NS / 10,
+										   3600 * SECOND_NS);
+		return 0;
 	case 'D':
 		perf_network_driver(&perf->opts, arg);
 		return 0;
@@ -280,122 +284,6 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	}
 }
 
-/* Over which network, if over one at all. */
-static void settle_network(struct perf *perf)
-{
-	struct perf_opts *opts = &perf->opts;
-	bool far = *opts->networks.peers;
-
-	if (opts->networks.listen && far)
-		usage_error("--to and --listen are for two processes: one measures, the other is its server");
-	if ((far || opts->networks.listen) && opts->driver && !weft_net_addresses(opts->driver))
-		usage_error("--driver %s reaches this machine only, and --to and --listen are for networks",
-			    opts->driver);
-	opts->network |= opts->networks.listen != NULL;
-	if (opts->network && !perf->test->over_networks)
-		usage_error("%s is for this machine only; over networks there are lat, rate, bw, rpc, loan, mix, "
-			    "soak, move, topic and cache",
-			    perf->test->name);
-	if (perf_network_is_faulty(opts) && perf->test != &perf_soak && perf->test != &perf_mix)
-		usage_error("--driver '%.40s' injects faults, and is for mix and soak: measure the driver itself",
-			    opts->driver);
-	if (perf->test == &perf_move)
-		opts->faults = perf_network_cut(opts);
-	if (opts->networks.security && !opts->network)
-		usage_error("--security is for networks: give --driver, --to or --listen too");
-}
-
-/* A job is measured with the settings that its programs will have. */
-static void settle_job(const struct perf *perf)
-{
-	const struct perf_opts *opts = &perf->opts;
-
-	if (opts->driver || opts->networks.listen || *opts->networks.peers)
-		usage_error("job takes no --driver, --to or --listen: choose its network with WEFT_JOB_NETWORK");
-	if (perf->has_cores)
-		usage_error("job takes no --cores: the launcher binds the ranks");
-	if (!opts->touch)
-		usage_error("job takes no --no-touch");
-	if (!opts->len_bytes)
-		usage_error("--size is 0, job needs at least one byte");
-}
-
-/* Defaults of the test, and what it cannot take. */
-static void settle(struct perf *perf)
-{
-	const struct perf_test *test = perf->test;
-
-	if (perf->has_len && !test->default_len_bytes)
-		usage_error("%s takes no --size", test->name);
-	if (perf->has_window && !test->default_window)
-		usage_error("%s takes no --window", test->name);
-	if (perf->has_count && !test->default_count)
-		usage_error("%s takes no --count", test->name);
-	if (!perf->has_len)
-		perf->opts.len_bytes = test->default_len_bytes;
-	if (!perf->has_window)
-		perf->opts.window = test->default_window;
-	if (!perf->has_count)
-		perf->opts.count = test->default_count;
-	perf->opts.urgent = test->urgent;
-}
-
-/* A test that the traffic generator runs. */
-static void settle_traffic(struct perf *perf, const struct perf_sweep *sweep)
-{
-	struct perf_opts *opts = &perf->opts;
-
-	opts->traffic |= opts->to_count > 1 || (perf->test->transport && !perf->test->measure);
-	if (!opts->traffic)
-		return;
-	if (!perf->test->transport)
-		usage_error("%s takes no --rate, --workers, --streams, --pattern, --processes or several --peers; "
-			    "lat, rpc, rate, bw, topic and cache do",
-			    perf->test->name);
-	if (opts->networks.listen)
-		usage_error("--listen serves one plain test: start `weft perf serve --listen ADDRESS` instead");
-	if (opts->to_count && opts->processes)
-		usage_error("--processes starts servers on this host: leave it out with --to or --peers");
-	if (perf->test->transport->uses_weftd && !opts->to_count && opts->driver)
-		usage_error("%s takes no --driver: between hosts it goes through weftd, with --to", perf->test->name);
-	if (!opts->processes)
-		opts->processes = opts->to_count ? opts->to_count + 1 : opts->pattern >= PERF_INCAST ? 4 : 2;
-	opts->workers = opts->workers ?: 1;
-	opts->streams = opts->streams ?: 1;
-	opts->is_local = !opts->to_count;
-	opts->linger_ns = 300 * PERF_MS;
-	if (!perf->has_window && sweep->rates.count && !perf->test->transport->send)
-		opts->window = perf->test->transport->open_loop_window;
-	if (opts->is_local && opts->processes * opts->workers > THREADS_MAX)
-		usage_error("%u processes with %u workers each are too many for one host: at most %d workers in all",
-			    opts->processes, opts->workers, THREADS_MAX);
-}
-
-/* Every point of a sweep is checked before the first one runs. */
-static void settle_sweep(const struct perf *perf, struct perf_sweep *sweep)
-{
-	struct perf_opts point = perf->opts;
-
-	if (sweep->sizes.count > 1 && !perf->test->sweeps)
-		usage_error("%s takes one --size; lat, rpc, rate, bw, loan, topic and cache take several",
-			    perf->test->name);
-	if (sweep->csv && perf->opts.json)
-		usage_error("give --csv or --json, not both");
-	if (!sweep->sizes.count)
-		sweep->sizes = (struct perf_list){1, {point.len_bytes}};
-	if (!sweep->rates.count)
-		sweep->rates.count = 1;
-	if ((perf->test == &perf_job || point.networks.listen) && perf_sweep_is_wanted(sweep))
-		usage_error("%s takes no list of sizes, --repeat, --csv or --report",
-			    perf->test == &perf_job ? "job" : "a server");
-	for (unsigned int i = 0; i < sweep->sizes.count * sweep->rates.count; i++) {
-		point.len_bytes = sweep->sizes.values[i / sweep->rates.count];
-		point.rate = sweep->rates.values[i % sweep->rates.count];
-		if (perf_plan_check(perf->test, &point) < 0)
-			usage_error("%s", weft_last_error());
-	}
-}
-
 static int serve(struct perf_arguments *arguments)
 {
 	struct perf_opts *opts = &arguments->perf.opts;
@@ -414,17 +302,14 @@ static int measure(struct perf_arguments *arguments)
 {
 	struct perf *perf = &arguments->perf;
 
-	settle(perf);
-	settle_traffic(perf, &arguments->sweep);
+	perf_settle(perf, &arguments->sweep);
 	/* A plain test takes the last --to. Elsewhere that would drop servers that the user meant to load. */
 	if (arguments->to_options + arguments->peers_options > 1 && (perf->opts.traffic || arguments->peers_options))
 		usage_error("give several servers in one option: --peers ADDRESS,ADDRESS");
-	settle_sweep(perf, &arguments->sweep);
-	if (perf->test == &perf_job) {
-		settle_job(perf);
+	if (perf->test == &perf_job)
 		return perf_job_main(&perf->opts);
-	}
-	settle_network(perf);
+	if (perf->test == &perf_cluster)
+		return perf_cluster_main(&perf->opts, arguments->sweep.report);
 	if (perf_network_identify(&perf->opts) < 0)
 		usage_error("%s", weft_last_error());
 	if (perf->opts.networks.listen || *perf->opts.networks.peers)
@@ -434,31 +319,45 @@ static int measure(struct perf_arguments *arguments)
 	return perf_sweep_run(perf, &arguments->sweep);
 }
 
+static char *list_tests(int key, const char *text, void *input)
+{
+	char *list;
+	size_t len;
+	FILE *file = key == ARGP_KEY_HELP_POST_DOC ? open_memstream(&list, &len) : NULL;
+
+	(void)input;
+	if (!file)
+		return (char *)text;
+	fputs(text, file);
+	for (size_t i = 0; i < TEST_COUNT; i++)
+		fprintf(file, "\n  %-8s %s", tests[i]->name, tests[i]->help);
+	fputs("\n\nInstead of a test:\n  serve    stay up and serve any test, on a host without weftd\n"
+	      "  diff     show what changed between two results",
+	      file);
+	return fclose(file) == 0 ? list : NULL;
+}
+
 int command_perf(int argc, char **argv)
 {
 	static const struct argp argp = {
-		options, parse, "TEST\nserve --listen ADDRESS\ndiff A.json B.json",
-		.doc = "Measures weft between processes, against the hardware baseline.\v"
-		       "Tests: lat (round-trip time), rate (messages per second), bw (throughput with loans), rpc (requests), "
-		       "loan (hand-over of a filled loan), fanout (one loan to many readers), wake (idle cost and wake-up latency), "
-		       "idle (a busy link beside idle ones), open (a node, and the first message to a new peer), "
-		       "mix (small urgent messages beside a bulk stream), pairs (several pairs on two cores), "
-		       "death (a killed peer with loans out), soak (messages of all sizes on many lanes, each checked), "
-		       "move (failover to a peer's next address), "
-		       "job (under a launcher, where it is the default: all ranks of a job, with slow hosts and links pointed out), "
-		       "topic (publish and subscribe), cache (blobs from a put to a get in another process).\n\n"
-		       "Instead of a test: serve (stay up and serve any test), diff (what changed between two results)."};
-	struct perf_arguments arguments = {.perf.opts = {.seconds = 2, .touch = true, .idle = WEFT_IDLE_ADAPTIVE},
-					   .sweep.repeat = 1};
+		options, parse,
+		"TEST [--to MEMBER]\ncluster [--output FILE]\nserve --listen ADDRESS\ndiff A.json B.json",
+		.doc = "Measures weft between processes, hosts, or all members of a cluster.\vTests:",
+		.help_filter = list_tests};
+	struct perf_arguments arguments = {
+		.perf.opts = {.interval_ns = SECOND_NS, .touch = true, .idle = WEFT_IDLE_ADAPTIVE}, .sweep.repeat = 1};
 
 	perf_cpus_init();
 	arguments.perf.opts.core_client = CORES_UNSET;
+	if (argc == 2 && strcmp(argv[1], "agent") == 0)
+		return perf_agent_main(&arguments.perf);
 	parse_arguments(&argp, argc, argv, &arguments);
 	if (arguments.is_diff && (arguments.file_count != 2 || arguments.test_option))
 		usage_error("diff takes two files from `weft perf --json`, and no option but --json");
 	if (arguments.is_diff)
 		return perf_diff(arguments.files[0], arguments.files[1], arguments.perf.opts.json);
 	if (arguments.perf.opts.core_client == CORES_UNSET)
-		perf_choose_cores(&arguments.perf.opts, arguments.perf.test != &perf_job);
+		perf_choose_cores(&arguments.perf.opts,
+				  arguments.perf.test != &perf_job && arguments.perf.test != &perf_cluster);
 	return arguments.is_serve ? serve(&arguments) : measure(&arguments);
 }

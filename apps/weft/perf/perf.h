@@ -7,8 +7,10 @@
 #define PERF_H
 
 #include "bare.h"
+#include "common/cluster.h"
 #include "common/stream.h"
 #include "payload.h"
+#include "perf/sample.h"
 
 #include <jansson.h>
 #include <stdbool.h>
@@ -56,14 +58,19 @@ struct perf_opts {
 	uint64_t linger_ns;              /* of a node; 0: the default */
 	const char *to[PERF_PROCESSES_MAX - 1];
 	unsigned int to_count;
-	bool describe_hosts; /* add each host's hardware and noise to the result */
+	bool by_name;         /* to has names of members, and all sides use the network that weftd shares (agent.h) */
+	bool is_single;       /* the command's only measurement, so a signal ends it with a summary */
+	uint64_t interval_ns; /* between two reports; 0: none */
+	bool describe_hosts;  /* add each host's hardware and noise to the result */
 
 	bool traffic;  /* the traffic generator runs the test (traffic.h), with the fields below */
 	uint64_t rate; /* messages per second of all streams together; 0: closed loop */
 	enum perf_pattern pattern;
 	unsigned int processes, rank, workers, streams;
-	uint64_t id;   /* keeps the topics and blobs of different runs apart */
-	bool is_local; /* the client has started the servers, and no weftd is used */
+	unsigned int split_streams; /* the --streams that have become workers; 0: none */
+	bool has_own_ports;         /* each of the client's workers has a node, and so a UDP port, of its own */
+	uint64_t id;                /* keeps the topics and blobs of different runs apart */
+	bool is_local;              /* the client has started the servers, and no weftd is used */
 };
 
 struct perf_control;
@@ -83,9 +90,16 @@ struct perf_side {
 	void *allocation;       /* that holds the payload */
 	int lost;               /* 0, or why a sender has lost the other side */
 	char lost_peer[64];
-	bool cancelled;               /* a server's client is done or gone */
-	struct perf_control *control; /* a client's connection to `weft perf serve`, or NULL */
-	uint64_t cpu_ns[2];           /* of client and server when they had connected */
+	bool cancelled;                    /* a server's client is done or gone */
+	struct perf_control *control;      /* a client's connection to `weft perf serve`, or NULL */
+	uint64_t cpu_ns[2];                /* of client and server when they had connected */
+	struct cluster cluster;            /* with by_name: the connection to weftd, */
+	char member[WEFT_NAME_MAX + 1];    /* its name, */
+	char address[STREAM_PEERS_MAX];    /* and where other hosts reach the node */
+	struct perf_traffic *traffic;      /* the traffic generator's workers, or NULL */
+	struct perf_counters counters;     /* of peer, without the traffic generator */
+	struct perf_monitor *monitor;      /* a client's, between hosts */
+	struct weft_histogram *partial_ns; /* gets the workers' uncollected latencies when they stop; may be NULL */
 };
 
 struct perf_result {
@@ -93,6 +107,7 @@ struct perf_result {
 	double rate;                       /* messages or requests a second */
 	double bytes_per_second;
 	uint64_t messages; /* during which the CPU time was taken; 0: not counted */
+	bool is_partial;   /* the test was cut short, and this is what it had measured */
 	json_t *details;   /* further fields of the JSON result */
 	/* Whatever else a test has measured, by the names that JSON has for it. */
 	struct {
@@ -133,7 +148,8 @@ struct perf_test {
 };
 
 extern const struct perf_test perf_lat, perf_rate, perf_bw, perf_rpc, perf_loan, perf_fanout, perf_wake, perf_idle,
-	perf_open, perf_mix, perf_pairs, perf_death, perf_soak, perf_move, perf_job, perf_topic, perf_cache;
+	perf_open, perf_mix, perf_pairs, perf_death, perf_soak, perf_move, perf_job, perf_topic, perf_cache,
+	perf_cluster;
 
 /* A finished run, to be printed. */
 struct perf {
@@ -163,6 +179,12 @@ int perf_serve(const struct perf_opts *opts);
 /* A server for one measurement, in a process of its own. Returns the exit status. */
 int perf_serve_once(const struct perf_opts *opts, const char *name);
 
+/* ---- monitor.c ---- */
+/* Call it once the side has connected. It does nothing except in the client of a test between hosts that counts messages. */
+int perf_monitor_start(struct perf_side *side);
+/* Adds the flows and intervals to the result of a test that has ended with this status. Keeps the last error. */
+void perf_monitor_end(struct perf_side *side, int status, struct perf_result *result);
+
 /* ---- host.c ---- */
 /* Remembers the CPUs that the process may use. Call it before any thread is pinned. */
 void perf_cpus_init(void);
@@ -179,10 +201,8 @@ json_t *perf_host_describe(int core, double seconds);
 json_t *perf_noise(int core, double seconds);
 /* noisy is the "noisy_hosts" of a report: the share of time that each has lost. A quiet host is not added. */
 void perf_noise_note(json_t *noisy, const char *host, double percent);
+/* One warning for all of them. The names have no markup. */
 void perf_noise_warn(FILE *file, json_t *noisy);
-#define PERF_NOISE_WARNING                                                                     \
-	" was too noisy to trust these results: a spinning thread lost %.0f %% of its time.\n" \
-	"Stop other programs or choose idle cores, and run `weft doctor`.\n"
 
 /* ---- baseline.c ---- */
 /* Measures the floor that belongs to the test, if the machine lets it. */
@@ -295,6 +315,8 @@ void perf_answer(struct perf_side *side, size_t len_bytes);
 /* A loan, once there is memory for it; 0 or a negative code. */
 int perf_loan_get(struct perf_side *side, size_t len_bytes, struct weft_loan **out);
 uint64_t perf_now(void);
+/* 48 bits, which is short enough for a name. */
+uint64_t perf_random_id(void);
 
 /* ---- lat.c: round trips, also for tests that look how they fare beside something ---- */
 /* Answers each message of the channel, to the other side. */

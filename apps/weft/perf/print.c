@@ -34,6 +34,8 @@ static const char *driver_of(const struct perf *perf)
 	static char name[WEFT_NAME_MAX + 1];
 	const char *to = strchr(perf->opts.networks.peers, '=');
 
+	if (perf->opts.by_name)
+		return "member";
 	if (!to)
 		return perf->opts.driver ? perf->opts.driver : "shm";
 	to += 1 + strspn(to + 1, " \t\n");
@@ -59,7 +61,8 @@ json_t *perf_to_json(const struct perf *perf)
 		json_object_set_new(report, "driver", json_string("weftd"));
 	} else {
 		json_object_set_new(report, "driver", json_string(driver_of(perf)));
-		json_object_set_new(report, "security", json_string(perf_network_security(&perf->opts)));
+		json_object_set_new(report, "security",
+				    json_string(perf->opts.by_name ? "cluster" : perf_network_security(&perf->opts)));
 	}
 	json_object_set_new(report, "spin", json_boolean(perf->opts.idle == WEFT_IDLE_SPIN));
 	json_object_set_new(report, "duration_ns", json_integer((json_int_t)(perf->opts.seconds * 1e9 + 0.5)));
@@ -81,6 +84,8 @@ json_t *perf_to_json(const struct perf *perf)
 		json_object_set_new(report, "floor_bytes_per_second", json_real(perf->floor_rate.bytes_per_second));
 	}
 	json_object_update(report, perf->result.details);
+	if (perf->result.rate > 0)
+		json_object_set_new(report, "bits_per_second", json_real(8 * perf->result.bytes_per_second));
 	return report;
 }
 

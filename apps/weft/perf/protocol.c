@@ -51,6 +51,8 @@ json_t *perf_plan_encode(const char *test, const struct perf_opts *opts, unsigne
 						       (json_int_t)opts->rate, "processes", (int)opts->processes,
 						       "rank", (int)rank, "workers", (int)opts->workers, "streams",
 						       (int)opts->streams, "id", (json_int_t)opts->id));
+	if (opts->by_name)
+		json_object_set_new(plan, "id", json_integer((json_int_t)opts->id));
 	return plan;
 }
 

@@ -4,9 +4,11 @@
  *
  *   start     the plan: the test and its settings. The server is then reserved for this client
  *   connect   "peers": each rank's name and address. The traffic generator opens its streams
+ *             to the nodes that a rank names for its "workers", if the reply to start had "worker_nodes"
  *   run       "duration_ns": it sends for so long, and replies when everything is acknowledged
  *   collect   replies with the counters since the last collect
  *   describe  replies with the host's hardware and noise
+ *   sample    at any time, if the reply to start had "samples": replies with a sample (sample.h), with "nics" if that is set
  *   end       with "error" if the client has failed. The server closes its node
  *
  * A reply is an object too, with "error" if the command has failed. Unknown fields are ignored.

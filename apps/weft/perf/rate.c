@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#define COUNT_NS (10 * PERF_MS)
 #define BATCH_BYTES 32768u
 #define ROUND_BYTES (1u << 20) /* between two readings of the clock, so that a slow link keeps to --duration */
 
@@ -37,35 +38,52 @@ static int serve(struct perf_side *side)
 	return 0;
 }
 
-struct asked {
-	uint64_t messages;
+/* The client's requests for that count. They may outlast a run that is cut short. */
+static struct {
+	unsigned int pending;
 	int status;
-	bool done;
-};
+	uint64_t sent_ns;
+} asked;
 
 static void on_count(struct weft_rx *reply, int status, void *user)
 {
-	struct asked *asked = user;
+	struct perf_side *side = user;
 
-	asked->status = status;
-	if (status == 0 && reply->len_bytes == sizeof asked->messages)
-		memcpy(&asked->messages, reply->data, sizeof asked->messages);
-	asked->done = true;
+	asked.pending--;
+	asked.status = status;
+	if (status == 0 && reply->len_bytes == sizeof side->counters.messages)
+		memcpy(&side->counters.messages, reply->data, sizeof side->counters.messages);
+}
+
+static int request_count(struct perf_side *side)
+{
+	int rc;
+
+	while ((rc = weft_request(side->peer, "", 0, WEFT_NEVER, on_count, side, NULL)) == -WEFT_EAGAIN &&
+	       (rc = perf_wait(side)) == 0)
+		;
+	asked.pending += rc == 0;
+	return rc;
 }
 
 /* What the receiver has counted: everything that was sent before, since requests keep the lane's order. */
 static int ask_count(struct perf_side *side, uint64_t *out)
 {
-	struct asked asked = {0};
-	int rc;
+	int rc = request_count(side);
 
-	while ((rc = weft_request(side->peer, "", 1, WEFT_NEVER, on_count, &asked, NULL)) == -WEFT_EAGAIN &&
-	       (rc = perf_wait(side)) == 0)
-		;
-	while (rc == 0 && !asked.done)
-		weft_worker_turn(side->worker, WEFT_NEVER);
-	*out = asked.messages;
+	while (rc == 0 && asked.pending)
+		rc = perf_wait(side);
+	*out = side->counters.messages;
 	return rc < 0 ? rc : asked.status;
+}
+
+/* Keeps the monitor's count current. The first sends only fill the window, so their times say nothing. */
+static int refresh_count(struct perf_side *side, uint64_t now_ns, uint64_t sent)
+{
+	if (!side->monitor || (now_ns < asked.sent_ns + COUNT_NS && (side->opts->len_bytes < ROUND_BYTES || sent > 4)))
+		return 0;
+	asked.sent_ns = now_ns;
+	return request_count(side);
 }
 
 /* Sends as much of a burst as there is room for; adds to *sent. */
@@ -151,6 +169,7 @@ static int measure_with(struct perf_side *side, struct perf_result *result,
 		if (side->lost)
 			return side->lost;
 		now_ns = weft_clock_now(weft_clock_real());
+		rc = refresh_count(side, now_ns, sent) ?: rc;
 		if (!warm && now_ns > end_ns && sent) {
 			warm = true;
 			sent = 0;
@@ -186,7 +205,7 @@ static int measure_bw(struct perf_side *side, struct perf_result *result)
 
 const struct perf_test perf_rate = {
 	.name = "rate",
-	.help = "messages a second, one way",
+	.help = "message rate, one way",
 	.default_len_bytes = 64,
 	.max_len_bytes = 64 << 20,
 	.default_window = 1,
@@ -199,7 +218,7 @@ const struct perf_test perf_rate = {
 };
 const struct perf_test perf_bw = {
 	.name = "bw",
-	.help = "bytes a second by filled loans, one way",
+	.help = "throughput with zero-copy buffers, one way",
 	.default_len_bytes = 1 << 20,
 	.min_len_bytes = 1,
 	.max_len_bytes = 256 << 20,

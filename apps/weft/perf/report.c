@@ -20,6 +20,9 @@ static const char style[] =
 	".table{overflow-x:auto}table{border-collapse:collapse;font-variant-numeric:tabular-nums}"
 	"th,td{padding:.2em .7em;text-align:left;border-bottom:1px solid #eee}"
 	".figures th,.figures td{text-align:right;white-space:nowrap;font-size:13px;padding:.2em .45em}small{color:#666}"
+	".heat td{text-align:center;border:2px solid #fff;padding:.5em .7em}.heat th{border:0;text-align:center}"
+	".dense td{font-size:0;padding:4px;border-width:1px}.dense th{font-size:8px;line-height:1;padding:0}"
+	".dense tr:first-child th{writing-mode:vertical-lr}figure:has(.wide){grid-column:1/-1}"
 	".warning{background:#fff3cd;border-left:4px solid #b45309;padding:.6em 1em}";
 
 static const struct perf_chart {
@@ -75,9 +78,9 @@ static const struct perf_column hardware[] = {
 };
 
 /* Strings may come from a server. */
-static void write_text(FILE *file, const char *at)
+void perf_report_text(FILE *file, const char *text)
 {
-	for (; at && *at; at++)
+	for (const char *at = text; at && *at; at++)
 		fprintf(file, strchr("<>&'\"", *at) ? "&#%d;" : "%c", *at);
 }
 
@@ -85,7 +88,7 @@ static void write_value(FILE *file, const char *name, const json_t *value)
 {
 	char text[PERF_TEXT];
 
-	write_text(file, json_string_value(value));
+	perf_report_text(file, json_string_value(value));
 	if (json_is_number(value))
 		fputs(perf_format(perf_unit_of(name), json_number_value(value), text), file);
 	if (json_is_boolean(value))
@@ -224,23 +227,57 @@ static void write_distributions(FILE *file, const json_t *result)
 	perf_plot_write(file, "Latency distribution of the first run", &plot);
 }
 
-void perf_report_write(FILE *file, const json_t *sweep)
+void perf_report_begin(FILE *file, const json_t *document)
 {
-	const json_t *results = json_object_get(sweep, "results"), *knees = json_object_get(sweep, "knees");
-	const json_t *hosts = json_object_get(sweep, "hosts");
-	const char *test = text_field(sweep, "test"), *host;
-	json_t *points = perf_points(results), *percent;
+	const char *test = text_field(document, "test");
+	json_t *noisy = json_object_get(document, "noisy_hosts");
 
 	fprintf(file,
 		"<!DOCTYPE html>\n<html lang='en'><meta charset='utf-8'><meta name='viewport' content='width=device-width'>\n"
-		"<title>weft perf %s</title><style>%s</style>\n<h1>weft perf %s</h1>\n<p>Started %s. Runs: %zu.%s</p>\n",
-		test, style, test, text_field(sweep, "started"), json_array_size(results),
-		flag_field(sweep, "complete") ? "" : " <b>The sweep ended early.</b>");
-	json_object_foreach(json_object_get(sweep, "noisy_hosts"), host, percent) {
-		fputs("<p class='warning'><b>Warning:</b> host ", file);
-		write_text(file, host);
-		fprintf(file, PERF_NOISE_WARNING, json_number_value(percent));
+		"<title>weft perf %s</title><style>%s</style>\n<h1>weft perf %s</h1>\n<p>Started %s.%s</p>\n",
+		test, style, test, text_field(document, "started"),
+		flag_field(document, "complete") ? "" : " <b>The run ended early.</b>");
+	if (json_object_size(noisy))
+		fputs("<p class='warning'>", file);
+	perf_noise_warn(file, noisy);
+}
+
+void perf_report_table(FILE *file, json_t *table)
+{
+	json_t *row, *cell;
+	size_t i, column;
+
+	fputs("<div class='table'><table class='figures'>", file);
+	json_array_foreach(table, i, row) {
+		fputs("\n<tr>", file);
+		json_array_foreach(row, column, cell) {
+			const char *text = json_string_value(cell);
+
+			fputs(i ? "<td>" : "<th>", file);
+			perf_report_text(file, text + (!i && *text == '>'));
+		}
 	}
+	fputs("</table></div><br>\n", file);
+	json_decref(table);
+}
+
+void perf_report_end(FILE *file, const json_t *hosts)
+{
+	fputs("<h2>Hosts</h2>\n", file);
+	write_fields(file, hardware, hosts, json_array_size(hosts));
+	fputs("<p><small>Noise is what a thread that never sleeps loses on the test's core, in gaps of more than 2 us. "
+	      "Tail latencies cannot be better than these.</small></p>\n</html>\n",
+	      file);
+}
+
+void perf_report_write(FILE *file, const json_t *sweep)
+{
+	const json_t *results = json_object_get(sweep, "results"), *knees = json_object_get(sweep, "knees");
+	const json_t *flows = json_object_get(json_array_get(results, json_array_size(results) - 1), "flows");
+	json_t *points = perf_points(results);
+
+	perf_report_begin(file, sweep);
+	fprintf(file, "<p>Runs: %zu.</p>\n", json_array_size(results));
 	for (size_t i = 0; i < json_array_size(knees); i++) {
 		fputs("<p>", file);
 		perf_knee_print(file, json_array_get(knees, i));
@@ -255,12 +292,13 @@ void perf_report_write(FILE *file, const json_t *sweep)
 	write_table(file, points);
 	if (json_array_size(points) == 1)
 		write_all_figures(file, json_array_get(points, 0));
+	if (json_array_size(flows)) {
+		fputs("<h2>Flows of the last run</h2>\n", file);
+		perf_report_table(file, perf_flows_table(flows));
+		perf_report_table(file, perf_paths_table(flows));
+	}
 	fputs("<h2>Settings</h2>\n", file);
 	write_fields(file, settings, results, 1);
-	fputs("<h2>Hosts</h2>\n", file);
-	write_fields(file, hardware, hosts, json_array_size(hosts));
-	fputs("<p><small>Noise is what a thread that never sleeps loses on the test's core, in gaps of more than 2 us. "
-	      "Tail latencies cannot be better than these.</small></p>\n</html>\n",
-	      file);
+	perf_report_end(file, json_object_get(sweep, "hosts"));
 	json_decref(points);
 }

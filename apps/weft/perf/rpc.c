@@ -48,7 +48,7 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 		perf_sink += perf_read(flight->side, reply->data, reply->len_bytes);
 	else
 		flight->failed++;
-	if (ticket->sent_ticks)
+	if (ticket->sent_ticks && status == 0)
 		perf_record_ticks(flight->latency_ns, weft_clock_ticks() - ticket->sent_ticks);
 	flight->answered++;
 	flight->out--;
@@ -87,12 +87,13 @@ static int fill_window(struct perf_side *side, struct flight *flight)
 
 static int measure(struct perf_side *side, struct perf_result *result)
 {
-	struct flight flight = {.side = side, .latency_ns = result->latency_ns};
+	static struct flight flight; /* requests may outlast a run that is cut short */
 	uint64_t start_ns, warm_ns, end_ns, now_ns, first = 0;
 	int rc = perf_side_connect(side);
 
 	if (rc < 0)
 		return rc;
+	flight = (struct flight){.side = side, .latency_ns = result->latency_ns};
 	for (unsigned int i = 0; i < sizeof tickets / sizeof *tickets; i++) {
 		tickets[i] = (struct ticket){&flight, free_tickets, 0};
 		free_tickets = &tickets[i];
@@ -106,6 +107,8 @@ static int measure(struct perf_side *side, struct perf_result *result)
 			weft_worker_poll(side->worker);
 		}
 		now_ns = weft_clock_now(weft_clock_real());
+		side->counters.messages = flight.answered - flight.failed;
+		rc = rc ?: side->lost;
 		if (now_ns < warm_ns) {
 			weft_histogram_reset(flight.latency_ns);
 			first = flight.answered;
@@ -114,7 +117,7 @@ static int measure(struct perf_side *side, struct perf_result *result)
 	} while (rc == 0 && now_ns < end_ns);
 	result->rate = (double)(flight.answered - first) * 1e9 / (double)(now_ns - start_ns);
 	result->bytes_per_second = result->rate * (double)side->opts->len_bytes;
-	while (rc == 0 && flight.out)
+	while (rc == 0 && flight.out && (rc = side->lost) == 0)
 		weft_worker_poll(side->worker);
 	result->messages = flight.answered;
 	if (rc == 0 && flight.failed)
@@ -124,7 +127,7 @@ static int measure(struct perf_side *side, struct perf_result *result)
 
 const struct perf_test perf_rpc = {
 	.name = "rpc",
-	.help = "requests and replies",
+	.help = "request rate and latency",
 	.default_len_bytes = 32,
 	.max_len_bytes = 64 << 10,
 	.default_window = 1,

@@ -5,6 +5,7 @@
  */
 #include "common/command.h"
 #include "floor.h"
+#include "perf/agent.h"
 #include "perf/protocol.h"
 #include "perf/traffic.h"
 
@@ -23,7 +24,6 @@ struct perf_session {
 	struct perf_opts opts;
 	struct perf_side side;
 	const struct perf_test *test;
-	struct perf_traffic *traffic;
 	char client[WEFT_NAME_MAX + 1]; /* "" until one has come */
 	uint64_t client_incarnation;
 	json_t *command; /* waits for the main loop, with its call */
@@ -64,15 +64,29 @@ static void reply_now(struct weft_rx *rx, const char *text)
 	weft_reply(rx, text, strlen(text));
 }
 
+static void reply_sample(struct perf_session *session, struct weft_rx *rx, bool with_nics)
+{
+	json_t *sample = perf_sample(&session->side, with_nics);
+	char *text = json_dumps(sample, JSON_COMPACT);
+
+	reply_now(rx, text ?: "");
+	free(text);
+	json_decref(sample);
+}
+
 static void on_request(struct weft_rx *rx, void *user)
 {
 	struct perf_session *session = user;
 	json_t *command = rx->is_request ? json_loadb(rx->data, rx->len_bytes, 0, NULL) : NULL;
 	const char *name = text_field(command, "command");
 	bool is_start = strcmp(name, "start") == 0;
+	bool is_reserved = *session->client ||
+			   (session->opts.by_name && perf_json_count(command, "id") != session->opts.id);
 
-	if (is_start ? *session->client != 0 : rx->peer_incarnation != session->client_incarnation) {
+	if (is_start ? is_reserved : rx->peer_incarnation != session->client_incarnation) {
 		reply_now(rx, "{\"error\":\"it is busy with another test\",\"busy\":true}");
+	} else if (strcmp(name, "sample") == 0) {
+		reply_sample(session, rx, flag_field(command, "nics"));
 	} else if (strcmp(name, "end") == 0) {
 		if (*text_field(command, "error"))
 			fail(session, "the client reports: ", text_field(command, "error"));
@@ -121,16 +135,16 @@ static int open_test(struct perf_session *session)
 	session->test = test;
 	opts->urgent = test->urgent;
 	rc = perf_plan_check(test, opts) ?: perf_side_open_channel(&session->side, session->client);
-	return rc == 0 && opts->traffic ? perf_traffic_open(&session->side, test, &session->traffic) : rc;
+	return rc == 0 && opts->traffic ? perf_traffic_open(&session->side, test, &session->side.traffic) : rc;
 }
 
 static void start(struct perf_session *session)
 {
 	int rc = open_test(session);
 
-	answer(session, rc, NULL);
+	answer(session, rc, json_pack("{sb sb}", "samples", true, "worker_nodes", true));
 	/* After the reply: some tests wait for the client here. */
-	if (rc == 0 && !session->traffic && session->test->serve(&session->side) < 0)
+	if (rc == 0 && !session->side.traffic && session->test->serve(&session->side) < 0)
 		fail(session, "", weft_last_error());
 	session->cpu_ns = perf_cpu_ns(0);
 }
@@ -142,9 +156,9 @@ static bool is_over(const struct perf_session *session)
 
 static int run_traffic(struct perf_session *session, json_t **reply)
 {
-	int rc = perf_traffic_begin(session->traffic, session->command);
+	int rc = perf_traffic_begin(session->side.traffic, session->command);
 
-	while (rc == 0 && (rc = perf_traffic_status(session->traffic, reply)) == -WEFT_EAGAIN) {
+	while (rc == 0 && (rc = perf_traffic_status(session->side.traffic, reply)) == -WEFT_EAGAIN) {
 		weft_worker_turn(session->side.worker, perf_now() + LOOK_NS);
 		rc = is_over(session) ? weft_set_error(WEFT_EINTR, "it was stopped") : 0;
 	}
@@ -165,7 +179,7 @@ static void execute(struct perf_session *session)
 		rc = weft_set_error(WEFT_EIO, "%s", session->error);
 	else if (strcmp(name, "describe") == 0)
 		reply = perf_host_describe(session->opts.core_server, session->opts.seconds);
-	else if (session->traffic)
+	else if (session->side.traffic)
 		rc = run_traffic(session, &reply);
 	else if (strcmp(name, "collect") == 0)
 		reply = json_pack("{s:I}", "cpu_ns", (json_int_t)(perf_cpu_ns(0) - session->cpu_ns));
@@ -177,9 +191,10 @@ static void execute(struct perf_session *session)
 static void serve_client(struct perf_session *session)
 {
 	struct weft_worker *worker = session->side.worker;
+	uint64_t deadline_ns = session->opts.by_name ? perf_now() + PERF_AGENT_START_NS : WEFT_NEVER;
 
-	while (!is_over(session)) {
-		bool spins = session->test && !session->traffic && session->opts.idle == WEFT_IDLE_SPIN;
+	while (!is_over(session) && (*session->client || perf_now() < deadline_ns)) {
+		bool spins = session->test && !session->side.traffic && session->opts.idle == WEFT_IDLE_SPIN;
 		uint64_t until_ns = perf_now() + LOOK_NS;
 
 		for (unsigned int i = 0; i < TURNS && !session->command && !is_over(session); i++)
@@ -247,8 +262,13 @@ int perf_serve_once(const struct perf_opts *opts, const char *name)
 		return command_fail();
 	if (listener)
 		announce(&session);
+	if (opts->by_name) {
+		print_json_line(json_pack("{ss ss}", "name", weft_node_name(session.side.node), "address",
+					  session.side.address));
+		fflush(stdout);
+	}
 	serve_client(&session);
-	perf_traffic_close(&session.traffic);
+	perf_traffic_close(&session.side.traffic);
 	perf_side_close(&session.side);
 	json_decref(session.command);
 	if (listener)

@@ -3,7 +3,7 @@
  * One side of a test of `weft perf`: its node, its way to the other side, its payload.
  */
 #include "common/command.h"
-#include "perf/perf.h"
+#include "perf/agent.h"
 
 #include "floor.h"
 
@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 
 #define CONNECT_NS UINT64_C(5000000000)
 
@@ -34,6 +35,8 @@ int perf_side_open_node(struct perf_side *side, const struct perf_opts *opts, co
 	node_opts.linger_ns = opts->linger_ns;
 	if (opts->memory_max_bytes)
 		node_opts.memory_max_bytes = opts->memory_max_bytes;
+	if (opts->by_name)
+		return perf_agent_join(side, &node_opts);
 	perf_network_node(opts, &node_opts);
 	rc = weft_node_open(&node_opts, &side->node);
 	if (opts->network && (rc == -WEFT_EINVAL || rc == -WEFT_ENODEV || rc == -WEFT_EACCES))
@@ -66,7 +69,7 @@ int perf_side_open_channel(struct perf_side *side, const char *peer_name)
 		channel_opts.priority = WEFT_PRIORITY_URGENT;
 	if (channel_opts.window_bytes < 4 * opts->len_bytes)
 		channel_opts.window_bytes = 4 * opts->len_bytes;
-	if (opts->test_apart && !side->control) /* so that sides of different tests do not meet */
+	if (opts->test_apart && !side->control && !opts->traffic) /* so that sides of different tests do not meet */
 		snprintf(channel, sizeof channel, PERF_CHANNEL ".%s", opts->test_apart);
 	return weft_channel_open(side->node, channel, &channel_opts, &side->channel);
 }
@@ -91,8 +94,10 @@ int perf_explain(const struct perf_side *side, int rc)
 {
 	if (rc >= 0 || !side->lost)
 		return rc;
+	if (side->lost == -WEFT_EINTR)
+		return weft_set_error(WEFT_EINTR, "interrupted");
 	return weft_set_error(-side->lost, "\"%s\" has left or died, or nothing gets through to it any more",
-			      side->lost_peer);
+			      side->opts->by_name && side->opts->to_count ? side->opts->to[0] : side->lost_peer);
 }
 
 int perf_wait(struct perf_side *side)
@@ -125,7 +130,7 @@ int perf_connect(struct perf_side *side, struct weft_channel *channel, const cha
 
 int perf_side_connect(struct perf_side *side)
 {
-	int rc = perf_connect(side, side->channel, side->peer_name, &side->peer);
+	int rc = perf_connect(side, side->channel, side->peer_name, &side->peer) ?: perf_monitor_start(side);
 
 	side->cpu_ns[0] = perf_cpu_ns(0);
 	side->cpu_ns[1] = side->peer_pid ? perf_cpu_ns(side->peer_pid) : 0;
@@ -134,6 +139,7 @@ int perf_side_connect(struct perf_side *side)
 
 void perf_side_close(struct perf_side *side)
 {
+	cluster_disconnect(&side->cluster);
 	weft_node_close(&side->node);
 	free(side->allocation);
 	side->allocation = side->payload = NULL;
@@ -164,6 +170,15 @@ int perf_loan_get(struct perf_side *side, size_t len_bytes, struct weft_loan **o
 	while ((rc = weft_loan_get(side->worker, len_bytes, out)) == -WEFT_EAGAIN)
 		weft_worker_turn(side->worker, WEFT_NEVER);
 	return rc;
+}
+
+uint64_t perf_random_id(void)
+{
+	uint64_t bits;
+
+	if (getrandom(&bits, sizeof bits, 0) < 0)
+		exit(command_error("no random number: %s", strerror(errno)));
+	return bits >> 16;
 }
 
 uint64_t perf_now(void)

@@ -47,14 +47,17 @@ static void note_noise(const json_t *result, FILE *file)
 	json_object_update_new(noisy_hosts, added);
 }
 
-/* Gives the result; NULL after a failure, which it has reported. */
+/* Gives the result; after a failure, which it has reported, a partial one or NULL. */
 static json_t *measure_here(struct perf *perf, const struct perf_sweep *sweep)
 {
 	json_t *result = NULL;
+	int rc = perf_measure(perf);
 
-	if (perf_measure(perf) < 0)
+	if (perf->opts.by_name && !perf->result.is_partial && (rc == -WEFT_ENOENT || rc == -WEFT_ECONNREFUSED))
+		usage_error("%s", weft_last_error()); /* --to is neither a member nor an address */
+	if (rc < 0)
 		command_fail();
-	else
+	if (rc == 0 || (perf->result.is_partial && perf->opts.is_single))
 		result = perf_to_json(perf);
 	note_noise(result, perf->opts.json ? NULL : sweep->csv ? stderr : stdout);
 	if (result && prints_text(perf, sweep) && !prints_table(perf, sweep))
@@ -165,8 +168,27 @@ static int measure_all(struct perf *perf, const struct perf_sweep *sweep, json_t
 		json_array_append_new(results, result);
 		if (prints_table(perf, sweep))
 			perf_table_row(results, &perf->opts);
+		if (json_is_false(json_object_get(result, "complete")))
+			return stream_interrupted ? 128 + stream_interrupted : 1;
 	}
 	return 0;
+}
+
+static void print_flows(const json_t *results)
+{
+	const json_t *last = json_array_get(results, json_array_size(results) - 1),
+		     *flows = json_object_get(last, "flows");
+
+	if (!json_array_size(flows))
+		return;
+	puts(!flag_field(last, "complete")  ? "\nThe test ended early. Until then:"
+	     : json_array_size(results) > 1 ? "\nThe last run:"
+					    : "");
+	table_print(perf_flows_table(flows), 1);
+	if (json_array_size(flows) > 1)
+		printf("The total is %s.\n", PERF_FIELD(last, "bits_per_second"));
+	putchar('\n');
+	table_print(perf_paths_table(flows), 1);
 }
 
 static void print(const struct perf *perf, const struct perf_sweep *sweep, json_t *document)
@@ -179,6 +201,8 @@ static void print(const struct perf *perf, const struct perf_sweep *sweep, json_
 		perf_csv_print(results);
 	else if (perf->opts.json)
 		dump_json(json_incref(json), JSON_INDENT(2));
+	else
+		print_flows(results);
 	for (size_t i = 0; i < json_array_size(knees) && prints_text(perf, sweep); i++)
 		perf_knee_print(stdout, json_array_get(knees, i));
 	json_decref(json);
@@ -189,27 +213,26 @@ static int report_failed(const char *path)
 	return command_error("cannot write the report %s: %s", path, strerror(errno));
 }
 
-static int write_report(const char *path, const json_t *document)
+int perf_report_save(const char *path, void (*write_page)(FILE *file, const json_t *document), const json_t *document)
 {
 	FILE *file = fopen(path, "we");
 	bool failed;
 
 	if (!file)
 		return report_failed(path);
-	perf_report_write(file, document);
+	write_page(file, document);
 	failed = ferror(file);
 	return fclose(file) != 0 || failed ? report_failed(path) : 0;
 }
 
-/* Tried before a long sweep, and without touching an older report. */
-static bool can_write(const char *path)
+int perf_report_check(const char *path)
 {
 	bool exists = access(path, F_OK) == 0;
 	int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0666);
 
 	if (fd >= 0 && close(fd) == 0 && !exists)
 		unlink(path);
-	return fd >= 0;
+	return fd >= 0 ? 0 : report_failed(path);
 }
 
 static void warn_of_shared_cpus(struct perf_opts *opts)
@@ -228,8 +251,11 @@ int perf_sweep_run(struct perf *perf, const struct perf_sweep *sweep)
 	json_t *document, *points;
 	int status;
 
-	if (sweep->report && !can_write(sweep->report))
-		return report_failed(sweep->report);
+	if (sweep->report && perf_report_check(sweep->report))
+		return 1;
+	perf->opts.is_single = !perf_sweep_is_wanted(sweep);
+	if (!perf->opts.is_single && !perf->opts.json)
+		perf->opts.interval_ns = 0; /* the table has a line for each run */
 	warn_of_shared_cpus(&perf->opts);
 	noisy_hosts = json_object();
 	document = json_pack("{s:o, s:i, s:s, s:s, s:[]}", "noisy_hosts", noisy_hosts, "version", PERF_SWEEP_VERSION,
@@ -245,7 +271,7 @@ int perf_sweep_run(struct perf *perf, const struct perf_sweep *sweep)
 	if (json_array_size(points))
 		print(perf, sweep, document);
 	if (json_array_size(points) && sweep->report)
-		status = write_report(sweep->report, document) ?: status;
+		status = perf_report_save(sweep->report, perf_report_write, document) ?: status;
 	json_decref(points);
 	json_decref(document);
 	return status;

@@ -2,6 +2,7 @@
 /*
  * Results as the rows of a text table or of CSV.
  */
+#include "common/progress.h"
 #include "perf/protocol.h"
 #include "perf/sweep.h"
 
@@ -19,6 +20,7 @@ const struct perf_column perf_columns[] = {
 	{"floor_round_trip_ns.p50", "baseline p50"},
 	{"client_cpu_per_message_ns", "client CPU"},
 	{"server_cpu_per_message_ns", "server CPU"},
+	{"retransmits", "retransmits"},
 	{NULL, NULL},
 };
 
@@ -35,7 +37,7 @@ static void print_title(const json_t *first, const struct perf_opts *opts)
 		printf(", window %u", opts->window);
 	if (opts->traffic)
 		printf(", %s, processes %u, workers %u, streams %u", perf_pattern_names[opts->pattern], opts->processes,
-		       opts->workers, opts->streams);
+		       (unsigned int)integer_field(first, "workers"), (unsigned int)integer_field(first, "streams"));
 	printf("\n%sCPU time is per message.\n",
 	       json_object_get(first, "round_trip_ns.p50") ? "Percentiles are of the round trip. " : "");
 }
@@ -74,6 +76,51 @@ void perf_table_row(const json_t *results, const struct perf_opts *opts)
 	fflush(stdout);
 	json_decref(first);
 	json_decref(last);
+}
+
+void perf_interval_print(const json_t *flow, bool is_first)
+{
+	static const int widths[] = {13, 11, 9, 11, 10, 12, -1};
+
+	progress_clear();
+	if (is_first)
+		print_columns(widths, "interval\tbitrate\tmessages\tretransmits\tsender CPU\treceiver CPU\tflow");
+	print_columns(widths, "%.1f-%.1f s\t%s\t%s\t%s\t%s\t%s\t%s -> %s", real_field(flow, "start_ns") / 1e9,
+		      real_field(flow, "end_ns") / 1e9, PERF_FIELD(flow, "bits_per_second"),
+		      PERF_FIELD(flow, "per_second"), PERF_FIELD(flow, "retransmits"),
+		      PERF_FIELD(flow, "sender_cpu_percent"), PERF_FIELD(flow, "receiver_cpu_percent"),
+		      PERF_FIELD(flow, "from"), PERF_FIELD(flow, "to"));
+	fflush(stdout);
+}
+
+json_t *perf_flows_table(const json_t *flows)
+{
+	json_t *table = table_new("flow\t>bitrate\t>retransmits\t>loss\t>sender CPU\t>receiver CPU\tlimited by"), *flow;
+	size_t i;
+
+	json_array_foreach(flows, i, flow)
+		table_row(table, "%s -> %s\t%s\t%s\t%s\t%s\t%s\t%s", PERF_FIELD(flow, "from"), PERF_FIELD(flow, "to"),
+			  PERF_FIELD(flow, "bits_per_second"), PERF_FIELD(flow, "retransmits"),
+			  PERF_FIELD(flow, "lost_percent"), PERF_FIELD(flow, "sender_cpu_percent"),
+			  PERF_FIELD(flow, "receiver_cpu_percent"), PERF_FIELD(flow, "limited_by"));
+	return table;
+}
+
+json_t *perf_paths_table(const json_t *flows)
+{
+	json_t *table = table_new("flow\tnetwork\tcipher\tNIC\t>speed\t>share\t>MTU\t>datagram\tcores"), *flow;
+	size_t i;
+
+	json_array_foreach(flows, i, flow) {
+		const json_t *nic = json_object_get(flow, "nic");
+
+		table_row(table, "%s -> %s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s -> %s", PERF_FIELD(flow, "from"),
+			  PERF_FIELD(flow, "to"), PERF_FIELD(flow, "network"), PERF_FIELD(flow, "cipher"),
+			  PERF_FIELD(nic, "name"), PERF_FIELD(nic, "bits_per_second"), PERF_FIELD(flow, "nic_percent"),
+			  PERF_FIELD(nic, "mtu_bytes"), PERF_FIELD(flow, "datagram_bytes"),
+			  PERF_FIELD(flow, "sender_cores"), PERF_FIELD(flow, "receiver_cores"));
+	}
+	return table;
 }
 
 /* Strings are names of tests, drivers and modes, which need no quotes. */

@@ -12,6 +12,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <unistd.h>
+
+#define PUBLISH_NS (20 * PERF_MS)
 
 enum perf_step { STEP_NONE, STEP_OPEN, STEP_CONNECT, STEP_RUN, STEP_COLLECT, STEP_STOP };
 
@@ -22,6 +25,10 @@ struct perf_thread {
 	int core;
 	enum perf_step step; /* that it has yet to take */
 	bool is_open;
+	struct perf_side own_side; /* with has_own_ports */
+	struct weft_timer publish_timer;
+	pid_t tid; /* both are published under the lock */
+	uint64_t busy_ns;
 };
 
 struct perf_traffic {
@@ -35,6 +42,7 @@ struct perf_traffic {
 	char error[256];
 	struct weft_histogram *latency_ns;
 	uint64_t sent, expected, received, unsent, elapsed_ns;
+	double per_second;
 	unsigned int thread_count;
 	struct perf_thread threads[PERF_WORKERS_MAX];
 };
@@ -73,7 +81,78 @@ static void collect(struct perf_traffic *traffic, struct perf_worker *worker)
 	traffic->received += worker->received;
 	traffic->unsent += worker->unsent;
 	traffic->elapsed_ns = MAX(traffic->elapsed_ns, worker->elapsed_ns);
+	for (unsigned int i = 0; i < worker->stream_count; i++)
+		traffic->per_second += worker->streams[i].counters.per_second;
 	worker->sent = worker->received = worker->unsent = 0;
+}
+
+/* With the lock. */
+static void publish(struct perf_thread *thread)
+{
+	struct perf_worker *worker = &thread->worker;
+
+	for (struct perf_stream *at = worker->streams; at < worker->streams + worker->stream_count; at++) {
+		perf_counters_update(&at->counters, at->sender);
+		at->published = at->counters;
+	}
+	thread->tid = thread->tid ?: gettid();
+	thread->busy_ns = weft_worker_busy_ns(worker->worker);
+}
+
+static void on_publish(struct weft_timer *timer, void *user)
+{
+	struct perf_thread *thread = user;
+
+	if (pthread_mutex_trylock(&thread->traffic->lock) == 0) { /* waiting would count as latency */
+		publish(thread);
+		pthread_mutex_unlock(&thread->traffic->lock);
+	}
+	weft_timer_set(thread->worker.worker, timer, perf_now() + PUBLISH_NS);
+}
+
+void perf_traffic_sample(struct perf_traffic *traffic, json_t *sample)
+{
+	const struct perf_opts *opts = traffic->side->opts;
+
+	pthread_mutex_lock(&traffic->lock);
+	for (const struct perf_thread *thread = traffic->threads;
+	     thread < traffic->threads + traffic->thread_count && thread->tid; thread++) {
+		const struct perf_worker *worker = &thread->worker;
+
+		perf_sample_add_worker(sample, thread->core, thread->tid, thread->busy_ns);
+		for (unsigned int i = 0; i < worker->stream_count; i++)
+			for (unsigned int to = 0; to < opts->processes; to++)
+				if (worker->transport->multicasts ? perf_pattern_sends(opts->pattern, opts->rank, to)
+								  : to == worker->streams[i].rank)
+					perf_sample_add_stream(sample, to, &worker->streams[i].published,
+							       i % opts->streams);
+	}
+	pthread_mutex_unlock(&traffic->lock);
+}
+
+json_t *perf_traffic_nodes(const struct perf_traffic *traffic)
+{
+	json_t *names = json_array();
+
+	for (unsigned int i = 0; i < traffic->thread_count; i++)
+		json_array_append_new(names, json_string(weft_node_name(traffic->threads[i].worker.side->node)));
+	return names;
+}
+
+/* All workers of a node send from one UDP port, so bonds, ECMP and RSS would take them for one flow. */
+static int open_own_node(struct perf_thread *thread)
+{
+	struct perf_worker *worker = &thread->worker;
+	char role[24], name[64];
+	int rc;
+
+	if (!worker->opts->has_own_ports || !worker->index)
+		return 0;
+	snprintf(role, sizeof role, "client%u", worker->index);
+	perf_name(name, role);
+	worker->side = &thread->own_side;
+	rc = perf_side_open_node(worker->side, worker->opts, name, thread->core);
+	return rc ?: perf_side_open_channel(worker->side, "");
 }
 
 static void finish_step(struct perf_thread *thread, enum perf_step step, int rc)
@@ -83,6 +162,8 @@ static void finish_step(struct perf_thread *thread, enum perf_step step, int rc)
 
 	perf_worker_fail(worker, rc);
 	pthread_mutex_lock(&traffic->lock);
+	if (thread->is_open)
+		publish(thread);
 	if (step == STEP_COLLECT)
 		collect(traffic, worker);
 	if (worker->status && !traffic->status) {
@@ -112,9 +193,12 @@ static void *run_thread(void *user)
 	pthread_setname_np(pthread_self(), "perf-worker");
 	if (floor_pin(thread->core) < 0)
 		rc = weft_set_error(WEFT_EINVAL, "core %d cannot be used: %s", thread->core, strerror(errno));
-	rc = rc ?: perf_streams_open(worker) ?: worker->transport->open(worker);
+	rc = rc ?: open_own_node(thread) ?: perf_streams_open(worker) ?: worker->transport->open(worker);
 	thread->is_open = rc == 0;
 	finish_step(thread, STEP_OPEN, rc);
+	weft_timer_init(&thread->publish_timer, on_publish, thread);
+	if (rc == 0 && !worker->opts->is_local)
+		weft_timer_set(worker->worker, &thread->publish_timer, 0);
 	while (rc == 0 && !worker->is_stopped) {
 		enum perf_step step = thread->step;
 
@@ -125,8 +209,14 @@ static void *run_thread(void *user)
 			finish_step(thread, step, take_step(thread, step));
 	}
 	pthread_mutex_lock(&thread->traffic->lock); /* until the post that stopped us has returned */
+	thread->tid = 0;
+	if (rc == 0 && thread->traffic->side->partial_ns)
+		weft_histogram_merge(thread->traffic->side->partial_ns, worker->latency_ns);
 	pthread_mutex_unlock(&thread->traffic->lock);
+	if (rc == 0)
+		weft_timer_cancel(worker->worker, &thread->publish_timer);
 	worker->transport->close(worker);
+	perf_side_close(&thread->own_side);
 	perf_streams_close(worker);
 	return NULL;
 }
@@ -238,6 +328,8 @@ static json_t *take_counters(struct perf_traffic *traffic)
 				     (json_int_t)(cpu_ns - traffic->cpu_ns), "latency",
 				     perf_histogram_encode(traffic->latency_ns));
 
+	json_object_set_new(counters, "per_second", json_real(traffic->per_second));
+	traffic->per_second = 0;
 	weft_histogram_reset(traffic->latency_ns);
 	traffic->sent = traffic->expected = traffic->received = traffic->unsent = traffic->elapsed_ns = 0;
 	traffic->cpu_ns = cpu_ns;

@@ -24,6 +24,7 @@ struct perf_ticket {
 	struct perf_ticket *next;
 	uint64_t due_ns; /* 0: not timed */
 	unsigned int acks_left;
+	unsigned int messages; /* that its acknowledgement confirms */
 	bool has_blob;
 	struct weft_blob_id blob;
 };
@@ -39,7 +40,11 @@ struct perf_stream {
 	uint64_t position;          /* among the streams of all processes */
 	uint64_t sent;              /* in this run */
 	unsigned int in_flight;
-	unsigned int untimed; /* messages since the last probe */
+	unsigned int untimed;                     /* messages since the last probe */
+	unsigned int window;                      /* tickets that it may have in flight now */
+	uint64_t acks, acked_ns;                  /* in this run: how many tickets have ended, and when the last did */
+	double in_time;                           /* messages that have arrived before the end of this run */
+	struct perf_counters counters, published; /* the second is a copy for the controlling thread, under its lock */
 };
 
 /* One thread's part of the traffic. */
@@ -57,6 +62,7 @@ struct perf_worker {
 	unsigned int receivers; /* of each message */
 	unsigned int window;    /* tickets of a stream */
 	struct perf_ticket *tickets, *free_tickets;
+	uint64_t start_ns, end_ns; /* of this run */
 	bool is_stopped;
 	int status; /* the first failure */
 	char error[256];
@@ -92,8 +98,6 @@ int perf_traffic_measure(const struct perf_test *test, const struct perf_opts *o
 
 /* ---- traffic.c: the workers of one process, controlled from the thread that turns side->worker ---- */
 
-struct perf_traffic;
-
 /* Starts the workers. Sets *out also on failure. Keeps side. */
 int perf_traffic_open(struct perf_side *side, const struct perf_test *test, struct perf_traffic **out);
 /* Stops them, also in the middle of a command. Sets *traffic to NULL. */
@@ -102,6 +106,11 @@ void perf_traffic_close(struct perf_traffic **traffic);
 int perf_traffic_begin(struct perf_traffic *traffic, json_t *command);
 /* -WEFT_EAGAIN until it is done, which wakes side->worker. Gives *reply after a collect. */
 int perf_traffic_status(struct perf_traffic *traffic, json_t **reply);
+
+/* Adds the workers and streams to a sample. */
+void perf_traffic_sample(struct perf_traffic *traffic, json_t *sample);
+/* Gives the name of each worker's node. */
+json_t *perf_traffic_nodes(const struct perf_traffic *traffic);
 
 /* ---- traffic_stream.c: pacing and timing ---- */
 

@@ -46,14 +46,15 @@ static int open_sender(struct perf_worker *worker, const json_t *peer, struct pe
 					.on_event = on_sender,
 					.wait_for_peer = true,
 					.user = stream};
+	const char *node = json_string_value(json_array_get(json_object_get(peer, "workers"), worker->index));
 	struct weft_sender *unused;
 	char name[2 * WEFT_NAME_MAX];
 
 	if (*text_field(peer, "address"))
 		opts.addresses = text_field(peer, "address");
 	if (stream)
-		stream->peer = opts.addresses ?: text_field(peer, "name");
-	snprintf(name, sizeof name, "%.64s/w%u", text_field(peer, "name"), worker->index);
+		stream->peer = json_string_value(json_object_get(peer, "member")) ?: opts.addresses ?: text_field(peer, "name");
+	snprintf(name, sizeof name, "%.64s/w%u", node ?: text_field(peer, "name"), worker->index);
 	return weft_sender_open(worker->worker, worker->side->channel, name, &opts, stream ? &stream->sender : &unused);
 }
 

@@ -13,14 +13,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
-#include <sys/random.h>
 #include <unistd.h>
 #include <weft/cache_holder.h>
 
 struct perf_client {
 	struct perf_opts opts;
 	struct perf_side side;
-	struct perf_traffic *traffic;
 	struct weft_cache_holder *holder;
 	json_t *counters; /* our own */
 	pid_t children[PERF_PROCESSES_MAX];
@@ -91,7 +89,9 @@ static int open_client(struct perf_client *client, const struct perf_test *test)
 		rc = open_holder(client);
 	if (rc == 0)
 		rc = perf_control_open(&client->side, opts->is_local ? client->started : NULL);
-	return rc ?: perf_side_open_channel(&client->side, "") ?: perf_traffic_open(&client->side, test, &client->traffic);
+	if (rc == 0 && opts->pattern != PERF_ONE_WAY)
+		opts->has_own_ports &= perf_control_has_feature(client->side.control, "worker_nodes");
+	return rc ?: perf_side_open_channel(&client->side, "") ?: perf_traffic_open(&client->side, test, &client->side.traffic);
 }
 
 /* Has all ranks execute a command; takes it. */
@@ -102,18 +102,27 @@ static int execute(struct perf_client *client, json_t *command)
 	json_decref(client->counters);
 	client->counters = NULL;
 	perf_control_send(client->side.control, command);
-	own = perf_traffic_begin(client->traffic, command) ?: -WEFT_EAGAIN;
+	own = perf_traffic_begin(client->side.traffic, command) ?: -WEFT_EAGAIN;
 	json_decref(command);
 	for (;;) {
 		if (own == -WEFT_EAGAIN)
-			own = perf_traffic_status(client->traffic, &client->counters);
+			own = perf_traffic_status(client->side.traffic, &client->counters);
 		if (own < 0 && own != -WEFT_EAGAIN)
 			return own;
 		servers = perf_control_status(client->side.control);
 		if (servers != -WEFT_EAGAIN && (servers < 0 || own == 0))
 			return servers;
-		weft_worker_turn(client->side.worker, WEFT_NEVER);
+		if (perf_wait(&client->side) < 0)
+			return client->side.lost;
 	}
+}
+
+static int connect_all(struct perf_client *client)
+{
+	json_t *peers = perf_control_peers(client->side.control);
+
+	json_object_set_new(json_array_get(peers, 0), "workers", perf_traffic_nodes(client->side.traffic));
+	return execute(client, json_pack("{s:s, s:o}", "command", "connect", "peers", peers));
 }
 
 static int run(struct perf_client *client, double share)
@@ -141,14 +150,18 @@ static uint64_t total(const struct perf_client *client, const char *counter)
 static int add_up(const struct perf_client *client, struct perf_result *result)
 {
 	const struct perf_opts *opts = &client->opts;
-	uint64_t elapsed_ns = 1, client_ns = perf_json_count(client->counters, "cpu_ns");
+	uint64_t client_ns = perf_json_count(client->counters, "cpu_ns");
 	json_t *ranks = perf_control_peers(client->side.control);
 	int rc = 0;
 
 	for (unsigned int rank = 0; rank < opts->processes && rc == 0; rank++) {
 		const json_t *counters = counters_of(client, rank);
 
-		elapsed_ns = MAX(elapsed_ns, perf_json_count(counters, "duration_ns"));
+		if (json_object_get(counters, "per_second"))
+			result->rate += real_field(counters, "per_second");
+		else /* a server before 0.4.0 */
+			result->rate += real_field(counters, "sent") * 1e9 /
+					MAX(real_field(counters, "duration_ns"), 1);
 		rc = perf_histogram_decode(json_object_get(counters, "latency"), result->latency_ns);
 		json_object_update_new(json_array_get(ranks, rank),
 				       json_pack("{s:I, s:I, s:I}", "sent",
@@ -157,13 +170,9 @@ static int add_up(const struct perf_client *client, struct perf_result *result)
 						 (json_int_t)perf_json_count(counters, "cpu_ns")));
 	}
 	result->messages = total(client, "sent");
-	result->rate = (double)result->messages * 1e9 / (double)elapsed_ns;
 	result->bytes_per_second = result->rate * (double)opts->len_bytes;
 	perf_figure_cpu(result, client_ns, total(client, "cpu_ns") - client_ns);
-	json_object_update_new(result->details,
-			       json_pack("{s:s, s:i, s:i, s:i, s:o}", "pattern", perf_pattern_names[opts->pattern],
-					 "processes", (int)opts->processes, "workers", (int)opts->workers, "streams",
-					 (int)opts->streams, "ranks", ranks));
+	json_object_set_new(result->details, "ranks", ranks);
 	if (opts->rate)
 		json_object_update_new(result->details,
 				       json_pack("{s:I, s:I}", "offered_per_second", (json_int_t)opts->rate, "unsent",
@@ -180,7 +189,7 @@ static void close_client(struct perf_client *client, int status)
 
 	snprintf(error, sizeof error, "%s", weft_last_error());
 	perf_control_close(&client->side, status);
-	perf_traffic_close(&client->traffic);
+	perf_traffic_close(&client->side.traffic);
 	if (client->holder)
 		weft_cache_holder_close(&client->holder);
 	perf_side_close(&client->side);
@@ -199,15 +208,16 @@ int perf_traffic_measure(const struct perf_test *test, const struct perf_opts *o
 	struct perf_client client = {.opts = *opts};
 	int rc;
 
-	if (getrandom(&client.opts.id, sizeof client.opts.id, 0) < 0)
-		return weft_set_error(weft_error_from_errno(errno), "no random number: %s", strerror(errno));
-	client.opts.id >>= 16; /* short enough for a cluster's name */
+	json_object_update_new(result->details,
+			       json_pack("{s:s, s:i, s:i, s:i}", "pattern", perf_pattern_names[opts->pattern],
+					 "processes", (int)opts->processes, "workers",
+					 (int)(opts->workers / (opts->split_streams ?: 1)), "streams",
+					 (int)(opts->split_streams ?: opts->streams)));
 	client.opts.test_apart = test->name;
-	rc = open_client(&client, test);
-	if (rc == 0)
-		rc = execute(&client, json_pack("{s:s, s:o}", "command", "connect", "peers",
-						perf_control_peers(client.side.control)));
+	rc = open_client(&client, test) ?: connect_all(&client) ?: perf_monitor_start(&client.side);
+	client.side.partial_ns = result->latency_ns;
 	rc = rc ?: run(&client, 0.1) ?: run(&client, 0.9) ?: add_up(&client, result); /* the first is the warm-up */
+	perf_monitor_end(&client.side, rc, result);
 	if (rc == 0 && !test->transport->uses_weftd)
 		perf_control_cipher(client.side.control, result);
 	if (rc == 0 && opts->describe_hosts && !opts->is_local)

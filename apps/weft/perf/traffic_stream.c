@@ -18,6 +18,8 @@
 #define PROBE_MESSAGES 256u     /* between two probes of a closed loop */
 #define PROBE_GAP_NS 50000.0    /* between two probes of an open loop */
 #define WAKE_EARLY_NS PERF_MS   /* a late wake-up would count as latency */
+#define QUEUE_NS (250 * PERF_MS)
+#define QUEUE_MIN_TICKETS 2u
 #define UNSENT_STEPS 1000u
 
 struct perf_schedule {
@@ -120,16 +122,46 @@ static void queue_ticket(struct perf_stream *stream, uint64_t due_ns)
 	*ticket = (struct perf_ticket){.stream = stream,
 				       .next = stream->unsent,
 				       .due_ns = due_ns,
-				       .acks_left = worker->receivers};
+				       .acks_left = worker->receivers,
+				       .messages = stream->untimed};
 	stream->unsent = ticket;
 	stream->in_flight++;
 	stream->untimed = 0;
+}
+
+/* Within a cluster a stream queues only QUEUE_NS of data, because a slow link takes many seconds to drain a full window. */
+static void set_window(struct perf_stream *stream)
+{
+	const struct perf_worker *worker = stream->worker;
+
+	stream->window = worker->window;
+	if (worker->opts->by_name && worker->transport->send && !worker->opts->rate)
+		stream->window = (unsigned int)MIN(QUEUE_MIN_TICKETS +
+							   stream->acks * QUEUE_NS /
+								   MAX(stream->acked_ns - worker->start_ns, QUEUE_NS),
+						   worker->window);
+}
+
+/* All streams count over the same time, so that their rates add up. Messages that are arriving at its end count in part. */
+static void count_arrival(struct perf_stream *stream, unsigned int messages, uint64_t now_ns)
+{
+	uint64_t end_ns = stream->worker->end_ns;
+
+	if (now_ns <= end_ns)
+		stream->in_time += messages;
+	else if (stream->acked_ns < end_ns)
+		stream->in_time += messages * (double)(end_ns - stream->acked_ns) / (double)(now_ns - stream->acked_ns);
+	stream->counters.messages += messages;
+	stream->acked_ns = now_ns;
+	stream->acks++;
+	set_window(stream);
 }
 
 void perf_ticket_end(struct perf_ticket *ticket, int status)
 {
 	struct perf_stream *stream = ticket->stream;
 	struct perf_worker *worker = stream->worker;
+	uint64_t now_ns = perf_now();
 
 	if (status == -WEFT_EAGAIN) {
 		ticket->next = stream->unsent;
@@ -139,9 +171,11 @@ void perf_ticket_end(struct perf_ticket *ticket, int status)
 	if (status < 0)
 		perf_stream_fail(stream, status);
 	else if (ticket->due_ns)
-		weft_histogram_record(worker->latency_ns, perf_now() - ticket->due_ns);
+		weft_histogram_record(worker->latency_ns, now_ns - ticket->due_ns);
 	if (--ticket->acks_left)
 		return;
+	if (status == 0)
+		count_arrival(stream, ticket->messages, now_ns);
 	stream->in_flight--;
 	*ticket = (struct perf_ticket){.next = worker->free_tickets};
 	worker->free_tickets = ticket;
@@ -196,7 +230,7 @@ static uint64_t advance(struct perf_stream *stream, const struct perf_schedule *
 			stream->unsent = rc == 0 ? stream->unsent->next : stream->unsent;
 			continue;
 		}
-		if (stream->in_flight == worker->window)
+		if (stream->in_flight >= stream->window)
 			rc = -WEFT_EAGAIN;
 		else if ((due_ns = next_due(stream, schedule, now_ns)) == WEFT_NEVER && stream->untimed)
 			queue_ticket(stream, 0); /* to learn that the last messages have arrived */
@@ -253,6 +287,15 @@ int perf_streams_run(struct perf_worker *worker, uint64_t duration_ns)
 	struct perf_schedule schedule = plan(worker, duration_ns);
 	uint64_t now_ns = schedule.start_ns, deadline_ns = schedule.end_ns + duration_ns / 10 + PERF_PATIENCE_NS;
 
+	worker->start_ns = schedule.start_ns;
+	worker->end_ns = schedule.end_ns;
+	for (struct perf_stream *at = worker->streams; at < worker->streams + worker->stream_count; at++) {
+		at->acked_ns = schedule.start_ns;
+		at->counters.started_ns = wall_now_ns();
+		at->acks = 0;
+		at->in_time = 0;
+		set_window(at);
+	}
 	while (!worker->status && !worker->is_stopped) {
 		uint64_t wake_ns = now_ns + 10 * PERF_MS;
 		bool is_done = true;
@@ -277,6 +320,7 @@ int perf_streams_run(struct perf_worker *worker, uint64_t duration_ns)
 		record_backlog(at, &schedule, MAX(now_ns, schedule.end_ns));
 		worker->sent += at->sent;
 		at->sent = 0;
+		at->counters.per_second = at->in_time * 1e9 / (double)MAX(duration_ns, 1);
 	}
 	worker->elapsed_ns = MAX(now_ns, schedule.end_ns) - schedule.start_ns;
 	return worker->status;

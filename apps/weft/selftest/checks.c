@@ -3,6 +3,7 @@
  * The checks of `weft selftest --to`. Each address gets a node of its own, so that no other can stand in for it.
  */
 #include "common/output.h"
+#include "common/packet_loss.h"
 #include "common/progress.h"
 #include "selftest/selftest.h"
 
@@ -17,7 +18,6 @@
 #define SMALL_BYTES 64u
 #define LARGE_BYTES (1u << 20)
 #define ROUND_TRIPS_MIN 500u /* enough to see a loss of 1% */
-#define LOSS_WARN_PERCENT 0.1
 #define FAILOVER_FAULTS "cut=100,notice_us=1000"
 #define FAILOVER_MESSAGES 300u /* well beyond the cut */
 #define SAMPLE_WAIT_NS UINT64_C(5000000000)
@@ -210,7 +210,7 @@ static int check_loss(struct test *test)
 	if (test->here.sent == 0 || test->there.sent == 0 || sent <= 0)
 		return conclude(test, SELFTEST_SKIP, "no packet counts: the driver is verbs, or metrics are off");
 	figure(test, "sent_packets", sent);
-	percent = figure(test, "lost_percent", 100 * lost / sent);
+	percent = figure(test, "lost_percent", loss_percent(lost, sent));
 	if (percent > LOSS_WARN_PERCENT)
 		return conclude(test, SELFTEST_WARN,
 				"%.2f%% of %.0f packets are lost on an idle link: check cables and error counters",

@@ -1,0 +1,400 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Measures the hosts of a cluster in rounds of disjoint pairs, and then together. Agents (agent.h) run both ends of a pair, and
+ * get their orders over the overlay, which routes around a dead link. So such a link costs only its own figures.
+ */
+#include "perf/cluster.h"
+
+#include "common/hosts.h"
+#include "common/progress.h"
+#include "perf/agent.h"
+#include "perf/job.h"
+#include "perf/protocol.h"
+#include "perf/traffic.h"
+
+#include <math.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+#define VERSION 1
+#define MARGIN_NS 100e3 /* further switches and sleeping CPUs add this much to a healthy link */
+#define LOST_MIN_PACKETS 3
+#define GROUP_MAX 32 /* hosts of the fan-in and the all-to-all */
+
+enum pair_step { STEP_LATENCY, STEP_FORWARD, STEP_BACKWARD, STEP_COUNT };
+
+struct host_pair {
+	unsigned int ends[2], round, attempts;
+	bool is_due;
+	uint64_t agent;              /* the id of the one that runs; 0: none */
+	json_t *results[STEP_COUNT]; /* the better of the attempts */
+	json_t *error;               /* of the last attempt */
+};
+
+struct cluster_run {
+	struct perf_opts opts;
+	struct cluster cluster;
+	json_t *document, *hosts; /* the latter has those that take part */
+	unsigned int host_count, rounds;
+	struct host_pair *pairs, *pairs_end;
+	struct perf_figures *figures; /* with space for all pairs */
+	bool has_failures;
+};
+
+static const char *host_name(const struct cluster_run *run, unsigned int host)
+{
+	return text_field(json_array_get(run->hosts, host), "host");
+}
+
+static void append(struct cluster_run *run, const char *array, json_t *value)
+{
+	json_array_append_new(json_object_get(run->document, array), value);
+}
+
+static void skip_host(struct cluster_run *run, const char *name)
+{
+	append(run, "skipped_hosts", json_pack("{ss ss}", "host", name, "error", weft_last_error()));
+	run->has_failures = true;
+}
+
+/* The hosts of --peers, or all. Those that can run an agent take part. */
+static int find_hosts(struct cluster_run *run)
+{
+	json_t *members = run->opts.to_count ? json_object() : hosts_list(&run->cluster), *started = json_object(),
+	       *host;
+	int rc = members ? 0 : -WEFT_EIO;
+	const char *name;
+
+	for (unsigned int i = 0; i < run->opts.to_count; i++)
+		json_object_set_new(members, run->opts.to[i], json_true());
+	run->opts.id = perf_random_id();
+	json_object_foreach(members, name, host) {
+		if (stream_interrupted || rc == -WEFT_EACCES || rc == -WEFT_EVERSION ||
+		    hosts_is_removed(&run->cluster, name))
+			continue;
+		progress_say("asking %s", name);
+		rc = perf_agent_start(&run->cluster, name, &run->opts, json_pack("{ss}", "role", "host"));
+		if (rc < 0)
+			skip_host(run, name);
+		else
+			json_object_set(started, name, host);
+	}
+	json_object_foreach(started, name, host) {
+		if (perf_agent_wait(&run->cluster, name, run->opts.id, &host) < 0) {
+			skip_host(run, name);
+			continue;
+		}
+		json_object_set_new(host, "host", json_string(name));
+		perf_noise_note(json_object_get(run->document, "noisy_hosts"), name, real_field(host, "noise_percent"));
+		json_array_append_new(run->hosts, host);
+	}
+	run->host_count = (unsigned int)json_array_size(run->hosts);
+	if (run->host_count < 2 && members)
+		weft_set_error(WEFT_EINVAL, "%s",
+			       run->has_failures
+				       ? text_field(json_array_get(json_object_get(run->document, "skipped_hosts"), 0),
+						    "error")
+				       : "it takes two hosts or more: see `weft members`");
+	json_decref(started);
+	json_decref(members);
+	return run->host_count < 2 ? -WEFT_EINVAL : 0;
+}
+
+static int plan_pairs(struct cluster_run *run)
+{
+	run->rounds = MIN(run->opts.count, perf_round_count(run->host_count));
+	run->opts.count = 0;
+	run->pairs = run->pairs_end = calloc((size_t)run->rounds * (run->host_count / 2), sizeof *run->pairs);
+	run->figures = calloc((size_t)run->rounds * (run->host_count / 2), sizeof *run->figures);
+	if (!run->pairs || !run->figures)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the pairs: lower --count");
+	for (unsigned int round = 0; round < run->rounds; round++)
+		for (unsigned int host = 0; host < run->host_count; host++) {
+			unsigned int peer = perf_partner(host, run->host_count, round, run->rounds);
+
+			if (host < peer && peer < run->host_count)
+				*run->pairs_end++ = (struct host_pair){.ends = {host, peer},
+								       .round = round,
+								       .is_due = true};
+		}
+	json_object_set_new(run->document, "sampled", json_boolean(run->rounds < perf_round_count(run->host_count)));
+	return 0;
+}
+
+static void start_step(struct cluster_run *run, struct host_pair *pair, enum pair_step step)
+{
+	struct perf_opts opts = run->opts;
+
+	opts.id = perf_random_id();
+	if (step == STEP_LATENCY) {
+		opts.len_bytes = PERF_JOB_SMALL_BYTES;
+		opts.seconds = fmax(opts.seconds / 4, 0.01);
+		opts.workers = opts.streams = 1;
+	}
+	if (perf_agent_start(&run->cluster, host_name(run, pair->ends[step == STEP_BACKWARD]), &opts,
+			     json_pack("{ss ss so}", "role", "client", "peer",
+				       host_name(run, pair->ends[step != STEP_BACKWARD]), "plan",
+				       perf_plan_encode(step == STEP_LATENCY ? "lat" : "bw", &opts, 1))) < 0)
+		pair->error = json_string(weft_last_error());
+	else
+		pair->agent = opts.id;
+}
+
+static double flow_field(const json_t *result, const char *name)
+{
+	return real_field(json_object_get(result, "flow"), name);
+}
+
+/* More is better. A little loss outweighs the usual spread of the throughput. */
+static double quality(const json_t *result, enum pair_step step)
+{
+	return step == STEP_LATENCY ? -real_field(result, "min_round_trip_ns")
+				    : flow_field(result, "bytes_per_second") / (1 + flow_field(result, "lost_percent"));
+}
+
+static void finish_step(struct cluster_run *run, struct host_pair *pair, enum pair_step step)
+{
+	json_t *result, *worse = pair->results[step];
+	int rc = perf_agent_wait(&run->cluster, host_name(run, pair->ends[step == STEP_BACKWARD]), pair->agent,
+				 &result);
+
+	pair->agent = 0;
+	if (rc < 0 && rc != -WEFT_EINTR)
+		pair->error = json_string(weft_last_error());
+	if (rc < 0)
+		return;
+	if (worse && quality(worse, step) > quality(result, step))
+		worse = result;
+	else
+		pair->results[step] = result;
+	json_decref(worse);
+}
+
+/* Measures the pairs that are due. */
+static void measure_pairs(struct cluster_run *run, const char *what)
+{
+	for (unsigned int i = 0; i < run->rounds * STEP_COUNT && !stream_interrupted; i++) {
+		enum pair_step step = i % STEP_COUNT;
+
+		progress_step(what, i, run->rounds * STEP_COUNT);
+		for (struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++) {
+			if (!pair->is_due || pair->round != i / STEP_COUNT)
+				continue;
+			if (step == STEP_LATENCY) {
+				json_decref(pair->error);
+				pair->error = NULL;
+			}
+			if (!pair->error)
+				start_step(run, pair, step);
+		}
+		for (struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++) {
+			if (pair->agent)
+				finish_step(run, pair, step);
+			pair->attempts += pair->is_due && i + 1 == (pair->round + 1) * STEP_COUNT &&
+					  !stream_interrupted;
+		}
+	}
+}
+
+/* The worse direction counts. The minimum round trip shows the network, whereas the median also shows busy CPUs. */
+static struct perf_figures figures_of(const struct host_pair *pair)
+{
+	struct perf_figures figures = {.a = pair->ends[0],
+				       .b = pair->ends[1],
+				       .round_trip_ns = real_field(pair->results[STEP_LATENCY], "min_round_trip_ns"),
+				       .bytes_per_second = INFINITY};
+
+	for (enum pair_step step = STEP_FORWARD; step < STEP_COUNT; step++) {
+		double percent = flow_field(pair->results[step], "lost_percent");
+
+		figures.bytes_per_second = fmin(figures.bytes_per_second,
+						flow_field(pair->results[step], "bytes_per_second"));
+		if (percent / 100 * flow_field(pair->results[step], "sent_packets") >= LOST_MIN_PACKETS)
+			figures.lost_percent = fmaxf(figures.lost_percent, (float)percent);
+	}
+	return figures;
+}
+
+/* Adds the figures to an object, and returns it. */
+static json_t *with_figures(json_t *object, const struct perf_job_report *report, const struct perf_figures *figures)
+{
+	json_object_update_new(object,
+			       json_pack("{ss* sf sf sf}", "symptom",
+					 perf_job_symptom(report, figures, &report->between_hosts), "bits_per_second",
+					 8 * figures->bytes_per_second, "min_round_trip_ns", figures->round_trip_ns,
+					 "lost_percent", (double)figures->lost_percent));
+	return object;
+}
+
+static json_t *link_object(const struct cluster_run *run, unsigned int a, unsigned int b)
+{
+	return json_pack("{s[ss]}", "hosts", host_name(run, a), host_name(run, b));
+}
+
+static void name_slow(struct cluster_run *run, const struct perf_job_report *report)
+{
+	json_object_set_new(run->document, "typical",
+			    with_figures(json_object(), report, &report->between_hosts.typical));
+	for (unsigned int host = 0; host < run->host_count; host++)
+		if (report->hosts[host].is_slow)
+			append(run, "slow_hosts",
+			       with_figures(json_pack("{ss}", "host", host_name(run, host)), report,
+					    &report->hosts[host]));
+	for (const struct perf_figures *link = report->links; link < report->links + report->link_count; link++)
+		if (link->is_slow)
+			append(run, "slow_links", with_figures(link_object(run, link->a, link->b), report, link));
+}
+
+/* Returns how many pairs are due again, because they were slow or failed in their only attempt. With none, it names what is slow. */
+static int judge(struct cluster_run *run)
+{
+	struct perf_job_report report = {.pairs = run->figures, .host_count = run->host_count, .margin_ns = MARGIN_NS};
+	int rc;
+
+	for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
+		if (!pair->error)
+			run->figures[report.pair_count++] = figures_of(pair);
+	rc = report.pair_count ? perf_job_analyze(&report) : 0;
+	for (struct host_pair *pair = run->pairs; pair < run->pairs_end && rc >= 0; pair++) {
+		struct perf_figures figures = figures_of(pair);
+
+		pair->is_due = pair->attempts < 2 &&
+			       (pair->error || perf_job_symptom(&report, &figures, &report.between_hosts));
+		rc += pair->is_due;
+	}
+	if (rc == 0 && report.pair_count)
+		name_slow(run, &report);
+	perf_job_report_free(&report);
+	return rc;
+}
+
+static bool is_in_group(const struct perf_opts *opts, const char *own, const char *name)
+{
+	for (unsigned int i = 0; i < opts->to_count; i++)
+		if (strcmp(opts->to[i], name) == 0)
+			return true;
+	return strcmp(own, name) == 0;
+}
+
+/* Chooses the peers of this host, evenly spaced and without a failed pair among them. */
+static void choose_group(const struct cluster_run *run, const char *own, struct perf_opts *opts)
+{
+	unsigned int count = MIN(MIN(run->rounds + 1, GROUP_MAX - 1), run->host_count);
+
+	opts->to_count = 0;
+	for (unsigned int i = 0; i < count; i++) {
+		unsigned int host = i * run->host_count / count;
+		bool fits = strcmp(own, host_name(run, host)) != 0;
+
+		for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
+			if (pair->error && (pair->ends[0] == host || pair->ends[1] == host))
+				fits &= !is_in_group(opts, own, host_name(run, pair->ends[pair->ends[0] == host]));
+		if (fits)
+			opts->to[opts->to_count++] = host_name(run, host);
+	}
+	opts->processes = opts->to_count + 1;
+}
+
+static void measure_group(struct cluster_run *run, enum perf_pattern pattern, const char *key)
+{
+	struct perf_opts opts = run->opts;
+	char own[WEFT_NAME_MAX + 1];
+	struct perf_result result;
+	json_t *group;
+	int rc;
+
+	choose_group(run, hosts_own_name(&run->cluster, own), &opts);
+	if (stream_interrupted || !opts.to_count)
+		return;
+	progress_step(pattern == PERF_INCAST ? "fan-in" : "all-to-all", pattern != PERF_INCAST, 2);
+	opts.pattern = pattern;
+	opts.id = perf_random_id();
+	rc = perf_result_open(&result) ?: perf_plan_check(&perf_bw, &opts) ?: perf_traffic_measure(&perf_bw, &opts, &result);
+	group = rc < 0 ? json_pack("{ss}", "error", weft_last_error())
+		       : json_pack("{sf sO* sO}", "bits_per_second", 8 * result.bytes_per_second, "retransmits",
+				   json_object_get(result.details, "retransmits"), "flows",
+				   json_object_get(result.details, "flows"));
+	json_object_update_new(group, json_pack("{ss si}", "client", own, "host_count", (int)opts.processes));
+	json_object_set_new(run->document, key, group);
+	run->has_failures |= rc < 0;
+	perf_result_close(&result);
+}
+
+/* Moves a pair's results into the document. */
+static void add_link(struct cluster_run *run, struct host_pair *pair)
+{
+	json_t *link = link_object(run, pair->ends[0], pair->ends[1]);
+
+	json_object_update_new(link, pair->results[STEP_LATENCY]);
+	json_object_del(link, "flow");
+	json_object_update_new(link, json_pack("{si so*}", "attempts", (int)pair->attempts, "error", pair->error));
+	run->has_failures |= pair->error != NULL;
+	append(run, "links", link);
+	for (enum pair_step step = STEP_FORWARD; step < STEP_COUNT; step++) {
+		append(run, "flows", json_incref(json_object_get(pair->results[step], "flow")));
+		json_decref(pair->results[step]);
+	}
+}
+
+static int measure(struct cluster_run *run)
+{
+	int rc = find_hosts(run) ?: plan_pairs(run);
+
+	if (rc < 0)
+		return rc;
+	measure_pairs(run, "measuring pairs");
+	while (!stream_interrupted && (rc = judge(run)) > 0)
+		measure_pairs(run, "measuring slow pairs again");
+	if (rc == 0) {
+		measure_group(run, PERF_INCAST, "fan_in");
+		measure_group(run, PERF_ALL_TO_ALL, "all_to_all");
+	}
+	for (struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
+		add_link(run, pair);
+	json_object_set_new(run->document, "complete", json_boolean(!stream_interrupted));
+	return MIN(rc, 0);
+}
+
+int perf_cluster_main(const struct perf_opts *opts, const char *report)
+{
+	struct cluster_run run = {.opts = *opts};
+	int status = (report ? perf_report_check(report) : 0) ?: cluster_connect(&run.cluster), rc;
+
+	if (status)
+		return 1;
+	stream_catch_signals();
+	run.opts.interval_ns = 0;
+	run.hosts = json_array();
+	run.document = json_pack("{s{} si ss ss sI sI so s[] s[] s[] s[] s[]}", "noisy_hosts", "version", VERSION,
+				 "test", "cluster", "started", TIME_TEXT(wall_now_ns(), 0), "size_bytes",
+				 (json_int_t)opts->len_bytes, "duration_ns", (json_int_t)(opts->seconds * 1e9), "hosts",
+				 run.hosts, "skipped_hosts", "slow_hosts", "slow_links", "links", "flows");
+	rc = measure(&run);
+	progress_clear();
+	if (rc < 0)
+		status = command_fail();
+	else if (opts->json)
+		dump_json(json_incref(run.document), JSON_INDENT(2) | JSON_REAL_PRECISION(12));
+	else
+		perf_cluster_print(run.document);
+	if (rc == 0 && report)
+		status = perf_report_save(report, perf_cluster_write_page, run.document);
+	cluster_disconnect(&run.cluster);
+	json_decref(run.document);
+	free(run.figures);
+	free(run.pairs);
+	return stream_interrupted ? 128 + stream_interrupted : status || run.has_failures;
+}
+
+const struct perf_test perf_cluster = {
+	.name = "cluster",
+	.help = "all pairs of a cluster's hosts, to find slow hosts and links",
+	.default_len_bytes = 256 << 10,
+	.min_len_bytes = 1,
+	.max_len_bytes = 8 << 20,
+	.default_count = 15,
+	.max_count = 1000000,
+	.over_networks = true,
+	.transport = &perf_loans,
+};
