@@ -22,7 +22,7 @@ struct weft__cipher {
 	uint8_t next_secret[WEFT__SECURE_KEY_BYTES];
 #ifdef WEFT_HAVE_IPSEC_MB
 	aes_gcm_enc_dec_t encrypt, decrypt;
-	struct gcm_key_data schedule;
+	struct gcm_key_data schedule[]; /* one, if libipsec-mb is used */
 #endif
 };
 
@@ -58,16 +58,16 @@ static void ipsec_mb_seal(struct weft__cipher *cipher, const uint8_t *nonce, con
 	struct gcm_context_data state;
 
 	if (count == 1) {
-		cipher->encrypt(&cipher->schedule, &state, out, pieces->iov_base, pieces->iov_len, nonce, header,
+		cipher->encrypt(cipher->schedule, &state, out, pieces->iov_base, pieces->iov_len, nonce, header,
 				header_len, out + pieces->iov_len, TAG_BYTES);
 		return;
 	}
 	/* A program that still runs an older libweft passes several. */
-	IMB_AES256_GCM_INIT(manager, &cipher->schedule, &state, nonce, header, header_len);
+	IMB_AES256_GCM_INIT(manager, cipher->schedule, &state, nonce, header, header_len);
 	for (unsigned int i = 0; i < count; out += pieces[i++].iov_len)
-		IMB_AES256_GCM_ENC_UPDATE(manager, &cipher->schedule, &state, out, pieces[i].iov_base,
+		IMB_AES256_GCM_ENC_UPDATE(manager, cipher->schedule, &state, out, pieces[i].iov_base,
 					  pieces[i].iov_len);
-	IMB_AES256_GCM_ENC_FINALIZE(manager, &cipher->schedule, &state, out, TAG_BYTES);
+	IMB_AES256_GCM_ENC_FINALIZE(manager, cipher->schedule, &state, out, TAG_BYTES);
 }
 
 static bool ipsec_mb_unseal(struct weft__cipher *cipher, const uint8_t *nonce, const void *header, size_t header_len,
@@ -76,7 +76,7 @@ static bool ipsec_mb_unseal(struct weft__cipher *cipher, const uint8_t *nonce, c
 	struct gcm_context_data state;
 	uint8_t tag[TAG_BYTES];
 
-	cipher->decrypt(&cipher->schedule, &state, out, sealed, len, nonce, header, header_len, tag, TAG_BYTES);
+	cipher->decrypt(cipher->schedule, &state, out, sealed, len, nonce, header, header_len, tag, TAG_BYTES);
 	return CRYPTO_memcmp(tag, sealed + len, TAG_BYTES) == 0;
 }
 
@@ -86,7 +86,7 @@ static void ipsec_mb_set_key(struct weft__cipher *cipher)
 
 	cipher->encrypt = is_short ? manager->gcm128_enc : manager->gcm256_enc;
 	cipher->decrypt = is_short ? manager->gcm128_dec : manager->gcm256_dec;
-	(is_short ? manager->gcm128_pre : manager->gcm256_pre)(cipher->key, &cipher->schedule);
+	(is_short ? manager->gcm128_pre : manager->gcm256_pre)(cipher->key, cipher->schedule);
 }
 
 #else
@@ -224,13 +224,18 @@ int weft__aead_open(enum weft__aead aead, const uint8_t material[WEFT__SECURE_MA
 		    enum weft__cipher_backend backend, struct weft__cipher **out)
 {
 	struct weft__cipher *cipher;
+	size_t size_bytes = sizeof *cipher;
 	int result = 0;
 
 	if (!weft__aead_is_available(aead))
 		return weft_set_error(WEFT_ENOTSUP, "this host does not have that cipher");
 	if (backend == WEFT__CIPHER_IPSEC_MB && !manager)
 		return weft_set_error(WEFT_ENOTSUP, "this build has no libipsec-mb, or this CPU no AES instructions");
-	cipher = weft__secret_alloc(sizeof *cipher);
+#ifdef WEFT_HAVE_IPSEC_MB
+	if (!is_aegis(aead) && backend != WEFT__CIPHER_OPENSSL && manager)
+		size_bytes += sizeof *cipher->schedule;
+#endif
+	cipher = weft__secret_alloc(size_bytes);
 	if (!cipher)
 		return -WEFT_ENOMEM;
 	weft__secret_begin();

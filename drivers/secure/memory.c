@@ -8,11 +8,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 #include <weft_internal/secure_memory.h>
 
 #define ALIGNMENT 64
-#define CLASSES 10 /* blocks of ALIGNMENT << class; a larger one is a mapping of its own */
+/* Block sizes grow by ALIGNMENT up to 2 KiB, which suits the keys of each peer, and then double. A larger one is a mapping. */
+#define LINEAR_CLASSES 32u
+#define CLASSES (LINEAR_CLASSES + 4)
 #define CHUNK_BYTES ((size_t)256 << 10)
 #define STACK_WIPE_BYTES (32 << 10)
 
@@ -48,11 +51,18 @@ static void release_lock(void)
 	pthread_mutex_unlock(&lock);
 }
 
+static size_t block_bytes(unsigned int size_class)
+{
+	if (size_class < LINEAR_CLASSES)
+		return (size_t)ALIGNMENT * (size_class + 1);
+	return (size_t)ALIGNMENT * LINEAR_CLASSES << (size_class + 1 - LINEAR_CLASSES);
+}
+
 static unsigned int class_of(size_t bytes)
 {
-	unsigned int size_class = 0;
+	unsigned int size_class = (unsigned int)MIN(bytes / ALIGNMENT, LINEAR_CLASSES);
 
-	while (size_class < CLASSES && ((size_t)ALIGNMENT << size_class) - sizeof(struct secret_header) < bytes)
+	while (size_class < CLASSES && block_bytes(size_class) - sizeof(struct secret_header) < bytes)
 		size_class++;
 	return size_class;
 }
@@ -79,7 +89,7 @@ static void *map(size_t bytes)
 
 static struct secret_header *take_block(unsigned int size_class)
 {
-	size_t bytes = (size_t)ALIGNMENT << size_class;
+	size_t bytes = block_bytes(size_class);
 	struct secret_header *block;
 
 	take_lock();

@@ -15,18 +15,18 @@
 struct weft__note {
 	struct weft_list link; /* its endpoint's list */
 	enum weft_peer_event event;
+	uint32_t uid; /* the link's */
 	struct weft_peer peer;
-	struct weft_auth auth;
+	struct weft__peer_auth *auth; /* a reference, or NULL */
 	char name[WEFT_NAME_MAX + 1];
 };
 
-static void auth_of(const struct weft__link *link, struct weft_auth *out)
+static void auth_of(const struct weft__peer_auth *proved, uint32_t uid, struct weft_auth *out)
 {
-	if (link->peer_auth)
-		*out = *link->peer_auth;
+	if (proved)
+		*out = proved->auth;
 	else
-		*out = (struct weft_auth){.method = link->peer_uid == UINT32_MAX ? WEFT_AUTH_NONE : WEFT_AUTH_LOCAL,
-					  .uid = link->peer_uid};
+		*out = (struct weft_auth){.method = uid == UINT32_MAX ? WEFT_AUTH_NONE : WEFT_AUTH_LOCAL, .uid = uid};
 }
 
 static void auth_copy(const struct weft_auth *auth, struct weft_auth *out, size_t size_bytes)
@@ -38,6 +38,12 @@ static void auth_copy(const struct weft_auth *auth, struct weft_auth *out, size_
 struct weft__note *weft__note_new(void)
 {
 	return calloc(1, sizeof(struct weft__note)); /* once a lane */
+}
+
+static void note_free(struct weft__note *note)
+{
+	weft__peer_auth_release(note->auth);
+	free(note);
 }
 
 /* Whether another lane of the link is open on the same endpoint. */
@@ -58,7 +64,10 @@ static void queue(struct weft__note *note, const struct weft__rx_lane *lane, enu
 
 	note->event = event;
 	strcpy(note->name, link->peer_node);
-	auth_of(link, &note->auth);
+	note->uid = link->peer_uid;
+	note->auth = link->peer_auth;
+	if (note->auth)
+		note->auth->references++;
 	note->peer = (struct weft_peer){
 		.name = note->name,
 		.incarnation = link->peer_incarnation,
@@ -127,7 +136,7 @@ unsigned int weft__notes_run(struct weft__endpoint *endpoint, unsigned int max)
 							    link);
 
 		endpoint->calls.on_peer(note->event, &note->peer, endpoint->calls.on_peer_user);
-		free(note);
+		note_free(note);
 		count++;
 	}
 	return count;
@@ -136,7 +145,7 @@ unsigned int weft__notes_run(struct weft__endpoint *endpoint, unsigned int max)
 void weft__notes_drop(struct weft__endpoint *endpoint)
 {
 	while (!weft_list_empty(&endpoint->notes))
-		free(WEFT_CONTAINER_OF(weft_list_pop_front(&endpoint->notes), struct weft__note, link));
+		note_free(WEFT_CONTAINER_OF(weft_list_pop_front(&endpoint->notes), struct weft__note, link));
 }
 
 struct weft__identity_copy {
@@ -150,7 +159,7 @@ void weft__loan_keep_sender(struct weft_loan *loan, const struct weft__link *lin
 	if (!loan->sender)
 		return;
 	loan->sender->uid = link->peer_uid;
-	auth_of(link, &loan->sender->auth);
+	auth_of(link->peer_auth, link->peer_uid, &loan->sender->auth);
 }
 
 static const struct weft__identity_copy *kept_sender(const struct weft_rx *rx)
@@ -180,14 +189,18 @@ int weft_rx_auth(const struct weft_rx *rx, struct weft_auth *out, size_t size_by
 	if (!link && !kept)
 		return weft_set_error_static(WEFT_EPEERRESET, "the link that the message arrived on has closed");
 	if (link)
-		auth_of(link, &auth);
+		auth_of(link->peer_auth, link->peer_uid, &auth);
 	auth_copy(link ? &auth : &kept->auth, out, size_bytes);
 	return 0;
 }
 
 void weft_peer_auth(const struct weft_peer *peer, struct weft_auth *out, size_t size_bytes)
 {
-	auth_copy(&WEFT_CONTAINER_OF(peer, const struct weft__note, peer)->auth, out, size_bytes);
+	const struct weft__note *note = WEFT_CONTAINER_OF(peer, const struct weft__note, peer);
+	struct weft_auth auth;
+
+	auth_of(note->auth, note->uid, &auth);
+	auth_copy(&auth, out, size_bytes);
 }
 
 bool weft_rx_shun(struct weft_rx *rx, bool shunned)

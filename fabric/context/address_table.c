@@ -17,11 +17,18 @@
 #define COUNT_MASK ((1u << COUNT_BITS) - 1)
 #define HASH_SHIFT (COUNT_BITS + WEFT__ADDRESSES_MAX)
 
+/* As weft__peer_addresses, without the unused places. */
+struct stored_addresses {
+	char peer[WEFT_NAME_MAX + 1];
+	unsigned int count;
+	struct weft__address addresses[];
+};
+
 struct address_slot {
 	struct weft_hash_node node; /* its hash is only the bucket's number, so any name in the bucket can reuse it */
 	_Atomic uint64_t summary;   /* 0: empty */
 	_Atomic bool is_probed;     /* relaxed: at worst an address is probed once more, or once less */
-	struct weft__peer_addresses *entry; /* NULL: empty */
+	struct stored_addresses *entry; /* NULL: empty */
 };
 
 struct weft__address_index {
@@ -95,7 +102,7 @@ static uint64_t summary_of(const struct weft__peer_addresses *entry, uint64_t ha
 	return entry->count ? summary : 0;
 }
 
-static bool have_same_addresses(const struct weft__peer_addresses *a, const struct weft__peer_addresses *b)
+static bool have_same_addresses(const struct stored_addresses *a, const struct weft__peer_addresses *b)
 {
 	bool same = a->count == b->count;
 
@@ -109,21 +116,26 @@ static bool store(struct weft__address_table *table, const struct weft__peer_add
 {
 	struct address_slot *slot = find_by_name(table, entry->peer);
 	uint64_t hash = hash_of(table, entry->peer);
+	size_t len_bytes = entry->count * sizeof *entry->addresses;
+	struct stored_addresses *stored = NULL;
 
 	if (!slot && !entry->count)
 		return true;
 	if (!slot && !(slot = empty_slot(table, hash)))
 		return false;
-	if (!slot->entry && !(slot->entry = calloc(1, sizeof *slot->entry)))
-		return false;
-	if (!have_same_addresses(slot->entry, entry))
-		atomic_store_explicit(&slot->is_probed, false, memory_order_relaxed);
-	*slot->entry = *entry;
-	atomic_store_explicit(&slot->summary, summary_of(entry, hash), memory_order_relaxed);
-	if (!entry->count) {
-		free(slot->entry);
-		slot->entry = NULL;
+	if (entry->count) {
+		stored = malloc(sizeof *stored + len_bytes);
+		if (!stored)
+			return false;
+		memcpy(stored->peer, entry->peer, sizeof stored->peer);
+		stored->count = entry->count;
+		memcpy(stored->addresses, entry->addresses, len_bytes);
 	}
+	if (!slot->entry || !have_same_addresses(slot->entry, entry))
+		atomic_store_explicit(&slot->is_probed, false, memory_order_relaxed);
+	free(slot->entry);
+	slot->entry = stored;
+	atomic_store_explicit(&slot->summary, summary_of(entry, hash), memory_order_relaxed);
 	return true;
 }
 

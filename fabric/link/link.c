@@ -111,21 +111,27 @@ static const struct weft_auth *auth_of(const struct weft_path *path)
 	return driver->auth ? driver->auth(path) : NULL;
 }
 
+void weft__peer_auth_release(struct weft__peer_auth *auth)
+{
+	if (auth && --auth->references == 0)
+		free(auth);
+}
+
 bool weft__link_take_auth(struct weft__link *link)
 {
 	const struct weft_auth *auth = auth_of(link->path);
 
-	free(link->peer_auth);
-	link->peer_auth = auth ? malloc(sizeof *auth) : NULL;
+	weft__peer_auth_release(link->peer_auth);
+	link->peer_auth = auth ? malloc(sizeof *link->peer_auth) : NULL;
 	if (link->peer_auth)
-		*link->peer_auth = *auth;
+		*link->peer_auth = (struct weft__peer_auth){.references = 1, .auth = *auth};
 	return link->peer_auth || !auth;
 }
 
 /* A process keeps its credentials, so another that claims its incarnation cannot take its link over. */
 static bool has_same_auth(const struct weft__link *link, const struct weft_path *path)
 {
-	const struct weft_auth *old = link->peer_auth, *auth = auth_of(path);
+	const struct weft_auth *old = link->peer_auth ? &link->peer_auth->auth : NULL, *auth = auth_of(path);
 
 	if (!old || link->peer_incarnation != path->peer.incarnation || path->peer.uid != UINT32_MAX)
 		return true;

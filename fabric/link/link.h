@@ -96,6 +96,12 @@ struct weft__link_users {
 	uint16_t reply_count;
 };
 
+/* What a peer has proved. Events about the peer share it with the link, and may outlive that. Thread: the worker's. */
+struct weft__peer_auth {
+	unsigned int references;
+	struct weft_auth auth;
+};
+
 struct weft__link {
 	struct weft__context *context;
 	struct weft_path *path;          /* NULL unless UP or DOWN */
@@ -125,7 +131,7 @@ struct weft__link {
 	struct weft__selector selector;
 	const char *peer_node, *peer_worker; /* the parts of peer; the second may be "" */
 	uint64_t peer_incarnation;           /* 0: it was never up */
-	struct weft_auth *peer_auth;         /* of its last path; NULL: local or plain text */
+	struct weft__peer_auth *peer_auth;   /* of its last path; NULL: local or plain text */
 	uint32_t peer_uid;  /* fixed for the link's life: the same name under another user is another peer */
 	uint8_t peer_index; /* of the peer's worker */
 	uint8_t peer_role;
@@ -190,6 +196,8 @@ void weft__link_abort_peer(struct weft__link *link);
 bool weft__link_same_user(const struct weft__link *link, const struct weft_path *path);
 /* Records what the peer of the link's new path has proved. False: no memory. */
 bool weft__link_take_auth(struct weft__link *link);
+/* Drops a reference. Accepts NULL. */
+void weft__peer_auth_release(struct weft__peer_auth *auth);
 /* A link that is up to the same peer and, if that is known, the same user. NULL: none. */
 struct weft__link *weft__link_up_like(const struct weft__link *like);
 /* The senders of a link that is not up go to one that is. */

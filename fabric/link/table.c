@@ -109,7 +109,7 @@ void weft__link_free(struct weft__link *link)
 	weft__link_numbers_fini(link);
 	weft__metrics_close(link->metrics);
 	weft__metrics_close(link->path_metrics);
-	free(link->peer_auth);
+	weft__peer_auth_release(link->peer_auth);
 	free(link);
 }
 

@@ -22,7 +22,8 @@
 int weft__device_slot_take(struct weft__path_device *device, struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	uint64_t drawn;
+	/* Slots are taken in order, so that they touch few pages. The first is secret, like the rest of an id. */
+	uint64_t first = weft_siphash(device->id_key, "slot", 4), drawn;
 
 	/* Only this thread adds, so the count can only have fallen. */
 	if (atomic_load_explicit(&path->source->paths, memory_order_relaxed) >= WEFT__SOURCE_PATHS)
@@ -30,7 +31,7 @@ int weft__device_slot_take(struct weft__path_device *device, struct weft__path *
 	drawn = weft_siphash(device->id_key, &device->id_count, sizeof device->id_count);
 	device->id_count++;
 	for (unsigned int i = 0; i < WEFT__SLOT_WORDS; i++) {
-		unsigned int word = (unsigned int)(drawn + i) % WEFT__SLOT_WORDS;
+		unsigned int word = (unsigned int)(first + i) % WEFT__SLOT_WORDS;
 		/* Only this thread sets bits, so a slot that looks free is free. */
 		uint64_t taken = atomic_load_explicit(&port->slots_taken[word], memory_order_relaxed);
 		unsigned int bit;

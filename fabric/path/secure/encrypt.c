@@ -189,6 +189,22 @@ static bool is_ready(struct weft__next_key *next)
 	return atomic_load_explicit(&next->state, memory_order_acquire) == WEFT__KEY_READY;
 }
 
+/* Most paths never need a second key, so it is derived only when an update comes near. */
+static __attribute__((noinline, cold)) void want_second_key(struct weft__path *path, struct weft__next_key *next)
+{
+	if (atomic_load_explicit(&next->state, memory_order_relaxed) == WEFT__KEY_UNUSED)
+		weft__keys_want_next(path, next);
+}
+
+/* A packet that comes before its key is dropped. Forged ones cause at most one derivation. */
+static bool can_enter_epoch(struct weft__path *path, uint8_t epoch)
+{
+	if (epoch != epoch_after(path->keys->rx_epoch))
+		return false;
+	want_second_key(path, &path->keys->rx_next);
+	return is_ready(&path->keys->rx_next);
+}
+
 /* The runner overwrites the old key with the one after the next. */
 static __attribute__((noinline, cold)) void enter_next_epoch(struct weft__path *path, struct weft__cipher **current,
 							     struct weft__next_key *next, uint8_t *epoch)
@@ -219,8 +235,7 @@ static bool decrypt(struct weft__path *path, struct weft_net_rx *packet, unsigne
 	uint8_t nonce[WEFT__SECURE_NONCE_BYTES];
 
 	if (WEFT_UNLIKELY(packet->len_bytes < header_bytes + path->tag_bytes || packet->len_bytes > PACKET_MAX ||
-			  path->state == WEFT__PATH_ENDED ||
-			  (is_next && (to[EPOCH_AT] != epoch_after(keys->rx_epoch) || !is_ready(&keys->rx_next)))))
+			  path->state == WEFT__PATH_ENDED || (is_next && !can_enter_epoch(path, to[EPOCH_AT]))))
 		return false;
 	if (header_bytes == WEFT__CHUNK_AT)
 		memcpy(to + WEFT__PACKET_HEADER, from + WEFT__PACKET_HEADER, WEFT__CHUNK_HEADER);
@@ -325,10 +340,10 @@ void weft__keys_update(struct weft__path *path)
 	struct weft__path_keys *keys = path->keys;
 	uint64_t acked = path->recovery.largest_acked;
 
-	/* Most paths never need a second key for sending. */
-	if (keys->seal_count >= WEFT__KEY_UPDATE_PACKETS / 16 &&
-	    atomic_load_explicit(&keys->tx_next.state, memory_order_relaxed) == WEFT__KEY_UNUSED)
-		weft__keys_want_next(path, &keys->tx_next);
+	if (keys->seal_count >= WEFT__KEY_UPDATE_PACKETS / 16)
+		want_second_key(path, &keys->tx_next);
+	if (path->ack.received.count && path->ack.received.at[0].last >= WEFT__KEY_UPDATE_PACKETS / 16)
+		want_second_key(path, &keys->rx_next);
 	/* The peer can follow by one epoch only, so it must have acknowledged a packet of this one (RFC 9001, section 6.1). */
 	if (keys->seal_count - keys->epoch_seal_count < WEFT__KEY_UPDATE_PACKETS || acked == UINT64_MAX ||
 	    acked < keys->epoch_number || !is_ready(&keys->tx_next))

@@ -51,8 +51,6 @@ bool weft__keys_install(struct weft__path *path, struct weft__session *session)
 	keys->module = session->security->module;
 	keys->tx = session->tx;
 	keys->rx = session->rx;
-	atomic_init(&keys->rx_next.state, WEFT__KEY_WANTED);
-	derive(keys, &keys->rx, &keys->rx_next);
 	keys->tx_epoch = keys->rx_epoch = 1;
 	keys->chunk_aad = path->peer_features & WEFT__FEATURE_CHUNK_AAD ? WEFT__SEAL_CHUNK_AAD : 0;
 	keys->session = session;

@@ -263,6 +263,20 @@ static void a_rank_with_another_key_is_refused(void)
 	close_ranks();
 }
 
+static void the_next_key_is_derived_only_when_an_update_comes_near(void)
+{
+	open_ranks(2, 0);
+	open_sender(0, 1);
+	carry_on_all();
+	pass(5 * SECOND);
+	CU_ASSERT_PTR_NULL(path_of(&job.ranks[1])->keys->rx_next.cipher);
+	path_of(&job.ranks[0])->recovery.next_number += WEFT__KEY_UPDATE_PACKETS / 2;
+	carry_on_all();
+	pass(100 * MS);
+	CU_ASSERT_TRUE(path_of(&job.ranks[1])->keys->rx_next.state == WEFT__KEY_READY);
+	close_ranks();
+}
+
 static void unknown_flags_are_refused(void)
 {
 	struct weft_node_opts opts;
@@ -285,6 +299,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_pair_connects_if_only_one_end_can_be_called),
 		SUITE_CASE(forward_secrecy_stays_unless_both_ends_give_it_up),
 		SUITE_CASE(a_rank_with_another_key_is_refused),
+		SUITE_CASE(the_next_key_is_derived_only_when_an_update_comes_near),
 		SUITE_CASE(unknown_flags_are_refused),
 	};
 
