@@ -370,6 +370,32 @@ static void one_runner_has_two_devices_on_one_card(void)
 	close_both();
 }
 
+static void idle_paths_can_take_turns_with_their_pings(void)
+{
+	enum { PATHS = 4 };
+	struct verbs_path *paths[PATHS];
+	struct verbs_port *port;
+	uint32_t posted[PATHS];
+
+	open_both();
+	port = weft__verbs_port_of(here->port);
+	port->device->opts.round_robin_pings = 1;
+	for (unsigned int i = 0; i < PATHS; i++) {
+		side_join(there, here);
+		paths[i] = weft__verbs_path_of(here->path);
+		CU_ASSERT_TRUE_FATAL(SIDES_UNTIL(paths[i]->established));
+	}
+	for (unsigned int i = 0; i < 2; i++) /* the pings that follow traffic */
+		weft__verbs_look(&port->look, port);
+	for (unsigned int i = 0; i < PATHS; i++)
+		posted[i] = paths[i]->posted;
+	for (unsigned int i = 0; i < 2 * PATHS; i++)
+		weft__verbs_look(&port->look, port);
+	for (unsigned int i = 0; i < PATHS; i++)
+		CU_ASSERT_EQUAL(paths[i]->posted - posted[i], 2);
+	close_both();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -384,6 +410,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(that_we_have_no_room_is_not_taken_for_a_peers_word),
 		SUITE_CASE(the_number_of_a_door_is_not_free_while_its_connection_stands),
 		SUITE_CASE(a_link_that_is_up_is_used_though_nobody_said_that_it_is_back),
+		SUITE_CASE(idle_paths_can_take_turns_with_their_pings),
 		SUITE_CASE(one_runner_has_two_devices_on_one_card),
 	};
 

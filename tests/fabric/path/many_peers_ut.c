@@ -277,6 +277,30 @@ static void the_next_key_is_derived_only_when_an_update_comes_near(void)
 	close_ranks();
 }
 
+static void expect_key(enum weft_peer_event event, const struct weft_peer *peer, void *events)
+{
+	struct weft_auth auth;
+
+	(void)event;
+	weft_peer_auth(peer, &auth, sizeof auth);
+	CU_ASSERT_TRUE(auth.method == WEFT_AUTH_KEY && auth.encrypted && strncmp(auth.name, "key-", 4) == 0);
+	++*(unsigned int *)events;
+}
+
+static void events_have_the_credentials_of_a_peer_that_has_gone(void)
+{
+	unsigned int events = 0;
+
+	open_ranks(2, 0);
+	weft_channel_on_peer(job.ranks[1].channel, expect_key, &events);
+	open_sender(0, 1);
+	carry_on_all();
+	end_close(&job.ranks[0]);
+	pass(2 * TIMEOUT_NS);
+	CU_ASSERT_EQUAL(events, 2);
+	close_ranks();
+}
+
 static void unknown_flags_are_refused(void)
 {
 	struct weft_node_opts opts;
@@ -300,6 +324,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(forward_secrecy_stays_unless_both_ends_give_it_up),
 		SUITE_CASE(a_rank_with_another_key_is_refused),
 		SUITE_CASE(the_next_key_is_derived_only_when_an_update_comes_near),
+		SUITE_CASE(events_have_the_credentials_of_a_peer_that_has_gone),
 		SUITE_CASE(unknown_flags_are_refused),
 	};
 
