@@ -9,6 +9,9 @@ target_link_libraries(stream-driver PRIVATE weft::weft)
 add_executable(job-driver hpc/job_driver.c)
 target_link_libraries(job-driver PRIVATE weft::job)
 
+add_executable(pairs-driver hpc/pairs_driver.c)
+target_link_libraries(pairs-driver PRIVATE weft::job)
+
 add_executable(lock-driver control/lock_driver.c)
 target_link_libraries(lock-driver PRIVATE weft::coordination)
 
