@@ -29,7 +29,7 @@ struct weft__connect_attempt {
 	struct weft_hello hello;       /* ours until it can be sealed; in the end, the answer to a renewal */
 	uint32_t acked_bytes;          /* of the session's stream */
 	uint64_t peer_incarnation;     /* from a cookie with WEFT__FEATURE_SHARED_LINK; else 0 */
-	bool has_won;                  /* a simultaneous open, before it had a cookie */
+	bool has_won;                  /* a simultaneous open */
 	uint16_t listener_steer;
 	bool had_timeout; /* then packets have the minimum length, in case long ones are dropped */
 };

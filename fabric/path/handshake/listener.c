@@ -154,6 +154,8 @@ void weft__listener_accept(struct weft__path_device *device, const struct weft__
 	weft__accepted_add(device, request, &packet->from, &mine);
 	weft__port_post(port, &accepted->work, accepted_begin);
 	weft__listener_reply(device, packet, request, &mine);
+	if (device->secure.is_tie_broken)
+		weft__simultaneous_on_accept(device, request, &packet->from);
 }
 
 static void on_request(struct weft__path_device *device, const struct weft__handshake *request,

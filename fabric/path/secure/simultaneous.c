@@ -15,34 +15,48 @@ bool weft__simultaneous_applies(const struct weft__path_device *device, const st
 	       device->opts.security->is_shared_link && theirs->incarnation != device->opts.incarnation;
 }
 
-/* Until its cookie comes, an attempt knows only an address, which a firewall may block. So it wins only once. */
-static bool wins_by_address(struct weft__connect_attempt *attempt, const struct weft__handshake *request,
-			    const struct weft_net_address *from)
+/* Our attempt to connect to the sender of the request, or NULL. Until its cookie comes, an attempt knows only an address. */
+static struct weft__connect_attempt *find_opposite(struct weft__path_device *device,
+						   const struct weft__handshake *request,
+						   const struct weft_net_address *from)
 {
 	bool shares_address = request->code; /* only the nodes of a shared NIC take replies at another port than 0 */
 
-	if (attempt->has_won || request->form != WEFT__FORM_CONNECT || shares_address ||
-	    memcmp(&attempt->route->to, from, sizeof *from) != 0)
-		return false;
-	attempt->has_won = true;
-	return true;
-}
-
-bool weft__simultaneous_refuses(struct weft__path_device *device, const struct weft__handshake *request,
-				const struct weft_net_address *from)
-{
-	if (!weft__simultaneous_applies(device, request) || request->incarnation > device->opts.incarnation ||
-	    request->piece.offset || request->piece.refusal)
-		return false;
 	WEFT_LIST_FOR_EACH(at, &device->connects) {
 		struct weft__connect_attempt *attempt = WEFT_CONTAINER_OF(at, struct weft__connect_attempt, link);
 
 		if (attempt->handshake.features & WEFT__FEATURE_SHARED_LINK &&
 		    (attempt->session ? attempt->peer_incarnation == request->incarnation
-				      : wins_by_address(attempt, request, from)))
-			return true;
+				      : !shares_address && memcmp(&attempt->route->to, from, sizeof *from) == 0))
+			return attempt;
 	}
-	return false;
+	return NULL;
+}
+
+bool weft__simultaneous_refuses(struct weft__path_device *device, const struct weft__handshake *request,
+				const struct weft_net_address *from)
+{
+	struct weft__connect_attempt *attempt;
+
+	if (!weft__simultaneous_applies(device, request) || request->incarnation > device->opts.incarnation ||
+	    request->piece.offset || request->piece.refusal)
+		return false;
+	attempt = find_opposite(device, request, from);
+	/* A firewall may be blocking an attempt that has no cookie, so that wins only once. */
+	if (!attempt || (!attempt->session && (attempt->has_won || request->form != WEFT__FORM_CONNECT)))
+		return false;
+	attempt->has_won = true;
+	return true;
+}
+
+void weft__simultaneous_on_accept(struct weft__path_device *device, const struct weft__handshake *request,
+				  const struct weft_net_address *from)
+{
+	struct weft__connect_attempt *attempt = find_opposite(device, request, from);
+
+	/* After our last flight, the peer may have a path for the attempt. */
+	if (attempt && !(attempt->session && weft__session_is_done(attempt->session)))
+		weft__attempt_end(attempt, -WEFT_EBUSY, "the peer has connected first");
 }
 
 bool weft__simultaneous_yields(struct weft__connect_attempt *attempt, const struct weft__handshake *cookie)

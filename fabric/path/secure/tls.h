@@ -81,6 +81,9 @@ bool weft__simultaneous_applies(const struct weft__path_device *device, const st
 /* Whether one of our attempts wins over the request. */
 bool weft__simultaneous_refuses(struct weft__path_device *device, const struct weft__handshake *request,
 				const struct weft_net_address *from);
+/* The request's path is on its way to the worker: ends our own attempt, whose packets may have been lost. */
+void weft__simultaneous_on_accept(struct weft__path_device *device, const struct weft__handshake *request,
+				  const struct weft_net_address *from);
 /* Whether the peer's handshake wins over an attempt that has got its first cookie. */
 bool weft__simultaneous_yields(struct weft__connect_attempt *attempt, const struct weft__handshake *cookie);
 

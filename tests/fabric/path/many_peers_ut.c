@@ -200,7 +200,7 @@ static void a_repeated_connect_request_does_not_make_both_ends_yield(void)
 
 static void simultaneous_opens_survive_a_faulty_network(void)
 {
-	for (uint64_t step_ns = 0; step_ns < 4000; step_ns += 1000) {
+	for (uint64_t step_ns = 0; step_ns < 4000; step_ns += 400) {
 		open_ranks(RANKS, 0.1);
 		connect_all(step_ns);
 		carry_on_all();
@@ -219,7 +219,8 @@ static void a_pair_connects_if_only_one_end_can_be_called(void)
 		open_sender(0, 1);
 		open_sender(1, 0);
 		pass(SECOND);
-		OK(weft_sender_status(job.senders[blocked][!blocked]));
+		OK(weft_sender_status(job.senders[0][1]));
+		OK(weft_sender_status(job.senders[1][0]));
 		carry_on_all();
 		close_ranks();
 	}
