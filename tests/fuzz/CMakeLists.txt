@@ -62,7 +62,7 @@ target_include_directories(query_fuzz PRIVATE "$<TARGET_PROPERTY:weft_daemon,INC
 target_link_libraries(query_fuzz PRIVATE PkgConfig::JANSSON)
 weft_fuzzer(perf_protocol numa SOURCES "${PROJECT_SOURCE_DIR}/apps/weft/perf/protocol.c")
 target_include_directories(perf_protocol_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/apps/weft" "${PROJECT_SOURCE_DIR}/apps/floor"
-                           $<TARGET_PROPERTY:weft::weft,INTERFACE_INCLUDE_DIRECTORIES>)
+                           $<TARGET_PROPERTY:weft::control,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(perf_protocol_fuzz PRIVATE PkgConfig::JANSSON)
 weft_fuzzer(shm_wire drivers)
 target_include_directories(shm_wire_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/drivers")

@@ -34,6 +34,8 @@ static int join_network(struct perf_side *side)
 						  .name = WEFT__PERF_NAMESPACE,
 						  .is_write = true};
 
+	if (!weft_control_shared_network(side->cluster.control))
+		return weft_set_error(WEFT_ENODEV, "weftd shares no network: set its share, or use `weft perf serve`");
 	for (uint64_t deadline_ns = perf_now() + PERF_AGENT_START_NS; perf_now() < deadline_ns;) {
 		/* weftd enforces the grant. Asking first gives a client a better error than missing credentials do. */
 		int rc = side->opts->to_count ? weft_control_authorize(side->cluster.control, &grant) : 0;
