@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 # Parallel jobs: libweft-job.so. libpmix is loaded at run time, so only its header is needed here.
 add_library(weft_job_objects OBJECT bootstrap.c collectives.c job.c launcher.c network.c peers.c pmi1.c pmix.c progress.c
-            reduce.c slurm.c transfer.c tree.c)
+            linear.c reduce.c requests.c ring.c slurm.c transfer.c tree.c)
+set_source_files_properties(reduce.c PROPERTIES COMPILE_OPTIONS "-fopenmp-simd;-fno-trapping-math")
 target_sources(weft_job_objects PUBLIC FILE_SET public_headers TYPE HEADERS BASE_DIRS "${PROJECT_SOURCE_DIR}/fabric/include"
                FILES "${PROJECT_SOURCE_DIR}/fabric/include/weft/job.h")
 target_include_directories(weft_job_objects PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

@@ -283,7 +283,7 @@ int weft__job_bootstrap(struct weft_job *job, const struct weft_job_opts *opts)
 	job->order = calloc(job->size, sizeof *job->order);
 	job->hosts = calloc(job->size, sizeof *job->hosts);
 	job->host_begin = calloc(job->size + 1, sizeof *job->host_begin);
-	job->scratch = malloc(JOB_CHUNK_BYTES);
+	job->scratch = malloc(2 * JOB_CHUNK_BYTES);
 	if (!job->peers || !job->order || !job->hosts || !job->host_begin || !job->scratch)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a job of %u ranks", job->size);
 	rc = exchange_hosts(&bootstrap);

@@ -35,11 +35,14 @@ static void destroy(struct weft_job *job)
 		/* Callbacks come while the node closes. In this state they leave the timer and the senders alone. */
 		job->state = JOB_CLOSED;
 		weft_timer_cancel(job->worker, &job->notify_timer);
+		weft_work_cancel(job->worker, &job->abort);
+		weft__job_requests_close(job);
 		weft_node_close(&job->node);
 	}
 	for (unsigned int rank = 0; job->peers && rank < job->size; rank++)
 		free(job->peers[rank].addresses);
 	free(job->launcher.name);
+	free(job->segments);
 	free(job->scratch);
 	free(job->host_begin);
 	free(job->hosts);
@@ -50,19 +53,40 @@ static void destroy(struct weft_job *job)
 
 static int join(struct weft_job *job, const struct weft_job_opts *opts)
 {
-	int rc = weft__job_launcher_open(&job->launcher, opts->timeout_ns);
+	int rc = weft__job_launcher_open(&job->launcher, opts);
 
 	if (rc == 0)
 		rc = weft__job_bootstrap(job, opts);
 	if (rc == 0) {
 		/* It opens the links of the tree, over which the ranks then watch each other. */
 		job->deadline_ns = job->launcher.deadline_ns;
-		rc = weft_job_barrier(job);
+		rc = weft__job_first_barrier(job);
 		job->deadline_ns = WEFT_NEVER;
 	}
 	if (job->launcher.ops->end_exchange)
 		job->launcher.ops->end_exchange(&job->launcher, rc == 0);
+	if (rc == 0 && opts->threaded)
+		rc = weft__job_requests_open(job);
 	return rc < 0 ? rc : weft__job_progress_start(job);
+}
+
+static void on_abort(struct weft_work_item *item, unsigned int events)
+{
+	struct weft_job *job = WEFT_CONTAINER_OF(item, struct weft_job, abort);
+
+	(void)events;
+	weft__job_fail(job, JOB_RANK_GAVE_UP, job->rank);
+}
+
+void weft_job_abort(struct weft_job *job)
+{
+	weft_work_post(job->worker, &job->abort, 1);
+}
+
+void weft_job_set_timeout(struct weft_job *job, uint64_t timeout_ns)
+{
+	job->timeout_ns = timeout_ns;
+	job->deadline_ns = WEFT_NEVER;
 }
 
 int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
@@ -80,6 +104,8 @@ int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 	if (!job)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a job");
 	job->failed_rank = WEFT_JOB_ANY_RANK;
+	job->timeout_ns = WEFT_NEVER;
+	job->abort.run = on_abort;
 	weft_timer_init(&job->notify_timer, weft__job_on_notify_timer, job);
 	weft_error_scope_begin(&scope);
 	rc = weft_error_scope_end(&scope, join(job, &full));
@@ -96,6 +122,9 @@ int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 
 static int finish(struct weft_job *job)
 {
+	weft_job_set_timeout(job, WEFT_NEVER);
+	if (weft_work_cancel(job->worker, &job->abort))
+		on_abort(&job->abort, 1);
 	/* The others take the news that this rank is closing to mean that all its messages have arrived. */
 	while (job->state == JOB_RUNNING &&
 	       weft_flush(job->worker, weft_worker_renew_now(job->worker) + FLUSH_STEP_NS, NULL, 0) == -WEFT_ETIMEDOUT)

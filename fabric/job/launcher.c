@@ -76,6 +76,40 @@ static int exchange_alone(struct job_launcher *launcher, const char *value, job_
 
 static const struct job_launcher_ops alone = {.name = "none", .open = open_alone, .exchange = exchange_alone};
 
+static int open_custom(struct job_launcher *launcher)
+{
+	launcher->rank = launcher->opts->rank;
+	launcher->size = launcher->opts->rank_count;
+	if (launcher->rank >= launcher->size || launcher->size > JOB_SIZE_MAX)
+		return weft_set_error(WEFT_EINVAL, "rank %u must be less than rank_count %u, which can be at most %u",
+				      launcher->rank, launcher->size, JOB_SIZE_MAX);
+	return 0;
+}
+
+static int exchange_custom(struct job_launcher *launcher, const char *value, job_value_fn *on_value, void *user)
+{
+	char record[JOB_VALUE_BYTES] = "", (*all)[JOB_VALUE_BYTES] = calloc(launcher->size, sizeof *all);
+	int rc;
+
+	if (!all)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the records of %u ranks", launcher->size);
+	snprintf(record, sizeof record, "%s", value);
+	rc = launcher->opts->exchange(record, sizeof record, all, launcher->opts->user);
+	if (rc != 0)
+		rc = weft_set_error(rc < 0 ? -rc : WEFT_EIO, "rank %u: the job's exchange callback failed",
+				    launcher->rank);
+	for (unsigned int rank = 0; rc == 0 && rank < launcher->size; rank++) {
+		all[rank][JOB_VALUE_BYTES - 1] = 0;
+		rc = on_value(user, rank, all[rank]);
+	}
+	explicit_bzero(record, sizeof record);
+	explicit_bzero(all[0], sizeof all[0]);
+	free(all);
+	return rc;
+}
+
+static const struct job_launcher_ops custom = {.name = "custom", .open = open_custom, .exchange = exchange_custom};
+
 static unsigned long number_or(const char *variable, unsigned long otherwise)
 {
 	const char *text = weft__job_getenv(variable);
@@ -125,7 +159,7 @@ static int choose(const struct job_launcher_ops **out)
 	return 0;
 }
 
-int weft__job_launcher_open(struct job_launcher *launcher, uint64_t timeout_ns)
+int weft__job_launcher_open(struct job_launcher *launcher, const struct weft_job_opts *opts)
 {
 	static atomic_bool joined;
 	uint64_t now_ns = weft_clock_now(weft_clock_real());
@@ -134,8 +168,13 @@ int weft__job_launcher_open(struct job_launcher *launcher, uint64_t timeout_ns)
 	*launcher = (struct job_launcher){
 		.ops = &alone,
 		.fd = -1,
-		.deadline_ns = timeout_ns < WEFT_NEVER - now_ns ? now_ns + timeout_ns : WEFT_NEVER,
+		.deadline_ns = opts->timeout_ns < WEFT_NEVER - now_ns ? now_ns + opts->timeout_ns : WEFT_NEVER,
+		.opts = opts,
 	};
+	if (opts->exchange) {
+		launcher->ops = &custom;
+		return custom.open(launcher);
+	}
 	rc = choose(&launcher->ops);
 	if (rc < 0)
 		return rc;

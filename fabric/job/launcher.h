@@ -7,6 +7,7 @@
 
 #include <weft/clock.h>
 #include <weft/errors.h>
+#include <weft/job.h>
 
 #define JOB_SIZE_MAX (1u << 20)
 /* With the terminating zero. Slurm ends the step when a PMI-1 request exceeds about 1 KiB. */
@@ -18,10 +19,11 @@ typedef int job_value_fn(void *user, unsigned int rank, char *value);
 struct job_launcher {
 	const struct job_launcher_ops *ops;
 	unsigned int rank, size;
-	unsigned int round;   /* completed exchanges */
-	uint64_t deadline_ns; /* for open and for the exchanges */
-	int fd;               /* PMI-1: the socket. Slurm: the directory */
-	char *name;           /* PMI-1: the key-value space. Slurm: the directory's path */
+	unsigned int round;               /* completed exchanges */
+	uint64_t deadline_ns;             /* for open and for the exchanges */
+	int fd;                           /* PMI-1: the socket. Slurm: the directory */
+	char *name;                       /* PMI-1: the key-value space. Slurm: the directory's path */
+	const struct weft_job_opts *opts; /* valid during weft_job_open */
 };
 
 struct job_launcher_ops {
@@ -40,8 +42,8 @@ struct job_launcher_ops {
 
 extern const struct job_launcher_ops weft__job_pmix, weft__job_pmi1, weft__job_slurm;
 
-/* Chooses the launcher by the environment. After it, even after an error, the caller frees launcher->name. */
-int weft__job_launcher_open(struct job_launcher *launcher, uint64_t timeout_ns);
+/* Chooses the launcher by opts or the environment. After it, even after an error, the caller frees launcher->name. */
+int weft__job_launcher_open(struct job_launcher *launcher, const struct weft_job_opts *opts);
 
 /* A variable's value; NULL if it is unset or empty. */
 const char *weft__job_getenv(const char *name);

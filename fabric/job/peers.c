@@ -96,7 +96,7 @@ int weft__job_failure_error(struct weft_job *job)
 		[JOB_RANK_GAVE_UP] = "could not continue: see its output",
 	};
 
-	if (!job->failure_announced)
+	if (!job->failure_announced && !weft_worker_in_callback(job->worker))
 		announce(job);
 	if (job->failure == JOB_CALLS_DIFFER)
 		return weft_set_error(WEFT_EPROTO,
@@ -201,7 +201,7 @@ unsigned int weft_job_rank_of(const struct weft_job *job, const char *peer)
 int weft__job_channels_open(struct weft_job *job)
 {
 	static const char *const names[JOB_CHANNEL_COUNT] = {"weft.job.control", "weft.job.collectives",
-							     "weft.job.messages"};
+							     "weft.job.messages", "weft.job.requests"};
 	int rc = 0;
 
 	for (unsigned int i = 0; rc == 0 && i < JOB_CHANNEL_COUNT; i++)
@@ -211,7 +211,7 @@ int weft__job_channels_open(struct weft_job *job)
 	weft_channel_handle(job->channels[JOB_CONTROL], on_control, job);
 	weft_channel_on_peer(job->channels[JOB_CONTROL], on_peer, job);
 	/* Senders get no credit before a channel's first receive, so post one that is cancelled at once. */
-	for (unsigned int i = JOB_COLLECTIVES; rc == 0 && i < JOB_CHANNEL_COUNT; i++) {
+	for (unsigned int i = JOB_COLLECTIVES; rc == 0 && i <= JOB_MESSAGES; i++) {
 		struct weft_op *op;
 
 		rc = weft_recv_post(job->worker, job->channels[i], NULL, 0, 0, 0, NULL, NULL, &op);

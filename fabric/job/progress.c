@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Who turns the worker. Between hosts a rank must acknowledge and retransmit packets while it computes, so there a thread polls
- * the worker whenever the application is outside the job's calls. Shared memory needs neither the thread nor its lock.
+ * the worker whenever the application is outside the job's calls. Shared memory needs neither the thread nor its lock,
+ * unless the job has non-blocking requests.
  */
 #include "job/job_private.h"
 
@@ -11,7 +12,7 @@ int weft__job_progress_start(struct weft_job *job)
 {
 	int rc;
 
-	job->has_progress_thread = job->host_count > 1;
+	job->has_progress_thread = job->host_count > 1 || job->requests;
 	rc = job->has_progress_thread ? weft__progress_start_worker(&job->progress, job->worker, PAUSE_MS) : 0;
 	job->has_progress_thread &= rc == 0;
 	return rc;
@@ -37,8 +38,16 @@ static void acquire(struct weft_job *job)
 
 int weft__job_leave(struct weft_job *job, int rc)
 {
-	if (job->has_progress_thread)
-		weft__progress_leave(&job->progress);
+	bool is_busy;
+
+	if (!job->has_progress_thread)
+		return rc;
+	/* Other ranks wait for requests and for the tail of a large message, so those cannot rest for PAUSE_MS. */
+	is_busy = job->network_bytes > JOB_CHUNK_BYTES || weft__job_has_requests(job);
+	job->network_bytes = 0;
+	weft__progress_leave(&job->progress);
+	if (is_busy)
+		weft__progress_hand_over(&job->progress);
 	return rc;
 }
 
@@ -47,6 +56,9 @@ int weft__job_enter(struct weft_job *job)
 	acquire(job);
 	if (weft_worker_in_callback(job->worker))
 		return weft__job_leave(job, weft_set_error(WEFT_EINVAL, "a callback must not wait for other ranks"));
+	if (job->timeout_ns != WEFT_NEVER &&
+	    __builtin_add_overflow(weft_worker_renew_now(job->worker), job->timeout_ns, &job->deadline_ns))
+		job->deadline_ns = WEFT_NEVER;
 	return job->state == JOB_FAILED ? weft__job_leave(job, weft__job_failure_error(job)) : 0;
 }
 

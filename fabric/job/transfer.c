@@ -14,16 +14,29 @@ static size_t smaller(size_t a, size_t b)
 	return a < b ? a : b;
 }
 
+int weft__job_send_chunk(struct job_peer *peer, enum job_channel channel, uint64_t tag, uint64_t immediate,
+			 const void *data, size_t len_bytes)
+{
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .has_header = true,
+					   .tag = (uint64_t)peer->job->rank << 32 | tag,
+					   .immediate = immediate};
+	int rc = WEFT_LIKELY(peer->senders[channel]) ? 0 : weft__job_connect(peer, channel);
+
+	if (rc < 0)
+		return rc;
+	rc = weft_send_with(peer->senders[channel], data, len_bytes, &how);
+	if (rc == 0 && peer->addresses)
+		peer->job->network_bytes += len_bytes;
+	return rc < 0 && weft_sender_status(peer->senders[channel]) < 0 ? -WEFT_EAGAIN : rc;
+}
+
 /* 0 also when the rest has to wait. */
 static int send_chunks(struct job_transfer *transfer)
 {
 	struct weft_job *job = transfer->job;
 	struct job_peer *peer = &job->peers[transfer->to];
-	const struct weft_send_opts how = {.size = sizeof how,
-					   .has_header = true,
-					   .tag = (uint64_t)job->rank << 32 | transfer->tag,
-					   .immediate = transfer->len_bytes + transfer->signature};
-	int rc = WEFT_LIKELY(peer->senders[transfer->channel]) ? 0 : weft__job_connect(peer, transfer->channel);
+	int rc = 0;
 
 	while (rc == 0 && transfer->sending) {
 		size_t offset = transfer->sent_bytes;
@@ -32,13 +45,12 @@ static int send_chunks(struct job_transfer *transfer)
 		size_t len = smaller(transfer->len_bytes - offset,
 				     is_striped ? JOB_STRIPED_CHUNK_BYTES : JOB_CHUNK_BYTES);
 
-		rc = weft_send_with(peer->senders[transfer->channel],
-				    len ? (const char *)transfer->data + offset : NULL, len, &how);
+		rc = weft__job_send_chunk(peer, transfer->channel, transfer->tag,
+					  transfer->len_bytes + transfer->signature,
+					  len ? (const char *)transfer->data + offset : NULL, len);
 		if (rc == 0) {
 			transfer->sent_bytes += len;
 			transfer->sending = transfer->sent_bytes < transfer->len_bytes;
-		} else if (rc == -WEFT_EAGAIN || weft_sender_status(peer->senders[transfer->channel]) < 0) {
-			return 0; /* the sender's next event says what became of the peer */
 		}
 	}
 	return rc == -WEFT_EAGAIN ? 0 : rc;
@@ -61,7 +73,7 @@ static void on_chunk(struct weft_op *op, int status, const struct weft_received 
 	transfer->received_bytes += chunk->len_bytes;
 	if (transfer->channel == JOB_COLLECTIVES && transfer->message_bytes != transfer->size_bytes)
 		weft__job_fail(job, JOB_CALLS_DIFFER, transfer->from);
-	else if (transfer->received_bytes >= transfer->message_bytes)
+	else if (transfer->received_bytes >= transfer->message_bytes || !chunk->len_bytes)
 		transfer->receiving = false;
 	else
 		(void)post_receive(transfer); /* in time for the next chunk; step reports an error */
@@ -86,8 +98,11 @@ static int post_receive(struct job_transfer *transfer)
 
 static int step(struct job_transfer *transfer)
 {
-	int rc = transfer->sending ? send_chunks(transfer) : 0;
+	int rc;
 
+	if (transfer->step)
+		return transfer->step(transfer);
+	rc = transfer->sending ? send_chunks(transfer) : 0;
 	return rc == 0 && transfer->receiving && !transfer->op ? post_receive(transfer) : rc;
 }
 
@@ -102,6 +117,37 @@ static bool all_others_closing(struct weft_job *job)
 	return true;
 }
 
+bool weft__job_is_closing(struct weft_job *job, unsigned int rank)
+{
+	if (rank == WEFT_JOB_ANY_RANK)
+		return all_others_closing(job);
+	(void)weft__job_connect(&job->peers[rank], JOB_CONTROL);
+	return job->peers[rank].closing;
+}
+
+int weft__job_closing_error(const struct weft_job *job, unsigned int rank)
+{
+	if (rank >= job->size)
+		return weft_set_error(WEFT_ECLOSED,
+				      "all other ranks have called weft_job_close, while rank %u waits for a message",
+				      job->rank);
+	return weft_set_error(WEFT_ECLOSED, "rank %u on %s has called weft_job_close, while rank %u waits for it", rank,
+			      weft_job_host_name(job, rank), job->rank);
+}
+
+static int timed_out(const struct job_transfer *transfer)
+{
+	const struct weft_job *job = transfer->job;
+	unsigned int rank = transfer->receiving ? transfer->from : transfer->to;
+
+	if (job->timeout_ns == WEFT_NEVER)
+		return weft__job_timed_out(&job->launcher);
+	if (rank == WEFT_JOB_ANY_RANK)
+		return weft_set_error(WEFT_ETIMEDOUT, "rank %u timed out waiting for a message", job->rank);
+	return weft_set_error(WEFT_ETIMEDOUT, "rank %u timed out waiting for rank %u on %s", job->rank, rank,
+			      weft_job_host_name(job, rank));
+}
+
 /* A closing rank that the transfer waits for, the job's size if it waits for any and all are closing, or WEFT_JOB_ANY_RANK. */
 static unsigned int closing_rank(const struct job_transfer *transfer)
 {
@@ -109,7 +155,8 @@ static unsigned int closing_rank(const struct job_transfer *transfer)
 
 	if (transfer->sending && peers[transfer->to].closing)
 		return transfer->to;
-	if (transfer->receiving && transfer->from != WEFT_JOB_ANY_RANK && peers[transfer->from].closing)
+	if (transfer->receiving && transfer->from != WEFT_JOB_ANY_RANK &&
+	    weft__job_is_closing(transfer->job, transfer->from))
 		return transfer->from;
 	if (transfer->receiving && transfer->from == WEFT_JOB_ANY_RANK && !transfer->sending &&
 	    all_others_closing(transfer->job))
@@ -124,8 +171,8 @@ static __attribute__((cold)) int check(struct job_transfer *transfer)
 	unsigned int rank = closing_rank(transfer);
 
 	job->check_ns = weft_worker_now(job->worker) + CHECK_NS;
-	if (weft_worker_now(job->worker) >= job->deadline_ns)
-		return weft__job_timed_out(&job->launcher);
+	if (weft_worker_now(job->worker) >= job->deadline_ns && (transfer->sending || transfer->receiving))
+		return timed_out(transfer);
 	if (rank == WEFT_JOB_ANY_RANK || job->state != JOB_RUNNING)
 		return 0;
 	/* Its last messages have arrived, but may not have been delivered yet. */
@@ -137,12 +184,7 @@ static __attribute__((cold)) int check(struct job_transfer *transfer)
 		weft__job_fail(job, JOB_CALLS_DIFFER, rank);
 		return 0;
 	}
-	if (rank == job->size)
-		return weft_set_error(WEFT_ECLOSED,
-				      "all other ranks have called weft_job_close, while rank %u waits for a message",
-				      job->rank);
-	return weft_set_error(WEFT_ECLOSED, "rank %u on %s has called weft_job_close, while rank %u waits for it", rank,
-			      weft_job_host_name(job, rank), job->rank);
+	return weft__job_closing_error(job, rank);
 }
 
 static __attribute__((cold)) int abandon(struct job_transfer *transfer, int rc)
@@ -159,7 +201,7 @@ static __attribute__((cold)) int abandon(struct job_transfer *transfer, int rc)
 	while (transfer->op)
 		weft_worker_poll(job->worker);
 	/* The others would wait for ever, or take the next message for the rest of this one. */
-	if (rc < 0 && (is_partial || transfer->channel == JOB_COLLECTIVES)) {
+	if (rc < 0 && (is_partial || rc == -WEFT_ETIMEDOUT || transfer->channel == JOB_COLLECTIVES)) {
 		weft__job_fail(job, JOB_RANK_GAVE_UP, job->rank);
 		(void)weft__job_failure_error(job);
 	}

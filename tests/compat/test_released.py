@@ -101,6 +101,14 @@ def test_an_old_program_that_calls_every_function_runs_on_the_new_library(old_so
     host.run(program, env={"LD_LIBRARY_PATH": str(BUILD)})
 
 
+@FROM_0_3_AND_LAST_IN_CI
+def test_old_and_new_ranks_agree_on_the_algorithms_of_collectives(compile_old, host):
+    program = compile_old("cc", "large_allreduce", SOURCE / "tests/compat/large_allreduce.c")
+    for old in range(3):
+        script = f"[ $PMI_RANK = {old} ] || export LD_LIBRARY_PATH={BUILD}; exec {program}"
+        assert host.run("weft", "run", "--no-label", "-n", 3, "sh", "-c", script).stdout == "600000\n" * 3
+
+
 def stream(sender, send, receiver, recv):
     data = random.Random(1).randbytes(5_000_000)
     sent, received = sender.directory / "sent", sender.directory / "received"

@@ -43,7 +43,7 @@ def test_without_a_launcher_the_job_has_one_rank(host, app):
     assert host.run(app, "everything").stdout == "ok\n"
 
 
-@pytest.mark.parametrize("size, scenario", [(2, "everything"), (3, "everything"), (11, "collectives"),
+@pytest.mark.parametrize("size, scenario", [(2, "everything"), (3, "everything"), (11, "collectives"), (3, "requests"),
                                             pytest.param(64, "collectives", marks=pytest.mark.full)])
 def test_collectives_and_messages(host, app, size, scenario):
     assert host.run(*RUN, size, app, scenario).stdout == "ok\n" * size
@@ -66,10 +66,16 @@ def test_a_dead_rank_is_named_on_all_others(host, app, scenario, size, victim, s
     assert done.returncode == status and f"rank {victim} " in done.stderr
 
 
-@pytest.mark.parametrize("scenario", ["differ", "skip-broadcast"])
+@pytest.mark.parametrize("scenario", ["differ", "differ-in-algorithm", "skip-broadcast"])
 def test_collectives_that_do_not_match_are_an_error(host, app, scenario):
     done = host.run(*RUN, 3, app, scenario, 1, check=False)
     assert len(re.findall(r"WEFT_EPROTO: ranks (1 and .|. and 1) called different", done.stdout)) == 3, done.stdout
+
+
+@pytest.mark.parametrize("aborts", [0, 1])
+def test_a_timeout_or_an_abort_ends_the_requests_of_all_ranks(host, app, aborts):
+    said = host.run(*RUN, 3, app, "give-up", aborts, check=False).stdout
+    assert said.count("WEFT_EPEERRESET: rank 0 on h0") == 3, said
 
 
 def test_waiting_for_a_rank_that_closes_is_an_error(host, app):
@@ -159,6 +165,7 @@ def test_ranks_on_three_hosts_in_any_order(network, app):
         ("h2", "1/3", "1/3"), ("h1", "0/3", "1/2"), ("h2", "1/3", "2/3")]
     assert all(rank["address"].startswith(f"udp:{host.address}:") for rank, host in zip(ranks, layout))
     assert outputs(start_step(layout, app, "everything")) == ["ok\n"] * 6
+    assert outputs(start_step([a, b], app, "requests")) == ["ok\n"] * 2
     assert not list(network.directory.glob(".weft-job-*"))
 
 

@@ -22,6 +22,10 @@ struct weft_job;
 /* Not a rank. As the source of a receive: any rank. */
 #define WEFT_JOB_ANY_RANK UINT32_MAX
 
+/* An out-of-band allgather: copies the record of each rank into all, in rank order. Records contain the job's key.
+ * Borrows both. Returns 0, or a negative code that weft_job_open then returns. Thread: the one in weft_job_open. */
+typedef int weft_job_exchange_fn(const void *record, size_t len_bytes, void *all, void *user);
+
 struct weft_job_opts {
 	size_t size;
 	/* Options for the rank's node, or NULL. The job sets name and worker_count, and raises links_max to fit its size */
@@ -32,6 +36,13 @@ struct weft_job_opts {
 	const char *network;
 	/* How long weft_job_open waits for the other ranks, or WEFT_NEVER. Default (0): $WEFT_JOB_TIMEOUT, else 2 minutes */
 	uint64_t timeout_ns;
+	/* If not NULL, it replaces the launcher, and applies its own timeout. A process can open any number of such jobs */
+	weft_job_exchange_fn *exchange;
+	void *user;
+	unsigned int rank, rank_count; /* with exchange */
+	/* Runs the background thread on one host too, and lets any thread act as the owner, one at a time. Non-blocking
+	 * sends and receives need it on all ranks. Default false */
+	bool threaded;
 };
 
 /* Sets opts to the defaults. Thread: any. */
@@ -51,6 +62,12 @@ WEFT_API int weft_job_open(const struct weft_job_opts *opts, struct weft_job **o
  * weft_job_barrier; in the child of a fork, which may make no other call, -WEFT_EFORK. Thread: owner.
  */
 WEFT_API int weft_job_close(struct weft_job **job);
+/* Limits how long each later collective, blocking send or blocking receive waits; the default is WEFT_NEVER. A call
+ * that takes longer returns -WEFT_ETIMEDOUT and fails the job. Thread: owner. */
+WEFT_API void weft_job_set_timeout(struct weft_job *job, uint64_t timeout_ns);
+/* Fails the job at the worker's next turn, which ends the waiting calls and the requests of all ranks.
+ * Thread: any, before weft_job_close. */
+WEFT_API void weft_job_abort(struct weft_job *job);
 
 /* ---- ranks and hosts ---- */
 
@@ -68,7 +85,7 @@ WEFT_API unsigned int weft_job_host_count(const struct weft_job *job);
 WEFT_API unsigned int weft_job_host_of(const struct weft_job *job, unsigned int rank);
 /* Returns the name of a rank's host; NULL for no such rank. The result is borrowed until close. Thread: any. */
 WEFT_API const char *weft_job_host_name(const struct weft_job *job, unsigned int rank);
-/* Returns how the job started: "pmix", "pmi1", "slurm" or "none". The string is static. Thread: any. */
+/* Returns how the job started: "pmix", "pmi1", "slurm", "custom" or "none". The string is static. Thread: any. */
 WEFT_API const char *weft_job_launcher(const struct weft_job *job);
 /* Returns the rank that made the job fail, or WEFT_JOB_ANY_RANK if it has not failed. Thread: any. */
 WEFT_API unsigned int weft_job_failed_rank(const struct weft_job *job);
@@ -121,6 +138,28 @@ WEFT_API int weft_job_recv(struct weft_job *job, unsigned int rank, uint32_t tag
 WEFT_API int weft_job_sendrecv(struct weft_job *job, uint32_t tag, unsigned int to, const void *data, size_t len_bytes,
 			       unsigned int from, void *buffer, size_t size_bytes, struct weft_job_status *status);
 
+/* ---- non-blocking send and receive ---- */
+
+struct weft_job_request;
+
+/*
+ * Start a send or a receive, which goes on in the background and during other calls. They match only each other, not
+ * the blocking calls: by rank and tag, oldest first. A send completes only after its receive has started, so messages
+ * may be received in any order. Keeps the memory until the request is complete. The caller owns the result, and frees it
+ * with weft_job_wait. Errors: -WEFT_EINVAL (also if the job is not threaded), -WEFT_ENOMEM.
+ * Thread: any, before weft_job_close.
+ */
+WEFT_API int weft_job_isend(struct weft_job *job, unsigned int rank, uint32_t tag, const void *data, size_t len_bytes,
+			    struct weft_job_request **out);
+WEFT_API int weft_job_irecv(struct weft_job *job, unsigned int rank, uint32_t tag, void *buffer, size_t size_bytes,
+			    struct weft_job_request **out);
+/*
+ * Waits for a request until deadline_ns on CLOCK_MONOTONIC; 0 only tests it. Unless it returns -WEFT_ETIMEDOUT, it frees
+ * the request and sets *request to NULL. status may be NULL. Errors: -WEFT_ETIMEDOUT, -WEFT_ECLOSED (the job was closed
+ * first), and those of weft_job_recv. Thread: any, one at a time for a request; also after weft_job_close.
+ */
+WEFT_API int weft_job_wait(struct weft_job_request **request, uint64_t deadline_ns, struct weft_job_status *status);
+
 /* ---- collectives ---- */
 
 enum weft_job_type {
@@ -130,6 +169,10 @@ enum weft_job_type {
 	WEFT_JOB_UINT64,
 	WEFT_JOB_FLOAT,
 	WEFT_JOB_DOUBLE,
+	WEFT_JOB_INT8,
+	WEFT_JOB_UINT8,
+	WEFT_JOB_FLOAT16, /* IEEE 754 binary16 */
+	WEFT_JOB_BFLOAT16,
 };
 
 enum weft_job_op {
@@ -137,6 +180,9 @@ enum weft_job_op {
 	WEFT_JOB_PRODUCT,
 	WEFT_JOB_MIN,
 	WEFT_JOB_MAX,
+	WEFT_JOB_BAND, /* the bitwise operations take only integers */
+	WEFT_JOB_BOR,
+	WEFT_JOB_BXOR,
 };
 
 /*
@@ -154,6 +200,21 @@ WEFT_API int weft_job_allgather(struct weft_job *job, const void *data, size_t l
  * result. Borrows both. Errors: those of weft_job_barrier. Thread: owner. */
 WEFT_API int weft_job_allreduce(struct weft_job *job, const void *data, void *result, size_t count,
 				enum weft_job_type type, enum weft_job_op op);
+/* Like weft_job_allreduce, but only the root gets the result; the other ranks may pass NULL. Borrows both.
+ * Errors: those of weft_job_barrier. Thread: owner. */
+WEFT_API int weft_job_reduce(struct weft_job *job, unsigned int root, const void *data, void *result, size_t count,
+			     enum weft_job_type type, enum weft_job_op op);
+/* data has a block of count elements for each rank, in rank order. Each rank gets the combination of the blocks for it.
+ * result may be the rank's own block. Borrows both. Errors: those of weft_job_barrier. Thread: owner. */
+WEFT_API int weft_job_reduce_scatter(struct weft_job *job, const void *data, void *result, size_t count,
+				     enum weft_job_type type, enum weft_job_op op);
+/* Copy each rank's len_bytes of data to the root's all, in rank order, or from there. The other ranks may pass NULL for
+ * all. Borrows both. Errors: those of weft_job_barrier. Thread: owner. */
+WEFT_API int weft_job_gather(struct weft_job *job, unsigned int root, const void *data, size_t len_bytes, void *all);
+WEFT_API int weft_job_scatter(struct weft_job *job, unsigned int root, const void *all, size_t len_bytes, void *data);
+/* Sends data[i] to each rank i, and receives buffers[i] from it. Lengths may differ, but each sender and receiver must
+ * agree. Borrows the arrays and their memory, which must not overlap. Errors: those of weft_job_barrier. Thread: owner. */
+WEFT_API int weft_job_alltoall(struct weft_job *job, const struct iovec *data, const struct iovec *buffers);
 
 WEFT_END_DECLS
 

@@ -4,7 +4,43 @@
  */
 #include "every_function.h"
 
+#include <cstring>
 #include <weft/job.h>
+
+static int exchange(const void *record, size_t len_bytes, void *all, void *)
+{
+	std::memcpy(all, record, len_bytes);
+	return 0;
+}
+
+static void call_custom_job()
+{
+	int32_t mine = 7, got[6] = {};
+	const struct iovec data = {&mine, sizeof mine}, buffer = {&got[4], sizeof mine};
+	struct weft_job_request *send, *receive;
+	struct weft_job_opts opts;
+	struct weft_job *job;
+
+	weft_job_opts_init(&opts, sizeof opts);
+	opts.exchange = exchange;
+	opts.threaded = true;
+	REQUIRE(weft_job_open(&opts, &job) == -WEFT_EINVAL);
+	opts.rank_count = 1;
+	REQUIRE(weft_job_open(&opts, &job) == 0);
+	weft_job_set_timeout(job, WEFT_NEVER - 1);
+	REQUIRE(weft_job_reduce(job, 0, &mine, &got[0], 1, WEFT_JOB_INT32, WEFT_JOB_BOR) == 0);
+	REQUIRE(weft_job_reduce_scatter(job, &mine, &got[1], 1, WEFT_JOB_INT32, WEFT_JOB_SUM) == 0);
+	REQUIRE(weft_job_gather(job, 0, &mine, sizeof mine, &got[2]) == 0);
+	REQUIRE(weft_job_scatter(job, 0, &mine, sizeof mine, &got[3]) == 0);
+	REQUIRE(weft_job_alltoall(job, &data, &buffer) == 0);
+	REQUIRE(weft_job_isend(job, 0, 1, &mine, sizeof mine, &send) == 0);
+	REQUIRE(weft_job_irecv(job, 0, 1, &got[5], sizeof mine, &receive) == 0);
+	REQUIRE(weft_job_wait(&send, WEFT_NEVER, nullptr) == 0 && weft_job_wait(&receive, WEFT_NEVER, nullptr) == 0);
+	for (int32_t value : got)
+		REQUIRE(value == mine);
+	weft_job_abort(job);
+	REQUIRE(weft_job_close(&job) == -WEFT_EPEERRESET);
+}
 
 void call_job()
 {
@@ -30,4 +66,5 @@ void call_job()
 	REQUIRE(weft_job_rank_of(job, weft_sender_peer(sender)) == 0);
 	weft_job_release_worker(job);
 	REQUIRE(weft_job_failed_rank(job) == WEFT_JOB_ANY_RANK && weft_job_close(&job) == 0);
+	call_custom_job();
 }

@@ -68,6 +68,12 @@ static void move_blocks(size_t len_bytes)
 		must(weft_job_broadcast(job, root, all, len_bytes));
 		EXPECT(holds(all, root, len_bytes));
 	}
+	must(weft_job_gather(job, size / 2, mine, len_bytes, rank == size / 2 ? all : NULL));
+	for (unsigned int i = 0; rank == size / 2 && i < size; i++)
+		EXPECT(holds(all + i * len_bytes, i, len_bytes));
+	memset(mine, 0, len_bytes);
+	must(weft_job_scatter(job, size / 2, rank == size / 2 ? all : NULL, len_bytes, mine));
+	EXPECT(holds(mine, rank, len_bytes));
 	free(all);
 	free(mine);
 }
@@ -98,6 +104,50 @@ static void reduce(void)
 	free(sums);
 }
 
+static void exchange_uneven_blocks(void)
+{
+	struct iovec data[64], buffers[64];
+	size_t unit_bytes = size < 8 ? 40000 : 3;
+
+	for (unsigned int i = 0; i < size; i++) {
+		data[i] = (struct iovec){filled(rank * size + i, rank * unit_bytes), rank * unit_bytes};
+		buffers[i] = (struct iovec){filled(999, i * unit_bytes), i * unit_bytes};
+	}
+	must(weft_job_alltoall(job, data, buffers));
+	for (unsigned int i = 0; i < size; i++) {
+		EXPECT(holds(buffers[i].iov_base, i * size + rank, i * unit_bytes));
+		free(buffers[i].iov_base);
+		free(data[i].iov_base);
+	}
+}
+
+static void expect_sums_and_clear(uint32_t *sums, uint32_t first, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++)
+		EXPECT(sums[i] == (first + i + 1) * (size * (size + 1) / 2));
+	memset(sums, 0, count * sizeof *sums);
+}
+
+static void sum_vectors(unsigned int count)
+{
+	uint32_t *data = calloc(2 * (size_t)count, sizeof *data), *sums = data + count, block = count / size;
+	uint32_t *own = data + (size_t)rank * block;
+
+	for (uint32_t i = 0; i < count; i++)
+		data[i] = (i + 1) * (rank + 1);
+	must(weft_job_allreduce(job, data, sums, count, WEFT_JOB_UINT32, WEFT_JOB_SUM));
+	expect_sums_and_clear(sums, 0, count);
+	for (unsigned int root = count > LARGE_BYTES ? size - 1 : 0; root < size; root++)
+		must(weft_job_reduce(job, root, data, rank == root ? sums : NULL, count, WEFT_JOB_UINT32,
+				     WEFT_JOB_SUM));
+	expect_sums_and_clear(sums, 0, count <= LARGE_BYTES || rank == size - 1 ? count : 0);
+	must(weft_job_reduce_scatter(job, data, sums, block, WEFT_JOB_UINT32, WEFT_JOB_SUM));
+	expect_sums_and_clear(sums, rank * block, block);
+	must(weft_job_reduce_scatter(job, data, own, block, WEFT_JOB_UINT32, WEFT_JOB_SUM));
+	expect_sums_and_clear(own, rank * block, block);
+	free(data);
+}
+
 /* Each rank makes a file before the barrier, and sees those of all others after it. */
 static void check_barrier(void)
 {
@@ -118,11 +168,17 @@ static void collectives(unsigned int unused)
 	(void)unused;
 	check_barrier();
 	reduce();
+	sum_vectors(size);
+	sum_vectors(16385);
+	sum_vectors(size < 8 ? 3500003 : 400009);
+	exchange_uneven_blocks();
 	move_blocks(0);
 	move_blocks(3);
 	move_blocks(size < 8 ? LARGE_BYTES : 9000);
 	EXPECT(weft_job_broadcast(job, size, &size, 1) == -WEFT_EINVAL);
-	EXPECT(weft_job_allreduce(job, &size, &size, 1, WEFT_JOB_DOUBLE + 1, WEFT_JOB_SUM) == -WEFT_EINVAL);
+	EXPECT(weft_job_allreduce(job, &size, &size, 1, WEFT_JOB_BFLOAT16 + 1, WEFT_JOB_SUM) == -WEFT_EINVAL);
+	EXPECT(weft_job_allreduce(job, &size, &size, 1, WEFT_JOB_FLOAT, WEFT_JOB_BOR) == -WEFT_EINVAL);
+	EXPECT(weft_job_alltoall(job, NULL, NULL) == -WEFT_EINVAL);
 	EXPECT(weft_job_allgather(job, NULL, 1, NULL) == -WEFT_EINVAL);
 }
 
@@ -157,6 +213,59 @@ static void messages(unsigned int unused)
 	EXPECT(weft_job_send(job, size, 0, NULL, 0) == -WEFT_EINVAL);
 	free(theirs);
 	free(mine);
+}
+
+/* More messages and bytes than a window holds are received in reverse order, around a collective. */
+static void requests(unsigned int unused)
+{
+	enum { COUNT = 3000 };
+	static struct weft_job_request *sends[COUNT];
+	unsigned int next = (rank + 1) % size, previous = (rank + size - 1) % size;
+	unsigned char *mine = filled(rank, BEYOND_WINDOW_BYTES), *theirs = filled(999, BEYOND_WINDOW_BYTES);
+	struct weft_job_request *receive, *unmatched;
+	struct weft_job_status status;
+
+	(void)unused;
+	must(weft_job_irecv(job, 0, 9, NULL, 0, &unmatched));
+	for (unsigned int i = 0; i < COUNT; i++)
+		must(weft_job_isend(job, next, i < 2 ? i : 2, mine, i < 2 ? BEYOND_WINDOW_BYTES : i - 2, &sends[i]));
+	EXPECT(weft_job_wait(&sends[0], 0, NULL) == -WEFT_ETIMEDOUT);
+	must(weft_job_barrier(job));
+	for (unsigned int i = 2; i < COUNT; i++) {
+		must(weft_job_irecv(job, i % 2 ? previous : WEFT_JOB_ANY_RANK, 2, theirs, COUNT, &receive));
+		must(weft_job_wait(&receive, WEFT_NEVER, &status));
+		EXPECT(status.rank == previous && status.len_bytes == i - 2 && holds(theirs, previous, i - 2));
+	}
+	must(weft_job_irecv(job, previous, 1, theirs, LARGE_BYTES, &receive));
+	EXPECT(weft_job_wait(&receive, WEFT_NEVER, NULL) == -WEFT_ETRUNCATED);
+	EXPECT(theirs[LARGE_BYTES] == pattern(999, LARGE_BYTES));
+	must(weft_job_irecv(job, previous, 0, theirs, BEYOND_WINDOW_BYTES, &receive));
+	reduce();
+	must(weft_job_wait(&receive, WEFT_NEVER, NULL));
+	EXPECT(holds(theirs, previous, BEYOND_WINDOW_BYTES));
+	for (unsigned int i = 0; i < COUNT; i++)
+		must(weft_job_wait(&sends[i], WEFT_NEVER, NULL));
+	EXPECT(weft_job_isend(job, WEFT_JOB_ANY_RANK, 0, NULL, 0, &receive) == -WEFT_EINVAL);
+	if (rank == 0)
+		must(weft_job_close(&job));
+	EXPECT(weft_job_wait(&unmatched, WEFT_NEVER, NULL) == -WEFT_ECLOSED);
+	free(theirs);
+	free(mine);
+}
+
+/* Rank 0 aborts the job, or else times out in a barrier, while the others wait for its message. */
+static void give_up(unsigned int aborts)
+{
+	struct weft_job_request *receive;
+
+	must(weft_job_irecv(job, 0, 0, NULL, 0, &receive));
+	must(weft_job_gather(job, 0, NULL, 0, NULL));
+	weft_job_set_timeout(job, 1000000);
+	if (rank == 0 && aborts)
+		weft_job_abort(job);
+	else if (rank == 0)
+		EXPECT(weft_job_barrier(job) == -WEFT_ETIMEDOUT);
+	EXPECT(weft_job_wait(&receive, WEFT_NEVER, NULL) == -WEFT_EPEERRESET);
 }
 
 static void on_greeting(struct weft_rx *rx, void *user)
@@ -233,6 +342,11 @@ static void differ(unsigned int odd)
 	uint64_t values[2] = {0};
 
 	must(weft_job_allreduce(job, values, values, rank == odd ? 2 : 1, WEFT_JOB_UINT64, WEFT_JOB_SUM));
+}
+
+static void differ_in_algorithm(unsigned int odd)
+{
+	sum_vectors(rank == odd ? 1 : 100000);
 }
 
 static void skip_broadcast(unsigned int root)
@@ -318,6 +432,9 @@ int main(int argc, char **argv)
 			 {"kill", be_killed},
 			 {"exit", leave},
 			 {"differ", differ},
+			 {"differ-in-algorithm", differ_in_algorithm},
+			 {"requests", requests},
+			 {"give-up", give_up},
 			 {"skip-send", skip_send},
 			 {"anyone", wait_for_anyone},
 			 {"compute", compute},
@@ -325,13 +442,15 @@ int main(int argc, char **argv)
 			 {"silent", fall_silent},
 			 {"skip-broadcast", skip_broadcast},
 			 {"marker", send_marker}};
+	struct weft_job_opts opts = {.size = sizeof opts};
 	size_t i = 0;
 
 	while (argc > 1 && i < sizeof scenarios / sizeof *scenarios && strcmp(argv[1], scenarios[i].name) != 0)
 		i++;
 	EXPECT(argc > 1 && i < sizeof scenarios / sizeof *scenarios);
 	setvbuf(stdout, NULL, _IOLBF, 0);
-	must(weft_job_open(NULL, &job));
+	opts.threaded = scenarios[i].run == requests || scenarios[i].run == give_up;
+	must(weft_job_open(&opts, &job));
 	rank = weft_job_rank(job);
 	size = weft_job_size(job);
 	scenarios[i].run(argc > 2 ? (unsigned int)strtoul(argv[2], NULL, 10) : 0);
