@@ -14,6 +14,7 @@ BENCHMARKS = {
     "python": Benchmark("bindings.python", 12),
     "jobs": Benchmark("hpc.jobs", 25),
     "pairs": Benchmark("hpc.pairs", 30, ("native",)),
+    "pytorch": Benchmark("hpc.pytorch", 45),
     "locks": Benchmark("control.locks", 25),
     "cluster": Benchmark("cluster_bench.main", 210,
                          ("*/udp/*", "*/memif/idle", "topic/local/idle", "mpi-*/local/idle")),

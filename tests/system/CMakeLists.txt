@@ -13,3 +13,6 @@ set_tests_properties(test_benchmarks_full test_many_ranks_full test_idle_full te
 add_test(NAME install_conda COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/install-conda" "${PROJECT_BINARY_DIR}")
 set_tests_properties(install_conda PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LABELS "system;once;full" FIXTURES_SETUP conda_numpy)
 set_tests_properties(test_cache_software_full PROPERTIES FIXTURES_REQUIRED conda_numpy)
+add_test(NAME install_pytorch COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/install-conda" "${PROJECT_BINARY_DIR}" pytorch pytorch-cpu=2.13 cffi)
+set_tests_properties(install_pytorch PROPERTIES TIMEOUT 900 SKIP_RETURN_CODE 77 LABELS "system;once;full" FIXTURES_SETUP conda_pytorch)
+set_tests_properties(test_pytorch_full test_benchmarks_full PROPERTIES FIXTURES_REQUIRED conda_pytorch)

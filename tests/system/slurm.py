@@ -42,9 +42,9 @@ def require(*programs):
             pytest.skip(f"{program} is missing; .ci/install-packages ci full installs it")
 
 
-def documented_script(name):
-    """The batch script in docs/guide/hpc.md that has this job name."""
-    blocks = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/guide/hpc.md").read_text(), re.DOTALL | re.MULTILINE)
+def documented_script(name, guide="hpc.md"):
+    """The batch script in a guide that has this job name."""
+    blocks = re.findall(r"^```sh\n(.*?)^```$", (SOURCE / "docs/guide" / guide).read_text(), re.DOTALL | re.MULTILINE)
     script, = (block for block in blocks if f"#SBATCH --job-name={name} " in block)
     return script
 

@@ -22,7 +22,9 @@ FUNCTIONS = {
     "fabric/include/weft/cache.h": "blob_(fd|id_format|id_parse|release|writer_[a-z]+) "
                                    "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
     "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z]+)",
-    "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce)",
+    "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce) "
+                                 "job_(opts_init|set_timeout|abort|isend|irecv|wait) "
+                                 "job_(reduce|reduce_scatter|gather|scatter|alltoall)",
     "core_services/include/weft/value.h": "value_(integer|float|boolean|string|bytes|list|map|free|count|at|key|"
                                           "decode)",
     "core_services/include/weft/control.h": "control_(opts_init|open|open_async|close|member|sync_async)",
@@ -45,8 +47,9 @@ enum weft_delivery { WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST, ... };
 enum weft_priority { WEFT_PRIORITY_URGENT, WEFT_PRIORITY_HIGH, WEFT_PRIORITY_NORMAL, WEFT_PRIORITY_BULK, ... };
 enum weft_topic_policy { WEFT_TOPIC_BLOCK, WEFT_TOPIC_DROP_OLDEST, WEFT_TOPIC_LATEST, ... };
 enum weft_job_type { WEFT_JOB_INT32, WEFT_JOB_UINT32, WEFT_JOB_INT64, WEFT_JOB_UINT64, WEFT_JOB_FLOAT,
-                     WEFT_JOB_DOUBLE, ... };
-enum weft_job_op { WEFT_JOB_SUM, WEFT_JOB_PRODUCT, WEFT_JOB_MIN, WEFT_JOB_MAX, ... };
+                     WEFT_JOB_DOUBLE, WEFT_JOB_INT8, WEFT_JOB_UINT8, WEFT_JOB_FLOAT16, WEFT_JOB_BFLOAT16, ... };
+enum weft_job_op { WEFT_JOB_SUM, WEFT_JOB_PRODUCT, WEFT_JOB_MIN, WEFT_JOB_MAX, WEFT_JOB_BAND, WEFT_JOB_BOR,
+                   WEFT_JOB_BXOR, ... };
 enum weft_value_type { WEFT_VALUE_INTEGER, WEFT_VALUE_FLOAT, WEFT_VALUE_BOOLEAN, WEFT_VALUE_STRING, WEFT_VALUE_BYTES,
                        WEFT_VALUE_LIST, WEFT_VALUE_MAP, ... };
 enum weft_config_read { WEFT_CONFIG_LOCAL, ... };
@@ -76,6 +79,9 @@ struct weft_blob { const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_name { struct weft_blob_id id; ...; };
 struct weft_cache_entry { const char *path; const void *data; uint64_t size_bytes; int fd; ...; };
 struct weft_cache_put_opts { bool shared, pin; ...; };
+struct iovec { void *iov_base; size_t iov_len; };
+struct weft_job_opts { uint64_t timeout_ns; int (*exchange)(const void *, size_t, void *, void *);
+                       unsigned int rank, rank_count; bool threaded; ...; };
 struct weft_job_status { unsigned int rank; size_t len_bytes; ...; };
 struct weft_value { enum weft_value_type type; size_t len_bytes; int64_t integer; double real; bool boolean;
                     const void *bytes; ...; };

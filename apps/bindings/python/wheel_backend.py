@@ -30,7 +30,9 @@ def build_files(build: Path) -> dict[str, bytes]:
     cmake("--build", build, "--target", "weft_python", "--parallel", str(len(os.sched_getaffinity(0))))
     libraries = [path for path in build.glob("libweft*.so") if not path.is_symlink()] + [*build.glob("libweft*.so.0")]
     package = [path for path in (build / "apps/bindings/python/weft").iterdir() if path.is_file()]
-    return {f"weft/{path.name}": path.read_bytes() for path in sorted(package + libraries)}
+    backend = (build / "apps/bindings/python/weft_torch").glob("*.py")
+    return {**{f"weft/{path.name}": path.read_bytes() for path in sorted(package + libraries)},
+            **{f"weft_torch/{path.name}": path.read_bytes() for path in sorted(backend)}}
 
 
 def build_wheel(wheel_directory: str, config_settings: dict[str, str] | None = None,
@@ -46,6 +48,7 @@ def build_wheel(wheel_directory: str, config_settings: dict[str, str] | None = N
                                  "Summary: Kernel-bypass messaging fabric\nRequires-Python: >=3.11\n"
                                  "Requires-Dist: cffi>=1.15\n").encode()
     files[f"{info}/WHEEL"] = f"Wheel-Version: 1.0\nGenerator: weft\nRoot-Is-Purelib: false\nTag: {tag}\n".encode()
+    files[f"{info}/entry_points.txt"] = b"[torch.backends]\nweft = weft_torch:register\n"
     record = ""
     for path, data in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")

@@ -1,0 +1,107 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The Work objects of collectives, sends and receives."""
+import threading
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any
+
+from weft._base import NEVER, deadline, decode, ffi, lib
+
+from ._tensors import Tensor, dist, packed, torch, unpack
+
+
+def backend_error(text: str = "") -> Exception:
+    error: Exception = dist.DistBackendError(f"weft: {text or decode(lib.weft_last_error())}")
+    return error
+
+
+class Work(dist.Work):  # type: ignore[misc]
+    def __init__(self, outputs: list[Tensor]) -> None:
+        super().__init__()
+        self._outputs = outputs
+        self._error: Exception | None = None
+
+    def _outcome(self) -> bool:
+        if self._error:
+            raise self._error
+        return True
+
+    def is_success(self) -> bool:
+        return not self._error
+
+    def exception(self) -> Exception | None:
+        return self._error
+
+    def result(self) -> list[Tensor]:
+        self.wait()
+        return self._outputs
+
+
+class CollectiveWork(Work):
+    def __init__(self, outputs: list[Tensor]) -> None:
+        super().__init__(outputs)
+        self._done, self._future = threading.Event(), torch.futures.Future()
+
+    def finish(self, error: Exception | None) -> None:
+        self._error = error
+        self._done.set()
+        if error:
+            self._future.set_exception(error)
+        else:
+            self._future.set_result(self._outputs)
+
+    def is_completed(self) -> bool:
+        return self._done.is_set()
+
+    def wait(self, timeout: timedelta | None = None) -> bool:
+        if not self._done.wait(timeout.total_seconds() if timeout else None):
+            raise backend_error("timed out waiting for a collective")
+        return self._outcome()
+
+    def get_future(self) -> Any:
+        # C++ takes the argument of set_exception for a result. It sees an error only if a callback raises one.
+        return self._future.then(lambda future: future.value())
+
+
+class MessageWork(Work):
+    """A send or a receive, which the C library completes. It must be kept until then, since it holds the memory."""
+
+    def __init__(self, tensor: Tensor, receives: bool, timeout: timedelta, abort: Callable[[], None]) -> None:
+        super().__init__([tensor] if receives else [])
+        self.memory, self.request = packed(tensor).detach(), ffi.new("struct weft_job_request **")
+        self._status, self._lock = ffi.new("struct weft_job_status *"), threading.Lock()
+        self._timeout, self._abort = timeout, abort
+
+    def _poll(self, deadline_ns: int) -> bool:
+        if not self.request[0]:
+            return True
+        status = lib.weft_job_wait(self.request, deadline_ns, self._status)
+        if self.request[0]:
+            return False
+        if status < 0:
+            self._error = backend_error()
+        elif self._outputs and self._outputs[0].data_ptr() != self.memory.data_ptr():
+            unpack(self.memory, self._outputs[0])
+        return True
+
+    def is_completed(self) -> bool:
+        if not self._lock.acquire(blocking=False):
+            return False
+        try:
+            return self._poll(0)
+        finally:
+            self._lock.release()
+
+    def wait(self, timeout: timedelta | None = None) -> bool:
+        with self._lock:
+            if not self._poll(deadline((timeout or self._timeout).total_seconds())):
+                error = backend_error()
+                self._abort()  # or the message could still arrive, in a tensor that the caller has reused
+                self._poll(NEVER)
+                self._error = error
+        return self._outcome()
+
+    def source_rank(self) -> int:
+        return int(self._status.rank)
+
+    _source_rank = source_rank

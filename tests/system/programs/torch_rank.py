@@ -1,0 +1,266 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A rank for test_pytorch.py: `torch_rank.py SCENARIO...`. It never imports weft, and prints "passed" at its end."""
+import contextlib
+import itertools
+import os
+import signal
+import sys
+from datetime import timedelta
+
+import torch
+import torch.distributed as dist
+from torch.nn.parallel import DistributedDataParallel
+
+Op = dist.ReduceOp
+FLOATS = torch.float16, torch.bfloat16, torch.float32, torch.float64
+INTEGERS = torch.int8, torch.uint8, torch.int32, torch.int64, torch.bool
+SHORT = timedelta(milliseconds=50)
+
+
+@contextlib.contextmanager
+def raises(kind, text):
+    try:
+        yield
+    except kind as error:
+        assert text in str(error), error
+    else:
+        raise AssertionError(f"no error with {text!r}")
+
+
+def values(count, dtype=torch.float32):
+    """Small integers, whose sums and products are exact in any order."""
+    return torch.randint(-3, 4, (count,)).to(dtype)
+
+
+def strided(count):
+    return values(count).repeat_interleave(2)[::2]
+
+
+def compare(function, *arguments, gloo_arguments=None, tolerance=0):
+    results = []
+    for group, given in (None, arguments), (gloo, gloo_arguments or arguments):
+        torch.manual_seed(rank)
+        results.append(function(group, *given))
+    torch.testing.assert_close(*results, rtol=tolerance, atol=tolerance, msg=lambda text: f"{arguments}: {text}")
+
+
+def reduced(group, dtype, op, count):
+    dist.all_reduce(tensor := values(count, dtype), op, group)
+    return tensor.view(torch.uint8) != 0 if dtype == torch.bool else tensor
+
+
+def sparse_sum(group):
+    dist.all_reduce(tensor := (values(12).view(6, 2).relu() * rank).to_sparse(1), group=group)
+    return tensor.to_dense()
+
+
+def reductions():
+    for dtype, op in [*itertools.product(FLOATS + INTEGERS, [Op.SUM, Op.PRODUCT, Op.MIN, Op.MAX]),
+                      *itertools.product(INTEGERS, [Op.BAND, Op.BOR, Op.BXOR]),
+                      *itertools.product([*FLOATS, torch.complex64], [Op.AVG])]:
+        for count in 37, 70001:
+            compare(reduced, dtype, op, count)
+    compare(reduced, torch.float32, Op.SUM, 3000017)
+    compare(sparse_sum)
+
+
+def rounding():
+    """Every 16-bit value meets 16 random ones."""
+    pair = dist.new_group([0, size - 1])
+    torch.manual_seed(0)
+    bits = torch.stack([torch.arange(1 << 20), torch.randperm(1 << 20)]).to(torch.int16)
+    for dtype in FLOATS[:2] if rank in (0, size - 1) else ():
+        a, b = bits.view(dtype)
+        for op, expected in (Op.SUM, a + b), (Op.PRODUCT, a * b):
+            dist.all_reduce(tensor := (b if rank else a).clone(), op, pair)
+            torch.testing.assert_close(tensor, expected, rtol=0, atol=0, equal_nan=True)
+
+
+def each_collective(group, make, count, async_op):
+    root, results, works = size - 1, [], []
+
+    def call(function, *arguments, compared=True):
+        works.append(function(*arguments, group=group, async_op=async_op))
+        results.extend([argument for argument in arguments if argument is not None and compared])
+
+    def blocks(present=True):
+        return [make(count) for _ in range(size)] if present else None
+
+    call(dist.all_reduce, make(count))
+    call(dist.all_reduce_coalesced, blocks())
+    call(dist.broadcast, make(count), root)
+    call(dist.reduce, make(count), root, compared=rank == root)
+    call(dist.all_gather, blocks(), make(count))
+    call(dist.all_gather_coalesced, [blocks() for _ in range(size)], blocks())
+    call(dist.all_gather_into_tensor, make(size * count), make(count))
+    call(dist.gather, make(count), blocks(rank == root), root)
+    call(dist.scatter, make(count), blocks(rank == root), root)
+    call(dist.reduce_scatter, make(count), blocks())
+    call(dist.reduce_scatter, make(count + rank), [make(count + other) for other in range(size)])
+    call(dist.reduce_scatter_tensor, make(count), make(size * count))
+    call(dist.all_to_all, blocks(), blocks())
+    call(dist.all_to_all_single, make(size * count), make(size * count))
+    sizes = [other * count for other in range(size)]
+    call(dist.all_to_all_single, make(sum(sizes)), make(size * sizes[rank]), sizes, [sizes[rank]] * size)
+    call(dist.barrier)
+    for work in reversed(works) if async_op else ():
+        work.wait()
+    return results
+
+
+def collectives():
+    for make, count, async_op in itertools.product([values, strided], [3, 40001], [False, True]):
+        compare(each_collective, make, count, async_op, gloo_arguments=(values, count, False))
+    each_collective(None, values, 0, False)
+    with torch.inference_mode():
+        compare(each_collective, strided, 3, True, gloo_arguments=(values, 3, False))
+    dist.all_gather_object(objects := [None] * size, "x" * rank)
+    assert objects == ["x" * other for other in range(size)]
+    tensor = torch.arange(size) + 10 * rank
+    dist.all_to_all_single(tensor, tensor)
+    assert tensor.tolist() == [10 * other + rank for other in range(size)]
+
+
+def exchanged(group, make):
+    after, before, large, small = (rank + 1) % size, (rank - 1) % size, make(3000000), make(5)
+    sends = [dist.isend(make(3000000), after, group, tag=1), dist.isend(make(5), after, group, tag=2)]
+    assert dist.recv(small, group=group, tag=2) == before
+    # Rank 0 receives during a collective that the sender joins only afterwards.
+    barrier = dist.barrier(group, async_op=True) if rank == 0 else None
+    dist.recv(large, before, group, tag=1)
+    for work in sends:
+        work.wait()
+    (barrier or dist.barrier(group, async_op=True)).wait()
+    for work in dist.batch_isend_irecv([dist.P2POp(dist.irecv, batched := make(7), after, group),
+                                        dist.P2POp(dist.isend, make(7), before, group)]):
+        work.wait()
+    return large, small, batched
+
+
+def messages():
+    for make in values, strided:
+        compare(exchanged, make, gloo_arguments=(values,))
+
+
+def subgroups():
+    """Each rank starts and destroys its groups in another order."""
+    groups = [(pair, dist.new_group(pair)) for pair in itertools.combinations(range(size), 2)]
+    mine = [(pair, group, torch.tensor(rank)) for pair, group in groups if rank in pair][::-1 if rank % 2 else 1]
+    for work in [dist.all_reduce(tensor, group=group, async_op=True) for _, group, tensor in mine]:
+        work.wait()
+    for pair, group, tensor in mine:
+        assert tensor == sum(pair)
+        dist.destroy_process_group(group)
+        with raises(dist.DistBackendError, "destroyed"):
+            dist.barrier(group)
+
+
+def refusals():
+    with raises(ValueError, "only CPU tensors, but this one is on meta"):
+        dist.all_reduce(torch.ones(1, device="meta"))
+    with raises(ValueError, "cannot reduce torch.float32 with ReduceOp.BOR"):
+        dist.all_reduce(values(1), Op.BOR)
+    with raises(ValueError, "cannot reduce torch.int16"):
+        dist.all_reduce(values(1, torch.int16))
+    with raises(ValueError, "no sparse"):
+        dist.broadcast(values(1).to_sparse(), 0)
+    with raises(ValueError, f"{2 * size} elements"):
+        dist.all_gather_into_tensor(values(1), values(2))
+    with raises(ValueError, "no rank 99"):
+        dist.send(values(1), 99)
+    dist.barrier()
+    with raises(dist.DistBackendError, "different collectives"):
+        dist.all_reduce(values(1 + rank), group=dist.new_group())
+
+
+def timeouts():
+    for late in (lambda: dist.barrier(group, timeout=SHORT)), (lambda: dist.irecv(values(1), 1, group).wait(SHORT)):
+        group = dist.new_group()
+        dist.barrier()
+        with raises(dist.DistBackendError, "rank 0 on " if rank else "timed out"):
+            dist.recv(values(1), 0, group) if rank else late()
+    group = dist.new_group(timeout=timedelta(seconds=5))
+    if rank == 0:
+        with raises(RuntimeError, "rank 0 timed out waiting for rank"):
+            dist.all_reduce(values(1), group=group, async_op=True).get_future().wait()
+    dist.barrier()
+
+
+def twice_reduced(group, bucket):
+    """A hook that waits for a collective in a callback, as PowerSGD's does."""
+    def start(tensor):
+        return dist.all_reduce(tensor.div_(size), group=group, async_op=True).get_future()
+    return start(bucket.buffer()).then(lambda future: start(future.value()[0]).wait()[0])
+
+
+def trained(group, hook=None, victim=None):
+    layers = torch.nn.Sequential(torch.nn.Embedding(20, 200, sparse=not hook), torch.nn.Linear(200, 200),
+                                 torch.nn.BatchNorm1d(200), torch.nn.Tanh(), torch.nn.Linear(200, 1)).double()
+    model = DistributedDataParallel(layers, process_group=group, bucket_cap_mb=25 if hook else 0.1)
+    if hook:
+        model.register_comm_hook(group, hook)
+    optimizer, losses = torch.optim.SGD(model.parameters(), lr=0.01), []
+    for batch in torch.utils.data.DataLoader(torch.randint(20, (640,)), batch_size=32, num_workers=1):
+        optimizer.zero_grad()
+        losses.append((model(batch)[:, 0] - batch % 2).square().mean())
+        if victim is not None and len(losses) == 5:
+            dist.reduce(values(1), victim)  # the others are past their forward pass
+            if rank == victim:
+                os.kill(os.getpid(), signal.SIGKILL)
+        losses[-1].backward()
+        optimizer.step()
+    assert losses[-1] < losses[0] / 2, losses
+    return list(model.parameters())
+
+
+def training():
+    for hook in None, twice_reduced:
+        compare(trained, hook, tolerance=1e-9)
+
+
+def sharded(group):
+    from torch.distributed.fsdp import fully_shard
+    model = fully_shard(torch.nn.Linear(8, 10), mesh=dist.DeviceMesh.from_group(group or dist.group.WORLD, "cpu"))
+    model(values(8)[None]).sum().backward()
+    return model.weight.grad.full_tensor()
+
+
+def sharding():
+    compare(sharded, tolerance=1e-6)
+
+
+def restart():
+    """The launcher's store keeps the keys of a finished attempt, and then those of a failed one."""
+    dist.barrier()
+    dist.destroy_process_group()
+    if rank == 1:
+        with raises(dist.DistBackendError, "timed out waiting for the other ranks"):
+            store = dist.TCPStore(os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"]))
+            dist.init_process_group("weft", store=dist.PrefixStore("default_pg", store), rank=1, world_size=size,
+                                    timeout=SHORT)
+        dist.distributed_c10d._world.group_count = 0  # as in a new process
+    dist.TCPStore(os.environ["MASTER_ADDR"], int(os.environ["MASTER_PORT"])).barrier("restart", size)
+    dist.init_process_group("weft")
+    dist.all_reduce(tensor := torch.ones(1))
+    assert tensor == size
+
+
+def death():
+    receive = dist.irecv(values(1))
+    for call in (lambda: trained(None, victim=size - 1)), receive.wait, dist.barrier:
+        with raises(RuntimeError, f"rank {size - 1} on h2 died"):
+            call()
+
+
+def exception():
+    dist.reduce(values(1), 1)
+    assert rank != 1, "a mistake in the program"
+    with raises(dist.DistBackendError, "rank 1 on "):
+        dist.barrier()
+
+
+dist.init_process_group("weft")
+rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
+for scenario in sys.argv[1:]:
+    globals()[scenario]()
+print("passed")
