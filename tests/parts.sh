@@ -41,7 +41,7 @@ declare -A topics=(
 	[upgrade]='test_released'
 	[builds]='test_build_types|aarch64|oldest_libraries'
 	[packages]='debs|test_deployment'
-	[distributions]='quickstart_(bookworm|trixie)'
+	[distributions]='quickstart_(bookworm|trixie)|open_mpi_5'
 )
 # The tests of these topics compile weft themselves.
 declare -A target_of=([builds]=- [packages]=- [distributions]=-)

@@ -3,7 +3,8 @@
 add_test(NAME debs COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/prepare" "${CMAKE_CURRENT_BINARY_DIR}/debs")
 add_test(NAME aarch64 COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/aarch64" "${CMAKE_CURRENT_BINARY_DIR}/aarch64" ${WEFT_WERROR})
 add_test(NAME oldest_libraries COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/conda" oldest "${CMAKE_CURRENT_BINARY_DIR}/conda")
-set_tests_properties(debs aarch64 oldest_libraries PROPERTIES TIMEOUT 3600 SKIP_RETURN_CODE 77 LABELS "system;once;full")
+add_test(NAME open_mpi_5 COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/fresh" trixie "${CMAKE_CURRENT_BINARY_DIR}/open-mpi-5" tests/packages/open-mpi-5)
+set_tests_properties(debs aarch64 oldest_libraries open_mpi_5 PROPERTIES TIMEOUT 3600 SKIP_RETURN_CODE 77 LABELS "system;once;full")
 # Each kind of user installs the packages on one release. The builds are unoptimised, to save time.
 set(users_bookworm sudo root)
 set(users_trixie root sudo)

@@ -12,13 +12,13 @@ from mpi_helpers import counters, has_components, mpi_env, mpirun, path_fixture,
 
 
 def local_settings(host, path):
-    """With a network, the provider would leave this host's traffic to Open MPI."""
-    return settings(host, *path, *["--network=shm"] * bool(path))
+    """By default, both paths would leave this host's traffic to Open MPI."""
+    return settings(host, *path, "--network=shm") if path else {**settings(host), "OMPI_MCA_btl": "self,weft"}
 
 
-def test_one_host_copies_large_messages_once(host, scenes, path):
+def test_the_provider_copies_large_messages_once_within_a_host(host, scenes):
     done = host.run(*mpirun([host, host], scenes, 1, 1 << 20, "windows"),
-                    env={**local_settings(host, path), "THREADS": "1"})
+                    env={**local_settings(host, ["--provider"]), "THREADS": "1"})
     seen = counters(done.stderr)
     assert done.stdout.count("done") == 2
     assert seen["single_copy_bytes"] == 8 << 20 and seen["network_peers"] == 0
@@ -51,8 +51,9 @@ def test_a_killed_rank_ends_the_rank_that_waits_for_it(host, scenes, path):
 
 
 def test_the_launcher_reports_the_signal_that_killed_a_rank(host, scenes, path):
-    done = host.run(*mpirun([host, host], scenes, "death"), env=local_settings(host, path), check=False)
-    assert done.returncode == 128 + signal.SIGKILL
+    for env in settings(host, *path), local_settings(host, path):
+        done = host.run(*mpirun([host, host], scenes, "death"), env=env, check=False)
+        assert done.returncode == 128 + signal.SIGKILL
 
 
 def test_ranks_without_a_network_are_told_the_fix(network, scenes, path):
@@ -176,7 +177,7 @@ def test_a_message_beyond_2_gib(host, scenes, copies, path):
     seen = counters(done.stderr)
     assert seen["received_bytes"] + seen["single_copy_bytes"] >= 8 * words
     # btl/ofi reads 8 MiB at a time, and the remainder is too short for a single copy.
-    assert seen["single_copy_bytes"] == (0 if copies else 2 << 30 if path else 8 * words)
+    assert seen["single_copy_bytes"] == (2 << 30 if path and not copies else 0)
 
 
 @pytest.mark.full
@@ -240,7 +241,7 @@ def test_mpi_env_chooses_components_only_for_their_version(host):
         pytest.skip("built without components for this Open MPI")
     done = mpi_env(host, "--json")
     first = json.loads(done.stdout)
-    assert "using weft's components" in done.stderr and first["OMPI_MCA_btl"] == "self,weft"
+    assert "using weft's components" in done.stderr and first["OMPI_MCA_hook"].startswith("weft")
     assert json.loads(mpi_env(host, "--json", env=first).stdout) == first
     for option in "--mpi=openmpi-4.1.99", "--mpi=openmpi", "--provider":
         done = mpi_env(host, option, env=first)

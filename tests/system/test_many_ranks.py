@@ -14,6 +14,7 @@ def test_many_ranks_of_an_ordinary_user_connect_at_once(host, scenes, ranks):
     options = host.run(*limited, "weft", "mpi-env", "--network=shm", "--mpirun", "--stats").stdout.split()
     # A rank waits only briefly for mpirun to confirm MPI_Finalize, and would then count as having skipped that call.
     options += "--mca", "orte_allowed_exit_without_sync", "1"
+    options += "--mca", "btl", "self,weft"  # instead of Open MPI's shared memory
     done = host.run(*limited, *mpirun([host] * ranks, scenes, "all-to-all", options=options),
                     env={"TMPDIR": str(host.directory)}, timeout=900)
     assert done.stdout.count("done") == ranks and counters(done.stderr)["shm_peers"] == ranks * (ranks - 1)

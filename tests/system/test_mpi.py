@@ -38,6 +38,8 @@ def provider():
 def weft_env(slurm, network="udp", options=()):
     env = {} if has_components() else {"FI_WEFT_SHM": "1"}  # or the provider leaves a host's own traffic to Open MPI
     variables = json.loads(slurm.login.run("weft", "mpi-env", "--stats", "--json", *options, env=env).stdout)
+    if network == "shm":
+        variables.setdefault("OMPI_MCA_btl", "self,weft")  # as would the components
     return {**SHARED_CPUS, **variables, **(DPDK if network == "dpdk" else {})}
 
 
@@ -203,7 +205,7 @@ else:
         time.sleep(0.01)
     world.Ssend(bytes(16000), 1)
 """
-    job = slurm.login.start(*launcher("shm", 2), *MPI4PY, "-c", script, env=weft_env(slurm))
+    job = slurm.login.start(*launcher("shm", 2), *MPI4PY, "-c", script, env=weft_env(slurm, "shm"))
     job.expect("raise ulimit -v")
     assert job.wait() != 0
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Open MPI's btl, coll and osc components: one library for each Open MPI, in weft-openmpi/VERSION beside libweft.so.
+# Open MPI's btl, coll, osc and hook components: one library for each Open MPI, in weft-openmpi/VERSION beside libweft.so.
 set(WEFT_OPEN_MPI "" CACHE STRING "Further Open MPIs to build components for: prefixes with component headers, or source trees that have been built")
 file(GLOB sources CONFIGURE_DEPENDS *.c)
 # Debian leaves out this header, which ompi/op/op.h needs only for operations that are defined in Fortran.
@@ -20,6 +20,7 @@ function(weft_open_mpi_components origin include_dirs library_dirs)
     list(JOIN version . version)
   endif()
   list(APPEND include_dirs "${CMAKE_CURRENT_BINARY_DIR}/missing")
+  list(APPEND include_dirs "${PROJECT_BINARY_DIR}/openmpi-headers/${version}") # from ../build-components
   set(compiles FALSE)
   if(version MATCHES "^(4\\.1|5\\.0)\\.")
     # Some packages, such as Debian 13's, have only a part of the headers.
@@ -33,7 +34,7 @@ function(weft_open_mpi_components origin include_dirs library_dirs)
       message(FATAL_ERROR "WEFT_OPEN_MPI: ${origin} lacks the component headers or libmpi.so of Open MPI 4.1 or 5.0. "
                           "Name a source tree that has been built, or an installation made --with-devel-headers")
     endif()
-    message(STATUS "weft: building without components for the system's Open MPI. For them, install libopenmpi-dev or set WEFT_OPEN_MPI")
+    message(STATUS "weft: building without components for the system's Open MPI. For them, run apps/mpi/build-components or set WEFT_OPEN_MPI")
     return()
   endif()
   set(target weft_open_mpi_${version})
@@ -53,9 +54,9 @@ function(weft_open_mpi_components origin include_dirs library_dirs)
                         LIBRARY_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/${directory}")
   weft_link_time_optimise(${target})
   install(TARGETS ${target} LIBRARY DESTINATION "${CMAKE_INSTALL_LIBDIR}/${directory}")
-  # Open MPI finds a component by its file's name. The links make all three share one copy of the transport.
+  # Open MPI finds a component by its file's name. The links make all four share one copy of the transport.
   file(MAKE_DIRECTORY "${PROJECT_BINARY_DIR}/${directory}")
-  foreach(framework coll osc)
+  foreach(framework coll osc hook)
     set(link "${PROJECT_BINARY_DIR}/${directory}/mca_${framework}_weft.so")
     file(CREATE_LINK mca_btl_weft.so "${link}" SYMBOLIC)
     install(FILES "${link}" DESTINATION "${CMAKE_INSTALL_LIBDIR}/${directory}")

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The BTL: Open MPI's pml ob1 matches messages, and this moves them, on one host and between hosts.
+ * The BTL: Open MPI's pml ob1 matches messages, and this moves those that Open MPI's shared memory does not: between
+ * hosts, and between jobs.
  */
 #include "common/buffered_send.h"
+#include "datatype.h"
+#include "device.h"
 #include "transport.h"
 
 #include <linux/membarrier.h>
@@ -10,11 +13,14 @@
 #include <ompi/request/request.h>
 #include <opal/class/opal_free_list.h>
 #include <opal/datatype/opal_convertor.h>
+#include <opal/mca/btl/base/base.h>
 #include <sys/syscall.h>
 #include <weft/os.h>
 
 #define PREFIX_BYTES sizeof(struct wompi_btl_header)
 #define SMALL_BYTES 1022
+#define EAGER_BYTES_MAX (1u << 20)
+#define STAGED_BYTES (1u << 20)         /* of a large message for a device */
 #define MATCH_TAG (MCA_BTL_TAG_PML + 1) /* of ob1's eager messages */
 #define MATCH_BYTES 14                  /* their header */
 
@@ -50,9 +56,13 @@ struct wompi_get {
 	void *to, *context, *data;
 	mca_btl_base_registration_handle_t *handle;
 	mca_btl_base_rdma_completion_fn_t done;
+	uint64_t address, key;
+	size_t len_bytes, done_bytes;
+	char *staged; /* NULL unless `to` is on a device */
 };
 
 static mca_btl_base_module_t module;
+static size_t eager_bytes, stored_bytes_max;
 static opal_free_list_t small_fragments, large_fragments;
 static mca_btl_base_registration_handle_t receive_handle; /* peers cannot reach a receive buffer */
 
@@ -68,17 +78,34 @@ static struct wompi_peer *peer_of(struct mca_btl_base_endpoint_t *endpoint)
 	return peer;
 }
 
+static bool shares_memory(const opal_proc_t *proc)
+{
+	mca_btl_base_selected_module_t *other;
+
+	if (proc->proc_name.jobid != OPAL_PROC_MY_NAME.jobid || !OPAL_PROC_ON_LOCAL_NODE(proc->proc_flags))
+		return false;
+	OPAL_LIST_FOREACH(other, &mca_btl_base_modules_initialized, mca_btl_base_selected_module_t)
+	{
+		if (!strcmp(other->btl_component->btl_version.mca_component_name, WOMPI_SHARED_MEMORY_BTL))
+			return other->btl_module->btl_exclusivity > module.btl_exclusivity;
+	}
+	return false;
+}
+
 static int add_procs(mca_btl_base_module_t *btl, size_t count, opal_proc_t **procs,
 		     struct mca_btl_base_endpoint_t **endpoints, opal_bitmap_t *reachable)
 {
 	(void)btl;
 	wmpi_fix_buffered_sends((void *)&mca_pml.pml_isend_init);
+	wompi_watch_communicators();
+	wompi.is_selected = true;
 	for (size_t i = 0; i < count; i++) {
-		if (procs[i] == opal_proc_local_get())
+		if (procs[i] == opal_proc_local_get() || shares_memory(procs[i]))
 			continue;
 		endpoints[i] = wompi_allocate(sizeof **endpoints);
 		endpoints[i]->proc = procs[i];
-		if (wompi.network == WOMPI_NETWORK_RESERVED) /* a rank on another host may be the first to send */
+		/* The peer may be the first to send, which needs an open node. Its loss depends on its job. */
+		if (wompi.state == WOMPI_RESERVED || procs[i]->proc_name.jobid != OPAL_PROC_MY_NAME.jobid)
 			peer_of(endpoints[i]);
 		if (reachable)
 			opal_bitmap_set_bit(reachable, (int)i);
@@ -91,7 +118,7 @@ static int del_procs(mca_btl_base_module_t *btl, size_t count, opal_proc_t **pro
 {
 	(void)btl, (void)procs;
 	for (size_t i = 0; i < count; i++) {
-		struct wompi_peer *peer = endpoints[i] && wompi.local.node ? endpoints[i]->peer : NULL;
+		struct wompi_peer *peer = endpoints[i] && wompi.state == WOMPI_OPEN ? endpoints[i]->peer : NULL;
 
 		free(endpoints[i]);
 		if (!peer)
@@ -115,7 +142,7 @@ static mca_btl_base_descriptor_t *allocate(mca_btl_base_module_t *btl, struct mc
 					   uint8_t order, size_t size, uint32_t flags)
 {
 	opal_free_list_t *pool = size <= SMALL_BYTES ? &small_fragments : &large_fragments;
-	struct wompi_fragment *fragment = size <= WOMPI_EAGER_BYTES ? (void *)opal_free_list_get(pool) : NULL;
+	struct wompi_fragment *fragment = size <= module.btl_max_send_size ? (void *)opal_free_list_get(pool) : NULL;
 
 	(void)btl, (void)endpoint, (void)order;
 	if (!fragment)
@@ -150,7 +177,7 @@ static mca_btl_base_descriptor_t *prepare(mca_btl_base_module_t *btl, struct mca
 					  opal_convertor_t *convertor, uint8_t order, size_t reserve, size_t *size,
 					  uint32_t flags)
 {
-	size_t most_bytes = MIN(*size, WOMPI_EAGER_BYTES - reserve);
+	size_t most_bytes = MIN(*size, module.btl_max_send_size - reserve);
 	mca_btl_base_descriptor_t *descriptor = allocate(btl, endpoint, order, reserve + most_bytes, flags);
 
 	if (!descriptor)
@@ -212,6 +239,21 @@ static int send_fragment(mca_btl_base_module_t *btl, struct mca_btl_base_endpoin
 	return 1;
 }
 
+/* Short messages take less time to copy than a call of memcpy does. */
+static void copy_bytes(void *to, const void *from, size_t len_bytes)
+{
+	if (len_bytes >= 8 && len_bytes <= 16) {
+		memcpy(to, from, 8);
+		memcpy((char *)to + len_bytes - 8, (const char *)from + len_bytes - 8, 8);
+	} else if (len_bytes > 16 && len_bytes <= 128) {
+		for (size_t at = 0; at < len_bytes - 16; at += 16)
+			memcpy((char *)to + at, (const char *)from + at, 16);
+		memcpy((char *)to + len_bytes - 16, (const char *)from + len_bytes - 16, 16);
+	} else if (len_bytes) {
+		memcpy(to, from, len_bytes);
+	}
+}
+
 static void fill(unsigned char *bytes, mca_btl_base_tag_t tag, const void *header, size_t header_bytes,
 		 const void *data, size_t size)
 {
@@ -220,7 +262,7 @@ static void fill(unsigned char *bytes, mca_btl_base_tag_t tag, const void *heade
 		memcpy(bytes + PREFIX_BYTES, header, MATCH_BYTES); /* without a call */
 	else
 		memcpy(bytes + PREFIX_BYTES, header, header_bytes);
-	wompi_copy_bytes(bytes + PREFIX_BYTES + header_bytes, data, size);
+	copy_bytes(bytes + PREFIX_BYTES + header_bytes, data, size);
 }
 
 /* Builds the message in weft's buffer, which saves a copy. */
@@ -230,8 +272,7 @@ static WOMPI_RARE bool send_in_loan(struct wompi_queue *queue, mca_btl_base_tag_
 	struct weft_loan *loan;
 	int rc;
 
-	if (!wompi_is_clear(queue) ||
-	    weft_loan_get(wompi_node_for(queue->peer)->worker, PREFIX_BYTES + header_bytes + size, &loan) < 0)
+	if (!wompi_is_clear(queue) || weft_loan_get(wompi.worker, PREFIX_BYTES + header_bytes + size, &loan) < 0)
 		return false;
 	fill(weft_loan_data(loan), tag, header, header_bytes, data, size);
 	rc = weft_send_loan(queue->sender, loan, NULL);
@@ -250,7 +291,8 @@ static __attribute__((flatten)) int send_at_once(mca_btl_base_module_t *btl, str
 	bool is_sent = false;
 	void *data = NULL;
 
-	if (WEFT_LIKELY(!size || !opal_convertor_need_buffers(convertor))) {
+	if (WEFT_LIKELY(!size ||
+			!(opal_convertor_need_buffers(convertor) || convertor->flags & WOMPI_CONVERTOR_DEVICE))) {
 		if (size)
 			opal_convertor_get_current_pointer(convertor, &data);
 		wompi_enter();
@@ -309,10 +351,33 @@ static int deregister_memory(mca_btl_base_module_t *btl, mca_btl_base_registrati
 	return OPAL_SUCCESS;
 }
 
+static size_t next_bytes(const struct wompi_get *get)
+{
+	return get->staged ? MIN(get->len_bytes - get->done_bytes, STAGED_BYTES) : get->len_bytes;
+}
+
+static void read_next(struct wompi_get *get)
+{
+	wompi_read(peer_of(get->endpoint), get->staged ?: get->to, get->address + get->done_bytes, (uint32_t)get->key,
+		   next_bytes(get), &get->task);
+}
+
 static void complete_get(struct wompi_task *task)
 {
 	struct wompi_get *get = WEFT_CONTAINER_OF(task, struct wompi_get, task);
+	struct wompi_buffer device;
 
+	if (get->staged) {
+		wompi_buffer_open(&device, (char *)get->to + get->done_bytes, (int)next_bytes(get), MPI_BYTE, false);
+		wompi_buffer_write(&device, get->staged, next_bytes(get));
+		wompi_buffer_close(&device);
+	}
+	get->done_bytes += next_bytes(get);
+	if (get->done_bytes < get->len_bytes) {
+		read_next(get);
+		return;
+	}
+	free(get->staged);
 	get->done(&module, get->endpoint, get->to, get->handle, get->context, get->data, OPAL_SUCCESS);
 	free(get);
 }
@@ -321,19 +386,15 @@ static int start_get(mca_btl_base_module_t *btl, struct mca_btl_base_endpoint_t 
 		     mca_btl_base_registration_handle_t *ours, mca_btl_base_registration_handle_t *theirs, size_t size,
 		     int flags, int order, mca_btl_base_rdma_completion_fn_t done, void *context, void *data)
 {
-	struct wompi_peer *peer = peer_of(endpoint);
-	struct wompi_get *get;
-	uint64_t key;
+	struct wompi_get *get = wompi_allocate(sizeof *get);
 
-	(void)flags, (void)order;
-	if (wompi_try_single_copy(peer, to, address, size)) {
-		done(btl, endpoint, to, ours, context, data, OPAL_SUCCESS);
-		return OPAL_SUCCESS;
-	}
-	get = wompi_allocate(sizeof *get);
-	*get = (struct wompi_get){{.run = complete_get}, endpoint, to, context, data, ours, done};
-	memcpy(&key, (const void *)theirs, sizeof key); /* ob1 does not align it */
-	wompi_read(peer, to, address, (uint32_t)key, size, &get->task);
+	(void)btl, (void)flags, (void)order;
+	*get = (struct wompi_get){{.run = complete_get}, endpoint, to, context, data, ours, done, address,
+				  .len_bytes = size};
+	memcpy(&get->key, (const void *)theirs, sizeof get->key); /* ob1 does not align it */
+	if (wompi_is_on_device(to))                               /* ob1 of version 5 checks only the send buffer */
+		get->staged = wompi_allocate(MIN(size, STAGED_BYTES));
+	read_next(get);
 	return OPAL_SUCCESS;
 }
 
@@ -342,7 +403,7 @@ static int start_get(mca_btl_base_module_t *btl, struct mca_btl_base_endpoint_t 
 static int finalize(mca_btl_base_module_t *btl)
 {
 	(void)btl;
-	if (!wompi.local.node)
+	if (wompi.state == WOMPI_UNUSED)
 		return OPAL_SUCCESS;
 	wompi_close();
 	OBJ_DESTRUCT(&small_fragments);
@@ -361,21 +422,25 @@ static void open_pool(opal_free_list_t *pool, size_t size, int growth)
 static mca_btl_base_module_t **init(int *count, bool progress_threads, bool mpi_threads)
 {
 	mca_btl_base_module_t **modules = wompi_allocate(sizeof(mca_btl_base_module_t *));
+	size_t fragment_bytes = MAX(eager_bytes, WOMPI_EAGER_BYTES);
 
 	(void)progress_threads, (void)mpi_threads;
+	if (eager_bytes > EAGER_BYTES_MAX)
+		wompi_abort("the MCA parameter btl_weft_eager_limit is %zu: use at most %u", eager_bytes,
+			    EAGER_BYTES_MAX);
 	open_pool(&small_fragments, SMALL_BYTES, 16);
-	open_pool(&large_fragments, WOMPI_EAGER_BYTES, 1);
-	wompi_open();
+	open_pool(&large_fragments, fragment_bytes, 1);
+	wompi_open(stored_bytes_max);
 	module = (mca_btl_base_module_t){
 		.btl_component = &mca_btl_weft_component,
-		.btl_eager_limit = WOMPI_EAGER_BYTES,
-		.btl_rndv_eager_limit = WOMPI_EAGER_BYTES,
-		.btl_max_send_size = WOMPI_EAGER_BYTES,
+		.btl_eager_limit = eager_bytes,
+		.btl_rndv_eager_limit = eager_bytes,
+		.btl_max_send_size = fragment_bytes,
 		/* ob1's pipeline needs btl_put. */
 		.btl_rdma_pipeline_send_length = SIZE_MAX,
 		.btl_rdma_pipeline_frag_size = INT_MAX,
 		.btl_min_rdma_pipeline_size = SIZE_MAX,
-		.btl_exclusivity = MCA_BTL_EXCLUSIVITY_HIGH - 1,
+		.btl_exclusivity = MCA_BTL_EXCLUSIVITY_HIGH + (wompi.uses_shm ? -1 : 1), /* shared memory has HIGH */
 		.btl_latency = 1,
 		.btl_bandwidth = 10000,
 		.btl_flags = MCA_BTL_FLAGS_SEND | MCA_BTL_FLAGS_GET,
@@ -411,6 +476,24 @@ static int open_component(void)
 	return OPAL_SUCCESS;
 }
 
-mca_btl_base_component_t mca_btl_weft_component = {.btl_version = {MCA_BTL_DEFAULT_VERSION("weft"),
-								   .mca_open_component = open_component},
-						   .btl_init = init};
+static int register_parameters(void)
+{
+	const mca_base_component_t *component = &mca_btl_weft_component.btl_version;
+
+	eager_bytes = WOMPI_EAGER_BYTES;
+	stored_bytes_max =
+		4 << 20; /* each MPI call may add this much to ob1's unexpected messages, as a TCP socket does */
+	wompi_register_parameter(
+		component, "eager_limit",
+		"Largest message, in bytes and with its header, that is sent before its receive is posted",
+		MCA_BASE_VAR_TYPE_SIZE_T, &eager_bytes);
+	wompi_register_parameter(component, "receive_buffer_size",
+				 "Bytes of messages that a rank stores while it computes, beyond which senders wait",
+				 MCA_BASE_VAR_TYPE_SIZE_T, &stored_bytes_max);
+	return OPAL_SUCCESS;
+}
+
+mca_btl_base_component_t mca_btl_weft_component = {
+	.btl_version = {MCA_BTL_DEFAULT_VERSION("weft"), .mca_open_component = open_component,
+			.mca_register_component_params = register_parameters},
+	.btl_init = init};

@@ -6,16 +6,29 @@
  */
 #include "communicator.h"
 #include "datatype.h"
+#include "device.h"
 #include "ring.h"
 
 #include <ompi/mca/coll/coll.h>
 #include <ompi/op/op.h>
 
-#define BCAST_BYTES_MAX ((size_t)1 << 30)
-#define RING_SHARE_BYTES_MIN ((size_t)128 << 10) /* for each rank; with less, the many steps of a ring cost too much */
-#define PRIORITY 45                              /* above tuned and han; below those that wrap other components */
+#define SMALL_BYTES_MAX 8192
+#define SEGMENT_BYTES_MIN 1024
+#define SEGMENT_BYTES_MAX ((size_t)1 << 30)
 
-enum wompi_module_state { MODULE_UNUSED, MODULE_OPENING, MODULE_OPEN };
+extern WOMPI_EXPORT const mca_coll_base_component_t mca_coll_weft_component;
+
+static struct {
+	int priority;
+	size_t small_bytes, ring_bytes, segment_bytes;
+	bool has_users_choice; /* among Open MPI's algorithms */
+} settings;
+
+struct wompi_part {
+	_Alignas(16) char data[SMALL_BYTES_MAX];
+};
+
+enum wompi_module_state { MODULE_UNUSED, MODULE_OPENING, MODULE_OPEN, MODULE_DECLINED };
 
 struct wompi_module {
 	mca_coll_base_module_t base;
@@ -35,7 +48,7 @@ struct wompi_collective {
 	size_t len_bytes;
 	ompi_op_t *op; /* NULL: nothing to combine */
 	ompi_datatype_t *type;
-	int count;
+	int count, error;
 };
 
 /* The ranks that take part in one stage: this host's, or one for each host. */
@@ -60,21 +73,31 @@ static int own_distance(const struct wompi_stage *stage)
 
 static void send_to(struct wompi_collective *call, int rank)
 {
-	wompi_send_part(call->communicator, rank, call->mine, call->len_bytes);
+	call->error = wompi_send(call->communicator, rank, call->mine, call->len_bytes) ?: call->error;
+}
+
+static void receive_from(struct wompi_collective *call, int rank, struct wompi_part *part)
+{
+	call->error = wompi_receive(call->communicator, rank, part, call->len_bytes) ?: call->error;
 }
 
 /* Both ranks of a pair put the operands in the same order, so that even NaNs and signed zeros come out the same. */
-static void combine_with(struct wompi_collective *call, int rank, bool is_second)
+static void combine(struct wompi_collective *call, bool is_second)
 {
 	struct wompi_part *theirs = call->theirs;
 
-	wompi_receive_part(call->communicator, rank, theirs, call->len_bytes);
 	if (!is_second) {
 		call->theirs = call->mine;
 		call->mine = theirs;
 	}
 	if (call->op)
 		ompi_op_reduce(call->op, call->theirs->data, call->mine->data, call->count, call->type);
+}
+
+static void combine_with(struct wompi_collective *call, int rank)
+{
+	receive_from(call, rank, call->theirs);
+	combine(call, false);
 }
 
 /* These two use a binomial tree. */
@@ -84,7 +107,7 @@ static void reduce_to_root(struct wompi_collective *call, const struct wompi_sta
 
 	for (; !(distance & bit) && bit < stage->count; bit *= 2)
 		if (distance + bit < stage->count)
-			combine_with(call, rank_at(stage, distance + bit), false);
+			combine_with(call, rank_at(stage, distance + bit));
 	if (distance)
 		send_to(call, rank_at(stage, distance - bit));
 }
@@ -96,7 +119,7 @@ static void spread_from_root(struct wompi_collective *call, const struct wompi_s
 	while (!(distance & bit) && bit < stage->count)
 		bit *= 2;
 	if (distance)
-		wompi_receive_part(call->communicator, rank_at(stage, distance - bit), call->mine, call->len_bytes);
+		receive_from(call, rank_at(stage, distance - bit), call->mine);
 	while ((bit /= 2))
 		if (distance + bit < stage->count)
 			send_to(call, rank_at(stage, distance + bit));
@@ -109,14 +132,18 @@ static void reduce_to_all(struct wompi_collective *call, const int *ranks, int c
 
 	if (index >= core) {
 		send_to(call, ranks[index - core]);
-		wompi_receive_part(call->communicator, ranks[index - core], call->mine, call->len_bytes);
+		receive_from(call, ranks[index - core], call->mine);
 		return;
 	}
 	if (index + core < count)
-		combine_with(call, ranks[index + core], false);
+		combine_with(call, ranks[index + core]);
 	for (int bit = 1; bit < core; bit *= 2) {
-		send_to(call, ranks[index ^ bit]);
-		combine_with(call, ranks[index ^ bit], index & bit);
+		int other = ranks[index ^ bit];
+
+		call->error = wompi_exchange(call->communicator, other, call->mine, call->len_bytes, other,
+					     call->theirs, call->len_bytes)
+				      ?: call->error;
+		combine(call, index & bit);
 	}
 	if (index + core < count)
 		send_to(call, ranks[index + core]);
@@ -163,24 +190,25 @@ static struct wompi_module *module_of(mca_coll_base_module_t *base)
 	return WEFT_CONTAINER_OF(base, struct wompi_module, base);
 }
 
-/* Opens the communicator at its first use. That takes an allgather, which may itself broadcast. */
+/*
+ * Opens the communicator at its first use. That takes an allgather, which may itself broadcast. A rank does not know whether
+ * another's buffer is on a device, so one rank with a device leaves all calls to Open MPI.
+ */
 static bool is_open(struct wompi_module *module, ompi_communicator_t *comm)
 {
 	if (WEFT_UNLIKELY(module->state == MODULE_UNUSED)) {
 		module->state = MODULE_OPENING;
-		if (wompi_communicator_open(&module->communicator, comm))
+		if (wompi_communicator_open(&module->communicator, comm,
+					    settings.has_users_choice || wompi_has_devices()))
 			wompi_abort("the ranks of a communicator cannot exchange their hosts");
-		module->state = MODULE_OPEN;
+		module->state = module->communicator.is_declined ? MODULE_DECLINED : MODULE_OPEN;
 	}
 	return module->state == MODULE_OPEN;
 }
 
-static int outcome(struct wompi_communicator *communicator)
+static bool spans_hosts(struct wompi_module *module, ompi_communicator_t *comm)
 {
-	bool was_truncated = communicator->was_truncated;
-
-	communicator->was_truncated = false;
-	return was_truncated ? MPI_ERR_TRUNCATE : MPI_SUCCESS;
+	return is_open(module, comm) && module->communicator.host_count > 1;
 }
 
 static bool is_plain_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
@@ -191,14 +219,14 @@ static bool is_plain_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
 
 static bool is_small_reduction(int count, ompi_datatype_t *type, ompi_op_t *op)
 {
-	return is_plain_reduction(count, type, op) && type->super.size * (size_t)count <= WOMPI_COLLECTIVE_BYTES;
+	return is_plain_reduction(count, type, op) && type->super.size * (size_t)count <= settings.small_bytes;
 }
 
 static WOMPI_RARE int allreduce_large(const void *in, void *out, int count, ompi_datatype_t *type, ompi_op_t *op,
 				      ompi_communicator_t *comm, struct wompi_module *module)
 {
 	if (!is_plain_reduction(count, type, op) ||
-	    type->super.size * (size_t)count < RING_SHARE_BYTES_MIN * (size_t)ompi_comm_size(comm) ||
+	    type->super.size * (size_t)count / (size_t)ompi_comm_size(comm) < settings.ring_bytes ||
 	    !is_open(module, comm))
 		return module->allreduce(in, out, count, type, op, comm, module->allreduce_module);
 	return wompi_ring_allreduce(&module->communicator, in == MPI_IN_PLACE ? out : in, out, (size_t)count, type, op);
@@ -208,12 +236,12 @@ static int barrier(ompi_communicator_t *comm, mca_coll_base_module_t *base)
 {
 	struct wompi_module *module = module_of(base);
 	struct wompi_part part;
+	struct wompi_collective call = {.communicator = &module->communicator, .mine = &part, .theirs = &part};
 
-	if (!is_open(module, comm))
+	if (!spans_hosts(module, comm))
 		return module->barrier(comm, module->barrier_module);
-	run_allreduce(
-		&(struct wompi_collective){.communicator = &module->communicator, .mine = &part, .theirs = &part});
-	return outcome(&module->communicator);
+	run_allreduce(&call);
+	return call.error;
 }
 
 static __attribute__((flatten)) int allreduce(const void *in, void *out, int count, ompi_datatype_t *type,
@@ -221,15 +249,21 @@ static __attribute__((flatten)) int allreduce(const void *in, void *out, int cou
 {
 	struct wompi_module *module = module_of(base);
 	struct wompi_part parts[2];
-	struct wompi_collective call = {
-		&module->communicator, parts, parts + 1, type->super.size * (size_t)count, op, type, count};
+	struct wompi_collective call = {&module->communicator,
+					parts,
+					parts + 1,
+					type->super.size * (size_t)count,
+					op,
+					type,
+					count,
+					MPI_SUCCESS};
 
 	if (!is_small_reduction(count, type, op) || !is_open(module, comm))
 		return allreduce_large(in, out, count, type, op, comm, module);
-	wompi_copy_bytes(call.mine->data, in == MPI_IN_PLACE ? out : in, call.len_bytes);
+	memcpy(call.mine->data, in == MPI_IN_PLACE ? out : in, call.len_bytes);
 	run_allreduce(&call);
-	wompi_copy_bytes(out, call.mine->data, call.len_bytes);
-	return outcome(call.communicator);
+	memcpy(out, call.mine->data, call.len_bytes);
+	return call.error;
 }
 
 static int reduce(const void *in, void *out, int count, ompi_datatype_t *type, ompi_op_t *op, int root,
@@ -237,11 +271,17 @@ static int reduce(const void *in, void *out, int count, ompi_datatype_t *type, o
 {
 	struct wompi_module *module = module_of(base);
 	struct wompi_part parts[2];
-	struct wompi_collective call = {
-		&module->communicator, parts, parts + 1, type->super.size * (size_t)count, op, type, count};
+	struct wompi_collective call = {&module->communicator,
+					parts,
+					parts + 1,
+					type->super.size * (size_t)count,
+					op,
+					type,
+					count,
+					MPI_SUCCESS};
 	struct wompi_stage host, hosts;
 
-	if (!is_small_reduction(count, type, op) || !is_open(module, comm))
+	if (!is_small_reduction(count, type, op) || !spans_hosts(module, comm))
 		return module->reduce(in, out, count, type, op, root, comm, module->reduce_module);
 	host = within_host(call.communicator, root);
 	hosts = between_hosts(call.communicator, root);
@@ -251,7 +291,7 @@ static int reduce(const void *in, void *out, int count, ompi_datatype_t *type, o
 		reduce_to_root(&call, &hosts);
 	if (root == call.communicator->rank)
 		memcpy(out, call.mine->data, call.len_bytes);
-	return outcome(call.communicator);
+	return call.error;
 }
 
 /* As bytes, because the components below cut a message by elements, which goes wrong if the ranks' datatypes differ. */
@@ -259,15 +299,23 @@ static int bcast_below(struct wompi_module *module, void *data, int count, ompi_
 		       ompi_communicator_t *comm)
 {
 	bool is_root = root == ompi_comm_rank(comm);
+	size_t left_bytes = type->super.size * (size_t)count;
 	struct wompi_buffer buffer;
 	int error = MPI_SUCCESS;
+	char *packed;
 
 	wompi_buffer_open(&buffer, data, count, type, is_root);
-	for (size_t at = 0; at < buffer.len_bytes && !error; at += BCAST_BYTES_MAX)
-		error = module->bcast(buffer.bytes + at, (int)MIN(buffer.len_bytes - at, BCAST_BYTES_MAX), MPI_BYTE,
-				      root, comm, module->bcast_module);
-	if (!is_root && !error)
-		wompi_buffer_store(&buffer, buffer.len_bytes);
+	packed = buffer.converted_type ? wompi_allocate(MIN(left_bytes, settings.segment_bytes)) : NULL;
+	for (size_t at = 0, len_bytes; left_bytes && !error; at += len_bytes, left_bytes -= len_bytes) {
+		len_bytes = MIN(left_bytes, settings.segment_bytes);
+		if (packed && is_root)
+			wompi_buffer_read(&buffer, packed, len_bytes);
+		error = module->bcast(packed ?: buffer.bytes + at, (int)len_bytes, MPI_BYTE, root, comm,
+				      module->bcast_module);
+		if (packed && !is_root && !error)
+			wompi_buffer_write(&buffer, packed, len_bytes);
+	}
+	free(packed);
 	wompi_buffer_close(&buffer);
 	return error;
 }
@@ -286,22 +334,22 @@ static int bcast(void *data, int count, ompi_datatype_t *type, int root, ompi_co
 
 	if (!call.len_bytes) /* other ranks may have given a count of 0, and do not get here */
 		return MPI_SUCCESS;
-	if (call.len_bytes > WOMPI_COLLECTIVE_BYTES || !is_open(module, comm))
+	if (!is_open(module, comm))
+		return module->bcast(data, count, type, root, comm, module->bcast_module);
+	if (call.len_bytes > settings.small_bytes || !spans_hosts(module, comm))
 		return bcast_below(module, data, count, type, root, comm);
 	host = within_host(call.communicator, root);
 	hosts = between_hosts(call.communicator, root);
 	wompi_buffer_open(&buffer, data, count, type, is_root);
 	if (is_root)
-		memcpy(part.data, buffer.bytes, call.len_bytes);
+		wompi_buffer_read(&buffer, part.data, call.len_bytes);
 	if (host.root == call.communicator->rank)
 		spread_from_root(&call, &hosts);
 	spread_from_root(&call, &host);
-	if (!is_root) {
-		memcpy(buffer.bytes, part.data, call.len_bytes);
-		wompi_buffer_store(&buffer, call.len_bytes);
-	}
+	if (!is_root)
+		wompi_buffer_write(&buffer, part.data, call.len_bytes);
 	wompi_buffer_close(&buffer);
-	return outcome(call.communicator);
+	return call.error;
 }
 
 /* ---- the component ---- */
@@ -346,9 +394,54 @@ static int enable(mca_coll_base_module_t *base, ompi_communicator_t *comm)
 	return OMPI_SUCCESS;
 }
 
+static int register_parameters(void)
+{
+	const mca_base_component_t *component = &mca_coll_weft_component.collm_version;
+
+	settings.priority = 45; /* above tuned and han; below those that wrap other components */
+	settings.small_bytes = SMALL_BYTES_MAX;
+	settings.ring_bytes = 128 << 10; /* with less, the many steps of a ring cost too much */
+	settings.segment_bytes = 2 << 20;
+	wompi_register_parameter(
+		component, "priority",
+		"Priority of the component. Unless it is set, any parameter of Open MPI's own algorithms selects those",
+		MCA_BASE_VAR_TYPE_INT, &settings.priority);
+	wompi_register_parameter(
+		component, "hierarchical_limit",
+		"Largest broadcast or reduction, in bytes, for which one rank of each host uses the network",
+		MCA_BASE_VAR_TYPE_SIZE_T, &settings.small_bytes);
+	wompi_register_parameter(component, "ring_min_size", "Bytes for each rank from which an allreduce uses a ring",
+				 MCA_BASE_VAR_TYPE_SIZE_T, &settings.ring_bytes);
+	wompi_register_parameter(component, "bcast_segment_size",
+				 "Bytes of a large broadcast that are packed and sent at a time",
+				 MCA_BASE_VAR_TYPE_SIZE_T, &settings.segment_bytes);
+	return OMPI_SUCCESS;
+}
+
+/* Whether the user or the site has set an MCA parameter whose name begins so. */
+static bool is_any_set(const char *prefix)
+{
+	const mca_base_var_t *var;
+
+	for (int i = 0; i < mca_base_var_get_count(); i++)
+		if (mca_base_var_get(i, &var) == OPAL_SUCCESS && var->mbv_source != MCA_BASE_VAR_SOURCE_DEFAULT &&
+		    !strncmp(var->mbv_full_name, prefix, strlen(prefix)) && !strstr(var->mbv_full_name, "verbose"))
+			return true;
+	return false;
+}
+
 static int init(bool progress_threads, bool mpi_threads)
 {
 	(void)progress_threads, (void)mpi_threads;
+	if (settings.small_bytes > SMALL_BYTES_MAX)
+		wompi_abort("the MCA parameter coll_weft_hierarchical_limit is %zu: use at most %d",
+			    settings.small_bytes, SMALL_BYTES_MAX);
+	if (settings.segment_bytes < SEGMENT_BYTES_MIN || settings.segment_bytes > SEGMENT_BYTES_MAX)
+		wompi_abort("the MCA parameter coll_weft_bcast_segment_size is %zu: use %d to %zu",
+			    settings.segment_bytes, SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
+	settings.has_users_choice = !is_any_set("coll_weft_priority") &&
+				    (is_any_set("coll_tuned_") || is_any_set("coll_han_") ||
+				     is_any_set("coll_basic_") || is_any_set("coll_adapt_") || is_any_set("coll_sm_"));
 	return OMPI_SUCCESS;
 }
 
@@ -356,7 +449,7 @@ static mca_coll_base_module_t *query(ompi_communicator_t *comm, int *priority)
 {
 	struct wompi_module *module;
 
-	if (!wompi.local.node || OMPI_COMM_IS_INTER(comm) || ompi_comm_size(comm) < 2)
+	if (!wompi.is_selected || OMPI_COMM_IS_INTER(comm) || ompi_comm_size(comm) < 2)
 		return NULL;
 	module = OBJ_NEW(wompi_module_t);
 	if (!module)
@@ -366,7 +459,7 @@ static mca_coll_base_module_t *query(ompi_communicator_t *comm, int *priority)
 	module->base.coll_barrier = barrier;
 	module->base.coll_bcast = bcast;
 	module->base.coll_reduce = reduce;
-	*priority = PRIORITY;
+	*priority = settings.priority;
 	return &module->base;
 }
 
@@ -376,7 +469,9 @@ static mca_coll_base_module_t *query(ompi_communicator_t *comm, int *priority)
 #define INTERFACE_VERSION MCA_COLL_BASE_VERSION_2_0_0
 #endif
 
-WOMPI_EXPORT const mca_coll_base_component_t mca_coll_weft_component = {.collm_version = {INTERFACE_VERSION,
-											  .mca_component_name = "weft"},
-									.collm_init_query = init,
-									.collm_comm_query = query};
+WOMPI_EXPORT const mca_coll_base_component_t mca_coll_weft_component = {
+	.collm_version = {INTERFACE_VERSION, .mca_component_name = "weft",
+			  .mca_register_component_params = register_parameters},
+	.collm_init_query = init,
+	.collm_comm_query = query,
+};

@@ -74,14 +74,14 @@ static bool is_on(const char *name, bool otherwise)
 	       !strcasecmp(value, "on");
 }
 
-/* Open MPI 5 passes only its own variables on to a spawned process, so weft's travel under its prefix. */
+/* Open MPI passes only its own variables on to spawned processes and to all programs of a job, so weft's travel under its prefix. */
 static void inherit_settings(void)
 {
-	for (const char *const *name = wmpi_inherited_variables; OMPI_MAJOR_VERSION >= 5 && *name; name++) {
+	for (const char *const *name = wmpi_inherited_variables; *name; name++) {
 		char alias[64];
 
 		snprintf(alias, sizeof alias, "OMPI_MCA_btl_weft_inherited_%s", *name);
-		if (variable(alias) && variable("OMPI_PARENT_PORT"))
+		if (variable(alias))
 			setenv(*name, variable(alias) ?: "", false);
 		if (variable(*name))
 			setenv(alias, variable(*name) ?: "", true);
@@ -160,120 +160,117 @@ static int reserve_port(const char *listen)
 		snprintf(wompi.addresses, sizeof wompi.addresses, "%.*s:%s", (int)(port - listen), listen, service);
 	if (found)
 		freeaddrinfo(found);
-	wompi.network = WOMPI_NETWORK_RESERVED;
 	return rc;
 }
 
-static int open_node(void)
+static int open_channels(void)
 {
-	char name[WEFT_NAME_MAX], listen[WOMPI_ADDRESS_BYTES];
-	struct weft_node_opts opts;
-	uint64_t id = 0;
-	int rc = weft_random_system(&id);
-
-	wmpi_prepare_process(&wompi.handshakes, wompi.uses_shm && wompi.uses_single_copy);
-	wmpi_node_opts_init(&opts);
-	snprintf(name, sizeof name, "rank-%u-%016" PRIx64, OPAL_PROC_MY_NAME.vpid, id);
-	opts.name = name;
-	if (rc == 0 && !variable("WEFT_LISTEN")) {
-		rc = choose_addresses(listen);
-		opts.listen = listen;
-	}
-	if (rc < 0)
-		return rc;
-	if (wompi.chooses_network && wompi.uses_shm &&
-	    (uint32_t)opal_process_info.num_local_peers + 1 == ompi_process_info.num_procs) {
-		opts.listen = "none";
-		opts.security = opts.key_file = opts.tls_dir = "";
-		return reserve_port(listen) ?: weft_node_open(&opts, &wompi.local.node);
-	}
-	if (wompi.chooses_network)
-		return weft__job_open_fastest(&opts, variable("FI_WEFT_IFACE"), wmpi_is_first_rank(),
-					      &wompi.local.node);
-	return weft_node_open(&opts, &wompi.local.node);
-}
-
-static int open_channels(struct wompi_node *node)
-{
-	struct weft_channel **channels = node->channels;
+	struct weft_channel **channels = wompi.channels;
 	struct weft_channel_opts opts;
 	int rc;
 
 	weft_channel_opts_init(&opts, sizeof opts);
 	opts.window_messages = WOMPI_ORDERED_MESSAGES;
-	rc = weft_channel_open(node->node, "mpi", &opts, &channels[WOMPI_ORDERED])
-		     ?: weft_channel_open(node->node, "mpi-data", NULL, &channels[WOMPI_DATA]);
+	rc = weft_channel_open(wompi.node, "mpi", &opts, &channels[WOMPI_ORDERED])
+		     ?: weft_channel_open(wompi.node, "mpi-data", NULL, &channels[WOMPI_DATA]);
 	if (rc < 0)
 		return rc;
 	weft_channel_handle(channels[WOMPI_ORDERED], wompi_on_message, NULL);
 	weft_channel_on_peer(channels[WOMPI_ORDERED], wompi_on_peer, NULL);
 	weft_channel_handle(channels[WOMPI_DATA], wompi_on_chunk, NULL);
 	weft_channel_place(channels[WOMPI_DATA], wompi_place_chunk, NULL);
-	node->worker = weft_node_worker(node->node, 0);
-	weft_worker_poll(node->worker); /* the channels reach the worker */
+	wompi.worker = weft_node_worker(wompi.node, 0);
+	weft_worker_poll(wompi.worker); /* the channels reach the worker */
 	return 0;
-}
-
-static void watch(const struct wompi_node *node)
-{
-	if (epoll_ctl(wompi.progress.epoll_fd, EPOLL_CTL_ADD, weft_worker_fd(node->worker),
-		      &(struct epoll_event){.events = EPOLLIN}) < 0)
-		wompi_abort("epoll_ctl: %m");
-}
-
-void wompi_open_network(void)
-{
-	struct weft_node_opts opts;
-	char name[WEFT_NAME_MAX];
-
-	wmpi_node_opts_init(&opts);
-	snprintf(name, sizeof name, "%.48s" WOMPI_SEPARATE_SUFFIX, weft_node_name(wompi.local.node));
-	opts.name = name;
-	opts.listen = wompi.addresses;
-	close(wompi.reserved_fd);
-	if (weft_node_open(&opts, &wompi.remote.node) < 0 || open_channels(&wompi.remote) < 0)
-		wompi_abort("%s", weft_last_error());
-	watch(&wompi.remote);
-	wompi.network = WOMPI_NETWORK_SEPARATE;
 }
 
 static void describe_node(void)
 {
 	char address[WOMPI_ADDRESS_BYTES / 2 - 1];
 
-	for (unsigned int i = 0; i < 2 && weft_node_address(wompi.local.node, i, address, sizeof address) == 0; i++) {
+	*wompi.addresses = 0;
+	for (unsigned int i = 0; i < 2 && weft_node_address(wompi.node, i, address, sizeof address) == 0; i++) {
 		size_t len = strlen(wompi.addresses);
 
 		snprintf(wompi.addresses + len, sizeof wompi.addresses - len, "%s%s", i ? "+" : "", address);
 	}
-	wompi.remote = wompi.local;
-	wompi.shares_nic = wmpi_listens_on(wompi.local.node, "member:");
-	wompi.has_verbs = wmpi_listens_on(wompi.local.node, "verbs:");
-	wompi.has_ud = wmpi_listens_on(wompi.local.node, "ud:");
+	wompi.shares_nic = wmpi_listens_on(wompi.node, "member:");
+	wompi.has_verbs = wmpi_listens_on(wompi.node, "verbs:");
+	wompi.has_ud = wmpi_listens_on(wompi.node, "ud:");
 }
 
-void wompi_open(void)
+/* listen may be NULL. */
+static void open_node(const char *listen, bool takes_fastest)
+{
+	struct weft_node_opts opts;
+	int rc;
+
+	wmpi_node_opts_init(&opts);
+	opts.name = wompi.name;
+	opts.listen = listen;
+	rc = takes_fastest ? weft__job_open_fastest(&opts, variable("FI_WEFT_IFACE"), wmpi_is_first_rank(), &wompi.node)
+			   : weft_node_open(&opts, &wompi.node);
+	if (rc < 0 || open_channels() < 0)
+		wompi_abort("%s", weft_last_error());
+	describe_node();
+	wmpi_registrations_init(&wompi.registrations, wompi.node);
+	if (epoll_ctl(wompi.progress.epoll_fd, EPOLL_CTL_ADD, weft_worker_fd(wompi.worker),
+		      &(struct epoll_event){.events = EPOLLIN}) < 0)
+		wompi_abort("epoll_ctl: %m");
+	wompi.state = WOMPI_OPEN;
+	opal_progress_register(wompi_progress);
+}
+
+void wompi_need_node(void)
+{
+	if (wompi.state != WOMPI_RESERVED)
+		return;
+	if (*wompi.addresses)
+		close(wompi.reserved_fd);
+	open_node(*wompi.addresses ? wompi.addresses : "none", false);
+}
+
+static int open_or_reserve(void)
+{
+	bool is_local = wompi.uses_shm &&
+			(uint32_t)opal_process_info.num_local_peers + 1 == ompi_process_info.num_procs;
+	char listen[WOMPI_ADDRESS_BYTES] = "";
+	uint64_t id = 0;
+	int rc = weft_random_system(&id) ?: variable("WEFT_LISTEN") ? 0 : choose_addresses(listen);
+
+	if (rc < 0)
+		return rc;
+	snprintf(wompi.name, sizeof wompi.name, "rank-%u-%016" PRIx64, OPAL_PROC_MY_NAME.vpid, id);
+	wompi.state = WOMPI_RESERVED;
+	if (is_local && !strcmp(listen, "none"))
+		return 0;
+	if (is_local && !strncmp(listen, "udp:", strlen("udp:")) && !strchr(listen, ','))
+		return reserve_port(listen);
+	wompi_enter();
+	open_node(*listen ? listen : NULL, wompi.chooses_network);
+	wompi_leave();
+	return 0;
+}
+
+void wompi_open(size_t stored_bytes_max)
 {
 	inherit_settings();
 	wmpi_start_log();
 	wompi = (struct wompi_transport){.host = wmpi_host_id(),
+					 .stored_bytes_max = stored_bytes_max,
 					 .uses_shm = is_on("FI_WEFT_SHM", true),
 					 .uses_single_copy = is_on("FI_WEFT_SINGLE_COPY", true)};
 	weft_list_init(&wompi.tasks);
 	weft_list_init(&wompi.backlog);
-	weft_timer_init(&wompi.loss_timer, NULL, NULL);
+	wmpi_prepare_process(&wompi.handshakes, wompi.uses_shm && wompi.uses_single_copy);
 	for (size_t i = 0; i < WOMPI_TABLES; i++)
 		OBJ_CONSTRUCT(&wompi.tables[i], opal_pointer_array_t);
 	/* Open MPI would carry on without a transport, or with one that does not encrypt. */
-	if (check_layout() < 0 || wmpi_check_launcher() < 0 || open_node() < 0 || open_channels(&wompi.local) < 0)
+	if (check_layout() < 0 || wmpi_check_launcher() < 0 ||
+	    weft__progress_start(&wompi.progress, &wompi_progress_ops, !opal_using_threads(), TAKE_OVER_MS) < 0 ||
+	    open_or_reserve() < 0)
 		wompi_abort("%s", weft_last_error());
-	describe_node();
-	wmpi_registrations_init(&wompi.registrations, wompi.local.node);
-	if (weft__progress_start(&wompi.progress, &wompi_progress_ops, !opal_using_threads(), TAKE_OVER_MS) < 0)
-		wompi_abort("%s", weft_last_error());
-	watch(&wompi.local);
 	wompi_publish_address();
-	opal_progress_register(wompi_progress);
 }
 
 static void print_counters(void)
@@ -284,40 +281,53 @@ static void print_counters(void)
 	for (size_t i = 0; i < WOMPI_BUCKETS; i++)
 		for (const struct wompi_peer *peer = wompi.peers[i]; peer; peer = peer->next)
 			*(peer->is_remote ? &counters.network_peers : &counters.shm_peers) += peer->was_reached;
-	if (wompi.network == WOMPI_NETWORK_SEPARATE) {
-		wmpi_print_counters(wompi.remote.node, wompi.addresses,
-				    &(struct wmpi_counters){.network_peers = counters.network_peers});
-		counters.network_peers = 0;
+	if (wompi.node)
+		wmpi_print_counters(wompi.node, wompi.addresses, &counters);
+	else
+		dprintf(STDERR_FILENO,
+			"weft-fi: node %s listen none shm_peers 0 network_peers 0 sent_messages 0 sent_bytes 0 "
+			"received_messages 0 received_bytes 0 single_copy_bytes %" PRIu64
+			" copied_bytes 0 registrations 0\n",
+			wompi.name, counters.single_copy_bytes);
+}
+
+/* A rank of another job, which does not share the barrier of MPI_Finalize, may still need what is queued. */
+static void finish_backlog(void)
+{
+	uint64_t deadline_ns = weft_worker_renew_now(wompi.worker) + WMPI_TIMEOUT_NS;
+
+	while (!weft_list_empty(&wompi.backlog) && weft_worker_renew_now(wompi.worker) < deadline_ns) {
+		wompi_poll();
+		weft_worker_turn(wompi.worker, weft_worker_now(wompi.worker) + SECOND / 10000);
 	}
-	wmpi_print_counters(wompi.local.node, wompi.network == WOMPI_NETWORK_SHARED ? wompi.addresses : "", &counters);
+}
+
+static void close_node(void)
+{
+	opal_progress_unregister(wompi_progress);
+	for (size_t i = 0; i < WOMPI_BUCKETS; i++)
+		for (struct wompi_peer *peer = wompi.peers[i]; peer; peer = peer->next) {
+			wompi_peer_fail(peer, -WEFT_ECLOSED);
+			weft_timer_cancel(wompi.worker, &peer->loss_timer);
+		}
+	weft_node_close(&wompi.node);
+	wmpi_registrations_free(&wompi.registrations);
+	wompi_peers_free();
 }
 
 void wompi_close(void)
 {
-	uint64_t deadline_ns;
-
-	opal_progress_unregister(wompi_progress);
 	weft__progress_stop(&wompi.progress);
 	wompi.is_closing = true;
-	weft_timer_cancel(wompi.local.worker, &wompi.loss_timer);
-	/* A rank of another job, which does not share the barrier of MPI_Finalize, may still need what is queued. */
-	deadline_ns = weft_worker_renew_now(wompi.local.worker) + WMPI_TIMEOUT_NS;
-	while (!weft_list_empty(&wompi.backlog) && weft_worker_renew_now(wompi.local.worker) < deadline_ns) {
-		wompi_poll();
-		weft_worker_turn(wompi.local.worker, weft_worker_now(wompi.local.worker) + SECOND / 10000);
-	}
+	if (wompi.node)
+		finish_backlog();
 	if (is_on("FI_WEFT_STATS", false))
 		print_counters();
-	for (size_t i = 0; i < WOMPI_BUCKETS; i++)
-		for (struct wompi_peer *peer = wompi.peers[i]; peer; peer = peer->next)
-			wompi_peer_fail(peer, -WEFT_ECLOSED);
-	if (wompi.network == WOMPI_NETWORK_SEPARATE)
-		weft_node_close(&wompi.remote.node);
-	else if (wompi.network == WOMPI_NETWORK_RESERVED)
+	if (wompi.node)
+		close_node();
+	else if (*wompi.addresses)
 		close(wompi.reserved_fd);
-	weft_node_close(&wompi.local.node);
-	wmpi_registrations_free(&wompi.registrations);
 	for (size_t i = 0; i < WOMPI_TABLES; i++)
 		OBJ_DESTRUCT(&wompi.tables[i]);
-	wompi_peers_free();
+	wompi.state = WOMPI_UNUSED;
 }

@@ -18,21 +18,23 @@
 #define MODEX_SCOPE OPAL_PMIX_GLOBAL
 #endif
 
+/* A process of another job may return from MPI_Comm_disconnect, and exit, before this one returns. */
+#define DISCONNECT_GRACE_NS UINT64_C(3000000000)
+#define RETRY_NS 5000000
+
 /* What a rank publishes. */
 struct wompi_address {
-	uint32_t version, has_separate_network;
+	uint32_t version, padding;
 	uint64_t host;
 	char name[WEFT_NAME_MAX], addresses[WOMPI_ADDRESS_BYTES];
 };
 
 void wompi_publish_address(void)
 {
-	struct wompi_address address = {.version = WOMPI_WIRE_VERSION,
-					.has_separate_network = wompi.network != WOMPI_NETWORK_SHARED,
-					.host = wompi.host};
+	struct wompi_address address = {.version = WOMPI_WIRE_VERSION, .host = wompi.host};
 	int rc;
 
-	snprintf(address.name, sizeof address.name, "%s", weft_node_name(wompi.local.node));
+	snprintf(address.name, sizeof address.name, "%s", wompi.name);
 	memcpy(address.addresses, wompi.addresses, sizeof address.addresses);
 	OPAL_MODEX_SEND(rc, MODEX_SCOPE, &mca_btl_weft_component.btl_version, &address,
 			offsetof(struct wompi_address, addresses) + strlen(address.addresses));
@@ -70,6 +72,7 @@ struct wompi_peer *wompi_peer_named(const char *name)
 		return *slot;
 	*slot = peer = wompi_allocate(sizeof *peer);
 	snprintf(peer->name, sizeof peer->name, "%s", name);
+	weft_timer_init(&peer->loss_timer, NULL, NULL);
 	for (size_t i = 0; i < WOMPI_CHANNELS; i++) {
 		peer->queues[i].peer = peer;
 		weft_list_init(&peer->queues[i].transmits);
@@ -83,20 +86,18 @@ static void locate(struct wompi_peer *peer, const struct wompi_address *address)
 {
 	if (*peer->addresses)
 		return;
-	if (wompi.network == WOMPI_NETWORK_RESERVED)
-		wompi_open_network();
 	peer->is_remote = true;
 	memcpy(peer->addresses, address->addresses, sizeof peer->addresses);
 	if (!*peer->addresses)
 		wompi_abort("cannot reach %s: it is on another host and listens on no network: give all processes the "
 			    "variables that `weft mpi-env` prints",
 			    peer->name);
-	if (weft_node_set_peer(wompi.remote.node, peer->name,
-			       wompi.chooses_network ? weft__job_common_addresses(wompi.remote.node, peer->addresses)
+	if (weft_node_set_peer(wompi.node, peer->name,
+			       wompi.chooses_network ? weft__job_common_addresses(wompi.node, peer->addresses)
 						     : peer->addresses) < 0)
 		wompi_abort("cannot reach %s: %s", peer->name, weft_last_error());
 	if (wompi.chooses_network && wmpi_is_first_on_host())
-		weft__job_explain_fallback(wompi.remote.node, peer->addresses);
+		weft__job_explain_fallback(wompi.node, peer->addresses);
 }
 
 struct wompi_peer *wompi_peer_of(const opal_proc_t *proc)
@@ -107,11 +108,11 @@ struct wompi_peer *wompi_peer_of(const opal_proc_t *proc)
 
 	look_up(proc, &address);
 	is_remote = address.host != wompi.host || !wompi.uses_shm;
-	if (is_remote && address.has_separate_network)
-		snprintf(address.name + strlen(address.name), sizeof address.name - strlen(address.name),
-			 WOMPI_SEPARATE_SUFFIX);
 	wompi_enter();
+	wompi_need_node();
 	peer = wompi_peer_named(address.name);
+	peer->process = proc->proc_name;
+	peer->is_of_other_job = proc->proc_name.jobid != OPAL_PROC_MY_NAME.jobid;
 	if (is_remote)
 		locate(peer, &address);
 	if (peer->state == WOMPI_PEER_RELEASED)
@@ -122,8 +123,7 @@ struct wompi_peer *wompi_peer_of(const opal_proc_t *proc)
 
 static void set_in_handshake(struct wompi_queue *queue, bool in_handshake)
 {
-	wmpi_set_in_handshake(&wompi.handshakes, &queue->in_handshake, in_handshake,
-			      weft_worker_now(wompi.local.worker));
+	wmpi_set_in_handshake(&wompi.handshakes, &queue->in_handshake, in_handshake, weft_worker_now(wompi.worker));
 }
 
 static _Noreturn void end_job(const struct wompi_peer *peer, int cause)
@@ -134,29 +134,49 @@ static _Noreturn void end_job(const struct wompi_peer *peer, int cause)
 	wompi_abort("it cannot go on without %s", peer->name);
 }
 
-static void on_loss_timer(struct weft_timer *timer, void *peer)
+static void on_loss_timer(struct weft_timer *timer, void *user)
 {
+	const struct wompi_peer *peer = user;
+
 	(void)timer;
-	end_job(peer, -WEFT_EPEERRESET);
+	if (!wompi.is_closing && (!peer->is_of_other_job || wompi_is_connected(peer->process)))
+		end_job(peer, -WEFT_EPEERRESET);
 }
 
 void wompi_peer_fail(struct wompi_peer *peer, int cause)
 {
 	if (peer->state == WOMPI_PEER_ACTIVE && cause != -WEFT_ECLOSED && !wompi.is_closing) {
-		if (!peer->is_remote || ompi_mpi_state < OMPI_MPI_STATE_FINALIZE_PAST_COMM_SELF_DESTRUCT)
+		bool may_have_finished = peer->is_remote &&
+					 ompi_mpi_state >= OMPI_MPI_STATE_FINALIZE_PAST_COMM_SELF_DESTRUCT;
+
+		if (!may_have_finished && !(peer->is_of_other_job && peer->was_reached))
 			end_job(peer, cause);
-		if (!weft_timer_is_set(&wompi.loss_timer)) {
-			weft_timer_init(&wompi.loss_timer, on_loss_timer, peer);
-			weft_timer_set(wompi.local.worker, &wompi.loss_timer,
-				       weft_worker_now(wompi.local.worker) + WMPI_FINALIZE_GRACE_NS);
-		}
+		weft_timer_init(&peer->loss_timer, on_loss_timer, peer);
+		weft_timer_set(wompi.worker, &peer->loss_timer,
+			       weft_worker_now(wompi.worker) +
+				       (may_have_finished ? WMPI_FINALIZE_GRACE_NS : DISCONNECT_GRACE_NS));
 	}
 	peer->state = WOMPI_PEER_GONE;
-	atomic_store_explicit(&peer->pid, 0, memory_order_relaxed);
 	for (size_t i = 0; i < WOMPI_CHANNELS; i++) {
 		set_in_handshake(&peer->queues[i], false);
 		wompi_queue_close(&peer->queues[i]);
 	}
+}
+
+/* A process of another job opens its node when it learns of this one, which may be later. */
+static void retry_or_fail(struct wompi_queue *queue, int cause)
+{
+	uint64_t now_ns = weft_worker_now(wompi.worker);
+	struct wompi_peer *peer = queue->peer;
+
+	peer->give_up_ns = peer->give_up_ns ?: now_ns + WMPI_TIMEOUT_NS;
+	if (cause != -WEFT_ECONNREFUSED || !peer->is_of_other_job || queue->is_ready || now_ns > peer->give_up_ns) {
+		wompi_peer_fail(peer, cause);
+		return;
+	}
+	peer->retry_ns = now_ns + RETRY_NS;
+	set_in_handshake(queue, false);
+	weft_sender_close(&queue->sender);
 }
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
@@ -168,28 +188,29 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 		queue->is_ready = queue->peer->was_reached = true;
 		set_in_handshake(queue, false);
 	} else if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED) {
-		wompi_peer_fail(queue->peer, cause ?: -WEFT_ECLOSED);
+		retry_or_fail(queue, cause ?: -WEFT_ECLOSED);
 	}
 }
 
 void wompi_connect(struct wompi_queue *queue)
 {
 	struct wompi_peer *peer = queue->peer;
-	bool needs_handshake = !peer->is_remote && !peer->was_reached;
+	bool needs_handshake = !peer->was_reached;
 	struct weft_sender_opts opts;
 	int rc;
 
-	if (needs_handshake && !wmpi_may_start_handshake(&wompi.handshakes, weft_worker_now(wompi.local.worker)))
+	if (weft_worker_now(wompi.worker) < peer->retry_ns)
+		return;
+	if (needs_handshake && !wmpi_may_start_handshake(&wompi.handshakes, weft_worker_now(wompi.worker)))
 		return;
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_sender_event;
 	opts.user = queue;
-	rc = weft_sender_open(wompi_node_for(peer)->worker, wompi_node_for(peer)->channels[queue - peer->queues],
-			      peer->name, &opts, &queue->sender);
+	rc = weft_sender_open(wompi.worker, wompi.channels[queue - peer->queues], peer->name, &opts, &queue->sender);
 	if (rc == 0)
 		set_in_handshake(queue, needs_handshake);
 	else if (rc != -WEFT_EAGAIN)
-		wompi_peer_fail(peer, rc);
+		retry_or_fail(queue, rc);
 }
 
 void wompi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *user)
@@ -203,8 +224,6 @@ void wompi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void
 	}
 	peer->was_reached = true;
 	peer->is_remote = who->uid == UINT32_MAX;
-	atomic_store_explicit(&peer->pid, wompi.uses_single_copy && !peer->is_remote ? (pid_t)who->pid : 0,
-			      memory_order_relaxed);
 }
 
 void wompi_peers_free(void)

@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Polling and receiving. Reads, collectives and windows are served by whichever thread polls. A message for Open MPI's own
+ * Polling and receiving. Reads and windows are served by whichever thread polls. A message for Open MPI's own
  * matching goes to it straight from the handler if that is safe, and is otherwise stored as a task.
  */
 #include "transport.h"
 
 #define MS UINT64_C(1000000)
-#define STORED_BYTES_MAX (16u << 20) /* beyond which senders wait until the application calls MPI */
-#define SPINS_PER_PROGRESS 16
 
 struct wompi_stored {
 	struct wompi_task task;
@@ -45,8 +43,6 @@ static bool dispatch(const struct weft_rx *rx)
 			return store(rx);
 		wompi_btl_deliver(rx->data, rx->len_bytes);
 		return true;
-	case WOMPI_COLLECTIVE:
-		return wompi_on_collective(rx->data, rx->len_bytes);
 	case WOMPI_READ:
 		return wompi_on_read_request(rx);
 	case WOMPI_WINDOW:
@@ -65,10 +61,8 @@ void wompi_on_message(struct weft_rx *rx, void *user)
 
 static inline unsigned int poll_worker(void)
 {
-	unsigned int count = weft_worker_poll(wompi.local.worker);
+	unsigned int count = weft_worker_poll(wompi.worker);
 
-	if (WEFT_UNLIKELY(wompi.network == WOMPI_NETWORK_SEPARATE))
-		count += weft_worker_poll(wompi.remote.worker);
 	return WEFT_LIKELY(weft_list_empty(&wompi.backlog)) ? count : count + wompi_send_backlog();
 }
 
@@ -87,6 +81,7 @@ static WOMPI_RARE int run_tasks(void)
 	weft_list_init(&taken);
 	while ((link = weft_list_pop_front(&wompi.tasks)))
 		weft_list_push_back(&taken, link);
+	wompi.stored_bytes = 0;
 	wompi.is_running_tasks = true;
 	wompi_leave();
 	for (; (link = weft_list_pop_front(&taken)); count++) {
@@ -110,26 +105,15 @@ int wompi_progress(void)
 		return 0;
 	wompi_enter();
 	weft__progress_count_poll(&wompi.progress);
-	wompi.stored_bytes = 0;
 	wompi.is_polling_directly = !has_threads && !wompi.is_running_tasks;
-	count = poll_worker();
+	count = WEFT_UNLIKELY(wompi_is_full()) ? wompi_send_backlog() : poll_worker();
 	wompi.is_polling_directly = false;
 	if (WEFT_UNLIKELY(wompi.shares_nic))
-		count += wmpi_contention_wait(&wompi.contention, wompi.local.worker,
-					      count || !weft_list_empty(&wompi.tasks));
+		count += wmpi_contention_wait(&wompi.contention, wompi.worker, count || !weft_list_empty(&wompi.tasks));
 	if (WEFT_UNLIKELY(!weft_list_empty(&wompi.tasks)) && !wompi.is_running_tasks)
 		count += (unsigned int)run_tasks();
 	wompi_leave();
 	return (int)count;
-}
-
-/* Open MPI's own progress serves nonblocking collectives and files, and yields the core if there are too few. */
-void wompi_wait(unsigned int *spins)
-{
-	if (++*spins % SPINS_PER_PROGRESS)
-		wompi_progress();
-	else
-		opal_progress();
 }
 
 /* ---- for the progress thread ---- */
@@ -137,27 +121,24 @@ void wompi_wait(unsigned int *spins)
 static void take_worker(struct weft__progress *progress)
 {
 	(void)progress;
-	weft_worker_take(wompi.local.worker);
-	if (wompi.network == WOMPI_NETWORK_SEPARATE)
-		weft_worker_take(wompi.remote.worker);
+	if (wompi.worker)
+		weft_worker_take(wompi.worker);
 }
 
 static bool poll_in_background(struct weft__progress *progress)
 {
-	progress->is_paused = wompi.stored_bytes > STORED_BYTES_MAX;
-	return progress->is_paused ? wompi_send_backlog() : poll_worker();
+	progress->is_paused = wompi_is_full();
+	return progress->is_paused ? wompi_send_backlog() : wompi.worker && poll_worker();
 }
 
 static bool arm(struct weft__progress *progress, uint64_t now_ns, uint64_t *next_ns)
 {
 	(void)progress;
-	if (!weft_worker_arm(wompi.local.worker))
+	if (!wompi.worker)
+		return true;
+	if (!weft_worker_arm(wompi.worker))
 		return false;
-	*next_ns = MIN(*next_ns, weft_worker_next_ns(wompi.local.worker));
-	if (wompi.network == WOMPI_NETWORK_SEPARATE && !weft_worker_arm(wompi.remote.worker))
-		return false;
-	if (wompi.network == WOMPI_NETWORK_SEPARATE)
-		*next_ns = MIN(*next_ns, weft_worker_next_ns(wompi.remote.worker));
+	*next_ns = MIN(*next_ns, weft_worker_next_ns(wompi.worker));
 	/* The end of a handshake wakes the worker, so queues that wait for one need few polls. */
 	WEFT_LIST_FOR_EACH(link, &wompi.backlog)
 		*next_ns = MIN(*next_ns,
@@ -169,9 +150,8 @@ static bool arm(struct weft__progress *progress, uint64_t now_ns, uint64_t *next
 static void disarm(struct weft__progress *progress)
 {
 	(void)progress;
-	weft_worker_disarm(wompi.local.worker);
-	if (wompi.network == WOMPI_NETWORK_SEPARATE)
-		weft_worker_disarm(wompi.remote.worker);
+	if (wompi.worker)
+		weft_worker_disarm(wompi.worker);
 }
 
 const struct weft__progress_ops wompi_progress_ops = {take_worker, poll_in_background, arm, disarm};

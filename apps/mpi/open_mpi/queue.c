@@ -21,20 +21,19 @@ static WOMPI_RARE int send_in_burst(struct wompi_peer *peer, const void *bytes, 
 	bool waits;
 	int rc;
 
-	if (weft_worker_in_callback(wompi.remote.worker)) /* an answer waits only for the end of the poll */
+	if (weft_worker_in_callback(wompi.worker)) /* an answer waits only for the end of the poll */
 		return weft_send_more(sender, bytes, len_bytes);
 	if (atomic_load_explicit(&wompi.progress.holds_sends, memory_order_relaxed) &&
 	    wmpi_burst_skips_clock(&peer->burst, weft__progress_polls(&wompi.progress)))
 		return weft_send_more(sender, bytes, len_bytes);
-	now_ns = weft_worker_renew_now(wompi.remote.worker);
+	now_ns = weft_worker_renew_now(wompi.worker);
 	waits = wmpi_burst_continues(&peer->burst, weft__progress_polls(&wompi.progress), now_ns);
 	rc = waits ? weft_send_more(sender, bytes, len_bytes) : weft_send(sender, bytes, len_bytes);
 	if (waits && !weft__progress_flush_soon(&wompi.progress, now_ns, true))
 		return rc;
 	if (waits)
 		weft_sender_flush(sender);
-	peer->burst.last_ns = weft_worker_renew_now(
-		wompi.remote.worker); /* a slow system call does not end the burst */
+	peer->burst.last_ns = weft_worker_renew_now(wompi.worker); /* a slow system call does not end the burst */
 	return rc;
 }
 
@@ -45,7 +44,7 @@ bool wompi_try_send(struct wompi_peer *peer, const void *bytes, size_t len_bytes
 
 	if (WEFT_UNLIKELY(!wompi_is_clear(queue)))
 		return false;
-	if (peer->is_remote && may_hold && len_bytes <= WMPI_HELD_BYTES)
+	if (peer->is_remote && may_hold && len_bytes <= WMPI_HELD_BYTES && !wompi_is_full())
 		return send_in_burst(peer, bytes, len_bytes) == 0;
 	return weft_send(queue->sender, bytes, len_bytes) == 0;
 }

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Large messages, which the receiver reads from the sender's buffer: on one host through the kernel, and otherwise by asking for
- * them. The progress thread answers too, so a message arrives while its sender computes.
+ * Large messages, which the receiver reads from the sender's buffer by asking for them.
+ * The progress thread answers too, so a message arrives while its sender computes.
  */
 #include "transport.h"
 
 #include <sched.h>
-#include <sys/uio.h>
 
 #define LOCAL_CHUNK (64u << 10)
 
@@ -98,7 +97,7 @@ static int lend(struct wompi_response *response, struct weft_sender *sender, siz
 	int rc;
 
 	if (!response->unsent) {
-		rc = weft_loan_wrap(wompi.remote.worker, exposure->registration ? exposure->registration->region : NULL,
+		rc = weft_loan_wrap(wompi.worker, exposure->registration ? exposure->registration->region : NULL,
 				    response->data + response->sent_bytes, len_bytes, on_loan_done, exposure,
 				    &response->unsent);
 		if (rc < 0)
@@ -179,25 +178,6 @@ bool wompi_on_read_request(const struct weft_rx *rx)
 }
 
 /* ---- the receiver ---- */
-
-bool wompi_try_single_copy(struct wompi_peer *peer, void *to, uint64_t address, size_t len_bytes)
-{
-	pid_t pid = atomic_load_explicit(&peer->pid, memory_order_relaxed);
-
-	for (size_t done_bytes = 0; done_bytes < len_bytes;) {
-		struct iovec ours = {(char *)to + done_bytes, len_bytes - done_bytes};
-		struct iovec theirs = {(void *)(uintptr_t)(address + done_bytes), ours.iov_len};
-		ssize_t got = pid ? process_vm_readv(pid, &ours, 1, &theirs, 1, 0) : -1;
-
-		if (got <= 0) {
-			atomic_store_explicit(&peer->pid, 0, memory_order_relaxed);
-			return false;
-		}
-		done_bytes += (size_t)got;
-	}
-	atomic_fetch_add_explicit(&wompi.single_copy_bytes, len_bytes, memory_order_relaxed);
-	return true;
-}
 
 void wompi_read(struct wompi_peer *peer, void *to, uint64_t address, uint32_t key, size_t len_bytes,
 		struct wompi_task *done)

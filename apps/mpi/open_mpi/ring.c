@@ -6,11 +6,7 @@
  */
 #include "ring.h"
 
-#include <ompi/mca/coll/base/coll_tags.h>
-#include <ompi/mca/pml/pml.h>
 #include <ompi/op/op.h>
-
-#define TAG MCA_COLL_BASE_TAG_ALLREDUCE
 
 struct wompi_block {
 	size_t offset_bytes, count;
@@ -26,22 +22,6 @@ static struct wompi_block block_of(const struct wompi_communicator *communicator
 	return (struct wompi_block){first * type->super.size, count * (index + 1) / ranks - first};
 }
 
-static int exchange(const struct wompi_communicator *communicator, const void *from, size_t from_count, void *to,
-		    size_t to_count, ompi_datatype_t *type)
-{
-	ompi_request_t *request;
-	int error = mca_pml.pml_irecv(to, to_count, type, communicator->ring.previous, TAG, communicator->comm,
-				      &request);
-
-	if (error)
-		return error;
-	error = mca_pml.pml_send(from, from_count, type, communicator->ring.next, TAG, MCA_PML_BASE_SEND_STANDARD,
-				 communicator->comm);
-	if (error)
-		ompi_request_cancel(request);
-	return ompi_request_wait(&request, MPI_STATUS_IGNORE) ?: error;
-}
-
 int wompi_ring_allreduce(struct wompi_communicator *communicator, const void *in, void *out, size_t count,
 			 ompi_datatype_t *type, ompi_op_t *op)
 {
@@ -55,8 +35,10 @@ int wompi_ring_allreduce(struct wompi_communicator *communicator, const void *in
 		char *result = (char *)out + theirs.offset_bytes;
 		bool reduces = step < ranks - 1;
 
-		error = exchange(communicator, (const char *)(step ? out : in) + ours.offset_bytes, ours.count,
-				 reduces && spare ? spare : result, theirs.count, type);
+		error = wompi_exchange(communicator, communicator->ring.next,
+				       (const char *)(step ? out : in) + ours.offset_bytes,
+				       ours.count * type->super.size, communicator->ring.previous,
+				       reduces && spare ? spare : result, theirs.count * type->super.size);
 		if (reduces && !error)
 			ompi_op_reduce(op, spare ?: (char *)in + theirs.offset_bytes, result, (int)theirs.count, type);
 	}

@@ -27,6 +27,11 @@
 #define WOMPI_BUCKETS 256
 #define WOMPI_EXPORT __attribute__((visibility("default")))
 #define WOMPI_RARE __attribute__((noinline))
+#if OPAL_MAJOR_VERSION >= 5
+#define WOMPI_SHARED_MEMORY_BTL "sm"
+#else
+#define WOMPI_SHARED_MEMORY_BTL "vader"
+#endif
 
 /* Work for the application's thread, which runs it in order and outside wompi_enter. */
 struct wompi_task {
@@ -57,7 +62,7 @@ struct wompi_queue {
 
 enum wompi_peer_state {
 	WOMPI_PEER_ACTIVE,
-	WOMPI_PEER_RELEASED, /* disconnected, so that its death is no failure of this job */
+	WOMPI_PEER_RELEASED, /* by MPI_Finalize, so that its death is no failure of this job */
 	WOMPI_PEER_GONE,
 };
 
@@ -66,7 +71,10 @@ struct wompi_peer {
 	struct wmpi_burst burst;
 	enum wompi_peer_state state;
 	bool is_remote, was_reached;
-	_Atomic pid_t pid; /* for process_vm_readv; 0: not possible */
+	bool is_of_other_job;
+	uint64_t retry_ns, give_up_ns; /* after it has refused a connection */
+	opal_process_name_t process;   /* unknown until wompi_peer_of */
+	struct weft_timer loss_timer;  /* see wompi_peer_fail */
 	struct wompi_peer *next;
 	char name[WEFT_NAME_MAX];
 	char addresses[WOMPI_ADDRESS_BYTES]; /* empty on this host, or until wompi_peer_of */
@@ -74,39 +82,34 @@ struct wompi_peer {
 
 enum wompi_table { WOMPI_EXPOSURES, WOMPI_READINGS, WOMPI_COMMUNICATORS, WOMPI_WINDOWS, WOMPI_TABLES };
 
-struct wompi_node {
-	struct weft_node *node;
-	struct weft_worker *worker;
-	struct weft_channel *channels[WOMPI_CHANNELS];
+enum wompi_state {
+	WOMPI_UNUSED,
+	/* A job on one host has only a name and a UDP port, until it needs a peer that Open MPI's shared memory does not reach */
+	WOMPI_RESERVED,
+	WOMPI_OPEN,
 };
-
-/*
- * A job on one host needs a network only if it spawns or connects to ranks elsewhere. Until then it only reserves a UDP port,
- * and saves the time, memory and polls. A node cannot add a network, so a second one opens for it.
- */
-enum wompi_network { WOMPI_NETWORK_SHARED, WOMPI_NETWORK_RESERVED, WOMPI_NETWORK_SEPARATE };
-#define WOMPI_SEPARATE_SUFFIX "-net" /* of that node's name */
 
 struct wompi_transport {
 	struct weft__progress progress;
-	struct wompi_node local;  /* its node is NULL while the BTL is not in use */
-	struct wompi_node remote; /* for other hosts; a copy of local if the network is shared */
-	enum wompi_network network;
+	_Atomic enum wompi_state state;
+	struct weft_node *node; /* these are NULL unless it is open */
+	struct weft_worker *worker;
+	struct weft_channel *channels[WOMPI_CHANNELS];
 	int reserved_fd;
 	/* The application's only thread is polling, so handlers call Open MPI at once, and that may send */
 	bool is_polling_directly;
+	bool is_selected; /* the PML has given the BTL its processes */
 	bool is_running_tasks, is_closing, shares_nic, has_verbs, has_ud, uses_shm, uses_single_copy, chooses_network;
 	unsigned int lent_count; /* loans of send buffers */
 	struct weft_list tasks;
-	struct weft_list backlog; /* queues with transmits */
-	size_t stored_bytes;      /* since the application last polled */
+	struct weft_list backlog;              /* queues with transmits */
+	size_t stored_bytes, stored_bytes_max; /* of messages among the tasks */
 	uint64_t host;
-	char addresses[WOMPI_ADDRESS_BYTES];
-	_Atomic uint64_t single_copy_bytes;
+	char name[WEFT_NAME_MAX], addresses[WOMPI_ADDRESS_BYTES];
+	uint64_t single_copy_bytes;
 	struct wmpi_contention contention;
 	struct wmpi_handshakes handshakes;
 	struct wmpi_registrations registrations;
-	struct weft_timer loss_timer; /* see WMPI_FINALIZE_GRACE_NS */
 	opal_pointer_array_t tables[WOMPI_TABLES];
 	struct wompi_peer *peers[WOMPI_BUCKETS];
 };
@@ -115,28 +118,13 @@ struct wompi_transport {
 extern struct wompi_transport wompi;
 extern WOMPI_EXPORT mca_btl_base_component_t mca_btl_weft_component;
 
-/* Short messages take less time to copy than a call of memcpy does. Thread: any. */
-static inline void wompi_copy_bytes(void *to, const void *from, size_t len_bytes)
-{
-	if (len_bytes >= 8 && len_bytes <= 16) {
-		memcpy(to, from, 8);
-		memcpy((char *)to + len_bytes - 8, (const char *)from + len_bytes - 8, 8);
-	} else if (len_bytes > 16 && len_bytes <= 128) {
-		for (size_t at = 0; at < len_bytes - 16; at += 16)
-			memcpy((char *)to + at, (const char *)from + at, 16);
-		memcpy((char *)to + len_bytes - 16, (const char *)from + len_bytes - 16, 16);
-	} else if (len_bytes) {
-		memcpy(to, from, len_bytes);
-	}
-}
-
 /* ---- node.c ---- */
 
-/* Opens the node and publishes its address, or ends the process. Outside wompi_enter, like wompi_close. */
-void wompi_open(void);
+/* Opens or reserves the node and publishes its address, or ends the process. Outside wompi_enter, like wompi_close. */
+void wompi_open(size_t stored_bytes_max);
 void wompi_close(void);
-/* Opens the reserved network. */
-void wompi_open_network(void);
+/* Opens the node if it is only reserved. */
+void wompi_need_node(void);
 /* Prints the message and ends the process, whereupon the launcher ends the job. Thread: any. */
 _Noreturn void wompi_abort(const char *format, ...) WEFT_PRINTF(1, 2);
 /* Zeroed memory. Ends the process if there is none, because most callers have nobody to tell. Thread: any. */
@@ -151,6 +139,12 @@ static inline void *wompi_numbered(enum wompi_table table, uint64_t number)
 	return number < (uint64_t)wompi.tables[table].size ? wompi.tables[table].addr[number] : NULL;
 }
 
+/* ---- hook.c ---- */
+
+/* Registers an MCA parameter whose default is in *value, which is kept. Outside wompi_enter. */
+void wompi_register_parameter(const mca_base_component_t *component, const char *name, const char *help,
+			      mca_base_var_type_t type, void *value);
+
 /* ---- poll.c ---- */
 
 extern const struct weft__progress_ops wompi_progress_ops;
@@ -159,8 +153,12 @@ weft_rx_fn wompi_on_message;
 int wompi_progress(void);
 /* Polls for the application, and leaves the tasks for later. */
 void wompi_poll(void);
-/* One step of a wait for what the transport brings. spins starts at 0. Outside wompi_enter. */
-void wompi_wait(unsigned int *spins);
+
+/* The worker is not polled then, so senders run out of credit. */
+static inline bool wompi_is_full(void)
+{
+	return wompi.stored_bytes > wompi.stored_bytes_max;
+}
 
 static inline void wompi_enter(void)
 {
@@ -177,15 +175,15 @@ static inline void wompi_leave(void)
 }
 
 /* Polls until the condition, which is read between wompi_enter and wompi_leave, holds. Outside wompi_enter. */
-#define WOMPI_AWAIT(condition)                                \
-	for (unsigned int spins_ = 0;; wompi_wait(&spins_)) { \
-		bool holds_;                                  \
-                                                              \
-		wompi_enter();                                \
-		holds_ = (condition);                         \
-		wompi_leave();                                \
-		if (holds_)                                   \
-			break;                                \
+#define WOMPI_AWAIT(condition)        \
+	for (;; opal_progress()) {    \
+		bool holds_;          \
+                                      \
+		wompi_enter();        \
+		holds_ = (condition); \
+		wompi_leave();        \
+		if (holds_)           \
+			break;        \
 	}
 
 static inline void wompi_post(struct wompi_task *task, void (*run)(struct wompi_task *task))
@@ -208,6 +206,13 @@ void wompi_peer_fail(struct wompi_peer *peer, int cause);
 weft_peer_fn wompi_on_peer;
 void wompi_peers_free(void);
 
+/* ---- connected.c ---- */
+
+/* Starts to record the communicators that include other jobs. Outside wompi_enter. */
+void wompi_watch_communicators(void);
+/* Whether this process shares a communicator with that one, which is of another job. */
+bool wompi_is_connected(opal_process_name_t process);
+
 /* ---- queue.c ---- */
 
 /* Sends a message on the ordered channel if nothing has to go before it. With may_hold, it may wait briefly for more. */
@@ -220,11 +225,6 @@ void wompi_enqueue(struct wompi_queue *queue, struct wompi_transmit *transmit);
 bool wompi_send_backlog(void);
 void wompi_queue_close(struct wompi_queue *queue);
 
-static inline struct wompi_node *wompi_node_for(const struct wompi_peer *peer)
-{
-	return peer->is_remote ? &wompi.remote : &wompi.local;
-}
-
 static inline bool wompi_is_clear(const struct wompi_queue *queue)
 {
 	return queue->is_ready && weft_list_empty(&queue->transmits);
@@ -236,11 +236,10 @@ struct mca_btl_base_registration_handle_t {
 	uint64_t key;
 };
 
-/* Lets the peer read a send buffer until wompi_withdraw. These four are called outside wompi_enter. */
+/* Lets the peer read a send buffer until wompi_withdraw. These three are called outside wompi_enter. */
 mca_btl_base_registration_handle_t *wompi_expose(struct wompi_peer *peer, void *data, size_t len_bytes);
 void wompi_withdraw(mca_btl_base_registration_handle_t *handle);
-/* These read what the peer has exposed: at once on this host if the kernel allows, or else by posting `done`, whose run is set. */
-bool wompi_try_single_copy(struct wompi_peer *peer, void *to, uint64_t address, size_t len_bytes);
+/* Reads what the peer has exposed, and then posts `done`, whose run is set. */
 void wompi_read(struct wompi_peer *peer, void *to, uint64_t address, uint32_t key, size_t len_bytes,
 		struct wompi_task *done);
 weft_rx_fn wompi_on_chunk;
@@ -251,7 +250,6 @@ weft_place_fn wompi_place_chunk;
 /* Called outside wompi_enter, or while is_polling_directly. */
 void wompi_btl_deliver(const unsigned char *bytes, size_t len_bytes);
 bool wompi_on_read_request(const struct weft_rx *rx);
-bool wompi_on_collective(const void *bytes, size_t len_bytes);
 /* peer is NULL for the rank's own message. */
 bool wompi_on_window(struct wompi_peer *peer, const void *bytes, size_t len_bytes);
 

@@ -6,24 +6,32 @@
 
 #include <ompi/mca/coll/coll.h>
 
-#define PRIORITY 50 /* below osc sm, which takes only what it can serve by loads and stores */
+extern WOMPI_EXPORT const ompi_osc_base_component_t mca_osc_weft_component;
+
+static int priority;
+static size_t queued_bytes_max;
 
 static int attach(ompi_win_t *win, void *base, size_t size_bytes)
 {
 	struct wompi_window *window = wompi_window_of(win);
+	struct wompi_window_rank *own = &window->ranks[window->rank];
 	struct wompi_attached added = {(uintptr_t)base, (uintptr_t)base + size_bytes}, *all;
 	size_t at;
 
 	if (window->flavor != MPI_WIN_FLAVOR_DYNAMIC)
 		return MPI_ERR_RMA_FLAVOR;
+	if (size_bytes && wompi_is_on_device(base))
+		return MPI_ERR_RMA_ATTACH;
 	wompi_enter();
-	all = reallocarray(window->attached, window->attached_count + 1, sizeof *all);
+	wompi_local_begin(window, window->rank);
+	all = reallocarray(own->attached, own->attached_count + 1, sizeof *all);
 	if (all) {
-		for (at = window->attached_count++; at && all[at - 1].begin > added.begin; at--)
+		for (at = own->attached_count++; at && all[at - 1].begin > added.begin; at--)
 			all[at] = all[at - 1];
 		all[at] = added;
-		window->attached = all;
+		own->attached = all;
 	}
+	wompi_local_end(window, window->rank, true);
 	wompi_leave();
 	return all ? MPI_SUCCESS : MPI_ERR_RMA_ATTACH;
 }
@@ -31,18 +39,21 @@ static int attach(ompi_win_t *win, void *base, size_t size_bytes)
 static int detach(ompi_win_t *win, const void *base)
 {
 	struct wompi_window *window = wompi_window_of(win);
+	struct wompi_window_rank *own = &window->ranks[window->rank];
 	size_t at = 0;
 	bool is_found;
 
 	if (window->flavor != MPI_WIN_FLAVOR_DYNAMIC)
 		return MPI_ERR_RMA_FLAVOR;
 	wompi_enter();
-	while (at < window->attached_count && window->attached[at].begin != (uintptr_t)base)
+	wompi_local_begin(window, window->rank);
+	while (at < own->attached_count && own->attached[at].begin != (uintptr_t)base)
 		at++;
-	is_found = at < window->attached_count;
+	is_found = at < own->attached_count;
 	if (is_found)
-		memmove(window->attached + at, window->attached + at + 1,
-			(--window->attached_count - at) * sizeof *window->attached);
+		memmove(own->attached + at, own->attached + at + 1,
+			(--own->attached_count - at) * sizeof *own->attached);
+	wompi_local_end(window, window->rank, true);
 	wompi_leave();
 	return is_found ? MPI_SUCCESS : MPI_ERR_BASE;
 }
@@ -63,7 +74,9 @@ static void destroy(struct wompi_window *window)
 		ompi_comm_free(&window->comm);
 	if (window->flavor == MPI_WIN_FLAVOR_ALLOCATE)
 		free(window->memory);
-	free(window->attached);
+	wompi_local_close(window);
+	for (int rank = 0; rank < window->size; rank++)
+		free(window->ranks[rank].attached);
 	free(window->started);
 	free(window->ranks);
 	free(window);
@@ -81,18 +94,31 @@ static int free_window(ompi_win_t *win)
 /* The barrier keeps a rank from asking one that does not know where to answer yet. */
 static int introduce(struct wompi_window *window, int unit_bytes)
 {
-	struct wompi_window_info mine = {window->size_bytes, unit_bytes, (uint32_t)window->number};
+	struct wompi_window_info mine = {.size_bytes = window->size_bytes,
+					 .unit_bytes = unit_bytes,
+					 .number = (uint32_t)window->number,
+					 .address = (uintptr_t)window->memory};
 	struct wompi_window_info *all = wompi_allocate((size_t)window->size * sizeof *all);
 	mca_coll_base_comm_coll_t *coll = window->comm->c_coll;
-	int error = coll->coll_allgather(&mine, sizeof mine, MPI_BYTE, all, sizeof mine, MPI_BYTE, window->comm,
-					 coll->coll_allgather_module);
+	int error;
 
+	wompi_local_offer(window, &mine);
+	error = coll->coll_allgather(&mine, sizeof mine, MPI_BYTE, all, sizeof mine, MPI_BYTE, window->comm,
+				     coll->coll_allgather_module);
 	wompi_enter();
 	for (int rank = 0; rank < window->size; rank++)
 		window->ranks[rank].info = all[rank];
 	wompi_leave();
 	free(all);
-	return error ?: coll->coll_barrier(window->comm, coll->coll_barrier_module);
+	error = error ?: wompi_local_open(window);
+	if (mine.fd >= 0)
+		close(mine.fd);
+	if (error || window->shared)
+		return error;
+	wompi_enter();
+	wompi_need_node();
+	wompi_leave();
+	return coll->coll_barrier(window->comm, coll->coll_barrier_module);
 }
 
 static int create(ompi_win_t *win, void **base, size_t size_bytes, int unit_bytes, ompi_communicator_t *comm,
@@ -114,6 +140,7 @@ static int create(ompi_win_t *win, void **base, size_t size_bytes, int unit_byte
 					.flavor = flavor,
 					.memory = flavor == MPI_WIN_FLAVOR_DYNAMIC ? NULL : *base,
 					.size_bytes = size_bytes,
+					.queued_bytes_max = queued_bytes_max,
 					.posted_count = -1};
 	wompi_window_set_access_calls(&window->base);
 	wompi_window_set_sync_calls(&window->base);
@@ -139,8 +166,23 @@ static int create(ompi_win_t *win, void **base, size_t size_bytes, int unit_byte
 static int query(ompi_win_t *win, void **base, size_t size_bytes, int unit_bytes, ompi_communicator_t *comm,
 		 struct opal_info_t *info, int flavor)
 {
-	(void)win, (void)base, (void)size_bytes, (void)unit_bytes, (void)comm, (void)info;
-	return wompi.local.node && flavor != MPI_WIN_FLAVOR_SHARED ? PRIORITY : -1;
+	(void)win, (void)unit_bytes, (void)comm, (void)info;
+	if (flavor == MPI_WIN_FLAVOR_CREATE && size_bytes && wompi_is_on_device(*base))
+		return -1;
+	return wompi.state != WOMPI_UNUSED && flavor != MPI_WIN_FLAVOR_SHARED ? priority : -1;
+}
+
+static int register_parameters(void)
+{
+	const mca_base_component_t *component = &mca_osc_weft_component.osc_version;
+
+	priority = 50; /* below osc sm, which takes only what it can serve by loads and stores */
+	queued_bytes_max = 1 << 20;
+	wompi_register_parameter(component, "priority", "Priority of the component", MCA_BASE_VAR_TYPE_INT, &priority);
+	wompi_register_parameter(component, "queue_size",
+				 "Bytes of accesses to one target that are queued or awaited before a call waits",
+				 MCA_BASE_VAR_TYPE_SIZE_T, &queued_bytes_max);
+	return OMPI_SUCCESS;
 }
 
 static int init(bool progress_threads, bool mpi_threads)
@@ -155,7 +197,8 @@ static int finalize(void)
 }
 
 WOMPI_EXPORT const ompi_osc_base_component_t mca_osc_weft_component = {
-	.osc_version = {OMPI_OSC_BASE_VERSION_3_0_0, .mca_component_name = "weft"},
+	.osc_version = {OMPI_OSC_BASE_VERSION_3_0_0, .mca_component_name = "weft",
+			.mca_register_component_params = register_parameters},
 	.osc_init = init,
 	.osc_query = query,
 	.osc_select = create,

@@ -3,6 +3,8 @@
  * One-sided communication as active messages. A target executes each access in the order of its origin, between wompi_enter and
  * wompi_leave. So every access is atomic and ordered, and goes on while the target computes. Open MPI's own components lack
  * threads (osc pt2pt), or give wrong results that no setting avoids (osc rdma).
+ *
+ * If all ranks of a window share a host, the origin executes its accesses itself: see window_local.c.
  */
 #ifndef WOMPI_WINDOW_H
 #define WOMPI_WINDOW_H
@@ -20,6 +22,9 @@ struct wompi_window_info {
 	uint64_t size_bytes;
 	int32_t unit_bytes;
 	uint32_t number;
+	uint64_t host, address;        /* of its memory */
+	uint64_t token, token_address; /* shows that pid means the same process to the others */
+	int32_t pid, fd;               /* of the shared state, in the first rank */
 };
 
 enum wompi_lock {
@@ -29,25 +34,30 @@ enum wompi_lock {
 	WOMPI_LOCK_UNCHECKED, /* MPI_MODE_NOCHECK: the target does not know */
 };
 
+struct wompi_attached {
+	uintptr_t begin, end;
+};
+
 struct wompi_window_rank {
 	struct wompi_window_info info;
 	struct wompi_peer *peer; /* NULL for this rank, and until first contact */
+	/* Of a dynamic window, in order: our own, or a copy of those of a rank on this host */
+	struct wompi_attached *attached;
+	size_t attached_count;
+	uint64_t attached_version;
 
 	/* As our target. Sequence numbers of the last message: sent; to be answered; that fetches; and confirmed. */
 	uint64_t sent, asked, fetching, confirmed;
 	struct weft_list fetches;
 	size_t fetch_bytes;
 	enum wompi_lock lock;
+	bool is_exclusive;  /* that lock, with shared state */
 	bool is_started;    /* by MPI_Win_start */
 	unsigned int posts; /* its calls of MPI_Win_post that no start has matched */
 
 	/* As an origin. */
 	bool holds_lock, wants_exclusive;
 	struct weft_list in_waiters;
-};
-
-struct wompi_attached {
-	uintptr_t begin, end;
 };
 
 /* An epoch that covers more than one target. */
@@ -60,8 +70,8 @@ struct wompi_window {
 	char *memory;
 	size_t size_bytes;
 	struct wompi_window_rank *ranks;
-	struct wompi_attached *attached; /* of a dynamic window, in order */
-	size_t attached_count;
+	struct wompi_shared *shared; /* one for each rank; NULL: accesses are messages */
+	size_t queued_bytes_max;     /* to one target, and from it, before a call waits */
 
 	enum wompi_epoch epoch;
 	unsigned int lock_count; /* by MPI_Win_lock */
@@ -77,16 +87,16 @@ struct wompi_window {
 struct wompi_result {
 	struct wompi_task task; /* completes the request, and frees this */
 	struct wompi_buffer buffer;
-	size_t len_bytes;
 	ompi_request_t *request; /* may be NULL */
 };
 
 /* A reply that is awaited. */
 struct wompi_fetch {
 	struct weft_list link;
-	char *to;
+	char *to; /* NULL: to the result's buffer */
 	size_t len_bytes;
-	struct wompi_result *result; /* with the last of a call, if there is more to do than to copy */
+	struct wompi_result *result; /* if there is more to do than to copy */
+	bool ends_result;
 };
 
 static inline struct wompi_window *wompi_window_of(ompi_win_t *win)
@@ -102,6 +112,27 @@ int wompi_operation_number(const struct ompi_op_t *op);
 bool wompi_can_reduce(const struct ompi_op_t *op, const ompi_datatype_t *type);
 /* Fills in the header's addresses and sends the message, which begins with it. The rank has a peer, or is this one. */
 void wompi_window_deliver(struct wompi_window *window, int rank, struct wompi_window_header *header, size_t len_bytes);
+/* Executes an access to the memory of this rank, or of any rank with shared state. fetched has room for it, or is NULL. */
+bool wompi_window_execute(struct wompi_window *window, int rank, const struct wompi_window_message *message,
+			  char *fetched);
+
+/* ---- window_local.c ---- */
+
+/* Before the ranks exchange their info; `mine` must stay where it is until wompi_local_open. These three are outside wompi_enter. */
+void wompi_local_offer(const struct wompi_window *window, struct wompi_window_info *mine);
+/* Sets window->shared if every rank can reach every other's memory. It is collective, and returns an MPI error code. */
+int wompi_local_open(struct wompi_window *window);
+void wompi_local_close(struct wompi_window *window);
+/* These bracket an atomic access, or a use of the rank's attached memory. They do nothing without shared state. */
+void wompi_local_begin(struct wompi_window *window, int rank);
+void wompi_local_end(struct wompi_window *window, int rank, bool has_changed_attached);
+/* Copies between ours and the blocks in the rank's memory. */
+void wompi_local_copy(const struct wompi_window *window, int rank, struct iovec ours, const struct iovec *blocks,
+		      size_t count, bool writes);
+/* Does what the message of that type would do. */
+void wompi_local_notify(struct wompi_window *window, int rank, enum wompi_window_type type);
+/* Takes over what the rank's messages would have brought: its lock and posts, and any completions. */
+void wompi_local_poll(struct wompi_window *window, int rank);
 
 /* ---- window_sync.c ---- */
 

@@ -8,7 +8,7 @@
 #include <ompi/op/op.h>
 #include <ompi/runtime/mpiruntime.h>
 
-#define QUEUED_BYTES_MAX (1u << 20) /* to one target, and from it, before a call waits */
+#define LOCAL_BYTES_MAX (1u << 20) /* in one system call */
 #define BLOCKS_PER_STEP 64
 
 /* One of the buffers of a call. */
@@ -31,50 +31,111 @@ struct wompi_call {
 struct wompi_access {
 	struct wompi_window *window;
 	int rank;
-	const char *source; /* NULL: none */
-	char *destination;  /* NULL: none */
-	struct wompi_result *result;
-	size_t element_bytes; /* which must not be split between messages */
+	struct wompi_buffer *source; /* NULL: none */
+	/* Of what it fetches, at most one: */
+	struct wompi_buffer *destination; /* which is filled before the call returns */
+	char *to;                         /* which replies fill */
+	struct wompi_result *result;      /* the same, with a request or a datatype */
+	size_t most_bytes;                /* at a time */
+	size_t element_bytes;             /* which must not be split between messages */
 	size_t len_bytes, sent_bytes, pending_bytes;
 	struct wompi_window_header header;
 	struct wompi_run runs[WOMPI_RUNS_MAX + WOMPI_ACCESS_BYTES / sizeof(struct wompi_run)]; /* and then the data */
 };
 
+static size_t data_bytes_of(const struct wompi_access *access)
+{
+	return access->source ? access->pending_bytes << (access->header.type == WOMPI_COMPARE_AND_SWAP) : 0;
+}
+
+static bool is_plain_copy(const struct wompi_access *access)
+{
+	return (access->header.type == WOMPI_PUT && access->source && !access->source->converted_type) ||
+	       (access->header.type == WOMPI_GET && access->destination && !access->destination->converted_type);
+}
+
+static void execute_pending(struct wompi_access *access)
+{
+	struct wompi_window *window = access->window;
+	bool is_plain = is_plain_copy(access), locks = !is_plain || window->flavor == MPI_WIN_FLAVOR_DYNAMIC;
+	char staged[WOMPI_ACCESS_BYTES], *data = (char *)access->runs, *fetched = NULL;
+	struct wompi_window_message message;
+
+	message.header = access->header;
+	message.header.source = (uint32_t)window->rank;
+	memcpy(message.runs, access->runs, access->header.run_count * sizeof *access->runs);
+	message.access_bytes = access->pending_bytes;
+	message.data_bytes = data_bytes_of(access);
+	if (access->source && is_plain)
+		data = access->source->bytes + access->sent_bytes;
+	else if (access->source)
+		wompi_buffer_read(access->source, data, message.data_bytes);
+	message.data = (const unsigned char *)data;
+	if (access->destination)
+		fetched = is_plain ? access->destination->bytes + access->sent_bytes : staged;
+	wompi_enter();
+	if (locks)
+		wompi_local_begin(window, access->rank);
+	if (!wompi_window_execute(window, access->rank, &message, fetched))
+		wompi_abort("it cannot execute an access to a window");
+	if (locks)
+		wompi_local_end(window, access->rank, false);
+	wompi_leave();
+	if (fetched == staged)
+		wompi_buffer_write(access->destination, staged, access->pending_bytes);
+}
+
+static bool has_room(const struct wompi_window *window, const struct wompi_window_rank *target)
+{
+	return !target->peer ||
+	       target->peer->queues[WOMPI_ORDERED].copied_bytes + target->fetch_bytes <= window->queued_bytes_max;
+}
+
 static void send_pending(struct wompi_access *access)
 {
 	struct wompi_window_rank *target = &access->window->ranks[access->rank];
-	size_t data_bytes = !access->source ? 0
-					    : access->pending_bytes << (access->header.type == WOMPI_COMPARE_AND_SWAP);
-	struct wompi_fetch *fetch = access->destination ? wompi_allocate(sizeof *fetch) : NULL;
+	struct wompi_fetch *fetch = access->destination || access->to || access->result ? wompi_allocate(sizeof *fetch)
+											: NULL;
+	char *data = (char *)(access->runs + access->header.run_count);
 	bool waits;
 
-	if (data_bytes)
-		memcpy(access->runs + access->header.run_count, access->source + access->sent_bytes, data_bytes);
+	if (access->source)
+		wompi_buffer_read(access->source, data, data_bytes_of(access));
 	wompi_enter();
 	if (fetch) {
-		fetch->to = access->destination + access->sent_bytes;
+		fetch->to = access->destination ? data : access->to ? access->to + access->sent_bytes : NULL;
 		fetch->len_bytes = access->pending_bytes;
-		fetch->result = access->sent_bytes + access->pending_bytes == access->len_bytes ? access->result : NULL;
+		fetch->result = access->result;
+		fetch->ends_result = access->result && access->sent_bytes + access->pending_bytes == access->len_bytes;
 		target->fetch_bytes += sizeof *fetch + fetch->len_bytes;
 		weft_list_push_back(&target->fetches, &fetch->link);
 	}
 	wompi_window_send(access->window, access->rank, &access->header,
-			  sizeof access->header + access->header.run_count * sizeof *access->runs + data_bytes);
-	waits = target->peer &&
-		target->peer->queues[WOMPI_ORDERED].copied_bytes + target->fetch_bytes > QUEUED_BYTES_MAX;
+			  (size_t)(data - (char *)&access->header) + data_bytes_of(access));
+	waits = !has_room(access->window, target);
 	wompi_leave();
 	if (waits)
-		WOMPI_AWAIT(target->peer->queues[WOMPI_ORDERED].copied_bytes + target->fetch_bytes <= QUEUED_BYTES_MAX);
+		WOMPI_AWAIT(has_room(access->window, target));
+	if (!access->destination)
+		return;
+	WOMPI_AWAIT(target->confirmed >= access->header.sequence);
+	wompi_buffer_write(access->destination, data, access->pending_bytes);
+}
+
+static void finish_pending(struct wompi_access *access)
+{
+	if (access->window->shared)
+		execute_pending(access);
+	else
+		send_pending(access);
 	access->sent_bytes += access->pending_bytes;
 	access->pending_bytes = access->header.run_count = 0;
 }
 
 static void add_block(struct wompi_access *access, uint64_t offset_bytes, size_t len_bytes)
 {
-	size_t most_bytes = WOMPI_ACCESS_BYTES - WOMPI_ACCESS_BYTES % access->element_bytes;
-
 	while (len_bytes && access->sent_bytes < access->len_bytes) {
-		size_t limit_bytes = MIN(most_bytes, access->len_bytes - access->sent_bytes);
+		size_t limit_bytes = MIN(access->most_bytes, access->len_bytes - access->sent_bytes);
 		size_t piece_bytes = MIN(len_bytes, limit_bytes - access->pending_bytes);
 
 		/* The last run only finishes an element, although its block may go on into the next one. */
@@ -89,7 +150,7 @@ static void add_block(struct wompi_access *access, uint64_t offset_bytes, size_t
 		/* An element has at most two blocks. */
 		if (access->pending_bytes == limit_bytes || (access->header.run_count >= WOMPI_RUNS_MAX - 1 &&
 							     access->pending_bytes % access->element_bytes == 0))
-			send_pending(access);
+			finish_pending(access);
 	}
 }
 
@@ -147,14 +208,12 @@ static void open_destination(struct wompi_access *access, const struct wompi_cal
 	struct wompi_result *result;
 
 	if (!call->request && ompi_datatype_is_contiguous_memory_layout(to->type, to->count)) {
-		access->destination = (char *)((uintptr_t)to->data + (uintptr_t)to->type->super.true_lb);
+		access->to = (char *)((uintptr_t)to->data + (uintptr_t)to->type->super.true_lb);
 		return;
 	}
 	access->result = result = wompi_allocate(sizeof *result);
 	wompi_buffer_open(&result->buffer, to->data, to->count, to->type, false);
-	access->destination = result->buffer.bytes;
 	result->task.run = end_result;
-	result->len_bytes = access->len_bytes;
 	if (!call->request)
 		return;
 	*call->request = result->request = OBJ_NEW(ompi_request_t);
@@ -210,7 +269,7 @@ static int issue(ompi_win_t *win, const struct wompi_call *call)
 {
 	struct wompi_window *window = wompi_window_of(win);
 	ptrdiff_t offset_bytes = call->displacement * window->ranks[call->rank].info.unit_bytes;
-	struct wompi_buffer source;
+	struct wompi_buffer source, destination;
 	struct wompi_access access; /* too large to clear */
 	int error;
 
@@ -229,13 +288,24 @@ static int issue(ompi_win_t *win, const struct wompi_call *call)
 		return error;
 	if (call->source.type) {
 		wompi_buffer_open(&source, call->source.data, call->source.count, call->source.type, true);
-		access.source = source.bytes;
+		access.source = &source;
 	}
-	if (call->destination.type)
+	/* The progress thread, which may receive a reply, cannot write to a device. */
+	if (call->destination.type && (window->shared || wompi_is_on_device(call->destination.data))) {
+		wompi_buffer_open(&destination, call->destination.data, call->destination.count, call->destination.type,
+				  false);
+		access.destination = &destination;
+	} else if (call->destination.type) {
 		open_destination(&access, call, win);
+	}
+	access.most_bytes = window->shared && is_plain_copy(&access)
+				    ? LOCAL_BYTES_MAX
+				    : WOMPI_ACCESS_BYTES - WOMPI_ACCESS_BYTES % access.element_bytes;
 	add_blocks(&access, (uint64_t)offset_bytes, &call->target);
 	if (call->source.type)
 		wompi_buffer_close(&source);
+	if (access.destination)
+		wompi_buffer_close(&destination);
 	return MPI_SUCCESS;
 }
 
@@ -335,7 +405,13 @@ static int compare_and_swap(const void *data, const void *expected, void *result
 	if (2 * size_bytes > sizeof both || !ompi_datatype_is_predefined(type) ||
 	    !ompi_datatype_is_contiguous_memory_layout(type, 1))
 		return MPI_ERR_TYPE;
-	memcpy(mempcpy(both, data, size_bytes), expected, size_bytes);
+	for (size_t i = 0; i < 2; i++) {
+		struct wompi_buffer operand;
+
+		wompi_buffer_open(&operand, i ? expected : data, 1, type, true);
+		wompi_buffer_read(&operand, both + i * size_bytes, size_bytes);
+		wompi_buffer_close(&operand);
+	}
 	return issue(win, &(struct wompi_call){WOMPI_COMPARE_AND_SWAP,
 					       {both, 1, type},
 					       {result, 1, type},

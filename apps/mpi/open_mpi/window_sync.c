@@ -25,7 +25,16 @@ static void notify(struct wompi_window *window, int rank, enum wompi_window_type
 {
 	struct wompi_window_header header = {.type = (uint8_t)type};
 
-	wompi_window_send(window, rank, &header, sizeof header);
+	if (window->shared)
+		wompi_local_notify(window, rank, type);
+	else
+		wompi_window_send(window, rank, &header, sizeof header);
+}
+
+static const struct wompi_window_rank *polled(struct wompi_window *window, int rank)
+{
+	wompi_local_poll(window, rank);
+	return &window->ranks[rank];
 }
 
 /* Enters, with the rank's peer known. */
@@ -35,7 +44,7 @@ static struct wompi_window_rank *enter_for(struct wompi_window *window, int rank
 	struct wompi_peer *peer;
 
 	wompi_enter();
-	if (WEFT_LIKELY(target->peer || rank == window->rank))
+	if (WEFT_LIKELY(target->peer || window->shared || rank == window->rank))
 		return target;
 	wompi_leave();
 	peer = wompi_peer_of(&ompi_comm_peer_lookup(window->comm, rank)->super);
@@ -63,7 +72,7 @@ int wompi_window_prepare(struct wompi_window *window, int rank)
 	waits = target->lock == WOMPI_LOCK_REQUESTED;
 	wompi_leave();
 	if (waits)
-		WOMPI_AWAIT(target->lock != WOMPI_LOCK_REQUESTED);
+		WOMPI_AWAIT(polled(window, rank)->lock != WOMPI_LOCK_REQUESTED);
 	return is_allowed ? MPI_SUCCESS : MPI_ERR_RMA_SYNC;
 }
 
@@ -86,6 +95,7 @@ static int flush_ranks(struct wompi_window *window, int first, int end, bool is_
 		wompi_enter();
 	}
 	wompi_leave();
+	__sync_synchronize(); /* pairs with the same in ranks that access the memory directly */
 	opal_progress();
 	return MPI_SUCCESS;
 }
@@ -197,7 +207,7 @@ static int start(ompi_group_t *group, int hints, ompi_win_t *win)
 	for (int i = 0; i < window->started_count; i++) {
 		struct wompi_window_rank *target = &window->ranks[ranks[i]];
 
-		WOMPI_AWAIT(target->posts);
+		WOMPI_AWAIT(polled(window, ranks[i])->posts);
 		wompi_enter();
 		target->posts--;
 		target->is_started = true;
@@ -230,6 +240,7 @@ static int test(ompi_win_t *win, int *has_ended)
 		return MPI_ERR_RMA_SYNC;
 	opal_progress();
 	wompi_enter();
+	wompi_local_poll(window, window->rank);
 	*has_ended = window->completed_count >= window->posted_count;
 	if (*has_ended) {
 		window->completed_count = 0;

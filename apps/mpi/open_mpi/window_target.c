@@ -7,6 +7,7 @@
 #include <ompi/datatype/ompi_datatype_internal.h>
 #include <ompi/op/op.h>
 
+#define BLOCKS_PER_COPY 256
 #define PAIR_BYTES_MAX 32 /* MPI_LONG_DOUBLE_INT */
 
 static ompi_op_t *const operations[] = {MPI_NO_OP, MPI_REPLACE, MPI_SUM,  MPI_PROD, MPI_MAX,  MPI_MIN,    MPI_LAND,
@@ -50,51 +51,64 @@ static void answer(struct wompi_window *window, const struct wompi_window_header
 /* ---- memory ---- */
 
 /* A block may span regions that touch. */
-static bool is_attached(const struct wompi_window *window, uintptr_t begin, uintptr_t end)
+static bool is_attached(const struct wompi_window_rank *target, uintptr_t begin, uintptr_t end)
 {
-	size_t low = 0, high = window->attached_count;
+	size_t low = 0, high = target->attached_count;
 
 	while (low < high) {
 		size_t middle = (low + high) / 2;
 
-		if (window->attached[middle].begin <= begin)
+		if (target->attached[middle].begin <= begin)
 			low = middle + 1;
 		else
 			high = middle;
 	}
-	while (low > 1 && window->attached[low - 1].end <= begin) /* an empty region may hide the one before */
+	while (low > 1 && target->attached[low - 1].end <= begin) /* an empty region may hide the one before */
 		low--;
-	for (size_t at = low - !!low; at < window->attached_count && window->attached[at].begin <= begin && begin < end;
+	for (size_t at = low - !!low; at < target->attached_count && target->attached[at].begin <= begin && begin < end;
 	     at++)
-		begin = MAX(begin, window->attached[at].end);
+		begin = MAX(begin, target->attached[at].end);
 	return begin >= end;
 }
 
-static char *block_at(const struct wompi_window *window, const struct wompi_window_message *message,
+static char *block_at(const struct wompi_window *window, int rank, const struct wompi_window_message *message,
 		      uint64_t offset_bytes, size_t len_bytes)
 {
 	uint64_t end_bytes = offset_bytes + len_bytes;
 
 	if (end_bytes < offset_bytes ||
-	    (window->flavor == MPI_WIN_FLAVOR_DYNAMIC ? !is_attached(window, offset_bytes, end_bytes)
-						      : end_bytes > window->size_bytes))
+	    (window->flavor == MPI_WIN_FLAVOR_DYNAMIC ? !is_attached(&window->ranks[rank], offset_bytes, end_bytes)
+						      : end_bytes > window->ranks[rank].info.size_bytes))
 		wompi_abort("rank %u of a window accesses %zu bytes at %#jx, outside its memory",
 			    message->header.source, len_bytes, (uintmax_t)offset_bytes);
-	return (char *)((uintptr_t)window->memory + offset_bytes);
+	return (char *)(uintptr_t)(window->ranks[rank].info.address + offset_bytes);
 }
 
 /* Copies the message's blocks out of the window to `to`, or else into it from `from`. */
-static void copy_blocks(const struct wompi_window *window, const struct wompi_window_message *message, char *to,
-			const void *from)
+static void copy_blocks(const struct wompi_window *window, int rank, const struct wompi_window_message *message,
+			char *to, const void *from)
 {
-	size_t at = 0;
+	struct iovec blocks[BLOCKS_PER_COPY];
+	char *ours = to ?: (char *)from;
+	size_t at = 0, copied_bytes = 0, count = 0;
 
 	for (const struct wompi_run *run = message->runs; run < message->runs + message->header.run_count; run++)
 		for (uint64_t i = 0; i < run->count; i++, at += run->block_bytes) {
-			char *block = block_at(window, message, run->offset_bytes + i * (uint64_t)run->stride_bytes,
-					       run->block_bytes);
+			char *block = block_at(window, rank, message,
+					       run->offset_bytes + i * (uint64_t)run->stride_bytes, run->block_bytes);
+			size_t end_bytes = at + run->block_bytes;
 
-			memcpy(to ? to + at : block, to ? block : (const char *)from + at, run->block_bytes);
+			if (rank == window->rank) {
+				memmove(to ? ours + at : block, to ? block : ours + at, run->block_bytes);
+				continue;
+			}
+			blocks[count++] = (struct iovec){block, run->block_bytes};
+			if (count < BLOCKS_PER_COPY && end_bytes < message->access_bytes)
+				continue;
+			wompi_local_copy(window, rank, (struct iovec){ours + copied_bytes, end_bytes - copied_bytes},
+					 blocks, count, !to);
+			copied_bytes = end_bytes;
+			count = 0;
 		}
 }
 
@@ -113,8 +127,8 @@ static void reduce_padded_pair(ompi_op_t *op, ompi_datatype_t *type, const char 
 	memcpy(value + value_bytes, out + index_at, sizeof(int));
 }
 
-/* reply.data has the old values. */
-static bool accumulate(struct wompi_window *window, const struct wompi_window_message *message, ompi_op_t *op)
+static bool accumulate(struct wompi_window *window, int rank, const struct wompi_window_message *message, ompi_op_t *op,
+		       const char *old)
 {
 	uint8_t element = message->header.element;
 	ompi_datatype_t *type = element < OMPI_DATATYPE_MPI_MAX_PREDEFINED
@@ -124,14 +138,14 @@ static bool accumulate(struct wompi_window *window, const struct wompi_window_me
 
 	if (!size_bytes || len_bytes % size_bytes || !wompi_can_reduce(op, type))
 		return false;
-	memcpy(values, reply.data, len_bytes);
+	memcpy(values, old, len_bytes);
 	memcpy(operands, message->data, len_bytes);
 	if (size_bytes == (size_t)(type->super.ub - type->super.lb))
 		ompi_op_reduce(op, operands, values, (int)(len_bytes / size_bytes), type);
 	else
 		for (size_t at = 0; at < len_bytes; at += size_bytes)
 			reduce_padded_pair(op, type, operands + at, values + at);
-	copy_blocks(window, message, NULL, values);
+	copy_blocks(window, rank, message, NULL, values);
 	return true;
 }
 
@@ -140,22 +154,31 @@ bool wompi_can_reduce(const ompi_op_t *op, const ompi_datatype_t *type)
 	return ompi_op_ddt_map[type->id] >= 0 && op->o_func.intrinsic.fns[ompi_op_ddt_map[type->id]];
 }
 
-static bool execute(struct wompi_window *window, const struct wompi_window_message *message)
+bool wompi_window_execute(struct wompi_window *window, int rank, const struct wompi_window_message *message,
+			  char *fetched)
 {
 	const struct wompi_window_header *header = &message->header;
 	ompi_op_t *op = header->operation < OPERATION_COUNT ? operations[header->operation] : NULL;
-	bool fetches = header->type != WOMPI_PUT && header->type != WOMPI_ACCUMULATE;
+	char *old = fetched ?: reply.data;
 
 	if (!op || (op != MPI_NO_OP && !message->data_bytes))
 		return false;
-	if (fetches || op != MPI_REPLACE)
-		copy_blocks(window, message, reply.data, NULL);
+	if (fetched || op != MPI_REPLACE)
+		copy_blocks(window, rank, message, old, NULL);
 	if (header->type == WOMPI_COMPARE_AND_SWAP &&
-	    memcmp(reply.data, message->data + message->access_bytes, message->access_bytes) != 0)
+	    memcmp(old, message->data + message->access_bytes, message->access_bytes) != 0)
 		op = MPI_NO_OP;
 	if (op == MPI_REPLACE)
-		copy_blocks(window, message, NULL, message->data);
-	else if (op != MPI_NO_OP && !accumulate(window, message, op))
+		copy_blocks(window, rank, message, NULL, message->data);
+	return op == MPI_REPLACE || op == MPI_NO_OP || accumulate(window, rank, message, op, old);
+}
+
+static bool on_access(struct wompi_window *window, const struct wompi_window_message *message)
+{
+	const struct wompi_window_header *header = &message->header;
+	bool fetches = header->type != WOMPI_PUT && header->type != WOMPI_ACCUMULATE;
+
+	if (!wompi_window_execute(window, window->rank, message, fetches ? reply.data : NULL))
 		return false;
 	if (fetches)
 		answer(window, header, message->access_bytes);
@@ -210,11 +233,12 @@ static bool on_reply(struct wompi_window_rank *target, const struct wompi_window
 		return true;
 	if (weft_list_empty(&target->fetches) || fetch->len_bytes != message->data_bytes)
 		return false;
-	memcpy(fetch->to, message->data, fetch->len_bytes);
-	if (fetch->result) {
-		wompi_buffer_store(&fetch->result->buffer, fetch->result->len_bytes);
+	if (fetch->to)
+		memcpy(fetch->to, message->data, fetch->len_bytes);
+	else
+		wompi_buffer_write(&fetch->result->buffer, message->data, fetch->len_bytes);
+	if (fetch->ends_result)
 		wompi_post(&fetch->result->task, fetch->result->task.run);
-	}
 	target->fetch_bytes -= sizeof *fetch + fetch->len_bytes;
 	weft_list_remove(&fetch->link);
 	free(fetch);
@@ -256,6 +280,6 @@ bool wompi_on_window(struct wompi_peer *peer, const void *bytes, size_t len_byte
 	case WOMPI_REPLY:
 		return on_reply(source, &message);
 	default:
-		return execute(window, &message);
+		return on_access(window, &message);
 	}
 }

@@ -9,14 +9,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define WOMPI_WIRE_VERSION 1
+#define WOMPI_WIRE_VERSION 2
 #define WOMPI_EAGER_BYTES (64u << 10) /* btl/tcp's limit: programs may have come to rely on it */
 #define WOMPI_ORDERED_MESSAGES 8192   /* that channel's window: returning credit takes a packet for each quarter */
 #define WOMPI_COPIED_CHUNK (256u << 10)
 #define WOMPI_LENT_CHUNK (1u << 20)
 
 /* The first byte of each message on the ordered channel. */
-enum wompi_kind { WOMPI_BTL, WOMPI_READ, WOMPI_COLLECTIVE, WOMPI_WINDOW };
+enum wompi_kind { WOMPI_BTL, WOMPI_READ, WOMPI_WINDOW };
 
 /* With ob1's shortest header, of 14 bytes, the data is aligned. */
 struct wompi_btl_header {
@@ -37,12 +37,6 @@ static inline size_t wompi_chunk_bytes(size_t left_bytes, size_t most_bytes)
 		return left_bytes;
 	return left_bytes / 2 < most_bytes ? left_bytes / 2 : most_bytes;
 }
-
-struct wompi_collective_header {
-	uint8_t kind, padding[3];
-	uint32_t communicator; /* the receiver's number for it */
-	uint32_t source, more_padding;
-};
 
 enum wompi_window_type {
 	/* These are followed by runs, and then by the data if they have any. */

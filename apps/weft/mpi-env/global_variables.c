@@ -8,9 +8,6 @@
 #include <stdio.h>
 #include <string.h>
 
-/* The list has no escape for its separator, and mpirun passes it to a remote shell in double quotes. */
-#define UNSAFE_CHARACTERS ";'\"$`\\\n"
-
 /*
  * Version 4 refuses mca_base_env_list beside -x, so it gets the list that holds the -x lines of a --tune file. The semicolons need
  * quotes under eval. Without eval the quotes remain, so they stand where they become the value of the unused variable _.
@@ -24,7 +21,7 @@ void mpi_print_global_variables(json_t *variables, unsigned long release)
 		return;
 	printf("--mca mca_base_env_list%s _='", release < MPI_RELEASE(5, 0, 0) ? "_internal" : "");
 	json_object_foreach(variables, name, value) {
-		if (!strpbrk(json_string_value(value), UNSAFE_CHARACTERS))
+		if (!strpbrk(json_string_value(value), MPI_UNSAFE_CHARACTERS))
 			printf(";%s=%s", name, json_string_value(value));
 	}
 	puts(";_='");

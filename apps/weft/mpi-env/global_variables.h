@@ -7,6 +7,9 @@
 
 #include <jansson.h>
 
+/* A list of variables has no escape for its separator, and mpirun passes parameters to a remote shell in double quotes. */
+#define MPI_UNSAFE_CHARACTERS ";'\"$`\\\n"
+
 /* Prints an option for the mpirun of that release (MPI_RELEASE). variables is an object of strings. */
 void mpi_print_global_variables(json_t *variables, unsigned long release);
 

@@ -7,6 +7,7 @@
 #include "default_key.h"
 #include "global_variables.h"
 #include "implementation.h"
+#include "mca.h"
 
 #include <ctype.h>
 #include <dlfcn.h>
@@ -22,6 +23,8 @@
 
 #define OPAL_LIMITS "OMPI_MCA_opal_set_max_sys_limits"
 #define PRTE_LIMITS "PRTE_MCA_prte_set_max_sys_limits" /* the launcher of Open MPI 5 */
+#define COMPONENT_PATH "OMPI_MCA_mca_base_component_path"
+#define OPAL_COMPONENT_PATH "OMPI_MCA_opal_mca_base_component_path" /* its long name, which takes precedence */
 #define LOCAL_RANKS_MAX 1024
 
 enum {
@@ -258,59 +261,33 @@ static const char *launcher_limits(const char *name)
 	return variable(name) ?: helps ? "openfiles:max" : NULL;
 }
 
-/*
- * Open MPI gets no network of its own, so it fails instead of falling back. The provider's settings are there with the components
- * too, for scripts that choose another btl or pml afterwards.
- */
 static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 {
 	bool cm = env->pml && !strcmp(env->pml, "cm");
-	/* osc/pt2pt deadlocks over btl/ofi and refuses MPI_THREAD_MULTIPLE, and version 5 lacks it. */
-	bool pt2pt = cm && !env->rma && env->mpi.release < MPI_RELEASE(5, 0, 0);
-	/* btl/ofi is slow, so it carries a host's own traffic only if nothing else is asked of weft. */
-	const char *btls = !strcmp(env->network, "shm") || variable("FI_WEFT_SHM") ? "self,ofi"
-			   : env->mpi.release < MPI_RELEASE(5, 0, 0)               ? "self,vader,ofi"
-										   : "self,sm,ofi";
+	struct mpi_mca_choice choice = {.release = env->mpi.release,
+					.has_components = *env->components,
+					.uses_cm = cm,
+					.uses_rma = env->rma,
+					.carries_local_traffic = !strcmp(env->network, "shm") ||
+								 variable("FI_WEFT_SHM")};
 	const char *const settings[][2] = {
-		{"OMPI_MCA_pml", cm ? "cm" : "ob1"},
-		{"OMPI_MCA_mtl", "ofi"},
-		{"OMPI_MCA_mtl_ofi_provider_include", "weft"},
-		{"OMPI_MCA_btl", *env->components ? "self,weft"
-				 : pt2pt          ? "self"
-				 : cm             ? "self,ofi"
-						  : btls},
-		{"OMPI_MCA_btl_ofi_provider_include", "weft"},
-		{"OMPI_MCA_btl_ofi_mode", cm ? "0" : "2"}, /* RMA only, or messages too */
-		/* Non-contiguous data travels in fragments of 4 KiB, by default only three for each MPI_Test. */
-		{"OMPI_MCA_pml_ob1_send_pipeline_depth", "128"},
-		{"OMPI_MCA_btl_ofi_rd_num", "128"},
-		{"OMPI_MCA_btl_ofi_num_cq_read", "128"}, /* the size of btl/ofi's array: never more */
-		{"OMPI_MCA_osc", *env->components ? "sm,weft"
-				 : pt2pt          ? "sm,pt2pt"
-						  : "sm,rdma"},
-		{"OMPI_MCA_osc_rdma_btls", "ofi"},
-		{"OMPI_MCA_osc_rdma_max_attach", variable("OMPI_MCA_osc_rdma_max_attach") ?: "1024"},
-		/* Accumulating takes a round trip for each eighth of this, by default 4 KiB. */
-		{"OMPI_MCA_osc_rdma_buffer_size", "524288"},
-		/* btl/ofi aborts on the atomic operations that it lacks, so accumulate under a lock. */
-		{"OMPI_MCA_osc_rdma_acc_use_amo", "0"},
-		/* The path for few elements returns garbage from MPI_Get_accumulate with a derived datatype. */
-		{"OMPI_MCA_osc_rdma_network_max_amo", "0"},
-		{"OMPI_MCA_topo", "basic"}, /* treematch can hang in MPI_Dist_graph_create */
 		{OPAL_LIMITS, launcher_limits(OPAL_LIMITS)},
 		{PRTE_LIMITS, launcher_limits(PRTE_LIMITS)},
+		{"OMPI_MCA_pml", env->pml},
 		{"FI_PROVIDER", variable("FI_PROVIDER") ? "weft" : NULL}, /* a site's filter would hide weft */
 		{"FI_WEFT_OMPI_BTL", "1"},
 		{"FI_WEFT_OMPI_RECURSIVE_LOCKS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
 		{"FI_WEFT_OMPI_UNEVEN_WINDOWS", env->mpi.release < MPI_RELEASE(4, 1, 5) ? "1" : "0"},
 	};
-	int rc = 0;
+	int rc = mpi_set_mca_parameters(variables, &choice);
 
 	for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
 		rc = rc ?: set(variables, settings[i][0], settings[i][1]);
 	if (rc == 0 && *env->components)
-		rc = prepend(variables, "OMPI_MCA_mca_base_component_path", env->components,
-			     "SYSTEM_DEFAULT:USER_DEFAULT");
+		rc = prepend(variables, COMPONENT_PATH, env->components, "SYSTEM_DEFAULT:USER_DEFAULT");
+	/* The launcher of version 5 overwrites the short name if PMIx's parameter file has it, as on Debian 13. */
+	if (rc == 0 && *env->components && (env->mpi.release >= MPI_RELEASE(5, 0, 0) || variable(OPAL_COMPONENT_PATH)))
+		rc = set(variables, OPAL_COMPONENT_PATH, json_string_value(json_object_get(variables, COMPONENT_PATH)));
 	return rc;
 }
 
@@ -339,7 +316,7 @@ static void explain(const struct mpi_env *env)
 		     env->pml ? ""
 			      : " with pml ob1, because Open MPI's pml cm delivers wrong data with some datatypes");
 	else if (env->mpi.is_release_exact)
-		note("using the slower libfabric provider, because weft has no components for Open MPI %lu.%lu.%lu: build them with -DWEFT_OPEN_MPI",
+		note("using the slower libfabric provider, because weft has no components for Open MPI %lu.%lu.%lu: build them with apps/mpi/build-components or -DWEFT_OPEN_MPI",
 		     MPI_RELEASE_PARTS(env->mpi.release));
 	else
 		note("using the slower libfabric provider: for weft's components, give --mpi a launcher or a whole version");
@@ -410,6 +387,26 @@ static void print_word(const char *value)
 	putchar('\'');
 }
 
+/* MCA parameters reach every program of an MPMD job, and leave the -x lines of a --tune file alone. The components read these. */
+static void print_as_parameters(json_t *variables)
+{
+	const char *name;
+	json_t *value;
+
+	json_object_foreach(variables, name, value) {
+		if (strpbrk(json_string_value(value), MPI_UNSAFE_CHARACTERS))
+			continue;
+		if (!strcmp(name, COMPONENT_PATH))
+			fputs("--mca mca_base_component_path ", stdout);
+		else if (strstr(name, "WEFT_") && !strstr(name, "OMPI"))
+			printf("--mca btl_weft_inherited_%s ", name);
+		else
+			continue;
+		print_word(json_string_value(value));
+		putchar('\n');
+	}
+}
+
 /* Settings of Open MPI's launcher itself, which -x does not reach. */
 static void print_launcher_options(json_t *variables, const struct mpi_env *env)
 {
@@ -421,7 +418,10 @@ static void print_launcher_options(json_t *variables, const struct mpi_env *env)
 		print_word(limits);
 		putchar('\n');
 	}
-	mpi_print_global_variables(variables, env->mpi.release);
+	if (*env->components && !prte)
+		print_as_parameters(variables);
+	else
+		mpi_print_global_variables(variables, env->mpi.release);
 }
 
 /* MPICH's launcher takes as many descriptors as Open MPI's, but cannot raise its own limit. */

@@ -73,7 +73,7 @@ def a_receive_can_be_cancelled():
 
 def a_short_buffer_is_an_error():
     # With RDMA, pml ob1 stores the whole message before it reports the error, over Open MPI's own transports too.
-    overruns = os.environ["OMPI_MCA_pml"] == "ob1" and os.environ.get("OMPI_MCA_pml_ob1_max_rdma_per_request") != "0"
+    overruns = os.getenv("OMPI_MCA_pml") != "cm" and os.getenv("OMPI_MCA_pml_ob1_max_rdma_per_request") != "0"
     for length in 100, 1 << 20:
         send, memory = world.Isend(b"x" * length, right, 2), bytearray(length)
         try:

@@ -244,7 +244,7 @@ int main(void)
 	MPI_Comm three, mixed;
 	MPI_Win window;
 
-	has_components = !strcmp(getenv("OMPI_MCA_btl") ?: "", "self,weft");
+	has_components = !strncmp(getenv("OMPI_MCA_hook") ?: "", "weft", 4);
 	MPI_Init(NULL, NULL);
 	MPI_Comm_rank(WORLD, &rank);
 	MPI_Comm_size(WORLD, &size);

@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The Open MPI components follow the user's MCA parameters, and keep jobs apart."""
+import json
+import shlex
+import shutil
+import subprocess
+
+import pytest
+
+from harness import SOURCE, eventually
+from mpi_helpers import counters, has_components, mpi_env, mpirun, settings
+
+
+@pytest.fixture(scope="module", autouse=True)
+def program(tmp_path_factory):
+    if not has_components():
+        pytest.skip("built without components for this Open MPI: see apps/mpi/build-components")
+    output = tmp_path_factory.mktemp("mpi") / "mpi_resources"
+    subprocess.run(["mpicc.openmpi", "-rdynamic", "-o", output, SOURCE / "tests/system/programs/mpi_resources.c"],
+                   check=True)
+    return output
+
+
+def run(host, *command, options=(), env=None, **keywords):
+    env = {"HOME": str(host.directory), "TMPDIR": str(host.directory), **(env or {})}
+    printed = shlex.split(mpi_env(host, "--mpirun", "--stats", env=env).stdout)
+    return host.run(*mpirun([host, host], *command, options=[*printed, *options]), env=env, **keywords)
+
+
+@pytest.mark.parametrize("source", ["option", "variable", "tune", "home"])
+def test_the_users_choice_of_transport_wins_with_a_warning(host, program, source):
+    (host.directory / "tune").write_text("--mca btl self,tcp\n")
+    (host.directory / ".openmpi").mkdir()
+    (host.directory / ".openmpi/mca-params.conf").write_text("btl = self,tcp\n" * (source == "home"))
+    options = {"option": ["--mca", "btl", "self,tcp"], "tune": ["--tune", host.directory / "tune"]}.get(source, [])
+    done = run(host, program, "sums", options=[*options, "--mca", "btl_tcp_if_include", "lo"],
+               env={"OMPI_MCA_btl": "self,tcp"} if source == "variable" else {})
+    assert done.stderr.count("neither carry nor encrypt") == 1 and "weft-fi: node" not in done.stderr
+
+
+def test_the_variables_of_a_tune_file_reach_the_ranks(host):
+    (host.directory / "tune").write_text("-x OWN=7\n")
+    assert run(host, "printenv", "OWN", options=["--tune", host.directory / "tune"]).stdout == "7\n7\n"
+
+
+@pytest.mark.parametrize("earlier", ["tool", "provider"])
+def test_the_components_are_selected_after_mpi_t_or_the_provider(host, program, earlier):
+    env = {"TOOL": "1"} if earlier == "tool" else json.loads(mpi_env(host, "--json", "--pml=cm").stdout)
+    env.update(json.loads(mpi_env(host, "--json", "--stats", env=env).stdout), TMPDIR=str(host.directory))
+    done = host.run(*mpirun([host, host], program, "sums"), env={**env, "FI_WEFT_SHM": "0"})
+    assert done.stderr.count("node rank-") == 2 and counters(done.stderr)["network_peers"] == 2
+
+
+def test_a_host_without_the_components_does_not_fall_back(host, program):
+    env = {name: value for name, value in settings(host).items() if "component_path" not in name}
+    done = host.run(*mpirun([host, host], program, "sums"), env=env, check=False)
+    assert done.returncode != 0 and "weft" in done.stderr and "sum0" not in done.stdout
+
+
+def test_windows_use_messages_where_ranks_cannot_reach_each_others_memory(host, program):
+    done = run(host, program, "put-and-get", env={"FI_WEFT_SINGLE_COPY": "0"})
+    assert counters(done.stderr)["shm_peers"] == 2 and counters(done.stderr)["single_copy_bytes"] == 0
+
+
+@pytest.mark.parametrize("name, default, wrong", [("btl_weft_eager_limit", 65536, 2**20 + 1),
+                                                  ("coll_weft_hierarchical_limit", 8192, 8193),
+                                                  ("coll_weft_bcast_segment_size", 2**21, 1023)])
+def test_limits_are_shown_and_checked(host, program, name, default, wrong):
+    shown = host.run("ompi_info", "--param", name.split("_")[0], "weft", "--level", 4, "--parsable", env=settings(host))
+    assert f"{name}:value:{default}\n" in shown.stdout
+    done = run(host, program, options=["--mca", name, wrong], check=False)
+    assert done.returncode != 0 and f"{name} is {wrong}" in done.stderr
+
+
+@pytest.mark.skipif(not shutil.which("ompi-server"), reason="Open MPI 5 has no ompi-server")
+@pytest.mark.parametrize("disconnects", [True, False])
+def test_a_clients_death_ends_a_server_only_while_they_are_connected(network, program, disconnects):
+    host = network.host()
+    env = {**settings(host), **({"DISCONNECT": "1"} if disconnects else {})}
+    uri = host.directory / "uri"
+    host.start("ompi-server", "--no-daemonize", "-r", uri, env={"TMPDIR": str(host.directory)})
+    eventually(lambda: uri.exists() and uri.read_text())
+    command = "mpirun.openmpi", "--allow-run-as-root", "--ompi-server", f"file:{uri}", "-n", 1, program, "meet"
+    server = host.start(*command, env=env)
+    server.expect("port ")
+    assert host.run(*command, env={**env, "PORT": server.stdout.split()[1]}, check=False).returncode == 137
+    if disconnects:
+        with pytest.raises(subprocess.TimeoutExpired):
+            server.popen.wait(4)  # longer than a rank waits before it gives up
+        (host.directory / "go").touch()
+    assert (server.wait() == 0) == disconnects and ("weft-fi: lost" in server.stderr) != disconnects
