@@ -26,12 +26,13 @@ def serve(host, *options, port=7000, env=PATIENT):
     return server
 
 
-def limit(host, mbits_by_peer):
+def limit(host, mbits_by_peer, queue_packets=1000):
     """Limits what the host sends to each peer. Its packets leave one by one, so that counters see every header."""
     host.run("ip", "link", "set", "eth0", "gso_max_segs", 1)
     lines = ["qdisc add dev eth0 root handle 1: htb"]
     for number, (peer, mbits) in enumerate(mbits_by_peer.items(), 1):
         lines += [f"class add dev eth0 parent 1: classid 1:{number} htb rate {mbits}mbit burst 16k cburst 16k",
+                  f"qdisc add dev eth0 parent 1:{number} pfifo limit {queue_packets}",
                   f"filter add dev eth0 parent 1: protocol ip u32 match ip dst {peer.address} flowid 1:{number}"]
     host.run("tc", "-batch", "-", input="\n".join(lines) + "\n")
 

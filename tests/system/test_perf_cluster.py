@@ -64,6 +64,18 @@ def test_five_hosts_show_the_slow_link_and_the_lossy_one(cluster, scratch):
     assert page.count("title='h2 to h4") == 4 and not re.search(r"src=|href=|url\(|\bnan|\binf\b", page)
 
 
+@pytest.mark.full
+def test_drops_from_full_queues_neither_count_as_loss_nor_hide_it(cluster):
+    hosts = cluster.up(3, env=PATIENT)
+    for host in hosts:
+        limit(host, dict.fromkeys(hosts, 10), queue_packets=24)
+    lose(hosts[2], hosts[1], 2)
+    result = json.loads(hosts[0].run(*CLUSTER, "--json", env=PATIENT, timeout=200).stdout)
+    assert any(flow["lost_percent"] > 0.1 for flow in result["flows"] if "h1" in (flow["from"], flow["to"]))
+    assert [(link["hosts"], link["symptom"]) for link in result["slow_links"]] == [(["h2", "h3"], "loss")]
+    assert not result["slow_hosts"]
+
+
 def test_a_member_serves_on_request_over_the_path_of_programs(cluster):
     first, second = cluster.up(2, voters=1, env=PATIENT)
     for test in "lat", "rpc", "rate", "topic", "cache":

@@ -202,10 +202,11 @@ static int run_client(struct perf *perf, const json_t *plan)
 	perf->opts.linger_ns = 300 * PERF_MS;
 	rc = perf_plan_check(perf->test, &perf->opts) ?: perf_result_open(&perf->result) ?: perf_traffic_measure(perf->test, &perf->opts, &perf->result);
 	if (rc == 0)
-		print_json_line(json_pack(
-			"{sO* sI sI}", "flow", json_array_get(json_object_get(perf->result.details, "flows"), 0),
-			"round_trip_ns", (json_int_t)weft_histogram_percentile(perf->result.latency_ns, 50),
-			"min_round_trip_ns", (json_int_t)weft_histogram_percentile(perf->result.latency_ns, 0)));
+		print_json_line(json_pack("{sO* sI sI}", "flows", json_object_get(perf->result.details, "flows"),
+					  "round_trip_ns",
+					  (json_int_t)weft_histogram_percentile(perf->result.latency_ns, 50),
+					  "min_round_trip_ns",
+					  (json_int_t)weft_histogram_percentile(perf->result.latency_ns, 0)));
 	perf_measure_end(perf);
 	return rc;
 }

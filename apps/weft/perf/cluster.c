@@ -20,9 +20,11 @@
 #define VERSION 1
 #define MARGIN_NS 100e3 /* further switches and sleeping CPUs add this much to a healthy link */
 #define LOST_MIN_PACKETS 3
+#define LOSS_BYTES 1200 /* one packet */
+#define LOSS_WINDOW 4
 #define GROUP_MAX 32 /* hosts of the fan-in and the all-to-all */
 
-enum pair_step { STEP_LATENCY, STEP_FORWARD, STEP_BACKWARD, STEP_COUNT };
+enum pair_step { STEP_LATENCY, STEP_LOSS, STEP_FORWARD, STEP_BACKWARD, STEP_COUNT };
 
 struct host_pair {
 	unsigned int ends[2], round, attempts;
@@ -130,27 +132,42 @@ static void start_step(struct cluster_run *run, struct host_pair *pair, enum pai
 	if (step == STEP_LATENCY) {
 		opts.len_bytes = PERF_JOB_SMALL_BYTES;
 		opts.seconds = fmax(opts.seconds / 4, 0.01);
-		opts.workers = opts.streams = 1;
+	} else if (step == STEP_LOSS) { /* a full link drops packets too, so this load must fit any queue */
+		opts.len_bytes = LOSS_BYTES;
+		opts.window = LOSS_WINDOW;
+		opts.pattern = PERF_BOTH_WAYS;
+		opts.seconds = fmax(opts.seconds / 2, 0.01);
 	}
+	if (step < STEP_FORWARD)
+		opts.workers = opts.streams = 1;
 	if (perf_agent_start(&run->cluster, host_name(run, pair->ends[step == STEP_BACKWARD]), &opts,
 			     json_pack("{ss ss so}", "role", "client", "peer",
 				       host_name(run, pair->ends[step != STEP_BACKWARD]), "plan",
-				       perf_plan_encode(step == STEP_LATENCY ? "lat" : "bw", &opts, 1))) < 0)
+				       perf_plan_encode(step < STEP_FORWARD ? "lat" : "bw", &opts, 1))) < 0)
 		pair->error = json_string(weft_last_error());
 	else
 		pair->agent = opts.id;
 }
 
-static double flow_field(const json_t *result, const char *name)
+static double flow_field(const json_t *result, size_t flow, const char *name)
 {
-	return real_field(json_object_get(result, "flow"), name);
+	return real_field(json_array_get(json_object_get(result, "flows"), flow), name);
 }
 
-/* More is better. A little loss outweighs the usual spread of the throughput. */
-static double quality(const json_t *result, enum pair_step step)
+static double loss_of(const json_t *result, size_t flow)
 {
-	return step == STEP_LATENCY ? -real_field(result, "min_round_trip_ns")
-				    : flow_field(result, "bytes_per_second") / (1 + flow_field(result, "lost_percent"));
+	double percent = flow_field(result, flow, "lost_percent");
+
+	return round(percent / 100 * flow_field(result, flow, "sent_packets")) >= LOST_MIN_PACKETS ? percent : 0;
+}
+
+/* What a step is judged by. The minimum round trip shows the network, whereas the median also shows busy CPUs. */
+static double figure_of(const json_t *result, enum pair_step step)
+{
+	if (step == STEP_LOSS)
+		return fmax(loss_of(result, 0), loss_of(result, 1));
+	return step == STEP_LATENCY ? real_field(result, "min_round_trip_ns")
+				    : flow_field(result, 0, "bytes_per_second");
 }
 
 static void finish_step(struct cluster_run *run, struct host_pair *pair, enum pair_step step)
@@ -164,7 +181,7 @@ static void finish_step(struct cluster_run *run, struct host_pair *pair, enum pa
 		pair->error = json_string(weft_last_error());
 	if (rc < 0)
 		return;
-	if (worse && quality(worse, step) > quality(result, step))
+	if (worse && (figure_of(worse, step) > figure_of(result, step)) == (step >= STEP_FORWARD))
 		worse = result;
 	else
 		pair->results[step] = result;
@@ -197,23 +214,15 @@ static void measure_pairs(struct cluster_run *run, const char *what)
 	}
 }
 
-/* The worse direction counts. The minimum round trip shows the network, whereas the median also shows busy CPUs. */
+/* The worse direction counts. */
 static struct perf_figures figures_of(const struct host_pair *pair)
 {
-	struct perf_figures figures = {.a = pair->ends[0],
-				       .b = pair->ends[1],
-				       .round_trip_ns = real_field(pair->results[STEP_LATENCY], "min_round_trip_ns"),
-				       .bytes_per_second = INFINITY};
+	double of[STEP_COUNT];
 
-	for (enum pair_step step = STEP_FORWARD; step < STEP_COUNT; step++) {
-		double percent = flow_field(pair->results[step], "lost_percent");
-
-		figures.bytes_per_second = fmin(figures.bytes_per_second,
-						flow_field(pair->results[step], "bytes_per_second"));
-		if (percent / 100 * flow_field(pair->results[step], "sent_packets") >= LOST_MIN_PACKETS)
-			figures.lost_percent = fmaxf(figures.lost_percent, (float)percent);
-	}
-	return figures;
+	for (enum pair_step step = 0; step < STEP_COUNT; step++)
+		of[step] = figure_of(pair->results[step], step);
+	return (struct perf_figures){pair->ends[0], pair->ends[1], of[STEP_LATENCY],
+				     fmin(of[STEP_FORWARD], of[STEP_BACKWARD]), .lost_percent = (float)of[STEP_LOSS]};
 }
 
 /* Adds the figures to an object, and returns it. */
@@ -327,12 +336,14 @@ static void add_link(struct cluster_run *run, struct host_pair *pair)
 	json_t *link = link_object(run, pair->ends[0], pair->ends[1]);
 
 	json_object_update_new(link, pair->results[STEP_LATENCY]);
-	json_object_del(link, "flow");
+	json_object_del(link, "flows");
 	json_object_update_new(link, json_pack("{si so*}", "attempts", (int)pair->attempts, "error", pair->error));
 	run->has_failures |= pair->error != NULL;
 	append(run, "links", link);
-	for (enum pair_step step = STEP_FORWARD; step < STEP_COUNT; step++) {
-		append(run, "flows", json_incref(json_object_get(pair->results[step], "flow")));
+	for (enum pair_step step = STEP_LOSS; step < STEP_COUNT; step++) {
+		json_t *part = step == STEP_LOSS ? json_object_get(run->document, "light_load") : run->document;
+
+		json_array_extend(json_object_get(part, "flows"), json_object_get(pair->results[step], "flows"));
 		json_decref(pair->results[step]);
 	}
 }
@@ -366,10 +377,11 @@ int perf_cluster_main(const struct perf_opts *opts, const char *report)
 	stream_catch_signals();
 	run.opts.interval_ns = 0;
 	run.hosts = json_array();
-	run.document = json_pack("{s{} si ss ss sI sI so s[] s[] s[] s[] s[]}", "noisy_hosts", "version", VERSION,
-				 "test", "cluster", "started", TIME_TEXT(wall_now_ns(), 0), "size_bytes",
+	run.document = json_pack("{s{} si ss ss sI sI so s[] s[] s[] s[] s[] s{s[]}}", "noisy_hosts", "version",
+				 VERSION, "test", "cluster", "started", TIME_TEXT(wall_now_ns(), 0), "size_bytes",
 				 (json_int_t)opts->len_bytes, "duration_ns", (json_int_t)(opts->seconds * 1e9), "hosts",
-				 run.hosts, "skipped_hosts", "slow_hosts", "slow_links", "links", "flows");
+				 run.hosts, "skipped_hosts", "slow_hosts", "slow_links", "links", "flows", "light_load",
+				 "flows");
 	rc = measure(&run);
 	progress_clear();
 	if (rc < 0)

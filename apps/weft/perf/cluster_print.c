@@ -18,7 +18,7 @@ static const struct matrix {
 } matrices[] = {
 	{"Throughput in Mbit/s", "bits_per_second", 1e6, 0, NULL},
 	{"Median round trip in us", "round_trip_ns", 1e3, 200e3, NULL},
-	{"Packet loss in %", "lost_percent", 1, 1, NULL},
+	{"Packet loss at light load in %", "lost_percent", 1, 1, "light_load"},
 	{"All-to-all throughput in Mbit/s", "bits_per_second", 1e6, 0, "all_to_all"},
 };
 
@@ -42,7 +42,7 @@ static json_t *cells_of(const json_t *document, const struct matrix *matrix)
 
 	json_array_foreach(json_object_get(part, "flows"), i, at)
 		set_cell(cells, text_field(at, "from"), text_field(at, "to"), json_object_get(at, matrix->field));
-	json_array_foreach(json_object_get(part, "links"), i, at)
+	json_array_foreach(json_object_get(document, "links"), i, at)
 		for (size_t end = 0; end < 2; end++)
 			set_cell(cells, end_of(at, end), end_of(at, !end),
 				 json_object_get(at, "error") ?: json_object_get(at, matrix->field));
@@ -153,7 +153,7 @@ static json_t *summary(const json_t *document, bool has_problems)
 	else if (!has_problems)
 		json_array_append_new(lines,
 				      json_string(hosts > 2
-							  ? "No host or link is slower than the others."
+							  ? "No host or link is lossy, or slower than the others."
 							  : "Finding a slow host or link takes three hosts or more."));
 	return lines;
 }

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #define SLOW_FACTOR 2
-#define LOSS_FACTOR 4
 
 struct analysis {
 	struct perf_figures *group; /* scratch space, with room for all pairs */
@@ -83,11 +82,10 @@ static size_t merge(struct analysis *analysis, struct perf_figures *pairs, size_
 	return merged;
 }
 
-/* A link that is full drops packets too, so loss counts only well above what the others have. */
 const char *perf_job_symptom(const struct perf_job_report *report, const struct perf_figures *pair,
 			     const struct perf_summary *summary)
 {
-	if (pair->lost_percent > LOSS_WARN_PERCENT + (double)summary->typical.lost_percent * LOSS_FACTOR)
+	if ((double)pair->lost_percent > LOSS_WARN_PERCENT)
 		return "loss";
 	if (pair->bytes_per_second < summary->typical.bytes_per_second / SLOW_FACTOR)
 		return "throughput";
