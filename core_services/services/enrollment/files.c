@@ -3,13 +3,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <openssl/pem.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft_internal/replace_file.h>
 
 int file_error(const char *verb, const char *path)
 {
@@ -40,7 +40,7 @@ int file_write(const char *path, const char *text, bool is_secret)
 	size_t len = strlen(text);
 	struct stat old;
 	bool done;
-	int fd, result = 0;
+	int fd, result;
 
 	snprintf(temporary, sizeof temporary, "%s.XXXXXX", path);
 	fd = mkostemp(temporary, O_CLOEXEC);
@@ -53,16 +53,13 @@ int file_write(const char *path, const char *text, bool is_secret)
 		done = fchmod(fd, is_secret ? 0600 : 0644) == 0;
 	for (ssize_t written; done && len; len -= (size_t)written, text += written)
 		done = (written = write(fd, text, len)) > 0;
-	if (!done || fsync(fd) < 0 || rename(temporary, path) < 0) {
+	if (done) {
+		result = weft__replace_file(fd, AT_FDCWD, temporary, path);
+	} else {
 		result = file_error("write", path);
 		unlink(temporary);
 	}
 	close(fd);
-	fd = open(dirname(temporary), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd >= 0) { /* makes the rename durable */
-		fsync(fd);
-		close(fd);
-	}
 	return result;
 }
 
