@@ -107,6 +107,9 @@ static int renew(struct enrollment *enrollment)
 	struct itimerspec due = {0};
 	int rc = enrollment_renew(&enrollment->host, &due.it_value.tv_sec);
 
+	/* Voters count each refusal against this address, so quick retries would lock out the host's next `weft join`. */
+	if (rc == -ENROLLMENT_EREMOVED)
+		enrollment->backoff_ns = RETRY_MAX_NS;
 	timerfd_settime(enrollment->fds[FD_RENEWAL], TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &due, NULL);
 	return rc;
 }
