@@ -83,7 +83,7 @@ static int connect_by_name(struct selftest_client *client, const char *addresses
 	if (rc == -WEFT_EACCES)
 		return weft_set_error(rc, "the handshake fails: use credentials that both sides accept");
 	for (unsigned int i = 0; rc < 0 && (text = weft_node_degraded(client->node, i)); i++)
-		if (strstr(text, "cannot be resolved"))
+		if (weft_node_degraded_require(client->node, i) == WEFT_REQUIRE_NETWORKS)
 			return weft_set_error(rc, "%s", text);
 	if (rc < 0)
 		return weft_set_error(rc,
