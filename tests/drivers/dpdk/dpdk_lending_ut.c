@@ -22,6 +22,8 @@
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
 #define UNTIL(condition) CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(poll_all(), condition))
 #define MESSAGE_BYTES (512u << 10)
+#define SHORT_BYTES 900u   /* fills most of a frame, but is too short to be sent in place */
+#define SHORT_COUNT 20000u /* earns all the filler frames that a worker can save */
 
 static struct host {
 	char directory[32];
@@ -35,6 +37,7 @@ static struct weft_worker *attached;
 static struct weft_sender *sender;
 static unsigned char pattern[MESSAGE_BYTES];
 static unsigned int received, completions;
+static size_t expected_bytes = MESSAGE_BYTES;
 static const uint8_t *key; /* NULL: unencrypted */
 /* The members' key file, from which the nodes get their credentials; NULL: each has its own. */
 static const char *key_file;
@@ -42,7 +45,7 @@ static const char *key_file;
 static void on_message(struct weft_rx *rx, void *user)
 {
 	(void)user;
-	CU_ASSERT_TRUE(rx->len_bytes == MESSAGE_BYTES && memcmp(rx->data, pattern, MESSAGE_BYTES) == 0);
+	CU_ASSERT_TRUE(rx->len_bytes == expected_bytes && memcmp(rx->data, pattern, expected_bytes) == 0);
 	received++;
 }
 
@@ -174,10 +177,23 @@ static double copies_of(struct weft_worker *worker, struct weft_region *region, 
 	return (double)(copied_bytes() - before) / MESSAGE_BYTES;
 }
 
+/* On a slow CPU each large message needs more than its share of filler frames, and is copied unless other traffic has paid for them. */
+static void send_short_messages(void)
+{
+	unsigned int expected = received + SHORT_COUNT;
+
+	expected_bytes = SHORT_BYTES;
+	for (unsigned int i = 0; i < SHORT_COUNT; i++)
+		UNTIL(weft_send(sender, pattern, SHORT_BYTES) == 0);
+	UNTIL(received == expected);
+	expected_bytes = MESSAGE_BYTES;
+}
+
 /* The first messages are copied while their memory is registered. */
 static void await_copies(struct weft_region *region, const void *data, double most)
 {
-	UNTIL(copies_of(weft_node_worker(hosts->node, 0), region, data, on_completion) < most);
+	UNTIL(copies_of(weft_node_worker(hosts->node, 0), region, data, on_completion) < most ||
+	      (send_short_messages(), false));
 }
 
 static void sharing_both_nics_adds_one_copy(void)
