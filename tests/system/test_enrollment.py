@@ -361,6 +361,92 @@ def request(host, server, message, credentials=None):
     return json.loads(host.run("python3", "-c", CLIENT, server.address, json.dumps(message), *directory).stdout)
 
 
+@pytest.mark.ci
+def test_malformed_requests_are_refused_and_enroll_nobody(network):
+    h1, token = init(network)
+    h2 = network.host()
+    weft(h2, "join", token)
+    expires, secret = token.split("_")[-2:]
+    joining = {"type": "join", "expires": int(expires), "secret": secret, "name": "h3"}
+    other_curve = h2.run("openssl", "req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384", "-nodes",
+                         "-keyout", "h3.key", "-subj", "/CN=h3").stdout
+    for fields, cause in (({"csr": "text"}, "P-256"), ({"csr": other_curve}, "P-256"),
+                          ({"name": "a/b"}, "a member's name"), ({"name": "x" * 200}, "a member's name"),
+                          ({"group": "0123456789abcdef"}, "another cluster")):
+        assert cause in request(h2, h1, joining | fields)["message"]
+    for ttl in 0, 365 * 86400 + 1:
+        assert "a token lasts" in request(h1, h1, {"type": "token-create", "ttl": ttl}, True)["message"]
+    assert request(h2, h1, ["join"]) == {}
+    h1.member.expect("not a JSON object")
+    assert "no host h3" in request(h1, h1, {"type": "leave", "name": "h3"}, True)["message"]
+    assert enrolled(h1) == 2
+
+
+@pytest.mark.ci
+def test_a_revoked_certificate_is_not_renewed(network):
+    h1, token = init(network)
+    h2 = network.host()
+    weft(h2, "join", token)
+    assert "certificate" in request(h2, h1, {"type": "renew"}, True)
+    h1.run("weft", "pki", "revoke", tls(h2, "tls.crt"), "--ca", tls(h1, ""))
+    assert "h2 is revoked" in eventually(lambda: request(h2, h1, {"type": "renew"}, True).get("message"))
+
+
+@pytest.mark.ci
+def test_a_voter_reports_a_taken_port_and_listens_once_it_is_free(network):
+    h1, h2 = network.host(), network.host()
+    token = answer(h1, "init")["token"]
+    taker = h1.start("python3", "-uc", "import signal, socket; s = socket.create_server(('', 7000)); "
+                     "print('bound'); signal.pause()")
+    taker.expect("bound")
+    start(h1)
+    h1.member.expect(f"keeps failing: cannot listen on {h1.address}:7000")
+    taker.kill()
+    weft(h2, "join", token, "--timeout", "50s")
+
+
+@pytest.mark.ci
+def test_weftd_replaces_damaged_lists_of_voters_and_seeds(network):
+    h1, _ = init(network)
+    weft(h1, "token", "ls")
+    files = tls(h1, "servers"), tls(h1, "cluster")
+    eventually(files[1].exists)
+    assert h1.member.stop() == 0
+    intact = [file.read_text() for file in files]
+    for file in files:
+        file.write_text("damaged")
+    assert "start weftd, which replaces the file" in refusal(h1, "token", "ls")
+    start(h1)
+    eventually(lambda: [file.read_text() for file in files] == intact)
+    weft(h1, "token", "ls")
+
+
+@pytest.mark.ci
+def test_a_ca_that_cannot_sign_or_write_says_why_and_changes_nothing(host, scratch):
+    def failure(*command, **keywords):
+        done = host.run("weft", "pki", *command, check=False, **keywords)
+        assert done.returncode != 0
+        return done.stderr
+    issue = "issue", "new", "--out", "new", "--ca"
+    assert "there is no CA" in failure(*issue, "ca")
+    disk = scratch / "disk"  # relative paths do not see the host's mounts
+    disk.mkdir()
+    host.run("mount", "-t", "tmpfs", "-o", "size=64k", "none", disk)
+    for directory in "ca", disk / "ca":
+        host.run("weft", "pki", "init", directory)
+    assert "exists already" in failure("init", "ca")
+    assert "has expired" in failure(*issue, "ca", env={"LD_PRELOAD": str(FAKETIME), "FAKETIME": "+50y"})
+    host.run("cp", disk / "ca/ca.key", "ca")
+    assert "does not belong to ca.key" in failure(*issue, "ca")
+    assert not (scratch / "new/tls.crt").exists()
+
+    host.run("weft", "pki", *issue, disk / "ca")
+    host.run("cp", "-r", disk / "ca", "before")
+    host.run("dd", "if=/dev/zero", f"of={disk}/filler", "bs=4k", "count=16", check=False)
+    assert "No space left" in failure("revoke", "new/tls.crt", "--ca", disk / "ca")
+    host.run("diff", "-r", "before", disk / "ca")
+
+
 IMPOSTOR = """
 import socket, ssl, sys
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -483,6 +569,8 @@ def test_certificates_renew_themselves_also_after_they_have_expired(network):
     weft(h1, "leave", "h2")
     h1.member.expect("h2 has been removed")
     await_expiry(h2)
+    h2.member.expect("keeps failing: cannot renew the certificate: h2 has been removed")
+    assert h1.member.stderr.count("h2 has been removed") < 5, "retries use up the attempts of h2's address"
     assert "weft leave" in refusal(h2, "join", token, exit_status=4)
     weft(h2, "leave")
     weft(h2, "join", token)

@@ -74,3 +74,50 @@ def test_a_full_quota_shows_and_clears(host, remedy):
     host.run("weft", "config", *remedy)
     assert (status(host)["quota_full"], status(host)["state"]) == (False, "healthy")
     member.expect("info member the quota has room again")
+
+
+@pytest.mark.ci
+def test_a_member_serves_while_it_cannot_store_a_snapshot_and_stores_it_later(host, scratch):
+    options = "--founders", 1, "--data-dir", "data"
+    member = host.weftd(*options)
+    host.await_cluster()
+    obstacles = [scratch / f"data/{number:012}.draft" for number in range(200)]  # the names of new snapshots
+    for obstacle in obstacles:
+        obstacle.mkdir()
+    assert host.run("weft", "raft", "snapshot", "--timeout", "3s", check=False).returncode != 0
+    member.expect("cannot store its snapshot")
+    eventually(lambda: "cannot store a snapshot" in host.run("weft", "top", "-n", 1, "--json", check=False).stdout)
+    assert takes(host, "key", "kept", "--timeout", "30s")
+
+    for obstacle in obstacles:
+        obstacle.rmdir()
+    member.expect("a snapshot of entry")
+    member.kill()
+    host.weftd(*options)
+    host.await_cluster()
+    assert host.run("weft", "config", "get", "key").stdout == "kept\n"
+
+
+@pytest.mark.ci
+def test_a_directory_is_refused_under_other_names_and_stays_usable(host):
+    options = "--founders", 1, "--data-dir", "data"
+    member = host.weftd(*options)
+    host.await_cluster()
+    assert takes(host, "key", "kept", "--timeout", "30s") and member.stop() == 0
+    for option in "--name", "--cluster":
+        other = host.weftd(*options, option, "other")
+        assert other.wait() != 0 and f"is the directory of member {host.name} of cluster weft" in other.stderr
+    host.weftd(*options)
+    host.await_cluster()
+    assert host.run("weft", "config", "get", "key").stdout == "kept\n"
+
+
+@pytest.mark.ci
+def test_a_member_without_a_directory_gets_no_vote_and_no_leadership(host):
+    host.weftd("--name", "m1", "--founders", 1, "--data-dir", "data")
+    host.weftd("--name", "m2", "--discovery", "static m1").expect("is ready")
+    for command, cause in ((("add", "m2", "--role", "voter"), "m2 has no data directory"),
+                           (("transfer", "m2"), "m2 has no vote"), (("transfer", "m3"), "no member is named m3")):
+        done = host.run("weft", "raft", *command, "--timeout", "30s", check=False)
+        assert done.returncode != 0 and cause in done.stderr, done.stderr
+    assert status(host)["leader"] == "m1"

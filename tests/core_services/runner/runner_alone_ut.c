@@ -53,6 +53,46 @@ static void wrong_options_and_seeds_are_named(void)
 	weft_member_close(&member);
 }
 
+static void check_refused(const char *words)
+{
+	CU_ASSERT_EQUAL(weft_member_open(&opts, &member), -WEFT_EINVAL);
+	CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), words));
+	weft_member_close(&member);
+	prepare(1);
+}
+
+static void each_option_beyond_its_limit_is_named(void)
+{
+	char address[RAFT_ADDRESS_MAX + 2] = "";
+
+	prepare(1);
+	node.name = NULL;
+	check_refused("name:");
+	opts.cluster = ".hidden";
+	check_refused("cluster \".hidden\"");
+	opts.zone = "a b";
+	check_refused("zone");
+	opts.advertise = memset(address, 'a', sizeof address - 1);
+	check_refused("advertise: the limit");
+	opts.role = WEFT_MEMBER_MIRROR + 1;
+	check_refused("role");
+	opts.role = WEFT_MEMBER_MIRROR;
+	check_refused("cannot found");
+	opts.founders = 8;
+	check_refused("founders 8");
+	opts.mirror_threshold = RAFT_MEMBERS_MAX + 1;
+	check_refused("mirror_threshold");
+	opts.policy.priority = 256;
+	check_refused("priority 256");
+	opts.policy.snapshot_bytes = 0;
+	check_refused("snapshot");
+	opts.election_timeout_ns = RAFT_ELECTION_MAX_MS * RUNNER_MS + 1;
+	check_refused("election_timeout");
+	opts.heartbeat_ns = 100 * RUNNER_MS;
+	opts.election_timeout_ns = 3 * opts.heartbeat_ns - 1;
+	check_refused("at most a third");
+}
+
 static void nothing_is_left_wherever_opening_fails(void)
 {
 	unsigned long kept = fault_count_kept();
@@ -266,6 +306,7 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(wrong_options_and_seeds_are_named),
+		SUITE_CASE(each_option_beyond_its_limit_is_named),
 		SUITE_CASE(nothing_is_left_wherever_opening_fails),
 		SUITE_CASE(a_cluster_is_joined_only_if_its_version_fits),
 		SUITE_CASE(an_overloaded_member_refuses_more_and_still_answers_its_operator),

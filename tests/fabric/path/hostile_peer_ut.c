@@ -198,6 +198,20 @@ static void say_more_than_a_small_message_has(void)
 	stranger_say(now.stranger, now.path, frame, sizeof frame);
 }
 
+static void send_a_truncated_frame(void)
+{
+	_Alignas(8) unsigned char frame[WEFT__MESSAGE_HEADER] = {0};
+
+	weft__message_write(frame, WEFT_CLASS_NORMAL, 0, 0, 0, 64);
+	stranger_say(now.stranger, now.path, frame, sizeof frame);
+}
+
+static void announce_two_lengths(void)
+{
+	stranger_say_large(now.stranger, now.path, 0, 0, 100000, 0, 0);
+	stranger_say_large(now.stranger, now.path, 0, 0, 200000, 0, 0);
+}
+
 static void who_lies_loses_his_path_and_nobody_else_does(void)
 {
 	static void (*const lies[])(void) = {acknowledge_what_was_not_sent,
@@ -206,6 +220,8 @@ static void who_lies_loses_his_path_and_nobody_else_does(void)
 					     allow_more_than_there_is,
 					     grant_more_than_the_message_has,
 					     be_a_stream_that_cannot_be,
+					     send_a_truncated_frame,
+					     announce_two_lengths,
 					     say_more_than_a_small_message_has};
 
 	for (unsigned int i = 0; i < sizeof lies / sizeof *lies; i++) {
