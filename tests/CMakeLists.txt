@@ -95,6 +95,8 @@ if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/compat/CMakeLists.txt")
 endif()
 add_subdirectory(guest)
 add_subdirectory(packages)
+add_test(NAME coverage COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/coverage/run")
+set_tests_properties(coverage PROPERTIES TIMEOUT 1800 RUN_SERIAL ON LABELS "once;full")
 
 # weft_sort_targets(DIRECTORY): makes what is built in and below it part of the targets that tests/run builds.
 function(weft_sort_targets directory)

@@ -40,11 +40,12 @@ declare -A topics=(
 	[benchmarks]='test_benchmarks'
 	[upgrade]='test_released'
 	[builds]='test_build_types|aarch64|oldest_libraries'
+	[coverage]='coverage'
 	[packages]='debs|test_deployment'
 	[distributions]='quickstart_(bookworm|trixie)|open_mpi_5'
 )
 # The tests of these topics compile weft themselves.
-declare -A target_of=([builds]=- [packages]=- [distributions]=-)
+declare -A target_of=([builds]=- [coverage]=- [packages]=- [distributions]=-)
 full="$cores -L ^full$ -LE ^(guest|lint)$"
 for topic in "${!topics[@]}"; do
 	phases[$topic]="release ${target_of[$topic]:-integration_tests} $full -R ^(${topics[$topic]})"
@@ -61,4 +62,4 @@ declare -A phases_of=(
 	[clang]=clang-tests
 )
 parts=(release checks lint fabric store services data faults scale jobs bindings upgrade guest nics servers builds
-	benchmarks packages distributions asan tsan clang fuzz)
+	benchmarks packages distributions asan tsan clang fuzz coverage)
