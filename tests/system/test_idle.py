@@ -40,7 +40,10 @@ def test_idle_rounds_queries_and_subscriptions_need_no_handshake_and_a_join_few(
     for host in hosts:
         start_on_one_cpu(cluster, host)
     await_ready(hosts, 120)
-    before = await_no_handshakes(hosts, 20)  # two rounds of the policies
+    before = await_no_handshakes(hosts, 20)
+    # That only waits for the start to end, and accepts any gap between handshakes. The next interval must be quiet.
+    time.sleep(40)  # four rounds of the policies
+    assert handshakes(hosts) == before
     subscribe(hosts[-1], "news")
     assert await_no_handshakes(hosts, 2) == before
     assert len(ask(hosts[-2], "top", "-n", 1)["members"]) == len(hosts)
