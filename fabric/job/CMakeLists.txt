@@ -2,7 +2,9 @@
 # Parallel jobs: libweft-job.so. libpmix is loaded at run time, so only its header is needed here.
 add_library(weft_job_objects OBJECT bootstrap.c collectives.c job.c launcher.c network.c peers.c pmi1.c pmix.c progress.c
             linear.c reduce.c requests.c ring.c slurm.c transfer.c tree.c)
-set_source_files_properties(reduce.c PROPERTIES COMPILE_OPTIONS "-fopenmp-simd;-fno-trapping-math")
+# The reductions ask to be vectorized. Clang warns where it cannot do that, as under a sanitizer.
+set_source_files_properties(reduce.c PROPERTIES COMPILE_OPTIONS
+                            "-fopenmp-simd;-fno-trapping-math;$<$<C_COMPILER_ID:Clang>:-Wno-pass-failed>")
 target_sources(weft_job_objects PUBLIC FILE_SET public_headers TYPE HEADERS BASE_DIRS "${PROJECT_SOURCE_DIR}/fabric/include"
                FILES "${PROJECT_SOURCE_DIR}/fabric/include/weft/job.h")
 target_include_directories(weft_job_objects PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
