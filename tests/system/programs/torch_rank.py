@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 from datetime import timedelta
+from unittest import mock
 
 import torch
 import torch.distributed as dist
@@ -156,6 +157,8 @@ def subgroups():
 
 
 def refusals():
+    with mock.patch("torch.__version__", type(torch.__version__)("2.6.0")), raises(RuntimeError, "2.7 or later"):
+        dist.new_group()
     with raises(ValueError, "only CPU tensors, but this one is on meta"):
         dist.all_reduce(torch.ones(1, device="meta"))
     with raises(ValueError, "cannot reduce torch.float32 with ReduceOp.BOR"):

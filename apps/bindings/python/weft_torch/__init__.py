@@ -8,6 +8,9 @@ from datetime import timedelta
 
 
 def _create_group(store: object, rank: int, size: int, timeout: timedelta) -> object:
+    # Earlier releases drop a Python Work object while C++ still waits for it, and then hang.
+    if (version := importlib.import_module("torch").__version__) < (2, 7):
+        raise RuntimeError(f"the weft backend needs PyTorch 2.7 or later, not {version}")
     from ._group import ProcessGroupWeft
     return ProcessGroupWeft(store, rank, size, timeout)
 
