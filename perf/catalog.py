@@ -8,17 +8,19 @@ class Benchmark(NamedTuple):
     seconds: int  # its budget in perf/publish, which suits two cores
     published: tuple[str, ...] = ()  # patterns for its parts; by default all
     rounds: int = 5  # at most
+    needs: str = ""  # a path that no Debian package provides
 
 
 BENCHMARKS = {
     "python": Benchmark("bindings.python", 12),
     "jobs": Benchmark("hpc.jobs", 25),
     "pairs": Benchmark("hpc.pairs", 30, ("native",)),
-    "pytorch": Benchmark("hpc.pytorch", 45),
+    "pytorch": Benchmark("hpc.pytorch", 35, needs="{build}/conda/pytorch"),
     "locks": Benchmark("control.locks", 25),
+    "cache": Benchmark("data.cache", 70),
     "cluster": Benchmark("cluster_bench.main", 210,
                          ("*/udp/*", "*/memif/idle", "topic/local/idle", "mpi-*/local/idle")),
-    "host": Benchmark("transport.host", 95),
+    "host": Benchmark("transport.host", 100, needs="build/ucx-1.22"),
     "mpi": Benchmark("hpc.mpi", 100),
     "cpu": Benchmark("cluster_bench.cpu", 95),
     "network": Benchmark("transport.network", 50),
@@ -28,10 +30,9 @@ BENCHMARKS = {
     "weftd": Benchmark("control.weftd", 25),
     "topics": Benchmark("data.topics", 40),
     "recording": Benchmark("data.recording", 45),
-    "cache": Benchmark("data.cache", 70),
     "erlang": Benchmark("bindings.erlang", 35),
-    "instructions": Benchmark("offline.instructions", 50, ("shm", "udp", "dpdk", "mpi", "python"), rounds=1),
-    "anomalies": Benchmark("offline.anomalies", 5, rounds=1),
+    "anomalies": Benchmark("offline.anomalies", 5, rounds=1, needs="build/nab"),
     "zones": Benchmark("offline.zones", 10, rounds=1),
     "rack": Benchmark("offline.rack", 15, rounds=1),
+    "instructions": Benchmark("offline.instructions", 60, ("shm", "udp", "dpdk", "mpi", "python"), rounds=1),
 }

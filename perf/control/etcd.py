@@ -2,6 +2,7 @@
 """Starts etcd for the benchmarks that compare with it."""
 import os
 import subprocess
+from collections.abc import Sequence
 
 from groups import Group, wait_until
 
@@ -15,14 +16,14 @@ def leader_port() -> int:
     return 0
 
 
-def start(group: Group, has_tls: bool) -> int:
+def start(group: Group, has_tls: bool, prefix: Sequence[str] = ()) -> int:
     """Three members with their defaults, on the benchmark's private loopback. Returns the leader's client port."""
     peers = [f"{'https' if has_tls else 'http'}://127.0.0.1:2380{i}" for i in range(3)]
     for i, peer in enumerate(peers):
         client = f"http://127.0.0.1:2379{i}"
-        group.start("etcd", "--name", f"e{i}", "--data-dir", group.directory / f"e{i}", "--listen-client-urls", client,
+        group.start(*prefix, "etcd", "--name", f"e{i}", "--data-dir", group.directory / f"e{i}",
                     "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls",
                     peer, "--initial-cluster", ",".join(f"e{j}={url}" for j, url in enumerate(peers)),
-                    *["--peer-auto-tls"] * has_tls)
+                    "--listen-client-urls", client, *["--peer-auto-tls"] * has_tls)
     wait_until(leader_port, "etcd has a leader")
     return leader_port()

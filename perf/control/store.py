@@ -10,6 +10,7 @@ from runner import WEFT, Run
 from . import etcd
 
 CORE_LIST = f"{CORES[0]},{CORES[1]}"
+PINNED = "taskset", "-c", CORE_LIST
 
 
 def start_members(group: Group, has_disks: bool) -> None:
@@ -25,7 +26,7 @@ def start_members(group: Group, has_disks: bool) -> None:
 
 def load(run: Run, group: Group, *arguments: object) -> tuple[float, float]:
     """The median latency in microseconds, and the operations per second."""
-    record = json.loads(group.run("taskset", "-c", CORE_LIST, run.build / "perf/control/control-bench",
+    record = json.loads(group.run(*PINNED, run.build / "perf/control/control-bench",
                                   "--duration", 0.05 if run.is_smoke else 0.5, *arguments, host=0))
     return record["latency_ns"]["p50"] / 1e3, record["per_second"]
 
@@ -43,7 +44,7 @@ def durable(run: Run) -> None:
         with Group(run.build) as group:
             if system == WEFT:
                 start_members(group, has_disks=True)
-            test = ("put", "--block") if system == WEFT else ("etcd", etcd.start(group, has_tls=False))
+            test = ("put", "--block") if system == WEFT else ("etcd", etcd.start(group, False, PINNED))
             load(run, group, *test, "--duration", 0.3)  # warms up
             latency[system], rate[system] = load(run, group, *test)[0], load(run, group, *test, "--clients", 64)[1]
     run.add("store", "durable put", "µs", latency, at_most=1)

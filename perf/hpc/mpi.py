@@ -113,11 +113,11 @@ class Bench:
 
     def compare(self, workload: str) -> None:
         figures, peer = FIGURES[workload], "MPICH" if self.is_mpich else "Open MPI"
-        theirs = getattr(self, workload)(self.own)
-        for variant, settings in self.variants.items():
-            if "provider" in variant and workload in ("memory", "applications"):
-                continue
-            results = {WEFT: getattr(self, workload)(settings), peer: theirs}
+        variants = [name for name in self.variants if "provider" not in name or workload in ("messages", "start")]
+        measured = {name: getattr(self, workload)(self.variants.get(name, self.own))
+                    for name in [peer, *variants][::-1 if self.run.round % 2 else 1]}
+        for variant in variants:
+            results = {WEFT: measured[variant], peer: measured[peer]}
             distances = {name: distance(line_ns) for name, values in results.items()
                          if any(line_ns := values[len(figures):])}
             for (label, unit), *values in zip(figures.items(), *results.values()):

@@ -40,5 +40,5 @@ def measure(run: Run) -> None:
                 for place, (ranks, name) in places.items():
                     times = {system: allreduce_us(ranks, its_name, length, 1 if run.is_smoke else count)
                              for system, its_name in ((WEFT, name), ("Gloo", "gloo"))}
-                    run.add("pytorch", f"{label} allreduce", "us", times, variant=place,
+                    run.add("pytorch", f"{label} allreduce", "µs", times, variant=place,
                             at_most=SMALL_TARGET if length < MIB else LARGE_TARGETS.get(place))

@@ -30,9 +30,9 @@ REFERENCES = {
     "udp/message": ("64 B round trip over udp", 3632),
     "dpdk/message": ("64 B round trip over DPDK", 3424),
     "mpi/two-hosts": ("8 B `MPI_Send` and `MPI_Recv` between hosts", 4746),
-    "mpi/one-host": ("the same on one host", 1706),
-    "mpi/ob1": ("the same over the provider", 3628),
-    "mpi/cm": ("the same over the provider, with `--pml=cm`", 2178),
+    "mpi/one-host": ("the same on one host, over Open MPI's shared memory", 1706),
+    "mpi/ob1": ("the same on one host, over the provider", 3628),
+    "mpi/cm": ("the same with `--pml=cm`", 2178),
 }
 PACKET_REFERENCES = {"sending one packet over DPDK": 576, "receiving one packet over DPDK": 588}
 PARTS = *REFERENCES, "dpdk/bulk", "python", "put"
@@ -108,7 +108,7 @@ def count_python(build: Path) -> int:
                       messages, env={"PYTHONHASHSEED": "0", "PYTHONPATH": str(build / "apps/bindings/python")})
             return int(re.findall(r"^totals: (\d+)", counts.read_text(), re.MULTILINE)[0])
 
-    return (total(22_000) - total(2000)) // 20_000
+    return (total(12_000) - total(2000)) // 10_000
 
 
 def count_put(build: Path, overlay: str) -> int:

@@ -73,6 +73,9 @@ def stop(process: subprocess.Popen[bytes]) -> None:
 
 def measure_all(names: list[str], build: Path, root: Path, scale: float) -> bool:
     """The remaining benchmarks share the time that the earlier ones have left."""
+    for name in names:
+        if not (path := SOURCE / BENCHMARKS[name].needs.format(build=build)).exists():
+            print(f"{name} will fail unless {path} is installed: see docs/reference/cluster-benchmark.md", flush=True)
     failed, began = [], time.monotonic()
     planned = [scale * BENCHMARKS[name].seconds for name in names]
     for index, name in enumerate(names):
@@ -89,6 +92,7 @@ def measure_all(names: list[str], build: Path, root: Path, scale: float) -> bool
         results = load(root / RESULTS)
         if result.rows or name not in results:  # otherwise the earlier result stays, under its own commit
             results[name] = result
+        results[name].errors |= result.errors
         results = {each: results[each] for each in BENCHMARKS if each in results}
         save(root / RESULTS, results)
         try:

@@ -14,11 +14,14 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from catalog import BENCHMARKS
+
 from . import plots, tables
 from .rows import WEFT, Results, Row
 
 PAGE = Path("docs/reference/performance.md")
 BLOCK = re.compile(r"^(<!-- perf/publish: ([^\n]+) -->\n).*?(<!-- end -->)", re.DOTALL | re.MULTILINE)
+UNMEASURED = "This has not been measured."
 # The README's rows: the table, the row's title there, and where it was measured.
 README_ROWS = [
     ("udp", "64 B request and reply", "between hosts"),
@@ -90,11 +93,13 @@ class Pages:
         losses = sorted((row for row in self.rows if row.is_behind),
                         key=lambda row: -max(row.ratio or 1, 1 / (row.ratio or 1)))
         largest = list(dict.fromkeys(self.link(row.table, page) for row in losses))[:3]
+        has_failures = any(result.errors for result in self.results.values())
         compared = sum(bool(row.peer) and not row.is_baseline for row in self.rows)
         return "\n\n".join([
             self.origin(self.benchmarks_of([row for row, _ in chosen])),
             tables.by_row([replace(row, label=f"{where}: {row.label}") for row, where in chosen]),
             f"weft is behind in {len(losses)} of the manual's {compared} comparisons.\n"
+            + "Some benchmarks failed, so these results are incomplete.\n" * has_failures
             + f"The largest differences are in these sections: {', '.join(largest)}.\n" * bool(largest)
             + f"The performance page has [the full list]({PAGE}#where-weft-is-behind)."])
 
@@ -114,7 +119,7 @@ class Pages:
         if name in ("behind", "readme"):
             return self.behind(page) if name == "behind" else self.readme(page)
         if not (rows := [row for row in self.rows if row.table == name]):
-            return "This has not been measured."
+            return UNMEASURED
         if options[:1] == ("plot",):
             picture = self.root / "docs/pictures" / options[1]
             self.plots[picture] = plots.script(rows, options[2])
@@ -144,3 +149,13 @@ class Pages:
                 yield f"{picture}:1: the plot {advice}"
         for table in sorted({row.table for row in self.rows} - self.sections.keys()):
             yield f"{PAGE}:1: no page shows the table '{table}'"
+        if self.results.keys() >= BENCHMARKS.keys():  # a new benchmark may still await its first run
+            yield from self.gaps()
+
+    def gaps(self) -> Iterator[str]:
+        for page, text in self.texts.items():
+            if UNMEASURED in text:
+                yield f"{page}:1: a block has no results"
+        for table, title, _ in README_ROWS:
+            if not any((row.table, row.title) == (table, title) for row in self.rows):
+                yield f"README.md:1: the row '{title}' has no result"

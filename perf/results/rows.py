@@ -35,20 +35,25 @@ class Row:
         return self.unit.endswith("/s") or self.unit == "found"
 
     @property
+    def common_distance(self) -> str:
+        """Of the core distances at which weft was measured, the one with the most systems and then samples."""
+        def coverage(name: str) -> tuple[int, list[int]]:
+            counts = sorted(each.count(name) for each in self.distances.values())
+            return sum(map(bool, counts)), counts
+
+        return max(sorted(set(self.distances.get(WEFT, ())) - {"mixed"}), key=coverage, default="")
+
+    @property
     def distance(self) -> str:
-        """The most common core distance among those at which all systems were measured."""
+        """The core distance at which weft is compared with the best peer."""
         if not self.distances:
             return ""
-        counts = {name: sorted(each.count(name) for each in self.distances.values()) for name in ("near", "mid", "far")}
-        best = max(counts, key=counts.__getitem__)
-        return best if counts[best][0] else "mixed"
+        return self.common_distance if self.common_distance in self.distances[self.peer or WEFT] else "mixed"
 
     def counted(self, name: str) -> list[float]:
-        """The samples that count, of a system or a detail."""
-        values = (self.details | self.samples)[name]
-        if name not in self.distances or self.distance == "mixed":
-            return values
-        return [value for value, distance in zip(values, self.distances[name]) if distance == self.distance]
+        """The samples of a system or a detail: those at the common distance, or all if it has none there."""
+        values, common = (self.details | self.samples)[name], self.common_distance
+        return [value for value, distance in zip(values, self.distances.get(name, ())) if distance == common] or values
 
     def median(self, name: str = WEFT) -> float:
         return statistics.median(self.counted(name))
@@ -70,9 +75,11 @@ class Row:
         return self.median() < self.median(self.peer) if self.is_more_better else self.median() > self.median(self.peer)
 
     @property
-    def overlaps(self) -> bool:
+    def may_be_noise(self) -> bool:
         ours, theirs = self.counted(WEFT), self.counted(self.peer)
-        return min(ours) <= max(theirs) and min(theirs) <= max(ours)
+        is_timed = self.unit in ("ns", "µs", "ms", "s") or self.unit.endswith("/s")
+        margin = 4 / 3 if is_timed and min(len(ours), len(theirs)) < 3 else 1  # so few samples understate the range
+        return self.distance == "mixed" or min(ours) <= margin * max(theirs) and min(theirs) <= margin * max(ours)
 
     @property
     def meets_target(self) -> bool:

@@ -17,7 +17,7 @@ def ratio_text(row: Row) -> str:
     if row.ratio is None:
         return ""
     text = f"{row.ratio:.2f}x" if 0.1 <= row.ratio < 10 else f"{number(row.ratio)}x"
-    return (f"**{text}**" if row.is_behind else text) + " †" * row.overlaps
+    return (f"**{text}**" if row.is_behind else text) + " †" * row.may_be_noise
 
 
 def markdown(heading: list[str], lines: list[list[str]]) -> str:

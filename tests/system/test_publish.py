@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """perf/publish keeps the result file, and generates the pages from it."""
 import json
+import runpy
 import subprocess
 
 import pytest
@@ -56,10 +57,10 @@ def test_the_list_has_every_loss_and_failure_but_no_win_or_baseline(root):
 
 
 @pytest.mark.parametrize("theirs, line, caption", [("far", "| 8 ns | 4 ns |", "1 to 3 samples, far cores"),
-                                                   ("mid", "| 2 ns | 4 ns |", "3 samples, mixed cores")])
+                                                   ("mid", "| 1.5 ns | 4 ns | 0.38x † |", "mixed cores")])
 def test_systems_are_compared_at_a_core_distance_that_they_share(root, theirs, line, caption):
-    store(root, row("trip", "ns", {"weft": [1, 2, 8], "UCX": [4, 4, 4]},
-                    distances={"weft": ["near", "near", "far"], "UCX": [theirs] * 3}))
+    store(root, row("trip", "ns", {"weft": [1, 2, 8], "UCX": [4, 4, 4], "slow": [99]},
+                    distances={"weft": ["near", "near", "far"], "UCX": [theirs] * 3, "slow": ["mixed"]}))
     publish(root, "--render")
     assert line in (root / PAGE).read_text() and caption in (root / PAGE).read_text()
 
@@ -94,3 +95,21 @@ def test_a_benchmark_that_exceeds_its_time_is_stopped_and_its_earlier_result_sta
         (build / name).symlink_to(BUILD / name)
     output = publish(root, "--build", build, "--no-build", "--scale", "1e-6", "--only", "cluster", status=1)
     assert "cluster: stopped after" in output and "| 22 µs |" in (root / PAGE).read_text()
+    assert "these results are incomplete" in (root / "README.md").read_text()
+
+
+def test_a_small_difference_of_single_timings_may_be_noise(root):
+    store(root, *(row(f"{ours} {unit}", unit, {"weft": [ours], "TLS": [10]})
+                  for ours, unit in ((11, "µs"), (20, "µs"), (12, "MiB"))))
+    publish(root, "--render")
+    for cell in "**1.10x** † |", "**2.00x** |", "**1.20x** |":
+        assert cell in (root / PAGE).read_text()
+
+
+def test_no_result_may_be_missing_once_all_benchmarks_have_run(root):
+    document = json.loads((root / RESULTS).read_text())
+    for name in runpy.run_path(str(SOURCE / "perf/catalog.py"))["BENCHMARKS"]:
+        document["benchmarks"].setdefault(name, {**document["benchmarks"]["cluster"], "rows": []})
+    (root / RESULTS).write_text(json.dumps(document))
+    output = publish(root, "--render", status=1)
+    assert "a block has no results" in output and "the row 'lock and unlock' has no result" in output
