@@ -190,6 +190,15 @@ def test_an_interrupted_job_leaves_nothing(slurm, end):
 
 
 @pytest.mark.full
+def test_a_killed_rank_ends_a_job_on_one_node(slurm):
+    script = ("import os; from mpi4py.MPI import COMM_WORLD as world\n"
+              "world.Barrier(); os.kill(os.getpid(), 9) if world.rank else world.recv(source=1)")
+    job = slurm.login.start("srun", "--mpi=pmix", "-N1", "-n2", *MPI4PY, "-c", script, env=weft_env(slurm))
+    assert job.wait() != 0 and "Killed" in job.stderr
+    slurm.assert_clean()
+
+
+@pytest.mark.full
 def test_a_rank_without_address_space_for_a_link_says_so(slurm):
     script = """
 import os, resource, time
