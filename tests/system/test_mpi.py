@@ -48,7 +48,7 @@ def launcher(network, ranks):
         return "mpirun.openmpi", "--allow-run-as-root", "--oversubscribe", "--bind-to", "none", "-n", ranks
     srun = "srun", "--mpi=pmix", "--nodes=2", f"--ntasks-per-node={ranks // 2}"
     if network == "udp":
-        return srun
+        return *srun, "--distribution=cyclic"  # so that neighbours use the network
     return *srun, "sh", "-c", 'WEFT_LISTEN=dpdk:10.79.0.$((SLURM_PROCID + 1)):7000 exec "$@"', "-"
 
 
@@ -206,7 +206,7 @@ from mpi4py.MPI import COMM_WORLD as world
 world.Barrier()
 if world.rank:
     used = int(open("/proc/self/statm").read().split()[0]) * resource.getpagesize()
-    resource.setrlimit(resource.RLIMIT_AS, (used + 2**21,) * 2)
+    resource.setrlimit(resource.RLIMIT_AS, (used + 2**20,) * 2)
     os.mkdir("limited")
     world.Recv(bytearray(16000), 0)
 else:

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from harness import SOURCE, eventually
-from mpi_helpers import counters, has_components, mpi_env, mpirun, settings
+from mpi_helpers import counters, has_components, mpi_env, mpirun, scenes_fixture, settings  # noqa: F401
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -36,6 +36,23 @@ def test_the_users_choice_of_transport_wins_with_a_warning(host, program, source
     done = run(host, program, "sums", options=[*options, "--mca", "btl_tcp_if_include", "lo"],
                env={"OMPI_MCA_btl": "self,tcp"} if source == "variable" else {})
     assert done.stderr.count("neither carry nor encrypt") == 1 and "weft-fi: node" not in done.stderr
+
+
+def test_windows_work_without_wefts_transport(host, scenes):
+    assert run(host, scenes, "windows", options=["--mca", "btl", "self,vader"]).stdout.count("done") == 2
+
+
+def test_exclusions_apply_to_wefts_selection(host, scenes):
+    done = run(host, scenes, "windows",
+               env={"OMPI_MCA_pml": "^ucx", "OMPI_MCA_btl": "^vader,sm", "OMPI_MCA_osc": "^sm"})
+    assert counters(done.stderr)["shm_peers"] == 2 and counters(done.stderr)["single_copy_bytes"] > 0
+
+
+def test_a_job_that_asks_for_encryption_does_not_run_without_it(network, program):
+    hosts = network.host(), network.host()
+    env = {**settings(hosts[0], "--security=key"), "OMPI_MCA_btl": "self,tcp"}
+    done = hosts[0].run(*mpirun(hosts, program, "sums"), env=env, check=False)
+    assert done.returncode != 0 and "asks for encryption" in done.stderr and "sum0" not in done.stdout
 
 
 def test_the_variables_of_a_tune_file_reach_the_ranks(host):

@@ -172,7 +172,7 @@ if OPEN_MPI_5_HEADERS:  # version 4 has no accelerator framework
     def test_only_open_mpi_touches_device_buffers(components, network):
         components.build("mpi_device", f"-I{OPEN_MPI_5_HEADERS}", "-lopen-pal")
         done = components.run_over_weft([network.host(), network.host()], [], "mpi_device", ranks=2)
-        assert done.stdout.count("done") == 2
+        assert done.stdout.count("done") == 2 and "window in GPU memory" in done.stderr
 
 
 def test_one_host(stack, host):

@@ -5,8 +5,12 @@
  */
 #include "transport.h"
 
+#include <ompi/communicator/communicator.h>
 #include <ompi/mca/hook/hook.h>
 #include <opal/mca/installdirs/installdirs.h>
+#include <opal/util/argv.h>
+
+#define LIST_BYTES 256
 
 void wompi_register_parameter(const mca_base_component_t *component, const char *name, const char *help,
 			      mca_base_var_type_t type, void *value)
@@ -28,23 +32,51 @@ static bool is_users_choice(int index)
 	       !(source == MCA_BASE_VAR_SOURCE_FILE && file && !strcmp(file, system_file));
 }
 
+static bool lists(const char *list, const char *name)
+{
+	char **names = opal_argv_split(list, ',');
+	bool is_listed = false;
+
+	for (char **at = names; at && *at; at++)
+		is_listed |= !strcmp(*at, name);
+	opal_argv_free(names);
+	return is_listed;
+}
+
+/* The user's list if there is one. A list of exclusions is applied to ours, unless it excludes the first, which is essential. */
+static void choose(int index, const char *const *ours, char out[LIST_BYTES])
+{
+	const char *const *value = NULL;
+	const char *users;
+
+	mca_base_var_get_value(index, &value, NULL, NULL);
+	users = value && *value && **value && is_users_choice(index) ? *value : "^";
+	if (*users != '^' || lists(users + 1, *ours)) {
+		snprintf(out, LIST_BYTES, "%s", users);
+		return;
+	}
+	for (*out = 0; *ours; ours++)
+		if (!lists(users + 1, *ours))
+			snprintf(out + strlen(out), LIST_BYTES - strlen(out), "%s%s", *out ? "," : "", *ours);
+}
+
 /* Only a registered parameter has a source. The framework registers it again when it opens, unless MPI_T has made it do so already. */
-static void select_by_default(const char *project, const char *framework, const char *components)
+static void select_components(const char *project, const char *framework, const char *const *ours, char out[LIST_BYTES])
 {
 	int index = mca_base_var_find(project, framework, NULL, NULL);
 	char *value = NULL, name[32];
 
 	if (index >= 0) {
-		if (!is_users_choice(index))
-			mca_base_var_set_value(index, components, strlen(components) + 1, MCA_BASE_VAR_SOURCE_SET,
-					       NULL);
+		choose(index, ours, out);
+		mca_base_var_set_value(index, out, strlen(out) + 1, MCA_BASE_VAR_SOURCE_SET, NULL);
 		return;
 	}
 	index = mca_base_var_register(project, framework, NULL, NULL, "The components to use", MCA_BASE_VAR_TYPE_STRING,
 				      NULL, 0, MCA_BASE_VAR_FLAG_SETTABLE, OPAL_INFO_LVL_2, MCA_BASE_VAR_SCOPE_ALL_EQ,
 				      &value);
+	choose(index, ours, out);
 	snprintf(name, sizeof name, "OMPI_MCA_%s", framework);
-	if (index < 0 || (!is_users_choice(index) && setenv(name, components, true) < 0))
+	if (index < 0 || setenv(name, out, true) < 0)
 		wompi_abort("it cannot set the MCA parameter %s", framework);
 	mca_base_var_deregister(index);
 }
@@ -52,18 +84,34 @@ static void select_by_default(const char *project, const char *framework, const 
 /* Open MPI gets no network of its own, so it fails instead of falling back. */
 static int open_component(void)
 {
-	select_by_default("ompi", "pml", "ob1");
-	select_by_default("ompi", "mtl", "ofi"); /* the provider, for a user who chooses pml cm */
-	select_by_default("opal", "btl", "self," WOMPI_SHARED_MEMORY_BTL ",weft");
-	select_by_default("ompi", "osc", "sm,weft");
-	select_by_default("ompi", "topo", "basic"); /* treematch can hang in MPI_Dist_graph_create */
+	char list[LIST_BYTES];
+
+	select_components("ompi", "pml", (const char *[]){"ob1", NULL}, list);
+	if (strcmp(list, "cm") == 0) {
+		select_components("ompi", "mtl", (const char *[]){"ofi", NULL}, list); /* the provider */
+		return OPAL_SUCCESS;
+	}
+	if (strcmp(list, "ob1") != 0)
+		return OPAL_SUCCESS;
+	select_components("opal", "btl", (const char *[]){"weft", "self", WOMPI_SHARED_MEMORY_BTL, NULL}, list);
+	if (*list == '^' || !lists(list, "weft"))
+		return OPAL_SUCCESS;
+	select_components("ompi", "osc", (const char *[]){"weft", "sm", NULL}, list);
+	select_components("ompi", "topo", (const char *[]){"basic", NULL},
+			  list); /* treematch can hang in MPI_Dist_graph_create */
 	return OPAL_SUCCESS;
 }
 
 /* NOLINTNEXTLINE(readability-non-const-parameter): Open MPI's type */
-static void warn_if_unused(int argc, char **argv, int requested, int *provided)
+static void check_selection(int argc, char **argv, int requested, int *provided)
 {
+	const char *security = getenv("WEFT_SECURITY") ?: "";
+
 	(void)argc, (void)argv, (void)requested, (void)provided;
+	if (!wompi.is_selected && *security && strcmp(security, "none") != 0 &&
+	    (uint32_t)opal_process_info.num_local_peers + 1 < ompi_process_info.num_procs)
+		wompi_abort(
+			"WEFT_SECURITY asks for encryption, but your MCA parameter pml or btl leaves out weft's components: remove one of them");
 	if (!wompi.is_selected && wmpi_is_first_rank())
 		dprintf(STDERR_FILENO,
 			"weft-fi: your MCA parameter pml or btl leaves out weft's components, so they neither carry nor encrypt this job's messages\n");
@@ -72,5 +120,5 @@ static void warn_if_unused(int argc, char **argv, int requested, int *provided)
 WOMPI_EXPORT const ompi_hook_base_component_t mca_hook_weft_component = {
 	.hookm_version = {OMPI_HOOK_BASE_VERSION_1_0_0, .mca_component_name = "weft",
 			  .mca_open_component = open_component},
-	.hookm_mpi_init_bottom = warn_if_unused,
+	.hookm_mpi_init_bottom = check_selection,
 };

@@ -166,10 +166,22 @@ static int create(ompi_win_t *win, void **base, size_t size_bytes, int unit_byte
 static int query(ompi_win_t *win, void **base, size_t size_bytes, int unit_bytes, ompi_communicator_t *comm,
 		 struct opal_info_t *info, int flavor)
 {
-	(void)win, (void)unit_bytes, (void)comm, (void)info;
-	if (flavor == MPI_WIN_FLAVOR_CREATE && size_bytes && wompi_is_on_device(*base))
+	int is_on_device;
+
+	(void)win, (void)unit_bytes, (void)info;
+	if (wompi.state == WOMPI_UNUSED || flavor == MPI_WIN_FLAVOR_SHARED)
 		return -1;
-	return wompi.state != WOMPI_UNUSED && flavor != MPI_WIN_FLAVOR_SHARED ? priority : -1;
+	if (flavor != MPI_WIN_FLAVOR_CREATE)
+		return priority;
+	/* All ranks must choose the same component. */
+	is_on_device = size_bytes && wompi_is_on_device(*base);
+	if (comm->c_coll->coll_allreduce(MPI_IN_PLACE, &is_on_device, 1, MPI_INT, MPI_LOR, comm,
+					 comm->c_coll->coll_allreduce_module))
+		return -1;
+	if (is_on_device && ompi_comm_rank(comm) == 0)
+		dprintf(STDERR_FILENO,
+			"weft-fi: osc weft cannot serve a window in GPU memory: the MCA parameter osc must name a component that can\n");
+	return is_on_device ? -1 : priority;
 }
 
 static int register_parameters(void)

@@ -72,6 +72,7 @@ static struct wompi_shared *map_shared(const struct wompi_window *window)
 		return NULL;
 	pthread_mutexattr_init(&attributes);
 	pthread_mutexattr_setpshared(&attributes, PTHREAD_PROCESS_SHARED);
+	pthread_mutexattr_setrobust(&attributes, PTHREAD_MUTEX_ROBUST);
 	pthread_mutex_init(&shared[window->rank].mutex, &attributes);
 	pthread_mutexattr_destroy(&attributes);
 	return shared;
@@ -120,7 +121,10 @@ void wompi_local_begin(struct wompi_window *window, int rank)
 
 	if (!shared)
 		return;
-	pthread_mutex_lock(&shared->mutex);
+	if (pthread_mutex_lock(&shared->mutex)) {
+		wmpi_wait_for_launcher();
+		wompi_abort("a rank has died during an access to a window");
+	}
 	if (target->attached_version == shared->attached_version)
 		return;
 	theirs = shared->attached;

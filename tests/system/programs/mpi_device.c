@@ -104,6 +104,9 @@ int main(void)
 	for (int bytes = 20; bytes < BYTES; bytes *= 50)
 		transfer(rank, size - 1, bytes, window);
 	MPI_Win_free(&window);
+	MPI_Comm_set_errhandler(WORLD, MPI_ERRORS_RETURN);
+	if (MPI_Win_create(rank ? device : host, BYTES, 1, MPI_INFO_NULL, WORLD, &window) == MPI_SUCCESS)
+		abort();
 #if OMPI_MAJOR_VERSION >= 5
 	strcpy(opal_accelerator_base_selected_component.base_version.mca_component_name, "null");
 #endif
