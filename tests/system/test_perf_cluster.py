@@ -68,12 +68,14 @@ def test_five_hosts_show_the_slow_link_and_the_lossy_one(cluster, scratch):
 def test_drops_from_full_queues_neither_count_as_loss_nor_hide_it(cluster):
     hosts = cluster.up(3, env=PATIENT)
     for host in hosts:
-        limit(host, dict.fromkeys(hosts, 10), queue_packets=24)
+        limit(host, dict.fromkeys(hosts, 3 if host is hosts[2] else 10), queue_packets=24)
     lose(hosts[2], hosts[1], 2)
     result = json.loads(hosts[0].run(*CLUSTER, "--json", env=PATIENT, timeout=200).stdout)
     assert any(flow["lost_percent"] > 0.1 for flow in result["flows"] if "h1" in (flow["from"], flow["to"]))
     assert [(link["hosts"], link["symptom"]) for link in result["slow_links"]] == [(["h2", "h3"], "loss")]
-    assert not result["slow_hosts"]
+    assert [(slow["host"], slow["symptom"]) for slow in result["slow_hosts"]] == [("h3", "throughput")]
+    alone = measure(hosts[1], "cluster", "--peers", "h1,h3")
+    assert len(alone["flows"]) == 2 and "fan_in" not in alone
 
 
 def test_a_member_serves_on_request_over_the_path_of_programs(cluster):
@@ -81,13 +83,13 @@ def test_a_member_serves_on_request_over_the_path_of_programs(cluster):
     for test in "lat", "rpc", "rate", "topic", "cache":
         assert measure(first, test, "--to", "h2")["flows"][0]["per_second"] > 0
     limit(first, {second: 20})
-    first.run("mount", "-t", "sysfs", "none", "/sys")  # that of its own network namespace
     flow, = measure(first, "bw", "--to", "h2", "--duration", "1s")["flows"]
     assert (flow["from"], flow["to"], flow["network"], flow["limited_by"]) == ("h1", "h2", "udp", "link")
     assert flow["cipher"].startswith("AE") and flow["receiver_cpu_percent"] > 0
     assert flow["nic"] == {"name": "eth0", "mtu_bytes": 1500, "bits_per_second": 1e10}
     assert flow["nic_percent"] == pytest.approx(flow["bits_per_second"] / 1e8)
     eventually(lambda: not agents(second))
+    assert "h1 is this host" in perf(first, "bw", "--to", "h1", check=False).stderr
     unknown = perf(first, "bw", "--to", "h9", check=False)
     assert unknown.returncode == 2 and "h9 is not a running member" in unknown.stderr
 
@@ -105,6 +107,13 @@ def test_both_hosts_apply_their_access_rules(cluster, scratch):
         for words in ("bw", "--to", "h2"), ("cluster", "--peers", "h1,h2"):
             done = first.run(*NOBODY, "perf", *BRIEF, *words, check=False)
             assert done.returncode == status and ("registry:weft.perf" in done.stderr) == bool(status), done.stderr
+    for test in "topic", "cache":
+        assert "the topics or the cache" in first.run(*NOBODY, "perf", test, *BRIEF, "--to", "h2", check=False).stderr
+    grants = ["registry:weft.perf", "topic:weft.perf.>", "cache:x"]
+    (scratch / "rules").write_text(json.dumps({"rules": [{"users": [USER], "write": grants}]}))
+    first.run("weft", "access", "apply", "rules")
+    for test in "topic", "cache":
+        first.run(*NOBODY, "perf", test, *BRIEF, "--to", "h2")
 
 
 @pytest.mark.full
@@ -138,6 +147,7 @@ def test_agents_are_limited_and_end_with_their_client_or_weftd(cluster):
     eventually(lambda: "perf-worker" in second.run("sh", "-c", "cat " + " ".join(
         f"/proc/{pid}/task/*/comm" for pid in agents(second)), check=False).stdout)
     assert run.stop(signal.SIGINT) == 130 and not json.loads(run.stdout)["complete"]
+    assert json.loads(run.stdout)["links"] == []
     eventually(lambda: not agents(first) and not agents(second))
     clients = [first.start("weft", "perf", "rpc", *BRIEF, "--rate", 10, "-d", "10m", "--to", "h2") for _ in range(4)]
     for client in clients:

@@ -24,7 +24,8 @@
 static int denied(void)
 {
 	return weft_set_error(WEFT_EACCES,
-			      "the access rules must let this user and this host write registry:" WEFT__PERF_NAMESPACE);
+			      "the access rules must let this user and this host write registry:" WEFT__PERF_NAMESPACE
+			      ", and the topics or the cache if the test uses them");
 }
 
 static int join_network(struct perf_side *side)
@@ -110,6 +111,7 @@ int perf_agent_start(const struct cluster *cluster, const char *host, const stru
 
 	json_object_update_new(request, json_pack("{ss si sb}", "action", "start", "lifetime_s", lifetime_s, "pinned",
 						  opts->core_client >= 0));
+	json_object_update_new(request, json_pack("{ss* ss*}", "test", opts->test_apart, "origin", opts->origin));
 	rc = ask(cluster, host, opts->id, request, &answer);
 	json_decref(answer);
 	return rc;
@@ -227,6 +229,8 @@ int perf_agent_main(struct perf *perf)
 	opts->id = perf_json_count(request, "id");
 	opts->core_client = opts->core_server = -1;
 	opts->interval_ns = 0;
+	opts->origin = text_field(request, "from");
+	opts->granted_test = text_field(request, "test");
 	if (*text_field(request, "peer"))
 		opts->to[opts->to_count++] = text_field(request, "peer");
 	else

@@ -22,7 +22,8 @@
 #define LOST_MIN_PACKETS 3
 #define LOSS_BYTES 1200 /* one packet */
 #define LOSS_WINDOW 4
-#define GROUP_MAX 32 /* hosts of the fan-in and the all-to-all */
+#define LOSS_ROUND_TRIPS 600 /* about 4000 packets each way */
+#define GROUP_MAX 32         /* hosts of the fan-in and the all-to-all */
 
 enum pair_step { STEP_LATENCY, STEP_LOSS, STEP_FORWARD, STEP_BACKWARD, STEP_COUNT };
 
@@ -32,6 +33,7 @@ struct host_pair {
 	uint64_t agent;              /* the id of the one that runs; 0: none */
 	json_t *results[STEP_COUNT]; /* the better of the attempts */
 	json_t *error;               /* of the last attempt */
+	json_t *first_error;         /* of the one before */
 };
 
 struct cluster_run {
@@ -136,7 +138,10 @@ static void start_step(struct cluster_run *run, struct host_pair *pair, enum pai
 		opts.len_bytes = LOSS_BYTES;
 		opts.window = LOSS_WINDOW;
 		opts.pattern = PERF_BOTH_WAYS;
-		opts.seconds = fmax(opts.seconds / 2, 0.01);
+		opts.seconds = fmax(fmax(opts.seconds / 2, 0.01),
+				    fmin(LOSS_ROUND_TRIPS *
+						 real_field(pair->results[STEP_LATENCY], "min_round_trip_ns") / 1e9,
+					 10 * opts.seconds));
 	}
 	if (step < STEP_FORWARD)
 		opts.workers = opts.streams = 1;
@@ -199,7 +204,7 @@ static void measure_pairs(struct cluster_run *run, const char *what)
 			if (!pair->is_due || pair->round != i / STEP_COUNT)
 				continue;
 			if (step == STEP_LATENCY) {
-				json_decref(pair->error);
+				pair->first_error = pair->error;
 				pair->error = NULL;
 			}
 			if (!pair->error)
@@ -262,13 +267,13 @@ static int judge(struct cluster_run *run)
 	int rc;
 
 	for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
-		if (!pair->error)
+		if (!pair->error && pair->results[STEP_BACKWARD])
 			run->figures[report.pair_count++] = figures_of(pair);
 	rc = report.pair_count ? perf_job_analyze(&report) : 0;
 	for (struct host_pair *pair = run->pairs; pair < run->pairs_end && rc >= 0; pair++) {
 		struct perf_figures figures = figures_of(pair);
 
-		pair->is_due = pair->attempts < 2 &&
+		pair->is_due = !stream_interrupted && pair->attempts < 2 &&
 			       (pair->error || perf_job_symptom(&report, &figures, &report.between_hosts));
 		rc += pair->is_due;
 	}
@@ -314,7 +319,7 @@ static void measure_group(struct cluster_run *run, enum perf_pattern pattern, co
 	int rc;
 
 	choose_group(run, hosts_own_name(&run->cluster, own), &opts);
-	if (stream_interrupted || !opts.to_count)
+	if (stream_interrupted || !opts.to_count || (run->opts.to_count && !is_in_group(&run->opts, "", own)))
 		return;
 	progress_step(pattern == PERF_INCAST ? "fan-in" : "all-to-all", pattern != PERF_INCAST, 2);
 	opts.pattern = pattern;
@@ -337,9 +342,12 @@ static void add_link(struct cluster_run *run, struct host_pair *pair)
 
 	json_object_update_new(link, pair->results[STEP_LATENCY]);
 	json_object_del(link, "flows");
-	json_object_update_new(link, json_pack("{si so*}", "attempts", (int)pair->attempts, "error", pair->error));
-	run->has_failures |= pair->error != NULL;
-	append(run, "links", link);
+	json_object_update_new(link, json_pack("{so* si so*}", "first_error", pair->first_error, "attempts",
+					       (int)pair->attempts, "error", pair->error));
+	run->has_failures |= pair->error || pair->first_error;
+	if (pair->attempts)
+		append(run, "links", json_incref(link));
+	json_decref(link);
 	for (enum pair_step step = STEP_LOSS; step < STEP_COUNT; step++) {
 		json_t *part = step == STEP_LOSS ? json_object_get(run->document, "light_load") : run->document;
 
@@ -355,7 +363,7 @@ static int measure(struct cluster_run *run)
 	if (rc < 0)
 		return rc;
 	measure_pairs(run, "measuring pairs");
-	while (!stream_interrupted && (rc = judge(run)) > 0)
+	while ((rc = judge(run)) > 0)
 		measure_pairs(run, "measuring slow pairs again");
 	if (rc == 0) {
 		measure_group(run, PERF_INCAST, "fan_in");

@@ -91,6 +91,9 @@ static json_t *problems(const json_t *document)
 		if (json_object_get(at, "error"))
 			json_array_append_new(lines, json_sprintf("The pair %s and %s failed: %s.", end_of(at, 0),
 								  end_of(at, 1), text_field(at, "error")));
+		else if (json_object_get(at, "first_error"))
+			json_array_append_new(lines, json_sprintf("The pair %s and %s failed once: %s.", end_of(at, 0),
+								  end_of(at, 1), text_field(at, "first_error")));
 	json_array_foreach(json_object_get(document, "slow_hosts"), i, at)
 		add_verdict(lines, at);
 	json_array_foreach(json_object_get(document, "slow_links"), i, at)
@@ -149,7 +152,15 @@ static json_t *summary(const json_t *document, bool has_problems)
 	if (json_object_get(document, "typical"))
 		add_verdict(lines, json_object_get(document, "typical"));
 	if (!flag_field(document, "complete"))
-		json_array_append_new(lines, json_string("The run was interrupted, so some results are missing."));
+		json_array_append_new(
+			lines,
+			json_string(
+				"The run was interrupted: results are missing, and slow pairs may have been measured only once."));
+	else if (!has_problems && flag_field(document, "sampled"))
+		json_array_append_new(
+			lines,
+			json_string(
+				"None of the measured links is lossy or slow. A higher --count measures more of them."));
 	else if (!has_problems)
 		json_array_append_new(lines,
 				      json_string(hosts > 2

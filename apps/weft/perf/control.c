@@ -181,6 +181,8 @@ static int start_agent(struct perf_control *control, unsigned int rank)
 	int rc;
 
 	server->member = opts->to[rank - 1];
+	if (strcmp(server->member, control->side->member) == 0)
+		return weft_set_error(WEFT_ENOENT, "%s is this host: name another, or leave out --to", server->member);
 	rc = perf_agent_start(cluster, server->member, opts, json_pack("{ss}", "role", "server"))
 		     ?: perf_agent_wait(cluster, server->member, opts->id, &output);
 	if (rc < 0)

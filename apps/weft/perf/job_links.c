@@ -82,10 +82,15 @@ static size_t merge(struct analysis *analysis, struct perf_figures *pairs, size_
 	return merged;
 }
 
+static bool is_lossy(const struct perf_figures *pair)
+{
+	return (double)pair->lost_percent > LOSS_WARN_PERCENT;
+}
+
 const char *perf_job_symptom(const struct perf_job_report *report, const struct perf_figures *pair,
 			     const struct perf_summary *summary)
 {
-	if ((double)pair->lost_percent > LOSS_WARN_PERCENT)
+	if (is_lossy(pair))
 		return "loss";
 	if (pair->bytes_per_second < summary->typical.bytes_per_second / SLOW_FACTOR)
 		return "throughput";
@@ -126,6 +131,11 @@ static void judge_host(struct analysis *analysis, struct perf_job_report *report
 				      perf_job_symptom(report, &report->hosts[host], &report->between_hosts);
 }
 
+static bool explains(const struct perf_figures *host, const struct perf_figures *link)
+{
+	return host->is_slow && (is_lossy(host) || !is_lossy(link));
+}
+
 static void analyze(struct analysis *analysis, struct perf_job_report *report)
 {
 	for (unsigned int rank = 0; report->job && rank < weft_job_size(report->job); rank++)
@@ -147,8 +157,9 @@ static void analyze(struct analysis *analysis, struct perf_job_report *report)
 	for (size_t i = 0; i < report->link_count; i++) {
 		struct perf_figures *link = &report->links[i];
 
-		if (link->a != link->b && (report->hosts[link->a].is_slow || report->hosts[link->b].is_slow))
-			link->is_slow = false; /* the host explains it */
+		if (link->a != link->b &&
+		    (explains(&report->hosts[link->a], link) || explains(&report->hosts[link->b], link)))
+			link->is_slow = false;
 	}
 }
 

@@ -18,7 +18,9 @@
 #define SAMPLE_NS (10000 * PERF_MS)
 #define SAMPLE_AFTER_FAILURE_NS (500 * PERF_MS)
 #define SATURATED 0.85 /* of a NIC's speed or a worker's time */
+#define STARVED 0.75   /* of its time, a worker waits for a CPU; its delays then look like a queue */
 #define CONTENDED 0.25
+#define COARSE_PER_SECOND 4
 #define INTERVAL_ROWS_MAX 100000
 
 struct perf_monitor {
@@ -190,7 +192,7 @@ int perf_monitor_start(struct perf_side *side)
  * The share of its time in which a process's busiest worker had work; CPU time would also count idle polling. Two ends that wait
  * for their cores stall each other long before either is always busy, so such a worker counts as saturated.
  */
-static double utilization(const struct perf_monitor *monitor, unsigned int rank)
+static double utilization(const struct perf_monitor *monitor, unsigned int rank, bool *is_starved)
 {
 	const json_t *first = monitor->first[rank], *latest = monitor->latest[rank], *before, *after;
 	double elapsed_ns = increase(first, latest, "time_ns"), most = 0;
@@ -199,6 +201,7 @@ static double utilization(const struct perf_monitor *monitor, unsigned int rank)
 		double queued_ns = increase(before, after, "queued_ns");
 		double busy = increase(before, after, "busy_ns") / fmax(elapsed_ns - queued_ns, 1);
 
+		*is_starved |= queued_ns > STARVED * elapsed_ns;
 		most = fmax(most, busy > CONTENDED && queued_ns > CONTENDED * elapsed_ns ? SATURATED + busy : busy);
 	}
 	return most;
@@ -209,7 +212,8 @@ static const char *bottleneck(const struct perf_monitor *monitor, const json_t *
 			      unsigned int to)
 {
 	const json_t *counters = item(monitor->latest[from], "flows", to);
-	double sender = utilization(monitor, from), receiver = utilization(monitor, to);
+	bool is_starved = false;
+	double sender = utilization(monitor, from, &is_starved), receiver = utilization(monitor, to, &is_starved);
 
 	if (real_field(flow, "nic_percent") > 100 * SATURATED)
 		return "link";
@@ -217,7 +221,7 @@ static const char *bottleneck(const struct perf_monitor *monitor, const json_t *
 		return "window";
 	if (fmax(sender, receiver) > SATURATED)
 		return sender > receiver ? "sender's core" : "receiver's core";
-	if (!real_field(counters, "readings"))
+	if (is_starved || !real_field(counters, "readings"))
 		return NULL;
 	return real_field(counters, "congested_readings") >= real_field(counters, "readings") / 2 ? "link" : "window";
 }
@@ -292,6 +296,10 @@ void perf_monitor_end(struct perf_side *side, int status, struct perf_result *re
 		end_interval(monitor);
 	result->is_partial = status < 0;
 	add_flows(monitor, result);
+	if (status == 0 && !side->opts->rate && monitor->test->transport->send && interval_ns &&
+	    result->rate < COARSE_PER_SECOND)
+		fputs("weft perf: this link carries few messages of this size, so the test overran and its intervals are coarse: lower --size\n",
+		      stderr);
 	for (unsigned int rank = 0; rank < monitor->ranks; rank++) {
 		json_decref(monitor->first[rank]);
 		json_decref(monitor->previous[rank]);

@@ -58,10 +58,12 @@ struct perf_opts {
 	uint64_t linger_ns;              /* of a node; 0: the default */
 	const char *to[PERF_PROCESSES_MAX - 1];
 	unsigned int to_count;
-	bool by_name;         /* to has names of members, and all sides use the network that weftd shares (agent.h) */
-	bool is_single;       /* the command's only measurement, so a signal ends it with a summary */
-	uint64_t interval_ns; /* between two reports; 0: none */
-	bool describe_hosts;  /* add each host's hardware and noise to the result */
+	bool by_name; /* to has names of members, and all sides use the network that weftd shares (agent.h) */
+	const char *origin,
+		*granted_test; /* in an agent: the host that has asked for it, and the test that it may serve */
+	bool is_single;        /* the command's only measurement, so a signal ends it with a summary */
+	uint64_t interval_ns;  /* between two reports; 0: none */
+	bool describe_hosts;   /* add each host's hardware and noise to the result */
 
 	bool traffic;  /* the traffic generator runs the test (traffic.h), with the fields below */
 	uint64_t rate; /* messages per second of all streams together; 0: closed loop */

@@ -5,9 +5,12 @@
 #include "perf/protocol.h"
 #include "perf/traffic.h"
 
+#include <linux/ethtool.h>
+#include <linux/sockios.h>
 #include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include <weft_internal/ciphers.h>
 #include <weft_internal/nic.h>
@@ -100,6 +103,24 @@ static bool find_nic_towards(const char *address, struct weft__nic *nic)
 	return is_found && weft__nic_of_address(own, nic);
 }
 
+/* sysfs may show an interface of the same name in another network namespace. */
+static void read_interface(struct weft__nic *nic)
+{
+	struct ethtool_cmd settings = {.cmd = ETHTOOL_GSET};
+	int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	struct ifreq request = {0};
+
+	if (fd < 0)
+		return;
+	memcpy(request.ifr_name, nic->name, sizeof nic->name);
+	if (ioctl(fd, SIOCGIFMTU, &request) == 0)
+		nic->mtu_bytes = (unsigned int)request.ifr_mtu;
+	request.ifr_data = (void *)&settings;
+	if (ioctl(fd, SIOCETHTOOL, &request) == 0 && settings.speed_hi != UINT16_MAX)
+		nic->speed_mbps = ethtool_cmd_speed(&settings);
+	close(fd);
+}
+
 static void add_nic(const struct perf_side *side, unsigned int to_rank, json_t *flow)
 {
 	const struct perf_opts *opts = side->opts;
@@ -116,8 +137,8 @@ static void add_nic(const struct perf_side *side, unsigned int to_rank, json_t *
 		is_found = find_nic_towards(opts->to[to_rank - 1], &nic);
 	else
 		is_found = weft_node_address(side->node, 0, own, sizeof own) == 0 && weft__nic_of_address(own, &nic);
-	if (is_found && !nic.speed_mbps && weft__nic_attribute(nic.name, "speed", own, sizeof own) && *own != '-')
-		nic.speed_mbps = (unsigned int)strtoul(own, NULL, 10); /* what a virtual NIC claims */
+	if (is_found && *nic.name)
+		read_interface(&nic);
 	if (is_found)
 		json_object_set_new(flow, "nic",
 				    json_pack("{ss so* so*}", "name", *nic.name ? nic.name : nic.pci, "mtu_bytes",

@@ -129,7 +129,7 @@ static int open_test(struct perf_session *session)
 
 	if (rc < 0)
 		return rc;
-	test = perf_test_find(name);
+	test = !opts->by_name || strcmp(name, opts->granted_test) == 0 ? perf_test_find(name) : NULL;
 	if (!test || !test->over_networks || (opts->traffic ? !test->transport : !test->serve))
 		return weft_set_error(WEFT_EINVAL, "it has no test \"%.40s\" with these options", name);
 	session->test = test;

@@ -26,10 +26,12 @@ const struct perf_column perf_columns[] = {
 
 static void print_title(const json_t *first, const struct perf_opts *opts)
 {
-	printf("weft perf %s over %s", text_field(first, "test"), text_field(first, "driver"));
+	printf("weft perf %s", text_field(first, "test"));
+	if (!opts->by_name)
+		printf(" over %s", text_field(first, "driver"));
 	for (unsigned int i = 0; i < opts->to_count; i++)
 		printf("%s%s", i ? ", " : " to ", opts->to[i]);
-	if (opts->network && json_object_get(first, "security"))
+	if (opts->network && !opts->by_name && json_object_get(first, "security"))
 		printf(", security %s", text_field(first, "security"));
 	if (json_object_get(first, "cipher"))
 		printf(", cipher %s", text_field(first, "cipher"));

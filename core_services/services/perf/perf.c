@@ -7,6 +7,7 @@
  *     poll    changes nothing
  *     stop    kills it
  *
+ * An agent serves only the request's "test". One that starts another names its own requester's host as the "origin".
  * The answer has "running", the agent's "output" once that is complete, and the end of its "log"; or else "error".
  */
 #include "access/access.h"
@@ -161,14 +162,28 @@ static json_t *describe(const struct perf_agent *agent)
 			 json_string(read_tail(agent->fds[2], log, sizeof log)));
 }
 
-/* member NULL: the request is from this host's user uid. */
-static int check_grant(const struct perf_agents *agents, const char *member, uint32_t uid)
+/* An agent has weftd's rights, so the requester needs those that its test uses. member NULL: it is this host's user uid. */
+static int check_grants(const struct perf_agents *agents, const json_t *request, const char *member, uint32_t uid)
 {
-	return weft__grant_check((struct weft__grant)WEFT__GRANT_WRITE(REGISTRY, NAMED),
-				 (struct weft_access_request){.member = member,
-							      .uid = uid,
-							      .name = WEFT__PERF_NAMESPACE},
-				 access_authorize, agents->config->access);
+	static const struct {
+		const char *test, *name;
+		struct weft__grant grant;
+	} needs[] = {
+		{NULL, WEFT__PERF_NAMESPACE, WEFT__GRANT_WRITE(REGISTRY, NAMED)},
+		{"topic", WEFT__PERF_NAMESPACE ".data", WEFT__GRANT_WRITE(TOPIC, NAMED)},
+		{"cache", NULL, WEFT__GRANT_WRITE(CACHE, ANY)},
+	};
+	const char *test = json_string_value(json_object_get(request, "test")) ?: "";
+	int rc = 0;
+
+	for (size_t i = 0; i < sizeof needs / sizeof *needs && rc == 0; i++)
+		if (!needs[i].test || strcmp(needs[i].test, test) == 0)
+			rc = weft__grant_check(needs[i].grant,
+					       (struct weft_access_request){.member = member,
+									    .uid = uid,
+									    .name = needs[i].name},
+					       access_authorize, agents->config->access);
+	return rc;
 }
 
 /* Names this host in the request, so that the other one can apply its own rules. */
@@ -180,20 +195,20 @@ static int authorize(json_t *query, uint32_t uid, void *user)
 	    json_object_set_new(json_object_get(query, "request"), "from",
 				json_string(agents->config->access->member)) < 0)
 		return -WEFT_EINVAL;
-	return check_grant(agents, NULL, uid);
+	return check_grants(agents, json_object_get(query, "request"), NULL, uid);
 }
 
 static json_t *answer(const json_t *request, void *user)
 {
 	struct perf_agents *agents = user;
 	struct perf_agent *agent = NULL;
-	const char *action, *from;
+	const char *action, *from, *origin = json_string_value(json_object_get(request, "origin"));
 	json_int_t id;
 	json_t *reply;
 
 	if (json_unpack((json_t *)request, "{sI ss ss}", "id", &id, "action", &action, "from", &from) < 0)
 		return json_pack("{ss}", "error", "the request is malformed");
-	if (check_grant(agents, from, 0) < 0)
+	if (check_grants(agents, request, from, 0) < 0 || (origin && check_grants(agents, request, origin, 0) < 0))
 		return json_pack("{ss}", "error", weft_last_error());
 	pthread_mutex_lock(&agents->lock);
 	reap(agents);
