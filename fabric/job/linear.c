@@ -23,7 +23,7 @@ static int move_block(struct weft_job *job, enum job_collective kind, unsigned i
 
 	if (from != to)
 		return weft__job_transfer(job, &transfer);
-	if (len_bytes)
+	if (buffer && data) /* either may be NULL for an empty block */
 		memmove(buffer, data, len_bytes);
 	return 0;
 }
