@@ -14,7 +14,7 @@ class Benchmark(NamedTuple):
 BENCHMARKS = {
     "python": Benchmark("bindings.python", 12),
     "jobs": Benchmark("hpc.jobs", 25),
-    "pairs": Benchmark("hpc.pairs", 30, ("native",)),
+    "pairs": Benchmark("hpc.pairs", 40),
     "pytorch": Benchmark("hpc.pytorch", 35, needs="{build}/conda/pytorch"),
     "locks": Benchmark("control.locks", 25),
     "cache": Benchmark("data.cache", 70),

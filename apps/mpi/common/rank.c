@@ -4,6 +4,7 @@
  */
 #include "rank.h"
 
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -129,6 +130,16 @@ int wmpi_check_launcher(void)
 			      size);
 }
 
+static uint64_t node_flags(void)
+{
+	/* A libfabric program need not be a rank, and an older library refuses options that it does not know. */
+	if ((!is_set("PMIX_RANK") && !is_set("PMI_RANK")) || strverscmp(weft_version(), "0.4") < 0)
+		return 0;
+	/* Only the key that `weft mpi-env` creates is known to be one user's own. Others may be shared by a whole site. */
+	return WEFT_NODE_MANY_PEERS |
+	       (fnmatch("*/weft/mpi.key", getenv("WEFT_KEY_FILE") ?: "", 0) == 0 ? WEFT_NODE_PSK_ONLY : 0);
+}
+
 void wmpi_node_opts_init(struct weft_node_opts *opts)
 {
 	weft_node_opts_init(opts, sizeof *opts);
@@ -137,8 +148,7 @@ void wmpi_node_opts_init(struct weft_node_opts *opts)
 	opts->link_idle_ns = 0;
 	opts->links_max = 1 << 16;
 	opts->peers_elsewhere = true;
-	if (strverscmp(weft_version(), "0.4") >= 0) /* an older library refuses options that it does not know */
-		opts->flags = WEFT_NODE_MANY_PEERS | WEFT_NODE_PSK_ONLY;
+	opts->flags = node_flags();
 	opts->peer_timeout_ns = is_set("WEFT_PEER_TIMEOUT") ? 0 : WMPI_TIMEOUT_NS;
 	opts->connect_timeout_ns = is_set("WEFT_CONNECT_TIMEOUT") ? 0 : WMPI_TIMEOUT_NS;
 }

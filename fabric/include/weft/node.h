@@ -57,7 +57,8 @@ enum weft_require {
 	WEFT_REQUIRE_NETWORKS = 1 << 5,
 };
 
-/* Trade-offs for the ranks of a parallel job, each of which may talk to all others. */
+/* Trade-offs for the ranks of a parallel job, each of which may talk to all others. Over verbs, they leave handshakes
+ * as they are, and a worker checks one idle connection every 250 ms. */
 enum weft_node_flag {
 	/* Each worker pings one idle peer every 2 s, and takes hosts and their peers in turn. So idle traffic does not grow
 	 * with the peers, but one that dies while idle is noticed later. Two such nodes with one worker each also make only

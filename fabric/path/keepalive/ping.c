@@ -84,6 +84,14 @@ bool weft__ping_on_deadline(struct weft__path *path)
 	return true;
 }
 
+/* A peer with only one path pings first. So a manager spends no turns on its live workers, and soon finds a dead one. */
+static bool needs_ping(const struct weft__path *path, uint64_t now_ns)
+{
+	uint64_t silence_ns = weft__path_port(path)->stats.paths > 1 ? interval_ns(path) * 3 / 2 : interval_ns(path);
+
+	return is_idle(path) && now_ns >= last_packet_ns(path) + silence_ns;
+}
+
 /* Compares the distances from the last host and path that were pinged, which wrap around. */
 static bool comes_before(const struct weft__path *one, const struct weft__path *other)
 {
@@ -105,7 +113,7 @@ void weft__ping_next(struct weft_timer *timer, void *user)
 
 		if (next && !comes_before(path, next))
 			continue;
-		if (is_idle(path) && now_ns >= last_packet_ns(path) + interval_ns(path))
+		if (needs_ping(path, now_ns))
 			next = path;
 		else if (path->state == WEFT__PATH_UP)
 			due_ns = now_ns + interval_ns(path) / 4;

@@ -140,6 +140,22 @@ static void every_idle_rank_notices_a_dead_one(void)
 	close_ranks();
 }
 
+static void a_manager_soon_notices_each_dead_worker(void)
+{
+	open_ranks(RANKS, 0);
+	for (unsigned int rank = 1; rank < RANKS; rank++) {
+		open_sender(0, rank);
+		pass(TURN_NS / RANKS);
+	}
+	for (unsigned int rank = 1; rank < RANKS; rank++) {
+		job.dead = name_of(rank);
+		OK(weft_sim_cut(weft_simulation_network(test.simulation), name_of(rank), name_of(0), true));
+		pass(2 * TURN_NS + TIMEOUT_NS);
+		CU_ASSERT_EQUAL(test.lost, rank);
+	}
+	close_ranks();
+}
+
 static void all_paths_to_one_host_get_their_turn(void)
 {
 	open_ranks(2, 0);
@@ -317,6 +333,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(idle_ranks_send_a_packet_a_second_each),
 		SUITE_CASE(every_idle_rank_notices_a_dead_one),
+		SUITE_CASE(a_manager_soon_notices_each_dead_worker),
 		SUITE_CASE(all_paths_to_one_host_get_their_turn),
 		SUITE_CASE(a_pair_makes_one_handshake_whenever_its_ends_begin),
 		SUITE_CASE(a_repeated_connect_request_does_not_make_both_ends_yield),
