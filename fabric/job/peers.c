@@ -92,7 +92,7 @@ int weft__job_failure_error(struct weft_job *job)
 	static const char *const texts[JOB_FAILURE_COUNT] = {
 		[JOB_RANK_DIED] = "died, lost its network, or exited without weft_job_close",
 		[JOB_RANK_UNREACHABLE] = "cannot be reached: it has exited, or WEFT_JOB_NETWORK must name another "
-					 "interface, or a firewall blocks it",
+					 "interface, or a firewall blocks it, or its key or security mode differs",
 		[JOB_RANK_GAVE_UP] = "could not continue: see its output",
 	};
 

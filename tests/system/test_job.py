@@ -254,3 +254,14 @@ def test_the_fastest_and_then_the_nearest_nic_is_chosen(network, app):
     hosts[0].run("sh", "-ec", """ip address flush far; ip address add 10.77.0.102/30 dev far
         ip address flush near; ip address add 10.77.0.105/30 dev near""")
     assert address({}) == "udp:10.77.0.102"
+
+
+def test_ranks_with_different_keys_are_told_of_the_key(network, app):
+    hosts = network.host(), network.host()
+    key = network.directory / "own.key"
+    key.touch(mode=0o600)
+    key.write_text(hosts[0].run("weft", "pki", "key").stdout)
+    envs = {"WEFT_KEY_FILE": str(key)}, {}
+    said = outputs([host.start(app, "marker", env={**slurm_variables(rank, 2, host.directory), **envs[rank],
+                                                   "WEFT_CONNECT_TIMEOUT": "5s"}) for rank, host in enumerate(hosts)])
+    assert all("its key or security mode differs" in text for text in said), said
