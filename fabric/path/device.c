@@ -14,6 +14,7 @@
 #include <weft/random.h>
 
 #define PATH_BUCKETS 512u /* one page: lookups are rare */
+#define PAGE_WORDS 8u     /* of the bitmap, for the 512 slots in a page */
 #define CLOSE_NS UINT64_C(300000000)
 #define CLOSE_TOGETHER_NS UINT64_C(1000000000)
 
@@ -22,8 +23,8 @@
 int weft__device_slot_take(struct weft__path_device *device, struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
-	/* Slots are taken in order, so that they touch few pages. The first is secret, like the rest of an id. */
-	uint64_t first = weft_siphash(device->id_key, "slot", 4), drawn;
+	/* A slot is drawn within one page until that is full, so that few are touched. The first page is secret too. */
+	uint64_t first = weft_siphash(device->id_key, "slot", 4) * PAGE_WORDS, drawn;
 
 	/* Only this thread adds, so the count can only have fallen. */
 	if (atomic_load_explicit(&path->source->paths, memory_order_relaxed) >= WEFT__SOURCE_PATHS)
@@ -31,14 +32,15 @@ int weft__device_slot_take(struct weft__path_device *device, struct weft__path *
 	drawn = weft_siphash(device->id_key, &device->id_count, sizeof device->id_count);
 	device->id_count++;
 	for (unsigned int i = 0; i < WEFT__SLOT_WORDS; i++) {
-		unsigned int word = (unsigned int)(first + i) % WEFT__SLOT_WORDS;
+		unsigned int word = (unsigned int)(first + (i ^ drawn % PAGE_WORDS)) % WEFT__SLOT_WORDS;
 		/* Only this thread sets bits, so a slot that looks free is free. */
 		uint64_t taken = atomic_load_explicit(&port->slots_taken[word], memory_order_relaxed);
+		uint64_t free_above = ~taken & UINT64_MAX << drawn / PAGE_WORDS % 64;
 		unsigned int bit;
 
 		if (taken == UINT64_MAX)
 			continue;
-		bit = (unsigned int)__builtin_ctzll(~taken);
+		bit = (unsigned int)__builtin_ctzll(free_above ?: ~taken);
 		/* Acquire: pairs with the release of slot_free, so that the one before has gone. */
 		atomic_fetch_or_explicit(&port->slots_taken[word], UINT64_C(1) << bit, memory_order_acquire);
 		atomic_fetch_add_explicit(&path->source->paths, 1, memory_order_relaxed);
