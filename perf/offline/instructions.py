@@ -30,7 +30,7 @@ REFERENCES = {
     "udp/message": ("64 B round trip over udp", 3632),
     "dpdk/message": ("64 B round trip over DPDK", 3424),
     "mpi/two-hosts": ("8 B `MPI_Send` and `MPI_Recv` between hosts", 4746),
-    "mpi/one-host": ("the same on one host, over Open MPI's shared memory", 1706),
+    "mpi/one-host": ("the same on one host, over Open MPI's shared memory", 1371),
     "mpi/ob1": ("the same on one host, over the provider", 3628),
     "mpi/cm": ("the same with `--pml=cm`", 2178),
 }
