@@ -18,12 +18,13 @@
 #include <sys/param.h>
 
 #define VERSION 1
-#define MARGIN_NS 100e3 /* further switches and sleeping CPUs add this much to a healthy link */
-#define LOST_MIN_PACKETS 3
-#define LOSS_BYTES 1200 /* one packet */
+#define MARGIN_NS 100e3      /* further switches and sleeping CPUs add this much to a healthy link */
+#define LOST_MIN_PACKETS 8   /* to name a link: a stalled host can cause a few */
+#define NOISY_MARGIN_NS 20e6 /* several time slices */
+#define LOSS_BYTES 1200      /* one packet */
 #define LOSS_WINDOW 4
-#define LOSS_ROUND_TRIPS 600 /* about 4000 packets each way */
-#define GROUP_MAX 32         /* hosts of the fan-in and the all-to-all */
+#define LOSS_PACKETS 5000 /* each way, in a second attempt */
+#define GROUP_MAX 32      /* hosts of the fan-in and the all-to-all */
 
 enum pair_step { STEP_LATENCY, STEP_LOSS, STEP_FORWARD, STEP_BACKWARD, STEP_COUNT };
 
@@ -31,7 +32,7 @@ struct host_pair {
 	unsigned int ends[2], round, attempts;
 	bool is_due;
 	uint64_t agent;              /* the id of the one that runs; 0: none */
-	json_t *results[STEP_COUNT]; /* the better of the attempts */
+	json_t *results[STEP_COUNT]; /* the better of the attempts; for loss, the last */
 	json_t *error;               /* of the last attempt */
 	json_t *first_error;         /* of the one before */
 };
@@ -126,6 +127,27 @@ static int plan_pairs(struct cluster_run *run)
 	return 0;
 }
 
+static double flow_field(const json_t *result, size_t flow, const char *name)
+{
+	return real_field(json_array_get(json_object_get(result, "flows"), flow), name);
+}
+
+/* A short first attempt looks for any loss. The second sends enough packets to tell its rate. */
+static double loss_seconds(const struct host_pair *pair, double seconds)
+{
+	double packets = flow_field(pair->results[STEP_LOSS], 0, "sent_packets");
+
+	return fmin(seconds / 2 * (packets > 0 ? fmin(fmax(LOSS_PACKETS / packets, 1), 10) : 1), 3600);
+}
+
+static double loss_of(const struct host_pair *pair, size_t flow)
+{
+	double percent = flow_field(pair->results[STEP_LOSS], flow, "lost_percent");
+	double lost = round(percent / 100 * flow_field(pair->results[STEP_LOSS], flow, "sent_packets"));
+
+	return lost >= LOST_MIN_PACKETS || (pair->attempts < 2 && !stream_interrupted) ? percent : 0;
+}
+
 static void start_step(struct cluster_run *run, struct host_pair *pair, enum pair_step step)
 {
 	struct perf_opts opts = run->opts;
@@ -138,10 +160,7 @@ static void start_step(struct cluster_run *run, struct host_pair *pair, enum pai
 		opts.len_bytes = LOSS_BYTES;
 		opts.window = LOSS_WINDOW;
 		opts.pattern = PERF_BOTH_WAYS;
-		opts.seconds = fmax(fmax(opts.seconds / 2, 0.01),
-				    fmin(LOSS_ROUND_TRIPS *
-						 real_field(pair->results[STEP_LATENCY], "min_round_trip_ns") / 1e9,
-					 10 * opts.seconds));
+		opts.seconds = fmax(loss_seconds(pair, opts.seconds), 0.01);
 	}
 	if (step < STEP_FORWARD)
 		opts.workers = opts.streams = 1;
@@ -154,23 +173,9 @@ static void start_step(struct cluster_run *run, struct host_pair *pair, enum pai
 		pair->agent = opts.id;
 }
 
-static double flow_field(const json_t *result, size_t flow, const char *name)
-{
-	return real_field(json_array_get(json_object_get(result, "flows"), flow), name);
-}
-
-static double loss_of(const json_t *result, size_t flow)
-{
-	double percent = flow_field(result, flow, "lost_percent");
-
-	return round(percent / 100 * flow_field(result, flow, "sent_packets")) >= LOST_MIN_PACKETS ? percent : 0;
-}
-
 /* What a step is judged by. The minimum round trip shows the network, whereas the median also shows busy CPUs. */
 static double figure_of(const json_t *result, enum pair_step step)
 {
-	if (step == STEP_LOSS)
-		return fmax(loss_of(result, 0), loss_of(result, 1));
 	return step == STEP_LATENCY ? real_field(result, "min_round_trip_ns")
 				    : flow_field(result, 0, "bytes_per_second");
 }
@@ -186,7 +191,7 @@ static void finish_step(struct cluster_run *run, struct host_pair *pair, enum pa
 		pair->error = json_string(weft_last_error());
 	if (rc < 0)
 		return;
-	if (worse && (figure_of(worse, step) > figure_of(result, step)) == (step >= STEP_FORWARD))
+	if (worse && step != STEP_LOSS && (figure_of(worse, step) > figure_of(result, step)) == (step >= STEP_FORWARD))
 		worse = result;
 	else
 		pair->results[step] = result;
@@ -227,7 +232,8 @@ static struct perf_figures figures_of(const struct host_pair *pair)
 	for (enum pair_step step = 0; step < STEP_COUNT; step++)
 		of[step] = figure_of(pair->results[step], step);
 	return (struct perf_figures){pair->ends[0], pair->ends[1], of[STEP_LATENCY],
-				     fmin(of[STEP_FORWARD], of[STEP_BACKWARD]), .lost_percent = (float)of[STEP_LOSS]};
+				     fmin(of[STEP_FORWARD], of[STEP_BACKWARD]),
+				     .lost_percent = (float)fmax(loss_of(pair, 0), loss_of(pair, 1))};
 }
 
 /* Adds the figures to an object, and returns it. */
@@ -266,6 +272,8 @@ static int judge(struct cluster_run *run)
 	struct perf_job_report report = {.pairs = run->figures, .host_count = run->host_count, .margin_ns = MARGIN_NS};
 	int rc;
 
+	if (json_object_size(json_object_get(run->document, "noisy_hosts")))
+		report.margin_ns = NOISY_MARGIN_NS;
 	for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
 		if (!pair->error && pair->results[STEP_BACKWARD])
 			run->figures[report.pair_count++] = figures_of(pair);

@@ -67,6 +67,8 @@ static void add_verdict(json_t *lines, const json_t *slow)
 	const char *adjective = strcmp(text_field(slow, "symptom"), "loss") == 0 ? "Lossy" : "Slow";
 	char subject[3 * WEFT_NAME_MAX];
 
+	if (strcmp(text_field(slow, "symptom"), "latency") == 0)
+		adjective = "High-latency";
 	if (end_of(slow, 0))
 		snprintf(subject, sizeof subject, "%s link between %s and %s", adjective, end_of(slow, 0),
 			 end_of(slow, 1));

@@ -250,8 +250,9 @@ static json_t *summarize(const struct perf_monitor *monitor, const struct perf_r
 	json_object_set(flow, "nic", nic);
 	json_object_set(flow, "sender_cores", json_object_get(monitor->latest[from], "cores"));
 	json_object_set(flow, "receiver_cores", json_object_get(monitor->latest[to], "cores"));
-	json_object_set_new(flow, "limited_by",
-			    json_string(keeps_up ? "offered rate" : bottleneck(monitor, flow, from, to)));
+	if (!result->is_partial || stream_interrupted)
+		json_object_set_new(flow, "limited_by",
+				    json_string(keeps_up ? "offered rate" : bottleneck(monitor, flow, from, to)));
 	return flow;
 }
 
