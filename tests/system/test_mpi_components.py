@@ -89,6 +89,11 @@ def test_limits_are_shown_and_checked(host, program, name, default, wrong):
     assert done.returncode != 0 and f"{name} is {wrong}" in done.stderr
 
 
+def test_ranks_whose_limits_differ_are_told_so(host, program):
+    done = run(host, "sh", "-c", f"OMPI_MCA_coll_weft_ring_min_size=$PMIX_RANK exec {program} sums", check=False)
+    assert done.returncode != 0 and "give all ranks the same MCA parameters" in done.stderr
+
+
 @pytest.mark.skipif(not shutil.which("ompi-server"), reason="Open MPI 5 has no ompi-server")
 @pytest.mark.parametrize("disconnects", [True, False])
 def test_a_clients_death_ends_a_server_only_while_they_are_connected(network, program, disconnects):
@@ -105,4 +110,4 @@ def test_a_clients_death_ends_a_server_only_while_they_are_connected(network, pr
         with pytest.raises(subprocess.TimeoutExpired):
             server.popen.wait(4)  # longer than a rank waits before it gives up
         (host.directory / "go").touch()
-    assert (server.wait() == 0) == disconnects and ("weft-fi: lost" in server.stderr) != disconnects
+    assert (server.wait() == 0) == disconnects and ("lost rank 0 of another job on h" in server.stderr) != disconnects

@@ -485,7 +485,7 @@ static int register_parameters(void)
 		4 << 20; /* each MPI call may add this much to ob1's unexpected messages, as a TCP socket does */
 	wompi_register_parameter(
 		component, "eager_limit",
-		"Largest message, in bytes and with its header, that is sent before its receive is posted",
+		"Largest message, in bytes and with its header, that is sent before its receive is posted (at most 1 MiB)",
 		MCA_BASE_VAR_TYPE_SIZE_T, &eager_bytes);
 	wompi_register_parameter(component, "receive_buffer_size",
 				 "Bytes of messages that a rank stores while it computes, beyond which senders wait",

@@ -199,7 +199,9 @@ static bool is_open(struct wompi_module *module, ompi_communicator_t *comm)
 	if (WEFT_UNLIKELY(module->state == MODULE_UNUSED)) {
 		module->state = MODULE_OPENING;
 		if (wompi_communicator_open(&module->communicator, comm,
-					    settings.has_users_choice || wompi_has_devices()))
+					    settings.has_users_choice || wompi_has_devices(),
+					    (struct wompi_limits){settings.small_bytes, settings.ring_bytes,
+								  settings.segment_bytes}))
 			wompi_abort("the ranks of a communicator cannot exchange their hosts");
 		module->state = module->communicator.is_declined ? MODULE_DECLINED : MODULE_OPEN;
 	}
@@ -408,12 +410,12 @@ static int register_parameters(void)
 		MCA_BASE_VAR_TYPE_INT, &settings.priority);
 	wompi_register_parameter(
 		component, "hierarchical_limit",
-		"Largest broadcast or reduction, in bytes, for which one rank of each host uses the network",
+		"Largest broadcast or reduction, in bytes, for which one rank of each host uses the network (at most 8 KiB)",
 		MCA_BASE_VAR_TYPE_SIZE_T, &settings.small_bytes);
 	wompi_register_parameter(component, "ring_min_size", "Bytes for each rank from which an allreduce uses a ring",
 				 MCA_BASE_VAR_TYPE_SIZE_T, &settings.ring_bytes);
 	wompi_register_parameter(component, "bcast_segment_size",
-				 "Bytes of a large broadcast that are packed and sent at a time",
+				 "Bytes of a large broadcast that are packed and sent at a time (1 KiB to 1 GiB)",
 				 MCA_BASE_VAR_TYPE_SIZE_T, &settings.segment_bytes);
 	return OMPI_SUCCESS;
 }

@@ -15,6 +15,7 @@ struct wompi_introduction {
 	uint64_t host;
 	uint32_t declines;
 	int32_t rank;
+	struct wompi_limits limits;
 };
 
 static int by_host(const void *a, const void *b)
@@ -62,7 +63,8 @@ static void form_ring(struct wompi_communicator *communicator, struct wompi_intr
 	communicator->ring.next = all[at + 1 < size ? at + 1 : 0].rank;
 }
 
-int wompi_communicator_open(struct wompi_communicator *communicator, ompi_communicator_t *comm, bool declines)
+int wompi_communicator_open(struct wompi_communicator *communicator, ompi_communicator_t *comm, bool declines,
+			    struct wompi_limits limits)
 {
 	int size = ompi_comm_size(comm), error;
 	struct wompi_introduction *all = wompi_allocate((size_t)size * sizeof *all), mine;
@@ -73,9 +75,13 @@ int wompi_communicator_open(struct wompi_communicator *communicator, ompi_commun
 	communicator->leaders = wompi_allocate(2 * (size_t)size * sizeof(int));
 	communicator->locals = communicator->leaders + size;
 	communicator->size = size;
-	mine = (struct wompi_introduction){wompi.host, declines, communicator->rank};
+	mine = (struct wompi_introduction){wompi.host, declines, communicator->rank, limits};
 	error = comm->c_coll->coll_allgather(&mine, sizeof mine, MPI_BYTE, all, sizeof mine, MPI_BYTE, comm,
 					     comm->c_coll->coll_allgather_module);
+	for (int rank = 0; rank < size && !error; rank++)
+		if (memcmp(&all[rank].limits, &limits, sizeof limits) != 0)
+			wompi_abort("give all ranks the same MCA parameters coll_weft_hierarchical_limit, "
+				    "coll_weft_ring_min_size and coll_weft_bcast_segment_size");
 	if (!error) {
 		group_by_host(communicator, all, size);
 		form_ring(communicator, all, size);

@@ -9,6 +9,11 @@
 
 #include <ompi/communicator/communicator.h>
 
+/* They choose the algorithm, so ranks must agree on them. */
+struct wompi_limits {
+	uint64_t small_bytes, ring_bytes, segment_bytes;
+};
+
 struct wompi_member {
 	int host, local_index; /* in leaders, and among its host's ranks */
 };
@@ -25,7 +30,8 @@ struct wompi_communicator {
 };
 
 /* All of these are called outside wompi_enter, and return an MPI error code. Opening is collective. */
-int wompi_communicator_open(struct wompi_communicator *communicator, ompi_communicator_t *comm, bool declines);
+int wompi_communicator_open(struct wompi_communicator *communicator, ompi_communicator_t *comm, bool declines,
+			    struct wompi_limits limits);
 void wompi_communicator_close(struct wompi_communicator *communicator);
 int wompi_send(const struct wompi_communicator *communicator, int rank, const void *from, size_t len_bytes);
 int wompi_receive(const struct wompi_communicator *communicator, int rank, void *to, size_t len_bytes);

@@ -26,7 +26,7 @@
 struct wompi_address {
 	uint32_t version, padding;
 	uint64_t host;
-	char name[WEFT_NAME_MAX], addresses[WOMPI_ADDRESS_BYTES];
+	char name[WEFT_NAME_MAX], host_name[WOMPI_HOST_NAME_BYTES], addresses[WOMPI_ADDRESS_BYTES];
 };
 
 void wompi_publish_address(void)
@@ -35,6 +35,7 @@ void wompi_publish_address(void)
 	int rc;
 
 	snprintf(address.name, sizeof address.name, "%s", wompi.name);
+	gethostname(address.host_name, sizeof address.host_name - 1);
 	memcpy(address.addresses, wompi.addresses, sizeof address.addresses);
 	OPAL_MODEX_SEND(rc, MODEX_SCOPE, &mca_btl_weft_component.btl_version, &address,
 			offsetof(struct wompi_address, addresses) + strlen(address.addresses));
@@ -111,6 +112,7 @@ struct wompi_peer *wompi_peer_of(const opal_proc_t *proc)
 	wompi_enter();
 	wompi_need_node();
 	peer = wompi_peer_named(address.name);
+	memcpy(peer->host_name, address.host_name, sizeof peer->host_name - 1);
 	peer->process = proc->proc_name;
 	peer->is_of_other_job = proc->proc_name.jobid != OPAL_PROC_MY_NAME.jobid;
 	if (is_remote)
@@ -128,10 +130,15 @@ static void set_in_handshake(struct wompi_queue *queue, bool in_handshake)
 
 static _Noreturn void end_job(const struct wompi_peer *peer, int cause)
 {
-	wmpi_warn_of_failure(peer->name, peer->addresses, wompi.addresses, peer->was_reached, peer->is_remote, cause);
+	char label[WOMPI_HOST_NAME_BYTES + 48];
+	const char *name = *peer->host_name ? label : peer->name;
+
+	snprintf(label, sizeof label, "rank %u%s on %s", peer->process.vpid,
+		 peer->is_of_other_job ? " of another job" : "", peer->host_name);
+	wmpi_warn_of_failure(name, peer->addresses, wompi.addresses, peer->was_reached, peer->is_remote, cause);
 	if (peer->was_reached && !peer->is_remote)
 		wmpi_wait_for_launcher();
-	wompi_abort("it cannot go on without %s", peer->name);
+	wompi_abort("it cannot go on without %s", name);
 }
 
 static void on_loss_timer(struct weft_timer *timer, void *user)

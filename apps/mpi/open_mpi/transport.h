@@ -24,6 +24,7 @@
 #include <weft/receive.h>
 
 #define WOMPI_ADDRESS_BYTES 160
+#define WOMPI_HOST_NAME_BYTES 64
 #define WOMPI_BUCKETS 256
 #define WOMPI_EXPORT __attribute__((visibility("default")))
 #define WOMPI_RARE __attribute__((noinline))
@@ -77,7 +78,8 @@ struct wompi_peer {
 	struct weft_timer loss_timer;  /* see wompi_peer_fail */
 	struct wompi_peer *next;
 	char name[WEFT_NAME_MAX];
-	char addresses[WOMPI_ADDRESS_BYTES]; /* empty on this host, or until wompi_peer_of */
+	char host_name[WOMPI_HOST_NAME_BYTES]; /* empty until wompi_peer_of */
+	char addresses[WOMPI_ADDRESS_BYTES];   /* empty on this host, or until wompi_peer_of */
 };
 
 enum wompi_table { WOMPI_EXPOSURES, WOMPI_READINGS, WOMPI_COMMUNICATORS, WOMPI_WINDOWS, WOMPI_TABLES };
