@@ -10,6 +10,7 @@
 #include <weft/parse.h>
 
 #define SECOND_NS UINT64_C(1000000000)
+#define NOTIFY_WAIT_NS (3 * SECOND_NS) /* for links that are still opening */
 #define FLUSH_STEP_NS (SECOND_NS / 10)
 
 void weft_job_opts_init(struct weft_job_opts *opts, size_t size)
@@ -105,6 +106,7 @@ int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a job");
 	job->failed_rank = WEFT_JOB_ANY_RANK;
 	job->timeout_ns = WEFT_NEVER;
+	job->skips_final_barrier = full.skip_final_barrier;
 	job->abort.run = on_abort;
 	weft_timer_init(&job->notify_timer, weft__job_on_notify_timer, job);
 	weft_error_scope_begin(&scope);
@@ -122,6 +124,8 @@ int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 
 static int finish(struct weft_job *job)
 {
+	uint64_t deadline_ns;
+
 	weft_job_set_timeout(job, WEFT_NEVER);
 	if (weft_work_cancel(job->worker, &job->abort))
 		on_abort(&job->abort, 1);
@@ -133,7 +137,12 @@ static int finish(struct weft_job *job)
 		return weft__job_failure_error(job);
 	job->state = JOB_CLOSING;
 	weft__job_notify(job);
-	return weft__job_final_barrier(job);
+	if (!job->skips_final_barrier)
+		return weft__job_final_barrier(job);
+	deadline_ns = weft_worker_now(job->worker) + NOTIFY_WAIT_NS;
+	while (weft_timer_is_set(&job->notify_timer) && weft_worker_now(job->worker) < deadline_ns)
+		weft_worker_turn(job->worker, deadline_ns);
+	return 0;
 }
 
 /* A rank that is stopped or cut off may still need our last message. */

@@ -55,7 +55,7 @@ struct weft_job {
 	struct weft__progress progress;
 	struct job_requests *requests; /* NULL unless the job is threaded */
 	uint8_t features;              /* the job_feature bits that all ranks have */
-	bool has_progress_thread;
+	bool has_progress_thread, skips_final_barrier;
 	bool stripes; /* its node has several workers for large messages */
 
 	enum job_failure failure;

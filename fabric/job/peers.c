@@ -70,7 +70,9 @@ static void set_failure(struct weft_job *job, enum job_failure failure, unsigned
 
 void weft__job_fail(struct weft_job *job, enum job_failure failure, unsigned int rank)
 {
-	set_failure(job, failure, rank, job->rank);
+	/* A closing rank has delivered all its messages, so only a final barrier would miss it. */
+	if (failure != JOB_RANK_DIED || !job->skips_final_barrier || !job->peers[rank].closing)
+		set_failure(job, failure, rank, job->rank);
 }
 
 static void announce(struct weft_job *job)
@@ -101,7 +103,7 @@ int weft__job_failure_error(struct weft_job *job)
 	if (job->failure == JOB_CALLS_DIFFER)
 		return weft_set_error(WEFT_EPROTO,
 				      "ranks %u and %u called different collectives: all ranks must make the "
-				      "same calls, with the same lengths, before weft_job_close",
+				      "same calls, with the same lengths, before they close the job or exit",
 				      job->failed_rank, job->noticed_by);
 	return weft_set_error(WEFT_EPEERRESET, "rank %u on %s %s", job->failed_rank,
 			      weft_job_host_name(job, job->failed_rank), texts[job->failure]);

@@ -47,7 +47,10 @@ struct job_requests {
 	struct weft_poller poller;
 	struct weft_timer timer;
 	uint64_t polls;
-	uint64_t blocked_in[]; /* by rank: the last poll in which its window was full */
+	struct {
+		uint64_t blocked_in; /* the last poll in which its window was full */
+		bool has_left;       /* its node is gone, and all its messages have been handled */
+	} ranks[];
 };
 
 /* The request must be in no list. A negative status takes the last error with it. */
@@ -180,11 +183,12 @@ static unsigned int poll_requests(void *user)
 	WEFT_LIST_FOR_EACH(at, &requests->sending) {
 		struct weft_job_request *request = REQUEST_OF(at);
 		size_t before_bytes = request->done_bytes;
-		int rc = requests->blocked_in[request->rank] == requests->polls ? -WEFT_EAGAIN : send_next(request);
+		int rc = requests->ranks[request->rank].blocked_in == requests->polls ? -WEFT_EAGAIN
+										      : send_next(request);
 
 		work += rc != -WEFT_EAGAIN || request->done_bytes != before_bytes;
 		if (rc < 0)
-			requests->blocked_in[request->rank] = requests->polls;
+			requests->ranks[request->rank].blocked_in = requests->polls;
 		if (rc == -WEFT_EAGAIN)
 			continue;
 		weft_list_remove(at);
@@ -204,18 +208,39 @@ static void arm_nothing(void *user)
 	(void)user;
 }
 
-/* Ends the unmatched requests that wait for a closing rank. */
+static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
+{
+	struct weft_job *job = user;
+	unsigned int rank = weft_job_rank_of(job, peer->name);
+
+	if (event != WEFT_PEER_CAME && job->requests && rank != WEFT_JOB_ANY_RANK)
+		job->requests->ranks[rank].has_left = true;
+}
+
+/* A closing rank starts no more requests, but serves the matched ones until it has left. */
+static void fail_orphans(struct weft_job *job, struct weft_list *list)
+{
+	WEFT_LIST_FOR_EACH(at, list) {
+		struct weft_job_request *request = REQUEST_OF(at);
+		bool is_matched = request->is_send ? request->kind == DATA : request->kind != RTS;
+
+		if (is_matched ? job->requests->ranks[request->rank].has_left
+			       : weft__job_is_closing(job, request->rank)) {
+			weft_list_remove(at);
+			complete(request, weft__job_closing_error(job, request->rank));
+		}
+	}
+}
+
 static void on_timer(struct weft_timer *timer, void *user)
 {
 	struct weft_job *job = user;
 
-	for (enum kind kind = RTS; kind <= CTS; kind++)
-		WEFT_LIST_FOR_EACH(at, &job->requests->awaiting[kind]) {
-			if (job->state != JOB_RUNNING || !weft__job_is_closing(job, REQUEST_OF(at)->rank))
-				continue;
-			weft_list_remove(at);
-			complete(REQUEST_OF(at), weft__job_closing_error(job, REQUEST_OF(at)->rank));
-		}
+	if (job->state != JOB_RUNNING)
+		return;
+	fail_orphans(job, &job->requests->sending);
+	for (enum kind kind = RTS; kind < KIND_COUNT; kind++)
+		fail_orphans(job, &job->requests->awaiting[kind]);
 	if (job->requests->count)
 		weft_timer_set(job->worker, timer, weft_worker_now(job->worker) + CHECK_NS);
 }
@@ -239,7 +264,7 @@ static void on_start(struct weft_work_item *item, unsigned int events)
 
 int weft__job_requests_open(struct weft_job *job)
 {
-	struct job_requests *requests = calloc(1, sizeof *requests + job->size * sizeof *requests->blocked_in);
+	struct job_requests *requests = calloc(1, sizeof *requests + job->size * sizeof *requests->ranks);
 
 	if (!requests)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a job of %u ranks", job->size);
@@ -253,6 +278,7 @@ int weft__job_requests_open(struct weft_job *job)
 	weft_worker_add_poller(job->worker, &requests->poller);
 	weft_timer_init(&requests->timer, on_timer, job);
 	weft_channel_handle(job->channels[JOB_REQUESTS], on_message, job);
+	weft_channel_on_peer(job->channels[JOB_REQUESTS], on_peer, job);
 	return 0;
 }
 

@@ -111,7 +111,8 @@ static bool all_others_closing(struct weft_job *job)
 {
 	for (unsigned int rank = 0; rank < job->size; rank++)
 		if (rank != job->rank && !job->peers[rank].closing) {
-			(void)weft__job_connect(&job->peers[rank], JOB_CONTROL);
+			if (!job->skips_final_barrier) /* else it may have exited, which is no failure */
+				(void)weft__job_connect(&job->peers[rank], JOB_CONTROL);
 			return false;
 		}
 	return true;

@@ -52,7 +52,7 @@ def test_results_are_gloos_with_ranks_interleaved_on_two_hosts(hosts, env):
 
 def test_torchrun_on_one_host(hosts, env):
     launcher = hosts[0].start("torchrun", "--standalone", "--nproc-per-node=2", RANK, "collectives", "messages",
-                              "restart", env=env)
+                              "callbacks", "restart", env=env)
     assert passed([launcher]) == [(0, 2)]
 
 
@@ -66,6 +66,12 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
 @pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
     assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
+
+
+@pytest.mark.parametrize("layout", [(0, 0, 0), (0, 1, 0)])
+def test_a_rank_exits_without_waiting_for_the_others(hosts, env, layout):
+    ranks = start_ranks([hosts[number] for number in layout], env, "short_lived_groups", "early_exit")
+    assert passed(ranks) == [(0, 1), (3, 0), (0, 1)]
 
 
 def test_the_guides_program_runs_under_slurm(slurm, env):

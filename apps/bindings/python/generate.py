@@ -81,7 +81,7 @@ struct weft_cache_entry { const char *path; const void *data; uint64_t size_byte
 struct weft_cache_put_opts { bool shared, pin; ...; };
 struct iovec { void *iov_base; size_t iov_len; };
 struct weft_job_opts { uint64_t timeout_ns; int (*exchange)(const void *, size_t, void *, void *);
-                       unsigned int rank, rank_count; bool threaded; ...; };
+                       unsigned int rank, rank_count; bool threaded, skip_final_barrier; ...; };
 struct weft_job_status { unsigned int rank; size_t len_bytes; ...; };
 struct weft_value { enum weft_value_type type; size_t len_bytes; int64_t integer; double real; bool boolean;
                     const void *bytes; ...; };

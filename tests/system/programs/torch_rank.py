@@ -5,6 +5,7 @@ import itertools
 import os
 import signal
 import sys
+import time
 from datetime import timedelta
 from unittest import mock
 
@@ -120,6 +121,54 @@ def collectives():
     tensor = torch.arange(size) + 10 * rank
     dist.all_to_all_single(tensor, tensor)
     assert tensor.tolist() == [10 * other + rank for other in range(size)]
+
+
+def callbacks():
+    """Collectives keep the order of their calls, although only rank 0 attaches its callback before the first ends."""
+    a, b, c = (torch.tensor(value) for value in (1, 10, 100))
+    if rank:
+        dist.barrier(gloo)
+    first, _ = dist.all_reduce(a, async_op=True), dist.all_reduce(b, async_op=True)
+    future = first.get_future()
+    if rank:
+        future.wait()
+    last = future.then(lambda _: dist.all_reduce(c))
+    if not rank:
+        dist.barrier(gloo)
+    last.wait()
+    assert (a, b, c) == (size, 10 * size, 100 * size)
+    (opts := dist.AllreduceOptions()).asyncOp = False
+    assert dist.group.WORLD.allreduce([a], opts).result() == [size * size]
+
+
+def short_lived_groups():
+    """Each rank destroys the group right after a collective, which is the first use of some links."""
+    for number in range(60):
+        group, root, tensor = dist.new_group(), number % size, torch.ones(size * 8 ** (number % 7))
+        blocks = [tensor.clone() for _ in range(size)] if rank == root else None
+        [lambda: dist.gather(tensor, blocks, root, group), lambda: dist.scatter(tensor, blocks, root, group),
+         lambda: dist.all_to_all_single(tensor, tensor, group=group), lambda: dist.all_reduce(tensor, Op.MAX, group),
+         lambda: dist.broadcast(tensor, root, group)][number % 5]()
+        dist.destroy_process_group(group)
+        assert (tensor == 1).all()
+
+
+def early_exit():
+    """The others get rank 1's last broadcasts after its process has ended, and go on without it."""
+    dist.broadcast(pid := torch.tensor(os.getpid()), 1)
+    if rank == 1:
+        for other in 0, 2:
+            dist.isend(values(1), other)
+    while rank != 1 and os.path.exists(f"/proc/{int(pid)}/exe"):
+        time.sleep(0.5)
+    for count in 3, 30000:
+        dist.broadcast(tensor := torch.full((count,), rank, dtype=torch.int32), 1)
+        assert (tensor == 1).all()
+    if rank == 1:
+        sys.exit(3)
+    with raises(dist.DistBackendError, "rank 1 on "):
+        dist.recv(values(1), 1)
+    dist.send(values(1), 2) if rank == 0 else dist.recv(values(1), 0)
 
 
 def exchanged(group, make):

@@ -12,10 +12,9 @@ from weft._base import at_exit, close_at_exit, ffi, lib
 
 from ._rendezvous import open_job
 from ._tensors import Tensor, check_dense, pointer
-from ._work import CollectiveWork, MessageWork, backend_error
+from ._work import CollectiveWork, FinishedWork, MessageWork, Work, backend_error
 
 Operation = Callable[[], None]
-_CLOSE_WAIT_S = 1
 _communicators: set["Communicator"] = set()
 os.register_at_fork(after_in_child=_communicators.clear)
 
@@ -30,10 +29,8 @@ class Communicator:
         self._closed = False
         self._queue: deque[tuple[Operation, CollectiveWork]] = deque()  # the first one is running
         self._messages: deque[MessageWork] = deque()
-        self._changed = threading.Condition()  # guards the three above
+        self._changed = threading.Condition()  # guards the three above, and the end of self.job
         self._running = threading.Lock()  # held during an operation
-        self._finished = CollectiveWork([])
-        self._finished.finish(None)
         self.thread = threading.Thread(target=self._serve, name="weft-collectives", daemon=True)
         self.thread.start()
         _communicators.add(self)
@@ -56,7 +53,7 @@ class Communicator:
             lib.weft_job_abort(self.job)  # or the other ranks would match this collective with our next one
             return error
 
-    def submit(self, operation: Operation, outputs: list[Tensor], opts: Any) -> CollectiveWork:
+    def submit(self, operation: Operation, outputs: list[Tensor], opts: Any) -> Work:
         """Runs collectives in order. A blocking one runs on the caller's thread, unless others are queued."""
         self._check_open()
         if not self._queue and not getattr(opts, "asyncOp", True):
@@ -64,20 +61,22 @@ class Communicator:
                 self._check_open()
                 if error := self._attempt(operation):
                     raise error
-            return self._finished
+            return FinishedWork(outputs)
         work = CollectiveWork(outputs)
-        if threading.current_thread() is self.thread:  # a future's callback, which may wait for the result
-            self._run(operation, work)
-            return work
         with self._changed:
             self._check_open()
             self._queue.append((operation, work))
             self._changed.notify()
+        # A future's callback runs on the group's thread, and may wait for the result.
+        while threading.current_thread() is self.thread and not work.is_completed():
+            self._run_next()
         return work
 
-    def _run(self, operation: Operation, work: CollectiveWork) -> None:
+    def _run_next(self) -> None:
+        operation, work = self._queue[0]
         with self._running:
             error = self._attempt(operation)
+        self._queue.popleft()
         work.finish(error)
 
     def _serve(self) -> None:
@@ -86,10 +85,10 @@ class Communicator:
                 self._changed.wait_for(lambda: self._queue or self._closed)
             if not self._queue:
                 break
-            self._run(*self._queue[0])
-            self._queue.popleft()
-        with self._running:
-            lib.weft_job_close(ffi.new("struct weft_job **", self.job))  # each operation has reported its own error
+            self._run_next()
+        with self._running, self._changed:
+            job, self.job = self.job, None
+        lib.weft_job_close(ffi.new("struct weft_job **", job))  # each operation has reported its own error
         self._release_messages(len(self._messages))
         _communicators.discard(self)
 
@@ -116,23 +115,23 @@ class Communicator:
 
     def abort(self) -> None:
         with self._changed:
-            if not self._closed and self in _communicators:
+            if self.job and self in _communicators:
                 lib.weft_job_abort(self.job)
 
-    def close(self, wait_s: float = _CLOSE_WAIT_S) -> None:
-        """The job closes in the background, because other ranks may close their groups later or in another order."""
+    def close(self) -> None:
+        """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
         if self in _communicators:
             with self._changed:
                 self._closed = True
                 self._changed.notify()
-            self.thread.join(wait_s)
+            self.thread.join()
 
 
 def _close_all() -> None:
-    has_failed, communicators = hasattr(sys, "last_value"), list(_communicators)
-    for communicator in communicators:
-        if has_failed:
+    # Test runners and the interactive prompt also record exceptions, which they have caught.
+    trace = getattr(sys, "last_traceback", None)
+    is_uncaught = trace and not trace.tb_frame.f_back and not hasattr(sys, "ps1")
+    for communicator in list(_communicators):
+        if is_uncaught:
             communicator.abort()
-        communicator.close(0)
-    for communicator in communicators:
-        communicator.thread.join(_CLOSE_WAIT_S if has_failed else None)
+        communicator.close()

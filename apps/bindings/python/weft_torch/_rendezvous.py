@@ -81,7 +81,7 @@ def open_job(store: Any, rank: int, size: int, timeout: timedelta) -> Any:
     exchange, job = _Exchange(store, rank, size, timeout), ffi.new("struct weft_job **")
     callback = ffi.callback("int(*)(void *, size_t, void *, void *)", exchange)
     status = lib.weft_job_open(options("job", exchange=callback, rank=rank, rank_count=size, threaded=True,
-                                       timeout_ns=nanoseconds(timeout)), job)
+                                       skip_final_barrier=True, timeout_ns=nanoseconds(timeout)), job)
     if exchange.error:
         raise exchange.error
     check(status)

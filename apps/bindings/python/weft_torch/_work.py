@@ -37,6 +37,18 @@ class Work(dist.Work):  # type: ignore[misc]
         return self._outputs
 
 
+class FinishedWork(Work):
+    def is_completed(self) -> bool:
+        return True
+
+    def wait(self, timeout: timedelta | None = None) -> bool:
+        return True
+
+    def get_future(self) -> Any:
+        (future := torch.futures.Future()).set_result(self._outputs)
+        return future
+
+
 class CollectiveWork(Work):
     def __init__(self, outputs: list[Tensor]) -> None:
         super().__init__(outputs)
