@@ -103,7 +103,7 @@ int weft__job_failure_error(struct weft_job *job)
 	if (job->failure == JOB_CALLS_DIFFER)
 		return weft_set_error(WEFT_EPROTO,
 				      "ranks %u and %u called different collectives: all ranks must make the "
-				      "same calls, with the same lengths, before they close the job or exit",
+				      "same calls, with the same lengths and types, before they close the job or exit",
 				      job->failed_rank, job->noticed_by);
 	return weft_set_error(WEFT_EPEERRESET, "rank %u on %s %s", job->failed_rank,
 			      weft_job_host_name(job, job->failed_rank), texts[job->failure]);

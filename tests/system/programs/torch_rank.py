@@ -279,6 +279,10 @@ def sharded(group):
 
 def sharding():
     compare(sharded, tolerance=1e-6)
+    from torch.distributed import checkpoint
+    checkpoint.async_save({"step": torch.tensor(7)}, checkpoint_id="checkpoint").result()
+    checkpoint.load(state := {"step": torch.tensor(0)}, checkpoint_id="checkpoint")
+    assert state["step"] == 7
 
 
 def restart():

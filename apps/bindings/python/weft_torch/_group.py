@@ -33,6 +33,10 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
     def setGroupName(self, name: str) -> None:
         self._name = name
 
+    @property
+    def _device_types(self) -> list[Any]:
+        return [torch.device("cpu")]
+
     def shutdown(self) -> None:
         self._communicator.close()
 

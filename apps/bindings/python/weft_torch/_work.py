@@ -9,9 +9,16 @@ from weft._base import NEVER, deadline, decode, ffi, lib
 
 from ._tensors import Tensor, dist, packed, torch, unpack
 
+_TERMS = {"weft_job_open": "init_process_group or new_group", "weft_job_close": "destroy_process_group",
+          "WEFT_JOB_TIMEOUT": "the group's timeout"}
+
 
 def backend_error(text: str = "") -> Exception:
-    error: Exception = dist.DistBackendError(f"weft: {text or decode(lib.weft_last_error())}")
+    text = text or decode(lib.weft_last_error())
+    for c_term, torch_term in _TERMS.items():
+        text = text.replace(c_term, torch_term)
+    note = " (ranks are numbered within the process group)" if "rank" in text else ""
+    error: Exception = dist.DistBackendError(f"weft: {text}{note}")
     return error
 
 
