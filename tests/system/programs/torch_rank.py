@@ -139,6 +139,13 @@ def callbacks():
     assert (a, b, c) == (size, 10 * size, 100 * size)
     (opts := dist.AllreduceOptions()).asyncOp = False
     assert dist.group.WORLD.allreduce([a], opts).result() == [size * size]
+    if rank:
+        dist.barrier(gloo)
+    first, second = dist.all_reduce(b, async_op=True), dist.all_reduce(c, async_op=True)
+    last = first.get_future().then(lambda _: second.wait() and c.item())
+    if not rank:
+        dist.barrier(gloo)
+    assert last.wait() == 100 * size * size
 
 
 def short_lived_groups():

@@ -62,15 +62,18 @@ class Communicator:
                 if error := self._attempt(operation):
                     raise error
             return FinishedWork(outputs)
-        work = CollectiveWork(outputs)
+        work = CollectiveWork(outputs, self._progress)
         with self._changed:
             self._check_open()
             self._queue.append((operation, work))
             self._changed.notify()
-        # A future's callback runs on the group's thread, and may wait for the result.
+        self._progress(work)
+        return work
+
+    def _progress(self, work: Work) -> None:
+        """A future's callback runs on the group's thread, so it must itself run what it may wait for."""
         while threading.current_thread() is self.thread and not work.is_completed():
             self._run_next()
-        return work
 
     def _run_next(self) -> None:
         operation, work = self._queue[0]

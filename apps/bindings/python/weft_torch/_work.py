@@ -57,8 +57,9 @@ class FinishedWork(Work):
 
 
 class CollectiveWork(Work):
-    def __init__(self, outputs: list[Tensor]) -> None:
+    def __init__(self, outputs: list[Tensor], progress: Callable[[Work], None]) -> None:
         super().__init__(outputs)
+        self._progress = progress
         self._done, self._future = threading.Event(), torch.futures.Future()
 
     def finish(self, error: Exception | None) -> None:
@@ -73,6 +74,7 @@ class CollectiveWork(Work):
         return self._done.is_set()
 
     def wait(self, timeout: timedelta | None = None) -> bool:
+        self._progress(self)
         if not self._done.wait(timeout.total_seconds() if timeout else None):
             raise backend_error("timed out waiting for a collective")
         return self._outcome()
