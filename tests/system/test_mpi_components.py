@@ -48,11 +48,19 @@ def test_exclusions_apply_to_wefts_selection(host, scenes):
     assert counters(done.stderr)["shm_peers"] == 2 and counters(done.stderr)["single_copy_bytes"] > 0
 
 
-def test_a_job_that_asks_for_encryption_does_not_run_without_it(network, program):
+@pytest.mark.parametrize("choice", [{"OMPI_MCA_btl": "self,tcp"}, {"OMPI_MCA_osc": "ucx"}], ids=["btl", "osc"])
+def test_a_job_that_asks_for_encryption_does_not_run_without_it(network, program, choice):
     hosts = network.host(), network.host()
-    env = {**settings(hosts[0], "--security=key"), "OMPI_MCA_btl": "self,tcp"}
+    env = {**settings(hosts[0], "--security=key"), **choice}
     done = hosts[0].run(*mpirun(hosts, program, "sums"), env=env, check=False)
     assert done.returncode != 0 and "asks for encryption" in done.stderr and "sum0" not in done.stdout
+
+
+def test_pml_cm_is_encrypted_by_the_provider(network, program):
+    hosts = network.host(), network.host()
+    done = hosts[0].run(*mpirun(hosts, program, "sums"),
+                        env={**settings(hosts[0], "--security=key"), "OMPI_MCA_pml": "cm"})
+    assert "sum0" in done.stdout and "weft-fi: node" in done.stderr and "leaves out" not in done.stderr
 
 
 def test_the_variables_of_a_tune_file_reach_the_ranks(host):

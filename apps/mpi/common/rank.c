@@ -130,14 +130,23 @@ int wmpi_check_launcher(void)
 			      size);
 }
 
+/* A rank that ssh starts lacks XDG_CONFIG_HOME, so the owner and mode tell the user's key from a site's. */
+bool wmpi_uses_default_key(void)
+{
+	const char *path = getenv("WEFT_KEY_FILE") ?: "";
+	struct stat status;
+
+	return fnmatch("*/weft/mpi.key", path, 0) == 0 && stat(path, &status) == 0 && status.st_uid == geteuid() &&
+	       !(status.st_mode & (S_IRWXG | S_IRWXO));
+}
+
 static uint64_t node_flags(void)
 {
 	/* A libfabric program need not be a rank, and an older library refuses options that it does not know. */
 	if ((!is_set("PMIX_RANK") && !is_set("PMI_RANK")) || strverscmp(weft_version(), "0.4") < 0)
 		return 0;
 	/* Only the key that `weft mpi-env` creates is known to be one user's own. Others may be shared by a whole site. */
-	return WEFT_NODE_MANY_PEERS |
-	       (fnmatch("*/weft/mpi.key", getenv("WEFT_KEY_FILE") ?: "", 0) == 0 ? WEFT_NODE_PSK_ONLY : 0);
+	return WEFT_NODE_MANY_PEERS | (wmpi_uses_default_key() ? WEFT_NODE_PSK_ONLY : 0);
 }
 
 void wmpi_node_opts_init(struct weft_node_opts *opts)

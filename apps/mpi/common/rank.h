@@ -30,6 +30,8 @@ extern const char *const wmpi_inherited_variables[];
 uint64_t wmpi_host_id(void);
 /* By the launcher's variables, so that not every rank repeats a notice. True if it sets none. */
 bool wmpi_is_first_rank(void);
+/* Whether WEFT_KEY_FILE names the key that `weft mpi-env` creates. */
+bool wmpi_uses_default_key(void);
 bool wmpi_is_first_on_host(void);
 /* Raises the limit on descriptors, sets that on handshakes, and may let the other ranks read this process's memory. */
 void wmpi_prepare_process(struct wmpi_handshakes *handshakes, bool uses_single_copy);

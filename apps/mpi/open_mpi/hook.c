@@ -12,6 +12,9 @@
 
 #define LIST_BYTES 256
 
+/* What the user's MCA parameters have made of weft's selection. */
+static enum { ROUTE_COMPONENTS, ROUTE_PROVIDER, ROUTE_OTHER_WINDOWS } route;
+
 void wompi_register_parameter(const mca_base_component_t *component, const char *name, const char *help,
 			      mca_base_var_type_t type, void *value)
 {
@@ -81,22 +84,44 @@ static void select_components(const char *project, const char *framework, const 
 	mca_base_var_deregister(index);
 }
 
+/* The remaining osc components go through the pml or the btl. */
+static void select_windows(const char *const *ours)
+{
+	char list[LIST_BYTES];
+
+	select_components("ompi", "osc", ours, list);
+	if (*list == '^' ? !lists(list + 1, "ucx") : lists(list, "ucx") || lists(list, "portals4"))
+		route = ROUTE_OTHER_WINDOWS;
+}
+
+static void select_provider(void)
+{
+	char list[LIST_BYTES];
+
+	select_components("ompi", "mtl", (const char *[]){"ofi", NULL}, list);
+	if (strcmp(list, "ofi") != 0)
+		return;
+	select_components("opal", "btl", (const char *[]){"self", NULL}, list);
+	if (strcmp(list, "self") != 0)
+		return;
+	route = ROUTE_PROVIDER;
+	select_windows((const char *[]){"sm", OMPI_MAJOR_VERSION < 5 ? "pt2pt" : NULL, NULL});
+}
+
 /* Open MPI gets no network of its own, so it fails instead of falling back. */
 static int open_component(void)
 {
 	char list[LIST_BYTES];
 
 	select_components("ompi", "pml", (const char *[]){"ob1", NULL}, list);
-	if (strcmp(list, "cm") == 0) {
-		select_components("ompi", "mtl", (const char *[]){"ofi", NULL}, list); /* the provider */
-		return OPAL_SUCCESS;
-	}
+	if (strcmp(list, "cm") == 0)
+		select_provider();
 	if (strcmp(list, "ob1") != 0)
 		return OPAL_SUCCESS;
 	select_components("opal", "btl", (const char *[]){"weft", "self", WOMPI_SHARED_MEMORY_BTL, NULL}, list);
 	if (*list == '^' || !lists(list, "weft"))
 		return OPAL_SUCCESS;
-	select_components("ompi", "osc", (const char *[]){"weft", "sm", NULL}, list);
+	select_windows((const char *[]){"weft", "sm", NULL});
 	select_components("ompi", "topo", (const char *[]){"basic", NULL},
 			  list); /* treematch can hang in MPI_Dist_graph_create */
 	return OPAL_SUCCESS;
@@ -106,15 +131,22 @@ static int open_component(void)
 static void check_selection(int argc, char **argv, int requested, int *provided)
 {
 	const char *security = getenv("WEFT_SECURITY") ?: "";
+	const char *parameter = route == ROUTE_OTHER_WINDOWS ? "osc" : "pml or btl";
+	bool has_credentials = *(getenv("WEFT_TLS_DIR") ?: "") ||
+			       (*(getenv("WEFT_KEY_FILE") ?: "") && !wmpi_uses_default_key());
 
 	(void)argc, (void)argv, (void)requested, (void)provided;
-	if (!wompi.is_selected && *security && strcmp(security, "none") != 0 &&
+	if (route == ROUTE_PROVIDER || (route == ROUTE_COMPONENTS && wompi.is_selected))
+		return;
+	if ((*security ? strcmp(security, "none") != 0 : has_credentials) &&
 	    (uint32_t)opal_process_info.num_local_peers + 1 < ompi_process_info.num_procs)
 		wompi_abort(
-			"WEFT_SECURITY asks for encryption, but your MCA parameter pml or btl leaves out weft's components: remove one of them");
-	if (!wompi.is_selected && wmpi_is_first_rank())
+			"the environment asks for encryption, but your MCA parameter %s leaves out weft's components: remove it, or set WEFT_SECURITY=none",
+			parameter);
+	if (wmpi_is_first_rank())
 		dprintf(STDERR_FILENO,
-			"weft-fi: your MCA parameter pml or btl leaves out weft's components, so they neither carry nor encrypt this job's messages\n");
+			"weft-fi: your MCA parameter %s leaves out weft's components, so they neither carry nor encrypt this job's %s\n",
+			parameter, route == ROUTE_OTHER_WINDOWS ? "windows" : "messages");
 }
 
 WOMPI_EXPORT const ompi_hook_base_component_t mca_hook_weft_component = {
