@@ -230,6 +230,11 @@ def refusals():
     dist.barrier()
     with raises(dist.DistBackendError, "different collectives"):
         dist.all_reduce(values(1 + rank), group=dist.new_group())
+    for empty, count in (0, 2), (size - 1, 70001):
+        group = dist.new_group()
+        dist.barrier()
+        with raises(dist.DistBackendError, "different collectives"):
+            dist.all_reduce(values(0 if rank == empty else count), group=group)
 
 
 def timeouts():
@@ -277,15 +282,22 @@ def training():
         compare(trained, hook, tolerance=1e-9)
 
 
-def sharded(group):
+def sharded(group, inputs):
     from torch.distributed.fsdp import fully_shard
     model = fully_shard(torch.nn.Linear(8, 10), mesh=dist.DeviceMesh.from_group(group or dist.group.WORLD, "cpu"))
-    model(values(8)[None]).sum().backward()
+    model(inputs[rank][None]).sum().backward()
     return model.weight.grad.full_tensor()
 
 
 def sharding():
-    compare(sharded, tolerance=1e-6)
+    torch.manual_seed(0)
+    inputs, local = values(size * 8).view(size, 8), torch.nn.Linear(8, 10)
+    (local(inputs).sum() / size).backward()  # the gradient does not depend on the weights
+    torch.testing.assert_close(sharded(None, inputs), local.weight.grad, rtol=1e-6, atol=1e-6)
+    # In PyTorch 2.7, Gloo's reduce_scatter_tensor returns the sum for AVG.
+    dist.reduce_scatter_tensor(factor := torch.zeros(1), torch.ones(size), Op.AVG, gloo)
+    assert factor == 1 or (factor == size and torch.__version__ < "2.13"), factor
+    torch.testing.assert_close(sharded(gloo, inputs) / factor, local.weight.grad, rtol=1e-6, atol=1e-6)
     from torch.distributed import checkpoint
     checkpoint.async_save({"step": torch.tensor(7)}, checkpoint_id="checkpoint").result()
     checkpoint.load(state := {"step": torch.tensor(0)}, checkpoint_id="checkpoint")

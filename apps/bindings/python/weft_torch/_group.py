@@ -64,7 +64,9 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         how = reduction_of(tensor, opts)
         if tensor.is_sparse and tensor.is_cpu and how.op == lib.WEFT_JOB_SUM and not how.averages:
             return lambda: self._sum_sparse(tensor)
-        check_dense(tensor)
+        if not check_dense(tensor).numel():
+            # An empty weft_job_allreduce sends nothing, so it would not notice a rank whose tensor has elements.
+            return lambda: self._call(lib.weft_job_barrier)
 
         def run() -> None:
             data = pointer(memory := packed(tensor))
