@@ -38,6 +38,10 @@ target_include_directories(floor_fork_ut PRIVATE $<TARGET_PROPERTY:weft_floor,IN
 file(GLOB floor_sources "${PROJECT_SOURCE_DIR}/apps/floor/*.c")
 weft_unit_test(floor_limit_ut numa SOURCES ${floor_sources} LABELS once)
 target_include_directories(floor_limit_ut PRIVATE $<TARGET_PROPERTY:weft_floor,INTERFACE_INCLUDE_DIRECTORIES>)
+weft_unit_test(perf_verdict_ut fabric SOURCES "${PROJECT_SOURCE_DIR}/apps/weft/perf/job_links.c" LABELS once)
+target_link_libraries(perf_verdict_ut PRIVATE weft_job_objects weft_host weft_progress)
+target_include_directories(perf_verdict_ut PRIVATE "${PROJECT_SOURCE_DIR}/apps/weft" "${PROJECT_SOURCE_DIR}/apps/floor"
+                           "$<TARGET_PROPERTY:weft_daemon,INCLUDE_DIRECTORIES>")
 
 # The daemon.
 add_executable(notified notified.c)

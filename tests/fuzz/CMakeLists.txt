@@ -64,6 +64,10 @@ weft_fuzzer(perf_protocol numa SOURCES "${PROJECT_SOURCE_DIR}/apps/weft/perf/pro
 target_include_directories(perf_protocol_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/apps/weft" "${PROJECT_SOURCE_DIR}/apps/floor"
                            $<TARGET_PROPERTY:weft::control,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(perf_protocol_fuzz PRIVATE PkgConfig::JANSSON)
+weft_fuzzer(perf_request base SOURCES "${PROJECT_SOURCE_DIR}/core_services/services/perf/perf.c")
+target_include_directories(perf_request_fuzz PRIVATE "$<TARGET_PROPERTY:weft_daemon,INCLUDE_DIRECTORIES>")
+target_compile_definitions(perf_request_fuzz PRIVATE posix_spawnp=mock_spawnp kill=mock_kill waitpid=mock_waitpid)
+target_link_libraries(perf_request_fuzz PRIVATE PkgConfig::JANSSON)
 weft_fuzzer(shm_wire drivers)
 target_include_directories(shm_wire_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 weft_fuzzer(control fabric)

@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Proves that `weft perf` names a link or host for its latency only above twice the typical round trip plus the margin.
+ */
+#include "perf/job.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+
+#define HOSTS 5
+#define TYPICAL_NS 50e3
+#define MARGIN_NS 100e3
+#define LIMIT_NS (2 * TYPICAL_NS + MARGIN_NS)
+
+static void expect_verdict(const struct perf_job_report *report, const struct perf_figures *figures, bool is_slow)
+{
+	const char *symptom = perf_job_symptom(report, figures, &report->between_hosts) ?: "";
+
+	CU_ASSERT_EQUAL(figures->is_slow, is_slow);
+	if (is_slow)
+		CU_ASSERT_STRING_EQUAL(symptom, "latency");
+}
+
+/* The links from host 0 to the hosts up to last_peer have round_trip_ns. */
+static void expect(unsigned int last_peer, double round_trip_ns, bool names_link, bool names_host)
+{
+	struct perf_figures pairs[HOSTS * HOSTS];
+	struct perf_job_report report = {.pairs = pairs, .host_count = HOSTS, .margin_ns = MARGIN_NS};
+
+	for (unsigned int a = 0; a < HOSTS; a++)
+		for (unsigned int b = a + 1; b < HOSTS; b++)
+			pairs[report.pair_count++] = (struct perf_figures){a, b,
+									   a == 0 && b <= last_peer ? round_trip_ns
+												    : TYPICAL_NS,
+									   .bytes_per_second = 1e9};
+	CU_ASSERT_EQUAL_FATAL(perf_job_analyze(&report), 0);
+	CU_ASSERT_EQUAL(report.link_count, HOSTS * (HOSTS - 1) / 2);
+	for (size_t i = 0; i < report.link_count; i++)
+		expect_verdict(&report, &report.links[i], names_link && i == 0);
+	for (size_t i = 0; i < HOSTS; i++)
+		expect_verdict(&report, &report.hosts[i], names_host && i == 0);
+	perf_job_report_free(&report);
+}
+
+static void a_link_is_named_above_the_limit(void)
+{
+	expect(1, LIMIT_NS, false, false);
+	expect(1, LIMIT_NS + 1, true, false);
+}
+
+static void a_host_is_named_in_place_of_its_links(void)
+{
+	expect(HOSTS - 1, LIMIT_NS, false, false);
+	expect(HOSTS - 1, LIMIT_NS + 1, false, true);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(a_link_is_named_above_the_limit),
+		SUITE_CASE(a_host_is_named_in_place_of_its_links),
+	};
+
+	return suite_main("perf_verdict", cases, SUITE_COUNT(cases), argc, argv);
+}
