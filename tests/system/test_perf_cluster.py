@@ -170,3 +170,60 @@ def test_options_that_need_an_address_or_a_cluster_are_refused(host):
         assert done.returncode == 2 and words in done.stderr, line
     assert "needs a weftd on this host" in perf(host, "bw", "--to", "h2", check=False).stderr
     assert "agent is for weftd" in host.run("weft", "perf", "agent", input="[1", check=False).stderr
+
+
+@pytest.mark.full
+def test_weftd_kills_a_hung_agent_at_its_deadline(cluster):
+    first, second = cluster.up(2, voters=1, env=PATIENT)
+    client = first.start("weft", "perf", "rpc", *BRIEF, "--rate", 10, "-d", "4s", "-i", "100ms", "--to", "h2")
+    client.expect("h1 -> h2")
+    agent, = agents(second)
+    os.kill(int(agent), signal.SIGSTOP)  # its own alarm cannot end it now
+    client.kill()
+    measure(first, "lat", "--to", "h2")
+    assert agent in agents(second)
+    eventually(lambda: not Path("/proc", agent).exists(), timeout=180)
+    assert second.member.popen.poll() is None
+
+
+@pytest.mark.full
+def test_a_host_that_dies_during_the_run_is_named_once(cluster):
+    first, _, third = cluster.up(3, voters=1)
+    run = first.start(*CLUSTER, "--duration", "300ms")
+    seen = set()
+    eventually(lambda: seen.update(agents(third)) or len(seen) > 1, timeout=100)  # the first describes the host
+    cluster.kill(third)
+    eventually(lambda: run.popen.poll() is not None, timeout=200)
+    assert run.wait() == 1 and re.findall(r"Host (\S+) stopped answering", run.stdout) == ["h3"], run.stdout
+    assert "The pair" not in run.stdout and "All-to-all with h1, 2 hosts" in run.stdout
+
+
+def test_an_interrupt_during_start_up_is_reported(cluster):
+    def catches_sigint(pid):
+        status = Path(f"/proc/{pid}/status").read_text()
+        return "Name:\tweft\n" in status and int(re.search(r"SigCgt:\t(\w+)", status)[1], 16) >> signal.SIGINT - 1 & 1
+
+    host, = cluster.up(1)
+    os.kill(host.member.pid, signal.SIGSTOP)
+    try:
+        for line in "bw --to h2 --json", "bw --to h2 --size 1K,2K", "cluster":
+            run = host.start("weft", "perf", *BRIEF, *line.split())
+            eventually(lambda: catches_sigint(run.pid))
+            assert run.stop(signal.SIGINT) in (130, -signal.SIGINT)
+            assert run.stderr.count("interrupted before there was a result") == 1 and not run.stdout
+    finally:
+        os.kill(host.member.pid, signal.SIGCONT)
+
+
+@pytest.mark.full
+def test_the_far_end_checks_the_original_requester(cluster, scratch):
+    (scratch / "h3-rules").write_text(json.dumps({"rules": [
+        {"certificates": ["*"], "write": ["config:*"]}, {"certificates": ["h2", "h3"], "write": ["registry:*"]}]}))
+    _, second, _ = cluster.up(3, voters=1, host_options={"h3": ("--rules", "h3-rules")}, env=PATIENT)
+    plan = dict(version=1, test="lat", size_bytes=8, window=1, count=0, duration_ns=20_000_000, pattern="one-way",
+                offered_per_second=0, processes=2, rank=1, workers=1, streams=1, id=1)
+    for requester, status in ("h1", 1), ("h2", 0):
+        request = {"from": requester, "role": "client", "peer": "h3", "lifetime_s": 60, "plan": plan}
+        done = second.run("weft", "perf", "agent", input=json.dumps({"request": request}), env=PATIENT, check=False)
+        assert done.returncode == status, done.stderr
+        assert ("h3: certificate h1 may not write registry:weft.perf" in done.stderr) == bool(status)

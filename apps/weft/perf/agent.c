@@ -140,6 +140,15 @@ void perf_agent_stop(const struct cluster *cluster, const char *host, uint64_t i
 	weft_set_error(WEFT_EIO, "%s", error);
 }
 
+bool perf_agent_host_is_down(const struct cluster *cluster, const char *host)
+{
+	json_t *answer;
+	int rc = ask(cluster, host, 0, json_pack("{ss}", "action", "poll"), &answer);
+
+	json_decref(answer);
+	return rc == -WEFT_EUNREACHABLE || rc == -WEFT_ENOENT;
+}
+
 int perf_agent_wait(const struct cluster *cluster, const char *host, uint64_t id, json_t **output)
 {
 	int rc = 0;

@@ -22,6 +22,8 @@ int perf_agent_start(const struct cluster *cluster, const char *host, const stru
 int perf_agent_wait(const struct cluster *cluster, const char *host, uint64_t id, json_t **output);
 /* Kills it, if its host answers. Keeps the last error. */
 void perf_agent_stop(const struct cluster *cluster, const char *host, uint64_t id);
+/* Whether the host's weftd fails to answer. Changes the last error. */
+bool perf_agent_host_is_down(const struct cluster *cluster, const char *host);
 /* `weft perf agent`. Returns the exit status. */
 int perf_agent_main(struct perf *perf);
 

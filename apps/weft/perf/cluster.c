@@ -10,6 +10,7 @@
 #include "perf/agent.h"
 #include "perf/job.h"
 #include "perf/protocol.h"
+#include "perf/sweep.h"
 #include "perf/traffic.h"
 
 #include <math.h>
@@ -63,6 +64,25 @@ static void skip_host(struct cluster_run *run, const char *name)
 	run->has_failures = true;
 }
 
+static bool has_failed(const struct cluster_run *run, const char *name)
+{
+	return json_object_get(json_object_get(run->document, "failed_hosts"), name);
+}
+
+/* Tells a dead host from a dead link, which the overlay routes around. */
+static void check_host(struct cluster_run *run, const char *name)
+{
+	json_t *failed = json_object_get(run->document, "failed_hosts");
+	bool is_down = !stream_interrupted && perf_agent_host_is_down(&run->cluster, name);
+
+	if (stream_interrupted)
+		return;
+	if (!is_down)
+		json_object_del(failed, name);
+	else if (!has_failed(run, name))
+		json_object_set_new(failed, name, json_string(TIME_TEXT(wall_now_ns(), 0)));
+}
+
 /* The hosts of --peers, or all. Those that can run an agent take part. */
 static int find_hosts(struct cluster_run *run)
 {
@@ -95,7 +115,9 @@ static int find_hosts(struct cluster_run *run)
 		json_array_append_new(run->hosts, host);
 	}
 	run->host_count = (unsigned int)json_array_size(run->hosts);
-	if (run->host_count < 2 && members)
+	if (stream_interrupted)
+		weft_set_error(WEFT_EINTR, PERF_NO_RESULT);
+	else if (run->host_count < 2 && members)
 		weft_set_error(WEFT_EINVAL, "%s",
 			       run->has_failures
 				       ? text_field(json_array_get(json_object_get(run->document, "skipped_hosts"), 0),
@@ -103,7 +125,7 @@ static int find_hosts(struct cluster_run *run)
 				       : "it takes two hosts or more: see `weft members`");
 	json_decref(started);
 	json_decref(members);
-	return run->host_count < 2 ? -WEFT_EINVAL : 0;
+	return stream_interrupted ? -WEFT_EINTR : run->host_count < 2 ? -WEFT_EINVAL : 0;
 }
 
 static int plan_pairs(struct cluster_run *run)
@@ -198,6 +220,14 @@ static void finish_step(struct cluster_run *run, struct host_pair *pair, enum pa
 	json_decref(worse);
 }
 
+static void finish_attempt(struct cluster_run *run, struct host_pair *pair)
+{
+	pair->attempts++;
+	for (unsigned int end = 0; end < 2; end++)
+		if (pair->error || has_failed(run, host_name(run, pair->ends[end])))
+			check_host(run, host_name(run, pair->ends[end]));
+}
+
 /* Measures the pairs that are due. */
 static void measure_pairs(struct cluster_run *run, const char *what)
 {
@@ -218,8 +248,8 @@ static void measure_pairs(struct cluster_run *run, const char *what)
 		for (struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++) {
 			if (pair->agent)
 				finish_step(run, pair, step);
-			pair->attempts += pair->is_due && i + 1 == (pair->round + 1) * STEP_COUNT &&
-					  !stream_interrupted;
+			if (pair->is_due && i + 1 == (pair->round + 1) * STEP_COUNT && !stream_interrupted)
+				finish_attempt(run, pair);
 		}
 	}
 }
@@ -307,7 +337,7 @@ static void choose_group(const struct cluster_run *run, const char *own, struct 
 	opts->to_count = 0;
 	for (unsigned int i = 0; i < count; i++) {
 		unsigned int host = i * run->host_count / count;
-		bool fits = strcmp(own, host_name(run, host)) != 0;
+		bool fits = strcmp(own, host_name(run, host)) != 0 && !has_failed(run, host_name(run, host));
 
 		for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
 			if (pair->error && (pair->ends[0] == host || pair->ends[1] == host))
@@ -340,6 +370,8 @@ static void measure_group(struct cluster_run *run, enum perf_pattern pattern, co
 	json_object_update_new(group, json_pack("{ss si}", "client", own, "host_count", (int)opts.processes));
 	json_object_set_new(run->document, key, group);
 	run->has_failures |= rc < 0;
+	for (unsigned int i = 0; rc < 0 && i < opts.to_count; i++)
+		check_host(run, opts.to[i]);
 	perf_result_close(&result);
 }
 
@@ -393,11 +425,11 @@ int perf_cluster_main(const struct perf_opts *opts, const char *report)
 	stream_catch_signals();
 	run.opts.interval_ns = 0;
 	run.hosts = json_array();
-	run.document = json_pack("{s{} si ss ss sI sI so s[] s[] s[] s[] s[] s{s[]}}", "noisy_hosts", "version",
-				 VERSION, "test", "cluster", "started", TIME_TEXT(wall_now_ns(), 0), "size_bytes",
-				 (json_int_t)opts->len_bytes, "duration_ns", (json_int_t)(opts->seconds * 1e9), "hosts",
-				 run.hosts, "skipped_hosts", "slow_hosts", "slow_links", "links", "flows", "light_load",
-				 "flows");
+	run.document = json_pack("{s{} s{} si ss ss sI sI so s[] s[] s[] s[] s[] s{s[]}}", "noisy_hosts",
+				 "failed_hosts", "version", VERSION, "test", "cluster", "started",
+				 TIME_TEXT(wall_now_ns(), 0), "size_bytes", (json_int_t)opts->len_bytes, "duration_ns",
+				 (json_int_t)(opts->seconds * 1e9), "hosts", run.hosts, "skipped_hosts", "slow_hosts",
+				 "slow_links", "links", "flows", "light_load", "flows");
 	rc = measure(&run);
 	progress_clear();
 	if (rc < 0)

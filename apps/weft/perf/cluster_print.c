@@ -84,18 +84,26 @@ static void add_verdict(json_t *lines, const json_t *slow)
 /* Gives a sentence for each thing that is wrong. */
 static json_t *problems(const json_t *document)
 {
-	json_t *lines = json_array(), *at;
+	json_t *lines = json_array(), *failed = json_object_get(document, "failed_hosts"), *at;
+	const char *host;
 	size_t i;
 
 	json_array_foreach(json_object_get(document, "skipped_hosts"), i, at)
 		json_array_append_new(lines, json_sprintf("Not measured: %s.", text_field(at, "error")));
-	json_array_foreach(json_object_get(document, "links"), i, at)
+	json_object_foreach(failed, host, at)
+		json_array_append_new(lines,
+				      json_sprintf("Host %s stopped answering during the run: see `weft members`.",
+						   host));
+	json_array_foreach(json_object_get(document, "links"), i, at) {
+		if (json_object_get(failed, end_of(at, 0)) || json_object_get(failed, end_of(at, 1)))
+			continue;
 		if (json_object_get(at, "error"))
 			json_array_append_new(lines, json_sprintf("The pair %s and %s failed: %s.", end_of(at, 0),
 								  end_of(at, 1), text_field(at, "error")));
 		else if (json_object_get(at, "first_error"))
 			json_array_append_new(lines, json_sprintf("The pair %s and %s failed once: %s.", end_of(at, 0),
 								  end_of(at, 1), text_field(at, "first_error")));
+	}
 	json_array_foreach(json_object_get(document, "slow_hosts"), i, at)
 		add_verdict(lines, at);
 	json_array_foreach(json_object_get(document, "slow_links"), i, at)

@@ -308,6 +308,8 @@ static int measure(struct perf_arguments *arguments)
 		usage_error("give several servers in one option: --peers ADDRESS,ADDRESS");
 	if (perf->test == &perf_job)
 		return perf_job_main(&perf->opts);
+	if (perf->test == &perf_cluster || perf->opts.to_count)
+		perf_report_early_interrupts();
 	if (perf->test == &perf_cluster)
 		return perf_cluster_main(&perf->opts, arguments->sweep.report);
 	if (perf_network_identify(&perf->opts) < 0)

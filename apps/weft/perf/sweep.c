@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-static volatile sig_atomic_t measuring_child, caught_signal;
+static volatile sig_atomic_t measuring_child, caught_signal, reporting_pid;
 static json_t *noisy_hosts; /* of the measurements so far */
 
 bool perf_sweep_is_wanted(const struct perf_sweep *sweep)
@@ -81,6 +81,22 @@ static void handle_interrupts(sighandler_t handler)
 	for (unsigned int i = 0; i < 2; i++)
 		if (signal(signals[i], handler) == SIG_IGN) /* as in a script's background job */
 			signal(signals[i], SIG_IGN);
+}
+
+static void report_and_die(int number)
+{
+	static const char text[] = "\nweft perf: " PERF_NO_RESULT "\n"; /* a progress line may be open */
+
+	if (getpid() == reporting_pid) /* children inherit the handler */
+		(void)!write(STDERR_FILENO, text, sizeof text - 1);
+	signal(number, SIG_DFL);
+	raise(number);
+}
+
+void perf_report_early_interrupts(void)
+{
+	reporting_pid = getpid();
+	handle_interrupts(report_and_die);
 }
 
 /* Gives. */
@@ -270,6 +286,8 @@ int perf_sweep_run(struct perf *perf, const struct perf_sweep *sweep)
 	/* What was measured before a failure is kept. */
 	if (json_array_size(points))
 		print(perf, sweep, document);
+	else if (caught_signal)
+		command_error(PERF_NO_RESULT);
 	if (json_array_size(points) && sweep->report)
 		status = perf_report_save(sweep->report, perf_report_write, document) ?: status;
 	json_decref(points);

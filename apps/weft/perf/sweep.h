@@ -132,4 +132,8 @@ void perf_report_end(FILE *file, const json_t *hosts);
 /* `weft perf diff`. Returns the exit status. */
 int perf_diff(const char *path_a, const char *path_b, bool json);
 
+#define PERF_NO_RESULT "interrupted before there was a result"
+/* Until another handler takes over, SIGINT and SIGTERM print PERF_NO_RESULT before they end the process. */
+void perf_report_early_interrupts(void);
+
 #endif
