@@ -255,14 +255,20 @@ static void measure_pairs(struct cluster_run *run, const char *what)
 }
 
 /* The worse direction counts. */
-static struct perf_figures figures_of(const struct host_pair *pair)
+static struct perf_figures figures_of(const struct cluster_run *run, const struct host_pair *pair)
 {
+	json_t *noisy = json_object_get(run->document, "noisy_hosts");
+	double noise_percent = fmax(real_field(noisy, host_name(run, pair->ends[0])),
+				    real_field(noisy, host_name(run, pair->ends[1])));
 	double of[STEP_COUNT];
 
 	for (enum pair_step step = 0; step < STEP_COUNT; step++)
 		of[step] = figure_of(pair->results[step], step);
-	return (struct perf_figures){pair->ends[0], pair->ends[1], of[STEP_LATENCY],
+	return (struct perf_figures){pair->ends[0],
+				     pair->ends[1],
+				     of[STEP_LATENCY],
 				     fmin(of[STEP_FORWARD], of[STEP_BACKWARD]),
+				     .noise_percent = (uint8_t)fmin(noise_percent, 100),
 				     .lost_percent = (float)fmax(loss_of(pair, 0), loss_of(pair, 1))};
 }
 
@@ -299,17 +305,18 @@ static void name_slow(struct cluster_run *run, const struct perf_job_report *rep
 /* Returns how many pairs are due again, because they were slow or failed in their only attempt. With none, it names what is slow. */
 static int judge(struct cluster_run *run)
 {
-	struct perf_job_report report = {.pairs = run->figures, .host_count = run->host_count, .margin_ns = MARGIN_NS};
+	struct perf_job_report report = {.pairs = run->figures,
+					 .host_count = run->host_count,
+					 .margin_ns = MARGIN_NS,
+					 .noisy_margin_ns = NOISY_MARGIN_NS};
 	int rc;
 
-	if (json_object_size(json_object_get(run->document, "noisy_hosts")))
-		report.margin_ns = NOISY_MARGIN_NS;
 	for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
 		if (!pair->error && pair->results[STEP_BACKWARD])
-			run->figures[report.pair_count++] = figures_of(pair);
+			run->figures[report.pair_count++] = figures_of(run, pair);
 	rc = report.pair_count ? perf_job_analyze(&report) : 0;
 	for (struct host_pair *pair = run->pairs; pair < run->pairs_end && rc >= 0; pair++) {
-		struct perf_figures figures = figures_of(pair);
+		struct perf_figures figures = figures_of(run, pair);
 
 		pair->is_due = !stream_interrupted && pair->attempts < 2 &&
 			       (pair->error || perf_job_symptom(&report, &figures, &report.between_hosts));

@@ -58,6 +58,9 @@ static struct perf_figures quantile(struct analysis *analysis, const struct perf
 	qsort(analysis->values, count, sizeof(double), compare_values);
 	result.round_trip_ns = analysis->values[at];
 	for (size_t i = 0; i < count; i++)
+		if (pairs[i].round_trip_ns <= result.round_trip_ns && pairs[i].noise_percent > result.noise_percent)
+			result.noise_percent = pairs[i].noise_percent;
+	for (size_t i = 0; i < count; i++)
 		analysis->values[i] = pairs[i].bytes_per_second;
 	qsort(analysis->values, count, sizeof(double), compare_values);
 	result.bytes_per_second = analysis->values[count - 1 - at];
@@ -90,12 +93,13 @@ static bool is_lossy(const struct perf_figures *pair)
 const char *perf_job_symptom(const struct perf_job_report *report, const struct perf_figures *pair,
 			     const struct perf_summary *summary)
 {
+	double margin_ns = pair->noise_percent ? report->noisy_margin_ns : report->margin_ns;
+
 	if (is_lossy(pair))
 		return "loss";
 	if (pair->bytes_per_second < summary->typical.bytes_per_second / SLOW_FACTOR)
 		return "throughput";
-	return pair->round_trip_ns > summary->typical.round_trip_ns * SLOW_FACTOR + report->margin_ns ? "latency"
-												      : NULL;
+	return pair->round_trip_ns > summary->typical.round_trip_ns * SLOW_FACTOR + margin_ns ? "latency" : NULL;
 }
 
 /* Typical is the best quartile and not the median, because in a small job most links touch the slow host. */
