@@ -8,6 +8,8 @@ import pytest
 from harness import eventually
 from job_helpers import outputs, start_step
 
+pytestmark = pytest.mark.ci
+
 
 def start_silent(hosts, program, env=None):
     (hosts[0].directory / "go").touch()
@@ -21,7 +23,6 @@ def sent_packets(hosts):
     return sum(int(host.run("cat", "/proc/net/snmp").stdout.split("Udp:")[2].split()[3]) for host in hosts)
 
 
-@pytest.mark.ci
 def test_idle_traffic_grows_with_ranks_and_a_lone_dead_rank_is_named(network, program):
     a, b, c = hosts = [network.host() for _ in range(3)]
     ranks = start_silent([a] * 8 + [b] * 8 + [c], program)
@@ -38,7 +39,6 @@ def test_idle_traffic_grows_with_ranks_and_a_lone_dead_rank_is_named(network, pr
     assert all("WEFT_EPEERRESET: rank 16 on h3 died" in text for text in said), said
 
 
-@pytest.mark.ci
 def test_a_dead_host_ends_an_idle_job(network, program):
     a, b, c = (network.host() for _ in range(3))
     ranks = start_silent([a, a, a, b, b, b, c, c, c], program, {"WEFT_PEER_TIMEOUT": "4s"})

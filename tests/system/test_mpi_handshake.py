@@ -7,6 +7,8 @@ import pytest
 
 from mpi_helpers import mpirun, scenes_fixture, settings  # noqa: F401
 
+pytestmark = pytest.mark.ci
+
 # Prints whether the first ServerHello has an X25519 key share.
 SNIFFER = r"""
 import re, socket
@@ -18,7 +20,6 @@ print("psk_dhe_ke" if bytes([0, 51, 0, 36, 0, 29, 0, 32]) in packet else "psk_ke
 """
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("options, key_file, mode", [([], None, "psk_ke"), ([], "site.key", "psk_dhe_ke"),
                                                      (["--security=key,forward-secrecy"], None, "psk_dhe_ke")])
 def test_only_the_default_key_gives_up_forward_secrecy(network, scenes, options, key_file, mode):

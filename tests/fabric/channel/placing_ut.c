@@ -198,6 +198,11 @@ static void a_receive_cancelled_half_way_loses_no_message(void)
 	CU_ASSERT_EQUAL(got.calls, 0);
 	weft_op_cancel(op);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got.calls == 1));
+	if (pair_is_apart() &&
+	    got.status == -WEFT_ECANCELED) { /* it was still arriving, and goes to the next receive */
+		post(&pair, memset(buffer, 0, LARGE), LARGE, &got);
+		CU_ASSERT_TRUE(PAIR_UNTIL(&pair, got.calls == 2));
+	}
 	CU_ASSERT_EQUAL(got.status, 0);
 	CU_ASSERT_TRUE(is_whole(buffer, LARGE));
 	CU_ASSERT_TRUE(all_home(&pair));
