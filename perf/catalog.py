@@ -33,6 +33,6 @@ BENCHMARKS = {
     "erlang": Benchmark("bindings.erlang", 35),
     "anomalies": Benchmark("offline.anomalies", 5, rounds=1, needs="build/nab"),
     "zones": Benchmark("offline.zones", 10, rounds=1),
-    "rack": Benchmark("offline.rack", 15, rounds=1),
+    "rack": Benchmark("offline.rack", 45, rounds=1),
     "instructions": Benchmark("offline.instructions", 60, ("shm", "udp", "dpdk", "mpi", "python"), rounds=1),
 }

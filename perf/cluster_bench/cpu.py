@@ -75,12 +75,14 @@ def measure_once(method: Method, system: str, job: Job) -> list[float]:
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seconds", type=positive, default=0.4, help="of each measurement (default: %(default)s)")
+    parser.add_argument("--blob-mib", type=int, default=BLOB_BYTES // MIB, choices=range(1, 1025), metavar="MIB",
+                        help="the size of a fetched blob (default: %(default)s)")
 
 
 def measure(run: Run) -> None:
     @functools.cache  # so that a workload's parts share the round's measurements of TLS and TCP
     def times(workload: str, system: str, _round: int) -> list[float]:
-        size_bytes = {"stream": MIB, "fetch": 2 * MIB if run.is_smoke else BLOB_BYTES}.get(workload, 64)
+        size_bytes = {"stream": MIB, "fetch": (2 if run.is_smoke else run.options.blob_mib) * MIB}.get(workload, 64)
         return measure_once(method, system, Job(workload, size_bytes, "memif" if "memif" in system else "udp"))
 
     def measure_part(part: str) -> None:
