@@ -77,7 +77,7 @@ static void print_stats(struct wfi_ep *ep)
 
 	for (size_t i = 0; i < WFI_BUCKETS; i++)
 		for (const struct wfi_peer *peer = ep->by_id[i]; peer; peer = peer->next)
-			peers[peer->remote] += peer->connected || peer->incarnation;
+			peers[peer->remote] += peer->was_reached;
 	wfi_address_networks(&ep->address, networks);
 	wmpi_print_counters(ep->node, networks,
 			    &(struct wmpi_counters){peers[0], peers[1], ep->single_copy_bytes, ep->registrations.made});

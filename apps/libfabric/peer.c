@@ -60,7 +60,7 @@ static void free_if_unused(struct wfi_peer *peer)
 	wfi_name_of_id(peer->id, name);
 	if (peer->remote)
 		weft_node_set_peer(ep->node, name, NULL);
-	ep->freed_peers[peer->remote] += peer->incarnation != 0;
+	ep->freed_peers[peer->remote] += peer->was_reached;
 	weft_list_remove(&peer->in_paused);
 	*slot_of(ep, peer->id) = peer->next;
 	free(peer);
@@ -270,7 +270,7 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 
 	(void)sender;
 	if (event == WEFT_SENDER_READY) {
-		peer->connected = true;
+		peer->connected = peer->was_reached = true;
 		peer->error = 0;
 		peer->died = false;
 		set_in_handshake(peer, false);
@@ -327,7 +327,7 @@ void wfi_on_peer(enum weft_peer_event event, const struct weft_peer *who, void *
 		free_if_unused(peer);
 		return;
 	}
-	peer->sends_to_us = true;
+	peer->sends_to_us = peer->was_reached = true;
 	peer->takes_bare = false;
 	peer->incarnation = who->incarnation;
 	peer->error = 0;

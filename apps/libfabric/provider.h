@@ -154,6 +154,7 @@ enum wfi_queue { WFI_RESPONSES, WFI_REQUESTS, WFI_BULK, WFI_QUEUE_COUNT };
 struct wfi_peer {
 	struct weft_sender *sender; /* opened at first use */
 	bool connected, sends_to_us, remote;
+	bool was_reached;         /* at any time, for the statistics */
 	bool refuses_lent_chunks; /* version 0.1 */
 	bool takes_bare;          /* see WFI_TAKES_BARE */
 	bool in_handshake;        /* counted in the endpoint's handshakes */
