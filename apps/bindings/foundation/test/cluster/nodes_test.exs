@@ -225,10 +225,12 @@ defmodule Foundation.NodesTest do
         end)
 
         signal(os_pid, "STOP")
-        results = for _ <- 1..8, do: Messages.call(pid, {:echo, :binary.copy("x", 4_000_000)}, timeout: 100)
+        # TCP's autotuning decides how much fills the connection: the receive buffer alone may have grown to 32 MiB.
+        calls = Stream.map(1..200, fn _ -> Messages.call(pid, {:echo, :binary.copy("x", 4_000_000)}, timeout: 100) end)
+        errors = calls |> Stream.flat_map(&for({:error, error} <- [&1], do: error.error_type)) |> Stream.uniq()
+        first_errors = Enum.take(errors, 2)
         signal(os_pid, "CONT")
-        # The kernel may take more bytes after a refusal, so the two errors can alternate.
-        assert Enum.uniq(for {:error, error} <- results, do: error.error_type) == [:timeout, :backpressure]
+        assert first_errors == [:timeout, :backpressure]
         assert Messages.call(to, :kept, @wait) == {:ok, [1]}
 
         relay = {Foundation.Cluster.Relay, node(pid)}
