@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -136,6 +137,15 @@ def test_get_replaces_a_file_only_by_a_complete_copy(cache, host, scratch):
     assert shell(f"weft cache get {small} -o file; stat -c %a file; cat file") == ["750", "new"]
     assert shell(f"umask 027; weft cache get {small} -o fresh; stat -c %a fresh") == ["640"]
     assert shell(f"echo old >file; weft cache get {small} -o link; readlink link; cat file") == ["file", "new"]
+
+
+@pytest.mark.ci
+def test_an_output_is_synced_before_it_replaces_a_file(cache, host, scratch):
+    cache.serve()
+    (scratch / "out").write_text("old")
+    trace = host.run("strace", "--trace=fsync,/^rename", "weft", "cache", "get", cache.put(b"new"), "-o", "out").stderr
+    assert re.findall("^(fsync|rename)", trace, re.MULTILINE) == ["fsync", "rename", "fsync"]
+    assert (scratch / "out").read_text() == "new"
 
 
 def test_a_refused_name_or_option_changes_nothing(cache):

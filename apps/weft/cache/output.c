@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft_internal/replace_file.h>
 
 static char temporary[PATH_MAX]; /* empty if the output is written in place */
 
@@ -66,6 +67,11 @@ bool cache_output_close(int fd, const char *path, bool complete)
 {
 	int error = complete ? 0 : errno;
 
+	/* A power failure must not cost an existing file both contents. A new one is not worth the wait, as with cp. */
+	if (*temporary && !error && access(path, F_OK) == 0) {
+		error = weft__replace_file(fd, AT_FDCWD, temporary, path) < 0 ? errno : 0;
+		*temporary = '\0';
+	}
 	if (close(fd) < 0 && !error)
 		error = errno;
 	if (*temporary && !error && rename(temporary, path) < 0)
