@@ -32,9 +32,14 @@
 	"$(case $(getent ahosts \"$SLURMD_NODENAME\") in (127.* | ::1* | \"\") set -- $(hostname -I); " \
 	"echo \"${1:-127.0.0.1}\" ;; (*) echo \"$SLURMD_NODENAME\" ;; esac)"
 
+/* Only advice, which is shown if weftd fails: the other socket may be bound to another address. */
+#define CHECK_PORT                                                                                    \
+	"! grep -qs \"^ *[0-9]*: [0-9A-F]*:$(printf %04X \"$3\") \" /proc/net/udp /proc/net/udp6 || " \
+	"echo \"$SLURMD_NODENAME: a program uses UDP port $3; choose another port with --port\"; "
+
 /* Both get weft's path, the cluster's name and one more argument. The key travels on srun's input, and never gets a file name. */
 static const char start_script[] =
-	"\"$1\" pki key | " ON_EACH_NODE "--job-name=weft-cache --input=all sh -ec '"
+	"\"$1\" pki key | " ON_EACH_NODE "--job-name=weft-cache --input=all sh -ec '" CHECK_PORT
 	"file=$(mktemp); exec 3<\"$file\" 4>\"$file\"; rm \"$file\"; cat >&4; PATH=${1%/*}:${1%/*}/../weftd:$PATH; "
 	"WEFT_SECURITY=key WEFT_KEY_FILE=/proc/self/fd/3 exec weftd --cluster \"$2\" --log error --voters 1 "
 	"--listen \"udp:" OWN_ADDRESS ":$3\" --discovery \"static udp:$4:$3\" "
@@ -102,8 +107,7 @@ static int explain(struct cache_step *step, int rc)
 		fputs(text, stderr);
 	if (!step->has_ended)
 		return rc;
-	return weft_set_error(WEFT_EIO, "cannot run weftd on the job's nodes%s",
-			      strstr(text, "in use") ? "; choose another port with --port" : "");
+	return weft_set_error(WEFT_EIO, "cannot run weftd on the job's nodes");
 }
 
 /* Two commands that start caches at once would each get some nodes. A socket's name is a lock that leaves nothing behind. */
