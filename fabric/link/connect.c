@@ -15,6 +15,7 @@
 #include <string.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft_internal/link_log.h>
 
 #define RETRY_FIRST_NS UINT64_C(1000000)
 #define RETRY_MAX_NS UINT64_C(100000000)
@@ -197,8 +198,8 @@ void weft__link_connect_done(struct weft__link *link)
 	/* Candidate 0 is the machine's own driver, and 1 the first address. */
 	if (link->connect.candidate > 1)
 		weft_log(WEFT_LOG_WARN, "fallback",
-			 "peer %s uses driver %s, address %u of those given: those before it failed", link->peer,
-			 link->path->port->driver->name, link->connect.candidate);
+			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: those before it failed",
+			 link->peer, link->path->port->driver->name, link->connect.candidate);
 	link->is_peer_full = link->is_suspect = false;
 	link->connect.retry_ns = RETRY_FIRST_NS;
 }

@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/log.h>
+#include <weft_internal/link_log.h>
 
 #define RETRY_FIRST_NS UINT64_C(1000000)
 #define RETRY_MAX_NS UINT64_C(100000000)
@@ -261,7 +262,7 @@ bool weft__failover_path_down(struct weft__link *link, const struct weft_path *p
 	failover->peer_died = reason == WEFT_DOWN_DIED;
 	if (weft_worker_now(link->context->worker) - failover->resumed_ns > STABLE_NS)
 		failover->failback_ns = FAILBACK_FIRST_NS;
-	weft_log(WEFT_LOG_WARN, "link", "peer %s path broken driver %s action %s", link->peer, path->port->driver->name,
+	weft_log(WEFT_LOG_WARN, "link", "peer %s" LINK_LOG_BROKEN "%s action %s", link->peer, path->port->driver->name,
 		 failover->is_initiator ? "its next address is tried" : "it is awaited");
 	weft__failover_start(link);
 	return true;
@@ -452,10 +453,10 @@ void weft__failover_complete(struct weft__link *link)
 
 	failover->resumed_ns = weft_worker_now(link->context->worker);
 	failover->was_idle = failover->peer_died = false;
-	weft_log(WEFT_LOG_INFO, "link", "peer %s goes on driver %s", link->peer, link->path->port->driver->name);
+	weft_log(WEFT_LOG_INFO, "link", "peer %s" LINK_LOG_RESUMED "%s", link->peer, link->path->port->driver->name);
 	if (failover->is_initiator && failover->current > failover->best)
 		weft_log(WEFT_LOG_WARN, "fallback",
-			 "peer %s uses driver %s, address %u of those given: a preferred address has failed",
+			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: a preferred address has failed",
 			 link->peer, link->path->port->driver->name, failover->current);
 	weft__replay_query(link);
 	weft__senders_ready(link);

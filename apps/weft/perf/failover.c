@@ -14,6 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <weft/log.h>
+#include <weft_internal/link_log.h>
 
 #define LIFE_NS UINT64_C(20000000000)
 #define AFTER 1000u /* messages that are sent beyond the break */
@@ -35,7 +36,7 @@ static void on_server_line(enum weft_log_level level, const char *component, con
 	(void)level;
 	(void)component;
 	(void)user;
-	has_moved |= strstr(line, " goes on driver ") != NULL;
+	has_moved |= strstr(line, LINK_LOG_RESUMED) != NULL;
 }
 
 static void on_client_line(enum weft_log_level level, const char *component, const char *line, void *user)
@@ -44,9 +45,9 @@ static void on_client_line(enum weft_log_level level, const char *component, con
 
 	(void)level;
 	(void)component;
-	if (!*broken_ns && strstr(line, " path broken driver "))
+	if (!*broken_ns && strstr(line, LINK_LOG_BROKEN))
 		*broken_ns = perf_now();
-	shm_broke |= strstr(line, " path broken driver fault+shm ") != NULL;
+	shm_broke |= strstr(line, LINK_LOG_BROKEN "fault+shm ") != NULL;
 }
 
 static void on_message(struct weft_rx *rx, void *user)

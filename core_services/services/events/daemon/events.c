@@ -15,6 +15,7 @@
 #include <weft/event_service.h>
 #include <weft/instance.h>
 #include <weft/problem.h>
+#include <weft_internal/link_log.h>
 #include <weft_internal/mesh_services.h>
 
 _Static_assert(WEFT_EVENT_MESH_SERVICE == WEFT__MESH_EVENTS, "the public number is the listed one");
@@ -240,7 +241,7 @@ json_t *events_text(const char *text)
 static void log_sink(enum weft_log_level level, const char *component, const char *line, void *user)
 {
 	struct own_events *own = user;
-	bool is_failover = strcmp(component, "fallback") == 0 && strstr(line, " uses driver ");
+	bool is_failover = strcmp(component, "fallback") == 0 && strstr(line, LINK_LOG_FALLBACK);
 
 	if (level <= atomic_load_explicit(&own->printed_level, memory_order_relaxed))
 		weft_log_to_stderr(level, component, line, NULL);
