@@ -157,6 +157,19 @@ def test_an_interrupted_restore_leaves_nothing(host, scratch):
     assert host.run("weft", "restore", GOLDEN / "1", "--verify", "-d", "data", "-n", "h0", check=False).returncode == 2
 
 
+def test_weftd_refuses_the_directory_of_a_killed_restore(host, scratch):
+    os.mkfifo(scratch / "pipe")
+    restore = host.start("weft", "restore", "pipe", "-d", "data", "-n", "h0")
+    with open(scratch / "pipe", "wb", buffering=0) as pipe:
+        pipe.write((GOLDEN / "1").read_bytes()[:-8])
+        eventually(lambda: list(scratch.glob("data/*.draft")))
+        restore.kill()
+    refused = host.run("weftd", "--name", "h0", "--founders", 1, "--data-dir", "data", check=False)
+    assert refused.returncode == 1 and "interrupted `weft restore`" in refused.stderr
+    host.run("weft", "repair", "--discard-log", "--data-dir", "data")
+    host.run("weft", "restore", GOLDEN / "1", "-d", "data", "-n", "h0")
+
+
 def test_a_backup_of_format_1_is_restored(host):
     host.run("weft", "restore", GOLDEN / "1", "--data-dir", "data", "--name", "h0")
     host.weftd("--data-dir", "data")

@@ -12,6 +12,7 @@
 #include "wire/command.pb-c.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -115,7 +116,9 @@ static int store_snapshot(struct restore *restore)
 	if (rc < 0)
 		return rc;
 	storage->draft->is_offline = true;
-	rc = weft__backup_read_blocks(&restore->file, store_block, restore);
+	/* The draft tells an interrupted restore from a new directory, so it must be durable from the start. */
+	rc = weft__file_open(&storage->draft->file, O_RDWR | O_CREAT | O_EXCL) ?: weft__directory_sync(&storage->dir);
+	rc = rc ?: weft__backup_read_blocks(&restore->file, store_block, restore);
 	if (rc == 0 && !weft__state_is_loading_keys(restore->state))
 		rc = weft_set_error(WEFT_EPROTO, "the backup is damaged: its state is incomplete; use another copy");
 	if (rc == 0)

@@ -116,8 +116,9 @@ static int note_file(enum file_kind kind, uint64_t number, void *user)
 	}
 	if (number >= scan->dir->next_number)
 		scan->dir->next_number = number + 1;
-	if (kind == FILE_SNAPSHOT && scan->is_new)
-		return weft__file_damaged(&(struct file){.dir = scan->dir}, "it has a snapshot and no identity");
+	if ((kind == FILE_SNAPSHOT || kind == FILE_DRAFT) && scan->is_new)
+		return weft__file_damaged(&(struct file){.dir = scan->dir},
+					  "it has a snapshot and no identity, as after an interrupted `weft restore`");
 	if (kind != FILE_SEGMENT)
 		return 0;
 	segments = realloc(scan->segments, (scan->count + 1) * sizeof *segments);
