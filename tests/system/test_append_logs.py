@@ -32,7 +32,9 @@ def test_the_golden_files_load(host, start):
 def test_replicated_data_tells_a_torn_write_from_damage(scratch, start, is_torn):
     file = scratch / "data/replicated-data"
     file.write_bytes(file.read_bytes() + b"torn" if is_torn else file.read_bytes()[:-1])
-    assert ("damaged" in start().stderr) != is_torn
+    log = start().stderr
+    assert ("damaged" in log) != is_torn
+    assert ("a torn write is cut off" in log) == is_torn
 
 
 def test_replicated_data_reports_a_file_that_was_emptied(scratch, start):

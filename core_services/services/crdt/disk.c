@@ -216,6 +216,10 @@ static int load(struct crdt_disk *disk)
 	if (rc == -WEFT_EVERSION)
 		return weft_set_error(WEFT_EVERSION, "%s/" FILE_NAME " has a newer format: run the weft that wrote it",
 				      disk->dir.path);
+	/* After a power failure the seal may lag, so these bytes may have been acknowledged. */
+	if (rc == 0 && scan.is_torn)
+		weft_log(WEFT_LOG_WARN, "storage", "a torn write is cut off: %s/" FILE_NAME " ends at byte %" PRIu64,
+			 disk->dir.path, scan.valid_end);
 	if (rc < 0 || !scan.damaged_bytes)
 		return rc;
 	/* Any subset of the records is a valid replica, so there is no need to refuse to start. */
