@@ -121,3 +121,10 @@ def test_a_member_without_a_directory_gets_no_vote_and_no_leadership(host):
         done = host.run("weft", "raft", *command, "--timeout", "30s", check=False)
         assert done.returncode != 0 and cause in done.stderr, done.stderr
     assert status(host)["leader"] == "m1"
+
+
+@pytest.mark.parametrize("seeds", [(), ("--discovery", "static absent")], ids=["no seed", "silent seed"])
+def test_a_lone_founder_with_an_empty_disk_warns_of_silent_seeds(host, seeds):
+    member = host.weftd("--founders", 1, "--data-dir", "data", *seeds)
+    member.expect("is serving")
+    assert ("founded a cluster although seeds have not answered" in member.stderr) == bool(seeds)

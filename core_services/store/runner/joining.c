@@ -216,8 +216,14 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&
 		    (joining->seeds.count || !replica->opts.expects_seeds);
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&
-	    (heard_all || now_ns > joining->began_ns + SEEDS_NS))
+	    (heard_all || now_ns > joining->began_ns + SEEDS_NS)) {
 		begin_cluster(replica);
+		/* A lone founder cannot tell its first start from a lost disk. */
+		if (replica->raft && replica->opts.founders == 1 && !heard_all)
+			weft_log(
+				WEFT_LOG_WARN, "member",
+				"founded a cluster although seeds have not answered: if they have one, remove the setting founders and run `weft repair --discard-log` here");
+	}
 	if (now_ns < joining->greet_ns)
 		return;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
