@@ -16,7 +16,7 @@ import pytest
 
 from access_helpers import NOBODY, USER
 from builds import CACHE, RELEASES, build, install, lib_dir, released_source, run
-from cluster import all_alive, await_states, status, succeed
+from cluster import all_alive, await_states, states, status, succeed
 from cluster_files import record_command
 from harness import BUILD, SOURCE, compile_c, eventually
 from perf_helpers import PATIENT
@@ -643,7 +643,8 @@ def test_a_released_host_submits_fast_tasks_under_rules_until_it_is_removed(vers
 
     succeed(new, "raft", "remove", "h2")
     await_states([new], {"h1": "alive", "h2": "dead"})
-    await_states([old], {"h1": "dead", "h2": "alive"})
+    # From 0.2.0 on, a host closes its overlay when it learns of its removal, which may be before it misses h1.
+    eventually(lambda: states(old) in ({"h1": "dead", "h2": "alive"}, {}), "h2 has lost h1")
     succeed(new, "raft", "add", "h2")
     cluster.await_ready()
 
