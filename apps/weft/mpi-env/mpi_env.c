@@ -25,6 +25,7 @@
 #define PRTE_LIMITS "PRTE_MCA_prte_set_max_sys_limits" /* the launcher of Open MPI 5 */
 #define COMPONENT_PATH "OMPI_MCA_mca_base_component_path"
 #define OPAL_COMPONENT_PATH "OMPI_MCA_opal_mca_base_component_path" /* its long name, which takes precedence */
+#define DEFAULT_COMPONENT_PATH "SYSTEM_DEFAULT:USER_DEFAULT"
 #define LOCAL_RANKS_MAX 1024
 
 enum {
@@ -186,7 +187,9 @@ static int set_provider_path(json_t *variables, const struct mpi_env *env)
 		return prepend(variables, "FI_PROVIDER_PATH", dirname(path), NULL);
 	if (*env->components)
 		return 0;
-	return weft_set_error(WEFT_ENOENT, "%s: %s: install libfabric-dev and build weft again", path, strerror(errno));
+	return weft_set_error(WEFT_ENOENT,
+			      "%s: %s: install the package weft-libfabric, or build weft with libfabric-dev", path,
+			      strerror(errno));
 }
 
 static bool allows_verbs(const char *security)
@@ -263,6 +266,7 @@ static const char *launcher_limits(const char *name)
 
 static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 {
+	bool is_5 = env->mpi.release >= MPI_RELEASE(5, 0, 0);
 	bool cm = env->pml && !strcmp(env->pml, "cm");
 	struct mpi_mca_choice choice = {.release = env->mpi.release,
 					.has_components = *env->components,
@@ -283,10 +287,15 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 
 	for (size_t i = 0; i < sizeof settings / sizeof *settings; i++)
 		rc = rc ?: set(variables, settings[i][0], settings[i][1]);
-	if (rc == 0 && *env->components)
-		rc = prepend(variables, COMPONENT_PATH, env->components, "SYSTEM_DEFAULT:USER_DEFAULT");
-	/* The launcher of version 5 overwrites the short name if PMIx's parameter file has it, as on Debian 13. */
-	if (rc == 0 && *env->components && (env->mpi.release >= MPI_RELEASE(5, 0, 0) || variable(OPAL_COMPONENT_PATH)))
+	if (rc < 0 || !*env->components)
+		return rc;
+	/* Version 5 shares the short name with PMIx, which may overwrite it, and warns of each entry in every rank.
+	 * The JSON keeps it, because it is a released field. */
+	if (is_5 && !env->json)
+		return prepend(variables, OPAL_COMPONENT_PATH, env->components,
+			       variable(COMPONENT_PATH) ?: DEFAULT_COMPONENT_PATH);
+	rc = prepend(variables, COMPONENT_PATH, env->components, DEFAULT_COMPONENT_PATH);
+	if (rc == 0 && (is_5 || variable(OPAL_COMPONENT_PATH)))
 		rc = set(variables, OPAL_COMPONENT_PATH, json_string_value(json_object_get(variables, COMPONENT_PATH)));
 	return rc;
 }
