@@ -92,7 +92,9 @@ class Host:
         if not HAS_OTHER_USERS and any(str(word).startswith("--reuid") and word != "--reuid=0" for word in command):
             raise SkipTest("only root can be a second user")
         program = command[0]
-        if "/" not in str(program) and not shutil.which(program, path={**self.env, **(env or {})}.get("PATH")):
+        path = {**self.env, **(env or {})}.get("PATH", os.defpath)
+        path += "".join(f":/proc/{self.pid}/root{entry}" for entry in path.split(":"))  # the host has its own mounts
+        if "/" not in str(program) and not shutil.which(program, path=path):
             raise FileNotFoundError(f"{program} is not installed: see .ci/packages")
 
     def run(self, *command, env=None, check=True, **options):
