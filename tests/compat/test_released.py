@@ -632,7 +632,7 @@ def test_blobs_travel_between_a_released_host_and_one_with_data_workers(versions
 
 
 @ONLY_LATER
-def test_a_released_host_submits_fast_tasks_under_rules_until_it_is_removed(versions, cluster):
+def test_a_released_host_submits_fast_tasks_under_rules_until_it_is_removed(commit, versions, cluster):
     (cluster.directory / "rules").write_text("rules: []")
     new, = cluster.up(1, "--rules", "rules", voters=1)
     old = cluster.join(weftd=versions["old"].weftd)
@@ -644,7 +644,11 @@ def test_a_released_host_submits_fast_tasks_under_rules_until_it_is_removed(vers
     succeed(new, "raft", "remove", "h2")
     await_states([new], {"h1": "alive", "h2": "dead"})
     # From 0.2.0 on, a host closes its overlay when it learns of its removal, which may be before it misses h1.
-    eventually(lambda: states(old) in ({"h1": "dead", "h2": "alive"}, {}), "h2 has lost h1")
+    if commit == "af97b3da":
+        await_states([old], {"h1": "dead", "h2": "alive"})
+    else:
+        old.member.expect("was removed from the cluster")
+        eventually(lambda: not states(old), "h2 has closed its overlay")
     succeed(new, "raft", "add", "h2")
     cluster.await_ready()
 
