@@ -222,7 +222,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		if (replica->raft && replica->opts.founders == 1 && !heard_all)
 			weft_log(
 				WEFT_LOG_WARN, "member",
-				"founded a cluster although seeds have not answered: if they have one, remove the setting founders and run `weft repair --discard-log` here");
+				"founded a cluster although seeds have not answered: if they have one, remove the setting founders and run `weft repair --discard-log` here, which drops the changes made here");
 	}
 	if (now_ns < joining->greet_ns)
 		return;

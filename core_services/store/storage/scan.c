@@ -116,7 +116,12 @@ static int note_file(enum file_kind kind, uint64_t number, void *user)
 	}
 	if (number >= scan->dir->next_number)
 		scan->dir->next_number = number + 1;
-	if ((kind == FILE_SNAPSHOT || kind == FILE_DRAFT) && scan->is_new)
+	if (kind == FILE_DRAFT && scan->is_new)
+		return weft_set_error(
+			WEFT_EIO,
+			"%s holds an interrupted `weft restore`: run `weft repair --discard-log`, and restore again before you start weftd",
+			scan->dir->path);
+	if (kind == FILE_SNAPSHOT && scan->is_new)
 		return weft__file_damaged(&(struct file){.dir = scan->dir},
 					  "it has a snapshot and no identity, as after an interrupted `weft restore`");
 	if (kind != FILE_SEGMENT)
