@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/histogram.h>
+#include <weft_internal/link_log.h>
 
 #define EVERY_SIZE_BYTES 9216u               /* the largest MTU */
 #define SIZES_BUDGET_NS UINT64_C(8000000000) /* for the small sizes, and again for the large ones */
@@ -277,7 +278,7 @@ static int check_failover(struct test *test)
 	for (unsigned int i = 0; rc == 0 && !is_broken && i < FAILOVER_MESSAGES; i++) {
 		uint64_t start_ns, passed_ns;
 
-		is_broken = selftest_has_logged(" path broken driver fault+");
+		is_broken = selftest_has_logged(LINK_LOG_BROKEN "fault+");
 		start_ns = selftest_now();
 		rc = exchange(test->client);
 		passed_ns = selftest_now() - start_ns;
