@@ -39,7 +39,9 @@ def test_the_users_choice_of_transport_wins_with_a_warning(host, program, source
 
 
 def test_the_component_path_draws_no_warning(host, program):
-    assert "mca:base:" not in run(host, program, "sums").stderr
+    done = host.run("sh", "-c", mpi_env(host, "--stats").stdout + '"$@"', "-", *mpirun([host, host], program, "sums"),
+                    env={"TMPDIR": str(host.directory)})
+    assert "weft-fi: node" in done.stderr and "mca:base:" not in done.stderr and "component_path" not in done.stderr
 
 
 def test_windows_work_without_wefts_transport(host, scenes):
@@ -83,7 +85,7 @@ def test_the_components_are_selected_after_mpi_t_or_the_provider(host, program, 
 def test_a_host_without_the_components_does_not_fall_back(host, program):
     env = {name: value for name, value in settings(host).items() if "component_path" not in name}
     done = host.run(*mpirun([host, host], program, "sums"), env=env, check=False)
-    assert done.returncode != 0 and "sum0" not in done.stdout
+    assert done.returncode != 0 and "error occurred in MPI_Init" in done.stderr and "sum0" not in done.stdout
     # The launcher of Open MPI 5 may drop the help messages of a rank that aborts.
     alone = host.run(program, "sums", env=env, check=False)
     assert alone.returncode != 0 and "Component: weft" in alone.stderr

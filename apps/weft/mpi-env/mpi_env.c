@@ -9,7 +9,6 @@
 #include "implementation.h"
 #include "mca.h"
 
-#include <ctype.h>
 #include <dlfcn.h>
 #include <errno.h>
 #include <libgen.h>
@@ -289,9 +288,9 @@ static int set_open_mpi(json_t *variables, const struct mpi_env *env)
 		rc = rc ?: set(variables, settings[i][0], settings[i][1]);
 	if (rc < 0 || !*env->components)
 		return rc;
-	/* Version 5 shares the short name with PMIx, which may overwrite it, and warns of each entry in every rank.
-	 * The JSON keeps it, because it is a released field. */
-	if (is_5 && !env->json)
+	/* Version 5 shares the short name with PMIx, which may overwrite it. If the launcher inherits it, every rank
+	 * warns of each entry. The JSON keeps it, because it is a released field. */
+	if (is_5 && !env->json && !env->mpirun)
 		return prepend(variables, OPAL_COMPONENT_PATH, env->components,
 			       variable(COMPONENT_PATH) ?: DEFAULT_COMPONENT_PATH);
 	rc = prepend(variables, COMPONENT_PATH, env->components, DEFAULT_COMPONENT_PATH);
@@ -375,27 +374,6 @@ static int collect(json_t *variables, const struct mpi_env *env)
 	return rc ?: set_security(variables, env);
 }
 
-/* Quotes only where the shell needs it: in `mpirun $(weft mpi-env --mpirun)` they would become part of the value. */
-static bool needs_quotes(const char *value)
-{
-	for (const unsigned char *at = (const unsigned char *)value; *at; at++)
-		if (isascii(*at) && !isalnum(*at) && !strchr("_-+.,/:@%", *at))
-			return true;
-	return !*value;
-}
-
-static void print_word(const char *value)
-{
-	if (!needs_quotes(value)) {
-		fputs(value, stdout);
-		return;
-	}
-	putchar('\'');
-	for (; *value; value++)
-		*value == '\'' ? fputs("'\\''", stdout) : putchar(*value);
-	putchar('\'');
-}
-
 /* MCA parameters reach every program of an MPMD job, and leave the -x lines of a --tune file alone. The components read these. */
 static void print_as_parameters(json_t *variables)
 {
@@ -411,7 +389,7 @@ static void print_as_parameters(json_t *variables)
 			printf("--mca btl_weft_inherited_%s ", name);
 		else
 			continue;
-		print_word(json_string_value(value));
+		mpi_print_word(json_string_value(value));
 		putchar('\n');
 	}
 }
@@ -424,7 +402,7 @@ static void print_launcher_options(json_t *variables, const struct mpi_env *env)
 
 	if (limits) {
 		fputs(prte ? "--prtemca prte_set_max_sys_limits " : "--mca opal_set_max_sys_limits ", stdout);
-		print_word(limits);
+		mpi_print_word(limits);
 		putchar('\n');
 	}
 	if (*env->components && !prte)
@@ -501,7 +479,7 @@ int command_mpi_env(int argc, char **argv)
 		print_ulimit();
 	json_object_foreach(variables, name, value) {
 		printf("%s %s=", !env.mpirun ? "export" : env.mpi.family == MPI_MPICH ? "-genv" : "-x", name);
-		print_word(json_string_value(value));
+		mpi_print_word(json_string_value(value));
 		putchar('\n');
 	}
 	json_decref(variables);
