@@ -92,7 +92,10 @@ class Pages:
                   if (row.table, row.title) == (table, title)]
         losses = sorted((row for row in self.rows if row.is_behind),
                         key=lambda row: -max(row.ratio or 1, 1 / (row.ratio or 1)))
-        largest = list(dict.fromkeys(self.link(row.table, page) for row in losses))[:3]
+        worst: dict[str, Row] = {}
+        for loss in losses:
+            worst.setdefault(self.link(loss.table, page), loss)
+        largest = [f"{section} ({row.label}, against {row.peer})" for section, row in worst.items()][:3]
         has_failures = any(result.errors for result in self.results.values())
         compared = sum(bool(row.peer) and not row.is_baseline for row in self.rows)
         return "\n\n".join([
@@ -100,7 +103,7 @@ class Pages:
             tables.by_row([replace(row, label=f"{where}: {row.label}") for row, where in chosen]),
             f"weft is behind in {len(losses)} of the manual's {compared} comparisons.\n"
             + "Some benchmarks failed, so these results are incomplete.\n" * has_failures
-            + f"The largest differences are in these sections: {', '.join(largest)}.\n" * bool(largest)
+            + f"The largest differences are in {'; '.join(largest)}.\n" * bool(largest)
             + f"The performance page has [the full list]({PAGE}#where-weft-is-behind)."])
 
     def caption(self, rows: list[Row]) -> str:
