@@ -8,6 +8,7 @@
 #include "global_variables.h"
 #include "implementation.h"
 #include "mca.h"
+#include "quote.h"
 
 #include <dlfcn.h>
 #include <errno.h>

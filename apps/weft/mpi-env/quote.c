@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "mpi-env/quote.h"
+#include "quote.h"
 
 #include <ctype.h>
 #include <stdbool.h>
