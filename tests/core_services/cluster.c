@@ -8,6 +8,8 @@
 
 #include <fcntl.h>
 #include <ftw.h>
+#include <glob.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <signal.h>
 #include <spawn.h>
@@ -17,6 +19,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include <weft/raft.h>
+
+#define STATUS_NS UINT64_C(3000000000)
 
 static void need(bool holds, const char *who, const char *what)
 {
@@ -56,11 +60,25 @@ void cluster_await(struct cluster *cluster, unsigned int index)
 	     "does not come to serve");
 }
 
+/* kill succeeds on a zombie, so the test would go on and wait for a dead member. */
+static void need_alive(const struct cluster_member *member)
+{
+	siginfo_t info = {0};
+	char what[64];
+
+	waitid(P_PID, (id_t)member->pid, &info, WEXITED | WNOHANG | WNOWAIT);
+	snprintf(what, sizeof what, "has ended unexpectedly, with %s %d",
+		 info.si_code == CLD_EXITED ? "status" : "signal", info.si_status);
+	need(!info.si_pid, member->name, what);
+}
+
 void cluster_signal(struct cluster *cluster, unsigned int index, int number)
 {
 	struct cluster_member *member = &cluster->members[index];
 	int status = 0;
 
+	if (number == SIGCONT)
+		need_alive(member);
 	need(member->pid && kill(member->pid, number) == 0, member->name, "does not run");
 	if (number == SIGSTOP)
 		need(waitpid(member->pid, &status, WUNTRACED) > 0 && WIFSTOPPED(status), member->name,
@@ -150,4 +168,82 @@ unsigned int cluster_leader(struct cluster *cluster, unsigned int asked)
 	     "names no leader");
 	weft_control_close(&control);
 	return index;
+}
+
+static void print_first_line(const char *dir, const char *name)
+{
+	char path[128], text[1024];
+	FILE *file;
+
+	snprintf(path, sizeof path, "%s/%s", dir, name);
+	file = fopen(path, "re");
+	if (!file)
+		return;
+	if (fgets(text, sizeof text, file))
+		fprintf(stderr, "  %s: %.*s\n", name, (int)strcspn(text, "\n"), text);
+	fclose(file);
+}
+
+/* A thread's stat has its state, its CPU time and, in the last field, a zombie's wait status. */
+static void print_threads(const char *name, pid_t pid)
+{
+	glob_t threads = {0};
+	char pattern[64];
+
+	fprintf(stderr, "threads of %s:\n", name);
+	snprintf(pattern, sizeof pattern, "/proc/%d/task/*", (int)pid);
+	glob(pattern, 0, NULL, &threads);
+	for (size_t i = 0; i < threads.gl_pathc; i++) {
+		print_first_line(threads.gl_pathv[i], "stat");
+		print_first_line(threads.gl_pathv[i], "wchan");
+	}
+	globfree(&threads);
+}
+
+void cluster_print_threads(const struct cluster *cluster)
+{
+	print_threads("the test", getpid());
+	for (unsigned int i = 0; i < CLUSTER_MEMBERS_MAX; i++)
+		if (cluster->members[i].pid)
+			print_threads(cluster->members[i].name, cluster->members[i].pid);
+}
+
+void cluster_print_status(struct weft_control *control)
+{
+	struct weft_raft_status *status;
+
+	if (weft_raft_status(control, weft_clock_now(weft_clock_real()) + STATUS_NS, &status) < 0) {
+		fprintf(stderr, "  no Raft status: %s\n", weft_last_error());
+		return;
+	}
+	fprintf(stderr,
+		"  phase %d, leader \"%s\", term %" PRIu64 ", last %" PRIu64 ", committed %" PRIu64 ", applied %" PRIu64
+		", revision %" PRIu64 ", hindrance \"%s\"\n",
+		(int)status->phase, status->leader, status->term, status->last_index, status->commit_index,
+		status->applied_index, status->revision, status->hindrance);
+	for (unsigned int i = 0; i < status->member_count; i++)
+		fprintf(stderr, "  %s: %s, matched %" PRIu64 "\n", status->members[i].name,
+			weft_raft_health_name(status->members[i].health), status->members[i].match_index);
+	weft_raft_status_free(&status);
+}
+
+void cluster_print_members(const struct cluster *cluster)
+{
+	struct weft_control_opts opts;
+
+	weft_control_opts_init(&opts, sizeof opts);
+	opts.cluster = cluster->name;
+	for (unsigned int i = 0; i < CLUSTER_MEMBERS_MAX; i++) {
+		struct weft_control *control = NULL;
+
+		if (!cluster->members[i].pid)
+			continue;
+		opts.member = cluster->members[i].name;
+		fprintf(stderr, "a new connection to %s:\n", opts.member);
+		if (weft_control_open(&opts, weft_clock_now(weft_clock_real()) + STATUS_NS, &control) < 0)
+			fprintf(stderr, "  %s\n", weft_last_error());
+		else
+			cluster_print_status(control);
+		weft_control_close(&control);
+	}
 }

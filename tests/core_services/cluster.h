@@ -47,4 +47,12 @@ struct weft_control *cluster_connect(const struct cluster *cluster, int index);
 /* Waits until the member `asked` names a leader that has not been killed, and returns that one's index. */
 unsigned int cluster_leader(struct cluster *cluster, unsigned int asked);
 
+/* These write to stderr, for a test that has timed out. */
+/* The kernel's state of each thread of this process and of the members. */
+void cluster_print_threads(const struct cluster *cluster);
+/* The Raft status of the connection's member, or why there is none. */
+void cluster_print_status(struct weft_control *control);
+/* The same for each member over a new connection, which tells a stuck member from a stuck connection. */
+void cluster_print_members(const struct cluster *cluster);
+
 #endif

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "party.h"
 
+#include "client/control_private.h"
+
+#include <inttypes.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdlib.h>
@@ -161,6 +164,40 @@ void parties_turn(void)
 		if (parties[i].node)
 			weft_worker_turn(weft_node_worker(parties[i].node, 0),
 					 weft_clock_now(weft_clock_real()) + MS / 5);
+}
+
+static void print_party(const struct party *party)
+{
+	const struct weft_control *control = party->control;
+	const struct member_connection *line = control->line;
+
+	fprintf(stderr,
+		"%s: session %" PRIu64 " in phase %d, watched to revision %" PRIu64
+		", calls %u, lost %u, regained %u\n",
+		weft_node_name(party->node), control->session.id, (int)control->session.phase,
+		control->watches.progress, control->calls.count, party->events[WEFT_REGISTRATION_LOST],
+		party->events[WEFT_REGISTRATION_REGAINED]);
+	if (control->connected)
+		fprintf(stderr, "  member %s, view %s, sender status %d, requests %u, bytes unsent %zu, unread %zu\n",
+			line->member, weft__views_are_fresh(&control->views) ? "fresh" : "stale",
+			weft_sender_status(line->sender), line->chunks_out, frames_len(&control->outbox),
+			frames_len(&control->inbox));
+	else
+		fprintf(stderr, "  %s\n", control->trouble);
+}
+
+void parties_time_out(const char *file, int line, const char *condition)
+{
+	fprintf(stderr, "FAILED: %s:%d: timed out waiting for %s\n", file, line, condition);
+	cluster_print_threads(&cluster);
+	for (unsigned int i = 0; i < PARTIES_MAX; i++) {
+		if (!parties[i].control)
+			continue;
+		print_party(&parties[i]);
+		cluster_print_status(parties[i].control);
+	}
+	cluster_print_members(&cluster);
+	abort();
 }
 
 uint64_t token_of(struct party *party, const char *name, const struct weft_filter *filter)

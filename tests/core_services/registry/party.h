@@ -15,7 +15,8 @@
 #define MS UINT64_C(1000000)
 #define PARTY_CHANNEL "work"
 #define PARTY_HELD_MAX 64
-#define EVENTUALLY(condition) CU_ASSERT_FATAL(PATIENCE_UNTIL(parties_turn(), condition))
+#define EVENTUALLY(condition) \
+	(PATIENCE_UNTIL(parties_turn(), condition) ? (void)0 : parties_time_out(__FILE__, __LINE__, #condition))
 
 struct party {
 	struct weft_node *node;
@@ -48,6 +49,8 @@ void parties_begin(void);
 /* Closes all parties, and the cluster. */
 void parties_end(void);
 void parties_turn(void);
+/* Prints the state of the members and parties, and aborts: later cases could not run beside what this one has left open. */
+_Noreturn void parties_time_out(const char *file, int line, const char *condition);
 
 /* Through that member only; -1: any. */
 struct party *party_open(int member);

@@ -57,7 +57,7 @@ static void registrations_and_probes_outlive_a_member(void)
 	parties_end();
 }
 
-/* A lookup also fails while a preempted member is in the middle of a change. */
+/* No other error of a lookup shows that the name is gone. */
 static bool is_gone(struct party *witness, const char *name)
 {
 	struct weft_instance instance;
