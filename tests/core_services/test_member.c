@@ -67,6 +67,7 @@ int main(int argc, char **argv)
 	char dir[128];
 
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	setpgid(0, 0); /* a stopped process gets SIGHUP when its group is orphaned, which other tests can cause */
 	signal(SIGTERM, on_signal);
 	if (argc != 2 || read(STDIN_FILENO, &cluster, sizeof cluster) != sizeof cluster ||
 	    (log && weft_log_level_parse(log, &level) < 0))

@@ -115,6 +115,7 @@ static int serve(const char *name, const char *cluster_name, const char *member)
 	struct party *party;
 
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	setpgid(0, 0); /* tests stop this process too: see test_member.c */
 	party = open_at(cluster_name, member);
 	party->opts.unique = true;
 	party->opts.probe = PARTY_CHANNEL;
