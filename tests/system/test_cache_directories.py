@@ -92,6 +92,16 @@ def test_run_gives_a_read_only_tree_with_real_names(host, scratch):
                  scratch / "tree/weights").stdout.split() == ["hello", "library"]
 
 
+def test_run_does_not_hang_up_a_script_that_has_a_stopped_process(host, scratch):
+    serve(host)
+    put(host, make_golden_tree(scratch / "tree"), "--name", "app")
+    script = """sleep 600 >&- 2>&- & kill -STOP $!
+                until grep -q stopped /proc/$!/status; do sleep 0.01; done
+                weft cache run app -- sh -c 'sleep 0.2' {}
+                grep State /proc/$!/status; kill -KILL $!"""
+    assert "stopped" in host.run("setsid", "--wait", "sh", "-ec", script).stdout
+
+
 @pytest.mark.full
 def test_get_writes_a_whole_tree_or_nothing(host, scratch):
     serve(host)

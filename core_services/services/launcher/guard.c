@@ -103,7 +103,12 @@ static pid_t start_command(struct guard *guard, const struct guard_fds *fds)
 		setpgid(pid, guard->group);
 	else if (guard->spec->group != CHILD_CALLERS_GROUP)
 		guard->group = pid;
-	setpgid(0, 0); /* to survive a signal to the caller's group */
+	/* The guard leaves to survive a signal to the caller's group. If it stayed in the session as the parent of a process
+	 * of that group, that one's exit could orphan the group, and so cause a SIGHUP. */
+	if (guard->spec->group == CHILD_CALLERS_GROUP)
+		setsid();
+	else
+		setpgid(0, 0);
 	return pid;
 }
 
