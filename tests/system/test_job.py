@@ -264,4 +264,6 @@ def test_ranks_with_different_keys_are_told_of_the_key(network, app):
     envs = {"WEFT_KEY_FILE": str(key)}, {}
     said = outputs([host.start(app, "marker", env={**slurm_variables(rank, 2, host.directory), **envs[rank],
                                                    "WEFT_CONNECT_TIMEOUT": "5s"}) for rank, host in enumerate(hosts)])
-    assert all("its key or security mode differs" in text for text in said), said
+    # The first to fail removes the job's directory, perhaps before the other has read the addresses and tried its key.
+    tried = [text for text in said if "another rank could not join the job: see its output" not in text]
+    assert tried and all("its key or security mode differs" in text for text in tried), said
