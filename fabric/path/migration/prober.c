@@ -6,8 +6,9 @@
 
 #define FALLBACK_MISSES 3u
 #define REPORTED_MISSES 7u
-#define RETURN_REPLIES 8u               /* in a row, so that a route which loses much stays unused */
-#define WAIT_MAX_NS UINT64_C(250000000) /* so that a fallback fits into the peer timeout several times */
+#define RETURN_REPLIES 8u                      /* in a row, so that a route which loses much stays unused */
+#define WAIT_MAX_NS UINT64_C(250000000)        /* so that a fallback fits into the peer timeout several times */
+#define SILENT_WAIT_MAX_NS UINT64_C(750000000) /* no route answers: more probes would only queue at a slow peer */
 #define BLOCKED_WAIT_MAX_NS UINT64_C(8000000000)
 #define PROMPTED_GAP_NS UINT64_C(100000000) /* between rounds that the peer's direct probes cause */
 #define BIT(state) (1u << WEFT__PROBER_##state)
@@ -33,11 +34,18 @@ static void set_state(struct weft__prober *prober, enum weft__prober_state state
 	prober->due_ns = UINT64_MAX;
 }
 
+static uint64_t wait_max_ns(const struct weft__prober *prober)
+{
+	if (prober->state == WEFT__PROBER_BLOCKED)
+		return BLOCKED_WAIT_MAX_NS;
+	return prober->misses ? WAIT_MAX_NS : SILENT_WAIT_MAX_NS;
+}
+
 static bool begin_round(struct weft__prober *prober, uint64_t now_ns, uint64_t wait_ns)
 {
 	prober->round++;
 	prober->round_ns = now_ns;
-	prober->wait_ns = MIN(wait_ns, prober->state == WEFT__PROBER_BLOCKED ? BLOCKED_WAIT_MAX_NS : WAIT_MAX_NS);
+	prober->wait_ns = MIN(wait_ns, wait_max_ns(prober));
 	prober->due_ns = now_ns + prober->wait_ns;
 	return true;
 }
@@ -45,7 +53,7 @@ static bool begin_round(struct weft__prober *prober, uint64_t now_ns, uint64_t w
 static bool enter(struct weft__prober *prober, enum weft__prober_state state, uint64_t now_ns, uint64_t timeout_ns)
 {
 	set_state(prober, state);
-	return begin_round(prober, now_ns, timeout_ns);
+	return begin_round(prober, now_ns, MIN(timeout_ns, WAIT_MAX_NS));
 }
 
 void weft__prober_init(struct weft__prober *prober)
@@ -114,6 +122,8 @@ static bool on_reply(struct weft__prober *prober, const struct weft__path_probe 
 		return on_direct_reply(prober, now_ns);
 	else
 		prober->has_relayed_reply = true;
+	if (prober->has_relayed_reply && prober->state != WEFT__PROBER_BLOCKED)
+		prober->due_ns = MIN(prober->due_ns, now_ns + WAIT_MAX_NS);
 	return false;
 }
 

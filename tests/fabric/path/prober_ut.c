@@ -225,6 +225,21 @@ static void any_history_settles_on_the_route_that_works(void)
 	}
 }
 
+static void a_silent_peer_gets_few_rounds_and_a_fallback_still_follows(void)
+{
+	struct world world;
+
+	open_direct(&world);
+	world.drops[0][1] = world.drops[1][1] = true;
+	run(&world, 2000);
+	world.sent = 0;
+	run(&world, 7500);
+	CU_ASSERT_EQUAL(world.sent, 2 * 10);
+	world.drops[0][1] = false;
+	run(&world, world.ends[0].due_ns / MS - world.now_ms + 800);
+	CU_ASSERT(!weft__prober_is_direct(&world.ends[0]));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -235,6 +250,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_old_reply_does_not_open_a_blocked_route),
 		SUITE_CASE(a_direct_route_that_loses_much_is_left_and_stays_unused),
 		SUITE_CASE(any_history_settles_on_the_route_that_works),
+		SUITE_CASE(a_silent_peer_gets_few_rounds_and_a_fallback_still_follows),
 	};
 
 	return suite_main("path prober", cases, SUITE_COUNT(cases), argc, argv);
