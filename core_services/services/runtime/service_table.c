@@ -91,14 +91,16 @@ static const char *find_fault(const struct service_table *table)
 {
 	const struct service_context *context = table->context;
 	struct reach reach = {.leader = atomic_load_explicit(&table->leader, memory_order_relaxed)};
-	enum weft_overlay_state own = WEFT_OVERLAY_ALIVE;
+	enum weft_overlay_state own = WEFT_OVERLAY_ALIVE, leader = WEFT_OVERLAY_DEAD;
 
 	if (!context->mesh)
 		return service_joining;
 	weft_mesh_find(context->mesh, weft_overlay_id(weft_node_name(context->node)), note_state, &own);
 	if (own == WEFT_OVERLAY_LEFT)
 		return "another host has taken this one's name in the overlay: restart it under its own";
-	weft_mesh_roster(context->mesh, count_host, &reach);
+	weft_mesh_find(context->mesh, reach.leader, note_state, &leader);
+	if (reach.leader && leader != WEFT_OVERLAY_ALIVE) /* the count costs work per host */
+		weft_mesh_roster(context->mesh, count_host, &reach);
 	if (reach.lacks_leader && 2 * reach.reached <= reach.hosts)
 		return "cut off in the overlay: check the topology and the network";
 	return table->failure;
