@@ -17,6 +17,7 @@
 #define BACKOFF_MAX 8
 #define HEALTH_MAX 15
 #define LATE_ROUNDS_MAX 4
+#define OVERLOAD_HOLD_NS (15 * OVERLAY_SECOND)
 #define HELPERS 3
 #define HELPER_CANDIDATES 64
 
@@ -98,10 +99,25 @@ void weft__membership_heard(struct weft__membership *m, const struct weft__overl
 	acquit(peer);
 }
 
+/* False suspicions of several members mean that the cluster is overloaded, and in a large one their gossip adds much to that. */
+static void note_false_suspicion(struct weft__membership *m, uint64_t id)
+{
+	if (live_count(m) > UNTHROTTLED_MEMBERS && m->refuter && m->refuter != id &&
+	    now_of(m) - m->refuted_ns < OVERLOAD_HOLD_NS) {
+		weft__detector_raise_health(m);
+		m->overloaded_until_ns = now_of(m) + OVERLOAD_HOLD_NS;
+	}
+	m->refuter = id;
+	m->refuted_ns = now_of(m);
+}
+
 void weft__detector_refuted(struct weft__membership *m, uint64_t id)
 {
+	const struct weft__member_entry *entry = entry_of(m, id);
 	struct weft__member_peer *peer = weft__peers_find(m, id);
 
+	if (entry->state == WEFT_OVERLAY_SUSPECT && !entry->is_reported_dead) /* else a partition may have healed */
+		note_false_suspicion(m, id);
 	if (!peer)
 		return;
 	if (peer->suspect_rounds && peer->backoff < BACKOFF_MAX)
@@ -219,7 +235,7 @@ void weft__detector_round(struct weft__membership *m, bool is_late)
 		weft__detector_raise_health(m);
 	} else {
 		m->late_rounds = 0;
-		m->health -= m->health > 0;
+		m->health -= m->health > (now_of(m) < m->overloaded_until_ns ? HEALTH_STEP : 0u);
 	}
 	for (unsigned int i = 0; i < m->peer_count; i++) {
 		struct weft__member_peer *peer = m->peers[i];

@@ -14,6 +14,7 @@
 #include <weft/errors.h>
 
 #define OVERLAY_SECOND (1000 * OVERLAY_MS)
+#define UNTHROTTLED_MEMBERS 32
 #define HEALTH_STEP 4         /* each step adds the normal length to a round */
 #define SETTLED_RTT_SAMPLES 4 /* a link that has only just opened may merely seem far */
 #define DIGEST_BITS 8         /* the top bits of an id select its range */
@@ -136,8 +137,10 @@ struct weft__membership {
 	uint64_t interval_ns, round_ns; /* of a round; when the next is due */
 	unsigned int health;            /* Lifeguard's local health: 0 is good */
 	unsigned int late_rounds;
-	uint64_t slow_peer;  /* the last one whose acknowledgement was slow */
-	uint64_t connect_ns; /* the longest recent first round trip, which includes the handshake */
+	uint64_t slow_peer;           /* the last one whose acknowledgement was slow */
+	uint64_t refuter, refuted_ns; /* the last other member that has refuted a suspicion, and when */
+	uint64_t overloaded_until_ns; /* health does not fully recover before */
+	uint64_t connect_ns;          /* the longest recent first round trip, which includes the handshake */
 
 	struct weft__topology topology;
 	uint64_t hub;

@@ -8,8 +8,9 @@
 #define RETRY_NS (100 * OVERLAY_MS)
 #define RETRY_DOUBLINGS_MAX 3
 #define AVOID_SEARCHES_MAX 3
-#define REVIEW_NS (4000 * OVERLAY_MS) /* and up to half as much again */
-#define DIRECT_NS (5000 * OVERLAY_MS) /* after a message that was worth a link, that link is still open */
+#define REVIEW_NS (4000 * OVERLAY_MS)  /* and up to half as much again */
+#define DIRECT_NS (5000 * OVERLAY_MS)  /* after a message that was worth a link, that link is still open */
+#define RELAYED_NS (5000 * OVERLAY_MS) /* before an overloaded member tries a failed direct link again */
 #define PATH_RETRY_NS (20 * OVERLAY_MS)
 #define CHEAP_FLOOD_MEMBERS 32
 #define REQUESTS_MAX 16384
@@ -131,13 +132,17 @@ static void spread(struct path_search *request)
 		weft__membership_each_neighbour(request->router->membership, ask_neighbour, request);
 }
 
+static bool is_large(const struct weft__router *router)
+{
+	return weft__membership_count(router->membership, WEFT_OVERLAY_ALIVE) > CHEAP_FLOOD_MEMBERS;
+}
+
 /* Where any member may link to any other, one relay nearly always does, so the search widens only step by step. */
 static unsigned int relay_limit(const struct weft__router *router, const struct weft__route_session *session)
 {
 	const char *topology = weft__membership_topology(router->membership, NULL, NULL);
-	bool is_large = weft__membership_count(router->membership, WEFT_OVERLAY_ALIVE) > CHEAP_FLOOD_MEMBERS;
 	unsigned int limit = session->route.count ? session->route.count - 1
-						  : 1 + session->discoveries / (is_large ? 6 : 2);
+						  : 1 + session->discoveries / (is_large(router) ? 6 : 2);
 
 	if (strcmp(topology, "mesh") != 0 && strcmp(topology, "hyparview") != 0)
 		return WEFT_OVERLAY_HOPS_MAX - 1;
@@ -280,8 +285,15 @@ void weft__discovery_reset(struct weft__router *router, struct weft__route_sessi
 	weft__router_wake_at(router, router->context->now_ns);
 }
 
+/* A member that is too busy to answer many senders would also get handshakes from each of them, and from all their relays. */
+static bool avoids_handshakes(const struct weft__router *router)
+{
+	return is_large(router) && weft__membership_is_overloaded(router->membership);
+}
+
 void weft__discovery_choose(struct weft__router *router, struct weft__route_session *session, bool may_connect)
 {
+	may_connect &= router->context->now_ns >= session->relayed_until_ns;
 	if (may_connect)
 		session->direct_until_ns = router->context->now_ns + DIRECT_NS;
 	/* An old path may have links that have closed since. */
@@ -297,8 +309,14 @@ static bool follow_links(struct weft__router *router, struct weft__route_session
 	uint64_t now_ns = router->context->now_ns, round_ns = weft__membership_round_ns(router->membership);
 	struct weft__route_path path;
 
-	if (now_ns < session->direct_until_ns || session->discoveries ||
-	    !weft__membership_uses_link_state(router->membership))
+	if (!weft__membership_uses_link_state(router->membership))
+		return false;
+	if (session->discoveries && avoids_handshakes(router) &&
+	    weft__link_state_path(router, session->peer->id, &path) && path.count > 2) {
+		session->direct_until_ns = session->discoveries = 0;
+		session->relayed_until_ns = now_ns + RELAYED_NS;
+	}
+	if (now_ns < session->direct_until_ns || session->discoveries)
 		return false;
 	if (weft__link_state_path(router, session->peer->id, &path)) {
 		session->route = path;

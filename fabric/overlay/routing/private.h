@@ -95,6 +95,7 @@ struct weft__route_session {
 	uint64_t discover_ns, review_ns;
 	unsigned int discoveries;  /* since the route was lost */
 	uint64_t direct_until_ns;  /* all messages may open a link until then */
+	uint64_t relayed_until_ns; /* all messages follow existing links until then */
 	uint64_t path_deadline_ns; /* of the wait for a link-state path; 0: none is awaited */
 	bool follows_links;        /* the route is such a path */
 	bool is_reviewing;         /* the next PONG starts a search for a cheaper route */

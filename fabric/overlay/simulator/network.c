@@ -5,6 +5,7 @@
  */
 #include "overlay/simulator/simulator.h"
 
+#include <sys/param.h>
 #include <weft/errors.h>
 
 #define WINDOW_BYTES (1u << 20)
@@ -155,18 +156,22 @@ static uint64_t drain(struct weft_overlay_sim *sim, struct sim_stream *stream)
 		bool is_late = stream->stalled_ns && sim->now_ns - stream->stalled_ns >= PEER_TIMEOUT_NS;
 		bool is_reset = stream->to_boot_id && stream->to_boot_id != stream->to->overlay.context.boot_id;
 		bool passes = is_passable(sim, stream);
+		bool breaks = is_late || stream->is_refused || (passes && is_reset) ||
+			      (stream->stalled_ns && !has_sender(stream));
 
 		if (frame->arrival_ns > sim->now_ns)
 			return frame->arrival_ns;
-		if (stream->from->paused_until_ns > sim->now_ns)
+		/* What a paused host has sent still arrives, unless that would call the host back. */
+		if (stream->from->paused_until_ns > sim->now_ns && (breaks || stream->is_blocked))
 			return stream->from->paused_until_ns;
-		if (is_late || stream->is_refused || (passes && is_reset) ||
-		    (stream->stalled_ns && !has_sender(stream))) {
+		if (breaks) {
 			break_link(sim, stream);
 		} else if (passes) {
 			deliver(sim, stream, frame);
 		} else {
 			stream->stalled_ns = stream->stalled_ns ? stream->stalled_ns : sim->now_ns;
+			if (stream->to->paused_until_ns > sim->now_ns) /* the frame waits in its socket */
+				return MIN(stream->to->paused_until_ns, sim->now_ns + RETRANSMIT_NS);
 			return sim->now_ns + RETRANSMIT_NS;
 		}
 	}

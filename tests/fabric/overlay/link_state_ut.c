@@ -192,7 +192,7 @@ static void run_overloaded(uint64_t duration_ns)
 		for (unsigned int host = 0; host < HOSTS; host++)
 			if (cluster.sim->hosts[host].paused_until_ns <= cluster.sim->now_ns)
 				weft_overlay_sim_pause(cluster.sim, host,
-						       (100 + weft_random_below(&random, 300)) * MS + 5 * MS);
+						       (100 + weft_random_below(&random, 700)) * MS + 5 * MS);
 		cluster_run(10 * MS);
 	}
 }
@@ -205,7 +205,7 @@ static void late_messages_of_an_overloaded_cluster_open_few_links(void)
 	seen.new_links = 0;
 	send_to_all(0);
 	run_overloaded(6 * SECOND);
-	CU_ASSERT(seen.new_links < HOSTS);
+	CU_ASSERT(seen.new_links < HOSTS / 3);
 	cluster_run(20 * SECOND);
 	CU_ASSERT(have_all_received(1));
 	CU_ASSERT(!weft__membership_is_overloaded(cluster.sim->hosts[0].overlay.membership));
@@ -308,6 +308,66 @@ static void only_members_that_have_shown_it_count_as_having_link_state(void)
 	cluster_close();
 }
 
+static void suspect_falsely(unsigned int host)
+{
+	struct weft__overlay_sim_host *accuser = &cluster.sim->hosts[HOSTS - 1];
+	struct weft__membership *m = weft__overlay_sim_input_begin(accuser)->membership;
+
+	weft__members_declare(m, weft__directory_slot(m->directory, weft_overlay_sim_id(cluster.sim, host)),
+			      WEFT_OVERLAY_SUSPECT);
+	weft__overlay_sim_input_end(accuser);
+	weft_overlay_sim_pause(cluster.sim, host, 200 * MS);
+	cluster_run(SECOND);
+}
+
+static unsigned int count_overloaded(unsigned int hosts)
+{
+	unsigned int count = 0;
+
+	for (unsigned int host = 0; host < hosts; host++)
+		count += weft__membership_is_overloaded(cluster.sim->hosts[host].overlay.membership);
+	return count;
+}
+
+static void false_suspicions_of_two_members_slow_the_cluster_for_a_while(void)
+{
+	form(HOSTS, 0);
+	suspect_falsely(1);
+	suspect_falsely(1);
+	CU_ASSERT(count_overloaded(HOSTS) <= 1);
+	suspect_falsely(2);
+	cluster_run(12 * SECOND);
+	CU_ASSERT(count_overloaded(HOSTS) >= HOSTS - 2);
+	cluster_run(10 * SECOND);
+	CU_ASSERT_EQUAL(count_overloaded(HOSTS), 0);
+	cluster_close();
+}
+
+static void an_overloaded_member_replaces_a_failed_direct_link_with_existing_ones(void)
+{
+	struct weft__overlay_sim_host *host;
+	unsigned int far = 3;
+
+	form(HOSTS, 0);
+	suspect_falsely(1);
+	suspect_falsely(2);
+	while (cluster_are_neighbours(0, far))
+		far++;
+	weft_overlay_sim_pause(cluster.sim, far, 200 * MS);
+	CU_ASSERT_EQUAL(weft_overlay_sim_send(cluster.sim, 0, far, &(uint8_t){0}, 1), 0);
+	seen.new_links = 0;
+	host = &cluster.sim->hosts[0];
+	weft__router_link_down(weft__overlay_sim_input_begin(host)->router, weft_overlay_sim_id(cluster.sim, far));
+	weft__overlay_sim_input_end(host);
+	cluster_run(50 * MS);
+	CU_ASSERT_EQUAL(weft_overlay_sim_send(cluster.sim, 0, far, &(uint8_t){1}, 1), 0);
+	cluster_run(100 * MS);
+	CU_ASSERT_EQUAL(seen.new_links, 0);
+	cluster_run(SECOND);
+	CU_ASSERT_EQUAL(seen.received[far], 2);
+	cluster_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -323,6 +383,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_longest_holds_and_full_batches_lose_no_join_and_no_list),
 		SUITE_CASE(a_run_of_first_broadcasts_is_announced_in_batches),
 		SUITE_CASE(only_members_that_have_shown_it_count_as_having_link_state),
+		SUITE_CASE(false_suspicions_of_two_members_slow_the_cluster_for_a_while),
+		SUITE_CASE(an_overloaded_member_replaces_a_failed_direct_link_with_existing_ones),
 	};
 
 	return suite_main("link state", cases, SUITE_COUNT(cases), argc, argv);
