@@ -87,6 +87,7 @@ void weft__mirror_start(struct mirror *mirror, const struct raft_membership *mem
 {
 	mirror->now_ns = now_ns;
 	weft__raft_membership_copy(&mirror->members, membership);
+	mirror->search.hold_until_ns = 0; /* only a member that has a leader sends the membership */
 	if (mirror->is_mirror)
 		return;
 	set_mode(mirror, true);
@@ -171,6 +172,8 @@ int weft__mirror_receive(struct mirror *mirror, const char *name, const void *da
 		weft__mirror_on_attach(mirror, name, message);
 		return 0;
 	}
+	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT || message->type == PB__MIRROR_MESSAGE__TYPE__REDIRECT)
+		weft__mirror_note_contact(mirror);
 	if (mirror_link_is(&mirror->parent, name, message->attachment))
 		return weft__mirror_from_parent(mirror, message);
 	if (mirror_link_is(&mirror->search.candidate, name, message->attachment))
@@ -240,7 +243,10 @@ void weft__mirror_status(const struct mirror *mirror, uint64_t now_ns, struct mi
 		.commit_index = MAX(mirror->latest.index, mirror->applied_index),
 		.route_changes = mirror->route_changes,
 		.parent = mirror->parent.attachment ? mirror->parent.name : "",
+		.candidate = mirror->search.candidate.attachment ? mirror->search.candidate.name : "",
+		.has_contact = mirror->search.has_contact,
 		.depth = mirror->depth,
+		.mirror_count = mirror->search.mirror_count,
 	};
 	FOR_EACH_CHILD(child, mirror)
 		out->child_count++;

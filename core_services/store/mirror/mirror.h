@@ -17,6 +17,7 @@
 #define MIRROR_FANOUT_MAX 8
 #define MIRROR_DEPTH_MAX 16
 #define MIRROR_ZONE_MAX 32
+#define MIRRORS_FEW 16u /* cannot overload the roots, so they need not take turns */
 #define MIRRORS_MAX 16384
 #define MIRROR_CONTROL_MAX_BYTES (1u << 20)
 #define MIRROR_HEADER_MAX_BYTES 1024
@@ -51,6 +52,8 @@ struct mirror_calls {
 	void (*duplicate)(void *user, const struct raft_member *member);
 	/* On the leader, once: the table of mirrors has no room for this one. */
 	void (*table_full)(void *user, const char *name);
+	/* When a search for a parent begins: about how many mirrors the cluster has, or 0 if that is unknown. */
+	unsigned int (*count_mirrors)(void *user);
 };
 
 struct mirror_opts {
@@ -84,7 +87,10 @@ struct mirror_status {
 	uint64_t applied_index, commit_index;
 	uint64_t route_changes; /* when this grows, proposals may have been lost */
 	const char *parent;     /* "": none */
+	const char *candidate;  /* whose answer it awaits; "": none */
 	unsigned int depth, child_count;
+	unsigned int mirror_count; /* of the cluster, when the last search began */
+	bool has_contact;          /* some member has been heard in that search */
 };
 
 enum mirror_state { MIRROR_CURRENT, MIRROR_LAGGING, MIRROR_RESTORING };

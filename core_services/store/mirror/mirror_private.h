@@ -67,6 +67,14 @@ struct mirror_search {
 	bool is_announced;                        /* is_searching in the heartbeats to the children */
 	bool parent_searches;                     /* the same in the parent's last heartbeat */
 	uint64_t parent_since_ns, parent_last_ns; /* the first and the last heartbeat in a row that said so */
+
+	/* Only where there are many mirrors: */
+	unsigned int mirror_count;
+	uint64_t hold_until_ns; /* it tries no further root before */
+	unsigned int expired_holds;
+	uint64_t asked_root,
+		prompt_root; /* the last that was asked; one that has answered its last request in time, or 0 */
+	bool has_contact;    /* its parent or a candidate has been heard in this search, however late */
 };
 
 struct mirror_reads {
@@ -198,6 +206,7 @@ uint64_t weft__mirror_poll_parent(struct mirror *mirror);
 /* search.c */
 int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *message);
 void weft__mirror_candidate_failed(struct mirror *mirror);
+void weft__mirror_note_contact(struct mirror *mirror);
 void weft__mirror_note_parent_search(struct mirror *mirror, bool is_searching);
 uint64_t weft__mirror_poll_search(struct mirror *mirror);
 

@@ -19,7 +19,12 @@
 #define BACKOFF_RTTS 8
 #define BACKOFF_MAX_NS (5000 * MIRROR_MS)
 #define DOUBLINGS_MAX 7u
-#define TRIES_PER_ROOT 4 /* if only its descendants refuse: they may be just starting */
+#define HOLD_PER_MIRROR_NS (100 * MIRROR_MS) /* so all of them together try about ten roots a second */
+#define HOLD_MAX_NS (60000 * MIRROR_MS)
+#define HOLD_DOUBLINGS 2u
+#define QUICK_TRIES 3u     /* some roots may be dead, starting or cut off */
+#define ATTACHED_TRIES 16u /* outlast an election; after them a mirror waits for its parent to find the leader */
+#define TRIES_PER_ROOT 4   /* if only its descendants refuse: they may be just starting */
 
 /* Higher is better: own zone first, the leader last, and otherwise spread by hash. A zone without roots sticks together. */
 static uint64_t preference(const struct mirror *mirror, const struct raft_member *root)
@@ -104,6 +109,8 @@ int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *
 	struct mirror_search *search = &mirror->search;
 
 	weft__mirror_note_rtt(mirror, mirror->now_ns - search->asked_ns);
+	if (!search->redirects && mirror->now_ns - search->asked_ns < REPLY_TIMEOUT_NS)
+		search->prompt_root = search->asked_root;
 	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT) {
 		weft__mirror_drop_parent(mirror);
 		mirror->parent = search->candidate;
@@ -117,6 +124,18 @@ int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *
 	}
 	weft__mirror_candidate_failed(mirror);
 	return message->type == PB__MIRROR_MESSAGE__TYPE__DETACH ? 0 : -WEFT_EPROTO;
+}
+
+/* The network may just have returned, so a request that has stayed open gets its time to be answered. */
+void weft__mirror_note_contact(struct mirror *mirror)
+{
+	struct mirror_search *search = &mirror->search;
+
+	if (!search->has_contact && search->candidate.attachment && search->hold_until_ns) {
+		search->next_ns = mirror->now_ns + MIRROR_SILENT_NS;
+		search->asked_ns = mirror->now_ns;
+	}
+	search->has_contact = true;
 }
 
 void weft__mirror_note_parent_search(struct mirror *mirror, bool is_searching)
@@ -166,12 +185,63 @@ static void announce(struct mirror *mirror, bool is_searching)
 	mirror->search.is_announced = is_searching;
 }
 
+/*
+ * When the roots are overloaded or have no leader, all mirrors search at once, and their handshakes would keep the roots from
+ * recovering. So the time between two roots grows with their number, as RTCP's interval does (RFC 3550, section 6.2).
+ */
+static void start_hold(struct mirror *mirror)
+{
+	struct mirror_search *search = &mirror->search;
+	uint64_t mean_ns;
+
+	search->expired_holds += search->hold_until_ns && mirror->now_ns >= search->hold_until_ns;
+	search->hold_until_ns = 0;
+	if (search->mirror_count <= MIRRORS_FEW || search->failures < QUICK_TRIES || !search->candidate.attachment)
+		return;
+	mean_ns = MIN((search->mirror_count - MIRRORS_FEW) * HOLD_PER_MIRROR_NS, HOLD_MAX_NS);
+	mean_ns >>= HOLD_DOUBLINGS - MIN(search->expired_holds, HOLD_DOUBLINGS);
+	search->hold_until_ns = mirror->now_ns + mean_ns / 2 + weft_random_below(&mirror->random, mean_ns);
+}
+
+/*
+ * A mirror that hears nobody keeps its request open, so that it returns as soon as its network does. One that has a prompt root may
+ * ask that again, which needs no handshake. Any other stays silent.
+ */
+static uint64_t held_until(const struct mirror *mirror)
+{
+	const struct mirror_search *search = &mirror->search;
+
+	if (search->candidate.attachment)
+		return search->has_contact ? 0 : search->hold_until_ns;
+	if (search->prompt_root && (!mirror->parent.attachment || search->failures < ATTACHED_TRIES))
+		return 0;
+	return search->has_contact ? search->hold_until_ns : 0;
+}
+
+static void ask_root(struct mirror *mirror)
+{
+	struct mirror_search *search = &mirror->search;
+	bool is_held = mirror->now_ns < search->hold_until_ns;
+	const struct raft_member *root = is_held ? weft__raft_membership_find(&mirror->members, search->prompt_root)
+						 : NULL;
+
+	if (!search->failures)
+		search->mirror_count = mirror->opts.calls->count_mirrors(mirror->opts.user);
+	root = root ?: nth_root(mirror, search->position / TRIES_PER_ROOT);
+	search->asked_root = root ? root->id : 0;
+	if (is_held || search->prompt_root == search->asked_root)
+		search->prompt_root = 0;
+	search->redirects = 0;
+	ask(mirror, root ? root->name : "", root ? root->address : "");
+	if (!is_held)
+		start_hold(mirror);
+}
+
 uint64_t weft__mirror_poll_search(struct mirror *mirror)
 {
 	uint64_t served_ns = served_until(mirror), wait_ns = MAX(served_ns, relies_until(mirror));
 	bool is_loading = mirror->loaded_bytes && mirror->now_ns < mirror->loaded_ns + LOAD_STALL_NS;
 	struct mirror_search *search = &mirror->search;
-	const struct raft_member *root;
 
 	announce(mirror, !is_loading && (mirror->now_ns >= served_ns || search->parent_searches));
 	/* Another parent would start the snapshot again, and on a slow link the snapshot itself makes leases late. */
@@ -181,18 +251,17 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 	}
 	if (mirror->now_ns < wait_ns) {
 		weft__mirror_detach(mirror, &search->candidate);
-		search->failures = search->position = 0;
-		search->next_ns = search->rtt_ns = 0;
+		search->failures = search->position = search->expired_holds = 0;
+		search->next_ns = search->hold_until_ns = search->rtt_ns = search->prompt_root = 0;
+		search->has_contact = false;
 		return mirror->now_ns < served_ns ? served_ns : wait_ns;
 	}
-	if (mirror->now_ns < search->next_ns)
-		return search->next_ns;
-	if (search->candidate.attachment) {
+	wait_ns = MAX(search->next_ns, held_until(mirror));
+	if (mirror->now_ns < wait_ns)
+		return wait_ns;
+	if (search->candidate.attachment)
 		weft__mirror_candidate_failed(mirror);
-		return search->next_ns;
-	}
-	root = nth_root(mirror, search->position / TRIES_PER_ROOT);
-	search->redirects = 0;
-	ask(mirror, root ? root->name : "", root ? root->address : "");
+	else
+		ask_root(mirror);
 	return search->next_ns;
 }

@@ -124,6 +124,12 @@ bool weft__joining_is_founder(const struct replica *replica)
 	return replica->raft && !((replica->raft_opts.group ^ weft_hash_u64(replica->self.id)) & ~GROUP_TAG_MASK);
 }
 
+/* Mirrors that only want a parent know no other leader, and their answers would keep a link to each of them open. */
+bool weft__joining_ignores(const struct replica *replica, const struct peer *peer)
+{
+	return !replica->mirroring.is_mirror && weft_worker_now(replica->worker) > peer->expires_ns;
+}
+
 /*
  * Only founders are in a race. Others wait for each answer before they ask again, and once they hear a leader they ask nobody else,
  * so that a crowd of newcomers leaves the few members that admit them time to do it.
@@ -131,13 +137,16 @@ bool weft__joining_is_founder(const struct replica *replica)
 static bool is_worth_greeting(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
 	bool is_newcomer = peer->greeted_ns && !peer->is_founder && !peer->was_admitted && !peer->id;
+	bool races = replica->opts.founders && !(replica->status.term > 1 && weft__peers_are_many(&replica->peers));
 
+	if (weft__joining_ignores(replica, peer))
+		return false;
 	if (is_newcomer && now_ns < peer->asked_ns + replica->peers.count * NEWCOMER_NS)
 		return false;
-	if (!replica->opts.founders &&
+	if (!races &&
 	    (weft__peer_owes_reply(peer) || now_ns < peer->asked_ns + weft__peers_backoff_ns(&replica->peers)))
 		return false;
-	if (replica->opts.founders || now_ns >= peer->asked_ns + PAUSE_MAX_NS)
+	if (races || now_ns >= peer->asked_ns + PAUSE_MAX_NS)
 		return true;
 	if (replica->status.leader && !replica->mirroring.is_mirror)
 		return peer->id == replica->status.leader;
@@ -211,6 +220,13 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	}
 	if (weft__joining_backs_off(replica)) {
 		joining->greet_ns = joining->resume_ns;
+		return;
+	}
+	if (weft__mirroring_defers_seeds(replica)) {
+		joining->settled_ns = joining->hindered_ns = now_ns;
+		joining->greet_ns = now_ns + PAUSE_MAX_NS;
+		replica->peers.rtt_ns = replica->peers.last_rtt_ns = 0; /* or its backoff could outlast the next turn */
+		weft__seeds_withdraw(&joining->seeds, &replica->peers, weft_hash_u64(replica->self.id + now_ns));
 		return;
 	}
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&

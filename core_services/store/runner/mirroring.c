@@ -9,9 +9,14 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/problem.h>
+#include <weft_internal/roster_keys.h>
 
 #define UNCONFIRMED_NS (2000 * RUNNER_MS) /* without a lease for so long, a mirror contacts its seeds again */
 #define ATTACHED_NS (15000 * RUNNER_MS)   /* one that still has a parent waits once or twice that long too */
+#define SEEDS_WINDOW_NS (4000 * RUNNER_MS)
+#define SEEDS_PERIOD_PER_MIRROR_NS (500 * RUNNER_MS) /* so about 8 mirrors are in their window at a time */
+#define CONTACT_FACTOR 4u                            /* the seeds rarely know more than the members that it hears */
+#define SEEDS_PERIOD_MAX_NS (300000 * RUNNER_MS)
 
 static void send_message(void *user, const char *name, const char *address, enum mirror_lane lane, const void *data,
 			 size_t len_bytes)
@@ -146,6 +151,18 @@ static void table_full(void *user, const char *name)
 			   "exceed the limit of %d: stop some", MIRRORS_MAX);
 }
 
+static unsigned int count_mirrors(void *user)
+{
+	static const char prefix[] = ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER;
+	const struct weft_member *member = WEFT_CONTAINER_OF((struct replica *)user, struct weft_member, replica);
+	char key[sizeof prefix + WEFT_NAME_MAX], after[sizeof key] = "";
+	unsigned int count = 0;
+
+	for (; count < MIRRORS_MAX && weft_member_config_next(member, prefix, after, key, sizeof key) == 0; count++)
+		strcpy(after, key);
+	return count;
+}
+
 int weft__mirroring_open(struct replica *replica)
 {
 	static const struct mirror_calls calls = {
@@ -161,6 +178,7 @@ int weft__mirroring_open(struct replica *replica)
 		.load_end = load_end,
 		.duplicate = duplicate,
 		.table_full = table_full,
+		.count_mirrors = count_mirrors,
 	};
 	struct mirror_opts opts;
 
@@ -225,6 +243,32 @@ bool weft__mirroring_is_settled(const struct replica *replica)
 	if (status.parent[0] && status.lease_end_ns)
 		wait_ns += ATTACHED_NS + replica->self.id % ATTACHED_NS;
 	return weft_worker_now(replica->worker) < MAX(status.lease_end_ns, replica->mirroring.since_ns) + wait_ns;
+}
+
+bool weft__mirroring_defers_seeds(const struct replica *replica)
+{
+	struct mirror_status status;
+	uint64_t period_ns;
+
+	if (!replica->mirroring.is_mirror)
+		return false;
+	weft__mirroring_status(replica, &status);
+	if (status.mirror_count <= MIRRORS_FEW)
+		return false;
+	period_ns = (status.mirror_count - MIRRORS_FEW) * SEEDS_PERIOD_PER_MIRROR_NS *
+		    (status.has_contact ? CONTACT_FACTOR : 1);
+	period_ns = MIN(SEEDS_WINDOW_NS + period_ns, SEEDS_PERIOD_MAX_NS);
+	return (weft_worker_now(replica->worker) + replica->self.id / 2) % period_ns >= SEEDS_WINDOW_NS;
+}
+
+bool weft__mirroring_keep_links(struct replica *replica)
+{
+	struct mirror_status status;
+
+	weft__mirroring_status(replica, &status);
+	if (*status.candidate)
+		(void)weft__peers_want_mirror(&replica->peers, status.candidate);
+	return status.mirror_count <= MIRRORS_FEW && !weft__mirroring_is_settled(replica);
 }
 
 bool weft__mirroring_review(struct replica *replica)

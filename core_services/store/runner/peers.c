@@ -146,6 +146,15 @@ static bool is_connected(const struct peer *peer)
 	return false;
 }
 
+/* The probe is a second handshake. In a large cluster, silence more likely means that the peer has too many already. */
+static uint64_t probe_delay_ns(const struct peer *peer)
+{
+	bool is_patient = peer->has_mirror_lanes && !peer->id && weft__peers_are_many(peer->peers);
+
+	return (peer->by_address ? TRIED_NS : BY_NAME_NS) +
+	       (is_patient ? BACKOFF_MAX_NS : weft__peers_backoff_ns(peer->peers));
+}
+
 /*
  * The name comes first: it gives shared memory on one machine, and the peer's own link where its address cannot be reached.
  * But it may lead to a local program with that name, so the outlets go by address while only the address leads to a member.
@@ -164,8 +173,7 @@ static void check_link(struct peer *peer)
 			reopen_outlets(peer, true);
 			weft_sender_close(&peer->address_probe);
 		}
-	} else if (peer->address[0] && now_ns > peer->progress_ns + (peer->by_address ? TRIED_NS : BY_NAME_NS) +
-							weft__peers_backoff_ns(peers)) {
+	} else if (peer->address[0] && now_ns > peer->progress_ns + probe_delay_ns(peer)) {
 		if (peer->by_address)
 			reopen_outlets(peer, false);
 		peer->progress_ns = now_ns;
@@ -184,6 +192,11 @@ void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns)
 bool weft__peers_are_few(const struct peers *peers)
 {
 	return peers->cluster_size && peers->cluster_size <= FEW_PEERS_MAX;
+}
+
+bool weft__peers_are_many(const struct peers *peers)
+{
+	return peers->cluster_size > FEW_PEERS_MAX;
 }
 
 uint64_t weft__peers_backoff_ns(const struct peers *peers)
@@ -245,7 +258,7 @@ struct peer *weft__peers_by_id(const struct peers *peers, uint64_t id)
 	return NULL;
 }
 
-static struct peer *want(struct peers *peers, const char *name, bool is_member, uint64_t keep_ns)
+static struct peer *want(struct peers *peers, const char *name, bool is_member)
 {
 	struct peer *peer = weft__peers_named(peers, name);
 
@@ -256,20 +269,24 @@ static struct peer *want(struct peers *peers, const char *name, bool is_member, 
 		peer = add(peers, name);
 	else if (peer)
 		(void)open_outlets(peer);
-	if (peer)
-		peer->expires_ns = MAX(peer->expires_ns, weft_worker_now(peers->worker) + keep_ns);
 	return peer;
 }
 
 struct peer *weft__peers_want(struct peers *peers, const char *name, bool is_member)
 {
-	return want(peers, name, is_member, UNWANTED_NS);
+	struct peer *peer = want(peers, name, is_member);
+
+	if (peer)
+		peer->expires_ns = weft_worker_now(peers->worker) + UNWANTED_NS;
+	return peer;
 }
 
 struct peer *weft__peers_want_mirror(struct peers *peers, const char *name)
 {
-	struct peer *peer = want(peers, name, false, MIRROR_UNWANTED_NS);
+	struct peer *peer = want(peers, name, false);
 
+	if (peer)
+		peer->mirror_expires_ns = weft_worker_now(peers->worker) + MIRROR_UNWANTED_NS;
 	if (peer && !peer->has_mirror_lanes) {
 		peer->has_mirror_lanes = true;
 		(void)open_outlets(peer); /* or when it is wanted next */
@@ -280,7 +297,8 @@ struct peer *weft__peers_want_mirror(struct peers *peers, const char *name)
 void weft__peers_prune(struct peers *peers)
 {
 	WEFT_LIST_FOR_EACH(at, &peers->all)
-		if (peers->is_offline || weft_worker_now(peers->worker) > PEER_OF(at)->expires_ns)
+		if (peers->is_offline ||
+		    weft_worker_now(peers->worker) > MAX(PEER_OF(at)->expires_ns, PEER_OF(at)->mirror_expires_ns))
 			drop(PEER_OF(at));
 }
 

@@ -35,6 +35,7 @@ struct peer {
 	struct weft_list link;
 	uint64_t id; /* of the member that has this name; 0: not known */
 	uint64_t expires_ns;
+	uint64_t mirror_expires_ns; /* the same for the mirror protocol; the later one counts */
 	bool has_mirror_lanes;
 	struct peers *peers;
 	struct outlet {
@@ -115,6 +116,8 @@ void weft__peers_check_links(struct peers *peers);
 void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns);
 /* Whether the cluster is known to be too small to overload its seeds. Slow replies then mean distance or a stall. */
 bool weft__peers_are_few(const struct peers *peers);
+/* Neither holds before the first greeting. */
+bool weft__peers_are_many(const struct peers *peers);
 /* How much longer to wait before a retry, so that a busy cluster gets less work. Negligible while replies are prompt. */
 uint64_t weft__peers_backoff_ns(const struct peers *peers);
 

@@ -186,7 +186,7 @@ void weft__post_change(void *user, struct peer *peer, enum peer_lane lane, bool 
 	if (lane == PEER_TALK) {
 		if (!up)
 			peer->applies = false;
-		else if (!weft__joining_is_over(replica))
+		else if (!weft__joining_is_over(replica) && !weft__joining_ignores(replica, peer))
 			weft__greet(replica, peer);
 		return;
 	}

@@ -150,7 +150,7 @@ static void log_quota(struct replica *replica)
 }
 
 /* Links that may be needed at any moment: a leader's to all, and those to voters, who may lead next. A mirror
- * needs them only when the tree has failed it. */
+ * needs them only when the tree has failed it, and many mirrors would overload the voters. */
 static void keep_links(struct replica *replica)
 {
 	const struct raft_membership *membership = weft__replica_membership(replica);
@@ -212,7 +212,7 @@ void weft__review(struct weft_timer *timer, void *user)
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		log_quota(replica);
-		if (!replica->mirroring.is_mirror || !weft__mirroring_is_settled(replica))
+		if (!replica->mirroring.is_mirror || weft__mirroring_keep_links(replica))
 			keep_links(replica);
 		weft__gap_review(replica, now_ns);
 		weft__snapshots_review(replica, now_ns);

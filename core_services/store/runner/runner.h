@@ -271,6 +271,10 @@ void weft__mirroring_poll(struct replica *replica);
 bool weft__mirroring_review(struct replica *replica);
 /* On a mirror: whether it can do without its seeds. */
 bool weft__mirroring_is_settled(const struct replica *replica);
+/* Whether a mirror must leave the seeds alone for now. In an outage all want them, so they take turns. */
+bool weft__mirroring_defers_seeds(const struct replica *replica);
+/* On a mirror: keeps connecting to the member that it has asked to be its parent. Returns whether it wants links to the voters too. */
+bool weft__mirroring_keep_links(struct replica *replica);
 void weft__mirroring_status(const struct replica *replica, struct mirror_status *out);
 /* On the leader: the live mirror of that name, or NULL. */
 const struct mirror_record *weft__mirroring_find(const struct replica *replica, const char *name);
@@ -327,6 +331,8 @@ void weft__own_name_heard(struct replica *replica, const Pb__Greeting *greeting)
 bool weft__joining_backs_off(struct replica *replica);
 /* Whether it serves, and its record is as it should be: then it greets nobody. */
 bool weft__joining_is_over(const struct replica *replica);
+/* Whether that peer is not to be greeted. */
+bool weft__joining_ignores(const struct replica *replica, const struct peer *peer);
 /* Something has happened: greets again at once. */
 void weft__joining_hurry(struct replica *replica);
 void weft__joining_hindered(struct replica *replica, const char *format, ...) WEFT_PRINTF(2, 3);

@@ -95,12 +95,90 @@ static void mirrors_leave_a_root_that_stays_cut_off_after_a_long_outage(void)
 	tree_close();
 }
 
+static void pause_roots(bool is_paused)
+{
+	for (unsigned int i = 0; i < tree.root_count; i++)
+		tree.hosts[i].is_paused = is_paused;
+}
+
+static void an_outage_costs_the_roots_a_bounded_rate_of_handshakes(void)
+{
+	const unsigned int seconds = 120;
+
+	for (unsigned int total = 100; total <= 400; total *= 2)
+		for (int roots_stall = 0; roots_stall < 2; roots_stall++) {
+			grow();
+			tree.other_mirrors = total - MIRRORS;
+			tree_elect(NULL);
+			pause_roots(roots_stall);
+			tree_run(60000 * MS);
+			tree.handshakes = 0;
+			tree_run(seconds * (1000 * MS));
+			CU_ASSERT(tree.handshakes > 0 && tree.handshakes * total / MIRRORS < 15 * seconds);
+			pause_roots(false);
+			tree_elect(&tree.hosts[1]);
+			tree_run(roots_stall ? total * (150 * MS) + 10000 * MS : 2000 * MS);
+			CU_ASSERT(are_all_current());
+			tree_close();
+		}
+}
+
+static void one_of_many_mirrors_returns_as_soon_as_its_network_does(void)
+{
+	grow();
+	tree.other_mirrors = MIRRORS_MAX - MIRRORS;
+	tree.hosts[tree.count - 1].is_cut_off = true;
+	tree_run(100000 * MS);
+	CU_ASSERT(!are_all_current());
+	tree.hosts[tree.count - 1].is_cut_off = false;
+	tree_run(2000 * MS);
+	CU_ASSERT(are_all_current());
+	tree_close();
+}
+
+static void many_mirrors_follow_an_election_at_once(void)
+{
+	for (enum outage outage = LEADER_STEPS_DOWN; outage <= LEADER_STALLS; outage++) {
+		grow();
+		tree.other_mirrors = MIRRORS_MAX - MIRRORS;
+		tree_elect(&tree.hosts[2]);
+		tree_run(3000 * MS);
+		tree.leader->is_paused = outage == LEADER_STALLS;
+		if (outage == LEADER_DIES)
+			tree_kill(tree.leader);
+		tree_elect(NULL);
+		tree_run((500 + weft_random_below(&tree.random, 6500)) * MS);
+		tree_elect(&tree.hosts[1]);
+		tree_run(3000 * MS);
+		CU_ASSERT(are_all_current());
+		tree_close();
+	}
+}
+
+static void many_mirrors_leave_a_root_that_cannot_reach_the_leader(void)
+{
+	tree_open(suite_seed(), 5, 3, NULL);
+	for (int i = 0; i < MIRRORS; i++)
+		tree_add_mirror(NULL);
+	tree.other_mirrors = MIRRORS_MAX - MIRRORS;
+	tree_run(3000 * MS);
+	tree.hosts[1].uplink = TREE_LOSES;
+	tree_kill(&tree.hosts[2]);
+	tree_run(8000 * MS);
+	CU_ASSERT(are_all_current());
+	tree_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(only_the_children_of_roots_search_unless_an_outage_is_long),
 		SUITE_CASE(a_mirror_replaces_a_dead_parent),
 		SUITE_CASE(mirrors_leave_a_root_that_stays_cut_off_after_a_long_outage),
+		SUITE_CASE(an_outage_costs_the_roots_a_bounded_rate_of_handshakes),
+		SUITE_CASE(one_of_many_mirrors_returns_as_soon_as_its_network_does),
+		SUITE_CASE(many_mirrors_follow_an_election_at_once),
+		SUITE_CASE(many_mirrors_leave_a_root_that_cannot_reach_the_leader),
 	};
 
 	return suite_main("mirror search", cases, SUITE_COUNT(cases), argc, argv);

@@ -56,6 +56,9 @@ static void on_send(void *user, const char *name, const char *address, enum mirr
 
 	tree.attaches += is_attach;
 	from->attaches += is_attach;
+	tree.handshakes += is_attach && from->last_asked != to;
+	if (is_attach)
+		from->last_asked = to;
 	(void)address;
 	if (to && to->mirror && !(to->is_root && from->uplink == TREE_LOSES))
 		post(user, to, lane, data, len_bytes);
@@ -176,6 +179,12 @@ static void on_table_full(void *user, const char *name)
 	tree.overflows++;
 }
 
+static unsigned int count_mirrors(void *user)
+{
+	(void)user;
+	return tree.count - tree.root_count + tree.other_mirrors;
+}
+
 static void start(struct tree_host *host)
 {
 	static const struct mirror_calls calls = {
@@ -191,6 +200,7 @@ static void start(struct tree_host *host)
 		.load_end = on_load_end,
 		.duplicate = on_duplicate,
 		.table_full = on_table_full,
+		.count_mirrors = count_mirrors,
 	};
 	const struct mirror_opts opts = {
 		.self = &host->self,
