@@ -12,12 +12,13 @@
 #define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
 #define PUSH_INTERVAL_PER_HOST_NS (32 * TRANSFER_MS)     /* receivers report their result unasked */
 #define UNANSWERED_MAX 20                                /* pushes, after which a receiver is given up */
+#define REFETCHES_MAX 3                                  /* by a receiver that answers, but has reached no source */
 #define CHAIN_BYTES_PER_HOST (4 * WEFT_BLOB_CHUNK_BYTES) /* each hop delays the last host by a chunk */
 
 struct broadcast_receiver {
 	int status; /* -WEFT_EAGAIN until it is known */
 	uint32_t piece_count;
-	unsigned int unanswered;
+	unsigned int unanswered, refetches;
 	bool has_accepted;
 	uint64_t push_ns;
 };
@@ -176,6 +177,9 @@ void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_
 			continue; /* it is stopping, perhaps to restart */
 		receiver->has_accepted |= report->status == -WEFT_EAGAIN;
 		receiver->status = transfer_report_status(report, BROADCAST_OF(at)->retrieval.parts);
+		/* This host has the blob and hears the receiver, so the sources were probably only overloaded. */
+		if (receiver->status == -WEFT_EUNREACHABLE && receiver->refetches++ < REFETCHES_MAX)
+			receiver->status = -WEFT_EAGAIN;
 		receiver->piece_count = report->number;
 		receiver->unanswered = 0;
 	}

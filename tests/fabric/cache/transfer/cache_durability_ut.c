@@ -11,22 +11,8 @@ static int removal_status;
 static struct weft_blob_id old_version;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
-__typeof__(weft__listeners_open) __wrap_weft__listeners_open;
-__typeof__(weft__listeners_close) __wrap_weft__listeners_close;
 __typeof__(weft__remote_request_done) __wrap_weft__remote_request_done;
 __typeof__(weft__remote_request_wants_progress) __wrap_weft__remote_request_wants_progress;
-
-/* A simulated worker cannot watch sockets, so the holders have no clients. */
-int __wrap_weft__listeners_open(struct weft_cache_holder *holder)
-{
-	(void)holder;
-	return 0;
-}
-
-void __wrap_weft__listeners_close(struct weft_cache_holder *holder)
-{
-	(void)holder;
-}
 
 void __wrap_weft__remote_request_done(struct cache_remote_request *request, int status, uint64_t host_count)
 {

@@ -53,6 +53,23 @@ static struct {
 	void (*check)(void); /* after each step; may be NULL */
 } caches;
 
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__typeof__(weft__listeners_open) __wrap_weft__listeners_open;
+__typeof__(weft__listeners_close) __wrap_weft__listeners_close;
+
+/* A simulated worker cannot watch sockets, so the holders have no clients. */
+int __wrap_weft__listeners_open(struct weft_cache_holder *holder)
+{
+	(void)holder;
+	return 0;
+}
+
+void __wrap_weft__listeners_close(struct weft_cache_holder *holder)
+{
+	(void)holder;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
 static inline uint64_t draw(uint64_t bound)
 {
 	return weft_random_below(&caches.random, bound);
