@@ -87,6 +87,7 @@ void weft__mirror_start(struct mirror *mirror, const struct raft_membership *mem
 {
 	mirror->now_ns = now_ns;
 	weft__raft_membership_copy(&mirror->members, membership);
+	weft__mirror_note_contact(mirror);
 	mirror->search.hold_until_ns = 0; /* only a member that has a leader sends the membership */
 	if (mirror->is_mirror)
 		return;

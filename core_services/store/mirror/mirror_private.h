@@ -72,9 +72,9 @@ struct mirror_search {
 	unsigned int mirror_count;
 	uint64_t hold_until_ns; /* it tries no further root before */
 	unsigned int expired_holds;
-	uint64_t asked_root,
-		prompt_root; /* the last that was asked; one that has answered its last request in time, or 0 */
-	bool has_contact;    /* its parent or a candidate has been heard in this search, however late */
+	uint64_t asked_root;
+	uint64_t prompt_root; /* has answered its last request in time; 0: none */
+	bool has_contact;     /* its parent or a candidate has been heard in this search, however late */
 };
 
 struct mirror_reads {

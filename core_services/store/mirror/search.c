@@ -21,16 +21,22 @@
 #define DOUBLINGS_MAX 7u
 #define HOLD_PER_MIRROR_NS (100 * MIRROR_MS) /* so all of them together try about ten roots a second */
 #define HOLD_MAX_NS (60000 * MIRROR_MS)
-#define HOLD_DOUBLINGS 2u
+#define HOLD_DOUBLINGS 3u
 #define QUICK_TRIES 3u     /* some roots may be dead, starting or cut off */
-#define ATTACHED_TRIES 16u /* outlast an election; after them a mirror waits for its parent to find the leader */
+#define ATTACHED_TRIES 16u /* outlast an election; after them, a mirror with a parent repeats no request */
 #define TRIES_PER_ROOT 4   /* if only its descendants refuse: they may be just starting */
+
+static bool is_limited(const struct mirror_search *search)
+{
+	return search->mirror_count > MIRRORS_FEW && search->failures >= QUICK_TRIES;
+}
 
 /* Higher is better: own zone first, the leader last, and otherwise spread by hash. A zone without roots sticks together. */
 static uint64_t preference(const struct mirror *mirror, const struct raft_member *root)
 {
 	const struct raft_member *self = mirror->opts.self;
-	bool is_near = !((root->flags ^ self->flags) & ROLE_ZONE_MASK);
+	/* After several failures, its whole zone may have failed. */
+	bool is_near = is_limited(&mirror->search) || !((root->flags ^ self->flags) & ROLE_ZONE_MASK);
 	uint64_t key = is_near || !mirror->opts.zone[0] ? self->id : weft_hash_string(mirror->opts.zone);
 
 	if (weft__level_of(root) < FEATURE_LEVEL_MIRRORS || strcmp(root->name, self->name) == 0)
@@ -126,7 +132,7 @@ int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *
 	return message->type == PB__MIRROR_MESSAGE__TYPE__DETACH ? 0 : -WEFT_EPROTO;
 }
 
-/* The network may just have returned, so a request that has stayed open gets its time to be answered. */
+/* The network may just have returned, so a request that has stayed open counts as sent now. */
 void weft__mirror_note_contact(struct mirror *mirror)
 {
 	struct mirror_search *search = &mirror->search;
@@ -196,7 +202,7 @@ static void start_hold(struct mirror *mirror)
 
 	search->expired_holds += search->hold_until_ns && mirror->now_ns >= search->hold_until_ns;
 	search->hold_until_ns = 0;
-	if (search->mirror_count <= MIRRORS_FEW || search->failures < QUICK_TRIES || !search->candidate.attachment)
+	if (!is_limited(search) || !search->candidate.attachment)
 		return;
 	mean_ns = MIN((search->mirror_count - MIRRORS_FEW) * HOLD_PER_MIRROR_NS, HOLD_MAX_NS);
 	mean_ns >>= HOLD_DOUBLINGS - MIN(search->expired_holds, HOLD_DOUBLINGS);
@@ -259,9 +265,11 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 	wait_ns = MAX(search->next_ns, held_until(mirror));
 	if (mirror->now_ns < wait_ns)
 		return wait_ns;
-	if (search->candidate.attachment)
+	if (search->candidate.attachment) {
 		weft__mirror_candidate_failed(mirror);
-	else
-		ask_root(mirror);
+		if (!search->prompt_root || mirror->now_ns < held_until(mirror)) /* else the timeout was pause enough */
+			return search->next_ns;
+	}
+	ask_root(mirror);
 	return search->next_ns;
 }

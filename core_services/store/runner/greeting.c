@@ -239,7 +239,7 @@ static size_t contacts_wanted(const struct replica *replica, const Pb__Greeting 
 		return 0;
 	if (replica->mirroring.is_mirror)
 		return greeting->is_answer ? 1 : 0; /* a root of 0.3.0 without a leader greets its children */
-	if (replica->status.term > 1 && weft__peers_are_many(&replica->peers)) /* it has links to the voters anyway */
+	if (replica->status.term > 1 && weft__peers_are_many(&replica->peers)) /* it also tries the voters and seeds */
 		return NEWCOMER_CONTACTS;
 	return replica->opts.founders || replica->joining.was_admitted ? CONTACTS_MAX : NEWCOMER_CONTACTS;
 }

@@ -223,10 +223,13 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		return;
 	}
 	if (weft__mirroring_defers_seeds(replica)) {
+		uint64_t random = weft_hash_u64(replica->self.id + now_ns);
+
 		joining->settled_ns = joining->hindered_ns = now_ns;
 		joining->greet_ns = now_ns + PAUSE_MAX_NS;
 		replica->peers.rtt_ns = replica->peers.last_rtt_ns = 0; /* or its backoff could outlast the next turn */
-		weft__seeds_withdraw(&joining->seeds, &replica->peers, weft_hash_u64(replica->self.id + now_ns));
+		weft__seeds_withdraw(&joining->seeds, &replica->peers, random);
+		joining->seeds.first = (unsigned int)(random % SEEDS_MAX); /* a turn may not reach them all */
 		return;
 	}
 	heard_all = weft__seeds_sow(&joining->seeds, &replica->peers, seed_limit(replica, now_ns)) &&

@@ -261,13 +261,11 @@ bool weft__mirroring_defers_seeds(const struct replica *replica)
 	return (weft_worker_now(replica->worker) + replica->self.id / 2) % period_ns >= SEEDS_WINDOW_NS;
 }
 
-bool weft__mirroring_keep_links(struct replica *replica)
+bool weft__mirroring_wants_voters(const struct replica *replica)
 {
 	struct mirror_status status;
 
 	weft__mirroring_status(replica, &status);
-	if (*status.candidate)
-		(void)weft__peers_want_mirror(&replica->peers, status.candidate);
 	return status.mirror_count <= MIRRORS_FEW && !weft__mirroring_is_settled(replica);
 }
 
@@ -283,6 +281,8 @@ bool weft__mirroring_review(struct replica *replica)
 		return false;
 	}
 	weft__mirroring_status(replica, &status);
+	if (*status.candidate) /* its request may stay open for long */
+		(void)weft__peers_want_mirror(&replica->peers, status.candidate);
 	if (status.route_changes != mirroring->route_changes)
 		weft__requests_repeat(replica);
 	mirroring->route_changes = status.route_changes;

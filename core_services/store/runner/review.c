@@ -212,7 +212,7 @@ void weft__review(struct weft_timer *timer, void *user)
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		log_quota(replica);
-		if (!replica->mirroring.is_mirror || weft__mirroring_keep_links(replica))
+		if (!replica->mirroring.is_mirror || weft__mirroring_wants_voters(replica))
 			keep_links(replica);
 		weft__gap_review(replica, now_ns);
 		weft__snapshots_review(replica, now_ns);

@@ -273,8 +273,8 @@ bool weft__mirroring_review(struct replica *replica);
 bool weft__mirroring_is_settled(const struct replica *replica);
 /* Whether a mirror must leave the seeds alone for now. In an outage all want them, so they take turns. */
 bool weft__mirroring_defers_seeds(const struct replica *replica);
-/* On a mirror: keeps connecting to the member that it has asked to be its parent. Returns whether it wants links to the voters too. */
-bool weft__mirroring_keep_links(struct replica *replica);
+/* On a mirror: whether it keeps links to all voters. */
+bool weft__mirroring_wants_voters(const struct replica *replica);
 void weft__mirroring_status(const struct replica *replica, struct mirror_status *out);
 /* On the leader: the live mirror of that name, or NULL. */
 const struct mirror_record *weft__mirroring_find(const struct replica *replica, const char *name);
