@@ -10,9 +10,9 @@
 #include <sys/param.h>
 
 #define PUSH_INTERVAL_NS (1000 * TRANSFER_MS)
-#define PUSH_INTERVAL_PER_HOST_NS (32 * TRANSFER_MS)     /* receivers report their result unasked */
-#define UNANSWERED_MAX 20                                /* pushes, after which a receiver is given up */
-#define REFETCHES_MAX 3                                  /* by a receiver that answers, but has reached no source */
+#define PUSH_INTERVAL_PER_HOST_NS (32 * TRANSFER_MS) /* receivers report their result unasked */
+#define UNANSWERED_MAX 20                            /* pushes, after which a receiver is given up */
+#define REFETCHES_MAX 3                              /* by a live receiver that was unreachable, or reached no source */
 #define CHAIN_BYTES_PER_HOST (4 * WEFT_BLOB_CHUNK_BYTES) /* each hop delays the last host by a chunk */
 
 struct broadcast_receiver {
@@ -177,9 +177,6 @@ void weft__cache_broadcast_on_report(struct weft_cache_cluster *cluster, uint64_
 			continue; /* it is stopping, perhaps to restart */
 		receiver->has_accepted |= report->status == -WEFT_EAGAIN;
 		receiver->status = transfer_report_status(report, BROADCAST_OF(at)->retrieval.parts);
-		/* This host has the blob and hears the receiver, so the sources were probably only overloaded. */
-		if (receiver->status == -WEFT_EUNREACHABLE && receiver->refetches++ < REFETCHES_MAX)
-			receiver->status = -WEFT_EAGAIN;
 		receiver->piece_count = report->number;
 		receiver->unanswered = 0;
 	}
@@ -317,6 +314,12 @@ static void step(struct weft_cache_cluster *cluster, struct cache_broadcast *bro
 	for (size_t i = 0; i < broadcast->count; i++) {
 		struct broadcast_receiver *receiver = &broadcast->receivers[i];
 
+		/* This host has the blob and the receiver is alive, so somebody was probably only overloaded. */
+		if (receiver->status == -WEFT_EUNREACHABLE && receiver->refetches < REFETCHES_MAX &&
+		    weft__transfer_state(cluster, broadcast->ids[i]) == WEFT_OVERLAY_ALIVE) {
+			receiver->status = -WEFT_EAGAIN;
+			receiver->refetches++;
+		}
 		if (receiver->status == -WEFT_EAGAIN && now_ns >= receiver->push_ns && retry(cluster, broadcast, i))
 			receiver->push_ns = now_ns + PUSH_INTERVAL_NS +
 					    (receiver->unanswered ? broadcast->count * PUSH_INTERVAL_PER_HOST_NS : 0);
