@@ -99,14 +99,22 @@ void weft__membership_heard(struct weft__membership *m, const struct weft__overl
 	acquit(peer);
 }
 
-/* False suspicions of several members mean that the cluster is overloaded, and in a large one their gossip adds much to that. */
+static void hold_overload(struct weft__membership *m)
+{
+	weft__detector_raise_health(m);
+	m->overloaded_until_ns = now_of(m) + OVERLOAD_HOLD_NS;
+}
+
+/*
+ * False suspicions of several members mean that the cluster is overloaded, and in a large one their gossip adds much to that. One is
+ * enough if the owner has also lost its leader, which leaves this member unconfirmed.
+ */
 static void note_false_suspicion(struct weft__membership *m, uint64_t id)
 {
-	if (live_count(m) > UNTHROTTLED_MEMBERS && m->refuter && m->refuter != id &&
-	    now_of(m) - m->refuted_ns < OVERLOAD_HOLD_NS) {
-		weft__detector_raise_health(m);
-		m->overloaded_until_ns = now_of(m) + OVERLOAD_HOLD_NS;
-	}
+	bool is_second = m->refuter && m->refuter != id && now_of(m) - m->refuted_ns < OVERLOAD_HOLD_NS;
+
+	if (live_count(m) > UNTHROTTLED_MEMBERS && (is_second || m->is_unconfirmed))
+		hold_overload(m);
 	m->refuter = id;
 	m->refuted_ns = now_of(m);
 }
@@ -237,6 +245,8 @@ void weft__detector_round(struct weft__membership *m, bool is_late)
 		m->late_rounds = 0;
 		m->health -= m->health > (now_of(m) < m->overloaded_until_ns ? HEALTH_STEP : 0u);
 	}
+	if (m->is_unconfirmed && now_of(m) < m->overloaded_until_ns) /* long rounds make suspicions too rare to tell */
+		hold_overload(m);
 	for (unsigned int i = 0; i < m->peer_count; i++) {
 		struct weft__member_peer *peer = m->peers[i];
 

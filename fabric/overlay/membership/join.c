@@ -265,6 +265,8 @@ void weft__join_round(struct weft__membership *m)
 	if (now_of(m) < m->reconnect_ns)
 		return;
 	m->reconnect_ns = now_of(m) + RECONNECT_NS - m->interval_ns / 2;
+	if (now_of(m) < m->overloaded_until_ns) /* the dead may only be too busy, and each attempt is a handshake */
+		m->reconnect_ns += m->health / HEALTH_STEP * RECONNECT_NS;
 	reconnect_named(m);
 	reconnect(m);
 }

@@ -343,6 +343,24 @@ static void false_suspicions_of_two_members_slow_the_cluster_for_a_while(void)
 	cluster_close();
 }
 
+static void overload_lasts_while_the_owner_has_no_leader(void)
+{
+	struct weft__membership *m;
+
+	form(HOSTS, 0);
+	m = cluster.sim->hosts[0].overlay.membership;
+	m->is_unconfirmed = true;
+	cluster_run(SECOND);
+	CU_ASSERT(!weft__membership_is_overloaded(m));
+	suspect_falsely(1);
+	cluster_run(40 * SECOND);
+	CU_ASSERT(weft__membership_is_overloaded(m));
+	m->is_unconfirmed = false;
+	cluster_run(20 * SECOND);
+	CU_ASSERT(!weft__membership_is_overloaded(m));
+	cluster_close();
+}
+
 static void an_overloaded_member_replaces_a_failed_direct_link_with_existing_ones(void)
 {
 	struct weft__overlay_sim_host *host;
@@ -384,6 +402,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_run_of_first_broadcasts_is_announced_in_batches),
 		SUITE_CASE(only_members_that_have_shown_it_count_as_having_link_state),
 		SUITE_CASE(false_suspicions_of_two_members_slow_the_cluster_for_a_while),
+		SUITE_CASE(overload_lasts_while_the_owner_has_no_leader),
 		SUITE_CASE(an_overloaded_member_replaces_a_failed_direct_link_with_existing_ones),
 	};
 
