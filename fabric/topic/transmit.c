@@ -358,6 +358,12 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 	return true;
 }
 
+/* A restarted peer may have had no room for the offer. Its subscribers report a gap unless it gets another, even without new messages. */
+static bool awaits_resumption(const struct topic_reader *reader)
+{
+	return reader->base == UINT64_MAX && reader->acked > reader->start;
+}
+
 static void maintain(struct topic_core *core, struct topic_reader *reader, unsigned int hosts)
 {
 	struct topic_stream *stream = reader->stream;
@@ -373,7 +379,7 @@ static void maintain(struct topic_core *core, struct topic_reader *reader, unsig
 	if (topic_is_away(reader->peer))
 		return;
 	if (reader->acked >= stream->next && !stream->end && !topic_is_orphan(stream) && !reader->is_closing &&
-	    !reader->is_offer_due) {
+	    !reader->is_offer_due && !awaits_resumption(reader)) {
 		reader->heartbeat_ns = 0;
 		return;
 	}
