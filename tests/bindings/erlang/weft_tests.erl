@@ -189,6 +189,8 @@ large_topic_message() ->
 waiting_send_sleeps() ->
     {ok, Channel} = weft:open_channel("waiting", #{}),
     {ok, Sender} = weft:open_sender(Channel, "nobody", #{wait_for_peer => true}),
+    %% The node may spin for 0.5 ms after each attempt to connect, and the first ones are close together.
+    ?assertMatch({error, {etimedout, _}}, weft:send(Sender, "x", 200)),
     erlang:trace_pattern({weft_nif, poll, 2}, true, [call_count]),
     ?assertMatch({error, {etimedout, _}}, weft:send(Sender, "x", 200)),
     {call_count, Polls} = erlang:trace_info({weft_nif, poll, 2}, call_count),
