@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 cmake_minimum_required(VERSION 3.25)
-project(weft VERSION 0.4.0 DESCRIPTION "Kernel-bypass messaging fabric" LANGUAGES C)
+project(weft VERSION 0.5.0 DESCRIPTION "Kernel-bypass messaging fabric" LANGUAGES C)
 
 list(PREPEND CMAKE_MODULE_PATH "${PROJECT_SOURCE_DIR}/.cmake")
 include(WeftOptions)
