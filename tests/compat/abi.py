@@ -24,10 +24,10 @@ def output(*command, **options):
 
 
 def exported(library):
-    """Maps each symbol to its soname and version, as in libweft.so.0@WEFT_0."""
+    """Maps each symbol to its soname and version, as in libweft.so.0@WEFT_0. Private ones promise nothing."""
     soname = re.findall(r"soname: \[(.*)\]", output("readelf", "-d", library))[0]
     lines = [line.split() for line in output("nm", "-D", "--defined-only", library).splitlines()]
-    symbols = [name.partition("@") for _, kind, name in lines if kind != "A"]
+    symbols = [name.partition("@") for _, kind, name in lines if kind != "A" and "@WEFT_PRIVATE_" not in name]
     return {name: f"{soname}@{version.lstrip('@')}" for name, _, version in symbols}
 
 
