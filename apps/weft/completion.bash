@@ -166,8 +166,8 @@ _weft_options()
 	service-apply) echo "--check --cluster= --member= --timeout= --json --help" ;;
 	service-logs) echo "--follow --cluster= --member= --timeout= --json --help" ;;
 	service-*) echo "--cluster= --member= --timeout= --json --help" ;;
-	init) echo "--name= --nic= --address= --port= --cluster= --ttl= --dir= --timeout= --json --help" ;;
-	join) echo "--token-file= --server= --name= --nic= --address= --port= --dir= --timeout= --json --help" ;;
+	init) echo "--name= --nic= --address= --dedicate-cores --port= --cluster= --ttl= --dir= --timeout= --json --help" ;;
+	join) echo "--token-file= --server= --name= --nic= --address= --dedicate-cores --port= --dir= --timeout= --json --help" ;;
 	leave) echo "--force --dir= --timeout= --json --help" ;;
 	token-create) echo "--ttl= --dir= --timeout= --json --help" ;;
 	token-ls | token-revoke) echo "--dir= --timeout= --json --help" ;;

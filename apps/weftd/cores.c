@@ -11,13 +11,10 @@
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft_internal/claims.h>
+#include <weft_internal/data_cores.h>
 #include <weft_internal/plan_place.h>
 
-#define WORKER_MBPS 20000u       /* an estimate of what one worker encrypts and sends */
-#define NEAR_CORES_PER_WORKER 4u /* the rest of the NIC's NUMA node is for programs */
-#define CORES_PER_WORKER 8u      /* of the host, if the NIC's speed is unknown */
-#define DEFAULT_WORKERS_MAX 4u   /* in that case */
-#define SPARE_CORES 2u           /* that must be left for programs before workers spin */
+#define SPARE_CORES 2u /* that must be left for programs before workers spin */
 
 /* *out is left alone where the setting is unset. */
 static int read_cpus(const struct cores *cores, const struct settings *settings, enum setting_id id,
@@ -29,22 +26,6 @@ static int read_cpus(const struct cores *cores, const struct settings *settings,
 		return settings_blame(settings, id, -WEFT_EINVAL);
 	*out = cpus;
 	return 0;
-}
-
-/* This process's limits say nothing about a machine that HWLOC_XMLFILE or HWLOC_SYNTHETIC describes. */
-static void read_limits(const struct cores *cores, struct weft_cpu_limits *limits)
-{
-	struct weft_topology_summary summary;
-	struct weft_topology_cpu cpu;
-
-	weft_topology_describe(cores->topology, &summary);
-	if (summary.this_machine) {
-		weft_cpu_limits_read(NULL, limits);
-		return;
-	}
-	weft_cpu_limits_none(limits);
-	for (unsigned int i = 0; weft_topology_cpu_at(cores->topology, i, &cpu); i++)
-		weft_cpuset_add(&limits->affinity, cpu.cpu);
 }
 
 static int make_plan(struct cores *cores, const struct setup *setup, unsigned int workers, struct weft_plan **out)
@@ -67,7 +48,7 @@ static int make_plan(struct cores *cores, const struct setup *setup, unsigned in
 	if (read_cpus(cores, setup->settings, SETTING_CONTROL_CORES, &cores->control, &opts.control_cpus) < 0 ||
 	    read_cpus(cores, setup->settings, SETTING_WORKER_CORES, &for_workers, &opts.worker_cpus) < 0)
 		return -WEFT_EINVAL;
-	read_limits(cores, &limits);
+	weft__planning_limits(cores->topology, opts.worker_cpus, &limits);
 	return weft_plan_open(cores->topology, &limits, &opts, out);
 }
 
@@ -121,24 +102,12 @@ static unsigned int usual_queues(const struct setup *setup, const struct share *
 	return of[SETTING_DPDK_DEVICE].text && !strstr(of[SETTING_DPDK_DEVICE].text, "net_") ? DATA_WORKERS_MAX : 1;
 }
 
-static unsigned int workers_for(const struct cores *cores, const struct weft__nic *nic, unsigned int networks)
-{
-	struct weft_topology_summary summary;
-	unsigned int near_cores;
-
-	weft_topology_describe(cores->topology, &summary);
-	if (!nic->speed_mbps)
-		return MIN(summary.cores / CORES_PER_WORKER / networks, DEFAULT_WORKERS_MAX);
-	near_cores = weft_cpuset_count(&nic->cpus) / summary.smt ?: summary.cores;
-	return MIN(howmany(nic->speed_mbps, WORKER_MBPS), near_cores / NEAR_CORES_PER_WORKER / networks);
-}
-
 static unsigned int default_workers(const struct cores *cores, const struct setup *setup)
 {
 	unsigned int networks = MAX(setup->share_count, 1), count = 1;
 
 	for (unsigned int i = 0; i < networks; i++)
-		count = MAX(count, workers_for(cores, &cores->nics[i], networks));
+		count = MAX(count, weft__data_worker_count(cores->topology, &cores->nics[i], networks));
 	count = MIN(count, DATA_WORKERS_MAX / networks);
 	for (unsigned int i = 0; i < setup->share_count; i++)
 		count = MIN(count, usual_queues(setup, &setup->shares[i]));
@@ -185,7 +154,7 @@ static void plan_pool(struct cores *cores, const struct setup *setup)
 	struct weft_cpu_limits limits;
 	struct weft_cpuset allowed;
 
-	read_limits(cores, &limits);
+	weft__planning_limits(cores->topology, NULL, &limits);
 	allowed = setup->settings->of[SETTING_CONTROL_CORES].text ? cores->control : limits.affinity;
 	for (unsigned int cpu = 0; cpu < WEFT_CPU_MAX; cpu++)
 		if (weft_cpuset_has(&limits.isolated, cpu) && !weft_cpuset_has(&cores->control, cpu))
@@ -208,9 +177,14 @@ static int check_pinning(const struct weft_plan *plan)
 	return 0;
 }
 
-static bool is_bypass(const struct cores *cores, const struct setup *setup, unsigned int share)
+/* Job launchers ignore claims, so a worker that can be woken spins only on a core that the operator has named. */
+static bool wants_spin(const struct cores *cores, const struct setup *setup, unsigned int share)
 {
-	return strcmp(setup->shares[share].net->name, "udp") != 0 || (!share && cores->has_rdma);
+	const struct weft_net_driver *net = setup->shares[share].net;
+
+	if (net->caps & WEFT_NET_WAKES && !setup->settings->of[SETTING_WORKER_CORES].text)
+		return false;
+	return strcmp(net->name, "udp") != 0 || (!share && cores->has_rdma);
 }
 
 enum weft_idle cores_idle(const struct cores *cores, const struct setup *setup, unsigned int index)
@@ -220,7 +194,7 @@ enum weft_idle cores_idle(const struct cores *cores, const struct setup *setup, 
 
 	weft_topology_describe(cores->topology, &summary);
 	if (strcmp(setup->settings->of[SETTING_WORKER_IDLE].origin, "default") != 0 || !setup->share_count ||
-	    !is_bypass(cores, setup, index % setup->share_count) || !cores->is_pinned ||
+	    !wants_spin(cores, setup, index % setup->share_count) || !cores->is_pinned ||
 	    weft__plan_place(place)->is_taken || place->shares_cpu || place->shares_core ||
 	    summary.cores < weft_plan_count(cores->plan) + SPARE_CORES)
 		return place->idle;
@@ -244,14 +218,25 @@ const char *cores_degraded(const struct cores *cores, const struct setup *setup,
 	return NULL;
 }
 
-static bool claim_workers(const struct cores *cores, bool is_forced)
+/* Whether the plan's i-th worker polls without traffic. */
+static bool always_polls(const struct cores *cores, const struct setup *setup, unsigned int i)
 {
+	if (i >= cores->placed_count)
+		return cores->overlay->idle == WEFT_IDLE_SPIN;
+	return cores_idle(cores, setup, i) == WEFT_IDLE_SPIN ||
+	       (setup->share_count && !(setup->shares[i % setup->share_count].net->caps & WEFT_NET_WAKES));
+}
+
+static bool claim_workers(const struct cores *cores, const struct setup *setup)
+{
+	bool is_forced = is_pinning_forced(setup);
 	const struct weft_plan_entry *place;
 
 	for (unsigned int i = 0; (place = weft_plan_find(cores->plan, WEFT_ROLE_WORKER, i)); i++) {
 		struct weft__claim claim = {.cpu = place->cpu,
 					    .role = place == cores->overlay ? WEFT__CLAIM_OVERLAY : WEFT__CLAIM_DATA,
-					    .is_far = weft__plan_place(place)->is_far};
+					    .is_far = weft__plan_place(place)->is_far,
+					    .always_polls = always_polls(cores, setup, i)};
 
 		if ((!weft__claim_add(cores->claims_fd, claim, is_forced) || weft__plan_place(place)->is_taken) &&
 		    !is_forced) {
@@ -274,7 +259,8 @@ static int plan_and_claim(struct cores *cores, const struct setup *setup)
 	do {
 		before = cores->taken;
 		rc = plan_workers(cores, setup);
-		cores->is_pinned = rc == 0 && claim_workers(cores, is_pinning_forced(setup));
+		cores->is_pinned = true; /* the claims describe pinned workers */
+		cores->is_pinned = rc == 0 && claim_workers(cores, setup);
 		weft__claimed_cpus(cores->claims_fd, &cores->taken);
 	} while (rc == 0 && !cores->is_pinned && !weft_cpuset_equal(&before, &cores->taken) &&
 		 ++attempts < WEFT__CLAIM_ATTEMPTS);
@@ -318,7 +304,7 @@ int cores_init(struct cores *cores, const struct setup *setup, bool is_dry_run)
 		rc = is_dry_run ? plan_workers(cores, setup) : plan_and_claim(cores, setup);
 	if (rc < 0)
 		return rc;
-	read_limits(cores, &limits);
+	weft__planning_limits(cores->topology, NULL, &limits);
 	cores->allowed = limits.affinity;
 	if (weft_cpuset_is_empty(&cores->allowed))
 		weft_topology_cpus(cores->topology, &cores->allowed);

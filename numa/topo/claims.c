@@ -21,6 +21,7 @@
 #define CPU_BYTES (SLOTS * SLOT_BYTES)
 #define ROLE_MASK 3
 #define FAR_BIT 4
+#define POLLS_BIT 8
 #define PID_SHIFT 8
 
 /* A container has device files of its own, on a tmpfs. */
@@ -63,7 +64,8 @@ bool weft__claim_add(int fd, struct weft__claim claim, bool is_forced)
 {
 	struct flock lock = {.l_type = F_WRLCK,
 			     .l_start = claim.cpu * CPU_BYTES,
-			     .l_len = (off_t)getpid() << PID_SHIFT | (claim.is_far ? FAR_BIT : 0) | claim.role};
+			     .l_len = (off_t)getpid() << PID_SHIFT | (claim.is_far ? FAR_BIT : 0) |
+				      (claim.always_polls ? POLLS_BIT : 0) | claim.role};
 
 	for (int slot = 0; fd >= 0 && slot < (is_forced ? SLOTS : 1); slot++, lock.l_start += SLOT_BYTES)
 		if (is_unlocked(fd, lock.l_start, is_forced ? SLOT_BYTES : CPU_BYTES) &&
@@ -104,6 +106,7 @@ void weft__claims_each(int fd, void (*visit)(const struct weft__claim *claim, vo
 		visit(&(struct weft__claim){.cpu = (unsigned int)(lock.l_start / CPU_BYTES),
 					    .role = (enum weft__claim_role)(lock.l_len & ROLE_MASK),
 					    .is_far = lock.l_len & FAR_BIT,
+					    .always_polls = lock.l_len & POLLS_BIT,
 					    .pid = (int)(lock.l_len >> PID_SHIFT)},
 		      user);
 }

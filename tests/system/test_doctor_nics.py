@@ -41,7 +41,7 @@ def test_each_family_gets_its_advice(host, scratch):
     nics = json.loads(host.run(*doctor, "--json", check=False).stdout)["nics"]
     works = [(nic["driver"], " ".join(nic["networks"][name]["works"] for name in ("udp", "dpdk", "verbs", "ud")))
              for nic in nics]
-    assert works == [("mlx5_core", "yes yes yes yes"), ("mlx5_core", "yes no yes no"), ("ice", "yes setup no yes"),
+    assert works == [("mlx5_core", "yes yes yes yes"), ("mlx5_core", "yes no yes yes"), ("ice", "yes setup no yes"),
                      ("i40e", "yes setup no no"), ("bnxt_en", "yes setup setup setup"), ("efa", "no no no no"),
                      ("vfio-pci", "no yes no no"), ("other", "yes setup unknown yes"), ("rxe", "yes no yes yes")]
     assert (nics[0]["numa_node"], nics[5]["numa_node"]) == (1, None)

@@ -214,8 +214,24 @@ def test_data_workers_follow_the_nic(network: Network, server: str, near: range,
     describe_nic(host, "eth0", speed_mbps, f"{near[0]}-{near[-1]}", has_rdma=True)
     host.run("weft", "init", "--dir", "h1")
     plan = json.loads(host.run("weftd", "-c", "h1/weftd.yaml", "-n", "--json", env={"HWLOC_SYNTHETIC": server}).stdout)
-    assert [(worker["cpu"] in near, worker["idle"]) for worker in plan["workers"]] == [(True, idle)] * count
+    assert [(worker["cpu"] in near, worker["idle"]) for worker in plan["workers"]] == [(True, "adaptive")] * count
     assert plan["data_networks"] == "ud:10.77.0.1" and not plan["degraded"]
+    plan = json.loads(host.run("weftd", "-c", "h1/weftd.yaml", "-n", "--json", "--worker-cores",
+                               f"{near[0]}-{near[-1]}", env={"HWLOC_SYNTHETIC": server}).stdout)
+    assert [worker["idle"] for worker in plan["workers"]] == [idle] * count
+
+
+def test_init_dedicates_cores_near_the_nic(network: Network) -> None:
+    host = network.host()
+    env = {"HWLOC_SYNTHETIC": "package:2 numa:1 core:4 pu:2(indexes=0,8,1,9,2,10,3,11,4,12,5,13,6,14,7,15)"}
+    describe_nic(host, "eth0", 100000, "4-7,12-15")
+    host.run("sh", "-ec", "touch full; mount --bind full /dev/full")  # hides the claims of other tests
+    refused = host.run("weft", "init", "--dir", "h1", "--dedicate-cores=16", env=env, check=False)
+    assert "too few CPUs" in refused.stderr and not (host.directory / "h1").exists()
+    printed = host.run("weft", "init", "--dir", "h1", "--dedicate-cores=4", env=env).stdout
+    assert "polls on CPU 4-7 " in printed and "CpuSpecList=8-15," in printed
+    plan = json.loads(host.run("weftd", "-c", "h1/weftd.yaml", "-n", "--json", env=env).stdout)
+    assert sorted((worker["cpu"], worker["idle"]) for worker in plan["workers"]) == [(i, "spin") for i in range(4, 8)]
 
 
 @pytest.fixture(name="alone")
@@ -265,6 +281,17 @@ def test_programs_keep_off_the_cores_of_weftd(alone: Host) -> None:
     claims = ask(alone, "info")["claims"]
     assert {claim["role"] for claim in claims if claim["pid"] == member.pid} >= {"control", "data worker"}
     assert len({claim["cpu"] for claim in claims}) == len(claims)
+
+
+def test_an_isolated_core_is_dedicated_and_doctor_names_it(alone: Host) -> None:
+    isolated, other = sorted(os.sched_getaffinity(0))[:2]
+    alone.run("sh", "-ec", f"echo {isolated} >isolated; mount --bind isolated /sys/devices/system/cpu/isolated")
+    printed = alone.run("taskset", "-c", other, "weft", "init", "--dir", "h1", "--dedicate-cores=1", "--json").stdout
+    assert json.loads(printed)["polling_cpus"] == str(isolated)
+    alone.member = alone.start("taskset", "-c", other, "weftd", "-c", "h1/weftd.yaml")
+    alone.await_cluster()
+    assert isolated in pinned_cpus(alone.member)
+    assert f"weftd polls on CPU {isolated} " in finding(alone, "worker-placement")
 
 
 def test_a_container_that_cannot_see_claims_pins_nothing(alone: Host) -> None:

@@ -162,7 +162,7 @@ static json_t *advise_verbs(const struct nic *nic)
 static json_t *advise_ud(const struct nic *nic)
 {
 	if (is_infiniband(nic))
-		return rdma_advice(nic, "ud", "no", "needs RoCE v2: use verbs");
+		return rdma_advice(nic, "ud", "yes", "needs an IPoIB address");
 	if (nic->mtu < ROCE_MTU_MIN)
 		return rdma_advice(nic, "ud", "setup", "raise the MTU to 1500 or more");
 	return rdma_advice(nic, "ud", "yes", "");

@@ -5,6 +5,7 @@
 #include "common/output.h"
 #include "doctor/checks.h"
 #include "host/claims.h"
+#include "host/polling_cores.h"
 
 #include <string.h>
 
@@ -18,6 +19,21 @@ static void blame(struct finding *out, const json_t *claim, const char *fault)
 	measured(out, "%sthe %s of %s (pid %lld) on CPU %lld %s", *out->measured ? "; " : "", text_field(claim, "role"),
 		 text_field(claim, "program"), integer_field(claim, "pid"), integer_field(claim, "cpu"), fault);
 	worsen(out, SEVERITY_WARN);
+}
+
+static void name_polling_cpus(const struct machine *machine, const json_t *claims, struct finding *out)
+{
+	char list[CPU_LIST_BYTES], slurm[CPU_LIST_BYTES];
+	struct weft_cpuset cpus = {0};
+	const json_t *claim;
+	size_t i;
+
+	json_array_foreach(claims, i, claim)
+		if (flag_field(claim, "always_polls"))
+			weft_cpuset_add(&cpus, (unsigned int)integer_field(claim, "cpu"));
+	if (!weft_cpuset_is_empty(&cpus))
+		measured(out, "; weftd polls on CPU %s even without traffic, so keep jobs away (Slurm: CpuSpecList=%s)",
+			 weft_cpuset_format(&cpus, list, sizeof list), slurm_cpu_list(machine->topology, &cpus, slurm));
 }
 
 static void worker_placement(const struct machine *machine, struct finding *out)
@@ -42,6 +58,7 @@ static void worker_placement(const struct machine *machine, struct finding *out)
 	if (out->severity == SEVERITY_OK)
 		measured(out, claims ? "no pinned worker shares a core or is far from its NIC"
 				     : "unknown, since /dev/full is not the host's: workers stay unpinned");
+	name_polling_cpus(machine, claims, out);
 	json_decref(claims);
 }
 

@@ -22,9 +22,10 @@ static void add_claim(const struct weft__claim *claim, void *user)
 	to_ascii(system_line("", path, name, sizeof name), printable, sizeof printable);
 	if (weft_topology_find_cpu(listing->topology, claim->cpu, &cpu))
 		json_array_append_new(listing->claims,
-				      json_pack("{si si ss si ss sb}", "cpu", cpu.cpu, "core", cpu.core, "role",
+				      json_pack("{si si ss si ss sb sb}", "cpu", cpu.cpu, "core", cpu.core, "role",
 						weft__claim_role_name(claim->role), "pid", claim->pid, "program",
-						*printable ? printable : "?", "far_from_nic", claim->is_far));
+						*printable ? printable : "?", "far_from_nic", claim->is_far,
+						"always_polls", claim->always_polls));
 }
 
 json_t *claims_list(const struct weft_topology *topology)

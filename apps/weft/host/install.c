@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include <weft_internal/data_cores.h>
 #include <weft_internal/local_socket.h>
 
 #define SYSTEM_SETTINGS "/etc/weft/weftd.yaml"
@@ -46,6 +47,12 @@ error_t install_option(struct install *install, int key, const char *arg)
 		return 0;
 	case OPTION_PORT:
 		install->port = (uint16_t)parse_number("--port", arg, 1, UINT16_MAX);
+		return 0;
+	case OPTION_DEDICATE:
+		install->cores.is_dedicated = true;
+		install->cores.count = arg ? (unsigned int)parse_number("--dedicate-cores", arg, 1,
+									WEFT__NIC_WORKERS_MAX)
+					   : 0;
 		return 0;
 	case OPTION_TTL:
 		install->ttl_s = (int64_t)(parse_duration_in("--ttl", arg, SECOND_NS, TOKEN_TTL_MAX_S * SECOND_NS) /
@@ -208,6 +215,9 @@ int install_check_same(const struct install *install, const char *cluster)
 	if (install->nic || install->address)
 		fprintf(stderr,
 			"weft: --nic and --address have no effect now: %s stays as it is. Give them to `weft repair`, or first run `weft leave`, with --force on a cluster's only host\n",
+			install->settings);
+	if (install->cores.is_dedicated)
+		fprintf(stderr, "weft: --dedicate-cores has no effect now: set worker_cores and worker_idle in %s\n",
 			install->settings);
 	return differs ? weft_set_error(
 				 WEFT_EEXIST,
@@ -393,6 +403,9 @@ int install_commit(const struct install *install, const char *lines, const char 
 		     ?: install->has_settings ? weft__file_read(install->settings, &old)
 					      : 0;
 	fprintf(stream, "name: \"%s\"\n%s", install->name, lines);
+	if (install->cores.is_dedicated)
+		fprintf(stream, "data_workers: %u\nworker_cores: \"%s\"\nworker_idle: spin\n", install->cores.count,
+			install->cores.cpus);
 	if (!old) {
 		print_setting(stream, "data_dir", install->data_dir);
 		print_setting(stream, "tls_dir", install->tls_dir);

@@ -7,8 +7,9 @@
 #include "enrollment/client.h"
 #include "enrollment/files.h"
 #include "host/data_files.h"
+#include "host/polling_cores.h"
 
-enum { OPTION_DIR = 0x2000, OPTION_NAME, OPTION_NIC, OPTION_ADDRESS, OPTION_PORT, OPTION_TTL };
+enum { OPTION_DIR = 0x2000, OPTION_NAME, OPTION_NIC, OPTION_ADDRESS, OPTION_PORT, OPTION_TTL, OPTION_DEDICATE };
 
 /* clang-format off */
 #define INSTALL_OPTIONS \
@@ -19,6 +20,7 @@ enum { OPTION_DIR = 0x2000, OPTION_NAME, OPTION_NIC, OPTION_ADDRESS, OPTION_PORT
 	{"name", OPTION_NAME, "NAME", 0, "the member's name (default: the host name)", 0}, \
 	{"nic", OPTION_NIC, "NIC", 0, "the NIC to use (default: one that is set up for kernel bypass, if any)", 0}, \
 	{"address", OPTION_ADDRESS, "IP", 0, "the member's address (default: the NIC's)", 0}, \
+	{"dedicate-cores", OPTION_DEDICATE, "N", OPTION_ARG_OPTIONAL, "let N workers spin on cores of their own (default: by the NIC's speed)", 0}, \
 	{"port", OPTION_PORT, "N", 0, "its UDP and TCP port (default: 7000)", 0}
 /* clang-format on */
 #define INSTALL_EXIT_STATUS \
@@ -33,6 +35,7 @@ struct install {
 	uint16_t port;
 	uint64_t timeout_ns;
 	int64_t ttl_s;
+	struct polling_cores cores;
 	bool json;
 	bool ignores_bad_settings;
 	bool awaits_leader; /* a diagnosis takes the whole timeout to conclude that there is none */

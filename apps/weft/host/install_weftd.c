@@ -94,12 +94,15 @@ void install_report(const struct install *install, const char *summary, const st
 		format_time(token->expires_s, 0, 0, when);
 	}
 	if (install->json) {
-		print_json_line(json_pack("{s:s,s:s,s:s?,s:s?,s:s?}", "name", install->name, "config",
+		print_json_line(json_pack("{s:s,s:s,s:s?,s:s?,s:s?,s:s*,s:s*}", "name", install->name, "config",
 					  install->settings, "command", install->dir ? command : NULL, "token",
-					  token ? text : NULL, "expires", token ? when : NULL));
+					  token ? text : NULL, "expires", token ? when : NULL, "polling_cpus",
+					  *install->cores.cpus ? install->cores.cpus : NULL, "slurm_cpu_spec_list",
+					  *install->cores.cpus ? install->cores.slurm_cpus : NULL));
 		return;
 	}
 	printf("%s %s\n", install->name, summary);
+	polling_cores_print(&install->cores);
 	if (install->dir && !install_find_weftd(install))
 		printf("Start weftd with:\n\n    %s\n\n", command);
 	if (token && shows_token)

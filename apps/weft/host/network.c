@@ -169,6 +169,20 @@ int network_choose(const struct install *install, const union ip_address *peer, 
 	return rc;
 }
 
+int network_choose_cores(const struct host_network *network, struct polling_cores *cores)
+{
+	struct weft__nic nic = *network->data.name ? network->data : network->nic;
+
+	if (*network->device) {
+		json_t *record = network_find_bypass(network->device, NULL);
+
+		(void)weft__nic_of_pci(network->device, &nic);
+		nic.speed_mbps = (unsigned int)integer_field(record, "speed_mbps");
+		json_decref(record);
+	}
+	return polling_cores_choose(cores, &nic, *network->device);
+}
+
 static int bind_to(const union ip_address *address, int type)
 {
 	int fd = socket(address->any.sa_family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0), rc;

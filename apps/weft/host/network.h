@@ -25,6 +25,8 @@ struct host_network {
 int network_choose(const struct install *install, const union ip_address *peer, struct host_network *out);
 /* Gives the record that `weft nic setup` keeps of that NIC, or else of that user's first NIC, or NULL. Both may be NULL for any. */
 json_t *network_find_bypass(const char *nic, const char *user);
+/* As polling_cores_choose, for the NIC that carries the data. */
+int network_choose_cores(const struct host_network *network, struct polling_cores *cores);
 /* Checks that both ports are free. Gives a socket on the UDP port, or -1 with bypass. */
 int network_reserve(const struct host_network *network, int *udp_fd);
 /* Checks that the probes of a server have arrived at that socket, and that the member at `seed` answers it. */

@@ -89,6 +89,7 @@ static int create_cluster(struct init *init)
 
 	if (udp_fd >= 0)
 		close(udp_fd);
+	rc = rc ?: network_choose_cores(&network, &install->cores);
 	if (rc != 0)
 		return rc;
 	token.servers.addresses[0] = network.kernel;

@@ -17,8 +17,9 @@ enum weft__claim_role { WEFT__CLAIM_WORKER, WEFT__CLAIM_DATA, WEFT__CLAIM_OVERLA
 struct weft__claim {
 	unsigned int cpu;
 	enum weft__claim_role role;
-	bool is_far; /* from the NIC that the worker serves */
-	int pid;     /* in the holder's PID namespace; weft__claim_add fills it in */
+	bool is_far;       /* from the NIC that the worker serves */
+	bool always_polls; /* also without traffic; only weftd says so */
+	int pid;           /* in the holder's PID namespace; weft__claim_add fills it in */
 };
 
 /* Returns the descriptor that holds the caller's claims, or -1 if it cannot see those of other processes, as in a container. */
