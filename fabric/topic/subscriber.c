@@ -360,3 +360,16 @@ uint64_t weft__topics_id(const struct weft_topics *topics)
 {
 	return topics->endpoint.core.session_id;
 }
+
+bool weft__topics_recordings(struct weft_topics *topics,
+			     void (*each)(const struct weft_recording *recording, void *user), void *user)
+{
+	const struct topic_recordings *list;
+
+	topic_enter(topics);
+	list = topics->endpoint.core.recordings;
+	for (unsigned int i = 0; list && i < list->count; i++)
+		each(&(struct weft_recording){list->items[i].name, list->items[i].pattern, list->items[i].copies},
+		     user);
+	return topic_leave(topics, list && list->source == TOPIC_FROM_WEFTD);
+}

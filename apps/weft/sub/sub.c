@@ -154,13 +154,26 @@ static void print_json(const struct sub *sub, const struct weft_topic_message *m
 	print_json_line(object);
 }
 
+static const char *loss_text(uint64_t reason)
+{
+	switch (reason) {
+	case WEFT_REPLAY_LOSS_DOWNTIME:
+		return "the recorder was not running or was cut off";
+	case WEFT_REPLAY_LOSS_ENDED:
+		return "the recording has ended";
+	case WEFT_REPLAY_LOSS_REPLACED:
+		return "the recording has a new log, which is replayed from its start";
+	default:
+		return "a part of the log is deleted or damaged";
+	}
+}
+
 static void print_report(const struct weft_topic_message *message)
 {
 	fflush(stdout);
 	if (!message->publisher)
 		fprintf(stderr, "weft sub: %s: may have missed messages: %s\n", message->topic,
-			message->sequence == WEFT_REPLAY_LOSS_DOWNTIME ? "the recorder was not running or was cut off"
-								       : "a part of the log is deleted or damaged");
+			loss_text(message->sequence));
 	else if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
 		fprintf(stderr, "weft sub: %s: lost contact with publisher %016" PRIx64 " before message %" PRIu64 "\n",
 			message->topic, message->publisher, message->sequence);

@@ -27,8 +27,8 @@ struct weft_replay_opts {
 	bool last;             /* start with the latest message of each topic */
 	uint64_t since_ns;     /* skip what was recorded before this time, since 1970. A future time counts as now */
 	const char *cursor;    /* from weft_replay_cursor: resume there, whatever the other fields say */
-	uint64_t recorder;     /* the weft_recorder_id to read from. Default 0: the first that answers */
-	const char *recording; /* read only from the recorders of this named recording. Default NULL: from any */
+	uint64_t recorder;     /* the weft_recorder_id to read from. Default 0: any */
+	const char *recording; /* read only this named recording. Default NULL: the oldest that covers the pattern */
 	bool until_caught_up;  /* end with the log, and do not join the live stream */
 };
 
@@ -36,6 +36,8 @@ struct weft_replay_opts {
 enum weft_replay_loss {
 	WEFT_REPLAY_LOSS_LOG,      /* a part of the log is deleted or damaged */
 	WEFT_REPLAY_LOSS_DOWNTIME, /* no recorder was running, or those that may have the messages are cut off or gone */
+	WEFT_REPLAY_LOSS_ENDED,    /* the named recording has ended, so new messages do not reach the replay */
+	WEFT_REPLAY_LOSS_REPLACED, /* the recording has a new log, and the replay continues at its start */
 };
 
 /* Sets opts to the defaults. Thread: any. */

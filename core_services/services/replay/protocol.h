@@ -14,12 +14,13 @@
 #define REPLAY_SEQUENCE_MAX (UINT64_C(1) << 56)
 
 /* In a request. */
-#define REPLAY_WAIT 1u       /* reply when there are new messages, or when the request is repeated */
-#define REPLAY_OMIT_LARGE 2u /* report large messages as missed, because they do not get through */
-#define REPLAY_NOTES 4u      /* the sender is of version 0.3 or newer, and reads notes */
-#define REPLAY_PEER 8u       /* the sender is another recorder, and wants the records as they lie */
-#define REPLAY_RESUME 16u    /* only a recorder for which the request has a place may answer */
-#define REPLAY_FOLLOWS 32u   /* the replay goes on at the end, so a replica that is behind has no loss to report */
+#define REPLAY_WAIT 1u        /* reply when there are new messages, or when the request is repeated */
+#define REPLAY_OMIT_LARGE 2u  /* report large messages as missed, because they do not get through */
+#define REPLAY_NOTES 4u       /* the sender is of version 0.3 or newer, and reads notes */
+#define REPLAY_PEER 8u        /* the sender is another recorder, and wants the records as they lie */
+#define REPLAY_RESUME 16u     /* only a recorder for which the request has a place may answer */
+#define REPLAY_FOLLOWS 32u    /* the replay goes on at the end, so a replica that is behind has no loss to report */
+#define REPLAY_REPLICATED 64u /* the position is in a replicated log, which may have been replaced */
 
 #define REPLAY_NOBODY UINT64_MAX               /* as a request's recorder: the replay has closed */
 #define REPLAY_REPLY_BYTES ((size_t)960 << 10) /* so that a reply usually fits a buffer of 1 MiB */

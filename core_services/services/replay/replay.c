@@ -8,6 +8,7 @@
  */
 #include "replay/cursor.h"
 #include "replay/recordings.h"
+#include "replay/selection.h"
 
 #include <inttypes.h>
 #include <limits.h>
@@ -24,6 +25,9 @@ struct weft_replay {
 	struct replay_reader reader;
 	struct weft_replay_opts opts; /* its strings only tell whether they were given */
 	bool has_reply, is_at_end, is_caught_up, has_warned;
+	struct replay_selection selection;
+	unsigned int retries; /* of the request at the end of a replicated log */
+	bool is_report_due;   /* `message` holds a report about the whole log, which precedes the entries */
 
 	struct replay_cursor cursor;
 	struct replay_input entries;   /* the rest of the last reply */
@@ -58,6 +62,15 @@ static int denied(const struct weft_replay *replay)
 			      pattern_of(replay));
 }
 
+static void queue_report(struct weft_replay *replay, enum weft_replay_loss reason)
+{
+	replay->message = (struct weft_topic_message){.topic = pattern_of(replay),
+						      .sequence = reason,
+						      .missed = WEFT_TOPIC_MISSED_UNKNOWN};
+	replay->time_ns = weft__replay_wall_ns();
+	replay->is_report_due = true;
+}
+
 static void warn_of_silence(const struct weft_replay *replay)
 {
 	const struct replay_request *request = &replay->reader.request;
@@ -77,9 +90,13 @@ static void fail_over(struct weft_replay *replay)
 	struct replay_request *request = &replay->reader.request;
 	bool may_start_over = !replay->opts.cursor && !replay->is_caught_up && !replay->cursor.taken.evicted_stamp;
 
-	if (replay->reader.pinned || replay->cursor.is_replicated) /* any replica answers for the log's id */
+	if (replay->reader.pinned)
 		return;
-	if (replay->cursor.recording) {
+	if (replay->cursor.is_replicated) { /* the recording may have a new log, with another id */
+		request->recording = replay->cursor.recording;
+		request->flags |= REPLAY_REPLICATED;
+		request->recorder = 0;
+	} else if (replay->cursor.recording) {
 		request->recording = replay->cursor.recording;
 		weft__cursor_offer(&replay->cursor, request);
 		request->flags &= ~(uint64_t)(REPLAY_WAIT | (may_start_over ? REPLAY_RESUME : 0));
@@ -103,11 +120,36 @@ static int ask_again(struct weft_replay *replay)
 		return weft_set_error(WEFT_EBUSY, "replaying \"%s\": the recorder serves as many replays as it can",
 				      pattern_of(replay));
 	}
-	if (!replay->is_at_end && silent_ns >= SILENCE_NS && !replay->has_warned) {
+	replay->selection.retries += replay->selection.retries != 0;
+	if (replay->cursor.is_replicated && !replay->opts.until_caught_up &&
+	    (replay->is_at_end || silent_ns >= READER_SILENCE_NS) &&
+	    weft__selection_has_ended(&replay->selection, replay->topics, pattern_of(replay), replay->cursor.recording))
+		queue_report(replay, WEFT_REPLAY_LOSS_ENDED);
+	/* A caller that has paused has not repeated its request, so the silence alone proves nothing. */
+	if ((!replay->is_at_end ||
+	     (replay->cursor.is_replicated && ++replay->retries > SILENCE_NS / REPLAY_SECOND_NS)) &&
+	    silent_ns >= SILENCE_NS && !replay->has_warned) {
 		warn_of_silence(replay);
 		replay->has_warned = true;
 	}
 	return 0;
+}
+
+/* Whether to continue in the answer's log, which is not the cursor's. */
+static bool accept_log(struct weft_replay *replay, const struct replay_answer *answer)
+{
+	enum selection_verdict verdict = SELECTION_ACCEPT;
+
+	if (replay->cursor.is_replicated) {
+		if (answer->is_replicated) /* a legacy log of the same name is older */
+			queue_report(replay, WEFT_REPLAY_LOSS_REPLACED);
+		return answer->is_replicated;
+	}
+	if (!replay->cursor.position.recorder && !replay->opts.recording && !replay->opts.recorder)
+		verdict = weft__selection_judge(&replay->selection, replay->topics, pattern_of(replay), answer);
+	if (verdict == SELECTION_FALL_BACK)
+		queue_report(replay, WEFT_REPLAY_LOSS_DOWNTIME);
+	return verdict != SELECTION_REJECT;
 }
 
 static int receive_reply(struct weft_replay *replay, const struct weft_topic_message *message)
@@ -116,7 +158,8 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	struct replay_cursor *cursor = &replay->cursor;
 	struct replay_answer answer;
 
-	if (!weft__reader_receive(reader, message, &answer))
+	if (!weft__reader_receive(reader, message, &answer) ||
+	    (answer.next.recorder != cursor->position.recorder && !accept_log(replay, &answer)))
 		return 0;
 	if (answer.next.recorder != cursor->position.recorder && weft__cursor_switch(cursor, &answer) < 0)
 		return -WEFT_ENOMEM;
@@ -126,6 +169,7 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	replay->entries = answer.entries;
 	replay->recorded_ns = 0;
 	replay->has_reply = true;
+	replay->retries = 0;
 	replay->has_warned = replay->has_hold_expired = false;
 	replay->is_at_end = answer.is_at_end;
 	if (answer.is_at_end)
@@ -133,6 +177,8 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	reader->request.recording = 0; /* it names the recorder, which may restart without its recording */
 	cursor->since_ns = MIN(cursor->since_ns, weft__replay_wall_ns()); /* a future time counts as now */
 	reader->request.query.since_ns = cursor->since_ns;
+	if (answer.is_replicated) /* a log that replaces this one is read in full */
+		reader->request.query.last = false;
 	weft__reader_ask(reader, answer.next, answer.is_at_end); /* so that the recorder reads on meanwhile */
 	if (answer.is_replicated) {
 		replay->held = NULL;
@@ -284,6 +330,11 @@ int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const str
 
 		if (rc < 0)
 			return rc;
+		if (replay->is_report_due) {
+			replay->is_report_due = false;
+			*out = &replay->message;
+			return 0;
+		}
 		if (replay->is_caught_up && replay->opts.until_caught_up)
 			return weft_set_error_static(WEFT_ECLOSED, "the replay has reached the end of the log");
 		if (replay->held && may_release(replay, is_idle) &&
@@ -293,6 +344,8 @@ int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const str
 			return take(replay, &replay->recorded.message, out);
 		if (is_idle && replay_now() >= replay->reader.retry_ns && (rc = ask_again(replay) ?: rc) < 0)
 			return rc;
+		if (replay->is_report_due)
+			continue;
 		if (is_idle && replay_now() >= deadline_ns)
 			return weft_set_error_static(WEFT_ETIMEDOUT,
 						     replay->is_at_end ? "no message came in time"

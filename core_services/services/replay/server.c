@@ -90,6 +90,8 @@ static struct replay_source *source_for(const struct replay_server *server, cons
 		return server->legacy;
 	if (!is_named && (!is_open || server->is_backup))
 		return NULL;
+	if (server->has_ended && !wanted && last && last != log->shared.id && request->flags & REPLAY_REPLICATED)
+		return NULL;
 	if (log->shared.id && is_named && last == log->id && last != log->shared.origin)
 		return NULL; /* the legacy log is deleted, and the replay's next request has its marks */
 	return weft__fetch_start(log, request).recorder ? server->source : NULL;

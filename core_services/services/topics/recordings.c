@@ -74,6 +74,7 @@ static bool read_recording(const struct weft_member *member, const char *name, s
 	stpcpy(out->name, name);
 	stpcpy(out->pattern, pattern.string);
 	out->copies = (unsigned int)copies.integer;
+	out->created = entry.created;
 	stpcpy(stpcpy(path, name), RECORDING_VIEW_SUFFIX);
 	if (weft_member_config_get(member, RECORDINGS_NAMESPACE, path, buffer, sizeof buffer, &view) == 0 &&
 	    view.revision >= entry.created) {
@@ -83,6 +84,14 @@ static bool read_recording(const struct weft_member *member, const char *name, s
 		out->primary = primary.type == WEFT_VALUE_STRING ? strtoull(primary.string, NULL, 16) : 0;
 	}
 	return true;
+}
+
+static int compare_age(const void *a, const void *b)
+{
+	const struct recording_copy *first = a, *second = b;
+
+	return (first->created > second->created) - (first->created < second->created)
+		       ?: strcmp(first->name, second->name);
 }
 
 /* Only a direct change of the keys can make one invalid, or exceed the limit. */
@@ -103,6 +112,7 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 		has_all &= is_read || is_view;
 		stpcpy(after, key);
 	}
+	qsort(list->items, list->count, sizeof *list->items, compare_age); /* replays select the oldest */
 	if (has_all)
 		weft_problem_clear("recordings", "keys");
 	else

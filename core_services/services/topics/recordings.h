@@ -13,6 +13,7 @@ struct recording_copy {
 	char name[WEFT_NAME_MAX + 1], pattern[WEFT_TOPIC_NAME_MAX + 1];
 	unsigned int copies;
 	uint64_t primary; /* the id of its session, or 0 */
+	uint64_t created; /* the revision */
 };
 
 struct recording_list {

@@ -7,6 +7,7 @@
 #define WEFT_INTERNAL_REPLAY_TOPICS_H
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <weft/hash.h>
 #include <weft/topic.h>
@@ -29,6 +30,12 @@ WEFT_API void weft__subscriber_set_replicas(struct weft_subscriber *subscriber, 
 					    unsigned int replicas);
 /* The session's random id, which is odd. Thread: any. */
 WEFT_API uint64_t weft__topics_id(const struct weft_topics *topics);
+/*
+ * Calls each for the named recordings that the session knows, oldest first; each must not call the session. Returns whether
+ * the list is from weftd, and not from the saved file. Thread: session.
+ */
+WEFT_API bool weft__topics_recordings(struct weft_topics *topics,
+				      void (*each)(const struct weft_recording *recording, void *user), void *user);
 /* Makes the bridge ignore primaries whose sessions do not have one of these ids. Unused entries are 0. Thread: the bridge's. */
 WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
 					       const uint64_t sessions[WEFT_RECORDINGS_MAX]);
@@ -53,6 +60,16 @@ static inline const char *weft__replicated_name(const char *name, char out[WEFT_
 static inline bool weft__is_replicated_name(const char *name)
 {
 	return strstr(name, RECORDING_REPLICATED);
+}
+
+/* The weft__recording_hash of a recording in a session's list, whose name may be a weft__replicated_name. */
+static inline uint64_t weft__listed_recording_hash(const char *listed)
+{
+	const char *hash = strchr(listed, '~');
+	char name[WEFT_NAME_MAX + 1];
+
+	snprintf(name, sizeof name, "%.*s", (int)strcspn(listed, " "), listed);
+	return hash ? strtoull(hash + 1, NULL, 16) : weft__recording_hash(name);
 }
 
 static inline bool weft__is_replay_topic(const char *name)

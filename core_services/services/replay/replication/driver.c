@@ -252,6 +252,7 @@ static void confirm_reads(struct weft_recorder *recorder)
 		driver->read = READ_SYNCING;
 	recorder->source.is_behind = driver->read != READ_IDLE &&
 				     now_ns >= MAX(driver->read_ns, driver->progress_ns) + SILENCE_NS;
+	server->has_ended = !driver->replica.config.version;
 	server->is_backup = !replica_leads(&driver->replica) && weft__replication_has_primary(&driver->replica);
 }
 

@@ -1,0 +1,86 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replay/selection.h"
+
+#include <inttypes.h>
+#include <weft/log.h>
+
+#define RETRIES_MAX 6u     /* one a second; a recorder without a primary answers after 4 s */
+#define UNLISTED_CHECKS 3u /* a new recording's recorder may answer before this host lists it */
+
+struct selection_search {
+	const char *pattern;
+	uint64_t wanted, oldest;         /* hashes of names */
+	bool is_listed;                  /* `wanted` exists, and covers the pattern */
+	char name[WEFT_NAME_MAX + 1];    /* of the oldest recording that covers the pattern */
+	char partial[WEFT_NAME_MAX + 1]; /* of a still older one that has some of its topics */
+};
+
+/* Whether some topic matches both patterns. */
+static bool overlaps(const char *a, const char *b)
+{
+	while (*a != '>' && *b != '>') {
+		size_t a_len = strcspn(a, "."), b_len = strcspn(b, ".");
+
+		if (*a != '*' && *b != '*' && (a_len != b_len || memcmp(a, b, a_len) != 0))
+			return false;
+		if (!a[a_len] || !b[b_len])
+			return a[a_len] == b[b_len];
+		a += a_len + 1;
+		b += b_len + 1;
+	}
+	return true;
+}
+
+static void visit(const struct weft_recording *recording, void *user)
+{
+	struct selection_search *search = user;
+	uint64_t hash = weft__listed_recording_hash(recording->name);
+	bool covers = weft__replay_covers(recording->pattern, search->pattern);
+
+	search->is_listed |= covers && hash == search->wanted;
+	if (search->oldest || !overlaps(recording->pattern, search->pattern))
+		return;
+	snprintf(covers ? search->name : search->partial, sizeof search->name, "%.*s",
+		 (int)strcspn(recording->name, " "), recording->name);
+	search->oldest = covers ? hash : 0;
+}
+
+enum selection_verdict weft__selection_judge(struct replay_selection *selection, struct weft_topics *topics,
+					     const char *pattern, const struct replay_answer *answer)
+{
+	struct selection_search search = {.pattern = pattern, .wanted = answer->recording};
+
+	weft__topics_recordings(topics, visit, &search);
+	if (!search.oldest || search.oldest == answer->recording) {
+		if (*search.partial)
+			weft_log(
+				WEFT_LOG_WARN, "fallback",
+				"the recording %s may have earlier messages, but covers only a part of %s: replay it separately",
+				search.partial, pattern);
+		return SELECTION_ACCEPT;
+	}
+	if (selection->retries > RETRIES_MAX) {
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "the recording %s does not answer, so %s is replayed from another log", search.name, pattern);
+		return SELECTION_FALL_BACK;
+	}
+	if (!search.is_listed && !selection->has_warned) {
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "%s is replayed from the recording %s; recorder %016" PRIx64 " may have other messages",
+			 pattern, search.name, answer->next.recorder);
+		selection->has_warned = true;
+	}
+	selection->retries = selection->retries ?: 1;
+	return SELECTION_REJECT;
+}
+
+bool weft__selection_has_ended(struct replay_selection *selection, struct weft_topics *topics, const char *pattern,
+			       uint64_t recording)
+{
+	struct selection_search search = {.pattern = pattern, .wanted = recording};
+
+	if (!weft__topics_recordings(topics, visit, &search))
+		return false;
+	selection->unlisted = search.is_listed ? 0 : selection->unlisted + 1;
+	return selection->unlisted == UNLISTED_CHECKS;
+}
