@@ -7,6 +7,12 @@ execute_process(COMMAND "${WEFT_PYTHON}" -c
 if(WEFT_SANITIZE OR WEFT_FUZZ OR CMAKE_CROSSCOMPILING)
   return()
 endif()
+execute_process(COMMAND "${WEFT_PYTHON}" -c "import sysconfig; print(sysconfig.get_config_var('Py_GIL_DISABLED') or 0, end='')"
+                OUTPUT_VARIABLE python_is_free_threaded ERROR_QUIET)
+if(python_is_free_threaded)
+  message(STATUS "weft: building without the Python binding, which does not support free-threaded Python. Set WEFT_PYTHON.")
+  return()
+endif()
 # A compiler with its own sysroot, such as conda's, cannot use the system's headers.
 set(CMAKE_REQUIRED_INCLUDES "${python_include}")
 check_symbol_exists(PY_VERSION_HEX Python.h WEFT_HAVE_PYTHON_H)

@@ -701,9 +701,32 @@ def test_the_first_program_of_the_manual(python):
 
 
 @pytest.mark.full
-def test_pip_installs_a_wheel_that_carries_the_libraries(scratch):
+def assert_pip_installs(scratch, *arguments):
+    """The package works while the source and the build are hidden."""
+    site = scratch / "site"
     subprocess.run([sys.executable, "-m", "pip", "install", "--no-build-isolation", "--no-index", "--no-deps",
-                    f"--config-settings=build-dir={BUILD}", "--target", scratch, SOURCE], check=True)
-    maps = subprocess.check_output([sys.executable, "-c", "import weft; weft.Node(); print(open('/proc/self/maps')"
-                                    ".read())"], cwd=scratch, text=True)
-    assert f"{scratch}/weft/libweft.so.0" in maps and (scratch / "weft/py.typed").exists()
+                    "--no-cache-dir", "--target", site, *arguments], check=True)
+    program = "import weft; n = weft.Node(listen='udp:127.0.0.1:0'); print(open('/proc/self/maps').read())"
+    (key := site / "key").touch(mode=0o600)
+    key.write_bytes(subprocess.check_output([BUILD / "apps/weft/weft", "pki", "key"]))
+    hide = 'mount -t tmpfs none "$0" && mount -t tmpfs none "$1" && exec "$2" -c "$3"'
+    maps = subprocess.check_output(["unshare", "--mount", "sh", "-c", hide, BUILD, SOURCE, sys.executable, program],
+                                   cwd=site, text=True, env={"PATH": os.environ["PATH"], "WEFT_KEY_FILE": str(key)})
+    assert f"{site}/weft/libweft.so.0" in maps and f"{site}/weft/libweft-secure.so" in maps
+    assert (site / "weft/py.typed").exists()
+
+
+def test_pip_installs_a_wheel_that_carries_the_libraries(scratch):
+    assert_pip_installs(scratch, f"--config-settings=build-dir={BUILD}", SOURCE)
+
+
+@pytest.mark.full
+def test_pip_installs_from_a_git_url(scratch):
+    assert_pip_installs(scratch, f"git+file://{SOURCE}")
+
+
+def test_free_threaded_python_is_refused_with_the_reason(scratch):
+    program = ("import sysconfig, wheel_backend; sysconfig.get_config_vars()['Py_GIL_DISABLED'] = 1; "
+               f"wheel_backend.build_wheel({str(scratch)!r})")
+    done = subprocess.run([sys.executable, "-Bc", program], cwd=SOURCE / "apps/bindings/python", capture_output=True)
+    assert done.returncode == 1 and b"does not support free-threaded Python" in done.stderr
