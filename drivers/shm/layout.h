@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * What two processes share, byte by byte: slots of rings, and the words beside them. Each is written by one process
- * only. A change here is a new WEFT__SHM_VERSION.
+ * only. A change that an older peer would misread is a new WEFT__SHM_VERSION.
  */
 #ifndef LAYOUT_H
 #define LAYOUT_H
@@ -58,7 +58,9 @@ struct shm_move {
 /* In the consumer's segment: how far it has read. A line of its own. */
 struct shm_head {
 	_Atomic uint32_t position;
-	unsigned char pad[60];
+	_Atomic uint32_t quota_stalls; /* in the express ring's line: odd while the writer may lend the peer no more */
+	_Atomic uint32_t reports_stalls; /* there too: 1 while the two stall counters show all its waits for buffers */
+	unsigned char pad[52];
 };
 
 #define SHM_ARMED_FENCED 0x80000000u /* in each epoch while the worker runs no membarrier */
@@ -66,7 +68,8 @@ struct shm_head {
 /* One for each port: odd while its worker sleeps. */
 struct shm_armed {
 	_Atomic uint32_t epoch;
-	unsigned char pad[60];
+	_Atomic uint32_t pool_stalls; /* odd while the worker's pool is exhausted */
+	unsigned char pad[56];
 };
 
 /*

@@ -8,10 +8,37 @@
 #include <stdlib.h>
 #include <weft/assert.h>
 #include <weft/errors.h>
+#include <weft_internal/lender_stalls.h>
 
 #define NO_ENTRY UINT16_MAX
 
 /* ---- the lender ---- */
+
+static struct shm_head *stall_line(const struct shm_path *path)
+{
+	return path->rx[WEFT_CLASS_EXPRESS].own_head;
+}
+
+static void set_stalled(_Atomic uint32_t *counter, bool is_stalled)
+{
+	uint32_t count = atomic_load_explicit(counter, memory_order_relaxed);
+
+	if (WEFT_UNLIKELY((count & 1) != is_stalled))
+		atomic_store_explicit(counter, count + 1, memory_order_relaxed);
+}
+
+/* Only the application knows whether it waits for a completion, so the counters prove nothing while one is due. */
+static void count_completions(struct shm_path *path, int change)
+{
+	path->completion_count = (uint16_t)(path->completion_count + change);
+	atomic_store_explicit(&stall_line(path)->reports_stalls, !path->completion_count, memory_order_relaxed);
+}
+
+void weft__shm_report_empty_pool(struct weft_port *port)
+{
+	if (port->release == shm_port_release)
+		set_stalled(&WEFT_CONTAINER_OF(port, struct shm_port, base)->armed->pool_stalls, true);
+}
 
 static int make_table(struct shm_path *path)
 {
@@ -26,6 +53,7 @@ static int make_table(struct shm_path *path)
 	for (uint32_t i = 0; i < SHM_LOANS; i++)
 		path->lent[i].next_free = i + 1 < SHM_LOANS ? (uint16_t)(i + 1) : NO_ENTRY;
 	path->lent_free = 0;
+	count_completions(path, 0);
 	return 0;
 }
 
@@ -40,12 +68,16 @@ int shm_loan_book(struct shm_path *path, const struct weft_tx_frame *frame, stru
 		return -WEFT_EAGAIN;
 	if (frame->loan->segment_id >= SHM_SEGMENTS || path->shared[frame->loan->segment_id] != SHM_SHARE_DONE)
 		return -WEFT_ENXIO;
-	if (path->lent_free == NO_ENTRY || (frame->cookie && port->cookies_out == SHM_HOME_MAX))
+	if (path->lent_free == NO_ENTRY || (frame->cookie && port->cookies_out == SHM_HOME_MAX)) {
+		set_stalled(&stall_line(path)->quota_stalls, path->lent_count > 0);
 		return -WEFT_EAGAIN;
+	}
 	if ((port->loan_quota_bytes && path->lent_count &&
 	     path->lent_bytes + frame->loan_len_bytes > port->loan_quota_bytes) ||
 	    !shm_debtor_may_have(path, frame->loan_len_bytes)) {
 		port->stats.quota++;
+		/* The limit of the peer's process also counts what its other paths hold. */
+		set_stalled(path->lent_count ? &stall_line(path)->quota_stalls : &port->armed->pool_stalls, true);
 		return -WEFT_EQUOTA;
 	}
 	index = path->lent_free;
@@ -56,6 +88,10 @@ int shm_loan_book(struct shm_path *path, const struct weft_tx_frame *frame, stru
 	lent->buf = frame->loan;
 	lent->cookie = frame->cookie;
 	port->cookies_out += frame->cookie != 0;
+	lent->has_completion = frame->cookie || !frame->loan->pool;
+	if (lent->has_completion)
+		count_completions(path, 1);
+	set_stalled(&port->armed->pool_stalls, false);
 	lent->len_bytes = frame->loan_len_bytes;
 	path->lent_count++;
 	path->lent_bytes += lent->len_bytes;
@@ -83,6 +119,10 @@ static void come_home(struct shm_path *path, uint16_t index)
 	path->lent_bytes -= lent->len_bytes;
 	shm_debtor_count(path, -1, lent->len_bytes);
 	port->stats.loans_out--;
+	if (lent->has_completion)
+		count_completions(path, -1);
+	set_stalled(&stall_line(path)->quota_stalls, false);
+	set_stalled(&port->armed->pool_stalls, false);
 	weft_buf_put(lent->buf);
 	lent->buf = NULL;
 	lent->generation++;
@@ -128,6 +168,22 @@ unsigned int shm_port_reap(struct weft_port *base, uint64_t *cookies, unsigned i
 }
 
 /* ---- the borrower ---- */
+
+bool weft__shm_read_stalls(const struct weft_path *base, uint32_t *counter)
+{
+	const struct shm_path *path;
+	const struct shm_head *line;
+	uint32_t quota, pool;
+
+	if (base->port->release != shm_port_release)
+		return false;
+	path = WEFT_CONTAINER_OF(base, const struct shm_path, base);
+	line = path->tx[WEFT_CLASS_EXPRESS].peer_head;
+	quota = atomic_load_explicit(&line->quota_stalls, memory_order_relaxed);
+	pool = atomic_load_explicit(&path->peer_armed->pool_stalls, memory_order_relaxed);
+	*counter = (quota + pool) | (quota & pool & 1);
+	return *counter & 1 || atomic_load_explicit(&line->reports_stalls, memory_order_relaxed);
+}
 
 bool shm_loan_check(struct shm_path *path, const struct shm_loan *loan, struct weft_rx_frame *frame)
 {

@@ -47,6 +47,7 @@ struct shm_lent {
 	uint64_t len_bytes;
 	uint16_t generation;
 	uint16_t next_free;
+	bool has_completion; /* the application is told of its release, and may be waiting for that */
 };
 
 /*
@@ -141,6 +142,7 @@ struct shm_path {
 	struct weft_fd_watch bell_watch;
 	struct shm_lent *lent; /* SHM_LOANS of them, made at the first loan */
 	uint16_t lent_free;
+	uint16_t completion_count; /* of lent buffers with has_completion */
 	uint32_t lent_count;
 	uint64_t lent_bytes;
 	struct shm_debtor *debtor;          /* its process; NULL: before the first loan, and where nothing is counted */

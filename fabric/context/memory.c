@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft_internal/lender_stalls.h>
 
 #define GROWING "more memory is being mapped: try again after a turn"
 #define FIRST_MEMORY_BYTES ((size_t)1 << 20)
@@ -138,6 +139,8 @@ int weft__context_grow(struct weft__context *context, size_t len_bytes)
 				      "no memory for a message of %zu bytes: memory_max_bytes %zu of node \"%s\" "
 				      "does not allow for it besides the memory in use",
 				      len_bytes, context->node->opts.memory_max_bytes, context->node->name);
+	if (context->ports[0] && (len_bytes >= context->memory.refused_bytes || failure->len_bytes))
+		weft__shm_report_empty_pool(context->ports[0]);
 	if (context->memory.is_growing)
 		return weft_set_error_static(WEFT_EAGAIN, GROWING);
 	if (failure->len_bytes && len_bytes >= failure->len_bytes &&

@@ -67,6 +67,10 @@ bool weft__path_has_room(struct weft_path *path, enum weft_class class_, uint64_
 void weft__path_watch_pool_limit(struct weft_port *port, const size_t *refused_bytes);
 /* The minimum round-trip time; 0 until it is measured. */
 uint64_t weft__path_min_rtt_ns(struct weft_path *path);
+/* Whether an incoming message of the path's port waits for a reassembly buffer. Thread: the port's. */
+bool weft__path_lacks_buffers(struct weft_path *path);
+/* Whether the peer's reassembly quota has room for another message to begin. Thread: the port's. */
+bool weft__path_has_quota(struct weft_path *path);
 /* See weft__sender_suspect_peer. Thread: the port's. */
 void weft__path_suspect_peer(struct weft_path *path);
 /* Whether that check still runs, or has ended the path. */

@@ -65,5 +65,6 @@ void *weft__mem_map(int fd, size_t len_bytes, int protection)
 		errno = saved;
 		return NULL;
 	}
+	weft__mem_remap_add(fd, base, len_bytes);
 	return base;
 }

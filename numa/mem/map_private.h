@@ -28,4 +28,9 @@ void *weft__mem_map(int fd, size_t len_bytes, int protection);
 /* Unmaps it: now, or when nothing in it is retained any more. */
 void weft__mem_unmap(void *base, size_t len_bytes);
 
+/* Prepares a new mapping for weft_memory_map_private, if that is allowed. After a failure, that call refuses the mapping. */
+void weft__mem_remap_add(int fd, const void *base, size_t len_bytes);
+/* Must precede the unmapping of any memory that has held loans. */
+void weft__mem_remap_remove(const void *base);
+
 #endif

@@ -81,7 +81,7 @@ int weft_mapping_open(int fd, uint64_t incarnation, uint32_t segment_id, size_t 
 	memcpy(&header, base, sizeof header);
 	rc = check_header(&header, len_bytes, incarnation, segment_id);
 	if (rc) {
-		munmap(base, len_bytes);
+		weft__mem_unmap(base, len_bytes);
 		return rc;
 	}
 	*out = (struct weft_mapping){.base = base, .len_bytes = len_bytes, .segment_id = segment_id};

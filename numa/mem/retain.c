@@ -95,6 +95,7 @@ void weft__mem_unmap(void *base, size_t len_bytes)
 {
 	bool is_retained = false;
 
+	weft__mem_remap_remove(base);
 	pthread_mutex_lock(&lock);
 	for (struct weft_retained *retained = all; retained; retained = retained->next)
 		if (retained->address - (uintptr_t)base < len_bytes) {

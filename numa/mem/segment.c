@@ -217,7 +217,7 @@ static int make(const struct weft_segment_opts *opts, enum weft_pages pages, str
 	return 0;
 
 unmap:
-	munmap(segment.base, segment.len_bytes);
+	weft__mem_unmap(segment.base, segment.len_bytes);
 close_fd:
 	close(segment.fd);
 	return rc;

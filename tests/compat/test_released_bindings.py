@@ -12,6 +12,8 @@ pytestmark = pytest.mark.full
 BEAM = {"ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none", "LC_ALL": "C.UTF-8"}
 # Kept views stall a sender only with WEFT_PYTHON_IN_PLACE.
 STALL_TEST = "test_a_stall_caused_by_kept_views_says_so"
+# It expects the copy of a view whose sender has room.
+SUPERSEDED_PYTHON = "test_an_idle_receiver_gives_old_buffers_back"
 # These expect the refusal of a new atom or of a name, which this version accepts. A function is still refused.
 SUPERSEDED_ELIXIR = {
     'assert_receive {:cluster_event_gap, "b"}': "assert_receive {:cluster_event, _}",
@@ -30,7 +32,7 @@ def old_source(request: pytest.FixtureRequest) -> Path:
 
 def test_python(old_source: Path) -> None:
     command = SOURCE / "tests/system/run", BUILD, old_source / "tests/bindings/python", "--tier", "default"
-    run(*command, "-k", f"not {STALL_TEST}")
+    run(*command, "-k", f"not {STALL_TEST} and not {SUPERSEDED_PYTHON}")
     run(*command, "-k", STALL_TEST, env={"WEFT_PYTHON_IN_PLACE": "1"})
 
 

@@ -73,12 +73,16 @@ uint64_t py_now(void);
 /* Gives the child of this thread's next fork a copy of this memory, at the same address. Needs no lock. */
 bool py_inherit(char *data, size_t len_bytes);
 
-/* Maps shared memory at a second address. NULL on failure, as for hugetlb pages. These four need no lock. */
+/* Maps shared memory at a second address. NULL on failure, as for hugetlb pages. These six need no lock. */
 char *py_map_alias(char *data, size_t len_bytes);
 /* Maps the start of a file. NULL on failure. */
 char *py_map_copy_on_write(int fd, size_t len_bytes);
 /* Replaces an alias with a private copy, which other threads may read meanwhile. False without memory. */
 bool py_detach(char *alias, size_t len_bytes);
+/* Maps a loan's data copy-on-write. NULL on failure. */
+char *py_map_private(char *data, size_t len_bytes);
+/* Copies each page of such a mapping, which other threads may write meanwhile. False without memory. */
+bool py_detach_private(char *data, size_t len_bytes);
 void py_unmap(char *data, size_t len_bytes);
 
 void py_on_message(struct weft_rx *rx, void *user);

@@ -11,6 +11,8 @@ FUNCTIONS = {
     "numa/base/include/weft/errors.h": "last_error error_name error_text",
     "numa/base/include/weft/parse.h": "parse_duration",
     "numa/include/weft/os.h": "memory_(retain|release)",
+    "numa/include/weft/remap.h": "memory_(unmap_count|allow_private)",
+    "fabric/include/weft/stall.h": "loan_sender_stalls",
     "fabric/include/weft/node.h": "node_(opts_init|open|close|worker|name|set_peer)",
     "fabric/include/weft/channel.h": "channel_(opts_init|open|close|handle)",
     "fabric/include/weft/send.h": "sender_(opts_init|open|close) send send_loan flush op_cancel "

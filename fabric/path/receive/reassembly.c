@@ -67,6 +67,16 @@ uint64_t weft__reassembly_room(const struct weft__path *path)
 		   WEFT__UNSCHEDULED_BYTES);
 }
 
+bool weft__path_has_quota(struct weft_path *path)
+{
+	return weft__reassembly_room(weft__path_of(path)) > 0;
+}
+
+bool weft__path_lacks_buffers(struct weft_path *path)
+{
+	return !weft_list_empty(&weft__path_port(weft__path_of(path))->reassembly.waiting);
+}
+
 /* ---- windows and buffers ---- */
 
 static bool has_window(const struct weft__path *path)

@@ -2,7 +2,10 @@
 """Arrays with their shape and type, in Python."""
 import ctypes
 import math
+import os
 import random
+import re
+import resource
 import struct
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -49,11 +52,22 @@ def assert_same(received, sent):
         received.flags.writeable = True
 
 
-def is_shared(array):
+def mapping_of(array):
     for line in open("/proc/self/maps"):
         start, end = (int(address, 16) for address in line.split()[0].split("-"))
         if start <= array.ctypes.data < end:
-            return line.split()[1].endswith("s")
+            return line
+
+
+def is_shared(array):
+    return mapping_of(array).split()[1].endswith("s")
+
+
+def wait_for_checks(node):
+    """Until the node has twice looked for views to detach."""
+    for _ in range(3):
+        last = node._loop.views._next_check
+        eventually(lambda: node._loop.views._next_check != last)
 
 
 def test_shapes_and_types_arrive(pair):
@@ -110,8 +124,7 @@ def test_kept_arrays_never_stall_a_sender(size, count, no_expiry):
 
 
 @pytest.mark.parametrize("kind", ["channel", "topic", "reply"])
-def test_a_waiting_receiver_frees_a_sender_with_less_memory(kind, no_expiry, monkeypatch):
-    monkeypatch.setattr(weft._views, "WAIT_MAX_S", 0.1)
+def test_a_waiting_receiver_frees_a_sender_with_less_memory(kind, no_expiry):
     with ThreadPoolExecutor() as pool, weft.Node("a", memory_max_bytes=64 << 20) as a, weft.Node("b") as b:
         out, into, subscriber, publisher = a.channel("c"), b.channel("c"), b.subscribe("t"), a.publisher("t")
         publisher.wait_for_subscribers(**WAIT)
@@ -126,21 +139,88 @@ def test_a_waiting_receiver_frees_a_sender_with_less_memory(kind, no_expiry, mon
         assert not is_shared(kept[0]) and not is_shared(kept[-1])
 
 
-def test_an_idle_receiver_gives_old_buffers_back(pair, no_expiry, monkeypatch):
+@pytest.mark.parametrize("kind", ["channel", "topic"])
+def test_a_kept_array_stays_shared_while_its_sender_has_room(pair, monkeypatch, kind):
+    for limit in "WAIT_MAX_S", "AGE_MAX_S", "STALL_MAX_S":
+        monkeypatch.setattr(weft._views, limit, 0)
+    a, out, b, into = pair
+    sent = weft.Array(numpy.ones(20 << 20, "u1"))
+    if kind == "topic":
+        into, publisher = b.subscribe("t"), a.publisher("t")
+        publisher.wait_for_subscribers(**WAIT)
+        publisher.publish(sent, **WAIT)
+    else:
+        out.send("b", sent, **WAIT)
+    kept = into.receive(**WAIT).array
+    pytest.raises(weft.Timeout, into.receive, timeout=0.2)
+    wait_for_checks(b)
+    assert b.copied_messages == 0 and is_shared(kept)
+
+
+def test_a_stall_at_one_receiver_leaves_the_views_of_another_shared(no_expiry):
+    with weft.Node("a", memory_max_bytes=128 << 20) as a, weft.Node("b") as b, weft.Node("c") as c:
+        out, greedy, bystander = (node.channel("c") for node in (a, b, c))
+        sent = weft.Array(numpy.ones(20 << 20, "u1"))
+        kept = [out.send(name, sent, **WAIT) or into.receive(**WAIT).array
+                for name, into in (("c", bystander), ("b", greedy), ("b", greedy))]
+        assert list(map(is_shared, kept)) == [True, False, True] and all(array.all() for array in kept)
+
+
+def test_an_idle_receiver_gives_buffers_back_to_a_sender_without_memory(no_expiry):
+    with weft.Node("a", memory_max_bytes=64 << 20) as a, weft.Node("b") as b:
+        out, into = a.channel("c"), b.channel("c")
+        out.send("b", weft.Array(sent := numpy.arange(5_000_000)), **WAIT)
+        assert is_shared(kept := into.receive(**WAIT).array)
+        weft.Array(-sent).write(a.loan(sent.nbytes + 64, **WAIT).data)
+        assert_same(kept, sent)
+        assert b.copied_messages == 1 and not is_shared(kept)
+
+
+def test_a_short_view_does_not_keep_the_memory_of_a_closed_sender(pair, monkeypatch):
     monkeypatch.setattr(weft._views, "AGE_MAX_S", 0.1)
-    _, out, b, into = pair
-    out.send("b", weft.Array(sent := numpy.arange(100_000)), **WAIT)
-    message = into.receive(**WAIT)
-    assert not isinstance(message.data.obj, bytes)
-    kept = message.array
-    eventually(lambda: not b._loop.loans)
-    out.send("b", weft.Array(-sent), **WAIT)
-    assert_same(kept, sent)
-    assert b.copied_messages == 1 and not is_shared(kept)
+    a, out, b, into = pair
+    short, long = (out.send("b", weft.Array(numpy.ones(size, "u1")), **WAIT) or into.receive(**WAIT).array
+                   for size in (100_000, 20 << 20))
+    a.close()
+    eventually(lambda: not is_shared(short))
+    wait_for_checks(b)
+    assert is_shared(long) and short.all() and long.all()
 
 
-def test_a_kept_loan_that_fills_the_window_does_not_block_the_next(no_expiry, monkeypatch):
-    monkeypatch.setattr(weft._views, "WAIT_MAX_S", 0.1)
+def test_mappings_are_reused_but_not_for_another_sender():
+    with weft.Node("b") as b:
+        into = b.channel("c")
+        for number in range(4):
+            with weft.Node() as a:
+                out, faults = a.channel("c"), []
+                for size in [3_500_000] + [4_000_000] * 10:
+                    out.send("b", weft.Array(numpy.full(size, number, "u1")), **WAIT)
+                    array = into.receive(**WAIT).array
+                    before = resource.getrusage(resource.RUSAGE_THREAD).ru_minflt
+                    assert array.min() == array.max() == number
+                    faults.append(resource.getrusage(resource.RUSAGE_THREAD).ru_minflt - before)
+                    del array
+                assert faults[0] > 0 and 0 in faults
+        eventually(lambda: not b._loop.views.needs_checks())
+
+
+def test_pytorch_gets_large_arrays_copy_on_write(monkeypatch, no_expiry):
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (5, 14):
+        pytest.skip("needs Linux 5.14")
+    monkeypatch.setitem(sys.modules, "torch", sys)
+    with weft.Node("a", memory_max_bytes=64 << 20) as a, weft.Node("b") as b:
+        out, into = a.channel("c"), b.channel("c")
+        with a.loan(size := 40 << 20, **WAIT) as loan:
+            loan.data[:] = b"\1" * size
+            out.send("b", loan, **WAIT)
+            kept = numpy.frombuffer(into.receive(**WAIT).data, "u1")
+            ctypes.memset(kept.ctypes.data, 2, 1)
+            assert (loan.data[0], kept[0], b.copied_messages) == (1, 2, 0) and "memfd" in mapping_of(kept)
+        a.loan(size, **WAIT).data[:] = bytes(size)  # the same buffer, since the sender has room for only one
+        assert kept.sum() == size + 1 and b.copied_messages == 1
+
+
+def test_a_kept_loan_that_fills_the_window_does_not_block_the_next(no_expiry):
     memory = {"memory_max_bytes": 128 << 20}
     with ThreadPoolExecutor() as pool, weft.Node("a", **memory) as a, weft.Node("b", **memory) as b:
         out, into = a.channel("c"), b.channel("c")

@@ -8,6 +8,8 @@
 #include <string>
 #include <unistd.h>
 #include <weft/links.h>
+#include <weft/remap.h>
+#include <weft/stall.h>
 #include <weft/weft.h>
 
 namespace
@@ -45,6 +47,18 @@ template <typename Condition> bool until(Condition condition)
 	return true;
 }
 
+void keep(struct weft_rx *rx)
+{
+	uint32_t stalls = 0;
+	void *mapped;
+
+	REQUIRE(weft_rx_keep(rx, &kept) == 0);
+	REQUIRE(weft_loan_sender_stalls(kept, &stalls) != -WEFT_ECLOSED && stalls % 2 == 0);
+	(void)weft_memory_unmap_count();
+	weft_memory_allow_private();
+	REQUIRE(weft_memory_map_private(placed, sizeof placed, &mapped) == -WEFT_ENOTSUP);
+}
+
 void on_message(struct weft_rx *rx, void *user)
 {
 	struct weft_loan *loan = nullptr;
@@ -59,7 +73,7 @@ void on_message(struct weft_rx *rx, void *user)
 	REQUIRE(weft_rx_auth(rx, &auth, sizeof auth) == 0 && auth.method == WEFT_AUTH_LOCAL && auth.uid == uid);
 	if (!rx->is_request) {
 		if (how_to_receive == KEEP)
-			REQUIRE(weft_rx_keep(rx, &kept) == 0);
+			keep(rx);
 		return;
 	}
 	switch (how_to_receive) {

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft_internal/lender_stalls.h>
 
 #define PATHS 4u
 #define QUOTA_BYTES UINT64_C(1000)
@@ -19,6 +20,8 @@
 static _Alignas(64) struct shm_port port;
 static _Alignas(64) struct shm_path paths[PATHS], modest;
 static struct shm_device device;
+static struct shm_armed armed;
+static struct shm_head greedy_head, modest_head;
 static struct weft_buf buf = {.refs = 1};
 
 static void set_up(struct shm_path *path, int64_t who)
@@ -33,6 +36,11 @@ static void set_up(struct shm_path *path, int64_t who)
 	path->device = &device;
 	path->state = SHM_PATH_UP;
 	path->who = who;
+	/* Each path is its own peer, so it reads the stalls that it reports. */
+	path->base.port = &port.base;
+	path->peer_armed = &armed;
+	path->rx[WEFT_CLASS_EXPRESS].own_head = who == GREEDY ? &greedy_head : &modest_head;
+	path->tx[WEFT_CLASS_EXPRESS].peer_head = path->rx[WEFT_CLASS_EXPRESS].own_head;
 	path->shared[0] = SHM_SHARE_DONE;
 }
 
@@ -40,6 +48,8 @@ static void begin(uint64_t quota_bytes)
 {
 	memset(&port, 0, sizeof port);
 	weft_list_init(&port.debtors);
+	port.base.release = shm_port_release;
+	port.armed = &armed;
 	port.loan_quota_bytes = quota_bytes;
 	for (unsigned int i = 0; i < PATHS; i++)
 		set_up(&paths[i], GREEDY);
@@ -115,12 +125,37 @@ static void one_loan_may_always_be_out(void)
 	end_all();
 }
 
+static bool is_stalled(const struct shm_path *path)
+{
+	uint32_t counter;
+
+	return weft__shm_read_stalls(&path->base, &counter) && counter % 2;
+}
+
+static void a_borrower_sees_the_stalls_that_it_can_end(void)
+{
+	uint32_t before, after;
+
+	begin(QUOTA_BYTES);
+	CU_ASSERT_EQUAL(lend(&paths[0], QUOTA_BYTES) | lend(&modest, 1), 0);
+	CU_ASSERT_FALSE(weft__shm_read_stalls(&paths[0].base, &before)); /* a buffer outside a pool has a completion */
+	CU_ASSERT_EQUAL(lend(&paths[0], 1), -WEFT_EQUOTA);
+	CU_ASSERT_TRUE(is_stalled(&paths[0]) && !is_stalled(&modest));
+	weft__shm_report_empty_pool(&port.base);
+	CU_ASSERT_TRUE(is_stalled(&paths[0]) && is_stalled(&modest));
+	shm_loans_home(&paths[0]);
+	CU_ASSERT_TRUE(weft__shm_read_stalls(&paths[0].base, &after) && after != before);
+	CU_ASSERT_FALSE(is_stalled(&paths[0]) || is_stalled(&modest));
+	end_all();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_process_has_a_limit_of_loans_and_others_have_theirs),
 		SUITE_CASE(who_breaks_paths_and_comes_again_borrows_no_more_by_that),
 		SUITE_CASE(one_loan_may_always_be_out),
+		SUITE_CASE(a_borrower_sees_the_stalls_that_it_can_end),
 	};
 
 	return with_runner_main("shm debtors", cases, SUITE_COUNT(cases), argc, argv, &device.opts.runner);

@@ -11,7 +11,9 @@
 
 #define PATHS (SHM_HOME_MAX / SHM_LOANS + 1)
 
-static _Alignas(64) struct shm_port port;
+static struct shm_armed armed;
+static struct shm_head head;
+static _Alignas(64) struct shm_port port = {.armed = &armed};
 static _Alignas(64) struct shm_path paths[PATHS];
 static struct weft_buf buf = {.refs = 1};
 static bool seen[SHM_HOME_MAX + 1];
@@ -32,6 +34,7 @@ static void many_paths_may_lend_in_full_and_every_cookie_comes_home(void)
 	port.home = malloc(SHM_HOME_MAX * sizeof *port.home);
 	for (unsigned int i = 0; i < PATHS; i++) {
 		paths[i].port = &port;
+		paths[i].rx[WEFT_CLASS_EXPRESS].own_head = &head;
 		paths[i].shared[0] = SHM_SHARE_DONE;
 		while (book(&paths[i], booked + 1) == 0)
 			booked++;

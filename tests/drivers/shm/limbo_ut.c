@@ -12,7 +12,9 @@
 #include <string.h>
 #include <weft/errors.h>
 
-static _Alignas(64) struct shm_port port;
+static struct shm_armed armed;
+static struct shm_head head;
+static _Alignas(64) struct shm_port port = {.armed = &armed};
 static _Alignas(64) struct shm_path path;
 static struct shm_device device;
 
@@ -23,6 +25,7 @@ static void begin(uint32_t lent_count)
 	memset(&path, 0, sizeof path);
 	shm_work_init(&path);
 	path.port = &port;
+	path.rx[WEFT_CLASS_EXPRESS].own_head = &head;
 	path.device = &device;
 	path.state = SHM_PATH_LIMBO;
 	path.lent_count = lent_count;

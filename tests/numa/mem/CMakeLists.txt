@@ -2,7 +2,7 @@
 weft_unit_test(segment_ut numa)
 weft_unit_test(mapping_ut numa)
 weft_unit_test(map_ut numa)
-weft_unit_test(map_aligned_ut base SOURCES "${PROJECT_SOURCE_DIR}/numa/mem/map.c")
+weft_unit_test(map_aligned_ut base SOURCES "${PROJECT_SOURCE_DIR}/numa/mem/map.c" "${PROJECT_SOURCE_DIR}/numa/mem/remap.c")
 target_compile_definitions(map_aligned_ut PRIVATE mmap=failing_mmap)
 target_include_directories(map_aligned_ut PRIVATE "${PROJECT_SOURCE_DIR}/numa" "${PROJECT_SOURCE_DIR}/numa/include")
 weft_unit_test(arena_ut numa)

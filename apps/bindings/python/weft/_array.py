@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Arrays with their shape and type. docs/bindings/python.md describes the header."""
+import functools
 import importlib
 import math
 import re
@@ -19,6 +20,11 @@ _BFLOAT16 = [("bfloat16", "<u2")]  # numpy has no such type
 _DL_CPU, _DL_UINT = 1, 1
 _DL_FOREIGN = {(4, 16): _BFLOAT16, (6, 8): "?"}  # by code and bits; numpy before 1.25 lacks the second too
 _DL_DTYPE_OFFSET = 20  # in struct DLTensor
+
+
+@functools.cache
+def _numpy() -> Any:
+    return importlib.import_module("numpy")
 
 
 class _Capsule:
@@ -42,7 +48,7 @@ class _Capsule:
 
 
 def _to_numpy(source: Any) -> NDArray:
-    numpy = importlib.import_module("numpy")
+    numpy = _numpy()
     if isinstance(source, numpy.ma.MaskedArray):
         raise TypeError("a masked array would lose its mask: send its data and its mask")
     if hasattr(source, "__array_interface__"):
@@ -81,21 +87,27 @@ class Array:
 def flatten(data: Buffer | Array) -> Buffer:
     if not isinstance(data, Array):
         return data
-    memory = memoryview(importlib.import_module("numpy").empty(data.nbytes, "u1"))
+    memory = memoryview(_numpy().empty(data.nbytes, "u1"))
     data.write(memory)
     return memory
 
 
+@functools.lru_cache(maxsize=64)
+def _parse_type(name: bytes) -> Any:
+    if not (match := _TYPE.fullmatch(name)):
+        raise ValueError("its header is unknown")
+    return _numpy().dtype(_BFLOAT16 if match[1] == b"bfloat16" else match[1].decode())
+
+
 def as_array(data: Buffer) -> NDArray:
     """A read-only numpy view of the array in a message or blob. Raises WEFT_EPROTO if it holds none."""
-    numpy, memory = importlib.import_module("numpy"), memoryview(data).cast("B")
+    numpy, memory = _numpy(), memoryview(data).cast("B")
     try:
         # The sender may still be able to write to this memory, so each field is read once.
         magic, offset, count, name = _FIXED.unpack_from(memory)
-        if magic != MAGIC or count > _DIMENSIONS_MAX or not (match := _TYPE.fullmatch(name)):
+        if magic != MAGIC or count > _DIMENSIONS_MAX:
             raise ValueError("its header is unknown")
-        shape = struct.unpack_from(f"<{count}Q", memory, _FIXED.size)
-        dtype = numpy.dtype(_BFLOAT16 if match[1] == b"bfloat16" else match[1].decode())
+        shape, dtype = struct.unpack_from(f"<{count}Q", memory, _FIXED.size), _parse_type(name)
         if offset % _ALIGNMENT or offset < _FIXED.size + 8 * count or (
                 offset + math.prod(shape) * dtype.itemsize != len(memory)):
             raise ValueError("its length does not match its header")

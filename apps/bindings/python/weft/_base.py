@@ -131,15 +131,30 @@ def on_release(target: object, function: Callable[..., object], *arguments: obje
     weakref.finalize(target, lambda: os.getpid() == pid and function(*arguments)).atexit = False
 
 
-_views: "weakref.WeakValueDictionary[tuple[int, int], Any]" = weakref.WeakValueDictionary()
+# For each view: the length that a forked child inherits, the release function and the process. on_release() is slower.
+_views: dict["_ViewReference", tuple[int, Callable[[], object], int]] = {}
+
+
+class _ViewReference(weakref.ref[Any]):
+    """Compares by identity, because two views may have the same address."""
+    __slots__ = ()
+    __hash__ = object.__hash__
+    __eq__ = object.__eq__
+
+
+def _release_view(reference: Any, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+    if not is_finalizing() and (entry := _views.pop(reference))[2] == os.getpid():
+        entry[1]()
 
 
 def view(address: Any, size: int, release: Callable[[], object], inherit: bool = True) -> memoryview:
     """A view of C memory. release is called once it and all views made from it are gone."""
-    pointer = ffi.cast("char *", address)
-    on_release(pointer, release)
-    if inherit and size:
-        _views[id(pointer), size] = pointer
+    return view_of(ffi.cast("char *", address), size, release, inherit)
+
+
+def view_of(pointer: Any, size: int, release: Callable[[], object], inherit: bool = True) -> memoryview:
+    """As view(), but the views keep this pointer object, and release is called once that is gone."""
+    _views[_ViewReference(pointer, _release_view)] = size if inherit else 0, release, os.getpid()
     return memoryview(ffi.buffer(pointer, size))
 
 
@@ -149,12 +164,13 @@ def read_only(memory: memoryview) -> memoryview:
 
 
 def _inherit_views() -> None:
-    for reference in _views.valuerefs():
-        if (pointer := reference()) is not None and not lib.py_inherit(pointer, reference.key[1]):
+    for reference, (size, _, pid) in _views.copy().items():
+        pointer = reference() if size and pid == os.getpid() else None
+        if pointer is not None and not lib.py_inherit(pointer, size):
             raise MemoryError("cannot copy weft's views for the child process, which must not use them")
 
 
-os.register_at_fork(before=_inherit_views, after_in_child=_views.clear)
+os.register_at_fork(before=_inherit_views)
 
 at_exit: dict[object, Callable[[], object]] = {}
 os.register_at_fork(after_in_child=at_exit.clear)

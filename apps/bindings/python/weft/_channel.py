@@ -366,6 +366,8 @@ class Channel(Handle):
         return as_array(await self._loop.run_async(operation, timeout))
 
     def _is_half_full(self, peer: str) -> bool:
+        if len(self._kept) < 2:  # the window has room for four messages
+            return False
         sizes = [size for sender, size in self._kept.values() if sender == peer]
         return 2 * len(sizes) >= WINDOW_MESSAGES or 2 * sum(sizes) >= int(self._window_bytes)
 

@@ -161,8 +161,9 @@ class Loop:
             self.views.add(size, -1)
             released()
 
-        data, release = lib.weft_loan_data(loan), self._releaser(loan, uncount)
-        memory = view(data, size, release) if self.views.in_place else self.views.attach(data, size, source, release)
+        release = self._releaser(loan, uncount)
+        memory = (view(lib.weft_loan_data(loan), size, release) if self.views.in_place
+                  else self.views.attach(loan, size, source, release))
         if memory is None:
             return None
         self.loans[loan] = size
@@ -326,7 +327,7 @@ class Loop:
         with self._lock:
             lib.py_enter(self.native)
             if self.views.is_due():
-                self.views.detach_expired(self._sleepers)
+                self.views.check(self._sleepers)
             while self._deferred:
                 self._deferred.popleft()()
             if self.closing and not (self._closed.is_set() and self.loans) or self._evicting:
@@ -336,7 +337,7 @@ class Loop:
                 self.turn(RETRY_NS, until_work=id(None) in self._sleepers)
             else:
                 # Stays in C, so that peers and locks are served even while another thread keeps the GIL.
-                self.turn(int(CHECK_S * 1e9) if self.views.attached else NEVER, until_work=False)
+                self.turn(int(CHECK_S * 1e9) if self.views.needs_checks() else NEVER, until_work=False)
         while self._contenders or not self._sleepers:
             self.fast.has_turned = False
             with contextlib.suppress(Empty):
@@ -379,6 +380,7 @@ class Loop:
             while self.loans and not (self._evicting and self._retain_loans()):
                 self._serve()
             with self._lock:
+                self.views.close()
                 lib.py_loop_detach(self.native)
                 lib.weft_node_close(self.node)
         finally:

@@ -64,7 +64,7 @@ class Node(Handle):
     It replaces a node of the same name that an earlier notebook cell has opened.
 
     in_place says whether large received messages are read without a copy. It defaults to $WEFT_PYTHON_IN_PLACE (0 or
-    1). Without either, they are, until kept views might stall a sender or PyTorch is loaded. overload_error answers
+    1). Without either, they are, until kept views stall a sender. overload_error answers
     requests beyond the limit of unanswered ones. It defaults to $WEFT_PYTHON_OVERLOAD_ERROR, else WEFT_EAGAIN.
     """
     _cell: FrameType | None
