@@ -89,17 +89,27 @@ static bool may_write(const struct weft_cache_cluster *cluster, uint64_t origin)
 	return weft__holder_authorize_member(cluster->holder, weft__transfer_name(cluster, origin, name), true) == 0;
 }
 
+/* A stopping member needs no write grant for a blob that this host has already, or that a cluster-wide pin asks for. */
+static bool needs_no_grant(struct weft_cache_cluster *cluster, uint64_t origin,
+			   const struct weft__transfer_message *push)
+{
+	if (!(push->flags & TRANSFER_ON_DISK) || (push->type == TRANSFER_HAND_OVER && push->members[0] != origin))
+		return false;
+	WEFT_LIST_FOR_EACH(at, &cluster->pins)
+		if (PIN_OF(at)->uid == push->uid && cache_id_equal(&PIN_OF(at)->id, &push->id))
+			return true;
+	return weft__holder_has_whole(cluster->holder, &push->id, push->uid);
+}
+
 static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 		       const struct weft__transfer_message *message, uint64_t *done_bytes)
 {
-	bool is_hand_over = message->type == TRANSFER_HAND_OVER;
+	bool is_hand_over = message->type == TRANSFER_HAND_OVER, may_pin;
 	struct accepted_push *push;
 	size_t count = 0;
 
 	if (!cluster->holder || cluster->is_draining) /* a broadcast to all skips it */
 		return -WEFT_ENOTSUP;
-	if (!may_write(cluster, origin))
-		return -WEFT_EACCES;
 	if (weft__records_ban(cluster, origin, &message->id))
 		return -WEFT_ENOENT;
 	if (is_hand_over && message->members[0] == cluster->self) {
@@ -109,6 +119,9 @@ static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 					      message->uid)) /* it may be unpinned since */
 			return 0;
 	}
+	may_pin = may_write(cluster, origin);
+	if (!may_pin && !needs_no_grant(cluster, origin, message))
+		return -WEFT_EACCES;
 	WEFT_LIST_FOR_EACH(at, &cluster->pushes) {
 		push = WEFT_CONTAINER_OF(at, struct accepted_push, link);
 		count++;
@@ -130,7 +143,8 @@ static int accept_push(struct weft_cache_cluster *cluster, uint64_t origin,
 						     .push = &push->message,
 						     .update = update},
 				       .message = *message,
-				       .pinning_host = is_hand_over                    ? message->members[0]
+				       .pinning_host = !may_pin                        ? 0
+						       : is_hand_over                  ? message->members[0]
 						       : message->flags & TRANSFER_PIN ? cluster->self
 										       : 0};
 	if (is_hand_over) /* the origin is the only source */
