@@ -117,6 +117,10 @@ int cache_pin_in_cluster(struct invocation *in, const char *argument);
 int cache_read_pin(struct invocation *in, const char *argument, uint32_t *copies);
 /* Waits until that version is as durable as the cluster-wide pin asks. */
 int cache_await_copies(struct invocation *in, const char *pin, const struct weft_blob_id *id);
+/* Whether this host knows a cluster-wide pin of the name. */
+bool cache_has_pin(struct invocation *in, const char *name);
+/* Waits until the cluster-wide pin protects that version from eviction, on this host or on enough others. */
+int cache_await_protection(struct invocation *in, const char *pin, const struct weft_blob_id *id);
 /* Adds to the last error how to set the name back, if a host keeps its previous version. */
 void cache_mention_previous(struct invocation *in, const char *name);
 /* For less than a second. */

@@ -86,6 +86,55 @@ int cache_await_copies(struct invocation *in, const char *pin, const struct weft
 	return rc;
 }
 
+bool cache_has_pin(struct invocation *in, const char *name)
+{
+	struct weft_cache_copies copies = {.size = sizeof copies};
+	int rc = weft_cache_describe_copies(in->cache, name, cache_deadline(in), &copies);
+
+	return rc != -WEFT_ENOENT && rc != -WEFT_ENOTSUP && rc != -WEFT_EVERSION;
+}
+
+static int is_pinned(const struct weft_blob_info *info, void *user)
+{
+	(void)user;
+	return info->pinned;
+}
+
+/* -WEFT_EAGAIN while the blob can be evicted. A version or pin that has been replaced meanwhile needs no protection. */
+static int check_protection(struct invocation *in, const char *pin, const struct weft_blob_id *id)
+{
+	struct weft_cache_copies copies = {.size = sizeof copies};
+	struct weft_blob_id current;
+	int rc = weft_cache_describe_copies(in->cache, pin, cache_deadline(in), &copies);
+
+	if (rc == -WEFT_EVERSION || (rc == -WEFT_ENOENT && !in->has_copies))
+		return 0;
+	if (rc < 0 && rc != -WEFT_ENOENT)
+		return rc;
+	if (rc == 0 && memcmp(&copies.id, id, sizeof *id) == 0 &&
+	    (copies.is_complete || weft_cache_list(in->cache, id, is_pinned, NULL, cache_deadline(in)) > 0))
+		return 0;
+	return cache_resolve(in, pin, &current) ?: memcmp(&current, id, sizeof *id) != 0 ? 0 : -WEFT_EAGAIN;
+}
+
+int cache_await_protection(struct invocation *in, const char *pin, const struct weft_blob_id *id)
+{
+	uint64_t end_ns = MIN(in->deadline_ns, now_ns() + STALL_NS);
+
+	for (uint64_t pause_ns = FIRST_POLL_NS;; pause_ns = MIN(pause_ns + pause_ns / 2, POLL_MAX_NS)) {
+		int rc = check_protection(in, pin, id);
+
+		if (rc != -WEFT_EAGAIN)
+			return rc;
+		if (now_ns() + pause_ns >= end_ns)
+			return weft_set_error(
+				WEFT_ETIMEDOUT,
+				"timed out: the pin of %.200s does not protect the blob yet; see `weft cache copies`",
+				pin);
+		cache_sleep(pause_ns);
+	}
+}
+
 void cache_mention_previous(struct invocation *in, const char *name)
 {
 	struct weft_cache_copies copies = {.size = sizeof copies};

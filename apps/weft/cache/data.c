@@ -138,11 +138,37 @@ static int check_pinned(struct invocation *in, bool *is_pinned_in_cluster)
 					"--wait needs --pin, --copies, or a name that is pinned cluster-wide");
 }
 
+/* Sets the name and the cluster-wide pin. A mapping keeps the blob from eviction until the pin does. */
+static int publish(struct invocation *in, const char *pin, const struct weft_blob_id *id, struct weft_cache_name *value)
+{
+	const struct weft_cache_get_opts local = {.size = sizeof local, .local_only = true};
+	bool is_pinned = in->has_copies || (in->name && cache_has_pin(in, in->name));
+	struct weft_cache_directory *directory = NULL;
+	const struct weft_blob *blob = NULL;
+	int rc = is_pinned ? weft_cache_get(in->cache, id, &local, in->deadline_ns, &blob) : 0;
+
+	if (blob && weft_blob_is_directory(blob))
+		rc = weft_cache_directory_open(in->cache, id, &local, in->deadline_ns, &directory);
+	if (rc == -WEFT_ENOENT)
+		rc = weft_set_error(WEFT_ENOSPC,
+				    "other puts have evicted the blob before it could be pinned; try again");
+	if (rc == 0 && in->name)
+		rc = weft_cache_name_set(in->cache, in->name, id, in->if_version, cache_deadline(in), value);
+	if (rc == 0 && in->has_copies)
+		rc = cache_pin_in_cluster(in, pin);
+	if (rc == 0 && is_pinned)
+		rc = cache_await_protection(in, pin, id);
+	weft_cache_directory_close(&directory);
+	if (blob)
+		weft_blob_release(blob);
+	return rc;
+}
+
 static int make_durable(struct invocation *in, const char *pin, const struct weft_blob_id *id, bool awaits_copies)
 {
-	int rc = in->has_copies ? cache_pin_in_cluster(in, pin) : 0;
+	int rc = 0;
 
-	if (rc == 0 && in->wait && in->pin)
+	if (in->wait && in->pin)
 		rc = weft_cache_sync(in->cache, id, in->deadline_ns);
 	return rc == 0 && awaits_copies ? cache_await_copies(in, pin, id) : rc;
 }
@@ -163,8 +189,9 @@ static int run_put(struct invocation *in)
 	if (rc < 0)
 		return cluster_status(rc);
 	weft_blob_id_format(&id, text);
-	if (in->name)
-		rc = weft_cache_name_set(in->cache, in->name, &id, in->if_version, cache_deadline(in), &value);
+	rc = publish(in, in->name ?: text, &id, &value);
+	if (rc == -WEFT_ENOSPC)
+		return cluster_status(rc);
 	if (rc == 0)
 		rc = make_durable(in, in->name ?: text, &id, awaits_copies);
 	if (rc < 0) {

@@ -34,6 +34,7 @@ static void step(struct weft_work_item *item, unsigned int events)
 	if (cluster->is_loading && !weft__holder_is_loading(cluster->holder, NULL, 0)) {
 		cluster->is_loading = false;
 		weft__release_review(cluster);
+		weft__pins_wake(cluster);
 		weft__hand_back_wake(cluster);
 	}
 	weft__backlog_flush(cluster);

@@ -69,6 +69,8 @@ static void on_retrieval(struct cache_retrieval *retrieval, int status)
 
 static void take_copy(struct cluster_pin *pin)
 {
+	if (weft__holder_is_loading(pin->cluster->holder, NULL, 0)) /* saved pins get their space first */
+		return;
 	if (own_copy(pin) || pin->is_retrieving || pin->cluster->is_draining)
 		return;
 	pin->retrieval =
@@ -180,6 +182,14 @@ static void on_timer(struct weft_timer *timer, void *user)
 		take_copy(pin);
 	if (pin->copies != WEFT_CACHE_ALL_HOSTS || !own_copy(pin))
 		weft_timer_set(worker, timer, weft_worker_now(worker) + (pin->tag ? PIN_ANSWER_NS : PIN_INTERVAL_NS));
+}
+
+void weft__pins_wake(struct weft_cache_cluster *cluster)
+{
+	WEFT_LIST_FOR_EACH(at, &cluster->pins) {
+		PIN_OF(at)->tag = 0;
+		weft_timer_set(cluster->worker, &PIN_OF(at)->timer, 0);
+	}
 }
 
 /* ---- queries ---- */
@@ -316,6 +326,11 @@ static void retarget(struct cluster_pin *pin, const struct weft_cache_cluster_pi
 	pin->uid = wanted->uid;
 	pin->copies = wanted->copies;
 	pin->failure = 0;
+	if (!pin->cluster->is_draining && has_blob(pin)) { /* it may be the only copy, so it cannot wait for a round */
+		struct cache_keep keep = pin_keep(pin);
+
+		pin->failure = weft__holder_keep(pin->cluster->holder, &keep);
+	}
 	weft__release_restart(pin);
 	pin->tag = pin->vacant_rounds = pin->short_rounds = 0;
 	weft_timer_set(pin->cluster->worker, &pin->timer, 0);

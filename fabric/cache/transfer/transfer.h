@@ -299,6 +299,8 @@ void weft__pins_subject(const struct weft_cache_cluster_pin *pin, char subject[W
 void weft__pins_on_query(struct weft_cache_cluster *cluster, uint64_t from, const struct weft__transfer_message *query);
 void weft__pins_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
 			  const struct weft__transfer_message *answer);
+/* This host's copies have changed, so each pin starts a new round. */
+void weft__pins_wake(struct weft_cache_cluster *cluster);
 void weft__pins_close(struct weft_cache_cluster *cluster);
 
 /* ---- release.c ---- */
