@@ -15,8 +15,8 @@ static void give(uint8_t choice, const uint8_t *body, size_t len_bytes)
 	struct tree_host *host = &tree.hosts[(choice & 7) % tree.count];
 	const struct mirror *mirror = host->mirror;
 	const struct mirror_link stranger = {.attachment = 1, .name = "stranger"};
-	const struct mirror_link *links[] = {&mirror->parent, &mirror->children[0].link, &mirror->search.candidate,
-					     &stranger};
+	const struct mirror_link *links[] = {&mirror->parent, &mirror->children[0].link,
+					     &mirror->search.attempts[0].candidate, &stranger};
 	const struct mirror_link link = *links[choice >> 3 & 3];
 	Pb__MirrorMessage head = MIRROR_MESSAGE(NONE);
 	uint8_t message[32 + UINT8_MAX];

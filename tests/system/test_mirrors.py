@@ -155,3 +155,17 @@ def test_a_partitioned_mirror_is_stale_before_its_unique_name_is_free(cluster, n
 
     network.switch.run("ip", "link", "set", mirror.name, "master", "br0")
     eventually(lambda: mirror.run("weft", "config", "get", "x", check=False).stdout == "2\n")
+
+
+@pytest.mark.full
+def test_mirrors_keep_their_locks_when_all_other_roots_than_the_voters_fail(cluster, network):
+    hosts = cluster.up(20, mirrors=4)
+    learners = {member["name"] for member in status(hosts[0])["members"] if member["role"] != "voter"}
+    holders = [host.start("weft", "lock", host.name, "--", "sh", "-c", "echo held; exec sleep infinity")
+               for host in hosts[-4:]]
+    for holder in holders:
+        holder.expect("held")
+    network.switch.run("ip", "-batch", "-", input="".join(f"link set {name} nomaster\n" for name in learners))
+    for host in hosts[-4:]:
+        succeed(host, "config", "set", "x", 1)
+    assert len(learners) == 13 and all(holder.popen.poll() is None for holder in holders)

@@ -57,6 +57,14 @@ static struct mirror_child *free_slot(struct mirror *mirror)
 	return NULL;
 }
 
+/* Children that have failed together would otherwise block all slots until other mirrors' sessions have ended. */
+static void drop_expired_children(struct mirror *mirror)
+{
+	FOR_EACH_CHILD(child, mirror)
+		if (mirror->now_ns >= child->link.heard_ns + MIRROR_LEASE_NS && child != mirror->saving_for)
+			weft__mirror_drop_child(mirror, child);
+}
+
 void weft__mirror_on_attach(struct mirror *mirror, const char *name, const Pb__MirrorMessage *message)
 {
 	Pb__MirrorMessage redirect = MIRROR_MESSAGE(REDIRECT);
@@ -72,8 +80,10 @@ void weft__mirror_on_attach(struct mirror *mirror, const char *name, const Pb__M
 			return;
 	}
 	if (is_possible) {
-		slot = free_slot(mirror);
 		best = best_child(mirror, message->zone);
+		if (!best && !free_slot(mirror))
+			drop_expired_children(mirror);
+		slot = free_slot(mirror);
 	}
 	/* One feed into a foreign zone is enough. */
 	if (best && message->zone[0] && strcmp(best->zone, message->zone) == 0 &&

@@ -72,7 +72,6 @@ static void set_mode(struct mirror *mirror, bool is_mirror)
 	FOR_EACH_CHILD(child, mirror)
 		weft__mirror_drop_child(mirror, child);
 	weft__mirror_drop_parent(mirror);
-	weft__mirror_detach(mirror, &mirror->search.candidate);
 	weft__mirror_forget_records(mirror);
 	weft__raft_log_close(&mirror->ring);
 	mirror->search = (struct mirror_search){0};
@@ -87,8 +86,6 @@ void weft__mirror_start(struct mirror *mirror, const struct raft_membership *mem
 {
 	mirror->now_ns = now_ns;
 	weft__raft_membership_copy(&mirror->members, membership);
-	weft__mirror_note_contact(mirror);
-	mirror->search.hold_until_ns = 0; /* only a member that has a leader sends the membership */
 	if (mirror->is_mirror)
 		return;
 	set_mode(mirror, true);
@@ -157,6 +154,7 @@ int weft__mirror_receive(struct mirror *mirror, const char *name, const void *da
 {
 	const Pb__MirrorMessage *message = pb__mirror_message__unpack(weft__scratch_reset(&mirror->scratch), len_bytes,
 								      data);
+	struct mirror_attempt *attempt = weft__mirror_attempt_at(mirror, name);
 	struct mirror_link stranger;
 
 	mirror->now_ns = now_ns;
@@ -173,12 +171,10 @@ int weft__mirror_receive(struct mirror *mirror, const char *name, const void *da
 		weft__mirror_on_attach(mirror, name, message);
 		return 0;
 	}
-	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT || message->type == PB__MIRROR_MESSAGE__TYPE__REDIRECT)
-		weft__mirror_note_contact(mirror);
 	if (mirror_link_is(&mirror->parent, name, message->attachment))
 		return weft__mirror_from_parent(mirror, message);
-	if (mirror_link_is(&mirror->search.candidate, name, message->attachment))
-		return weft__mirror_from_candidate(mirror, message);
+	if (attempt && attempt->candidate.attachment == message->attachment)
+		return weft__mirror_from_candidate(mirror, attempt, message);
 	FOR_EACH_CHILD(child, mirror)
 		if (mirror_link_is(&child->link, name, message->attachment))
 			return weft__mirror_from_child(mirror, child, message);
@@ -192,13 +188,15 @@ int weft__mirror_receive(struct mirror *mirror, const char *name, const void *da
 
 void weft__mirror_peer_down(struct mirror *mirror, const char *name)
 {
+	struct mirror_attempt *attempt = weft__mirror_attempt_at(mirror, name);
+
 	FOR_EACH_CHILD(child, mirror)
 		if (strcmp(child->link.name, name) == 0)
 			weft__mirror_drop_child(mirror, child);
 	if (mirror->parent.attachment && strcmp(mirror->parent.name, name) == 0)
 		weft__mirror_drop_parent(mirror);
-	if (mirror->search.candidate.attachment && strcmp(mirror->search.candidate.name, name) == 0)
-		weft__mirror_candidate_failed(mirror);
+	if (attempt)
+		weft__mirror_candidate_failed(mirror, attempt);
 }
 
 /* A leader that knows no mirrors ends their sessions, so under it they get no lease. */
@@ -244,10 +242,8 @@ void weft__mirror_status(const struct mirror *mirror, uint64_t now_ns, struct mi
 		.commit_index = MAX(mirror->latest.index, mirror->applied_index),
 		.route_changes = mirror->route_changes,
 		.parent = mirror->parent.attachment ? mirror->parent.name : "",
-		.candidate = mirror->search.candidate.attachment ? mirror->search.candidate.name : "",
-		.has_contact = mirror->search.has_contact,
+		.has_contact = weft__mirror_has_contact(mirror),
 		.depth = mirror->depth,
-		.mirror_count = mirror->search.mirror_count,
 	};
 	FOR_EACH_CHILD(child, mirror)
 		out->child_count++;

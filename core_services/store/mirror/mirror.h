@@ -17,7 +17,6 @@
 #define MIRROR_FANOUT_MAX 8
 #define MIRROR_DEPTH_MAX 16
 #define MIRROR_ZONE_MAX 32
-#define MIRRORS_FEW 16u /* cannot overload the roots, so they need not take turns */
 #define MIRRORS_MAX 16384
 #define MIRROR_CONTROL_MAX_BYTES (1u << 20)
 #define MIRROR_HEADER_MAX_BYTES 1024
@@ -52,8 +51,8 @@ struct mirror_calls {
 	void (*duplicate)(void *user, const struct raft_member *member);
 	/* On the leader, once: the table of mirrors has no room for this one. */
 	void (*table_full)(void *user, const char *name);
-	/* When a search for a parent begins: about how many mirrors the cluster has, or 0 if that is unknown. */
-	unsigned int (*count_mirrors)(void *user);
+	/* Keeps the link to a root open, or keeps connecting, for a few seconds. False: messages are still queued for it. */
+	bool (*keep_link)(void *user, const char *name, const char *address);
 };
 
 struct mirror_opts {
@@ -87,10 +86,8 @@ struct mirror_status {
 	uint64_t applied_index, commit_index;
 	uint64_t route_changes; /* when this grows, proposals may have been lost */
 	const char *parent;     /* "": none */
-	const char *candidate;  /* whose answer it awaits; "": none */
 	unsigned int depth, child_count;
-	unsigned int mirror_count; /* of the cluster, when the last search began */
-	bool has_contact;          /* some member has been heard in that search */
+	bool has_contact; /* it has a parent, or a root answers */
 };
 
 enum mirror_state { MIRROR_CURRENT, MIRROR_LAGGING, MIRROR_RESTORING };
@@ -121,6 +118,8 @@ void weft__mirror_start(struct mirror *mirror, const struct raft_membership *mem
 			uint64_t now_ns);
 /* A Raft member has taken so long to answer. The search for a parent slows down accordingly. */
 void weft__mirror_note_rtt(struct mirror *mirror, uint64_t rtt_ns);
+/* That member has just said that it has a leader. A search that has found nobody so far tries it next. */
+void weft__mirror_note_serving(struct mirror *mirror, const char *name);
 /* The id of the child with that name, or 0. */
 uint64_t weft__mirror_child_id(const struct mirror *mirror, const char *name);
 /* While that is set, a mirror reports itself as lagging at best. */

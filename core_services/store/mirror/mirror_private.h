@@ -16,7 +16,8 @@
 #define MIRROR_NEVER UINT64_MAX
 /* Each data message takes this much of the window beyond its payload, which bounds how many the transport must queue. */
 #define MIRROR_MESSAGE_COST_BYTES 4096
-#define MIRROR_BATCHES 64 /* of reports in flight on one link; an older one is never acknowledged */
+#define MIRROR_BATCHES 64      /* of reports in flight on one link; an older one is never acknowledged */
+#define MIRROR_ATTEMPTS_MAX 10 /* seven voters, and a few other roots */
 #define MIRROR_MESSAGE(name) mirror_message(PB__MIRROR_MESSAGE__TYPE__##name)
 
 struct mirror_link {
@@ -56,25 +57,34 @@ struct mirror_child {
 	struct mirror_relay relays[MIRROR_BATCHES];
 	uint32_t subtree_size;
 	bool is_current, heartbeat_due;
+	bool awaits_ack; /* of an urgent report, without which it may not serve */
+};
+
+/* Asks one root for a parent, again and again, and follows its redirections. */
+struct mirror_attempt {
+	uint64_t root;                /* its id; 0: unused */
+	struct mirror_link candidate; /* whose answer is awaited */
+	unsigned int redirects;
+	uint64_t asked_ns, heard_ns;
+	uint64_t rtt_ns;      /* of the root's last answer */
+	uint64_t next_ns;     /* when the candidate is given up, or the root is asked again */
+	uint64_t retry_ns;    /* the mean pause after a refusal */
+	uint64_t patience_ns; /* by how much earlier timeouts extend the next */
+	uint64_t end_ns;      /* unless it is still needed then */
 };
 
 struct mirror_search {
-	struct mirror_link candidate;
-	uint64_t next_ns;          /* when the candidate is given up, or the next one is asked */
-	uint64_t asked_ns, rtt_ns; /* of the last request; of a recent slow answer, which may include a handshake */
-	unsigned int failures, redirects;
-	unsigned int position;                    /* in the order of preference among the roots, in quarters */
+	struct mirror_attempt attempts[MIRROR_ATTEMPTS_MAX];
+	uint64_t began_ns;
+	uint64_t next_ns;                         /* no attempt is added before */
+	unsigned int root_count;                  /* that were tried in the order of preference */
+	uint64_t last_preference;                 /* of the last of those */
+	uint64_t new_root_ns, new_root_mean_ns;   /* when the next is due, and the mean pause */
+	uint64_t trial_ns;                        /* the mean time that a new parent gets to send a lease */
+	uint64_t heard_ns, rtt_ns;                /* of the last answer */
 	bool is_announced;                        /* is_searching in the heartbeats to the children */
 	bool parent_searches;                     /* the same in the parent's last heartbeat */
 	uint64_t parent_since_ns, parent_last_ns; /* the first and the last heartbeat in a row that said so */
-
-	/* Only where there are many mirrors: */
-	unsigned int mirror_count;
-	uint64_t hold_until_ns; /* it tries no further root before */
-	unsigned int expired_holds;
-	uint64_t asked_root;
-	uint64_t prompt_root; /* has answered its last request in time; 0: none */
-	bool has_contact;     /* its parent or a candidate has been heard in this search, however late */
 };
 
 struct mirror_reads {
@@ -204,9 +214,12 @@ void weft__mirror_drop_parent(struct mirror *mirror);
 uint64_t weft__mirror_poll_parent(struct mirror *mirror);
 
 /* search.c */
-int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *message);
-void weft__mirror_candidate_failed(struct mirror *mirror);
-void weft__mirror_note_contact(struct mirror *mirror);
+/* The attempt that awaits this member's answer, or NULL. */
+struct mirror_attempt *weft__mirror_attempt_at(struct mirror *mirror, const char *name);
+int weft__mirror_from_candidate(struct mirror *mirror, struct mirror_attempt *attempt,
+				const Pb__MirrorMessage *message);
+void weft__mirror_candidate_failed(struct mirror *mirror, struct mirror_attempt *attempt);
+bool weft__mirror_has_contact(const struct mirror *mirror);
 void weft__mirror_note_parent_search(struct mirror *mirror, bool is_searching);
 uint64_t weft__mirror_poll_search(struct mirror *mirror);
 

@@ -6,8 +6,6 @@
 
 void weft__mirror_drop_parent(struct mirror *mirror)
 {
-	if (mirror->depth && !mirror->search.candidate.attachment) /* its pause relied on this parent */
-		mirror->search.next_ns = 0;
 	weft__mirror_detach(mirror, &mirror->parent);
 	weft__mirror_cancel_load(mirror);
 	mirror->depth = 0;
@@ -106,7 +104,7 @@ int weft__mirror_from_parent(struct mirror *mirror, const Pb__MirrorMessage *mes
 
 	if (rc < 0) {
 		weft__mirror_drop_parent(mirror);
-		weft__mirror_candidate_failed(mirror);
+		mirror->search.next_ns = mirror->now_ns + MIRROR_HEARTBEAT_NS;
 	}
 	return rc;
 }

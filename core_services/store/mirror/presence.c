@@ -152,8 +152,10 @@ int weft__mirror_on_child_reports(struct mirror *mirror, struct mirror_child *ch
 		if (store_list(mirror, ack->data) < 0)
 			return -WEFT_EPROTO;
 		*relay = (struct mirror_relay){ack->batch, 0};
+		child->heartbeat_due |= ack->is_urgent;
 	} else if (enqueue(mirror, ack->data, ack->is_urgent)) {
 		*relay = (struct mirror_relay){ack->batch, mirror->presence.batch};
+		child->awaits_ack |= ack->is_urgent;
 	}
 	return 0;
 }
@@ -198,6 +200,8 @@ void weft__mirror_on_acked(struct mirror *mirror, const Pb__MirrorMessage *messa
 		presence->margin_ns = message->margin_ns;
 		if (mirror->is_mirror)
 			mirror->heartbeat_ns = 0;
+		FOR_EACH_CHILD(child, mirror)
+			child->heartbeat_due |= child->awaits_ack;
 	}
 }
 
@@ -211,6 +215,7 @@ size_t weft__mirror_collect_acked(struct mirror *mirror, struct mirror_child *ch
 		if (relay->number && (!relay->carrier || (carrier && carrier->is_acked))) {
 			out[count++] = relay->number;
 			relay->number = 0;
+			child->awaits_ack = false;
 		}
 	}
 	return count;

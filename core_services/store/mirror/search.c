@@ -2,11 +2,15 @@
 /*
  * Finding a parent: a mirror asks a Raft member, and follows redirections down the tree. It keeps its old parent until a new one
  * accepts it, so a false alarm or an election leaves the tree as it is.
+ *
+ * Attempts at several roots overlap, as in Happy Eyeballs (RFC 8305): a dead root delays the next one only briefly, and a slow
+ * root's answer still counts. Each new root costs a handshake, so after the first few they are added with exponential backoff.
  */
 #include "cluster/roles.h"
 #include "mirror/mirror_private.h"
 
 #include <weft/hash.h>
+#include <weft_internal/backoff.h>
 
 /* A lease that has not been renewed for so long starts a search. Deeper mirrors wait, since an ancestor may move them all. */
 #define OVERDUE_NS (600 * MIRROR_MS)
@@ -14,134 +18,207 @@
 #define UNACKED_NS (1500 * MIRROR_MS) /* the same for reports that the leader has not acknowledged */
 #define RELY_NS (10000 * MIRROR_MS)   /* a mirror leaves the search to an ancestor for once or twice that */
 #define LOAD_STALL_NS (10000 * MIRROR_MS)
-#define REPLY_TIMEOUT_NS (300 * MIRROR_MS)
-#define PAUSE_MIN_NS (4 * MIRROR_MS)
-#define BACKOFF_RTTS 8
-#define BACKOFF_MAX_NS (5000 * MIRROR_MS)
-#define DOUBLINGS_MAX 7u
-#define HOLD_PER_MIRROR_NS (100 * MIRROR_MS) /* so all of them together try about ten roots a second */
-#define HOLD_MAX_NS (60000 * MIRROR_MS)
-#define HOLD_DOUBLINGS 3u
-#define QUICK_TRIES 3u     /* some roots may be dead, starting or cut off */
-#define ATTACHED_TRIES 16u /* outlast an election; after them, a mirror with a parent repeats no request */
-#define TRIES_PER_ROOT 4   /* if only its descendants refuse: they may be just starting */
+#define PREFERRED_ROOTS 2u            /* are tried before the voters */
+#define STAGGER_NS (200 * MIRROR_MS)  /* between the attempts at those, and at the voters */
+#define ATTEMPT_NS (5000 * MIRROR_MS) /* outlasts an election */
+#define NEW_ROOT_FIRST_NS (1000 * MIRROR_MS)
+#define NEW_ROOT_MAX_NS (32000 * MIRROR_MS)
+#define RETRY_FIRST_NS (8 * MIRROR_MS) /* at the same root, whose link is open */
+#define RETRY_MAX_NS (400 * MIRROR_MS)
+#define REDIRECT_TIMEOUT_NS (500 * MIRROR_MS)
+#define SLOWDOWN_RTTS 8
+#define SLOWDOWN_MAX_NS (5000 * MIRROR_MS)
 
-static bool is_limited(const struct mirror_search *search)
-{
-	return search->mirror_count > MIRRORS_FEW && search->failures >= QUICK_TRIES;
-}
+#define FOR_EACH_ATTEMPT(attempt, mirror)                                          \
+	for (struct mirror_attempt *attempt = (mirror)->search.attempts;           \
+	     attempt < (mirror)->search.attempts + MIRROR_ATTEMPTS_MAX; attempt++) \
+		if (attempt->root)
 
-/* Higher is better: own zone first, the leader last, and otherwise spread by hash. A zone without roots sticks together. */
+/*
+ * Higher is better: the parent that has failed last, own zone first, the leader late, and otherwise spread by hash. A zone without
+ * roots sticks together.
+ */
 static uint64_t preference(const struct mirror *mirror, const struct raft_member *root)
 {
 	const struct raft_member *self = mirror->opts.self;
-	/* After several failures, its whole zone may have failed. */
-	bool is_near = is_limited(&mirror->search) || !((root->flags ^ self->flags) & ROLE_ZONE_MASK);
+	bool is_near = !((root->flags ^ self->flags) & ROLE_ZONE_MASK);
 	uint64_t key = is_near || !mirror->opts.zone[0] ? self->id : weft_hash_string(mirror->opts.zone);
 
 	if (weft__level_of(root) < FEATURE_LEVEL_MIRRORS || strcmp(root->name, self->name) == 0)
 		return 0;
+	if (strcmp(root->name, mirror->parent.name) == 0)
+		return mirror->parent.attachment ? 0 : 1;
 	return (uint64_t)is_near << 63 | (uint64_t)(root->id != mirror->leader) << 62 |
-	       weft_hash_u64(key ^ root->id) >> 2 | 1;
+	       weft_hash_u64(key ^ root->id) >> 2 | 2;
 }
 
-/* The nth best, starting over after the last. NULL: no member serves mirrors. */
-static const struct raft_member *nth_root(const struct mirror *mirror, unsigned int nth)
+static bool has_attempt(struct mirror *mirror, const struct raft_member *root)
 {
-	const struct raft_membership *members = &mirror->members;
-	uint64_t scores[RAFT_MEMBERS_MAX];
-	unsigned int usable = 0;
-
-	for (unsigned int i = 0; i < members->count; i++) {
-		scores[i] = preference(mirror, &members->members[i]);
-		usable += scores[i] != 0;
-	}
-	for (unsigned int i = 0; usable && i < members->count; i++) {
-		unsigned int better = 0;
-
-		for (unsigned int j = 0; j < members->count; j++)
-			better += scores[j] > scores[i];
-		if (better == nth % usable)
-			return &members->members[i];
-	}
-	return NULL;
+	FOR_EACH_ATTEMPT(attempt, mirror)
+		if (attempt->root == root->id)
+			return true;
+	return false;
 }
 
-/* Each further candidate costs a handshake, so a busy cluster is asked less often, and gets longer to answer. */
-static uint64_t backoff_ns(const struct mirror_search *search)
+/* The best root without an attempt, or NULL. Unless `below` is 0, only a lower preference counts. */
+static const struct raft_member *best_root(struct mirror *mirror, uint64_t below, bool must_vote)
 {
-	return MIN(BACKOFF_RTTS * search->rtt_ns, BACKOFF_MAX_NS);
+	const struct raft_member *best = NULL;
+	uint64_t best_score = 0;
+
+	for (unsigned int i = 0; i < mirror->members.count; i++) {
+		const struct raft_member *root = &mirror->members.members[i];
+		uint64_t score = preference(mirror, root);
+
+		if (score > best_score && (!below || score < below) && (root->voter || !must_vote) &&
+		    !has_attempt(mirror, root)) {
+			best = root;
+			best_score = score;
+		}
+	}
+	return best;
+}
+
+/* A leader needs a majority of the voters, so any other majority includes one that works. NULL: a majority has attempts. */
+static const struct raft_member *next_voter(struct mirror *mirror)
+{
+	unsigned int voters = 0, asked = 0;
+
+	for (unsigned int i = 0; i < mirror->members.count; i++) {
+		const struct raft_member *root = &mirror->members.members[i];
+
+		voters += root->voter;
+		asked += root->voter && has_attempt(mirror, root);
+	}
+	return 2 * asked > voters ? NULL : best_root(mirror, 0, true);
+}
+
+/* A busy cluster is asked less often, and gets longer to answer. */
+static uint64_t slowdown_ns(const struct mirror *mirror)
+{
+	return MIN(SLOWDOWN_RTTS * mirror->search.rtt_ns, SLOWDOWN_MAX_NS);
 }
 
 void weft__mirror_note_rtt(struct mirror *mirror, uint64_t rtt_ns)
 {
-	mirror->search.rtt_ns = MAX(rtt_ns, mirror->search.rtt_ns / 2);
+	mirror->search.rtt_ns = rtt_ns;
 }
 
-void weft__mirror_candidate_failed(struct mirror *mirror)
+static uint64_t back_off(struct mirror *mirror, uint64_t *mean_ns, uint64_t first_ns, uint64_t max_ns)
 {
-	struct mirror_search *search = &mirror->search;
-	uint64_t pause_ns = (PAUSE_MIN_NS << MIN(search->failures, DOUBLINGS_MAX)) + backoff_ns(search);
-
-	search->candidate.attachment = 0;
-	search->position += search->redirects ? 1 : TRIES_PER_ROOT;
-	search->failures++;
-	search->next_ns = mirror->now_ns + pause_ns / 2 + weft_random_below(&mirror->random, pause_ns);
+	return mirror->now_ns + slowdown_ns(mirror) +
+	       weft__backoff_next(mean_ns, first_ns, max_ns, weft_random_next(&mirror->random));
 }
 
-static void ask(struct mirror *mirror, const char *name, const char *address)
+static bool is_recent(const struct mirror *mirror, uint64_t heard_ns)
+{
+	return heard_ns && mirror->now_ns < heard_ns + MIRROR_SILENT_NS + 2 * slowdown_ns(mirror);
+}
+
+bool weft__mirror_has_contact(const struct mirror *mirror)
+{
+	return mirror->parent.attachment || is_recent(mirror, mirror->search.heard_ns);
+}
+
+struct mirror_attempt *weft__mirror_attempt_at(struct mirror *mirror, const char *name)
+{
+	FOR_EACH_ATTEMPT(attempt, mirror)
+		if (attempt->candidate.attachment && strcmp(attempt->candidate.name, name) == 0)
+			return attempt;
+	return NULL;
+}
+
+void weft__mirror_candidate_failed(struct mirror *mirror, struct mirror_attempt *attempt)
+{
+	attempt->candidate.attachment = 0;
+	attempt->next_ns = back_off(mirror, &attempt->retry_ns, RETRY_FIRST_NS, RETRY_MAX_NS);
+}
+
+static void ask(struct mirror *mirror, struct mirror_attempt *attempt, const char *name, const char *address)
 {
 	Pb__MirrorMessage attach = MIRROR_MESSAGE(ATTACH);
-	struct mirror_search *search = &mirror->search;
 
-	if (!name[0] || search->redirects > MIRROR_DEPTH_MAX || strcmp(name, mirror->opts.self->name) == 0 ||
-	    (mirror->parent.attachment && strcmp(name, mirror->parent.name) == 0)) {
-		weft__mirror_candidate_failed(mirror);
+	attempt->candidate.attachment = 0;
+	/* A second request to one member would end the attachment of the first. */
+	if (!name[0] || attempt->redirects > MIRROR_DEPTH_MAX || strcmp(name, mirror->opts.self->name) == 0 ||
+	    (mirror->parent.attachment && strcmp(name, mirror->parent.name) == 0) ||
+	    weft__mirror_attempt_at(mirror, name)) {
+		weft__mirror_candidate_failed(mirror, attempt);
 		return;
 	}
-	weft__mirror_link_set(&search->candidate, name, address, weft_random_next(&mirror->random) | 1);
-	search->next_ns = mirror->now_ns + REPLY_TIMEOUT_NS * (1 + MIN(search->failures, DOUBLINGS_MAX) / 2) +
-			  backoff_ns(search);
-	search->asked_ns = mirror->now_ns;
+	weft__mirror_link_set(&attempt->candidate, name, address, weft_random_next(&mirror->random) | 1);
+	attempt->asked_ns = mirror->now_ns;
+	attempt->next_ns = mirror->now_ns + slowdown_ns(mirror) + attempt->patience_ns +
+			   (attempt->redirects ? REDIRECT_TIMEOUT_NS : MIRROR_SILENT_NS);
 	attach.id = mirror->opts.self->id;
 	attach.address = (char *)mirror->opts.self->address;
 	attach.zone = (char *)mirror->opts.zone;
 	attach.time_ns = mirror->now_ns;
-	weft__mirror_send(mirror, &search->candidate, &attach);
+	weft__mirror_send(mirror, &attempt->candidate, &attach);
 }
 
-int weft__mirror_from_candidate(struct mirror *mirror, const Pb__MirrorMessage *message)
+static void add_attempt(struct mirror *mirror, const struct raft_member *root)
+{
+	for (unsigned int i = 0; i < MIRROR_ATTEMPTS_MAX; i++) {
+		if (mirror->search.attempts[i].root)
+			continue;
+		mirror->search.attempts[i] = (struct mirror_attempt){.root = root->id,
+								     .end_ns = mirror->now_ns + ATTEMPT_NS +
+									       slowdown_ns(mirror)};
+		return;
+	}
+}
+
+/* The preferred roots go first, or all mirrors would attach to their seeds. */
+void weft__mirror_note_serving(struct mirror *mirror, const char *name)
+{
+	const struct raft_member *root = weft__roles_named(&mirror->members, name);
+
+	if (root && mirror->search.root_count > PREFERRED_ROOTS && preference(mirror, root) &&
+	    !has_attempt(mirror, root))
+		add_attempt(mirror, root);
+}
+
+/* A candidate that accepts afterwards is told to detach. */
+static void end_attempts(struct mirror *mirror)
+{
+	FOR_EACH_ATTEMPT(attempt, mirror)
+		attempt->root = 0;
+	mirror->search.root_count = 0;
+	mirror->search.new_root_ns = mirror->search.new_root_mean_ns = 0;
+}
+
+/* The first heartbeat echoes the request, so its lease may be over. The pause lasts until the next ones. */
+static int take_parent(struct mirror *mirror, const struct mirror_attempt *attempt, const Pb__MirrorMessage *heartbeat)
+{
+	weft__mirror_drop_parent(mirror);
+	mirror->parent = attempt->candidate;
+	end_attempts(mirror);
+	mirror->search.next_ns = back_off(mirror, &mirror->search.trial_ns, OVERDUE_NS, SLOWDOWN_MAX_NS);
+	return weft__mirror_from_parent(mirror, heartbeat);
+}
+
+int weft__mirror_from_candidate(struct mirror *mirror, struct mirror_attempt *attempt, const Pb__MirrorMessage *message)
 {
 	struct mirror_search *search = &mirror->search;
 
-	weft__mirror_note_rtt(mirror, mirror->now_ns - search->asked_ns);
-	if (!search->redirects && mirror->now_ns - search->asked_ns < REPLY_TIMEOUT_NS)
-		search->prompt_root = search->asked_root;
-	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT) {
-		weft__mirror_drop_parent(mirror);
-		mirror->parent = search->candidate;
-		search->candidate.attachment = 0;
-		return weft__mirror_from_parent(mirror, message);
+	if (!attempt->redirects) {
+		/* A single slow answer may have waited for a handshake, or for the network to return. */
+		search->rtt_ns = MIN(mirror->now_ns - attempt->asked_ns, attempt->rtt_ns);
+		attempt->rtt_ns = mirror->now_ns - attempt->asked_ns;
 	}
-	if (message->type == PB__MIRROR_MESSAGE__TYPE__REDIRECT) {
-		search->redirects += message->name[0] != 0;
-		ask(mirror, message->name, message->address);
-		return 0;
+	search->heard_ns = attempt->heard_ns = mirror->now_ns;
+	if (message->type == PB__MIRROR_MESSAGE__TYPE__HEARTBEAT)
+		return take_parent(mirror, attempt, message);
+	if (message->type != PB__MIRROR_MESSAGE__TYPE__REDIRECT) {
+		weft__mirror_candidate_failed(mirror, attempt);
+		return message->type == PB__MIRROR_MESSAGE__TYPE__DETACH ? 0 : -WEFT_EPROTO;
 	}
-	weft__mirror_candidate_failed(mirror);
-	return message->type == PB__MIRROR_MESSAGE__TYPE__DETACH ? 0 : -WEFT_EPROTO;
-}
-
-/* The network may just have returned, so a request that has stayed open counts as sent now. */
-void weft__mirror_note_contact(struct mirror *mirror)
-{
-	struct mirror_search *search = &mirror->search;
-
-	if (!search->has_contact && search->candidate.attachment && search->hold_until_ns) {
-		search->next_ns = mirror->now_ns + MIRROR_SILENT_NS;
-		search->asked_ns = mirror->now_ns;
-	}
-	search->has_contact = true;
+	if (message->name[0] && !attempt->retry_ns) /* this root works, so another is probably not needed */
+		search->next_ns = MAX(search->next_ns, mirror->now_ns + STAGGER_NS);
+	attempt->redirects++;
+	ask(mirror, attempt, message->name, message->address);
+	return 0;
 }
 
 void weft__mirror_note_parent_search(struct mirror *mirror, bool is_searching)
@@ -191,56 +268,74 @@ static void announce(struct mirror *mirror, bool is_searching)
 	mirror->search.is_announced = is_searching;
 }
 
-/*
- * When the roots are overloaded or have no leader, all mirrors search at once, and their handshakes would keep the roots from
- * recovering. So the time between two roots grows with their number, as RTCP's interval does (RFC 3550, section 6.2).
- */
-static void start_hold(struct mirror *mirror)
+/* Adds an attempt if one is due. Returns when the next may be. */
+static uint64_t widen(struct mirror *mirror)
 {
 	struct mirror_search *search = &mirror->search;
-	uint64_t mean_ns;
+	const struct raft_member *root = NULL;
 
-	search->expired_holds += search->hold_until_ns && mirror->now_ns >= search->hold_until_ns;
-	search->hold_until_ns = 0;
-	if (!is_limited(search) || !search->candidate.attachment)
+	if (mirror->now_ns < search->next_ns)
+		return search->next_ns;
+	if (!search->root_count)
+		search->began_ns = mirror->now_ns;
+	if (search->root_count >= PREFERRED_ROOTS &&
+	    (mirror->now_ns < search->began_ns + ATTEMPT_NS || !weft__mirror_has_contact(mirror)))
+		root = next_voter(mirror);
+	if (!root && mirror->now_ns < search->new_root_ns)
+		return search->new_root_ns;
+	if (!root) {
+		root = best_root(mirror, search->last_preference, false) ?: best_root(mirror, 0, false);
+		search->last_preference = root ? preference(mirror, root) : 0;
+		if (++search->root_count >= PREFERRED_ROOTS)
+			search->new_root_ns = back_off(mirror, &search->new_root_mean_ns, NEW_ROOT_FIRST_NS,
+						       NEW_ROOT_MAX_NS);
+	}
+	if (root)
+		add_attempt(mirror, root);
+	search->next_ns = mirror->now_ns + STAGGER_NS + slowdown_ns(mirror);
+	return search->next_ns;
+}
+
+static void advance(struct mirror *mirror, struct mirror_attempt *attempt, const struct raft_member *root)
+{
+	bool is_queued = !mirror->opts.calls->keep_link(mirror->opts.user, root->name, root->address);
+
+	if (attempt->candidate.attachment && !attempt->redirects && is_queued)
+		attempt->next_ns = mirror->now_ns + MIRROR_SILENT_NS;
+	if (mirror->now_ns < attempt->next_ns)
 		return;
-	mean_ns = MIN((search->mirror_count - MIRRORS_FEW) * HOLD_PER_MIRROR_NS, HOLD_MAX_NS);
-	mean_ns >>= HOLD_DOUBLINGS - MIN(search->expired_holds, HOLD_DOUBLINGS);
-	search->hold_until_ns = mirror->now_ns + mean_ns / 2 + weft_random_below(&mirror->random, mean_ns);
+	if (attempt->candidate.attachment) {
+		attempt->patience_ns = MIN(2 * attempt->patience_ns + REDIRECT_TIMEOUT_NS, SLOWDOWN_MAX_NS);
+		weft__mirror_candidate_failed(mirror, attempt);
+		return;
+	}
+	attempt->redirects = 0;
+	ask(mirror, attempt, root->name, root->address);
 }
 
 /*
- * A mirror that hears nobody keeps its request open, so that it returns as soon as its network does. One that has a prompt root may
- * ask that again, which needs no handshake. Any other stays silent.
+ * In a long outage, one live member is enough to learn of its end: the parent, or else a root that answers. A mirror that hears
+ * nobody keeps its requests to the voters open, so that it returns as soon as they or its network do.
  */
-static uint64_t held_until(const struct mirror *mirror)
+static uint64_t advance_attempts(struct mirror *mirror, uint64_t deadline_ns)
 {
-	const struct mirror_search *search = &mirror->search;
+	bool needs_contact = !mirror->parent.attachment;
 
-	if (search->candidate.attachment)
-		return search->has_contact ? 0 : search->hold_until_ns;
-	if (search->prompt_root && (!mirror->parent.attachment || search->failures < ATTACHED_TRIES))
-		return 0;
-	return search->has_contact ? search->hold_until_ns : 0;
-}
+	FOR_EACH_ATTEMPT(attempt, mirror) {
+		const struct raft_member *root = weft__raft_membership_find(&mirror->members, attempt->root);
 
-static void ask_root(struct mirror *mirror)
-{
-	struct mirror_search *search = &mirror->search;
-	bool is_held = mirror->now_ns < search->hold_until_ns;
-	const struct raft_member *root = is_held ? weft__raft_membership_find(&mirror->members, search->prompt_root)
-						 : NULL;
-
-	if (!search->failures)
-		search->mirror_count = mirror->opts.calls->count_mirrors(mirror->opts.user);
-	root = root ?: nth_root(mirror, search->position / TRIES_PER_ROOT);
-	search->asked_root = root ? root->id : 0;
-	if (is_held || search->prompt_root == search->asked_root)
-		search->prompt_root = 0;
-	search->redirects = 0;
-	ask(mirror, root ? root->name : "", root ? root->address : "");
-	if (!is_held)
-		start_hold(mirror);
+		if (root && needs_contact && is_recent(mirror, attempt->heard_ns)) {
+			needs_contact = false;
+		} else if (root && root->voter && !weft__mirror_has_contact(mirror)) {
+			attempt->end_ns = mirror->now_ns + ATTEMPT_NS;
+		} else if (!root || mirror->now_ns >= attempt->end_ns) {
+			attempt->root = 0;
+			continue;
+		}
+		advance(mirror, attempt, root);
+		deadline_ns = MIN(deadline_ns, attempt->next_ns);
+	}
+	return deadline_ns;
 }
 
 uint64_t weft__mirror_poll_search(struct mirror *mirror)
@@ -252,24 +347,13 @@ uint64_t weft__mirror_poll_search(struct mirror *mirror)
 	announce(mirror, !is_loading && (mirror->now_ns >= served_ns || search->parent_searches));
 	/* Another parent would start the snapshot again, and on a slow link the snapshot itself makes leases late. */
 	if (is_loading) {
-		weft__mirror_detach(mirror, &search->candidate);
+		end_attempts(mirror);
 		return mirror->loaded_ns + LOAD_STALL_NS;
 	}
 	if (mirror->now_ns < wait_ns) {
-		weft__mirror_detach(mirror, &search->candidate);
-		search->failures = search->position = search->expired_holds = 0;
-		search->next_ns = search->hold_until_ns = search->rtt_ns = search->prompt_root = 0;
-		search->has_contact = false;
+		end_attempts(mirror);
+		search->next_ns = search->trial_ns = search->rtt_ns = search->heard_ns = search->last_preference = 0;
 		return mirror->now_ns < served_ns ? served_ns : wait_ns;
 	}
-	wait_ns = MAX(search->next_ns, held_until(mirror));
-	if (mirror->now_ns < wait_ns)
-		return wait_ns;
-	if (search->candidate.attachment) {
-		weft__mirror_candidate_failed(mirror);
-		if (!search->prompt_root || mirror->now_ns < held_until(mirror)) /* else the timeout was pause enough */
-			return search->next_ns;
-	}
-	ask_root(mirror);
-	return search->next_ns;
+	return advance_attempts(mirror, widen(mirror));
 }

@@ -359,7 +359,7 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 		peer->applies = false;
 	if (greeting->membership.len && message->group && replica->raft && own_mirror_threshold(replica) &&
 	    !weft__joining_backs_off(replica))
-		weft__mirroring_start(replica, greeting->membership.data, greeting->membership.len);
+		weft__mirroring_start(replica, name, greeting->membership.data, greeting->membership.len);
 	if (greeting->is_answer && greeting->is_duplicate)
 		hear_of_duplicate(replica);
 	replica->joining.is_removed |= !replica->current && replica->joining.was_admitted &&

@@ -9,14 +9,14 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/problem.h>
-#include <weft_internal/roster_keys.h>
+#include <weft_internal/backoff.h>
 
 #define UNCONFIRMED_NS (2000 * RUNNER_MS) /* without a lease for so long, a mirror contacts its seeds again */
 #define ATTACHED_NS (15000 * RUNNER_MS)   /* one that still has a parent waits once or twice that long too */
 #define SEEDS_WINDOW_NS (4000 * RUNNER_MS)
-#define SEEDS_PERIOD_PER_MIRROR_NS (500 * RUNNER_MS) /* so about 8 mirrors are in their window at a time */
-#define CONTACT_FACTOR 4u                            /* the seeds rarely know more than the members that it hears */
-#define SEEDS_PERIOD_MAX_NS (300000 * RUNNER_MS)
+#define SEEDS_PAUSE_FIRST_NS (8000 * RUNNER_MS)
+#define SEEDS_PAUSE_MAX_NS (32000 * RUNNER_MS)
+#define CONTACT_FACTOR 4u /* the seeds rarely know more than the members that it hears */
 
 static void send_message(void *user, const char *name, const char *address, enum mirror_lane lane, const void *data,
 			 size_t len_bytes)
@@ -151,16 +151,13 @@ static void table_full(void *user, const char *name)
 			   "exceed the limit of %d: stop some", MIRRORS_MAX);
 }
 
-static unsigned int count_mirrors(void *user)
+static bool keep_link(void *user, const char *name, const char *address)
 {
-	static const char prefix[] = ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER;
-	const struct weft_member *member = WEFT_CONTAINER_OF((struct replica *)user, struct weft_member, replica);
-	char key[sizeof prefix + WEFT_NAME_MAX], after[sizeof key] = "";
-	unsigned int count = 0;
+	struct peer *peer = weft__peers_want_mirror(&((struct replica *)user)->peers, name);
 
-	for (; count < MIRRORS_MAX && weft_member_config_next(member, prefix, after, key, sizeof key) == 0; count++)
-		strcpy(after, key);
-	return count;
+	if (peer)
+		weft__peer_hearsay(peer, address);
+	return !peer || !peer->outlets[PEER_MIRROR].waiting_bytes;
 }
 
 int weft__mirroring_open(struct replica *replica)
@@ -178,7 +175,7 @@ int weft__mirroring_open(struct replica *replica)
 		.load_end = load_end,
 		.duplicate = duplicate,
 		.table_full = table_full,
-		.count_mirrors = count_mirrors,
+		.keep_link = keep_link,
 	};
 	struct mirror_opts opts;
 
@@ -210,7 +207,7 @@ static void set_mode(struct replica *replica, bool is_mirror)
 	weft__requests_repeat(replica);
 }
 
-void weft__mirroring_start(struct replica *replica, const void *membership, size_t len_bytes)
+void weft__mirroring_start(struct replica *replica, const char *from, const void *membership, size_t len_bytes)
 {
 	struct mirroring *mirroring = &replica->mirroring;
 	struct raft_membership members;
@@ -226,6 +223,7 @@ void weft__mirroring_start(struct replica *replica, const void *membership, size
 	}
 	weft__mirror_start(mirroring->protocol, &members, replica->state_index, weft_worker_now(replica->worker));
 	weft__mirror_note_rtt(mirroring->protocol, replica->peers.rtt_ns);
+	weft__mirror_note_serving(mirroring->protocol, from);
 }
 
 void weft__mirroring_status(const struct replica *replica, struct mirror_status *out)
@@ -245,28 +243,21 @@ bool weft__mirroring_is_settled(const struct replica *replica)
 	return weft_worker_now(replica->worker) < MAX(status.lease_end_ns, replica->mirroring.since_ns) + wait_ns;
 }
 
-bool weft__mirroring_defers_seeds(const struct replica *replica)
+bool weft__mirroring_defers_seeds(struct replica *replica)
 {
-	struct mirror_status status;
-	uint64_t period_ns;
-
-	if (!replica->mirroring.is_mirror)
-		return false;
-	weft__mirroring_status(replica, &status);
-	if (status.mirror_count <= MIRRORS_FEW)
-		return false;
-	period_ns = (status.mirror_count - MIRRORS_FEW) * SEEDS_PERIOD_PER_MIRROR_NS *
-		    (status.has_contact ? CONTACT_FACTOR : 1);
-	period_ns = MIN(SEEDS_WINDOW_NS + period_ns, SEEDS_PERIOD_MAX_NS);
-	return (weft_worker_now(replica->worker) + replica->self.id / 2) % period_ns >= SEEDS_WINDOW_NS;
-}
-
-bool weft__mirroring_wants_voters(const struct replica *replica)
-{
+	struct mirroring *mirroring = &replica->mirroring;
+	uint64_t now_ns = weft_worker_now(replica->worker);
 	struct mirror_status status;
 
+	if (!mirroring->is_mirror)
+		return false;
 	weft__mirroring_status(replica, &status);
-	return status.mirror_count <= MIRRORS_FEW && !weft__mirroring_is_settled(replica);
+	if (now_ns >= mirroring->seeds.end_ns + mirroring->seeds.pause_ns * (status.has_contact ? CONTACT_FACTOR : 1)) {
+		mirroring->seeds.end_ns = now_ns + SEEDS_WINDOW_NS;
+		mirroring->seeds.pause_ns = weft__backoff_next(&mirroring->seeds.mean_ns, SEEDS_PAUSE_FIRST_NS,
+							       SEEDS_PAUSE_MAX_NS, replica->self.id + now_ns);
+	}
+	return now_ns >= mirroring->seeds.end_ns;
 }
 
 bool weft__mirroring_review(struct replica *replica)
@@ -281,8 +272,8 @@ bool weft__mirroring_review(struct replica *replica)
 		return false;
 	}
 	weft__mirroring_status(replica, &status);
-	if (*status.candidate) /* its request may stay open for long */
-		(void)weft__peers_want_mirror(&replica->peers, status.candidate);
+	if (status.is_current)
+		mirroring->seeds = (struct seed_window){0};
 	if (status.route_changes != mirroring->route_changes)
 		weft__requests_repeat(replica);
 	mirroring->route_changes = status.route_changes;

@@ -149,8 +149,7 @@ static void log_quota(struct replica *replica)
 			 usage.used_bytes, usage.quota_bytes);
 }
 
-/* Links that may be needed at any moment: a leader's to all, and those to voters, who may lead next. A mirror
- * needs them only when the tree has failed it, and many mirrors would overload the voters. */
+/* Links that may be needed at any moment: a leader's to all, and those to voters, who may lead next. */
 static void keep_links(struct replica *replica)
 {
 	const struct raft_membership *membership = weft__replica_membership(replica);
@@ -212,7 +211,7 @@ void weft__review(struct weft_timer *timer, void *user)
 		now_ns = weft_worker_now(replica->worker);
 		tell_trouble(replica);
 		log_quota(replica);
-		if (!replica->mirroring.is_mirror || weft__mirroring_wants_voters(replica))
+		if (!replica->mirroring.is_mirror)
 			keep_links(replica);
 		weft__gap_review(replica, now_ns);
 		weft__snapshots_review(replica, now_ns);

@@ -72,6 +72,10 @@ struct mirroring {
 	enum { BARRIER_NONE, BARRIER_SUCCEEDED, BARRIER_FAILED } barrier; /* an outcome for the next poll */
 	struct state *incoming;
 	uint64_t since_ns, deadline_ns, route_changes;
+	/* Without a lease it asks its seeds until end_ns, and then pauses. */
+	struct seed_window {
+		uint64_t end_ns, pause_ns, mean_ns;
+	} seeds;
 };
 
 struct member_lease {
@@ -265,16 +269,14 @@ int weft__mirroring_open(struct replica *replica);
 /* Raft's members, also on a mirror. NULL until it has joined. */
 const struct raft_membership *weft__replica_membership(const struct replica *replica);
 /* Another member has told this one to be a mirror. membership is encoded and unchecked. */
-void weft__mirroring_start(struct replica *replica, const void *membership, size_t len_bytes);
+void weft__mirroring_start(struct replica *replica, const char *from, const void *membership, size_t len_bytes);
 void weft__mirroring_poll(struct replica *replica);
 /* On a mirror, after replica->status was read from Raft: corrects it, or stops being a mirror. Returns whether it is current. */
 bool weft__mirroring_review(struct replica *replica);
 /* On a mirror: whether it can do without its seeds. */
 bool weft__mirroring_is_settled(const struct replica *replica);
-/* Whether a mirror must leave the seeds alone for now. In an outage all want them, so they take turns. */
-bool weft__mirroring_defers_seeds(const struct replica *replica);
-/* On a mirror: whether it keeps links to all voters. */
-bool weft__mirroring_wants_voters(const struct replica *replica);
+/* Whether a mirror must leave the seeds alone for now. In an outage all want them, so they back off. */
+bool weft__mirroring_defers_seeds(struct replica *replica);
 void weft__mirroring_status(const struct replica *replica, struct mirror_status *out);
 /* On the leader: the live mirror of that name, or NULL. */
 const struct mirror_record *weft__mirroring_find(const struct replica *replica, const char *name);

@@ -7,6 +7,7 @@
 
 #define MS MIRROR_MS
 #define MIRRORS 20
+#define RACK_ROOTS 16
 
 static void grow(void)
 {
@@ -20,7 +21,7 @@ static void grow(void)
 static bool are_all_current(void)
 {
 	for (unsigned int i = tree.root_count; i < tree.count; i++)
-		if (tree.hosts[i].mirror && !tree_status(&tree.hosts[i]).is_current)
+		if (tree.hosts[i].mirror && !tree.hosts[i].is_paused && !tree_status(&tree.hosts[i]).is_current)
 			return false;
 	return true;
 }
@@ -101,32 +102,100 @@ static void pause_roots(bool is_paused)
 		tree.hosts[i].is_paused = is_paused;
 }
 
-static void an_outage_costs_the_roots_a_bounded_rate_of_handshakes(void)
+static void grow_rack(uint64_t seed, unsigned int voters)
 {
-	const unsigned int seconds = 120;
-
-	for (unsigned int total = 100; total <= 400; total *= 2)
-		for (int roots_stall = 0; roots_stall < 2; roots_stall++) {
-			grow();
-			tree.other_mirrors = total - MIRRORS;
-			tree_elect(NULL);
-			pause_roots(roots_stall);
-			tree_run(60000 * MS);
-			tree.handshakes = 0;
-			tree_run(seconds * (1000 * MS));
-			CU_ASSERT(tree.handshakes > 0 && tree.handshakes * total / MIRRORS < 15 * seconds);
-			pause_roots(false);
-			tree_elect(&tree.hosts[1]);
-			tree_run(roots_stall ? total * (150 * MS) + 10000 * MS : 2000 * MS);
-			CU_ASSERT(are_all_current());
-			tree_close();
-		}
+	tree_open(seed, RACK_ROOTS, MIRROR_FANOUT_MAX, NULL);
+	for (unsigned int i = voters; i < RACK_ROOTS; i++)
+		tree.membership.members[i].voter = false;
+	while (tree.count < TREE_HOSTS_MAX)
+		tree_add_mirror(NULL);
+	tree_commit(1);
+	tree_run(3000 * MS);
 }
 
-static void one_of_many_mirrors_returns_as_soon_as_its_network_does(void)
+static void a_long_outage_costs_few_handshakes_and_ends_at_once(void)
+{
+	const unsigned int seconds = 120, seconds_per_handshake = 27;
+
+	for (int roots_stall = 0; roots_stall < 2; roots_stall++) {
+		grow_rack(suite_seed(), 3);
+		tree_elect(NULL);
+		pause_roots(roots_stall);
+		tree_run(60000 * MS);
+		tree.handshakes = 0;
+		tree_run(seconds * (1000 * MS));
+		CU_ASSERT(tree.handshakes > 0 &&
+			  tree.handshakes < (tree.count - RACK_ROOTS) * seconds / seconds_per_handshake);
+		tree.hosts[0].is_paused = tree.hosts[1].is_paused = false; /* a bare majority */
+		tree_elect(&tree.hosts[1]);
+		tree_run(2000 * MS);
+		CU_ASSERT(are_all_current());
+		tree_close();
+	}
+}
+
+/* Silences all non-voters, as many voters as can be spared, and mirrors up to a third of the hosts: first the voters' children. */
+static void fail_a_third(unsigned int voters, bool leader_fails)
+{
+	unsigned int failed = 0, first = leader_fails ? 0 : 1;
+
+	for (unsigned int i = first; i < tree.count && failed < tree.count / 3; i++) {
+		if (i < RACK_ROOTS)
+			tree.hosts[i].is_paused = i >= voters || i < first + voters / 2;
+		else
+			tree.hosts[i].is_paused = tree_parent(&tree.hosts[i]) < tree.hosts + voters;
+		failed += tree.hosts[i].is_paused;
+	}
+	for (unsigned int i = RACK_ROOTS; failed < tree.count / 3; i++) {
+		failed += !tree.hosts[i].is_paused;
+		tree.hosts[i].is_paused = true;
+	}
+}
+
+/* A lock outlasts its mirror's lease by 2 s, so these mirrors keep theirs. */
+static void mirrors_serve_within_three_seconds_after_a_third_of_a_rack_fails(void)
+{
+	for (unsigned int round = 0; round < 12; round++) {
+		unsigned int voters = 3 + round % 3 * 2;
+		bool leader_fails = round % 2;
+
+		grow_rack(suite_seed() + round, voters);
+		tree_run(weft_random_below(&tree.random, MIRROR_HEARTBEAT_NS));
+		fail_a_third(voters, leader_fails);
+		if (leader_fails)
+			tree_elect(NULL);
+		tree_run(1600 * MS); /* the longest election of a quiet group */
+		if (leader_fails)
+			tree_elect(&tree.hosts[voters - 1]);
+		tree_run(1300 * MS);
+		for (unsigned int ms = 0; ms < 2000; ms += 100) {
+			CU_ASSERT(are_all_current());
+			tree_run(100 * MS);
+		}
+		tree_close();
+	}
+}
+
+static void a_mirror_that_reaches_no_voter_tries_a_root_that_is_known_to_serve(void)
+{
+	struct tree_host *root = &tree.hosts[RACK_ROOTS - 1], *mirror;
+
+	tree_open(suite_seed(), RACK_ROOTS, 1, NULL);
+	for (unsigned int i = 3; i < RACK_ROOTS; i++)
+		tree.membership.members[i].voter = false;
+	pause_roots(true);
+	mirror = tree_add_mirror(NULL);
+	tree_run(100000 * MS);
+	root->is_paused = false;
+	weft__mirror_note_serving(mirror->mirror, root->self.name);
+	tree_run(500 * MS);
+	CU_ASSERT(tree_parent(mirror) == root);
+	tree_close();
+}
+
+static void a_mirror_returns_as_soon_as_its_network_does(void)
 {
 	grow();
-	tree.other_mirrors = MIRRORS_MAX - MIRRORS;
 	tree.hosts[tree.count - 1].is_cut_off = true;
 	tree_run(100000 * MS);
 	CU_ASSERT(!are_all_current());
@@ -136,11 +205,10 @@ static void one_of_many_mirrors_returns_as_soon_as_its_network_does(void)
 	tree_close();
 }
 
-static void many_mirrors_follow_an_election_at_once(void)
+static void mirrors_follow_an_election_at_once(void)
 {
 	for (enum outage outage = LEADER_STEPS_DOWN; outage <= LEADER_STALLS; outage++) {
 		grow();
-		tree.other_mirrors = MIRRORS_MAX - MIRRORS;
 		tree_elect(&tree.hosts[2]);
 		tree_run(3000 * MS);
 		tree.leader->is_paused = outage == LEADER_STALLS;
@@ -155,12 +223,11 @@ static void many_mirrors_follow_an_election_at_once(void)
 	}
 }
 
-static void many_mirrors_leave_a_root_that_cannot_reach_the_leader(void)
+static void mirrors_leave_a_root_that_cannot_reach_the_leader(void)
 {
 	tree_open(suite_seed(), 5, 3, NULL);
 	for (int i = 0; i < MIRRORS; i++)
 		tree_add_mirror(NULL);
-	tree.other_mirrors = MIRRORS_MAX - MIRRORS;
 	tree_run(3000 * MS);
 	tree.hosts[1].uplink = TREE_LOSES;
 	tree_kill(&tree.hosts[2]);
@@ -175,10 +242,12 @@ int main(int argc, char **argv)
 		SUITE_CASE(only_the_children_of_roots_search_unless_an_outage_is_long),
 		SUITE_CASE(a_mirror_replaces_a_dead_parent),
 		SUITE_CASE(mirrors_leave_a_root_that_stays_cut_off_after_a_long_outage),
-		SUITE_CASE(an_outage_costs_the_roots_a_bounded_rate_of_handshakes),
-		SUITE_CASE(one_of_many_mirrors_returns_as_soon_as_its_network_does),
-		SUITE_CASE(many_mirrors_follow_an_election_at_once),
-		SUITE_CASE(many_mirrors_leave_a_root_that_cannot_reach_the_leader),
+		SUITE_CASE(a_long_outage_costs_few_handshakes_and_ends_at_once),
+		SUITE_CASE(mirrors_serve_within_three_seconds_after_a_third_of_a_rack_fails),
+		SUITE_CASE(a_mirror_that_reaches_no_voter_tries_a_root_that_is_known_to_serve),
+		SUITE_CASE(a_mirror_returns_as_soon_as_its_network_does),
+		SUITE_CASE(mirrors_follow_an_election_at_once),
+		SUITE_CASE(mirrors_leave_a_root_that_cannot_reach_the_leader),
 	};
 
 	return suite_main("mirror search", cases, SUITE_COUNT(cases), argc, argv);

@@ -13,6 +13,7 @@
 
 #define STEP_NS (5 * MIRROR_MS)
 #define REVIEW_NS (250 * MIRROR_MS) /* a member polls at least this often */
+#define LINK_NS (3000 * MIRROR_MS)  /* for which a member keeps an unused peer */
 #define BATCH_BYTES 128
 #define SNAPSHOT_PIECES 12
 
@@ -48,6 +49,18 @@ static void post(struct tree_host *from, struct tree_host *to, enum mirror_lane 
 	weft_list_push_back(&tree.in_flight, &packet->link);
 }
 
+static bool keep_link(void *user, const char *name, const char *address)
+{
+	struct tree_host *from = user, *to = named(name);
+
+	(void)address;
+	if (!to)
+		return true;
+	tree.handshakes += tree.now_ns >= from->linked_until_ns[to - tree.hosts];
+	from->linked_until_ns[to - tree.hosts] = tree.now_ns + LINK_NS;
+	return !to->is_paused && to->is_cut_off == from->is_cut_off;
+}
+
 static void on_send(void *user, const char *name, const char *address, enum mirror_lane lane, const void *data,
 		    size_t len_bytes)
 {
@@ -56,9 +69,6 @@ static void on_send(void *user, const char *name, const char *address, enum mirr
 
 	tree.attaches += is_attach;
 	from->attaches += is_attach;
-	tree.handshakes += is_attach && from->last_asked != to;
-	if (is_attach)
-		from->last_asked = to;
 	(void)address;
 	if (to && to->mirror && !(to->is_root && from->uplink == TREE_LOSES))
 		post(user, to, lane, data, len_bytes);
@@ -179,12 +189,6 @@ static void on_table_full(void *user, const char *name)
 	tree.overflows++;
 }
 
-static unsigned int count_mirrors(void *user)
-{
-	(void)user;
-	return tree.count - tree.root_count + tree.other_mirrors;
-}
-
 static void start(struct tree_host *host)
 {
 	static const struct mirror_calls calls = {
@@ -200,7 +204,7 @@ static void start(struct tree_host *host)
 		.load_end = on_load_end,
 		.duplicate = on_duplicate,
 		.table_full = on_table_full,
-		.count_mirrors = count_mirrors,
+		.keep_link = keep_link,
 	};
 	const struct mirror_opts opts = {
 		.self = &host->self,

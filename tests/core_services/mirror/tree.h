@@ -12,7 +12,7 @@
 #include <weft/list.h>
 #include <weft/random.h>
 
-#define TREE_HOSTS_MAX 64
+#define TREE_HOSTS_MAX 100
 #define TREE_ENTRIES_MAX 8192
 #define TREE_GROUP 7
 
@@ -32,7 +32,7 @@ struct tree_host {
 	unsigned int attaches;                          /* its part of tree.attaches */
 	uint64_t read_asked, read_answered, read_index; /* the index is what was committed when it was asked */
 	uint64_t barrier_read;
-	const struct tree_host *last_asked;
+	uint64_t linked_until_ns[TREE_HOSTS_MAX];
 };
 
 struct tree_world {
@@ -47,10 +47,9 @@ struct tree_world {
 	uint64_t hashes[TREE_ENTRIES_MAX], committed_ns[TREE_ENTRIES_MAX];
 	struct weft_list in_flight;
 	uint64_t last_due_ns[TREE_HOSTS_MAX][TREE_HOSTS_MAX][2];
-	unsigned int other_mirrors; /* that the roster lists beyond these hosts */
 	unsigned int duplicates, overflows;
 	unsigned int attaches;   /* messages from a mirror to a root that is not its parent */
-	unsigned int handshakes; /* those of them that went to another root than the one before */
+	unsigned int handshakes; /* links that mirrors have opened to roots */
 	bool checks;             /* off where messages are forged */
 };
 
