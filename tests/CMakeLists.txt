@@ -61,13 +61,13 @@ function(weft_unit_test name layer)
 endfunction()
 
 # weft_pytest(FILE): the tests of a pytest file, with the fixtures of tests/system. Those marked `ci` or `full`
-# become further tests with that label.
+# become further tests with that label. Those marked `virtual` are labelled full too.
 function(weft_pytest file)
   cmake_path(ABSOLUTE_PATH file)
   cmake_path(GET file STEM name)
   set(run "${PROJECT_SOURCE_DIR}/tests/system/run" "${PROJECT_BINARY_DIR}" "${file}")
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS "${file}")
-  file(STRINGS "${file}" marked REGEX "pytest\\.mark\\.(ci|full)")
+  file(STRINGS "${file}" marked REGEX "pytest\\.mark\\.(ci|full|virtual)")
   if(NOT marked MATCHES "pytestmark")
     add_test(NAME ${name} COMMAND ${run} --tier default)
     set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 LABELS "system;once")
@@ -78,6 +78,12 @@ function(weft_pytest file)
       set_tests_properties(${name}_${tier} PROPERTIES TIMEOUT 1800 SKIP_RETURN_CODE 77 LABELS "system;once;${tier}")
     endif()
   endforeach()
+  if(marked MATCHES "pytest\\.mark\\.virtual")
+    list(INSERT run 1 --virtual)
+    add_test(NAME ${name}_virtual COMMAND ${run} --tier virtual)
+    # It takes a CPU at real-time priority.
+    set_tests_properties(${name}_virtual PROPERTIES TIMEOUT 1900 SKIP_RETURN_CODE 77 RUN_SERIAL ON LABELS "system;once;full;virtual")
+  endif()
 endfunction()
 
 add_subdirectory(numa)

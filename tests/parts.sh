@@ -46,11 +46,18 @@ declare -A topics=(
 )
 # The tests of these topics compile weft themselves.
 declare -A target_of=([builds]=- [coverage]=- [packages]=- [distributions]=-)
-full="$cores -L ^full$ -LE ^(guest|lint)$"
+full="$cores -L ^full$ -LE ^(guest|lint|virtual)$"
 for topic in "${!topics[@]}"; do
 	phases[$topic]="release ${target_of[$topic]:-integration_tests} $full -R ^(${topics[$topic]})"
 done
 phases[fabric]="release all $full -E ^($(IFS='|' && echo "${topics[*]}"))"
+
+# The tests under virtual time. The phase virtual takes those that have no part of their own.
+virtual="release integration_tests -L ^virtual$"
+for topic in applications faults operator scale; do
+	phases[virtual-$topic]="$virtual -R $topic"
+done
+phases[virtual]="$virtual -E applications|faults|operator|scale"
 
 # A part of --full is one phase with the same name, unless it is listed here.
 declare -A phases_of=(
@@ -62,4 +69,5 @@ declare -A phases_of=(
 	[clang]=clang-tests
 )
 parts=(release checks lint fabric store services data faults scale jobs bindings upgrade guest nics servers builds
-	benchmarks packages distributions asan tsan clang fuzz coverage)
+	benchmarks packages distributions asan tsan clang fuzz coverage
+	virtual virtual-applications virtual-faults virtual-operator virtual-scale)

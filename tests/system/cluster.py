@@ -97,9 +97,14 @@ class Cluster:
     def up(self, count, *options, **keywords):
         """Like create, but also starts the hosts and waits until they are ready."""
         enrolls = self.enrolls and set(keywords) <= {"voters", "mirrors", "host_options", "env"}
-        hosts = self.create(count, *options, **({"security": "enrolled"} if enrolls else {}), **keywords)
+        self.create(count, *options, **({"security": "enrolled"} if enrolls else {}), **keywords)
+        return self.start_all()
+
+    def start_all(self):
+        """Starts the hosts from create, waits until they are ready, and returns them."""
+        hosts = list(self.hosts)
         for host in hosts:
-            if enrolls and hosts.index(host) == len(self.founders):
+            if host.settings.security == "enrolled" and hosts.index(host) == len(self.founders):
                 self.await_voters()  # or this host could get a founder's vote
             self.start(host)
         self.await_ready()

@@ -77,6 +77,7 @@ class Host:
         self._namespaces = ["--net", "--mount", "--uts", *more_namespaces]
         self.address = None
         self.processes = []
+        self.wrapper = ()  # the words before each command, as for another user
         self.env = {key: value for key, value in os.environ.items() if not key.startswith("WEFT_")}
         self.env["PATH"] = f"{BUILD}/apps/weft:{BUILD}/apps/weftd:{os.environ['PATH']}"
         script = f"hostname {name} && ip link set lo up && echo && exec sleep infinity"
@@ -85,7 +86,8 @@ class Host:
         self.pid = self._holder.pid
 
     def _enter(self, command):
-        return ["nsenter", f"--target={self.pid}", *self._namespaces, f"--wd={self.directory}", *map(str, command)]
+        return ["nsenter", f"--target={self.pid}", *self._namespaces, f"--wd={self.directory}", *self.wrapper,
+                *map(str, command)]
 
     def _require(self, command, env):
         """Otherwise a test that polls would take a missing program or user for a failed attempt."""
@@ -126,7 +128,7 @@ class Host:
     def close(self):
         for process in self.processes:
             process.kill()
-            print(f"---- {self.name}: {' '.join(process.command[3 + len(self._namespaces):])}")
+            print(f"---- {self.name}: {' '.join(process.command[3 + len(self._namespaces) + len(self.wrapper):])}")
             print(process.stdout[-2000:] + process.stderr[-4000:])
         self._holder.kill()
         self._holder.communicate()
@@ -177,7 +179,7 @@ class LargeNetwork(Network):
         self.switch.run("sysctl", "--ignore", "net.bridge.bridge-nf-call-iptables=0")  # as on a real switch
         self._addresses = [(f"10.77.{n // 256}.{n % 256}", f"02:00:00:00:{n // 256:02x}:{n % 256:02x}")
                            for n in range(1, size + 1)]
-        self._neighbours = "".join(f"neigh add {ip} lladdr {mac} dev eth0\n" for ip, mac in self._addresses)
+        self._neighbours = "".join(f"neigh replace {ip} lladdr {mac} dev eth0\n" for ip, mac in self._addresses)
 
     def host(self):
         host = Host(f"h{len(self.hosts) + 1}", self.directory, "--ipc")
@@ -188,6 +190,19 @@ class LargeNetwork(Network):
         host.run("ip", "-batch", "-", input=f"link set eth0 addrgenmode none\naddr add {host.address}/16 dev eth0\n"
                                             f"link set eth0 up\n{self._neighbours}")
         return host
+
+    def readdress(self, host):
+        """Gives the host an address that is not in use."""
+        host.address, mac = self._addresses.pop()
+        host.run("ip", "-batch", "-", input=f"addr flush dev eth0\nlink set eth0 address {mac}\n"
+                                            f"addr add {host.address}/16 dev eth0\n{self._neighbours}")
+
+    def close(self):
+        """Kills all at once, so that the last hosts do not spend time on the failure of the first."""
+        for host in self.hosts:
+            for process in host.processes:
+                process.popen.kill()
+        super().close()
 
 
 def compile_c(source, output, *flags):

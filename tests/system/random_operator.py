@@ -6,7 +6,7 @@ import random
 import shutil
 
 from cluster import Cluster, ask, status, succeed
-from harness import Host, Process, eventually
+from harness import Host, LargeNetwork, Process, eventually
 from repair_helpers import advice, await_healthy, await_pins_reported, damage, pin, readdress, weft, wipe
 from topic_helpers import numbers
 
@@ -24,10 +24,11 @@ done
 
 
 class Operator:
-    def __init__(self, cluster: Cluster, seed: int, old_weft: tuple = (), old_weftd: tuple = ()) -> None:
+    def __init__(self, cluster: Cluster, seed: int, old_weft: tuple = (), old_weftd: tuple = (), size: int = 3) -> None:
         """With old_weft and old_weftd, that release forms the cluster, and each restart upgrades a host."""
         self.cluster, self.random, self.directory = cluster, random.Random(seed), cluster.directory
-        self.hosts = cluster.create(3, security="enrolled")
+        self.hosts = cluster.create(size, security="enrolled")
+        self.size = size
         self.programs: dict[Host, list[Process]] = {}
         self.rounds = self.moves = 0
         self.plain_pins: dict[str, str] = {}  # the content of each id
@@ -35,6 +36,8 @@ class Operator:
         for name in "acknowledged", "holders":
             (self.directory / name).touch()
         for host in self.hosts:
+            if self.hosts.index(host) == 3:
+                cluster.await_voters()
             if old_weft:
                 command = ("join", cluster.token, "--timeout", "50s") if cluster.token else ("init",)
                 cluster.token = json.loads(host.run(*old_weft, *command, "--dir", host.name, "--json").stdout)["token"]
@@ -43,13 +46,15 @@ class Operator:
                 cluster.start(host)
         await_healthy(self.hosts)
         self.group = status(self.hosts[0])["group"]
+        # These run no programs, and take part only in the steps of the whole cluster.
+        self.bystanders = self.hosts[4:-2]
         assert status(self.hosts[0])["upgrade"]["finished"] != bool(old_weft)
 
     def run(self, steps: list[str]) -> None:
         self.random.shuffle(steps)
         self.check()
         for step in steps:
-            host = self.random.choice(self.hosts)
+            host = self.random.choice([each for each in self.hosts if each not in self.bystanders])
             print(f"step: {step} {host.name}", flush=True)
             content = f"plain {self.rounds}"  # the step's host has the only copy
             self.plain_pins[pin(host, content)] = content
@@ -62,7 +67,7 @@ class Operator:
 
     def check(self) -> None:
         """Once `weft status` says healthy, every service must work at the first attempt, and have all its data."""
-        starting = [host for host in self.hosts if host not in self.programs]
+        starting = [host for host in self.hosts if host not in self.programs and host not in self.bystanders]
         for host in starting:
             host.await_cluster()
             self.programs[host] = [host.start(*RECORD, f"{host.name}-log"), host.start("sh", "-c", WORKLOAD)]
@@ -97,7 +102,7 @@ class Operator:
         self.cluster.start(host, weftd=("weftd",))
 
     def power_off(self, host: Host) -> None:
-        for process in host.member, *self.programs.pop(host):
+        for process in host.member, *self.programs.pop(host, ()):
             process.kill()
 
     def crash(self, host: Host) -> None:
@@ -118,7 +123,7 @@ class Operator:
     # ---- the steps ----
 
     def join(self, host: Host) -> None:
-        if len(self.hosts) == 5:
+        if len(self.hosts) == self.size + 2:
             self.leave(host)
         self.hosts.append(self.cluster.add())
         self.start(self.hosts[-1])
@@ -159,12 +164,15 @@ class Operator:
     def readdress(self, host: Host) -> None:
         self.crash(host)
         self.moves += 1
-        readdress(host, f"10.77.0.{100 + self.moves}")
+        if isinstance(self.cluster.network, LargeNetwork):
+            self.cluster.network.readdress(host)
+        else:
+            readdress(host, f"10.77.0.{100 + self.moves}")
         self.repair(host)
 
     def upgrade(self, host: Host) -> None:
         leader = status(host)["leader"]
-        for each in sorted(self.hosts, key=lambda each: each.name == leader):
+        for each in sorted((each for each in self.hosts if each in self.programs), key=lambda each: each.name == leader):
             eventually(lambda: status(each)["can_restart"], "a safe restart")
             if each.settings.weftd != ("weftd",):
                 assert host.run("weft", "upgrade", "finish", check=False).returncode != 0
@@ -188,7 +196,7 @@ class Operator:
         eventually(lambda: "is unavailable" in survivor.run("weft", "status", check=False).stdout)
         recover = advice(weft(survivor, "repair", "--timeout", "1s", status=5).stderr, "repair")
         assert "LOST" in weft(survivor, *recover, "--timeout", "1s").stderr
-        for host in list(self.programs):
+        for host in [*self.programs, *self.bystanders]:
             self.power_off(host)
         self.excused |= self.acknowledged() - kept
         self.start(survivor)

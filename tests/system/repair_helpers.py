@@ -69,7 +69,7 @@ def pin(host: Host, content: str) -> str:
 
 
 def await_healthy(hosts: list[Host]) -> None:
-    """Waits until each says that just these hosts are one healthy cluster."""
+    """Waits until each says that just these hosts are one healthy cluster. Of many hosts, it asks a sample."""
     seen: dict = {}
 
     def agrees(host: Host) -> bool:
@@ -77,7 +77,7 @@ def await_healthy(hosts: list[Host]) -> None:
         return (seen["state"] == "healthy" and seen["failure_tolerance"] == int(len(hosts) >= 3) and
                 {each["name"] for each in seen["members"] + seen["mirrors"]} == {each.name for each in hosts})
     groups = set()
-    for host in hosts:
+    for host in hosts[::1 + len(hosts) // 20]:
         eventually(lambda: agrees(host), ["healthy", seen])
         groups.add(seen["group"])
     assert len(groups) == 1

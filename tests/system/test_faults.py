@@ -13,6 +13,7 @@ from faults.cache import Cache
 from faults.nemesis import Nemesis, schedule
 from faults.recording import Recording
 from faults.workloads import WORKLOADS, Lock, Singleton, settled
+from rack import RACK_SIZE
 
 pytestmark = pytest.mark.ci
 
@@ -30,18 +31,15 @@ def kept_logs(scratch):
         shutil.copytree(scratch, target, ignore=shutil.ignore_patterns("*-data"), dirs_exist_ok=True)
 
 
-@pytest.mark.parametrize("seconds, workers", [pytest.param(30, 1, id="short"),
-                                              pytest.param(600, 1, id="long", marks=pytest.mark.full),
-                                              pytest.param(180, 3, id="three-workers", marks=pytest.mark.full)])
-def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, workers):
+def check_guarantees(cluster, program, count, seconds, workers):
     seed = int(os.environ.get("WEFT_TEST_SEED", str(seconds)), 0)
     chosen = os.environ.get("WEFT_FAULTS", "").split()
     print(f"WEFT_TEST_SEED={seed}")
     if Singleton not in WORKLOADS:
         warnings.warn("the singleton workload is left out: it needs root")
     client = program("history_client")
-    cluster.create(5, "--data-workers", workers, mirrors=2, security="tls",
-                   host_options={f"h{number}": ("--cache-dir", f"h{number}-cache") for number in range(1, 6)})
+    cluster.create(count, "--data-workers", workers, mirrors=2, security="tls",
+                   host_options={f"h{n}": ("--cache-dir", f"h{n}-cache") for n in range(1, count + 1)})
     recording = Recording(cluster, client)
     recording.clock = SteppedClock(cluster.directory)
     for host in cluster.hosts:
@@ -65,3 +63,15 @@ def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, work
         print(f"{workload.name}: {sum(workload.progress())} successes")
         violations += (f"{workload.name}: {text}" for text in itertools.islice(workload.check(), 10))
     assert not violations, "\n".join([f"with WEFT_TEST_SEED={seed}", *violations])
+
+
+@pytest.mark.parametrize("seconds, workers", [pytest.param(30, 1, id="short"),
+                                              pytest.param(600, 1, id="long", marks=pytest.mark.full),
+                                              pytest.param(180, 3, id="three-workers", marks=pytest.mark.full)])
+def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, workers):
+    check_guarantees(cluster, program, 5, seconds, workers)
+
+
+@pytest.mark.virtual
+def test_guarantees_hold_on_a_rack(rack, program, kept_logs):
+    check_guarantees(rack, program, RACK_SIZE, 90, 1)

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from cluster import Cluster
+from rack import RACK_SIZE, Rack
 from random_operator import SEED, STEPS, Operator
 
 pytestmark = pytest.mark.ci
@@ -18,3 +19,8 @@ def test_a_few_steps_lose_nothing(cluster: Cluster) -> None:
 @pytest.mark.parametrize("seed", [SEED, SEED + 1])
 def test_all_steps_lose_nothing(cluster: Cluster, seed: int) -> None:
     Operator(cluster, seed).run(list(STEPS))
+
+
+@pytest.mark.virtual
+def test_all_steps_lose_nothing_on_a_rack(rack: Rack) -> None:
+    Operator(rack, SEED, size=RACK_SIZE).run(list(STEPS))

@@ -13,13 +13,14 @@ from harness import LargeNetwork, eventually
 from scale_helpers import (COUNT_HANDSHAKES, await_no_handshakes, await_ready, cpu_s, handshakes, memory_bytes, packets,
                            start_on_one_cpu)
 from topic_helpers import numbers, subscribe
+from virtual_time import IS_VIRTUAL
 
-pytestmark = pytest.mark.full
+pytestmark = pytest.mark.virtual if IS_VIRTUAL else pytest.mark.full
 
-MEMBERS = int(os.environ.get("MEMBERS", 256))
+MEMBERS = int(os.environ.get("MEMBERS", 500 if IS_VIRTUAL else 64))
 PATIENCE = 60 + MEMBERS
 IDLE_S = 20
-WAVE = 16  # members that start together; unlike real hosts, they share the voters' CPUs
+WAVE = MEMBERS if IS_VIRTUAL else 16  # members that start together; in real time they share the voters' CPUs
 
 
 @pytest.fixture

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from cluster import Cluster
-from harness import SOURCE, Host, Network, compile_c
+from harness import SOURCE, Host, LargeNetwork, Network, compile_c
+from rack import RACK_SIZE, Rack
+from virtual_time import IS_VIRTUAL
 
 BY_HAND = (SOURCE / "tests/system/formed-by-hand.txt").read_text().splitlines()
 
@@ -42,6 +44,14 @@ def cluster(network, request):
     return Cluster(network, enrolls={request.path.name, request.node.originalname}.isdisjoint(BY_HAND))
 
 
+@pytest.fixture
+def rack(scratch):
+    """Like cluster, for up to RACK_SIZE hosts and a few that join later; see rack.py."""
+    made = LargeNetwork(scratch, RACK_SIZE + 10)
+    yield Rack(made)
+    made.close()
+
+
 @pytest.fixture(scope="session")
 def program():
     """program("NAME", *flags) builds tests/system/programs/NAME.c once, and returns the path of the result."""
@@ -56,22 +66,24 @@ def program():
 
 
 def pytest_addoption(parser):
-    parser.addoption("--tier", choices=["default", "ci", "full"], help="run only the tests of this tier")
+    parser.addoption("--tier", choices=["default", "ci", "full", "virtual"], help="run only the tests of this tier")
 
 
 def tier_of(item):
     """A mark on a test or its parameters overrides that of its file. Of two on the same level, full counts."""
     for node in reversed(item.listchain()):
-        for tier in "full", "ci":
+        for tier in "virtual", "full", "ci":
             if any(mark.name == tier for mark in node.own_markers):
                 return tier
     return "default"
 
 
 def pytest_collection_modifyitems(config, items):
-    if tier := config.getoption("tier"):
-        config.hook.pytest_deselected(items=[item for item in items if tier_of(item) != tier])
-        items[:] = [item for item in items if tier_of(item) == tier]
+    def is_chosen(item):
+        tier = tier_of(item)
+        return config.getoption("tier") in (None, tier) and (IS_VIRTUAL or tier != "virtual")
+    config.hook.pytest_deselected(items=[item for item in items if not is_chosen(item)])
+    items[:] = filter(is_chosen, items)
 
 
 def pytest_sessionfinish(session, exitstatus):

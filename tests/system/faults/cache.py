@@ -46,9 +46,10 @@ class Cache(Workload):
 
     def missing_copies(self) -> Iterator[str]:
         for name, copies in COPIES.items():
-            found = [host.name for host in self.hosts if ask(host, "cache", "stat", name).get("pinned") and host.run(
+            pinning = [host for host in self.cluster.hosts if ask(host, "cache", "stat", name).get("pinned")]
+            found = [host.name for host in pinning if host.run(
                 "sh", "-c", f"weft cache get {name} --local | sha256sum").stdout.startswith(self.digests[name])]
-            if len(found) < (len(self.hosts) if copies == "all" else int(copies)):
+            if len(found) < (len(self.cluster.hosts) if copies == "all" else int(copies)):
                 yield f"{name} is intact and pinned only on {found}"
 
     def check(self) -> Iterable[str]:

@@ -12,6 +12,7 @@ from typing import Callable, Iterator
 from cluster import Cluster, ask
 from faults.recording import Recording
 from harness import PATIENCE, Host
+from virtual_time import IS_VIRTUAL, starved
 
 OUTAGES = ("kill", "pause", "stalls", "cut", "cut_outbound", "cut_inbound", "cut_link", "flap", "kill_holders",
            "kill_recorder", "step_clock")
@@ -139,7 +140,7 @@ class Nemesis:
     def rolling_restart(self, first: Host, wipes: bool = False) -> Iterator[None]:
         """As in docs/operate/deploy.md: one host at a time, and the next as soon as `weft status` says healthy."""
         self.await_healthy(first)
-        for host in self.draw.sample(self.hosts, len(self.hosts)):
+        for host in self.draw.sample(self.recording.hosts, len(self.recording.hosts)):
             self.cluster.stop(host)
             if wipes and "keep the data directory" not in host.member.stderr:
                 (self.cluster.directory / f"{host.name}-data/replicated-data").unlink(missing_ok=True)
@@ -162,6 +163,9 @@ class Nemesis:
         return self.drop(f"numgen random mod 100 < {self.draw.randint(1, 10)}")
 
     def slow_links(self, _: Host) -> Iterator[None]:
+        if IS_VIRTUAL:  # tc keeps real time
+            yield from self.loss(_)
+            return
         for host in self.hosts:
             host.run(*"tc qdisc add dev eth0 root tbf rate 5mbit burst 64k latency 100ms".split())
         yield
@@ -170,6 +174,10 @@ class Nemesis:
 
     def cpu_hogs(self, host: Host) -> Iterator[None]:
         """Brief, because other tests share the machine."""
+        if IS_VIRTUAL:
+            with starved([host], 0.05):
+                yield
+            return
         hogs = [host.start("timeout", 2, "sh", "-c", "while :; do :; done") for _ in os.sched_getaffinity(0)]
         yield
         for hog in hogs:

@@ -24,7 +24,8 @@ class Workload:
     name: str
 
     def __init__(self, cluster: Cluster, client: Path) -> None:
-        self.hosts, self.client = cluster.hosts, client
+        self.cluster, self.client = cluster, client
+        self.hosts = cluster.hosts[:3] + cluster.hosts[-2:]  # the voters and two mirrors
         self.log = cluster.directory / f"{self.name}.log"  # for commands that the cluster runs
         self.log.touch()
         self.log.chmod(0o666)

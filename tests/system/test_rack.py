@@ -1,0 +1,65 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Outages on a rack. Times are virtual, so they do not depend on the machine's load. With -s it prints them."""
+import os
+import random
+import time
+
+import pytest
+
+from cluster import all_alive, await_states
+from rack import RACK_SIZE, seconds_until_serving
+from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes
+from virtual_time import starved
+
+pytestmark = pytest.mark.virtual
+SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
+
+
+def locks_lost_without(rack, victims):
+    healthy = [host for host in rack.hosts if host not in victims]
+    holders = {host.name: host.start("weft", "lock", host.name, "--", "sh", "-c", "echo held; exec sleep infinity")
+               for host in healthy}
+    for holder in holders.values():
+        holder.expect("held")
+    time.sleep(1)
+    with rack.cut_off(victims):
+        took = seconds_until_serving(healthy)
+        time.sleep(6)
+    lost = {name: holder.stderr for name, holder in holders.items() if holder.popen.poll() is not None}
+    print(f"\nwithout {len(victims)} hosts, the others serve after {took:.1f} s, and {len(lost)} lose their locks")
+    return lost
+
+
+def test_healthy_hosts_keep_their_locks_when_the_mirrors_parents_fail(rack):
+    rack.up(RACK_SIZE)
+    assert not locks_lost_without(rack, rack.with_role("learner", "client")[:12])
+
+
+def test_healthy_hosts_keep_their_locks_when_a_third_fails_with_the_leader(rack):
+    rack.up(RACK_SIZE)
+    voters = rack.with_role("voter")
+    others = random.Random(SEED).sample([host for host in rack.hosts if host not in voters], RACK_SIZE // 3 - 1)
+    assert not locks_lost_without(rack, [rack.leader(), *others])
+
+
+def test_all_serve_again_after_a_power_cut_and_after_a_minute_without_voters(rack):
+    hosts = rack.up(RACK_SIZE)
+    for host in hosts:
+        host.member.popen.kill()
+    time.sleep(10)
+    for host in hosts:
+        rack.start(host)
+    print(f"\nafter a power cut, all serve in {seconds_until_serving(hosts):.1f} s")
+    with rack.cut_off(rack.with_role("voter")):
+        time.sleep(60)
+    print(f"after the voters' return, all serve in {seconds_until_serving(hosts):.1f} s")
+    assert rack.running() == hosts
+
+
+def test_the_rack_settles_after_a_minute_without_enough_cpu_time(rack):
+    hosts = rack.up(RACK_SIZE, *COUNT_HANDSHAKES)
+    with starved(hosts, 0.002):
+        time.sleep(60)
+    print(f"\nafter starvation, all serve in {seconds_until_serving(hosts):.1f} s")
+    await_states(hosts[::10], all_alive(hosts))
+    await_no_handshakes(hosts, 5)
