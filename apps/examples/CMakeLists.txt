@@ -22,3 +22,12 @@ target_link_libraries(example_supervised PRIVATE weft::weft weft::control weft::
 target_link_libraries(example_pi PRIVATE weft::job)
 target_link_libraries(example_tiers PRIVATE weft::control weft::telemetry)
 target_link_libraries(example_visits PRIVATE weft::coordination)
+
+# Whole applications, which check their own data.
+foreach(application feed model render solver)
+  add_executable(application_${application} applications/${application}.c)
+  set_target_properties(application_${application} PROPERTIES OUTPUT_NAME ${application} RUNTIME_OUTPUT_DIRECTORY applications)
+  target_link_libraries(application_${application} PRIVATE weft::weft weft::control)
+endforeach()
+target_link_libraries(application_model PRIVATE weft::cache)
+target_link_libraries(application_solver PRIVATE weft::coordination weft::job)
