@@ -30,6 +30,7 @@ BENCHMARKS = {
     "weftd": Benchmark("control.weftd", 25),
     "topics": Benchmark("data.topics", 40),
     "recording": Benchmark("data.recording", 45),
+    "applications": Benchmark("cluster_bench.applications", 120, rounds=3),
     "erlang": Benchmark("bindings.erlang", 35),
     "anomalies": Benchmark("offline.anomalies", 5, rounds=1, needs="build/nab"),
     "zones": Benchmark("offline.zones", 10, rounds=1),

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+import baseline
 from catalog import BENCHMARKS
 from groups import SOURCE, Group
 from results import rows, tables
@@ -118,9 +119,16 @@ def positive(text: str) -> float:
     return float(text)
 
 
+def versus_parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(add_help=False)
+    parser.add_argument("--versus", metavar="BUILD", help="compare with this other build of weft instead of the peers; "
+                        "the word `release` builds the last release")
+    return parser
+
+
 def make_parser(name: str, description: str | None) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(f"perf/run {name}", description=description, epilog="Exit status: 0 measured, "
-                                     "1 a target is missed, 2 something was not measured.")
+                                     "1 a target is missed, 2 something was not measured.", parents=[versus_parser()])
     parser.add_argument("patterns", nargs="*", metavar="PART", help="names or patterns (default: all)")
     parser.add_argument("--list", action="store_true", help="print the names of the parts, and exit")
     parser.add_argument("--build", type=Path, default=SOURCE / "build/release",
@@ -172,6 +180,8 @@ def main(words: list[str]) -> int:
     if options.list:
         print("\n".join(parts))
         return 0
+    if options.versus not in (None, "release") and not Path(options.versus, "libweft.so").exists():
+        parser.error(f"{options.versus} has no libweft.so: --versus takes a build directory, or the word `release`")
     if not (options.build / "libweft.so").exists():
         parser.error(f"{options.build} has no libweft.so: build it, or name another directory with --build")
     if options.rounds < 1:
@@ -182,7 +192,13 @@ def main(words: list[str]) -> int:
     exit_on_signals()
     run = Run(name, options, parts)
     with run.attempt("all"):
-        module.measure(run)
+        if options.versus:
+            other = baseline.build_last_release(run.build) if options.versus == "release" else Path(options.versus)
+            run.deadline = time.monotonic() + 2 * options.budget
+            baseline.compare(run.result, run.build, other.resolve(), versus_parser().parse_known_args(words)[1],
+                             run.rounds())
+        else:
+            module.measure(run)
     del run.result.errors[UNFINISHED]
     run.save()
     return run.report()

@@ -73,3 +73,8 @@ def test_a_part_that_exceeds_its_limit_is_reported_and_the_next_one_runs(scratch
     errors = smoke(scratch, "cluster", "--limit", "1e-9", "fetch/udp/idle", "fetch/local/idle", status=2)["errors"]
     assert list(errors) == ["fetch/udp/idle", "fetch/local/idle"]
     assert all("no operation completed" in reason for reason in errors.values())
+
+
+def test_another_build_takes_the_place_of_the_peers(scratch):
+    for row in smoke(scratch, "locks", "--versus", BUILD)["rows"]:
+        assert [name.split()[0] for name in row["samples"]] == ["weft", "weft"]
