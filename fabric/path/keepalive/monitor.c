@@ -10,7 +10,7 @@
 
 #define ROUNDS_PER_TIMEOUT 16u /* enough to outlast heavy loss */
 #define QUIET_ROUNDS 4u        /* of silence before the first request */
-#define MIN_ROUNDS 3u          /* the runner needs two requests to see a stall, and its reply takes time */
+#define MIN_ROUNDS 6u          /* the runner needs two requests to see a stall, and its replies take time or get lost */
 #define SLOW_INTERVAL_NS UINT64_C(1000000000) /* once the silence is longer than the default timeout */
 #define SUSPECT_ROUNDS 25u
 #define SUSPECT_INTERVAL_NS UINT64_C(10000000)
@@ -19,6 +19,12 @@
 static uint64_t now_of(const struct weft__path *path)
 {
 	return weft_worker_now(weft__path_port(path)->worker);
+}
+
+/* After a stall of ours, timers run before the packets that arrived meanwhile are read. So silence counts only up to the last poll. */
+static uint64_t last_poll_ns(const struct weft__path *path)
+{
+	return weft__path_port(path)->rx.polled_ns;
 }
 
 static uint64_t interval_ns(const struct weft__path *path)
@@ -50,7 +56,7 @@ static bool is_past_stall_timeout(const struct weft__path *path)
 {
 	uint64_t timeout_ns = weft__path_port(path)->device->opts.stall_timeout_ns;
 
-	return timeout_ns && now_of(path) > worker_silent_since(path) + timeout_ns;
+	return timeout_ns && last_poll_ns(path) > worker_silent_since(path) + timeout_ns;
 }
 
 bool weft__keepalive_defers_timeout(const struct weft__path *path)
@@ -61,7 +67,7 @@ bool weft__keepalive_defers_timeout(const struct weft__path *path)
 	if (!awaits_ack(path) || !has_responder(path) || is_past_stall_timeout(path))
 		return false;
 	return keepalive->silent_since_ns != since_ns || keepalive->rounds < MIN_ROUNDS ||
-	       now_of(path) <= since_ns + weft__path_timeout_ns(path);
+	       last_poll_ns(path) <= since_ns + weft__path_timeout_ns(path);
 }
 
 static void send_request(struct weft__path *path)

@@ -138,6 +138,19 @@ static void overlapping_stalls_lose_nothing_with_any_timeout(void)
 	}
 }
 
+static void a_worker_reads_the_answers_that_came_during_its_stall(void)
+{
+	for (unsigned int i = 0; i < 2 * 50; i++) {
+		start((struct setup){.peer_ns = 300 * MS, .stall_ns = i % 2 * SECOND, .plain = true});
+		offer(2000, 1);
+		stall(PROCESS_B, i / 2 * (5 * MS));
+		stall(WORKER_A, 50 * MS);
+		stall(WORKER_A | WORKER_B, 2 * SECOND);
+		stall(0, 100 * MS);
+		finish_without_loss();
+	}
+}
+
 /* The port's other peers need them. */
 static void a_long_stall_does_not_use_up_units(void)
 {
@@ -335,6 +348,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_stalled_sender_or_receiver_keeps_its_link),
 		SUITE_CASE(overlapping_stalls_lose_nothing_with_any_timeout),
+		SUITE_CASE(a_worker_reads_the_answers_that_came_during_its_stall),
 		SUITE_CASE(a_long_stall_does_not_use_up_units),
 		SUITE_CASE(data_that_a_long_outage_lost_is_retransmitted),
 		SUITE_CASE(a_peer_that_answers_gets_no_keepalives),
