@@ -191,9 +191,9 @@ class Group:
         link, = json.loads(self.run("ip", "-json", "-stats", "link", "show", "eth0", host=host))
         return int(link["stats64"]["rx"]["bytes"])
 
-    def at_distance(self, measure: Callable[[], Any]) -> tuple[Any, str]:
-        """Its result and the distance of CORES meanwhile, which a hypervisor can change at any time."""
-        probe = self.build / "perf/core-distance", *CORES
+    def at_distance(self, measure: Callable[[], Any], cores: tuple[int, int] = CORES) -> tuple[Any, str]:
+        """Its result and the distance of the cores meanwhile, which a hypervisor can change at any time."""
+        probe = self.build / "perf/core-distance", *cores
         before, result, after = self.run(*probe), measure(), self.run(*probe)
         return result, before.strip() if before == after else "mixed"
 

@@ -36,6 +36,7 @@ class Run:
         self.is_smoke: bool = options.smoke
         self.deadline = time.monotonic() + options.budget
         self.round = 0
+        self.extra_fields: Callable[[], dict[str, object]] = dict  # for the top level of the JSON file
         self.result = new_result(self.build, self.is_smoke)
         self.result.errors[UNFINISHED] = "the benchmark was stopped"
 
@@ -93,7 +94,7 @@ class Run:
     def save(self) -> None:
         if self.options.json:
             signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM))  # so that the file is whole
-            rows.save(self.options.json, {self.name: self.result})
+            rows.save(self.options.json, {self.name: self.result}, self.extra_fields())
             signal.pthread_sigmask(signal.SIG_UNBLOCK, (signal.SIGINT, signal.SIGTERM))
 
     def report(self) -> int:

@@ -3,12 +3,13 @@
 import argparse
 import functools
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from groups import MIB, Group, address_of, cpu_seconds
 from runner import WEFT, Run, positive
 
-from . import systems
+from . import systems, version1
 from .meter import ROLES, Meter
 from .parts import BLOB_BYTES, Method, hosts
 from .programs import Programs
@@ -73,6 +74,17 @@ def measure_once(method: Method, system: str, job: Job) -> list[float]:
         return [1e6 * (process / done + turns / (timed or 1)) / units for process, turns in zip(of_processes, of_turns)]
 
 
+def version1_rows(run: Run) -> Iterator[version1.Record]:
+    rows = {(row.label, row.variant): row for row in run.result.rows}
+    for workload, label in WORKLOADS.items():
+        chosen = {f"{workload}/{path}": rows.get((label, variant)) for path, variant in PATHS.items()}
+        if first := next(filter(None, chosen.values()), None):
+            yield from (version1.cpu_row(f"{workload}/{system.lower()}", first, system) for system in ("TCP", "TLS"))
+        for name, row in chosen.items():
+            if row or name in run.result.errors:
+                yield version1.cpu_row(name, row, WEFT, TARGETS.get(name), run.result.errors.get(name))
+
+
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seconds", type=positive, default=0.4, help="of each measurement (default: %(default)s)")
     parser.add_argument("--blob-mib", type=int, default=BLOB_BYTES // MIB, choices=range(1, 1025), metavar="MIB",
@@ -95,4 +107,5 @@ def measure(run: Run) -> None:
 
     with Group(run.build) as group:
         method = Method(Programs(group), run.options.seconds, 1, limit_seconds=60, pause_ms=0)
+        version1.add_fields(run, group, version1_rows)
         run.repeat(measure_part)

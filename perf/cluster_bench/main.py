@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures weft with the shipped settings, beside TLS over TCP, NATS and Open MPI doing the same work."""
 import argparse
+from collections.abc import Iterator
 from dataclasses import replace
 
 from groups import MIB, Group
 from runner import UNPUBLISHED, WEFT, Run, positive
 
+from . import version1
 from .meter import Reading
 from .parts import Method, Part, Trial, cluster_parts, target_parts
 from .programs import Programs
@@ -41,10 +43,25 @@ def costs(job: Job, side: str, trial: Trial) -> dict[str, float]:
     return found
 
 
-def measure_part(run: Run, method: Method, part: Part) -> None:
-    job = replace(part.job, size_bytes=min(part.job.size_bytes, 2 * MIB)) if run.is_smoke else part.job
+def job_of(run: Run, part: Part) -> Job:
+    return replace(part.job, size_bytes=min(part.job.size_bytes, 2 * MIB)) if run.is_smoke else part.job
+
+
+def table_and_label(part: Part) -> tuple[str, str]:
     workload, place = part.name.removesuffix("/idle").split("/", 1)
-    table, label = (UNPUBLISHED, part.name) if part.target else (place, LABELS[workload])
+    return (UNPUBLISHED, part.name) if part.target else (place, LABELS[workload])
+
+
+def version1_rows(run: Run) -> Iterator[version1.Record]:
+    rows = {(row.table, row.label): row for row in run.result.rows}
+    for part in (PARTS[name] for name in run.parts):
+        row, error = rows.get(table_and_label(part)), run.result.errors.get(part.name)
+        if row or error:
+            yield version1.cluster_row(replace(part, job=job_of(run, part)), row, error)
+
+
+def measure_part(run: Run, method: Method, part: Part) -> None:
+    job, (table, label) = job_of(run, part), table_and_label(part)
     least, most = part.target or ((0, SLOWDOWN_MAX) if job.role == "request" else (1 / SLOWDOWN_MAX, None))
     for _ in range(1 if run.is_smoke else part.rounds):
         ours, theirs = part.measure(method, replace(part, job=job))
@@ -69,4 +86,5 @@ def measure(run: Run) -> None:
             method = Method(Programs(group), 0.05, 1, run.options.limit or 60, pause_ms=100)
         else:
             method = Method(Programs(group), run.options.seconds / SAMPLES, SAMPLES, run.options.limit or 8, 3000)
+        version1.add_fields(run, group, version1_rows)
         run.repeat(lambda name: measure_part(run, method, PARTS[name]))

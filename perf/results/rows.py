@@ -114,11 +114,11 @@ def load(path: Path) -> Results:
         raise RuntimeError(f"{path} is not a result file of version {VERSION}: {error}") from error
 
 
-def save(path: Path, results: Results) -> None:
+def save(path: Path, results: Results, extra_fields: dict[str, object] | None = None) -> None:
     """Writes a line for each row, without its empty fields, so that diffs are readable."""
     defaults = asdict(Row("?", "?", "?"))
     benchmarks = {name: {**vars(result), "rows": [{key: value for key, value in vars(row).items()
                                                    if value != defaults[key]} for row in result.rows]}
                   for name, result in results.items()}
-    text = json.dumps({"version": VERSION, "benchmarks": benchmarks}, ensure_ascii=False)
+    text = json.dumps({"version": VERSION, "benchmarks": benchmarks, **(extra_fields or {})}, ensure_ascii=False)
     path.write_text(re.sub(r' ?(\{"table": |"[\w-]+": \{"commit": )', r"\n\1", text) + "\n")

@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Measures weft beside other messaging systems, between two processes on pinned cores of one host."""
+import argparse
 import json
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from groups import CORES, MIB, SOURCE, Group
-from runner import WEFT, Run
+from runner import WEFT, Run, positive
 
 NEW_UCX = SOURCE / "build/ucx-1.22/lib"  # from conda-forge, because Debian's is old
 LOANS = "weft with loans"
@@ -32,15 +34,28 @@ def peer_commands(group: Group) -> dict[str, list[object]]:
     return commands
 
 
-def measure_part(run: Run, group: Group, part: str) -> None:
-    test, size, window = PARTS[part]
-    seconds, cores = 0.02 if run.is_smoke else 0.1, f"{CORES[1]},{CORES[0]}"
-    options = "--json", "--spin", "--size", size, "--duration", seconds, "--cores", cores
-    peers = {name: [*command, "-t", test, "-s", size, "-w", window, "-d", seconds, "-c", cores]
+def commands_for(group: Group, test: str, size: int, window: int, seconds: float,
+                 cores: tuple[int, int]) -> dict[str, list[object]]:
+    """Each system's command, which prints a JSON record."""
+    pair = f"{cores[0]},{cores[1]}"
+    options = "--json", "--spin", "--size", size, "--duration", seconds, "--cores", pair
+    peers = {name: [*command, "-t", test, "-s", size, "-w", window, "-d", seconds, "-c", pair]
              for name, command in peer_commands(group).items()}
-    commands = {WEFT: ["weft", "perf", test, "--window", window, *options], **peers}
-    if part in SIZES:
-        commands[LOANS] = ["weft", "perf", "bw", *options]
+    return {WEFT: ["weft", "perf", test, "--window", window, *options], **peers,
+            LOANS: ["weft", "perf", "bw", *options]}
+
+
+def is_built(command: list[object]) -> bool:
+    return all(word.exists() for word in command if isinstance(word, Path))
+
+
+def measure_part(run: Run, group: Group, part: str) -> None:
+    commands = commands_for(group, *PARTS[part], 0.02 if run.is_smoke else run.options.seconds, (CORES[1], CORES[0]))
+    if run.options.skip_missing:
+        commands = {name: command for name, command in commands.items() if is_built(command)}
+    peers = [name for name in commands if name not in (WEFT, LOANS)]
+    if part not in SIZES:
+        del commands[LOANS]
     results = {name: group.at_distance(lambda: json.loads(group.run(*commands[name])))
                for name in list(commands)[::-1 if run.round % 2 else 1]}
 
@@ -63,8 +78,13 @@ def measure_part(run: Run, group: Group, part: str) -> None:
                 lambda record: float(record["bytes_per_second"]) / 1e9, variant)
 
 
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--seconds", type=positive, default=0.1, help="of each measurement (default: %(default)s)")
+    parser.add_argument("--skip-missing", action="store_true", help="leave out the peers that are not installed")
+
+
 def measure(run: Run) -> None:
-    if not run.is_smoke and not NEW_UCX.exists():
+    if not run.is_smoke and not run.options.skip_missing and not NEW_UCX.exists():
         raise RuntimeError(f"UCX 1.22 is missing: micromamba create -p {NEW_UCX.parent} -c conda-forge ucx=1.22")
     with Group(run.build) as group:
         run.repeat(lambda part: measure_part(run, group, part))
