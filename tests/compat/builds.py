@@ -12,7 +12,7 @@ from harness import BUILD, SOURCE
 
 HERE = Path(__file__).resolve().parent
 CACHE = BUILD / "compat"  # builds are kept, so that the next run compiles only what has changed
-RELEASES = "f32ea8db", "af97b3da", "ecf31787", "da019cb8"
+RELEASES = "f32ea8db", "af97b3da", "ecf31787", "da019cb8", "6cf9dbfc"
 
 
 def releases_from(commit: str) -> tuple[str, ...]:

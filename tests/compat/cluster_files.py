@@ -4,14 +4,14 @@ import time
 from pathlib import Path
 
 from harness import Host, Network
+from perf_helpers import PATIENT
 
-WRITTEN_AT = 1_700_000_000  # certificates and tokens expire, so both run near this date
 PCI = "0000:3b:00.0"
 RULES = '{"rules": [{"certificates": ["*"], "write": ["config:*", "registry:*", "topic:>", "cache:*", "event:*"]}]}'
 
 
 def hosts_at(network: Network, count: int, unix_time: int) -> list[Host]:
-    """Hosts whose wall clocks start at that time."""
+    """Hosts whose wall clocks start at that time, because certificates and tokens expire."""
     hosts = [network.host() for _ in range(count)]
     offset = f"{unix_time - int(time.time()):+}"
     for host in hosts:
@@ -26,6 +26,11 @@ def start(host: Host) -> None:
 
 def record_command(host: Host) -> list[str]:
     return ["weft", "topics", "record", "orders", "--dir", f"{host.name}/orders", "--name", "orders", "--copies", "2"]
+
+
+def perf_report(host: Host) -> str:
+    return host.run("weft", "perf", "cluster", "--cores", "none", "--duration", "100ms", "--json", env=PATIENT,
+                    check=False, timeout=200).stdout
 
 
 def index_version(host: Host) -> int:

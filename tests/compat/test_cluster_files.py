@@ -2,6 +2,7 @@
 """Opens the files that each release wrote with write-cluster-files."""
 import itertools
 import json
+import shutil
 import sys
 from pathlib import Path
 
@@ -9,9 +10,11 @@ import pytest
 
 from builds import HERE, releases_from, run
 from cluster import all_alive, await_states, status, succeed
-from cluster_files import PCI, WRITTEN_AT, hosts_at, index_version, record_command, start
+from cluster_files import PCI, hosts_at, index_version, perf_report, record_command, start
 from harness import BUILD, Host, Network, eventually
 from topic_helpers import numbers
+
+FROM_0_4 = pytest.mark.parametrize("manifest", releases_from("6cf9dbfc"), indirect=True)
 
 
 @pytest.fixture(autouse=True, params=releases_from("da019cb8"))
@@ -20,12 +23,12 @@ def manifest(request: pytest.FixtureRequest, scratch: Path) -> dict[str, str]:
     found = json.loads((scratch / "manifest.json").read_text())
     for settings in scratch.glob("h?/weftd.yaml"):
         settings.write_text(settings.read_text().replace(found["directory"], str(scratch)))
-    return found
+    return {"written_at": "1700000000", **found}  # the manifest of 0.3.0 has no time
 
 
 @pytest.fixture
-def hosts(network: Network) -> list[Host]:
-    return hosts_at(network, 3, WRITTEN_AT + 600)
+def hosts(network: Network, manifest: dict[str, str]) -> list[Host]:
+    return hosts_at(network, 3, int(manifest["written_at"]) + 600)
 
 
 def start_all(hosts: list[Host]) -> None:
@@ -39,7 +42,7 @@ def start_all(hosts: list[Host]) -> None:
 def test_the_cluster_starts_and_its_token_admits_a_host(hosts: list[Host], network: Network,
                                                         manifest: dict[str, str]) -> None:
     start_all(hosts)
-    new, = hosts_at(network, 1, WRITTEN_AT + 600)
+    new, = hosts_at(network, 1, int(manifest["written_at"]) + 600)
     new.run("weft", "join", manifest["token"], "--dir", new.name, "--timeout", "50s")
     start(new)
     new.await_cluster()
@@ -62,6 +65,39 @@ def test_a_named_recording_continues(hosts: list[Host]) -> None:
     user.run("weft", "pub", "--wait", 2, "orders", input=numbers(110, 101))
     assert user.run("weft", "sub", "--cursor", "cursor", "--count", 50, "orders").stdout == numbers(110, 61)
     assert user.run("weft", "sub", "--from", "start", "--count", 110, "orders").stdout == numbers(110)
+
+
+@FROM_0_4
+def test_each_recorder_serves_its_copy_of_a_replicated_log(hosts: list[Host], scratch: Path) -> None:
+    assert len(list(scratch.glob("h?/orders/replica"))) == 2
+    start_all(hosts)
+    *recording, user = hosts
+    recorders = [host.start(*record_command(host)) for host in recording]
+    eventually(lambda: "in-sync" in succeed(user, "topics", "recordings", "ls"))
+    user.run("weft", "pub", "--wait", 2, "orders", input="101\n")
+    for recorder in recorders:
+        read = user.run("weft", "sub", "--from", "start", "--count", 101, "--recorder", recorder.stdout.split()[-1],
+                        "orders")
+        assert (read.stdout, read.stderr) == (numbers(101), "")
+
+
+@FROM_0_4
+def test_a_host_with_only_its_identity_returns_to_its_cluster(hosts: list[Host], scratch: Path,
+                                                              manifest: dict[str, str]) -> None:
+    assert json.loads((scratch / "h1/data/tls/cluster").read_text())["group"] == manifest["group"]
+    shutil.rmtree(scratch / "h1/data/store")
+    start_all(hosts)
+    assert status(hosts[0])["group"] == manifest["group"]
+
+
+@FROM_0_4
+@pytest.mark.full
+def test_a_cluster_report_keeps_its_fields(hosts: list[Host], scratch: Path) -> None:
+    start_all(hosts)
+    old, new = json.loads((scratch / "report.json").read_text()), json.loads(perf_report(hosts[0]))
+    assert old.keys() <= new.keys() and old["version"] == new["version"]
+    for key in "hosts", "flows":
+        assert set.intersection(*map(set, old[key])) <= set.union(*map(set, new[key]))
 
 
 def test_cache_indexes_and_an_array_are_read(hosts: list[Host], network: Network, manifest: dict[str, str]) -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from access_helpers import NOBODY, USER
-from builds import CACHE, RELEASES, build, install, lib_dir, released_source, run
+from builds import CACHE, RELEASES, build, install, lib_dir, released_source, releases_from, run
 from cluster import all_alive, await_states, states, status, succeed
 from cluster_files import record_command
 from harness import BUILD, SOURCE, compile_c, eventually
@@ -38,6 +38,8 @@ FROM_0_2_AND_LAST_IN_CI = pytest.mark.parametrize("commit", [*LATER[1:-1], LAST_
 FROM_0_3_AND_LAST_IN_CI = pytest.mark.parametrize("commit", [*LATER[2:-1], LAST_IN_CI], indirect=True)
 # 0.2.0 has no cluster rules, and its cache knows no holes or hard links.
 ONLY_0_2 = pytest.mark.parametrize("commit", ["ecf31787"], indirect=True)
+# 0.3.0 has named recordings without a replicated log, and does not report its pins.
+ONLY_0_3 = pytest.mark.parametrize("commit", ["da019cb8"], indirect=True)
 PAIRS = [("old", "new"), ("new", "old"), ("old on new libraries", "old")]
 
 
@@ -81,19 +83,21 @@ def compile_old(old_prefix, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def versions(old_source, old_prefix, compile_old, tmp_path_factory):
+def versions(commit, old_source, old_prefix, compile_old, tmp_path_factory):
     old = [old_prefix / "bin/weft", old_prefix / "bin/weftd"]
     new = [BUILD / "apps/weft/weft", BUILD / "apps/weftd/weftd"]
     for name in "service", "caller":
         old.append(compile_old("cc", name, old_source / f"apps/examples/{name}.c"))
         new.append(compile_c(SOURCE / f"apps/examples/{name}.c", tmp_path_factory.mktemp("new") / name))
     on_new = "env", f"LD_LIBRARY_PATH={BUILD}"
-    for program in old:
+    # From 0.4.0 on, the commands use private symbols, and so keep the libraries of their own release.
+    portable = old[2:] if commit in releases_from("6cf9dbfc") else old
+    for program in portable:
         assert f"=> {BUILD}/libweft.so.0 " in run(*on_new, "ldd", program)
         assert f"=> {BUILD}/libweft.so.0 " not in run("ldd", program)
     return {"old": Version(*[(program,) for program in old]),
             "new": Version(*[(program,) for program in new]),
-            "old on new libraries": Version(*[(*on_new, program) for program in old])}
+            "old on new libraries": Version(*[(*on_new, each) if each in portable else (each,) for each in old])}
 
 
 def test_an_old_program_that_calls_every_function_runs_on_the_new_library(old_source, compile_old, host):
@@ -279,7 +283,7 @@ def test_a_rolling_upgrade_keeps_recordings_pins_and_replicated_data(versions, c
     assert first.run("weft", "sub", "--from", "start", "--count", 60, "orders").stdout == numbers(60)
 
 
-@FROM_0_3_AND_LAST_IN_CI
+@ONLY_0_3
 def test_a_released_recording_changes_over_and_serves_released_programs(versions, cluster):
     old, new, name = versions["old"], versions["new"], "n" * 64
     first, second = hosts = cluster.up(2, voters=1)
@@ -378,7 +382,41 @@ def test_a_cluster_from_weft_init_admits_hosts_and_records_during_a_rolling_upgr
     join(old)
 
 
-@pytest.mark.parametrize("commit", ["da019cb8"], indirect=True)
+@pytest.mark.parametrize("commit", [LAST_IN_CI], indirect=True)
+def test_an_upgraded_cluster_goes_back_with_all_its_data(versions, network):
+    old, new = versions["old"], versions["new"]
+    first, second = hosts = [network.host(), network.host()]
+    recorders = {}
+
+    def start(host, version):
+        host.member = host.start(*version.weftd, "--config", f"{host.name}/weftd.yaml", "--grace", "10m")
+        host.await_cluster()
+        recorders[host] = host.start(*version.weft, *record_command(host)[1:])
+        recorders[host].expect("as recorder")
+
+    token = json.loads(first.run(*old.weft, "init", "--dir", "h1", "--json").stdout)["token"]
+    start(first, old)
+    second.run(*old.weft, "join", token, "--dir", "h2", "--timeout", "50s")
+    start(second, old)
+    for step, (host, version) in enumerate([(second, new), (first, new), (first, old), (second, old)], 1):
+        assert recorders[host].stop() == 0 and host.member.stop() == 0
+        start(host, version)
+        await_states(hosts, all_alive(hosts))
+        weft, patient = version.weft, ("--timeout", "50s")
+        succeed(host, "config", "set", f"key{step}", step, weft=weft)
+        host.run(*weft, "state", "incr", "steps", *patient)
+        host.run(*weft, "pub", "--wait", 2, "orders", input=f"{step}\n")
+        host.run(*weft, "cache", "put", "-", "--name", f"blob{step}", "--copies", 2, "--wait", *patient,
+                 input=f"{step}\n")
+        read = host.run(*weft, "sub", "--from", "start", "--cursor", "cursor", "--count", 1, "orders")
+        assert read.stdout == f"{step}\n"
+    for service, prefix in ("config", "key"), ("cache", "blob"):
+        assert "".join(succeed(first, service, "get", f"{prefix}{n}", weft=old.weft) for n in range(1, 5)) == numbers(4)
+    assert first.run(*old.weft, "sub", "--from", "start", "--count", 4, "orders").stdout == numbers(4)
+    eventually(lambda: succeed(first, "state", "get", "steps", weft=old.weft) == "4\n", "the counter converges")
+
+
+@ONLY_0_3
 def test_a_random_operator_upgrades_and_repairs_a_released_cluster(versions, cluster):
     old = versions["old"]
     operator = Operator(cluster, SEED, old.weft, old.weftd)
@@ -391,7 +429,7 @@ def test_a_random_operator_upgrades_and_repairs_a_released_cluster(versions, clu
     operator.run(["lose_majority", "leave", "reimage"])
 
 
-@pytest.mark.parametrize("commit", ["da019cb8"], indirect=True)
+@ONLY_0_3
 def test_an_old_host_leaves_with_its_pins_once_it_is_upgraded(versions, cluster):
     voter, host = cluster.create(2, voters=1, security="enrolled")
     cluster.start(voter)

@@ -10,11 +10,11 @@ from harness import BUILD, SOURCE, Host, compile_cxx
 
 pytestmark = pytest.mark.full
 BEAM = {"ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none", "LC_ALL": "C.UTF-8"}
-# Kept views stall a sender only with WEFT_PYTHON_IN_PLACE.
+# A test of 0.3.0 expects kept views to stall a sender, which takes WEFT_PYTHON_IN_PLACE.
 STALL_TEST = "test_a_stall_caused_by_kept_views_says_so"
 # It expects the copy of a view whose sender has room.
 SUPERSEDED_PYTHON = "test_an_idle_receiver_gives_old_buffers_back"
-# These expect the refusal of a new atom or of a name, which this version accepts. A function is still refused.
+# Tests of 0.3.0 expect the refusal of a new atom or of a name, which this version accepts. It refuses a function.
 SUPERSEDED_ELIXIR = {
     'assert_receive {:cluster_event_gap, "b"}': "assert_receive {:cluster_event, _}",
     'assert_raise ArgumentError, fn -> String.to_existing_atom("known_only_to_the_peer") end': "",
@@ -30,10 +30,17 @@ def old_source(request: pytest.FixtureRequest) -> Path:
     return released_source(request.param)
 
 
+def is_0_3(source: Path) -> bool:
+    return source.parent.name == "da019cb8"
+
+
 def test_python(old_source: Path) -> None:
     command = SOURCE / "tests/system/run", BUILD, old_source / "tests/bindings/python", "--tier", "default"
-    run(*command, "-k", f"not {STALL_TEST} and not {SUPERSEDED_PYTHON}")
-    run(*command, "-k", STALL_TEST, env={"WEFT_PYTHON_IN_PLACE": "1"})
+    if is_0_3(old_source):
+        run(*command, "-k", f"not {STALL_TEST}")
+        run(*command, "-k", STALL_TEST, env={"WEFT_PYTHON_IN_PLACE": "1"})
+    else:
+        run(*command, "-k", f"not {SUPERSEDED_PYTHON}")
 
 
 def test_cxx(old_source: Path, host: Host, scratch: Path) -> None:
@@ -53,7 +60,7 @@ def test_elixir(old_source: Path, scratch: Path) -> None:
     for directory in f"{package}/test", script, "docs":
         shutil.copytree(old_source / directory, scratch / directory)
     tests = scratch / package / "test/cluster/cluster_test.exs"
-    for old, new in SUPERSEDED_ELIXIR.items():
+    for old, new in SUPERSEDED_ELIXIR.items() if is_0_3(old_source) else ():
         tests.write_text(tests.read_text().replace(old, new))
     env = {**BEAM, "MIX_ENV": "test", "MIX_HOME": str(scratch / "mix")}
     run("env", "--chdir", scratch / package, "mix", "test", env=env)
