@@ -12,10 +12,12 @@
 #include <stdio.h>
 
 #define HOSTS 100u
+#define MANY_HOSTS 300u
 
 static struct {
 	unsigned int received[HOSTS], undelivered;
-	unsigned int new_links; /* frames to a member that is not a neighbour */
+	unsigned int new_links;                 /* that routed frames open to members that are not neighbours */
+	bool is_linked[MANY_HOSTS][MANY_HOSTS]; /* a link stays open for 30 s after any frame */
 	unsigned int link_state_frames, record_frames, announcements;
 } seen;
 
@@ -24,10 +26,13 @@ static int count_frame(void *user, uint64_t to, enum weft__overlay_class class, 
 {
 	const struct weft__overlay_sim_host *host = user;
 	unsigned int type = ((const uint8_t *)iov[0].iov_base)[1];
+	ptrdiff_t one = host - cluster.sim->hosts;
+	ptrdiff_t other = weft__overlay_sim_host_by_id(cluster.sim, to) - cluster.sim->hosts;
 	struct weft_overlay_member member;
 
-	if (type >= OVERLAY_TYPES_ROUTING)
+	if (type >= OVERLAY_TYPES_ROUTING && !seen.is_linked[one][other])
 		seen.new_links += !weft__membership_find(host->overlay.membership, to, &member) || !member.is_neighbour;
+	seen.is_linked[one][other] = seen.is_linked[other][one] = true;
 	seen.link_state_frames += type == OVERLAY_TYPES_ROUTING + 7;
 	seen.record_frames += type == OVERLAY_TYPES_MEMBERSHIP + 3;
 	seen.announcements += type == OVERLAY_TYPES_BROADCAST + 1;
@@ -125,6 +130,14 @@ static void a_message_waits_for_the_links_of_a_member_that_has_just_joined(void)
 	cluster_close();
 }
 
+static bool are_all_lists_flooded(void)
+{
+	for (unsigned int host = 0; host < HOSTS; host++)
+		if (cluster.sim->hosts[host].overlay.router->links.is_due)
+			return false;
+	return true;
+}
+
 static void a_restarted_member_replaces_the_links_of_its_predecessor(void)
 {
 	form(HOSTS, 0);
@@ -135,7 +148,8 @@ static void a_restarted_member_replaces_the_links_of_its_predecessor(void)
 	}
 	CU_ASSERT_FATAL(cluster_reaches(cluster_is_stable, 10 * SECOND));
 	cluster_run(3 * SECOND);
-	seen.new_links = 0;
+	CU_ASSERT_FATAL(cluster_reaches(are_all_lists_flooded, 20 * SECOND)); /* each hop may hold a list for seconds */
+	memset(&seen, 0, sizeof seen);
 	send_to_all(0);
 	cluster_run(10 * MS);
 	CU_ASSERT(have_all_received(1));
@@ -202,10 +216,10 @@ static void late_messages_of_an_overloaded_cluster_open_few_links(void)
 	form(HOSTS, 0);
 	run_overloaded(5 * SECOND);
 	CU_ASSERT(weft__membership_is_overloaded(cluster.sim->hosts[0].overlay.membership));
-	seen.new_links = 0;
+	memset(&seen, 0, sizeof seen);
 	send_to_all(0);
 	run_overloaded(6 * SECOND);
-	CU_ASSERT(seen.new_links < HOSTS / 3);
+	CU_ASSERT(seen.new_links < HOSTS / 5);
 	cluster_run(20 * SECOND);
 	CU_ASSERT(have_all_received(1));
 	CU_ASSERT(!weft__membership_is_overloaded(cluster.sim->hosts[0].overlay.membership));
@@ -246,7 +260,7 @@ static void a_run_of_joins_is_flooded_in_batches(void)
 /* Rounds of a second bring both holds to their limit of 4 s, and the lists of so many members do not fit into one batch. */
 static void the_longest_holds_and_full_batches_lose_no_join_and_no_list(void)
 {
-	const unsigned int hosts = 300, late = 20;
+	const unsigned int hosts = MANY_HOSTS, late = 20;
 	uint64_t longest_joins_ns = 0, longest_lists_ns = 0;
 	const struct weft__overlay *first;
 	unsigned int unknown = 0;
@@ -373,7 +387,7 @@ static void an_overloaded_member_replaces_a_failed_direct_link_with_existing_one
 		far++;
 	weft_overlay_sim_pause(cluster.sim, far, 200 * MS);
 	CU_ASSERT_EQUAL(weft_overlay_sim_send(cluster.sim, 0, far, &(uint8_t){0}, 1), 0);
-	seen.new_links = 0;
+	memset(&seen, 0, sizeof seen);
 	host = &cluster.sim->hosts[0];
 	weft__router_link_down(weft__overlay_sim_input_begin(host)->router, weft_overlay_sim_id(cluster.sim, far));
 	weft__overlay_sim_input_end(host);

@@ -33,9 +33,32 @@ static bool is_faulty(const struct net_link *link)
 	return link->peer.zone == TOPIC_ZONE_HOSTS && weft_random_unit(&net.random) < net.fault_rate;
 }
 
+/*
+ * The overlay tells a sender of every loss. Only the repair of a lost close relies on that, so losses between two hosts stay
+ * unreported until one is a close.
+ */
+static void note_loss(struct net_link *link, const uint8_t *frame)
+{
+	link->has_lost_close |= frame[TOPIC_HEADER_BYTES - 1] == TOPIC_CLOSE;
+	link->is_resync_due |= link->has_lost_close || net.links[link->to][link->from].has_lost_close;
+}
+
+static void report_losses(unsigned int node)
+{
+	for (struct net_link *link = net.links[node]; link < net.links[node] + net.hosts; link++) {
+		if (link->is_resync_due && link->is_up)
+			weft__topic_peer_resync(net.cores[node], &link->peer);
+		link->is_resync_due = false;
+	}
+}
+
 static void transmit(struct net_link *link, const void *bytes, size_t len_bytes)
 {
-	for (int copies = 1 + is_faulty(link) - is_faulty(link); copies > 0; copies--) {
+	int copies = 1 + is_faulty(link) - is_faulty(link);
+
+	if (!copies)
+		note_loss(link, bytes);
+	for (; copies > 0; copies--) {
 		struct frame *frame = enqueue(link, bytes, len_bytes);
 		/* Broadcasts overtake direct data and the reverse, but control frames always go directly, in order. */
 		bool is_data = frame->bytes[TOPIC_HEADER_BYTES - 1] <= TOPIC_GAP;
@@ -225,6 +248,7 @@ void net_step(void)
 				deliver(&net.links[from][node], net.steps % net.steps_per_frame == 0);
 			else if (net.links[from][node].queued)
 				deliver(&net.links[from][node], weft_random_below(&net.random, LINK_FRAMES));
+		report_losses(node);
 		update_completeness(node);
 		weft__topic_poll(net.cores[node]);
 	}

@@ -23,6 +23,7 @@ struct net_link {
 	struct weft_list frames;
 	bool is_up;
 	bool has_tail; /* its sender has given a reader up, and left the end on the control path */
+	bool has_lost_close, is_resync_due;
 };
 
 struct net {
