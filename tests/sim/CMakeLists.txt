@@ -8,6 +8,7 @@ target_link_libraries(linearizable_ut PRIVATE weft_test_linearizable)
 
 add_library(raft_world OBJECT check.c client.c disk.c machine.c main.c nemesis.c network.c run.c snapshot.c trace.c world.c)
 target_link_libraries(raft_world PUBLIC weft_test_linearizable weft_test_services weft_base)
+target_include_directories(raft_world PRIVATE "${PROJECT_SOURCE_DIR}/tests/support")
 
 add_executable(raft_sim no_mistakes.c)
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "linearizable.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -54,7 +55,7 @@ static void it_agrees_with_trying_all_orders(void)
 	struct weft_random random;
 	unsigned int good = 0;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	for (unsigned int round = 0; round < 2000; round++) {
 		for (unsigned int i = 0; i < SMALL; i++) {
 			uint64_t value = weft_random_below(&random, 3), end = i + weft_random_below(&random, 4);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "mistake.h"
+#include "seed.h"
 #include "world.h"
 
 #include <errno.h>
@@ -12,7 +13,7 @@
 #define SEEDS_THAT_REACH_ALL 200
 
 static const char usage[] = "Runs Raft groups through faults, and checks them (docs/internals/testing.md).\n"
-			    "  --seed N        the first seed (1)\n"
+			    "  --seed N        the first seed (1, unless WEFT_TEST_SEED is set)\n"
 			    "  --seeds N       how many (1)\n"
 			    "  --members N     1 to 7, or 0 for any of them (5)\n"
 			    "  --trace         prints all that happens\n"
@@ -122,7 +123,7 @@ int main(int argc, char **argv)
 		{"mistake", required_argument, NULL, 'x'}, {"mistakes", no_argument, NULL, 'X'},
 		{"help", no_argument, NULL, 'h'},          {0},
 	};
-	struct plan plan = {.seed = 1, .seeds = 1, .members = 5};
+	struct plan plan = {.seed = nth_seed(1), .seeds = 1, .members = 5};
 
 	setlinebuf(stdout);
 	for (int option; (option = getopt_long(argc, argv, "-:", options, NULL)) != -1;) {

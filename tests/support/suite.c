@@ -4,6 +4,8 @@
  */
 #include "suite.h"
 
+#include "seed.h"
+
 #include <CUnit/Basic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,8 +23,7 @@ static int wanted(const char *sentence, int argc, char **argv)
 
 uint64_t suite_seed(void)
 {
-	const char *given = getenv("WEFT_TEST_SEED");
-	unsigned long long seed = given ? strtoull(given, NULL, 0) : 1;
+	unsigned long long seed = seed_of_run();
 
 	printf("seed %llu ", seed);
 	return seed;

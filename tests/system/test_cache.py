@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from harness import BUILD, eventually
+from seeds import SEED
 
 MIB = 1 << 20
 NOBODY = 65534
@@ -88,7 +89,7 @@ def test_files_of_usr_lib_come_back_unchanged(cache, host, count, max_bytes):
     cache.serve("--budget", "1G")
     found = Path("/usr/lib").glob("*/*" if count < 100 else "**/*")
     files = sorted(p for p in found if p.is_file() and os.access(p, os.R_OK) and p.stat().st_size <= max_bytes)
-    for file in random.Random(1).sample(files, min(count, len(files))):
+    for file in random.Random(SEED).sample(files, min(count, len(files))):
         sums = host.run("bash", "-ec", 'weft cache get "$(weft cache put "$0")" | sha256sum; sha256sum <"$0"', file)
         copy, original = sums.stdout.splitlines()
         assert copy == original, file
@@ -335,7 +336,7 @@ def test_random_kills_leak_nothing_and_show_no_partial_blob(cache, host, user, k
     commands = [("weft", "cache", "serve", "--budget", "16M"), *[(user, role) for role in ("write", "read") * 2]]
     running = [host.start(*command) for command in commands]
     running[2].expect("read")
-    draw = random.Random(2)
+    draw = random.Random(SEED + 1)
     for _ in range(kills):
         time.sleep(draw.uniform(0, 0.04))
         index = draw.randrange(len(commands)) if draw.random() < 0.5 else draw.randrange(1, len(commands))

@@ -14,6 +14,7 @@ import slurm
 from cache_helpers import unprivileged_weft
 from cluster import ask
 from harness import SOURCE
+from seeds import SEED
 
 MIB = 1 << 20
 GOLDEN = SOURCE / "tests/fuzz/corpus/cache_directory/v1"
@@ -45,7 +46,7 @@ def listing(root):
 
 
 def make_tree(root, small_count=40, large_count=2):
-    draw = random.Random(1)
+    draw = random.Random(SEED)
     for number in range(small_count):
         path = root / f"d{number % 7}" / f"small {number}"
         path.parent.mkdir(parents=True, exist_ok=True)

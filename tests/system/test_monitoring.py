@@ -30,6 +30,7 @@ from selenium.webdriver.chrome.service import Service
 
 from cluster import Cluster
 from harness import BUILD, SOURCE, Network, eventually
+from seeds import SEED
 
 pytestmark = pytest.mark.ci
 PORT = 9470
@@ -339,7 +340,7 @@ def test_a_killed_member_is_missing_and_a_problem(cluster):
 
 
 def generate_view(count):
-    draw = random.Random(1)
+    draw = random.Random(SEED)
     members = [{"name": f"host{i}", "state": "alive", "zone": f"rack{i // 32}", "role": "mirror", "health": "well",
                 "addresses": f"udp:10.0.{i // 32}.{i % 32}:7000", "sent_per_s": draw.randrange(10 ** 6),
                 "cache_bytes": draw.randrange(2 ** 34), "cache_budget_bytes": 2 ** 34} for i in range(count)]

@@ -12,6 +12,7 @@ from cluster import ask
 from harness import SOURCE, eventually
 from repair_helpers import path_of
 from replay_helpers import drain, join, record, reopen_upgrade, store
+from seeds import SEED
 from topic_helpers import numbers, publish, subscribe
 
 
@@ -424,7 +425,7 @@ def test_a_stored_replica_and_its_view_keep_opening(cluster, scratch):
 def test_acknowledged_messages_outlast_restarts_of_all_hosts(cluster):
     """WEFT_TEST_RUNS sets the number of restarts."""
     hosts = cluster.up(3)
-    recorders, draw, resumed = join_all(hosts), random.Random(1), ""
+    recorders, draw, resumed = join_all(hosts), random.Random(SEED), ""
     rounds = int(os.environ.get("WEFT_TEST_RUNS", 5))
     for turn in range(rounds):
         busy = draw.choice(hosts).start("sh", "-c", "while seq 20; do sleep 0.01; done | weft pub t.busy")

@@ -139,7 +139,7 @@ simultaneous(Nodes) ->
 
 bad_lookups(Ip, Name) ->
     {ok, Socket} = gen_udp:open(0, [binary]),
-    rand:seed(exsss, 1),
+    rand:seed(exsss, erlang:phash2(os:getenv("WEFT_TEST_SEED"))),
     [ok = gen_udp:send(Socket, Ip, 4369, [Start, rand:bytes(N)]) || Start <- [[], [1]], N <- lists:seq(0, 90, 3)],
     ok = gen_udp:send(Socket, Ip, 4369, [<<1, 7:64>>, Name]),
     ?assertEqual(7000, receive {udp, Socket, _, _, <<1, 7:64, Port:16>>} -> Port end).

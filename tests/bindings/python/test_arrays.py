@@ -14,6 +14,7 @@ import numpy
 import pytest
 
 from harness import BUILD, PATIENCE, eventually
+from seeds import SEED
 
 PACKAGE = str(BUILD / "apps/bindings/python")
 sys.path.insert(0, PACKAGE)
@@ -308,7 +309,7 @@ def test_objects_and_bad_headers_are_refused():
                 patched(16, b"|O8"), patched(16, b"<i9"), patched(32, b"\xff" * 8)):
         with pytest.raises(weft.Error, match="not a weft.Array"):
             weft.as_array(bad)
-    draw = random.Random(1)
+    draw = random.Random(SEED)
     for _ in range(5000):
         try:
             assert weft.as_array(patched(draw.randrange(62), draw.randbytes(draw.randint(1, 2)))).nbytes == GRID.nbytes
@@ -317,7 +318,7 @@ def test_objects_and_bad_headers_are_refused():
 
 
 def test_random_headers_are_refused_or_give_a_usable_array():
-    draw, accepted = random.Random(1), 0
+    draw, accepted = random.Random(SEED), 0
     sizes = "", "0", "1", "2", "4", "8", "16", "32", "99999999", "8[s]", "8[0s]", "8[7ns]", "8[9999999999D]", "8[x]"
     for _ in range(20_000):
         name = draw.choice("<>|=") + draw.choice("biufcSUmMOV") + draw.choice(sizes)

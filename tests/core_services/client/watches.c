@@ -3,6 +3,7 @@
  * Watches and lists.
  */
 #include "rig.h"
+#include "seed.h"
 
 #define WATCHERS 24
 #define REVISIONS 400
@@ -92,7 +93,7 @@ void watches_that_come_and_go_see_each_change_once(void)
 
 	rig_begin();
 	writer = rig_connect();
-	weft_random_seed(&dice, 1);
+	weft_random_seed(&dice, nth_seed(1));
 	for (unsigned int revision = 1; revision <= REVISIONS; revision++) {
 		write_revision(writer, revision);
 		if (revision < WATCHERS || revision % 5 == 0)

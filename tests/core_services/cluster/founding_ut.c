@@ -3,6 +3,7 @@
  * New members greet each other over links that keep the order and stall for any time.
  */
 #include "cluster/founding.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -95,7 +96,7 @@ static void never_two_may_begin_a_cluster_and_in_the_end_one(void)
 {
 	for (unsigned int seed = 0; seed < 200; seed++) {
 		memset(&world, 0, sizeof world);
-		weft_random_seed(&world.random, seed);
+		weft_random_seed(&world.random, nth_seed(seed));
 		for (unsigned int i = 0; i < MEMBERS; i++)
 			weft__founding_init(&world.members[i], i + 1, WANTED, 0);
 		if (run(500, true) < 0 || run(150, false) != 1) {

@@ -5,6 +5,7 @@
  * are in use.
  */
 #include "cluster/roles.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -111,7 +112,7 @@ static void any_cluster_settles_and_keeps_its_majority(void)
 	static const char letters[] = "aaasdbtmvloAAASDBTVLO";
 	struct weft_random random;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	for (unsigned int round = 0; round < 20000; round++) {
 		unsigned int voters = 1 + 2 * (round % 4);
 		char cluster[12] = "A";

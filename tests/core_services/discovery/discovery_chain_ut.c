@@ -3,6 +3,7 @@
  * Proves in which order, and when, the chain has sources asked.
  */
 #include "discovery/chain.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -15,7 +16,7 @@ static uint64_t now_ns;
 static void start(unsigned int count, uint64_t seed)
 {
 	chain = (struct weft__chain){.patience_ns = 1000 * MS, .backoff_max_ns = 3200 * MS};
-	weft_random_seed(&chain.random, seed);
+	weft_random_seed(&chain.random, nth_seed(seed));
 	now_ns = 5 * MS;
 	weft__chain_start(&chain, count, now_ns);
 }

@@ -2,6 +2,7 @@
 /* The mirror protocol under a virtual clock. MIRROR_SEED=N replays one seed of the random case; MIRROR_SEEDS=N runs more. */
 #include "cluster/roles.h"
 #include "mirror/mirror_private.h"
+#include "seed.h"
 #include "suite.h"
 #include "tree.h"
 
@@ -74,7 +75,7 @@ static bool run_undisturbed(unsigned int duration_ms)
 
 static void mirrors_that_start_together_form_a_shallow_tree(void)
 {
-	tree_open(1, 3, 3, NULL);
+	tree_open(nth_seed(1), 3, 3, NULL);
 	grow(60);
 	CU_ASSERT(is_settled());
 	CU_ASSERT(tree_status(deepest()).depth <= 4);
@@ -87,7 +88,7 @@ static void a_proposal_and_a_read_travel_up_the_tree(void)
 	struct tree_host *leaf;
 	uint64_t value = 42;
 
-	tree_open(2, 1, 1, NULL);
+	tree_open(nth_seed(2), 1, 1, NULL);
 	grow(6);
 	leaf = deepest();
 	CU_ASSERT_EQUAL(tree_status(leaf).depth, 6);
@@ -103,7 +104,7 @@ static void a_parent_that_dies_or_stops_disturbs_no_other_mirror(void)
 	for (uint64_t seed = 0; seed < 6; seed++) {
 		struct tree_host *parent;
 
-		tree_open(seed, 3, 2, NULL);
+		tree_open(nth_seed(seed), 3, 2, NULL);
 		grow(30);
 		parent = tree_parent(tree_parent(deepest()));
 		CU_ASSERT_FATAL(!parent->is_root);
@@ -121,7 +122,7 @@ static void an_election_leaves_the_tree_as_it_is(void)
 {
 	struct tree_host *parents[TREE_HOSTS_MAX] = {NULL};
 
-	tree_open(3, 3, 3, NULL);
+	tree_open(nth_seed(3), 3, 3, NULL);
 	grow(20);
 	for (unsigned int i = tree.root_count; i < tree.count; i++)
 		parents[i] = tree_parent(&tree.hosts[i]);
@@ -138,7 +139,7 @@ static void a_chain_that_is_cut_off_is_stale_before_the_leader_misses_it(void)
 {
 	struct tree_host *leaf;
 
-	tree_open(4, 1, 1, NULL);
+	tree_open(nth_seed(4), 1, 1, NULL);
 	grow(8);
 	leaf = deepest();
 	for (struct tree_host *host = MIRRORS; host < END; host++)
@@ -162,7 +163,7 @@ static void a_mirror_whose_reports_do_not_arrive_stops_serving(void)
 	for (uint64_t seed = 0; seed < 12; seed++) {
 		size_t queue_bytes;
 
-		tree_open(seed, 3, 2, NULL);
+		tree_open(nth_seed(seed), 3, 2, NULL);
 		grow(20);
 		queue_bytes = MIRRORS->mirror->presence.max_bytes;
 		/* The short queue passes a child's own report, and loses the batches of its descendants. */
@@ -185,7 +186,7 @@ static void a_mirror_whose_reports_do_not_arrive_stops_serving(void)
 
 static void mirrors_leave_a_root_that_cannot_forward_reports(void)
 {
-	tree_open(11, 3, 3, NULL);
+	tree_open(nth_seed(11), 3, 3, NULL);
 	grow(20);
 	CU_ASSERT(tree_status(&tree.hosts[1]).child_count > 0);
 	tree.hosts[1].uplink = TREE_LOSES;
@@ -196,7 +197,7 @@ static void mirrors_leave_a_root_that_cannot_forward_reports(void)
 
 static void an_election_does_not_disturb_a_deep_tree(void)
 {
-	tree_open(12, 2, 1, NULL);
+	tree_open(nth_seed(12), 2, 1, NULL);
 	tree.hosts[1].is_paused = true;
 	for (unsigned int i = 0; i < 14; i++)
 		grow(1);
@@ -217,7 +218,7 @@ static void an_election_does_not_disturb_a_deep_tree(void)
 
 static void a_long_election_timeout_delays_the_absence_of_a_mirror(void)
 {
-	tree_open(10, 1, 1, NULL);
+	tree_open(nth_seed(10), 1, 1, NULL);
 	tree.leader->mirror->opts.margin_ns = 100000 * MS;
 	grow(1);
 	tree_run(100000 * MS);
@@ -233,7 +234,7 @@ static void only_a_mirror_that_is_far_behind_gets_a_snapshot(void)
 {
 	struct tree_host *host;
 
-	tree_open(5, 1, 1, NULL);
+	tree_open(nth_seed(5), 1, 1, NULL);
 	grow(2);
 	host = deepest();
 	for (unsigned int entries = 10; entries <= 1000; entries *= 100) {
@@ -254,7 +255,7 @@ static void a_long_snapshot_arrives_although_leases_are_late(void)
 {
 	struct tree_host *host;
 
-	tree_open(5, 3, 4, NULL);
+	tree_open(nth_seed(5), 3, 4, NULL);
 	for (unsigned int i = 0; i < 1000; i++)
 		tree_commit(i);
 	tree.snapshot_pieces = 400;
@@ -269,7 +270,7 @@ static void a_zone_is_fed_from_within_or_by_one_link(void)
 {
 	unsigned int crossings[3] = {0};
 
-	tree_open(6, 3, 4, "aba");
+	tree_open(nth_seed(6), 3, 4, "aba");
 	tree_commit(1);
 	for (unsigned int i = 0; i < 36; i++) {
 		tree_add_mirror(&"abc"[i % 3]);
@@ -284,7 +285,7 @@ static void a_zone_is_fed_from_within_or_by_one_link(void)
 
 static void a_leader_without_mirror_support_grants_no_lease(void)
 {
-	tree_open(7, 3, 3, NULL);
+	tree_open(nth_seed(7), 3, 3, NULL);
 	grow(5);
 	tree.membership.members[0].flags = 0;
 	tree_run(MIRROR_LEASE_NS);
@@ -300,7 +301,7 @@ static void a_restarted_mirror_replaces_its_record(void)
 {
 	struct tree_host before;
 
-	tree_open(8, 3, 3, NULL);
+	tree_open(nth_seed(8), 3, 3, NULL);
 	grow(5);
 	before = *MIRRORS;
 	tree_kill(MIRRORS);
@@ -339,7 +340,7 @@ static void a_name_stays_contested_while_a_clone_reports_alone(void)
 {
 	const struct mirror_record *record;
 
-	tree_open(9, 3, 3, NULL);
+	tree_open(nth_seed(9), 3, 3, NULL);
 	tree_run(500 * MS);
 	for (unsigned int i = 0; i < 30; i++) {
 		CU_ASSERT_EQUAL(report_from(99, "m", i < 10 && i % 2 ? "original" : "clone"), 0);
@@ -356,7 +357,7 @@ static void the_leader_reports_duplicate_names_and_a_full_table(void)
 {
 	char name[16];
 
-	tree_open(9, 3, 3, NULL);
+	tree_open(nth_seed(9), 3, 3, NULL);
 	grow(1);
 	CU_ASSERT_EQUAL(report(2, "no\nname"), -WEFT_EPROTO);
 	for (unsigned int i = 0; i < 10; i++) {
@@ -403,7 +404,7 @@ static void disturb(void)
 
 static void run_seed(uint64_t seed)
 {
-	tree_open(seed, 3, 1 + seed % 3, NULL);
+	tree_open(nth_seed(seed), 3, 1 + seed % 3, NULL);
 	grow(8 + draw(12));
 	for (unsigned int round = 0; round < 150; round++) {
 		struct tree_host *host = &MIRRORS[draw(tree.count - tree.root_count)], *root = &tree.hosts[draw(3)];

@@ -3,6 +3,7 @@
  * weft/route.h on one machine; tests/apps/registry_test has two.
  */
 #include "party.h"
+#include "seed.h"
 
 #include <signal.h>
 #include <sys/wait.h>
@@ -318,7 +319,7 @@ static void closing_ends_retries_and_returns_permits(void)
 	CU_ASSERT_EQUAL(request_with_retries(), -WEFT_EINVAL);
 	guard_opts.retries_max = 1;
 	guard_opts.backoff_ns = guard_opts.backoff_max_ns = 86400000 * MS;
-	guard_opts.seed = 1;
+	guard_opts.seed = nth_seed(1);
 	stats = open_guarded_route();
 	a->refusal = -WEFT_EIO;
 	CU_ASSERT_EQUAL(request_with_retries(), 0);

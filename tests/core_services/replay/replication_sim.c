@@ -5,6 +5,7 @@
  * The guarantees are checked after each step. Arguments: the number of seeds, and the first.
  */
 #include "replication_sim.h"
+#include "seed.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -474,7 +475,7 @@ static void run(uint64_t seed)
 int main(int argc, char **argv)
 {
 	uint64_t count = argc > 1 ? strtoull(argv[1], NULL, 10) : 1000,
-		 first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+		 first = argc > 2 ? strtoull(argv[2], NULL, 10) : nth_seed(1);
 
 	for (uint64_t seed = first; seed < first + count; seed++)
 		run(seed);

@@ -34,7 +34,8 @@ def test_the_simulation_finds(mistake, tmp_path):
     assert text.count(right) == 1
     (tmp_path / "mutant.c").write_text(text.replace(right, wrong))
     subprocess.run(["cc", "-O1", "-D_GNU_SOURCE", "-DREPLICA_HISTORY_MAX=3", "-DREPLICA_JUMP=1024", f"-I{SERVICES}",
-                    f"-I{SOURCE}/numa/base/include", SOURCE / "tests/core_services/replay/replication_sim.c",
+                    f"-I{SOURCE}/numa/base/include", f"-I{SOURCE}/tests/support",
+                    SOURCE / "tests/core_services/replay/replication_sim.c",
                     "mutant.c", BUILD / "libweft.so", f"-Wl,-rpath,{BUILD}"], cwd=tmp_path, check=True)
     done = subprocess.run([tmp_path / "a.out", "3000"], capture_output=True, text=True)
     print(done.stdout)

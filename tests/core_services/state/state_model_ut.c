@@ -4,6 +4,7 @@
  * was loaded from one must go on alike.
  */
 #include "commands.h"
+#include "seed.h"
 #include "state/store_private.h"
 #include "suite.h"
 #include "view/view.h"
@@ -299,7 +300,7 @@ static void store_history_view_and_snapshots_agree_with_the_model(void)
 	for (seed = 0; seed < SEEDS; seed++) {
 		struct view *view = NULL;
 
-		weft_random_seed(&dice, seed);
+		weft_random_seed(&dice, nth_seed(seed));
 		revision = 0;
 		s = subject_open(seed % 2);
 		EXPECT(seed % 2 == 0 || !weft__view_open(weft__state_view_fd(s.state), &view));

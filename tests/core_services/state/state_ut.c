@@ -3,6 +3,7 @@
  * Sessions, leases, limits and the audit trail, under commands that come twice, late and out of order.
  */
 #include "commands.h"
+#include "seed.h"
 #include "state/filtered.h"
 #include "suite.h"
 #include "view/view.h"
@@ -122,7 +123,7 @@ static void the_first_lease_is_always_the_earliest(void)
 	struct weft_random random;
 	uint64_t ids[40];
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	for (size_t i = 0; i < SUITE_COUNT(ids); i++)
 		ids[i] = grant(&s, SECOND_NS);
 	for (unsigned int round = 0; round < 1000; round++, s.now_ns += SECOND_NS / 50) {

@@ -4,6 +4,7 @@
  */
 #include "power_loss.h"
 #include "disk_trace.h"
+#include "seed.h"
 #include "story.h"
 
 #include <fcntl.h>
@@ -121,7 +122,7 @@ unsigned int power_loss_everywhere(const char *trace, const char *path, unsigned
 	uint64_t promised = 0;
 
 	MUST(in);
-	weft_random_seed(&dice, 1);
+	weft_random_seed(&dice, nth_seed(1));
 	for (end = steps; read_step(in);) {
 		if (end[-1].event.type == TRACE_PROMISE)
 			promised = end[-1].event.number;

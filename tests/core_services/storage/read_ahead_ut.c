@@ -3,6 +3,7 @@
  * The thread that reads segments ahead gives the beginning of the right file, or nothing.
  */
 #include "fault.h"
+#include "seed.h"
 #include "storage/read_ahead.h"
 #include "story.h"
 #include "suite.h"
@@ -24,7 +25,7 @@ static void write_files(void)
 {
 	struct weft_random random;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	for (size_t i = 0; i < SUITE_COUNT(noise); i++)
 		noise[i] = weft_random_next(&random);
 	for (size_t n = 0; n < FILES; n++) {

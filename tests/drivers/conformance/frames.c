@@ -3,6 +3,7 @@
  * Small data: every size, whole and in order; bursts; full rings; what is held back; waking a sleeper.
  */
 #include "conformance.h"
+#include "seed.h"
 #include "side.h"
 
 #include <CUnit/Basic.h>
@@ -162,7 +163,7 @@ static void a_full_path_takes_fewer_and_goes_on_when_there_is_room(void)
 	struct weft_random random;
 	uint32_t number;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	for (unsigned int class_ = 0; class_ < WEFT_CLASS_COUNT; class_++) {
 		join();
 		number = 0;

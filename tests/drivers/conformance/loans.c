@@ -3,6 +3,7 @@
  * Lent buffers: filled once, read in place, held by one reader or many, and home again after the last.
  */
 #include "conformance.h"
+#include "seed.h"
 #include "side.h"
 
 #include <CUnit/Basic.h>
@@ -268,7 +269,7 @@ static void releases_may_come_in_any_order(void)
 	struct weft_random random;
 	uint64_t lent = 0, sum = 0;
 
-	weft_random_seed(&random, 2);
+	weft_random_seed(&random, nth_seed(2));
 	join(2, 0);
 	side_grow(here, 12 * MIB);
 	for (unsigned int step = 0; step < 6000; step++) {

@@ -3,6 +3,7 @@
  * The fixture of the tests of drivers of datagrams.
  */
 #include "node.h"
+#include "seed.h"
 
 #include <CUnit/Basic.h>
 #include <errno.h>
@@ -64,7 +65,7 @@ void node_sim_open(uint64_t seed, const struct weft_sim_link *link)
 	sim_anew = false;
 	node_sim_close();
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = seed;
+	opts.seed = nth_seed(seed);
 	if (link)
 		opts.link = *link;
 	if (weft_clock_virtual_open(1000000, &node_clock) < 0)

@@ -4,6 +4,7 @@
  * positions begin anew after 2^32, and whatever their bytes look like; nothing arrives that was not sent; and a
  * consumer that claims to have read what was never written is found out.
  */
+#include "seed.h"
 #include "shm/ring.h"
 #include "suite.h"
 
@@ -206,6 +207,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_head_that_cannot_be_is_found_out),
 	};
 
-	weft_random_seed(&random_, 1);
+	weft_random_seed(&random_, nth_seed(1));
 	return suite_main("shm ring", cases, SUITE_COUNT(cases), argc, argv);
 }

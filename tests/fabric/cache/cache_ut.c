@@ -4,6 +4,7 @@
  */
 #include "client/client.h"
 #include "holder/remote.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -447,7 +448,7 @@ int main(int argc, char **argv)
 	char cluster[48];
 	uint64_t unique = 0;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	for (size_t i = 0; i < sizeof pattern; i += sizeof(uint64_t))
 		memcpy(pattern + i, &(uint64_t){weft_random_next(&random)}, sizeof(uint64_t));
 	weft_random_system(&unique);

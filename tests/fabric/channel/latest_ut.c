@@ -4,6 +4,7 @@
  * and that whatever is not sent is reported and counted.
  */
 #include "fabric/pair.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -119,7 +120,7 @@ static void an_older_message_never_follows_a_newer_one(void)
 	struct pair pair;
 	uint64_t value;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	open_as(&pair, &inbox, WEFT_LATEST, 4);
 	pair_connect(&pair);
 	for (value = 1; value <= 50000; value++) {

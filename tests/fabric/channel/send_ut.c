@@ -4,6 +4,7 @@
  * and that nothing is copied that need not be.
  */
 #include "fabric/pair.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -86,7 +87,7 @@ static void a_hundred_thousand_random_messages_keep_their_order(void)
 	struct inbox inbox;
 	struct pair pair;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	open_checked(&pair, &inbox, NULL);
 	for (unsigned int i = 0; i < 100000; i++) {
 		size_t len_bytes = weft_random_below(&random, i % 64 ? 256 : 4096);

@@ -3,6 +3,7 @@
  * Proves that an accepted message arrives or its sender is told: weft_flush on simulated networks, and closing in shared memory.
  */
 #include "fabric/pair.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -82,7 +83,7 @@ static void world_open(double loss, const char *peers)
 	memset(&seen, 0, sizeof seen);
 	OK(weft_clock_virtual_open(0, &world.clock));
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = 1;
+	opts.seed = nth_seed(1);
 	opts.clock = world.clock;
 	opts.link.delay_ns = 100 * MS;
 	opts.link.loss = loss;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Whole nodes in a simulation, by the public interface. A run that fails prints its seed: WEFT_TEST_SEED runs that one alone,
- * WEFT_TEST_SEEDS so many.
+ * Whole nodes in a simulation, by the public interface. WEFT_TEST_SEEDS sets the number of runs of each case.
  */
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -129,7 +129,7 @@ static void world_open(uint64_t seed, const char *peers)
 	world.requests_each = 3;
 	OK(weft_clock_virtual_open(0, &world.clock));
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = seed;
+	opts.seed = nth_seed(seed);
 	opts.clock = world.clock;
 	opts.link.delay = WEFT_SIM_UNIFORM;
 	opts.link.spread_ns = opts.link.reorder_ns = 50000;
@@ -194,10 +194,10 @@ static void cut(const char *host, bool is_cut)
 /* Each seed twice, to the same trace, which is not that of the seed before. */
 static void with_seeds(void (*story)(void), const char *peers)
 {
-	const char *one = getenv("WEFT_TEST_SEED"), *many = getenv("WEFT_TEST_SEEDS");
-	uint64_t first = one ? strtoull(one, NULL, 0) : 1, count = many ? strtoull(many, NULL, 0) : 3, before = 0;
+	const char *many = getenv("WEFT_TEST_SEEDS");
+	uint64_t count = many ? strtoull(many, NULL, 0) : 3, before = 0;
 
-	for (uint64_t seed = first; seed - first < (one ? 1 : count); seed++) {
+	for (uint64_t seed = 1; seed <= count; seed++) {
 		unsigned int failures = CU_get_number_of_failures();
 		uint64_t traces[2];
 
@@ -209,10 +209,8 @@ static void with_seeds(void (*story)(void), const char *peers)
 		CU_ASSERT_EQUAL(traces[0], traces[1]);
 		CU_ASSERT_NOT_EQUAL(traces[0], before);
 		before = traces[0];
-		if (one)
-			printf("trace %016llx ", (unsigned long long)traces[0]);
 		if (CU_get_number_of_failures() > failures)
-			printf("\nfailed with WEFT_TEST_SEED=%llu\n", (unsigned long long)seed);
+			printf("\nrun %llu failed\n", (unsigned long long)seed);
 	}
 }
 

@@ -4,6 +4,7 @@
  * with the process that it was opened to, and an address is the number of a process.
  */
 #include "overlay/overlay.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -105,7 +106,7 @@ static void start(unsigned int index, const char *name, const char *topology)
 	const struct weft__overlay_opts opts = {
 		.cluster = "test",
 		.boot_id = weft_hash_u64(boots),
-		.seed = boots,
+		.seed = nth_seed(boots),
 		.now_ns = now_ns,
 		.membership = {.name = name, .addresses = address, .topology = topology},
 		.io = {.send = send_frame, .on_writable = ignore, .user = p},

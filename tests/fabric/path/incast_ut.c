@@ -3,6 +3,7 @@
  * Many senders to one receiver at once, over a simulated switch of 100 Gb/s and round trips of 2 us: what they carry
  * together, and how much waits at the receiver's line. Of virtual time, and so the same on every machine.
  */
+#include "seed.h"
 #include "simulated.h"
 #include "suite.h"
 
@@ -119,7 +120,7 @@ static void open_world(const struct weft_sim_line *line, uint32_t len_bytes)
 	world.len_bytes = len_bytes;
 	world.line = line;
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = 1;
+	opts.seed = nth_seed(1);
 	opts.link.delay_ns = ONE_WAY_NS;
 	opts.link.bits_per_second = LINE_BITS_PER_SECOND;
 	simulated_open(&world.net, &opts, stream_of);

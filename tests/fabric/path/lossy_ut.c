@@ -4,6 +4,7 @@
  * message arrives once, as it was sent, and in the order of its stream; what was lent comes home; and streams do not wait
  * for each other. A failure prints the seed of its run. Each run has WEFT_TEST_MESSAGES messages (default 20,000).
  */
+#include "seed.h"
 #include "simulated.h"
 #include "suite.h"
 
@@ -105,9 +106,9 @@ static void open_world(uint64_t seed, const struct weft_sim_link *link)
 
 	memset(&world, 0, sizeof world);
 	world.seed = seed;
-	weft_random_seed(&world.random, seed);
+	weft_random_seed(&world.random, nth_seed(seed));
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = seed;
+	opts.seed = nth_seed(seed);
 	opts.link = *link;
 	simulated_open(&world.net, &opts, stream_of);
 	side_open(&world.near, "near", 1, 0);

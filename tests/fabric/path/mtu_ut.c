@@ -4,6 +4,7 @@
  * whatever is sent arrives, in order and once, and packets are as long as the way carries.
  */
 #include "path/path_private.h"
+#include "seed.h"
 #include "simulated.h"
 #include "suite.h"
 
@@ -77,6 +78,7 @@ static void meet(void)
 	sent = got = wrong = told = 0;
 	weft_log_set_sink(on_log, WEFT_LOG_WARN, NULL);
 	weft_sim_opts_init(&opts, sizeof opts);
+	opts.seed = nth_seed(opts.seed);
 	opts.link.payload_max = FULL;
 	simulated_open(&net, &opts, NULL);
 	side_open(&near, "near", 1, 0);

@@ -3,6 +3,7 @@
  * Strangers, and the world in which they meet two sides.
  */
 #include "stranger.h"
+#include "seed.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
@@ -32,7 +33,7 @@ void world_open(uint64_t seed, uint64_t loan_quota_bytes)
 	memset(&world, 0, sizeof world);
 	printf("seed %llu ", (unsigned long long)seed);
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = seed;
+	opts.seed = nth_seed(seed);
 	opts.link.bits_per_second = UINT64_C(10000000000);
 	simulated_open(&world.net, &opts, stream_of);
 	side_open(&world.near, "near", 1, loan_quota_bytes);

@@ -4,12 +4,14 @@
  * time, and so the same on every machine.
  */
 #include "path/path_private.h"
+#include "seed.h"
 #include "simulated.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/histogram.h>
 
 #define MS UINT64_C(1000000)
@@ -69,7 +71,7 @@ static void open_world(const struct weft_sim_link *link)
 	memset(&world, 0, sizeof world);
 	CU_ASSERT_EQUAL_FATAL(weft_histogram_open(&world.took_ns), 0);
 	weft_sim_opts_init(&opts, sizeof opts);
-	opts.seed = 1;
+	opts.seed = nth_seed(1);
 	opts.link = *link;
 	simulated_open(&world.net, &opts, stream_of);
 	side_open(&world.near, "near", 1, 0);
@@ -275,11 +277,12 @@ static void however_many_there_are_bulk_goes_on(void)
 	close_world();
 }
 
-/* On a way so long that no window fills it, all are taken that there is room for. */
-static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
+/* Floods a path that no window fills with urgent messages. Returns the most bytes that were in flight. */
+static uint32_t flood_long_path(bool has_credit)
 {
+	struct weft__path *path;
 	struct side_end *near = &world.near.ends[0];
-	uint32_t flying_bytes, most_bytes = 0;
+	uint32_t limit_bytes = 0, most_bytes = 0, excesses = 0;
 	unsigned char bytes[WEFT__INLINE_MAX] = {0};
 	struct weft_sim_opts opts;
 	uint64_t end_ns;
@@ -287,16 +290,30 @@ static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
 	weft_sim_opts_init(&opts, sizeof opts);
 	opts.link.delay_ns = 5 * MS;
 	open_world(&opts.link);
-	weft__path_of(near->path)->peer_features &= ~WEFT__FEATURE_CREDIT; /* so that the limit does not grow */
+	path = weft__path_of(near->path);
+	if (!has_credit)
+		path->peer_features &= ~WEFT__FEATURE_CREDIT;
 	for (end_ns = simulated_now_ns(&world.net) + 200 * MS; simulated_now_ns(&world.net) < end_ns; step()) {
 		while (near->port->send(near->path, WEFT_CLASS_EXPRESS, 0, bytes, sizeof bytes, 0) == 0)
 			;
-		flying_bytes = weft__path_of(near->path)->recovery.bytes_in_flight;
-		most_bytes = flying_bytes > most_bytes ? flying_bytes : most_bytes;
+		limit_bytes = MAX(limit_bytes, weft__flight_max_bytes(&path->flight));
+		most_bytes = MAX(most_bytes, path->recovery.bytes_in_flight);
+		excesses += most_bytes > limit_bytes + WEFT__URGENT_BYTES;
 	}
-	CU_ASSERT_TRUE(most_bytes > WEFT__FLIGHT_BYTES);
-	CU_ASSERT_TRUE(most_bytes <= WEFT__FLIGHT_BYTES + WEFT__URGENT_BYTES);
+	CU_ASSERT_TRUE(most_bytes > limit_bytes);
+	CU_ASSERT_EQUAL(excesses, 0);
 	close_world();
+	return most_bytes;
+}
+
+static void they_go_little_beyond_what_the_receiver_may_have_to_keep(void)
+{
+	CU_ASSERT_TRUE(flood_long_path(false) <= WEFT__FLIGHT_BYTES + WEFT__URGENT_BYTES);
+}
+
+static void they_go_little_beyond_a_limit_that_grows_with_credit(void)
+{
+	CU_ASSERT_TRUE(flood_long_path(true) > 2 * WEFT__FLIGHT_BYTES);
 }
 
 /* As heartbeats do whose sender is too busy to take acknowledgements. */
@@ -339,6 +356,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_bulk_keeps_does_not_fill_a_slow_way),
 		SUITE_CASE(however_many_there_are_bulk_goes_on),
 		SUITE_CASE(they_go_little_beyond_what_the_receiver_may_have_to_keep),
+		SUITE_CASE(they_go_little_beyond_a_limit_that_grows_with_credit),
 		SUITE_CASE(they_pass_a_large_urgent_one_that_has_filled_the_window),
 	};
 

@@ -4,6 +4,7 @@
  * again, that segment numbers are not, and that everything is gone after close.
  */
 #include "fault.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -147,7 +148,7 @@ static void random_carvings_never_overlap(void)
 	struct weft_random random;
 	struct weft_arena_stats stats;
 
-	weft_random_seed(&random, 2026);
+	weft_random_seed(&random, nth_seed(2026));
 	for (unsigned int i = 0; i < 20000; i++) {
 		unsigned int slot = (unsigned int)weft_random_below(&random, SLOTS);
 		struct weft_carving *carving = &carvings[slot];

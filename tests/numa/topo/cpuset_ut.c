@@ -3,6 +3,7 @@
  * Proves that sets behave like an array of booleans, that the list form survives a round trip, that bad lists are
  * refused with the bad token in the sentence, and that random text never breaks the parser.
  */
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -19,7 +20,7 @@ static void a_set_behaves_like_an_array_of_booleans(void)
 	struct weft_random random;
 	unsigned int count = 0, next = 0;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	weft_cpuset_zero(&set);
 	for (int i = 0; i < 5000; i++) {
 		unsigned int cpu = (unsigned int)weft_random_below(&random, WEFT_CPU_MAX);
@@ -58,7 +59,7 @@ static void the_list_form_survives_a_round_trip(void)
 	struct weft_cpuset set, again;
 	struct weft_random random;
 
-	weft_random_seed(&random, 2);
+	weft_random_seed(&random, nth_seed(2));
 	for (int round = 0; round < 200; round++) {
 		uint64_t density = 1 + weft_random_below(&random, 20);
 
@@ -121,7 +122,7 @@ static void random_text_never_breaks_the_parser(void)
 	static char formatted[WEFT_CPU_MAX * 5];
 	char text[24];
 
-	weft_random_seed(&random, 3);
+	weft_random_seed(&random, nth_seed(3));
 	for (int round = 0; round < 50000; round++) {
 		size_t len = (size_t)weft_random_below(&random, sizeof text);
 

@@ -4,6 +4,7 @@
  * masks and wishes (inside the mask, no CPU twice while one is free, the same every time, reasons if and only if
  * something is shared, far or short).
  */
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -254,7 +255,7 @@ static void random_machines_and_masks_keep_the_promises(void)
 		char text[80];
 		unsigned int failures = CU_get_number_of_failures();
 
-		weft_random_seed(&random, seed);
+		weft_random_seed(&random, nth_seed(seed));
 		snprintf(text, sizeof text, "package:%u numa:%u core:%u pu:%u",
 			 1 + (unsigned)weft_random_below(&random, 2), 1 + (unsigned)weft_random_below(&random, 4),
 			 1 + (unsigned)weft_random_below(&random, 8), 1 + (unsigned)weft_random_below(&random, 2));

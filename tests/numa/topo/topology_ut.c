@@ -3,6 +3,7 @@
  * Proves that topologies of this machine, of descriptions and of an XML file with PCI devices are read right, that
  * places in hwloc's form find the right CPUs, and that bad input is refused with a sentence.
  */
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -187,7 +188,7 @@ static void random_text_never_breaks_the_place_parser(void)
 	struct weft_cpuset set, all, outside;
 	struct weft_random random;
 
-	weft_random_seed(&random, 4);
+	weft_random_seed(&random, nth_seed(4));
 	weft_topology_cpus(topology, &all);
 	for (int round = 0; round < 20000; round++) {
 		char text[80] = "";

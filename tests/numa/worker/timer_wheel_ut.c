@@ -3,6 +3,7 @@
  * Proves the timers on a virtual clock against a plain table of deadlines: random sets, moves, cancels and jumps of
  * the clock from nanoseconds to days; each fires once, never early, and in the first turn after its slot is over.
  */
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -138,7 +139,7 @@ static void timers_that_become_due_together_fire_in_the_order_of_their_slots(voi
 	static struct weft_timer timers[TIMERS];
 	struct weft_random random;
 
-	weft_random_seed(&random, 11);
+	weft_random_seed(&random, nth_seed(11));
 	set_up(12345678901);
 	for (unsigned int i = 0; i < TIMERS; i++)
 		weft_timer_init(&timers[i], note_order, NULL);

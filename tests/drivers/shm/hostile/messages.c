@@ -3,6 +3,7 @@
  * Attacks through memory, after a right handshake: rings, heads, loans and releases.
  */
 #include "hostile.h"
+#include "seed.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -182,7 +183,7 @@ static void scribbles_over_everything(struct hostile *h)
 {
 	struct weft_random random;
 
-	weft_random_seed(&random, 1);
+	weft_random_seed(&random, nth_seed(1));
 	hostile_attach(h);
 	hostile_share(h, SHARED_ID);
 	for (unsigned int round = 0; round < 100; round++) {
@@ -209,7 +210,7 @@ static void changes_what_is_being_read(struct hostile *h)
 	struct weft_random random;
 	unsigned char *rings = h->memory + h->attach.rings.offset_bytes;
 
-	weft_random_seed(&random, 2);
+	weft_random_seed(&random, nth_seed(2));
 	hostile_attach(h);
 	for (unsigned int i = 0; i < 5000; i++) {
 		for (unsigned int ms = 0; hostile_is_full(h, NORMAL) && ms < 200; ms++)

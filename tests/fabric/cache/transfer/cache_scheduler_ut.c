@@ -2,6 +2,7 @@
 /*
  * The scheduler in a simulated cluster, where each host's link sends one piece per step.
  */
+#include "seed.h"
 #include "suite.h"
 #include "transfer/scheduler.h"
 
@@ -63,7 +64,7 @@ static void open_cluster(unsigned int count, uint32_t pieces, uint64_t seed)
 		weft__scheduler_init(&hosts[i].scheduler);
 	host_count = count;
 	piece_count = pieces;
-	random_state = seed << 32;
+	random_state = nth_seed(seed) << 32;
 	step = 0;
 }
 
