@@ -22,6 +22,7 @@ static struct {
 	struct simulated net;
 	struct weft_random random;
 	uint64_t seed;
+	uint64_t arrived_ns; /* of the last message. The step that ends a run may move the clock on to an idle timer */
 	struct side near, far;
 	uint32_t sent[STREAMS], got[STREAMS];
 	uint64_t sent_count, got_count, wrong, lent, got_bytes;
@@ -63,6 +64,7 @@ static void on_frame(struct side_end *end, const struct weft_rx_frame *frame)
 	if (stream < STREAMS)
 		world.got[stream]++;
 	world.got_count++;
+	world.arrived_ns = weft_clock_now(world.net.clock);
 	if (!frame->loan_data) {
 		world.wrong += !side_holds(frame->data, frame->len_bytes, value_of(frame->meta));
 		world.got_bytes += frame->len_bytes;
@@ -188,7 +190,7 @@ static double run(uint64_t count, unsigned int one_large_in)
 	if (world.got_count != count || world.wrong || near->downs + far->downs)
 		printf("\n\tseed %#llx: %llu of %llu came, %llu wrong ", (unsigned long long)world.seed,
 		       (unsigned long long)world.got_count, (unsigned long long)count, (unsigned long long)world.wrong);
-	return (double)world.got_bytes * 1e9 / (double)(weft_clock_now(world.net.clock) - start_ns);
+	return (double)world.got_bytes * 1e9 / (double)(world.arrived_ns - start_ns);
 }
 
 static struct weft_sim_link good_link(void)
@@ -248,10 +250,12 @@ static void losses_are_made_good(void)
 	double without = goodput(&link, 2);
 
 	for (unsigned int i = 0; i < 3; i++) {
-		double share;
+		const unsigned int runs = 3; /* the share in one run has a standard deviation of 0.03 */
+		double share = 0;
 
 		link.loss = losses[i];
-		share = goodput(&link, 3 + i) / without;
+		for (unsigned int j = 0; j < runs; j++)
+			share += goodput(&link, 3 + i + 100 * j) / without / runs;
 		printf("%.1f %% lost: %.2f of the goodput ", losses[i] * 100, share);
 		/* Of virtual time, and so the same on every machine. */
 		CU_ASSERT_TRUE(share >= 0.7 || losses[i] > 0.01);
