@@ -2,7 +2,6 @@
 /*
  * Forecasts, anomaly detection and limit warnings on generated series.
  */
-#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -155,6 +154,5 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_steady_rise_warns_in_time_and_a_step_does_not),
 	};
 
-	noise_state = nth_seed(0);
 	return suite_main("anomaly", cases, SUITE_COUNT(cases), argc, argv);
 }
