@@ -99,11 +99,14 @@ static void match(const struct matching *matching)
 static void match_interests(struct topic_node *pattern, void *user)
 {
 	struct matching *matching = user;
+	/* A subscription's reader closes at the end of the stream, and a new one would deliver it all again. */
+	bool has_ended = matching->stream->next == matching->stream->end;
 
 	WEFT_LIST_FOR_EACH(at, &pattern->interests) {
 		matching->peer = TOPIC_INTEREST(at)->peer;
 		matching->subscription = TOPIC_INTEREST(at)->subscription;
-		match(matching);
+		if (matching->peer || !has_ended)
+			match(matching);
 	}
 }
 

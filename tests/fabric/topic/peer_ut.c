@@ -254,6 +254,29 @@ static void restarts_lose_nothing_without_status_frames(void)
 	}
 }
 
+static void a_late_refusal_repeats_nothing_in_the_session_of_the_publisher(void)
+{
+	struct sink *own;
+
+	net_open(1, seed);
+	sink_count = 0;
+	published = 0;
+	add_sink(0, 0, 0);
+	own = add_sink(NET_HOSTS_MAX, 0, 0);
+	large_every = 1000;
+	net.cores[NET_APP(0)]->limits.streams = 0;
+	step(20);
+	CU_ASSERT_EQUAL_FATAL(weft__topic_publisher_open(net.cores[NET_PUBLISHER], "a.b", &stream), 0);
+	publish(3);
+	weft__topic_publisher_close(net.cores[NET_PUBLISHER], stream);
+	stream = NULL;
+	step(2 * GRACE_STEPS);
+	CU_ASSERT(net.cores[NET_PUBLISHER]->has_undelivered);
+	CU_ASSERT_EQUAL(own->received, 3);
+	sinks[0].next = published + 1;
+	close_world();
+}
+
 static void a_reported_loss_outlasts_a_restart_of_the_bridge(void)
 {
 	open_world(2, 0);
@@ -464,6 +487,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_subscriber_that_exits_during_a_restart_is_no_error),
 		SUITE_CASE(a_subscriber_that_a_new_bridge_cannot_find_fails_the_publisher),
 		SUITE_CASE(restarts_lose_nothing_without_status_frames),
+		SUITE_CASE(a_late_refusal_repeats_nothing_in_the_session_of_the_publisher),
 		SUITE_CASE(a_reported_loss_outlasts_a_restart_of_the_bridge),
 		SUITE_CASE(a_stopped_bridge_has_the_grace_time),
 		SUITE_CASE(a_publisher_gives_up_its_stopped_bridge_and_both_sides_are_told),
