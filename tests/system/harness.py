@@ -8,6 +8,8 @@ import time
 from pathlib import Path
 from unittest import SkipTest
 
+from virtual_time import IS_VIRTUAL
+
 SOURCE = Path(__file__).resolve().parents[2]
 BUILD = Path(os.environ["WEFT_BUILD"])
 PATIENCE = 60  # seconds to wait for what must happen; only a failing test waits this long
@@ -17,10 +19,12 @@ HAS_OTHER_USERS = os.geteuid() == 0 and Path("/proc/self/uid_map").read_text().s
 
 def eventually(condition, what=None, timeout=PATIENCE):
     """Polls until condition() is true, and returns its value."""
-    deadline = time.monotonic() + timeout
+    deadline, pause = time.monotonic() + timeout, 0.02
     while not (value := condition()):
         assert time.monotonic() < deadline, f"never came true: {what or condition}"
-        time.sleep(0.02)
+        time.sleep(pause)
+        if IS_VIRTUAL:  # where only the polling takes real time
+            pause = min(1.3 * pause, 0.3)
     return value
 
 

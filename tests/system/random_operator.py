@@ -96,7 +96,7 @@ class Operator:
     def voters(self, but: Host | None = None) -> list[Host]:
         others = [host for host in self.hosts if host is not but]
         roles = {each["name"]: each["role"] for each in status(others[0])["members"]}
-        return [host for host in others if roles[host.name] == "voter"]
+        return [host for host in others if roles.get(host.name) == "voter"]
 
     def start(self, host: Host) -> None:
         self.cluster.start(host, weftd=("weftd",))
@@ -109,7 +109,8 @@ class Operator:
         self.power_off(host)
         other = self.voters(but=host)[0]
         eventually(lambda: (seen := status(other))["state"] == "degraded" and
-                   any(each["name"] == host.name and each["health"] == "silent" for each in seen["members"]),
+                   any(each["name"] == host.name and each["health"] == "silent"
+                       for each in seen["members"] + seen["mirrors"]),
                    f"the status shows that {host.name} is down")
 
     def repair(self, host: Host) -> None:

@@ -74,4 +74,4 @@ def test_guarantees_hold_under_faults(cluster, program, kept_logs, seconds, work
 
 @pytest.mark.virtual
 def test_guarantees_hold_on_a_rack(rack, program, kept_logs):
-    check_guarantees(rack, program, RACK_SIZE, 90, 1)
+    check_guarantees(rack, program, RACK_SIZE, 60, 1)

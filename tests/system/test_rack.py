@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """Outages on a rack. Times are virtual, so they do not depend on the machine's load. With -s it prints them."""
-import os
 import random
 import time
 
@@ -9,10 +8,10 @@ import pytest
 from cluster import all_alive, await_states
 from rack import RACK_SIZE, seconds_until_serving
 from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes
+from seeds import SEED
 from virtual_time import starved
 
 pytestmark = pytest.mark.virtual
-SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
 
 
 def locks_lost_without(rack, victims):
