@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A queued request is a loan in its endpoint's list of waiting messages. So it keeps its place among the channel's messages, and
+ * A queued request is a loan in its endpoint's list of waiting messages. So it keeps its place among its client's messages, and
  * its share of the sender's window. Beyond the table of loans it is copied to the heap: a worker that stopped reading would miss
  * ACKs and cancellations too, and its peers would time out.
  */
@@ -13,12 +13,14 @@
 #include "link/promise.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 
 #define BATCH_NS (WEFT__SLOW_HANDLER_NS / 2)
 #define FAST_SLICE_NS UINT64_C(1000000)
-#define RESERVED_LOANS 640 /* for the handlers, and for other channels */
-#define HEAP_SHARE 4u      /* of memory_max_bytes */
+#define CHEAP_HANDLER_NS UINT64_C(5000) /* below this, queueing adds much to the cost of a request */
+#define RESERVED_LOANS 640              /* for the handlers, and for other channels */
+#define HEAP_SHARE 4u                   /* of memory_max_bytes */
 /* A stall costs one unbatched reply for each STALL_NS_PER_REQUEST of it, within these bounds. */
 #define PROBATION_MIN 64u
 #define PROBATION_MAX 65536u
@@ -70,6 +72,39 @@ __attribute__((noinline)) void weft__batch_expire(struct weft__context *context)
 
 /* ---- queueing ---- */
 
+/* A client gets one share and keeps its order, however many senders it opens and closes. */
+static struct weft__fair_flow *find_flow(const struct weft__rx_lane *lane, const struct weft__endpoint *endpoint)
+{
+	const struct weft__link *link = lane->link;
+
+	for (unsigned int id = 0; id < link->lanes.number_count; id++) {
+		const struct weft__rx_lane *other = weft__rx_lane_at(link, id);
+
+		if (other && other != lane && other->endpoint == endpoint &&
+		    strcmp(other->terms.channel, lane->terms.channel) == 0)
+			return other->flow;
+	}
+	if (!endpoint || !link->promises.waiting_closed)
+		return NULL;
+	WEFT_LIST_FOR_EACH(at, &weft__channels(link->context)->loans.orphans) {
+		const struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
+
+		if (loan->waits_of == link && loan->queued_at == endpoint)
+			return loan->flow;
+	}
+	return NULL;
+}
+
+struct weft__fair_flow *weft__backlog_flow_for(const struct weft__rx_lane *lane, const struct weft__endpoint *endpoint)
+{
+	struct weft__fair_flow *flow = find_flow(lane, endpoint);
+
+	if (!flow)
+		return weft__fair_flow_new();
+	flow->refs++;
+	return flow;
+}
+
 static long room_of(const struct weft__context *context)
 {
 	const struct weft__promises *promises = &weft__links(context)->promises;
@@ -87,14 +122,14 @@ bool weft__backlog_is_full(const struct weft__context *context)
 	return room_of(context) < WEFT__RX_BURST && !has_heap_room(context, 1);
 }
 
-/* Fast handlers must be able to empty the backlog, or the worker would never stop copying. */
+/* Cheap handlers must be able to empty the backlog, or the worker would never stop copying. */
 bool weft__backlog_reads_ahead(const struct weft__context *context)
 {
 	const struct weft__backlog *backlog = &weft__channels(context)->backlog;
 
 	return !weft__backlog_is_full(context) &&
-	       (backlog->probation || backlog->count < WEFT__LOANS - RESERVED_LOANS - WEFT__RX_BURST ||
-		weft__replies_pile_up(context));
+	       (backlog->probation || backlog->service_ns >= CHEAP_HANDLER_NS ||
+		backlog->count < WEFT__LOANS - RESERVED_LOANS - WEFT__RX_BURST || weft__replies_pile_up(context));
 }
 
 /* A turn may read a few bursts into a full backlog before it serves, so an endpoint that has a queue may exceed the limit. */
@@ -107,6 +142,27 @@ bool weft__backlog_takes(const struct weft__rx_lane *lane)
 	       (room_of(endpoint->context) > 0 || has_heap_room(endpoint->context, endpoint->queued_count ? 2 : 1));
 }
 
+/* How long a new request of the flow would wait, if the other busy flows stay busy. */
+static uint64_t expected_wait_ns(const struct weft__endpoint *endpoint, const struct weft__fair_flow *flow)
+{
+	/* A flow within its share goes first. A single request ahead may be shed itself, and the server would then idle. */
+	if (flow->finish_ns < endpoint->fair.virtual_ns || flow->count < 2)
+		return 0;
+	return MIN(flow->count * flow->service_ns * endpoint->fair.flow_count,
+		   endpoint->queued_count * endpoint->shedder.service_ns);
+}
+
+/* Messages that came while there was no handler are in no flow, and the new request must not overtake them. */
+static void keep_order(struct weft__endpoint *endpoint, const struct weft_loan *loan)
+{
+	if (loan->link.prev == &endpoint->unexpected ||
+	    WEFT_CONTAINER_OF(loan->link.prev, struct weft_loan, link)->queued_at)
+		return;
+	endpoint->fifo_count = 0;
+	WEFT_LIST_FOR_EACH(at, &endpoint->unexpected)
+		endpoint->fifo_count++;
+}
+
 void weft__backlog_add(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame,
 		       uint64_t timeout_ns)
 {
@@ -115,8 +171,9 @@ void weft__backlog_add(struct weft__rx_lane *lane, struct weft_rx *rx, const str
 	struct weft_loan *loan;
 
 	rx->reserved[WEFT__RX_STATE] = 0;
-	if (timeout_ns && weft__shedder_refuses(&endpoint->shedder, endpoint->queued_count,
-						lane->deadline_ns - weft_worker_now(rx->worker), timeout_ns)) {
+	if (timeout_ns &&
+	    weft__shedder_refuses(&endpoint->shedder, expected_wait_ns(endpoint, lane->flow), lane->flow->service_ns,
+				  lane->deadline_ns - weft_worker_now(rx->worker), timeout_ns)) {
 		endpoint->metrics->shed++;
 		(void)weft_reply_error(rx, -WEFT_ETIMEDOUT);
 		return;
@@ -127,6 +184,9 @@ void weft__backlog_add(struct weft__rx_lane *lane, struct weft_rx *rx, const str
 	if (!loan) /* the link has ended for lack of memory */
 		return;
 	loan->queued_at = endpoint;
+	loan->flow = lane->flow;
+	weft__fair_push(&endpoint->fair, loan->flow, &loan->in_flow);
+	keep_order(endpoint, loan);
 	loan->trace = weft__trace_parent(lane, frame);
 	endpoint->handler_only = false;
 	endpoint->queued_count++;
@@ -140,6 +200,7 @@ void weft__backlog_remove(struct weft_loan *loan)
 		return;
 	WEFT_DASSERT(loan->queued_at->queued_count > 0);
 	loan->queued_at->queued_count--;
+	weft__fair_remove(&loan->queued_at->fair, loan->flow, &loan->in_flow);
 	weft__gauge_add(&loan->queued_at->unanswered, -1);
 	weft__channels(loan->context)->backlog.count--;
 }
@@ -151,6 +212,7 @@ static void run_handler(struct weft__endpoint *endpoint, const struct weft_loan 
 	struct weft__channels *channels = weft__channels(endpoint->context);
 	uint64_t start_ns = weft_worker_renew_now(rx->worker), took_ns;
 
+	loan->flow->refs++; /* the lane may close while the handler polls */
 	channels->burst.depth++;
 	if (rx->is_request && (weft__trace_is_on() || loan->trace.state != WEFT_TRACE_NONE))
 		weft__serve_queued_traced(endpoint, loan, rx);
@@ -159,6 +221,10 @@ static void run_handler(struct weft__endpoint *endpoint, const struct weft_loan 
 	channels->burst.depth--;
 	took_ns = weft_worker_renew_now(rx->worker) - start_ns;
 	weft__shedder_on_served(&endpoint->shedder, took_ns);
+	channels->backlog.service_ns = endpoint->shedder.service_ns;
+	if (endpoint->here)
+		weft__fair_charge(&endpoint->fair, loan->flow, took_ns);
+	weft__fair_flow_put(loan->flow);
 	if (took_ns >= WEFT__SLOW_HANDLER_NS)
 		weft__backlog_begin(endpoint->context, took_ns);
 	else if (channels->backlog.probation)
@@ -167,12 +233,17 @@ static void run_handler(struct weft__endpoint *endpoint, const struct weft_loan 
 
 void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan)
 {
+	struct weft__dequeued request = {.deadline_ns = loan->deadline_ns,
+					 .timeout_ns = loan->timeout_ns,
+					 .service_ns = loan->queued_at ? loan->flow->service_ns : 0,
+					 .has_overtaken = &loan->link != endpoint->unexpected.next};
 	struct weft_rx rx;
 
+	endpoint->fifo_count -= endpoint->fifo_count > 0;
 	weft__rx_of_loan(endpoint, loan, &rx);
 	weft__gauge_add(&endpoint->unanswered, 1);
 	weft__message_unqueue(loan);
-	if (weft__deadline_drops(endpoint, &endpoint->shedder, loan->deadline_ns, loan->timeout_ns))
+	if (weft__deadline_drops(endpoint, &endpoint->shedder, &request))
 		(void)weft_reply_error(&rx, -WEFT_ETIMEDOUT);
 	else if (loan->queued_at)
 		run_handler(endpoint, loan, &rx);
@@ -183,42 +254,26 @@ void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan
 }
 
 /* While replies pile up, a lane's requests wait until its earlier replies have left. */
-static bool may_run(const struct weft_loan *loan)
+static bool may_run(struct weft_list *in_flow)
 {
+	const struct weft_loan *loan = WEFT_CONTAINER_OF(in_flow, struct weft_loan, in_flow);
+
 	return !loan->lane || loan->deadline_ns <= weft_worker_now(loan->context->worker) ||
 	       !(loan->lane->link->lanes.numbers[loan->lane->id].replies || weft__replies_are_full(loan->context));
 }
 
-static struct weft_loan *first_waiting(const struct weft__rx_lane *lane)
-{
-	WEFT_LIST_FOR_EACH(at, &lane->unexpected)
-		if (WEFT_CONTAINER_OF(at, struct weft_loan, in_lane)->waits)
-			return WEFT_CONTAINER_OF(at, struct weft_loan, in_lane);
-	return NULL;
-}
-
-/* A full backlog cannot let requests wait. The search goes by lane, except for the requests of closed lanes. */
-static struct weft_loan *next_of(const struct weft__endpoint *endpoint)
+/* A full backlog cannot let requests wait. */
+static struct weft_loan *next_of(struct weft__endpoint *endpoint)
 {
 	bool may_wait = weft__replies_pile_up(endpoint->context) && !weft__backlog_is_full(endpoint->context);
+	struct weft_list *next;
 
 	if (!endpoint->queued_count || !endpoint->calls.handler)
 		return NULL;
-	WEFT_LIST_FOR_EACH(at, &endpoint->unexpected) {
-		struct weft_loan *loan = WEFT_CONTAINER_OF(at, struct weft_loan, link);
-
-		if (!may_wait || may_run(loan))
-			return loan;
-		if (weft_list_empty(&weft__channels(endpoint->context)->loans.orphans))
-			break;
-	}
-	WEFT_LIST_FOR_EACH(at, &endpoint->lanes) {
-		struct weft_loan *loan = first_waiting(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint));
-
-		if (loan && may_run(loan))
-			return loan;
-	}
-	return NULL;
+	if (endpoint->fifo_count)
+		return WEFT_CONTAINER_OF(endpoint->unexpected.next, struct weft_loan, link);
+	next = weft__fair_peek(&endpoint->fair, may_wait ? may_run : NULL);
+	return next ? WEFT_CONTAINER_OF(next, struct weft_loan, in_flow) : NULL;
 }
 
 /* Channels take turns, so that a request waits for at most one slice of each other channel. */
@@ -250,10 +305,6 @@ unsigned int weft__backlog_run(struct weft__context *context)
 	while ((loan = next_of(endpoint))) {
 		uint64_t now_ns;
 
-		if (loan->lane && &loan->link != endpoint->unexpected.next) { /* lanes that overtake go round-robin */
-			weft_list_remove(&loan->lane->in_endpoint);
-			weft_list_push_back(&endpoint->lanes, &loan->lane->in_endpoint);
-		}
 		channels->replies.is_next_queued = !channels->backlog.probation && endpoint->queued_count > 1;
 		weft__backlog_serve(endpoint, loan);
 		channels->replies.is_next_queued = false;

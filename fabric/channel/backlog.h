@@ -15,6 +15,8 @@
 void weft__backlog_init(struct weft__context *context);
 /* Queues the requests from now on, until enough handlers in a row were fast. stall_ns is what a slow one took, or 0. */
 void weft__backlog_begin(struct weft__context *context, uint64_t stall_ns);
+/* Returns a reference to the flow of a new lane, or NULL without memory. endpoint may be NULL. */
+struct weft__fair_flow *weft__backlog_flow_for(const struct weft__rx_lane *lane, const struct weft__endpoint *endpoint);
 /* Whether the next request of the lane, which may be NULL, is to be queued. */
 bool weft__backlog_takes(const struct weft__rx_lane *lane);
 /* Whether another burst of requests would overflow the backlog. */

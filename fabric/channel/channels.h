@@ -59,7 +59,8 @@ struct weft__backlog {
 	unsigned int probation; /* fast handlers that are still needed */
 	uint64_t arrivals;      /* of requests and cancellations while it queues */
 	uint64_t slices;
-	uint64_t served_ns; /* the end of the last turn that served it */
+	uint64_t service_ns; /* the average handler time of the channel that was served last */
+	uint64_t served_ns;  /* the end of the last turn that served it */
 };
 
 /* loan.c and waiting.c. struct weft__promises has the number of free loans. */

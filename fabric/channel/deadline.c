@@ -123,10 +123,10 @@ static bool has_passed(struct weft_worker *worker, uint64_t deadline_ns)
 	return deadline_ns != WEFT_NEVER && deadline_ns <= weft_worker_renew_now(worker);
 }
 
-bool weft__deadline_drops(struct weft__endpoint *endpoint, struct weft__shedder *shedder, uint64_t deadline_ns,
-			  uint64_t timeout_ns)
+bool weft__deadline_drops(struct weft__endpoint *endpoint, struct weft__shedder *shedder,
+			  const struct weft__dequeued *request)
 {
-	uint64_t now_ns;
+	uint64_t deadline_ns = request->deadline_ns, now_ns;
 
 	if (deadline_ns == WEFT_NEVER)
 		return false;
@@ -136,7 +136,7 @@ bool weft__deadline_drops(struct weft__endpoint *endpoint, struct weft__shedder 
 	else if (deadline_ns <= now_ns)
 		endpoint->metrics->expired++;
 	else if (!(endpoint->channel->opts.flags & WEFT_CHANNEL_NO_SHEDDING) &&
-		 weft__shedder_on_dequeue(shedder, now_ns, deadline_ns - now_ns, timeout_ns))
+		 weft__shedder_on_dequeue(shedder, now_ns, request))
 		endpoint->metrics->shed++;
 	else
 		return false;
@@ -186,11 +186,12 @@ int weft_call_status(const struct weft_call *call)
 int weft_call_start(struct weft_call *call)
 {
 	struct weft__endpoint *endpoint = call->endpoint;
+	struct weft__dequeued request = {.deadline_ns = call->is_canceled ? 0 : call->deadline_ns,
+					 .timeout_ns = call->timeout_ns};
 	int rc;
 
 	WEFT__ASSERT_OWNER(call->context);
-	if (endpoint && weft__deadline_drops(endpoint, &endpoint->call_shedder,
-					     call->is_canceled ? 0 : call->deadline_ns, call->timeout_ns)) {
+	if (endpoint && weft__deadline_drops(endpoint, &endpoint->call_shedder, &request)) {
 		rc = weft_call_status(call);
 		if (rc == -WEFT_ETIMEDOUT || rc == -WEFT_ECANCELED)
 			return rc;

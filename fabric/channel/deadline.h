@@ -16,8 +16,8 @@ bool weft__deadline_is_sent(const struct weft_sender *sender);
 void weft__deadline_deliver(struct weft__rx_lane *lane, struct weft_rx *rx, const struct weft_rx_frame *frame,
 			    bool queues);
 /* Whether a request that leaves the shedder's queue is canceled (deadline 0), expired or shed. Counts it if so. */
-bool weft__deadline_drops(struct weft__endpoint *endpoint, struct weft__shedder *shedder, uint64_t deadline_ns,
-			  uint64_t timeout_ns);
+bool weft__deadline_drops(struct weft__endpoint *endpoint, struct weft__shedder *shedder,
+			  const struct weft__dequeued *request);
 /* A WEFT__CANCEL frame. */
 void weft__cancel_receive(struct weft__link *link, const struct weft_rx_frame *frame);
 

@@ -5,6 +5,7 @@
 #ifndef CHANNEL_ENDPOINT_H
 #define CHANNEL_ENDPOINT_H
 
+#include "channel/fair_queue.h"
 #include "channel/shedder.h"
 #include "context/context.h"
 #include "link/lane.h"
@@ -58,9 +59,11 @@ struct weft__endpoint {
 	struct weft_list posted;     /* operations, oldest first */
 	struct weft_list unexpected; /* messages that nothing took yet, oldest first */
 	struct weft_list senders;
-	unsigned int queued_count;                   /* of unexpected: requests of the backlog */
-	unsigned int slice_depth;                    /* while it is not 0, weft__backlog_run frees a dropped endpoint */
-	uint64_t last_slice;                         /* in which they were served */
+	unsigned int queued_count;    /* of unexpected: requests of the backlog */
+	struct weft__fair_queue fair; /* the same requests, by client */
+	unsigned int fifo_count;      /* messages to serve in order of arrival, since some are in no flow */
+	unsigned int slice_depth;     /* while it is not 0, weft__backlog_run frees a dropped endpoint */
+	uint64_t last_slice;          /* in which they were served */
 	struct weft__shedder shedder, call_shedder;  /* for those, and for the program's own queue of deferred calls */
 	_Atomic unsigned int unanswered, lane_count; /* see weft__channel_activity */
 	struct {

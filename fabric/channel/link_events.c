@@ -3,6 +3,7 @@
  * What a link's events mean to the senders, requests and loans on it; see link/upcalls.h.
  */
 #include "channel/arriving.h"
+#include "channel/backlog.h"
 #include "channel/channels.h"
 #include "channel/deliver.h"
 #include "channel/loan.h"
@@ -182,8 +183,11 @@ bool weft__on_rx_lane_open(struct weft__rx_lane *lane)
 {
 	struct weft__endpoint *endpoint = weft__endpoint_named(lane->link->context, lane->terms.channel);
 
-	lane->last_note = weft__note_new();
-	if (lane->last_note && endpoint)
+	lane->flow = weft__backlog_flow_for(lane, endpoint);
+	lane->last_note = lane->flow ? weft__note_new() : NULL;
+	if (!lane->last_note)
+		weft__fair_flow_put(lane->flow);
+	else if (endpoint)
 		weft__endpoint_add_lane(endpoint, lane);
 	return lane->last_note;
 }
@@ -210,6 +214,7 @@ void weft__on_rx_lane_close(struct weft__rx_lane *lane, int cause)
 		weft__gauge_add(&lane->endpoint->lane_count, -1);
 	weft_list_remove(&lane->in_endpoint);
 	weft__peer_gone(lane, cause);
+	weft__fair_flow_put(lane->flow);
 }
 
 uint32_t weft__rx_lane_delivered(const struct weft__rx_lane *lane)

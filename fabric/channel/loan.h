@@ -30,9 +30,11 @@ struct weft_loan {
 	bool has_header, is_request;
 	bool ack_now; /* its sender wants to hear at once that it was consumed */
 	uint64_t tag, immediate, request_id;
-	uint64_t deadline_ns;               /* of a request; 0: it is canceled */
-	uint64_t timeout_ns;                /* that it was sent with */
-	struct weft__endpoint *queued_at;   /* NULL unless it came through the backlog */
+	uint64_t deadline_ns;             /* of a request; 0: it is canceled */
+	uint64_t timeout_ns;              /* that it was sent with */
+	struct weft__endpoint *queued_at; /* NULL unless it came through the backlog */
+	struct weft__fair_flow *flow;     /* with queued_at, while it waits */
+	struct weft_list in_flow;
 	struct weft_trace_context trace;    /* the requester's, with queued_at */
 	struct weft__identity_copy *sender; /* with queued_at, once the lane has closed; else NULL */
 	uint64_t peer_incarnation;

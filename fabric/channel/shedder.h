@@ -23,11 +23,18 @@ struct weft__shedder {
 	uint64_t service_ns;    /* moving average of the time that a request takes */
 };
 
+/* A request that leaves the queue. */
+struct weft__dequeued {
+	uint64_t deadline_ns, timeout_ns;
+	uint64_t service_ns; /* the average of its client; 0: not known */
+	bool has_overtaken;  /* older requests still wait, so a short wait does not show that the overload is over */
+};
+
 void weft__shedder_on_served(struct weft__shedder *shedder, uint64_t service_ns);
-/* Whether to shed the request that leaves the queue, with left_ns of its timeout_ns remaining. */
-bool weft__shedder_on_dequeue(struct weft__shedder *shedder, uint64_t now_ns, uint64_t left_ns, uint64_t timeout_ns);
-/* Whether to shed a request that arrives behind `ahead` others, so that its caller can try elsewhere. */
-bool weft__shedder_refuses(const struct weft__shedder *shedder, unsigned int ahead, uint64_t left_ns,
+/* Whether to shed the request, whose deadline is after now_ns. */
+bool weft__shedder_on_dequeue(struct weft__shedder *shedder, uint64_t now_ns, const struct weft__dequeued *request);
+/* Whether to shed on arrival a request that would wait for wait_ns, so that its caller can try elsewhere. */
+bool weft__shedder_refuses(const struct weft__shedder *shedder, uint64_t wait_ns, uint64_t service_ns, uint64_t left_ns,
 			   uint64_t timeout_ns);
 
 #endif

@@ -117,6 +117,7 @@ struct weft__rx_lane {
 	/* channel/traced.c: the trace context of the request with this sequence number. */
 	uint32_t trace_sequence;
 	struct weft_trace_context trace;
+	struct weft__fair_flow *flow; /* channel/backlog.c: shared by the link's lanes of this channel */
 	/* channel/deadline.c */
 	bool has_clock_offset;
 	uint64_t clock_offset_ns;  /* our clock minus the sender's, plus the shortest delay */

@@ -32,7 +32,7 @@ void service_stall(uint64_t span_ns)
 	for (uint64_t end_ns = service_now() + span_ns; service_now() < end_ns;) {
 		weft_clock_virtual_set(service.clock, MIN(end_ns, service_now() + STEP_NS));
 		poll_worker(weft__node_runner(service.server));
-		for (unsigned int i = 0; i < CLIENTS; i++) {
+		for (unsigned int i = 0; i < service.opts.client_count; i++) {
 			if (!service.clients[i].node)
 				continue;
 			poll_worker(weft__node_runner(service.clients[i].node));
@@ -71,6 +71,8 @@ static void handle(struct weft_rx *rx, void *user)
 		return;
 	memcpy(&index, rx->data, sizeof index);
 	request = &service.requests[index];
+	CU_ASSERT(index >= service.clients[request->client].next_index);
+	service.clients[request->client].next_index = index + 1;
 	if (!request->is_deferred) {
 		work_on(request);
 		(void)weft_reply(rx, reply_of(request), request->reply_bytes);
@@ -182,6 +184,7 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	request->ended_ns = service_now();
 	request->status = status;
 	service.ended++;
+	service.clients[request->client].outstanding--;
 	if (status == 0) {
 		CU_ASSERT(reply->len_bytes == request->reply_bytes &&
 			  memcmp(reply->data, reply_of(request), reply->len_bytes) == 0);
@@ -197,7 +200,8 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 
 struct request *service_request(struct request request)
 {
-	const struct client *client = &service.clients[request.client];
+	static unsigned int payload[REPLY_MAX_BYTES / sizeof(unsigned int)];
+	struct client *client = &service.clients[request.client];
 	struct request *kept = &service.requests[service.count];
 
 	CU_ASSERT_FATAL(service.count < REQUESTS_MAX);
@@ -206,7 +210,9 @@ struct request *service_request(struct request request)
 	kept->epoch = client->epoch;
 	if (weft__sender_readiness(client->sender) <= WEFT__SENDER_FULL)
 		return NULL;
-	OK(weft__request_or_queue(client->sender, &service.count, sizeof service.count,
+	*payload = service.count;
+	client->outstanding++;
+	OK(weft__request_or_queue(client->sender, payload, MAX(sizeof *payload, request.request_bytes),
 				  kept->timeout_ns ? kept->sent_ns + kept->timeout_ns : WEFT_NEVER, on_reply, kept,
 				  &kept->op));
 	service.count++;
@@ -234,6 +240,7 @@ void service_open(struct service_opts opts)
 	struct weft_sim_opts network;
 
 	service = (struct service){.opts = opts, .requests = calloc(REQUESTS_MAX, sizeof *service.requests)};
+	service.opts.client_count = opts.client_count ?: CLIENTS;
 	weft_random_seed(&service.random, opts.seed);
 	for (size_t i = 0; i < sizeof pattern; i++)
 		pattern[i] = (unsigned char)(i % 251);
@@ -242,9 +249,11 @@ void service_open(struct service_opts opts)
 	network.seed = opts.seed;
 	network.clock = service.clock;
 	network.link.loss = opts.loss;
+	network.link.bits_per_second = opts.bits_per_second;
+	network.link.queue_bytes = (uint32_t)(opts.bits_per_second / 8 / 50); /* 20 ms */
 	OK(weft_simulation_open(&network, &service.simulation));
 	service_restart();
-	for (unsigned int i = 0; i < CLIENTS; i++) {
+	for (unsigned int i = 0; i < service.opts.client_count; i++) {
 		struct client *client = &service.clients[i];
 		struct weft_sender_opts sender = {.size = sizeof sender,
 						  .on_event = on_sender,
@@ -270,7 +279,7 @@ void service_close(void)
 	service_settle();
 	weft_channel_close(&service.channel);
 	weft_node_close(&service.server);
-	for (unsigned int i = 0; i < CLIENTS; i++)
+	for (unsigned int i = 0; i < service.opts.client_count; i++)
 		weft_node_close(&service.clients[i].node);
 	weft_simulation_close(&service.simulation);
 	weft_clock_virtual_close(&service.clock);

@@ -13,15 +13,16 @@
 #define US UINT64_C(1000)
 #define MS (1000 * US)
 #define SECOND (1000 * MS)
-#define CLIENTS 4u
+#define CLIENTS 4u /* by default */
+#define CLIENTS_MAX 24u
 #define REPLY_MAX_BYTES 500000u
 
 struct request {
 	unsigned int client;
 	uint64_t handler_ns;
-	uint64_t timeout_ns; /* 0: none */
-	size_t reply_bytes;
-	bool is_deferred; /* it is served from the program's own queue */
+	uint64_t timeout_ns;               /* 0: none */
+	size_t request_bytes, reply_bytes; /* up to REPLY_MAX_BYTES */
+	bool is_deferred;                  /* it is served from the program's own queue */
 
 	struct weft_op *op;
 	struct weft_call *call;
@@ -36,6 +37,8 @@ struct service_opts {
 	size_t memory_max_bytes; /* 0: the default, with which no reply may fail */
 	unsigned int window;     /* of messages and requests; 0: the default */
 	double loss;
+	unsigned int client_count; /* 0: CLIENTS */
+	uint64_t bits_per_second;  /* of each link; 0: no limit */
 };
 
 extern struct service {
@@ -52,7 +55,9 @@ extern struct service {
 		struct weft_sender *sender;
 		unsigned int epoch;
 		bool is_paused;
-	} clients[CLIENTS];
+		unsigned int outstanding;
+		unsigned int next_index; /* its requests reach the handler in order */
+	} clients[CLIENTS_MAX];
 	void (*on_step)(void); /* makes requests; may be NULL */
 	struct request *requests;
 	unsigned int count, ended, answered, shed;

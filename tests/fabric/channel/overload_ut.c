@@ -1,0 +1,154 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Unequal clients of one service, in simulation. WEFT_TEST_SEED chooses other runs.
+ */
+#include "service_sim.h"
+#include "suite.h"
+
+#include <CUnit/Basic.h>
+#include <stdio.h>
+
+/* A client keeps in_flight requests outstanding, or else sends `burst` every gap_ns on average. */
+static struct load {
+	struct request request;
+	unsigned int in_flight, burst;
+	uint64_t gap_ns, next_ns;
+} loads[CLIENTS_MAX];
+
+struct tally {
+	unsigned int sent, timely;
+	uint64_t handler_ns;
+};
+
+static void arrive(void)
+{
+	for (unsigned int i = 0; i < service.opts.client_count; i++) {
+		struct load *load = &loads[i];
+
+		while (service.clients[i].outstanding < load->in_flight && service_request(load->request))
+			;
+		for (; load->gap_ns && load->next_ns <= service_now();
+		     load->next_ns += weft_random_next(&service.random) % (2 * load->gap_ns))
+			for (unsigned int left = load->burst ?: 1; left; left--)
+				CU_ASSERT(service_request(load->request) || i > 0);
+	}
+}
+
+/* Client 0 has the first load, and all others the second. */
+static void start(struct service_opts opts, struct load first, struct load others)
+{
+	opts.seed = suite_seed();
+	service_open(opts);
+	for (unsigned int i = 0; i < service.opts.client_count; i++) {
+		loads[i] = i ? others : first;
+		loads[i].request.client = i;
+		loads[i].next_ns = service_now();
+	}
+	service.on_step = arrive;
+}
+
+/* Counts a client's requests that have ended since since_ns. */
+static struct tally tally_of(unsigned int client, uint64_t since_ns)
+{
+	struct tally tally = {0};
+
+	for (const struct request *at = service.requests; at < service.requests + service.count; at++) {
+		if (at->client != client || at->ended_ns <= since_ns)
+			continue;
+		tally.sent++;
+		if (at->status == 0 && (!at->timeout_ns || at->ended_ns <= at->sent_ns + at->timeout_ns)) {
+			tally.timely++;
+			tally.handler_ns += at->handler_ns;
+		}
+	}
+	return tally;
+}
+
+static void finish(void)
+{
+	for (unsigned int i = 0; i < service.count; i++)
+		service_cancel(&service.requests[i]);
+	service_close();
+}
+
+static void expect_timely(const char *name, unsigned int client)
+{
+	struct tally tally = tally_of(client, 0);
+
+	printf("\n    %s: %u of %u in time ", name, tally.timely, tally.sent);
+	CU_ASSERT(tally.sent >= 10 && tally.timely * 100 >= tally.sent * 99);
+}
+
+static void a_client_within_its_share_is_answered_beside_any_load(void)
+{
+	static const struct {
+		const char *name;
+		struct load load;
+	} others[] = {
+		{"beside batches", {{.handler_ns = 3 * MS}, .in_flight = 800}},
+		{"beside slow batches", {{.handler_ns = 15 * MS, .timeout_ns = 30 * SECOND}, .in_flight = 50}},
+		{"beside fast batches", {{.handler_ns = 60 * US}, .in_flight = 1024}},
+		{"beside a tenfold overload", {{.handler_ns = 2 * MS, .timeout_ns = 100 * MS}, .gap_ns = 600 * US}},
+		{"beside bursts", {{.handler_ns = MS, .timeout_ns = SECOND}, .burst = 300, .gap_ns = 300 * MS}},
+	};
+	/* The first takes 80 % of its share. */
+	static const struct load lights[] = {{{.handler_ns = MS, .timeout_ns = 80 * MS}, .gap_ns = 5 * MS},
+					     {{.handler_ns = 10 * US, .timeout_ns = 80 * MS}, .gap_ns = 5 * MS}};
+
+	for (size_t i = 0; i < 2 * SUITE_COUNT(others); i++) {
+		start((struct service_opts){0}, lights[i % 2], others[i / 2].load);
+		service_run(2 * SECOND);
+		expect_timely(others[i / 2].name, 0);
+		finish();
+	}
+}
+
+static void busy_clients_get_equal_time_whatever_their_requests_cost(void)
+{
+	start((struct service_opts){0}, (struct load){{.handler_ns = 10 * MS}, .in_flight = 500},
+	      (struct load){{.handler_ns = 500 * US}, .in_flight = 10});
+	service_run(2 * SECOND);
+	for (unsigned int i = 0; i < CLIENTS; i++)
+		CU_ASSERT(tally_of(i, 0).handler_ns > 450 * MS);
+	finish();
+}
+
+/* One round of the other clients takes longer than the probe's timeout. */
+static void a_probe_overtakes_many_busy_clients(void)
+{
+	uint64_t since_ns;
+
+	start((struct service_opts){.client_count = CLIENTS_MAX},
+	      (struct load){{.timeout_ns = 20 * MS}, .gap_ns = 20 * MS},
+	      (struct load){{.handler_ns = 5 * MS}, .in_flight = 20});
+	service_run(150 * MS); /* until each has had a turn, all clients are light */
+	since_ns = service_now();
+	service_run(500 * MS);
+	CU_ASSERT(tally_of(0, since_ns).sent > 10 && tally_of(0, since_ns).timely == tally_of(0, since_ns).sent);
+	finish();
+}
+
+static void the_requests_of_a_closed_sender_take_only_their_share(void)
+{
+	start((struct service_opts){.client_count = 2}, (struct load){{.timeout_ns = 20 * MS}, .gap_ns = 10 * MS},
+	      (struct load){{.handler_ns = MS}, .in_flight = 500});
+	service_run(50 * MS);
+	loads[1].in_flight = 0;
+	service.epoch++; /* its requests may fail */
+	weft_sender_close(&service.clients[1].sender);
+	service_run(600 * MS);
+	expect_timely("beside a closed sender", 0);
+	finish();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(a_client_within_its_share_is_answered_beside_any_load),
+		SUITE_CASE(busy_clients_get_equal_time_whatever_their_requests_cost),
+		SUITE_CASE(a_probe_overtakes_many_busy_clients),
+		SUITE_CASE(the_requests_of_a_closed_sender_take_only_their_share),
+	};
+
+	return suite_main("overload", cases, SUITE_COUNT(cases), argc, argv);
+}
