@@ -8,13 +8,13 @@ target_sources(weft_fabric PRIVATE
                context/op.c context/region.c
                link/connect.c link/failback.c link/failover.c link/failover_timeout.c link/flush.c link/idle.c link/link.c link/numbers.c
                link/path_switch.c link/pending.c link/promise.c link/replay.c link/resume.c link/retain.c link/rx.c
-               link/lend.c link/standby_probe.c link/state.c link/table.c link/tx.c link/window.c
-               channel/arriving.c channel/cancel.c channel/channel.c channel/channels.c channel/deferred.c
+               link/lend.c link/standby_probe.c link/state.c link/table.c link/transfer_time.c link/tx.c link/window.c
+               channel/activity.c channel/arriving.c channel/cancel.c channel/channel.c channel/channels.c channel/deferred.c
                channel/deliver.c channel/endpoint.c channel/latest.c channel/link_events.c channel/loan.c
                channel/peers.c channel/placing.c channel/receive.c channel/reply.c channel/request.c channel/send.c
                channel/send_loan.c channel/send_many.c channel/sender.c channel/sender_events.c channel/staged.c
-               channel/deadline.c channel/fair_queue.c channel/loan_external.c channel/stall.c channel/traced.c channel/waiting.c
-               channel/backlog.c channel/offer.c channel/reply_queue.c channel/shedder.c channel/unsent.c
+               channel/deadline.c channel/fair_queue.c channel/link_overload.c channel/loan_external.c channel/stall.c channel/traced.c channel/waiting.c
+               channel/backlog.c channel/offer.c channel/reply_queue.c channel/request_sweep.c channel/shedder.c channel/unsent.c
                node/addresses.c node/attach.c node/cadence.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
                node/metrics.c node/networks.c node/node.c node/open_nodes.c node/opts.c node/place.c node/poll.c node/rails.c
                node/revocation.c node/run.c node/runner.c node/security.c node/share.c node/simulation.c node/timeouts.c

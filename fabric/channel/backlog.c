@@ -8,6 +8,7 @@
 
 #include "channel/deadline.h"
 #include "channel/deliver.h"
+#include "channel/link_overload.h"
 #include "channel/loan.h"
 #include "channel/traced.h"
 #include "link/promise.h"
@@ -245,10 +246,10 @@ void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan
 	weft__message_unqueue(loan);
 	if (weft__deadline_drops(endpoint, &endpoint->shedder, &request))
 		(void)weft_reply_error(&rx, -WEFT_ETIMEDOUT);
-	else if (loan->queued_at)
-		run_handler(endpoint, loan, &rx);
-	else
+	else if (!loan->queued_at)
 		endpoint->calls.handler(&rx, endpoint->calls.handler_user);
+	else if (!weft__link_sheds_handler(loan->lane, loan->deadline_ns))
+		run_handler(endpoint, loan, &rx);
 	weft__gauge_add(&endpoint->unanswered, -1);
 	weft_loan_release(loan);
 }

@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/opts.h>
-#include <weft_internal/requests.h>
 
 #define MAX_MESSAGE_LIMIT ((size_t)1 << 30)
 #define WINDOW_MESSAGES_LIMIT (1u << 20)
@@ -321,24 +320,6 @@ void weft_channel_place(struct weft_channel *channel, weft_place_fn *hook, void 
 void weft_channel_on_peer(struct weft_channel *channel, weft_peer_fn *on_peer, void *user)
 {
 	set_on_all(channel, &(struct callback_change){.what = WEFT__SET_ON_PEER, .on_peer = on_peer, .user = user});
-}
-
-struct weft__channel_activity weft__channel_activity(struct weft_channel *channel)
-{
-	struct weft__channel_activity sum = {0};
-
-	pthread_mutex_lock(&channel->node->lock);
-	for (unsigned int i = 0; i < WEFT__WORKERS_MAX; i++) {
-		struct weft__endpoint *endpoint = channel->node->contexts[i] ? channel->endpoints[i] : NULL;
-
-		if (!endpoint)
-			continue;
-		sum.received_messages += __atomic_load_n(&endpoint->metrics->received_messages, __ATOMIC_RELAXED);
-		sum.unanswered += atomic_load_explicit(&endpoint->unanswered, memory_order_relaxed);
-		sum.lanes += atomic_load_explicit(&endpoint->lane_count, memory_order_relaxed);
-	}
-	pthread_mutex_unlock(&channel->node->lock);
-	return sum;
 }
 
 const char *weft_channel_name(const struct weft_channel *channel)

@@ -9,6 +9,7 @@
 #include "channel/backlog.h"
 #include "channel/deliver.h"
 #include "channel/endpoint.h"
+#include "channel/link_overload.h"
 #include "channel/loan.h"
 #include "channel/receive.h"
 #include "channel/reply.h"
@@ -89,6 +90,8 @@ void weft__deadline_deliver(struct weft__rx_lane *lane, struct weft_rx *rx, cons
 		return;
 	if (queues) {
 		weft__backlog_add(lane, rx, frame, lane->timeout_ns);
+	} else if (weft__path_may_queue(link->path) && weft__link_sheds_handler(lane, lane->deadline_ns)) {
+		rx->reserved[WEFT__RX_STATE] = 0;
 	} else {
 		weft__deliver_now(lane, rx, frame);
 		/* A burst times its handlers itself. */

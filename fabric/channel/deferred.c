@@ -224,7 +224,7 @@ static void finish_span(struct weft_call *call, int status)
 
 int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes)
 {
-	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_};
+	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_, call->deadline_ns};
 	int32_t code = status;
 	int rc;
 
@@ -242,7 +242,7 @@ int weft_call_reply(struct weft_call *call, int status, const void *data, size_t
 
 int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error)
 {
-	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_};
+	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_, call->deadline_ns};
 	int rc;
 
 	WEFT__ASSERT_OWNER(call->context);

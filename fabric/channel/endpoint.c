@@ -98,6 +98,7 @@ int weft__endpoint_new(struct weft__context *context, struct weft_channel *chann
 		return weft_set_error(WEFT_ENOMEM, "no memory for channel \"%s\"", channel->name);
 	endpoint->channel = channel;
 	endpoint->context = context;
+	endpoint->count_transfers.run = weft__endpoint_count_transfers;
 	endpoint->metrics = weft__context_record(context, WEFT__GROUP_CHANNEL, sizeof *endpoint->metrics,
 						 channel->name);
 	weft_list_init(&endpoint->in_context);
@@ -148,7 +149,7 @@ static void empty(struct weft__endpoint *endpoint)
 		remove_lane(WEFT_CONTAINER_OF(endpoint->lanes.next, struct weft__rx_lane, in_endpoint));
 	while (!weft_list_empty(&endpoint->unexpected))
 		weft__loan_free(WEFT_CONTAINER_OF(endpoint->unexpected.next, struct weft_loan, link));
-	weft__fair_fini(&endpoint->fair);
+	weft__fair_release(&endpoint->fair);
 	while (!weft_list_empty(&endpoint->posted))
 		weft__op_finish(WEFT_CONTAINER_OF(endpoint->posted.next, struct weft_op, link), -WEFT_ECLOSED);
 	/* Their callbacks must come before the channel's memory goes. */
@@ -167,6 +168,7 @@ void weft__endpoint_drop(struct weft__endpoint *endpoint)
 	else
 		weft_work_cancel(endpoint->context->worker, &endpoint->arrival);
 	endpoint->channel->endpoints[endpoint->context->index] = NULL;
+	weft_work_cancel(endpoint->context->worker, &endpoint->count_transfers);
 	weft__channel_unref(endpoint->channel);
 	weft__metrics_close(endpoint->blocked_by.series);
 	weft__metrics_close(endpoint->metrics);

@@ -64,8 +64,9 @@ struct weft__endpoint {
 	unsigned int fifo_count;      /* messages to serve in order of arrival, since some are in no flow */
 	unsigned int slice_depth;     /* while it is not 0, weft__backlog_run frees a dropped endpoint */
 	uint64_t last_slice;          /* in which they were served */
-	struct weft__shedder shedder, call_shedder;  /* for those, and for the program's own queue of deferred calls */
-	_Atomic unsigned int unanswered, lane_count; /* see weft__channel_activity */
+	struct weft__shedder shedder, call_shedder; /* for those, and for the program's own queue of deferred calls */
+	_Atomic unsigned int unanswered, lane_count, transfer_count; /* see weft__channel_activity */
+	struct weft_work_item count_transfers;
 	struct {
 		uint32_t send_queue, receive_queue, blocked;
 	} sampled; /* node/metrics.c sums the lanes here, over several calls */
@@ -110,6 +111,8 @@ void weft__endpoint_add_lane(struct weft__endpoint *endpoint, struct weft__rx_la
 /* The work items for arrival and leaving: the worker learns of the endpoint, or drops it. */
 void weft__endpoint_arrive(struct weft_work_item *arrival, unsigned int events);
 void weft__endpoint_leave(struct weft_work_item *leaving, unsigned int events);
+/* The work item that updates transfer_count. */
+void weft__endpoint_count_transfers(struct weft_work_item *item, unsigned int events);
 /* Ends what is open on it, with the callbacks of that, and frees it; also one that has not arrived. */
 void weft__endpoint_drop(struct weft__endpoint *endpoint);
 /* Runs the handlers and peer events that are due, at most max of each per endpoint. Returns how many. */

@@ -124,7 +124,7 @@ void weft__fair_charge(struct weft__fair_queue *queue, struct weft__fair_flow *f
 	queue->virtual_ns = MAX(queue->virtual_ns, queue->flow_count ? start_ns : queue->max_finish_ns);
 }
 
-void weft__fair_fini(struct weft__fair_queue *queue)
+void weft__fair_release(struct weft__fair_queue *queue)
 {
 	WEFT_ASSERT(!queue->flow_count);
 	(void)weft__fair_peek(queue, NULL);

@@ -39,6 +39,6 @@ void weft__fair_remove(struct weft__fair_queue *queue, struct weft__fair_flow *f
 struct weft_list *weft__fair_peek(struct weft__fair_queue *queue, bool (*may_run)(struct weft_list *item));
 void weft__fair_charge(struct weft__fair_queue *queue, struct weft__fair_flow *flow, uint64_t cost_ns);
 /* Releases the flows of a queue that has no items. */
-void weft__fair_fini(struct weft__fair_queue *queue);
+void weft__fair_release(struct weft__fair_queue *queue);
 
 #endif

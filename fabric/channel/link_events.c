@@ -16,6 +16,7 @@
 #include "link/upcalls.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static struct weft_sender *sender_of(const struct weft_list *in_link)
@@ -60,9 +61,12 @@ void weft__on_link_dormant(struct weft__link *link)
 {
 	weft__caller_leave(link);
 	park_without_path(link); /* one may have got credit since the others were parked */
-	WEFT_LIST_FOR_EACH(at, &link->users.senders)
+	WEFT_LIST_FOR_EACH(at, &link->users.senders) {
 		for (unsigned int i = 0; i < sender_of(at)->lane_count; i++)
 			weft__tx_lane_renew(&sender_of(at)->lanes[i]);
+		if (!sender_of(at)->requests_out && !sender_of(at)->unsent)
+			weft__sender_free_requests(sender_of(at));
+	}
 }
 
 void weft__on_link_down(struct weft__link *link, int cause)
@@ -157,7 +161,8 @@ void weft__tx_lane_terms(const struct weft__tx_lane *lane, struct weft__lane_ter
 	out->delivery = (uint8_t)channel->opts.delivery;
 	out->priority = (uint8_t)channel->opts.priority;
 	out->max_message_bytes = channel->opts.max_message_bytes;
-	memcpy(out->channel, channel->name, sizeof out->channel);
+	memcpy(out->channel, lane->sender->has_remote_channel ? strchr(lane->sender->peer, 0) + 1 : channel->name,
+	       sizeof out->channel);
 }
 
 void weft__on_credit(struct weft__tx_lane *lane, uint64_t max_message_bytes, bool is_first)
@@ -213,7 +218,10 @@ void weft__on_rx_lane_close(struct weft__rx_lane *lane, int cause)
 	if (lane->endpoint)
 		weft__gauge_add(&lane->endpoint->lane_count, -1);
 	weft_list_remove(&lane->in_endpoint);
+	if (lane->endpoint && !lane->endpoint->queued_count)
+		weft__fair_release(&lane->endpoint->fair);
 	weft__peer_gone(lane, cause);
+	free(lane->reply_time);
 	weft__fair_flow_put(lane->flow);
 }
 

@@ -128,7 +128,7 @@ static inline struct weft__reply_to destination_of(const struct weft_rx *rx)
 
 	return (struct weft__reply_to){(struct weft__link *)(uintptr_t)rx->reserved[WEFT__RX_LINK],
 				       rx->reserved[WEFT__RX_REQUEST_ID], lane->id,
-				       weft__class_of((enum weft_priority)lane->terms.priority)};
+				       weft__class_of((enum weft_priority)lane->terms.priority), WEFT_NEVER};
 }
 
 int weft__reply_to(struct weft_rx *rx, struct weft__reply_to *to)
@@ -142,6 +142,7 @@ int weft__reply_to(struct weft_rx *rx, struct weft__reply_to *to)
 	if (!link || link->state != WEFT__LINK_UP) /* after a broken path, the requester no longer waits either */
 		return weft_set_error(WEFT_EPEERRESET, "\"%s\", which asked, is gone", rx->peer);
 	*to = destination_of(rx);
+	to->deadline_ns = weft_rx_deadline(rx);
 	if (rx->reserved[WEFT__RX_STATE] & WEFT__RX_FAILED)
 		weft__reply_retract(to);
 	return 0;

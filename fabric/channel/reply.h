@@ -32,6 +32,7 @@ struct weft__reply_to {
 	uint64_t request_id;
 	uint16_t lane;
 	uint8_t class_; /* of the request's channel: a reply is as urgent as its request */
+	uint64_t deadline_ns;
 };
 
 /* Marks the request as answered and says where the answer goes. */

@@ -4,6 +4,7 @@
  * operation waits on the heap, up to memory_max_bytes for each worker. Beyond that, the requester gets an error.
  */
 #include "channel/backlog.h"
+#include "channel/link_overload.h"
 #include "channel/reply.h"
 #include "context/memory.h"
 #include "context/op.h"
@@ -12,6 +13,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <weft/log.h>
 
 #define BUFFER_WAIT_NS UINT64_C(10000000000)
@@ -29,10 +31,28 @@ bool weft__may_have_more(unsigned int has, unsigned int free_count, unsigned int
 	return has ? has < free_count && firsts < free_count : free_count > 0;
 }
 
+static bool holds_replies(const struct weft__link *link, uint16_t lane_id)
+{
+	const struct weft__rx_lane *lane = weft__rx_lane_at(link, lane_id);
+
+	return lane && lane->holds_replies;
+}
+
+/* Replies may outlast their lane, so its successor's count must not wrap. */
+static void count_queued(const struct weft__link *link, uint16_t lane_id, size_t added_bytes, size_t removed_bytes)
+{
+	struct weft__rx_lane *lane = weft__rx_lane_at(link, lane_id);
+
+	weft__channels(link->context)->replies.queued_bytes += added_bytes - removed_bytes;
+	if (lane)
+		lane->queued_reply_bytes += added_bytes - MIN(removed_bytes, lane->queued_reply_bytes);
+}
+
 bool weft__replies_wait(const struct weft__reply_to *to)
 {
 	WEFT_LIST_FOR_EACH(at, &to->link->users.replies)
-		if (op_at(at)->as.reply.class_ == to->class_)
+		if (op_at(at)->as.reply.class_ == to->class_ &&
+		    (op_at(at)->as.reply.lane == to->lane || !holds_replies(to->link, op_at(at)->as.reply.lane)))
 			return true;
 	return false;
 }
@@ -111,12 +131,13 @@ static bool enqueue(const struct weft__reply_to *to, bool is_error, const void *
 	op->as.reply.give_up_ns = 0;
 	op->as.reply.len_bytes = len_bytes;
 	op->as.reply.request_id = to->request_id;
+	op->as.reply.deadline_ns = is_error ? WEFT_NEVER : to->deadline_ns;
 	op->as.reply.lane = to->lane;
 	op->as.reply.class_ = to->class_;
 	op->as.reply.is_error = is_error;
 	weft_list_push_back(&link->users.replies, &op->link);
 	replies->link_count += !link->users.reply_count++;
-	replies->queued_bytes += len_bytes;
+	count_queued(link, to->lane, len_bytes, 0);
 	link->lanes.numbers[to->lane].replies++;
 	weft__link_busy(link);
 	if (weft__replies_pile_up(context))
@@ -130,7 +151,7 @@ static void dequeue(struct weft__link *link, struct weft_op *op)
 
 	weft_list_remove(&op->link);
 	replies->link_count -= !--link->users.reply_count;
-	replies->queued_bytes -= op->as.reply.len_bytes;
+	count_queued(link, op->as.reply.lane, 0, op->as.reply.len_bytes);
 	replies->heap_bytes -= op->as.reply.heap_bytes;
 	link->lanes.numbers[op->as.reply.lane].replies--;
 	if (op->as.reply.buf)
@@ -156,11 +177,20 @@ int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void 
 		     size_t len_bytes)
 {
 	struct weft__context *context = to->link->context;
-	int rc = buf || !may_take_buffer(to->link) ? 0 : copy_to_pool(context, data, len_bytes, &buf);
+	enum weft__reply_action action = weft__replies_wait(to) ? WEFT__REPLY_HOLD : WEFT__REPLY_SEND;
+	int rc;
 
+	if (action == WEFT__REPLY_SEND && !is_error && to->deadline_ns != WEFT_NEVER)
+		action = weft__reply_action(to, len_bytes);
+	if (action == WEFT__REPLY_DROP) {
+		if (buf)
+			weft_buf_put(buf);
+		return 0;
+	}
+	rc = buf || !may_take_buffer(to->link) ? 0 : copy_to_pool(context, data, len_bytes, &buf);
 	if (rc < 0 && rc != -WEFT_EAGAIN && !weft__reply_is_small(to->link, len_bytes))
 		return rc;
-	if (buf && !weft__replies_wait(to) && weft__reply_tx(to, is_error, NULL, buf, len_bytes)) {
+	if (buf && action == WEFT__REPLY_SEND && weft__reply_tx(to, is_error, NULL, buf, len_bytes)) {
 		weft_buf_put(buf);
 		return 0;
 	}
@@ -216,7 +246,7 @@ static void find_buffer(const struct weft__link *link, struct weft_op *op)
 			op_at(at)->as.reply.give_up_ns = 1;
 	code = -WEFT_ENOMEM;
 	memcpy(op + 1, &code, sizeof code);
-	weft__channels(op->context)->replies.queued_bytes -= op->as.reply.len_bytes - sizeof code;
+	count_queued(link, op->as.reply.lane, sizeof code, op->as.reply.len_bytes);
 	op->as.reply.len_bytes = sizeof code;
 	op->as.reply.is_error = true;
 }
@@ -224,12 +254,21 @@ static void find_buffer(const struct weft__link *link, struct weft_op *op)
 bool weft__replies_flush(struct weft__link *link)
 {
 	bool full[WEFT_CLASS_COUNT] = {false};
+	uint64_t held_lanes = 0;
 
 	WEFT_LIST_FOR_EACH(at, &link->users.replies) {
 		struct weft_op *op = op_at(at);
-		struct weft__reply_to to = {link, op->as.reply.request_id, op->as.reply.lane, op->as.reply.class_};
+		struct weft__reply_to to = {link, op->as.reply.request_id, op->as.reply.lane, op->as.reply.class_,
+					    op->as.reply.deadline_ns};
+		enum weft__reply_action action;
 
-		if (full[to.class_])
+		if (full[to.class_] || held_lanes >> to.lane & 1)
+			continue;
+		action = weft__reply_action(&to, op->as.reply.len_bytes);
+		held_lanes |= (uint64_t)(action == WEFT__REPLY_HOLD) << to.lane;
+		if (action == WEFT__REPLY_DROP)
+			dequeue(link, op);
+		if (action != WEFT__REPLY_SEND)
 			continue;
 		if (!op->as.reply.buf && !weft__reply_is_small(link, op->as.reply.len_bytes))
 			find_buffer(link, op);

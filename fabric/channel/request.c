@@ -8,6 +8,7 @@
 #include "channel/channels.h"
 #include "channel/deadline.h"
 #include "channel/endpoint.h"
+#include "channel/link_overload.h"
 #include "channel/receive.h"
 #include "channel/send.h"
 #include "channel/traced.h"
@@ -21,7 +22,6 @@
 #include <sys/param.h>
 #include <weft/assert.h>
 
-#define SWEEP_NS UINT64_C(1000000)
 #define NO_SLOT UINT32_MAX
 
 /* So that sending a request need not compare deadlines. */
@@ -32,7 +32,7 @@ static inline void sweep_soon(struct weft__context *context)
 	if (requests->is_sweep_soon)
 		return;
 	requests->is_sweep_soon = true;
-	weft_timer_set(context->worker, &requests->sweep, weft_worker_now(context->worker) + SWEEP_NS);
+	weft_timer_set(context->worker, &requests->sweep, weft_worker_now(context->worker) + WEFT__SWEEP_NS);
 }
 
 static int make_table(struct weft_sender *sender)
@@ -92,6 +92,11 @@ static void end_request(struct weft_op *op)
 
 void weft__request_finish(struct weft_op *op, int status)
 {
+	struct weft__transfer_time *transfer = op->as.request.sender->request_time;
+
+	if (transfer && status == -WEFT_ETIMEDOUT && op->as.request.deadline_ns != WEFT_NEVER &&
+	    op->as.request.is_admitted)
+		transfer->missed_ns = weft_worker_now(op->context->worker);
 	free_slot(op);
 	weft__op_finish(op, status);
 	if (op->as.request.sender->wants_writable)
@@ -162,6 +167,13 @@ static inline __attribute__((always_inline)) int send_request(struct weft_sender
 	return rc;
 }
 
+static void leave_unsent(struct weft_sender *sender, struct weft_op *op)
+{
+	op->as.request.sequence = sender->lane0->next_sequence + INT32_MAX / 2; /* no failover finds it delivered */
+	op->as.request.is_admitted = false;
+	sweep_soon(sender->context);
+}
+
 /* A request with a deadline. Its header tells the server, if that can read it. */
 static __attribute__((noinline)) int send_timed(struct weft_sender *sender, struct weft_op *op, const void *data,
 						size_t len_bytes, unsigned int tx_flags, unsigned int meta_flags)
@@ -173,12 +185,18 @@ static __attribute__((noinline)) int send_timed(struct weft_sender *sender, stru
 	if (op->as.request.deadline_ns != WEFT_NEVER && weft__deadline_is_sent(sender)) {
 		head[1] = weft_clock_now(weft_worker_clock(sender->context->worker));
 		head[0] = op->as.request.deadline_ns - MIN(op->as.request.deadline_ns, head[1]);
+		if (weft__path_may_queue(sender->path) &&
+		    weft__link_sheds_request(sender, len_bytes, head[1], head[0])) {
+			leave_unsent(sender, op);
+			return 0;
+		}
 		meta_flags |= WEFT__HAS_HEADER | WEFT__TIMED | (sender->resets_clock ? WEFT__RESETS_CLOCK : 0);
 		skipped = 0;
 	}
 	rc = send_request(sender, op, head + skipped, (uint32_t)(sizeof head - skipped * sizeof *head), data, len_bytes,
 			  tx_flags, meta_flags);
 	if (rc == 0) {
+		op->as.request.is_admitted = true;
 		sender->resets_clock = false;
 		sweep_soon(sender->context);
 	}
@@ -240,8 +258,7 @@ struct weft_op *weft__request_new(struct weft_sender *sender, uint64_t deadline_
 	op->user = user;
 	op->as.request.on_reply = on_reply;
 	op->as.request.deadline_ns = deadline_ns;
-	op->as.request.sequence = sender->lane0->next_sequence + INT32_MAX / 2; /* no failover finds it delivered */
-	sweep_soon(sender->context);
+	leave_unsent(sender, op);
 	return op;
 }
 
@@ -448,44 +465,4 @@ void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
 		if (op && (int32_t)(op->as.request.sequence - next_sequence) < 0)
 			weft__request_finish(op, -WEFT_EPEERRESET);
 	}
-}
-
-/* Ends what is past its deadline; returns the earliest deadline that remains. */
-static uint64_t sweep_sender(struct weft_sender *sender, uint64_t now_ns)
-{
-	uint32_t window = sender->endpoint->channel->opts.request_window;
-	uint32_t left = sender->requests_out;
-	uint64_t earliest_ns = WEFT_NEVER;
-
-	for (uint32_t i = 0; left && i < window; i++) {
-		struct weft_op *op = sender->requests[i].op;
-
-		if (!op)
-			continue;
-		left--;
-		if (op->as.request.deadline_ns <= now_ns) {
-			weft__request_finish(op, op->status ? op->status : -WEFT_ETIMEDOUT);
-			continue;
-		}
-		if (op->status) /* marked by weft__requests_reset */
-			op->as.request.deadline_ns = 0;
-		earliest_ns = MIN(earliest_ns, op->as.request.deadline_ns);
-	}
-	return earliest_ns;
-}
-
-void weft__requests_sweep(struct weft_timer *timer, void *user)
-{
-	struct weft__context *context = user;
-	struct weft__request_set *requests = &weft__channels(context)->requests;
-	uint64_t now_ns = weft_worker_now(context->worker), earliest_ns = WEFT_NEVER;
-
-	requests->is_sweep_soon = false;
-	WEFT_LIST_FOR_EACH(at, &requests->senders) {
-		uint64_t due_ns = sweep_sender(WEFT_CONTAINER_OF(at, struct weft_sender, in_requesters), now_ns);
-
-		earliest_ns = MIN(earliest_ns, due_ns);
-	}
-	if (earliest_ns != WEFT_NEVER && !requests->is_sweep_soon) /* a callback may have sent a request */
-		weft_timer_set(context->worker, timer, MAX(earliest_ns, now_ns + SWEEP_NS));
 }

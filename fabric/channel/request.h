@@ -9,6 +9,8 @@
 
 #include <weft/request.h>
 
+#define WEFT__SWEEP_NS UINT64_C(1000000)
+
 /* weft_request without a look at the trace context. */
 int weft__request_flagged(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
 			  weft_reply_fn *on_reply, void *user, struct weft_op **out, unsigned int tx_flags,

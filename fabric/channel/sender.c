@@ -79,8 +79,8 @@ int weft__sender_join_link(struct weft_sender *sender)
 	return 0;
 }
 
-int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, const char *peer,
-		     const struct weft_sender_opts *opts, struct weft_sender **out)
+int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel, const char *remote_channel,
+			 const char *peer, const struct weft_sender_opts *opts, struct weft_sender **out)
 {
 	struct weft__context *context = weft__context_of(worker);
 	struct weft__endpoint *endpoint;
@@ -95,19 +95,26 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	if (!peer || strlen(peer) > 2 * WEFT_NAME_MAX + 1)
 		return weft_set_error(WEFT_EINVAL, "a peer's name is NODE or NODE/WORKER, each at most %d bytes",
 				      WEFT_NAME_MAX);
+	if (remote_channel && !weft__name_valid(remote_channel))
+		return weft_set_error(WEFT_EINVAL, "\"%s\" is not a valid channel name", remote_channel);
 	if (context->closing)
 		return weft_set_error(WEFT_ECLOSED, "no sender to \"%s\": the worker is being closed", peer);
 	endpoint = weft__endpoint_of(context, channel);
 	if (!endpoint)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: poll the worker first",
 				      channel->name);
-	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes + strlen(peer) + 1);
+	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes + strlen(peer) + 1 +
+				   (remote_channel ? WEFT_NAME_MAX + 1 : 0));
 	if (!sender)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a sender to \"%s\"", peer);
 	sender->context = context;
 	sender->endpoint = endpoint;
 	sender->opts = full;
 	sender->peer = strcpy((char *)&sender->lanes[channel->opts.lanes], peer);
+	sender->has_remote_channel = remote_channel;
+	if (remote_channel)
+		snprintf(strchr((char *)&sender->lanes[channel->opts.lanes], 0) + 1, WEFT_NAME_MAX + 1, "%s",
+			 remote_channel);
 	sender->lane_count = (uint8_t)channel->opts.lanes;
 	sender->lane0 = &sender->lanes[0];
 	sender->class_ = weft__class_of(channel->opts.priority);
@@ -129,6 +136,12 @@ int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, c
 	return 0;
 }
 
+int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, const char *peer,
+		     const struct weft_sender_opts *opts, struct weft_sender **out)
+{
+	return weft__sender_open_as(worker, channel, NULL, peer, opts, out);
+}
+
 /* What the driver has not taken is dropped with the lanes. */
 void weft__sender_close_lanes(struct weft_sender *sender, int cause)
 {
@@ -140,6 +153,14 @@ void weft__sender_close_lanes(struct weft_sender *sender, int cause)
 		weft__link_report_loss(sender->link, bytes, cause);
 	for (unsigned int i = 0; i < sender->lane_count; i++)
 		weft__tx_lane_close(&sender->lanes[i], cause);
+}
+
+void weft__sender_free_requests(struct weft_sender *sender)
+{
+	free(sender->requests);
+	free(sender->request_time);
+	sender->requests = NULL;
+	sender->request_time = NULL;
 }
 
 void weft_sender_close(struct weft_sender **sender_ptr)
@@ -162,7 +183,7 @@ void weft_sender_close(struct weft_sender **sender_ptr)
 	weft_list_remove(&sender->in_requesters);
 	if (sender->link && sender->link->state == WEFT__LINK_DORMANT && weft_list_empty(&sender->link->users.senders))
 		weft__link_end(sender->link, -WEFT_ECLOSED); /* nobody is left who could wake it */
-	free(sender->requests);
+	weft__sender_free_requests(sender);
 	free(sender);
 }
 

@@ -36,8 +36,9 @@ struct weft_sender {
 	uint8_t events[WEFT__SENDER_EVENTS]; /* due, oldest first; each at most once */
 	uint8_t event_count;
 	bool wants_writable;
-	bool resets_clock; /* the peer has found a request expired that was not, so a clock has jumped */
-	bool parked;       /* was ready; its link is idle, and the next send wakes it */
+	bool resets_clock;       /* the peer has found a request expired that was not, so a clock has jumped */
+	bool parked;             /* was ready; its link is idle, and the next send wakes it */
+	bool has_remote_channel; /* whose name follows the peer's */
 	uint8_t lane_count;
 	int status;                      /* 0 ready, -WEFT_EAGAIN not yet, else why it is lost */
 	int last_cause;                  /* why it was last lost, or failed to connect; 0: never */
@@ -45,14 +46,17 @@ struct weft_sender {
 	uint64_t woken_sequence;         /* how much it had sent when it was last told that there may be room */
 	struct weft_list in_link, in_endpoint, in_events, in_blocked, in_requesters;
 
-	struct weft__request_slot *requests; /* made at the first request */
-	struct weft__unsent *unsent;         /* see unsent.c; NULL: no request is queued */
+	struct weft__request_slot *requests;      /* made at the first request */
+	struct weft__unsent *unsent;              /* see unsent.c; NULL: no request is queued */
+	struct weft__transfer_time *request_time; /* see link_overload.c; NULL until its path has had a queue */
 	uint32_t request_free, requests_out;
 	struct weft__tx_lane lanes[]; /* lane_count */
 };
 
 /* Joins the link to the peer and takes lanes on it. */
 int weft__sender_join_link(struct weft_sender *sender);
+/* Frees what only requests need. None may be outstanding. */
+void weft__sender_free_requests(struct weft_sender *sender);
 void weft__sender_close_lanes(struct weft_sender *sender, int cause);
 
 /* ---- sender_events.c ---- */

@@ -89,13 +89,14 @@ struct weft_op {
 			uint64_t deadline_ns;
 			uint32_t slot, generation;
 			uint32_t sequence; /* in its lane, where that is kept */
+			bool is_admitted;  /* with a deadline: it was handed to the path */
 		} request;
 		struct {
 			struct weft_buf *buf; /* holds the answer; NULL: it follows the operation, on the heap */
 			size_t heap_bytes;    /* of that allocation; 0: the operation is one of the table */
 			uint64_t give_up_ns;  /* if it still has no buffer then; 0: it has not asked for one */
 			size_t len_bytes;
-			uint64_t request_id;
+			uint64_t request_id, deadline_ns;
 			uint16_t lane;
 			uint8_t class_;
 			bool is_error;

@@ -124,6 +124,11 @@ struct weft__rx_lane {
 	uint64_t clock_sampled_ns; /* when that was measured */
 	uint64_t deadline_ns;      /* of the last request that had one */
 	uint64_t timeout_ns;       /* that it was sent with */
+	/* channel/link_overload.c */
+	struct weft__transfer_time *reply_time; /* NULL until its path has had a queue */
+	uint64_t reply_bytes;                   /* moving average of the large replies that had deadlines */
+	uint64_t queued_reply_bytes;
+	bool holds_replies; /* they wait only so that they can expire, and other lanes' may overtake them */
 };
 
 /* Whether the lane's credit allows a message of this length. */

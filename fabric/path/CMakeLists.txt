@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 target_sources(weft_fabric PRIVATE
-               device.c driver.c fast_path.c flow.c fragment.c lifecycle.c metrics.c packet.c port.c seal.c shares.c
+               device.c driver.c fast_path.c flow.c fragment.c lifecycle.c metrics.c packet.c port.c queues.c seal.c shares.c
                handshake/accepted.c handshake/connect.c handshake/handshake.c handshake/hello.c handshake/listener.c
                handshake/reset.c
                keepalive/message.c keepalive/monitor.c keepalive/ping.c keepalive/responder.c

@@ -41,6 +41,24 @@ def test_no_call_fails_while_each_weftd_and_the_server_restart(cluster, program)
     assert_no_failure(caller)
 
 
+@pytest.mark.ci
+def test_no_call_fails_when_the_only_registration_expires(cluster, program):
+    near, far, _ = cluster.up(3, "--grace", "4s", security="tls")
+    server = serve(far, program)
+    caller = near.start(program("requests"), "call", 100, 1, 0)
+    await_replies(caller, 5)
+
+    def is_registered():
+        return "service" in near.run("weft", "registry", "ls", "--stale").stdout
+    assert is_registered()
+    far.member.kill()
+    eventually(lambda: not is_registered(), "the registration's expiry")
+    await_replies(caller, 5)
+    assert "failed" not in caller.stdout
+    server.kill()
+    caller.expect("failed WEFT_ENOENT")
+
+
 def test_a_shutdown_waits_for_empty_requests_but_not_for_probes(cluster, program):
     far, near = cluster.up(2, "--grace", "1m", voters=1)
     server = serve(far, program, "probed")

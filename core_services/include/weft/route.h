@@ -6,7 +6,8 @@
  * Messages go straight to the instance; picking takes no lock, allocation or system call. Only weft_route_request_retry
  * sends anything again: any other request whose instance dies ends as weft/request.h says. A route sends nothing new to
  * an instance that drains or unregisters, and waits for the requests in flight there. But while it has no other instance
- * and is connecting to one, it keeps using the one that drains, for up to a second.
+ * and is connecting to one, it keeps using the one that drains, for up to a second. While a shared name has no other
+ * instance, a route without refuse_stale also keeps one that answers although its probe has timed out or its registration has expired.
  *
  * Instances on other hosts are reached over the networks that the node listens on. A node without a listen option joins
  * the network that its member shares (weft_node_join_network). Their addresses are also given to weft_node_set_peer.

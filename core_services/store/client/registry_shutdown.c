@@ -33,11 +33,13 @@ static int wait_until_quiet(struct weft_control *control, struct weft_channel *c
 		uint64_t traffic = activity.received_messages;
 		uint64_t now_ns = weft_clock_now(weft_clock_real());
 
-		if (traffic != last_traffic)
+		if (traffic != last_traffic || activity.transfers)
 			active_ns = now_ns;
 		last_traffic = traffic;
 		if (activity.unanswered)
 			rc = weft_set_error_static(WEFT_EAGAIN, "requests are still unanswered");
+		else if (activity.transfers)
+			rc = weft_set_error_static(WEFT_EAGAIN, "a request or reply is still being transferred");
 		else if (now_ns - active_ns < (activity.lanes ? QUIET_WITH_SENDERS_NS : QUIET_NS))
 			rc = weft_set_error_static(WEFT_EAGAIN, "callers may still be sending");
 		else

@@ -105,7 +105,7 @@ int weft_route_open(struct weft_control *control, struct weft_channel *channel, 
 	return 0;
 }
 
-static void free_when_idle(struct weft_route *route)
+void weft__route_free_when_idle(struct weft_route *route)
 {
 	if (route->outstanding)
 		return;
@@ -125,15 +125,17 @@ void weft_route_close(struct weft_route **route_ptr)
 	weft_registry_watch_close(&route->watch);
 	weft_timer_cancel(route->worker, &route->review);
 	weft_timer_cancel(route->worker, &route->check);
-	WEFT_LIST_FOR_EACH(at, &route->targets)
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->sender);
+		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->probe_sender);
+	}
 	route->closed = true;
 	if (route->guarded) {
 		route->outstanding++; /* the last request to end must not free the route yet */
 		weft__route_guard_close(route);
 		route->outstanding--;
 	}
-	free_when_idle(route);
+	weft__route_free_when_idle(route);
 }
 
 static int check_view(const struct weft_route *route)
@@ -240,14 +242,14 @@ void weft__route_end_request(struct weft_route *route, struct route_request *req
 	}
 	route->outstanding--;
 	if (route->closed)
-		free_when_idle(route);
+		weft__route_free_when_idle(route);
 }
 
 static void on_request_end(struct weft_rx *reply, int status, void *user)
 {
 	struct route_request *request = user;
 
-	target_end_request(request->target);
+	target_end_request(request->target, status);
 	weft__route_end_request(request->target->route, request, reply, status);
 }
 
@@ -262,7 +264,7 @@ static int send_unguarded(struct weft_route *route, const void *data, size_t len
 	request->target = route->chosen[rc];
 	rc = weft__request_or_queue(request->target->sender, data, len_bytes, deadline_ns, on_request_end, request, op);
 	if (rc == 0)
-		request->target->outstanding++;
+		target_begin_request(request->target);
 	return rc;
 }
 

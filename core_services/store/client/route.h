@@ -15,6 +15,9 @@
 
 #define ROUTE_RETRY_NS UINT64_C(100000000)
 
+/* Why the registry no longer offers a target that the route keeps as its last resort (route_fallback.c). */
+enum fallback { FALLBACK_NONE, FALLBACK_UNHEALTHY, FALLBACK_EXPIRED };
+
 /* An instance that fits the filter, or did. */
 struct target {
 	struct weft_list link;
@@ -38,6 +41,12 @@ struct target {
 	unsigned int failed_checks; /* in a row */
 	char trouble[344];          /* what went wrong when the sender was opened */
 	uint64_t node_id;           /* 0: not known */
+	uint64_t waiting_ns;        /* since when requests have gone without any answer; 0: none has */
+	enum fallback fallback;
+	uint64_t fallback_ns;             /* since when */
+	struct weft_sender *probe_sender; /* of a fallback that has a probe */
+	uint64_t probe_interval_ns, probed_ns;
+	bool is_probing; /* the probe counts as outstanding */
 	char member[sizeof(((struct weft_instance *)0)->member)];
 	const char *addresses; /* behind the peer */
 	char peer[];
@@ -89,6 +98,8 @@ unsigned int weft__route_try_pick(struct weft_route *route, struct weft_picker *
 int weft__route_check_stale(const struct weft_route *route, unsigned int index);
 /* The index of a chosen target, or an error. */
 int weft__route_pick(struct weft_route *route, struct weft_picker *picker);
+/* Frees a closed route, unless something is outstanding. */
+void weft__route_free_when_idle(struct weft_route *route);
 /* Frees the request and calls its callback. May free the route. */
 void weft__route_end_request(struct weft_route *route, struct route_request *request, struct weft_rx *reply,
 			     int status);
@@ -106,6 +117,11 @@ int weft__route_follow(struct weft_route *route);
 /* Retires the targets that drain, unless the route has no other yet and is still connecting to one. */
 void weft__route_retire_draining(struct weft_route *route);
 
+/* Keeps the target as a fallback if it qualifies, and returns whether it did. */
+bool weft__route_fall_back(struct target *target, const struct weft_instance *instance, enum fallback cause);
+/* Probes the fallbacks, and retires those that are silent, disconnected or no longer needed. */
+void weft__route_check_fallbacks(struct weft_route *route);
+
 /* Opens the target's sender. False: it is to be tried again. */
 bool weft__route_connect(struct target *target);
 /* Sets the sentence that says why no target is ready. Returns -WEFT_EAGAIN. */
@@ -120,9 +136,24 @@ static inline void route_review_soon(struct weft_route *route)
 	weft_timer_set(route->worker, &route->review, 0);
 }
 
-static inline void target_end_request(struct target *target)
+static inline void target_retire(struct target *target)
+{
+	target->retired = true;
+	route_review_soon(target->route);
+}
+
+static inline void target_begin_request(struct target *target)
+{
+	target->outstanding++;
+	if (!target->waiting_ns)
+		target->waiting_ns = weft_worker_now(target->route->worker);
+}
+
+static inline void target_end_request(struct target *target, int status)
 {
 	target->outstanding--;
+	if (status != -WEFT_ETIMEDOUT && status != -WEFT_ECANCELED)
+		target->waiting_ns = target->outstanding ? weft_worker_now(target->route->worker) : 0;
 	if (!target->route->closed && !target->chosen && !target->outstanding)
 		route_review_soon(target->route);
 }

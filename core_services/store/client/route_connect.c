@@ -85,6 +85,7 @@ void weft__route_check(struct weft_timer *timer, void *user)
 		}
 	}
 	weft__route_retire_draining(route);
+	weft__route_check_fallbacks(route);
 }
 
 /* ---- the sender ---- */
@@ -104,6 +105,8 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	} else if (event != WEFT_SENDER_WRITABLE) {
 		weft__route_check_soon(route);
 	}
+	if (event != WEFT_SENDER_WRITABLE)
+		weft__route_check_fallbacks(route);
 	if (event == WEFT_SENDER_FAILED) {
 		weft_sender_close(&target->sender);
 		if (!weft_timer_is_set(&route->review))

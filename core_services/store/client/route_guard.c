@@ -122,7 +122,7 @@ static int attempt(struct guarded_request *guarded, uint64_t now_ns, struct weft
 	weft__guard_admit(guard, &guarded->permit, now_ns);
 	guarded->target_generation = breaker_admit(&target->breaker, now_ns);
 	request_of(guarded)->target = target;
-	target->outstanding++;
+	target_begin_request(target);
 	return 0;
 }
 
@@ -179,7 +179,7 @@ static void on_attempt_end(struct weft_rx *reply, int status, void *user)
 	struct guarded_request *guarded = user;
 	struct route_request *request = request_of(guarded);
 
-	target_end_request(request->target);
+	target_end_request(request->target, status);
 	if (guarded->route->closed || !end_attempt(guarded, request->target, status))
 		weft__route_end_request(guarded->route, request, reply, status);
 }

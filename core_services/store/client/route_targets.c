@@ -107,14 +107,50 @@ static bool note_draining(struct weft_route *route, const struct weft_instance *
 	return true;
 }
 
+/* False: the instance is no target, or its probe is not the only reason to avoid it, or the route can do without it. */
+static bool note_unhealthy(struct weft_route *route, const struct weft_instance *instance)
+{
+	struct target *target = find(route, instance->token);
+	struct weft_instance healthy = *instance;
+
+	healthy.conditions &= ~(unsigned int)WEFT_UNHEALTHY;
+	return target && !fits(route, instance) && fits(route, &healthy) && strcmp(target->peer, instance->peer) == 0 &&
+	       weft__route_fall_back(target, instance, FALLBACK_UNHEALTHY);
+}
+
+static bool note_expired(struct weft_route *route, const struct weft_instance *instance)
+{
+	struct target *target = find(route, instance->token);
+
+	return target && weft__route_fall_back(target, instance, FALLBACK_EXPIRED);
+}
+
+/* An expired target takes the token of its new registration. It must not get calls once the name has a unique owner. */
+static void note_successor(struct weft_route *route, const struct weft_instance *instance)
+{
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
+		struct target *target = target_at(at);
+
+		if (target->fallback != FALLBACK_EXPIRED || target->retired)
+			continue;
+		if (instance->unique)
+			target_retire(target);
+		else if (target->node_id == weft__registry_watch_node_id(route->watch) &&
+			 strcmp(target->peer, instance->peer) == 0 && !find(route, instance->token))
+			target->seat.token = instance->token;
+	}
+}
+
 static void update(struct weft_route *route, const struct weft_instance *instance, bool is_wanted)
 {
 	struct target *target = find(route, instance->token);
 
 	if (target && is_wanted && strcmp(target->peer, instance->peer) == 0 &&
 	    strcmp(target->addresses, instance->addresses) == 0) {
-		if (target->seat.weight != instance->weight)
+		if (target->seat.weight != instance->weight || target->fallback)
 			route_review_soon(route);
+		target->fallback = FALLBACK_NONE;
+		weft_sender_close(&target->probe_sender);
 		target->seat = seat_of(instance);
 		target->load = instance->load;
 		target->unconfirmed = target->is_draining = false;
@@ -139,7 +175,7 @@ static void suspect(struct weft_route *route, uint64_t token)
 static void doubt_all(struct weft_route *route)
 {
 	WEFT_LIST_FOR_EACH(at, &route->targets)
-		target_at(at)->unconfirmed = true;
+		target_at(at)->unconfirmed = target_at(at)->fallback != FALLBACK_EXPIRED;
 }
 
 static void on_registry(enum weft_registry_event event, const struct weft_instance *instance, uint64_t revision,
@@ -151,13 +187,15 @@ static void on_registry(enum weft_registry_event event, const struct weft_instan
 	switch (event) {
 	case WEFT_REGISTRY_ADDED:
 	case WEFT_REGISTRY_CHANGED:
-		if (!note_draining(route, instance))
+		note_successor(route, instance);
+		if (!note_draining(route, instance) && !note_unhealthy(route, instance))
 			update(route, instance, fits(route, instance));
 		break;
 	case WEFT_REGISTRY_REMOVED:
 	case WEFT_REGISTRY_EXPIRED:
 		suspect(route, instance->token);
-		update(route, instance, false);
+		if (event == WEFT_REGISTRY_REMOVED || !note_expired(route, instance))
+			update(route, instance, false);
 		break;
 	case WEFT_REGISTRY_RESET:
 		doubt_all(route);
@@ -197,7 +235,7 @@ static void nominate(struct weft_route *route, struct target *target)
 	unsigned int places = route->opts.policy == WEFT_PICK_OLDEST ? 1 : WEFT_ROUTE_SENDERS_MAX;
 	unsigned int *count = &route->candidates.roster.count, at;
 
-	target->rank = rank_of(route, &target->seat);
+	target->rank = target->fallback ? UINT64_MAX : rank_of(route, &target->seat);
 	if (*count == places) {
 		if (route->chosen[places - 1]->rank < target->rank)
 			return;
@@ -226,6 +264,10 @@ static void dismiss_others(struct weft_route *route)
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		struct target *target = target_at(at);
 
+		if (!target->chosen && target->fallback) {
+			target->retired = true;
+			weft_sender_close(&target->probe_sender);
+		}
 		if (target->chosen || target->outstanding)
 			continue;
 		weft_sender_close(&target->sender);

@@ -23,6 +23,9 @@ WEFT_API enum weft__readiness weft__sender_readiness(const struct weft_sender *s
  */
 WEFT_API int weft__request_or_queue(struct weft_sender *sender, const void *data, size_t len_bytes,
 				    uint64_t deadline_ns, weft_reply_fn *on_reply, void *user, struct weft_op **op);
+/* Like weft_sender_open, but to the peer's channel remote_channel, unless that is NULL. Thread: owner. */
+WEFT_API int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel, const char *remote_channel,
+				  const char *peer, const struct weft_sender_opts *opts, struct weft_sender **out);
 /* Begins to reopen an idle link. Returns whether the link is open. Thread: owner. */
 WEFT_API bool weft__sender_reopen(struct weft_sender *sender);
 /* A trusted source says that the peer may have exited. The link ends as soon as the peer's host confirms that. Thread: owner. */
@@ -35,6 +38,8 @@ struct weft__channel_activity {
 	uint64_t received_messages;
 	unsigned int unanswered; /* requests that are queued, in a slow handler, or deferred */
 	unsigned int lanes;      /* that peers have open */
+	unsigned int
+		transfers; /* lanes with a large request or reply in flight; on other threads, as of the last call */
 };
 /* The counts of other threads' workers may be slightly old. Thread: any. */
 WEFT_API struct weft__channel_activity weft__channel_activity(struct weft_channel *channel);

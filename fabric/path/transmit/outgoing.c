@@ -60,7 +60,7 @@ bool weft__outgoing_holds_up(const struct weft__unit *unit)
 	return weft__outgoing_is_far_behind(unit->path, unit->small_before + unit->messages) && waits_with_many(unit);
 }
 
-static struct weft__tx_stream *stream_find(struct weft__path *path, uint8_t id, enum weft_class class_)
+struct weft__tx_stream *weft__tx_stream_find(struct weft__path *path, uint8_t id, enum weft_class class_)
 {
 	WEFT_LIST_FOR_EACH(at, &path->outgoing.streams) {
 		struct weft__tx_stream *stream = WEFT_CONTAINER_OF(at, struct weft__tx_stream, link);
@@ -79,6 +79,7 @@ static struct weft__tx_stream *stream_new(struct weft__path *path, uint8_t id, e
 							   struct weft__tx_stream, link);
 
 	WEFT_DASSERT(!stream->begun_count && !stream->unacked_bytes);
+	stream->end_bytes = (uint64_t)path->outgoing.next_number << 32; /* far from where the last one ended */
 	stream->id = id;
 	stream->class_ = (uint8_t)class_;
 	weft_list_init(&stream->in_ready);
@@ -94,6 +95,7 @@ static void count_queued(const struct weft__outgoing *outgoing, int change)
 	uint64_t bytes = outgoing->buf->pool ? MIN(outgoing->buf->capacity_bytes, SLACK_MAX * outgoing->total_bytes)
 					     : 0;
 
+	outgoing->stream->queued_bytes += (uint64_t)change * outgoing->total_bytes;
 	outgoing->path->outgoing.queued_count += (unsigned int)change;
 	weft__path_port(outgoing->path)->outgoing.queued_bytes += (uint64_t)change * bytes;
 }
@@ -115,7 +117,7 @@ bool weft__path_has_room(struct weft_path *base, enum weft_class class_, uint64_
 {
 	struct weft__path *path = weft__path_of(base);
 
-	return may_queue(path, stream_find(path, weft__path_port(path)->stream_of(meta, class_), class_)) &&
+	return may_queue(path, weft__tx_stream_find(path, weft__path_port(path)->stream_of(meta, class_), class_)) &&
 	       path->units.count + 2 * WEFT__PATH_UNITS_RESERVED < weft__flight_max_units(&path->flight);
 }
 
@@ -137,6 +139,7 @@ static void enqueue(struct weft__outgoing *outgoing)
 							path->admission.idle_ns >
 						path->recovery.timing.probe_floor_ns;
 	count_queued(outgoing, 1);
+	outgoing->stream->end_bytes += outgoing->total_bytes;
 	weft_list_init(&outgoing->in_ungranted);
 	weft_list_push_back(&outgoing->stream->queued, &outgoing->link);
 	weft_list_push_back(&path->outgoing.all, &outgoing->in_path);
@@ -165,7 +168,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		weft__ack_process_deferred(port); /* it may return a part of the allowance */
 	if (path->state != WEFT__PATH_UP)
 		return -WEFT_EAGAIN;
-	stream = stream_find(path, id, class_);
+	stream = weft__tx_stream_find(path, id, class_);
 	if (!has_slot(path, stream)) {
 		port->stats.full++;
 		return -WEFT_EAGAIN;
@@ -281,7 +284,7 @@ void weft__outgoing_arrived(struct weft__outgoing *outgoing, uint32_t len_bytes,
 struct weft__outgoing *weft__outgoing_find_ungranted(struct weft__path *path, const struct weft__frame *grant)
 {
 	for (unsigned int class_ = 0; class_ < WEFT_CLASS_COUNT; class_++) {
-		struct weft__tx_stream *stream = stream_find(path, grant->stream, class_);
+		struct weft__tx_stream *stream = weft__tx_stream_find(path, grant->stream, class_);
 
 		if (!stream)
 			continue;

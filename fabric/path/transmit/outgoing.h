@@ -22,6 +22,8 @@ struct weft__tx_stream {
 	struct weft_list ready;     /* with something to send, oldest first */
 	struct weft_list ungranted; /* begun, and not granted to their end */
 	uint64_t unacked_bytes;     /* of those that have begun */
+	uint64_t queued_bytes;      /* of the others */
+	uint64_t end_bytes;         /* a position that grows by each message; see weft__queue_sample */
 	unsigned int begun_count;
 	uint32_t turn_bytes; /* sent in its current turn */
 	uint8_t id, class_;
@@ -72,6 +74,8 @@ struct weft__port_outgoing {
 	unsigned int completion_first, completion_count;
 };
 
+/* NULL: the stream has no unfinished large message. */
+struct weft__tx_stream *weft__tx_stream_find(struct weft__path *path, uint8_t id, enum weft_class class_);
 /* 0, -WEFT_EAGAIN, -WEFT_EMSGSIZE. Takes a reference to the buffer. */
 int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const struct weft_tx_frame *frame);
 /* A chunk is acknowledged; head: so is the LARGE frame. Frees the message if it is complete. */

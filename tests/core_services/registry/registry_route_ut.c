@@ -333,6 +333,66 @@ static void closing_ends_retries_and_returns_permits(void)
 	end();
 }
 
+static void answer_probe(struct weft_rx *rx, void *status)
+{
+	if (*(int *)status < 0)
+		weft_reply_error(rx, *(int *)status);
+	else if (*(int *)status == 0) /* else it times out */
+		weft_reply(rx, "", 0);
+}
+
+static void the_last_instance_is_kept_after_a_probe_timeout_but_not_after_a_refusal(void)
+{
+	struct weft_route *strict;
+	struct weft_channel *health;
+	struct weft_sender *sender;
+	int status = 0;
+
+	begin(WEFT_PICK_ROUND_ROBIN);
+	CU_ASSERT_EQUAL_FATAL(weft_channel_open(a->node, "health", NULL, &health), 0);
+	weft_channel_handle(health, answer_probe, &status);
+	a->opts.probe = "health";
+	a->opts.probe_timeout_ns = 100 * MS;
+	open_route();
+	join(a);
+	status = -WEFT_EIO;
+	EVENTUALLY(pick() == -WEFT_ENOENT);
+	status = 0;
+	call(1);
+
+	opts.refuse_stale = true;
+	opts.filter.allow_stale = false;
+	CU_ASSERT_EQUAL_FATAL(weft_route_open(caller->control, caller->channel, "it", &opts, &strict), 0);
+	EVENTUALLY(weft_route_pick(strict, &sender, NULL) == 0);
+	status = 1;
+	EVENTUALLY(weft_route_pick(strict, &sender, NULL) == -WEFT_ENOENT);
+	weft_route_close(&strict);
+	CU_ASSERT_EQUAL(complete(request, 5), 0);
+	join(b);
+	call(4);
+	CU_ASSERT_EQUAL(b->asked, 4);
+	end();
+}
+
+/* Each probe is answered only when the next one comes, which is after its timeout. */
+static void an_instance_that_answers_its_probes_late_is_healthy(void)
+{
+	begin(WEFT_PICK_ROUND_ROBIN);
+	a->opts.probe = PARTY_CHANNEL;
+	a->opts.probe_timeout_ns = 50 * MS;
+	a->opts.probe_failures = 10;
+	a->holds = true;
+	party_register(a, "it");
+	while (!token_of(caller, "it", &available)) {
+		CU_ASSERT_FATAL(a->asked < 200);
+		EVENTUALLY(a->held_count > 1);
+		weft_call_reply(a->held[a->held_count - 2], 0, "", 0);
+		a->held[a->held_count - 2] = a->held[a->held_count - 1];
+		a->held_count--;
+	}
+	end();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -346,6 +406,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_failing_instance_is_ejected_but_not_the_last_one),
 		SUITE_CASE(a_route_says_when_its_guard_admits_again),
 		SUITE_CASE(closing_ends_retries_and_returns_permits),
+		SUITE_CASE(the_last_instance_is_kept_after_a_probe_timeout_but_not_after_a_refusal),
+		SUITE_CASE(an_instance_that_answers_its_probes_late_is_healthy),
 	};
 
 	return parties_main("registry_route", cases, SUITE_COUNT(cases), argc, argv);

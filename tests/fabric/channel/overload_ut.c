@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Unequal clients of one service, in simulation. WEFT_TEST_SEED chooses other runs.
+ * Unequal clients of one service, and links of limited rate, in simulation. WEFT_TEST_SEED chooses other runs.
  */
 #include "service_sim.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
+#include <weft_internal/requests.h>
 
 /* A client keeps in_flight requests outstanding, or else sends `burst` every gap_ns on average. */
 static struct load {
 	struct request request;
-	unsigned int in_flight, burst;
+	unsigned int in_flight, burst, refused;
 	uint64_t gap_ns, next_ns;
 } loads[CLIENTS_MAX];
 
@@ -30,7 +31,7 @@ static void arrive(void)
 		for (; load->gap_ns && load->next_ns <= service_now();
 		     load->next_ns += weft_random_next(&service.random) % (2 * load->gap_ns))
 			for (unsigned int left = load->burst ?: 1; left; left--)
-				CU_ASSERT(service_request(load->request) || i > 0);
+				load->refused += !service_request(load->request);
 	}
 }
 
@@ -76,7 +77,7 @@ static void expect_timely(const char *name, unsigned int client)
 	struct tally tally = tally_of(client, 0);
 
 	printf("\n    %s: %u of %u in time ", name, tally.timely, tally.sent);
-	CU_ASSERT(tally.sent >= 10 && tally.timely * 100 >= tally.sent * 99);
+	CU_ASSERT(!loads[client].refused && tally.sent >= 10 && tally.timely * 100 >= tally.sent * 99);
 }
 
 static void a_client_within_its_share_is_answered_beside_any_load(void)
@@ -141,6 +142,93 @@ static void the_requests_of_a_closed_sender_take_only_their_share(void)
 	finish();
 }
 
+#define LINK_BYTES_PER_SECOND UINT64_C(2000000)
+
+/* Returns the share of the link's bit rate that carries the payload of timely answers, after the first four timeouts. */
+static double goodput(struct request request, double factor)
+{
+	size_t len_bytes = request.request_bytes ?: request.reply_bytes;
+	double gap_ns = (double)(len_bytes * SECOND) / (double)LINK_BYTES_PER_SECOND;
+	uint64_t since_ns;
+	double share;
+
+	start((struct service_opts){.client_count = 2, .bits_per_second = 8 * LINK_BYTES_PER_SECOND},
+	      (struct load){{.timeout_ns = 200 * MS}, .gap_ns = 50 * MS},
+	      (struct load){request, .gap_ns = (uint64_t)(gap_ns / factor)});
+	service_run(4 * request.timeout_ns);
+	since_ns = service_now();
+	service_run(20 * request.timeout_ns);
+	share = tally_of(1, since_ns).timely * gap_ns / (double)(service_now() - since_ns);
+	CU_ASSERT_EQUAL(tally_of(0, 0).timely, tally_of(0, 0).sent);
+	CU_ASSERT(factor > 1 || tally_of(1, 0).timely == tally_of(1, 0).sent);
+	finish();
+	return share;
+}
+
+static void an_overloaded_link_carries_timely_answers(void)
+{
+	static const struct request requests[] = {
+		{.reply_bytes = 50000, .timeout_ns = 500 * MS},
+		{.reply_bytes = 10000, .timeout_ns = 200 * MS, .handler_ns = 500 * US, .is_deferred = true},
+		{.reply_bytes = 1000, .timeout_ns = 100 * MS},
+		{.request_bytes = 50000, .timeout_ns = 500 * MS},
+		{.request_bytes = 1000, .timeout_ns = 100 * MS},
+		{.request_bytes = 10000, .reply_bytes = 10000, .timeout_ns = 300 * MS},
+	};
+
+	for (size_t i = 0; i < SUITE_COUNT(requests); i++) {
+		double mild = goodput(requests[i], 1.5), severe = goodput(requests[i], 3);
+
+		printf("\n    requests of %zu B, replies of %zu B: %.0f %% at 1.5x, %.0f %% at 3x ",
+		       requests[i].request_bytes, requests[i].reply_bytes, 100 * mild, 100 * severe);
+		CU_ASSERT(mild >= 0.7 && severe >= 0.7);
+		CU_ASSERT(goodput(requests[i], 0.7) > 0.6);
+	}
+}
+
+static void expired_replies_do_not_delay_the_next_request(void)
+{
+	struct request *next;
+
+	start((struct service_opts){.client_count = 1, .bits_per_second = 8 * LINK_BYTES_PER_SECOND}, (struct load){0},
+	      (struct load){0});
+	for (unsigned int i = 0; i < 200; i++) /* 5 s of the link */
+		service_request((struct request){.reply_bytes = 50000, .timeout_ns = 300 * MS});
+	service_run(SECOND);
+	next = service_request((struct request){.reply_bytes = 50000, .timeout_ns = 300 * MS});
+	service_settle();
+	CU_ASSERT_EQUAL(next->status, 0);
+	finish();
+}
+
+static void a_stall_is_not_taken_for_a_slow_link(void)
+{
+	start((struct service_opts){.client_count = 1, .bits_per_second = 80 * LINK_BYTES_PER_SECOND},
+	      (struct load){{.request_bytes = 5000, .reply_bytes = 5000, .timeout_ns = SECOND},
+			    .burst = 5,
+			    .gap_ns = 20 * MS},
+	      (struct load){0});
+	for (unsigned int i = 0; i < 8; i++) {
+		service_run(200 * MS);
+		service_stall(80 * MS * i);
+	}
+	service_settle();
+	CU_ASSERT_EQUAL(service.answered, service.count);
+	finish();
+}
+
+static void a_channel_is_active_until_its_transfers_end(void)
+{
+	start((struct service_opts){.client_count = 1, .bits_per_second = 8 * LINK_BYTES_PER_SECOND}, (struct load){0},
+	      (struct load){0});
+	service_request((struct request){.request_bytes = REPLY_MAX_BYTES, .reply_bytes = REPLY_MAX_BYTES});
+	for (service_run(20 * MS); !service.ended; service_run(20 * MS))
+		CU_ASSERT_EQUAL(weft__channel_activity(service.channel).transfers, 1);
+	service_run(100 * MS);
+	CU_ASSERT_EQUAL(weft__channel_activity(service.channel).transfers, 0);
+	finish();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -148,6 +236,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(busy_clients_get_equal_time_whatever_their_requests_cost),
 		SUITE_CASE(a_probe_overtakes_many_busy_clients),
 		SUITE_CASE(the_requests_of_a_closed_sender_take_only_their_share),
+		SUITE_CASE(an_overloaded_link_carries_timely_answers),
+		SUITE_CASE(expired_replies_do_not_delay_the_next_request),
+		SUITE_CASE(a_stall_is_not_taken_for_a_slow_link),
+		SUITE_CASE(a_channel_is_active_until_its_transfers_end),
 	};
 
 	return suite_main("overload", cases, SUITE_COUNT(cases), argc, argv);

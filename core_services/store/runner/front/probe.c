@@ -10,11 +10,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <weft/log.h>
 #include <weft/problem.h>
 #include <weft/request.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
+#define LATE_ROUNDS_MAX 14u /* in which an earlier round's answer still counts */
 
 /* A node opens a channel once, however many probe over it. */
 struct probe_channel {
@@ -26,13 +28,14 @@ struct probe_channel {
 struct probe {
 	struct weft_list link;
 	struct prefix_entry by_key;
-	struct probes *probes; /* NULL: it has ended, and the end of its request frees it */
+	struct probes *probes; /* NULL: it has ended, and the end of its last request frees it */
 	struct name name;
 	uint64_t token;
 	uint64_t session, node_id; /* of the record; the id is 0 if it names the node of another process */
 	enum { RESTING, CONNECTING, ASKING } phase;
 	struct weft_timer timer;
-	uint64_t deadline_ns;
+	uint64_t deadline_ns; /* of this round's request, which outlasts the round */
+	unsigned int outstanding;
 	uint32_t failures; /* in a row */
 	struct probe_channel *over;
 	struct weft_sender *sender;
@@ -56,7 +59,7 @@ static int take_channel(struct probe *probe, const char *name)
 	if (!over)
 		return -WEFT_ENOMEM;
 	weft_channel_opts_init(&opts, sizeof opts);
-	opts.request_window = 2;
+	opts.request_window = LATE_ROUNDS_MAX + 2;
 	rc = weft_channel_open(probes->node, name, &opts, &over->channel);
 	if (rc < 0) {
 		free(over);
@@ -97,7 +100,7 @@ static void end(struct probe *probe)
 	weft_timer_cancel(probes->worker, &probe->timer);
 	weft_sender_close(&probe->sender);
 	probe->probes = NULL;
-	if (probe->phase != ASKING)
+	if (!probe->outstanding)
 		free(probe);
 	leave_channel(probes, over);
 	if (probes->crowded)
@@ -177,15 +180,19 @@ static void judge(struct probe *probe, int status)
 	rest(probe, instance.probe_interval_ms);
 }
 
+/* A late answer passes too, since it shows that a busy instance makes progress. The timer counts the rounds without one. */
 static void on_reply(struct weft_rx *reply, int status, void *user)
 {
 	struct probe *probe = user;
 
 	(void)reply;
-	if (probe->probes)
+	probe->outstanding--;
+	if (!probe->probes) {
+		if (!probe->outstanding)
+			free(probe);
+	} else if (status == 0 || (probe->phase == ASKING && (status != -WEFT_ETIMEDOUT || !probe->outstanding))) {
 		judge(probe, status);
-	else
-		free(probe);
+	}
 }
 
 static void ask(struct probe *probe)
@@ -194,7 +201,7 @@ static void ask(struct probe *probe)
 
 	if (rc == 0) {
 		probe->phase = ASKING;
-		weft_timer_cancel(probe->probes->worker, &probe->timer);
+		probe->outstanding++;
 	} else if (rc != -WEFT_EAGAIN) {
 		judge(probe, rc);
 	}
@@ -240,6 +247,7 @@ static int connect_to(struct probe *probe, const struct weft_instance *instance)
 static void begin_round(struct probe *probe, const struct weft_instance *instance)
 {
 	struct weft_worker *worker = probe->probes->worker;
+	uint64_t round_ns = ((uint64_t)instance->probe_timeout_ms + instance->probe_interval_ms) * MILLISECOND_NS;
 	int rc = connect_to(probe, instance);
 
 	if (rc < 0) {
@@ -249,6 +257,7 @@ static void begin_round(struct probe *probe, const struct weft_instance *instanc
 	probe->phase = CONNECTING;
 	probe->deadline_ns = weft_worker_renew_now(worker) + instance->probe_timeout_ms * MILLISECOND_NS;
 	weft_timer_set(worker, &probe->timer, probe->deadline_ns);
+	probe->deadline_ns += MIN(instance->probe_failures - 1, LATE_ROUNDS_MAX) * round_ns;
 	ask(probe);
 }
 
@@ -261,7 +270,7 @@ static void on_timer(struct weft_timer *timer, void *user)
 	(void)timer;
 	if (!session || !weft__probes_serve(probe->probes, session))
 		end(probe);
-	else if (probe->phase == CONNECTING)
+	else if (probe->phase != RESTING)
 		judge(probe, -WEFT_ETIMEDOUT);
 	else
 		begin_round(probe, &instance);
