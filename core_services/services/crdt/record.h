@@ -13,6 +13,10 @@
 #define CRDT_REMOVAL 0 /* beside enum weft_state_type */
 #define CRDT_RECORD_MAX (WEFT_STATE_VALUE_MAX + 2048)
 
+/* Flags in the field `conflicts` of a stored entry. They go to the disk, where older versions ignore them, but not to peers. */
+#define CRDT_CONFLICT_REPORTED 1u
+#define CRDT_WRITTEN_HERE 2u /* under whatever name the host had */
+
 /* Identifies one write. Each weftd process is a new replica, and numbers its writes from 1. */
 struct crdt_dot {
 	uint64_t replica, seq;
@@ -26,11 +30,10 @@ struct crdt_record {
 	struct crdt_dot dot;
 	uint64_t last;
 	uint64_t time_ns;
-	int64_t amount; /* of a counter */
-	uint64_t epoch; /* of a counter, see types.c; of a tombstone, its replica's shared_ns or CRDT_ALL_SHARED */
-	uint32_t
-		conflicts; /* in a reply; in the store, whether the conflict is reported, or the tombstone was made here */
-	uint16_t size;     /* in all, a multiple of 8 */
+	int64_t amount;     /* of a counter */
+	uint64_t epoch;     /* of a counter, see types.c; of a tombstone, its replica's shared_ns or CRDT_ALL_SHARED */
+	uint32_t conflicts; /* in a reply; in the store, an entry's flags, or whether the tombstone was made here */
+	uint16_t size;      /* in all, a multiple of 8 */
 	uint16_t value_bytes;
 	uint64_t type;
 	char text[]; /* name, key, host and value, each followed by a zero byte */

@@ -107,6 +107,7 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 	if (record->type == CRDT_REMOVAL) {
 		record->epoch = replica->has_peer ? CRDT_ALL_SHARED : replica->shared_ns;
 	} else {
+		record->conflicts = CRDT_WRITTEN_HERE;
 		record->last = last ? last->last + 1 : 1;
 		record->dot = (struct crdt_dot){replica->id, record->last};
 	}
@@ -127,7 +128,7 @@ bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica)
 static int merge(struct crdt_replica *replica, uint64_t from, const char *records, size_t len_bytes)
 {
 	const struct crdt_record *record;
-	union crdt_record_buffer renamed;
+	union crdt_record_buffer copy;
 	bool has_denied = false;
 	int rc;
 
@@ -144,7 +145,11 @@ static int merge(struct crdt_replica *replica, uint64_t from, const char *record
 		}
 		if (record->time_ns <= replica->time.wall_ns + CLOCK_AHEAD_MAX_NS)
 			replica->clock_ns = MAX(replica->clock_ns, record->time_ns);
-		if (join(replica, from ? record : weft__crdt_restore(replica, record, &renamed)) < 0)
+		if (from && record->conflicts) { /* a peer's flags must not pass for this host's */
+			record = memcpy(&copy, record, record->size);
+			copy.record.conflicts = 0;
+		}
+		if (join(replica, from ? record : weft__crdt_restore(replica, record, &copy)) < 0)
 			return -WEFT_ENOMEM;
 	}
 	if (has_denied) {
@@ -226,6 +231,9 @@ static void on_denial(struct crdt_replica *replica, uint64_t from)
 /* Leaves out this host's own change if its rules deny that by now, because the peer may not have them yet. False: the page is full. */
 static bool add_to_page(struct crdt_replica *replica, uint64_t to, size_t *body_bytes, const struct crdt_record *record)
 {
+	union crdt_record_buffer renamed;
+
+	record = weft__crdt_with_current_name(replica, record, &renamed);
 	if (replica->check && crdt_is_own(replica, record) && replica->check(0, record, replica->user) < 0) {
 		on_denial(replica, to);
 		return true;
@@ -418,35 +426,12 @@ void weft__crdt_expedite(struct crdt_replica *replica)
 	replica->round_ns = MIN(replica->round_ns, replica->time.now_ns + INTERVAL_MIN_NS);
 }
 
-/* One a round outpaces the restarts that add them. */
-static void limit_expired(struct crdt_replica *replica)
-{
-	uint64_t oldest_ns = UINT64_MAX;
-	size_t count = 0, oldest = 0;
-
-	for (size_t i = 0; i < replica->store.origins.count; i++) {
-		const struct crdt_origin *origin = replica->store.origins.at[i];
-
-		if (origin->replica == replica->id || !is_expired(replica, origin)) /* its own has the next seq */
-			continue;
-		count++;
-		if (origin->changed_ns < oldest_ns) {
-			oldest_ns = origin->changed_ns;
-			oldest = i;
-		}
-	}
-	if (count > CRDT_EXPIRED_MAX)
-		weft__crdt_forget(&replica->store, oldest);
-}
-
 static void run_round(struct crdt_replica *replica)
 {
 	struct crdt_store *store = &replica->store;
 
 	replica->interval_ns = MIN(MAX(2 * replica->interval_ns, INTERVAL_MIN_NS), INTERVAL_MAX_NS);
 	replica->round_ns = replica->time.now_ns + replica->interval_ns;
-	if (store->origins.count > CRDT_EXPIRED_MAX)
-		limit_expired(replica);
 	if (replica->scanned_changes != store->changes && replica->time.now_ns >= replica->pull.deadline_ns) {
 		replica->scanned_changes = store->changes;
 		weft__crdt_scan_conflicts(replica);

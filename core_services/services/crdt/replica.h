@@ -11,7 +11,6 @@
 #define CRDT_ENTRIES_MAX 65536 /* these two stop local writes; a merge may exceed them */
 #define CRDT_BYTES_MAX (8u << 20)
 #define CRDT_RETENTION_NS (CRDT_MS * 1000 * 3600 * 24 * 7) /* the age at which origins expire */
-#define CRDT_EXPIRED_MAX 65536                             /* origins that are kept only to remember their removals */
 #define CRDT_TOMBSTONES_HOLD 8192                          /* from here on, changes are not broadcast: see shared_ns */
 #define CRDT_TOMBSTONES_MAX 131072                         /* stops local removals and overwrites */
 

@@ -162,7 +162,7 @@ static int join_entry(struct crdt_store *store, struct crdt_origin *origin, cons
 		return rc;
 	}
 	memcpy(entry, record, record->size);
-	entry->conflicts = 0;
+	entry->conflicts &= CRDT_WRITTEN_HERE;
 	insert(&origin->entries, weft__crdt_seek_seq(origin, entry->dot.seq), entry);
 	insert(&store->entries, position_of(store, entry), entry);
 	origin->entries_hash += weft_hash_u64(entry->dot.seq);
@@ -334,7 +334,7 @@ const struct crdt_record *weft__crdt_next_removal(const struct crdt_origin *orig
 	return run;
 }
 
-void weft__crdt_forget(struct crdt_store *store, size_t index)
+static void free_origin(struct crdt_store *store, size_t index)
 {
 	struct crdt_origin *origin = take(&store->origins, index);
 
@@ -347,7 +347,7 @@ void weft__crdt_forget(struct crdt_store *store, size_t index)
 void weft__crdt_store_fini(struct crdt_store *store)
 {
 	while (store->origins.count)
-		weft__crdt_forget(store, store->origins.count - 1);
+		free_origin(store, store->origins.count - 1);
 	free(store->origins.at);
 	free(store->entries.at);
 	free_all(&store->spares);

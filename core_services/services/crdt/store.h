@@ -55,8 +55,6 @@ bool weft__crdt_confirm(struct crdt_store *store, const struct crdt_record *remo
 /* Whether the store has the effect of that entry or tombstone already, and not through a tombstone of its own. */
 bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_record *record);
 void weft__crdt_store_fini(struct crdt_store *store);
-/* Forgets origins.at[index], which has no entries and no tombstones. */
-void weft__crdt_forget(struct crdt_store *store, size_t index);
 
 /* NULL: the store has nothing of that replica. */
 struct crdt_origin *weft__crdt_origin(const struct crdt_store *store, uint64_t replica);

@@ -65,6 +65,11 @@ void weft__crdt_note_peer(struct crdt_replica *replica)
 const struct crdt_record *weft__crdt_restore(struct crdt_replica *replica, const struct crdt_record *record,
 					     union crdt_record_buffer *buffer)
 {
+	if (record->type != CRDT_REMOVAL && crdt_is_own(replica, record)) { /* older versions do not set the flag */
+		memcpy(buffer, record, record->size);
+		buffer->record.conflicts |= CRDT_WRITTEN_HERE;
+		return &buffer->record;
+	}
 	if (record->type != CRDT_REMOVAL || !crdt_has_author(record) ||
 	    !(record->conflicts || crdt_is_own(replica, record)))
 		return record;
@@ -72,6 +77,24 @@ const struct crdt_record *weft__crdt_restore(struct crdt_replica *replica, const
 	if (crdt_is_own(replica, record) || encode(replica, record, buffer) < 0)
 		return record;
 	buffer->record.time_ns = record->time_ns;
+	buffer->record.epoch = record->epoch;
+	return &buffer->record;
+}
+
+const struct crdt_record *weft__crdt_with_current_name(const struct crdt_replica *replica,
+						       const struct crdt_record *record,
+						       union crdt_record_buffer *buffer)
+{
+	struct weft_state_item item;
+
+	if (record->type == CRDT_REMOVAL || !(record->conflicts & CRDT_WRITTEN_HERE) || crdt_is_own(replica, record))
+		return record;
+	item = weft__crdt_item(record);
+	item.host = replica->host;
+	if (weft__crdt_encode(&item, buffer) < 0)
+		return record;
+	buffer->record.dot = record->dot;
+	buffer->record.last = record->last;
 	buffer->record.epoch = record->epoch;
 	return &buffer->record;
 }

@@ -28,9 +28,16 @@ const struct crdt_record *weft__crdt_set_epochs(struct crdt_store *store, uint64
 void weft__crdt_note_peer(struct crdt_replica *replica);
 /*
  * Call it before joining a record from the disk, to restore shared_ns. Returns the record or, for a tombstone that this host made
- * under another name, a copy in *buffer that has its current name.
+ * under another name, a copy in *buffer that has its current name. It also flags this host's entries.
  */
 const struct crdt_record *weft__crdt_restore(struct crdt_replica *replica, const struct crdt_record *record,
 					     union crdt_record_buffer *buffer);
+/*
+ * Returns the record or, for an entry that this host wrote under another name, a copy in *buffer that has its current name. The
+ * original would pass for a relayed entry, which no access rule stops.
+ */
+const struct crdt_record *weft__crdt_with_current_name(const struct crdt_replica *replica,
+						       const struct crdt_record *record,
+						       union crdt_record_buffer *buffer);
 
 #endif

@@ -366,8 +366,9 @@ void weft__crdt_scan_conflicts(struct crdt_replica *replica)
 		item = item_of(store, span, next_value(store, span, WEFT_STATE_LATEST, NULL));
 		replica->conflicts += item.conflicts > 0;
 		for (size_t j = span.first; item.conflicts && j < span.end; j++)
-			if (entry_at(store, j)->dot.replica == replica->id && !entry_at(store, j)->conflicts) {
-				entry_at(store, j)->conflicts = 1;
+			if (entry_at(store, j)->dot.replica == replica->id &&
+			    !(entry_at(store, j)->conflicts & CRDT_CONFLICT_REPORTED)) {
+				entry_at(store, j)->conflicts |= CRDT_CONFLICT_REPORTED;
 				replica->on_conflict(&item, replica->user);
 			}
 		i = span.end - 1;

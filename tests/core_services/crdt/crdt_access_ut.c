@@ -17,7 +17,7 @@ enum rules_state { WITHOUT_RULES, AWAITING_RULES, WITH_RULES };
 
 static enum rules_state rules[HOSTS];
 static struct crdt_admission admissions[HOSTS];
-static bool is_edge_read_only;
+static bool is_edge_read_only, is_edge_renamed;
 
 uint64_t fake_overlay_id(const char *name) __asm__("__wrap_weft_overlay_id");
 bool fake_mesh_find(const struct weft_mesh *mesh, uint64_t id, weft_overlay_member_fn *visit,
@@ -25,6 +25,8 @@ bool fake_mesh_find(const struct weft_mesh *mesh, uint64_t id, weft_overlay_memb
 
 uint64_t fake_overlay_id(const char *name)
 {
+	if (is_edge_renamed && strcmp(name, "h0") == 0)
+		return HOSTS + 1;
 	return (uint64_t)(name[1] - '0') + 1;
 }
 
@@ -97,7 +99,7 @@ static void start_file(unsigned int host)
 static void begin(uint64_t seed)
 {
 	reset(seed);
-	is_edge_read_only = false;
+	is_edge_read_only = is_edge_renamed = false;
 	for (unsigned int host = 0; host < HOSTS; host++) {
 		rules[host] = WITHOUT_RULES;
 		start_empty(host);
@@ -364,6 +366,25 @@ static void a_renamed_host_keeps_its_tombstones(void)
 	CU_ASSERT_EQUAL(replicas[EDGE].store.tombstones, 6);
 }
 
+static void a_renamed_host_spreads_only_the_values_that_it_may_write(void)
+{
+	for (unsigned int has_rules = 0; has_rules < 2; has_rules++) {
+		begin(suite_seed());
+		apply_rules_without_edge();
+		start_file(EDGE);
+		put(EDGE, WEFT_STATE_REGISTER, "denied", "", "new");
+		put(EDGE, WEFT_STATE_REGISTER, "edge-allowed", "", "new");
+		is_edge_renamed = true;
+		restart_as(EDGE, "h0-with-a-longer-name", &files[EDGE]);
+		restart_from_disk(EDGE);
+		rules[EDGE] = has_rules ? WITH_RULES : WITHOUT_RULES;
+		net.side[EDGE] = 0;
+		run(500);
+		assert_on_others("denied", "");
+		assert_on_others("edge-allowed", "=new ");
+	}
+}
+
 static void a_renamed_host_does_not_adopt_tombstones_that_it_received(void)
 {
 	for (unsigned int is_pulled = 0; is_pulled < 2; is_pulled++) {
@@ -441,6 +462,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_pull_waits_until_the_disk_records_that_the_host_has_a_peer),
 		SUITE_CASE(a_host_that_has_lost_its_peers_keeps_few_tombstones_across_restarts),
 		SUITE_CASE(a_renamed_host_keeps_its_tombstones),
+		SUITE_CASE(a_renamed_host_spreads_only_the_values_that_it_may_write),
 		SUITE_CASE(a_renamed_host_does_not_adopt_tombstones_that_it_received),
 		SUITE_CASE(a_write_that_runs_out_of_memory_has_no_effect),
 		SUITE_CASE(a_stored_tombstone_is_kept_only_by_its_author),

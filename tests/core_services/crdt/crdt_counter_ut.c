@@ -223,8 +223,11 @@ static void increment_share(unsigned int host, struct share *share)
 /* Another host gets its data first, so that no increment is lost with the disk. */
 static void replace_disk(unsigned int host, struct crdt_frame disk)
 {
-	struct crdt_frame old = back_up(host);
+	struct crdt_frame old;
 
+	for (size_t i = 0; i < replicas[host].store.entries.count; i++) /* as in a message to a peer */
+		((struct crdt_record *)replicas[host].store.entries.at[i])->conflicts = 0;
+	old = back_up(host);
 	load((host + 1 + draw(HOSTS - 1)) % HOSTS, old);
 	free(old.data);
 	restore(host, disk);

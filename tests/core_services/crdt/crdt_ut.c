@@ -197,14 +197,24 @@ static void a_new_host_catches_up_in_pages_and_fetches_each_entry_once(void)
 	heal();
 }
 
-static void only_the_oldest_expired_origins_are_forgotten(void)
+static void a_removal_outlives_any_number_of_restarts(void)
 {
 	reset(suite_seed());
-	for (uint64_t id = 1; id <= CRDT_EXPIRED_MAX + 2; id++)
-		weft__crdt_join(&replicas[0].store, &(struct crdt_record){{id, 1}, 1, .time_ns = id});
+	put(2, WEFT_STATE_REGISTER, "register", "", "x");
+	heal();
+	net.side[0] = 1;
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(0), "register", ""), 0);
+	weft__crdt_confirm(&replicas[0].store, &(struct crdt_record){{replicas[2].id, 1}, .last = 1});
+	for (uint64_t id = 1; id <= 70000; id++)
+		weft__crdt_join(&replicas[0].store,
+				&(struct crdt_record){{id, 1}, 1, .time_ns = at(0)->time.wall_ns + DAY_NS});
+	net.now_ns += 100 * DAY_NS;
 	run(100);
-	CU_ASSERT_EQUAL(replicas[0].store.origins.count, CRDT_EXPIRED_MAX);
-	CU_ASSERT(!weft__crdt_origin(&replicas[0].store, 2) && weft__crdt_origin(&replicas[0].store, 3));
+	net.side[0] = 0;
+	weft__crdt_sync(at(0), 2, CRDT_CATCH_UP);
+	run(10);
+	CU_ASSERT(replicas[0].sync.is_done);
+	CU_ASSERT_STRING_EQUAL(show(0, "register", WEFT_STATE_ALL), "");
 }
 
 static void a_removal_outlives_the_hosts_that_saw_it(void)
@@ -418,7 +428,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(an_add_wins_over_a_concurrent_removal_only),
 		SUITE_CASE(the_clock_follows_what_it_has_seen_but_not_a_far_future),
 		SUITE_CASE(a_new_host_catches_up_in_pages_and_fetches_each_entry_once),
-		SUITE_CASE(only_the_oldest_expired_origins_are_forgotten),
+		SUITE_CASE(a_removal_outlives_any_number_of_restarts),
 		SUITE_CASE(a_removal_outlives_the_hosts_that_saw_it),
 		SUITE_CASE(bad_writes_and_writes_beyond_the_limit_change_nothing),
 		SUITE_CASE(a_finished_sync_has_transferred_everything_despite_loss_and_writes),
