@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from clock_helpers import SteppedClock
+from cluster import await_states
 from harness import SOURCE, eventually
 
 USER = 65534
@@ -279,6 +280,34 @@ def test_a_subscription_starts_at_the_present_after_the_clock_was_ahead(host):
     reader = host.start("weft", "events", "tail", "job", "--count", 1)
     eventually(lambda: emit(host, "job", "new") and reader.popen.poll() is not None)
     assert reader.stdout.split()[-1] == "new"
+
+
+def test_a_subscription_misses_nothing_of_an_unreachable_host_with_a_slow_clock(cluster, network):
+    clock = SteppedClock(cluster.directory)
+    first, slow = cluster.create(2, voters=1)
+    clock.step(slow, -600)
+    cluster.start(first)
+    cluster.start(slow, env=clock.env(slow))
+    cluster.await_ready()
+    network.block((first, slow))
+    await_states([first], {"h1": "alive", "h2": "dead"})
+    reader = first.start("weft", "events", "tail", "job", "--json")
+    eventually(lambda: emit(first, "job", "local") and reader.stdout, "it has subscribed")
+    emit(slow, "job", "new")
+    network.block()
+    eventually(lambda: "new" in field(parse(reader.stdout)))
+    assert not any(event.get("gap") for event in parse(reader.stdout))
+
+
+@pytest.mark.full
+def test_a_flush_syncs_the_file_and_its_directory(host, scratch):
+    start(host, "--founders", 1, "--event-dir", "events")
+    tracer = host.start("strace", "--follow-forks", "--decode-fds=path", "--trace=fsync,fdatasync", "--output", "trace",
+                        "--attach", host.member.pid)
+    tracer.expect("attached")
+    emit(host, "job")
+    tracer.stop(signal.SIGINT)
+    assert "/events>" in (scratch / "trace").read_text().partition("/application.log>")[2]
 
 
 def test_a_full_disk_holds_up_nobody(host, program):

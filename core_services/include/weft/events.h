@@ -57,7 +57,7 @@ WEFT_API void weft_events_close(struct weft_events **events);
 WEFT_API int weft_events_emit(struct weft_events *events, const struct weft_event *batch, size_t count,
 			      uint64_t deadline_ns, uint64_t *ids);
 /*
- * Waits until weftd has stored all that was emitted, and has written it to its files if it keeps any. Reports what went wrong
+ * Waits until weftd has stored all that was emitted, and has synced it to its files if it keeps any. Reports what went wrong
  * since the last flush: -WEFT_EACCES (the access rules refused a batch), -WEFT_EPEERRESET (weftd exited, and events may be lost),
  * -WEFT_EIO (they are only in memory, because the disk fails). Thread: owner.
  */

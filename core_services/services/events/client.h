@@ -29,6 +29,13 @@ int weft__events_explain(const struct weft_events *events, int status);
 int weft__events_call(struct weft_events *events, const void *request, size_t len_bytes, uint64_t deadline_ns,
 		      weft_reply_fn *on_reply, void *user, struct daemon_call **slot);
 
+/* The steps that find the position at which a subscription began, on a host whose clock may be slow. */
+enum start_search {
+	START_PROBING, /* it asks for the present position, from which the subscription's age gives bounds */
+	START_BY_TIME, /* it reads from the time by the wall clock, which is exact if the clocks agree */
+	START_BY_AGE,  /* that was beyond the upper bound, so it reads from the lower one */
+};
+
 /* How far a subscription has read one host. */
 struct host_reader {
 	struct weft_event_subscription *subscription;
@@ -38,6 +45,12 @@ struct host_reader {
 	uint64_t end;                    /* of the store at the first page; 0 before that */
 	bool is_exact;                   /* position is from the host, and not the subscription's start */
 	bool is_listed, is_done;
+	struct {
+		enum start_search step;
+		unsigned int probes;
+		uint64_t sent_age_ns; /* of the subscription, when the last probe left */
+		uint64_t earliest, latest;
+	} start;
 	int status;
 	uint64_t retry_ns, backoff_ns;
 	struct daemon_call *call;

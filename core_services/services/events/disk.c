@@ -33,9 +33,9 @@ struct event_disk {
 	struct pool_job job;
 	struct class_files files[EVENT_CLASSES]; /* the job's while is_writing */
 	char error[256];                         /* why the last write failed, or "" */
-	bool is_writing, is_closing;
+	bool is_writing, is_syncing, is_closing;
 	struct weft_timer retry;
-	uint64_t copied, written; /* positions */
+	uint64_t copied, synced, sync_wanted; /* positions */
 };
 
 /* A frame that fails is kept for the next attempt. */
@@ -54,7 +54,12 @@ static int write_frames(struct event_disk *disk)
 
 static int write_step(struct pool_job *job)
 {
-	return write_frames(WEFT_CONTAINER_OF(job, struct event_disk, job));
+	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, job);
+	int rc = write_frames(disk);
+
+	for (int i = 0; rc == 0 && disk->is_syncing && i < EVENT_CLASSES; i++)
+		rc = weft__event_file_sync(&disk->files[i].file);
+	return rc;
 }
 
 static job_done_fn on_done;
@@ -84,10 +89,15 @@ void weft__event_disk_write(struct event_disk *disk)
 	if (disk->is_writing || weft_timer_is_set(&disk->retry))
 		return;
 	disk->is_writing = copy_frames(disk);
+	disk->is_syncing = disk->synced < MIN(disk->sync_wanted, disk->copied);
+	disk->is_writing |= disk->is_syncing;
 	if (disk->is_writing)
 		weft__job_pool_add(&disk->writer, &disk->job, write_step, on_done);
-	else
-		disk->written = disk->copied;
+}
+
+void weft__event_disk_request_sync(struct event_disk *disk)
+{
+	disk->sync_wanted = disk->store->last;
 }
 
 static void on_retry(struct weft_timer *timer, void *disk)
@@ -123,14 +133,14 @@ static void on_done(struct pool_job *job, int status)
 	set_error(disk, error);
 	if (*disk->error)
 		weft_timer_set(disk->worker, &disk->retry, weft_worker_now(disk->worker) + RETRY_NS);
-	else
-		disk->written = disk->copied;
+	else if (disk->is_syncing)
+		disk->synced = disk->copied;
 	disk->on_progress(disk->user);
 }
 
 int weft__event_disk_status(const struct event_disk *disk, uint64_t position)
 {
-	if (disk->written >= position)
+	if (disk->synced >= position)
 		return 0;
 	if (!*disk->error)
 		return -WEFT_EAGAIN;

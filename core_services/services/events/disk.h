@@ -19,7 +19,9 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 void weft__event_disk_close(struct event_disk **disk);
 /* Starts writing what is new, unless a write is in progress. */
 void weft__event_disk_write(struct event_disk *disk);
-/* 0: all events up to that position are written. -WEFT_EAGAIN: not yet. -WEFT_EIO: writing fails. */
+/* Has the next writes sync all that the store has now. Others do not, so that a flood of events does not delay Raft's syncs. */
+void weft__event_disk_request_sync(struct event_disk *disk);
+/* 0: all events up to that position are synced. -WEFT_EAGAIN: not yet. -WEFT_EIO: writing fails. */
 int weft__event_disk_status(const struct event_disk *disk, uint64_t position);
 
 #endif

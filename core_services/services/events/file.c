@@ -29,7 +29,8 @@ static struct append_log log_of(const struct directory *dir, enum event_class cl
 
 struct event_file weft__event_file(const struct directory *dir, enum event_class class, const struct event_ring *ring)
 {
-	return (struct event_file){class, ring->capacity * EVENT_BLOCK_BYTES, log_of(dir, class, "log"), false};
+	return (struct event_file){class, ring->capacity * EVENT_BLOCK_BYTES, log_of(dir, class, "log"),
+				   .is_name_dirty = true};
 }
 
 static int rename_log(const struct append_log *from, const struct append_log *to)
@@ -89,17 +90,34 @@ int weft__event_file_append(struct event_file *file, const struct event_frame *f
 
 	if (file->is_version_1 && (rc = migrate(file)) < 0)
 		return rc;
-	if (log->file.fd >= 0 && log->end >= file->max_bytes && (rc = rename_log(log, &old)) < 0)
+	if (log->file.fd >= 0 && log->end >= file->max_bytes &&
+	    (rc = weft__event_file_sync(file) ?: rename_log(log, &old)) < 0)
 		return rc;
 	if (log->file.fd < 0 || weft__file_check_in_place(&log->file) < 0) {
+		file->is_name_dirty = true;
 		rc = weft__append_log_create(log, SIGNATURE) ?: weft__append_log_commit(log, false);
 		if (rc < 0) {
 			weft__append_log_close(log);
 			return rc;
 		}
 	}
+	file->is_dirty = true;
 	rc = weft__append_log_write(log, &frame->previous, PREVIOUS_BYTES + frame->len_bytes, 0);
 	return rc ?: weft__append_log_commit(log, false);
+}
+
+int weft__event_file_sync(struct event_file *file)
+{
+	int rc;
+
+	if (!file->is_dirty || file->log.file.fd < 0)
+		return 0;
+	rc = weft__file_sync(&file->log.file);
+	if (rc == 0 && file->is_name_dirty)
+		rc = weft__directory_sync(file->log.file.dir);
+	if (rc == 0)
+		file->is_dirty = file->is_name_dirty = false;
+	return rc;
 }
 
 /* The next frame's `previous` shows readers what a damaged one held. */

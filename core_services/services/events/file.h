@@ -11,8 +11,9 @@
 struct event_file {
 	enum event_class class;
 	size_t max_bytes;
-	struct append_log log; /* not open: the next frame starts a new file */
-	bool is_version_1;     /* the next frame migrates the file first */
+	struct append_log log;        /* not open: the next frame starts a new file */
+	bool is_version_1;            /* the next frame migrates the file first */
+	bool is_dirty, is_name_dirty; /* its content and its directory entry have changed since the last sync */
 };
 
 /* Keeps dir. Close its log in the end. */
@@ -20,5 +21,7 @@ struct event_file weft__event_file(const struct directory *dir, enum event_class
 /* Loads both files into the store. out->is_damaged: the latest events are lost. -WEFT_EVERSION, file system errors. */
 int weft__event_file_open(struct event_file *file, struct event_store *store, struct event_file_scan *out);
 int weft__event_file_append(struct event_file *file, const struct event_frame *frame);
+/* Makes all that was appended durable. */
+int weft__event_file_sync(struct event_file *file);
 
 #endif

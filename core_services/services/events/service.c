@@ -231,6 +231,8 @@ static int start_flush(struct weft_event_service *service, struct weft_rx *rx, u
 	flush->cookie = cookie;
 	flush->position = service->store.last;
 	weft_list_push_back(&service->flushes, &flush->link);
+	if (service->disk)
+		weft__event_disk_request_sync(service->disk);
 	write_and_confirm(service);
 	return 0;
 }

@@ -14,6 +14,8 @@
 #define BUSY_RETRY_NS (2 * EVENTS_MS)
 #define DENIED_RETRY_NS (10000 * EVENTS_MS) /* weftd logs each denial */
 #define ERROR_RETRY_NS (250 * EVENTS_MS)
+#define PROBE_RTT_MAX_NS (20 * EVENTS_MS) /* a slower probe gives wide bounds, and is repeated */
+#define PROBES_MAX 3u
 
 static void free_subscription(struct weft_event_subscription *subscription)
 {
@@ -81,6 +83,39 @@ static uint64_t retry_time(struct weft_event_subscription *subscription, int sta
 	return retry_ns;
 }
 
+/* ---- the start ---- */
+
+static uint64_t age_ns(const struct weft_event_subscription *subscription)
+{
+	uint64_t wall_ns = weft__event_wall_ns();
+
+	return wall_ns - MIN(subscription->start, wall_ns);
+}
+
+static bool seeks_start(const struct host_reader *host)
+{
+	return host->position && !host->is_exact && host->start.step != START_BY_AGE;
+}
+
+/* Positions count nanoseconds, so the bounds are those of Cristian's algorithm. True: the page begins at the start. */
+static bool find_start(struct host_reader *host, const struct events_page *page)
+{
+	uint64_t now_age_ns = age_ns(host->subscription), present = MAX(page->after, 1);
+
+	if (host->start.step == START_PROBING) {
+		host->start.earliest = present - MIN(now_age_ns, present - 1);
+		host->start.latest = present - MIN(host->start.sent_age_ns, present - 1);
+		if (++host->start.probes == PROBES_MAX || now_age_ns <= host->start.sent_age_ns + PROBE_RTT_MAX_NS)
+			host->start.step = START_BY_TIME;
+		return false;
+	}
+	if (page->after <= host->start.latest)
+		return true;
+	host->start.step = START_BY_AGE;
+	host->position = host->start.earliest;
+	return false;
+}
+
 /* ---- pages ---- */
 
 static void report_gap(const struct host_reader *host, const struct events_page *page)
@@ -107,6 +142,8 @@ static void deliver(struct host_reader *host, const struct events_page *page, si
 {
 	const struct weft_event_subscription *subscription = host->subscription;
 
+	if (seeks_start(host) && !find_start(host, page))
+		return;
 	report_gap(host, page);
 	if (!host->position)
 		memcpy(host->dropped, page->dropped, sizeof host->dropped);
@@ -144,7 +181,11 @@ static void read_host(struct host_reader *host)
 	}
 	read->host = weft_overlay_id(host->name);
 	read->after = host->position;
-	read->header.status = host->position && !host->is_exact ? EVENTS_AFTER_IS_TIME : 0;
+	read->header.status = seeks_start(host) ? EVENTS_AFTER_IS_TIME : 0;
+	if (seeks_start(host) && host->start.step == START_PROBING) {
+		read->after = INT64_MAX; /* a host takes a future time for its present */
+		host->start.sent_age_ns = age_ns(subscription);
+	}
 	read->last = subscription->is_query && !host->position ? subscription->last : 0;
 	/* The first answer says soon that the host is there, and fixes the position in it. */
 	read->may_wait = !subscription->is_query && host->end && !host->status && !subscription->status;
