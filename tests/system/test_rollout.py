@@ -6,7 +6,8 @@ import signal
 
 import pytest
 
-from harness import SOURCE, compile_c, eventually
+from access_helpers import NOBODY, USER
+from harness import HAS_OTHER_USERS, SOURCE, compile_c, eventually
 
 WATCH = ("-n", "demo", "--minimize", "canary_cost", "--json")
 FAST = (*WATCH, "--hold", "500ms")
@@ -183,3 +184,16 @@ def test_setting_the_old_value_ends_a_rollout(cluster, canary):
         eventually(lambda: status(hosts[0])["phase"] == "reverted")
         assert status(hosts[0])["reason"] == "the key was changed directly"
         eventually(lambda: all(seen(host)[-1] == 10 for host in hosts))
+
+
+@pytest.mark.skipif(not HAS_OTHER_USERS, reason="only root can be a second user")
+def test_a_canary_needs_read_only_on_the_key(cluster, canary):
+    (cluster.directory / "rules").write_text(json.dumps({"rules": [
+        {"users": [USER], "read": ["config:demo"]}, {"certificates": ["*"], "write": ["config:*", "registry:*"]}]}))
+    first, _ = hosts = start_canaries(cluster.up(2, "--rules", "rules", "--allowed-uids", USER, voters=1), canary)
+    limited = [host.start(*NOBODY[:-1], canary) for host in hosts]
+    for program in limited:
+        program.expect("batch 10")
+    assert config(first, "rollout", "batch", "60", *FAST, check=False).returncode == 1
+    eventually(lambda: sum("batch 60" in program.stdout for program in limited) == 1)
+    eventually(lambda: all(program.stdout.endswith("batch 10\n") for program in limited), "the staged value is gone")

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A copy of some namespaces of a store, with the same revisions and a view of its own. Whoever maps a view can read all of it,
- * so this is what a user gets who may read only a part.
+ * so this is what a user gets who may read only a part. It also has the staged value of a rollout whose key it has.
  */
 #ifndef WEFT_STATE_FILTERED_H
 #define WEFT_STATE_FILTERED_H

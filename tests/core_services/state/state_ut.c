@@ -305,6 +305,52 @@ static void a_filtered_copy_follows_its_namespaces_until_it_misses_a_change(void
 	subject_close(&s);
 }
 
+static void submit_in(struct subject *s, char *ns, Pb__Command *command)
+{
+	command->transaction->ns = ns;
+	CU_ASSERT(!submit(s, command));
+}
+
+static const struct version *copy_of(const struct filtered *filtered, const char *key)
+{
+	return weft__store_get(weft__filtered_store(filtered), (struct key){key, strlen(key)}, STORE_NOW);
+}
+
+static void a_filtered_copy_has_the_rollouts_of_only_its_own_keys(void)
+{
+	for (unsigned int opens_late = 0; opens_late < 2; opens_late++) {
+		struct subject s = subject_open(false);
+		const struct store *store = weft__state_store(s.state);
+		struct filtered *filtered = NULL;
+		uint64_t staged;
+
+		submit_in(&s, "n", CHANGE(PUT("a", "1")));
+		submit_in(&s, "m", CHANGE(PUT("a", "secret")));
+		CU_ASSERT_FATAL(opens_late || !weft__filtered_open(store, is_in_n, NULL, &filtered));
+		submit_in(&s, "weft",
+			  CHANGE(PUT("rollout/key", "n/a\0"), PUT("rollout/to", "2"), PUT("rollout/hosts/h1", "1"),
+				 PUT("rollout/state", "1")));
+		staged = weft__state_revision(s.state);
+		CU_ASSERT_FATAL(!(opens_late ? weft__filtered_open(store, is_in_n, NULL, &filtered)
+					     : weft__filtered_update(filtered)));
+		CU_ASSERT(copy_of(filtered, "cweft/rollout/hosts/h1") && !copy_of(filtered, "cweft/rollout/state"));
+
+		submit_in(&s, "weft",
+			  CHANGE(PUT("rollout/to", "secret"), PUT("rollout/key", "m/a\0"),
+				 DELETE_PREFIX("rollout/hosts/")));
+		submit_in(&s, "weft", CHANGE(PUT("rollout/hosts/h1", "1")));
+		CU_ASSERT(!weft__filtered_update(filtered));
+		CU_ASSERT(!copy_of(filtered, "cweft/rollout/hosts/h1"));
+		CU_ASSERT(copy_of(filtered, "cweft/rollout/to") &&
+			  copy_of(filtered, "cweft/rollout/to")->revision == staged);
+		weft__filtered_close(&filtered);
+		CU_ASSERT_FATAL(!weft__filtered_open(store, is_in_n, NULL, &filtered));
+		CU_ASSERT(!copy_of(filtered, "cweft/rollout/to"));
+		weft__filtered_close(&filtered);
+		subject_close(&s);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -321,6 +367,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(who_hoards_results_is_refused_and_others_are_not),
 		SUITE_CASE(the_pulse_goes_on_while_keys_are_written_committed_undone_and_released),
 		SUITE_CASE(a_filtered_copy_follows_its_namespaces_until_it_misses_a_change),
+		SUITE_CASE(a_filtered_copy_has_the_rollouts_of_only_its_own_keys),
 	};
 
 	return suite_main("state", cases, SUITE_COUNT(cases), argc, argv);
