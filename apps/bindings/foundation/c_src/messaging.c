@@ -16,6 +16,7 @@
 #define STALL_NS UINT64_C(30000000000)
 #define PROGRESS_CHECK_NS 100000000
 #define EVENT_QUERY_LIMIT 1000
+#define RECORD_QUERY_LIMIT 100000 /* as in `weft errors` and `weft advise` */
 
 static struct weft_events *events;
 static struct weft_topics *topics;
@@ -73,27 +74,30 @@ static int report_error(const struct port_request *r)
 		       ?: weft_trace_export_flush(r->deadline_ns > now_ns ? r->deadline_ns - now_ns : 0);
 }
 
-/* types, correlation id or "", earliest time */
+/* types, correlation id or "", earliest time. "query_records" adds an empty row if events are left out. */
 static int query_events(const struct port_request *r)
 {
+	bool is_records = strcmp(r->operation, "query_records") == 0;
 	struct weft_event_filter filter = {.size = sizeof filter,
 					   .types = r->arg[0],
 					   .correlation = *r->arg[1] ? r->arg[1] : NULL,
 					   .since_ns = strtoull(r->arg[2], NULL, 10),
-					   .limit = EVENT_QUERY_LIMIT};
+					   .limit = is_records ? RECORD_QUERY_LIMIT : EVENT_QUERY_LIMIT};
 	struct weft_event_list *list;
 	int rc = open_events() ?: weft_events_query(events, &filter, r->deadline_ns, &list);
 
 	if (rc < 0)
 		return rc;
 	for (size_t i = 0; i < list->count; i++) {
-		if (strcmp(r->operation, "query_json") == 0)
+		if (is_records || strcmp(r->operation, "query_json") == 0)
 			reply_json_row(r->id, &list->events[i]);
 		else
 			reply_event(r->id, "row", &list->events[i]);
 	}
 	for (size_t i = 0; i < list->missing_count; i++)
 		reply(r->id, "row", "s", list->missing[i]);
+	if (is_records && (list->is_incomplete || list->count == filter.limit))
+		reply(r->id, "row", "");
 	weft_event_list_free(&list);
 	return 0;
 }
@@ -335,6 +339,7 @@ static int set_metric(const struct port_request *r)
 const struct port_operation messaging_operations[] = {
 	{"emit", "ssb", emit_event},
 	{"query_events", "sss", query_events},
+	{"query_records", "sss", query_events},
 	{"query_json", "sss", query_events},
 	{"report_error", "sssssss", report_error},
 	{"watch_events", "ss", subscribe_to_events},

@@ -138,7 +138,8 @@ defmodule Foundation.Error do
 
   @doc """
   The errors that any program has reported in the last `:window` milliseconds (default one hour), grouped by service, type,
-  cause and message. Words with a digit are ignored. `missing` and `truncated` are as in `correlate/2`.
+  cause and message. Words with a digit are ignored. `missing` is as in `correlate/2`. Like `weft errors`, it reads the latest
+  100,000 errors, and `truncated` says that there are more. The default `:timeout` is 30 s.
 
   A group has its `:fingerprint`, `:service`, the `:origin` (the service of the root cause), the latest `:message`, a `:count`,
   the count for each of the `:members`, and the times `:first` and `:last`. The oldest group comes first.

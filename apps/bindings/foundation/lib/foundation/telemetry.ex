@@ -24,6 +24,7 @@ defmodule Foundation.Telemetry do
 
   defdelegate get_cluster_metrics(opts \\ []), to: Cluster.Telemetry
   defdelegate enable_predictive_monitoring(opts \\ []), to: Cluster.Telemetry
+  defdelegate get_recommendations(opts \\ []), to: Cluster.Telemetry
   defdelegate detect_performance_anomalies(opts \\ []), to: Cluster.Telemetry
 
   @doc "Sets the gauge `[:foundation, :performance, name]`."

@@ -401,6 +401,34 @@ defmodule Foundation.NodesTest do
     assert failure(Error.report(Error.new(:timeout), cause: :bank)) == :invalid_argument
   end
 
+  test "a storm of one error hides no other" do
+    {:ok, _} = Error.report(Error.new(:data_corruption), [service: :rare] ++ @wait)
+    for _ <- 1..1100, do: {:ok, _} = Error.report(Error.new(:timeout), [service: :storm] ++ @wait)
+    assert {:ok, %{groups: groups, truncated: false}} = Error.groups(@wait)
+    assert %{"rare" => 1, "storm" => 1100} = Map.new(groups, &{&1.service, &1.count})
+  end
+
+  test "a lost name is taken again, unless it was given up or another process has it", %{stranger: peer} do
+    {bridge, registry} = {Foundation.Cluster.Bridge, Foundation.ProcessRegistry}
+    start = &Agent.start(Process, :flag, [:trap_exit, true], name: {:via, registry, &1})
+    [ok: kept, ok: taken, ok: resigned] = Enum.map([:kept, :taken, :resigned], start)
+    monitor = Process.monitor(taken)
+    ports = :sys.get_state(bridge).ports
+    :sys.suspend(bridge)
+    Enum.each(ports, &Process.exit(&1, :kill))
+
+    for name <- [:taken, :resigned],
+        do: eventually(fn -> run(peer, fn -> registry.whereis_name(name) end) == :undefined end)
+
+    assert run(peer, fn -> elem(start.(:taken), 0) end) == :ok
+    :sys.resume(bridge)
+    assert registry.unregister_name(:resigned) == :ok
+    assert_receive {:DOWN, ^monitor, :process, _, :killed}
+    eventually(fn -> registry.whereis_name(:kept) == kept end)
+    eventually(fn -> registry.whereis_name(:resigned) == :undefined end)
+    Enum.each([kept, resigned], &Agent.stop/1)
+  end
+
   @tag cluster: :full
   test "a cascade is predicted after a few outages" do
     assert {_, 0} = weft(~w(config set -n weft adaptive/interval_ms 300))

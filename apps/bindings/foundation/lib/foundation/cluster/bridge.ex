@@ -57,11 +57,12 @@ defmodule Foundation.Cluster.Bridge do
     * `:name`, the registry name that it holds.
     * `:on_open`, `:on_event` and `:on_lost`, which run in the bridge and must not block.
     * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
+    * `:on_conflict`, for a unique name: take it again when it is lost, and run this whenever it is found taken.
     * `:passive`: return at once, and open it whenever the bridge is connected.
   """
   @spec open(atom(), [argument()] | (() -> [argument()]), keyword()) :: result()
   def open(op, args, opts) do
-    keys = [:owner, :key, :exclusive, :name, :on_open, :on_event, :on_lost, :reopen, :passive]
+    keys = [:owner, :key, :exclusive, :name, :on_open, :on_event, :on_lost, :on_conflict, :reopen, :passive]
     handle = opts |> Keyword.take(keys) |> Map.new()
     with {:ok, _id, rows} <- submit(op, args, opts, Map.put(handle, :handle, true)), do: {:ok, rows}
   end
@@ -71,6 +72,10 @@ defmodule Foundation.Cluster.Bridge do
     Cluster.Pipeline.fence()
     with {:ok, _id, _rows} <- request(opts[:bridge] || __MODULE__, {:close, key}), do: :ok
   end
+
+  @doc "Stops trying to take a lost unique name again."
+  @spec abandon(String.t()) :: :ok | Cluster.error()
+  def abandon(name), do: request(__MODULE__, {:abandon, name})
 
   @doc "Whether a local process has this registry name, as far as this BEAM knows. An instance must also be healthy."
   @spec holds?(String.t(), pid()) :: boolean()
@@ -142,13 +147,17 @@ defmodule Foundation.Cluster.Bridge do
     if Cluster.settings() != nil, do: send(self(), :retry)
     # ports: those that requests share, the main one first. active: whether handles without a port are retried.
     # keys: the id of each key. names: the set of registry names that each port holds.
-    {:ok,
-     %{ports: [], requests: %{}, monitors: %{}, keys: %{}, names: %{}, next_id: 1, active: Cluster.settings() != nil}}
+    # lost: the unique names that are to be taken again, by id.
+    active = Cluster.settings() != nil
+    {:ok, %{ports: [], requests: %{}, monitors: %{}, keys: %{}, names: %{}, lost: %{}, next_id: 1, active: active}}
   end
 
   @impl true
   def handle_call({:submit, request}, from, state) do
     case request.key && find(state, request.key) do
+      {id, _request} when is_map_key(state.lost, id) ->
+        handle_call({:submit, request}, from, remove(state, id, nil))
+
       {id, %{from: nil}} when not is_map_key(request, :exclusive) ->
         {:reply, {:ok, id, []}, state}
 
@@ -167,6 +176,11 @@ defmodule Foundation.Cluster.Bridge do
 
   def handle_call(:joined?, _from, state), do: {:reply, state.active, state}
   def handle_call({:port, key}, _from, state), do: {:reply, state.requests[state.keys[key]][:port], state}
+
+  def handle_call({:abandon, name}, _from, state) do
+    ids = for {id, ^name} <- state.lost, do: id
+    {:reply, :ok, Enum.reduce(ids, state, &remove(&2, &1, nil))}
+  end
 
   def handle_call({:close, key}, from, state) do
     case find(state, key) do
@@ -230,6 +244,7 @@ defmodule Foundation.Cluster.Bridge do
     if request.from, do: GenServer.reply(request.from, {:ok, id, Enum.reverse(request.rows)})
     if request.handle and request[:on_open] != nil, do: request.on_open.()
     state = put_in(state.requests[id], %{request | from: nil, rows: []})
+    state = %{state | lost: Map.delete(state.lost, id)}
     # A reply shows that weftd is there, so from now on it is worth retrying.
     if request.handle, do: %{state | active: true}, else: remove(%{state | active: true}, id, nil)
   end
@@ -330,8 +345,16 @@ defmodule Foundation.Cluster.Bridge do
     Enum.reduce(ids, state, &fail(&2, &1, error))
   end
 
-  defp fail(state, id, {:error, reason} = error) do
-    request = state.requests[id]
+  defp fail(state, id, error), do: fail(state, id, state.requests[id], error)
+
+  defp fail(state, id, %{from: nil, handle: true, on_conflict: on_conflict} = request, {:error, reason}) do
+    :ets.delete(@registrations, request.key)
+    unless is_map_key(state.lost, id), do: request.on_lost.(reason)
+    if reason.error_type == :conflict, do: on_conflict.()
+    put_in(state.lost[id], request.name) |> release(id, request, nil) |> assign(id, nil)
+  end
+
+  defp fail(state, id, request, {:error, reason} = error) do
     if request.from == nil and request[:on_lost], do: request.on_lost.(reason)
 
     if request.from == nil and request.reopen do
@@ -345,6 +368,7 @@ defmodule Foundation.Cluster.Bridge do
 
   defp remove(state, id, closer) do
     {request, state} = pop_in(state.requests[id])
+    state = %{state | lost: Map.delete(state.lost, id)}
     if request.op == :register, do: :ets.delete(@registrations, request.key)
     if request.monitor, do: Process.demonitor(request.monitor, [:flush])
     if request.from, do: GenServer.reply(request.from, Cluster.error(:canceled, "its owner has exited or closed it"))

@@ -61,7 +61,7 @@ defmodule Foundation.Cluster.Errors do
 
   @spec groups(keyword()) :: {:ok, %{groups: [map()], missing: [String.t()], truncated: boolean()}} | Cluster.error()
   def groups(opts) do
-    with {:ok, rows, report} <- Cluster.Events.query_json("weft.error", opts) do
+    with {:ok, rows, report} <- Cluster.Events.query_records("weft.error", opts) do
       errors =
         for [_type, member, time, %{"fingerprint" => _} = data, _trace] <- rows,
             do: %{member: member, time: DateTime.from_unix!(time, :nanosecond), data: data}

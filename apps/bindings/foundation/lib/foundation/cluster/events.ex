@@ -91,11 +91,26 @@ defmodule Foundation.Cluster.Events do
   @doc false
   @spec query_json(String.t(), keyword()) :: {:ok, [list()], map()} | Cluster.error()
   def query_json(types, opts) do
-    with :ok <- Cluster.check_options(opts, [:window, :timeout]) do
-      since = max(System.os_time(:nanosecond) - Keyword.get(opts, :window, 3_600_000) * 1_000_000, 0)
-      query(:query_json, [types, "", since], opts)
+    with :ok <- Cluster.check_options(opts, [:window, :timeout]), do: query(:query_json, [types, "", since(opts)], opts)
+  end
+
+  # As query_json/2, but reads as many events as weft's commands do, which can take seconds.
+  @doc false
+  @spec query_records(String.t(), keyword()) :: {:ok, [list()], map()} | Cluster.error()
+  def query_records(types, opts) do
+    with :ok <- Cluster.check_options(opts, [:window, :timeout]),
+         call_opts = opts ++ [bridge: __MODULE__.Bridge, dedicated: true, timeout: 30_000],
+         {:ok, rows} <- Bridge.call(:query_records, [types, "", since(opts)], call_opts) do
+      {events, notes} = Enum.split_with(rows, &match?([_, _ | _], &1))
+      {:ok, events, %{missing: Enum.concat(notes), truncated: [] in notes}}
+    else
+      # The port program is older than 0.5.0.
+      {:error, %{context: %{weft_error: "WEFT_EVERSION"}}} -> query_json(types, opts)
+      error -> error
     end
   end
+
+  defp since(opts), do: max(System.os_time(:nanosecond) - Keyword.get(opts, :window, 3_600_000) * 1_000_000, 0)
 
   defp query(operation, args, opts) do
     with {:ok, rows} <- Bridge.call(operation, args, [bridge: __MODULE__.Bridge] ++ opts) do

@@ -1,21 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
 defmodule Foundation.Cluster.Name do
   @moduledoc false
-  # Maps any term to a name of weft's registry. BEAMs of all releases must agree on the result.
+  # Maps any term to a name of weft's registry. BEAMs of all releases must agree on the result, given the setting :names.
   alias Foundation.Cluster.Identifier
 
   @doc "Text that the registry takes stays as it is, so encoding twice changes nothing. Anything else is hashed."
   @spec encode(term()) :: String.t()
-  def encode(name) when is_atom(name), do: encode(to_string(name))
-
   def encode(name) do
-    # Asking the protocol about other terms searches the code path each time, unless it is consolidated.
-    text = if is_binary(name) or is_number(name) or is_list(name) or is_struct(name), do: to_string(name), else: ""
-    if text =~ ~r/\A[-._a-zA-Z0-9]{1,64}\z/, do: text, else: hash(name)
+    case is_binary(name) or as_text?(name, Application.get_env(:foundation, :names, :simple)) do
+      true when is_atom(name) -> encode(to_string(name))
+      true -> if (text = to_string(name)) =~ ~r/\A[-._a-zA-Z0-9]{1,64}\z/, do: text, else: hash(name)
+      false -> hash(name)
+    end
   rescue
     # A list or struct that has no text.
     _ in [ArgumentError, UnicodeConversionError, Protocol.UndefinedError] -> hash(name)
   end
+
+  defp as_text?(_name, :exact), do: false
+
+  # Two nested lists or structs can have the same text.
+  defp as_text?(name, :simple),
+    do: is_atom(name) or is_number(name) or :io_lib.char_list(name) or is_struct(name, Date)
+
+  # Asking the protocol about other terms searches the code path each time, unless it is consolidated.
+  defp as_text?(name, :text), do: is_atom(name) or is_number(name) or is_list(name) or is_struct(name)
 
   defp hash(term), do: "term-" <> Base.encode32(:crypto.hash(:sha256, canonical(term)), case: :lower, padding: false)
 

@@ -18,9 +18,11 @@ defmodule Foundation.Cluster.ProcessRegistry do
   The process gets `{:global_name_lost, name, error}` if its host was cut off for so long that the name was freed.
   """
   @spec register_global(term(), pid()) :: :ok | Cluster.error()
-  def register_global(name, pid) when is_pid(pid) do
+  def register_global(name, pid) when is_pid(pid), do: register(name, pid, [])
+
+  defp register(name, pid, opts) do
     full = Cluster.registry_name("processes", name)
-    opts = [owner: pid, name: full, key: {full, pid}, on_lost: &Kernel.send(pid, {:global_name_lost, name, &1})]
+    opts = [owner: pid, name: full, key: {full, pid}, on_lost: &Kernel.send(pid, {:global_name_lost, name, &1})] ++ opts
     with {:ok, _} <- Bridge.open(:register, [full, :unique, Instance.endpoint(pid), "", 100], opts), do: :ok
   end
 
@@ -64,20 +66,34 @@ defmodule Foundation.Cluster.ProcessRegistry do
   @doc "Frees the name if a process of this BEAM has it."
   @spec unregister_global(term()) :: :ok | Cluster.error()
   def unregister_global(name) do
-    case lookup_instance(name) do
+    case with(:ok <- Bridge.abandon(Cluster.registry_name("processes", name)), do: lookup_instance(name)) do
       {:ok, %Instance{pid: pid}} -> Bridge.close({Cluster.registry_name("processes", name), pid})
       {:error, %{error_type: :not_found}} -> :ok
       error -> error
     end
   end
 
-  @doc "For `{:via, ...}`: registers the process, and makes it a listener of `Foundation.BEAM.Messages`."
+  @doc """
+  For `{:via, ...}`: registers the process, and makes it a listener of `Foundation.BEAM.Messages`.
+
+  A lost name is registered again. If another process has it by then, this one is killed, as with `:global`.
+  """
   @spec register_name(term(), pid()) :: :yes | :no
   def register_name(name, pid) do
-    case with(:ok <- Inbox.listen(pid), do: register_global(name, pid)) do
+    on_conflict = fn -> spawn(fn -> resolve_conflict(name, pid) end) end
+
+    case with(:ok <- Inbox.listen(pid), do: register(name, pid, on_conflict: on_conflict)) do
       :ok -> :yes
       {:error, %{error_type: :conflict}} -> :no
       {:error, error} -> warn("register", name, error, :no)
+    end
+  end
+
+  # The conflict may be with the process's own earlier registration, which the cluster has yet to remove.
+  defp resolve_conflict(name, pid) do
+    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(name) do
+      Logger.warning("Foundation kills #{inspect(pid)}, because another process has taken its name #{inspect(name)}")
+      Process.exit(pid, :kill)
     end
   end
 

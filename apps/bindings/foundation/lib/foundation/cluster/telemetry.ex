@@ -6,6 +6,7 @@ defmodule Foundation.Cluster.Telemetry do
   alias Foundation.Cluster
   alias Foundation.Cluster.{Bridge, Instance, Survey}
   alias Foundation.Distributed.Consensus
+  alias Foundation.Intelligence.Policy
   alias Foundation.Services.TelemetryService
 
   @export_ms 1_000
@@ -115,7 +116,7 @@ defmodule Foundation.Cluster.Telemetry do
   def detect_performance_anomalies(opts \\ []) do
     opts = Cluster.take_options(opts, [:window, :timeout])
 
-    with {:ok, report} <- Foundation.Intelligence.Policy.events([:anomaly, :limit], opts) do
+    with {:ok, report} <- Policy.events([:anomaly, :limit], opts) do
       decisions = Enum.with_index(report.decisions)
       resolved = for {%{outcome: :resolved, subject: subject}, index} <- decisions, into: %{}, do: {subject, index}
 
@@ -127,6 +128,25 @@ defmodule Foundation.Cluster.Telemetry do
         end
 
       {:ok, %{anomalies: anomalies, missing: report.missing}}
+    end
+  end
+
+  @doc """
+  What `weft advise` lists, except what is resolved: the latest decision of each policy on each subject, oldest first.
+
+  It covers the last `:window` milliseconds (default 24 hours), and older actions that are still in force. `missing`
+  names the hosts that did not answer within `:timeout`.
+  """
+  @spec get_recommendations(keyword()) ::
+          {:ok, %{recommendations: [Policy.decision()], missing: [String.t()]}} | Cluster.error()
+  def get_recommendations(opts \\ []) do
+    now = System.os_time(:millisecond)
+
+    with :ok <- Cluster.check_options(opts, [:window, :timeout]),
+         {:ok, report} <- Policy.findings(Policy.all(), Keyword.put(opts, :window, now)) do
+      since = now - Keyword.get(opts, :window, 86_400_000)
+      current? = &(&1.outcome == :applied or DateTime.to_unix(&1.time, :millisecond) >= since)
+      {:ok, %{recommendations: Enum.filter(report.decisions, current?), missing: report.missing}}
     end
   end
 

@@ -78,12 +78,14 @@ defmodule Foundation.Intelligence.Policy do
   """
   @spec events([policy()], keyword()) :: report()
   def events(policies, opts) do
-    with :ok <- Cluster.check_options(opts, [:window, :timeout]),
-         since = max(System.os_time(:nanosecond) - Keyword.get(opts, :window, 3_600_000) * 1_000_000, 0),
-         {:ok, rows} <- Bridge.call(:query_events, [types(policies), "", since], [dedicated: true] ++ opts) do
-      {:ok, %{decisions: Enum.flat_map(rows, &decode/1), missing: for([host] <- rows, do: host)}}
+    with {:ok, rows, report} <- Cluster.Events.query_records(types(policies), opts) do
+      {:ok, %{decisions: Enum.flat_map(rows, &decode/1), missing: report.missing}}
     end
   end
+
+  @doc false
+  @spec all() :: [policy()]
+  def all, do: Map.values(@policies)
 
   @doc "Of those decisions, the latest for each subject and action, unless it is `:resolved`."
   @spec findings([policy()], keyword()) :: report()
@@ -117,12 +119,7 @@ defmodule Foundation.Intelligence.Policy do
 
   defp types(policies), do: Enum.map_join(policies, ",", &"weft.adaptive.#{&1}")
 
-  # Only rows of a query come as text. Those of a subscription are decoded in the bridge, which cannot call itself.
-  defp decode([type, member, time, json]) when is_binary(json) do
-    for {:ok, [[%{} = data]]} <- [Bridge.call(:parse_json, [json])], one <- decode([type, member, time, data]), do: one
-  end
-
-  defp decode([type, member, time, %{"outcome" => outcome} = data]) when is_map_key(@outcomes, outcome) do
+  defp decode([type, member, time, %{"outcome" => outcome} = data | _]) when is_map_key(@outcomes, outcome) do
     time = DateTime.from_unix!(time, :nanosecond)
     header = %{policy: @policies[type], outcome: @outcomes[outcome], member: member, time: time}
     [Enum.into(~w(action subject summary reason evidence)a, header, &{&1, data["#{&1}"]})]
