@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
+#include <weft/linger.h>
 #include <weft/simulation.h>
 
 /* An acknowledgement is no work that ends a turn's sleep for good, and several workers may share the thread. */
@@ -96,6 +97,14 @@ static bool run_drain(const struct drain *drain)
 }
 
 /* ---- closing ---- */
+
+uint64_t weft_node_set_linger(struct weft_node *node, uint64_t linger_ns)
+{
+	uint64_t previous_ns = node->core.opts.linger_ns ?: LINGER_NS;
+
+	node->core.opts.linger_ns = MIN(linger_ns, UINT64_MAX / 2); /* it is added to the time */
+	return previous_ns;
+}
 
 void weft__context_stop_accepting(struct weft__context *context)
 {

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Erlang distribution between hosts, under network faults. What does not need weft also runs over the TCP carrier."""
+import contextlib
 import os
 import re
+import shutil
 import signal
 import subprocess
 
 import pytest
 
-from harness import BUILD, eventually
+from harness import BUILD, PATIENCE, eventually
 
 LIBRARIES = BUILD / "apps/bindings/erlang"
 pytestmark = [pytest.mark.full, pytest.mark.skipif(not (LIBRARIES / "weft/ebin").exists(), reason="needs Erlang")]
@@ -20,6 +22,7 @@ EVALUATE = """
         io:format("~n=> ~w~n", [Value]),
         Loop(Next)
     end)([])"""
+RABBITMQ = "/usr/lib/rabbitmq/bin"  # the commands in /usr/sbin change the user
 EXIT_PORT = 9100
 FIXED_PORT = "-kernel", "inet_dist_listen_min", EXIT_PORT
 
@@ -29,7 +32,8 @@ class Node:
 
     def __init__(self, host, name, carrier, flags, env):
         self.name = f"'{name}@{host.address}'"
-        self.process = host.start("erl", "-noshell", "-proto_dist", carrier, "-name", f"{name}@{host.address}",
+        naming = ["-name", f"{name}@{host.address}"] if name else []
+        self.process = host.start("erl", "-noshell", "-proto_dist", carrier, *naming,
                                   *(["-no_epmd"] if carrier == "weft" else ["-start_epmd", "false"]), *flags,
                                   "-eval", EVALUATE, env=env, stdin=subprocess.PIPE, bufsize=0)
         self.count = 0
@@ -67,7 +71,7 @@ def erl(scratch, carrier):
     common = {"HOME": str(scratch), "ERL_LIBS": str(LIBRARIES), "WEFT_KEY_FILE": str(key),
               "ERL_FLAGS": "-setcookie test +sbwt none +sbwtdcpu none +sbwtdio none"}
 
-    def start(host, name, *flags, **env):
+    def start(host, name, *flags, carrier=carrier, **env):
         if carrier != "weft" and not host.processes:
             host.start("epmd")
             eventually(lambda: host.run("epmd", "-names", check=False).returncode == 0)
@@ -170,3 +174,86 @@ def test_the_tcp_port_drops_clients_without_the_token(network, erl):
 
 def test_a_program_may_use_the_tcp_port_with_its_nodes_number(network, erl):
     assert erl(network.host(), "a", WEFT_LISTEN="udp:10.77.0.1:7000")("element(1, gen_tcp:listen(7000, []))") == "ok"
+
+
+def observe_faults(network, erl, carrier):
+    """What a program sees of its peers through pauses, outages and restarts."""
+    first, second = network.host(), network.host()
+    flags = "-kernel", "net_setuptime", 40, "-connect_all", "false"
+    a, near, far = (erl(host, name, *flags, carrier=carrier, WEFT_LINGER="1h")
+                    for host, name in ((first, None), (first, "near"), (second, "far")))
+    seen = {}
+
+    def restart(name):
+        a.name = f"'{name}@{first.address}'"
+        return a(f"net_kernel:stop(), element(1, net_kernel:start([{a.name}, longnames]))")
+
+    def during(fault, code):
+        """Evaluates code while a fault outlasts weft's lookup and its connect timeout together."""
+        with fault:
+            a(f"spawn(fun() -> main ! {{result, catch {code}}} end), timer:sleep(5000)")
+        return a("(fun() -> receive {result, Result} -> Result end end)()")
+
+    @contextlib.contextmanager
+    def paused(node):
+        node("ok")
+        node.process.popen.send_signal(signal.SIGSTOP)
+        yield
+        node.process.popen.send_signal(signal.SIGCONT)
+
+    @contextlib.contextmanager
+    def outage():
+        drop_input(second, "iifname eth0")
+        yield
+        drop_input(second, None)
+
+    seen["start"] = restart("a")
+    a("net_kernel:monitor_nodes(true)")
+    seen["connect to no node"] = a(f"net_adm:ping('nobody@{second.address}')")
+    seen["connect in an outage"] = far("ok") and during(outage(), f"net_adm:ping({far.name})")
+    seen["call in a pause"] = during(paused(far), f"erpc:call({far.name}, erlang, abs, [-1])")
+    seen["call in an outage"] = during(outage(), f"erpc:call({far.name}, erlang, abs, [-2])")
+    far.process.stop(signal.SIGKILL)
+    eventually(lambda: a("nodes()") == "[]")
+    far = erl(second, "far", *flags, carrier=carrier)
+    for label, node in ("a restarted peer", far), ("a local peer", near):
+        seen[f"connect to {label} in a pause"] = during(paused(node), f"net_adm:ping({node.name})")
+    seen["events"] = a("[Event || {Event, _} <- element(2, process_info(self(), messages))]")
+    for name in "ab":
+        with outage():
+            a(f"{{nobody, {far.name}}} ! hello, net_adm:ping({near.name})")
+            seen[f"restart as {name} in an outage"] = restart(name)
+        seen[f"reconnect as {name}"] = a(f"[net_adm:ping(Node) || Node <- [{near.name}, {far.name}]]")
+    seen["crashes"] = (a.process.stdout + a.process.stderr).count("terminating")
+    return seen
+
+
+def test_a_program_sees_the_same_faults_as_over_tcp(network, erl):
+    over_tcp = observe_faults(network, erl, "inet_tcp")
+    assert over_tcp["events"] == "[nodeup,nodedown,nodeup,nodeup]" and over_tcp["reconnect as b"] == "[pong,pong]"
+    assert observe_faults(network, erl, "weft") == over_tcp
+
+
+@pytest.mark.skipif(not shutil.which(f"{RABBITMQ}/rabbitmq-server"), reason="needs rabbitmq-server")
+def test_a_rabbitmq_cluster_boots_on_busy_cores(network, erl, scratch):
+    hosts = [network.host() for _ in range(3)]
+    names = [f"rabbit@{host.address}" for host in hosts]
+    (config := scratch / "rabbitmq.conf").write_text(f"cluster_formation.classic_config.nodes.1 = {names[0]}\n")
+    for _ in os.sched_getaffinity(0):
+        hosts[0].start("sh", "-c", "while :; do :; done")
+    for host, name in zip(hosts, names):
+        (home := scratch / name).mkdir()
+        host.start("epmd")
+        server = host.start(f"{RABBITMQ}/rabbitmq-server", env={
+            "HOME": str(home), "WEFT_KEY_FILE": str(scratch / "key"), "RABBITMQ_NODENAME": name,
+            "RABBITMQ_USE_LONGNAME": "true", "RABBITMQ_CONFIG_FILE": str(config), "RABBITMQ_LOGS": "-",
+            "RABBITMQ_MNESIA_BASE": str(home), "RABBITMQ_LOG_BASE": str(home),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(home / "plugins"),
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"-pa {LIBRARIES}/weft/ebin -proto_dist weft -setcookie test"})
+        eventually(lambda: "startup complete" in server.stdout or server.popen.poll() is not None, timeout=5 * PATIENCE)
+        server.expect("Server startup complete")
+    client = erl(hosts[0], "client", "-hidden")
+    assert client(f"""erpc:call('{names[0]}', rabbit_vhost, add, [<<"shop">>, <<"test">>])""") == "ok"
+    for name in names:
+        assert client(f"length(erpc:call('{name}', rabbit_nodes, all_running, []))") == "3"
+        assert client(f"""erpc:call('{name}', rabbit_vhost, exists, [<<"shop">>])""") == "true"

@@ -7,6 +7,7 @@
 #include <cstring>
 #include <string>
 #include <unistd.h>
+#include <weft/linger.h>
 #include <weft/links.h>
 #include <weft/remap.h>
 #include <weft/stall.h>
@@ -316,6 +317,7 @@ void call_fabric()
 	look_at_the_node();
 	weft_sender_close(&sender);
 	weft_channel_close(&near.channel);
+	REQUIRE(weft_node_set_linger(near.node, weft_node_set_linger(near.node, 7)) == 7);
 	weft_node_close(&near.node);
 	weft_node_close(&far.node);
 }

@@ -51,8 +51,9 @@ struct nif_node {
 	struct weft_list handles, subscribers,
 		streams; /* each open handle is on one of them, which holds a reference */
 	ErlNifPid server;
-	int fd;          /* a duplicate of the worker's, because enif_select decides when it is closed */
-	int listener_fd; /* a duplicate of weft_dist_exit's, or -1 */
+	bool was_registered; /* the server was weft_node when it opened the node */
+	int fd;              /* a duplicate of the worker's, because enif_select decides when it is closed */
+	int listener_fd;     /* a duplicate of weft_dist_exit's, or -1 */
 	enum nif_poll_state state;
 	bool has_failed_requests;       /* that the next poll reports */
 	bool is_filling;                /* a bulk send has more slices to copy */
@@ -202,6 +203,8 @@ void nif_report_closed(struct nif_handle *handle, int cause);
 /* Sends one batch. */
 enum nif_progress nif_stream_send(struct nif_handle *handle);
 void nif_stream_free(struct nif_stream *stream);
+/* Whether the calling process is registered as weft_node. */
+bool nif_is_registered(ErlNifEnv *env);
 /* Frees the name of the previous node, which may still be closing, or whose server may have been killed. */
 void nif_close_previous(ErlNifEnv *env);
 void nif_close_at_exit(struct nif_node *node);

@@ -170,6 +170,7 @@ NIF(open_node)
 	weft_list_init(&node->subscribers);
 	weft_list_init(&node->streams);
 	enif_self(env, &node->server);
+	node->was_registered = nif_is_registered(env);
 	weft_worker_take(node->worker);
 	term = enif_make_resource(env, node);
 	enif_release_resource(node);

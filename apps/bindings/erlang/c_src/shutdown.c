@@ -8,19 +8,48 @@
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
+#include <weft/linger.h>
 #include <weft/random.h>
 
 /* How long queued packets wait for a peer that takes none. */
 #define STALL_NS 5000000000ull
+/* How long such a peer may hold up a restart of distribution. */
+#define RESTART_STALL_NS 2000000000ull
+#define RESTART_CHECK_NS 50000000ull
 /* After a crash dump, the thread that owns the worker may never run again. */
 #define EXIT_LOCK_TIMEOUT_S 5
 
 static pthread_mutex_t latest_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct nif_node *latest; /* holds a reference */
 static pid_t vm_pid;
+static atomic_uint waiting_opens; /* calls of open_node that wait for latest_lock */
+
+static bool holds_up_restart(const struct nif_node *node, uint64_t stalled_ns)
+{
+	return node->poll_port.port && stalled_ns >= RESTART_STALL_NS &&
+	       atomic_load_explicit(&waiting_opens, memory_order_relaxed);
+}
+
+/* Waits in place of weft_node_close, which cannot notice a restart. */
+static void linger(struct nif_node *node)
+{
+	uint64_t start_ns = weft_worker_renew_now(node->worker), now_ns = start_ns, progress_ns = start_ns;
+	uint64_t linger_ns = weft_node_set_linger(node->node, RESTART_CHECK_NS), least_bytes = UINT64_MAX;
+
+	while (least_bytes && now_ns - start_ns < linger_ns && !holds_up_restart(node, now_ns - progress_ns)) {
+		struct weft_flush_result result;
+
+		(void)weft_flush(node->worker, now_ns + RESTART_CHECK_NS, &result, sizeof result);
+		now_ns = weft_worker_renew_now(node->worker);
+		if (result.pending_bytes < least_bytes) {
+			least_bytes = result.pending_bytes;
+			progress_ns = now_ns;
+		}
+	}
+}
 
 /* Returns the result of closing the topics. It is also printed, because at an exit nobody gets it. */
-static int drain_and_close(struct nif_node *node)
+static int drain_and_close(struct nif_node *node, bool may_restart)
 {
 	struct weft_error_scope scope;
 	int rc = 0;
@@ -32,9 +61,9 @@ static int drain_and_close(struct nif_node *node)
 
 		if (progress == NIF_MORE)
 			deadline_ns = now_ns + STALL_NS;
-		else if (now_ns >= deadline_ns)
+		else if (now_ns >= deadline_ns || holds_up_restart(node, now_ns + STALL_NS - deadline_ns))
 			break;
-		weft_worker_turn(node->worker, progress == NIF_MORE ? now_ns : deadline_ns);
+		weft_worker_turn(node->worker, progress == NIF_MORE ? now_ns : now_ns + RESTART_CHECK_NS);
 	}
 	if (node->topics) {
 		weft_worker_remove_poller(node->worker, &node->topic_poller);
@@ -49,6 +78,8 @@ static int drain_and_close(struct nif_node *node)
 	if (rc < 0)
 		fprintf(stderr, "weft: node %s: %s\n", weft_node_name(node->node), weft_last_error());
 	weft_error_scope_begin(&scope);
+	if (may_restart && node->poll_port.port)
+		linger(node);
 	nif_timer_close(node);
 	weft_node_close(&node->node);
 	weft_error_scope_end(&scope, 0);
@@ -90,7 +121,7 @@ static int close_if_open(ErlNifEnv *env, struct nif_node *node)
 	enif_select(env, node->fd, ERL_NIF_SELECT_STOP, node, NULL, ATOM(undefined));
 	WEFT_LIST_FOR_EACH(at, &node->handles)
 		nif_bulk_discard(WEFT_CONTAINER_OF(at, struct nif_handle, link));
-	rc = drain_and_close(node);
+	rc = drain_and_close(node, true);
 	nif_forget_handles(node);
 	enif_clear_env(node->port_env); /* its handles refer to the node */
 	node->has_port_events = false;
@@ -111,11 +142,23 @@ NIF(close_node)
 	return nif_status(env, rc);
 }
 
+bool nif_is_registered(ErlNifEnv *env)
+{
+	ErlNifPid self, registered;
+
+	return enif_whereis_pid(env, enif_make_atom(env, "weft_node"), &registered) &&
+	       enif_compare_pids(enif_self(env, &self), &registered) == 0;
+}
+
 void nif_close_previous(ErlNifEnv *env)
 {
+	atomic_fetch_add_explicit(&waiting_opens, 1, memory_order_relaxed);
 	pthread_mutex_lock(&latest_lock);
-	if (latest && !enif_is_process_alive(env, &latest->server))
+	/* A server gives up its registered name just before it closes its node. */
+	if (latest &&
+	    (!enif_is_process_alive(env, &latest->server) || (latest->was_registered && nif_is_registered(env))))
 		close_if_open(env, latest);
+	atomic_fetch_sub_explicit(&waiting_opens, 1, memory_order_relaxed);
 	pthread_mutex_unlock(&latest_lock);
 }
 
@@ -130,7 +173,7 @@ static void close_at_exit(void)
 	clock_gettime(CLOCK_REALTIME, &deadline);
 	deadline.tv_sec += EXIT_LOCK_TIMEOUT_S;
 	if (pthread_mutex_timedlock(&latest->lock, &deadline) == 0 && nif_take_worker(latest))
-		drain_and_close(latest);
+		drain_and_close(latest, false);
 }
 
 void nif_close_at_exit(struct nif_node *node)

@@ -23,8 +23,9 @@ listen(Name, Host) ->
         ok ->
             Listening(owned);
         {error, {eexist, _}} ->
-            case weft:name() of
+            case weft_node:call_running(name) of
                 Wanted -> Listening(shared);
+                {error, {eclosed, _}} -> listen(Name, Host); % close/1 had asked it to stop
                 Other -> {error, {weft_is_open_under_another_name, Other}}
             end;
         {error, {_, Text}} ->

@@ -34,7 +34,8 @@ connect(Channel, Node) ->
         {lost, Controller, eacces} ->
             fail(Node, "permission denied; check the credentials of both nodes");
         {lost, Controller, Code} when Code =:= epeerreset; Code =:= eclosed; % a link to its previous incarnation
-                                      Code =:= etimedout, Located =/= absent; Code =:= eunreachable, Located =:= found ->
+                                      Code =:= etimedout orelse Code =:= eunreachable, Located =/= absent;
+                                      Code =:= econnrefused, Located =:= silent -> % the port was a guess
             timer:sleep(?CONNECT_RETRY_MS),
             connect(Channel, Node);
         {lost, Controller, _} ->

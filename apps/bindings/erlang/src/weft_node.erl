@@ -45,12 +45,12 @@ start(Options) ->
         {error, Crash} -> error(Crash)
     end.
 
-%% After the timeout the node goes on closing, and the next one waits for it.
+%% After the timeout the node goes on closing, and the next one waits until its reachable peers have their messages.
 -spec stop(timeout()) -> ok | weft:error().
 stop(infinity) ->
     try gen_server:call(?MODULE, stop, infinity) catch exit:{Reason, _} when Reason =:= noproc; Reason =:= normal -> ok end;
 stop(Timeout) ->
-    try gen_server:stop(?MODULE, normal, Timeout) catch exit:Reason when Reason =:= noproc; Reason =:= timeout -> ok end.
+    try gen_server:call(?MODULE, stop, Timeout) of _ -> ok catch exit:{_, {gen_server, call, _}} -> ok end.
 
 %% Opens the node first if need be.
 -spec call(term()) -> term().

@@ -48,7 +48,7 @@ init(Owner, Name, Host, Port) ->
     _ = [logger:warning("weft: cannot answer lookups on UDP port ~b: ~w; other hosts may need WEFT_PEERS to find ~ts",
                         [?PORT, Reason, Name]) || {error, Reason} <- Opened],
     Owner ! {self(), ready},
-    serve().
+    serve(Name, binary_to_integer(Port)).
 
 %% Lists a node for as long as the caller lives. If epmd runs, it gets the name too, for libraries that ask it.
 -spec publish_name(atom()) -> ok.
@@ -83,16 +83,21 @@ listen([Ip | Others]) ->
         Result -> Result
     end.
 
-serve() ->
+serve(Name, Port) ->
     receive
         {udp, Socket, Ip, From, Query} ->
-            _ = [gen_udp:send(Socket, Ip, From, Answer) || {ok, Answer} <- [answer(Query, fun read_sockets/0)]],
+            %% Reading the table waits for a dirty scheduler, and can miss an entry.
+            Result = case Query of
+                         <<?VERSION, Id:64, Name/binary>> when byte_size(Name) >= 2 -> {ok, <<?VERSION, Id:64, Port:16>>};
+                         _ -> answer(Query, fun read_sockets/0)
+                     end,
+            _ = [gen_udp:send(Socket, Ip, From, Answer) || {ok, Answer} <- [Result]],
             timer:sleep(1), % so that a flood cannot starve other processes
             _ = inet:setopts(Socket, [{active, once}]),
-            serve();
+            serve(Name, Port);
         {udp_error, Socket, _} ->
             _ = inet:setopts(Socket, [{active, once}]),
-            serve();
+            serve(Name, Port);
         {'DOWN', _, _, _, _} ->
             ok
     end.
