@@ -31,7 +31,7 @@ BENCHMARKS = {
     "topics": Benchmark("data.topics", 40),
     "recording": Benchmark("data.recording", 45),
     "applications": Benchmark("cluster_bench.applications", 120, rounds=3),
-    "erlang": Benchmark("bindings.erlang", 35),
+    "erlang": Benchmark("bindings.erlang", 70),
     "anomalies": Benchmark("offline.anomalies", 5, rounds=1, needs="build/nab"),
     "zones": Benchmark("offline.zones", 10, rounds=1),
     "rack": Benchmark("offline.rack", 45, rounds=1),

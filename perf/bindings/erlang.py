@@ -2,6 +2,7 @@
 """Measures the CPU time of Erlang distribution over weft, TCP and TLS, and of Foundation.BEAM.Messages.
 
 The time is that of all processes on two hosts, and weft encrypts. It needs Elixir and Erlang's ssl application.
+The part mesh measures elapsed time instead, once.
 """
 from pathlib import Path
 
@@ -9,9 +10,20 @@ from groups import SOURCE, Group, Process, address_of, cpu_us, expect
 from runner import WEFT, Run
 
 SCRIPT = Path(__file__).with_name("messages.exs")
+PARTS = "carriers", "foundation", "mesh"
 PORT = 7100
+MESH_NODES = 40
+# The first node connects to the others, and global connects those to each other.
+FORM_MESH = """
+    {ok, Others} = io:read(''),
+    Await = fun Wait() -> length(nodes()) =:= length(Others) orelse (timer:sleep(20) =:= ok andalso Wait()) end,
+    {Us, _} = timer:tc(fun() ->
+        [true = net_kernel:connect_node(Node) || Node <- Others],
+        [true = erpc:call(Node, Await) || Node <- Others]
+    end),
+    io:format("took ~b us~n", [Us])"""
 COUNTS = {"send": 100_000, "unconfirmed": 100_000, "send_optimized": 2000, "GenServer.call": 2000,
-          "Messages.call": 2000, "transaction": 1500}
+          "Messages.call": 2000, "transaction": 1500, "callers": 64_000, "large": 200}
 
 
 def tls_options(group: Group) -> Path:
@@ -61,13 +73,15 @@ def start_carriers(group: Group) -> list[Process]:
 def cost_us(run: Run, group: Group, client: Process, work: str) -> float:
     count = COUNTS[work] // (100 if run.is_smoke else 1)
     if run.round == 0:
-        cpu_us(group, client, work, count // 10)  # warms up
+        cpu_us(group, client, work, max(count // 10, 1))  # warms up
     return cpu_us(group, client, work, count)
 
 
 def measure_carriers(run: Run, group: Group, clients: list[Process]) -> None:
     for label, work, of_tcp, of_tls in (("`GenServer.call`", "GenServer.call", 1.1, 0.8),
-                                        ("Mnesia transaction", "transaction", 1.2, 0.9), ("`send`", "send", 0.333, 1)):
+                                        ("Mnesia transaction", "transaction", 1.2, 0.9), ("`send`", "send", 0.333, 1),
+                                        ("64 concurrent callers", "callers", None, 0.7),
+                                        ("`send` of 1 MiB", "large", 1.5, None)):
         tcp, tls, weft = (cost_us(run, group, client, work) for client in clients)
         for peer, theirs, most in ("TCP", tcp, of_tcp), ("TLS", tls, of_tls):
             run.add("erlang", label, "µs", {WEFT: weft, peer: theirs}, variant=f"against {peer}", at_most=most)
@@ -85,9 +99,32 @@ def measure_foundation(run: Run, group: Group, clients: dict[str, Process]) -> N
                 variant=variant, at_most=most)
 
 
+def mesh_ms(run: Run, carrier: str, count: int) -> float:
+    """The elapsed time until running nodes, one on each host, are all connected to each other."""
+    with Group(run.build) as group:
+        group.env.update(ERL_LIBS=str(run.build / "apps/bindings/erlang"), WEFT_KEY_FILE=str(group.key_file()))
+        group.add_hosts(count)
+        flags = f"-proto_dist {carrier} -noshell -setcookie bench +sbwt none +sbwtdcpu none +sbwtdio none".split()
+        nodes = []
+        for host in range(count):
+            nodes.append(group.start("erl", *flags, "-name", f"n@{address_of(host)}",
+                                     "-eval", f'io:format("ready~n"), {"ok" if host else FORM_MESH}', host=host))
+            expect(nodes[-1:], "ready")
+        nodes[0].write(f"{[f'n@{address_of(host)}' for host in range(1, count)]}.\n")
+        expect(nodes[:1], " us\n")
+        return nodes[0].figure("took") / 1000
+
+
 def measure(run: Run) -> None:
     with Group(run.build) as plain, Group(run.build) as cluster:
-        carriers, foundation = start_carriers(plain), start_foundation(cluster)
+        carriers = start_carriers(plain) if "carriers" in run.parts else []
+        foundation = start_foundation(cluster) if "foundation" in run.parts else {}
         for _ in run.rounds():
-            measure_carriers(run, plain, carriers)
-            measure_foundation(run, cluster, foundation)
+            if carriers:
+                measure_carriers(run, plain, carriers)
+            if foundation:
+                measure_foundation(run, cluster, foundation)
+    if "mesh" in run.parts:
+        count = 3 if run.is_smoke else MESH_NODES
+        run.add("erlang", f"{count} nodes form a mesh", "ms",
+                {WEFT: mesh_ms(run, "weft", count), "TCP": mesh_ms(run, "inet_tcp", count)})

@@ -36,6 +36,18 @@ defmodule Client do
     do: repeat(count, fn -> {:ok, @data} = Messages.call(@sink, {:echo, @data}) end)
 
   def run("GenServer.call", count, pid), do: repeat(count, fn -> @data = GenServer.call(pid, {:echo, @data}) end)
+
+  def run("callers", count, pid) do
+    tasks = for _ <- 1..64, do: Task.async(fn -> run("GenServer.call", div(count, 64), pid) end)
+    Task.await_many(tasks, :infinity)
+  end
+
+  def run("large", count, pid) do
+    data = :binary.copy(@data, 16_384)
+    repeat(count, fn -> send(pid, {:data, data}) end)
+    ^count = GenServer.call(pid, :count, :infinity)
+  end
+
   def run("transaction", count, _pid), do: repeat(count, fn -> {:atomic, :ok} = :mnesia.transaction(&write/0) end)
 
   defp write, do: :mnesia.write({:table, :rand.uniform(1000), @data})
