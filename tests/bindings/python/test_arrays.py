@@ -230,6 +230,30 @@ def test_a_kept_loan_that_fills_the_window_does_not_block_the_next(no_expiry):
         assert [data[-1] for data in kept] == [0, 1, 2]
 
 
+def test_kept_messages_from_another_host_are_copied_only_when_they_are_in_the_way(network):
+    first, second = network.host(), network.host()
+    env = {"PYTHONPATH": PACKAGE, "WEFT_SECURITY": "none", "WEFT_PEERS": f"b=udp:{second.address}:7000"}
+    receiver = second.start(sys.executable, "-c", """if True:
+        import time, weft
+        weft._views.AGE_MAX_S = 0
+        node = weft.Node("b", listen="udp:0.0.0.0:7000", memory_max_bytes=64 << 20)
+        channel = node.channel("c")
+        request = channel.receive()
+        time.sleep(0.5)
+        assert node.copied_messages == 0
+        request.reply()
+        del request
+        kept = [channel.receive().data for _ in range(3)]
+        assert [data[-1] for data in kept] == [0, 1, 2]""", env=env)
+    first.start(sys.executable, "-c", """if True:
+        import weft
+        channel = weft.Node(listen="udp:0.0.0.0:7000").channel("c")
+        channel.request("b", bytes(1 << 20))
+        for number in range(3):
+            channel.send("b", bytes([number]) * (30 << 20))""", env=env)
+    assert receiver.wait() == 0, receiver.stderr
+
+
 def test_the_environment_can_keep_views_in_place(monkeypatch):
     monkeypatch.setenv("WEFT_PYTHON_IN_PLACE", "yes")
     pytest.raises(ValueError, weft.Node)
