@@ -30,7 +30,7 @@ enum weft__transfer_type {
 	/* Through the overlay. For a member without TRANSFER_ALL_TYPES, each is encoded as an earlier type with a flag */
 	TRANSFER_RELAY_QUERY, /* do you take requests through the overlay? */
 	TRANSFER_RELAY_READY, /* yes */
-	TRANSFER_COPY_QUERY,  /* do you keep it for a cluster-wide pin? members[0], if any: that pin's key */
+	TRANSFER_COPY_QUERY,  /* do you keep it for a cluster-wide pin? members, if any: its key, and its spares */
 	TRANSFER_COPY_STATE,  /* number: a copy_state. status: why there is no copy */
 	TRANSFER_REMOVE,      /* remove it, and report. members[0], if any: the serial of the removal's record */
 	TRANSFER_HAND_OVER,   /* fetch it, pin it for the host members[0], and report */
@@ -52,6 +52,7 @@ enum weft__transfer_flags {
 	TRANSFER_STALE = 1 << 10,     /* copy state: it keeps another version for that pin */
 	TRANSFER_PREVIOUS = 1 << 11,  /* copy state: `id` is an earlier version that it keeps */
 	TRANSFER_WITNESS = 1 << 12,   /* age: the sender was running when the record appeared */
+	TRANSFER_PREFERRED = 1 << 13, /* copy state: the sender does not give its copy up for PIN_LEASE_NS */
 	TRANSFER_ALL_TYPES = 1 << 15, /* feature bit: the sender takes all types. The encoder sets it */
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Works towards the cluster-wide pins. For a number of copies, rendezvous hashing ranks the members, and those near the top ask
+ * Works towards the cluster-wide pins. For a number of copies, placement.c ranks the members, and those near the top ask
  * each other who keeps the blob. A member takes a copy if too few above it do, and gives one up only when enough above it have
  * confirmed theirs. So a member that is full, has no cache or predates pins is passed over, and no move loses a copy.
  */
@@ -10,7 +10,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
-#include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/problem.h>
 
@@ -81,19 +80,6 @@ static void take_copy(struct cluster_pin *pin)
 
 /* ---- rounds ---- */
 
-static void add_candidate(struct cluster_pin *pin, uint64_t member)
-{
-	struct candidate candidate = {member, weft_hash_u64(member ^ pin->key), COPY_UNKNOWN};
-	size_t at = pin->candidate_count, limit = pin->copies + PIN_SPARES;
-
-	pin->candidate_count = MIN(pin->candidate_count + 1, limit);
-	for (; at > 0 && pin->candidates[at - 1].score < candidate.score; at--)
-		if (at < limit)
-			pin->candidates[at] = pin->candidates[at - 1];
-	if (at < limit)
-		pin->candidates[at] = candidate;
-}
-
 static bool has_blob(const struct cluster_pin *pin)
 {
 	return weft__holder_has_whole(pin->cluster->holder, &pin->id, pin->uid);
@@ -104,17 +90,13 @@ static void start_round(struct cluster_pin *pin)
 {
 	struct weft_cache_cluster *cluster = pin->cluster;
 	struct weft__transfer_message query = weft__pins_query(pin);
-	struct weft__member_list members;
+	bool had_zones = pin->has_zones;
 
-	if (!weft__transfer_members(cluster, MEMBERS_NOT_GONE, 0, &members))
+	if (!weft__placement_rank(pin))
 		return;
-	pin->candidate_count = 0;
-	add_candidate(pin, cluster->self);
-	for (size_t i = 0; i < members.count; i++)
-		add_candidate(pin, members.ids[i]);
-	free(members.ids);
-	for (pin->rank = 0; pin->rank < pin->candidate_count && pin->candidates[pin->rank].member != cluster->self;)
-		pin->rank++;
+	pin->round_ns = weft_worker_now(cluster->worker);
+	if (pin->has_zones && !had_zones) /* this host may have given a lease before it restarted */
+		pin->lease_end_ns = pin->round_ns + PIN_LEASE_NS;
 	if (pin->rank == pin->candidate_count && !own_copy(pin) && !pin->is_retrieving && !has_blob(pin)) {
 		weft_problem_clear(PROBLEM, pin->subject);
 		return;
@@ -153,20 +135,38 @@ static void report_shortage(struct cluster_pin *pin)
 		weft_problem_clear(PROBLEM, pin->subject);
 }
 
+static bool is_full(int status)
+{
+	return status == -WEFT_ENOSPC || status == -WEFT_EQUOTA || status == -WEFT_EIO;
+}
+
+/* Each full candidate makes way for another, which learns that from the next query. */
+static void add_spares(struct cluster_pin *pin)
+{
+	uint32_t count = PIN_SPARES;
+
+	for (size_t i = 0; pin->short_rounds && i < pin->candidate_count; i++)
+		count += pin->candidates[i].is_full;
+	pin->spare_count = MAX(pin->spare_count, count);
+}
+
 static void end_round(struct cluster_pin *pin)
 {
+	bool is_covered = count_copies(pin, pin->rank, COPY_KEPT) >= pin->copies;
 	bool is_vacant = count_copies(pin, pin->rank, COPY_COMING) < pin->copies;
 
 	pin->tag = 0;
 	pin->vacant_rounds = is_vacant ? pin->vacant_rounds + 1 : 0;
-	if (count_copies(pin, pin->rank, COPY_KEPT) >= pin->copies) {
+	if (weft__placement_is_surplus(pin)) {
 		stop_retrieving(pin);
 		if (own_copy(pin))
 			weft__holder_unkeep(pin->cluster->holder, own_copy(pin));
-	} else if (pin->vacant_rounds > 1 || has_blob(pin)) { /* a spare waits a round: the others may be late */
+	} else if (pin->vacant_rounds > 1 || (!is_covered && has_blob(pin))) {
+		/* A spare waits a round, because the others may be late. */
 		take_copy(pin);
 	}
 	report_shortage(pin);
+	add_spares(pin);
 }
 
 static void on_timer(struct weft_timer *timer, void *user)
@@ -200,8 +200,8 @@ struct weft__transfer_message weft__pins_query(const struct cluster_pin *pin)
 					       .uid = pin->uid,
 					       .tag = weft__transfer_unique(pin->cluster),
 					       .id = pin->id,
-					       .member_count = 1,
-					       .members = {pin->key}};
+					       .member_count = 2,
+					       .members = {pin->key, pin->spare_count}};
 }
 
 static void describe_other_versions(const struct weft_cache_cluster *cluster,
@@ -230,7 +230,7 @@ struct weft__transfer_message weft__pins_answer(struct weft_cache_cluster *clust
 		return answer;
 	answer.number = weft__holder_is_loading(cluster->holder, NULL, 0) ? COPY_COMING : COPY_NONE;
 	WEFT_LIST_FOR_EACH(at, &cluster->pins) {
-		const struct cluster_pin *pin = PIN_OF(at);
+		struct cluster_pin *pin = PIN_OF(at);
 		enum copy_state state;
 
 		if (pin->uid != query->uid || !cache_id_equal(&pin->id, &query->id))
@@ -241,6 +241,14 @@ struct weft__transfer_message weft__pins_answer(struct weft_cache_cluster *clust
 			answer.status = own_copy(pin) ? -WEFT_EIO : pin->failure;
 		if (state == COPY_KEPT && weft__holder_durability(cluster->holder, &pin->id) == DURABLE_ON_DISK)
 			answer.flags |= TRANSFER_ON_DISK;
+		if (query->member_count < 2 || query->members[0] != pin->key)
+			continue;
+		if (query->members[1] > pin->spare_count)
+			pin->spare_count = (uint32_t)MIN(query->members[1], PIN_CANDIDATES_MAX);
+		if (state == COPY_KEPT && pin->has_zones && pin->rank < pin->copies) {
+			answer.flags |= TRANSFER_PREFERRED;
+			pin->lease_end_ns = weft_worker_renew_now(cluster->worker) + PIN_LEASE_NS;
+		}
 	}
 	if (query->member_count)
 		describe_other_versions(cluster, query, &answer);
@@ -261,8 +269,11 @@ void weft__pins_on_answer(struct weft_cache_cluster *cluster, uint64_t from,
 		struct cluster_pin *pin = PIN_OF(at);
 
 		for (size_t i = 0; pin->tag == answer->tag && i < pin->candidate_count; i++)
-			if (pin->candidates[i].member == from && answer->number <= COPY_KEPT)
+			if (pin->candidates[i].member == from && answer->number <= COPY_KEPT) {
 				pin->candidates[i].state = (enum copy_state)answer->number;
+				pin->candidates[i].is_preferred = answer->flags & TRANSFER_PREFERRED;
+				pin->candidates[i].is_full = is_full(answer->status);
+			}
 	}
 }
 
@@ -325,6 +336,7 @@ static void retarget(struct cluster_pin *pin, const struct weft_cache_cluster_pi
 	pin->id = wanted->id;
 	pin->uid = wanted->uid;
 	pin->copies = wanted->copies;
+	pin->spare_count = PIN_SPARES;
 	pin->failure = 0;
 	if (!pin->cluster->is_draining && has_blob(pin)) { /* it may be the only copy, so it cannot wait for a round */
 		struct cache_keep keep = pin_keep(pin);

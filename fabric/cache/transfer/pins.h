@@ -8,8 +8,10 @@
 
 #include "transfer/retrieval.h"
 
-#define PIN_SPARES 4 /* candidates beyond the number of copies */
+#define PIN_SPARES 4 /* candidates beyond the number of copies, at first */
+#define PIN_CANDIDATES_MAX (WEFT_CACHE_COPIES_MAX + PIN_SPARES)
 #define PIN_ANSWER_NS (1000 * TRANSFER_MS)
+#define PIN_LEASE_NS (3 * PIN_ANSWER_NS)
 #define PIN_INTERVAL_NS (4000 * TRANSFER_MS)
 
 /* These numbers are on the wire. */
@@ -21,8 +23,10 @@ enum copy_state {
 };
 
 struct candidate {
-	uint64_t member, score;
+	uint64_t member, score, zone; /* zone: a hash, or 0 for none */
+	uint32_t zone_rank;           /* how many of its zone have a higher score */
 	enum copy_state state;
+	bool is_preferred, is_full; /* by its answer */
 };
 
 struct cluster_pin {
@@ -39,8 +43,11 @@ struct cluster_pin {
 	int failure; /* of the last attempt to take a copy, or 0 */
 
 	uint64_t tag; /* of the round whose answers it awaits, or 0 */
-	struct candidate candidates[WEFT_CACHE_COPIES_MAX + PIN_SPARES];
-	size_t candidate_count, rank; /* rank is candidate_count if this member is not one */
+	struct candidate candidates[PIN_CANDIDATES_MAX];
+	uint32_t spare_count;            /* grows while the candidates are full */
+	uint64_t round_ns, lease_end_ns; /* when the round began; until when others may count on this copy */
+	bool has_zones;                  /* the members are in more than one */
+	size_t candidate_count, rank;    /* rank is candidate_count if this member is not one */
 	unsigned int vacant_rounds, short_rounds;
 
 	/* release.c */
@@ -64,6 +71,12 @@ struct weft__transfer_message weft__pins_query(const struct cluster_pin *pin);
 /* This host's answer to such a query. */
 struct weft__transfer_message weft__pins_answer(struct weft_cache_cluster *cluster,
 						const struct weft__transfer_message *query);
+
+/* placement.c */
+/* Sets the candidates and this member's rank. False without memory. */
+bool weft__placement_rank(struct cluster_pin *pin);
+/* Whether the answers of the round that has just ended make this member's copy unnecessary. */
+bool weft__placement_is_surplus(const struct cluster_pin *pin);
 
 /* release.c */
 weft_timer_fn weft__release_on_timer;
