@@ -17,7 +17,7 @@ BENCHMARKS = {
     "pairs": Benchmark("hpc.pairs", 40),
     "pytorch": Benchmark("hpc.pytorch", 35, needs="{build}/conda/pytorch"),
     "locks": Benchmark("control.locks", 25),
-    "cache": Benchmark("data.cache", 70),
+    "cache": Benchmark("data.cache", 70, ("broadcast", "links", "tree", "run", "version")),
     "cluster": Benchmark("cluster_bench.main", 210,
                          ("*/udp/*", "*/memif/idle", "topic/local/idle", "mpi-*/local/idle")),
     "host": Benchmark("transport.host", 100, needs="build/ucx-1.22"),

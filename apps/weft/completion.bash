@@ -84,13 +84,13 @@ _weft_cache_options()
 {
 	case $1 in
 	put) echo "--name= --if-version= --shared --pin --numa= --copies= --wait --follow-links --expand --keep-holes" ;;
-	get) echo "--output= --local" ;;
+	get) echo "--output= --file= --local" ;;
 	run) echo "--local --copy --no-copy" ;;
 	stage) echo "--follow-links --keep-holes --port=" ;;
 	ls) echo "--names --pins" ;;
 	rm) echo "--if-version= --everywhere" ;;
 	name) echo "--if-version=" ;;
-	pin) echo "--undo --copies= --wait" ;;
+	pin) echo "--undo --memory --copies= --wait" ;;
 	watch) echo "--count=" ;;
 	broadcast) echo "--to= --pin" ;;
 	serve) echo "--budget= --share= --dir= --dir-budget=" ;;

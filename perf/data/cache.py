@@ -174,8 +174,37 @@ def measure_version(run: Run, group: Group) -> None:
             {WEFT: received / MIB, "the whole blob": len(data) / MIB}, is_baseline=True, at_most=0.03)
 
 
+def measure_disk(run: Run, group: Group) -> None:
+    """The files are in the page cache, also for the baseline."""
+    count, size_mib = (3, 4) if run.is_smoke else (40, 256)
+    disk = group.directory / "cache"
+
+    def restart_seconds(blob: str) -> float:
+        for process in group.processes:
+            process.kill()
+        start = time.monotonic()
+        group.start_cluster(1, "--cache-dir", disk, "--cache-budget", f"{size_mib + 2}MiB")
+        if blob:
+            group.run("weft", "cache", "get", blob, host=0)
+        return time.monotonic() - start
+
+    def pin(command: str) -> str:
+        return group.run("sh", "-c", f"{command} | weft cache put --pin --wait", host=0).strip()
+
+    restart_seconds("")
+    small = pin("echo small")
+    empty = restart_seconds(small)
+    blobs = [pin(f"yes {number} | head -c {size_mib}M") for number in range(count)]
+    hashing = [seconds(group, 0, "openssl", "sha256", disk / f"{blobs[0]}.blob") for _ in range(2)]
+    loading = seconds(group, 0, "weft", "cache", "run", "--no-copy", blobs[0], "--", "true")
+    run.add("cache", "loading a blob from disk", "s", {WEFT: loading, "reading and hashing": hashing[1]},
+            is_baseline=True, at_most=1.2)
+    run.add("cache", f"first get after a restart with {count * size_mib} MiB of pins", "s",
+            {WEFT: restart_seconds(small), "with one small pin": empty}, is_baseline=True, at_most=1)
+
+
 PARTS = {"broadcast": measure_broadcast, "links": measure_links, "tree": measure_tree, "run": measure_run,
-         "version": measure_version}
+         "version": measure_version, "disk": measure_disk}
 
 
 def measure(run: Run) -> None:

@@ -16,6 +16,7 @@ import pytest
 
 from access_helpers import NOBODY, USER
 from builds import CACHE, RELEASES, build, install, lib_dir, released_source, releases_from, run
+from cache_users import Users
 from cluster import all_alive, await_states, states, status, succeed
 from cluster_files import record_command
 from harness import BUILD, SOURCE, compile_c, eventually
@@ -794,3 +795,8 @@ def test_removals_of_replicated_data_cross_versions(versions, cluster):
         eventually(lambda: present(old) == ["kept"])
         cluster.kill(old)
         assert "damaged" not in old.member.stderr
+
+
+@pytest.mark.parametrize("commit", RELEASES[-1:], indirect=True)
+def test_a_rollback_loses_no_pin_and_undoes_no_removal(old_prefix, cluster, program):
+    Users(cluster, program("record_syncs", "-shared", "-fPIC"), (old_prefix / "bin/weftd",)).run(2)

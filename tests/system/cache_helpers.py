@@ -50,3 +50,8 @@ def unprivileged_weft(scratch):
 
 def limit(host, rate):
     host.run("tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", rate, "burst", "128k", "latency", "50ms")
+
+
+def memory_only(budget):
+    """The options of a host that has no room for more than its memory."""
+    return "--cache-budget", budget, "--cache-dir="

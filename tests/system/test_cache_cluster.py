@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, put, random_file
+from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, memory_only, put, random_file
 from cluster import NEEDS_DPDK, NETWORKS, all_alive, ask, await_states
 from harness import eventually
 
@@ -68,7 +68,7 @@ def test_only_the_changed_chunks_of_a_new_version_are_sent(cluster, scratch):
 
 def test_a_search_passes_through_members_without_the_blob_or_a_cache(cluster, scratch):
     first, _, _, last = cluster.up(4, *PATIENT, "--topology", "static:h1+h2,h2+h3,h3+h4", voters=1,
-                                   host_options={"h2": ("--cache", "off"), "h4": ("--cache-budget", "8MiB")})
+                                   host_options={"h2": ("--cache", "off"), "h4": memory_only("8MiB")})
     path = random_file(scratch, 100000)
     assert_gets(last, put(first, path), path)
     assert "4 of 4 members" in cache(last, "get", "ab" * 32, check=False).stderr
@@ -282,7 +282,7 @@ def test_a_copy_is_shared_only_by_the_user_who_shared_it(cluster, scratch):
 
 
 def test_a_broadcast_sends_one_copy_per_host_and_names_the_host_that_is_full(cluster, scratch):
-    origin, *others = cluster.up(6, *PATIENT, host_options={"h4": ("--cache-budget", "20MiB")}, voters=1)
+    origin, *others = cluster.up(6, *PATIENT, host_options={"h4": memory_only("20MiB")}, voters=1)
     path = random_file(scratch, 16 * MIB)
     blob = put(origin, path)
     cache(origin, "broadcast", blob, "--pin")
@@ -401,7 +401,7 @@ def test_a_hand_over_of_blobs_outlasts_a_pause_and_a_slow_link(cluster, scratch)
 
 
 def test_a_hand_over_of_blobs_skips_a_member_without_room(cluster, scratch):
-    leaving, _, roomy = cluster.up(3, *PATIENT, voters=1, host_options={"h2": ("--cache-budget", "4M")})
+    leaving, _, roomy = cluster.up(3, *PATIENT, voters=1, host_options={"h2": memory_only("4M")})
     for size in 5 * MIB, 6 * MIB:
         put(leaving, random_file(scratch, size), "--pin")
     assert leaving.member.stop() == 0 and "are lost" not in leaving.member.stderr

@@ -82,6 +82,7 @@ def test_pins_outlast_a_kill_and_damaged_files_are_never_served(host, scratch):
     assert all(get(host, key) == data for key, data in contents.items())
     cache(host, "get", tree, "-o", "copy")
     host.run("diff", "-r", "tree", "copy")
+    assert all(cache(host, "get", key, check=False).returncode == 3 for key in (flipped, cut, missing))
     found = blobs(host)
     assert all(blob["pinned"] for blob in found.values()) and not {flipped, cut, missing, unpinned, plain} & set(found)
     cache(host, "rm", tree, *contents)
@@ -96,9 +97,9 @@ def test_a_small_budget_or_an_unreadable_index_deletes_nothing(host, scratch):
     blob = put(host, data, "--pin")
     assert holder.stop() == 0
     holder = serve(host, "--budget", "4M")
-    assert not blobs(host)
+    assert get(host, blob) == data
     put(host, b"other", "--pin")
-    assert holder.stop() == 0 and "budget" in holder.stderr
+    assert holder.stop() == 0
     index = scratch / "disk/weft-cache.index"
     text = index.read_text()
     for bad, why in ((text[:-4], "truncated"), (text.replace("index 1", "index 4"), "another format"),
@@ -117,7 +118,7 @@ def test_a_directory_outlasts_a_start_with_too_small_a_budget(host, scratch):
     (scratch / "tree/large").write_bytes(os.urandom(6 * MIB))
     tree = cache(host, "put", "tree", "--pin").stdout.strip()
     assert holder.stop() == 0
-    holder = serve(host, "--budget", "4M")
+    holder = serve(host, "--budget", "8M", "--share", "4M", "--dir-budget", "4M")
     assert not blobs(host)[tree]["pinned"]
     assert holder.stop() == 0
     serve(host)
@@ -134,7 +135,7 @@ def test_a_stop_during_the_load_keeps_old_and_new_pins(host, program):
     holder = serve(host, env={"LD_PRELOAD": str(program("stall_reads", "-shared", "-fPIC", "-U_FORTIFY_SOURCE")),
                               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
     contents[put(host, b"new", "--pin")] = b"new"
-    eventually(lambda: ask(host, "cache", "stat").get("blobs") == 2)
+    eventually(lambda: ask(host, "cache", "stat").get("blobs") == 4)
     assert holder.stop() == 0
 
     holder = serve(host)

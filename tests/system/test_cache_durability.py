@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from cache_helpers import MIB, PATIENT, cache, counter
+from cache_helpers import MIB, PATIENT, cache, counter, memory_only
 from cluster import all_alive, ask, await_states, states, succeed
 from harness import SOURCE, eventually
 
@@ -66,7 +66,7 @@ def test_the_old_version_stays_until_the_new_one_is_on_disk(cluster, scratch, co
 
 @pytest.mark.full
 def test_a_host_without_room_for_both_versions_keeps_the_old_one(cluster):
-    roomy, small = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ("--cache-budget", "8M")})
+    roomy, small = cluster.up(2, *PATIENT, voters=1, host_options={"h2": memory_only("8M")})
     old = put(roomy, os.urandom(5 * MIB), "--name", "model", "--copies", "all", "--wait")
     new = put(roomy, os.urandom(5 * MIB), "--name", "model")
     failed = cache(roomy, "pin", "model", "--copies", "all", "--wait", check=False)

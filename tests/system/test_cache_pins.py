@@ -6,6 +6,7 @@ import signal
 
 import pytest
 
+from cache_helpers import memory_only
 from cluster import ask, succeed
 from harness import eventually
 
@@ -59,7 +60,7 @@ def test_a_pin_for_all_hosts_follows_its_name_and_outlasts_restarts(cluster, scr
 
 def test_copies_pass_over_hosts_without_room_and_replace_a_lost_host(cluster):
     leader, _, _, *roomy = cluster.up(6, *PATIENT, voters=1, host_options={
-        "h1": ("--cache", "off"), "h2": ("--cache-budget", "4M"), "h3": ("--cache-budget", "4M")})
+        "h1": ("--cache", "off"), "h2": memory_only("4M"), "h3": memory_only("4M")})
     blob = put(roomy[0], os.urandom(5 * MIB))
     cache(roomy[0], "pin", blob, "--copies", 3)
     eventually(lambda: pinners(roomy, blob) == roomy)
@@ -77,7 +78,7 @@ def test_copies_pass_over_hosts_without_room_and_replace_a_lost_host(cluster):
 
 
 def test_a_blob_is_removed_everywhere_unless_the_cluster_pins_it(cluster):
-    hosts = first, second, small = cluster.up(3, *PATIENT, voters=1, host_options={"h3": ("--cache-budget", "4M")})
+    hosts = first, second, small = cluster.up(3, *PATIENT, voters=1, host_options={"h3": memory_only("4M")})
     blob = put(first, b"content")
     cache(first, "broadcast", blob, "--pin")
     cache(first, "rm", blob, "--everywhere", "--timeout", "60s")

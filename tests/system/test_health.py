@@ -16,9 +16,10 @@ def start_leave(asker: Host, host: Host) -> Process:
 
 
 def test_the_last_copy_of_a_pin_survives_a_crash_and_keeps_its_host_from_leaving(cluster: Cluster) -> None:
-    hosts = h1, h2 = cluster.up(2, "--cache-budget", "16M", voters=1)
+    hosts = h1, h2 = cluster.up(2, "--cache-budget", "16M", "--cache-dir-budget", "16M", voters=1)
     model = "m" * (10 << 20)
     filler = h1.run("weft", "cache", "put", "-", "--pin", input="f" * len(model)).stdout.strip()
+    succeed(h1, "cache", "pin", "--memory", "--wait", filler)
     h2.run("weft", "cache", "put", "-", "--name", "model", "--pin", "--wait", input=model)
     eventually(lambda: "needed    h2 has the last copy of 1" in succeed(h1, "status"))
     assert "the last copy" in weft(h1, "leave", "h2", status=4).stderr
@@ -65,12 +66,12 @@ def test_a_dead_host_is_needed_for_an_inherited_pin_but_not_for_one_that_has_end
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("option", ["--cache-budget=16MiB", "--cache=off"])
+@pytest.mark.parametrize("option", ["--cache-share=16MiB --cache-dir-budget=16MiB", "--cache=off"])
 def test_a_pin_that_weftd_has_not_loaded_keeps_its_host_from_leaving(cluster: Cluster, option: str) -> None:
     h1, h2 = cluster.up(2, voters=1)
     content = "x" * (20 << 20)
     blob = pin(h2, content)
-    cluster.restart(h2, option, how=signal.SIGKILL)
+    cluster.restart(h2, *option.split(), how=signal.SIGKILL)
     for asker in h1, h2:
         assert "`weft leave h2 --force`" in weft(asker, "leave", "h2", "--timeout", "3s", status=5).stderr
     h2.options = h1.options

@@ -72,7 +72,7 @@ def test_an_expiring_certificate_is_announced_until_it_is_renewed(cluster):
 def test_the_trouble_of_each_service_is_shown_until_it_is_fixed(cluster):
     rules = cluster.directory / "rules"
     rules.write_text("rules: []")
-    first, second = cluster.up(2, "--rules", rules, "--cache-budget", "64M", voters=1)
+    first, second = cluster.up(2, "--rules", rules, "--cache-budget", "64M", "--cache-dir=", voters=1)
     paths = "events/rules", "adaptive/health", "overlay/topology"
     for path in paths:
         first.run("weft", "config", "set", "-n", "weft", path, 7)
@@ -153,7 +153,7 @@ def test_under_rules_problems_show_without_their_names(cluster):
 
 @pytest.mark.full
 def test_the_trouble_of_members_and_their_programs_is_shown(cluster, program):
-    first, silent, removed = cluster.up(3, "--http", 9470, "--cache-budget", "64M", voters=1)
+    first, silent, removed = cluster.up(3, "--http", 9470, "--cache-budget", "64M", "--cache-dir=", voters=1)
     cluster.kill(silent)
     first.run("weft", "raft", "remove", "h3")
     cluster.start(cluster.add("--cluster", "other"))

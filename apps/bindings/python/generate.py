@@ -22,8 +22,9 @@ FUNCTIONS = {
                                    "subscriber_(opts_init|open|close|ack|keep)",
     "fabric/include/weft/request.h": "call_(deadline|status)",
     "fabric/include/weft/cache.h": "blob_(fd|id_format|id_parse|release|writer_[a-z]+) "
-                                   "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set)",
-    "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z]+)",
+                                   "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set) "
+                                   "cache_pin_in_memory",
+    "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z_]+)",
     "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce) "
                                  "job_(opts_init|set_timeout|abort|isend|irecv|wait) "
                                  "job_(reduce|reduce_scatter|gather|scatter|alltoall)",

@@ -58,6 +58,7 @@ static bool parse_flag(struct invocation *in, int key)
 		     : key == OPTION_NO_COPY      ? &in->no_copy
 		     : key == OPTION_EXPAND       ? &in->expand
 		     : key == OPTION_KEEP_HOLES   ? &in->keep_holes
+		     : key == OPTION_MEMORY       ? &in->memory
 		     : key == OPTION_WAIT         ? &in->wait
 						  : NULL;
 
@@ -76,6 +77,9 @@ static error_t parse_option(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_NAME:
 		in->name = arg;
+		return 0;
+	case OPTION_FILE:
+		in->file = arg;
 		return 0;
 	case OPTION_DIR:
 		in->disk_dir = arg;

@@ -37,6 +37,8 @@ enum {
 	OPTION_DIR_BUDGET,
 	OPTION_EXPAND,
 	OPTION_KEEP_HOLES,
+	OPTION_MEMORY,
+	OPTION_FILE,
 };
 
 /* clang-format off */
@@ -58,11 +60,11 @@ struct invocation {
 	struct cluster cluster; /* only its options */
 	char **arguments;
 	int argument_count;
-	const char *name, *output, *members, *disk_dir;
+	const char *name, *output, *members, *disk_dir, *file;
 	uint64_t if_version, count, budget_bytes, share_bytes, disk_budget_bytes;
 	int numa_node;
 	bool shared, pin, local, undo, names, pins, everywhere, has_copies, follow_links, copy, no_copy, wait, expand,
-		keep_holes;
+		keep_holes, memory;
 	uint32_t copies, port;
 	uint64_t deadline_ns; /* for transferring data */
 	struct weft_cache *cache;

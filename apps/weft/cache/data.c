@@ -176,7 +176,7 @@ static int make_durable(struct invocation *in, const char *pin, const struct wef
 static int run_put(struct invocation *in)
 {
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
-	struct weft_cache_name value;
+	struct weft_cache_name value = {0};
 	struct weft_blob_id id;
 	bool awaits_copies = false;
 	int rc;
@@ -320,14 +320,14 @@ static bool write_output(struct invocation *in, const struct weft_cache_entry *f
 
 static int copy_blob(struct invocation *in, const struct weft_cache_entry *file, bool to_file)
 {
-	const char *path = in->output, *slash = strrchr(in->arguments[0], '/');
+	const char *path = in->output, *name = in->file ?: in->arguments[0], *slash = strrchr(name, '/');
 	char inside[PATH_MAX + WEFT_CACHE_NAME_MAX];
 	struct stat info;
 
 	if (!to_file)
 		return write_blob(in, file, STDOUT_FILENO, false) ? 0 : fail_on("standard output");
 	if (stat(path, &info) == 0 && S_ISDIR(info.st_mode)) {
-		snprintf(inside, sizeof inside, "%s/%s", path, slash ? slash + 1 : in->arguments[0]);
+		snprintf(inside, sizeof inside, "%s/%s", path, slash ? slash + 1 : name);
 		path = inside;
 	}
 	if (write_output(in, file, path, false))
@@ -337,6 +337,22 @@ static int copy_blob(struct invocation *in, const struct weft_cache_entry *file,
 	    write_output(in, file, path, true))
 		return 0;
 	return fail_on(path);
+}
+
+static int open_one_file(struct invocation *in, const struct weft_blob *blob, struct weft_cache_directory **directory,
+			 struct weft_cache_entry *file)
+{
+	struct weft_cache_get_opts opts = start_get(in);
+	int rc = weft_cache_directory_open_lazy(in->cache, &blob->id, &opts, in->deadline_ns, directory);
+
+	if (rc == 0)
+		rc = weft_cache_directory_find(*directory, in->file, file, sizeof *file);
+	if (rc < 0)
+		return rc;
+	if (!S_ISREG(file->mode))
+		return weft_set_error(WEFT_EINVAL, "%.200s is a directory; --file takes one file", in->file);
+	rc = end_get(in, weft_cache_directory_fetch(*directory, in->file, &opts, in->deadline_ns));
+	return rc ?: weft_cache_directory_find(*directory, in->file, file, sizeof *file);
 }
 
 static int run_get(struct invocation *in)
@@ -354,24 +370,27 @@ static int run_get(struct invocation *in)
 	if (rc < 0)
 		return cluster_status(rc);
 	file = (struct weft_cache_entry){.data = blob->data, .size_bytes = blob->size_bytes};
-	rc = cache_open_directory(in, blob, &directory);
+	rc = in->file ? open_one_file(in, blob, &directory, &file) : cache_open_directory(in, blob, &directory);
 	if (rc < 0)
 		status = cluster_status(rc);
-	else if (!directory || cache_is_single_file(directory, &file))
+	else if (!directory || in->file || cache_is_single_file(directory, &file))
 		status = copy_blob(in, &file, to_file);
 	else if (to_file)
 		status = tree_copy(in, directory, in->output);
 	else
 		status = command_error("%s is a directory; use -o DIRECTORY, or `weft cache run`", in->arguments[0]);
 	if (status == 0 && in->cluster.json)
-		print_json_line(json_pack("{s:s, s:I}", "id", weft_blob_id_format(&blob->id, text), "size_bytes",
-					  (json_int_t)(directory ? tree_bytes(directory) : blob->size_bytes)));
+		print_json_line(
+			json_pack("{s:s, s:I}", "id", weft_blob_id_format(&blob->id, text), "size_bytes",
+				  (json_int_t)(directory && !in->file ? tree_bytes(directory) : file.size_bytes)));
 	weft_cache_directory_close(&directory);
 	weft_blob_release(blob);
 	return status;
 }
 
 static const struct argp_option get_options[] = {{"output", 'o', "PATH", 0, "write to this file or directory", 0},
+						 {"file", OPTION_FILE, "PATH", 0,
+						  "fetch and write only this file of a directory", 0},
 						 {"local", OPTION_LOCAL, NULL, 0, "do not fetch from other hosts", 0},
 						 CACHE_OPTIONS};
 const struct subcommand cache_get = {

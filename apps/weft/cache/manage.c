@@ -83,7 +83,8 @@ static int pin_one(struct invocation *in, const char *argument)
 	int rc = cache_resolve(in, argument, &id);
 
 	if (rc == 0)
-		rc = weft_cache_pin(in->cache, &id, !in->undo, cache_deadline(in));
+		rc = in->memory ? weft_cache_pin_in_memory(in->cache, &id, in->deadline_ns)
+				: weft_cache_pin(in->cache, &id, !in->undo, cache_deadline(in));
 	if (rc == 0 && in->wait && !in->undo)
 		rc = weft_cache_sync(in->cache, &id, in->deadline_ns);
 	if (rc == 0 && in->cluster.json)
@@ -107,12 +108,16 @@ static int pin_in_cluster(struct invocation *in, const char *argument)
 
 static int run_pin(struct invocation *in)
 {
+	if (in->memory && (in->undo || in->has_copies))
+		usage_error("--memory pins on this host, and excludes --undo and --copies");
 	if (in->undo && in->has_copies)
 		usage_error("--undo is for this host; end a cluster-wide pin with --copies 0");
 	return for_each_argument(in, in->has_copies ? pin_in_cluster : pin_one);
 }
 
 static const struct argp_option pin_options[] = {{"undo", OPTION_UNDO, NULL, 0, "unpin them", 0},
+						 {"memory", OPTION_MEMORY, NULL, 0,
+						  "keep them in memory, even if they are saved on disk", 0},
 						 {"copies", OPTION_COPIES, "N", 0,
 						  "pin them cluster-wide, on this many hosts or 'all'; 0 ends that", 0},
 						 {"wait", OPTION_WAIT, NULL, 0, "wait until the copies are durable", 0},

@@ -45,9 +45,10 @@ static const struct {
 static json_t *blob_json(const struct weft_blob_info *info)
 {
 	char id[WEFT_BLOB_ID_TEXT_BYTES], numa[16];
+	unsigned int storage = weft_blob_info_storage(info);
 
 	snprintf(numa, sizeof numa, "%d", info->numa_node);
-	return json_pack("{s:s, s:I, s:I, s:b, s:b, s:I, s:b, s:I, s:s, s:I, s:b}", "id",
+	return json_pack("{s:s, s:I, s:I, s:b, s:b, s:I, s:b, s:I, s:s, s:I, s:b, s:b, s:b, s:b, s:b}", "id",
 			 weft_blob_id_format(&info->id, id), "size_bytes", (json_int_t)info->size_bytes, "owner",
 			 (json_int_t)info->owner, "shared", info->shared, "pinned", info->pinned, "mappings",
 			 (json_int_t)info->mappings, "packed", info->packed, "huge_bytes", (json_int_t)info->huge_bytes,
@@ -56,7 +57,9 @@ static json_t *blob_json(const struct weft_blob_info *info)
 			 : info->numa_node == WEFT_CACHE_NUMA_ANY ? "any"
 								  : "interleave",
 			 "misplaced_bytes", (json_int_t)info->misplaced_bytes, "directory",
-			 weft_blob_info_is_directory(info));
+			 weft_blob_info_is_directory(info), "in_memory", storage & WEFT_BLOB_IN_MEMORY, "on_disk",
+			 storage & WEFT_BLOB_ON_DISK, "pinned_in_memory", storage & WEFT_BLOB_PINNED_IN_MEMORY,
+			 "damaged", storage & WEFT_BLOB_DAMAGED);
 }
 
 /* Takes the object. */
@@ -112,6 +115,8 @@ static int run_stat(struct invocation *in)
 		json_object_set_new(object, counters[i].name, json_integer((json_int_t)value));
 	}
 	json_object_set_new(object, "disk_bytes", json_integer((json_int_t)storage.disk_bytes));
+	json_object_set_new(object, "disk_only_bytes", json_integer((json_int_t)storage.disk_only_bytes));
+	json_object_set_new(object, "loaded_bytes", json_integer((json_int_t)storage.loaded_bytes));
 	json_object_set_new(object, "reused_bytes", json_integer((json_int_t)storage.reused_bytes));
 	json_object_set_new(object, "run_copied_bytes", json_integer((json_int_t)storage.run_copied_bytes));
 	add_transfer_counters(object, &storage);
@@ -135,9 +140,19 @@ static int list_name(const char *name, const struct weft_cache_name *value, void
 									  : 0;
 }
 
+static const char *storage_text(const json_t *blob)
+{
+	bool is_on_disk = json_is_true(json_object_get(blob, "on_disk"));
+
+	if (json_is_true(json_object_get(blob, "in_memory")))
+		return is_on_disk ? "memory,disk" : "memory";
+	return is_on_disk ? "disk" : "damaged";
+}
+
 static void print_list(const json_t *array, bool has_names)
 {
-	json_t *table = table_new(has_names ? "ID\t>VERSION\t>OWNER\tNAME" : "ID\t>BYTES\t>OWNER\t>MAPPINGS\tFLAGS"),
+	json_t *table = table_new(has_names ? "ID\t>VERSION\t>OWNER\tNAME"
+					    : "ID\t>BYTES\t>OWNER\t>MAPPINGS\tFLAGS\tSTORAGE"),
 	       *row;
 	size_t i;
 
@@ -146,12 +161,13 @@ static void print_list(const json_t *array, bool has_names)
 			table_row(table, "%s\t%lld\t%lld\t%s", text_field(row, "id"), integer_field(row, "version"),
 				  integer_field(row, "owner"), text_field(row, "name"));
 		else
-			table_row(table, "%s\t%lld\t%lld\t%lld\t%s%s%s", text_field(row, "id"),
+			table_row(table, "%s\t%lld\t%lld\t%lld\t%s%s%s\t%s", text_field(row, "id"),
 				  integer_field(row, "size_bytes"), integer_field(row, "owner"),
 				  integer_field(row, "mappings"),
 				  json_is_true(json_object_get(row, "shared")) ? "shared" : "private",
 				  json_is_true(json_object_get(row, "pinned")) ? ",pinned" : "",
-				  json_is_true(json_object_get(row, "directory")) ? ",directory" : "");
+				  json_is_true(json_object_get(row, "directory")) ? ",directory" : "",
+				  storage_text(row));
 	table_print(table, 0);
 }
 

@@ -128,7 +128,8 @@ static int cache_attach(struct weftd_service *service)
 							     service->context->config->sends_plain_over_dpdk,
 						     .write_removal = cache->names ? cache_names_write_removal : NULL,
 						     .check_removals = cache->names ? cache_names_check_removals : NULL,
-						     .user = cache->names};
+						     .user = cache->names,
+						     .has_saved_blobs = cache->pins.cannot_list};
 	int rc = weft_cache_cluster_open_with(cache->node, cache->worker, WEFT_MEMBERS_WORKER, service->context->mesh,
 					      cache->holder, &opts, &cache->cluster);
 

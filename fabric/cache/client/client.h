@@ -101,7 +101,10 @@ ssize_t weft__client_read(int fd, uint8_t *buffer, size_t len_bytes, uint64_t de
 int weft__client_fetch_parts(struct weft_cache *cache, const struct weft_blob_id *id,
 			     const struct weft_cache_get_opts *opts, uint64_t deadline_ns);
 
-/* table.c; all with the lock */
+/* table.c */
+/* As weft_cache_get, with further flags for the request. It takes the lock, which the others need. */
+int weft__client_get(struct weft_cache *cache, const struct weft_blob_id *id, const struct weft_cache_get_opts *given,
+		     uint32_t flags, uint64_t deadline_ns, const struct weft_blob **out);
 void weft__table_recall(struct weft_cache *cache, const struct cache_header *recall);
 /* The holder has gone: all blobs are to be offered to the next. */
 void weft__table_orphan(struct weft_cache *cache);

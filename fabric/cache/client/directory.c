@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reading a directory. It keeps all its parts mapped, so it stays whole whatever is evicted or removed.
+ * Reading a directory. It keeps the parts that it has mapped, so they stay readable whatever is evicted or removed.
  */
 #include "common/directory.h"
 #include "client/client.h"
@@ -12,11 +12,13 @@
 #include <unistd.h>
 #include <weft/opts.h>
 
+#define QUIET_NS UINT64_C(500000000) /* mapping takes longer only if the parts are loaded from disk */
+
 struct weft_cache_directory {
 	const struct weft_blob *blob;
 	struct directory_manifest manifest;
-	uint32_t mapped_count;
-	const struct weft_blob **parts;
+	struct weft_cache *cache;
+	const struct weft_blob **parts;   /* each NULL until it is mapped */
 	struct sparse_file *sparse_files; /* by part */
 	uint32_t *first_links;            /* by entry: the first with the same inode */
 };
@@ -49,44 +51,82 @@ int weft__client_fetch_parts(struct weft_cache *cache, const struct weft_blob_id
 	return weft_set_error(WEFT_EVERSION, "the cache's holder is too old for directories; restart it");
 }
 
-static int map_parts(struct weft_cache *cache, struct weft_cache_directory *directory, bool local_only,
-		     uint64_t deadline_ns)
+static int map_part(struct weft_cache_directory *directory, uint32_t index, const struct weft_cache_get_opts *opts,
+		    uint64_t deadline_ns)
 {
-	const struct weft_cache_get_opts opts = {.size = sizeof opts, .local_only = local_only};
+	struct directory_part part = weft__directory_part(&directory->manifest, index);
+	const struct weft_blob *blob = NULL;
+	int rc;
 
-	directory->parts = calloc(directory->manifest.part_count + 1, sizeof(const struct weft_blob *));
-	if (!directory->parts)
-		return weft__client_no_memory();
-	for (uint32_t i = 0; i < directory->manifest.part_count; i++) {
-		struct directory_part part = weft__directory_part(&directory->manifest, i);
-		int rc = weft_cache_get(cache, &part.id, &opts, deadline_ns, &directory->parts[i]);
-
-		if (rc < 0)
-			return weft_set_error(-rc, "cannot map part %u of the directory's %u: %s", i + 1,
-					      directory->manifest.part_count, weft_last_error());
-		directory->mapped_count++;
-		if (directory->parts[i]->size_bytes != part.size_bytes)
-			return weft_set_error(WEFT_EPROTO, "the directory's manifest has the wrong size for a part");
+	if (directory->parts[index])
+		return 0;
+	rc = weft__client_get(directory->cache, &part.id, opts, CACHE_F_PART, deadline_ns, &blob);
+	if (!blob)
+		return weft_set_error(-rc, "cannot map part %u of the directory's %u: %s", index + 1,
+				      directory->manifest.part_count, weft_last_error());
+	if (blob->size_bytes != part.size_bytes) {
+		weft_blob_release(blob);
+		return weft_set_error(WEFT_EPROTO, "the directory's manifest has the wrong size for a part");
 	}
+	directory->parts[index] = blob;
 	return 0;
 }
 
-static int map_sparse_files(struct weft_cache_directory *directory)
+static int map_if_sparse(struct weft_cache_directory *directory, struct directory_entry entry)
 {
-	int rc = 0;
+	struct sparse_file *file = &directory->sparse_files[entry.part];
 
-	directory->sparse_files = calloc(directory->manifest.part_count + 1, sizeof *directory->sparse_files);
-	if (!directory->sparse_files)
-		return weft__client_no_memory();
-	for (uint32_t i = 0; rc == 0 && i < directory->manifest.entry_count; i++) {
-		struct directory_entry entry = weft__directory_entry(&directory->manifest, i);
-		struct sparse_file *file = &directory->sparse_files[entry.part];
+	if (entry.is_sparse && !file->data) {
+		int rc = weft__sparse_map(directory->parts[entry.part], entry.size_bytes, file);
 
-		if (entry.is_sparse && !file->data)
-			rc = weft__sparse_map(directory->parts[entry.part], entry.size_bytes, file);
-		else if (entry.is_sparse && file->size_bytes != entry.size_bytes)
-			rc = weft_set_error(WEFT_EPROTO, "the directory's manifest has two sizes for a sparse file");
+		if (rc < 0) { /* or a later call would read zeros */
+			weft__sparse_unmap(file);
+			memset(file, 0, sizeof *file);
+		}
+		return rc;
 	}
+	if (entry.is_sparse && file->size_bytes != entry.size_bytes)
+		return weft_set_error(WEFT_EPROTO, "the directory's manifest has two sizes for a sparse file");
+	return 0;
+}
+
+struct tree_progress {
+	const struct weft_cache_get_opts *opts;
+	uint64_t done_bytes, total_bytes; /* of whole parts */
+};
+
+static void report_progress(uint64_t done_bytes, uint64_t total_bytes, void *user)
+{
+	const struct tree_progress *progress = user;
+
+	(void)total_bytes;
+	if (progress->opts->on_progress)
+		progress->opts->on_progress(progress->done_bytes + done_bytes, progress->total_bytes,
+					    progress->opts->user);
+}
+
+static int map_all(struct weft_cache_directory *directory, const struct weft_cache_get_opts *given,
+		   uint64_t deadline_ns)
+{
+	const struct directory_manifest *manifest = &directory->manifest;
+	struct tree_progress progress = {.opts = given};
+	const struct weft_cache_get_opts opts = {.size = sizeof opts,
+						 .local_only = given->local_only,
+						 .on_progress = report_progress,
+						 .user = &progress};
+	int rc = weft__client_fetch_parts(directory->cache, &directory->blob->id, given, deadline_ns);
+	uint64_t quiet_until_ns = weft_clock_now(weft_clock_real()) + QUIET_NS;
+
+	for (uint32_t i = 0; i < manifest->part_count; i++)
+		progress.total_bytes += weft__directory_part(manifest, i).size_bytes;
+	for (uint32_t i = 0; rc == 0 && i < manifest->part_count; i++) {
+		rc = map_part(directory, i, &opts, deadline_ns);
+		progress.done_bytes += weft__directory_part(manifest, i).size_bytes;
+		if (rc == 0 && weft_clock_now(weft_clock_real()) > quiet_until_ns)
+			report_progress(0, 0, &progress);
+	}
+	for (uint32_t i = 0; rc == 0 && i < manifest->entry_count; i++)
+		rc = map_if_sparse(directory, weft__directory_entry(manifest, i));
 	return rc;
 }
 
@@ -138,9 +178,9 @@ static int find_hard_links(struct weft_cache_directory *directory)
 	return 0;
 }
 
-int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_id *id,
-			      const struct weft_cache_get_opts *given, uint64_t deadline_ns,
-			      struct weft_cache_directory **out)
+int weft_cache_directory_open_lazy(struct weft_cache *cache, const struct weft_blob_id *id,
+				   const struct weft_cache_get_opts *given, uint64_t deadline_ns,
+				   struct weft_cache_directory **out)
 {
 	struct weft_cache_directory *directory;
 	struct weft_cache_get_opts opts;
@@ -151,23 +191,57 @@ int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_i
 	directory = calloc(1, sizeof *directory);
 	if (!directory)
 		return weft__client_no_memory();
+	directory->cache = cache;
 	opts.as_file = false;
 	rc = weft_cache_get(cache, id, &opts, deadline_ns, &directory->blob);
 	if (rc == 0)
 		rc = weft__directory_parse(directory->blob->data, directory->blob->size_bytes, &directory->manifest);
 	if (rc == 0)
 		rc = weft__directory_check(&directory->manifest);
-	if (rc == 0)
-		rc = weft__client_fetch_parts(cache, id, &opts, deadline_ns);
-	if (rc == 0)
-		rc = map_parts(cache, directory, opts.local_only, deadline_ns);
-	if (rc == 0)
-		rc = map_sparse_files(directory) ?: find_hard_links(directory);
+	if (rc == 0) {
+		directory->parts = calloc(directory->manifest.part_count + 1, sizeof(const struct weft_blob *));
+		directory->sparse_files = calloc(directory->manifest.part_count + 1, sizeof *directory->sparse_files);
+		rc = directory->parts && directory->sparse_files ? find_hard_links(directory)
+								 : weft__client_no_memory();
+	}
 	if (rc < 0)
 		weft_cache_directory_close(&directory);
 	else
 		*out = directory;
 	return rc;
+}
+
+int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_id *id,
+			      const struct weft_cache_get_opts *given, uint64_t deadline_ns,
+			      struct weft_cache_directory **out)
+{
+	struct weft_cache_directory *directory = NULL;
+	struct weft_cache_get_opts opts;
+	int rc = WEFT_OPTS_TAKE(weft_cache_get_opts, &opts, given);
+
+	if (rc == 0)
+		rc = weft_cache_directory_open_lazy(cache, id, &opts, deadline_ns, &directory);
+	if (directory)
+		rc = map_all(directory, &opts, deadline_ns);
+	if (rc < 0)
+		weft_cache_directory_close(&directory);
+	else
+		*out = directory;
+	return rc;
+}
+
+int weft_cache_directory_fetch(struct weft_cache_directory *directory, const char *path,
+			       const struct weft_cache_get_opts *opts, uint64_t deadline_ns)
+{
+	struct directory_entry entry;
+	uint32_t index = 0;
+	int rc = weft__directory_resolve(&directory->manifest, path, &index);
+
+	if (rc < 0)
+		return rc;
+	entry = weft__directory_entry(&directory->manifest, index);
+	return entry.size_bytes ? map_part(directory, entry.part, opts, deadline_ns) ?: map_if_sparse(directory, entry)
+				: 0;
 }
 
 void weft_cache_directory_close(struct weft_cache_directory **handle)
@@ -176,10 +250,11 @@ void weft_cache_directory_close(struct weft_cache_directory **handle)
 
 	if (!directory)
 		return;
-	for (uint32_t i = 0; directory->sparse_files && i < directory->mapped_count; i++)
+	for (uint32_t i = 0; directory->sparse_files && i < directory->manifest.part_count; i++)
 		weft__sparse_unmap(&directory->sparse_files[i]);
-	for (uint32_t i = 0; i < directory->mapped_count; i++)
-		weft_blob_release(directory->parts[i]);
+	for (uint32_t i = 0; directory->parts && i < directory->manifest.part_count; i++)
+		if (directory->parts[i])
+			weft_blob_release(directory->parts[i]);
 	if (directory->blob)
 		weft_blob_release(directory->blob);
 	free(directory->first_links);
@@ -192,6 +267,14 @@ void weft_cache_directory_close(struct weft_cache_directory **handle)
 size_t weft_cache_directory_count(const struct weft_cache_directory *directory)
 {
 	return directory->manifest.entry_count;
+}
+
+static bool is_mapped(const struct weft_cache_directory *directory, const struct directory_entry *entry)
+{
+	const struct sparse_file *file = &directory->sparse_files[entry->part];
+
+	return entry->is_sparse ? file->data && file->size_bytes == entry->size_bytes
+				: directory->parts[entry->part] != NULL;
 }
 
 int weft_cache_directory_entry(const struct weft_cache_directory *directory, size_t index, struct weft_cache_entry *out,
@@ -210,7 +293,9 @@ int weft_cache_directory_entry(const struct weft_cache_directory *directory, siz
 					  .size_bytes = stored.size_bytes,
 					  .mode = stored.mode,
 					  .fd = -1};
-	if (stored.is_sparse) {
+	if (stored.size_bytes && !is_mapped(directory, &stored)) {
+		entry.data = NULL;
+	} else if (stored.is_sparse) {
 		entry.data = directory->sparse_files[stored.part].data;
 		entry.extents = directory->sparse_files[stored.part].extents;
 		entry.extent_count = directory->sparse_files[stored.part].extent_count;

@@ -16,6 +16,13 @@ int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id *id, bool
 	return weft__client_call(cache, &call, deadline_ns);
 }
 
+int weft_cache_pin_in_memory(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns)
+{
+	struct cache_call call = {.request = {.type = CACHE_PIN, .id = *id, .flags = CACHE_F_PIN | CACHE_F_MEMORY}};
+
+	return weft__client_call(cache, &call, deadline_ns);
+}
+
 int weft_cache_remove(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns)
 {
 	struct cache_call call = {.request = {.type = CACHE_REMOVE, .id = *id}};
@@ -143,6 +150,11 @@ bool weft_blob_info_is_directory(const struct weft_blob_info *info)
 	return ((const struct cache_blob_record *)info)->is_directory;
 }
 
+unsigned int weft_blob_info_storage(const struct weft_blob_info *info)
+{
+	return (unsigned int)((const struct cache_blob_record *)info)->storage ?: WEFT_BLOB_IN_MEMORY;
+}
+
 int weft_cache_list_names(struct weft_cache *cache, weft_cache_name_fn *visit, void *user, uint64_t deadline_ns)
 {
 	struct cache_call call = {.request.type = CACHE_NAME_LIST, .repeatable = true};
@@ -179,6 +191,8 @@ int weft_cache_describe_storage(struct weft_cache *cache, uint64_t deadline_ns, 
 	if (rc < 0)
 		return rc;
 	stats.disk_bytes = record.disk_bytes;
+	stats.disk_only_bytes = record.disk_only_bytes;
+	stats.loaded_bytes = record.loaded_bytes;
 	stats.reused_bytes = record.reused_bytes;
 	stats.run_copied_bytes = record.run_copied_bytes;
 	stats.relayed_bytes = record.transfer.relayed_bytes;

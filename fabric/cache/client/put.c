@@ -136,7 +136,9 @@ int weft_blob_writer_seal(struct weft_blob_writer **writer_pointer, uint64_t siz
 					      .size = size_bytes,
 					      .value = writer->tag,
 					      .flags = flags_of(&writer->opts) | writer->flags},
-				  .generation = writer->generation};
+				  .generation = writer->generation,
+				  .on_progress = writer->flags & CACHE_F_COPIED ? writer->opts.on_progress : NULL,
+				  .user = writer->opts.user};
 	int rc = weft__client_check_fork(writer->cache);
 
 	if (rc == 0) {

@@ -318,9 +318,9 @@ static int publish(struct weft_cache *cache, struct cache_call *call, struct cac
 
 /* ---- the public calls ---- */
 
-static __attribute__((noinline)) int get_slowly(struct weft_cache *cache, const struct weft_blob_id *id,
-						const struct weft_cache_get_opts *given, uint64_t deadline_ns,
-						const struct weft_blob **out)
+__attribute__((noinline)) int weft__client_get(struct weft_cache *cache, const struct weft_blob_id *id,
+					       const struct weft_cache_get_opts *given, uint32_t flags,
+					       uint64_t deadline_ns, const struct weft_blob **out)
 {
 	struct cache_call call = {.request = {.type = CACHE_GET, .id = *id}, .repeatable = true, .fd = -1};
 	struct weft_cache_get_opts opts;
@@ -331,7 +331,7 @@ static __attribute__((noinline)) int get_slowly(struct weft_cache *cache, const 
 		rc = weft__client_check_fork(cache);
 	if (rc < 0)
 		return rc;
-	call.request.flags = (opts.local_only ? CACHE_F_LOCAL : 0) | (opts.as_file ? CACHE_F_FILE : 0);
+	call.request.flags = flags | (opts.local_only ? CACHE_F_LOCAL : 0) | (opts.as_file ? CACHE_F_FILE : 0);
 	call.on_progress = opts.on_progress;
 	call.user = opts.user;
 	pthread_mutex_lock(&cache->lock);
@@ -363,7 +363,7 @@ int weft_cache_get(struct weft_cache *cache, const struct weft_blob_id *id, cons
 		*out = &entry->blob;
 		return 0;
 	}
-	return get_slowly(cache, id, opts, deadline_ns, out);
+	return weft__client_get(cache, id, opts, 0, deadline_ns, out);
 }
 
 void weft_blob_release(const struct weft_blob *blob)

@@ -64,7 +64,8 @@ enum cache_flag {
 	CACHE_F_BUSY = 1 << 9,       /* the application has a reference */
 	CACHE_F_USED = 1 << 10,      /* got again since the last report */
 	CACHE_F_DIRECTORY = 1 << 11, /* GET: fetch its parts too. In the reply: it is a directory */
-	CACHE_F_PART = 1 << 12,      /* PUT, SEAL: it is stored for a directory */
+	CACHE_F_PART = 1 << 12,      /* PUT, SEAL, GET: it is stored for a directory */
+	CACHE_F_MEMORY = 1 << 13,    /* PIN: keep it in memory. An older holder always does */
 };
 
 struct cache_header {
@@ -111,6 +112,7 @@ struct cache_transfer_stats {
 struct cache_blob_record {
 	struct weft_blob_info info;
 	uint64_t is_directory;
+	uint64_t storage; /* enum weft_blob_storage; 0 from a holder before 0.5 */
 };
 
 struct cache_stats_record {
@@ -121,6 +123,7 @@ struct cache_stats_record {
 	uint64_t type_count; /* its CACHE_TYPE_COUNT. A holder closes the connection for a later type */
 	uint64_t older_host_count,
 		unknown_host_count; /* with ALL: hosts that predate 0.3, and that have not said yet */
+	uint64_t disk_only_bytes, loaded_bytes;
 };
 
 #endif

@@ -4,7 +4,7 @@
  * presenting the content, or by pinning a blob that it may read; knowing the id is not enough.
  */
 #include "common/directory.h"
-#include "holder/holder.h"
+#include "holder/disk.h"
 
 #include <inttypes.h>
 #include <sys/param.h>
@@ -57,6 +57,18 @@ struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, co
 	return NULL;
 }
 
+struct cache_blob *weft__blob_find_intact(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+
+	if (!blob || blob->integrity != BLOB_DAMAGED)
+		return blob;
+	weft_set_error(WEFT_ENOENT, "this host's copy of blob %s is damaged; fetch it, or put it again",
+		       weft_blob_id_format(id, text));
+	return NULL;
+}
+
 static bool is_pinning(const struct cache_owner *owner)
 {
 	return owner->pinned || owner->indirect_pins;
@@ -87,12 +99,13 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	struct weft_cache_stats *stats = &blob->file->holder->stats;
 	struct cache_owner *owner = weft__blob_owner(blob, wanted.user->uid);
 	bool pins = is_pinning(&wanted) && !(owner && is_pinning(owner));
+	uint64_t quota_bytes = weft__pin_quota(blob->file->holder);
 
-	if (pins && wanted.user->pinned_bytes + blob->size_bytes > stats->share_bytes)
+	if (pins && wanted.user->pinned_bytes + blob->size_bytes > quota_bytes)
 		return weft_set_error(WEFT_EQUOTA,
 				      "user %u has pinned %" PRIu64 " MiB of its share of %" PRIu64
 				      " MiB; unpin something",
-				      wanted.user->uid, wanted.user->pinned_bytes >> 20, stats->share_bytes >> 20);
+				      wanted.user->uid, wanted.user->pinned_bytes >> 20, quota_bytes >> 20);
 	if (!owner) {
 		struct cache_owner *owners = realloc(blob->owners, (blob->owner_count + 1) * sizeof *owners);
 
@@ -152,6 +165,7 @@ void weft__blob_unpin(struct cache_blob *blob, struct cache_owner *owner)
 {
 	if (!owner->pinned)
 		return;
+	(void)weft__resident_set(blob, owner, false);
 	owner->pinned = false;
 	weft__holder_count_plain_pins(blob->file->holder, -1);
 	weft__parts_unpin(blob, owner->user->uid);
@@ -193,6 +207,7 @@ static void enter_file(struct cache_blob *blob, struct cache_file *file, uint64_
 	file->refs++;
 	file->blob_count++;
 	file->live_bytes += weft__slab_footprint(blob->size_bytes);
+	file->holder->disk_only_bytes += file->is_on_disk ? file->size_bytes : 0;
 	weft__file_use(file);
 }
 
@@ -203,14 +218,22 @@ static void leave_file(struct cache_blob *blob)
 	weft_list_remove(&blob->file_link);
 	file->blob_count--;
 	file->live_bytes -= weft__slab_footprint(blob->size_bytes);
+	if (file->is_on_disk)
+		weft__disk_file_left(file);
 	weft__slab_review(file);
 	weft__file_unref(file);
 }
 
 void weft__blob_move(struct cache_blob *blob, struct cache_file *file, uint64_t offset)
 {
+	bool changes_tier = blob->file->is_on_disk || file->is_on_disk;
+
+	if (blob->resident_pins && blob->file->is_on_disk && !file->is_on_disk)
+		file->holder->resident_bytes += blob->size_bytes;
 	leave_file(blob);
 	enter_file(blob, file, offset);
+	if (changes_tier)
+		recharge(blob);
 }
 
 static void announce(struct weft_cache_holder *holder, const struct cache_blob *blob, bool present)
@@ -224,10 +247,14 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 {
 	struct weft_cache_holder *holder = file->holder;
 	struct cache_blob *blob = weft__blob_find(holder, id);
-	struct directory_manifest manifest;
+	struct directory_manifest manifest = {0};
 	int rc;
 
 	if (blob) {
+		if (blob->integrity == BLOB_DAMAGED)
+			weft__blob_repair(blob, file, offset, size_bytes);
+		else if (blob->file->is_on_disk && !file->is_on_disk && weft_list_empty(&blob->holds))
+			weft__blob_move(blob, file, offset);
 		*out = blob;
 		return weft__blob_own(blob, owner);
 	}
@@ -236,11 +263,12 @@ int weft__blob_add(struct cache_file *file, uint64_t offset, uint64_t size_bytes
 		return weft__holder_no_memory();
 	blob->id = *id;
 	blob->size_bytes = size_bytes;
-	blob->is_directory = weft__directory_parse(file->data + offset, size_bytes, &manifest) == 0;
+	blob->is_directory = file->data && weft__directory_parse(file->data + offset, size_bytes, &manifest) == 0;
 	weft_list_init(&blob->holds);
 	weft_list_init(&blob->directory_link);
 	weft_list_init(&blob->base_link);
 	weft_list_init(&blob->disk_link);
+	weft_list_init(&blob->integrity_link);
 	enter_file(blob, file, offset);
 	rc = weft__blob_own(blob, owner);
 	if (rc < 0) {
@@ -276,6 +304,7 @@ void weft__blob_remove(struct cache_blob *blob, bool evicted)
 	weft_list_remove(&blob->directory_link);
 	weft_list_remove(&blob->base_link);
 	weft_list_remove(&blob->disk_link);
+	weft__blob_set_integrity(blob, BLOB_INTACT);
 	if (!weft_list_empty(&blob->holds))
 		holder->stats.mapped_bytes -= blob->size_bytes;
 	WEFT_LIST_FOR_EACH(at, &blob->holds) {

@@ -30,10 +30,27 @@ bool weft__parts_are_present(const struct cache_blob *directory, uint32_t uid)
 {
 	struct directory_manifest manifest = manifest_of(directory);
 
-	for (uint32_t i = 0; i < manifest.part_count; i++)
-		if (!find_part(directory->file->holder, &manifest, i, uid))
+	for (uint32_t i = 0; i < manifest.part_count; i++) {
+		const struct cache_blob *part = find_part(directory->file->holder, &manifest, i, uid);
+
+		if (!part || part->integrity == BLOB_DAMAGED)
 			return false;
+	}
 	return true;
+}
+
+int weft__blob_visit(struct cache_blob *blob, int (*visit)(struct cache_blob *blob, void *user), void *user)
+{
+	struct directory_manifest manifest = manifest_of(blob);
+	int rc = visit(blob, user);
+
+	for (uint32_t i = 0; rc == 0 && i < manifest.part_count; i++) {
+		struct directory_part listed = weft__directory_part(&manifest, i);
+		struct cache_blob *part = weft__blob_find(blob->file->holder, &listed.id);
+
+		rc = part ? visit(part, user) : 0;
+	}
+	return rc;
 }
 
 bool weft__parts_all(const struct cache_blob *directory, bool (*test)(const struct cache_blob *part))

@@ -6,6 +6,7 @@
 #include <sys/file.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 #include <weft/hash.h>
 #include <weft/log.h>
@@ -23,6 +24,10 @@ void weft__disk_set_state(struct cache_blob *blob, enum cache_disk_state state)
 	struct cache_disk *disk = blob->file->holder->disk;
 
 	blob->disk_state = state;
+	if (blob->file->is_on_disk)
+		weft__disk_charge(blob->file, state == BLOB_WRITTEN ? 0 : blob->size_bytes);
+	if (state == BLOB_IN_MEMORY && (!blob->file->is_on_disk || blob->integrity == BLOB_REPAIRED))
+		weft__blob_set_integrity(blob, BLOB_INTACT);
 	weft_list_remove(&blob->disk_link);
 	if (state == BLOB_QUEUED || state == BLOB_FAILED)
 		weft_list_push_back(state == BLOB_QUEUED ? &disk->queued : &disk->failed, &blob->disk_link);
@@ -34,15 +39,20 @@ void weft__disk_retry_writes(struct cache_disk *disk)
 		weft__disk_set_state(WEFT_CONTAINER_OF(at, struct cache_blob, disk_link), BLOB_QUEUED);
 }
 
-void weft__disk_report_failure(struct cache_disk *disk)
+void weft__disk_retry_later(struct cache_disk *disk)
 {
 	struct weft_worker *worker = disk->holder->worker;
 
+	if (!disk->is_closing && !weft_timer_is_set(&disk->retry_timer))
+		weft_timer_set(worker, &disk->retry_timer, weft_worker_now(worker) + RETRY_NS);
+}
+
+void weft__disk_report_failure(struct cache_disk *disk)
+{
 	if (weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "writes", WEFT_NEVER,
 			       "fail, so a restart can lose pinned blobs: %s", weft_last_error()))
 		weft_log(WEFT_LOG_WARN, "cache", "cannot save pinned blobs in %s: %s", disk->path, weft_last_error());
-	if (!disk->is_closing && !weft_timer_is_set(&disk->retry_timer))
-		weft_timer_set(worker, &disk->retry_timer, weft_worker_now(worker) + RETRY_NS);
+	weft__disk_retry_later(disk);
 	weft__holder_wake(disk->holder);
 }
 
@@ -51,6 +61,7 @@ static void on_retry(struct weft_timer *timer, void *user)
 	struct cache_disk *disk = user;
 
 	(void)timer;
+	disk->retried_at = disk->holder->clock;
 	disk->change_count += disk->committed_at < disk->attempted_at;
 	weft__disk_retry_writes(disk);
 	weft__disk_schedule(disk);
@@ -68,10 +79,15 @@ static void on_commit_timer(struct weft_timer *timer, void *disk)
 	weft__disk_schedule(disk);
 }
 
+static void on_room(struct cache_task *task)
+{
+	weft__disk_schedule(WEFT_CONTAINER_OF(task, struct cache_disk, write_task));
+}
+
 /* A withdrawal is committed at once, because its caller waits. */
 static uint64_t commit_due_ns(const struct cache_disk *disk)
 {
-	if (disk->withdrawn_at > disk->attempted_at)
+	if (MAX(disk->withdrawn_at, disk->freed_at) > disk->attempted_at)
 		return 0;
 	return disk->last_commit_ns + (weft_list_empty(&disk->queued) ? COMMIT_DELAY_NS : BUSY_COMMIT_DELAY_NS);
 }
@@ -84,6 +100,8 @@ static void step(struct weft_work_item *item, unsigned int events)
 	struct cache_blob *written = disk->write.blob ? weft__blob_find(disk->holder, &disk->write.blob->id) : NULL;
 
 	(void)events;
+	if (!disk->load)
+		weft__disk_scrub(disk);
 	if (disk->load || disk->commit.entries)
 		return;
 	if (disk->write.blob && !(written && written->pins))
@@ -117,7 +135,7 @@ void weft__disk_changed(struct cache_blob *blob, bool is_withdrawal)
 	if (holder->remote && weft__holder_has_unconfirmed_puts(holder))
 		holder->remote->check_removals(holder->remote_user);
 	blob->changed_at = ++disk->change_count;
-	if (is_withdrawal && blob->disk_state == BLOB_WRITTEN && !disk->load)
+	if (is_withdrawal && disk_lists(blob) && !disk->load)
 		disk->withdrawn_at = disk->change_count;
 	if (!is_withdrawal && blob->disk_state == BLOB_IN_MEMORY)
 		weft__disk_set_state(blob, BLOB_QUEUED);
@@ -183,13 +201,15 @@ static bool has_not_failed(const struct cache_blob *blob)
 {
 	const struct cache_disk *disk = blob->file->holder->disk;
 
-	return blob->disk_state != BLOB_FAILED &&
+	return blob->disk_state != BLOB_FAILED && blob->integrity != BLOB_DAMAGED &&
+	       !(blob->integrity == BLOB_UNVERIFIED && blob->load_status) &&
 	       (blob->changed_at <= disk->committed_at || blob->changed_at > disk->attempted_at);
 }
 
 static bool is_committed(const struct cache_blob *blob)
 {
-	return blob->disk_state == BLOB_WRITTEN && blob->changed_at <= blob->file->holder->disk->committed_at;
+	return blob->disk_state == BLOB_WRITTEN && blob->integrity == BLOB_INTACT &&
+	       blob->changed_at <= blob->file->holder->disk->committed_at;
 }
 
 enum cache_durability weft__holder_durability(struct weft_cache_holder *holder, const struct weft_blob_id *id)
@@ -228,6 +248,17 @@ static uint64_t read_boot(void)
 	return is_read ? weft_hash_string(text) + namespace.st_ino : 0;
 }
 
+/* Clients reopen and execute files through /proc, which checks their modes. Only a private directory allows open modes. */
+static void examine_directory(struct cache_disk *disk)
+{
+	struct statvfs system = {0};
+	struct stat info;
+
+	disk->file_mode = fstat(disk->fd, &info) == 0 && !(info.st_mode & (S_IRWXG | S_IRWXO)) ? 0755 : 0700;
+	(void)fstatvfs(disk->fd, &system);
+	disk->capacity_bytes = disk->budget_bytes ?: (uint64_t)system.f_blocks * system.f_frsize;
+}
+
 static int lock_directory(struct cache_disk *disk)
 {
 	if ((mkdir(disk->path, S_IRWXU) < 0 && errno != EEXIST) ||
@@ -237,6 +268,7 @@ static int lock_directory(struct cache_disk *disk)
 	if (flock(disk->fd, LOCK_EX | LOCK_NB) < 0)
 		return weft_set_error(WEFT_EIO, "cannot lock %.300s: %m; does another cache use it?", disk->path);
 	(void)unlinkat(disk->fd, DISK_TEMPORARY, 0);
+	examine_directory(disk);
 	return 0;
 }
 
@@ -252,10 +284,19 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 				    .budget_bytes = opts->disk_budget_bytes,
 				    .boot = read_boot(),
 				    .is_member = opts->join_timeout_ns > 0,
+				    .write_task.run = on_room,
 				    .step.run = step};
 	weft__job_pool_init(&disk->thread, "weft-cache", holder->worker, &holder->background.cpus, 1);
 	weft_timer_init(&disk->commit_timer, on_commit_timer, disk);
 	weft_timer_init(&disk->retry_timer, on_retry, disk);
+	weft__job_pool_init(&disk->pool, "weft-cache", holder->worker, &holder->background.cpus, JOB_POOL_THREADS_MAX);
+	weft_timer_init(&disk->idle_timer, weft__disk_files_on_timer, disk);
+	weft_list_init(&disk->write_task.link);
+	weft_list_init(&disk->open_files);
+	weft_list_init(&disk->loads);
+	weft_list_init(&disk->unverified);
+	weft_list_init(&disk->damaged);
+	weft_list_init(&disk->unsaved);
 	weft_list_init(&disk->queued);
 	weft_list_init(&disk->failed);
 	holder->disk = disk;
@@ -281,10 +322,15 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	weft_work_cancel(holder->worker, &disk->step);
 	weft_timer_cancel(holder->worker, &disk->commit_timer);
 	weft_timer_cancel(holder->worker, &disk->retry_timer);
+	weft_timer_cancel(holder->worker, &disk->idle_timer);
+	weft_list_remove(&disk->write_task.link);
 	weft__job_pool_fini(&disk->thread);
+	weft__job_pool_fini(&disk->pool);
+	weft__disk_loads_stop(disk);
 	weft__disk_load_stop(disk);
 	weft__disk_retry_writes(disk);
-	if (disk->withdrawn_at > disk->committed_at && weft__disk_commit_prepare(disk)) /* makes room */
+	if ((disk->withdrawn_at > disk->committed_at || disk->unsaved_bytes) &&
+	    weft__disk_commit_prepare(disk)) /* makes room */
 		run_now(&disk->commit.job);
 	while (weft__disk_write_prepare(disk))
 		run_now(&disk->write.job);

@@ -44,6 +44,22 @@ static int compare_ids(const void *left, const void *right)
 	return memcmp(left, right, sizeof(struct weft_blob_id));
 }
 
+/* Returns whether it has deleted the file. */
+static bool clean_up(const struct cache_disk *disk, const struct weft_blob_id *id, const char *name)
+{
+	const struct disk_commit *commit = &disk->commit;
+	char saved[DISK_NAME_BYTES], unpinned[DISK_NAME_BYTES];
+	bool is_unpinned = strcmp(disk_unpinned_name(id, unpinned), name) == 0;
+
+	if ((!is_unpinned && strcmp(disk_blob_name(id, saved), name) != 0) ||
+	    bsearch(id, commit->files, commit->file_count, sizeof *id, compare_ids))
+		return false;
+	if (bsearch(id, commit->unpinned, commit->unpinned_count, sizeof *id, compare_ids) &&
+	    (is_unpinned || renameat(disk->fd, name, disk->fd, unpinned) == 0))
+		return false;
+	return unlinkat(disk->fd, name, 0) == 0;
+}
+
 static void delete_others(struct cache_disk *disk)
 {
 	struct disk_commit *commit = &disk->commit;
@@ -51,14 +67,14 @@ static void delete_others(struct cache_disk *disk)
 	int count = scandirat(disk->fd, ".", &files, NULL, NULL);
 
 	qsort(commit->files, commit->file_count, sizeof *commit->files, compare_ids);
+	qsort(commit->unpinned, commit->unpinned_count, sizeof *commit->unpinned, compare_ids);
 	for (int i = 0; i < count; i++) {
-		char text[WEFT_BLOB_ID_TEXT_BYTES], name[DISK_NAME_BYTES];
+		char text[WEFT_BLOB_ID_TEXT_BYTES];
 		struct weft_blob_id id;
 
 		snprintf(text, sizeof text, "%.64s", files[i]->d_name);
-		if (weft_blob_id_parse(text, &id) == 0 && strcmp(disk_blob_name(&id, name), files[i]->d_name) == 0 &&
-		    !bsearch(&id, commit->files, commit->file_count, sizeof id, compare_ids))
-			commit->has_deleted |= unlinkat(disk->fd, name, 0) == 0;
+		if (weft_blob_id_parse(text, &id) == 0)
+			commit->has_deleted |= clean_up(disk, &id, files[i]->d_name);
 		free(files[i]);
 	}
 	free(files);
@@ -92,18 +108,14 @@ static void on_committed(struct pool_job *job, int status)
 		disk->attempted_at = commit->taken_at;
 	if (status < 0 && status != -WEFT_ECANCELED)
 		weft__disk_report_failure(disk);
-	if (commit->has_deleted)
+	if (commit->has_deleted || commit->has_released)
 		weft__disk_retry_writes(disk);
 	free(commit->entries);
 	free(commit->files);
+	free(commit->unpinned);
 	commit->entries = NULL;
 	weft__disk_schedule(disk);
 	weft__holder_wake(disk->holder);
-}
-
-static bool is_written(const struct cache_blob *blob)
-{
-	return blob->disk_state == BLOB_WRITTEN;
 }
 
 static struct disk_entry entry_of(const struct cache_blob *blob, const struct cache_owner *owner)
@@ -120,18 +132,32 @@ static void add_blob(struct cache_disk *disk, struct cache_blob *blob)
 {
 	struct disk_commit *commit = &disk->commit;
 
-	if (!blob->pins)
-		weft__disk_set_state(blob, BLOB_IN_MEMORY);
-	if (!is_written(blob))
+	if (!blob->pins && blob->integrity == BLOB_DAMAGED) {
+		weft__blob_remove(blob, false);
 		return;
+	}
+	if (!blob->pins) {
+		commit->has_released |= blob->disk_state == BLOB_WRITTEN;
+		weft__disk_set_state(blob, BLOB_IN_MEMORY);
+	}
+	if (!disk_lists(blob)) {
+		if (blob->file->is_named && (blob->pins || !disk->is_closing))
+			commit->unpinned[commit->unpinned_count++] = blob->id;
+		return;
+	}
 	commit->files[commit->file_count++] = blob->id;
-	commit->indexed_bytes += blob->size_bytes;
+	if (blob->disk_state == BLOB_WRITTEN && blob->integrity != BLOB_DAMAGED) /* a repair needs the budget */
+		commit->indexed_bytes += blob->size_bytes;
 	for (const struct cache_owner *owner = blob->owners; owner < blob->owners + blob->owner_count; owner++) {
 		/* A pin by another user also needs the owner who shares the blob. */
 		if (!owner->pinned && owner->indirect_pins == owner->keeps && !owner->shared)
 			continue;
 		commit->entries[commit->count] = entry_of(blob, owner);
-		commit->entries[commit->count++].is_pinned = owner->pinned && weft__parts_all(blob, is_written);
+		commit->entries[commit->count++].is_pinned = owner->pinned && weft__parts_all(blob, disk_lists);
+		if (owner->is_resident) {
+			commit->entries[commit->count] = commit->entries[commit->count - 1];
+			commit->entries[commit->count++].is_part = true; /* see disk_entry_is_resident */
+		}
 	}
 }
 
@@ -143,7 +169,7 @@ static void add_keep(struct cache_disk *disk, const struct cache_keep *keep)
 	entry.is_kept = true;
 	entry.is_for_host = keep->kind == KEEP_FOR_HOST;
 	entry.key = keep->key;
-	if (is_written(blob) && weft__parts_all(blob, is_written))
+	if (disk_lists(blob) && weft__parts_all(blob, disk_lists))
 		disk->commit.entries[disk->commit.count++] = entry;
 }
 
@@ -164,7 +190,7 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 {
 	struct weft_cache_holder *holder = disk->holder;
 	const struct s3fifo_queue *queues[] = {&holder->fifo.main, &holder->fifo.small};
-	size_t room = disk->unloaded_count + weft__holder_owners(holder, NULL, NULL) + 1;
+	size_t room = disk->unloaded_count + weft__holder_owners(holder, NULL, NULL) + holder->plain_pin_count + 1;
 	struct disk_commit *commit = &disk->commit;
 
 	WEFT_LIST_FOR_EACH(at, &holder->keeps)
@@ -172,8 +198,9 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 	*commit = (struct disk_commit){.job = {.step = commit_step, .done = on_committed},
 				       .entries = calloc(room, sizeof *commit->entries),
 				       .files = calloc(room, sizeof *commit->files),
+				       .unpinned = calloc(room, sizeof *commit->unpinned),
 				       .taken_at = disk->change_count};
-	if (!commit->entries || !commit->files) {
+	if (!commit->entries || !commit->files || !commit->unpinned) {
 		on_committed(&commit->job, weft__holder_no_memory());
 		return false;
 	}

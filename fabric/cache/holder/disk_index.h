@@ -22,6 +22,12 @@ struct disk_entry {
 	uint64_t put_boot, put_ns; /* when it was put or pinned, or 0 if the cluster's removals all came later */
 };
 
+/* A pin in memory adds a line with two flags that otherwise exclude each other. Older versions read it as a plain pin. */
+static inline bool disk_entry_is_resident(const struct disk_entry *entry)
+{
+	return entry->is_pinned && entry->is_part;
+}
+
 /* Gives entries, for free(). -WEFT_EVERSION, -WEFT_EPROTO, -WEFT_ENOMEM. */
 int weft__disk_index_read(FILE *file, struct disk_entry **entries, size_t *count);
 /* The caller checks the stream for errors. */

@@ -2,20 +2,22 @@
 /*
  * Makes room within the budget and a user's share, or explains who holds the memory.
  */
-#include "holder/holder.h"
+#include "holder/disk.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <weft/problem.h>
 
 #define CLIENTS_NAMED 3
+#define FULL_NS UINT64_C(5000000000)
 
 struct demand {
 	struct weft_cache_holder *holder;
 	const struct cache_task *task;
 	struct cache_user *user;
 	uint64_t size_bytes;
-	bool over_share; /* only this user's blobs help */
+	bool over_share;     /* only this user's blobs help */
+	uint64_t busy_since; /* holds that were busy after this time of the logical clock are not recalled */
 };
 
 static double mebibytes(uint64_t bytes)
@@ -68,9 +70,6 @@ static int full(const struct demand *demand)
 		}
 		(void)fclose(text);
 	}
-	if (!demand->over_share)
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "memory", WEFT_PROBLEM_RECENT_NS,
-				   "had no room for a blob: release or unpin some");
 	return weft_set_error(demand->over_share ? WEFT_EQUOTA : WEFT_ENOSPC,
 			      "no room for %.1f MiB in %s of %.1f MiB%s; release or unpin blobs, or raise the limit",
 			      mebibytes(demand->size_bytes),
@@ -78,15 +77,25 @@ static int full(const struct demand *demand)
 			      mebibytes(demand->over_share ? stats->share_bytes : stats->budget_bytes), holders);
 }
 
-static bool is_busy(const struct demand *demand, const struct cache_blob *blob)
+bool weft__blob_is_busy(const struct cache_blob *blob, uint64_t since)
 {
 	WEFT_LIST_FOR_EACH(at, &blob->holds) {
 		const struct cache_hold *hold = WEFT_CONTAINER_OF(at, struct cache_hold, blob_link);
 
-		if (!hold->client || hold->client->unresponsive || hold->busy_at > demand->task->started_at)
+		if (!hold->client || hold->client->unresponsive || hold->busy_at > since)
 			return true;
 	}
 	return false;
+}
+
+/* A disk file takes no memory, and a saved blob that leaves memory still counts as a blob. */
+static bool would_help(const struct weft_cache_holder *holder, const struct cache_blob *blob)
+{
+	if (holder->blobs.count >= holder->blobs_max)
+		return !blob->pins;
+	if (blob->file->is_on_disk)
+		return !blob->pins && blob->file->fd >= 0 && holder->stats.files >= holder->files_max;
+	return !blob->pins || weft__blob_can_unload(blob);
 }
 
 static bool is_eligible(struct s3fifo_entry *entry, void *user)
@@ -94,10 +103,12 @@ static bool is_eligible(struct s3fifo_entry *entry, void *user)
 	const struct cache_blob *blob = WEFT_CONTAINER_OF(entry, struct cache_blob, entry);
 	const struct demand *demand = user;
 
-	return !blob->pins && (!demand->over_share || blob->file->user == demand->user) && !is_busy(demand, blob);
+	return !blob->resident_pins && would_help(demand->holder, blob) &&
+	       (!demand->over_share || blob->file->user == demand->user) &&
+	       !weft__blob_is_busy(blob, demand->busy_since);
 }
 
-static void recall(struct cache_blob *blob, bool stale)
+void weft__blob_recall(struct cache_blob *blob, bool stale)
 {
 	WEFT_LIST_FOR_EACH(at, &blob->holds) {
 		struct cache_hold *hold = WEFT_CONTAINER_OF(at, struct cache_hold, blob_link);
@@ -115,28 +126,46 @@ static void reclaim_slab(const struct demand *demand, struct cache_file *slab)
 	} else if (slab->recalled_at < demand->task->started_at) {
 		slab->recalled_at = ++demand->holder->clock;
 		WEFT_LIST_FOR_EACH(at, &slab->blobs)
-			recall(WEFT_CONTAINER_OF(at, struct cache_blob, file_link), true);
+			weft__blob_recall(WEFT_CONTAINER_OF(at, struct cache_blob, file_link), true);
 	}
+}
+
+uint64_t weft__pinned_memory(const struct weft_cache_holder *holder)
+{
+	uint64_t size_bytes = holder->resident_bytes;
+
+	if (!holder->disk)
+		return holder->stats.pinned_bytes;
+	WEFT_LIST_FOR_EACH(at, &holder->disk->failed) {
+		const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, disk_link);
+
+		if (blob->pins && !blob->resident_pins && !blob->file->is_on_disk)
+			size_bytes += blob->size_bytes;
+	}
+	return size_bytes;
 }
 
 /* Whether pins and reservations alone leave too little, so that evicting would be in vain. */
 static bool is_hopeless(struct demand *demand)
 {
 	const struct weft_cache_stats *stats = &demand->holder->stats;
+	uint64_t own_bytes = demand->holder->disk ? 0 : demand->user->pinned_bytes;
 
 	demand->over_share = stats->share_bytes < stats->budget_bytes &&
-			     demand->user->pinned_bytes + demand->size_bytes > stats->share_bytes;
+			     own_bytes + demand->size_bytes > stats->share_bytes;
 	return demand->over_share ||
-	       stats->pinned_bytes + stats->reserved_bytes + demand->size_bytes > stats->budget_bytes;
+	       weft__pinned_memory(demand->holder) + stats->reserved_bytes + demand->size_bytes > stats->budget_bytes;
 }
 
-int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
-		    uint64_t size_bytes)
+static int evict(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+		 uint64_t size_bytes, uint64_t busy_since)
 {
-	struct demand demand = {holder, task, user, size_bytes, false};
+	struct demand demand = {holder, task, user, size_bytes, false, busy_since};
 	const struct weft_cache_stats *stats = &holder->stats;
 	struct s3fifo_scan scans[2] = {{0}}; /* by over_share, which can only turn false */
 
+	if (holder->disk && stats->files >= holder->files_max)
+		weft__disk_files_close_idle(holder->disk, 0);
 	if (size_bytes > stats->budget_bytes)
 		return weft_set_error(stats->share_bytes < stats->budget_bytes ? WEFT_EQUOTA : WEFT_ENOSPC,
 				      "the blob is larger than the cache's whole budget of %.1f MiB; raise the budget",
@@ -164,9 +193,58 @@ int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *t
 		if (!victim)
 			return full(&demand);
 		blob = WEFT_CONTAINER_OF(victim, struct cache_blob, entry);
-		if (weft_list_empty(&blob->holds))
+		if (!weft_list_empty(&blob->holds))
+			weft__blob_recall(blob, false);
+		else if (!blob->pins)
 			weft__blob_remove(blob, true);
-		else
-			recall(blob, false);
+		else if (weft__blob_unload(blob) < 0)
+			return -WEFT_ENOMEM;
 	}
+}
+
+static int report(const struct weft_cache_holder *holder, uint64_t size_bytes, int rc)
+{
+	if (rc == -WEFT_ENOSPC && size_bytes <= holder->stats.budget_bytes)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "memory", WEFT_PROBLEM_RECENT_NS,
+				   "had no room for a blob: release or unpin some");
+	return rc;
+}
+
+int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+		    uint64_t size_bytes)
+{
+	return report(holder, size_bytes, evict(holder, task, user, size_bytes, task->started_at));
+}
+
+/* Each part of a large directory would otherwise recall all the parts before it. */
+int weft__try_make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+			uint64_t size_bytes)
+{
+	uint64_t now_ns = weft_worker_now(holder->worker);
+	bool was_full = now_ns < holder->full_until_ns && holder->full_at < task->started_at;
+	int rc = evict(holder, task, user, size_bytes, was_full ? holder->full_at : task->started_at);
+
+	if (!was_full && (rc == -WEFT_ENOSPC || rc == -WEFT_EQUOTA)) {
+		holder->full_at = task->started_at;
+		holder->full_until_ns = now_ns + FULL_NS;
+	}
+	return rc;
+}
+
+int weft__make_room_anywhere(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+			     uint64_t size_bytes, uint64_t disk_bytes)
+{
+	char reason[WEFT_ERROR_BYTES];
+	int rc = holder->disk ? weft__try_make_room(holder, task, user, size_bytes) : -WEFT_ENOSPC;
+
+	if (rc != -WEFT_ENOSPC && rc != -WEFT_EQUOTA)
+		return rc;
+	if (!holder->disk || holder->stats.files >= holder->files_max || holder->blobs.count >= holder->blobs_max)
+		return weft__make_room(holder, task, user, size_bytes);
+	rc = weft__disk_make_room(holder->disk, task, user, disk_bytes);
+	if (rc == 0 || rc == -WEFT_EAGAIN)
+		return rc ?: CACHE_ON_DISK;
+	snprintf(reason, sizeof reason, "%s", weft_last_error());
+	rc = weft__make_room(holder, task, user, size_bytes);
+	return rc == 0 || rc == -WEFT_EAGAIN ? rc : weft_set_error(-rc, "%s; on disk: %s", weft_last_error(), reason);
 }

@@ -3,7 +3,7 @@
  * The holder's memfds: creating, accounting, sealing, hashing and freeing them.
  */
 #include "common/multi_hash.h"
-#include "holder/holder.h"
+#include "holder/disk.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -44,7 +44,11 @@ static void set_charge(struct cache_file *file, struct cache_user *user, uint64_
 void weft__file_charge(struct cache_file *file, struct cache_user *user, uint64_t size_bytes)
 {
 	file->size_bytes = size_bytes;
-	set_charge(file, user, weft__file_cost(size_bytes));
+	file->user->unsaved_bytes -= file->unsaved_bytes;
+	user->unsaved_bytes += file->unsaved_bytes;
+	set_charge(file, user, file->is_on_disk ? 0 : weft__file_cost(size_bytes));
+	if (file->is_on_disk && !file->in_use)
+		weft__disk_charge(file, size_bytes);
 }
 
 void weft__file_use(struct cache_file *file)
@@ -56,17 +60,39 @@ void weft__file_use(struct cache_file *file)
 	file->holder->stats.huge_bytes += file->huge_bytes;
 }
 
+struct cache_file *weft__file_new(struct weft_cache_holder *holder, struct cache_user *user)
+{
+	struct cache_file *file = malloc(sizeof *file);
+
+	if (!file)
+		return NULL;
+	*file = (struct cache_file){.holder = holder,
+				    .user = user,
+				    .serial = ++holder->clock,
+				    .refs = 1,
+				    .fd = -1,
+				    .write_fd = -1,
+				    .staging_fd = -1,
+				    .numa_node = WEFT_CACHE_NUMA_ANY,
+				    .near_node = -1};
+	weft_list_init(&file->blobs);
+	weft_list_init(&file->regions);
+	weft_list_init(&file->sparse_link);
+	weft_list_init(&file->open_link);
+	weft_list_init(&file->unsaved_link);
+	return file;
+}
+
 int weft__file_adopt(struct weft_cache_holder *holder, struct cache_user *user, int fd, uint64_t size_bytes,
 		     struct cache_file **out)
 {
-	struct cache_file *file = calloc(1, sizeof *file);
+	struct cache_file *file = weft__file_new(holder, user);
 	struct stat info = {0};
 	char path[32];
 
 	if (!file)
 		return weft__holder_no_memory();
 	snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
-	*file = (struct cache_file){.holder = holder, .user = user, .refs = 1, .write_fd = -1};
 	/* Readers get a read-only descriptor. O_NONBLOCK, or a client's lease could block us. */
 	file->fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
 	if (file->fd < 0) {
@@ -75,12 +101,6 @@ int weft__file_adopt(struct weft_cache_holder *holder, struct cache_user *user, 
 	}
 	(void)fstat(file->fd, &info);
 	file->inode = info.st_ino;
-	file->serial = ++holder->clock;
-	file->numa_node = WEFT_CACHE_NUMA_ANY;
-	file->near_node = -1;
-	weft_list_init(&file->blobs);
-	weft_list_init(&file->regions);
-	weft_list_init(&file->sparse_link);
 	weft__file_charge(file, user, size_bytes);
 	holder->stats.files++;
 	*out = file;
@@ -178,7 +198,9 @@ static int seal(struct cache_file *file)
 
 int weft__file_seal_step(struct pool_job *job)
 {
-	return seal(WEFT_CONTAINER_OF(job, struct cache_file, job));
+	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
+
+	return file->is_on_disk ? weft__disk_file_seal(file) : seal(file);
 }
 
 static int start_hashing(struct cache_file *file)
@@ -226,6 +248,8 @@ int weft__file_hash_step(struct pool_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 
+	if (file->is_on_disk)
+		return weft__disk_file_hash(file);
 	if (!file->digests)
 		return start_hashing(file) ?: split_hashing(job, cache_chunk_count(file->size_bytes));
 	/* Drops our page tables, so that the blob does not count as the holder's resident memory. */
@@ -240,6 +264,11 @@ static enum job_memory_use memory_use(const struct cache_file *file)
 	return file->write_fd >= 0 && file->allocated_bytes < file->size_bytes ? JOB_TAKES_MEMORY : JOB_KEEPS_MEMORY;
 }
 
+struct job_pool *weft__file_pool(const struct cache_file *file)
+{
+	return file->is_on_disk ? &file->holder->disk->pool : &file->holder->background;
+}
+
 void weft__file_submit(struct cache_file *file, int (*step)(struct pool_job *job),
 		       void (*done)(struct pool_job *job, int status), void *user)
 {
@@ -247,7 +276,7 @@ void weft__file_submit(struct cache_file *file, int (*step)(struct pool_job *job
 	file->job.done = done;
 	file->job.memory_use = memory_use(file);
 	file->job_user = user;
-	weft__job_pool_submit(&file->holder->background, &file->job);
+	weft__job_pool_submit(weft__file_pool(file), &file->job);
 }
 
 struct cache_file *weft__mapping_retain(const struct cache_ref *ref)
@@ -279,7 +308,10 @@ static int close_step(struct pool_job *job)
 	weft__cache_unmap(file->writable, file->mapped_bytes);
 	if (file->write_fd >= 0)
 		close(file->write_fd);
-	close(file->fd);
+	if (file->staging_fd >= 0)
+		close(file->staging_fd);
+	if (file->fd >= 0)
+		close(file->fd);
 	return 0;
 }
 
@@ -292,12 +324,44 @@ static void closed(struct pool_job *job, int status)
 	weft__mapping_release(file);
 }
 
+static void closed_on_disk(struct pool_job *job, int status)
+{
+	struct weft_cache_holder *holder = WEFT_CONTAINER_OF(job, struct cache_file, job)->holder;
+
+	closed(job, status);
+	holder->disk->closing_count--;
+	weft__holder_wake(holder);
+}
+
+/* The last close of a deleted file frees its blocks, which takes long. */
+static void close_on_disk(struct cache_file *file)
+{
+	struct cache_disk *disk = file->holder->disk;
+	bool is_open = !weft_list_empty(&file->open_link);
+
+	weft__disk_charge(file, 0);
+	weft_list_remove(&file->open_link);
+	file->holder->stats.files -= is_open;
+	if (is_open && !disk->is_closing) {
+		disk->closing_count++;
+		weft__file_submit(file, close_step, closed_on_disk, NULL);
+	} else {
+		closed(&file->job, -WEFT_ECANCELED);
+	}
+}
+
 void weft__file_unref(struct cache_file *file)
 {
 	struct weft_cache_holder *holder = file->holder;
 
+	if (file->is_named)
+		weft__disk_file_touch(file);
 	if (--file->refs > 0)
 		return;
+	if (file->is_on_disk) {
+		close_on_disk(file);
+		return;
+	}
 	weft__slab_close(file);
 	weft__regions_detach(file);
 	weft_list_remove(&file->sparse_link);

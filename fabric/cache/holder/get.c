@@ -2,7 +2,9 @@
 /*
  * Requests about an existing blob: get, pin, remove, broadcast, and how durable it is.
  */
-#include "holder/holder.h"
+#include "holder/disk.h"
+
+#include <sys/param.h>
 
 #define SYNC_POLL_NS UINT64_C(2000000)
 #define MAJORITY_WAIT_NS UINT64_C(30000000000)
@@ -19,6 +21,7 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 							.pin = request->header.flags & CACHE_F_PIN,
 							.type = request->header.type,
 							.copies = request->remote.copies,
+							.is_part = request->header.flags & CACHE_F_PART,
 							.with_parts = request->header.flags & CACHE_F_DIRECTORY};
 	ask(request->holder->remote_user, &request->remote);
 	return CACHE_PENDING;
@@ -42,6 +45,36 @@ void weft__remote_request_progress(struct cache_remote_request *remote, uint64_t
 
 	request->progress_ns = weft_worker_now(request->holder->worker) + PROGRESS_NS;
 	weft__connection_send(request->client, &progress, waiting, strlen(waiting), -1);
+}
+
+void weft__request_report_disk(struct cache_request *request)
+{
+	struct weft_worker *worker = request->holder->worker;
+
+	if (!weft_timer_is_set(&request->progress_timer))
+		weft_timer_set(worker, &request->progress_timer, weft_worker_now(worker) + PROGRESS_NS);
+}
+
+void weft__request_on_progress_timer(struct weft_timer *timer, void *user)
+{
+	struct cache_request *request = user;
+	const struct cache_blob *blob = weft__blob_find(request->holder, &request->header.id);
+	uint64_t done_bytes, total_bytes;
+
+	(void)timer;
+	if (request->file) {
+		done_bytes = atomic_load_explicit(&request->file->moved_bytes, memory_order_relaxed);
+		total_bytes = request->file->size_bytes;
+	} else if (blob && blob->load) {
+		done_bytes = weft__blob_loaded_bytes(blob);
+		total_bytes = blob->size_bytes;
+	} else {
+		return;
+	}
+	if (!request->client->output_count)
+		weft__remote_request_progress(&request->remote, MIN(done_bytes, total_bytes), total_bytes,
+					      "waiting for the cache's disk");
+	weft__request_report_disk(request);
 }
 
 void weft__remote_request_done(struct cache_remote_request *remote, int status, uint64_t host_count)
@@ -83,7 +116,7 @@ static int await_majority(struct cache_request *request, int rc)
 int weft__handle_get(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
-	struct cache_blob *blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
+	struct cache_blob *blob = weft__blob_find_intact(holder, &request->header.id, request->client->user->uid);
 	bool shared = blob && weft__blob_grantor(blob, request->client->user->uid)->shared;
 	bool may_fetch = !request->step && !(request->header.flags & CACHE_F_LOCAL);
 	bool is_missing = !blob || (request->header.flags & CACHE_F_DIRECTORY &&
@@ -111,6 +144,10 @@ int weft__handle_get(struct cache_request *request)
 				      "cannot ask other hosts: this one is in no cluster; see weft status");
 	if (!blob)
 		return -WEFT_ENOENT;
+	if (blob->file->is_on_disk && !weft__disk_file_is_ready(blob->file)) {
+		weft__request_report_disk(request);
+		return weft__blob_load(blob, LOAD_FOR_CLIENT, request->task.started_at);
+	}
 	rc = must_unpack(request, blob->file) ? weft__slab_unpack(&request->task, blob) : 0;
 	if (rc == 0)
 		rc = weft__hold_open(request->client, request->header.tag, blob);
@@ -145,7 +182,7 @@ int weft__handle_broadcast(struct cache_request *request)
 
 static int pin_blob(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, uint64_t put_ns)
 {
-	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
+	struct cache_blob *blob = weft__blob_find_intact(holder, id, uid);
 	struct cache_user *user = weft__holder_user(holder, uid);
 
 	if (!blob)
@@ -180,7 +217,8 @@ bool weft__holder_has_whole(struct weft_cache_holder *holder, const struct weft_
 {
 	const struct cache_blob *blob = weft__blob_find(holder, id);
 
-	return blob && weft__blob_grantor(blob, uid) && weft__parts_are_present(blob, uid);
+	return blob && blob->integrity != BLOB_DAMAGED && weft__blob_grantor(blob, uid) &&
+	       weft__parts_are_present(blob, uid);
 }
 
 int weft__handle_pin(struct cache_request *request)
@@ -193,6 +231,8 @@ int weft__handle_pin(struct cache_request *request)
 
 	if (weft__holder_is_loading(holder, id, uid))
 		return -WEFT_EAGAIN;
+	if (pins && request->header.flags & CACHE_F_MEMORY && holder->disk)
+		return weft__handle_pin_in_memory(request);
 	if (!request->is_applied)
 		rc = weft__holder_pin(holder, id, uid, pins);
 	request->is_applied = true;
@@ -226,6 +266,14 @@ int weft__handle_remove(struct cache_request *request)
 	return holder->remote ? ask_remote(request, holder->remote->remove) : 0;
 }
 
+/* So that a wait for one blob is no wait for all that the background has yet to verify. */
+static int verify_now(struct cache_blob *blob, void *task)
+{
+	return blob->integrity == BLOB_UNVERIFIED
+		       ? weft__blob_load(blob, LOAD_PREFETCH, ((struct cache_task *)task)->started_at)
+		       : 0;
+}
+
 int weft__handle_sync(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
@@ -238,6 +286,8 @@ int weft__handle_sync(struct cache_request *request)
 		return -WEFT_ENOENT;
 	if (!blob->pins)
 		return weft_set_error(WEFT_EINVAL, "the blob is not pinned on this host, so it is not saved");
+	if (weft__blob_visit(blob, verify_now, &request->task) == -WEFT_EAGAIN)
+		return -WEFT_EAGAIN;
 	durability = weft__holder_durability(holder, &blob->id);
 	if (durability == DURABLE_FAILED)
 		return weft_set_error(

@@ -2,7 +2,7 @@
 /*
  * Holds: who has a blob mapped. Clients keep idle mappings for their next get, so the holder recalls a hold before it evicts.
  */
-#include "holder/holder.h"
+#include "holder/disk.h"
 
 #define RECALL_TIMEOUT_NS UINT64_C(3000000000)
 #define HOLDS_MAX 1048576 /* of one client */
@@ -156,7 +156,8 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out)
 	held->ref = (struct cache_ref){.id = blob->id,
 				       .size_bytes = blob->size_bytes,
 				       .file = blob->file,
-				       .data = file->data + blob->offset,
+				       .is_on_disk = file->is_on_disk,
+				       .data = file->data ? file->data + blob->offset : NULL,
 				       .digests = file->digests ? file->digests : &held->digest,
 				       .access = {.owner = blob->owners[0].user->uid,
 						  .shared = blob->owners[0].shared}};
@@ -167,9 +168,14 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out)
 int weft__holder_acquire(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
 			 struct cache_ref **out)
 {
-	struct cache_blob *blob = weft__blob_find_readable(holder, id, uid);
-	int rc = blob ? weft__ref_open(blob, out) : -WEFT_ENOENT;
+	struct cache_blob *blob = weft__blob_find_intact(holder, id, uid);
+	int rc;
 
+	if (!blob)
+		return -WEFT_ENOENT;
+	if (blob->file->is_on_disk && blob->integrity == BLOB_UNVERIFIED)
+		return weft__blob_load(blob, LOAD_PREFETCH, holder->disk->retried_at);
+	rc = weft__ref_open(blob, out);
 	if (rc == 0) {
 		const struct cache_owner *grantor = weft__blob_grantor(blob, uid);
 

@@ -4,6 +4,7 @@
  *
  * A file is a memfd that counts against the budget until its last reference is gone. It contains one blob or is a slab of small
  * ones. Blobs and holds refer to files. Memory is never reused, so a mapping cannot change under its reader.
+ * With a directory on disk, a file can also be a disk file, which contains one blob and takes no memory.
  */
 #ifndef CACHE_HOLDER_HOLDER_H
 #define CACHE_HOLDER_HOLDER_H
@@ -31,7 +32,8 @@ struct cache_user {
 	uint32_t uid;
 	unsigned int clients, names;
 	uint64_t used_bytes, pinned_bytes;
-	struct cache_file *open_slabs[2]; /* private, shared */
+	uint64_t resident_bytes, unsaved_bytes; /* pinned in memory; of disk files that the index does not list */
+	struct cache_file *open_slabs[2];       /* private, shared */
 };
 
 struct cache_file {
@@ -66,11 +68,21 @@ struct cache_file {
 	uint64_t fill_bytes, live_bytes, recalled_at;
 	unsigned int blob_count;
 	struct weft_list blobs, sparse_link;
+	/* disk_file.c. A disk file's data is the first chunk of a manifest, or NULL. It has digests once it is verified */
+	bool is_on_disk;
+	bool is_named;                /* in the directory, so fd is closed while it is idle */
+	int staging_fd;               /* what a client has written, while that is copied; else -1 */
+	_Atomic uint64_t moved_bytes; /* out of the staging file; for progress only */
+	struct timespec modified;     /* when it was verified */
+	uint64_t used_ns, unsaved_bytes;
+	struct weft_list open_link, unsaved_link;
 };
 
 struct cache_owner {
 	struct cache_user *user;
 	bool shared, pinned;
+	bool is_resident;           /* its pin keeps the blob in memory */
+	uint64_t resident_bytes;    /* what that counts against the share, with the parts */
 	bool is_part;               /* owned only for directories that list it */
 	uint64_t put_ns;            /* of its last put or pin; 0 if no recorded removal can be older */
 	unsigned int indirect_pins; /* by this user's pinned directories and keeps */
@@ -78,6 +90,14 @@ struct cache_owner {
 };
 
 enum cache_disk_state { BLOB_IN_MEMORY, BLOB_QUEUED, BLOB_FAILED, BLOB_WRITTEN };
+
+/* What is known of a blob's file on disk. */
+enum cache_integrity {
+	BLOB_INTACT,
+	BLOB_UNVERIFIED,
+	BLOB_DAMAGED,  /* it has no content, and waits with its pins for a fetch or put */
+	BLOB_REPAIRED, /* it has new content, and stays in the index until that is written */
+};
 
 struct cache_blob {
 	struct weft_hash_node node;
@@ -98,6 +118,14 @@ struct cache_blob {
 	enum cache_disk_state disk_state;
 	struct weft_list disk_link;
 	uint64_t changed_at;
+	/* disk_read.c */
+	enum cache_integrity integrity;
+	struct weft_list integrity_link;
+	struct blob_load *load; /* NULL unless one is running */
+	uint64_t loaded_at;     /* when the last one ended, on the holder's logical clock */
+	uint64_t no_memory_at;  /* when LOAD_INTO_MEMORY last found no room */
+	int load_status;
+	unsigned int resident_pins; /* that keep it in memory */
 };
 
 /* A client's mapping of a blob, or a cache_ref. */
@@ -149,10 +177,14 @@ struct cache_request {
 	int status; /* of what it waited for */
 	char *error;
 	struct cache_file *file;
+	struct cache_file *outgrown; /* a reservation in memory that is being copied to a disk file */
+	off_t copied_bytes;
+	bool was_pinned, was_resident; /* before a pin in memory, for undoing it */
 	FILE *listing;
 	struct cache_remote_request remote;
 	struct cache_ref *fetched; /* keeps the blob from eviction until the get has its own hold */
 	struct weft_cache_name_call call;
+	struct weft_timer progress_timer; /* set while the disk works for it */
 	uint64_t progress_ns, majority_deadline_ns;
 	size_t len_bytes;
 	char payload[]; /* followed by a zero */
@@ -168,6 +200,10 @@ struct weft_cache_holder {
 	struct job_pool background;
 	struct weft_cache_stats stats;
 	uint64_t disk_bytes, reused_bytes, run_copied_bytes; /* see struct weft_cache_storage_stats */
+	uint64_t disk_only_bytes, loaded_bytes;
+	uint64_t resident_bytes; /* of blobs that are pinned in memory */
+	uint64_t full_at,
+		full_until_ns; /* evict.c: when mappings last filled the memory, and how long that is assumed */
 	struct cache_transfer_stats transfer_stats;
 	struct weft_sampler sampler;
 	struct weft_metric *metrics[sizeof(struct weft__cache_metrics) / sizeof(uint64_t)];
@@ -254,6 +290,9 @@ int weft__name_authorize(const struct cache_request *request, const char *name);
 int weft__cache_request_authorize(const struct cache_request *request);
 /* An id gives access to a shared blob, so only a user who may resolve every name is shown those of other users. */
 bool weft__cache_may_list_all(const struct cache_request *request);
+/* Tells the client how far the load or seal of a disk file is, until that ends. */
+void weft__request_report_disk(struct cache_request *request);
+weft_timer_fn weft__request_on_progress_timer;
 /* Whether an earlier offer of the request's blob is being verified. */
 bool weft__offer_is_pending(const struct cache_request *request);
 
@@ -263,6 +302,10 @@ void weft__name_table_fini(struct weft_cache_holder *holder);
 
 /* file.c. The caller has made room. */
 uint64_t weft__file_cost(uint64_t size_bytes);
+/* A file without a descriptor or a charge. Gives a reference, or NULL without memory. */
+struct cache_file *weft__file_new(struct weft_cache_holder *holder, struct cache_user *user);
+/* Where its jobs run. */
+struct job_pool *weft__file_pool(const struct cache_file *file);
 /* A reservation with no memory yet. Gives a reference. */
 int weft__file_create(struct weft_cache_holder *holder, struct cache_user *user, uint64_t size_bytes,
 		      struct cache_file **out);
@@ -299,6 +342,8 @@ void weft__regions_free(struct cache_file *file);
 
 /* slab.c */
 uint64_t weft__slab_footprint(uint64_t size_bytes);
+/* The memory that storing a small blob would add. */
+uint64_t weft__slab_cost(const struct cache_user *user, bool shared, size_t len_bytes);
 /* Copies a small blob into a slab. Gives a reference. Results as for weft__make_room. */
 int weft__slab_store(struct weft_cache_holder *holder, struct cache_task *task, struct cache_user *user, bool shared,
 		     const void *data, size_t len_bytes, struct cache_file **file, uint64_t *offset);
@@ -318,6 +363,9 @@ struct cache_blob *weft__blob_find(struct weft_cache_holder *holder, const struc
 /* The same if uid may read it; else NULL with -WEFT_ENOENT's message. */
 struct cache_blob *weft__blob_find_readable(struct weft_cache_holder *holder, const struct weft_blob_id *id,
 					    uint32_t uid);
+/* The same, unless it is damaged. */
+struct cache_blob *weft__blob_find_intact(struct weft_cache_holder *holder, const struct weft_blob_id *id,
+					  uint32_t uid);
 struct cache_owner *weft__blob_owner(const struct cache_blob *blob, uint32_t uid);
 /*
  * The owner through whom uid may read it: uid itself, else one who shares it; or NULL. A fetched or recovered copy takes this
@@ -345,6 +393,8 @@ int weft__parts_pin(const struct cache_blob *directory, struct cache_user *user)
 void weft__parts_unpin(const struct cache_blob *directory, uint32_t uid);
 /* Whether all parts that are on this host pass the test. */
 bool weft__parts_all(const struct cache_blob *directory, bool (*test)(const struct cache_blob *part));
+/* Visits the blob, and then its parts on this host. A result other than 0 ends that, and is returned. */
+int weft__blob_visit(struct cache_blob *blob, int (*visit)(struct cache_blob *blob, void *user), void *user);
 /* Withdraws uid from the parts that it has no other use for. */
 void weft__parts_disown(const struct cache_blob *directory, uint32_t uid);
 
@@ -361,6 +411,11 @@ int weft__disk_await_withdrawals(const struct weft_cache_holder *holder, const s
 void weft__disk_stop(struct weft_cache_holder *holder);
 /* After the holder's background threads have ended. */
 void weft__disk_close(struct weft_cache_holder *holder);
+
+/* resident.c */
+/* For an owner who pins the blob. It does not load the blob. -WEFT_EQUOTA. */
+int weft__resident_set(struct cache_blob *blob, struct cache_owner *owner, bool is_resident);
+cache_handler_fn weft__handle_pin_in_memory;
 
 /* keep.c */
 /* Ends the keeps of a blob that its owner may end: those for other hosts, and perhaps those of superseded versions. */
@@ -393,5 +448,17 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out);
 /* Evicts until the user can be charged for one more file. -WEFT_EAGAIN: wait for a wake-up. -WEFT_ENOSPC, -WEFT_EQUOTA. */
 int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
 		    uint64_t size_bytes);
+/* The same for a blob that is on disk already. It raises no problem, and does not ask again for mappings that were just busy. */
+int weft__try_make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+			uint64_t size_bytes);
+/* Like weft__make_room, but if memory has none, it makes room for disk_bytes on disk and returns CACHE_ON_DISK. */
+#define CACHE_ON_DISK 3
+int weft__make_room_anywhere(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+			     uint64_t size_bytes, uint64_t disk_bytes);
+/* Whether a hold has been found in use since that time of the logical clock. */
+bool weft__blob_is_busy(const struct cache_blob *blob, uint64_t since);
+void weft__blob_recall(struct cache_blob *blob, bool stale);
+/* The memory that pins take, and that no eviction can free. */
+uint64_t weft__pinned_memory(const struct weft_cache_holder *holder);
 
 #endif

@@ -45,6 +45,16 @@ static bool is_visible(const struct cache_request *request, const struct cache_b
 	       (weft__blob_is_shared(blob) && weft__cache_may_list_all(request));
 }
 
+static unsigned int storage_of(const struct cache_blob *blob)
+{
+	if (blob->integrity == BLOB_DAMAGED)
+		return WEFT_BLOB_DAMAGED;
+	if (blob->file->is_on_disk)
+		return WEFT_BLOB_ON_DISK;
+	return WEFT_BLOB_IN_MEMORY | (blob->disk_state == BLOB_WRITTEN ? WEFT_BLOB_ON_DISK : 0) |
+	       (blob->resident_pins || (blob->pins && !blob->file->holder->disk) ? WEFT_BLOB_PINNED_IN_MEMORY : 0);
+}
+
 static int append_blob(struct cache_request *request, const struct cache_blob *blob)
 {
 	const struct cache_file *file = blob->file;
@@ -63,6 +73,7 @@ static int append_blob(struct cache_request *request, const struct cache_blob *b
 	info->packed = file->is_slab;
 	WEFT_LIST_FOR_EACH(at, &blob->holds)
 		info->mappings += WEFT_CONTAINER_OF(at, struct cache_hold, blob_link)->client != NULL;
+	record.storage = storage_of(blob);
 	record.is_directory = blob->is_directory;
 	return append(request, &record, sizeof record);
 }
@@ -142,7 +153,9 @@ int weft__handle_stats(struct cache_request *request)
 					    holder->run_copied_bytes,
 					    CACHE_TYPE_COUNT,
 					    0,
-					    0};
+					    0,
+					    holder->disk_only_bytes,
+					    holder->loaded_bytes};
 
 	if (request->header.flags & CACHE_F_ALL && holder->remote)
 		holder->remote->count_older(holder->remote_user, &record.older_host_count, &record.unknown_host_count);
@@ -164,7 +177,7 @@ size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_f
 		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries) {
 			const struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, entry.link);
 
-			for (unsigned int i = 0; visit && i < blob->owner_count; i++)
+			for (unsigned int i = 0; visit && blob->integrity != BLOB_DAMAGED && i < blob->owner_count; i++)
 				visit(&(struct cache_ownership){blob->id, blob->owners[i].user->uid,
 								blob->owners[i].pinned, blob->is_directory,
 								blob->owners[i].keeps},

@@ -24,7 +24,7 @@ struct cache_keep *weft__holder_find_keep(const struct weft_cache_holder *holder
 
 int weft__holder_keep(struct weft_cache_holder *holder, const struct cache_keep *wanted)
 {
-	struct cache_blob *blob = weft__blob_find_readable(holder, &wanted->id, wanted->uid);
+	struct cache_blob *blob = weft__blob_find_intact(holder, &wanted->id, wanted->uid);
 	struct cache_user *user = weft__holder_user(holder, wanted->uid);
 	struct cache_keep *keep;
 	int rc;

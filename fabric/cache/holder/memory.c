@@ -5,7 +5,7 @@
  * Huge pages come from MADV_COLLAPSE, which works with the default shmem_enabled=never. A hugetlb file could not have a blob's
  * exact size. The file may be resized by its writer at any time, so nothing here touches the mapping.
  */
-#include "holder/holder.h"
+#include "holder/disk.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -197,8 +197,11 @@ static int start_extents(struct cache_file *file)
 int weft__file_allocate_step(struct pool_job *job)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
-	int rc = file->extent_count ? 0 : start_extents(file);
+	int rc;
 
+	if (file->is_on_disk)
+		return weft__disk_file_allocate(file);
+	rc = file->extent_count ? 0 : start_extents(file);
 	if (rc != 0)
 		return rc;
 	rc = commit_extents(file);

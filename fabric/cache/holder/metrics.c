@@ -16,7 +16,10 @@ bool weft__holder_sample(void *user)
 	const struct weft__cache_metrics values = {
 		.budget_bytes = stats->budget_bytes,
 		.used_bytes = stats->used_bytes,
-		.pinned_bytes = stats->pinned_bytes,
+		.pinned_bytes = weft__pinned_memory(holder),
+		.disk_bytes = holder->disk_bytes,
+		.disk_only_bytes = holder->disk_only_bytes,
+		.loaded_bytes = holder->loaded_bytes,
 		.blobs = holder->blobs.count,
 		.clients = stats->clients,
 		.hits = stats->hits,
@@ -29,7 +32,7 @@ bool weft__holder_sample(void *user)
 
 	weft__metric_group_set(holder->metrics, names, (struct weft_label){"node", holder->member}, &values,
 			       sizeof values);
-	if (stats->pinned_bytes > stats->budget_bytes / 10 * 9)
+	if (values.pinned_bytes > stats->budget_bytes / 10 * 9)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "cache", "budget", PROBLEM_HOLD_NS,
 				   "is over 90 %% pinned: unpin blobs, or raise it");
 	weft_problems_expire();

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Blobs that arrive from other hosts chunk by chunk. Each chunk is verified where it lies, so the whole is not hashed again.
+ * For a disk file, a chunk arrives in a buffer, which is freed once the chunk is verified and written.
  */
 #include "common/multi_hash.h"
-#include "holder/holder.h"
+#include "holder/disk.h"
 
+#include <sys/mman.h>
 #include <sys/param.h>
 
 /* Allocating all at once would take CPU time from the workers just when a broadcast fills its pipeline. */
@@ -39,6 +41,7 @@ struct cache_partial {
 	unsigned int refs;                           /* the caller's, and one for each job */
 	int near_node;
 	bool closed, is_allocating;
+	bool is_repair; /* of a damaged blob */
 };
 
 static void unref(struct cache_partial *partial)
@@ -55,23 +58,31 @@ static void unref(struct cache_partial *partial)
 	free(partial);
 }
 
+/* A repair must not undo a removal, or change an owner's permissions. */
+static int add_blob(struct cache_partial *partial)
+{
+	struct cache_file *file = partial->file;
+	struct cache_owner owner = {.user = file->user,
+				    .shared = partial->ref.access.shared,
+				    .is_part = partial->ref.access.is_part};
+	struct cache_blob *blob = weft__blob_find(partial->holder, &partial->ref.id);
+
+	if (partial->is_repair && !blob)
+		return weft_set_error(WEFT_ENOENT, "the blob was removed while it was being repaired");
+	if (partial->is_repair && weft__blob_owner(blob, owner.user->uid))
+		owner = (struct cache_owner){.user = file->user, .is_part = true};
+	return weft__blob_add(file, 0, file->size_bytes, &partial->ref.id, owner, &blob)
+		       ?: weft__ref_open(blob, &partial->complete);
+}
+
 static void on_sealed(struct pool_job *job, int status)
 {
 	struct cache_file *file = WEFT_CONTAINER_OF(job, struct cache_file, job);
 	struct cache_partial *partial = file->job_user;
-	struct cache_owner owner = {.user = file->user,
-				    .shared = partial->ref.access.shared,
-				    .is_part = partial->ref.access.is_part};
-	struct cache_blob *blob;
 
 	file->on_unregistered = NULL;
-	if (!partial->closed) {
-		if (status == 0)
-			status = weft__blob_add(file, 0, file->size_bytes, &partial->ref.id, owner, &blob);
-		if (status == 0)
-			status = weft__ref_open(blob, &partial->complete);
-		partial->ops->complete(partial->user, status);
-	}
+	if (!partial->closed)
+		partial->ops->complete(partial->user, status ?: add_blob(partial));
 	unref(partial);
 }
 
@@ -99,9 +110,19 @@ static int allocate_step(struct pool_job *job)
 
 static void on_allocated(struct pool_job *job, int status);
 
+static uint64_t count_ready(const struct cache_partial *partial)
+{
+	uint64_t count = cache_chunk_count(partial->file->allocated_bytes); /* steps are whole chunks */
+
+	return partial->ref.is_on_disk
+		       ? MIN(count, count - partial->missing + weft__holder_disk_window(partial->holder))
+		       : count;
+}
+
 static void allocate_ahead(struct cache_partial *partial)
 {
-	if (partial->closed || partial->is_allocating || partial->ready_count >= partial->wanted_count)
+	if (partial->closed || partial->is_allocating || partial->ref.is_on_disk ||
+	    partial->ready_count >= partial->wanted_count)
 		return;
 	partial->is_allocating = true;
 	partial->refs++;
@@ -116,7 +137,7 @@ static void on_allocated(struct pool_job *job, int status)
 	if (status == 0) {
 		partial->is_allocating = false; /* after a failure it stays set, so that there is no other attempt */
 		partial->ref.data = file->data;
-		partial->ready_count = cache_chunk_count(file->allocated_bytes); /* steps are whole chunks */
+		partial->ready_count = count_ready(partial);
 	}
 	if (!partial->closed)
 		partial->ops->ready(partial->user, status, partial->ready_count);
@@ -131,14 +152,18 @@ static int create_file(struct cache_partial *partial)
 {
 	struct cache_user *user = weft__holder_user(partial->holder, partial->ref.access.owner);
 	uint64_t size_bytes = partial->ref.size_bytes;
-	int rc = user ? weft__make_room(partial->holder, &partial->task, user, weft__file_cost(size_bytes))
+	int rc = user ? weft__make_room_anywhere(partial->holder, &partial->task, user, weft__file_cost(size_bytes),
+						 size_bytes)
 		      : weft__holder_no_memory();
 
-	if (rc != 0)
+	if (rc < 0)
 		return rc;
 	partial->chunks = calloc(partial->missing + 1, sizeof *partial->chunks);
-	return partial->chunks ? weft__file_create(partial->holder, user, size_bytes, &partial->file)
-			       : weft__holder_no_memory();
+	if (!partial->chunks)
+		return weft__holder_no_memory();
+	partial->ref.is_on_disk = rc == CACHE_ON_DISK;
+	return rc == CACHE_ON_DISK ? weft__disk_file_create(partial->holder, user, size_bytes, false, &partial->file)
+				   : weft__file_create(partial->holder, user, size_bytes, &partial->file);
 }
 
 static void allocate(struct cache_task *task)
@@ -188,7 +213,8 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 		memcpy(copy, digests, count * sizeof *copy);
 	*partial = (struct cache_partial){.task = {.run = allocate, .started_at = ++holder->clock},
 					  .holder = holder,
-					  .ref = {*id, size_bytes, NULL, copy, access, NULL},
+					  .ref = {*id, size_bytes, NULL, copy, access, NULL, false},
+					  .is_repair = weft__holder_is_damaged(holder, id),
 					  .digests = copy,
 					  .ops = ops,
 					  .user = user,
@@ -245,7 +271,8 @@ void weft__partial_find_base(struct cache_partial *partial, uint32_t uid)
 		return;
 	WEFT_LIST_FOR_EACH(at, &partial->holder->bases) {
 		struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, base_link);
-		uint64_t common = weft__blob_grantor(blob, uid) ? count_common(partial, blob) : 0;
+		uint64_t common = !blob->file->is_on_disk && weft__blob_grantor(blob, uid) ? count_common(partial, blob)
+											   : 0;
 
 		if (common > most) {
 			most = common;
@@ -304,6 +331,24 @@ static int verify_step(struct pool_job *job)
 	return 0;
 }
 
+static int verify_and_write_step(struct pool_job *job)
+{
+	const struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job);
+	struct cache_file *file = chunk->partial->file;
+	int rc = verify_step(job);
+
+	for (; rc == 0 && chunk; chunk = chunk->next) {
+		if (!chunk->is_intact)
+			continue;
+		rc = weft__disk_pwrite(file->write_fd, data_of(chunk), bytes_of(chunk),
+				       index_of(chunk) * WEFT_BLOB_CHUNK_BYTES);
+		if (rc == 0 && index_of(chunk) == 0)
+			rc = weft__disk_copy_manifest(data_of(chunk), file->size_bytes, &file->data);
+		(void)madvise(data_of(chunk), bytes_of(chunk), MADV_DONTNEED);
+	}
+	return rc;
+}
+
 static void report(struct partial_chunk *chunk, bool is_valid)
 {
 	struct cache_partial *partial = chunk->partial;
@@ -329,9 +374,14 @@ static void on_verified(struct pool_job *job, int status)
 	struct partial_chunk *chunk = WEFT_CONTAINER_OF(job, struct partial_chunk, job), *next;
 	struct cache_partial *partial = chunk->partial;
 
-	for (; chunk; chunk = next) {
+	for (; chunk && (status == 0 || !partial->ref.is_on_disk);
+	     chunk = next) { /* a failed write is not the source's fault */
 		next = chunk->next;
 		report(chunk, status == 0 && chunk->is_intact);
+	}
+	if (partial->ref.is_on_disk && !partial->closed) {
+		partial->ready_count = count_ready(partial);
+		partial->ops->ready(partial->user, status, partial->ready_count);
 	}
 	partial->job_count--;
 	submit_batch_if_due(partial);
@@ -343,7 +393,8 @@ static void submit(struct partial_chunk *first)
 {
 	first->partial->refs++;
 	first->partial->job_count++;
-	weft__job_pool_add(&first->partial->holder->background, &first->job, verify_step, on_verified);
+	weft__job_pool_add(weft__file_pool(first->partial->file), &first->job,
+			   first->partial->ref.is_on_disk ? verify_and_write_step : verify_step, on_verified);
 }
 
 static void submit_batch(struct cache_partial *partial)
@@ -365,7 +416,8 @@ static void submit_batch_if_due(struct cache_partial *partial)
 	if (!partial->batch_count || partial->closed)
 		return;
 	if (partial->batch_count >= weft__multi_hash_lanes() || partial->verifying_count == partial->missing ||
-	    (partial->is_forwarded && partial->job_count < partial->holder->background.threads_max))
+	    ((partial->is_forwarded || partial->ref.is_on_disk) &&
+	     partial->job_count < partial->holder->background.threads_max))
 		submit_batch(partial);
 }
 
@@ -417,6 +469,6 @@ void weft__partial_close(struct cache_partial *partial)
 	if (partial->complete)
 		weft__holder_release(partial->complete);
 	if (partial->file)
-		weft__job_pool_cancel(&partial->holder->background, &partial->file->job);
+		weft__job_pool_cancel(weft__file_pool(partial->file), &partial->file->job);
 	unref(partial);
 }

@@ -148,7 +148,8 @@ int weft__region_acquire(struct weft_node *node, const struct cache_ref *blob, u
 	struct cache_region *region;
 
 	*out = NULL;
-	if (!node || cache_chunk_bytes(blob->size_bytes, index) <= CACHE_SMALL_BYTES) /* so never a slab */
+	if (!node || blob->is_on_disk ||
+	    cache_chunk_bytes(blob->size_bytes, index) <= CACHE_SMALL_BYTES) /* so never a slab */
 		return 0;
 	if (file->on_unregistered)
 		return -WEFT_EAGAIN;

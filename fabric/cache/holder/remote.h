@@ -31,6 +31,7 @@ struct cache_remote_request {
 	enum cache_type type;
 	struct weft_cache_copies *copies; /* count of copies: the result */
 	bool with_parts;                  /* get: if it is a directory */
+	bool is_part;                     /* get: only a directory wants it */
 	void *user;                       /* the remote's */
 };
 
@@ -46,7 +47,7 @@ struct cache_remote_ops {
 	void (*count_older)(void *user, uint64_t *older_count, uint64_t *unknown_count);
 	/* The client has gone or given up. Forget the request, and do not call done. */
 	void (*cancel)(void *user, struct cache_remote_request *request);
-	/* weft__region_acquire may succeed now, or the directory on disk is loaded. Must not call the holder. */
+	/* weft__region_acquire may succeed now, or a read from disk has ended. Must not call the holder. */
 	void (*resume)(void *user);
 	/* weft__holder_has_unconfirmed_puts is true. Must not call the holder. */
 	void (*check_removals)(void *user);
@@ -56,7 +57,7 @@ struct cache_remote_ops {
 
 /* Keeps ops. Before setting NULL, end all requests and release all references and partial blobs. */
 void weft__holder_set_remote(struct weft_cache_holder *holder, const struct cache_remote_ops *ops, void *user);
-/* Whether the directory on disk may have blobs that are not in memory: it is still being read, or they did not fit. */
+/* Whether the directory on disk may have blobs that the holder lacks: it is still being read, or they could not be restored. */
 bool weft__holder_has_unloaded(const struct weft_cache_holder *holder);
 /* Another member is known: ends the wait of join_timeout_ns. */
 void weft__holder_joined(struct weft_cache_holder *holder);
@@ -85,15 +86,30 @@ struct cache_ref {
 	const struct cache_digest *digests; /* one per chunk */
 	struct cache_access access;
 	struct cache_file *file; /* the holder's */
+	bool is_on_disk; /* data is then only the list of a directory's parts, or NULL: see weft__chunk_read_start */
 };
 
-/* -WEFT_ENOENT if there is no complete blob that uid may read; -WEFT_ENOMEM. */
+/* -WEFT_ENOENT if there is no complete blob that uid may read; -WEFT_EAGAIN until its file is verified; -WEFT_ENOMEM. */
 int weft__holder_acquire(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid,
 			 struct cache_ref **out);
 void weft__holder_release(struct cache_ref *ref);
 /* Keeps a referenced blob's data mapped, even past the holder's close. Any thread may release it. */
 struct cache_file *weft__mapping_retain(const struct cache_ref *ref);
 void weft__mapping_release(struct cache_file *file);
+
+struct chunk_read;
+
+/* Reads and verifies a chunk of a complete or partial blob on disk; resume follows. -WEFT_ENOMEM. */
+int weft__chunk_read_start(const struct cache_ref *blob, uint64_t index, struct chunk_read **out);
+/* Gives the chunk as the data of a borrowed reference. -WEFT_EAGAIN, -WEFT_EIO. */
+int weft__chunk_read_result(const struct chunk_read *chunk, const struct cache_ref **out);
+void weft__chunk_read_close(struct chunk_read *chunk);
+/* How many chunks one transfer to or from the disk may have in buffers. */
+unsigned int weft__holder_disk_window(const struct weft_cache_holder *holder);
+/* Gives the pinned blobs whose files are damaged in turn, each with a user who pins it. False if there is none. */
+bool weft__holder_next_damaged(struct weft_cache_holder *holder, struct weft_blob_id *id, uint32_t *uid);
+bool weft__holder_is_damaged(struct weft_cache_holder *holder, const struct weft_blob_id *id);
+
 /* As weft_cache_pin by that user. */
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned);
 /* The same for a pin from before this host's restart, which a recorded removal does not spare. */

@@ -34,6 +34,8 @@ static void destroy(struct cache_request *request)
 	weft_list_remove(&request->client_link);
 	if (request->file)
 		weft__file_unref(request->file);
+	if (request->outgrown)
+		weft__file_unref(request->outgrown);
 	if (request->fetched)
 		weft__holder_release(request->fetched);
 	if (request->listing)
@@ -51,6 +53,7 @@ void weft__cache_request_cancel(struct cache_request *request)
 		weft_socket_close_received(request->client->watch.fd, request->fd);
 	request->client->request_count--;
 	request->client = NULL;
+	weft_timer_cancel(holder->worker, &request->progress_timer);
 	weft_list_remove(&request->task.link);
 	weft_list_remove(&request->kind_link);
 	if (request->header.type == CACHE_OFFER)
@@ -58,7 +61,7 @@ void weft__cache_request_cancel(struct cache_request *request)
 	if (request->state == CACHE_IN_REMOTE)
 		holder->remote->cancel(holder->remote_user, &request->remote);
 	if (request->state == CACHE_IN_JOB)
-		weft__job_pool_cancel(&holder->background, &request->file->job);
+		weft__job_pool_cancel(weft__file_pool(request->file), &request->file->job);
 	if (request->state == CACHE_IN_JOB || request->state == CACHE_IN_BACKEND) {
 		weft_list_remove(&request->client_link);
 		weft_list_push_back(&holder->orphans, &request->client_link);
@@ -104,6 +107,7 @@ void weft__cache_request_start(struct cache_client *client, struct cache_request
 	request->task = (struct cache_task){.run = run, .started_at = ++client->holder->clock};
 	weft_list_init(&request->task.link);
 	weft_list_init(&request->kind_link);
+	weft_timer_init(&request->progress_timer, weft__request_on_progress_timer, request);
 	weft_list_push_back(&client->requests, &request->client_link);
 	if (++client->request_count > REQUESTS_MAX)
 		request->status = weft__error_save(

@@ -50,13 +50,20 @@ void weft__slab_review(struct cache_file *file)
 		weft_list_push_back(&file->holder->sparse_slabs, &file->sparse_link);
 }
 
+uint64_t weft__slab_cost(const struct cache_user *user, bool shared, size_t len_bytes)
+{
+	const struct cache_file *slab = user->open_slabs[shared];
+
+	return slab && slab->fill_bytes + weft__slab_footprint(len_bytes) <= slab->size_bytes ? 0 : CACHE_SLAB_BYTES;
+}
+
 int weft__slab_store(struct weft_cache_holder *holder, struct cache_task *task, struct cache_user *user, bool shared,
 		     const void *data, size_t len_bytes, struct cache_file **file, uint64_t *offset)
 {
 	struct cache_file *slab = user->open_slabs[shared];
 	int rc;
 
-	if (slab && slab->fill_bytes + weft__slab_footprint(len_bytes) > slab->size_bytes) {
+	if (slab && weft__slab_cost(user, shared, len_bytes)) {
 		weft__slab_close(slab);
 		weft__slab_review(slab);
 	}
@@ -94,9 +101,9 @@ int weft__slab_unpack(struct cache_task *task, struct cache_blob *blob)
 	struct cache_file *file;
 	int rc;
 
-	blob->pins++; /* not to be the victim */
+	blob->resident_pins++; /* not to be the victim */
 	rc = weft__make_room(holder, task, user, weft__file_cost(blob->size_bytes));
-	blob->pins--;
+	blob->resident_pins--;
 	if (rc == 0)
 		rc = weft__file_create_small(holder, user, blob->size_bytes, &file);
 	if (rc != 0)

@@ -40,6 +40,7 @@ static void step(struct weft_work_item *item, unsigned int events)
 	weft__backlog_flush(cluster);
 	weft__peers_step(cluster);
 	weft__search_step(cluster);
+	weft__repair_step(cluster);
 	weft__retrieval_step(cluster); /* first: an ended fetch protects its blob until it is dropped */
 	weft__fetch_step(cluster);
 	weft__cache_broadcast_step(cluster);
@@ -312,6 +313,7 @@ static int take_opts(struct weft_cache_cluster *cluster, struct weft_node *node,
 	cluster->data_worker_count = opts.data_worker_count ?: 1;
 	cluster->write_removal = opts.write_removal;
 	cluster->check_removals = opts.check_removals;
+	cluster->has_unreachable_blobs = !cluster->holder && opts.has_saved_blobs;
 	cluster->removals_user = opts.user;
 	cluster->send_node = opts.registers_chunks ? node : cluster->rdma_node;
 	return 0;
@@ -418,6 +420,7 @@ void weft_cache_cluster_close(struct weft_cache_cluster **handle)
 	weft__pins_close(cluster);
 	weft__census_close(cluster);
 	weft__audit_close(cluster);
+	weft__repair_close(cluster);
 	weft__retrieval_abort_all(cluster);
 	weft__fetch_close(cluster);
 	weft__search_close(cluster);

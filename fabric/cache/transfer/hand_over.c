@@ -156,6 +156,12 @@ void weft__hand_over_searched(struct weft_cache_cluster *cluster, uint64_t tag, 
 		try_next_member(cluster, push);
 }
 
+void weft__hand_over_extend(struct weft_cache_cluster *cluster)
+{
+	if (cluster->hand_over)
+		cluster->hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
+}
+
 static void note_progress(struct weft_cache_cluster *cluster, struct blob_push *push, uint32_t piece_count)
 {
 	push->unanswered = 0;

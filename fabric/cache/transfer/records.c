@@ -186,6 +186,8 @@ static uint64_t advance(struct weft_cache_cluster *cluster, struct removal_recor
 {
 	const struct weft_cache_removal *removal = &record->removal;
 
+	if (removal->host == cluster->self && cluster->has_unreachable_blobs)
+		return WEFT_NEVER;
 	if (!record->is_applied && removal->host == cluster->self) {
 		int rc = cluster->holder ? weft__holder_apply_removal(cluster->holder, &removal->id, removal->uid,
 								      record->latest_ns, now_ns >= record->exact_ns)

@@ -65,6 +65,8 @@ void weft__removal_receive(struct weft_cache_cluster *cluster, uint64_t origin,
 	char name[WEFT_NAME_MAX + 1];
 	int rc;
 
+	if (cluster->has_unreachable_blobs) /* silence makes an origin of any version record the removal */
+		return;
 	if (!cluster->holder)
 		rc = 0;
 	else if (message->member_count) /* a record, which this host applies by itself, and only once */

@@ -52,7 +52,8 @@ static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *w
 
 	if (rc < 0)
 		return rc == -WEFT_EBUSY && retrieval->parts ? -WEFT_EAGAIN : rc;
-	fetch->is_part = retrieval->parts && (fetch->is_part || weft_list_empty(&fetch->waiters));
+	fetch->is_part = (retrieval->parts || retrieval->is_part) &&
+			 (fetch->is_part || weft_list_empty(&fetch->waiters));
 	waiter->fetch = fetch;
 	weft_list_push_back(&fetch->waiters, &waiter->link);
 	if (push && !fetch->has_trees && !fetch->is_sharing && fetch->uid == retrieval->uid) {
@@ -92,7 +93,8 @@ static int read_manifest(struct cache_retrieval *retrieval)
 	const struct cache_ref *blob = retrieval->blob;
 
 	retrieval->total_bytes = blob->size_bytes;
-	if (!retrieval->with_parts || weft__directory_parse(blob->data, blob->size_bytes, &retrieval->manifest) < 0)
+	if (!retrieval->with_parts || !blob->data ||
+	    weft__directory_parse(blob->data, blob->size_bytes, &retrieval->manifest) < 0)
 		return 0;
 	for (uint32_t i = 0; i < retrieval->manifest.part_count; i++)
 		retrieval->total_bytes += weft__directory_part(&retrieval->manifest, i).size_bytes;
@@ -201,9 +203,12 @@ void weft__cache_get_start(void *cluster, struct cache_remote_request *request)
 		weft__remote_request_done(request, weft_set_error(WEFT_ENOMEM, "no memory for a fetch"), 0);
 		return;
 	}
-	*get = (struct client_get){
-		{.id = request->id, .uid = request->uid, .with_parts = request->with_parts, .update = update_get},
-		request};
+	*get = (struct client_get){{.id = request->id,
+				    .uid = request->uid,
+				    .with_parts = request->with_parts,
+				    .is_part = request->is_part,
+				    .update = update_get},
+				   request};
 	weft__retrieval_open(cluster, &get->retrieval);
 }
 

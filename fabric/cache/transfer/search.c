@@ -95,16 +95,17 @@ static bool is_excluded(const struct weft__transfer_message *query, uint64_t mem
 
 static bool has_blob(struct weft_cache_cluster *cluster, const struct weft__transfer_message *query)
 {
-	struct cache_ref *ref;
+	struct cache_ref *ref = NULL;
+	int rc;
 
 	if (cluster->holder && weft__holder_is_loading(cluster->holder, &query->id, query->uid))
 		return true;
 	if (cluster->holder && query->flags & TRANSFER_DIRECTORY)
 		return weft__holder_has_whole(cluster->holder, &query->id, query->uid);
-	if (!cluster->holder || weft__holder_acquire(cluster->holder, &query->id, query->uid, &ref) < 0)
-		return false;
-	weft__holder_release(ref);
-	return true;
+	rc = cluster->holder ? weft__holder_acquire(cluster->holder, &query->id, query->uid, &ref) : -WEFT_ENOENT;
+	if (rc == 0)
+		weft__holder_release(ref);
+	return rc == 0 || rc == -WEFT_EAGAIN;
 }
 
 void weft__search_on_query(struct weft_cache_cluster *cluster, uint64_t from,

@@ -33,6 +33,8 @@ struct piece_request {
 	struct cache_ref *blob;
 	struct cache_fetch *fetch;
 	struct cache_region *region;
+	struct chunk_read *read;        /* of a blob on disk */
+	const struct cache_ref *buffer; /* its result */
 	size_t chunk_bytes;
 	uint8_t header[MANIFEST_HEADER_BYTES];
 };
@@ -93,6 +95,8 @@ void weft__serve_on_request(struct weft_cache_cluster *cluster, const struct wef
 static void release(struct piece_request *request)
 {
 	weft__region_release(&request->region);
+	if (request->read)
+		weft__chunk_read_close(request->read);
 	if (request->blob)
 		weft__holder_release(request->blob);
 	if (request->fetch)
@@ -172,11 +176,27 @@ static void describe_piece(struct piece_request *request, const struct cache_ref
 		send->iov[1] = (struct iovec){(void *)(uintptr_t)blob->digests, digests_bytes};
 		send->iov_count += digests_bytes > 0;
 	} else {
+		uint64_t offset = (request->piece - 1) * WEFT_BLOB_CHUNK_BYTES;
+		const uint8_t *data = request->buffer ? request->buffer->data : blob->data + offset;
+
 		request->chunk_bytes = cache_chunk_bytes(blob->size_bytes, request->piece - 1);
-		send->iov[0] = (struct iovec){(void *)(uintptr_t)(blob->data +
-								  (request->piece - 1) * WEFT_BLOB_CHUNK_BYTES),
-					      request->chunk_bytes};
+		send->iov[0] = (struct iovec){(void *)(uintptr_t)data, request->chunk_bytes};
 	}
+}
+
+/* Each member has a window of its own, so that a slow one holds up no other. */
+static int read_chunk(struct piece_request *request, const struct cache_ref *blob)
+{
+	unsigned int window = MIN(weft__holder_disk_window(request->cluster->holder), SCHEDULER_SOURCE_WINDOW);
+
+	if (request->read)
+		return weft__chunk_read_result(request->read, &request->buffer);
+	if (is_at_limit(request->cluster) && !request->is_relayed)
+		return -WEFT_EAGAIN;
+	WEFT_LIST_FOR_EACH(at, &request->cluster->queued)
+		if (REQUEST_OF(at)->read && REQUEST_OF(at)->member == request->member && !--window)
+			return -WEFT_EAGAIN;
+	return weft__chunk_read_start(blob, request->piece - 1, &request->read) ?: -WEFT_EAGAIN;
 }
 
 static int send_piece(struct piece_request *request, const struct cache_ref *blob)
@@ -188,14 +208,21 @@ static int send_piece(struct piece_request *request, const struct cache_ref *blo
 	if (request->piece > cache_chunk_count(blob->size_bytes))
 		return -WEFT_ERANGE;
 	request->is_relayed |= weft__peers_is_relayed(cluster, request->member);
+	if (blob->is_on_disk && request->piece) {
+		int rc = read_chunk(request, blob);
+
+		if (rc < 0)
+			return rc;
+	}
 	if (request->is_relayed) {
 		describe_piece(request, blob);
 		return weft__relay_send(cluster, request->member, request->tag, request->send.iov,
 					request->send.iov_count, &request->relayed_bytes);
 	}
 	full = full_stripes(cluster, request->member);
-	if (full == UINT64_MAX || (request->piece && weft__region_acquire(cluster->send_node, blob, request->piece - 1,
-									  false, &request->region) < 0))
+	if (full == UINT64_MAX ||
+	    (request->piece && !request->buffer &&
+	     weft__region_acquire(cluster->send_node, blob, request->piece - 1, false, &request->region) < 0))
 		return -WEFT_EAGAIN;
 	stream = weft__peers_stream(cluster, request->member, request->peer_workers, full, &request->stripe);
 	if (!stream) {
@@ -235,6 +262,8 @@ static int serve(struct weft_cache_cluster *cluster, struct piece_request *reque
 	if (!request->blob &&
 	    (rc = weft__holder_acquire(cluster->holder, &request->id, request->uid, &request->blob)) < 0) {
 		request->blob = NULL;
+		if (rc == -WEFT_EAGAIN)
+			weft__hand_over_extend(cluster);
 		if (weft__holder_is_loading(cluster->holder, &request->id, request->uid))
 			return -WEFT_EAGAIN;
 		return now_ns < request->expected_until_ns ? -WEFT_EAGAIN : rc;
@@ -351,7 +380,7 @@ void weft__serve_close(struct weft_cache_cluster *cluster)
 
 		if (request->send.may_lend) /* a retransmit may still read it */
 			request->send.mapping = weft__mapping_retain(
-				request->blob ?: weft__partial_ref(request->fetch->partial));
+				request->buffer ?: request->blob ?: weft__partial_ref(request->fetch->partial));
 		release(request);
 		weft__transfer_call(cluster, cluster->data_workers[worker_of(request)], weft__stream_abandon,
 				    &request->send);

@@ -41,6 +41,7 @@ struct weft_cache_cluster {
 	struct weft_list absences, retrievals, pushes, pins, groups;
 	struct weft_list features, censuses, removals;
 	struct cache_audit *audit;        /* NULL without names to check */
+	struct cache_repair *repair;      /* NULL without damaged blobs */
 	struct arrival_table *arrivals;   /* pieces that are requested or being received */
 	struct weft_list queued, sending; /* other members' requests */
 	struct weft_list backlog;         /* messages that the overlay has no room for yet */
@@ -50,6 +51,7 @@ struct weft_cache_cluster {
 	unsigned int query_count;
 
 	bool knows_pins;
+	bool has_unreachable_blobs;     /* on disk, while there is no holder */
 	bool is_loading;                /* the holder was, at the last step */
 	struct removal_record *records; /* NULL until they are known */
 	size_t record_count;
@@ -323,6 +325,11 @@ void weft__hand_back_wake(struct weft_cache_cluster *cluster);
 weft_timer_fn weft__hand_back_on_timer;
 transfer_handler_fn weft__hand_back_on_report;
 
+/* ---- repair.c ---- */
+
+void weft__repair_step(struct weft_cache_cluster *cluster);
+void weft__repair_close(struct weft_cache_cluster *cluster);
+
 /* ---- audit.c ---- */
 
 /* Takes the pins that have 0 copies. -WEFT_ENOMEM. */
@@ -334,6 +341,8 @@ void weft__audit_close(struct weft_cache_cluster *cluster);
 
 /* A search has found that holder, or has ended if it is 0. */
 void weft__hand_over_searched(struct weft_cache_cluster *cluster, uint64_t tag, uint64_t holder);
+/* Verifying a file that has been requested is progress. */
+void weft__hand_over_extend(struct weft_cache_cluster *cluster);
 /* A request for a further piece is progress. */
 void weft__hand_over_on_request(struct weft_cache_cluster *cluster, const struct weft__transfer_message *request);
 void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from,

@@ -133,7 +133,7 @@ struct weft_cache_get_opts {
 	size_t size;
 	bool local_only;                     /* do not fetch from other hosts */
 	bool as_file;                        /* weft_blob_fd is needed */
-	weft_cache_progress_fn *on_progress; /* of a fetch; may be NULL */
+	weft_cache_progress_fn *on_progress; /* of a fetch, or a load from disk; may be NULL */
 	void *user;
 };
 
@@ -160,6 +160,11 @@ WEFT_API int weft_blob_fd(const struct weft_blob *blob);
 /* Protects a blob on this host from eviction, or ends this user's pin. Errors: -WEFT_ENOENT, -WEFT_EQUOTA.
  * Thread: any. */
 WEFT_API int weft_cache_pin(struct weft_cache *cache, const struct weft_blob_id *id, bool pinned, uint64_t deadline_ns);
+/*
+ * Like weft_cache_pin, but the blob also stays in memory on a host with a directory on disk. Waits until it is there. An unpin ends
+ * that too. Errors: -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOSPC, -WEFT_EIO. Thread: any.
+ */
+WEFT_API int weft_cache_pin_in_memory(struct weft_cache *cache, const struct weft_blob_id *id, uint64_t deadline_ns);
 /*
  * Withdraws this user's put and pin of a blob on this host; root and the holder's user withdraw everybody's if they
  * have none. The memory is freed when no owner and no reference is left. Errors: -WEFT_ENOENT, -WEFT_EACCES,
@@ -246,6 +251,16 @@ struct weft_blob_info {
  * copy. Thread: any. */
 WEFT_API bool weft_blob_info_is_directory(const struct weft_blob_info *info);
 
+enum weft_blob_storage {
+	WEFT_BLOB_IN_MEMORY = 1 << 0,
+	WEFT_BLOB_ON_DISK = 1 << 1,
+	WEFT_BLOB_PINNED_IN_MEMORY = 1 << 2,
+	WEFT_BLOB_DAMAGED = 1 << 3, /* it cannot be read here until it is fetched or put again */
+};
+
+/* Returns where the blob is, as bits of enum weft_blob_storage. info is as for weft_blob_info_is_directory. Thread: any. */
+WEFT_API unsigned int weft_blob_info_storage(const struct weft_blob_info *info);
+
 /* Borrows info. A result other than 0 ends the listing and is returned. */
 typedef int weft_blob_info_fn(const struct weft_blob_info *info, void *user);
 /* Calls visit for the blob id, or if that is NULL for each blob on this host that this user may read. Root and the
@@ -286,6 +301,8 @@ struct weft_cache_storage_stats {
 	uint64_t data_worker_count; /* 0 without a cluster */
 	struct weft_cache_worker_stats data_workers[WEFT_CACHE_DATA_WORKERS_MAX];
 	uint64_t run_copied_bytes; /* copied to files by `weft cache run`, or counted by weft_cache_count_copy */
+	uint64_t disk_only_bytes;  /* of blobs that are on disk and not in memory, pinned or not */
+	uint64_t loaded_bytes;     /* read from disk and verified */
 };
 
 /* Writes out->size bytes of further counters; 0 from a holder that lacks them. Errors: those of weft_cache_describe.

@@ -53,6 +53,8 @@ struct weft_cache_cluster_opts {
 	weft_cache_removal_fn *write_removal; /* default: none, so a removal fails while a host is away */
 	weft_cache_check_fn *check_removals;  /* default: none, so disk_dir keeps the times of all puts */
 	void *user;                           /* kept */
+	/* Without a holder: a disk_dir has blobs. Removals are then recorded for this member, until a holder applies them */
+	bool has_saved_blobs;
 };
 
 /* Like weft_cache_cluster_open; opts may be NULL. Copies opts and keeps the workers. Thread: the worker's owner. */

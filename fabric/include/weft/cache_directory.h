@@ -45,6 +45,20 @@ struct weft_cache_directory;
 WEFT_API int weft_cache_directory_open(struct weft_cache *cache, const struct weft_blob_id *id,
 				       const struct weft_cache_get_opts *opts, uint64_t deadline_ns,
 				       struct weft_cache_directory **out);
+/*
+ * Like weft_cache_directory_open, but fetches only the listing. A file's data is NULL, and its descriptor -1, until
+ * weft_cache_directory_fetch has mapped it. Keeps cache. Thread: any.
+ */
+WEFT_API int weft_cache_directory_open_lazy(struct weft_cache *cache, const struct weft_blob_id *id,
+					    const struct weft_cache_get_opts *opts, uint64_t deadline_ns,
+					    struct weft_cache_directory **out);
+/*
+ * Maps one file until the directory is closed, after fetching its part if necessary; opts may be NULL. weft_cache_directory_find
+ * then gives its data. Borrows path. Errors: those of weft_cache_directory_find and weft_cache_directory_open. Thread: any, while
+ * no other call uses the directory.
+ */
+WEFT_API int weft_cache_directory_fetch(struct weft_cache_directory *directory, const char *path,
+					const struct weft_cache_get_opts *opts, uint64_t deadline_ns);
 /* Releases its blobs and sets *directory, which may be NULL, to NULL. Call it before weft_cache_close. Thread: any. */
 WEFT_API void weft_cache_directory_close(struct weft_cache_directory **directory);
 

@@ -240,6 +240,11 @@ def test_the_files_of_a_cached_directory_outlive_it(weftd, tmp_path):
             pytest.raises(IsADirectoryError, directory.get, "link")
             pytest.raises(weft.NotFoundError, directory.get, "../tree/empty")
         pytest.raises(weft.ClosedError, directory.get, "empty")
+        assert cache.get_file(key, "link/large") == large
+        with cache.directory(key, lazy=True) as directory:
+            assert (len(list(directory)), directory.get("data/large"), directory.get("empty")) == (4, large, b"")
+            pytest.raises(IsADirectoryError, directory.get, "data")
+        cache.pin(key, in_memory=True)
         cache.remove(key)
     del directory, cache
     assert view == large and view.readonly

@@ -129,8 +129,12 @@ class BlobWriter(_Client):
 class _Tree:
     """Stays open as long as a CachedDirectory or a view refers to it."""
 
-    def __init__(self, connection: _Connection, out: Any) -> None:
+    def __init__(self, connection: _Connection, out: Any, lazy: bool) -> None:
         self.directory = out[0]
+        # A fetch excludes other calls.
+        self.lock: contextlib.AbstractContextManager[Any] = contextlib.nullcontext()
+        if lazy:
+            self.lock = threading.RLock()
         on_release(self, lambda _: lib.weft_cache_directory_close(out), connection)
 
 
@@ -152,13 +156,16 @@ class CachedDirectory:
     def __iter__(self) -> Iterator[str]:
         tree, entry = self._open(), ffi.new("struct weft_cache_entry *")
         for index in range(lib.weft_cache_directory_count(tree.directory)):
-            check(lib.weft_cache_directory_entry(tree.directory, index, entry, ffi.sizeof(entry[0])))
+            with tree.lock:
+                check(lib.weft_cache_directory_entry(tree.directory, index, entry, ffi.sizeof(entry[0])))
             yield os.fsdecode(ffi.string(entry.path))
 
-    def get(self, path: str | os.PathLike[str]) -> memoryview:
+    def get(self, path: str | os.PathLike[str], *, timeout: float | None = None) -> memoryview:
         """A read-only view of a file, which stays valid as long as it lives. Follows links inside the tree."""
         tree, entry = self._open(), ffi.new("struct weft_cache_entry *")
-        check(lib.weft_cache_directory_find(tree.directory, _encode_path(path), entry, ffi.sizeof(entry[0])))
+        with tree.lock:
+            check(lib.weft_cache_directory_fetch(tree.directory, _encode_path(path), NULL, deadline(timeout)))
+            check(lib.weft_cache_directory_find(tree.directory, _encode_path(path), entry, ffi.sizeof(entry[0])))
         if entry.data == NULL:
             raise IsADirectoryError(errno.EISDIR, os.strerror(errno.EISDIR), os.fspath(path))
 
@@ -238,11 +245,17 @@ class Cache(_Client):
         check(lib.weft_cache_put_directory(connection.cache, _encode_path(path), opts, deadline(timeout), out))
         return _format(out)
 
-    def _directory(self, key: str, *, timeout: float | None = None) -> CachedDirectory:
-        """Maps a directory, after fetching the files that only other hosts have."""
+    def _directory(self, key: str, *, lazy: bool = False, timeout: float | None = None) -> CachedDirectory:
+        """Maps a directory, after fetching the files that only other hosts have. If lazy, get() fetches each."""
         connection, end, out = self._open(), deadline(timeout), ffi.new("struct weft_cache_directory **")
-        check(lib.weft_cache_directory_open(connection.cache, connection.resolve(key, end), NULL, end, out))
-        return CachedDirectory(_Tree(connection, out))
+        call = lib.weft_cache_directory_open_lazy if lazy else lib.weft_cache_directory_open
+        check(call(connection.cache, connection.resolve(key, end), NULL, end, out))
+        return CachedDirectory(_Tree(connection, out, lazy))
+
+    def _get_file(self, key: str, path: str | os.PathLike[str], *, timeout: float | None = None) -> memoryview:
+        """Maps one file of a directory read-only, without fetching the others."""
+        with self._directory(key, lazy=True, timeout=timeout) as directory:
+            return directory.get(path, timeout=timeout)
 
     def _set_name(self, name: str, key: str | None, *, timeout: float | None = None) -> None:
         """Points a name to a blob, or deletes the name if key is None."""
@@ -250,10 +263,13 @@ class Cache(_Client):
         blob_id, any_version = NULL if key is None else connection.resolve(key, end), NEVER
         check(lib.weft_cache_name_set(connection.cache, encode(name), blob_id, any_version, end, NULL))
 
-    def _pin(self, key: str, pinned: bool = True, *, timeout: float | None = None) -> None:
-        """Protects a blob from eviction, or ends that."""
+    def _pin(self, key: str, pinned: bool = True, *, in_memory: bool = False, timeout: float | None = None) -> None:
+        """Protects a blob from eviction, or ends that. in_memory keeps it in memory even if it is saved on disk."""
         connection, end = self._open(), deadline(timeout)
-        check(lib.weft_cache_pin(connection.cache, connection.resolve(key, end), pinned, end))
+        if pinned and in_memory:
+            check(lib.weft_cache_pin_in_memory(connection.cache, connection.resolve(key, end), end))
+        else:
+            check(lib.weft_cache_pin(connection.cache, connection.resolve(key, end), pinned, end))
 
     def _remove(self, key: str, *, timeout: float | None = None) -> None:
         """Removes a blob from this host. Views of it stay valid."""
@@ -263,6 +279,7 @@ class Cache(_Client):
     put, put_async = blocking(_put), awaitable(_put)
     reserve, reserve_async = blocking(_reserve), awaitable(_reserve)
     get, get_async = blocking(_get), awaitable(_get)
+    get_file, get_file_async = blocking(_get_file), awaitable(_get_file)
     get_array, get_array_async = blocking(_get_array), awaitable(_get_array)
     put_directory, put_directory_async = blocking(_put_directory), awaitable(_put_directory)
     directory, directory_async = blocking(_directory), awaitable(_directory)

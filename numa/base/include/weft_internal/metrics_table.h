@@ -162,7 +162,10 @@
 #define WEFT__CACHE_METRICS(X) \
 	X(CACHE, budget_bytes, "weft_cache_budget_bytes", "", "Memory that the cache may use.") \
 	X(CACHE, used_bytes, "weft_cache_used_bytes", "", "Memory in use.") \
-	X(CACHE, pinned_bytes, "weft_cache_pinned_bytes", "", "Memory of pinned blobs.") \
+	X(CACHE, pinned_bytes, "weft_cache_pinned_bytes", "", "Memory of pinned blobs that cannot leave it.") \
+	X(CACHE, disk_bytes, "weft_cache_disk_bytes", "", "Pinned blobs that are saved on disk.") \
+	X(CACHE, disk_only_bytes, "weft_cache_disk_only_bytes", "", "Blobs that are on disk and not in memory.") \
+	X(CACHE, loaded_bytes, "weft_cache_loaded_bytes_total", "", "Bytes read from disk and verified.") \
 	X(CACHE, blobs, "weft_cache_blobs", "", "Blobs stored.") \
 	X(CACHE, clients, "weft_cache_clients", "", "Connected clients.") \
 	X(CACHE, hits, "weft_cache_hits_total", "", "Gets that reached the holder and found their blob.") \

@@ -53,6 +53,8 @@ static struct {
 	void (*check)(void); /* after each step; may be NULL */
 } caches;
 
+static uint64_t cache_budget_bytes = 16 << 20;
+
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(weft__listeners_open) __wrap_weft__listeners_open;
 __typeof__(weft__listeners_close) __wrap_weft__listeners_close;
@@ -141,7 +143,8 @@ static inline bool await_threads(void *user)
 {
 	(void)user;
 	for (struct cache *cache = caches.of; cache < caches.of + CACHES; cache++)
-		while (cache->holder && !(is_idle(&cache->holder->background) && is_idle(&cache->holder->disk->thread)))
+		while (cache->holder && !(is_idle(&cache->holder->background) &&
+					  is_idle(&cache->holder->disk->thread) && is_idle(&cache->holder->disk->pool)))
 			sched_yield();
 	return false;
 }
@@ -179,7 +182,7 @@ static inline void start(unsigned int index)
 						     .check_removals = check_records,
 						     .user = cache};
 	const struct weft_cache_holder_opts holder_opts = {.size = sizeof holder_opts,
-							   .budget_bytes = 16 << 20,
+							   .budget_bytes = cache_budget_bytes,
 							   .join_timeout_ns = 5 * SECOND,
 							   .disk_dir = cache->directory};
 

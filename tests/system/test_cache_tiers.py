@@ -1,0 +1,193 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Caches whose disks hold more than their memory."""
+import os
+import re
+import signal
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, put, random_file, unprivileged_weft
+from cache_users import Users
+from cluster import Cluster, ask
+from harness import Host, Process, eventually
+
+
+def serve(host: Host, *options: str) -> Process:
+    holder = host.start("weft", "cache", "serve", "--dir", host.directory / "disk", "--budget=4MiB", *options)
+    holder.expect("ready")
+    return holder
+
+
+def state(host: Host, blob: str) -> set[str]:
+    found = ask(host, "cache", "stat", blob)
+    return {key for key in ("pinned", "in_memory", "on_disk", "pinned_in_memory", "damaged") if found.get(key)}
+
+
+def make_tree(scratch: Path, count: int, size: int) -> Path:
+    (scratch / "tree").mkdir()
+    for number in range(count):
+        (scratch / f"tree/{number}").write_bytes(os.urandom(size))
+    (scratch / "tree/small").write_text("small")
+    return scratch / "tree"
+
+
+def flip(path: Path) -> None:
+    with open(path, "r+b") as file:
+        os.pwrite(file.fileno(), bytes([os.pread(file.fileno(), 1, 1000)[0] ^ 1]), 1000)
+
+
+def test_saved_pins_leave_memory_and_come_back(host: Host, scratch: Path) -> None:
+    holder = serve(host)
+    paths = [random_file(scratch, size) for size in (0, 100, 4 * MIB, 4 * MIB - 1)]
+    blobs = [put(host, path, "--pin", "--wait") for path in paths]
+    assert [state(host, blob) for blob in blobs[:3]] == [{"pinned", "on_disk"}] * 3
+    assert counter(host, "disk_only_bytes") == 4 * MIB + 100 and "memory,disk" in cache(host, "ls").stdout
+    for blob, path in zip(blobs, paths):
+        assert_gets(host, blob, path)
+        assert state(host, blob) == {"pinned", "on_disk", "in_memory"}
+    cache(host, "pin", "--undo", *blobs[1:])
+    assert [state(host, blob) for blob in blobs[2:]] == [{"on_disk"}, {"in_memory"}]
+    cache(host, "pin", "--wait", blobs[2])
+    assert_gets(host, blobs[1], paths[1])
+    holder.kill()
+    holder = serve(host)
+    assert_gets(host, blobs[2], paths[2])
+    assert not state(host, blobs[1]) and holder.stop() == 0
+    assert set(os.listdir(scratch / "disk")) == {"weft-cache.index", f"{blobs[0]}.blob", f"{blobs[2]}.blob"}
+
+
+def test_a_pin_in_memory_stays_there_and_the_rest_goes_to_disk(host: Host, scratch: Path) -> None:
+    holder = serve(host)
+    kept = put(host, random_file(scratch, 4 * MIB), "--pin", "--wait")
+    put(host, random_file(scratch, MIB))
+    cache(host, "pin", "--memory", "--wait", kept)
+    assert (scratch / "disk/weft-cache.index").read_text() == (
+        f"weft cache index 1\n{kept} -p-- 0\n{kept} -p-d 0\nend\n")
+    holder.kill()
+    holder = serve(host)
+    eventually(lambda: "pinned_in_memory" in state(host, kept))
+    for path in (random_file(scratch, size) for size in (0, 100, MIB)):
+        assert_gets(host, other := put(host, path), path)
+    assert "no room" in cache(host, "pin", "--memory", other, check=False).stderr
+    assert state(host, other) == {"on_disk"} and "in_memory" in state(host, kept)
+    cache(host, "pin", "--undo", kept)
+    cache(host, "pin", "--memory", other)
+    assert "pinned_in_memory" in state(host, other) and holder.stop() == 0
+
+
+def test_the_disk_evicts_only_unpinned_blobs_and_keeps_the_reserve(host: Host, scratch: Path) -> None:
+    (scratch / "disk").mkdir()
+    host.run("mount", "-t", "tmpfs", "-o", "size=16m", "small", scratch / "disk")
+    holder = serve(host)
+    paths = [random_file(scratch, 5 * MIB + number) for number in range(3)]
+    pinned, evicted, last = put(host, paths[0], "--pin", "--wait"), put(host, paths[1]), put(host, paths[2])
+    assert "reserve for Raft" in cache(host, "put", random_file(scratch, 8 * MIB), check=False).stderr
+    assert not state(host, evicted) and state(host, last) == {"on_disk"}
+    put(host, random_file(scratch, 3 * MIB), "--pin", "--wait")
+    assert not state(host, last)
+    assert_gets(host, pinned, paths[0])
+    assert holder.stop() == 0
+
+
+@pytest.mark.ci
+def test_another_user_maps_the_file_within_its_share_and_cannot_change_it(host: Host, scratch: Path) -> None:
+    nobody, path = unprivileged_weft(scratch), random_file(scratch, 9 * MIB)
+    host.env["WEFT_ALLOWED_UIDS"] = "0,65534"
+    holder = serve(host, "--budget=8MiB", "--share=4MiB", "--dir-budget=24MiB")
+    blob = host.run(*nobody, "cache", "put", "--pin", "--wait", input=path.read_bytes(), text=False).stdout.split()[0]
+    inode = host.run(*nobody, "cache", "run", "--no-copy", blob.decode(), "--", "sh", "-c",
+                     f"cmp $0 {path} && ! echo >>$0 && stat -Lc %i $0", "{}").stdout
+    assert int(inode) == (scratch / f"disk/{blob.decode()}.blob").stat().st_ino
+    more = random_file(scratch, 5 * MIB)
+    assert "share of 12 MiB" in host.run(*nobody, "cache", "put", more, check=False).stderr
+    put(host, more, "--pin", "--wait")
+    assert holder.stop() == 0
+
+
+def test_a_put_repairs_a_damaged_part_and_the_others_stay_readable(host: Host, scratch: Path) -> None:
+    holder, tree = serve(host), make_tree(scratch, 1, 5 * MIB)
+    blob = put(host, tree, "--pin", "--wait")
+    part = max((scratch / "disk").iterdir(), key=lambda path: path.stat().st_size)
+    flip(part)
+    assert "damaged" in cache(host, "get", blob, "--file=0", check=False).stderr
+    assert holder.stop() == 0
+    holder = serve(host)
+    assert cache(host, "get", blob, "--file=small").stdout == "small"
+    eventually(lambda: state(host, part.stem) == {"pinned", "damaged"})
+    put(host, tree, "--pin", "--wait")
+    assert_gets(host, blob, tree / "0", "--file=0")
+    flip(part)  # this time, the put is the first to read it
+    put(host, tree, "--pin", "--wait")
+    host.run("cmp", part, tree / "0")
+    assert holder.stop() == 0
+
+
+def test_one_file_of_a_directory_is_fetched_alone(cluster: Cluster, scratch: Path) -> None:
+    origin, reader = cluster.up(2, *PATIENT, voters=1)
+    tree = make_tree(scratch, 4, MIB)
+    (tree / "inner").mkdir()
+    blob = put(origin, tree)
+    assert_gets(reader, blob, tree / "2", "--file=2")
+    assert counter(reader, "fetched_bytes") == MIB + ask(reader, "cache", "stat", blob)["size_bytes"]
+    assert cache(reader, "get", blob, "--file=missing", check=False).returncode == 3
+    assert "is a directory" in cache(reader, "get", blob, "--file=inner", check=False).stderr
+    cache(reader, "rm", blob)
+    assert counter(reader, "blobs") == 0
+
+
+def peak_bytes(host: Host) -> int:
+    return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{host.member.pid}/status").read_text())[1]) << 10
+
+
+@pytest.mark.parametrize("count, budget", [(3, 4 * MIB), pytest.param(5, 16 * MIB, marks=pytest.mark.full)])
+def test_ten_times_the_memory_is_put_broadcast_and_read(cluster: Cluster, scratch: Path, count: int,
+                                                        budget: int) -> None:
+    origin, *others = hosts = cluster.up(count, *PATIENT, "--cache-budget", budget, voters=1)
+    path, tree = random_file(scratch, 10 * budget), make_tree(scratch, 20, budget // 2)
+    before = list(map(peak_bytes, hosts))
+    file, directory = put(origin, path), put(origin, tree, "--pin")
+    for blob in file, directory:
+        cache(origin, "broadcast", blob, "--pin")
+        growth = [peak_bytes(host) - earlier for host, earlier in zip(hosts, before)]
+        print("growth of weftd's peak memory in MiB:", [size // MIB for size in growth])
+    assert count < 5 or max(growth) < 5 * budget  # with a smaller budget, the network's buffers dominate
+    for host in others:
+        cache(host, "run", "--local", "--no-copy", file, "--", "cmp", "{}", path)
+        cache(host, "run", "--local", directory, "--", "diff", "-r", "{}", tree)
+    assert all(counter(host, "used_bytes") <= budget for host in hosts)
+
+
+@pytest.mark.full
+def test_a_removal_reaches_the_disk_of_a_host_whose_cache_is_off(cluster: Cluster) -> None:
+    first, second = cluster.up(2, *PATIENT, voters=1)
+    removed, stays = (cache(second, "put", "--pin", "--wait", input=text).stdout.strip() for text in "ab")
+    cluster.restart(second, "--cache=off", how=signal.SIGKILL)
+    cluster.await_ready()
+    cache(first, "rm", removed, "--everywhere")
+    cluster.restart(second, "--cache=on")
+    assert [cache(second, "get", blob, check=False).returncode for blob in (removed, stays)] == [3, 0]
+
+
+@pytest.mark.full
+def test_copies_go_to_different_zones(cluster: Cluster) -> None:
+    *east, west = cluster.up(4, *PATIENT, "--zone=east", voters=1, host_options={"h4": ["--zone=west"]})
+    blobs = [cache(east[0], "put", "--copies=2", input=text).stdout.strip() for text in "abcdef"]
+    for blob in blobs:
+        eventually(lambda: "pinned" in state(west, blob) and sum("pinned" in state(host, blob) for host in east) == 1)
+
+
+@pytest.mark.full
+def test_copies_find_the_only_hosts_with_room(cluster: Cluster) -> None:
+    roomy = dict.fromkeys(("h1", "h2"), ["--cache-budget=64MiB"])
+    first, second, *_ = cluster.up(9, *PATIENT, "--cache-budget=4MiB", "--cache-dir=", voters=1, host_options=roomy)
+    blobs = [cache(first, "put", "--copies=2", input=text * 5 * MIB).stdout.strip() for text in "abcdefgh"]
+    for blob in blobs:
+        eventually(lambda: "pinned" in state(second, blob))
+
+
+@pytest.mark.parametrize("rounds", [pytest.param(1, marks=pytest.mark.ci), pytest.param(4, marks=pytest.mark.full)])
+def test_faults_lose_no_pin_undo_no_removal_and_change_no_byte(cluster: Cluster, program: Callable[..., Path],
+                                                               rounds: int) -> None:
+    Users(cluster, program("record_syncs", "-shared", "-fPIC")).run(rounds)
