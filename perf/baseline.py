@@ -73,3 +73,8 @@ def compare(result: Result, current: Path, other: Path, words: list[str], rounds
             for row in measured.rows:
                 add_samples(merged, row, system)
         result.rows = [with_target(row) for row in merged if WEFT in row.samples]
+    for row in merged:
+        if len(row.samples) == 1:
+            print(f"not compared: {row.table}: {row.title}: only {next(iter(row.samples))} has it")
+    if not any(row.peer for row in result.rows):
+        raise RuntimeError("the two builds have no row in common")

@@ -43,9 +43,6 @@ class Application:
     def disturb(self):
         """What happens to the application while it runs."""
 
-    def count(self):
-        return sum(len(latencies_us(user)) for user in self.users)
-
     def usage(self):
         """The CPU seconds of all its processes, and the highest peak of one's memory in MiB."""
         for process in self.processes:

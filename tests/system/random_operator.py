@@ -46,7 +46,7 @@ class Operator:
                 cluster.start(host)
         await_healthy(self.hosts)
         self.group = status(self.hosts[0])["group"]
-        # These run no programs, and take part only in the steps of the whole cluster.
+        # These run no programs, and restart only in a power cut or a recovery.
         self.bystanders = self.hosts[4:-2]
         assert status(self.hosts[0])["upgrade"]["finished"] != bool(old_weft)
 
@@ -173,7 +173,7 @@ class Operator:
 
     def upgrade(self, host: Host) -> None:
         leader = status(host)["leader"]
-        for each in sorted((each for each in self.hosts if each in self.programs), key=lambda each: each.name == leader):
+        for each in sorted(filter(self.programs.get, self.hosts), key=lambda each: each.name == leader):
             eventually(lambda: status(each)["can_restart"], "a safe restart")
             if each.settings.weftd != ("weftd",):
                 assert host.run("weft", "upgrade", "finish", check=False).returncode != 0

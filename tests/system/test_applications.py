@@ -38,6 +38,9 @@ def start_as_ordinary_user(rack, count, full_hosts, user_env):
 
 def run(rack, applications, victims, record_property):
     """The victims' weftd is down while the applications start. Later they are cut off."""
+    def counts():
+        return {user: len(latencies_us(user)) for each in applications for user in each.users}
+
     for host in victims:
         rack.kill(host)
     for application in applications:
@@ -46,20 +49,21 @@ def run(rack, applications, victims, record_property):
         rack.start(host)
     rack.await_ready()
 
-    began, before = time.monotonic(), {each: (each.count(), each.usage()[0]) for each in applications}
+    began, earlier = time.monotonic(), counts()
+    cpu_before = {each: each.usage()[0] for each in applications}
     with rack.cut_off(victims):
         time.sleep(OUTAGE_S)
     for application in applications:
         application.disturb()
-    done = {user: len(latencies_us(user)) for each in applications for user in each.users}
-    for user, count in done.items():
+    for user, count in counts().items():
         await_operations([user], count + 1)
-    for each, (count, cpu_s) in before.items():
-        seconds = time.monotonic() - began
-        times = sorted(value for user in each.users for value in latencies_us(user)) or [0]
-        figures = {"rate": (each.count() - count) / seconds, "p50": times[len(times) // 2] / 1000,
-                   "p99": times[len(times) * 99 // 100] / 1000, "memory": each.usage()[1],
-                   "cpu": (each.usage()[0] - cpu_s) * 1000 / max(1, each.count() - count)}
+    for each in applications:
+        if not (times := sorted(value for user in each.users for value in latencies_us(user)[earlier[user]:])):
+            continue  # its users have failed, which finish reports
+        cpu_s, peak_mib = each.usage()
+        figures = {"rate": len(times) / (time.monotonic() - began), "p50": times[len(times) // 2] / 1000,
+                   "p99": times[len(times) * 99 // 100] / 1000, "cpu": (cpu_s - cpu_before[each]) * 1000 / len(times),
+                   "memory": peak_mib}
         print(f"\n{each.name}:", *(f"{key} {value:.4g}" for key, value in figures.items()))
         for key, value in figures.items():
             record_property(f"{each.name} {key}", value)

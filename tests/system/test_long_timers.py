@@ -91,7 +91,7 @@ def is_new_client_merged(host):
 
 
 def test_what_must_last_survives_hours_of_silence_and_the_rest_expires(rack):
-    """Beyond idle links, MTU probes, certificates' renewal, the trust in a stepped clock, and the merging of metrics."""
+    """Beyond idle links, MTU probes, certificates' renewal, the trust in a stepped clock, and merged metrics."""
     clock = SteppedClock(rack.directory)
     voter, mirror = rack.create(2, "--certificate-lifetime", "1h", "--http", "127.0.0.1:9100", voters=1, mirrors=1,
                                 security="enrolled")

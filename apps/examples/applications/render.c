@@ -119,7 +119,7 @@ static int start_call(struct weft_route *route, struct request request, uint64_t
 	rc = weft_route_wait(route, deadline_ns);
 	if (rc == 0)
 		rc = weft_route_request(route, &request, sizeof request, deadline_ns, on_reply, call, NULL);
-	if (rc < 0) {
+	if (rc != 0) {
 		report_failure(weft_last_error());
 		free(call);
 		return rc;

@@ -41,7 +41,9 @@ class Nemesis:
                  recording: Recording) -> None:
         self.recording = recording
         self.cluster, self.hosts, self.draw = cluster, cluster.hosts, random.Random(seed)
-        self.targets = {"leader": cluster.leader, "any": lambda: self.draw.choice(self.hosts), **targets}
+        # On a rack, the few hosts with workloads get about half of the random faults.
+        self.weighted = self.hosts + recording.hosts * (len(self.hosts) // len(recording.hosts) - 1)
+        self.targets = {"leader": cluster.leader, "any": lambda: self.draw.choice(self.weighted), **targets}
         self.tables = (f"fault{number}" for number in itertools.count())
 
     def run(self, round_: str) -> None:
@@ -126,7 +128,7 @@ class Nemesis:
         return self.drop(f"ip daddr {host.address}")
 
     def cut_link(self, host: Host) -> Iterator[None]:
-        peer = self.draw.choice([other for other in self.hosts if other is not host])
+        peer = self.draw.choice([other for other in self.weighted if other is not host])
         return self.drop(*(f"ip saddr {a.address} ip daddr {b.address}" for a, b in ((host, peer), (peer, host))))
 
     def flap(self, host: Host) -> Iterator[None]:
