@@ -9,7 +9,7 @@ import pytest
 
 from cluster import Cluster, status, succeed
 from harness import SOURCE, eventually
-from repair_helpers import (BRIEF, advice, await_healthy, await_hindrance, damage, fake_clock, path_of, readdress,
+from repair_helpers import (BRIEF, advice, await_healthy, await_hindrance, damage, fake_clock, path_of, pin, readdress,
                             settings, weft, wipe)
 
 
@@ -196,3 +196,57 @@ def test_a_cluster_works_after_its_first_clock_is_set_back(cluster: Cluster) -> 
     for host in h1, h2:
         cluster.start(host)
         host.await_cluster()
+
+
+def test_a_dead_mirror_stays_in_the_roster_until_it_leaves(cluster: Cluster) -> None:
+    h1, dead, leaving = cluster.up(3, voters=1, mirrors=2)
+    succeed(h1, "config", "get", "-n", "weft", "mirrors/h2")
+    weft(leaving, "leave")
+    await_healthy([h1, dead])
+    cluster.kill(dead)
+    cluster.restart(h1)
+    for _ in range(2):  # the second time as version 0.4.0 leaves it
+        seen = status(h1)
+        assert seen["state"] == "degraded" and [each["name"] for each in seen["mirrors"]] == ["h2"]
+        assert "h2" in seen["upgrade"]["unanswered"]
+        h1.run("weft", "config", "delete", "-n", "weft", "mirrors/h2", check=False)
+    assert "mirrors/" not in succeed(h1, "config", "ls", "-n", "weft")
+    weft(h1, "leave", "h2")
+    await_healthy([h1])
+
+
+@pytest.mark.full
+def test_a_role_survives_a_new_disk_and_the_return_of_the_old_one(cluster: Cluster) -> None:
+    hosts = h1, _, voter, learner, client = cluster.up(5)
+    succeed(h1, "raft", "add", "--role", "client", client.name)
+
+    def roles() -> dict[str, str]:
+        await_healthy(hosts)
+        return {each["name"]: each["role"] for each in status(h1)["members"]}
+    before, data = roles(), path_of(voter, "data_dir")
+    for host in voter, client:
+        cluster.kill(host)
+        path_of(host, "data_dir").rename(cluster.directory / f"{host.name}-disk")
+        cluster.start(host)
+    assert roles() == before
+    cluster.kill(voter)
+    shutil.rmtree(data)
+    (cluster.directory / "h3-disk").rename(data)
+    assert "earlier disk" in weft(voter, "repair").stdout
+    cluster.start(voter)
+    assert roles() == before and "has received the CA's key" not in learner.member.stderr
+
+
+def test_a_host_without_credentials_brings_its_blobs_back_to_its_own_cluster_only(cluster: Cluster) -> None:
+    h1, h2 = cluster.up(2, voters=1)
+    blob = pin(h2, "weights")
+    cluster.kill(h2)
+    shutil.rmtree(path_of(h2, "tls_dir"))
+    weft(h1, "leave", "h2", "--force")
+    token, cluster.token = cluster.token, None
+    cluster.start(cluster.add())
+    assert "another cluster" in weft(h2, "join", cluster.token, status=4).stderr
+    weft(h2, "join", token)
+    cluster.start(h2)
+    await_healthy([h1, h2])
+    assert succeed(h1, "cache", "get", blob) == "weights"

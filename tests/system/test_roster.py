@@ -232,12 +232,15 @@ def test_a_mirror_keeps_its_name_when_it_moves_to_another_address(cluster):
 
 
 @pytest.mark.full
-def test_a_leader_delists_a_mirror_after_a_silent_minute_but_not_after_its_own_stall(cluster):
-    leader, dead, paused = cluster.up(3, voters=1, mirrors=2)
+def test_a_leader_delists_a_passing_mirror_after_a_silent_minute_but_not_after_its_own_stall(cluster):
+    leader, enrolled, dead, paused = cluster.up(4, voters=1, mirrors=3)
+    for host in dead, paused:  # like hosts whose certificates were issued by hand
+        succeed(leader, "config", "delete", "-n", "weft.enrollment", f"hosts/{host.name}")
 
     def is_listed(mirror):
         return leader.run("weft", "config", "get", "-n", "weft", f"mirrors/{mirror.name}", check=False).returncode == 0
-    eventually(lambda: is_listed(dead) and is_listed(paused))
+    eventually(lambda: is_listed(dead) and is_listed(paused) and is_listed(enrolled))
+    cluster.kill(enrolled)
     cluster.kill(dead)
     eventually(lambda: time.sleep(1) or not is_listed(dead), "the dead mirror is delisted", 120)
     for host in paused, leader:
@@ -246,7 +249,7 @@ def test_a_leader_delists_a_mirror_after_a_silent_minute_but_not_after_its_own_s
     leader.member.popen.send_signal(signal.SIGCONT)
     leader.member.expect("has stalled")
     time.sleep(5)
-    assert is_listed(paused)
+    assert is_listed(paused) and is_listed(enrolled)
     paused.member.popen.send_signal(signal.SIGCONT)
 
 

@@ -93,6 +93,17 @@ static bool has_bad_log(const struct install *install, const struct diagnosis *f
 							      !file_exists(install->tls_dir, FIRST_TOKEN_FILE)));
 }
 
+/* The host has had another disk since it wrote this log. Raft never takes its earlier id back. */
+static bool has_replaced_log(const struct diagnosis *found)
+{
+	uint64_t id = strtoull(message_text(found->reply, "member_id"), NULL, 16);
+
+	for (size_t i = 0; id && found->log && !is_serving(found) && i < found->log->member_count; i++)
+		if (found->log->members[i].id == found->log->id)
+			return id != found->log->id;
+	return false;
+}
+
 /* Waits out what passes by itself: an election, a start, or a leader that has yet to miss this host. */
 static int observe(const struct install *install, const struct servers *servers, struct diagnosis *found)
 {
@@ -114,8 +125,8 @@ static int observe(const struct install *install, const struct servers *servers,
 		snprintf(found->text, sizeof found->text, "%s", weft_last_error());
 		ask_weftd(install, found);
 		elsewhere_ns = runs_elsewhere(found) ? elsewhere_ns ?: now_ns() : 0;
-		is_settled = is_serving(found) || is_other_cluster(found) || rc == -ENROLLMENT_EREMOVED ||
-			     rc == -WEFT_EACCES || found->lacks_address;
+		is_settled = is_serving(found) || has_replaced_log(found) || is_other_cluster(found) ||
+			     rc == -ENROLLMENT_EREMOVED || rc == -WEFT_EACCES || found->lacks_address;
 		if (!found->is_running &&
 		    (rc == 0 || (!servers && !install->awaits_leader && !has_bad_log(install, found))))
 			is_settled = true;
@@ -188,6 +199,8 @@ static void classify(const struct install *install, struct diagnosis *found)
 		 (!is_serving(found) || *disk_error || !found->log || *found->log->damage))
 		conclude(found, FAULT_LOG, "Raft's log in %s is %s", install->data_dir,
 			 found->log && *found->log->damage ? "damaged" : "missing");
+	else if (has_replaced_log(found))
+		conclude(found, FAULT_LOG, "Raft's log in %s is from an earlier disk of this host", install->data_dir);
 	else if (!found->is_running)
 		conclude(found, FAULT_STOPPED, "weftd is not running");
 	else if (is_serving(found) && !*disk_error)

@@ -286,7 +286,8 @@ static int check_editable(const struct install *install)
 
 int install_check_unused(struct install *install, bool may_have_data)
 {
-	bool is_restored = may_have_data && file_exists(install->data_dir, STORE_IDENTITY_FILE);
+	bool is_restored = (may_have_data || install->is_returning) &&
+			   file_exists(install->data_dir, STORE_IDENTITY_FILE);
 	int rc = install->has_settings ? check_editable(install) : 0;
 
 	if (rc < 0)
@@ -307,7 +308,7 @@ int install_check_unused(struct install *install, bool may_have_data)
 				      install->tls_dir);
 	if (!install->dir && access("/run/systemd/system", F_OK) < 0)
 		return weft_set_error(WEFT_ENODEV, "systemd is not running: use --dir");
-	rc = may_have_data ? adopt_restored_name(install) : 0;
+	rc = is_restored ? adopt_restored_name(install) : 0;
 	if (rc < 0)
 		return rc;
 	if (!*install->name)

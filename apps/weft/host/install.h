@@ -38,6 +38,7 @@ struct install {
 	struct polling_cores cores;
 	bool json;
 	bool ignores_bad_settings;
+	bool is_returning;  /* it joins with the data that it had as a member */
 	bool awaits_leader; /* a diagnosis takes the whole timeout to conclude that there is none */
 
 	/* From install_open. */

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/config_yaml.h>
+#include <weft/storage.h>
 #include <weft_internal/local_socket.h>
 
 #define CLOCK_OFFSET_MAX_S 300
@@ -24,6 +25,7 @@ struct join {
 	struct host_network network;
 	EVP_PKEY *key;
 	json_t *request;
+	uint64_t data_group; /* the cluster that the files in the data directory are from, or 0 */
 	char cluster[WEFT_NAME_MAX + 1];
 };
 
@@ -106,6 +108,21 @@ static int check_clock(const json_t *reply)
 		format_time(own_s, 0, 0, own), format_time(cluster_s, 0, 0, other));
 }
 
+/* A host that has lost only its credentials keeps its blobs and replicated data. */
+static int inspect_data(struct join *join)
+{
+	struct weft_storage_report *log = NULL;
+	bool is_in_use;
+
+	if (!*join->install.data_dir || weft_storage_inspect(join->install.data_dir, &log) < 0)
+		return 0;
+	join->data_group = log->group;
+	join->install.is_returning = log->group != 0;
+	is_in_use = log->in_use;
+	weft_storage_report_free(&log);
+	return is_in_use ? weft_set_error(WEFT_EEXIST, "a weftd uses %s: stop it first", join->install.data_dir) : 0;
+}
+
 static int dry_run(struct join *join)
 {
 	json_t *request = json_copy(join->request), *reply = NULL;
@@ -119,6 +136,10 @@ static int dry_run(struct join *join)
 		rc = weft_set_error(
 			WEFT_ERANGE,
 			"the cluster's CA is not valid now; if the clock was wrong at `weft init`, run `weft leave --force` and `weft init` on the first host");
+	if (rc == 0 && join->data_group && join->data_group != group_of(reply))
+		rc = weft_set_error(WEFT_EEXIST,
+				    "%s is not empty, and is from another cluster: move its files away to start afresh",
+				    join->install.data_dir);
 	rc = rc ?: servers_parse(message_text(reply, "servers"), &join->token.servers);
 	if (rc == 0 && udp_fd >= 0)
 		rc = network_check_udp(&join->network, udp_fd,
@@ -196,16 +217,18 @@ static int join_cluster(struct join *join)
 {
 	struct install *install = &join->install;
 	char description[NETWORK_SETTINGS_BYTES], summary[2 * NETWORK_SETTINGS_BYTES];
-	int rc = install_check_unused(install, false)
-			 ?: network_choose(install, &join->token.servers.addresses[0], &join->network);
+	int rc = inspect_data(join) ?: install_check_unused(install, false);
 
-	rc = rc ?: network_choose_cores(&join->network, &install->cores);
+	rc = rc ?: network_choose(install, &join->token.servers.addresses[0], &join->network);
 	join->client = (struct enrollment_client){.servers = join->token.servers,
 						  .source = join->network.kernel,
 						  .timeout_ns = install->timeout_ns,
 						  .cancel_fd = -1};
 	memcpy(join->client.fingerprint, join->token.fingerprint, sizeof join->client.fingerprint);
-	rc = rc ?: make_request(join) ?: dry_run(join) ?: enroll(join) ?: install_start_member(install);
+	rc = rc ?: make_request(join) ?: dry_run(join) ?: enroll(join);
+	if (rc == 0 && install->is_returning) /* the member that wrote this log has been removed */
+		rc = files_set_log_aside(install->data_dir, (char[PATH_MAX]){0});
+	rc = rc ?: install_start_member(install);
 	if (rc < 0)
 		return rc;
 	/* This host may become a voter, and outlive those that there are. */

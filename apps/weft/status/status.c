@@ -99,7 +99,7 @@ static void print_members(const struct weft_raft_status *status, const struct ma
 	for (unsigned int i = 0; (member = health_member_at(status, i)); i++) {
 		const char *role = strcmp(member->name, status->leader) == 0 ? "leader"
 									     : weft_member_role_name(member->role);
-		const char *address = member->address[0] ? member->address : "(this machine)";
+		const char *address = member->address[0] ? member->address : member->id ? "(this machine)" : "";
 		const char *version = maintenance_version(maintenance, member->name) ?: "";
 		char health[48];
 

@@ -134,8 +134,10 @@ static int describe_caller(struct enrollment_call *call)
 
 		voters += member->role == WEFT_MEMBER_VOTER;
 		others += !is_caller && health_is_working_voter(member);
+		if (is_caller && member->role != WEFT_MEMBER_MIRROR)
+			rc = call_reply(call, "member_id", group_json(member->id));
 		if (is_caller && member->health != WEFT_RAFT_SILENT && member->health != WEFT_RAFT_UNKNOWN)
-			rc = call_reply(call, "running_at", json_string(member->address));
+			rc = rc ?: call_reply(call, "running_at", json_string(member->address));
 	}
 	rc = rc ?: call_reply(call, "has_majority_without", json_boolean(2 * others > voters));
 	return rc ?: records_list(&call->records, RECORDS_RECOVERED, &recoveries) ?: call_reply(call, "recovered", recoveries);
@@ -206,13 +208,26 @@ static int describe_needs(struct enrollment_call *call, const char *leaving)
 	return rc;
 }
 
+/* The status may leave out mirrors, but those that are well first. */
+static bool has_heard_caller(struct enrollment_call *call)
+{
+	const struct weft_raft_member *member;
+
+	for (unsigned int i = 0; (member = health_member_at(call->records.status, i)); i++)
+		if (strcasecmp(member->name, call->caller) == 0 && !json_object_get(call->request->reply, "running_at"))
+			return false;
+	return call_is_in_roster(call, call->caller);
+}
+
 int handle_status(struct enrollment_call *call)
 {
 	const char *leaving = message_text(call->message, "leaving");
+	int rc;
 
-	if (json_is_true(json_object_get(call->message, "wait")) && !call_is_in_roster(call, call->caller))
-		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has not heard from the weftd of %s", call->caller);
 	if (*leaving && strcasecmp(leaving, call->caller) != 0 && call_check_voter(call) < 0)
 		return -WEFT_EACCES;
-	return describe_cluster(call) ?: describe_caller(call) ?: *leaving ? describe_needs(call, leaving) : 0;
+	rc = describe_cluster(call) ?: describe_caller(call);
+	if (rc == 0 && json_is_true(json_object_get(call->message, "wait")) && !has_heard_caller(call))
+		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has not heard from the weftd of %s", call->caller);
+	return rc ?: *leaving ? describe_needs(call, leaving) : 0;
 }

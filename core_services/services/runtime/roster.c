@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "runtime/roster.h"
 
+#include "enrollment/records.h"
+
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>
@@ -15,7 +17,7 @@
 #define ADMISSION_PATH "%s/admitted"
 #define ADMISSION_LINE "weft admitted 1 %s\n"
 #define HEARD_ALL_NS UINT64_C(3000000000) /* after which a new leader has heard every running mirror */
-#define FORGET_NS UINT64_C(60000000000)   /* for which a leader remembers a silent mirror */
+#define FORGET_NS UINT64_C(60000000000)   /* for which a leader lists a silent mirror that was set up by hand */
 
 /* NULL if the name is not listed. */
 static const char *listed_address(const struct weft_member *member, const char *name, char buffer[ADDRESS_BYTES])
@@ -41,6 +43,15 @@ json_t *roster_mirrors(const struct weft_member *member)
 			json_object_set_new(mirrors, key + strlen(PREFIX), json_string(address));
 	}
 	return mirrors;
+}
+
+static bool has_record(const struct weft_member *member, const char *folder, const char *name)
+{
+	char path[RECORDS_PATH_BYTES], buffer[64];
+	int rc = weft_member_config_get(member, RECORDS_NAMESPACE, records_path(folder, name, path), buffer,
+					sizeof buffer, &(struct weft_config_entry){0});
+
+	return rc == 0 || rc == -WEFT_ETRUNCATED;
 }
 
 struct mirror_survey {
@@ -74,10 +85,22 @@ static void delist(const char *name, const char *address, bool has_overlay, void
 json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored)
 {
 	uint64_t age_ns = weft_member_mirrors(member, NULL, NULL);
-	struct mirror_survey survey = {stored, age_ns < FORGET_NS ? json_copy(stored) : json_object(), json_object(),
-				       age_ns >= HEARD_ALL_NS};
+	struct mirror_survey survey = {stored, json_object(), json_object(), age_ns >= HEARD_ALL_NS};
+	const char *name;
+	json_t *address;
+	void *next;
 
+	json_object_foreach(stored, name, address)
+		if (age_ns < FORGET_NS || has_record(member, RECORDS_HOSTS, name))
+			json_object_set(survey.wanted, name, address);
 	weft_member_mirrors(member, note_mirror, &survey);
+	/* A host that has left still counts as running for a moment. */
+	for (void *at = json_object_iter(survey.wanted); at; at = next) {
+		next = json_object_iter_next(survey.wanted, at);
+		name = json_object_iter_key(at);
+		if (has_record(member, RECORDS_LEFT, name) && !has_record(member, RECORDS_HOSTS, name))
+			json_object_del(survey.wanted, name);
+	}
 	weft_member_peers(member, delist, survey.wanted);
 	json_decref(survey.confirmed);
 	return survey.wanted;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The cluster's roster in the store: Raft's members, and a key for each mirror that holds the mirror's address. The leader writes
- * those keys. All functions belong to the runner's thread.
+ * those keys, and keeps that of an enrolled host until it leaves. All functions belong to the runner's thread.
  */
 #ifndef WEFTD_ROSTER_H
 #define WEFTD_ROSTER_H

@@ -249,7 +249,7 @@ static int find_id(struct weft_control *control, const char *name, uint64_t dead
 		if (strcmp(weft_raft_status_mirrors(status)->members[i].name, name) == 0)
 			rc = weft_set_error(
 				WEFT_EINVAL,
-				"%s is a mirror, outside Raft: stop its weftd to remove it, or use `weft raft add` to move it into Raft",
+				"%s is a mirror, outside Raft: remove it with `weft leave`, or stop its weftd if it was set up by hand; `weft raft add` moves it into Raft",
 				name);
 	weft_raft_status_free(&status);
 	if (rc == 0 && name && !*id)

@@ -139,8 +139,30 @@ bool weft__roles_admit(const struct cluster_roster *roster, const struct raft_me
 	return refuse(REFUSAL_FULL, "finds the cluster full: remove a member", out);
 }
 
+void weft__roles_inherit(const struct cluster_roster *roster, const struct raft_member *said,
+			 struct roles_change *change)
+{
+	unsigned int given = change->member.flags & ROLE_GIVEN_MASK;
+	uint64_t old_id = change->member.id;
+
+	if (!given && roster->guards_votes && change->member.voter && weft__roles_may_vote(roster, said))
+		given = ROLE_VOTER << ROLE_GIVEN_SHIFT;
+	if (!given ||
+	    weft__level_of(said) < FEATURE_LEVEL_GAPS) /* an older version may have to wait for a compaction */
+		return;
+	set(said, false, "has come back without its memory, and keeps its role", change);
+	change->member.flags |= given;
+	change->replaces = old_id;
+}
+
+static bool has_reserved_vote(const struct cluster_roster *roster, const struct raft_member *member)
+{
+	return roster->guards_votes && !member->voter && member->flags & ROLE_GIVEN_MASK &&
+	       weft__roles_may_vote(roster, member);
+}
+
 struct census {
-	unsigned int voters, dead, eligible;
+	unsigned int voters, dead, eligible, reserved;
 	const struct raft_member *best;  /* of those who could vote */
 	const struct raft_member *worst; /* of those who vote and need not */
 };
@@ -174,7 +196,8 @@ bool weft__roles_lack_voters(const struct cluster_roster *roster)
 
 	FOR_EACH_MEMBER(member, roster->membership)
 	count += weft__roles_may_vote(roster, member) &&
-		 (!is_long_dead(roster, member) || (roster->guards_votes && member->voter));
+		 (!is_long_dead(roster, member) || (roster->guards_votes && member->voter) ||
+		  has_reserved_vote(roster, member));
 	return count < roster->voters_wanted;
 }
 
@@ -211,6 +234,7 @@ static struct census take_census(const struct cluster_roster *roster)
 
 	FOR_EACH_MEMBER(member, roster->membership)
 	{
+		census.reserved += has_reserved_vote(roster, member);
 		if (member->voter) {
 			census.voters++;
 			census.dead += is_long_dead(roster, member);
@@ -229,12 +253,13 @@ static struct census take_census(const struct cluster_roster *roster)
 static bool wants_promotion(const struct cluster_roster *roster, const struct census *census)
 {
 	unsigned int living = census->voters - census->dead;
+	unsigned int taken = census->voters + (is_guarded(roster, census->best) ? census->reserved : 0);
 
 	if (weft__role_of(census->worst) > ROLE_VOTER || is_outdated(roster, census->worst) ||
 	    is_limited(roster, census->worst))
-		return census->voters <= roster->voters_wanted;
+		return taken <= roster->voters_wanted;
 	if (is_guarded(roster, census->best))
-		return census->voters < roster->voters_wanted && (census->voters % 2 == 0 || census->eligible >= 2);
+		return taken < roster->voters_wanted && (taken % 2 == 0 || census->eligible >= 2);
 	if (weft__role_of(census->best) == ROLE_VOTER)
 		return living < ROLES_VOTERS_MAX + (weft__role_of(census->worst) == ROLE_AUTO ? 1u : 0u);
 	return living < roster->voters_wanted && (census->dead || census->voters % 2 == 0 || census->eligible >= 2);
@@ -246,7 +271,7 @@ static const char *why_demote(const struct cluster_roster *roster, const struct 
 
 	if (weft__role_of(census->worst) > ROLE_VOTER)
 		return "gives up its vote, as its role says";
-	if (census->dead && (too_many || census->voters % 2 == 0))
+	if (census->dead && (too_many || (census->voters % 2 == 0 && !census->reserved)))
 		return "is long dead, and loses its vote";
 	if (too_many && is_outdated(roster, census->worst))
 		return "runs a version without mirrors, and loses its vote";

@@ -54,6 +54,7 @@ struct roles_change {
 	bool removes;
 	const char *why; /* for the log, behind the member's name */
 	enum refusal refusal;
+	uint64_t replaces; /* the id that the member had with its previous disk, or 0 */
 };
 
 static inline unsigned int weft__level_of(const struct raft_member *member)
@@ -76,6 +77,12 @@ bool weft__roles_can_spare(const struct cluster_roster *roster, const struct raf
 
 /* The next step for one who wants to be a member as `said`. false: none is needed, or, with out->why, none is possible. */
 bool weft__roles_admit(const struct cluster_roster *roster, const struct raft_member *said, struct roles_change *out);
+/*
+ * `change` removes a member that is back as `said` with a new disk. If the host has a role to keep, this makes it a replacement
+ * instead. A guarded voter is given the role voter, which reserves its vote while it catches up.
+ */
+void weft__roles_inherit(const struct cluster_roster *roster, const struct raft_member *said,
+			 struct roles_change *change);
 /* Whether its role, disk, version and, if it is in the membership, its grants allow a vote. */
 bool weft__roles_may_vote(const struct cluster_roster *roster, const struct raft_member *member);
 /* Whether too few members that may vote are left, so that a mirror should join them. */

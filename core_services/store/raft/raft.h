@@ -57,7 +57,7 @@ enum raft_event_type {
 	RAFT_RENEW,   /* the same, but a quiet group stays quiet */
 	RAFT_WRITTEN, /* number: the writes up to it are durable */
 	/* Of the leader (else -WEFT_EPERM); -WEFT_EBUSY while another change or none of its own entries is committed. */
-	RAFT_SET_MEMBER,    /* member: added, or changed. -WEFT_ENOSPC */
+	RAFT_SET_MEMBER,    /* member: added, or changed. number: 0, or whom a new learner replaces. -WEFT_ENOSPC */
 	RAFT_REMOVE_MEMBER, /* peer. -WEFT_ENOENT; both: -WEFT_EINVAL if no voter would be left */
 	RAFT_ADD_LEARNERS,  /* member: `number` new non-voters, in one change. -WEFT_ENOSPC, -WEFT_EINVAL */
 	RAFT_TRANSFER,      /* of the leader. peer, or 0 for the best. -WEFT_ENOENT: no such voter answers */

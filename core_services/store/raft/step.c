@@ -181,7 +181,9 @@ static int handle(struct raft *raft, const struct raft_event *event)
 	case RAFT_WRITTEN:
 		return weft__raft_on_written(raft, event->number);
 	case RAFT_SET_MEMBER:
-		return weft__raft_change(raft, event->member->id, event->member);
+		if (event->number && event->member->voter) /* that would be two changes of the quorum at once */
+			return -WEFT_EINVAL;
+		return weft__raft_change(raft, event->number ?: event->member->id, event->member);
 	case RAFT_ADD_LEARNERS:
 		return weft__raft_add_learners(raft, event->member, event->number);
 	case RAFT_REMOVE_MEMBER:

@@ -12,7 +12,7 @@
 
 #define NAMESPACE "weft.enrollment" /* services/enrollment/records.h describes its keys */
 
-static bool has_record(const struct replica *replica, const char *folder, const char *name)
+bool weft__ca_guard_has_record(const struct replica *replica, const char *folder, const char *name)
 {
 	char key[sizeof NAMESPACE + 16 + WEFT_NAME_MAX];
 
@@ -25,7 +25,7 @@ static bool has_record(const struct replica *replica, const char *folder, const 
 
 bool weft__ca_guard_is_on(const struct replica *replica)
 {
-	return has_record(replica, "", "changed");
+	return weft__ca_guard_has_record(replica, "", "changed");
 }
 
 /* A former voter is listed as a server until it has passed the key on. */
@@ -33,7 +33,8 @@ static int check(const struct replica *replica, const char *name)
 {
 	const struct raft_member *member = weft__roles_named(weft__replica_membership(replica), name);
 
-	if (!weft__ca_guard_is_on(replica) || (member && member->voter) || has_record(replica, "servers/", name))
+	if (!weft__ca_guard_is_on(replica) || (member && member->voter) ||
+	    weft__ca_guard_has_record(replica, "servers/", name))
 		return 0;
 	return weft_set_error(WEFT_EACCES, "%s is not a voter: run this on one, such as %s", name, replica->self.name);
 }

@@ -8,6 +8,8 @@
 
 #include "runner/replica.h"
 
+/* Whether weft.enrollment has that key. The folder ends with a slash, or is "". */
+bool weft__ca_guard_has_record(const struct replica *replica, const char *folder, const char *name);
 /* Whether the cluster is from `weft init`. */
 bool weft__ca_guard_is_on(const struct replica *replica);
 /* Whether that member may change the members; "" is the leader itself. -WEFT_EACCES. */

@@ -157,13 +157,9 @@ void weft__greet(struct replica *replica, struct peer *peer)
 
 static bool is_listed_elsewhere(struct replica *replica, const char *name, const char *address)
 {
-	char path[sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX], buffer[2 * RAFT_ADDRESS_MAX];
-	struct weft_config_entry entry;
+	char listed[RAFT_ADDRESS_MAX + 1];
 
-	snprintf(path, sizeof path, ROSTER_MIRRORS_FOLDER "%s", name);
-	return weft_member_config_get(WEFT_CONTAINER_OF(replica, struct weft_member, replica), ROSTER_NAMESPACE, path,
-				      buffer, sizeof buffer, &entry) == 0 &&
-	       entry.value.type == WEFT_VALUE_STRING && strcmp(entry.value.string, address) != 0;
+	return weft__roster_address(replica, name, listed) && strcmp(listed, address) != 0;
 }
 
 /* Any current member can tell a newcomer to be a mirror. It only replies, and keeps no peer: a seed may hear thousands. */

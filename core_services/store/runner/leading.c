@@ -45,8 +45,8 @@ void weft__leading_roster(const struct replica *replica, struct cluster_roster *
 void weft__leading_change(struct replica *replica, const struct roles_change *change)
 {
 	const struct raft_member *member = &change->member;
-	struct raft_event event = {change->removes ? RAFT_REMOVE_MEMBER : RAFT_SET_MEMBER, member->id,
-				   .member = member};
+	struct raft_event event = {change->removes ? RAFT_REMOVE_MEMBER : RAFT_SET_MEMBER, member->id, .member = member,
+				   .number = change->replaces};
 
 	weft__replica_assert_change(replica, change);
 	if (weft__replica_step(replica, &event) < 0)
@@ -79,17 +79,35 @@ static bool consider(struct peer *peer, const struct cluster_roster *roster, str
 	return false;
 }
 
-/* Once the name is free, the heir's next greeting is like anybody's. */
-static bool make_way(const struct peer *peer, const struct cluster_roster *roster, struct roles_change *change)
+/* Once the name is free or has the new id, the heir's next greeting is like anybody's. */
+static bool make_way(struct peer *peer, const struct cluster_roster *roster, struct roles_change *change)
 {
 	const struct namesake *heir = weft__namesakes_heir(peer, roster->now_ns);
-	struct raft_member said = {0};
+	const struct raft_member *old = heir ? weft__roles_named(roster->membership, peer->name) : NULL;
+	struct raft_member said;
 
-	if (!heir || !weft__roles_named(roster->membership, peer->name))
+	if (!old)
 		return false;
+	said = *old;
 	said.id = heir->id;
-	strcpy(said.name, peer->name);
-	return weft__roles_admit(roster, &said, change) && change->removes;
+	said.flags = heir->flags;
+	if (!weft__roles_admit(roster, &said, change) || !change->removes)
+		return false;
+	weft__roles_inherit(roster, &said, change);
+	if (change->replaces && (!(old->flags & ROLE_GIVEN_MASK) || peer->returning_voter == old->id))
+		peer->returning_voter = said.id;
+	return true;
+}
+
+/* A returning voter loses the given role with its promotion. If the leader changes before, it keeps that role. */
+static void end_reservation(const struct replica *replica, struct raft_member *member)
+{
+	struct peer *peer = weft__peers_named(&replica->peers, member->name);
+
+	if (peer && peer->returning_voter == member->id && member->voter) {
+		member->flags &= (uint16_t)~ROLE_GIVEN_MASK;
+		peer->returning_voter = 0;
+	}
 }
 
 /* Moves the most suitable mirror into Raft's list, where it is promoted like any learner. */
@@ -164,7 +182,8 @@ void weft__leading_review(struct replica *replica, uint64_t now_ns)
 	weft__leading_roster(replica, &roster);
 	if (!next_change(replica, &roster, &change))
 		return;
-	if (!weft__raft_membership_find(roster.membership, change.member.id))
+	end_reservation(replica, &change.member);
+	if (!change.replaces && !weft__raft_membership_find(roster.membership, change.member.id))
 		admit_newcomers(replica, &roster);
 	if (replica->status.may_change)
 		weft__leading_change(replica, &change);

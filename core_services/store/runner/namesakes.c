@@ -83,6 +83,7 @@ const struct namesake *weft__namesakes_hear(struct replica *replica, struct peer
 	if (message->group && !namesake->applies)
 		weft__review_soon(replica);
 	namesake->greeted_ns = now_ns;
+	namesake->flags = (uint16_t)(greeting->flags & ~ROLE_GIVEN_MASK);
 	namesake->applies = message->group != 0;
 	if (!namesake->is_duplicate &&
 	    (greeting->is_duplicate || greeting->was_admitted || peer->heard_ns > namesake->first_ns + LAST_WORDS_NS)) {

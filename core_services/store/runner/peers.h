@@ -19,6 +19,7 @@ enum peer_lane { PEER_RAFT, PEER_PULSE, PEER_SNAPSHOT, PEER_TALK, PEER_MIRROR, P
 /* One who greets under a member's name with another id. */
 struct namesake {
 	uint64_t id, first_ns, greeted_ns;
+	uint16_t flags; /* cluster/roles.h */
 	bool applies, is_duplicate;
 };
 
@@ -60,7 +61,9 @@ struct peer {
 	const char *hindrance, *misfit; /* what has been logged against it */
 	enum refusal refusal;           /* the code of the hindrance */
 	unsigned int format;            /* from its greeting */
-	bool is_removed;                /* by this leader, and not admitted since */
+	uint64_t
+		returning_voter; /* its new id, while this leader has given it the role voter only to reserve its vote */
+	bool is_removed;         /* by this leader, and not admitted since */
 
 	uint64_t asked_ns;   /* when the periodic greeting last went to it */
 	uint64_t request_ns; /* when the request that awaits its reply was sent; 0: none does */

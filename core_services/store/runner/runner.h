@@ -281,6 +281,15 @@ void weft__mirroring_status(const struct replica *replica, struct mirror_status 
 /* On the leader: the live mirror of that name, or NULL. */
 const struct mirror_record *weft__mirroring_find(const struct replica *replica, const char *name);
 
+/* roster.c */
+typedef void roster_visit_fn(const char *name, const char *address, void *user);
+/* The address that the roster gives a mirror's name to, or NULL. */
+const char *weft__roster_address(struct replica *replica, const char *name, char out[RAFT_ADDRESS_MAX + 1]);
+/* Whether `weft leave` has removed that host lately. */
+bool weft__roster_has_left(const struct replica *replica, const char *name);
+/* On the leader: the hosts that are in the roster, but neither in Raft nor in its table of mirrors. An address may be "". */
+void weft__roster_visit_unheard(struct replica *replica, roster_visit_fn *visit, void *user);
+
 /* chunks.c */
 /* Of RAFT_SEND_CHUNK. */
 void weft__chunks_fetch(struct replica *replica, const struct raft_action *action);

@@ -6,6 +6,7 @@
 #include "state/store.h"
 
 #include <stdio.h>
+#include <string.h>
 #include <weft/raft.h>
 
 #define WHY_BYTES 256
@@ -87,28 +88,73 @@ static void describe_mirror(const struct mirror_record *record, uint64_t now_ns,
 	out->silent_ns = is_silent ? now_ns - record->heard_ns : 0;
 }
 
+struct mirror_list {
+	struct replica *replica;
+	Pb__AdminAnswer *answer;
+	size_t len_bytes;
+};
+
+static char *copy_text(struct scratch *scratch, const char *text)
+{
+	char *copy = weft__scratch_take(scratch, strlen(text) + 1);
+
+	return copy ? strcpy(copy, text) : NULL;
+}
+
+/* Counts it, and lists a copy if there is room. */
+static void list_mirror(struct mirror_list *list, const Pb__MemberStatus *mirror)
+{
+	struct scratch *scratch = &list->replica->scratch;
+	Pb__AdminAnswer *answer = list->answer;
+	Pb__MemberStatus *copy;
+
+	if (mirror->health != WEFT_RAFT_WELL && weft__roster_has_left(list->replica, mirror->name))
+		return;
+	answer->mirror_total++;
+	answer->mirrors_unwell += mirror->health != WEFT_RAFT_WELL;
+	list->len_bytes += pb__member_status__get_packed_size(mirror);
+	if (!answer->mirrors || answer->n_mirrors == MIRRORS_LISTED_MAX || list->len_bytes > MIRRORS_LISTED_MAX_BYTES)
+		return;
+	copy = weft__scratch_take(scratch, sizeof *copy);
+	if (!copy)
+		return;
+	*copy = *mirror;
+	copy->name = copy_text(scratch, mirror->name);
+	copy->address = copy_text(scratch, mirror->address);
+	if (copy->name && copy->address)
+		answer->mirrors[answer->n_mirrors++] = copy;
+}
+
+static void list_unheard(const char *name, const char *address, void *user)
+{
+	struct mirror_list *list = user;
+	Pb__MemberStatus mirror = PB__MEMBER_STATUS__INIT;
+	bool is_overdue = weft__mirror_knows_all(list->replica->mirroring.protocol,
+						 weft_worker_now(list->replica->worker));
+
+	mirror.name = (char *)name;
+	mirror.address = (char *)address;
+	mirror.health = is_overdue ? WEFT_RAFT_SILENT : WEFT_RAFT_UNKNOWN;
+	list_mirror(list, &mirror);
+}
+
 /* Those that are not well come first, since there may be no room for all. */
 void weft__status_of_mirrors(struct replica *replica, Pb__AdminAnswer *answer)
 {
-	Pb__MemberStatus *all = weft__scratch_take(&replica->scratch, MIRRORS_LISTED_MAX * sizeof *all), one;
+	const struct raft_membership *membership = weft__raft_membership(replica->raft);
+	struct mirror_list list = {.replica = replica, .answer = answer};
 	const struct mirror_record *record;
-	size_t listed_bytes = 0;
+	Pb__MemberStatus one;
 
 	answer->mirrors = weft__scratch_take(&replica->scratch, MIRRORS_LISTED_MAX * sizeof(Pb__MemberStatus *));
-	for (int lists_well = 0; all && answer->mirrors && lists_well <= 1; lists_well++) {
+	weft__roster_visit_unheard(replica, list_unheard, &list);
+	for (int lists_well = 0; lists_well <= 1; lists_well++) {
 		for (unsigned int i = 0; (record = weft__mirror_record(replica->mirroring.protocol, i)); i++) {
 			describe_mirror(record, weft_worker_now(replica->worker), &one);
-			if ((one.health == WEFT_RAFT_WELL) != lists_well ||
-			    weft__raft_membership_find(weft__raft_membership(replica->raft), one.id))
-				continue;
-			answer->mirror_total++;
-			answer->mirrors_unwell += !lists_well;
-			listed_bytes += pb__member_status__get_packed_size(&one);
-			if (answer->n_mirrors == MIRRORS_LISTED_MAX || listed_bytes > MIRRORS_LISTED_MAX_BYTES)
-				continue;
-			all[answer->n_mirrors] = one;
-			answer->mirrors[answer->n_mirrors] = &all[answer->n_mirrors];
-			answer->n_mirrors++;
+			if ((one.health == WEFT_RAFT_WELL) == lists_well &&
+			    !weft__raft_membership_find(membership, one.id) &&
+			    !(one.health == WEFT_RAFT_SILENT && weft__roles_named(membership, one.name)))
+				list_mirror(&list, &one);
 		}
 	}
 }

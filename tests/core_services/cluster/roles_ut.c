@@ -107,6 +107,26 @@ static void guarded_votes_fill_only_vacancies_in_the_order_of_joining(void)
 	guards_votes = false;
 }
 
+static void a_guarded_vote_waits_for_its_host_to_catch_up_on_a_new_disk(void)
+{
+	static const char *const clusters[] = {"AADaa", "AADADaa"};
+	struct raft_member said = {.id = 99, .name = "m3", .flags = FEATURE_LEVEL << ROLE_LEVEL_SHIFT};
+	struct roles_change change;
+
+	for (unsigned int i = 0; i < 2; i++) {
+		make(clusters[i], 3 + 2 * i);
+		roster.guards_votes = true;
+		roster.now_ns += 2000000000;
+		CU_ASSERT_FATAL(weft__roles_admit(&roster, &said, &change));
+		weft__roles_inherit(&roster, &said, &change);
+		CU_ASSERT(change.replaces == 3 && !change.removes && !change.member.voter);
+		membership.members[2] = change.member;
+		CU_ASSERT(!weft__roles_balance(&roster, &change) && !weft__roles_lack_voters(&roster));
+		roster.progress[2] = roster.progress[1];
+		CU_ASSERT(weft__roles_balance(&roster, &change) && change.member.id == 99 && change.member.voter);
+	}
+}
+
 static void any_cluster_settles_and_keeps_its_majority(void)
 {
 	static const char letters[] = "aaasdbtmvloAAASDBTVLO";
@@ -217,6 +237,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_voter_is_replaced_only_when_it_is_long_dead_and_another_is_there),
 		SUITE_CASE(roles_that_are_asked_for_come_first),
 		SUITE_CASE(guarded_votes_fill_only_vacancies_in_the_order_of_joining),
+		SUITE_CASE(a_guarded_vote_waits_for_its_host_to_catch_up_on_a_new_disk),
 		SUITE_CASE(any_cluster_settles_and_keeps_its_majority),
 		SUITE_CASE(a_newcomer_takes_a_name_only_from_one_that_is_silent),
 		SUITE_CASE(a_member_that_moves_keeps_its_vote_and_the_role_that_it_was_given),
