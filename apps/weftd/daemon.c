@@ -18,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft_internal/make_directory.h>
 
 #define REPORT_AGAIN_NS UINT64_C(50000000)
 #define READY_AGAIN_NS UINT64_C(1000000000)
@@ -281,7 +282,22 @@ static void introduce(const struct daemon *daemon, const struct cores *cores)
 			 "no discovery: it waits to be found; founders 1 would begin a cluster");
 }
 
-int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores)
+/* The log stays untouched, since `weft repair` has yet to decide about it. So does the record of the last hand-over. */
+static int open_member_without_log(struct daemon *daemon)
+{
+	struct weft_member_opts opts = daemon->setup->member;
+
+	if (opts.data_dir && weft__directory_make(opts.data_dir) < 0)
+		return -WEFT_EIO;
+	if (opts.data_dir && access(opts.data_dir, R_OK | W_OK | X_OK) < 0)
+		return weft_set_error(weft_error_from_errno(errno), "cannot use %s: %m", opts.data_dir);
+	opts.data_dir = NULL;
+	opts.founders = 0;
+	daemon->setup->services.enrollment_address = NULL;
+	return weft_member_open(&opts, &daemon->member);
+}
+
+int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores, bool is_preflight)
 {
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
 	int rc = notifier_init(&daemon.notifier);
@@ -307,18 +323,16 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 	if (rc == 0)
 		rc = own_connection_create(&setup->control, &setup->services.connection);
 	if (rc == 0)
-		rc = weft_member_open(&setup->member, &daemon.member);
+		rc = is_preflight ? open_member_without_log(&daemon) : weft_member_open(&setup->member, &daemon.member);
 	if (rc == 0)
 		rc = stored_rules_init(&daemon.stored_rules, &daemon.access, daemon.member, setup->member.data_dir);
 	if (rc == 0 && setup->has_overlay)
 		rc = overlay_open(setup, cores, daemon.member, &daemon.overlay);
 	if (rc == 0 && setup->http.ss_family != AF_UNSPEC)
 		rc = http_open(setup, daemon.member, &daemon.http);
-	if (rc == 0)
-		rc = open_discovery(&daemon);
-	if (rc == 0)
-		rc = watch_start(origins->file);
-	if (rc == 0) {
+	if (rc == 0 && !is_preflight)
+		rc = open_discovery(&daemon) ?: watch_start(origins->file);
+	if (rc == 0 && !is_preflight) {
 		introduce(&daemon, cores);
 		rc = serve(&daemon);
 	}

@@ -34,8 +34,8 @@ struct daemon {
 	uint64_t quiet_until_ns; /* about seeds that are refused */
 };
 
-/* Until it has drained (0), or fails and has said why. */
-int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores);
+/* Until it has drained (0), or fails and has said why. A preflight ends before it would contact the cluster. */
+int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores, bool is_preflight);
 /* Reads the settings again, and follows them as far as it can. Gives a remark for the status, "" if all is well. */
 const char *daemon_reload(struct daemon *daemon);
 /* Has the member and the services take over changed access rules. */

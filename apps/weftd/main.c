@@ -24,6 +24,7 @@ static const struct option own_options[] = {
 	{"config", required_argument, NULL, 'c'}, {"check-config", no_argument, NULL, 't'},
 	{"dry-run", no_argument, NULL, 'n'},      {"json", no_argument, NULL, 'j'},
 	{"help", no_argument, NULL, 'h'},         {"version", no_argument, NULL, 'V'},
+	{"preflight", no_argument, NULL, 'p'},
 };
 #define OPTION_COUNT (SETTING_COUNT + sizeof own_options / sizeof *own_options)
 
@@ -54,6 +55,7 @@ static void print_help(void)
 	     "  -t, --check-config   validate the settings and exit\n"
 	     "  -n, --dry-run        print the settings and the core plan, and exit\n"
 	     "      --json           with --dry-run, print JSON\n"
+	     "      --preflight      open the ports and files except Raft's log, and exit\n"
 	     "  -h, --help\n"
 	     "  -V, --version\n\n"
 	     "Settings: --data-dir overrides $WEFT_DATA_DIR, which overrides data_dir in the file.\n"
@@ -155,7 +157,7 @@ static int act(const struct arguments *arguments)
 		status = dry_run(&setup, &cores, arguments->as_json) < 0 ? weft_fail("weftd") : 0;
 	else {
 		data_network_check_verbs(&setup);
-		status = daemon_run(origins, &setup, &cores) < 0;
+		status = daemon_run(origins, &setup, &cores, arguments->action == 'p') < 0;
 	}
 	if (status && !arguments->action && setup.settings->of[SETTING_ENROLLMENT].text)
 		fputs("weftd: if this host has lost files or has a new address, run `weft repair`\n", stderr);
@@ -181,7 +183,7 @@ int main(int argc, char **argv)
 		print_help();
 	else if (arguments.action == 'V')
 		printf("weftd %s\n", weft_version());
-	else if (!arguments.action && check_stack() < 0)
+	else if ((!arguments.action || arguments.action == 'p') && check_stack() < 0)
 		status = weft_fail("weftd");
 	else
 		status = act(&arguments);

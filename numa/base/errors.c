@@ -122,7 +122,7 @@ int weft_error_scope_end(const struct weft_error_scope *scope, int result)
 int weft_fail(const char *prefix)
 {
 	fflush(stderr); /* what the program has printed comes first */
-	weft_log_print("%s: %s", prefix ? prefix : program_invocation_short_name,
+	weft_log_print("%s%s: %s", weft__log_priority(WEFT_LOG_ERROR), prefix ? prefix : program_invocation_short_name,
 		       last_error[0] ? last_error : "failed");
 	weft_log_flush(LOG_LAST_LINES_NS);
 	return 1;

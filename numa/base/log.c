@@ -7,11 +7,15 @@
 
 #include "log_private.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 static const char *const level_names[] = {"error", "warn", "info", "debug"};
 
@@ -20,6 +24,21 @@ static weft_log_sink_fn *current_sink;
 static void *current_user;
 
 static _Atomic enum weft_log_level current_level;
+
+static struct {
+	uint64_t device, inode;
+} journal;
+
+/* At load time, because another thread may change the environment while a line is logged. */
+static __attribute__((constructor)) void find_journal(void)
+{
+	char *text = secure_getenv("JOURNAL_STREAM");
+
+	if (!text)
+		return;
+	journal.device = strtoull(text, &text, 10);
+	journal.inode = *text == ':' ? strtoull(text + 1, NULL, 10) : 0;
+}
 
 void weft_log_set_sink(weft_log_sink_fn *sink, enum weft_log_level max_level, void *user)
 {
@@ -58,6 +77,19 @@ void weft_log(enum weft_log_level level, const char *component, const char *form
 	current_sink(level, component, line, current_user);
 }
 
+/* Children inherit the variable, so it counts only while it names standard error (systemd.exec(5)). */
+const char *weft__log_priority(enum weft_log_level level)
+{
+	static const char *const prefixes[] = {"<3>", "<4>", "<6>", "<7>"};
+	struct stat status;
+	int saved = errno;
+	bool is_journal = journal.inode && fstat(STDERR_FILENO, &status) == 0 && status.st_dev == journal.device &&
+			  status.st_ino == journal.inode;
+
+	errno = saved;
+	return is_journal ? prefixes[level] : "";
+}
+
 void weft__log_format(enum weft_log_level level, const char *component, const char *line, char out[LOG_LINE_BYTES])
 {
 	struct timespec now;
@@ -66,7 +98,8 @@ void weft__log_format(enum weft_log_level level, const char *component, const ch
 
 	clock_gettime(CLOCK_REALTIME, &now);
 	gmtime_r(&now.tv_sec, &utc);
-	len = strftime(out, LOG_LINE_BYTES, "%Y-%m-%dT%H:%M:%S", &utc);
+	len = (size_t)(stpcpy(out, weft__log_priority(level)) - out);
+	len += strftime(out + len, LOG_LINE_BYTES - len, "%Y-%m-%dT%H:%M:%S", &utc);
 	snprintf(out + len, LOG_LINE_BYTES - len, ".%06ldZ %s %s %s", now.tv_nsec / 1000, level_names[level], component,
 		 line);
 }

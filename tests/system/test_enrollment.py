@@ -179,6 +179,8 @@ def test_a_token_with_the_joining_hosts_own_address_is_explained(network):
     assert "this host's own address" in said and said.endswith("not running\n") and "weft init --nic" in said
     assert_untouched(h2)
     assert "`weft leave`, with --force" in weft(h1, "init", "--nic", "eth0").stderr
+    h1.await_cluster()
+    h1.run("weft", "config", "set", "-n", "weft", "upgrade/format", 3, "--timeout", "50s")  # as during an upgrade
     eventually(lambda: "rollback  to 0.2.0 does not apply" in h1.run("weft", "status", check=False).stdout)
     weft(h1, "leave", "--force")
     token = answer(h1, "init", "--nic", "eth0")["token"]

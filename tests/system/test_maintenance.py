@@ -29,6 +29,8 @@ def test_versions_and_the_safety_of_a_restart_and_a_rollback_are_shown(cluster):
     eventually(lambda: "any one host can be restarted now" in succeed(first, "status"), "a safe restart")
     eventually(lambda: status(first)["can_roll_back"], "a safe rollback")
 
+    assert "rollback" not in succeed(first, "status")
+    succeed(first, "config", "set", "-n", "weft", "upgrade/format", 3)  # as during an upgrade
     cluster.kill(third)
     eventually(lambda: "may not be safe: no answer from h3\n" in succeed(first, "status"), "an unknown host")
     assert status(first)["can_roll_back"] is None

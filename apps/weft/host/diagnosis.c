@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft_internal/superseded.h>
 
 #define LOCAL_NS UINT64_C(3000000000)
 #define SILENCE_NS UINT64_C(6000000000) /* the leader notices within this time that a member has stopped */
@@ -65,6 +66,42 @@ static int ask_voters(struct enrollment_client client, struct diagnosis *found)
 				 WEFT_EACCES,
 				 "another cluster with the same CA answers, and does not know this host; to move there, run `weft leave --force` and `weft join`")
 		       : rc;
+}
+
+/* The last term and index that the reply's cluster has recovered of that group, or "". */
+static const char *recovery_of(const json_t *reply, uint64_t group)
+{
+	char key[17];
+
+	snprintf(key, sizeof key, "%016" PRIx64, group);
+	return message_text(json_object_get(reply, "recovered"), key);
+}
+
+/* Voters that return after a recovery can have a leader of their own, so the first answer is not enough. */
+static void look_for_recovery(const struct enrollment_client *all, struct diagnosis *found)
+{
+	for (unsigned int i = 0; i < all->servers.count && found->group && group_of(found->reply) == found->group;
+	     i++) {
+		struct enrollment_client one = *all;
+		json_t *reply = NULL;
+
+		one.servers = (struct servers){1, {all->servers.addresses[i]}};
+		one.group = 0;
+		(void)enrollment_call(&one, json_pack("{ss}", "type", "status"), &reply);
+		if (*recovery_of(reply, found->group)) {
+			json_decref(found->reply);
+			found->reply = json_incref(reply);
+		}
+		json_decref(reply);
+	}
+}
+
+static bool is_superseded(const struct install *install, const struct diagnosis *found)
+{
+	char name[32];
+
+	snprintf(name, sizeof name, SUPERSEDED_FILE_FORMAT, found->group);
+	return found->log && file_exists(install->data_dir, name);
 }
 
 static bool is_serving(const struct diagnosis *found)
@@ -134,6 +171,9 @@ static int observe(const struct install *install, const struct servers *servers,
 				 : is_settled || now_ns() > began_ns + install->timeout_ns)
 			break;
 	}
+	look_for_recovery(&given, found);
+	if (servers)
+		look_for_recovery(&saved, found);
 	found->has_leader = rc == 0 || rc == -WEFT_EACCES;
 	found->fault = rc == -ENROLLMENT_EREMOVED ? FAULT_REMOVED : rc < 0 ? FAULT_NO_CLUSTER : FAULT_NONE;
 	return 0;
@@ -160,7 +200,7 @@ static void compare_with_recovery(struct diagnosis *found)
 	uint64_t term, index;
 
 	snprintf(group, sizeof group, "%016" PRIx64, found->group);
-	term = strtoull(message_text(json_object_get(found->reply, "recovered"), group), &rest, 10);
+	term = strtoull(recovery_of(found->reply, found->group), &rest, 10);
 	index = strtoull(rest, NULL, 10);
 	found->is_log_redundant = index &&
 				  (!log || (!*log->damage && (log->last_term < term ||
@@ -182,7 +222,8 @@ static void classify(const struct install *install, struct diagnosis *found)
 	const json_t *has_majority = json_object_get(found->reply, "has_majority_without");
 
 	/* A leader that answers while this host is stopped has a majority without it. */
-	found->is_log_redundant = found->reply && (!found->is_running || json_is_true(has_majority));
+	found->is_log_redundant = found->reply && !is_superseded(install, found) &&
+				  (!found->is_running || json_is_true(has_majority));
 	if (found->fault == FAULT_REMOVED)
 		conclude(found, FAULT_REMOVED, "%s: run `weft leave` here, and then `weft join`", found->text);
 	else if (runs_elsewhere(found))
@@ -195,6 +236,9 @@ static void classify(const struct install *install, struct diagnosis *found)
 		found->fault = FAULT_REFUSED;
 	else if (is_other_cluster(found))
 		compare_with_recovery(found);
+	else if (is_superseded(install, found))
+		conclude(found, FAULT_OTHER_CLUSTER, "the cluster was recovered without this host%s",
+			 install->is_member ? ", and none of its voters answers: name one with --server" : "");
 	else if (has_bad_log(install, found) &&
 		 (!is_serving(found) || *disk_error || !found->log || *found->log->damage))
 		conclude(found, FAULT_LOG, "Raft's log in %s is %s", install->data_dir,

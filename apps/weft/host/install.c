@@ -442,6 +442,17 @@ int install_set_address(const struct install *install, const union ip_address *a
 	return install_act_as_owner(install, true) ?: rc;
 }
 
+int install_restore_settings(const struct install *install)
+{
+	char backup[PATH_MAX], *old = NULL;
+	int rc = install_act_as_owner(install, false);
+
+	snprintf(backup, sizeof backup, "%s.old", install->settings);
+	rc = rc ?: weft__file_read(backup, &old) ?: file_write(install->settings, old, false);
+	weft__secret_free(old);
+	return install_act_as_owner(install, true) ?: rc;
+}
+
 static int remove_settings(const struct install *install)
 {
 	int rc = install_act_as_owner(install, false);

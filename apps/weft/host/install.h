@@ -76,6 +76,8 @@ int install_commit(const struct install *install, const char *lines, const char 
 void install_undo(const struct install *install);
 /* Replaces the address `enrollment` in the settings, and keeps the previous file beside them. */
 int install_set_address(const struct install *install, const union ip_address *address);
+/* Undoes install_set_address. */
+int install_restore_settings(const struct install *install);
 int install_save_servers(const struct install *install, const struct servers *servers);
 /* Removes the settings, all that is in `home`, and weftd's own files in directories elsewhere. */
 int install_remove(const struct install *install);
@@ -88,6 +90,18 @@ int install_start_member(const struct install *install);
 pid_t install_find_weftd(const struct install *install);
 /* Waits until weftd has handed over and exited. */
 int install_stop(const struct install *install);
+int install_disable(const struct install *install);
+/* Of the systemd unit. With --dir, both are false. */
+struct unit_state {
+	bool is_enabled, is_active;
+};
+struct unit_state install_unit_state(const struct install *install);
+/* If rc is an error, starts or disables the unit again as it was. Returns rc, and keeps its message. */
+int install_restore_unit(const struct install *install, struct unit_state before, int rc);
+/* Runs `weftd --preflight`, which prints why it cannot start. weftd must be stopped. */
+int install_preflight(const struct install *install);
+/* Runs the weftd of this installation or build, or else of $PATH. If it returns, it has printed why, after the command's name. */
+void install_exec_weftd(const char *command, char **argv);
 #define START_COMMAND_BYTES (2 * PATH_MAX + 32)
 void install_start_command(const struct install *install, char out[START_COMMAND_BYTES]);
 /* Prints what the command has done, and with --dir how to start weftd. token may be NULL; only JSON shows it unless shows_token. */

@@ -4,6 +4,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
+#include <libgen.h>
+#include <pwd.h>
 #include <signal.h>
 #include <spawn.h>
 #include <string.h>
@@ -13,9 +16,10 @@
 #define STOP_POLL_US 20000
 #define STOP_POLLS 30000 /* ten minutes, as in the unit */
 
-static int run_systemctl(const struct install *install, const char *verb)
+/* option may be NULL. */
+static int run_systemctl(const struct install *install, const char *verb, const char *option)
 {
-	const char *argv[] = {"systemctl", "--quiet", verb, "--now", "weftd", NULL};
+	const char *argv[] = {"systemctl", "--quiet", verb, option ?: "weftd", option ? "weftd" : NULL, NULL};
 	int status = 0, rc = install_act_as_owner(install, false);
 	pid_t pid;
 
@@ -24,14 +28,89 @@ static int run_systemctl(const struct install *install, const char *verb)
 	else if (rc == 0 && (waitpid(pid, &status, 0) < 0 || status != 0))
 		rc = weft_set_error(
 			WEFT_EIO,
-			"`systemctl %s --now weftd` has failed: see `journalctl -u weftd`, and run this command again",
-			verb);
+			"`systemctl %s%s%s weftd` has failed: see `journalctl -u weftd`, and run this command again",
+			verb, option ? " " : "", option ?: "");
 	return install_act_as_owner(install, true) ?: rc;
 }
 
 int install_start(const struct install *install)
 {
-	return install->dir ? 0 : run_systemctl(install, "enable");
+	return install->dir ? 0 : run_systemctl(install, "enable", "--now");
+}
+
+int install_disable(const struct install *install)
+{
+	return install->dir ? 0 : run_systemctl(install, "disable", NULL);
+}
+
+struct unit_state install_unit_state(const struct install *install)
+{
+	return (struct unit_state){.is_enabled = !install->dir && run_systemctl(install, "is-enabled", NULL) == 0,
+				   .is_active = !install->dir && run_systemctl(install, "is-active", NULL) == 0};
+}
+
+int install_restore_unit(const struct install *install, struct unit_state before, int rc)
+{
+	char message[WEFT_ERROR_BYTES];
+	struct unit_state now;
+
+	if (rc == 0)
+		return 0;
+	snprintf(message, sizeof message, "%s", weft_last_error());
+	now = install_unit_state(install);
+	if (now.is_enabled && !before.is_enabled && install_disable(install) < 0)
+		fprintf(stderr, "weft: %s\n", weft_last_error());
+	if (before.is_active && !now.is_active)
+		fprintf(stderr, "weft: %s\n",
+			run_systemctl(install, "start", NULL) < 0 ? weft_last_error() : "weftd has been started again");
+	return weft_set_error(-rc, "%s", message);
+}
+
+void install_exec_weftd(const char *command, char **argv)
+{
+	static const char *const places[] = {"weftd", "../weftd/weftd"};
+	char self[PATH_MAX] = "", path[PATH_MAX + 32];
+	const char *folder = readlink("/proc/self/exe", self, sizeof self - 1) > 0 ? dirname(self) : NULL;
+
+	for (size_t i = 0; folder && i < sizeof places / sizeof *places; i++) {
+		snprintf(path, sizeof path, "%s/%s", folder, places[i]);
+		execv(path, argv);
+	}
+	execvp("weftd", argv);
+	fprintf(stderr, "%s: weftd, which is looked for beside weft and in $PATH, cannot be run: %s\n", command,
+		strerror(errno));
+}
+
+/* In a child process, and for good. */
+static bool become_owner(const struct install *install)
+{
+	const struct passwd *user = getpwuid(install->uid);
+
+	return getuid() != 0 || install->uid == 0 ||
+	       (seteuid(0) == 0 && (user ? initgroups(user->pw_name, install->gid) : setgroups(0, NULL)) == 0 &&
+		setgid(install->gid) == 0 && setuid(install->uid) == 0);
+}
+
+int install_preflight(const struct install *install)
+{
+	const char *argv[] = {"weftd", "--config", install->settings, "--log", "error", "--preflight", NULL};
+	int status = 0;
+	pid_t pid;
+
+	fflush(stdout);
+	pid = fork();
+	if (pid == 0) {
+		if (dup2(STDERR_FILENO, STDOUT_FILENO) >= 0 && become_owner(install))
+			install_exec_weftd("weft", (char **)(uintptr_t)argv);
+		else
+			perror("weft: cannot run weftd as its user");
+		_exit(1);
+	}
+	if (pid < 0 || waitpid(pid, &status, 0) < 0)
+		return file_error("run", argv[0]);
+	return status ? weft_set_error(WEFT_EIO,
+				       "weftd cannot start: fix what it reports above, and run this command again")
+		      : 0;
 }
 
 int install_start_member(const struct install *install)
@@ -60,7 +139,7 @@ pid_t install_find_weftd(const struct install *install)
 
 int install_stop(const struct install *install)
 {
-	int rc = install->dir ? 0 : run_systemctl(install, "disable");
+	int rc = install->dir ? 0 : run_systemctl(install, "stop", NULL);
 	pid_t pid = rc == 0 ? install_find_weftd(install) : 0;
 
 	if (pid < 0 || (pid > 0 && kill(pid, SIGTERM) < 0 && errno != ESRCH))

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <glob.h>
+#include <ifaddrs.h>
 #include <net/if.h>
 #include <poll.h>
 #include <pwd.h>
@@ -181,6 +182,40 @@ int network_choose_cores(const struct host_network *network, struct polling_core
 		json_decref(record);
 	}
 	return polling_cores_choose(cores, &nic, *network->device);
+}
+
+static bool is_in_subnet(const struct ifaddrs *own, const union ip_address *address)
+{
+	union ip_address base = *address, netmask = *address;
+	struct in6_addr a, b = mapped(address), mask;
+
+	if (!own->ifa_addr || !own->ifa_netmask || own->ifa_addr->sa_family != address->any.sa_family)
+		return false;
+	memcpy(&base, own->ifa_addr, ip_address_len(address));
+	memcpy(&netmask, own->ifa_netmask, ip_address_len(address));
+	a = mapped(&base);
+	mask = mapped(&netmask);
+	for (size_t i = 0; i < sizeof mask; i++)
+		if ((a.s6_addr[i] ^ b.s6_addr[i]) & mask.s6_addr[i])
+			return false;
+	return true;
+}
+
+bool network_is_same_nic(const struct host_network *network, const union ip_address *old)
+{
+	bool has_subnet = false, has_other = false;
+	struct ifaddrs *all;
+
+	if (getifaddrs(&all) < 0)
+		return false;
+	for (const struct ifaddrs *each = all; each; each = each->ifa_next) {
+		if (strcmp(each->ifa_name, network->nic.name) == 0)
+			has_subnet |= is_in_subnet(each, old);
+		else
+			has_other |= !(each->ifa_flags & (IFF_LOOPBACK | IFF_NOARP));
+	}
+	freeifaddrs(all);
+	return has_subnet || !has_other;
 }
 
 static int bind_to(const union ip_address *address, int type)

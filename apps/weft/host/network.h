@@ -27,6 +27,8 @@ int network_choose(const struct install *install, const union ip_address *peer, 
 json_t *network_find_bypass(const char *nic, const char *user);
 /* As polling_cores_choose, for the NIC that carries the data. */
 int network_choose_cores(const struct host_network *network, struct polling_cores *cores);
+/* Whether the chosen NIC is evidently the one that had the old address: it is in that subnet, or the only one. */
+bool network_is_same_nic(const struct host_network *network, const union ip_address *old);
 /* Checks that both ports are free. Gives a socket on the UDP port, or -1 with bypass. */
 int network_reserve(const struct host_network *network, int *udp_fd);
 /* Checks that the probes of a server have arrived at that socket, and that the member at `seed` answers it. */

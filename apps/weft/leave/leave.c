@@ -217,6 +217,7 @@ static int check_self(struct leave *leave, struct enrollment_client *client)
 static int remove_self(struct leave *leave, struct enrollment_client *client)
 {
 	const struct install *install = &leave->install;
+	const struct unit_state unit = install_unit_state(install);
 	struct diagnosis found;
 	int rc = diagnose(install, NULL, &found);
 
@@ -242,13 +243,17 @@ static int remove_self(struct leave *leave, struct enrollment_client *client)
 	if (rc == -WEFT_EUNREACHABLE || rc == -WEFT_ETIMEDOUT)
 		weft_set_error(-rc, "%s; run this command again, or give --force if the cluster is gone",
 			       weft_last_error());
-	return rc == -ENROLLMENT_EREMOVED ? 0 : unlock(leave, client, install->name, rc);
+	return rc == -ENROLLMENT_EREMOVED
+		       ? 0
+		       : install_restore_unit(install, unit, unlock(leave, client, install->name, rc));
 }
 
 /* With its saved recordings, this host's publishers would keep waiting for the cluster's recorders. */
 static int delete_files(const struct install *install)
 {
-	return install_stop(install) ?: weft__saved_recordings_delete(install->cluster, install->name, install->runtime_dir) ?: install_remove(install);
+	int rc = install_stop(install) ?: install_disable(install);
+
+	return rc ?: weft__saved_recordings_delete(install->cluster, install->name, install->runtime_dir) ?: install_remove(install);
 }
 
 static void report(const struct leave *leave, const char *name, bool is_local)

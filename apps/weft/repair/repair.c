@@ -7,15 +7,26 @@
 #include <string.h>
 
 enum { OPTION_DRY_RUN = 256, OPTION_DISCARD_LOG, OPTION_RECOVER, OPTION_SERVER, OPTION_DATA_DIR };
-enum repair_step { STEP_STOP, STEP_SET_ASIDE, STEP_RECOVER, STEP_ADDRESS, STEP_SEEDS, STEP_START, STEP_COUNT };
+/* The steps that can be undone come before the preflight. */
+enum repair_step {
+	STEP_STOP,
+	STEP_ADDRESS,
+	STEP_PREFLIGHT,
+	STEP_SET_ASIDE,
+	STEP_RECOVER,
+	STEP_SEEDS,
+	STEP_START,
+	STEP_COUNT
+};
 
 static const struct {
 	const char *name, *text;
 } steps[STEP_COUNT] = {
 	{"stop", "stop weftd"},
+	{"address", "change the address in the settings to "},
+	{NULL, NULL}, /* it changes nothing, so it is not reported */
 	{"set-aside", "set Raft's log aside"},
 	{"recover", "make this host the only member of its cluster"},
-	{"address", "change the address in the settings to "},
 	{"seeds", "save the cluster's id and seeds"},
 	{"start", "start weftd"},
 };
@@ -103,6 +114,40 @@ static int open_host(struct repair *repair)
 
 /* ---- planning ---- */
 
+/* A voter's TLS handshake shows that packets pass both ways, even while it has no leader. */
+static bool reaches_voter(const struct repair *repair, struct enrollment_client client, const union ip_address *source)
+{
+	const struct servers all = repair->servers.count ? repair->servers : client.servers;
+
+	for (unsigned int i = 0; i < all.count && !client.is_ca_current; i++) {
+		client.servers = (struct servers){1, {all.addresses[i]}};
+		client.source = *source;
+		if (!ip_address_is_same_host(&all.addresses[i], &repair->install.enrollment))
+			(void)enrollment_call(&client, json_pack("{ss}", "type", "status"), NULL);
+	}
+	return client.is_ca_current;
+}
+
+/* If all voters are down or have moved, nobody can confirm the address. It is then kept only if it is no guess. */
+static int check_address(const struct repair *repair, const struct enrollment_client *client, bool is_asked)
+{
+	const struct host_network *network = &repair->network;
+
+	if (reaches_voter(repair, *client, &network->kernel))
+		return 0;
+	if (repair->found.has_leader && reaches_voter(repair, *client, &(union ip_address){.v6 = {0}}))
+		return weft_set_error(
+			WEFT_EUNREACHABLE,
+			"nothing was changed, because the voters answer this host, but not at %s on %s: choose another with --nic",
+			repair->address, network->nic.name);
+	if (is_asked || network_is_same_nic(network, &repair->install.enrollment))
+		return 0;
+	return weft_set_error(
+		WEFT_EUNREACHABLE,
+		"nothing was changed, because no voter answers at %s on %s: bring up the cluster's NIC, or move there regardless with `weft repair --nic %s`",
+		repair->address, network->nic.name, network->nic.name);
+}
+
 static int plan_address(struct repair *repair)
 {
 	struct install *install = &repair->install;
@@ -130,7 +175,7 @@ static int plan_address(struct repair *repair)
 		return weft_set_error(WEFT_ENODEV, "this host has only a loopback address: bring its NIC up");
 	ip_address_format(&repair->network.kernel, repair->address);
 	repair->plan[STEP_ADDRESS] = !ip_address_is_same_host(&repair->network.kernel, &install->enrollment);
-	return 0;
+	return repair->plan[STEP_ADDRESS] ? check_address(repair, &client, is_asked) : 0;
 }
 
 static int plan_recovery(struct repair *repair)
@@ -208,6 +253,8 @@ static int plan(struct repair *repair)
 	/* Without a cluster to join, the next step is `weft restore`, which needs weftd stopped. */
 	plan[STEP_START] &= !(repair->discards_log && found->fault != FAULT_NONE && !found->reply &&
 			      repair->install.is_member);
+	/* A unit has limits and directories of its own, so there only the real start decides. */
+	plan[STEP_PREFLIGHT] = plan[STEP_START] && repair->install.dir && repair->install.is_member;
 	if (plan[STEP_START] || repair->discards_log || found->fault == FAULT_NONE)
 		return 0;
 	if (found->fault == FAULT_NO_CLUSTER)
@@ -245,6 +292,30 @@ static int save_seeds(const struct repair *repair)
 	return rc;
 }
 
+/* weftd cannot start. Returns rc, and keeps its message. */
+static int undo_address(const struct repair *repair, int rc)
+{
+	char message[WEFT_ERROR_BYTES];
+
+	if (rc == 0 || !repair->plan[STEP_ADDRESS])
+		return rc;
+	snprintf(message, sizeof message, "%s", weft_last_error());
+	return install_restore_settings(&repair->install)
+		       ?: weft_set_error(-rc, "%s; the settings have the previous address again", message);
+}
+
+/* A weftd that starts and only lacks a leader keeps running, since the other voters may be repaired next. */
+static int start(const struct repair *repair)
+{
+	const struct install *install = &repair->install;
+	int rc = install_start(install);
+
+	if (rc == 0)
+		return install_start_member(install);
+	rc = install_stop(install) ?: install_preflight(install) ?: weft_set_error(WEFT_EIO, "systemd cannot start weftd: see `journalctl -u weftd`");
+	return undo_address(repair, rc);
+}
+
 static int take_step(struct repair *repair, enum repair_step step)
 {
 	const struct install *install = &repair->install;
@@ -260,8 +331,10 @@ static int take_step(struct repair *repair, enum repair_step step)
 		return install_set_address(install, &repair->network.kernel);
 	case STEP_SEEDS:
 		return save_seeds(repair);
+	case STEP_PREFLIGHT:
+		return undo_address(repair, install_preflight(install));
 	default:
-		return install_start_member(install);
+		return start(repair);
 	}
 }
 
@@ -270,6 +343,7 @@ static int run(struct repair *repair)
 	static const char *const faults[] = {"none",          "stopped", "not-serving", "no-cluster", "log",
 					     "other-cluster", "copy",    "removed",     "refused"};
 	const struct install *install = &repair->install;
+	const struct unit_state unit = install_unit_state(install);
 	char command[START_COMMAND_BYTES] = "";
 	json_t *taken = json_array();
 	int rc;
@@ -282,7 +356,8 @@ static int run(struct repair *repair)
 	for (enum repair_step step = 0; rc == 0 && step < STEP_COUNT; step++) {
 		bool is_operators = step == STEP_START && install->dir;
 
-		if (!repair->plan[step] || (!repair->is_dry_run && (rc = take_step(repair, step)) < 0))
+		if (!repair->plan[step] || (!repair->is_dry_run && (rc = take_step(repair, step)) < 0) ||
+		    !steps[step].name)
 			continue;
 		json_array_append_new(taken, json_string(steps[step].name));
 		if (is_operators && install->has_settings)
@@ -306,7 +381,7 @@ static int run(struct repair *repair)
 					  *repair->set_aside ? json_string(repair->set_aside) : NULL, "command",
 					  *command ? command : NULL));
 	json_decref(taken);
-	return rc;
+	return install_find_weftd(install) ? rc : install_restore_unit(install, unit, rc);
 }
 
 int command_repair(int argc, char **argv)
@@ -315,11 +390,13 @@ int command_repair(int argc, char **argv)
 		options, parse,
 		.doc = "Says why this host does not serve, and fixes what is safe to fix: a lost or damaged log, a new address, or a cluster that was recovered without it. It keeps the settings and credentials, and deletes nothing." INSTALL_EXIT_STATUS};
 	struct repair repair = {0};
-	int status;
+	int rc, status;
 
 	parse_arguments(&argp, argc, argv, &repair);
 	repair.install.awaits_leader = repair.recovers;
-	status = cluster_status(open_host(&repair) ?: diagnose(&repair.install, repair.servers.count ? &repair.servers : NULL, &repair.found) ?: run(&repair));
+	rc = open_host(&repair);
+	rc = rc ?: diagnose(&repair.install, repair.servers.count ? &repair.servers : NULL, &repair.found);
+	status = cluster_status(rc ?: run(&repair));
 	diagnosis_fini(&repair.found);
 	return status;
 }

@@ -211,7 +211,7 @@ void maintenance_print(const struct maintenance *maintenance, const struct weft_
 			       ? ""
 			       : ", so no host can join or leave until one that has it returns");
 	printf("restart   %s%s\n", risk ? "not safe: " : "any one host can be restarted now", risk ?: "");
-	if (maintenance->own)
+	if (maintenance->own && !flag_field(maintenance->upgrade, "finished"))
 		print_rollback(maintenance);
 	if (json_array_size(older))
 		printf("access    the cluster's rules are not enforced by %s: upgrade weftd there\n",

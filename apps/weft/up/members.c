@@ -2,6 +2,7 @@
 /*
  * Starts the members of `weft up`, and hears when they are ready.
  */
+#include "host/install.h"
 #include "up/up.h"
 
 #include <errno.h>
@@ -73,22 +74,6 @@ void up_listen(struct up *up)
 
 /* ---- in the child ---- */
 
-/* The one of this installation, or of this build, before that of $PATH. */
-static void exec_weftd(char **argv)
-{
-	static const char *const places[] = {"weftd", "../weftd/weftd"};
-	char self[PATH_MAX] = "", path[PATH_MAX + 32];
-	const char *folder = readlink("/proc/self/exe", self, sizeof self - 1) > 0 ? dirname(self) : NULL;
-
-	for (size_t i = 0; folder && i < sizeof places / sizeof *places; i++) {
-		snprintf(path, sizeof path, "%s/%s", folder, places[i]);
-		execv(path, argv);
-	}
-	execvp("weftd", argv);
-	fprintf(stderr, "weft up: weftd, which is looked for beside weft and in $PATH, cannot be run: %s\n",
-		strerror(errno));
-}
-
 /* Each weftd plans as if it had the host to itself, so all would poll on the same two cores. */
 static void share_all_cores(void)
 {
@@ -125,7 +110,7 @@ static void become_member(const struct up *up, const struct up_member *member)
 		end++;
 	memcpy(end, up->options, up->option_count * sizeof *end);
 	setenv("WEFT_LOG", "error", 0);
-	exec_weftd((char **)argv);
+	install_exec_weftd("weft up", (char **)argv);
 }
 
 static void exec_next_member(char **argv, void *user)

@@ -112,6 +112,8 @@ static bool receive_raft(struct replica *replica, const char *name, const void *
 			replica->self.name, name);
 		replica->failed = true;
 	}
+	if (rc == -WEFT_EPROTO)
+		weft__superseded_notify(replica, name, data, len_bytes);
 	if (rc < 0)
 		return rc != -WEFT_EPROTO && rc != -WEFT_EVERSION;
 	replica->received_bytes += len_bytes;
@@ -134,6 +136,8 @@ static bool receive_talk(struct replica *replica, const char *name, const void *
 
 	if (!message)
 		return false;
+	if (message->superseded_group)
+		return weft__superseded_receive(replica, name, message);
 	if (message->greeting) {
 		weft__greeting_receive(replica, name, message);
 		return true;

@@ -321,6 +321,8 @@ const struct namesake *weft__namesakes_heir(const struct peer *peer, uint64_t no
 /* clones.c */
 /* Once Raft is started. Keeps a member that has a new address offline until it has checked the previous one. */
 void weft__clone_check_start(struct replica *replica);
+/* The member neither votes nor serves until it restarts, and gives that reason. */
+void weft__replica_stay_offline(struct replica *replica, const char *reason);
 /* Whether the member is offline. */
 bool weft__clone_review(struct replica *replica, uint64_t now_ns);
 /*
@@ -330,6 +332,13 @@ bool weft__clone_review(struct replica *replica, uint64_t now_ns);
 bool weft__clone_admits(struct replica *replica, struct peer *peer, uint64_t id, bool may_replace);
 /* The same, and it sends and receives refusals. */
 bool weft__clone_admits_greeting(struct replica *replica, const char *name, const Pb__Greeting *greeting);
+
+/* superseded.c */
+/* For a Raft message that was refused: tells its sender if this cluster was recovered from that one's. */
+void weft__superseded_notify(struct replica *replica, const char *name, const void *data, size_t len_bytes);
+/* Both return whether the member has gone offline: because of that notice, or of one before its restart. */
+bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice);
+bool weft__superseded_restore(struct replica *replica);
 
 /* own_name.c */
 /* Reports seeds that lead to another member with this one's name, here and to that member. With each round of greetings. */

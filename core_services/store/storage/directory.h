@@ -6,6 +6,7 @@
 #define WEFT_STORAGE_DIRECTORY_H
 
 #include <weft/api.h>
+#include <weft_internal/make_directory.h>
 
 #define LOCK_NAME "lock"
 
@@ -24,8 +25,6 @@ struct file {
 	char name[40];
 };
 
-/* With its parents, durably. */
-WEFT_API int weft__directory_make(const char *path);
 /* It is to be closed after a failure too. */
 WEFT_API int weft__directory_open(struct directory *dir, const char *path);
 WEFT_API void weft__directory_close(struct directory *dir);

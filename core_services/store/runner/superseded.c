@@ -1,0 +1,78 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Fences the voters that return after their cluster was recovered without them, since they could be a second majority. They still
+ * send Raft's messages to their former peers, which answer with a notice. A recovered member never volunteers it, so recovering a
+ * copy of a data directory elsewhere does not stop the original cluster.
+ */
+#include "raft/message.h"
+#include "runner/ca_guard.h"
+#include "runner/runner.h"
+#include "storage/directory.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+#include <weft_internal/superseded.h>
+
+#define ADVICE "it was left out of a recovery, so the other hosts are another cluster now: run `weft repair`"
+
+/* Only a recovery takes a member's id from a group that has held an election to another. */
+static bool supersedes(const struct replica *replica, const struct raft_head *head)
+{
+	char group[17];
+
+	snprintf(group, sizeof group, "%016" PRIx64, head->group);
+	return (head->to == replica->self.id && (head->type == RAFT_MSG_APPEND || head->log_term > 1)) ||
+	       weft__ca_guard_has_record(replica, "recovered/", group);
+}
+
+void weft__superseded_notify(struct replica *replica, const char *name, const void *data, size_t len_bytes)
+{
+	Pb__PeerMessage notice = PB__PEER_MESSAGE__INIT;
+	struct raft_message message;
+	struct peer *peer;
+
+	if (!replica->raft || weft__raft_message_decode(data, len_bytes, &message) < 0 ||
+	    message.head.group == replica->raft_opts.group || !supersedes(replica, &message.head))
+		return;
+	notice.superseded_group = message.head.group;
+	peer = weft__peers_want(&replica->peers, name, false);
+	if (peer)
+		weft__post_talk(replica, peer, &notice);
+}
+
+/* Looks for the file, or creates it. */
+static int open_marker(const struct replica *replica, bool creates)
+{
+	struct directory dir;
+	struct file file = {.dir = &dir, .fd = -1};
+	int rc = weft__directory_open(&dir, replica->opts.data_dir);
+
+	snprintf(file.name, sizeof file.name, SUPERSEDED_FILE_FORMAT, replica->raft_opts.group);
+	rc = rc ?: weft__file_open(&file, creates ? O_WRONLY | O_CREAT : O_RDONLY);
+	if (rc == 0 && creates)
+		rc = weft__directory_sync(&dir);
+	weft__file_close(&file);
+	weft__directory_close(&dir);
+	return rc;
+}
+
+bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice)
+{
+	if (!replica->raft || notice->superseded_group != replica->raft_opts.group ||
+	    notice->group == replica->raft_opts.group || !weft__roles_named(weft__replica_membership(replica), name))
+		return false;
+	weft__replica_stay_offline(replica, ADVICE);
+	if (replica->opts.data_dir && open_marker(replica, true) < 0)
+		weft_log(WEFT_LOG_WARN, "member", "%s; do not restart weftd before `weft repair`", weft_last_error());
+	return true;
+}
+
+bool weft__superseded_restore(struct replica *replica)
+{
+	if (!replica->raft || !replica->opts.data_dir || open_marker(replica, false) < 0)
+		return false;
+	weft__replica_stay_offline(replica, ADVICE);
+	return true;
+}
