@@ -15,6 +15,7 @@
 #include <string.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft_internal/backoff.h>
 #include <weft_internal/link_log.h>
 
 #define RETRY_FIRST_NS UINT64_C(1000000)
@@ -170,9 +171,11 @@ void weft__link_connect_over(struct weft__link *link)
 void weft__link_connect_later(struct weft__link *link)
 {
 	struct weft_worker *worker = link->context->worker;
+	uint64_t pause_ns = weft__backoff_next(&link->connect.retry_ns, RETRY_FIRST_NS, RETRY_MAX_NS,
+					       link->context->node->incarnation + weft_worker_now(worker));
 
 	weft__link_set_state(link, WEFT__LINK_RETRYING);
-	weft_timer_set(worker, &link->connect.retry, weft_worker_now(worker) + link->connect.retry_ns);
+	weft_timer_set(worker, &link->connect.retry, weft_worker_now(worker) + pause_ns);
 }
 
 static void retry_now(struct weft_timer *timer, void *user)
@@ -188,7 +191,7 @@ static void retry_now(struct weft_timer *timer, void *user)
 
 void weft__link_connect_init(struct weft__link *link)
 {
-	link->connect.retry_ns = RETRY_FIRST_NS;
+	link->connect.retry_ns = 0;
 	weft_timer_init(&link->connect.retry, retry_now, link);
 	link->connect.refused.run = connect_refused;
 }
@@ -201,7 +204,7 @@ void weft__link_connect_done(struct weft__link *link)
 			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: those before it failed",
 			 link->peer, link->path->port->driver->name, link->connect.candidate);
 	link->is_peer_full = link->is_suspect = false;
-	link->connect.retry_ns = RETRY_FIRST_NS;
+	link->connect.retry_ns = 0;
 }
 
 void weft__link_connect_came(struct weft__link *link)
@@ -271,5 +274,4 @@ void weft__link_connect_failed(void *port_user, void *request, int error, const 
 		return;
 	}
 	weft__link_connect_later(link);
-	link->connect.retry_ns = link->connect.retry_ns * 2 < RETRY_MAX_NS ? link->connect.retry_ns * 2 : RETRY_MAX_NS;
 }

@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/log.h>
+#include <weft_internal/backoff.h>
 #include <weft_internal/link_log.h>
 
 #define RETRY_FIRST_NS UINT64_C(1000000)
@@ -65,8 +66,9 @@ static void try_next(struct weft__link *link)
 		}
 	}
 	failover->tried = 0;
-	weft__failover_set_timer(link, &failover->retry, failover->retry_ns);
-	failover->retry_ns = failover->retry_ns * 2 < RETRY_MAX_NS ? failover->retry_ns * 2 : RETRY_MAX_NS;
+	weft__failover_set_timer(link, &failover->retry,
+				 weft__backoff_next(&failover->retry_ns, RETRY_FIRST_NS, RETRY_MAX_NS,
+						    link->token + weft_worker_now(link->context->worker)));
 }
 
 void weft__failback_schedule(struct weft__link *link)
@@ -230,7 +232,7 @@ void weft__failover_start(struct weft__link *link)
 	if (!weft__failover_leave_path(link) || !failover->is_initiator)
 		return;
 	failover->tried = 0;
-	failover->retry_ns = RETRY_FIRST_NS;
+	failover->retry_ns = 0;
 	weft_timer_cancel(link->context->worker, &failover->retry);
 	if (!link->connect.is_pending)
 		try_next(link);

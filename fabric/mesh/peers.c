@@ -7,6 +7,7 @@
 
 #include <stdio.h>
 #include <sys/param.h>
+#include <weft_internal/backoff.h>
 
 #define QUEUE_MAX_BYTES (256u << 10)
 #define UNUSED_NS (30000 * OVERLAY_MS)
@@ -113,7 +114,8 @@ static void fail_to_connect(struct mesh_peer *peer, int error)
 
 	peer->error = error;
 	peer->backoff_ns = MIN(MAX(4 * peer->backoff_ns, BACKOFF_MIN_NS), max_ns);
-	peer->connect_ns = now_of(peer->mesh) + peer->backoff_ns;
+	peer->connect_ns = now_of(peer->mesh) +
+			   weft__jitter_ns(peer->backoff_ns, peer->mesh->overlay.context.id + now_of(peer->mesh));
 	fail(peer);
 }
 

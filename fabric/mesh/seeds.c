@@ -7,6 +7,7 @@
 
 #include <sys/param.h>
 #include <weft/address.h>
+#include <weft_internal/backoff.h>
 
 #define SEEDS_MAX 256u
 #define BACKOFF_MIN_NS (20 * OVERLAY_MS)
@@ -38,9 +39,11 @@ static void drop(struct mesh_seed *seed)
 
 static void retry_later(struct mesh_seed *seed)
 {
+	uint64_t now_ns = seed->mesh->overlay.context.now_ns;
+
 	weft_sender_close(&seed->sender);
-	seed->backoff_ns = MIN(MAX(2 * seed->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
-	seed->retry_ns = seed->mesh->overlay.context.now_ns + seed->backoff_ns;
+	seed->retry_ns = now_ns + weft__backoff_next(&seed->backoff_ns, BACKOFF_MIN_NS, BACKOFF_MAX_NS,
+						     seed->mesh->overlay.context.id + now_ns);
 	weft__mesh_wake_at(seed->mesh, seed->retry_ns);
 }
 

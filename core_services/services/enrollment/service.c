@@ -19,6 +19,7 @@
 #include <weft/log.h>
 #include <weft/os.h>
 #include <weft/problem.h>
+#include <weft_internal/backoff.h>
 #include <weft_internal/secure_memory.h>
 
 #define MILLISECOND_NS UINT64_C(1000000)
@@ -147,8 +148,12 @@ static void maintain(struct enrollment *enrollment)
 				       "needs attention: %s", weft_last_error()))
 			weft_log(WEFT_LOG_WARN, "enrollment", "keeps failing: %s", weft_last_error());
 	}
-	enrollment->backoff_ns = has_failed ? MIN(MAX(2 * enrollment->backoff_ns, RETRY_MIN_NS), RETRY_MAX_NS) : 0;
-	enrollment->retry_ns = has_failed ? now_ns() + enrollment->backoff_ns : WEFT_NEVER;
+	enrollment->retry_ns = WEFT_NEVER;
+	if (has_failed)
+		enrollment->retry_ns = now_ns() + weft__backoff_next(&enrollment->backoff_ns, RETRY_MIN_NS,
+								     RETRY_MAX_NS, now_ns());
+	else
+		enrollment->backoff_ns = 0;
 }
 
 static int timeout_ms_until(uint64_t deadline_ns)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/param.h>
 #include <weft/opts.h>
+#include <weft_internal/backoff.h>
 
 #define LIST_INTERVAL_NS (1000 * EVENTS_MS)
 #define HOSTS_PER_WAIT 16u /* so that a background subscription polls 8 quiet hosts a second */
@@ -73,12 +74,12 @@ static void set_status(struct weft_event_subscription *subscription, struct host
 /* It backs off, or the retries for hundreds of hosts would keep a busy weftd busy. */
 static uint64_t retry_time(struct weft_event_subscription *subscription, int status, uint64_t *backoff_ns)
 {
-	uint64_t retry_ns;
+	uint64_t max_ns = status == -WEFT_EACCES && subscription->opts.is_background ? DENIED_RETRY_NS : ERROR_RETRY_NS;
+	uint64_t retry_ns = weft_worker_now(subscription->events->daemon.worker);
 
-	*backoff_ns = status == -WEFT_EAGAIN ? MIN(2 * *backoff_ns ?: BUSY_RETRY_NS, ERROR_RETRY_NS) : ERROR_RETRY_NS;
-	if (status == -WEFT_EACCES && subscription->opts.is_background)
-		*backoff_ns = DENIED_RETRY_NS;
-	retry_ns = weft_worker_now(subscription->events->daemon.worker) + *backoff_ns;
+	if (status != -WEFT_EAGAIN)
+		*backoff_ns = max_ns;
+	retry_ns += weft__backoff_next(backoff_ns, BUSY_RETRY_NS, max_ns, retry_ns);
 	wake_by(subscription, retry_ns);
 	return retry_ns;
 }

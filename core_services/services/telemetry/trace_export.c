@@ -19,6 +19,7 @@
 #include <weft/problem.h>
 #include <weft/random.h>
 #include <weft/ring.h>
+#include <weft_internal/backoff.h>
 
 #define MS UINT64_C(1000000)
 #define QUEUE_SPANS 4096
@@ -191,7 +192,7 @@ static int send_with_retries(struct trace_destination *to, struct trace_batch *b
 			return rc;
 		to->retry_at_ns = now_ns() + batch->retry_after_ns; /* holds for the next batch too */
 		(void)weft_random_system(&random);
-		delay_ns = backoff_ns * 3 / 4 + random % (backoff_ns / 2);
+		delay_ns = weft__jitter_ns(backoff_ns, random);
 		if (backoff_ns > BACKOFF_LAST_NS || MAX(to->retry_at_ns, now_ns() + delay_ns) >= deadline_ns)
 			return rc;
 		/* A busy collector is waited for. An absent one gets one more attempt in a flush, so that exits are quick. */

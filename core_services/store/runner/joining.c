@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft/hash.h>
+#include <weft_internal/backoff.h>
 #include <weft_internal/upgrade.h>
 
 #define PAUSE_MIN_NS (5 * RUNNER_MS)
@@ -252,7 +253,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		weft__greet(replica, PEER_OF(at));
 	}
 	weft__own_name_check(replica);
-	joining->greet_ns = now_ns + joining->pause_ns;
+	joining->greet_ns = now_ns + weft__jitter_ns(joining->pause_ns, replica->self.id + now_ns);
 	if (joining->pause_ns < PAUSE_MAX_NS)
 		joining->pause_ns += joining->pause_ns / 4;
 }

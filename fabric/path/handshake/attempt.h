@@ -20,6 +20,7 @@ struct weft__connect_attempt {
 	uint64_t wait_ns, timeout_ns, give_up_ns;
 	uint64_t first_step_ns; /* how long the cookie took */
 	uint64_t delay_ns;      /* of its listener, if that is slow */
+	uint64_t hold_ns;       /* before the next message, as a busy listener has asked */
 	unsigned int steps;     /* messages sent, without retransmissions */
 	int error;
 	const char *why;

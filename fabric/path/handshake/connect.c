@@ -3,6 +3,7 @@
  * The connector: retransmits its connect request until it gets a reply or times out.
  */
 #include "path/handshake/attempt.h"
+#include "path/handshake/retry_time.h"
 #include "path/transmit/control_frames.h"
 
 #include <stdio.h>
@@ -11,6 +12,7 @@
 #include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/hash.h>
+#include <weft_internal/backoff.h>
 
 #define GIVE_UP_NS UINT64_C(2000000000)
 #define TIMED_STEPS_MAX 4u /* the rest share the last timeout, so that a peer cannot draw a handshake out */
@@ -98,10 +100,13 @@ void weft__attempt_send(struct weft__connect_attempt *attempt)
 	attempt->delay_ns = slow ? slow->delay_ns : 0;
 	/* Each step has the whole timeout: starting again would only add to the work of a peer that is slow. */
 	if (attempt->steps++ < TIMED_STEPS_MAX)
-		attempt->give_up_ns = now_ns + attempt->timeout_ns;
+		attempt->give_up_ns = now_ns + attempt->hold_ns + attempt->timeout_ns;
 	attempt->wait_ns = attempt->steps <= TIMED_STEPS_MAX ? MAX(floor_ns, MIN(took_ns, WAIT_MAX_NS)) : floor_ns;
 	attempt->wait_ns = MAX(attempt->wait_ns, attempt->delay_ns);
-	send_request(attempt);
+	if (attempt->hold_ns)
+		weft_timer_set(attempt->device->opts.runner, &attempt->timer, now_ns + attempt->hold_ns);
+	else
+		send_request(attempt);
 }
 
 static void fail_by_mtu(struct weft__connect_attempt *attempt)
@@ -120,7 +125,8 @@ static void on_timer(struct weft_timer *timer, void *user)
 	uint64_t now_ns = weft__device_now(attempt->device);
 
 	attempt->give_up_ns += now_ns - timer->deadline_ns; /* time that this thread stalled does not count */
-	attempt->had_timeout = true;
+	attempt->had_timeout = !attempt->hold_ns;
+	attempt->hold_ns = 0;
 	if (attempt->route->payload_max < WEFT__PAYLOAD_MIN)
 		fail_by_mtu(attempt);
 	else if (now_ns < attempt->give_up_ns + SLOW_TIMEOUT_DELAYS * attempt->delay_ns)
@@ -264,6 +270,8 @@ static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__
 		return;
 	}
 	attempt->first_step_ns = step_took_ns(attempt);
+	attempt->hold_ns = weft__jitter_ns(MIN(reply->code * WEFT__RETRY_UNIT_NS, WEFT__RETRY_MAX_NS),
+					   attempt->handshake.from_path);
 	if (attempt->handshake.features & WEFT__FEATURE_MODES && !attempt->session)
 		weft__tls_client_begin(attempt, reply);
 	else

@@ -33,7 +33,7 @@ struct weft__handshake {
 	uint64_t incarnation;
 	uint64_t features; /* CONNECT, ACCEPT: enum weft__feature */
 	uint16_t steer;    /* the sender's port for the path */
-	uint32_t code;     /* REFUSE: enum weft_error. CONNECT: the port that takes the reply */
+	uint32_t code;     /* REFUSE: enum weft_error. CONNECT: the port that takes the reply. COOKIE: retry_time.h */
 	bool has_cookie;
 	unsigned char cookie[WEFT__COOKIE_BYTES];
 	struct weft_hello hello; /* COOKIE: the key hint. REFUSE: enum weft__refusal. Either may be missing */

@@ -4,6 +4,7 @@
  */
 #include "path/device.h"
 #include "path/handshake/accepted.h"
+#include "path/handshake/retry_time.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -183,6 +184,7 @@ static void on_request(struct weft__path_device *device, const struct weft__hand
 		if (security) {
 			cookie.features = weft__device_mode(device);
 			cookie.steer = weft__net_port_steer(device->listener); /* a shared NIC needs it */
+			cookie.code = weft__retry_time_ms(device->secure.busy_until_ns, weft__device_now(device));
 			cookie.hello.len_bytes = WEFT__SECURE_KEY_ID_BYTES;
 			security->module->key_hint(security->credentials, cookie.hello.bytes);
 		}

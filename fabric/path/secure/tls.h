@@ -27,6 +27,7 @@ struct weft__device_secure {
 	struct weft_list keys;
 	struct weft_list half_open; /* handshakes that peers have begun, oldest first */
 	unsigned int half_open_count;
+	uint64_t busy_until_ns; /* when the handshakes so far will have taken only half of the runner's time */
 	struct weft_timer timer;
 	struct weft_work_item on_reset;
 	struct weft__refusal_log log;

@@ -5,6 +5,7 @@
  */
 #include "path/device.h"
 #include "path/handshake/accepted.h"
+#include "path/handshake/retry_time.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -193,9 +194,13 @@ bool weft__tls_server_on_request(struct weft__path_device *device, const struct 
 			weft__tls_log_plaintext(device, &packet->from);
 		return false;
 	}
-	if (request->form == WEFT__FORM_TLS && security && mode == weft__device_mode(device))
+	if (request->form == WEFT__FORM_TLS && security && mode == weft__device_mode(device)) {
+		uint64_t began_ns = weft__device_now(device);
+
 		on_piece(device, request, packet);
-	else
+		weft__retry_time_charge(&device->secure.busy_until_ns, began_ns, weft__device_now(device));
+	} else {
 		refuse(device, request, packet, weft__tls_refuse_mode(device, mode), 0);
+	}
 	return true;
 }

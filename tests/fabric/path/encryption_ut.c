@@ -3,6 +3,7 @@
  * Encrypted packets, handshakes and renewals, on a network that drops, alters and forges.
  */
 #include "encrypted_nodes.h"
+#include "path/handshake/retry_time.h"
 
 #define NONCES_MAX 100000u
 
@@ -275,6 +276,40 @@ static void a_slow_listener_is_awaited_and_not_flooded(void)
 	finish();
 }
 
+static void only_a_listener_that_stays_busy_sends_a_retry_time(void)
+{
+	uint64_t busy_ns = 0, now_ns = 0;
+
+	for (; now_ns < 10000 * MS; now_ns += 2 * MS)
+		weft__retry_time_charge(&busy_ns, now_ns, now_ns + MS);
+	weft__retry_time_charge(&busy_ns, now_ns, 20000 * MS); /* one stall */
+	CU_ASSERT_EQUAL(weft__retry_time_ms(busy_ns, 20000 * MS), 0);
+	for (now_ns = 20000 * MS; now_ns < 30000 * MS; now_ns += MS)
+		weft__retry_time_charge(&busy_ns, now_ns, now_ns + MS);
+	CU_ASSERT_EQUAL(weft__retry_time_ms(busy_ns, now_ns), 2000);
+	CU_ASSERT_EQUAL(weft__retry_time_ms(busy_ns, now_ns + 2000 * MS), 0);
+}
+
+static void a_connector_waits_for_the_retry_time_but_not_beyond_its_limit(void)
+{
+	struct weft__path_device *listener;
+	struct weft_sender *sender;
+
+	begin(1472, 0, NULL);
+	listener = port_of(&test.b)->device;
+	listener->secure.busy_until_ns = weft__device_now(listener) + 60000 * MS;
+	end_open(&test.c, "c", "1", NULL);
+	test.tap = count_tls_requests;
+	requests = 0;
+	sender = sender_open(&test.c, "b", NULL);
+	pass(1400 * MS);
+	CU_ASSERT_EQUAL(requests, 0);
+	carry(64, 1); /* a link that is open is not held up */
+	pass(1200 * MS);
+	CU_ASSERT_EQUAL(weft_sender_status(sender), 0);
+	finish();
+}
+
 static unsigned int renewals;
 
 /* In place of each packet to b, a reset for it goes to a. */
@@ -436,6 +471,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_burst_of_handshakes_is_bounded_and_keeps_nobody_out),
 		SUITE_CASE(hosts_that_fill_the_table_of_handshakes_keep_nobody_out),
 		SUITE_CASE(a_slow_listener_is_awaited_and_not_flooded),
+		SUITE_CASE(only_a_listener_that_stays_busy_sends_a_retry_time),
+		SUITE_CASE(a_connector_waits_for_the_retry_time_but_not_beyond_its_limit),
 		SUITE_CASE(a_forged_reset_is_ignored_and_a_restart_is_noticed),
 		SUITE_CASE(a_key_rotates_under_traffic_and_the_link_still_fails_over),
 		SUITE_CASE(a_peer_whose_key_was_removed_is_cut_off_even_if_it_evades_the_handshake),
