@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`weft repair` and `weft leave` check their result, and leave the host as it was if they refuse."""
+import json
 import os
 import re
 import shutil
@@ -116,6 +117,28 @@ def test_voters_that_return_after_a_recovery_stop_serving(cluster: Cluster) -> N
         cluster.start(host)
     await_healthy(hosts)
     assert succeed(h1, "config", "get", "key") == "kept\n"
+
+
+@pytest.mark.full
+def test_a_recovery_by_hand_fences_the_old_voter_but_an_old_copy_fences_nobody(cluster: Cluster) -> None:
+    h1, h2 = cluster.up(2, voters=1, security="key")
+    for host in h1, h2:
+        cluster.kill(host)
+    data = cluster.directory / "h2-data"
+    copy = shutil.copytree(data, cluster.directory / "copy")
+    h2.run("weft", "raft", "recover", "--yes", data)
+    cluster.start(h2)
+    cluster.start(h1).expect("left out of a recovery")
+    cluster.kill(h1)
+    cluster.founders = [h2]
+    h3 = cluster.join("--role", "voter")
+    succeed(h3, "raft", "add", "--role", "learner", "h2")
+    cluster.kill(h2)
+    shutil.rmtree(data)
+    copy.rename(data)
+    cluster.start(h2)
+    eventually(lambda: json.loads(h2.run("weft", "status", "--json", check=False).stdout or "{}").get("refused", 0) > 9)
+    succeed(h3, "config", "set", "key", 1)
 
 
 def test_only_lines_for_the_journal_have_priorities(cluster: Cluster) -> None:

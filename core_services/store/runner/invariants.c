@@ -46,11 +46,11 @@ void weft__replica_assert_invariants(const struct replica *replica)
 void weft__replica_assert_change(const struct replica *replica, const struct roles_change *change)
 {
 	const struct raft_membership *membership = weft__raft_membership(replica->raft);
-	const struct raft_member *namesake = weft__roles_named(membership, change->member.name);
+	const struct raft_member *previous = weft__roles_named(membership, change->member.name);
 
 	WEFT_ASSERT(weft__replica_leads(replica) && change->refusal == REFUSAL_NONE);
 	/* A new member has no log, so it enters without a vote, and under a name that is free or that it takes over. */
 	if (!weft__raft_membership_find(membership, change->member.id))
 		WEFT_ASSERT(!change->removes && !change->member.voter &&
-			    change->replaces == (namesake ? namesake->id : 0));
+			    change->replaces == (previous ? previous->id : 0));
 }

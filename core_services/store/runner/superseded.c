@@ -17,14 +17,20 @@
 
 #define ADVICE "it was left out of a recovery, so the other hosts are another cluster now: run `weft repair`"
 
-/* Only a recovery takes a member's id from a group that has held an election to another. */
+/* Only a cluster from `weft init` records that. */
+static bool was_recovered_from(const struct replica *replica, uint64_t group)
+{
+	char name[17];
+
+	snprintf(name, sizeof name, "%016" PRIx64, group);
+	return weft__ca_guard_has_record(replica, "recovered/", name);
+}
+
+/* The recovered member has kept its id, so another group that knows this id is an earlier one. */
 static bool supersedes(const struct replica *replica, const struct raft_head *head)
 {
-	char group[17];
-
-	snprintf(group, sizeof group, "%016" PRIx64, head->group);
-	return (head->to == replica->self.id && (head->type == RAFT_MSG_APPEND || head->log_term > 1)) ||
-	       weft__ca_guard_has_record(replica, "recovered/", group);
+	return (head->to == replica->self.id && weft__storage_is_recovered(replica->storage)) ||
+	       was_recovered_from(replica, head->group);
 }
 
 void weft__superseded_notify(struct replica *replica, const char *name, const void *data, size_t len_bytes)
@@ -61,7 +67,8 @@ static int open_marker(const struct replica *replica, bool creates)
 bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice)
 {
 	if (!replica->raft || notice->superseded_group != replica->raft_opts.group ||
-	    notice->group == replica->raft_opts.group || !weft__roles_named(weft__replica_membership(replica), name))
+	    notice->group == replica->raft_opts.group || was_recovered_from(replica, notice->group) ||
+	    !weft__roles_named(weft__replica_membership(replica), name))
 		return false;
 	weft__replica_stay_offline(replica, ADVICE);
 	if (replica->opts.data_dir && open_marker(replica, true) < 0)

@@ -75,6 +75,11 @@ static int begin_group(struct storage *storage, const struct summary *summary, u
 	return rc;
 }
 
+bool weft__storage_is_recovered(const struct storage *storage)
+{
+	return storage->wal.batches.state.recovered_group;
+}
+
 static int recover(struct storage *storage, uint64_t group)
 {
 	struct summary summary = weft__summary(&storage->dir, weft__storage_snapshot(storage));

@@ -33,6 +33,8 @@ int weft__storage_open(const struct storage_opts *opts, struct storage **out);
 void weft__storage_close(struct storage **storage);
 
 const struct storage_identity *weft__storage_identity(const struct storage *storage);
+/* Whether a recovery has begun the group in this directory. */
+bool weft__storage_is_recovered(const struct storage *storage);
 /* Before the first write, as often as need be. Waits until it is durable. */
 int weft__storage_set_identity(struct storage *storage, const struct storage_identity *identity);
 
