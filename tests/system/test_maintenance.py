@@ -70,6 +70,7 @@ def test_a_rollback_is_not_safe_after_any_recorder_or_a_sparse_file(cluster):
     eventually(lambda: len(status(host)["rollback_obstacles"] or ()) == 2, "both obstacles")
     recorder.stop()
     cluster.restart(host)
+    succeed(host, "config", "set", "-n", "weft", "upgrade/format", 3)  # as during an upgrade
     eventually(lambda: "a recorder" in succeed(host, "status") and "sparse files" in succeed(host, "status"))
     for marker in cluster.directory.glob("h1-data/had-*"):
         marker.unlink()
