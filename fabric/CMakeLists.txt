@@ -5,7 +5,7 @@ weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
 target_sources(weft_fabric PRIVATE
                wire/control.c
                context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c
-               context/op.c context/region.c
+               context/op.c context/region.c context/trim.c
                link/connect.c link/failback.c link/failover.c link/failover_timeout.c link/flush.c link/idle.c link/link.c link/numbers.c
                link/path_switch.c link/pending.c link/promise.c link/replay.c link/resume.c link/retain.c link/rx.c
                link/lend.c link/standby_probe.c link/state.c link/table.c link/transfer_time.c link/tx.c link/window.c

@@ -3,6 +3,7 @@
  * A switch is opened and closed.
  */
 #include "member/switch_private.h"
+#include "shm/unshare.h"
 
 #include <stdlib.h>
 #include <weft/assert.h>
@@ -84,6 +85,8 @@ static int listen_for_leaves(struct weft_switch *sw)
 	opts.user = sw;
 	opts.incarnation = from->incarnation;
 	rc = weft_device_open(sw->shm, &opts, &sw->device);
+	if (rc == 0 && from->driver->caps & WEFT_NET_LEAF_MEMORY) /* the NIC registers the leaves' mappings */
+		weft__shm_keep_mappings(sw->device);
 	if (rc == -WEFT_EADDRINUSE)
 		return weft_set_error(WEFT_EADDRINUSE,
 				      "another process shares a network as \"%s\" on this machine: end it, or choose "

@@ -75,41 +75,23 @@ static void set_bit(uint64_t *bits, uint32_t segment_id)
 	bits[segment_id / 64] |= UINT64_C(1) << segment_id % 64;
 }
 
-static int say_share(struct shm_path *path, uint32_t segment_id)
-{
-	const struct weft_segment *segment = weft_arena_segment(path->device->opts.arena, segment_id);
-	struct shm_wire wire = {.magic = SHM_WIRE_MAGIC,
-				.version = WEFT__SHM_VERSION,
-				.type = SHM_SHARE,
-				.rings.segment_id = segment_id};
-	int rc;
-
-	if (!segment)
-		return 0;
-	wire.segment_len_bytes[0] = segment->len_bytes;
-	rc = shm_wire_send(path->control_fd, &wire, &segment->fd, 1);
-	if (rc == 0)
-		set_bit(path->share_sent, segment_id);
-	return rc;
-}
-
-static int say_shared(struct shm_path *path, uint32_t segment_id)
+static int say(struct shm_path *path, enum shm_message_type type, uint32_t segment_id)
 {
 	struct shm_wire wire = {.magic = SHM_WIRE_MAGIC,
 				.version = WEFT__SHM_VERSION,
-				.type = SHM_SHARED,
+				.type = (uint16_t)type,
 				.rings.segment_id = segment_id};
 
-	return shm_wire_send(path->control_fd, &wire, NULL, 0);
+	return type == SHM_SHARE ? shm_offer(path, segment_id) : shm_wire_send(path->control_fd, &wire, NULL, 0);
 }
 
 /* False when the rest must wait. To a peer that has closed nothing is said; what it said before, its farewell perhaps, is
  * still to be read. */
-static bool say_each(struct shm_path *path, uint64_t *due, int (*say)(struct shm_path *path, uint32_t segment_id))
+static bool say_each(struct shm_path *path, uint64_t *due, enum shm_message_type type)
 {
 	for (unsigned int i = 0; i < SHM_SEGMENTS / 64; i++)
 		for (; due[i]; due[i] &= due[i] - 1)
-			if (say(path, i * 64 + (unsigned int)__builtin_ctzll(due[i])) == -WEFT_EAGAIN)
+			if (say(path, type, i * 64 + (unsigned int)__builtin_ctzll(due[i])) == -WEFT_EAGAIN)
 				return false;
 	return true;
 }
@@ -120,12 +102,13 @@ static void say_again(struct weft_timer *timer, void *user);
  * A peer that is stopped, or slow, reads nothing, and the socket becomes full. That ends nothing: what is due is noted, at
  * most once for each segment, and said when there is room again.
  */
-static void say_due(struct shm_path *path)
+void shm_control_flush(struct shm_path *path)
 {
 	struct weft_worker *runner = path->device->opts.runner;
 
 	if (!path->control_open || weft_timer_is_set(&path->due_timer) ||
-	    (say_each(path, path->shared_due, say_shared) && say_each(path, path->share_due, say_share)))
+	    (say_each(path, path->shared_due, SHM_SHARED) && say_each(path, path->unshare.answers_due, SHM_UNSHARED) &&
+	     say_each(path, path->unshare.due, SHM_UNSHARE) && say_each(path, path->share_due, SHM_SHARE)))
 		return;
 	weft_timer_init(&path->due_timer, say_again, path);
 	weft_timer_set(runner, &path->due_timer, weft_worker_now(runner) + DUE_NS);
@@ -134,7 +117,7 @@ static void say_due(struct shm_path *path)
 static void say_again(struct weft_timer *timer, void *user)
 {
 	(void)timer;
-	say_due(user);
+	shm_control_flush(user);
 }
 
 /* The peer shares a segment: it is mapped, and then the peer told. */
@@ -145,7 +128,7 @@ static int on_share(struct shm_path *path, const struct shm_wire *wire, int fd)
 	if (rc < 0)
 		return rc;
 	set_bit(path->shared_due, wire->rings.segment_id);
-	say_due(path);
+	shm_control_flush(path);
 	return 0;
 }
 
@@ -165,7 +148,7 @@ static int on_shared(struct shm_path *path, uint32_t segment_id)
 void shm_control_share(struct shm_path *path, uint32_t segment_id)
 {
 	set_bit(path->share_due, segment_id);
-	say_due(path);
+	shm_control_flush(path);
 }
 
 /* ---- what the peer says ---- */
@@ -182,6 +165,10 @@ static int handle(struct shm_path *path, const struct shm_wire *wire, int *fds, 
 		return on_share(path, wire, fds[0]);
 	case SHM_SHARED:
 		return on_shared(path, wire->rings.segment_id);
+	case SHM_UNSHARE:
+		return shm_on_unshare(path, wire->rings.segment_id);
+	case SHM_UNSHARED:
+		return shm_on_unshared(path, wire->rings.segment_id);
 	case SHM_BYE:
 		path->bye_received = true;
 		return 0;

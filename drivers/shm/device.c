@@ -23,6 +23,8 @@ static void device_close(struct weft_device **out)
 		shm_control_stop(path);
 		shm_path_free(path);
 	}
+	if (device->arena_watch.worker)
+		weft__arena_unwatch(device->opts.arena, &device->arena_watch);
 	shm_watch_close(device);
 	shm_foreign_join();
 	free(device->name);
@@ -133,7 +135,7 @@ static int port_open(struct weft_device *base, const struct weft_port_opts *opts
 
 /*
  * The runner is the caller or does not run, and the worker's thread is quiet. Loans are forgotten, not reused: their pool
- * ends with the port, and its segments stay as they are until the arena goes. Rings of peers that still live are kept,
+ * ends with the port, and its segments stay as they are for those who map them. Rings of peers that still live are kept,
  * since their memory would be another path's next.
  */
 static void port_close(struct weft_port **out)

@@ -43,6 +43,7 @@ int shm_half_make(struct shm_path *path, struct shm_wire *wire, int fds[SHM_FDS_
 	rings = weft_arena_segment(path->device->opts.arena, path->carving.segment_id);
 	armed = weft_arena_segment(path->device->opts.arena, port->armed_carving.segment_id);
 	life = weft_arena_segment(path->device->opts.arena, wire->life.segment_id);
+	wire->options = path->device->keeps_mappings ? 0 : SHM_READS_UNSHARE;
 	wire->segment_len_bytes[0] = rings->len_bytes;
 	wire->segment_len_bytes[1] = armed->len_bytes;
 	fds[0] = rings->fd;
@@ -108,6 +109,7 @@ int shm_half_join(struct shm_path *path, const struct shm_wire *wire, const int 
 	if (wire->life.offset_bytes)
 		path->peer_life =
 			&((const struct shm_life *)(const void *)(life->base + wire->life.offset_bytes))->word;
+	path->unshare.peer_reads = wire->options & SHM_READS_UNSHARE;
 	path->ring_fd = WEFT_CLOSE_ON_FORK(fds[--*fd_count]);
 	return 0;
 }

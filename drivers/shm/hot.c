@@ -110,6 +110,7 @@ bool shm_hot_follow(struct shm_path *path, struct shm_rx *rx, const unsigned cha
 	    __builtin_add_overflow(move.offset_bytes, (uint64_t)move.slots * SHM_SLOT_BYTES, &end_bytes) ||
 	    end_bytes > map->len_bytes)
 		return false;
+	path->ring_segments[rx - path->rx] = move.segment_id + 1;
 	rx->units = (const struct shm_unit *)(const void *)(map->base + move.offset_bytes);
 	rx->mask = move.slots * SHM_LINE_UNITS - 1;
 	shm_rx_publish(rx);

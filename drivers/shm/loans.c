@@ -200,6 +200,7 @@ bool shm_loan_check(struct shm_path *path, const struct shm_loan *loan, struct w
 	if (path->borrowed >= SHM_LOANS || index >= SHM_LOANS || path->books->held[index])
 		return false;
 	path->books->held[index] = loan->loan_id + 1;
+	path->books->held_segment[index] = (uint16_t)loan->segment_id;
 	path->borrowed++;
 	frame->loan_data = map->base + loan->offset_bytes;
 	frame->loan_len_bytes = loan->len_bytes;

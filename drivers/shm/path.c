@@ -48,6 +48,7 @@ void shm_path_free(struct shm_path *path)
 	shm_path_leave_port(path);
 	shm_watch_leave(path);
 	weft_list_remove(&path->in_device);
+	shm_unshare_free(path);
 	shm_mappings_free(path);
 	if (path->carving.base)
 		weft_arena_uncarve(path->device->opts.arena, &path->carving);
@@ -251,7 +252,9 @@ int shm_path_share(struct weft_path *base, uint32_t segment_id)
 		return 0;
 	message.with.numbers[1] = segment_id;
 	/* No room in its mailbox: tx says -WEFT_ENXIO again, and this is tried again. */
-	if (weft_worker_post(path->device->opts.runner, &message) == 0)
+	if (weft_worker_post(path->device->opts.runner, &message) == 0) {
 		path->shared[segment_id] = SHM_SHARE_ASKED;
+		weft__arena_ref_id(path->device->opts.arena, segment_id);
+	}
 	return 0;
 }

@@ -25,6 +25,7 @@ static struct shm_shares *shares_of(struct shm_path *path)
 int shm_shares_add(struct shm_path *path, uint32_t segment_id, int fd)
 {
 	struct shm_shares *shares = shares_of(path);
+	struct shm_borrowed *borrowed;
 	struct weft_mapping *mapping;
 	int rc;
 
@@ -32,7 +33,12 @@ int shm_shares_add(struct shm_path *path, uint32_t segment_id, int fd)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the segments of a peer");
 	if (segment_id >= SHM_SEGMENTS || atomic_load_explicit(&shares->by_id[segment_id], memory_order_relaxed))
 		return weft_set_error(WEFT_EPROTO, "a peer shares segment %u twice, or its id is invalid", segment_id);
-	mapping = calloc(1, sizeof *mapping);
+	for (borrowed = shares->closing; borrowed; borrowed = borrowed->next)
+		if (borrowed->mapping.segment_id == segment_id)
+			return weft_set_error(WEFT_EPROTO, "a peer shares segment %u before it is unmapped",
+					      segment_id);
+	borrowed = calloc(1, sizeof *borrowed);
+	mapping = borrowed ? &borrowed->mapping : NULL;
 	if (!mapping)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a segment of a peer");
 	rc = shm_mapping_open(path, fd, path->base.peer.incarnation, segment_id, SHM_PATH_BYTES, mapping);

@@ -15,6 +15,7 @@
 #include <sched.h>
 #include <weft/driver.h>
 #include <weft_internal/local_socket.h>
+#include <weft_internal/reclaim.h>
 
 #define SHM_EXPRESS_SLOTS 64u
 #define SHM_HOT_RINGS_MAX 64u         /* of a device; 64 KiB each */
@@ -50,14 +51,32 @@ struct shm_lent {
 	bool has_completion; /* the application is told of its release, and may be waiting for that */
 };
 
+struct shm_borrowed {
+	struct weft_mapping mapping;
+	struct shm_borrowed *next;
+};
+
+/* Bitmaps of segment ids; see unshare.c. All but `dropped` are the runner's. */
+struct shm_unshare {
+	bool peer_reads;
+	uint64_t offered[SHM_SEGMENTS / 64];         /* ours that the peer was sent; pinned unless peer_reads */
+	uint64_t due[SHM_SEGMENTS / 64];             /* ours that need an UNSHARE */
+	uint64_t unanswered[SHM_SEGMENTS / 64];      /* ours that have closed, until UNSHARED */
+	uint64_t answers_due[SHM_SEGMENTS / 64];     /* the peer's that need an UNSHARED */
+	_Atomic uint64_t dropped[SHM_SEGMENTS / 64]; /* ours that the worker is to forget */
+};
+
 /*
  * What we borrow from the peer, and the segments that it lies in, by their ids. The runner maps them and puts them in; the
- * worker looks them up. An entry stays until the path is freed.
+ * worker looks them up. An entry stays until the peer unshares it, or the path is freed.
  */
 struct shm_shares {
 	uint64_t mapped_bytes; /* the runner's */
 	_Atomic(struct weft_mapping *) by_id[SHM_SEGMENTS];
+	struct shm_borrowed *closing; /* the runner's: unshared, until the worker has checked them */
+	_Atomic uint64_t to_check[SHM_SEGMENTS / 64], checked[SHM_SEGMENTS / 64];
 	/* the worker's */
+	uint16_t held_segment[SHM_LOANS];
 	uint32_t held[SHM_LOANS];    /* by the index in the loan's id: the id plus 1, or 0 when we do not hold it */
 	uint32_t pending[SHM_LOANS]; /* releases that are not sent yet */
 };
@@ -107,12 +126,13 @@ enum shm_notify_event {
 	SHM_NOTIFY_PROVEN = 1 << 3,   /* likewise */
 	SHM_NOTIFY_DOWN = 1 << 4,
 	SHM_NOTIFY_LAST = 1 << 5,
-	SHM_NOTIFY_SOCKET = 1 << 6, /* see handover.h */
+	SHM_NOTIFY_SOCKET = 1 << 6,  /* see handover.h */
+	SHM_NOTIFY_UNSHARE = 1 << 7, /* see unshare.c */
 };
 
 struct shm_work {
 	/* For the runner; separate, so that closing never overtakes a request to share. */
-	struct weft_work_item grow, close;
+	struct weft_work_item grow, unmap, close;
 	struct weft_work_item start, notify; /* for the worker */
 };
 
@@ -190,6 +210,9 @@ struct shm_path {
 
 	struct shm_work work;
 	struct shm_handover handover;
+	struct shm_unshare unshare;
+	uint32_t ring_segments
+		[WEFT_CLASS_COUNT]; /* the worker's: the id plus 1 of where the peer has moved a ring, or 0 */
 };
 
 enum shm_share { SHM_SHARE_NONE, SHM_SHARE_ASKED, SHM_SHARE_DONE };
@@ -249,6 +272,8 @@ struct shm_device {
 	struct weft_list watches; /* threads that tell of deaths */
 	int watch_fd;             /* by which they tell the runner; -1 until the first path */
 	struct weft_fd_watch died_watch;
+	struct weft__arena_watch arena_watch; /* from the first share on */
+	bool keeps_mappings;                  /* see weft__shm_keep_mappings */
 };
 
 /* ---- tx.c, flush.c and rx.c: the hot part ---- */
@@ -365,6 +390,16 @@ int shm_shares_add(struct shm_path *path, uint32_t segment_id, int fd);
 const struct weft_mapping *shm_shares_find(struct shm_path *path, uint32_t segment_id);
 const struct weft_mapping *shm_path_mapping_of(struct weft_path *path, const void *loan_data);
 
+/* ---- unshare.c: segments that close while the path is up; on the runner, unless the name says otherwise ---- */
+/* Sends a SHARE, unless the segment has closed. As shm_wire_send. */
+int shm_offer(struct shm_path *path, uint32_t segment_id);
+/* The peer's UNSHARE and UNSHARED: 0 or -WEFT_EPROTO. */
+int shm_on_unshare(struct shm_path *path, uint32_t segment_id);
+int shm_on_unshared(struct shm_path *path, uint32_t segment_id);
+void shm_unshare_on_worker(struct shm_path *path);
+void shm_unmap_checked(struct weft_work_item *item, unsigned int events);
+void shm_unshare_free(struct shm_path *path);
+
 /* ---- pause.c: descriptors that are not looked at for a while; on the runner ---- */
 /* Takes the watch away and adds it again a little later. */
 void shm_pause_begin(struct shm_pause *pause, struct weft_worker *runner, struct weft_fd_watch *watch);
@@ -377,6 +412,8 @@ int shm_control_start(struct shm_path *path);
 int shm_control_undo(struct shm_path *path);
 void shm_control_stop(struct shm_path *path);
 void shm_control_share(struct shm_path *path, uint32_t segment_id);
+/* Sends what is due about segments, now or when the socket has room. */
+void shm_control_flush(struct shm_path *path);
 void shm_control_bye(struct shm_path *path);
 /* Ends all paths of a process that is shunned, if it is: see foreign.h. */
 void shm_control_shun(struct shm_device *device, int64_t who);

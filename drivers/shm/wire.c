@@ -32,7 +32,7 @@ int shm_wire_decode(const void *bytes, size_t len_bytes, struct shm_wire *out)
 		return -WEFT_EPROTO;
 	if (wire.version != WEFT__SHM_VERSION || wire.features)
 		return -WEFT_EVERSION;
-	if (wire.type < SHM_ATTACH || wire.type > SHM_SOCKET || wire.hello_len_bytes > WEFT_HELLO_MAX)
+	if (wire.type < SHM_ATTACH || wire.type > SHM_UNSHARED || wire.hello_len_bytes > WEFT_HELLO_MAX)
 		return -WEFT_EPROTO;
 	if (wire.type == SHM_ATTACH || wire.type == SHM_ACCEPT)
 		for (unsigned int i = 0; i < WEFT_CLASS_COUNT; i++)

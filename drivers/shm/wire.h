@@ -13,13 +13,17 @@
 enum shm_message_type {
 	/* connector: where my rings, armed line and word of life are, with their segments and an end of my bell */
 	SHM_ATTACH = 1,
-	SHM_ACCEPT, /* listener: the same */
-	SHM_REFUSE, /* listener: error and why */
-	SHM_SHARE,  /* a segment, with its descriptor */
-	SHM_SHARED, /* the segment is mapped */
-	SHM_BYE,    /* nothing more comes; I have given back what I held */
-	SHM_SOCKET, /* a UDP socket or an error, with a note in hello; only if it was asked for (handover.h) */
+	SHM_ACCEPT,   /* listener: the same */
+	SHM_REFUSE,   /* listener: error and why */
+	SHM_SHARE,    /* a segment, with its descriptor */
+	SHM_SHARED,   /* the segment is mapped */
+	SHM_BYE,      /* nothing more comes; I have given back what I held */
+	SHM_SOCKET,   /* a UDP socket or an error, with a note in hello; only if it was asked for (handover.h) */
+	SHM_UNSHARE,  /* a shared segment has closed; only to a peer with SHM_READS_UNSHARE */
+	SHM_UNSHARED, /* it is unmapped, and its id may be shared again */
 };
+
+enum shm_option { SHM_READS_UNSHARE = 1 << 0 };
 
 #define SHM_WIRE_MAGIC UINT32_C(0x54464557) /* "WEFT" */
 #define SHM_FDS_MAX 4
@@ -45,7 +49,8 @@ struct shm_wire {
 	struct shm_place life; /* offset 0: none, and the descriptor is the armed line's once more */
 	uint32_t slots[WEFT_CLASS_COUNT];
 	uint16_t hello_len_bytes;
-	uint16_t reserved[3];
+	uint16_t options; /* of ATTACH and ACCEPT: enum shm_option; unknown bits are ignored */
+	uint16_t reserved[2];
 	unsigned char hello[WEFT_HELLO_MAX]; /* of REFUSE: why, as text */
 };
 

@@ -57,6 +57,8 @@ static void run_notify(struct weft_work_item *item, unsigned int events)
 		shm_path_share(&path->base, path->hot.carving.segment_id); /* in time for the next burst */
 	if (events & SHM_NOTIFY_SHARED)
 		take_mapped_shares(path);
+	if (events & SHM_NOTIFY_UNSHARE)
+		shm_unshare_on_worker(path);
 	if (events & SHM_NOTIFY_SOCKET)
 		shm_handover_deliver(path);
 	if (events & SHM_NOTIFY_FORSAKEN)
@@ -74,6 +76,7 @@ static void run_notify(struct weft_work_item *item, unsigned int events)
 void shm_work_init(struct shm_path *path)
 {
 	path->work = (struct shm_work){.grow.run = run_grow,
+				       .unmap.run = shm_unmap_checked,
 				       .close.run = run_close,
 				       .start.run = run_start,
 				       .notify.run = run_notify};
@@ -83,6 +86,7 @@ void shm_work_init(struct shm_path *path)
 void shm_work_cancel(struct shm_path *path)
 {
 	weft_work_cancel(path->device->opts.runner, &path->work.grow);
+	weft_work_cancel(path->device->opts.runner, &path->work.unmap);
 	weft_work_cancel(path->device->opts.runner, &path->work.close);
 	weft_work_cancel(path->device->opts.runner, &path->handover.send);
 	if (!path->port)

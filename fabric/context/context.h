@@ -36,10 +36,30 @@ struct weft__grow_failure {
 	char why[WEFT_ERROR_BYTES];
 };
 
+/* memory.c: the attempts to grow that the node's limit has refused in a row. */
+struct weft__over_quota {
+	uint64_t retry_ns; /* no attempt before then */
+	uint64_t first_ns, last_ns;
+	size_t len_bytes;    /* of the buffer; 0: none was refused */
+	size_t free_bytes;   /* the least that the pool had meanwhile */
+	unsigned int rounds; /* attempts before which all workers had trimmed their pools */
+};
+
+/* trim.c: shrinking the pool. */
+struct weft__pool_trimmer {
+	struct weft_timer idle;
+	uint64_t period_ns;
+	uint64_t grown_ns, shrunk_ns;   /* the last growth, and the last idle trim since then or 0 */
+	struct weft_work_item pressure; /* on the worker */
+	struct weft_work_item collect;  /* on the runner */
+	_Atomic bool is_pending;        /* the worker has yet to give up its free segments */
+};
+
 /* memory.c: growth of the pool. */
 struct weft__memory {
-	size_t refused_bytes; /* a segment of this size exceeds the node's limit; SIZE_MAX: none has yet */
+	size_t refused_bytes; /* a segment of this size has exceeded the node's limit; SIZE_MAX: none since there was room */
 	size_t largest_bytes; /* capacity of the largest segment */
+	size_t first_bytes;   /* capacity of the first, which stays */
 	size_t next_bytes;    /* size of the next one */
 	int numa;             /* the preferred NUMA node; -1: any */
 	bool is_growing;
@@ -47,8 +67,10 @@ struct weft__memory {
 	struct weft_work_item grown;
 	const struct weft_segment *segment;
 	size_t least_bytes;
-	bool is_over_quota;
+	bool is_over_quota, were_pools_trimmed;
 	struct weft__grow_failure failure;
+	struct weft__over_quota quota;
+	struct weft__pool_trimmer trimmer;
 };
 
 /* Retries where nothing signals the end of backpressure. channel/ handles it. */

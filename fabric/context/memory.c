@@ -4,10 +4,14 @@
  */
 #include "context/memory.h"
 
+#include "context/trim.h"
+
 #include <stdio.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 #include <weft_internal/lender_stalls.h>
+#include <weft_internal/reclaim.h>
 
 #define GROWING "more memory is being mapped: try again after a turn"
 #define FIRST_MEMORY_BYTES ((size_t)1 << 20)
@@ -16,6 +20,11 @@
 #define RETRY_NS UINT64_C(50000000)          /* after the system has refused memory */
 #define GIVE_UP_NS UINT64_C(500000000)       /* of such refusals, until callers get an error */
 #define REFUSE_NS UINT64_C(2000000000)       /* and until a peer whose message does not fit is disconnected */
+#define TRIM_WAIT_NS UINT64_C(5000000000)    /* for workers that do not poll, and so keep their free segments */
+#define TRIM_RETRY_NS UINT64_C(1000000)
+#define TRIM_ROUNDS 3u    /* the first asks for the segments, and the second may just miss them */
+#define SEGMENT_SHARE 64u /* of memory_max_bytes: what one small buffer may keep in use, unless the pool is busy */
+#define DIVIDED_MIN_BYTES ((size_t)3 << 20)
 
 /* On the worker's NUMA node if there is room. On the runner, or before it runs. */
 static int allocate(struct weft__context *context, size_t len_bytes, const struct weft_segment **out)
@@ -31,10 +40,18 @@ static int allocate(struct weft__context *context, size_t len_bytes, const struc
 	return weft_arena_grow_near(context->node->arena, len_bytes, -1, out);
 }
 
+static size_t divided_bytes(const struct weft__context *context)
+{
+	return MAX(context->node->opts.memory_max_bytes / SEGMENT_SHARE, DIVIDED_MIN_BYTES);
+}
+
 static int adopt(struct weft__context *context, const struct weft_segment *segment)
 {
 	size_t len_bytes = segment->len_bytes - SEGMENT_HEAD_BYTES;
-	int rc = weft_pool_adopt(context->pool, segment);
+	size_t least_bytes = context->memory.least_bytes;
+	int rc = least_bytes > MAX(len_bytes / 2, divided_bytes(context))
+			 ? weft__pool_adopt_dedicated(context->pool, segment)
+			 : weft_pool_adopt(context->pool, segment);
 
 	if (rc < 0)
 		return rc;
@@ -87,6 +104,50 @@ static bool try_adopt(struct weft__context *context, const struct weft_segment *
 	return !failure->segment;
 }
 
+/* Whether the refusals so far say nothing about this buffer any more. */
+static bool is_refusal_stale(const struct weft__context *context, size_t len_bytes)
+{
+	const struct weft__over_quota *quota = &context->memory.quota;
+	struct weft_pool_stats pool;
+
+	weft_pool_describe(context->pool, &pool);
+	return !quota->len_bytes || len_bytes < quota->len_bytes ||
+	       pool.free_bytes >= quota->free_bytes + SEGMENT_HEAD_BYTES ||
+	       weft_worker_now(context->worker) - quota->last_ns > REFUSE_NS;
+}
+
+static void note_over_quota(struct weft__context *context, size_t len_bytes)
+{
+	struct weft__over_quota *quota = &context->memory.quota;
+	uint64_t now_ns = weft_worker_renew_now(context->worker);
+	struct weft_pool_stats pool;
+
+	context->memory.refused_bytes = MIN(context->memory.refused_bytes, len_bytes);
+	weft_pool_describe(context->pool, &pool);
+	if (is_refusal_stale(context, len_bytes) ||
+	    (len_bytes > context->memory.largest_bytes && quota->len_bytes <= context->memory.largest_bytes))
+		*quota = (struct weft__over_quota){.first_ns = now_ns, .len_bytes = len_bytes};
+	quota->free_bytes = quota->rounds ? MIN(quota->free_bytes, pool.free_bytes) : pool.free_bytes;
+	quota->last_ns = now_ns;
+	quota->rounds += context->memory.were_pools_trimmed || now_ns - quota->first_ns > TRIM_WAIT_NS;
+	quota->retry_ns = now_ns + (quota->rounds < TRIM_ROUNDS ? TRIM_RETRY_NS : RETRY_NS);
+}
+
+/* Whether no segment can hold the buffer, and the limit allows for none although all free ones have closed. */
+static bool is_beyond_limit(struct weft__context *context, size_t len_bytes)
+{
+	struct weft__memory *memory = &context->memory;
+
+	if (len_bytes <= memory->largest_bytes)
+		return false;
+	if (len_bytes + memory->first_bytes + 2 * SEGMENT_HEAD_BYTES > context->node->opts.memory_max_bytes) {
+		memory->refused_bytes = MIN(memory->refused_bytes, len_bytes);
+		return true;
+	}
+	return memory->quota.rounds >= TRIM_ROUNDS && memory->quota.len_bytes > memory->largest_bytes &&
+	       !is_refusal_stale(context, len_bytes);
+}
+
 static void grown(struct weft_work_item *item, unsigned int events)
 {
 	struct weft__context *context = WEFT_CONTAINER_OF(item, struct weft__context, memory.grown);
@@ -95,11 +156,16 @@ static void grown(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	context->memory.is_growing = false;
-	if (context->memory.is_over_quota) { /* for good: nothing is ever taken from the limit */
-		if (least_bytes && least_bytes < context->memory.refused_bytes)
-			context->memory.refused_bytes = least_bytes;
+	if (context->memory.is_over_quota) {
+		note_over_quota(context, least_bytes ? least_bytes : 1);
 	} else if (!segment || !try_adopt(context, segment)) {
 		note_failure(context, least_bytes ? least_bytes : 1);
+	} else {
+		if (least_bytes >= context->memory.refused_bytes) {
+			context->memory.refused_bytes = SIZE_MAX;
+			context->memory.quota = (struct weft__over_quota){0};
+		}
+		weft__trim_later(context);
 	}
 	context->retry.wait_ns = WEFT__RETRY_FIRST_NS;
 	if (segment && weft_timer_is_set(&context->retry.timer)) /* senders may wait for this memory */
@@ -112,9 +178,11 @@ static void runner_grow(struct weft_worker *runner, const struct weft_message *m
 	struct weft__grow_failure *failure = &context->memory.failure;
 	const struct weft_segment *segment = failure->segment;
 	size_t best_bytes = message->with.numbers[1], least_bytes = message->with.numbers[2];
-	int rc = segment ? 0 : allocate(context, best_bytes, &segment);
+	int rc;
 
 	(void)runner;
+	weft__arena_collect(context->node->arena);
+	rc = segment ? 0 : allocate(context, best_bytes, &segment);
 	/* A limit of the system may allow for half: segments are few, and each takes a descriptor. */
 	while (rc < 0 && least_bytes < best_bytes) {
 		best_bytes = rc == -WEFT_EQUOTA || best_bytes / 2 < least_bytes ? least_bytes : best_bytes / 2;
@@ -125,22 +193,17 @@ static void runner_grow(struct weft_worker *runner, const struct weft_message *m
 	context->memory.segment = segment;
 	context->memory.least_bytes = least_bytes;
 	context->memory.is_over_quota = rc == -WEFT_EQUOTA;
+	context->memory.were_pools_trimmed = rc < 0 && weft__trim_all(context->node);
 	weft_work_post(context->worker, &context->memory.grown, 0);
 }
 
-int weft__context_grow(struct weft__context *context, size_t len_bytes)
+static int grow(struct weft__context *context, size_t len_bytes)
 {
 	struct weft_message message = {.run = runner_grow};
 	struct weft__grow_failure *failure = &context->memory.failure;
+	struct weft_pool_stats pool;
 	size_t wanted;
 
-	if (len_bytes > context->memory.largest_bytes && len_bytes >= context->memory.refused_bytes)
-		return weft_set_error(WEFT_ENOMEM,
-				      "no memory for a message of %zu bytes: memory_max_bytes %zu of node \"%s\" "
-				      "does not allow for it besides the memory in use",
-				      len_bytes, context->node->opts.memory_max_bytes, context->node->name);
-	if (context->ports[0] && (len_bytes >= context->memory.refused_bytes || failure->len_bytes))
-		weft__shm_report_empty_pool(context->ports[0]);
 	if (context->memory.is_growing)
 		return weft_set_error_static(WEFT_EAGAIN, GROWING);
 	if (failure->len_bytes && len_bytes >= failure->len_bytes &&
@@ -150,14 +213,16 @@ int weft__context_grow(struct weft__context *context, size_t len_bytes)
 	/* A driver has looked already, or somebody wants more than there can be. */
 	if (wanted < len_bytes || wanted >= context->memory.refused_bytes || failure->len_bytes)
 		wanted = len_bytes;
-	if (wanted >= context->memory.refused_bytes)
+	if (wanted >= context->memory.refused_bytes &&
+	    weft_worker_now(context->worker) < context->memory.quota.retry_ns)
 		return weft_set_error_static(
 			WEFT_EAGAIN, "all of memory_max_bytes is in use: try again when buffers have been released");
 	message.with.pointers[0] = context;
 	message.with.numbers[2] = wanted;
 	/* Doubling: a small program stays small, a busy one soon has whole segments. */
-	if (wanted < context->memory.next_bytes)
-		wanted = context->memory.next_bytes;
+	weft_pool_describe(context->pool, &pool);
+	wanted = MAX(wanted, MIN(context->memory.next_bytes,
+				 MAX(divided_bytes(context), (pool.total_bytes - pool.free_bytes) / 2)));
 	if (context->memory.next_bytes < (size_t)32 << 20)
 		context->memory.next_bytes *= 2;
 	message.with.numbers[1] = wanted;
@@ -166,12 +231,24 @@ int weft__context_grow(struct weft__context *context, size_t len_bytes)
 	return weft_set_error_static(WEFT_EAGAIN, GROWING);
 }
 
+int weft__context_grow(struct weft__context *context, size_t len_bytes)
+{
+	if (!is_beyond_limit(context, len_bytes))
+		return grow(context, len_bytes);
+	context->memory.quota = (struct weft__over_quota){
+		0}; /* the caller may free memory on any worker, and try again */
+	return weft_set_error(WEFT_ENOMEM,
+			      "no memory for a message of %zu bytes: memory_max_bytes %zu of node \"%s\" "
+			      "does not allow for it besides the memory in use",
+			      len_bytes, context->node->opts.memory_max_bytes, context->node->name);
+}
+
 void weft__context_more_memory(void *port_user, size_t len_bytes)
 {
 	struct weft_error_scope scope;
 
 	weft_error_scope_begin(&scope);
-	(void)weft__context_grow(port_user, len_bytes);
+	(void)grow(port_user, len_bytes);
 	weft_error_scope_end(&scope, 0); /* no call of the application has failed */
 }
 
@@ -200,6 +277,7 @@ int weft__context_open_pool(struct weft__context *context, size_t first_bytes)
 		first_bytes = networked ? FIRST_NETWORK_MEMORY_BYTES : FIRST_MEMORY_BYTES;
 	context->memory.refused_bytes = SIZE_MAX;
 	context->memory.grown.run = grown;
+	weft__trim_init(context);
 	weft_pool_opts_init(&opts, sizeof opts);
 	opts.remote_put_slots = 2; /* the least: its buffers are put by its own worker only */
 	rc = weft_pool_open(&opts, &context->pool);
@@ -207,6 +285,7 @@ int weft__context_open_pool(struct weft__context *context, size_t first_bytes)
 		rc = allocate(context, first_bytes, &segment);
 	if (rc == 0)
 		rc = adopt(context, segment);
+	context->memory.first_bytes = context->memory.largest_bytes;
 	context->memory.next_bytes = first_bytes * 4;
 	return rc;
 }
@@ -216,5 +295,6 @@ void weft__context_close_pool(struct weft__context *context)
 	if (!context->pool)
 		return;
 	weft_work_cancel(context->worker, &context->memory.grown);
+	weft__trim_fini(context);
 	weft_pool_close(&context->pool);
 }

@@ -14,8 +14,8 @@ int weft__context_open_pool(struct weft__context *context, size_t first_bytes);
 int weft__check_initial_memory(size_t first_bytes);
 void weft__context_close_pool(struct weft__context *context);
 /*
- * The pool had no buffer of len_bytes: asks the runner for more memory. -WEFT_EAGAIN, or -WEFT_ENOMEM when there can never
- * be one: the node's limit does not allow for it, and no segment that there is could hold it; or the system keeps refusing it.
+ * The pool had no buffer of len_bytes: asks the runner for more memory. -WEFT_EAGAIN, or -WEFT_ENOMEM when
+ * the node's limit does not allow for it besides the segments in use, and no segment that there is could hold it; or the system keeps refusing it.
  */
 int weft__context_grow(struct weft__context *context, size_t len_bytes);
 /* The same for a driver that had no buffer. */

@@ -61,6 +61,8 @@ int weft_arena_open(const struct weft_arena_opts *given, struct weft_arena **out
 	pthread_mutex_init(&arena->lock, NULL); /* with default attributes it cannot fail here */
 	arena->opts = *opts;
 	weft_list_init(&arena->segments);
+	weft_list_init(&arena->retired);
+	weft_list_init(&arena->watches);
 	*out = arena;
 	return 0;
 }
@@ -78,6 +80,7 @@ void weft_arena_close(struct weft_arena **arena)
 {
 	if (!*arena)
 		return;
+	weft__arena_collect(*arena);
 	WEFT_LIST_FOR_EACH(link, &(*arena)->segments)
 		discard(*arena, WEFT_CONTAINER_OF(link, struct arena_segment, link));
 	pthread_mutex_destroy(&(*arena)->lock);
@@ -96,7 +99,7 @@ static int reserve(struct weft_arena *arena, size_t len_bytes, uint32_t *segment
 	fits = len_bytes <= arena->opts.max_bytes - total_bytes && arena->last_id < UINT32_MAX;
 	if (fits) {
 		arena->total_bytes += len_bytes;
-		*segment_id = ++arena->last_id;
+		*segment_id = weft__mem_arena_new_id(arena);
 	}
 	pthread_mutex_unlock(&arena->lock);
 	if (fits)
@@ -121,6 +124,7 @@ static int open_segment(struct weft_arena *arena, size_t len_bytes, int numa_nod
 	rc = weft_segment_open(&opts, out);
 	if (!rc)
 		return 0;
+	weft__arena_unref_id(arena, opts.segment_id);
 	pthread_mutex_lock(&arena->lock);
 	arena->total_bytes -= len_bytes;
 	pthread_mutex_unlock(&arena->lock);
@@ -198,12 +202,11 @@ int weft_arena_grow_near(struct weft_arena *arena, size_t len_bytes, int numa_no
 
 const struct weft_segment *weft_arena_segment(struct weft_arena *arena, uint32_t segment_id)
 {
-	struct arena_segment *entry;
+	const struct weft_segment *segment = weft__arena_pin(arena, segment_id);
 
-	pthread_mutex_lock(&arena->lock);
-	entry = weft__mem_arena_find(arena, segment_id);
-	pthread_mutex_unlock(&arena->lock);
-	return entry ? &entry->segment : NULL;
+	if (!segment) /* the caller may remember that this id has no segment */
+		weft__arena_ref_id(arena, segment_id);
+	return segment;
 }
 
 void weft_arena_describe(struct weft_arena *arena, struct weft_arena_stats *out)

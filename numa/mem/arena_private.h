@@ -8,8 +8,10 @@
 
 #include <weft/arena.h>
 #include <weft/list.h>
+#include <weft_internal/reclaim.h>
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #define ARENA_LINE_BYTES 64
 
@@ -19,6 +21,7 @@ struct arena_segment {
 	uint64_t *lines_taken; /* NULL: a data segment */
 	size_t line_count;
 	size_t carved_bytes;
+	uint64_t pins;
 };
 
 struct weft_arena {
@@ -27,6 +30,8 @@ struct weft_arena {
 	struct weft_list segments;
 	uint32_t last_id;
 	size_t total_bytes;
+	struct weft_list retired, watches;
+	_Atomic uint32_t id_refs[WEFT__REUSED_SEGMENT_IDS]; /* of the segment itself, and of drivers; needs no lock */
 };
 
 /*
@@ -35,6 +40,8 @@ struct weft_arena {
  */
 int weft__mem_arena_add(struct weft_arena *arena, size_t len_bytes, int numa_node, bool control,
 			struct arena_segment **out);
+/* With the lock held. The id comes with a reference. */
+uint32_t weft__mem_arena_new_id(struct weft_arena *arena);
 /* With the lock held. */
 struct arena_segment *weft__mem_arena_find(struct weft_arena *arena, uint32_t segment_id);
 

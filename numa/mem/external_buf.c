@@ -20,7 +20,7 @@ void weft__external_buf_init(struct weft__external_buf *external, const void *da
 static const struct pool_segment *segment_at(const struct weft_pool *pool, const void *data, uint64_t *offset_bytes)
 {
 	for (const struct pool_segment *segment = pool->segments; segment; segment = segment->next) {
-		uintptr_t base = (uintptr_t)segment->fixed[0].data - segment->fixed[0].offset_bytes;
+		uintptr_t base = (uintptr_t)segment->blocks[1].data - POOL_BLOCK_BYTES;
 
 		*offset_bytes = (uintptr_t)data - base;
 		if (*offset_bytes < (segment->block_count + UINT64_C(1)) * POOL_BLOCK_BYTES)
@@ -46,7 +46,7 @@ struct weft_buf *weft__pool_buf_at(const struct weft_pool *pool, const void *dat
 	const struct pool_segment *segment = segment_at(pool, data, &offset_bytes);
 	const struct weft_pool_block *block;
 
-	if (!segment || offset_bytes < segment->fixed[0].offset_bytes)
+	if (!segment || offset_bytes < (segment->is_dedicated ? POOL_BLOCK_BYTES : segment->fixed[0].offset_bytes))
 		return NULL;
 	block = &segment->blocks[offset_bytes / POOL_BLOCK_BYTES];
 	for (unsigned int i = 0; offset_bytes < POOL_BLOCK_BYTES && i < POOL_SLAB_CLASSES; i++)

@@ -88,9 +88,10 @@ static struct weft_buf *get_run(struct weft_pool *pool, size_t len_bytes)
 
 	if (!first && weft__mem_slabs_reclaim(pool))
 		first = weft__mem_run_get(pool, block_count);
-	if (!first)
+	if (first)
+		first->size_class = block_count == 1 ? POOL_CLASS_BLOCK : POOL_CLASS_RUN;
+	else if (!(first = weft__mem_dedicated_get(pool, block_count)))
 		return NULL;
-	first->size_class = block_count == 1 ? POOL_CLASS_BLOCK : POOL_CLASS_RUN;
 	buf = pool_buf_init(pool, first, 0, block_count * POOL_BLOCK_BYTES);
 	buf->blocks = (uint16_t)block_count;
 	return buf;
@@ -162,6 +163,8 @@ void weft_buf_put(struct weft_buf *buf)
 	pool->stats.free_bytes += buf->capacity_bytes;
 	if (buf->size_class < POOL_SLAB_CLASSES)
 		weft__mem_slab_put(pool, buf);
+	else if (buf->size_class == POOL_CLASS_DEDICATED)
+		buf->block->state = POOL_BLOCK_FREE;
 	else
 		weft__mem_run_put(pool, buf->block, buf->blocks);
 }

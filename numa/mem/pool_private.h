@@ -21,8 +21,9 @@
 #define POOL_BLOCK_BYTES ((size_t)1 << 20)
 #define POOL_LEN_MAX ((size_t)1 << 30)
 #define POOL_SLAB_CLASSES 4
-#define POOL_CLASS_BLOCK 4 /* one block */
-#define POOL_CLASS_RUN 5   /* several */
+#define POOL_CLASS_BLOCK 4     /* one block */
+#define POOL_CLASS_RUN 5       /* several */
+#define POOL_CLASS_DEDICATED 6 /* the only buffer of its segment */
 /* Runs of this length or more share the last bucket; no buffer is longer. */
 #define POOL_RUN_MAX (POOL_LEN_MAX / POOL_BLOCK_BYTES)
 #define POOL_BUCKET_WORDS (POOL_RUN_MAX / 64 + 1)
@@ -49,7 +50,8 @@ struct weft_pool_block {
 	uint32_t run_blocks; /* FREE: in a run's first and last block */
 	uint32_t buf_count, carved_count, used_count;
 	uint16_t size_class;
-	uint16_t state;
+	uint8_t state;
+	bool was_used; /* a buffer or slab has begun here since the last idle trim */
 };
 
 struct pool_segment {
@@ -58,6 +60,9 @@ struct pool_segment {
 	uint32_t block_count; /* without block 0 */
 	struct weft_buf *bufs;
 	size_t bufs_bytes;
+	const struct weft_segment *segment;
+	bool is_dedicated; /* its blocks are in no bucket, and it has no slabs; the state of block 1 is that of all */
+	uint64_t use_count, last_use; /* if so; last_use is the pool's count of gets */
 	struct weft_pool_block fixed[POOL_SLAB_CLASSES];
 	struct weft_pool_block blocks[]; /* an edge, block 1 onwards, an edge */
 };
@@ -69,10 +74,10 @@ struct weft_pool {
 	size_t bucket_count;
 	uint64_t bucket_map[POOL_BUCKET_WORDS];
 	struct weft_pool_stats stats;
-	size_t low_water_bytes; /* 0: an eighth */
-	size_t refused_bytes;   /* see weft_pool_refuse */
-	struct pool_segment *segments;
-	struct weft_mpsc *remote; /* of struct weft_buf * */
+	size_t low_water_bytes;        /* 0: an eighth */
+	size_t refused_bytes;          /* see weft_pool_refuse */
+	struct pool_segment *segments; /* newest first */
+	struct weft_mpsc *remote;      /* of struct weft_buf * */
 	_Alignas(WEFT_CACHE_LINE) _Atomic size_t wanted_bytes;
 };
 
@@ -83,6 +88,8 @@ bool weft__mem_runs_allow(struct weft_pool *pool, uint32_t block_count);
 void weft__mem_run_put(struct weft_pool *pool, struct weft_pool_block *first, uint32_t block_count);
 /* The first of block_count blocks, their state not FREE any more; NULL if there are not so many in a row. */
 struct weft_pool_block *weft__mem_run_get(struct weft_pool *pool, uint32_t block_count);
+/* Takes a whole free run out of its bucket. */
+void weft__mem_run_remove(struct weft_pool *pool, struct weft_pool_block *first);
 
 /* pool_slabs.c: small buffers */
 void weft__mem_slabs_init(struct weft_pool *pool);
@@ -94,6 +101,12 @@ void weft__mem_slab_put(struct weft_pool *pool, struct weft_buf *buf);
 unsigned int weft__mem_slabs_reclaim(struct weft_pool *pool);
 
 /* pool_segments.c */
+/* The first block of the smallest free dedicated segment that suits block_count, or NULL. */
+struct weft_pool_block *weft__mem_dedicated_get(struct weft_pool *pool, uint32_t block_count);
+/* Lets a free dedicated segment serve buffers of any size. */
+void weft__mem_segment_divide(struct weft_pool *pool, struct pool_segment *owner);
+/* Frees the bookkeeping of a free segment that is off the pool's list. */
+void weft__mem_segment_drop(struct weft_pool *pool, struct pool_segment *owner);
 void weft__mem_pool_forget(struct weft_pool *pool);
 
 /* Fills in a descriptor that has not been handed out before. */

@@ -44,7 +44,7 @@ static void insert(struct weft_pool *pool, struct weft_pool_block *first, uint32
 	pool->bucket_map[bucket / 64] |= UINT64_C(1) << bucket % 64;
 }
 
-static void take_out(struct weft_pool *pool, struct weft_pool_block *first)
+void weft__mem_run_remove(struct weft_pool *pool, struct weft_pool_block *first)
 {
 	size_t bucket = bucket_of(first->run_blocks);
 
@@ -62,14 +62,14 @@ void weft__mem_run_put(struct weft_pool *pool, struct weft_pool_block *first, ui
 		first[i].state = POOL_BLOCK_FREE;
 	}
 	if (after->state == POOL_BLOCK_FREE) {
-		take_out(pool, after);
+		weft__mem_run_remove(pool, after);
 		block_count += after->run_blocks;
 	}
 	if (first[-1].state == POOL_BLOCK_FREE) {
 		uint32_t before_count = first[-1].run_blocks;
 
 		first -= before_count;
-		take_out(pool, first);
+		weft__mem_run_remove(pool, first);
 		block_count += before_count;
 	}
 	insert(pool, first, block_count);
@@ -98,7 +98,8 @@ struct weft_pool_block *weft__mem_run_get(struct weft_pool *pool, uint32_t block
 	if (!bucket)
 		return NULL;
 	first = WEFT_CONTAINER_OF(pool->buckets[bucket].next, struct weft_pool_block, link);
-	take_out(pool, first);
+	weft__mem_run_remove(pool, first);
+	first->was_used = true;
 	rest_count = first->run_blocks - block_count;
 	if (rest_count)
 		insert(pool, first + block_count, rest_count);

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <weft_internal/reclaim.h>
 
 _Static_assert(sizeof(struct weft_buf) == WEFT_CACHE_LINE, "a descriptor is one cache line");
 
@@ -47,12 +48,12 @@ static void add_blocks(struct weft_pool *pool, struct pool_segment *owner, const
 		block->state = POOL_BLOCK_RUN;
 		weft_list_init(&block->link);
 	}
-	weft__mem_run_put(pool, &owner->blocks[1], owner->block_count);
+	owner->blocks[1].state = POOL_BLOCK_FREE;
 	pool->stats.total_bytes += owner->block_count * POOL_BLOCK_BYTES;
 	pool->stats.free_bytes += owner->block_count * POOL_BLOCK_BYTES;
 }
 
-int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *segment)
+int weft__pool_adopt_dedicated(struct weft_pool *pool, const struct weft_segment *segment)
 {
 	size_t block_count = segment->len_bytes / POOL_BLOCK_BYTES;
 	struct pool_segment *owner;
@@ -76,12 +77,75 @@ int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *segment)
 		free(owner);
 		return weft_set_error(WEFT_ENOMEM, "no memory for the descriptors of %zu blocks: %m", block_count);
 	}
-	add_fixed(pool, owner, segment);
+	owner->segment = segment;
+	owner->is_dedicated = true;
 	add_blocks(pool, owner, segment);
 	owner->next = pool->segments;
 	pool->segments = owner;
 	pool->refused_bytes = 0;
 	return 0;
+}
+
+void weft__mem_segment_divide(struct weft_pool *pool, struct pool_segment *owner)
+{
+	owner->is_dedicated = false;
+	owner->blocks[1].state = POOL_BLOCK_RUN;
+	add_fixed(pool, owner, owner->segment);
+	weft__mem_run_put(pool, &owner->blocks[1], owner->block_count);
+}
+
+int weft_pool_adopt(struct weft_pool *pool, const struct weft_segment *segment)
+{
+	int rc = weft__pool_adopt_dedicated(pool, segment);
+
+	if (rc == 0)
+		weft__mem_segment_divide(pool, pool->segments);
+	return rc;
+}
+
+struct weft_pool_block *weft__mem_dedicated_get(struct weft_pool *pool, uint32_t block_count)
+{
+	struct pool_segment *best = NULL;
+
+	for (struct pool_segment *owner = pool->segments; owner; owner = owner->next)
+		if (owner->is_dedicated && owner->block_count >= block_count && owner->block_count < 2 * block_count &&
+		    owner->blocks[1].state == POOL_BLOCK_FREE && (!best || owner->block_count <= best->block_count))
+			best = owner;
+	if (!best)
+		return NULL;
+	best->use_count++;
+	best->last_use = pool->stats.gets;
+	best->blocks[1].state = POOL_BLOCK_RUN;
+	best->blocks[1].size_class = POOL_CLASS_DEDICATED;
+	best->blocks[1].was_used = true;
+	return &best->blocks[1];
+}
+
+size_t weft__pool_largest_bytes(const struct weft_pool *pool)
+{
+	uint32_t block_count = 0;
+
+	for (const struct pool_segment *owner = pool->segments; owner; owner = owner->next)
+		if (owner->block_count > block_count)
+			block_count = owner->block_count;
+	return block_count * POOL_BLOCK_BYTES;
+}
+
+void weft__mem_segment_drop(struct weft_pool *pool, struct pool_segment *owner)
+{
+	size_t len_bytes = owner->block_count * POOL_BLOCK_BYTES;
+
+	if (!owner->is_dedicated) {
+		weft__mem_run_remove(pool, &owner->blocks[1]);
+		for (unsigned int i = 0; i < POOL_SLAB_CLASSES; i++) {
+			weft_list_remove(&owner->fixed[i].link);
+			len_bytes += (size_t)owner->fixed[i].buf_count * weft__mem_class_bytes[i];
+		}
+	}
+	pool->stats.total_bytes -= len_bytes;
+	pool->stats.free_bytes -= len_bytes;
+	munmap(owner->bufs, owner->bufs_bytes);
+	free(owner);
 }
 
 void weft__mem_pool_forget(struct weft_pool *pool)

@@ -11,6 +11,7 @@
 #include <sys/mman.h>
 #include <weft/errors.h>
 #include <weft/os.h>
+#include <weft_internal/reclaim.h>
 #include <weft_internal/retainable.h>
 
 #define RETAINED_ABOVE_BYTES 65536u /* see weft_memory_retain */
@@ -106,6 +107,19 @@ void weft__mem_unmap(void *base, size_t len_bytes)
 	pthread_mutex_unlock(&lock);
 	if (!is_retained)
 		munmap(base, len_bytes);
+}
+
+void weft__mapping_discard(const struct weft_mapping *mapping)
+{
+	bool is_retained = false;
+
+	pthread_mutex_lock(&lock);
+	for (const struct weft_retained *retained = all; retained; retained = retained->next)
+		is_retained |= retained->address - (uintptr_t)mapping->base < mapping->len_bytes;
+	pthread_mutex_unlock(&lock);
+	if (!is_retained) /* after a failure, the pages go when the mapping closes */
+		(void)mmap((void *)mapping->base, mapping->len_bytes, PROT_READ,
+			   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_FIXED, -1, 0);
 }
 
 void *weft__retainable_alloc(size_t head_bytes, size_t len_bytes)
