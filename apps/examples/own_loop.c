@@ -31,14 +31,12 @@ static int loop(struct weft_worker *worker, struct weft_sender *sender)
 	char line[200];
 
 	for (;;) {
-		while (weft_worker_poll(worker))
-			;
-		if (!weft_worker_arm(worker)) {
+		if (weft_worker_poll(worker)) {
+			poll(fds, 2, 0);
+		} else {
+			poll(fds, 2, weft_worker_arm(worker) ? timeout_ms(worker) : 0);
 			weft_worker_disarm(worker);
-			continue; /* something came in the meantime */
 		}
-		poll(fds, 2, timeout_ms(worker));
-		weft_worker_disarm(worker);
 		if (!(fds[1].revents & (POLLIN | POLLHUP)))
 			continue;
 		if (!fgets(line, sizeof line, stdin))

@@ -240,6 +240,27 @@ int weft_call_reply(struct weft_call *call, int status, const void *data, size_t
 	return rc;
 }
 
+int weft_call_reply_loan(struct weft_call *call, struct weft_loan *loan)
+{
+	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_, call->deadline_ns};
+	struct weft_buf *buf;
+	int rc;
+
+	WEFT__ASSERT_OWNER(call->context);
+	buf = to.link ? weft__loan_lendable(loan, to.link->path) : NULL;
+	if (buf) {
+		finish_span(call, 0);
+		give_back(call);
+		rc = weft__reply_send(&to, false, NULL, buf, loan->len_bytes);
+		if (rc < 0)
+			(void)weft__reply_fail(&to, rc);
+	} else {
+		rc = weft_call_reply(call, 0, loan->data, loan->len_bytes);
+	}
+	weft_loan_release(loan);
+	return rc;
+}
+
 int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error)
 {
 	struct weft__reply_to to = {call->to, call->request_id, call->lane, call->class_, call->deadline_ns};

@@ -174,12 +174,15 @@ static void leave_unsent(struct weft_sender *sender, struct weft_op *op)
 	sweep_soon(sender->context);
 }
 
-/* A request with a deadline. Its header tells the server, if that can read it. */
-static __attribute__((noinline)) int send_timed(struct weft_sender *sender, struct weft_op *op, const void *data,
-						size_t len_bytes, unsigned int tx_flags, unsigned int meta_flags)
+/* A request with a deadline, or in a buffer to lend. Its header tells the server the deadline, if that can read it. */
+static inline __attribute__((always_inline)) int send_with_header(struct weft_sender *sender, struct weft_op *op,
+								  const void *data, struct weft_buf *buf,
+								  size_t len_bytes, unsigned int tx_flags,
+								  unsigned int meta_flags)
 {
 	uint64_t head[] = {0, 0, id_of(op)}; /* the timeout, our clock, the id */
 	unsigned int skipped = 2;
+	uint32_t head_bytes;
 	int rc;
 
 	if (op->as.request.deadline_ns != WEFT_NEVER && weft__deadline_is_sent(sender)) {
@@ -193,14 +196,26 @@ static __attribute__((noinline)) int send_timed(struct weft_sender *sender, stru
 		meta_flags |= WEFT__HAS_HEADER | WEFT__TIMED | (sender->resets_clock ? WEFT__RESETS_CLOCK : 0);
 		skipped = 0;
 	}
-	rc = send_request(sender, op, head + skipped, (uint32_t)(sizeof head - skipped * sizeof *head), data, len_bytes,
-			  tx_flags, meta_flags);
+	head_bytes = (uint32_t)(sizeof head - skipped * sizeof *head);
+	if (buf) {
+		op->as.request.sequence = sender->lane0->next_sequence;
+		rc = weft__send_buf(sender, sender->lane0, WEFT__REQUEST, meta_flags,
+				    (const unsigned char *)(head + skipped), head_bytes, buf, 0, len_bytes, NULL, 0);
+	} else {
+		rc = send_request(sender, op, head + skipped, head_bytes, data, len_bytes, tx_flags, meta_flags);
+	}
 	if (rc == 0) {
 		op->as.request.is_admitted = true;
 		sender->resets_clock = false;
 		sweep_soon(sender->context);
 	}
 	return rc;
+}
+
+static __attribute__((noinline)) int send_timed(struct weft_sender *sender, struct weft_op *op, const void *data,
+						size_t len_bytes, unsigned int tx_flags, unsigned int meta_flags)
+{
+	return send_with_header(sender, op, data, NULL, len_bytes, tx_flags, meta_flags);
 }
 
 static inline __attribute__((always_inline)) int request(struct weft_sender *sender, const void *data, size_t len_bytes,
@@ -265,6 +280,17 @@ struct weft_op *weft__request_new(struct weft_sender *sender, uint64_t deadline_
 int weft__request_send(struct weft_op *op, const void *data, size_t len_bytes, unsigned int meta_flags)
 {
 	return send_timed(op->as.request.sender, op, data, len_bytes, 0, meta_flags);
+}
+
+int weft__request_lend(struct weft_op *op, struct weft_buf *buf, size_t len_bytes, unsigned int meta_flags)
+{
+	int rc = send_with_header(op->as.request.sender, op, buf->data, buf, len_bytes, 0, meta_flags);
+
+	if (rc < 0) {
+		free_slot(op);
+		weft__op_put(op);
+	}
+	return rc;
 }
 
 int weft_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
@@ -452,17 +478,4 @@ void weft__requests_reset(struct weft_sender *sender)
 	}
 	if (sender->requests_out)
 		sweep_soon(context);
-}
-
-void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
-{
-	struct weft_sender *sender = lane->sender;
-	uint32_t window = sender->endpoint->channel->opts.request_window;
-
-	for (uint32_t i = 0; lane == sender->lane0 && sender->requests_out && i < window; i++) {
-		struct weft_op *op = sender->requests[i].op;
-
-		if (op && (int32_t)(op->as.request.sequence - next_sequence) < 0)
-			weft__request_finish(op, -WEFT_EPEERRESET);
-	}
 }

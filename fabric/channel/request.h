@@ -19,6 +19,8 @@ int weft__request_flagged(struct weft_sender *sender, const void *data, size_t l
 struct weft_op *weft__request_new(struct weft_sender *sender, uint64_t deadline_ns, weft_reply_fn *on_reply,
 				  void *user);
 int weft__request_send(struct weft_op *op, const void *data, size_t len_bytes, unsigned int meta_flags);
+/* The second step for a buffer. After an error the operation is freed, without its callback. */
+int weft__request_lend(struct weft_op *op, struct weft_buf *buf, size_t len_bytes, unsigned int meta_flags);
 void weft__request_finish(struct weft_op *op, int status);
 void weft__request_reply(struct weft__link *link, const struct weft_rx_frame *frame);
 void weft__request_cancel(struct weft_op *op);

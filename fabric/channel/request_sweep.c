@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Ends the requests whose deadlines have passed.
+ * Ends the requests whose deadlines have passed, or whose replies a failover has lost.
  */
 #include "channel/channels.h"
 #include "channel/endpoint.h"
 #include "channel/request.h"
 #include "channel/sender.h"
 #include "context/op.h"
+#include "link/upcalls.h"
 
 #include <sys/param.h>
 
@@ -48,4 +49,17 @@ void weft__requests_sweep(struct weft_timer *timer, void *user)
 	}
 	if (earliest_ns != WEFT_NEVER && !requests->is_sweep_soon) /* a callback may have sent a request */
 		weft_timer_set(context->worker, timer, MAX(earliest_ns, now_ns + WEFT__SWEEP_NS));
+}
+
+void weft__requests_resume(struct weft__tx_lane *lane, uint32_t next_sequence)
+{
+	struct weft_sender *sender = lane->sender;
+	uint32_t window = sender->endpoint->channel->opts.request_window;
+
+	for (uint32_t i = 0; lane == sender->lane0 && sender->requests_out && i < window; i++) {
+		struct weft_op *op = sender->requests[i].op;
+
+		if (op && (int32_t)(op->as.request.sequence - next_sequence) < 0)
+			weft__request_finish(op, -WEFT_EPEERRESET);
+	}
 }

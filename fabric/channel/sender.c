@@ -79,7 +79,7 @@ int weft__sender_join_link(struct weft_sender *sender)
 	return 0;
 }
 
-int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel, const char *remote_channel,
+int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel, struct weft__remote_end remote,
 			 const char *peer, const struct weft_sender_opts *opts, struct weft_sender **out)
 {
 	struct weft__context *context = weft__context_of(worker);
@@ -95,8 +95,8 @@ int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channe
 	if (!peer || strlen(peer) > 2 * WEFT_NAME_MAX + 1)
 		return weft_set_error(WEFT_EINVAL, "a peer's name is NODE or NODE/WORKER, each at most %d bytes",
 				      WEFT_NAME_MAX);
-	if (remote_channel && !weft__name_valid(remote_channel))
-		return weft_set_error(WEFT_EINVAL, "\"%s\" is not a valid channel name", remote_channel);
+	if (remote.channel && !weft__name_valid(remote.channel))
+		return weft_set_error(WEFT_EINVAL, "\"%s\" is not a valid channel name", remote.channel);
 	if (context->closing)
 		return weft_set_error(WEFT_ECLOSED, "no sender to \"%s\": the worker is being closed", peer);
 	endpoint = weft__endpoint_of(context, channel);
@@ -104,17 +104,17 @@ int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channe
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\" has not reached this worker: poll the worker first",
 				      channel->name);
 	sender = calloc(1, sizeof *sender + channel->opts.lanes * sizeof *sender->lanes + strlen(peer) + 1 +
-				   (remote_channel ? WEFT_NAME_MAX + 1 : 0));
+				   (remote.channel ? WEFT_NAME_MAX + 1 : 0));
 	if (!sender)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a sender to \"%s\"", peer);
 	sender->context = context;
 	sender->endpoint = endpoint;
 	sender->opts = full;
 	sender->peer = strcpy((char *)&sender->lanes[channel->opts.lanes], peer);
-	sender->has_remote_channel = remote_channel;
-	if (remote_channel)
+	sender->has_remote_channel = remote.channel;
+	if (remote.channel)
 		snprintf(strchr((char *)&sender->lanes[channel->opts.lanes], 0) + 1, WEFT_NAME_MAX + 1, "%s",
-			 remote_channel);
+			 remote.channel);
 	sender->lane_count = (uint8_t)channel->opts.lanes;
 	sender->lane0 = &sender->lanes[0];
 	sender->class_ = weft__class_of(channel->opts.priority);
@@ -122,6 +122,7 @@ int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channe
 	sender->max_message_bytes = channel->opts.max_message_bytes;
 	init_lists(sender);
 	rc = init_selector(&sender->selector, context->node, &full);
+	sender->selector.worker = (uint8_t)remote.worker;
 	if (rc == 0 && full.addresses && full.inbound_incarnation)
 		weft__link_claim_inbound(context, peer, full.inbound_incarnation, &sender->selector);
 	if (rc == 0)
@@ -139,7 +140,7 @@ int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channe
 int weft_sender_open(struct weft_worker *worker, struct weft_channel *channel, const char *peer,
 		     const struct weft_sender_opts *opts, struct weft_sender **out)
 {
-	return weft__sender_open_as(worker, channel, NULL, peer, opts, out);
+	return weft__sender_open_as(worker, channel, (struct weft__remote_end){0}, peer, opts, out);
 }
 
 /* What the driver has not taken is dropped with the lanes. */
@@ -275,6 +276,16 @@ void weft_sender_abort_peer(struct weft_sender *sender)
 	WEFT__ASSERT_OWNER(sender->context);
 	if (sender->link)
 		weft__link_abort_peer(sender->link);
+}
+
+unsigned int weft__sender_peer_workers(const struct weft_sender *sender)
+{
+	return sender->link ? sender->link->peer_worker_count : 0;
+}
+
+unsigned int weft__sender_outstanding(const struct weft_sender *sender)
+{
+	return sender->requests_out;
 }
 
 bool weft__sender_reopen(struct weft_sender *sender)

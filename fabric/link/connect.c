@@ -116,8 +116,10 @@ static void runner_connect(struct weft_worker *runner, const struct weft_message
 	strcpy(hello.node, node->name);
 	strcpy(hello.worker, context->name);
 	strcpy(hello.target, link->peer_worker);
-	if (!weft__selector_is_empty(&link->selector))
+	if (!weft__selector_is_empty(&link->selector) || link->selector.worker)
 		hello.flags |= WEFT__OWN_LINK;
+	if (link->selector.worker && !(hello.flags & WEFT__RESUMES))
+		hello.spread = hello.to_index = link->selector.worker - 1;
 	weft__hello_encode(&hello, &bytes);
 	if (!(hello.flags & (WEFT__RESUMES | WEFT__OWN_LINK))) /* else it competes with no connection of the peer's */
 		link->connect.entry = weft__connecting_begin(context, link->peer, candidate != 0);

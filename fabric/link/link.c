@@ -243,6 +243,8 @@ static void take_path(struct weft__link *link, struct weft_path *path, const str
 	link->peer_incarnation = path->peer.incarnation;
 	link->peer_uid = path->peer.uid;
 	link->peer_index = hello->from_index;
+	link->peer_worker_count = link->selector.worker && hello->spread <= WEFT__WORKERS_MAX ? (uint8_t)hello->spread
+											      : 0;
 	weft__on_link_up(link);
 }
 

@@ -132,8 +132,9 @@ struct weft__link {
 	const char *peer_node, *peer_worker; /* the parts of peer; the second may be "" */
 	uint64_t peer_incarnation;           /* 0: it was never up */
 	struct weft__peer_auth *peer_auth;   /* of its last path; NULL: local or plain text */
-	uint32_t peer_uid;  /* fixed for the link's life: the same name under another user is another peer */
-	uint8_t peer_index; /* of the peer's worker */
+	uint32_t peer_uid;         /* fixed for the link's life: the same name under another user is another peer */
+	uint8_t peer_index;        /* of the peer's worker */
+	uint8_t peer_worker_count; /* that take links; 0: the peer has not said */
 	uint8_t peer_role;
 	bool peer_reads_series : 1, peer_reads_trace : 1, peer_reads_tracestate : 1, peer_reads_deadlines : 1;
 	bool had_tolerant_lane : 1, had_other_lane : 1; /* see pending.h */

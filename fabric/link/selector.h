@@ -12,13 +12,14 @@
 struct weft__selector {
 	uint64_t id;          /* 0: any node with the name */
 	char address_key[16]; /* the name in the address table; "": the node's name */
+	uint8_t worker;       /* the index of the peer's worker plus 1; 0: the peer chooses */
 	bool has_uid;
 	uint32_t uid; /* of a peer on this machine; 0 without has_uid */
 };
 
 static inline bool weft__selector_equal(const struct weft__selector *a, const struct weft__selector *b)
 {
-	return a->id == b->id && a->has_uid == b->has_uid && a->uid == b->uid &&
+	return a->id == b->id && a->worker == b->worker && a->has_uid == b->has_uid && a->uid == b->uid &&
 	       strcmp(a->address_key, b->address_key) == 0;
 }
 

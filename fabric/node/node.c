@@ -7,6 +7,7 @@
 #include "context/region.h"
 #include "link/idle.h"
 #include "link/table.h"
+#include "node/balance.h"
 #include "node/node_private.h"
 #include "node/open_nodes.h"
 #include "node/share.h"
@@ -53,7 +54,7 @@ static struct weft__context *choose_context(struct weft_node *node, const struct
 	for (unsigned int i = 0; hello->target[0] && i < WEFT__WORKERS_MAX; i++)
 		if (node->core.contexts[i] && strcmp(node->core.contexts[i]->name, hello->target) == 0)
 			return node->core.contexts[i];
-	return hello->target[0] ? NULL : node->core.contexts[hello->spread % node->base_count];
+	return hello->target[0] ? NULL : node->core.contexts[weft__balance_link(node, hello)];
 }
 
 #define ASK_ROOM_NS UINT64_C(10000000) /* a worker is not asked more often, however many are refused */
@@ -130,6 +131,7 @@ static int accept_path(void *device_user, const struct weft_peer_identity *peer,
 	if (rc == 0) {
 		answer.role = (uint8_t)node->core.opts.role;
 		answer.flags |= WEFT__READS_SERIES | WEFT__READS_TRACE | WEFT__READS_TRACESTATE | WEFT__READS_DEADLINES;
+		answer.spread = node->base_count;
 		answer.from_index = (uint8_t)context->index;
 		strcpy(answer.node, node->core.name);
 		strcpy(answer.worker, context->name);
@@ -363,6 +365,7 @@ static void close_node(struct weft_node *node)
 	weft__node_core_fini(&node->core);
 	pthread_mutex_destroy(&node->striping.lock);
 	weft__hosts_fini(&node->hosts);
+	free(node->client_workers);
 	weft__node_opts_drop(node);
 	free(node);
 }

@@ -42,7 +42,9 @@ struct weft_node {
 
 	uint64_t leaving; /* a bit for each context that is being detached; under core.lock */
 	struct weft__thread threads[WEFT__WORKERS_MAX];
-	unsigned int own_count;     /* the node's own workers */
+	unsigned int own_count;  /* the node's own workers */
+	uint8_t *client_workers; /* balance.c: a worker's index plus 1, by a client's hash; NULL before the first */
+	unsigned int next_worker;
 	unsigned int base_count;    /* contexts that take links, first in the array: own_count, or 1 */
 	unsigned int context_count; /* those, and the ones that only carry subflows; attached ones follow */
 	struct weft__striping striping;

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cluster import write_secret
-from harness import eventually
+from harness import SOURCE, compile_c, eventually
 
 
 def serve(host, program, *words, wrapper=(), env=None):
@@ -105,6 +105,21 @@ def test_requests_end_when_the_registry_and_the_host_report_an_exit(cluster, pro
     caller.expect("failed WEFT_EPEERRESET")
     caller.expect("has exited")  # and has not timed out
     print(f"ended after {float(caller.stdout.split('EPEERRESET at')[1].split()[0]) - killed:.3f} s")
+
+
+def test_clients_and_routes_use_all_workers(cluster, program, scratch):
+    near, far = cluster.up(2, voters=1)
+    server = far.start(compile_c(SOURCE / "apps/examples/sharded.c", scratch / "sharded"))
+
+    def counts(host, mode):
+        return [int(count) for count in host.run(program("shard_client"), mode).stdout.split()]
+    clients = [counts(host, "one") for host in (near, far) * 4]
+    assert all(sorted(client) == [0, 0, 0, 20] for client in clients)
+    assert [sum(worker) for worker in zip(*clients)] == [40] * 4
+    for host in near, far:
+        assert counts(host, "all") == [5] * 4
+        assert counts(host, "key") == [20] * 4
+    assert server.stop() == 0
 
 
 def test_a_route_takes_local_bursts(cluster, program):

@@ -27,6 +27,11 @@ struct weft_route;
  * with WEFT_PICK_NEAREST. */
 #define WEFT_ROUTE_SENDERS_MAX 64
 
+enum weft_route_flags {
+	/* Connects to all workers of each instance, and sends each request to the least busy. Requests then have no order. */
+	WEFT_ROUTE_ALL_WORKERS = 1 << 0,
+};
+
 struct weft_route_opts {
 	size_t size;
 	enum weft_pick policy; /* default WEFT_PICK_LEAST_OUTSTANDING */
@@ -42,6 +47,7 @@ struct weft_route_opts {
 	/* While the member is away or has no leader, calls to a unique name fail with -WEFT_ESTALE, and calls to a shared name go
 	 * to the instances that are connected. With this option they fail too. Default false */
 	bool refuse_stale;
+	uint64_t flags; /* weft_route_flags bits; default 0 */
 };
 
 /* Sets opts to the defaults. Thread: any. */
@@ -75,6 +81,13 @@ WEFT_API int weft_route_pick(struct weft_route *route, struct weft_sender **out,
  */
 WEFT_API int weft_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
 				weft_reply_fn *on_reply, void *user, struct weft_op **op);
+/*
+ * Like weft_route_request, but to the worker with the index key % worker_count of the instance that it picks. Requests with one key
+ * to one instance keep their order. Errors: -WEFT_EINVAL without WEFT_ROUTE_ALL_WORKERS; -WEFT_ENOTSUP if the instance is older than
+ * 0.5.0; -WEFT_EAGAIN while that worker is not connected. Thread: owner.
+ */
+WEFT_API int weft_route_request_key(struct weft_route *route, uint64_t key, const void *data, size_t len_bytes,
+				    uint64_t deadline_ns, weft_reply_fn *on_reply, void *user, struct weft_op **op);
 /*
  * Like weft_route_request, but for a request that may safely be carried out twice. After a failure it is sent again as
  * the route's guard allows, to another instance if there is one. on_reply runs once, with the result of the last

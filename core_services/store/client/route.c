@@ -26,9 +26,10 @@ static bool is_ready(unsigned int index, void *user)
 {
 	const struct weft_route *route = user;
 	const struct target *target = route->chosen[index];
+	const struct weft_sender *sender = target_sender(target);
 
 	return target->breaker.ready_ns <= route->pick_ns && target->seat.token != route->avoided_token &&
-	       !target->retired && target->sender && weft__sender_readiness(target->sender) >= route->needed;
+	       !target->retired && sender && weft__sender_readiness(sender) >= route->needed;
 }
 
 static uint32_t cost(unsigned int index, void *user)
@@ -45,6 +46,8 @@ static int check_opts(const struct weft_route_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "a route has no policy %d", (int)opts->policy);
 	if (opts->refuse_stale && opts->filter.allow_stale)
 		return weft_set_error(WEFT_EINVAL, "a route cannot have both refuse_stale and allow_stale");
+	if (opts->flags & ~(uint64_t)WEFT_ROUTE_ALL_WORKERS)
+		return weft_set_error(WEFT_EINVAL, "a route has no flags %#llx", (unsigned long long)opts->flags);
 	if (!opts->requests_max || opts->requests_max > REQUESTS_MAX)
 		return weft_set_error(WEFT_EINVAL, "requests_max %u: it is 1 to %u", opts->requests_max, REQUESTS_MAX);
 	return 0;
@@ -126,7 +129,7 @@ void weft_route_close(struct weft_route **route_ptr)
 	weft_timer_cancel(route->worker, &route->review);
 	weft_timer_cancel(route->worker, &route->check);
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
-		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->sender);
+		weft__target_close(WEFT_CONTAINER_OF(at, struct target, link));
 		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->probe_sender);
 	}
 	route->closed = true;
@@ -145,11 +148,20 @@ static int check_view(const struct weft_route *route)
 	return route->opts.filter.allow_stale ? 0 : weft_config_revision(route->control, WEFT_CONFIG_LOCAL, &revision);
 }
 
+static int refuse_key(const struct target *target)
+{
+	if (weft__sender_peer_workers(target->sender))
+		return weft_set_error_static(WEFT_EAGAIN, "the route is still connecting to the instance's workers");
+	return weft_set_error(WEFT_ENOTSUP, "%s takes no requests by key: upgrade it to 0.5.0", target->peer);
+}
+
 /* Any instance of a shared name that answers will do, whereas a unique name may have a new owner. */
 int weft__route_check_stale(const struct weft_route *route, unsigned int index)
 {
 	int rc = route->opts.refuse_stale || route->chosen[index]->is_unique ? check_view(route) : 0;
 
+	if (WEFT_UNLIKELY(route->key) && rc == 0 && !route->chosen[index]->worker_count)
+		rc = refuse_key(route->chosen[index]);
 	return rc < 0 ? rc : (int)index;
 }
 
@@ -190,9 +202,9 @@ static int check_ready(struct weft_route *route)
 	rc = weft__route_pick(route, &any);
 	if (rc < 0)
 		return rc;
-	if (!weft__sender_reopen(route->chosen[rc]->sender))
+	if (!weft__sender_reopen(route->chosen[rc]->sender) || weft__target_awaits_workers(route->chosen[rc]))
 		return weft__route_explain(route);
-	if (!route->free_requests || weft__sender_readiness(route->chosen[rc]->sender) == WEFT__SENDER_FULL)
+	if (!route->free_requests || weft__sender_readiness(target_sender(route->chosen[rc])) == WEFT__SENDER_FULL)
 		return weft_set_error_static(WEFT_EAGAIN, "the route has as many requests outstanding as it may");
 	return 0;
 }
@@ -222,7 +234,8 @@ int weft_route_pick(struct weft_route *route, struct weft_sender **out, uint64_t
 	route->ignores_room = false;
 	if (index < 0)
 		return index;
-	*out = route->chosen[index]->sender;
+	*out = target_sender(route->chosen[index]);
+	route->chosen[index]->next_worker++;
 	if (token)
 		*token = route->seats[index].token;
 	return 0;
@@ -262,7 +275,8 @@ static int send_unguarded(struct weft_route *route, const void *data, size_t len
 	if (rc < 0)
 		return rc;
 	request->target = route->chosen[rc];
-	rc = weft__request_or_queue(request->target->sender, data, len_bytes, deadline_ns, on_request_end, request, op);
+	rc = weft__request_or_queue(target_sender(request->target), data, len_bytes, deadline_ns, on_request_end,
+				    request, op);
 	if (rc == 0)
 		target_begin_request(request->target);
 	return rc;
@@ -295,6 +309,19 @@ int weft_route_request(struct weft_route *route, const void *data, size_t len_by
 		       weft_reply_fn *on_reply, void *user, struct weft_op **op)
 {
 	return start_request(route, data, len_bytes, deadline_ns, on_reply, user, false, op);
+}
+
+int weft_route_request_key(struct weft_route *route, uint64_t key, const void *data, size_t len_bytes,
+			   uint64_t deadline_ns, weft_reply_fn *on_reply, void *user, struct weft_op **op)
+{
+	int rc;
+
+	if (!(route->opts.flags & WEFT_ROUTE_ALL_WORKERS))
+		return weft_set_error_static(WEFT_EINVAL, "keys need WEFT_ROUTE_ALL_WORKERS in the route's flags");
+	route->key = &key;
+	rc = start_request(route, data, len_bytes, deadline_ns, on_reply, user, false, op);
+	route->key = NULL;
+	return rc;
 }
 
 int weft_route_request_retry(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,

@@ -33,6 +33,11 @@ struct target {
 	bool is_unique;
 	uint64_t rank; /* the lowest are chosen */
 	struct weft_sender *sender;
+	/* With WEFT_ROUTE_ALL_WORKERS, `sender` goes to worker 0, and these by index to the others (route_workers.c). */
+	struct weft_sender **workers;
+	unsigned int worker_count, next_worker; /* the count is 0 while it is not known */
+	uint64_t workers_opened_ns;
+	uint64_t peer_id;      /* of its senders' options */
 	bool has_network;      /* the sender knows the addresses */
 	bool predates_network; /* it was opened before the node joined the shared network */
 	bool lacks_channel;
@@ -80,6 +85,7 @@ struct weft_route {
 
 	/* What the pick in progress leaves out: instances that are ejected at this time, and one more. Else WEFT_NEVER and 0 */
 	uint64_t pick_ns, avoided_token;
+	const uint64_t *key;             /* of the request being sent, or NULL */
 	bool ignores_room;               /* in weft_route_pick, whose callers may want each instance in turn */
 	enum weft__readiness needed;     /* of the sender that it picks */
 	struct guarded_request *guarded; /* NULL without a guard */
@@ -94,7 +100,8 @@ struct weft_route {
 
 /* The index of a connected target, or PICK_NONE. For a request, it prefers those that have room. */
 unsigned int weft__route_try_pick(struct weft_route *route, struct weft_picker *picker);
-/* Returns the index, or -WEFT_ESTALE if that target must not be used without a current view of the registry. */
+/* Returns the index, or -WEFT_ESTALE if that target must not be used without a current view of the registry.
+ * With a key, it also fails if the target's workers are not known. */
 int weft__route_check_stale(const struct weft_route *route, unsigned int index);
 /* The index of a chosen target, or an error. */
 int weft__route_pick(struct weft_route *route, struct weft_picker *picker);
@@ -122,6 +129,20 @@ bool weft__route_fall_back(struct target *target, const struct weft_instance *in
 /* Probes the fallbacks, and retires those that are silent, disconnected or no longer needed. */
 void weft__route_check_fallbacks(struct weft_route *route);
 
+/* Opens the missing senders to the other workers, once the first sender has told their number. */
+void weft__target_open_workers(struct target *target);
+/* Closes its senders to all workers. */
+void weft__target_close(struct target *target);
+/* Whether weft_route_wait should wait for more of its workers. */
+bool weft__target_awaits_workers(const struct target *target);
+/* The sender to the worker that owns the route's key, which may be NULL, or else to the least busy one. */
+struct weft_sender *weft__target_pick_worker(const struct target *target);
+
+static inline struct weft_sender *target_sender(const struct target *target)
+{
+	return WEFT_UNLIKELY(target->workers) ? weft__target_pick_worker(target) : target->sender;
+}
+
 /* Opens the target's sender. False: it is to be tried again. */
 bool weft__route_connect(struct target *target);
 /* Sets the sentence that says why no target is ready. Returns -WEFT_EAGAIN. */
@@ -145,6 +166,7 @@ static inline void target_retire(struct target *target)
 static inline void target_begin_request(struct target *target)
 {
 	target->outstanding++;
+	target->next_worker++;
 	if (!target->waiting_ns)
 		target->waiting_ns = weft_worker_now(target->route->worker);
 }

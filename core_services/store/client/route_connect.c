@@ -74,11 +74,12 @@ void weft__route_check(struct weft_timer *timer, void *user)
 	for (unsigned int index = 0; index < route->candidates.roster.count; index++) {
 		struct target *target = route->chosen[index];
 
+		weft__target_open_workers(target);
 		if (target->retired || target_is_ready(target))
 			continue;
 		weft__route_check_soon(route);
 		if (target->predates_network && route->control->network.is_joined) {
-			weft_sender_close(&target->sender);
+			weft__target_close(target);
 			route_review_soon(route);
 		} else if (++target->failed_checks > (target->has_network ? CHECKS_WITH_NETWORK : 1)) {
 			log_once(target);
@@ -101,6 +102,7 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	if (event == WEFT_SENDER_READY) {
 		target->failed_checks = 0;
 		target->is_logged = false;
+		weft__target_open_workers(target);
 		weft__route_retire_draining(route);
 	} else if (event != WEFT_SENDER_WRITABLE) {
 		weft__route_check_soon(route);
@@ -108,7 +110,7 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 	if (event != WEFT_SENDER_WRITABLE)
 		weft__route_check_fallbacks(route);
 	if (event == WEFT_SENDER_FAILED) {
-		weft_sender_close(&target->sender);
+		weft__target_close(target);
 		if (!weft_timer_is_set(&route->review))
 			weft_timer_set(route->worker, &route->review, weft_worker_now(route->worker) + ROUTE_RETRY_NS);
 	} else if (event != WEFT_SENDER_WAITING && route->opts.on_ready) {
@@ -140,6 +142,7 @@ static int open_sender(struct target *target, bool is_elsewhere)
 					.wait_for_peer = true,
 					.user = target,
 					.peer_id = target->node_id};
+	struct weft__remote_end remote = {.worker = route->opts.flags & WEFT_ROUTE_ALL_WORKERS ? 1 : 0};
 	char node[WEFT_NAME_MAX + 1];
 	int rc = 0;
 
@@ -154,13 +157,14 @@ static int open_sender(struct target *target, bool is_elsewhere)
 			opts.peer_id = WEFT_ANY_PEER_ID;
 	}
 	if (rc == 0)
-		rc = weft_sender_open(route->worker, route->channel, target->peer, &opts, &target->sender);
+		rc = weft__sender_open_as(route->worker, route->channel, remote, target->peer, &opts, &target->sender);
+	target->peer_id = opts.peer_id;
 	target->has_network = rc == 0 && *target->addresses;
 	if (!*target->addresses || (rc != -WEFT_ENODEV && rc != -WEFT_EACCES && rc != -WEFT_EINVAL))
 		return rc;
 	note_no_network(target);
 	opts.addresses = NULL;
-	return weft_sender_open(route->worker, route->channel, target->peer, &opts, &target->sender);
+	return weft__sender_open_as(route->worker, route->channel, remote, target->peer, &opts, &target->sender);
 }
 
 bool weft__route_connect(struct target *target)

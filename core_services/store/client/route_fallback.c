@@ -71,7 +71,8 @@ static bool start_probes(struct target *target, const struct weft_instance *inst
 	target->probed_ns = 0;
 	if (!target->waiting_ns) /* a hung instance does not even open the lane */
 		target->waiting_ns = weft_worker_now(target->route->worker);
-	return weft__sender_open_as(target->route->worker, target->route->channel, instance->probe, target->peer, &opts,
+	return weft__sender_open_as(target->route->worker, target->route->channel,
+				    (struct weft__remote_end){.channel = instance->probe}, target->peer, &opts,
 				    &target->probe_sender) == 0;
 }
 

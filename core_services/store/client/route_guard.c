@@ -115,8 +115,8 @@ static int attempt(struct guarded_request *guarded, uint64_t now_ns, struct weft
 	if (rc < 0 || (rc = weft__route_pick_healthy(route, now_ns, guarded->failed_token)) < 0)
 		return rc;
 	target = route->chosen[rc];
-	rc = weft__request_or_queue(target->sender, guarded->data, guarded->len_bytes, deadline_ns, on_attempt_end,
-				    guarded, op);
+	rc = weft__request_or_queue(target_sender(target), guarded->data, guarded->len_bytes, deadline_ns,
+				    on_attempt_end, guarded, op);
 	if (rc < 0)
 		return rc;
 	weft__guard_admit(guard, &guarded->permit, now_ns);

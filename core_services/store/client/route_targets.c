@@ -167,9 +167,16 @@ static void update(struct weft_route *route, const struct weft_instance *instanc
 /* A session also ends while its process goes on answering, so the link has to confirm the exit. */
 static void suspect(struct weft_route *route, uint64_t token)
 {
-	WEFT_LIST_FOR_EACH(at, &route->targets)
-		if (target_at(at)->seat.token == token && target_at(at)->outstanding && target_at(at)->sender)
-			weft__sender_suspect_peer(target_at(at)->sender);
+	WEFT_LIST_FOR_EACH(at, &route->targets) {
+		struct target *target = target_at(at);
+
+		if (target->seat.token != token || !target->outstanding || !target->sender)
+			continue;
+		weft__sender_suspect_peer(target->sender);
+		for (unsigned int i = 1; i < target->worker_count; i++)
+			if (target->workers[i])
+				weft__sender_suspect_peer(target->workers[i]);
+	}
 }
 
 static void doubt_all(struct weft_route *route)
@@ -270,7 +277,7 @@ static void dismiss_others(struct weft_route *route)
 		}
 		if (target->chosen || target->outstanding)
 			continue;
-		weft_sender_close(&target->sender);
+		weft__target_close(target);
 		if (target->retired) {
 			weft_list_remove(at);
 			free(target);

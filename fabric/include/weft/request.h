@@ -8,6 +8,7 @@
  * A request that has expired, or whose cancellation has arrived, is dropped before its handler runs. Once requests have
  * queued for 100 ms without a break, the server also sheds those that would miss their deadlines: they end early with
  * -WEFT_ETIMEDOUT. It never sheds a request without a deadline, or on a channel with WEFT_CHANNEL_NO_SHEDDING.
+ * Clients share a busy server equally. On an overloaded link, requests and replies that would be late are not sent.
  */
 #ifndef WEFT_REQUEST_H
 #define WEFT_REQUEST_H
@@ -43,6 +44,11 @@ WEFT_API int weft_request(struct weft_sender *sender, const void *data, size_t l
 /* Like weft_request, but more follow at once. The request is committed with the sender's next request or message
  * that is not held back, by weft_sender_flush, or at the end of the turn. Thread: owner. */
 WEFT_API int weft_request_more(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns,
+			       weft_reply_fn *on_reply, void *user, struct weft_op **op);
+
+/* Like weft_request, but lends the bytes as weft_send_loan does, so a peer on this host reads them in place. Takes the loan
+ * unless the call fails. Thread: owner. */
+WEFT_API int weft_request_loan(struct weft_sender *sender, struct weft_loan *loan, uint64_t deadline_ns,
 			       weft_reply_fn *on_reply, void *user, struct weft_op **op);
 
 /*
@@ -81,6 +87,8 @@ WEFT_API int weft_rx_defer(struct weft_rx *rx, struct weft_call **out);
 /* Answers a deferred request, and takes the call whatever the result. Pass status 0 with data, or a negative code.
  * The reply is queued if necessary. Errors: those of weft_reply. Thread: owner. */
 WEFT_API int weft_call_reply(struct weft_call *call, int status, const void *data, size_t len_bytes);
+/* Like weft_call_reply, but answers with a loan. Takes the call and the loan whatever the result. Thread: owner. */
+WEFT_API int weft_call_reply_loan(struct weft_call *call, struct weft_loan *loan);
 /* Like weft_call_reply, but with a structured error. If the error is invalid or too large, it sends only a code, and
  * fails. Thread: owner. */
 WEFT_API int weft_call_reply_error_info(struct weft_call *call, const struct weft_error_info *error);

@@ -23,9 +23,19 @@ WEFT_API enum weft__readiness weft__sender_readiness(const struct weft_sender *s
  */
 WEFT_API int weft__request_or_queue(struct weft_sender *sender, const void *data, size_t len_bytes,
 				    uint64_t deadline_ns, weft_reply_fn *on_reply, void *user, struct weft_op **op);
-/* Like weft_sender_open, but to the peer's channel remote_channel, unless that is NULL. Thread: owner. */
-WEFT_API int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel, const char *remote_channel,
-				  const char *peer, const struct weft_sender_opts *opts, struct weft_sender **out);
+/* Where at its peer a sender's messages go. */
+struct weft__remote_end {
+	const char *channel; /* NULL: the one with our channel's name */
+	unsigned int worker; /* its index plus 1; 0: the peer chooses */
+};
+/* Like weft_sender_open, but to a chosen channel or worker. Thread: owner. */
+WEFT_API int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel,
+				  struct weft__remote_end remote, const char *peer, const struct weft_sender_opts *opts,
+				  struct weft_sender **out);
+/* For a sender to a chosen worker: how many the peer has, or 0 if it is older than 0.5.0 or was never reached. Thread: owner. */
+WEFT_API unsigned int weft__sender_peer_workers(const struct weft_sender *sender);
+/* Its requests in flight. Thread: owner. */
+WEFT_API unsigned int weft__sender_outstanding(const struct weft_sender *sender);
 /* Begins to reopen an idle link. Returns whether the link is open. Thread: owner. */
 WEFT_API bool weft__sender_reopen(struct weft_sender *sender);
 /* A trusted source says that the peer may have exited. The link ends as soon as the peer's host confirms that. Thread: owner. */

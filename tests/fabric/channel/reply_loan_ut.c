@@ -153,12 +153,53 @@ static void what_is_no_request_is_not_answered_and_the_loan_stays(void)
 	pair_close(&pair);
 }
 
+static struct weft_call *deferred;
+
+static void keep_and_defer(struct weft_rx *rx, void *kept)
+{
+	CU_ASSERT(weft_rx_deadline(rx) != WEFT_NEVER);
+	CU_ASSERT_EQUAL(weft_rx_keep(rx, kept), 0);
+	CU_ASSERT_EQUAL(weft_rx_defer(rx, &deferred), 0);
+}
+
+/* On one host a later write of the lender shows through, which proves that nothing was copied. */
+static void requests_and_deferred_replies_are_lent(void)
+{
+	struct weft_loan *request, *kept = NULL, *reply;
+	unsigned int before = talk.replies;
+	struct weft_node_stats stats;
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, keep_and_defer, &kept);
+	pair_connect(&pair);
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, weft_loan_get(pair.near_worker, LARGE_BYTES, &request) == 0));
+	memset(weft_loan_data(request), 'a', LARGE_BYTES);
+	weft_loan_share(request);
+	CU_ASSERT_EQUAL(weft_request_loan(pair.sender, request, WEFT_NEVER, NULL, NULL, NULL), -WEFT_EINVAL);
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, weft_request_loan(pair.sender, request, patience_end_ns(), on_reply, NULL,
+							    NULL) == 0));
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, kept != NULL));
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, weft_loan_get(pair.far_worker, LARGE_BYTES, &reply) == 0));
+	memcpy(weft_loan_data(reply), weft_loan_data(kept), LARGE_BYTES);
+	CU_ASSERT_EQUAL(weft_call_reply_loan(deferred, reply), 0);
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, talk.replies == before + 1));
+	CU_ASSERT(talk.status == 0 && talk.whole && talk.got_bytes == LARGE_BYTES);
+	*(char *)weft_loan_data(request) = 'b';
+	weft_node_describe(pair.far, &stats);
+	CU_ASSERT(pair_is_apart() || (*(char *)weft_loan_data(kept) == 'b' && stats.copied_bytes < LARGE_BYTES));
+	weft_loan_release(kept);
+	weft_loan_release(request);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(answers_of_every_size_are_handed_over_and_come_home),
 		SUITE_CASE(a_received_loan_as_the_answer_is_copied_only_on_one_host),
 		SUITE_CASE(what_is_no_request_is_not_answered_and_the_loan_stays),
+		SUITE_CASE(requests_and_deferred_replies_are_lent),
 	};
 
 	return suite_main("reply with a loan", cases, SUITE_COUNT(cases), argc, argv);
