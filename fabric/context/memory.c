@@ -24,7 +24,7 @@
 #define TRIM_RETRY_NS UINT64_C(1000000)
 #define TRIM_ROUNDS 3u    /* the first asks for the segments, and the second may just miss them */
 #define SEGMENT_SHARE 64u /* of memory_max_bytes: what one small buffer may keep in use, unless the pool is busy */
-#define DIVIDED_MIN_BYTES ((size_t)3 << 20)
+#define DIVIDED_MIN_BYTES ((size_t)8 << 20) /* in smaller segments the header block costs too much */
 
 /* On the worker's NUMA node if there is room. On the runner, or before it runs. */
 static int allocate(struct weft__context *context, size_t len_bytes, const struct weft_segment **out)
@@ -133,7 +133,7 @@ static void note_over_quota(struct weft__context *context, size_t len_bytes)
 	quota->retry_ns = now_ns + (quota->rounds < TRIM_ROUNDS ? TRIM_RETRY_NS : RETRY_NS);
 }
 
-/* Whether no segment can hold the buffer, and the limit allows for none although all free ones have closed. */
+/* Whether the limit refuses the buffer although all free segments have closed. A size that the pool has ever had only waits. */
 static bool is_beyond_limit(struct weft__context *context, size_t len_bytes)
 {
 	struct weft__memory *memory = &context->memory;

@@ -38,7 +38,6 @@ static bool trim(struct weft__context *context, enum weft__trim how)
 
 	if (pool_bytes(context) == before_bytes)
 		return has_spared;
-	context->memory.largest_bytes = weft__pool_largest_bytes(context->pool);
 	weft_work_post(context->node->runner, &context->memory.trimmer.collect, 0);
 	if (how == WEFT__TRIM_IDLE) {
 		context->memory.trimmer.shrunk_ns = weft_worker_now(context->worker);

@@ -121,16 +121,6 @@ struct weft_pool_block *weft__mem_dedicated_get(struct weft_pool *pool, uint32_t
 	return &best->blocks[1];
 }
 
-size_t weft__pool_largest_bytes(const struct weft_pool *pool)
-{
-	uint32_t block_count = 0;
-
-	for (const struct pool_segment *owner = pool->segments; owner; owner = owner->next)
-		if (owner->block_count > block_count)
-			block_count = owner->block_count;
-	return block_count * POOL_BLOCK_BYTES;
-}
-
 void weft__mem_segment_drop(struct weft_pool *pool, struct pool_segment *owner)
 {
 	size_t len_bytes = owner->block_count * POOL_BLOCK_BYTES;

@@ -33,7 +33,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 			abort();
 		return 0;
 	}
-	if (wire.hello_len_bytes > sizeof wire.hello || wire.type < SHM_ATTACH || wire.type > SHM_SOCKET)
+	if (wire.hello_len_bytes > sizeof wire.hello || wire.type < SHM_ATTACH || wire.type > SHM_UNSHARED)
 		abort();
 	if (wire.type > SHM_ACCEPT)
 		return 0;

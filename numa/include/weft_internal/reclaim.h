@@ -41,8 +41,6 @@ void weft__mapping_discard(const struct weft_mapping *mapping);
 
 /* Like weft_pool_adopt, but the segment holds one buffer of more than half its size, so that no small buffer can keep it in use. */
 int weft__pool_adopt_dedicated(struct weft_pool *pool, const struct weft_segment *segment);
-/* The longest buffer that the pool could ever give without growing. */
-size_t weft__pool_largest_bytes(const struct weft_pool *pool);
 
 enum weft__trim {
 	WEFT__TRIM_IDLE, /* free segments that were not used since the last such call, except those for the usual messages */

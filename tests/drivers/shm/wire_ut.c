@@ -18,9 +18,9 @@
 
 #define LINE_BYTES 16
 
-static const char *const names[] = {
-	[SHM_ATTACH] = "attach", [SHM_ACCEPT] = "accept", [SHM_REFUSE] = "refuse", [SHM_SHARE] = "share",
-	[SHM_SHARED] = "shared", [SHM_BYE] = "bye",       [SHM_SOCKET] = "socket"};
+static const char *const names[] = {[SHM_ATTACH] = "attach", [SHM_ACCEPT] = "accept",   [SHM_REFUSE] = "refuse",
+				    [SHM_SHARE] = "share",   [SHM_SHARED] = "shared",   [SHM_BYE] = "bye",
+				    [SHM_SOCKET] = "socket", [SHM_UNSHARE] = "unshare", [SHM_UNSHARED] = "unshared"};
 
 static struct shm_wire sample(enum shm_message_type type)
 {
@@ -50,6 +50,8 @@ static struct shm_wire sample(enum shm_message_type type)
 		wire.rings.segment_id = 9;
 		break;
 	case SHM_SHARED:
+	case SHM_UNSHARE:
+	case SHM_UNSHARED:
 		wire.rings.segment_id = 9;
 		break;
 	case SHM_BYE:
@@ -82,7 +84,7 @@ static size_t read_golden(enum shm_message_type type, unsigned char *out, size_t
 
 static int update(const char *directory)
 {
-	for (unsigned int type = SHM_ATTACH; type <= SHM_SOCKET; type++) {
+	for (unsigned int type = SHM_ATTACH; type <= SHM_UNSHARED; type++) {
 		struct shm_wire wire = sample(type);
 		char path[512];
 		FILE *file;
@@ -104,7 +106,7 @@ static void what_is_sent_is_what_was_pinned(void)
 	int ends[2];
 
 	CU_ASSERT_EQUAL_FATAL(socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends), 0);
-	for (unsigned int type = SHM_ATTACH; type <= SHM_SOCKET; type++) {
+	for (unsigned int type = SHM_ATTACH; type <= SHM_UNSHARED; type++) {
 		unsigned char golden[1024], sent[1024];
 		struct shm_wire wire = sample(type);
 		size_t len = read_golden(type, golden, sizeof golden);
@@ -119,7 +121,7 @@ static void what_is_sent_is_what_was_pinned(void)
 
 static void what_was_pinned_is_understood(void)
 {
-	for (unsigned int type = SHM_ATTACH; type <= SHM_SOCKET; type++) {
+	for (unsigned int type = SHM_ATTACH; type <= SHM_UNSHARED; type++) {
 		struct shm_wire wire, wanted = sample(type);
 		unsigned char golden[1024];
 		size_t len = read_golden(type, golden, sizeof golden);

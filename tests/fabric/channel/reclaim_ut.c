@@ -2,7 +2,9 @@
 /*
  * A node's free memory serves any size and any worker, and returns to the system. WEFT_TEST_SEED chooses other runs.
  */
+#include "channel/sender.h"
 #include "fabric/pair.h"
+#include "shm/shm.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -229,6 +231,30 @@ static void borrowers_unmap_closed_segments_and_map_their_successors(void)
 	pair_close(&pair);
 }
 
+/* Plays a faulty lender on the pair's own control socket. */
+static void unsharing_a_lent_segment_ends_the_link_and_leaves_the_loan_readable(void)
+{
+	struct shm_wire wire = {.magic = SHM_WIRE_MAGIC, .version = WEFT__SHM_VERSION, .type = SHM_UNSHARE};
+	struct weft_loan *loan, *kept = NULL;
+	struct weft_node_stats stats;
+	struct shm_path *path;
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, keep, &kept);
+	pair_connect(&pair);
+	OK(weft_loan_get(pair.near_worker, MIB, &loan));
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, weft_send_loan(pair.sender, loan, NULL) == 0));
+	CU_ASSERT_FATAL(PAIR_UNTIL(&pair, kept != NULL));
+	path = WEFT_CONTAINER_OF(pair.sender->path, struct shm_path, base);
+	wire.rings.segment_id = path->lent[0].buf->segment_id;
+	OK(shm_wire_send(path->control_fd, &wire, NULL, 0));
+	CU_ASSERT(PAIR_UNTIL(&pair, (weft_node_describe(pair.far, &stats), stats.links == 0)));
+	CU_ASSERT_EQUAL(((volatile char *)weft_loan_data(kept))[MIB - 1], 0);
+	weft_loan_release(kept);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -237,6 +263,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_peak_is_returned_and_usual_messages_stay_ready),
 		SUITE_CASE(a_peak_that_recurs_keeps_its_memory),
 		SUITE_CASE(borrowers_unmap_closed_segments_and_map_their_successors),
+		SUITE_CASE(unsharing_a_lent_segment_ends_the_link_and_leaves_the_loan_readable),
 	};
 
 	return suite_main("reclaim", cases, SUITE_COUNT(cases), argc, argv);
