@@ -49,17 +49,20 @@ int weft_arena_open(const struct weft_arena_opts *given, struct weft_arena **out
 {
 	struct weft_arena_opts full, *opts = &full;
 	struct weft_arena *arena;
+	uint32_t id_count;
 	int rc = WEFT_OPTS_TAKE(weft_arena_opts, &full, given);
 
 	if (rc == 0)
 		rc = check_opts(opts);
 	if (rc)
 		return rc;
-	arena = calloc(1, sizeof *arena);
+	id_count = opts->pages == WEFT_PAGES_PRIVATE ? 0 : WEFT__REUSED_SEGMENT_IDS;
+	arena = calloc(1, sizeof *arena + id_count * sizeof *arena->id_refs);
 	if (!arena)
 		return weft_set_error(WEFT_ENOMEM, "no memory for an arena");
 	pthread_mutex_init(&arena->lock, NULL); /* with default attributes it cannot fail here */
 	arena->opts = *opts;
+	arena->reused_id_count = id_count;
 	weft_list_init(&arena->segments);
 	weft_list_init(&arena->retired);
 	weft_list_init(&arena->watches);

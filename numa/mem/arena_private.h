@@ -31,7 +31,8 @@ struct weft_arena {
 	uint32_t last_id;
 	size_t total_bytes;
 	struct weft_list retired, watches;
-	_Atomic uint32_t id_refs[WEFT__REUSED_SEGMENT_IDS]; /* of the segment itself, and of drivers; needs no lock */
+	uint32_t reused_id_count;   /* constant; 0 with private pages, which no driver shares */
+	_Atomic uint32_t id_refs[]; /* of the segment itself, and of drivers; needs no lock */
 };
 
 /*

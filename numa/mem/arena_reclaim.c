@@ -10,14 +10,14 @@
 
 void weft__arena_ref_id(struct weft_arena *arena, uint32_t segment_id)
 {
-	if (segment_id < WEFT__REUSED_SEGMENT_IDS)
+	if (segment_id < arena->reused_id_count)
 		atomic_fetch_add_explicit(&arena->id_refs[segment_id], 1, memory_order_relaxed);
 }
 
 void weft__arena_unref_id(struct weft_arena *arena, uint32_t segment_id)
 {
 	/* release: pairs with the acquire in weft__mem_arena_new_id */
-	if (segment_id < WEFT__REUSED_SEGMENT_IDS)
+	if (segment_id < arena->reused_id_count)
 		atomic_fetch_sub_explicit(&arena->id_refs[segment_id], 1, memory_order_release);
 }
 
@@ -26,10 +26,10 @@ uint32_t weft__mem_arena_new_id(struct weft_arena *arena)
 	uint32_t id = 1;
 
 	/* acquire: pairs with the release in weft__arena_unref_id */
-	while (id <= arena->last_id && id < WEFT__REUSED_SEGMENT_IDS &&
+	while (id <= arena->last_id && id < arena->reused_id_count &&
 	       atomic_load_explicit(&arena->id_refs[id], memory_order_acquire))
 		id++;
-	if (id > arena->last_id || id == WEFT__REUSED_SEGMENT_IDS)
+	if (id > arena->last_id || id >= arena->reused_id_count)
 		id = ++arena->last_id;
 	weft__arena_ref_id(arena, id);
 	return id;
