@@ -103,6 +103,15 @@ void weft__deadline_deliver(struct weft__rx_lane *lane, struct weft_rx *rx, cons
 		lane->deadline_ns = outer_deadline_ns;
 }
 
+/* A handler that polls overwrites the burst. The frame of a timed request is always a copy. */
+static bool is_timed(const struct weft__context *context, const struct weft_rx_frame *frame)
+{
+	const struct weft__rx_burst *burst = &weft__channels(context)->burst;
+
+	return (uintptr_t)frame - (uintptr_t)burst->frames >= sizeof burst->frames &&
+	       weft__meta_flags(frame->meta) & WEFT__TIMED;
+}
+
 uint64_t weft_rx_deadline(const struct weft_rx *rx)
 {
 	const struct weft_rx_frame *frame = (const struct weft_rx_frame *)(uintptr_t)rx->reserved[WEFT__RX_FRAME];
@@ -115,7 +124,7 @@ uint64_t weft_rx_deadline(const struct weft_rx *rx)
 	/* The lane may have closed while the handler polled. Nobody waits then. */
 	if (!frame)
 		return link && !loan->lane && loan->deadline_ns != WEFT_NEVER ? 0 : loan->deadline_ns;
-	if (!(weft__meta_flags(frame->meta) & WEFT__TIMED))
+	if (!is_timed(link->context, frame))
 		return WEFT_NEVER;
 	lane = link->state == WEFT__LINK_UP ? weft__rx_lane_at(link, weft__meta_lane(frame->meta)) : NULL;
 	return lane && (uintptr_t)lane == rx->reserved[WEFT__RX_LANE] ? lane->deadline_ns : 0;

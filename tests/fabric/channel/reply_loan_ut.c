@@ -193,6 +193,38 @@ static void requests_and_deferred_replies_are_lent(void)
 	pair_close(&pair);
 }
 
+/* A request of one byte makes the handler receive a timed request before it answers. */
+static void answer_after_polling(struct weft_rx *rx, void *user)
+{
+	static const char large[5000];
+	unsigned int before = talk.replies;
+	struct pair *pair = user;
+
+	if (rx->len_bytes != 1) {
+		weft_reply(rx, "", 0);
+		return;
+	}
+	CU_ASSERT_EQUAL(weft_request(pair->sender, "", 0, patience_end_ns(), on_reply, NULL, NULL), 0);
+	CU_ASSERT(PAIR_UNTIL(pair, talk.replies > before));
+	talk.replies = before;
+	CU_ASSERT_EQUAL(weft_rx_deadline(rx), WEFT_NEVER);
+	weft_reply(rx, large, sizeof large);
+}
+
+static void a_reply_does_not_take_the_deadline_of_a_nested_request(void)
+{
+	struct pair pair;
+
+	pair_open(&pair, NULL);
+	weft_channel_handle(pair.far_channel, answer_after_polling, &pair);
+	pair_connect(&pair);
+	for (unsigned int i = 0; i < 500; i++) /* then requests run straight from the burst */
+		ask(&pair, "", 0);
+	ask(&pair, "?", 1);
+	CU_ASSERT(talk.status == 0 && talk.got_bytes == 5000);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -200,6 +232,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_received_loan_as_the_answer_is_copied_only_on_one_host),
 		SUITE_CASE(what_is_no_request_is_not_answered_and_the_loan_stays),
 		SUITE_CASE(requests_and_deferred_replies_are_lent),
+		SUITE_CASE(a_reply_does_not_take_the_deadline_of_a_nested_request),
 	};
 
 	return suite_main("reply with a loan", cases, SUITE_COUNT(cases), argc, argv);
