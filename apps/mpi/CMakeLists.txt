@@ -8,6 +8,6 @@ target_sources(weft_mpi_common INTERFACE ${common} "${PROJECT_SOURCE_DIR}/fabric
 target_compile_definitions(weft_mpi_common INTERFACE WEFT_PROGRESS_STATIC_TLS)
 configure_file("${PROJECT_SOURCE_DIR}/fabric/job/network.h" include/job/network.h COPYONLY)
 target_include_directories(weft_mpi_common INTERFACE "${CMAKE_CURRENT_SOURCE_DIR}" "${CMAKE_CURRENT_BINARY_DIR}/include")
-target_link_libraries(weft_mpi_common INTERFACE weft_host weft::weft)
+target_link_libraries(weft_mpi_common INTERFACE weft_host weft_local_socket weft::weft)
 
 add_subdirectory(open_mpi)

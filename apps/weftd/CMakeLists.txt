@@ -8,7 +8,7 @@ add_executable(weftd main.c cores.c daemon.c data_workers.c dry_run.c identity.c
                setup_services.c data_network.c watch.c)
 set_target_properties(weftd PROPERTIES INSTALL_RPATH "${WEFT_PROGRAM_RPATH}")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
-target_link_libraries(weftd PRIVATE weftd_settings weft_host weft::weft weft::cache weft::control weft::discovery weft::telemetry
+target_link_libraries(weftd PRIVATE weftd_settings weft_host weft_local_socket weft::weft weft::cache weft::control weft::discovery weft::telemetry
                       weft::coordination weft_adaptive weft_daemon PkgConfig::JANSSON)
 
 pkg_check_modules(MICROHTTPD IMPORTED_TARGET libmicrohttpd>=0.9.71)

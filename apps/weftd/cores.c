@@ -407,6 +407,7 @@ int cores_occupy(struct cores *cores, const struct setup *setup)
 
 	for (unsigned int i = 0; (reason = cores_degraded(cores, setup, i)); i++)
 		weft_log(WEFT_LOG_WARN, "weftd", "degraded %s", reason);
+	data_network_serve_settings(setup, &cores->host_settings);
 	/* The first comes last: its name stays in the environment, where the member's "member:" looks. */
 	for (unsigned int i = setup->share_count; rc == 0 && i-- > 0;)
 		rc = open_share(cores, setup, i);
@@ -429,6 +430,7 @@ void cores_fini(struct cores *cores)
 		weft_node_close(&cores->shares[i]);
 	weft_plan_close(&cores->plan);
 	weft_topology_close(&cores->topology);
+	weft__host_settings_stop(&cores->host_settings);
 	if (cores->claims_fd > 0)
 		close(cores->claims_fd);
 	if (cores->marker_fd > 0)

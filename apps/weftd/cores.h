@@ -27,6 +27,7 @@ struct cores {
 	unsigned int worker_count;
 	unsigned int placed_count;            /* the others run on the control cores */
 	struct weft_node *shares[SHARES_MAX]; /* which own the workers' threads */
+	struct weft__host_settings_server host_settings;
 };
 
 /* Plans, and claims the cores. A dry run plans for a host without other processes. cores_fini is due after an error too. */

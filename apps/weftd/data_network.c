@@ -3,9 +3,11 @@
 
 #include <jansson.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include <weft/log.h>
 
 #define ALLOW_VERBS ",allow-unencrypted-verbs"
 #define WAIT_S 30u
@@ -193,4 +195,19 @@ void data_network_check_verbs(struct setup *setup)
 		return;
 	fprintf(stderr, "weftd: does without verbs until its next start: %s\n", weft_last_error());
 	*verbs = 0;
+}
+
+void data_network_serve_settings(const struct setup *setup, struct weft__host_settings_server *server)
+{
+	const struct setting *of = setup->settings->of;
+	const struct weft__host_settings settings = {.has_traffic_class = of[SETTING_RDMA_TRAFFIC_CLASS].text != NULL,
+						     .traffic_class = (uint8_t)of[SETTING_RDMA_TRAFFIC_CLASS].number,
+						     .has_strict_ordering = strcmp(getenv("WEFT_RDMA_RELAXED_ORDERING")
+											   ?: "",
+										   "no") == 0,
+						     .avoids_rdma = of[SETTING_DATA_DRIVER].number == DRIVER_UDP};
+
+	if (weft__host_settings_serve(server, settings) < 0)
+		weft_log(WEFT_LOG_WARN, "weftd", "degraded programs and jobs do not inherit the network settings: %s",
+			 weft_last_error());
 }

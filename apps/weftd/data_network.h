@@ -7,6 +7,7 @@
 
 #include "setup.h"
 
+#include <weft_internal/host_settings.h>
 #include <weft_internal/nic.h>
 
 #define DATA_NETWORKS_BYTES (2 * (sizeof ",verbs:" + WEFT__NIC_HOST_BYTES))
@@ -23,5 +24,7 @@ void data_network_list(const struct setup *setup, const struct weft__nic *nic, c
 bool data_network_opens_rdma(const struct setup *setup, bool is_dry_run);
 /* Takes back the address that data_driver: verbs has added, if RDMA does not open: a failed NIC must not keep a voter down. */
 void data_network_check_verbs(struct setup *setup);
+/* Lets the host's programs and jobs inherit the network settings. A failure is logged. */
+void data_network_serve_settings(const struct setup *setup, struct weft__host_settings_server *server);
 
 #endif

@@ -10,6 +10,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <weft_internal/direct_socket.h>
+#include <weft_internal/nic.h>
 
 #define LEAF_MTU_CACHE 256u
 
@@ -52,8 +53,11 @@ struct leaf_data {
 	struct weft__direct_port opened[WEFT__DIRECT_KINDS]; /* constant once open */
 	struct weft_work_item handover;                      /* to the worker; its events are bits by kind */
 	struct weft_timer retry;
+	struct weft__nic nic;               /* of the udp port, and constant once that is open, as is the next */
+	char slower_in_subnet[IF_NAMESIZE]; /* another interface; may be empty */
 	uint64_t retry_ns;
-	char error[256]; /* why the fastest missing one did not open; guarded by the net's lock */
+	bool is_rdma_away; /* its port is open, but error says why that has no device; guarded by the net's lock */
+	char error[256];   /* why the fastest missing one did not open; guarded by the net's lock */
 };
 
 struct leaf_port {

@@ -9,20 +9,52 @@
 
 #include <stdio.h>
 #include <sys/param.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/problem.h>
 #include <weft/random.h>
+#include <weft_internal/nic_route.h>
 
 #define V4_OFFSET 12 /* in a mapped address */
 #define RETRY_MIN_NS UINT64_C(1000000000)
 #define RETRY_MAX_NS UINT64_C(16000000000)
 
+static struct in6_addr ip_of(const struct weft_net_address *address)
+{
+	struct in6_addr ip;
+
+	if (weft__ip_address_split(address, ip.s6_addr) == 4)
+		return (struct in6_addr){.s6_addr32 = {0, 0, htonl(0xffff), ip.s6_addr32[0]}};
+	return ip;
+}
+
 static int open_udp(struct leaf_port *port, const struct weft_net_address *address, struct weft_net_port **out)
 {
 	int fd = weft__udp_bind_for_handover(address);
+	const struct in6_addr ip = ip_of(address);
 	uint16_t number;
 
+	if (fd >= 0 && weft__nic_choose(&(struct weft__nic_query){.ip = &ip}, &port->data.nic))
+		(void)weft__nic_slower_in_subnet(&port->data.nic, port->data.slower_in_subnet);
 	return fd < 0 ? fd : weft__udp_adopt(fd, port->worker, out, &number);
+}
+
+/* The driver reopens its device by itself. This keeps the cause for reports until then. */
+static void note_rdma_state(void *user)
+{
+	struct leaf_port *port = user;
+	const struct weft_net_port *rdma = port->data.opened[WEFT__DIRECT_RDMA].port;
+	const char *cause = rdma ? rdma->driver->degraded(rdma->net, 0) : NULL;
+
+	pthread_mutex_lock(&port->net->lock);
+	port->data.is_rdma_away = cause;
+	if (cause)
+		snprintf(port->data.error, sizeof port->data.error, "%s", cause);
+	pthread_mutex_unlock(&port->net->lock);
+	if (cause && !weft_timer_is_set(&port->data.retry))
+		weft_timer_set(port->net->runner, &port->data.retry,
+			       weft_clock_now(weft_worker_clock(port->net->runner)) + RETRY_MIN_NS);
 }
 
 static int open_rdma(struct leaf_port *port, const struct weft_net_address *address, struct weft_net_port **out)
@@ -41,6 +73,8 @@ static int open_rdma(struct leaf_port *port, const struct weft_net_address *addr
 	opts.address = text;
 	opts.runner = port->net->runner;
 	opts.takes_all = true;
+	opts.cut = note_rdma_state;
+	opts.user = port;
 	rc = weft_net_open(driver, &opts, &net);
 	if (rc < 0)
 		return rc;
@@ -66,8 +100,7 @@ static int open_at_free_port(struct leaf_port *port, enum weft__direct_kind kind
 		weft__ip_address_set_port(&address, direct->number);
 		rc = (kind == WEFT__DIRECT_RDMA ? open_rdma : open_udp)(port, &address, &direct->port);
 	}
-	if (weft__ip_address_split(&address, direct->ip.s6_addr) == 4)
-		direct->ip = (struct in6_addr){.s6_addr32 = {0, 0, htonl(0xffff), direct->ip.s6_addr32[0]}};
+	direct->ip = ip_of(&address);
 	return rc == -WEFT_EADDRINUSE ? weft_set_error(rc, "all ports of direct_ports are in use") : rc;
 }
 
@@ -126,6 +159,7 @@ static void on_retry(struct weft_timer *timer, void *user)
 	(void)timer;
 	port->data.retry_ns = MIN(2 * port->data.retry_ns, RETRY_MAX_NS);
 	kinds = open_missing(port);
+	note_rdma_state(port);
 	if (kinds)
 		weft_work_post(port->worker, &port->data.handover, kinds);
 }
@@ -143,6 +177,51 @@ void weft__leaf_data_stop(struct leaf_port *port)
 	if (weft_timer_is_set(&port->data.retry))
 		weft_timer_cancel(port->net->runner, &port->data.retry);
 	add_to_socket(port, weft_work_cancel(port->worker, &port->data.handover));
+}
+
+static bool needs_interface(const struct leaf_data *data, const struct in6_addr *peer)
+{
+	return *data->slower_in_subnet && weft__nic_is_on_link(&data->nic, peer);
+}
+
+void weft__data_route_set_interface(struct weft__direct_socket *socket, struct weft_net_route *route)
+{
+	const struct leaf_data *data = &WEFT_CONTAINER_OF(socket, struct leaf_port, socket.shown)->data;
+	const struct in6_addr peer = ip_of(&route->to);
+
+	if (needs_interface(data, &peer))
+		weft__udp_route_via(route, data->nic.name);
+}
+
+bool weft__data_route_report(struct weft__direct_socket *socket, const struct weft_net_route *route)
+{
+	const struct leaf_port *port = WEFT_CONTAINER_OF(socket, struct leaf_port, socket.shown);
+	const struct leaf_data *data = &port->data;
+	const struct in6_addr peer = ip_of(&route->to);
+	char slower[IF_NAMESIZE], subject[sizeof "from " + WEFT__NIC_HOST_BYTES];
+
+	if (!socket->is_data_worker && !(port->line && port->line->peer.pid == getpid()))
+		return false;
+	if (needs_interface(data, &peer)) {
+		if (!IN6_IS_ADDR_V4MAPPED(&peer) || !weft__nic_answers_all_arp(data->slower_in_subnet))
+			return false;
+		snprintf(subject, sizeof subject, "to %s", data->nic.host);
+		weft_problem_raise(
+			WEFT_PROBLEM_WARNING, WEFT__DATA_PROBLEM, subject, MEMBER_PROBLEM_NS,
+			"may arrive on the slower %s, which is in the same subnet as %s. Separate the subnets, or set "
+			"net.ipv4.conf.all.arp_ignore=1 and arp_announce=2",
+			data->slower_in_subnet, data->nic.name);
+		return true;
+	}
+	if (!weft__nic_slower_route(&data->nic, &peer, slower))
+		return false;
+	snprintf(subject, sizeof subject, "from %s", data->nic.host);
+	weft_problem_raise(
+		WEFT_PROBLEM_WARNING, WEFT__DATA_PROBLEM, subject, MEMBER_PROBLEM_NS,
+		"uses a slower network than the data NIC: the kernel routes it over %s. Add a route to the other hosts' "
+		"data addresses over %s",
+		slower, data->nic.name);
+	return true;
 }
 
 struct weft_net_address weft__data_port_address(const struct in6_addr *ip, uint16_t number)

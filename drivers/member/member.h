@@ -118,6 +118,8 @@ struct member_meta {
 };
 _Static_assert(sizeof(struct member_meta) == 8, "fits the frame's meta");
 
+#define MEMBER_PROBLEM_NS UINT64_C(4000000000) /* an idle path repeats its report every one or two seconds */
+
 /* Why a path to that address stays relayed. */
 struct member_report {
 	struct weft_net_address peer;

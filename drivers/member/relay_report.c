@@ -15,12 +15,11 @@
 #include <weft/log.h>
 #include <weft/problem.h>
 
-#define LASTS_NS UINT64_C(4000000000) /* an idle path repeats its report every one or two seconds */
 #define SLOWER "goes through weftd, which is slower: "
 #define RULE "nft insert rule inet filter input"
 #define OWN_HOST "from this host"
 #define RAISE(subject, ...) \
-	weft_problem_raise(WEFT_PROBLEM_WARNING, WEFT__RELAY_PROBLEM, subject, LASTS_NS, __VA_ARGS__)
+	weft_problem_raise(WEFT_PROBLEM_WARNING, WEFT__RELAY_PROBLEM, subject, MEMBER_PROBLEM_NS, __VA_ARGS__)
 
 static void raise_problem(const struct member_report *report, struct weft__port_range range)
 {
@@ -83,7 +82,7 @@ static void raise_data_problem(const struct member_report *report, const struct 
 		advice = error ? "The process keeps trying"
 			       : "It needs the host's network, and for RDMA /dev/infiniband and a higher ulimit -l";
 	}
-	weft_problem_raise(WEFT_PROBLEM_WARNING, WEFT__DATA_PROBLEM, subject, LASTS_NS,
+	weft_problem_raise(WEFT_PROBLEM_WARNING, WEFT__DATA_PROBLEM, subject, MEMBER_PROBLEM_NS,
 			   "uses a slower network than %s: %s. %s", kind == WEFT__DIRECT_RDMA ? "RDMA" : "the data NIC",
 			   cause, advice);
 }
@@ -107,13 +106,19 @@ void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__r
 				const struct weft_net_address *peer)
 {
 	struct leaf_port *port = WEFT_CONTAINER_OF(socket, struct leaf_port, socket.shown);
-	const struct member_report report = {.peer = *peer, .cause = (uint8_t)cause};
+	struct member_report report = {.peer = *peer, .cause = (uint8_t)cause};
 	const struct weft_net_piece piece = {.data = &report, .len_bytes = sizeof report};
 
 	/* The worker waits for no lock, since the report is repeated. */
 	if (cause >= WEFT__DATA_NOT_OPEN && pthread_mutex_trylock(&port->net->lock) == 0) {
+		bool is_away = port->data.is_rdma_away;
+
+		if (is_away)
+			report.cause = WEFT__DATA_NOT_OPEN;
 		raise_data_problem(&report, &port->net->address, socket->fastest, port->data.error);
 		pthread_mutex_unlock(&port->net->lock);
+		if (is_away) /* the member has the same device, and knows the cause */
+			return;
 	}
 	if (!port->line) /* without the member nothing is relayed */
 		return;
@@ -149,7 +154,8 @@ static void raise_reported(struct weft_work_item *item, unsigned int events)
 		else
 			raise_problem(&reports[i], sw->sockets.range);
 	weft_problems_expire();
-	weft_timer_set(sw->opts.runner, &sw->reports.expiry, weft_worker_renew_now(sw->opts.runner) + LASTS_NS);
+	weft_timer_set(sw->opts.runner, &sw->reports.expiry,
+		       weft_worker_renew_now(sw->opts.runner) + MEMBER_PROBLEM_NS);
 }
 
 static void expire(struct weft_timer *timer, void *user)

@@ -11,10 +11,10 @@ if(NOT IBVERBS_FOUND)
   return()
 endif()
 
-add_library(weft_ud MODULE device.c infiniband.c net.c port.c region.c resolver.c route.c rx.c tx.c wire.c ../ip/address.c
-                           ../verbs/error.c ../verbs/wanted.c)
+add_library(weft_ud MODULE address_handle.c device.c infiniband.c net.c port.c recovery.c region.c resolver.c route.c rx.c
+                           tx.c wire.c ../ip/address.c ../verbs/error.c ../verbs/wanted.c)
 target_include_directories(weft_ud PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
-target_link_libraries(weft_ud PRIVATE weft_host weft PkgConfig::IBVERBS Threads::Threads)
+target_link_libraries(weft_ud PRIVATE weft_local_socket weft_host weft PkgConfig::IBVERBS Threads::Threads)
 weft_link_time_optimise(weft_ud)
 if(NOT WEFT_SANITIZE)
   target_link_options(weft_ud PRIVATE "LINKER:--no-undefined")

@@ -7,13 +7,12 @@
 #include "verbs/wanted.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/epoll.h>
+#include <unistd.h>
 #include <weft/errors.h>
-#include <weft/log.h>
 #include <weft/os.h>
+#include <weft/random.h>
 
 /* The address of IP behind a GID; its port is 0. False: there is none that others can reach. */
 static bool address_of(const union ibv_gid *gid, struct weft_net_address *out)
@@ -51,16 +50,6 @@ static bool gid_fits(const struct ud_net *net, struct ibv_context *context, int 
 	       entry.gid_type == IBV_GID_TYPE_ROCE_V2 && address_of(&entry.gid, out) && fits(net, out);
 }
 
-bool weft__ud_refresh_gid(struct ud_net *net)
-{
-	struct weft_net_address address;
-
-	for (int i = 0; i <= UINT8_MAX; i++, net->gid_index++)
-		if (gid_fits(net, net->context, net->gid_index, &address))
-			return true;
-	return false;
-}
-
 static bool take_nic_port(struct ud_net *net, struct ibv_context *context, uint8_t nic_port)
 {
 	struct weft_net_address address;
@@ -76,7 +65,8 @@ static bool take_nic_port(struct ud_net *net, struct ibv_context *context, uint8
 		if (!gid_fits(net, context, i, &address))
 			continue;
 		weft__ip_address_set_port(&address, weft__ip_address_port(&net->address));
-		net->address = address;
+		if (!net->version) /* after the first time it is the same, and workers read it */
+			net->address = address;
 		net->gid_index = (uint8_t)i;
 		return true;
 	}
@@ -129,14 +119,13 @@ int weft__ud_device_open(struct ud_net *net)
 {
 	const char *wanted = weft__verbs_wanted();
 	struct ibv_device **all;
-	int count = 0, traffic_class, rc = weft__verbs_traffic_class(&traffic_class);
+	uint64_t key = 0;
+	int count = 0, rc = weft_random_system(&key);
 
-	if (rc == 0)
-		rc = weft__verbs_check_wanted();
 	if (rc < 0)
 		return rc;
-	/* The ECN bits belong to the address handle, so they cannot vary by packet as WEFT_NET_ECN requires. */
-	net->traffic_class = traffic_class < 0 ? WEFT_ECN_ECT0 : (uint8_t)traffic_class;
+	/* A new key tells peers that the queue pairs have changed. Its highest bit is for the privileged. */
+	net->key = (uint32_t)key & INT32_MAX;
 	find_nic(net);
 	errno = 0;
 	all = ibv_get_device_list(&count);
@@ -149,54 +138,42 @@ int weft__ud_device_open(struct ud_net *net)
 		ibv_free_device_list(all);
 	if (!net->context)
 		return refuse(net);
+	net->is_in_sysfs = access(net->context->device->dev_path, F_OK) == 0;
 	net->domain = ibv_alloc_pd(net->context);
+	weft__ud_regions_move(net, net->domain);
 	return net->domain ? 0 : weft__verbs_error("the device cannot allocate a protection domain");
 }
 
 void weft__ud_device_close(struct ud_net *net)
 {
-	free(net->sources);
+	weft__ud_handles_close(net);
+	weft__ud_regions_move(net, NULL);
 	if (net->domain)
 		ibv_dealloc_pd(net->domain);
 	if (net->context)
 		ibv_close_device(net->context);
+	net->domain = NULL;
+	net->context = NULL;
 }
 
-/* ---- asynchronous events ---- */
-
-static void on_async(struct weft_fd_watch *watch, uint32_t events, void *user)
+const char *weft__ud_device_change(struct ud_net *net, bool asks_port)
 {
-	struct ud_net *net = user;
-	struct ibv_async_event event;
+	struct weft_net_address address;
 	struct ibv_port_attr attr;
+	char mtu[16];
 
-	(void)watch;
-	(void)events;
-	while (ibv_get_async_event(net->context, &event) == 0) {
-		weft_log(event.event_type == IBV_EVENT_PORT_ACTIVE ? WEFT_LOG_INFO : WEFT_LOG_WARN, "ud",
-			 "device %s event %s", ibv_get_device_name(net->context->device),
-			 ibv_event_type_str(event.event_type));
-		if (net->lid && ibv_query_port(net->context, net->nic_port, &attr) == 0 &&
-		    attr.state == IBV_PORT_ACTIVE)
-			net->lid = attr.lid; /* the subnet manager may have changed it */
-		ibv_ack_async_event(&event);
-	}
-}
-
-int weft__ud_device_watch(struct ud_net *net)
-{
-	int fd = net->context->async_fd, rc;
-
-	fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
-	net->watch = (struct weft_fd_watch){.fd = fd, .events = EPOLLIN, .ready = on_async, .user = net};
-	rc = weft_worker_add_fd(net->runner, &net->watch);
-	if (rc < 0)
-		net->watch.ready = NULL; /* so that it is not removed later */
-	return rc;
-}
-
-void weft__ud_device_unwatch(struct ud_net *net)
-{
-	if (net->watch.ready)
-		weft_worker_remove_fd(net->runner, &net->watch);
+	/* Soft-RoCE sends no event: its removal waits until every process has closed it. */
+	if (net->is_in_sysfs && access(net->context->device->dev_path, F_OK) < 0 && errno == ENOENT)
+		return "was reset or removed";
+	if (!net->lid && !gid_fits(net, net->context, net->gid_index, &address))
+		return ibv_query_port(net->context, net->nic_port, &attr) ? "was reset or removed"
+									  : "has lost its address";
+	if (net->nic.mtu_bytes && weft__nic_attribute(net->nic.name, "mtu", mtu, sizeof mtu) &&
+	    strtoul(mtu, NULL, 10) != net->nic.mtu_bytes)
+		return "has another MTU";
+	if (!asks_port || ibv_query_port(net->context, net->nic_port, &attr) || attr.state != IBV_PORT_ACTIVE)
+		return NULL;
+	if (net->lid)
+		net->lid = attr.lid; /* the subnet manager may have changed it */
+	return 128u << attr.active_mtu != net->payload_max ? "has another MTU" : NULL;
 }

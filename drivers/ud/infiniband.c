@@ -52,11 +52,12 @@ bool weft__ud_infiniband_take(struct ud_net *net, struct ibv_context *context, u
 	    ibv_query_gid(context, nic_port, 0, &net->gid) || gid.global.interface_id != net->gid.global.interface_id ||
 	    !find_pkey(net, context, nic_port, attr->pkey_tbl_len))
 		return false;
-	net->sources = calloc(UD_SOURCES, sizeof *net->sources);
+	net->sources = net->sources ?: calloc(UD_SOURCES, sizeof *net->sources);
 	if (!net->sources)
 		return false;
-	weft__ip_address_join(is_v4 ? 4 : 6, net->nic.ip.s6_addr + (is_v4 ? 12 : 0),
-			      weft__ip_address_port(&net->address), &net->address);
+	if (!net->version) /* after the first time it is the same, and workers read it */
+		weft__ip_address_join(is_v4 ? 4 : 6, net->nic.ip.s6_addr + (is_v4 ? 12 : 0),
+				      weft__ip_address_port(&net->address), &net->address);
 	net->lid = attr->lid;
 	return true;
 }

@@ -4,6 +4,7 @@
  */
 #include "core/counters.h"
 #include "ud/ud.h"
+#include "verbs/wanted.h"
 
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -21,24 +22,25 @@ static void net_close(struct weft_net **out)
 {
 	struct ud_net *net = net_of(*out);
 
-	weft__ud_device_unwatch(net);
 	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++)
 		if (net->ports[i])
 			weft__ud_port_free(net->ports[i]);
 	weft__ud_resolver_close(net);
 	weft__ud_device_close(net);
+	pthread_rwlock_destroy(&net->regions_lock);
+	free(net->sources);
 	free(net);
 	*out = NULL;
 }
 
-static int draw_keys(struct ud_net *net)
+static int configure(struct ud_net *net)
 {
-	uint64_t key = 0;
-	int rc = weft_random_system(&key);
+	int traffic_class = -1, rc = weft__verbs_read_settings(&traffic_class) ?: weft__verbs_check_wanted();
 
+	/* The ECN bits belong to the address handle, so they cannot vary by packet as WEFT_NET_ECN requires. */
+	net->traffic_class = traffic_class < 0 ? WEFT_ECN_ECT0 : (uint8_t)traffic_class;
 	for (unsigned int i = 0; rc == 0 && i < 2; i++)
 		rc = weft_random_system(&net->secret[i]);
-	net->key = (uint32_t)key & INT32_MAX; /* the highest bit is for the privileged */
 	return rc;
 }
 
@@ -53,10 +55,14 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a net");
 	net->runner = opts->runner;
 	net->takes_all = opts->takes_all;
+	net->recovery.cut = opts->cut;
+	net->recovery.user = opts->user;
+	pthread_rwlock_init(&net->regions_lock, NULL);
+	weft_list_init(&net->handles);
 	weft_list_init(&net->later);
 	rc = weft__ip_address_read(opts->address ? opts->address : ":0", &net->address);
 	if (rc == 0)
-		rc = draw_keys(net);
+		rc = configure(net);
 	if (rc == 0)
 		rc = weft__ud_device_open(net);
 	if (rc == 0)
@@ -73,6 +79,13 @@ static int net_open(const struct weft_net_opts *opts, struct weft_net **out)
 static void net_address(const struct weft_net *base, struct weft_net_address *out)
 {
 	*out = net_of(base)->address;
+}
+
+static const char *net_degraded(const struct weft_net *base, unsigned int i)
+{
+	const struct ud_recovery *recovery = &net_of(base)->recovery;
+
+	return i == 0 && recovery->state != UD_DEVICE_OPEN ? recovery->cause : NULL;
 }
 
 /* ---- ports ---- */
@@ -99,7 +112,7 @@ static void port_arm(struct weft_net_port *base, bool on)
 {
 	struct ud_port *port = weft__ud_port_of(base);
 
-	if (!on)
+	if (!on || !port->qp)
 		return;
 	if (!port->watched) {
 		port->watch = (struct weft_fd_watch){
@@ -140,6 +153,7 @@ static const struct weft_net_driver driver = {
 	.route_close = weft__ud_route_close,
 	.arm = port_arm,
 	.describe = port_describe,
+	.degraded = net_degraded,
 	.copies =
 		"each sent packet into registered memory, even if a leaf has lent it, but no payload in a region; no received packets",
 	.is_host = weft__ip_address_is_host,

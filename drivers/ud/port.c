@@ -10,6 +10,7 @@
 #include <fcntl.h>
 #include <sched.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft_internal/memlock.h>
 
@@ -155,11 +156,6 @@ static int make_memory(struct ud_port *port)
 		return weft__verbs_error("memory for packets cannot be registered");
 	port->rx_slots = (unsigned char *)port->memory.base + port->stride_bytes;
 	port->tx_slots = port->rx_slots + (size_t)port->stride_bytes * port->rx_count;
-	port->held = calloc(UD_HELD, sizeof *port->held);
-	if (!port->held)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
-	for (unsigned int i = 0; i < UD_HELD; i++)
-		weft_list_push_back(&port->free_held, &port->held[i].link);
 	return 0;
 }
 
@@ -178,8 +174,28 @@ static int make_queues(struct ud_port *port)
 	return make_queue_pair(port);
 }
 
-void weft__ud_port_free(struct ud_port *port)
+static void unwatch(struct ud_port *port)
 {
+	if (port->watched)
+		weft_worker_remove_fd(port->worker, &port->watch);
+	port->watched = false;
+}
+
+static void close_memory(struct weft_segment *memory)
+{
+	if (memory->base)
+		weft_segment_close(memory);
+	memory->base = NULL;
+}
+
+void weft__ud_port_detach(struct ud_port *port)
+{
+	if (port->spent_count) {
+		close_memory(&port->old_memory);
+		port->old_memory = port->memory;
+		port->memory.base = NULL;
+	}
+	unwatch(port);
 	if (port->qp && port->qp->state == IBV_QPS_RTS)
 		(void)stop(port, IBV_QPS_ERR);
 	if (port->qp)
@@ -188,12 +204,27 @@ void weft__ud_port_free(struct ud_port *port)
 		ibv_destroy_cq(port->tx_queue);
 	if (port->rx_queue)
 		ibv_destroy_cq(port->rx_queue);
-	if (port->events)
-		ibv_destroy_comp_channel(port->events);
+	/* libibverbs refuses to destroy the queues of a removed device, and then their channel. */
+	if (port->events && ibv_destroy_comp_channel(port->events))
+		close(port->events->fd);
 	if (port->region)
 		ibv_dereg_mr(port->region);
-	if (port->memory.base)
-		weft_segment_close(&port->memory);
+	close_memory(&port->memory);
+	port->qp = NULL;
+	port->tx_queue = port->rx_queue = NULL;
+	port->events = NULL;
+	port->region = NULL;
+	port->broken = true;
+	port->sent = port->posted;
+	port->batch.count = port->spent_count = 0;
+	atomic_store_explicit(&port->qp_number, 0, memory_order_relaxed);
+	weft__ud_routes_reset(port);
+}
+
+void weft__ud_port_free(struct ud_port *port)
+{
+	weft__ud_port_detach(port);
+	close_memory(&port->old_memory);
 	free(port->held);
 	free(port);
 }
@@ -211,31 +242,40 @@ static void fit_memlock_limit(struct ud_port *port)
 	}
 }
 
-static int make(struct ud_net *net, unsigned int index, struct ud_port **out)
+int weft__ud_port_attach(struct ud_port *port)
 {
-	struct ud_port *port = calloc(1, sizeof *port);
-	bool is_runner = index == 0 && !net->takes_all;
+	bool is_runner = port->base.index == 0 && !port->net->takes_all;
 	int rc;
 
-	if (!port)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
-	port->net = net;
 	port->rx_count = is_runner ? UD_RUNNER_SLOTS : UD_RX_SLOTS;
 	port->tx_count = is_runner ? UD_RUNNER_SLOTS : UD_TX_SLOTS;
-	if (net->takes_all)
+	if (port->net->takes_all)
 		fit_memlock_limit(port);
+	rc = make_memory(port) ?: make_queues(port) ?: weft__ud_port_start(port);
+	if (rc < 0)
+		weft__ud_port_detach(port);
+	return rc;
+}
+
+/* A port without queues; NULL without memory. */
+static struct ud_port *port_new(struct ud_net *net)
+{
+	struct ud_port *port = calloc(1, sizeof *port);
+
+	if (!port || !(port->held = calloc(UD_HELD, sizeof *port->held))) {
+		free(port);
+		return NULL;
+	}
+	port->net = net;
+	port->broken = true;
+	port->stride_bytes = UD_HEADROOM + UD_PAYLOAD_LEAST;
 	weft_list_init(&port->lookups);
 	weft_list_init(&port->retired);
+	weft_list_init(&port->routes);
 	weft_list_init(&port->free_held);
-	rc = make_memory(port);
-	if (rc == 0)
-		rc = make_queues(port);
-	if (rc < 0) {
-		weft__ud_port_free(port);
-		return rc;
-	}
-	*out = port;
-	return 0;
+	for (unsigned int i = 0; i < UD_HELD; i++)
+		weft_list_push_back(&port->free_held, &port->held[i].link);
+	return port;
 }
 
 /* ---- opening ---- */
@@ -257,17 +297,22 @@ int weft__ud_port_open(struct weft_net *base, const struct weft_net_port_opts *o
 
 	if (port && port->open)
 		return weft_set_error(WEFT_EEXIST, "ud: port %u of this net is open already", opts->index);
-	if (rc == 0 && !port)
-		rc = make(net, opts->index, &port);
 	if (rc < 0)
 		return rc;
+	if (!port && !(port = port_new(net)))
+		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
 	net->ports[opts->index] = port;
 	port->worker = opts->worker;
 	port->base = (struct weft_net_port){.tx = weft__ud_tx,
 					    .rx = weft__ud_rx,
 					    .reap = weft__ud_reap,
+					    .index = opts->index,
 					    .max_burst = UD_BURST};
-	if (port->qp->state == IBV_QPS_RTS)
+	if (!weft__ud_check_device(net, false))
+		weft__ud_port_detach(port); /* until the device is back */
+	else if (!port->qp)
+		rc = weft__ud_port_attach(port);
+	else if (port->qp->state == IBV_QPS_RTS)
 		discard_received(port);
 	else
 		rc = weft__ud_port_start(port);
@@ -284,12 +329,12 @@ void weft__ud_port_close(struct weft_net_port **out)
 	struct ud_port *port = weft__ud_port_of(*out);
 
 	port->open = false;
-	if (port->watched)
-		weft_worker_remove_fd(port->worker, &port->watch);
-	port->watched = false;
+	weft_work_cancel(port->worker, &port->change);
+	atomic_store_explicit(&port->is_changing, false, memory_order_relaxed);
+	unwatch(port);
 	weft__ud_finish(port);
 	/* A healthy queue pair keeps running, as irdma could not restart it. Pending sends use the address handles freed below. */
-	if (port->broken || port->sent < port->posted)
+	if (port->qp && (port->broken || port->sent < port->posted))
 		(void)stop(port, IBV_QPS_ERR);
 	weft__ud_bufs_put(port, port->posted);
 	weft__ud_routes_end(port);

@@ -8,8 +8,6 @@
  */
 #include "ud/ud.h"
 
-#include "verbs/error.h"
-
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
@@ -18,7 +16,6 @@
 #define WAIT_NS UINT64_C(10000000)       /* before it is asked again; doubles each time */
 #define WAIT_MOST_NS UINT64_C(160000000) /* then the lookup fails */
 #define TICK_NS UINT64_C(5000000)
-#define BACKOFF_FACTOR 30u /* after a failed route lookup, none is tried for this multiple of its duration */
 
 static void send_to(struct ud_net *net, const struct weft_net_address *to, struct ud_message *message)
 {
@@ -26,7 +23,7 @@ static void send_to(struct ud_net *net, const struct weft_net_address *to, struc
 	struct weft_net_tx tx = {.piece_count = 1, .pieces = {{bytes, sizeof bytes, NULL}}};
 
 	/* What cannot be sent now is asked for again. */
-	if (net->udp->route_open(net->resolver_port, to, &tx.route) < 0)
+	if (net->recovery.state != UD_DEVICE_OPEN || net->udp->route_open(net->resolver_port, to, &tx.route) < 0)
 		return;
 	message->lid = net->lid;
 	memcpy(message->gid, net->gid.raw, sizeof message->gid);
@@ -95,12 +92,16 @@ static void wake(struct weft_worker *worker)
 	(void)weft_worker_post(worker, &message); /* if its mailbox is full, it is awake */
 }
 
-static void finish(struct ud_net *net, struct ud_lookup *lookup, struct ud_peer *found)
+static void finish(struct ud_net *net, struct ud_lookup *lookup)
 {
 	struct weft_worker *worker = lookup->port->worker;
 
 	free_slot(net, lookup);
-	lookup->found = found;
+	if (lookup->found &&
+	    (lookup->found->handle->state != UD_HANDLE_READY || net->recovery.state != UD_DEVICE_OPEN)) {
+		weft__ud_peer_free(lookup->found);
+		lookup->found = NULL;
+	}
 	/* release: pairs with the acquire of weft__ud_reap, who frees it. */
 	atomic_store_explicit(&lookup->is_done, true, memory_order_release);
 	wake(worker);
@@ -114,7 +115,8 @@ static void send_request(struct ud_net *net, struct ud_lookup *lookup, uint64_t 
 		request.key = net->key;
 		request.flags = UD_TAKES_ALL;
 	}
-	send_to(net, &lookup->to, &request);
+	if (!lookup->found)
+		send_to(net, &lookup->to, &request);
 	lookup->next_ns = now_ns + lookup->wait_ns;
 	lookup->wait_ns *= 2;
 }
@@ -171,7 +173,7 @@ static void tick(struct weft_timer *timer, void *user)
 		if (now_ns < lookup->next_ns)
 			continue;
 		if (lookup->wait_ns > WAIT_MOST_NS)
-			finish(net, lookup, NULL);
+			finish(net, lookup);
 		else
 			send_request(net, lookup, now_ns);
 	}
@@ -181,44 +183,18 @@ static void tick(struct weft_timer *timer, void *user)
 		weft_timer_set(net->runner, &net->timer, now_ns + TICK_NS);
 }
 
-/* The RoCE v2 GID of an IP address. */
-static void gid_of(const struct weft_net_address *address, union ibv_gid *out)
-{
-	memset(out, 0, sizeof *out);
-	if (weft__ip_address_split(address, out->raw) == 6)
-		return;
-	memcpy(out->raw + 12, out->raw, 4);
-	memset(out->raw, 0, 10);
-	memset(out->raw + 10, 0xff, 2);
-}
-
-/* NULL, with the last error. */
-static struct ud_peer *peer_new(struct ud_net *net, const struct ud_message *message, const struct weft_net_address *at)
+/* NULL without memory or an address handle. */
+static struct ud_peer *peer_new(struct ud_net *net, const struct ud_message *message, const struct ud_lookup *lookup)
 {
 	struct ud_peer *peer = calloc(1, sizeof *peer + message->count * sizeof *peer->numbers);
-	struct ibv_ah_attr ah = {.grh = {.sgid_index = net->gid_index,
-					 .hop_limit = 64,
-					 .traffic_class = net->traffic_class},
-				 .is_global = 1,
-				 .port_num = net->nic_port};
 
-	if (!peer)
-		return NULL;
-	gid_of(at, &ah.grh.dgid);
-	if (message->lid) { /* with a GRH, which virtual functions require; a hop limit of 1 keeps it in the subnet */
-		ah.dlid = message->lid;
-		ah.grh.hop_limit = 1;
-		memcpy(ah.grh.dgid.raw, message->gid, sizeof message->gid);
-	}
-	peer->source_id = message->source_id;
-	peer->ah = ibv_create_ah(net->domain, &ah);
-	if (!peer->ah) {
-		weft__verbs_error("no route to a peer");
+	if (!peer || !(peer->handle = weft__ud_handle_get(net, message, &lookup->to, lookup->is_refresh))) {
 		free(peer);
 		return NULL;
 	}
+	peer->source_id = message->source_id;
 	if (message->flags & UD_TAKES_ALL) {
-		peer->announced_key = note_key(net, at, message->key);
+		peer->announced_key = note_key(net, &lookup->to, message->key);
 		peer->known = atomic_load_explicit(peer->announced_key, memory_order_relaxed);
 	}
 	peer->key = message->key;
@@ -230,40 +206,19 @@ static struct ud_peer *peer_new(struct ud_net *net, const struct ud_message *mes
 
 void weft__ud_peer_free(struct ud_peer *peer)
 {
-	ibv_destroy_ah(peer->ah);
+	weft__ud_handle_put(peer->handle);
 	free(peer);
 }
 
-/*
- * The same, unless that has just failed. The kernel takes a second to find that a host is not on the device's link, such as
- * one that replied over another interface. Such a host gets only a small share of the runner's time.
- */
-static struct ud_peer *peer_try(struct ud_net *net, const struct ud_message *message, const struct weft_net_address *at)
+void weft__ud_resolver_resume(struct ud_net *net)
 {
-	/* Shared, because each worker has a net on the same runner. Relaxed: a torn entry costs or delays one attempt. */
-	static struct unreachable {
-		_Atomic uint64_t name, until_ns;
-	} table[UD_UNREACHABLE];
-	const struct weft_clock *clock = weft_worker_clock(net->runner);
-	uint64_t begin_ns = weft_clock_now(clock), until_ns, before_ns, name;
-	struct weft_net_address hosts[2];
-	struct unreachable *entry;
-	struct ud_peer *peer;
+	for (unsigned int i = 0; i < UD_LOOKUPS && net->lookup_count; i++) {
+		struct ud_lookup *lookup = net->lookups[i];
 
-	weft__ip_address_host(&net->address, &hosts[0]);
-	weft__ip_address_host(at, &hosts[1]);
-	name = weft_siphash((const uint64_t[2]){0}, hosts, sizeof hosts);
-	entry = &table[name % UD_UNREACHABLE];
-	before_ns = atomic_load_explicit(&entry->until_ns, memory_order_relaxed);
-	if (atomic_load_explicit(&entry->name, memory_order_relaxed) == name && begin_ns < before_ns)
-		return NULL;
-	peer = net->lid || weft__ud_refresh_gid(net) ? peer_new(net, message, at) : NULL;
-	until_ns = begin_ns + (weft_clock_now(clock) - begin_ns) * BACKOFF_FACTOR;
-	if (!peer && until_ns > before_ns) {
-		atomic_store_explicit(&entry->name, name, memory_order_relaxed);
-		atomic_store_explicit(&entry->until_ns, until_ns, memory_order_relaxed);
+		if (lookup && lookup->found &&
+		    (lookup->found->handle->state != UD_HANDLE_RESOLVING || net->recovery.state != UD_DEVICE_OPEN))
+			finish(net, lookup);
 	}
-	return peer;
 }
 
 /* Unsolicited replies are ignored. */
@@ -274,8 +229,11 @@ static void on_reply(struct ud_net *net, const struct ud_message *message, const
 	for (unsigned int i = 0; i < UD_LOOKUPS && net->lookup_count; i++) {
 		struct ud_lookup *lookup = net->lookups[i];
 
-		if (lookup && memcmp(&lookup->to, from, sizeof *from) == 0)
-			finish(net, lookup, peer_try(net, message, from));
+		if (!lookup || lookup->found || memcmp(&lookup->to, from, sizeof *from) != 0)
+			continue;
+		lookup->found = peer_new(net, message, lookup);
+		if (!lookup->found || lookup->found->handle->state != UD_HANDLE_RESOLVING)
+			finish(net, lookup);
 	}
 }
 
@@ -344,7 +302,7 @@ int weft__ud_resolver_serve(struct ud_net *net)
 	rc = weft_net_port_open(net->udp, net->resolver, &opts, &net->resolver_port);
 	if (rc < 0)
 		return rc;
-	rc = weft__ud_device_watch(net);
+	rc = weft__ud_recovery_start(net);
 	if (rc < 0) {
 		net->udp->port_close(&net->resolver_port);
 		return rc;
@@ -359,6 +317,7 @@ int weft__ud_resolver_serve(struct ud_net *net)
 void weft__ud_resolver_close(struct ud_net *net)
 {
 	if (net->served) {
+		weft__ud_recovery_stop(net);
 		weft_timer_cancel(net->runner, &net->timer);
 		weft_worker_remove_poller(net->runner, &net->poller);
 		net->udp->port_close(&net->resolver_port);

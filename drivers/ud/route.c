@@ -20,6 +20,7 @@ static int lookup(struct ud_port *port, struct ud_route *route)
 	new->route = route;
 	new->share = route->share;
 	new->to = route->base.to;
+	new->is_refresh = route->peer;
 	weft_list_init(&new->held);
 	weft_list_init(&new->later);
 	weft_list_push_back(&port->lookups, &new->in_port);
@@ -126,13 +127,14 @@ int weft__ud_route_open(struct weft_net_port *base, const struct weft_net_addres
 	route = calloc(1, sizeof *route);
 	if (!route)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a route");
-	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = port->net->payload_max};
+	route->base = (struct weft_net_route){.port = base, .to = *to, .payload_max = port->stride_bytes - UD_HEADROOM};
 	route->share = share;
 	rc = must_defer_lookup(port, route) ? 0 : lookup(port, route);
 	if (rc < 0) {
 		free(route);
 		return rc;
 	}
+	weft_list_push_back(&port->routes, &route->in_port);
 	*out = &route->base;
 	return 0;
 }
@@ -199,7 +201,7 @@ static bool send_held(struct ud_port *port, struct ud_lookup *lookup, const stru
 		struct weft_net_piece piece = {held->data, held->len_bytes, NULL};
 		uint32_t number = peer ? weft__ud_number(peer, held->data) : 0;
 
-		if (!number || held->len_bytes > peer->payload_max)
+		if (!number || !port->qp || held->len_bytes > peer->payload_max)
 			port->stats.tx_dropped++;
 		else if (!weft__ud_enqueue(port, peer, number, &piece, 1))
 			return false;
@@ -227,11 +229,12 @@ void weft__ud_route_close(struct weft_net_route **out)
 	struct ud_route *route = weft__ud_route_of(*out);
 	struct ud_port *port = weft__ud_port_of(route->base.port);
 
-	if (route->lookup && route->peer)
+	if (route->lookup && route->peer && port->qp)
 		send_copies(port, route->lookup, route->peer);
 	if (route->lookup)
 		route->lookup->route = NULL;
 	retire_peer(port, route->peer);
+	weft_list_remove(&route->in_port);
 	free(route);
 	*out = NULL;
 }
@@ -251,8 +254,7 @@ static void adopt(struct ud_port *port, struct ud_lookup *lookup)
 		if (lookup->found) {
 			retire_peer(port, route->peer);
 			route->peer = lookup->found;
-			if (lookup->found->payload_max < route->base.payload_max)
-				route->base.payload_max = lookup->found->payload_max;
+			route->base.payload_max = lookup->found->payload_max;
 		}
 	}
 	weft_list_remove(&lookup->in_port);
@@ -272,7 +274,8 @@ void weft__ud_reap(struct weft_net_port *base)
 			adopt(port, lookup);
 	}
 	weft__ud_ring(port);
-	weft__ud_harvest(port);
+	if (port->qp)
+		weft__ud_harvest(port);
 	WEFT_LIST_FOR_EACH(at, &port->retired) {
 		struct ud_peer *peer = WEFT_CONTAINER_OF(at, struct ud_peer, link);
 
@@ -283,6 +286,18 @@ void weft__ud_reap(struct weft_net_port *base)
 	}
 	weft__ud_bufs_put(port, port->sent);
 	base->reap_due = !weft_list_empty(&port->lookups) || !weft_list_empty(&port->retired) || port->bufs.count;
+}
+
+void weft__ud_routes_reset(struct ud_port *port)
+{
+	weft__ud_reap(&port->base); /* finished lookups have peers too */
+	WEFT_LIST_FOR_EACH(at, &port->routes) {
+		struct ud_route *route = WEFT_CONTAINER_OF(at, struct ud_route, in_port);
+
+		if (route->peer)
+			weft__ud_peer_free(route->peer);
+		route->peer = NULL;
+	}
 }
 
 void weft__ud_routes_end(struct ud_port *port)

@@ -100,8 +100,11 @@ unsigned int weft__ud_rx(struct weft_net_port *base, struct weft_net_rx *packets
 	/* The device stops a queue pair that cannot send. A rare sender would otherwise notice that very late. */
 	if (port->sent < port->posted)
 		weft__ud_harvest(port);
-	if (WEFT_UNLIKELY(port->broken))
+	if (WEFT_UNLIKELY(port->broken)) {
+		if (!port->qp)
+			return 0;
 		recover(port);
+	}
 	come = ibv_poll_cq(port->rx_queue, (int)(max < UD_BURST ? max : UD_BURST), done);
 	for (int i = 0; i < come; i++) {
 		if (done[i].status != IBV_WC_SUCCESS) {

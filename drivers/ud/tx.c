@@ -88,7 +88,7 @@ bool weft__ud_enqueue(struct ud_port *port, const struct ud_peer *peer, uint32_t
 		.opcode = IBV_WR_SEND_WITH_IMM,
 		.send_flags = to - slot <= port->inline_max ? IBV_SEND_INLINE : 0,
 		.imm_data = htonl((uint32_t)peer->source_id << 16 | weft__ip_address_port(&port->net->address)),
-		.wr.ud = {.ah = peer->ah, .remote_qpn = number, .remote_qkey = peer->key}};
+		.wr.ud = {.ah = peer->handle->ah, .remote_qpn = number, .remote_qkey = peer->key}};
 	if (region) {
 		batch->pieces[at][1] = (struct ibv_sge){(uintptr_t)last->data, last->len_bytes, region->lkey};
 		batch->requests[at].num_sge = 2;

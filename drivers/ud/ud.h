@@ -5,7 +5,7 @@
  *   net     an IP address of an RDMA device, and a kernel UDP socket at the same address, over which nets look up each other's
  *           queue pairs (wire.h)
  *   port    a queue pair with its own memory. It stays with its net when it is closed, so that peers may go on sending when
- *           the port is opened again. Its number changes only after an error on a device that cannot reset a queue pair;
+ *           the port is opened again. Its number changes when the device is reopened, or cannot reset a queue pair;
  *           peers then learn it by refreshing their routes.
  *   route   a destination: a peer, once it has replied
  *
@@ -38,17 +38,31 @@
 #define UD_LOOKUPS 1024u        /* lookups of a net in flight */
 #define UD_INBOUND_LOOKUPS 128u /* of those, for unknown peers */
 #define UD_KEYS 1024u           /* the latest Q_Keys of shared peers */
-#define UD_UNREACHABLE 256u     /* hosts to which the device has found no route */
 #define UD_SOURCES 16384u       /* hosts that may send to a net over InfiniBand */
 
 struct ud_port;
+
+enum ud_handle_state { UD_HANDLE_RESOLVING, UD_HANDLE_READY, UD_HANDLE_FAILED };
+
+/* An address handle, which all of a net's routes to one host share. */
+struct ud_handle {
+	struct weft_list in_net; /* newest first */
+	struct ud_net *net;
+	enum ud_handle_state state;
+	struct ibv_ah_attr attr;
+	struct ibv_ah *ah; /* the thread's, while it resolves */
+	pthread_t thread;
+	struct weft_work_item resolved;
+	uint64_t resolved_ns;
+	_Atomic unsigned int references;
+};
 
 /* What is known of a route's other end. */
 struct ud_peer {
 	struct weft_list
 		link;  /* of the port's, when it is no longer used, until the device has sent all that went there */
 	uint64_t last; /* it is freed when that many sends have completed */
-	struct ibv_ah *ah;
+	struct ud_handle *handle;
 	/* For a shared peer, else NULL: its entry in the net's keys, and that entry's value at its reply. */
 	const _Atomic uint64_t *announced_key;
 	uint64_t known;
@@ -68,6 +82,7 @@ struct ud_share {
 
 struct ud_route {
 	struct weft_net_route base;
+	struct weft_list in_port;
 	struct ud_share *share;
 	struct ud_peer *peer;     /* NULL: not known yet */
 	struct ud_lookup *lookup; /* in flight */
@@ -95,6 +110,7 @@ struct ud_lookup {
 	struct weft_list later;  /* of the net's that wait for a place */
 	struct ud_lookup **slot; /* among those of the net's that are in flight; NULL: none */
 	uint64_t next_ns, wait_ns;
+	bool is_refresh; /* the route has a peer, which may be out of date */
 	/* of both */
 	struct ud_peer *found; /* NULL: nobody answers */
 	_Atomic bool is_done;
@@ -106,6 +122,33 @@ struct ud_source {
 	_Atomic uint16_t lid;
 };
 
+enum ud_device_state {
+	UD_DEVICE_OPEN,
+	UD_DEVICE_FAILED,    /* workers may still be creating their queues */
+	UD_DEVICE_RELEASING, /* the workers are destroying their queues */
+	UD_DEVICE_CLOSED,
+};
+
+/* The runner's; see recovery.c. */
+struct ud_recovery {
+	enum ud_device_state state;
+	struct weft_fd_watch watch; /* for the device's asynchronous events */
+	struct weft_timer timer;
+	struct weft_work_item step;
+	uint64_t retry_ns;
+	void (*cut)(void *user); /* of the net's options */
+	void *user;
+	char cause[192]; /* why it is not open */
+};
+
+/* An application's region, which is registered again with a reopened device. */
+struct ud_region {
+	const void *data; /* NULL: not open */
+	size_t len_bytes;
+	struct ibv_mr *registered;
+};
+
+/* What describes the device changes only while no port has queues. */
 struct ud_net {
 	struct weft__nic nic;
 	struct ud_source *sources; /* UD_SOURCES of them over InfiniBand; NULL over RoCE */
@@ -119,6 +162,7 @@ struct ud_net {
 	struct ibv_device_attr attr;
 	uint8_t nic_port; /* the device's port, as it counts them */
 	uint8_t gid_index;
+	bool is_in_sysfs; /* when it was opened; a container may lack that */
 	uint8_t traffic_class;
 	uint16_t payload_max;
 	uint32_t key;
@@ -131,7 +175,8 @@ struct ud_net {
 	struct weft_net *resolver; /* its UDP socket */
 	struct weft_net_port *resolver_port;
 	struct weft_poller poller;
-	struct weft_fd_watch watch; /* for the device's asynchronous events */
+	struct ud_recovery recovery;
+	struct weft_list handles;
 	struct weft_timer timer;
 	struct ud_lookup *lookups[UD_LOOKUPS];
 	struct weft_list later;
@@ -141,7 +186,9 @@ struct ud_net {
 	bool served;        /* the resolver is running */
 
 	struct ud_port *ports[WEFT_NET_PORTS_MAX];
-	struct ibv_mr *regions[WEFT_BUF_REGIONS]; /* a worker reads one only for a loan, which keeps it open */
+	pthread_rwlock_t regions_lock; /* shared to change one region, exclusive to change regions_domain and all */
+	struct ibv_pd *regions_domain; /* NULL while the device is closed */
+	struct ud_region regions[WEFT_BUF_REGIONS]; /* a worker reads one only for a loan, which keeps it open */
 };
 
 /* Packets that go out together. */
@@ -169,12 +216,13 @@ struct ud_port {
 	struct ibv_comp_channel *events;
 	struct weft_fd_watch watch;
 	struct weft_segment memory;
+	struct weft_segment old_memory; /* from before a detach: the caller of rx may still read its packets */
 	struct ibv_mr *region;
 	unsigned char *rx_slots, *tx_slots;
 	uint32_t stride_bytes, inline_max;
 	unsigned int rx_count, tx_count;
 	bool open, watched;
-	bool broken; /* the device has stopped the queue pair */
+	bool broken; /* the device has stopped the queue pair, or there is none */
 	uint64_t recovered_ns;
 	uint64_t posted, sent; /* packets */
 	struct ud_batch batch;
@@ -182,11 +230,14 @@ struct ud_port {
 	uint16_t spent[UD_BURST]; /* slots of what the last rx handed up */
 	unsigned int spent_count;
 	struct weft_list lookups, retired; /* of struct ud_lookup, struct ud_peer */
-	struct weft_list free_held;
+	struct weft_list routes, free_held;
 	struct ud_held *held;
 	struct weft_net_stats stats;
 	struct ud_share all, shares[WEFT_NET_LEAVES_MAX];
-	_Atomic uint32_t qp_number; /* for the runner, as the worker may replace qp */
+	_Atomic uint32_t qp_number;   /* for the runner, as the worker may replace qp; 0: it has no queues */
+	struct weft_work_item change; /* has the worker attach or detach the port */
+	_Atomic bool is_changing;
+	char error[128]; /* why it could not attach */
 };
 
 static inline struct ud_port *weft__ud_port_of(struct weft_net_port *base)
@@ -214,11 +265,28 @@ static inline uint32_t weft__ud_number(const struct ud_peer *peer, const unsigne
 /* Finds the device that has the net's address, or any, which then is the net's. -WEFT_ENODEV, -WEFT_ENOMEM. Thread: init. */
 int weft__ud_device_open(struct ud_net *net);
 void weft__ud_device_close(struct ud_net *net);
-/* Updates gid_index, which changes when a RoCE address is removed and added again. False: the address is gone. Thread: runner. */
-bool weft__ud_refresh_gid(struct ud_net *net);
-/* Logs the device's asynchronous events. Thread: runner. */
-int weft__ud_device_watch(struct ud_net *net);
-void weft__ud_device_unwatch(struct ud_net *net);
+/* Returns what has happened to the open device, or NULL. Only with asks_port does it call the firmware. Thread: runner. */
+const char *weft__ud_device_change(struct ud_net *net, bool asks_port);
+
+/* ---- recovery.c. Thread: runner ---- */
+
+/* Starts watching the device. */
+int weft__ud_recovery_start(struct ud_net *net);
+void weft__ud_recovery_stop(struct ud_net *net);
+/* Whether the device is open and unchanged. After a change it is reopened, in later turns. */
+bool weft__ud_check_device(struct ud_net *net, bool asks_port);
+
+/* ---- address_handle.c. Thread: runner ---- */
+
+/* Gives a reference to the handle for the sender of a reply, which may still be resolving. NULL: there is none for now. */
+struct ud_handle *weft__ud_handle_get(struct ud_net *net, const struct ud_message *reply,
+				      const struct weft_net_address *from, bool is_refresh);
+/* Thread: any. */
+void weft__ud_handle_put(struct ud_handle *handle);
+/* Destroys the handles that nobody uses. */
+void weft__ud_handles_sweep(struct ud_net *net);
+/* Destroys all, and waits for those that are resolving. */
+void weft__ud_handles_close(struct ud_net *net);
 
 /* ---- infiniband.c ---- */
 
@@ -241,6 +309,8 @@ int weft__ud_resolver_serve(struct ud_net *net);
 void weft__ud_resolver_submit(struct ud_net *net, struct ud_lookup *lookup);
 /* Forgets a lookup, whoever has it. Thread: any when neither worker nor runner run. */
 void weft__ud_resolver_cancel(struct ud_net *net, struct ud_lookup *lookup);
+/* Finishes the lookups that wait for a handle which is no longer resolving, or all that wait if the device is not open. */
+void weft__ud_resolver_resume(struct ud_net *net);
 void weft__ud_peer_free(struct ud_peer *peer);
 
 /* ---- route.c. Thread: worker ---- */
@@ -254,6 +324,8 @@ void weft__ud_follow(struct ud_port *port, struct ud_route *route);
 void weft__ud_route_refresh(struct weft_net_route *route);
 /* Applies finished lookups, and frees peers whose sends have completed. */
 void weft__ud_reap(struct weft_net_port *port);
+/* Frees all peers of a port without queues. Each route's next packet begins a lookup. */
+void weft__ud_routes_reset(struct ud_port *port);
 /* Ends all that is kept for routes. Thread: any when neither worker nor runner run. */
 void weft__ud_routes_end(struct ud_port *port);
 
@@ -262,6 +334,10 @@ void weft__ud_routes_end(struct ud_port *port);
 int weft__ud_port_open(struct weft_net *net, const struct weft_net_port_opts *opts, struct weft_net_port **out);
 void weft__ud_port_close(struct weft_net_port **port);
 void weft__ud_port_free(struct ud_port *port);
+/* Creates and starts the port's queues on the open device. Thread: its worker, or the runner if it is closed. */
+int weft__ud_port_attach(struct ud_port *port);
+/* Destroys all that the port has on the device. It drops packets from then on. Thread: the same. */
+void weft__ud_port_detach(struct ud_port *port);
 /* Starts its queue pair anew, with nothing in it. */
 int weft__ud_port_start(struct ud_port *port);
 
@@ -270,6 +346,8 @@ int weft__ud_port_start(struct ud_port *port);
 /* See weft/net.h. */
 int weft__ud_region_open(struct weft_net *net, const struct weft_driver_region *region);
 void weft__ud_region_close(struct weft_net *net, const struct weft_driver_region *region);
+/* Registers all regions with this domain, or deregisters them if it is NULL. Thread: runner, while no port has queues. */
+void weft__ud_regions_move(struct ud_net *net, struct ibv_pd *domain);
 /* The region from which the NIC shall read a packet's last piece; NULL: that is copied. Thread: worker, as those that follow. */
 const struct ibv_mr *weft__ud_region_of(const struct ud_port *port, const struct weft_net_piece *piece);
 /* Takes a reference for the packet that was posted last. */

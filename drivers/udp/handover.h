@@ -14,5 +14,7 @@ int weft__udp_bind_for_handover(const struct weft_net_address *address);
  * error. Sets *number to its UDP port. The caller closes the port and then its net. Thread: any.
  */
 int weft__udp_adopt(int fd, struct weft_worker *worker, struct weft_net_port **out, uint16_t *number);
+/* Makes a route of such a port leave by that interface, on whose link its peer must be. Thread: the port's owner. */
+void weft__udp_route_via(struct weft_net_route *base, const char *interface);
 
 #endif

@@ -2,8 +2,10 @@
 /*
  * Routes: an address for the kernel, and how long a packet may be to get there in one piece.
  */
+#include "udp/handover.h"
 #include "udp/udp.h"
 
+#include <net/if.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -27,6 +29,8 @@ static uint32_t ask_mtu(const struct udp_route *route)
 
 	if (fd < 0)
 		return MTU_USUAL;
+	if (route->interface)
+		(void)setsockopt(fd, SOL_SOCKET, SO_BINDTOIFINDEX, &route->interface, sizeof route->interface);
 	if (connect(fd, &to.any, to_len) < 0 ||
 	    getsockopt(fd, route->v6 ? IPPROTO_IPV6 : IPPROTO_IP, route->v6 ? IPV6_MTU : IP_MTU, &mtu, &len) < 0)
 		mtu = 0;
@@ -81,6 +85,24 @@ void weft__udp_route_from(struct weft_net_route *base, const struct weft_net_add
 		disguise(&from);
 	route->from.v6 = (struct in6_pktinfo){.ipi6_addr = from.v6.sin6_addr, .ipi6_ifindex = from.v6.sin6_scope_id};
 	route->from_len = sizeof route->from.v6;
+}
+
+/* SO_BINDTODEVICE would also drop what arrives on other interfaces. */
+void weft__udp_route_via(struct weft_net_route *base, const char *interface)
+{
+	struct udp_route *route = weft__udp_route_of(base);
+	union ip_sockaddr own;
+
+	weft__ip_address_to(&weft__udp_port_of(base->port)->net->address, &own);
+	weft__udp_shortcut_forget(weft__udp_port_of(base->port), route);
+	route->interface = (int)if_nametoindex(interface);
+	if (route->v6)
+		route->from.v6 = (struct in6_pktinfo){.ipi6_addr = own.v6.sin6_addr,
+						      .ipi6_ifindex = (unsigned int)route->interface};
+	else
+		route->from.v4 = (struct in_pktinfo){.ipi_spec_dst = own.v4.sin_addr, .ipi_ifindex = route->interface};
+	route->from_len = route->v6 ? sizeof route->from.v6 : sizeof route->from.v4;
+	base->payload_max = payload_of(route);
 }
 
 struct in_addr weft__udp_source_v4(const struct udp_net *net, const struct udp_route *route)

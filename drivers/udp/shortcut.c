@@ -62,7 +62,7 @@ bool weft__udp_shortcut_send(struct udp_port *port, const struct udp_route *rout
 
 	shortcut->run = shortcut->last == route ? shortcut->run + 1 : 0;
 	shortcut->last = route;
-	if (shortcut->run == UDP_SHORTCUT_RUN && shortcut->route != route && !route->v6)
+	if (shortcut->run == UDP_SHORTCUT_RUN && shortcut->route != route && !route->v6 && !route->interface)
 		lead_to(port, route);
 	if (shortcut->run < UDP_SHORTCUT_RUN || shortcut->route != route)
 		return false;

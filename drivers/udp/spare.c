@@ -77,6 +77,8 @@ int weft__udp_spare_for(struct udp_port *port, struct udp_sender *sender, const 
 	/* A spare is bound to no address of ours and serves one IP version: each packet names its source, in that version. */
 	*via = *route;
 	via->to_len = weft__ip_address_to(&route->base.to, &via->to);
+	if (route->interface) /* it has named its source already */
+		return *fd;
 	if (!route->v6) {
 		via->from.v4 = (struct in_pktinfo){.ipi_spec_dst = weft__udp_source_v4(port->net, route)};
 		via->from_len = sizeof via->from.v4;

@@ -60,6 +60,7 @@ struct udp_route {
 	socklen_t to_len;
 	bool v6;
 	bool segments; /* this way takes packets to be cut */
+	int interface; /* the index of the one that packets must leave by; 0: the kernel's choice */
 	/* From which of our addresses packets go, for the kernel; its length is 0 where that is as it likes. */
 	socklen_t from_len;
 	union {

@@ -23,7 +23,7 @@ target_link_libraries(weft_verbs_parts PUBLIC PkgConfig::VERBS Threads::Threads)
 add_library(weft_verbs MODULE $<TARGET_OBJECTS:weft_verbs_parts> wire.c ../core/put_off.c ../core/session.c
                               ../ip/address.c)
 target_include_directories(weft_verbs PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
-target_link_libraries(weft_verbs PRIVATE weft PkgConfig::VERBS Threads::Threads)
+target_link_libraries(weft_verbs PRIVATE weft_local_socket weft PkgConfig::VERBS Threads::Threads)
 weft_link_time_optimise(weft_verbs weft_verbs_parts)
 if(NOT WEFT_SANITIZE)
   target_link_options(weft_verbs PRIVATE "LINKER:--no-undefined")

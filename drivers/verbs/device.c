@@ -7,6 +7,7 @@
 #include "verbs/verbs.h"
 #include "verbs/wanted.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
@@ -143,7 +144,7 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 	weft_timer_init(&device->recheck, weft__verbs_recheck, device);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
-	rc = weft__verbs_traffic_class(&device->traffic_class);
+	rc = weft__verbs_read_settings(&device->traffic_class);
 	if (rc == 0)
 		rc = weft__verbs_listen(device, opts->address ? opts->address : ":0");
 	if (rc == 0)
@@ -183,6 +184,9 @@ static void arm(struct weft_port *base, bool on)
 	}
 	while (ibv_get_cq_event(port->events, &queue, &context) == 0)
 		told++;
+	if (errno == EIO && port->is_watched &&
+	    !(port->events_watch.events & EPOLLET)) /* the descriptor of a removed device stays ready for ever */
+		(void)weft_worker_change_fd(port->worker, &port->events_watch, EPOLLIN | EPOLLET);
 	if (told)
 		ibv_ack_cq_events(port->cq, told);
 	port->stats.wakes += told;

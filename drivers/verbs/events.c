@@ -46,13 +46,14 @@ static void tell_path(const struct ibv_qp *pair)
 	pthread_mutex_unlock(&lock);
 }
 
+/* A nic_port of 0 means all. */
 static void tell_all(const struct ibv_context *context, uint8_t nic_port, unsigned int what)
 {
 	pthread_mutex_lock(&lock);
 	WEFT_LIST_FOR_EACH(at, &devices) {
 		struct verbs_device *device = WEFT_CONTAINER_OF(at, struct verbs_device, in_devices);
 
-		if (device->context == context && device->listener->port_num == nic_port)
+		if (device->context == context && (!nic_port || device->listener->port_num == nic_port))
 			weft_work_post(device->opts.runner, &device->news, what);
 	}
 	pthread_mutex_unlock(&lock);
@@ -70,6 +71,8 @@ static void on_event(const struct ibv_context *context, const struct ibv_async_e
 		 ibv_get_device_name(context->device), ibv_event_type_str(event->event_type));
 	if (up || event->event_type == IBV_EVENT_PORT_ERR)
 		tell_all(context, (uint8_t)event->element.port_num, up ? VERBS_TELL_LINK_UP : VERBS_TELL_LINK_DOWN);
+	else if (event->event_type == IBV_EVENT_DEVICE_FATAL)
+		tell_all(context, 0, VERBS_TELL_LINK_DOWN);
 }
 
 static void on_async(struct weft_fd_watch *watch, uint32_t events, void *user)
@@ -77,11 +80,14 @@ static void on_async(struct weft_fd_watch *watch, uint32_t events, void *user)
 	struct verbs_device *device = user;
 	struct ibv_async_event event;
 
-	(void)watch;
 	(void)events;
 	while (ibv_get_async_event(device->context, &event) == 0) {
 		on_event(device->context, &event);
 		ibv_ack_async_event(&event);
+	}
+	if (errno == EIO && !(watch->events & EPOLLET)) { /* the descriptors of a removed device stay ready for ever */
+		(void)weft_worker_change_fd(device->opts.runner, watch, EPOLLIN | EPOLLET);
+		(void)weft_worker_change_fd(device->opts.runner, &device->handshake_watch, EPOLLIN | EPOLLET);
 	}
 }
 

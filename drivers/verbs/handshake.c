@@ -18,6 +18,7 @@
 #include <sys/epoll.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft/problem.h>
 
 #define STEP_MS 2000
 #define HANDSHAKE_NS UINT64_C(4000000000)
@@ -232,6 +233,10 @@ static void on_event(struct verbs_device *device, enum rdma_cm_event_type event,
 		weft_log(WEFT_LOG_ERROR, "verbs", "device removed");
 		if (path)
 			weft__verbs_fail(path, -WEFT_EIO, "the RDMA device was removed");
+		else
+			weft_problem_raise(WEFT_PROBLEM_WARNING, "NIC", ibv_get_device_name(device->context->device),
+					   WEFT_NEVER,
+					   "was reset or removed, and verbs does not reopen it. Restart this process");
 		break;
 	default:
 		break;

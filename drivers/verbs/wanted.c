@@ -2,11 +2,15 @@
 #include "verbs/wanted.h"
 
 #include <infiniband/verbs.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
 #include <weft/parse.h>
+#include <weft_internal/host_settings.h>
+
+static atomic_bool is_host_strict; /* guards no other data */
 
 const char *weft__verbs_wanted(void)
 {
@@ -35,7 +39,7 @@ static const char *relaxed_ordering(void)
 {
 	const char *text = secure_getenv("WEFT_RDMA_RELAXED_ORDERING");
 
-	return text && *text ? text : "yes";
+	return text && *text ? text : atomic_load_explicit(&is_host_strict, memory_order_relaxed) ? "no" : "yes";
 }
 
 unsigned int weft__verbs_ordering(void)
@@ -75,8 +79,9 @@ int weft__verbs_check_wanted(void)
 			      count ? names : "none");
 }
 
-int weft__verbs_traffic_class(int *out)
+int weft__verbs_read_settings(int *traffic_class)
 {
+	const struct weft__host_settings host = weft__host_settings_get();
 	const char *text = secure_getenv("WEFT_RDMA_TRAFFIC_CLASS");
 	bool is_set = text && *text;
 	uint64_t value = 0;
@@ -86,6 +91,7 @@ int weft__verbs_traffic_class(int *out)
 				      "WEFT_RDMA_TRAFFIC_CLASS is \"%.20s\": give a number from 0 to 255, the DSCP "
 				      "times 4 plus the ECN bits",
 				      text);
-	*out = is_set ? (int)value : -1;
+	atomic_store_explicit(&is_host_strict, host.has_strict_ordering, memory_order_relaxed);
+	*traffic_class = is_set ? (int)value : host.has_traffic_class ? host.traffic_class : -1;
 	return 0;
 }

@@ -14,8 +14,8 @@ const char *weft__verbs_wanted(void);
 int weft__verbs_check_wanted(void);
 /* -WEFT_ENODEV if the device is neither InfiniBand nor RoCE. */
 int weft__verbs_check_transport(struct ibv_device *device);
-/* Reads WEFT_RDMA_TRAFFIC_CLASS; -1 if it is not set. -WEFT_EINVAL. */
-int weft__verbs_traffic_class(int *out);
+/* Inherits the host's PCIe ordering, and gets WEFT_RDMA_TRAFFIC_CLASS, or else the host's, or else -1. -WEFT_EINVAL. */
+int weft__verbs_read_settings(int *traffic_class);
 /*
  * The access flag for PCIe relaxed ordering, or 0 with WEFT_RDMA_RELAXED_ORDERING=no. Some CPUs, such as AMD EPYC, need it for full
  * DMA throughput, and it slows others down. It is safe because the drivers read data only after its completion, and never poll

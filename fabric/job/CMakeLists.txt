@@ -8,7 +8,7 @@ set_source_files_properties(reduce.c PROPERTIES COMPILE_OPTIONS
 target_sources(weft_job_objects PUBLIC FILE_SET public_headers TYPE HEADERS BASE_DIRS "${PROJECT_SOURCE_DIR}/fabric/include"
                FILES "${PROJECT_SOURCE_DIR}/fabric/include/weft/job.h")
 target_include_directories(weft_job_objects PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
-target_link_libraries(weft_job_objects PUBLIC weft_host weft_progress weft_fabric weft_drivers weft_numa weft_base)
+target_link_libraries(weft_job_objects PUBLIC weft_host weft_local_socket weft_progress weft_fabric weft_drivers weft_numa weft_base)
 
 pkg_check_modules(PMIX QUIET pmix>=3.2)
 if(PMIX_FOUND)

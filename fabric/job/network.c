@@ -10,7 +10,10 @@
 #include <string.h>
 #include <weft/errors.h>
 #include <weft/log.h>
+#include <weft_internal/host_settings.h>
 #include <weft_internal/nic.h>
+#include <weft_internal/nic_route.h>
+#include <weft_internal/node_flags.h>
 
 #define PATH_BYTES 128
 
@@ -82,7 +85,13 @@ static int open_with_rdma(const struct weft_node_opts *opts, const char *driver,
 		return rc;
 	snprintf(listen + strlen(listen), PATH_BYTES, ",%s", opts->listen);
 	both.listen = listen;
+	if (strcmp(driver, "ud") == 0) /* it needs UDP anyway, whereas verbs also works where a firewall blocks that */
+		both.flags |= WEFT__NODE_LAST_ADDRESS_FIRST;
 	rc = weft_node_open(&both, out);
+	if (rc == -WEFT_EINVAL) { /* an MPI component may run with a libweft that lacks the flag */
+		both.flags = opts->flags;
+		rc = weft_node_open(&both, out);
+	}
 	if (rc < 0 || (weft_node_address(*out, 0, listen, sizeof listen) == 0 && is_rdma(listen)))
 		return rc;
 	/* The node has left the network out, and lists why. */
@@ -119,7 +128,7 @@ int weft__job_open_fastest(const struct weft_node_opts *opts, const char *interf
 
 	if (!interface && weft__nic_has_shared_dpdk())
 		return open_with_shared_nic(opts, explains, out);
-	if (!has_rdma(interface))
+	if (!has_rdma(interface) || (!interface && weft__host_settings_get().avoids_rdma))
 		return weft_node_open(opts, out);
 	if (open_with_rdma(opts, allows_verbs ? "verbs" : "ud", interface, out) == 0) {
 		if (explains && !allows_verbs)
@@ -150,12 +159,31 @@ const char *weft__job_common_addresses(const struct weft_node *node, const char 
 	return second + 1;
 }
 
+/* A rank has no other network to fall back on, so it leaves the choice of interface to the kernel. */
+static void explain_route(const char *ours, const char *peer_addresses)
+{
+	const char *theirs = strstr(peer_addresses, "udp:");
+	char slower[IF_NAMESIZE];
+	struct weft__nic nic;
+	struct in6_addr ip;
+
+	if (theirs && strncmp(ours, "udp:", 4) == 0 && weft__nic_of_address(ours, &nic) &&
+	    weft__ip_of_address(theirs, &ip) && weft__nic_slower_route(&nic, &ip, slower))
+		weft_log_print(
+			"weft: traffic from %s leaves by the slower %s: give %s a subnet of its own, or a route to the other hosts",
+			nic.host, slower, nic.name);
+}
+
 void weft__job_explain_fallback(const struct weft_node *node, const char *peer_addresses)
 {
-	static atomic_flag has_explained = ATOMIC_FLAG_INIT;
+	static atomic_flag has_explained = ATOMIC_FLAG_INIT, has_checked_route = ATOMIC_FLAG_INIT;
 	char ours[PATH_BYTES];
 
-	if (weft_node_address(node, 0, ours, sizeof ours) == 0 && is_rdma(ours) && !is_rdma(peer_addresses) &&
+	if (weft_node_address(node, 0, ours, sizeof ours) < 0)
+		return;
+	if (!atomic_flag_test_and_set_explicit(&has_checked_route, memory_order_relaxed))
+		explain_route(ours, peer_addresses);
+	if (is_rdma(ours) && !is_rdma(peer_addresses) &&
 	    !atomic_flag_test_and_set_explicit(&has_explained, memory_order_relaxed))
 		weft_log_print("weft: using UDP to reach %s, because that host has no usable RDMA", peer_addresses);
 }

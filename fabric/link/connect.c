@@ -17,6 +17,7 @@
 #include <weft/log.h>
 #include <weft_internal/backoff.h>
 #include <weft_internal/link_log.h>
+#include <weft_internal/node_flags.h>
 
 #define RETRY_FIRST_NS UINT64_C(1000000)
 #define RETRY_MAX_NS UINT64_C(100000000)
@@ -198,10 +199,29 @@ void weft__link_connect_init(struct weft__link *link)
 	link->connect.refused.run = connect_refused;
 }
 
+unsigned int weft__link_first_remote(const struct weft__link *link)
+{
+	return link->context->node->opts.flags & WEFT__NODE_LAST_ADDRESS_FIRST
+		       ? weft__link_candidates(link).count - 1 ?: 1
+		       : 1;
+}
+
+/* The candidate that follows the link's; 0 when all have been tried. */
+static unsigned int next_candidate(const struct weft__link *link)
+{
+	unsigned int first = weft__link_first_remote(link), next = link->connect.candidate + 1u;
+
+	if (!link->connect.candidate)
+		return first;
+	if (next >= weft__link_candidates(link).count)
+		next = 1;
+	return next == first ? 0 : next;
+}
+
 void weft__link_connect_done(struct weft__link *link)
 {
 	/* Candidate 0 is the machine's own driver, and 1 the first address. */
-	if (link->connect.candidate > 1)
+	if (link->connect.candidate && link->connect.candidate != weft__link_first_remote(link))
 		weft_log(WEFT_LOG_WARN, "fallback",
 			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: those before it failed",
 			 link->peer, link->path->port->driver->name, link->connect.candidate);
@@ -232,8 +252,9 @@ static bool try_next_candidate(struct weft__link *link, int error)
 		return false;
 	link->connect.ip.index = link->connect.ip.has_next ? link->connect.ip.index + 1 : 0;
 	if (!link->connect.ip.has_next)
-		link->connect.candidate++;
-	if (link->connect.candidate < weft__link_candidates(link).count && weft__link_connect(link) == 0)
+		link->connect.candidate = (uint8_t)next_candidate(link);
+	if (link->connect.candidate && link->connect.candidate < weft__link_candidates(link).count &&
+	    weft__link_connect(link) == 0)
 		return true;
 	link->connect.candidate = 0;
 	return false;

@@ -21,5 +21,7 @@ bool weft__link_connect_was_void(struct weft__link *link);
 void weft__link_connect_done(struct weft__link *link);
 /* The connection has failed or the link has ended: the peer's own is welcome again. */
 void weft__link_connect_over(struct weft__link *link);
+/* The candidate at which a new link looks first for a peer that is not on this machine. */
+unsigned int weft__link_first_remote(const struct weft__link *link);
 
 #endif

@@ -172,7 +172,11 @@ int weft__failover_enable(struct weft__link *link, bool is_initiator)
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++)
 		if (weft__tx_lane_at(link, i) && weft__replay_lane_open(weft__tx_lane_at(link, i)) < 0)
 			return -WEFT_ENOMEM;
+	failover->is_best_untried = is_initiator && failover->current > 1 &&
+				    failover->current == weft__link_first_remote(link);
 	consider_failback(link);
+	if (failover->is_best_untried)
+		weft__failover_set_timer(link, &failover->retry, 0);
 	return 0;
 }
 
@@ -324,6 +328,7 @@ bool weft__failover_connected(struct weft__link *link, struct weft_path *path)
 		weft__failover_take_path(link, path);
 		return true;
 	}
+	failover->is_best_untried = false;
 	failover->failback_to = link->connect.candidate;
 	link->connect.candidate = failover->current;
 	if (failover->is_failback && link->state == WEFT__LINK_UP && link->idle.state == WEFT__AWAKE &&
@@ -348,6 +353,11 @@ bool weft__failover_connect_failed(struct weft__link *link)
 		try_next(link);
 		return true;
 	}
+	if (link->failover->is_best_untried)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: a preferred address has failed",
+			 link->peer, link->path->port->driver->name, link->failover->current);
+	link->failover->is_best_untried = false;
 	link->connect.candidate = link->failover->current;
 	if (link->idle.state != WEFT__AWAKE || weft__failover_in_progress(link))
 		weft__failback_schedule(link);

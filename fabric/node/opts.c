@@ -17,6 +17,7 @@
 #include <weft/opts.h>
 #include <weft/parse.h>
 #include <weft_internal/local_socket.h>
+#include <weft_internal/node_flags.h>
 
 #define LINKS_DEFAULT 4096u /* one host gets half */
 #define MEMORY_MIN_BYTES ((size_t)8 << 20)
@@ -66,7 +67,7 @@ static int check(const struct weft_node_opts *opts)
 	if (!opts->links_max || !opts->channels_max)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);
-	if (opts->flags & ~(uint64_t)(WEFT_NODE_MANY_PEERS | WEFT_NODE_PSK_ONLY))
+	if (opts->flags & ~(uint64_t)(WEFT_NODE_MANY_PEERS | WEFT_NODE_PSK_ONLY | WEFT__NODE_LAST_ADDRESS_FIRST))
 		return weft_set_error(WEFT_EINVAL, "flags %#llx: some are unknown; use a newer weft",
 				      (unsigned long long)opts->flags);
 	if (!opts->connections_max)

@@ -133,7 +133,7 @@ static bool is_stable(const struct in6_addr *ip)
 	return !(strtoul(flags, NULL, 16) & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
 }
 
-static bool read_ip(const struct sockaddr *from, struct in6_addr *out)
+bool weft__ip_of_socket_address(const struct sockaddr *from, struct in6_addr *out)
 {
 	*out = (struct in6_addr){.s6_addr = {[10] = 0xff, [11] = 0xff}};
 	if (from && from->sa_family == AF_INET)
@@ -154,7 +154,7 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 
 	inet_ntop(is_v4 ? AF_INET : AF_INET6, nic->ip.s6_addr + first, text, sizeof text);
 	snprintf(nic->host, sizeof nic->host, is_v4 ? "%s" : "[%s]", text);
-	(void)read_ip(entry->ifa_netmask, &mask);
+	(void)weft__ip_of_socket_address(entry->ifa_netmask, &mask);
 	nic->prefix_bits = 8 * (unsigned int)first;
 	for (size_t i = first; i < sizeof mask; i++)
 		nic->prefix_bits += (unsigned int)__builtin_popcount(mask.s6_addr[i]);
@@ -168,7 +168,7 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 static bool describe(const struct weft__nic_query *query, const struct ifaddrs *entry, struct weft__nic *nic)
 {
 	*nic = (struct weft__nic){.numa_node = -1, .is_running = entry->ifa_flags & IFF_RUNNING};
-	if (!(entry->ifa_flags & IFF_UP) || !read_ip(entry->ifa_addr, &nic->ip) ||
+	if (!(entry->ifa_flags & IFF_UP) || !weft__ip_of_socket_address(entry->ifa_addr, &nic->ip) ||
 	    (query->name && strcmp(query->name, entry->ifa_name) != 0) ||
 	    (query->ip && !IN6_ARE_ADDR_EQUAL(query->ip, &nic->ip)) ||
 	    (query->needs_ipv6 && IN6_IS_ADDR_V4MAPPED(&nic->ip)))
@@ -340,17 +340,28 @@ static bool find_dpdk_nic(const char *host, struct weft__nic *out)
 	return weft__nic_of_pci(device, out);
 }
 
-bool weft__nic_of_address(const char *address, struct weft__nic *out)
+static bool read_host(const char *address, char host[INET6_ADDRSTRLEN])
 {
-	struct in6_addr ip = {.s6_addr = {[10] = 0xff, [11] = 0xff}};
+	return sscanf(address, "%*[^:]:[%45[^]]", host) == 1 || sscanf(address, "%*[^:]:%45[^:]", host) == 1;
+}
+
+bool weft__ip_of_address(const char *address, struct in6_addr *out)
+{
 	char host[INET6_ADDRSTRLEN];
 
-	if (sscanf(address, "%*[^:]:[%45[^]]", host) != 1 && sscanf(address, "%*[^:]:%45[^:]", host) != 1)
-		return false;
+	*out = (struct in6_addr){.s6_addr = {[10] = 0xff, [11] = 0xff}};
+	return read_host(address, host) &&
+	       (inet_pton(AF_INET, host, out->s6_addr + 12) == 1 || inet_pton(AF_INET6, host, out) == 1);
+}
+
+bool weft__nic_of_address(const char *address, struct weft__nic *out)
+{
+	char host[INET6_ADDRSTRLEN];
+	struct in6_addr ip;
+
 	if (strncmp(address, "dpdk:", strlen("dpdk:")) == 0)
-		return find_dpdk_nic(host, out);
-	return (inet_pton(AF_INET, host, ip.s6_addr + 12) == 1 || inet_pton(AF_INET6, host, &ip) == 1) &&
-	       weft__nic_choose(&(struct weft__nic_query){.ip = &ip}, out);
+		return read_host(address, host) && find_dpdk_nic(host, out);
+	return weft__ip_of_address(address, &ip) && weft__nic_choose(&(struct weft__nic_query){.ip = &ip}, out);
 }
 
 /* ---- a shared DPDK NIC, which sysfs does not show ---- */

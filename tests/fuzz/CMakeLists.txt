@@ -52,7 +52,7 @@ target_link_libraries(discovery_fuzz PRIVATE weft_test_discovery)
 weft_fuzzer(settings none SOURCES text.c "${PROJECT_SOURCE_DIR}/apps/weftd/setup.c"
             "${PROJECT_SOURCE_DIR}/apps/weftd/setup_ports.c" "${PROJECT_SOURCE_DIR}/apps/weftd/data_network.c")
 pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
-target_link_libraries(settings_fuzz PRIVATE weftd_settings weft_host weft_daemon weft::control weft::discovery
+target_link_libraries(settings_fuzz PRIVATE weftd_settings weft_host weft_local_socket weft_daemon weft::control weft::discovery
                       PkgConfig::JANSSON)
 weft_fuzzer(pmi_server base SOURCES "${PROJECT_SOURCE_DIR}/apps/weft/run/pmi_server.c")
 target_include_directories(pmi_server_fuzz PRIVATE "${PROJECT_SOURCE_DIR}/apps/weft")

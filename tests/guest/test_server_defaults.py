@@ -19,12 +19,12 @@ MPI_ENV = "weft mpi-env --mpi=mpirun.openmpi --mpirun"
 
 
 class Rack:
-    def __init__(self, directory: Path, has_roce: bool) -> None:
+    def __init__(self, directory: Path, has_roce: bool, mtu: int = 1500, size: int = 3) -> None:
         prepare(directory)
         compile_c(SOURCE / "tests/system/programs/echo_load.c", directory / "usr/bin/echo_load")
         self.management, self.fast = Switch(), Switch()
         self.protocol = "roce" if has_roce else "other"
-        self.hosts = [Server(directory, i, self.management, self.fast, 4200 if has_roce else 1500) for i in (1, 2, 3)]
+        self.hosts = [Server(directory, i, self.management, self.fast, mtu) for i in range(1, size + 1)]
 
     def on_each(self, step: Callable[[Server], None]) -> None:
         list(ThreadPoolExecutor().map(step, self.hosts))
@@ -63,7 +63,7 @@ def follow_guide(rack: Rack) -> None:
 
 
 def fetch(rack: Rack) -> None:
-    h1, h2, _ = rack.hosts
+    h1, h2, *_ = rack.hosts
     digest = h1.run("head -c 4M /dev/urandom | tee model.bin | md5sum")
     blob = h1.run(f"weft cache put model.bin --name model {SLOW}").split()[-1]
     h2.run(f"weft cache get {blob} -o fetched {SLOW}", repeats=True)
@@ -71,7 +71,7 @@ def fetch(rack: Rack) -> None:
 
 
 def check_traffic(rack: Rack) -> None:
-    h1, h2, _ = rack.hosts
+    h1, h2, *_ = rack.hosts
     h2.run("sudo -u weft-service echo_load serve echo >service 2>&1 &")
     with rack.crossing("requests", MIB):
         h1.run("sudo -u weft-service echo_load call echo | grep -m 1 'replies 60'")
@@ -84,7 +84,7 @@ def check_traffic(rack: Rack) -> None:
 
 
 def check_jobs(rack: Rack, shared_address: str) -> None:
-    h1, h2, _ = rack.hosts
+    h1, h2, *_ = rack.hosts
     # mpi-env creates the job's key in a home directory, which the hosts of a real cluster share.
     key = re.findall(r"-x WEFT_KEY_FILE=(\S+)", h1.run(f"{MPI_ENV} | grep '^-x WEFT_KEY'"))[0]
     h2.run(f"mkdir -p {Path(key).parent}; umask 77; echo {h1.run(f'base64 -w0 {key}')} | base64 -d >{key}")
@@ -128,7 +128,7 @@ def set_up_dpdk(host: Server) -> None:
 
 
 def test_soft_roce(tmp_path: Path) -> None:
-    with contextlib.closing(Rack(tmp_path, has_roce=True)) as rack:
+    with contextlib.closing(Rack(tmp_path, has_roce=True, mtu=4200)) as rack:
         rack.on_each(add_soft_roce)
         follow_guide(rack)
         check_placement(rack.hosts[1])
@@ -142,6 +142,48 @@ def test_soft_roce(tmp_path: Path) -> None:
         with rack.crossing("a fetch while RoCE is blocked", 2 * MIB):
             fetch(rack)
         h1.run("weft status | grep 'slower network than RDMA: no packets pass'", repeats=True)
+
+
+def replace_device_under_traffic(rack: Rack) -> None:
+    """The caller exits at any error or wrong reply, and the subscriber must get every number once and in order."""
+    h1, h2 = rack.hosts
+
+    def await_requests(is_rdma: int) -> None:
+        h1.run(f"weft stats --prometheus weft_path_rdma | grep 'node=.echo_load.* {is_rdma}$'", repeats=True)
+        count = int(h1.run("grep -c replies calls"))
+        h1.run(f"test $(grep -c replies calls) -gt {count + 1}", repeats=True)
+
+    h2.run("weft sub numbers >numbers 2>sub.log &")
+    h1.run("(i=0; until test -e stop; do echo number-$((++i)); sleep 0.2; done | tee numbers | "
+           f"weft pub numbers --wait 1 {SLOW} && touch published) >pub.log 2>&1 &")
+    h1.run("echo_load call echo >calls 2>&1 &")
+    h2.run("grep -c number- numbers", repeats=True)
+    h1.run("grep -c replies calls", repeats=True)
+    await_requests(1)
+    h2.run("rdma link delete rxe0")  # which waits until every process has closed it
+    await_requests(0)
+    h1.run(f"weft status {SLOW} | grep 'rxe0 was reset or removed'", repeats=True)
+    h2.run("rdma link add rxe0 type rxe netdev eth1")
+    await_requests(1)
+    h1.run("kill $(pidof echo_load) && touch stop")
+    digest = h1.run("test -e published && md5sum <numbers", repeats=True).split()[0]
+    h2.run(f"grep -o 'number-[0-9]*' numbers | md5sum | grep {digest}", repeats=True)
+    h1.run("! weft status | grep slower", repeats=True)
+
+
+def test_dedicated_workers_at_mtu_1500_outlast_their_device(tmp_path: Path) -> None:
+    """It has two hosts, because each emulates spinning CPUs and so takes a whole core."""
+    with contextlib.closing(Rack(tmp_path, has_roce=True, size=2)) as rack:
+        h1, h2 = rack.hosts
+        rack.on_each(add_soft_roce)
+        token = re.findall(r"weft join (\S+)", h1.run(f"weft init --dedicate-cores=2 {SLOW}"))[0]
+        assert "CpuSpecList=" in h2.run(f"weft join --dedicate-cores=2 {token} {SLOW}")
+        assert len(re.findall("cpu [1-3]  data worker", h2.run("weft info | grep ^claimed"))) == 2
+        check_traffic(rack)
+        replace_device_under_traffic(rack)
+        with rack.crossing("a fetch over the new device", 2 * MIB):
+            fetch(rack)
+        check_jobs(rack, "10.0.0.2")
 
 
 def test_dpdk_after_a_reboot(tmp_path: Path) -> None:

@@ -10,26 +10,12 @@ import pytest
 
 from cluster import ask
 from harness import BUILD, SOURCE, Host, Network, Process, compile_c, eventually
-
-MIB = 1 << 20
-
-
-def describe_nic(host: Host, name: str, speed_mbps: int, cpus: str = "0-4095", has_rdma: bool = False) -> None:
-    host.run("sh", "-ec", f"""mountpoint -q /sys/class/net || mount -t tmpfs none /sys/class/net
-        mkdir -p /sys/class/net/{name}/device{"/infiniband" * has_rdma}; cd /sys/class/net/{name}
-        echo {speed_mbps} >speed; echo {cpus} >device/local_cpulist; echo 1 >device/numa_node""")
+from server_helpers import MIB, await_status, describe_nic, enroll, fetch
 
 
 def finding(host: Host, name: str) -> str:
     checks = json.loads(host.run("weft", "doctor", "--json", check=False).stdout)["checks"]
     return next(check["measured"] for check in checks if check["name"] == name)
-
-
-def enroll(host: Host, *command: str) -> str:
-    printed = host.run("weft", *command, "--dir", host.name).stdout
-    host.member = host.start("weftd", "--config", f"{host.name}/weftd.yaml")
-    host.await_cluster()
-    return printed
 
 
 def two_servers(network: Network, mtu: int, has_rdma: bool = False) -> tuple[Host, Host, str]:
@@ -53,17 +39,6 @@ def two_servers(network: Network, mtu: int, has_rdma: bool = False) -> tuple[Hos
 
 def fast_bytes(host: Host) -> int:
     return json.loads(host.run("ip", "-s", "-json", "link", "show", "eth1").stdout)[0]["stats64"]["rx"]["bytes"]
-
-
-def fetch(source: Host, target: Host) -> None:
-    (source.directory / "blob").write_bytes(os.urandom(16 * MIB))
-    blob = source.run("weft", "cache", "put", "blob").stdout.split()[0]
-    target.run("weft", "cache", "get", blob, "-o", "fetched")
-    assert (target.directory / "fetched").read_bytes() == (source.directory / "blob").read_bytes()
-
-
-def await_status(host: Host, text: str) -> None:
-    eventually(lambda: text in host.run("weft", "status", check=False).stdout, text)
 
 
 @pytest.mark.parametrize("mtu", [9000, pytest.param(1052, marks=pytest.mark.full)])

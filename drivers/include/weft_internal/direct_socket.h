@@ -77,5 +77,9 @@ bool weft__data_verbs_address(struct weft_net_port *port, char text[WEFT_NET_TEX
 /* Raises the problem, here and at the member, for a few seconds. Borrows. Thread: the worker of the leaf's port. */
 void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__relay_cause cause,
 				const struct weft_net_address *peer);
+/* For a route of the udp data port: has it leave by the data NIC if a slower one is in the same subnet. Thread: as above. */
+void weft__data_route_set_interface(struct weft__direct_socket *socket, struct weft_net_route *route);
+/* For such a route of the member's own process: raises a problem if it crosses a slower NIC, and returns whether. Thread: as above. */
+bool weft__data_route_report(struct weft__direct_socket *socket, const struct weft_net_route *route);
 
 #endif

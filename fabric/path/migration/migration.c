@@ -52,6 +52,8 @@ static void open_direct_route(struct weft__path *path, const struct weft__path_p
 		/* Both leave by the same NIC, and only the member is sure to be in that NIC's network namespace. */
 		direct->route->payload_max = path->migration.relayed->payload_max;
 	}
+	if (probe->kind == WEFT__DIRECT_UDP)
+		weft__data_route_set_interface(port->socket, direct->route);
 	port->polled[probe->kind] = net;
 	port->has_polled = true;
 	if (port->is_armed)
@@ -108,10 +110,12 @@ static void send_round(struct weft__path *path, unsigned int kind)
 		probe.kind = (uint8_t)kind;
 		send_probe(path, &probe);
 	}
-	/* The peer may have replaced its queue pair after an error. */
-	if (kind == WEFT__DIRECT_RDMA && direct->route && direct->prober.state == WEFT__PROBER_BLOCKED &&
-	    !direct->prober.replies)
+	if (!direct->route || direct->prober.state != WEFT__PROBER_BLOCKED || direct->prober.replies)
+		return;
+	if (kind == WEFT__DIRECT_RDMA) /* the peer may have replaced its queue pair */
 		direct->route->port->driver->route_refresh(direct->route);
+	else if (kind == WEFT__DIRECT_UDP) /* a driver reload changes the interface's index */
+		weft__data_route_set_interface(weft__path_port(path)->migration.socket, direct->route);
 }
 
 static bool is_data_network(unsigned int kind)

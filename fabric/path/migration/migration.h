@@ -27,8 +27,9 @@ struct weft__path_migration {
 	struct weft_net_route *relayed;
 	struct weft__direct_route *direct; /* by kind; NULL if the port has no direct socket, or memory was short */
 	struct weft_timer timer;
-	uint64_t reported_ns; /* when its problem was last raised; at first, when it began */
-	uint8_t kind;         /* of the route in use */
+	uint64_t reported_ns;       /* when its problem was last raised; at first, when it began */
+	uint16_t route_check_skips; /* reports until the kernel's route is looked up again */
+	uint8_t kind;               /* of the route in use */
 };
 
 struct weft__port_migration {

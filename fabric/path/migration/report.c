@@ -5,6 +5,7 @@
 #include "path/path_private.h"
 
 #define INTERVAL_NS UINT64_C(1000000000) /* also after the path has begun, when its socket may still be on its way */
+#define ROUTE_CHECK_SKIPS 30u
 
 static enum weft__relay_cause data_cause_of(const struct weft__path *path, const struct weft__direct_socket *socket)
 {
@@ -43,6 +44,22 @@ static enum weft__relay_cause cause_of(const struct weft__path *path, const stru
 	return WEFT__RELAY_NO_CAUSE;
 }
 
+/* It takes system calls, so a good route is checked rarely. */
+static bool report_route(struct weft__path *path, uint64_t now_ns)
+{
+	struct weft__path_migration *migration = &path->migration;
+
+	migration->reported_ns = now_ns;
+	if (migration->route_check_skips) {
+		migration->route_check_skips--;
+		return false;
+	}
+	if (weft__data_route_report(weft__path_port(path)->migration.socket, path->route))
+		return true;
+	migration->route_check_skips = ROUTE_CHECK_SKIPS;
+	return false;
+}
+
 bool weft__path_report_relayed(struct weft_path *base)
 {
 	struct weft__path *path = weft__path_of(base);
@@ -55,7 +72,7 @@ bool weft__path_report_relayed(struct weft_path *base)
 		return false;
 	cause = cause_of(path, port->migration.socket) ?: data_cause_of(path, port->migration.socket);
 	if (cause == WEFT__RELAY_NO_CAUSE)
-		return false;
+		return path->migration.kind == WEFT__DIRECT_UDP && report_route(path, now_ns);
 	path->migration.reported_ns = now_ns;
 	weft__direct_socket_report(port->migration.socket, cause, &path->to);
 	return true;

@@ -52,6 +52,10 @@ bool weft__nic_of_address(const char *address, struct weft__nic *out);
 bool weft__nic_unconfigured_rdma(struct weft__nic *out);
 /* Describes the NIC whose PCI address begins that text. */
 bool weft__nic_of_pci(const char *pci, struct weft__nic *out);
+/* Reads the IP address of a text such as "udp:10.0.0.1:7000". IPv4 is mapped. */
+bool weft__ip_of_address(const char *address, struct in6_addr *out);
+/* The same for a socket address, which may be NULL. False also for a link-local IPv6 address. */
+bool weft__ip_of_socket_address(const struct sockaddr *from, struct in6_addr *out);
 /* Reads one line of an interface's sysfs attribute. */
 bool weft__nic_attribute(const char *name, const char *attribute, char *text, int size_bytes);
 

@@ -421,6 +421,24 @@ static void fall_silent(unsigned int unused)
 	must(weft_job_recv(job, (rank + 1) % size, 1, NULL, 0, NULL));
 }
 
+/* Passes numbered messages around the ring until the file "stop" exists. */
+static void circulate(unsigned int unused)
+{
+	static unsigned char sent[20000], received[sizeof sent];
+
+	(void)unused;
+	for (unsigned int round = 1, stops = 0; !stops; round++) {
+		memset(sent, (int)round, sizeof sent);
+		must(weft_job_send(job, (rank + 1) % size, 0, sent, sizeof sent));
+		must(weft_job_recv(job, (rank + size - 1) % size, 0, received, sizeof received, NULL));
+		EXPECT(memcmp(sent, received, sizeof sent) == 0);
+		printf("round %u\n", round);
+		stops = access("stop", F_OK) == 0;
+		must(weft_job_broadcast(job, 0, &stops, sizeof stops));
+		usleep(2000);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
@@ -441,6 +459,7 @@ int main(int argc, char **argv)
 			 {"await-go", await_go},
 			 {"silent", fall_silent},
 			 {"skip-broadcast", skip_broadcast},
+			 {"circulate", circulate},
 			 {"marker", send_marker}};
 	struct weft_job_opts opts = {.size = sizeof opts};
 	size_t i = 0;

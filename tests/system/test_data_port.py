@@ -1,0 +1,192 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Clusters and jobs on a data NIC that fails, changes, or is bypassed by the routes. RDMA is a model."""
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from harness import Host, Network, Process, eventually
+from job_helpers import outputs, start_step
+from server_helpers import MIB, RdmaDevice, add_servers, await_status, enroll, fetch, form_cluster, set_mtu
+
+pytestmark = pytest.mark.ci
+Program = Callable[..., Path]
+Rack = Callable[[int], tuple[list[Host], list[RdmaDevice]]]
+NO_TIMEOUT = {"WEFT_CONNECT_TIMEOUT": "10m"}  # beyond the tests' patience
+
+
+@pytest.fixture(name="rack")
+def rack_fixture(network: Network, program: Program) -> Iterator[Rack]:
+    devices: list[RdmaDevice] = []
+
+    def build(count: int) -> tuple[list[Host], list[RdmaDevice]]:
+        hosts = add_servers(network, count, has_rdma=True)
+        devices.extend(RdmaDevice(host, program("rdma_device", "-shared", "-fPIC")) for host in hosts)
+        return hosts, devices
+    yield build
+    for device in devices:
+        device.close()
+
+
+@pytest.fixture(name="rank")
+def rank_fixture(program: Program) -> Path:
+    return program("job_rank", "-lweft-job")
+
+
+def await_progress(process: Process) -> None:
+    goal = process.stdout.count("\n") + 10
+    eventually(lambda: process.stdout.count("\n") > goal or process.popen.poll() is not None, "progress")
+    assert process.popen.poll() is None
+
+
+def start_requests(hosts: list[Host], program: Program) -> Process:
+    """The caller exits at any error or wrong reply."""
+    hosts[1].start(program("echo_load"), "serve", "echo").expect("ready")
+    return hosts[0].start(program("echo_load"), "call", "echo")
+
+
+def finish(host: Host, ranks: list[Process]) -> None:
+    (host.directory / "stop").touch()
+    assert all(text.endswith("ok\n") for text in outputs(ranks))
+
+
+@pytest.mark.parametrize("has_event", [True, pytest.param(False, marks=pytest.mark.full)])
+def test_a_cluster_and_a_job_return_to_a_device_that_was_removed(rack: Rack, program: Program, rank: Path,
+                                                                 has_event: bool) -> None:
+    hosts, (_, device) = rack(2)
+    form_cluster(hosts)
+    caller, ranks = start_requests(hosts, program), start_step(hosts, rank, "circulate")
+    ranks[0].expect("round 50")
+    device.await_traffic()
+    device.remove(has_event)
+    await_progress(caller)
+    await_progress(ranks[0])
+    fetch(*hosts)
+    await_status(hosts[0], "from 10.77.0.2 uses a slower network than RDMA: the RDMA device model0 was reset")
+    device.add()
+
+    def uses_rdma(node: str, metric: str) -> bool:
+        lines = hosts[0].run("weft", "stats", "--prometheus", metric).stdout.splitlines()
+        return any(f'node="{node}' in line and line.endswith(" 1") for line in lines)
+    eventually(lambda: uses_rdma(f"{program('echo_load').name}-{caller.pid}", "weft_path_rdma"))
+    await_progress(caller)
+    caller.kill()
+    device.await_traffic()  # which is now the job's
+    finish(hosts[0], ranks)
+    goal = device["received_bytes"] + 8 * MIB
+    eventually(lambda: fetch(*hosts) or device["received_bytes"] > goal)
+
+
+@pytest.mark.full
+def test_programs_follow_the_mtu_and_the_address(rack: Rack, program: Program) -> None:
+    hosts, (_, device) = rack(2)
+    form_cluster(hosts)
+    caller = start_requests(hosts, program)
+    device.await_traffic()
+    assert device["longest_bytes"] <= 1024
+    for host in hosts:
+        set_mtu(host, 9000)
+    eventually(lambda: device["longest_bytes"] > 2048)
+    opens = device["opens"] + device["contexts"]
+    set_mtu(hosts[1], 1500)
+    eventually(lambda: device["opens"] >= opens)
+    device.await_traffic()
+    hosts[1].run("ip", "address", "flush", "eth1")
+    await_status(hosts[0], "model0 has lost its address")
+    await_progress(caller)
+    hosts[1].run("ip", "address", "add", "10.78.0.2/24", "dev", "eth1")
+    device.await_traffic()
+    eventually(lambda: "slower" not in hosts[0].run("weft", "status", check=False).stdout)
+
+
+def test_a_job_with_only_rdma_outlasts_a_reset(rack: Rack, rank: Path) -> None:
+    hosts, devices = rack(2)
+    ranks = start_step(hosts, rank, "circulate", env={"WEFT_JOB_NETWORK": "ud"})
+    for device in devices:
+        device.await_traffic()
+        device.remove()
+        device.add()
+    devices[0].await_traffic()
+    finish(hosts[0], ranks)
+
+
+def test_a_job_starts_without_rdma_and_moves_when_that_works(rack: Rack, rank: Path) -> None:
+    hosts, (_, device) = rack(2)
+    device["drops_all"] = True
+    assert outputs(start_step(hosts, rank, "marker", env=NO_TIMEOUT)) == ["ok\n"] * 2
+    ranks = start_step(hosts, rank, "circulate", env=NO_TIMEOUT)
+    await_progress(ranks[0])
+    device["drops_all"] = False
+    device.await_traffic()
+    finish(hosts[0], ranks)
+
+
+@pytest.mark.full
+def test_collectives_are_right_while_links_move(rack: Rack, rank: Path) -> None:
+    hosts, (_, device) = rack(2)
+    assert outputs(start_step(hosts * 2, rank, "everything")) == ["ok\n"] * 4
+    assert device["received_bytes"] > 0
+
+
+def test_a_rank_has_one_address_handle_for_a_host(rack: Rack, rank: Path) -> None:
+    (first, second), (device, _) = rack(2)
+    (first.directory / "go").touch()
+    for process in start_step([first] + [second] * 6, rank, "silent", env={"WEFT_JOB_NETWORK": "ud"}):
+        process.expect("silent")
+    eventually(lambda: 0 < device["handles"] < 6)  # a stall makes a path renew its handle
+
+
+def test_an_unresolved_host_holds_up_no_other(rack: Rack, rank: Path) -> None:
+    (first, second, third), (device, _, _) = rack(3)
+    device["unresolved_host"] = 3
+    ranks = start_step([first, third, second], rank, "circulate", env=NO_TIMEOUT)
+    eventually(lambda: device["resolving"])
+    device.await_traffic()
+    device["unresolved_host"] = 0
+    finish(first, ranks)
+
+
+def test_programs_and_jobs_inherit_the_settings_of_weftd(rack: Rack, program: Program, rank: Path) -> None:
+    hosts, (_, device) = rack(2)
+    hosts[0].env["WEFT_RDMA_TRAFFIC_CLASS"] = "106"
+    form_cluster(hosts)
+    del hosts[0].env["WEFT_RDMA_TRAFFIC_CLASS"]
+    caller = start_requests(hosts, program)
+    device.await_traffic()
+    caller.kill()
+    ranks = start_step(hosts, rank, "circulate")
+    device.await_traffic()
+    finish(hosts[0], ranks)
+    eventually(lambda: device["marked_bytes"] == device["received_bytes"])
+    finish(hosts[0], start_step(hosts, rank, "circulate",
+                                env={"WEFT_JOB_NETWORK": "ud", "WEFT_RDMA_TRAFFIC_CLASS": "2"}))
+    assert device["received_bytes"] - device["marked_bytes"] > 10000
+
+
+def test_a_job_avoids_rdma_if_weftd_does(rack: Rack, rank: Path) -> None:
+    hosts, (device, _) = rack(2)
+    hosts[0].env["WEFT_DATA_DRIVER"] = "udp"
+    enroll(hosts[0], "init")
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2 and not device["opens"]
+
+
+def test_data_leaves_by_the_fast_one_of_two_ports_in_a_subnet(network: Network, rank: Path) -> None:
+    hosts = add_servers(network, 2)
+    for number, host in enumerate(hosts, 1):
+        network.switch.run("ip", "link", "set", f"f{number}", "master", "br0")
+        host.run("sh", "-ec", f"""ip address flush eth1; ip address add 10.77.0.10{number}/24 dev eth1
+            echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter /proc/sys/net/ipv4/conf/*/arp_ignore""")
+    form_cluster(hosts)
+    eventually(lambda: fetch(*hosts) or json.loads(
+        hosts[0].run("ip", "-s", "-json", "link", "show", "eth1").stdout)[0]["stats64"]["tx"]["bytes"] > 8 * MIB)
+    await_status(hosts[0], "to 10.77.0.102 may arrive on the slower eth0")
+    start_step(hosts, rank, "marker")[0].expect("traffic from 10.77.0.101 leaves by the slower eth0")
+
+
+def test_status_names_a_route_that_avoids_the_data_nic(network: Network) -> None:
+    hosts = add_servers(network, 2)
+    hosts[0].run("ip", "route", "add", "10.78.0.2", "via", "10.77.0.2")
+    hosts[1].run("ip", "route", "add", "10.78.0.1", "via", "10.77.0.1")
+    form_cluster(hosts)
+    await_status(hosts[0], "from 10.78.0.2 uses a slower network than the data NIC: the kernel routes it over eth0")
