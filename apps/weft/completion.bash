@@ -140,7 +140,7 @@ _weft_options()
 	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
-	perf) echo "--size= --window= --count= --duration= --interval= --rate= --workers= --streams= --pattern= --processes= --repeat= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
+	perf) echo "--size= --window= --count= --duration= --interval= --rate= --workers= --streams= --pattern= --processes= --repeat= --min-rate= --max-latency= --max-loss= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
 	stats) echo "--all-hosts --by= --prometheus --list --cluster= --member= --timeout= --json --help" ;;
 	trace) echo "--cluster= --member= --timeout= --json --help" ;;
 	errors) echo "--since= --cluster= --member= --timeout= --json --help" ;;

@@ -67,10 +67,27 @@ static void a_noisy_host_widens_only_the_margin_of_its_own_links(void)
 	noisy_host = HOSTS;
 }
 
+static void slow_hosts_are_named_against_the_best_link_even_if_most_are_slow(void)
+{
+	enum { SIZE = 9, FAST = 2 };
+	struct perf_figures pairs[SIZE * SIZE];
+	struct perf_job_report report = {.pairs = pairs, .host_count = SIZE, .is_against_best = true};
+
+	for (unsigned int a = 0; a < SIZE; a++)
+		for (unsigned int b = a + 1; b < SIZE; b++)
+			pairs[report.pair_count++] = (struct perf_figures){a, b, TYPICAL_NS,
+									   .bytes_per_second = b < FAST ? 1e9 : 4e8};
+	CU_ASSERT_EQUAL_FATAL(perf_job_analyze(&report), 0);
+	for (size_t i = 0; i < SIZE; i++)
+		CU_ASSERT_EQUAL(report.hosts[i].is_slow, i >= FAST);
+	perf_job_report_free(&report);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_link_is_named_above_the_limit),
+		SUITE_CASE(slow_hosts_are_named_against_the_best_link_even_if_most_are_slow),
 		SUITE_CASE(a_host_is_named_in_place_of_its_links),
 		SUITE_CASE(a_noisy_host_widens_only_the_margin_of_its_own_links),
 	};

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """`weft perf` by member name, and `weft perf cluster`. tc limits the links, so that free CPU time does not matter."""
+import html
 import json
 import os
 import re
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from access_helpers import NOBODY, USER
+from cluster import Cluster
 from harness import eventually
 from perf_helpers import BRIEF, PATIENT, limit, lose, measure, perf
 
@@ -76,6 +78,42 @@ def test_drops_from_full_queues_neither_count_as_loss_nor_hide_it(cluster):
     assert [(slow["host"], slow["symptom"]) for slow in result["slow_hosts"]] == [("h3", "throughput")]
     alone = measure(hosts[1], "cluster", "--peers", "h1,h3")
     assert len(alone["flows"]) == 2 and "fan_in" not in alone
+
+
+@pytest.mark.ci
+def test_thresholds_accept_or_reject_a_cluster_and_diff_compares_it(cluster: Cluster, scratch: Path) -> None:
+    first, second = cluster.up(2, voters=1, env=PATIENT)
+    good = measure(first, "cluster", "--min-rate", "0.5k", "--max-latency", "1m", "--max-loss", "100%", "-s", "16K")
+    assert good["accepted"] and not good["links"][0]["missed"] and not good["links"][0]["below_mtu"]
+    limit(first, {second: 20})
+    first.run("ip", "route", "add", second.address, "dev", "eth0", "mtu", 1300)
+    done = perf(first, "cluster", "--min-rate", "100M", "--min-rate", "1%", "--max-latency", "1ns", "--size", "16K",
+                "--json", "--output", "r.html", check=False)
+    bad, page = json.loads(done.stdout), html.unescape((scratch / "r.html").read_text())
+    link, = bad["links"]
+    assert done.returncode == 1 and not bad["accepted"] and link["attempts"] == 2
+    assert link["missed"] == ["bits_per_second", "nic_percent", "round_trip_ns"]
+    assert link["below_mtu"] and link["datagram_bytes"] <= 1272 and "1 of 1 links pass less than" in page
+    assert "less than 10 % of their NIC's speed" in page and "Rejected: between h1 and h2, the throughput is" in page
+
+    (scratch / "a").write_text(json.dumps(good) * 3)
+    (scratch / "b").write_text(json.dumps(bad) * 3)
+    figures = json.loads(first.run("weft", "perf", "diff", "a", "b", "--json").stdout)["figures"]
+    verdicts = {figure["name"]: figure["verdict"] for figure in figures if "h1 to h2" in figure["point"]}
+    assert verdicts["datagram_bytes"] == "worse" and {"bytes_per_second", "round_trip_ns"} < set(verdicts)
+    for damage in {"version": 2}, {"flows": [{"bytes_per_second": "x"}, 1], "links": [{"round_trip_ns": 1}]}:
+        (scratch / "b").write_text(json.dumps({**bad, **damage}))
+        assert "number" in first.run("weft", "perf", "diff", "a", "b", check=False).stderr
+
+
+@pytest.mark.full
+def test_a_lossy_link_is_rejected(cluster: Cluster) -> None:
+    first, second = cluster.up(2, voters=1, env=PATIENT)
+    lose(first, second, 10)
+    done = first.run(*CLUSTER, "--max-loss", "1", "--size", "16K", env=PATIENT, check=False)
+    forward, backward = re.search(r"Packet loss.*\n.*\nh1 +- +(\S+)\nh2 +(\S+)", done.stdout).groups()
+    assert float(forward) > float(backward)
+    assert done.returncode == 1 and "Rejected: between h1 and h2, the loss is" in done.stdout
 
 
 def test_a_member_serves_on_request_over_the_path_of_programs(cluster):
@@ -165,6 +203,8 @@ def test_options_that_need_an_address_or_a_cluster_are_refused(host):
         "not both": "bw --peers h2,udp:127.0.0.1:7000", "need an address": "bw --to h2 --security none",
         "takes no --pattern": "cluster --rate 1k", "two or more": "cluster --to h2", "one --size": "cluster -s 1K,2K",
         "--interval": "bw --interval 1ms", "at most 8388608": "cluster --size 9M",
+        "only for cluster": "bw --min-rate 1G", "'80'": "cluster --min-rate 80", "'101%'": "cluster --min-rate 101%",
+        "'1GB'": "cluster --min-rate 1GB", "'-1'": "cluster --max-loss -1", "'nan'": "cluster --max-loss nan",
     }.items():
         done = perf(host, *line.split(), check=False)
         assert done.returncode == 2 and words in done.stderr, line

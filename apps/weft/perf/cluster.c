@@ -18,7 +18,6 @@
 #include <string.h>
 #include <sys/param.h>
 
-#define VERSION 1
 #define MARGIN_NS 100e3      /* further switches and sleeping CPUs add this much to a healthy link */
 #define LOST_MIN_PACKETS 8   /* to name a link: a stalled host can cause a few */
 #define NOISY_MARGIN_NS 20e6 /* several time slices */
@@ -40,6 +39,7 @@ struct host_pair {
 
 struct cluster_run {
 	struct perf_opts opts;
+	const struct perf_thresholds *thresholds;
 	struct cluster cluster;
 	json_t *document, *hosts; /* the latter has those that take part */
 	unsigned int host_count, rounds;
@@ -288,8 +288,24 @@ static json_t *link_object(const struct cluster_run *run, unsigned int a, unsign
 	return json_pack("{s[ss]}", "hosts", host_name(run, a), host_name(run, b));
 }
 
+/* Gives the pair's figures, and the thresholds that they miss. */
+static json_t *measured_link(const struct cluster_run *run, const struct host_pair *pair)
+{
+	json_t *link = link_object(run, pair->ends[0], pair->ends[1]), *flows[STEP_COUNT];
+
+	for (enum pair_step step = 0; step < STEP_COUNT; step++)
+		flows[step] = json_object_get(pair->results[step], "flows");
+	json_object_update(link, pair->results[STEP_LATENCY]);
+	json_object_del(link, "flows");
+	json_object_update_new(link, perf_link_figures(json_array_get(flows[STEP_FORWARD], 0),
+						       json_array_get(flows[STEP_BACKWARD], 0), flows[STEP_LOSS]));
+	json_object_set_new(link, "missed", perf_thresholds_missed(run->thresholds, link));
+	return link;
+}
+
 static void name_slow(struct cluster_run *run, const struct perf_job_report *report)
 {
+	json_object_set_new(run->document, "best", with_figures(json_object(), report, &report->between_hosts.best));
 	json_object_set_new(run->document, "typical",
 			    with_figures(json_object(), report, &report->between_hosts.typical));
 	for (unsigned int host = 0; host < run->host_count; host++)
@@ -308,7 +324,8 @@ static int judge(struct cluster_run *run)
 	struct perf_job_report report = {.pairs = run->figures,
 					 .host_count = run->host_count,
 					 .margin_ns = MARGIN_NS,
-					 .noisy_margin_ns = NOISY_MARGIN_NS};
+					 .noisy_margin_ns = NOISY_MARGIN_NS,
+					 .is_against_best = true};
 	int rc;
 
 	for (const struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
@@ -317,10 +334,13 @@ static int judge(struct cluster_run *run)
 	rc = report.pair_count ? perf_job_analyze(&report) : 0;
 	for (struct host_pair *pair = run->pairs; pair < run->pairs_end && rc >= 0; pair++) {
 		struct perf_figures figures = figures_of(run, pair);
+		json_t *link = measured_link(run, pair);
 
 		pair->is_due = !stream_interrupted && pair->attempts < 2 &&
-			       (pair->error || perf_job_symptom(&report, &figures, &report.between_hosts));
+			       (pair->error || json_array_size(json_object_get(link, "missed")) ||
+				perf_job_symptom(&report, &figures, &report.between_hosts));
 		rc += pair->is_due;
+		json_decref(link);
 	}
 	if (rc == 0 && report.pair_count)
 		name_slow(run, &report);
@@ -385,13 +405,12 @@ static void measure_group(struct cluster_run *run, enum perf_pattern pattern, co
 /* Moves a pair's results into the document. */
 static void add_link(struct cluster_run *run, struct host_pair *pair)
 {
-	json_t *link = link_object(run, pair->ends[0], pair->ends[1]);
+	json_t *link = measured_link(run, pair);
 
-	json_object_update_new(link, pair->results[STEP_LATENCY]);
-	json_object_del(link, "flows");
+	json_decref(pair->results[STEP_LATENCY]);
 	json_object_update_new(link, json_pack("{so* si so*}", "first_error", pair->first_error, "attempts",
 					       (int)pair->attempts, "error", pair->error));
-	run->has_failures |= pair->error || pair->first_error;
+	run->has_failures |= pair->error || pair->first_error || json_array_size(json_object_get(link, "missed"));
 	if (pair->attempts)
 		append(run, "links", json_incref(link));
 	json_decref(link);
@@ -419,12 +438,14 @@ static int measure(struct cluster_run *run)
 	for (struct host_pair *pair = run->pairs; pair < run->pairs_end; pair++)
 		add_link(run, pair);
 	json_object_set_new(run->document, "complete", json_boolean(!stream_interrupted));
+	if (run->thresholds->has_any)
+		json_object_set_new(run->document, "accepted", json_boolean(!stream_interrupted && !run->has_failures));
 	return MIN(rc, 0);
 }
 
-int perf_cluster_main(const struct perf_opts *opts, const char *report)
+int perf_cluster_main(const struct perf_opts *opts, const struct perf_thresholds *thresholds, const char *report)
 {
-	struct cluster_run run = {.opts = *opts};
+	struct cluster_run run = {.opts = *opts, .thresholds = thresholds};
 	int status = (report ? perf_report_check(report) : 0) ?: cluster_connect(&run.cluster), rc;
 
 	if (status)
@@ -433,7 +454,7 @@ int perf_cluster_main(const struct perf_opts *opts, const char *report)
 	run.opts.interval_ns = 0;
 	run.hosts = json_array();
 	run.document = json_pack("{s{} s{} si ss ss sI sI so s[] s[] s[] s[] s[] s{s[]}}", "noisy_hosts",
-				 "failed_hosts", "version", VERSION, "test", "cluster", "started",
+				 "failed_hosts", "version", PERF_CLUSTER_VERSION, "test", "cluster", "started",
 				 TIME_TEXT(wall_now_ns(), 0), "size_bytes", (json_int_t)opts->len_bytes, "duration_ns",
 				 (json_int_t)(opts->seconds * 1e9), "hosts", run.hosts, "skipped_hosts", "slow_hosts",
 				 "slow_links", "links", "flows", "light_load", "flows");

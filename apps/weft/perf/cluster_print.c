@@ -9,6 +9,7 @@
 
 #define MATRIX_HOSTS_MAX 16 /* with more, a cell has no space for its figure */
 #define HALF_PAGE_HOSTS_MAX 8
+#define NIC_MIN_PERCENT 10 /* one core reaches this much of most NICs */
 
 static const struct matrix {
 	const char *title, *field;
@@ -37,6 +38,7 @@ static void set_cell(json_t *cells, const char *from, const char *to, json_t *va
 static json_t *cells_of(const json_t *document, const struct matrix *matrix)
 {
 	const json_t *part = matrix->group ? json_object_get(document, matrix->group) : document;
+	bool is_of_links = strcmp(matrix->field, "round_trip_ns") == 0; /* the others differ by direction */
 	json_t *cells = json_object(), *at;
 	size_t i;
 
@@ -45,7 +47,9 @@ static json_t *cells_of(const json_t *document, const struct matrix *matrix)
 	json_array_foreach(json_object_get(document, "links"), i, at)
 		for (size_t end = 0; end < 2; end++)
 			set_cell(cells, end_of(at, end), end_of(at, !end),
-				 json_object_get(at, "error") ?: json_object_get(at, matrix->field));
+				 json_object_get(at, "error")
+					 ?: is_of_links ? json_object_get(at, matrix->field)
+							: NULL);
 	return cells;
 }
 
@@ -62,7 +66,7 @@ static const char *format_cell(const json_t *cell, const struct matrix *matrix, 
 		      : "-";
 }
 
-static void add_verdict(json_t *lines, const json_t *slow)
+static void add_verdict(json_t *lines, const json_t *slow, const char *title)
 {
 	const char *adjective = strcmp(text_field(slow, "symptom"), "loss") == 0 ? "Lossy" : "Slow";
 	char subject[3 * WEFT_NAME_MAX];
@@ -75,10 +79,59 @@ static void add_verdict(json_t *lines, const json_t *slow)
 	else if (*text_field(slow, "host"))
 		snprintf(subject, sizeof subject, "%s host %s", adjective, text_field(slow, "host"));
 	else
-		snprintf(subject, sizeof subject, "Typical link");
+		snprintf(subject, sizeof subject, "%s", title);
 	json_array_append_new(lines, json_sprintf("%s: %s, %s loss, minimum round trip %s.", subject,
 						  PERF_FIELD(slow, "bits_per_second"), PERF_FIELD(slow, "lost_percent"),
 						  PERF_FIELD(slow, "min_round_trip_ns")));
+}
+
+/* One sentence for each kind, because these faults tend to affect many links. */
+static void add_nic_problems(json_t *lines, const json_t *links)
+{
+	const json_t *slowest = NULL, *narrowest = NULL, *link;
+	size_t slow_count = 0, narrow_count = 0, i;
+
+	json_array_foreach(links, i, link) {
+		if (json_object_get(link, "nic_percent") && real_field(link, "nic_percent") < NIC_MIN_PERCENT &&
+		    (!slow_count++ || real_field(link, "nic_percent") < real_field(slowest, "nic_percent")))
+			slowest = link;
+		if (flag_field(link, "below_mtu") &&
+		    (!narrow_count++ || real_field(link, "datagram_bytes") < real_field(narrowest, "datagram_bytes")))
+			narrowest = link;
+	}
+	if (slowest)
+		json_array_append_new(
+			lines,
+			json_sprintf(
+				"%zu of %zu links reach less than %d %% of their NIC's speed, down to %s between %s and %s. If a core is the limit, try --workers.",
+				slow_count, json_array_size(links), NIC_MIN_PERCENT, PERF_FIELD(slowest, "nic_percent"),
+				end_of(slowest, 0), end_of(slowest, 1)));
+	if (narrowest)
+		json_array_append_new(
+			lines,
+			json_sprintf(
+				"%zu of %zu links pass less than their NIC's MTU, down to datagrams of %s between %s and %s. Check the MTU of the hosts and switches.",
+				narrow_count, json_array_size(links), PERF_FIELD(narrowest, "datagram_bytes"),
+				end_of(narrowest, 0), end_of(narrowest, 1)));
+}
+
+static void add_missed(json_t *lines, const json_t *link)
+{
+	static const char *const names[][2] = {{"bits_per_second", "throughput"},
+					       {"nic_percent", "share of the NIC's speed"},
+					       {"round_trip_ns", "median round trip"},
+					       {"lost_percent", "loss"}};
+	const json_t *missed;
+	size_t i;
+
+	json_array_foreach(json_object_get(link, "missed"), i, missed)
+		for (size_t j = 0; j < sizeof names / sizeof *names; j++)
+			if (strcmp(json_string_value(missed), names[j][0]) == 0)
+				json_array_append_new(lines, json_sprintf("Rejected: between %s and %s, the %s is %s.",
+									  end_of(link, 0), end_of(link, 1), names[j][1],
+									  json_object_get(link, names[j][0])
+										  ? PERF_FIELD(link, names[j][0])
+										  : "unknown"));
 }
 
 /* Gives a sentence for each thing that is wrong. */
@@ -105,9 +158,13 @@ static json_t *problems(const json_t *document)
 								  end_of(at, 1), text_field(at, "first_error")));
 	}
 	json_array_foreach(json_object_get(document, "slow_hosts"), i, at)
-		add_verdict(lines, at);
+		add_verdict(lines, at, "");
 	json_array_foreach(json_object_get(document, "slow_links"), i, at)
-		add_verdict(lines, at);
+		add_verdict(lines, at, "");
+	add_nic_problems(lines, json_object_get(document, "links"));
+	json_array_foreach(json_object_get(document, "links"), i, at)
+		if (!json_object_get(at, "error"))
+			add_missed(lines, at);
 	return lines;
 }
 
@@ -134,10 +191,12 @@ static void add_paths(json_t *lines, const json_t *flows)
 	json_array_foreach(flows, i, at) {
 		const json_t *nic = json_object_get(at, "nic");
 
-		snprintf(text, sizeof text, "network %s, cipher %s, MTU %s, NIC speed %s, limited by %s",
+		snprintf(text, sizeof text, "network %s, cipher %s, MTU %s, datagrams of %s, NIC speed %s, %s%s",
 			 PERF_FIELD(at, "network"), PERF_FIELD(at, "cipher"), PERF_FIELD(nic, "mtu_bytes"),
+			 PERF_FIELD(at, "datagram_bytes"),
 			 real_field(nic, "bits_per_second") ? PERF_FIELD(nic, "bits_per_second") : "unknown",
-			 PERF_FIELD(at, "limited_by"));
+			 *text_field(at, "limited_by") ? "limited by " : "limit unknown",
+			 *text_field(at, "limited_by") ? PERF_FIELD(at, "limited_by") : "");
 		json_object_set_new(counts, text, json_integer(integer_field(counts, text) + 1));
 	}
 	json_object_foreach(counts, kind, at)
@@ -160,7 +219,11 @@ static json_t *summary(const json_t *document, bool has_problems)
 	add_group(lines, "Fan-in to", json_object_get(document, "fan_in"));
 	add_group(lines, "All-to-all with", json_object_get(document, "all_to_all"));
 	if (json_object_get(document, "typical"))
-		add_verdict(lines, json_object_get(document, "typical"));
+		add_verdict(lines, json_object_get(document, "typical"), "Typical link");
+	if (json_object_get(document, "best"))
+		add_verdict(lines, json_object_get(document, "best"), "Best link");
+	if (flag_field(document, "accepted"))
+		json_array_append_new(lines, json_string("Accepted: every measured link meets the thresholds."));
 	if (!flag_field(document, "complete"))
 		json_array_append_new(
 			lines,

@@ -3,6 +3,7 @@
  * `weft perf diff`: compares the medians of two files, and judges each change by the spread of the repeated runs.
  */
 #include "common/command.h"
+#include "perf/cluster.h"
 #include "perf/protocol.h"
 #include "perf/sweep.h"
 
@@ -39,6 +40,21 @@ static int add_result(json_t *results, json_t *result, const char *path)
 	return 0;
 }
 
+static int add_cluster(json_t *results, const json_t *document, const char *path)
+{
+	json_t *parts;
+	int rc = 0;
+
+	if (real_field(document, "version") != PERF_CLUSTER_VERSION)
+		return weft_set_error(WEFT_EVERSION, "%s: \"version\" is not the number %d: is it from a newer weft?",
+				      path, PERF_CLUSTER_VERSION);
+	parts = perf_cluster_results(document);
+	for (size_t i = 0; i < json_array_size(parts) && rc == 0; i++)
+		rc = add_result(results, json_array_get(parts, i), path);
+	json_decref(parts);
+	return rc;
+}
+
 /* A result or a sweep. */
 static int add_object(json_t *results, json_t *object, const char *path)
 {
@@ -46,6 +62,8 @@ static int add_object(json_t *results, json_t *object, const char *path)
 	int rc = 0;
 
 	json_object_update(noisy_hosts, json_object_get(object, "noisy_hosts"));
+	if (strcmp(text_field(object, "test"), "cluster") == 0)
+		return add_cluster(results, object, path);
 	if (!sweep)
 		return add_result(results, object, path);
 	if (real_field(object, "version") != PERF_SWEEP_VERSION)
@@ -168,7 +186,8 @@ static bool is_compared(const char *name)
 static const char *verdict(const char *name, const struct perf_spread *a, const struct perf_spread *b)
 {
 	enum perf_unit unit = perf_unit_of(name);
-	bool more_is_better = unit == PERF_PER_SECOND || unit == PERF_BYTES_PER_SECOND || unit == PERF_SHARE;
+	bool more_is_better = unit == PERF_PER_SECOND || unit == PERF_BYTES_PER_SECOND || unit == PERF_SHARE ||
+			      strcmp(name, "datagram_bytes") == 0;
 	double noise = fmax(fmax(a->max - a->min, b->max - b->min), RESOLUTION * fabs(a->median));
 
 	if (a->count < RUNS_MIN || b->count < RUNS_MIN)
@@ -184,7 +203,7 @@ static const char *verdict(const char *name, const struct perf_spread *a, const 
 static json_t *label_of(const json_t *point)
 {
 	double offered = perf_median(point, "offered_per_second");
-	char test[32], size[PERF_TEXT], rate[PERF_TEXT];
+	char test[3 * WEFT_NAME_MAX], size[PERF_TEXT], rate[PERF_TEXT];
 
 	return json_sprintf("%s, %s%s%s", to_ascii(text_field(json_array_get(point, 0), "test"), test, sizeof test),
 			    perf_format(PERF_BYTES, perf_median(point, "size_bytes"), size), offered ? ", at " : "",
@@ -277,7 +296,9 @@ static void print_diff(const json_t *diff)
 	if (unknown < json_array_size(json_object_get(diff, "figures")))
 		printf("beyond the spread: %u better, %u worse\n", better, worse);
 	if (unknown)
-		printf("the spread takes %d runs in each file: measure with --repeat 5\n", RUNS_MIN);
+		printf("the spread takes %d runs in each file: %s\n", RUNS_MIN,
+		       strncmp(point, "cluster", strlen("cluster")) == 0 ? "append more with >>"
+									 : "measure with --repeat 5");
 }
 
 int perf_diff(const char *path_a, const char *path_b, bool json)

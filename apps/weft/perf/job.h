@@ -31,6 +31,7 @@ struct perf_job_report {
 	unsigned int host_count;
 	double margin_ns;       /* by which a round trip must also exceed the limit to be slow */
 	double noisy_margin_ns; /* the same, for figures with a noise_percent */
+	bool is_against_best;   /* links are compared with the best one, and not with the typical one */
 	const struct perf_opts *opts;
 	double barrier_ns, allreduce_ns, all_to_all_ns, all_to_all_bytes_per_second;
 	/* pairs are of ranks, and links of hosts; a link from a host to itself is its shared memory. */

@@ -94,12 +94,13 @@ const char *perf_job_symptom(const struct perf_job_report *report, const struct 
 			     const struct perf_summary *summary)
 {
 	double margin_ns = pair->noise_percent ? report->noisy_margin_ns : report->margin_ns;
+	const struct perf_figures *reference = report->is_against_best ? &summary->best : &summary->typical;
 
 	if (is_lossy(pair))
 		return "loss";
-	if (pair->bytes_per_second < summary->typical.bytes_per_second / SLOW_FACTOR)
+	if (pair->bytes_per_second < reference->bytes_per_second / SLOW_FACTOR)
 		return "throughput";
-	return pair->round_trip_ns > summary->typical.round_trip_ns * SLOW_FACTOR + margin_ns ? "latency" : NULL;
+	return pair->round_trip_ns > reference->round_trip_ns * SLOW_FACTOR + margin_ns ? "latency" : NULL;
 }
 
 /* Typical is the best quartile and not the median, because in a small job most links touch the slow host. */
@@ -131,6 +132,12 @@ static void judge_host(struct analysis *analysis, struct perf_job_report *report
 			analysis->group[count++] = report->links[i];
 	if (count)
 		report->hosts[host] = quantile(analysis, analysis->group, count, 0.25);
+	if (count && report->is_against_best) { /* one fast link clears a host, even if most of its peers are slow */
+		float lost_percent = report->hosts[host].lost_percent;
+
+		report->hosts[host] = quantile(analysis, analysis->group, count, 0);
+		report->hosts[host].lost_percent = lost_percent;
+	}
 	report->hosts[host].is_slow = count > 1 &&
 				      perf_job_symptom(report, &report->hosts[host], &report->between_hosts);
 }

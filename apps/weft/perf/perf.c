@@ -37,11 +37,15 @@ enum {
 	KEY_REPEAT,
 	KEY_CSV,
 	KEY_PEERS,
+	KEY_MIN_RATE,
+	KEY_MAX_LATENCY,
+	KEY_MAX_LOSS,
 };
 
 struct perf_arguments {
 	struct perf perf;
 	struct perf_sweep sweep;
+	struct perf_thresholds thresholds;
 	bool is_serve, is_diff;
 	const char *files[2];
 	unsigned int file_count;
@@ -86,6 +90,10 @@ static const struct argp_option options[] = {
 	{"processes", KEY_PROCESSES, "N", 0, "processes on this host, with the client (2; 4 for incast and all-to-all)",
 	 0},
 	{"repeat", KEY_REPEAT, "N", 0, "measure N times in new processes, to find the spread (1, at most 100)", 0},
+	{"min-rate", KEY_MIN_RATE, "RATE", 0,
+	 "cluster fails if a link is slower: bits per second, as 80G, or of the NIC's speed, as 80%", 0},
+	{"max-latency", KEY_MAX_LATENCY, "TIME", 0, "cluster fails if a link's median round trip is longer", 0},
+	{"max-loss", KEY_MAX_LOSS, "PERCENT", 0, "cluster fails if a link loses more packets at light load", 0},
 	{"csv", KEY_CSV, NULL, 0, "print CSV", 0},
 	{"output", 'o', "FILE", OPTION_EXACT, "also write an HTML page with plots", 0},
 	{"report", 0, "FILE", OPTION_ALIAS, NULL, 0},
@@ -185,6 +193,20 @@ static error_t parse_traffic(int key, char *arg, struct perf_arguments *argument
 	return 0;
 }
 
+static error_t parse_threshold(int key, const char *arg, struct perf_thresholds *thresholds)
+{
+	if (key == KEY_MIN_RATE)
+		perf_thresholds_set_rate(thresholds, arg);
+	else if (key == KEY_MAX_LATENCY)
+		thresholds->round_trip_ns = (double)parse_duration("--max-latency", arg);
+	else if (key == KEY_MAX_LOSS)
+		perf_thresholds_set_loss(thresholds, arg);
+	else
+		return ARGP_ERR_UNKNOWN;
+	thresholds->has_any = true;
+	return 0;
+}
+
 static error_t parse_test(int key, char *arg, struct perf_arguments *arguments)
 {
 	struct perf *perf = &arguments->perf;
@@ -245,7 +267,7 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	struct perf_arguments *arguments = state->input;
 	struct perf *perf = &arguments->perf;
 
-	if (parse_test(key, arg, arguments) == 0) {
+	if (parse_test(key, arg, arguments) == 0 || parse_threshold(key, arg, &arguments->thresholds) == 0) {
 		for (const struct argp_option *option = options; !arguments->test_option; option++)
 			if (option->key == key)
 				arguments->test_option = option->name;
@@ -302,6 +324,8 @@ static int measure(struct perf_arguments *arguments)
 {
 	struct perf *perf = &arguments->perf;
 
+	if (arguments->thresholds.has_any && perf->test != &perf_cluster)
+		usage_error("--min-rate, --max-latency and --max-loss are only for cluster");
 	perf_settle(perf, &arguments->sweep);
 	/* A plain test takes the last --to. Elsewhere that would drop servers that the user meant to load. */
 	if (arguments->to_options + arguments->peers_options > 1 && (perf->opts.traffic || arguments->peers_options))
@@ -311,7 +335,7 @@ static int measure(struct perf_arguments *arguments)
 	if (perf->test == &perf_cluster || perf->opts.to_count)
 		perf_report_early_interrupts();
 	if (perf->test == &perf_cluster)
-		return perf_cluster_main(&perf->opts, arguments->sweep.report);
+		return perf_cluster_main(&perf->opts, &arguments->thresholds, arguments->sweep.report);
 	if (perf_network_identify(&perf->opts) < 0)
 		usage_error("%s", weft_last_error());
 	if (perf->opts.networks.listen || *perf->opts.networks.peers)
