@@ -2,6 +2,7 @@
 /*
  * `weft events tail`: a subscription, whose cursor can be kept in a file.
  */
+#include "common/cursor_output.h"
 #include "common/stream.h"
 #include "events/events.h"
 
@@ -9,29 +10,28 @@
 #include <string.h>
 
 #define TURN_NS UINT64_C(100000000)
-#define SAVE_NS UINT64_C(1000000000)
+#define EVENT_MIN_BYTES 40 /* of a line, besides its data */
 
 struct events_tail {
 	const struct events_command *command;
 	struct weft_event_subscription *subscription;
 	uint64_t count;
+	struct cursor_output output;
 	int error;
 };
 
-/* Only after the output, so that a crash repeats events and skips none. */
-static int save_cursor(const struct events_tail *tail)
+static int add_checkpoint(struct events_tail *tail)
 {
-	const char *path = tail->command->cursor_file;
 	char *cursor;
 
-	if (!path || fflush(stdout) != 0 || ferror(stdout))
+	if (!tail->output.path)
 		return 0;
-	return weft_event_subscription_cursor(tail->subscription, &cursor) ?: cursor_file_save(path, cursor);
+	return weft_event_subscription_cursor(tail->subscription, &cursor) ?: cursor_output_add(&tail->output, cursor);
 }
 
 static void stop(struct events_tail *tail, int error)
 {
-	tail->error = error ?: save_cursor(tail);
+	tail->error = error ?: add_checkpoint(tail);
 	weft_event_subscription_close(&tail->subscription);
 }
 
@@ -40,6 +40,7 @@ static void on_event(const struct weft_event *event, void *user)
 	struct events_tail *tail = user;
 
 	event_print(event, tail->command->cluster.json, 0);
+	tail->output.printed_bytes += EVENT_MIN_BYTES + event->len_bytes;
 	if (++tail->count == tail->command->count)
 		stop(tail, 0);
 }
@@ -80,14 +81,13 @@ static bool is_valid_without_cursor(struct weft_events *events, struct weft_even
 int events_tail(struct events_command *command)
 {
 	struct weft_worker *worker = weft_control_worker(command->cluster.control);
-	struct events_tail tail = {.command = command};
+	struct events_tail tail = {.command = command, .output.path = command->cursor_file};
 	struct weft_event_subscription_opts opts = {.size = sizeof opts,
 						    .filter = &command->filter,
 						    .on_event = on_event,
 						    .on_gap = on_gap,
 						    .on_status = on_status,
 						    .user = &tail};
-	uint64_t save_ns = 0;
 	char *cursor = NULL;
 
 	cluster_monitor(&command->cluster);
@@ -102,13 +102,12 @@ int events_tail(struct events_command *command)
 	free(cursor);
 	while (tail.subscription) {
 		uint64_t now_ns = weft_worker_now(worker);
-		int rc = now_ns >= save_ns ? save_cursor(&tail) : 0;
+		int rc = cursor_output_is_due(&tail.output) ? add_checkpoint(&tail) : 0;
 
-		save_ns = now_ns >= save_ns ? now_ns + SAVE_NS : save_ns;
 		if (rc < 0 || stream_interrupted || fflush(stdout) != 0 || ferror(stdout))
 			stop(&tail, rc);
 		else
 			weft_worker_turn(worker, now_ns + TURN_NS);
 	}
-	return cluster_status(tail.error);
+	return cluster_status(cursor_output_finish(&tail.output) ?: tail.error);
 }

@@ -3,6 +3,7 @@
  * weft sub: prints the messages of the topics that match a pattern.
  */
 #include "common/cluster.h"
+#include "common/cursor_output.h"
 #include "common/runtime_dir.h"
 #include "common/stream.h"
 
@@ -14,7 +15,7 @@
 #include <weft_internal/replay_topics.h>
 
 #define SIGNAL_CHECK_NS UINT64_C(200000000)
-#define SAVE_NS UINT64_C(1000000000)
+#define JSON_MIN_BYTES 48 /* of a line, besides its data */
 
 enum {
 	OPTION_DEPTH = 0x2000,
@@ -31,12 +32,12 @@ struct sub {
 	struct cluster cluster;
 	struct weft_subscriber_opts opts;
 	struct weft_replay_opts replay_opts;
-	const char *pattern, *cursor_file;
+	const char *pattern;
 	uint64_t count;
 	bool is_raw, is_verbose, is_terminal, has_depth, is_replay, is_caught_up;
 	struct weft_subscriber *subscriber;
 	struct weft_replay *replay; /* instead of the subscriber */
-	uint64_t save_ns;           /* when the cursor is next due */
+	struct cursor_output output;
 };
 
 static const struct argp_option options[] = {
@@ -76,7 +77,7 @@ static void parse_replay_option(struct sub *sub, int key, const char *text)
 
 	sub->is_replay = true;
 	if (key == OPTION_CURSOR) {
-		sub->cursor_file = text;
+		sub->output.path = text;
 	} else if (key == OPTION_RECORDING) {
 		opts->recording = text;
 	} else if (key == OPTION_UNTIL_CAUGHT_UP) {
@@ -200,17 +201,12 @@ static uint64_t now(void)
 	return weft_clock_now(weft_clock_real());
 }
 
-/* Only after the output, so that a crash repeats messages and skips none. */
-static int save_cursor(struct sub *sub)
+static int add_checkpoint(struct sub *sub)
 {
 	char *cursor;
-	int rc;
+	int rc = weft_replay_cursor(sub->replay, &cursor);
 
-	sub->save_ns = now() + SAVE_NS;
-	if (fflush(stdout) != 0 || ferror(stdout))
-		return 0;
-	rc = weft_replay_cursor(sub->replay, &cursor);
-	return rc == -WEFT_EAGAIN ? 0 : rc ?: cursor_file_save(sub->cursor_file, cursor);
+	return rc == -WEFT_EAGAIN ? 0 : rc ?: cursor_output_add(&sub->output, cursor);
 }
 
 static int take(struct sub *sub, uint64_t timeout_ns, const struct weft_topic_message **out)
@@ -224,7 +220,7 @@ static int take(struct sub *sub, uint64_t timeout_ns, const struct weft_topic_me
 		fflush(stdout);
 		fprintf(stderr, "weft sub: caught up with the log of %s\n", sub->pattern);
 	}
-	rc = sub->cursor_file && now() >= sub->save_ns ? save_cursor(sub) : 0;
+	rc = cursor_output_is_due(&sub->output) ? add_checkpoint(sub) : 0;
 	return rc ?: weft_replay_next(sub->replay, timeout_ns ? now() + timeout_ns : 0, out);
 }
 
@@ -259,6 +255,8 @@ static int print_messages(struct sub *sub)
 			print_report(message);
 		else
 			print_text(sub, message);
+		sub->output.printed_bytes += message->len_bytes +
+					     (sub->cluster.json ? JSON_MIN_BYTES : !sub->is_raw && !message->missed);
 		sub->count -= !message->missed;
 	}
 	return 0;
@@ -267,14 +265,14 @@ static int print_messages(struct sub *sub)
 static int open_replay(struct sub *sub, struct weft_topics *topics)
 {
 	char *cursor = NULL;
-	int rc = sub->cursor_file ? cursor_file_load(sub->cursor_file, "without one", &cursor) : 0;
+	int rc = sub->output.path ? cursor_file_load(sub->output.path, "without one", &cursor) : 0;
 
 	sub->replay_opts.cursor = cursor;
 	if (cursor) /* it overrides the name, so only the pattern and the cursor can be invalid */
 		sub->replay_opts.recording = NULL;
 	rc = rc ?: weft_replay_open(topics, sub->pattern, &sub->replay_opts, &sub->replay);
 	if (rc == -WEFT_EINVAL && cursor && weft__is_replay_pattern(sub->pattern, WEFT_REPLAY_PATTERN_MAX))
-		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start without one", sub->cursor_file);
+		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start without one", sub->output.path);
 	free(cursor);
 	return rc;
 }
@@ -318,12 +316,14 @@ int command_sub(int argc, char **argv)
 	if (rc < 0)
 		command_fail();
 	fflush(stdout);
-	if (sub.replay && sub.cursor_file && rc != -WEFT_EIO && save_cursor(&sub) < 0) {
+	if (sub.replay && sub.output.path && rc != -WEFT_EIO && add_checkpoint(&sub) < 0) {
 		rc = -WEFT_EIO;
 		command_fail();
 	}
 	weft_replay_close(&sub.replay);
 	weft_topics_close(&topics);
+	if (cursor_output_finish(&sub.output) < 0)
+		return command_fail();
 	if (rc == -WEFT_EINVAL || rc == -WEFT_ETIMEDOUT)
 		return rc == -WEFT_EINVAL ? STATUS_USAGE : STATUS_UNAVAILABLE;
 	return rc < 0;

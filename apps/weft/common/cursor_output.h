@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Saves a cursor only once the reader of standard output has taken all that was printed before it. What lies in a pipe is lost
+ * if the reader dies.
+ */
+#ifndef WEFT_CURSOR_OUTPUT_H
+#define WEFT_CURSOR_OUTPUT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define CURSOR_CHECKPOINTS_MAX 64
+
+/* Begins as zeros, apart from path. */
+struct cursor_output {
+	const char *path;
+	uint64_t printed_bytes;       /* a lower bound; the owner adds to it */
+	uint64_t next_bytes, save_ns; /* when a checkpoint is next due, and a save */
+	bool has_read;                /* the reader has taken something */
+	size_t count;
+	struct cursor_checkpoint {
+		char *cursor;
+		uint64_t printed_bytes;
+	} pending[CURSOR_CHECKPOINTS_MAX];
+};
+
+bool cursor_output_is_due(const struct cursor_output *output);
+/* Takes the cursor, which follows all output so far, and saves an earlier one if that is due. -WEFT_EIO. */
+int cursor_output_add(struct cursor_output *output, char *cursor);
+/* Waits for the reader, saves the last cursor that it has passed, and frees the rest. -WEFT_EIO. */
+int cursor_output_finish(struct cursor_output *output);
+
+#endif
