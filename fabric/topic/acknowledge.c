@@ -19,7 +19,7 @@ static bool has_unreached_host(const struct topic_stream *stream, bool counts_go
 
 		if (reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS && !reader->has_answered &&
 		    !reader->is_for_primary && !reader->is_closing && reader->start < stream->next &&
-		    (counts_gone || !topic_is_gone(reader->peer)))
+		    !topic_is_expired(reader->peer) && (counts_gone || !topic_is_gone(reader->peer)))
 			return true;
 	}
 	return false;
@@ -123,8 +123,8 @@ static uint64_t owed_of(const struct topic_core *core, struct topic_stream *stre
 {
 	if (core->idle_count >= core->limits.idle_streams && stream->end && !stream->owed)
 		WEFT_LIST_FOR_EACH(at, &stream->readers)
-			if (topic_is_gone(TOPIC_READER(at)->peer) && TOPIC_READER(at)->start < stream->end &&
-			    TOPIC_READER(at)->acked < stream->end)
+			if (topic_is_gone(TOPIC_READER(at)->peer) && !topic_is_expired(TOPIC_READER(at)->peer) &&
+			    TOPIC_READER(at)->start < stream->end && TOPIC_READER(at)->acked < stream->end)
 				stream->owed = TOPIC_READER(at)->start;
 	return weft__topic_stream_owed(stream);
 }

@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <weft_internal/boot_id.h>
 
+#define EXPIRED_HOSTS_MAX 256u
+
 static void log_no_memory(void)
 {
 	weft_log(WEFT_LOG_ERROR, "topic", "no memory for a member; topics do not reach it");
@@ -61,14 +63,39 @@ struct topic_host *weft__topic_host_of(struct topic_hosts *hosts, const struct w
 	return NULL;
 }
 
+static void host_remove(struct topic_host *host)
+{
+	weft_hash_table_remove(&host->table->by_id, &host->by_id);
+	host_free(&host->by_id);
+}
+
+/* Hosts that come and go under new names must not pile up. */
+static void limit_expired(const struct topic_core *core)
+{
+	struct topic_peer *oldest = NULL;
+	unsigned int count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &core->peers) {
+		struct topic_peer *peer = TOPIC_PEER(at);
+
+		count += topic_is_expired(peer);
+		if (topic_is_expired(peer) && (!oldest || peer->liveness.expired_ns < oldest->liveness.expired_ns))
+			oldest = peer;
+	}
+	if (count > EXPIRED_HOSTS_MAX)
+		host_remove(TOPIC_HOST(oldest));
+}
+
 void weft__topic_host_gone(struct topic_peer *peer)
 {
 	struct topic_host *host = TOPIC_HOST(peer);
 
-	if (!host->is_expired)
+	if (!host->is_expired || topic_is_expired(peer))
 		return;
-	weft_hash_table_remove(&host->table->by_id, &host->by_id);
-	host_free(&host->by_id);
+	if (host->is_added && !weft_list_empty(&peer->interests))
+		weft__topic_peer_retain(&host->table->endpoint->core, peer);
+	else
+		host_remove(host);
 }
 
 void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member)
@@ -82,12 +109,15 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	host->is_expired = member->reason == WEFT_OVERLAY_EXPIRED;
 	if (host->is_expired && (!host->is_added || topic_is_gone(&host->peer))) {
 		weft__topic_host_gone(&host->peer);
+		limit_expired(core);
 		return;
 	}
 	if (host->is_added && (!is_live || host->boot_id != member->boot_id)) {
 		hosts->on_down(host);
 		weft__topic_peer_suspend(core, &host->peer);
 	}
+	if (host->is_expired) /* it is still in its grace time, so it is not the one to go */
+		limit_expired(core);
 	snprintf(host->addresses, sizeof host->addresses, "%s", member->addresses);
 	if (!is_live || topic_host_is_up(host))
 		return;

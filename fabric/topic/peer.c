@@ -14,6 +14,7 @@
 
 #include <limits.h>
 #include <weft/hash.h>
+#include <weft_internal/replay_topics.h>
 
 #define SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
 #define PROBE_HEARTBEATS 3u
@@ -174,6 +175,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 	enum topic_recovery recovery = is_used ? TOPIC_RECOVERING : TOPIC_RECOVERED;
 
 	WEFT_ASSERT(topic_is_away(peer));
+	peer->liveness.expired_ns = 0;
 	if (was_timed_out)
 		set_deadline(core, peer, peer->liveness.grace_ns);
 	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);
@@ -326,6 +328,40 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 	if (topic_is_timed_out(peer))
 		weft__topic_interests_refresh(core, peer);
 	core->is_interest_due = true;
+}
+
+void weft__topic_peer_retain(struct topic_core *core, struct topic_peer *peer)
+{
+	WEFT_ASSERT(topic_is_gone(peer) && !topic_is_expired(peer));
+	peer->liveness.expired_ns = core->now_ns ?: 1;
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		if (weft__topic_reader_find(TOPIC_STREAM(at), peer))
+			topic_touch(core, TOPIC_STREAM(at));
+}
+
+/* Whether another closed stream of the topic will tell the host of a gap. */
+static bool has_other_report(const struct topic_reader *reader)
+{
+	WEFT_LIST_FOR_EACH(at, &reader->stream->node->streams) {
+		const struct topic_stream *other = WEFT_CONTAINER_OF(at, struct topic_stream, in_node);
+		const struct topic_reader *kept = weft__topic_reader_find(other, reader->peer);
+
+		if (kept && kept != reader && other->state == TOPIC_STREAM_IDLE &&
+		    topic_max(kept->acked, kept->start) < other->next)
+			return true;
+	}
+	return false;
+}
+
+/* The host may never return, so it gets only half of the limit at which publishers fail. A busy topic gets less. */
+bool weft__topic_expired_drops(const struct topic_core *core, const struct topic_reader *reader)
+{
+	unsigned int others = core->idle_count - (reader->stream->state == TOPIC_STREAM_IDLE);
+
+	if (!topic_is_expired(reader->peer) || !topic_is_orphan(reader->stream))
+		return false;
+	return weft__is_replay_topic(reader->stream->topic) || others >= core->limits.idle_streams / 2 ||
+	       (others >= core->limits.idle_streams / 16 && has_other_report(reader));
 }
 
 void weft__topic_peers_poll(struct topic_core *core)

@@ -32,6 +32,7 @@ struct topic_peer_state {
 /* peer.c */
 struct topic_peer_liveness {
 	uint64_t grace_ns, deadline_ns, heartbeat_ns;
+	uint64_t expired_ns;            /* when a host that is gone left the member table; 0: it has not */
 	unsigned int missed_heartbeats; /* since its last frame */
 	unsigned int resyncs; /* not 0: its link has lost frames, so offers are repeated as they are to hosts */
 };
@@ -104,9 +105,22 @@ struct topic_peer {
 	struct topic_peer_window window;
 };
 
+struct topic_core;
+struct topic_reader;
+
+/* Keeps a host that is gone and has left the member table, only to tell its subscribers what they missed if it returns. */
+void weft__topic_peer_retain(struct topic_core *core, struct topic_peer *peer);
+/* Whether the reader is such a host's, and its stream is not kept for it. */
+bool weft__topic_expired_drops(const struct topic_core *core, const struct topic_reader *reader);
+
 static inline bool topic_is_bridge(const struct topic_peer *peer)
 {
 	return peer->kind == TOPIC_PEER_BRIDGE;
+}
+
+static inline bool topic_is_expired(const struct topic_peer *peer)
+{
+	return peer && peer->liveness.expired_ns;
 }
 
 static inline bool topic_is_session(const struct topic_peer *peer)

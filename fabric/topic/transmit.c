@@ -339,7 +339,7 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 			leave_tail(core, reader);
 			weft__topic_send_close(core, topic_route_to(reader), stream->id);
 		}
-		return reader->is_closing || is_given_up;
+		return reader->is_closing || is_given_up || weft__topic_expired_drops(core, reader);
 	}
 	if (reader->refusal == TOPIC_REFUSED_BY_PEER && (stream->next == stream->end || topic_is_orphan(stream)))
 		return weft__topic_send_close(core, topic_route_to(reader), stream->id);
