@@ -338,6 +338,11 @@ static int add_block(struct replay_fetch *fetch, const struct recording_block *b
 
 	if (block->time_ns < fetch->position->since_ns)
 		return 0;
+	if (from < block->position &&
+	    !replay_is_before(fetch->position->place, weft__recording_content_before(block))) {
+		from = block->position; /* the missing part had nothing for this replay */
+		fetch->position->place = (struct replay_place){from, 0};
+	}
 	if (block->position != from && source->on_damage && source->on_damage(source, from, block->position))
 		return AWAITS_REPAIR;
 	if (block->position != from)
@@ -371,9 +376,11 @@ int weft__fetch(struct replay_source *source, const struct replay_request *reque
 
 	for (size_t cost = 0; rc == 0 && cost < SCAN_BYTES && position->place.block != end;
 	     cost += BLOCK_COST_BYTES + block.records.left_bytes) {
+		if (cost && source->deadline_ns && replay_now() >= source->deadline_ns)
+			break;
 		if (position->place.block < position->last_before)
 			skip_to_latest(&fetch);
-		rc = weft__recording_read(log, position->place.block, &block);
+		rc = weft__block_cache_read(source->cache, log, position->place.block, &block);
 		if (block.position >= end)
 			block = (struct recording_block){end, end, .time_ns = UINT64_MAX};
 		rc = rc ?: add_block(&fetch, &block);

@@ -5,6 +5,7 @@
 #ifndef WEFT_REPLAY_FETCH_H
 #define WEFT_REPLAY_FETCH_H
 
+#include "replay/block_cache.h"
 #include "replay/clock.h"
 #include "replay/gaps.h"
 #include "replay/latest.h"
@@ -15,7 +16,9 @@ struct replay_source {
 	struct latest_index latest;
 	struct gap_index gaps;
 	struct recorder_clock clock;
-	bool is_behind; /* publishers have gone on without it, and the log cannot say so yet */
+	struct replay_block_cache *cache; /* during a fetch; may be NULL */
+	uint64_t deadline_ns;             /* of a fetch, which reads at least one block; 0: none */
+	bool is_behind;                   /* publishers have gone on without it, and the log cannot say so yet */
 	/* Of a replicated log: told of a part that cannot be read. True: it may yet be repaired, so the replay waits. */
 	bool (*on_damage)(struct replay_source *source, uint64_t start, uint64_t end);
 };

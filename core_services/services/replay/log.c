@@ -42,6 +42,17 @@ static size_t segment_at(const struct recording *log, uint64_t position)
 	return low;
 }
 
+struct replay_place weft__recording_content_before(const struct recording_block *block)
+{
+	struct replay_input in = block->records;
+	struct replay_record record;
+
+	while (weft__replay_decode(&in, &record))
+		if (record.note.kind == NOTE_CONTENT_END)
+			return record.note.content_end;
+	return (struct replay_place){block->position, 0};
+}
+
 /* Applies what the block says of the log itself. */
 static void note_block(struct recording *log, const struct recording_block *block)
 {
@@ -55,6 +66,10 @@ static void note_block(struct recording *log, const struct recording_block *bloc
 	if (log->version == RECORDING_VERSION && !segment->epoch.boot && segment > log->segments)
 		segment->epoch = segment[-1].epoch; /* a backup also starts segments where its primary did not */
 	while (weft__replay_decode(&in, &record)) {
+		if (block->position >= log->content_end.block &&
+		    (*record.message.topic || record.note.kind == NOTE_LOSS || record.note.kind == NOTE_DOWNTIME))
+			log->content_end = (struct replay_place){block->position,
+								 block->records.left_bytes - in.left_bytes};
 		if (record.note.kind == NOTE_CLOCK) {
 			segment->epoch = record.note.epoch;
 		} else if (record.note.kind == NOTE_LOSS) {
@@ -142,6 +157,7 @@ static int start_segment(struct recording *log)
 
 static int append(struct recording *log, const struct recording_block *blocks, size_t count, bool starts_segment)
 {
+	uint64_t began_ns = replay_now();
 	int rc = starts_segment || log->writing.file.fd < 0 ? start_segment(log) : 0;
 
 	for (const struct recording_block *block = blocks; rc == 0 && block < blocks + count; block++)
@@ -154,6 +170,8 @@ static int append(struct recording *log, const struct recording_block *blocks, s
 		return rc;
 	}
 	log->segments[log->count - 1].end = log->end = log->writing.end;
+	log->written_ns = replay_now();
+	log->write_ns = log->written_ns - began_ns;
 	return 0;
 }
 
@@ -221,6 +239,8 @@ int weft__recording_set_end(struct recording *log, uint64_t end)
 	struct recording_segment *last;
 	int rc = 0;
 
+	if (end != log->end)
+		log->content_end = (struct replay_place){end, 0};
 	weft__file_close(&log->reading.file);
 	for (; log->count && log->segments[log->count - 1].start > end; log->count--) {
 		struct file file = weft__file(&log->dir, FILE_SEGMENT, log->segments[log->count - 1].start);
@@ -376,6 +396,8 @@ static int recover_block(const struct append_block *read, void *user)
 	const struct recording_block block = view_of(read);
 
 	note_damage(recovery->log, recovery->valid_end, block.position);
+	if (block.position != recovery->valid_end || block.position == recording_start(recovery->log))
+		recovery->log->content_end = weft__recording_content_before(&block);
 	note_block(recovery->log, &block);
 	recovery->valid_end = block.end;
 	return recovery->each(&block, recovery->user);
@@ -409,10 +431,11 @@ int weft__recording_recover(struct recording *log, recording_block_fn *each, voi
 	sealed_end = weft__append_log_sealed_end(&sealed);
 	if (!log->count) {
 		log->end = sealed_end == APPEND_UNSEALED ? 0 : sealed_end;
+		log->content_end.block = log->end;
 		return 0;
 	}
 	qsort(log->segments, log->count, sizeof *log->segments, compare_segments);
-	recovery.valid_end = recording_start(log);
+	log->content_end.block = recovery.valid_end = recording_start(log);
 	for (size_t i = 0; rc == 0 && i < log->count; i++) {
 		struct recording_segment *segment = &log->segments[i];
 
@@ -425,6 +448,8 @@ int weft__recording_recover(struct recording *log, recording_block_fn *each, voi
 	}
 	rc = rc ?: cut_tail(log, &scan, sealed_end);
 	note_damage(log, recovery.valid_end, rc == 0 ? log->end : 0);
+	if (recovery.valid_end < log->end)
+		log->content_end = (struct replay_place){log->end, 0};
 	weft__append_log_close(&log->reading);
 	return rc;
 }

@@ -47,7 +47,9 @@ struct recording {
 	uint64_t loss_end, loss_reason; /* of the last damage or NOTE_LOSS; 0: none */
 	uint64_t downtime_end;          /* of the last block with NOTE_DOWNTIME */
 	struct replay_completion completion;
-	struct append_log writing; /* the last segment; not open after a start or an error */
+	struct replay_place content_end; /* after the last record or hole that a replay would deliver or report */
+	uint64_t write_ns, written_ns;   /* how long the last append took, and when it ended */
+	struct append_log writing;       /* the last segment; not open after a start or an error */
 	struct append_log reading;
 };
 
@@ -103,6 +105,8 @@ int weft__recording_set_end(struct recording *log, uint64_t end);
 int weft__recording_insert_segment(struct recording *log, uint64_t start);
 /* The first intact block from any position on, or an empty one at the end. Its records are valid until the next read. */
 int weft__recording_read(struct recording *log, uint64_t position, struct recording_block *out);
+/* Where the log's content before the block ends. Without a NOTE_CONTENT_END, that is the block's start. */
+struct replay_place weft__recording_content_before(const struct recording_block *block);
 /* The segment of the block there. At the end of the log it is all zeros. */
 const struct recording_segment *weft__recording_segment(const struct recording *log, uint64_t position);
 /* A position before all blocks from that time on, and before what is deleted or damaged ahead of them. */

@@ -14,13 +14,15 @@
 #define REPLAY_SEQUENCE_MAX (UINT64_C(1) << 56)
 
 /* In a request. */
-#define REPLAY_WAIT 1u        /* reply when there are new messages, or when the request is repeated */
-#define REPLAY_OMIT_LARGE 2u  /* report large messages as missed, because they do not get through */
-#define REPLAY_NOTES 4u       /* the sender is of version 0.3 or newer, and reads notes */
-#define REPLAY_PEER 8u        /* the sender is another recorder, and wants the records as they lie */
-#define REPLAY_RESUME 16u     /* only a recorder for which the request has a place may answer */
-#define REPLAY_FOLLOWS 32u    /* the replay goes on at the end, so a replica that is behind has no loss to report */
-#define REPLAY_REPLICATED 64u /* the position is in a replicated log, which may have been replaced */
+#define REPLAY_WAIT 1u           /* reply when there are new messages, or when the request is repeated */
+#define REPLAY_OMIT_LARGE 2u     /* report large messages as missed, because they do not get through */
+#define REPLAY_NOTES 4u          /* the sender is of version 0.3 or newer, and reads notes */
+#define REPLAY_PEER 8u           /* the sender is another recorder, and wants the records as they lie */
+#define REPLAY_RESUME 16u        /* only a recorder for which the request has a place may answer */
+#define REPLAY_FOLLOWS 32u       /* the replay goes on at the end, so a replica that is behind has no loss to report */
+#define REPLAY_REPLICATED 64u    /* the position is in a replicated log, which may have been replaced */
+#define REPLAY_MAY_REDIRECT 128u /* the primary may name a backup to read from */
+#define REPLAY_REDIRECTED 256u   /* it has: that backup refuses the request unless it is as good as the primary */
 
 #define REPLAY_NOBODY UINT64_MAX               /* as a request's recorder: the replay has closed */
 #define REPLAY_REPLY_BYTES ((size_t)960 << 10) /* so that a reply usually fits a buffer of 1 MiB */
@@ -69,13 +71,15 @@ enum replay_note_kind {
 	NOTE_DOWNTIME, /* the same, until the other recorders have filled the gap */
 	NOTE_COMPLETE, /* they have filled the downtimes before a position */
 	NOTE_MARK,
-	NOTE_RECORDING, /* begins a reply */
+	NOTE_RECORDING,   /* begins a reply */
+	NOTE_CONTENT_END, /* in a segment's first block: the log's content_end before that block */
 };
 
 struct replay_note {
 	uint64_t kind;
 	union {
 		struct replay_mark mark;
+		struct replay_place content_end;
 		struct replay_time {
 			uint64_t wall_ns;
 			union {
@@ -87,6 +91,7 @@ struct replay_note {
 		struct {
 			uint64_t recording;                 /* the hash of its name, or 0 */
 			uint64_t is_replicated, changeover; /* see replica_identity */
+			uint64_t redirect;                  /* the recorder to ask next, or 0 */
 		};
 		struct replay_epoch {
 			uint64_t boot;      /* names the uptime clock; 0: unknown */

@@ -5,6 +5,7 @@
 #include <weft/random.h>
 
 #define RETRY_NS REPLAY_SECOND_NS
+#define REDIRECT_PAUSE_NS (10 * REPLAY_SECOND_NS) /* after a backup has failed */
 #define LOST_REPLIES_MAX 3
 #define REPLY_MIN_BYTES ((uint64_t)4 << 10)
 #define REPLY_FIRST_BYTES ((uint64_t)16 << 10)
@@ -33,13 +34,25 @@ void weft__reader_close(struct replay_reader *reader)
 {
 	weft_subscriber_close(&reader->replies);
 	reader->request.recorder = REPLAY_NOBODY;
+	reader->backup = 0;
 	if (reader->requests)
 		weft__reader_repeat(reader);
 	weft_publisher_close(&reader->requests);
 }
 
+static void return_to_primary(struct replay_reader *reader)
+{
+	reader->backup = 0;
+	reader->redirect_ns = replay_now() + REDIRECT_PAUSE_NS;
+	reader->request.recorder = reader->request.query.position.recorder;
+	reader->request.flags &= ~(uint64_t)(REPLAY_REDIRECTED | REPLAY_MAY_REDIRECT);
+}
+
 void weft__reader_repeat(struct replay_reader *reader)
 {
+	/* A recorder answers the first repetition at the latest. */
+	if (reader->repeats++ >= 2 && reader->backup)
+		return_to_primary(reader);
 	/* If this fails, it is repeated. */
 	(void)weft_publish_until(reader->requests, &reader->request, sizeof reader->request, 0);
 	reader->retry_ns = replay_now() + RETRY_NS;
@@ -51,9 +64,13 @@ void weft__reader_ask(struct replay_reader *reader, struct replay_position posit
 
 	request->query.serial++;
 	request->query.position = position;
-	request->recorder = reader->pinned ?: position.recorder ?: request->recorder;
+	request->recorder = reader->pinned ?: reader->backup ?: position.recorder ?: request->recorder;
 	request->flags = (request->flags & (REPLAY_PEER | REPLAY_FOLLOWS)) | REPLAY_NOTES | (waits ? REPLAY_WAIT : 0);
-	reader->lost_replies = 0;
+	if (reader->backup)
+		request->flags |= REPLAY_REDIRECTED;
+	else if (!reader->pinned && replay_now() >= reader->redirect_ns)
+		request->flags |= REPLAY_MAY_REDIRECT;
+	reader->lost_replies = reader->repeats = 0;
 	reader->refused_ns = 0;
 	reader->asked_ns = replay_now();
 	weft__reader_repeat(reader);
@@ -94,10 +111,16 @@ bool weft__reader_receive(struct replay_reader *reader, const struct weft_topic_
 	if (memcmp(&reply.query, &reader->request.query, sizeof reply.query) != 0)
 		return false;
 	if (!reply.next.recorder) {
-		if (reply.is_at_end == REPLAY_SENDING)
+		if (reply.is_at_end == REPLAY_SENDING) {
 			reader->heard_ns = replay_now();
-		else if (reply.is_at_end == REPLAY_REFUSED && !reader->refused_ns)
+			reader->repeats = 0;
+		} else if (reply.is_at_end == REPLAY_REFUSED && reader->backup) {
+			return_to_primary(reader);
+			weft__reader_repeat(reader);
+		} else if (reply.is_at_end == REPLAY_REFUSED && !reader->refused_ns &&
+			   replay_now() >= reader->redirect_ns) {
 			reader->refused_ns = replay_now();
+		}
 		return false;
 	}
 	rest = (struct replay_input){(const char *)message->data + sizeof reply, message->len_bytes - sizeof reply};
@@ -106,6 +129,8 @@ bool weft__reader_receive(struct replay_reader *reader, const struct weft_topic_
 		out->recording = first.note.recording;
 		out->is_replicated = first.note.is_replicated == 1;
 		out->changeover = first.note.changeover;
+		out->redirect = out->is_replicated && reader->request.flags & REPLAY_MAY_REDIRECT ? first.note.redirect
+												  : 0;
 	}
 	if (reader->request.recording && out->recording != reader->request.recording) /* version 0.2 answers anyway */
 		return false;

@@ -18,13 +18,16 @@ struct replay_reader {
 	uint64_t heard_ns;             /* when the last reply came, or a sign that one is being sent */
 	uint64_t refused_ns;           /* when a recorder first refused the request; 0: none has */
 	uint64_t pinned;               /* the only recorder to ask, or 0 */
+	uint64_t backup;               /* that the primary has redirected it to, or 0 */
+	uint64_t redirect_ns;          /* from when it accepts a redirect */
+	unsigned int repeats;          /* of the request since the last sign of a reply */
 	unsigned int lost_replies;
 };
 
 struct replay_answer {
 	struct replay_position next;
 	struct replay_place start;
-	uint64_t recording, changeover;
+	uint64_t recording, changeover, redirect;
 	bool is_replicated, is_at_end;
 	struct replay_input entries; /* valid until the next message of reader->replies */
 };

@@ -61,6 +61,9 @@ static int add_checkpoint(struct weft_recorder *recorder)
 	struct recorder_batch *batch = &recorder->batch;
 	int rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_CLOCK, .epoch = recorder->source.clock.epoch});
 
+	if (rc == 0)
+		rc = weft__batch_add_note(batch,
+					  &(struct replay_note){NOTE_CONTENT_END, .content_end = log->content_end});
 	if (rc == 0 && log->completion.before)
 		rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_COMPLETE, .completion = log->completion});
 	return rc ?: weft__batch_add_checkpoint(batch, recorder->segment_bytes / 128);

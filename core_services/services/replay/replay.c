@@ -26,8 +26,7 @@ struct weft_replay {
 	struct weft_replay_opts opts; /* its strings only tell whether they were given */
 	bool has_reply, is_at_end, is_caught_up, has_warned;
 	struct replay_selection selection;
-	unsigned int retries; /* of the request at the end of a replicated log */
-	bool is_report_due;   /* `message` holds a report about the whole log, which precedes the entries */
+	bool is_report_due; /* `message` holds a report about the whole log, which precedes the entries */
 
 	struct replay_cursor cursor;
 	struct replay_input entries;   /* the rest of the last reply */
@@ -90,7 +89,7 @@ static void fail_over(struct weft_replay *replay)
 	struct replay_request *request = &replay->reader.request;
 	bool may_start_over = !replay->opts.cursor && !replay->is_caught_up && !replay->cursor.taken.evicted_stamp;
 
-	if (replay->reader.pinned)
+	if (replay->reader.pinned || replay->reader.backup)
 		return;
 	if (replay->cursor.is_replicated) { /* the recording may have a new log, with another id */
 		request->recording = replay->cursor.recording;
@@ -126,8 +125,7 @@ static int ask_again(struct weft_replay *replay)
 	    weft__selection_has_ended(&replay->selection, replay->topics, pattern_of(replay), replay->cursor.recording))
 		queue_report(replay, WEFT_REPLAY_LOSS_ENDED);
 	/* A caller that has paused has not repeated its request, so the silence alone proves nothing. */
-	if ((!replay->is_at_end ||
-	     (replay->cursor.is_replicated && ++replay->retries > SILENCE_NS / REPLAY_SECOND_NS)) &&
+	if ((!replay->is_at_end || (replay->cursor.is_replicated && reader->repeats > SILENCE_NS / REPLAY_SECOND_NS)) &&
 	    silent_ns >= SILENCE_NS && !replay->has_warned) {
 		warn_of_silence(replay);
 		replay->has_warned = true;
@@ -169,7 +167,7 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	replay->entries = answer.entries;
 	replay->recorded_ns = 0;
 	replay->has_reply = true;
-	replay->retries = 0;
+	reader->backup = answer.redirect ?: reader->backup;
 	replay->has_warned = replay->has_hold_expired = false;
 	replay->is_at_end = answer.is_at_end;
 	if (answer.is_at_end)

@@ -1,9 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/server.h"
 
+#include <sys/param.h>
 #include <weft/log.h>
 
 #define CLIENTS_MAX 1024u
+#define MANY_CLIENTS 8u /* fewer are not worth caching, shorter replies or a redirect */
+#define SLICE_MIN_NS UINT64_C(50000)
+#define SLICE_QUIET_NS UINT64_C(1000000) /* when nothing has been written for a second */
+#define SLICE_MAX_NS UINT64_C(50000000)
+#define UNCONFIRMED_NS (4 * REPLAY_SECOND_NS) /* for which a replica that is behind leaves a replay to the others */
 #define IDLE_NS (10 * REPLAY_SECOND_NS)
 #define PUBLISH_NS UINT64_C(20000000) /* for the first buffer of a size to be mapped */
 
@@ -97,6 +103,14 @@ static struct replay_source *source_for(const struct replay_server *server, cons
 	return weft__fetch_start(log, request).recorder ? server->source : NULL;
 }
 
+/* A backup may have deleted what the primary still has. */
+static bool may_take(const struct replay_server *server, const struct replay_request *request)
+{
+	return !(request->flags & REPLAY_REDIRECTED) ||
+	       (server->takes_redirects &&
+		request->query.position.place.block >= recording_start(&server->source->log));
+}
+
 void weft__replay_server_receive(struct replay_server *server, const struct weft_topic_message *message)
 {
 	struct replay_request request;
@@ -108,6 +122,10 @@ void weft__replay_server_receive(struct replay_server *server, const struct weft
 		return;
 	client = find_client(server, &request.query);
 	source = source_for(server, &request);
+	if (source && !may_take(server, &request)) {
+		send_status(server, &request.query, REPLAY_REFUSED);
+		source = NULL;
+	}
 	if (!source) {
 		if (client)
 			close_client(server, client);
@@ -116,6 +134,7 @@ void weft__replay_server_receive(struct replay_server *server, const struct weft
 	if (!client && !(client = open_client(server, &request)))
 		return;
 	client->heard_ns = replay_now();
+	server->due_count = server->client_count;
 	client->is_repeated = memcmp(&client->request.query, &request.query, sizeof request.query) == 0;
 	client->request = request;
 	if (client->is_repeated && client->is_pending)
@@ -163,12 +182,47 @@ static void start(const struct replay_server *server, struct replay_client *clie
 		client->position = (struct replay_position){shared->id, .place.block = shared->changeover};
 }
 
-static void serve(struct replay_server *server, struct replay_client *client)
+/* The backup that is to serve the client from now on, or 0. A lone backup is needed for each commit too, so it gets only half. */
+static uint64_t redirect_for(const struct replay_server *server, const struct replay_client *client)
+{
+	uint64_t index = (client->request.query.id >> 1) % MAX(server->backup_count, 2);
+	const struct replay_position *position = &client->position;
+
+	if (!(client->request.flags & REPLAY_MAY_REDIRECT) || server->client_count < MANY_CLIENTS ||
+	    index >= server->backup_count || client->source != server->source ||
+	    position->place.block < MAX(position->last_before, server->backups[index].start))
+		return 0;
+	return server->backups[index].recorder;
+}
+
+static int fetch(struct replay_server *server, struct replay_client *client, uint64_t deadline_ns)
+{
+	struct replay_source *source = client->source;
+	struct replay_request request = client->request;
+	int rc;
+
+	if (source->log.shared.id && client->began_ns <= server->complete_ns)
+		request.flags |= REPLAY_FOLLOWS; /* the replica is behind only for replays that began later */
+	if (server->client_count >= MANY_CLIENTS) {
+		/* A changeover gives the positions of a legacy log another meaning. */
+		source->cache = source == server->source && (source->log.shared.id || !source->log.recording)
+					? &server->cache
+					: NULL;
+		source->deadline_ns = deadline_ns;
+	}
+	rc = weft__fetch(source, &request, &client->position, &server->reply);
+	source->cache = NULL;
+	source->deadline_ns = 0;
+	return rc;
+}
+
+static void serve(struct replay_server *server, struct replay_client *client, uint64_t deadline_ns)
 {
 	const struct recording *log = &server->source->log;
 	const struct replay_note first = {NOTE_RECORDING, .recording = log->recording,
 					  .is_replicated = client->position.recorder == log->shared.id,
-					  .changeover = log->shared.changeover};
+					  .changeover = log->shared.changeover,
+					  .redirect = redirect_for(server, client)};
 	struct replay_reply reply = {.query = client->request.query};
 	struct replay_buffer *out = &server->reply;
 	int rc = weft__replay_extend(out, sizeof reply) ? 0 : weft__replay_no_memory();
@@ -179,7 +233,7 @@ static void serve(struct replay_server *server, struct replay_client *client)
 		rc = weft__fetch_add_note(out, client->position.place, &first);
 	empty_bytes = out->len_bytes;
 	if (rc == 0 && (client->source == server->source || !first.is_replicated))
-		rc = weft__fetch(client->source, &client->request, &client->position, out);
+		rc = fetch(server, client, deadline_ns);
 	has_entries = out->len_bytes > empty_bytes || client->source == server->legacy;
 	reply.next = client->position;
 	reply.is_at_end = is_at_end(server, client);
@@ -188,7 +242,8 @@ static void serve(struct replay_server *server, struct replay_client *client)
 	if (rc < 0) {
 		weft_log(WEFT_LOG_ERROR, "recorder", "cannot serve a replay: %s", weft_last_error());
 		client->is_pending = false;
-	} else if (has_entries || client->is_repeated || (reply.is_at_end && !(client->request.flags & REPLAY_WAIT))) {
+	} else if (has_entries || first.redirect || client->is_repeated ||
+		   (reply.is_at_end && !(client->request.flags & REPLAY_WAIT))) {
 		memcpy(out->data, &reply, sizeof reply);
 		/* If this fails, the replay asks again. */
 		(void)weft_publish_until(client->replies, out->data, out->len_bytes, replay_now() + PUBLISH_NS);
@@ -203,39 +258,73 @@ static bool may_serve(const struct replay_server *server, const struct replay_cl
 
 	if (server->is_repairing && client->request.query.last && !client->request.query.position.recorder)
 		return false;
+	if (!may_take(server, &client->request))
+		return false;
+	if (source->is_behind && source->log.shared.id)
+		return client->began_ns <= server->complete_ns || client->request.recorder == source->log.id ||
+		       replay_now() >= client->began_ns + UNCONFIRMED_NS;
 	if (source->is_behind) /* it leaves a new replay to the others at first */
 		return client->request.recorder || client->is_repeated;
 	return !source->log.shared.id || client->began_ns <= server->complete_ns;
 }
 
+static bool awaits_commit(const struct replay_server *server, const struct replay_client *client)
+{
+	return client->is_started && !client->is_repeated && client->request.flags & REPLAY_WAIT &&
+	       client->source == server->source &&
+	       client->position.place.block == recording_commit(&server->source->log);
+}
+
+/* A slice in proportion to a write delays commits by a bounded factor, and does not starve replays on a slow disk. */
+static uint64_t slice_ns(const struct recording *log, uint64_t now_ns)
+{
+	if (now_ns >= log->written_ns + REPLAY_SECOND_NS)
+		return SLICE_QUIET_NS;
+	return MIN(MAX(log->write_ns / 2, SLICE_MIN_NS), SLICE_MAX_NS);
+}
+
 bool weft__replay_server_poll(struct replay_server *server, bool serves_replays)
 {
-	uint64_t now_ns = replay_now();
-	bool has_more = false;
+	const struct recording *log = &server->source->log;
+	uint64_t now_ns = replay_now(), deadline_ns = now_ns + slice_ns(log, now_ns);
 
-	WEFT_LIST_FOR_EACH(at, &server->clients) {
-		struct replay_client *client = CLIENT(at);
-		bool is_served = client->is_pending &&
+	if (!server->due_count || server->due_count > server->client_count ||
+	    server->seen_commit != recording_commit(log) ||
+	    (log->shared.id && server->seen_complete_ns != server->complete_ns))
+		server->due_count = server->client_count;
+	server->seen_commit = recording_commit(log);
+	server->seen_complete_ns = server->complete_ns;
+	while (server->due_count && now_ns < deadline_ns) {
+		struct replay_client *client = CLIENT(server->clients.next);
+		bool is_served = client->is_pending && !awaits_commit(server, client) &&
 				 (client->request.flags & REPLAY_PEER || (serves_replays && may_serve(server, client)));
 		uint64_t before;
 
+		weft_list_remove(&client->link);
+		weft_list_push_back(&server->clients, &client->link);
+		server->due_count--;
 		if (is_served && !client->is_started)
 			start(server, client);
 		before = client->position.place.block;
-		if (is_served)
-			serve(server, client);
+		if (is_served) {
+			serve(server, client, deadline_ns);
+			now_ns = replay_now();
+		}
 		if (client->is_pending && client->position.place.block != before)
-			has_more = true;
+			server->due_count = server->client_count;
 		else if (now_ns >= client->heard_ns + IDLE_NS)
 			close_client(server, client);
 	}
-	return has_more;
+	if (server->client_count < MANY_CLIENTS)
+		weft__block_cache_clear(&server->cache);
+	return server->due_count != 0;
 }
 
 void weft__replay_server_close(struct replay_server *server)
 {
 	WEFT_LIST_FOR_EACH(at, &server->clients)
 		close_client(server, CLIENT(at));
+	weft__block_cache_clear(&server->cache);
 	free(server->reply.data);
 	server->reply = (struct replay_buffer){0};
 }

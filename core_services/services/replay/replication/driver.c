@@ -16,8 +16,11 @@
 
 static void broadcast(void *user, const struct replica_status *status)
 {
-	weft__replication_link_broadcast(&((struct weft_recorder *)user)->link,
-					 (struct link_status){.replica = *status});
+	struct weft_recorder *recorder = user;
+	struct link_status sent = {.replica = *status};
+
+	sent.replica.flags |= recorder->server.takes_redirects ? REPLICA_TAKES_REDIRECTS : 0;
+	weft__replication_link_broadcast(&recorder->link, sent);
 }
 
 static void send_range(void *user, uint64_t to, const struct replica_range *range)
@@ -256,6 +259,22 @@ static void confirm_reads(struct weft_recorder *recorder)
 	server->is_backup = !replica_leads(&driver->replica) && weft__replication_has_primary(&driver->replica);
 }
 
+static void spread_reads(struct weft_recorder *recorder)
+{
+	const struct log_replica *replica = &recorder->driver.replica;
+	struct replay_server *server = &recorder->server;
+
+	server->takes_redirects = server->is_backup && recorder->driver.is_ready && !recorder->source.is_behind &&
+				  !server->is_repairing &&
+				  replica_is_listed(replica->config.view.in_sync, replica->recorder);
+	server->backup_count = 0;
+	REPLICA_FOR_EACH_PEER(peer, replica)
+		if (replica_leads(replica) && replica_is_running(replica, peer) &&
+		    peer->status.flags & REPLICA_TAKES_REDIRECTS)
+			server->backups[server->backup_count++] = (struct replay_backup){peer->status.recorder,
+											 peer->status.start};
+}
+
 /* ---- steps ---- */
 
 static void report(struct weft_recorder *recorder)
@@ -351,6 +370,7 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 		rc = serve_publishers(recorder);
 	confirm_reads(recorder);
 	recorder->server.is_repairing = weft__replication_is_repairing(&driver->replica);
+	spread_reads(recorder);
 	recorder->has_more = weft__replay_server_poll(&recorder->server, is_indexed(driver)) || !is_indexed(driver);
 	weft__changeover_trim(recorder);
 	report(recorder);

@@ -64,6 +64,7 @@ struct replica_fetch {
 
 #define REPLICA_HAS_PRIMARY 1u /* in the flags of a status */
 #define REPLICA_DISK_FAILING 2u
+#define REPLICA_TAKES_REDIRECTS 4u /* the owner adds it */
 
 /* Goes to all other replicas, and serves as heartbeat, acknowledgement, request and vote. */
 struct replica_status {

@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replay/block_cache.h"
+
+#define CACHE_BYTES ((size_t)32 << 20)
+
+static struct replay_cached_block *entry_at(struct replay_block_cache *cache, unsigned int index)
+{
+	return &cache->entries[(cache->first + index) % BLOCK_CACHE_ENTRIES];
+}
+
+static void evict(struct replay_block_cache *cache)
+{
+	struct replay_cached_block *oldest = entry_at(cache, 0);
+
+	cache->len_bytes -= oldest->block.records.left_bytes;
+	free(oldest->data);
+	oldest->data = NULL;
+	cache->first++;
+	cache->count--;
+}
+
+/* Without memory, the block is read again. */
+static void insert(struct replay_block_cache *cache, struct recording_block block, uint64_t correction_ns)
+{
+	size_t len_bytes = block.records.left_bytes;
+	char *data;
+
+	while (cache->count == BLOCK_CACHE_ENTRIES || cache->len_bytes + len_bytes > CACHE_BYTES)
+		evict(cache);
+	data = malloc(len_bytes);
+	if (!data)
+		return;
+	block.records.next = memcpy(data, block.records.next, len_bytes);
+	block.time_ns -= correction_ns;
+	*entry_at(cache, cache->count++) = (struct replay_cached_block){block, data};
+	cache->len_bytes += len_bytes;
+}
+
+int weft__block_cache_read(struct replay_block_cache *cache, struct recording *log, uint64_t position,
+			   struct recording_block *out)
+{
+	uint64_t correction_ns;
+	int rc;
+
+	if (!cache || position < recording_start(log))
+		return weft__recording_read(log, position, out);
+	correction_ns = weft__recording_segment(log, position)->correction_ns;
+	for (unsigned int i = cache->count; i-- > 0;) {
+		if (entry_at(cache, i)->block.position == position) {
+			*out = entry_at(cache, i)->block;
+			out->time_ns += correction_ns;
+			return 0;
+		}
+	}
+	rc = weft__recording_read(log, position, out);
+	if (rc == 0 && out->position == position && out->end <= recording_commit(log) && out->records.left_bytes &&
+	    out->records.left_bytes <= CACHE_BYTES)
+		insert(cache, *out, correction_ns);
+	return rc;
+}
+
+void weft__block_cache_clear(struct replay_block_cache *cache)
+{
+	while (cache->count)
+		evict(cache);
+}
