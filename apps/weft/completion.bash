@@ -131,7 +131,7 @@ _weft_options()
 	config-*) _weft_config_options "${1#config-}" ;;
 	share) echo "--name= --security= --key-file= --tls-dir= --cores= --spin --help" ;;
 	up) echo "--members= --data-dir= --cluster= --json --help" ;;
-	pub) echo "--subscribers= --whole --block-limit= --history= --cluster= --member= --timeout= --json --help" ;;
+	pub) echo "--subscribers= --whole --block-limit= --history= --producer= --first-sequence= --cluster= --member= --timeout= --json --help" ;;
 	topics-ls) echo "--local --cluster= --member= --timeout= --json --help" ;;
 	topics-record) echo "--dir= --max-size= --max-age= --name= --copies= --cluster= --member= --json --help" ;;
 	topics-recordings) echo "--help" ;;

@@ -25,7 +25,9 @@ bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
 	out->data_worker = topic_decode_worker(in);
 	out->head = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
 	out->session = weft__decode_uint(in, 8);
-	return true;
+	out->producer.id = weft__decode_uint(in, 8);
+	out->producer.offset = weft__decode_uint(in, 8);
+	return out->producer.offset < TOPIC_SEQUENCE_MAX;
 }
 
 /* Streams that end make room, so the publisher first waits for the grace time. It keeps offering after a refusal too. */
@@ -96,6 +98,7 @@ static void set_up(struct topic_core *core, struct topic_stream *stream, uint64_
 	stream->opened_ns = core->now_ns - offer->age_ns; /* may wrap: only ages are compared */
 	stream->flags = offer->flags & TOPIC_OFFER_PRIORITY;
 	stream->block_limit_ns = offer->block_limit_ns;
+	stream->producer = offer->producer;
 	if (tombstone) {
 		stream->owed = tombstone->owed;
 		stream->end = tombstone->lost_ns == WEFT_NEVER ? tombstone->next : 0;

@@ -19,7 +19,7 @@ void weft_publisher_opts_init(struct weft_publisher_opts *opts, size_t size)
 }
 
 static int publisher_open(struct weft_topics *topics, const char *topic, const struct weft_publisher_opts *opts,
-			  struct weft_publisher **out)
+			  const struct weft_publisher *parent, struct weft_publisher **out)
 {
 	const char *labels[] = {weft_node_name(topics->endpoint.node), topic, NULL};
 	struct weft_publisher *publisher = calloc(1, sizeof *publisher);
@@ -36,6 +36,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	}
 	publisher->topics = topics;
 	publisher->opts = *opts;
+	weft__topic_producer_init(publisher, parent);
 	publisher->stream->block_limit_ns = opts->block_limit_ns;
 	publisher->stream->history = opts->history;
 	publisher->stream->flags |= opts->high_priority ? TOPIC_OFFER_PRIORITY : 0;
@@ -58,7 +59,7 @@ int weft_publisher_open(struct weft_topics *topics, const char *topic, const str
 	int rc = WEFT_OPTS_TAKE(weft_publisher_opts, &full, opts);
 
 	if (rc == 0)
-		rc = weft__topic_check(topic, false);
+		rc = weft__topic_check(topic, false) ?: weft__topic_producer_check(&full);
 	if (rc == 0 && full.history > WEFT_TOPIC_HISTORY_MAX && full.history != WEFT_TOPIC_HISTORY_NONE)
 		rc = weft_set_error(WEFT_EINVAL, "history %u: the limit is %d", full.history, WEFT_TOPIC_HISTORY_MAX);
 	if (rc == 0 && owns_session)
@@ -66,7 +67,7 @@ int weft_publisher_open(struct weft_topics *topics, const char *topic, const str
 	if (rc < 0)
 		return rc;
 	topic_enter(topics);
-	rc = topic_leave(topics, publisher_open(topics, topic, &full, out));
+	rc = topic_leave(topics, publisher_open(topics, topic, &full, NULL, out));
 	if (rc == 0)
 		(*out)->owns_session = owns_session;
 	else if (owns_session)
@@ -352,7 +353,10 @@ static int find_or_open(struct weft_publisher *publisher, const char *topic, str
 				return 0;
 			}
 		}
-	rc = weft__topic_check(topic, false) ?: publisher_open(publisher->topics, topic, &publisher->opts, out);
+	if (publisher->opts.first_sequence > 1)
+		return weft_set_error(WEFT_EINVAL, "first_sequence applies to one topic: open a publisher for each");
+	rc = weft__topic_check(topic, false)
+		     ?: publisher_open(publisher->topics, topic, &publisher->opts, publisher, out);
 	if (rc < 0)
 		return rc;
 	(*out)->parent = publisher;

@@ -340,13 +340,20 @@ int weft__topic_recordings_set(struct topic_core *core, const struct weft_record
 	return adopt(core, list);
 }
 
+void weft__topic_recording_encode(const struct weft_recording *recording, struct weft__encoder *out)
+{
+	weft__encode_uint(out, recording->copies, 1);
+	weft__encode_text(out, recording->name);
+	weft__encode_text(out, recording->pattern);
+}
+
 void weft__topic_recordings_encode(const struct topic_core *core, struct weft__encoder *out)
 {
 	weft__encode_uint(out, core->recordings->count, 1);
 	for (unsigned int i = 0; i < core->recordings->count; i++) {
-		weft__encode_uint(out, core->recordings->items[i].copies, 1);
-		weft__encode_text(out, core->recordings->items[i].name);
-		weft__encode_text(out, core->recordings->items[i].pattern);
+		const struct topic_recording *item = &core->recordings->items[i];
+
+		weft__topic_recording_encode(&(struct weft_recording){item->name, item->pattern, item->copies}, out);
 	}
 }
 

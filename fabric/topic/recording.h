@@ -39,6 +39,7 @@ _Static_assert(WEFT_RECORDINGS_MAX <= 64, "a stream has a bit for each");
 
 /* Copies. -WEFT_EINVAL, -WEFT_ENOMEM; the list is then unchanged. */
 int weft__topic_recordings_set(struct topic_core *core, const struct weft_recording *recordings, unsigned int count);
+void weft__topic_recording_encode(const struct weft_recording *recording, struct weft__encoder *out);
 void weft__topic_recordings_encode(const struct topic_core *core, struct weft__encoder *out);
 /* False: it is malformed, or memory is short. */
 bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,

@@ -28,6 +28,27 @@ int weft__topic_recordings_save(struct topic_endpoint *endpoint)
 	return rc;
 }
 
+int weft__saved_recordings_create(const char *cluster, const char *member, const char *dir,
+				  const struct weft_recording *recordings, unsigned int count)
+{
+	uint8_t buffer[FILE_BYTES];
+	struct weft__encoder content = WEFT__ENCODER(buffer);
+
+	WEFT_ASSERT(count <= WEFT_RECORDINGS_MAX);
+	weft__encode_bytes(&content, SIGNATURE, SIGNATURE_BYTES);
+	weft__encode_uint(&content, count, 1);
+	for (const struct weft_recording *at = recordings; at < recordings + count; at++) {
+		if (strlen(at->name) > WEFT_NAME_MAX || !weft__topic_is_valid(at->pattern, true) || !at->copies ||
+		    at->copies > UINT8_MAX)
+			return weft_set_error(WEFT_EINVAL,
+					      "a recording has an invalid name, pattern or number of copies");
+		weft__topic_recording_encode(at, &content);
+	}
+	return weft__saved_recordings_write(weft__topic_domain_id(cluster, member), dir, buffer, content.len_bytes)
+		       ?: weft__saved_recordings_write(weft__topic_domain_id(cluster, ""), dir, buffer,
+						       content.len_bytes);
+}
+
 void weft__topic_recordings_load(struct topic_endpoint *endpoint)
 {
 	struct topic_core *core = topic_endpoint_core(endpoint);

@@ -40,6 +40,7 @@ struct weft_publisher {
 	struct weft_publisher *parent;
 	struct weft_list children; /* one for each other topic of weft_publish_to */
 	struct weft_publisher_opts opts;
+	uint64_t producer; /* the hash of opts.producer, which is not kept; or 0 */
 	bool owns_session, lacks_memory;
 	const uint64_t *deadline_ns;                     /* during weft_publish_until */
 	struct weft__publisher_metrics *metrics, unused; /* metrics points to unused if it has no record */
@@ -85,6 +86,13 @@ int weft__topic_wait(struct weft_topics *topics, uint64_t timeout_ns, bool (*is_
 
 /* The time that is left. Between enter and leave. */
 uint64_t weft__topic_timeout(struct weft_topics *topics, uint64_t deadline_ns);
+
+/* ---- producer.c ---- */
+
+/* -WEFT_EINVAL. */
+int weft__topic_producer_check(const struct weft_publisher_opts *opts);
+/* Before the stream's first offer. parent is NULL unless weft_publish_to opens the publisher. */
+void weft__topic_producer_init(struct weft_publisher *publisher, const struct weft_publisher *parent);
 
 /* ---- publisher.c, subscriber.c ---- */
 

@@ -161,6 +161,7 @@ struct topic_stream {
 	struct weft_hash_node by_id;
 
 	/* The publisher's settings, and the lane between hosts. */
+	struct topic_producer producer;
 	uint64_t block_limit_ns; /* 0: none */
 	uint32_t history;        /* as in weft_publisher_opts */
 	uint8_t flags;           /* TOPIC_OFFER_PRIORITY, _LAZY, _CLOSED and _SCALED */

@@ -245,6 +245,10 @@ static __attribute__((noinline)) const struct weft_topic_message *take_any(struc
 			reader->acked = reader->cursor;
 		if (subscription->has_manual_ack)
 			topic_enlist(&subscription->unacked, &reader->in_unacked);
+		if (subscription->copies && stream->producer.id) { /* a primary recognizes duplicates by these */
+			subscription->message.publisher = stream->producer.id;
+			subscription->message.sequence += stream->producer.offset;
+		}
 		if (has_message)
 			return &subscription->message;
 	}

@@ -252,7 +252,14 @@ struct topic_ack {
 	uint64_t receipts_hash;
 };
 
+/* The identity under which replicated recordings store a stream's messages. */
+struct topic_producer {
+	uint64_t id;     /* 0: the stream's own */
+	uint64_t offset; /* added to the stream's sequence numbers; below TOPIC_SEQUENCE_MAX */
+};
+
 struct topic_offer {
+	struct topic_producer producer;
 	uint64_t sent, end, age_ns, block_limit_ns, flush_end, head;
 	uint64_t session; /* that it is meant for; 0: any */
 	uint8_t flags, data_worker;

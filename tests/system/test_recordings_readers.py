@@ -1,7 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the readers of named recordings can rely on (docs/guide/replay.md)."""
+"""What the readers and publishers of named recordings can rely on (docs/guide/replay.md)."""
+import json
+import os
+import subprocess
+from pathlib import Path
+
 import pytest
 
+from harness import eventually
 from replay_helpers import drain, join, record, store
 from topic_helpers import numbers, subscribe
 
@@ -40,3 +46,101 @@ def test_a_replay_reads_the_oldest_recording_or_says_what_it_may_lack(cluster, i
         oldest.kill()
         partial = near.run("weft", "sub", "--until-caught-up", "t.a")
         assert partial.stdout == "2\n" and "may have missed" in partial.stderr
+
+
+@pytest.mark.parametrize("source", ["sub", "events"])
+def test_a_cursor_does_not_pass_what_is_in_a_pipe(cluster, scratch, source):
+    host, = cluster.up(1)
+    if source == "sub":
+        record(host)
+        store(host, "t.a", numbers(3))
+        command = "weft", "sub", "t.a", "--cursor", "cursor"
+    else:
+        for _ in range(3):
+            host.run("weft", "events", "emit", "shop.sale", "sold")
+        command = "weft", "events", "tail", "shop.sale", "--from-start", "--cursor", "cursor"
+    expected = host.run(*command, "--count", 3).stdout.splitlines(True)
+    (scratch / "cursor").unlink()
+    piped = host.start(*command, "--count", 3, stdout=subprocess.PIPE)
+    os.read(piped.popen.stdout.fileno(), 1)
+    piped.popen.stdout.close()
+    piped.popen.wait(60)
+    assert [host.run(*command, "--count", 1).stdout for _ in expected] == expected
+
+
+@pytest.mark.full
+def test_a_cursor_on_an_idle_log_reports_a_loss_only_if_it_has_one(host, scratch):
+    record(host, "--max-age", "3s")
+    readers = [subscribe(host, "t.a", "--cursor", f"cursor{count}", "--until-caught-up") for count in (0, 1)]
+    assert all(reader.wait() == 0 for reader in readers)
+    store(host, "t.a", "1\n")
+    host.run("weft", "sub", "--cursor", "cursor1", "--until-caught-up", "t.a")
+    for _ in range(2):
+        newest = max(scratch.glob("log/*.wal"))
+        eventually(lambda: not newest.exists())
+    assert drain(host, "--cursor", "cursor1") == ""
+    assert "deleted" in host.run("weft", "sub", "--cursor", "cursor0", "--until-caught-up", "t.a").stderr
+
+
+@pytest.mark.full
+def test_a_recorder_that_is_cut_off_first_leaves_a_cursor_to_the_primary(cluster, network):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    join(first)
+    join(second)
+    assert drain(second, "--cursor", "cursor") == ""
+    network.block((first, second))
+    assert "cut off" in second.run("weft", "sub", "--until-caught-up", "t.a").stderr
+    early = second.run("weft", "sub", "--until-caught-up", "--cursor", "cursor", "--timeout", "1s", "t.a", check=False)
+    assert early.returncode == 5 and "missed" not in early.stderr
+
+
+@pytest.mark.full
+def test_followers_share_reads_and_outlast_the_backup_that_serves_them(cluster):
+    host, = cluster.up(1)
+    recorders = [join(host, directory=name) for name in "abc"]
+    readers = [subscribe(host, "t.a", "--from", "start", "--count", 2) for _ in range(40)]
+
+    def read_bytes():
+        return sum(int(Path(f"/proc/{each.pid}/io").read_text().split()[1]) for each in recorders)
+    for reader in readers:
+        reader.expect("caught up")
+    before, bulk = read_bytes(), ("x" * 9999 + "\n") * 400
+    store(host, "t.bulk", bulk)
+    store(host, "t.a", "1\n")
+    for reader in readers:
+        reader.expect("t.a 1\n")
+    assert read_bytes() - before < 30 * len(bulk)
+    recorders[1].kill()
+    store(host, "t.a", "2\n")
+    assert all(reader.wait() == 0 and reader.stdout == "t.a 1\nt.a 2\n" and "missed" not in reader.stderr
+               for reader in readers)
+
+
+def test_a_producer_repeats_nothing_across_a_failover_with_a_full_quota(cluster):
+    host, other = cluster.up(2, voters=1)
+    primary, _ = join(host), join(host, directory="backup")
+
+    def produce(first, last, topic="t.a"):
+        other.run("weft", "pub", "--producer", "p", "--first-sequence", first, topic, input=numbers(last, first))
+    produce(1, 500)
+    host.run("weft", "config", "limits", "--quota", 1)
+    primary.kill()
+    produce(1, 700)
+    produce(601, 1000)
+    produce(1, 1, "t.b")
+    messages = [json.loads(line) for line in drain(host, "--json").splitlines()]
+    assert [(each["sequence"], each["data"]) for each in messages] == [(n, str(n)) for n in (*range(1, 1001), 1)]
+    for options in ("--first-sequence", 2), ("--producer", ""), ("--producer", "p", "--first-sequence", 2**55 + 1):
+        assert host.run("weft", "pub", *options, "t.a", input="", check=False).returncode == 2
+
+
+def test_copies_are_needed_on_a_host_that_has_just_joined_and_should_not_share_a_host(cluster):
+    host, = cluster.up(1)
+    for name in "ab":
+        join(host, "--copies", 2, directory=name)
+    eventually(lambda: "share a host" in host.run("weft", "status", check=False).stdout)
+    new = cluster.add()
+    cluster.start(new, weftd=("true",))
+    refused = new.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False)
+    assert refused.returncode == 5 and "recording" in refused.stderr
+    new.run("weft", "pub", "other", input="1\n")

@@ -18,7 +18,7 @@ FUNCTIONS = {
     "fabric/include/weft/send.h": "sender_(opts_init|open|close) send send_loan flush op_cancel "
                                   "loan_(get|data|share|release)",
     "fabric/include/weft/topic.h": "topics_(opts_init|open|drain|pending|close) publish "
-                                   "publish_loan publisher_(opts_init|open|close|flush|subscribers) "
+                                   "publish_loan publisher_(opts_init|open|close|flush|subscribers|awaits_recorders) "
                                    "subscriber_(opts_init|open|close|ack|keep)",
     "fabric/include/weft/request.h": "call_(deadline|status)",
     "fabric/include/weft/cache.h": "blob_(fd|id_format|id_parse|release|writer_[a-z]+) "
@@ -73,7 +73,8 @@ struct weft_topics_opts { uint64_t linger_ns; ...; };
 struct weft_subscriber_opts { enum weft_topic_policy policy; unsigned int depth, history;
                               bool in_place, manual_ack, required; void *user;
                               void (*on_readable)(struct weft_subscriber *, void *); ...; };
-struct weft_publisher_opts { bool high_priority; uint64_t block_limit_ns; uint32_t history; ...; };
+struct weft_publisher_opts { bool high_priority; uint64_t block_limit_ns; uint32_t history;
+                             const char *producer; uint64_t first_sequence; ...; };
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
 struct weft_replay_opts { bool last, until_caught_up; uint64_t since_ns, recorder;
                           const char *cursor, *recording; ...; };

@@ -8,7 +8,9 @@
 #include <unistd.h>
 #include <weft/config_yaml.h>
 #include <weft/storage.h>
+#include <weft/topic.h>
 #include <weft_internal/local_socket.h>
+#include <weft_internal/saved_recordings.h>
 
 #define CLOCK_OFFSET_MAX_S 300
 #define TOKEN_FILE_MAX_BYTES 4096
@@ -194,6 +196,21 @@ static int save_reply(struct join *join, const json_t *reply)
 	return rc ?: install_commit(&join->install, lines, certificate);
 }
 
+/* Publishers need their copies even before this host's weftd has read the store. */
+static void save_recordings(const struct join *join, const json_t *list)
+{
+	struct weft_recording recordings[WEFT_RECORDINGS_MAX];
+	unsigned int count = 0;
+
+	for (const json_t *item; count < WEFT_RECORDINGS_MAX && (item = json_array_get(list, count)); count++)
+		recordings[count] = (struct weft_recording){message_text(item, "name"), message_text(item, "pattern"),
+							    (unsigned int)message_number(item, "copies")};
+	if (count && weft__saved_recordings_create(join->cluster, join->install.name, join->install.runtime_dir,
+						   recordings, count) < 0)
+		fprintf(stderr, "weft join: publishers will not know the recordings until weftd is ready: %s\n",
+			weft_last_error());
+}
+
 static int enroll(struct join *join)
 {
 	struct install *install = &join->install;
@@ -204,6 +221,8 @@ static int enroll(struct join *join)
 	join->client.may_have_acted = false;
 	rc = rc ?: file_write_pem(file_path(install->tls_dir, "tls.key", path), join->key, NULL, NULL);
 	rc = rc ?: enrollment_call(&join->client, json_incref(join->request), &reply) ?: save_reply(join, reply);
+	if (rc == 0)
+		save_recordings(join, json_object_get(reply, "recordings"));
 	json_decref(reply);
 	if (rc < 0 && join->client.may_have_acted && rc != -WEFT_EEXIST)
 		return weft_set_error(-rc, "%s; the name is reserved for this host, so run the same command again",

@@ -16,7 +16,7 @@
 #define READ_BYTES ((size_t)64 << 10)
 #define MESSAGE_MAX_BYTES ((size_t)1 << 30)
 
-enum { OPTION_WHOLE = 0x2000, OPTION_BLOCK_LIMIT, OPTION_HISTORY };
+enum { OPTION_WHOLE = 0x2000, OPTION_BLOCK_LIMIT, OPTION_HISTORY, OPTION_PRODUCER, OPTION_FIRST_SEQUENCE };
 
 struct pub {
 	struct cluster cluster;
@@ -36,6 +36,10 @@ static const struct argp_option options[] = {
 	{"block-limit", OPTION_BLOCK_LIMIT, "TIME", 0, "go on without a subscriber that takes nothing for this long",
 	 0},
 	{"history", OPTION_HISTORY, "N", 0, "keep N messages for late subscribers (default: 4096)", 0},
+	{"producer", OPTION_PRODUCER, "NAME", OPTION_EXACT,
+	 "recordings skip the message numbers that they have from NAME", 0},
+	{"first-sequence", OPTION_FIRST_SEQUENCE, "N", OPTION_EXACT,
+	 "with --producer: the first message's number (default: 1)", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
 	{"member", OPTION_MEMBER, "NAME", 0, "act as a program on this member's host", 1},
 	{"timeout", OPTION_TIMEOUT, "TIME", 0, "limit each wait for subscribers to appear or catch up", 1},
@@ -60,6 +64,12 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case OPTION_HISTORY:
 		pub->opts.history = (uint32_t)parse_number("--history", arg, 0, WEFT_TOPIC_HISTORY_MAX)
 					    ?: WEFT_TOPIC_HISTORY_NONE;
+		return 0;
+	case OPTION_PRODUCER:
+		pub->opts.producer = arg;
+		return 0;
+	case OPTION_FIRST_SEQUENCE:
+		pub->opts.first_sequence = parse_number("--first-sequence", arg, 1, INT64_MAX);
 		return 0;
 	case ARGP_KEY_ARG:
 		if (pub->topic)

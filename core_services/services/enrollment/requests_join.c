@@ -6,7 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft/replay.h>
 #include <weft_internal/health.h>
+#include <weft_internal/replay_topics.h>
 
 #define PROBE_COUNT 3
 
@@ -62,6 +64,24 @@ static int describe_cluster(struct enrollment_call *call)
 	return rc ?: call_reply(call, "cluster", json_string(status->cluster));
 }
 
+static int add_recording(const struct weft_recording_info *info, void *list)
+{
+	char name[WEFT_NAME_MAX + 1];
+
+	json_array_append_new(list, json_pack("{ss ss si}", "name",
+					      info->epoch ? weft__replicated_name(info->name, name) : info->name,
+					      "pattern", info->pattern, "copies", (int)info->copies));
+	return 0;
+}
+
+static int describe_recordings(struct enrollment_call *call)
+{
+	json_t *list = json_array();
+	int rc = weft_recording_list(call->records.control, call->records.deadline_ns, add_recording, list);
+
+	return call_reply(call, "recordings", list) ?: rc;
+}
+
 static int enroll(struct enrollment_call *call, const char *name, EVP_PKEY *key, X509 *enrolled)
 {
 	const struct ca_request request = {.name = name, .lifetime_s = call->host->lifetime_s, .public_key = key};
@@ -115,7 +135,7 @@ int handle_join(struct enrollment_call *call)
 	if (rc == 0 && json_is_true(json_object_get(call->message, "dry_run")))
 		probe_port(call);
 	else if (rc == 0)
-		rc = enroll(call, name, key, enrolled);
+		rc = describe_recordings(call) ?: enroll(call, name, key, enrolled);
 	X509_free(enrolled);
 	EVP_PKEY_free(key);
 	return rc;

@@ -12,6 +12,7 @@
 #include <sys/param.h>
 #include <weft/members.h>
 #include <weft/service.h>
+#include <weft_internal/replay_topics.h>
 
 #define RESERVE_MIN_BYTES (UINT64_C(1) << 20)
 #define RESERVE_SHARE 16                      /* the reserve is this fraction of the quota */
@@ -69,7 +70,8 @@ static bool is_entitled(const Pb__Command *command, bool is_half_free)
 	if (command->what_case != PB__COMMAND__WHAT_TRANSACTION)
 		return command->what_case == PB__COMMAND__WHAT_REGISTRY &&
 		       (is_half_free || is_essential(command->registry));
-	if (strcmp(txn->ns, WEFT_TOPOLOGY_NAMESPACE) == 0 || strcmp(txn->ns, WEFT_SERVICE_NAMESPACE) == 0)
+	if (strcmp(txn->ns, WEFT_TOPOLOGY_NAMESPACE) == 0 || strcmp(txn->ns, WEFT_SERVICE_NAMESPACE) == 0 ||
+	    strcmp(txn->ns, RECORDINGS_NAMESPACE) == 0)
 		return true;
 	if (!has_prefix(txn->ns, WORK_NAMESPACES))
 		return false;

@@ -110,6 +110,12 @@ struct weft_publisher_opts {
 	/* How many delivered messages the publisher keeps for late subscribers, or WEFT_TOPIC_HISTORY_NONE. Default
 	 * 0: WEFT_TOPIC_HISTORY_MAX */
 	uint32_t history;
+	/*
+	 * A name that outlasts the process. A replicated recording stores each sequence number of a producer and topic only once, so
+	 * a number must always stand for the same message. Live subscribers still get repeated messages. Default NULL: none
+	 */
+	const char *producer;
+	uint64_t first_sequence; /* with producer: the number of the first message, at most 2^55. Default 0: 1 */
 };
 
 /* Sets opts to the defaults. Thread: any. */
@@ -147,7 +153,7 @@ WEFT_API int weft_publish_until(struct weft_publisher *publisher, const void *da
  * Like weft_publish_until, but on any topic. The first message on a topic opens it with the publisher's options, and it
  * stays open until the publisher closes. Subscribers see a separate publisher for each topic, with its own id, order
  * and back-pressure. Flushing and closing cover all of them. Borrows topic and data. Also the errors of
- * weft_publisher_open. Thread: session.
+ * weft_publisher_open, and -WEFT_EINVAL for another topic if first_sequence is above 1. Thread: session.
  */
 WEFT_API int weft_publish_to(struct weft_publisher *publisher, const char *topic, const void *data, size_t len_bytes,
 			     uint64_t deadline_ns);
@@ -173,6 +179,11 @@ WEFT_API int weft_publisher_wait_until(struct weft_publisher *publisher, unsigne
 WEFT_API int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns);
 /* Like weft_publisher_flush, but with a deadline. Thread: session. */
 WEFT_API int weft_publisher_flush_until(struct weft_publisher *publisher, uint64_t deadline_ns);
+/*
+ * Returns whether messages still wait for a named recording's copies, or for weftd's list of recordings. On a worker, closing
+ * does not wait, so its result covers the copies only once this is false. Thread: session.
+ */
+WEFT_API bool weft_publisher_awaits_recorders(struct weft_publisher *publisher);
 /* Returns the random number that identifies the publisher in messages. Thread: any. */
 WEFT_API uint64_t weft_publisher_id(const struct weft_publisher *publisher);
 

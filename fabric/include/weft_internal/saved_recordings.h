@@ -24,6 +24,10 @@ static inline uint64_t weft__topic_domain_id(const char *cluster, const char *me
 
 /* Replaces this user's files of a domain, or deletes them if len_bytes is 0. Returns the system's error. */
 WEFT_API int weft__saved_recordings_write(uint64_t domain, const char *dir, const void *data, size_t len_bytes);
+struct weft_recording;
+/* Saves the list for a member whose weftd has not run yet. Returns -WEFT_EINVAL, or the system's error. */
+WEFT_API int weft__saved_recordings_create(const char *cluster, const char *member, const char *dir,
+					   const struct weft_recording *recordings, unsigned int count);
 /* Deletes this user's files of a member that is gone for good. Returns the system's error. */
 WEFT_API int weft__saved_recordings_delete(const char *cluster, const char *member, const char *dir);
 /* Gives a descriptor of the newest file of a trusted user, such as those of uids, or returns -1. */

@@ -95,3 +95,24 @@ def test_a_replay_of_a_named_recording_ends_with_the_log(cluster, command):
     host.start("weft", "topics", "record", "orders", "--dir", "log", "--name", "shop")
     host.run("weft", "pub", "--wait", "1", "orders", input="1\n2\n3\n")
     assert host.run(*command, env=ENV).stdout == "123"
+
+
+@pytest.mark.parametrize("command", [
+    (sys.executable, "-c", """if True:
+        import weft
+        publisher = weft.Node().publisher("orders", block_limit=0.3, producer="shop", first_sequence=1)
+        publisher.publish(b"1")
+        try:
+            publisher.close()
+        except weft.Error as loss:
+            print(loss)"""),
+    pytest.param(("erl", "-noshell", "-eval", """
+        {ok, Publisher} = weft:open_publisher("orders", #{block_limit => 300}),
+        ok = weft:publish(Publisher, "1"),
+        {error, {eunreachable, Text}} = weft:close(Publisher),
+        io:put_chars(Text),
+        halt()."""), marks=NEEDS_ERLANG)], ids=["python", "erlang"])
+def test_closing_a_publisher_fails_without_its_copies(cluster, command):
+    host, = cluster.up(1)
+    host.run("weft", "topics", "recordings", "set", "shop", "orders")
+    assert "too few recorders" in host.run(*command, env=ENV).stdout

@@ -58,6 +58,7 @@ void call_replay()
 	REQUIRE(weft_publisher_wait(publisher, 1, WEFT_NEVER) == 0 && weft_publish(publisher, "hi", 2) == 0);
 	while (weft_publisher_flush(publisher, 0) == -WEFT_ETIMEDOUT)
 		REQUIRE(weft_recorder_run(recorder, soon()) == 0);
+	REQUIRE(!weft_publisher_awaits_recorders(publisher));
 	replay_opts.recorder = weft_recorder_id(recorder);
 	REQUIRE(weft_replay_open(topics, std::string(WEFT_REPLAY_PATTERN_MAX + 1, 'a').c_str(), nullptr, &replay) < 0);
 	REQUIRE(weft_replay_open(topics, "a.*", &replay_opts, &replay) == 0);

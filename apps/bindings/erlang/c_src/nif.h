@@ -241,6 +241,7 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(flush, 2, NIF_DIRTY)             \
 	X(replay, 8, NIF_DIRTY)            \
 	X(cursor, 1, NIF_DIRTY)            \
+	X(awaits_recorders, 1, NIF_DIRTY)  \
 	X(subscribers, 1, NIF_DIRTY)       \
 	X(cache_open, 3, NIF_DIRTY)        \
 	X(cache_put, 5, NIF_DIRTY)         \

@@ -179,6 +179,18 @@ NIF(subscribers)
 	return enif_make_uint(env, count);
 }
 
+NIF(awaits_recorders)
+{
+	struct nif_handle *handle;
+	bool awaits = false;
+
+	if (enif_get_resource(env, argv[0], nif_handle_type, (void **)&handle) && nif_enter(handle->node) == 0) {
+		awaits = handle->kind == NIF_PUBLISHER && weft_publisher_awaits_recorders(handle->publisher);
+		nif_leave(env, handle->node);
+	}
+	return enif_make_atom(env, awaits ? "true" : "false");
+}
+
 NIF(ack)
 {
 	struct nif_handle *handle;

@@ -70,6 +70,7 @@ set_peer(Name, Addresses) -> weft_node:call({set_peer, iolist_to_binary(Name), i
 
 %% @doc Closes a handle. A channel closes with its senders. An error says that a publisher's messages may be lost.
 %% Closing a request cancels it, and closing a call answers it with `eclosed'.
+%% Closing a publisher waits until named recordings have its messages.
 -spec close(channel() | sender() | request() | call() | publisher() | subscriber()) -> ok | error().
 close(Handle) -> weft_node:close(Handle).
 

@@ -4,6 +4,7 @@
 
 -export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/6, open_sender/3,
          send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3, cache_put/5,
+         awaits_recorders/1,
          cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/8, cursor/1,
          request/3, reply/2, time_left/1, start_call/1, open_poll_port/1, prepare_poll_port/1, port_events/1]).
 -export_type([event/0, text/0]).
@@ -129,6 +130,9 @@ replay(_Node, _Pattern, _Last, _SinceNs, _Cursor, _Recorder, _Recording, _UntilC
 
 -spec cursor(reference()) -> result(binary()).
 cursor(_Replay) -> ?NIF.
+
+-spec awaits_recorders(reference()) -> boolean().
+awaits_recorders(_Handle) -> ?NIF.
 
 -spec subscribers(reference()) -> non_neg_integer().
 subscribers(_Publisher) -> ?NIF.

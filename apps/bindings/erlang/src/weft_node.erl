@@ -62,8 +62,14 @@ call(Request) ->
 
 -spec close(reference()) -> ok | weft:error().
 close(Handle) ->
-    gen_server:cast(?MODULE, {forget, Handle}),
-    weft_nif:close(Handle).
+    case weft_nif:awaits_recorders(Handle) of
+        true ->
+            _ = flush(Handle, ?RETRY_MS), % closing reports a loss
+            close(Handle);
+        false ->
+            gen_server:cast(?MODULE, {forget, Handle}),
+            weft_nif:close(Handle)
+    end.
 
 -spec flush(reference() | undefined, timeout()) -> ok | weft:error().
 flush(Publisher, infinity) -> flush_until(Publisher, infinity);

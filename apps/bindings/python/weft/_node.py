@@ -140,15 +140,18 @@ class Node(Handle):
         return topics[0]
 
     def publisher(self, topic: str, *, high_priority: bool = False, block_limit: float | None = None,
-                  history: int | None = None) -> Publisher:
+                  history: int | None = None, producer: str | None = None, first_sequence: int = 0) -> Publisher:
         """Opens a publisher. A subscriber that takes nothing for block_limit seconds stops holding it up.
 
-        It keeps `history` messages for late subscribers, by default 4096.
+        It keeps `history` messages for late subscribers, by default 4096. With `producer`, messages are numbered from
+        first_sequence or 1, and a named recording skips the numbers that it already has from that producer.
         """
         if block_limit is not None and not block_limit > 0:
             raise ValueError("block_limit is a positive number of seconds")
+        name = optional(producer)
         opts = options("publisher", high_priority=high_priority, block_limit_ns=math.ceil((block_limit or 0) * 1e9),
-                       history=lib.WEFT_TOPIC_HISTORY_NONE if history == 0 else history or 0)
+                       history=lib.WEFT_TOPIC_HISTORY_NONE if history == 0 else history or 0,
+                       producer=name, first_sequence=first_sequence)
         return self._loop.call(lambda: Publisher(self, self._session(), topic, opts))
 
     def subscribe(self, pattern: str, *, policy: Literal["block", "drop_oldest", "latest"] = "block",

@@ -51,14 +51,24 @@ class Publisher(Handle):
             loop.report_topic_loss(lib.weft_publisher_close(publisher))
         self._own(close)
 
+    def _await_recorders(self) -> Operation[None]:
+        while self._publisher[0] and lib.weft_publisher_awaits_recorders(self._publisher[0]):
+            lib.weft_publisher_flush(self._publisher[0], 0)  # asks for prompt acknowledgements; closing reports a loss
+            if self._publisher[0] and lib.weft_publisher_awaits_recorders(self._publisher[0]):
+                yield None
+
     def close(self) -> None:
-        """Raises if messages are known to be lost. Delivery goes on until the node is closed."""
+        """Waits until named recordings have the messages, and raises if any are known to be lost.
+
+        Delivery to subscribers goes on until the node is closed. In asyncio, await flush_async() first.
+        """
         def run() -> tuple[int, str]:
             result = lib.weft_publisher_close(self._publisher), decode(lib.weft_last_error())
             self._closer()()
             return result
 
         try:
+            self._loop.run(self._await_recorders(), None)
             status, text = self._loop.call(run)
         except Error:  # the node is closing, or this is a signal handler
             super().close()

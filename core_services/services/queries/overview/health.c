@@ -101,6 +101,16 @@ static unsigned int count_recorders(const struct weft_recording_info *info, cons
 	return count;
 }
 
+/* Whether all copies of a message may lie on fewer hosts than there are copies. */
+static bool copies_share_host(const struct weft_recording_info *info)
+{
+	for (unsigned int i = 0; info->copies > 1 && i < info->recorder_count; i++)
+		for (unsigned int j = 0; j < i; j++)
+			if (*info->hosts[i] && strcmp(info->hosts[i], info->hosts[j]) == 0)
+				return true;
+	return false;
+}
+
 const char *health_recording_fault(const struct weft_recording_info *info, bool *is_critical)
 {
 	unsigned int working = count_recorders(info, NULL);
@@ -108,6 +118,8 @@ const char *health_recording_fault(const struct weft_recording_info *info, bool 
 	*is_critical = working < info->copies;
 	if (*is_critical)
 		return "has fewer working recorders than copies, so publishers fail: see `weft topics recordings ls`";
+	if (working == info->recorder_count && copies_share_host(info))
+		return "has copies that share a host: move a recorder, see `weft topics recordings ls`";
 	return working < info->recorder_count
 		       ? "has a recorder that is down, behind or cannot write: see `weft topics recordings ls`"
 		       : NULL;
