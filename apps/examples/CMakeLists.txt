@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 # Each example is one file that shows how few lines a thing takes.
-foreach(example audit backup blobs caller canary counter echo fanout guarded group hello inference leader listen metered own_loop pi pipeline publisher replayer request service sharded simple_client simple_server squares subscriber tagged tiers visits workers)
+foreach(example audit backup blobs caller canary counter echo fanout guarded group group_consumer hello inference leader listen metered own_loop pi pipeline publisher replayer request service sharded simple_client simple_server squares subscriber tagged tiers visits workers)
   add_executable(example_${example} ${example}.c)
   set_target_properties(example_${example} PROPERTIES OUTPUT_NAME ${example})
   target_link_libraries(example_${example} PRIVATE weft::weft)
 endforeach()
-foreach(example backup caller canary counter replayer service sharded simple_client simple_server)
+foreach(example backup caller canary counter group_consumer replayer service sharded simple_client simple_server)
   target_link_libraries(example_${example} PRIVATE weft::control)
 endforeach()
 target_link_libraries(example_workers PRIVATE Threads::Threads)

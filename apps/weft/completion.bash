@@ -48,7 +48,7 @@ _weft_verbs()
 	access) echo "apply show check remove" ;;
 	pki) echo "key init issue revoke" ;;
 	nic) echo "ls setup" ;;
-	topics) echo "ls record recordings" ;;
+	topics) echo "ls record recordings groups" ;;
 	work) echo "submit serve status requeue rm" ;;
 	overlay) echo "status switch graph" ;;
 	raft) echo "status transfer add remove snapshot inspect recover" ;;
@@ -134,10 +134,11 @@ _weft_options()
 	pub) echo "--subscribers= --whole --block-limit= --history= --producer= --first-sequence= --cluster= --member= --timeout= --json --help" ;;
 	topics-ls) echo "--local --cluster= --member= --timeout= --json --help" ;;
 	topics-record) echo "--dir= --max-size= --max-age= --name= --copies= --cluster= --member= --json --help" ;;
-	topics-recordings) echo "--help" ;;
+	topics-groups-*) echo "--cluster= --member= --timeout= --json --help" ;;
+	topics-recordings | topics-groups) echo "--help" ;;
 	topics-recordings-ls | topics-recordings-end | topics-recordings-forget) echo "--cluster= --member= --timeout= --json --help" ;;
 	topics-recordings-set) echo "--copies= --cluster= --member= --timeout= --json --help" ;;
-	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --raw --verbose --cluster= --member= --timeout= --json --help" ;;
+	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --group= --partitions= --session-timeout= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --interval= --rate= --workers= --streams= --pattern= --processes= --repeat= --min-rate= --max-latency= --max-loss= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;
@@ -308,7 +309,7 @@ _weft()
 			return
 		fi
 		command+=-${COMP_WORDS[2]} words=
-		[ "$command" != topics-recordings ] || ((COMP_CWORD == 3)) || command+=-${COMP_WORDS[3]}
+		[[ $command != topics-recordings && $command != topics-groups ]] || ((COMP_CWORD == 3)) || command+=-${COMP_WORDS[3]}
 	fi
 	# Bash breaks words at "=": --size=64 comes as three.
 	if [ "$word" = = ]; then
@@ -327,6 +328,7 @@ _weft()
 			fi
 			;;
 		cache-put,* | cache-stage,* | config-import,* | config-validate,* | config-schema,* | config-txn,*) _weft_files -f "$word" ;;
+		topics-groups,*) words="ls show reset skip delete" ;;
 		topics-recordings,*) words="ls set end forget" ;;
 		sim,*) words="join failure partition churn switch" ;;
 		overlay-switch,*) words="mesh hyparview client-server: static:" ;;

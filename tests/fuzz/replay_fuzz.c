@@ -4,6 +4,7 @@
  * come from another recorder, or stand in a recording's view.
  */
 #include "fuzz.h"
+#include "replay/consumer/store.h"
 #include "replay/cursor.h"
 #include "replay/replication/config.h"
 #include "replay/replication/link.h"
@@ -114,6 +115,16 @@ static void check_view(const char *text)
 	weft_value_free(&valid);
 }
 
+static void check_group(const char *text)
+{
+	static struct consumer_group group;
+
+	WEFT_ASSERT(!weft__consumer_definition_decode(text, &group) ||
+		    group.partition_count <= CONSUMER_PARTITIONS_MAX);
+	WEFT_ASSERT(!weft__consumer_partition_decode(text, group.partitions) ||
+		    strlen(group.partitions->failure.topic) <= WEFT_TOPIC_NAME_MAX);
+}
+
 void fuzz_text(const char *text, size_t len_bytes)
 {
 	check_entries((struct replay_input){text, len_bytes});
@@ -121,4 +132,5 @@ void fuzz_text(const char *text, size_t len_bytes)
 	check_cursor(text);
 	check_link(text, len_bytes);
 	check_view(text);
+	check_group(text);
 }

@@ -37,6 +37,7 @@ FUNCTIONS = {
                                              "registry_(register_async|unregister_async|lookup|tokens|get) "
                                              "registry_(watch|watch_close)",
     "core_services/include/weft/replay.h": "replay_(opts_init|open|close|next|cursor)",
+    "core_services/include/weft/consumer.h": "consumer_[a-z_]+",
     "core_services/include/weft/route.h": "route_(open|close|pick)",
     "core_services/include/weft/lock.h": "lock_(opts_init|acquire_async|check|close)",
 }
@@ -78,6 +79,8 @@ struct weft_publisher_opts { bool high_priority; uint64_t block_limit_ns; uint32
 struct weft_topic_message { const char *topic; const void *data; size_t len_bytes; uint64_t sequence, missed; ...; };
 struct weft_replay_opts { bool last, until_caught_up; uint64_t since_ns, recorder;
                           const char *cursor, *recording; ...; };
+struct weft_consumer_opts { const char *cluster, *member, *recording; unsigned int partitions;
+                            uint64_t since_ns, session_timeout_ns; ...; };
 struct weft_blob_id { ...; };
 struct weft_blob { const void *data; uint64_t size_bytes; ...; };
 struct weft_cache_name { struct weft_blob_id id; ...; };

@@ -30,6 +30,7 @@ int command_sub(int argc, char **argv);
 int command_topics(int argc, char **argv);
 int command_topics_record(int argc, char **argv);
 int command_topics_recordings(int argc, char **argv);
+int command_topics_groups(int argc, char **argv);
 int command_registry(int argc, char **argv);
 int command_lock(int argc, char **argv);
 int command_elect(int argc, char **argv);

@@ -21,22 +21,22 @@ static uint64_t now(void)
 	return weft_clock_now(weft_clock_real());
 }
 
-static int poll_output(int timeout_ms)
+int output_poll(int timeout_ms)
 {
 	struct pollfd output = {.fd = STDOUT_FILENO};
 
 	return poll(&output, 1, timeout_ms) > 0 ? output.revents : 0;
 }
 
-/* An upper bound. A socket discards its queue when the reader closes it, and then shows an error. */
-static uint64_t unread_bytes(void)
+/* A socket discards its queue when the reader closes it, and then shows an error. */
+uint64_t output_unread_bytes(void)
 {
 	struct stat file;
 	int len_bytes = 0;
 
 	if (fstat(STDOUT_FILENO, &file) < 0 ||
 	    (S_ISFIFO(file.st_mode) && ioctl(STDOUT_FILENO, FIONREAD, &len_bytes) < 0) ||
-	    (S_ISSOCK(file.st_mode) && ioctl(STDOUT_FILENO, TIOCOUTQ, &len_bytes) == 0 && poll_output(0) & POLLERR))
+	    (S_ISSOCK(file.st_mode) && ioctl(STDOUT_FILENO, TIOCOUTQ, &len_bytes) == 0 && output_poll(0) & POLLERR))
 		return UINT64_MAX;
 	return (uint64_t)len_bytes;
 }
@@ -49,7 +49,7 @@ static void discard(struct cursor_output *output)
 
 static int save(struct cursor_output *output)
 {
-	uint64_t unread = fflush(stdout) != 0 || ferror(stdout) ? UINT64_MAX : unread_bytes();
+	uint64_t unread = fflush(stdout) != 0 || ferror(stdout) ? UINT64_MAX : output_unread_bytes();
 	char *cursor = NULL;
 	size_t passed = 0;
 	int rc;
@@ -94,7 +94,8 @@ int cursor_output_finish(struct cursor_output *output)
 		discard(output);
 		return 0;
 	}
-	for (first = unread_bytes(); output->count && (unread = unread_bytes()) && !poll_output(POLL_MS);) {
+	for (first = output_unread_bytes();
+	     output->count && (unread = output_unread_bytes()) && !output_poll(POLL_MS);) {
 		output->has_read |= unread < first;
 		if (stream_interrupted ? now() >= began_ns + SAVE_NS
 				       : !output->has_read && now() >= began_ns + FIRST_READ_NS)

@@ -25,6 +25,11 @@ struct cursor_output {
 	} pending[CURSOR_CHECKPOINTS_MAX];
 };
 
+/* An upper bound of the flushed output that the reader has not taken. */
+uint64_t output_unread_bytes(void);
+/* Waits for the reader to close its end. Returns the events of poll(2), or 0. */
+int output_poll(int timeout_ms);
+
 bool cursor_output_is_due(const struct cursor_output *output);
 /* Takes the cursor, which follows all output so far, and saves an earlier one if that is due. -WEFT_EIO. */
 int cursor_output_add(struct cursor_output *output, char *cursor);

@@ -6,6 +6,7 @@
 #include "common/cursor_output.h"
 #include "common/runtime_dir.h"
 #include "common/stream.h"
+#include "sub/group.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -25,6 +26,9 @@ enum {
 	OPTION_CURSOR,
 	OPTION_RECORDER,
 	OPTION_RECORDING,
+	OPTION_GROUP,
+	OPTION_PARTITIONS,
+	OPTION_SESSION_TIMEOUT,
 	OPTION_UNTIL_CAUGHT_UP
 };
 
@@ -33,11 +37,13 @@ struct sub {
 	struct weft_subscriber_opts opts;
 	struct weft_replay_opts replay_opts;
 	const char *pattern;
+	const char *after_separator; /* the argument that follows "--" */
 	uint64_t count;
 	bool is_raw, is_verbose, is_terminal, has_depth, is_replay, is_caught_up;
 	struct weft_subscriber *subscriber;
 	struct weft_replay *replay; /* instead of the subscriber */
 	struct cursor_output output;
+	struct sub_group group;
 };
 
 static const struct argp_option options[] = {
@@ -51,6 +57,11 @@ static const struct argp_option options[] = {
 	{"recorder", OPTION_RECORDER, "ID", OPTION_EXACT, "replay from this recorder (default: any)", 0},
 	{"recording", OPTION_RECORDING, "NAME", OPTION_EXACT, "replay from the recorders of this named recording", 0},
 	{"until-caught-up", OPTION_UNTIL_CAUGHT_UP, NULL, OPTION_EXACT, "exit at the end of the recorder's log", 0},
+	{"group", OPTION_GROUP, "NAME", OPTION_EXACT,
+	 "share a recording's messages among the members of this consumer group", 0},
+	{"partitions", OPTION_PARTITIONS, "N", OPTION_EXACT, "of a new group (default: 16)", 0},
+	{"session-timeout", OPTION_SESSION_TIMEOUT, "TIME", OPTION_EXACT,
+	 "a member that is stopped for this long loses its partitions (default: 30s)", 0},
 	{"raw", OPTION_RAW, NULL, 0, "add no newline after a message", 0},
 	{"verbose", 'v', NULL, 0, "say when it has subscribed or caught up, and print each message's topic", 0},
 	{"cluster", OPTION_CLUSTER, "NAME", 0, "the cluster (default: $WEFT_CLUSTER, else weft)", 1},
@@ -119,6 +130,15 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 	case OPTION_UNTIL_CAUGHT_UP:
 		parse_replay_option(sub, key, arg);
 		return 0;
+	case OPTION_GROUP:
+		sub->group.name = arg;
+		return 0;
+	case OPTION_PARTITIONS:
+		sub->group.opts.partitions = (unsigned int)parse_number("--partitions", arg, 1, UINT32_MAX);
+		return 0;
+	case OPTION_SESSION_TIMEOUT:
+		sub->group.opts.session_timeout_ns = parse_duration("--session-timeout", arg);
+		return 0;
 	case OPTION_RAW:
 		sub->is_raw = true;
 		return 0;
@@ -126,6 +146,11 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		sub->is_verbose = true;
 		return 0;
 	case ARGP_KEY_ARG:
+		if (sub->pattern && sub->group.name && arg == sub->after_separator) {
+			sub->group.command = state->argv + state->next - 1;
+			state->next = state->argc;
+			return 0;
+		}
 		if (sub->pattern)
 			usage_error("one pattern only; quote it if it has * or >");
 		sub->pattern = arg;
@@ -196,6 +221,18 @@ static void print_text(const struct sub *sub, const struct weft_topic_message *m
 		putchar_unlocked('\n');
 }
 
+static void print_message(const struct weft_topic_message *message, void *user)
+{
+	const struct sub *sub = user;
+
+	if (sub->cluster.json)
+		print_json(sub, message);
+	else if (message->missed)
+		print_report(message);
+	else
+		print_text(sub, message);
+}
+
 static uint64_t now(void)
 {
 	return weft_clock_now(weft_clock_real());
@@ -249,12 +286,7 @@ static int print_messages(struct sub *sub)
 
 		if (rc < 0)
 			return rc == -WEFT_EINTR || rc == -WEFT_ECLOSED ? 0 : rc;
-		if (sub->cluster.json)
-			print_json(sub, message);
-		else if (message->missed)
-			print_report(message);
-		else
-			print_text(sub, message);
+		print_message(message, sub);
 		sub->output.printed_bytes += message->len_bytes +
 					     (sub->cluster.json ? JSON_MIN_BYTES : !sub->is_raw && !message->missed);
 		sub->count -= !message->missed;
@@ -277,12 +309,31 @@ static int open_replay(struct sub *sub, struct weft_topics *topics)
 	return rc;
 }
 
+static int run_group(struct sub *sub)
+{
+	const struct weft_replay_opts *opts = &sub->replay_opts;
+
+	if (!sub->group.name)
+		usage_error("--partitions and --session-timeout need --group");
+	if (sub->opts.policy != WEFT_TOPIC_BLOCK || sub->opts.history || sub->output.path || opts->recorder ||
+	    opts->last || opts->until_caught_up)
+		usage_error(
+			"--group takes none of --policy, --history, --cursor, --recorder, --until-caught-up and --from last");
+	sub->group.opts.recording = opts->recording;
+	sub->group.opts.since_ns = opts->since_ns;
+	sub->group.count = sub->count;
+	sub->group.is_verbose = sub->is_verbose;
+	sub->group.print = print_message;
+	sub->group.user = sub;
+	return sub_group_run(&sub->group, &sub->cluster, sub->pattern);
+}
+
 int command_sub(int argc, char **argv)
 {
 	static const struct argp argp = {
 		.options = options,
 		.parser = parse,
-		.args_doc = "TOPIC",
+		.args_doc = "TOPIC\nTOPIC --group NAME [-- COMMAND...]",
 		.doc = "Prints each message of TOPIC on a line. In TOPIC, * matches one token and a final > the rest, as in "
 		       "'sensors.*.wind' or 'sensors.>'.",
 	};
@@ -294,9 +345,14 @@ int command_sub(int argc, char **argv)
 	weft_subscriber_opts_init(&sub.opts, sizeof sub.opts);
 	sub.opts.in_place = true;
 	weft_replay_opts_init(&sub.replay_opts, sizeof sub.replay_opts);
+	for (int i = 1; i < argc && !sub.after_separator; i++)
+		if (strcmp(argv[i], "--") == 0)
+			sub.after_separator = argv[i + 1];
 	parse_arguments(&argp, argc, argv, &sub);
 	if (sub.has_depth && sub.opts.policy != WEFT_TOPIC_DROP_OLDEST)
 		usage_error("--depth needs --policy drop-oldest");
+	if (sub.group.name || sub.group.opts.partitions || sub.group.opts.session_timeout_ns)
+		return run_group(&sub);
 	if (sub.is_replay && (sub.opts.policy != WEFT_TOPIC_BLOCK || sub.opts.history))
 		usage_error("a replay drops nothing, and takes neither --policy nor --history");
 	weft_topics_opts_init(&opts, sizeof opts);

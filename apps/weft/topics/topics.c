@@ -229,6 +229,7 @@ int command_topics(int argc, char **argv)
 		{"ls", "list publishers and subscribers, with their rates and lag", command_ls},
 		{"record", "write topics to a log on disk, for replay", command_topics_record},
 		{"recordings", "list, change and end named recordings", command_topics_recordings},
+		{"groups", "list, reset and delete consumer groups", command_topics_groups},
 	};
 
 	return run_subcommand(commands, sizeof commands / sizeof *commands, argc, argv);

@@ -301,14 +301,22 @@ static int report_skipped(struct replay_fetch *fetch)
 
 /* ---- blocks ---- */
 
+static bool is_wanted(const struct replay_request *request, const char *topic)
+{
+	const struct replay_partitions *partitions = &request->partitions;
+
+	return *topic && weft__replay_covers(request->query.pattern, topic) &&
+	       (!partitions->count || partitions->count > 64 ||
+		partitions->wanted >> replay_partition_of(topic, partitions->count) & 1);
+}
+
 static int add_record(struct replay_fetch *fetch, const struct block_reader *reader)
 {
 	const struct replay_record *record = &reader->record;
 	bool is_peer = fetch->request->flags & REPLAY_PEER;
 	const struct log_gap *gap;
 
-	if (record->type != REPLAY_NOTE &&
-	    (!*record->message.topic || !weft__replay_covers(fetch->request->query.pattern, record->message.topic)))
+	if (record->type != REPLAY_NOTE && !is_wanted(fetch->request, record->message.topic))
 		return 0;
 	fetch->age_ns = is_peer ? age_of(reader, &fetch->source->clock) : 0;
 	if (reader->after.block < fetch->position->last_before)

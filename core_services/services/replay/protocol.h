@@ -124,6 +124,11 @@ struct replay_query {
 	char pattern[WEFT_REPLAY_PATTERN_MAX + 1];
 };
 
+struct replay_partitions {
+	uint64_t count;  /* 1 to 64; otherwise all topics are wanted */
+	uint64_t wanted; /* a bit for each */
+};
+
 struct replay_request {
 	struct replay_query query;
 	uint64_t recorder; /* which one may answer; 0: any */
@@ -132,6 +137,7 @@ struct replay_request {
 	uint64_t max_bytes;                            /* of a reply with several messages; 0: REPLAY_REPLY_BYTES */
 	uint64_t recording;                            /* only its recorders may answer; 0: any */
 	struct replay_mark starts[WEFT_RECORDERS_MAX]; /* where other recorders continue */
+	struct replay_partitions partitions;
 };
 
 /* Entries follow: each is the replay_place after a record, and that record. */
@@ -141,7 +147,7 @@ struct replay_reply {
 	uint64_t is_at_end;
 };
 
-_Static_assert(offsetof(struct replay_request, max_bytes) == 312 && sizeof(struct replay_request) == 584 &&
+_Static_assert(offsetof(struct replay_request, max_bytes) == 312 && sizeof(struct replay_request) == 600 &&
 		       sizeof(struct replay_reply) == 344 && sizeof(struct replay_note) == 40,
 	       "the formats");
 
@@ -150,6 +156,12 @@ static inline bool replay_is_before(struct replay_place a, struct replay_place b
 	if (a.block != b.block)
 		return a.block < b.block;
 	return (uint32_t)a.offset != (uint32_t)b.offset ? (uint32_t)a.offset < (uint32_t)b.offset : a.offset < b.offset;
+}
+
+/* Stored positions depend on it, so it must never change. */
+static inline unsigned int replay_partition_of(const char *topic, uint64_t count)
+{
+	return (unsigned int)(weft_siphash((const uint64_t[2]){0}, topic, strlen(topic)) % count);
 }
 
 static inline uint64_t replay_now(void)

@@ -6,6 +6,8 @@
  *
  * A replay of a replicated log only fetches, so it sees only committed messages and never holds publishers back.
  */
+#include "replay/replay.h"
+
 #include "replay/cursor.h"
 #include "replay/recordings.h"
 #include "replay/selection.h"
@@ -40,6 +42,8 @@ struct weft_replay {
 	bool is_joined, has_hold_expired;
 
 	struct weft_topic_message message;
+	struct replay_place message_end;
+	bool needs_replicated;
 	uint64_t time_ns;
 };
 
@@ -143,7 +147,7 @@ static bool accept_log(struct weft_replay *replay, const struct replay_answer *a
 			queue_report(replay, WEFT_REPLAY_LOSS_REPLACED);
 		return answer->is_replicated;
 	}
-	if (!replay->cursor.position.recorder && !replay->opts.recording && !replay->opts.recorder)
+	if (!replay->cursor.position.recorder && !replay->reader.request.recording && !replay->opts.recorder)
 		verdict = weft__selection_judge(&replay->selection, replay->topics, pattern_of(replay), answer);
 	if (verdict == SELECTION_FALL_BACK)
 		queue_report(replay, WEFT_REPLAY_LOSS_DOWNTIME);
@@ -159,6 +163,10 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	if (!weft__reader_receive(reader, message, &answer) ||
 	    (answer.next.recorder != cursor->position.recorder && !accept_log(replay, &answer)))
 		return 0;
+	if (replay->needs_replicated && !answer.is_replicated)
+		return weft_set_error(
+			WEFT_ENOTSUP,
+			"a consumer group needs a replicated log: run `weft upgrade finish`, and start all recorders");
 	if (answer.next.recorder != cursor->position.recorder && weft__cursor_switch(cursor, &answer) < 0)
 		return -WEFT_ENOMEM;
 	cursor->recording = cursor->recording ?: answer.recording;
@@ -316,6 +324,7 @@ static int take(struct weft_replay *replay, const struct weft_topic_message *fro
 		return rc;
 	if (is_whole && is_live)
 		replay->held = NULL;
+	replay->message_end = cursor->position.place;
 	(void)skip_duplicates(replay); /* to know whether it has caught up; an error comes again in the next call */
 	*out = &replay->message;
 	return 0;
@@ -330,6 +339,7 @@ int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const str
 			return rc;
 		if (replay->is_report_due) {
 			replay->is_report_due = false;
+			replay->message_end = replay->cursor.position.place;
 			*out = &replay->message;
 			return 0;
 		}
@@ -372,7 +382,21 @@ int weft_replay_cursor(const struct weft_replay *replay, char **out)
 	return weft__cursor_format(&replay->cursor, out);
 }
 
-static int start(struct weft_replay *replay, const char *pattern)
+struct consumer_position weft__replay_message_end(const struct weft_replay *replay)
+{
+	return (struct consumer_position){replay->cursor.position.recorder, replay->message_end.block,
+					  replay->message_end.offset};
+}
+
+struct consumer_position weft__replay_position(const struct weft_replay *replay)
+{
+	const struct replay_position *position = &replay->cursor.position;
+
+	return (struct consumer_position){replay->has_reply ? position->recorder : 0, position->place.block,
+					  position->place.offset};
+}
+
+static int start(struct weft_replay *replay, const char *pattern, const struct replay_scope *scope)
 {
 	const struct weft_replay_opts *opts = &replay->opts;
 	struct replay_request *request = &replay->reader.request;
@@ -394,12 +418,20 @@ static int start(struct weft_replay *replay, const char *pattern)
 	request->flags = opts->until_caught_up ? 0 : REPLAY_FOLLOWS;
 	replay->reader.pinned = opts->cursor ? 0 : opts->recorder;
 	request->recording = opts->cursor ? 0 : weft__recording_hash(opts->recording);
+	if (scope) {
+		replay->needs_replicated = true;
+		request->recording = cursor->recording = scope->recording;
+		request->partitions = scope->partitions;
+		cursor->position = (struct replay_position){scope->start.log,
+							    .place = {scope->start.block, scope->start.offset}};
+		cursor->is_replicated = scope->start.log != 0;
+	}
 	weft__reader_ask(&replay->reader, cursor->position, false);
 	return 0;
 }
 
-int weft_replay_open(struct weft_topics *topics, const char *pattern, const struct weft_replay_opts *opts,
-		     struct weft_replay **out)
+int weft__replay_open(struct weft_topics *topics, const char *pattern, const struct weft_replay_opts *opts,
+		      const struct replay_scope *scope, struct weft_replay **out)
 {
 	struct weft_replay_opts full;
 	struct weft_replay *replay;
@@ -413,12 +445,18 @@ int weft_replay_open(struct weft_topics *topics, const char *pattern, const stru
 	replay->topics = topics;
 	replay->opts = full;
 	weft__cursor_init(&replay->cursor);
-	rc = start(replay, pattern);
+	rc = start(replay, pattern, scope);
 	if (rc < 0)
 		weft_replay_close(&replay);
 	else
 		*out = replay;
 	return rc;
+}
+
+int weft_replay_open(struct weft_topics *topics, const char *pattern, const struct weft_replay_opts *opts,
+		     struct weft_replay **out)
+{
+	return weft__replay_open(topics, pattern, opts, NULL, out);
 }
 
 void weft_replay_close(struct weft_replay **replay_ptr)

@@ -84,3 +84,18 @@ bool weft__selection_has_ended(struct replay_selection *selection, struct weft_t
 	selection->unlisted = search.is_listed ? 0 : selection->unlisted + 1;
 	return selection->unlisted == UNLISTED_CHECKS;
 }
+
+int weft__selection_find(struct weft_topics *topics, const char *pattern, const char *wanted, uint64_t *hash,
+			 char name[WEFT_NAME_MAX + 1])
+{
+	struct selection_search search = {.pattern = pattern, .wanted = weft__recording_hash(wanted)};
+
+	if (!weft__topics_recordings(topics, visit, &search))
+		return -WEFT_EAGAIN;
+	if (wanted ? !search.is_listed : !search.oldest)
+		return weft_set_error(WEFT_ENOENT, "no recording %s covers %s: see `weft topics recordings ls`",
+				      wanted ?: "with a name", pattern);
+	*hash = search.wanted ?: search.oldest;
+	snprintf(name, WEFT_NAME_MAX + 1, "%s", wanted ?: search.name);
+	return 0;
+}

@@ -23,6 +23,9 @@ enum selection_verdict {
 /* Judges an answer to the first request of a replay that names no recording, recorder or cursor. */
 enum selection_verdict weft__selection_judge(struct replay_selection *selection, struct weft_topics *topics,
 					     const char *pattern, const struct replay_answer *answer);
+/* Finds the recording of that name, or for NULL the oldest, if it covers the pattern. -WEFT_ENOENT, or -WEFT_EAGAIN before weftd answers. */
+int weft__selection_find(struct weft_topics *topics, const char *pattern, const char *wanted, uint64_t *hash,
+			 char name[WEFT_NAME_MAX + 1]);
 /* Call it about once a second. Returns true once each time that the recording ends. */
 bool weft__selection_has_ended(struct replay_selection *selection, struct weft_topics *topics, const char *pattern,
 			       uint64_t recording);

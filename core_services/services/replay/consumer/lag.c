@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "replay/consumer/lag.h"
+
+#include "replay/replay.h"
+
+#include <sys/param.h>
+
+#define PROBE_NS (2 * REPLAY_SECOND_NS)
+
+static int open_probe(struct weft_topics *topics, const struct consumer_group *group, uint64_t since_ns,
+		      struct weft_replay **out)
+{
+	const struct weft_replay_opts opts = {.size = sizeof opts, .since_ns = since_ns, .until_caught_up = true};
+
+	return weft__replay_open(topics, group->pattern, &opts, &(struct replay_scope){.recording = group->recording},
+				 out);
+}
+
+/* Gives the start of the first block with a message, or else the end of the log. */
+static int await_probe(struct weft_replay *probe, uint64_t deadline_ns, struct consumer_position *out)
+{
+	const struct weft_topic_message *message = NULL;
+	int rc;
+
+	while ((rc = weft_replay_next(probe, deadline_ns, &message)) == 0 && !message->publisher)
+		continue;
+	if (rc != 0 && rc != -WEFT_ECLOSED)
+		return rc;
+	*out = rc == 0 ? weft__replay_message_end(probe) : weft__replay_position(probe);
+	out->offset = 0;
+	return 0;
+}
+
+int weft__consumer_group_locate(struct weft_topics *topics, const struct consumer_group *group, uint64_t since_ns,
+				uint64_t deadline_ns, struct consumer_position *out)
+{
+	struct weft_replay *probe = NULL;
+	char why[512];
+	int rc = open_probe(topics, group, since_ns ?: UINT64_MAX, &probe) ?: await_probe(probe, deadline_ns, out);
+
+	if (rc == 0 && !since_ns) /* only the log's id was needed */
+		out->block = 0;
+	snprintf(why, sizeof why, "%s", weft_last_error());
+	weft_replay_close(&probe);
+	return rc < 0 ? weft_set_error(-rc, "%s", why) : 0;
+}
+
+static void set_metric(struct consumer_lag *lag, const struct consumer_group *group, struct consumer_position end)
+{
+	const struct weft_label label = {"group", group->ns + strlen(CONSUMER_NAMESPACES)};
+	const struct weft_metric_opts opts = {sizeof opts, "weft_consumer_lag_bytes", .label_count = 1,
+					      .labels = &label};
+	uint64_t lag_bytes = 0;
+
+	for (unsigned int i = 0; i < group->partition_count; i++)
+		lag_bytes = MAX(lag_bytes, consumer_lag_bytes(group->partitions[i].position, end));
+	if (lag->metric || weft_metric_open(&opts, &lag->metric) == 0)
+		weft_metric_set(lag->metric, (int64_t)lag_bytes);
+}
+
+void weft__consumer_lag_poll(struct consumer_lag *lag, struct weft_topics *topics, const struct consumer_group *group)
+{
+	struct consumer_position end = {0};
+	int rc;
+
+	if (replay_now() < lag->probe_ns)
+		return;
+	rc = (lag->probe ? 0 : open_probe(topics, group, UINT64_MAX, &lag->probe)) ?: await_probe(lag->probe, 0, &end);
+	if (rc == -WEFT_ETIMEDOUT)
+		return;
+	if (rc == 0)
+		set_metric(lag, group, end);
+	weft_replay_close(&lag->probe);
+	lag->probe_ns = replay_now() + PROBE_NS;
+}
+
+void weft__consumer_lag_close(struct consumer_lag *lag)
+{
+	weft_replay_close(&lag->probe);
+	weft_metric_close(&lag->metric);
+}

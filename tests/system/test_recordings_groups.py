@@ -1,0 +1,193 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Consumer groups (docs/guide/consumer-groups.md). consumer_sim explores their faults."""
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from access_helpers import NOBODY, USER
+from cluster import ask
+from harness import BUILD, SOURCE, eventually
+from replay_helpers import join, record, store
+from topic_helpers import numbers, subscribe
+
+pytestmark = pytest.mark.ci
+MEMBER = "weft", "sub", "t.>", "--group", "g"
+GROUPS = "weft", "topics", "groups"
+
+
+def show(host):
+    return json.loads(host.run(*GROUPS, "show", "g", "--json").stdout)
+
+
+def await_owners(host, count):
+    def balanced():
+        owners = [each["owner"] for each in show(host)["partitions"]]
+        return None not in owners and list(map(owners.count, set(owners))) == [len(owners) // count] * count
+    eventually(balanced)
+
+
+def publish_all(host, first, last):
+    for topic in "abcdef":
+        store(host, f"t.{topic}", numbers(last, first))
+
+
+def assert_handled_once(host, members, last):
+    eventually(lambda: show(host)["lag_bytes"] == 0)
+    outputs = [member.stdout.splitlines() for member in members]
+    assert sorted(sum(outputs, [])) == sorted(f"t.{topic} {n + 1}" for topic in "abcdef" for n in range(last))
+    for lines in outputs:
+        by_topic = sorted(map(str.split, lines), key=lambda line: line[0])
+        assert by_topic == sorted(by_topic, key=lambda line: (line[0], int(line[1])))
+
+
+def test_members_share_a_log_and_outlast_a_member_and_the_primary(cluster):
+    first, second = hosts = cluster.up(2, voters=1)
+    primary, _ = map(join, hosts)
+    members = [subscribe(host, "t.>", "--group", "g") for host in hosts]
+    await_owners(first, 2)
+    publish_all(first, 1, 100)
+    assert_handled_once(first, members, 100)
+    assert all(member.stdout for member in members)
+    members[0].kill()
+    primary.kill()
+    publish_all(second, 101, 200)
+    members.append(subscribe(first, "t.>", "--group", "g"))
+    await_owners(first, 2)
+    assert_handled_once(first, members, 200)
+    assert all(member.stop() == 0 and "missed" not in member.stderr for member in members[1:])
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("fault", ["stopped", "cut off"])
+def test_a_silent_member_is_replaced_and_joins_again(cluster, network, fault):
+    first, second = hosts = cluster.up(2, voters=1)
+    join(first)
+    members = [subscribe(host, "t.>", "--group", "g", "--session-timeout", "4s") for host in hosts]
+    await_owners(first, 2)
+    if fault == "stopped":
+        members[1].popen.send_signal(signal.SIGSTOP)
+    else:
+        network.block((first, second))
+    publish_all(first, 1, 10)
+    assert_handled_once(first, members[:1], 10)
+    members[1].popen.send_signal(signal.SIGCONT)
+    network.block()
+    await_owners(first, 2)
+    publish_all(first, 11, 20)
+    assert_handled_once(first, members, 20)
+
+
+def test_a_failing_message_is_named_holds_up_only_its_partition_and_can_be_skipped(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", "1\nbad\n3\n")
+    store(host, "t.b", "1\n")
+    member = host.start(*MEMBER, "--", "sh", "-c",
+                        '[ "$(cat)" != bad ] && echo $WEFT_MESSAGE_TOPIC $WEFT_MESSAGE_SEQUENCE')
+    member.expect("t.b 1")
+    stuck, = eventually(lambda: [each for each in show(host)["partitions"]
+                                 if each["failure"] and each["failure"]["attempts"] > 1])
+    assert stuck["failure"].items() >= {"topic": "t.a", "sequence": 2}.items() and "message 2" in member.stderr
+    assert "t.a" in host.run(*GROUPS, "show", "g").stdout
+    assert host.run(*GROUPS, "ls").stdout.splitlines()[1].split()[:6] == ["g", "t.>", "orders", "1", "16", "1"]
+    eventually(lambda: [each["value"] for each in ask(host, "stats", "weft_consumer_lag_bytes").get("series", [])]
+               == [stuck["lag_bytes"]])
+    host.run(*GROUPS, "skip", "g", stuck["partition"])
+    eventually(lambda: show(host)["lag_bytes"] == 0)
+    assert host.run(*GROUPS, "delete", "g", check=False).returncode == 4
+    assert member.stdout == "t.a 1\nt.b 1\nt.a 3\n"
+    host.run(*GROUPS, "reset", "g", "start")
+    eventually(lambda: member.stdout.count("t.b 1") == 2)
+
+
+def test_a_group_keeps_its_position_and_is_reset_and_deleted(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", numbers(5))
+    assert host.run(*MEMBER, "--count", 2, "--partitions", 64).stdout == numbers(2)
+    piped = host.start(*MEMBER, stdout=subprocess.PIPE)
+    os.read(piped.popen.stdout.fileno(), 1)
+    piped.popen.stdout.close()
+    assert piped.popen.wait(60) != 0
+    for status, command in [(1, "sub t.> --group g -- ./missing"), (4, "sub t.a --group g"), (3, "sub u --group h"),
+                            (4, "sub t.> --group g --partitions 2"), (2, "sub t.> --group h --partitions 65"),
+                            (2, f"sub t.> --group {'x' * 49}"), (2, "sub t.> --group g --cursor c"),
+                            (2, "sub t.> --group g --session-timeout 1ms"), (2, "sub t.> --group g true"),
+                            (3, "topics groups skip g 0"), (3, "topics groups show h")]:
+        assert host.run("weft", *command.split(), check=False).returncode == status, command
+    assert host.run(*MEMBER, "--count", 1).stdout == "3\n"
+    host.run(*GROUPS, "reset", "g", "end")
+    store(host, "t.a", "6\n")
+    assert host.run(*MEMBER, "--count", 1).stdout == "6\n"
+    host.run(*GROUPS, "reset", "g", "1h")
+    assert host.run(*MEMBER, "--count", 1).stdout == "1\n"
+    host.run(*GROUPS, "delete", "g")
+    assert ask(host, "topics", "groups", "ls") == {"groups": []}
+
+
+@pytest.mark.full
+def test_a_group_reports_what_has_expired_and_follows_a_new_log(cluster):
+    host, = cluster.up(1)
+    recorder = join(host, "--max-size", "64K")
+    host.run(*MEMBER, "--count", 0)
+    store(host, "t.a", numbers(20000))
+    late = host.run(*MEMBER, "--count", 1)
+    assert "deleted" in late.stderr and int(late.stdout) > 18000
+    assert recorder.stop() == 0
+    host.run("weft", "topics", "recordings", "end", "orders")
+    join(host, directory="new")
+    store(host, "t.a", numbers(2))
+    runs = [host.run(*MEMBER, "--count", 1) for _ in range(2)]
+    assert [(run.stdout, run.stderr.count("new log")) for run in runs] == [("1\n", 1), ("2\n", 0)]
+
+
+def test_python_and_c_continue_after_what_was_acknowledged(cluster):
+    host, = cluster.up(1)
+    record(host, "--name", "orders", pattern="orders.>")
+    store(host, "orders.a", numbers(3))
+    host.run(sys.executable, "-c", """if True:
+        import asyncio, weft
+        with weft.Consumer("billing", "orders.>") as consumer:
+            assert consumer.receive().data == b"1"
+            consumer.ack()
+            assert consumer.receive().data == b"2"
+            consumer.reject()
+            assert asyncio.run(consumer.receive_async()).data == b"2"
+            consumer.ack()
+            consumer.commit()
+            assert next(iter(consumer)).data == b"3"
+        """, env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    example = host.start(BUILD / "apps/examples/group_consumer")
+    example.expect("orders.a: 3")
+    assert example.stdout == "orders.a: 3\n"
+
+
+@pytest.mark.full
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs a second user")
+def test_a_member_needs_grants_for_its_group_and_its_topics(cluster, scratch):
+    (scratch / "rules").write_text(f'rules: [{{users: [{USER}], read: ["topic:t.a"], '
+                                   'write: ["config:weft.consumers.own*", "registry:weft.consumers.own*"]}]')
+    host, = cluster.up(1, "--rules", scratch / "rules", "--allowed-uids", USER)
+    join(host)
+    store(host, "t.a", numbers(2))
+    assert [host.run(*NOBODY, "sub", "t.a", "--group", "own", "--count", 1).stdout for _ in "12"] == ["1\n", "2\n"]
+    for pattern, group in ("t.a", "other"), ("t.>", "own2"):
+        refused = host.run(*NOBODY, "sub", pattern, "--group", group, check=False)
+        assert (refused.returncode, refused.stdout) == (1, "")
+    assert [each["name"] for each in ask(host, "topics", "groups", "ls")["groups"]] == ["own"]
+
+
+def test_a_stored_group_keeps_opening(cluster, scratch):
+    host, = cluster.up(1)
+    golden = SOURCE / "tests/core_services/replay"
+    shutil.copytree(golden / "golden-3", scratch / "log")
+    host.run("weft", "topics", "recordings", "set", "orders", "t.>")
+    host.run("weft", "config", "set", "-n", "weft.recordings", "--file", "log/view.yaml", "orders/view")
+    join(host, directory="log")
+    host.run("weft", "config", "import", "-n", "weft.consumers.g", golden / "consumer-group-1.yaml")
+    assert host.run(*MEMBER, "--count", 2).stdout == "2\n3\n"
