@@ -38,11 +38,19 @@ static bool waits_for_network(const struct topic_stream *stream)
 	return false;
 }
 
+/* A commit takes a sync, however fast the network is. */
+static bool waits_for_commit(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return topic_recording_hold(stream) <= stream->queue.first &&
+	       stream->recording.matches & core->recordings->replicated;
+}
+
 void weft__topic_scaling_sample(struct topic_core *core, struct topic_stream *stream)
 {
 	if (stream->zone != TOPIC_ZONE_NONE || stream->queue.first < stream->scaling.end)
 		return;
-	if (stream->scaling.end && core->now_ns - stream->scaling.full_ns < DRAIN_NS && waits_for_network(stream))
+	if (stream->scaling.end && (waits_for_commit(core, stream) ||
+				    (core->now_ns - stream->scaling.full_ns < DRAIN_NS && waits_for_network(stream))))
 		weft__topic_scale(core, stream);
 	stream->scaling = (struct topic_stream_scaling){stream->next, core->now_ns};
 }

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cluster import ask
-from harness import SOURCE, eventually
+from harness import BUILD, SOURCE, eventually
 from repair_helpers import path_of
 from replay_helpers import drain, join, record, reopen_upgrade, store
 from seeds import SEED
@@ -289,6 +289,27 @@ def test_a_primary_with_a_full_disk_hands_over(cluster, scratch):
     assert listing(host)["primary"] == spare.id
     host.run("mount", "-o", "remount,size=16m", disk)
     assert bool(drain(host, "--recorder", full.id) == numbers(20000))
+
+
+@pytest.mark.full
+@pytest.mark.skipif(not os.access("/dev/fuse", os.W_OK), reason="needs FUSE")
+def test_a_backup_gets_a_block_before_the_primary_syncs_and_keeps_it_if_that_fails(cluster, scratch):
+    host, = cluster.up(1)
+    backing, disk = scratch / "backing", scratch / "disk"
+    host.run("mkdir", backing, disk)
+    host.start(BUILD / "tests/core_services/storage/faulty_disk", backing, disk)
+    eventually(lambda: host.run("test", "-e", disk / ".fault", check=False).returncode == 0)
+    recorders = [join(host, "--copies", 2, directory=directory) for directory in (disk / "log", "backup")]
+    store(host, "t.a", "1\n")
+    host.run("sh", "-c", f"echo failing-sync >{disk}/.fault")
+    publisher = publish(host, "t.early")
+    publisher.finish(2, 2)
+    eventually(lambda: any(b"t.early" in path.read_bytes() for path in scratch.glob("backup/*.wal")))
+    recorders[0].expect("cannot be synced")
+    assert publisher.popen.poll() is None
+    host.run("sh", "-c", f"echo well >{disk}/.fault")
+    assert publisher.wait() == 0
+    assert [drain(host, "--recorder", recorder.id) for recorder in recorders] == [numbers(2)] * 2
 
 
 @pytest.mark.full

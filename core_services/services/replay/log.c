@@ -163,6 +163,8 @@ static int append(struct recording *log, const struct recording_block *blocks, s
 	for (const struct recording_block *block = blocks; rc == 0 && block < blocks + count; block++)
 		rc = weft__append_log_write(&log->writing, block->records.next, block->records.left_bytes,
 					    block->time_ns);
+	if (rc == 0 && log->before_sync)
+		log->before_sync(log, blocks);
 	rc = rc ?: weft__append_log_commit(&log->writing, true);
 	if (rc < 0) {
 		/* After a failed sync the next one may succeed without the data, so the retry goes to a new segment. */

@@ -51,6 +51,7 @@ struct recording {
 	uint64_t write_ns, written_ns;   /* how long the last append took, and when it ended */
 	struct append_log writing;       /* the last segment; not open after a start or an error */
 	struct append_log reading;
+	void (*before_sync)(struct recording *log, const struct recording_block *block); /* of an append; may be NULL */
 };
 
 typedef int recording_block_fn(const struct recording_block *block, void *user);

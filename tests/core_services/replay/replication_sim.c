@@ -92,6 +92,17 @@ static void send_range(void *user, uint64_t recorder, const struct replica_range
 			post(packet);
 }
 
+static bool forward_block(void *user, uint64_t recorder, const struct replica_range *range, const void *block)
+{
+	const struct node *from = user;
+
+	FOR_EACH_RECORDER(to)
+		if (to->id == recorder && to->side == from->side)
+			post((struct packet){RANGE, .to = recorder, .range = *range,
+					     .blocks = {*(const uint16_t *)block}});
+	return true;
+}
+
 /* The power may fail before any write, and so between any two. */
 static bool may_write(struct node *node)
 {
@@ -280,10 +291,13 @@ static void take_message(struct node *node)
 	if (sequence > node->progress[publisher]) {
 		*record = (struct record){publisher, sequence, .is_checkpoint = node->end % SEGMENT == 0};
 		memcpy(record->progress, node->progress, sizeof record->progress);
+		weft__replication_forward(&node->replica, node->end + 1, forward_block,
+					  &(uint16_t){(uint16_t)(world.record_count + 1)});
 		node->replica.is_disk_failing = !write_range(node,
 							     &(struct replica_range){.first = node->end,
 										     .to = node->end + 1},
 							     &(uint16_t){(uint16_t)(world.record_count + 1)});
+		world.record_count += node->replica.forwarded_end > node->end; /* only backups have the record */
 		if (node->replica.is_disk_failing)
 			return;
 		node->scanned[node->end - 1] = (uint16_t)++world.record_count;

@@ -23,6 +23,7 @@ MISTAKES = {
     "restored-view-is-trusted": (": saved->view;", ": config->view;"),
     "oldest-view-is-restored": ("a->saved_epoch > b->saved_epoch", "a->saved_epoch < b->saved_epoch"),
     "in-sync-set-is-not-saved": ("replica_is_newer(&replica->config, &log->config)", "false"),
+    "forwarded-block-is-replaced": ("replica->forwarded_end = end;", ""),
     "stale-read": ("replica->read_end = UINT64_MAX;", ""),
 }
 

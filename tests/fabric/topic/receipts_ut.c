@@ -249,10 +249,28 @@ static void a_session_that_connects_during_an_election_finds_the_primary(void)
 	name = "r";
 }
 
+static void the_window_scales_when_commits_limit_it(void)
+{
+	name = "r" RECORDING_REPLICATED;
+	begin(0, 1);
+	set_running(1, true);
+	for (unsigned int commits = 0; commits < 3; commits++) {
+		while (try_publish())
+			continue;
+		CU_ASSERT(commits || !(stream->flags & TOPIC_OFFER_SCALED));
+		record(1000);
+	}
+	CU_ASSERT(stream->flags & TOPIC_OFFER_SCALED);
+	CU_ASSERT(close_within(STEPS_MAX) && have_copies(1, published + 1, 1));
+	end(false);
+	name = "r";
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(every_message_gets_its_copies_while_recorders_come_and_go),
+		SUITE_CASE(the_window_scales_when_commits_limit_it),
 		SUITE_CASE(a_closed_publisher_waits_for_recorders_that_start_later),
 		SUITE_CASE(without_recorders_it_waits_once_and_then_fails),
 		SUITE_CASE(the_first_list_covers_the_messages_before_it),

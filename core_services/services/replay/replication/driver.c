@@ -144,6 +144,27 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 
 /* ---- the primary ---- */
 
+static bool send_block(void *user, uint64_t to, const struct replica_range *range, const void *block)
+{
+	struct replica_link *link = &((struct weft_recorder *)user)->link;
+	struct link_peer *peer = weft__replication_link_begin(link, to, range);
+
+	if (!peer || weft__replication_link_add_block(peer, block) < 0)
+		return false;
+	weft__replication_link_send(link, to, range);
+	return true;
+}
+
+static void forward(struct recording *log, const struct recording_block *block)
+{
+	struct weft_recorder *recorder = WEFT_CONTAINER_OF(log, struct weft_recorder, source.log);
+
+	if (!replica_may_append(&recorder->driver.replica)) /* a backup is copying */
+		return;
+	weft__replication_forward(&recorder->driver.replica, block->end, send_block, block);
+	(void)weft__replication_link_flush(&recorder->link);
+}
+
 /* needs_block: even an empty one. */
 static void append(struct weft_recorder *recorder, bool needs_block)
 {
@@ -191,6 +212,7 @@ static void take_over(struct weft_recorder *recorder)
 	if (driver->publishers_end < driver->replica.log.commit || weft__replication_lacks_progress(&driver->replica))
 		return;
 	driver->led_epoch = driver->replica.config.view.epoch;
+	recorder->source.log.before_sync = forward;
 	weft__append_log_close(&recorder->source.log.writing); /* so that its first block is a checkpoint */
 	weft_log(WEFT_LOG_INFO, "recorder", "is the primary of %s in epoch %" PRIu64, recorder->membership.name,
 		 driver->led_epoch);

@@ -123,6 +123,8 @@ static void enter_epoch(struct log_replica *replica)
 	if (replica->config.cluster == replica->log.config.cluster &&
 	    replica->config.version < replica->log.config.version)
 		return;
+	if (view->epoch != replica->log.config.view.epoch) /* after a failed save, it enters the same epoch again */
+		replica->forwarded_end = 0;
 	if (!reconcile(replica))
 		return;
 	if (leads && replica->log.end < view->base &&

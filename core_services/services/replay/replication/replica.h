@@ -135,6 +135,7 @@ struct log_replica {
 	struct replica_hole *holes;
 	size_t hole_count;
 	uint64_t inherited_end; /* of a primary's log when it took over */
+	uint64_t forwarded_end; /* of the last block that a primary sent before it was durable here */
 	uint64_t read_end;      /* the primary's commit offset after the last probe; UINT64_MAX: not known yet */
 	uint64_t now_ns, epoch_ns, primary_heard_ns, heartbeat_ns, propose_ns, disk_retry_ns;
 	uint64_t fetched_ns[REPLICA_FETCH_KINDS];
@@ -150,6 +151,14 @@ void weft__replication_configure(struct log_replica *replica, const struct repli
 void weft__replication_receive_status(struct log_replica *replica, const struct replica_status *status);
 void weft__replication_receive_range(struct log_replica *replica, const struct replica_range *range,
 				     const void *blocks);
+/*
+ * A primary calls it before it syncs a block that ends at `end`, so that the backups sync at the same time. send returns whether
+ * it has sent that block. If the sync fails, the primary appends nothing more in this epoch.
+ */
+void weft__replication_forward(struct log_replica *replica, uint64_t end,
+			       bool (*send)(void *user, uint64_t recorder, const struct replica_range *range,
+					    const void *block),
+			       const void *block);
 /* That process has ended, so nobody needs to wait for its timeout. */
 void weft__replication_peer_exited(struct log_replica *replica, uint64_t incarnation);
 void weft__replication_poll(struct log_replica *replica);
@@ -194,7 +203,8 @@ static inline bool replica_leads(const struct log_replica *replica)
 /* Whether the owner may acknowledge what it has appended, and append more. */
 static inline bool replica_may_append(const struct log_replica *replica)
 {
-	return replica->role == REPLICA_PRIMARY && replica->log.commit == replica->log.end;
+	return replica->role == REPLICA_PRIMARY && replica->log.commit == replica->log.end &&
+	       replica->forwarded_end <= replica->log.end;
 }
 
 static inline bool replica_is_listed(const uint64_t ids[REPLICAS_MAX], uint64_t recorder)

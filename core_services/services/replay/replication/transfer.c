@@ -127,6 +127,28 @@ static void answer(struct log_replica *replica, struct replica_peer *peer, enum 
 	replica->ops->send(replica->user, peer->status.recorder, &range);
 }
 
+void weft__replication_forward(struct log_replica *replica, uint64_t end,
+			       bool (*send)(void *user, uint64_t recorder, const struct replica_range *range,
+					    const void *block),
+			       const void *block)
+{
+	const struct replica_range range = {replica->recorder, replica->config.view.epoch, REPLICA_FETCH_TAIL,
+					    replica->log.end,  replica->log.end,           end};
+
+	if (replica->is_disk_failing) /* or each retry would cause an election */
+		return;
+	REPLICA_FOR_EACH_PEER(peer, replica) {
+		const struct replica_fetch *fetch = &peer->status.fetches[REPLICA_FETCH_TAIL];
+
+		if (replica_shares_epoch(replica, peer) && replica_is_running(replica, peer) &&
+		    fetch->source == replica->recorder && fetch->from == range.from &&
+		    send(replica->user, peer->status.recorder, &range, block)) {
+			peer->answered[REPLICA_FETCH_TAIL] = fetch->serial;
+			replica->forwarded_end = end;
+		}
+	}
+}
+
 /* is_answerable: the source has something to send, so silence means that a message was lost. */
 static void ask(struct log_replica *replica, enum replica_fetch_kind kind, struct replica_fetch next,
 		bool is_answerable)

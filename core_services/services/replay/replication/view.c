@@ -233,5 +233,8 @@ void weft__replication_lead(struct log_replica *replica)
 	for (size_t i = 0; i < replica->hole_count && !next->epoch; i++)
 		if (replica->holes[i].end > MAX(replica->log.commit, replica->inherited_end))
 			propose_election(replica);
+	/* Backups may have a block that this log lacks, and no other may take its offset in this epoch. */
+	if (replica->forwarded_end > replica->log.end && !next->epoch)
+		propose_election(replica);
 	review_in_sync(replica);
 }
