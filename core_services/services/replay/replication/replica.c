@@ -164,6 +164,8 @@ void weft__replication_receive_status(struct log_replica *replica, const struct 
 	if (status->recorder != view->primary || status->epoch != view->epoch)
 		return;
 	replica->primary_heard_ns = status->incarnation == view->incarnation ? replica->now_ns : 0;
+	if (!replica_has_view(&replica->config)) /* a restored view may name a primary that was deposed since */
+		return;
 	for (size_t i = 0; i < REPLICAS_MAX; i++)
 		if (status->probes[i] == replica->status.probe)
 			replica->read_end = MIN(replica->read_end, status->commit);
