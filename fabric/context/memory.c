@@ -204,6 +204,8 @@ static int grow(struct weft__context *context, size_t len_bytes)
 	struct weft_pool_stats pool;
 	size_t wanted;
 
+	if (context->ports[0] && (len_bytes >= context->memory.refused_bytes || failure->len_bytes))
+		weft__shm_report_empty_pool(context->ports[0]);
 	if (context->memory.is_growing)
 		return weft_set_error_static(WEFT_EAGAIN, GROWING);
 	if (failure->len_bytes && len_bytes >= failure->len_bytes &&
