@@ -14,13 +14,13 @@
 #define REPLY_MAX_BYTES (8u << 20)
 #define BATCH_WORK_US 20000
 
-struct request {
+struct render_request {
 	uint64_t key;
 	uint32_t reply_bytes, work_us;
 };
 
-struct call {
-	struct request request;
+struct render_call {
+	struct render_request request;
 	int64_t began_us;
 };
 
@@ -32,7 +32,7 @@ static unsigned int in_flight;
 /* It runs on all workers at once. */
 static void answer(struct weft_rx *rx, void *unused)
 {
-	struct request request = {0}; /* the health probe is empty */
+	struct render_request request = {0}; /* the health probe is empty */
 	void *reply;
 
 	(void)unused;
@@ -97,7 +97,7 @@ static void serve(unsigned int worker_count)
 
 static void on_reply(struct weft_rx *reply, int status, void *user)
 {
-	struct call *call = user;
+	struct render_call *call = user;
 
 	if (status == 0 && reply->len_bytes == call->request.reply_bytes &&
 	    is_intact(reply->data, reply->len_bytes, call->request.key))
@@ -108,14 +108,14 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	in_flight--;
 }
 
-static int start_call(struct weft_route *route, struct request request, uint64_t deadline_ns)
+static int start_call(struct weft_route *route, struct render_request request, uint64_t deadline_ns)
 {
-	struct call *call = malloc(sizeof *call);
+	struct render_call *call = malloc(sizeof *call);
 	int rc;
 
 	if (!call)
 		err(1, "malloc");
-	*call = (struct call){request, now_us()};
+	*call = (struct render_call){request, now_us()};
 	rc = weft_route_wait(route, deadline_ns);
 	if (rc == 0)
 		rc = weft_route_request(route, &request, sizeof request, deadline_ns, on_reply, call, NULL);
@@ -144,7 +144,7 @@ static void call(unsigned int pause_ms, unsigned int timeout_ms)
 	struct weft_route *route = open_route();
 
 	for (uint64_t key = 0; !is_stopping; key++) {
-		start_call(route, (struct request){key, sizes[key % (sizeof sizes / sizeof *sizes)], 0},
+		start_call(route, (struct render_request){key, sizes[key % (sizeof sizes / sizeof *sizes)], 0},
 			   weft_deadline_ms(timeout_ms));
 		while (in_flight)
 			weft_worker_turn(weft_control_worker(control), WEFT_NEVER);
@@ -159,7 +159,7 @@ static void batch(unsigned int count)
 
 	for (uint64_t key = 0; !is_stopping; poll_for(50))
 		while (in_flight < count && !is_stopping &&
-		       start_call(route, (struct request){key, 64, BATCH_WORK_US}, weft_deadline_ms(60000)) == 0)
+		       start_call(route, (struct render_request){key, 64, BATCH_WORK_US}, weft_deadline_ms(60000)) == 0)
 			key++;
 	weft_route_close(&route);
 }
