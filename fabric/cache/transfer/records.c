@@ -5,6 +5,7 @@
  *
  * A put that came after the removal must stay. A host that was cut off cannot tell which came first, so it asks the others for the
  * record's age. Each age is a lower bound. The origin's is exact if it has not restarted, since the removal ends when it sees the record.
+ * Another host can see the record after the removal has ended, so it counts from the origin's request if that came first.
  * The time of a put stays on disk until a later read of the records finds none for this host, so that the order outlasts a restart.
  */
 #include "transfer/transfer.h"
@@ -21,10 +22,10 @@
 
 struct removal_record {
 	struct weft_cache_removal removal;
-	bool predates_start; /* it was there when this member first saw the records */
+	bool is_witness; /* seen_ns lies within the removal */
 	bool is_applied;
 	uint64_t due_ns;    /* of the next question or erasure */
-	uint64_t seen_ns;   /* when this member first saw it */
+	uint64_t seen_ns;   /* when this member first knew of it */
 	uint64_t latest_ns; /* it was recorded no later than this */
 	uint64_t exact_ns;  /* from when latest_ns counts as exact */
 };
@@ -78,6 +79,25 @@ static void mark_applied(struct removal_record *record)
 
 /* ---- the age of a record ---- */
 
+/*
+ * The origin waits for every running host in a second pass, so that request arrives before the removal ends. The first pass is too
+ * early: it begins before the record is written.
+ */
+static uint64_t first_known_ns(const struct weft_cache_cluster *cluster, const struct weft_cache_removal *removal,
+			       uint64_t now_ns)
+{
+	uint64_t first_ns = now_ns;
+
+	for (size_t i = 0; removal->host != cluster->self && i < REMOVAL_REQUESTS_MAX; i++) {
+		const struct removal_request *request = &cluster->removal_requests[i];
+		uint64_t pass = request->tag - removal->serial;
+
+		if (request->origin == removal->origin && pass > 1 && pass <= REMOVAL_PASSES_MAX)
+			first_ns = MIN(first_ns, request->received_ns);
+	}
+	return first_ns;
+}
+
 static void ask_for_age(struct weft_cache_cluster *cluster, struct removal_record *record, uint64_t now_ns)
 {
 	const struct weft__transfer_message query = {.type = TRANSFER_AGE_QUERY,
@@ -113,7 +133,7 @@ void weft__records_on_age_query(struct weft_cache_cluster *cluster, uint64_t fro
 
 	if (!record)
 		return;
-	answer.flags = record->predates_start ? 0 : TRANSFER_WITNESS;
+	answer.flags = record->is_witness ? TRANSFER_WITNESS : 0;
 	answer.members[0] = record->removal.serial;
 	answer.members[1] = weft_worker_renew_now(cluster->worker) - record->seen_ns;
 	weft__transfer_send(cluster, from, &answer);
@@ -264,14 +284,17 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 
 		records[i] = known ? *known
 				   : (struct removal_record){.removal = removals[i],
-							     .predates_start = !cluster->records,
-							     .seen_ns = now_ns,
+							     .is_witness = cluster->records != NULL,
+							     .seen_ns = first_known_ns(cluster, &removals[i], now_ns),
 							     .latest_ns = now_ns,
 							     .exact_ns = WEFT_NEVER};
 	}
 	free(cluster->records);
 	cluster->records = records;
 	cluster->record_count = count;
+	for (size_t i = 0; i < count; i++) /* a removal has not waited for a host that it is recorded for */
+		if (find(cluster, cluster->self, records[i].removal.serial))
+			records[i].is_witness = false;
 	weft__records_on_timer(&cluster->records_timer, cluster);
 	if (!cluster->holder)
 		return 0;

@@ -15,7 +15,6 @@
 #define RECORD_INTERVAL_NS (3000 * TRANSFER_MS)
 #define AWAY_NS (30000 * TRANSFER_MS) /* after which a host without a record fails the removal */
 #define UNANSWERED_MAX 10
-#define PASSES_MAX 8
 
 struct removal_host {
 	uint64_t id;
@@ -65,6 +64,8 @@ void weft__removal_receive(struct weft_cache_cluster *cluster, uint64_t origin,
 	char name[WEFT_NAME_MAX + 1];
 	int rc;
 
+	cluster->removal_requests[cluster->removal_request_count++ % REMOVAL_REQUESTS_MAX] =
+		(struct removal_request){origin, message->tag, weft_worker_renew_now(cluster->worker)};
 	if (cluster->has_unreachable_blobs) /* silence makes an origin of any version record the removal */
 		return;
 	if (!cluster->holder)
@@ -104,10 +105,9 @@ static void finish(struct cache_removal *removal, int status)
 
 static void start_pass(struct cache_removal *removal)
 {
-	removal->tag = weft__transfer_unique(removal->cluster);
+	removal->tag = removal->serial + ++removal->pass_count; /* so that hosts can match requests to records */
 	removal->start_ns = weft_worker_now(removal->cluster->worker);
 	removal->has_found_copy = false;
-	removal->pass_count++;
 	for (struct removal_host *host = removal->hosts; host < removal->hosts + removal->count; host++)
 		if (!host->is_recorded)
 			*host = (struct removal_host){.id = host->id,
@@ -228,7 +228,7 @@ static void conclude(struct cache_removal *removal)
 		finish(removal, weft_set_error(-status, "cannot remove the blob from %s", failed.text));
 	else if (!removal->has_found_copy)
 		finish(removal, 0);
-	else if (removal->pass_count == PASSES_MAX)
+	else if (removal->pass_count == REMOVAL_PASSES_MAX)
 		finish(removal,
 		       weft_set_error(WEFT_EBUSY, "programs keep putting or fetching the blob; stop them first"));
 	else

@@ -22,6 +22,14 @@ enum weft__transfer_channel {
 	TRANSFER_CHANNELS,
 };
 
+#define REMOVAL_PASSES_MAX 8
+#define REMOVAL_REQUESTS_MAX 256
+
+/* Another host's request to remove a blob. It dates the removal's records, which can arrive later. */
+struct removal_request {
+	uint64_t origin, tag, received_ns;
+};
+
 struct weft_cache_cluster {
 	struct weft_worker *worker;
 	char worker_name[WEFT_NAME_MAX + 1];
@@ -55,6 +63,8 @@ struct weft_cache_cluster {
 	bool is_loading;                /* the holder was, at the last step */
 	struct removal_record *records; /* NULL until they are known */
 	size_t record_count;
+	struct removal_request removal_requests[REMOVAL_REQUESTS_MAX]; /* a ring of the latest */
+	size_t removal_request_count;
 	weft_cache_removal_fn *write_removal; /* may be NULL */
 	weft_cache_check_fn *check_removals;  /* may be NULL */
 	void *removals_user;

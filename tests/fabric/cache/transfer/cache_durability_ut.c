@@ -196,6 +196,40 @@ static void a_delayed_age_does_not_keep_a_removed_blob(void)
 	close_caches();
 }
 
+/* Host 2 sees the records only after host 0 has put a blob again, and the origin forgets their age. */
+static void remove_with_a_late_witness(bool is_cut_off)
+{
+	struct weft_blob_id before, after;
+
+	open_caches();
+	cut_off(0, true);
+	if (is_cut_off)
+		cut_off(2, true);
+	caches.of[2].is_cut_off = true; /* from the store */
+	before = put(0, 1, true);
+	after = put(0, 2, true);
+	pass(SECOND);
+	remove_everywhere(1, &before);
+	remove_everywhere(1, &after);
+	put_and_wait(0, 2);
+	pass(SECOND);
+	read_store(&caches.of[2]);
+	restart(1);
+	cut_off(2, false);
+	cut_off(0, false);
+	UNTIL(120 * SECOND, all_see(CACHES) && (is_cut_off || !caches.record_count));
+	pass(20 * SECOND);
+	CU_ASSERT(has_blob(0, &after) && is_on_disk(0, &after));
+	CU_ASSERT(is_cut_off || !has_blob(0, &before));
+	close_caches();
+}
+
+static void a_late_witness_does_not_remove_a_later_put(void)
+{
+	remove_with_a_late_witness(false);
+	remove_with_a_late_witness(true);
+}
+
 static void a_put_from_an_earlier_boot_yields_only_to_a_removal_in_this_one(void)
 {
 	struct weft_cache_holder *holder;
@@ -284,6 +318,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_put_outlasts_a_reboot_before_the_host_notices_a_partition),
 		SUITE_CASE(a_confirmed_put_yields_to_any_removal),
 		SUITE_CASE(a_delayed_age_does_not_keep_a_removed_blob),
+		SUITE_CASE(a_late_witness_does_not_remove_a_later_put),
 		SUITE_CASE(a_put_from_an_earlier_boot_yields_only_to_a_removal_in_this_one),
 		SUITE_CASE(a_version_is_released_only_when_the_next_has_all_its_copies),
 	};
