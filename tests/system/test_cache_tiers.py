@@ -14,8 +14,9 @@ from cluster import Cluster, ask
 from harness import Host, Process, eventually
 
 
-def serve(host: Host, *options: str) -> Process:
-    holder = host.start("weft", "cache", "serve", "--dir", host.directory / "disk", "--budget=4MiB", *options)
+def serve(host: Host, *options: str, **settings: dict[str, str]) -> Process:
+    holder = host.start("weft", "cache", "serve", "--dir", host.directory / "disk", "--budget=4MiB", *options,
+                        **settings)
     holder.expect("ready")
     return holder
 
@@ -122,6 +123,53 @@ def test_a_put_repairs_a_damaged_part_and_the_others_stay_readable(host: Host, s
     put(host, tree, "--pin", "--wait")
     host.run("cmp", part, tree / "0")
     assert holder.stop() == 0
+
+
+def test_a_command_cannot_overwrite_a_saved_file(host: Host, scratch: Path) -> None:
+    holder, tree = serve(host), make_tree(scratch, 1, 5 * MIB)
+    file, directory = (put(host, path, "--pin", "--wait") for path in (tree / "0", tree))
+    saved = scratch / f"disk/{file}.blob"
+    for blob, path in (file, "{}"), (directory, "{}/0"):
+        cache(host, "run", "--no-copy", blob, "--", "sh", "-c", f"cmp $0 {tree}/0 && (echo >>$0 || true)", path)
+        host.run("cmp", saved, tree / "0")
+    assert not saved.stat().st_mode & 0o222 and holder.stop() == 0
+
+
+def test_a_get_loads_a_blob_that_was_verified_while_memory_was_full(host: Host, scratch: Path) -> None:
+    holder = serve(host)
+    paths = {put(host, path, "--pin", "--wait"): path for path in (random_file(scratch, 3 * MIB + n) for n in (0, 1))}
+    assert holder.stop() == 0
+    holder = serve(host)
+    eventually(lambda: counter(host, "loaded_bytes") > 6 * MIB)
+    for blob, path in paths.items():
+        assert_gets(host, blob, path)
+        assert "in_memory" in state(host, blob)
+    assert holder.stop() == 0
+
+
+@pytest.mark.full
+def test_a_file_is_read_again_after_a_read_error(host: Host, scratch: Path, program: Callable[..., Path]) -> None:
+    holder, path = serve(host), random_file(scratch, MIB)
+    blob = put(host, path, "--pin", "--wait")
+    assert holder.stop() == 0
+    holder = serve(host, env={"LD_PRELOAD": str(program("fail_reads", "-shared", "-fPIC", "-U_FORTIFY_SOURCE")),
+                              "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
+    eventually(lambda: cache(host, "get", blob, "-o", "copy", check=False).returncode == 0)
+    assert_gets(host, blob, path)
+    assert "pinned" in state(host, blob) and holder.stop() == 0 and "cannot read its file" in holder.stderr
+
+
+@pytest.mark.ci
+def test_a_part_that_is_missing_at_the_start_is_fetched(cluster: Cluster, scratch: Path) -> None:
+    first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ["--cache-dir", scratch / "disk"]})
+    tree = make_tree(scratch, 1, MIB)
+    blob, _ = (put(host, tree, "--pin", "--wait") for host in (first, second))
+    part = max((scratch / "disk").iterdir(), key=lambda path: path.stat().st_size)
+    part.unlink()
+    cluster.restart(second, how=signal.SIGKILL)
+    eventually(part.exists)
+    assert "pinned" in state(second, blob)
+    assert_gets(second, blob, tree / "0", "--file=0", "--local")
 
 
 def test_one_file_of_a_directory_is_fetched_alone(cluster: Cluster, scratch: Path) -> None:

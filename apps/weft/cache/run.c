@@ -5,6 +5,7 @@
 #include "cache/passthrough.h"
 #include "cache/tree.h"
 
+#include <elf.h>
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
@@ -274,18 +275,58 @@ static int find_file(struct invocation *in, struct run_content *content)
 	return rc;
 }
 
+/* A file on the cache's disk has no seals, so root could overwrite it. Its mode or mount may also deny access. */
+static bool can_link(int fd, bool is_program)
+{
+	int seals = fcntl(fd, F_GET_SEALS);
+	char path[32];
+
+	if (seals > 0 && seals & ~F_SEAL_SEAL)
+		return true;
+	snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+	return faccessat(AT_FDCWD, path, W_OK, AT_EACCESS) < 0 &&
+	       faccessat(AT_FDCWD, path, is_program ? R_OK | X_OK : R_OK, AT_EACCESS) == 0;
+}
+
+static bool starts_with(const struct weft_blob *blob, const char *magic)
+{
+	return blob->size_bytes >= strlen(magic) && memcmp(blob->data, magic, strlen(magic)) == 0;
+}
+
+static bool can_link_all(const struct run_content *content)
+{
+	const struct weft_blob *blob = content->blob;
+	struct tree_source source = source_of(content);
+
+	if (!content->directory)
+		return can_link(weft_blob_fd(blob), starts_with(blob, ELFMAG) || starts_with(blob, "#!"));
+	for (size_t i = 0; i < tree_count(&source); i++) {
+		struct weft_cache_entry entry = tree_entry(&source, i);
+
+		if (entry.fd >= 0 && !can_link(entry.fd, entry.mode & S_IXUSR))
+			return false;
+	}
+	return true;
+}
+
 /* A copy that exists comes first, because it needs none of the directory's parts. */
 static int run_content(struct invocation *in, struct run_content *content)
 {
 	bool is_directory = weft_blob_is_directory(content->blob);
 	int rc;
 
+	if (in->no_copy) {
+		rc = open_directory(in, content);
+		if (rc < 0)
+			return cluster_status(rc);
+		in->no_copy = can_link_all(content);
+	}
 	if (!uses_path(in) || (in->no_copy && !is_directory))
 		return cluster_status(open_directory(in, content)) ?: run_from_memory(in, content);
 	rc = run_copied(in, content, in->copy || in->no_copy);
 	if (rc == -WEFT_EAGAIN && (rc = open_directory(in, content)) == 0 && (rc = run_mounted(in, content)) < 0)
 		rc = run_copied(in, content, true);
-	if (rc >= 0 || is_directory || in->copy)
+	if (rc >= 0 || is_directory || in->copy || !can_link_all(content))
 		return rc < 0 ? cluster_status(rc) : rc;
 	(void)command_error("warning: the blob gets a path in /proc, which realpath cannot resolve: %s",
 			    weft_last_error());

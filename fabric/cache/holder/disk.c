@@ -254,7 +254,7 @@ static void examine_directory(struct cache_disk *disk)
 	struct statvfs system = {0};
 	struct stat info;
 
-	disk->file_mode = fstat(disk->fd, &info) == 0 && !(info.st_mode & (S_IRWXG | S_IRWXO)) ? 0755 : 0700;
+	disk->file_mode = fstat(disk->fd, &info) == 0 && !(info.st_mode & (S_IRWXG | S_IRWXO)) ? 0555 : 0500;
 	(void)fstatvfs(disk->fd, &system);
 	disk->capacity_bytes = disk->budget_bytes ?: (uint64_t)system.f_blocks * system.f_frsize;
 }

@@ -53,6 +53,10 @@ void weft__blob_report_damage(struct cache_blob *blob, int status)
 		save_again(blob);
 	} else if (awaits_repair(blob, status)) {
 		weft__blob_set_integrity(blob, BLOB_DAMAGED);
+		/* Only a synced file is read again, because the page cache can hide a failed write. */
+		blob->load_status = status == -WEFT_EIO && blob->file->is_named ? status : 0;
+		blob->loaded_at = ++blob->file->holder->clock;
+		weft__disk_retry_later(blob->file->holder->disk);
 		weft__blob_recall(blob, true);
 		weft__disk_changed(blob, true);
 	} else {
@@ -93,7 +97,9 @@ void weft__blob_repair(struct cache_blob *blob, struct cache_file *file, uint64_
 {
 	struct directory_manifest manifest;
 
-	WEFT_ASSERT(blob->integrity == BLOB_DAMAGED && !blob->load);
+	WEFT_ASSERT(blob->integrity == BLOB_DAMAGED);
+	blob->load = NULL; /* abandons a retry of the old file */
+	blob->load_status = 0;
 	correct_size(blob, size_bytes);
 	weft__blob_move(blob, file, offset);
 	if (!blob->is_directory && file->data && weft__directory_parse(file->data + offset, size_bytes, &manifest) == 0)

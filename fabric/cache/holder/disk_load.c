@@ -105,6 +105,13 @@ static int add_entry(struct weft_cache_holder *holder, const struct disk_entry *
 
 	if (!owner.user)
 		return weft__holder_no_memory();
+	/*
+	 * A missing part is added, so that its directory stays pinned until verification has it fetched. Other missing files are not,
+	 * because a removal that cannot write the index deletes only the file.
+	 */
+	if (rc == -WEFT_EPROTO && holder->disk->is_member && entry->is_part && !entry->is_pinned && !entry->is_kept &&
+	    !result->manifest)
+		rc = 0;
 	if (!blob && rc == 0)
 		rc = weft__disk_file_create(holder, owner.user, result->size_bytes, true, &file);
 	if (blob) {

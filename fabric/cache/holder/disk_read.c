@@ -113,7 +113,8 @@ static void end(struct blob_load *load, int status)
 {
 	struct weft_cache_holder *holder = load->disk->holder;
 	struct cache_blob *blob = blob_of(load);
-	bool is_damaged = status == -WEFT_EPROTO || status == -WEFT_EIO;
+	bool was_damaged = blob && blob->integrity == BLOB_DAMAGED;
+	bool is_damaged = status == -WEFT_EPROTO || (status == -WEFT_EIO && !was_damaged);
 
 	continue_in(load, LOAD_ENDED);
 	if (holder->remote)
@@ -132,6 +133,9 @@ static void end(struct blob_load *load, int status)
 				   weft_last_error());
 		weft__blob_set_integrity(blob, blob->integrity); /* the others come first */
 		weft__disk_retry_later(load->disk);
+	} else if (was_damaged) {
+		weft__blob_set_integrity(blob, BLOB_INTACT);
+		weft__disk_changed(blob, true); /* its file counts against the budget again */
 	} else if (blob->integrity == BLOB_UNVERIFIED) {
 		weft__blob_set_integrity(blob, BLOB_INTACT);
 	}
@@ -243,6 +247,9 @@ static int open_for_clients(struct blob_load *load, struct cache_file *file)
 	file->modified = load->modified;
 	if (!load->owns_fd)
 		return 0;
+	/* A get uses an open file as it is, and would not bring the blob into memory. */
+	if (load->mode != LOAD_FOR_CLIENT && file->size_bytes <= holder->stats.share_bytes)
+		return 0;
 	if (holder->stats.files >= holder->files_max / (load->mode == LOAD_FOR_CLIENT ? 1 : 2))
 		return load->mode != LOAD_FOR_CLIENT
 			       ? 0
@@ -284,7 +291,7 @@ int weft__blob_load(struct cache_blob *blob, enum load_mode mode, uint64_t since
 	struct weft_cache_holder *holder = blob->file->holder;
 	struct blob_load *load;
 
-	WEFT_ASSERT(blob->integrity != BLOB_DAMAGED);
+	WEFT_ASSERT(blob->integrity != BLOB_DAMAGED || mode == LOAD_VERIFY);
 	if (blob->load_status < 0 && blob->loaded_at > since)
 		return weft_set_error(WEFT_EIO, "cannot read the blob from %.300s: %s", holder->disk->path,
 				      weft_error_text(blob->load_status));
@@ -310,12 +317,27 @@ uint64_t weft__blob_loaded_bytes(const struct cache_blob *blob)
 	return atomic_load_explicit(&blob->load->read_bytes, memory_order_relaxed);
 }
 
+/* A read error may be transient. The blob stays damaged during the retry, so that a fetch of it continues. */
+static void retry_failed_read(struct cache_disk *disk)
+{
+	WEFT_LIST_FOR_EACH(at, &disk->damaged) {
+		struct cache_blob *blob = WEFT_CONTAINER_OF(at, struct cache_blob, integrity_link);
+
+		if (!weft_list_empty(&disk->loads))
+			return;
+		if (blob->load_status < 0 && blob->loaded_at <= disk->retried_at &&
+		    weft__blob_load(blob, LOAD_VERIFY, disk->retried_at) != -WEFT_EAGAIN)
+			weft__disk_retry_later(disk);
+	}
+}
+
 void weft__disk_scrub(struct cache_disk *disk)
 {
 	if (weft_list_empty(&disk->loads) && !weft_list_empty(&disk->unverified) &&
 	    weft__blob_load(WEFT_CONTAINER_OF(disk->unverified.next, struct cache_blob, integrity_link), LOAD_PREFETCH,
 			    disk->retried_at) != -WEFT_EAGAIN)
 		weft__disk_retry_later(disk);
+	retry_failed_read(disk);
 }
 
 void weft__disk_loads_stop(struct cache_disk *disk)

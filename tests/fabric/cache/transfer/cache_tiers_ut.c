@@ -95,6 +95,7 @@ static void damage(unsigned int host, unsigned int blob)
 	int fd;
 
 	(void)snprintf(path, sizeof path, "%s/%s", caches.of[host].directory, disk_blob_name(&ids[blob], name));
+	OK(chmod(path, S_IRWXU));
 	fd = open(path, O_WRONLY | O_CLOEXEC);
 	CU_ASSERT(draw(2) ? ftruncate(fd, offset) == 0 : pwrite(fd, &wrong, 1, offset) == 1);
 	close(fd);
