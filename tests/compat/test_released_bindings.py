@@ -62,8 +62,6 @@ def test_elixir(old_source: Path, scratch: Path) -> None:
     tests = scratch / package / "test/cluster/cluster_test.exs"
     for old, new in SUPERSEDED_ELIXIR.items() if is_0_3(old_source) else ():
         tests.write_text(tests.read_text().replace(old, new))
-    with (scratch / package / "test/test_helper.exs").open("a") as helper:  # 0.4.0 names a list by its text
-        helper.write("Application.put_env(:foundation, :names, :text)\n")
     env = {**BEAM, "MIX_ENV": "test", "MIX_HOME": str(scratch / "mix")}
     run("env", "--chdir", scratch / package, "mix", "test", env=env)
     run(scratch / script / "cluster", BUILD, "--only", "cluster:quick", "test/cluster", env=env)

@@ -401,6 +401,50 @@ defmodule Foundation.NodesTest do
     assert failure(Error.report(Error.new(:timeout), cause: :bank)) == :invalid_argument
   end
 
+  test "a name does not reach the owner of another term with the same text", context do
+    {mine, other} = {["t1", "23"], ["t12", "3"]}
+    start_server(context.server, mine)
+
+    for peer <- [context.server, context.client, context.stranger] do
+      run(peer, fn ->
+        assert ProcessRegistry.whereis_name(other) == :undefined
+        assert {:error, %{error_type: :not_found}} = Messages.call(via(other), :self, @wait)
+        assert {:error, %{error_type: :conflict}} = ProcessRegistry.register_global(other, self())
+        assert ProcessRegistry.unregister_global(other) == :ok
+        for name <- [mine, "t123"], do: assert(Messages.call(via(name), {:echo, 1}, @wait) == {:ok, 1})
+      end)
+    end
+
+    assert ExUnit.CaptureLog.capture_log(fn -> :no = ProcessRegistry.register_name(other, self()) end) =~ "same text"
+    assert ProcessRegistry.register_global(["u1", "2"], self()) == :ok
+    assert failure(ProcessRegistry.register_global(["u", "12"], self())) == :conflict
+  end
+
+  test "a list finds a name that is registered as its text, as BEAMs before 0.5.0 do it", context do
+    start_server(context.server, "room-7")
+    assert Messages.call(via(["room-", "7"]), {:echo, 1}, @wait) == {:ok, 1}
+    assert failure(ProcessRegistry.register_global(["room-", "7"], self())) == :conflict
+  end
+
+  test "services with the same text keep their own instances", context do
+    services =
+      for name <- [["s1", "23"], ["s12", "3"], %URI{path: "s123"}] do
+        to = start_server(context.server)
+        pid = run(context.server, fn -> GenServer.whereis(to) end)
+        assert run(context.server, fn -> Discovery.register_service(name, pid, capabilities: [:gpu]) end) == :ok
+        {name, pid}
+      end
+
+    for {name, pid} <- services, peer <- [context.client, context.stranger], _turn <- 1..3 do
+      run(peer, fn ->
+        assert {:ok, [%{pid: ^pid, capabilities: ["gpu"]}]} = Discovery.discover_services(service_type: name)
+        assert Messages.call({:service, name}, :self, @wait) == {:ok, pid}
+      end)
+    end
+
+    assert Discovery.register_service(["no", "room"], self(), capabilities: [String.duplicate("a", 255)]) == :ok
+  end
+
   test "a storm of one error hides no other" do
     {:ok, _} = Error.report(Error.new(:data_corruption), [service: :rare] ++ @wait)
     for _ <- 1..1100, do: {:ok, _} = Error.report(Error.new(:timeout), [service: :storm] ++ @wait)

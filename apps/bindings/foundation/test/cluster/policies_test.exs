@@ -42,7 +42,9 @@ defmodule Foundation.PoliciesTest do
     assert summary =~ "shop/web from 1 to 3"
 
     # An action that is in force is listed whatever its age.
-    assert {:ok, %{recommendations: all, missing: []}} = Foundation.Telemetry.get_recommendations([window: 0] ++ @wait)
+    assert {:ok, %{recommendations: all, missing: [], truncated: false}} =
+             Foundation.Telemetry.get_recommendations([window: 0] ++ @wait)
+
     assert [%{summary: ^summary, evidence: [_ | _]}] = Enum.filter(all, &(&1.policy == :scale))
     assert elem(weft(~w(advise --timeout 60s)), 0) =~ summary
     assert failure(Foundation.Telemetry.get_recommendations(since: 1)) == :invalid_argument

@@ -118,18 +118,13 @@ defmodule Foundation.Cluster.StandaloneTest do
     encode = &Foundation.Cluster.Name.encode/1
     assert Enum.map([:a, "a", ~c"a", 7, Shop.Cart], encode) == ~w(a a a 7 Elixir.Shop.Cart)
     assert encode.({:room, %{"id" => [7], b: 1.5}}) == "term-jjnbvqvdsgvqp56xvvplcjq77e6rtq5q2twkhytaonwcug3dcbrq"
-    assert encode.(~D[2020-01-02]) == "2020-01-02"
+    assert Enum.map([["room-", "7"], ~D[2020-01-02]], encode) == ~w(room-7 2020-01-02)
     on_exit(fn -> Application.delete_env(:foundation, :names) end)
-    Application.put_env(:foundation, :names, :text)
-    assert encode.(["room-", "7"]) == "room-7"
     Application.put_env(:foundation, :names, :exact)
-    assert length(Enum.uniq_by([7, "7", :"7", ~c"7"], encode)) == 4
+    assert length(Enum.uniq_by([7, "7", :"7", ~c"7", ["7"], ["", "7"]], encode)) == 6
     Application.delete_env(:foundation, :names)
 
     names = [
-      ["t12", "3"],
-      ["t1", "23"],
-      %URI{path: "t123"},
       [:a],
       [-1],
       <<1::3>>,

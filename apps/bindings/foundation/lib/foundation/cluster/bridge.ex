@@ -54,7 +54,7 @@ defmodule Foundation.Cluster.Bridge do
 
     * `:owner`, by default the caller, and `:key`, under which `close/2` finds it. Opening a key twice has no effect.
     * `:exclusive`: opening a key twice gives `:conflict` instead.
-    * `:name`, the registry name that it holds.
+    * `:name`, the registry name that it holds, and `:digest`, that of the term behind the name.
     * `:on_open`, `:on_event` and `:on_lost`, which run in the bridge and must not block.
     * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
     * `:on_conflict`, for a unique name: take it again when it is lost, and run this whenever it is found taken.
@@ -62,7 +62,7 @@ defmodule Foundation.Cluster.Bridge do
   """
   @spec open(atom(), [argument()] | (() -> [argument()]), keyword()) :: result()
   def open(op, args, opts) do
-    keys = [:owner, :key, :exclusive, :name, :on_open, :on_event, :on_lost, :on_conflict, :reopen, :passive]
+    keys = [:owner, :key, :exclusive, :name, :digest, :on_open, :on_event, :on_lost, :on_conflict, :reopen, :passive]
     handle = opts |> Keyword.take(keys) |> Map.new()
     with {:ok, _id, rows} <- submit(op, args, opts, Map.put(handle, :handle, true)), do: {:ok, rows}
   end
@@ -74,8 +74,8 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   @doc "Stops trying to take a lost unique name again."
-  @spec abandon(String.t()) :: :ok | Cluster.error()
-  def abandon(name), do: request(__MODULE__, {:abandon, name})
+  @spec abandon(String.t(), String.t() | nil) :: :ok | Cluster.error()
+  def abandon(name, digest), do: request(__MODULE__, {:abandon, name, digest})
 
   @doc "Whether a local process has this registry name, as far as this BEAM knows. An instance must also be healthy."
   @spec holds?(String.t(), pid()) :: boolean()
@@ -155,6 +155,9 @@ defmodule Foundation.Cluster.Bridge do
   @impl true
   def handle_call({:submit, request}, from, state) do
     case request.key && find(state, request.key) do
+      {_id, %{digest: digest}} when is_binary(digest) and is_binary(request.digest) and digest != request.digest ->
+        {:reply, Cluster.error(:conflict, "the process has another name with the same text: use tuples"), state}
+
       {id, _request} when is_map_key(state.lost, id) ->
         handle_call({:submit, request}, from, remove(state, id, nil))
 
@@ -177,8 +180,8 @@ defmodule Foundation.Cluster.Bridge do
   def handle_call(:joined?, _from, state), do: {:reply, state.active, state}
   def handle_call({:port, key}, _from, state), do: {:reply, state.requests[state.keys[key]][:port], state}
 
-  def handle_call({:abandon, name}, _from, state) do
-    ids = for {id, ^name} <- state.lost, do: id
+  def handle_call({:abandon, name, digest}, _from, state) do
+    ids = for {id, ^name} <- state.lost, Cluster.Name.digests_match?(state.requests[id].digest, digest), do: id
     {:reply, :ok, Enum.reduce(ids, state, &remove(&2, &1, nil))}
   end
 

@@ -98,9 +98,14 @@ defmodule Foundation.Cluster.Destination do
   defp targets(%Instance{} = instance, _opts), do: {:ok, [target(instance)], []}
 
   defp targets({:service, name}, opts) do
-    case Discovery.find([service_type: Name.encode(name)], opts) do
+    # The condition covers the whole registry name, which another term with the same text may share.
+    with {:ok, [_ | _] = instances} <- Discovery.find_service(name, [], opts),
+         {:ok, all} <- if(Name.digest(name), do: Discovery.find_service(Name.encode(name), [], opts), else: {:ok, []}) do
+      others = Enum.reject(all, &Name.digests_match?(&1.digest, Name.digest(name)))
+      covered = Enum.sort_by(instances ++ others, & &1.token)
+      {:ok, Enum.map(instances, &target/1), condition("services", name, "healthy", covered)}
+    else
       {:ok, []} -> Cluster.error(:not_found, "the service #{inspect(name)} has no healthy instance that fits")
-      {:ok, instances} -> {:ok, Enum.map(instances, &target/1), condition("services", name, "healthy", instances)}
       error -> error
     end
   end

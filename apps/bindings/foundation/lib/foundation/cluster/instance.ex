@@ -4,15 +4,16 @@ defmodule Foundation.Cluster.Instance do
   A process that is registered in the cluster.
 
   `pid` is `nil` if the process is in another BEAM that has no node name, or is no Erlang process.
-  `Foundation.BEAM.Channels` can reach an instance in any BEAM.
+  `Foundation.BEAM.Channels` can reach an instance in any BEAM. `digest` distinguishes lists and structs with the same `name`.
   """
   alias Foundation.Cluster
   alias Foundation.Cluster.{Bridge, Term}
 
-  defstruct [:name, :token, :pid, :node, :beam, :endpoint, :member, :health_status, :weight, capabilities: []]
+  defstruct [:name, :digest, :token, :pid, :node, :beam, :endpoint, :member, :health_status, :weight, capabilities: []]
 
   @type t :: %__MODULE__{
           name: String.t(),
+          digest: String.t() | nil,
           token: pos_integer(),
           pid: pid() | nil,
           node: node() | nil,
@@ -25,6 +26,16 @@ defmodule Foundation.Cluster.Instance do
         }
 
   @draining 4
+  @digest_prefix "foundation.term="
+  @capabilities_max_bytes 255
+
+  # The name's digest is stored as a capability, which older BEAMs and port programs accept. The program's own come first.
+  @doc false
+  @spec encode_capabilities(list(), String.t() | nil) :: String.t()
+  def encode_capabilities(capabilities, digest) do
+    all = digest && Enum.join(capabilities ++ [@digest_prefix <> digest], ",")
+    if all && byte_size(all) <= @capabilities_max_bytes, do: all, else: Enum.join(capabilities, ",")
+  end
 
   @doc false
   @spec endpoint(pid()) :: String.t()
@@ -84,14 +95,18 @@ defmodule Foundation.Cluster.Instance do
   @doc false
   @spec from_row(list()) :: t()
   def from_row([_change, name, token, endpoint, capabilities, member, conditions, weight, _load]) do
+    {digests, capabilities} =
+      capabilities |> String.split(",", trim: true) |> Enum.split_with(&String.starts_with?(&1, @digest_prefix))
+
     instance = %__MODULE__{
       name: name |> String.split("/") |> List.last(),
+      digest: List.last(for @digest_prefix <> digest <- digests, do: digest),
       token: token,
       endpoint: endpoint,
       member: member,
       health_status: health(conditions),
       weight: weight,
-      capabilities: String.split(capabilities, ",", trim: true)
+      capabilities: capabilities
     }
 
     case String.split(endpoint, " ") do

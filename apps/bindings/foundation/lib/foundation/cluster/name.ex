@@ -7,7 +7,7 @@ defmodule Foundation.Cluster.Name do
   @doc "Text that the registry takes stays as it is, so encoding twice changes nothing. Anything else is hashed."
   @spec encode(term()) :: String.t()
   def encode(name) do
-    case is_binary(name) or as_text?(name, Application.get_env(:foundation, :names, :simple)) do
+    case is_binary(name) or as_text?(name, Application.get_env(:foundation, :names, :text)) do
       true when is_atom(name) -> encode(to_string(name))
       true -> if (text = to_string(name)) =~ ~r/\A[-._a-zA-Z0-9]{1,64}\z/, do: text, else: hash(name)
       false -> hash(name)
@@ -17,11 +17,20 @@ defmodule Foundation.Cluster.Name do
     _ in [ArgumentError, UnicodeConversionError, Protocol.UndefinedError] -> hash(name)
   end
 
-  defp as_text?(_name, :exact), do: false
+  @doc "Distinguishes lists and structs that `encode/1` maps to the same text. It is `nil` for all other names."
+  @spec digest(term()) :: String.t() | nil
+  def digest(name) do
+    if is_struct(name) or (is_list(name) and not :io_lib.char_list(name)) do
+      hash = hash(name)
+      if encode(name) != hash, do: binary_part(hash, byte_size("term-"), 16)
+    end
+  end
 
-  # Two nested lists or structs can have the same text.
-  defp as_text?(name, :simple),
-    do: is_atom(name) or is_number(name) or :io_lib.char_list(name) or is_struct(name, Date)
+  @doc "Whether two names with the same encoding are one name. Plain text and BEAMs before 0.5.0 have no digest."
+  @spec digests_match?(String.t() | nil, String.t() | nil) :: boolean()
+  def digests_match?(a, b), do: a == nil or b == nil or a == b
+
+  defp as_text?(_name, :exact), do: false
 
   # Asking the protocol about other terms searches the code path each time, unless it is consolidated.
   defp as_text?(name, :text), do: is_atom(name) or is_number(name) or is_list(name) or is_struct(name)

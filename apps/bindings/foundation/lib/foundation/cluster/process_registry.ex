@@ -8,12 +8,13 @@ defmodule Foundation.Cluster.ProcessRegistry do
   import Kernel, except: [send: 2]
   require Logger
   alias Foundation.Cluster
-  alias Foundation.Cluster.{Bridge, Inbox, Instance, Proxy, Relay, Retry}
+  alias Foundation.Cluster.{Bridge, Inbox, Instance, Name, Proxy, Relay, Retry}
 
   @timeout_ms 5_000
 
   @doc """
-  Gives a local process the name until it exits. The error `:conflict` means that another has it.
+  Gives a local process the name until it exits. The error `:conflict` means that another has it, or that a
+  different term with the same text is registered.
 
   The process gets `{:global_name_lost, name, error}` if its host was cut off for so long that the name was freed.
   """
@@ -23,7 +24,9 @@ defmodule Foundation.Cluster.ProcessRegistry do
   defp register(name, pid, opts) do
     full = Cluster.registry_name("processes", name)
     opts = [owner: pid, name: full, key: {full, pid}, on_lost: &Kernel.send(pid, {:global_name_lost, name, &1})] ++ opts
-    with {:ok, _} <- Bridge.open(:register, [full, :unique, Instance.endpoint(pid), "", 100], opts), do: :ok
+    digest = Name.digest(name)
+    args = [full, :unique, Instance.endpoint(pid), Instance.encode_capabilities([], digest), 100]
+    with {:ok, _} <- Bridge.open(:register, args, [digest: digest] ++ opts), do: :ok
   end
 
   @doc "The owner's pid. Sending to one in another BEAM needs Erlang distribution."
@@ -56,18 +59,24 @@ defmodule Foundation.Cluster.ProcessRegistry do
   @doc false
   @spec find(term(), keyword(), ([Instance.t()] -> boolean())) :: {:ok, Instance.t()} | Cluster.error()
   def find(name, opts, final?) do
-    case Instance.list(Cluster.registry_name("processes", name), Keyword.take(opts, [:timeout]), final?) do
-      {:ok, [instance | _]} -> {:ok, instance}
-      {:ok, []} -> Cluster.error(:not_found, "no process has the name #{inspect(name)}")
-      error -> error
+    {full, digest} = {Cluster.registry_name("processes", name), Name.digest(name)}
+    owners = &for(instance <- &1, Name.digests_match?(instance.digest, digest), do: instance)
+
+    with {:ok, instances} <- Instance.list(full, Keyword.take(opts, [:timeout]), &final?.(owners.(&1))) do
+      case owners.(instances) do
+        [instance | _] -> {:ok, instance}
+        [] -> Cluster.error(:not_found, "no process has the name #{inspect(name)}")
+      end
     end
   end
 
   @doc "Frees the name if a process of this BEAM has it."
   @spec unregister_global(term()) :: :ok | Cluster.error()
   def unregister_global(name) do
-    case with(:ok <- Bridge.abandon(Cluster.registry_name("processes", name)), do: lookup_instance(name)) do
-      {:ok, %Instance{pid: pid}} -> Bridge.close({Cluster.registry_name("processes", name), pid})
+    full = Cluster.registry_name("processes", name)
+
+    case with(:ok <- Bridge.abandon(full, Name.digest(name)), do: lookup_instance(name)) do
+      {:ok, %Instance{pid: pid}} -> Bridge.close({full, pid})
       {:error, %{error_type: :not_found}} -> :ok
       error -> error
     end
@@ -84,14 +93,25 @@ defmodule Foundation.Cluster.ProcessRegistry do
 
     case with(:ok <- Inbox.listen(pid), do: register(name, pid, on_conflict: on_conflict)) do
       :ok -> :yes
-      {:error, %{error_type: :conflict}} -> :no
+      {:error, %{error_type: :conflict}} -> refuse(name)
       {:error, error} -> warn("register", name, error, :no)
+    end
+  end
+
+  # OTP reports a collision of two terms as {:already_started, :undefined}, which explains nothing.
+  defp refuse(name) do
+    with digest when digest != nil <- Name.digest(name),
+         {:ok, owner} <- lookup_instance(Name.encode(name)),
+         false <- Name.digests_match?(owner.digest, digest) do
+      warn("register", name, %{message: "another name has the same text: use tuples, or set names: :exact"}, :no)
+    else
+      _ -> :no
     end
   end
 
   # The conflict may be with the process's own earlier registration, which the cluster has yet to remove.
   defp resolve_conflict(name, pid) do
-    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(name) do
+    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(Name.encode(name)) do
       Logger.warning("Foundation kills #{inspect(pid)}, because another process has taken its name #{inspect(name)}")
       Process.exit(pid, :kill)
     end

@@ -15,10 +15,11 @@ defmodule Foundation.Cluster.ServiceMesh do
   def register_mesh_service(service, pid, opts \\ []) when is_pid(pid) do
     opts = Cluster.take_options(opts, [:capabilities, :weight, :timeout])
     name = Cluster.registry_name("services", service)
-    capabilities = opts[:capabilities] |> List.wrap() |> Enum.join(",")
+    digest = Cluster.Name.digest(service)
+    capabilities = opts[:capabilities] |> List.wrap() |> Instance.encode_capabilities(digest)
     args = [name, :watched, Instance.endpoint(pid), capabilities, Keyword.get(opts, :weight, 100)]
     handle = [owner: pid, name: name, key: {name, pid}, reopen: true] ++ Keyword.take(opts, [:timeout, :weight])
-    with {:ok, _} <- Bridge.open(:register, args, handle), do: :ok
+    with {:ok, _} <- Bridge.open(:register, args, [digest: digest] ++ handle), do: :ok
   end
 
   @spec unregister_mesh_service(term(), pid()) :: :ok | Cluster.error()
@@ -40,11 +41,11 @@ defmodule Foundation.Cluster.ServiceMesh do
   @spec route(term(), Discovery.criteria(), keyword()) :: {:ok, Instance.t()} | Cluster.error()
   def route(service, context, opts) do
     context = Cluster.take_options(context, [:capability, :capabilities, :nodes, :strategy])
-    criteria = context |> Map.new() |> Map.merge(%{service_type: Cluster.Name.encode(service), health_status: :healthy})
+    {strategy, criteria} = context |> Map.new() |> Map.pop(:strategy, :round_robin)
 
-    case Discovery.find(Map.delete(criteria, :strategy), opts) do
+    case Discovery.find_service(service, Map.to_list(criteria), opts) do
       {:ok, []} -> Cluster.error(:not_found, "the service #{inspect(service)} has no healthy instance that fits")
-      {:ok, instances} -> pick(Map.get(criteria, :strategy, :round_robin), service, instances)
+      {:ok, instances} -> pick(strategy, service, instances)
       error -> error
     end
   end

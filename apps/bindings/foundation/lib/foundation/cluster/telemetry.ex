@@ -135,10 +135,10 @@ defmodule Foundation.Cluster.Telemetry do
   What `weft advise` lists, except what is resolved: the latest decision of each policy on each subject, oldest first.
 
   It covers the last `:window` milliseconds (default 24 hours), and older actions that are still in force. `missing`
-  names the hosts that did not answer within `:timeout`.
+  names the hosts that did not answer within `:timeout`, and `truncated` says that older decisions are left out.
   """
   @spec get_recommendations(keyword()) ::
-          {:ok, %{recommendations: [Policy.decision()], missing: [String.t()]}} | Cluster.error()
+          {:ok, %{recommendations: [Policy.decision()], missing: [String.t()], truncated: boolean()}} | Cluster.error()
   def get_recommendations(opts \\ []) do
     now = System.os_time(:millisecond)
 
@@ -146,7 +146,8 @@ defmodule Foundation.Cluster.Telemetry do
          {:ok, report} <- Policy.findings(Policy.all(), Keyword.put(opts, :window, now)) do
       since = now - Keyword.get(opts, :window, 86_400_000)
       current? = &(&1.outcome == :applied or DateTime.to_unix(&1.time, :millisecond) >= since)
-      {:ok, %{recommendations: Enum.filter(report.decisions, current?), missing: report.missing}}
+      current = Enum.filter(report.decisions, current?)
+      {:ok, %{recommendations: current, missing: report.missing, truncated: report.truncated}}
     end
   end
 

@@ -31,6 +31,11 @@ defmodule Foundation.Distributed.Discovery do
     end
   end
 
+  # As a criterion, the name nil or false would not select a service.
+  @doc false
+  @spec find_service(term(), keyword(), keyword()) :: {:ok, [Instance.t()]} | Cluster.error()
+  def find_service(name, criteria, opts), do: find([service_type: name || Name.encode(name)] ++ criteria, opts)
+
   defp list(criteria, opts, final?) do
     with :ok <- Cluster.check_options(health_status: criteria.health_status),
          {:ok, instances} <- Instance.list(scope(criteria), Keyword.take(opts, [:timeout]), final?),
@@ -82,6 +87,7 @@ defmodule Foundation.Distributed.Discovery do
 
     %{
       service_type: criteria[:service_type] && Name.encode(criteria[:service_type]),
+      digest: Name.digest(criteria[:service_type]),
       capabilities: Enum.map(capabilities, &to_string/1),
       nodes: criteria[:nodes] && List.wrap(criteria[:nodes]),
       health_status: criteria[:health_status] || health
@@ -92,6 +98,7 @@ defmodule Foundation.Distributed.Discovery do
 
   defp matches?(instance, criteria) do
     criteria.service_type in [nil, instance.name] and
+      Name.digests_match?(instance.digest, criteria.digest) and
       Enum.all?(criteria.capabilities, &(&1 in instance.capabilities)) and
       criteria.health_status in [:any, instance.health_status] and
       (criteria.nodes == nil or instance.node in criteria.nodes)

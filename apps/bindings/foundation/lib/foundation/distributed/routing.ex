@@ -44,7 +44,7 @@ defmodule Foundation.Distributed.Routing do
 
     with :ok <- Cluster.check_options(opts, [:by, :timeout]),
          {by, opts} = Keyword.pop(opts, :by, :both),
-         {:ok, instances} <- Discovery.find([service_type: Cluster.Name.encode(service)] ++ criteria, opts),
+         {:ok, instances} <- Discovery.find_service(service, criteria, opts),
          {:ok, loads} <- loads(instances, by, opts) do
       delays = instances |> MapSet.new(& &1.member) |> Map.new(&{&1, delay(&1, by, opts)})
 

@@ -20,7 +20,7 @@ defmodule Foundation.Intelligence.Policy do
           member: String.t(),
           time: DateTime.t()
         }
-  @type report :: {:ok, %{decisions: [decision()], missing: [String.t()]}} | Cluster.error()
+  @type report :: {:ok, %{decisions: [decision()], missing: [String.t()], truncated: boolean()}} | Cluster.error()
 
   @policies Map.new(~w(anomaly limit health cascade topology scale settings rollout)a, &{"weft.adaptive.#{&1}", &1})
   @outcomes Map.new(~w(advised withheld applied failed reverted resolved)a, &{"#{&1}", &1})
@@ -74,12 +74,12 @@ defmodule Foundation.Intelligence.Policy do
 
   @doc """
   The decisions of the last `:window` milliseconds (default one hour), oldest first. `missing` names the hosts that
-  did not answer within `:timeout`.
+  did not answer within `:timeout`, and `truncated` says that older decisions are left out.
   """
   @spec events([policy()], keyword()) :: report()
   def events(policies, opts) do
     with {:ok, rows, report} <- Cluster.Events.query_records(types(policies), opts) do
-      {:ok, %{decisions: Enum.flat_map(rows, &decode/1), missing: report.missing}}
+      {:ok, %{decisions: Enum.flat_map(rows, &decode/1), missing: report.missing, truncated: report.truncated}}
     end
   end
 
