@@ -25,6 +25,8 @@ struct drain {
 	struct weft__context *const *contexts; /* some may be NULL */
 	unsigned int count;
 	uint64_t start_ns, deadline_ns;
+	weft_linger_fn *keep_waiting; /* may be NULL */
+	void *user;
 };
 
 static uint64_t now_of(const struct weft__context *context)
@@ -39,6 +41,15 @@ static const struct weft__link *first_pending(const struct weft__context *contex
 		if (weft__link_pending_bytes(WEFT_CONTAINER_OF(at, struct weft__link, in_context)))
 			return WEFT_CONTAINER_OF(at, struct weft__link, in_context);
 	return NULL;
+}
+
+static uint64_t pending_bytes(const struct weft__context *context)
+{
+	uint64_t bytes = 0;
+
+	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all)
+		bytes += weft__link_pending_bytes(WEFT_CONTAINER_OF(at, struct weft__link, in_context));
+	return bytes;
 }
 
 /* Runs what was posted, commits what WEFT_MORE held back, and hears of peers that are gone. */
@@ -74,7 +85,7 @@ static const struct weft__link *find_waiting(const struct drain *drain)
 
 /*
  * Turns the workers until nothing is pending on any. Those that are done still serve the others, which may send to them.
- * False: the deadline came first.
+ * False: the deadline or keep_waiting ended the wait.
  */
 static bool run_drain(const struct drain *drain)
 {
@@ -91,20 +102,15 @@ static bool run_drain(const struct drain *drain)
 		now_ns = now_of(waiting->context);
 		if (now_ns >= drain->deadline_ns)
 			return false;
+		if (drain->keep_waiting &&
+		    !drain->keep_waiting(pending_bytes(waiting->context), now_ns - drain->start_ns, drain->user))
+			return false;
 		if (!done)
 			weft_worker_turn(waiting->context->worker, MIN(drain->deadline_ns, now_ns + SLEEP_MAX_NS));
 	}
 }
 
 /* ---- closing ---- */
-
-uint64_t weft_node_set_linger(struct weft_node *node, uint64_t linger_ns)
-{
-	uint64_t previous_ns = node->core.opts.linger_ns ?: LINGER_NS;
-
-	node->core.opts.linger_ns = MIN(linger_ns, UINT64_MAX / 2); /* it is added to the time */
-	return previous_ns;
-}
 
 void weft__context_stop_accepting(struct weft__context *context)
 {
@@ -126,10 +132,11 @@ static void give_up_pending(struct weft__context *context)
 	catch_up(context);
 }
 
-void weft__contexts_linger(struct weft_node *node, struct weft__context *const *contexts, unsigned int count)
+static void linger(struct weft_node *node, struct weft__context *const *contexts, unsigned int count,
+		   weft_linger_fn *keep_waiting, void *user)
 {
 	uint64_t start_ns = weft_clock_now(weft_worker_clock(node->core.runner)), linger_ns = node->core.opts.linger_ns;
-	struct drain drain = {contexts, count, start_ns, start_ns + (linger_ns ? linger_ns : LINGER_NS)};
+	struct drain drain = {contexts, count, start_ns, start_ns + (linger_ns ?: LINGER_NS), keep_waiting, user};
 
 	for (unsigned int i = 0; i < count; i++)
 		if (contexts[i]) {
@@ -142,6 +149,21 @@ void weft__contexts_linger(struct weft_node *node, struct weft__context *const *
 	for (unsigned int i = 0; i < count; i++)
 		if (contexts[i])
 			give_up_pending(contexts[i]);
+}
+
+void weft__contexts_linger(struct weft_node *node, struct weft__context *const *contexts, unsigned int count)
+{
+	linger(node, contexts, count, NULL, NULL);
+}
+
+void weft_worker_linger(struct weft_worker *worker, weft_linger_fn *keep_waiting, void *user)
+{
+	struct weft__context *context = weft__context_of(worker);
+
+	if (context->node->simulation || weft__node_forked(context->node))
+		return;
+	WEFT__ASSERT_OWNER(context);
+	linger(weft__node_of(context->node), &context, 1, keep_waiting, user);
 }
 
 /* ---- weft_flush ---- */
@@ -170,9 +192,7 @@ static int conclude(void *argument)
 	const struct weft__link *pending = first_pending(context);
 	struct weft__loss *loss = &weft__links(context)->loss;
 
-	WEFT_LIST_FOR_EACH(at, &weft__links(context)->table.all)
-		flush->result.pending_bytes += weft__link_pending_bytes(
-			WEFT_CONTAINER_OF(at, struct weft__link, in_context));
+	flush->result.pending_bytes = pending_bytes(context);
 	flush->result.lost_bytes = loss->bytes;
 	loss->bytes = 0;
 	if (flush->result.lost_bytes)
@@ -223,7 +243,8 @@ static int flush_context(struct flush *flush, uint64_t deadline_ns)
 		weft_simulation_run(node->core.simulation, deadline_ns, is_flushed, context);
 	} else {
 		catch_up(context);
-		flush->is_deadlocked = run_drain(&(struct drain){&context, 1, now_of(context), deadline_ns});
+		flush->is_deadlocked = run_drain(
+			&(struct drain){&context, 1, now_of(context), deadline_ns, NULL, NULL});
 	}
 	return conclude(flush);
 }

@@ -317,7 +317,8 @@ void call_fabric()
 	look_at_the_node();
 	weft_sender_close(&sender);
 	weft_channel_close(&near.channel);
-	REQUIRE(weft_node_set_linger(near.node, weft_node_set_linger(near.node, 7)) == 7);
+	weft_worker_linger(
+		weft_node_worker(near.node, 0), [](uint64_t, uint64_t, void *) { return false; }, nullptr);
 	weft_node_close(&near.node);
 	weft_node_close(&far.node);
 }

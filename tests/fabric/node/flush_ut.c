@@ -8,6 +8,7 @@
 
 #include <CUnit/Basic.h>
 #include <string.h>
+#include <weft/linger.h>
 #include <weft/log.h>
 #include <weft/simulation.h>
 
@@ -371,6 +372,35 @@ static void a_flush_waits_for_a_link_that_connects_and_a_close_not_for_a_peer_th
 	CU_ASSERT_TRUE(seen.got == 1 && seen.warnings == 1);
 }
 
+static bool count_down(uint64_t pending_bytes, uint64_t waited_ns, void *turns)
+{
+	(void)waited_ns;
+	CU_ASSERT_EQUAL(pending_bytes, 100);
+	return --*(unsigned int *)turns > 0;
+}
+
+static void a_program_can_end_the_linger_early(void)
+{
+	struct weft_send_opts how = {.size = sizeof how, .completion = WEFT_SENT, .done = on_done};
+	struct weft_node *peer = open_patient(0, WEFT_RELIABLE), *node = open_patient(0, WEFT_RELIABLE);
+	struct weft_worker *worker = weft_node_worker(node, 0);
+	unsigned int turns = 3;
+
+	OK(weft_sender_open(worker, loop_channel, weft_node_name(peer), NULL, &loop_sender));
+	while (weft_sender_wait(loop_sender, weft_worker_renew_now(worker) + MS) == -WEFT_ETIMEDOUT)
+		weft_worker_poll(weft_node_worker(peer, 0));
+	while (weft_send(loop_sender, data, 1) == 0)
+		;
+	OK(weft_sendv(loop_sender, &(struct iovec){data, 100}, 1, &how));
+	weft_worker_linger(worker, count_down, &turns);
+	CU_ASSERT_EQUAL(turns, 0);
+	CU_ASSERT_TRUE(seen.ended == 1 && seen.status == -WEFT_ECLOSED);
+	CU_ASSERT_EQUAL(weft_send(loop_sender, data, 1), -WEFT_ECLOSED);
+	weft_node_close(&node);
+	weft_node_close(&peer);
+	CU_ASSERT_EQUAL(seen.warnings, 1);
+}
+
 /* ---- two nodes that one thread polls ---- */
 
 static struct weft_channel *open_on_udp(const char *name, struct weft_node **node)
@@ -430,6 +460,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(when_the_linger_time_is_over_callbacks_and_the_log_tell),
 		SUITE_CASE(callbacks_that_keep_sending_do_not_hold_up_a_close),
 		SUITE_CASE(a_flush_waits_for_a_link_that_connects_and_a_close_not_for_a_peer_that_is_absent),
+		SUITE_CASE(a_program_can_end_the_linger_early),
 		SUITE_CASE(a_thread_does_not_wait_for_ever_for_a_peer_that_it_polls),
 	};
 

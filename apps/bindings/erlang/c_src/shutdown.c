@@ -30,22 +30,20 @@ static bool holds_up_restart(const struct nif_node *node, uint64_t stalled_ns)
 	       atomic_load_explicit(&waiting_opens, memory_order_relaxed);
 }
 
-/* Waits in place of weft_node_close, which cannot notice a restart. */
-static void linger(struct nif_node *node)
+struct linger_progress {
+	const struct nif_node *node;
+	uint64_t least_bytes, progress_ns;
+};
+
+static bool keep_lingering(uint64_t pending_bytes, uint64_t waited_ns, void *user)
 {
-	uint64_t start_ns = weft_worker_renew_now(node->worker), now_ns = start_ns, progress_ns = start_ns;
-	uint64_t linger_ns = weft_node_set_linger(node->node, RESTART_CHECK_NS), least_bytes = UINT64_MAX;
+	struct linger_progress *linger = user;
 
-	while (least_bytes && now_ns - start_ns < linger_ns && !holds_up_restart(node, now_ns - progress_ns)) {
-		struct weft_flush_result result;
-
-		(void)weft_flush(node->worker, now_ns + RESTART_CHECK_NS, &result, sizeof result);
-		now_ns = weft_worker_renew_now(node->worker);
-		if (result.pending_bytes < least_bytes) {
-			least_bytes = result.pending_bytes;
-			progress_ns = now_ns;
-		}
+	if (pending_bytes < linger->least_bytes) {
+		linger->least_bytes = pending_bytes;
+		linger->progress_ns = waited_ns;
 	}
+	return !holds_up_restart(linger->node, waited_ns - linger->progress_ns);
 }
 
 /* Returns the result of closing the topics. It is also printed, because at an exit nobody gets it. */
@@ -78,9 +76,9 @@ static int drain_and_close(struct nif_node *node, bool may_restart)
 	if (rc < 0)
 		fprintf(stderr, "weft: node %s: %s\n", weft_node_name(node->node), weft_last_error());
 	weft_error_scope_begin(&scope);
-	if (may_restart && node->poll_port.port)
-		linger(node);
 	nif_timer_close(node);
+	if (may_restart && node->poll_port.port) /* weft_node_close cannot notice a restart */
+		weft_worker_linger(node->worker, keep_lingering, &(struct linger_progress){node, UINT64_MAX, 0});
 	weft_node_close(&node->node);
 	weft_error_scope_end(&scope, 0);
 	node->worker = NULL;

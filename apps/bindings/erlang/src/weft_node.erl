@@ -45,7 +45,7 @@ start(Options) ->
         {error, Crash} -> error(Crash)
     end.
 
-%% After the timeout the node goes on closing, and the next one waits until its reachable peers have their messages.
+%% After the timeout the node goes on closing, and the next one waits for it while its peers keep taking messages.
 -spec stop(timeout()) -> ok | weft:error().
 stop(infinity) ->
     try gen_server:call(?MODULE, stop, infinity) catch exit:{Reason, _} when Reason =:= noproc; Reason =:= normal -> ok end;
