@@ -10,6 +10,8 @@ import pytest
 from clock_helpers import SteppedClock
 from cluster import await_states
 from harness import SOURCE, eventually
+from sync_helpers import trace_syncs
+from tracing_helpers import ALL
 
 USER = 65534
 AS_USER = ("setpriv", f"--reuid={USER}", f"--regid={USER}", "--clear-groups", "--inh-caps=+dac_override",
@@ -308,6 +310,48 @@ def test_a_flush_syncs_the_file_and_its_directory(host, scratch):
     emit(host, "job")
     tracer.stop(signal.SIGINT)
     assert "/events>" in (scratch / "trace").read_text().partition("/application.log>")[2]
+
+
+@pytest.mark.full
+def test_a_rotated_file_is_synced_only_by_the_next_flush(host, program, scratch):
+    start(host, "--founders", 1, "--event-dir", "events", "--event-memory", "8MiB")
+    tracer = trace_syncs(host, host.member, scratch / "events")
+    while not (scratch / "events/spans.old").exists():
+        host.run(program("spans"), "flush", 3000, "many", env=ALL)
+    assert "fsync" not in tracer.stderr
+    emit(host, "job")
+    tracer.expect("spans.old>")
+    tracer.stop(signal.SIGINT)
+
+
+@pytest.mark.full
+def test_spans_do_not_wait_for_the_sync_of_another_program(host, program, scratch):
+    start(host, "--founders", 1, "--event-dir", "events")
+    tracer = trace_syncs(host, host.member, scratch / "events", "--inject=fsync:delay_exit=600s")
+    flusher = host.start(program("event_user"), "job", 1, 16)
+    tracer.expect("fsync")
+    host.run(program("spans"), "flush", 3, "unsynced", env=ALL)
+    assert (scratch / "events/spans.log").read_bytes().count(b"unsynced") >= 3
+    tracer.stop(signal.SIGINT)
+    assert flusher.wait() == 0
+
+
+@pytest.mark.full
+def test_a_failed_sync_fails_flushes_until_a_restart(host, program, scratch):
+    def flush_fails():
+        done = host.run(program("event_user"), "job", 1, 16, check=False)
+        return done.returncode != 0 and "cannot be synced" in done.stderr
+
+    start(host, "--founders", 1, "--event-dir", "events")
+    tracer = trace_syncs(host, host.member, scratch / "events", "--inject=fsync:error=EIO")
+    assert flush_fails()
+    tracer.stop(signal.SIGINT)
+    host.run(program("spans"), "flush", 3, "unsynced", env=ALL)
+    assert flush_fails()
+    host.member.stop(signal.SIGKILL)
+    start(host)
+    emit(host, "job")
+    assert len(query(host, "job")) == 3
 
 
 def test_a_full_disk_holds_up_nobody(host, program):

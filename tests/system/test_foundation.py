@@ -3,12 +3,14 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 
 import pytest
 
 from access_helpers import NOBODY, USER
 from harness import BUILD, SOURCE, eventually
+from sync_helpers import trace_syncs
 
 pytestmark = [pytest.mark.full, pytest.mark.skipif(not shutil.which("mix"), reason="needs Elixir")]
 
@@ -44,6 +46,17 @@ def test_adaptive_config_warns_and_goes_on_without_access_to_policies(host, elix
         Logger.flush()""", user=NOBODY[:-1])
     assert beam.wait() == 0, beam.stderr
     assert "without :auto_optimize" in beam.stdout and "without :predict_needs" in beam.stdout
+
+
+def test_events_are_written_without_a_sync(host, elixir, scratch):
+    weftd = host.weftd("--founders", 1, "--event-dir", "events")
+    host.await_cluster()
+    tracer = trace_syncs(host, weftd, scratch / "events", "--inject=fsync:error=EIO")
+    beam = elixir(host, ":ok = Foundation.Events.emit_distributed(:step, 1, patient)")
+    assert beam.wait() == 0, beam.stderr
+    assert b"foundation.step" in (scratch / "events/application.log").read_bytes()
+    assert "fsync" not in tracer.stderr
+    tracer.stop(signal.SIGINT)
 
 
 def test_coordination_overtakes_data_on_a_slow_link(cluster, elixir):

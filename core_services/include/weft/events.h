@@ -59,9 +59,14 @@ WEFT_API int weft_events_emit(struct weft_events *events, const struct weft_even
 /*
  * Waits until weftd has stored all that was emitted, and has synced it to its files if it keeps any. Reports what went wrong
  * since the last flush: -WEFT_EACCES (the access rules refused a batch), -WEFT_EPEERRESET (weftd exited, and events may be lost),
- * -WEFT_EIO (they are only in memory, because the disk fails). Thread: owner.
+ * -WEFT_EIO (a write fails, or a sync has failed since weftd started). Thread: owner.
  */
 WEFT_API int weft_events_flush(struct weft_events *events, uint64_t deadline_ns);
+/*
+ * As weft_events_flush, but neither starts nor waits for a disk sync. The events survive a crash of weftd, but a power failure
+ * can lose them. -WEFT_EIO means that a write fails. Thread: owner.
+ */
+WEFT_API int weft_events_flush_nosync(struct weft_events *events, uint64_t deadline_ns);
 
 /* ---- reading ---- */
 

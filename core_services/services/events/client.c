@@ -207,12 +207,12 @@ static void on_flushed(struct weft_rx *rx, int status, void *user)
 		memcpy(&result->reply, rx->data, MIN(rx->len_bytes, sizeof result->reply - 1));
 }
 
-int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
+static int flush(struct weft_events *events, int32_t flags, uint64_t deadline_ns, const char *caller)
 {
-	const struct events_header request = {EVENTS_VERSION, EVENTS_FLUSH, 0, events->cookie};
+	const struct events_header request = {EVENTS_VERSION, EVENTS_FLUSH, flags, events->cookie};
 	struct flush_result result = {-WEFT_EAGAIN, {0}};
 	struct daemon_call *call = NULL;
-	int rc = weft__events_check_waiting(events, __func__) ?: -WEFT_EAGAIN;
+	int rc = weft__events_check_waiting(events, caller) ?: -WEFT_EAGAIN;
 
 	while (rc == -WEFT_EAGAIN && !events->has_lost && (call || result.status == -WEFT_EAGAIN)) {
 		if (!call && (rc = weft__events_call(events, &request, sizeof request, WEFT_NEVER, on_flushed, &result,
@@ -231,4 +231,14 @@ int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
 	}
 	events->cookie += result.reply.status < 0; /* so that a refusal is reported once */
 	return result.reply.status < 0 ? weft_set_error(result.reply.status, "%s", result.reply.text) : 0;
+}
+
+int weft_events_flush(struct weft_events *events, uint64_t deadline_ns)
+{
+	return flush(events, EVENTS_FLUSH_SYNC, deadline_ns, __func__);
+}
+
+int weft_events_flush_nosync(struct weft_events *events, uint64_t deadline_ns)
+{
+	return flush(events, 0, deadline_ns, __func__);
 }

@@ -23,6 +23,9 @@ struct class_files {
 	struct event_frame *frame; /* to be written */
 };
 
+/* SYNC_FAILED is final: Linux marks pages clean after a writeback error, so a retry would succeed without writing them. */
+enum sync_state { SYNC_IDLE, SYNC_RUNNING, SYNC_FAILED };
+
 struct event_disk {
 	struct event_store *store;
 	struct weft_worker *worker;
@@ -33,9 +36,19 @@ struct event_disk {
 	struct pool_job job;
 	struct class_files files[EVENT_CLASSES]; /* the job's while is_writing */
 	char error[256];                         /* why the last write failed, or "" */
-	bool is_writing, is_syncing, is_closing;
+	bool is_writing, is_closing;
 	struct weft_timer retry;
-	uint64_t copied, synced, sync_wanted; /* positions */
+	uint64_t copied, written; /* positions */
+	struct {
+		enum sync_state state;
+		struct job_pool pool;
+		struct pool_job job;
+		struct dirty_files files[EVENT_CLASSES]; /* the job's while it runs */
+		uint64_t requested;                      /* the position of the latest request */
+		uint64_t due; /* the same when frames were last copied, so that new requests cannot postpone a sync */
+		uint64_t started, finished; /* the positions that the latest sync and the last successful one cover */
+		char error[256];
+	} sync;
 };
 
 /* A frame that fails is kept for the next attempt. */
@@ -54,12 +67,56 @@ static int write_frames(struct event_disk *disk)
 
 static int write_step(struct pool_job *job)
 {
-	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, job);
-	int rc = write_frames(disk);
+	return write_frames(WEFT_CONTAINER_OF(job, struct event_disk, job));
+}
 
-	for (int i = 0; rc == 0 && disk->is_syncing && i < EVENT_CLASSES; i++)
-		rc = weft__event_file_sync(&disk->files[i].file);
+static int sync_step(struct pool_job *job)
+{
+	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, sync.job);
+	int rc = 0;
+
+	for (int i = 0; i < EVENT_CLASSES; i++) {
+		rc = rc ?: weft__dirty_files_sync(&disk->sync.files[i], &disk->dir);
+		weft__dirty_files_close(&disk->sync.files[i]);
+	}
 	return rc;
+}
+
+static void raise_sync_problem(const struct event_disk *disk)
+{
+	weft_problem_raise(WEFT_PROBLEM_WARNING, "events", disk->dir.path, WEFT_NEVER,
+			   "cannot be synced until weftd restarts: %s", disk->sync.error);
+}
+
+static void on_synced(struct pool_job *job, int status)
+{
+	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, sync.job);
+
+	if (disk->is_closing)
+		return;
+	disk->sync.state = status < 0 ? SYNC_FAILED : SYNC_IDLE;
+	if (status < 0) {
+		snprintf(disk->sync.error, sizeof disk->sync.error, "%s", weft_last_error());
+		weft_log(WEFT_LOG_WARN, "events", "cannot sync events until weftd restarts: %s", disk->sync.error);
+		raise_sync_problem(disk);
+	} else {
+		disk->sync.finished = disk->sync.started;
+	}
+	disk->on_progress(disk->user);
+}
+
+/* Call only between writes, because it takes the writer's dirty files. */
+static void start_sync_if_due(struct event_disk *disk)
+{
+	if (disk->sync.state != SYNC_IDLE || disk->sync.finished >= disk->sync.due || disk->written < disk->sync.due)
+		return;
+	for (int i = 0; i < EVENT_CLASSES; i++) {
+		disk->sync.files[i] = disk->files[i].file.dirty;
+		disk->files[i].file.dirty = NO_DIRTY_FILES;
+	}
+	disk->sync.state = SYNC_RUNNING;
+	disk->sync.started = disk->written;
+	weft__job_pool_add(&disk->sync.pool, &disk->sync.job, sync_step, on_synced);
 }
 
 static job_done_fn on_done;
@@ -88,16 +145,20 @@ void weft__event_disk_write(struct event_disk *disk)
 {
 	if (disk->is_writing || weft_timer_is_set(&disk->retry))
 		return;
+	start_sync_if_due(disk);
 	disk->is_writing = copy_frames(disk);
-	disk->is_syncing = disk->synced < MIN(disk->sync_wanted, disk->copied);
-	disk->is_writing |= disk->is_syncing;
-	if (disk->is_writing)
+	disk->sync.due = disk->sync.requested;
+	if (disk->is_writing) {
 		weft__job_pool_add(&disk->writer, &disk->job, write_step, on_done);
+	} else {
+		disk->written = disk->copied;
+		start_sync_if_due(disk);
+	}
 }
 
 void weft__event_disk_request_sync(struct event_disk *disk)
 {
-	disk->sync_wanted = disk->store->last;
+	disk->sync.requested = disk->store->last;
 }
 
 static void on_retry(struct weft_timer *timer, void *disk)
@@ -116,6 +177,8 @@ static void set_error(struct event_disk *disk, const char *error)
 		weft_log(WEFT_LOG_INFO, "events", "writes events to %s again", path);
 	if (*error)
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", path, WEFT_NEVER, "cannot be written: %s", error);
+	else if (*disk->error && disk->sync.state == SYNC_FAILED)
+		raise_sync_problem(disk);
 	else if (*disk->error)
 		weft_problem_clear("events", path);
 	snprintf(disk->error, sizeof disk->error, "%s", error);
@@ -133,15 +196,17 @@ static void on_done(struct pool_job *job, int status)
 	set_error(disk, error);
 	if (*disk->error)
 		weft_timer_set(disk->worker, &disk->retry, weft_worker_now(disk->worker) + RETRY_NS);
-	else if (disk->is_syncing)
-		disk->synced = disk->copied;
+	else
+		disk->written = disk->copied;
 	disk->on_progress(disk->user);
 }
 
-int weft__event_disk_status(const struct event_disk *disk, uint64_t position)
+int weft__event_disk_status(const struct event_disk *disk, uint64_t position, bool needs_sync)
 {
-	if (disk->synced >= position)
+	if ((needs_sync ? disk->sync.finished : disk->written) >= position)
 		return 0;
+	if (needs_sync && disk->sync.state == SYNC_FAILED && disk->written >= position)
+		return weft_set_error(WEFT_EIO, "events cannot be synced until weftd restarts: %s", disk->sync.error);
 	if (!*disk->error)
 		return -WEFT_EAGAIN;
 	return weft_set_error(WEFT_EIO, "the events are stored only in memory: %s", disk->error);
@@ -176,6 +241,8 @@ static void free_disk(struct event_disk *disk)
 {
 	for (int i = 0; i < EVENT_CLASSES; i++) {
 		weft__append_log_close(&disk->files[i].file.log);
+		weft__dirty_files_close(&disk->files[i].file.dirty);
+		weft__dirty_files_close(&disk->sync.files[i]);
 		free(disk->files[i].frame);
 	}
 	weft__directory_close(&disk->dir);
@@ -195,8 +262,10 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 				    .on_progress = on_progress,
 				    .user = user,
 				    .dir = {.fd = -1, .lock_fd = -1}};
-	for (int i = 0; i < EVENT_CLASSES; i++)
+	for (int i = 0; i < EVENT_CLASSES; i++) {
 		disk->files[i].file = weft__event_file(&disk->dir, i, &store->rings[i]);
+		disk->sync.files[i] = NO_DIRTY_FILES;
+	}
 	weft_timer_init(&disk->retry, on_retry, disk);
 	rc = load(disk, dir);
 	if (rc < 0) {
@@ -204,6 +273,7 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 		return rc;
 	}
 	weft__job_pool_init(&disk->writer, "weft-events", worker, NULL, 1);
+	weft__job_pool_init(&disk->sync.pool, "weft-event-sync", worker, NULL, 1);
 	*out = disk;
 	return 0;
 }
@@ -217,6 +287,7 @@ void weft__event_disk_close(struct event_disk **disk_ptr)
 		return;
 	disk->is_closing = true;
 	weft__job_pool_fini(&disk->writer);
+	weft__job_pool_fini(&disk->sync.pool);
 	weft_timer_cancel(disk->worker, &disk->retry);
 	while (rc == 0 && copy_frames(disk))
 		rc = write_frames(disk);

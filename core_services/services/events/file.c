@@ -30,7 +30,7 @@ static struct append_log log_of(const struct directory *dir, enum event_class cl
 struct event_file weft__event_file(const struct directory *dir, enum event_class class, const struct event_ring *ring)
 {
 	return (struct event_file){class, ring->capacity * EVENT_BLOCK_BYTES, log_of(dir, class, "log"),
-				   .is_name_dirty = true};
+				   .dirty = NO_DIRTY_FILES};
 }
 
 static int rename_log(const struct append_log *from, const struct append_log *to)
@@ -77,47 +77,74 @@ static int migrate(struct event_file *file)
 		log->salt = draft.salt;
 		log->committed = log->end = draft.end;
 		file->is_version_1 = false;
+		file->dirty.is_name_dirty = true;
 	}
 	weft__append_log_close(&draft);
 	return rc;
 }
 
+static int rotate(struct event_file *file)
+{
+	const struct append_log old = log_of(file->log.file.dir, file->class, "old");
+	int rc = rename_log(&file->log, &old);
+
+	if (rc < 0)
+		return rc;
+	weft__file_close(&file->dirty.rotated); /* the rename has deleted that file */
+	file->dirty.rotated = old.file;
+	file->dirty.rotated.fd = file->dirty.current.fd;
+	file->dirty.current.fd = -1;
+	return 0;
+}
+
+static int mark_dirty(struct event_file *file)
+{
+	struct file *current = &file->dirty.current;
+
+	if (current->fd >= 0)
+		return 0;
+	*current = file->log.file;
+	current->fd = fcntl(current->fd, F_DUPFD_CLOEXEC, 0);
+	return current->fd < 0 ? weft__file_failed(current, "opened", errno) : 0;
+}
+
 int weft__event_file_append(struct event_file *file, const struct event_frame *frame)
 {
 	struct append_log *log = &file->log;
-	const struct append_log old = log_of(log->file.dir, file->class, "old");
 	int rc;
 
 	if (file->is_version_1 && (rc = migrate(file)) < 0)
 		return rc;
-	if (log->file.fd >= 0 && log->end >= file->max_bytes &&
-	    (rc = weft__event_file_sync(file) ?: rename_log(log, &old)) < 0)
+	if (log->file.fd >= 0 && log->end >= file->max_bytes && (rc = rotate(file)) < 0)
 		return rc;
 	if (log->file.fd < 0 || weft__file_check_in_place(&log->file) < 0) {
-		file->is_name_dirty = true;
+		weft__file_close(&file->dirty.current);
+		file->dirty.is_name_dirty = true;
 		rc = weft__append_log_create(log, SIGNATURE) ?: weft__append_log_commit(log, false);
 		if (rc < 0) {
 			weft__append_log_close(log);
 			return rc;
 		}
 	}
-	file->is_dirty = true;
-	rc = weft__append_log_write(log, &frame->previous, PREVIOUS_BYTES + frame->len_bytes, 0);
+	rc = mark_dirty(file) ?: weft__append_log_write(log, &frame->previous, PREVIOUS_BYTES + frame->len_bytes, 0);
 	return rc ?: weft__append_log_commit(log, false);
 }
 
-int weft__event_file_sync(struct event_file *file)
+int weft__dirty_files_sync(const struct dirty_files *dirty, const struct directory *dir)
 {
-	int rc;
+	int rc = dirty->rotated.fd >= 0 ? weft__file_sync(&dirty->rotated) : 0;
 
-	if (!file->is_dirty || file->log.file.fd < 0)
-		return 0;
-	rc = weft__file_sync(&file->log.file);
-	if (rc == 0 && file->is_name_dirty)
-		rc = weft__directory_sync(file->log.file.dir);
-	if (rc == 0)
-		file->is_dirty = file->is_name_dirty = false;
+	if (rc == 0 && dirty->current.fd >= 0)
+		rc = weft__file_sync(&dirty->current);
+	if (rc == 0 && dirty->is_name_dirty)
+		rc = weft__directory_sync(dir);
 	return rc;
+}
+
+void weft__dirty_files_close(struct dirty_files *dirty)
+{
+	weft__file_close(&dirty->current);
+	weft__file_close(&dirty->rotated);
 }
 
 /* The next frame's `previous` shows readers what a damaged one held. */
@@ -202,6 +229,7 @@ int weft__event_file_open(struct event_file *file, struct event_store *store, st
 	weft__append_log_close(&old);
 	if (rc == 0)
 		rc = load(failed = &file->log, &loader, true);
+	file->dirty.is_name_dirty = file->log.file.fd >= 0; /* the previous weftd may not have synced it */
 	out->is_damaged |= is_old_damaged && file->log.file.fd < 0;
 	if (rc == -WEFT_EVERSION)
 		weft_set_error(WEFT_EVERSION, "%s/%s is of a newer version of weft: upgrade, or remove the file",

@@ -29,6 +29,7 @@
 enum events_kind { EVENTS_EMIT = 1, EVENTS_FLUSH, EVENTS_HOSTS, EVENTS_READ, EVENTS_PAGE };
 
 #define EVENTS_AFTER_IS_TIME 1 /* the status of a READ whose `after` is a time by the wall clock */
+#define EVENTS_FLUSH_SYNC 1    /* the status of a FLUSH that waits for a disk sync; weftd up to 0.4.0 ignores it */
 
 struct events_header {
 	uint16_t version, kind;

@@ -148,6 +148,7 @@ struct pending_flush {
 	struct weft_list link;
 	struct weft_call *call;
 	uint64_t cookie, position;
+	bool needs_sync;
 };
 
 static struct emit_refusal *find_refusal(struct weft_event_service *service, uint64_t cookie)
@@ -198,7 +199,8 @@ static void write_and_confirm(void *user)
 		weft__event_disk_write(service->disk);
 	WEFT_LIST_FOR_EACH(at, &service->flushes) {
 		struct pending_flush *flush = WEFT_CONTAINER_OF(at, struct pending_flush, link);
-		int status = service->disk ? weft__event_disk_status(service->disk, flush->position) : 0;
+		int status = service->disk ? weft__event_disk_status(service->disk, flush->position, flush->needs_sync)
+					   : 0;
 
 		if (status != -WEFT_EAGAIN)
 			finish_flush(service, flush, status);
@@ -219,7 +221,7 @@ static void on_written(void *user)
 				 weft_list_empty(&service->flushes) ? WRITE_DELAY_NS : 0);
 }
 
-static int start_flush(struct weft_event_service *service, struct weft_rx *rx, uint64_t cookie)
+static int start_flush(struct weft_event_service *service, struct weft_rx *rx, const struct events_header *header)
 {
 	struct pending_flush *flush = malloc(sizeof *flush);
 	int rc = flush ? weft_rx_defer(rx, &flush->call) : -WEFT_EAGAIN;
@@ -228,10 +230,11 @@ static int start_flush(struct weft_event_service *service, struct weft_rx *rx, u
 		free(flush);
 		return rc;
 	}
-	flush->cookie = cookie;
+	flush->cookie = header->cookie;
+	flush->needs_sync = header->status == EVENTS_FLUSH_SYNC;
 	flush->position = service->store.last;
 	weft_list_push_back(&service->flushes, &flush->link);
-	if (service->disk)
+	if (service->disk && flush->needs_sync)
 		weft__event_disk_request_sync(service->disk);
 	write_and_confirm(service);
 	return 0;
@@ -257,7 +260,7 @@ static void on_rx(struct weft_rx *rx, void *user)
 	else if (header.kind == EVENTS_EMIT && !rx->is_request && (rc = store_batch(service, rx, uid)) < 0)
 		note_refusal(service, header.cookie, rc);
 	else if (header.kind == EVENTS_FLUSH && rx->is_request)
-		rc = start_flush(service, rx, header.cookie);
+		rc = start_flush(service, rx, &header);
 	else if (header.kind == EVENTS_HOSTS && rx->is_request)
 		rc = weft__event_service_list_hosts(service, rx);
 	else if (header.kind == EVENTS_READ && rx->is_request)

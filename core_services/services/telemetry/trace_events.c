@@ -83,7 +83,7 @@ static int add(const char *type, const struct weft_trace_context *trace, uint64_
 /* Only the flush tells whether the access rules have refused the events. */
 static int finish(int rc)
 {
-	return emit() ?: rc ?: weft_events_flush(events, deadline_ns());
+	return emit() ?: rc ?: weft_events_flush_nosync(events, deadline_ns());
 }
 
 int weft__trace_events_send(struct trace_batch *from)

@@ -38,7 +38,7 @@ static int emit_event(const struct port_request *r)
 				   .len_bytes = r->len_bytes[2]};
 	int rc = open_events() ?: weft_events_emit(events, &event, 1, r->deadline_ns, NULL);
 
-	return rc ?: weft_events_flush(events, r->deadline_ns);
+	return rc ?: weft_events_flush_nosync(events, r->deadline_ns);
 }
 
 static void reply_event(void *id, const char *kind, const struct weft_event *event)
