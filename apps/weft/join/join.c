@@ -239,6 +239,7 @@ static int join_cluster(struct join *join)
 	int rc = inspect_data(join) ?: install_check_unused(install, false);
 
 	rc = rc ?: network_choose(install, &join->token.servers.addresses[0], &join->network);
+	rc = rc ?: network_choose_cores(&join->network, &install->cores);
 	join->client = (struct enrollment_client){.servers = join->token.servers,
 						  .source = join->network.kernel,
 						  .timeout_ns = install->timeout_ns,
