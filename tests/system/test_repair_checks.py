@@ -4,12 +4,14 @@ import json
 import os
 import re
 import shutil
+import signal
+from pathlib import Path
 from subprocess import CompletedProcess
 
 import pytest
 
 from cluster import Cluster, status, succeed
-from harness import Host, eventually
+from harness import Host, Network, eventually
 from repair_helpers import (BRIEF, advice, await_healthy, await_hindrance, damage, path_of, pin, readdress, settings,
                             weft)
 
@@ -63,6 +65,23 @@ def test_repair_fails_and_changes_nothing_while_weftd_cannot_start(cluster: Clus
     assert succeed(h2, "cache", "get", "--local", blob) == "weights"
 
 
+def test_repair_restores_the_address_if_it_cannot_save_the_seeds(cluster: Cluster) -> None:
+    _, h2 = cluster.up(2, voters=1)
+    cluster.stop(h2)
+    before = settings(h2).read_text()
+    readdress(h2, "10.77.0.102")
+    script = 'mount --bind "$0" "$0" && exec weft repair --dir h2 --timeout 40s'  # a mount point cannot be replaced
+    failed = h2.run("unshare", "--mount", "sh", "-c", script, path_of(h2, "tls_dir") / "servers", check=False)
+    assert failed.returncode != 0 and "previous address" in failed.stderr and settings(h2).read_text() == before
+
+
+def test_join_checks_the_cores_to_dedicate(cluster: Cluster, network: Network) -> None:
+    cluster.up(1, voters=1)
+    refused = network.host().run("weft", "join", cluster.token, "--dir", "new", "--dedicate-cores=16",
+                                 env={"HWLOC_SYNTHETIC": "core:4 pu:1"}, check=False)
+    assert refused.returncode != 0 and "too few CPUs" in refused.stderr
+
+
 def test_a_refused_leave_starts_the_unit_again(cluster: Cluster) -> None:
     _, h2 = cluster.up(2, voters=1, host_options={"h1": ("--cache-budget", "4MiB")})
     pin(h2, "x" * (8 << 20))
@@ -86,41 +105,86 @@ def test_a_host_does_not_move_to_a_nic_that_reaches_no_voter(cluster: Cluster) -
     assert "to 192.168.9.2" in weft(h2, *forced, "--dry-run").stdout and settings(h2).read_text() == before
 
 
+def kill_and_sort_by_log(cluster: Cluster, data_dirs: dict[Host, Path]) -> list[Host]:
+    """The host with the newest log comes last."""
+    def position(host: Host) -> tuple[int, int]:
+        log = json.loads(host.run("weft", "raft", "inspect", "--json", data_dirs[host]).stdout)
+        return log["last_term"], log["last_index"]
+    for host in data_dirs:
+        host.member.popen.send_signal(signal.SIGSTOP)  # so that no election begins
+    for host in data_dirs:
+        cluster.kill(host)
+    return sorted(data_dirs, key=position)
+
+
 @pytest.mark.full
-def test_voters_that_return_after_a_recovery_stop_serving(cluster: Cluster) -> None:
+def test_a_mistaken_recovery_does_not_stop_the_majority_even_after_its_restart(cluster: Cluster) -> None:
     hosts = h1, h2, h3 = cluster.up(3)
     await_healthy(hosts)
     eventually(lambda: h3.address in (path_of(h1, "tls_dir") / "servers").read_text())
-    for host in hosts:
-        cluster.kill(host)
-    weft(h3, "repair", "--recover", *BRIEF)
-    h3.run("ip", "rule", "add", "ipproto", "udp", "blackhole")  # so that only `weft repair` can find out
-    for host in hosts:
-        cluster.start(host)
-    succeed(h3, "config", "set", "key", "kept")
-    succeed(h1, "config", "set", "key", "lost")
-    assert "recovered without" in weft(h1, "repair", status=4).stdout
-    h3.run("ip", "rule", "del", "ipproto", "udp", "blackhole")
-    for host in h1, h2:
-        await_hindrance(host, "left out of a recovery")
-    assert status(h3)["state"] == "degraded"
+    cluster.kill(h3)
+    h3.run("weft", "raft", "recover", "--yes", path_of(h3, "data_dir"))
+    cluster.start(h3)
+    succeed(h3, "config", "set", "key", "lost")
+    eventually(lambda: "runs a second cluster" in h1.member.stderr + h2.member.stderr)
+    succeed(h1, "config", "set", "key", "kept")
+    assert "to keep this host's history" in weft(h1, "repair", status=4).stderr
 
     for host in hosts:
         cluster.kill(host)
-    assert "--server" in weft(h2, "repair", status=4).stdout
-    cluster.start(h1).expect("left out of a recovery")
-    cluster.stop(h1)
     cluster.start(h3)
-    h3.await_cluster()
-    for host in h1, h2:
-        weft(host, *advice(weft(host, "repair", status=4).stderr, "repair"))
-        cluster.start(host)
+    cluster.start(h1).expect("runs a second cluster")
+    cluster.start(h2)
+    succeed(h1, "config", "set", "other", 1)
+    cluster.stop(h3)
+    weft(h3, "repair", "--discard-log", "--server", path_of(h1, "enrollment"))
+    cluster.start(h3)
     await_healthy(hosts)
-    assert succeed(h1, "config", "get", "key") == "kept\n"
+    assert succeed(h3, "config", "get", "key") == "kept\n"
 
 
 @pytest.mark.full
-def test_a_recovery_by_hand_fences_the_old_voter_but_an_old_copy_fences_nobody(cluster: Cluster) -> None:
+def test_voters_that_return_after_a_recovery_stay_offline(cluster: Cluster) -> None:
+    hosts = cluster.up(3)
+    await_healthy(hosts)
+    eventually(lambda: all(each.address in (path_of(host, "tls_dir") / "servers").read_text()
+                           for host in hosts for each in hosts))
+    first, second, recovered = kill_and_sort_by_log(cluster, {host: path_of(host, "data_dir") for host in hosts})
+    weft(recovered, "repair", "--recover", *BRIEF)
+    cluster.start(recovered)
+    succeed(recovered, "config", "set", "key", "kept")
+    for host in first, second:
+        cluster.start(host)
+        await_hindrance(host, "left out of a recovery")
+    assert status(recovered)["state"] == "degraded"
+
+    for host in hosts:
+        cluster.kill(host)
+    assert "--server" in weft(second, "repair", status=4).stdout
+    cluster.start(first).expect("left out of a recovery")
+    cluster.stop(first)
+    cluster.start(recovered)
+    recovered.await_cluster()
+    for host in first, second:
+        weft(host, "repair")
+        cluster.start(host)
+    await_healthy(hosts)
+    assert succeed(first, "config", "get", "key") == "kept\n"
+
+
+@pytest.mark.full
+def test_a_recovery_by_hand_fences_an_old_voter(cluster: Cluster) -> None:
+    hosts = cluster.up(3, security="key")
+    await_healthy(hosts)
+    data_dirs = {host: cluster.directory / f"{host.name}-data" for host in hosts}
+    old, _, recovered = kill_and_sort_by_log(cluster, data_dirs)
+    recovered.run("weft", "raft", "recover", "--yes", data_dirs[recovered])
+    cluster.start(recovered)
+    cluster.start(old).expect("left out of a recovery")
+
+
+@pytest.mark.full
+def test_a_recovered_learner_and_its_old_copy_fence_nobody(cluster: Cluster) -> None:
     h1, h2 = cluster.up(2, voters=1, security="key")
     for host in h1, h2:
         cluster.kill(host)
@@ -128,7 +192,8 @@ def test_a_recovery_by_hand_fences_the_old_voter_but_an_old_copy_fences_nobody(c
     copy = shutil.copytree(data, cluster.directory / "copy")
     h2.run("weft", "raft", "recover", "--yes", data)
     cluster.start(h2)
-    cluster.start(h1).expect("left out of a recovery")
+    cluster.start(h1).expect("runs a second cluster")
+    succeed(h1, "config", "set", "key", 0)
     cluster.kill(h1)
     cluster.founders = [h2]
     h3 = cluster.join("--role", "voter")

@@ -206,7 +206,8 @@ static int plan_log(struct repair *repair)
 	if (!found->is_log_redundant && !repair->discards_log && found->fault == FAULT_OTHER_CLUSTER)
 		return weft_set_error(
 			WEFT_EEXIST,
-			"joining that cluster may lose acknowledged changes: to accept that, run `weft repair --discard-log`");
+			"joining that cluster may lose acknowledged changes: to accept that, run `weft repair --discard-log`; to keep this host's history instead, stop that cluster's hosts, and if %s has a file superseded-*, delete it and restart weftd",
+			repair->install.data_dir);
 	if (!found->is_log_redundant && !repair->discards_log)
 		return weft_set_error(
 			WEFT_EUNREACHABLE,
@@ -292,7 +293,7 @@ static int save_seeds(const struct repair *repair)
 	return rc;
 }
 
-/* weftd cannot start. Returns rc, and keeps its message. */
+/* If rc is an error, restores the address. Returns rc, and keeps its message. */
 static int undo_address(const struct repair *repair, int rc)
 {
 	char message[WEFT_ERROR_BYTES];
@@ -324,13 +325,14 @@ static int take_step(struct repair *repair, enum repair_step step)
 	case STEP_STOP:
 		return install_stop(install);
 	case STEP_SET_ASIDE: /* systemd restarts a weftd that has failed, so it is stopped in any case */
-		return install_stop(install) ?: files_set_log_aside(install->data_dir, repair->set_aside);
+		return undo_address(repair,
+				    install_stop(install) ?: files_set_log_aside(install->data_dir, repair->set_aside));
 	case STEP_RECOVER:
-		return install_stop(install) ?: raft_recover(install->data_dir, &(uint64_t){0});
+		return undo_address(repair, install_stop(install) ?: raft_recover(install->data_dir, &(uint64_t){0}));
 	case STEP_ADDRESS:
 		return install_set_address(install, &repair->network.kernel);
 	case STEP_SEEDS:
-		return save_seeds(repair);
+		return undo_address(repair, save_seeds(repair));
 	case STEP_PREFLIGHT:
 		return undo_address(repair, install_preflight(install));
 	default:

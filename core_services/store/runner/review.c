@@ -87,6 +87,7 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	replica->current = (replica->mirroring.is_mirror ? has_lease : keeps_up(replica, now_ns)) &&
 			   !replica->doubt_ticket && !replica->peers.is_offline &&
 			   weft__member_lease_holds(replica, replica->status_ns);
+	replica->has_served |= replica->current;
 	has_new_leader = status->leader && (status->leader != before.leader || status->term != before.term);
 	if (has_new_leader) {
 		weft_log(WEFT_LOG_INFO, "member", "%s: the leader of term %" PRIu64 " is %s", replica->self.name,

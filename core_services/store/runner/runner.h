@@ -152,7 +152,9 @@ struct replica {
 	uint8_t trouble; /* weft_raft_health, or RAFT_STARTING */
 	bool current, drained, failed;
 	bool has_refused_newer;
-	bool quota_is_full; /* as last logged */
+	bool has_served;           /* since this process started */
+	bool has_heard_old_leader; /* of the cluster that this one was recovered from */
+	bool quota_is_full;        /* as last logged */
 	struct {
 		uint64_t base_bytes;  /* where it begins */
 		uint64_t quota_bytes; /* for which that was chosen */
@@ -336,8 +338,9 @@ bool weft__clone_admits_greeting(struct replica *replica, const char *name, cons
 /* superseded.c */
 /* For a Raft message that was refused: tells its sender if this cluster was recovered from that one's. */
 void weft__superseded_notify(struct replica *replica, const char *name, const void *data, size_t len_bytes);
-/* Both return whether the member has gone offline: because of that notice, or of one before its restart. */
+/* Returns whether the notice is valid. The member may be offline afterwards. */
 bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice);
+/* Returns whether the member stays offline, because of a notice before its restart. */
 bool weft__superseded_restore(struct replica *replica);
 
 /* own_name.c */

@@ -2,7 +2,8 @@
 /*
  * Fences the voters that return after their cluster was recovered without them, since they could be a second majority. They still
  * send Raft's messages to their former peers, which answer with a notice. A recovered member never volunteers it, so recovering a
- * copy of a data directory elsewhere does not stop the original cluster.
+ * copy of a data directory elsewhere does not stop the original cluster. A recovery can be a mistake, so a member whose cluster may
+ * have kept its majority only raises a problem.
  */
 #include "raft/message.h"
 #include "runner/ca_guard.h"
@@ -10,12 +11,19 @@
 #include "storage/directory.h"
 
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/config.h>
+#include <weft/problem.h>
 #include <weft_internal/superseded.h>
 
-#define ADVICE "it was left out of a recovery, so the other hosts are another cluster now: run `weft repair`"
+#define ADVICE \
+	"it was left out of a recovery: run `weft repair`; if that recovery was a mistake, delete superseded-* in data_dir"
+#define SPLIT_ADVICE "was recovered, and runs a second cluster: run `weft repair` on another voter"
+#define PROBLEM_HOLD_NS (10000 * RUNNER_MS) /* each heartbeat brings another notice */
 
 /* Only a cluster from `weft init` records that. */
 static bool was_recovered_from(const struct replica *replica, uint64_t group)
@@ -33,6 +41,40 @@ static bool supersedes(const struct replica *replica, const struct raft_head *he
 	       was_recovered_from(replica, head->group);
 }
 
+static void parse_position(const char *text, Pb__PeerMessage *notice)
+{
+	char *rest;
+
+	notice->recovered_term = strtoull(text, &rest, 10);
+	notice->recovered_index = strtoull(rest, NULL, 10);
+}
+
+/* The end of the recovered log is in a file (services/enrollment/files.h), unless enrollment has moved it into the store. */
+static void add_position(struct replica *replica, Pb__PeerMessage *notice)
+{
+	char path[PATH_MAX], prefix[48], text[128];
+	struct weft_config_entry entry;
+	FILE *file;
+
+	snprintf(path, sizeof path, "recovered/%016" PRIx64, notice->superseded_group);
+	if (weft_member_config_get(WEFT_CONTAINER_OF(replica, struct weft_member, replica), "weft.enrollment", path,
+				   text, sizeof text, &entry) == 0 &&
+	    entry.value.type == WEFT_VALUE_STRING) {
+		parse_position(entry.value.string, notice);
+		return;
+	}
+	if (!replica->opts.data_dir)
+		return;
+	snprintf(path, sizeof path, "%s/recovered", replica->opts.data_dir);
+	snprintf(prefix, sizeof prefix, "weft recovered 1 %016" PRIx64, notice->superseded_group);
+	file = fopen(path, "re");
+	if (!file)
+		return;
+	if (fgets(text, sizeof text, file) && strncmp(text, prefix, strlen(prefix)) == 0)
+		parse_position(text + strlen(prefix), notice);
+	fclose(file);
+}
+
 void weft__superseded_notify(struct replica *replica, const char *name, const void *data, size_t len_bytes)
 {
 	Pb__PeerMessage notice = PB__PEER_MESSAGE__INIT;
@@ -43,6 +85,9 @@ void weft__superseded_notify(struct replica *replica, const char *name, const vo
 	    message.head.group == replica->raft_opts.group || !supersedes(replica, &message.head))
 		return;
 	notice.superseded_group = message.head.group;
+	replica->has_heard_old_leader |= message.head.type == RAFT_MSG_APPEND;
+	if (!replica->has_heard_old_leader)
+		add_position(replica, &notice);
 	peer = weft__peers_want(&replica->peers, name, false);
 	if (peer)
 		weft__post_talk(replica, peer, &notice);
@@ -64,12 +109,29 @@ static int open_marker(const struct replica *replica, bool creates)
 	return rc;
 }
 
+/* A majority that has committed anything without the recovered member has a later term or a longer log, even after a restart. */
+static bool may_have_majority(const struct replica *replica, const Pb__PeerMessage *notice)
+{
+	struct raft_status status;
+
+	weft__raft_status(replica->raft, &status);
+	return replica->has_served || status.leader || status.term > notice->recovered_term ||
+	       status.last_index > notice->recovered_index;
+}
+
 bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice)
 {
-	if (!replica->raft || notice->superseded_group != replica->raft_opts.group ||
-	    notice->group == replica->raft_opts.group || was_recovered_from(replica, notice->group) ||
-	    !weft__roles_named(weft__replica_membership(replica), name))
+	const struct raft_member *sender = replica->raft ? weft__roles_named(weft__replica_membership(replica), name)
+							 : NULL;
+
+	if (!sender || notice->superseded_group != replica->raft_opts.group ||
+	    notice->group == replica->raft_opts.group || was_recovered_from(replica, notice->group))
 		return false;
+	if (!sender->voter || may_have_majority(replica, notice)) {
+		if (weft_problem_raise(WEFT_PROBLEM_CRITICAL, "host", name, PROBLEM_HOLD_NS, SPLIT_ADVICE))
+			weft_log(WEFT_LOG_ERROR, "member", "%s " SPLIT_ADVICE, name);
+		return true;
+	}
 	weft__replica_stay_offline(replica, ADVICE);
 	if (replica->opts.data_dir && open_marker(replica, true) < 0)
 		weft_log(WEFT_LOG_WARN, "member", "%s; do not restart weftd before `weft repair`", weft_last_error());
