@@ -83,7 +83,7 @@ def test_join_checks_the_cores_to_dedicate(cluster: Cluster, network: Network) -
 
 
 def test_a_refused_leave_starts_the_unit_again(cluster: Cluster) -> None:
-    _, h2 = cluster.up(2, voters=1, host_options={"h1": ("--cache-budget", "4MiB")})
+    _, h2 = cluster.up(2, voters=1, host_options={"h1": ("--cache-budget", "4MiB", "--cache-dir", "")})
     pin(h2, "x" * (8 << 20))
     for state in "enabled", "active":
         (h2.directory / state).touch()
