@@ -133,13 +133,16 @@ static void note_over_quota(struct weft__context *context, size_t len_bytes)
 	quota->retry_ns = now_ns + (quota->rounds < TRIM_ROUNDS ? TRIM_RETRY_NS : RETRY_NS);
 }
 
-/* Whether the limit refuses the buffer although all free segments have closed. A size that the pool has ever had only waits. */
+/* Whether the limit refuses the buffer although all free segments have closed. */
 static bool is_beyond_limit(struct weft__context *context, size_t len_bytes)
 {
 	struct weft__memory *memory = &context->memory;
 
+	/* A size that the pool has had is only backpressure, unless its memory has gone to segments that this worker cannot free. */
 	if (len_bytes <= memory->largest_bytes)
-		return false;
+		return memory->quota.last_ns - memory->quota.first_ns > TRIM_WAIT_NS &&
+		       !is_refusal_stale(context, len_bytes) &&
+		       !weft__pool_may_make_room(context->pool, context->node->arena, len_bytes);
 	if (len_bytes + memory->first_bytes + 2 * SEGMENT_HEAD_BYTES > context->node->opts.memory_max_bytes) {
 		memory->refused_bytes = MIN(memory->refused_bytes, len_bytes);
 		return true;

@@ -68,6 +68,18 @@ bool weft__arena_has(struct weft_arena *arena, uint32_t segment_id)
 	return has;
 }
 
+bool weft__arena_is_pinned(struct weft_arena *arena, uint32_t segment_id)
+{
+	const struct arena_segment *entry;
+	bool is_pinned;
+
+	pthread_mutex_lock(&arena->lock);
+	entry = weft__mem_arena_find(arena, segment_id);
+	is_pinned = entry && entry->pins;
+	pthread_mutex_unlock(&arena->lock);
+	return is_pinned;
+}
+
 bool weft__arena_retire(struct weft_arena *arena, uint32_t segment_id)
 {
 	struct arena_segment *entry;

@@ -74,3 +74,12 @@ bool weft__pool_trim(struct weft_pool *pool, struct weft_arena *arena, enum weft
 	}
 	return has_spared;
 }
+
+bool weft__pool_may_make_room(const struct weft_pool *pool, struct weft_arena *arena, size_t len_bytes)
+{
+	for (const struct pool_segment *owner = pool->segments; owner; owner = owner->next)
+		if (owner->block_count * POOL_BLOCK_BYTES >= len_bytes ||
+		    (owner->next && !is_free(owner) && !weft__arena_is_pinned(arena, owner->segment_id)))
+			return true;
+	return false;
+}

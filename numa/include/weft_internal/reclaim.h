@@ -26,6 +26,7 @@ void weft__arena_unwatch(struct weft_arena *arena, struct weft__arena_watch *wat
 const struct weft_segment *weft__arena_pin(struct weft_arena *arena, uint32_t segment_id);
 void weft__arena_unpin(struct weft_arena *arena, uint32_t segment_id);
 bool weft__arena_has(struct weft_arena *arena, uint32_t segment_id);
+bool weft__arena_is_pinned(struct weft_arena *arena, uint32_t segment_id);
 /* A reference keeps an id from being reused. These two take no lock. */
 void weft__arena_ref_id(struct weft_arena *arena, uint32_t segment_id);
 void weft__arena_unref_id(struct weft_arena *arena, uint32_t segment_id);
@@ -53,5 +54,7 @@ enum weft__trim {
  * later call may take: with WEFT__TRIM_IDLE one that is busy, and with WEFT__TRIM_USED the newest.
  */
 bool weft__pool_trim(struct weft_pool *pool, struct weft_arena *arena, enum weft__trim how, size_t reserve_bytes);
+/* Whether releasing the pool's buffers may make room for len_bytes: a segment is large enough, or a busy one could then close. */
+bool weft__pool_may_make_room(const struct weft_pool *pool, struct weft_arena *arena, size_t len_bytes);
 
 #endif

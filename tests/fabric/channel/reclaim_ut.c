@@ -135,6 +135,29 @@ static void the_limit_refuses_only_while_the_memory_is_in_use(void)
 	end();
 }
 
+static void a_former_size_waits_for_busy_segments_but_not_for_pinned_ones(void)
+{
+	struct weft_loan *large, *loans[10];
+	int rc = -WEFT_EAGAIN;
+
+	begin(256 * MIB);
+	OK(get(0, 100 * MIB, &large));
+	weft_loan_release(large);
+	for (size_t i = 0; i < SUITE_COUNT(loans); i++)
+		OK(get(0, 16 * MIB, &loans[i]));
+	for (unsigned int i = 0; i < 4; i++)
+		CU_ASSERT_EQUAL(get(0, 100 * MIB, &large), -WEFT_EAGAIN);
+	for (uint32_t id = 1; id < 64; id++) /* pins them, as a NIC's driver does */
+		(void)weft_arena_segment(weft__context_of(workers[0])->node->arena, id);
+	for (size_t i = 0; i < SUITE_COUNT(loans); i++)
+		weft_loan_release(loans[i]);
+	for (unsigned int i = 0; rc == -WEFT_EAGAIN && i < 4; i++)
+		rc = get(0, 100 * MIB, &large);
+	CU_ASSERT_EQUAL(rc, -WEFT_ENOMEM);
+	OK(get(0, 16 * MIB, &large));
+	end();
+}
+
 static void make_peak(unsigned int worker)
 {
 	struct weft_loan *loans[100];
@@ -260,6 +283,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(no_allocation_fails_while_a_quarter_of_the_limit_is_in_use),
 		SUITE_CASE(the_limit_refuses_only_while_the_memory_is_in_use),
+		SUITE_CASE(a_former_size_waits_for_busy_segments_but_not_for_pinned_ones),
 		SUITE_CASE(a_peak_is_returned_and_usual_messages_stay_ready),
 		SUITE_CASE(a_peak_that_recurs_keeps_its_memory),
 		SUITE_CASE(borrowers_unmap_closed_segments_and_map_their_successors),
