@@ -53,10 +53,20 @@ def test_no_call_fails_when_the_only_registration_expires(cluster, program):
     assert is_registered()
     far.member.kill()
     eventually(lambda: not is_registered(), "the registration's expiry")
-    await_replies(caller, 5)
+    await_replies(caller, 20)  # longer than an instance is kept whose weftd is up
     assert "failed" not in caller.stdout
     server.kill()
     caller.expect("failed WEFT_ENOENT")
+
+
+@pytest.mark.ci
+def test_calls_stop_when_a_remote_server_closes_its_control_connection(cluster, program):
+    near, far = cluster.up(2, "--grace", "1m", voters=1)
+    server = serve(far, program, "leaving")
+    caller = near.start(program("requests"), "call", 100, 1, 0)
+    await_replies(caller)
+    caller.expect("failed WEFT_ENOENT")
+    assert server.stop() == 0
 
 
 def test_a_shutdown_waits_for_empty_requests_but_not_for_probes(cluster, program):

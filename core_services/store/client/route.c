@@ -130,7 +130,7 @@ void weft_route_close(struct weft_route **route_ptr)
 	weft_timer_cancel(route->worker, &route->check);
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		weft__target_close(WEFT_CONTAINER_OF(at, struct target, link));
-		weft_sender_close(&WEFT_CONTAINER_OF(at, struct target, link)->probe_sender);
+		weft__target_close_fallback(WEFT_CONTAINER_OF(at, struct target, link));
 	}
 	route->closed = true;
 	if (route->guarded) {

@@ -48,7 +48,9 @@ struct target {
 	uint64_t node_id;           /* 0: not known */
 	uint64_t waiting_ns;        /* since when requests have gone without any answer; 0: none has */
 	enum fallback fallback;
-	uint64_t fallback_ns;             /* since when */
+	uint64_t register_by_ns; /* when an expired fallback is retired; WEFT_NEVER while its member may be down */
+	struct weft_members_watch *members; /* of an expired fallback on another host */
+	bool was_member_down;
 	struct weft_sender *probe_sender; /* of a fallback that has a probe */
 	uint64_t probe_interval_ns, probed_ns;
 	bool is_probing; /* the probe counts as outstanding */
@@ -126,6 +128,8 @@ void weft__route_retire_draining(struct weft_route *route);
 
 /* Keeps the target as a fallback if it qualifies, and returns whether it did. */
 bool weft__route_fall_back(struct target *target, const struct weft_instance *instance, enum fallback cause);
+/* Closes the probe sender and the member watch, if the target has them. */
+void weft__target_close_fallback(struct target *target);
 /* Probes the fallbacks, and retires those that are silent, disconnected or no longer needed. */
 void weft__route_check_fallbacks(struct weft_route *route);
 

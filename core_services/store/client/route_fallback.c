@@ -6,8 +6,11 @@
 #include "client/control_private.h"
 #include "client/route.h"
 
+#include <weft/members.h>
+
 #define SILENCE_MAX_NS (10000 * CLIENT_MS)
 #define REGISTER_AGAIN_NS (2000 * CLIENT_MS)
+#define REJOIN_NS (10000 * CLIENT_MS) /* a restarted member must catch up before it takes registrations */
 
 static bool has_alternative(struct weft_route *route)
 {
@@ -76,6 +79,41 @@ static bool start_probes(struct target *target, const struct weft_instance *inst
 				    &target->probe_sender) == 0;
 }
 
+static void on_members(enum weft_members_event event, const struct weft_overlay_member *member, void *user)
+{
+	struct target *target = user;
+	uint64_t now_ns = weft_worker_now(target->route->worker);
+
+	(void)event;
+	if (member && strcmp(member->name, target->member) != 0)
+		return;
+	if (member && member->state != WEFT_OVERLAY_ALIVE) {
+		target->was_member_down = true;
+		target->register_by_ns = WEFT_NEVER;
+	} else if (target->register_by_ns == WEFT_NEVER && (member || !target->was_member_down)) {
+		target->register_by_ns = now_ns + (target->was_member_down ? REJOIN_NS : REGISTER_AGAIN_NS);
+	}
+}
+
+/* A closed connection also looks like an expiry, so the instance must register again unless the overlay says that its member is down. */
+static void await_registration(struct target *target)
+{
+	struct weft_route *route = target->route;
+
+	weft_members_watch_close(&target->members);
+	target->was_member_down = false;
+	target->register_by_ns = WEFT_NEVER;
+	if (strcmp(target->member, route->control->network.member) == 0 ||
+	    weft_members_watch(route->control, on_members, target, &target->members) < 0)
+		target->register_by_ns = weft_worker_now(route->worker) + REGISTER_AGAIN_NS;
+}
+
+void weft__target_close_fallback(struct target *target)
+{
+	weft_sender_close(&target->probe_sender);
+	weft_members_watch_close(&target->members);
+}
+
 bool weft__route_fall_back(struct target *target, const struct weft_instance *instance, enum fallback cause)
 {
 	struct weft_route *route = target->route;
@@ -90,22 +128,23 @@ bool weft__route_fall_back(struct target *target, const struct weft_instance *in
 		weft__sender_suspect_peer(
 			target->sender); /* most registrations expire because the process has exited */
 	}
+	if (!target->fallback && !target->outstanding) /* an old timeout says nothing about the instance now */
+		target->waiting_ns = 0;
 	target->fallback = cause;
-	target->fallback_ns = weft_worker_now(route->worker);
 	target->unconfirmed = false;
 	if (has_alternative(route) || (*instance->probe && !(route->opts.filter.tolerated & WEFT_UNHEALTHY) &&
 				       !target->probe_sender && !start_probes(target, instance)))
 		return false;
+	if (cause == FALLBACK_EXPIRED)
+		await_registration(target);
 	weft__route_check_soon(route);
 	route_review_soon(route);
 	return true;
 }
 
-/* Our own member is up, since it has told us. So an instance there that does not register again has closed its connection. */
 static bool has_left(const struct target *target, uint64_t now_ns)
 {
-	return target->fallback == FALLBACK_EXPIRED && now_ns - target->fallback_ns > REGISTER_AGAIN_NS &&
-	       strcmp(target->member, target->route->control->network.member) == 0;
+	return target->fallback == FALLBACK_EXPIRED && now_ns > target->register_by_ns;
 }
 
 void weft__route_check_fallbacks(struct weft_route *route)

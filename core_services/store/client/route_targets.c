@@ -150,7 +150,7 @@ static void update(struct weft_route *route, const struct weft_instance *instanc
 		if (target->seat.weight != instance->weight || target->fallback)
 			route_review_soon(route);
 		target->fallback = FALLBACK_NONE;
-		weft_sender_close(&target->probe_sender);
+		weft__target_close_fallback(target);
 		target->seat = seat_of(instance);
 		target->load = instance->load;
 		target->unconfirmed = target->is_draining = false;
@@ -273,7 +273,7 @@ static void dismiss_others(struct weft_route *route)
 
 		if (!target->chosen && target->fallback) {
 			target->retired = true;
-			weft_sender_close(&target->probe_sender);
+			weft__target_close_fallback(target);
 		}
 		if (target->chosen || target->outstanding)
 			continue;

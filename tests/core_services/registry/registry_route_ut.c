@@ -2,6 +2,7 @@
 /*
  * weft/route.h on one machine; tests/apps/registry_test has two.
  */
+#include "client/route.h"
 #include "party.h"
 #include "seed.h"
 
@@ -374,6 +375,23 @@ static void the_last_instance_is_kept_after_a_probe_timeout_but_not_after_a_refu
 	end();
 }
 
+static void an_old_timeout_does_not_count_against_an_expired_instance(void)
+{
+	begin(WEFT_PICK_ROUND_ROBIN);
+	open_route();
+	join(a);
+	a->holds = true;
+	EVENTUALLY(weft_route_request(route, "?", 1, weft_clock_now(weft_clock_real()) + MS, on_reply, NULL, NULL) ==
+		   0);
+	EVENTUALLY(failed == 1);
+	CU_ASSERT_NOT_EQUAL(route->chosen[0]->waiting_ns, 0);
+	weft_control_close(&a->control);
+	EVENTUALLY(route->chosen[0]->fallback);
+	CU_ASSERT_EQUAL(route->chosen[0]->waiting_ns, 0);
+	EVENTUALLY(pick() == -WEFT_ENOENT);
+	end();
+}
+
 /* Each probe is answered only when the next one comes, which is after its timeout. */
 static void an_instance_that_answers_its_probes_late_is_healthy(void)
 {
@@ -407,6 +425,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_route_says_when_its_guard_admits_again),
 		SUITE_CASE(closing_ends_retries_and_returns_permits),
 		SUITE_CASE(the_last_instance_is_kept_after_a_probe_timeout_but_not_after_a_refusal),
+		SUITE_CASE(an_old_timeout_does_not_count_against_an_expired_instance),
 		SUITE_CASE(an_instance_that_answers_its_probes_late_is_healthy),
 	};
 

@@ -3,6 +3,7 @@
  * A service and its open-loop caller, with default options, for test_requests.py. Both run until SIGTERM.
  *
  *   requests serve [unique|probed]           answers each request after the delay that it asks for, and then shuts down gracefully
+ *   requests serve leaving                   closes its control connection after 100 requests, and keeps answering
  *   requests call RATE BURST DELAY_MS [strict]   sends RATE bursts a second, and prints each failure; they are empty without a delay, unless in bursts
  *   requests leak timer|route|control        closes its node before that
  *
@@ -75,6 +76,7 @@ static void handle(struct weft_rx *rx, void *user)
 
 static void serve(const char *option)
 {
+	struct weft_node *node = weft_control_node(control);
 	struct weft_register_opts opts;
 
 	weft_register_opts_init(&opts, sizeof opts);
@@ -83,8 +85,14 @@ static void serve(const char *option)
 	weft_channel_handle(channel, handle, NULL);
 	check(weft_registry_register(control, "service", &opts, WEFT_NEVER, NULL));
 	puts("ready");
-	weft_node_run(weft_control_node(control));
-	check(weft_registry_shutdown(control, "service", channel, now() + PATIENCE_NS));
+	if (strcmp(option, "leaving") == 0) {
+		while (answered < 100)
+			weft_worker_turn(worker, WEFT_NEVER);
+		weft_control_close(&control);
+	}
+	weft_node_run(node);
+	if (control)
+		check(weft_registry_shutdown(control, "service", channel, now() + PATIENCE_NS));
 }
 
 static void on_reply(struct weft_rx *reply, int status, void *user)
