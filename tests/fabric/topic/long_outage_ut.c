@@ -7,13 +7,22 @@
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
+#include <weft/log.h>
 
 #define ABSENT 2u
 #define IDLE_STREAMS 32u /* half of them are kept for an expired host, and a sixteenth for any one topic */
 
 static struct topic_subscription subscription = {.pattern = ">"};
 static uint64_t accounted[UINT8_MAX + 1]; /* messages received or reported, by the first letter of their topic */
-static unsigned int succeeded;
+static unsigned int succeeded, warnings;
+
+static void on_log(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level;
+	(void)component;
+	(void)user;
+	warnings += strstr(line, "may not be told of every gap") != NULL;
+}
 
 static void on_finished(struct topic_core *core, struct topic_stream *stream)
 {
@@ -47,6 +56,7 @@ static void it_is_told_what_it_missed_and_fails_no_publisher(void)
 	const struct topic_host *absent;
 	char topic[16];
 
+	weft_log_set_sink(on_log, WEFT_LOG_WARN, NULL);
 	sim_open(3, "hyparview", TOPIC_GRACE_NS, suite_seed());
 	sim.hosts[0].session.on_finished = on_finished;
 	sim.hosts[0].bridge->core.limits.idle_streams = IDLE_STREAMS;
@@ -68,6 +78,7 @@ static void it_is_told_what_it_missed_and_fails_no_publisher(void)
 	CU_ASSERT_EQUAL(sim.hosts[0].bridge->core.idle_count, IDLE_STREAMS / 2);
 	weft_overlay_sim_partition(sim.overlay, ABSENT, 0);
 	run_for(60);
+	CU_ASSERT_EQUAL(warnings, 1);
 	publish("last", 1);
 	CU_ASSERT(accounted['e'] == 5 && accounted['b'] && accounted['q'] == 1 && accounted['l'] == 1);
 	CU_ASSERT_EQUAL(sim.hosts[0].bridge->core.by_id.count, 0);
