@@ -116,3 +116,22 @@ def test_closing_a_publisher_fails_without_its_copies(cluster, command):
     host, = cluster.up(1)
     host.run("weft", "topics", "recordings", "set", "shop", "orders")
     assert "too few recorders" in host.run(*command, env=ENV).stdout
+
+
+def test_an_interrupted_close_still_closes_the_publisher(cluster):
+    host, = cluster.up(1)
+    host.run("weft", "topics", "recordings", "set", "shop", "orders")
+    assert host.run(sys.executable, "-c", """if True:
+        import os, signal, weft
+        publisher = weft.Node().publisher("orders")
+        publisher.publish(b"1")
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        try:
+            signal.alarm(1)
+            publisher.close()
+        except KeyboardInterrupt:
+            try:
+                publisher.publish(b"2")
+            except weft.ClosedError:
+                print("closed", flush=True)
+        os._exit(0)  # closing the node would wait for the recorders""", env=ENV).stdout == "closed\n"

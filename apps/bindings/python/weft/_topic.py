@@ -73,6 +73,9 @@ class Publisher(Handle):
         except Error:  # the node is closing, or this is a signal handler
             super().close()
             return
+        except BaseException:  # such as KeyboardInterrupt during the wait
+            super().close()
+            raise
         if status < 0:
             raise error(status, text)
 
