@@ -12,7 +12,7 @@ import pytest
 from access_helpers import NOBODY, USER
 from cluster import ask
 from harness import BUILD, SOURCE, eventually
-from replay_helpers import join, record, store
+from replay_helpers import drain, join, record, store
 from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.ci
@@ -103,6 +103,37 @@ def test_a_failing_message_is_named_holds_up_only_its_partition_and_can_be_skipp
     assert member.stdout == "t.a 1\nt.b 1\nt.a 3\n"
     host.run(*GROUPS, "reset", "g", "start")
     eventually(lambda: member.stdout.count("t.b 1") == 2)
+
+
+def test_a_group_gets_the_messages_that_fill_a_gap_behind_its_position(cluster):
+    host, = cluster.up(1)
+    join(host)
+
+    def produce(first, last):
+        host.run("weft", "pub", "--producer", "p", "--first-sequence", first, "t.a", input=numbers(last, first))
+    produce(1, 1)
+    produce(4, 5)
+    follower = subscribe(host, "t.>", "--group", "follower", "--count", 6)
+    follower.expect("t.a 5")
+    before = host.run(*MEMBER, "--count", 3)
+    assert before.stdout == "1\n4\n5\n" and "missed messages 2 to 3" in before.stderr
+    produce(1, 6)
+    after = host.run(*MEMBER, "--count", 3)
+    assert after.stdout == "2\n3\n6\n" and "missed" not in after.stderr
+    assert follower.wait() == 0 and follower.stdout.replace("t.a ", "") == before.stdout + after.stdout
+    assert host.run("weft", "sub", "t.>", "--group", "new", "--count", 6).stdout == before.stdout + after.stdout
+    assert drain(host) == numbers(6)
+
+
+def test_a_handler_is_stopped_when_its_partition_is_taken_away(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", "600\n")
+    member = host.start(*MEMBER, "--count", 1, "--", "sh", "-c", "read time; echo sleeps $time; exec sleep $time")
+    member.expect("sleeps 600")
+    host.run(*GROUPS, "reset", "g", "end")
+    store(host, "t.a", "0.2\n")
+    assert member.wait() == 0 and member.stdout == "sleeps 600\nsleeps 0.2\n" and "retried" not in member.stderr
 
 
 def test_a_group_keeps_its_position_and_is_reset_and_deleted(cluster):

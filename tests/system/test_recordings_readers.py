@@ -17,14 +17,14 @@ pytestmark = pytest.mark.ci
 def test_a_follower_hears_that_its_recording_ends_and_reads_the_new_log(cluster):
     host, = cluster.up(1)
     recorder = join(host)
-    store(host, "t.a", "1\n")
+    host.run("weft", "pub", "--producer", "p", "t.a", input="1\n")
     reader = subscribe(host, "t.a", "--from", "last", "--cursor", "cursor", "--count", 3)
     reader.expect("caught up")
     assert recorder.stop() == 0
     host.run("weft", "topics", "recordings", "end", "orders")
     reader.expect("the recording has ended")
     join(host, directory="new")
-    store(host, "t.a", numbers(4, 2))
+    host.run("weft", "pub", "--producer", "p", "t.a", input=numbers(4, 2))
     assert reader.wait() == 0 and reader.stdout.replace("t.a ", "") == numbers(3)
     assert reader.stderr.count("has ended") == reader.stderr.count("has a new log") == 1
     assert drain(host, "--cursor", "cursor") == "4\n"
@@ -37,7 +37,10 @@ def test_a_replay_reads_the_oldest_recording_or_says_what_it_may_lack(cluster, i
     store(far, "t.a", "1\n")
     record(near, "--name", "audit", pattern=">")
     store(far, "t.a", "2\n")
-    assert [drain(near) for _ in range(5)] == [numbers(2)] * 5
+    for _ in range(5):
+        both = near.run("weft", "sub", "--until-caught-up", "t.>")
+        warning, = both.stderr.splitlines()
+        assert both.stdout == numbers(2) and "from the recording orders, but audit also covers it" in warning
     assert drain(near, "--recording", "audit") == "2\n"
     wide = near.run("weft", "sub", "--until-caught-up", "*.a")
     assert wide.stdout == "2\n" and "orders may have earlier messages" in wide.stderr
@@ -66,6 +69,21 @@ def test_a_cursor_does_not_pass_what_is_in_a_pipe(cluster, scratch, source):
     piped.popen.stdout.close()
     piped.popen.wait(60)
     assert [host.run(*command, "--count", 1).stdout for _ in expected] == expected
+
+
+@pytest.mark.full
+def test_a_parent_that_stops_reading_can_wait_for_the_exit(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", numbers(3))
+    cases = [("--cursor cursor --count 3", 0), ("--group g --count 1", 1), ("--group h --timeout 20s", 1)]
+    children = [host.start("weft", "sub", "t.a", *options.split(), stdout=subprocess.PIPE) for options, _ in cases]
+    for child in children:
+        os.read(child.popen.stdout.fileno(), 1)
+    for child, (options, status) in zip(children, cases):
+        assert child.popen.wait(90) == status
+        child.popen.stdout.close()
+        assert host.run("weft", "sub", "t.a", *options.split()[:2], "--count", 3).stdout == numbers(3)
 
 
 @pytest.mark.full

@@ -13,7 +13,6 @@
 #include <weft/log.h>
 
 #define SAVE_NS UINT64_C(1000000000)
-#define FIRST_READ_NS (30 * SAVE_NS) /* a parent may read only after this process has exited */
 #define POLL_MS 10
 
 static uint64_t now(void)
@@ -59,7 +58,6 @@ static int save(struct cursor_output *output)
 		free(cursor);
 		cursor = output->pending[passed].cursor;
 	}
-	output->has_read |= unread < output->printed_bytes;
 	output->count -= passed;
 	memmove(output->pending, output->pending + passed, output->count * sizeof *output->pending);
 	output->save_ns = now() + SAVE_NS;
@@ -87,18 +85,18 @@ int cursor_output_add(struct cursor_output *output, char *cursor)
 
 int cursor_output_finish(struct cursor_output *output)
 {
-	uint64_t began_ns = now(), first, unread;
+	uint64_t began_ns = now(), read_ns = began_ns, unread;
 	int rc = 0;
 
 	if (!output->count || fflush(stdout) != 0 || ferror(stdout)) {
 		discard(output);
 		return 0;
 	}
-	for (first = output_unread_bytes();
-	     output->count && (unread = output_unread_bytes()) && !output_poll(POLL_MS);) {
-		output->has_read |= unread < first;
-		if (stream_interrupted ? now() >= began_ns + SAVE_NS
-				       : !output->has_read && now() >= began_ns + FIRST_READ_NS)
+	for (uint64_t before = UINT64_MAX; output->count && (unread = output_unread_bytes()) && !output_poll(POLL_MS);
+	     before = unread) {
+		if (unread < before)
+			read_ns = now();
+		if (stream_interrupted ? now() >= began_ns + SAVE_NS : now() >= read_ns + OUTPUT_STALL_NS)
 			break;
 		if (now() >= output->save_ns)
 			rc = save(output);

@@ -11,13 +11,13 @@
 #include <stdint.h>
 
 #define CURSOR_CHECKPOINTS_MAX 64
+#define OUTPUT_STALL_NS UINT64_C(30000000000) /* a parent may stop reading until this process has exited */
 
 /* Begins as zeros, apart from path. */
 struct cursor_output {
 	const char *path;
 	uint64_t printed_bytes;       /* a lower bound; the owner adds to it */
 	uint64_t next_bytes, save_ns; /* when a checkpoint is next due, and a save */
-	bool has_read;                /* the reader has taken something */
 	size_t count;
 	struct cursor_checkpoint {
 		char *cursor;

@@ -15,6 +15,7 @@
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include <weft_internal/consumer_groups.h>
 
 #define TICK_NS UINT64_C(100000000)
 #define OPEN_NS UINT64_C(30000000000)
@@ -83,7 +84,7 @@ static pid_t spawn(char **command, char **environment, int input_fd)
 	return pid;
 }
 
-/* Returns the status of waitpid. */
+/* Returns the status of waitpid. A handler whose partition is lost is stopped, or it would run beside the next owner's. */
 static int await_handler(const struct sub_group *group, pid_t pid)
 {
 	struct pollfd exited = {(int)syscall(SYS_pidfd_open, pid, 0), POLLIN, 0};
@@ -91,7 +92,7 @@ static int await_handler(const struct sub_group *group, pid_t pid)
 	int status = -1;
 
 	while (waitpid(pid, &status, WNOHANG) == 0) {
-		if (stream_interrupted && !is_signalled)
+		if ((stream_interrupted || !weft__consumer_has_unacked(group->consumer)) && !is_signalled)
 			is_signalled = kill(pid, SIGTERM) == 0;
 		if (poll(&exited, 1, exited.fd < 0 ? 1 : HANDLER_POLL_MS) == 0)
 			stay_in_group(group);
@@ -116,6 +117,8 @@ static int handle(struct sub_group *group, const struct weft_topic_message *mess
 	if (pid < 0)
 		return rc;
 	status = await_handler(group, pid);
+	if (!weft__consumer_has_unacked(group->consumer)) /* the next owner repeats the message */
+		return 0;
 	if (status == 0) {
 		weft_consumer_ack(group->consumer);
 		group->count--;
@@ -131,13 +134,22 @@ static int handle(struct sub_group *group, const struct weft_topic_message *mess
 }
 
 /* What is still in a pipe is not acknowledged, because the reader may die. */
-static int ack_output(const struct sub_group *group)
+static int ack_output(const struct sub_group *group, uint64_t timeout_ns)
 {
+	uint64_t read_ns = now(), before = UINT64_MAX, unread;
+
 	if (fflush(stdout) != 0 || ferror(stdout))
 		return weft_set_error(WEFT_EIO, "the output cannot be written, so the group repeats the last messages");
-	for (int wait_ms = 1; output_unread_bytes(); wait_ms += wait_ms < HANDLER_POLL_MS) {
+	for (int wait_ms = 1; (unread = output_unread_bytes()); wait_ms += wait_ms < HANDLER_POLL_MS) {
 		if (stream_interrupted)
 			return 0;
+		if (unread < before)
+			read_ns = now();
+		before = unread;
+		if (now() - read_ns >= OUTPUT_STALL_NS &&
+		    (!group->count || (timeout_ns && now() - read_ns >= timeout_ns)))
+			return weft_set_error(WEFT_EIO,
+					      "the reader has stalled, so the group repeats the last messages");
 		if (output_poll(wait_ms) && output_unread_bytes())
 			return weft_set_error(WEFT_EIO, "the reader has gone, so the group repeats the last messages");
 		stay_in_group(group);
@@ -147,7 +159,8 @@ static int ack_output(const struct sub_group *group)
 }
 
 /* Also prints the messages that are waiting. Batches are sized to take about a tick, so a slow reader gets small ones. */
-static int print_batch(struct sub_group *group, const struct weft_topic_message *message, unsigned int *batch)
+static int print_batch(struct sub_group *group, const struct weft_topic_message *message, uint64_t timeout_ns,
+		       unsigned int *batch)
 {
 	uint64_t end_ns = now() + TICK_NS;
 	unsigned int printed = 0;
@@ -158,7 +171,7 @@ static int print_batch(struct sub_group *group, const struct weft_topic_message 
 		group->count -= !message->missed;
 	} while (++printed < *batch && group->count && !group->command &&
 		 (rc = weft_consumer_next(group->consumer, 0, &message)) == 0);
-	rc = rc < 0 && rc != -WEFT_ETIMEDOUT ? rc : ack_output(group);
+	rc = rc < 0 && rc != -WEFT_ETIMEDOUT ? rc : ack_output(group, timeout_ns);
 	if (now() >= end_ns)
 		*batch = (printed + 1) / 2;
 	else if (printed == *batch && *batch < BATCH_MAX)
@@ -179,7 +192,7 @@ static int consume(struct sub_group *group, uint64_t timeout_ns)
 			continue;
 		if (rc == 0)
 			rc = group->command && !message->missed ? handle(group, message)
-								: print_batch(group, message, &batch);
+								: print_batch(group, message, timeout_ns, &batch);
 		if (rc < 0)
 			return rc;
 		idle_ns = now();

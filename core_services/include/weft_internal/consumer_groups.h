@@ -57,6 +57,8 @@ WEFT_API int weft__consumer_group_skip(struct weft_control *control, struct cons
 /* -WEFT_ECONFLICT if it has members. */
 WEFT_API int weft__consumer_group_delete(struct weft_control *control, const struct consumer_group *group,
 					 uint64_t deadline_ns);
+/* Whether the member has an unacknowledged message of a partition that it still owns, as far as it knows. */
+WEFT_API bool weft__consumer_has_unacked(const struct weft_consumer *consumer);
 
 static inline bool consumer_is_member(const struct consumer_group *group, uint64_t token)
 {

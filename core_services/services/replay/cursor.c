@@ -78,6 +78,11 @@ int weft__cursor_switch(struct replay_cursor *cursor, const struct replay_answer
 	struct replay_mark *own = slot_for(cursor, answer->next.recorder);
 	uint64_t forgotten = forgotten_of(cursor), earlier = STAMP_OF(answer->start.block) - 1;
 
+	if (cursor->is_replicated) { /* the log was replaced, and a producer may use its numbers again */
+		weft__cursor_fini(cursor);
+		weft__sequences_init(&cursor->taken);
+		weft__sequences_init(&cursor->ahead);
+	}
 	for (size_t i = 0; i < WEFT_RECORDERS_MAX; i++)
 		cursor->marks[i].echo = forgotten && cursor->marks[i].echo >= forgotten ? earlier : 0;
 	if (previous.recorder)

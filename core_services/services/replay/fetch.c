@@ -134,8 +134,8 @@ static int add_note(struct replay_fetch *fetch, const struct replay_note *note)
 }
 
 /* Returns REPLY_IS_FULL instead of adding it. */
-static int add_entry(struct replay_fetch *fetch, struct weft_topic_message message, uint64_t time_ns,
-		     struct replay_place after)
+static int encode_entry(struct replay_fetch *fetch, struct weft_topic_message message, uint64_t time_ns,
+			struct replay_place after, bool is_late)
 {
 	const struct replay_request *request = fetch->request;
 	int rc = 0;
@@ -153,7 +153,16 @@ static int add_entry(struct replay_fetch *fetch, struct weft_topic_message messa
 		rc = add_note(fetch, &(struct replay_note){NOTE_TIME, .time = fetch->sent});
 	}
 	fetch->position->place = after;
-	return rc ?: add_place(fetch->out, after) ?: weft__replay_encode(fetch->out, &message);
+	rc = rc ?: add_place(fetch->out, after);
+	if (is_late && !message.missed)
+		return rc ?: weft__replay_encode_as(fetch->out, REPLAY_LATE, &message);
+	return rc ?: weft__replay_encode(fetch->out, &message);
+}
+
+static int add_entry(struct replay_fetch *fetch, struct weft_topic_message message, uint64_t time_ns,
+		     struct replay_place after)
+{
+	return encode_entry(fetch, message, time_ns, after, false);
 }
 
 static int add_loss(struct replay_fetch *fetch, uint64_t reason, uint64_t time_ns, struct replay_place after)
@@ -166,6 +175,12 @@ static int add_loss(struct replay_fetch *fetch, uint64_t reason, uint64_t time_n
 }
 
 /* ---- late messages ---- */
+
+/* A consumer group may have passed a gap before it was filled, so it gets the block's late messages at their own position. */
+static bool uses_log_order(const struct replay_fetch *fetch, uint64_t block)
+{
+	return fetch->request->partitions.count && block >= fetch->source->log.shared.changeover;
+}
 
 /* A report whose late messages are being served. */
 struct gap_walk {
@@ -234,7 +249,8 @@ static int add_gap(struct replay_fetch *fetch, const struct block_reader *reader
 	if ((uint32_t)place->offset == reader->before.offset)
 		walk_on(&walk, MIN(place->offset >> 32, walk.rest.missed));
 	for (size_t i = weft__gap_seek(gap, walk.rest.sequence); rc == 0 && i < gap->fill_count; i++)
-		if (gap->fills[i].block < recording_commit(&fetch->source->log) &&
+		if (!uses_log_order(fetch, gap->fills[i].block) &&
+		    gap->fills[i].block < recording_commit(&fetch->source->log) &&
 		    gap->fills[i].end <= end) /* it is durable */
 			rc = report_up_to(fetch, &walk, gap->fills[i].first) ?: add_fill(fetch, &walk, &gap->fills[i]);
 	rc = rc ?: report_up_to(fetch, &walk, end);
@@ -329,6 +345,8 @@ static int add_record(struct replay_fetch *fetch, const struct block_reader *rea
 		return add_loss(fetch, record->note.reason, time_of(reader), reader->after);
 	if (record->note.kind == NOTE_DOWNTIME && !is_peer && reader->block->end > fetch->source->log.completion.before)
 		return add_loss(fetch, WEFT_REPLAY_LOSS_DOWNTIME, time_of(reader), reader->after);
+	if (record->type == REPLAY_LATE && uses_log_order(fetch, reader->after.block))
+		return encode_entry(fetch, record->message, time_of(reader), reader->after, true);
 	if (record->type == REPLAY_NOTE || (record->type == REPLAY_LATE && !is_peer))
 		return 0;
 	if (record->message.missed && record->message.missed != WEFT_TOPIC_MISSED_UNKNOWN && !is_peer &&

@@ -244,7 +244,8 @@ static int pass_recorded(struct weft_replay *replay)
 		replay->recorded_ns = record->note.time.wall_ns;
 	else if (record->note.kind == NOTE_MARK)
 		weft__cursor_add_mark(cursor, &record->note.mark);
-	else if (record->type != REPLAY_NOTE && weft__cursor_pass(cursor, &record->message, replay->recorded_end) < 0)
+	else if (record->type != REPLAY_NOTE && record->type != REPLAY_LATE &&
+		 weft__cursor_pass(cursor, &record->message, replay->recorded_end) < 0)
 		return -WEFT_ENOMEM;
 	cursor->position.place = replay->recorded_end;
 	replay->recorded.type = 0;
@@ -259,7 +260,8 @@ static int skip_duplicates(struct weft_replay *replay)
 	while (record->type || weft__replay_decode_entry(&replay->entries, &replay->recorded_end, record)) {
 		if (record->type != REPLAY_NOTE && !weft__replay_covers(pattern_of(replay), record->message.topic))
 			record->type = 0;
-		else if (record->type != REPLAY_NOTE && !is_duplicate(replay, &record->message))
+		else if (record->type == REPLAY_LATE ||
+			 (record->type != REPLAY_NOTE && !is_duplicate(replay, &record->message)))
 			break;
 		else if (pass_recorded(replay) < 0)
 			return -WEFT_ENOMEM;
@@ -300,7 +302,8 @@ static int take(struct weft_replay *replay, const struct weft_topic_message *fro
 {
 	struct replay_cursor *cursor = &replay->cursor;
 	bool is_live = from == replay->held;
-	uint64_t progress = from->publisher ? progress_of(replay, from->publisher) : 0;
+	bool is_late = !is_live && replay->recorded.type == REPLAY_LATE; /* out of sequence, yet no duplicate */
+	uint64_t progress = from->publisher && !is_late ? progress_of(replay, from->publisher) : 0;
 	bool is_whole;
 	int rc = 0;
 

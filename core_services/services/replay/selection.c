@@ -13,6 +13,7 @@ struct selection_search {
 	bool is_listed;                  /* `wanted` exists, and covers the pattern */
 	char name[WEFT_NAME_MAX + 1];    /* of the oldest recording that covers the pattern */
 	char partial[WEFT_NAME_MAX + 1]; /* of a still older one that has some of its topics */
+	char other[WEFT_NAME_MAX + 1];   /* of the next recording that covers the pattern */
 };
 
 /* Whether some topic matches both patterns. */
@@ -38,11 +39,28 @@ static void visit(const struct weft_recording *recording, void *user)
 	bool covers = weft__replay_covers(recording->pattern, search->pattern);
 
 	search->is_listed |= covers && hash == search->wanted;
+	if (covers && search->oldest && hash != search->oldest && !*search->other)
+		snprintf(search->other, sizeof search->other, "%.*s", (int)strcspn(recording->name, " "),
+			 recording->name);
 	if (search->oldest || !overlaps(recording->pattern, search->pattern))
 		return;
 	snprintf(covers ? search->name : search->partial, sizeof search->name, "%.*s",
 		 (int)strcspn(recording->name, " "), recording->name);
 	search->oldest = covers ? hash : 0;
+}
+
+/* A newer recording may retain more, and a weftd of version 0.4.0 lists recordings by name instead of by age. */
+static void warn_of_others(const struct selection_search *search)
+{
+	if (*search->partial)
+		weft_log(
+			WEFT_LOG_WARN, "fallback",
+			"the recording %s may have earlier messages, but covers only a part of %s: replay it separately",
+			search->partial, search->pattern);
+	if (*search->other)
+		weft_log(WEFT_LOG_WARN, "fallback",
+			 "%s is replayed from the recording %s, but %s also covers it: select a recording by name",
+			 search->pattern, search->name, search->other);
 }
 
 enum selection_verdict weft__selection_judge(struct replay_selection *selection, struct weft_topics *topics,
@@ -52,11 +70,7 @@ enum selection_verdict weft__selection_judge(struct replay_selection *selection,
 
 	weft__topics_recordings(topics, visit, &search);
 	if (!search.oldest || search.oldest == answer->recording) {
-		if (*search.partial)
-			weft_log(
-				WEFT_LOG_WARN, "fallback",
-				"the recording %s may have earlier messages, but covers only a part of %s: replay it separately",
-				search.partial, pattern);
+		warn_of_others(&search);
 		return SELECTION_ACCEPT;
 	}
 	if (selection->retries > RETRIES_MAX) {
@@ -95,6 +109,8 @@ int weft__selection_find(struct weft_topics *topics, const char *pattern, const 
 	if (wanted ? !search.is_listed : !search.oldest)
 		return weft_set_error(WEFT_ENOENT, "no recording %s covers %s: see `weft topics recordings ls`",
 				      wanted ?: "with a name", pattern);
+	if (!wanted)
+		warn_of_others(&search);
 	*hash = search.wanted ?: search.oldest;
 	snprintf(name, WEFT_NAME_MAX + 1, "%s", wanted ?: search.name);
 	return 0;

@@ -266,6 +266,11 @@ void weft_consumer_ack(struct weft_consumer *consumer)
 	weft__assignment_ack(&consumer->member);
 }
 
+bool weft__consumer_has_unacked(const struct weft_consumer *consumer)
+{
+	return consumer->member.unacked != 0;
+}
+
 int weft_consumer_reject(struct weft_consumer *consumer)
 {
 	const struct weft_topic_message *message = consumer->last;
