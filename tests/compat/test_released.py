@@ -284,6 +284,23 @@ def test_a_rolling_upgrade_keeps_recordings_pins_and_replicated_data(versions, c
     assert first.run("weft", "sub", "--from", "start", "--count", 60, "orders").stdout == numbers(60)
 
 
+@pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
+def test_a_log_a_cursor_and_a_group_survive_a_rollback(versions, cluster):
+    host, = cluster.up(1)
+    new = versions["new"]
+    for step, version in enumerate([new, versions["old"], new]):
+        cluster.restart(host, weftd=version.weftd)
+        recorder = host.start(*version.weft, "topics", "record", "t.>", "--dir", "log", "--name", "orders")
+        recorder.expect(" as recorder ")
+        if version is new:
+            host.run("weft", "pub", "--producer", "p", "t.a", input=numbers(3))
+        for reader in (*version.weft, "sub", "--cursor", "cursor"), ("weft", "sub", "--group", "g"):
+            read = host.run(*reader, "--count", 1, "t.>")
+            assert (read.stdout, read.stderr) == (f"{step + 1}\n", "")
+        assert drain(host) == numbers(3)
+        assert recorder.stop() == 0
+
+
 @ONLY_0_3
 def test_a_released_recording_changes_over_and_serves_released_programs(versions, cluster):
     old, new, name = versions["old"], versions["new"], "n" * 64
