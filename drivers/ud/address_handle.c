@@ -31,9 +31,7 @@ static void gid_of(const struct weft_net_address *address, union ibv_gid *out)
 static struct ibv_ah_attr attributes_of(const struct ud_net *net, const struct ud_message *reply,
 					const struct weft_net_address *from)
 {
-	struct ibv_ah_attr attr = {.grh = {.sgid_index = net->gid_index,
-					   .hop_limit = 64,
-					   .traffic_class = net->traffic_class},
+	struct ibv_ah_attr attr = {.grh = {.hop_limit = 64, .traffic_class = net->traffic_class},
 				   .is_global = 1,
 				   .port_num = net->nic_port};
 
@@ -88,6 +86,7 @@ static struct ud_handle *handle_new(struct ud_net *net, const struct ibv_ah_attr
 	if (!handle)
 		return NULL;
 	*handle = (struct ud_handle){.net = net, .attr = *attr, .resolved.run = on_resolved};
+	handle->attr.grh.sgid_index = net->gid_index; /* which the check has updated */
 	weft_list_push_front(&net->handles, &handle->in_net);
 	if (attr->dlid || weft_thread_start(resolve, handle, STACK_BYTES, &handle->thread) < 0) {
 		handle->ah = ibv_create_ah(net->domain, &handle->attr);
@@ -101,7 +100,7 @@ static struct ud_handle *find_newest(struct ud_net *net, const struct ibv_ah_att
 	WEFT_LIST_FOR_EACH(at, &net->handles) {
 		struct ud_handle *handle = WEFT_CONTAINER_OF(at, struct ud_handle, in_net);
 
-		if (handle->attr.dlid == attr->dlid &&
+		if (handle->attr.dlid == attr->dlid && handle->attr.grh.sgid_index == net->gid_index &&
 		    memcmp(handle->attr.grh.dgid.raw, attr->grh.dgid.raw, sizeof attr->grh.dgid.raw) == 0)
 			return handle;
 	}

@@ -156,24 +156,37 @@ void weft__ud_device_close(struct ud_net *net)
 	net->context = NULL;
 }
 
-const char *weft__ud_device_change(struct ud_net *net, bool asks_port)
+/* An address that is removed and added again may get another index. */
+static bool refresh_gid(struct ud_net *net)
 {
 	struct weft_net_address address;
+
+	for (int i = 0; i <= UINT8_MAX; i++, net->gid_index++)
+		if (gid_fits(net, net->context, net->gid_index, &address))
+			return true;
+	return false;
+}
+
+enum ud_device_change weft__ud_device_change(struct ud_net *net, bool asks_port)
+{
+	unsigned int mtu_bytes = net->nic.mtu_bytes;
 	struct ibv_port_attr attr;
 	char mtu[16];
 
 	/* Soft-RoCE sends no event: its removal waits until every process has closed it. */
 	if (net->is_in_sysfs && access(net->context->device->dev_path, F_OK) < 0 && errno == ENOENT)
-		return "was reset or removed";
-	if (!net->lid && !gid_fits(net, net->context, net->gid_index, &address))
-		return ibv_query_port(net->context, net->nic_port, &attr) ? "was reset or removed"
-									  : "has lost its address";
-	if (net->nic.mtu_bytes && weft__nic_attribute(net->nic.name, "mtu", mtu, sizeof mtu) &&
-	    strtoul(mtu, NULL, 10) != net->nic.mtu_bytes)
-		return "has another MTU";
-	if (!asks_port || ibv_query_port(net->context, net->nic_port, &attr) || attr.state != IBV_PORT_ACTIVE)
-		return NULL;
+		return UD_REMOVED;
+	if (!net->lid && !refresh_gid(net))
+		return ibv_query_port(net->context, net->nic_port, &attr) ? UD_REMOVED : UD_ADDRESS_LOST;
+	if (mtu_bytes && weft__nic_attribute(net->nic.name, "mtu", mtu, sizeof mtu))
+		mtu_bytes = (unsigned int)strtoul(mtu, NULL, 10);
+	if ((!asks_port && mtu_bytes == net->nic.mtu_bytes) || ibv_query_port(net->context, net->nic_port, &attr) ||
+	    attr.state != IBV_PORT_ACTIVE)
+		return UD_UNCHANGED;
 	if (net->lid)
 		net->lid = attr.lid; /* the subnet manager may have changed it */
-	return 128u << attr.active_mtu != net->payload_max ? "has another MTU" : NULL;
+	if (128u << attr.active_mtu != net->payload_max)
+		return UD_MTU_CHANGED;
+	net->nic.mtu_bytes = mtu_bytes;
+	return UD_UNCHANGED;
 }

@@ -85,7 +85,7 @@ static const char *net_degraded(const struct weft_net *base, unsigned int i)
 {
 	const struct ud_recovery *recovery = &net_of(base)->recovery;
 
-	return i == 0 && recovery->state != UD_DEVICE_OPEN ? recovery->cause : NULL;
+	return i == 0 && *recovery->cause ? recovery->cause : NULL;
 }
 
 /* ---- ports ---- */

@@ -229,14 +229,14 @@ void weft__ud_port_free(struct ud_port *port)
 	free(port);
 }
 
-/* Each worker of a program has such a port, and the usual locked-memory limit of 8 MiB would hold only one at full size. */
-static void fit_memlock_limit(struct ud_port *port)
+static size_t slots_bytes(const struct ud_port *port)
 {
-	size_t slot_bytes = UD_HEADROOM + port->net->payload_max;
-	rlim_t limit_bytes = weft__memlock_limit_bytes();
+	return (size_t)(UD_HEADROOM + port->net->payload_max) * (port->rx_count + port->tx_count);
+}
 
-	while (port->rx_count > RX_SLOTS_MIN &&
-	       slot_bytes * (port->rx_count + port->tx_count) > limit_bytes / PORTS_PER_LIMIT) {
+static void shorten_queues(struct ud_port *port, rlim_t max_bytes)
+{
+	while (port->rx_count > RX_SLOTS_MIN && slots_bytes(port) > max_bytes) {
 		port->rx_count /= 2;
 		port->tx_count /= 2;
 	}
@@ -245,12 +245,18 @@ static void fit_memlock_limit(struct ud_port *port)
 int weft__ud_port_attach(struct ud_port *port)
 {
 	bool is_runner = port->base.index == 0 && !port->net->takes_all;
+	rlim_t limit_bytes = weft__memlock_limit_bytes();
 	int rc;
 
 	port->rx_count = is_runner ? UD_RUNNER_SLOTS : UD_RX_SLOTS;
 	port->tx_count = is_runner ? UD_RUNNER_SLOTS : UD_TX_SLOTS;
+	/* Each worker of a program has such a port, and the usual locked-memory limit of 8 MiB would hold only one at full size. */
 	if (port->net->takes_all)
-		fit_memlock_limit(port);
+		shorten_queues(port, limit_bytes / PORTS_PER_LIMIT);
+	/* A larger MTU must not take the locked memory that the other ports need. */
+	if (port->first_slots_bytes && limit_bytes != RLIM_INFINITY)
+		shorten_queues(port, port->first_slots_bytes);
+	port->first_slots_bytes = port->first_slots_bytes ?: slots_bytes(port);
 	rc = make_memory(port) ?: make_queues(port) ?: weft__ud_port_start(port);
 	if (rc < 0)
 		weft__ud_port_detach(port);

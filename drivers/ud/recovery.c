@@ -4,13 +4,15 @@
  * their routes stay, so to their users the outage is packet loss.
  *
  * Each worker destroys and creates its own queues, which keeps locks off the data path. The runner closes the device when all
- * have answered.
+ * have answered. A worker that is not polled would thus stop the others, so a device that may still work is released only
+ * after all workers have answered a ping.
  */
 #include "ud/ud.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/epoll.h>
 #include <sys/param.h>
 #include <weft/assert.h>
@@ -20,7 +22,11 @@
 #define CHECK_NS UINT64_C(2000000000) /* for the changes that have no event */
 #define RETRY_FIRST_NS UINT64_C(125000000)
 
-enum port_change { PORT_DETACH = 1, PORT_ATTACH = 2 };
+enum port_change { PORT_DETACH = 1, PORT_ATTACH = 2, PORT_PING = 4 };
+
+static const char *const change_texts[] = {[UD_REMOVED] = "was reset or removed",
+					   [UD_ADDRESS_LOST] = "has lost its address",
+					   [UD_MTU_CHANGED] = "has another MTU"};
 
 static void set_state(struct ud_net *net, enum ud_device_state state)
 {
@@ -47,12 +53,23 @@ static void change_port(struct weft_work_item *item, unsigned int change)
 	weft_error_scope_begin(&scope);
 	if (change == PORT_DETACH)
 		weft__ud_port_detach(port);
-	else if (weft__ud_port_attach(port) < 0)
+	else if (change == PORT_ATTACH && weft__ud_port_attach(port) < 0)
 		snprintf(port->error, sizeof port->error, "has no queues: %.110s", weft_last_error());
 	weft_error_scope_end(&scope, 0);
-	/* release: pairs with the acquire of is_any_port_changing. */
+	/* release: pairs with the acquire of is_changing. */
 	atomic_store_explicit(&port->is_changing, false, memory_order_release);
 	weft_work_post(port->net->runner, &port->net->recovery.step, 0);
+}
+
+static bool is_changing(const struct ud_port *port)
+{
+	/* acquire: pairs with the release of change_port. */
+	return atomic_load_explicit(&port->is_changing, memory_order_acquire);
+}
+
+static bool has_queues(const struct ud_port *port)
+{
+	return atomic_load_explicit(&port->qp_number, memory_order_relaxed);
 }
 
 static void change_ports(struct ud_net *net, enum port_change change)
@@ -60,7 +77,7 @@ static void change_ports(struct ud_net *net, enum port_change change)
 	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++) {
 		struct ud_port *port = net->ports[i];
 
-		if (port && port->open) {
+		if (port && port->open && !is_changing(port) && !(change == PORT_ATTACH && has_queues(port))) {
 			port->change.run = change_port;
 			atomic_store_explicit(&port->is_changing, true, memory_order_relaxed);
 			weft_work_post(port->worker, &port->change, change);
@@ -68,24 +85,42 @@ static void change_ports(struct ud_net *net, enum port_change change)
 	}
 }
 
-static bool is_any_port_changing(const struct ud_net *net)
+static const struct ud_port *find_changing_port(const struct ud_net *net)
 {
 	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++)
-		/* acquire: pairs with the release of change_port. */
-		if (net->ports[i] && atomic_load_explicit(&net->ports[i]->is_changing, memory_order_acquire))
-			return true;
-	return false;
+		if (net->ports[i] && is_changing(net->ports[i]))
+			return net->ports[i];
+	return NULL;
 }
 
 /* ---- releasing ---- */
+
+static void set_cause(struct ud_net *net, const char *what)
+{
+	snprintf(net->recovery.cause, sizeof net->recovery.cause, "the RDMA device %.40s %s",
+		 ibv_get_device_name(net->context->device), what);
+	net->recovery.cause_bytes = strlen(net->recovery.cause);
+}
+
+static void name_late_worker(struct ud_net *net)
+{
+	const struct ud_port *port = find_changing_port(net);
+	struct ud_recovery *recovery = &net->recovery;
+
+	if (!port || recovery->cause[recovery->cause_bytes])
+		return;
+	snprintf(recovery->cause + recovery->cause_bytes, sizeof recovery->cause - recovery->cause_bytes,
+		 ", and worker %.40s is not polled", weft_worker_name(port->worker));
+	weft_log(WEFT_LOG_WARN, "ud", "the device cannot be closed yet cause %s", recovery->cause);
+}
 
 static void fail(struct ud_net *net, const char *what)
 {
 	struct ud_recovery *recovery = &net->recovery;
 
 	set_state(net, UD_DEVICE_FAILED);
-	snprintf(recovery->cause, sizeof recovery->cause, "the RDMA device %.40s %s",
-		 ibv_get_device_name(net->context->device), what);
+	set_cause(net, what);
+	recovery->is_change_pending = false;
 	if (recovery->retry_ns == RETRY_FIRST_NS)
 		weft_log(WEFT_LOG_WARN, "ud", "closing the device cause %s action it is opened again when it works",
 			 recovery->cause);
@@ -96,19 +131,52 @@ static void fail(struct ud_net *net, const char *what)
 
 bool weft__ud_check_device(struct ud_net *net, bool asks_port)
 {
-	const char *change = net->recovery.state == UD_DEVICE_OPEN ? weft__ud_device_change(net, asks_port) : NULL;
+	enum ud_device_change change;
 
-	if (change)
-		fail(net, change);
-	return net->recovery.state == UD_DEVICE_OPEN;
+	if (net->recovery.state != UD_DEVICE_OPEN)
+		return false;
+	change = weft__ud_device_change(net, asks_port);
+	if (change == UD_REMOVED) {
+		fail(net, change_texts[change]);
+	} else if (change != UD_UNCHANGED) {
+		net->recovery.is_change_pending = true;
+		change_ports(net, PORT_PING);
+	}
+	return change != UD_REMOVED;
 }
 
+/* A port without queues is retried alone while another port works. */
 static void check_ports(struct ud_net *net)
 {
-	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX && net->recovery.state == UD_DEVICE_OPEN; i++)
-		if (net->ports[i] && net->ports[i]->open &&
-		    !atomic_load_explicit(&net->ports[i]->qp_number, memory_order_relaxed))
-			fail(net, net->ports[i]->error);
+	bool has_working_port = false, is_logged = *net->recovery.cause;
+	const char *error = NULL;
+
+	for (unsigned int i = 0; i < WEFT_NET_PORTS_MAX; i++) {
+		if (!net->ports[i] || !net->ports[i]->open)
+			continue;
+		if (has_queues(net->ports[i]))
+			has_working_port = true;
+		else
+			error = net->ports[i]->error;
+	}
+	if (!error) {
+		*net->recovery.cause = 0;
+	} else if (!has_working_port) {
+		fail(net, error);
+	} else if (!is_logged) {
+		set_cause(net, error);
+		weft_log(WEFT_LOG_WARN, "ud", "a worker cannot use the device cause %s", net->recovery.cause);
+	}
+}
+
+/* The change may have been undone while a worker was busy. */
+static void confirm_change(struct ud_net *net)
+{
+	enum ud_device_change change = weft__ud_device_change(net, true);
+
+	net->recovery.is_change_pending = false;
+	if (change != UD_UNCHANGED)
+		fail(net, change_texts[change]);
 }
 
 /* Closing the device would wait for such a handle, and hold up the runner. */
@@ -125,9 +193,11 @@ static void step(struct weft_work_item *item, unsigned int events)
 	struct ud_net *net = WEFT_CONTAINER_OF(item, struct ud_net, recovery.step);
 
 	(void)events;
-	if (is_any_port_changing(net))
+	if (find_changing_port(net))
 		return;
-	if (net->recovery.state == UD_DEVICE_OPEN) {
+	if (net->recovery.is_change_pending) {
+		confirm_change(net);
+	} else if (net->recovery.state == UD_DEVICE_OPEN) {
 		check_ports(net);
 	} else if (net->recovery.state == UD_DEVICE_FAILED) {
 		set_state(net, UD_DEVICE_RELEASING);
@@ -139,6 +209,7 @@ static void step(struct weft_work_item *item, unsigned int events)
 				weft__ud_port_detach(net->ports[i]);
 		weft__ud_device_close(net);
 		set_state(net, UD_DEVICE_CLOSED);
+		net->recovery.cause[net->recovery.cause_bytes] = 0;
 	}
 }
 
@@ -159,7 +230,7 @@ static void on_event(struct weft_fd_watch *watch, uint32_t events, void *user)
 		ibv_ack_async_event(&event);
 	}
 	if (is_gone || errno == EIO)
-		fail(net, "was reset or removed");
+		fail(net, change_texts[UD_REMOVED]);
 	else
 		(void)weft__ud_check_device(net, true);
 }
@@ -184,6 +255,7 @@ static void reopen(struct ud_net *net)
 		return;
 	}
 	set_state(net, UD_DEVICE_OPEN);
+	*net->recovery.cause = 0;
 	weft_log(WEFT_LOG_INFO, "ud", "device %s is open again", ibv_get_device_name(net->context->device));
 	change_ports(net, PORT_ATTACH);
 }
@@ -197,10 +269,15 @@ static void on_timer(struct weft_timer *timer, void *user)
 	if (recovery->state == UD_DEVICE_OPEN) {
 		recovery->retry_ns = RETRY_FIRST_NS;
 		weft__ud_handles_sweep(net);
-		if (weft__ud_check_device(net, false))
+		if (weft__ud_check_device(net, false)) {
+			change_ports(net, PORT_ATTACH);
 			set_timer(net, CHECK_NS);
+			step(&recovery->step, 0); /* a port may have closed instead of answering */
+		}
 		return;
 	}
+	if (recovery->retry_ns == CHECK_NS)
+		name_late_worker(net);
 	if (recovery->retry_ns > RETRY_FIRST_NS && recovery->cut) /* the first attempt has failed */
 		recovery->cut(recovery->user);
 	recovery->retry_ns = MIN(2 * recovery->retry_ns, CHECK_NS);

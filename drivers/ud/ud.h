@@ -129,6 +129,8 @@ enum ud_device_state {
 	UD_DEVICE_CLOSED,
 };
 
+enum ud_device_change { UD_UNCHANGED, UD_REMOVED, UD_ADDRESS_LOST, UD_MTU_CHANGED };
+
 /* The runner's; see recovery.c. */
 struct ud_recovery {
 	enum ud_device_state state;
@@ -138,7 +140,9 @@ struct ud_recovery {
 	uint64_t retry_ns;
 	void (*cut)(void *user); /* of the net's options */
 	void *user;
-	char cause[192]; /* why it is not open */
+	bool is_change_pending; /* the device stays open until all workers have answered */
+	char cause[256];        /* why it is not open, or a port has no queues; otherwise empty */
+	size_t cause_bytes;     /* without the note about a worker that is not polled */
 };
 
 /* An application's region, which is registered again with a reopened device. */
@@ -148,7 +152,7 @@ struct ud_region {
 	struct ibv_mr *registered;
 };
 
-/* What describes the device changes only while no port has queues. */
+/* What workers read about the device changes only while no port has queues. */
 struct ud_net {
 	struct weft__nic nic;
 	struct ud_source *sources; /* UD_SOURCES of them over InfiniBand; NULL over RoCE */
@@ -221,6 +225,7 @@ struct ud_port {
 	unsigned char *rx_slots, *tx_slots;
 	uint32_t stride_bytes, inline_max;
 	unsigned int rx_count, tx_count;
+	size_t first_slots_bytes; /* of all its slots, when it first attached */
 	bool open, watched;
 	bool broken; /* the device has stopped the queue pair, or there is none */
 	uint64_t recovered_ns;
@@ -265,15 +270,15 @@ static inline uint32_t weft__ud_number(const struct ud_peer *peer, const unsigne
 /* Finds the device that has the net's address, or any, which then is the net's. -WEFT_ENODEV, -WEFT_ENOMEM. Thread: init. */
 int weft__ud_device_open(struct ud_net *net);
 void weft__ud_device_close(struct ud_net *net);
-/* Returns what has happened to the open device, or NULL. Only with asks_port does it call the firmware. Thread: runner. */
-const char *weft__ud_device_change(struct ud_net *net, bool asks_port);
+/* Checks the open device, and follows a new GID index or LID. asks_port forces a call to the firmware. Thread: runner. */
+enum ud_device_change weft__ud_device_change(struct ud_net *net, bool asks_port);
 
 /* ---- recovery.c. Thread: runner ---- */
 
 /* Starts watching the device. */
 int weft__ud_recovery_start(struct ud_net *net);
 void weft__ud_recovery_stop(struct ud_net *net);
-/* Whether the device is open and unchanged. After a change it is reopened, in later turns. */
+/* Whether the device is still open. After a change it is reopened, in later turns. */
 bool weft__ud_check_device(struct ud_net *net, bool asks_port);
 
 /* ---- address_handle.c. Thread: runner ---- */

@@ -26,6 +26,7 @@
 #define RETRY_MAX_NS UINT64_C(100000000)
 #define FAILBACK_FIRST_NS UINT64_C(250000000)
 #define FAILBACK_MAX_NS UINT64_C(16000000000)
+#define QUICK_TRIES 8u
 #define STABLE_NS UINT64_C(60000000000) /* a path that has worked for this long resets the failback delay */
 
 bool weft__failover_has_standby(const struct weft__node_core *node, const char *peer_node, unsigned int candidate)
@@ -71,10 +72,22 @@ static void try_next(struct weft__link *link)
 						    link->token + weft_worker_now(link->context->worker)));
 }
 
+static void log_fallback(const struct weft__link *link)
+{
+	weft_log(WEFT_LOG_WARN, "fallback",
+		 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: a preferred address has failed",
+		 link->peer, link->path->port->driver->name, link->failover->current);
+}
+
 void weft__failback_schedule(struct weft__link *link)
 {
 	struct weft__failover *failover = link->failover;
 
+	if (failover->quick_tries) { /* the handshake has worked, so one end may only have been busy */
+		failover->failback_ns = FAILBACK_FIRST_NS;
+		if (!--failover->quick_tries)
+			log_fallback(link);
+	}
 	failover->probed = failover->best;
 	failover->activity = weft__idle_activity(link);
 	weft__failover_set_timer(link, &failover->retry, failover->failback_ns);
@@ -172,11 +185,11 @@ int weft__failover_enable(struct weft__link *link, bool is_initiator)
 	for (unsigned int i = 0; i < WEFT__LINK_LANES; i++)
 		if (weft__tx_lane_at(link, i) && weft__replay_lane_open(weft__tx_lane_at(link, i)) < 0)
 			return -WEFT_ENOMEM;
-	failover->is_best_untried = is_initiator && failover->current > 1 &&
-				    failover->current == weft__link_first_remote(link);
 	consider_failback(link);
-	if (failover->is_best_untried)
+	if (is_initiator && failover->current > 1 && failover->current == weft__link_first_remote(link)) {
+		failover->quick_tries = QUICK_TRIES;
 		weft__failover_set_timer(link, &failover->retry, 0);
+	}
 	return 0;
 }
 
@@ -219,6 +232,7 @@ bool weft__failover_leave_path(struct weft__link *link)
 {
 	struct weft__failover *failover = link->failover;
 
+	failover->quick_tries = 0;
 	if (!weft__link_leave_path(link)) {
 		weft__link_end(link, -WEFT_EPEERRESET);
 		return false;
@@ -328,7 +342,6 @@ bool weft__failover_connected(struct weft__link *link, struct weft_path *path)
 		weft__failover_take_path(link, path);
 		return true;
 	}
-	failover->is_best_untried = false;
 	failover->failback_to = link->connect.candidate;
 	link->connect.candidate = failover->current;
 	if (failover->is_failback && link->state == WEFT__LINK_UP && link->idle.state == WEFT__AWAKE &&
@@ -353,11 +366,9 @@ bool weft__failover_connect_failed(struct weft__link *link)
 		try_next(link);
 		return true;
 	}
-	if (link->failover->is_best_untried)
-		weft_log(WEFT_LOG_WARN, "fallback",
-			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: a preferred address has failed",
-			 link->peer, link->path->port->driver->name, link->failover->current);
-	link->failover->is_best_untried = false;
+	if (link->failover->quick_tries)
+		log_fallback(link);
+	link->failover->quick_tries = 0;
 	link->connect.candidate = link->failover->current;
 	if (link->idle.state != WEFT__AWAKE || weft__failover_in_progress(link))
 		weft__failback_schedule(link);
@@ -467,9 +478,7 @@ void weft__failover_complete(struct weft__link *link)
 	failover->was_idle = failover->peer_died = false;
 	weft_log(WEFT_LOG_INFO, "link", "peer %s" LINK_LOG_RESUMED "%s", link->peer, link->path->port->driver->name);
 	if (failover->is_initiator && failover->current > failover->best)
-		weft_log(WEFT_LOG_WARN, "fallback",
-			 "peer %s" LINK_LOG_FALLBACK "%s, address %u of those given: a preferred address has failed",
-			 link->peer, link->path->port->driver->name, failover->current);
+		log_fallback(link);
 	weft__replay_query(link);
 	weft__senders_ready(link);
 	consider_failback(link);

@@ -32,7 +32,7 @@ struct weft__failover {
 	bool is_failback;      /* the pending connect is to a better candidate, while the path works */
 	bool peer_leaves;      /* WEFT__LEAVE has arrived */
 	bool was_idle;         /* the path broke during an idle close, so the peer may have gone dormant */
-	bool is_best_untried;  /* the link began at a later candidate by choice */
+	uint8_t quick_tries;   /* failbacks left without backoff, if the link began at a later candidate by choice */
 	uint8_t current, best; /* the candidate in use, and the first that may lead to the peer */
 	uint8_t tried, probed; /* candidates tried since the break; the next to try for a failback */
 	uint64_t retry_ns, failback_ns;

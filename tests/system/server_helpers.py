@@ -61,8 +61,8 @@ def form_cluster(hosts: list[Host]) -> None:
 
 class RdmaDevice:
     """Controls programs/rdma_device.c for the processes that a host starts from now on. Its items are the FIELDS."""
-    FIELDS = ("resets", "drops_all", "unresolved_host", "opens", "contexts", "handles", "resolving", "received_bytes",
-              "marked_bytes", "longest_bytes")
+    FIELDS = ("resets", "drops_all", "unresolved_host", "drops_data", "gid_index", "max_region_bytes", "opens",
+              "contexts", "handles", "resolving", "received_bytes", "marked_bytes", "longest_bytes")
 
     def __init__(self, host: Host, library: Path) -> None:
         path = host.directory / f"{host.name}-rdma"

@@ -8,6 +8,7 @@ import pytest
 
 from harness import Host, Network, Process, eventually
 from job_helpers import outputs, start_step
+from mpi_helpers import has_components, mpirun, scenes_fixture, settings  # noqa: F401
 from server_helpers import MIB, RdmaDevice, add_servers, await_status, enroll, fetch, form_cluster, set_mtu
 
 pytestmark = pytest.mark.ci
@@ -100,6 +101,57 @@ def test_programs_follow_the_mtu_and_the_address(rack: Rack, program: Program) -
     eventually(lambda: "slower" not in hosts[0].run("weft", "status", check=False).stdout)
 
 
+def start_ports(rack: Rack, program: Program) -> tuple[Host, RdmaDevice, Process]:
+    (host,), (device,) = rack(1)
+    process = host.start("setpriv", "--bounding-set=-ipc_lock", "prlimit", "--memlock=65536", program("ud_ports"))
+    device.await_traffic()
+    return host, device, process
+
+
+def move_gid(device: RdmaDevice) -> None:
+    """Traffic resumes only after the driver has checked the device."""
+    device["gid_index"] += 1
+    device.await_traffic()
+
+
+def test_a_busy_worker_stops_no_other_while_the_device_works(rack: Rack, program: Program) -> None:
+    host, device, process = start_ports(rack, program)
+    set_mtu(host, 1600)  # RoCE's MTU stays
+    move_gid(device)
+    (host.directory / "busy").touch()
+    set_mtu(host, 9000)
+    move_gid(device)
+    assert device["opens"] == 1
+    device["max_region_bytes"] = 2 * MIB  # too little for full queues at this MTU
+    (host.directory / "busy").unlink()
+    eventually(lambda: device["opens"] == 2)
+    device.await_traffic()
+    assert "no queues" not in process.stdout
+
+
+@pytest.mark.full
+def test_a_worker_that_delays_a_reset_is_named(rack: Rack, program: Program) -> None:
+    host, device, process = start_ports(rack, program)
+    (host.directory / "busy").touch()
+    device.await_traffic()
+    device["resets"] += 1
+    process.expect("state: the RDMA device model0 was reset or removed, and worker second is not polled")
+    (host.directory / "busy").unlink()
+    device.await_traffic()
+
+
+def test_a_port_without_locked_memory_is_retried_alone(rack: Rack, program: Program) -> None:
+    _, device, process = start_ports(rack, program)
+    device["max_region_bytes"] = MIB
+    device.remove()
+    device.add()
+    process.expect("state: the RDMA device model0 has no queues")
+    device.await_traffic()
+    device["max_region_bytes"] = 0
+    eventually(lambda: process.stdout.endswith("state: healthy\n"))
+    assert device["opens"] == 2
+
+
 def test_a_job_with_only_rdma_outlasts_a_reset(rack: Rack, rank: Path) -> None:
     hosts, devices = rack(2)
     ranks = start_step(hosts, rank, "circulate", env={"WEFT_JOB_NETWORK": "ud"})
@@ -122,11 +174,39 @@ def test_a_job_starts_without_rdma_and_moves_when_that_works(rack: Rack, rank: P
     finish(hosts[0], ranks)
 
 
+def test_ranks_that_compute_in_turn_move_to_rdma(rack: Rack, rank: Path) -> None:
+    hosts, (_, device) = rack(2)
+    ranks = start_step(hosts, rank, "circulate", "300")
+    eventually(lambda: device["received_bytes"] > 60000, "three messages over RDMA")
+    finish(hosts[0], ranks)
+
+
+@pytest.mark.full
+def test_a_job_warns_if_rdma_carries_only_handshakes(rack: Rack, rank: Path) -> None:
+    hosts, (_, device) = rack(2)
+    device["drops_data"] = True
+    ranks = start_step(hosts, rank, "circulate", "20", env=NO_TIMEOUT)
+    eventually(lambda: any("uses driver udp" in process.stderr for process in ranks), "a warning")
+    device["drops_data"] = False
+    device.await_traffic()
+    finish(hosts[0], ranks)
+
+
 @pytest.mark.full
 def test_collectives_are_right_while_links_move(rack: Rack, rank: Path) -> None:
     hosts, (_, device) = rack(2)
     assert outputs(start_step(hosts * 2, rank, "everything")) == ["ok\n"] * 4
     assert device["received_bytes"] > 0
+
+
+@pytest.mark.full
+def test_mpi_windows_are_right_while_links_move(rack: Rack, scenes: Path) -> None:
+    if not has_components():
+        pytest.skip("the model cannot serve the verbs provider of libfabric")
+    hosts, (device, _) = rack(2)  # both ranks inherit the first host's model
+    steps = ["100000", "windows"] * 10
+    done = hosts[0].run(*mpirun(hosts, scenes, *steps, "compute=2", *steps), env=settings(hosts[0]))
+    assert done.stdout.count("done") == 2 and device["received_bytes"] > MIB
 
 
 def test_a_rank_has_one_address_handle_for_a_host(rack: Rack, rank: Path) -> None:

@@ -215,19 +215,18 @@ static void a_leaf_whose_peers_are_silent_leaves_room_for_what_others_send(void)
 
 /* ---- who answers, and is not reached by the device: at another interface, say ---- */
 
-static unsigned int ways_tried;
+static _Atomic unsigned int ways_tried;
 
 static void pass_time(uint64_t span_ns)
 {
 	weft_clock_virtual_set(own_clock, weft_clock_now(own_clock) + span_ns);
 }
 
-/* The module finds this one before that of libibverbs. So long the kernel waits for a neighbour who is not there. */
+/* The module finds this one before that of libibverbs, and calls it on another thread. */
 __attribute__((visibility("default"))) struct ibv_ah *ibv_create_ah(struct ibv_pd *pd, struct ibv_ah_attr *attr)
 {
 	(void)pd;
 	(void)attr;
-	pass_time(SECOND_NS);
 	ways_tried++;
 	errno = ETIMEDOUT;
 	return NULL;
@@ -253,9 +252,11 @@ static void a_host_to_which_there_is_no_way_does_not_hold_up_the_runner_again_an
 	for (unsigned int i = 0; i < 8; i++)
 		CU_ASSERT_EQUAL_FATAL(driver->route_open(door, &own, &routes[i]), 0);
 	CU_ASSERT_TRUE(PATIENCE_UNTIL(send_and_turn(routes[0]), ways_tried));
+	for (unsigned int i = 0; i < 100; i++)
+		send_and_turn(routes[i % 8]);
 	CU_ASSERT_EQUAL(ways_tried, 1);
-	pass_time(60 * SECOND_NS);
-	CU_ASSERT_TRUE(PATIENCE_UNTIL(send_and_turn(routes[0]), ways_tried > 1));
+	/* The pause begins only when the runner learns of the failure, so the clock keeps running. */
+	CU_ASSERT_TRUE(PATIENCE_UNTIL((pass_time(SECOND_NS / 100), send_and_turn(routes[0])), ways_tried > 1));
 	for (unsigned int i = 0; i < 8; i++)
 		driver->route_close(&routes[i]);
 	close_door();

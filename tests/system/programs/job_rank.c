@@ -9,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/job.h>
+#include <weft/log.h>
 
 #define EXPECT(condition) expect(condition, #condition, __LINE__)
 #define LARGE_BYTES ((size_t)300001)
@@ -421,12 +422,11 @@ static void fall_silent(unsigned int unused)
 	must(weft_job_recv(job, (rank + 1) % size, 1, NULL, 0, NULL));
 }
 
-/* Passes numbered messages around the ring until the file "stop" exists. */
-static void circulate(unsigned int unused)
+/* Passes numbered messages around the ring until the file "stop" exists. The ranks take turns to compute. */
+static void circulate(unsigned int compute_ms)
 {
 	static unsigned char sent[20000], received[sizeof sent];
 
-	(void)unused;
 	for (unsigned int round = 1, stops = 0; !stops; round++) {
 		memset(sent, (int)round, sizeof sent);
 		must(weft_job_send(job, (rank + 1) % size, 0, sent, sizeof sent));
@@ -435,7 +435,7 @@ static void circulate(unsigned int unused)
 		printf("round %u\n", round);
 		stops = access("stop", F_OK) == 0;
 		must(weft_job_broadcast(job, 0, &stops, sizeof stops));
-		usleep(2000);
+		usleep(2000 + (round % size == rank ? compute_ms * 1000 : 0));
 	}
 }
 
@@ -469,6 +469,8 @@ int main(int argc, char **argv)
 	EXPECT(argc > 1 && i < sizeof scenarios / sizeof *scenarios);
 	setvbuf(stdout, NULL, _IOLBF, 0);
 	opts.threaded = scenarios[i].run == requests || scenarios[i].run == give_up;
+	if (scenarios[i].run == circulate)
+		weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
 	must(weft_job_open(&opts, &job));
 	rank = weft_job_rank(job);
 	size = weft_job_size(job);

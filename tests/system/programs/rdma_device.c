@@ -22,12 +22,13 @@
 #undef ibv_reg_mr
 
 #define DEPTH 8192
+#define RUNNER_DEPTH 64 /* of the send queue that carries only handshakes */
 #define GRH_BYTES 40
 #define ROCE_HEADER_BYTES 96
 
 /* As FIELDS in server_helpers.py. */
 struct shared {
-	_Atomic long resets, drops_all, unresolved_host;
+	_Atomic long resets, drops_all, unresolved_host, drops_data, gid_index, max_region_bytes;
 	_Atomic long opens, contexts, handles, resolving, received_bytes, marked_bytes, longest_bytes;
 };
 
@@ -145,6 +146,8 @@ static void send_packet(struct qp *qp, const struct ibv_send_wr *request)
 		assert(request->sg_list[i].lkey == ((struct context *)qp->base.context)->key);
 		pieces[1 + i] = (struct iovec){(void *)request->sg_list[i].addr, request->sg_list[i].length};
 	}
+	if (ah->route.sgid_index != shared->gid_index || (shared->drops_data && qp->base.send_cq->cqe > RUNNER_DEPTH))
+		return;
 	if (!shared->drops_all && pieces[1].iov_len + pieces[2].iov_len <= qp->mtu_bytes)
 		(void)sendmsg(qp->fd, &message, 0);
 }
@@ -303,7 +306,7 @@ int ibv_query_port(struct ibv_context *context, uint8_t port_num, struct _compat
 {
 	*(struct ibv_port_attr *)port_attr = (struct ibv_port_attr){.state = IBV_PORT_ACTIVE,
 								    .active_mtu = active_mtu(),
-								    .gid_tbl_len = 1,
+								    .gid_tbl_len = 4,
 								    .link_layer = IBV_LINK_LAYER_ETHERNET};
 	return error_of(context);
 }
@@ -315,7 +318,7 @@ int _ibv_query_gid_ex(struct ibv_context *context, uint32_t port_num, uint32_t g
 
 	*entry = (struct ibv_gid_entry){.gid.raw = {[10] = 0xff, 0xff}, .gid_type = IBV_GID_TYPE_ROCE_V2};
 	memcpy(entry->gid.raw + 12, &ip, sizeof ip);
-	return error_of(context) ?: ip.s_addr && !gid_index ? 0 : ENODATA;
+	return error_of(context) ?: ip.s_addr && gid_index == shared->gid_index ? 0 : ENODATA;
 }
 
 /* ---- its objects ---- */
@@ -332,8 +335,13 @@ int ibv_dealloc_pd(struct ibv_pd *pd)
 
 struct ibv_mr *ibv_reg_mr_iova2(struct ibv_pd *pd, void *addr, size_t length, uint64_t iova, unsigned int access)
 {
-	struct ibv_mr *mr = object_new(pd->context, sizeof *mr);
+	struct ibv_mr *mr;
 
+	if (shared->max_region_bytes && (long)length > shared->max_region_bytes) {
+		errno = ENOMEM;
+		return NULL;
+	}
+	mr = object_new(pd->context, sizeof *mr);
 	if (mr)
 		mr->lkey = ((struct context *)pd->context)->key;
 	return mr;
