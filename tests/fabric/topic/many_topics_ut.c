@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Thousands of topics that open at once. In virtual time.
+ * Thousands of topics or patterns at once. In virtual time.
  */
 #include "protocol_world.h"
 #include "suite.h"
@@ -97,11 +97,38 @@ static void only_quiet_streams_free_their_buffers(void)
 	close_streams();
 }
 
+static void changes_cannot_grow_a_peers_patterns_beyond_the_limit(void)
+{
+	char pattern[WEFT_TOPIC_NAME_MAX + 1];
+	struct topic_peer *peer;
+	size_t kept_bytes = 0;
+
+	open_world(2, 0);
+	publish(1);
+	step(100);
+	peer = &net.links[NET_BRIDGE(0)][NET_BRIDGE(1)].peer;
+	for (unsigned int i = 0; i < 1000; i++) {
+		struct weft__encoder out = topic_frame(net.cores[NET_BRIDGE(1)], TOPIC_CHANGES, 0,
+						       peer->interest.version + 1);
+
+		snprintf(pattern, sizeof pattern, "%0*u", WEFT_TOPIC_NAME_MAX, i);
+		weft__encode_uint(&out, TOPIC_DEMAND_DROPPING, 1);
+		weft__encode_bytes(&out, pattern, sizeof pattern);
+		weft__topic_receive(net.cores[NET_BRIDGE(0)], peer, out.buffer, out.len_bytes);
+	}
+	WEFT_LIST_FOR_EACH(at, &peer->interests)
+		kept_bytes += strlen(WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)->node->name) + 2;
+	CU_ASSERT(kept_bytes > TOPIC_INTEREST_MAX_BYTES && kept_bytes <= TOPIC_INTEREST_MAX_BYTES + 1 + sizeof pattern);
+	CU_ASSERT(peer->announce.due & TOPIC_DUE_QUERY);
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(unanswered_offers_back_off_and_nothing_is_lost),
 		SUITE_CASE(only_quiet_streams_free_their_buffers),
+		SUITE_CASE(changes_cannot_grow_a_peers_patterns_beyond_the_limit),
 	};
 
 	seed = suite_seed();

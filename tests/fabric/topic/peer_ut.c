@@ -6,7 +6,6 @@
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
-#include <stdio.h>
 
 #define HOSTS 3
 
@@ -449,32 +448,6 @@ static void closing_waits_until_a_host_has_heard_of_the_stream_or_says_that_it_h
 	}
 }
 
-static void changes_cannot_grow_a_peers_patterns_beyond_the_limit(void)
-{
-	char pattern[WEFT_TOPIC_NAME_MAX + 1];
-	struct topic_peer *peer;
-	size_t kept_bytes = 0;
-
-	open_world(2, 0);
-	publish(1);
-	step(100);
-	peer = &net.links[NET_BRIDGE(0)][NET_BRIDGE(1)].peer;
-	for (unsigned int i = 0; i < 1000; i++) {
-		struct weft__encoder out = topic_frame(net.cores[NET_BRIDGE(1)], TOPIC_CHANGES, 0,
-						       peer->interest.version + 1);
-
-		snprintf(pattern, sizeof pattern, "%0*u", WEFT_TOPIC_NAME_MAX, i);
-		weft__encode_uint(&out, TOPIC_DEMAND_DROPPING, 1);
-		weft__encode_bytes(&out, pattern, sizeof pattern);
-		weft__topic_receive(net.cores[NET_BRIDGE(0)], peer, out.buffer, out.len_bytes);
-	}
-	WEFT_LIST_FOR_EACH(at, &peer->interests)
-		kept_bytes += strlen(WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)->node->name) + 2;
-	CU_ASSERT(kept_bytes > TOPIC_INTEREST_MAX_BYTES && kept_bytes <= TOPIC_INTEREST_MAX_BYTES + 1 + sizeof pattern);
-	CU_ASSERT(peer->announce.due & TOPIC_DUE_QUERY);
-	close_world();
-}
-
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -496,7 +469,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(only_a_required_subscriber_that_ends_behind_fails_the_publisher),
 		SUITE_CASE(a_required_subscriber_is_owed_what_has_not_reached_its_host),
 		SUITE_CASE(closing_waits_until_a_host_has_heard_of_the_stream_or_says_that_it_has_not),
-		SUITE_CASE(changes_cannot_grow_a_peers_patterns_beyond_the_limit),
 	};
 
 	seed = suite_seed();
