@@ -70,6 +70,34 @@ def test_a_cursor_does_not_pass_what_is_in_a_pipe(cluster, scratch, source):
     piped.popen.wait(60)
     assert [host.run(*command, "--count", 1).stdout for _ in expected] == expected
 
+    def exited() -> subprocess.Popen:
+        child = host.start("sh", "-c", 'exec "$@" 2>errors', "sh", *command, "--count", 1, stdout=subprocess.PIPE)
+        assert (scratch / "errors").read_text() == "" and child.popen.wait(60) == 0
+        return child.popen
+
+    def read(child: subprocess.Popen) -> str:
+        return os.fsdecode(child.communicate(timeout=60)[0])
+
+    # A parent reads only after the exit, and the end of standard error.
+    os.mkfifo(scratch / "errors")
+    (scratch / "cursor").unlink()
+    assert read(exited()) == expected[0]
+    after_first = (scratch / "cursor").read_text()
+    # The next run repeats what is unread, and needs no end of file to pass what is read.
+    unread, taken = exited(), exited()
+    assert os.read(taken.stdout.fileno(), 4096).decode() == expected[1]
+    assert host.run(*command, "--count", 1).stdout == expected[2]
+    after_last = (scratch / "cursor").read_text()
+    assert (read(unread), read(taken)) == (expected[1], "")
+    assert (scratch / "cursor").read_text() == after_last
+    # A closed pipe skips nothing, and a removed cursor stays removed.
+    (scratch / "cursor").write_text(after_first)
+    exited().stdout.close()
+    eventually(lambda: not (scratch / "cursor.weft-lock").exists())
+    late = exited()
+    (scratch / "cursor").unlink()
+    assert read(late) == expected[1] and not list(scratch.glob("cursor*"))
+
 
 @pytest.mark.full
 def test_a_parent_that_stops_reading_can_wait_for_the_exit(cluster):

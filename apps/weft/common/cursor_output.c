@@ -4,16 +4,23 @@
 #include "common/command.h"
 #include "common/stream.h"
 
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <weft/log.h>
 
 #define SAVE_NS UINT64_C(1000000000)
+#define LINGER_NS UINT64_C(200000000) /* short, because a parent may read only after the exit */
+#define LOCK_WAIT_NS UINT64_C(30000000000)
 #define POLL_MS 10
+#define BACKGROUND_POLL_MS 50
 
 static uint64_t now(void)
 {
@@ -83,26 +90,99 @@ int cursor_output_add(struct cursor_output *output, char *cursor)
 	return now() >= output->save_ns ? save(output) : 0;
 }
 
+static bool get_lock_path(const struct cursor_output *output, char path[PATH_MAX])
+{
+	return snprintf(path, PATH_MAX, "%s.weft-lock", output->path) < PATH_MAX;
+}
+
+int cursor_output_load(const struct cursor_output *output, const char *default_start, char **cursor)
+{
+	uint64_t deadline_ns = now() + LOCK_WAIT_NS;
+	char lock_path[PATH_MAX];
+	int rc = 0, lock = get_lock_path(output, lock_path) ? open(lock_path, O_RDONLY | O_CLOEXEC) : -1;
+
+	if (lock >= 0) {
+		unlink(lock_path); /* tells the background process to save and exit */
+		while (rc == 0 && flock(lock, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK) {
+			if (now() >= deadline_ns)
+				rc = weft_set_error(WEFT_EIO, "an earlier run is still saving %s", output->path);
+			poll(NULL, 0, POLL_MS);
+		}
+		close(lock);
+	}
+	return rc ?: cursor_file_load(output->path, default_start, cursor);
+}
+
+/* Zero if there is no file. */
+static struct timespec modified_at(const char *path)
+{
+	struct stat file;
+
+	return stat(path, &file) == 0 ? file.st_mtim : (struct timespec){0};
+}
+
+/* The child of a threaded process: it must use neither the log nor any handle of the library. */
+static _Noreturn void save_in_background(struct cursor_output *output, int lock, const char *lock_path,
+					 struct timespec saved)
+{
+	stream_interrupted = 0;
+	(void)setsid();
+	dup2(lock, STDIN_FILENO);
+	closefrom(STDERR_FILENO); /* the reader may wait for the end of standard error first */
+	for (bool is_last = false; output->count && !is_last;) {
+		struct timespec modified;
+
+		is_last = output_poll(BACKGROUND_POLL_MS) || !output_unread_bytes() || stream_interrupted ||
+			  access(lock_path, F_OK) < 0;
+		if (!is_last && now() < output->save_ns)
+			continue;
+		modified = modified_at(output->path); /* a cursor that the user has reset stays so */
+		if (modified.tv_sec != saved.tv_sec || modified.tv_nsec != saved.tv_nsec || save(output) < 0)
+			break;
+		saved = modified_at(output->path);
+	}
+	unlink(lock_path);
+	_exit(0);
+}
+
+/* Locks before the fork, so that the next run cannot miss the child. */
+static int start_background(struct cursor_output *output)
+{
+	struct timespec saved = modified_at(output->path);
+	char lock_path[PATH_MAX];
+	pid_t child;
+	int lock;
+
+	errno = ENAMETOOLONG;
+	lock = get_lock_path(output, lock_path) ? open(lock_path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0666)
+						: -1;
+	if (lock < 0)
+		return weft_set_error(WEFT_EIO, "cannot create %s: %m", lock_path);
+	child = flock(lock, LOCK_EX | LOCK_NB) == 0 ? fork() : -1;
+	if (child == 0)
+		save_in_background(output, lock, lock_path, saved);
+	close(lock);
+	if (child > 0)
+		discard(output);
+	return 0;
+}
+
 int cursor_output_finish(struct cursor_output *output)
 {
-	uint64_t began_ns = now(), read_ns = began_ns, unread;
-	int rc = 0;
+	uint64_t deadline_ns;
+	int rc;
 
 	if (!output->count || fflush(stdout) != 0 || ferror(stdout)) {
 		discard(output);
 		return 0;
 	}
-	for (uint64_t before = UINT64_MAX; output->count && (unread = output_unread_bytes()) && !output_poll(POLL_MS);
-	     before = unread) {
-		if (unread < before)
-			read_ns = now();
-		if (stream_interrupted ? now() >= began_ns + SAVE_NS : now() >= read_ns + OUTPUT_STALL_NS)
-			break;
-		if (now() >= output->save_ns)
-			rc = save(output);
-	}
-	rc = rc ?: save(output);
-	if (output->count)
+	deadline_ns = now() + LINGER_NS;
+	while (output_unread_bytes() && !output_poll(POLL_MS) && now() < deadline_ns)
+		continue;
+	rc = save(output);
+	if (output->count) /* the reader may have taken the rest and left during that save */
+		rc = output_poll(0) ? save(output) : start_background(output);
+	if (rc == 0 && output->count)
 		weft_log(WEFT_LOG_WARN, "fallback", "some output has not been read, so the next run with %s repeats it",
 			 output->path);
 	discard(output);

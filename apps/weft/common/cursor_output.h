@@ -30,10 +30,15 @@ uint64_t output_unread_bytes(void);
 /* Waits for the reader to close its end. Returns the events of poll(2), or 0. */
 int output_poll(int timeout_ms);
 
+/* As cursor_file_load, after the background process of an earlier run has saved its cursor and exited. */
+int cursor_output_load(const struct cursor_output *output, const char *default_start, char **cursor);
 bool cursor_output_is_due(const struct cursor_output *output);
 /* Takes the cursor, which follows all output so far, and saves an earlier one if that is due. -WEFT_EIO. */
 int cursor_output_add(struct cursor_output *output, char *cursor);
-/* Waits for the reader, saves the last cursor that it has passed, and frees the rest. -WEFT_EIO. */
+/*
+ * Saves the last cursor that the reader has passed, and frees the rest. If output is still unread, a background process goes on
+ * saving. It keeps standard output open, so the reader sees the end only after the last save. -WEFT_EIO.
+ */
 int cursor_output_finish(struct cursor_output *output);
 
 #endif

@@ -92,7 +92,7 @@ int events_tail(struct events_command *command)
 
 	cluster_monitor(&command->cluster);
 	stream_catch_signals();
-	tail.error = command->cursor_file ? cursor_file_load(command->cursor_file, "from now", &cursor) : 0;
+	tail.error = command->cursor_file ? cursor_output_load(&tail.output, "from now", &cursor) : 0;
 	opts.cursor = cursor ?: command->from_start || command->filter.since_ns ? "0" : NULL;
 	tail.error = tail.error ?: weft_events_subscribe(command->events, &opts, &tail.subscription);
 	if (tail.error == -WEFT_EINVAL && cursor && is_valid_without_cursor(command->events, opts))

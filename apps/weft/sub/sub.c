@@ -297,7 +297,7 @@ static int print_messages(struct sub *sub)
 static int open_replay(struct sub *sub, struct weft_topics *topics)
 {
 	char *cursor = NULL;
-	int rc = sub->output.path ? cursor_file_load(sub->output.path, "without one", &cursor) : 0;
+	int rc = sub->output.path ? cursor_output_load(&sub->output, "without one", &cursor) : 0;
 
 	sub->replay_opts.cursor = cursor;
 	if (cursor) /* it overrides the name, so only the pattern and the cursor can be invalid */
