@@ -76,6 +76,7 @@ def test_each_recorder_serves_its_copy_of_a_replicated_log(hosts: list[Host], sc
     eventually(lambda: "in-sync" in succeed(user, "topics", "recordings", "ls"))
     user.run("weft", "pub", "--wait", 2, "orders", input="101\n")
     for recorder in recorders:
+        recorder.expect("as recorder")
         read = user.run("weft", "sub", "--from", "start", "--count", 101, "--recorder", recorder.stdout.split()[-1],
                         "orders")
         assert (read.stdout, read.stderr) == (numbers(101), "")

@@ -94,14 +94,18 @@ static void call_directories(struct weft_cache *cache)
 	REQUIRE(weft_cache_directory_find(directory, "./file", &entry, sizeof entry) == 0);
 	REQUIRE(entry.size_bytes == 7 && std::memcmp(entry.data, "content", 7) == 0);
 	weft_cache_directory_close(&directory);
+	REQUIRE(weft_cache_directory_open_lazy(cache, &id, nullptr, WEFT_NEVER, &directory) == 0);
+	REQUIRE(weft_cache_directory_fetch(directory, "file", nullptr, WEFT_NEVER) == 0);
+	weft_cache_directory_close(&directory);
 }
 
 static void call_client(const char *cluster)
 {
 	auto visit = [](const struct weft_blob_info *info, void *) {
+		REQUIRE(weft_blob_info_storage(info) & WEFT_BLOB_IN_MEMORY);
 		return info->pinned && !weft_blob_info_is_directory(info) ? 7 : 0;
 	};
-	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1, 1, 1, {}, 1};
+	struct weft_cache_storage_stats storage = {sizeof storage, 1, 1, 1, 1, {}, 1, 1, 1};
 	struct weft_cache_copies copies = {};
 	struct weft_cache_broadcast_opts broadcast_opts;
 	struct weft_cache_get_opts get_opts;
@@ -123,6 +127,7 @@ static void call_client(const char *cluster)
 	REQUIRE(weft_cache_get(cache, &id, &get_opts, WEFT_NEVER, &blob) == 0 && weft_blob_fd(blob) >= 0);
 	weft_blob_release(blob);
 	REQUIRE(weft_cache_pin(cache, &id, true, WEFT_NEVER) == 0);
+	REQUIRE(weft_cache_pin_in_memory(cache, &id, WEFT_NEVER) == 0);
 	REQUIRE(weft_cache_sync(cache, &id, WEFT_NEVER) == 0);
 	copies.size = sizeof copies;
 	REQUIRE(weft_cache_describe_copies(cache, "unpinned", WEFT_NEVER, &copies) == -WEFT_ENOENT);

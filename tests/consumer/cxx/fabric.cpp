@@ -242,6 +242,22 @@ void ask_for(decltype(how_to_receive) how, int status)
 	REQUIRE(until([before] { return replies == before + 1; }) && status_of_reply == status);
 }
 
+void ask_with_loans()
+{
+	struct weft_loan *loan = nullptr;
+	int before = replies;
+
+	how_to_receive = DEFER;
+	deferred = nullptr;
+	REQUIRE(weft_loan_get(near.worker, 1, &loan) == 0);
+	std::memset(weft_loan_data(loan), '?', 1);
+	REQUIRE(until([loan] { return weft_request_loan(sender, loan, WEFT_NEVER, on_reply, nullptr, nullptr) == 0; }));
+	REQUIRE(until([] { return deferred != nullptr; }) && weft_loan_get(far.worker, 1000, &loan) == 0);
+	std::memset(weft_loan_data(loan), 'l', weft_loan_len(loan));
+	REQUIRE(weft_call_reply_loan(deferred, loan) == 0);
+	REQUIRE(until([before] { return replies == before + 1; }) && status_of_reply == 0);
+}
+
 void ask_in_each_way()
 {
 	struct weft_op *op = nullptr;
@@ -250,11 +266,12 @@ void ask_in_each_way()
 	ask_for(ANSWER_LOAN, 0);
 	ask_for(ANSWER_ERROR, -WEFT_ENOENT);
 	ask_for(DEFER, 0);
+	ask_with_loans();
 	REQUIRE(weft_request(sender, "?", 1, WEFT_NEVER, on_reply, nullptr, &op) == 0);
 	weft_op_cancel(op);
-	REQUIRE(until([] { return replies == 5; }) && status_of_reply == -WEFT_ECANCELED);
+	REQUIRE(until([] { return replies == 6; }) && status_of_reply == -WEFT_ECANCELED);
 	REQUIRE(weft_request(sender, "?", 1, weft_worker_now(near.worker) + 1, on_reply, nullptr, nullptr) == 0);
-	REQUIRE(until([] { return replies == 6; }));
+	REQUIRE(until([] { return replies == 7; }));
 }
 
 void receive_in_each_way()

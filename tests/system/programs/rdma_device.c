@@ -239,6 +239,7 @@ int ibv_get_cq_event(struct ibv_comp_channel *channel, struct ibv_cq **cq, void 
 
 void ibv_ack_cq_events(struct ibv_cq *cq, unsigned int nevents)
 {
+	(void)cq, (void)nevents;
 }
 
 /* ---- the device ---- */
@@ -253,6 +254,7 @@ struct ibv_device **ibv_get_device_list(int *num_devices)
 
 void ibv_free_device_list(struct ibv_device **list)
 {
+	(void)list;
 }
 
 struct ibv_context *ibv_open_device(struct ibv_device *device)
@@ -287,6 +289,7 @@ int ibv_close_device(struct ibv_context *context)
 
 int ibv_get_async_event(struct ibv_context *context, struct ibv_async_event *event)
 {
+	(void)event;
 	errno = error_of(context) ?: EAGAIN;
 	return -1;
 }
@@ -304,6 +307,7 @@ int ibv_query_device(struct ibv_context *context, struct ibv_device_attr *device
 
 int ibv_query_port(struct ibv_context *context, uint8_t port_num, struct _compat_ibv_port_attr *port_attr)
 {
+	(void)port_num;
 	*(struct ibv_port_attr *)port_attr = (struct ibv_port_attr){.state = IBV_PORT_ACTIVE,
 								    .active_mtu = active_mtu(),
 								    .gid_tbl_len = 4,
@@ -316,6 +320,7 @@ int _ibv_query_gid_ex(struct ibv_context *context, uint32_t port_num, uint32_t g
 {
 	struct in_addr ip = own_address().sin_addr;
 
+	(void)port_num, (void)flags, (void)entry_size;
 	*entry = (struct ibv_gid_entry){.gid.raw = {[10] = 0xff, 0xff}, .gid_type = IBV_GID_TYPE_ROCE_V2};
 	memcpy(entry->gid.raw + 12, &ip, sizeof ip);
 	return error_of(context) ?: ip.s_addr && gid_index == shared->gid_index ? 0 : ENODATA;
@@ -337,6 +342,7 @@ struct ibv_mr *ibv_reg_mr_iova2(struct ibv_pd *pd, void *addr, size_t length, ui
 {
 	struct ibv_mr *mr;
 
+	(void)addr, (void)iova, (void)access;
 	if (shared->max_region_bytes && (long)length > shared->max_region_bytes) {
 		errno = ENOMEM;
 		return NULL;
@@ -372,6 +378,7 @@ struct ibv_cq *ibv_create_cq(struct ibv_context *context, int cqe, void *cq_cont
 {
 	struct ibv_cq *cq = object_new(context, sizeof(struct cq));
 
+	(void)cq_context, (void)comp_vector;
 	assert(cqe <= DEPTH);
 	if (cq)
 		*cq = (struct ibv_cq){.context = context, .channel = channel, .cqe = cqe};
