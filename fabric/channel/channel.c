@@ -38,7 +38,7 @@ static int check_opts(const struct weft_channel_opts *opts, const char *name)
 				      name ? name : "", WEFT_NAME_MAX);
 	if ((unsigned int)opts->delivery > WEFT_LATEST || (unsigned int)opts->priority >= WEFT_PRIORITY_COUNT)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\": unknown delivery or priority", name);
-	if (opts->flags & ~(uint64_t)(WEFT_CHANNEL_NO_SHEDDING | WEFT_CHANNEL_AUTO_WINDOW))
+	if (opts->flags & ~(uint64_t)(WEFT_CHANNEL_NO_SHEDDING | WEFT_CHANNEL_AUTO_WINDOW | WEFT_CHANNEL_FAIR_CALLS))
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\": unknown flags", name);
 	if (opts->lanes < 1 || opts->lanes > WEFT_CHANNEL_LANES_MAX)
 		return weft_set_error(WEFT_EINVAL, "channel \"%s\": lanes is %u, allowed is 1 to %d", name, opts->lanes,

@@ -199,7 +199,8 @@ int weft_call_start(struct weft_call *call)
 {
 	struct weft__endpoint *endpoint = call->endpoint;
 	struct weft__dequeued request = {.deadline_ns = call->is_canceled ? 0 : call->deadline_ns,
-					 .timeout_ns = call->timeout_ns};
+					 .timeout_ns = call->timeout_ns,
+					 .has_overtaken = call->has_overtaken};
 	int rc;
 
 	WEFT__ASSERT_OWNER(call->context);
@@ -210,6 +211,8 @@ int weft_call_start(struct weft_call *call)
 		return weft_set_error_static(WEFT_ETIMEDOUT,
 					     "the server is overloaded, and would miss the request's deadline");
 	}
+	if (call->flow)
+		weft__fair_calls_start(call);
 	if (call->deadline_ns != WEFT_NEVER)
 		call->started_ns = weft_worker_now(call->context->worker);
 	return weft_call_status(call);

@@ -107,9 +107,15 @@ void weft__calls_forget_endpoint(const struct weft__endpoint *endpoint)
 {
 	struct weft__call_table *calls = &weft__channels(endpoint->context)->calls;
 
-	for (unsigned int i = 0; calls->free_count < WEFT__CALLS && i < WEFT__CALLS; i++)
-		if (calls->table[i].endpoint == endpoint)
-			calls->table[i].endpoint = NULL;
+	for (unsigned int i = 0; calls->free_count < WEFT__CALLS && i < WEFT__CALLS; i++) {
+		struct weft_call *call = &calls->table[i];
+
+		if (call->endpoint != endpoint)
+			continue;
+		if (call->flow)
+			weft__fair_calls_end(call);
+		call->endpoint = NULL;
+	}
 }
 
 static void free_caller(struct weft_hash_node *node)
@@ -123,6 +129,14 @@ void weft__callers_drop(struct weft__context *context)
 }
 
 /* ---- the application's side ---- */
+
+static struct weft__fair_flow *client_of(const struct weft__endpoint *endpoint, const struct weft_loan *loan,
+					 const struct weft__rx_lane *lane)
+{
+	if (lane && lane->endpoint == endpoint)
+		return lane->flow;
+	return loan && loan->queued_at == endpoint ? loan->flow : NULL;
+}
 
 static struct weft_call *take_call(struct weft_rx *rx, const struct weft__reply_to *to)
 {
@@ -147,6 +161,8 @@ static struct weft_call *take_call(struct weft_rx *rx, const struct weft__reply_
 				   .class_ = to->class_};
 	weft_list_init(&call->link);
 	weft__gauge_add(&call->endpoint->unanswered, 1);
+	if (rx->channel->opts.flags & WEFT_CHANNEL_FAIR_CALLS)
+		weft__fair_calls_add(call, client_of(call->endpoint, loan, lane));
 	if (weft__trace_is_on())
 		weft__serve_deferred(call);
 	return call;
@@ -194,6 +210,8 @@ static void give_back(struct weft_call *call)
 	struct weft__caller *caller = call->caller;
 
 	WEFT_DASSERT((!caller || caller->call_count > 0) && calls->free_count < WEFT__CALLS);
+	if (call->flow)
+		weft__fair_calls_end(call);
 	if (call->endpoint)
 		weft__gauge_add(&call->endpoint->unanswered, -1);
 	if (call->endpoint && call->started_ns)

@@ -71,6 +71,8 @@ static void remove_lane(struct weft__rx_lane *lane)
 		weft__loan_free(WEFT_CONTAINER_OF(lane->unexpected.next, struct weft_loan, in_lane));
 	weft_list_remove(&lane->in_endpoint);
 	lane->flow->finish_ns = 0; /* the next channel of this name has its own virtual time */
+	if (lane->flow->calls)
+		lane->flow->calls->finish_ns = 0;
 	weft__rx_lane_detach(lane);
 }
 
@@ -150,6 +152,7 @@ static void empty(struct weft__endpoint *endpoint)
 	while (!weft_list_empty(&endpoint->unexpected))
 		weft__loan_free(WEFT_CONTAINER_OF(endpoint->unexpected.next, struct weft_loan, link));
 	weft__fair_release(&endpoint->fair);
+	weft__fair_release(&endpoint->fair_calls.queue);
 	while (!weft_list_empty(&endpoint->posted))
 		weft__op_finish(WEFT_CONTAINER_OF(endpoint->posted.next, struct weft_op, link), -WEFT_ECLOSED);
 	/* Their callbacks must come before the channel's memory goes. */

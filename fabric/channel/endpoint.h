@@ -5,6 +5,7 @@
 #ifndef CHANNEL_ENDPOINT_H
 #define CHANNEL_ENDPOINT_H
 
+#include "channel/fair_calls.h"
 #include "channel/fair_queue.h"
 #include "channel/shedder.h"
 #include "context/context.h"
@@ -65,7 +66,9 @@ struct weft__endpoint {
 	unsigned int slice_depth;     /* while it is not 0, weft__backlog_run frees a dropped endpoint */
 	uint64_t last_slice;          /* in which they were served */
 	struct weft__shedder shedder, call_shedder; /* for those, and for the program's own queue of deferred calls */
-	_Atomic unsigned int unanswered, lane_count, transfer_count; /* see weft__channel_activity */
+	struct weft__fair_calls fair_calls;
+	_Atomic unsigned int unanswered, lane_count, transfer_count, unconfirmed_count; /* see weft__channel_activity */
+	_Atomic uint8_t drain_key;
 	struct weft_work_item count_transfers;
 	struct {
 		uint32_t send_queue, receive_queue, blocked;
@@ -111,7 +114,7 @@ void weft__endpoint_add_lane(struct weft__endpoint *endpoint, struct weft__rx_la
 /* The work items for arrival and leaving: the worker learns of the endpoint, or drops it. */
 void weft__endpoint_arrive(struct weft_work_item *arrival, unsigned int events);
 void weft__endpoint_leave(struct weft_work_item *leaving, unsigned int events);
-/* The work item that updates transfer_count. */
+/* The work item that updates transfer_count and unconfirmed_count. */
 void weft__endpoint_count_transfers(struct weft_work_item *item, unsigned int events);
 /* Ends what is open on it, with the callbacks of that, and frees it; also one that has not arrived. */
 void weft__endpoint_drop(struct weft__endpoint *endpoint);

@@ -25,10 +25,13 @@ struct weft__fair_flow *weft__fair_flow_new(void)
 
 void weft__fair_flow_put(struct weft__fair_flow *flow)
 {
-	if (!flow || --flow->refs)
-		return;
-	WEFT_DASSERT(!flow->count && !flow->is_in_heap);
-	free(flow);
+	while (flow && !--flow->refs) {
+		struct weft__fair_flow *calls = flow->calls;
+
+		WEFT_DASSERT(!flow->count && !flow->is_in_heap);
+		free(flow);
+		flow = calls;
+	}
 }
 
 static bool precedes(const struct weft__fair_flow *a, const struct weft__fair_flow *b)

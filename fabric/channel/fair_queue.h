@@ -18,6 +18,7 @@ struct weft__fair_flow {
 	uint64_t finish_ns;        /* the virtual time at which its last request ended */
 	uint64_t start_ns, ticket; /* its key in the heap; the ticket breaks ties */
 	struct weft__fair_flow *left, *right;
+	struct weft__fair_flow *calls; /* a reference to the same client's flow of deferred calls, or NULL */
 };
 
 /* All zeros is an empty queue. */

@@ -20,10 +20,13 @@ struct weft_call {
 	struct weft_span *span;          /* of the request, if it has a valid trace context; else NULL */
 	struct weft__endpoint *endpoint; /* NULL: the channel has closed */
 	uint64_t request_id, deadline_ns, timeout_ns;
-	uint64_t started_ns; /* see weft_call_start; 0: not known */
+	uint64_t started_ns;          /* see weft_call_start; 0: not known */
+	struct weft__fair_flow *flow; /* a reference, with WEFT_CHANNEL_FAIR_CALLS and an endpoint; else NULL */
+	struct weft_list in_flow;
+	uint64_t deferred_ns; /* WEFT_NEVER once it has left its flow */
 	uint16_t lane;
 	uint8_t class_; /* enum weft_class */
-	bool is_unsampled, is_canceled;
+	bool is_unsampled, is_canceled, has_overtaken;
 };
 
 /* Where a reply goes, whatever it was made from. */

@@ -29,7 +29,7 @@ struct fast_path {
 	char is_shut, is_turning, has_turned;
 };
 
-static PyObject *without_waiting, *append_name, *popleft_name;
+static PyObject *without_waiting, *append_name, *appendleft_name, *popleft_name;
 
 static bool is_alone(const struct fast_path *fast)
 {
@@ -113,13 +113,45 @@ static bool turn(struct fast_path *fast, uint64_t *end_ns, bool may_wait)
 	return dispatch(fast);
 }
 
-static struct py_event *first_of(PyObject *queue)
+static struct py_event *event_at(PyObject *queue, Py_ssize_t index)
 {
-	PyObject *address = PyObject_Size(queue) > 0 ? PySequence_GetItem(queue, 0) : NULL;
+	PyObject *address = PySequence_GetItem(queue, index);
 	struct py_event *event = address ? PyLong_AsVoidPtr(address) : NULL;
 
 	Py_XDECREF(address);
 	return event;
+}
+
+static struct py_event *first_of(PyObject *queue)
+{
+	return PyObject_Size(queue) > 0 ? event_at(queue, 0) : NULL;
+}
+
+/* Moves to the front the oldest message of the client whose turn it is. Returns the first event then. */
+static struct py_event *promote_next(PyObject *queue, struct py_event *oldest)
+{
+	struct weft_call *next = oldest->call ? weft_call_next(oldest->call) : NULL;
+	struct py_event *request, *first;
+	Py_ssize_t last, index = 0;
+	PyObject *address, *result;
+
+	if (next == oldest->call)
+		return oldest;
+	last = PyObject_Size(queue) - 1;
+	while (last > 0 && (request = event_at(queue, last)) && request->call != next)
+		last--;
+	if (last <= 0 || !request) /* it has yet to be dispatched */
+		return oldest;
+	while ((first = event_at(queue, index)) && strcmp(first->text, request->text) != 0)
+		index++;
+	address = PySequence_GetItem(queue, index);
+	result = address ? PyObject_CallMethodObjArgs(queue, appendleft_name, address, NULL) : NULL;
+	if (result)
+		PySequence_DelItem(queue, index + 1);
+	Py_XDECREF(address);
+	Py_XDECREF(result);
+	PyErr_Clear();
+	return first_of(queue);
 }
 
 static void remove_first(PyObject *queue)
@@ -136,6 +168,7 @@ static struct py_event *await_small(struct fast_path *fast, PyObject *queue, boo
 	while (!(event = first_of(queue)))
 		if (!turn(fast, &end_ns, may_wait))
 			return NULL;
+	event = promote_next(queue, event);
 	return event->status || event->len_bytes > COPY_MAX_BYTES || !py_event_claim(event) ? NULL : event;
 }
 
@@ -225,6 +258,13 @@ METHOD(fast_receive)
 		return triple(peer, data, PyLong_FromVoidPtr(event));
 	Py_XDECREF(peer);
 	Py_RETURN_NONE;
+}
+
+/* select(queue) -> the address of the next event, which is then the first. The caller holds the lock, and the queue is not empty. */
+METHOD(fast_select)
+{
+	(void)fast;
+	return PyLong_FromVoidPtr(promote_next(args[0], first_of(args[0])));
 }
 
 /* request(senders, peer, data, deadline, handler, queue) -> the reply, or the address of the weft_op that still waits for it */
@@ -364,9 +404,8 @@ static void destroy(PyObject *self)
 
 PyObject *py_fast_path_type(void)
 {
-	static PyMethodDef methods[] = {ENTRY(send),  ENTRY(receive), ENTRY(request),
-					ENTRY(reply), ENTRY(publish), ENTRY(next),
-					{0}};
+	static PyMethodDef methods[] = {ENTRY(send),    ENTRY(receive), ENTRY(request), ENTRY(reply),
+					ENTRY(publish), ENTRY(next),    ENTRY(select),  {0}};
 	static PyMemberDef members[] = {FLAG(is_shut), FLAG(is_turning), FLAG(has_turned), {0}};
 	static PyType_Slot slots[] = {{Py_tp_new, create},      {Py_tp_dealloc, destroy}, {Py_tp_traverse, traverse},
 				      {Py_tp_methods, methods}, {Py_tp_members, members}, {0}};
@@ -378,5 +417,6 @@ PyObject *py_fast_path_type(void)
 	without_waiting = PyTuple_Pack(1, Py_False);
 	append_name = PyUnicode_InternFromString("append");
 	popleft_name = PyUnicode_InternFromString("popleft");
-	return without_waiting && append_name && popleft_name ? PyType_FromSpec(&spec) : NULL;
+	appendleft_name = PyUnicode_InternFromString("appendleft");
+	return without_waiting && append_name && appendleft_name && popleft_name ? PyType_FromSpec(&spec) : NULL;
 }

@@ -44,7 +44,7 @@ FUNCTIONS = {
 TYPES = """
 static const int WEFT_EAGAIN, WEFT_EBUSY, WEFT_ECLOSED, WEFT_EFORK, WEFT_EINVAL, WEFT_ENOENT, WEFT_ETIMEDOUT;
 static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_ESTALE, WEFT_EUNREACHABLE, WEFT_EADDRINUSE, WEFT_EPROTO;
-static const int WEFT_ENOMEM;
+static const int WEFT_ENOMEM, WEFT_CHANNEL_FAIR_CALLS;
 static const uint32_t WEFT_TOPIC_HISTORY_NONE;
 static const int WEFT_INSTANCES_MAX, WEFT_BLOB_ID_TEXT_BYTES;
 enum weft_delivery { WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST, ... };
@@ -65,7 +65,7 @@ enum weft_registry_event { WEFT_REGISTRY_ADDED, WEFT_REGISTRY_CHANGED, WEFT_REGI
 enum weft_pages { WEFT_PAGES_COLLAPSE, ... };
 struct weft_node_opts { const char *name, *listen, *peers; unsigned int worker_count; size_t memory_max_bytes;
                         enum weft_pages pages; ...; };
-struct weft_channel_opts { enum weft_delivery delivery; enum weft_priority priority;
+struct weft_channel_opts { uint64_t flags; enum weft_delivery delivery; enum weft_priority priority;
                            size_t max_message_bytes, window_bytes; unsigned int window_messages; ...; };
 enum weft_sender_event { WEFT_SENDER_WAITING, ... };
 struct weft_sender_opts { bool wait_for_peer; void *user;

@@ -273,6 +273,7 @@ int weft_simple_open_with(const struct weft_node_opts *node_opts, const char *ch
 	simple->max_message_bytes = channel_full.max_message_bytes;
 	if (channel_full.window_messages > WINDOW_MESSAGES)
 		channel_full.window_messages = WINDOW_MESSAGES;
+	channel_full.flags |= WEFT_CHANNEL_FAIR_CALLS;
 	node_full.worker_count = 0;
 	if (node_full.idle == WEFT_IDLE_ADAPTIVE) /* spinning would take the core from the callers */
 		node_full.idle = WEFT_IDLE_LINGER;

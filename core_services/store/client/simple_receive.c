@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft/assert.h>
 
 /* Beyond these a queued message also keeps its loan, which withholds its sender's credit. */
 #define QUEUE_MESSAGES 256
@@ -26,6 +27,11 @@ struct message {
 static struct message *message_of(struct weft_simple_message *public)
 {
 	return WEFT_CONTAINER_OF(public, struct message, public);
+}
+
+static struct message *message_at(struct weft_list *link)
+{
+	return WEFT_CONTAINER_OF(link, struct message, link);
 }
 
 int weft__simple_copy(const struct weft_rx *rx, struct weft_simple_message **out)
@@ -92,13 +98,33 @@ void weft__simple_drop_messages(struct weft_simple *simple)
 		WEFT_CONTAINER_OF(at, struct message, link)->simple = NULL;
 }
 
+/* Moves to the front the oldest message of the client whose turn it is. */
+static void promote_next(struct weft_simple *simple)
+{
+	struct weft_call *oldest = message_at(simple->queue.next)->call, *next = oldest ? weft_call_next(oldest) : NULL;
+	struct weft_list *request = simple->queue.prev, *first = simple->queue.next;
+
+	if (next == oldest)
+		return;
+	while (request != &simple->queue && message_at(request)->call != next)
+		request = request->prev;
+	WEFT_ASSERT(request != &simple->queue);
+	while (strcmp(message_at(first)->peer, message_at(request)->peer) != 0)
+		first = first->next;
+	weft_list_remove(first);
+	weft_list_push_front(&simple->queue, first);
+}
+
 /* A request whose requester has exited is served until its deadline, because it may have been sent for its effect. */
-static void drop_abandoned(struct weft_simple *simple)
+static void select_next(struct weft_simple *simple)
 {
 	while (!weft_list_empty(&simple->queue)) {
-		struct weft_call *call = WEFT_CONTAINER_OF(simple->queue.next, struct message, link)->call;
-		int rc = call ? weft_call_start(call) : 0;
+		struct weft_call *call;
+		int rc;
 
+		promote_next(simple);
+		call = message_at(simple->queue.next)->call;
+		rc = call ? weft_call_start(call) : 0;
 		if (rc == 0 || rc == -WEFT_EPEERRESET)
 			return;
 		(void)weft_call_reply(call, rc, NULL, 0);
@@ -117,7 +143,7 @@ static int attempt_receive(struct simple_op *op)
 		simple->has_dropped = false;
 		return weft_set_error_static(WEFT_ENOMEM, "a message was dropped: there was no memory to copy it");
 	}
-	drop_abandoned(simple);
+	select_next(simple);
 	if (weft_list_empty(&simple->queue))
 		return weft_set_error_static(WEFT_EAGAIN, "no message has arrived");
 	message = dequeue(simple);

@@ -44,6 +44,8 @@ enum weft_channel_flag {
 	WEFT_CHANNEL_NO_SHEDDING = 1 << 0,
 	/* Lets window_bytes grow on a fast network, as its default does */
 	WEFT_CHANNEL_AUTO_WINDOW = 1 << 1,
+	/* Accounts deferred requests by client, for weft_call_next (weft/request.h) */
+	WEFT_CHANNEL_FAIR_CALLS = 1 << 2,
 };
 
 struct weft_channel_opts {

@@ -3,12 +3,13 @@
 import asyncio
 import functools
 import math
+import subprocess
 import sys
 import warnings
 
 import pytest
 
-from harness import BUILD, PATIENCE, eventually
+from harness import BUILD, PATIENCE, Process, eventually
 
 sys.path.insert(0, str(BUILD / "apps/bindings/python"))
 import weft  # noqa: E402
@@ -177,3 +178,55 @@ def test_a_message_wakes_only_its_own_reader(monkeypatch):
 
     with weft.Node() as a, weft.Node() as b:
         asyncio.run(run(a, b))
+
+
+async def queue_requests(node, server, *messages):
+    """Returns a task for each message, once the server has queued them. Those that end in "!" are no requests."""
+    channel, tasks = node.channel("c"), []
+    for data in messages:
+        call = channel.send_async if data.endswith(b"!") else channel.request_async
+        tasks.append(asyncio.create_task(call(server, data, timeout=PATIENCE)))
+    await asyncio.sleep(0)
+    await channel.send_async(server, b"last!", timeout=PATIENCE)
+    await node.flush_async(timeout=PATIENCE)
+    await asyncio.sleep(0.01)  # younger requests are served in order of arrival
+    return channel, tasks
+
+
+@pytest.mark.parametrize("size", [1, 100000])
+def test_a_light_client_overtakes_a_batch_and_each_keeps_its_order(size):
+    async def run(server, batch, light):
+        into, sent = server.channel("c"), {"batch": [b"%d" % n for n in range(200)], "light": [b"first!", bytes(size)]}
+        clients = [await queue_requests(node, "server", *sent[node.name]) for node in (batch, light)]
+        received = {"batch": [], "light": []}
+        while len(received["batch"]) + len(received["light"]) < 204:
+            message = await into.receive_async(timeout=PATIENCE)
+            received[message.peer].append(bytes(message))
+            if message.is_request:
+                await asyncio.sleep(0.001)
+                message.reply()
+                assert message.peer == "batch" or len(received["batch"]) < 5
+        assert received == {name: [*messages, b"last!"] for name, messages in sent.items()}
+        await asyncio.gather(*(task for _, tasks in clients for task in tasks))
+
+    with weft.Node("server") as server, weft.Node("batch") as batch, weft.Node("light") as light:
+        asyncio.run(run(server, batch, light))
+
+
+def test_the_blocking_api_lets_a_light_client_overtake_a_batch(program, scratch):
+    async def run(batch, light):
+        _, many = queued = await queue_requests(batch, "simple", *[b"x"] * 200)
+        _, (one,) = also_queued = await queue_requests(light, "simple", b"x")
+        server.popen.stdin.write(b"serve\n" * 50)  # half of the batch
+        assert await one == b"" and not many[-1].done()
+        for channel, tasks in queued, also_queued:
+            channel.close()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    server = Process([program("simple_calls"), "simple", "c", "-"], None, scratch / "server", stdin=subprocess.PIPE,
+                     bufsize=0)
+    try:
+        with weft.Node("batch") as batch, weft.Node("light") as light:
+            asyncio.run(run(batch, light))
+    finally:
+        server.kill()

@@ -236,7 +236,7 @@ void ask_for(decltype(how_to_receive) how, int status)
 	if (how == DEFER) {
 		REQUIRE(until([] { return deferred != nullptr; }));
 		REQUIRE(weft_call_deadline(deferred) == WEFT_NEVER && weft_call_status(deferred) == 0);
-		REQUIRE(weft_call_start(deferred) == 0);
+		REQUIRE(weft_call_next(deferred) == deferred && weft_call_start(deferred) == 0);
 		REQUIRE(weft_call_reply(deferred, 0, "late", 4) == 0);
 	}
 	REQUIRE(until([before] { return replies == before + 1; }) && status_of_reply == status);

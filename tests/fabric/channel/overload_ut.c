@@ -7,6 +7,7 @@
 
 #include <CUnit/Basic.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <weft_internal/requests.h>
 
 /* A client keeps in_flight requests outstanding, or else sends `burst` every gap_ns on average. */
@@ -39,6 +40,10 @@ static void arrive(void)
 static void start(struct service_opts opts, struct load first, struct load others)
 {
 	opts.seed = suite_seed();
+	if (opts.channel_flags & WEFT_CHANNEL_FAIR_CALLS) {
+		first.request.is_deferred = others.request.is_deferred = true;
+		others.in_flight = MIN(others.in_flight, 400); /* more would be refused and repeated at each step */
+	}
 	service_open(opts);
 	for (unsigned int i = 0; i < service.opts.client_count; i++) {
 		loads[i] = i ? others : first;
@@ -80,7 +85,7 @@ static void expect_timely(const char *name, unsigned int client)
 	CU_ASSERT(!loads[client].refused && tally.sent >= 10 && tally.timely * 100 >= tally.sent * 99);
 }
 
-static void a_client_within_its_share_is_answered_beside_any_load(void)
+static void expect_timely_beside_any_load(struct service_opts opts)
 {
 	static const struct {
 		const char *name;
@@ -97,20 +102,52 @@ static void a_client_within_its_share_is_answered_beside_any_load(void)
 					     {{.handler_ns = 10 * US, .timeout_ns = 80 * MS}, .gap_ns = 5 * MS}};
 
 	for (size_t i = 0; i < 2 * SUITE_COUNT(others); i++) {
-		start((struct service_opts){0}, lights[i % 2], others[i / 2].load);
+		start(opts, lights[i % 2], others[i / 2].load);
 		service_run(2 * SECOND);
 		expect_timely(others[i / 2].name, 0);
 		finish();
 	}
 }
 
-static void busy_clients_get_equal_time_whatever_their_requests_cost(void)
+static void a_client_within_its_share_is_answered_beside_any_load(void)
 {
-	start((struct service_opts){0}, (struct load){{.handler_ns = 10 * MS}, .in_flight = 500},
+	expect_timely_beside_any_load((struct service_opts){0});
+}
+
+static void expect_equal_time(struct service_opts opts)
+{
+	start(opts, (struct load){{.handler_ns = 10 * MS}, .in_flight = 500},
 	      (struct load){{.handler_ns = 500 * US}, .in_flight = 10});
 	service_run(2 * SECOND);
 	for (unsigned int i = 0; i < CLIENTS; i++)
 		CU_ASSERT(tally_of(i, 0).handler_ns > 450 * MS);
+	finish();
+}
+
+static void busy_clients_get_equal_time_whatever_their_requests_cost(void)
+{
+	expect_equal_time((struct service_opts){0});
+}
+
+static void a_queue_of_deferred_calls_is_as_fair(void)
+{
+	expect_timely_beside_any_load((struct service_opts){.channel_flags = WEFT_CHANNEL_FAIR_CALLS});
+	expect_equal_time((struct service_opts){.channel_flags = WEFT_CHANNEL_FAIR_CALLS});
+}
+
+static void queued_calls_outlive_their_sender_and_their_channel(void)
+{
+	start((struct service_opts){.channel_flags = WEFT_CHANNEL_FAIR_CALLS, .client_count = 2},
+	      (struct load){{.handler_ns = MS}, .in_flight = 100}, (struct load){{.handler_ns = MS}, .in_flight = 100});
+	service_run(20 * MS);
+	service.on_step = NULL;
+	service.epoch++; /* the requests may fail */
+	weft_sender_close(&service.clients[1].sender);
+	service_run(20 * MS);
+	weft_channel_close(&service.channel);
+	CU_ASSERT(!weft_list_empty(&service.queue));
+	service_run(300 * MS);
+	CU_ASSERT(weft_list_empty(&service.queue));
 	finish();
 }
 
@@ -234,6 +271,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_client_within_its_share_is_answered_beside_any_load),
 		SUITE_CASE(busy_clients_get_equal_time_whatever_their_requests_cost),
+		SUITE_CASE(a_queue_of_deferred_calls_is_as_fair),
+		SUITE_CASE(queued_calls_outlive_their_sender_and_their_channel),
 		SUITE_CASE(a_probe_overtakes_many_busy_clients),
 		SUITE_CASE(the_requests_of_a_closed_sender_take_only_their_share),
 		SUITE_CASE(an_overloaded_link_carries_timely_answers),

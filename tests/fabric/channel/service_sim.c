@@ -81,11 +81,26 @@ static void handle(struct weft_rx *rx, void *user)
 	}
 }
 
+static struct request *take_deferred(void)
+{
+	struct request *request = WEFT_CONTAINER_OF(service.queue.next, struct request, in_queue);
+	const struct weft_call *next = weft_call_next(request->call);
+	unsigned int skipped = 0; /* a bit for each client */
+
+	while (request->call != next) {
+		skipped |= 1u << request->client;
+		CU_ASSERT_FATAL(request->in_queue.next != &service.queue);
+		request = WEFT_CONTAINER_OF(request->in_queue.next, struct request, in_queue);
+	}
+	CU_ASSERT(!(skipped & 1u << request->client));
+	weft_list_remove(&request->in_queue);
+	return request;
+}
+
 static void serve_deferred(void)
 {
 	while (!weft_list_empty(&service.queue)) {
-		struct request *request = WEFT_CONTAINER_OF(weft_list_pop_front(&service.queue), struct request,
-							    in_queue);
+		struct request *request = take_deferred();
 		int rc = weft_call_start(request->call);
 
 		if (rc == 0)
@@ -161,7 +176,7 @@ static bool has_true_cause(const struct request *request, int status)
 	case WEFT_ETIMEDOUT:
 		if (!request->timeout_ns || service_now() >= request->sent_ns + request->timeout_ns)
 			return request->timeout_ns;
-		if (service.opts.channel_flags || request->started_ns || !is_overloaded())
+		if (service.opts.channel_flags & WEFT_CHANNEL_NO_SHEDDING || request->started_ns || !is_overloaded())
 			return false;
 		service.shed++;
 		service.shed_ns = service_now();
@@ -169,6 +184,8 @@ static bool has_true_cause(const struct request *request, int status)
 	case WEFT_ECLOSED:
 	case WEFT_EPEERRESET:
 		return request->epoch != service.epoch;
+	case WEFT_EAGAIN: /* the limit of deferred calls, which only a test of fairness may reach */
+		return service.opts.channel_flags & WEFT_CHANNEL_FAIR_CALLS && request->client;
 	case WEFT_ENOMEM:
 		return service.opts.memory_max_bytes;
 	default:

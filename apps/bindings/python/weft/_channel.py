@@ -194,6 +194,7 @@ class Channel(Handle):
         self._name, self._window_bytes = name, opts.window_bytes
         self._kept: dict[Any, tuple[str, int]] = {}  # the sender and size of each message that has a view
         self._routes = routes = Routes(loop, channel)
+        opts.flags |= lib.WEFT_CHANNEL_FAIR_CALLS
         check(lib.weft_channel_open(loop.node[0], encode(name), opts, channel))
         handler, self._queue = loop.listen()
         lib.weft_channel_handle(channel[0], ffi.addressof(lib, "py_on_message"), ffi.cast("void *", handler))
@@ -389,7 +390,7 @@ class Channel(Handle):
 
     def _receive(self) -> Operation[Message]:
         since, queue = 0.0, self._queue
-        while not queue or not lib.py_event_claim(first(queue)):
+        while not queue or not lib.py_event_claim(ffi.cast(_EVENT, self._loop.fast.select(queue))):
             self._check_open()
             if queue:
                 lib.py_event_free(pop(queue))
