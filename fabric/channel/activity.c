@@ -28,15 +28,21 @@ static bool is_transferring(const struct weft__rx_lane *lane)
 void weft__endpoint_count_transfers(struct weft_work_item *item, unsigned int events)
 {
 	struct weft__endpoint *endpoint = WEFT_CONTAINER_OF(item, struct weft__endpoint, count_transfers);
-	unsigned int count = 0;
+	uint8_t drain_key = atomic_load_explicit(&endpoint->drain_key, memory_order_relaxed);
+	unsigned int count = 0, unconfirmed = 0;
 
 	(void)events;
-	WEFT_LIST_FOR_EACH(at, &endpoint->lanes)
-		count += is_transferring(WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint));
+	WEFT_LIST_FOR_EACH(at, &endpoint->lanes) {
+		const struct weft__rx_lane *lane = WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint);
+
+		count += is_transferring(lane);
+		unconfirmed += drain_key && lane->terms.drain_key == drain_key;
+	}
+	atomic_store_explicit(&endpoint->unconfirmed_count, unconfirmed, memory_order_relaxed);
 	atomic_store_explicit(&endpoint->transfer_count, count, memory_order_relaxed);
 }
 
-struct weft__channel_activity weft__channel_activity(struct weft_channel *channel)
+struct weft__channel_activity weft__channel_activity(struct weft_channel *channel, uint8_t drain_key)
 {
 	struct weft__channel_activity sum = {0};
 
@@ -48,11 +54,13 @@ struct weft__channel_activity weft__channel_activity(struct weft_channel *channe
 			continue;
 		sum.received_messages += __atomic_load_n(&endpoint->metrics->received_messages, __ATOMIC_RELAXED);
 		sum.unanswered += atomic_load_explicit(&endpoint->unanswered, memory_order_relaxed);
+		atomic_store_explicit(&endpoint->drain_key, drain_key, memory_order_relaxed);
 		if (weft_worker_is_owner(endpoint->context->worker))
 			weft__endpoint_count_transfers(&endpoint->count_transfers, 0);
 		else
 			weft_work_post(endpoint->context->worker, &endpoint->count_transfers, 0);
 		sum.transfers += atomic_load_explicit(&endpoint->transfer_count, memory_order_relaxed);
+		sum.unconfirmed += atomic_load_explicit(&endpoint->unconfirmed_count, memory_order_relaxed);
 		sum.lanes += atomic_load_explicit(&endpoint->lane_count, memory_order_relaxed);
 	}
 	pthread_mutex_unlock(&channel->node->lock);

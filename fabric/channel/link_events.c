@@ -161,6 +161,7 @@ void weft__tx_lane_terms(const struct weft__tx_lane *lane, struct weft__lane_ter
 	out->delivery = (uint8_t)channel->opts.delivery;
 	out->priority = (uint8_t)channel->opts.priority;
 	out->max_message_bytes = channel->opts.max_message_bytes;
+	out->drain_key = lane->sender->drain_key;
 	memcpy(out->channel, lane->sender->has_remote_channel ? strchr(lane->sender->peer, 0) + 1 : channel->name,
 	       sizeof out->channel);
 }

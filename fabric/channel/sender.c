@@ -111,6 +111,7 @@ int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channe
 	sender->endpoint = endpoint;
 	sender->opts = full;
 	sender->peer = strcpy((char *)&sender->lanes[channel->opts.lanes], peer);
+	sender->drain_key = remote.drain_key;
 	sender->has_remote_channel = remote.channel;
 	if (remote.channel)
 		snprintf(strchr((char *)&sender->lanes[channel->opts.lanes], 0) + 1, WEFT_NAME_MAX + 1, "%s",

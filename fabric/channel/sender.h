@@ -39,6 +39,7 @@ struct weft_sender {
 	bool resets_clock;       /* the peer has found a request expired that was not, so a clock has jumped */
 	bool parked;             /* was ready; its link is idle, and the next send wakes it */
 	bool has_remote_channel; /* whose name follows the peer's */
+	uint8_t drain_key;       /* see weft__remote_end */
 	uint8_t lane_count;
 	int status;                      /* 0 ready, -WEFT_EAGAIN not yet, else why it is lost */
 	int last_cause;                  /* why it was last lost, or failed to connect; 0: never */

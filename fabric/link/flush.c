@@ -42,7 +42,8 @@ static bool send_open(struct weft__link *link, struct weft__tx_lane *lane)
 	len_bytes = weft__lane_terms_encode(&terms, bytes);
 	memcpy(bytes + len_bytes, &now_ns, sizeof now_ns);
 	/* In the class of the lane's data: a close of the number's earlier holder must come first. */
-	return weft__link_control(link, lane->class_, weft__meta(WEFT__LANE_OPEN, flags, lane->id, lane->generation),
+	return weft__link_control(link, lane->class_,
+				  weft__meta(WEFT__LANE_OPEN, flags | terms.drain_key, lane->id, lane->generation),
 				  bytes, len_bytes + (flags ? sizeof now_ns : 0));
 }
 

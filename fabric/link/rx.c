@@ -124,6 +124,7 @@ static void lane_open(struct weft__link *link, const struct weft_rx_frame *frame
 		weft__link_violation(link, "malformed lane parameters");
 		return;
 	}
+	lane->terms.drain_key = weft__meta_flags(frame->meta) & WEFT__DRAIN_KEY_MASK;
 	lane->id = id;
 	lane->generation = weft__meta_sequence(frame->meta);
 	lane->link = link;

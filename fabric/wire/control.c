@@ -174,7 +174,7 @@ int weft__lane_terms_decode(const void *bytes, size_t len_bytes, struct weft__la
 {
 	struct control_reader reader = {bytes, (const unsigned char *)bytes + len_bytes,
 					len_bytes <= WEFT__LANE_OPEN_MAX};
-	struct weft__lane_terms terms;
+	struct weft__lane_terms terms = {0};
 
 	terms.delivery = read_u8(&reader);
 	terms.priority = read_u8(&reader);

@@ -46,6 +46,7 @@ enum weft__hello_flags {
 struct weft__lane_terms {
 	uint8_t delivery;
 	uint8_t priority;
+	uint8_t drain_key; /* travels in the frame's flags */
 	uint64_t max_message_bytes;
 	char channel[WEFT_NAME_MAX + 1];
 };

@@ -52,6 +52,9 @@ enum weft__meta_flags {
 	WEFT__RESETS_CLOCK = WEFT__ANY_SIZE, /* on such a request: discard earlier samples of the sender's clock */
 };
 
+/* The other flags of a WEFT__LANE_OPEN hold its drain key (weft__remote_end), which peers before 0.5.0 ignore. */
+#define WEFT__DRAIN_KEY_MASK 0x7fu
+
 #define WEFT__HEADER_BYTES 16
 #define WEFT__REQUEST_ID_BYTES 8
 #define WEFT__HEAD_MAX (WEFT__HEADER_BYTES + WEFT__REQUEST_ID_BYTES)

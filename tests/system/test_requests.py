@@ -81,6 +81,25 @@ def test_a_shutdown_waits_for_empty_requests_but_not_for_probes(cluster, program
     assert server.wait() == 0
 
 
+@pytest.mark.ci
+def test_a_shutdown_waits_for_a_silent_route_but_not_for_ever(cluster, program):
+    host, = cluster.up(1, voters=1)
+    old, caller = serve(host, program), host.start(program("requests"), "call", 100, 1, 0)
+    await_replies(caller)
+    new = serve(host, program)
+    new.expect("serving")
+    caller.popen.send_signal(signal.SIGSTOP)
+    old.popen.terminate()
+    time.sleep(3)  # longer than the silence that suffices for plain senders
+    caller.popen.send_signal(signal.SIGCONT)
+    assert old.wait() == 0 and "confirmed" not in old.stderr
+    await_replies(caller)
+    assert "failed" not in caller.stdout
+
+    caller.popen.send_signal(signal.SIGSTOP)
+    assert new.stop() == 0 and "1 callers have not confirmed the drain" in new.stderr
+
+
 @pytest.mark.parametrize("of_server, of_caller", [(["unique"], []), ([], ["strict"])])
 def test_unique_names_and_strict_routes_need_weftd(cluster, program, of_server, of_caller):
     host, = cluster.up(1, voters=1)

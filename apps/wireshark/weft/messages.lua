@@ -198,7 +198,9 @@ local function meta(tree, range, stream)
 	local kind_item = item:add(F["meta.kind"], range(0, 1))
 	local flag_item = item:add(F["meta.flags"], range(1, 1))
 	for _, flag in ipairs({"header", "ack_now", "error", "any_size", "short", "traced", "unsampled", "timed"}) do
-		flag_item:add(F["meta." .. flag], range(1, 1))
+		if metas[kind] ~= "lane open" or flag == "timed" then -- its other bits are a drain key
+			flag_item:add(F["meta." .. flag], range(1, 1))
+		end
 	end
 	local lane_item = item:add_le(F["meta.lane"], range(2, 2))
 	item:add_le(F["meta.sequence"], range(4, 4))

@@ -107,8 +107,9 @@ WEFT_API int weft_registry_drain_async(struct weft_control *control, const char 
 
 /*
  * Takes this process's instance out of service without failing a call, as before a restart. It drains the instance, and polls
- * the worker until callers have stopped and all requests on channel are answered, on every worker of its node. Then it
- * unregisters the name. Close the node afterwards, which sends the last replies. Errors: -WEFT_ENOENT (this connection has
+ * the worker until callers have stopped and all requests on channel are answered, on every worker of its node. It waits for
+ * routes to confirm the drain, but for a silent one at most 10 s or half of the time left. Then it unregisters the name.
+ * Close the node afterwards, which sends the last replies. Errors: -WEFT_ENOENT (this connection has
  * not registered the name), -WEFT_ETIMEDOUT (the last error says what is left). Thread: owner, not inside a callback.
  */
 WEFT_API int weft_registry_shutdown(struct weft_control *control, const char *name, struct weft_channel *channel,

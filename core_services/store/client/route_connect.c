@@ -3,6 +3,7 @@
  * A route's sender to one instance, and why there is none that is ready.
  */
 #include "client/control_private.h"
+#include "client/drain.h"
 #include "client/route.h"
 
 #include <stdio.h>
@@ -142,7 +143,10 @@ static int open_sender(struct target *target, bool is_elsewhere)
 					.wait_for_peer = true,
 					.user = target,
 					.peer_id = target->node_id};
-	struct weft__remote_end remote = {.worker = route->opts.flags & WEFT_ROUTE_ALL_WORKERS ? 1 : 0};
+	struct weft__remote_end remote = {.worker = route->opts.flags & WEFT_ROUTE_ALL_WORKERS ? 1 : 0,
+					  .drain_key = route->opts.filter.tolerated & WEFT_DRAINING
+							       ? 0
+							       : drain_key_of(&route->name)};
 	char node[WEFT_NAME_MAX + 1];
 	int rc = 0;
 

@@ -23,10 +23,13 @@ WEFT_API enum weft__readiness weft__sender_readiness(const struct weft_sender *s
  */
 WEFT_API int weft__request_or_queue(struct weft_sender *sender, const void *data, size_t len_bytes,
 				    uint64_t deadline_ns, weft_reply_fn *on_reply, void *user, struct weft_op **op);
+#define WEFT__DRAIN_KEYS 127u
 /* Where at its peer a sender's messages go. */
 struct weft__remote_end {
 	const char *channel; /* NULL: the one with our channel's name */
 	unsigned int worker; /* its index plus 1; 0: the peer chooses */
+	/* From 1 to WEFT__DRAIN_KEYS: the sender will be closed when the registered name with this key drains. 0: it may not be. */
+	uint8_t drain_key;
 };
 /* Like weft_sender_open, but to a chosen channel or worker. Thread: owner. */
 WEFT_API int weft__sender_open_as(struct weft_worker *worker, struct weft_channel *channel,
@@ -48,11 +51,12 @@ struct weft__channel_activity {
 	uint64_t received_messages;
 	unsigned int unanswered; /* requests that are queued, in a slow handler, or deferred */
 	unsigned int lanes;      /* that peers have open */
-	unsigned int
-		transfers; /* lanes with a large request or reply in flight; on other threads, as of the last call */
+	/* For other threads' workers, these two are as of the last call. */
+	unsigned int transfers;   /* lanes with a large request or reply in flight */
+	unsigned int unconfirmed; /* lanes that have the drain key */
 };
 /* The counts of other threads' workers may be slightly old. Thread: any. */
-WEFT_API struct weft__channel_activity weft__channel_activity(struct weft_channel *channel);
+WEFT_API struct weft__channel_activity weft__channel_activity(struct weft_channel *channel, uint8_t drain_key);
 
 /* The node's runner, for work items that are too slow for a worker. Thread: any. */
 WEFT_API struct weft_worker *weft__node_runner(struct weft_node *node);

@@ -260,9 +260,9 @@ static void a_channel_is_active_until_its_transfers_end(void)
 	      (struct load){0});
 	service_request((struct request){.request_bytes = REPLY_MAX_BYTES, .reply_bytes = REPLY_MAX_BYTES});
 	for (service_run(20 * MS); !service.ended; service_run(20 * MS))
-		CU_ASSERT_EQUAL(weft__channel_activity(service.channel).transfers, 1);
+		CU_ASSERT_EQUAL(weft__channel_activity(service.channel, 0).transfers, 1);
 	service_run(100 * MS);
-	CU_ASSERT_EQUAL(weft__channel_activity(service.channel).transfers, 0);
+	CU_ASSERT_EQUAL(weft__channel_activity(service.channel, 0).transfers, 0);
 	finish();
 }
 
