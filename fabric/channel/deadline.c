@@ -200,6 +200,7 @@ int weft_call_start(struct weft_call *call)
 	struct weft__endpoint *endpoint = call->endpoint;
 	struct weft__dequeued request = {.deadline_ns = call->is_canceled ? 0 : call->deadline_ns,
 					 .timeout_ns = call->timeout_ns,
+					 .service_ns = call->flow ? call->flow->service_ns : 0,
 					 .has_overtaken = call->has_overtaken};
 	int rc;
 

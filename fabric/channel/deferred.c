@@ -103,6 +103,18 @@ bool weft__call_cancel(struct weft__link *link, uint16_t lane, uint64_t request_
 	return false;
 }
 
+struct weft__fair_flow *weft__calls_find_flow(const struct weft__endpoint *endpoint, const char *node)
+{
+	const struct weft_call *table = weft__channels(endpoint->context)->calls.table;
+	size_t len_bytes = strlen(node);
+
+	for (const struct weft_call *call = table; call < table + WEFT__CALLS; call++)
+		if (call->flow && call->endpoint == endpoint && call->caller &&
+		    strcspn(call->caller->peer, "/") == len_bytes && memcmp(call->caller->peer, node, len_bytes) == 0)
+			return call->flow;
+	return NULL;
+}
+
 void weft__calls_forget_endpoint(const struct weft__endpoint *endpoint)
 {
 	struct weft__call_table *calls = &weft__channels(endpoint->context)->calls;

@@ -8,14 +8,37 @@
 #include "channel/endpoint.h"
 #include "channel/reply.h"
 
+#include <string.h>
 #include <weft/assert.h>
 
 #define IN_ORDER_NS UINT64_C(5000000) /* a shorter wait is not worth the program's search of its queue */
 
+static struct weft__fair_flow *find_flow(const struct weft__endpoint *endpoint, const char *node)
+{
+	WEFT_LIST_FOR_EACH(at, &endpoint->lanes) {
+		const struct weft__rx_lane *lane = WEFT_CONTAINER_OF(at, struct weft__rx_lane, in_endpoint);
+
+		if (lane->flow->calls && strcmp(lane->link->peer_node, node) == 0)
+			return lane->flow->calls;
+	}
+	return endpoint->fair_calls.queue.flow_count ? weft__calls_find_flow(endpoint, node) : NULL;
+}
+
+/* A program knows only a request's node, so all of that node's links and senders share one flow. */
+static struct weft__fair_flow *get_flow(const struct weft_call *call)
+{
+	struct weft__fair_flow *flow = call->to ? find_flow(call->endpoint, call->to->peer_node) : NULL;
+
+	if (!flow)
+		return weft__fair_flow_new();
+	flow->refs++;
+	return flow;
+}
+
 void weft__fair_calls_add(struct weft_call *call, struct weft__fair_flow *client)
 {
 	if (client && !client->calls)
-		client->calls = weft__fair_flow_new();
+		client->calls = get_flow(call);
 	if (!client || !client->calls)
 		return;
 	call->flow = client->calls;

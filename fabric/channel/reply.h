@@ -88,6 +88,8 @@ void weft__caller_join(struct weft__link *link);
 void weft__caller_leave(struct weft__link *link);
 /* Marks a deferred request as canceled. False if there is no such call. */
 bool weft__call_cancel(struct weft__link *link, uint16_t lane, uint64_t request_id);
+/* The flow of any unanswered call from that node, or NULL. It searches all calls. */
+struct weft__fair_flow *weft__calls_find_flow(const struct weft__endpoint *endpoint, const char *node);
 /* The channel closes; its calls can still be answered. */
 void weft__calls_forget_endpoint(const struct weft__endpoint *endpoint);
 /* The worker closes. */

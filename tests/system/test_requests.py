@@ -91,13 +91,14 @@ def test_a_shutdown_waits_for_a_silent_route_but_not_for_ever(cluster, program):
     caller.popen.send_signal(signal.SIGSTOP)
     old.popen.terminate()
     time.sleep(3)  # longer than the silence that suffices for plain senders
+    assert old.popen.poll() is None
     caller.popen.send_signal(signal.SIGCONT)
     assert old.wait() == 0 and "confirmed" not in old.stderr
     await_replies(caller)
     assert "failed" not in caller.stdout
 
     caller.popen.send_signal(signal.SIGSTOP)
-    assert new.stop() == 0 and "1 callers have not confirmed the drain" in new.stderr
+    assert new.stop() == 0 and "not all callers have confirmed the drain" in new.stderr
 
 
 @pytest.mark.parametrize("of_server, of_caller", [(["unique"], []), ([], ["strict"])])

@@ -127,6 +127,11 @@ static struct py_event *first_of(PyObject *queue)
 	return PyObject_Size(queue) > 0 ? event_at(queue, 0) : NULL;
 }
 
+static void remove_first(PyObject *queue)
+{
+	is_true(PyObject_CallMethodObjArgs(queue, popleft_name, NULL));
+}
+
 /* Moves to the front the oldest message of the client whose turn it is. Returns the first event then. */
 static struct py_event *promote_next(PyObject *queue, struct py_event *oldest)
 {
@@ -146,17 +151,14 @@ static struct py_event *promote_next(PyObject *queue, struct py_event *oldest)
 		index++;
 	address = PySequence_GetItem(queue, index);
 	result = address ? PyObject_CallMethodObjArgs(queue, appendleft_name, address, NULL) : NULL;
-	if (result)
-		PySequence_DelItem(queue, index + 1);
+	if (result && PySequence_DelItem(queue, index + 1) < 0) {
+		PyErr_Clear();
+		remove_first(queue);
+	}
 	Py_XDECREF(address);
 	Py_XDECREF(result);
 	PyErr_Clear();
 	return first_of(queue);
-}
-
-static void remove_first(PyObject *queue)
-{
-	is_true(PyObject_CallMethodObjArgs(queue, popleft_name, NULL));
 }
 
 /* Returns the queue's first event if its data is to be copied. */

@@ -59,8 +59,8 @@ static int wait_until_quiet(struct weft_control *control, const struct name *nam
 	} while (registry_waits_on(control, deadline_ns, &rc));
 	if (rc == 0 && activity.unconfirmed)
 		weft_log(WEFT_LOG_WARN, "registry",
-			 "name %s: %u callers have not confirmed the drain, so their next requests may fail",
-			 name_text(name), activity.unconfirmed);
+			 "name %s: not all callers have confirmed the drain, so their next requests may fail",
+			 name_text(name));
 	return rc;
 }
 

@@ -144,9 +144,7 @@ static int open_sender(struct target *target, bool is_elsewhere)
 					.user = target,
 					.peer_id = target->node_id};
 	struct weft__remote_end remote = {.worker = route->opts.flags & WEFT_ROUTE_ALL_WORKERS ? 1 : 0,
-					  .drain_key = route->opts.filter.tolerated & WEFT_DRAINING
-							       ? 0
-							       : drain_key_of(&route->name)};
+					  .drain_key = route_drain_key(route)};
 	char node[WEFT_NAME_MAX + 1];
 	int rc = 0;
 

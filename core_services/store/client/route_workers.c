@@ -3,6 +3,7 @@
  * A route's senders to all workers of one instance.
  */
 #include "client/control_private.h"
+#include "client/drain.h"
 #include "client/route.h"
 
 #include <limits.h>
@@ -63,7 +64,9 @@ void weft__target_open_workers(struct target *target)
 		weft__route_check_soon(route);
 	for (unsigned int i = 1; target->workers && i < count; i++)
 		if (!target->workers[i] &&
-		    weft__sender_open_as(route->worker, route->channel, (struct weft__remote_end){.worker = i + 1},
+		    weft__sender_open_as(route->worker, route->channel,
+					 (struct weft__remote_end){.worker = i + 1,
+								   .drain_key = route_drain_key(route)},
 					 target->peer, &opts, &target->workers[i]) < 0)
 			weft__route_check_soon(route);
 }

@@ -111,8 +111,8 @@ WEFT_API int weft_call_status(const struct weft_call *call);
 WEFT_API int weft_call_start(struct weft_call *call);
 /*
  * For a program that queues the deferred requests of a channel with WEFT_CHANNEL_FAIR_CALLS: returns the one to start next, so
- * that its clients get equal time. Pass the oldest that has not been started. That is also the result while it has waited less
- * than 5 ms, or if the channel lacks the flag. Each client's requests keep their order. Thread: owner.
+ * that its client nodes get equal time. Pass the oldest that has not been started. That is also the result while it has waited less
+ * than 5 ms, or if the channel lacks the flag. Each node's requests keep their order. Thread: owner.
  */
 WEFT_API struct weft_call *weft_call_next(struct weft_call *oldest);
 /* Gets the trace context of a deferred request. Make it current while you work on the request outside its handler.

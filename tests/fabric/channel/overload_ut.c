@@ -135,6 +135,28 @@ static void a_queue_of_deferred_calls_is_as_fair(void)
 	expect_equal_time((struct service_opts){.channel_flags = WEFT_CHANNEL_FAIR_CALLS});
 }
 
+static void a_new_sender_overtakes_no_deferred_call_of_its_node(void)
+{
+	struct client *client = &service.clients[1];
+
+	start((struct service_opts){.channel_flags = WEFT_CHANNEL_FAIR_CALLS, .client_count = 2},
+	      (struct load){{.timeout_ns = 20 * MS}, .gap_ns = 10 * MS},
+	      (struct load){{.handler_ns = MS}, .in_flight = 300});
+	service_run(50 * MS);
+	service.epoch++; /* its requests may fail */
+	loads[1].in_flight = 0;
+	weft_sender_close(&client->sender);
+	service_run(10 * MS);
+	CU_ASSERT_EQUAL_FATAL(weft_sender_open(weft_node_worker(client->node, 0), client->channel, "server", NULL,
+					       &client->sender),
+			      0);
+	loads[1].in_flight = 10;
+	service_run(400 * MS); /* take_deferred checks the order */
+	CU_ASSERT(tally_of(1, service_now() - 50 * MS).timely > 0);
+	expect_timely("beside a new sender", 0);
+	finish();
+}
+
 static void queued_calls_outlive_their_sender_and_their_channel(void)
 {
 	start((struct service_opts){.channel_flags = WEFT_CHANNEL_FAIR_CALLS, .client_count = 2},
@@ -272,6 +294,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_client_within_its_share_is_answered_beside_any_load),
 		SUITE_CASE(busy_clients_get_equal_time_whatever_their_requests_cost),
 		SUITE_CASE(a_queue_of_deferred_calls_is_as_fair),
+		SUITE_CASE(a_new_sender_overtakes_no_deferred_call_of_its_node),
 		SUITE_CASE(queued_calls_outlive_their_sender_and_their_channel),
 		SUITE_CASE(a_probe_overtakes_many_busy_clients),
 		SUITE_CASE(the_requests_of_a_closed_sender_take_only_their_share),

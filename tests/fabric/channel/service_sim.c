@@ -278,6 +278,7 @@ void service_open(struct service_opts opts)
 						  .user = client};
 		struct weft_channel *channel = open_node((char[]){(char)('a' + i), 0}, 0, &client->node);
 
+		client->channel = channel;
 		OK(weft_sender_open(weft_node_worker(client->node, 0), channel, "server", &sender, &client->sender));
 		OK(weft_sender_wait(client->sender, service_now() + 10 * SECOND));
 	}

@@ -52,6 +52,7 @@ extern struct service {
 	unsigned int epoch;
 	struct client {
 		struct weft_node *node;
+		struct weft_channel *channel;
 		struct weft_sender *sender;
 		unsigned int epoch;
 		bool is_paused;
