@@ -53,6 +53,18 @@ def test_both_sides_of_a_partition_write_and_then_converge(cluster, network):
     await_output(hosts, "drained\tx\nlimits\trate\t75\nvisits\t3\n", "--rule", "all")
 
 
+def test_a_removed_counter_keeps_only_the_concurrent_increment(cluster, network):
+    hosts = a, b = cluster.up(2, voters=1)
+    state(b, "incr", "visits", "--by", 1000)
+    await_output(hosts, "1000\n", "visits")
+    network.switch.run("ip", "link", "set", b.name, "nomaster")
+    state(a, "rm", "visits")
+    state(b, "incr", "visits")
+    cluster.restart(a, how=signal.SIGKILL)
+    network.switch.run("ip", "link", "set", b.name, "master", "br0")
+    await_output(hosts, "1\n", "visits")
+
+
 def test_a_counter_that_overflows_in_a_merge_is_reported(cluster, network):
     a, b = cluster.up(2, voters=1)
     network.switch.run("ip", "link", "set", b.name, "nomaster")

@@ -39,6 +39,8 @@ void weft__crdt_frame_add_store(struct crdt_frame *frame, const struct crdt_stor
 	const struct crdt_record *removal;
 	struct crdt_record run;
 
+	for (size_t i = 0; i < store->removed_shares.count; i++) /* before their tombstones: see compensation.c */
+		weft__crdt_frame_add(frame, store->removed_shares.at[i]);
 	for (size_t i = 0; i < store->entries.count; i++)
 		weft__crdt_frame_add(frame, store->entries.at[i]);
 	for (size_t i = 0; i < store->origins.count; i++) {

@@ -16,6 +16,8 @@
 /* Flags in the field `conflicts` of a stored entry. They go to the disk, where older versions ignore them, but not to peers. */
 #define CRDT_CONFLICT_REPORTED 1u
 #define CRDT_WRITTEN_HERE 2u /* under whatever name the host had */
+/* Marks a removal without text on disk as the record of a removed share: see compensation.h. Older versions read it as a removal. */
+#define CRDT_REMOVED_SHARE 4u
 
 /* Identifies one write. Each weftd process is a new replica, and numbers its writes from 1. */
 struct crdt_dot {

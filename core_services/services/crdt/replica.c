@@ -5,6 +5,7 @@
  */
 #include "crdt/replica.h"
 
+#include "crdt/compensation.h"
 #include "crdt/tombstones.h"
 
 #include <stdlib.h>
@@ -77,7 +78,9 @@ static int join(struct crdt_replica *replica, const struct crdt_record *record)
 	bool has_confirmed = false;
 	int rc;
 
-	if (record->type == CRDT_REMOVAL && crdt_is_own(replica, record)) {
+	if (!crdt_has_author(record) && record->conflicts == CRDT_REMOVED_SHARE) {
+		rc = weft__crdt_add_removed_share(store, record);
+	} else if (record->type == CRDT_REMOVAL && crdt_is_own(replica, record)) {
 		rc = weft__crdt_join_tombstone(store, record);
 	} else {
 		rc = weft__crdt_join(store, record);
@@ -108,8 +111,8 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 		record->epoch = replica->has_peer ? CRDT_ALL_SHARED : replica->shared_ns;
 	} else {
 		record->conflicts = CRDT_WRITTEN_HERE;
-		record->last = last ? last->last + 1 : 1;
-		record->dot = (struct crdt_dot){replica->id, record->last};
+		record->dot = (struct crdt_dot){replica->id, last ? last->last + 1 : 1};
+		record->last += record->dot.seq;
 	}
 	rc = join(replica, record);
 	while (rc == 0 && !is_held && !append_record(&replica->delta, &replica->delta_bytes, record))
@@ -151,6 +154,8 @@ static int merge(struct crdt_replica *replica, uint64_t from, const char *record
 		}
 		if (join(replica, from ? record : weft__crdt_restore(replica, record, &copy)) < 0)
 			return -WEFT_ENOMEM;
+		if (from)
+			(void)weft__crdt_compensate(replica, record); /* or the next round does */
 	}
 	if (has_denied) {
 		replica->out.header = (struct crdt_header){.tag = TAG_DENIAL};
@@ -434,6 +439,9 @@ static void run_round(struct crdt_replica *replica)
 	replica->round_ns = replica->time.now_ns + replica->interval_ns;
 	if (replica->scanned_changes != store->changes && replica->time.now_ns >= replica->pull.deadline_ns) {
 		replica->scanned_changes = store->changes;
+		if (weft__crdt_compensate_all(replica) < 0)
+			replica->scanned_changes = 0;
+		flush_delta(replica);
 		weft__crdt_scan_conflicts(replica);
 		replica->overflows = weft__crdt_count_overflows(store);
 	}

@@ -121,7 +121,7 @@ uint64_t weft__crdt_tick(struct crdt_replica *replica);
 void weft__crdt_receive(struct crdt_replica *replica, uint64_t from, const void *data, size_t len_bytes);
 /* Compares digests soon, because a peer has appeared or a delta was not sent. */
 void weft__crdt_expedite(struct crdt_replica *replica);
-/* Joins a local change and queues it for the peers. Sets its time, and an entry's dot. -WEFT_ENOMEM. */
+/* Joins a local change and queues it for the peers. Sets its time and an entry's dot, whose seq it adds to `last`. -WEFT_ENOMEM. */
 int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record);
 /* Whether the sender of the message in replica->in sends its own removals without tombstones, as version 0.2.0 does. */
 bool weft__crdt_lacks_tombstones(const struct crdt_replica *replica);

@@ -288,6 +288,64 @@ bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_r
 	return record->type != CRDT_REMOVAL || (!has_dot(&origin->entries, seq) && !has_dot(&origin->tombstones, seq));
 }
 
+static bool epoch_is_before(const void *record, const void *epoch)
+{
+	return ((const struct crdt_record *)record)->epoch < *(const uint64_t *)epoch;
+}
+
+static struct crdt_record *find_removed_share(const struct crdt_index *shares, uint64_t epoch)
+{
+	size_t i = lower_bound(shares, epoch_is_before, &epoch);
+	struct crdt_record *found = i < shares->count ? shares->at[i] : NULL;
+
+	return found && found->epoch == epoch ? found : NULL;
+}
+
+const struct crdt_record *weft__crdt_removed_share(const struct crdt_store *store, uint64_t epoch)
+{
+	return find_removed_share(&store->removed_shares, epoch);
+}
+
+static int compare_newest_first(const void *a, const void *b)
+{
+	return COMPARE((*(struct crdt_record *const *)b)->time_ns, (*(struct crdt_record *const *)a)->time_ns);
+}
+
+static int compare_epochs(const void *a, const void *b)
+{
+	return COMPARE((*(struct crdt_record *const *)a)->epoch, (*(struct crdt_record *const *)b)->epoch);
+}
+
+/* In batches, because it sorts twice. */
+static void forget_oldest_shares(struct crdt_index *shares)
+{
+	if (shares->count < CRDT_REMOVED_SHARES_MIN + CRDT_REMOVED_SHARES_MIN / 8)
+		return;
+	qsort(shares->at, shares->count, sizeof *shares->at, compare_newest_first);
+	while (shares->count > CRDT_REMOVED_SHARES_MIN)
+		free(shares->at[--shares->count]);
+	qsort(shares->at, shares->count, sizeof *shares->at, compare_epochs);
+}
+
+int weft__crdt_add_removed_share(struct crdt_store *store, const struct crdt_record *removed)
+{
+	struct crdt_index *shares = &store->removed_shares;
+	struct crdt_record *copy = find_removed_share(shares, removed->epoch);
+
+	if (copy) {
+		if (removed->dot.seq > copy->dot.seq)
+			*copy = *removed;
+		return 0;
+	}
+	forget_oldest_shares(shares);
+	copy = reserve(shares) ? malloc(sizeof *copy) : NULL;
+	if (!copy)
+		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
+	*copy = *removed;
+	insert(shares, lower_bound(shares, epoch_is_before, &copy->epoch), copy);
+	return 0;
+}
+
 uint64_t weft__crdt_origin_hash(const struct crdt_origin *origin)
 {
 	uint64_t hash = weft_hash_u64(weft_hash_u64(origin->replica) + origin->changed_ns) + origin->entries_hash;
@@ -351,5 +409,6 @@ void weft__crdt_store_fini(struct crdt_store *store)
 	free(store->origins.at);
 	free(store->entries.at);
 	free_all(&store->spares);
+	free_all(&store->removed_shares);
 	*store = (struct crdt_store){0};
 }

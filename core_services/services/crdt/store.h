@@ -12,6 +12,8 @@
 
 #include "crdt/record.h"
 
+#define CRDT_REMOVED_SHARES_MIN 65536 /* a store remembers at least so many of the latest */
+
 /* A sorted array of pointers. */
 struct crdt_index {
 	void **at;
@@ -34,11 +36,12 @@ struct crdt_origin {
 
 /* All zero is an empty store. */
 struct crdt_store {
-	struct crdt_index origins; /* by replica */
-	struct crdt_index entries; /* by name, type, key and dot */
-	struct crdt_index spares;  /* memory for the tombstones of the write in progress */
-	size_t bytes;              /* of the entries */
-	size_t tombstones;         /* of all origins */
+	struct crdt_index origins;        /* by replica */
+	struct crdt_index entries;        /* by name, type, key and dot */
+	struct crdt_index spares;         /* memory for the tombstones of the write in progress */
+	struct crdt_index removed_shares; /* by epoch; this host's, which are not replicated */
+	size_t bytes;                     /* of the entries */
+	size_t tombstones;                /* of all origins */
 	uint64_t changes;
 };
 
@@ -54,6 +57,10 @@ void weft__crdt_free_spares(struct crdt_store *store);
 bool weft__crdt_confirm(struct crdt_store *store, const struct crdt_record *removal);
 /* Whether the store has the effect of that entry or tombstone already, and not through a tombstone of its own. */
 bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_record *record);
+/* Copies a record with CRDT_REMOVED_SHARE, unless it has one of a later version of that share. -WEFT_ENOMEM. */
+int weft__crdt_add_removed_share(struct crdt_store *store, const struct crdt_record *removed);
+/* NULL: it remembers no removal of that share. */
+const struct crdt_record *weft__crdt_removed_share(const struct crdt_store *store, uint64_t epoch);
 void weft__crdt_store_fini(struct crdt_store *store);
 
 /* NULL: the store has nothing of that replica. */

@@ -8,14 +8,13 @@
  * Version 0.1.0 starts a total in each weekly epoch, and folds old ones into a base entry, which has a value and stands for all
  * epochs before its own. Only the best base counts.
  */
+#include "crdt/compensation.h"
 #include "crdt/replica.h"
 #include "crdt/tombstones.h"
 
 #include <stdlib.h>
 #include <sys/param.h>
 #include <weft/hash.h>
-
-#define PERMANENT_EPOCH (UINT64_MAX - 1) /* version 0.1.0 counts it, but never folds it */
 
 /* Adjacent entries of the store. */
 struct entry_span {
@@ -92,6 +91,10 @@ static __int128 counter_sum(const struct crdt_store *store, struct entry_span sp
 
 		if (entry->value_bytes || (base && entry->epoch < base->epoch))
 			continue;
+		if (crdt_is_compensation(entry)) {
+			sum += weft__crdt_compensation_counts(store, entry) ? entry->amount : 0;
+			continue;
+		}
 		/* The removal of a replica's earlier total may still be missing. */
 		if (!newer || newer->dot.replica != entry->dot.replica || newer->epoch != entry->epoch)
 			sum += entry->amount;
@@ -106,16 +109,25 @@ static int64_t saturate(__int128 sum)
 	return (int64_t)MAX(MIN(sum, INT64_MAX), INT64_MIN);
 }
 
+static bool is_own_total(const struct crdt_replica *replica, const struct crdt_record *entry)
+{
+	return entry->dot.replica == replica->id && !crdt_is_compensation(entry);
+}
+
 static int continue_total(const struct crdt_replica *replica, struct entry_span span, struct crdt_record *total)
 {
 	__int128 sum = counter_sum(&replica->store, span) + total->amount;
 	bool overflows = total->amount > 0 ? sum > INT64_MAX : total->amount < 0 && sum < INT64_MIN;
 
-	total->epoch = PERMANENT_EPOCH;
-	for (size_t i = span.first; i < span.end; i++)
-		if (entry_at(&replica->store, i)->dot.replica == replica->id)
-			overflows |= __builtin_add_overflow(total->amount, entry_at(&replica->store, i)->amount,
-							    &total->amount);
+	total->epoch = weft__crdt_new_share_id(replica);
+	for (size_t i = span.first; i < span.end; i++) {
+		const struct crdt_record *entry = entry_at(&replica->store, i);
+
+		if (!is_own_total(replica, entry))
+			continue;
+		total->epoch = entry->epoch;
+		overflows |= __builtin_add_overflow(total->amount, entry->amount, &total->amount);
+	}
 	if (overflows)
 		return weft_set_error(WEFT_ERANGE,
 				      "%s: the counter, or this host's share of it, would overflow 64 bits",
@@ -180,7 +192,7 @@ static bool replaces(const struct crdt_replica *replica, const struct crdt_recor
 {
 	if (old->dot.replica == record->dot.replica && old->dot.seq == record->dot.seq)
 		return false;
-	return record->type != WEFT_STATE_COUNTER || old->dot.replica == replica->id;
+	return record->type != WEFT_STATE_COUNTER || is_own_total(replica, old);
 }
 
 /* Nothing may fail once the new entry is committed, or a program that retries would increment twice. */
@@ -236,7 +248,7 @@ int weft__crdt_remove(struct crdt_replica *replica, const char *name, const char
 		struct entry_span span = find(&replica->store, name, type, *key ? key : NULL);
 
 		while (rc == 0 && span.end > span.first)
-			rc = weft__crdt_commit_removal(replica, entry_at(&replica->store, --span.end));
+			rc = weft__crdt_remove_entry(replica, entry_at(&replica->store, --span.end));
 	}
 	if (rc == 0 && changes == replica->store.changes)
 		return weft_set_error(WEFT_ENOENT, "%s%s%.80s does not exist on this host", name, *key ? " " : "", key);

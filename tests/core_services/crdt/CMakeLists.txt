@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 set(crdt "${PROJECT_SOURCE_DIR}/core_services/services/crdt")
-add_library(weft_test_crdt STATIC file_v1.c "${crdt}/file.c" "${crdt}/record.c" "${crdt}/replica.c" "${crdt}/store.c"
-  "${crdt}/tombstones.c" "${crdt}/types.c")
+add_library(weft_test_crdt STATIC file_v1.c "${crdt}/compensation.c" "${crdt}/file.c" "${crdt}/record.c" "${crdt}/replica.c"
+  "${crdt}/store.c" "${crdt}/tombstones.c" "${crdt}/types.c")
 target_include_directories(weft_test_crdt PUBLIC . "$<TARGET_PROPERTY:weft,INTERFACE_INCLUDE_DIRECTORIES>")
 target_link_libraries(weft_test_crdt PUBLIC weft_test_services)
 weft_unit_test(crdt_ut core_services LABELS sequential)
@@ -9,6 +9,9 @@ target_link_libraries(crdt_ut PRIVATE weft_test_crdt)
 target_compile_definitions(crdt_ut PRIVATE GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 weft_unit_test(crdt_counter_ut core_services LABELS sequential)
 target_link_libraries(crdt_counter_ut PRIVATE weft_test_crdt)
+weft_unit_test(crdt_compensation_ut core_services LABELS sequential)
+target_link_libraries(crdt_compensation_ut PRIVATE weft_test_crdt)
+target_compile_definitions(crdt_compensation_ut PRIVATE GOLDEN_DIR="${CMAKE_CURRENT_SOURCE_DIR}/golden")
 weft_unit_test(crdt_neighbours_ut core_services LABELS sequential)
 target_sources(crdt_neighbours_ut PRIVATE "${crdt}/neighbours.c")
 target_link_libraries(crdt_neighbours_ut PRIVATE weft_test_crdt)

@@ -2,9 +2,12 @@
 /*
  * Counters over weeks of virtual time, across restarts and restores, and at their limits.
  */
+#include "crdt/compensation.h"
 #include "file_v1.h"
 #include "replicas.h"
 #include "suite.h"
+
+#include <sys/param.h>
 
 static void fill_store(void)
 {
@@ -130,9 +133,44 @@ static int64_t released_count_at(unsigned int host)
 	return sum;
 }
 
-static void heal_and_expect(int64_t count)
+static bool is_same_share(const struct crdt_record *a, const struct crdt_record *b)
+{
+	return a->dot.replica == b->dot.replica && a->epoch == b->epoch;
+}
+
+/*
+ * What the released reader adds in error: obsolete compensations, and a share's earlier version if a compensation separates it
+ * from the later one.
+ */
+static int64_t released_error_at(unsigned int host)
+{
+	const struct crdt_store *store = &replicas[host].store;
+	const struct crdt_record *newer = NULL, *newer_share = NULL;
+	int64_t error = 0;
+
+	for (size_t i = store->entries.count; i-- > 0;) {
+		const struct crdt_record *entry = store->entries.at[i];
+		bool is_obsolete = crdt_is_compensation(entry) ? !weft__crdt_compensation_counts(store, entry)
+							       : newer_share && is_same_share(entry, newer_share);
+
+		if (is_obsolete && !(newer && is_same_share(entry, newer)))
+			error += entry->amount;
+		newer = entry;
+		newer_share = crdt_is_compensation(entry) ? newer_share : entry;
+	}
+	return error;
+}
+
+static void settle(void)
 {
 	heal();
+	run(300); /* for the removal of obsolete compensations */
+	heal();
+}
+
+static void heal_and_expect(int64_t count)
+{
+	settle();
 	CU_ASSERT_EQUAL(count_at(2), count);
 	CU_ASSERT_EQUAL(released_count_at(2), count);
 }
@@ -193,11 +231,89 @@ static void an_increment_after_a_restart_does_not_undo_a_removal(void)
 	}
 }
 
-/* What one process has added, as of its last increment. */
-struct share {
+/* Host 2, and host 3 if there are two removers, remove a share of 1000 while host 0 adds 1 to it. All end up isolated. */
+static void remove_during_increment(unsigned int remover_count)
+{
+	reset(suite_seed());
+	increment(0, 1000);
+	heal();
+	for (unsigned int host = 0; host < HOSTS; host++)
+		net.side[host] = host;
+	for (unsigned int i = 0; i < remover_count; i++)
+		CU_ASSERT_EQUAL(weft__crdt_remove(at(2 + i), "counter", ""), 0);
+	increment(0, 1);
+	run(10);
+}
+
+/* Gives a host the changes of another, and nothing in return. */
+static void deliver(unsigned int from, unsigned int to)
+{
+	struct crdt_index removed = replicas[from].store.removed_shares;
+	struct crdt_frame changes;
+
+	replicas[from].store.removed_shares = (struct crdt_index){0}; /* as in a message to a peer */
+	for (size_t i = 0; i < replicas[from].store.entries.count; i++)
+		((struct crdt_record *)replicas[from].store.entries.at[i])->conflicts = 0;
+	changes = back_up(from);
+	replicas[from].store.removed_shares = removed;
+	load(to, changes);
+	free(changes.data);
+}
+
+static void a_removed_amount_comes_back_if_the_remover_loses_its_disk(void)
+{
+	remove_during_increment(1);
+	deliver(2, 3);
+	restart(2);
+	heal_and_expect(1001);
+}
+
+static void the_released_reader_subtracts_once_for_each_remover(void)
+{
+	for (int are_wiped = 0; are_wiped < 2; are_wiped++) {
+		remove_during_increment(2);
+		for (unsigned int host = 2; host < 4; host++) {
+			deliver(0, host);
+			CU_ASSERT_EQUAL(weft__crdt_compensate_all(at(host)), 0);
+			deliver(host, 4);
+			if (are_wiped)
+				restart(host);
+		}
+		CU_ASSERT(count_at(4) == 1 && released_count_at(4) == -999);
+		settle();
+		CU_ASSERT(count_at(4) == 1 && released_count_at(4) == (are_wiped ? -999 : 1));
+		CU_ASSERT_EQUAL(weft__crdt_remove(at(4), "counter", ""), 0);
+		heal_and_expect(0);
+	}
+}
+
+static void the_released_reader_adds_a_compensation_without_its_share(void)
+{
+	for (int is_wiped = 0; is_wiped < 2; is_wiped++) {
+		remove_during_increment(1);
+		deliver(0, 2);
+		CU_ASSERT_EQUAL(weft__crdt_compensate_all(at(2)), 0);
+		/* Like version 0.4.0, the share's writer does not remember what it removes. */
+		CU_ASSERT_EQUAL(weft__crdt_remove(at(0), "counter", ""), 0);
+		deliver(0, 4);
+		deliver(2, 4);
+		CU_ASSERT(count_at(4) == 0 && released_count_at(4) == -1000);
+		if (is_wiped)
+			restart(2);
+		settle();
+		CU_ASSERT(count_at(4) == 0 && released_count_at(4) == (is_wiped ? -1000 : 0));
+	}
+}
+
+enum removers { NO_REMOVERS, REMOVERS_KEEP_DISKS, REMOVERS_LOSE_DISKS };
+
+/* One increment. It counts unless a removal has seen it, or a later one that includes it. */
+struct step {
 	struct crdt_dot dot;
 	int64_t amount;
+	struct step *included, *next; /* the adjacent increments of its share, or NULL */
 	bool is_removed;
+	unsigned int remembered_by; /* a bit for each host that has removed it and still has that disk */
 };
 
 static bool holds(unsigned int host, struct crdt_dot dot)
@@ -208,76 +324,105 @@ static bool holds(unsigned int host, struct crdt_dot dot)
 	return false;
 }
 
-static void increment_share(unsigned int host, struct share *share)
+static void take_step(unsigned int host, struct step *step, struct step *previous)
 {
-	int64_t amount = (int64_t)draw(1000) - 300;
 	const struct crdt_origin *own;
 
-	share->amount = amount + (holds(host, share->dot) ? share->amount : 0);
-	share->is_removed = false;
-	increment(host, amount);
+	step->amount = (int64_t)draw(1000) - 300;
+	step->included = previous && holds(host, previous->dot) ? previous : NULL;
+	if (step->included)
+		previous->next = step;
+	increment(host, step->amount);
 	own = weft__crdt_origin(&replicas[host].store, replicas[host].id);
-	share->dot = ((struct crdt_record *)own->entries.at[own->entries.count - 1])->dot;
+	step->dot = ((struct crdt_record *)own->entries.at[own->entries.count - 1])->dot;
 }
 
-/* Another host gets its data first, so that no increment is lost with the disk. */
-static void replace_disk(unsigned int host, struct crdt_frame disk)
+static void remove_steps(unsigned int host, struct step *steps, int count)
 {
-	struct crdt_frame old;
+	for (int i = 0; i < count; i++)
+		for (struct step *step = holds(host, steps[i].dot) ? &steps[i] : NULL; step; step = step->included) {
+			step->is_removed = true;
+			step->remembered_by |= 1u << host;
+		}
+	(void)weft__crdt_remove(at(host), "counter", ""); /* it may have none */
+}
 
-	for (size_t i = 0; i < replicas[host].store.entries.count; i++) /* as in a message to a peer */
-		((struct crdt_record *)replicas[host].store.entries.at[i])->conflicts = 0;
-	old = back_up(host);
-	load((host + 1 + draw(HOSTS - 1)) % HOSTS, old);
-	free(old.data);
+/* Another host gets its changes first, so that only its removed shares are lost with the disk. */
+static void replace_disk(unsigned int host, struct crdt_frame disk, struct step *steps)
+{
+	deliver(host, (host + 1 + draw(HOSTS - 1)) % HOSTS);
 	restore(host, disk);
+	for (int i = 0; i < FAULT_STEPS; i++)
+		steps[i].remembered_by &= ~(1u << host);
 }
 
-static void run_faults(bool has_removals)
+/* A removed increment can come back only if its share survives and all its removers have lost their disks. */
+static bool may_come_back(const struct step *step)
 {
-	struct share shares[HOSTS + FAULT_STEPS] = {0};
+	const struct step *last = step;
+
+	while (last->next)
+		last = last->next;
+	return step->is_removed && !step->remembered_by && !last->is_removed;
+}
+
+static void expect_sum(const struct step *steps, enum removers removers)
+{
+	int64_t sum = 0, below = 0, above = 0;
+
+	for (const struct step *step = steps; step < steps + FAULT_STEPS; step++) {
+		sum += step->is_removed ? 0 : step->amount;
+		below += may_come_back(step) ? MIN(step->amount, 0) : 0;
+		above += may_come_back(step) ? MAX(step->amount, 0) : 0;
+	}
+	if (removers != REMOVERS_LOSE_DISKS) {
+		heal_and_expect(sum);
+		return;
+	}
+	settle();
+	CU_ASSERT(count_at(2) >= sum + below && count_at(2) <= sum + above);
+	CU_ASSERT_EQUAL(released_count_at(2), count_at(2) + released_error_at(2));
+}
+
+static void run_faults(enum removers removers)
+{
+	struct step steps[FAULT_STEPS] = {0}, *latest[HOSTS] = {0};
 	struct crdt_frame backups[HOSTS] = {0};
-	size_t current[HOSTS], share_count = 0;
-	int64_t sum = 0;
 
 	net.fault_percent = 20;
-	for (unsigned int host = 0; host < HOSTS; host++)
-		current[host] = share_count++;
 	for (int step = 0; step < FAULT_STEPS; step++) {
 		unsigned int host = draw(HOSTS), fault = draw(40);
+		bool keeps_disk = removers == REMOVERS_KEEP_DISKS && host < 3;
 
-		if (fault < 10) {
+		if (fault < (keeps_disk ? 16 : 10)) {
 			restart_with_disk(host);
-			current[host] = share_count++;
+			latest[host] = NULL;
 		} else if (fault < 16) {
-			replace_disk(host, draw(2) ? backups[host] : (struct crdt_frame){0});
-			current[host] = share_count++;
+			replace_disk(host, draw(2) ? backups[host] : (struct crdt_frame){0}, steps);
+			latest[host] = NULL;
 		} else if (fault < 18) {
 			free(backups[host].data);
 			backups[host] = back_up(host);
 		} else if (fault < 26) {
 			net.side[host] = draw(3);
-		} else if (fault == 26 && has_removals) {
-			for (size_t i = 0; i < share_count; i++)
-				shares[i].is_removed |= holds(host, shares[i].dot);
-			(void)weft__crdt_remove(at(host), "counter", ""); /* it may have none */
+		} else if (fault < 28 && (keeps_disk || removers == REMOVERS_LOSE_DISKS)) {
+			remove_steps(host, steps, step);
 		}
-		increment_share(host, &shares[current[host]]);
+		take_step(host, &steps[step], latest[host]);
+		latest[host] = &steps[step];
 		run(draw(4));
-		CU_ASSERT_EQUAL(released_count_at(host), count_at(host));
+		CU_ASSERT_EQUAL(released_count_at(host), count_at(host) + released_error_at(host));
 	}
-	for (size_t i = 0; i < share_count; i++)
-		sum += shares[i].is_removed ? 0 : shares[i].amount;
-	heal_and_expect(sum);
+	expect_sum(steps, removers);
 	for (unsigned int host = 0; host < HOSTS; host++)
 		free(backups[host].data);
 }
 
 static void restarts_restores_partitions_and_removals_keep_the_sum(void)
 {
-	for (unsigned int i = 0; i < 4; i++) {
+	for (unsigned int i = 0; i < 5; i++) {
 		reset(suite_seed() + i);
-		run_faults(i > 0);
+		run_faults(i == 0 ? NO_REMOVERS : i % 2 ? REMOVERS_KEEP_DISKS : REMOVERS_LOSE_DISKS);
 	}
 }
 
@@ -286,7 +431,7 @@ static void restarts_restores_partitions_and_removals_keep_the_sum(void)
 static void write_as_version_0_1(const char *value, uint64_t epoch, int64_t amount)
 {
 	const struct weft_state_item item = {
-		"counter", "", value, strlen(value), amount, "old", .type = WEFT_STATE_COUNTER};
+		"counter", "", value, strlen(value), amount, "h4", .type = WEFT_STATE_COUNTER};
 	union crdt_record_buffer buffer;
 
 	CU_ASSERT_EQUAL_FATAL(weft__crdt_encode(&item, &buffer), 0);
@@ -337,6 +482,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_restored_disk_changes_no_sum),
 		SUITE_CASE(a_wiped_host_that_has_caught_up_changes_no_sum),
 		SUITE_CASE(an_increment_after_a_restart_does_not_undo_a_removal),
+		SUITE_CASE(a_removed_amount_comes_back_if_the_remover_loses_its_disk),
+		SUITE_CASE(the_released_reader_subtracts_once_for_each_remover),
+		SUITE_CASE(the_released_reader_adds_a_compensation_without_its_share),
 		SUITE_CASE(restarts_restores_partitions_and_removals_keep_the_sum),
 		SUITE_CASE(a_base_of_version_0_1_hides_only_the_totals_of_that_version),
 		SUITE_CASE(a_counter_refuses_to_overflow_and_saturates_after_a_merge),

@@ -1,0 +1,203 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The removal of a counter that another host increments at the same time.
+ */
+#include "crdt/compensation.h"
+#include "crdt/file.h"
+#include "replicas.h"
+#include "suite.h"
+
+static void remove_counter(unsigned int host)
+{
+	CU_ASSERT_EQUAL_FATAL(weft__crdt_remove(at(host), "counter", ""), 0);
+}
+
+/* Older versions add all entries, so their sum must be right too once the removers have deleted the obsolete ones. */
+static void expect(const char *value, size_t entry_count)
+{
+	heal();
+	run(300);
+	for (unsigned int host = 0; host < HOSTS; host++) {
+		const struct crdt_index *entries = &replicas[host].store.entries;
+		int64_t sum = 0;
+
+		for (size_t i = 0; i < entries->count; i++)
+			sum += ((const struct crdt_record *)entries->at[i])->amount;
+		CU_ASSERT_STRING_EQUAL(show(host, "counter", WEFT_STATE_ALL), value);
+		CU_ASSERT_EQUAL(sum, strtoll(value, NULL, 10));
+		CU_ASSERT_EQUAL(entries->count, entry_count);
+	}
+}
+
+static void start_at_1000(void)
+{
+	reset(suite_seed());
+	increment(0, 1000);
+	heal();
+	partition();
+}
+
+static void only_the_concurrent_increment_survives(void)
+{
+	start_at_1000();
+	remove_counter(2);
+	increment(0, 1);
+	expect("1", 2);
+	increment(0, 10);
+	increment(2, 100);
+	increment(2, 100);
+	expect("211", 3);
+	remove_counter(3);
+	expect("", 0);
+	increment(0, 5);
+	expect("5", 1);
+}
+
+static void an_increment_after_the_removal_is_not_compensated(void)
+{
+	start_at_1000();
+	remove_counter(2);
+	expect("", 0);
+	increment(0, 1);
+	expect("1", 1);
+}
+
+static void concurrent_removals_subtract_once(void)
+{
+	start_at_1000();
+	net.side[4] = 2;
+	increment(0, 10);
+	run(10);
+	net.side[1] = 3;
+	remove_counter(1);
+	remove_counter(2);
+	remove_counter(4);
+	increment(0, 1);
+	for (unsigned int host = 4; host; host /= 2) { /* each remover compensates unaware of the others */
+		for (size_t i = 0; i < replicas[0].store.entries.count; i++)
+			(void)weft__crdt_merge(at(host), replicas[0].store.entries.at[i],
+					       ((struct crdt_record *)replicas[0].store.entries.at[i])->size);
+		CU_ASSERT_EQUAL(weft__crdt_compensate_all(at(host)), 0);
+	}
+	expect("1", 2);
+}
+
+static void a_compensation_ends_with_its_share(void)
+{
+	start_at_1000();
+	remove_counter(2);
+	increment(0, 1);
+	run(10);
+	net.side[0] = 0;
+	run(300);
+	CU_ASSERT_STRING_EQUAL(show(2, "counter", WEFT_STATE_ALL), "1");
+	remove_counter(1); /* which has the share, but not the compensation */
+	expect("", 0);
+}
+
+static void a_busy_counter_is_reset_again_and_again(void)
+{
+	reset(suite_seed());
+	for (unsigned int round = 0; round < 20; round++) {
+		increment(0, 1000);
+		heal();
+		remove_counter(1 + draw(HOSTS - 1));
+		increment(0, 1);
+		expect("1", 2);
+	}
+}
+
+static struct crdt_frame appended;
+
+static void append_to_file(const struct crdt_record *record, void *replica)
+{
+	(void)replica;
+	weft__crdt_frame_add(&appended, record);
+}
+
+static void the_remover_may_restart(void)
+{
+	for (int is_snapshot = 0; is_snapshot < 2; is_snapshot++) {
+		start_at_1000();
+		replicas[2].on_change = is_snapshot ? NULL : append_to_file;
+		remove_counter(2);
+		if (is_snapshot)
+			weft__crdt_frame_add_store(&appended, &replicas[2].store);
+		restart(2);
+		CU_ASSERT_EQUAL(weft__crdt_merge(at(2), appended.data, appended.len_bytes), 0);
+		CU_ASSERT_EQUAL(replicas[2].store.tombstones, 1);
+		free(appended.data);
+		appended = (struct crdt_frame){0};
+		increment(0, 1);
+		expect("1", 2);
+	}
+}
+
+/* Such a host gives all its shares one epoch, so a later share may as well be a new one. */
+static void a_share_of_an_older_version_is_not_compensated(void)
+{
+	const struct weft_state_item item = {"counter", "", .count = 1000, .host = "h0", .type = WEFT_STATE_COUNTER};
+	union crdt_record_buffer buffer;
+
+	reset(suite_seed());
+	for (int round = 0; round < 2; round++) {
+		CU_ASSERT_EQUAL_FATAL(weft__crdt_encode(&item, &buffer), 0);
+		buffer.record.epoch = UINT64_MAX - 1;
+		CU_ASSERT_EQUAL(weft__crdt_commit(at(0), &buffer.record), 0);
+		expect("1000", 1);
+		remove_counter(2);
+		expect("", 0);
+	}
+}
+
+/* The file says that this host has removed dot 2 of replica 7, when that share was 1,000. */
+static void a_stored_removed_share_is_loaded_and_saved(void)
+{
+	FILE *file = fopen(GOLDEN_DIR "/removed-share-2", "re");
+	_Alignas(8) char golden[128];
+	size_t len_bytes = file ? fread(golden, 1, sizeof golden, file) : 0;
+	const struct crdt_record *removed;
+	struct crdt_frame frame = {0};
+
+	CU_ASSERT_FATAL(file && fclose(file) == 0);
+	reset(suite_seed());
+	CU_ASSERT_EQUAL(weft__crdt_merge(at(0), golden, len_bytes), 0);
+	removed = weft__crdt_removed_share(&replicas[0].store, (UINT64_C(1) << 63) + 5);
+	CU_ASSERT(removed && removed->dot.replica == 7 && removed->dot.seq == 2 && removed->amount == 1000);
+	weft__crdt_frame_add_store(&frame, &replicas[0].store);
+	CU_ASSERT(frame.data && frame.len_bytes == len_bytes && memcmp(frame.data, golden, len_bytes) == 0);
+	free(frame.data);
+}
+
+static void the_latest_removed_shares_are_remembered(void)
+{
+	const uint64_t count = CRDT_REMOVED_SHARES_MIN + CRDT_REMOVED_SHARES_MIN / 8 + 1;
+	struct crdt_store store = {0};
+	uint64_t found = 0;
+
+	for (uint64_t i = 0; i < count; i++)
+		if (weft__crdt_add_removed_share(&store, &(struct crdt_record){.epoch = i, .time_ns = i}) < 0)
+			break;
+	for (uint64_t i = count - CRDT_REMOVED_SHARES_MIN; i < count; i++)
+		found += weft__crdt_removed_share(&store, i) != NULL;
+	CU_ASSERT_EQUAL(found, CRDT_REMOVED_SHARES_MIN);
+	CU_ASSERT_PTR_NULL(weft__crdt_removed_share(&store, 0));
+	weft__crdt_store_fini(&store);
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(only_the_concurrent_increment_survives),
+		SUITE_CASE(an_increment_after_the_removal_is_not_compensated),
+		SUITE_CASE(concurrent_removals_subtract_once),
+		SUITE_CASE(a_compensation_ends_with_its_share),
+		SUITE_CASE(a_busy_counter_is_reset_again_and_again),
+		SUITE_CASE(the_remover_may_restart),
+		SUITE_CASE(a_share_of_an_older_version_is_not_compensated),
+		SUITE_CASE(a_stored_removed_share_is_loaded_and_saved),
+		SUITE_CASE(the_latest_removed_shares_are_remembered),
+	};
+
+	return suite_main("crdt_compensation", cases, SUITE_COUNT(cases), argc, argv);
+}
