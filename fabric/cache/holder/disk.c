@@ -259,6 +259,17 @@ static void examine_directory(struct cache_disk *disk)
 	disk->capacity_bytes = disk->budget_bytes ?: (uint64_t)system.f_blocks * system.f_frsize;
 }
 
+/* Other errors may pass, as on a full disk. */
+static bool supports_tmpfile(int directory_fd)
+{
+	int fd = openat(directory_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, S_IRUSR | S_IWUSR);
+
+	if (fd < 0)
+		return errno != EOPNOTSUPP && errno != EISDIR && errno != EINVAL;
+	close(fd);
+	return true;
+}
+
 static int lock_directory(struct cache_disk *disk)
 {
 	if ((mkdir(disk->path, S_IRWXU) < 0 && errno != EEXIST) ||
@@ -269,6 +280,7 @@ static int lock_directory(struct cache_disk *disk)
 		return weft_set_error(WEFT_EIO, "cannot lock %.300s: %m; does another cache use it?", disk->path);
 	(void)unlinkat(disk->fd, DISK_TEMPORARY, 0);
 	examine_directory(disk);
+	disk->has_tmpfile = supports_tmpfile(disk->fd);
 	return 0;
 }
 

@@ -67,6 +67,7 @@ struct cache_disk {
 	bool is_closing;
 
 	struct job_pool pool;
+	bool has_tmpfile;            /* without O_TMPFILE, new blobs need room in memory */
 	mode_t file_mode;            /* of the files that clients get */
 	struct weft_list open_files; /* disk files with a descriptor */
 	struct weft_timer idle_timer;

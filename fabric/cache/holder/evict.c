@@ -235,11 +235,12 @@ int weft__make_room_anywhere(struct weft_cache_holder *holder, const struct cach
 			     uint64_t size_bytes, uint64_t disk_bytes)
 {
 	char reason[WEFT_ERROR_BYTES];
-	int rc = holder->disk ? weft__try_make_room(holder, task, user, size_bytes) : -WEFT_ENOSPC;
+	bool can_use_disk = holder->disk && holder->disk->has_tmpfile;
+	int rc = can_use_disk ? weft__try_make_room(holder, task, user, size_bytes) : -WEFT_ENOSPC;
 
 	if (rc != -WEFT_ENOSPC && rc != -WEFT_EQUOTA)
 		return rc;
-	if (!holder->disk || holder->stats.files >= holder->files_max || holder->blobs.count >= holder->blobs_max)
+	if (!can_use_disk || holder->stats.files >= holder->files_max || holder->blobs.count >= holder->blobs_max)
 		return weft__make_room(holder, task, user, size_bytes);
 	rc = weft__disk_make_room(holder->disk, task, user, disk_bytes);
 	if (rc == 0 || rc == -WEFT_EAGAIN)

@@ -12,6 +12,10 @@ foreach(test multi_hash_ut s3fifo_ut cache_ut cache_directory_ut)
   target_link_libraries(${test} PRIVATE weft_test_cache)
 endforeach()
 
+weft_unit_test(cache_no_tmpfile_ut fabric)
+target_link_libraries(cache_no_tmpfile_ut PRIVATE weft_test_cache)
+target_link_options(cache_no_tmpfile_ut PRIVATE -Wl,--wrap=openat,--wrap=openat64)
+
 if(TARGET weftd)
   add_test(NAME cache_on_two_nodes COMMAND "${PROJECT_SOURCE_DIR}/tests/guest/run" -n 2 -t 240 -w $<TARGET_FILE:weft_cli>
            -w $<TARGET_FILE:weftd> "${CMAKE_CURRENT_SOURCE_DIR}/guest_check")
