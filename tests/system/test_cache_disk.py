@@ -88,6 +88,7 @@ def test_pins_outlast_a_kill_and_damaged_files_are_never_served(host, scratch):
     cache(host, "rm", tree, *contents)
     last = put(host, b"saved by the stop", "--pin")
     assert holder.stop() == 0 and all(key in holder.stderr for key in (flipped, cut, missing))
+    assert all(f"on blob {key}: a file is missing or damaged" in holder.stderr for key in (flipped, cut, missing))
     assert set(os.listdir(scratch / "disk")) == {"notes", "weft-cache.index", f"{last}.blob"}
 
 

@@ -172,6 +172,45 @@ def test_a_part_that_is_missing_at_the_start_is_fetched(cluster: Cluster, scratc
     assert_gets(second, blob, tree / "0", "--file=0", "--local")
 
 
+def lost_pins(host: Host) -> str:
+    return "".join(line for line in host.run("weft", "status").stdout.splitlines() if "cache directory pins" in line)
+
+
+def test_lost_pins_are_reported_until_they_are_pinned_again_or_removed(cluster: Cluster, scratch: Path) -> None:
+    first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ["--cache-dir", scratch / "disk"]})
+    trees = [make_tree(scratch, 1, MIB).rename(scratch / name) for name in ("listing", "header")]
+    sources = [random_file(scratch, MIB), *trees]
+    for source in sources:
+        put(first, source)
+    missing, listing, header = blobs = [put(second, source, "--pin", "--wait") for source in sources]
+    unwanted, removed = (put(second, random_file(scratch, size), "--pin", "--wait") for size in (100, 200))
+    cache(second, "pin", "--memory", "--wait", missing)
+    cache(second, "rm", removed)
+    cluster.kill(second)
+    for blob in missing, unwanted:
+        (scratch / f"disk/{blob}.blob").unlink()
+    for blob, offset in (listing, -1), (header, 0):
+        data = bytearray((scratch / f"disk/{blob}.blob").read_bytes())
+        data[offset] ^= 1
+        (scratch / f"disk/{blob}.blob").write_bytes(data)
+    member = cluster.start(second)
+    second.await_cluster()
+    eventually(lambda: "and 3 more" in lost_pins(first))
+    assert not any("pinned" in state(second, blob) for blob in [*blobs, unwanted])
+    for blob in blobs:
+        cache(second, "get", blob, "-o", scratch / blob)
+        cache(second, "pin", "--wait", blob)
+    assert re.search(f"h2: .* blob {unwanted}; .*`weft cache pin`.*`weft cache rm`$", lost_pins(first))
+    cache(second, "rm", unwanted)
+    assert not lost_pins(first)
+    cluster.kill(second)
+    assert sorted(re.findall(r"lost the pin of user \d+ on blob (\w+)", member.stderr)) == sorted([*blobs, unwanted])
+    cluster.start(second)
+    second.await_cluster()
+    eventually(lambda: all("pinned" in state(second, blob) for blob in blobs))
+    assert not lost_pins(first)
+
+
 def test_one_file_of_a_directory_is_fetched_alone(cluster: Cluster, scratch: Path) -> None:
     origin, reader = cluster.up(2, *PATIENT, voters=1)
     tree = make_tree(scratch, 4, MIB)

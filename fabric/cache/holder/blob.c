@@ -117,8 +117,10 @@ static int add_owner(struct cache_blob *blob, struct cache_owner wanted)
 	}
 	owner->shared |= wanted.shared;
 	owner->is_part &= wanted.is_part;
-	if (wanted.pinned && !owner->pinned)
+	if (wanted.pinned && !owner->pinned) {
 		weft__holder_count_plain_pins(blob->file->holder, 1);
+		(void)weft__lost_pins_remove(blob->file->holder->disk, &blob->id, wanted.user->uid);
+	}
 	owner->pinned |= wanted.pinned;
 	owner->put_ns = MAX(owner->put_ns, wanted.put_ns);
 	owner->indirect_pins += wanted.indirect_pins;

@@ -308,6 +308,7 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 	weft_list_init(&disk->loads);
 	weft_list_init(&disk->unverified);
 	weft_list_init(&disk->damaged);
+	weft_list_init(&disk->lost_pins);
 	weft_list_init(&disk->unsaved);
 	weft_list_init(&disk->queued);
 	weft_list_init(&disk->failed);
@@ -357,6 +358,7 @@ void weft__disk_close(struct weft_cache_holder *holder)
 	if (!disk)
 		return;
 	weft__disk_load_close(disk);
+	(void)weft__lost_pins_remove(disk, NULL, CACHE_ANY_UID);
 	weft_problem_clear(DISK_PROBLEM, NULL);
 	if (disk->fd >= 0)
 		close(disk->fd);

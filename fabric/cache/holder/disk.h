@@ -58,7 +58,8 @@ struct cache_disk {
 	uint64_t change_count, committed_at, attempted_at, withdrawn_at;
 	struct disk_entry *unloaded; /* intact but not restored, so the index keeps them for the next start */
 	struct disk_entry *restored; /* the plain pins that the load has restored */
-	size_t unloaded_count, restored_count;
+	struct weft_list lost_pins;  /* see lost_pins.c */
+	size_t unloaded_count, restored_count, lost_pin_count;
 	uint64_t boot;          /* identifies the monotonic clock */
 	uint64_t confirmed_ns;  /* puts before then precede all removals that this host has yet to apply */
 	uint64_t newest_put_ns; /* of the blobs that the index has or will have */
@@ -205,5 +206,12 @@ void weft__blob_set_integrity(struct cache_blob *blob, enum cache_integrity inte
 void weft__blob_report_damage(struct cache_blob *blob, int status);
 /* Gives a damaged blob its content again. */
 void weft__blob_repair(struct cache_blob *blob, struct cache_file *file, uint64_t offset, uint64_t size_bytes);
+
+/* lost_pins.c */
+/* Logs a dropped plain pin, and raises the problem. During the load, that is left to one weft__lost_pins_publish. */
+void weft__lost_pins_add(struct cache_disk *disk, const struct weft_blob_id *id, uint32_t uid);
+void weft__lost_pins_publish(const struct cache_disk *disk);
+/* Returns whether any matched. disk may be NULL. A NULL id and CACHE_ANY_UID match all. */
+bool weft__lost_pins_remove(struct cache_disk *disk, const struct weft_blob_id *id, uint32_t uid);
 
 #endif

@@ -41,6 +41,15 @@ static bool awaits_repair(const struct cache_blob *blob, int status)
 	return blob->pins && (blob->file->holder->disk->is_member || status == -WEFT_EIO);
 }
 
+static void drop_plain_pins(struct cache_blob *blob)
+{
+	for (struct cache_owner *owner = blob->owners; owner < blob->owners + blob->owner_count; owner++) {
+		if (owner->pinned)
+			weft__lost_pins_add(blob->file->holder->disk, &blob->id, owner->user->uid);
+		weft__blob_unpin(blob, owner);
+	}
+}
+
 void weft__blob_report_damage(struct cache_blob *blob, int status)
 {
 	char name[DISK_NAME_BYTES];
@@ -60,6 +69,7 @@ void weft__blob_report_damage(struct cache_blob *blob, int status)
 		weft__blob_recall(blob, true);
 		weft__disk_changed(blob, true);
 	} else {
+		drop_plain_pins(blob);
 		weft__blob_remove(blob, false);
 	}
 }
@@ -87,8 +97,7 @@ static void become_directory(struct cache_blob *blob)
 	WEFT_LIST_FOR_EACH(at, &holder->keeps)
 		if (cache_id_equal(&KEEP_OF(at)->id, &blob->id))
 			weft__holder_unkeep(holder, KEEP_OF(at));
-	for (unsigned int i = 0; i < blob->owner_count; i++)
-		weft__blob_unpin(blob, &blob->owners[i]);
+	drop_plain_pins(blob);
 	blob->is_directory = true;
 	weft_list_push_back(&holder->directories, &blob->directory_link);
 }

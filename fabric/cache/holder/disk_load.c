@@ -133,14 +133,18 @@ static int add_entry(struct weft_cache_holder *holder, const struct disk_entry *
 
 static void report_failure(struct disk_load *load, size_t index, int status)
 {
+	const struct disk_entry *entry = &load->entries[index];
 	char name[DISK_NAME_BYTES];
 
-	weft_log(WEFT_LOG_WARN, "cache", "cannot restore %s/%s: %s", load->disk->path,
-		 disk_blob_name(&load->entries[index].id, name), weft_last_error());
+	weft_log(WEFT_LOG_WARN, "cache", "cannot restore %s/%s: %s", load->disk->path, disk_blob_name(&entry->id, name),
+		 weft_last_error());
 	/* A directory without its parts may be intact if some could not be loaded. */
 	if (status == -WEFT_EPROTO || (status == -WEFT_ENOENT && !load->is_incomplete)) {
-		weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "files", WEFT_PROBLEM_RECENT_NS,
-				   "were damaged or missing: the log names the blobs");
+		if (!entry->is_pinned)
+			weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "files", WEFT_PROBLEM_RECENT_NS,
+					   "were damaged or missing: the log names the blobs");
+		else if (!disk_entry_is_resident(entry)) /* which repeats the pin's line */
+			weft__lost_pins_add(load->disk, &entry->id, entry->uid);
 		return;
 	}
 	load->is_incomplete = load->results[index].is_deferred = true;
@@ -195,6 +199,7 @@ static void finish(struct disk_load *load)
 	load->entries = NULL;
 	weft__disk_load_close(disk);
 	weft__removals_apply(holder);
+	weft__lost_pins_publish(disk);
 	weft__holder_count_plain_pins(holder, 0);
 	disk->withdrawn_at = ++disk->change_count;
 	weft__disk_schedule(disk);

@@ -49,6 +49,7 @@ int weft__remove_here(struct weft_cache_holder *holder, const struct weft_blob_i
 	if (weft__holder_is_loading(holder, id, whose))
 		return -WEFT_EAGAIN;
 	was_on_disk = weft__disk_drop_unloaded(holder, id, whose);
+	was_on_disk |= weft__lost_pins_remove(holder->disk, id, whose);
 	if (!owner && !(blob && whose == CACHE_ANY_UID)) {
 		if (was_on_disk)
 			return 0;
@@ -68,6 +69,7 @@ int weft__holder_remove_own(struct weft_cache_holder *holder, const struct weft_
 	if (weft__holder_is_loading(holder, id, uid))
 		return -WEFT_EAGAIN;
 	(void)weft__disk_drop_unloaded(holder, id, uid);
+	(void)weft__lost_pins_remove(holder->disk, id, uid);
 	weft__keeps_withdraw(holder, id, uid, true);
 	return (owner ? remove_owners(blob, owner) : 0) ?: weft__disk_await_withdrawals(holder, id) ?: owner != NULL;
 }
