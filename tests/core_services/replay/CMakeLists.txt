@@ -11,3 +11,6 @@ weft_unit_test(replication_sim numa LABELS simulation sequential
 target_include_directories(replication_sim PRIVATE "${PROJECT_SOURCE_DIR}/core_services/services")
 target_compile_definitions(replication_sim PRIVATE REPLICA_HISTORY_MAX=3 REPLICA_JUMP=1024)
 weft_pytest(test_replication_mutants.py)
+# In this run an empty backup copies a log whose first block is damaged, and later becomes the primary.
+add_test(NAME replication_sim_damaged_start COMMAND replication_sim 1 7000000954)
+set_tests_properties(replication_sim_damaged_start PROPERTIES LABELS "simulation;sequential")

@@ -146,7 +146,7 @@ static void scan(struct node *node)
 	}
 }
 
-static bool set_end(void *user, uint64_t end)
+static bool set_end(void *user, uint64_t start, uint64_t end)
 {
 	struct node *node = user;
 
@@ -155,7 +155,7 @@ static bool set_end(void *user, uint64_t end)
 	CHECK(end < OFFSETS - 1);
 	for (uint64_t at = end; at < node->end; at++)
 		node->blocks[at] = 0;
-	node->replica.log.start = node->start = node->end ? MIN(node->start, end) : end;
+	node->replica.log.start = node->start = node->end ? MIN(node->start, end) : start;
 	node->replica.log.end = node->end = end;
 	scan(node);
 	return true;

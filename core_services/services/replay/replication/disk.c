@@ -181,12 +181,14 @@ bool weft__replication_disk_write(void *user, const struct replica_range *range,
 	return true;
 }
 
-bool weft__replication_disk_set_end(void *user, uint64_t end)
+bool weft__replication_disk_set_end(void *user, uint64_t start, uint64_t end)
 {
 	struct weft_recorder *recorder = user;
-	uint64_t before = recorder->source.log.end;
-	int rc = weft__recording_set_end(&recorder->source.log, end);
+	struct recording *log = &recorder->source.log;
+	uint64_t before = log->end;
+	int rc = !log->count && !before && start < end ? weft__recording_insert_segment(log, start) : 0;
 
+	rc = rc ?: weft__recording_set_end(log, end);
 	recorder->driver.needs_reindex |= end < recorder->source.log.loss_end;
 	if (end != before)
 		note_copy(recorder, end);

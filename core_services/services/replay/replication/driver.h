@@ -30,7 +30,7 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 /* disk.c. The first three are replica_ops, whose user is the recorder. */
 bool weft__replication_disk_read(void *user, uint64_t to, struct replica_range *range, uint64_t limit);
 bool weft__replication_disk_write(void *user, const struct replica_range *range, const void *blocks);
-bool weft__replication_disk_set_end(void *user, uint64_t end);
+bool weft__replication_disk_set_end(void *user, uint64_t start, uint64_t end);
 /* Reads the log after a start. */
 int weft__replication_disk_recover(struct weft_recorder *recorder);
 /* Indexes a limited number of committed blocks, shows replays what is committed, and saves that offset. */

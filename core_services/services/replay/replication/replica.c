@@ -111,7 +111,8 @@ static bool reconcile(struct log_replica *replica)
 		replica->role = REPLICA_DIVERGED;
 		return false;
 	}
-	return weft__replication_note_write(replica, replica->ops->set_end(replica->user, end)) && save_config(replica);
+	return weft__replication_note_write(replica, replica->ops->set_end(replica->user, end, end)) &&
+	       save_config(replica);
 }
 
 static void enter_epoch(struct log_replica *replica)
@@ -128,7 +129,7 @@ static void enter_epoch(struct log_replica *replica)
 	if (!reconcile(replica))
 		return;
 	if (leads && replica->log.end < view->base &&
-	    !weft__replication_note_write(replica, replica->ops->set_end(replica->user, view->base)))
+	    !weft__replication_note_write(replica, replica->ops->set_end(replica->user, view->base, view->base)))
 		return;
 	replica->role = leads ? REPLICA_PRIMARY : REPLICA_BACKUP;
 	replica->inherited_end = replica->log.end;

@@ -92,8 +92,8 @@ struct replica_ops {
 	/* Sends the blocks that were just read. */
 	void (*send)(void *user, uint64_t recorder, const struct replica_range *range);
 	bool (*write)(void *user, const struct replica_range *range, const void *blocks);
-	/* Truncates the log, or extends it with a hole. */
-	bool (*set_end)(void *user, uint64_t end);
+	/* Truncates the log, or extends it with a hole. An empty log begins at start. */
+	bool (*set_end)(void *user, uint64_t start, uint64_t end);
 	bool (*save)(void *user, const struct replica_log *log);
 	/* Replaces the view if the store still has the replica's config.version. It needs no answer. */
 	void (*propose)(void *user, const struct replica_view *view);

@@ -73,11 +73,17 @@ static bool write_blocks(struct log_replica *replica, const struct replica_range
 	return weft__replication_note_write(replica, replica->ops->write(replica->user, range, blocks));
 }
 
-static bool skip_to(struct log_replica *replica, uint64_t end)
+/* An empty log begins where the primary's does, even with a hole: that may hide a checkpoint, which a new primary needs. */
+static bool skip_to(struct log_replica *replica, const struct replica_peer *primary, uint64_t end)
 {
 	uint64_t start = replica->log.end;
 
-	if (end > start && !weft__replication_note_write(replica, replica->ops->set_end(replica->user, end)))
+	if (end <= start)
+		return true;
+	if (!start && !replica_shares_epoch(replica, primary)) /* its start is not known yet */
+		return false;
+	if (!weft__replication_note_write(replica,
+					  replica->ops->set_end(replica->user, MIN(primary->status.start, end), end)))
 		return false;
 	weft__replication_add_hole(replica, start, end);
 	return true;
@@ -94,9 +100,7 @@ void weft__replication_receive_range(struct log_replica *replica, const struct r
 	if (range->kind == REPLICA_FETCH_TAIL) {
 		if (replica->role != REPLICA_BACKUP || range->from != replica->log.end)
 			return;
-		if (range->from == 0 && peer->status.start && !skip_to(replica, MIN(peer->status.start, range->first)))
-			return;
-		if (skip_to(replica, range->first))
+		if (skip_to(replica, peer, range->first))
 			write_blocks(replica, range, blocks);
 	} else if (hole && hole->start == range->from && range->from >= replica->log.start && range->to <= hole->end &&
 		   write_blocks(replica, range, blocks)) {
