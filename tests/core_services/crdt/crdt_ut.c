@@ -409,6 +409,7 @@ static void damage_costs_one_block_at_most_and_no_value_passes_for_a_frame(void)
 		size_t bad = i < 16 ? i : draw(len_bytes);
 
 		restart(1);
+		replicas[1].host = replicas[0].host; /* or it would serve the entries as those of a renamed host */
 		file[bad] ^= 1;
 		CU_ASSERT_EQUAL(weft__crdt_file_load(at(1), file, len_bytes, &valid_bytes), -WEFT_EPROTO);
 		file[bad] ^= 1;

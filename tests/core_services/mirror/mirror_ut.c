@@ -157,6 +157,19 @@ static void a_chain_that_is_cut_off_is_stale_before_the_leader_misses_it(void)
 	tree_close();
 }
 
+static bool all_descend_from(const struct tree_host *root)
+{
+	for (const struct tree_host *host = MIRRORS; host < END; host++) {
+		const struct tree_host *ancestor = host;
+
+		for (unsigned int i = 0; i < MIRROR_DEPTH_MAX && ancestor && !ancestor->is_root; i++)
+			ancestor = tree_parent(ancestor);
+		if (ancestor != root)
+			return false;
+	}
+	return true;
+}
+
 /* The feed and the leases keep coming down. tree_run asserts that no mirror is current while the leader misses it. */
 static void a_mirror_whose_reports_do_not_arrive_stops_serving(void)
 {
@@ -173,7 +186,8 @@ static void a_mirror_whose_reports_do_not_arrive_stops_serving(void)
 			else
 				host->uplink = seed % 3 == 1 ? TREE_LOSES : TREE_DELAYS;
 		}
-		CU_ASSERT(!run_undisturbed(8000) || seed % 3 == 0); /* past a short queue, moving may be enough */
+		/* Moving may be enough: past a short queue, or to the leader, which need not forward. */
+		CU_ASSERT(!run_undisturbed(8000) || seed % 3 == 0 || all_descend_from(tree.leader));
 		for (struct tree_host *host = tree.hosts; host < MIRRORS; host++) {
 			host->mirror->presence.max_bytes = queue_bytes;
 			host->uplink = TREE_FORWARDS;
