@@ -13,4 +13,6 @@ target_compile_definitions(replication_sim PRIVATE REPLICA_HISTORY_MAX=3 REPLICA
 weft_pytest(test_replication_mutants.py)
 # In this run an empty backup copies a log whose first block is damaged, and later becomes the primary.
 add_test(NAME replication_sim_damaged_start COMMAND replication_sim 1 7000000954)
-set_tests_properties(replication_sim_damaged_start PROPERTIES LABELS "simulation;sequential")
+# In this one a backup gets a block just after it has told the primary, whose copy is damaged, that it lacks it.
+add_test(NAME replication_sim_late_block COMMAND replication_sim 1 7012000954)
+set_tests_properties(replication_sim_damaged_start replication_sim_late_block PROPERTIES LABELS "simulation;sequential")

@@ -216,7 +216,7 @@ static void learn_commit(uint64_t at, uint16_t block)
 	world.committed[at] = block;
 	if (at < world.base)
 		return;
-	CHECK(!*offset || is_reported(*offset - 1u));                  /* once */
+	CHECK(!*offset || is_reported(MIN(*offset - 1u, at)));         /* once */
 	CHECK(offset[-1] <= at || world.base || record->is_destroyed); /* in order */
 	*offset = (uint16_t)(at + 1);
 }

@@ -73,7 +73,7 @@ struct replica_status {
 	uint64_t start, commit, end;
 	uint64_t saved_epoch, saved_version;  /* of the config on its disk */
 	uint64_t awaits_view;                 /* the cluster whose store has no valid view, or 0 */
-	uint64_t repairs;                     /* how often it has filled a hole */
+	uint64_t repairs;                     /* how often it has got blocks that it may have said it lacks */
 	uint64_t probe, probes[REPLICAS_MAX]; /* its own read probe, and those that a primary has seen */
 	struct replica_fetch fetches[REPLICA_FETCH_KINDS];
 };
@@ -136,6 +136,7 @@ struct log_replica {
 	size_t hole_count;
 	uint64_t inherited_end; /* of a primary's log when it took over */
 	uint64_t forwarded_end; /* of the last block that a primary sent before it was durable here */
+	uint64_t lacked_end;    /* of the holes that it could not fill because its log ended before them */
 	uint64_t read_end;      /* the primary's commit offset after the last probe; UINT64_MAX: not known yet */
 	uint64_t now_ns, epoch_ns, primary_heard_ns, heartbeat_ns, propose_ns, disk_retry_ns;
 	uint64_t fetched_ns[REPLICA_FETCH_KINDS];

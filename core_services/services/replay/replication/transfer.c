@@ -100,8 +100,8 @@ void weft__replication_receive_range(struct log_replica *replica, const struct r
 	if (range->kind == REPLICA_FETCH_TAIL) {
 		if (replica->role != REPLICA_BACKUP || range->from != replica->log.end)
 			return;
-		if (skip_to(replica, peer, range->first))
-			write_blocks(replica, range, blocks);
+		if (skip_to(replica, peer, range->first) && write_blocks(replica, range, blocks))
+			replica->status.repairs += range->first < MIN(range->to, replica->lacked_end);
 	} else if (hole && hole->start == range->from && range->from >= replica->log.start && range->to <= hole->end &&
 		   write_blocks(replica, range, blocks)) {
 		const struct replica_hole rest = {range->to, hole->end, hole->lacking};
@@ -127,6 +127,8 @@ static void answer(struct log_replica *replica, struct replica_peer *peer, enum 
 	    (weft__replication_add_hole(replica, range.from, range.first) ||
 	     range.first > MAX(replica->log.commit, replica->inherited_end)))
 		return;
+	if (range.first > replica->log.end) /* those blocks may still be on their way here */
+		replica->lacked_end = MAX(replica->lacked_end, range.first);
 	peer->answered[kind] = fetch->serial;
 	replica->ops->send(replica->user, peer->status.recorder, &range);
 }
