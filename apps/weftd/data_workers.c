@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/os.h>
+#include <weft_internal/stripe_workers.h>
 
 #define LINK_IDLE_NS UINT64_C(60000000000)
 
@@ -144,12 +145,15 @@ int data_workers_open(const struct setup *setup, const struct cores *cores, stru
 		}
 		workers[all->count] = data->worker;
 	}
+	weft__node_stripe_over(node, workers, all->count);
 	*out = all;
 	return 0;
 }
 
 void data_workers_close(struct data_workers **all)
 {
+	if (*all)
+		weft__node_unstripe((*all)->node);
 	while (*all && (*all)->count)
 		stop(&(*all)->at[--(*all)->count]);
 	free(*all);

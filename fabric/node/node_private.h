@@ -48,6 +48,8 @@ struct weft_node {
 	unsigned int base_count;    /* contexts that take links, first in the array: own_count, or 1 */
 	unsigned int context_count; /* those, and the ones that only carry subflows; attached ones follow */
 	struct weft__striping striping;
+	struct weft__context *striped[WEFT__WORKERS_MAX]; /* of weft__node_stripe_over */
+	unsigned int striped_count;
 
 	int stop_fd; /* eventfd: weft_node_stop */
 	_Atomic bool stopped;

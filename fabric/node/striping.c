@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Subflows run only on workers whose threads the node owns, because a program need not poll the others.
+ * Subflows run only on workers whose threads the node owns, because a program need not poll the others. weftd names attached
+ * workers instead, which it polls.
  */
 #include "node/striping.h"
 
+#include "channel/endpoint.h"
+#include "channel/sender.h"
 #include "context/upcalls.h"
 #include "link/link.h"
 #include "node/node_private.h"
@@ -14,6 +17,7 @@
 #include <sys/param.h>
 #include <weft/log.h>
 #include <weft/parse.h>
+#include <weft_internal/stripe_workers.h>
 
 struct subflow_connect {
 	struct weft_work_item work;
@@ -32,6 +36,9 @@ static struct weft__context *subflow_context(const struct weft__context *primary
 {
 	const struct weft_node *node = weft__node_of(primary->node);
 
+	for (unsigned int i = 0; i < node->striped_count; i++)
+		if (node->striped[i] == primary)
+			return node->striped[(i + index) % node->striped_count];
 	return node->core.contexts[node->own_count ? (primary->index + index) % node->context_count : index];
 }
 
@@ -163,6 +170,75 @@ void weft__striping_path_down(void *port_user, struct weft_path *path, enum weft
 		path->port->driver->disconnect(path);
 	else
 		weft__link_path_down(port_user, path, reason);
+}
+
+/* ---- attached workers ---- */
+
+/* The cache, whose channel has this priority, spreads its chunks over the workers itself. */
+static bool is_not_bulk(const struct weft_path *path, uint8_t stream, bool is_outgoing)
+{
+	const struct weft__link *link = path->user;
+	const struct weft__tx_lane *tx = link && is_outgoing ? weft__tx_lane_at(link, stream) : NULL;
+	const struct weft__rx_lane *rx = link && !is_outgoing ? weft__rx_lane_at(link, stream) : NULL;
+
+	if (tx && tx->sender && tx->sender->endpoint)
+		return tx->sender->endpoint->channel->opts.priority != WEFT_PRIORITY_BULK;
+	return rx && rx->terms.priority != WEFT_PRIORITY_BULK;
+}
+
+static int enable_ports(void *argument)
+{
+	struct weft__context *context = argument;
+
+	for (unsigned int rail = 0; rail < context->port_count; rail++)
+		if (context->ports[rail] && context->node->rails[rail].datagrams)
+			weft__striping_enable(context->ports[rail], &weft__node_of(context->node)->striping);
+	return 0;
+}
+
+static int disable_ports(void *argument)
+{
+	struct weft__context *context = argument;
+
+	for (unsigned int rail = 0; rail < context->port_count; rail++)
+		if (context->ports[rail] && context->node->rails[rail].datagrams)
+			weft__striping_disable(context->ports[rail]);
+	return 0;
+}
+
+void weft__node_stripe_over(struct weft_node *node, struct weft_worker *const *workers, unsigned int count)
+{
+	WEFT_ASSERT(!node->striped_count && count <= WEFT__WORKERS_MAX);
+	if (count < 2 || node->core.opts.stripe_workers || node->striping.width > 1)
+		return;
+	for (unsigned int i = 0; i < count; i++)
+		node->striped[i] = weft__context_of(workers[i]);
+	node->striped_count = count;
+	node->striping.width = MIN(count, WEFT__STRIPES_MAX);
+	node->striping.allows = is_not_bulk;
+	node->striping.is_opportunistic = true;
+	for (unsigned int i = 0; i < count; i++)
+		weft_work_call(workers[i], enable_ports, node->striped[i]);
+}
+
+static int forget_workers(void *argument)
+{
+	struct weft_node *node = argument;
+
+	weft__striping_cancel(node);
+	pthread_mutex_lock(&node->striping.lock); /* a subflow may still come up */
+	node->striping.width = node->striped_count = 0;
+	pthread_mutex_unlock(&node->striping.lock);
+	return 0;
+}
+
+void weft__node_unstripe(struct weft_node *node)
+{
+	if (!node->striped_count)
+		return;
+	for (unsigned int i = 0; i < node->striped_count; i++)
+		weft_work_call(node->striped[i]->worker, disable_ports, node->striped[i]);
+	weft__runner_call(node, forget_workers, node);
 }
 
 /* ---- options ---- */

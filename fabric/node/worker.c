@@ -34,7 +34,8 @@ static int open_port(struct weft__context *context, unsigned int rail, struct we
 	opts.queue = queue;
 	rc = weft_port_open(node->core.rails[rail].driver, node->core.rails[rail].device, &opts, &context->ports[rail]);
 	if (rc == 0 && node->core.rails[rail].datagrams) {
-		weft__striping_enable(context->ports[rail], node->striping.width > 1 ? &node->striping : NULL);
+		if (node->striping.width > 1 && !node->striped_count)
+			weft__striping_enable(context->ports[rail], &node->striping);
 		weft__direct_enable(context->ports[rail], WEFT__LARGE_BYTES);
 		weft__path_watch_pool_limit(context->ports[rail], &context->memory.refused_bytes);
 	}

@@ -179,12 +179,12 @@ static bool awaits_target(const struct weft__stripe_primary *primary, const stru
 
 void weft__stripes_split(struct weft__incoming *incoming)
 {
-	struct weft__stripe_primary *primary;
+	struct weft__stripe_primary *primary = NULL;
 
 	if (incoming->is_striped || incoming->waits)
 		return;
-	weft__stripes_want(incoming->path, incoming->total_bytes);
-	primary = incoming->path->stripes;
+	if (weft__stripes_want(incoming->path, incoming->stream, false, incoming->total_bytes))
+		primary = incoming->path->stripes;
 	incoming->own_bytes = incoming->total_bytes;
 	if (!primary || !primary->width || incoming->total_bytes < primary->width * WEFT__STRIPE_MIN_BYTES ||
 	    incoming->granted_bytes >= stripe_len(incoming->total_bytes, primary->width, 0))

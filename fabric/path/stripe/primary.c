@@ -56,11 +56,12 @@ static uint64_t failure_deadline(const struct weft__stripe_primary *primary)
 
 static void warn_of_fallback(const struct weft__stripe_primary *primary)
 {
+	bool is_news = !primary->failures && !weft__path_port(primary->path)->stripes.node->is_opportunistic;
 	char text[WEFT_NET_TEXT_MAX];
 
 	weft__path_peer_address(&primary->path->base, text);
 	weft_log(
-		primary->failures ? WEFT_LOG_INFO : WEFT_LOG_WARN, "fallback",
+		is_news ? WEFT_LOG_WARN : WEFT_LOG_INFO, "fallback",
 		"large messages with the peer at %s are not striped cause %s action one worker carries them for a while",
 		text,
 		primary->width ? "another worker or its network is too slow" : "another worker could not connect");
@@ -128,15 +129,13 @@ static void open_group(struct weft__stripe_primary *primary, uint64_t token, uns
 	weft_timer_set(port->worker, &primary->timer, failure_deadline(primary));
 }
 
-void weft__stripes_want(struct weft__path *path, uint64_t total_bytes)
+static void invite(struct weft__stripe_primary *primary)
 {
-	struct weft__stripe_primary *primary = total_bytes >= 2 * WEFT__STRIPE_MIN_BYTES ? primary_of(path) : NULL;
+	struct weft__path *path = primary->path;
 	const struct weft__path_port *port = weft__path_port(path);
 	uint64_t token, unique[2] = {path->id};
 	unsigned char *to;
 
-	if (!primary)
-		return;
 	primary->used_ns = now_of(path);
 	if (primary->group || path->handshake.request || now_of(path) < primary->retry_ns ||
 	    !(to = weft__control_frame_reserve(path, WEFT__GRANT_BYTES)))
@@ -145,6 +144,17 @@ void weft__stripes_want(struct weft__path *path, uint64_t total_bytes)
 	token = weft_siphash(port->device->id_key, unique, sizeof unique);
 	weft__stripe_frame_write(to, WEFT__FRAME_SUBFLOWS, port->stripes.node->width, primary->generation, token);
 	open_group(primary, token, 0);
+}
+
+bool weft__stripes_want(struct weft__path *path, uint8_t stream, bool is_outgoing, uint64_t total_bytes)
+{
+	const struct weft__striping *node = weft__path_port(path)->stripes.node;
+	struct weft__stripe_primary *primary = total_bytes >= 2 * WEFT__STRIPE_MIN_BYTES ? primary_of(path) : NULL;
+
+	if (!primary || (node->allows && !node->allows(&path->base, stream, is_outgoing)))
+		return false;
+	invite(primary);
+	return true;
 }
 
 /* Each invitation costs handshakes, so a peer that repeats them faster than its backoff allows is ignored. */
@@ -194,6 +204,13 @@ void weft__stripes_free(struct weft__path *path)
 void weft__striping_enable(struct weft_port *port, struct weft__striping *striping)
 {
 	weft__port_of(port)->stripes.node = striping;
+}
+
+void weft__striping_disable(struct weft_port *port)
+{
+	WEFT_LIST_FOR_EACH(at, &weft__port_of(port)->stripes.primaries)
+		weft__stripes_stop(WEFT_CONTAINER_OF(at, struct weft__stripe_primary, in_port)->path);
+	weft__port_of(port)->stripes.node = NULL;
 }
 
 void weft__stripes_wake(struct weft__path_port *port)

@@ -24,8 +24,8 @@ struct weft__port_stripes {
 
 /* ---- primary.c ---- */
 
-/* A large message passes, so the path opens subflows if both nodes have workers for them. */
-void weft__stripes_want(struct weft__path *path, uint64_t total_bytes);
+/* A large message passes, so the path opens subflows if both nodes have workers for them. False: it is not to be striped. */
+bool weft__stripes_want(struct weft__path *path, uint8_t stream, bool is_outgoing, uint64_t total_bytes);
 /* How many workers carry the path's large messages. */
 unsigned int weft__stripes_width(const struct weft__path *path);
 /* Handles a SUBFLOWS, SPLIT or COMPLETE frame. It may end the path. */

@@ -22,12 +22,17 @@ struct weft__striping {
 	unsigned int width; /* the most workers that carry one message */
 	/* Starts to connect a subflow, with this struct as its request. Thread: the path's worker. */
 	void (*connect)(struct weft_path *primary, struct weft__subflow_id id);
+	/* Whether messages of that stream may be striped. NULL: all may. Thread: the path's worker. */
+	bool (*allows)(const struct weft_path *path, uint8_t stream, bool is_outgoing);
+	bool is_opportunistic;   /* nobody has asked for it, so a fallback is no warning */
 	pthread_mutex_t lock;    /* guards groups */
 	struct weft_list groups; /* that subflows can join */
 };
 
 /* Keeps striping, which may be NULL. The ports of subflows may close only while no worker of the node runs. Thread: init, or runner. */
 void weft__striping_enable(struct weft_port *port, struct weft__striping *striping);
+/* Closes the port's groups. Once all ports have done so, each may close by itself. Thread: the port's worker. */
+void weft__striping_disable(struct weft_port *port);
 
 /* The port of the primary path that expects this subflow, or NULL. Thread: runner. */
 struct weft_port *weft__subflow_accept(struct weft__striping *striping, struct weft__subflow_id id);

@@ -197,7 +197,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 	port->stats.loans_out++;
 	enqueue(outgoing);
 	if (WEFT_UNLIKELY(port->stripes.node))
-		weft__stripes_want(path, total_bytes);
+		(void)weft__stripes_want(path, id, true, total_bytes);
 	return 0;
 }
 
