@@ -30,7 +30,7 @@ static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *st
 {
 	uint64_t deadline_ns;
 
-	if (stream->next != stream->end)
+	if (stream->next != stream->end || stream->fan_out.relay) /* its children may still need it */
 		return false;
 	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end)
 		return true;
@@ -62,7 +62,8 @@ static bool has_news(const struct topic_stream *stream, const struct topic_ack *
 
 	return stream->ack.frames || ack->refusal != last->refusal || ack->acked != last->acked ||
 	       ack->owed != last->owed || ack->subscribers != last->subscribers || ack->depth != last->depth ||
-	       ack->blocker_hash != last->blocker_hash || ack->receipts_hash != last->receipts_hash;
+	       ack->blocker_hash != last->blocker_hash || ack->receipts_hash != last->receipts_hash ||
+	       ack->uses_trees != last->uses_trees;
 }
 
 /* A lone message's acknowledgement is urgent because it can then share a packet with the transport's own. */
@@ -70,10 +71,13 @@ static bool is_urgent(const struct topic_stream *stream, const struct topic_ack 
 {
 	const struct topic_ack *last = &stream->ack.last;
 
-	return stream->ack.urgency != TOPIC_ACK_ON_NEWS || stream->end || ack->subscribers != last->subscribers ||
-	       (stream->receive.pace >= TOPIC_LONE && ack->acked == stream->next) ||
-	       (last->acked < stream->publish.flush_end && ack->acked >= stream->publish.flush_end) ||
-	       ack->acked - last->acked >= ACK_MESSAGES || stream->ack.frames >= ACK_FRAMES ||
+	if (stream->ack.urgency != TOPIC_ACK_ON_NEWS || ack->subscribers != last->subscribers ||
+	    (stream->receive.pace >= TOPIC_LONE && ack->acked == stream->next) ||
+	    (last->acked < stream->publish.flush_end && ack->acked >= stream->publish.flush_end))
+		return true;
+	if (stream->fan_out.relay && !ack->receipts_hash) /* its progress goes up the first tree */
+		return false;
+	return stream->end || ack->acked - last->acked >= ACK_MESSAGES || stream->ack.frames >= ACK_FRAMES ||
 	       (stream->ack.bytes >= ACK_BYTES && ack->acked != last->acked) ||
 	       (ack->depth && stream->ack.fresh_bytes >= TOPIC_WINDOW_BYTES / 2);
 }
@@ -100,6 +104,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
 	unsigned int flags = TOPIC_ACK_BLOCKS | ack->refusal;
 
+	flags |= route.peer->transport->send_packet ? TOPIC_ACK_RELAYS : 0;
+	flags |= ack->uses_trees ? TOPIC_ACK_IN_TREES : 0;
 	flags |= weft__topic_is_scalable(stream) ? TOPIC_ACK_SCALABLE : 0;
 	flags |= core->is_incomplete && route.peer->zone == TOPIC_ZONE_HOSTS ? TOPIC_ACK_INCOMPLETE : 0;
 	flags |= stream->end && ack->acked > stream->end && has_unreached_host(stream, true) ? TOPIC_ACK_UNREACHED : 0;
@@ -142,9 +148,12 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		.depth = depth_of(stream),
 		.blocker_hash = blocker.pid + (*blocker.host ? weft_hash_string(blocker.host) : 0),
 		.receipts_hash = weft__topic_receipts_hash(stream),
+		.uses_trees = topic_uses_trees(stream),
 	};
 	uint64_t deadline_ns;
 
+	if (stream->ack.urgency == TOPIC_ACK_SEEK) /* the origin dissolves the trees when it gets this */
+		weft__topic_relay_leave(core, stream);
 	if (!stream->ack.news_ns) {
 		if (stream->ack.urgency == TOPIC_ACK_ON_NEWS && !has_news(stream, &ack))
 			return;
@@ -204,6 +213,15 @@ static void accept_ack(struct topic_reader *reader, uint64_t acked)
 	if (reader->owed && !reader->awaited)
 		settle_owed(reader);
 	stream->hold = topic_min(stream->hold, acked);
+}
+
+/* It may arrive after a later, direct acknowledgement. */
+void weft__topic_ack_combined(struct topic_reader *reader, uint64_t acked)
+{
+	if (acked <= reader->acked)
+		return;
+	reader->base = topic_max(reader->base, acked);
+	accept_ack(reader, acked);
 }
 
 /* Counts a round trip's blocks at a time, so that it needs no list of those in flight. */
@@ -281,6 +299,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	}
 	if (!seek && reader->base == UINT64_MAX) /* meant for an earlier reader */
 		return true;
+	weft__topic_trees_note_ack(core, reader, fields.flags, seek);
 	if (seek && seek < reader->base) {
 		weft__topic_stream_rewind(stream, seek);
 		reader->base = seek;
@@ -295,6 +314,8 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->is_scalable = fields.flags & TOPIC_ACK_SCALABLE;
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
+	if (peer->member && fields.data_worker)
+		reader->slice_bytes = fields.flags & TOPIC_ACK_RELAYS ? TOPIC_SLICE_BYTES : TOPIC_FRAGMENT_BYTES;
 	note_obstacles(core, reader, fields.flags);
 	reader->base = topic_max(reader->base, acked);
 	reader->subscribers = fields.ack.subscribers;

@@ -119,6 +119,7 @@ void weft__topic_report_blocking(struct topic_core *core, struct topic_stream *s
 			needed = topic_min(needed, TOPIC_READER(at)->acked ?: TOPIC_READER(at)->start);
 	if (stream->publish.metrics) {
 		stream->publish.metrics->subscribers = weft__topic_stream_subscribers(stream);
+		stream->publish.metrics->uses_trees = topic_uses_trees(stream);
 		stream->publish.metrics->lag = stream->next - topic_min(needed, stream->next);
 	}
 	if (stream->end ? needed <= stream->end : needed <= stream->queue.first && weft__topic_window_is_full(stream))

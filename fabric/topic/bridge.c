@@ -8,6 +8,7 @@
 #include "topic/recordings_file.h"
 
 #include <unistd.h>
+#include <weft/hash.h>
 #include <weft/opts.h>
 #include <weft/problem.h>
 #include <weft_internal/idle.h>
@@ -97,6 +98,14 @@ static void start_reviews(struct weft_work_item *item, unsigned int events)
 	(void)events;
 	if (!weft_timer_is_set(&bridge->review_timer))
 		review(&bridge->review_timer, bridge);
+}
+
+static void note_own_zone(const struct weft_overlay_member *member, void *user)
+{
+	struct weft_topic_bridge *bridge = user;
+
+	if (member->id == bridge->own_id)
+		bridge->hosts.own_zone = weft_hash_string(member->zone ?: "");
 }
 
 static void on_member(const struct weft_overlay_member *member, void *user)
@@ -223,6 +232,7 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	topic_outbox_init(&bridge->broadcasts);
 	weft_list_init(&bridge->outboxes);
 	pthread_mutex_init(&bridge->lock, NULL);
+	weft_mesh_members(mesh, note_own_zone, bridge);
 	rc = start(bridge, &full);
 	if (rc < 0) {
 		bridge_free(bridge);

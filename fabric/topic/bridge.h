@@ -58,6 +58,7 @@ struct topic_hosts {
 	struct weft_hash_table by_id;
 	struct topic_endpoint *endpoint;
 	const struct topic_transport *transport;
+	uint64_t own_zone;                        /* the hash of this member's */
 	void (*on_down)(struct topic_host *host); /* before it is suspended or freed */
 };
 

@@ -8,7 +8,6 @@
 #include <stdio.h>
 
 #define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
-#define FRAME_WORD UINT64_MAX               /* in place of a block's word; the tag is then the sender's boot id */
 #define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
 #define QUIET_NS UINT64_C(150000000)        /* without an answer, before a link is probed */
 #define PROBE_TIMEOUT_NS UINT64_C(400000000)
@@ -163,16 +162,23 @@ static void check_liveness(struct direct_link *link, uint64_t now_ns)
 		send_probe(link, now_ns);
 }
 
+static struct direct_link *find_link(const struct topic_route *route)
+{
+	WEFT_LIST_FOR_EACH(at, &TOPIC_HOST(route->peer)->links)
+		if (DIRECT_LINK(at)->data_worker == route->data_worker &&
+		    DIRECT_LINK(at)->has_priority == route->has_priority)
+			return DIRECT_LINK(at);
+	return NULL;
+}
+
 /* NULL without memory. */
 static struct direct_link *link_for(const struct topic_route *route)
 {
 	struct topic_host *host = TOPIC_HOST(route->peer);
-	struct direct_link *link;
+	struct direct_link *link = find_link(route);
 
-	WEFT_LIST_FOR_EACH(at, &host->links)
-		if (DIRECT_LINK(at)->data_worker == route->data_worker &&
-		    DIRECT_LINK(at)->has_priority == route->has_priority)
-			return DIRECT_LINK(at);
+	if (link)
+		return link;
 	link = malloc(sizeof *link);
 	if (!link)
 		return NULL;
@@ -228,7 +234,7 @@ static int send_frame(const struct topic_route *route, const void *frame, size_t
 					   .flags = WEFT_MORE,
 					   .has_header = true,
 					   .tag = TOPIC_HOST(route->peer)->table->endpoint->bridge->boot_id,
-					   .immediate = FRAME_WORD,
+					   .immediate = TOPIC_FRAME_WORD,
 					   .partition_key = route->lane};
 	struct weft_sender *sender;
 	int rc;
@@ -256,9 +262,39 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	return rc == -WEFT_ENOMEM ? -WEFT_ENOTSUP : rc; /* fragments need no buffer of its size */
 }
 
+/* One that has not been tried counts. */
+static bool has_direct_link(const struct topic_route *route)
+{
+	const struct topic_host *host = TOPIC_HOST(route->peer);
+	const struct direct_link *link = find_link(route);
+
+	return route->data_worker && host->reach == TOPIC_REACH_DIRECT &&
+	       (!link || !link->backoff_ns || (!link->sender && host->table->endpoint->core.now_ns >= link->retry_ns));
+}
+
+static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t word, struct iovec data,
+		       struct weft_loan *loan)
+{
+	const struct weft_send_opts how = {.size = sizeof how,
+					   .flags = WEFT_MORE,
+					   .has_header = true,
+					   .tag = tag,
+					   .immediate = word,
+					   .partition_key = route->lane};
+	struct weft_sender *sender;
+	int rc = sender_for(route, &sender);
+
+	if (rc < 0)
+		return rc;
+	return loan ? weft__topic_lend(sender, route->lane, WEFT_MORE, tag, word, loan)
+		    : weft_send_with(sender, data.iov_base ?: "", data.iov_len, &how);
+}
+
 const struct topic_transport weft__topic_direct_transport = {.send = send_frame,
 							     .send_control = send_control,
 							     .send_loan = send_loan,
+							     .has_direct_link = has_direct_link,
+							     .send_packet = send_packet,
 							     .broadcast = weft__topic_routed_broadcast,
 							     .on_gone = weft__topic_host_gone};
 
@@ -296,16 +332,23 @@ static void on_message(struct weft_rx *rx, void *user)
 {
 	struct topic_shard *shard = topic_shard_on(user, rx->worker);
 	struct topic_host *host = sender_of(shard, rx);
+	const struct iovec data = {(void *)(uintptr_t)rx->data, rx->len_bytes};
 	struct weft_loan *loan = NULL;
+	struct topic_relay *relay;
 
 	if (!host)
 		return;
 	host->received++;
-	if (rx->immediate != FRAME_WORD) {
+	relay = weft__topic_relay_find(&shard->endpoint.core, &host->peer, rx->tag);
+	if (relay) {
+		(void)weft_rx_adopt(rx, &loan);
+		weft__topic_relay_packet(topic_endpoint_core(&shard->endpoint), relay, rx->tag, rx->immediate, data,
+					 loan);
+	} else if (rx->immediate < TOPIC_PROBE_WORD) {
 		(void)weft_rx_adopt(rx, &loan);
 		weft__topic_receive_block(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, rx->immediate,
-					  (struct iovec){(void *)(uintptr_t)rx->data, rx->len_bytes}, loan);
-	} else if (rx->tag == host->boot_id) {
+					  data, loan);
+	} else if (rx->immediate == TOPIC_FRAME_WORD && rx->tag == host->boot_id) {
 		host->incarnation = rx->peer_incarnation;
 		weft__topic_bridge_receive(&shard->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 					   rx->data, rx->len_bytes);

@@ -5,6 +5,7 @@
 #include "topic/bridge.h"
 
 #include <stdio.h>
+#include <weft/hash.h>
 #include <weft_internal/boot_id.h>
 
 #define EXPIRED_HOSTS_MAX 256u
@@ -132,6 +133,8 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 			 host->name);
 	snprintf(host->name, sizeof host->name, "%s", member->name);
 	host->peer.member = host->name;
+	host->peer.id = member->id;
+	host->peer.location = weft_hash_string(member->zone ?: "") ^ hosts->own_zone;
 	host->repairs_acks = strcmp(WEFT__MEMBER_VERSION(member), WEFT__VERSION_OLD) != 0;
 	if (host->is_added)
 		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);

@@ -55,6 +55,8 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 			weft__topic_reader_close(core, reader);
 			topic_touch(core, stream);
 		}
+		if (stream->fan_out.relay)
+			weft__topic_relay_forget(core, stream, peer);
 		if (stream->upstream == peer)
 			weft__topic_stream_detach(core, stream);
 	}
@@ -164,6 +166,7 @@ static void restart_reader(struct topic_reader *reader)
 	reader->subscribers = 0;
 	reader->accepts_blocks = false;
 	reader->data_worker = 0;
+	reader->slice_bytes = 0;
 	/* Its successor does not know of the loss, so it can neither report nor repair it. */
 	reader->stream->owed = topic_max(reader->stream->owed, reader->owed_downstream);
 	reader->base = UINT64_MAX;

@@ -264,11 +264,42 @@ void weft__topic_receive_poll(struct topic_core *core, struct topic_stream *stre
 void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *stream);
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
 			     struct weft__decoder *in);
+/* All members of the stream's trees have acknowledged the messages below acked. */
+void weft__topic_ack_combined(struct topic_reader *reader, uint64_t acked);
+
+/* ---- tree/origin.c and tree/source.c ---- */
+
+/* Builds, feeds and dissolves the trees of a stream that comes from this host. */
+void weft__topic_trees_poll(struct topic_core *core, struct topic_stream *stream);
+/* Dissolves the trees, if the reader is a member. It keeps its position. */
+void weft__topic_trees_drop(struct topic_core *core, struct topic_reader *reader);
+void weft__topic_trees_note_ack(struct topic_core *core, struct topic_reader *reader, unsigned int flags, bool is_seek);
+/* Both for a stream that has trees: whether a host must not be sent data directly now, and that it was sent some. */
+bool weft__topic_trees_hold_back(const struct topic_reader *reader);
+void weft__topic_trees_charge(struct topic_reader *reader, size_t len_bytes);
+bool weft__topic_tree_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t trees_id,
+			      struct weft__decoder *in);
+
+/* ---- tree/relay.c ---- */
+
+/* NULL unless the tag is that of a packet which the peer is to send down a tree. */
+struct topic_relay *weft__topic_relay_find(struct topic_core *core, const struct topic_peer *peer, uint64_t tag);
+/* Takes the loan that data is; without one it copies. */
+void weft__topic_relay_packet(struct topic_core *core, struct topic_relay *relay, uint64_t tag, uint64_t word,
+			      struct iovec data, struct weft_loan *loan);
+bool weft__topic_relay_receive(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer,
+			       unsigned int type, uint64_t trees_id, struct weft__decoder *in);
+void weft__topic_relay_leave(struct topic_core *core, struct topic_stream *stream);
+/* Both for a stream that has a relay. Forget comes before a peer is removed. */
+void weft__topic_relay_poll(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_relay_forget(struct topic_core *core, struct topic_stream *stream, const struct topic_peer *peer);
 
 /* ---- traces.c ---- */
 
 void weft__topic_trace_keep(struct topic_stream *stream, uint64_t sequence, const struct weft_trace_context *context);
-/* Sends the context of the message that the reader is about to get, if it has one. Errors as send. */
+/* The frame with the context of the message that the reader is about to get. Returns its length, or 0 if there is none. */
+size_t weft__topic_trace_frame(const struct topic_reader *reader, uint8_t frame[TOPIC_TRACE_FRAME_BYTES]);
+/* Sends that frame, if there is one. Errors as send. */
 int weft__topic_trace_send(const struct topic_reader *reader, topic_send_fn *send);
 bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t sequence,
 			       struct weft__decoder *in);

@@ -119,6 +119,7 @@ void weft__topic_queue_push(struct topic_queue *queue, const struct topic_block 
 	*topic_queue_at(queue, queue->count++) = *block;
 	queue->messages += block->count;
 	queue->room_bytes = 0;
+	queue->appended_bytes += block->len_bytes;
 	queue->large += block->is_large;
 	if (block->is_large)
 		queue->large_bytes += block->len_bytes;

@@ -66,6 +66,7 @@ struct topic_queue {
 	uint32_t small_bytes, slack_bytes; /* slack: added to the limit */
 	uint32_t large, loans;
 	size_t large_bytes, heap_bytes;
+	uint64_t appended_bytes;           /* in all */
 	uint32_t room_bytes;               /* that can be appended to the last block */
 	uint32_t tail_bytes;               /* used of tail */
 	struct topic_buffer *tail, *spare; /* for the next small messages */
@@ -195,6 +196,7 @@ static inline uint8_t *topic_queue_extend(struct topic_queue *queue, uint32_t co
 	queue->messages += count;
 	queue->small_bytes += len_bytes - count * TOPIC_LENGTH_BYTES;
 	queue->room_bytes -= len_bytes;
+	queue->appended_bytes += len_bytes;
 	if (!last->storage.loan) {
 		queue->tail_bytes += len_bytes;
 		queue->heap_bytes += len_bytes;

@@ -45,10 +45,13 @@ void weft__topic_receive_pause(struct topic_core *core, struct topic_stream *str
 	stream->receive.seek_after_ns = core->now_ns + stream->receive.refetch_ns;
 }
 
-/* Once for each position, since every frame in flight behind a loss comes here. If that seek fails, offers repeat it. */
+/*
+ * Once for each position, since every frame in flight behind a loss comes here. If that seek fails, offers repeat it. A member of
+ * trees notices losses by packet numbers, and may also get broadcasts that are meant for other hosts.
+ */
 static void ask_again(struct topic_core *core, struct topic_stream *stream)
 {
-	if (topic_is_stalled(stream) || topic_is_at(stream, stream->ack.sought) ||
+	if (topic_is_stalled(stream) || stream->fan_out.relay || topic_is_at(stream, stream->ack.sought) ||
 	    core->now_ns < stream->receive.seek_after_ns)
 		return;
 	topic_request_ack(stream, TOPIC_ACK_SEEK);
@@ -124,22 +127,26 @@ static bool start_assembly(struct topic_core *core, struct topic_stream *stream,
 static bool append_fragment(struct topic_core *core, struct topic_stream *stream, uint64_t sequence,
 			    uint32_t total_bytes, uint32_t offset, const struct weft__decoder *in)
 {
+	size_t known_bytes;
+
 	if (in->failed || total_bytes <= TOPIC_SMALL_MAX_BYTES || total_bytes > TOPIC_MESSAGE_MAX_BYTES ||
 	    offset > total_bytes || in->left_bytes > total_bytes - offset)
 		return false;
 	if (!accepts(core, stream, sequence))
 		return true;
-	if (offset != stream->receive.assembled) {
-		if (offset > stream->receive.assembled)
-			ask_again(core, stream);
+	if (offset > stream->receive.assembled) {
+		ask_again(core, stream);
 		return true;
 	}
+	known_bytes = stream->receive.assembled - offset; /* another route may have cut the message differently */
+	if (known_bytes && known_bytes >= in->left_bytes)
+		return true;
 	if (!stream->receive.assembly && !start_assembly(core, stream, total_bytes))
 		return true;
 	if (total_bytes != weft_loan_len(stream->receive.assembly))
 		return false;
 	memcpy((uint8_t *)weft_loan_data(stream->receive.assembly) + offset, in->next, in->left_bytes);
-	stream->receive.assembled += (uint32_t)in->left_bytes;
+	stream->receive.assembled = offset + (uint32_t)in->left_bytes;
 	if (stream->receive.assembled == total_bytes) {
 		if (!weft__topic_push_loan(core, stream, 0, stream->receive.assembly))
 			stall(stream);
@@ -257,6 +264,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 		return weft__topic_check_receive(core, peer, id, sequence, in);
 	case TOPIC_TRACE:
 		return weft__topic_trace_receive(core, peer, id, sequence, in);
+	case TOPIC_TREE:
+		return weft__topic_tree_receive(core, peer, id, sequence, in);
 	case TOPIC_REFUSED:
 		weft__topic_refusal_receive(core, peer, id);
 		return true;
@@ -326,7 +335,6 @@ static bool receive_slice(struct topic_core *core, struct topic_stream *stream, 
 	const uint64_t modulus = TOPIC_SLICE_WORD >> TOPIC_SLICE_OFFSET_BITS;
 	uint64_t ahead = ((word >> TOPIC_SLICE_OFFSET_BITS) - stream->next) % modulus;
 	uint32_t offset = word % (1u << TOPIC_SLICE_OFFSET_BITS);
-	struct weft__encoder body = WEFT__ENCODER(core->frame);
 
 	if (ahead >= modulus / 2 || !data.iov_base) /* a duplicate, or as good as lost */
 		return true;
@@ -339,13 +347,17 @@ static bool receive_slice(struct topic_core *core, struct topic_stream *stream, 
 		ask_again(core, stream);
 		return true;
 	}
-	weft__encode_uint(&body, stream->receive.wanted_bytes, 4);
-	weft__encode_uint(&body, offset, 4);
-	weft__encode_bytes(&body, data.iov_base, data.iov_len);
-	if (!body.failed)
+	for (size_t done = 0; done < data.iov_len && !topic_is_stalled(stream); done += TOPIC_FRAGMENT_BYTES) {
+		struct weft__encoder body = WEFT__ENCODER(core->frame);
+
+		weft__encode_uint(&body, stream->receive.wanted_bytes, 4);
+		weft__encode_uint(&body, offset + done, 4);
+		weft__encode_bytes(&body, (const uint8_t *)data.iov_base + done,
+				   topic_min(data.iov_len - done, TOPIC_FRAGMENT_BYTES));
 		defer(core, stream, &(struct topic_header){stream->id, stream->next, TOPIC_FRAGMENT},
 		      &(struct weft__decoder){body.buffer, body.len_bytes, false});
-	return !body.failed;
+	}
+	return true;
 }
 
 void weft__topic_receive_block(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t word,

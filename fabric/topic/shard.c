@@ -24,7 +24,7 @@ static void tell(struct weft_topic_bridge *bridge, const struct topic_task *task
 
 struct member_copy {
 	struct weft_overlay_member member;
-	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
+	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES], zone[TOPIC_ADDRESSES_BYTES];
 };
 
 static void on_member(struct topic_shard *shard, const struct topic_task *task)
@@ -34,6 +34,7 @@ static void on_member(struct topic_shard *shard, const struct topic_task *task)
 
 	member.name = copy->name;
 	member.addresses = copy->addresses;
+	member.zone = copy->zone;
 	weft__topic_hosts_update(&shard->hosts, &member);
 }
 
@@ -42,10 +43,12 @@ void weft__topic_shards_member(struct weft_topic_bridge *bridge, const struct we
 	struct member_copy copy = {
 		{.id = member->id, .boot_id = member->boot_id, .state = member->state, .reason = member->reason},
 		"",
+		"",
 		""};
 
 	snprintf(copy.name, sizeof copy.name, "%s", member->name);
 	snprintf(copy.addresses, sizeof copy.addresses, "%s", member->addresses);
+	snprintf(copy.zone, sizeof copy.zone, "%s", member->zone ?: "");
 	tell(bridge, &(struct topic_task){.run = on_member}, &copy, sizeof copy);
 }
 
@@ -238,6 +241,7 @@ int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker
 		shard->endpoint.channel = bridge->endpoint.channel;
 		shard->hosts = (struct topic_hosts){.endpoint = &shard->endpoint,
 						    .transport = &weft__topic_direct_transport,
+						    .own_zone = bridge->hosts.own_zone,
 						    .on_down = weft__topic_direct_disconnect};
 		shard->ring.bytes = malloc(TOPIC_RING_BYTES + sizeof(struct topic_task) + TOPIC_FRAME_MAX_BYTES);
 		if (rc == 0 && !shard->ring.bytes)

@@ -5,8 +5,6 @@
  */
 #include "topic/step.h"
 
-#define FRAGMENT_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 8)
-
 struct topic_step weft__topic_step_gap(struct topic_core *core, const struct topic_stream *stream, uint64_t from,
 				       uint64_t to)
 {
@@ -49,7 +47,8 @@ static struct topic_step fragment(struct topic_core *core, const struct topic_re
 	struct weft__encoder out = topic_frame(core, TOPIC_FRAGMENT, reader->stream->id, reader->cursor);
 	size_t total_bytes = weft_loan_len(loan);
 	size_t offset = reader->offset < total_bytes ? reader->offset : 0;
-	size_t len_bytes = topic_min(total_bytes - offset, FRAGMENT_MAX_BYTES);
+	size_t len_bytes = topic_min(total_bytes - offset,
+				     may_lend && offset ? reader->slice_bytes : TOPIC_FRAGMENT_BYTES);
 	struct topic_step step = {.partial = loan, .cursor = reader->cursor, .offset = (uint32_t)(offset + len_bytes)};
 
 	if (step.offset == total_bytes)
@@ -82,7 +81,7 @@ struct topic_step weft__topic_step_next(struct topic_core *core, struct topic_re
 	int rc;
 
 	if (reader->partial) /* finished even if the queue has dropped it, or a slow reader would never get one whole */
-		return fragment(core, reader, reader->partial, may_lend && reader->data_worker && reader->peer->member);
+		return fragment(core, reader, reader->partial, may_lend && reader->slice_bytes);
 	rc = stream->queue.large ? weft__topic_restore(core, reader) : 0;
 	if (rc == -WEFT_EAGAIN) {
 		topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
@@ -98,6 +97,17 @@ struct topic_step weft__topic_step_next(struct topic_core *core, struct topic_re
 	if (may_lend && reader->accepts_blocks && block->storage.loan && sequence == block->sequence)
 		return lend(&stream->queue, block);
 	return batch(core, reader, block);
+}
+
+void weft__topic_step_take(struct topic_reader *reader, const struct topic_step *step)
+{
+	if (step->partial)
+		weft_loan_share(step->partial);
+	if (reader->partial)
+		weft_loan_release(reader->partial);
+	reader->partial = step->partial;
+	reader->cursor = step->cursor;
+	reader->offset = step->offset;
 }
 
 uint64_t weft__topic_tail_start(const struct topic_stream *stream)

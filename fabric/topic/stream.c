@@ -92,6 +92,7 @@ void weft__topic_reader_abandon(const struct topic_reader *reader)
 
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
+	weft__topic_trees_drop(core, reader);
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
@@ -156,6 +157,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 		core->on_stream(core, stream, false);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		weft__topic_reader_close(core, TOPIC_READER(at));
+	weft__topic_relay_leave(core, stream);
 	weft__topic_stream_seek(stream, stream->next);
 	weft__topic_queue_free(&stream->queue);
 	if (stream->state == TOPIC_STREAM_IDLE)
@@ -181,6 +183,7 @@ void weft__topic_core_fini(struct topic_core *core)
 	WEFT_LIST_FOR_EACH(at, &core->streams)
 		stream_close(core, TOPIC_STREAM(at));
 	weft_hash_table_fini(&core->by_id, NULL);
+	weft_hash_table_fini(&core->relays, NULL);
 	weft__topic_tombstones_free(core);
 	weft__topic_index_fini(&core->index);
 	free(core->recordings);
@@ -336,6 +339,15 @@ static void take_turn(struct topic_core *core, struct topic_stream *stream)
 			    &stream->in_waiting);
 }
 
+static void poll_trees(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->fan_out.relay)
+		weft__topic_relay_poll(core, stream);
+	if (stream->fan_out.trees ||
+	    (core->host_count && stream->zone != TOPIC_ZONE_HOSTS && !topic_has_priority(stream)))
+		weft__topic_trees_poll(core, stream);
+}
+
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	weft_list_remove(&stream->in_waiting); /* whatever it still waits for puts it back */
@@ -350,6 +362,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_recording_poll(core, stream);
 	if (stream->history)
 		limit_history(core, stream);
+	poll_trees(core, stream);
 	weft__topic_transmit(core, stream);
 	take_turn(core, stream);
 	WEFT_LIST_FOR_EACH(at, &stream->readers)

@@ -141,6 +141,15 @@ struct topic_stream_heap {
 	uint64_t acked; /* where its slowest reader stood when that was counted */
 };
 
+/* The files in tree/ */
+struct topic_stream_fan_out {
+	struct topic_trees *trees;                                        /* at the origin; or NULL */
+	struct topic_relay *relay;                                        /* at a member; or NULL */
+	uint64_t counted_bytes, level_bytes, measured_ns, heavy_until_ns; /* the measurement of its rate */
+	uint64_t jitter_ns;                                               /* the longest recent delay of an edge */
+	uint64_t problem_ns;                                              /* when a slow member may be reported again */
+};
+
 struct topic_stream {
 	struct topic_queue queue;
 	struct topic_trace *traces; /* by sequence number modulo TOPIC_TRACE_SLOTS; NULL until a message has one */
@@ -183,6 +192,7 @@ struct topic_stream {
 	struct topic_stream_recording recording;
 	struct topic_stream_budget budget;
 	struct topic_stream_heap heap;
+	struct topic_stream_fan_out fan_out;
 	char topic[];
 };
 
@@ -195,6 +205,17 @@ static inline uint64_t topic_head(const struct topic_stream *stream)
 static inline bool topic_has_priority(const struct topic_stream *stream)
 {
 	return stream->flags & TOPIC_OFFER_PRIORITY;
+}
+
+/* Whether its messages go down trees, as far as this hop knows. */
+static inline bool topic_uses_trees(const struct topic_stream *stream)
+{
+	bool is_used = stream->fan_out.trees || stream->fan_out.relay;
+
+	if (stream->zone == TOPIC_ZONE_NONE)
+		WEFT_LIST_FOR_EACH(at, &stream->readers)
+			is_used |= WEFT_CONTAINER_OF(at, struct topic_reader, link)->tree.is_used;
+	return is_used;
 }
 
 static inline bool topic_awaits_check(const struct topic_stream *stream)

@@ -17,19 +17,26 @@ void weft__topic_trace_keep(struct topic_stream *stream, uint64_t sequence, cons
 		stream->traces[sequence % TOPIC_TRACE_SLOTS] = (struct topic_trace){sequence, *context};
 }
 
-int weft__topic_trace_send(const struct topic_reader *reader, topic_send_fn *send)
+size_t weft__topic_trace_frame(const struct topic_reader *reader, uint8_t frame[TOPIC_TRACE_FRAME_BYTES])
 {
 	const struct weft_trace_context *context = topic_trace_of(reader->stream, reader->cursor);
-	const struct topic_route route = topic_route_to(reader);
-	uint8_t frame[STATE_OFFSET + WEFT_TRACESTATE_BYTES];
-	struct weft__encoder out = WEFT__ENCODER(frame);
+	struct weft__encoder out = {.buffer = frame, .size_bytes = TOPIC_TRACE_FRAME_BYTES};
 
 	if (!context || reader->offset)
 		return 0;
 	weft__encode_uint(&out, reader->stream->id, 8);
 	weft__encode_uint(&out, (uint64_t)TOPIC_TRACE << TOPIC_TYPE_SHIFT | reader->cursor, 8);
 	weft__trace_encode(context, frame + TOPIC_HEADER_BYTES);
-	return send(&route, frame, STATE_OFFSET + weft__tracestate_load(context, frame + STATE_OFFSET));
+	return STATE_OFFSET + weft__tracestate_load(context, frame + STATE_OFFSET);
+}
+
+int weft__topic_trace_send(const struct topic_reader *reader, topic_send_fn *send)
+{
+	const struct topic_route route = topic_route_to(reader);
+	uint8_t frame[TOPIC_TRACE_FRAME_BYTES];
+	size_t len_bytes = weft__topic_trace_frame(reader, frame);
+
+	return len_bytes ? send(&route, frame, len_bytes) : 0;
 }
 
 bool weft__topic_trace_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t sequence,

@@ -4,31 +4,25 @@
  */
 #include "topic/step.h"
 
-#define FRAMES_PER_POLL 16u          /* for each reader */
-#define LENT_UNIT_BYTES (256u << 10) /* a large block counts as several, since a session's memory is limited too */
+#define FRAMES_PER_POLL 16u /* for each reader */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
 #define OFFER_BACKOFF_MAX_NS (5 * TOPIC_HEARTBEAT_NS)
 
 static void advance(struct topic_reader *reader, const struct topic_step *step)
 {
-	struct weft_loan *previous = reader->partial;
 	size_t len_bytes = step->block ? step->block->len_bytes : step->frame_bytes + step->slice_bytes;
 
-	if (!previous && reader->window_bytes >= TOPIC_WINDOW_BYTES) {
+	if (!reader->partial && reader->window_bytes >= TOPIC_WINDOW_BYTES) {
 		reader->window = reader->cursor;
 		reader->window_bytes = 0;
 	}
 	reader->window_bytes += len_bytes;
 	if (step->is_gap && reader->owed && reader->owed < step->cursor)
 		reader->stream->owed = topic_max(reader->stream->owed, reader->owed);
-	reader->partial = step->partial;
-	if (reader->partial)
-		weft_loan_share(reader->partial);
-	if (previous)
-		weft_loan_release(previous);
-	reader->cursor = step->cursor;
-	reader->offset = step->offset;
+	if (reader->stream->fan_out.trees && reader->peer->zone == TOPIC_ZONE_HOSTS)
+		weft__topic_trees_charge(reader, len_bytes);
+	weft__topic_step_take(reader, step);
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
 	reader->peer->window.unacked_bytes += len_bytes;
@@ -55,7 +49,8 @@ static bool has_window(const struct topic_reader *reader)
 static bool may_send(const struct topic_reader *reader)
 {
 	return reader->peer && !topic_is_away(reader->peer) && reader->base != UINT64_MAX && !reader->is_closing &&
-	       reader->cursor < reader->stream->next && has_window(reader);
+	       reader->cursor < reader->stream->next && has_window(reader) &&
+	       !(reader->stream->fan_out.trees && weft__topic_trees_hold_back(reader));
 }
 
 /*
@@ -89,13 +84,11 @@ static int lend(struct topic_core *core, struct topic_reader *reader, const stru
 static int lend_slice(struct topic_core *core, struct topic_reader *reader, const struct topic_route *route,
 		      struct topic_step *step)
 {
-	uint64_t word = TOPIC_SLICE_WORD |
-			(reader->cursor << TOPIC_SLICE_OFFSET_BITS | reader->offset) % TOPIC_SLICE_WORD;
 	struct weft_loan *slice;
 	int rc = -WEFT_ENOTSUP;
 
 	if (weft_loan_slice(reader->partial, reader->offset, step->slice_bytes, &slice) == 0) {
-		rc = reader->peer->transport->send_loan(route, reader->stream->id, word, slice);
+		rc = reader->peer->transport->send_loan(route, reader->stream->id, topic_slice_word(reader), slice);
 		weft_loan_release(slice);
 	}
 	if (rc != -WEFT_ENOTSUP)
@@ -122,7 +115,7 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 	    (!step.block && !step.slice_bytes && transport->send(&route, core->frame, step.frame_bytes) < 0))
 		return false;
 	if (step.block && reader->peer->zone == TOPIC_ZONE_HOSTS)
-		topic_count_lent(core, reader, (int32_t)(1 + step.block->len_bytes / LENT_UNIT_BYTES));
+		topic_count_lent(core, reader, (int32_t)(1 + step.block->len_bytes / TOPIC_LENT_UNIT_BYTES));
 	advance(reader, &step);
 	return true;
 }
@@ -374,7 +367,7 @@ static void maintain(struct topic_core *core, struct topic_reader *reader, unsig
 {
 	struct topic_stream *stream = reader->stream;
 
-	if (is_finished(core, reader)) {
+	if (reader->tree.role != TOPIC_IN_TREES && is_finished(core, reader)) { /* others may depend on a member */
 		/* The bridge was given up before it confirmed that it has passed the stream on. */
 		if (topic_is_bridge(reader->peer) && !reader->is_closing && reader->acked <= stream->end &&
 		    reader->start < stream->next)

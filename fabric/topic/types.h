@@ -30,16 +30,20 @@
 /* Marks a lent fragment's word, which has the low bits of its sequence number and then its offset. */
 #define TOPIC_SLICE_WORD TOPIC_SEQUENCE_MAX
 #define TOPIC_SLICE_OFFSET_BITS 30
-#define TOPIC_OFFER_PRIORITY 1u /* in the flags that may end an offer */
-#define TOPIC_OFFER_BLOCKS 2u   /* the sender lends blocks, and knows data workers */
-#define TOPIC_OFFER_LAZY 4u     /* the publisher asks when it waits for an acknowledgement */
-#define TOPIC_OFFER_CLOSED 8u   /* the publisher has closed, even if the end is withheld */
-#define TOPIC_OFFER_SCALED 16u  /* see scaling.c */
-#define TOPIC_ACK_BLOCKS 1u     /* in the flags that may end an acknowledgement */
+#define TOPIC_FRAME_WORD UINT64_MAX             /* between hosts, in place of a block's word */
+#define TOPIC_PROBE_WORD (TOPIC_FRAME_WORD - 1) /* likewise, for a probe of a tree */
+#define TOPIC_OFFER_PRIORITY 1u                 /* in the flags that may end an offer */
+#define TOPIC_OFFER_BLOCKS 2u                   /* the sender lends blocks, and knows data workers */
+#define TOPIC_OFFER_LAZY 4u                     /* the publisher asks when it waits for an acknowledgement */
+#define TOPIC_OFFER_CLOSED 8u                   /* the publisher has closed, even if the end is withheld */
+#define TOPIC_OFFER_SCALED 16u                  /* see scaling.c */
+#define TOPIC_ACK_BLOCKS 1u                     /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
 #define TOPIC_ACK_REFUSED 8u   /* a later hop has no room for it */
 #define TOPIC_ACK_SCALABLE 16u /* this hop and the later ones know TOPIC_OFFER_SCALED */
+#define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes slices of any length */
+#define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
@@ -60,7 +64,12 @@
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
 #define TOPIC_HOSTS_LENT_MAX 512u                  /* blocks: half of what a session can lend to a bridge */
-#define TOPIC_BURST_MESSAGES 16u                   /* sent one by one between polls */
+#define TOPIC_LENT_UNIT_BYTES \
+	(256u << 10) /* a large block counts as several, since a session's memory is limited too */
+#define TOPIC_FRAGMENT_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 8)
+#define TOPIC_SLICE_BYTES (1u << 20) /* long enough to be striped over eight workers */
+#define TOPIC_TRACE_FRAME_BYTES (TOPIC_HEADER_BYTES + TRACE_CONTEXT_BYTES + WEFT_TRACESTATE_BYTES)
+#define TOPIC_BURST_MESSAGES 16u /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
 
@@ -79,6 +88,7 @@ enum topic_frame_type {
 	TOPIC_CHANGES,
 	TOPIC_REFUSED,
 	TOPIC_CHECK,
+	TOPIC_TREE,
 };
 
 struct topic_header {
@@ -114,6 +124,10 @@ struct topic_transport {
 	int (*send_control)(struct topic_peer *peer, const void *frame, size_t len_bytes);
 	/* Shares the loan; word is topic_block_word. NULL, or -WEFT_ENOTSUP: the block has to go as frames. */
 	int (*send_loan)(const struct topic_route *route, uint64_t id, uint64_t word, struct weft_loan *loan);
+	/* Both NULL unless the peers can form trees. A packet takes only a direct link. It shares the loan, or else copies data. */
+	bool (*has_direct_link)(const struct topic_route *route);
+	int (*send_packet)(const struct topic_route *route, uint64_t tag, uint64_t word, struct iovec data,
+			   struct weft_loan *loan);
 	/* To every peer of TOPIC_ZONE_HOSTS; NULL in other zones. */
 	topic_send_fn *broadcast;
 	/* Whether a host notices the loss of any broadcast, and so may be told of interest by one. NULL in other zones. */
@@ -189,6 +203,15 @@ struct topic_blocker {
 	char host[WEFT_NAME_MAX + 1]; /* "": this one */
 };
 
+/* The files in tree/: a reader's part in its stream's trees. */
+struct topic_reader_tree {
+	enum { TOPIC_OUTSIDE_TREES, TOPIC_AWAITING_TREES, TOPIC_IN_TREES } role;
+	uint16_t index;             /* among the members */
+	bool is_supported, is_used; /* as its last acknowledgement has said */
+	uint64_t excluded_until_ns, backoff_ns, leaf_until_ns;
+	uint64_t resume_bytes; /* if it drops and is outside: what the trees must have carried before it is sent more */
+};
+
 struct topic_reader {
 	struct weft_list link;
 	struct topic_stream *stream;
@@ -215,6 +238,7 @@ struct topic_reader {
 	uint64_t base; /* a seek below it asks for history, not for a retransmission. UINT64_MAX: it has not answered */
 	struct weft_loan *partial; /* the message at cursor, while offset bytes of it are sent */
 	uint32_t offset;
+	uint32_t slice_bytes; /* the longest lent fragment that its peer takes; 0: none */
 	uint32_t subscribers;
 	uint32_t unacked_frames; /* the window of a reader that does not block */
 	size_t unacked_bytes;
@@ -237,6 +261,7 @@ struct topic_reader {
 	uint64_t owed_end;               /* the head when it began to block again; 0: it has not */
 	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
+	struct topic_reader_tree tree;
 };
 
 struct topic_position {
@@ -250,6 +275,7 @@ struct topic_ack {
 	unsigned int refusal;  /* TOPIC_ACK_REFUSED, or 0 */
 	uint64_t blocker_hash; /* every stream keeps its last acknowledgement, and the name is long */
 	uint64_t receipts_hash;
+	bool uses_trees;
 };
 
 /* The identity under which replicated recordings store a stream's messages. */
@@ -339,7 +365,8 @@ struct topic_core {
 	struct topic_tombstones tombstones;
 	struct weft_list ready; /* subscriptions */
 	struct weft_hash_table by_id;
-	struct topic_stream *last; /* that received a frame */
+	struct weft_hash_table relays; /* by the id of their trees */
+	struct topic_stream *last;     /* that received a frame */
 	unsigned int host_count;
 	uint32_t lent_blocks; /* of all hosts */
 	bool has_undelivered; /* a stream that was published here has finished with messages owed */

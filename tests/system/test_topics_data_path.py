@@ -30,11 +30,14 @@ class Load:
         self.publisher = source.start(program("topic_load"), "pub", topics, size, stdin=subprocess.PIPE, env=env)
         self.rounds = 0
 
-    def send(self, count):
-        """Returns when the subscriber has them all."""
+    def begin(self, count):
         self.rounds += 1
         self.publisher.popen.stdin.write(b"%d\n" % count)
         self.publisher.popen.stdin.flush()
+
+    def send(self, count):
+        """Returns when the subscriber has them all."""
+        self.begin(count)
         self.publisher.expect(f"round {self.rounds}\n")
         assert self.subscriber.popen.poll() is None
 
@@ -113,6 +116,50 @@ def test_a_silent_link_is_given_up_before_the_peer_timeout(cluster, network, pro
     eventually(lambda: load.send(1000) or sum(direct_bytes(first, "sent").values()) > 1_000_000)
     network.block((first, second))
     load.send(1000)
+
+
+def test_a_heavy_stream_goes_down_trees_and_outlasts_its_relays(cluster, program):
+    origin, *members, bystander = cluster.up(6, *PATIENT, "--data-workers", 2, voters=1)
+    subscribers = [host.start(program("topic_load"), "sub") for host in members[1:]]
+    load, size, count = Load(program, origin, members[0], 1, 1 << 20), 1 << 20, 8
+
+    def rows():
+        return ask(origin, "topics", "ls", "--local", "load.0")["topics"]
+
+    def takes_trees():
+        before = sum(direct_bytes(origin, "sent").values()), routed_bytes(origin)
+        load.send(count)
+        copies = (sum(direct_bytes(origin, "sent").values()) - before[0]) / (size * count)
+        return 0.9 < copies < 1.5 and routed_bytes(origin) - before[1] < size
+
+    eventually(lambda: load.send(0) or [row["subscribers"] for row in rows()] == [len(members)])
+    eventually(takes_trees)
+    eventually(lambda: load.begin(4 * count) or [row["route"] for row in rows()] == ["trees"])
+    assert not direct_bytes(bystander, "received")
+    for relay, disturb in zip(members, (cluster.restart, lambda host: cluster.restart(host, how=signal.SIGKILL))):
+        load.begin(6 * count)
+        disturb(relay)
+        load.send(count)
+    eventually(takes_trees)
+    assert all(subscriber.popen.poll() is None for subscriber in subscribers)  # each exits if it misses a message
+
+
+def test_a_stream_of_large_messages_is_striped_over_the_data_workers(cluster, program):
+    first, second = cluster.up(2, *PATIENT, "--data-workers", 2, voters=1)
+    load = Load(program, first, second, 1, 8 << 20)
+
+    def sent_packets():
+        series = ask(first, "stats", "--by", "worker", "weft_net_sent_packets_total")["series"]
+        return {each["labels"]["worker"]: each["value"] for each in series}
+
+    def is_striped():
+        before = sent_packets()
+        load.send(2)
+        counts = [count - before[worker] for worker, count in sent_packets().items() if worker.startswith("data")]
+        return len(counts) == 2 and min(counts) > max(0.35 * sum(counts), 500)
+
+    eventually(is_striped)
+    cluster.stop(first)  # with its subflows open
 
 
 def shared_memory(process):

@@ -90,6 +90,9 @@ static void add_figure(const struct topics_listing *listing, json_t *rows, const
 		if (strcmp(series->name, field->metric) == 0 && is_listed(listing, topic))
 			json_object_set_new(row_of(rows, series, field->role, topic), field->name,
 					    json_integer(llround(series->value)));
+	if (strcmp(series->name, "weft_topic_publisher_uses_trees") == 0 && is_listed(listing, topic))
+		json_object_set_new(row_of(rows, series, "publisher", topic), "route",
+				    json_string(series->value > 0 ? "trees" : "shortest"));
 }
 
 /* A problem names no node. It goes to the host's publishers that lag, or to a row of its own if its publisher is closing. */
@@ -167,15 +170,16 @@ static json_t *to_list(const json_t *before, json_t *after, double seconds)
 
 static void print_table(const json_t *list)
 {
-	json_t *table = table_new("TOPIC\tROLE\tHOST\tNODE\t>MESSAGES/s\t>BYTES/s\t>LAG\t>MISSED\tPROBLEM");
+	json_t *table = table_new("TOPIC\tROLE\tHOST\tNODE\t>MESSAGES/s\t>BYTES/s\t>LAG\t>MISSED\tROUTE\tPROBLEM");
 	const json_t *row;
 	size_t i;
 
 	json_array_foreach(list, i, row)
-		table_row(table, "%s\t%s\t%s\t%s\t%lld\t%lld\t%lld\t%lld\t%s", text_field(row, "topic"),
+		table_row(table, "%s\t%s\t%s\t%s\t%lld\t%lld\t%lld\t%lld\t%s\t%s", text_field(row, "topic"),
 			  text_field(row, "role"), text_field(row, "host"), text_field(row, "node"),
 			  integer_field(row, "messages_per_s"), integer_field(row, "bytes_per_s"),
-			  integer_field(row, "lag"), integer_field(row, "missed"), text_field(row, "problem"));
+			  integer_field(row, "lag"), integer_field(row, "missed"), text_field(row, "route"),
+			  text_field(row, "problem"));
 	table_print(table, 0);
 }
 

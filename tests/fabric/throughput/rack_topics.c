@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Topics with blocking subscribers. Each host runs one shard of a bridge, and publishes and subscribes in it, so the hops through
- * shared memory are left out. There is no overlay: a stream has at most seven hosts, since more would take the broadcast tree.
+ * Topics, whose subscribers block unless a flow's user points to a depth. Each host runs one shard of a bridge, and publishes and subscribes in it, so the hops through
+ * shared memory are left out. There is no overlay, so all frames take direct links.
  */
 #include "rack.h"
 #include "topic/bridge.h"
@@ -36,6 +36,13 @@ static bool publish(struct topic_core *core, struct topic_rack_host *host)
 	return true;
 }
 
+static void count_missed(const struct topic_rack_host *host, const struct topic_subscription *subscription,
+			 uint64_t missed)
+{
+	WEFT_ASSERT(subscription->depth);
+	rack.flows[subscription - host->subscriptions][host->published.from].received += missed;
+}
+
 static unsigned int run_application(struct topic_endpoint *endpoint)
 {
 	struct topic_rack_host *host = WEFT_CONTAINER_OF(endpoint, struct topic_rack_host, shard.endpoint);
@@ -46,8 +53,11 @@ static unsigned int run_application(struct topic_endpoint *endpoint)
 
 	while ((at = weft_list_pop_front(&core->ready)))
 		while ((message = weft__topic_take(core, WEFT_CONTAINER_OF(at, struct topic_subscription, in_ready)))) {
-			WEFT_ASSERT(message->data);
-			rack_receive(host->published.from, message->data, message->len_bytes);
+			if (message->data)
+				rack_receive(host->published.from, message->data, message->len_bytes);
+			else
+				count_missed(host, WEFT_CONTAINER_OF(at, struct topic_subscription, in_ready),
+					     message->missed);
 			count++;
 		}
 	while (host->stream && publish(core, host))
@@ -67,10 +77,13 @@ static void skip_review(struct weft_work_item *item, unsigned int events)
 
 static void open_shard(unsigned int index)
 {
+	static struct topic_transport transport;
 	struct topic_rack_host *host = hosts[index] = calloc(1, sizeof *host);
 	struct topic_endpoint *endpoint;
 
 	WEFT_ASSERT(host);
+	transport = weft__topic_direct_transport;
+	transport.broadcast = NULL;
 	endpoint = &host->shard.endpoint;
 	host->published.from = index;
 	host->bridge.endpoint.node = endpoint->node = rack.nodes[index];
@@ -82,7 +95,7 @@ static void open_shard(unsigned int index)
 	pthread_mutex_init(&host->bridge.lock, NULL);
 	host->shard.bridge = endpoint->bridge = &host->bridge;
 	host->shard.hosts = (struct topic_hosts){.endpoint = endpoint,
-						 .transport = &weft__topic_direct_transport,
+						 .transport = &transport,
 						 .on_down = weft__topic_direct_disconnect};
 	host->shard.is_running = true;
 	WEFT_ASSERT(weft__topic_endpoint_start(endpoint) == 0 && weft__topic_direct_open(&host->bridge) == 0);
@@ -106,6 +119,7 @@ static struct topic_peer *add_peer(unsigned int index, unsigned int other)
 	weft__topic_hosts_update(&hosts[index]->shard.hosts, &member);
 	peer = weft__topic_host_find(&hosts[index]->shard.hosts, member.id);
 	peer->reach = TOPIC_REACH_DIRECT;
+	peer->incarnation = 1; /* as if it had sent something directly, so that no frame is relayed */
 	return &peer->peer;
 }
 
@@ -118,13 +132,15 @@ static void subscribe(struct rack_flow *flow)
 	struct topic_peer *peer = add_peer(flow->from, flow->to);
 	struct weft__encoder interest = topic_frame(core, TOPIC_INTEREST, 0, 1);
 
-	WEFT_ASSERT(rack.c->pattern == RACK_FAN_IN || !topic_prefers_broadcast(core, rack.c->peers));
-	add_peer(flow->to, flow->from);
+	for (unsigned int other = 0; other <= rack.c->peers; other++)
+		if (other != flow->to)
+			add_peer(flow->to, other);
+	subscription->depth = flow->user ? *(const unsigned int *)flow->user : 0;
 	memcpy(subscription->pattern, rack.names[flow->from], sizeof rack.names[0]);
 	subscription->is_in_place = true;
 	WEFT_ASSERT(weft__topic_subscribe(topic_endpoint_core(&to->shard.endpoint), subscription));
 	weft__encode_uint(&interest, false, 1); /* no query */
-	weft__encode_uint(&interest, TOPIC_DEMAND_BLOCKING - TOPIC_DEMAND_DROPPING, 1);
+	weft__encode_uint(&interest, subscription->depth ? 0 : TOPIC_DEMAND_BLOCKING - TOPIC_DEMAND_DROPPING, 1);
 	weft__encode_bytes(&interest, subscription->pattern, strlen(subscription->pattern) + 1);
 	weft__topic_receive(core, peer, interest.buffer, interest.len_bytes);
 	WEFT_ASSERT(from->stream || weft__topic_publisher_open(core, subscription->pattern, &from->stream) == 0);

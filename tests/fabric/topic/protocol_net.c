@@ -10,6 +10,7 @@ struct frame {
 	struct weft_list link;
 	struct weft_loan *loan;
 	uint64_t id, word;
+	bool is_packet; /* of a tree; id is its tag */
 	size_t len_bytes;
 	uint8_t bytes[];
 };
@@ -79,6 +80,7 @@ static int send_frame(const struct topic_route *route, const void *bytes, size_t
 	net.offers += ((const uint8_t *)bytes)[TOPIC_HEADER_BYTES - 1] == TOPIC_OFFER;
 	net.host_frames += peer->zone == TOPIC_ZONE_HOSTS;
 	net.direct_bytes += peer->zone == TOPIC_ZONE_HOSTS ? len_bytes : 0;
+	LINK_OF(peer)->data_bytes += ((const uint8_t *)bytes)[TOPIC_HEADER_BYTES - 1] <= TOPIC_FRAGMENT ? len_bytes : 0;
 	transmit(LINK_OF(peer), bytes, len_bytes);
 	return 0;
 }
@@ -105,6 +107,31 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	return 0;
 }
 
+static bool has_direct_link(const struct topic_route *route)
+{
+	return !LINK_OF(route->peer)->is_indirect;
+}
+
+/* A direct link keeps the order, but loses packets when it breaks. */
+static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t word, struct iovec data,
+		       struct weft_loan *loan)
+{
+	struct net_link *link = LINK_OF(route->peer);
+	struct frame *frame;
+
+	if (link->queued >= LINK_FRAMES || link->is_indirect)
+		return -WEFT_EAGAIN;
+	link->data_bytes += data.iov_len;
+	net.tree_bytes += data.iov_len;
+	if (is_faulty(link))
+		return 0;
+	frame = enqueue(link, loan ? weft_loan_data(loan) : data.iov_base ?: "", data.iov_len);
+	frame->is_packet = true;
+	frame->id = tag;
+	frame->word = word;
+	return 0;
+}
+
 static int broadcast(const struct topic_route *any, const void *bytes, size_t len_bytes)
 {
 	struct net_link *links = net.links[LINK_OF(any->peer)->from];
@@ -124,6 +151,29 @@ static const struct topic_transport overlay = {.send = send_frame,
 					       .send_control = send_control,
 					       .broadcast = broadcast};
 
+static const struct topic_transport with_trees = {.send = send_frame,
+						  .send_control = send_control,
+						  .has_direct_link = has_direct_link,
+						  .send_packet = send_packet,
+						  .broadcast = broadcast};
+
+void net_enable_trees(unsigned int host)
+{
+	net.has_trees[host] = true;
+	for (unsigned int other = 0; other < net.hosts; other++)
+		net.links[host][other].peer.transport = &with_trees;
+}
+
+static void deliver_packet(struct net_link *back, struct frame *frame)
+{
+	struct topic_core *core = net.cores[back->from];
+	struct topic_relay *relay = back->is_up ? weft__topic_relay_find(core, &back->peer, frame->id) : NULL;
+
+	if (relay)
+		weft__topic_relay_packet(core, relay, frame->id, frame->word,
+					 (struct iovec){frame->bytes, frame->len_bytes}, NULL);
+}
+
 /* Hands over up to count frames; they are lost if the receiver doesn't know the sender. */
 static void deliver(struct net_link *link, uint64_t count)
 {
@@ -134,11 +184,13 @@ static void deliver(struct net_link *link, uint64_t count)
 		struct frame *frame = WEFT_CONTAINER_OF(at, struct frame, link);
 
 		link->queued--;
-		if (frame->len_bytes && frame->bytes[TOPIC_HEADER_BYTES - 1] == net.lost_type) {
+		if (!frame->is_packet && frame->len_bytes && frame->bytes[TOPIC_HEADER_BYTES - 1] == net.lost_type) {
 			free(frame);
 			continue;
 		}
-		if (back->is_up && frame->loan)
+		if (frame->is_packet)
+			deliver_packet(back, frame);
+		else if (back->is_up && frame->loan)
 			weft__topic_receive_block(net.cores[link->to], &back->peer, frame->id, frame->word,
 						  (struct iovec){weft_loan_data(frame->loan),
 								 weft_loan_len(frame->loan)},
@@ -176,7 +228,10 @@ void net_set_link(unsigned int from, unsigned int to, bool is_up)
 	} else if (topic_is_away(&link->peer)) {
 		weft__topic_peer_resume(net.cores[from], &link->peer, link->starts != net.starts[to]);
 	} else {
-		link->peer = (struct topic_peer){.transport = is_overlay ? &overlay : &local,
+		link->peer = (struct topic_peer){.transport = !is_overlay           ? &local
+							      : net.has_trees[from] ? &with_trees
+										    : &overlay,
+						 .id = to + 1,
 						 .zone = is_overlay ? TOPIC_ZONE_HOSTS : TOPIC_ZONE_LOCAL,
 						 .member = is_overlay ? &"abcdefghijkl"[to] : NULL,
 						 .kind = has_grace(link) && !is_overlay ? TOPIC_PEER_BRIDGE

@@ -24,6 +24,8 @@ struct net_link {
 	bool is_up;
 	bool has_tail; /* its sender has given a reader up, and left the end on the control path */
 	bool has_lost_close, is_resync_due;
+	bool is_indirect;    /* the topology allows no direct link */
+	uint64_t data_bytes; /* that were sent on it, without broadcasts */
 };
 
 struct net {
@@ -33,6 +35,9 @@ struct net {
 	struct weft_random random;
 	unsigned int hosts;
 	double fault_rate;
+	bool has_had_faults;           /* set by a test that ends them while frames are on their way */
+	bool has_trees[NET_HOSTS_MAX]; /* set by net_enable_trees; the other hosts are as released ones */
+	uint64_t tree_bytes;
 	struct topic_core *cores[NET_NODES];
 	bool is_stopped[NET_NODES];
 	unsigned int starts[NET_NODES];
@@ -52,6 +57,8 @@ uint64_t net_close(void);
 void net_step(void);
 /* Sets whether `from` knows `to`. */
 void net_set_link(unsigned int from, unsigned int to, bool is_up);
+/* Before the host has streams. */
+void net_enable_trees(unsigned int host);
 void net_kill(unsigned int node);
 void net_start(unsigned int node);
 

@@ -57,7 +57,7 @@ static void check_trace(const struct weft_topic_message *message)
 	const struct weft_trace_context expected = trace_of(message->sequence);
 
 	CU_ASSERT_FATAL(message->trace ? memcmp(message->trace, &expected, sizeof expected) == 0
-				       : message->sequence % TRACED_EVERY || net.fault_rate > 0);
+				       : message->sequence % TRACED_EVERY || net.fault_rate > 0 || net.has_had_faults);
 }
 
 static void check(struct sink *sink, const struct weft_topic_message *message)

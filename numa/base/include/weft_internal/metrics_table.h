@@ -108,7 +108,8 @@
 	X(PUBLISHER, queue, "weft_topic_queue_messages", "", "Length of the queue at the last publish, history included.") \
 	X(PUBLISHER, subscribers, "weft_topic_subscribers", "", "Subscribers of a publisher, on all hosts.") \
 	X(PUBLISHER, lag, "weft_topic_publisher_lag_messages", "", \
-	  "Messages that the slowest blocking subscriber has not taken.")
+	  "Messages that the slowest blocking subscriber has not taken.") \
+	X(PUBLISHER, uses_trees, "weft_topic_publisher_uses_trees", "", "1 while its messages go down trees of hosts.")
 
 /* Counted in place. The topic is the subscriber's pattern. */
 #define WEFT__SUBSCRIBER_METRICS(X) \

@@ -1,0 +1,43 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A topic reaches many hosts at the speed of a simulated link, whatever one of them does."""
+import json
+import os
+import subprocess
+
+import pytest
+from harness import BUILD
+
+pytestmark = pytest.mark.ci
+SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
+KIB, MIB = 1 << 10, 1 << 20
+
+
+def full(*values):
+    return pytest.param(*values, marks=pytest.mark.full)
+
+
+def probe(fault, hosts, size, warm_up_us, span_us, mtu=9000):
+    command = BUILD / "tests/fabric/throughput/fan_out_probe", fault, hosts, size, mtu, warm_up_us, span_us, SEED
+    result = json.loads(subprocess.run(list(map(str, command)), check=True, stdout=subprocess.PIPE).stdout)
+    print(*command[1:], result)
+    assert result["wrong"] == 0
+    return result
+
+
+@pytest.mark.parametrize("hosts, size, mtu, warm_up_us, span_us", [
+    (4, 16 * KIB, 1500, 2000, 1000), (10, KIB, 9000, 2000, 1000), full(10, 16 * KIB, 1500, 2000, 1000),
+    full(100, 16 * KIB, 9000, 2000, 1000), full(4, MIB, 1500, 12000, 6000), full(10, 8 * MIB, 9000, 14000, 8000),
+    full(100, MIB, 9000, 12000, 3000)])
+def test_the_slowest_host_gets_most_of_its_link(hosts, size, mtu, warm_up_us, span_us):
+    assert probe("none", hosts, size, warm_up_us, span_us, mtu)["gbits"] >= 75
+
+
+@pytest.mark.parametrize("fault, size, warm_up_us", [full("idle", 16 * KIB, 2000), ("slow", 4 * KIB, 30000),
+                                                     full("slow", 16 * KIB, 60000), full("slow", MIB, 150000)])
+def test_a_slow_host_that_does_not_block_slows_nobody(fault, size, warm_up_us):
+    assert probe(fault, 4, size, warm_up_us, 4000)["gbits"] >= 80
+
+
+@pytest.mark.full
+def test_the_others_pause_briefly_when_a_relay_dies():
+    assert probe("dead", 4, 16 * KIB, 15000, 55000)["pause_us"] <= 50000
