@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Measures topics beside a plain channel and NATS with TLS, on four hosts with the shipped settings."""
+"""Measures topics beside a plain channel and NATS with TLS, on hosts with the shipped settings."""
 import json
 import statistics
 import time
@@ -12,14 +12,39 @@ from runner import WEFT, Run
 HOSTS = range(4)
 LATENCY_GAP_US = 500
 SESSIONS = 8
+FAN_OUT_HOSTS, FAN_OUT_MBITS, FAN_OUT_BYTES = range(9), 100, 16384
 
 
-def transfer(run: Run, group: Group, system: str, hosts: Sequence[int], count: int, gap_us: int = 0) -> float:
+def nats_env(group: Group, host: int) -> dict[str, str]:
+    """A subscriber uses its own host's server, if there is one."""
+    return {"NATS_URL": f"tls://{address_of(host)}:4222"} if (group.directory / f"nats{host}.conf").exists() else {}
+
+
+def start_nats(group: Group, hosts: Sequence[int]) -> None:
+    """A server on each of these hosts, with TLS to clients and to each other."""
+    certificate, servers = str(Programs(group).certificate()), []
+    tls = {"cert_file": certificate, "key_file": certificate}
+    routes = [f"nats://{address_of(host)}:6222" for host in hosts]
+    for host in hosts:
+        settings: dict[str, object] = {"listen": f"{address_of(host)}:4222", "max_pending": 1 << 30, "tls": tls}
+        if len(hosts) > 1:
+            settings["write_deadline"] = "60s"
+            settings["cluster"] = {"name": "benchmark", "listen": f"{address_of(host)}:6222", "routes": routes,
+                                   "tls": tls | {"ca_file": certificate, "insecure": True}}
+        (path := group.directory / f"nats{host}.conf").write_text(json.dumps(settings, indent=1))
+        servers.append(group.start("nats-server", "-c", path, host=host))
+    expect(servers, "Server is ready")
+    group.env["NATS_URL"] = f"tls://{address_of(0)}:4222"
+
+
+def transfer(run: Run, group: Group, system: str, hosts: Sequence[int], count: int, gap_us: int = 0,
+             size: int = 64) -> float:
     """From the first host to the others, in million messages per second or, with a gap, in microseconds."""
     count //= 100 if run.is_smoke else 1
-    command = run.build / "perf/topic-driver", system, 64, count, gap_us
-    subscribers = [group.start(*command, host=host) for host in hosts[1:]]
+    command = run.build / "perf/topic-driver", system, size, count, gap_us
+    subscribers = [group.start(*command, host=host, env=nats_env(group, host)) for host in hosts[1:]]
     expect(subscribers, "ready")
+    time.sleep(0.5 * (system == "nats"))  # so that other servers know of the subscriptions
     publisher = group.start(*command, len(subscribers), host=hosts[0])
     expect(subscribers, "latency")
     for process in publisher, *subscribers:
@@ -34,16 +59,26 @@ def transfer(run: Run, group: Group, system: str, hosts: Sequence[int], count: i
 
 def remote(run: Run, group: Group) -> None:
     group.add_members(len(HOSTS))
-    settings, tls = group.directory / "nats.conf", str(Programs(group).certificate())
-    settings.write_text(json.dumps({"listen": f"{address_of(0)}:4222", "max_pending": 1 << 30,
-                                    "tls": {"cert_file": tls, "key_file": tls}}, indent=1))
-    expect([group.start("nats-server", "-c", settings, host=0)], "Server is ready")
-    group.env["NATS_URL"] = f"tls://{address_of(0)}:4222"
+    start_nats(group, [0])
     systems = {"NATS": "nats", WEFT: "topic"}.items()
     run.add("topics", "64 B topic rate to 3 hosts", "million/s",
             {name: transfer(run, group, system, HOSTS, 1_000_000) for name, system in systems}, at_least=5)
     run.add("topics", "64 B one-way latency to 3 hosts", "µs",
             {name: transfer(run, group, system, HOSTS, 2000, LATENCY_GAP_US) for name, system in systems}, at_most=0.5)
+
+
+def fan_out(run: Run, group: Group) -> None:
+    """Each host's uplink is limited, so the copies that the busiest one sends decide the rate."""
+    if run.round:
+        return
+    group.add_members(len(FAN_OUT_HOSTS))
+    start_nats(group, FAN_OUT_HOSTS)
+    time.sleep(3)  # so that the servers have their routes
+    for host in FAN_OUT_HOSTS:
+        group.limit_rate(host, "eth0", FAN_OUT_MBITS)
+    run.add("topics", f"16 KiB topic rate to 8 hosts, on links of {FAN_OUT_MBITS} Mb/s", "Mb/s",
+            {name: 8 * FAN_OUT_BYTES * transfer(run, group, system, FAN_OUT_HOSTS, count, size=FAN_OUT_BYTES)
+             for name, system, count in (("a NATS cluster", "nats", 500), (WEFT, "topic", 2000))})
 
 
 def local(run: Run, group: Group) -> None:
@@ -81,7 +116,7 @@ def memory(run: Run, group: Group) -> None:
     run.add("topics", "memory per quiet topic", "KiB", {WEFT: most_mib * 1024 / (SESSIONS * each)}, at_most=2)
 
 
-PARTS = {"remote": remote, "local": local, "memory": memory}
+PARTS = {"remote": remote, "fan-out": fan_out, "local": local, "memory": memory}
 
 
 def measure(run: Run) -> None:

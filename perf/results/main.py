@@ -115,7 +115,8 @@ def main() -> int:
             Pages(load(root / RESULTS), root).write()
         elif arguments.check is None:
             if not arguments.no_build:
-                subprocess.run(["cmake", "--build", build, "--target", "product", "rack_probe"], check=True)
+                targets = "product", "rack_probe", "fan_out_probe"
+                subprocess.run(["cmake", "--build", build, "--target", *targets], check=True)
             is_complete = measure_all(arguments.only or list(BENCHMARKS), build, root, arguments.scale)
         pages = Pages(load(root / RESULTS), root)
         for difference in pages.differences(arguments.check or pages.texts):
