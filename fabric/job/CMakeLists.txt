@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # Parallel jobs: libweft-job.so. libpmix is loaded at run time, so only its header is needed here.
-add_library(weft_job_objects OBJECT bootstrap.c collectives.c job.c launcher.c network.c peers.c pmi1.c pmix.c progress.c
-            linear.c reduce.c requests.c ring.c slurm.c transfer.c tree.c)
+add_library(weft_job_objects OBJECT bootstrap.c collectives.c group.c group_link.c group_receive.c job.c launcher.c network.c
+            peers.c pmi1.c pmix.c progress.c linear.c reduce.c requests.c ring.c slurm.c transfer.c tree.c)
 # The reductions ask to be vectorized. Clang warns where it cannot do that, as under a sanitizer.
 set_source_files_properties(reduce.c PROPERTIES COMPILE_OPTIONS
                             "-fopenmp-simd;-fno-trapping-math;$<$<C_COMPILER_ID:Clang>:-Wno-pass-failed>")

@@ -69,13 +69,26 @@ static void take_secret(struct bootstrap *bootstrap, const char *hex)
 		bootstrap->key[i] = (uint8_t)strtoul((char[]){hex[2 * i], hex[2 * i + 1], 0}, NULL, 16);
 }
 
+void weft__job_place_rank(struct weft_job *job, unsigned int rank, const struct job_host *host)
+{
+	unsigned int end = job->host_count;
+
+	while (end > 0 && job->hosts[end - 1].id != host->id)
+		end--;
+	if (end == 0) {
+		end = ++job->host_count;
+		job->hosts[end - 1] = *host;
+	}
+	/* For now the position is that within the host, and host_begin counts ranks. */
+	job->peers[rank] =
+		(struct job_peer){.job = job, .host = end - 1, .position = job->host_begin[end]++, .root_rank = rank};
+}
+
 static int take_host(void *user, unsigned int rank, char *value)
 {
 	struct bootstrap *bootstrap = user;
-	struct weft_job *job = bootstrap->job;
 	const char *version = strsep(&value, ","), *id_text = strsep(&value, ","), *name = strsep(&value, ",");
-	unsigned int host = job->host_count;
-	uint64_t id;
+	struct job_host host;
 
 	if (strcmp(version, VERSION) != 0 || !is_hex(id_text, WORD_DIGITS) || !name ||
 	    (rank == 0 && !is_hex(value, SECRET_WORDS * WORD_DIGITS)))
@@ -85,20 +98,13 @@ static int take_host(void *user, unsigned int rank, char *value)
 		take_secret(bootstrap, value);
 		explicit_bzero(value, strlen(value));
 	}
-	id = strtoull(id_text, NULL, 16);
-	while (host > 0 && job->hosts[host - 1].id != id)
-		host--;
-	if (host == 0) {
-		host = ++job->host_count;
-		job->hosts[host - 1].id = id;
-		snprintf(job->hosts[host - 1].name, sizeof job->hosts->name, "%s", name);
-	}
-	/* For now the position is that within the host, and host_begin counts ranks. */
-	job->peers[rank] = (struct job_peer){.job = job, .host = host - 1, .position = job->host_begin[host]++};
+	host.id = strtoull(id_text, NULL, 16);
+	snprintf(host.name, sizeof host.name, "%s", name);
+	weft__job_place_rank(bootstrap->job, rank, &host);
 	return 0;
 }
 
-static void sort_by_host(struct weft_job *job)
+void weft__job_sort_by_host(struct weft_job *job)
 {
 	for (unsigned int host = 0; host < job->host_count; host++)
 		job->host_begin[host + 1] += job->host_begin[host];
@@ -140,7 +146,7 @@ static int exchange_hosts(struct bootstrap *bootstrap)
 		rc = exchange(bootstrap, value, take_host);
 	explicit_bzero(value, sizeof value);
 	if (rc == 0)
-		sort_by_host(bootstrap->job);
+		weft__job_sort_by_host(bootstrap->job);
 	return rc;
 }
 
@@ -272,13 +278,8 @@ static void exchange_failure(struct bootstrap *bootstrap)
 	weft_error_scope_end(&scope, 0);
 }
 
-int weft__job_bootstrap(struct weft_job *job, const struct weft_job_opts *opts)
+int weft__job_allocate_ranks(struct weft_job *job)
 {
-	struct bootstrap bootstrap = {.job = job};
-	int rc;
-
-	job->rank = job->launcher.rank;
-	job->size = job->launcher.size;
 	job->peers = calloc(job->size, sizeof *job->peers);
 	job->order = calloc(job->size, sizeof *job->order);
 	job->hosts = calloc(job->size, sizeof *job->hosts);
@@ -286,7 +287,19 @@ int weft__job_bootstrap(struct weft_job *job, const struct weft_job_opts *opts)
 	job->scratch = malloc(2 * JOB_CHUNK_BYTES);
 	if (!job->peers || !job->order || !job->hosts || !job->host_begin || !job->scratch)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a job of %u ranks", job->size);
-	rc = exchange_hosts(&bootstrap);
+	return 0;
+}
+
+int weft__job_bootstrap(struct weft_job *job, const struct weft_job_opts *opts)
+{
+	struct bootstrap bootstrap = {.job = job};
+	int rc;
+
+	job->rank = job->launcher.rank;
+	job->size = job->launcher.size;
+	rc = weft__job_allocate_ranks(job);
+	if (rc == 0)
+		rc = exchange_hosts(&bootstrap);
 	if (rc == 0 && (rc = open_node(&bootstrap, opts)) < 0)
 		exchange_failure(&bootstrap);
 	explicit_bzero(bootstrap.key, sizeof bootstrap.key);

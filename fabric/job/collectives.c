@@ -98,8 +98,15 @@ int weft__job_first_barrier(struct weft_job *job)
 
 	/* The header stays that of a plain barrier, so a rank of 0.3.0 drops the features and sends none. */
 	call.signature -= len_bytes;
-	job->features = JOB_FEATURE_RING;
+	job->features = JOB_FEATURE_RING | JOB_FEATURE_GROUPS;
 	return reduce_chunk(&call, &job->features, len_bytes, 1, intersect);
+}
+
+int weft__job_group_barrier(struct weft_job *group, uint64_t hash)
+{
+	const struct collective call = call_of(group, JOB_GROUP_BARRIER, 0, hash);
+
+	return reduce_chunk(&call, group->scratch, 0, 0, NULL);
 }
 
 int weft__job_final_barrier(struct weft_job *job)

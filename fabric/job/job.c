@@ -2,7 +2,7 @@
 /*
  * Opening and closing a job, and what it knows of ranks and hosts.
  */
-#include "job/job_private.h"
+#include "job/group.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -30,6 +30,21 @@ static int read_timeout(uint64_t *timeout_ns)
 	return 0;
 }
 
+void weft__job_free(struct weft_job *job)
+{
+	for (unsigned int rank = 0; !weft__job_is_group(job) && job->peers && rank < job->size; rank++)
+		free(job->peers[rank].addresses);
+	free(job->launcher.name);
+	free(job->spare_segments);
+	free(job->rank_of_root);
+	free(job->scratch);
+	free(job->host_begin);
+	free(job->hosts);
+	free(job->order);
+	free(job->peers);
+	free(job);
+}
+
 static void destroy(struct weft_job *job)
 {
 	if (job->node) {
@@ -37,19 +52,13 @@ static void destroy(struct weft_job *job)
 		job->state = JOB_CLOSED;
 		weft_timer_cancel(job->worker, &job->notify_timer);
 		weft_work_cancel(job->worker, &job->abort);
+		weft_work_cancel(job->worker, &job->interrupt);
 		weft__job_requests_close(job);
+		weft__group_links_stop(job);
 		weft_node_close(&job->node);
 	}
-	for (unsigned int rank = 0; job->peers && rank < job->size; rank++)
-		free(job->peers[rank].addresses);
-	free(job->launcher.name);
-	free(job->segments);
-	free(job->scratch);
-	free(job->host_begin);
-	free(job->hosts);
-	free(job->order);
-	free(job->peers);
-	free(job);
+	weft__group_links_free(job);
+	weft__job_free(job);
 }
 
 static int join(struct weft_job *job, const struct weft_job_opts *opts)
@@ -90,6 +99,24 @@ void weft_job_set_timeout(struct weft_job *job, uint64_t timeout_ns)
 	job->deadline_ns = WEFT_NEVER;
 }
 
+struct weft_job *weft__job_new(void)
+{
+	struct weft_job *job = calloc(1, sizeof *job);
+
+	if (!job) {
+		weft_set_error(WEFT_ENOMEM, "no memory for a job");
+		return NULL;
+	}
+	job->root = job;
+	atomic_init(&job->references, 1);
+	job->failed_rank = WEFT_JOB_ANY_RANK;
+	job->timeout_ns = WEFT_NEVER;
+	job->abort.run = on_abort;
+	weft_list_init(&job->followers);
+	weft_timer_init(&job->notify_timer, weft__job_on_notify_timer, job);
+	return job;
+}
+
 int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 {
 	struct weft_error_scope scope;
@@ -101,14 +128,10 @@ int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 		rc = read_timeout(&full.timeout_ns);
 	if (rc < 0)
 		return rc;
-	job = calloc(1, sizeof *job);
+	job = weft__job_new();
 	if (!job)
-		return weft_set_error(WEFT_ENOMEM, "no memory for a job");
-	job->failed_rank = WEFT_JOB_ANY_RANK;
-	job->timeout_ns = WEFT_NEVER;
+		return -WEFT_ENOMEM;
 	job->skips_final_barrier = full.skip_final_barrier;
-	job->abort.run = on_abort;
-	weft_timer_init(&job->notify_timer, weft__job_on_notify_timer, job);
 	weft_error_scope_begin(&scope);
 	rc = weft_error_scope_end(&scope, join(job, &full));
 	if (rc == 0) {
@@ -129,6 +152,8 @@ static int finish(struct weft_job *job)
 	weft_job_set_timeout(job, WEFT_NEVER);
 	if (weft_work_cancel(job->worker, &job->abort))
 		on_abort(&job->abort, 1);
+	if (weft__job_is_group(job))
+		return weft__group_finish(job);
 	/* The others take the news that this rank is closing to mean that all its messages have arrived. */
 	while (job->state == JOB_RUNNING &&
 	       weft_flush(job->worker, weft_worker_renew_now(job->worker) + FLUSH_STEP_NS, NULL, 0) == -WEFT_ETIMEDOUT)
@@ -158,27 +183,43 @@ static void flush_final_barrier(struct weft_job *job)
 			return;
 }
 
+static void close_node(struct weft_job *root)
+{
+	weft__job_progress_stop(root);
+	if (root->launcher.ops->finalize)
+		root->launcher.ops->finalize(&root->launcher);
+	if (root->has_finished)
+		flush_final_barrier(root);
+	destroy(root);
+}
+
 int weft_job_close(struct weft_job **job)
 {
+	struct weft_job *closed = *job, *root;
 	struct weft_error_scope scope;
 	int rc;
 
-	if (!*job)
+	if (!closed)
 		return 0;
-	if (weft_worker_forked((*job)->worker)) {
-		*job = NULL;
-		return weft_set_error(WEFT_EFORK, "the job belongs to the parent process");
-	}
-	weft__job_progress_stop(*job);
-	rc = finish(*job);
-	weft_error_scope_begin(&scope);
-	if ((*job)->launcher.ops->finalize)
-		(*job)->launcher.ops->finalize(&(*job)->launcher);
-	if (rc == 0)
-		flush_final_barrier(*job);
-	destroy(*job);
-	weft_error_scope_end(&scope, 0);
 	*job = NULL;
+	root = closed->root;
+	if (weft_worker_forked(closed->worker))
+		return weft_set_error(WEFT_EFORK, "the job belongs to the parent process");
+	/* pairs with the fetch_sub below */
+	if (atomic_load_explicit(&root->references, memory_order_acquire) == 1)
+		weft__job_progress_stop(root);
+	weft__job_acquire(closed);
+	rc = finish(closed);
+	closed->has_finished = rc == 0;
+	weft_error_scope_begin(&scope);
+	weft__job_requests_close(closed);
+	weft__job_leave(closed, 0);
+	if (closed != root)
+		weft__job_free(closed);
+	/* pairs with itself in the other threads that close, whose use of the root must be over */
+	if (atomic_fetch_sub_explicit(&root->references, 1, memory_order_acq_rel) == 1)
+		close_node(root);
+	weft_error_scope_end(&scope, 0);
 	return rc;
 }
 
@@ -223,7 +264,7 @@ const char *weft_job_host_name(const struct weft_job *job, unsigned int rank)
 
 const char *weft_job_launcher(const struct weft_job *job)
 {
-	return job->launcher.ops->name;
+	return job->root->launcher.ops->name;
 }
 
 unsigned int weft_job_failed_rank(const struct weft_job *job)
@@ -234,5 +275,5 @@ unsigned int weft_job_failed_rank(const struct weft_job *job)
 struct weft_node *weft_job_node(struct weft_job *job)
 {
 	weft_job_worker(job);
-	return job->node;
+	return job->root->node;
 }

@@ -3,7 +3,7 @@
  * Senders to other ranks, and the news that a rank is closing or has failed. Two ranks that talk watch each other over the
  * control channel. A failure is flooded over those links, which include the tree of the collectives and so reach every rank.
  */
-#include "job/job_private.h"
+#include "job/group.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -43,6 +43,10 @@ void weft__job_notify(struct weft_job *job)
 {
 	bool done = true;
 
+	if (weft__job_is_group(job)) {
+		weft__group_notify(job);
+		return;
+	}
 	for (unsigned int rank = 0; rank < job->size; rank++)
 		done &= notify_peer(&job->peers[rank]);
 	if (done)
@@ -75,11 +79,21 @@ void weft__job_fail(struct weft_job *job, enum job_failure failure, unsigned int
 		set_failure(job, failure, rank, job->rank);
 }
 
+void weft__job_take_failure(struct weft_job *job, uint64_t failure, uint64_t ranks)
+{
+	if (failure < JOB_FAILURE_COUNT && (uint32_t)ranks < job->size)
+		set_failure(job, (enum job_failure)failure, (uint32_t)ranks, (unsigned int)(ranks >> 32));
+}
+
 static void announce(struct weft_job *job)
 {
 	uint64_t deadline_ns = weft_worker_renew_now(job->worker) + ANNOUNCE_NS;
 
 	job->failure_announced = true;
+	if (weft__job_is_group(job)) {
+		weft__group_flush(job, deadline_ns);
+		return;
+	}
 	if (job->launcher.ops->report_failure)
 		job->launcher.ops->report_failure(&job->launcher, job->failed_rank);
 	while (weft_timer_is_set(&job->notify_timer) && weft_worker_now(job->worker) < deadline_ns)
@@ -112,15 +126,14 @@ int weft__job_failure_error(struct weft_job *job)
 static void on_control(struct weft_rx *rx, void *user)
 {
 	struct weft_job *job = user;
-	unsigned int from = weft_job_rank_of(job, rx->peer), failed_rank = (uint32_t)rx->immediate;
-	uint64_t failure = rx->tag >> 32;
+	unsigned int from = weft_job_rank_of(job, rx->peer);
 
 	if (from == WEFT_JOB_ANY_RANK)
 		return;
 	if (rx->tag == JOB_CLOSING)
 		job->peers[from].closing = true;
-	else if ((uint32_t)rx->tag == JOB_FAILED && failure < JOB_FAILURE_COUNT && failed_rank < job->size)
-		set_failure(job, (enum job_failure)failure, failed_rank, (unsigned int)(rx->immediate >> 32));
+	else if ((uint32_t)rx->tag == JOB_FAILED)
+		weft__job_take_failure(job, rx->tag >> 32, rx->immediate);
 }
 
 static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, void *user)
@@ -151,16 +164,16 @@ static void on_sender_event(struct weft_sender *sender, enum weft_sender_event e
 		weft__job_fail(peer->job, JOB_RANK_UNREACHABLE, rank_of(peer));
 }
 
-static int open_sender(struct weft_job *job, struct weft_channel *channel, unsigned int rank,
-		       const struct weft_sender_opts *opts, struct weft_sender **out)
+int weft__job_open_sender(struct weft_job *root, struct weft_channel *channel, unsigned int rank,
+			  const struct weft_sender_opts *opts, struct weft_sender **out)
 {
 	char name[WEFT_NAME_MAX + 1];
 	int rc = 0;
 
-	snprintf(name, sizeof name, "%s%u", job->prefix, rank);
-	if (job->peers[rank].addresses)
-		rc = weft_node_set_peer(job->node, name, job->peers[rank].addresses);
-	return rc < 0 ? rc : weft_sender_open(job->worker, channel, name, opts, out);
+	snprintf(name, sizeof name, "%s%u", root->prefix, rank);
+	if (root->peers[rank].addresses)
+		rc = weft_node_set_peer(root->node, name, root->peers[rank].addresses);
+	return rc < 0 ? rc : weft_sender_open(root->worker, channel, name, opts, out);
 }
 
 int weft__job_connect(struct job_peer *peer, enum job_channel channel)
@@ -169,13 +182,18 @@ int weft__job_connect(struct job_peer *peer, enum job_channel channel)
 	struct weft_job *job = peer->job;
 	int rc = 0;
 
+	if (weft__job_is_group(job)) {
+		weft__group_connect(peer);
+		return 0;
+	}
 	if (!peer->senders[JOB_CONTROL]) {
-		rc = open_sender(job, job->channels[JOB_CONTROL], rank_of(peer), &opts, &peer->senders[JOB_CONTROL]);
+		rc = weft__job_open_sender(job, job->channels[JOB_CONTROL], rank_of(peer), &opts,
+					   &peer->senders[JOB_CONTROL]);
 		if (job->state != JOB_RUNNING)
 			weft__job_notify(job);
 	}
 	if (rc == 0 && !peer->senders[channel])
-		rc = open_sender(job, job->channels[channel], rank_of(peer), &opts, &peer->senders[channel]);
+		rc = weft__job_open_sender(job, job->channels[channel], rank_of(peer), &opts, &peer->senders[channel]);
 	return rc;
 }
 
@@ -185,7 +203,7 @@ int weft_job_sender_open(struct weft_job *job, struct weft_channel *channel, uns
 	int rc = weft__job_check_rank(job, rank);
 
 	weft_job_worker(job);
-	return rc < 0 ? rc : open_sender(job, channel, rank, opts, out);
+	return rc < 0 ? rc : weft__job_open_sender(job->root, channel, job->peers[rank].root_rank, opts, out);
 }
 
 unsigned int weft_job_rank_of(const struct weft_job *job, const char *peer)
@@ -194,16 +212,19 @@ unsigned int weft_job_rank_of(const struct weft_job *job, const char *peer)
 	unsigned long rank;
 	char *end;
 
-	if (strncmp(peer, job->prefix, JOB_PREFIX_BYTES - 1) != 0 || *digits < '0' || *digits > '9')
+	if (strncmp(peer, job->root->prefix, JOB_PREFIX_BYTES - 1) != 0 || *digits < '0' || *digits > '9')
 		return WEFT_JOB_ANY_RANK;
 	rank = strtoul(digits, &end, 10);
-	return *end || rank >= job->size ? WEFT_JOB_ANY_RANK : (unsigned int)rank;
+	if (*end || rank >= job->root->size)
+		return WEFT_JOB_ANY_RANK;
+	return weft__job_is_group(job) ? job->rank_of_root[rank] : (unsigned int)rank;
 }
 
 int weft__job_channels_open(struct weft_job *job)
 {
 	static const char *const names[JOB_CHANNEL_COUNT] = {"weft.job.control", "weft.job.collectives",
-							     "weft.job.messages", "weft.job.requests"};
+							     "weft.job.messages", "weft.job.requests",
+							     "weft.job.groups"};
 	int rc = 0;
 
 	for (unsigned int i = 0; rc == 0 && i < JOB_CHANNEL_COUNT; i++)
@@ -220,5 +241,5 @@ int weft__job_channels_open(struct weft_job *job)
 		if (rc == 0)
 			weft_op_cancel(op);
 	}
-	return rc;
+	return rc < 0 ? rc : weft__group_links_open(job);
 }

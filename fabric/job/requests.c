@@ -18,7 +18,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define CHECK_NS (SECOND_NS / 10)
-#define KIND_SHIFT 56
 #define REQUEST_OF(at) WEFT_CONTAINER_OF(at, struct weft_job_request, link)
 
 /* What a request sends or awaits next. */
@@ -49,7 +48,6 @@ struct job_requests {
 	uint64_t polls;
 	struct {
 		uint64_t blocked_in; /* the last poll in which its window was full */
-		bool has_left;       /* its node is gone, and all its messages have been handled */
 	} ranks[];
 };
 
@@ -57,6 +55,7 @@ struct job_requests {
 static void complete(struct weft_job_request *request, int status)
 {
 	request->job->requests->count--;
+	request->job->root->request_count--;
 	request->status = status;
 	if (status < 0)
 		snprintf(request->error, sizeof request->error, "%s", weft_last_error());
@@ -133,11 +132,8 @@ static void receive_chunk(struct weft_job_request *request, const struct weft_rx
 					request->rank, request->len_bytes, request->size_bytes));
 }
 
-static void on_message(struct weft_rx *rx, void *user)
+void weft__job_on_request(struct weft_job *job, uint64_t kind, unsigned int rank, const struct weft_rx *rx)
 {
-	struct weft_job *job = user;
-	uint64_t kind = rx->tag >> KIND_SHIFT;
-	unsigned int rank = (unsigned int)(rx->tag >> 32) % JOB_SIZE_MAX;
 	struct weft_job_request *request;
 
 	if (!job->requests || kind >= KIND_COUNT || rank >= job->size)
@@ -153,6 +149,11 @@ static void on_message(struct weft_rx *rx, void *user)
 		receive_chunk(request, rx);
 }
 
+static void on_message(struct weft_rx *rx, void *user)
+{
+	weft__job_on_request(user, rx->tag >> JOB_REQUEST_KIND_SHIFT, (unsigned int)(rx->tag >> 32) % JOB_SIZE_MAX, rx);
+}
+
 /* ---- sending, and the worker's other callbacks ---- */
 
 /* Sends the request's next message, or as much of its data as the window takes. */
@@ -161,8 +162,9 @@ static int send_next(struct weft_job_request *request)
 	do {
 		size_t len = request->kind == DATA ? MIN(request->len_bytes - request->done_bytes, JOB_CHUNK_BYTES) : 0;
 		int rc = weft__job_send_chunk(&request->job->peers[request->rank], JOB_REQUESTS,
-					      (uint64_t)request->kind << KIND_SHIFT | request->tag, request->len_bytes,
-					      len ? request->data + request->done_bytes : NULL, len);
+					      (uint64_t)request->kind << JOB_REQUEST_KIND_SHIFT | request->tag,
+					      request->len_bytes, len ? request->data + request->done_bytes : NULL,
+					      len);
 
 		if (rc < 0)
 			return rc;
@@ -179,6 +181,8 @@ static unsigned int poll_requests(void *user)
 
 	if (requests->count && job->state == JOB_FAILED)
 		fail_all(requests, weft__job_failure_error(job));
+	if (!requests->count) /* so that idle groups add nothing to a turn */
+		weft_worker_remove_poller(job->worker, &requests->poller);
 	requests->polls++;
 	WEFT_LIST_FOR_EACH(at, &requests->sending) {
 		struct weft_job_request *request = REQUEST_OF(at);
@@ -213,8 +217,8 @@ static void on_peer(enum weft_peer_event event, const struct weft_peer *peer, vo
 	struct weft_job *job = user;
 	unsigned int rank = weft_job_rank_of(job, peer->name);
 
-	if (event != WEFT_PEER_CAME && job->requests && rank != WEFT_JOB_ANY_RANK)
-		job->requests->ranks[rank].has_left = true;
+	if (event != WEFT_PEER_CAME && rank != WEFT_JOB_ANY_RANK)
+		job->peers[rank].has_left = true;
 }
 
 /* A closing rank starts no more requests, but serves the matched ones until it has left. */
@@ -224,8 +228,7 @@ static void fail_orphans(struct weft_job *job, struct weft_list *list)
 		struct weft_job_request *request = REQUEST_OF(at);
 		bool is_matched = request->is_send ? request->kind == DATA : request->kind != RTS;
 
-		if (is_matched ? job->requests->ranks[request->rank].has_left
-			       : weft__job_is_closing(job, request->rank)) {
+		if (is_matched ? job->peers[request->rank].has_left : weft__job_is_closing(job, request->rank)) {
 			weft_list_remove(at);
 			complete(request, weft__job_closing_error(job, request->rank));
 		}
@@ -253,8 +256,12 @@ static void on_start(struct weft_work_item *item, unsigned int events)
 							: take(&job->requests->unexpected, request->rank, request->tag);
 
 	(void)events;
-	if (!job->requests->count++)
+	job->root->request_count++;
+	if (!job->requests->count++) {
 		weft_timer_set(job->worker, &job->requests->timer, weft_worker_now(job->worker) + CHECK_NS);
+		weft_worker_remove_poller(job->worker, &job->requests->poller);
+		weft_worker_add_poller(job->worker, &job->requests->poller);
+	}
 	if (rts)
 		clear_to_send(request, rts->rank, rts->len_bytes);
 	else
@@ -275,8 +282,9 @@ int weft__job_requests_open(struct weft_job *job)
 		weft_list_init(&requests->awaiting[kind]);
 	requests->poller =
 		(struct weft_poller){.poll = poll_requests, .arm = arm_nothing, .disarm = arm_nothing, .user = job};
-	weft_worker_add_poller(job->worker, &requests->poller);
 	weft_timer_init(&requests->timer, on_timer, job);
+	if (weft__job_is_group(job))
+		return 0;
 	weft_channel_handle(job->channels[JOB_REQUESTS], on_message, job);
 	weft_channel_on_peer(job->channels[JOB_REQUESTS], on_peer, job);
 	return 0;
@@ -301,11 +309,6 @@ void weft__job_requests_close(struct weft_job *job)
 	job->requests = NULL;
 }
 
-bool weft__job_has_requests(const struct weft_job *job)
-{
-	return job->requests && job->requests->count;
-}
-
 /* ---- the application's threads ---- */
 
 static int start(struct weft_job *job, const struct weft_job_request *arguments, struct weft_job_request **out)
@@ -328,7 +331,7 @@ static int start(struct weft_job *job, const struct weft_job_request *arguments,
 	sem_init(&request->completed, 0, 0);
 	*out = request;
 	weft_work_post(job->worker, &request->start, 1);
-	weft__progress_hand_over(&job->progress);
+	weft__progress_hand_over(&job->root->progress);
 	return 0;
 }
 

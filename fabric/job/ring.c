@@ -20,6 +20,7 @@
 struct job_ring {
 	struct job_transfer transfer;
 	struct job_reduction vector;
+	char *segments; /* 2 * DEPTH_MAX buffers */
 	size_t segment_max_bytes;
 	size_t depth, steps, block_segments;
 	size_t sent, received, total; /* messages */
@@ -40,8 +41,7 @@ static size_t split(size_t count, size_t parts, size_t index)
 /* A reduce-scatter has no room for partial results in its output, so they wait in 2 * depth buffers. */
 static char *buffer_of(const struct job_ring *ring, size_t number)
 {
-	return ring->transfer.job->segments +
-	       (ring->vector.scatters ? number % (2 * ring->depth) : 0) * ring->segment_max_bytes;
+	return ring->segments + (ring->vector.scatters ? number % (2 * ring->depth) : 0) * ring->segment_max_bytes;
 }
 
 /* The segment in a message of the rank `from`, which is this one or the previous one. */
@@ -78,23 +78,21 @@ static weft_recv_fn on_segment;
 static int post_receive(struct job_ring *ring)
 {
 	struct job_transfer *transfer = &ring->transfer;
-	struct weft_job *job = transfer->job;
 	struct ring_segment segment;
 
-	if (!transfer->receiving || transfer->op)
+	if (!transfer->receiving || weft__job_is_posted(transfer))
 		return 0;
 	if (ring->vector.scatters && ring->received >= ring->sent + ring->depth)
 		return 0; /* the buffer's partial result has not been sent yet */
 	segment = segment_of(ring, transfer->from, ring->received);
-	return weft_recv_post(job->worker, job->channels[JOB_COLLECTIVES],
-			      needs_reducing(ring, &segment) ? buffer_of(ring, ring->received) : segment.result,
-			      segment.len_bytes, (uint64_t)transfer->from << 32, UINT64_MAX, on_segment, ring,
-			      &transfer->op);
+	return weft__job_post_receive(transfer,
+				      needs_reducing(ring, &segment) ? buffer_of(ring, ring->received) : segment.result,
+				      segment.len_bytes, on_segment);
 }
 
 static void on_segment(struct weft_op *op, int status, const struct weft_received *message, void *user)
 {
-	struct job_ring *ring = user;
+	struct job_ring *ring = WEFT_CONTAINER_OF(user, struct job_ring, transfer);
 	struct job_transfer *transfer = &ring->transfer;
 	struct ring_segment segment = segment_of(ring, transfer->from, ring->received);
 
@@ -148,14 +146,21 @@ int weft__job_ring(struct weft_job *job, uint64_t signature, const struct job_re
 	};
 	size_t segments = howmany(howmany(reduction->count, job->size) * reduction->element_bytes,
 				  ring.segment_max_bytes);
+	char **spare = &job->root->spare_segments;
+	int rc;
 
 	WEFT_ASSERT(job->size > 1 && segments > 0);
 	ring.depth = MIN(segments, DEPTH_MAX);
 	ring.block_segments = howmany(segments, ring.depth) * ring.depth;
 	ring.total = ring.block_segments * ring.steps;
-	if (!job->segments && !(job->segments = malloc(2 * DEPTH_MAX * ring.segment_max_bytes))) {
+	ring.segments = *spare ? *spare : malloc(2 * DEPTH_MAX * NETWORK_SEGMENT_BYTES);
+	*spare = NULL;
+	if (!ring.segments) {
 		weft__job_fail(job, JOB_RANK_GAVE_UP, job->rank);
 		return weft_set_error(WEFT_ENOMEM, "no memory for the buffers of a reduction");
 	}
-	return weft__job_transfer(job, &ring.transfer);
+	rc = weft__job_transfer(job, &ring.transfer);
+	free(*spare); /* of another group's ring, which ran meanwhile */
+	*spare = ring.segments;
+	return rc;
 }

@@ -4,7 +4,7 @@
  * tag, and the message's length plus the signature as its immediate. Chunks that come before their receive wait within the
  * sender's window, so a fast rank cannot fill a slow one's memory.
  */
-#include "job/job_private.h"
+#include "job/group.h"
 
 #define CHECK_NS UINT64_C(100000000)
 #define DRAIN_POLLS_MAX 4096
@@ -21,8 +21,11 @@ int weft__job_send_chunk(struct job_peer *peer, enum job_channel channel, uint64
 					   .has_header = true,
 					   .tag = (uint64_t)peer->job->rank << 32 | tag,
 					   .immediate = immediate};
-	int rc = WEFT_LIKELY(peer->senders[channel]) ? 0 : weft__job_connect(peer, channel);
+	int rc;
 
+	if (weft__job_is_group(peer->job))
+		return weft__group_send_chunk(peer, channel, tag, immediate, data, len_bytes);
+	rc = WEFT_LIKELY(peer->senders[channel]) ? 0 : weft__job_connect(peer, channel);
 	if (rc < 0)
 		return rc;
 	rc = weft_send_with(peer->senders[channel], data, len_bytes, &how);
@@ -54,6 +57,19 @@ static int send_chunks(struct job_transfer *transfer)
 		}
 	}
 	return rc == -WEFT_EAGAIN ? 0 : rc;
+}
+
+int weft__job_post_receive(struct job_transfer *transfer, void *buffer, size_t size_bytes, weft_recv_fn *done)
+{
+	struct weft_job *job = transfer->job;
+	bool any = transfer->from == WEFT_JOB_ANY_RANK;
+
+	if (!weft__job_is_group(job))
+		return weft_recv_post(job->worker, job->channels[transfer->channel], buffer, size_bytes,
+				      (uint64_t)transfer->from << 32 | transfer->tag, any ? UINT32_MAX : UINT64_MAX,
+				      done, transfer, &transfer->op);
+	job->posted = (struct job_posted){transfer, buffer, size_bytes, done};
+	return 0;
 }
 
 static int post_receive(struct job_transfer *transfer);
@@ -90,20 +106,36 @@ static int post_receive(struct job_transfer *transfer)
 		rc = weft__job_connect(&job->peers[transfer->from], JOB_CONTROL);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? 0 : rc;
-	return weft_recv_post(job->worker, job->channels[transfer->channel],
-			      room ? (char *)transfer->buffer + offset : NULL, room,
-			      (uint64_t)transfer->from << 32 | transfer->tag, any ? UINT32_MAX : UINT64_MAX, on_chunk,
-			      transfer, &transfer->op);
+	return weft__job_post_receive(transfer, room ? (char *)transfer->buffer + offset : NULL, room, on_chunk);
 }
 
-static int step(struct job_transfer *transfer)
+static int step_once(struct job_transfer *transfer)
 {
 	int rc;
 
 	if (transfer->step)
 		return transfer->step(transfer);
 	rc = transfer->sending ? send_chunks(transfer) : 0;
-	return rc == 0 && transfer->receiving && !transfer->op ? post_receive(transfer) : rc;
+	return rc == 0 && transfer->receiving && !weft__job_is_posted(transfer) ? post_receive(transfer) : rc;
+}
+
+static int step(struct job_transfer *transfer)
+{
+	struct weft_job *job = transfer->job;
+	int rc;
+
+	do
+		rc = step_once(transfer);
+	while (rc == 0 && job->posted.transfer && weft__group_match(job) && job->state != JOB_FAILED);
+	return rc;
+}
+
+/* The transfer's own thread repeats a step that fails, and so gets its error. */
+static bool is_over(void *argument)
+{
+	struct job_transfer *transfer = argument;
+
+	return transfer->job->state == JOB_FAILED || step(transfer) < 0 || (!transfer->sending && !transfer->receiving);
 }
 
 /* Only connected ranks say that they are closing, so this connects to the first that may still send. */
@@ -141,7 +173,7 @@ static int timed_out(const struct job_transfer *transfer)
 	const struct weft_job *job = transfer->job;
 	unsigned int rank = transfer->receiving ? transfer->from : transfer->to;
 
-	if (job->timeout_ns == WEFT_NEVER)
+	if (job->timeout_ns == WEFT_NEVER && !weft__job_is_group(job))
 		return weft__job_timed_out(&job->launcher);
 	if (rank == WEFT_JOB_ANY_RANK)
 		return weft_set_error(WEFT_ETIMEDOUT, "rank %u timed out waiting for a message", job->rank);
@@ -197,6 +229,7 @@ static __attribute__((cold)) int abandon(struct job_transfer *transfer, int rc)
 
 	weft_error_scope_begin(&scope);
 	transfer->receiving = false;
+	job->posted.transfer = NULL;
 	if (transfer->op)
 		weft_op_cancel(transfer->op);
 	while (transfer->op)
@@ -217,7 +250,7 @@ int weft__job_transfer(struct weft_job *job, struct job_transfer *transfer)
 		int rc = step(transfer);
 
 		if (rc == 0 && (transfer->sending || transfer->receiving) && job->state != JOB_FAILED) {
-			weft_worker_turn(job->worker, job->check_ns);
+			weft__job_turn(job, job->check_ns, is_over, transfer);
 			if (WEFT_UNLIKELY(weft_worker_now(job->worker) >= job->check_ns))
 				rc = check(transfer);
 		}

@@ -154,6 +154,36 @@ def test_the_example(host):
     assert host.run("weft", "run", "-n", 3, BUILD / "apps/examples/pi").stdout.startswith("[0] pi is 3.141592654, by 3")
 
 
+# ---- groups ----
+
+IN_GROUP = {"IN_GROUP": "1"}
+
+
+@pytest.mark.parametrize("scenario", ["everything", "requests"])
+def test_a_group_takes_the_calls_of_a_job(network, app, scenario):
+    a, b = network.host(), network.host()
+    assert outputs(start_step([a, b, a], app, scenario, env=IN_GROUP)) == ["ok\n"] * 3
+
+
+@pytest.mark.parametrize("scenario, size, text, count", [
+    ("kill", 9, "WEFT_EPEERRESET: rank 1 on h0 died", 8), ("differ", 3, "called different", 3),
+    ("skip-broadcast", 3, "called different", 3), ("give-up", 3, "WEFT_EPEERRESET: rank 0 on h0", 3),
+    ("skip-send", 3, "rank 1 on h0 has called weft_job_close", 2)])
+def test_a_group_reports_errors_as_a_job_does(host, app, scenario, size, text, count):
+    said = host.run(*RUN, size, app, scenario, 1, env=IN_GROUP, check=False).stdout
+    assert said.count(text) == count, said
+
+
+@pytest.mark.parametrize("scenarios, last", [(("bystander", "many", "threads"), "ok\n"), (("refusals",), "ok\n"),
+                                             (("failures",), "")])
+@pytest.mark.parametrize("layout", [(0, 0, 0), (0, 1, 0)])
+def test_groups_are_independent(network, program, layout, scenarios, last):
+    hosts = [network.host(), network.host()]
+    rank = program("job_groups", "-lweft-job", "-pthread")
+    ranks = start_step([hosts[number] for number in layout], rank, *scenarios)
+    assert outputs(ranks) == ["ok\n", "ok\n", last]
+
+
 # ---- several hosts ----
 
 def test_ranks_on_three_hosts_in_any_order(network, app):

@@ -72,6 +72,23 @@ WEFT_API void weft_job_set_timeout(struct weft_job *job, uint64_t timeout_ns);
  * Thread: any, before weft_job_close. */
 WEFT_API void weft_job_abort(struct weft_job *job);
 
+/* ---- groups ---- */
+
+#define WEFT_JOB_GROUP_ID_MAX 0xfffffffu
+
+/*
+ * Opens a group: a job that consists of the listed ranks of this one, numbered in the order of the list. Only they call it, all with
+ * the same id and list, and it returns when all have, or at deadline_ns on CLOCK_MONOTONIC. id is at least 1, and greater than that
+ * of each group that the caller has tried to open on this node. Groups without a common rank may have the same id.
+ *
+ * A group takes all calls of a job. It shares the job's node, links and options, but has its own messages, timeout and failure. In a
+ * threaded job, different threads may wait in different groups at once. The node closes with the last of the job and its groups.
+ * Borrows ranks. The caller owns the result, and closes it with weft_job_close. Errors: -WEFT_EINVAL, -WEFT_ENOMEM, -WEFT_ETIMEDOUT,
+ * -WEFT_ENOTSUP (a rank runs an older weft), and those of weft_job_barrier. Thread: owner; in a threaded job any, before weft_job_close.
+ */
+WEFT_API int weft_job_open_group(struct weft_job *job, uint32_t id, const unsigned int *ranks, unsigned int count,
+				 uint64_t deadline_ns, struct weft_job **out);
+
 /* ---- ranks and hosts ---- */
 
 /* Return this process's rank, and the number of ranks. Thread: any. */

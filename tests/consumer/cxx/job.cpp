@@ -19,7 +19,8 @@ static void call_custom_job()
 	const struct iovec data = {&mine, sizeof mine}, buffer = {&got[4], sizeof mine};
 	struct weft_job_request *send, *receive;
 	struct weft_job_opts opts;
-	struct weft_job *job;
+	struct weft_job *job, *group;
+	const unsigned int rank = 0;
 
 	weft_job_opts_init(&opts, sizeof opts);
 	opts.exchange = exchange;
@@ -38,6 +39,7 @@ static void call_custom_job()
 	REQUIRE(weft_job_wait(&send, WEFT_NEVER, nullptr) == 0 && weft_job_wait(&receive, WEFT_NEVER, nullptr) == 0);
 	for (int32_t value : got)
 		REQUIRE(value == mine);
+	REQUIRE(weft_job_open_group(job, 1, &rank, 1, WEFT_NEVER, &group) == 0 && weft_job_close(&group) == 0);
 	weft_job_abort(job);
 	REQUIRE(weft_job_close(&job) == -WEFT_EPEERRESET);
 }

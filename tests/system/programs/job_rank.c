@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A rank of a job, for test_job.py: `job_rank SCENARIO [NUMBER]`. It prints "ok" if the scenario and weft_job_close succeed,
- * and otherwise the error, with exit status 1.
+ * and otherwise the error, with exit status 1. With $IN_GROUP, the scenario runs in a group that has the ranks in reverse order.
  */
 #include <signal.h>
 #include <stdio.h>
@@ -439,6 +439,18 @@ static void circulate(unsigned int compute_ms)
 	}
 }
 
+static void replace_by_group(void)
+{
+	unsigned int count = weft_job_size(job), ranks[64];
+	struct weft_job *parent = job;
+
+	EXPECT(count <= 64);
+	for (unsigned int i = 0; i < count; i++)
+		ranks[i] = count - 1 - i;
+	must(weft_job_open_group(parent, 1, ranks, count, WEFT_NEVER, &job));
+	must(weft_job_close(&parent));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
@@ -472,6 +484,8 @@ int main(int argc, char **argv)
 	if (scenarios[i].run == circulate)
 		weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
 	must(weft_job_open(&opts, &job));
+	if (getenv("IN_GROUP"))
+		replace_by_group();
 	rank = weft_job_rank(job);
 	size = weft_job_size(job);
 	scenarios[i].run(argc > 2 ? (unsigned int)strtoul(argv[2], NULL, 10) : 0);
