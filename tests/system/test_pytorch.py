@@ -12,6 +12,9 @@ from slurm import documented_script, slurm_fixture, two_nodes_fixture  # noqa: F
 
 BIN = BUILD / "conda/pytorch/bin"
 RANK = SOURCE / "tests/system/programs/torch_rank.py"
+# PyTorch allows monitored_barrier only on Gloo, and the other test expects the words of Gloo's timeout message.
+ONLY_ON_GLOO = {"test_monitored_barrier_gloo", "test_monitored_barrier_gloo_rank_0_timeout",
+                "test_monitored_barrier_gloo_subgroup", "test_barrier_timeout_full_group"}
 pytestmark = [pytest.mark.full, pytest.mark.skipif(not BIN.exists(), reason="run ctest -R install_pytorch first")]
 
 
@@ -21,7 +24,8 @@ def env(tmp_path_factory):
     subprocess.run([sys.executable, "-m", "pip", "install", "--no-build-isolation", "--no-index", "--no-deps",
                     f"--config-settings=build-dir={BUILD}", "--target", target, SOURCE], check=True)
     return {"PYTHONPATH": str(target), "PATH": f"{BIN}:{os.environ['PATH']}", "OMP_NUM_THREADS": "1",
-            "GLOO_SOCKET_IFNAME": "eth0", "PYTHONWARNINGS": "ignore::FutureWarning", "PYTHONDONTWRITEBYTECODE": ""}
+            "GLOO_SOCKET_IFNAME": "eth0", "PYTHONWARNINGS": "ignore::FutureWarning", "PYTHONDONTWRITEBYTECODE": "",
+            "TORCH_EXTENSIONS_DIR": str(BUILD / "conda/pytorch/extensions")}
 
 
 @pytest.fixture
@@ -50,6 +54,70 @@ def test_results_are_gloos_with_ranks_interleaved_on_two_hosts(hosts, env):
     assert passed(start_ranks([*hosts, hosts[0]], env, *scenarios)) == [(0, 1)] * 3
 
 
+def test_the_compiler_the_profiler_and_subclasses_need_no_cxx_compiler(hosts, env):
+    ranks = start_ranks(hosts, {**env, "CXX": "false"}, "compiled", "subclasses", "profiled", "changed_timeout")
+    assert passed(ranks) == [(0, 1)] * 2
+
+
+def test_a_backend_for_each_device(hosts, env):
+    ranks = start_ranks(hosts, {**env, "BACKEND": "cpu:weft,cuda:gloo"}, "dispatched", "collectives", "messages",
+                        "callbacks", "compiled", "subclasses", "profiled", "changed_timeout", "training", "subgroups")
+    assert passed(ranks) == [(0, 1)] * 2
+
+
+def test_a_backend_for_each_device_falls_back_without_a_cxx_compiler(hosts, env, tmp_path):
+    env = {**env, "BACKEND": "cpu:weft,cuda:gloo", "CXX": "no-compiler", "TORCH_EXTENSIONS_DIR": str(tmp_path)}
+    ranks = start_ranks(hosts, env, "messages")
+    assert passed(ranks) == [(0, 1)] * 2 and "takes only CPU tensors" in ranks[0].stderr
+
+
+def test_64_groups_take_no_descriptors_and_little_memory(hosts, env):
+    ranks = start_ranks([*hosts, hosts[0]], env, "many_groups")
+    assert passed(ranks) == [(0, 1)] * 3
+
+
+def test_a_rank_needs_one_udp_port(hosts, env):
+    env = {**env, "MASTER_ADDR": "h1", "MASTER_PORT": "29500", "WORLD_SIZE": "2"}
+    ranks = [host.start("python", RANK, "fixed_port",
+                        env={**env, "RANK": str(rank), "WEFT_LISTEN": f"udp:{host.address}:7100"})
+             for rank, host in enumerate(hosts)]
+    assert passed(ranks) == [(0, 1)] * 2
+
+
+FAILING_CHILD = """
+import multiprocessing, sys, torch, torch.distributed as dist
+def main(rank):
+    dist.init_process_group("weft", f"file://{sys.argv[1]}", world_size=2, rank=rank)
+    if rank == 0:
+        dist.recv(torch.ones(1), 1)
+    dist.all_reduce(torch.ones(1), async_op=True)
+    raise KeyError("a mistake in the program")
+ranks = [multiprocessing.get_context("fork").Process(target=main, args=(rank,)) for rank in range(2)]
+for process in ranks:
+    process.start()
+print([process.join() or process.exitcode for process in ranks])
+"""
+
+
+def test_a_child_of_multiprocessing_that_fails_prints_its_traceback(host, env):
+    done = host.run("python", "-c", FAILING_CHILD, host.directory / "store", env=env)
+    assert done.stdout == "[1, 1]\n" and "a mistake in the program" in done.stderr and "rank 1 on " in done.stderr
+
+
+def test_pytorchs_own_tests_pass_where_they_do_on_gloo(host, env):
+    def outcomes(*arguments):
+        suite = host.start("python", RANK.with_name("torch_suite.py"), *arguments,
+                           env={**env, "GLOO_SOCKET_IFNAME": "lo"})
+        assert suite.popen.wait(1200) == 0
+        return dict(re.findall(r"^result (\S+) (\S+)$", suite.stdout, re.MULTILINE))
+
+    weft = outcomes("weft")
+    others = [name for name, outcome in weft.items() if outcome == "failed"]
+    gloo = outcomes("gloo", f"^({'|'.join(others)})$")
+    assert list(weft.values()).count("passed") >= 86
+    assert {name for name in others if gloo[name] == "passed"} == ONLY_ON_GLOO
+
+
 def test_torchrun_on_one_host(hosts, env):
     launcher = hosts[0].start("torchrun", "--standalone", "--nproc-per-node=2", RANK, "collectives", "messages",
                               "callbacks", "restart", env=env)
@@ -63,7 +131,8 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
     assert passed(launchers) == [(0, 1), (0, 2)]
 
 
-@pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1)])
+@pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1),
+                                              ("exception_with_pending_collective", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
     assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
 

@@ -38,7 +38,8 @@ foreach(module weft_dpdk weft_secure weft_ud weft_verbs)
   endif()
 endforeach()
 
-file(GLOB modules CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" weft/*.py weft/py.typed weft_torch/*.py)
+file(GLOB modules CONFIGURE_DEPENDS RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" weft/*.py weft/py.typed weft_torch/*.py
+     weft_torch/*.cpp)
 foreach(module ${modules})
   configure_file(${module} ${module} COPYONLY)
 endforeach()

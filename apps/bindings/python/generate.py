@@ -26,7 +26,7 @@ FUNCTIONS = {
                                    "cache_pin_in_memory",
     "fabric/include/weft/cache_directory.h": "cache_(put_directory|directory_[a-z_]+)",
     "fabric/include/weft/job.h": "job_(open|close|rank|size|send|recv|sendrecv|barrier|broadcast|allgather|allreduce) "
-                                 "job_(opts_init|set_timeout|abort|isend|irecv|wait) "
+                                 "job_(opts_init|open_group|failed_rank|set_timeout|abort|isend|irecv|wait) "
                                  "job_(reduce|reduce_scatter|gather|scatter|alltoall)",
     "core_services/include/weft/value.h": "value_(integer|float|boolean|string|bytes|list|map|free|count|at|key|"
                                           "decode)",

@@ -59,7 +59,7 @@ def build_files(build: Path) -> dict[str, bytes]:
     cmake("--build", build, "--target", "weft_python", "--parallel", str(len(os.sched_getaffinity(0))))
     libraries = [path for path in build.glob("libweft*.so") if not path.is_symlink()] + [*build.glob("libweft*.so.0")]
     package = [path for path in (build / "apps/bindings/python/weft").iterdir() if path.is_file()]
-    backend = (build / "apps/bindings/python/weft_torch").glob("*.py")
+    backend = [path for path in (build / "apps/bindings/python/weft_torch").iterdir() if path.suffix in (".py", ".cpp")]
     return {**{f"weft/{path.name}": relocated(path, build) for path in sorted(package + libraries)},
             **{f"weft_torch/{path.name}": path.read_bytes() for path in sorted(backend)}}
 

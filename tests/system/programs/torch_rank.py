@@ -13,6 +13,7 @@ import torch
 import torch.distributed as dist
 from torch.nn.parallel import DistributedDataParallel
 
+BACKEND = os.environ.get("BACKEND", "weft")
 Op = dist.ReduceOp
 FLOATS = torch.float16, torch.bfloat16, torch.float32, torch.float64
 INTEGERS = torch.int8, torch.uint8, torch.int32, torch.int64, torch.bool
@@ -250,6 +251,130 @@ def timeouts():
     dist.barrier()
 
 
+def changed_timeout():
+    group = dist.new_group(timeout=timedelta(hours=1))
+    dist.barrier()
+    if rank == 0:
+        group.set_timeout(SHORT)
+        with raises(dist.DistBackendError, "timed out"):
+            dist.all_reduce(values(1), group=group)
+    dist.barrier()
+
+
+def descriptor_count():
+    """Without the node's one send-only socket, which its udp driver opens after some amount of traffic."""
+    with open("/proc/net/udp") as table:
+        send_only = {f"socket:[{words[9]}]" for words in map(str.split, table) if words[1].startswith("000000E0:")}
+    return sum(os.path.exists(entry.path) and os.readlink(entry.path) not in send_only
+               for entry in os.scandir("/proc/self/fd"))
+
+
+def resident_mib():
+    with open("/proc/self/status") as lines:
+        return sum(int(line.split()[1]) for line in lines if line.startswith(("VmRSS", "HugetlbPages"))) / 1024
+
+
+def many_groups():
+    tensor, block, groups = torch.ones(size << 18), torch.ones(1 << 18), []
+
+    def add_group():
+        groups.append(dist.new_group())
+        dist.all_to_all_single(torch.zeros(size), torch.ones(size), group=groups[-1])
+        dist.barrier(groups[-1])
+
+    def reduce_much(group):
+        dist.all_reduce(tensor.fill_(1), group=group, async_op=True).wait()
+        dist.reduce_scatter_tensor(block, tensor, group=group)
+        assert block.min() == block.max() == size * size
+
+    add_group()
+    for _ in range(64):  # one group first does the work of all, so that the node's buffers have grown
+        reduce_much(groups[0])
+    dist.barrier()
+    descriptors, mib = descriptor_count(), resident_mib()
+    for _ in range(63):
+        add_group()
+    descriptors = descriptor_count() - descriptors
+    for group in groups:
+        reduce_much(group)
+    mib = resident_mib() - mib
+    print(f"64 groups take {descriptors} descriptors and {mib:.1f} MiB more than one")
+    assert descriptors <= 0 and mib <= 32
+
+
+def fixed_port():
+    """The rank's only UDP port is the one in WEFT_LISTEN, whatever groups it has."""
+    dist.all_reduce(values(300000), group=dist.new_group())
+    with open("/proc/net/udp") as table:
+        ports = {int(line.split()[1].split(":")[1], 16) for line in list(table)[1:]}
+    assert ports == {int(os.environ["WEFT_LISTEN"].split(":")[2])}, ports
+    dist.barrier()
+
+
+def compiled():
+    model = DistributedDataParallel(torch.nn.Linear(4, 4))
+    step = torch.compile(model, backend="aot_eager")
+    for _ in range(3):
+        model.zero_grad()
+        step(torch.full((1, 4), 2.0 * rank)).sum().backward()
+        assert (model.module.weight.grad == size - 1).all()
+
+    @torch.compile(backend="aot_eager", fullgraph=True)
+    def whole(tensor, group):
+        dist.all_reduce(doubled := 2 * tensor)
+        dist.all_reduce(doubled, group=group)
+        return doubled + 1
+
+    @torch.compile(backend="aot_eager")
+    def broken(tensor):
+        dist.broadcast(doubled := 2 * tensor, 0, async_op=True).wait()
+        dist.barrier()
+        return doubled + 1
+
+    assert whole(torch.ones(1), dist.new_group()) == 2 * size * size + 1
+    assert broken(torch.tensor(rank + 1.0)) == 3
+
+
+def parallel_output(group):
+    from torch.distributed.tensor.parallel import ColwiseParallel, RowwiseParallel, parallelize_module
+    torch.manual_seed(0)
+    model = torch.nn.Sequential(torch.nn.Linear(6, 6), torch.nn.Linear(6, 6))
+    parallelize_module(model, dist.DeviceMesh.from_group(group or dist.group.WORLD, "cpu"),
+                       {"0": ColwiseParallel(), "1": RowwiseParallel()})
+    with torch.no_grad():
+        dist.all_gather(rows := [torch.zeros(6) for _ in range(size)], model(torch.randn(3, 6))[-1], group)
+        dist.all_reduce(output := model(torch.randn(3, 6)), group=group)
+    return rows, output + 0
+
+
+def subclasses():
+    from torch.testing._internal.two_tensor import TwoTensor
+    compare(parallel_output, tolerance=1e-5)
+    if BACKEND == "weft":
+        with raises(ValueError, "TwoTensor has no memory of its own"):
+            dist.all_reduce(TwoTensor(values(2), values(2)))
+
+
+def profiled():
+    with torch.profiler.profile(record_shapes=True) as profile:
+        dist.all_reduce(values(5))
+        dist.broadcast(values(3), 0, async_op=True).wait()
+    events = [(event.name, event.input_shapes) for event in profile.events() if event.name.startswith("weft:")]
+    assert events == [("weft:all_reduce", [[5]]), ("weft:broadcast", [[3]])], events
+
+
+def dispatched():
+    """For "cpu:weft,cuda:gloo", since a host without a GPU has no NCCL."""
+    from torch.distributed.tensor.debug import CommDebugMode
+    assert [dist.group.WORLD._get_backend(torch.device(name)).name() for name in ("cpu", "cuda")] == ["weft", "gloo"]
+    with CommDebugMode() as mode:
+        dist.all_reduce(values(1))
+    assert mode.get_total_counts() == 1
+    work = dist.all_reduce(values(1), async_op=True)
+    while not work.is_completed():
+        time.sleep(0.01)
+
+
 def twice_reduced(group, bucket):
     """A hook that waits for a collective in a callback, as PowerSGD's does."""
     def start(tensor):
@@ -334,7 +459,18 @@ def exception():
         dist.barrier()
 
 
-dist.init_process_group("weft")
+def exception_with_pending_collective():
+    try:
+        if rank == 1:
+            dist.all_reduce(values(1), async_op=True)
+            raise KeyError("a mistake in the program")
+        with raises(dist.DistBackendError, "rank 1 on "):
+            dist.recv(values(1), 1)
+    finally:
+        dist.destroy_process_group()
+
+
+dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:
     globals()[scenario]()

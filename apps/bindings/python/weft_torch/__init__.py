@@ -4,6 +4,8 @@
 Every `import torch` runs this through an entry point, so weft's libraries are loaded only for a process group.
 """
 import importlib
+import sys
+import warnings
 from datetime import timedelta
 
 
@@ -12,7 +14,18 @@ def _create_group(store: object, rank: int, size: int, timeout: timedelta) -> ob
     if (version := importlib.import_module("torch").__version__) < (2, 7):
         raise RuntimeError(f"the weft backend needs PyTorch 2.7 or later, not {version}")
     from ._group import ProcessGroupWeft
-    return ProcessGroupWeft(store, rank, size, timeout)
+    # PyTorch does not tell a backend how the program has named it, so that comes from the caller's variables.
+    caller = sys._getframe(1).f_locals
+    if ":" not in (name := str(caller.get("backend"))):
+        return ProcessGroupWeft(store, rank, size, timeout)
+    from ._extension import load
+    if isinstance(extension := load(), Exception):
+        warnings.warn(f'the backend "{name}" acts as "weft", and takes only CPU tensors, because it needs a C++ '
+                      f"compiler and Python's headers: {extension}", stacklevel=2)
+        return ProcessGroupWeft(store, rank, size, timeout)
+    if (group := caller.get("pg")) and group.name() == "undefined":  # PyTorch sets a default only with NCCL
+        group._set_default_backend(group.BackendType.CUSTOM)
+    return extension.wrap(ProcessGroupWeft(store, rank, size, timeout), rank, size)
 
 
 def register() -> None:

@@ -8,12 +8,13 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
 
-from weft._base import at_exit, close_at_exit, ffi, lib
+from weft._base import at_exit, close_at_exit, lib
 
-from ._rendezvous import open_job
+from ._rendezvous import nanoseconds, open_job
 from ._tensors import Tensor, check_dense, pointer
 from ._work import CollectiveWork, FinishedWork, MessageWork, Work, backend_error
 
+_EXIT_GRACE_S = 5
 Operation = Callable[[], None]
 _communicators: set["Communicator"] = set()
 os.register_at_fork(after_in_child=_communicators.clear)
@@ -22,17 +23,17 @@ os.register_at_fork(after_in_child=_communicators.clear)
 class Communicator:
     def __init__(self, store: Any, rank: int, size: int, timeout: timedelta) -> None:
         try:
-            self.job = open_job(store, rank, size, timeout)
+            self.job, self._close_job = open_job(store, rank, size, timeout)
         except OSError as error:
             raise backend_error(error.strerror or str(error)) from None
         self.timeout = timeout
+        self._applied_timeout: timedelta | None = None
         self._closed = False
         self._queue: deque[tuple[Operation, CollectiveWork]] = deque()  # the first one is running
         self._messages: deque[MessageWork] = deque()
         self._changed = threading.Condition()  # guards the three above, and the end of self.job
         self._running = threading.Lock()  # held during an operation
-        self.thread = threading.Thread(target=self._serve, name="weft-collectives", daemon=True)
-        self.thread.start()
+        self.thread: threading.Thread | None = None  # started by the first asynchronous collective
         _communicators.add(self)
         if _close_all not in at_exit:
             close_at_exit(_close_all, _close_all)
@@ -45,8 +46,15 @@ class Communicator:
         if function(self.job, *arguments) < 0:
             raise backend_error()
 
+    def apply_timeout(self, timeout: timedelta) -> None:
+        """Only within an operation, for the rest of it."""
+        lib.weft_job_set_timeout(self.job, nanoseconds(timeout))
+        self._applied_timeout = timeout
+
     def _attempt(self, operation: Operation) -> Exception | None:
         try:
+            if self._applied_timeout is not self.timeout:
+                self.apply_timeout(self.timeout)
             operation()
             return None
         except Exception as error:
@@ -65,6 +73,9 @@ class Communicator:
         work = CollectiveWork(outputs, self._progress)
         with self._changed:
             self._check_open()
+            if not self.thread:
+                (thread := threading.Thread(target=self._serve, name="weft-collectives", daemon=True)).start()
+                self.thread = thread
             self._queue.append((operation, work))
             self._changed.notify()
         self._progress(work)
@@ -89,11 +100,6 @@ class Communicator:
             if not self._queue:
                 break
             self._run_next()
-        with self._running, self._changed:
-            job, self.job = self.job, None
-        lib.weft_job_close(ffi.new("struct weft_job **", job))  # each operation has reported its own error
-        self._release_messages(len(self._messages))
-        _communicators.discard(self)
 
     def _release_messages(self, count: int) -> None:
         """Tests up to count requests, in rotation, and drops those that are complete."""
@@ -121,20 +127,43 @@ class Communicator:
             if self.job and self in _communicators:
                 lib.weft_job_abort(self.job)
 
-    def close(self) -> None:
+    def close(self, grace_s: float | None = None) -> None:
         """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
-        if self in _communicators:
-            with self._changed:
-                self._closed = True
-                self._changed.notify()
+        if self not in _communicators:
+            return
+        with self._changed:
+            self._closed = True
+            self._changed.notify()
+        if _is_failing():
+            grace_s = 0  # the other ranks may never join what is pending, because they wait for this one
+        if self.thread:
+            self.thread.join(grace_s)
+        if grace_s is not None and (self._queue or self._running.locked()):
+            self.abort()
+        if self.thread:
             self.thread.join()
+        with self._running, self._changed:
+            job, self.job = self.job, None
+        if job:
+            self._close_job()
+            self._release_messages(len(self._messages))
+            _communicators.discard(self)
+
+
+def _is_failing() -> bool:
+    """Whether an exception is on its way, as in a `finally` block or at the end of a multiprocessing.Process."""
+    error = sys.exception()
+    return bool(error.code) if isinstance(error, SystemExit) else error is not None
 
 
 def _close_all() -> None:
     # Test runners and the interactive prompt also record exceptions, which they have caught.
     trace = getattr(sys, "last_traceback", None)
     is_uncaught = trace and not trace.tb_frame.f_back and not hasattr(sys, "ps1")
+    # Since Python 3.13, a child of multiprocessing gets here without a sign of whether it has failed.
+    processes = sys.modules.get("multiprocessing")
+    may_have_failed = sys.version_info >= (3, 13) and processes and processes.parent_process()
+    for communicator in list(_communicators) if is_uncaught else ():
+        communicator.abort()
     for communicator in list(_communicators):
-        if is_uncaught:
-            communicator.abort()
-        communicator.close()
+        communicator.close(_EXIT_GRACE_S if may_have_failed else None)

@@ -6,7 +6,7 @@ from typing import Any
 from weft._base import lib
 
 from ._communicator import Communicator, Operation
-from ._rendezvous import nanoseconds
+from ._hooks import operation, uncompiled_methods
 from ._tensors import (Tensor, check_blocks, check_dense, concatenated, dist, iovecs, packed, packed_apart, pointer,
                        reduction_of, single, torch, unpack)
 from ._work import Work
@@ -15,8 +15,9 @@ _ANY_RANK = 2**32 - 1
 Tensors = list[Tensor]
 
 
+@uncompiled_methods
 class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
-    """Each group is a job of its own, so groups never wait for each other."""
+    """Either the process group itself, or what backend.cpp forwards to. Groups never wait for each other."""
 
     def __init__(self, store: Any, rank: int, size: int, timeout: timedelta) -> None:
         super().__init__(rank, size)
@@ -37,6 +38,9 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
     def _device_types(self) -> list[Any]:
         return [torch.device("cpu")]
 
+    def set_timeout(self, timeout: timedelta) -> None:
+        self._communicator.timeout = timeout
+
     def shutdown(self) -> None:
         self._communicator.close()
 
@@ -54,8 +58,8 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
 
     def _submit_all(self, operations: list[Operation], outputs: Tensors, opts: Any) -> Work:
         def run() -> None:
-            for operation in operations:
-                operation()
+            for run_one in operations:
+                run_one()
         return self._submit(run, outputs, opts)
 
     # ---- reductions ----
@@ -89,10 +93,12 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         with torch.inference_mode(tensor.is_inference()), torch.no_grad():
             tensor.copy_(total.coalesce())
 
+    @operation("all_reduce")
     def allreduce(self, tensors: Tensors, opts: Any = None) -> Work:
         tensor = single(tensors)
         return self._submit(self._allreduce(tensor, opts), [tensor], opts)
 
+    @operation("all_reduce")
     def allreduce_coalesced(self, tensors: Tensors, opts: Any = None) -> Work:
         return self._submit_all([self._allreduce(tensor, opts) for tensor in tensors], tensors, opts)
 
@@ -107,6 +113,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
                 unpack(result, output, self._size if how.averages else 1)
         return run
 
+    @operation("reduce")
     def reduce(self, tensors: Tensors, opts: Any) -> Work:
         tensor = single(tensors)
         return self._submit(self._reduce(tensor, tensor, self._check_rank(opts.rootRank), opts), [tensor], opts)
@@ -122,6 +129,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
             unpack(result, output, self._size if how.averages else 1)
         return run
 
+    @operation("reduce_scatter", inputs=1)
     def reduce_scatter(self, outputs: Tensors, inputs: list[Tensors], opts: Any = None) -> Work:
         output, blocks = check_dense(single(outputs)), list(single(inputs))
         reduction_of(output, opts)
@@ -133,25 +141,28 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         reductions = [self._reduce(result, block, root, opts) for root, block in enumerate(blocks)]
         return self._submit_all([*reductions, lambda: unpack(result, output)], [output], opts)
 
+    @operation("reduce_scatter", inputs=1)
     def reduce_scatter_single(self, output: Tensor, tensor: Tensor, opts: Any = None) -> Work:
         return self._submit(self._reduce_scatter(output, tensor, opts), [output], opts)
 
+    @operation("reduce_scatter", inputs=1)
     def reduce_scatter_single_coalesced(self, outputs: Tensors, inputs: Tensors, opts: Any = None) -> Work:
         return self._submit_all([self._reduce_scatter(*pair, opts) for pair in zip(outputs, inputs, strict=True)],
                                 outputs, opts)
 
     # ---- the other collectives ----
 
+    @operation("barrier")
     def barrier(self, opts: Any = None) -> Work:
-        job, default = self._communicator.job, self._communicator.timeout
-        timeout = opts.timeout if opts and opts.timeout > timedelta(0) else default
+        timeout = opts.timeout if opts and opts.timeout > timedelta(0) else None
 
         def run() -> None:
-            lib.weft_job_set_timeout(job, nanoseconds(timeout))
+            if timeout:
+                self._communicator.apply_timeout(timeout)
             self._call(lib.weft_job_barrier)
-            lib.weft_job_set_timeout(job, nanoseconds(default))
         return self._submit(run, [], opts)
 
+    @operation("broadcast")
     def broadcast(self, tensors: Tensors, opts: Any = None) -> Work:
         tensor, root = check_dense(single(tensors)), self._root(opts)
 
@@ -185,25 +196,31 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
                 unpack(row, block)
         return run
 
+    @operation("all_gather", inputs=1)
     def all_gather_single(self, output: Tensor, tensor: Tensor, opts: Any = None) -> Work:
         return self._submit(self._allgather_single(output, tensor), [output], opts)
 
+    @operation("all_gather", inputs=1)
     def all_gather_single_coalesced(self, outputs: Tensors, inputs: Tensors, opts: Any = None) -> Work:
         return self._submit_all([self._allgather_single(*pair) for pair in zip(outputs, inputs, strict=True)],
                                 outputs, opts)
 
+    @operation("all_gather", inputs=1)
     def allgather(self, outputs: list[Tensors], inputs: Tensors, opts: Any = None) -> Work:
         blocks = list(single(outputs))
         return self._submit(self._gather(blocks, single(inputs)), blocks, opts)
 
+    @operation("all_gather", inputs=1)
     def allgather_coalesced(self, outputs: list[Tensors], inputs: Tensors, opts: Any = None) -> Work:
         gathers = [self._gather(blocks, tensor) for tensor, *blocks in zip(inputs, *outputs, strict=True)]
         return self._submit_all(gathers, [block for blocks in outputs for block in blocks], opts)
 
+    @operation("gather", inputs=1)
     def gather(self, outputs: list[Tensors], inputs: Tensors, opts: Any = None) -> Work:
         blocks = list(single(outputs)) if outputs else []
         return self._submit(self._gather(blocks, single(inputs), self._root(opts)), blocks, opts)
 
+    @operation("scatter", inputs=1)
     def scatter(self, outputs: Tensors, inputs: list[Tensors], opts: Any = None) -> Work:
         output, blocks, root = check_dense(single(outputs)), list(single(inputs)) if inputs else [], self._root(opts)
         check_blocks(blocks, self._size if root == self._rank else 0, output.dtype, output.numel())
@@ -225,6 +242,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
                 unpack(result, output)
         return run
 
+    @operation("all_to_all", inputs=1)
     def alltoall(self, outputs: Tensors, inputs: Tensors, opts: Any = None) -> Work:
         return self._submit(self._alltoall(list(outputs), list(inputs)), outputs, opts)
 
@@ -233,6 +251,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
             raise ValueError(f"{len(tensor)} rows cannot be divided evenly among {self._size} ranks")
         return list(check_dense(tensor).detach().split(sizes or [len(tensor) // self._size] * self._size))
 
+    @operation("all_to_all", inputs=1)
     def all_to_all_single(self, output: Tensor, tensor: Tensor, output_sizes: list[int], input_sizes: list[int],
                           opts: Any = None) -> Work:
         blocks = self._split(output, list(output_sizes)), self._split(tensor, list(input_sizes))
@@ -245,11 +264,14 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
 
     # ---- send and receive ----
 
+    @operation("send")
     def send(self, tensors: Tensors, rank: int, tag: int) -> Work:
         return self._communicator.start_message(single(tensors), self._check_rank(rank), tag, receives=False)
 
+    @operation("recv")
     def recv(self, tensors: Tensors, rank: int, tag: int) -> Work:
         return self._communicator.start_message(single(tensors), self._check_rank(rank), tag, receives=True)
 
+    @operation("recvAnySource")
     def recv_anysource(self, tensors: Tensors, tag: int) -> Work:
         return self._communicator.start_message(single(tensors), _ANY_RANK, tag, receives=True)

@@ -7,10 +7,16 @@ from typing import Any
 
 from weft._base import NEVER, deadline, decode, ffi, lib
 
+from ._hooks import uncompiled, uncompiled_methods
 from ._tensors import Tensor, dist, packed, torch, unpack
 
 _TERMS = {"weft_job_open": "init_process_group or new_group", "weft_job_close": "destroy_process_group",
           "WEFT_JOB_TIMEOUT": "the group's timeout"}
+
+
+@uncompiled
+def _value(future: Any) -> Any:
+    return future.value()
 
 
 def backend_error(text: str = "") -> Exception:
@@ -22,6 +28,7 @@ def backend_error(text: str = "") -> Exception:
     return error
 
 
+@uncompiled_methods
 class Work(dist.Work):  # type: ignore[misc]
     def __init__(self, outputs: list[Tensor]) -> None:
         super().__init__()
@@ -44,6 +51,7 @@ class Work(dist.Work):  # type: ignore[misc]
         return self._outputs
 
 
+@uncompiled_methods
 class FinishedWork(Work):
     def is_completed(self) -> bool:
         return True
@@ -56,6 +64,7 @@ class FinishedWork(Work):
         return future
 
 
+@uncompiled_methods
 class CollectiveWork(Work):
     def __init__(self, outputs: list[Tensor], progress: Callable[[Work], None]) -> None:
         super().__init__(outputs)
@@ -81,9 +90,10 @@ class CollectiveWork(Work):
 
     def get_future(self) -> Any:
         # C++ takes the argument of set_exception for a result. It sees an error only if a callback raises one.
-        return self._future.then(lambda future: future.value())
+        return self._future.then(_value)
 
 
+@uncompiled_methods
 class MessageWork(Work):
     """A send or a receive, which the C library completes. It must be kept until then, since it holds the memory."""
 
