@@ -12,6 +12,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <weft_internal/node_flags.h>
 
 static void init_lists(struct weft__channels *channels)
 {
@@ -39,7 +40,8 @@ bool weft__channels_init(struct weft__context *context)
 	channels->calls.table = weft__table_new(WEFT__CALLS, sizeof *channels->calls.table);
 	if (!channels->loans.table || !channels->calls.table)
 		return false;
-	if (!context->node->simulation) { /* so that no message waits for a page */
+	/* So that no message waits for a page. */
+	if (!context->node->simulation && !(context->node->opts.flags & WEFT__NODE_LAZY_MEMORY)) {
 		memset(channels->loans.table, 0, WEFT__LOANS * sizeof *channels->loans.table);
 		memset(channels->calls.table, 0, WEFT__CALLS * sizeof *channels->calls.table);
 	}

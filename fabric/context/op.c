@@ -7,6 +7,7 @@
 
 #include <string.h>
 #include <weft/assert.h>
+#include <weft_internal/node_flags.h>
 
 bool weft__ops_init(struct weft__context *context)
 {
@@ -16,7 +17,8 @@ bool weft__ops_init(struct weft__context *context)
 	weft_list_init(&ops->free);
 	ops->free_count = WEFT__OPS;
 	ops->table = weft__table_new(WEFT__OPS, sizeof *ops->table);
-	if (ops->table && !context->node->simulation) /* so that no message waits for a page */
+	/* So that no message waits for a page. */
+	if (ops->table && !context->node->simulation && !(context->node->opts.flags & WEFT__NODE_LAZY_MEMORY))
 		memset(ops->table, 0, WEFT__OPS * sizeof *ops->table);
 	return ops->table;
 }

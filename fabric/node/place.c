@@ -12,7 +12,9 @@
 #include <weft/log.h>
 #include <weft/plan.h>
 #include <weft_internal/claims.h>
+#include <weft_internal/node_flags.h>
 #include <weft_internal/plan_place.h>
+#include <weft_internal/small_arena.h>
 
 /* The NUMA node of a plan's entry, where there are several. */
 static int numa_of(const struct weft_topology *topology, const struct weft_plan_entry *entry)
@@ -199,6 +201,7 @@ int weft__node_open_memory(struct weft_node *node)
 {
 	int numa = node->threads[0].numa;
 	struct weft_arena_opts opts;
+	int rc;
 
 	node->binds = numa < 0 || may_bind(node, numa);
 	for (unsigned int i = 0; !node->binds && i < WEFT__WORKERS_MAX; i++)
@@ -210,7 +213,9 @@ int weft__node_open_memory(struct weft_node *node)
 		opts.data_segment_bytes = opts.max_bytes & ~(((size_t)2 << 20) - 1);
 	opts.pages = node->core.simulation ? WEFT_PAGES_PRIVATE : node->core.opts.pages;
 	opts.numa_node = node->threads[0].numa;
-	return weft_arena_open(&opts, &node->core.arena);
+	rc = weft_arena_open(&opts, &node->core.arena);
+	return rc == 0 && node->core.opts.flags & WEFT__NODE_LAZY_MEMORY ? weft__arena_start_small(node->core.arena)
+									 : rc;
 }
 
 const char *weft_require_name(enum weft_require bit)
@@ -245,7 +250,7 @@ static void look_for_lacks(struct weft_node *node)
 	if (!worker.membarrier)
 		weft__node_degrade(&node->core, WEFT_REQUIRE_SLEEP,
 				   "no membarrier: a sleeping worker may notice a message only after its back-stop");
-	if (arena.small_bytes)
+	if (arena.small_bytes > WEFT__SMALL_CONTROL_BYTES)
 		weft__node_degrade(
 			&node->core, WEFT_REQUIRE_HUGE_PAGES,
 			"shareable memory is on 4 KiB pages: reserve huge pages (vm.nr_hugepages), or Linux 6.1");

@@ -10,6 +10,7 @@
 #include "mem/map_private.h"
 
 #include <string.h>
+#include <weft_internal/small_arena.h>
 
 static bool is_taken(const struct arena_segment *entry, size_t line)
 {
@@ -94,6 +95,13 @@ int weft_arena_carve(struct weft_arena *arena, size_t len_bytes, struct weft_car
 		take(entry, first, count, out);
 	pthread_mutex_unlock(&arena->lock);
 	return rc;
+}
+
+int weft__arena_start_small(struct weft_arena *arena)
+{
+	struct arena_segment *entry;
+
+	return weft__mem_arena_add(arena, WEFT__SMALL_CONTROL_BYTES, arena->opts.numa_node, true, &entry);
 }
 
 void weft_arena_uncarve(struct weft_arena *arena, const struct weft_carving *carving)

@@ -179,7 +179,7 @@ static bool describe(const struct weft__nic_query *query, const struct ifaddrs *
 	nic->speed_mbps = nic->is_hardware ? read_number(nic->name, "speed") : 0; /* a virtual interface makes one up */
 	nic->mtu_bytes = read_number(nic->name, "mtu");
 	nic->has_rdma = has_rdma(nic->name);
-	return true;
+	return !query->filter || query->filter(nic, entry->ifa_name, query->user);
 }
 
 /* ---- choosing ---- */

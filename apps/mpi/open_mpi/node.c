@@ -2,6 +2,7 @@
 /*
  * Opens and closes the rank's node. It takes the same variables as the libfabric provider.
  */
+#include "interface.h"
 #include "job/network.h"
 #include "transport.h"
 
@@ -14,6 +15,8 @@
 #include <sys/epoll.h>
 #include <weft/log.h>
 #include <weft/random.h>
+#include <weft/version.h>
+#include <weft_internal/node_flags.h>
 
 #define SECOND UINT64_C(1000000000)
 #define TAKE_OVER_MS 10
@@ -113,6 +116,9 @@ static int add_address(const char *driver, char listen[WOMPI_ADDRESS_BYTES])
 		snprintf(listen + len, WOMPI_ADDRESS_BYTES - len, "member:");
 		return 0;
 	}
+	/* As in Open MPI, the site's choice for TCP does not limit RDMA. */
+	if (!interface && !strcmp(driver, "udp") && wompi_site_address(listen + len, WOMPI_ADDRESS_BYTES - len))
+		return 0;
 	if (weft__job_choose_interface(driver, interface, listen + len, WOMPI_ADDRESS_BYTES - len) == 0 ||
 	    (!interface && weft__job_choose_interface(driver, "lo", listen + len, WOMPI_ADDRESS_BYTES - len) == 0))
 		return 0;
@@ -208,6 +214,8 @@ static void open_node(const char *listen, bool takes_fastest)
 	wmpi_node_opts_init(&opts);
 	opts.name = wompi.name;
 	opts.listen = listen;
+	if (strverscmp(weft_version(), "0.5") >= 0) /* an older library refuses the flag */
+		opts.flags |= WEFT__NODE_LAZY_MEMORY;
 	rc = takes_fastest ? weft__job_open_fastest(&opts, variable("FI_WEFT_IFACE"), wmpi_is_first_rank(), &wompi.node)
 			   : weft_node_open(&opts, &wompi.node);
 	if (rc < 0 || open_channels() < 0)

@@ -170,14 +170,19 @@ void wompi_peer_fail(struct wompi_peer *peer, int cause)
 	}
 }
 
-/* A process of another job opens its node when it learns of this one, which may be later. */
+/*
+ * A process of another job opens its node when it learns of this one, which may be later. On an overloaded host, a first link can be
+ * reset before anything was sent on it.
+ */
 static void retry_or_fail(struct wompi_queue *queue, int cause)
 {
 	uint64_t now_ns = weft_worker_now(wompi.worker);
 	struct wompi_peer *peer = queue->peer;
+	bool may_pass = cause == -WEFT_EPEERRESET ? peer->is_remote && !peer->was_reached
+						  : cause == -WEFT_ECONNREFUSED && peer->is_of_other_job;
 
 	peer->give_up_ns = peer->give_up_ns ?: now_ns + WMPI_TIMEOUT_NS;
-	if (cause != -WEFT_ECONNREFUSED || !peer->is_of_other_job || queue->is_ready || now_ns > peer->give_up_ns) {
+	if (!may_pass || queue->is_ready || now_ns > peer->give_up_ns) {
 		wompi_peer_fail(peer, cause);
 		return;
 	}

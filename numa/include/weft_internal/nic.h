@@ -40,6 +40,9 @@ struct weft__nic_query {
 	bool needs_ipv6;
 	/* Among equal NICs on one network, takes that nearest to the caller's CPUs. Otherwise all processes get the same. */
 	bool prefers_near;
+	/* If not NULL, only addresses for which it holds. label is the interface's name with any alias, as in "eth0:1". */
+	bool (*filter)(const struct weft__nic *nic, const char *label, const void *user);
+	const void *user;
 };
 
 /* Finds the best address of an interface that is up. Loopback comes last. */
