@@ -4,6 +4,7 @@ import argparse
 import functools
 import json
 import re
+import shutil
 import time
 from pathlib import Path
 
@@ -11,21 +12,24 @@ from groups import CORES, Group, address_of
 from runner import UNPUBLISHED, WEFT, Run
 
 Settings = dict[str, str]
-PARTS = ("one-host/messages", "one-host/start", "one-host/memory",
-         "two-hosts/messages", "two-hosts/start", "two-hosts/applications")
+PARTS = ("one-host/messages", "one-host/start",
+         "two-hosts/messages", "two-hosts/start", "two-hosts/memory", "two-hosts/applications", "two-hosts/solver")
 RANKS = 4, 16, 32
+CAVITY = Path("/usr/share/doc/openfoam-examples/examples/incompressible/icoFoam/cavity/cavity")
 # The labels and units of what each workload returns.
 FIGURES = {"messages": {"8 B round trip": "µs", "16 KiB round trip": "µs", "64 B rate": "million/s",
                         "1 MiB rate": "GB/s", "8 B allreduce": "µs", "1 MiB allreduce": "µs"},
            "start": {"a short job's time": "s", "a short job's memory": "MiB"},
            "memory": {f"memory at {ranks} ranks": "MiB" for ranks in RANKS},
-           "applications": {"LAMMPS melt": "s", "HPCC": "s"}}
+           "applications": {"LAMMPS melt": "s", "HPCC": "s"},
+           "solver": {"OpenFOAM cavity": "s"}}
 # Ratios to the MPI's own transport: at least this for a rate, and at most this for the rest.
 TARGETS = {
     "components": {"8 B round trip": 1.0, "64 B rate": 1.2, "1 MiB rate": 1.0, "8 B allreduce": 0.5,
-                   "a short job's time": 1.3, "a short job's memory": 1.3, "memory at 32 ranks": 2},
+                   "a short job's time": 1.3, "a short job's memory": 1.3},
     "provider": {"8 B round trip": 1.3},
-    "encrypted components": {"8 B round trip": 0.7, "64 B rate": 10, "8 B allreduce": 0.55, "a short job's time": 1.3},
+    "encrypted components": {"8 B round trip": 0.7, "64 B rate": 10, "8 B allreduce": 0.55, "a short job's time": 1.3,
+                             "memory at 32 ranks": 1.5, "LAMMPS melt": 1.0, "OpenFOAM cavity": 0.9},
     "plain components": {"16 KiB round trip": 1.0, "1 MiB rate": 1.1, "1 MiB allreduce": 1.2, "LAMMPS melt": 1.0,
                          "HPCC": 1.0, "a short job's time": 1.3, "a short job's memory": 1.3},
 }
@@ -99,8 +103,31 @@ class Bench:
         return [seconds, *numbers(output)]
 
     def memory(self, settings: Settings) -> list[float]:
-        return [numbers(self.launch(settings, "-n", ranks, self.program, "alltoall")[0])[0]
+        if settings is self.own:  # its ranks on one host would otherwise use TCP
+            settings = {**settings, "OMPI_MCA_btl": "self,vader,tcp"}
+        return [numbers(self.launch(settings, "-H", f"h0:{ranks // 2},{address_of(1)}:{ranks // 2}", "-n", ranks,
+                                    self.program, "alltoall")[0])[0]
                 for ranks in (RANKS[:1] if self.run.is_smoke else RANKS)]
+
+    def solver(self, settings: Settings) -> list[float]:
+        """The wall time of icoFoam, whose conjugate gradients make three small reductions in each iteration."""
+        case, env = self.group.directory / "cavity", {"WM_PROJECT_DIR": "/usr/share/openfoam"}
+        if not case.exists():
+            shutil.copytree(CAVITY, case)
+            for name, old, new in (("blockMeshDict", r"\(20 20 1\)", "(64 64 1)"),
+                                   ("controlDict", r"deltaT .*;", "deltaT 0.001;"),
+                                   ("controlDict", r"endTime +0.5;", f"endTime {0.002 if self.run.is_smoke else 0.2};"),
+                                   ("controlDict", r"writeInterval .*;", "writeInterval 1000;")):
+                (path := case / "system" / name).write_text(re.sub(old, new, path.read_text()))
+            (case / "system/decomposeParDict").write_text(
+                "FoamFile { version 2.0; format ascii; class dictionary; object decomposeParDict; }\n"
+                "numberOfSubdomains 2; method simple; coeffs { n (2 1 1); }\n")
+            for command in "blockMesh", "decomposePar":
+                self.group.run(command, "-case", case, env=env)
+        output, seconds = self.pair({**settings, **env}, "icoFoam", "-parallel", "-case", case)
+        if "Finalising parallel run" not in output:
+            raise RuntimeError(f"icoFoam did not finish: {output[-500:]}")
+        return [seconds]
 
     def applications(self, settings: Settings) -> list[float]:
         """LAMMPS's own time for its loop, and HPCC's wall time."""
@@ -137,7 +164,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 def measure(run: Run) -> None:
     def measure_part(place: str, workload: str) -> None:
-        if not (workload == "memory" and run.round or workload == "applications" and run.options.mpi):
+        if workload == "memory" and (run.round or bench_at(place).is_mpich):
+            return
+        if not (workload in ("applications", "solver") and run.options.mpi):
             bench_at(place).compare(workload)
 
     with Group(run.build) as group:

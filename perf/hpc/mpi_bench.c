@@ -193,7 +193,7 @@ static int run_alltoall(void)
 	in = out + (size_t)ranks * ALLTOALL_BYTES;
 	MPI_Alltoall(out, ALLTOALL_BYTES, MPI_BYTE, in, ALLTOALL_BYTES, MPI_BYTE, MPI_COMM_WORLD);
 	MPI_Barrier(MPI_COMM_WORLD);
-	mib = memory_mib("/proc/self/smaps_rollup", "Pss:");
+	mib = memory_mib("/proc/self/smaps_rollup", "Pss:") + memory_mib("/proc/self/status", "HugetlbPages:");
 	MPI_Allreduce(MPI_IN_PLACE, &mib, 1, MPI_DOUBLE, MPI_SUM, MPI_COMM_WORLD);
 	if (rank == 0)
 		printf("result %f\n", mib / ranks);
