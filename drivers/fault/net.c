@@ -129,6 +129,13 @@ static void net_region_close(struct weft_net *base, const struct weft_driver_reg
 	net_of(base)->below_driver->region_close(net_of(base)->below, region);
 }
 
+static uint32_t rx_capacity_bytes(struct weft_net_port *base)
+{
+	struct fault_net_port *port = weft__fault_net_port_of(base);
+
+	return port->net->below_driver->rx_capacity_bytes(port->below);
+}
+
 /* ---- tables ---- */
 
 static struct fault_net_driver *compose(const struct weft_net_driver *below)
@@ -166,6 +173,7 @@ static struct fault_net_driver *compose(const struct weft_net_driver *below)
 		.payload_least = below->payload_least,
 		.region_open = below->region_open ? net_region_open : NULL,
 		.region_close = below->region_close ? net_region_close : NULL,
+		.rx_capacity_bytes = below->rx_capacity_bytes ? rx_capacity_bytes : NULL,
 	};
 	return made;
 }

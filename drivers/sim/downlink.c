@@ -114,3 +114,31 @@ bool weft__sim_downlink_take(struct weft_sim *sim, struct sim_event *event)
 	event->number = sim->next_number++;
 	return weft__sim_heap_push(&sim->heap, event); /* in the place that it had there */
 }
+
+/* ---- the spine ---- */
+
+int weft__sim_set_leaf(struct weft_sim *sim, const char *name, bool leaf, const struct weft_sim_line *spine)
+{
+	struct sim_host *host = NULL;
+	int rc = find(sim, name, &host);
+
+	if (rc < 0)
+		return rc;
+	host->leaf = leaf;
+	sim->spines[leaf] = *spine;
+	return 0;
+}
+
+bool weft__sim_spine_take(struct weft_sim *sim, struct sim_event *event)
+{
+	bool leaf = event->link->to->leaf;
+	struct sim_passage passage;
+
+	if (!weft__sim_line_take(sim, &sim->spines[leaf], &sim->spine_free_ns[leaf], event->len_bytes, &event->ecn,
+				 &passage))
+		return false;
+	event->has_left_spine = true;
+	event->due_ns = passage.sent_ns;
+	event->number = sim->next_number++;
+	return weft__sim_heap_push(&sim->heap, event);
+}

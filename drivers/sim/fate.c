@@ -25,7 +25,7 @@ static struct sim_event *make(struct sim_link *link, const struct weft_net_tx *p
 	event->link = link;
 	event->len_bytes = len;
 	event->ecn = ecn;
-	event->on_downlink = false;
+	event->on_downlink = event->has_left_spine = false;
 	for (unsigned int i = 0; i < packet->piece_count; i++) {
 		if (packet->pieces[i].len_bytes)
 			memcpy(event->bytes + at, packet->pieces[i].data, packet->pieces[i].len_bytes);
@@ -138,11 +138,17 @@ static void arrive(struct weft_sim *sim, struct sim_event *event)
 		drop(sim, event, &sim->stats.cut);
 	} else if (!port) {
 		drop(sim, event, &sim->stats.nobody);
+	} else if (link->from->leaf != link->to->leaf && !event->has_left_spine) {
+		if (!weft__sim_spine_take(sim, event))
+			drop(sim, event, &sim->stats.queue_full);
 	} else if (link->to->downlink && !event->on_downlink) {
 		if (!weft__sim_downlink_take(sim, event))
 			drop(sim, event, &sim->stats.queue_full);
+	} else if (sim->model.rx_buffer_bytes && port->inbox_bytes + event->len_bytes > sim->model.rx_buffer_bytes) {
+		drop(sim, event, &sim->stats.queue_full);
 	} else {
 		weft__sim_queue_push(&port->inbox, event);
+		port->inbox_bytes += event->len_bytes;
 		sim->waiting++;
 		weft__sim_wake(port->net);
 	}

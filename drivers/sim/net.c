@@ -186,6 +186,7 @@ static void note(struct weft_sim *sim, struct sim_port *port, const struct sim_e
 	sim->stats.delivered_bytes += event->len_bytes;
 	sim->stats.under_way--;
 	sim->waiting--;
+	port->inbox_bytes -= event->len_bytes;
 	port->stats.rx_packets++;
 	port->stats.rx_bytes += event->len_bytes;
 }
@@ -264,6 +265,11 @@ static void port_describe(struct weft_net_port *port, struct weft_net_stats *out
 	*out = port_of(port)->stats;
 }
 
+static uint32_t rx_capacity_bytes(struct weft_net_port *port)
+{
+	return port_of(port)->net->sim->model.rx_capacity_bytes;
+}
+
 const struct weft_net_driver weft__sim_driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "sim",
@@ -283,4 +289,5 @@ const struct weft_net_driver weft__sim_driver = {
 	.describe = port_describe,
 	.degraded = net_degraded,
 	.copies = "each packet once, into the network",
+	.rx_capacity_bytes = rx_capacity_bytes,
 };

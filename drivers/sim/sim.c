@@ -71,6 +71,14 @@ const struct weft_net_driver *weft_sim_driver(struct weft_sim *sim)
 	return &sim->driver;
 }
 
+void weft__sim_set_driver(struct weft_sim *sim, const struct weft__sim_driver_model *model)
+{
+	WEFT_ASSERT(sim->net_count == 0);
+	sim->model = *model;
+	sim->driver.timing = model->timing;
+	sim->driver.caps |= model->caps;
+}
+
 uint64_t weft_sim_next_ns(const struct weft_sim *sim)
 {
 	if (sim->waiting)

@@ -10,6 +10,7 @@
 #include <weft/random.h>
 #include <weft/sim.h>
 #include <weft_internal/hash_table.h>
+#include <weft_internal/sim_model.h>
 
 #define SIM_RX_BURST 32u
 
@@ -23,7 +24,8 @@ struct sim_event {
 	struct sim_event *next; /* in a queue */
 	uint32_t len_bytes;
 	uint8_t ecn;
-	bool on_downlink; /* it has left its link */
+	bool on_downlink;    /* it has left its link */
+	bool has_left_spine; /* or is queued there, until due_ns */
 	_Alignas(8) unsigned char bytes[];
 };
 
@@ -52,6 +54,7 @@ struct sim_host {
 	struct sim_downlink *downlink; /* NULL: all links reach it by themselves */
 	struct weft_sim_line uplink;
 	uint64_t uplink_free_ns;
+	bool leaf;
 };
 
 /* One direction between two hosts. */
@@ -76,6 +79,9 @@ struct weft_sim {
 	uint64_t waiting;       /* in inboxes */
 	struct weft_list woken; /* nets, see weft_sim_next_woken */
 	struct weft_sim_stats stats;
+	struct weft__sim_driver_model model;
+	struct weft_sim_line spines[2]; /* towards each leaf switch */
+	uint64_t spine_free_ns[2];
 };
 
 /* ---- what the driver opens ---- */
@@ -84,6 +90,7 @@ struct sim_port {
 	struct weft_net_port base;
 	struct sim_net *net;
 	struct sim_queue inbox, spent; /* spent: read by the layer above until the next rx */
+	uint64_t inbox_bytes;
 	struct weft_net_stats stats;
 };
 
@@ -131,6 +138,8 @@ bool weft__sim_line_take(struct weft_sim *sim, const struct weft_sim_line *line,
 			 uint8_t *ecn, struct sim_passage *out);
 /* Sends a packet that its link has delivered on to its host; false: there is no room. */
 bool weft__sim_downlink_take(struct weft_sim *sim, struct sim_event *event);
+/* The same for a packet that passes from one leaf switch to the other. */
+bool weft__sim_spine_take(struct weft_sim *sim, struct sim_event *event);
 void weft__sim_downlink_free(struct sim_downlink **downlink);
 
 /* ---- fate.c: what becomes of a packet ---- */

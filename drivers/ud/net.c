@@ -134,6 +134,14 @@ static bool is_loopback(const struct weft_net_address *address)
 	return false;
 }
 
+/* Headers, short packets and the last burst, which the caller still reads, take a quarter of the posted receives. */
+static uint32_t rx_capacity_bytes(struct weft_net_port *base)
+{
+	const struct ud_port *port = weft__ud_port_of(base);
+
+	return port->rx_count / 4 * 3 * (port->stride_bytes - UD_HEADROOM);
+}
+
 static const struct weft_net_driver driver = {
 	.size = sizeof(struct weft_net_driver),
 	.name = "ud",
@@ -161,6 +169,7 @@ static const struct weft_net_driver driver = {
 	.route_refresh = weft__ud_route_refresh,
 	.region_open = weft__ud_region_open,
 	.region_close = weft__ud_region_close,
+	.rx_capacity_bytes = rx_capacity_bytes,
 };
 
 WEFT_NET_DRIVER_MODULE(driver);

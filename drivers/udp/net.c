@@ -112,6 +112,21 @@ static int take_socket(struct udp_net *net, unsigned int index)
 	return weft__udp_group_take(net, index);
 }
 
+/* The kernel charges a socket for the memory of its packets: about 2,304 bytes for 1,472, or less if they were coalesced. */
+static uint32_t read_rx_capacity(int fd)
+{
+	socklen_t len = sizeof(int);
+	int memory_bytes = 0;
+
+	(void)getsockopt(fd, SOL_SOCKET, SO_RCVBUF, &memory_bytes, &len);
+	return (uint32_t)memory_bytes / 8 * 5;
+}
+
+static uint32_t rx_capacity_bytes(struct weft_net_port *base)
+{
+	return weft__udp_port_of(base)->rx_capacity_bytes;
+}
+
 static int port_open(struct weft_net *base, const struct weft_net_port_opts *opts, struct weft_net_port **out)
 {
 	struct udp_net *net = net_of(base);
@@ -133,6 +148,7 @@ static int port_open(struct weft_net *base, const struct weft_net_port_opts *opt
 	port->worker = opts->worker;
 	port->pool = opts->pool;
 	port->fd = net->sockets[opts->index];
+	port->rx_capacity_bytes = read_rx_capacity(port->fd);
 	weft__udp_sender_init(&port->senders[0], port->fd, own_port);
 	weft__udp_sender_init(&port->senders[1], net->takes_all ? net->sockets[net->queue_count] : -1, own_port);
 	port->knock_sender = &port->senders[net->takes_all];
@@ -226,4 +242,5 @@ const struct weft_net_driver weft__udp_driver = {
 	.is_host = weft__ip_address_is_host,
 	.rx_buffer = weft__udp_rx_buffer,
 	.route_spread = weft__udp_route_spread,
+	.rx_capacity_bytes = rx_capacity_bytes,
 };

@@ -120,6 +120,7 @@ struct udp_port {
 	struct weft_pool *pool;
 	struct weft_fd_watch watch;
 	int fd;
+	uint32_t rx_capacity_bytes;
 	/*
 	 * By which packets for port 0 go: fd, or one of their own that receives nothing. The kernel keeps what is for a host that
 	 * does not answer for seconds, out of the socket's buffer. Other nets have a socket for each port, and strangers are at

@@ -321,6 +321,12 @@ const char *weft_sender_cipher(const struct weft_sender *sender)
 	return weft__aead_name((unsigned int)sample.cipher);
 }
 
+bool weft_sender_has_unsent(const struct weft_sender *sender)
+{
+	WEFT__ASSERT_OWNER(sender->context);
+	return sender->status == 0 && weft__link_ends_with_acks(sender->link) && weft__path_has_unsent(sender->path);
+}
+
 const char *weft_sender_stranger(const struct weft_sender *sender)
 {
 	return *sender->stranger ? sender->stranger : NULL;

@@ -12,6 +12,7 @@ struct weft__network;
 struct weft__simulated {
 	struct weft_list in_nodes;
 	struct weft_timer turn; /* when the first of its workers has a timer */
+	uint64_t resumes_ns;    /* it takes no turn before then, like a process that is descheduled */
 };
 
 /* Of node->simulation. */

@@ -118,6 +118,10 @@ static void turn(struct weft_node *node)
 	uint64_t next_ns = WEFT_NEVER, now_ns = weft_clock_now(simulation->clock);
 	unsigned int quiet = 0;
 
+	if (now_ns < node->simulated.resumes_ns) {
+		weft_timer_set(simulation->timers, &node->simulated.turn, node->simulated.resumes_ns);
+		return;
+	}
 	for (unsigned int i = 0; i < ROUNDS_MAX && quiet < QUIET_ROUNDS; i++)
 		quiet = round_of(node, &next_ns) ? 0 : quiet + 1;
 	if (quiet < QUIET_ROUNDS || next_ns <= now_ns)

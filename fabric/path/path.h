@@ -57,6 +57,8 @@ bool weft__path_has_received(struct weft_port *port);
 uint64_t weft__path_packet_count(struct weft_port *port);
 /* Whether the port has recently sent urgent messages. */
 bool weft__path_is_low_latency(struct weft_port *port);
+/* Whether accepted data has yet to be transmitted. */
+bool weft__path_has_unsent(struct weft_path *path);
 
 /* Called when a path's peer has made room. It must not send. Returns whether it still waits. */
 typedef bool weft__room_fn(struct weft_path *path);

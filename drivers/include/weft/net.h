@@ -308,6 +308,11 @@ struct weft_net_driver {
 	 * nothing is received there. May be NULL. Thread: the port's owner.
 	 */
 	bool (*route_spread)(struct weft_net_route *route, enum weft_net_spread how);
+	/*
+	 * Returns how many bytes of full packets can wait at the port while its worker does not poll, or 0 if that is unknown.
+	 * Flow control stays within it. May be NULL. Thread: the port's owner.
+	 */
+	uint32_t (*rx_capacity_bytes)(struct weft_net_port *port);
 };
 
 /*

@@ -183,6 +183,9 @@ WEFT_API int weft_send_many(struct weft_sender *sender, const struct iovec *mess
 /* Commits the messages that weft_send_more has held back, without waiting for the end of the turn. It does not wait
  * for the peer: see weft_flush. Thread: owner. */
 WEFT_API void weft_sender_flush(struct weft_sender *sender);
+/* Returns whether accepted messages on the sender's link still wait for the network's flow control or congestion control. They
+ * leave only while the worker is polled. It is always false over shared memory and verbs. Thread: owner. */
+WEFT_API bool weft_sender_has_unsent(const struct weft_sender *sender);
 /* Sends a copy of a message with the options in how. Borrows data and how. Errors: those of weft_send.
  * Thread: owner. */
 WEFT_API int weft_send_with(struct weft_sender *sender, const void *data, size_t len_bytes,

@@ -144,6 +144,18 @@ bool weft__scheduler_has_work(const struct weft__path *path)
 	       weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) || weft__outgoing_ready(path, WEFT_CLASS_NORMAL);
 }
 
+bool weft__path_has_unsent(struct weft_path *base)
+{
+	const struct weft__path *path = weft__path_of(base);
+
+	if (path->outgoing.queued_count || weft__scheduler_has_work(path))
+		return true;
+	WEFT_LIST_FOR_EACH(at, &path->outgoing.streams)
+		if (!weft_list_empty(&WEFT_CONTAINER_OF(at, struct weft__tx_stream, link)->ungranted))
+			return true;
+	return false;
+}
+
 bool weft__scheduler_has_only_bulk(const struct weft__path *path)
 {
 	return weft__outgoing_ready(path, WEFT_CLASS_NORMAL) && !weft__outgoing_ready(path, WEFT_CLASS_EXPRESS) &&

@@ -193,4 +193,7 @@ static void drain(void)
 	WEFT_ASSERT(weft_simulation_run(rack.simulation, WEFT_NEVER, is_drained, NULL));
 }
 
-const struct rack_workload rack_cache = {"cache", open_cache, add_source, drain};
+const struct rack_workload rack_cache = {.name = "cache",
+					 .open_host = open_cache,
+					 .open_flow = add_source,
+					 .close = drain};

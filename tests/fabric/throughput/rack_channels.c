@@ -73,7 +73,7 @@ static void open_stream(struct rack_flow *flow)
 	open_sender(flow, flow->from, flow->to, send_all);
 }
 
-const struct rack_workload rack_channel = {"channel", open_receiver, open_stream, NULL};
+const struct rack_workload rack_channel = {.name = "channel", .open_host = open_receiver, .open_flow = open_stream};
 
 /* ---- without a handler, credit depends on the worker's loans ---- */
 
@@ -101,7 +101,7 @@ static void open_placer(unsigned int host)
 	weft_channel_place(channels[host], place, user);
 }
 
-const struct rack_workload rack_placed = {"placed", open_placer, open_stream, NULL};
+const struct rack_workload rack_placed = {.name = "placed", .open_host = open_placer, .open_flow = open_stream};
 
 /* ---- requests ---- */
 
@@ -152,4 +152,4 @@ static void open_client(struct rack_flow *flow)
 	open_sender(flow, flow->to, flow->from, ask);
 }
 
-const struct rack_workload rack_replies = {"replies", open_server, open_client, NULL};
+const struct rack_workload rack_replies = {.name = "replies", .open_host = open_server, .open_flow = open_client};

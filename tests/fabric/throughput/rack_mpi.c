@@ -168,4 +168,4 @@ static void connect_ranks(struct rack_flow *flow)
 				     rack.names[flow->from], &opts, &state->reverse) == 0);
 }
 
-const struct rack_workload rack_mpi = {"mpi", open_rank, connect_ranks, NULL};
+const struct rack_workload rack_mpi = {.name = "mpi", .open_host = open_rank, .open_flow = connect_ranks};

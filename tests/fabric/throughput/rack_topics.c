@@ -163,4 +163,7 @@ static void close_shards(void)
 	}
 }
 
-const struct rack_workload rack_topic = {"topic", open_shard, subscribe, close_shards};
+const struct rack_workload rack_topic = {.name = "topic",
+					 .open_host = open_shard,
+					 .open_flow = subscribe,
+					 .close = close_shards};
