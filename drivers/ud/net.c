@@ -163,12 +163,14 @@ static const struct weft_net_driver driver = {
 	.describe = port_describe,
 	.degraded = net_degraded,
 	.copies =
-		"each sent packet into registered memory, even if a leaf has lent it, but no payload in a region; no received packets",
+		"each sent packet into registered memory, even if a leaf has lent it, but none that encryption writes there and no payload in a region; no received packets",
 	.is_host = weft__ip_address_is_host,
 	.payload_least = UD_PAYLOAD_LEAST,
 	.route_refresh = weft__ud_route_refresh,
 	.region_open = weft__ud_region_open,
 	.region_close = weft__ud_region_close,
+	.reserve = weft__ud_reserve,
+	.commit = weft__ud_commit,
 	.rx_capacity_bytes = rx_capacity_bytes,
 };
 

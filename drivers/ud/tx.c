@@ -2,11 +2,12 @@
 /*
  * Sending. Each packet is copied into a registered slot, so a member can also send from its leaves' unregistered memory. A burst
  * is posted at once, and only its last packet is signaled.
- * Only a payload in a region stays where it is (region.c).
+ * A payload in a region stays where it is (region.c), and encryption writes straight into the slots.
  */
 #include "ud/ud.h"
 
 #include <string.h>
+#include <weft/assert.h>
 
 #define HARVEST 16
 #define FINISH_NS UINT64_C(250000000) /* a software device on a busy host can take this long */
@@ -53,6 +54,11 @@ void weft__ud_finish(struct ud_port *port)
 		weft__ud_harvest(port);
 }
 
+static unsigned char *slot_of(const struct ud_port *port, uint64_t position)
+{
+	return port->tx_slots + position % port->tx_count * port->stride_bytes;
+}
+
 static bool has_room(struct ud_port *port)
 {
 	if (port->posted - port->sent == port->tx_count) {
@@ -74,9 +80,10 @@ bool weft__ud_enqueue(struct ud_port *port, const struct ud_peer *peer, uint32_t
 	if (!has_room(port))
 		return false;
 	at = batch->count;
-	slot = to = port->tx_slots + port->posted % port->tx_count * port->stride_bytes;
+	slot = to = slot_of(port, port->posted);
 	for (unsigned int i = 0; i < piece_count - (region != NULL); i++) {
-		memcpy(to, pieces[i].data, pieces[i].len_bytes);
+		if (pieces[i].data != to) /* else it was written in place */
+			memcpy(to, pieces[i].data, pieces[i].len_bytes);
 		to += pieces[i].len_bytes;
 	}
 	batch->pieces[at][0] = (struct ibv_sge){(uintptr_t)slot, (uint32_t)(to - slot), port->region->lkey};
@@ -161,4 +168,46 @@ unsigned int weft__ud_tx(struct weft_net_port *base, const struct weft_net_tx *p
 	weft__ud_ring(port);
 	port->stats.tx_full += taken < count;
 	return taken;
+}
+
+unsigned int weft__ud_reserve(struct weft_net_port *base, const struct weft_net_tx *first, const uint32_t *lens,
+			      void **buffers, unsigned int count)
+{
+	struct ud_port *port = weft__ud_port_of(base);
+	struct ud_route *route = weft__ud_route_of(first->route);
+	unsigned int i;
+
+	if (port->broken || names_no_port(route->peer, first))
+		return 0;
+	if (route->peer && route->peer->announced_key)
+		weft__ud_follow(port, route);
+	if (!number_of(route, first) || !has_room(port))
+		return 0;
+	for (i = 0; i < count && i < UD_BURST && port->posted + i - port->sent < port->tx_count &&
+		    lens[i] <= route->base.payload_max;
+	     i++) {
+		buffers[i] = slot_of(port, port->posted + i);
+		port->reserved_lens[i] = lens[i];
+	}
+	port->reserved_count = i;
+	return i;
+}
+
+unsigned int weft__ud_commit(struct weft_net_port *base, const struct weft_net_tx *first)
+{
+	struct ud_port *port = weft__ud_port_of(base);
+	const struct ud_route *route = weft__ud_route_of(first->route);
+	uint32_t number = number_of(route, first);
+
+	for (unsigned int i = 0; i < port->reserved_count; i++) {
+		struct weft_net_piece piece = {.data = slot_of(port, port->posted),
+					       .len_bytes = port->reserved_lens[i]};
+		bool has_slot = weft__ud_enqueue(port, route->peer, number, &piece, 1);
+
+		WEFT_ASSERT(has_slot);
+		port->stats.tx_packets++;
+		port->stats.tx_bytes += piece.len_bytes;
+	}
+	weft__ud_ring(port);
+	return port->reserved_count;
 }

@@ -232,6 +232,8 @@ struct ud_port {
 	uint64_t posted, sent; /* packets */
 	struct ud_batch batch;
 	struct ud_bufs bufs;
+	uint32_t reserved_lens[UD_BURST]; /* of the next slots, between reserve and commit */
+	unsigned int reserved_count;
 	uint16_t spent[UD_BURST]; /* slots of what the last rx handed up */
 	unsigned int spent_count;
 	struct weft_list lookups, retired; /* of struct ud_lookup, struct ud_peer */
@@ -364,6 +366,9 @@ void weft__ud_bufs_put(struct ud_port *port, uint64_t sent);
 
 unsigned int weft__ud_tx(struct weft_net_port *port, const struct weft_net_tx *packets, unsigned int count);
 unsigned int weft__ud_rx(struct weft_net_port *port, struct weft_net_rx *packets, unsigned int max);
+unsigned int weft__ud_reserve(struct weft_net_port *port, const struct weft_net_tx *first, const uint32_t *lens,
+			      void **buffers, unsigned int count);
+unsigned int weft__ud_commit(struct weft_net_port *port, const struct weft_net_tx *first);
 /* Adds one packet to the batch, for a queue pair of the peer's; false: the send queue is full. */
 bool weft__ud_enqueue(struct ud_port *port, const struct ud_peer *peer, uint32_t number,
 		      const struct weft_net_piece *pieces, unsigned int piece_count);
