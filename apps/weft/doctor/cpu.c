@@ -5,10 +5,15 @@
 #include "doctor/checks.h"
 #include "host/system.h"
 
+#include <dlfcn.h>
 #include <sched.h>
 #include <stdio.h>
 #include <string.h>
 #include <weft/clock.h>
+
+#ifdef __x86_64__
+#include <cpuid.h>
+#endif
 
 static void core_plan(const struct machine *machine, struct finding *out)
 {
@@ -223,10 +228,63 @@ static void realtime(const struct machine *machine, struct finding *out)
 	worsen(out, SEVERITY_WARN);
 }
 
+/* From version 1.5, libipsec-mb uses VAES also without AVX-512. */
+static bool has_recent_ipsec_mb(void)
+{
+	void *library = dlopen("libIPSec_MB.so.2", RTLD_LAZY) ?: dlopen("libIPSec_MB.so.1", RTLD_LAZY);
+	unsigned int (*version)(void) = library ? dlsym(library, "imb_get_version") : NULL;
+	bool is_recent = version && version() >= 0x10500;
+
+	if (library)
+		dlclose(library);
+	return is_recent;
+}
+
+static bool has_aegis(void)
+{
+	void *library = dlopen("libsodium.so.26", RTLD_LAZY);
+
+	if (library)
+		dlclose(library);
+	return library;
+}
+
+/* Only advice, since a warning would change the exit status on most distributions. */
+static void cipher(const struct machine *machine, struct finding *out)
+{
+	bool has_aes = false, has_vaes = false, has_avx512 = false;
+
+	(void)machine;
+#ifdef __x86_64__
+	unsigned int eax, ebx, ecx = 0, edx;
+
+	has_aes = __builtin_cpu_supports("aes") && __builtin_cpu_supports("avx");
+	has_vaes = __get_cpuid_count(7, 0, &eax, &ebx, &ecx, &edx) && ecx & bit_VAES;
+	has_avx512 = __builtin_cpu_supports("avx512f");
+#endif
+	needed(out, "libraries that use this CPU's AES instructions");
+	fix(out, "install libsodium 1.0.19 or later on all hosts, or build weft with libipsec-mb 1.5 or later");
+	if (!has_aes || (has_vaes && (has_avx512 || has_recent_ipsec_mb())) || has_aegis()) {
+		measured(out, "no newer library is known to speed up encryption on this CPU");
+		return;
+	}
+	measured(out,
+		 "AEGIS would be faster on this CPU: put libsodium.so.26 (version 1.0.19 or later, for example from "
+		 "conda-forge) in the library path of all hosts");
+	if (has_vaes)
+		measured(out, "; or build weft with libipsec-mb 1.5 or later, which uses this CPU's VAES");
+}
+
 const struct check cpu_checks[] = {
-	{"core-plan", false, core_plan},     {"governor", false, governor},
-	{"frequency", false, frequency},     {"clocksource", false, clocksource},
-	{"isolated-cpus", false, isolated},  {"smt", false, smt},
-	{"cpu-quota", false, quota},         {"numa-balancing", false, numa_balancing},
-	{"realtime-limit", false, realtime}, {NULL, false, NULL},
+	{"core-plan", false, core_plan},
+	{"governor", false, governor},
+	{"frequency", false, frequency},
+	{"clocksource", false, clocksource},
+	{"isolated-cpus", false, isolated},
+	{"smt", false, smt},
+	{"cpu-quota", false, quota},
+	{"numa-balancing", false, numa_balancing},
+	{"realtime-limit", false, realtime},
+	{"cipher", true, cipher},
+	{NULL, false, NULL},
 };
