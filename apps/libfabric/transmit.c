@@ -10,6 +10,14 @@
 
 /* ---- one weft message; errors are weft's ---- */
 
+/* What flow control holds back needs the progress thread, if the application computes now. Returns rc. */
+static int watch_unsent(struct wfi_peer *peer, int rc)
+{
+	if (rc == 0 && peer->remote && weft_sender_has_unsent(peer->sender))
+		weft__progress_watch(&peer->ep->domain->progress);
+	return rc;
+}
+
 /* A small message to another host waits for the next ones if it is part of a burst, to share their packet. */
 static WFI_RARE int send_remote(struct wfi_peer *peer, const void *data, size_t len_bytes, struct weft_send_opts how)
 {
@@ -18,11 +26,13 @@ static WFI_RARE int send_remote(struct wfi_peer *peer, const void *data, size_t 
 	uint64_t now_ns;
 	int rc;
 
-	if (len_bytes > WMPI_HELD_BYTES)
+	if (len_bytes > WMPI_HELD_BYTES) {
 		how.flags = 0;
-	else if (weft_worker_in_callback(ep->worker)) /* an answer waits only for the end of the poll */
+		return watch_unsent(peer, weft_send_with(peer->sender, data, len_bytes, &how));
+	}
+	if (weft_worker_in_callback(ep->worker)) /* an answer waits only for the end of the poll */
 		how.flags = WEFT_MORE;
-	if (len_bytes > WMPI_HELD_BYTES || weft_worker_in_callback(ep->worker) || !(how.flags || ep->is_mpi))
+	if (weft_worker_in_callback(ep->worker) || !(how.flags || ep->is_mpi))
 		return weft_send_with(peer->sender, data, len_bytes, &how);
 	now_ns = weft_worker_renew_now(ep->worker);
 	if (wmpi_burst_continues(&peer->burst, weft__progress_polls(&ep->domain->progress), now_ns))
@@ -66,7 +76,7 @@ static WFI_RARE int send_long(struct wfi_peer *peer, const struct wfi_header *he
 		return send_remote(peer, stack, total_bytes, (struct weft_send_opts)WEFT_SEND_OPTS_INIT);
 	if (!loan)
 		return weft_send(peer->sender, stack, total_bytes);
-	rc = weft_send_loan(peer->sender, loan, NULL);
+	rc = watch_unsent(peer, weft_send_loan(peer->sender, loan, NULL));
 	if (rc == -WEFT_EAGAIN)
 		weft_loan_release(loan);
 	return rc;

@@ -31,6 +31,8 @@ int weft__job_send_chunk(struct job_peer *peer, enum job_channel channel, uint64
 	rc = weft_send_with(peer->senders[channel], data, len_bytes, &how);
 	if (rc == 0 && peer->addresses)
 		peer->job->network_bytes += len_bytes;
+	if (rc == 0 && peer->addresses && weft_sender_has_unsent(peer->senders[channel]))
+		peer->job->network_bytes += JOB_CHUNK_BYTES; /* so that the progress thread takes over */
 	return rc < 0 && weft_sender_status(peer->senders[channel]) < 0 ? -WEFT_EAGAIN : rc;
 }
 

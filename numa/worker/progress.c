@@ -21,6 +21,8 @@
 #define MS UINT64_C(1000000)
 #define HOLD_NS 200000  /* after which the progress thread flushes a burst */
 #define RENEW_NS 100000 /* after which a sender that is still at it postpones that, which saves a wake-up */
+#define SHORT_PERIOD_MS 1
+#define SHORT_PERIODS 16u
 
 _Thread_local uint64_t weft__progress_thread_number;
 
@@ -87,6 +89,13 @@ __attribute__((noinline)) void weft__progress_hand_over(struct weft__progress *p
 {
 	atomic_store_explicit(&progress->wanted, true, memory_order_relaxed);
 	eventfd_write(progress->wake_fd, 1);
+}
+
+void weft__progress_watch(struct weft__progress *progress)
+{
+	if (atomic_load_explicit(&progress->short_periods, memory_order_relaxed) < SHORT_PERIODS &&
+	    !atomic_exchange_explicit(&progress->short_periods, SHORT_PERIODS, memory_order_relaxed))
+		eventfd_write(progress->wake_fd, 1);
 }
 
 /* A poll leaves the timer running, because stopping and starting it would take two system calls for each burst. */
@@ -168,6 +177,15 @@ static void flush_held(struct weft__progress *progress)
 	progress->ops->poll(progress);
 }
 
+/* For how many milliseconds the application may go without a poll. Only this thread lowers short_periods. */
+static int next_period_ms(struct weft__progress *progress)
+{
+	if (!atomic_load_explicit(&progress->short_periods, memory_order_relaxed))
+		return progress->period_ms;
+	atomic_fetch_sub_explicit(&progress->short_periods, 1, memory_order_relaxed);
+	return SHORT_PERIOD_MS;
+}
+
 static void *run(void *argument)
 {
 	struct weft__progress *progress = argument;
@@ -183,7 +201,7 @@ static void *run(void *argument)
 		struct pollfd fds[] = {{progress->wake_fd, POLLIN, 0},
 				       {progress->hold_fd, POLLIN, 0},
 				       {progress->epoll_fd, POLLIN, 0}};
-		int timeout_ms = serving ? serve(progress) : progress->period_ms;
+		int timeout_ms = serving ? serve(progress) : next_period_ms(progress);
 		bool watches_workers = serving && timeout_ms && progress->armed, has_expired;
 		uint64_t before = polls;
 		eventfd_t count;
@@ -192,7 +210,7 @@ static void *run(void *argument)
 			continue;
 		pthread_mutex_unlock(&progress->lock);
 		/* A call that waits for the lock gets it now. */
-		poll(fds, watches_workers ? 3 : 2, timeout_ms ?: progress->period_ms);
+		poll(fds, watches_workers ? 3 : 2, timeout_ms ?: next_period_ms(progress));
 		if (fds[0].revents)
 			eventfd_read(progress->wake_fd, &count);
 		has_expired = fds[1].revents && read(progress->hold_fd, &count, sizeof count) > 0;

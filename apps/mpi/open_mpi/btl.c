@@ -278,6 +278,7 @@ static WOMPI_RARE bool send_in_loan(struct wompi_queue *queue, mca_btl_base_tag_
 	rc = weft_send_loan(queue->sender, loan, NULL);
 	if (rc == -WEFT_EAGAIN)
 		weft_loan_release(loan);
+	wompi_watch_unsent(queue);
 	return rc == 0;
 }
 

@@ -33,6 +33,7 @@ static WOMPI_RARE int send_in_burst(struct wompi_peer *peer, const void *bytes, 
 		return rc;
 	if (waits)
 		weft_sender_flush(sender);
+	wompi_watch_unsent(&peer->queues[WOMPI_ORDERED]);
 	peer->burst.last_ns = weft_worker_renew_now(wompi.worker); /* a slow system call does not end the burst */
 	return rc;
 }
@@ -46,7 +47,10 @@ bool wompi_try_send(struct wompi_peer *peer, const void *bytes, size_t len_bytes
 		return false;
 	if (peer->is_remote && may_hold && len_bytes <= WMPI_HELD_BYTES && !wompi_is_full())
 		return send_in_burst(peer, bytes, len_bytes) == 0;
-	return weft_send(queue->sender, bytes, len_bytes) == 0;
+	if (weft_send(queue->sender, bytes, len_bytes) < 0)
+		return false;
+	wompi_watch_unsent(queue);
+	return true;
 }
 
 static int send_copy(struct wompi_transmit *transmit, struct wompi_queue *queue)
@@ -128,6 +132,7 @@ void wompi_enqueue(struct wompi_queue *queue, struct wompi_transmit *transmit)
 		return;
 	weft_list_push_back(&wompi.backlog, &queue->in_backlog);
 	drain(queue);
+	wompi_watch_unsent(queue);
 }
 
 bool wompi_send_backlog(void)

@@ -232,6 +232,14 @@ static inline bool wompi_is_clear(const struct wompi_queue *queue)
 	return queue->is_ready && weft_list_empty(&queue->transmits);
 }
 
+/* Call it after a send. MPI lets the application compute then, so what flow control holds back needs the progress thread. */
+static inline void wompi_watch_unsent(const struct wompi_queue *queue)
+{
+	if (queue->peer->is_remote && !weft_worker_in_callback(wompi.worker) &&
+	    (!wompi_is_clear(queue) || weft_sender_has_unsent(queue->sender)))
+		weft__progress_watch(&wompi.progress);
+}
+
 /* ---- read.c ---- */
 
 struct mca_btl_base_registration_handle_t {

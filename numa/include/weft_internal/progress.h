@@ -33,9 +33,10 @@ struct weft__progress {
 	bool is_paused;             /* set by ops->poll: the progress thread leaves the workers alone for a period */
 	uint64_t owner;             /* the thread that has the workers */
 	_Atomic uint64_t polls;     /* by the application */
-	_Atomic unsigned int contenders; /* application threads that wait for the lock */
-	uint64_t held_ns;                /* when hold_fd was set */
-	uint64_t burst_ns;               /* when the first of the held sends was made */
+	_Atomic unsigned int contenders;    /* application threads that wait for the lock */
+	_Atomic unsigned int short_periods; /* that are left of weft__progress_watch */
+	uint64_t held_ns;                   /* when hold_fd was set */
+	uint64_t burst_ns;                  /* when the first of the held sends was made */
 	int period_ms, wake_fd, hold_fd;
 	int epoll_fd; /* the user adds the workers' descriptors */
 	const struct weft__progress_ops *ops;
@@ -59,6 +60,8 @@ int weft__progress_start_worker(struct weft__progress *progress, struct weft_wor
 void weft__progress_stop(struct weft__progress *progress);
 /* Asks the progress thread to take over without waiting for its period. Thread: any. */
 void weft__progress_hand_over(struct weft__progress *progress);
+/* Call it when sent data needs more polls. For a while, the thread then takes over after a millisecond without one. Thread: any. */
+void weft__progress_watch(struct weft__progress *progress);
 /* Call it for a send that waits for more, so that it goes out even without further calls. True: flush it now instead. */
 bool weft__progress_flush_soon(struct weft__progress *progress, uint64_t now_ns, bool may_flush);
 

@@ -109,6 +109,22 @@ static void paced_data_is_sent_though_its_time_comes_as_the_worker_goes_to_sleep
 	finish();
 }
 
+static void a_sender_knows_that_data_waits_for_a_grant(void)
+{
+	begin(1472, 0, NULL);
+	open_bulk(sizeof data);
+	pass(STEP_NS);
+	CU_ASSERT_FALSE(weft_sender_has_unsent(bulk));
+	OK(weft_send(bulk, data, 4000));
+	CU_ASSERT_FALSE(weft_sender_has_unsent(bulk));
+	OK(weft_send(bulk, data, 200000));
+	CU_ASSERT_TRUE(weft_sender_has_unsent(bulk));
+	pass(STEP_NS);
+	CU_ASSERT_EQUAL(bulk_count, 2);
+	CU_ASSERT_FALSE(weft_sender_has_unsent(bulk));
+	finish();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -116,6 +132,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(small_messages_pass_many_large_ones),
 		SUITE_CASE(blocks_pass_large_ones),
 		SUITE_CASE(blocks_pass_many_large_ones),
+		SUITE_CASE(a_sender_knows_that_data_waits_for_a_grant),
 		SUITE_CASE(paced_data_is_sent_though_its_time_comes_as_the_worker_goes_to_sleep),
 	};
 
