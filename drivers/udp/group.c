@@ -86,7 +86,7 @@ static void set_buffers(struct udp_net *net, int fd)
 		return; /* said already */
 	if (rx_bytes < UDP_BUFFER_LEAST_BYTES)
 		degrade(net,
-			"udp: receive buffers have %d of %d bytes, so bursts may be lost: sysctl "
+			"udp: receive buffers have %d of %d bytes, which limits the throughput: sysctl "
 			"net.core.rmem_max=%d",
 			rx_bytes, UDP_BUFFER_BYTES, UDP_BUFFER_BYTES);
 	if (tx_bytes < UDP_BUFFER_LEAST_BYTES)

@@ -6,6 +6,7 @@
 
 #include "path/device.h"
 #include "path/receive/deliver.h"
+#include "path/recovery/tail_probe.h"
 #include "path/transmit/control_frames.h"
 
 #include <stdlib.h>
@@ -201,6 +202,7 @@ void weft__path_free(struct weft__path *path)
 	weft__reset_unwatch(path);
 	weft__keys_release(path);
 	weft__migration_close_routes(path);
+	weft__ranges_fini(&path->ack.received);
 	free(path->handshake.hello);
 	free(path);
 }
@@ -271,6 +273,12 @@ static uint64_t ack_deadline(const struct weft__path *path)
 	return path->ack.pending ? path->ack.due_ns : UINT64_MAX;
 }
 
+/* Not for small messages alone, whose every exchange would pay for an early timer. */
+static uint64_t tail_probe_deadline(const struct weft__path *path)
+{
+	return path->outgoing.count ? weft__tail_probe_deadline(&path->recovery) : UINT64_MAX;
+}
+
 static uint64_t keep_deadline(struct weft__path *path)
 {
 	if (path->state == WEFT__PATH_CLOSING)
@@ -303,7 +311,7 @@ void weft__path_schedule(struct weft__path *path)
 		deadline_ns = sooner_of(deadline_ns, path->tx.pace_at_ns);
 	if (WEFT_UNLIKELY(path->reset.received_ns))
 		deadline_ns = sooner_of(deadline_ns, reset_deadline(path));
-	deadline_ns = sooner_of(deadline_ns, path->recovery.mtu.due_ns);
+	deadline_ns = sooner_of(deadline_ns, sooner_of(path->recovery.mtu.due_ns, tail_probe_deadline(path)));
 	weft__path_wake_by(path, sooner_of(deadline_ns, keep_deadline(path)));
 }
 
@@ -442,6 +450,10 @@ static void on_timer(struct weft_timer *timer, void *user)
 	is_due = now_ns >= weft__recovery_deadline(&path->recovery);
 	if (is_due && weft__recovery_due(&path->recovery, now_ns, looked_ns) == WEFT__DUE_PROBE)
 		weft__path_probe(path);
+	if (looked_ns >= tail_probe_deadline(path)) { /* an ACK may wait for the next poll */
+		path->recovery.tail_probes++;
+		(void)weft__path_ping_once(path);
+	}
 	if (is_dead(path, now_ns, is_due) && !weft__keepalive_defers_timeout(path)) {
 		weft__path_give_up(path, WEFT_DOWN_BROKEN);
 		return;

@@ -43,6 +43,7 @@
 #define WEFT__TURN_BYTES 524288
 #define WEFT__TURN_LOW_LATENCY_BYTES 32768
 #define WEFT__LOW_LATENCY_NS UINT64_C(2000000) /* since something urgent was sent */
+#define WEFT__LONG_RTT_NS 500000u              /* from which a path is taken to leave the data centre */
 #define WEFT__LITTLE_BYTES 128u                /* frames up to this length are copied next to the packet header */
 #define WEFT__UNSCHEDULED_BYTES 65536u
 #define WEFT__BUDGET_MAX_BYTES (64u << 20) /* in flight towards a port */

@@ -13,6 +13,7 @@
 #include "path/congestion/budget.h"
 
 #include "path/path_private.h"
+#include "path/recovery/rtt.h"
 #include "path/transmit/control_frames.h"
 
 #include <sys/param.h>
@@ -28,6 +29,9 @@
 #define WAITING_MIN_BYTES 524288u
 #define ASKED_A_ROUND 4u
 #define WEIGHT 0.25
+#define UNLIMITED UINT32_MAX
+#define CAPACITY_STEPS 12u
+#define CROWDED_NS UINT64_C(10000000000)
 
 void weft__budget_init(struct weft__path_port *port)
 {
@@ -44,6 +48,16 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 static uint64_t above(uint64_t bytes, uint64_t floor_bytes)
 {
 	return bytes > floor_bytes ? bytes - floor_bytes : 0;
+}
+
+/* What the socket or queue pair holds. On a long path nearly all data in flight is on the wire, and that limit would cripple it. */
+static uint64_t capacity_of(const struct weft__path *path)
+{
+	const struct weft_net_driver *driver = path->net->driver;
+
+	if (!driver->rx_capacity_bytes || weft__rtt_is_long(&path->recovery))
+		return UNLIMITED;
+	return driver->rx_capacity_bytes(path->net) ?: UNLIMITED;
 }
 
 /* ---- RTT samples, for networks without ECN ---- */
@@ -184,8 +198,11 @@ static void count(struct weft__incoming *incoming, bool it_does)
 	struct weft__path *path = incoming->path;
 	struct weft__path_port *port = weft__path_port(path);
 	uint64_t bytes = expected(incoming), before = smaller(path->budget.ungranted_bytes, WEFT__UNSCHEDULED_BYTES);
+	uint64_t open_bytes = incoming->told_bytes - incoming->received_bytes;
 
 	WEFT_DASSERT(incoming->received_bytes <= incoming->told_bytes && incoming->told_bytes <= incoming->total_bytes);
+	if (incoming->slow)
+		port->budget.slow_bytes += it_does ? open_bytes : -open_bytes;
 	if (!incoming->granted) {
 		path->budget.ungranted_bytes += it_does ? (uint32_t)bytes : -(uint32_t)bytes;
 		bytes = smaller(path->budget.ungranted_bytes, WEFT__UNSCHEDULED_BYTES);
@@ -244,6 +261,7 @@ void weft__budget_mark_slow(struct weft__incoming *incoming)
 {
 	count(incoming, false);
 	set_slow(incoming, true);
+	count(incoming, true);
 	incoming->path->budget.proven_bytes = WEFT__UNSCHEDULED_BYTES;
 }
 
@@ -253,10 +271,11 @@ void weft__budget_forget(struct weft__incoming *incoming)
 	set_slow(incoming, false);
 }
 
-/* As seen by other hosts, one host holds at most half of the budget, whatever it leaves unused. */
-static uint64_t expected_beside(const struct weft__path_port *port, const struct weft__path_source *source)
+/* As seen by other hosts, one host holds at most half of a limit, whatever it leaves unused. */
+static uint64_t expected_beside(const struct weft__path_port *port, const struct weft__path_source *source,
+				uint64_t limit_bytes)
 {
-	uint64_t most_bytes = port->budget.bytes / 2;
+	uint64_t most_bytes = limit_bytes / 2;
 
 	if (!port->budget.heaviest || port->budget.heaviest == source)
 		return port->budget.expected_bytes;
@@ -265,12 +284,48 @@ static uint64_t expected_beside(const struct weft__path_port *port, const struct
 
 bool weft__budget_is_short(const struct weft__path_port *port, uint64_t bytes)
 {
-	return expected_beside(port, NULL) + bytes > port->budget.bytes;
+	return expected_beside(port, NULL, port->budget.bytes) + bytes > port->budget.bytes;
 }
 
 static bool is_contended(const struct weft__path *path)
 {
 	return weft__path_port(path)->budget.senders.receiving > 1 || path->source->senders.receiving > 1;
+}
+
+/*
+ * Several senders leave a quarter for messages that have not been announced. A slow sender may still use its grants, so those
+ * count, but only up to a half, or dead ones would block the others.
+ */
+static uint64_t capacity_left(const struct weft__path *path, const struct weft__path_source *source)
+{
+	const struct weft__path_port *port = weft__path_port(path);
+	uint64_t capacity_bytes = capacity_of(path), quarter_bytes = capacity_bytes / 4;
+
+	if (!is_contended(path))
+		return above(capacity_bytes, port->budget.expected_bytes);
+	return above(3 * quarter_bytes, expected_beside(port, source, capacity_bytes) +
+						smaller(port->budget.slow_bytes, 2 * quarter_bytes));
+}
+
+/* Hosts get equal parts, or at least two steps, so that one that is descheduled holds little. */
+static uint64_t host_capacity_left(const struct weft__path *path)
+{
+	uint64_t hosts = weft__path_port(path)->budget.senders.receiving, capacity_bytes = capacity_of(path);
+
+	if (hosts < 2)
+		return UNLIMITED;
+	return above(MAX(capacity_bytes / 4 * 3 / hosts, 2 * (capacity_bytes / CAPACITY_STEPS)),
+		     path->source->expected_bytes);
+}
+
+bool weft__budget_can_hold(const struct weft__incoming *incoming, uint64_t bytes)
+{
+	return bytes <= capacity_left(incoming->path, NULL);
+}
+
+bool weft__budget_is_capped(const struct weft__path *path)
+{
+	return capacity_of(path) < weft__path_port(path)->budget.bytes;
 }
 
 /* A sender that its congestion window holds back would tie up budget that others could use. */
@@ -295,7 +350,8 @@ void weft__budget_sample_rate(struct weft__path *path)
 uint64_t weft__budget_left(const struct weft__incoming *incoming)
 {
 	const struct weft__path_port *port = weft__path_port(incoming->path);
-	uint64_t left_bytes = above(port->budget.bytes, expected_beside(port, incoming->path->source));
+	uint64_t left_bytes = above(port->budget.bytes,
+				    expected_beside(port, incoming->path->source, port->budget.bytes));
 	uint64_t open_bytes = incoming->told_bytes - incoming->received_bytes, own_bytes = port->budget.bytes / 4;
 
 	own_bytes = own_bytes < incoming->path->budget.proven_bytes ? own_bytes : incoming->path->budget.proven_bytes;
@@ -303,6 +359,8 @@ uint64_t weft__budget_left(const struct weft__incoming *incoming)
 	if (is_contended(incoming->path) && incoming->sequence != incoming->path->rx.next[incoming->stream])
 		own_bytes = smaller(own_bytes,
 				    above(incoming->path->budget.proven_bytes, incoming->path->budget.granted_bytes));
+	own_bytes = smaller(own_bytes, capacity_left(incoming->path, incoming->path->source));
+	own_bytes = smaller(own_bytes, host_capacity_left(incoming->path));
 	if (!port->budget.expected_bytes && !open_bytes)
 		return weft__budget_step(incoming) > own_bytes ? weft__budget_step(incoming) : own_bytes;
 	return left_bytes < own_bytes ? left_bytes : own_bytes;
@@ -312,7 +370,8 @@ uint64_t weft__budget_step(const struct weft__incoming *incoming)
 {
 	uint64_t of_all_bytes = weft__path_port(incoming->path)->budget.bytes / 16;
 	uint64_t of_own_bytes = incoming->path->budget.proven_bytes / 4;
-	uint64_t step_bytes = of_all_bytes < of_own_bytes ? of_all_bytes : of_own_bytes;
+	uint64_t step_bytes = smaller(smaller(of_all_bytes, of_own_bytes),
+				      capacity_of(incoming->path) / CAPACITY_STEPS);
 
 	return step_bytes / WEFT__GRAIN_BYTES * WEFT__GRAIN_BYTES;
 }
@@ -357,4 +416,29 @@ uint64_t weft__budget_share(struct weft__path *path)
 	equal_bytes = (uint32_t)port->budget.bytes / (count_of(machines) * count_of(paths));
 	own_bytes = (uint32_t)smaller(MAX(own_bytes, path->budget.last_round_bytes), port->budget.bytes) / 2;
 	return own_bytes > WEFT__UNSCHEDULED_BYTES ? MAX(own_bytes, equal_bytes) : equal_bytes;
+}
+
+/*
+ * Many peers seldom use their allowances at once, and a grant costs a round trip. So each keeps its first allowance, unless
+ * a backlog has recently filled half of the capacity.
+ */
+uint64_t weft__budget_capacity_share(struct weft__path *path, uint64_t share_bytes, uint64_t message_bytes)
+{
+	struct weft__path_port *port = weft__path_port(path);
+	struct weft__port_budget *budget = &port->budget;
+	uint64_t capacity_bytes = capacity_of(path), now_ns = weft_worker_now(port->worker);
+
+	if (capacity_bytes >= budget->bytes)
+		return share_bytes;
+	if (budget->backlog_from_ns != port->rx.drained_ns) {
+		budget->backlog_from_ns = port->rx.drained_ns;
+		budget->backlog_bytes = 0;
+	}
+	budget->backlog_bytes += smaller(message_bytes, WEFT__UNSCHEDULED_BYTES);
+	if (budget->backlog_bytes > capacity_bytes / 2)
+		budget->crowded_until_ns = now_ns + CROWDED_NS;
+	if (share_bytes < budget->bytes) /* the other senders' grants need room too */
+		share_bytes /= 2;
+	share_bytes = share_bytes * capacity_bytes / budget->bytes;
+	return now_ns < budget->crowded_until_ns ? share_bytes : MAX(share_bytes, weft__initial_allowance(path));
 }

@@ -27,6 +27,7 @@ struct weft__path_budget {
 struct weft__port_budget {
 	uint64_t bytes;
 	uint64_t expected_bytes;                  /* granted or announced, but not received */
+	uint64_t slow_bytes;                      /* the same of slow messages, which expected_bytes leaves out */
 	const struct weft__path_source *heaviest; /* the host with the largest part of that */
 	struct weft__senders senders;             /* hosts */
 	uint32_t round;
@@ -43,6 +44,9 @@ struct weft__port_budget {
 	const struct weft__path_source *timed_source;
 	uint64_t queue_bytes; /* by the last sample */
 	uint64_t asked_bytes; /* round_bytes when a sample was last requested */
+	/* The unscheduled bytes of the messages that have begun since the port was last empty, at backlog_from_ns. */
+	uint64_t backlog_from_ns, backlog_bytes;
+	uint64_t crowded_until_ns; /* such a backlog has come near the port's capacity */
 };
 
 void weft__budget_init(struct weft__path_port *port);
@@ -63,11 +67,17 @@ void weft__budget_forget(struct weft__incoming *incoming);
 void weft__budget_sample_rate(struct weft__path *path);
 /* Whether no host could be granted so much more. */
 bool weft__budget_is_short(const struct weft__path_port *port, uint64_t bytes);
+/* Whether the path's socket or queue pair holds less than the budget. */
+bool weft__budget_is_capped(const struct weft__path *path);
+/* Whether the message's port could hold so much more, beside what it expects. */
+bool weft__budget_can_hold(const struct weft__incoming *incoming, uint64_t bytes);
 /* How much more it may be granted. */
 uint64_t weft__budget_left(const struct weft__incoming *incoming);
 /* The smallest grant that is worth a packet. */
 uint64_t weft__budget_step(const struct weft__incoming *incoming);
 /* Counts the path as a sender of this round, and returns its share of the budget. */
 uint64_t weft__budget_share(struct weft__path *path);
+/* Counts a message that begins, and returns the path's part of what the port can hold, given its share of the budget. */
+uint64_t weft__budget_capacity_share(struct weft__path *path, uint64_t share_bytes, uint64_t message_bytes);
 
 #endif

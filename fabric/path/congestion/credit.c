@@ -133,11 +133,13 @@ static uint32_t messages_due(struct weft__path *path)
 	return unused > share * 3 / 4 ? unused : share;
 }
 
-static uint32_t allowance_due(struct weft__path *path)
+static uint32_t allowance_due(struct weft__path *path, uint64_t message_bytes)
 {
 	uint32_t told_bytes = path->credit.allowance_bytes, bytes = WEFT__UNSCHEDULED_BYTES;
 	uint64_t share_bytes = weft__budget_share(path), room_bytes = weft__reassembly_room(path);
+	uint64_t held_bytes = weft__budget_capacity_share(path, share_bytes, message_bytes);
 
+	room_bytes = MIN(room_bytes, held_bytes);
 	if (path->net->driver->caps & WEFT_NET_UDP_SOCKET) /* a whole budget of short datagrams overflows its buffer */
 		share_bytes /= 2;
 	share_bytes = MIN(share_bytes, room_bytes);
@@ -164,7 +166,7 @@ void weft__credit_update(struct weft__path *path, uint64_t message_bytes)
 
 	count_demand(path, message_bytes);
 	unused = messages_due(path);
-	allowance_bytes = allowance_due(path);
+	allowance_bytes = allowance_due(path, message_bytes);
 	if (unused > credit->unused) {
 		credit->topped_up_ns = weft_worker_now(port->worker);
 		weft_list_remove(&credit->in_holders);

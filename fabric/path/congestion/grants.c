@@ -98,7 +98,8 @@ static bool grant(struct weft__incoming *incoming)
 	end = reach(incoming);
 	least_bytes = MIN(weft__budget_step(incoming), room(incoming) - incoming->told_bytes);
 	if (end < incoming->told_bytes + least_bytes)
-		return !weft__budget_is_short(weft__path_port(incoming->path), least_bytes);
+		return !weft__budget_is_short(weft__path_port(incoming->path), least_bytes) &&
+		       weft__budget_can_hold(incoming, least_bytes);
 	to = weft__control_frame_reserve(incoming->path, WEFT__GRANT_BYTES);
 	if (!to) {
 		weft__path_port(incoming->path)->grants.due = true;
@@ -153,6 +154,16 @@ static bool is_too_soon(const struct weft__incoming *incoming, uint64_t now_ns)
 	return rtt_ns != UINT64_MAX && now_ns - incoming->checked_ns < 2 * rtt_ns;
 }
 
+/* The data may be waiting in our own queue, which would overflow if its grant were given away. */
+static bool may_be_unread(const struct weft__incoming *incoming, uint64_t now_ns)
+{
+	const struct weft__path_port *port = weft__path_port(incoming->path);
+	uint64_t empty_ns = port->rx.is_drained ? port->rx.polled_ns : port->rx.drained_ns;
+
+	return weft__budget_is_capped(incoming->path) &&
+	       empty_ns <= incoming->checked_ns + (now_ns - incoming->checked_ns) / 4;
+}
+
 /* A message for which there will be no memory would block its lane for ever. Closing the path tells the sender. */
 static void close_if_refused(struct weft__path_port *port)
 {
@@ -190,7 +201,7 @@ void weft__grants_check_slow(struct weft_timer *timer, void *user)
 					      ? incoming->path->budget.received_bytes - incoming->checked_path_bytes
 					      : incoming->received_bytes - incoming->checked_received_bytes;
 
-		if (is_too_soon(incoming, now_ns))
+		if (is_too_soon(incoming, now_ns) || may_be_unread(incoming, now_ns))
 			continue;
 		incoming->checked_ns = now_ns;
 		/* A grant made since the last check has had no time to be used. */

@@ -5,23 +5,42 @@
  */
 #include "path/congestion/queue.h"
 
-#include "path/recovery/recovery.h"
+#include "path/recovery/rtt.h"
 
 #include <sys/param.h>
 #include <time.h>
 
 #define PERIOD_MIN_NS (UINT64_C(1) << 26)
 #define SLOW_START_EVENTS 3u /* it overshoots by a factor of two, and each event takes off 30 % */
+#define STALL_KEPT 16u       /* times its own length */
 #define PERIOD_RTTS 16u      /* a drain costs about one */
 
-/* Without urgent traffic the queue may be longer, which keeps the receiver busy. */
+/*
+ * Without urgent traffic the queue may be longer, which keeps the receiver busy. A host that polls rarely frees a window at a
+ * time, and only a queue keeps the link busy until its next poll.
+ */
 static uint64_t tolerated_ns(const struct weft__recovery *recovery)
 {
-	uint64_t granularity_ns = recovery->timing.granularity_ns;
+	uint64_t hosts_ns = MAX(weft__rtt_jitter_ns(recovery),
+				MIN(recovery->queue.stall_ns, recovery->timing.granularity_ns));
 
 	if (recovery->is_low_latency)
-		return MAX(recovery->min_rtt_ns, granularity_ns / 8);
-	return MAX(granularity_ns, recovery->min_rtt_ns + 2 * recovery->queue.cross_ns);
+		return MAX(recovery->min_rtt_ns, MIN(hosts_ns, recovery->timing.granularity_ns / 8));
+	return MAX(hosts_ns, recovery->min_rtt_ns + 2 * recovery->queue.cross_ns);
+}
+
+void weft__queue_note_stall(struct weft__recovery *recovery, uint64_t now_ns, uint64_t delay_ns)
+{
+	struct weft__queue_estimate *queue = &recovery->queue;
+
+	if (delay_ns < queue->stall_ns && now_ns - queue->stall_at_ns < STALL_KEPT * queue->stall_ns)
+		return;
+	queue->stall_ns = MIN(delay_ns, PERIOD_MIN_NS);
+	queue->stall_at_ns = now_ns;
+	/* The last backoff was for a queue that is now tolerable, and a packet per stall would take too long to make up for it. */
+	if (recovery->congested_marked && !recovery->ce_count && !recovery->congested_lost &&
+	    !recovery->is_low_latency && queue->congested_ns < MIN(delay_ns, recovery->timing.granularity_ns) / 2)
+		recovery->congestion.at.slow_start_until_bytes = WEFT__CONGESTION_MAX_BYTES;
 }
 
 bool weft__queue_is_standing(const struct weft__recovery *recovery)
@@ -79,7 +98,7 @@ static void end_drain(struct weft__recovery *recovery)
 
 	/* One sample may have met a stall, or another path's last burst, so the previous one has to support it. */
 	queue->cross_ns = MIN(left_ns, queue->left_ns + queue->left_ns / 2);
-	queue->left_ns = left_ns > recovery->timing.granularity_ns ? left_ns : 0;
+	queue->left_ns = left_ns > weft__rtt_jitter_ns(recovery) ? left_ns : 0;
 	if (queue->catch_ups && queue->cross_ns &&
 	    recovery->min_rtt_ns + queue->cross_ns > recovery->smoothed_rtt_ns / 3 * 2) {
 		at->slow_start_until_bytes = MAX(at->slow_start_until_bytes, 2 * at->window_bytes);

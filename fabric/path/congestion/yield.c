@@ -5,6 +5,9 @@
 #include "path/congestion/yield.h"
 
 #include "path/limits.h"
+#include "path/recovery/rtt.h"
+
+#include <sys/param.h>
 
 #define REMEMBERED_NS UINT64_C(100000000) /* after such a pause in urgent messages the window starts over */
 /*
@@ -26,6 +29,10 @@
 #define COUNTED_ROUND_TRIPS 4u /* so that acknowledgements which come together do not pass for a rate */
 /* In minimum RTTs: urgent messages that follow each other sooner count as requests and responses. */
 #define TALK_ROUND_TRIPS 8u
+#define BACKOFF_ROUND_TRIPS 16u /* take a window down to a hundredth, so a delay that outlasts them is not its own */
+#define CROSS_MIN_NS UINT64_C(8000) /* a shorter delay may be the NIC's */
+#define CROSS_KEPT_MIN_NS UINT64_C(100000000)
+#define CROSS_KEPT_ROUND_TRIPS 256u
 #define MS UINT64_C(1000000)
 /* Drivers with coarse timers are those that need large batches: 31 kB over udp, one packet over dpdk. */
 #define GRANULARITY_NS_A_BYTE 32u
@@ -73,6 +80,14 @@ static void count_arrived(struct weft__yield *yield, const struct weft__recovery
 	yield->counted_bytes = 0;
 }
 
+/* Bulk may add half to the RTT that urgent messages would have without it. A target below the cross traffic's own would starve it. */
+static uint64_t target_ns(const struct weft__yield *yield, const struct weft__recovery *recovery)
+{
+	if (!weft__yield_has_cross_traffic(yield, recovery))
+		return recovery->min_rtt_ns / 2;
+	return MAX(yield->cross_ns + (recovery->min_rtt_ns + yield->cross_ns) / 2, weft__rtt_jitter_ns(recovery));
+}
+
 void weft__yield_on_ack(struct weft__yield *yield, const struct weft__recovery *recovery, uint32_t bytes_in_flight)
 {
 	uint32_t window = yield->window_bytes ? yield->window_bytes : bytes_in_flight;
@@ -87,7 +102,7 @@ void weft__yield_on_ack(struct weft__yield *yield, const struct weft__recovery *
 	/* So little cannot have caused the delay. */
 	if (bytes_in_flight < least_bytes(recovery) / 2)
 		return;
-	if (recovery->waited_ns > recovery->min_rtt_ns / 2)
+	if (recovery->waited_ns > target_ns(yield, recovery))
 		window -= window / 4;
 	else if (yield->window_bytes && bytes_in_flight + recovery->congestion.packet_bytes >= window / 4 * 3)
 		window += window / 8;
@@ -95,6 +110,30 @@ void weft__yield_on_ack(struct weft__yield *yield, const struct weft__recovery *
 		return;
 	yield->window_bytes = window > least_bytes(recovery) ? window : least_bytes(recovery);
 	yield->next_ns = recovery->waited_at_ns + recovery->latest_rtt_ns;
+}
+
+void weft__yield_check_queue(struct weft__yield *yield, struct weft__recovery *recovery)
+{
+	struct weft__congestion_point *at = &recovery->congestion.at;
+	uint64_t now_ns = recovery->waited_at_ns, rtt_ns = recovery->smoothed_rtt_ns;
+
+	if (recovery->waited_ns <= MAX(recovery->min_rtt_ns / 2, CROSS_MIN_NS) + 2 * recovery->burst_ns) {
+		yield->queued_from_ns = 0;
+		return;
+	}
+	if (!yield->queued_from_ns) {
+		yield->queued_from_ns = now_ns;
+		yield->prior_window_bytes = (uint32_t)at->window_bytes;
+	}
+	if (now_ns - yield->queued_from_ns < BACKOFF_ROUND_TRIPS * rtt_ns || rtt_ns <= recovery->min_rtt_ns ||
+	    (double)recovery->bytes_in_flight * (double)(rtt_ns - recovery->min_rtt_ns) / (double)rtt_ns >
+		    WEFT__STANDING_BYTES)
+		return;
+	yield->cross_ns = rtt_ns - recovery->min_rtt_ns;
+	yield->cross_until_ns = now_ns + MAX(CROSS_KEPT_MIN_NS, CROSS_KEPT_ROUND_TRIPS * rtt_ns);
+	yield->queued_from_ns = 0;
+	at->slow_start_until_bytes = MAX(at->slow_start_until_bytes, yield->prior_window_bytes);
+	at->epoch_ns = 0;
 }
 
 uint32_t weft__yield_window(const struct weft__yield *yield, const struct weft__recovery *recovery, uint64_t now_ns)

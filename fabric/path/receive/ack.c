@@ -12,6 +12,7 @@
 
 /* Drivers with coarse timers have a high cost per packet: over udp, one ACK covers up to 250. */
 #define ACK_DELAY_NS_A_PACKET 2000u
+#define LOSSY_ACK_DELAY_NS UINT64_C(25000)
 #define LATE_MAX_NS UINT64_C(500000000)
 #define LATE_HALF_LIFE_NS UINT64_C(4000000000)
 #define QUIET_PATHS_MAX 32u /* looking at more would cost as much as a wake-up */
@@ -49,13 +50,23 @@ static bool can_piggyback(struct weft__path *path, uint64_t now_ns)
 	return true;
 }
 
+/* After a recent loss in either direction, windows are small, and each ACK may show the peer that a tail is missing. */
+static uint64_t ack_delay_ns(const struct weft__path *path)
+{
+	const struct weft__recovery *recovery = &path->recovery;
+
+	if (WEFT_LIKELY(path->ack.received.count < 2 && !weft__recovery_has_lost_recently(recovery)))
+		return recovery->timing.ack_delay_ns;
+	return MIN(recovery->timing.ack_delay_ns, MAX(LOSSY_ACK_DELAY_NS, recovery->min_rtt_ns / 4));
+}
+
 void weft__ack_schedule(struct weft__path *path, bool signals_congestion, bool ack_now)
 {
 	struct weft__path_port *port = weft__path_port(path);
 	uint64_t now_ns = weft_worker_now(port->worker);
 
 	if (!path->ack.pending++)
-		path->ack.due_ns = now_ns + path->recovery.timing.ack_delay_ns;
+		path->ack.due_ns = now_ns + ack_delay_ns(path);
 	/* Loss, an ECN mark or the ACK-now bit calls for an immediate ACK. */
 	if (signals_congestion || weft__ack_follows_a_gap(path) || (ack_now && !can_piggyback(path, now_ns))) {
 		path->ack.immediate = true;
@@ -122,13 +133,20 @@ static void note_late_ack(struct weft__path *path, const struct weft__ack *ack)
 	weft__ack_adapt_timeout(path);
 }
 
+/* The strict limit on the queue would only hand the link to cross traffic. */
+static bool is_low_latency(const struct weft__path *path)
+{
+	return weft__port_is_low_latency(weft__path_port(path)) &&
+	       !weft__yield_has_cross_traffic(&path->yield, &path->recovery);
+}
+
 void weft__ack_note_port(struct weft__path *path)
 {
 	const struct weft__path_port *port = weft__path_port(path);
 
 	path->recovery.unseen_ns = port->rx.unseen_ns;
 	path->recovery.rx_wait_ns = port->rx.wait_ns;
-	path->recovery.is_low_latency = weft__port_is_low_latency(port);
+	path->recovery.is_low_latency = is_low_latency(path);
 }
 
 static __attribute__((noinline)) void resume(struct weft__path *path)
@@ -157,6 +175,10 @@ static __attribute__((noinline)) bool process(struct weft__path *path, const str
 	if (path->has_own_port)
 		weft__flow_on_ack(&path->flow, ack);
 	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
+	if (path->recovery.is_low_latency)
+		weft__yield_check_queue(&path->yield, &path->recovery);
+	else
+		path->yield.queued_from_ns = 0;
 	if (weft__path_has_credit(path)) /* other peers can hold no more after a loss */
 		weft__flight_on_ack(&path->flight, &path->recovery, path->lifecycle.last_rx_ns,
 				    all_bytes - path->recovery.bytes_in_flight,
@@ -188,7 +210,7 @@ static bool process_routine(struct weft__path *path, const struct weft__ack *ack
 	weft__unit_acked_when_clear(path, handle);
 	if (WEFT_UNLIKELY(port->ack.late_ns))
 		weft__ack_adapt_timeout(path);
-	path->recovery.is_low_latency = weft__port_is_low_latency(port);
+	path->recovery.is_low_latency = is_low_latency(path);
 	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
 	path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;
 	if (WEFT_UNLIKELY(!path->fast.is_clear))

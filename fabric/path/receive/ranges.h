@@ -9,7 +9,10 @@
 #include <stdint.h>
 #include <weft/api.h>
 
-#define WEFT__RANGES_MAX 32u
+#define WEFT__RANGES_MAX 24u
+/* A switch that sprays packets leaves hundreds of gaps for a moment. Then so many ranges are kept, */
+#define WEFT__RANGES_SPRAYED 512u
+#define WEFT__RANGES_SPAN 4096u /* but beyond WEFT__RANGES_MAX only within this many packets of the newest */
 /*
  * After this many packets without a gap (twice the largest reordering threshold) and this many ACKs, the sender knows
  * the older ranges, or has retransmitted their contents.
@@ -17,16 +20,28 @@
 #define WEFT__RANGES_CALM 128u
 #define WEFT__RANGES_TOLD 8u
 
+struct weft__ack;
+
+struct weft__range {
+	uint64_t first, last;
+};
+
+/* It cannot be copied. */
 struct weft__ranges {
-	unsigned int count;
-	unsigned int told; /* the caller's: acknowledgements since the last gap was made or filled; may wrap */
-	uint64_t below;    /* all numbers below are forgotten: they count as known */
-	struct {
-		uint64_t first, last;
-	} at[WEFT__RANGES_MAX]; /* newest first; at least one number lies between two */
+	unsigned int count, capacity;
+	unsigned int cursor;    /* where the next ACK goes on, if one cannot hold all ranges */
+	unsigned int told;      /* the caller's: acknowledgements since the last gap was made or filled; may wrap */
+	uint64_t below;         /* all numbers below are forgotten: they count as known */
+	struct weft__range *at; /* newest first; at least one number lies between two */
+	struct weft__range embedded[WEFT__RANGES_MAX]; /* which `at` points to until it grows */
 };
 
 void weft__ranges_init(struct weft__ranges *ranges);
+void weft__ranges_fini(struct weft__ranges *ranges);
+/* Call it for a new packet that was overtaken. If there are many gaps, the capacity grows, memory permitting. */
+void weft__ranges_note_reordering(struct weft__ranges *ranges);
+/* Copies the ranges into an ACK. If there are too many, it gets the newest ones, and the others in turn. */
+void weft__ranges_report(struct weft__ranges *ranges, struct weft__ack *ack);
 /*
  * False: a duplicate, or too old to tell, in which case its sender retransmits the contents. With too many ranges, the
  * oldest is forgotten. UINT64_MAX is invalid.

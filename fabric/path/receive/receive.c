@@ -211,6 +211,8 @@ static void packet_end(struct weft__path_port *port, struct weft__path *path, co
 	if (!path->ack.received.count || port->rx.packet_number > path->ack.received.at[0].last) {
 		path->ack.largest_ns = now_ns;
 		path->ack.host_delay = port->rx.host_delay;
+	} else {
+		weft__ranges_note_reordering(&path->ack.received);
 	}
 	(void)weft__ranges_add(&path->ack.received, port->rx.packet_number);
 	path->ack.ce_count += packet->ecn == WEFT_ECN_CE;

@@ -12,7 +12,6 @@
 
 #define REORDER_FIRST 3u /* packets */
 #define REORDER_LIMIT 64u
-#define PROBE_MAX_NS UINT64_C(1000000000)
 #define CHANCE_QUEUED 8u        /* queued packets below which a loss counts as random, */
 #define CHANCE_SHARE 3277u      /* and the loss rate, of 65536, up to which it does */
 #define SHARE_OF 256u           /* packets over which the loss rate is averaged */
@@ -79,21 +78,12 @@ static uint64_t min_of(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
-uint64_t weft__recovery_probe_ns(const struct weft__recovery *recovery)
-{
-	uint64_t probe_ns = weft__rtt_probe_ns(recovery);
-
-	for (unsigned int i = 0; i < recovery->probes && probe_ns < PROBE_MAX_NS; i++)
-		probe_ns *= 2;
-	return min_of(probe_ns, PROBE_MAX_NS);
-}
-
-/* The time threshold of RFC 9002, section 6.1.2. */
+/* The time threshold of RFC 9002, section 6.1.2, with RACK's reordering window (RFC 8985). */
 static uint64_t lost_at(const struct weft__recovery *recovery, const struct weft__sent *sent)
 {
 	uint64_t rtt_ns = max_of(recovery->latest_rtt_ns, recovery->smoothed_rtt_ns);
 
-	return sent->sent_ns + max_of(rtt_ns + rtt_ns / 8, recovery->timing.granularity_ns);
+	return sent->sent_ns + max_of(rtt_ns + rtt_ns / 8 + recovery->reorder_ns, weft__rtt_jitter_ns(recovery));
 }
 
 static bool is_overtaken(const struct weft__recovery *recovery, const struct weft__sent *sent)
@@ -142,6 +132,11 @@ static bool is_by_chance(const struct weft__recovery *recovery)
 	return queued_bytes(recovery) < (uint64_t)CHANCE_QUEUED * recovery->congestion.packet_bytes;
 }
 
+bool weft__recovery_has_lost_recently(const struct weft__recovery *recovery)
+{
+	return recovery->loss_share >= SHARE_OF;
+}
+
 static void congested(struct weft__recovery *recovery, uint64_t now_ns, uint64_t sent_ns, bool by_mark)
 {
 	struct weft__congestion *congestion = &recovery->congestion;
@@ -157,6 +152,7 @@ static void congested(struct weft__recovery *recovery, uint64_t now_ns, uint64_t
 		recovery->queue.catch_ups = WEFT__QUEUE_CATCH_UPS;
 	recovery->queue.congested_ns = (uint32_t)min_of(recovery->queue.latest_ns, UINT32_MAX);
 	recovery->congested_lost = 0;
+	weft__rtt_narrow_reorder_window(recovery);
 	recovery->congested_marked = false;
 }
 
@@ -196,6 +192,7 @@ static void lose_oldest(struct weft__recovery *recovery, bool by_chance)
 	recovery->congested_lost += !by_chance;
 	recovery->chance_packets += by_chance;
 	recovery->lost_packets++;
+	recovery->tail_probes = 0;
 	recovery->loss_share += (65536 - recovery->loss_share) / SHARE_OF;
 	recovery->events->lost(recovery->user, sent->unit);
 	step_on(recovery);
@@ -212,6 +209,13 @@ static bool is_collapse(struct weft__recovery *recovery, uint64_t sent_ns)
 	return sent_ns - recovery->lost_since_ns > COLLAPSE_PROBES * weft__rtt_probe_ns(recovery);
 }
 
+/* Once reordering has exceeded the largest packet threshold, only time shows a loss. */
+static bool is_lost_by_number(const struct weft__recovery *recovery, const struct weft__sent *sent)
+{
+	return recovery->largest_acked - sent->number >= recovery->reorder_max &&
+	       (recovery->reorder_max < REORDER_LIMIT || !recovery->reorder_ns);
+}
+
 /* They go in order, so what is lost is the oldest. */
 static void detect_losses(struct weft__recovery *recovery, uint64_t now_ns, bool by_time)
 {
@@ -219,8 +223,7 @@ static void detect_losses(struct weft__recovery *recovery, uint64_t now_ns, bool
 	struct weft__sent *sent;
 
 	while ((sent = weft__sent_oldest(&recovery->sent)) && is_overtaken(recovery, sent)) {
-		if (recovery->largest_acked - sent->number < recovery->reorder_max &&
-		    !(by_time && lost_at(recovery, sent) <= now_ns))
+		if (!is_lost_by_number(recovery, sent) && !(by_time && lost_at(recovery, sent) <= now_ns))
 			break;
 		by_chance = is_by_chance(recovery);
 		if (!by_chance)
@@ -235,8 +238,8 @@ static void detect_losses(struct weft__recovery *recovery, uint64_t now_ns, bool
 	recovery->lost_since_ns = NEVER;
 }
 
-/* A spurious loss: raises the reordering threshold, and undoes the congestion event if nothing else was lost. */
-static void undo(struct weft__recovery *recovery, struct weft__sent *sent)
+/* A spurious loss: raises the reordering thresholds, and undoes the congestion event if nothing else was lost. */
+static void undo(struct weft__recovery *recovery, uint64_t now_ns, struct weft__sent *sent)
 {
 	uint64_t late = recovery->largest_acked != UINT64_MAX && sent->number < recovery->largest_acked
 				? recovery->largest_acked - sent->number + 1
@@ -244,6 +247,8 @@ static void undo(struct weft__recovery *recovery, struct weft__sent *sent)
 
 	sent->state = WEFT__SENT_ACKED;
 	recovery->reorder_max = (unsigned int)max_of(recovery->reorder_max, min_of(late, REORDER_LIMIT));
+	if (late && now_ns > sent->sent_ns)
+		weft__rtt_widen_reorder_window(recovery, now_ns - sent->sent_ns);
 	recovery->lost_since_ns = NEVER;
 	recovery->undone_packets++;
 	if (!sent->by_chance && sent->congested == recovery->congested && !--recovery->congested_lost &&
@@ -340,7 +345,7 @@ static void arrived(struct weft__recovery *recovery, struct ack_summary *summary
 	summary->any = true;
 	summary->sent_ns = sent->sent_ns;
 	if (sent->state == WEFT__SENT_LOST) {
-		undo(recovery, sent);
+		undo(recovery, summary->now_ns, sent);
 	} else if (sent->followers) {
 		burst_arrived(recovery, summary, at, last);
 	} else {

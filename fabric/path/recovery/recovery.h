@@ -71,6 +71,7 @@ struct weft__recovery {
 	} anew;
 	struct weft__queue_estimate queue;
 	uint64_t rx_wait_ns;   /* set by the caller: how long an ACK may have waited in this host, backlog included */
+	uint64_t burst_ns;     /* set by the caller: how long this host takes to send a burst, smoothed */
 	uint64_t timed_from;   /* earlier packets give no RTT sample */
 	uint64_t unseen_ns;    /* set by the caller: how long an ACK may have waited for a poll */
 	uint64_t waited_ns;    /* the latest queueing delay: RTT less min_rtt and the ACK delay, */
@@ -80,6 +81,10 @@ struct weft__recovery {
 	uint64_t last_probe_ns;     /* the last PTO */
 	unsigned int probes;        /* pto_count of RFC 9002 */
 	unsigned int reorder_max;   /* packets: the threshold, which grows when a loss was undone */
+	uint64_t reorder_ns;        /* the reordering window, which grows then too */
+	unsigned int
+		long_samples; /* the weight of the evidence that the network, and no busy host, makes min_rtt long */
+	unsigned int tail_probes; /* since the last loss (tail_probe.h) */
 	uint32_t bytes_in_flight, packets_in_flight;
 	uint64_t lost_packets, chance_packets, undone_packets, probe_packets;
 	uint64_t lost_since_ns; /* when the first of the current series of lost packets was sent; UINT64_MAX: none */
@@ -155,6 +160,8 @@ uint64_t weft__recovery_deadline(const struct weft__recovery *recovery);
  * have stalled.
  */
 enum weft__recovery_due weft__recovery_due(struct weft__recovery *recovery, uint64_t now_ns, uint64_t looked_ns);
+/* Whether one of the last few hundred packets was lost. */
+bool weft__recovery_has_lost_recently(const struct weft__recovery *recovery);
 /* The probe timeout (PTO), with its backoff. */
 uint64_t weft__recovery_probe_ns(const struct weft__recovery *recovery);
 /* After a PTO, and before the ACK is processed: how long it took, if it was delayed and nothing was lost; else 0. */

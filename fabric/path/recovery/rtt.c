@@ -4,6 +4,8 @@
  */
 #include "path/recovery/rtt.h"
 
+#include "path/limits.h"
+
 #include <sys/param.h>
 
 /*
@@ -13,6 +15,12 @@
 #define ANEW_NS UINT64_C(10000000000)
 #define ANEW_TRIPS 512u
 #define ANEW_TOLD_BY 4u
+#define JITTER_MIN_NS UINT64_C(50000) /* for interrupt moderation and the NIC's own queues */
+/* A long minimum RTT is believed after so many samples. One that host delay cannot explain counts for more. */
+#define LONG_SAMPLES 4096u
+#define LONG_NETWORK_WEIGHT 512u
+#define SURELY_LONG_NS UINT64_C(20000000)
+#define PROBE_MAX_NS UINT64_C(1000000000)
 #define NEVER UINT64_MAX
 
 /* Whether the shortest round trip is still as short. */
@@ -60,6 +68,8 @@ static void measured(struct weft__recovery *recovery, uint64_t now_ns, const str
 		return;
 	}
 	weft__queue_sample(recovery, now_ns, sent->number, rtt_ns, host_ns);
+	if (recovery->long_samples < LONG_SAMPLES)
+		recovery->long_samples += rtt_ns >= host_ns + WEFT__LONG_RTT_NS ? LONG_NETWORK_WEIGHT : 1;
 	ack_delay_ns = MIN(ack_delay_ns, recovery->timing.ack_delay_ns);
 	/* Neither the ACK delay nor the time between our polls is queueing. */
 	quick_ns = rtt_ns - MIN(rtt_ns - recovery->min_rtt_ns, ack_delay_ns + recovery->unseen_ns);
@@ -72,12 +82,48 @@ static void measured(struct weft__recovery *recovery, uint64_t now_ns, const str
 	look_for_shortest(recovery, now_ns, sent->number, recovery->min_rtt_ns + recovery->queue.latest_ns);
 }
 
+bool weft__rtt_is_long(const struct weft__recovery *recovery)
+{
+	return recovery->min_rtt_ns != NEVER &&
+	       recovery->min_rtt_ns >= (recovery->long_samples < LONG_SAMPLES ? SURELY_LONG_NS : WEFT__LONG_RTT_NS);
+}
+
+/* A burst has one timestamp, and the peer's kernel takes about as long for it as the sender. */
+uint64_t weft__rtt_jitter_ns(const struct weft__recovery *recovery)
+{
+	return MIN(JITTER_MIN_NS + 2 * recovery->burst_ns, recovery->timing.granularity_ns);
+}
+
 uint64_t weft__rtt_probe_ns(const struct weft__recovery *recovery)
 {
 	uint64_t slack_ns = MAX(4 * recovery->rtt_variance_ns, recovery->timing.granularity_ns);
 
 	return MAX(recovery->smoothed_rtt_ns + slack_ns + recovery->timing.ack_delay_ns,
 		   recovery->timing.probe_floor_ns);
+}
+
+uint64_t weft__recovery_probe_ns(const struct weft__recovery *recovery)
+{
+	uint64_t probe_ns = weft__rtt_probe_ns(recovery);
+
+	for (unsigned int i = 0; i < recovery->probes && probe_ns < PROBE_MAX_NS; i++)
+		probe_ns *= 2;
+	return MIN(probe_ns, PROBE_MAX_NS);
+}
+
+/* The window covers a packet that took took_ns, and a quarter more. It is bounded, since a host may have stalled meanwhile. */
+void weft__rtt_widen_reorder_window(struct weft__recovery *recovery, uint64_t took_ns)
+{
+	uint64_t late_ns = took_ns - MIN(took_ns, recovery->smoothed_rtt_ns);
+	uint64_t most_ns = MIN(recovery->min_rtt_ns, recovery->smoothed_rtt_ns) + 2 * weft__rtt_jitter_ns(recovery);
+
+	recovery->reorder_ns = MAX(recovery->reorder_ns, MIN(late_ns + late_ns / 4, most_ns));
+}
+
+/* By a sixteenth, and a microsecond so that it reaches zero. */
+void weft__rtt_narrow_reorder_window(struct weft__recovery *recovery)
+{
+	recovery->reorder_ns -= MIN(recovery->reorder_ns, recovery->reorder_ns / 16 + 1000);
 }
 
 uint64_t weft__recovery_lateness_ns(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__ack *ack)
@@ -110,7 +156,11 @@ __attribute__((noinline)) void weft__rtt_sample(struct weft__recovery *recovery,
 	uint64_t rtt_ns = now_ns - sent->sent_ns;
 	uint64_t host_ns = MAX(recovery->rx_wait_ns, recovery->unseen_ns) + ack->delay_ns +
 			   weft__host_delay_decode(ack->host_delay);
+	/* Our own shorter waits are mostly sleep between ACKs. */
+	uint64_t stall_ns = MAX(weft__host_delay_decode(ack->host_delay),
+				recovery->unseen_ns >= recovery->timing.granularity_ns ? recovery->unseen_ns : 0);
 
+	weft__queue_note_stall(recovery, now_ns, MIN(stall_ns, rtt_ns - MIN(rtt_ns, recovery->min_rtt_ns)));
 	if (recovery->unseen_ns > weft__recovery_probe_ns(recovery)) {
 		/* A local stall says nothing about the network, so measurements in progress are put off. */
 		recovery->anew.left = 0;
@@ -134,4 +184,5 @@ void weft__recovery_restart(struct weft__recovery *recovery, uint64_t now_ns, ui
 	recovery->min_rtt_ns = recovery->measured_ns = recovery->lost_since_ns = NEVER;
 	recovery->queue = (struct weft__queue_estimate){0};
 	recovery->anew.left = 0;
+	recovery->reorder_ns = recovery->burst_ns = recovery->long_samples = 0;
 }

@@ -30,6 +30,13 @@ static inline uint64_t weft__host_delay_decode(uint8_t code)
 /* `sent` is the largest packet of the ACK, and newly acknowledged. */
 void weft__rtt_sample(struct weft__recovery *recovery, uint64_t now_ns, const struct weft__sent *sent,
 		      const struct weft__ack *ack);
+/* Whether the RTT is at least WEFT__LONG_RTT_NS, and not just because the hosts are busy. */
+bool weft__rtt_is_long(const struct weft__recovery *recovery);
+/* The delay that hosts can add without its being measured as host delay. Less is no sign of a queue or of a loss. */
+uint64_t weft__rtt_jitter_ns(const struct weft__recovery *recovery);
+/* RACK's reordering window (RFC 8985) grows when an overtaken packet has arrived after all, and shrinks with each congestion event. */
+void weft__rtt_widen_reorder_window(struct weft__recovery *recovery, uint64_t took_ns);
+void weft__rtt_narrow_reorder_window(struct weft__recovery *recovery);
 /* The probe timeout without backoff. */
 uint64_t weft__rtt_probe_ns(const struct weft__recovery *recovery);
 

@@ -10,7 +10,6 @@
 
 #include <sys/param.h>
 
-#define LONG_RTT_NS 500000u
 #define LOOKAHEAD_WINDOWS 3u /* one in flight, one that waits for its grants, and one to spare */
 #define LOOKAHEAD_MESSAGES 2u
 
@@ -22,8 +21,8 @@ static bool is_pipelined(const struct weft__outgoing *outgoing)
 	const struct weft__path *path = outgoing->path;
 
 	return outgoing->total_bytes <= WEFT__UNSCHEDULED_BYTES && path->peer_features & WEFT__FEATURE_LONG_PATHS &&
-	       path->admission.allowance_bytes == WEFT__UNSCHEDULED_BYTES && path->recovery.min_rtt_ns >= LONG_RTT_NS &&
-	       path->recovery.min_rtt_ns != UINT64_MAX;
+	       path->admission.allowance_bytes == WEFT__UNSCHEDULED_BYTES &&
+	       path->recovery.min_rtt_ns >= WEFT__LONG_RTT_NS && path->recovery.min_rtt_ns != UINT64_MAX;
 }
 
 /* When two programs exchange messages and then compute, the previous message is still unacknowledged. */
@@ -38,8 +37,8 @@ uint32_t weft__admission_allowance(const struct weft__path *path)
 
 	if (!weft__path_has_credit(path) && path->peer_features & WEFT__FEATURE_LONG_PATHS &&
 	    bytes == WEFT__UNSCHEDULED_BYTES)
-		bytes = path->recovery.min_rtt_ns < LONG_RTT_NS ? WEFT__FLIGHT_BYTES / 4 : WEFT__FLIGHT_BYTES;
-	if (path->admission.is_restarting && path->recovery.min_rtt_ns < LONG_RTT_NS)
+		bytes = path->recovery.min_rtt_ns < WEFT__LONG_RTT_NS ? WEFT__FLIGHT_BYTES / 4 : WEFT__FLIGHT_BYTES;
+	if (path->admission.is_restarting && path->recovery.min_rtt_ns < WEFT__LONG_RTT_NS)
 		return MIN(bytes, weft__initial_allowance(path));
 	return bytes;
 }

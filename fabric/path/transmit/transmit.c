@@ -10,7 +10,8 @@
 
 #include <string.h>
 
-#define TRACKED_PROBES 12u /* consecutive probes that count as in flight */
+#define TRACKED_PROBES 12u     /* consecutive probes that count as in flight */
+#define TIMED_BURST_PACKETS 8u /* shorter bursts are not worth reading the clock for */
 
 void weft__path_dirty(struct weft__path *path)
 {
@@ -43,13 +44,9 @@ static __attribute__((noinline)) uint32_t write_ranges(struct weft__path *path, 
 
 	weft__ranges_tidy(&path->ack.received);
 	ack.delay_ns = delay_ns;
-	ack.range_count = path->ack.received.count;
+	weft__ranges_report(&path->ack.received, &ack);
 	ack.ce_count = path->ack.ce_count;
 	ack.has_ecn = path->ack.ce_count != 0;
-	for (unsigned int i = 0; i < path->ack.received.count; i++) {
-		ack.ranges[i].first = path->ack.received.at[i].first;
-		ack.ranges[i].last = path->ack.received.at[i].last;
-	}
 	return weft__ack_write(to, weft__path_payload(path) - used_bytes, &ack);
 }
 
@@ -295,6 +292,16 @@ static unsigned int send_burst(struct weft__path *path, int32_t *may_bytes, unsi
 	return count;
 }
 
+/* Call it after a burst, whose timestamp is last_tx_ns. */
+static void time_burst(struct weft__path *path)
+{
+	struct weft_worker *worker = weft__path_port(path)->worker;
+	uint64_t span_ns = weft_clock_now(weft_worker_clock(worker)) - path->lifecycle.last_tx_ns;
+
+	span_ns = MIN(span_ns, path->recovery.timing.granularity_ns);
+	path->recovery.burst_ns = (3 * path->recovery.burst_ns + span_ns) / 4;
+}
+
 bool weft__path_transmit(struct weft__path *path)
 {
 	struct weft__path_port *port = weft__path_port(path);
@@ -318,6 +325,8 @@ bool weft__path_transmit(struct weft__path *path)
 		count = weft__scheduler_has_only_bulk(path) ? weft__burst_send(path, &may_bytes, &taken) : 0;
 		if (!count)
 			count = send_burst(path, &may_bytes, &taken, &is_cut_short);
+		if (taken >= TIMED_BURST_PACKETS)
+			time_burst(path);
 		if (count == WEFT__TX_BURST && may_bytes < before_bytes - may_bytes)
 			may_bytes = 0; /* a partial burst costs the kernel nearly as much as a full one */
 		lacks_bytes = taken < count ? weft_pool_wants(port->pool) : 0;

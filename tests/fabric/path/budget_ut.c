@@ -138,6 +138,7 @@ static void what_comes_beyond_what_was_told_is_expected_no_more(void)
 	struct weft__incoming message = {.path = &path, .total_bytes = LONG_BYTES};
 
 	path.base.port = &port.base;
+	path.net = &(struct weft_net_port){.driver = &(struct weft_net_driver){0}};
 	path.source = &source;
 	path.budget.proven_bytes = WEFT__UNSCHEDULED_BYTES;
 	port.budget.bytes = LONG_BYTES;

@@ -4,6 +4,7 @@
  * and against a set of bits. Prints its seed; WEFT_TEST_SEED gives another.
  */
 #include "path/receive/ranges.h"
+#include "path/recovery/recovery.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -92,6 +93,42 @@ static void too_many_ranges_forget_the_oldest(void)
 	CU_ASSERT_TRUE(weft__ranges_add(&ranges, 101));
 }
 
+static void add_every_other(uint64_t first, unsigned int count)
+{
+	for (uint64_t i = 0; i < count; i++)
+		CU_ASSERT_TRUE(weft__ranges_add(&ranges, first + 2 * i));
+}
+
+static void after_reordering_more_ranges_are_kept_and_reported_in_turn(void)
+{
+	bool is_reported[WEFT__RANGES_SPRAYED] = {false};
+	struct weft__ack ack;
+
+	begin();
+	add_every_other(0, 2);
+	weft__ranges_note_reordering(&ranges);
+	CU_ASSERT_EQUAL(ranges.capacity, WEFT__RANGES_MAX);
+	add_every_other(4, WEFT__RANGES_MAX - 2);
+	weft__ranges_note_reordering(&ranges);
+	add_every_other(UINT64_C(2) * WEFT__RANGES_MAX, WEFT__RANGES_SPRAYED - WEFT__RANGES_MAX + 1);
+	CU_ASSERT_EQUAL_FATAL(ranges.count, WEFT__RANGES_SPRAYED);
+	CU_ASSERT_FALSE(weft__ranges_is_new(&ranges, 0));
+	CU_ASSERT_TRUE(weft__ranges_is_new(&ranges, 3));
+	for (unsigned int turn = 0; turn < WEFT__RANGES_SPRAYED / 16; turn++) {
+		weft__ranges_report(&ranges, &ack);
+		CU_ASSERT_EQUAL(ack.ranges[0].last, ranges.at[0].last);
+		for (unsigned int i = 0; i < ack.range_count; i++) {
+			CU_ASSERT_TRUE(!i || ack.ranges[i].last < ack.ranges[i - 1].first);
+			is_reported[ack.ranges[i].first / 2 - 1] = true;
+		}
+	}
+	CU_ASSERT_PTR_NULL(memchr(is_reported, false, sizeof is_reported));
+	add_every_other(ranges.at[0].last + WEFT__RANGES_SPAN + 1, 1);
+	weft__ranges_tidy(&ranges);
+	CU_ASSERT_EQUAL(ranges.count, WEFT__RANGES_MAX);
+	weft__ranges_fini(&ranges);
+}
+
 static void the_largest_numbers_do_no_harm(void)
 {
 	begin();
@@ -177,6 +214,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_gap_is_closed_by_what_was_missing),
 		SUITE_CASE(losses_are_forgotten_when_it_is_calm_and_they_were_told),
 		SUITE_CASE(too_many_ranges_forget_the_oldest),
+		SUITE_CASE(after_reordering_more_ranges_are_kept_and_reported_in_turn),
 		SUITE_CASE(the_largest_numbers_do_no_harm),
 		SUITE_CASE(it_agrees_with_a_set_of_bits),
 	};

@@ -64,11 +64,51 @@ GROUPS = [
 ]
 
 
-def check(case):
-    command = [BUILD / "tests/fabric/throughput/rack_probe", *map(str, (*case[:len(DEFAULTS)], SEED))]
-    result = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
-    print(name(case), result)
+# With each driver's own timers and buffers; udp-stock has the socket buffers of an ordinary user on a stock kernel.
+DRIVERS = ["dpdk", "ud", "member", "udp", "udp-stock"]
+LOADED = DEFAULTS | dict(rtt_us=20, size=256 * KIB, spray_us=0, stall_us=0, span_us=8000)
+# The settings, and the least and the most of some results.
+SITUATIONS = {
+    "requests-across-a-spine": (dict(workload="requests", pattern="spine", peers=31), dict(gbits=90), dict(p99=150)),
+    "heavy-tailed-sizes": (dict(workload="heavy-tail", pattern="all", peers=7, gbits=25, rtt_us=10, span_us=12000), {},
+                           dict(p99=40)),
+    "incast-of-replies": (dict(workload="gather", peers=64, size=32 * KIB, buffer_kib=1024, span_us=30000), {},
+                          dict(mean=500)),
+    "shallow-buffers": (dict(peers=16, buffer_kib=256, span_us=12000), dict(gbits=90, slowest=0.15), {}),
+    "urgent-beside-own-stream": (dict(workload="urgent", peers=2, size=64 * KIB, span_us=16000),
+                                 dict(gbits=90, slowest=0.25), dict(p99=100)),
+    "packet-spraying": (dict(spray_us=50), dict(gbits=70), {}),
+    "late-wake-ups": (dict(peers=4, gbits=25, size=MIB, stall_us=2000, span_us=40000), dict(gbits=18),
+                      dict(dropped=300)),
+}
+# A stock socket holds 260 KiB, which is all that its peers may send in a round trip.
+STOCK_RATES = {"shallow-buffers": dict(gbits=70), "urgent-beside-own-stream": dict(gbits=70),
+               "packet-spraying": dict(gbits=25)}
+
+
+def simulate(*arguments):
+    command = [BUILD / "tests/fabric/throughput/rack_probe", *map(str, arguments)]
+    environment = os.environ | {"WEFT_MODULE_PATH": str(BUILD)}
+    result = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE, env=environment).stdout)
+    print(*arguments, result)
     assert result["wrong"] == 0 and result["refused"] == 0, result
+    return result
+
+
+def check_situation(situation, driver):
+    if driver == "ud" and not (BUILD / "libweft-ud.so").exists():
+        pytest.skip("this build has no ud driver")
+    settings, least, most = SITUATIONS[situation]
+    values = list((LOADED | settings).values())
+    result = simulate(*values[:len(DEFAULTS)], SEED, driver, *values[len(DEFAULTS):])
+    if driver == "udp-stock":
+        least = least | STOCK_RATES.get(situation, {})
+    assert all(result[key] >= value for key, value in least.items()), result
+    assert all(result[key] <= value and (result[key] > 0 or key == "dropped") for key, value in most.items()), result
+
+
+def check(case):
+    result = simulate(*case[:len(DEFAULTS)], SEED)
     assert result["gbits"] >= case.share * case.gbits and result["slowest"] >= case.slowest, result
 
 
@@ -85,3 +125,15 @@ def test_a_sample_fills_the_link(case):
 @pytest.mark.parametrize("case", sum(GROUPS, []), ids=name)
 def test_every_case_fills_the_link(case):
     check(case)
+
+
+@pytest.mark.parametrize("situation", SITUATIONS)
+def test_a_loaded_network_with_one_driver(situation):
+    check_situation(situation, random.Random(f"{SEED} {situation}").choice(DRIVERS))
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("driver", DRIVERS)
+@pytest.mark.parametrize("situation", SITUATIONS)
+def test_a_loaded_network_with_every_driver(situation, driver):
+    check_situation(situation, driver)
