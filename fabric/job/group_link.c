@@ -209,6 +209,8 @@ int weft__group_send_chunk(struct job_peer *peer, enum job_channel channel, uint
 		window->in_flight_bytes += len_bytes + MESSAGE_COST_BYTES;
 	if (peer->addresses)
 		peer->job->network_bytes += len_bytes;
+	if (peer->addresses && weft_sender_has_unsent(link->sender))
+		peer->job->network_bytes += JOB_CHUNK_BYTES; /* so that the progress thread takes over */
 	return 0;
 }
 
