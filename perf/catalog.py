@@ -35,6 +35,6 @@ BENCHMARKS = {
     "anomalies": Benchmark("offline.anomalies", 5, rounds=1, needs="build/nab"),
     "zones": Benchmark("offline.zones", 10, rounds=1),
     "rack": Benchmark("offline.rack", 45, rounds=1),
-    "fan-out": Benchmark("offline.fan_out", 30, rounds=1),
+    "fan-out": Benchmark("offline.fan_out", 60, rounds=1),
     "instructions": Benchmark("offline.instructions", 60, ("shm", "udp", "dpdk", "mpi", "python"), rounds=1),
 }

@@ -9,7 +9,8 @@
 #define COPY_NS_PER_BYTE 8u            /* a stream is sparse while a copy for each host takes less than 1 Gb/s */
 #define HYSTERESIS 4u                  /* trees are kept down to a rate that is so much lower */
 #define LINGER_NS UINT64_C(1000000000) /* and for so long after that */
-#define DEPTH_MIN 64u                  /* subscribers that keep fewer messages want none to queue on the way */
+#define HEAVY_BYTES (UINT64_C(4) * TOPIC_TREE_BURST_BYTES) /* beyond the rate of a sparse stream, which make it heavy */
+#define DEPTH_MIN 64u /* subscribers that keep fewer messages want none to queue on the way */
 #define BACKOFF_MIN_NS UINT64_C(100000000)
 #define BACKOFF_MAX_NS UINT64_C(64000000000)
 
@@ -18,12 +19,29 @@ static bool is_host(const struct topic_reader *reader)
 	return reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS;
 }
 
-/* A leaky bucket of the bytes that are appended to the queue. */
+/* How much of the queue's newest bytes lies beyond the first TOPIC_TREE_BURST_BYTES of a message. */
+static uint64_t excess_of(const struct topic_queue *queue, uint64_t new_bytes)
+{
+	uint64_t excess_bytes = 0;
+
+	for (uint32_t i = queue->count; i && new_bytes; i--) {
+		uint64_t len_bytes = topic_min(topic_queue_at(queue, i - 1)->len_bytes, new_bytes);
+
+		excess_bytes += len_bytes - topic_min(len_bytes, TOPIC_TREE_BURST_BYTES);
+		new_bytes -= len_bytes;
+	}
+	return excess_bytes;
+}
+
+/*
+ * A leaky bucket of the bytes that are appended to the queue. One message fills at most a quarter of it, and the rest of that
+ * message postpones the leak. So large messages make a stream heavy only if they keep coming.
+ */
 static void measure(const struct topic_core *core, struct topic_stream *stream)
 {
 	struct topic_stream_fan_out *fan_out = &stream->fan_out;
 	uint64_t new_bytes = stream->queue.appended_bytes - fan_out->counted_bytes;
-	uint64_t hosts = 0, leaked_bytes;
+	uint64_t hosts = 0, ns_per_byte, leak_ns, excess_bytes;
 
 	fan_out->counted_bytes = stream->queue.appended_bytes;
 	if (fan_out->trees && topic_trees_in_flight_bytes(fan_out->trees) >= TOPIC_TREE_BURST_BYTES)
@@ -34,13 +52,15 @@ static void measure(const struct topic_core *core, struct topic_stream *stream)
 		hosts += is_host(TOPIC_READER(at));
 	if (hosts < TOPIC_TREE_MEMBERS_MIN)
 		return;
-	leaked_bytes = (core->now_ns - fan_out->measured_ns) /
-		       (COPY_NS_PER_BYTE * hosts * (fan_out->trees ? HYSTERESIS : 1));
-	fan_out->measured_ns = core->now_ns;
-	fan_out->level_bytes = topic_min(fan_out->level_bytes - topic_min(fan_out->level_bytes, leaked_bytes) +
-						 new_bytes,
-					 (uint64_t)2 * TOPIC_TREE_BURST_BYTES);
-	if (fan_out->level_bytes >= TOPIC_TREE_BURST_BYTES)
+	ns_per_byte = COPY_NS_PER_BYTE * hosts * (fan_out->trees ? HYSTERESIS : 1);
+	leak_ns = core->now_ns - topic_min(core->now_ns, fan_out->measured_ns);
+	excess_bytes = excess_of(&stream->queue, new_bytes);
+	fan_out->measured_ns = topic_min(topic_max(fan_out->measured_ns, core->now_ns) + excess_bytes * ns_per_byte,
+					 core->now_ns + LINGER_NS);
+	fan_out->level_bytes -= topic_min(fan_out->level_bytes, leak_ns / ns_per_byte);
+	fan_out->level_bytes = topic_min(fan_out->level_bytes + new_bytes - excess_bytes,
+					 HEAVY_BYTES + TOPIC_TREE_BURST_BYTES);
+	if (fan_out->level_bytes >= HEAVY_BYTES)
 		fan_out->heavy_until_ns = core->now_ns + LINGER_NS;
 }
 
@@ -50,11 +70,12 @@ bool weft__topic_member_is_sound(const struct topic_reader *reader)
 	       !(reader->stream->end && reader->acked > reader->stream->end);
 }
 
+/* A host that reports a loss withholds its progress, which would stall the window of all members. */
 static bool is_eligible(const struct topic_core *core, const struct topic_reader *reader)
 {
 	return reader->tree.is_supported && core->now_ns >= reader->tree.excluded_until_ns &&
 	       weft__topic_member_is_sound(reader) && !reader->is_closing && !reader->is_overrun &&
-	       (reader->is_blocking || !reader->depth || reader->depth >= DEPTH_MIN) &&
+	       !reader->owed_downstream && (reader->is_blocking || !reader->depth || reader->depth >= DEPTH_MIN) &&
 	       topic_has_direct_link(reader->peer, reader->data_worker);
 }
 
@@ -227,7 +248,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			   ((stream->next == stream->end || topic_is_orphan(stream)) &&
 			    trees->source.cursor >= stream->next);
 
-	trees->dropping_hosts = 0;
+	trees->throttled_hosts = 0;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
 
@@ -240,7 +261,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			is_outdated = true;
 		} else {
 			reader->tree.role = TOPIC_OUTSIDE_TREES;
-			trees->dropping_hosts += is_host(reader) && !reader->is_blocking;
+			trees->throttled_hosts += topic_is_throttled(trees, reader);
 		}
 	}
 	if (is_outdated && trees->state == TOPIC_TREES_RUNNING)

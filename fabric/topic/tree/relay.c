@@ -230,9 +230,9 @@ static void report(struct topic_core *core, struct topic_relay *relay)
 {
 	struct topic_stream *stream = relay->stream;
 	uint64_t blocking_acked = weft__topic_stream_acked(stream, true);
-	/* Only a direct acknowledgement can say that it is not complete. */
-	struct topic_progress progress = {relay->next,
-					  core->is_incomplete ? 0 : topic_min(blocking_acked, stream->next)};
+	/* Only a direct acknowledgement can say that it is not complete, or that a subscriber has lost messages. */
+	bool is_withheld = core->is_incomplete || weft__topic_stream_owed(stream);
+	struct topic_progress progress = {relay->next, is_withheld ? 0 : topic_min(blocking_acked, stream->next)};
 	bool is_due = blocking_acked != UINT64_MAX && progress.acked != relay->reported.acked;
 	struct weft__encoder out;
 

@@ -2,7 +2,8 @@
 /*
  * How the origin finds dead and slow members. It sends a probe down each tree, behind the data, and every member replies directly.
  * The time between a parent's reply and its child's is the delay of that edge. Limits follow the delays of the other members, so a
- * network or a machine that is slow as a whole excludes nobody.
+ * network or a machine that is slow as a whole excludes nobody. They also allow for the child's round-trip time from the origin,
+ * which bounds the delay of an idle edge, so a distant host is not taken for a slow one.
  */
 #include "topic/tree/tree.h"
 
@@ -22,6 +23,15 @@
 #define CHILD_BLAME 3u
 #define PARENT_BLAME 2u
 
+/* Half of the publisher's window is in use. */
+static bool is_window_limited(const struct topic_trees *trees)
+{
+	const struct topic_queue *queue = &trees->source.stream->queue;
+
+	return queue->messages >= TOPIC_QUEUE_MESSAGES / 2 || queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES / 2 ||
+	       queue->large >= TOPIC_QUEUE_LARGE / 2 || queue->large_bytes >= TOPIC_QUEUE_LARGE_BYTES / 2;
+}
+
 void weft__topic_round_start(struct topic_core *core, struct topic_trees *trees)
 {
 	bool is_loaded = topic_trees_in_flight_bytes(trees) >= TOPIC_TREE_BURST_BYTES;
@@ -33,9 +43,12 @@ void weft__topic_round_start(struct topic_core *core, struct topic_trees *trees)
 					    .count = trees->round.count,
 					    .heard_ns = core->now_ns,
 					    .packets = trees->sent,
-					    .is_loaded = is_loaded};
-	for (struct topic_member *member = trees->members; member < trees->members + trees->count; member++)
+					    .is_loaded = is_loaded,
+					    .is_window_limited = is_window_limited(trees)};
+	for (struct topic_member *member = trees->members; member < trees->members + trees->count; member++) {
 		member->replied_ns[0] = member->replied_ns[1] = member->blame = 0;
+		member->has_backlog = false;
+	}
 }
 
 /* A join comes from the origin directly. */
@@ -85,6 +98,8 @@ static void demote(struct topic_core *core, struct topic_trees *trees, unsigned 
 
 	if (!reader->is_blocking) {
 		weft__topic_member_exclude(core, reader, EXCLUSION_NS);
+		if (trees->members[index].has_backlog) /* it is throttled for as long as it is excluded */
+			reader->tree.leaf_until_ns = reader->tree.excluded_until_ns;
 		return;
 	}
 	if (core->now_ns >= reader->tree.leaf_until_ns) {
@@ -97,6 +112,21 @@ static void demote(struct topic_core *core, struct topic_trees *trees, unsigned 
 				   "is limited by the link or weftd of %s", reader->peer->member);
 	}
 	reader->tree.leaf_until_ns = core->now_ns + LEAF_NS;
+}
+
+/*
+ * A probe may wait one round trip for the congestion window, and then takes another. A distant host that does not block is
+ * slow nonetheless once the publisher's window runs short, since the window then waits for it.
+ */
+static void judge_edge(struct topic_trees *trees, unsigned int index, unsigned int tree, uint64_t delay_ns)
+{
+	struct topic_member *member = &trees->members[index];
+	uint64_t limit_ns = SLOW_MIN_NS + 4 * trees->round.quartile_ns;
+	bool has_backlog = delay_ns > limit_ns + 2 * member->rtt_ns;
+
+	member->has_backlog |= has_backlog;
+	if (has_backlog || (delay_ns > limit_ns && !member->reader->is_blocking && trees->round.is_window_limited))
+		blame_edge(trees, index, parent_of(trees, index, tree));
 }
 
 static void judge_delays(struct topic_core *core, struct topic_trees *trees)
@@ -112,8 +142,8 @@ static void judge_delays(struct topic_core *core, struct topic_trees *trees)
 
 			if (trees->members[i].reader->is_blocking || !trees->round.is_loaded)
 				*jitter_ns = topic_max(*jitter_ns, delay_ns);
-			if (trees->round.is_loaded && delay_ns > SLOW_MIN_NS + 4 * trees->round.quartile_ns)
-				blame_edge(trees, i, parent_of(trees, i, tree));
+			if (trees->round.is_loaded)
+				judge_edge(trees, i, tree, delay_ns);
 		}
 	highest = highest_blame(trees);
 	for (unsigned int i = 0; i < trees->count; i++) {
@@ -141,10 +171,12 @@ static void end_round(struct topic_core *core, struct topic_trees *trees)
 static void note_reply(struct topic_core *core, struct topic_trees *trees, unsigned int index, unsigned int tree)
 {
 	struct topic_round *round = &trees->round;
+	struct topic_member *member = &trees->members[index];
 
-	if (!round->awaited || trees->members[index].replied_ns[tree])
+	if (!round->awaited || member->replied_ns[tree])
 		return;
-	trees->members[index].replied_ns[tree] = round->heard_ns = core->now_ns ?: 1;
+	member->replied_ns[tree] = round->heard_ns = core->now_ns ?: 1;
+	member->rtt_ns = topic_min(round->count ? member->rtt_ns : UINT64_MAX, core->now_ns - round->start_ns);
 	round->awaited--;
 	if (!round->quartile_ns && 4 * round->awaited <= 3 * TOPIC_TREES * trees->count)
 		round->quartile_ns = topic_max(core->now_ns - round->start_ns, 1);
@@ -199,7 +231,8 @@ static uint64_t edge_deadline_ns(const struct topic_trees *trees, unsigned int i
 {
 	const struct topic_round *round = &trees->round;
 	uint64_t start_ns = edge_start_ns(trees, index, tree);
-	uint64_t timeout_ns = TIMEOUT_MIN_NS + 4 * trees->source.stream->fan_out.jitter_ns;
+	uint64_t timeout_ns = TIMEOUT_MIN_NS + trees->members[index].rtt_ns +
+			      4 * trees->source.stream->fan_out.jitter_ns;
 
 	if (!start_ns || trees->members[index].replied_ns[tree])
 		return WEFT_NEVER;

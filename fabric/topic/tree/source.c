@@ -12,7 +12,7 @@
 #define RETRY_NS UINT64_C(10000000000)
 #define WINDOW_BYTES (TOPIC_QUEUE_LARGE_BYTES + WHOLE_MAX_BYTES)
 #define WINDOW_MIN_PACKETS 8u      /* however many blocks other streams have lent */
-#define SATURATED_BYTES (1u << 20) /* in flight, from which dropping hosts outside the trees get only a share */
+#define SATURATED_BYTES (1u << 20) /* in flight, from which throttled hosts get only a share */
 #define DROPPING_SHARE 8u          /* they get together one byte for so many that the trees carry */
 
 static void count_lent(struct topic_core *core, struct topic_trees *trees)
@@ -185,7 +185,7 @@ bool weft__topic_trees_hold_back(const struct topic_reader *reader)
 	const struct topic_trees *trees = reader->stream->fan_out.trees;
 
 	return reader->tree.role != TOPIC_OUTSIDE_TREES ||
-	       (!reader->is_blocking && topic_trees_sent_bytes(trees) < reader->tree.resume_bytes &&
+	       (topic_is_throttled(trees, reader) && topic_trees_sent_bytes(trees) < reader->tree.resume_bytes &&
 		topic_trees_in_flight_bytes(trees) >= SATURATED_BYTES);
 }
 
@@ -196,5 +196,5 @@ void weft__topic_trees_charge(struct topic_reader *reader, size_t len_bytes)
 	uint64_t from = topic_trees_in_flight_bytes(trees) < SATURATED_BYTES ? 0 : reader->tree.resume_bytes;
 
 	reader->tree.resume_bytes = topic_max(from, sent_bytes - topic_min(sent_bytes, SATURATED_BYTES)) +
-				    len_bytes * DROPPING_SHARE * trees->dropping_hosts;
+				    len_bytes * DROPPING_SHARE * trees->throttled_hosts;
 }

@@ -18,7 +18,7 @@
 #define TOPIC_TREE_CHILDREN_MAX 4u
 #define TOPIC_TREE_PACKETS 512u /* more than the origin ever has in flight */
 #define TOPIC_TREE_ORIGIN UINT16_MAX
-#define TOPIC_TREE_BURST_BYTES (256u << 10) /* beyond the rate of a sparse stream, which make it heavy */
+#define TOPIC_TREE_BURST_BYTES (256u << 10) /* in flight, from which the trees count as loaded */
 
 /* A packet's tag is the id of the trees, a bit for the one that it takes, and the low bits of its number. */
 #define TOPIC_TREE_NUMBER_BITS 23
@@ -73,20 +73,23 @@ struct topic_member {
 	struct topic_reader *reader;
 	enum { TOPIC_JOIN_DUE, TOPIC_JOIN_SENT, TOPIC_JOINED } state;
 	uint64_t replied_ns[TOPIC_TREES]; /* in this round; 0: not yet */
+	uint64_t rtt_ns;                  /* the shortest time that it has taken to reply */
 	unsigned int blame;               /* for the edges that have failed in this round */
+	bool has_backlog;                 /* in this round, its distance does not explain the delay of an edge to it */
 	unsigned int slow_rounds;         /* in a row */
 };
 
 /* The origin asks all members, by a join or by a probe down each tree, and waits for their replies. */
 struct topic_round {
 	uint64_t start_ns;
-	unsigned int awaited; /* replies; 0: no round is running */
-	unsigned int count;   /* of those that have ended */
-	uint64_t quartile_ns; /* the delay of the first quarter of the replies; 0: not known yet */
-	uint64_t heard_ns;    /* of the last reply or progress */
-	uint64_t verdict_ns;  /* when the members that are overdue are excluded; 0: none is */
-	uint64_t packets;     /* that had been sent, its probes included */
-	bool is_loaded;       /* it started behind enough data to show a slow link */
+	unsigned int awaited;   /* replies; 0: no round is running */
+	unsigned int count;     /* of those that have ended */
+	uint64_t quartile_ns;   /* the delay of the first quarter of the replies; 0: not known yet */
+	uint64_t heard_ns;      /* of the last reply or progress */
+	uint64_t verdict_ns;    /* when the members that are overdue are excluded; 0: none is */
+	uint64_t packets;       /* that had been sent, its probes included */
+	bool is_loaded;         /* it started behind enough data to show a slow link */
+	bool is_window_limited; /* it started with half of a window in use */
 };
 
 enum topic_trees_state {
@@ -115,7 +118,7 @@ struct topic_trees {
 	uint64_t sent, arrived;                    /* packets */
 	uint64_t bytes_before[TOPIC_TREE_PACKETS]; /* by packet number */
 	uint32_t lent_blocks;                      /* its share of the core's */
-	unsigned int dropping_hosts;               /* that are not members */
+	unsigned int throttled_hosts;
 	struct topic_packet_sizing sizing;
 	struct topic_round round;
 	unsigned int count;
@@ -195,6 +198,12 @@ static inline uint64_t topic_trees_in_flight_bytes(const struct topic_trees *tre
 	return trees->arrived == trees->sent
 		       ? 0
 		       : topic_trees_sent_bytes(trees) - trees->bytes_before[trees->arrived % TOPIC_TREE_PACKETS];
+}
+
+/* Whether it drops, and is outside the trees because they have measured it as slow. */
+static inline bool topic_is_throttled(const struct topic_trees *trees, const struct topic_reader *reader)
+{
+	return !reader->is_blocking && reader->tree.is_supported && trees->round.start_ns < reader->tree.leaf_until_ns;
 }
 
 static inline struct weft__encoder topic_tree_frame(struct topic_core *core, const struct topic_stream *stream,

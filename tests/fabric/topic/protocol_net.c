@@ -10,6 +10,7 @@ struct frame {
 	struct weft_list link;
 	struct weft_loan *loan;
 	uint64_t id, word;
+	unsigned int due_step;
 	bool is_packet; /* of a tree; id is its tag */
 	size_t len_bytes;
 	uint8_t bytes[];
@@ -23,6 +24,7 @@ static struct frame *enqueue(struct net_link *link, const void *bytes, size_t le
 
 	WEFT_ASSERT(frame);
 	frame->len_bytes = len_bytes;
+	frame->due_step = net.steps + link->delay_steps;
 	memcpy(frame->bytes, bytes, len_bytes);
 	weft_list_push_back(&link->frames, &frame->link);
 	link->queued++;
@@ -290,6 +292,15 @@ void net_kill(unsigned int node)
 	net.cores[node] = NULL;
 }
 
+static uint64_t count_due(const struct net_link *link)
+{
+	uint64_t count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &link->frames)
+		count += WEFT_CONTAINER_OF(at, struct frame, link)->due_step <= net.steps;
+	return count;
+}
+
 void net_step(void)
 {
 	net.steps++;
@@ -301,6 +312,8 @@ void net_step(void)
 		for (unsigned int from = 0; from < NET_NODES; from++)
 			if (net.steps_per_frame && from == NET_BRIDGE(0) && node < NET_HOSTS_MAX)
 				deliver(&net.links[from][node], net.steps % net.steps_per_frame == 0);
+			else if (net.links[from][node].delay_steps)
+				deliver(&net.links[from][node], count_due(&net.links[from][node]));
 			else if (net.links[from][node].queued)
 				deliver(&net.links[from][node], weft_random_below(&net.random, LINK_FRAMES));
 		report_losses(node);

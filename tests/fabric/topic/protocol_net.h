@@ -24,8 +24,9 @@ struct net_link {
 	bool is_up;
 	bool has_tail; /* its sender has given a reader up, and left the end on the control path */
 	bool has_lost_close, is_resync_due;
-	bool is_indirect;    /* the topology allows no direct link */
-	uint64_t data_bytes; /* that were sent on it, without broadcasts */
+	bool is_indirect;         /* the topology allows no direct link */
+	unsigned int delay_steps; /* that each frame spends on it at least */
+	uint64_t data_bytes;      /* that were sent on it, without broadcasts */
 };
 
 struct net {

@@ -34,9 +34,14 @@ static struct topic_trees *trees(void)
 	return stream_at(0)->fan_out.trees;
 }
 
+static struct topic_reader *reader_of(unsigned int host)
+{
+	return weft__topic_reader_find(stream_at(0), &net.links[0][host].peer);
+}
+
 static bool is_member(unsigned int host)
 {
-	return weft__topic_reader_find(stream_at(0), &net.links[0][host].peer)->tree.role == TOPIC_IN_TREES;
+	return reader_of(host)->tree.role == TOPIC_IN_TREES;
 }
 
 /* Publishes until trees with so many members have carried data for a while. */
@@ -323,6 +328,120 @@ static void a_host_joins_and_leaves_running_trees(void)
 	CU_ASSERT(all_got_everything());
 }
 
+static void progress_does_not_overtake_the_report_of_a_loss(void)
+{
+	struct sink *sink = &sinks[HOSTS - 1];
+
+	begin(HOSTS, ALL_HOSTS, 0);
+	weft__topic_unsubscribe(net.cores[sink->node], &sink->subscription);
+	sink->subscription = (struct topic_subscription){.pattern = "a.b", .is_required = true};
+	weft__topic_subscribe(net.cores[sink->node], &sink->subscription);
+	step(20);
+	await_members(HOSTS - 1);
+	sink->pace = 0;
+	publish(50);
+	weft__topic_stream_flush(net.cores[NET_PUBLISHER], stream, stream->next);
+	step(100);
+	CU_ASSERT_FATAL(is_member(HOSTS - 1) && weft__topic_stream_acked(stream, true) < stream->next);
+	net.links[HOSTS - 1][0].delay_steps = 50;
+	remove_sink(HOSTS - 1);
+	for (unsigned int i = 0; i < 500 && weft__topic_stream_acked(stream, true) < stream->next; i++)
+		step(1);
+	CU_ASSERT(weft__topic_stream_acked(stream, true) >= stream->next && weft__topic_stream_owed(stream));
+	close_world();
+}
+
+static void set_distance(unsigned int host, unsigned int delay_steps)
+{
+	for (unsigned int other = 0; other < net.hosts; other++)
+		net.links[host][other].delay_steps = net.links[other][host].delay_steps = delay_steps;
+}
+
+/* Returns the most bytes that the trees had in flight. */
+static uint64_t publish_steadily(unsigned int messages_per_step, unsigned int steps)
+{
+	uint64_t most_bytes = 0;
+
+	while (steps--) {
+		for (unsigned int i = 0; i < messages_per_step; i++)
+			try_publish();
+		step(1);
+		most_bytes = topic_max(most_bytes, trees() ? topic_trees_in_flight_bytes(trees()) : 0);
+	}
+	return most_bytes;
+}
+
+static void dropping_hosts_outside_the_trees_keep_up_beside_a_distant_member(void)
+{
+	begin(HOSTS, ~(UINT32_C(1) << (HOSTS - 1)), 0);
+	remove_sink(HOSTS - 1);
+	remove_sink(HOSTS - 2);
+	add_sink(HOSTS - 2, WEFT_TOPIC_HISTORY_MAX, 0);
+	add_sink(HOSTS - 1, WEFT_TOPIC_HISTORY_MAX, 0);
+	net.links[0][HOSTS - 2].is_indirect = true;
+	set_distance(1, 15);
+	step(100);
+	large_every = 2;
+	CU_ASSERT(publish_steadily(2, 400) >= 1u << 20);
+	for (unsigned int host = HOSTS - 2; host < HOSTS; host++)
+		CU_ASSERT(!is_member(host) && sinks[host].received + 50 > published);
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void a_distant_host_is_not_taken_for_a_slow_one(void)
+{
+	for (unsigned int depth = 0; depth <= WEFT_TOPIC_HISTORY_MAX; depth += WEFT_TOPIC_HISTORY_MAX) {
+		begin(HOSTS, ALL_HOSTS, 0);
+		remove_sink(HOSTS - 1);
+		add_sink(HOSTS - 1, depth, 0);
+		set_distance(HOSTS - 1, 15);
+		step(100);
+		large_every = 3;
+		CU_ASSERT(publish_steadily(1, 600) >= TOPIC_TREE_BURST_BYTES);
+		CU_ASSERT(trees() && trees()->round.count > 6);
+		for (unsigned int host = 1; host < HOSTS; host++)
+			CU_ASSERT(is_member(host) && !reader_of(host)->tree.leaf_until_ns);
+		close_world();
+		CU_ASSERT(all_got_everything());
+	}
+}
+
+/* The sinks expect other messages, so this takes it in their place. */
+static void publish_large(size_t len_bytes, unsigned int steps)
+{
+	struct topic_core *core = net.cores[NET_PUBLISHER];
+	struct weft_loan *loan;
+
+	CU_ASSERT_FATAL(weft__topic_stream_make_room(core, stream) &&
+			weft__topic_loan_get(core, len_bytes, &loan) == 0);
+	memset(weft_loan_data(loan), 0, len_bytes);
+	weft__topic_publish(core, stream, weft_loan_data(loan), len_bytes, loan);
+	while (steps--) {
+		step(1);
+		for (struct sink *sink = sinks; sink < sinks + sink_count; sink++)
+			sink->received += weft__topic_take(net.cores[sink->node], &sink->subscription) != NULL;
+	}
+}
+
+static void large_messages_take_trees_only_if_they_keep_coming(void)
+{
+	begin(4, ALL_HOSTS, 0);
+	for (unsigned int host = 0; host < 4; host++)
+		sinks[host].pace = 0;
+	for (unsigned int i = 0; i < 5; i++) {
+		publish_large(i % 2 ? 256 << 10 : 2 << 20, 200);
+		CU_ASSERT(!trees() && !net.tree_bytes);
+	}
+	for (unsigned int i = 0; i < 6; i++) { /* 1.3 Gb/s for three copies */
+		publish_large(1 << 20, 20);
+	}
+	CU_ASSERT(trees() && net.tree_bytes && sinks[1].received == 11);
+	while (sink_count)
+		remove_sink(sink_count - 1);
+	close_world();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -336,6 +455,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(nothing_is_lost_while_relays_die_pause_and_restart),
 		SUITE_CASE(receipts_come_from_a_recorder_in_the_trees),
 		SUITE_CASE(a_host_joins_and_leaves_running_trees),
+		SUITE_CASE(progress_does_not_overtake_the_report_of_a_loss),
+		SUITE_CASE(dropping_hosts_outside_the_trees_keep_up_beside_a_distant_member),
+		SUITE_CASE(a_distant_host_is_not_taken_for_a_slow_one),
+		SUITE_CASE(large_messages_take_trees_only_if_they_keep_coming),
 	};
 
 	seed = suite_seed();
