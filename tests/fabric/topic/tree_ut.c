@@ -330,21 +330,22 @@ static void a_host_joins_and_leaves_running_trees(void)
 
 static void progress_does_not_overtake_the_report_of_a_loss(void)
 {
-	struct sink *sink = &sinks[HOSTS - 1];
+	struct sink *sink = &sinks[HOSTS];
+	unsigned int host;
 
 	begin(HOSTS, ALL_HOSTS, 0);
-	weft__topic_unsubscribe(net.cores[sink->node], &sink->subscription);
-	sink->subscription = (struct topic_subscription){.pattern = "a.b", .is_required = true};
+	await_members(HOSTS - 1);
+	host = root_host() == 1 ? 2 : 1; /* its progress and its acknowledgements take different links */
+	*sink = (struct sink){.subscription = {.pattern = "a.b", .is_required = true}, .node = NET_APP(host)};
+	sink_count++;
 	weft__topic_subscribe(net.cores[sink->node], &sink->subscription);
 	step(20);
-	await_members(HOSTS - 1);
-	sink->pace = 0;
 	publish(50);
 	weft__topic_stream_flush(net.cores[NET_PUBLISHER], stream, stream->next);
 	step(100);
-	CU_ASSERT_FATAL(is_member(HOSTS - 1) && weft__topic_stream_acked(stream, true) < stream->next);
-	net.links[HOSTS - 1][0].delay_steps = 50;
-	remove_sink(HOSTS - 1);
+	CU_ASSERT_FATAL(is_member(host) && weft__topic_stream_acked(stream, true) < stream->next);
+	net.links[host][0].delay_steps = 50;
+	remove_sink(HOSTS);
 	for (unsigned int i = 0; i < 500 && weft__topic_stream_acked(stream, true) < stream->next; i++)
 		step(1);
 	CU_ASSERT(weft__topic_stream_acked(stream, true) >= stream->next && weft__topic_stream_owed(stream));
