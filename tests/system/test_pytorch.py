@@ -104,6 +104,70 @@ def test_a_child_of_multiprocessing_that_fails_prints_its_traceback(host, env):
     assert done.stdout == "[1, 1]\n" and "a mistake in the program" in done.stderr and "rank 1 on " in done.stderr
 
 
+HEALTHY_CHILD = """
+import multiprocessing, sys, time, torch, torch.distributed as dist
+def main(rank):
+    dist.init_process_group("weft", f"file://{sys.argv[1]}", world_size=2, rank=rank)
+    group, first, second = dist.new_group(), torch.ones(1), torch.ones(1)
+    if rank == 0:
+        for tensor, its_group, delay in (first, group, 1), (second, None, 6):
+            time.sleep(delay)
+            dist.all_reduce(tensor, group=its_group)
+            assert tensor == 2
+        return
+    try:
+        dist.all_reduce(first, group=group, async_op=True)
+        next(iter(()))
+    except StopIteration:
+        dist.destroy_process_group(group)
+    assert first == 2
+    dist.all_reduce(second, async_op=True)
+if __name__ == "__main__":
+    ranks = [multiprocessing.get_context(method).Process(target=main, args=(rank,))
+             for rank, method in enumerate(("fork", "spawn"))]
+    for process in ranks:
+        process.start()
+    print([process.join() or process.exitcode for process in ranks])
+"""
+
+
+def test_a_rank_that_does_not_fail_waits_for_its_pending_collectives(host, env):
+    (script := host.directory / "healthy.py").write_text(HEALTHY_CHILD)
+    done = host.run("python", script, host.directory / "store", env=env)
+    assert done.stdout == "[0, 0]\n", done.stderr
+
+
+UNSAFE_CACHE = """
+import os, pathlib, weft_torch._extension as extension
+def error():
+    extension.load.cache_clear()
+    return str(extension.load())
+cache = pathlib.Path(os.environ["TORCH_EXTENSIONS_DIR"])
+assert "does not compile" in error()
+lock, = cache.iterdir()
+library, other = lock.with_suffix(".so"), cache / "other"
+other.write_text("kept")
+lock.unlink()
+lock.symlink_to(other)
+assert "symbolic links" in error() and other.read_text() == "kept"
+library.symlink_to(other)
+assert "symbolic links" in error()
+other.replace(library)
+library.chmod(0o664)
+assert "only this user" in error()
+library.chmod(0o644)
+assert "too short" in error()
+if os.getuid() == 0 and "4294967295" in pathlib.Path("/proc/self/uid_map").read_text():
+    os.chown(library, 1, 1)
+    assert "only this user" in error()
+"""
+
+
+def test_an_extension_that_another_user_could_have_written_is_not_loaded(host, env):
+    host.run("python", "-c", UNSAFE_CACHE,
+             env={**env, "CXX": "false", "TORCH_EXTENSIONS_DIR": str(host.directory / "extensions")})
+
+
 def test_pytorchs_own_tests_pass_where_they_do_on_gloo(host, env):
     def outcomes(*arguments):
         suite = host.start("python", RANK.with_name("torch_suite.py"), *arguments,

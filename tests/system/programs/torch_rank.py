@@ -460,14 +460,11 @@ def exception():
 
 
 def exception_with_pending_collective():
-    try:
-        if rank == 1:
-            dist.all_reduce(values(1), async_op=True)
-            raise KeyError("a mistake in the program")
-        with raises(dist.DistBackendError, "rank 1 on "):
-            dist.recv(values(1), 1)
-    finally:
-        dist.destroy_process_group()
+    if rank == 1:
+        dist.all_reduce(values(1), async_op=True)
+        raise KeyError("a mistake in the program")
+    with raises(dist.DistBackendError, "rank 1 on "):
+        dist.recv(values(1), 1)
 
 
 dist.init_process_group(BACKEND)

@@ -6,6 +6,7 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from datetime import timedelta
+from types import FrameType
 from typing import Any
 
 from weft._base import at_exit, close_at_exit, lib
@@ -14,7 +15,6 @@ from ._rendezvous import nanoseconds, open_job
 from ._tensors import Tensor, check_dense, pointer
 from ._work import CollectiveWork, FinishedWork, MessageWork, Work, backend_error
 
-_EXIT_GRACE_S = 5
 Operation = Callable[[], None]
 _communicators: set["Communicator"] = set()
 os.register_at_fork(after_in_child=_communicators.clear)
@@ -34,6 +34,7 @@ class Communicator:
         self._changed = threading.Condition()  # guards the three above, and the end of self.job
         self._running = threading.Lock()  # held during an operation
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
+        self._bootstrap = _bootstrap_frame()
         _communicators.add(self)
         if _close_all not in at_exit:
             close_at_exit(_close_all, _close_all)
@@ -127,19 +128,18 @@ class Communicator:
             if self.job and self in _communicators:
                 lib.weft_job_abort(self.job)
 
-    def close(self, grace_s: float | None = None) -> None:
+    def abort_if_child_failed(self) -> None:
+        """The other ranks may never join a pending collective, because they wait for this one."""
+        if (self._queue or self._running.locked()) and self._bootstrap and _has_failed(self._bootstrap):
+            self.abort()
+
+    def close(self) -> None:
         """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
         if self not in _communicators:
             return
         with self._changed:
             self._closed = True
             self._changed.notify()
-        if _is_failing():
-            grace_s = 0  # the other ranks may never join what is pending, because they wait for this one
-        if self.thread:
-            self.thread.join(grace_s)
-        if grace_s is not None and (self._queue or self._running.locked()):
-            self.abort()
         if self.thread:
             self.thread.join()
         with self._running, self._changed:
@@ -150,20 +150,33 @@ class Communicator:
             _communicators.discard(self)
 
 
-def _is_failing() -> bool:
-    """Whether an exception is on its way, as in a `finally` block or at the end of a multiprocessing.Process."""
+def _bootstrap_frame() -> FrameType | None:
+    """In a child of multiprocessing, the frame that calls the target. Nothing else has the child's exit status."""
+    frame = sys._current_frames().get(threading.main_thread().ident or 0)
+    wanted = "multiprocessing.process", "_bootstrap"
+    while frame and (frame.f_globals.get("__name__"), frame.f_code.co_name) != wanted:
+        frame = frame.f_back
+    return frame
+
+
+def _has_failed(bootstrap: FrameType) -> bool:
+    """Exit handlers run after that frame has returned, or in older Pythons in its `finally` block."""
+    if "exitcode" in bootstrap.f_locals:
+        return bool(bootstrap.f_locals["exitcode"])
     error = sys.exception()
-    return bool(error.code) if isinstance(error, SystemExit) else error is not None
+    if error is None or not error.__traceback__ or error.__traceback__.tb_frame is not bootstrap:
+        return False  # a forked child inherits the exception that its parent was handling
+    return bool(error.code) if isinstance(error, SystemExit) else True
 
 
 def _close_all() -> None:
     # Test runners and the interactive prompt also record exceptions, which they have caught.
     trace = getattr(sys, "last_traceback", None)
     is_uncaught = trace and not trace.tb_frame.f_back and not hasattr(sys, "ps1")
-    # Since Python 3.13, a child of multiprocessing gets here without a sign of whether it has failed.
-    processes = sys.modules.get("multiprocessing")
-    may_have_failed = sys.version_info >= (3, 13) and processes and processes.parent_process()
-    for communicator in list(_communicators) if is_uncaught else ():
-        communicator.abort()
     for communicator in list(_communicators):
-        communicator.close(_EXIT_GRACE_S if may_have_failed else None)
+        if is_uncaught:
+            communicator.abort()
+        else:
+            communicator.abort_if_child_failed()
+    for communicator in list(_communicators):
+        communicator.close()

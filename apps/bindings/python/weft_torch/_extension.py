@@ -3,12 +3,15 @@
 import fcntl
 import functools
 import hashlib
+import importlib.machinery
 import importlib.util
 import os
 import shlex
+import stat
 import subprocess
 import sys
 import sysconfig
+import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -31,10 +34,29 @@ def _command() -> list[str]:
             "-ltorch_python", "-ltorch_cpu", "-lc10"]
 
 
+def _open_private(path: Path, flags: int) -> int:
+    """Other users may be able to write to the cache directory."""
+    fd = os.open(path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+    status = os.fstat(fd)
+    if not stat.S_ISREG(status.st_mode) or status.st_uid != os.geteuid() or status.st_mode & 0o022:
+        os.close(fd)
+        raise PermissionError(f"{path} must be a file that only this user can write: remove it, or set "
+                              "TORCH_EXTENSIONS_DIR to a private directory")
+    return fd
+
+
+def _compile() -> bytes:
+    with tempfile.TemporaryDirectory() as directory:
+        output = Path(directory, f"{_NAME}.so")
+        result = subprocess.run([*_command(), "-o", output], capture_output=True, text=True)
+        if result.returncode:
+            raise ImportError(f"{_SOURCE} does not compile:\n{result.stderr[:2000]}")
+        return output.read_bytes()
+
+
 def _build(path: Path) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_suffix(f".{os.urandom(8).hex()}")
-    with open(path.with_suffix(".lock"), "w") as lock:
+    with open(_open_private(path.with_suffix(".lock"), os.O_WRONLY | os.O_CREAT), "wb") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX)
         except OSError:  # a file system without locks: then each rank compiles
@@ -42,11 +64,10 @@ def _build(path: Path) -> None:
         if path.exists():
             return
         print(f"weft: compiling {path}, which takes about a minute", file=sys.stderr)
-        result = subprocess.run([*_command(), "-o", temporary], capture_output=True, text=True)
-        if result.returncode:
-            temporary.unlink(missing_ok=True)
-            raise ImportError(f"{_SOURCE} does not compile:\n{result.stderr[:2000]}")
-        temporary.replace(path)
+        library = _compile()
+        with tempfile.NamedTemporaryFile(dir=path.parent, prefix=path.stem, delete=False) as temporary:
+            temporary.write(library)
+        os.replace(temporary.name, path)
 
 
 @functools.cache
@@ -55,10 +76,13 @@ def load() -> Any:
     key = f"{torch.__version__} {torch.__config__.show().split('CPU capability')[0]} {torch.__file__} {sys.version}"
     cache = os.environ.get("TORCH_EXTENSIONS_DIR") or os.path.expanduser("~/.cache/torch_extensions")
     try:
-        path = Path(cache, f"{_NAME}-{hashlib.sha256(key.encode() + _SOURCE.read_bytes()).hexdigest()[:16]}.so")
+        digest = hashlib.sha256(key.encode() + _SOURCE.read_bytes()).hexdigest()[:16]
+        path = Path(cache, f"{_NAME}-{os.geteuid()}-{digest}.so")
         if not path.exists():
             _build(path)
-        spec = importlib.util.spec_from_file_location(_NAME, path)
+        # The descriptor names the very file that was checked. It stays open, because dlopen remembers the name.
+        checked = f"/proc/self/fd/{_open_private(path, os.O_RDONLY)}"
+        spec = importlib.util.spec_from_loader(_NAME, importlib.machinery.ExtensionFileLoader(_NAME, checked))
         assert spec and spec.loader
         spec.loader.exec_module(module := importlib.util.module_from_spec(spec))
         return module
