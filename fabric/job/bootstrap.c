@@ -210,6 +210,8 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 	job->stripes = (node.stripe_workers ?: strtoul(weft__job_getenv("WEFT_STRIPE_WORKERS") ?: "1", NULL, 10)) > 1;
 	/* A node gives another host at most half of its links. */
 	node.links_max += node.links_max < UINT32_MAX / 2 ? 2 * job->size : 0;
+	/* The groups' channel does not count against the program's limit. */
+	node.channels_max += node.channels_max && node.channels_max < UINT32_MAX;
 	if (!node.connect_timeout_ns && !weft__job_getenv("WEFT_CONNECT_TIMEOUT"))
 		node.connect_timeout_ns = TIMEOUT_NS;
 	if (!node.peer_timeout_ns && !weft__job_getenv("WEFT_PEER_TIMEOUT"))

@@ -11,7 +11,6 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 #define NOTIFY_WAIT_NS (3 * SECOND_NS) /* for links that are still opening */
-#define FLUSH_STEP_NS (SECOND_NS / 10)
 
 void weft_job_opts_init(struct weft_job_opts *opts, size_t size)
 {
@@ -147,26 +146,21 @@ int weft_job_open(const struct weft_job_opts *opts, struct weft_job **out)
 
 static int finish(struct weft_job *job)
 {
-	uint64_t deadline_ns;
-
 	weft_job_set_timeout(job, WEFT_NEVER);
 	if (weft_work_cancel(job->worker, &job->abort))
 		on_abort(&job->abort, 1);
 	if (weft__job_is_group(job))
 		return weft__group_finish(job);
 	/* The others take the news that this rank is closing to mean that all its messages have arrived. */
-	while (job->state == JOB_RUNNING &&
-	       weft_flush(job->worker, weft_worker_renew_now(job->worker) + FLUSH_STEP_NS, NULL, 0) == -WEFT_ETIMEDOUT)
-		;
+	if (job->state == JOB_RUNNING)
+		(void)weft__job_flush(job, WEFT_NEVER);
 	if (job->state == JOB_FAILED)
 		return weft__job_failure_error(job);
 	job->state = JOB_CLOSING;
 	weft__job_notify(job);
 	if (!job->skips_final_barrier)
 		return weft__job_final_barrier(job);
-	deadline_ns = weft_worker_now(job->worker) + NOTIFY_WAIT_NS;
-	while (weft_timer_is_set(&job->notify_timer) && weft_worker_now(job->worker) < deadline_ns)
-		weft_worker_turn(job->worker, deadline_ns);
+	weft__job_wait_notified(job, weft_worker_now(job->worker) + NOTIFY_WAIT_NS);
 	return 0;
 }
 
@@ -213,6 +207,8 @@ int weft_job_close(struct weft_job **job)
 	closed->has_finished = rc == 0;
 	weft_error_scope_begin(&scope);
 	weft__job_requests_close(closed);
+	if (closed == root && root->is_threaded) /* groups keep the node open */
+		weft__job_notify(root);
 	weft__job_leave(closed, 0);
 	if (closed != root)
 		weft__job_free(closed);

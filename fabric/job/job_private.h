@@ -147,6 +147,8 @@ void weft__job_take_failure(struct weft_job *job, uint64_t failure, uint64_t ran
 /* Sends the job's state to the connected ranks that don't have it yet. */
 void weft__job_notify(struct weft_job *job);
 weft_timer_fn weft__job_on_notify_timer;
+/* Waits until the senders have accepted those messages. */
+void weft__job_wait_notified(struct weft_job *root, uint64_t deadline_ns);
 /* Gives the other ranks a moment to get the failure, since the caller may exit. Then sets the error, and returns its code. */
 int weft__job_failure_error(struct weft_job *job);
 
@@ -193,6 +195,8 @@ int weft__job_transfer(struct weft_job *job, struct job_transfer *transfer);
 int weft__job_requests_open(struct weft_job *job);
 /* Ends the pending requests. */
 void weft__job_requests_close(struct weft_job *job);
+/* Tells a rank of the root that no more messages of requests follow. False if it has to be tried again. */
+bool weft__job_requests_send_end(struct job_peer *peer);
 /* Handles a message of a request. The lower half of rx->tag is the request's tag. */
 void weft__job_on_request(struct weft_job *job, uint64_t kind, unsigned int rank, const struct weft_rx *rx);
 
@@ -253,6 +257,8 @@ void weft__job_acquire(struct weft_job *job);
 typedef bool job_ready_fn(void *argument);
 /* Turns the worker once. If another thread wants the worker, it instead sleeps until is_ready, the deadline or that thread's leave. */
 void weft__job_turn(struct weft_job *job, uint64_t deadline_ns, job_ready_fn *is_ready, void *argument);
+/* As weft_flush, but it shares the worker with the threads of groups. It also ends when the root's state changes. */
+int weft__job_flush(struct weft_job *root, uint64_t deadline_ns);
 
 /* -WEFT_EINVAL unless the job has this rank. */
 static inline int weft__job_check_rank(const struct weft_job *job, unsigned int rank)

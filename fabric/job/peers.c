@@ -31,11 +31,16 @@ static bool notify_peer(struct job_peer *peer)
 					   .tag = (uint64_t)job->failure << 32 | job->state,
 					   .immediate = (uint64_t)job->noticed_by << 32 | job->failed_rank};
 
-	if (!peer->senders[JOB_CONTROL] || peer->notified == job->state)
+	if (!peer->senders[JOB_CONTROL] || peer->notified == JOB_CLOSED)
 		return true;
-	if (weft_send_with(peer->senders[JOB_CONTROL], NULL, 0, &how) == -WEFT_EAGAIN)
+	if (peer->notified != job->state && weft_send_with(peer->senders[JOB_CONTROL], NULL, 0, &how) == -WEFT_EAGAIN)
 		return false;
 	peer->notified = job->state;
+	if (!job->has_finished)
+		return true;
+	if (!weft__job_requests_send_end(peer))
+		return false;
+	peer->notified = JOB_CLOSED;
 	return true;
 }
 
@@ -59,6 +64,19 @@ void weft__job_on_notify_timer(struct weft_timer *timer, void *user)
 {
 	(void)timer;
 	weft__job_notify(user);
+}
+
+static bool is_notified(void *argument)
+{
+	struct weft_job *root = argument;
+
+	return !weft_timer_is_set(&root->notify_timer);
+}
+
+void weft__job_wait_notified(struct weft_job *root, uint64_t deadline_ns)
+{
+	while (!is_notified(root) && weft_worker_now(root->worker) < deadline_ns)
+		weft__job_turn(root, deadline_ns, is_notified, root);
 }
 
 static void set_failure(struct weft_job *job, enum job_failure failure, unsigned int rank, unsigned int noticed_by)
@@ -96,11 +114,10 @@ static void announce(struct weft_job *job)
 	}
 	if (job->launcher.ops->report_failure)
 		job->launcher.ops->report_failure(&job->launcher, job->failed_rank);
-	while (weft_timer_is_set(&job->notify_timer) && weft_worker_now(job->worker) < deadline_ns)
-		weft_worker_turn(job->worker, deadline_ns);
+	weft__job_wait_notified(job, deadline_ns);
 	/* It returns early for what was lost with the failed rank. */
-	if (weft_flush(job->worker, deadline_ns, NULL, 0) < 0)
-		(void)weft_flush(job->worker, deadline_ns, NULL, 0);
+	if (weft__job_flush(job, deadline_ns) < 0)
+		(void)weft__job_flush(job, deadline_ns);
 }
 
 int weft__job_failure_error(struct weft_job *job)

@@ -10,10 +10,13 @@
 #include "job/job_private.h"
 
 #include <semaphore.h>
+#include <sys/param.h>
 #include <time.h>
 
 #define PAUSE_MS 20 /* without a call, before the progress thread takes over */
 #define SECOND_NS UINT64_C(1000000000)
+#define FLUSH_STEP_NS (SECOND_NS / 10)
+#define FLUSH_POLL_NS (SECOND_NS / 100)
 
 struct follower {
 	struct weft_list link; /* in the root's list while is_listed */
@@ -117,6 +120,37 @@ void weft__job_turn(struct weft_job *job, uint64_t deadline_ns, job_ready_fn *is
 	atomic_store_explicit(&root->is_turning, false, memory_order_relaxed);
 	if (!leads)
 		follow(root, deadline_ns, is_ready, argument);
+}
+
+static bool is_never_ready(void *argument)
+{
+	(void)argument;
+	return false;
+}
+
+/*
+ * weft_flush waits for the groups' messages too, so it might never end while their threads go on sending. It therefore keeps the
+ * lock for one step in each second, which is enough unless a rank is silent.
+ */
+int weft__job_flush(struct weft_job *root, uint64_t deadline_ns)
+{
+	const enum job_state state = root->state;
+	uint64_t next_step_ns = 0;
+
+	for (;;) {
+		uint64_t now_ns = weft_worker_renew_now(root->worker), until_ns = now_ns;
+		int rc;
+
+		if (!root->is_threaded || now_ns >= next_step_ns) {
+			until_ns += FLUSH_STEP_NS;
+			next_step_ns = now_ns + SECOND_NS;
+		} else {
+			weft__job_turn(root, MIN(deadline_ns, now_ns + FLUSH_POLL_NS), is_never_ready, NULL);
+		}
+		rc = weft_flush(root->worker, MIN(deadline_ns, until_ns), NULL, 0);
+		if (rc != -WEFT_ETIMEDOUT || root->state != state || until_ns >= deadline_ns)
+			return rc;
+	}
 }
 
 int weft__job_leave(struct weft_job *job, int rc)

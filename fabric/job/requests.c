@@ -23,6 +23,9 @@
 /* What a request sends or awaits next. */
 enum kind { RTS, CTS, DATA, KIND_COUNT };
 
+/* The tag of a rank's last message, if its groups keep the node open after the job has closed. Older ranks ignore it. */
+#define END_TAG ((uint64_t)KIND_COUNT << JOB_REQUEST_KIND_SHIFT)
+
 struct weft_job_request {
 	struct weft_work_item start;
 	struct weft_list link;
@@ -151,7 +154,12 @@ void weft__job_on_request(struct weft_job *job, uint64_t kind, unsigned int rank
 
 static void on_message(struct weft_rx *rx, void *user)
 {
-	weft__job_on_request(user, rx->tag >> JOB_REQUEST_KIND_SHIFT, (unsigned int)(rx->tag >> 32) % JOB_SIZE_MAX, rx);
+	struct weft_job *job = user;
+	unsigned int rank = rx->tag == END_TAG ? weft_job_rank_of(job, rx->peer) : WEFT_JOB_ANY_RANK;
+
+	if (rank != WEFT_JOB_ANY_RANK)
+		job->peers[rank].has_left = true;
+	weft__job_on_request(job, rx->tag >> JOB_REQUEST_KIND_SHIFT, (unsigned int)(rx->tag >> 32) % JOB_SIZE_MAX, rx);
 }
 
 /* ---- sending, and the worker's other callbacks ---- */
@@ -307,6 +315,14 @@ void weft__job_requests_close(struct weft_job *job)
 	weft_worker_remove_poller(job->worker, &requests->poller);
 	free(requests);
 	job->requests = NULL;
+}
+
+bool weft__job_requests_send_end(struct job_peer *peer)
+{
+	const struct weft_send_opts how = {.size = sizeof how, .has_header = true, .tag = END_TAG};
+	struct weft_sender *sender = peer->senders[JOB_REQUESTS]; /* without one, no request has been matched */
+
+	return !sender || weft_send_with(sender, NULL, 0, &how) != -WEFT_EAGAIN;
 }
 
 /* ---- the application's threads ---- */

@@ -184,6 +184,15 @@ def test_groups_are_independent(network, program, layout, scenarios, last):
     assert outputs(ranks) == ["ok\n", "ok\n", last]
 
 
+@pytest.mark.parametrize("scenario, layout", [("abandoned", (0, 0, 0)), ("abandoned", (0, 1, 0)),
+                                              ("stopped", (0, 0, 1))])
+def test_a_job_closes_while_its_group_goes_on(network, program, scenario, layout):
+    hosts = [network.host(), network.host()]
+    rank = program("job_groups", "-lweft-job", "-pthread")
+    ranks = start_step([hosts[number] for number in layout], rank, scenario, env={"SKIP_FINAL_BARRIER": "1"})
+    assert outputs(ranks) == ["ok\n"] * 3
+
+
 # ---- several hosts ----
 
 def test_ranks_on_three_hosts_in_any_order(network, app):

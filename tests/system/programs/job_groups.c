@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/job.h>
 
 #define EXPECT(condition) expect(condition, #condition, __LINE__)
@@ -176,18 +177,85 @@ static void failures(void)
 	EXPECT(weft_job_close(&pair) == 0);
 }
 
+/* Rank 0 closes the job after its send has been matched, and its group keeps the node open. */
+static void abandoned(void)
+{
+	const size_t len_bytes = (size_t)1 << 30;
+	struct weft_job *group = open_group(job, everyone, 3);
+	struct weft_job_request *large, *small;
+	char *data = calloc(1, len_bytes), byte;
+
+	EXPECT(data);
+	if (rank == 0) {
+		EXPECT(weft_job_isend(job, 1, 0, data, len_bytes, &large) == 0);
+		EXPECT(weft_job_isend(job, 1, 1, NULL, 0, &small) == 0 && weft_job_wait(&small, WEFT_NEVER, NULL) == 0);
+		EXPECT(weft_job_barrier(group) == 0);
+	} else if (rank == 1) {
+		/* The small message follows the large one's RTS. */
+		EXPECT(weft_job_irecv(job, 0, 1, NULL, 0, &small) == 0 && weft_job_wait(&small, WEFT_NEVER, NULL) == 0);
+		EXPECT(weft_job_irecv(job, 0, 0, &byte, 1, &large) == 0);
+	}
+	EXPECT(rank == 0 || weft_job_barrier(group) == 0);
+	if (rank == 0)
+		EXPECT(weft_job_close(&job) == 0);
+	if (rank < 2) {
+		int rc = weft_job_wait(&large, WEFT_NEVER, NULL);
+
+		EXPECT(rc == -WEFT_ECLOSED || rc == (rank ? -WEFT_ETRUNCATED : 0)); /* unless all was sent in time */
+	}
+	EXPECT(weft_job_barrier(group) == 0 && weft_job_close(&group) == 0);
+	free(data);
+}
+
+static void *close_job(void *argument)
+{
+	EXPECT(weft_job_close(&job) == 0);
+	return argument;
+}
+
+/* Rank 0 closes the job with a message for rank 2, which is stopped until the other two have worked in their group. */
+static void stopped(void)
+{
+	struct weft_job *pair = open_group(job, rank == 2 ? &rank : everyone, rank == 2 ? 1 : 2);
+	const bool closes = rank == 0;
+	pid_t pid = getpid();
+	pthread_t thread;
+
+	EXPECT(weft_job_broadcast(job, 2, &pid, sizeof pid) == 0);
+	/* The first message opens the sender, which a stopped rank would not answer. */
+	if (rank != 1)
+		EXPECT((closes ? weft_job_send(job, 2, 0, NULL, 0) : weft_job_recv(job, 0, 0, NULL, 0, NULL)) == 0);
+	EXPECT(weft_job_barrier(job) == 0);
+	if (closes) {
+		EXPECT(kill(pid, SIGSTOP) == 0);
+		usleep(100000);
+		EXPECT(weft_job_send(job, 2, 0, NULL, 0) == 0);
+		EXPECT(pthread_create(&thread, NULL, close_job, NULL) == 0);
+		usleep(100000);
+	}
+	sum(pair, 100000, 1);
+	if (closes)
+		EXPECT(kill(pid, SIGCONT) == 0 && pthread_join(thread, NULL) == 0);
+	if (rank == 2)
+		EXPECT(weft_job_recv(job, 0, 0, NULL, 0, NULL) == 0);
+	EXPECT(weft_job_close(&pair) == 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
 		const char *name;
 		void (*run)(void);
-	} scenarios[] = {{"threads", threads},
-			 {"bystander", bystander},
-			 {"many", many},
-			 {"refusals", refusals},
-			 {"failures", failures}};
-	const struct weft_job_opts opts = {.size = sizeof opts, .threaded = true};
+	} scenarios[] = {{"threads", threads},   {"bystander", bystander}, {"many", many},      {"refusals", refusals},
+			 {"failures", failures}, {"abandoned", abandoned}, {"stopped", stopped}};
+	struct weft_node_opts node;
+	const struct weft_job_opts opts = {.size = sizeof opts,
+					   .node = &node,
+					   .threaded = true,
+					   .skip_final_barrier = getenv("SKIP_FINAL_BARRIER")};
 
+	weft_node_opts_init(&node, sizeof node);
+	node.channels_max = 4; /* what a job without groups needs */
 	EXPECT(weft_job_open(&opts, &job) == 0 && weft_job_size(job) == 3);
 	rank = weft_job_rank(job);
 	for (int word = 1; word < argc; word++) {
