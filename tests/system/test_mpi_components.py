@@ -131,25 +131,26 @@ def test_a_clients_death_ends_a_server_only_while_they_are_connected(network, pr
 
 
 @pytest.mark.parametrize("choice, in_file", [
-    ("include 10.9.0.0/16,10.77.0.0/16", False), pytest.param("include eth1", True, marks=pytest.mark.full),
+    ("include 10.9.0.0/16,10.77.0.0/16", False), pytest.param("include br-1", True, marks=pytest.mark.full),
     pytest.param("exclude lo,192.168.0.0/16", True, marks=pytest.mark.full)])
 def test_udp_uses_the_interface_that_the_site_has_set_for_tcp(network, program, choice, in_file):
     hosts = network.host(), network.host()
     for number, host in enumerate(hosts):
         host.run("mount", "-t", "tmpfs", "none", "/sys/class/net")  # it describes the real machine's NICs
-        # weft would prefer eth0, which has the default route but reaches no other host.
+        # weft would prefer either address of eth0, which reaches no other host, to a bridge with this name.
         host.run("ip", "-batch", "-", input=f"""addr flush dev eth0
             addr add 192.168.{number}.1/24 dev eth0
-            link add eth1 up type bridge
-            link set eth0 master eth1
-            addr add {host.address}/24 dev eth1
+            addr add fd00:{number}::1/64 dev eth0 nodad
+            link add br-1 up type bridge
+            link set eth0 master br-1
+            addr add {host.address}/24 dev br-1
             route add default dev eth0
             route add blackhole 192.168.0.0/16
             """)
     name, value = f"btl_tcp_if_{choice}".split()
     (network.directory / ".openmpi").mkdir()
     (network.directory / ".openmpi/mca-params.conf").write_text(f"{name} = {value}\n" * in_file)
-    options = ["--mca", "oob_tcp_if_include", "eth1", *([] if in_file else ["--mca", name, value])]
+    options = ["--mca", "oob_tcp_if_include", "br-1", *([] if in_file else ["--mca", name, value])]
     env = {**settings(hosts[0]), "HOME": str(network.directory), "WEFT_CONNECT_TIMEOUT": "10s"}
     done = hosts[0].run(*mpirun(hosts, program, "sums", options=options), env=env)
     assert all(f"listen udp:{host.address}:" in done.stderr for host in hosts)

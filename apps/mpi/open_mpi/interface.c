@@ -48,9 +48,9 @@ static bool is_in_subnet(const struct in6_addr *ip, const char *subnet)
 	return bits <= 32 && (uint64_t)ntohl(ip->s6_addr32[3] ^ network.s_addr) >> (32 - bits) == 0;
 }
 
-static bool is_listed(char *const *list, const struct weft__nic *nic, const char *label)
+static bool is_listed(const struct weft__nic *nic, const char *label, const void *user)
 {
-	for (; list && *list; list++)
+	for (char *const *list = user; list && *list; list++)
 		if (strcmp(*list, label) == 0 || is_in_subnet(&nic->ip, *list))
 			return true;
 	return false;
@@ -59,9 +59,13 @@ static bool is_listed(char *const *list, const struct weft__nic *nic, const char
 static bool is_allowed(const struct weft__nic *nic, const char *label, const void *user)
 {
 	const struct interface_lists *lists = user;
+	const struct weft__nic_query exclusion = {.name = label, .filter = is_listed, .user = lists->excluded};
+	struct weft__nic excluded;
 
-	return !nic->is_loopback &&
-	       (lists->included ? is_listed(lists->included, nic, label) : !is_listed(lists->excluded, nic, label));
+	if (nic->is_loopback)
+		return false;
+	/* As in Open MPI, an excluded subnet excludes its interface, including the interface's other addresses. */
+	return lists->included ? is_listed(nic, label, lists->included) : !weft__nic_choose(&exclusion, &excluded);
 }
 
 bool wompi_site_address(char *address, size_t size_bytes)

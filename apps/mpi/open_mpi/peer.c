@@ -10,6 +10,7 @@
 #include <time.h>
 #include <weft/hash.h>
 #include <weft/log.h>
+#include <weft/parse.h>
 #if OPAL_MAJOR_VERSION >= 5
 #include <opal/mca/pmix/pmix-internal.h>
 #define MODEX_SCOPE PMIX_GLOBAL
@@ -21,6 +22,7 @@
 /* A process of another job may return from MPI_Comm_disconnect, and exit, before this one returns. */
 #define DISCONNECT_GRACE_NS UINT64_C(3000000000)
 #define RETRY_NS 5000000
+#define SECOND_NS UINT64_C(1000000000)
 
 /* What a rank publishes. */
 struct wompi_address {
@@ -170,6 +172,17 @@ void wompi_peer_fail(struct wompi_peer *peer, int cause)
 	}
 }
 
+/* The node has already checked the variable. */
+static uint64_t connect_timeout_ns(void)
+{
+	const char *text = getenv("WEFT_CONNECT_TIMEOUT");
+	uint64_t timeout_ns;
+
+	return text && *text && weft_parse_duration(text, SECOND_NS, 1, UINT64_MAX / 2, &timeout_ns) == 0
+		       ? timeout_ns
+		       : WMPI_TIMEOUT_NS;
+}
+
 /*
  * A process of another job opens its node when it learns of this one, which may be later. On an overloaded host, a first link can be
  * reset before anything was sent on it.
@@ -181,11 +194,15 @@ static void retry_or_fail(struct wompi_queue *queue, int cause)
 	bool may_pass = cause == -WEFT_EPEERRESET ? peer->is_remote && !peer->was_reached
 						  : cause == -WEFT_ECONNREFUSED && peer->is_of_other_job;
 
-	peer->give_up_ns = peer->give_up_ns ?: now_ns + WMPI_TIMEOUT_NS;
-	if (!may_pass || queue->is_ready || now_ns > peer->give_up_ns) {
+	peer->first_failure_ns = peer->first_failure_ns ?: now_ns;
+	if (!may_pass || queue->is_ready ||
+	    now_ns - peer->first_failure_ns > (cause == -WEFT_EPEERRESET ? connect_timeout_ns() : WMPI_TIMEOUT_NS)) {
 		wompi_peer_fail(peer, cause);
 		return;
 	}
+	if (cause == -WEFT_EPEERRESET && !peer->retry_ns)
+		weft_log_print("weft-fi: the connection to %s at %s was reset: retrying until the connect timeout",
+			       peer->name, peer->addresses);
 	peer->retry_ns = now_ns + RETRY_NS;
 	set_in_handshake(queue, false);
 	weft_sender_close(&queue->sender);

@@ -73,9 +73,9 @@ struct wompi_peer {
 	enum wompi_peer_state state;
 	bool is_remote, was_reached;
 	bool is_of_other_job;
-	uint64_t retry_ns, give_up_ns; /* after it has refused a connection */
-	opal_process_name_t process;   /* unknown until wompi_peer_of */
-	struct weft_timer loss_timer;  /* see wompi_peer_fail */
+	uint64_t retry_ns, first_failure_ns; /* after it has refused or reset a connection */
+	opal_process_name_t process;         /* unknown until wompi_peer_of */
+	struct weft_timer loss_timer;        /* see wompi_peer_fail */
 	struct wompi_peer *next;
 	char name[WEFT_NAME_MAX];
 	char host_name[WOMPI_HOST_NAME_BYTES]; /* empty until wompi_peer_of */
