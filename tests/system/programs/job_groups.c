@@ -180,7 +180,8 @@ static void failures(void)
 /* Rank 0 closes the job after its send has been matched, and its group keeps the node open. */
 static void abandoned(void)
 {
-	const size_t len_bytes = (size_t)1 << 30;
+	/* Between hosts, the close usually sends all of it while it waits for acknowledgements. */
+	const size_t len_bytes = (size_t)1 << (weft_job_host_count(job) == 1 ? 30 : 24);
 	struct weft_job *group = open_group(job, everyone, 3);
 	struct weft_job_request *large, *small;
 	char *data = calloc(1, len_bytes), byte;
