@@ -300,7 +300,7 @@ void weft__path_port_close(struct weft_port **out)
 		weft_buf_put(port->reorder.packet_copy);
 	for (unsigned int table = 0; table < WEFT__TABLES; table++)
 		WEFT_DASSERT(!port->shares.used[table]);
-	WEFT_DASSERT(!port->budget.expected_bytes && !port->budget.slow_bytes &&
+	WEFT_DASSERT(!port->budget.expected_bytes && !port->budget.exempt_bytes && !port->budget.slow_bytes &&
 		     weft_list_empty(&port->reassembly.waiting) && !port->reassembly.spill_bytes && !port->units.spare);
 	weft__port_prober_close(&port->keepalive.prober);
 	device->driver->port_close(&port->net);

@@ -38,6 +38,7 @@ struct weft__path_source {
 	unsigned int has[WEFT__TABLES];
 	struct weft__senders senders; /* its paths */
 	uint64_t expected_bytes;      /* of large messages: granted or announced, but not received */
+	uint64_t exempt_bytes;        /* the part of that on long paths */
 	uint64_t bytes;               /* of reassembly buffers, loans and packets in the reorder queue */
 	uint64_t pinged_path;         /* the id of the path that got its last round-robin ping */
 	bool has_over;                /* it has a message with `over` */

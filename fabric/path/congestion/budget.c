@@ -189,6 +189,18 @@ static uint64_t expected(const struct weft__incoming *incoming)
 	return incoming->slow ? 0 : incoming->told_bytes - incoming->received_bytes;
 }
 
+/* Adds all that a long path is expected to bring to the exempt bytes, or removes it. */
+static void count_exempt(struct weft__path *path, bool it_does)
+{
+	uint64_t bytes;
+
+	if (WEFT_LIKELY(!path->budget.is_exempt))
+		return;
+	bytes = path->budget.granted_bytes + smaller(path->budget.ungranted_bytes, WEFT__UNSCHEDULED_BYTES);
+	weft__path_port(path)->budget.exempt_bytes += it_does ? bytes : -bytes;
+	path->source->exempt_bytes += it_does ? bytes : -bytes;
+}
+
 /*
  * Adds the message to the totals, or removes it. A path's ungranted bytes count up to the allowance, however much it
  * announces.
@@ -201,7 +213,11 @@ static void count(struct weft__incoming *incoming, bool it_does)
 	uint64_t open_bytes = incoming->told_bytes - incoming->received_bytes;
 
 	WEFT_DASSERT(incoming->received_bytes <= incoming->told_bytes && incoming->told_bytes <= incoming->total_bytes);
-	if (incoming->slow)
+	count_exempt(path, false);
+	/* The RTT can change at any time, so bytes are removed as they were added. */
+	if (it_does)
+		path->budget.is_exempt = incoming->is_exempt = weft__rtt_is_long(&path->recovery);
+	if (incoming->slow && !incoming->is_exempt)
 		port->budget.slow_bytes += it_does ? open_bytes : -open_bytes;
 	if (!incoming->granted) {
 		path->budget.ungranted_bytes += it_does ? (uint32_t)bytes : -(uint32_t)bytes;
@@ -214,6 +230,8 @@ static void count(struct weft__incoming *incoming, bool it_does)
 	WEFT_DASSERT(path->source->expected_bytes <= port->budget.expected_bytes);
 	port->budget.expected_bytes += it_does ? bytes : -bytes;
 	path->source->expected_bytes += it_does ? bytes : -bytes;
+	count_exempt(path, true);
+	WEFT_DASSERT(path->source->exempt_bytes <= path->source->expected_bytes);
 	if (!port->budget.heaviest || path->source->expected_bytes > port->budget.heaviest->expected_bytes)
 		port->budget.heaviest = path->source;
 }
@@ -271,11 +289,10 @@ void weft__budget_forget(struct weft__incoming *incoming)
 	set_slow(incoming, false);
 }
 
-/* As seen by other hosts, one host holds at most half of a limit, whatever it leaves unused. */
-static uint64_t expected_beside(const struct weft__path_port *port, const struct weft__path_source *source,
-				uint64_t limit_bytes)
+/* As seen by other hosts, one host holds at most half of the budget, whatever it leaves unused. */
+static uint64_t expected_beside(const struct weft__path_port *port, const struct weft__path_source *source)
 {
-	uint64_t most_bytes = limit_bytes / 2;
+	uint64_t most_bytes = port->budget.bytes / 2;
 
 	if (!port->budget.heaviest || port->budget.heaviest == source)
 		return port->budget.expected_bytes;
@@ -284,7 +301,7 @@ static uint64_t expected_beside(const struct weft__path_port *port, const struct
 
 bool weft__budget_is_short(const struct weft__path_port *port, uint64_t bytes)
 {
-	return expected_beside(port, NULL, port->budget.bytes) + bytes > port->budget.bytes;
+	return expected_beside(port, NULL) + bytes > port->budget.bytes;
 }
 
 static bool is_contended(const struct weft__path *path)
@@ -292,19 +309,26 @@ static bool is_contended(const struct weft__path *path)
 	return weft__path_port(path)->budget.senders.receiving > 1 || path->source->senders.receiving > 1;
 }
 
+static uint64_t capacity_held(const struct weft__path_source *source)
+{
+	return source->expected_bytes - source->exempt_bytes;
+}
+
 /*
  * Several senders leave a quarter for messages that have not been announced. A slow sender may still use its grants, so those
- * count, but only up to a half, or dead ones would block the others.
+ * count, but only up to a half, or dead ones would block the others. So do the grants of the heaviest host.
  */
 static uint64_t capacity_left(const struct weft__path *path, const struct weft__path_source *source)
 {
 	const struct weft__path_port *port = weft__path_port(path);
 	uint64_t capacity_bytes = capacity_of(path), quarter_bytes = capacity_bytes / 4;
+	uint64_t held_bytes = port->budget.expected_bytes - port->budget.exempt_bytes;
 
 	if (!is_contended(path))
-		return above(capacity_bytes, port->budget.expected_bytes);
-	return above(3 * quarter_bytes, expected_beside(port, source, capacity_bytes) +
-						smaller(port->budget.slow_bytes, 2 * quarter_bytes));
+		return above(capacity_bytes, held_bytes);
+	if (port->budget.heaviest && port->budget.heaviest != source)
+		held_bytes -= above(capacity_held(port->budget.heaviest), capacity_bytes / 2);
+	return above(3 * quarter_bytes, held_bytes + smaller(port->budget.slow_bytes, 2 * quarter_bytes));
 }
 
 /* Hosts get equal parts, or at least two steps, so that one that is descheduled holds little. */
@@ -315,7 +339,7 @@ static uint64_t host_capacity_left(const struct weft__path *path)
 	if (hosts < 2)
 		return UNLIMITED;
 	return above(MAX(capacity_bytes / 4 * 3 / hosts, 2 * (capacity_bytes / CAPACITY_STEPS)),
-		     path->source->expected_bytes);
+		     capacity_held(path->source));
 }
 
 bool weft__budget_can_hold(const struct weft__incoming *incoming, uint64_t bytes)
@@ -350,8 +374,7 @@ void weft__budget_sample_rate(struct weft__path *path)
 uint64_t weft__budget_left(const struct weft__incoming *incoming)
 {
 	const struct weft__path_port *port = weft__path_port(incoming->path);
-	uint64_t left_bytes = above(port->budget.bytes,
-				    expected_beside(port, incoming->path->source, port->budget.bytes));
+	uint64_t left_bytes = above(port->budget.bytes, expected_beside(port, incoming->path->source));
 	uint64_t open_bytes = incoming->told_bytes - incoming->received_bytes, own_bytes = port->budget.bytes / 4;
 
 	own_bytes = own_bytes < incoming->path->budget.proven_bytes ? own_bytes : incoming->path->budget.proven_bytes;

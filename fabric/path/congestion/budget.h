@@ -10,25 +10,27 @@
 struct weft__incoming;
 
 struct weft__path_budget {
-	uint64_t sampled_ns;       /* the last RTT sample that was counted */
-	uint64_t received_bytes;   /* of all large messages so far */
-	uint64_t rate_from_ns;     /* the start of the current rate sample, */
-	uint32_t rate_from_bytes;  /* and the low bits of received_bytes then */
-	uint32_t granted_bytes;    /* and not received, of messages with a grant */
-	unsigned int slow_count;   /* messages that do not use their grants */
-	uint32_t proven_bytes;     /* the most that the sender has shown it can use at a time */
-	uint32_t ungranted_bytes;  /* announced but not received, of messages without a grant */
-	uint32_t begun_round;      /* 1 + the round in which the last message began */
-	uint32_t round_from_bytes; /* the low bits of received_bytes at that round's first message */
-	uint32_t last_round_bytes; /* received in the round before */
+	uint64_t sampled_ns;          /* the last RTT sample that was counted */
+	uint64_t received_bytes;      /* of all large messages so far */
+	uint64_t rate_from_ns;        /* the start of the current rate sample, */
+	uint32_t rate_from_bytes;     /* and the low bits of received_bytes then */
+	uint32_t granted_bytes;       /* and not received, of messages with a grant */
+	unsigned int slow_count : 31; /* messages that do not use their grants */
+	bool is_exempt : 1;           /* its expected bytes count in exempt_bytes */
+	uint32_t proven_bytes;        /* the most that the sender has shown it can use at a time */
+	uint32_t ungranted_bytes;     /* announced but not received, of messages without a grant */
+	uint32_t begun_round;         /* 1 + the round in which the last message began */
+	uint32_t round_from_bytes;    /* the low bits of received_bytes at that round's first message */
+	uint32_t last_round_bytes;    /* received in the round before */
 };
 
 /* The budget adapts once per round, which ends when a budget's worth of bytes has arrived. */
 struct weft__port_budget {
 	uint64_t bytes;
 	uint64_t expected_bytes;                  /* granted or announced, but not received */
-	uint64_t slow_bytes;                      /* the same of slow messages, which expected_bytes leaves out */
 	const struct weft__path_source *heaviest; /* the host with the largest part of that */
+	uint64_t exempt_bytes;                    /* the part on long paths, which takes none of the capacity */
+	uint64_t slow_bytes;                      /* of slow messages on short paths; expected_bytes has none */
 	struct weft__senders senders;             /* hosts */
 	uint32_t round;
 	uint64_t round_at_ns, round_bytes;

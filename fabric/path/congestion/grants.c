@@ -6,6 +6,7 @@
 #include "path/congestion/grants.h"
 
 #include "path/path_private.h"
+#include "path/recovery/rtt.h"
 #include "path/transmit/control_frames.h"
 
 #include <sys/param.h>
@@ -15,6 +16,10 @@
 /* A sender is slow if it uses less than 1/8 of its grants between two checks. */
 #define USED_IN_TIME 8u
 #define BATCH_SHARE 32u /* of the budget must be free before messages are compared */
+#define SKIPPED_CHECKS_MAX 8u
+
+/* What a message waits for, which later messages must leave to it. */
+enum shortage { SHORT_OF_NOTHING, SHORT_OF_CAPACITY, SHORT_OF_BUDGET };
 
 static bool is_next(const struct weft__incoming *incoming)
 {
@@ -84,8 +89,8 @@ static uint64_t reach(const struct weft__incoming *incoming)
 	return end < room(incoming) ? end : room(incoming);
 }
 
-/* Grants at least a step, or the rest. False: it waits for the budget, which later messages must leave to it. */
-static bool grant(struct weft__incoming *incoming)
+/* Grants at least a step, or the rest. */
+static enum shortage grant(struct weft__incoming *incoming)
 {
 	uint64_t end, least_bytes;
 	unsigned char *to;
@@ -93,37 +98,47 @@ static bool grant(struct weft__incoming *incoming)
 	if (weft__path_port(incoming->path)->stripes.node)
 		weft__stripes_split(incoming);
 	if (incoming->told_bytes >= room(incoming))
-		return true;
+		return SHORT_OF_NOTHING;
 	weft__budget_sample_rate(incoming->path);
 	end = reach(incoming);
 	least_bytes = MIN(weft__budget_step(incoming), room(incoming) - incoming->told_bytes);
-	if (end < incoming->told_bytes + least_bytes)
-		return !weft__budget_is_short(weft__path_port(incoming->path), least_bytes) &&
-		       weft__budget_can_hold(incoming, least_bytes);
+	if (end < incoming->told_bytes + least_bytes) {
+		if (weft__budget_is_short(weft__path_port(incoming->path), least_bytes))
+			return SHORT_OF_BUDGET;
+		return weft__budget_can_hold(incoming, least_bytes) ? SHORT_OF_NOTHING : SHORT_OF_CAPACITY;
+	}
 	to = weft__control_frame_reserve(incoming->path, WEFT__GRANT_BYTES);
 	if (!to) {
 		weft__path_port(incoming->path)->grants.due = true;
-		return true;
+		return SHORT_OF_NOTHING;
 	}
 	weft__grant_write(to, incoming->stream, incoming->sequence, end);
 	weft__budget_grant(incoming, end);
 	if (incoming->granted_bytes < end)
 		incoming->granted_bytes = end;
-	return true;
+	return SHORT_OF_NOTHING;
 }
 
 static void grant_all(struct weft__path_port *port)
 {
 	struct weft__incoming *oldest = sort_wanting(&port->grants.wanting);
+	enum shortage shortage = SHORT_OF_NOTHING;
 
 	if (!oldest)
 		return;
 	/* The oldest goes first only when it is about to stop. */
-	if (oldest->told_bytes - oldest->received_bytes < weft__budget_step(oldest) && !grant(oldest))
-		return;
-	WEFT_LIST_FOR_EACH(at, &port->grants.wanting)
-		if (!grant(wanting_at(at)))
+	if (oldest->told_bytes - oldest->received_bytes < weft__budget_step(oldest))
+		shortage = grant(oldest);
+	WEFT_LIST_FOR_EACH(at, &port->grants.wanting) {
+		struct weft__incoming *incoming = wanting_at(at);
+
+		if (shortage == SHORT_OF_BUDGET)
 			return;
+		if (shortage == SHORT_OF_NOTHING)
+			shortage = grant(incoming);
+		else if (weft__rtt_is_long(&incoming->path->recovery) && grant(incoming) == SHORT_OF_BUDGET)
+			return; /* a long path needs no capacity */
+	}
 }
 
 void weft__grants_request(struct weft__incoming *incoming)
@@ -201,8 +216,12 @@ void weft__grants_check_slow(struct weft_timer *timer, void *user)
 					      ? incoming->path->budget.received_bytes - incoming->checked_path_bytes
 					      : incoming->received_bytes - incoming->checked_received_bytes;
 
-		if (is_too_soon(incoming, now_ns) || may_be_unread(incoming, now_ns))
+		if (is_too_soon(incoming, now_ns))
 			continue;
+		/* A flood never lets the queue drain. The limit counts checks, so that one long stall does not reach it. */
+		if (may_be_unread(incoming, now_ns) && incoming->skipped_checks++ < SKIPPED_CHECKS_MAX)
+			continue;
+		incoming->skipped_checks = 0;
 		incoming->checked_ns = now_ns;
 		/* A grant made since the last check has had no time to be used. */
 		if (open_bytes && incoming->checked_told_bytes == incoming->told_bytes &&

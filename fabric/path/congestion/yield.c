@@ -30,6 +30,7 @@
 /* In minimum RTTs: urgent messages that follow each other sooner count as requests and responses. */
 #define TALK_ROUND_TRIPS 8u
 #define BACKOFF_ROUND_TRIPS 16u /* take a window down to a hundredth, so a delay that outlasts them is not its own */
+#define GAP_ROUND_TRIPS 8u      /* without a sample: the path has paused, and has not been backing off */
 #define CROSS_MIN_NS UINT64_C(8000) /* a shorter delay may be the NIC's */
 #define CROSS_KEPT_MIN_NS UINT64_C(100000000)
 #define CROSS_KEPT_ROUND_TRIPS 256u
@@ -121,10 +122,12 @@ void weft__yield_check_queue(struct weft__yield *yield, struct weft__recovery *r
 		yield->queued_from_ns = 0;
 		return;
 	}
-	if (!yield->queued_from_ns) {
+	if (!yield->queued_from_ns ||
+	    now_ns - yield->queued_from_ns > yield->queued_for_us * UINT64_C(1000) + GAP_ROUND_TRIPS * rtt_ns) {
 		yield->queued_from_ns = now_ns;
 		yield->prior_window_bytes = (uint32_t)at->window_bytes;
 	}
+	yield->queued_for_us = (uint32_t)((now_ns - yield->queued_from_ns) / 1000);
 	if (now_ns - yield->queued_from_ns < BACKOFF_ROUND_TRIPS * rtt_ns || rtt_ns <= recovery->min_rtt_ns ||
 	    (double)recovery->bytes_in_flight * (double)(rtt_ns - recovery->min_rtt_ns) / (double)rtt_ns >
 		    WEFT__STANDING_BYTES)

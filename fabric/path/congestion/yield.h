@@ -19,6 +19,7 @@ struct weft__yield {
 	uint64_t queued_from_ns;                 /* since when all RTTs have been long; 0: the last was not */
 	uint64_t cross_ns, cross_until_ns;       /* the delay that remained, and when it is measured again */
 	uint32_t prior_window_bytes;             /* the congestion window at queued_from_ns */
+	uint32_t queued_for_us;                  /* from queued_from_ns to the last long RTT */
 	uint32_t best_bytes_a_ms;                /* the best rate measured; 0: unknown */
 	bool is_talking;                         /* urgent messages are requests and responses */
 	uint8_t acks_left;                       /* by which the window outlasts until_ns */

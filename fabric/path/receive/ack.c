@@ -212,6 +212,7 @@ static bool process_routine(struct weft__path *path, const struct weft__ack *ack
 		weft__ack_adapt_timeout(path);
 	path->recovery.is_low_latency = is_low_latency(path);
 	weft__yield_on_ack(&path->yield, &path->recovery, bytes_in_flight);
+	path->yield.queued_from_ns = 0; /* a path with nothing queued is not backing off */
 	path->lifecycle.waiting_since_ns = path->lifecycle.last_rx_ns;
 	if (WEFT_UNLIKELY(!path->fast.is_clear))
 		resume(path);

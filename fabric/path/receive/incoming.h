@@ -40,9 +40,11 @@ struct weft__incoming {
 	uint64_t checked_told_bytes, checked_received_bytes;
 	uint64_t checked_path_bytes; /* its path's received_bytes */
 	uint64_t checked_ns;
-	bool checked_behind; /* it was not next in its stream */
-	uint32_t number;     /* among the port's incoming messages */
-	bool slow;           /* the sender does not use its grants */
+	bool checked_behind;    /* it was not next in its stream */
+	uint8_t skipped_checks; /* in a row, because the port had a backlog */
+	uint32_t number;        /* among the port's incoming messages */
+	bool slow;              /* the sender does not use its grants */
+	bool is_exempt;         /* its path was long when it was last counted (budget.c) */
 	bool granted;
 	bool has_head, offered, lent, is_striped;
 	bool wanted;                               /* the sender has reported that it is blocked */

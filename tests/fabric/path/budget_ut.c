@@ -14,6 +14,7 @@
 #define MANY_BYTES 100000u /* granted at a time, where marks have not made it less; round trips may have */
 #define FEW_BYTES 65536u
 #define MANY_PATHS 200u
+#define CAPACITY_BYTES 266240u /* of a socket on a stock kernel */
 #define MS UINT64_C(1000000)
 
 /* Large messages of one stranger, one after the other. */
@@ -184,6 +185,101 @@ static void a_machine_with_many_paths_leaves_others_what_needs_no_grant(void)
 	world_close();
 }
 
+static uint32_t stock_capacity(struct weft_net_port *net)
+{
+	(void)net;
+	return CAPACITY_BYTES;
+}
+
+static void long_paths_take_none_of_the_capacity(void)
+{
+	static const struct weft_net_driver driver = {.rx_capacity_bytes = stock_capacity};
+	static struct weft_net_port net = {.driver = &driver};
+	static struct weft__path_port port;
+	static struct weft__path_source sources[3];
+	static struct weft__path paths[3];
+	struct weft__incoming messages[3], *local = &messages[2];
+	uint64_t left_bytes;
+
+	port.budget.bytes = LONG_BYTES;
+	port.budget.senders.receiving = 3;
+	for (unsigned int i = 0; i < 3; i++) {
+		paths[i].base.port = &port.base;
+		paths[i].net = &net;
+		paths[i].source = &sources[i];
+		paths[i].budget.proven_bytes = WEFT__UNSCHEDULED_BYTES;
+		paths[i].recovery.min_rtt_ns = i < 2 ? 30 * MS : MS / 50;
+		messages[i] = (struct weft__incoming){.path = &paths[i], .total_bytes = LONG_BYTES};
+	}
+	left_bytes = weft__budget_left(local);
+	CU_ASSERT_TRUE(left_bytes >= weft__budget_step(local));
+	weft__budget_expect(&messages[0], WEFT__UNSCHEDULED_BYTES);
+	weft__budget_grant(&messages[1], LONG_BYTES / 4);
+	CU_ASSERT_EQUAL(weft__budget_left(local), left_bytes);
+	weft__budget_grant(&messages[0], LONG_BYTES / 4);
+	weft__budget_mark_slow(&messages[1]);
+	CU_ASSERT_TRUE(weft__budget_can_hold(local, CAPACITY_BYTES / 4 * 3));
+
+	/* Paths that turn out to be short count again. */
+	for (unsigned int i = 0; i < 2; i++) {
+		paths[i].recovery.min_rtt_ns = MS / 50;
+		weft__budget_on_data(&messages[i], WEFT__GRAIN_BYTES);
+	}
+	CU_ASSERT_EQUAL(weft__budget_left(local), 0);
+	for (unsigned int i = 0; i < 2; i++) {
+		paths[i].recovery.min_rtt_ns = 30 * MS;
+		weft__budget_forget(&messages[i]);
+	}
+	CU_ASSERT_EQUAL(port.budget.expected_bytes | port.budget.exempt_bytes | port.budget.slow_bytes, 0);
+}
+
+static void a_stopped_sender_is_found_although_the_port_never_drains(void)
+{
+	const struct weft_net_driver *real;
+	struct weft_net_driver capped;
+	struct weft__path_port *port;
+	struct weft__incoming *message;
+
+	gather(5);
+	port = weft__port_of(world.far.ends[0].port);
+	real = port->net->driver;
+	capped = *real;
+	capped.rx_capacity_bytes = stock_capacity;
+	port->net->driver = &capped;
+	feed(&flows[0]);
+	CU_ASSERT_TRUE_FATAL(WORLD_WITHIN(100 * MS, flows[0].path->granted_bytes));
+	message = WEFT_CONTAINER_OF(port->incoming.receiving.next, struct weft__incoming, in_receiving);
+	message->path->recovery.min_rtt_ns = 0; /* no time passes between the checks */
+	port->rx.is_drained = false;
+	port->rx.drained_ns = 0;
+	for (unsigned int checks = 0; checks < 32; checks++) {
+		CU_ASSERT_TRUE(checks > 4 || !message->slow);
+		weft__grants_check_slow(NULL, port);
+	}
+	CU_ASSERT_TRUE(message->slow);
+	port->net->driver = real;
+	world_close();
+}
+
+static bool finds_cross_traffic(unsigned int samples, uint64_t gap_ns)
+{
+	struct weft__recovery recovery = {.min_rtt_ns = MS / 50, .smoothed_rtt_ns = MS / 10, .waited_ns = MS / 12};
+	struct weft__yield yield = {0};
+
+	while (samples--) {
+		recovery.waited_at_ns += gap_ns;
+		weft__yield_check_queue(&yield, &recovery);
+	}
+	return weft__yield_has_cross_traffic(&yield, &recovery);
+}
+
+static void only_consecutive_long_rtts_show_cross_traffic(void)
+{
+	CU_ASSERT_TRUE(finds_cross_traffic(20, MS / 10));
+	CU_ASSERT_FALSE(finds_cross_traffic(10, MS / 10));
+	CU_ASSERT_FALSE(finds_cross_traffic(20, 10 * MS));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -192,6 +288,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(what_all_find_marked_is_granted_less_to_all),
 		SUITE_CASE(who_comes_after_one_that_marks_his_packets_has_as_much_as_any),
 		SUITE_CASE(a_machine_with_many_paths_leaves_others_what_needs_no_grant),
+		SUITE_CASE(long_paths_take_none_of_the_capacity),
+		SUITE_CASE(a_stopped_sender_is_found_although_the_port_never_drains),
+		SUITE_CASE(only_consecutive_long_rtts_show_cross_traffic),
 	};
 
 	return suite_main("path budget", cases, SUITE_COUNT(cases), argc, argv);
