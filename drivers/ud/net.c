@@ -134,12 +134,15 @@ static bool is_loopback(const struct weft_net_address *address)
 	return false;
 }
 
-/* Headers, short packets and the last burst, which the caller still reads, take a quarter of the posted receives. */
+/*
+ * Headers, short packets and the last burst, which the caller still reads, take a quarter of the posted receives. A packet takes a
+ * whole receive, so the smallest MTU counts.
+ */
 static uint32_t rx_capacity_bytes(struct weft_net_port *base)
 {
 	const struct ud_port *port = weft__ud_port_of(base);
 
-	return port->rx_count / 4 * 3 * (port->stride_bytes - UD_HEADROOM);
+	return port->rx_count / 4 * 3 * weft__ud_min_mtu_bytes(port);
 }
 
 static const struct weft_net_driver driver = {

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft/log.h>
 
 /* ---- lookups ---- */
 
@@ -239,6 +240,16 @@ void weft__ud_route_close(struct weft_net_route **out)
 	*out = NULL;
 }
 
+/* A smaller MTU lowers the port's receive capacity, and with it the rate of all its senders. */
+static void note_peer_mtu(struct ud_port *port, uint32_t mtu_bytes)
+{
+	if (mtu_bytes >= weft__ud_min_mtu_bytes(port))
+		return;
+	port->min_peer_mtu_bytes = mtu_bytes;
+	weft_log(WEFT_LOG_WARN, "ud",
+		 "a peer has a smaller MTU of %u bytes action this worker receives less per round trip", mtu_bytes);
+}
+
 /* ---- replies ---- */
 
 /* The route, if it is still there, has a peer from now on. */
@@ -255,6 +266,7 @@ static void adopt(struct ud_port *port, struct ud_lookup *lookup)
 			retire_peer(port, route->peer);
 			route->peer = lookup->found;
 			route->base.payload_max = lookup->found->payload_max;
+			note_peer_mtu(port, lookup->found->payload_max);
 		}
 	}
 	weft_list_remove(&lookup->in_port);

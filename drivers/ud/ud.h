@@ -224,6 +224,7 @@ struct ud_port {
 	struct ibv_mr *region;
 	unsigned char *rx_slots, *tx_slots;
 	uint32_t stride_bytes, inline_max;
+	uint32_t min_peer_mtu_bytes; /* of all peers so far; 0: none was below the port's own */
 	unsigned int rx_count, tx_count;
 	size_t first_slots_bytes; /* of all its slots, when it first attached */
 	bool open, watched;
@@ -255,6 +256,14 @@ static inline struct ud_port *weft__ud_port_of(struct weft_net_port *base)
 static inline struct ud_route *weft__ud_route_of(struct weft_net_route *base)
 {
 	return WEFT_CONTAINER_OF(base, struct ud_route, base);
+}
+
+/* The smallest MTU among the port and its peers. */
+static inline uint32_t weft__ud_min_mtu_bytes(const struct ud_port *port)
+{
+	uint32_t own_bytes = port->stride_bytes - UD_HEADROOM;
+
+	return port->min_peer_mtu_bytes && port->min_peer_mtu_bytes < own_bytes ? port->min_peer_mtu_bytes : own_bytes;
 }
 
 /* The queue pair for a packet with these steering bytes; 0: the peer had none when it answered. */
