@@ -28,12 +28,12 @@ static WFI_RARE int send_remote(struct wfi_peer *peer, const void *data, size_t 
 
 	if (len_bytes > WMPI_HELD_BYTES) {
 		how.flags = 0;
-		return watch_unsent(peer, weft_send_with(peer->sender, data, len_bytes, &how));
-	}
-	if (weft_worker_in_callback(ep->worker)) /* an answer waits only for the end of the poll */
+	} else if (weft_worker_in_callback(ep->worker)) { /* an answer waits only for the end of the poll */
 		how.flags = WEFT_MORE;
-	if (weft_worker_in_callback(ep->worker) || !(how.flags || ep->is_mpi))
 		return weft_send_with(peer->sender, data, len_bytes, &how);
+	}
+	if (len_bytes > WMPI_HELD_BYTES || !(how.flags || ep->is_mpi))
+		return watch_unsent(peer, weft_send_with(peer->sender, data, len_bytes, &how));
 	now_ns = weft_worker_renew_now(ep->worker);
 	if (wmpi_burst_continues(&peer->burst, weft__progress_polls(&ep->domain->progress), now_ns))
 		how.flags = WEFT_MORE;
@@ -44,7 +44,7 @@ static WFI_RARE int send_remote(struct wfi_peer *peer, const void *data, size_t 
 	if (how.flags)
 		weft_sender_flush(peer->sender);
 	peer->burst.last_ns = weft_worker_renew_now(ep->worker); /* a slow system call does not end the burst */
-	return rc;
+	return watch_unsent(peer, rc);
 }
 
 static int send_short(struct wfi_peer *peer, uint64_t immediate, uint64_t tag, const void *data, size_t len_bytes,
