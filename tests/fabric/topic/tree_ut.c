@@ -412,7 +412,7 @@ static void a_distant_host_is_not_taken_for_a_slow_one(void)
 static void publish_large(size_t len_bytes, unsigned int steps)
 {
 	struct topic_core *core = net.cores[NET_PUBLISHER];
-	struct weft_loan *loan;
+	struct weft_loan *loan = NULL;
 
 	CU_ASSERT_FATAL(weft__topic_stream_make_room(core, stream) &&
 			weft__topic_loan_get(core, len_bytes, &loan) == 0);
