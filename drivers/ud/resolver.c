@@ -62,7 +62,7 @@ static uint64_t name_of(const struct ud_net *net, const struct weft_net_address 
 	return weft_siphash(net->secret, to, sizeof *to);
 }
 
-/* Records the key of a shared NIC, and returns where. It is not trusted: it only makes workers send a request. */
+/* Records a peer's key, and returns where. It is not trusted: it only makes workers send a request. */
 static _Atomic uint64_t *note_key(struct ud_net *net, const struct weft_net_address *at, uint32_t key)
 {
 	uint64_t name = name_of(net, at);
@@ -109,12 +109,11 @@ static void finish(struct ud_net *net, struct ud_lookup *lookup)
 
 static void send_request(struct ud_net *net, struct ud_lookup *lookup, uint64_t now_ns)
 {
-	struct ud_message request = {.kind = UD_REQUEST, .name = name_of(net, &lookup->to)};
+	struct ud_message request = {.kind = UD_REQUEST,
+				     .name = name_of(net, &lookup->to),
+				     .key = net->key,
+				     .flags = net->takes_all ? UD_TAKES_ALL : 0};
 
-	if (net->takes_all) {
-		request.key = net->key;
-		request.flags = UD_TAKES_ALL;
-	}
 	if (!lookup->found)
 		send_to(net, &lookup->to, &request);
 	lookup->next_ns = now_ns + lookup->wait_ns;
@@ -193,10 +192,9 @@ static struct ud_peer *peer_new(struct ud_net *net, const struct ud_message *mes
 		return NULL;
 	}
 	peer->source_id = message->source_id;
-	if (message->flags & UD_TAKES_ALL) {
-		peer->announced_key = note_key(net, &lookup->to, message->key);
-		peer->known = atomic_load_explicit(peer->announced_key, memory_order_relaxed);
-	}
+	peer->takes_all = message->flags & UD_TAKES_ALL;
+	peer->announced_key = note_key(net, &lookup->to, message->key);
+	peer->known = atomic_load_explicit(peer->announced_key, memory_order_relaxed);
 	peer->key = message->key;
 	peer->payload_max = message->payload_max < net->payload_max ? message->payload_max : net->payload_max;
 	peer->count = message->count;
@@ -249,7 +247,7 @@ static unsigned int poll_resolver(void *user)
 	for (unsigned int i = 0; i < count; i++) {
 		if (!weft__ud_read(packets[i].data, packets[i].len_bytes, &message) || !message.lid != !net->lid)
 			continue;
-		if (message.kind == UD_REQUEST && message.flags & UD_TAKES_ALL)
+		if (message.kind == UD_REQUEST && message.key)
 			note_key(net, &packets[i].from, message.key);
 		if (message.kind == UD_REQUEST)
 			send_reply(net, &message, &packets[i].from);

@@ -128,7 +128,7 @@ static bool names_no_port(const struct ud_peer *peer, const struct weft_net_tx *
 {
 	const unsigned char *header = packet->pieces[0].data;
 
-	return peer && !peer->announced_key && (header[0] << 8 | header[1]) >= (int)WEFT_NET_PORTS_MAX;
+	return peer && !peer->takes_all && (header[0] << 8 | header[1]) >= (int)WEFT_NET_PORTS_MAX;
 }
 
 /* False: there is no room now. */
@@ -142,7 +142,7 @@ static bool send_one(struct ud_port *port, const struct weft_net_tx *packet)
 		port->stats.tx_dropped++;
 		return true;
 	}
-	if (route->peer && route->peer->announced_key)
+	if (route->peer)
 		weft__ud_follow(port, route);
 	number = number_of(route, packet);
 	if (number ? !weft__ud_enqueue(port, route->peer, number, packet->pieces, packet->piece_count)
@@ -179,7 +179,7 @@ unsigned int weft__ud_reserve(struct weft_net_port *base, const struct weft_net_
 
 	if (port->broken || names_no_port(route->peer, first))
 		return 0;
-	if (route->peer && route->peer->announced_key)
+	if (route->peer)
 		weft__ud_follow(port, route);
 	if (!number_of(route, first) || !has_room(port))
 		return 0;

@@ -12,8 +12,10 @@
  * A port and its routes belong to its worker, and the resolver to the runner. A worker submits a lookup, which the runner
  * returns with a peer in it.
  *
- * A net that takes all is a member's (weft/switch.h). Paths through it outlive it, and after a restart it has another queue
- * pair and key. So its requests carry its key, and a peer that knows another key repeats its lookup.
+ * A net that takes all is a member's (weft/switch.h), and paths through it outlive it.
+ *
+ * After a restart or a reset of its device, a net has other queue pairs and another key. A peer that only acknowledges cannot
+ * notice that its packets are lost. So requests carry the key, and a peer that knows another key repeats its lookup.
  */
 #ifndef UD_H
 #define UD_H
@@ -37,7 +39,7 @@
 #define UD_HELD_EACH 32u
 #define UD_LOOKUPS 1024u        /* lookups of a net in flight */
 #define UD_INBOUND_LOOKUPS 128u /* of those, for unknown peers */
-#define UD_KEYS 1024u           /* the latest Q_Keys of shared peers */
+#define UD_KEYS 1024u           /* the latest Q_Keys of peers */
 #define UD_SOURCES 16384u       /* hosts that may send to a net over InfiniBand */
 
 struct ud_port;
@@ -63,10 +65,11 @@ struct ud_peer {
 		link;  /* of the port's, when it is no longer used, until the device has sent all that went there */
 	uint64_t last; /* it is freed when that many sends have completed */
 	struct ud_handle *handle;
-	/* For a shared peer, else NULL: its entry in the net's keys, and that entry's value at its reply. */
+	/* Its entry in the net's keys, and that entry's value at its reply. */
 	const _Atomic uint64_t *announced_key;
 	uint64_t known;
 	uint32_t key;
+	bool takes_all;
 	uint16_t payload_max;
 	uint16_t source_id; /* see infiniband.c; 0 over RoCE */
 	uint16_t count;
@@ -271,7 +274,7 @@ static inline uint32_t weft__ud_number(const struct ud_peer *peer, const unsigne
 {
 	unsigned int index = (unsigned int)(packet[0] << 8 | packet[1]);
 
-	if (peer->announced_key && peer->count)
+	if (peer->takes_all && peer->count)
 		index = weft_net_queue_of(index, peer->count);
 	return index < peer->count ? peer->numbers[index] : 0;
 }
@@ -335,7 +338,7 @@ int weft__ud_route_open(struct weft_net_port *port, const struct weft_net_addres
 void weft__ud_route_close(struct weft_net_route **route);
 /* Keeps a packet until its route's peer has answered, or loses it. False: there is no room now. */
 bool weft__ud_hold(struct ud_port *port, const struct weft_net_tx *packet, uint32_t len_bytes);
-/* Repeats the lookup if the route's shared peer has restarted. */
+/* Repeats the lookup if the route's peer has announced another key. */
 void weft__ud_follow(struct ud_port *port, struct ud_route *route);
 void weft__ud_route_refresh(struct weft_net_route *route);
 /* Applies finished lookups, and frees peers whose sends have completed. */

@@ -10,7 +10,7 @@
  *    4   2   reply: how many numbers there are; 0 in a request
  *    6   2   reply: the longest packet that its sender takes
  *    8   8   the request's name, which its reply repeats
- *   16   4   the key that packets to its sender must have (Q_Key), below 2^31; 0 in a request without the flag
+ *   16   4   the key that packets to its sender must have (Q_Key), below 2^31; in a request, 0 means not given
  *   20   4   flags: 1 its sender is shared: any queue pair takes any packet, and weft_net_queue_of gives the best
  *   24   260 reply: the queue pair of each port, by index, never 1; 0: there is none
  *

@@ -9,7 +9,7 @@
 
 #define NO_PING 0u                     /* a test never comes first */
 #define RECENT_TIMEOUTS 8u             /* an older test says nothing about the present silence */
-#define REFRESH_NS UINT64_C(100000000) /* of silence beyond two round trips, until the route is refreshed */
+#define REFRESH_NS UINT64_C(100000000) /* without an ACK, beyond two round trips, until the route is refreshed */
 #define FAILURES_MAX 2u                /* one can be ordinary packet loss */
 
 static bool accepts_any_port(struct weft_net_port *listener, const struct weft_net_address *peer)
@@ -213,14 +213,14 @@ static bool is_ack_overdue(const struct weft__path *path)
 				 MAX(oldest->sent_ns, path->flow.tested_ns) + weft__recovery_probe_ns(&path->recovery);
 }
 
-/* A peer that has restarted can only send a reset if our packets still reach it. */
+/* The peer's address may resolve differently after a restart or a reset of its NIC, even while its packets arrive. */
 static void refresh_route(struct weft__path *path, uint64_t now_ns)
 {
 	const struct weft_net_driver *driver = weft__path_port(path)->net->driver;
-	uint64_t since_ns = MAX(MAX(path->lifecycle.last_rx_ns, path->lifecycle.waiting_since_ns),
-				path->lifecycle.refresh_ns);
+	const struct weft__sent *oldest = weft__sent_oldest(&path->recovery.sent);
 
-	if (!path->recovery.packets_in_flight || now_ns < since_ns + REFRESH_NS + 2 * path->recovery.smoothed_rtt_ns)
+	if (!oldest ||
+	    now_ns < MAX(oldest->sent_ns, path->lifecycle.refresh_ns) + REFRESH_NS + 2 * path->recovery.smoothed_rtt_ns)
 		return;
 	path->lifecycle.refresh_ns = now_ns;
 	if (driver->size > offsetof(struct weft_net_driver, route_refresh) && driver->route_refresh)

@@ -152,6 +152,16 @@ def test_a_port_without_locked_memory_is_retried_alone(rack: Rack, program: Prog
     assert device["opens"] == 2
 
 
+def test_a_peer_learns_of_a_reset_without_noticing_a_loss(rack: Rack, program: Program) -> None:
+    (first, second), (device, _) = rack(2)
+    first.start(program("ud_ports"), "10.78.0.1:7000", "10.78.0.2:7000")
+    second.start(program("ud_ports"), "10.78.0.2:7000", "10.78.0.1:7000")
+    device.await_traffic()
+    device.remove()
+    device.add()
+    device.await_traffic()
+
+
 def test_a_job_with_only_rdma_outlasts_a_reset(rack: Rack, rank: Path) -> None:
     hosts, devices = rack(2)
     ranks = start_step(hosts, rank, "circulate", env={"WEFT_JOB_NETWORK": "ud"})

@@ -190,6 +190,38 @@ static void what_a_full_receiver_refuses_does_not_keep_out_what_it_waits_for(voi
 	world_close();
 }
 
+static unsigned int refreshes;
+
+static void count_refresh(struct weft_net_route *route)
+{
+	(void)route;
+	refreshes++;
+}
+
+static void a_route_is_refreshed_if_only_the_peers_packets_arrive(void)
+{
+	struct side_end *near = &world.near.ends[0], *far = &world.far.ends[0];
+	const struct weft_net_driver *sim;
+	struct weft_net_driver counting;
+	struct weft_net_port *net;
+
+	meet(1, 1.0, 0);
+	net = weft__port_of(near->port)->net;
+	sim = net->driver;
+	counting = *sim;
+	counting.route_refresh = count_refresh;
+	net->driver = &counting;
+	CU_ASSERT_EQUAL(near->port->send(near->path, WEFT_CLASS_NORMAL, META(0), NULL, 0, 0), 0);
+	for (unsigned int i = 0; i < 60; i++) {
+		(void)far->port->send(far->path, WEFT_CLASS_NORMAL, META(i), NULL, 0, 0);
+		world_pass(5 * MS);
+	}
+	CU_ASSERT_TRUE(to_near.got > 0 && !to_far.got);
+	CU_ASSERT_TRUE(refreshes >= 1 && refreshes <= 3);
+	net->driver = sim;
+	world_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -198,6 +230,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_large_one_that_waits_does_not_stop_other_streams),
 		SUITE_CASE(what_is_urgent_does_not_wait_for_those_behind_a_large_one),
 		SUITE_CASE(what_a_full_receiver_refuses_does_not_keep_out_what_it_waits_for),
+		SUITE_CASE(a_route_is_refreshed_if_only_the_peers_packets_arrive),
 	};
 
 	return suite_main("path stalls", cases, SUITE_COUNT(cases), argc, argv);

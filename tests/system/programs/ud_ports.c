@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A ud net with two ports, which runs until it is killed. The first port sends to itself. The worker of the second is not polled
- * while the file "busy" exists. Prints each change of the net's state.
+ * Usage: ud_ports [ADDRESS PEER]
+ * A ud net with two ports, which runs until it is killed. The first port sends to itself, or to PEER. It never refreshes the route to
+ * PEER, like a path that only acknowledges. The worker of the second is not polled while the file "busy" exists. Prints each change of
+ * the net's state.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,7 +44,7 @@ static void print_change(const char *state)
 	fflush(stdout);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
 	static const unsigned char bytes[1000];
 	struct weft_net_tx packet = {.piece_count = 1, .pieces = {{.data = bytes, .len_bytes = sizeof bytes}}};
@@ -58,6 +60,7 @@ int main(void)
 	must(driver ? 0 : -1);
 	weft_net_opts_init(&opts, sizeof opts);
 	opts.runner = workers[0];
+	opts.address = argc > 2 ? argv[1] : NULL;
 	must(weft_net_open(driver, &opts, &net));
 	weft_net_port_opts_init(&port_opts, sizeof port_opts);
 	for (port_opts.index = 0; port_opts.index < 2; port_opts.index++) {
@@ -65,9 +68,11 @@ int main(void)
 		must(weft_net_port_open(driver, net, &port_opts, &ports[port_opts.index]));
 	}
 	driver->address(net, &address);
+	if (argc > 2)
+		must(driver->address_read(argv[2], &address));
 	must(driver->route_open(ports[0], &address, &packet.route));
 	for (unsigned int turn = 1;; turn++) {
-		if (turn % REFRESH_TURNS == 0) /* as a path does after a stall */
+		if (argc <= 2 && turn % REFRESH_TURNS == 0) /* as a path does after a stall */
 			driver->route_refresh(packet.route);
 		for (unsigned int i = 0; i < 8; i++)
 			(void)ports[0]->tx(ports[0], &packet, 1);
