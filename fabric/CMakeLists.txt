@@ -14,7 +14,7 @@ target_sources(weft_fabric PRIVATE
                channel/peers.c channel/placing.c channel/receive.c channel/reply.c channel/request.c channel/send.c
                channel/send_loan.c channel/send_many.c channel/sender.c channel/sender_events.c channel/staged.c
                channel/deadline.c channel/fair_calls.c channel/fair_queue.c channel/link_overload.c channel/loan_external.c channel/stall.c channel/traced.c channel/waiting.c
-               channel/backlog.c channel/offer.c channel/reply_queue.c channel/request_loan.c channel/request_sweep.c channel/shedder.c channel/unsent.c
+               channel/backlog.c channel/offer.c channel/reply_queue.c channel/request_loan.c channel/request_sweep.c channel/shedder.c channel/transfer_share.c channel/unsent.c
                node/addresses.c node/attach.c node/balance.c node/cadence.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
                node/metrics.c node/networks.c node/node.c node/open_nodes.c node/opts.c node/place.c node/poll.c node/rails.c
                node/revocation.c node/run.c node/runner.c node/security.c node/share.c node/simulation.c node/timeouts.c

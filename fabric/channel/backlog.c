@@ -11,6 +11,7 @@
 #include "channel/link_overload.h"
 #include "channel/loan.h"
 #include "channel/traced.h"
+#include "channel/transfer_share.h"
 #include "link/promise.h"
 
 #include <stdlib.h>
@@ -226,6 +227,8 @@ static void run_handler(struct weft__endpoint *endpoint, const struct weft_loan 
 	if (endpoint->here)
 		weft__fair_charge(&endpoint->fair, loan->flow, took_ns);
 	weft__fair_flow_put(loan->flow);
+	if (took_ns >= WEFT__LONG_HANDLER_NS)
+		channels->transfer_share.handler_ns += took_ns;
 	if (took_ns >= WEFT__SLOW_HANDLER_NS)
 		weft__backlog_begin(endpoint->context, took_ns);
 	else if (channels->backlog.probation)
@@ -254,19 +257,35 @@ void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan
 	weft_loan_release(loan);
 }
 
+/* During a pause for transfers, a long request runs only if its client has used less than its share. */
+static bool is_paused(const struct weft_loan *loan)
+{
+	return weft__channels(loan->context)->transfer_share.until_ns &&
+	       loan->flow->service_ns >= WEFT__LONG_HANDLER_NS &&
+	       loan->flow->finish_ns >= loan->queued_at->fair.virtual_ns;
+}
+
 /* While replies pile up, a lane's requests wait until its earlier replies have left. */
+static bool waits_for_replies(const struct weft_loan *loan)
+{
+	return loan->lane && weft__replies_pile_up(loan->context) &&
+	       (loan->lane->link->lanes.numbers[loan->lane->id].replies || weft__replies_are_full(loan->context));
+}
+
 static bool may_run(struct weft_list *in_flow)
 {
 	const struct weft_loan *loan = WEFT_CONTAINER_OF(in_flow, struct weft_loan, in_flow);
 
-	return !loan->lane || loan->deadline_ns <= weft_worker_now(loan->context->worker) ||
-	       !(loan->lane->link->lanes.numbers[loan->lane->id].replies || weft__replies_are_full(loan->context));
+	return loan->deadline_ns <= weft_worker_now(loan->context->worker) ||
+	       !(is_paused(loan) || waits_for_replies(loan));
 }
 
 /* A full backlog cannot let requests wait. */
 static struct weft_loan *next_of(struct weft__endpoint *endpoint)
 {
-	bool may_wait = weft__replies_pile_up(endpoint->context) && !weft__backlog_is_full(endpoint->context);
+	struct weft__context *context = endpoint->context;
+	bool may_wait = (weft__channels(context)->transfer_share.until_ns || weft__replies_pile_up(context)) &&
+			!weft__backlog_is_full(context);
 	struct weft_list *next;
 
 	if (!endpoint->queued_count || !endpoint->calls.handler)

@@ -63,6 +63,15 @@ struct weft__backlog {
 	uint64_t served_ns;  /* the end of the last turn that served it */
 };
 
+/* transfer_share.c */
+struct weft__transfer_share {
+	uint64_t handler_ns;            /* of the long handlers since the last pause began */
+	uint64_t until_ns;              /* the end of the pause; 0: there is none */
+	uint64_t before_ns;             /* it is for the transfers that started before */
+	uint64_t progress, progress_ns; /* see weft__path_transfer_progress, and when that last changed */
+	uint64_t idle_max_ns;           /* the pause ends after so long without progress */
+};
+
 /* loan.c and waiting.c. struct weft__promises has the number of free loans. */
 struct weft__loan_table {
 	struct weft_list free;    /* those at the end of the table that were never used are not listed */
@@ -107,6 +116,7 @@ struct weft__channels {
 	struct weft__backlog backlog;
 	struct weft__rx_burst burst;
 	struct weft__request_traces traces;
+	struct weft__transfer_share transfer_share;
 };
 
 static inline struct weft__channels *weft__channels(const struct weft__context *context)

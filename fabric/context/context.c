@@ -19,8 +19,11 @@ int weft__context_check_thread(struct weft__context *context, const char *what)
 
 void weft__context_retry_soon(struct weft__context *context)
 {
-	uint64_t due_ns = weft_worker_now(context->worker) + context->retry.wait_ns;
+	weft__context_retry_by(context, weft_worker_now(context->worker) + context->retry.wait_ns);
+}
 
+void weft__context_retry_by(struct weft__context *context, uint64_t due_ns)
+{
 	if (!weft_timer_is_set(&context->retry.timer) || context->retry.timer.deadline_ns > due_ns)
 		weft_timer_set(context->worker, &context->retry.timer, due_ns);
 }

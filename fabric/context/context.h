@@ -121,6 +121,8 @@ struct weft__context *weft__context_of(struct weft_worker *worker);
 int weft__context_check_thread(struct weft__context *context, const char *what);
 /* Sets the retry timer, unless it is due sooner. */
 void weft__context_retry_soon(struct weft__context *context);
+/* The same, at due_ns or earlier. */
+void weft__context_retry_by(struct weft__context *context, uint64_t due_ns);
 /*
  * Runs the item on the worker's thread: at once if that is the caller or no thread owns the worker yet, else as a work item.
  * Never waits for the worker, so the caller may hold the node's lock. Thread: any.

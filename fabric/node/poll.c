@@ -7,6 +7,7 @@
 #include "channel/placing.h"
 #include "channel/receive.h"
 #include "channel/sender.h"
+#include "channel/transfer_share.h"
 #include "link/flush.h"
 #include "link/promise.h"
 #include "link/table.h"
@@ -180,6 +181,8 @@ static __attribute__((noinline)) unsigned int serve_backlog(struct weft__context
 		return 0;
 	do {
 		count += read_ahead(context);
+		if (channels->transfer_share.until_ns)
+			weft__transfer_share_update(context);
 		do {
 			served = weft__backlog_run(context);
 			count += served;
@@ -189,6 +192,8 @@ static __attribute__((noinline)) unsigned int serve_backlog(struct weft__context
 	channels->backlog.served_ns = weft_worker_now(context->worker);
 	weft__worker_of(context)->served_turn = turn;
 	weft__worker_of(context)->timers_until_ns = 2 * channels->backlog.served_ns - now_ns;
+	if (channels->transfer_share.handler_ns)
+		weft__transfer_share_begin(context);
 	if (!served && channels->replies.link_count) /* the replies that hold it up may leave later in this turn */
 		weft__context_retry_soon(context);
 	return count;

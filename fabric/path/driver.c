@@ -49,6 +49,28 @@ uint64_t weft__path_packet_count(struct weft_port *base)
 	return port->path_stats.rx_packets + port->path_stats.tx_packets;
 }
 
+uint64_t weft__path_transfer_progress(struct weft_port *base, uint64_t before_ns)
+{
+	struct weft__path_port *port = weft__port_of(base);
+	uint64_t sum = 0;
+
+	WEFT_LIST_FOR_EACH(at, &port->outgoing.all) {
+		const struct weft__outgoing *outgoing = WEFT_CONTAINER_OF(at, struct weft__outgoing, in_port);
+
+		if (outgoing->started_ns >= before_ns)
+			break;
+		sum += 1 + outgoing->granted_bytes + outgoing->arrived_bytes;
+	}
+	WEFT_LIST_FOR_EACH(at, &port->incoming.receiving) {
+		const struct weft__incoming *incoming = WEFT_CONTAINER_OF(at, struct weft__incoming, in_receiving);
+
+		if (incoming->started_ns >= before_ns)
+			break;
+		sum += 1 + incoming->received_bytes;
+	}
+	return sum;
+}
+
 bool weft__path_is_low_latency(struct weft_port *port)
 {
 	return weft__port_is_low_latency(weft__port_of(port));

@@ -55,6 +55,11 @@ bool weft__path_has_received(struct weft_port *port);
 
 /* Packets sent and received so far. Chunks and ACKs deliver no frame, so only this shows that a transfer is moving. */
 uint64_t weft__path_packet_count(struct weft_port *port);
+/*
+ * A sum that changes whenever an unfinished large message advances, in either direction. It covers those that started before
+ * before_ns, and is 0 if there is none.
+ */
+uint64_t weft__path_transfer_progress(struct weft_port *port, uint64_t before_ns);
 /* Whether the port has recently sent urgent messages. */
 bool weft__path_is_low_latency(struct weft_port *port);
 /* Whether accepted data has yet to be transmitted. */

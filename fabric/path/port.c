@@ -62,6 +62,7 @@ static int make_tables(struct weft__path_port *port)
 	    (port->device->opts.security && !weft__port_secure_init(port)))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the tables of a network's port");
 	weft__free_list_init(&port->units.free, &port->units.table->link, sizeof *port->units.table, WEFT__PORT_UNITS);
+	weft_list_init(&port->outgoing.all);
 	weft__free_list_init(&port->outgoing.free, &port->outgoing.table->link, sizeof *port->outgoing.table,
 			     WEFT__PORT_OUTGOING);
 	weft__free_list_init(&port->outgoing.free_streams, &port->outgoing.streams->link,

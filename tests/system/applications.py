@@ -43,10 +43,6 @@ class Application:
     def disturb(self):
         """What happens to the application while it runs."""
 
-    def expected_failures(self):
-        """What went wrong because of a known fault of weft."""
-        return []
-
     def usage(self):
         """The CPU seconds of all its processes, and the highest peak of one's memory in MiB."""
         for process in self.processes:
@@ -100,11 +96,6 @@ class Render(Application):
         await_operations(self.users, 10)  # each size of reply
         self.stop([self.batch])
         return super().finish()
-
-    def expected_failures(self):
-        """With stock socket buffers, 8 MiB take over 50 round trips, and each waits for one of the batch's handlers."""
-        return [f"a reply of 8 MiB takes {value // 1000} ms" for user in self.users for value in latencies_us(user)
-                if value > 1000 * self.load.timeout_ms]
 
 
 class Feed(Application):

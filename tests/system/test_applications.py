@@ -71,8 +71,6 @@ def run(rack, applications, victims, record_property):
     violations = [f"{each.name}: {text}" for each in applications for text in each.finish()]
     assert not violations, "\n".join(violations)
     assert rack.running() == rack.hosts
-    if known := [text for each in applications for text in each.expected_failures()]:
-        pytest.xfail(known[0])
 
 
 @pytest.mark.parametrize("kinds", [*(pytest.param([kind], id=kind.name) for kind in APPLICATIONS),

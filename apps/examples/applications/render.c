@@ -3,7 +3,7 @@
  * A service with several workers, whose replies have 64 B to 8 MiB.
  *
  *   render serve WORKERS                 one instance; it drains at SIGTERM
- *   render call PAUSE_MS TIMEOUT_MS      an interactive client, with one request at a time; it waits ten times as long for 8 MiB
+ *   render call PAUSE_MS TIMEOUT_MS      an interactive client, with one request at a time
  *   render batch COUNT                   a batch client, which keeps so many slow requests in flight
  */
 #include "application.h"
@@ -145,9 +145,8 @@ static void call(unsigned int pause_ms, unsigned int timeout_ms)
 
 	for (uint64_t key = 0; !is_stopping; key++) {
 		struct render_request request = {key, sizes[key % (sizeof sizes / sizeof *sizes)], 0};
-		uint64_t factor = request.reply_bytes == REPLY_MAX_BYTES ? 10 : 1;
 
-		start_call(route, request, weft_deadline_ms(factor * timeout_ms));
+		start_call(route, request, weft_deadline_ms(timeout_ms));
 		while (in_flight)
 			weft_worker_turn(weft_control_worker(control), WEFT_NEVER);
 		poll_for(pause_ms);

@@ -65,6 +65,7 @@ static struct weft__incoming *begin(struct weft__path *path, const struct weft__
 					    .total_bytes = frame->total_bytes,
 					    .own_bytes = frame->total_bytes,
 					    .granted_bytes = first_bytes,
+					    .started_ns = weft_worker_now(port->worker),
 					    .number = port->incoming.next_number++,
 					    .sequence = frame->sequence,
 					    .stream = frame->stream,

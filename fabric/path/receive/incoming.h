@@ -36,6 +36,7 @@ struct weft__incoming {
 	uint32_t head_len_bytes;
 	uint8_t stream;
 	uint64_t received_bytes;
+	uint64_t started_ns;
 	/* As of the last check for slow senders (grants.c). */
 	uint64_t checked_told_bytes, checked_received_bytes;
 	uint64_t checked_path_bytes; /* its path's received_bytes */
@@ -67,7 +68,7 @@ struct weft__port_incoming {
 	struct weft__incoming *offered; /* no chunk is read until the offer is answered (direct.h); may be NULL */
 	struct weft__incoming *filling; /* got the last chunk, and is incomplete; may be NULL */
 	size_t offers_above_bytes;      /* 0: no offers */
-	struct weft_list receiving;     /* the incomplete ones */
+	struct weft_list receiving;     /* the incomplete ones, oldest first */
 	struct weft__incoming *table;
 	struct weft__free_list free;
 	struct weft_hash_table index; /* by weft__message_hash */

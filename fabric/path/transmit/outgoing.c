@@ -180,6 +180,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 		.offset_bytes = frame->loan_offset_bytes,
 		.total_bytes = total_bytes,
 		.cookie = frame->cookie,
+		.started_ns = weft_worker_now(port->worker),
 		.sequence = path->send.next[id]++,
 		.number = path->outgoing.next_number++,
 		.small_before = path->units.small_number,
@@ -190,6 +191,7 @@ int weft__outgoing_start(struct weft__path *path, enum weft_class class_, const 
 	if (frame->head_len_bytes)
 		memcpy(outgoing->head, frame->head, frame->head_len_bytes);
 	weft_buf_ref(outgoing->buf);
+	weft_list_push_back(&port->outgoing.all, &outgoing->in_port);
 	weft__share_count(port, path->source, WEFT__TABLE_OUTGOING, 1);
 	port->stats.tx_frames++;
 	port->stats.tx_loans++;
@@ -258,6 +260,7 @@ static void outgoing_free(struct weft__outgoing *outgoing)
 	weft__share_count(port, path->source, WEFT__TABLE_OUTGOING, -1);
 	port->stats.loans_out--;
 	weft_list_remove(&outgoing->in_path);
+	weft_list_remove(&outgoing->in_port);
 	weft__free_list_put(&port->outgoing.free, &outgoing->link);
 }
 

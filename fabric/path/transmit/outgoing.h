@@ -38,13 +38,14 @@ enum weft__outgoing_state {
 
 struct weft__outgoing {
 	struct weft_list link; /* in queued, unannounced or ready, while there is something to send */
-	struct weft_list in_path, in_ungranted;
+	struct weft_list in_path, in_port, in_ungranted;
 	struct weft__path *path;
 	struct weft__tx_stream *stream;
 	struct weft_buf *buf;
 	uint64_t offset_bytes; /* in buf */
 	uint64_t total_bytes, sent_bytes, granted_bytes, arrived_bytes;
 	uint64_t cookie;
+	uint64_t started_ns;
 	uint32_t sequence;
 	uint32_t number;            /* among the path's large messages */
 	uint32_t small_before;      /* the path's next small message number when it was started */
@@ -66,6 +67,7 @@ struct weft__path_outgoing {
 };
 
 struct weft__port_outgoing {
+	struct weft_list all; /* oldest first */
 	struct weft__outgoing *table;
 	struct weft__tx_stream *streams;
 	struct weft__free_list free, free_streams;

@@ -288,6 +288,83 @@ static void a_channel_is_active_until_its_transfers_end(void)
 	finish();
 }
 
+#define STOCK_SOCKET_BYTES (260u << 10)
+
+/* Client 0 transfers, and the others keep the server busy with handlers of 20 ms. */
+static void start_beside_batches(struct service_opts opts, struct load first)
+{
+	opts.rx_capacity_bytes = STOCK_SOCKET_BYTES;
+	opts.max_message_bytes = PAYLOAD_MAX_BYTES;
+	start(opts, first, (struct load){{.handler_ns = 20 * MS}, .in_flight = 20});
+}
+
+static double batch_share(uint64_t span_ns)
+{
+	uint64_t since_ns = service_now(), handler_ns = 0;
+
+	service_run(span_ns);
+	for (unsigned int i = 1; i < service.opts.client_count; i++)
+		handler_ns += tally_of(i, since_ns).handler_ns;
+	printf("\n    the batches get %.0f %% ", 100 * (double)handler_ns / (double)(service_now() - since_ns));
+	return (double)handler_ns / (double)(service_now() - since_ns);
+}
+
+static void a_large_message_does_not_wait_for_a_handler_per_round_trip(void)
+{
+	static const struct request requests[] = {{.reply_bytes = PAYLOAD_MAX_BYTES},
+						  {.request_bytes = PAYLOAD_MAX_BYTES}};
+
+	for (size_t i = 0; i < SUITE_COUNT(requests); i++) {
+		struct request *large;
+
+		start_beside_batches((struct service_opts){.client_count = 2}, (struct load){0});
+		service_run(100 * MS);
+		large = service_request(requests[i]);
+		while (!large->ended_ns && service_now() < large->sent_ns + 10 * SECOND)
+			service_run(MS);
+		printf("\n    %zu B take %.0f ms ", large->request_bytes + large->reply_bytes,
+		       (double)(large->ended_ns - large->sent_ns) / MS);
+		CU_ASSERT(large->ended_ns && large->status == 0 && large->ended_ns < large->sent_ns + 300 * MS);
+		finish();
+	}
+}
+
+static void a_slow_transfer_takes_only_the_share_of_one_client(void)
+{
+	for (unsigned int count = 2; count <= 8; count *= 2) {
+		start_beside_batches((struct service_opts){.client_count = count,
+							   .bits_per_second = 8 * LINK_BYTES_PER_SECOND},
+				     (struct load){{.reply_bytes = REPLY_MAX_BYTES}, .in_flight = 2});
+		service_run(200 * MS);
+		CU_ASSERT(batch_share(SECOND) > 0.9 * (count - 1) / count);
+		finish();
+	}
+}
+
+static void a_light_client_does_not_wait_for_a_pause(void)
+{
+	start_beside_batches((struct service_opts){.client_count = 3, .bits_per_second = 80 * LINK_BYTES_PER_SECOND},
+			     (struct load){{.handler_ns = MS, .timeout_ns = 30 * MS}, .gap_ns = 30 * MS});
+	loads[1].request = (struct request){.client = 1, .reply_bytes = PAYLOAD_MAX_BYTES};
+	loads[1].in_flight = 1;
+	service_run(SECOND);
+	expect_timely("beside a transfer and a batch", 0);
+	finish();
+}
+
+static void a_stopped_receiver_and_short_transfers_cause_no_pause(void)
+{
+	start_beside_batches((struct service_opts){.client_count = 3}, (struct load){0});
+	loads[1].request.reply_bytes = 100000;
+	service_request((struct request){.reply_bytes = PAYLOAD_MAX_BYTES});
+	service_run(50 * MS);
+	service.clients[0].is_paused = true;
+	service_run(200 * MS);
+	CU_ASSERT(batch_share(SECOND) > 0.95 && service.clients[0].outstanding);
+	service.clients[0].is_paused = false;
+	finish();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -302,6 +379,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(expired_replies_do_not_delay_the_next_request),
 		SUITE_CASE(a_stall_is_not_taken_for_a_slow_link),
 		SUITE_CASE(a_channel_is_active_until_its_transfers_end),
+		SUITE_CASE(a_large_message_does_not_wait_for_a_handler_per_round_trip),
+		SUITE_CASE(a_slow_transfer_takes_only_the_share_of_one_client),
+		SUITE_CASE(a_light_client_does_not_wait_for_a_pause),
+		SUITE_CASE(a_stopped_receiver_and_short_transfers_cause_no_pause),
 	};
 
 	return suite_main("overload", cases, SUITE_COUNT(cases), argc, argv);

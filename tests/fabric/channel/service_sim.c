@@ -7,13 +7,14 @@
 #include <string.h>
 #include <sys/param.h>
 #include <weft_internal/requests.h>
+#include <weft_internal/sim_model.h>
 
 #define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
 #define STEP_NS (50 * US)
 #define REQUESTS_MAX 2000000u
 
 struct service service;
-static unsigned char pattern[REPLY_MAX_BYTES + 256];
+static unsigned char pattern[PAYLOAD_MAX_BYTES + 256];
 
 uint64_t service_now(void)
 {
@@ -136,6 +137,7 @@ static struct weft_channel *open_node(const char *name, size_t memory_max_bytes,
 	OK(weft_simulation_node_open(service.simulation, &opts, node));
 	weft_channel_opts_init(&channel_opts, sizeof channel_opts);
 	channel_opts.flags = service.opts.channel_flags;
+	channel_opts.max_message_bytes = service.opts.max_message_bytes ?: channel_opts.max_message_bytes;
 	if (service.opts.window)
 		channel_opts.window_messages = channel_opts.request_window = service.opts.window;
 	OK(weft_channel_open(*node, "service", &channel_opts, &channel));
@@ -217,7 +219,7 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 
 struct request *service_request(struct request request)
 {
-	static unsigned int payload[REPLY_MAX_BYTES / sizeof(unsigned int)];
+	static unsigned int payload[PAYLOAD_MAX_BYTES / sizeof(unsigned int)];
 	struct client *client = &service.clients[request.client];
 	struct request *kept = &service.requests[service.count];
 
@@ -252,6 +254,14 @@ static void on_sender(struct weft_sender *sender, enum weft_sender_event event, 
 		((struct client *)user)->epoch = service.epoch;
 }
 
+static void set_rx_capacity(struct weft_sim *network, uint32_t capacity_bytes)
+{
+	struct weft__sim_driver_model model = {.timing = weft_sim_driver(network)->timing,
+					       .rx_capacity_bytes = capacity_bytes};
+
+	weft__sim_set_driver(network, &model);
+}
+
 void service_open(struct service_opts opts)
 {
 	struct weft_sim_opts network;
@@ -259,8 +269,9 @@ void service_open(struct service_opts opts)
 	service = (struct service){.opts = opts, .requests = calloc(REQUESTS_MAX, sizeof *service.requests)};
 	service.opts.client_count = opts.client_count ?: CLIENTS;
 	weft_random_seed(&service.random, opts.seed);
-	for (size_t i = 0; i < sizeof pattern; i++)
-		pattern[i] = (unsigned char)(i % 251);
+	if (!pattern[1])
+		for (size_t i = 0; i < sizeof pattern; i++)
+			pattern[i] = (unsigned char)(i % 251);
 	OK(weft_clock_virtual_open(SECOND, &service.clock));
 	weft_sim_opts_init(&network, sizeof network);
 	network.seed = opts.seed;
@@ -269,6 +280,7 @@ void service_open(struct service_opts opts)
 	network.link.bits_per_second = opts.bits_per_second;
 	network.link.queue_bytes = (uint32_t)(opts.bits_per_second / 8 / 50); /* 20 ms */
 	OK(weft_simulation_open(&network, &service.simulation));
+	set_rx_capacity(weft_simulation_network(service.simulation), opts.rx_capacity_bytes);
 	service_restart();
 	for (unsigned int i = 0; i < service.opts.client_count; i++) {
 		struct client *client = &service.clients[i];

@@ -15,13 +15,14 @@
 #define SECOND (1000 * MS)
 #define CLIENTS 4u /* by default */
 #define CLIENTS_MAX 24u
-#define REPLY_MAX_BYTES 500000u
+#define REPLY_MAX_BYTES 500000u /* in most tests */
+#define PAYLOAD_MAX_BYTES (8u << 20)
 
 struct request {
 	unsigned int client;
 	uint64_t handler_ns;
 	uint64_t timeout_ns;               /* 0: none */
-	size_t request_bytes, reply_bytes; /* up to REPLY_MAX_BYTES */
+	size_t request_bytes, reply_bytes; /* up to PAYLOAD_MAX_BYTES */
 	bool is_deferred;                  /* it is served from the program's own queue */
 
 	struct weft_op *op;
@@ -34,11 +35,13 @@ struct request {
 
 struct service_opts {
 	uint64_t seed, channel_flags, link_idle_ns;
-	size_t memory_max_bytes; /* 0: the default, with which no reply may fail */
-	unsigned int window;     /* of messages and requests; 0: the default */
+	size_t memory_max_bytes;  /* 0: the default, with which no reply may fail */
+	unsigned int window;      /* of messages and requests; 0: the default */
+	size_t max_message_bytes; /* of requests; 0: the default */
 	double loss;
-	unsigned int client_count; /* 0: CLIENTS */
-	uint64_t bits_per_second;  /* of each link; 0: no limit */
+	unsigned int client_count;  /* 0: CLIENTS */
+	uint64_t bits_per_second;   /* of each link; 0: no limit */
+	uint32_t rx_capacity_bytes; /* of each socket; 0: no limit */
 };
 
 extern struct service {
