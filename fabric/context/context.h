@@ -62,6 +62,7 @@ struct weft__memory {
 	size_t first_bytes;   /* capacity of the first, which stays */
 	size_t next_bytes;    /* size of the next one */
 	int numa;             /* the preferred NUMA node; -1: any */
+	uint32_t largest_id;  /* of the largest segment */
 	bool is_growing;
 	/* The runner's answer; it writes these while is_growing. */
 	struct weft_work_item grown;

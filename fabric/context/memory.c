@@ -23,6 +23,7 @@
 #define TRIM_WAIT_NS UINT64_C(5000000000)    /* for workers that do not poll, and so keep their free segments */
 #define TRIM_RETRY_NS UINT64_C(1000000)
 #define TRIM_ROUNDS 3u    /* the first asks for the segments, and the second may just miss them */
+#define DOUBLING_SHARE 4u /* of memory_max_bytes */
 #define SEGMENT_SHARE 64u /* of memory_max_bytes: what one small buffer may keep in use, unless the pool is busy */
 #define DIVIDED_MIN_BYTES ((size_t)8 << 20) /* in smaller segments the header block costs too much */
 
@@ -55,8 +56,10 @@ static int adopt(struct weft__context *context, const struct weft_segment *segme
 
 	if (rc < 0)
 		return rc;
-	context->memory.largest_bytes = len_bytes > context->memory.largest_bytes ? len_bytes
-										  : context->memory.largest_bytes;
+	if (len_bytes > context->memory.largest_bytes) {
+		context->memory.largest_bytes = len_bytes;
+		context->memory.largest_id = segment->segment_id;
+	}
 	return 0;
 }
 
@@ -175,6 +178,16 @@ static void grown(struct weft_work_item *item, unsigned int events)
 		weft_timer_set(context->worker, &context->retry.timer, weft_worker_now(context->worker));
 }
 
+/* A pinned segment never closes. If each were only just larger than the last, growing messages would soon use up the limit. */
+static size_t doubled_bytes(const struct weft__context *context, size_t least_bytes)
+{
+	const struct weft__memory *memory = &context->memory; /* the worker adopts nothing while is_growing */
+
+	if (least_bytes <= memory->largest_bytes || !weft__arena_is_pinned(context->node->arena, memory->largest_id))
+		return 0;
+	return MIN(2 * memory->largest_bytes, context->node->opts.memory_max_bytes / DOUBLING_SHARE);
+}
+
 static void runner_grow(struct weft_worker *runner, const struct weft_message *message)
 {
 	struct weft__context *context = message->with.pointers[0];
@@ -185,6 +198,7 @@ static void runner_grow(struct weft_worker *runner, const struct weft_message *m
 
 	(void)runner;
 	weft__arena_collect(context->node->arena);
+	best_bytes = MAX(best_bytes, doubled_bytes(context, least_bytes));
 	rc = segment ? 0 : allocate(context, best_bytes, &segment);
 	/* A limit of the system may allow for half: segments are few, and each takes a descriptor. */
 	while (rc < 0 && least_bytes < best_bytes) {

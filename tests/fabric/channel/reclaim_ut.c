@@ -135,6 +135,26 @@ static void the_limit_refuses_only_while_the_memory_is_in_use(void)
 	end();
 }
 
+/* As a NIC's driver does. */
+static void pin_segments(void)
+{
+	for (uint32_t id = 1; id < 64; id++)
+		(void)weft_arena_segment(weft__context_of(workers[0])->node->arena, id);
+}
+
+static void messages_grow_to_a_quarter_of_the_limit_in_pinned_segments(void)
+{
+	struct weft_loan *loan;
+
+	begin(1024 * MIB);
+	for (size_t len_bytes = MIB; len_bytes <= 256 * MIB; len_bytes += MIB) {
+		OK(get(0, len_bytes, &loan));
+		pin_segments();
+		weft_loan_release(loan);
+	}
+	end();
+}
+
 static void a_former_size_waits_for_busy_segments_but_not_for_pinned_ones(void)
 {
 	struct weft_loan *large, *loans[10];
@@ -147,8 +167,7 @@ static void a_former_size_waits_for_busy_segments_but_not_for_pinned_ones(void)
 		OK(get(0, 16 * MIB, &loans[i]));
 	for (unsigned int i = 0; i < 4; i++)
 		CU_ASSERT_EQUAL(get(0, 100 * MIB, &large), -WEFT_EAGAIN);
-	for (uint32_t id = 1; id < 64; id++) /* pins them, as a NIC's driver does */
-		(void)weft_arena_segment(weft__context_of(workers[0])->node->arena, id);
+	pin_segments();
 	for (size_t i = 0; i < SUITE_COUNT(loans); i++)
 		weft_loan_release(loans[i]);
 	for (unsigned int i = 0; rc == -WEFT_EAGAIN && i < 4; i++)
@@ -283,6 +302,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(no_allocation_fails_while_a_quarter_of_the_limit_is_in_use),
 		SUITE_CASE(the_limit_refuses_only_while_the_memory_is_in_use),
+		SUITE_CASE(messages_grow_to_a_quarter_of_the_limit_in_pinned_segments),
 		SUITE_CASE(a_former_size_waits_for_busy_segments_but_not_for_pinned_ones),
 		SUITE_CASE(a_peak_is_returned_and_usual_messages_stay_ready),
 		SUITE_CASE(a_peak_that_recurs_keeps_its_memory),
