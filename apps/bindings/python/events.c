@@ -318,11 +318,14 @@ int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, u
 	return weft_request(sender, data, len_bytes, deadline_ns, on_reply, (void *)handler, op);
 }
 
-int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
-		     uintptr_t handler, struct weft_op **op)
+int py_route_request(struct weft_route *route, const uint64_t *key, const void *data, size_t len_bytes,
+		     uint64_t deadline_ns, uintptr_t handler, struct weft_op **op)
 {
 	/* NOLINTNEXTLINE(performance-no-int-to-ptr): an id, never dereferenced */
-	return weft_route_request(route, data, len_bytes, deadline_ns, on_reply, (void *)handler, op);
+	void *user = (void *)handler;
+
+	return key ? weft_route_request_key(route, *key, data, len_bytes, deadline_ns, on_reply, user, op)
+		   : weft_route_request(route, data, len_bytes, deadline_ns, on_reply, user, op);
 }
 
 int py_reply(struct py_event *event, int status, const void *data, size_t len_bytes)

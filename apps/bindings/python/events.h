@@ -64,8 +64,9 @@ int py_reader_peek(struct py_reader *reader);
 
 int py_request(struct weft_sender *sender, const void *data, size_t len_bytes, uint64_t deadline_ns, uintptr_t handler,
 	       struct weft_op **op);
-int py_route_request(struct weft_route *route, const void *data, size_t len_bytes, uint64_t deadline_ns,
-		     uintptr_t handler, struct weft_op **op);
+/* key may be NULL. */
+int py_route_request(struct weft_route *route, const uint64_t *key, const void *data, size_t len_bytes,
+		     uint64_t deadline_ns, uintptr_t handler, struct weft_op **op);
 /* Takes the event's call, whatever the result. */
 int py_reply(struct py_event *event, int status, const void *data, size_t len_bytes);
 /* The time of weft_clock_real. Needs no lock. */

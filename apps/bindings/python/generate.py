@@ -38,13 +38,13 @@ FUNCTIONS = {
                                              "registry_(watch|watch_close)",
     "core_services/include/weft/replay.h": "replay_(opts_init|open|close|next|cursor)",
     "core_services/include/weft/consumer.h": "consumer_[a-z_]+",
-    "core_services/include/weft/route.h": "route_(open|close|pick)",
+    "core_services/include/weft/route.h": "route_(opts_init|open|close|pick)",
     "core_services/include/weft/lock.h": "lock_(opts_init|acquire_async|check|close)",
 }
 TYPES = """
 static const int WEFT_EAGAIN, WEFT_EBUSY, WEFT_ECLOSED, WEFT_EFORK, WEFT_EINVAL, WEFT_ENOENT, WEFT_ETIMEDOUT;
 static const int WEFT_EPEERRESET, WEFT_ECONNREFUSED, WEFT_ESTALE, WEFT_EUNREACHABLE, WEFT_EADDRINUSE, WEFT_EPROTO;
-static const int WEFT_ENOMEM, WEFT_CHANNEL_FAIR_CALLS;
+static const int WEFT_ENOMEM, WEFT_CHANNEL_FAIR_CALLS, WEFT_ROUTE_ALL_WORKERS;
 static const uint32_t WEFT_TOPIC_HISTORY_NONE;
 static const int WEFT_INSTANCES_MAX, WEFT_BLOB_ID_TEXT_BYTES;
 enum weft_delivery { WEFT_RELIABLE, WEFT_BEST_EFFORT, WEFT_LATEST, ... };
@@ -106,6 +106,7 @@ struct weft_config_txn { const char *ns; const struct weft_config_compare *compa
 struct weft_register_opts { bool unique; const char *endpoint, *tags; ...; };
 struct weft_instance { uint64_t token; uint32_t pid, conditions; char name[...], peer[...], addresses[...],
                        endpoint[...], tags[...]; ...; };
+struct weft_route_opts { uint64_t flags; ...; };
 struct weft_lock_opts { unsigned int permits; bool no_wait; void *user; ...; };
 void free(void *);
 """

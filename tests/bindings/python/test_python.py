@@ -563,6 +563,26 @@ def test_a_registered_name_is_waited_for_and_fails_over(weftd, pair):
         asyncio.run(main())
 
 
+def test_requests_use_all_workers_or_the_owner_of_their_key(weftd, scratch):
+    def increment(counter, **keywords):
+        """Only the worker that owns the counter accepts it."""
+        return int.from_bytes(channel.request("@counters", counter.to_bytes(8, "little"), **WAIT, **keywords), "little")
+
+    server = Process([BUILD / "apps/examples/sharded"], ENV, scratch / "sharded")
+    try:
+        with weft.Node() as node:
+            channel = node.channel("increment", all_workers=True)
+            assert [increment(key % 4, key=key) for key in range(-4, 8)] == [1] * 4 + [2] * 4 + [3] * 4
+            reply = asyncio.run(channel.request_async("@counters", (3).to_bytes(8, "little"), key=3, **WAIT))
+            assert int.from_bytes(reply, "little") == 4
+            assert [error_of(increment, 0) for _ in range(8)].count(None) == 2
+            for refusing, peer in (channel, "node"), (node.channel("other"), "@counters"):
+                with pytest.raises(ValueError):
+                    refusing.request(peer, b"", key=0, **WAIT)
+    finally:
+        server.kill()
+
+
 def test_a_transaction_changes_all_or_nothing(weftd):
     with weft.Cluster() as cluster:
         first = cluster.commit("bank", if_revision={"a": 0}, set={"a": 10, "b": [0], "old/x": 1, "old/y": 2}, **WAIT)

@@ -183,7 +183,7 @@ class Channel(Handle):
     Calls wait for a peer that is not running.
     """
 
-    def __init__(self, node: Handle, name: str, opts: Any) -> None:
+    def __init__(self, node: Handle, name: str, opts: Any, all_workers: bool) -> None:
         self._node = node
         self._loop = loop = node._loop
         self._channel = channel = ffi.new("struct weft_channel **")
@@ -193,7 +193,7 @@ class Channel(Handle):
         senders, lacks_channel = self._senders, self._lacks_channel
         self._name, self._window_bytes = name, opts.window_bytes
         self._kept: dict[Any, tuple[str, int]] = {}  # the sender and size of each message that has a view
-        self._routes = routes = Routes(loop, channel)
+        self._routes = routes = Routes(loop, channel, all_workers)
         opts.flags |= lib.WEFT_CHANNEL_FAIR_CALLS
         check(lib.weft_channel_open(loop.node[0], encode(name), opts, channel))
         handler, self._queue = loop.listen()
@@ -296,16 +296,22 @@ class Channel(Handle):
             operation = self._in_order(peer, asyncio.get_running_loop(), self._send(peer, data))
             await self._loop.run_async(operation, timeout)
 
-    def _request(self, peer: str, data: Buffer | Array, end: int, event_loop: object = None,
+    def _route_key(self, peer: str, key: int) -> Any:
+        if not (self._routes.all_workers and isinstance(peer, str) and peer.startswith("@")):
+            raise ValueError('a key needs a channel with all_workers=True, and a peer "@NAME"')
+        return ffi.new("uint64_t *", key & (1 << 64) - 1)
+
+    def _request(self, peer: str, data: Buffer | Array, end: int, key: int | None, event_loop: object = None,
                  sent: tuple[int, Events, int] | None = None) -> Operation[bytes | memoryview]:
         """sent is the handler, queue and weft_op of a request that the fast path has sent."""
-        loop, key = self._loop, self._key
+        loop, closer = self._loop, self._key
+        route_key = NULL if key is None else self._route_key(peer, key)
         handler, queue, address = sent or (*loop.listen(), 0)
         op = ffi.new(_OP, ffi.cast("struct weft_op *", address))
 
         def cancel() -> None:
             loop.turn(0)  # op is valid only until its event
-            if op[0] and not queue and key in loop.closers:
+            if op[0] and not queue and closer in loop.closers:
                 lib.weft_op_cancel(op[0])
             loop.forget(handler)
 
@@ -315,7 +321,7 @@ class Channel(Handle):
             while not op[0]:
                 status = AGAIN
                 if route := self._route(peer):
-                    status = lib.py_route_request(route, raw, len(raw), end, handler, op)
+                    status = lib.py_route_request(route, route_key, raw, len(raw), end, handler, op)
                 elif sender := self._sender(peer):
                     status = lib.py_request(sender, raw, len(raw), end, handler, op)
                 if status != 0:
@@ -338,10 +344,15 @@ class Channel(Handle):
         finally:
             lib.py_event_free(event)
 
-    def request(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> bytes:
-        """Sends a request and returns its reply. After a timeout it may still have been carried out."""
+    def request(self, peer: str, data: Buffer | Array, *, timeout: float | None = None,
+                key: int | None = None) -> bytes:
+        """Sends a request and returns its reply. After a timeout it may still have been carried out.
+
+        With a key, it goes to the instance's worker `key % worker_count`. The key is taken modulo 2**64.
+        """
         loop, end, sent = self._loop, deadline(timeout), None
-        if (timeout is None or timeout > SHORT_TIMEOUT_S) and peer in self._senders and not self._waiters:
+        if (key is None and (timeout is None or timeout > SHORT_TIMEOUT_S) and peer in self._senders
+                and not self._waiters):
             handler, queue = loop.listen()
             result: bytes | int | None = loop.fast.request(self._senders, peer, data, end, handler, queue)
             if isinstance(result, int):
@@ -350,20 +361,23 @@ class Channel(Handle):
                 del loop.queues[handler]
                 if result is not None:
                     return result
-        return _to_bytes(loop.run(self._request(peer, data, end, sent=sent), timeout))
+        return _to_bytes(loop.run(self._request(peer, data, end, key, sent=sent), timeout))
 
-    async def request_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> bytes:
+    async def request_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None,
+                            key: int | None = None) -> bytes:
         """The asyncio form of request()."""
-        operation = self._request(peer, data, deadline(timeout), asyncio.get_running_loop())
+        operation = self._request(peer, data, deadline(timeout), key, asyncio.get_running_loop())
         return _to_bytes(await self._loop.run_async(operation, timeout))
 
-    def request_array(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> NDArray:
+    def request_array(self, peer: str, data: Buffer | Array, *, timeout: float | None = None,
+                      key: int | None = None) -> NDArray:
         """Like request(), for a reply that is a weft.Array. Returns a read-only numpy view of it."""
-        return as_array(self._loop.run(self._request(peer, data, deadline(timeout)), timeout))
+        return as_array(self._loop.run(self._request(peer, data, deadline(timeout), key), timeout))
 
-    async def request_array_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None) -> NDArray:
+    async def request_array_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None,
+                                  key: int | None = None) -> NDArray:
         """The asyncio form of request_array()."""
-        operation = self._request(peer, data, deadline(timeout), asyncio.get_running_loop())
+        operation = self._request(peer, data, deadline(timeout), key, asyncio.get_running_loop())
         return as_array(await self._loop.run_async(operation, timeout))
 
     def _is_half_full(self, peer: str) -> bool:

@@ -2,7 +2,7 @@
 """Connections to the weftd of this host, and routes to registered names."""
 from typing import Any
 
-from ._base import NULL, Error, check, decode, encode, ffi, lib, options
+from ._base import Error, check, decode, encode, ffi, lib, options
 from ._loop import Loop
 
 
@@ -27,9 +27,9 @@ class Connection:
 class Routes(Connection):
     """A channel's routes. The first one opens the connection."""
 
-    def __init__(self, loop: Loop, channel: Any) -> None:
+    def __init__(self, loop: Loop, channel: Any, all_workers: bool) -> None:
         super().__init__(loop)
-        self._channel = channel
+        self._channel, self.all_workers = channel, all_workers
         self._routes: dict[str, Any] = {}
 
     def get(self, peer: str) -> Any:
@@ -39,7 +39,8 @@ class Routes(Connection):
             name, route = encode(peer[1:]), ffi.new("struct weft_route **")
             if not self.pointer[0]:
                 check(lib.weft_control_open_async(self.opts, self.pointer))
-            check(lib.weft_route_open(self.pointer[0], self._channel[0], name, NULL, route))
+            opts = options("route", flags=lib.WEFT_ROUTE_ALL_WORKERS if self.all_workers else 0)
+            check(lib.weft_route_open(self.pointer[0], self._channel[0], name, opts, route))
             self._routes[peer] = route
         return route[0]
 

@@ -123,14 +123,17 @@ class Node(Handle):
 
     def channel(self, name: str, *, max_message_bytes: int = 64 << 20,
                 delivery: Literal["reliable", "best_effort", "latest"] = "reliable",
-                priority: Literal["urgent", "high", "normal", "bulk"] = "normal") -> Channel:
-        """Opens a channel. Both ends open it under the same name."""
+                priority: Literal["urgent", "high", "normal", "bulk"] = "normal", all_workers: bool = False) -> Channel:
+        """Opens a channel. Both ends open it under the same name.
+
+        With all_workers, requests to "@NAME" use all workers of an instance, and keep their order only within a key.
+        """
         # A loop still holds the previous message while it waits for the next, so the window needs room for several.
         opts = options("channel", max_message_bytes=max_message_bytes, window_bytes=max(4 * max_message_bytes, 4 << 20),
                        window_messages=WINDOW_MESSAGES,
                        delivery=choice("WEFT_", delivery, "reliable best_effort latest"),
                        priority=choice("WEFT_PRIORITY_", priority, "urgent high normal bulk"))
-        return self._loop.call(Channel, self, name, opts)
+        return self._loop.call(Channel, self, name, opts, all_workers)
 
     def _session(self) -> Any:
         topics = self._topics
