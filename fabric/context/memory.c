@@ -178,14 +178,17 @@ static void grown(struct weft_work_item *item, unsigned int events)
 		weft_timer_set(context->worker, &context->retry.timer, weft_worker_now(context->worker));
 }
 
-/* A pinned segment never closes. If each were only just larger than the last, growing messages would soon use up the limit. */
-static size_t doubled_bytes(const struct weft__context *context, size_t least_bytes)
+/* A pinned segment never closes, so sizes double. Exact ones would let growing messages use up the limit. */
+static size_t rounded_bytes(const struct weft__context *context, size_t least_bytes)
 {
-	const struct weft__memory *memory = &context->memory; /* the worker adopts nothing while is_growing */
+	size_t len_bytes = context->node->opts.memory_max_bytes / DOUBLING_SHARE;
 
-	if (least_bytes <= memory->largest_bytes || !weft__arena_is_pinned(context->node->arena, memory->largest_id))
+	/* The worker adopts nothing while is_growing. */
+	if (!least_bytes || !weft__arena_is_pinned(context->node->arena, context->memory.largest_id))
 		return 0;
-	return MIN(2 * memory->largest_bytes, context->node->opts.memory_max_bytes / DOUBLING_SHARE);
+	while (len_bytes / 2 >= least_bytes)
+		len_bytes /= 2;
+	return len_bytes;
 }
 
 static void runner_grow(struct weft_worker *runner, const struct weft_message *message)
@@ -198,7 +201,7 @@ static void runner_grow(struct weft_worker *runner, const struct weft_message *m
 
 	(void)runner;
 	weft__arena_collect(context->node->arena);
-	best_bytes = MAX(best_bytes, doubled_bytes(context, least_bytes));
+	best_bytes = MAX(best_bytes, rounded_bytes(context, least_bytes));
 	rc = segment ? 0 : allocate(context, best_bytes, &segment);
 	/* A limit of the system may allow for half: segments are few, and each takes a descriptor. */
 	while (rc < 0 && least_bytes < best_bytes) {

@@ -144,15 +144,19 @@ static void pin_segments(void)
 
 static void messages_grow_to_a_quarter_of_the_limit_in_pinned_segments(void)
 {
-	struct weft_loan *loan;
+	struct weft_loan *loans[4];
 
-	begin(1024 * MIB);
-	for (size_t len_bytes = MIB; len_bytes <= 256 * MIB; len_bytes += MIB) {
-		OK(get(0, len_bytes, &loan));
-		pin_segments();
-		weft_loan_release(loan);
+	for (size_t count = 1; count <= SUITE_COUNT(loans); count++) {
+		begin(1024 * MIB);
+		for (size_t len_bytes = MIB; count * len_bytes <= 256 * MIB; len_bytes += MIB) {
+			for (size_t i = 0; i < count; i++)
+				OK(get(0, len_bytes, &loans[i]));
+			pin_segments();
+			for (size_t i = 0; i < count; i++)
+				weft_loan_release(loans[i]);
+		}
+		end();
 	}
-	end();
 }
 
 static void a_former_size_waits_for_busy_segments_but_not_for_pinned_ones(void)
