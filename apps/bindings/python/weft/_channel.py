@@ -2,6 +2,7 @@
 """Channels, messages, requests and loans."""
 import asyncio
 import functools
+import operator
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
@@ -299,7 +300,7 @@ class Channel(Handle):
     def _route_key(self, peer: str, key: int) -> Any:
         if not (self._routes.all_workers and isinstance(peer, str) and peer.startswith("@")):
             raise ValueError('a key needs a channel with all_workers=True, and a peer "@NAME"')
-        return ffi.new("uint64_t *", key & (1 << 64) - 1)
+        return ffi.new("uint64_t *", operator.index(key) % (1 << 64))
 
     def _request(self, peer: str, data: Buffer | Array, end: int, key: int | None, event_loop: object = None,
                  sent: tuple[int, Events, int] | None = None) -> Operation[bytes | memoryview]:

@@ -126,7 +126,8 @@ class Node(Handle):
                 priority: Literal["urgent", "high", "normal", "bulk"] = "normal", all_workers: bool = False) -> Channel:
         """Opens a channel. Both ends open it under the same name.
 
-        With all_workers, requests to "@NAME" use all workers of an instance, and keep their order only within a key.
+        With all_workers, messages and requests to "@NAME" use all workers of an instance. Then only requests with the
+        same key keep their order.
         """
         # A loop still holds the previous message while it waits for the next, so the window needs room for several.
         opts = options("channel", max_message_bytes=max_message_bytes, window_bytes=max(4 * max_message_bytes, 4 << 20),
