@@ -18,6 +18,8 @@
 #include <string.h>
 #include <sys/param.h>
 
+#define BUSY_DIVISOR 4u
+#define BUSY_BURST_NS UINT64_C(20000000)
 #define BATCH_NS (WEFT__SLOW_HANDLER_NS / 2)
 #define FAST_SLICE_NS UINT64_C(1000000)
 #define CHEAP_HANDLER_NS UINT64_C(5000) /* below this, queueing adds much to the cost of a request */
@@ -209,6 +211,19 @@ void weft__backlog_remove(struct weft_loan *loan)
 
 /* ---- serving ---- */
 
+/* A token bucket: a client is busy while it takes more than one part in BUSY_DIVISOR of the worker's time. */
+static void update_busy_time(struct weft__fair_flow *flow, uint64_t now_ns)
+{
+	uint64_t from_ns = MAX(flow->busy_until_ns, now_ns - MIN(now_ns, BUSY_BURST_NS));
+
+	flow->busy_until_ns = MIN(from_ns, now_ns) + BUSY_DIVISOR * flow->service_ns;
+}
+
+static bool is_client_busy(const struct weft_loan *loan)
+{
+	return loan->flow->busy_until_ns > weft_worker_now(loan->context->worker);
+}
+
 static void run_handler(struct weft__endpoint *endpoint, const struct weft_loan *loan, struct weft_rx *rx)
 {
 	struct weft__channels *channels = weft__channels(endpoint->context);
@@ -226,6 +241,7 @@ static void run_handler(struct weft__endpoint *endpoint, const struct weft_loan 
 	channels->backlog.service_ns = endpoint->shedder.service_ns;
 	if (endpoint->here)
 		weft__fair_charge(&endpoint->fair, loan->flow, took_ns);
+	update_busy_time(loan->flow, start_ns + took_ns);
 	weft__fair_flow_put(loan->flow);
 	if (took_ns >= WEFT__LONG_HANDLER_NS)
 		channels->transfer_share.handler_ns += took_ns;
@@ -257,12 +273,17 @@ void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan
 	weft_loan_release(loan);
 }
 
-/* During a pause for transfers, a long request runs only if its client has used less than its share. */
+/*
+ * During a pause for transfers, a long request runs only if its client has used less than its share. A channel's only client has
+ * nobody to compare with, so it waits only if it is busy.
+ */
 static bool is_paused(const struct weft_loan *loan)
 {
-	return weft__channels(loan->context)->transfer_share.until_ns &&
-	       loan->flow->service_ns >= WEFT__LONG_HANDLER_NS &&
-	       loan->flow->finish_ns >= loan->queued_at->fair.virtual_ns;
+	const struct weft__fair_queue *fair = &loan->queued_at->fair;
+	const struct weft__fair_flow *flow = loan->flow;
+
+	return weft__channels(loan->context)->transfer_share.until_ns && flow->service_ns >= WEFT__LONG_HANDLER_NS &&
+	       flow->finish_ns >= fair->virtual_ns && (fair->flow_count > 1 || is_client_busy(loan));
 }
 
 /* While replies pile up, a lane's requests wait until its earlier replies have left. */
@@ -296,16 +317,21 @@ static struct weft_loan *next_of(struct weft__endpoint *endpoint)
 	return next ? WEFT_CONTAINER_OF(next, struct weft_loan, in_flow) : NULL;
 }
 
-/* Channels take turns, so that a request waits for at most one slice of each other channel. */
+/* Channels take turns, but one whose next client is busy lets the others go first. */
 static struct weft__endpoint *next_endpoint(struct weft__context *context)
 {
 	struct weft__endpoint *next = NULL;
+	bool is_next_busy = true;
 
 	WEFT_LIST_FOR_EACH(at, &weft__channels(context)->endpoints.all) {
 		struct weft__endpoint *endpoint = WEFT_CONTAINER_OF(at, struct weft__endpoint, in_context);
+		const struct weft_loan *loan = next_of(endpoint);
+		bool is_busy = loan && loan->queued_at && is_client_busy(loan);
 
-		if ((!next || endpoint->last_slice < next->last_slice) && next_of(endpoint))
-			next = endpoint;
+		if (!loan || (next && (is_busy == is_next_busy ? endpoint->last_slice >= next->last_slice : is_busy)))
+			continue;
+		next = endpoint;
+		is_next_busy = is_busy;
 	}
 	return next;
 }

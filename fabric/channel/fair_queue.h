@@ -14,6 +14,7 @@ struct weft__fair_flow {
 	unsigned int count;
 	unsigned int refs; /* of its lanes, of the heap, and of running handlers */
 	bool is_in_heap;
+	uint64_t busy_until_ns;    /* on the worker's clock; see backlog.c */
 	uint64_t service_ns;       /* moving average of a request's cost; 0: none has run */
 	uint64_t finish_ns;        /* the virtual time at which its last request ended */
 	uint64_t start_ns, ticket; /* its key in the heap; the ticket breaks ties */

@@ -343,13 +343,17 @@ static void a_slow_transfer_takes_only_the_share_of_one_client(void)
 
 static void a_light_client_does_not_wait_for_a_pause(void)
 {
-	start_beside_batches((struct service_opts){.client_count = 3, .bits_per_second = 80 * LINK_BYTES_PER_SECOND},
-			     (struct load){{.handler_ns = MS, .timeout_ns = 30 * MS}, .gap_ns = 30 * MS});
-	loads[1].request = (struct request){.client = 1, .reply_bytes = PAYLOAD_MAX_BYTES};
-	loads[1].in_flight = 1;
-	service_run(SECOND);
-	expect_timely("beside a transfer and a batch", 0);
-	finish();
+	for (unsigned int channels = 1; channels <= 2; channels++) {
+		start_beside_batches((struct service_opts){.client_count = 3,
+							   .bits_per_second = 80 * LINK_BYTES_PER_SECOND,
+							   .has_second_channel = channels == 2},
+				     (struct load){{.handler_ns = MS, .timeout_ns = 30 * MS}, .gap_ns = 30 * MS});
+		loads[1].request = (struct request){.client = 1, .reply_bytes = PAYLOAD_MAX_BYTES};
+		loads[1].in_flight = 1;
+		service_run(SECOND);
+		expect_timely("beside a transfer and a batch", 0);
+		finish();
+	}
 }
 
 static void a_stopped_receiver_and_short_transfers_cause_no_pause(void)

@@ -144,6 +144,14 @@ static struct weft_channel *open_node(const char *name, size_t memory_max_bytes,
 	return channel;
 }
 
+static struct weft_channel *open_second_channel(struct weft_node *node)
+{
+	struct weft_channel *channel;
+
+	OK(weft_channel_open(node, "second", NULL, &channel));
+	return channel;
+}
+
 void service_restart(void)
 {
 	if (service.server) /* no handler may run while the node closes */
@@ -153,6 +161,8 @@ void service_restart(void)
 	service.epoch++;
 	service.channel = open_node("server", service.opts.memory_max_bytes, &service.server);
 	weft_channel_handle(service.channel, handle, NULL);
+	if (service.opts.has_second_channel)
+		weft_channel_handle(open_second_channel(service.server), handle, NULL);
 }
 
 /* ---- the clients ---- */
@@ -290,6 +300,8 @@ void service_open(struct service_opts opts)
 						  .user = client};
 		struct weft_channel *channel = open_node((char[]){(char)('a' + i), 0}, 0, &client->node);
 
+		if (opts.has_second_channel && i == 0)
+			channel = open_second_channel(client->node);
 		client->channel = channel;
 		OK(weft_sender_open(weft_node_worker(client->node, 0), channel, "server", &sender, &client->sender));
 		OK(weft_sender_wait(client->sender, service_now() + 10 * SECOND));

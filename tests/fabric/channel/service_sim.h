@@ -42,6 +42,7 @@ struct service_opts {
 	unsigned int client_count;  /* 0: CLIENTS */
 	uint64_t bits_per_second;   /* of each link; 0: no limit */
 	uint32_t rx_capacity_bytes; /* of each socket; 0: no limit */
+	bool has_second_channel;    /* for client 0 alone */
 };
 
 extern struct service {
