@@ -13,9 +13,11 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/param.h>
 #include <weft/log.h>
 
+#define MAPPED_MIN_BYTES ((size_t)1 << 20)
 #define BUFFER_WAIT_NS UINT64_C(10000000000)
 #define PILE_SHARE 16u /* of memory_max_bytes */
 
@@ -90,6 +92,25 @@ static int copy_to_pool(struct weft__context *context, const void *data, size_t 
 	return 0;
 }
 
+/* malloc would keep large blocks long after a peak. */
+static struct weft_op *heap_get(size_t len_bytes)
+{
+	void *block;
+
+	if (len_bytes < MAPPED_MIN_BYTES)
+		return malloc(len_bytes);
+	block = mmap(NULL, len_bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
+	return block == MAP_FAILED ? NULL : block;
+}
+
+static void heap_put(struct weft_op *op)
+{
+	if (op->as.reply.heap_bytes < MAPPED_MIN_BYTES)
+		free(op);
+	else
+		munmap(op, op->as.reply.heap_bytes);
+}
+
 /* Error codes may exceed the limit, since they report it. So may a link's first reply, which is not to blame for it. */
 static struct weft_op *copy_to_heap(const struct weft__link *link, const void *data, size_t len_bytes)
 {
@@ -103,7 +124,7 @@ static struct weft_op *copy_to_heap(const struct weft__link *link, const void *d
 	else if (!link->users.reply_count)
 		max_bytes += max_bytes / 2;
 	if (replies->heap_bytes + heap_bytes > max_bytes || link->users.reply_count == UINT16_MAX ||
-	    !(op = malloc(heap_bytes)))
+	    !(op = heap_get(heap_bytes)))
 		return NULL;
 	*op = (struct weft_op){.context = context, .kind = WEFT__OP_REPLY, .as.reply.heap_bytes = heap_bytes};
 	if (len_bytes)
@@ -157,7 +178,7 @@ static void dequeue(struct weft__link *link, struct weft_op *op)
 	if (op->as.reply.buf)
 		weft_buf_put(op->as.reply.buf);
 	if (op->as.reply.heap_bytes)
-		free(op);
+		heap_put(op);
 	else
 		weft__op_put(op);
 }
