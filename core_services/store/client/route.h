@@ -125,6 +125,8 @@ int weft__route_send_guarded(struct weft_route *route, const void *data, size_t 
 int weft__route_follow(struct weft_route *route);
 /* Retires the targets that drain, unless the route has no other yet and is still connecting to one. */
 void weft__route_retire_draining(struct weft_route *route);
+/* Closes the targets that are not chosen, once they have answered all requests. */
+void weft__route_dismiss_others(struct weft_route *route);
 
 /* Keeps the target as a fallback if it qualifies, and returns whether it did. */
 bool weft__route_fall_back(struct target *target, const struct weft_instance *instance, enum fallback cause);
@@ -137,6 +139,9 @@ void weft__route_check_fallbacks(struct weft_route *route);
 void weft__target_open_workers(struct target *target);
 /* Closes its senders to all workers. */
 void weft__target_close(struct target *target);
+/* Whether its senders await replies, also to requests that the program has made after weft_route_pick. */
+bool weft__target_has_requests(const struct target *target);
+bool weft__target_is_connecting_workers(const struct target *target);
 /* Whether weft_route_wait should wait for more of its workers. */
 bool weft__target_awaits_workers(const struct target *target);
 /* The sender to the worker that owns the route's key, which may be NULL, or else to the least busy one. */

@@ -88,6 +88,8 @@ void weft__route_check(struct weft_timer *timer, void *user)
 	}
 	weft__route_retire_draining(route);
 	weft__route_check_fallbacks(route);
+	if (!weft_timer_is_set(&route->review)) /* else `chosen` is out of date */
+		weft__route_dismiss_others(route);
 }
 
 /* ---- the sender ---- */

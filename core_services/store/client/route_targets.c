@@ -66,7 +66,7 @@ static bool awaits_successor(struct weft_route *route)
 
 		if (target->retired || target->is_draining)
 			continue;
-		if (target_is_ready(target))
+		if (target_is_ready(target) && !weft__target_is_connecting_workers(target))
 			return false;
 		is_connecting |= target->failed_checks < SUCCESSOR_CHECKS &&
 				 (target->chosen || weft_timer_is_set(&route->review));
@@ -170,7 +170,7 @@ static void suspect(struct weft_route *route, uint64_t token)
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		struct target *target = target_at(at);
 
-		if (target->seat.token != token || !target->outstanding || !target->sender)
+		if (target->seat.token != token || !target->sender || !weft__target_has_requests(target))
 			continue;
 		weft__sender_suspect_peer(target->sender);
 		for (unsigned int i = 1; i < target->worker_count; i++)
@@ -266,7 +266,7 @@ static void choose(struct weft_route *route)
 	}
 }
 
-static void dismiss_others(struct weft_route *route)
+void weft__route_dismiss_others(struct weft_route *route)
 {
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		struct target *target = target_at(at);
@@ -277,6 +277,11 @@ static void dismiss_others(struct weft_route *route)
 		}
 		if (target->chosen || target->outstanding)
 			continue;
+		/* The route does not hear when the program's own requests end. */
+		if ((target->is_draining || !target->retired) && weft__target_has_requests(target)) {
+			weft__route_check_soon(route);
+			continue;
+		}
 		weft__target_close(target);
 		if (target->retired) {
 			weft_list_remove(at);
@@ -295,7 +300,7 @@ static void review(struct weft_timer *timer, void *user)
 		return;
 	}
 	choose(route);
-	dismiss_others(route);
+	weft__route_dismiss_others(route);
 	for (unsigned int index = 0; index < route->candidates.roster.count; index++) {
 		struct target *target = route->chosen[index];
 

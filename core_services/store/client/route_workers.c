@@ -21,6 +21,8 @@ static void on_worker_sender(struct weft_sender *sender, enum weft_sender_event 
 	struct weft_route *route = user;
 
 	(void)sender, (void)cause;
+	if (event == WEFT_SENDER_READY)
+		weft__route_retire_draining(route);
 	if (event != WEFT_SENDER_WAITING && route->opts.on_ready)
 		route->opts.on_ready(route, route->opts.user);
 }
@@ -38,6 +40,22 @@ void weft__target_close(struct target *target)
 {
 	close_others(target);
 	weft_sender_close(&target->sender);
+}
+
+bool weft__target_has_requests(const struct target *target)
+{
+	for (unsigned int i = 0; i < (target->worker_count ?: 1); i++)
+		if (sender_at(target, i) && weft__sender_outstanding(sender_at(target, i)))
+			return true;
+	return false;
+}
+
+bool weft__target_is_connecting_workers(const struct target *target)
+{
+	for (unsigned int i = 1; i < target->worker_count; i++)
+		if (!target->workers[i] || weft__sender_readiness(target->workers[i]) == WEFT__SENDER_DOWN)
+			return true;
+	return false;
 }
 
 void weft__target_open_workers(struct target *target)

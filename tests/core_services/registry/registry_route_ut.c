@@ -174,6 +174,25 @@ static void a_slow_instance_is_avoided_and_a_draining_one_finishes(void)
 	end();
 }
 
+static void a_draining_instance_answers_the_requests_of_a_picked_sender(void)
+{
+	struct weft_sender *sender;
+
+	begin(WEFT_PICK_ROUND_ROBIN);
+	open_route();
+	join(a);
+	a->holds = true;
+	CU_ASSERT_EQUAL_FATAL(weft_route_pick(route, &sender, NULL), 0);
+	CU_ASSERT_EQUAL(weft_request(sender, "?", 1, WEFT_NEVER, on_reply, NULL, NULL), 0);
+	EVENTUALLY(a->held_count == 1);
+	CU_ASSERT_EQUAL(weft_registry_drain(caller->control, "it", 0, true, patience_end_ns()), 0);
+	EVENTUALLY(pick() == -WEFT_ENOENT);
+	party_release(a);
+	EVENTUALLY(answered + failed == 1 && weft_list_empty(&route->targets));
+	CU_ASSERT_EQUAL(failed, 0);
+	end();
+}
+
 static void a_full_route_says_when_there_is_room_and_a_closed_one_ends_its_requests(void)
 {
 	begin(WEFT_PICK_NEAREST);
@@ -418,6 +437,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(requests_go_round_or_by_weight_to_those_that_fit),
 		SUITE_CASE(a_draining_instance_serves_for_a_while_if_its_successor_is_not_connected),
 		SUITE_CASE(a_slow_instance_is_avoided_and_a_draining_one_finishes),
+		SUITE_CASE(a_draining_instance_answers_the_requests_of_a_picked_sender),
 		SUITE_CASE(a_full_route_says_when_there_is_room_and_a_closed_one_ends_its_requests),
 		SUITE_CASE(requests_pass_over_an_instance_whose_window_is_full),
 		SUITE_CASE(of_more_instances_than_it_uses_the_next_moves_up),
