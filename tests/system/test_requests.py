@@ -152,6 +152,20 @@ def test_clients_and_routes_use_all_workers(cluster, program, scratch):
     assert server.stop() == 0
 
 
+@pytest.mark.full
+def test_no_keyed_request_is_refused_while_the_server_is_replaced(cluster, program, scratch):
+    near, far = cluster.up(2, voters=1)
+    sharded = compile_c(SOURCE / "apps/examples/sharded.c", scratch / "sharded")
+    server, client = far.start(sharded), near.start(program("shard_client"), "forever", "key")
+    for _ in range(6):
+        goal = len(client.stdout) + 100
+        eventually(lambda: len(client.stdout) > goal or client.popen.poll() is not None)
+        old, server = server, far.start(sharded)
+        eventually(lambda: far.run("weft", "registry", "ls").stdout.count("counters") == 2)
+        assert old.stop() == 0
+    assert client.popen.poll() is None and set(client.stdout.split()) == {"20"}
+
+
 def test_a_route_takes_local_bursts(cluster, program):
     host, = cluster.up(1, voters=1)
     serve(host, program)

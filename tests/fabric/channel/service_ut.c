@@ -8,6 +8,7 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <malloc.h>
 #include <math.h>
 #include <stdio.h>
 #include <sys/param.h>
@@ -231,6 +232,27 @@ static void replies_beyond_the_memory_limit_wait_or_fail(void)
 	}
 }
 
+static void large_queued_replies_leave_nothing_to_malloc(void)
+{
+	const struct weft__reply_batch *replies;
+	struct mallinfo2 before, queued;
+
+	service_open((struct service_opts){.seed = suite_seed(), .memory_max_bytes = 32u << 20});
+	replies = &weft__channels(service.channel->endpoints[0]->context)->replies;
+	burst(16, (struct request){.reply_bytes = 2u << 20, .is_deferred = true});
+	service_stall(10 * MS);
+	service.clients[0].is_paused = true;
+	before = mallinfo2();
+	service_run(50 * MS);
+	queued = mallinfo2();
+	CU_ASSERT(replies->heap_bytes >= 8u << 20);
+	CU_ASSERT(queued.uordblks + queued.hblkhd < before.uordblks + before.hblkhd + (4u << 20));
+	service.clients[0].is_paused = false;
+	service_settle();
+	CU_ASSERT(service.answered == 16 && !replies->heap_bytes);
+	service_close();
+}
+
 static void fill_windows(unsigned int clients, struct request request)
 {
 	for (request.client = 0; request.client < clients; request.client++)
@@ -401,6 +423,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(canceled_requests_do_not_run),
 		SUITE_CASE(a_new_server_keeps_a_burst_of_large_replies),
 		SUITE_CASE(replies_beyond_the_memory_limit_wait_or_fail),
+		SUITE_CASE(large_queued_replies_leave_nothing_to_malloc),
 		SUITE_CASE(thousands_of_timers_wait_for_one_slow_handler),
 		SUITE_CASE(replies_are_not_batched_after_a_pause),
 		SUITE_CASE(clients_that_do_not_read_fail_no_reply_and_delay_no_other_client),

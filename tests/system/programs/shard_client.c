@@ -4,6 +4,7 @@
  * of 20 requests have reached their owner.
  *
  *   shard_client one|all|key     with a default route, with one to all workers, or by key
+ *   shard_client forever key     repeats that until it is killed, or a request is refused
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,7 +38,7 @@ int main(int argc, char **argv)
 	check(weft_channel_open(weft_control_node(control), "increment", NULL, &channel));
 	check(weft_route_open(control, channel, "counters", &opts, &route));
 	check(weft_route_wait(route, WEFT_NEVER));
-	for (uint64_t key = 0; key < 4; key++) {
+	for (uint64_t key = 0; key<4; key = argc> 2 ? (key + 1) % 4 : key + 1) {
 		unsigned int owned = 0;
 
 		for (unsigned int i = 0; i < 20; i++) {
@@ -53,6 +54,7 @@ int main(int argc, char **argv)
 			owned += result == 0;
 		}
 		printf("%u\n", owned);
+		fflush(stdout);
 	}
 	weft_route_close(&route);
 	weft_control_close(&control);
