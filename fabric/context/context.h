@@ -66,6 +66,7 @@ struct weft__memory {
 	bool is_growing;
 	/* The runner's answer; it writes these while is_growing. */
 	struct weft_work_item grown;
+	unsigned int outgrown_count; /* of large pinned segments that messages have outgrown */
 	const struct weft_segment *segment;
 	size_t least_bytes;
 	bool is_over_quota, were_pools_trimmed;

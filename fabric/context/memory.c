@@ -23,6 +23,7 @@
 #define TRIM_WAIT_NS UINT64_C(5000000000)    /* for workers that do not poll, and so keep their free segments */
 #define TRIM_RETRY_NS UINT64_C(1000000)
 #define TRIM_ROUNDS 3u    /* the first asks for the segments, and the second may just miss them */
+#define OUTGROWN_MIN 2u   /* large segments, before sizes double: a few fixed sizes fit better into exact ones */
 #define DOUBLING_SHARE 4u /* of memory_max_bytes */
 #define SEGMENT_SHARE 64u /* of memory_max_bytes: what one small buffer may keep in use, unless the pool is busy */
 #define DIVIDED_MIN_BYTES ((size_t)8 << 20) /* in smaller segments the header block costs too much */
@@ -178,13 +179,21 @@ static void grown(struct weft_work_item *item, unsigned int events)
 		weft_timer_set(context->worker, &context->retry.timer, weft_worker_now(context->worker));
 }
 
+/* On the runner. The worker adopts nothing while is_growing. */
+static bool outgrows_pinned_segment(const struct weft__context *context, size_t least_bytes)
+{
+	const struct weft__memory *memory = &context->memory;
+
+	return least_bytes > memory->largest_bytes && memory->largest_bytes > divided_bytes(context) &&
+	       weft__arena_is_pinned(context->node->arena, memory->largest_id);
+}
+
 /* A pinned segment never closes, so sizes double. Exact ones would let growing messages use up the limit. */
 static size_t rounded_bytes(const struct weft__context *context, size_t least_bytes)
 {
 	size_t len_bytes = context->node->opts.memory_max_bytes / DOUBLING_SHARE;
 
-	/* The worker adopts nothing while is_growing. */
-	if (!least_bytes || !weft__arena_is_pinned(context->node->arena, context->memory.largest_id))
+	if (!least_bytes || context->memory.outgrown_count < OUTGROWN_MIN)
 		return 0;
 	while (len_bytes / 2 >= least_bytes)
 		len_bytes /= 2;
@@ -210,6 +219,8 @@ static void runner_grow(struct weft_worker *runner, const struct weft_message *m
 	}
 	if (rc < 0)
 		snprintf(failure->why, sizeof failure->why, "%s", weft_last_error());
+	else
+		context->memory.outgrown_count += outgrows_pinned_segment(context, least_bytes);
 	context->memory.segment = segment;
 	context->memory.least_bytes = least_bytes;
 	context->memory.is_over_quota = rc == -WEFT_EQUOTA;

@@ -159,6 +159,20 @@ static void messages_grow_to_a_quarter_of_the_limit_in_pinned_segments(void)
 	}
 }
 
+static void pinned_segments_of_one_size_fill_the_limit(void)
+{
+	struct weft_loan *loans[15];
+
+	begin(1024 * MIB);
+	for (size_t i = 0; i < SUITE_COUNT(loans); i++) {
+		OK(get(0, 65 * MIB, &loans[i]));
+		pin_segments();
+	}
+	for (size_t i = 0; i < SUITE_COUNT(loans); i++)
+		weft_loan_release(loans[i]);
+	end();
+}
+
 static void a_former_size_waits_for_busy_segments_but_not_for_pinned_ones(void)
 {
 	struct weft_loan *large, *loans[10];
@@ -307,6 +321,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(no_allocation_fails_while_a_quarter_of_the_limit_is_in_use),
 		SUITE_CASE(the_limit_refuses_only_while_the_memory_is_in_use),
 		SUITE_CASE(messages_grow_to_a_quarter_of_the_limit_in_pinned_segments),
+		SUITE_CASE(pinned_segments_of_one_size_fill_the_limit),
 		SUITE_CASE(a_former_size_waits_for_busy_segments_but_not_for_pinned_ones),
 		SUITE_CASE(a_peak_is_returned_and_usual_messages_stay_ready),
 		SUITE_CASE(a_peak_that_recurs_keeps_its_memory),
