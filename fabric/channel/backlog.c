@@ -275,15 +275,17 @@ void weft__backlog_serve(struct weft__endpoint *endpoint, struct weft_loan *loan
 
 /*
  * During a pause for transfers, a long request runs only if its client has used less than its share. A channel's only client has
- * nobody to compare with, so it waits only if it is busy.
+ * nobody to compare with, so it waits if it is busy, or if so many clients wait that none of them can be.
  */
 static bool is_paused(const struct weft_loan *loan)
 {
+	const struct weft__transfer_share *share = &weft__channels(loan->context)->transfer_share;
 	const struct weft__fair_queue *fair = &loan->queued_at->fair;
-	const struct weft__fair_flow *flow = loan->flow;
 
-	return weft__channels(loan->context)->transfer_share.until_ns && flow->service_ns >= WEFT__LONG_HANDLER_NS &&
-	       flow->finish_ns >= fair->virtual_ns && (fair->flow_count > 1 || is_client_busy(loan));
+	if (!share->until_ns || loan->flow->service_ns < WEFT__LONG_HANDLER_NS ||
+	    loan->flow->finish_ns < fair->virtual_ns)
+		return false;
+	return fair->flow_count > 1 || share->flow_count >= BUSY_DIVISOR || is_client_busy(loan);
 }
 
 /* While replies pile up, a lane's requests wait until its earlier replies have left. */

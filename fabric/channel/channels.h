@@ -69,6 +69,7 @@ struct weft__transfer_share {
 	uint64_t until_ns;              /* the end of the pause; 0: there is none */
 	uint64_t before_ns;             /* it is for the transfers that started before */
 	uint64_t progress, progress_ns; /* see weft__path_transfer_progress, and when that last changed */
+	unsigned int flow_count;        /* of all channels, when the pause began */
 	uint64_t idle_max_ns;           /* the pause ends after so long without progress */
 };
 

@@ -27,6 +27,7 @@ void weft__transfer_share_begin(struct weft__context *context)
 		share->idle_max_ns = share->handler_ns / IDLE_DIVISOR;
 	}
 	share->until_ns += share->handler_ns / MAX(flow_count, 1);
+	share->flow_count = flow_count;
 	share->handler_ns = 0;
 }
 
