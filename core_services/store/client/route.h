@@ -43,6 +43,7 @@ struct target {
 	bool lacks_channel;
 	bool is_logged;
 	uint64_t draining_ns;       /* since when it is draining */
+	uint64_t removed_ns;        /* when its registration ended; 0: it has not */
 	unsigned int failed_checks; /* in a row */
 	char trouble[344];          /* what went wrong when the sender was opened */
 	uint64_t node_id;           /* 0: not known */

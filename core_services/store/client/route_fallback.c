@@ -17,7 +17,8 @@ static bool has_alternative(struct weft_route *route)
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		const struct target *target = WEFT_CONTAINER_OF(at, struct target, link);
 
-		if (!target->fallback && !target->is_draining && target_is_ready(target))
+		if (!target->fallback && !target->is_draining && target_is_ready(target) &&
+		    !weft__target_is_connecting_workers(target))
 			return true;
 	}
 	return false;

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #define DRAINING_MAX_NS UINT64_C(1000000000) /* a shutdown waits longer, however many successors register */
+#define LAST_REPLIES_NS UINT64_C(2000000000) /* for those in flight when the registration ends */
 #define SUCCESSOR_CHECKS 2u                  /* for which a route waits, half a second each */
 
 static struct target *target_at(struct weft_list *link)
@@ -154,10 +155,12 @@ static void update(struct weft_route *route, const struct weft_instance *instanc
 		target->seat = seat_of(instance);
 		target->load = instance->load;
 		target->unconfirmed = target->is_draining = false;
+		target->removed_ns = 0;
 		return;
 	}
 	if (target) {
 		target->retired = true;
+		target->is_draining |= (instance->conditions & WEFT_DRAINING) != 0;
 		route_review_soon(route);
 	}
 	if (is_wanted)
@@ -170,7 +173,10 @@ static void suspect(struct weft_route *route, uint64_t token)
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		struct target *target = target_at(at);
 
-		if (target->seat.token != token || !target->sender || !weft__target_has_requests(target))
+		if (target->seat.token != token)
+			continue;
+		target->removed_ns = weft_worker_now(route->worker);
+		if (!target->sender || !weft__target_has_requests(target))
 			continue;
 		weft__sender_suspect_peer(target->sender);
 		for (unsigned int i = 1; i < target->worker_count; i++)
@@ -266,6 +272,14 @@ static void choose(struct weft_route *route)
 	}
 }
 
+/* Whether the instance may still answer the requests that the program has made after weft_route_pick. */
+static bool awaits_picked_requests(const struct target *target)
+{
+	if (target->removed_ns && weft_worker_now(target->route->worker) - target->removed_ns >= LAST_REPLIES_NS)
+		return false;
+	return (target->is_draining || !target->retired) && weft__target_has_requests(target);
+}
+
 void weft__route_dismiss_others(struct weft_route *route)
 {
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
@@ -277,9 +291,8 @@ void weft__route_dismiss_others(struct weft_route *route)
 		}
 		if (target->chosen || target->outstanding)
 			continue;
-		/* The route does not hear when the program's own requests end. */
-		if ((target->is_draining || !target->retired) && weft__target_has_requests(target)) {
-			weft__route_check_soon(route);
+		if (awaits_picked_requests(target)) {
+			weft__route_check_soon(route); /* it does not hear when they end */
 			continue;
 		}
 		weft__target_close(target);

@@ -174,7 +174,7 @@ static void a_slow_instance_is_avoided_and_a_draining_one_finishes(void)
 	end();
 }
 
-static void a_draining_instance_answers_the_requests_of_a_picked_sender(void)
+static void drain_under_a_picked_request(void)
 {
 	struct weft_sender *sender;
 
@@ -187,9 +187,24 @@ static void a_draining_instance_answers_the_requests_of_a_picked_sender(void)
 	EVENTUALLY(a->held_count == 1);
 	CU_ASSERT_EQUAL(weft_registry_drain(caller->control, "it", 0, true, patience_end_ns()), 0);
 	EVENTUALLY(pick() == -WEFT_ENOENT);
+}
+
+static void a_draining_instance_answers_the_requests_of_a_picked_sender(void)
+{
+	drain_under_a_picked_request();
 	party_release(a);
 	EVENTUALLY(answered + failed == 1 && weft_list_empty(&route->targets));
 	CU_ASSERT_EQUAL(failed, 0);
+	end();
+}
+
+static void a_picked_request_ends_when_its_instance_has_left(void)
+{
+	drain_under_a_picked_request();
+	CU_ASSERT_EQUAL(weft_registry_unregister(a->control, "it", patience_end_ns()), 0);
+	EVENTUALLY(failed == 1);
+	CU_ASSERT_EQUAL(last_status, -WEFT_ECLOSED);
+	party_release(a);
 	end();
 }
 
@@ -438,6 +453,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_draining_instance_serves_for_a_while_if_its_successor_is_not_connected),
 		SUITE_CASE(a_slow_instance_is_avoided_and_a_draining_one_finishes),
 		SUITE_CASE(a_draining_instance_answers_the_requests_of_a_picked_sender),
+		SUITE_CASE(a_picked_request_ends_when_its_instance_has_left),
 		SUITE_CASE(a_full_route_says_when_there_is_room_and_a_closed_one_ends_its_requests),
 		SUITE_CASE(requests_pass_over_an_instance_whose_window_is_full),
 		SUITE_CASE(of_more_instances_than_it_uses_the_next_moves_up),
