@@ -92,6 +92,21 @@ def test_the_disk_evicts_only_unpinned_blobs_and_keeps_the_reserve(host: Host, s
     assert holder.stop() == 0
 
 
+@pytest.mark.parametrize("is_read_only", [True, False])
+def test_a_put_that_fits_in_memory_needs_no_disk(host: Host, scratch: Path, is_read_only: bool) -> None:
+    (scratch / "disk").mkdir()
+    host.run("mount", "-t", "tmpfs", "-o", "size=64m", "small", scratch / "disk")
+    holder = serve(host, "--budget=16MiB", "--dir-budget=12MiB")
+    put(host, random_file(scratch, 100), "--pin", "--wait")
+    if is_read_only:
+        host.run("mount", "-o", "remount,ro", scratch / "disk")
+    put(host, random_file(scratch, 10 * MIB))
+    from_file = put(host, random_file(scratch, 10 * MIB + 1))
+    assert state(host, from_file) == {"in_memory"}
+    from_pipe = cache(host, "put", input="x" * 13 * MIB).stdout.strip()
+    assert state(host, from_pipe) == {"in_memory"} and holder.stop() == 0
+
+
 @pytest.mark.ci
 def test_another_user_maps_the_file_within_its_share_and_cannot_change_it(host: Host, scratch: Path) -> None:
     nobody, path = unprivileged_weft(scratch), random_file(scratch, 9 * MIB)
@@ -228,7 +243,7 @@ def peak_bytes(host: Host) -> int:
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{host.member.pid}/status").read_text())[1]) << 10
 
 
-@pytest.mark.parametrize("count, budget", [(3, 4 * MIB), pytest.param(5, 16 * MIB, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count, budget", [(3, 4 * MIB), pytest.param(5, 24 * MIB, marks=pytest.mark.full)])
 def test_ten_times_the_memory_is_put_broadcast_and_read(cluster: Cluster, scratch: Path, count: int,
                                                         budget: int) -> None:
     origin, *others = hosts = cluster.up(count, *PATIENT, "--cache-budget", budget, voters=1)
@@ -239,7 +254,7 @@ def test_ten_times_the_memory_is_put_broadcast_and_read(cluster: Cluster, scratc
         cache(origin, "broadcast", blob, "--pin")
         growth = [peak_bytes(host) - earlier for host, earlier in zip(hosts, before)]
         print("growth of weftd's peak memory in MiB:", [size // MIB for size in growth])
-    assert count < 5 or max(growth) < 5 * budget  # with a smaller budget, the network's buffers dominate
+    assert count < 5 or max(growth) <= budget  # a budget below 24 MiB cannot hold all buffers
     for host in others:
         cache(host, "run", "--local", "--no-copy", file, "--", "cmp", "{}", path)
         cache(host, "run", "--local", directory, "--", "diff", "-r", "{}", tree)

@@ -57,6 +57,7 @@ static int resize(struct weft_blob_writer *writer, uint64_t size_bytes, uint64_t
 	struct cache_call call = {.request = {.type = writer->tag ? CACHE_GROW : CACHE_RESERVE,
 					      .size = size_bytes,
 					      .value = writer->tag,
+					      .flags = writer->flags & CACHE_F_OVERFLOW,
 					      .numa_node = writer->opts.numa_node},
 				  .generation = writer->generation,
 				  .repeatable = !writer->tag};
@@ -73,8 +74,8 @@ static int resize(struct weft_blob_writer *writer, uint64_t size_bytes, uint64_t
 	return rc;
 }
 
-int weft_cache_reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
-		       uint64_t deadline_ns, struct weft_blob_writer **out)
+static int reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
+		   uint32_t flags, uint64_t deadline_ns, struct weft_blob_writer **out)
 {
 	struct weft_blob_writer *writer = calloc(1, sizeof *writer);
 	int rc;
@@ -82,6 +83,7 @@ int weft_cache_reserve(struct weft_cache *cache, uint64_t size_bytes, const stru
 	if (!writer)
 		return weft__client_no_memory();
 	writer->cache = cache;
+	writer->flags = flags;
 	rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &writer->opts, opts);
 	if (rc == 0)
 		rc = resize(writer, size_bytes, deadline_ns);
@@ -92,15 +94,20 @@ int weft_cache_reserve(struct weft_cache *cache, uint64_t size_bytes, const stru
 	return rc;
 }
 
+int weft_cache_reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
+		       uint64_t deadline_ns, struct weft_blob_writer **out)
+{
+	return reserve(cache, size_bytes, opts, 0, deadline_ns, out);
+}
+
 int weft__client_reserve(struct weft_cache *cache, uint64_t size_bytes, const struct weft_cache_put_opts *opts,
 			 uint32_t flags, uint64_t deadline_ns, struct weft_blob_writer **out)
 {
 	struct weft_blob_writer *writer = NULL;
-	int rc = weft_cache_reserve(cache, size_bytes, opts, deadline_ns, &writer);
+	int rc = reserve(cache, size_bytes, opts, flags, deadline_ns, &writer);
 
 	if (!writer)
 		return rc;
-	writer->flags = flags;
 	(void)madvise(writer->data, size_bytes, WEFT_MADV_POPULATE_WRITE);
 	*out = writer;
 	return 0;
@@ -194,10 +201,9 @@ int weft__client_put(struct weft_cache *cache, const void *data, uint64_t size_b
 
 	if (goes_into_slab(size_bytes, opts))
 		return put_small(cache, data, size_bytes, opts, flags, deadline_ns, out);
-	rc = weft_cache_reserve(cache, size_bytes, opts, deadline_ns, &writer);
+	rc = reserve(cache, size_bytes, opts, flags | CACHE_F_COPIED, deadline_ns, &writer);
 	if (!writer)
 		return rc;
-	writer->flags = flags | CACHE_F_COPIED;
 	for (uint64_t done = 0; done < size_bytes;) {
 		size_t len_bytes = prepare_piece(writer, done);
 
@@ -312,12 +318,11 @@ static int put_large(struct weft_cache *cache, const struct put_input *input, co
 		     struct weft_blob_id *out)
 {
 	struct weft_blob_writer *writer = NULL;
-	int rc = weft_cache_reserve(cache, input->total_bytes >= done ? input->total_bytes : grown(done), opts,
-				    deadline_ns, &writer);
+	int rc = reserve(cache, input->total_bytes >= done ? input->total_bytes : grown(done), opts,
+			 flags | CACHE_F_COPIED, deadline_ns, &writer);
 
 	if (!writer)
 		return rc;
-	writer->flags = flags | CACHE_F_COPIED;
 	memcpy(writer->data, head, done);
 	rc = read_rest(writer, input->fd, &done, input->total_bytes, deadline_ns);
 	if (rc == 0 && input->is_file)

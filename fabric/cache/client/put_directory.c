@@ -24,6 +24,7 @@ struct tree_writer {
 	struct weft_cache_put_opts opts, part_opts;
 	struct source_tree tree;
 	bool keeps_holes;
+	uint32_t part_flags;
 	uint64_t total_bytes;
 	atomic_uint_fast64_t done_bytes;
 
@@ -198,11 +199,11 @@ static int store_pack(size_t index, bool is_caller, void *user)
 
 		rc = data ? fill_pack(writer, index, is_caller, data) : weft__client_no_memory();
 		if (rc == 0)
-			rc = weft__client_put(writer->cache, data, part->size_bytes, &opts, CACHE_F_PART, deadline_ns,
-					      &part->id);
+			rc = weft__client_put(writer->cache, data, part->size_bytes, &opts, writer->part_flags,
+					      deadline_ns, &part->id);
 		free(data);
 	} else {
-		rc = weft__client_reserve(writer->cache, part->size_bytes, &opts, CACHE_F_PART | CACHE_F_COPIED,
+		rc = weft__client_reserve(writer->cache, part->size_bytes, &opts, writer->part_flags | CACHE_F_COPIED,
 					  deadline_ns, &blob);
 		if (rc == 0)
 			rc = fill_pack(writer, index, is_caller, weft_blob_writer_data(blob));
@@ -228,7 +229,7 @@ static int store_large(struct tree_writer *writer, uint32_t part)
 		rc = weft__sparse_put(writer->cache, fd, &file->version, &writer->part_opts, deadline_ns, id);
 	entry->is_sparse = rc == 0;
 	if (rc > 0)
-		rc = weft__client_put_fd(writer->cache, fd, &writer->part_opts, CACHE_F_PART, deadline_ns, id);
+		rc = weft__client_put_fd(writer->cache, fd, &writer->part_opts, writer->part_flags, deadline_ns, id);
 	if (fd >= 0)
 		close(fd);
 	atomic_fetch_add_explicit(&writer->done_bytes, entry->size_bytes, memory_order_relaxed);
@@ -285,10 +286,21 @@ static int check_holes(struct tree_writer *writer)
 	return 0;
 }
 
+/* Only a hint for the holder, so an error does not fail the put. */
+static bool exceeds_budget(const struct tree_writer *writer)
+{
+	struct weft_cache_stats stats;
+
+	return writer->part_count > 1 &&
+	       weft_cache_describe(writer->cache, writer->tree.deadline_ns, &stats, sizeof stats) == 0 &&
+	       writer->total_bytes > stats.budget_bytes;
+}
+
 static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 {
 	int rc = weft__source_scan(&writer->tree) ?: lay_out(writer) ?: check_holes(writer);
 
+	writer->part_flags = CACHE_F_PART | (rc == 0 && exceeds_budget(writer) ? CACHE_F_OVERFLOW : 0);
 	writer->part_opts = writer->opts;
 	writer->part_opts.pin = false; /* the manifest's pin covers them */
 	writer->part_opts.on_progress = report_progress;

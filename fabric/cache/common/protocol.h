@@ -66,6 +66,7 @@ enum cache_flag {
 	CACHE_F_DIRECTORY = 1 << 11, /* GET: fetch its parts too. In the reply: it is a directory */
 	CACHE_F_PART = 1 << 12,      /* PUT, SEAL, GET: it is stored for a directory */
 	CACHE_F_MEMORY = 1 << 13,    /* PIN: keep it in memory. An older holder always does */
+	CACHE_F_OVERFLOW = 1 << 14,  /* RESERVE, GROW: it is for a directory that exceeds the budget */
 };
 
 struct cache_header {

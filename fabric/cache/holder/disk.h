@@ -74,6 +74,7 @@ struct cache_disk {
 	struct weft_timer idle_timer;
 	struct weft_list loads, unverified, damaged;
 	uint64_t retried_at; /* on the holder's logical clock: loads that failed before then are tried again */
+	unsigned int fetch_count, chunk_read_count; /* that use buffers */
 	/* disk_space.c */
 	struct weft_list unsaved; /* disk files that file_bytes does not cover, oldest first */
 	uint64_t unsaved_bytes, capacity_bytes;
@@ -147,11 +148,17 @@ struct disk_scan {
 	struct cache_digest *digests;
 };
 
-/* The part_bytes of a scan without memory. */
-uint64_t weft__disk_part_bytes(const struct weft_cache_holder *holder);
 int weft__disk_scan_part(const struct disk_scan *scan, uint64_t index);
 /* After all parts. */
 int weft__disk_scan_check(const struct disk_scan *scan, const struct weft_blob_id *id);
+
+/* disk_buffers.c */
+/* What blobs in memory leave of the budget while others are only on disk. */
+uint64_t weft__disk_buffer_reserve(const struct weft_cache_holder *holder);
+/* The part_bytes of a scan without memory. */
+uint64_t weft__disk_part_bytes(const struct weft_cache_holder *holder);
+/* How many chunks each of the current fetches into disk files may have in buffers. */
+unsigned int weft__disk_fetch_window(const struct weft_cache_holder *holder);
 
 /* disk_file.c */
 /* Gives a reference: to a saved blob's closed file, or else to a reservation, for which the caller has made room. */

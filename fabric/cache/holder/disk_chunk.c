@@ -8,6 +8,7 @@
 
 struct chunk_read {
 	struct pool_job job;
+	struct cache_disk *disk;
 	struct cache_file *source;
 	int fd; /* the source's, or -1 if that is closed */
 	uint64_t index;
@@ -20,7 +21,7 @@ static int read_step(struct pool_job *job)
 {
 	struct chunk_read *chunk = WEFT_CONTAINER_OF(job, struct chunk_read, job);
 	struct cache_file *buffer = chunk->result.file;
-	int fd = chunk->fd >= 0 ? chunk->fd : weft__disk_open_blob(chunk->source->holder->disk, &chunk->result.id), rc;
+	int fd = chunk->fd >= 0 ? chunk->fd : weft__disk_open_blob(chunk->disk, &chunk->result.id), rc;
 	struct cache_digest digest;
 
 	if (fd < 0)
@@ -66,12 +67,14 @@ int weft__chunk_read_start(const struct cache_ref *blob, uint64_t index, struct 
 		return weft__holder_no_memory();
 	}
 	buffer->mapped_bytes = cache_chunk_bytes(blob->size_bytes, index);
-	*chunk = (struct chunk_read){.source = blob->file,
+	*chunk = (struct chunk_read){.disk = blob->file->holder->disk,
+				     .source = blob->file,
 				     .fd = blob->file->fd,
 				     .index = index,
 				     .result = {.id = blob->id, .digests = &blob->digests[index], .file = buffer},
 				     .status = -WEFT_EAGAIN};
 	blob->file->refs++;
+	chunk->disk->chunk_read_count++;
 	weft__job_pool_add(weft__file_pool(blob->file), &chunk->job, read_step, on_read);
 	*out = chunk;
 	return 0;
@@ -89,6 +92,7 @@ void weft__chunk_read_close(struct chunk_read *chunk)
 	chunk->is_closed = true;
 	if (chunk->status == -WEFT_EAGAIN)
 		return;
+	chunk->disk->chunk_read_count--;
 	weft__mapping_release(chunk->result.file);
 	free(chunk);
 }

@@ -3,7 +3,6 @@
  * Reads, writes and hashes the files of blobs. The holder never maps them, because a failing disk would kill it with SIGBUS.
  */
 #include "common/directory.h"
-#include "common/multi_hash.h"
 #include "holder/disk.h"
 
 #include <errno.h>
@@ -14,20 +13,6 @@
 #include <weft_internal/disk_reserve.h>
 
 #define WRITE_BEHIND_BYTES (2 * WEFT_BLOB_CHUNK_BYTES)
-#define WINDOW_FRACTION 64 /* of the budget */
-#define WINDOW_MAX 64
-
-unsigned int weft__holder_disk_window(const struct weft_cache_holder *holder)
-{
-	uint64_t count = holder->stats.budget_bytes / WINDOW_FRACTION / WEFT_BLOB_CHUNK_BYTES;
-
-	return (unsigned int)MIN(count + 2, WINDOW_MAX);
-}
-
-uint64_t weft__disk_part_bytes(const struct weft_cache_holder *holder)
-{
-	return MIN(weft__holder_disk_window(holder) / 2, CACHE_HASH_LANES) * WEFT_BLOB_CHUNK_BYTES;
-}
 
 int weft__disk_damaged(void)
 {

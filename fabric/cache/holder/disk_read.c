@@ -186,10 +186,8 @@ static void on_allocated(struct pool_job *job, int status)
 static int make_room(struct blob_load *load, uint64_t size_bytes)
 {
 	struct weft_cache_holder *holder = load->disk->holder;
-	const struct weft_cache_stats *stats = &holder->stats;
 	struct cache_user *user = load->source->file->user;
-	bool is_free = stats->used_bytes + size_bytes <= stats->budget_bytes &&
-		       user->used_bytes + size_bytes <= stats->share_bytes && stats->files < holder->files_max / 2;
+	bool is_free = weft__has_room(holder, user, size_bytes) && holder->stats.files < holder->files_max / 2;
 
 	if (!load->source->is_on_disk || load->mode == LOAD_VERIFY || (load->mode == LOAD_PREFETCH && !is_free))
 		return -WEFT_ENOSPC;

@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <weft/problem.h>
 
 #define CLIENTS_NAMED 3
@@ -16,8 +17,9 @@ struct demand {
 	const struct cache_task *task;
 	struct cache_user *user;
 	uint64_t size_bytes;
-	bool over_share;     /* only this user's blobs help */
-	uint64_t busy_since; /* holds that were busy after this time of the logical clock are not recalled */
+	uint64_t reserve_bytes; /* to leave of the budget */
+	bool over_share;        /* only this user's blobs help */
+	uint64_t busy_since;    /* holds that were busy after this time of the logical clock are not recalled */
 };
 
 static double mebibytes(uint64_t bytes)
@@ -153,14 +155,15 @@ static bool is_hopeless(struct demand *demand)
 
 	demand->over_share = stats->share_bytes < stats->budget_bytes &&
 			     own_bytes + demand->size_bytes > stats->share_bytes;
-	return demand->over_share ||
-	       weft__pinned_memory(demand->holder) + stats->reserved_bytes + demand->size_bytes > stats->budget_bytes;
+	return demand->over_share || weft__pinned_memory(demand->holder) + stats->reserved_bytes + demand->size_bytes +
+						     demand->reserve_bytes >
+					     stats->budget_bytes;
 }
 
 static int evict(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
-		 uint64_t size_bytes, uint64_t busy_since)
+		 uint64_t size_bytes, uint64_t reserve_bytes, uint64_t busy_since)
 {
-	struct demand demand = {holder, task, user, size_bytes, false, busy_since};
+	struct demand demand = {holder, task, user, size_bytes, reserve_bytes, false, busy_since};
 	const struct weft_cache_stats *stats = &holder->stats;
 	struct s3fifo_scan scans[2] = {{0}}; /* by over_share, which can only turn false */
 
@@ -173,7 +176,7 @@ static int evict(struct weft_cache_holder *holder, const struct cache_task *task
 	if (is_hopeless(&demand))
 		return full(&demand);
 	for (;;) {
-		bool over_budget = stats->used_bytes + size_bytes > stats->budget_bytes;
+		bool over_budget = stats->used_bytes + size_bytes + reserve_bytes > stats->budget_bytes;
 		struct s3fifo_entry *victim;
 		struct cache_blob *blob;
 
@@ -213,16 +216,16 @@ static int report(const struct weft_cache_holder *holder, uint64_t size_bytes, i
 int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
 		    uint64_t size_bytes)
 {
-	return report(holder, size_bytes, evict(holder, task, user, size_bytes, task->started_at));
+	return report(holder, size_bytes, evict(holder, task, user, size_bytes, 0, task->started_at));
 }
 
 /* Each part of a large directory would otherwise recall all the parts before it. */
-int weft__try_make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
-			uint64_t size_bytes)
+static int try_evict(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+		     uint64_t size_bytes, uint64_t reserve_bytes)
 {
 	uint64_t now_ns = weft_worker_now(holder->worker);
 	bool was_full = now_ns < holder->full_until_ns && holder->full_at < task->started_at;
-	int rc = evict(holder, task, user, size_bytes, was_full ? holder->full_at : task->started_at);
+	int rc = evict(holder, task, user, size_bytes, reserve_bytes, was_full ? holder->full_at : task->started_at);
 
 	if (!was_full && (rc == -WEFT_ENOSPC || rc == -WEFT_EQUOTA)) {
 		holder->full_at = task->started_at;
@@ -231,18 +234,57 @@ int weft__try_make_room(struct weft_cache_holder *holder, const struct cache_tas
 	return rc;
 }
 
+/* Buffers are needed only if some blob will be left on disk. Blobs that all fit in memory may take the whole budget. */
+static uint64_t reserve_for_loads(const struct weft_cache_holder *holder)
+{
+	const struct weft_cache_stats *stats = &holder->stats;
+	uint64_t disk_bytes = MAX(holder->disk_only_bytes, holder->disk->unsaved_bytes);
+
+	return (disk_bytes || stats->pinned_bytes) && stats->used_bytes + disk_bytes > stats->budget_bytes
+		       ? weft__disk_buffer_reserve(holder)
+		       : 0;
+}
+
+int weft__try_make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+			uint64_t size_bytes)
+{
+	return try_evict(holder, task, user, size_bytes, reserve_for_loads(holder));
+}
+
+bool weft__has_room(const struct weft_cache_holder *holder, const struct cache_user *user, uint64_t size_bytes)
+{
+	return holder->stats.used_bytes + size_bytes + reserve_for_loads(holder) <= holder->stats.budget_bytes &&
+	       user->used_bytes + size_bytes <= holder->stats.share_bytes;
+}
+
+/* The blob goes to disk even if blobs in use leave no room for its buffers. */
+static int make_room_on_disk(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
+			     uint64_t size_bytes)
+{
+	int rc = weft__disk_make_room(holder->disk, task, user, size_bytes);
+
+	if (rc == 0 && try_evict(holder, task, user, 0, weft__disk_buffer_reserve(holder)) == -WEFT_EAGAIN)
+		return -WEFT_EAGAIN;
+	return rc;
+}
+
+/*
+ * A new blob that fits in memory goes there even if it leaves no room for buffers, because the disk may refuse it. Only the parts of a
+ * directory that exceeds the budget must leave that room, because they cannot be evicted while the rest arrives.
+ */
 int weft__make_room_anywhere(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
-			     uint64_t size_bytes, uint64_t disk_bytes)
+			     uint64_t size_bytes, uint64_t disk_bytes, bool overflows)
 {
 	char reason[WEFT_ERROR_BYTES];
 	bool can_use_disk = holder->disk && holder->disk->has_tmpfile;
-	int rc = can_use_disk ? weft__try_make_room(holder, task, user, size_bytes) : -WEFT_ENOSPC;
+	uint64_t reserve_bytes = can_use_disk && overflows ? weft__disk_buffer_reserve(holder) : 0;
+	int rc = can_use_disk ? try_evict(holder, task, user, size_bytes, reserve_bytes) : -WEFT_ENOSPC;
 
 	if (rc != -WEFT_ENOSPC && rc != -WEFT_EQUOTA)
 		return rc;
 	if (!can_use_disk || holder->stats.files >= holder->files_max || holder->blobs.count >= holder->blobs_max)
 		return weft__make_room(holder, task, user, size_bytes);
-	rc = weft__disk_make_room(holder->disk, task, user, disk_bytes);
+	rc = make_room_on_disk(holder, task, user, disk_bytes);
 	if (rc == 0 || rc == -WEFT_EAGAIN)
 		return rc ?: CACHE_ON_DISK;
 	snprintf(reason, sizeof reason, "%s", weft_last_error());

@@ -12,7 +12,6 @@
 #include <weft/plan.h>
 #include <weft/random.h>
 
-#define BUDGET_MIN_BYTES (UINT64_C(4) << 20)
 #define FILES_MAX 30000      /* each has up to two mappings, and vm.max_map_count defaults to 65530 */
 #define BUDGET_PER_BLOB 1024 /* bounds the heap that tiny blobs take */
 #define BLOBS_MAX 1000000
@@ -128,12 +127,12 @@ static int set_limits(struct weft_cache_holder *holder, const struct weft_cache_
 	weft_cgroup_read(NULL, &cgroup);
 	memory_bytes = smaller(memory_bytes, cgroup.memory_bytes);
 	budget = opts->budget_bytes ? opts->budget_bytes : memory_bytes / 2;
-	if (budget < BUDGET_MIN_BYTES || budget > memory_bytes)
+	if (budget < CACHE_BUDGET_MIN_BYTES || budget > memory_bytes)
 		return weft_set_error(WEFT_EINVAL,
 				      "the cache's budget must be from 4 MiB to the %" PRIu64
 				      " MiB that the host and the cgroup allow, not %" PRIu64 " bytes",
 				      memory_bytes >> 20, budget);
-	if (opts->share_bytes && opts->share_bytes < BUDGET_MIN_BYTES)
+	if (opts->share_bytes && opts->share_bytes < CACHE_BUDGET_MIN_BYTES)
 		return weft_set_error(WEFT_EINVAL, "a user's share of the cache must be at least 4 MiB");
 	holder->stats.budget_bytes = budget;
 	holder->stats.share_bytes = opts->share_bytes ? smaller(opts->share_bytes, budget) : budget;

@@ -22,6 +22,7 @@
 
 #define CACHE_PENDING JOB_PENDING /* also the result of a request that is not finished yet */
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
+#define CACHE_BUDGET_MIN_BYTES (UINT64_C(4) << 20)
 #define CACHE_ANY_UID UINT32_MAX
 #define CACHE_EARLIER_BOOT_NS 1 /* as a put's time, which cannot be compared with times before this boot */
 #define CACHE_STEP_EXTENTS 8    /* of at most a huge page each */
@@ -448,13 +449,21 @@ int weft__ref_open(struct cache_blob *blob, struct cache_ref **out);
 /* Evicts until the user can be charged for one more file. -WEFT_EAGAIN: wait for a wake-up. -WEFT_ENOSPC, -WEFT_EQUOTA. */
 int weft__make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
 		    uint64_t size_bytes);
-/* The same for a blob that is on disk already. It raises no problem, and does not ask again for mappings that were just busy. */
+/*
+ * The same for a blob that is on disk already. It leaves room for the disk's buffers, raises no problem, and does not ask again for
+ * mappings that were just busy.
+ */
 int weft__try_make_room(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
 			uint64_t size_bytes);
-/* Like weft__make_room, but if memory has none, it makes room for disk_bytes on disk and returns CACHE_ON_DISK. */
+/* Whether that would evict nothing. */
+bool weft__has_room(const struct weft_cache_holder *holder, const struct cache_user *user, uint64_t size_bytes);
+/*
+ * Like weft__try_make_room for a new blob, but if memory has none, it makes room for disk_bytes on disk and returns CACHE_ON_DISK.
+ * overflows says that the blob is a part of a directory that exceeds the budget.
+ */
 #define CACHE_ON_DISK 3
 int weft__make_room_anywhere(struct weft_cache_holder *holder, const struct cache_task *task, struct cache_user *user,
-			     uint64_t size_bytes, uint64_t disk_bytes);
+			     uint64_t size_bytes, uint64_t disk_bytes, bool overflows);
 /* Whether a hold has been found in use since that time of the logical clock. */
 bool weft__blob_is_busy(const struct cache_blob *blob, uint64_t since);
 void weft__blob_recall(struct cache_blob *blob, bool stale);

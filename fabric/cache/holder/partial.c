@@ -36,6 +36,7 @@ struct cache_partial {
 	struct weft_timer batch_timer;
 	unsigned int batch_count, job_count;
 	bool is_forwarded; /* other hosts wait for its chunks */
+	bool overflows;    /* as for weft__make_room_anywhere */
 	uint64_t verifying_count;
 	uint64_t missing, ready_count, wanted_count; /* chunks */
 	unsigned int refs;                           /* the caller's, and one for each job */
@@ -50,6 +51,8 @@ static void unref(struct cache_partial *partial)
 		return;
 	if (partial->base)
 		weft__holder_release(partial->base);
+	if (partial->file && partial->ref.is_on_disk)
+		partial->holder->disk->fetch_count--;
 	if (partial->file)
 		weft__file_unref(partial->file);
 	else
@@ -113,10 +116,12 @@ static void on_allocated(struct pool_job *job, int status);
 static uint64_t count_ready(const struct cache_partial *partial)
 {
 	uint64_t count = cache_chunk_count(partial->file->allocated_bytes); /* steps are whole chunks */
+	uint64_t end;
 
-	return partial->ref.is_on_disk
-		       ? MIN(count, count - partial->missing + weft__holder_disk_window(partial->holder))
-		       : count;
+	if (!partial->ref.is_on_disk)
+		return count;
+	end = MIN(count, count - partial->missing + weft__disk_fetch_window(partial->holder));
+	return MAX(end, partial->ready_count); /* the window shrinks when other fetches start */
 }
 
 static void allocate_ahead(struct cache_partial *partial)
@@ -153,7 +158,7 @@ static int create_file(struct cache_partial *partial)
 	struct cache_user *user = weft__holder_user(partial->holder, partial->ref.access.owner);
 	uint64_t size_bytes = partial->ref.size_bytes;
 	int rc = user ? weft__make_room_anywhere(partial->holder, &partial->task, user, weft__file_cost(size_bytes),
-						 size_bytes)
+						 size_bytes, partial->overflows)
 		      : weft__holder_no_memory();
 
 	if (rc < 0)
@@ -176,6 +181,8 @@ static void allocate(struct cache_task *task)
 	} else if (rc != 0) {
 		partial->ops->ready(partial->user, rc, 0);
 	} else {
+		if (partial->ref.is_on_disk)
+			partial->holder->disk->fetch_count++;
 		partial->ref.file = partial->file;
 		partial->file->digests = partial->digests;
 		partial->file->keep_writable = true;
@@ -233,6 +240,12 @@ void weft__partial_prefer_node(struct cache_partial *partial, int numa_node)
 {
 	WEFT_ASSERT(!partial->file);
 	partial->near_node = numa_node;
+}
+
+void weft__partial_set_directory_size(struct cache_partial *partial, uint64_t size_bytes)
+{
+	WEFT_ASSERT(!partial->file);
+	partial->overflows = size_bytes > partial->holder->stats.budget_bytes;
 }
 
 static bool is_in_state(const struct cache_partial *partial, uint64_t index, enum chunk_state state)

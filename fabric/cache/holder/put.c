@@ -130,7 +130,7 @@ int weft__handle_put(struct cache_request *request)
 	if (request->holder->disk)
 		rc = weft__make_room_anywhere(request->holder, &request->task, owner.user,
 					      weft__slab_cost(owner.user, owner.shared, request->len_bytes),
-					      request->len_bytes);
+					      request->len_bytes, false);
 	if (rc == CACHE_ON_DISK)
 		return weft__disk_file_create(request->holder, owner.user, request->len_bytes, false, &request->file)
 			       ?: run_job(request, write_payload_step);
@@ -166,7 +166,7 @@ static int make_room(struct cache_request *request, int numa_node, uint64_t char
 	if (numa_node != WEFT_CACHE_NUMA_ANY)
 		return weft__make_room(request->holder, &request->task, request->client->user, more_bytes);
 	return weft__make_room_anywhere(request->holder, &request->task, request->client->user, more_bytes,
-					request->header.size);
+					request->header.size, request->header.flags & CACHE_F_OVERFLOW);
 }
 
 int weft__handle_reserve(struct cache_request *request)

@@ -106,6 +106,10 @@ int weft__chunk_read_result(const struct chunk_read *chunk, const struct cache_r
 void weft__chunk_read_close(struct chunk_read *chunk);
 /* How many chunks one transfer to or from the disk may have in buffers. */
 unsigned int weft__holder_disk_window(const struct weft_cache_holder *holder);
+/* Whether the open chunk reads leave a buffer for another. */
+bool weft__holder_has_read_buffer(const struct weft_cache_holder *holder);
+/* For how many parts of a directory of that size there are buffers. */
+unsigned int weft__holder_parallel_parts(const struct weft_cache_holder *holder, uint64_t total_bytes);
 /* Gives the pinned blobs whose files are damaged in turn, each with a user who pins it. False if there is none. */
 bool weft__holder_next_damaged(struct weft_cache_holder *holder, struct weft_blob_id *id, uint32_t *uid);
 bool weft__holder_is_damaged(struct weft_cache_holder *holder, const struct weft_blob_id *id);
@@ -224,6 +228,8 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 		       const struct cache_partial_ops *ops, void *user, struct cache_partial **out);
 /* Straight after the open: allocates on that NUMA node if the pool has CPUs there, or with -1 on any. */
 void weft__partial_prefer_node(struct cache_partial *partial, int numa_node);
+/* Straight after the open: the size of the directory that is being fetched with it, or 0. */
+void weft__partial_set_directory_size(struct cache_partial *partial, uint64_t size_bytes);
 /* Where to write a chunk. NULL until it is ready, and while it is being verified or is valid: do not write to it then. */
 void *weft__partial_chunk(struct cache_partial *partial, uint64_t index);
 /* After ready: takes the blob that uid may read and that has the most chunks in common, at the same positions, as the base. */

@@ -23,8 +23,9 @@ struct cache_fetch {
 	bool has_trees, is_chain; /* of a broadcast; whether its trees are a single chain */
 	bool is_sharing; /* it has asked to be redirected. It takes no trees then: the two could form a cycle */
 	bool is_redirected;
-	uint64_t progress_ns; /* when it started, or last verified a chunk */
-	bool is_part;         /* only directories want it */
+	uint64_t progress_ns;     /* when it started, or last verified a chunk */
+	bool is_part;             /* only directories want it */
+	uint64_t directory_bytes; /* of the largest that wants it */
 
 	struct {
 		uint64_t tag; /* 0: none is running */

@@ -112,6 +112,7 @@ static void take_manifest(struct cache_fetch *fetch, struct weft__slot *slot, co
 	}
 	if (rc == 0) {
 		weft__partial_prefer_node(fetch->partial, arrival->numa_node); /* the chunks arrive there too */
+		weft__partial_set_directory_size(fetch->partial, fetch->directory_bytes);
 		weft__scheduler_verified(&fetch->scheduler, slot, true);
 	} else if (rc == -WEFT_EPROTO) {
 		reject(fetch, slot);

@@ -5,6 +5,7 @@
 #include <weft_internal/job_pool.h>
 
 #include <stdlib.h>
+#include <sys/param.h>
 
 #define RETRIEVAL_OF(at) WEFT_CONTAINER_OF(at, struct cache_retrieval, link)
 
@@ -54,6 +55,7 @@ static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *w
 		return rc == -WEFT_EBUSY && retrieval->parts ? -WEFT_EAGAIN : rc;
 	fetch->is_part = (retrieval->parts || retrieval->is_part) &&
 			 (fetch->is_part || weft_list_empty(&fetch->waiters));
+	fetch->directory_bytes = MAX(fetch->directory_bytes, retrieval->total_bytes);
 	waiter->fetch = fetch;
 	weft_list_push_back(&fetch->waiters, &waiter->link);
 	if (push && !fetch->has_trees && !fetch->is_sharing && fetch->uid == retrieval->uid) {
@@ -105,13 +107,14 @@ static int read_manifest(struct cache_retrieval *retrieval)
 static int advance(struct cache_retrieval *retrieval)
 {
 	int rc = weft__error_restore(retrieval->status, &retrieval->error), status = 0;
+	unsigned int window;
 
 	if (rc == 0 && !retrieval->blob)
 		rc = advance_waiter(retrieval, &retrieval->waiters[0]) ?: read_manifest(retrieval);
 	if (rc < 0 || !retrieval->parts)
 		return rc;
-	for (struct fetch_waiter *waiter = retrieval->waiters; waiter < retrieval->waiters + RETRIEVAL_WINDOW;
-	     waiter++) {
+	window = MIN(weft__holder_parallel_parts(retrieval->cluster->holder, retrieval->total_bytes), RETRIEVAL_WINDOW);
+	for (struct fetch_waiter *waiter = retrieval->waiters; waiter < retrieval->waiters + window; waiter++) {
 		while ((rc = advance_waiter(retrieval, waiter)) == 0 &&
 		       retrieval->next_part < retrieval->manifest.part_count) {
 			*waiter = (struct fetch_waiter){

@@ -184,7 +184,18 @@ static void describe_piece(struct piece_request *request, const struct cache_ref
 	}
 }
 
-/* Each member has a window of its own, so that a slow one holds up no other. */
+static bool has_read_for(const struct weft_cache_cluster *cluster, uint64_t member)
+{
+	const struct weft_list *lists[] = {&cluster->sending, &cluster->queued};
+
+	for (size_t i = 0; i < 2; i++)
+		WEFT_LIST_FOR_EACH(at, lists[i])
+			if (REQUEST_OF(at)->read && REQUEST_OF(at)->member == member)
+				return true;
+	return false;
+}
+
+/* Each member has a window of its own, and gets one buffer even at the limit, so that a slow one holds up no other. */
 static int read_chunk(struct piece_request *request, const struct cache_ref *blob)
 {
 	unsigned int window = MIN(weft__holder_disk_window(request->cluster->holder), SCHEDULER_SOURCE_WINDOW);
@@ -192,6 +203,8 @@ static int read_chunk(struct piece_request *request, const struct cache_ref *blo
 	if (request->read)
 		return weft__chunk_read_result(request->read, &request->buffer);
 	if (is_at_limit(request->cluster) && !request->is_relayed)
+		return -WEFT_EAGAIN;
+	if (!weft__holder_has_read_buffer(request->cluster->holder) && has_read_for(request->cluster, request->member))
 		return -WEFT_EAGAIN;
 	WEFT_LIST_FOR_EACH(at, &request->cluster->queued)
 		if (REQUEST_OF(at)->read && REQUEST_OF(at)->member == request->member && !--window)
