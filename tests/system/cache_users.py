@@ -129,13 +129,15 @@ class Users:
         path, offset = self.disk(host) / f"{pin.id}.blob", self.random.randrange(len(pin.content))
         self.cluster.kill(host)
         with open(path, "r+b") as file:
-            if self.random.random() < 0.5:
+            if (kind := self.random.randrange(3)) == 0:
+                path.unlink()
+            elif kind == 1:
                 file.truncate(offset)
             else:
                 os.pwrite(file.fileno(), bytes([pin.content[offset] ^ 1]), offset)
         self.start(host)
         self.read(host, pin, "--local")
-        eventually(lambda: path.read_bytes() == pin.content, "the file is repaired")
+        eventually(lambda: path.exists() and path.read_bytes() == pin.content, "the file is repaired")
         self.cache(host, pin.user, "pin", pin.id, "--wait")
 
     def rollback(self, host: Host) -> None:

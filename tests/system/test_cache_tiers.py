@@ -191,18 +191,19 @@ def lost_pins(host: Host) -> str:
     return "".join(line for line in host.run("weft", "status").stdout.splitlines() if "cache directory pins" in line)
 
 
-def test_lost_pins_are_reported_until_they_are_pinned_again_or_removed(cluster: Cluster, scratch: Path) -> None:
+def test_lost_pins_are_fetched_and_reported_until_then(cluster: Cluster, scratch: Path) -> None:
     first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ["--cache-dir", scratch / "disk"]})
     trees = [make_tree(scratch, 1, MIB).rename(scratch / name) for name in ("listing", "header")]
     sources = [random_file(scratch, MIB), *trees]
-    for source in sources:
+    late, unwanted, unpinned, removed = others = [random_file(scratch, size) for size in (100, 200, 300, 400)]
+    for source in *sources, removed:
         put(first, source)
     missing, listing, header = blobs = [put(second, source, "--pin", "--wait") for source in sources]
-    unwanted, removed = (put(second, random_file(scratch, size), "--pin", "--wait") for size in (100, 200))
+    late, unwanted, unpinned, removed = (put(second, source, "--pin", "--wait") for source in others)
     cache(second, "pin", "--memory", "--wait", missing)
     cache(second, "rm", removed)
     cluster.kill(second)
-    for blob in missing, unwanted:
+    for blob in missing, late, unwanted, unpinned:
         (scratch / f"disk/{blob}.blob").unlink()
     for blob, offset in (listing, -1), (header, 0):
         data = bytearray((scratch / f"disk/{blob}.blob").read_bytes())
@@ -210,20 +211,64 @@ def test_lost_pins_are_reported_until_they_are_pinned_again_or_removed(cluster: 
         (scratch / f"disk/{blob}.blob").write_bytes(data)
     member = cluster.start(second)
     second.await_cluster()
-    eventually(lambda: "and 3 more" in lost_pins(first))
-    assert not any("pinned" in state(second, blob) for blob in [*blobs, unwanted])
-    for blob in blobs:
-        cache(second, "get", blob, "-o", scratch / blob)
-        cache(second, "pin", "--wait", blob)
-    assert re.search(f"h2: .* blob {unwanted}; .*`weft cache pin`.*`weft cache rm`$", lost_pins(first))
+    eventually(lambda: "more in the log" in lost_pins(first))
     cache(second, "rm", unwanted)
-    assert not lost_pins(first)
+    cache(second, "pin", "--undo", unpinned)
+    eventually(lambda: re.search(f"h2: .* blob {late}; .*`weft cache put --pin`.*`weft cache rm`$", lost_pins(first))
+               and all("pinned" in state(second, blob) for blob in blobs))
     cluster.kill(second)
-    assert sorted(re.findall(r"lost the pin of user \d+ on blob (\w+)", member.stderr)) == sorted([*blobs, unwanted])
+    assert sorted(re.findall(r"lost the pin of user \d+ on blob (\w+)", member.stderr)) == sorted(
+        [*blobs, late, unwanted, unpinned])
+    for source in others:
+        put(first, source)
     cluster.start(second)
     second.await_cluster()
-    eventually(lambda: all("pinned" in state(second, blob) for blob in blobs))
-    assert not lost_pins(first)
+    eventually(lambda: all("pinned" in state(second, blob) for blob in [*blobs, late]) and not lost_pins(first))
+    assert not any(state(second, blob) for blob in (unwanted, unpinned, removed))
+    assert "pinned_in_memory" in state(second, missing)
+    for blob, tree in zip((listing, header), trees):
+        cache(second, "pin", "--wait", blob)
+        assert_gets(second, blob, tree / "0", "--file=0", "--local")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_older_version", [False, True])
+def test_a_removal_that_cannot_write_the_index_is_not_taken_for_a_loss(cluster: Cluster, scratch: Path,
+                                                                       is_older_version: bool) -> None:
+    first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ["--cache-dir", scratch / "disk"]})
+    blob, _ = (put(host, random_file(scratch, 0), "--pin", "--wait") for host in (first, second))
+    index = scratch / "disk/weft-cache.index"
+    eventually(lambda: "@" not in index.read_text())
+    (scratch / "disk/weft-cache.index.new").mkdir()
+    cache(second, "rm", blob)
+    cluster.kill(second)
+    assert blob in index.read_text()
+    if is_older_version:
+        index.chmod(0o600)
+    (scratch / "disk/weft-cache.index.new").rmdir()
+    cluster.start(second)
+    eventually(lambda: blob not in index.read_text())
+    assert not state(second, blob)
+
+
+@pytest.mark.full
+def test_a_removal_that_cannot_mark_the_index_frees_the_space_and_fails(cluster: Cluster, scratch: Path) -> None:
+    host, = cluster.up(1, *PATIENT, "--cache-dir", scratch / "disk", voters=1)
+    saved, lost = (put(host, random_file(scratch, size), "--pin", "--wait") for size in (100, 200))
+    index = scratch / "disk/weft-cache.index"
+    eventually(lambda: "@" not in index.read_text())
+    cluster.kill(host)
+    (scratch / f"disk/{lost}.blob").unlink()
+    host.run("mount", "--bind", "-o", "ro", index, index)
+    cluster.start(host)
+    host.await_cluster()
+    eventually(lambda: lost in lost_pins(host))
+    for blob in lost, saved:
+        assert "a restart would undo this" in cache(host, "rm", blob, check=False).stderr
+    assert not (scratch / f"disk/{saved}.blob").exists()
+    cache(host, "rm", put(host, random_file(scratch, 300)))  # which the index does not list
+    host.run("umount", index)
+    eventually(lambda: lost not in index.read_text() and saved not in index.read_text())
 
 
 def test_one_file_of_a_directory_is_fetched_alone(cluster: Cluster, scratch: Path) -> None:

@@ -192,7 +192,9 @@ int weft__disk_await_withdrawals(const struct weft_cache_holder *holder, const s
 		return 0;
 	if (disk->attempted_at < disk->withdrawn_at)
 		return -WEFT_EAGAIN;
-	if (faccessat(disk->fd, disk_blob_name(id, name), F_OK, 0) < 0 && errno == ENOENT)
+	/* Unless the index is marked, the next start fetches a listed blob whose file is missing. */
+	if (faccessat(disk->fd, disk_blob_name(id, name), F_OK, 0) < 0 && errno == ENOENT &&
+	    (disk->is_index_marked || !weft__disk_index_may_list(disk, id)))
 		return 0;
 	return weft_set_error(WEFT_EIO, "cannot update %.300s, so a restart would undo this; see weft top", disk->path);
 }

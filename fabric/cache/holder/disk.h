@@ -16,8 +16,16 @@
 #include "holder/disk_index.h"
 #include "holder/holder.h"
 
+#include <sys/stat.h>
+
 #define DISK_INDEX "weft-cache.index"
 #define DISK_TEMPORARY "weft-cache.new"
+/*
+ * Only an index with the first mode shows that a missing file was lost, and not removed. Any commit that cannot replace the index
+ * marks it with the second, which most file systems can do when they are full. Versions before 0.5.0 set neither.
+ */
+#define DISK_CURRENT_INDEX_MODE S_IRWXU
+#define DISK_STALE_INDEX_MODE S_IRUSR
 #define DISK_SUFFIX ".blob"
 #define DISK_UNPINNED_SUFFIX ".temp" /* of a blob that has been unpinned while it was not in memory */
 #define DISK_NAME_BYTES (WEFT_BLOB_ID_TEXT_BYTES + sizeof DISK_SUFFIX)
@@ -38,6 +46,8 @@ struct disk_commit {
 	struct weft_blob_id *unpinned; /* that get DISK_UNPINNED_SUFFIX */
 	size_t count, file_count, unpinned_count;
 	uint64_t taken_at, indexed_bytes;
+	bool is_stale;                  /* the new index too */
+	bool has_marked;                /* the index that it could not replace */
 	bool has_deleted, has_released; /* either may make room for a write that has failed */
 };
 
@@ -65,6 +75,8 @@ struct cache_disk {
 	uint64_t newest_put_ns; /* of the blobs that the index has or will have */
 	bool has_times;         /* the last commit has some */
 	bool is_member;         /* of a cluster, which may record removals for it */
+	bool is_index_stale;    /* it lacked DISK_CURRENT_INDEX_MODE at the start, and the load has not ended */
+	bool is_index_marked;   /* as stale, by the last commit */
 	bool is_closing;
 
 	struct job_pool pool;
@@ -120,10 +132,14 @@ int weft__disk_load_start(struct cache_disk *disk);
 void weft__disk_load_stop(struct cache_disk *disk);
 /* After all background threads have ended. */
 void weft__disk_load_close(struct cache_disk *disk);
+/* Reads the index, so it is only for error paths. True if that fails. */
+bool weft__disk_index_may_list(const struct cache_disk *disk, const struct weft_blob_id *id);
 
 /* disk_write.c and disk_commit.c. If these return true, the caller runs the job. */
 bool weft__disk_write_prepare(struct cache_disk *disk);
 bool weft__disk_commit_prepare(struct cache_disk *disk);
+/* The owner's line in the index, without its pins. */
+struct disk_entry weft__disk_entry_of(const struct cache_blob *blob, const struct cache_owner *owner);
 /* Replaces any file of that name. Gives a descriptor, or -1 with errno. On the disk's thread. */
 int weft__disk_create(const struct cache_disk *disk, const char *name, uint64_t size_bytes);
 
@@ -216,7 +232,9 @@ void weft__blob_repair(struct cache_blob *blob, struct cache_file *file, uint64_
 
 /* lost_pins.c */
 /* Logs a dropped plain pin, and raises the problem. During the load, that is left to one weft__lost_pins_publish. */
-void weft__lost_pins_add(struct cache_disk *disk, const struct weft_blob_id *id, uint32_t uid);
+void weft__lost_pins_add(struct cache_disk *disk, const struct disk_entry *entry);
+/* Writes the lines that the index keeps, at most two for each pin, and returns their number. */
+size_t weft__lost_pins_list(const struct cache_disk *disk, struct disk_entry *entries);
 void weft__lost_pins_publish(const struct cache_disk *disk);
 /* Returns whether any matched. disk may be NULL. A NULL id and CACHE_ANY_UID match all. */
 bool weft__lost_pins_remove(struct cache_disk *disk, const struct weft_blob_id *id, uint32_t uid);

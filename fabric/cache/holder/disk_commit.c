@@ -25,6 +25,8 @@ static bool write_index(const struct cache_disk *disk)
 
 	if (file) {
 		weft__disk_index_write(file, disk->commit.entries, disk->commit.count);
+		if (!disk->commit.is_stale) /* without the mode, lost pins are only reported */
+			(void)fchmod(fd, DISK_CURRENT_INDEX_MODE);
 		is_written = fflush(file) == 0 && !ferror(file) && fsync(disk->fd) == 0 &&
 			     weft__replace_file(fd, disk->fd, TEMPORARY, DISK_INDEX) == 0;
 	}
@@ -80,17 +82,37 @@ static void delete_others(struct cache_disk *disk)
 	free(files);
 }
 
-/* The files go even if the index fails: that needs no free space, and a blob without its file does not come back. */
+/* Keeps the next start from fetching the blobs whose files are missing. */
+static bool mark_index_stale(const struct cache_disk *disk)
+{
+	int fd = openat(disk->fd, DISK_INDEX, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	bool is_marked;
+
+	if (fd < 0)
+		return errno == ENOENT;
+	is_marked = fchmod(fd, DISK_STALE_INDEX_MODE) == 0 && fsync(fd) == 0;
+	close(fd);
+	return is_marked;
+}
+
+/* The files go even if the index can be neither replaced nor marked, because either may need the space that they free. */
 static int commit_step(struct pool_job *job)
 {
 	struct cache_disk *disk = WEFT_CONTAINER_OF(job, struct cache_disk, commit.job);
 	bool is_written = write_index(disk);
+	int rc;
 
+	if (!is_written)
+		(void)mark_index_stale(disk);
 	delete_others(disk);
 	if (is_written)
 		return 0;
 	(void)fsync(disk->fd);
-	return write_index(disk) ? 0 : weft__cache_system_error("cannot write");
+	if (write_index(disk))
+		return 0;
+	rc = weft__cache_system_error("cannot write");
+	disk->commit.has_marked = mark_index_stale(disk);
+	return rc;
 }
 
 /* ---- on the worker ---- */
@@ -104,8 +126,10 @@ static void on_committed(struct pool_job *job, int status)
 		disk->committed_at = commit->taken_at;
 		disk->holder->disk_bytes = commit->indexed_bytes;
 	}
-	if (status != -WEFT_ECANCELED)
+	if (status != -WEFT_ECANCELED) {
 		disk->attempted_at = commit->taken_at;
+		disk->is_index_marked = commit->has_marked;
+	}
 	if (status < 0 && status != -WEFT_ECANCELED)
 		weft__disk_report_failure(disk);
 	if (commit->has_deleted || commit->has_released)
@@ -118,7 +142,7 @@ static void on_committed(struct pool_job *job, int status)
 	weft__holder_wake(disk->holder);
 }
 
-static struct disk_entry entry_of(const struct cache_blob *blob, const struct cache_owner *owner)
+struct disk_entry weft__disk_entry_of(const struct cache_blob *blob, const struct cache_owner *owner)
 {
 	return (struct disk_entry){.id = blob->id,
 				   .uid = owner->user->uid,
@@ -152,7 +176,7 @@ static void add_blob(struct cache_disk *disk, struct cache_blob *blob)
 		/* A pin by another user also needs the owner who shares the blob. */
 		if (!owner->pinned && owner->indirect_pins == owner->keeps && !owner->shared)
 			continue;
-		commit->entries[commit->count] = entry_of(blob, owner);
+		commit->entries[commit->count] = weft__disk_entry_of(blob, owner);
 		commit->entries[commit->count++].is_pinned = owner->pinned && weft__parts_all(blob, disk_lists);
 		if (owner->is_resident) {
 			commit->entries[commit->count] = commit->entries[commit->count - 1];
@@ -164,7 +188,7 @@ static void add_blob(struct cache_disk *disk, struct cache_blob *blob)
 static void add_keep(struct cache_disk *disk, const struct cache_keep *keep)
 {
 	const struct cache_blob *blob = weft__blob_find(disk->holder, &keep->id);
-	struct disk_entry entry = entry_of(blob, weft__blob_owner(blob, keep->uid));
+	struct disk_entry entry = weft__disk_entry_of(blob, weft__blob_owner(blob, keep->uid));
 
 	entry.is_kept = true;
 	entry.is_for_host = keep->kind == KEEP_FOR_HOST;
@@ -190,7 +214,8 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 {
 	struct weft_cache_holder *holder = disk->holder;
 	const struct s3fifo_queue *queues[] = {&holder->fifo.main, &holder->fifo.small};
-	size_t room = disk->unloaded_count + weft__holder_owners(holder, NULL, NULL) + holder->plain_pin_count + 1;
+	size_t room = disk->unloaded_count + weft__holder_owners(holder, NULL, NULL) + holder->plain_pin_count +
+		      2 * disk->lost_pin_count + 1;
 	struct disk_commit *commit = &disk->commit;
 
 	WEFT_LIST_FOR_EACH(at, &holder->keeps)
@@ -199,6 +224,7 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 				       .entries = calloc(room, sizeof *commit->entries),
 				       .files = calloc(room, sizeof *commit->files),
 				       .unpinned = calloc(room, sizeof *commit->unpinned),
+				       .is_stale = disk->is_index_stale,
 				       .taken_at = disk->change_count};
 	if (!commit->entries || !commit->files || !commit->unpinned) {
 		on_committed(&commit->job, weft__holder_no_memory());
@@ -215,6 +241,7 @@ bool weft__disk_commit_prepare(struct cache_disk *disk)
 			add_blob(disk, WEFT_CONTAINER_OF(at, struct cache_blob, entry.link));
 	WEFT_LIST_FOR_EACH(at, &holder->keeps)
 		add_keep(disk, KEEP_OF(at));
+	commit->count += weft__lost_pins_list(disk, commit->entries + commit->count);
 	select_times(disk);
 	disk->file_bytes = commit->indexed_bytes;
 	return true;

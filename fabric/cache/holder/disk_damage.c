@@ -44,8 +44,15 @@ static bool awaits_repair(const struct cache_blob *blob, int status)
 static void drop_plain_pins(struct cache_blob *blob)
 {
 	for (struct cache_owner *owner = blob->owners; owner < blob->owners + blob->owner_count; owner++) {
+		struct disk_entry entry = weft__disk_entry_of(blob, owner);
+
+		entry.is_pinned = true;
+		entry.is_part = false;
 		if (owner->pinned)
-			weft__lost_pins_add(blob->file->holder->disk, &blob->id, owner->user->uid);
+			weft__lost_pins_add(blob->file->holder->disk, &entry);
+		entry.is_part = true; /* see disk_entry_is_resident */
+		if (owner->is_resident)
+			weft__lost_pins_add(blob->file->holder->disk, &entry);
 		weft__blob_unpin(blob, owner);
 	}
 }
@@ -89,7 +96,7 @@ static void correct_size(struct cache_blob *blob, uint64_t size_bytes)
 	blob->size_bytes = size_bytes;
 }
 
-/* The damage hid that it is a manifest, so its pins do not cover the parts, and end. A cluster-wide pin takes a new copy. */
+/* The damage hid that it is a manifest, so its pins do not cover the parts. They are dropped, and taken again with the parts. */
 static void become_directory(struct cache_blob *blob)
 {
 	struct weft_cache_holder *holder = blob->file->holder;

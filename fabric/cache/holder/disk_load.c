@@ -105,10 +105,7 @@ static int add_entry(struct weft_cache_holder *holder, const struct disk_entry *
 
 	if (!owner.user)
 		return weft__holder_no_memory();
-	/*
-	 * A missing part is added, so that its directory stays pinned until verification has it fetched. Other missing files are not,
-	 * because a removal that cannot write the index deletes only the file.
-	 */
+	/* A missing part is added, so that its directory stays pinned until verification has it fetched. */
 	if (rc == -WEFT_EPROTO && holder->disk->is_member && entry->is_part && !entry->is_pinned && !entry->is_kept &&
 	    !result->manifest)
 		rc = 0;
@@ -143,8 +140,8 @@ static void report_failure(struct disk_load *load, size_t index, int status)
 		if (!entry->is_pinned)
 			weft_problem_raise(WEFT_PROBLEM_WARNING, DISK_PROBLEM, "files", WEFT_PROBLEM_RECENT_NS,
 					   "were damaged or missing: the log names the blobs");
-		else if (!disk_entry_is_resident(entry)) /* which repeats the pin's line */
-			weft__lost_pins_add(load->disk, &entry->id, entry->uid);
+		else
+			weft__lost_pins_add(load->disk, entry);
 		return;
 	}
 	load->is_incomplete = load->results[index].is_deferred = true;
@@ -196,6 +193,7 @@ static void finish(struct disk_load *load)
 			load->entries[disk->unloaded_count++] = entry;
 	}
 	disk->unloaded = load->entries;
+	disk->is_index_stale = false;
 	load->entries = NULL;
 	weft__disk_load_close(disk);
 	weft__removals_apply(holder);
@@ -237,10 +235,11 @@ static void on_examined(struct pool_job *job, int status)
 	weft__holder_wake(load->disk->holder);
 }
 
-static int read_entries(const struct cache_disk *disk, struct disk_entry **entries, size_t *count)
+static int read_entries(const struct cache_disk *disk, struct disk_entry **entries, size_t *count, bool *is_stale)
 {
 	int fd = openat(disk->fd, DISK_INDEX, O_RDONLY | O_CLOEXEC | O_NONBLOCK), rc;
 	FILE *file = fd < 0 ? NULL : fdopen(fd, "r");
+	struct stat info;
 
 	if (!file) {
 		rc = errno == ENOENT ? 0 : weft__cache_system_error("it cannot be opened");
@@ -248,9 +247,22 @@ static int read_entries(const struct cache_disk *disk, struct disk_entry **entri
 			close(fd);
 		return rc;
 	}
+	*is_stale = fstat(fd, &info) < 0 || (info.st_mode & ALLPERMS) != DISK_CURRENT_INDEX_MODE;
 	rc = weft__disk_index_read(file, entries, count);
 	(void)fclose(file);
 	return rc;
+}
+
+bool weft__disk_index_may_list(const struct cache_disk *disk, const struct weft_blob_id *id)
+{
+	struct disk_entry *entries = NULL;
+	size_t count = 0;
+	bool is_stale, may_list = read_entries(disk, &entries, &count, &is_stale) < 0;
+
+	for (size_t i = 0; !may_list && i < count; i++)
+		may_list = cache_id_equal(&entries[i].id, id);
+	free(entries);
+	return may_list;
 }
 
 int weft__disk_load_start(struct cache_disk *disk)
@@ -262,7 +274,7 @@ int weft__disk_load_start(struct cache_disk *disk)
 	load->task = (struct cache_task){.run = run, .started_at = ++disk->holder->clock};
 	weft_list_init(&load->task.link);
 	load->disk = disk;
-	if (read_entries(disk, &load->entries, &load->count) < 0)
+	if (read_entries(disk, &load->entries, &load->count, &disk->is_index_stale) < 0)
 		return weft_set_error(WEFT_EIO,
 				      "cannot read %.200s/" DISK_INDEX ": %s; to give up its blobs, remove that file",
 				      disk->path, weft_last_error());

@@ -200,12 +200,14 @@ int weft__holder_take_back_pin(struct weft_cache_holder *holder, const struct we
 int weft__holder_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid, bool pinned)
 {
 	struct cache_blob *blob;
+	bool was_lost;
 
 	if (pinned)
 		return pin_blob(holder, id, uid, weft_worker_renew_now(holder->worker));
+	was_lost = weft__lost_pins_remove(holder->disk, id, uid);
 	blob = weft__blob_find_readable(holder, id, uid);
 	if (!blob)
-		return -WEFT_ENOENT;
+		return was_lost ? 0 : -WEFT_ENOENT;
 	weft__keeps_withdraw(holder, id, uid, false);
 	(void)weft__disk_drop_unloaded(holder, id, uid);
 	if (weft__blob_owner(blob, uid))

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Reports the plain pins that were dropped because of a missing or damaged file. The problem lasts until each of those blobs is
- * pinned again or removed, or the holder stops.
+ * The plain pins that were dropped because of a missing or damaged file. In a cluster, such a pin stays in the index, and is restored
+ * once its blob has been fetched. The problem lasts until then, or until the blob is pinned again, unpinned or removed.
  */
 #include "holder/disk.h"
 
@@ -12,11 +12,17 @@
 
 struct lost_pin {
 	struct weft_list link;
-	struct weft_blob_id id;
-	uint32_t uid;
+	struct disk_entry entry;
+	bool is_resident;
+	bool awaits_fetch; /* else it is only reported */
 };
 
 #define LOST_PIN_OF(at) WEFT_CONTAINER_OF(at, struct lost_pin, link)
+
+static bool matches(const struct lost_pin *pin, const struct weft_blob_id *id, uint32_t uid)
+{
+	return (!id || cache_id_equal(&pin->entry.id, id)) && (uid == CACHE_ANY_UID || pin->entry.uid == uid);
+}
 
 void weft__lost_pins_publish(const struct cache_disk *disk)
 {
@@ -30,22 +36,29 @@ void weft__lost_pins_publish(const struct cache_disk *disk)
 		snprintf(others, sizeof others, " and %zu more in the log", disk->lost_pin_count - 1);
 	weft_problem_raise(
 		WEFT_PROBLEM_WARNING, DISK_PROBLEM, SUBJECT, WEFT_NEVER,
-		"were lost to missing or damaged files: blob %s%s; on this host, run `weft cache get` and `weft cache pin`, or give up with `weft cache rm`",
-		weft_blob_id_format(&LOST_PIN_OF(disk->lost_pins.next)->id, id), others);
+		"were lost to missing or damaged files: blob %s%s; on this host, run `weft cache put --pin`, or give up with `weft cache rm`",
+		weft_blob_id_format(&LOST_PIN_OF(disk->lost_pins.next)->entry.id, id), others);
 }
 
-void weft__lost_pins_add(struct cache_disk *disk, const struct weft_blob_id *id, uint32_t uid)
+void weft__lost_pins_add(struct cache_disk *disk, const struct disk_entry *entry)
 {
-	struct lost_pin *pin = malloc(sizeof *pin);
+	struct lost_pin *pin = disk->lost_pin_count ? LOST_PIN_OF(disk->lost_pins.prev) : NULL;
+	bool awaits_fetch = disk->is_member && !disk->is_index_stale;
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
 
-	weft_log(
-		WEFT_LOG_WARN, "cache",
-		"lost the pin of user %u on blob %s: a file is missing or damaged; run `weft cache get` and `weft cache pin`",
-		uid, weft_blob_id_format(id, text));
+	if (disk_entry_is_resident(entry)) { /* which follows the pin's line */
+		if (pin && matches(pin, &entry->id, entry->uid))
+			pin->is_resident = true;
+		return;
+	}
+	weft_log(WEFT_LOG_WARN, "cache", "lost the pin of user %u on blob %s: a file is missing or damaged; %s",
+		 entry->uid, weft_blob_id_format(&entry->id, text),
+		 awaits_fetch ? "fetching it from another host" : "put it again");
+	pin = malloc(sizeof *pin);
 	if (!pin)
 		return;
-	*pin = (struct lost_pin){.id = *id, .uid = uid};
+	*pin = (struct lost_pin){.entry = *entry, .awaits_fetch = awaits_fetch};
+	pin->entry.is_kept = false;
 	weft_list_push_back(&disk->lost_pins, &pin->link);
 	disk->lost_pin_count++;
 	if (!disk->load)
@@ -61,14 +74,100 @@ bool weft__lost_pins_remove(struct cache_disk *disk, const struct weft_blob_id *
 	WEFT_LIST_FOR_EACH(at, &disk->lost_pins) {
 		struct lost_pin *pin = LOST_PIN_OF(at);
 
-		if ((id && !cache_id_equal(&pin->id, id)) || (uid != CACHE_ANY_UID && pin->uid != uid))
+		if (!matches(pin, id, uid))
 			continue;
+		if (pin->awaits_fetch)
+			disk->withdrawn_at = ++disk->change_count;
 		weft_list_remove(&pin->link);
 		free(pin);
 		disk->lost_pin_count--;
 		has_removed = true;
 	}
-	if (has_removed)
-		weft__lost_pins_publish(disk);
-	return has_removed;
+	if (!has_removed)
+		return false;
+	weft__lost_pins_publish(disk);
+	weft__disk_schedule(disk);
+	return true;
+}
+
+size_t weft__lost_pins_list(const struct cache_disk *disk, struct disk_entry *entries)
+{
+	size_t count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &disk->lost_pins) {
+		if (!LOST_PIN_OF(at)->awaits_fetch)
+			continue;
+		entries[count++] = LOST_PIN_OF(at)->entry;
+		if (LOST_PIN_OF(at)->is_resident) {
+			entries[count] = LOST_PIN_OF(at)->entry;
+			entries[count++].is_part = true; /* see disk_entry_is_resident */
+		}
+	}
+	return count;
+}
+
+/* ---- restoring ---- */
+
+static struct lost_pin *find_awaited(const struct weft_cache_holder *holder, const struct weft_blob_id *id,
+				     uint32_t uid)
+{
+	if (holder->disk)
+		WEFT_LIST_FOR_EACH(at, &holder->disk->lost_pins)
+			if (LOST_PIN_OF(at)->awaits_fetch && matches(LOST_PIN_OF(at), id, uid))
+				return LOST_PIN_OF(at);
+	return NULL;
+}
+
+bool weft__holder_has_lost_pin(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	return find_awaited(holder, id, uid);
+}
+
+bool weft__holder_next_lost_pin(struct weft_cache_holder *holder, struct weft_blob_id *id, uint32_t *uid)
+{
+	struct lost_pin *pin = find_awaited(holder, NULL, CACHE_ANY_UID);
+
+	if (!pin || (holder->needs_removals && !holder->knows_removals)) /* it may have been removed */
+		return false;
+	weft_list_remove(&pin->link);
+	weft_list_push_back(&holder->disk->lost_pins, &pin->link);
+	*id = pin->entry.id;
+	*uid = pin->entry.uid;
+	return true;
+}
+
+/* Otherwise the pin would leave the index until its files are written. */
+static int keep_listed(struct cache_blob *blob, void *user)
+{
+	(void)user;
+	if (blob->disk_state != BLOB_WRITTEN && blob->integrity == BLOB_INTACT)
+		weft__blob_set_integrity(blob, BLOB_REPAIRED);
+	return 0;
+}
+
+int weft__holder_restore_lost_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid)
+{
+	const struct lost_pin *pin = find_awaited(holder, id, uid);
+	struct cache_blob *blob = weft__blob_find_intact(holder, id, uid);
+	struct cache_user *user = weft__holder_user(holder, uid);
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	bool is_resident;
+	int rc;
+
+	WEFT_ASSERT(pin);
+	if (!blob || !user)
+		return blob ? weft__holder_no_memory() : -WEFT_ENOENT;
+	is_resident = pin->is_resident;
+	rc = weft__blob_own(blob, (struct cache_owner){.user = user,
+						       .pinned = true,
+						       .shared = pin->entry.is_shared,
+						       .put_ns = pin->entry.put_ns});
+	if (rc < 0)
+		return rc;
+	(void)weft__lost_pins_remove(holder->disk, id, uid);
+	weft__blob_visit(blob, keep_listed, NULL);
+	if (is_resident && weft__resident_set(blob, weft__blob_owner(blob, uid), true) < 0)
+		weft_log(WEFT_LOG_WARN, "cache", "a blob is now pinned only on disk: %s", weft_last_error());
+	weft_log(WEFT_LOG_INFO, "cache", "restored the pin of user %u on blob %s", uid, weft_blob_id_format(id, text));
+	return 0;
 }

@@ -42,7 +42,7 @@ struct cache_partial {
 	unsigned int refs;                           /* the caller's, and one for each job */
 	int near_node;
 	bool closed, is_allocating;
-	bool is_repair; /* of a damaged blob */
+	bool is_repair; /* of a damaged blob, or a lost pin's */
 };
 
 static void unref(struct cache_partial *partial)
@@ -70,9 +70,9 @@ static int add_blob(struct cache_partial *partial)
 				    .is_part = partial->ref.access.is_part};
 	struct cache_blob *blob = weft__blob_find(partial->holder, &partial->ref.id);
 
-	if (partial->is_repair && !blob)
+	if (partial->is_repair && !blob && !weft__holder_has_lost_pin(partial->holder, &partial->ref.id, CACHE_ANY_UID))
 		return weft_set_error(WEFT_ENOENT, "the blob was removed while it was being repaired");
-	if (partial->is_repair && weft__blob_owner(blob, owner.user->uid))
+	if (partial->is_repair && blob && weft__blob_owner(blob, owner.user->uid))
 		owner = (struct cache_owner){.user = file->user, .is_part = true};
 	return weft__blob_add(file, 0, file->size_bytes, &partial->ref.id, owner, &blob)
 		       ?: weft__ref_open(blob, &partial->complete);
@@ -221,7 +221,8 @@ int weft__partial_open(struct weft_cache_holder *holder, const struct weft_blob_
 	*partial = (struct cache_partial){.task = {.run = allocate, .started_at = ++holder->clock},
 					  .holder = holder,
 					  .ref = {*id, size_bytes, NULL, copy, access, NULL, false},
-					  .is_repair = weft__holder_is_damaged(holder, id),
+					  .is_repair = weft__holder_is_damaged(holder, id) ||
+						       weft__holder_has_lost_pin(holder, id, CACHE_ANY_UID),
 					  .digests = copy,
 					  .ops = ops,
 					  .user = user,

@@ -300,5 +300,6 @@ int weft_cache_cluster_set_removals(struct weft_cache_cluster *cluster, const st
 		return 0;
 	weft__records_schedule_check(cluster);
 	weft__holder_removals_known(cluster->holder);
+	weft__transfer_wake(cluster); /* lost pins wait for that */
 	return 0;
 }

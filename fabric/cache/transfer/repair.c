@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Fetches the pinned blobs whose files are damaged from other hosts, one at a time.
+ * Fetches the pinned blobs whose files are damaged or missing from other hosts, one at a time.
  */
 #include "transfer/retrieval.h"
 
@@ -13,12 +13,21 @@ struct cache_repair {
 	struct weft_timer timer; /* set from the end of the retrieval until the next may start */
 };
 
+/* Only a lost pin needs its parts: each part of a directory that is still pinned is repaired on its own. */
+static bool is_needed(const struct cache_retrieval *retrieval)
+{
+	struct weft_cache_holder *holder = retrieval->cluster->holder;
+
+	return retrieval->with_parts ? weft__holder_has_lost_pin(holder, &retrieval->id, retrieval->uid)
+				     : weft__holder_is_damaged(holder, &retrieval->id);
+}
+
 static void on_timer(struct weft_timer *timer, void *user)
 {
 	struct weft_cache_cluster *cluster = user;
 
 	(void)timer;
-	if (!weft__holder_is_damaged(cluster->holder, &cluster->repair->retrieval.id))
+	if (!is_needed(&cluster->repair->retrieval))
 		weft__pins_wake(cluster);
 	free(cluster->repair);
 	cluster->repair = NULL;
@@ -28,13 +37,26 @@ static void on_timer(struct weft_timer *timer, void *user)
 static void update(struct cache_retrieval *retrieval, int status)
 {
 	struct weft_cache_cluster *cluster = retrieval->cluster;
-	bool is_damaged = weft__holder_is_damaged(cluster->holder, &retrieval->id);
 
-	if (status == -WEFT_EAGAIN && is_damaged)
+	if (status == -WEFT_EAGAIN && is_needed(retrieval))
 		return;
+	if (status == 0 && retrieval->with_parts && is_needed(retrieval))
+		(void)weft__holder_restore_lost_pin(cluster->holder, &retrieval->id, retrieval->uid);
 	weft__retrieval_close(retrieval);
 	weft_timer_set(cluster->worker, &cluster->repair->timer,
-		       weft_worker_now(cluster->worker) + (is_damaged ? RETRY_NS : 0));
+		       weft_worker_now(cluster->worker) + (is_needed(retrieval) ? RETRY_NS : 0));
+}
+
+/* Damaged blobs and lost pins take turns, because some of either may be on no host. */
+static bool choose(struct weft_cache_cluster *cluster, struct weft_blob_id *id, uint32_t *uid)
+{
+	for (int attempt = 0; attempt < 2; attempt++) {
+		cluster->repairs_lost_pin = !cluster->repairs_lost_pin;
+		if ((cluster->repairs_lost_pin ? weft__holder_next_lost_pin
+					       : weft__holder_next_damaged)(cluster->holder, id, uid))
+			return true;
+	}
+	return false;
 }
 
 void weft__repair_step(struct weft_cache_cluster *cluster)
@@ -42,13 +64,15 @@ void weft__repair_step(struct weft_cache_cluster *cluster)
 	struct weft_blob_id id;
 	uint32_t uid;
 
-	if (cluster->repair || !cluster->holder || cluster->is_draining ||
-	    !weft__holder_next_damaged(cluster->holder, &id, &uid))
+	if (cluster->repair || !cluster->holder || cluster->is_draining || !choose(cluster, &id, &uid))
 		return;
 	cluster->repair = malloc(sizeof *cluster->repair);
 	if (!cluster->repair)
 		return;
-	cluster->repair->retrieval = (struct cache_retrieval){.id = id, .uid = uid, .update = update};
+	cluster->repair->retrieval = (struct cache_retrieval){.id = id,
+							      .uid = uid,
+							      .with_parts = cluster->repairs_lost_pin,
+							      .update = update};
 	weft_timer_init(&cluster->repair->timer, on_timer, cluster);
 	weft__retrieval_open(cluster, &cluster->repair->retrieval);
 }

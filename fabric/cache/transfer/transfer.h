@@ -59,6 +59,7 @@ struct weft_cache_cluster {
 	unsigned int query_count;
 
 	bool knows_pins;
+	bool repairs_lost_pin;          /* the current or last repair */
 	bool has_unreachable_blobs;     /* on disk, while there is no holder */
 	bool is_loading;                /* the holder was, at the last step */
 	struct removal_record *records; /* NULL until they are known */
