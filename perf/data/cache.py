@@ -10,7 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from groups import FIRST_PORT, MIB, SWITCH, Group, address_of, expect
+from groups import FIRST_PORT, MIB, SWITCH, Group, Process, address_of, expect
 from runner import WEFT, Run
 
 LINK_MBIT = 200
@@ -174,33 +174,75 @@ def measure_version(run: Run, group: Group) -> None:
             {WEFT: received / MIB, "the whole blob": len(data) / MIB}, is_baseline=True, at_most=0.03)
 
 
-def measure_disk(run: Run, group: Group) -> None:
-    """The files are in the page cache, also for the baseline."""
-    count, size_mib = (3, 4) if run.is_smoke else (40, 256)
-    disk = group.directory / "cache"
+def write_distinct(path: Path, size_mib: int) -> Path:
+    """The rest is a hole, so that the source takes no disk space. The cache stores every byte."""
+    with path.open("wb") as file:
+        file.write(os.urandom(64))
+        file.truncate(size_mib * MIB)
+    return path
 
-    def restart_seconds(blob: str) -> float:
-        for process in group.processes:
-            process.kill()
+
+def drop_page_cache(path: Path) -> None:
+    with path.open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def measure_loading(run: Run, group: Group, disk: Path, blobs: list[str]) -> None:
+    for blob in blobs:
+        if group.weft(0, "cache", "stat", blob)["in_memory"]:
+            raise RuntimeError("a blob that should be loaded is still in memory")
+        drop_page_cache(disk / f"{blob}.blob")
+        hashing = seconds(group, 0, "openssl", "sha256", disk / f"{blob}.blob")
+        drop_page_cache(disk / f"{blob}.blob")
+        loading = seconds(group, 0, "weft", "cache", "run", "--no-copy", blob, "--", "true")
+        run.add("cache", "loading a blob from disk", "s", {WEFT: loading, "reading and hashing": hashing},
+                is_baseline=True, at_most=1.2)
+
+
+def measure_one_file(run: Run, group: Group, tree: str, file_mib: int, file_count: int) -> None:
+    expect([group.start_member(1, founders=1)], "weftd is serving")
+    group.await_members([0, 1])
+    before = group.received_bytes(1)
+    group.run("weft", "cache", "get", tree, "--file=1", "-o", group.directory / "one", host=1)
+    received, listing = group.received_bytes(1) - before, group.weft(1, "cache", "stat", tree)["size_bytes"]
+    run.add("cache", f"traffic for one file of {file_count:,}", "MiB",
+            {WEFT: received / MIB, "the file and the listing": file_mib + listing / MIB}, is_baseline=True, at_most=1.3)
+
+
+def measure_disk(run: Run, group: Group) -> None:
+    """A directory and some blobs make 10 GiB of pins."""
+    file_count, file_mib, blob_count, blob_mib, samples = (3, 1, 3, 4, 1) if run.is_smoke else (1000, 8, 9, 256, 5)
+    full, empty, source = (group.directory / name for name in ("full", "empty", "source"))
+    total_mib = file_count * file_mib + blob_count * blob_mib
+    members: list[Process] = []
+
+    def restart_seconds(disk: Path, blob: str) -> float:
+        for member in members:
+            member.kill()
         start = time.monotonic()
-        group.start_cluster(1, "--cache-dir", disk, "--cache-budget", f"{size_mib + 2}MiB")
+        members.extend(group.start_cluster(1, "--cache-dir", disk, "--cache-budget", f"{2 * blob_mib}MiB"))
         if blob:
             group.run("weft", "cache", "get", blob, host=0)
         return time.monotonic() - start
 
-    def pin(command: str) -> str:
-        return group.run("sh", "-c", f"{command} | weft cache put --pin --wait", host=0).strip()
+    def pin(*arguments: object) -> str:
+        return group.run("weft", "cache", "put", "--pin", "--wait", "--expand", *arguments, host=0, stdin="a").strip()
 
-    restart_seconds("")
-    small = pin("echo small")
-    empty = restart_seconds(small)
-    blobs = [pin(f"yes {number} | head -c {size_mib}M") for number in range(count)]
-    hashing = [seconds(group, 0, "openssl", "sha256", disk / f"{blobs[0]}.blob") for _ in range(2)]
-    loading = seconds(group, 0, "weft", "cache", "run", "--no-copy", blobs[0], "--", "true")
-    run.add("cache", "loading a blob from disk", "s", {WEFT: loading, "reading and hashing": hashing[1]},
-            is_baseline=True, at_most=1.2)
-    run.add("cache", f"first get after a restart with {count * size_mib} MiB of pins", "s",
-            {WEFT: restart_seconds(small), "with one small pin": empty}, is_baseline=True, at_most=1)
+    group.add_hosts(2)
+    for disk in empty, full:
+        restart_seconds(disk, "")
+        small = pin()
+    blobs = [pin(write_distinct(group.directory / "blob", blob_mib)) for _ in range(blob_count)]
+    measure_loading(run, group, full, blobs[:samples])
+    source.mkdir()
+    for number in range(file_count):
+        write_distinct(source / str(number), file_mib)
+    tree = pin(source)
+    for _ in range(samples):
+        run.add("cache", f"first get after a restart with {total_mib:,} MiB of pins", "s",
+                {"with one small pin": restart_seconds(empty, small), WEFT: restart_seconds(full, small)},
+                is_baseline=True, at_most=1)
+    measure_one_file(run, group, tree, file_mib, file_count)
 
 
 PARTS = {"broadcast": measure_broadcast, "links": measure_links, "tree": measure_tree, "run": measure_run,
