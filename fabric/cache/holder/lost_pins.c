@@ -13,7 +13,7 @@
 struct lost_pin {
 	struct weft_list link;
 	struct disk_entry entry;
-	bool is_resident;
+	bool is_resident, was_tried;
 	bool awaits_fetch; /* else it is only reported */
 };
 
@@ -123,12 +123,27 @@ bool weft__holder_has_lost_pin(const struct weft_cache_holder *holder, const str
 	return find_awaited(holder, id, uid);
 }
 
+static struct lost_pin *find_next(const struct weft_cache_holder *holder)
+{
+	if (holder->needs_removals && !holder->knows_removals) /* the blob may have been removed */
+		return NULL;
+	return find_awaited(holder, NULL, CACHE_ANY_UID);
+}
+
+bool weft__holder_has_untried_lost_pin(const struct weft_cache_holder *holder)
+{
+	const struct lost_pin *pin = find_next(holder);
+
+	return pin && !pin->was_tried;
+}
+
 bool weft__holder_next_lost_pin(struct weft_cache_holder *holder, struct weft_blob_id *id, uint32_t *uid)
 {
-	struct lost_pin *pin = find_awaited(holder, NULL, CACHE_ANY_UID);
+	struct lost_pin *pin = find_next(holder);
 
-	if (!pin || (holder->needs_removals && !holder->knows_removals)) /* it may have been removed */
+	if (!pin)
 		return false;
+	pin->was_tried = true;
 	weft_list_remove(&pin->link);
 	weft_list_push_back(&holder->disk->lost_pins, &pin->link);
 	*id = pin->entry.id;

@@ -115,6 +115,8 @@ bool weft__holder_next_damaged(struct weft_cache_holder *holder, struct weft_blo
 bool weft__holder_is_damaged(struct weft_cache_holder *holder, const struct weft_blob_id *id);
 /* Gives the plain pins that wait for their whole blob in turn. False if there is none. */
 bool weft__holder_next_lost_pin(struct weft_cache_holder *holder, struct weft_blob_id *id, uint32_t *uid);
+/* Whether the next one has not had a turn yet. */
+bool weft__holder_has_untried_lost_pin(const struct weft_cache_holder *holder);
 bool weft__holder_has_lost_pin(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 /* For such a pin, once its blob is here. -WEFT_ENOENT, -WEFT_EQUOTA, -WEFT_ENOMEM. */
 int weft__holder_restore_lost_pin(struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);

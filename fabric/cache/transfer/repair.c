@@ -37,14 +37,16 @@ static void on_timer(struct weft_timer *timer, void *user)
 static void update(struct cache_retrieval *retrieval, int status)
 {
 	struct weft_cache_cluster *cluster = retrieval->cluster;
+	bool pauses;
 
 	if (status == -WEFT_EAGAIN && is_needed(retrieval))
 		return;
 	if (status == 0 && retrieval->with_parts && is_needed(retrieval))
 		(void)weft__holder_restore_lost_pin(cluster->holder, &retrieval->id, retrieval->uid);
+	pauses = is_needed(retrieval) && !weft__holder_has_untried_lost_pin(cluster->holder);
 	weft__retrieval_close(retrieval);
 	weft_timer_set(cluster->worker, &cluster->repair->timer,
-		       weft_worker_now(cluster->worker) + (is_needed(retrieval) ? RETRY_NS : 0));
+		       weft_worker_now(cluster->worker) + (pauses ? RETRY_NS : 0));
 }
 
 /* Damaged blobs and lost pins take turns, because some of either may be on no host. */
