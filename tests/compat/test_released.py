@@ -16,6 +16,7 @@ import pytest
 
 from access_helpers import NOBODY, USER
 from builds import CACHE, RELEASES, build, install, lib_dir, released_source, releases_from, run
+from cache_helpers import cache
 from cache_users import Users
 from cluster import all_alive, await_states, states, status, succeed
 from cluster_files import record_command
@@ -817,3 +818,42 @@ def test_removals_of_replicated_data_cross_versions(versions, cluster):
 @pytest.mark.parametrize("commit", RELEASES[-1:], indirect=True)
 def test_a_rollback_loses_no_pin_and_undoes_no_removal(old_prefix, cluster, program):
     Users(cluster, program("record_syncs", "-shared", "-fPIC"), (old_prefix / "bin/weftd",)).run(2)
+
+
+@ONLY_0_3
+def test_a_rollback_that_names_the_default_cache_dir_undoes_no_removal(old_prefix, cluster, scratch):
+    first, second = hosts = cluster.create(2, "--grace", "10m", voters=1, security="enrolled")
+    old_weftd = (old_prefix / "bin/weftd",)
+
+    def restart_all(weftd):
+        for host in hosts:
+            cluster.kill(host)
+        for host in hosts:
+            cluster.start(host, weftd=weftd)
+        cluster.await_ready()
+
+    def put(option):
+        (scratch / "tree").mkdir(exist_ok=True)
+        (scratch / "tree/data").write_bytes(os.urandom(100))
+        return cache(second, "put", scratch / "tree", "--wait", option).stdout.strip()
+
+    for host in hosts:  # the old version forms the cluster, so that it can return
+        command = ("join", cluster.token, "--timeout", "50s") if cluster.token else ("init",)
+        formed = host.run(old_prefix / "bin/weft", *command, "--dir", host.name, "--json")
+        cluster.token = json.loads(formed.stdout)["token"]
+        cluster.start(host, weftd=old_weftd)
+        host.await_cluster()
+    restart_all(("weftd",))
+    plain, plain_removed, wide, wide_removed = (put(option) for option in ("--pin", "--copies=2") for _ in range(2))
+    for host in hosts:
+        settings = scratch / host.name / "weftd.yaml"
+        directory = settings.parent / re.search(r'^data_dir: "?([^"\n]+)', settings.read_text(), re.M)[1] / "cache"
+        assert (directory / "weft-cache.index").exists()
+        settings.write_text(f"{settings.read_text()}cache_dir: {directory}\n")
+    restart_all(old_weftd)
+    cache(first, "pin", wide_removed, "--copies=0")
+    eventually(lambda: not cache(first, "rm", plain_removed, wide_removed, "--everywhere", check=False).returncode)
+    restart_all(("weftd",))
+    for blob, expected in (plain, 0), (wide, 0), (plain_removed, 3), (wide_removed, 3):
+        for host in hosts:
+            assert cache(host, "get", blob, "--file=data", text=False, check=False).returncode == expected
