@@ -92,6 +92,21 @@ def test_the_disk_evicts_only_unpinned_blobs_and_keeps_the_reserve(host: Host, s
     assert holder.stop() == 0
 
 
+@pytest.mark.parametrize("is_read_only", [True, False])
+def test_a_put_that_fits_in_memory_needs_no_disk(host: Host, scratch: Path, is_read_only: bool) -> None:
+    (scratch / "disk").mkdir()
+    host.run("mount", "-t", "tmpfs", "-o", "size=64m", "small", scratch / "disk")
+    holder = serve(host, "--budget=16MiB", "--dir-budget=12MiB")
+    put(host, random_file(scratch, 100), "--pin", "--wait")
+    if is_read_only:
+        host.run("mount", "-o", "remount,ro", scratch / "disk")
+    put(host, random_file(scratch, 10 * MIB))
+    from_file = put(host, random_file(scratch, 10 * MIB + 1))
+    assert state(host, from_file) == {"in_memory"}
+    from_pipe = cache(host, "put", input="x" * 13 * MIB).stdout.strip()
+    assert state(host, from_pipe) == {"in_memory"} and holder.stop() == 0
+
+
 @pytest.mark.ci
 def test_another_user_maps_the_file_within_its_share_and_cannot_change_it(host: Host, scratch: Path) -> None:
     nobody, path = unprivileged_weft(scratch), random_file(scratch, 9 * MIB)
@@ -176,18 +191,19 @@ def lost_pins(host: Host) -> str:
     return "".join(line for line in host.run("weft", "status").stdout.splitlines() if "cache directory pins" in line)
 
 
-def test_lost_pins_are_reported_until_they_are_pinned_again_or_removed(cluster: Cluster, scratch: Path) -> None:
+def test_lost_pins_are_fetched_and_reported_until_then(cluster: Cluster, scratch: Path) -> None:
     first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ["--cache-dir", scratch / "disk"]})
     trees = [make_tree(scratch, 1, MIB).rename(scratch / name) for name in ("listing", "header")]
     sources = [random_file(scratch, MIB), *trees]
-    for source in sources:
+    late, unwanted, unpinned, removed = others = [random_file(scratch, size) for size in (100, 200, 300, 400)]
+    for source in *sources, removed:
         put(first, source)
     missing, listing, header = blobs = [put(second, source, "--pin", "--wait") for source in sources]
-    unwanted, removed = (put(second, random_file(scratch, size), "--pin", "--wait") for size in (100, 200))
+    late, unwanted, unpinned, removed = (put(second, source, "--pin", "--wait") for source in others)
     cache(second, "pin", "--memory", "--wait", missing)
     cache(second, "rm", removed)
     cluster.kill(second)
-    for blob in missing, unwanted:
+    for blob in missing, late, unwanted, unpinned:
         (scratch / f"disk/{blob}.blob").unlink()
     for blob, offset in (listing, -1), (header, 0):
         data = bytearray((scratch / f"disk/{blob}.blob").read_bytes())
@@ -195,20 +211,64 @@ def test_lost_pins_are_reported_until_they_are_pinned_again_or_removed(cluster: 
         (scratch / f"disk/{blob}.blob").write_bytes(data)
     member = cluster.start(second)
     second.await_cluster()
-    eventually(lambda: "and 3 more" in lost_pins(first))
-    assert not any("pinned" in state(second, blob) for blob in [*blobs, unwanted])
-    for blob in blobs:
-        cache(second, "get", blob, "-o", scratch / blob)
-        cache(second, "pin", "--wait", blob)
-    assert re.search(f"h2: .* blob {unwanted}; .*`weft cache pin`.*`weft cache rm`$", lost_pins(first))
+    eventually(lambda: "more in the log" in lost_pins(first))
     cache(second, "rm", unwanted)
-    assert not lost_pins(first)
+    cache(second, "pin", "--undo", unpinned)
+    eventually(lambda: re.search(f"h2: .* blob {late}; .*`weft cache put --pin`.*`weft cache rm`$", lost_pins(first))
+               and all("pinned" in state(second, blob) for blob in blobs))
     cluster.kill(second)
-    assert sorted(re.findall(r"lost the pin of user \d+ on blob (\w+)", member.stderr)) == sorted([*blobs, unwanted])
+    assert sorted(re.findall(r"lost the pin of user \d+ on blob (\w+)", member.stderr)) == sorted(
+        [*blobs, late, unwanted, unpinned])
+    for source in others:
+        put(first, source)
     cluster.start(second)
     second.await_cluster()
-    eventually(lambda: all("pinned" in state(second, blob) for blob in blobs))
-    assert not lost_pins(first)
+    eventually(lambda: all("pinned" in state(second, blob) for blob in [*blobs, late]) and not lost_pins(first))
+    assert not any(state(second, blob) for blob in (unwanted, unpinned, removed))
+    assert "pinned_in_memory" in state(second, missing)
+    for blob, tree in zip((listing, header), trees):
+        cache(second, "pin", "--wait", blob)
+        assert_gets(second, blob, tree / "0", "--file=0", "--local")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_older_version", [False, True])
+def test_a_removal_that_cannot_write_the_index_is_not_taken_for_a_loss(cluster: Cluster, scratch: Path,
+                                                                       is_older_version: bool) -> None:
+    first, second = cluster.up(2, *PATIENT, voters=1, host_options={"h2": ["--cache-dir", scratch / "disk"]})
+    blob, _ = (put(host, random_file(scratch, 0), "--pin", "--wait") for host in (first, second))
+    index = scratch / "disk/weft-cache.index"
+    eventually(lambda: "@" not in index.read_text())
+    (scratch / "disk/weft-cache.index.new").mkdir()
+    cache(second, "rm", blob)
+    cluster.kill(second)
+    assert blob in index.read_text()
+    if is_older_version:
+        index.chmod(0o600)
+    (scratch / "disk/weft-cache.index.new").rmdir()
+    cluster.start(second)
+    eventually(lambda: blob not in index.read_text())
+    assert not state(second, blob)
+
+
+@pytest.mark.full
+def test_a_removal_that_cannot_mark_the_index_frees_the_space_and_fails(cluster: Cluster, scratch: Path) -> None:
+    host, = cluster.up(1, *PATIENT, "--cache-dir", scratch / "disk", voters=1)
+    saved, lost = (put(host, random_file(scratch, size), "--pin", "--wait") for size in (100, 200))
+    index = scratch / "disk/weft-cache.index"
+    eventually(lambda: "@" not in index.read_text())
+    cluster.kill(host)
+    (scratch / f"disk/{lost}.blob").unlink()
+    host.run("mount", "--bind", "-o", "ro", index, index)
+    cluster.start(host)
+    host.await_cluster()
+    eventually(lambda: lost in lost_pins(host))
+    for blob in lost, saved:
+        assert "a restart would undo this" in cache(host, "rm", blob, check=False).stderr
+    assert not (scratch / f"disk/{saved}.blob").exists()
+    cache(host, "rm", put(host, random_file(scratch, 300)))  # which the index does not list
+    host.run("umount", index)
+    eventually(lambda: lost not in index.read_text() and saved not in index.read_text())
 
 
 def test_one_file_of_a_directory_is_fetched_alone(cluster: Cluster, scratch: Path) -> None:
@@ -228,7 +288,7 @@ def peak_bytes(host: Host) -> int:
     return int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{host.member.pid}/status").read_text())[1]) << 10
 
 
-@pytest.mark.parametrize("count, budget", [(3, 4 * MIB), pytest.param(5, 16 * MIB, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count, budget", [(3, 4 * MIB), pytest.param(5, 24 * MIB, marks=pytest.mark.full)])
 def test_ten_times_the_memory_is_put_broadcast_and_read(cluster: Cluster, scratch: Path, count: int,
                                                         budget: int) -> None:
     origin, *others = hosts = cluster.up(count, *PATIENT, "--cache-budget", budget, voters=1)
@@ -239,7 +299,7 @@ def test_ten_times_the_memory_is_put_broadcast_and_read(cluster: Cluster, scratc
         cache(origin, "broadcast", blob, "--pin")
         growth = [peak_bytes(host) - earlier for host, earlier in zip(hosts, before)]
         print("growth of weftd's peak memory in MiB:", [size // MIB for size in growth])
-    assert count < 5 or max(growth) < 5 * budget  # with a smaller budget, the network's buffers dominate
+    assert count < 5 or max(growth) <= budget  # a budget below 24 MiB cannot hold all buffers
     for host in others:
         cache(host, "run", "--local", "--no-copy", file, "--", "cmp", "{}", path)
         cache(host, "run", "--local", directory, "--", "diff", "-r", "{}", tree)
