@@ -85,6 +85,7 @@ NIF(open_channel)
 		return nif_status(env, rc);
 	handle = nif_handle_new(node, NIF_CHANNEL);
 	handle->takes_requests = requests;
+	handle->is_dist = strcmp(name, DIST_CHANNEL) == 0;
 	handle->bulk = priority == WEFT_PRIORITY_BULK;
 	handle->large = opts.max_message_bytes > NIF_LARGE_BYTES;
 	result = nif_handle_result(env, handle, weft_channel_open(node->node, name, &opts, &handle->channel));
@@ -106,11 +107,15 @@ void nif_report_closed(struct nif_handle *handle, int cause)
 static void on_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
 {
 	struct nif_handle *handle = user;
+	ErlNifEnv *env = handle->node->env;
 
 	(void)sender;
 	handle->blocked = false;
 	if (event == WEFT_SENDER_LOST || event == WEFT_SENDER_FAILED)
 		nif_report_closed(handle, cause);
+	if (handle->has_writer && env)
+		nif_add_event(handle->node, enif_make_tuple2(env, ATOM(writable), enif_make_pid(env, &handle->writer)));
+	handle->has_writer = false;
 }
 
 /* open_sender(Channel, Peer, WaitForPeer) */
@@ -131,6 +136,7 @@ NIF(open_sender)
 	handle = nif_handle_new(channel->node, NIF_SENDER);
 	handle->channel = channel->channel;
 	handle->bulk = channel->bulk;
+	handle->is_dist = channel->is_dist;
 	weft_sender_opts_init(&opts, sizeof opts);
 	opts.on_event = on_event;
 	opts.user = handle;
@@ -193,11 +199,15 @@ static int send_pieces(ErlNifEnv *env, struct nif_handle *handle, ERL_NIF_TERM p
 	return rc;
 }
 
-/* send(SenderOrPublisher, Tag, [binary()]) -> ok | again | more | {error, _} */
+/*
+ * send(SenderOrPublisher, Tag, [binary()]) -> ok | again | more | blocked | {error, _}. Only distribution gets `blocked`, and then
+ * a `writable` event.
+ */
 NIF(send)
 {
 	size_t len = gather(env, argv[2], NULL);
 	struct nif_handle *handle;
+	bool is_blocked = false;
 	ErlNifUInt64 tag;
 	int rc;
 
@@ -209,8 +219,13 @@ NIF(send)
 	rc = nif_enter(handle->node);
 	if (rc == 0) {
 		rc = send_pieces(env, handle, argv[2], len, tag);
-		nif_leave(env, handle->node);
+		is_blocked = rc == -WEFT_EAGAIN && handle->blocked && handle->is_dist && tag;
+		if (is_blocked)
+			handle->has_writer = enif_self(env, &handle->writer);
+		nif_leave_handle(env, handle);
 	}
+	if (is_blocked)
+		return ATOM(blocked);
 	if (rc == NIF_MORE)
 		return ATOM(more);
 	if (rc == 0)

@@ -96,6 +96,9 @@ struct nif_handle {
 	bool blocked; /* a send met back-pressure, and no event has come since */
 	bool large;   /* its next message may exceed NIF_LARGE_BYTES */
 	bool peer_exited;
+	bool is_dist;     /* the channel of distribution, or a sender on it */
+	bool has_writer;  /* which gets a `writable` event when the sender is no longer blocked */
+	ErlNifPid writer; /* of a distribution connection's handshake or close */
 };
 
 #define NIF_ATOMS(X) \
@@ -105,6 +108,8 @@ struct nif_handle {
 	X(request)   \
 	X(reply)     \
 	X(delegate)  \
+	X(blocked)   \
+	X(writable)  \
 	X(more) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed) X(resume) X(yield) X(sleep)
 #define NIF_ATOM_FIELD(name) ERL_NIF_TERM is_##name;
 extern struct nif_atoms {
@@ -138,6 +143,8 @@ bool nif_take_worker(struct nif_node *node);
 int nif_enter(struct nif_node *node);
 /* Ends that, and wakes the server if it sleeps: the worker may have work now. */
 void nif_leave(ErlNifEnv *env, struct nif_node *node);
+/* The same after a call on a handle. For one of distribution, the server polls without spinning afterwards. */
+void nif_leave_handle(ErlNifEnv *env, struct nif_handle *handle);
 void nif_add_event(struct nif_node *node, ERL_NIF_TERM event);
 /* Counts a delivered message. Returns false, after adding a `passive` event, if it was the last. */
 bool nif_use_credit(struct nif_handle *handle);

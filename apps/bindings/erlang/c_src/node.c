@@ -51,7 +51,7 @@ int nif_enter(struct nif_node *node)
 	return weft_set_error_static(WEFT_ECLOSED, "the weft node has stopped");
 }
 
-void nif_leave(ErlNifEnv *env, struct nif_node *node)
+static void leave(ErlNifEnv *env, struct nif_node *node, ERL_NIF_TERM wake_up)
 {
 	bool was_armed = node->state != NIF_SERVER_POLLS;
 	ErlNifPid self;
@@ -60,7 +60,17 @@ void nif_leave(ErlNifEnv *env, struct nif_node *node)
 	pthread_mutex_unlock(&node->lock);
 	/* The server polls after its own calls anyway. Waking itself, it would spin for as long as a send waits. */
 	if (was_armed && enif_compare_pids(enif_self(env, &self), &node->server) != 0)
-		enif_send(env, &node->server, NULL, ATOM(poll));
+		enif_send(env, &node->server, NULL, wake_up);
+}
+
+void nif_leave(ErlNifEnv *env, struct nif_node *node)
+{
+	leave(env, node, ATOM(poll));
+}
+
+void nif_leave_handle(ErlNifEnv *env, struct nif_handle *handle)
+{
+	leave(env, handle->node, handle->is_dist ? ATOM(again) : ATOM(poll));
 }
 
 void nif_add_event(struct nif_node *node, ERL_NIF_TERM event)

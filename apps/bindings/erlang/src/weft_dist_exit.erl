@@ -83,7 +83,7 @@ watch(_, _, _) ->
 
 %% Until the node has answered at an address, a refusal there may come from a firewall or another host.
 first_contact(Host, [Family, Other], Port, Token, WaitMs) ->
-    case [Ip || {ok, Ip} <- [inet:getaddr(Host, Family)], await_close(Ip, Port, Token) =:= closed] of
+    case [Ip || {ok, Ip} <- [weft_port_mapper:resolve(Host, Family)], await_close(Ip, Port, Token) =:= closed] of
         [Ip] -> Ip;
         [] -> first_contact(Host, [Other, Family], Port, Token, back_off(WaitMs))
     end.

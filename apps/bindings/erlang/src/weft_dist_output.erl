@@ -8,6 +8,8 @@
 -include("weft_dist.hrl").
 
 -define(CONNECT_RETRY_MS, 100).
+-define(CONNECT_RETRY_MAX_MS, 1600).
+-define(BLOCKED_CHECK_MS, 1000). % no event tells a blocked writer that the node has stopped
 -define(SPAWN, [{priority, max}]).
 
 %% Returns a controller that is linked to the caller, and whether the peer's cluster spans hosts. The caller's setup timer
@@ -24,7 +26,7 @@ connect(Channel, Node) ->
     Caller = self(),
     Controller = spawn_opt(fun() ->
                                gen_server:cast(weft_node, {dist, {add, Key, self()}}),
-                               await_accept(open(Channel, Key), Key, Caller)
+                               await_accept(open(Channel, Key), Key, Caller, ?CONNECT_RETRY_MS)
                            end, [link | ?SPAWN]),
     receive
         {accepted, Controller, <<?SPANS_HOSTS, _/binary>>} ->
@@ -118,7 +120,7 @@ own_sender(Controller, Channel, {Peer, _} = Key) ->
 watch(Controller, Monitor, Sender, {_, Id} = Key) ->
     receive
         {'DOWN', Monitor, _, _, _} ->
-            weft_node:send(Sender, ?TAG(Id, ?CLOSE), [], weft_dist_config:tick_limit_ms());
+            write(Sender, ?TAG(Id, ?CLOSE), [], erlang:monotonic_time(millisecond) + weft_dist_config:tick_limit_ms());
         {weft_error, _, {Code, _}} ->
             Controller ! {lost, Code},
             gen_server:cast(weft_node, {dist, {close, Key}}),
@@ -128,7 +130,7 @@ watch(Controller, Monitor, Sender, {_, Id} = Key) ->
     end.
 
 %% After a restart, the peer's first answer may take its link to this node's previous incarnation, and be lost with it.
-await_accept(Sender, {_, Id} = Key, Caller) ->
+await_accept(Sender, {_, Id} = Key, Caller, WaitMs) ->
     write(Sender, ?TAG(Id, ?CONNECT), []),
     receive
         {accepted, Flags} ->
@@ -136,7 +138,7 @@ await_accept(Sender, {_, Id} = Key, Caller) ->
             handshake(Sender, Key);
         {lost, Code} -> Caller ! {lost, self(), Code};
         closed -> exit(connection_closed)
-    after ?CONNECT_RETRY_MS -> await_accept(Sender, Key, Caller)
+    after WaitMs -> await_accept(Sender, Key, Caller, min(2 * WaitMs, ?CONNECT_RETRY_MAX_MS))
     end.
 
 handshake(Sender, {_, Id} = Key) ->
@@ -174,6 +176,12 @@ connected(Port, Sender, Key, Node) ->
     end.
 
 %% A failure shows as a close, once what the peer sent has been read.
-write(Sender, Tag, Data) ->
-    _ = weft_node:send(Sender, Tag, Data, infinity),
-    ok.
+write(Sender, Tag, Data) -> write(Sender, Tag, erlang:iolist_to_iovec(Data), infinity).
+
+%% The caller waits by itself. weft_node would poll for as long as a send waits, which is all the time that a link takes to open.
+write(Sender, Tag, Pieces, DeadlineMs) ->
+    case erlang:monotonic_time(millisecond) < DeadlineMs andalso weft_nif:send(Sender, Tag, Pieces) of
+        blocked -> receive writable -> ok after ?BLOCKED_CHECK_MS -> ok end, write(Sender, Tag, Pieces, DeadlineMs);
+        again -> receive after 1 -> write(Sender, Tag, Pieces, DeadlineMs) end;
+        _ -> ok
+    end.

@@ -18,6 +18,7 @@
                | {request, reference(), Peer :: binary(), Call :: reference(), binary()}
                | {reply, reference(), result(binary())}
                | {passive | resume, reference()}
+               | {writable, pid()}
                | {closed, reference(), weft:reason()}.
 
 -define(NIF, erlang:nif_error(not_loaded)).
@@ -92,7 +93,7 @@ open_channel(_Node, _Name, _Priority, _MaxMessageBytes, _Credit, _Requests) -> ?
 -spec open_sender(reference(), binary(), 0 | 1) -> result(reference()).
 open_sender(_Channel, _Peer, _WaitForPeer) -> ?NIF.
 
--spec send(reference(), non_neg_integer(), [binary()]) -> ok | again | more | weft:error().
+-spec send(reference(), non_neg_integer(), [binary()]) -> ok | again | more | blocked | weft:error().
 send(_Handle, _Tag, _Pieces) -> ?NIF.
 
 -spec request(reference(), binary(), timeout()) -> result(reference()) | again.

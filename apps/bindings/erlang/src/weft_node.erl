@@ -313,7 +313,7 @@ sleep_mode(_) -> sleep.
 
 should_spin(Events, #state{dist = Dist} = State) ->
     sleep_mode(State) =:= sleep orelse lists:any(fun({message, Channel, _, _, _}) -> Channel =/= weft_dist_input:channel(Dist);
-                                                    (Event) -> element(1, Event) =/= resume
+                                                    (Event) -> not lists:member(element(1, Event), [resume, writable])
                                                  end, Events).
 
 %% The peer may be waiting for this CPU.
@@ -353,6 +353,9 @@ event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->
     end;
 event({resume, Sender}, #state{dist = Dist} = State) when Dist =/= undefined ->
     weft_dist_input:resume(Sender, Dist),
+    State;
+event({writable, Writer}, State) ->
+    Writer ! writable,
     State;
 event({request, Channel, Peer, Call, Data}, #state{owners = Owners} = State) ->
     case Owners of

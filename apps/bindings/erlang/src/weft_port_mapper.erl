@@ -4,13 +4,13 @@
 %% Answers are not authenticated; the handshake that follows is.
 -module(weft_port_mapper).
 
--export([start/2, lookup/2, split/1, bind_addresses/1, answer/2, parse_answer/2, publish_name/1, names/0]).
+-export([start/2, lookup/2, resolve/2, split/1, bind_addresses/1, answer/2, parse_answer/2, publish_name/1, names/0]).
 
 -define(PORT, 4369).
 -define(VERSION, 1).
 -define(PREFIX, "weft.erlang/").
 -define(NAME_PREFIX, "weft.names/").
--define(WAITS_MS, [20, 40, 80, 160, 300, 600]).
+-define(WAITS_MS, [100, 150, 200, 250, 250, 250]).
 -define(ON(Level, Option), {raw, Level, Option, <<1:32/native>>}).
 -define(SO_REUSEPORT, ?ON(1, 15)).
 -define(IP_RECVERR, ?ON(0, 11)).
@@ -149,33 +149,41 @@ find(Name, Host) -> ask(Name, Host, [{inet, ?IP_RECVERR}, {inet6, ?IPV6_RECVERR}
 ask(_, _, []) ->
     absent;
 ask(Name, Host, [{Family, ReportErrors} | Others]) ->
-    Outcome = case inet:getaddr(Host, Family) of
-                  {ok, Ip} -> query(Name, Ip, [Family, ReportErrors, binary, {active, false}], ?WAITS_MS);
+    Outcome = case resolve(Host, Family) of
+                  {ok, Ip} -> query(Name, Ip, [Family, ReportErrors, binary, {active, once}]);
                   {error, _} -> absent
               end,
     case Outcome of absent -> ask(Name, Host, Others); _ -> Outcome end.
 
-%% Each try has a new source port, and so may reach another node if one is stopped.
-query(_, _, _, []) ->
-    silent;
-query(Name, Ip, Options, [WaitMs | Waits]) ->
+%% inet:getaddr/2 passes even an address to the resolver's port program.
+-spec resolve(string(), inet | inet6) -> {ok, inet:ip_address()} | {error, term()}.
+resolve(Host, Family) ->
+    case Family =:= inet andalso inet:parse_ipv4strict_address(Host) of {ok, Ip} -> {ok, Ip}; _ -> inet:getaddr(Host, Family) end.
+
+%% A process of its own takes the sockets and their late answers with it.
+query(Name, Ip, Options) ->
     {Id, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
-    Outcome = case exchange(Ip, <<?VERSION, Id:64, Name/binary>>, Options, WaitMs) of
-                  {ok, {_, _, Answer}} -> parse_answer(Answer, Id);
-                  {error, econnrefused} -> absent;
-                  _ -> error
-              end,
-    case Outcome of
-        error -> query(Name, Ip, Options, Waits);
-        absent -> absent;
-        Port -> {ok, {Ip, Port}}
+    Caller = self(),
+    {Pid, Monitor} = spawn_opt(fun() -> Caller ! {self(), query(Name, Ip, Options, Id, ?WAITS_MS)} end,
+                               [monitor, process_info(Caller, priority)]),
+    receive
+        {Pid, Outcome} -> demonitor(Monitor, [flush]), Outcome;
+        {'DOWN', Monitor, _, _, Reason} -> exit(Reason)
     end.
 
-exchange(Ip, Query, Options, WaitMs) ->
-    case gen_udp:open(0, Options) of
-        {ok, Socket} ->
-            _ = gen_udp:send(Socket, Ip, ?PORT, Query),
-            try gen_udp:recv(Socket, 0, WaitMs) after gen_udp:close(Socket) end;
-        Error ->
-            Error
+%% Each try has a new source port, and so may reach another node if one is stopped. The earlier ports stay open for a slow node.
+query(_, _, _, _, []) ->
+    silent;
+query(Name, Ip, Options, Id, [WaitMs | Waits]) ->
+    _ = [gen_udp:send(Socket, Ip, ?PORT, <<?VERSION, Id:64, Name/binary>>) || {ok, Socket} <- [gen_udp:open(0, Options)]],
+    Outcome = receive
+                  {udp, _, _, _, Answer} -> parse_answer(Answer, Id);
+                  {udp_error, _, econnrefused} -> absent;
+                  {udp_error, _, _} -> error
+              after WaitMs -> error
+              end,
+    case Outcome of
+        error -> query(Name, Ip, Options, Id, Waits);
+        absent -> absent;
+        Port -> {ok, {Ip, Port}}
     end.
