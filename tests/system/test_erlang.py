@@ -88,6 +88,14 @@ def send(sender, receiver, count):
     sender.begin(f"[{{main, {receiver.name}}} ! <<N:8000>> || N <- lists:seq(1, {count})], ok")
 
 
+def send_to_port(sender, receiver, count):
+    """Also waits until the port of the sender's only connection has taken the messages."""
+    packets = "element(2, hd(element(2, inet:getstat(element(2, hd(erlang:system_info(dist_ctrl))), [send_cnt]))))"
+    before = int(sender(packets))
+    send(sender, receiver, count)
+    eventually(lambda: int(sender(packets)) >= before + count)
+
+
 def check_received(receiver, count):
     """A nodedown from monitor_node fails it too."""
     assert receiver(f"lists:search(fun(N) -> receive M -> M =/= <<N:8000>> end end, lists:seq(1, {count}))") == "false"
@@ -132,9 +140,7 @@ def test_the_last_messages_cross_a_slow_link(network, erl, how):
     a, b = connected_pair(erl(network.host(), "a"), erl(network.host(), "b"))
     b.await_watching(1)
     network.hosts[0].run(*"tc qdisc add dev eth0 root tbf rate 500kbit burst 16k limit 32k".split())
-    send(a, b, 240)
-    eventually(lambda: a("inet:getstat(element(2, hd(erlang:system_info(dist_ctrl))), [send_cnt])"
-                         " >= {ok, [{send_cnt, 240}]}") == "true")
+    send_to_port(a, b, 240)
     a.begin(how)
     check_received(b, 240)
     assert b("receive {nodedown, Node} -> Node end") == a.name
@@ -174,6 +180,43 @@ def test_the_tcp_port_drops_clients_without_the_token(network, erl):
 
 def test_a_program_may_use_the_tcp_port_with_its_nodes_number(network, erl):
     assert erl(network.host(), "a", WEFT_LISTEN="udp:10.77.0.1:7000")("element(1, gen_tcp:listen(7000, []))") == "ok"
+
+
+@both_carriers
+@pytest.mark.parametrize("names", ["a", "aa", "ab", "aba"])
+def test_a_paused_peer_gets_what_was_sent_before_distribution_stopped(network, erl, carrier, names):
+    """The sender stops, and starts again under each further name. The data fits TCP's socket buffers."""
+    first, second = network.host(), network.host()
+    a, peer = erl(first, None), erl(second, "peer")
+    a.name = f"'{names[0]}@{first.address}'"
+    a(f"net_kernel:start([{a.name}, longnames])")
+    connected_pair(a, peer)
+    peer.process.popen.send_signal(signal.SIGSTOP)
+    send_to_port(a, peer, 100)
+    for name in names[1:]:
+        restart = f"net_kernel:stop(), element(1, net_kernel:start(['{name}@{first.address}', longnames]))"
+        assert a(restart) == "ok"
+    a("net_kernel:stop(), timer:sleep(3000)" if len(names) == 1 else "timer:sleep(3000)")
+    peer.process.popen.send_signal(signal.SIGCONT)
+    check_received(peer, 100)
+    assert peer("receive {nodedown, Node} -> Node end") == a.name
+    if len(names) > 1:
+        a.connect(peer)
+    eventually(lambda: a('[N || N <- registered(), lists:prefix("weft_linger", atom_to_list(N))]') == "[]")
+
+
+def test_a_new_name_takes_the_fixed_port_of_a_node_that_lingers(network, erl):
+    first = network.host()
+    a, peer = erl(first, None, WEFT_LISTEN=f"udp:{first.address}:7000", WEFT_LINGER="1h"), erl(network.host(), "peer")
+    a.name = f"'a@{first.address}'"
+    a(f"net_kernel:start([{a.name}, longnames])")
+    connected_pair(a, peer)
+    peer.process.popen.send_signal(signal.SIGSTOP)
+    send_to_port(a, peer, 100)
+    assert a(f"net_kernel:stop(), element(1, net_kernel:start(['b@{first.address}', longnames]))") == "ok"
+    assert a(f'weft_port_mapper:lookup({{<<"b.{first.address}">>, "{first.address}"}}, <<"udp::1">>)'
+             f' =:= {{found, <<"udp:{first.address}:7000">>}}') == "true"
+    eventually(lambda: "may be lost" in a.process.stderr)
 
 
 def observe_faults(network, erl, carrier):

@@ -51,9 +51,11 @@ struct nif_node {
 	struct weft_list handles, subscribers,
 		streams; /* each open handle is on one of them, which holds a reference */
 	ErlNifPid server;
-	bool was_registered; /* the server was weft_node when it opened the node */
-	int fd;              /* a duplicate of the worker's, because enif_select decides when it is closed */
-	int listener_fd;     /* a duplicate of weft_dist_exit's, or -1 */
+	/* Set without the lock, before the server gives up its registered name. Pairs with the load in nif_close_stopped. */
+	atomic_bool is_stopping;
+	struct weft_list in_nodes; /* of shutdown.c, under its lock */
+	int fd;                    /* a duplicate of the worker's, because enif_select decides when it is closed */
+	int listener_fd;           /* a duplicate of weft_dist_exit's, or -1 */
 	enum nif_poll_state state;
 	bool has_failed_requests;       /* that the next poll reports */
 	bool is_filling;                /* a bulk send has more slices to copy */
@@ -210,10 +212,8 @@ void nif_report_closed(struct nif_handle *handle, int cause);
 /* Sends one batch. */
 enum nif_progress nif_stream_send(struct nif_handle *handle);
 void nif_stream_free(struct nif_stream *stream);
-/* Whether the calling process is registered as weft_node. */
-bool nif_is_registered(ErlNifEnv *env);
-/* Frees the name of the previous node, which may still be closing, or whose server may have been killed. */
-void nif_close_previous(ErlNifEnv *env);
+/* Frees the names of earlier nodes that are still closing, or whose servers were killed. */
+void nif_close_stopped(ErlNifEnv *env);
 void nif_close_at_exit(struct nif_node *node);
 
 void nif_channel_resume(struct nif_handle *handle);
@@ -223,6 +223,8 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 #define NIF_DIRTY ERL_NIF_DIRTY_JOB_IO_BOUND
 #define NIF_FUNCTIONS(X)                   \
 	X(open_node, 6, NIF_DIRTY)         \
+	X(deliver, 1, NIF_DIRTY)           \
+	X(mark_stopping, 1, 0)             \
 	X(close_node, 1, NIF_DIRTY)        \
 	X(set_peer, 3, NIF_DIRTY)          \
 	X(set_peer_timeout, 2, NIF_DIRTY)  \

@@ -161,7 +161,7 @@ NIF(open_node)
 	opts.worker_count = 0;
 	opts.idle = WEFT_IDLE_BLOCK; /* weft_node does the spinning; this mode arms without membarrier */
 	opts.links_max = 1024;
-	nif_close_previous(env);
+	nif_close_stopped(env);
 	rc = weft_node_open(&opts, &opened);
 	if (rc)
 		return nif_status(env, rc);
@@ -180,7 +180,6 @@ NIF(open_node)
 	weft_list_init(&node->subscribers);
 	weft_list_init(&node->streams);
 	enif_self(env, &node->server);
-	node->was_registered = nif_is_registered(env);
 	weft_worker_take(node->worker);
 	term = enif_make_resource(env, node);
 	enif_release_resource(node);

@@ -13,16 +13,17 @@
 
 /* How long queued packets wait for a peer that takes none. */
 #define STALL_NS 5000000000ull
-/* How long such a peer may hold up a restart of distribution. */
+/* How long such a peer may hold up a new node that needs this one's name or port. */
 #define RESTART_STALL_NS 2000000000ull
 #define RESTART_CHECK_NS 50000000ull
 /* After a crash dump, the thread that owns the worker may never run again. */
 #define EXIT_LOCK_TIMEOUT_S 5
 
-static pthread_mutex_t latest_lock = PTHREAD_MUTEX_INITIALIZER;
-static struct nif_node *latest; /* holds a reference */
+static pthread_mutex_t nodes_lock = PTHREAD_MUTEX_INITIALIZER;
+/* The VM's node, then earlier ones that may still linger. The list holds references. */
+static struct weft_list nodes = {&nodes, &nodes};
 static pid_t vm_pid;
-static atomic_uint waiting_opens; /* calls of open_node that wait for latest_lock */
+static atomic_uint waiting_opens; /* calls of open_node that wait for nodes_lock */
 
 static bool holds_up_restart(const struct nif_node *node, uint64_t stalled_ns)
 {
@@ -32,7 +33,8 @@ static bool holds_up_restart(const struct nif_node *node, uint64_t stalled_ns)
 
 struct linger_progress {
 	const struct nif_node *node;
-	uint64_t least_bytes, progress_ns;
+	bool may_restart;
+	uint64_t least_bytes, progress_ns, stalled_ns;
 };
 
 static bool keep_lingering(uint64_t pending_bytes, uint64_t waited_ns, void *user)
@@ -43,7 +45,20 @@ static bool keep_lingering(uint64_t pending_bytes, uint64_t waited_ns, void *use
 		linger->least_bytes = pending_bytes;
 		linger->progress_ns = waited_ns;
 	}
-	return !holds_up_restart(linger->node, waited_ns - linger->progress_ns);
+	linger->stalled_ns = waited_ns - linger->progress_ns;
+	return !(linger->may_restart && holds_up_restart(linger->node, linger->stalled_ns));
+}
+
+/* Unlike weft_node_close, it notices a restart, and prints what it gives up. A peer that has just exited is no news. */
+static void linger_distribution(struct nif_node *node, bool may_restart, bool has_dropped_packets)
+{
+	struct linger_progress progress = {.node = node, .may_restart = may_restart, .least_bytes = UINT64_MAX};
+
+	weft_worker_linger(node->worker, keep_lingering, &progress);
+	if (has_dropped_packets ||
+	    (progress.stalled_ns >= RESTART_STALL_NS && weft_flush(node->worker, 0, NULL, 0) < 0))
+		fprintf(stderr, "weft: node %s: messages to a node that does not answer may be lost\n",
+			weft_node_name(node->node));
 }
 
 /* Returns the result of closing the topics. It is also printed, because at an exit nobody gets it. */
@@ -77,8 +92,8 @@ static int drain_and_close(struct nif_node *node, bool may_restart)
 		fprintf(stderr, "weft: node %s: %s\n", weft_node_name(node->node), weft_last_error());
 	weft_error_scope_begin(&scope);
 	nif_timer_close(node);
-	if (may_restart && node->poll_port.port) /* weft_node_close cannot notice a restart */
-		weft_worker_linger(node->worker, keep_lingering, &(struct linger_progress){node, UINT64_MAX, 0});
+	if (node->poll_port.port)
+		linger_distribution(node, may_restart, progress != NIF_DRAINED);
 	weft_node_close(&node->node);
 	weft_error_scope_end(&scope, 0);
 	node->worker = NULL;
@@ -109,7 +124,7 @@ NIF(hold_listener)
 	return nif_result(env, rc, nif_binary(env, token, sizeof token));
 }
 
-/* The caller holds latest_lock, so that an exit waits for this. */
+/* The caller holds nodes_lock, so that an exit waits for this. */
 static int close_if_open(ErlNifEnv *env, struct nif_node *node)
 {
 	int rc;
@@ -134,56 +149,86 @@ NIF(close_node)
 
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
 		return enif_make_badarg(env);
-	pthread_mutex_lock(&latest_lock);
+	pthread_mutex_lock(&nodes_lock);
 	rc = close_if_open(env, node);
-	pthread_mutex_unlock(&latest_lock);
+	pthread_mutex_unlock(&nodes_lock);
 	return nif_status(env, rc);
 }
 
-bool nif_is_registered(ErlNifEnv *env)
+/* deliver(Node) -> {IsPending, LostBytes, Events}. As flush, but it includes what ports have queued. Only the server calls it. */
+NIF(deliver)
 {
-	ErlNifPid self, registered;
+	struct weft_flush_result result = {0};
+	ERL_NIF_TERM events = enif_make_list(env, 0);
+	struct nif_node *node;
+	bool is_pending = false;
 
-	return enif_whereis_pid(env, enif_make_atom(env, "weft_node"), &registered) &&
-	       enif_compare_pids(enif_self(env, &self), &registered) == 0;
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
+		return enif_make_badarg(env);
+	if (nif_enter(node) == 0) {
+		nif_begin_events(node, env);
+		is_pending = nif_send_streams(node) != NIF_DRAINED;
+		(void)weft_flush(node->worker, 0, &result, sizeof result);
+		events = nif_end_events(node);
+		nif_leave(env, node);
+	}
+	return enif_make_tuple3(env, enif_make_atom(env, is_pending || result.pending_bytes ? "true" : "false"),
+				enif_make_uint64(env, result.lost_bytes), events);
 }
 
-void nif_close_previous(ErlNifEnv *env)
+/* mark_stopping(Node): the next open_node waits for this node to close. */
+NIF(mark_stopping)
+{
+	struct nif_node *node;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node))
+		return enif_make_badarg(env);
+	atomic_store(&node->is_stopping, true);
+	return ATOM(ok);
+}
+
+void nif_close_stopped(ErlNifEnv *env)
 {
 	atomic_fetch_add_explicit(&waiting_opens, 1, memory_order_relaxed);
-	pthread_mutex_lock(&latest_lock);
-	/* A server gives up its registered name just before it closes its node. */
-	if (latest &&
-	    (!enif_is_process_alive(env, &latest->server) || (latest->was_registered && nif_is_registered(env))))
-		close_if_open(env, latest);
+	pthread_mutex_lock(&nodes_lock);
+	WEFT_LIST_FOR_EACH(at, &nodes) {
+		struct nif_node *node = WEFT_CONTAINER_OF(at, struct nif_node, in_nodes);
+
+		if (enif_is_process_alive(env, &node->server) && !atomic_load(&node->is_stopping))
+			continue;
+		close_if_open(env, node);
+		weft_list_remove(at);
+		enif_release_resource(node);
+	}
 	atomic_fetch_sub_explicit(&waiting_opens, 1, memory_order_relaxed);
-	pthread_mutex_unlock(&latest_lock);
+	pthread_mutex_unlock(&nodes_lock);
 }
 
-/* Keeps both locks: other schedulers still run. */
+/* Keeps the locks: other schedulers still run. */
 static void close_at_exit(void)
 {
-	struct timespec deadline;
-
 	if (getpid() != vm_pid) /* a child that another NIF has forked */
 		return;
-	pthread_mutex_lock(&latest_lock);
-	clock_gettime(CLOCK_REALTIME, &deadline);
-	deadline.tv_sec += EXIT_LOCK_TIMEOUT_S;
-	if (pthread_mutex_timedlock(&latest->lock, &deadline) == 0 && nif_take_worker(latest))
-		drain_and_close(latest, false);
+	pthread_mutex_lock(&nodes_lock);
+	WEFT_LIST_FOR_EACH(at, &nodes) {
+		struct nif_node *node = WEFT_CONTAINER_OF(at, struct nif_node, in_nodes);
+		struct timespec deadline;
+
+		clock_gettime(CLOCK_REALTIME, &deadline);
+		deadline.tv_sec += EXIT_LOCK_TIMEOUT_S;
+		if (pthread_mutex_timedlock(&node->lock, &deadline) == 0 && nif_take_worker(node))
+			drain_and_close(node, false);
+	}
 }
 
 void nif_close_at_exit(struct nif_node *node)
 {
 	enif_keep_resource(node);
-	pthread_mutex_lock(&latest_lock);
-	if (latest) {
-		enif_release_resource(latest);
-	} else {
+	pthread_mutex_lock(&nodes_lock);
+	if (!vm_pid) {
 		vm_pid = getpid();
 		atexit(close_at_exit);
 	}
-	latest = node;
-	pthread_mutex_unlock(&latest_lock);
+	weft_list_push_front(&nodes, &node->in_nodes);
+	pthread_mutex_unlock(&nodes_lock);
 }

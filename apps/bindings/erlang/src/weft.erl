@@ -48,7 +48,7 @@ start(Options) ->
 %% @doc Waits until accepted messages have reached their peers, and closes the node with all handles. An error says that
 %% published messages may be lost.
 -spec stop() -> ok | error().
-stop() -> weft_node:stop(infinity).
+stop() -> weft_node:stop().
 
 %% @doc The name by which peers reach this VM.
 -spec name() -> binary() | error().

@@ -124,7 +124,7 @@ select(Node) ->
     end.
 
 -spec close(listener()) -> ok.
-close(owned) -> weft_node:stop(500); % net_kernel's supervisor allows 1 s
+close(owned) -> weft_node:stop_or_linger(500); % net_kernel's supervisor allows 1 s
 close(shared) -> ok.
 
 spawn_handshake(Run) -> spawn_opt(Run, [link, {priority, max}]).

@@ -107,7 +107,7 @@ open(Channel, Key) ->
 own_sender(Controller, Channel, {Peer, _} = Key) ->
     Monitor = monitor(process, Controller),
     _ = monitor(process, weft_node),
-    case weft:open_sender(Channel, Peer, #{}) of
+    case weft_node:call_running({dist_sender, Channel, Peer}) of
         {ok, Sender} ->
             Controller ! {sender, Sender},
             watch(Controller, Monitor, Sender, Key);

@@ -2,11 +2,11 @@
 %% @private The functions of c_src/, which describes them.
 -module(weft_nif).
 
--export([load/0, open_node/6, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/6, open_sender/3,
-         send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3, cache_put/5,
-         awaits_recorders/1,
+-export([load/0, open_node/6, mark_stopping/1, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/6,
+         open_sender/3, send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3,
+         cache_put/5, awaits_recorders/1,
          cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/8, cursor/1,
-         request/3, reply/2, time_left/1, start_call/1, open_poll_port/1, prepare_poll_port/1, port_events/1]).
+         request/3, reply/2, time_left/1, start_call/1, open_poll_port/1, prepare_poll_port/1, port_events/1, deliver/1]).
 -export_type([event/0, text/0]).
 -compile({no_auto_import, [open_port/2]}).
 
@@ -55,6 +55,12 @@ priv_dir() -> filename:join(filename:dirname(filename:dirname(code:which(?MODULE
 
 -spec open_node(text(), text(), text(), text(), text(), non_neg_integer()) -> result({reference(), binary(), binary()}).
 open_node(_Name, _Listen, _Peers, _Security, _KeyFile, _PeerTimeoutMs) -> ?NIF.
+
+-spec deliver(reference()) -> {IsPending :: boolean(), LostBytes :: non_neg_integer(), [event()]}.
+deliver(_Node) -> ?NIF.
+
+-spec mark_stopping(reference()) -> ok.
+mark_stopping(_Node) -> ?NIF.
 
 -spec close_node(reference()) -> ok | weft:error().
 close_node(_Node) -> ?NIF.

@@ -5,7 +5,7 @@
 -module(weft_node).
 -behaviour(gen_server).
 
--export([start/1, stop/1, call/1, call_running/1, close/1, flush/2, send/4, locate/1, locate_cached/1]).
+-export([start/1, stop/0, stop_or_linger/1, call/1, call_running/1, close/1, flush/2, send/4, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 -include("weft_dist.hrl").
@@ -18,13 +18,20 @@
 -define(RETRY_MS, 2).
 -define(SILENT_CACHE_US, 60000000).
 -define(TICK_TIME_CHECK_MS, 10000).
+-define(STOP_FLUSH_US, 100000). % how long distribution waits for its peers before the node lingers
+-define(LINGER_CHECK_MS, 100).
+
+-define(STOPPED, {error, {eclosed, <<"the weft node has stopped">>}}).
 
 -record(state, {node :: reference(),
                 name :: binary(),
                 address :: binary(),
+                settings :: term(), % all that the node was opened with
+                linger :: {Timer :: reference(), DeadlineUs :: integer()} | undefined, % see weft_linger
                 known_peers :: [binary()], % those whose addresses the user gave
                 silent = #{} :: #{binary() => ExpiresUs :: integer()}, % peers whose hosts did not answer a lookup
                 owners = #{} :: #{reference() => {pid(), Monitor :: reference()}},
+                dist_senders = #{} :: #{reference() => []}, % those handles that belong to distribution
                 waiting = #{} :: #{reference() => [{gen_server:from(), non_neg_integer(), [binary()], integer() | infinity}]},
                 dist :: weft_dist_input:state() | undefined,
                 poll_port :: port() | undefined, % opens with the first connection
@@ -38,19 +45,22 @@
 
 -spec start(#{atom() => weft_nif:text()}) -> ok | weft:error().
 start(Options) ->
-    case gen_server:start({local, ?MODULE}, ?MODULE, Options, []) of
+    case weft_linger:resume(settings(Options)) orelse gen_server:start({local, ?MODULE}, ?MODULE, Options, []) of
+        true -> ok;
         {ok, _} -> ok;
         {error, {already_started, _}} -> {error, {eexist, <<"this VM's weft node is open already">>}};
         {error, {shutdown, Reason}} -> {error, Reason};
         {error, Crash} -> error(Crash)
     end.
 
-%% After the timeout the node goes on closing, and the next one waits for it while its peers keep taking messages.
--spec stop(timeout()) -> ok | weft:error().
-stop(infinity) ->
-    try gen_server:call(?MODULE, stop, infinity) catch exit:{Reason, _} when Reason =:= noproc; Reason =:= normal -> ok end;
-stop(Timeout) ->
-    try gen_server:call(?MODULE, stop, Timeout) of _ -> ok catch exit:{_, {gen_server, call, _}} -> ok end.
+-spec stop() -> ok | weft:error().
+stop() ->
+    try gen_server:call(?MODULE, stop, infinity) catch exit:{Reason, _} when Reason =:= noproc; Reason =:= normal -> ok end.
+
+%% Lingers if a peer has yet to take its messages. After the timeout the node goes on closing, and the next one waits for it.
+-spec stop_or_linger(timeout()) -> ok.
+stop_or_linger(Timeout) ->
+    try gen_server:call(?MODULE, stop_or_linger, Timeout) of _ -> ok catch exit:{_, {gen_server, call, _}} -> ok end.
 
 %% Opens the node first if need be.
 -spec call(term()) -> term().
@@ -120,11 +130,14 @@ call_running(Request) ->
         {raise, Reason} -> error(Reason);
         Reply -> Reply
     catch
-        exit:{_, {gen_server, call, _}} -> {error, {eclosed, <<"the weft node has stopped">>}}
+        exit:{_, {gen_server, call, _}} -> ?STOPPED
     end.
 
 default_options() when node() =:= nonode@nohost -> #{};
 default_options() -> #{name => weft:peer_name(node())}.
+
+settings(Options) ->
+    {Options, weft_dist_config:listen(Options), lists:sort([Variable || "WEFT_" ++ Variable <- os:getenv()])}.
 
 init(Options) ->
     %% The node outlives the application that happens to use it first.
@@ -134,26 +147,30 @@ init(Options) ->
     [Name, Peers, Security, KeyFile] = [maps:get(Key, Options, undefined) || Key <- [name, peers, security, key_file]],
     Open = fun(Listen) -> weft_nif:open_node(Name, Listen, Peers, Security, KeyFile, weft_dist_config:peer_timeout_ms()) end,
     [Preferred | _] = Listens = weft_dist_config:listen(Options),
-    opened(case weft_nif:load() of ok -> open_first(Open, Listens); Error -> Error end, Peers, Preferred).
+    Result = case weft_nif:load() of ok -> open_first(Open, Listens); Error -> Error end,
+    opened(Result, Peers, Preferred, settings(Options)).
 
-open_first(Open, [Listen | Others]) ->
-    case Open(Listen) of
+open_first(Open, [Listen | Others] = Listens) ->
+    Opened = Open(Listen),
+    case element(1, Opened) =:= error andalso weft_linger:evict() orelse Opened of
+        true ->
+            open_first(Open, Listens);
         {error, {eaddrinuse, _}} when hd(Others) =/= undefined ->
             open_first(Open, Others);
         {error, {_, Text}} = Error ->
             case lists:member(undefined, Others) andalso Open(undefined) of
-                {ok, _} = Opened -> logger:warning("weft: this node reaches only its own host: ~ts", [Text]), Opened;
+                {ok, _} = Local -> logger:warning("weft: this node reaches only its own host: ~ts", [Text]), Local;
                 _ -> Error
             end;
         Result ->
             Result
     end.
 
-opened({error, Reason}, _, _) ->
+opened({error, Reason}, _, _, _) ->
     {stop, {shutdown, Reason}};
-opened(Result, undefined, Preferred) ->
-    opened(Result, unicode:characters_to_binary(os:getenv("WEFT_PEERS", "")), Preferred);
-opened({ok, {Node, Name, Address}}, Peers, Preferred) ->
+opened(Result, undefined, Preferred, Settings) ->
+    opened(Result, unicode:characters_to_binary(os:getenv("WEFT_PEERS", "")), Preferred, Settings);
+opened({ok, {Node, Name, Address}}, Peers, Preferred, Settings) ->
     Server = self(),
     Pacer = spawn(fun() -> pace(Server, monitor(process, Server), Node) end),
     _ = weft_dist_config:is_carrier() andalso weft_port_mapper:start(Name, Address),
@@ -161,7 +178,7 @@ opened({ok, {Node, Name, Address}}, Peers, Preferred) ->
     _ = [spawn(fun() -> follow_tick_time(monitor(process, Server), Node, Ms) end)
          || Ms <- [weft_dist_config:peer_timeout_ms()], Ms > 0],
     Known = [string:trim(hd(string:split(Entry, "="))) || Entry <- string:split(Peers, ",", all)],
-    {ok, #state{node = Node, name = Name, address = Address, known_peers = Known, last_work_us = now_us(),
+    {ok, #state{node = Node, name = Name, address = Address, settings = Settings, known_peers = Known, last_work_us = now_us(),
                 default_address = default_address(Preferred, Address), pacer = Pacer, exit_listener = ExitListener},
      {continue, poll}}.
 
@@ -195,14 +212,37 @@ handle_call({send, Handle, Tag, Pieces, Deadline}, From, #state{waiting = Waitin
     Queue = maps:get(Handle, Waiting, []) ++ [{From, Tag, Pieces, Deadline}],
     {noreply, retry(State#state{waiting = Waiting#{Handle => Queue}}), {continue, poll}};
 handle_call(stop, _, State) ->
-    unregister(?MODULE),
-    {stop, normal, weft_nif:close_node(State#state.node), State};
+    {stop, normal, close_node(State), State};
+handle_call(stop_or_linger, From, #state{name = Name, owners = Owners, dist_senders = DistSenders} = State) ->
+    case deliver_until(now_us() + ?STOP_FLUSH_US, State) of
+        {false, Next} ->
+            handle_call(stop, From, Next);
+        {true, Next} ->
+            true = rename(weft_linger:registered_name(Name)),
+            Closed = lists:foldl(fun close_unused/2, Next, maps:keys(Owners) -- maps:keys(DistSenders)),
+            {reply, ok, linger(now_us() + 1000 * weft_dist_config:tick_limit_ms(), Closed), {continue, poll}}
+    end;
+handle_call(evict, From, #state{linger = {_, _}} = State) ->
+    mark_stopping(State),
+    gen_server:reply(From, true),
+    {stop, normal, State};
 handle_call(Request, {Caller, _}, State) ->
     {Reply, Next} = try request(Request, Caller, State) catch error:Reason -> {{raise, Reason}, State} end,
     {reply, Reply, Next, {continue, poll}}.
 
+request({resume, Settings}, _, #state{linger = {_, _}, settings = Settings} = State) ->
+    case rename(?MODULE) of true -> {true, State#state{linger = undefined}}; false -> {false, State} end;
+request(Request, _, State) when Request =:= evict; element(1, Request) =:= resume ->
+    {false, State};
+request(_, _, #state{linger = {_, _}} = State) ->
+    {?STOPPED, State};
 request(name, _, State) ->
     {State#state.name, State};
+request({dist_sender, Channel, Peer}, Caller, #state{dist_senders = DistSenders} = State) ->
+    case weft_nif:open_sender(Channel, Peer, 0) of
+        {ok, Sender} -> {{ok, Sender}, own(Sender, Caller, State#state{dist_senders = DistSenders#{Sender => []}})};
+        Error -> {Error, State}
+    end;
 request({open, Open}, Caller, #state{node = Node} = State) ->
     case Open(Node) of
         {ok, Handle} -> {{ok, Handle}, own(Handle, Caller, State)};
@@ -260,9 +300,14 @@ handle_cast(_, State) ->
     {noreply, State, {continue, poll}}.
 
 handle_info({{owner_down, Handle}, _, _, _, _}, State) ->
-    _ = [logger:warning("weft: closing the publisher of a process that has exited: ~ts", [Text])
-         || {error, {_, Text}} <- [weft_nif:close(Handle)]],
-    handle_cast({forget, Handle}, State);
+    {noreply, close_unused(Handle, State), {continue, poll}};
+%% A connection keeps its sender until it has sent what its port had queued.
+handle_info({timeout, Timer, linger}, #state{linger = {Timer, DeadlineUs}} = State) ->
+    {IsPending, Next} = deliver_until(now_us(), State),
+    case (IsPending orelse map_size(Next#state.dist_senders) > 0) andalso now_us() < DeadlineUs of
+        true -> {noreply, linger(DeadlineUs, Next), {continue, poll}};
+        false -> {stop, normal, Next}
+    end;
 handle_info({{dist, Request}, _, _, _, _}, State) ->
     handle_cast({dist, Request}, State);
 handle_info(poll, State) ->
@@ -342,9 +387,34 @@ spin(State) ->
             spin(State#state{pacing = true})
     end.
 
-terminate(_, State) ->
-    _ = whereis(?MODULE) =:= self() andalso unregister(?MODULE),
+terminate(_, State) -> close_node(State).
+
+close_node(State) ->
+    mark_stopping(State),
     weft_nif:close_node(State#state.node).
+
+mark_stopping(State) ->
+    ok = weft_nif:mark_stopping(State#state.node),
+    _ = [unregister(Name) || {registered_name, Name} <- [process_info(self(), registered_name)]],
+    ok.
+
+%% Returns whether messages are still pending. A loss before the node lingers has shown as a nodedown.
+deliver_until(DeadlineUs, #state{node = Node, linger = Linger} = State) ->
+    {IsPending, LostBytes, Events} = weft_nif:deliver(Node),
+    _ = LostBytes > 0 andalso Linger =/= undefined
+        andalso logger:warning("weft: up to ~b bytes that were sent before distribution stopped may be lost", [LostBytes]),
+    Next = lists:foldl(fun event/2, State, Events),
+    case IsPending andalso now_us() < DeadlineUs of
+        true -> receive after 1 -> deliver_until(DeadlineUs, Next) end;
+        false -> {IsPending, Next}
+    end.
+
+linger(DeadlineUs, State) -> State#state{linger = {erlang:start_timer(?LINGER_CHECK_MS, self(), linger), DeadlineUs}}.
+
+rename(New) ->
+    {registered_name, Old} = process_info(self(), registered_name),
+    unregister(Old),
+    try register(New, self()) catch error:badarg -> not register(Old, self()) end.
 
 event({message, Channel, Peer, Tag, Data}, #state{dist = Dist} = State) ->
     case Dist =/= undefined andalso weft_dist_input:channel(Dist) of
@@ -371,9 +441,14 @@ event({closed, Handle, Reason}, State) -> notify(Handle, {weft_error, Handle, Re
 own(Handle, Owner, #state{owners = Owners} = State) ->
     State#state{owners = Owners#{Handle => {Owner, monitor(process, Owner, [{tag, {owner_down, Handle}}])}}}.
 
-forget(Handle, #state{owners = Owners} = State) ->
+close_unused(Handle, State) ->
+    _ = [logger:warning("weft: closing a publisher whose process or node has stopped: ~ts", [Text])
+         || {error, {_, Text}} <- [weft_nif:close(Handle)]],
+    forget(Handle, State).
+
+forget(Handle, #state{owners = Owners, dist_senders = DistSenders} = State) ->
     _ = [demonitor(Monitor, [flush]) || #{Handle := {_, Monitor}} <- [Owners]],
-    State#state{owners = maps:remove(Handle, Owners)}.
+    State#state{owners = maps:remove(Handle, Owners), dist_senders = maps:remove(Handle, DistSenders)}.
 
 notify(Handle, Message, #state{owners = Owners} = State) ->
     _ = [Owner ! Message || #{Handle := {Owner, _}} <- [Owners]],
