@@ -170,6 +170,34 @@ def test_a_singleton_is_killed_before_it_starts_elsewhere(cluster, elixir):
     assert "killed" in holder.stdout
 
 
+def test_a_lost_name_is_taken_again_or_its_process_is_killed(cluster, elixir):
+    first, second = cluster.up(2, voters=1)
+    script = """
+        via = &{:via, Foundation.ProcessRegistry, &1}
+        {kept, taken} = {[:kept, ["t1", "23"]], [:taken, ["t12", "3"]]}
+    """
+    holder = elixir(second, script + """
+        pids = for name <- kept ++ taken, do: elem(Agent.start(fn -> name end, name: via.(name)), 1)
+        for pid <- pids, do: Process.monitor(pid)
+        IO.puts("started")
+        for pid <- Enum.drop(pids, 2), do: (receive do: ({:DOWN, _, _, ^pid, :killed} -> :ok))
+        until.(fn -> Enum.map(kept, &GenServer.whereis(via.(&1))) == Enum.take(pids, 2) end)
+        meet.()
+        meet.()""")
+    holder.expect("started")
+    second.run(*"ip link set eth0 down".split())
+    rival = elixir(first, script + """
+        for name <- taken, do: until.(fn -> match?({:ok, _}, Agent.start(fn -> :rival end, name: via.(name))) end)
+        IO.puts("taken")
+        meet.()
+        states = Enum.map(kept ++ taken, &Agent.get(via.(&1), Function, :identity, [], 60_000))
+        true = states == kept ++ [:rival, :rival]
+        meet.()""")
+    rival.expect("taken")
+    second.run(*"ip link set eth0 up".split())
+    assert (holder.wait(), rival.wait()) == (0, 0)
+
+
 @pytest.mark.parametrize("has_epmd", [False, True])
 def test_local_epmd_finds_the_nodes_of_wefts_carrier(host, elixir, has_epmd):
     if has_epmd:

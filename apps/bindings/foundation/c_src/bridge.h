@@ -11,6 +11,7 @@
 #define FOUNDATION_BRIDGE_H
 
 #include <weft/control.h>
+#include <weft/instance.h>
 #include <weft/request.h>
 #include <weft/topic.h>
 
@@ -54,6 +55,12 @@ int request_parse(const char *frame, size_t len_bytes, struct port_request *requ
 void reply(void *id, const char *kind, const char *fields, ...);
 /* Replies `ok`, or `error` with the last error. */
 void reply_status(int status, void *id);
+/* The same, after a row for the instance if there is one. */
+void reply_registered(int status, const struct weft_instance *instance, void *id);
+
+/* Whether the operation "register" is for a global name with a digest, and that operation. */
+bool is_term_name(const struct port_request *request);
+int register_term_name(const struct port_request *request);
 
 /* Ends a handle. Returns as an operation does, for the request that closes it. */
 typedef int handle_close_fn(void *object, const struct port_request *request);

@@ -13,7 +13,7 @@ static void reply_instance(void *id, const char *kind, const char *change, const
 	      (uint64_t)i->conditions, (uint64_t)i->weight, (uint64_t)i->load);
 }
 
-static void on_registry_done(int status, const struct weft_instance *instance, void *id)
+void reply_registered(int status, const struct weft_instance *instance, void *id)
 {
 	if (status == 0 && instance)
 		reply_instance(id, "row", "", instance);
@@ -35,7 +35,7 @@ static void on_watched_event(enum weft_registration_event event, const struct we
 
 static int unregister(void *name, const struct port_request *r)
 {
-	int rc = weft_registry_unregister_async(bridge_control, name, r->deadline_ns, on_registry_done, r->id);
+	int rc = weft_registry_unregister_async(bridge_control, name, r->deadline_ns, reply_registered, r->id);
 
 	free(name);
 	return rc ?: PENDING;
@@ -47,6 +47,8 @@ static int register_name(const struct port_request *r)
 	struct weft_register_opts opts;
 	int rc;
 
+	if (is_term_name(r))
+		return register_term_name(r);
 	weft_register_opts_init(&opts, sizeof opts);
 	opts.unique = strcmp(r->arg[1], "unique") == 0;
 	opts.new_instance = true;
@@ -58,7 +60,7 @@ static int register_name(const struct port_request *r)
 	if (strcmp(r->arg[1], "watched") == 0)
 		opts.on_event = on_watched_event;
 	opts.user = r->id;
-	rc = weft_registry_register_async(bridge_control, r->arg[0], &opts, r->deadline_ns, on_registry_done, r->id);
+	rc = weft_registry_register_async(bridge_control, r->arg[0], &opts, r->deadline_ns, reply_registered, r->id);
 	if (rc == 0)
 		handle_add(r, allocated(strdup(r->arg[0])), unregister);
 	return rc ?: PENDING;

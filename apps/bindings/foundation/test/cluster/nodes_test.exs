@@ -409,15 +409,52 @@ defmodule Foundation.NodesTest do
       run(peer, fn ->
         assert ProcessRegistry.whereis_name(other) == :undefined
         assert {:error, %{error_type: :not_found}} = Messages.call(via(other), :self, @wait)
-        assert {:error, %{error_type: :conflict}} = ProcessRegistry.register_global(other, self())
+
+        for name <- [mine, "t123"],
+            do: assert({:error, %{error_type: :conflict}} = ProcessRegistry.register_global(name, self()))
+
         assert ProcessRegistry.unregister_global(other) == :ok
         for name <- [mine, "t123"], do: assert(Messages.call(via(name), {:echo, 1}, @wait) == {:ok, 1})
       end)
     end
 
-    assert ExUnit.CaptureLog.capture_log(fn -> :no = ProcessRegistry.register_name(other, self()) end) =~ "same text"
-    assert ProcessRegistry.register_global(["u1", "2"], self()) == :ok
-    assert failure(ProcessRegistry.register_global(["u", "12"], self())) == :conflict
+    start_server(context.server, other)
+    [first, second] = for name <- [mine, other], do: run(context.server, fn -> GenServer.whereis(via(name)) end)
+
+    for peer <- [context.client, context.stranger], {name, pid} <- [{mine, first}, {other, second}] do
+      run(peer, fn ->
+        assert Messages.call(via(name), :self, @wait) == {:ok, pid}
+        assert GenServer.call(via(name), :self, 60_000) == pid
+      end)
+    end
+
+    assert run(context.server, fn -> ProcessRegistry.unregister_global(mine) end) == :ok
+    assert ProcessRegistry.register_global(mine, self()) == :ok
+    assert ProcessRegistry.lookup_global(other) == {:ok, second}
+  end
+
+  test "a process can have two names with the same text, and frees each by itself" do
+    [one, other] = names = [["u1", "2"], ["u", "12"]]
+
+    for name <- names do
+      assert ProcessRegistry.register_global(name, self()) == :ok
+      assert Discovery.register_service(name, self()) == :ok
+    end
+
+    assert ProcessRegistry.unregister_global(other) == :ok
+    assert Foundation.Cluster.ServiceMesh.unregister_mesh_service(other, self()) == :ok
+    assert {ProcessRegistry.whereis_name(one), ProcessRegistry.whereis_name(other)} == {self(), :undefined}
+    assert [{:ok, [_]}, {:ok, []}] = for(name <- names, do: Discovery.discover_services(service_type: name))
+    assert ProcessRegistry.unregister_global("u12") == :ok
+    assert ProcessRegistry.register_global("u12", self()) == :ok
+  end
+
+  test "of several BEAMs that start a server under one list, all but one find the winner", context do
+    start = fn -> GenServer.start(__MODULE__, [], name: via(["race-", "1"])) end
+    tasks = for peer <- [context.server, context.client, context.stranger], do: Task.async(fn -> run(peer, start) end)
+    results = tasks |> Task.await_many(:infinity) |> Enum.sort()
+    assert [{:error, {:already_started, one}}, {:error, {:already_started, other}}, {:ok, _pid}] = results
+    assert is_pid(one) and is_pid(other)
   end
 
   test "a list finds a name that is registered as its text, as BEAMs before 0.5.0 do it", context do

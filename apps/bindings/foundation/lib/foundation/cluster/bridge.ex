@@ -54,7 +54,8 @@ defmodule Foundation.Cluster.Bridge do
 
     * `:owner`, by default the caller, and `:key`, under which `close/2` finds it. Opening a key twice has no effect.
     * `:exclusive`: opening a key twice gives `:conflict` instead.
-    * `:name`, the registry name that it holds, and `:digest`, that of the term behind the name.
+    * `:name`, the registry name that it holds, and `:digest`, that of the term behind the name. Handles whose digests
+      differ can have the same key.
     * `:on_open`, `:on_event` and `:on_lost`, which run in the bridge and must not block.
     * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
     * `:on_conflict`, for a unique name: take it again when it is lost, and run this whenever it is found taken.
@@ -67,10 +68,11 @@ defmodule Foundation.Cluster.Bridge do
     with {:ok, _id, rows} <- submit(op, args, opts, Map.put(handle, :handle, true)), do: {:ok, rows}
   end
 
+  @doc "The options are `:bridge` and `:digest`."
   @spec close(term(), keyword()) :: :ok | Cluster.error()
   def close(key, opts \\ []) do
     Cluster.Pipeline.fence()
-    with {:ok, _id, _rows} <- request(opts[:bridge] || __MODULE__, {:close, key}), do: :ok
+    with {:ok, _id, _rows} <- request(opts[:bridge] || __MODULE__, {:close, key, opts[:digest]}), do: :ok
   end
 
   @doc "Stops trying to take a lost unique name again."
@@ -80,8 +82,13 @@ defmodule Foundation.Cluster.Bridge do
   @doc "Whether a local process has this registry name, as far as this BEAM knows. An instance must also be healthy."
   @spec holds?(String.t(), pid()) :: boolean()
   def holds?(name, pid) do
-    rows = :ets.lookup_element(@registrations, {name, pid}, 2)
-    not match?([[_change, "foundation.services/" <> _, _, _, _, _, conditions | _]] when conditions != 0, rows)
+    entries =
+      with [] <- :ets.lookup(@registrations, {{name, pid}, nil}),
+           do: :ets.match_object(@registrations, {{{name, pid}, :_}, :_})
+
+    Enum.any?(entries, fn {_key, rows} ->
+      not match?([[_change, "foundation.services/" <> _, _, _, _, _, conditions | _]] when conditions != 0, rows)
+    end)
   rescue
     ArgumentError -> false
   end
@@ -89,7 +96,7 @@ defmodule Foundation.Cluster.Bridge do
   @doc "This BEAM's instances of a registry name, as weftd last reported them."
   @spec registrations(String.t()) :: [list()]
   def registrations(name) do
-    :ets.select(@registrations, [{{{name, :_}, [:"$1"]}, [], [:"$1"]}])
+    :ets.select(@registrations, [{{{{name, :_}, :_}, [:"$1"]}, [], [:"$1"]}])
   rescue
     ArgumentError -> []
   end
@@ -106,7 +113,7 @@ defmodule Foundation.Cluster.Bridge do
       # Lookups tell nobody of earlier messages, and Foundation.BEAM.Messages keeps its own order.
       if op != :instances and opts[:bridge] != Cluster.Inbox.Bridge, do: Cluster.Pipeline.fence()
       defaults = %{op: op, args: encode, owner: self(), dedicated: opts[:dedicated], from: nil, rows: [], port: nil}
-      defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, reopen: false, passive: false})
+      defaults = Map.merge(defaults, %{handle: false, key: nil, name: nil, digest: nil, reopen: false, passive: false})
       deadline = deadline(Keyword.get(opts, :timeout, @timeout))
       request(opts[:bridge] || __MODULE__, {:submit, defaults |> Map.merge(fields) |> Map.put(:deadline, deadline)})
     end
@@ -146,7 +153,7 @@ defmodule Foundation.Cluster.Bridge do
     :timer.send_interval(@retry_ms, :retry)
     if Cluster.settings() != nil, do: send(self(), :retry)
     # ports: those that requests share, the main one first. active: whether handles without a port are retried.
-    # keys: the id of each key. names: the set of registry names that each port holds.
+    # keys: the ids of each key. names: the set of registry names that each port holds.
     # lost: the unique names that are to be taken again, by id.
     active = Cluster.settings() != nil
     {:ok, %{ports: [], requests: %{}, monitors: %{}, keys: %{}, names: %{}, lost: %{}, next_id: 1, active: active}}
@@ -154,10 +161,7 @@ defmodule Foundation.Cluster.Bridge do
 
   @impl true
   def handle_call({:submit, request}, from, state) do
-    case request.key && find(state, request.key) do
-      {_id, %{digest: digest}} when is_binary(digest) and is_binary(request.digest) and digest != request.digest ->
-        {:reply, Cluster.error(:conflict, "the process has another name with the same text: use tuples"), state}
-
+    case find(state, request.key, request.digest) do
       {id, _request} when is_map_key(state.lost, id) ->
         handle_call({:submit, request}, from, remove(state, id, nil))
 
@@ -178,15 +182,17 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   def handle_call(:joined?, _from, state), do: {:reply, state.active, state}
-  def handle_call({:port, key}, _from, state), do: {:reply, state.requests[state.keys[key]][:port], state}
+
+  def handle_call({:port, key}, _from, state),
+    do: {:reply, with({_id, request} <- find(state, key, nil), do: request.port), state}
 
   def handle_call({:abandon, name, digest}, _from, state) do
     ids = for {id, ^name} <- state.lost, Cluster.Name.digests_match?(state.requests[id].digest, digest), do: id
     {:reply, :ok, Enum.reduce(ids, state, &remove(&2, &1, nil))}
   end
 
-  def handle_call({:close, key}, from, state) do
-    case find(state, key) do
+  def handle_call({:close, key, digest}, from, state) do
+    case find(state, key, digest) do
       {id, %{port: port}} when port != nil -> {:noreply, remove(state, id, from)}
       {id, _request} -> {:reply, {:ok, id, []}, remove(state, id, nil)}
       nil -> {:reply, {:ok, 0, []}, state}
@@ -232,8 +238,8 @@ defmodule Foundation.Cluster.Bridge do
   defp dispatch(state, id, request, _port, :row, row), do: put_in(state.requests[id].rows, [row | request.rows])
   defp dispatch(state, id, _request, _port, :error, [code, text]), do: fail(state, id, Cluster.weft_error(code, text))
 
-  defp dispatch(state, _id, %{op: :register, key: key}, _port, :event, row) do
-    :ets.update_element(@registrations, key, {2, [row]})
+  defp dispatch(state, _id, %{op: :register} = request, _port, :event, row) do
+    :ets.update_element(@registrations, entry(request), {2, [row]})
     state
   end
 
@@ -243,7 +249,7 @@ defmodule Foundation.Cluster.Bridge do
   end
 
   defp dispatch(state, id, request, _port, :ok, []) do
-    if request.op == :register and request.key != nil, do: :ets.insert(@registrations, {request.key, request.rows})
+    if request.op == :register and request.key != nil, do: :ets.insert(@registrations, {entry(request), request.rows})
     if request.from, do: GenServer.reply(request.from, {:ok, id, Enum.reverse(request.rows)})
     if request.handle and request[:on_open] != nil, do: request.on_open.()
     state = put_in(state.requests[id], %{request | from: nil, rows: []})
@@ -262,29 +268,41 @@ defmodule Foundation.Cluster.Bridge do
     end
   end
 
-  defp find(state, key), do: if(id = state.keys[key], do: {id, state.requests[id]})
+  defp find(state, key, digest) do
+    id = Enum.find(Map.get(state.keys, key, []), &Cluster.Name.digests_match?(state.requests[&1].digest, digest))
+    if id, do: {id, state.requests[id]}
+  end
+
+  defp entry(request), do: {request.key, request.digest}
 
   defp add(%{next_id: id} = state, request) do
     monitor = if request.handle || request.dedicated || request[:cancel], do: Process.monitor(request.owner)
     monitors = if monitor, do: Map.put(state.monitors, monitor, id), else: state.monitors
     requests = Map.put(state.requests, id, Map.put(request, :monitor, monitor))
-    keys = if request.key, do: Map.put(state.keys, request.key, id), else: state.keys
+    keys = if request.key, do: Map.update(state.keys, request.key, [id], &(&1 ++ [id])), else: state.keys
     {id, %{state | requests: requests, monitors: monitors, keys: keys, next_id: id + 1}}
   end
 
   defp assign(state, id, port) do
     %{name: name} = request = state.requests[id]
     names = free_name(state.names, request)
-    names = if name && port, do: Map.update(names, port, MapSet.new([name]), &MapSet.put(&1, name)), else: names
+
+    names =
+      if name && port, do: Map.put(names, port, Enum.into(held(request), names[port] || MapSet.new())), else: names
+
     %{state | names: names, requests: %{state.requests | id => %{request | port: port}}}
   end
 
   defp free_name(names, %{port: port, name: name}) when port == nil or name == nil, do: names
 
-  defp free_name(names, %{port: port, name: name}) do
-    left = MapSet.delete(names[port], name)
+  defp free_name(names, %{port: port} = request) do
+    left = Enum.reduce(held(request), names[port], &MapSet.delete(&2, &1))
     if MapSet.size(left) == 0, do: Map.delete(names, port), else: %{names | port => left}
   end
+
+  # A global name with a digest takes two of a connection's registrations (see c_src/term_name.c).
+  defp held(%{name: "foundation.processes/" <> _ = name, digest: digest}) when digest != nil, do: [name, {:lock, name}]
+  defp held(%{name: name}), do: [name]
 
   # Passive handles are opened before the first request, which may depend on them.
   defp activate(%{ports: []} = state), do: %{resume(%{state | active: true}) | active: state.active}
@@ -351,7 +369,7 @@ defmodule Foundation.Cluster.Bridge do
   defp fail(state, id, error), do: fail(state, id, state.requests[id], error)
 
   defp fail(state, id, %{from: nil, handle: true, on_conflict: on_conflict} = request, {:error, reason}) do
-    :ets.delete(@registrations, request.key)
+    :ets.delete(@registrations, entry(request))
     unless is_map_key(state.lost, id), do: request.on_lost.(reason)
     if reason.error_type == :conflict, do: on_conflict.()
     put_in(state.lost[id], request.name) |> release(id, request, nil) |> assign(id, nil)
@@ -372,10 +390,12 @@ defmodule Foundation.Cluster.Bridge do
   defp remove(state, id, closer) do
     {request, state} = pop_in(state.requests[id])
     state = %{state | lost: Map.delete(state.lost, id)}
-    if request.op == :register, do: :ets.delete(@registrations, request.key)
+    if request.op == :register, do: :ets.delete(@registrations, entry(request))
     if request.monitor, do: Process.demonitor(request.monitor, [:flush])
     if request.from, do: GenServer.reply(request.from, Cluster.error(:canceled, "its owner has exited or closed it"))
-    state = %{state | keys: Map.delete(state.keys, request.key), names: free_name(state.names, request)}
+    {ids, keys} = Map.pop(state.keys, request.key, [id])
+    keys = if ids == [id], do: keys, else: Map.put(keys, request.key, ids -- [id])
+    state = %{state | keys: keys, names: free_name(state.names, request)}
     release(%{state | monitors: Map.delete(state.monitors, request.monitor)}, id, request, closer)
   end
 

@@ -111,8 +111,8 @@ defmodule Foundation.Cluster.Destination do
   end
 
   defp targets({:global, name}, opts) do
-    with {:ok, instance} <- Cluster.ProcessRegistry.find(name, opts, &(&1 != [])),
-         do: {:ok, [target(instance)], condition("processes", name, "any", [instance])}
+    with {:ok, owner, all} <- Cluster.ProcessRegistry.find(name, opts, &(&1 != [])),
+         do: {:ok, [target(owner)], condition("processes", name, "any", all)}
   end
 
   defp targets({:via, module, name}, opts) when module in [Foundation.ProcessRegistry, Cluster.ProcessRegistry],

@@ -13,8 +13,7 @@ defmodule Foundation.Cluster.ProcessRegistry do
   @timeout_ms 5_000
 
   @doc """
-  Gives a local process the name until it exits. The error `:conflict` means that another has it, or that a
-  different term with the same text is registered.
+  Gives a local process the name until it exits. The error `:conflict` means that another has it.
 
   The process gets `{:global_name_lost, name, error}` if its host was cut off for so long that the name was freed.
   """
@@ -26,8 +25,17 @@ defmodule Foundation.Cluster.ProcessRegistry do
     opts = [owner: pid, name: full, key: {full, pid}, on_lost: &Kernel.send(pid, {:global_name_lost, name, &1})] ++ opts
     digest = Name.digest(name)
     args = [full, :unique, Instance.endpoint(pid), Instance.encode_capabilities([], digest), 100]
-    with {:ok, _} <- Bridge.open(:register, args, [digest: digest] ++ opts), do: :ok
+    open = fn -> Bridge.open(:register, args, [digest: digest] ++ opts) end
+
+    with {:ok, _} <- Retry.run(open, &(digest != nil and owner_unknown?(&1, name)), Cluster.deadline(@timeout_ms)),
+         do: :ok
   end
+
+  # A name with a digest is locked a moment before its owner can be found (see c_src/term_name.c).
+  defp owner_unknown?(result, name),
+    do:
+      match?({:error, %{error_type: :conflict}}, result) and
+        match?({:error, %{error_type: :not_found}}, lookup_instance(name))
 
   @doc "The owner's pid. Sending to one in another BEAM needs Erlang distribution."
   @spec lookup_global(term()) :: {:ok, pid()} | Cluster.error()
@@ -48,7 +56,8 @@ defmodule Foundation.Cluster.ProcessRegistry do
   @spec lookup_instance(term(), keyword()) :: {:ok, Instance.t()} | Cluster.error()
   def lookup_instance(name, opts \\ []) do
     deadline = Cluster.deadline(min(Keyword.get(opts, :timeout, 100), 100))
-    find(name, opts, &confirmed?(&1, Cluster.registry_name("processes", name), deadline))
+    final? = &confirmed?(&1, Cluster.registry_name("processes", name), deadline)
+    with {:ok, owner, _all} <- find(name, opts, final?), do: {:ok, owner}
   end
 
   # Asking the owner's BEAM spares the leader a read.
@@ -56,15 +65,16 @@ defmodule Foundation.Cluster.ProcessRegistry do
   defp confirmed?([%{pid: pid} | _], name, deadline), do: Relay.holds?(name, pid, deadline)
   defp confirmed?([], _name, _deadline), do: false
 
+  # Also returns the owners of all terms with the same text, oldest first.
   @doc false
-  @spec find(term(), keyword(), ([Instance.t()] -> boolean())) :: {:ok, Instance.t()} | Cluster.error()
+  @spec find(term(), keyword(), ([Instance.t()] -> boolean())) :: {:ok, Instance.t(), [Instance.t()]} | Cluster.error()
   def find(name, opts, final?) do
     {full, digest} = {Cluster.registry_name("processes", name), Name.digest(name)}
     owners = &for(instance <- &1, Name.digests_match?(instance.digest, digest), do: instance)
 
     with {:ok, instances} <- Instance.list(full, Keyword.take(opts, [:timeout]), &final?.(owners.(&1))) do
       case owners.(instances) do
-        [instance | _] -> {:ok, instance}
+        [owner | _] -> {:ok, owner, instances}
         [] -> Cluster.error(:not_found, "no process has the name #{inspect(name)}")
       end
     end
@@ -76,7 +86,7 @@ defmodule Foundation.Cluster.ProcessRegistry do
     full = Cluster.registry_name("processes", name)
 
     case with(:ok <- Bridge.abandon(full, Name.digest(name)), do: lookup_instance(name)) do
-      {:ok, %Instance{pid: pid}} -> Bridge.close({full, pid})
+      {:ok, %Instance{pid: pid, digest: digest}} -> Bridge.close({full, pid}, digest: digest)
       {:error, %{error_type: :not_found}} -> :ok
       error -> error
     end
@@ -93,25 +103,14 @@ defmodule Foundation.Cluster.ProcessRegistry do
 
     case with(:ok <- Inbox.listen(pid), do: register(name, pid, on_conflict: on_conflict)) do
       :ok -> :yes
-      {:error, %{error_type: :conflict}} -> refuse(name)
+      {:error, %{error_type: :conflict}} -> :no
       {:error, error} -> warn("register", name, error, :no)
-    end
-  end
-
-  # OTP reports a collision of two terms as {:already_started, :undefined}, which explains nothing.
-  defp refuse(name) do
-    with digest when digest != nil <- Name.digest(name),
-         {:ok, owner} <- lookup_instance(Name.encode(name)),
-         false <- Name.digests_match?(owner.digest, digest) do
-      warn("register", name, %{message: "another name has the same text: use tuples, or set names: :exact"}, :no)
-    else
-      _ -> :no
     end
   end
 
   # The conflict may be with the process's own earlier registration, which the cluster has yet to remove.
   defp resolve_conflict(name, pid) do
-    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(Name.encode(name)) do
+    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(name) do
       Logger.warning("Foundation kills #{inspect(pid)}, because another process has taken its name #{inspect(name)}")
       Process.exit(pid, :kill)
     end

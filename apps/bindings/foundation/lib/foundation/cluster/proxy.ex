@@ -40,8 +40,7 @@ defmodule Foundation.Cluster.Proxy do
            do: Instance.list(name, [], fn _ -> false end)
 
     case listed do
-      {:ok, [%{token: ^token} | _]} -> forward(owner, %{})
-      {:ok, _others} -> stop(:noproc, %{})
+      {:ok, all} -> if Enum.any?(all, &(&1.token == token)), do: forward(owner, %{}), else: stop(:noproc, %{})
       {:error, _} -> stop(:noconnection, %{})
     end
   end

@@ -23,7 +23,8 @@ defmodule Foundation.Cluster.ServiceMesh do
   end
 
   @spec unregister_mesh_service(term(), pid()) :: :ok | Cluster.error()
-  def unregister_mesh_service(service, pid), do: Bridge.close({Cluster.registry_name("services", service), pid})
+  def unregister_mesh_service(service, pid),
+    do: Bridge.close({Cluster.registry_name("services", service), pid}, digest: Cluster.Name.digest(service))
 
   @doc "See `Foundation.Distributed.Discovery.discover_services/1`."
   @spec discover_services(Discovery.criteria()) :: {:ok, [Instance.t()]} | Cluster.error()
