@@ -705,7 +705,6 @@ def test_the_first_program_of_the_manual(python):
     assert (process.wait(), process.stdout) == (0, "hello, world\n")
 
 
-@pytest.mark.full
 def assert_pip_installs(scratch, *arguments):
     """The package works while the source and the build are hidden."""
     site = scratch / "site"
@@ -721,12 +720,17 @@ def assert_pip_installs(scratch, *arguments):
     assert (site / "weft/py.typed").exists()
 
 
+@pytest.mark.full
 def test_pip_installs_a_wheel_that_carries_the_libraries(scratch):
     assert_pip_installs(scratch, f"--config-settings=build-dir={BUILD}", SOURCE)
 
 
 @pytest.mark.full
-def test_pip_installs_from_a_git_url(scratch):
+def test_pip_installs_from_a_git_url(scratch, monkeypatch):
+    """pip builds the last commit from scratch. Without optimisation, that takes a fraction of the time."""
+    toolchain = scratch / "unoptimised.cmake"
+    toolchain.write_text('set(CMAKE_C_FLAGS_RELEASE "-O0 -DNDEBUG" CACHE STRING "")\nset(WEFT_LTO OFF CACHE BOOL "")\n')
+    monkeypatch.setenv("CMAKE_TOOLCHAIN_FILE", str(toolchain))
     assert_pip_installs(scratch, f"git+file://{SOURCE}")
 
 
