@@ -105,7 +105,6 @@ def mesh_ms(run: Run, carrier: str, count: int) -> float:
         group.env.update(ERL_LIBS=str(run.build / "apps/bindings/erlang"), WEFT_KEY_FILE=str(group.key_file()))
         group.add_hosts(count)
         flags = f"-proto_dist {carrier} -noshell -setcookie bench +sbwt none +sbwtdcpu none +sbwtdio none".split()
-        flags += "-kernel", "net_setuptime", "100"  # all nodes share the cores, and one timeout makes global split them
         nodes = []
         for host in range(count):
             nodes.append(group.start("erl", *flags, "-name", f"n@{address_of(host)}",
