@@ -205,6 +205,69 @@ def test_a_paused_peer_gets_what_was_sent_before_distribution_stopped(network, e
     eventually(lambda: a('[N || N <- registered(), lists:prefix("weft_linger", atom_to_list(N))]') == "[]")
 
 
+def lingering_pair(network, erl, *flags, **env):
+    """The first node has stopped distribution, with 100 messages for the second, which is paused."""
+    first = network.host()
+    a, peer = erl(first, None, *flags, **env), erl(network.host(), "peer")
+    a.name = f"'a@{first.address}'"
+    a(f"net_kernel:start([{a.name}, longnames])")
+    connected_pair(a, peer)
+    peer.process.popen.send_signal(signal.SIGSTOP)
+    send_to_port(a, peer, 100)
+    a("net_kernel:stop()")
+    return a, peer
+
+
+@pytest.mark.parametrize("obstacle", ["first port", "port of another VM", "name of another VM", "missing key"])
+def test_a_start_keeps_the_messages_of_a_node_that_need_not_stop(network, erl, obstacle):
+    last_port = EXIT_PORT + (obstacle == "first port")
+    a, peer = lingering_pair(network, erl, *FIXED_PORT, "-kernel", "inet_dist_listen_max", last_port)
+    first = network.hosts[0]
+    if obstacle == "port of another VM":
+        erl(first, "other", "-kernel", "inet_dist_listen_min", 9200)("ok")
+        a("[application:set_env(kernel, Key, 9200) || Key <- [inet_dist_listen_min, inet_dist_listen_max]]")
+    elif obstacle == "name of another VM":
+        erl(first, "b")("ok")
+    start = f"net_kernel:start(['b@{first.address}', longnames])"
+    if obstacle == "missing key":
+        start = f'weft:start(#{{name => "a.{first.address}", listen => "udp::{EXIT_PORT}", key_file => "missing"}})'
+    assert a(f"element(1, {start})") == ("ok" if "port" in obstacle else "error")
+    peer.process.popen.send_signal(signal.SIGCONT)
+    check_received(peer, 100)
+    assert "may be lost" not in a.process.stderr
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_node_that_lingers_refuses_connections(network, erl, restarts):
+    a, peer = lingering_pair(network, erl)
+    if restarts:
+        a(f"{{ok, _}} = net_kernel:start(['b@{network.hosts[0].address}', longnames])")
+    assert erl(network.host(), "third", "-kernel", "net_setuptime", 3600)(f"net_adm:ping({a.name})") == "pang"
+    peer.process.popen.send_signal(signal.SIGCONT)
+    check_received(peer, 100)
+
+
+def test_an_exit_does_not_keep_one_node_waiting_for_the_peer_of_another(network, erl):
+    a, peer = lingering_pair(network, erl, WEFT_LINGER="1h")
+    silent = erl(network.host(), "silent")
+    a(f"{{ok, _}} = net_kernel:start(['b@{network.hosts[0].address}', longnames])")
+    a.connect(silent)
+    silent.process.popen.send_signal(signal.SIGSTOP)
+    send_to_port(a, silent, 100)
+    a.begin("halt()")
+    peer.process.popen.send_signal(signal.SIGCONT)
+    check_received(peer, 100)
+    silent.process.popen.send_signal(signal.SIGCONT)
+    check_received(silent, 100)
+    assert a.process.wait() == 0
+
+
+def test_a_node_with_other_settings_takes_the_name_of_one_that_lingers(network, erl):
+    a, peer = lingering_pair(network, erl)
+    assert a(f'os:putenv("WEFT_LINGER", "1h"), element(1, net_kernel:start([{a.name}, longnames]))') == "ok"
+    erl(network.host(), "third").connect(a)
+
+
 def test_a_new_name_takes_the_fixed_port_of_a_node_that_lingers(network, erl):
     first = network.host()
     a, peer = erl(first, None, WEFT_LISTEN=f"udp:{first.address}:7000", WEFT_LINGER="1h"), erl(network.host(), "peer")

@@ -204,21 +204,35 @@ void nif_close_stopped(ErlNifEnv *env)
 	pthread_mutex_unlock(&nodes_lock);
 }
 
-/* Keeps the locks: other schedulers still run. */
+/*
+ * Closes the nodes from this link to the end of the list. Each has a thread, so that they share one deadline and none waits
+ * behind another's silent peer. Returns the first link that got no thread. Keeps the locks: other schedulers still run.
+ */
+static void *close_from(void *link)
+{
+	struct weft_list *at = link;
+	struct nif_node *node = WEFT_CONTAINER_OF(at, struct nif_node, in_nodes);
+	struct timespec deadline;
+	void *left = at->next;
+	pthread_t rest;
+	bool has_thread = at->next != &nodes && pthread_create(&rest, NULL, close_from, at->next) == 0;
+
+	clock_gettime(CLOCK_REALTIME, &deadline);
+	deadline.tv_sec += EXIT_LOCK_TIMEOUT_S;
+	if (pthread_mutex_timedlock(&node->lock, &deadline) == 0 && nif_take_worker(node))
+		drain_and_close(node, false);
+	if (has_thread)
+		pthread_join(rest, &left);
+	return left;
+}
+
 static void close_at_exit(void)
 {
 	if (getpid() != vm_pid) /* a child that another NIF has forked */
 		return;
 	pthread_mutex_lock(&nodes_lock);
-	WEFT_LIST_FOR_EACH(at, &nodes) {
-		struct nif_node *node = WEFT_CONTAINER_OF(at, struct nif_node, in_nodes);
-		struct timespec deadline;
-
-		clock_gettime(CLOCK_REALTIME, &deadline);
-		deadline.tv_sec += EXIT_LOCK_TIMEOUT_S;
-		if (pthread_mutex_timedlock(&node->lock, &deadline) == 0 && nif_take_worker(node))
-			drain_and_close(node, false);
-	}
+	for (struct weft_list *at = nodes.next; at != &nodes;)
+		at = close_from(at);
 }
 
 void nif_close_at_exit(struct nif_node *node)

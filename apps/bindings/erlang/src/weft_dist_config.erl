@@ -2,7 +2,7 @@
 %% @private Derives the settings of a node that carries distribution from OTP's own.
 -module(weft_dist_config).
 
--export([is_carrier/0, listen/1, ports/0, peer_timeout_ms/0, tick_limit_ms/0, current_tick_limit_ms/0]).
+-export([is_carrier/0, listen/1, ports/0, with_port/2, peer_timeout_ms/0, tick_limit_ms/0, current_tick_limit_ms/0]).
 
 -spec is_carrier() -> boolean().
 is_carrier() ->
@@ -31,8 +31,10 @@ ports() ->
     Min = application:get_env(kernel, inet_dist_listen_min, 0),
     lists:seq(Min, max(Min, application:get_env(kernel, inet_dist_listen_max, Min))) ++ [0 || Min > 0, only_connects()].
 
-other_ports(Listen) ->
-    [re:replace(Listen, ":[0-9]+(?=\\s*(,|$))", [$: | integer_to_list(Port)], [global, {return, binary}]) || Port <- ports()].
+other_ports(Listen) -> [with_port(Listen, Port) || Port <- ports()].
+
+-spec with_port(iodata(), inet:port_number()) -> binary().
+with_port(Listen, Port) -> re:replace(Listen, ":[0-9]+(?=\\s*(,|$))", [$: | integer_to_list(Port)], [global, {return, binary}]).
 
 only_connects() -> init:get_argument(dist_listen) =:= {ok, [["false"]]} orelse init:get_argument(remsh) =/= error.
 

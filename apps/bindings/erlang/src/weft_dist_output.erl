@@ -23,10 +23,10 @@ connect(Channel, Node) ->
                   {error, {eclosed, _}} -> exit(connection_closed);
                   {error, {_, Text}} -> fail(Node, Text)
               end,
-    Caller = self(),
+    {Caller, Server} = {self(), whereis(weft_node)},
     Controller = spawn_opt(fun() ->
-                               gen_server:cast(weft_node, {dist, {add, Key, self()}}),
-                               await_accept(open(Channel, Key), Key, Caller, ?CONNECT_RETRY_MS)
+                               gen_server:cast(Server, {dist, {add, Key, self()}}),
+                               await_accept(open(Server, Channel, Key), Key, Caller, ?CONNECT_RETRY_MS)
                            end, [link | ?SPAWN]),
     receive
         {accepted, Controller, <<?SPANS_HOSTS, _/binary>>} ->
@@ -49,11 +49,13 @@ fail(Peer, Text) ->
     logger:error("weft: cannot connect to ~ts: ~ts", [Peer, Text]),
     exit(connection_closed).
 
-%% Starts a controller and offers it to the acceptor. Without one, the connection is refused.
+%% Starts a controller and offers it to the acceptor. Without one, or while the node lingers, the connection is refused.
+%% The caller is the node's server.
 -spec accept(reference(), {binary(), non_neg_integer()}, pid() | undefined) -> pid().
 accept(Channel, {_, Id} = Key, Acceptor) ->
+    Server = self(),
     spawn_opt(fun() ->
-                  Sender = open(Channel, Key),
+                  Sender = open(Server, Channel, Key),
                   true = is_pid(Acceptor) andalso is_process_alive(Acceptor) orelse exit(connection_closed),
                   write(Sender, ?TAG(Id, ?ACCEPT), [?SPANS_HOSTS || spans_hosts()]),
                   Acceptor ! {connection, self()},
@@ -96,38 +98,43 @@ tick(Controller) ->
     ok.
 
 %% A second process owns the sender, so that the peer is told however the controller ends.
-open(Channel, Key) ->
+open(Server, Channel, Key) ->
     Controller = self(),
-    {_, Monitor} = spawn_opt(fun() -> own_sender(Controller, Channel, Key) end, [monitor | ?SPAWN]),
+    {_, Monitor} = spawn_opt(fun() -> own_sender(Server, Controller, Channel, Key) end, [monitor | ?SPAWN]),
     receive
         {sender, Sender} -> Sender;
         {'DOWN', Monitor, _, _, _} -> exit(connection_closed)
     end.
 
-own_sender(Controller, Channel, {Peer, _} = Key) ->
+own_sender(Server, Controller, Channel, {Peer, _} = Key) ->
     Monitor = monitor(process, Controller),
-    _ = monitor(process, weft_node),
-    case weft_node:call_running({dist_sender, Channel, Peer}) of
+    _ = monitor(process, Server),
+    case weft_node:call_running(Server, {dist_sender, Channel, Peer}) of
         {ok, Sender} ->
             Controller ! {sender, Sender},
-            watch(Controller, Monitor, Sender, Key);
+            watch(Server, Controller, Monitor, Sender, Key);
+        {refuse, Sender} ->
+            write_close(Sender, Key);
         {error, {eclosed, _}} ->
             exit(connection_closed);
         {error, {_, Text}} ->
             fail(Peer, Text)
     end.
 
-watch(Controller, Monitor, Sender, {_, Id} = Key) ->
+watch(Server, Controller, Monitor, Sender, Key) ->
     receive
         {'DOWN', Monitor, _, _, _} ->
-            write(Sender, ?TAG(Id, ?CLOSE), [], erlang:monotonic_time(millisecond) + weft_dist_config:tick_limit_ms());
+            write_close(Sender, Key);
         {weft_error, _, {Code, _}} ->
             Controller ! {lost, Code},
-            gen_server:cast(weft_node, {dist, {close, Key}}),
-            watch(Controller, Monitor, Sender, Key);
+            gen_server:cast(Server, {dist, {close, Key}}),
+            watch(Server, Controller, Monitor, Sender, Key);
         _NodeStopped ->
             exit(Controller, connection_closed)
     end.
+
+write_close(Sender, {_, Id}) ->
+    write(Sender, ?TAG(Id, ?CLOSE), [], erlang:monotonic_time(millisecond) + weft_dist_config:tick_limit_ms()).
 
 %% After a restart, the peer's first answer may take its link to this node's previous incarnation, and be lost with it.
 await_accept(Sender, {_, Id} = Key, Caller, WaitMs) ->

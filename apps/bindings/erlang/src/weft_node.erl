@@ -5,7 +5,8 @@
 -module(weft_node).
 -behaviour(gen_server).
 
--export([start/1, stop/0, stop_or_linger/1, call/1, call_running/1, close/1, flush/2, send/4, locate/1, locate_cached/1]).
+-export([start/1, stop/0, stop_or_linger/1, call/1, call_running/1, call_running/2]).
+-export([close/1, flush/2, send/4, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 -include("weft_dist.hrl").
@@ -25,7 +26,8 @@
 
 -record(state, {node :: reference(),
                 name :: binary(),
-                address :: binary(),
+                address :: binary(), % on the first network
+                listen :: weft_nif:text(),
                 settings :: term(), % all that the node was opened with
                 linger :: {Timer :: reference(), DeadlineUs :: integer()} | undefined, % see weft_linger
                 known_peers :: [binary()], % those whose addresses the user gave
@@ -125,8 +127,11 @@ locate_cached(Node) ->
 
 %% For work that may outlast the node. Opening it again would keep distribution from starting under another name.
 -spec call_running(term()) -> term().
-call_running(Request) ->
-    try gen_server:call(?MODULE, Request, infinity) of
+call_running(Request) -> call_running(?MODULE, Request).
+
+-spec call_running(pid() | atom(), term()) -> term().
+call_running(Server, Request) ->
+    try gen_server:call(Server, Request, infinity) of
         {raise, Reason} -> error(Reason);
         Reply -> Reply
     catch
@@ -145,32 +150,32 @@ init(Options) ->
     process_flag(message_queue_data, off_heap),
     process_flag(priority, max),
     [Name, Peers, Security, KeyFile] = [maps:get(Key, Options, undefined) || Key <- [name, peers, security, key_file]],
-    Open = fun(Listen) -> weft_nif:open_node(Name, Listen, Peers, Security, KeyFile, weft_dist_config:peer_timeout_ms()) end,
+    TimeoutMs = weft_dist_config:peer_timeout_ms(),
+    OpenAs = fun(As, Listen) -> weft_nif:open_node(As, Listen, Peers, Security, KeyFile, TimeoutMs) end,
+    Lingering = weft_linger:list(),
+    Open = fun(Listen) -> weft_linger:open(OpenAs, Name, Listen, Lingering) end,
     [Preferred | _] = Listens = weft_dist_config:listen(Options),
-    Result = case weft_nif:load() of ok -> open_first(Open, Listens); Error -> Error end,
+    Result = case weft_nif:load() of ok -> open_first(Open, weft_linger:free_first(Listens, Name, Lingering)); Error -> Error end,
     opened(Result, Peers, Preferred, settings(Options)).
 
-open_first(Open, [Listen | Others] = Listens) ->
-    Opened = Open(Listen),
-    case element(1, Opened) =:= error andalso weft_linger:evict() orelse Opened of
-        true ->
-            open_first(Open, Listens);
+open_first(Open, [Listen | Others]) ->
+    case Open(Listen) of
         {error, {eaddrinuse, _}} when hd(Others) =/= undefined ->
             open_first(Open, Others);
         {error, {_, Text}} = Error ->
             case lists:member(undefined, Others) andalso Open(undefined) of
-                {ok, _} = Local -> logger:warning("weft: this node reaches only its own host: ~ts", [Text]), Local;
+                {ok, Local} -> logger:warning("weft: this node reaches only its own host: ~ts", [Text]), {ok, Local, undefined};
                 _ -> Error
             end;
-        Result ->
-            Result
+        {ok, Opened} ->
+            {ok, Opened, Listen}
     end.
 
 opened({error, Reason}, _, _, _) ->
     {stop, {shutdown, Reason}};
 opened(Result, undefined, Preferred, Settings) ->
     opened(Result, unicode:characters_to_binary(os:getenv("WEFT_PEERS", "")), Preferred, Settings);
-opened({ok, {Node, Name, Address}}, Peers, Preferred, Settings) ->
+opened({ok, {Node, Name, Address}, Listen}, Peers, Preferred, Settings) ->
     Server = self(),
     Pacer = spawn(fun() -> pace(Server, monitor(process, Server), Node) end),
     _ = weft_dist_config:is_carrier() andalso weft_port_mapper:start(Name, Address),
@@ -179,7 +184,8 @@ opened({ok, {Node, Name, Address}}, Peers, Preferred, Settings) ->
          || Ms <- [weft_dist_config:peer_timeout_ms()], Ms > 0],
     Known = [string:trim(hd(string:split(Entry, "="))) || Entry <- string:split(Peers, ",", all)],
     {ok, #state{node = Node, name = Name, address = Address, settings = Settings, known_peers = Known, last_work_us = now_us(),
-                default_address = default_address(Preferred, Address), pacer = Pacer, exit_listener = ExitListener},
+                listen = Listen, default_address = default_address(Preferred, Address), pacer = Pacer,
+                exit_listener = ExitListener},
      {continue, poll}}.
 
 default_address(undefined, Address) ->
@@ -234,15 +240,18 @@ request({resume, Settings}, _, #state{linger = {_, _}, settings = Settings} = St
     case rename(?MODULE) of true -> {true, State#state{linger = undefined}}; false -> {false, State} end;
 request(Request, _, State) when Request =:= evict; element(1, Request) =:= resume ->
     {false, State};
+request(addresses, _, #state{name = Name, address = Address, listen = Listen} = State) ->
+    {{Name, [Address, Listen]}, State};
+request({dist_sender, Channel, Peer}, Caller, #state{dist_senders = DistSenders, linger = Linger} = State) ->
+    Verdict = case Linger of undefined -> ok; _ -> refuse end,
+    case weft_nif:open_sender(Channel, Peer, 0) of
+        {ok, Sender} -> {{Verdict, Sender}, own(Sender, Caller, State#state{dist_senders = DistSenders#{Sender => []}})};
+        Error -> {Error, State}
+    end;
 request(_, _, #state{linger = {_, _}} = State) ->
     {?STOPPED, State};
 request(name, _, State) ->
     {State#state.name, State};
-request({dist_sender, Channel, Peer}, Caller, #state{dist_senders = DistSenders} = State) ->
-    case weft_nif:open_sender(Channel, Peer, 0) of
-        {ok, Sender} -> {{ok, Sender}, own(Sender, Caller, State#state{dist_senders = DistSenders#{Sender => []}})};
-        Error -> {Error, State}
-    end;
 request({open, Open}, Caller, #state{node = Node} = State) ->
     case Open(Node) of
         {ok, Handle} -> {{ok, Handle}, own(Handle, Caller, State)};
