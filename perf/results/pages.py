@@ -67,10 +67,11 @@ class Pages:
             result = self.results[name]
             build = f"on {result.date} with a {result.build_type} build of commit `{result.commit}`"
             groups.setdefault((build, result.machine), []).append(f"`{name}`")
-        text = ""
+        text = first_machine = ""
         for (build, machine), members in sorted(groups.items(), key=lambda group: -len(group[1])):
             subject = f" The results of {', '.join(members)}" if text else "The results"
-            text += f"{subject} were measured {build}" + f", on {machine}" * (machine not in text) + "."
+            text += f"{subject} were measured {build}" + f", on {machine}" * (machine != first_machine) + "."
+            first_machine = first_machine or machine
         return text
 
     def behind(self, page: Path) -> str:
