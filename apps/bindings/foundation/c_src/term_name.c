@@ -90,7 +90,9 @@ static void on_locked(int status, const struct weft_instance *instance, void *us
 	struct term_name *name = user;
 
 	(void)instance;
-	if (status < 0)
+	if (status == -WEFT_EEXIST) /* the caller tells this from a conflict on the text */
+		fail(name, weft_set_error(WEFT_ECONFLICT, "another process has the name %s", name->text));
+	else if (status < 0)
 		fail(name, status);
 	else if (!name->is_ended)
 		take(name, false, on_registered);

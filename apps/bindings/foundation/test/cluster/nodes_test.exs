@@ -449,6 +449,40 @@ defmodule Foundation.NodesTest do
     assert ProcessRegistry.register_global("u12", self()) == :ok
   end
 
+  test "a name that has moved does not reach a process that keeps another with the same text", context do
+    {kept, moved} = {["m1", "2"], ["m", "12"]}
+    start_server(context.server, kept)
+    first = run(context.server, fn -> GenServer.whereis(via(kept)) end)
+    full = Foundation.Cluster.registry_name("processes", kept)
+
+    run(context.client, fn ->
+      holds? = &Foundation.Cluster.Relay.holds?(full, first, :infinity, Foundation.Cluster.Name.digest(&1))
+      assert {holds?.(kept), holds?.(moved)} == {true, false}
+    end)
+
+    assert run(context.server, fn -> ProcessRegistry.register_global(moved, first) end) == :ok
+    peers = [context.server, context.client, context.stranger]
+    owners = fn -> for peer <- peers, do: run(peer, fn -> Messages.call(via(moved), :self, @wait) end) end
+    assert Enum.uniq(owners.()) == [{:ok, first}]
+    assert run(context.server, fn -> ProcessRegistry.unregister_global(moved) end) == :ok
+    start_server(context.server, moved)
+    assert [{:ok, second}] = Enum.uniq(owners.())
+    assert second != first
+  end
+
+  test "a term whose text is another term's unique name is refused with a warning" do
+    full = Foundation.Cluster.registry_name("processes", "w12")
+    # With a capability in front of the digest, the port program registers the name as those before 0.5.0 do.
+    capabilities =
+      "old," <> Foundation.Cluster.Instance.encode_capabilities([], Foundation.Cluster.Name.digest(["w1", "2"]))
+
+    args = [full, :unique, Foundation.Cluster.Instance.endpoint(self()), capabilities, 100]
+    assert {:ok, _} = Foundation.Cluster.Bridge.open(:register, args, name: full)
+
+    assert ExUnit.CaptureLog.capture_log(fn -> :no = ProcessRegistry.register_name(["w", "12"], self()) end) =~
+             "same text"
+  end
+
   test "of several BEAMs that start a server under one list, all but one find the winner", context do
     start = fn -> GenServer.start(__MODULE__, [], name: via(["race-", "1"])) end
     tasks = for peer <- [context.server, context.client, context.stranger], do: Task.async(fn -> run(peer, start) end)

@@ -193,7 +193,7 @@ defmodule Foundation.BEAM.Messages do
 
   defp deliver(%{deadline: deadline} = request, target, lookup, name, condition) do
     with :ok <- if(is_pid(target), do: :ok, else: Pipeline.await(request.destination, target, deadline)) do
-      terms = Map.merge(request, %{name: name, condition: condition})
+      terms = Map.merge(request, %{name: name, digest: lookup[:digest], condition: condition})
 
       with_strategy(
         request.strategy,
@@ -239,14 +239,14 @@ defmodule Foundation.BEAM.Messages do
   defp connect_deadline(deadline), do: deadline
 
   defp attempt(pid, action, terms, timeout) when is_pid(pid) do
-    if terms.name == nil or Bridge.holds?(terms.name, pid),
+    if terms.name == nil or Bridge.holds?(terms.name, pid, terms.digest),
       do: Inbox.deliver(pid, {elem(action, 0), elem(action, 1)}, terms.max_queue, timeout, Context.current()),
       else: :moved
   end
 
   defp attempt({beam, _address} = target, {kind, _content} = action, terms, _timeout) do
     submit = fn session ->
-      trailer = Inbox.trailer(kind, Context.current(), %{name: terms.name, session: session})
+      trailer = Inbox.trailer(kind, Context.current(), Map.put(name_to_check(terms), :session, session))
       outcome = decode_answer(ask(target, action, terms, Cluster.time_left(terms.deadline), trailer))
       if outcome == :queued and terms.notify != nil, do: terms.notify.()
       outcome
@@ -262,7 +262,7 @@ defmodule Foundation.BEAM.Messages do
     sender =
       if Pipeline.burst?(pipeline),
         do: Cluster.id() <> List.to_string(:erlang.pid_to_list(self())),
-        else: Inbox.trailer(:send, %{}, %{name: terms.name})
+        else: Inbox.trailer(:send, %{}, name_to_check(terms))
 
     with {:answer, answer} <- ask(target, {:send, message}, terms, timeout, sender),
          {:ok, outcome, trailer} <- Term.split(answer) do
@@ -272,6 +272,9 @@ defmodule Foundation.BEAM.Messages do
       outcome
     end
   end
+
+  defp name_to_check(%{digest: nil, name: name}), do: %{name: name}
+  defp name_to_check(terms), do: Map.take(terms, [:name, :digest])
 
   defp ask({beam, address}, action, terms, timeout, trailer) do
     with {:ok, binary} <- Term.encode({address, action, terms.max_queue, timeout}) do

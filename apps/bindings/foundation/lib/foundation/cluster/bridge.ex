@@ -58,7 +58,7 @@ defmodule Foundation.Cluster.Bridge do
       differ can have the same key.
     * `:on_open`, `:on_event` and `:on_lost`, which run in the bridge and must not block.
     * `:reopen`: open it again when it is lost. `args` may be a function, which is then called again.
-    * `:on_conflict`, for a unique name: take it again when it is lost, and run this whenever it is found taken.
+    * `:on_conflict`, for a unique name: take it again when it is lost, and call this with each conflict.
     * `:passive`: return at once, and open it whenever the bridge is connected.
   """
   @spec open(atom(), [argument()] | (() -> [argument()]), keyword()) :: result()
@@ -80,11 +80,11 @@ defmodule Foundation.Cluster.Bridge do
   def abandon(name, digest), do: request(__MODULE__, {:abandon, name, digest})
 
   @doc "Whether a local process has this registry name, as far as this BEAM knows. An instance must also be healthy."
-  @spec holds?(String.t(), pid()) :: boolean()
-  def holds?(name, pid) do
+  @spec holds?(String.t(), pid(), String.t() | nil) :: boolean()
+  def holds?(name, pid, digest) do
     entries =
       with [] <- :ets.lookup(@registrations, {{name, pid}, nil}),
-           do: :ets.match_object(@registrations, {{{name, pid}, :_}, :_})
+           do: :ets.match_object(@registrations, {{{name, pid}, digest || :_}, :_})
 
     Enum.any?(entries, fn {_key, rows} ->
       not match?([[_change, "foundation.services/" <> _, _, _, _, _, conditions | _]] when conditions != 0, rows)
@@ -371,7 +371,7 @@ defmodule Foundation.Cluster.Bridge do
   defp fail(state, id, %{from: nil, handle: true, on_conflict: on_conflict} = request, {:error, reason}) do
     :ets.delete(@registrations, entry(request))
     unless is_map_key(state.lost, id), do: request.on_lost.(reason)
-    if reason.error_type == :conflict, do: on_conflict.()
+    if reason.error_type == :conflict, do: on_conflict.(reason)
     put_in(state.lost[id], request.name) |> release(id, request, nil) |> assign(id, nil)
   end
 

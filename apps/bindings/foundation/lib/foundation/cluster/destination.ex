@@ -17,6 +17,7 @@ defmodule Foundation.Cluster.Destination do
           targets: list(),
           pids: %{Inbox.target() => pid() | nil},
           condition: [binary()],
+          digest: String.t() | nil,
           expires: integer() | :infinity
         }
   @type found :: {:ok, Inbox.target() | pid(), lookup() | nil}
@@ -55,11 +56,16 @@ defmodule Foundation.Cluster.Destination do
            {:ok, target} <- kept || pick(destination, targets) do
         pids = for {:ok, {_beam, address} = to} <- targets, into: %{}, do: {to, Instance.decode_pid(address)}
         expires = Cluster.deadline(if condition == [], do: :infinity, else: @valid_ms)
-        lookup = remember(destination, %{targets: targets, pids: pids, condition: condition, expires: expires})
+        lookup = %{targets: targets, pids: pids, condition: condition, digest: digest(destination), expires: expires}
+        lookup = remember(destination, lookup)
         {:ok, target, if(condition == [], do: lookup, else: Cache.put({__MODULE__, destination}, lookup))}
       end
     end
   end
+
+  defp digest({_kind, name}), do: Name.digest(name)
+  defp digest({:via, _module, name}), do: Name.digest(name)
+  defp digest(_pid_or_instance), do: nil
 
   @doc "The BEAM of a pid that is not local, and its address there."
   @spec locate(pid(), keyword()) :: {:ok, Inbox.target()} | Cluster.error()

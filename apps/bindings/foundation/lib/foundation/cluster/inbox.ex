@@ -37,7 +37,7 @@ defmodule Foundation.Cluster.Inbox do
   @spec batch_header(pos_integer(), String.t()) :: binary()
   def batch_header(pipeline, address), do: <<?B, pipeline::64, byte_size(address)::16, address::binary>>
 
-  @doc "The extension has the registry `:name` that the receiver must hold, and a call's `:session`."
+  @doc "The extension has the registry `:name` that the receiver must hold, its `:digest`, and a call's `:session`."
   @spec trailer(:send | :call, map(), map()) :: iodata()
   def trailer(:send, _context, extension), do: [@no_sender, :erlang.term_to_binary(extension)]
 
@@ -171,7 +171,7 @@ defmodule Foundation.Cluster.Inbox do
          pid = Instance.decode_pid(address),
          {:ok, grants} <- Map.fetch(listeners, pid),
          {context, extension} = parse_trailer(kind, trailer),
-         true <- extension[:name] == nil or Bridge.holds?(extension.name, pid) do
+         true <- extension[:name] == nil or Bridge.holds?(extension.name, pid, digest(extension)) do
       timeout = if deadline == 0, do: timeout, else: min(timeout, max(deadline - System.os_time(:millisecond), 0))
       request = %{number: number, pid: pid, max_queue: max_queue, timeout: timeout, trailer: trailer}
       request = Map.merge(request, %{context: context, extension: extension})
@@ -306,9 +306,12 @@ defmodule Foundation.Cluster.Inbox do
     end
   end
 
+  defp digest(%{digest: digest}) when is_binary(digest), do: digest
+  defp digest(_extension), do: nil
+
   defp extension(binary) do
     case Term.accept(binary) do
-      {:ok, %{} = extension} -> Map.take(extension, [:name, :session])
+      {:ok, %{} = extension} -> Map.take(extension, [:name, :digest, :session])
       _ -> nil
     end
   end

@@ -11,7 +11,7 @@ defmodule Foundation.Cluster.Peer do
   @valid_ms 30_000
 
   @typedoc "`offset` turns a local monotonic time into the peer's. It errs towards later."
-  @type t :: %{pid: pid(), relay: pid(), beam: String.t(), offset: integer(), expires: integer()}
+  @type t :: %{pid: pid(), relay: pid(), beam: String.t(), offset: integer(), expires: integer(), digests: boolean()}
 
   @doc "The peer that has this process, or `nil` if its node is not connected or has no relay."
   @spec of(pid() | nil, integer() | :infinity) :: t() | nil
@@ -73,8 +73,9 @@ defmodule Foundation.Cluster.Peer do
 
   defp hello(node) do
     start = Cluster.deadline(0)
-    %{relay: relay, beam: beam, time: time} = GenServer.call({Relay, node}, :hello, :infinity)
-    %{pid: self(), relay: relay, beam: beam, offset: time - start + 1, expires: Cluster.deadline(@valid_ms)}
+    %{relay: relay, beam: beam, time: time} = hello = GenServer.call({Relay, node}, :hello, :infinity)
+    peer = %{pid: self(), relay: relay, beam: beam, offset: time - start + 1, expires: Cluster.deadline(@valid_ms)}
+    Map.put(peer, :digests, hello[:digests] == true)
   catch
     :exit, _ -> %{relay: nil, expires: Cluster.deadline(1_000)}
   end

@@ -27,15 +27,17 @@ defmodule Foundation.Cluster.ProcessRegistry do
     args = [full, :unique, Instance.endpoint(pid), Instance.encode_capabilities([], digest), 100]
     open = fn -> Bridge.open(:register, args, [digest: digest] ++ opts) end
 
-    with {:ok, _} <- Retry.run(open, &(digest != nil and owner_unknown?(&1, name)), Cluster.deadline(@timeout_ms)),
-         do: :ok
+    with {:ok, _} <- Retry.run(open, &owner_unknown?(&1, name), Cluster.deadline(@timeout_ms)), do: :ok
   end
 
   # A name with a digest is locked a moment before its owner can be found (see c_src/term_name.c).
-  defp owner_unknown?(result, name),
-    do:
-      match?({:error, %{error_type: :conflict}}, result) and
-        match?({:error, %{error_type: :not_found}}, lookup_instance(name))
+  defp owner_unknown?({:error, error}, name),
+    do: locked?(error) and match?({:error, %{error_type: :not_found}}, lookup_instance(name))
+
+  defp owner_unknown?(_registered, _name), do: false
+
+  # Any other conflict is about the text, which a port program before 0.5.0 registers as a unique name.
+  defp locked?(error), do: match?(%{context: %{weft_error: "WEFT_ECONFLICT"}}, error)
 
   @doc "The owner's pid. Sending to one in another BEAM needs Erlang distribution."
   @spec lookup_global(term()) :: {:ok, pid()} | Cluster.error()
@@ -56,14 +58,14 @@ defmodule Foundation.Cluster.ProcessRegistry do
   @spec lookup_instance(term(), keyword()) :: {:ok, Instance.t()} | Cluster.error()
   def lookup_instance(name, opts \\ []) do
     deadline = Cluster.deadline(min(Keyword.get(opts, :timeout, 100), 100))
-    final? = &confirmed?(&1, Cluster.registry_name("processes", name), deadline)
+    final? = &confirmed?(&1, Cluster.registry_name("processes", name), Name.digest(name), deadline)
     with {:ok, owner, _all} <- find(name, opts, final?), do: {:ok, owner}
   end
 
   # Asking the owner's BEAM spares the leader a read.
-  defp confirmed?([%{pid: pid} | _], name, _deadline) when node(pid) == node(), do: Bridge.holds?(name, pid)
-  defp confirmed?([%{pid: pid} | _], name, deadline), do: Relay.holds?(name, pid, deadline)
-  defp confirmed?([], _name, _deadline), do: false
+  defp confirmed?([%{pid: pid} | _], name, digest, _) when node(pid) == node(), do: Bridge.holds?(name, pid, digest)
+  defp confirmed?([%{pid: pid} | _], name, digest, deadline), do: Relay.holds?(name, pid, deadline, digest)
+  defp confirmed?([], _name, _digest, _deadline), do: false
 
   # Also returns the owners of all terms with the same text, oldest first.
   @doc false
@@ -99,18 +101,31 @@ defmodule Foundation.Cluster.ProcessRegistry do
   """
   @spec register_name(term(), pid()) :: :yes | :no
   def register_name(name, pid) do
-    on_conflict = fn -> spawn(fn -> resolve_conflict(name, pid) end) end
+    on_conflict = fn error -> spawn(fn -> resolve_conflict(name, pid, error) end) end
 
     case with(:ok <- Inbox.listen(pid), do: register(name, pid, on_conflict: on_conflict)) do
       :ok -> :yes
-      {:error, %{error_type: :conflict}} -> :no
+      {:error, %{error_type: :conflict} = error} -> if locked?(error), do: :no, else: refuse(name)
       {:error, error} -> warn("register", name, error, :no)
     end
   end
 
+  # OTP reports a collision of two terms as {:already_started, :undefined}, which explains nothing.
+  defp refuse(name) do
+    with digest when digest != nil <- Name.digest(name),
+         {:ok, owner} <- lookup_instance(Name.encode(name)),
+         false <- Name.digests_match?(owner.digest, digest) do
+      warn("register", name, %{message: "another name has the same text: use tuples, or set names: :exact"}, :no)
+    else
+      _ -> :no
+    end
+  end
+
   # The conflict may be with the process's own earlier registration, which the cluster has yet to remove.
-  defp resolve_conflict(name, pid) do
-    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(name) do
+  defp resolve_conflict(name, pid, error) do
+    taken = if locked?(error), do: name, else: Name.encode(name)
+
+    with {:ok, %Instance{pid: owner}} when owner != pid <- lookup_instance(taken) do
       Logger.warning("Foundation kills #{inspect(pid)}, because another process has taken its name #{inspect(name)}")
       Process.exit(pid, :kill)
     end

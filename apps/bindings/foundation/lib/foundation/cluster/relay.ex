@@ -14,6 +14,7 @@ defmodule Foundation.Cluster.Relay do
 
   @type request :: %{
           :name => String.t() | nil,
+          :digest => String.t() | nil,
           :max_queue => pos_integer(),
           :deadline => integer() | :infinity,
           any() => any()
@@ -24,9 +25,9 @@ defmodule Foundation.Cluster.Relay do
   def deliver(peer, pid, {kind, message} = action, %{deadline: deadline} = request) do
     expires = if deadline == :infinity, do: deadline, else: deadline + peer.offset
     caller = if kind == :call, do: {self(), Context.current(), Cluster.time_left(deadline)}
+    name = with_digest(peer, request.name, request.digest)
 
-    with :expired <-
-           ask(peer, {pid, request.name, request.max_queue, expires, caller, message}, caller && pid, deadline) do
+    with :expired <- ask(peer, {pid, name, request.max_queue, expires, caller, message}, caller && pid, deadline) do
       # If there is time left, one of the clocks has stood still, as in a suspended machine.
       peer = Cluster.time_left(deadline) > 0 && Peer.refresh(node(pid), deadline)
       if peer, do: deliver(peer, pid, action, request), else: :timeout
@@ -34,11 +35,18 @@ defmodule Foundation.Cluster.Relay do
   end
 
   @doc "Whether the node of `pid` is connected, and confirms that the process has the name."
-  @spec holds?(String.t(), pid() | nil, integer() | :infinity) :: boolean()
-  def holds?(name, pid, deadline) do
+  @spec holds?(String.t(), pid() | nil, integer() | :infinity, String.t() | nil) :: boolean()
+  def holds?(name, pid, deadline, digest \\ nil) do
     peer = Peer.of(pid, deadline)
-    peer != nil and ask(peer, {:holds?, name, pid}, nil, deadline) == true
+    peer != nil and ask(peer, {:holds?, with_digest(peer, name, digest), pid}, nil, deadline) == true
   end
+
+  # A relay before 0.5.0 takes only the text.
+  defp with_digest(%{digests: true}, name, digest) when name != nil and digest != nil, do: {name, digest}
+  defp with_digest(_peer, name, _digest), do: name
+
+  defp holds_here?({name, digest}, pid), do: Bridge.holds?(name, pid, digest)
+  defp holds_here?(name, pid), do: Bridge.holds?(name, pid, nil)
 
   defp ask(peer, request, server, deadline) do
     reply_to = :erlang.monitor(:process, peer.pid, alias: :demonitor)
@@ -108,7 +116,7 @@ defmodule Foundation.Cluster.Relay do
 
   @impl true
   def handle_call(:hello, from, state) do
-    hello = %{relay: self(), beam: Cluster.id(), time: Cluster.deadline(0)}
+    hello = %{relay: self(), beam: Cluster.id(), time: Cluster.deadline(0), digests: true}
     spawn(GenServer, :reply, [from, hello])
     {:noreply, state}
   end
@@ -127,14 +135,14 @@ defmodule Foundation.Cluster.Relay do
   def handle_info(_stray, state), do: {:noreply, state}
 
   defp serve(:exit, _reply_to), do: :exit
-  defp serve({:holds?, name, pid}, _reply_to), do: Bridge.holds?(name, pid) and Process.alive?(pid)
+  defp serve({:holds?, name, pid}, _reply_to), do: holds_here?(name, pid) and Process.alive?(pid)
 
   defp serve({pid, name, max_queue, expires, caller, message}, reply_to) do
     cond do
       not Inbox.listener?(pid) ->
         :noproc
 
-      name != nil and not Bridge.holds?(name, pid) ->
+      name != nil and not holds_here?(name, pid) ->
         :moved
 
       Cluster.time_left(expires) == 0 ->
