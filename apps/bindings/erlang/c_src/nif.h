@@ -51,9 +51,11 @@ struct nif_node {
 	struct weft_list handles, subscribers,
 		streams; /* each open handle is on one of them, which holds a reference */
 	ErlNifPid server;
-	bool was_registered; /* the server was weft_node when it opened the node */
-	int fd;              /* a duplicate of the worker's, because enif_select decides when it is closed */
-	int listener_fd;     /* a duplicate of weft_dist_exit's, or -1 */
+	/* Set without the lock, before the server gives up its registered name. Pairs with the load in nif_close_stopped. */
+	atomic_bool is_stopping;
+	struct weft_list in_nodes; /* of shutdown.c, under its lock */
+	int fd;                    /* a duplicate of the worker's, because enif_select decides when it is closed */
+	int listener_fd;           /* a duplicate of weft_dist_exit's, or -1 */
 	enum nif_poll_state state;
 	bool has_failed_requests;       /* that the next poll reports */
 	bool is_filling;                /* a bulk send has more slices to copy */
@@ -96,6 +98,9 @@ struct nif_handle {
 	bool blocked; /* a send met back-pressure, and no event has come since */
 	bool large;   /* its next message may exceed NIF_LARGE_BYTES */
 	bool peer_exited;
+	bool is_dist;     /* the channel of distribution, or a sender on it */
+	bool has_writer;  /* which gets a `writable` event when the sender is no longer blocked */
+	ErlNifPid writer; /* of a distribution connection's handshake or close */
 };
 
 #define NIF_ATOMS(X) \
@@ -105,6 +110,8 @@ struct nif_handle {
 	X(request)   \
 	X(reply)     \
 	X(delegate)  \
+	X(blocked)   \
+	X(writable)  \
 	X(more) X(undefined) X(poll) X(message) X(topic) X(missed) X(passive) X(closed) X(resume) X(yield) X(sleep)
 #define NIF_ATOM_FIELD(name) ERL_NIF_TERM is_##name;
 extern struct nif_atoms {
@@ -138,6 +145,8 @@ bool nif_take_worker(struct nif_node *node);
 int nif_enter(struct nif_node *node);
 /* Ends that, and wakes the server if it sleeps: the worker may have work now. */
 void nif_leave(ErlNifEnv *env, struct nif_node *node);
+/* The same after a call on a handle. For one of distribution, the server polls without spinning afterwards. */
+void nif_leave_handle(ErlNifEnv *env, struct nif_handle *handle);
 void nif_add_event(struct nif_node *node, ERL_NIF_TERM event);
 /* Counts a delivered message. Returns false, after adding a `passive` event, if it was the last. */
 bool nif_use_credit(struct nif_handle *handle);
@@ -203,10 +212,8 @@ void nif_report_closed(struct nif_handle *handle, int cause);
 /* Sends one batch. */
 enum nif_progress nif_stream_send(struct nif_handle *handle);
 void nif_stream_free(struct nif_stream *stream);
-/* Whether the calling process is registered as weft_node. */
-bool nif_is_registered(ErlNifEnv *env);
-/* Frees the name of the previous node, which may still be closing, or whose server may have been killed. */
-void nif_close_previous(ErlNifEnv *env);
+/* Frees the names of earlier nodes that are still closing, or whose servers were killed. */
+void nif_close_stopped(ErlNifEnv *env);
 void nif_close_at_exit(struct nif_node *node);
 
 void nif_channel_resume(struct nif_handle *handle);
@@ -216,6 +223,8 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 #define NIF_DIRTY ERL_NIF_DIRTY_JOB_IO_BOUND
 #define NIF_FUNCTIONS(X)                   \
 	X(open_node, 6, NIF_DIRTY)         \
+	X(deliver, 1, NIF_DIRTY)           \
+	X(mark_stopping, 1, 0)             \
 	X(close_node, 1, NIF_DIRTY)        \
 	X(set_peer, 3, NIF_DIRTY)          \
 	X(set_peer_timeout, 2, NIF_DIRTY)  \

@@ -51,7 +51,7 @@ int nif_enter(struct nif_node *node)
 	return weft_set_error_static(WEFT_ECLOSED, "the weft node has stopped");
 }
 
-void nif_leave(ErlNifEnv *env, struct nif_node *node)
+static void leave(ErlNifEnv *env, struct nif_node *node, ERL_NIF_TERM wake_up)
 {
 	bool was_armed = node->state != NIF_SERVER_POLLS;
 	ErlNifPid self;
@@ -60,7 +60,17 @@ void nif_leave(ErlNifEnv *env, struct nif_node *node)
 	pthread_mutex_unlock(&node->lock);
 	/* The server polls after its own calls anyway. Waking itself, it would spin for as long as a send waits. */
 	if (was_armed && enif_compare_pids(enif_self(env, &self), &node->server) != 0)
-		enif_send(env, &node->server, NULL, ATOM(poll));
+		enif_send(env, &node->server, NULL, wake_up);
+}
+
+void nif_leave(ErlNifEnv *env, struct nif_node *node)
+{
+	leave(env, node, ATOM(poll));
+}
+
+void nif_leave_handle(ErlNifEnv *env, struct nif_handle *handle)
+{
+	leave(env, handle->node, handle->is_dist ? ATOM(again) : ATOM(poll));
 }
 
 void nif_add_event(struct nif_node *node, ERL_NIF_TERM event)
@@ -151,7 +161,7 @@ NIF(open_node)
 	opts.worker_count = 0;
 	opts.idle = WEFT_IDLE_BLOCK; /* weft_node does the spinning; this mode arms without membarrier */
 	opts.links_max = 1024;
-	nif_close_previous(env);
+	nif_close_stopped(env);
 	rc = weft_node_open(&opts, &opened);
 	if (rc)
 		return nif_status(env, rc);
@@ -170,7 +180,6 @@ NIF(open_node)
 	weft_list_init(&node->subscribers);
 	weft_list_init(&node->streams);
 	enif_self(env, &node->server);
-	node->was_registered = nif_is_registered(env);
 	weft_worker_take(node->worker);
 	term = enif_make_resource(env, node);
 	enif_release_resource(node);

@@ -8,6 +8,8 @@
 -include("weft_dist.hrl").
 
 -define(CONNECT_RETRY_MS, 100).
+-define(CONNECT_RETRY_MAX_MS, 1600).
+-define(BLOCKED_CHECK_MS, 1000). % no event tells a blocked writer that the node has stopped
 -define(SPAWN, [{priority, max}]).
 
 %% Returns a controller that is linked to the caller, and whether the peer's cluster spans hosts. The caller's setup timer
@@ -21,10 +23,10 @@ connect(Channel, Node) ->
                   {error, {eclosed, _}} -> exit(connection_closed);
                   {error, {_, Text}} -> fail(Node, Text)
               end,
-    Caller = self(),
+    {Caller, Server} = {self(), whereis(weft_node)},
     Controller = spawn_opt(fun() ->
-                               gen_server:cast(weft_node, {dist, {add, Key, self()}}),
-                               await_accept(open(Channel, Key), Key, Caller)
+                               gen_server:cast(Server, {dist, {add, Key, self()}}),
+                               await_accept(open(Server, Channel, Key), Key, Caller, ?CONNECT_RETRY_MS)
                            end, [link | ?SPAWN]),
     receive
         {accepted, Controller, <<?SPANS_HOSTS, _/binary>>} ->
@@ -47,11 +49,13 @@ fail(Peer, Text) ->
     logger:error("weft: cannot connect to ~ts: ~ts", [Peer, Text]),
     exit(connection_closed).
 
-%% Starts a controller and offers it to the acceptor. Without one, the connection is refused.
+%% Starts a controller and offers it to the acceptor. Without one, or while the node lingers, the connection is refused.
+%% The caller is the node's server.
 -spec accept(reference(), {binary(), non_neg_integer()}, pid() | undefined) -> pid().
 accept(Channel, {_, Id} = Key, Acceptor) ->
+    Server = self(),
     spawn_opt(fun() ->
-                  Sender = open(Channel, Key),
+                  Sender = open(Server, Channel, Key),
                   true = is_pid(Acceptor) andalso is_process_alive(Acceptor) orelse exit(connection_closed),
                   write(Sender, ?TAG(Id, ?ACCEPT), [?SPANS_HOSTS || spans_hosts()]),
                   Acceptor ! {connection, self()},
@@ -94,41 +98,46 @@ tick(Controller) ->
     ok.
 
 %% A second process owns the sender, so that the peer is told however the controller ends.
-open(Channel, Key) ->
+open(Server, Channel, Key) ->
     Controller = self(),
-    {_, Monitor} = spawn_opt(fun() -> own_sender(Controller, Channel, Key) end, [monitor | ?SPAWN]),
+    {_, Monitor} = spawn_opt(fun() -> own_sender(Server, Controller, Channel, Key) end, [monitor | ?SPAWN]),
     receive
         {sender, Sender} -> Sender;
         {'DOWN', Monitor, _, _, _} -> exit(connection_closed)
     end.
 
-own_sender(Controller, Channel, {Peer, _} = Key) ->
+own_sender(Server, Controller, Channel, {Peer, _} = Key) ->
     Monitor = monitor(process, Controller),
-    _ = monitor(process, weft_node),
-    case weft:open_sender(Channel, Peer, #{}) of
+    _ = monitor(process, Server),
+    case weft_node:call_running(Server, {dist_sender, Channel, Peer}) of
         {ok, Sender} ->
             Controller ! {sender, Sender},
-            watch(Controller, Monitor, Sender, Key);
+            watch(Server, Controller, Monitor, Sender, Key);
+        {refuse, Sender} ->
+            write_close(Sender, Key);
         {error, {eclosed, _}} ->
             exit(connection_closed);
         {error, {_, Text}} ->
             fail(Peer, Text)
     end.
 
-watch(Controller, Monitor, Sender, {_, Id} = Key) ->
+watch(Server, Controller, Monitor, Sender, Key) ->
     receive
         {'DOWN', Monitor, _, _, _} ->
-            weft_node:send(Sender, ?TAG(Id, ?CLOSE), [], weft_dist_config:tick_limit_ms());
+            write_close(Sender, Key);
         {weft_error, _, {Code, _}} ->
             Controller ! {lost, Code},
-            gen_server:cast(weft_node, {dist, {close, Key}}),
-            watch(Controller, Monitor, Sender, Key);
+            gen_server:cast(Server, {dist, {close, Key}}),
+            watch(Server, Controller, Monitor, Sender, Key);
         _NodeStopped ->
             exit(Controller, connection_closed)
     end.
 
+write_close(Sender, {_, Id}) ->
+    write(Sender, ?TAG(Id, ?CLOSE), [], erlang:monotonic_time(millisecond) + weft_dist_config:tick_limit_ms()).
+
 %% After a restart, the peer's first answer may take its link to this node's previous incarnation, and be lost with it.
-await_accept(Sender, {_, Id} = Key, Caller) ->
+await_accept(Sender, {_, Id} = Key, Caller, WaitMs) ->
     write(Sender, ?TAG(Id, ?CONNECT), []),
     receive
         {accepted, Flags} ->
@@ -136,7 +145,7 @@ await_accept(Sender, {_, Id} = Key, Caller) ->
             handshake(Sender, Key);
         {lost, Code} -> Caller ! {lost, self(), Code};
         closed -> exit(connection_closed)
-    after ?CONNECT_RETRY_MS -> await_accept(Sender, Key, Caller)
+    after WaitMs -> await_accept(Sender, Key, Caller, min(2 * WaitMs, ?CONNECT_RETRY_MAX_MS))
     end.
 
 handshake(Sender, {_, Id} = Key) ->
@@ -174,6 +183,12 @@ connected(Port, Sender, Key, Node) ->
     end.
 
 %% A failure shows as a close, once what the peer sent has been read.
-write(Sender, Tag, Data) ->
-    _ = weft_node:send(Sender, Tag, Data, infinity),
-    ok.
+write(Sender, Tag, Data) -> write(Sender, Tag, erlang:iolist_to_iovec(Data), infinity).
+
+%% The caller waits by itself. weft_node would poll for as long as a send waits, which is all the time that a link takes to open.
+write(Sender, Tag, Pieces, DeadlineMs) ->
+    case erlang:monotonic_time(millisecond) < DeadlineMs andalso weft_nif:send(Sender, Tag, Pieces) of
+        blocked -> receive writable -> ok after ?BLOCKED_CHECK_MS -> ok end, write(Sender, Tag, Pieces, DeadlineMs);
+        again -> receive after 1 -> write(Sender, Tag, Pieces, DeadlineMs) end;
+        _ -> ok
+    end.

@@ -409,15 +409,86 @@ defmodule Foundation.NodesTest do
       run(peer, fn ->
         assert ProcessRegistry.whereis_name(other) == :undefined
         assert {:error, %{error_type: :not_found}} = Messages.call(via(other), :self, @wait)
-        assert {:error, %{error_type: :conflict}} = ProcessRegistry.register_global(other, self())
+
+        for name <- [mine, "t123"],
+            do: assert({:error, %{error_type: :conflict}} = ProcessRegistry.register_global(name, self()))
+
         assert ProcessRegistry.unregister_global(other) == :ok
         for name <- [mine, "t123"], do: assert(Messages.call(via(name), {:echo, 1}, @wait) == {:ok, 1})
       end)
     end
 
-    assert ExUnit.CaptureLog.capture_log(fn -> :no = ProcessRegistry.register_name(other, self()) end) =~ "same text"
-    assert ProcessRegistry.register_global(["u1", "2"], self()) == :ok
-    assert failure(ProcessRegistry.register_global(["u", "12"], self())) == :conflict
+    start_server(context.server, other)
+    [first, second] = for name <- [mine, other], do: run(context.server, fn -> GenServer.whereis(via(name)) end)
+
+    for peer <- [context.client, context.stranger], {name, pid} <- [{mine, first}, {other, second}] do
+      run(peer, fn ->
+        assert Messages.call(via(name), :self, @wait) == {:ok, pid}
+        assert GenServer.call(via(name), :self, 60_000) == pid
+      end)
+    end
+
+    assert run(context.server, fn -> ProcessRegistry.unregister_global(mine) end) == :ok
+    assert ProcessRegistry.register_global(mine, self()) == :ok
+    assert ProcessRegistry.lookup_global(other) == {:ok, second}
+  end
+
+  test "a process can have two names with the same text, and frees each by itself" do
+    [one, other] = names = [["u1", "2"], ["u", "12"]]
+
+    for name <- names do
+      assert ProcessRegistry.register_global(name, self()) == :ok
+      assert Discovery.register_service(name, self()) == :ok
+    end
+
+    assert ProcessRegistry.unregister_global(other) == :ok
+    assert Foundation.Cluster.ServiceMesh.unregister_mesh_service(other, self()) == :ok
+    assert {ProcessRegistry.whereis_name(one), ProcessRegistry.whereis_name(other)} == {self(), :undefined}
+    assert [{:ok, [_]}, {:ok, []}] = for(name <- names, do: Discovery.discover_services(service_type: name))
+    assert ProcessRegistry.unregister_global("u12") == :ok
+    assert ProcessRegistry.register_global("u12", self()) == :ok
+  end
+
+  test "a name that has moved does not reach a process that keeps another with the same text", context do
+    {kept, moved} = {["m1", "2"], ["m", "12"]}
+    start_server(context.server, kept)
+    first = run(context.server, fn -> GenServer.whereis(via(kept)) end)
+    full = Foundation.Cluster.registry_name("processes", kept)
+
+    run(context.client, fn ->
+      holds? = &Foundation.Cluster.Relay.holds?(full, first, :infinity, Foundation.Cluster.Name.digest(&1))
+      assert {holds?.(kept), holds?.(moved)} == {true, false}
+    end)
+
+    assert run(context.server, fn -> ProcessRegistry.register_global(moved, first) end) == :ok
+    peers = [context.server, context.client, context.stranger]
+    owners = fn -> for peer <- peers, do: run(peer, fn -> Messages.call(via(moved), :self, @wait) end) end
+    assert Enum.uniq(owners.()) == [{:ok, first}]
+    assert run(context.server, fn -> ProcessRegistry.unregister_global(moved) end) == :ok
+    start_server(context.server, moved)
+    assert [{:ok, second}] = Enum.uniq(owners.())
+    assert second != first
+  end
+
+  test "a term whose text is another term's unique name is refused with a warning" do
+    full = Foundation.Cluster.registry_name("processes", "w12")
+    # With a capability in front of the digest, the port program registers the name as those before 0.5.0 do.
+    capabilities =
+      "old," <> Foundation.Cluster.Instance.encode_capabilities([], Foundation.Cluster.Name.digest(["w1", "2"]))
+
+    args = [full, :unique, Foundation.Cluster.Instance.endpoint(self()), capabilities, 100]
+    assert {:ok, _} = Foundation.Cluster.Bridge.open(:register, args, name: full)
+
+    assert ExUnit.CaptureLog.capture_log(fn -> :no = ProcessRegistry.register_name(["w", "12"], self()) end) =~
+             "same text"
+  end
+
+  test "of several BEAMs that start a server under one list, all but one find the winner", context do
+    start = fn -> GenServer.start(__MODULE__, [], name: via(["race-", "1"])) end
+    tasks = for peer <- [context.server, context.client, context.stranger], do: Task.async(fn -> run(peer, start) end)
+    results = tasks |> Task.await_many(:infinity) |> Enum.sort()
+    assert [{:error, {:already_started, one}}, {:error, {:already_started, other}}, {:ok, _pid}] = results
+    assert is_pid(one) and is_pid(other)
   end
 
   test "a list finds a name that is registered as its text, as BEAMs before 0.5.0 do it", context do
