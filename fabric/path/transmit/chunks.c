@@ -14,9 +14,10 @@ _Static_assert(WEFT__LARGE_HEADER + WEFT__HEAD_BESIDE_MAX + WEFT__FRAME_HEADER <
 		       WEFT__GRAIN_BYTES + WEFT__CHUNK_HEADER <= WEFT__LITTLE_BYTES,
 	       "the frames of a large message, with their padding, go beside the head of their packet");
 
+/* The route's port, because a data worker of weftd sends on the socket below its own net. */
 static bool is_on_socket(const struct weft__path *path)
 {
-	return path->net->driver->caps & WEFT_NET_UDP_SOCKET;
+	return path->route->port->driver->caps & WEFT_NET_UDP_SOCKET;
 }
 
 static struct weft__outgoing *outgoing_at(const struct weft_list *link)
