@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
            HEADERS access.h channel.h error_info.h mesh.h node.h overlay.h overlay_sim.h receive.h region.h request.h send.h
-                   linger.h links.h simulation.h stall.h topic.h sampler.h trace.h tracestate.h version.h weft.h)
+                   capacity.h linger.h links.h simulation.h stall.h topic.h sampler.h trace.h tracestate.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
                context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c
@@ -13,7 +13,7 @@ target_sources(weft_fabric PRIVATE
                channel/deliver.c channel/endpoint.c channel/latest.c channel/link_events.c channel/loan.c
                channel/peers.c channel/placing.c channel/receive.c channel/reply.c channel/request.c channel/send.c
                channel/send_loan.c channel/send_many.c channel/sender.c channel/sender_events.c channel/staged.c
-               channel/deadline.c channel/fair_calls.c channel/fair_queue.c channel/link_overload.c channel/loan_external.c channel/stall.c channel/traced.c channel/waiting.c
+               channel/deadline.c channel/fair_calls.c channel/fair_queue.c channel/link_overload.c channel/loan_external.c channel/stall.c channel/capacity.c channel/traced.c channel/waiting.c
                channel/backlog.c channel/offer.c channel/reply_queue.c channel/request_loan.c channel/request_sweep.c channel/shedder.c channel/unsent.c
                node/addresses.c node/attach.c node/balance.c node/cadence.c node/describe.c node/flush.c node/hosts.c node/join.c node/leaves.c
                node/metrics.c node/networks.c node/node.c node/open_nodes.c node/opts.c node/place.c node/poll.c node/rails.c

@@ -2,6 +2,7 @@
 #include "path/queues.h"
 
 #include "path/path_private.h"
+#include "path/stripe/striping.h"
 
 #include <sys/param.h>
 
@@ -45,6 +46,17 @@ bool weft__path_is_busy_for(struct weft_path *base, enum weft_class class_, uint
 	round_trips = (stream->unacked_bytes + stream->queued_bytes) /
 		      MAX(path->recovery.congestion.at.window_bytes, 1);
 	return round_trips * MAX(path->recovery.smoothed_rtt_ns, RTT_MIN_NS) > span_ns;
+}
+
+uint32_t weft__path_striped_bytes(struct weft_path *base)
+{
+	const struct weft__path *path = weft__path_of(base);
+	const struct weft__striping *node = weft__path_port(path)->stripes.node;
+	unsigned int width = weft__stripes_width(path);
+
+	if (!node || !(path->peer_features & WEFT__FEATURE_STRIPES))
+		return 0;
+	return (uint32_t)((width > 1 ? width : node->width) * WEFT__STRIPE_MIN_BYTES);
 }
 
 bool weft__path_is_receiving(struct weft_path *base, enum weft_class class_, uint64_t meta)
