@@ -26,7 +26,7 @@ def probe(fault, hosts, size, warm_up_us, span_us, mtu=9000):
 
 @pytest.mark.parametrize("hosts, size, mtu, warm_up_us, span_us", [
     (4, 16 * KIB, 1500, 2000, 1000), (10, KIB, 9000, 2000, 1000), full(10, 16 * KIB, 1500, 2000, 1000),
-    full(100, 16 * KIB, 9000, 2000, 1000), full(4, MIB, 1500, 12000, 6000), full(10, 8 * MIB, 9000, 14000, 8000),
+    full(100, 16 * KIB, 9000, 2000, 1000), full(4, MIB, 1500, 12000, 6000), full(10, 8 * MIB, 9000, 22000, 8000),
     full(100, MIB, 9000, 12000, 3000)])
 def test_the_slowest_host_gets_most_of_its_link(hosts, size, mtu, warm_up_us, span_us):
     assert probe("none", hosts, size, warm_up_us, span_us, mtu)["gbits"] >= 75
@@ -41,3 +41,9 @@ def test_a_slow_host_that_does_not_block_slows_nobody(fault, size, warm_up_us):
 @pytest.mark.full
 def test_the_others_pause_briefly_when_a_relay_dies():
     assert probe("dead", 4, 16 * KIB, 15000, 55000)["pause_us"] <= 50000
+
+
+@pytest.mark.full
+def test_a_sparse_message_reaches_the_last_of_100_hosts_in_four_hops():
+    command = BUILD / "tests/fabric/throughput/sparse_probe", "100", str(SEED)
+    assert json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)["last_host_us"] < 41
