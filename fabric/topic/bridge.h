@@ -69,6 +69,12 @@ struct topic_ring {
 	bool was_full; /* the shard's */
 };
 
+/* The utilisation of a shard's worker. */
+struct topic_load {
+	uint64_t sampled_ns, busy_ns;
+	uint8_t percent; /* in the period that ended then */
+};
+
 struct topic_shard {
 	struct weft_topic_bridge *bridge;
 	struct topic_hosts hosts;
@@ -79,6 +85,7 @@ struct topic_shard {
 	unsigned int assigned;        /* streams, under the bridge's lock */
 	unsigned int lane_streams[TOPIC_LANES];
 	size_t broadcast_bytes; /* as routed_bytes */
+	struct topic_load load;
 	bool is_running;
 	struct topic_endpoint endpoint;
 };

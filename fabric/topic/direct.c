@@ -3,9 +3,11 @@
  * Channels between the data workers of two hosts. Blocks go to the network where they lie. While a link cannot be had, frames
  * take the router instead, and the protocol repairs what is lost or reordered by the change.
  */
+#include "topic/aggregate.h"
 #include "topic/bridge.h"
 
 #include <stdio.h>
+#include <weft/capacity.h>
 
 #define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
 #define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
@@ -13,7 +15,8 @@
 #define PROBE_TIMEOUT_NS UINT64_C(400000000)
 #define BACKOFF_MIN_NS UINT64_C(1000000000)
 #define BACKOFF_MAX_NS UINT64_C(30000000000)
-#define RELAYED_ACKS_MAX 32u /* within RELAYED_NS, after which a link is cheaper */
+#define RELAYED_ACKS_MAX 32u               /* within RELAYED_NS, after which a link is cheaper */
+#define LOAD_PERIOD_NS UINT64_C(200000000) /* long, because a preempted worker counts as busy */
 #define RELAYED_NS UINT64_C(10000000000)
 
 /* An empty message whose delivery shows that the link works. It may outlive the link. */
@@ -272,6 +275,34 @@ static bool has_direct_link(const struct topic_route *route)
 	       (!link || !link->backoff_ns || (!link->sender && host->table->endpoint->core.now_ns >= link->retry_ns));
 }
 
+static uint8_t busy_percent(struct topic_shard *shard)
+{
+	uint64_t now_ns = shard->endpoint.core.now_ns, period_ns = now_ns - shard->load.sampled_ns;
+
+	if (period_ns >= LOAD_PERIOD_NS) {
+		uint64_t busy_ns = weft_worker_busy_ns(shard->endpoint.worker);
+		uint64_t percent = (busy_ns - shard->load.busy_ns) / (period_ns / 100);
+
+		shard->load = (struct topic_load){now_ns, busy_ns, (uint8_t)topic_min(percent, 100)};
+	}
+	return shard->load.percent;
+}
+
+static struct topic_link_state link_state(const struct topic_route *route)
+{
+	const struct direct_link *link = find_link(route);
+	struct topic_link_state state = {0};
+	int rc = link && link->sender ? weft_sender_room(link->sender, route->lane, &state.room_bytes) : -WEFT_EAGAIN;
+
+	if (rc < 0)
+		return (struct topic_link_state){.backlog = rc == -WEFT_ENOTSUP ? TOPIC_BACKLOG_UNKNOWN
+										: TOPIC_NO_BACKLOG};
+	state.striped_bytes = (uint32_t)weft_sender_stripe_bytes(link->sender);
+	state.busy_percent = busy_percent(TOPIC_SHARD(link->host->table->endpoint));
+	state.backlog = weft_sender_has_unsent(link->sender) ? TOPIC_BACKLOG : TOPIC_NO_BACKLOG;
+	return state;
+}
+
 static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t word, struct iovec data,
 		       struct weft_loan *loan)
 {
@@ -295,6 +326,7 @@ const struct topic_transport weft__topic_direct_transport = {.send = send_frame,
 							     .send_loan = send_loan,
 							     .has_direct_link = has_direct_link,
 							     .send_packet = send_packet,
+							     .link_state = link_state,
 							     .broadcast = weft__topic_routed_broadcast,
 							     .on_gone = weft__topic_host_gone};
 
@@ -344,7 +376,9 @@ static void on_message(struct weft_rx *rx, void *user)
 		(void)weft_rx_adopt(rx, &loan);
 		weft__topic_relay_packet(topic_endpoint_core(&shard->endpoint), relay, rx->tag, rx->immediate, data,
 					 loan);
-	} else if (rx->immediate < TOPIC_PROBE_WORD) {
+	} else if (rx->immediate == TOPIC_AGGREGATE_WORD) {
+		weft__topic_aggregate_receive(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, data);
+	} else if (rx->immediate < TOPIC_AGGREGATE_WORD) {
 		(void)weft_rx_adopt(rx, &loan);
 		weft__topic_receive_block(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, rx->immediate,
 					  data, loan);

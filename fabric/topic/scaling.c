@@ -6,7 +6,7 @@
  */
 #include "topic/protocol.h"
 
-#define DRAIN_NS UINT64_C(400000) /* TOPIC_QUEUE_SMALL_BYTES at 10 Gb/s */
+#define DRAIN_NS UINT64_C(2000000) /* TOPIC_QUEUE_SMALL_BYTES at 2 Gb/s, which one data worker reaches */
 
 bool weft__topic_is_scalable(const struct topic_stream *stream)
 {

@@ -108,6 +108,8 @@ void weft__topic_step_take(struct topic_reader *reader, const struct topic_step 
 	reader->partial = step->partial;
 	reader->cursor = step->cursor;
 	reader->offset = step->offset;
+	if (reader->cursor >= reader->stream->next)
+		reader->delayed_until_ns = 0;
 }
 
 uint64_t weft__topic_tail_start(const struct topic_stream *stream)

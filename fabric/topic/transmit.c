@@ -2,6 +2,7 @@
 /*
  * The sending side of a hop: offers, data and heartbeats.
  */
+#include "topic/aggregate.h"
 #include "topic/step.h"
 
 #define FRAMES_PER_POLL 16u /* for each reader */
@@ -9,10 +10,8 @@
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
 #define OFFER_BACKOFF_MAX_NS (5 * TOPIC_HEARTBEAT_NS)
 
-static void advance(struct topic_reader *reader, const struct topic_step *step)
+static void advance_by(struct topic_reader *reader, const struct topic_step *step, size_t len_bytes)
 {
-	size_t len_bytes = step->block ? step->block->len_bytes : step->frame_bytes + step->slice_bytes;
-
 	if (!reader->partial && reader->window_bytes >= TOPIC_WINDOW_BYTES) {
 		reader->window = reader->cursor;
 		reader->window_bytes = 0;
@@ -26,6 +25,11 @@ static void advance(struct topic_reader *reader, const struct topic_step *step)
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
 	reader->peer->window.unacked_bytes += len_bytes;
+}
+
+static void advance(struct topic_reader *reader, const struct topic_step *step)
+{
+	advance_by(reader, step, step->block ? step->block->len_bytes : step->frame_bytes + step->slice_bytes);
 }
 
 /* Whether its subscribers' policy is applied here. They want the newest messages, so old ones must not queue for the link. */
@@ -57,10 +61,14 @@ static bool may_send(const struct topic_reader *reader)
  * A link keeps a block until it has arrived. A host may hold only as many as are left of the common limit, so stalled hosts leave
  * some for the others. Beyond that it gets copies.
  */
+static bool may_hold_more(const struct topic_core *core, const struct topic_peer *peer)
+{
+	return peer->zone != TOPIC_ZONE_HOSTS || peer->window.lent_blocks + core->lent_blocks < TOPIC_HOSTS_LENT_MAX;
+}
+
 static bool may_lend(const struct topic_core *core, const struct topic_peer *peer)
 {
-	return peer->transport->send_loan &&
-	       (peer->zone != TOPIC_ZONE_HOSTS || peer->window.lent_blocks + core->lent_blocks < TOPIC_HOSTS_LENT_MAX);
+	return peer->transport->send_loan && may_hold_more(core, peer);
 }
 
 /* Sends the step's block, or replaces the step by a frame if it cannot be lent. */
@@ -117,6 +125,29 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 	if (step.block && reader->peer->zone == TOPIC_ZONE_HOSTS)
 		topic_count_lent(core, reader, (int32_t)(1 + step.block->len_bytes / TOPIC_LENT_UNIT_BYTES));
 	advance(reader, &step);
+	return true;
+}
+
+static struct topic_aggregate aggregate_for(struct topic_core *core, struct topic_reader *reader)
+{
+	if (!reader->tree.is_supported || topic_has_priority(reader->stream) || !may_hold_more(core, reader->peer))
+		return (struct topic_aggregate){0};
+	return weft__topic_aggregate(core, reader, topic_link_state_of(topic_route_to(reader)), reader->received);
+}
+
+/* Takes its loan. False: the transport took nothing. */
+static bool send_aggregate(struct topic_core *core, struct topic_reader *reader, struct topic_aggregate aggregate)
+{
+	const struct topic_route route = topic_route_to(reader);
+	const struct iovec data = {weft_loan_data(aggregate.loan), weft_loan_len(aggregate.loan)};
+	int rc = reader->peer->transport->send_packet(&route, reader->stream->id, TOPIC_AGGREGATE_WORD, data,
+						      aggregate.loan);
+
+	weft_loan_release(aggregate.loan);
+	if (rc < 0)
+		return false;
+	topic_count_lent(core, reader, (int32_t)(1 + data.iov_len / TOPIC_LENT_UNIT_BYTES));
+	advance_by(reader, &(struct topic_step){.cursor = aggregate.end}, data.iov_len);
 	return true;
 }
 
@@ -403,13 +434,18 @@ static void send_data(struct topic_core *core, struct topic_reader *reader, stru
 	struct topic_stream *stream = reader->stream;
 
 	for (unsigned int frames = 0; may_send(reader); frames++) {
+		struct topic_aggregate aggregate;
+
 		if (is_level(reader, front.sequence, front.offset))
 			return;
 		if (frames == FRAMES_PER_POLL) {
 			topic_touch(core, stream);
 			return;
 		}
-		if (!send_step(core, reader)) {
+		aggregate = aggregate_for(core, reader);
+		if (aggregate.is_delayed)
+			break;
+		if (!(aggregate.loan && send_aggregate(core, reader, aggregate)) && !send_step(core, reader)) {
 			topic_note_link(stream, frames ? TOPIC_LINK_FILLED : TOPIC_LINK_STARVED);
 			break;
 		}

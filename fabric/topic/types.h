@@ -30,19 +30,20 @@
 /* Marks a lent fragment's word, which has the low bits of its sequence number and then its offset. */
 #define TOPIC_SLICE_WORD TOPIC_SEQUENCE_MAX
 #define TOPIC_SLICE_OFFSET_BITS 30
-#define TOPIC_FRAME_WORD UINT64_MAX             /* between hosts, in place of a block's word */
-#define TOPIC_PROBE_WORD (TOPIC_FRAME_WORD - 1) /* likewise, for a probe of a tree */
-#define TOPIC_OFFER_PRIORITY 1u                 /* in the flags that may end an offer */
-#define TOPIC_OFFER_BLOCKS 2u                   /* the sender lends blocks, and knows data workers */
-#define TOPIC_OFFER_LAZY 4u                     /* the publisher asks when it waits for an acknowledgement */
-#define TOPIC_OFFER_CLOSED 8u                   /* the publisher has closed, even if the end is withheld */
-#define TOPIC_OFFER_SCALED 16u                  /* see scaling.c */
-#define TOPIC_ACK_BLOCKS 1u                     /* in the flags that may end an acknowledgement */
+#define TOPIC_FRAME_WORD UINT64_MAX                 /* between hosts, in place of a block's word */
+#define TOPIC_PROBE_WORD (TOPIC_FRAME_WORD - 1)     /* likewise, for a probe of a tree */
+#define TOPIC_AGGREGATE_WORD (TOPIC_FRAME_WORD - 2) /* and for several blocks: see aggregate.h */
+#define TOPIC_OFFER_PRIORITY 1u                     /* in the flags that may end an offer */
+#define TOPIC_OFFER_BLOCKS 2u                       /* the sender lends blocks, and knows data workers */
+#define TOPIC_OFFER_LAZY 4u                         /* the publisher asks when it waits for an acknowledgement */
+#define TOPIC_OFFER_CLOSED 8u                       /* the publisher has closed, even if the end is withheld */
+#define TOPIC_OFFER_SCALED 16u                      /* see scaling.c */
+#define TOPIC_ACK_BLOCKS 1u                         /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
 #define TOPIC_ACK_REFUSED 8u   /* a later hop has no room for it */
 #define TOPIC_ACK_SCALABLE 16u /* this hop and the later ones know TOPIC_OFFER_SCALED */
-#define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes slices of any length */
+#define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes aggregates and slices of any length */
 #define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
@@ -115,6 +116,15 @@ struct topic_route {
 	bool has_priority;
 };
 
+/* Of the direct link that a route takes. All zeros if it is not open. */
+struct topic_link_state {
+	uint64_t room_bytes;    /* the longest message that the route's lane takes now */
+	uint32_t striped_bytes; /* from which a message is striped; 0: none is */
+	uint8_t busy_percent;   /* the recent utilisation of the worker that sends on it */
+	/* Whether accepted messages wait for flow control or congestion control. A NIC that does that itself does not tell. */
+	enum { TOPIC_NO_BACKLOG, TOPIC_BACKLOG, TOPIC_BACKLOG_UNKNOWN } backlog;
+};
+
 typedef int topic_send_fn(const struct topic_route *route, const void *frame, size_t len_bytes);
 
 /* The sends return 0 or an error; after an error they are tried again at weft__topic_writable, or after a heartbeat. */
@@ -128,6 +138,8 @@ struct topic_transport {
 	bool (*has_direct_link)(const struct topic_route *route);
 	int (*send_packet)(const struct topic_route *route, uint64_t tag, uint64_t word, struct iovec data,
 			   struct weft_loan *loan);
+	/* NULL like send_packet. */
+	struct topic_link_state (*link_state)(const struct topic_route *route);
 	/* To every peer of TOPIC_ZONE_HOSTS; NULL in other zones. */
 	topic_send_fn *broadcast;
 	/* Whether a host notices the loss of any broadcast, and so may be told of interest by one. NULL in other zones. */
@@ -245,6 +257,7 @@ struct topic_reader {
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
 	uint64_t mark;
 	uint64_t heartbeat_ns, heard_ns, offered_ns;
+	uint64_t delayed_until_ns; /* for an aggregate; 0: not since the last one, or since it caught up */
 	uint64_t direct_messages;  /* that its host had sent when its last acknowledgement came through the router */
 	unsigned int depth;        /* it keeps only so many of the newest messages; 0: all */
 	uint64_t received, window; /* the first message that has not arrived, and the first of the current window */

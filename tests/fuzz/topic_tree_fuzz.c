@@ -43,10 +43,17 @@ static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t w
 	return send_frame(route, loan ? weft_loan_data(loan) : data.iov_base ?: "", data.iov_len);
 }
 
+static struct topic_link_state link_state(const struct topic_route *route)
+{
+	(void)route;
+	return (struct topic_link_state){.room_bytes = UINT64_MAX, .striped_bytes = 512, .busy_percent = 100};
+}
+
 static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
 						 .has_direct_link = has_direct_link,
-						 .send_packet = send_packet};
+						 .send_packet = send_packet,
+						 .link_state = link_state};
 
 /* Only its loans are used. */
 static void open_node(void)

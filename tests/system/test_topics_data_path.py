@@ -144,9 +144,11 @@ def test_a_heavy_stream_goes_down_trees_and_outlasts_its_relays(cluster, program
     assert all(subscriber.popen.poll() is None for subscriber in subscribers)  # each exits if it misses a message
 
 
-def test_a_stream_of_large_messages_is_striped_over_the_data_workers(cluster, program):
+@pytest.mark.parametrize("size, messages", [
+    (8 << 20, 2), *(pytest.param(size, (128 << 20) // size, marks=pytest.mark.full) for size in (1 << 10, 16 << 10))])
+def test_a_stream_is_striped_over_the_data_workers(cluster, program, size, messages):
     first, second = cluster.up(2, *PATIENT, "--data-workers", 2, voters=1)
-    load = Load(program, first, second, 1, 8 << 20)
+    load = Load(program, first, second, 1, size)
 
     def sent_packets():
         series = ask(first, "stats", "--by", "worker", "weft_net_sent_packets_total")["series"]
@@ -154,9 +156,9 @@ def test_a_stream_of_large_messages_is_striped_over_the_data_workers(cluster, pr
 
     def is_striped():
         before = sent_packets()
-        load.send(2)
+        load.send(messages)
         counts = [count - before[worker] for worker, count in sent_packets().items() if worker.startswith("data")]
-        return len(counts) == 2 and min(counts) > max(0.35 * sum(counts), 500)
+        return len(counts) == 2 and min(counts) > max((0.35 if size > 1 << 20 else 0.25) * sum(counts), 500)
 
     eventually(is_striped)
     cluster.stop(first)  # with its subflows open

@@ -6,63 +6,9 @@
 
 #include <weft/hash.h>
 
-#define COPY_NS_PER_BYTE 8u            /* a stream is sparse while a copy for each host takes less than 1 Gb/s */
-#define HYSTERESIS 4u                  /* trees are kept down to a rate that is so much lower */
-#define LINGER_NS UINT64_C(1000000000) /* and for so long after that */
-#define HEAVY_BYTES (UINT64_C(4) * TOPIC_TREE_BURST_BYTES) /* beyond the rate of a sparse stream, which make it heavy */
 #define DEPTH_MIN 64u /* subscribers that keep fewer messages want none to queue on the way */
 #define BACKOFF_MIN_NS UINT64_C(100000000)
 #define BACKOFF_MAX_NS UINT64_C(64000000000)
-
-static bool is_host(const struct topic_reader *reader)
-{
-	return reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS;
-}
-
-/* How much of the queue's newest bytes lies beyond the first TOPIC_TREE_BURST_BYTES of a message. */
-static uint64_t excess_of(const struct topic_queue *queue, uint64_t new_bytes)
-{
-	uint64_t excess_bytes = 0;
-
-	for (uint32_t i = queue->count; i && new_bytes; i--) {
-		uint64_t len_bytes = topic_min(topic_queue_at(queue, i - 1)->len_bytes, new_bytes);
-
-		excess_bytes += len_bytes - topic_min(len_bytes, TOPIC_TREE_BURST_BYTES);
-		new_bytes -= len_bytes;
-	}
-	return excess_bytes;
-}
-
-/*
- * A leaky bucket of the bytes that are appended to the queue. One message fills at most a quarter of it, and the rest of that
- * message postpones the leak. So large messages make a stream heavy only if they keep coming.
- */
-static void measure(const struct topic_core *core, struct topic_stream *stream)
-{
-	struct topic_stream_fan_out *fan_out = &stream->fan_out;
-	uint64_t new_bytes = stream->queue.appended_bytes - fan_out->counted_bytes;
-	uint64_t hosts = 0, ns_per_byte, leak_ns, excess_bytes;
-
-	fan_out->counted_bytes = stream->queue.appended_bytes;
-	if (fan_out->trees && topic_trees_in_flight_bytes(fan_out->trees) >= TOPIC_TREE_BURST_BYTES)
-		fan_out->heavy_until_ns = core->now_ns + LINGER_NS;
-	if (!new_bytes)
-		return;
-	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		hosts += is_host(TOPIC_READER(at));
-	if (hosts < TOPIC_TREE_MEMBERS_MIN)
-		return;
-	ns_per_byte = COPY_NS_PER_BYTE * hosts * (fan_out->trees ? HYSTERESIS : 1);
-	leak_ns = core->now_ns - topic_min(core->now_ns, fan_out->measured_ns);
-	excess_bytes = excess_of(&stream->queue, new_bytes);
-	fan_out->measured_ns = topic_min(topic_max(fan_out->measured_ns, core->now_ns) + excess_bytes * ns_per_byte,
-					 core->now_ns + LINGER_NS);
-	fan_out->level_bytes -= topic_min(fan_out->level_bytes, leak_ns / ns_per_byte);
-	fan_out->level_bytes = topic_min(fan_out->level_bytes + new_bytes - excess_bytes,
-					 HEAVY_BYTES + TOPIC_TREE_BURST_BYTES);
-	if (fan_out->level_bytes >= HEAVY_BYTES)
-		fan_out->heavy_until_ns = core->now_ns + LINGER_NS;
-}
 
 bool weft__topic_member_is_sound(const struct topic_reader *reader)
 {
@@ -249,6 +195,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			    trees->source.cursor >= stream->next);
 
 	trees->throttled_hosts = 0;
+	trees->source.is_blocking = true;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
 
@@ -256,6 +203,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			if (!weft__topic_member_is_sound(reader))
 				trees->state = TOPIC_TREES_BROKEN;
 			is_outdated |= !is_eligible(core, reader);
+			trees->source.is_blocking &= reader->is_blocking;
 		} else if (trees->count < TOPIC_TREE_MEMBERS_MAX && is_eligible(core, reader)) {
 			reader->tree.role = TOPIC_AWAITING_TREES;
 			is_outdated = true;
@@ -272,7 +220,7 @@ void weft__topic_trees_poll(struct topic_core *core, struct topic_stream *stream
 {
 	struct topic_stream_fan_out *fan_out = &stream->fan_out;
 
-	measure(core, stream);
+	weft__topic_rate_measure(core, stream);
 	if (fan_out->trees)
 		review(core, stream);
 	if (fan_out->trees && (fan_out->trees->state == TOPIC_TREES_BROKEN || is_drained(fan_out->trees)))
@@ -302,7 +250,7 @@ void weft__topic_trees_drop(struct topic_core *core, struct topic_reader *reader
 
 void weft__topic_trees_note_ack(struct topic_core *core, struct topic_reader *reader, unsigned int flags, bool is_seek)
 {
-	reader->tree.is_supported = flags & TOPIC_ACK_RELAYS && is_host(reader);
+	reader->tree.is_supported = flags & TOPIC_ACK_RELAYS && topic_is_host(reader);
 	reader->tree.is_used = flags & TOPIC_ACK_IN_TREES;
 	if (reader->tree.role == TOPIC_IN_TREES && is_seek) {
 		weft__topic_member_exclude(core, reader, 0);

@@ -4,6 +4,7 @@
  * trees by their numbers. It then receives them as if the origin had sent them directly. If anything is wrong, it leaves the trees
  * and sends the origin a seek.
  */
+#include "topic/aggregate.h"
 #include "topic/run.h"
 #include "topic/tree/tree.h"
 
@@ -134,6 +135,8 @@ static void deliver(struct topic_core *core, struct topic_stream *stream, struct
 		in.failed |= header.id != stream->id || data.iov_len > TOPIC_FRAME_MAX_BYTES ||
 			     (header.type > TOPIC_GAP && header.type != TOPIC_TRACE);
 		weft__topic_receive_body(core, stream->upstream, &header, &in);
+	} else if (packet.word == TOPIC_AGGREGATE_WORD) {
+		weft__topic_aggregate_receive(core, stream->upstream, stream->id, data);
 	} else {
 		packet.storage.loan = NULL;
 		weft__topic_receive_block(core, stream->upstream, stream->id, packet.word, data, loan);

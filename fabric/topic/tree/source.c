@@ -2,10 +2,11 @@
 /*
  * The origin turns its queue into packets, within a window that the members' combined progress moves.
  */
+#include "topic/aggregate.h"
 #include "topic/tree/tree.h"
 
 #define WHOLE_MAX_BYTES (1u << 20)    /* a relay forwards only whole packets, so a larger message goes in slices */
-#define LONG_SLICE_BYTES (512u << 10) /* long enough to be striped over four workers */
+#define LONG_SLICE_BYTES (512u << 10) /* or longer, if striping needs that */
 #define SHORT_SLICE_BYTES (64u << 10) /* short enough to need no grant */
 #define FAST_BYTES_PER_MS 3000000u
 #define POOR_SAMPLES 3u
@@ -28,6 +29,7 @@ static void push_to(struct topic_core *core, struct topic_trees *trees, uint64_t
 	WEFT_ASSERT(trees->sent - trees->arrived < TOPIC_TREE_PACKETS);
 	packet.tag = trees->id << TOPIC_TREE_ID_SHIFT | tree << TOPIC_TREE_NUMBER_BITS |
 		     (trees->sent & TOPIC_TREE_NUMBER_MASK);
+	trees->cursor_before[trees->sent % TOPIC_TREE_PACKETS] = trees->source.cursor;
 	trees->bytes_before[trees->sent++ % TOPIC_TREE_PACKETS] = topic_trees_sent_bytes(trees);
 	trees->tree_bytes[tree] += packet.len_bytes;
 	weft__topic_forwarder_push(&trees->forwarders[tree], &packet);
@@ -50,6 +52,14 @@ static bool push_frame(struct topic_core *core, struct topic_trees *trees, struc
 	return true;
 }
 
+/* The link to the first tree's root stands for all. */
+static struct topic_link_state root_link(const struct topic_trees *trees)
+{
+	const struct topic_child *root = trees->forwarders[0].children;
+
+	return topic_link_state_of((struct topic_route){.peer = root->peer, .data_worker = root->data_worker});
+}
+
 /* False without memory. */
 static bool push_step(struct topic_core *core, struct topic_trees *trees)
 {
@@ -60,7 +70,8 @@ static bool push_step(struct topic_core *core, struct topic_trees *trees)
 	size_t trace_bytes = weft__topic_trace_frame(source, trace);
 	struct weft_loan *slice = NULL;
 
-	source->slice_bytes = is_short ? SHORT_SLICE_BYTES : LONG_SLICE_BYTES;
+	source->slice_bytes = is_short ? SHORT_SLICE_BYTES
+				       : (uint32_t)topic_max(LONG_SLICE_BYTES, root_link(trees).striped_bytes);
 	step = weft__topic_step_next(core, source, true);
 	if (step.lacks_memory || (trace_bytes && !push_frame(core, trees, (struct iovec){trace, trace_bytes})))
 		return false;
@@ -85,6 +96,26 @@ static bool push_step(struct topic_core *core, struct topic_trees *trees)
 	return true;
 }
 
+/* A forwarder keeps what a link does not take. */
+static struct topic_aggregate next_aggregate(struct topic_core *core, struct topic_trees *trees)
+{
+	struct topic_link_state link = root_link(trees);
+
+	link.room_bytes = UINT64_MAX;
+	if (trees->sizing.state == TOPIC_PACKETS_SHORT)
+		link.striped_bytes = 0;
+	return weft__topic_aggregate(core, &trees->source, link, topic_trees_received(trees));
+}
+
+static void push_aggregate(struct topic_core *core, struct topic_trees *trees, struct topic_aggregate aggregate)
+{
+	push(core, trees,
+	     (struct topic_packet){.word = TOPIC_AGGREGATE_WORD,
+				   .storage.loan = aggregate.loan,
+				   .len_bytes = (uint32_t)weft_loan_len(aggregate.loan)});
+	weft__topic_step_take(&trees->source, &(struct topic_step){.cursor = aggregate.end});
+}
+
 /* The trees share the limit on lent blocks as one host does, so they have at most half of it in flight. */
 static bool has_window(const struct topic_core *core, const struct topic_trees *trees)
 {
@@ -101,7 +132,13 @@ void weft__topic_source_send(struct topic_core *core, struct topic_trees *trees)
 	while ((trees->source.partial ||
 		(trees->state == TOPIC_TREES_RUNNING && trees->source.cursor < stream->next)) &&
 	       has_window(core, trees)) {
-		if (!push_step(core, trees)) {
+		struct topic_aggregate aggregate = next_aggregate(core, trees);
+
+		if (aggregate.is_delayed)
+			break;
+		if (aggregate.loan) {
+			push_aggregate(core, trees, aggregate);
+		} else if (!push_step(core, trees)) {
 			topic_wake_at(core, stream, core->now_ns + TOPIC_ACK_DELAY_NS);
 			break;
 		}

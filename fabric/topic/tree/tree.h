@@ -34,7 +34,7 @@ enum topic_tree_message {
 	TOPIC_TREE_PROGRESS,
 };
 
-/* A block, a slice, a frame or a probe. The origin numbers them across both trees. */
+/* A block, an aggregate, a slice, a frame or a probe. The origin numbers them across both trees. */
 struct topic_packet {
 	uint64_t tag, word;
 	struct topic_storage storage; /* empty for a probe */
@@ -112,12 +112,14 @@ struct topic_packet_sizing {
 struct topic_trees {
 	uint64_t id;
 	enum topic_trees_state state;
-	struct topic_reader source; /* the position in the queue; it is on no list, and has no peer */
+	struct topic_reader
+		source; /* the position in the queue; it is on no list, and has no peer. It blocks if all members do */
 	struct topic_forwarder forwarders[TOPIC_TREES];
 	uint64_t tree_bytes[TOPIC_TREES];
-	uint64_t sent, arrived;                    /* packets */
-	uint64_t bytes_before[TOPIC_TREE_PACKETS]; /* by packet number */
-	uint32_t lent_blocks;                      /* its share of the core's */
+	uint64_t sent, arrived;                     /* packets */
+	uint64_t bytes_before[TOPIC_TREE_PACKETS];  /* by packet number */
+	uint64_t cursor_before[TOPIC_TREE_PACKETS]; /* likewise, of the source */
+	uint32_t lent_blocks;                       /* its share of the core's */
 	unsigned int throttled_hosts;
 	struct topic_packet_sizing sizing;
 	struct topic_round round;
@@ -164,6 +166,11 @@ bool weft__topic_progress_receive(struct topic_forwarder *forwarder, const struc
 /* The minimum of own and the children's. */
 struct topic_progress weft__topic_progress_combine(const struct topic_forwarder *forwarder, struct topic_progress own);
 
+/* ---- rate.c ---- */
+
+/* Before each poll sends anything. Extends the time for which the stream is heavy. */
+void weft__topic_rate_measure(struct topic_core *core, struct topic_stream *stream);
+
 /* ---- origin.c ---- */
 
 /* Whether the reader's host is still the one that has joined, and its acknowledgements count. */
@@ -188,6 +195,11 @@ void weft__topic_round_poll(struct topic_core *core, struct topic_trees *trees);
 bool weft__topic_round_reply(struct topic_core *core, struct topic_trees *trees, struct topic_reader *reader,
 			     enum topic_tree_message type, struct weft__decoder *in);
 
+static inline bool topic_is_host(const struct topic_reader *reader)
+{
+	return reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS;
+}
+
 static inline uint64_t topic_trees_sent_bytes(const struct topic_trees *trees)
 {
 	return trees->tree_bytes[0] + trees->tree_bytes[1];
@@ -198,6 +210,13 @@ static inline uint64_t topic_trees_in_flight_bytes(const struct topic_trees *tre
 	return trees->arrived == trees->sent
 		       ? 0
 		       : topic_trees_sent_bytes(trees) - trees->bytes_before[trees->arrived % TOPIC_TREE_PACKETS];
+}
+
+/* The first message that some member may lack. */
+static inline uint64_t topic_trees_received(const struct topic_trees *trees)
+{
+	return trees->arrived == trees->sent ? trees->source.cursor
+					     : trees->cursor_before[trees->arrived % TOPIC_TREE_PACKETS];
 }
 
 /* Whether it drops, and is outside the trees because they have measured it as slow. */

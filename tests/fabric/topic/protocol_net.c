@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "protocol_net.h"
 
+#include "topic/aggregate.h"
+
 #define LINK_FRAMES 48
 #define STEP_NS 1000000
 
@@ -11,7 +13,7 @@ struct frame {
 	struct weft_loan *loan;
 	uint64_t id, word;
 	unsigned int due_step;
-	bool is_packet; /* of a tree; id is its tag */
+	bool is_packet; /* of a tree, or an aggregate; id is its tag */
 	size_t len_bytes;
 	uint8_t bytes[];
 };
@@ -114,6 +116,14 @@ static bool has_direct_link(const struct topic_route *route)
 	return !LINK_OF(route->peer)->is_indirect;
 }
 
+static struct topic_link_state link_state(const struct topic_route *route)
+{
+	struct topic_link_state state = net.link_state;
+
+	state.room_bytes = LINK_OF(route->peer)->queued < LINK_FRAMES ? UINT64_MAX : 0;
+	return has_direct_link(route) ? state : (struct topic_link_state){0};
+}
+
 /* A direct link keeps the order, but loses packets when it breaks. */
 static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t word, struct iovec data,
 		       struct weft_loan *loan)
@@ -124,7 +134,8 @@ static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t w
 	if (link->queued >= LINK_FRAMES || link->is_indirect)
 		return -WEFT_EAGAIN;
 	link->data_bytes += data.iov_len;
-	net.tree_bytes += data.iov_len;
+	net.tree_bytes += weft__topic_stream_find(net.cores[link->from], tag) ? 0 : data.iov_len;
+	link->aggregates += word == TOPIC_AGGREGATE_WORD;
 	if (is_faulty(link))
 		return 0;
 	frame = enqueue(link, loan ? weft_loan_data(loan) : data.iov_base ?: "", data.iov_len);
@@ -157,6 +168,7 @@ static const struct topic_transport with_trees = {.send = send_frame,
 						  .send_control = send_control,
 						  .has_direct_link = has_direct_link,
 						  .send_packet = send_packet,
+						  .link_state = link_state,
 						  .broadcast = broadcast};
 
 void net_enable_trees(unsigned int host)
@@ -174,6 +186,9 @@ static void deliver_packet(struct net_link *back, struct frame *frame)
 	if (relay)
 		weft__topic_relay_packet(core, relay, frame->id, frame->word,
 					 (struct iovec){frame->bytes, frame->len_bytes}, NULL);
+	else if (back->is_up && frame->word == TOPIC_AGGREGATE_WORD)
+		weft__topic_aggregate_receive(core, &back->peer, frame->id,
+					      (struct iovec){frame->bytes, frame->len_bytes});
 }
 
 /* Hands over up to count frames; they are lost if the receiver doesn't know the sender. */

@@ -27,6 +27,7 @@ struct net_link {
 	bool is_indirect;         /* the topology allows no direct link */
 	unsigned int delay_steps; /* that each frame spends on it at least */
 	uint64_t data_bytes;      /* that were sent on it, without broadcasts */
+	unsigned int aggregates;
 };
 
 struct net {
@@ -39,6 +40,7 @@ struct net {
 	bool has_had_faults;           /* set by a test that ends them while frames are on their way */
 	bool has_trees[NET_HOSTS_MAX]; /* set by net_enable_trees; the other hosts are as released ones */
 	uint64_t tree_bytes;
+	struct topic_link_state link_state; /* of all direct links, apart from their room */
 	struct topic_core *cores[NET_NODES];
 	bool is_stopped[NET_NODES];
 	unsigned int starts[NET_NODES];

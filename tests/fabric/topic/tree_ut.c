@@ -2,37 +2,11 @@
 /*
  * Heavy streams and their trees, by seed, in virtual time. fan_out_probe measures their rates.
  */
-#include "topic/tree/tree.h"
-
-#include "protocol_world.h"
 #include "suite.h"
+#include "tree_world.h"
 
 #include <CUnit/CUnit.h>
 #include <weft_internal/replay_topics.h>
-
-#define HOSTS 10u
-#define ALL_HOSTS UINT32_MAX
-
-/* upgraded has a bit for each host that knows trees. */
-static void begin(unsigned int hosts, uint32_t upgraded, uint64_t run)
-{
-	open_world(hosts, run);
-	for (unsigned int host = 0; host < hosts; host++)
-		if (upgraded >> host & 1)
-			net_enable_trees(host);
-	large_every = 20;
-	step(20);
-}
-
-static struct topic_stream *stream_at(unsigned int host)
-{
-	return weft__topic_stream_find(net.cores[NET_BRIDGE(host)], stream->id);
-}
-
-static struct topic_trees *trees(void)
-{
-	return stream_at(0)->fan_out.trees;
-}
 
 static struct topic_reader *reader_of(unsigned int host)
 {
@@ -44,20 +18,6 @@ static bool is_member(unsigned int host)
 	return reader_of(host)->tree.role == TOPIC_IN_TREES;
 }
 
-/* Publishes until trees with so many members have carried data for a while. */
-static void await_members(unsigned int count)
-{
-	for (unsigned int i = 0; !trees() || trees()->count != count || trees()->round.count < 4; i++) {
-		CU_ASSERT_FATAL(i < 2000);
-		publish(100);
-	}
-}
-
-static unsigned int root_host(void)
-{
-	return (unsigned int)trees()->forwarders[0].children[0].peer->id - 1;
-}
-
 static uint64_t sent_by(unsigned int host)
 {
 	uint64_t bytes = 0;
@@ -65,12 +25,6 @@ static uint64_t sent_by(unsigned int host)
 	for (unsigned int to = 0; to < net.hosts; to++)
 		bytes += net.links[host][to].data_bytes;
 	return bytes;
-}
-
-static void remove_sink(unsigned int index)
-{
-	weft__topic_unsubscribe(net.cores[sinks[index].node], &sinks[index].subscription);
-	CU_ASSERT_FATAL(index == --sink_count);
 }
 
 /* ---- layout ---- */
@@ -350,26 +304,6 @@ static void progress_does_not_overtake_the_report_of_a_loss(void)
 		step(1);
 	CU_ASSERT(weft__topic_stream_acked(stream, true) >= stream->next && weft__topic_stream_owed(stream));
 	close_world();
-}
-
-static void set_distance(unsigned int host, unsigned int delay_steps)
-{
-	for (unsigned int other = 0; other < net.hosts; other++)
-		net.links[host][other].delay_steps = net.links[other][host].delay_steps = delay_steps;
-}
-
-/* Returns the most bytes that the trees had in flight. */
-static uint64_t publish_steadily(unsigned int messages_per_step, unsigned int steps)
-{
-	uint64_t most_bytes = 0;
-
-	while (steps--) {
-		for (unsigned int i = 0; i < messages_per_step; i++)
-			try_publish();
-		step(1);
-		most_bytes = topic_max(most_bytes, trees() ? topic_trees_in_flight_bytes(trees()) : 0);
-	}
-	return most_bytes;
 }
 
 static void dropping_hosts_outside_the_trees_keep_up_beside_a_distant_member(void)

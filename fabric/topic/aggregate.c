@@ -1,0 +1,130 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "topic/aggregate.h"
+
+#define ENTRY_HEADER_BYTES 12u /* a block's word and length */
+#define DELAY_MAX_NS UINT64_C(1000000)
+#define STRIPING_PERCENT \
+	25u /* a worker that is less busy does not share its work, which would cost more CPU time in all */
+
+/* Consecutive blocks of a queue. */
+struct span {
+	uint32_t first, count; /* by index */
+	size_t len_bytes;      /* as an aggregate */
+};
+
+/* The blocks that are shorter than limit_bytes, until they reach that length together. A trace context needs a frame in between. */
+static struct span span_from(const struct topic_stream *stream, uint32_t first, size_t limit_bytes)
+{
+	const struct topic_queue *queue = &stream->queue;
+	struct span span = {.first = first};
+
+	for (uint32_t i = first; i < queue->count && span.len_bytes < limit_bytes; i++) {
+		const struct topic_block *block = topic_queue_at(queue, i);
+
+		if (ENTRY_HEADER_BYTES + block->len_bytes >= limit_bytes || topic_trace_of(stream, block->sequence) ||
+		    (i > first && block->sequence != topic_block_end(topic_queue_at(queue, i - 1))))
+			break;
+		span.count++;
+		span.len_bytes += ENTRY_HEADER_BYTES + block->len_bytes;
+	}
+	return span;
+}
+
+static struct topic_aggregate copy(struct topic_core *core, const struct topic_queue *queue, struct span span)
+{
+	struct topic_aggregate aggregate = {0};
+	struct weft_error_scope scope;
+	struct weft__encoder out;
+
+	weft_error_scope_begin(&scope);
+	(void)weft_loan_get(core->worker, span.len_bytes, &aggregate.loan);
+	weft_error_scope_end(&scope, 0);
+	if (!aggregate.loan)
+		return aggregate;
+	out = (struct weft__encoder){.buffer = weft_loan_data(aggregate.loan), .size_bytes = span.len_bytes};
+	for (uint32_t i = span.first; i < span.first + span.count; i++) {
+		const struct topic_block *block = topic_queue_at(queue, i);
+
+		weft__encode_uint(&out, topic_block_word(block), 8);
+		weft__encode_uint(&out, block->len_bytes, 4);
+		weft__encode_bytes(&out, block->data, block->len_bytes);
+		aggregate.end = topic_block_end(block);
+	}
+	WEFT_ASSERT(!out.failed && out.len_bytes == span.len_bytes);
+	return aggregate;
+}
+
+/* An estimate of the publisher's window, if it goes on with such messages. */
+static uint64_t window_bytes(const struct topic_stream *stream)
+{
+	uint64_t mean_bytes = topic_mean_message_bytes(&stream->queue);
+	uint64_t scale = stream->flags & TOPIC_OFFER_SCALED ? TOPIC_QUEUE_SCALE : 1;
+
+	return mean_bytes > TOPIC_SMALL_MAX_BYTES
+		       ? scale * TOPIC_QUEUE_LARGE * mean_bytes
+		       : topic_min(scale * TOPIC_QUEUE_SMALL_BYTES, TOPIC_QUEUE_MESSAGES * mean_bytes);
+}
+
+/* An aggregate would overflow the queue of a host that drops, and would turn a short window into stop-and-wait. */
+static bool wants_striping(const struct topic_reader *reader, struct topic_link_state link)
+{
+	return link.striped_bytes && link.busy_percent >= STRIPING_PERCENT && reader->is_blocking &&
+	       window_bytes(reader->stream) >= 2 * (uint64_t)link.striped_bytes;
+}
+
+/* As in Nagle's algorithm, a reader waits for more only while enough is in flight to keep its link busy, and only briefly. */
+static bool may_delay(struct topic_core *core, struct topic_reader *reader, uint64_t received, size_t len_bytes)
+{
+	struct topic_stream *stream = reader->stream;
+	uint64_t in_flight = topic_in_flight(reader, received);
+
+	if (stream->end || in_flight * topic_mean_message_bytes(&stream->queue) < len_bytes / 4 * 3)
+		return false;
+	reader->delayed_until_ns = reader->delayed_until_ns ?: core->now_ns + DELAY_MAX_NS;
+	if (core->now_ns >= reader->delayed_until_ns)
+		return false;
+	topic_wake_at(core, stream, reader->delayed_until_ns);
+	return true;
+}
+
+struct topic_aggregate weft__topic_aggregate(struct topic_core *core, struct topic_reader *reader,
+					     struct topic_link_state link, uint64_t received)
+{
+	const struct topic_queue *queue = &reader->stream->queue;
+	uint64_t sequence = reader->cursor;
+	const struct topic_block *block;
+	struct span span;
+	bool is_whole;
+
+	if (reader->partial || !wants_striping(reader, link))
+		return (struct topic_aggregate){0};
+	block = topic_queue_find(queue, &sequence, &reader->bookmark);
+	if (!block || sequence != reader->cursor || sequence != block->sequence)
+		return (struct topic_aggregate){0};
+	span = span_from(reader->stream, reader->bookmark.number - queue->head, link.striped_bytes);
+	is_whole = span.len_bytes >= link.striped_bytes;
+	if (is_whole && span.len_bytes <= link.room_bytes) {
+		reader->delayed_until_ns = 0;
+		return copy(core, queue, span);
+	}
+	return (struct topic_aggregate){.is_delayed = (is_whole || span.first + span.count == queue->count) &&
+						      may_delay(core, reader, received, link.striped_bytes)};
+}
+
+/* The blocks are copied out, because a subscriber that kept one in place would keep the whole aggregate's memory. */
+void weft__topic_aggregate_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, struct iovec data)
+{
+	struct weft__decoder in = {data.iov_base, data.iov_len, false};
+
+	while (in.left_bytes && !in.failed) {
+		uint64_t word = weft__decode_uint(&in, 8);
+		size_t len_bytes = weft__decode_uint(&in, 4);
+		const void *bytes = weft__decode_bytes(&in, len_bytes);
+
+		in.failed |= (word & TOPIC_SLICE_WORD) != 0;
+		if (!in.failed)
+			weft__topic_receive_block(core, peer, id, word,
+						  (struct iovec){(void *)(uintptr_t)bytes, len_bytes}, NULL);
+	}
+	core->malformed += in.failed;
+}
