@@ -47,7 +47,8 @@ static bool waits_for_commit(const struct topic_core *core, const struct topic_s
 
 void weft__topic_scaling_sample(struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->zone != TOPIC_ZONE_NONE || stream->queue.first < stream->scaling.end)
+	if (stream->zone != TOPIC_ZONE_NONE || stream->queue.first < stream->scaling.end ||
+	    stream->queue.large_bytes >= TOPIC_QUEUE_LARGE_BYTES) /* that limit does not scale */
 		return;
 	if (stream->scaling.end && (waits_for_commit(core, stream) ||
 				    (core->now_ns - stream->scaling.full_ns < DRAIN_NS && waits_for_network(stream))))
