@@ -108,7 +108,8 @@ struct topic_aggregate weft__topic_aggregate(struct topic_core *core, struct top
 		return copy(core, queue, span);
 	}
 	return (struct topic_aggregate){.is_delayed = (is_whole || span.first + span.count == queue->count) &&
-						      may_delay(core, reader, received, link.striped_bytes)};
+						      may_delay(core, reader, received, link.striped_bytes),
+					.lacks_room = is_whole};
 }
 
 /* The blocks are copied out, because a subscriber that kept one in place would keep the whole aggregate's memory. */

@@ -12,6 +12,7 @@ struct topic_aggregate {
 	struct weft_loan *loan; /* the caller's; NULL: there is no aggregate */
 	uint64_t end;           /* after its last message */
 	bool is_delayed;        /* the reader should be sent nothing yet. Its stream will be polled again */
+	bool lacks_room;        /* a delayed one waits for its link, and not for more blocks */
 };
 
 static inline struct topic_link_state topic_link_state_of(struct topic_route route)

@@ -146,8 +146,10 @@ struct topic_stream_fan_out {
 	struct topic_trees *trees;                                        /* at the origin; or NULL */
 	struct topic_relay *relay;                                        /* at a member; or NULL */
 	uint64_t counted_bytes, level_bytes, measured_ns, heavy_until_ns; /* the measurement of its rate */
-	uint64_t jitter_ns;                                               /* the longest recent delay of an edge */
-	uint64_t problem_ns;                                              /* when a slow member may be reported again */
+	uint64_t empty_ns, empty_bytes; /* the time and counted_bytes when level_bytes was last 0 */
+	uint64_t heavy_ns_per_byte;     /* the rate at which it became heavy */
+	uint64_t jitter_ns;             /* the longest recent delay of an edge */
+	uint64_t problem_ns;            /* when a slow member may be reported again */
 };
 
 struct topic_stream {

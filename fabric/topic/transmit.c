@@ -443,8 +443,10 @@ static void send_data(struct topic_core *core, struct topic_reader *reader, stru
 			return;
 		}
 		aggregate = aggregate_for(core, reader);
-		if (aggregate.is_delayed)
-			break;
+		if (aggregate.is_delayed) {
+			reader->is_congested = aggregate.lacks_room;
+			return;
+		}
 		if (!(aggregate.loan && send_aggregate(core, reader, aggregate)) && !send_step(core, reader)) {
 			topic_note_link(stream, frames ? TOPIC_LINK_FILLED : TOPIC_LINK_STARVED);
 			break;

@@ -16,6 +16,7 @@
 /* Of a stream's readers. */
 struct host_counts {
 	unsigned int all;
+	unsigned int examined; /* those that are reachable and can join trees. The counts below are of these */
 	unsigned int waiting;  /* for the origin's link or worker, or they may be */
 	unsigned int limiting; /* those that are known to wait for the link, and hold the publisher back */
 	unsigned int loaded;   /* stands for limiting in a broadcast, whose links cannot be seen here */
@@ -51,17 +52,31 @@ static struct host_counts count_hosts(const struct topic_stream *stream)
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		const struct topic_reader *reader = TOPIC_READER(at);
 		struct topic_link_state link;
+		bool has_load;
 
 		hosts.all += topic_is_host(reader);
 		if (!reader->tree.is_supported || stream->fan_out.trees || topic_is_away(reader->peer))
 			continue;
 		link = topic_link_state_of(topic_route_to(reader));
+		has_load = is_loaded(reader, reader->received);
+		hosts.examined++;
 		hosts.waiting += link.backlog != TOPIC_NO_BACKLOG || reader->is_congested ||
 				 link.busy_percent >= SATURATED_PERCENT;
-		hosts.limiting += link.backlog == TOPIC_BACKLOG && reader->is_blocking;
-		hosts.loaded += reader->is_blocking && is_loaded(reader, reader->received);
+		/* A link's backlog may be another stream's, and may only await the end of the worker's turn. */
+		hosts.limiting += reader->is_blocking && link.backlog == TOPIC_BACKLOG &&
+				  (has_load || reader->is_congested);
+		hosts.loaded += reader->is_blocking && has_load;
 	}
 	return hosts;
+}
+
+/* Records the rate that has filled the bucket. If a link has limited the stream, that rate may be below the leak's. */
+static void mark_heavy(struct topic_stream_fan_out *fan_out, uint64_t now_ns)
+{
+	if (!fan_out->trees && now_ns >= fan_out->heavy_until_ns)
+		fan_out->heavy_ns_per_byte = (now_ns - fan_out->empty_ns) /
+					     topic_max(fan_out->counted_bytes - fan_out->empty_bytes, 1);
+	fan_out->heavy_until_ns = now_ns + LINGER_NS;
 }
 
 /*
@@ -87,9 +102,11 @@ void weft__topic_rate_measure(struct topic_core *core, struct topic_stream *stre
 	hosts = count_hosts(stream);
 	if (hosts.all < TOPIC_TREE_MEMBERS_MIN)
 		return;
-	ns_per_byte = COPY_NS_PER_BYTE * hosts.all * (fan_out->trees ? HYSTERESIS : 1);
+	ns_per_byte = COPY_NS_PER_BYTE * hosts.all;
+	if (fan_out->trees)
+		ns_per_byte = HYSTERESIS * topic_max(ns_per_byte, fan_out->heavy_ns_per_byte);
 	is_broadcast = topic_prefers_broadcast(core, hosts.all);
-	leak_ns = 2 * (is_broadcast ? hosts.loaded : hosts.limiting) > hosts.all
+	leak_ns = 2 * (is_broadcast ? hosts.loaded : hosts.limiting) > hosts.examined
 			  ? 0
 			  : core->now_ns - topic_min(core->now_ns, fan_out->measured_ns);
 	excess_bytes = excess_of(&stream->queue, new_bytes);
@@ -97,12 +114,16 @@ void weft__topic_rate_measure(struct topic_core *core, struct topic_stream *stre
 	fan_out->measured_ns = topic_min(topic_max(fan_out->measured_ns, core->now_ns) + excess_bytes * ns_per_byte,
 					 core->now_ns + LINGER_NS);
 	fan_out->level_bytes -= topic_min(fan_out->level_bytes, leak_ns / ns_per_byte);
+	if (!fan_out->level_bytes) {
+		fan_out->empty_ns = core->now_ns;
+		fan_out->empty_bytes = fan_out->counted_bytes - new_bytes - excess_bytes;
+	}
 	/* So long a burst will wait for the link, even if it finds the link idle. */
-	if (fan_out->trees || is_broadcast || 2 * hosts.waiting > hosts.all || new_bytes >= HEAVY_BYTES)
+	if (fan_out->trees || is_broadcast || 2 * hosts.waiting > hosts.examined || new_bytes >= HEAVY_BYTES)
 		fan_out->level_bytes = topic_min(fan_out->level_bytes + new_bytes,
 						 HEAVY_BYTES + TOPIC_TREE_BURST_BYTES);
 	else
 		fan_out->level_bytes -= topic_min(fan_out->level_bytes, PENALTY * new_bytes);
 	if (fan_out->level_bytes >= HEAVY_BYTES)
-		fan_out->heavy_until_ns = core->now_ns + LINGER_NS;
+		mark_heavy(fan_out, core->now_ns);
 }

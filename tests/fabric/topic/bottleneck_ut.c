@@ -23,14 +23,67 @@ static void a_few_hosts_get_trees_only_from_an_origin_that_is_the_bottleneck(voi
 	}
 }
 
-static void a_link_that_limits_a_slow_stream_makes_it_take_trees(void)
+static void hosts_that_cannot_join_trees_do_not_keep_the_others_from_them(void)
+{
+	begin(7, 0xf, 0);
+	large_every = 1;
+	publish_steadily(1, 100);
+	CU_ASSERT(trees() && trees()->count == 3);
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void the_backlog_of_another_stream_leaves_a_sparse_one_direct(void)
 {
 	begin(4, ALL_HOSTS, 0);
-	publish_steadily(1, 600); /* 0.1 Gb/s for three copies */
-	CU_ASSERT(!net.tree_bytes);
 	net.link_state = (struct topic_link_state){.backlog = TOPIC_BACKLOG};
-	publish_steadily(1, 600);
-	CU_ASSERT(net.tree_bytes);
+	publish_steadily(1, 1200); /* 0.1 Gb/s for three copies */
+	CU_ASSERT(published_bytes > 4u << 20 && !net.tree_bytes);
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void a_stream_that_a_slow_link_limits_keeps_its_trees_until_it_slows_down(void)
+{
+	uint64_t id;
+
+	begin(4, ALL_HOSTS, 0);
+	net.link_state = (struct topic_link_state){.backlog = TOPIC_BACKLOG};
+	net.steps_per_frame = 8;
+	for (unsigned int i = 0; i < 2000 && !trees(); i++)
+		publish_steadily(1, 1); /* 30 Mb/s */
+	CU_ASSERT_FATAL(trees() != NULL);
+	id = trees()->id;
+	net.steps_per_frame = 0; /* the trees relieve the link */
+	net.link_state.backlog = TOPIC_NO_BACKLOG;
+	publish_steadily(1, 2000);
+	CU_ASSERT(trees() && trees()->id == id);
+	for (unsigned int i = 0; i < 100 && trees(); i++) {
+		publish_steadily(1, 1);
+		step(50);
+	}
+	CU_ASSERT(!trees());
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void waiting_to_fill_an_aggregate_is_not_congestion(void)
+{
+	unsigned int delayed = 0;
+
+	begin(4, ALL_HOSTS, 1);
+	net.link_state.busy_percent = 30;
+	large_every = 1;
+	set_distance(0, 5);
+	for (unsigned int i = 0; i < 100; i++) {
+		publish_steadily(i % 2, 1);
+		WEFT_LIST_FOR_EACH(at, &stream_at(0)->readers)
+			if (TOPIC_READER(at)->delayed_until_ns > net.cores[NET_BRIDGE(0)]->now_ns) {
+				CU_ASSERT(!TOPIC_READER(at)->is_congested);
+				delayed++;
+			}
+	}
+	CU_ASSERT(delayed && !net.tree_bytes);
 	close_world();
 	CU_ASSERT(all_got_everything());
 }
@@ -109,7 +162,10 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_few_hosts_get_trees_only_from_an_origin_that_is_the_bottleneck),
-		SUITE_CASE(a_link_that_limits_a_slow_stream_makes_it_take_trees),
+		SUITE_CASE(hosts_that_cannot_join_trees_do_not_keep_the_others_from_them),
+		SUITE_CASE(the_backlog_of_another_stream_leaves_a_sparse_one_direct),
+		SUITE_CASE(a_stream_that_a_slow_link_limits_keeps_its_trees_until_it_slows_down),
+		SUITE_CASE(waiting_to_fill_an_aggregate_is_not_congestion),
 		SUITE_CASE(small_messages_that_a_slow_network_limits_take_trees_and_keep_them),
 		SUITE_CASE(a_busy_worker_aggregates_for_upgraded_hosts_that_block),
 		SUITE_CASE(aggregates_go_down_trees),
