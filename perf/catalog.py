@@ -29,6 +29,7 @@ BENCHMARKS = {
     "store": Benchmark("control.store", 40),
     "weftd": Benchmark("control.weftd", 25),
     "topics": Benchmark("data.topics", 40),
+    "topic-fan-out": Benchmark("data.topic_fan_out", 20, rounds=1),
     "recording": Benchmark("data.recording", 45),
     "applications": Benchmark("cluster_bench.applications", 120, rounds=3),
     "erlang": Benchmark("bindings.erlang", 70),

@@ -12,7 +12,6 @@ from runner import WEFT, Run
 HOSTS = range(4)
 LATENCY_GAP_US = 500
 SESSIONS = 8
-FAN_OUT_HOSTS, FAN_OUT_MBITS, FAN_OUT_BYTES = range(9), 100, 16384
 
 
 def nats_env(group: Group, host: int) -> dict[str, str]:
@@ -67,20 +66,6 @@ def remote(run: Run, group: Group) -> None:
             {name: transfer(run, group, system, HOSTS, 2000, LATENCY_GAP_US) for name, system in systems}, at_most=0.5)
 
 
-def fan_out(run: Run, group: Group) -> None:
-    """Each host's uplink is limited, so the copies that the busiest one sends decide the rate."""
-    if run.round:
-        return
-    group.add_members(len(FAN_OUT_HOSTS))
-    start_nats(group, FAN_OUT_HOSTS)
-    time.sleep(3)  # so that the servers have their routes
-    for host in FAN_OUT_HOSTS:
-        group.limit_rate(host, "eth0", FAN_OUT_MBITS)
-    run.add("topics", f"16 KiB topic rate to 8 hosts, on links of {FAN_OUT_MBITS} Mb/s", "Mb/s",
-            {name: 8 * FAN_OUT_BYTES * transfer(run, group, system, FAN_OUT_HOSTS, count, size=FAN_OUT_BYTES)
-             for name, system, count in (("a NATS cluster", "nats", 500), (WEFT, "topic", 2000))})
-
-
 def local(run: Run, group: Group) -> None:
     group.add_members(1)
     channel, topic, blocking = (transfer(run, group, system, [0, 0], 5_000_000)
@@ -116,7 +101,7 @@ def memory(run: Run, group: Group) -> None:
     run.add("topics", "memory per quiet topic", "KiB", {WEFT: most_mib * 1024 / (SESSIONS * each)}, at_most=2)
 
 
-PARTS = {"remote": remote, "fan-out": fan_out, "local": local, "memory": memory}
+PARTS = {"remote": remote, "local": local, "memory": memory}
 
 
 def measure(run: Run) -> None:
