@@ -134,7 +134,6 @@ int main(int argc, char **argv)
 		WEFT_ASSERT(weft__topic_subscribe(topic_endpoint_core(&host->bridge->endpoint), &host->subscription));
 	}
 	run_for(6000 * MS); /* until the broadcasts of their interest no longer delay others */
-	;
 	measure(count);
 	printf("{\"last_host_us\": %.1f}\n", (double)longest_ns / US);
 	for (struct host *host = hosts; host <= hosts + count; host++) {
