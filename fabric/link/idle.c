@@ -320,6 +320,13 @@ bool weft__idle_may_rest(const struct weft__link *link)
 	       !outcomes_due(link);
 }
 
+/* A closing path does not wait long for control frames, so a network may lose the peer's WEFT__IDLE_CLOSE. Failover has its own check. */
+bool weft__idle_expects_close(const struct weft__link *link)
+{
+	return link->idle.state == WEFT__IDLE_CLOSING ||
+	       (link->idle.state == WEFT__IDLE_AGREED && is_remote(link) && !link->failover);
+}
+
 bool weft__idle_is_wanted(const struct weft__link *link)
 {
 	return link->idle.wake_wanted || link->users.latest_count || weft__senders_need_link(link);

@@ -21,6 +21,8 @@ void weft__idle_receive(struct weft__link *link, const struct weft_rx_frame *fra
 bool weft__idle_say_close(struct weft_path *path, uint32_t round);
 /* Whether the link can go dormant: nothing of the peer's is in use, and no completion is due. */
 bool weft__idle_may_rest(const struct weft__link *link);
+/* Whether the peer's closing of the path means that the link is idle, and not that the peer has left. */
+bool weft__idle_expects_close(const struct weft__link *link);
 /* Whether a sender needs the link: it has met back-pressure, or has not been ready yet. */
 bool weft__idle_is_wanted(const struct weft__link *link);
 /* The timeout of the handshake. */

@@ -371,7 +371,7 @@ void weft__link_path_down(void *port_user, struct weft_path *path, enum weft_dow
 		return;
 	}
 	/* It may have ended in this very turn, before the path did. */
-	if (reason == WEFT_DOWN_CLOSED && link->state == WEFT__LINK_UP && link->idle.state == WEFT__IDLE_CLOSING &&
+	if (reason == WEFT_DOWN_CLOSED && link->state == WEFT__LINK_UP && weft__idle_expects_close(link) &&
 	    weft__idle_may_rest(link)) {
 		weft__link_rest(link);
 		return;

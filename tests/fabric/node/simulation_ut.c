@@ -402,10 +402,10 @@ static void a_shunned_link_that_wakes_to_another_node_is_used_again(void)
 	world_close();
 }
 
-/* Both ends find it idle within a round trip, so their questions cross in all ways. */
+/* Both ends find it idle within a round trip, so their questions cross in all ways. With few seeds, the last frame is lost. */
 static void an_idle_link_is_closed_at_the_first_try(void)
 {
-	for (uint64_t seed = 1; seed <= 12; seed++) {
+	for (uint64_t seed = 1; seed <= 300; seed++) {
 		idle_ns = 8 * SECOND;
 		world_open(seed, NULL);
 		world.wanted = 1;
