@@ -7,16 +7,16 @@
 	25u /* a worker that is less busy does not share its work, which would cost more CPU time in all */
 
 /* Consecutive blocks of a queue. */
-struct span {
+struct aggregate_span {
 	uint32_t first, count; /* by index */
 	size_t len_bytes;      /* as an aggregate */
 };
 
 /* The blocks that are shorter than limit_bytes, until they reach that length together. A trace context needs a frame in between. */
-static struct span span_from(const struct topic_stream *stream, uint32_t first, size_t limit_bytes)
+static struct aggregate_span span_from(const struct topic_stream *stream, uint32_t first, size_t limit_bytes)
 {
 	const struct topic_queue *queue = &stream->queue;
-	struct span span = {.first = first};
+	struct aggregate_span span = {.first = first};
 
 	for (uint32_t i = first; i < queue->count && span.len_bytes < limit_bytes; i++) {
 		const struct topic_block *block = topic_queue_at(queue, i);
@@ -30,7 +30,7 @@ static struct span span_from(const struct topic_stream *stream, uint32_t first, 
 	return span;
 }
 
-static struct topic_aggregate copy(struct topic_core *core, const struct topic_queue *queue, struct span span)
+static struct topic_aggregate copy(struct topic_core *core, const struct topic_queue *queue, struct aggregate_span span)
 {
 	struct topic_aggregate aggregate = {0};
 	struct weft_error_scope scope;
@@ -93,7 +93,7 @@ struct topic_aggregate weft__topic_aggregate(struct topic_core *core, struct top
 	const struct topic_queue *queue = &reader->stream->queue;
 	uint64_t sequence = reader->cursor;
 	const struct topic_block *block;
-	struct span span;
+	struct aggregate_span span;
 	bool is_whole;
 
 	if (reader->partial || !wants_striping(reader, link))
