@@ -8,13 +8,18 @@ more=-j$((2 * $(nproc)))
 ci_labels='ci|consumer|fuzz|guest|lint|simulation'
 nic_tests='igb_cluster|nic_setup_and_drivers'
 server_tests='guest_downloads|test_server_defaults_full'
+# These take about a minute with the sanitizer, so --ci runs them without it.
+slow_with_asan='overload_ut|striping_ut'
+slow_with_tsan=cache_durability_ut
 
 # A phase is a preset, what to build there (- for nothing), and the arguments of ctest.
 declare -A phases=(
 	[release]="release user_tests $more -LE ^(full|$ci_labels)$"
 	[release-ci]="release integration_tests $more -L ^($ci_labels)$ -LE ^(full|fuzz)$"
-	[asan]="asan unit_tests $more -L ^(unit|fuzz)$ -LE ^full$"
-	[tsan]="tsan threaded_tests $more -L ^threaded$"
+	[asan]="asan unit_tests $more -L ^(unit|fuzz)$ -LE ^full$ -E ^($slow_with_asan)$"
+	[asan-slow]="asan unit_tests $more -R ^($slow_with_asan)$"
+	[tsan]="tsan threaded_tests $more -L ^threaded$ -E ^($slow_with_tsan)$"
+	[tsan-slow]="tsan threaded_tests $more -R ^($slow_with_tsan)$"
 	[lint]="release integration_tests $cores -L ^lint$"
 	[lint-full]="release product $cores -L ^lint$ -L ^full$"
 	[guest]="release user_tests $cores -L ^guest$ -E ^($nic_tests|$server_tests)$"
@@ -61,7 +66,7 @@ phases[virtual]="$virtual -E applications|faults|operator|scale"
 
 # A part of --full is one phase with the same name, unless it is listed here.
 declare -A phases_of=(
-	[checks]="release-ci asan tsan"
+	[checks]="release-ci asan asan-slow tsan tsan-slow"
 	[lint]=lint-full
 	[fabric]="fabric release-fuzz"
 	[asan]=asan-apps

@@ -35,7 +35,7 @@ def interpolate(series, when):
     return v0 + (v1 - v0) * (when - t0) / (t1 - t0)
 
 
-@pytest.mark.ci
+@pytest.mark.full
 def test_five_hosts_show_the_slow_link_and_the_lossy_one(cluster, scratch):
     _, h2, h3, h4, h5 = hosts = cluster.up(5, env=PATIENT)
     for host in hosts:

@@ -305,6 +305,7 @@ def test_a_clock_that_was_wrong_affects_neither_queries_nor_expiry(host, scratch
         recorder = record(host, "--max-age", "1h")
 
 
+@pytest.mark.full
 def test_a_replay_makes_progress_on_a_slow_link(cluster):
     first, second = cluster.up(2, voters=1)
     record(first)
@@ -316,6 +317,7 @@ def test_a_replay_makes_progress_on_a_slow_link(cluster):
     assert (len(done.stdout), done.stderr) == (601102, "")
 
 
+@pytest.mark.full
 def test_a_replay_beyond_the_recorders_limit_gets_an_error(host, program):
     record(host)
     store(host, "t.a", "1\n")

@@ -81,7 +81,7 @@ def test_a_shutdown_waits_for_empty_requests_but_not_for_probes(cluster, program
     assert server.wait() == 0
 
 
-@pytest.mark.ci
+@pytest.mark.full
 def test_a_shutdown_waits_for_a_silent_route_but_not_for_ever(cluster, program):
     host, = cluster.up(1, voters=1)
     old, caller = serve(host, program), host.start(program("requests"), "call", 100, 1, 0)
