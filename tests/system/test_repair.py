@@ -203,16 +203,22 @@ def test_a_dead_mirror_stays_in_the_roster_until_it_leaves(cluster: Cluster) -> 
     succeed(h1, "config", "get", "-n", "weft", "mirrors/h2")
     weft(leaving, "leave")
     await_healthy([h1, dead])
+
+    def versions():
+        return [name for name in ("h1", "h2", "h3")
+                if f"versions/{name}" in succeed(h1, "config", "ls", "-n", "weft.enrollment", "versions/")]
+    eventually(lambda: versions() == ["h1", "h2"], "the roster has the versions")
     cluster.kill(dead)
     cluster.restart(h1)
     for _ in range(2):  # the second time as version 0.4.0 leaves it
         seen = status(h1)
         assert seen["state"] == "degraded" and [each["name"] for each in seen["mirrors"]] == ["h2"]
-        assert "h2" in seen["upgrade"]["unanswered"]
+        assert "h2" in seen["upgrade"]["unanswered"] and seen["mirrors"][0]["version"] == seen["version"]
         h1.run("weft", "config", "delete", "-n", "weft", "mirrors/h2", check=False)
     assert "mirrors/" not in succeed(h1, "config", "ls", "-n", "weft")
     weft(h1, "leave", "h2")
     await_healthy([h1])
+    eventually(lambda: versions() == ["h1"], "the roster forgets the version")
 
 
 @pytest.mark.full

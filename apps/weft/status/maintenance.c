@@ -57,9 +57,17 @@ static bool are_all_well(const struct weft_raft_status *status)
 	return status->phase == WEFT_MEMBER_SERVING && status->leader[0];
 }
 
+static int add_version(const struct weft_config_entry *entry, void *versions)
+{
+	if (entry->value.type == WEFT_VALUE_STRING)
+		json_object_set_new(versions, entry->path + strlen(RECORDS_VERSIONS), json_string(entry->value.string));
+	return 0;
+}
+
 void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status,
 			 const struct health *health, struct maintenance *out)
 {
+	const struct weft_config_range versions = {RECORDS_NAMESPACE, RECORDS_VERSIONS, 0, WEFT_CONFIG_STALE};
 	struct cluster hurried = *cluster;
 	struct weft_config_entry entry;
 	json_t *answers;
@@ -70,6 +78,10 @@ void maintenance_collect(const struct cluster *cluster, const struct weft_raft_s
 	out->upgrade = upgrade_describe(cluster, status, health);
 	out->is_enrolled = weft_config_get(cluster->control, RECORDS_NAMESPACE, RECORDS_CHANGED, WEFT_CONFIG_STALE,
 					   (char[512]){0}, 512, &entry) == 0;
+	out->versions = json_object();
+	if (out->is_enrolled)
+		(void)weft_config_list(cluster->control, &versions, cluster_deadline(&hurried), add_version,
+				       out->versions, NULL);
 	/* A host that is down would delay the answer. */
 	out->slow_traffic = out->hosts && are_all_well(status) ? slow_traffic_collect(cluster) : json_array();
 	answers = out->hosts ? hosts_ask(cluster, json_pack("{sb}", "rollback", true), NULL, TIMEOUT_NS) : NULL;
@@ -91,6 +103,7 @@ void maintenance_collect(const struct cluster *cluster, const struct weft_raft_s
 void maintenance_fini(struct maintenance *maintenance)
 {
 	json_decref(maintenance->hosts);
+	json_decref(maintenance->versions);
 	json_decref(maintenance->slow_traffic);
 	json_decref(maintenance->own);
 	json_decref(maintenance->upgrade);
@@ -100,7 +113,10 @@ void maintenance_fini(struct maintenance *maintenance)
 
 const char *maintenance_version(const struct maintenance *maintenance, const char *member)
 {
-	return json_string_value(json_object_get(json_object_get(maintenance->hosts, member), "version"));
+	json_t *version = json_object_get(json_object_get(maintenance->hosts, member), "version");
+	char name[RECORDS_PATH_BYTES];
+
+	return json_string_value(version ?: json_object_get(maintenance->versions, records_path("", member, name)));
 }
 
 /* Why a restart of that member, or with NULL of any one, would interrupt the cluster or risk data. NULL: it would not. */

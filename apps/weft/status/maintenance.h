@@ -10,8 +10,9 @@
 #include <weft_internal/health.h>
 
 struct maintenance {
-	json_t *hosts; /* from hosts_list, or NULL */
-	json_t *own;   /* this host's answer to the query "host", or NULL */
+	json_t *hosts;    /* from hosts_list, or NULL */
+	json_t *own;      /* this host's answer to the query "host", or NULL */
+	json_t *versions; /* from the roster, by name in lower case */
 	json_t *slow_traffic;
 	const struct health *health;
 	json_t *upgrade;  /* from upgrade_describe */
@@ -24,7 +25,7 @@ struct maintenance {
 void maintenance_collect(const struct cluster *cluster, const struct weft_raft_status *status,
 			 const struct health *health, struct maintenance *out);
 void maintenance_fini(struct maintenance *maintenance);
-/* NULL: unknown. */
+/* For a host that is down, the version that it last ran. NULL: unknown. */
 const char *maintenance_version(const struct maintenance *maintenance, const char *member);
 /* Adds to the JSON of `weft status`, and to its members and mirrors. */
 void maintenance_add_json(const struct maintenance *maintenance, const struct weft_raft_status *status,

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * The leader keeps the keys of access_keys.h up to date. A cluster without rules or removed hosts has none. Only an operator
- * deletes the rules, and any voter stores its own if there are none. The leader also lists the mirrors (roster.h).
+ * deletes the rules, and any voter stores its own if there are none. The leader also keeps the roster (roster.h).
  */
 #include "access/access_keys.h"
+#include "enrollment/records.h"
 #include "host.h"
 #include "runtime/roster.h"
 
@@ -13,8 +14,9 @@
 #include <weft/hash.h>
 #include <weft/problem.h>
 #include <weft/random.h>
+#include <weft_internal/boot_id.h>
 
-#define MIRRORS_PER_COMMIT 64
+#define HOSTS_PER_COMMIT 64
 #define FAILURE_NS UINT64_C(10000000000)
 
 /* NOLINTNEXTLINE(misc-redundant-expression): the two limits are independent */
@@ -71,6 +73,7 @@ void adaptive_publish(struct adaptive *host, const char *path, const char *text)
 struct access_update {
 	json_t *stored, *wanted;
 	json_t *stored_mirrors, *wanted_mirrors;
+	json_t *stored_versions, *wanted_versions;
 	char *rules;
 	const struct service_config *config;
 };
@@ -97,6 +100,8 @@ static int collect(struct weft_member *member, void *user)
 		weft_member_hosts(member, note_host, keys->wanted);
 		keys->stored_mirrors = roster_mirrors(member);
 		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors);
+		keys->stored_versions = roster_versions(member);
+		keys->wanted_versions = roster_enrolled(member, keys->stored_versions);
 	}
 	if (access->sets.is_applied || !rules_have_certificates(access->sets.file))
 		return 0;
@@ -115,52 +120,80 @@ static void publish_hosts(struct adaptive *host, json_t *names, const json_t *ex
 }
 
 /* Every commit goes to every mirror, so hosts that start together are listed in few. */
-struct mirror_changes {
-	struct weft_config_op ops[MIRRORS_PER_COMMIT];
-	char paths[MIRRORS_PER_COMMIT][sizeof ROSTER_MIRRORS_FOLDER + WEFT_NAME_MAX];
+struct folder_changes {
+	const char *ns, *folder;
+	struct weft_config_op ops[HOSTS_PER_COMMIT];
+	char paths[HOSTS_PER_COMMIT][RECORDS_PATH_BYTES];
 	unsigned int count;
+	bool has_failed;
 };
 
-static void commit_mirrors(struct adaptive *host, struct mirror_changes *changes)
+static void commit_changes(struct adaptive *host, struct folder_changes *changes)
 {
-	const struct weft_config_txn txn = {.ns = ROSTER_NAMESPACE, .ops = changes->ops, .op_count = changes->count};
+	const struct weft_config_txn txn = {.ns = changes->ns, .ops = changes->ops, .op_count = changes->count};
 	struct weft_control *control;
 
 	changes->count = 0;
 	if (!txn.op_count || is_limited(host->config))
 		return;
 	control = adaptive_control(host);
-	if (!control || weft_config_commit(control, &txn, adaptive_deadline(), NULL) < 0)
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", ROSTER_MIRRORS_FOLDER, FAILURE_NS,
-				   "cannot be written: %s", weft_last_error());
+	changes->has_failed |= !control || weft_config_commit(control, &txn, adaptive_deadline(), NULL) < 0;
 }
 
-/* A NULL address deletes the key. */
-static void change_mirror(struct adaptive *host, struct mirror_changes *changes, const char *name, const char *address)
+/* A NULL text deletes the key. */
+static void change_key(struct adaptive *host, struct folder_changes *changes, const char *name, const char *text)
 {
 	char *path = changes->paths[changes->count];
 
-	snprintf(path, sizeof *changes->paths, ROSTER_MIRRORS_FOLDER "%s", name);
-	changes->ops[changes->count++] = address ? (struct weft_config_op){.path = path,
-									   .value = weft_value_string(address)}
-						 : (struct weft_config_op){.action = WEFT_CONFIG_DELETE, .path = path};
-	if (changes->count == MIRRORS_PER_COMMIT)
-		commit_mirrors(host, changes);
+	snprintf(path, sizeof *changes->paths, "%s%s", changes->folder, name);
+	changes->ops[changes->count++] = text ? (struct weft_config_op){.path = path, .value = weft_value_string(text)}
+					      : (struct weft_config_op){.action = WEFT_CONFIG_DELETE, .path = path};
+	if (changes->count == HOSTS_PER_COMMIT)
+		commit_changes(host, changes);
 }
 
-static void publish_mirrors(struct adaptive *host, json_t *stored, json_t *wanted)
+/* Makes the folder hold the strings of wanted. Returns false if a commit has failed. */
+static bool publish_folder(struct adaptive *host, const char *ns, const char *folder, json_t *stored, json_t *wanted)
 {
-	struct mirror_changes changes = {0};
+	struct folder_changes changes = {.ns = ns, .folder = folder};
 	const char *name;
-	json_t *address;
+	json_t *text;
 
-	json_object_foreach(wanted, name, address)
-		if (!json_equal(address, json_object_get(stored, name)))
-			change_mirror(host, &changes, name, json_string_value(address));
-	json_object_foreach(stored, name, address)
+	json_object_foreach(wanted, name, text)
+		if (json_is_string(text) && !json_equal(text, json_object_get(stored, name)))
+			change_key(host, &changes, name, json_string_value(text));
+	json_object_foreach(stored, name, text)
 		if (!json_object_get(wanted, name))
-			change_mirror(host, &changes, name, NULL);
-	commit_mirrors(host, &changes);
+			change_key(host, &changes, name, NULL);
+	commit_changes(host, &changes);
+	return !changes.has_failed;
+}
+
+static void note_version(const struct weft_overlay_member *member, void *versions)
+{
+	char name[RECORDS_PATH_BYTES];
+
+	if (member->state == WEFT_OVERLAY_ALIVE && json_object_get(versions, records_path("", member->name, name)))
+		json_object_set_new(versions, name, json_string(WEFT__MEMBER_VERSION(member)));
+}
+
+static int collect_versions(struct weft_mesh *mesh, void *versions)
+{
+	weft_mesh_members(mesh, note_version, versions);
+	return 0;
+}
+
+static void publish_roster(struct adaptive *host, struct access_update *keys)
+{
+	if (keys->wanted_mirrors &&
+	    !publish_folder(host, ROSTER_NAMESPACE, ROSTER_MIRRORS_FOLDER, keys->stored_mirrors, keys->wanted_mirrors))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", ROSTER_MIRRORS_FOLDER, FAILURE_NS,
+				   "cannot be written: %s", weft_last_error());
+	/* Versions only inform, so a failure just waits for the next round. */
+	if (json_object_size(keys->wanted_versions) &&
+	    adaptive_call_mesh(host, collect_versions, keys->wanted_versions) == 0)
+		(void)publish_folder(host, RECORDS_NAMESPACE, RECORDS_VERSIONS, keys->stored_versions,
+				     keys->wanted_versions);
 }
 
 void adaptive_publish_access(struct adaptive *host)
@@ -172,9 +205,10 @@ void adaptive_publish_access(struct adaptive *host)
 		publish_hosts(host, keys.stored, keys.wanted, NULL);
 		if (keys.rules)
 			adaptive_publish(host, ACCESS_RULES_PATH, keys.rules);
-		if (keys.wanted_mirrors)
-			publish_mirrors(host, keys.stored_mirrors, keys.wanted_mirrors);
+		publish_roster(host, &keys);
 	}
+	json_decref(keys.stored_versions);
+	json_decref(keys.wanted_versions);
 	json_decref(keys.stored_mirrors);
 	json_decref(keys.wanted_mirrors);
 	json_decref(keys.stored);

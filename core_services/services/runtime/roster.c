@@ -12,6 +12,8 @@
 #include <weft/log.h>
 
 #define PREFIX ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER
+#define HOSTS_PREFIX RECORDS_NAMESPACE "/" RECORDS_HOSTS
+#define VERSIONS_PREFIX RECORDS_NAMESPACE "/" RECORDS_VERSIONS
 #define KEY_BYTES 2048 /* holds any key, or the search would not advance */
 #define ADDRESS_BYTES 512
 #define ADMISSION_PATH "%s/admitted"
@@ -43,6 +45,32 @@ json_t *roster_mirrors(const struct weft_member *member)
 			json_object_set_new(mirrors, key + strlen(PREFIX), json_string(address));
 	}
 	return mirrors;
+}
+
+json_t *roster_versions(const struct weft_member *member)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "", buffer[ADDRESS_BYTES];
+	json_t *versions = json_object();
+	struct weft_config_entry entry;
+
+	for (; weft_member_config_next(member, VERSIONS_PREFIX, after, key, sizeof key) == 0; stpcpy(after, key))
+		if (weft_member_config_get(member, RECORDS_NAMESPACE, key + sizeof RECORDS_NAMESPACE, buffer,
+					   sizeof buffer, &entry) == 0 &&
+		    entry.value.type == WEFT_VALUE_STRING)
+			json_object_set_new(versions, key + strlen(VERSIONS_PREFIX), json_string(entry.value.string));
+	return versions;
+}
+
+json_t *roster_enrolled(const struct weft_member *member, const json_t *versions)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+	const char *name = key + strlen(HOSTS_PREFIX);
+	json_t *hosts = json_object();
+
+	for (; weft_member_config_next(member, HOSTS_PREFIX, after, key, sizeof key) == 0; stpcpy(after, key))
+		if (strlen(name) <= WEFT_NAME_MAX)
+			json_object_set(hosts, name, json_object_get(versions, name) ?: json_null());
+	return hosts;
 }
 
 static bool has_record(const struct weft_member *member, const char *folder, const char *name)

@@ -14,6 +14,10 @@
 json_t *roster_mirrors(const struct weft_member *member);
 /* On the leader: gives the object that the store should hold instead of stored, which it borrows. NULL without memory. */
 json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored);
+/* Gives an object with each stored version by the host's name in lower case, or NULL without memory. */
+json_t *roster_versions(const struct weft_member *member);
+/* Gives such an object for the enrolled hosts, with each one's entry of versions, or else null. */
+json_t *roster_enrolled(const struct weft_member *member, const json_t *versions);
 /* Whether this member is a mirror whose name the roster gives to another address. */
 bool roster_refuses(const struct weft_member *member, const char *name);
 
