@@ -113,9 +113,8 @@ static void fail_to_connect(struct mesh_peer *peer, int error)
 	uint64_t max_ns = error == -WEFT_ENOENT ? BACKOFF_NO_OVERLAY_MAX_NS : BACKOFF_MAX_NS;
 
 	peer->error = error;
-	peer->backoff_ns = MIN(MAX(4 * peer->backoff_ns, BACKOFF_MIN_NS), max_ns);
-	peer->connect_ns = now_of(peer->mesh) +
-			   weft__jitter_ns(peer->backoff_ns, peer->mesh->overlay.context.id + now_of(peer->mesh));
+	peer->connect_ns = now_of(peer->mesh) + weft__backoff_next(&peer->backoff_ns, BACKOFF_MIN_NS, max_ns,
+								   peer->mesh->overlay.context.id + now_of(peer->mesh));
 	fail(peer);
 }
 

@@ -9,7 +9,6 @@
 
 #define COOKIE_BITS 56 /* the service's number travels above them */
 #define SHORT_MESSAGE_BYTES 2048
-#define FEW_MEMBERS 32u
 #define EXTENDED_MARK 0xff /* then the number. Neither JSON nor a CRL message starts with it */
 
 #define CALL(mesh, service, callback, ...)                \
@@ -194,7 +193,7 @@ static bool follows_links(const struct weft_mesh *mesh, unsigned int service, si
 	/* The origin of a broadcast or a removal exchanges a few short messages with every host. */
 	if (service == WEFT__MESH_CACHE)
 		return len_bytes <= SHORT_MESSAGE_BYTES &&
-		       weft__membership_count(mesh->overlay.membership, WEFT_OVERLAY_ALIVE) > FEW_MEMBERS;
+		       weft__membership_count(mesh->overlay.membership, WEFT_OVERLAY_ALIVE) > OVERLAY_SMALL_MEMBERS;
 	return service < WEFT_OVERLAY_SERVICES && WEFT__MESH_CONTROL_SERVICES & 1u << service;
 }
 

@@ -14,6 +14,9 @@ struct weft__directory;
 int weft__member_directory_open(uint64_t seed, struct weft__directory **out);
 void weft__member_directory_close(struct weft__directory **directory);
 
+/* Up to this size, a flood or a link to every member costs too little to be worth avoiding or pacing. */
+#define OVERLAY_SMALL_MEMBERS 32u
+
 struct weft__membership_opts {
 	const char *name, *addresses, *zone, *topology; /* copied */
 	uint64_t probe_interval_ns;                     /* 0: the default */

@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 #include <weft/capacity.h>
+#include <weft_internal/backoff.h>
 
 #define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
 #define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
@@ -66,8 +67,7 @@ static void close_sender(struct direct_link *link)
 static void fail(struct direct_link *link, uint64_t now_ns)
 {
 	close_sender(link);
-	link->backoff_ns = topic_min(topic_max(2 * link->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
-	link->retry_ns = now_ns + link->backoff_ns;
+	link->retry_ns = now_ns + weft__backoff_next(&link->backoff_ns, BACKOFF_MIN_NS, BACKOFF_MAX_NS, now_ns);
 }
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)

@@ -35,7 +35,7 @@ struct raft_sending {
 	uint64_t resume_ns;    /* after a failure */
 	uint64_t waited_beats; /* since it last stored some of what it has been sent */
 	uint64_t goal_bytes;   /* more than any earlier try has stored; 0 in the first */
-	unsigned int failures;
+	uint64_t backoff_ns;
 	bool ask, rewound; /* since the last heartbeat */
 };
 

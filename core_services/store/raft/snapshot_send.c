@@ -5,8 +5,10 @@
  */
 #include "raft/core.h"
 
+#include <weft_internal/backoff.h>
+
 #define RECOVERY_TIMEOUTS 10 /* of silence, after which its entries are kept no longer */
-#define BACKOFF_DOUBLINGS 4
+#define BACKOFF_MAX_TIMEOUTS 16
 
 int weft__raft_on_snapshot_taken(struct raft *raft, const struct raft_snapshot *snapshot)
 {
@@ -37,11 +39,10 @@ static uint64_t next_goal(const struct raft_sending *sending)
 
 static void back_off(struct raft *raft, struct raft_sending *sending)
 {
-	*sending = (struct raft_sending){
-		.resume_ns = raft->now_ns + (raft->opts.election_ns << sending->failures),
-		.goal_bytes = next_goal(sending),
-		.failures = MIN(sending->failures + 1, BACKOFF_DOUBLINGS),
-	};
+	*sending = (struct raft_sending){.goal_bytes = next_goal(sending), .backoff_ns = sending->backoff_ns};
+	sending->resume_ns = raft->now_ns + weft__backoff_next(&sending->backoff_ns, raft->opts.election_ns,
+							       BACKOFF_MAX_TIMEOUTS * raft->opts.election_ns,
+							       raft->now_ns);
 }
 
 int weft__raft_on_chunk_reply(struct raft *raft, struct raft_peer *peer, const struct raft_head *head)
@@ -110,7 +111,7 @@ bool weft__raft_next_chunk(struct raft *raft, struct raft_peer *peer, struct raf
 		*sending = (struct raft_sending){
 			.index = raft->snapshot.index,
 			.goal_bytes = next_goal(sending),
-			.failures = sending->failures,
+			.backoff_ns = sending->backoff_ns,
 		};
 	len_bytes = MIN(raft->opts.chunk_bytes, raft->snapshot.len_bytes - sending->sent_bytes);
 	if (sending->sent_bytes + len_bytes - sending->stored_bytes >

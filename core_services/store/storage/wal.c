@@ -12,6 +12,7 @@
 #include <sys/param.h>
 #include <weft/clock.h>
 #include <weft/errors.h>
+#include <weft_internal/backoff.h>
 
 #define SEGMENT_BYTES ((size_t)4 << 20)
 #define URGENT_SEGMENT_BYTES ((size_t)256 << 10) /* one that a record waits for */
@@ -38,8 +39,7 @@ int weft__wal_open(struct wal *wal, struct directory *dir, const char *path, siz
 static void back_off(struct wal *wal, const char *why, uint64_t now_ns)
 {
 	snprintf(wal->why, sizeof wal->why, "%.*s", (int)sizeof wal->why - 1, why);
-	wal->backoff_ns = MIN(2 * wal->backoff_ns + BACKOFF_MIN_NS, BACKOFF_MAX_NS);
-	wal->retry_ns = now_ns + wal->backoff_ns;
+	wal->retry_ns = now_ns + weft__backoff_next(&wal->backoff_ns, BACKOFF_MIN_NS, BACKOFF_MAX_NS, now_ns);
 }
 
 static void take_segment(struct wal *wal, uint64_t now_ns)

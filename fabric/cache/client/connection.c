@@ -13,6 +13,7 @@
 #include <weft/log.h>
 #include <weft/opts.h>
 #include <weft/os.h>
+#include <weft_internal/backoff.h>
 
 #define RECONNECT_MIN_MS 10
 #define RECONNECT_MAX_MS 500
@@ -234,15 +235,16 @@ bool weft__client_receive(struct weft_cache *cache)
 
 static void reconnect(struct weft_cache *cache)
 {
-	int delay_ms = RECONNECT_MIN_MS;
+	uint64_t mean_ms = 0;
 	unsigned int tries = 0;
 
 	do {
 		if (++tries == RECONNECT_QUIET_TRIES)
 			weft_log(WEFT_LOG_WARN, "fallback",
 				 "waiting for the cache: weftd or its other holder has gone");
-		wait_for(cache, -1, 0, delay_ms);
-		delay_ms = delay_ms < RECONNECT_MAX_MS / 2 ? 2 * delay_ms : RECONNECT_MAX_MS;
+		wait_for(cache, -1, 0,
+			 (int)weft__backoff_next(&mean_ms, RECONNECT_MIN_MS, RECONNECT_MAX_MS,
+						 (uintptr_t)cache + tries));
 	} while (!is_closing(cache) && find_holder(cache, WEFT_NEVER) < 0);
 }
 

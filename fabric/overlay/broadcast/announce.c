@@ -12,7 +12,6 @@
 #define LAZY_MAX_NS (1000 * OVERLAY_MS)
 #define URGENT_NS_PER_NEIGHBOUR UINT64_C(10000)
 #define ACK_DELAY_NS (4 * OVERLAY_MS)
-#define UNPACED_MEMBERS 32u
 #define UNPACED_STARTS 8u
 #define STARTS_HALF_LIFE_NS (4000 * OVERLAY_MS)
 #define PACED_NS_PER_START (32 * OVERLAY_MS)
@@ -54,7 +53,7 @@ static uint64_t pace_ns(struct weft__broadcast *broadcast, const struct weft__br
 	decay_starts(broadcast);
 	if (broadcast->starts <= UNPACED_STARTS || !stream || stream == broadcast->own ||
 	    weft__log_bytes_from(&stream->history, 0) > PACED_MAX_BYTES ||
-	    weft__membership_count(broadcast->membership, WEFT_OVERLAY_ALIVE) <= UNPACED_MEMBERS)
+	    weft__membership_count(broadcast->membership, WEFT_OVERLAY_ALIVE) <= OVERLAY_SMALL_MEMBERS)
 		return 0;
 	return MIN((broadcast->starts - UNPACED_STARTS) * PACED_NS_PER_START,
 		   PACED_ROUNDS_MAX * weft__membership_round_ns(broadcast->membership));

@@ -113,7 +113,7 @@ static void note_false_suspicion(struct weft__membership *m, uint64_t id)
 {
 	bool is_second = m->refuter && m->refuter != id && now_of(m) - m->refuted_ns < OVERLOAD_HOLD_NS;
 
-	if (live_count(m) > UNTHROTTLED_MEMBERS && (is_second || m->is_unconfirmed))
+	if (live_count(m) > OVERLAY_SMALL_MEMBERS && (is_second || m->is_unconfirmed))
 		hold_overload(m);
 	m->refuter = id;
 	m->refuted_ns = now_of(m);

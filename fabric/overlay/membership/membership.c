@@ -7,7 +7,6 @@
 #define PROBE_INTERVAL_NS (100 * OVERLAY_MS)
 #define PROBE_INTERVAL_MIN_NS OVERLAY_MS
 #define PROBE_INTERVAL_MAX_NS (60 * OVERLAY_SECOND)
-#define UNPACED_MEMBERS 64
 #define JOINS_HOLD_ROUNDS 8
 #define JOINS_HOLD_MAX_NS (4 * OVERLAY_SECOND)
 #define UPDATES_PER_ROUND 5
@@ -97,7 +96,8 @@ void weft__membership_schedule(struct weft__membership *m, bool is_stale)
 	m->is_stale |= is_stale;
 	if (m->update_ns != WEFT_NEVER)
 		return;
-	m->update_ns = m->updated_ns + (live_count(m) > UNPACED_MEMBERS ? m->interval_ns / UPDATES_PER_ROUND : 0);
+	m->update_ns = m->updated_ns +
+		       (live_count(m) > 2 * OVERLAY_SMALL_MEMBERS ? m->interval_ns / UPDATES_PER_ROUND : 0);
 	if (m->update_ns < now_of(m))
 		m->update_ns = now_of(m);
 	weft__overlay_wake_at(m->context, m->update_ns);
@@ -125,7 +125,7 @@ static uint64_t scaled_interval(const struct weft__membership *m)
 {
 	unsigned int halves = 2;
 
-	for (unsigned int count = live_count(m); count >= 64; count /= 2)
+	for (unsigned int count = live_count(m); count >= 2 * OVERLAY_SMALL_MEMBERS; count /= 2)
 		halves++;
 	return m->opts.probe_interval_ns * halves / 2 * (1 + m->health / HEALTH_STEP);
 }
@@ -159,7 +159,7 @@ static void flush_gossip(struct weft__membership *m)
 		has_pending |= m->peers[i]->pending.count > 0;
 		weft__gossip_flush(m, m->peers[i]);
 	}
-	if (has_pending && live_count(m) > UNTHROTTLED_MEMBERS && m->topology.kind == TOPOLOGY_HYPARVIEW)
+	if (has_pending && live_count(m) > OVERLAY_SMALL_MEMBERS && m->topology.kind == TOPOLOGY_HYPARVIEW)
 		weft__throttle_hold(&m->joins, now_of(m), MIN(m->interval_ns, OVERLAY_SECOND),
 				    MIN(JOINS_HOLD_ROUNDS * m->interval_ns, JOINS_HOLD_MAX_NS));
 }

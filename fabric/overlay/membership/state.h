@@ -14,7 +14,6 @@
 #include <weft/errors.h>
 
 #define OVERLAY_SECOND (1000 * OVERLAY_MS)
-#define UNTHROTTLED_MEMBERS 32
 #define HEALTH_STEP 4         /* each step adds the normal length to a round */
 #define SETTLED_RTT_SAMPLES 4 /* a link that has only just opened may merely seem far */
 #define DIGEST_BITS 8         /* the top bits of an id select its range */

@@ -5,6 +5,8 @@
  */
 #include "overlay/routing/private.h"
 
+#include <weft_internal/backoff.h>
+
 #define RETRY_NS (100 * OVERLAY_MS)
 #define RETRY_DOUBLINGS_MAX 3
 #define AVOID_SEARCHES_MAX 3
@@ -12,7 +14,6 @@
 #define DIRECT_NS (5000 * OVERLAY_MS)  /* after a message that was worth a link, that link is still open */
 #define RELAYED_NS (5000 * OVERLAY_MS) /* before an overloaded member tries a failed direct link again */
 #define PATH_RETRY_NS (20 * OVERLAY_MS)
-#define CHEAP_FLOOD_MEMBERS 32
 #define REQUESTS_MAX 16384
 #define REQUEST_LIFETIME_NS (4000 * OVERLAY_MS)
 #define REQUEST_COPIES_MAX 8
@@ -134,7 +135,7 @@ static void spread(struct path_search *request)
 
 static bool is_large(const struct weft__router *router)
 {
-	return weft__membership_count(router->membership, WEFT_OVERLAY_ALIVE) > CHEAP_FLOOD_MEMBERS;
+	return weft__membership_count(router->membership, WEFT_OVERLAY_ALIVE) > OVERLAY_SMALL_MEMBERS;
 }
 
 /* Where any member may link to any other, one relay nearly always does, so the search widens only step by step. */
@@ -176,7 +177,7 @@ void weft__discovery_search(struct weft__router *router, struct weft__route_sess
 	if (session->route.count)
 		return;
 	session->discoveries++;
-	session->discover_ns = context->now_ns + (RETRY_NS << doublings);
+	session->discover_ns = context->now_ns + weft__jitter_ns(RETRY_NS << doublings, context->id + context->now_ns);
 	weft__router_wake_at(router, session->discover_ns);
 }
 

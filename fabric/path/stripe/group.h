@@ -72,10 +72,9 @@ struct weft__stripe_primary {
 	struct weft__stripe_group *group; /* may be NULL */
 	struct weft_list in_port;
 	struct weft_timer timer;
-	unsigned int width; /* 0 until all subflows are up */
-	unsigned int failures;
+	unsigned int width;  /* 0 until all subflows are up */
 	uint32_t generation; /* of the group */
-	uint64_t opened_ns, used_ns, retry_ns;
+	uint64_t opened_ns, used_ns, retry_ns, backoff_ns;
 	bool is_placing; /* the last offer got a target */
 
 	enum weft__stripe_rx_state {

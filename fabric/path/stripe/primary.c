@@ -8,11 +8,12 @@
 #include <stdlib.h>
 #include <sys/param.h>
 #include <weft/hash.h>
+#include <weft_internal/backoff.h>
 
 #define SECOND_NS UINT64_C(1000000000)
 #define CONNECT_NS (10 * SECOND_NS)
 #define IDLE_NS (30 * SECOND_NS)
-#define BACKOFF_DOUBLINGS 6u /* from one second */
+#define BACKOFF_MAX_NS (64 * SECOND_NS)
 #define LAG_NS (SECOND_NS / 10)
 #define LAG_RTTS 8u
 
@@ -35,9 +36,9 @@ void weft__stripes_stop(struct weft__path *path)
 	weft__stripes_reclaim(primary);
 	weft__path_port(path)->grants.due = true;
 	if (now_of(path) - primary->opened_ns >= IDLE_NS)
-		primary->failures = 0;
-	primary->retry_ns = now_of(path) + (SECOND_NS << MIN(primary->failures, BACKOFF_DOUBLINGS));
-	primary->failures++;
+		primary->backoff_ns = 0;
+	primary->retry_ns = now_of(path) +
+			    weft__backoff_next(&primary->backoff_ns, SECOND_NS, BACKOFF_MAX_NS, now_of(path));
 }
 
 /* When the primary gives up on its subflows. */
@@ -56,7 +57,7 @@ static uint64_t failure_deadline(const struct weft__stripe_primary *primary)
 
 static void warn_of_fallback(const struct weft__stripe_primary *primary)
 {
-	bool is_news = !primary->failures && !weft__path_port(primary->path)->stripes.node->is_opportunistic;
+	bool is_news = !primary->backoff_ns && !weft__path_port(primary->path)->stripes.node->is_opportunistic;
 	char text[WEFT_NET_TEXT_MAX];
 
 	weft__path_peer_address(&primary->path->base, text);
