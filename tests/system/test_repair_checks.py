@@ -173,6 +173,48 @@ def test_voters_that_return_after_a_recovery_stay_offline(cluster: Cluster) -> N
 
 
 @pytest.mark.full
+def test_a_recovery_with_a_full_quota_keeps_assigned_roles(cluster: Cluster) -> None:
+    hosts = recovered, lost, also_lost, *clients = cluster.up(5)
+    for host in clients:
+        succeed(recovered, "raft", "add", "--role", "client", host.name)
+    eventually(lambda: succeed(recovered, "config", "ls", "-n", "weft.enrollment", "roles/").count("roles/") == 2)
+    succeed(recovered, "config", "set", "filler", "x" * 70000)
+    succeed(recovered, "config", "limits", "--quota", "64K")
+    for host in hosts:
+        cluster.kill(host)
+    weft(recovered, "repair", "--recover", *BRIEF)
+    cluster.start(recovered)
+    recovered.await_cluster()
+    for host in clients:
+        weft(host, "repair", "--discard-log")
+        cluster.start(host)
+    for host in lost, also_lost:
+        weft(recovered, "leave", host.name, "--force")
+    eventually(lambda: [each["health"] for each in status(recovered)["members"]] == ["well"] * 3)
+    assert sorted(each["role"] for each in status(recovered)["members"]) == ["client", "client", "voter"]
+    assert not any((path_of(host, "tls_dir") / "ca.key").exists() for host in clients)
+
+
+@pytest.mark.full
+def test_repair_fails_on_voters_that_a_recovered_cluster_has_removed(cluster: Cluster) -> None:
+    hosts = first, second, recovered = cluster.up(3)
+    await_healthy(hosts)
+    eventually(lambda: all(each.address in (path_of(host, "tls_dir") / "servers").read_text()
+                           for host in hosts for each in hosts))
+    for host in hosts:
+        cluster.kill(host)
+    weft(recovered, "repair", "--recover", *BRIEF)
+    cluster.start(recovered)
+    recovered.await_cluster()
+    for host in first, second:
+        weft(recovered, "leave", host.name, "--force")
+    for host in first, second:
+        cluster.start(host)
+    first.await_cluster()
+    assert json.loads(weft(first, "repair", "--json", status=4).stdout)["fault"] == "removed"
+
+
+@pytest.mark.full
 def test_a_recovery_by_hand_fences_an_old_voter(cluster: Cluster) -> None:
     hosts = cluster.up(3, security="key")
     await_healthy(hosts)

@@ -77,8 +77,11 @@ static const char *recovery_of(const json_t *reply, uint64_t group)
 	return message_text(json_object_get(reply, "recovered"), key);
 }
 
-/* Voters that return after a recovery can have a leader of their own, so the first answer is not enough. */
-static void look_for_recovery(const struct enrollment_client *all, struct diagnosis *found)
+/*
+ * Voters that return after a recovery can have a leader of their own, so the first answer is not enough. Returns
+ * -ENROLLMENT_EREMOVED if another one does not know this host, or else 0.
+ */
+static int look_for_recovery(const struct enrollment_client *all, struct diagnosis *found)
 {
 	for (unsigned int i = 0; i < all->servers.count && found->group && group_of(found->reply) == found->group;
 	     i++) {
@@ -87,13 +90,20 @@ static void look_for_recovery(const struct enrollment_client *all, struct diagno
 
 		one.servers = (struct servers){1, {all->servers.addresses[i]}};
 		one.group = 0;
-		(void)enrollment_call(&one, json_pack("{ss}", "type", "status"), &reply);
+		if (enrollment_call(&one, json_pack("{ss}", "type", "status"), &reply) == -ENROLLMENT_EREMOVED) {
+			snprintf(
+				found->text, sizeof found->text,
+				"there are two clusters, and the one at %s has removed this host; unless its recovery was a mistake",
+				ip_address_format(&all->servers.addresses[i], (char[ADDRESS_TEXT_BYTES]){0}));
+			return -ENROLLMENT_EREMOVED;
+		}
 		if (*recovery_of(reply, found->group)) {
 			json_decref(found->reply);
 			found->reply = json_incref(reply);
 		}
 		json_decref(reply);
 	}
+	return 0;
 }
 
 static bool is_superseded(const struct install *install, const struct diagnosis *found)
@@ -171,9 +181,9 @@ static int observe(const struct install *install, const struct servers *servers,
 				 : is_settled || now_ns() > began_ns + install->timeout_ns)
 			break;
 	}
-	look_for_recovery(&given, found);
+	rc = look_for_recovery(&given, found) ?: rc;
 	if (servers)
-		look_for_recovery(&saved, found);
+		rc = look_for_recovery(&saved, found) ?: rc;
 	found->has_leader = rc == 0 || rc == -WEFT_EACCES;
 	found->fault = rc == -ENROLLMENT_EREMOVED ? FAULT_REMOVED : rc < 0 ? FAULT_NO_CLUSTER : FAULT_NONE;
 	return 0;

@@ -123,6 +123,7 @@ const char *maintenance_version(const struct maintenance *maintenance, const cha
 static const char *restart_risk(const struct maintenance *maintenance, const struct weft_raft_status *status,
 				bool is_available, const char *name, char text[REASON_BYTES])
 {
+	const struct weft_raft_member *at;
 	unsigned int voters = 0, ready = 0;
 	bool is_counted = !name;
 	const json_t *need;
@@ -144,14 +145,15 @@ static const char *restart_risk(const struct maintenance *maintenance, const str
 			snprintf(text, REASON_BYTES, "%s %s", text_field(need, "host"), text_field(need, "text"));
 			return text;
 		}
-	for (const struct weft_raft_member *at = status->members; at < status->members + status->member_count; at++) {
+	for (unsigned int index = 0; (at = health_member_at(status, index)); index++) {
 		bool is_named = name && strcmp(at->name, name) == 0;
 		bool is_ready_voter = at->role == WEFT_MEMBER_VOTER &&
 				      (at->health == WEFT_RAFT_WELL || at->health == WEFT_RAFT_DISK_SLOW);
 
-		/* It may still need replicated data or blobs that only the other host has. */
+		/* It may still need replicated data or blobs that only the other host has. A starting mirror lags. */
 		if (!is_named && (at->health == WEFT_RAFT_STARTING || at->health == WEFT_RAFT_RESTORING ||
-				  at->health == WEFT_RAFT_DRAINING)) {
+				  at->health == WEFT_RAFT_DRAINING ||
+				  (at->role == WEFT_MEMBER_MIRROR && at->health == WEFT_RAFT_LAGGING))) {
 			snprintf(text, REASON_BYTES, "%s is %s", at->name, weft_raft_health_name(at->health));
 			return text;
 		}

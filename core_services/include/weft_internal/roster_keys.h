@@ -3,8 +3,13 @@
 #ifndef WEFT_INTERNAL_ROSTER_KEYS_H
 #define WEFT_INTERNAL_ROSTER_KEYS_H
 
+#include <weft/member.h>
+
 #define ROSTER_NAMESPACE "weft"
 #define ROSTER_MIRRORS_FOLDER "mirrors/"
 #define ROSTER_NAME_IS_TAKEN "another mirror has this name: give this one another"
+
+/* The role that an operator has assigned to a member of Raft, else WEFT_MEMBER_AUTO. Case is ignored. -WEFT_ENOENT. Thread: owner. */
+WEFT_API int weft__member_assigned_role(const struct weft_member *member, const char *name);
 
 #endif

@@ -74,6 +74,7 @@ struct access_update {
 	json_t *stored, *wanted;
 	json_t *stored_mirrors, *wanted_mirrors;
 	json_t *stored_versions, *wanted_versions;
+	json_t *stored_roles, *wanted_roles;
 	char *rules;
 	const struct service_config *config;
 };
@@ -100,8 +101,10 @@ static int collect(struct weft_member *member, void *user)
 		weft_member_hosts(member, note_host, keys->wanted);
 		keys->stored_mirrors = roster_mirrors(member);
 		keys->wanted_mirrors = roster_wanted_mirrors(member, keys->stored_mirrors);
-		keys->stored_versions = roster_versions(member);
+		keys->stored_versions = roster_records(member, RECORDS_VERSIONS);
 		keys->wanted_versions = roster_enrolled(member, keys->stored_versions);
+		keys->stored_roles = roster_records(member, RECORDS_ROLES);
+		keys->wanted_roles = roster_wanted_roles(member, keys->stored_roles);
 	}
 	if (access->sets.is_applied || !rules_have_certificates(access->sets.file))
 		return 0;
@@ -163,7 +166,7 @@ static bool publish_folder(struct adaptive *host, const char *ns, const char *fo
 		if (json_is_string(text) && !json_equal(text, json_object_get(stored, name)))
 			change_key(host, &changes, name, json_string_value(text));
 	json_object_foreach(stored, name, text)
-		if (!json_object_get(wanted, name))
+		if (!json_is_string(json_object_get(wanted, name)))
 			change_key(host, &changes, name, NULL);
 	commit_changes(host, &changes);
 	return !changes.has_failed;
@@ -189,6 +192,10 @@ static void publish_roster(struct adaptive *host, struct access_update *keys)
 	    !publish_folder(host, ROSTER_NAMESPACE, ROSTER_MIRRORS_FOLDER, keys->stored_mirrors, keys->wanted_mirrors))
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", ROSTER_MIRRORS_FOLDER, FAILURE_NS,
 				   "cannot be written: %s", weft_last_error());
+	if (keys->wanted_roles &&
+	    !publish_folder(host, RECORDS_NAMESPACE, RECORDS_ROLES, keys->stored_roles, keys->wanted_roles))
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "store", RECORDS_ROLES, FAILURE_NS, "cannot be written: %s",
+				   weft_last_error());
 	/* Versions only inform, so a failure just waits for the next round. */
 	if (json_object_size(keys->wanted_versions) &&
 	    adaptive_call_mesh(host, collect_versions, keys->wanted_versions) == 0)
@@ -207,6 +214,8 @@ void adaptive_publish_access(struct adaptive *host)
 			adaptive_publish(host, ACCESS_RULES_PATH, keys.rules);
 		publish_roster(host, &keys);
 	}
+	json_decref(keys.stored_roles);
+	json_decref(keys.wanted_roles);
 	json_decref(keys.stored_versions);
 	json_decref(keys.wanted_versions);
 	json_decref(keys.stored_mirrors);

@@ -7,6 +7,7 @@
  *   servers/NAME   the address of a host that has the CA's key
  *   left/NAME      empty, under a lease: a host that has left, and that the roster or a recording may still list
  *   pins/NAME      empty: a host that has plain pins in its cache
+ *   roles/NAME     learner or client, if an operator has assigned that: a recovery forgets the roles in Raft's list
  *   versions/NAME  the version of weftd that the leader last saw on an enrolled host
  *   recovered/ID   the last term and index that a recovery has kept of the cluster with that id
  *   leaving        under a lease: the name of the host that is leaving, unless the CRL is newer
@@ -31,6 +32,7 @@
 #define RECORDS_LEFT "left/"
 #define RECORDS_PINS "pins/"
 #define RECORDS_RECOVERED "recovered/"
+#define RECORDS_ROLES "roles/"
 #define RECORDS_SERVERS "servers/"
 #define RECORDS_TOKENS "tokens/"
 #define RECORDS_VERSIONS "versions/"

@@ -86,14 +86,16 @@ static int enroll(struct enrollment_call *call, const char *name, EVP_PKEY *key,
 {
 	const struct ca_request request = {.name = name, .lifetime_s = call->host->lifetime_s, .public_key = key};
 	char path[RECORDS_PATH_BYTES], peer[ADDRESS_TEXT_BYTES], digest[DIGEST_TEXT_BYTES], *text = NULL;
-	struct weft_config_op op = {.action = WEFT_CONFIG_SET, .path = records_path(RECORDS_HOSTS, name, path)};
+	char role[RECORDS_PATH_BYTES]; /* an earlier host of that name may have had one */
+	struct weft_config_op ops[] = {{.action = WEFT_CONFIG_SET, .path = records_path(RECORDS_HOSTS, name, path)},
+				       {.action = WEFT_CONFIG_DELETE, .path = records_path(RECORDS_ROLES, name, role)}};
 	int rc = enrolled ? ca_renew(call->host->tls_dir, enrolled, request.lifetime_s, &text)
 			  : ca_issue_member(call->host->tls_dir, request, &text);
 
 	if (rc < 0)
 		return rc;
-	op.value = weft_value_string(text);
-	rc = enrolled ? 0 : records_commit(&call->records, &op, 1, path, 0, false);
+	ops[0].value = weft_value_string(text);
+	rc = enrolled ? 0 : records_commit(&call->records, ops, sizeof ops / sizeof *ops, path, 0, false);
 	if (rc < 0) {
 		weft__secret_free(text);
 		return rc;

@@ -13,7 +13,6 @@
 
 #define PREFIX ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER
 #define HOSTS_PREFIX RECORDS_NAMESPACE "/" RECORDS_HOSTS
-#define VERSIONS_PREFIX RECORDS_NAMESPACE "/" RECORDS_VERSIONS
 #define KEY_BYTES 2048 /* holds any key, or the search would not advance */
 #define ADDRESS_BYTES 512
 #define ADMISSION_PATH "%s/admitted"
@@ -47,21 +46,22 @@ json_t *roster_mirrors(const struct weft_member *member)
 	return mirrors;
 }
 
-json_t *roster_versions(const struct weft_member *member)
+json_t *roster_records(const struct weft_member *member, const char *folder)
 {
-	char key[KEY_BYTES], after[KEY_BYTES] = "", buffer[ADDRESS_BYTES];
-	json_t *versions = json_object();
+	char prefix[RECORDS_PATH_BYTES], key[KEY_BYTES], after[KEY_BYTES] = "", buffer[ADDRESS_BYTES];
+	json_t *records = json_object();
 	struct weft_config_entry entry;
 
-	for (; weft_member_config_next(member, VERSIONS_PREFIX, after, key, sizeof key) == 0; stpcpy(after, key))
+	snprintf(prefix, sizeof prefix, RECORDS_NAMESPACE "/%s", folder);
+	for (; weft_member_config_next(member, prefix, after, key, sizeof key) == 0; stpcpy(after, key))
 		if (weft_member_config_get(member, RECORDS_NAMESPACE, key + sizeof RECORDS_NAMESPACE, buffer,
 					   sizeof buffer, &entry) == 0 &&
 		    entry.value.type == WEFT_VALUE_STRING)
-			json_object_set_new(versions, key + strlen(VERSIONS_PREFIX), json_string(entry.value.string));
-	return versions;
+			json_object_set_new(records, key + strlen(prefix), json_string(entry.value.string));
+	return records;
 }
 
-json_t *roster_enrolled(const struct weft_member *member, const json_t *versions)
+json_t *roster_enrolled(const struct weft_member *member, const json_t *records)
 {
 	char key[KEY_BYTES], after[KEY_BYTES] = "";
 	const char *name = key + strlen(HOSTS_PREFIX);
@@ -69,8 +69,24 @@ json_t *roster_enrolled(const struct weft_member *member, const json_t *versions
 
 	for (; weft_member_config_next(member, HOSTS_PREFIX, after, key, sizeof key) == 0; stpcpy(after, key))
 		if (strlen(name) <= WEFT_NAME_MAX)
-			json_object_set(hosts, name, json_object_get(versions, name) ?: json_null());
+			json_object_set(hosts, name, json_object_get(records, name) ?: json_null());
 	return hosts;
+}
+
+/* A stored role never gives a vote, and so the CA's key. */
+json_t *roster_wanted_roles(const struct weft_member *member, const json_t *stored)
+{
+	json_t *roles = roster_enrolled(member, stored);
+
+	for (void *at = json_object_iter(roles); at; at = json_object_iter_next(roles, at)) {
+		int role = weft__member_assigned_role(member, json_object_iter_key(at));
+
+		if (role >= 0)
+			json_object_iter_set_new(roles, at,
+						 role > WEFT_MEMBER_VOTER ? json_string(weft_member_role_name(role))
+									  : json_null());
+	}
+	return roles;
 }
 
 static bool has_record(const struct weft_member *member, const char *folder, const char *name)

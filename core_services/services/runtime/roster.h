@@ -14,10 +14,12 @@
 json_t *roster_mirrors(const struct weft_member *member);
 /* On the leader: gives the object that the store should hold instead of stored, which it borrows. NULL without memory. */
 json_t *roster_wanted_mirrors(const struct weft_member *member, json_t *stored);
-/* Gives an object with each stored version by the host's name in lower case, or NULL without memory. */
-json_t *roster_versions(const struct weft_member *member);
-/* Gives such an object for the enrolled hosts, with each one's entry of versions, or else null. */
-json_t *roster_enrolled(const struct weft_member *member, const json_t *versions);
+/* Gives an object with the short strings in a folder of enrollment/records.h, by name. NULL without memory. */
+json_t *roster_records(const struct weft_member *member, const char *folder);
+/* Gives such an object for the enrolled hosts, with each one's entry of records, or else null. */
+json_t *roster_enrolled(const struct weft_member *member, const json_t *records);
+/* On the leader: gives what RECORDS_ROLES should hold instead of stored, in that form. */
+json_t *roster_wanted_roles(const struct weft_member *member, const json_t *stored);
 /* Whether this member is a mirror whose name the roster gives to another address. */
 bool roster_refuses(const struct weft_member *member, const char *name);
 

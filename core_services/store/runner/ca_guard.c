@@ -10,13 +10,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NAMESPACE "weft.enrollment" /* services/enrollment/records.h describes its keys */
-
 bool weft__ca_guard_has_record(const struct replica *replica, const char *folder, const char *name)
 {
-	char key[sizeof NAMESPACE + 16 + WEFT_NAME_MAX];
+	char key[sizeof ENROLLMENT_NAMESPACE + 16 + WEFT_NAME_MAX];
 
-	snprintf(key, sizeof key, "%c" NAMESPACE "/%s%.*s", KEY_CONFIG, folder, WEFT_NAME_MAX, name);
+	snprintf(key, sizeof key, "%c" ENROLLMENT_NAMESPACE "/%s%.*s", KEY_CONFIG, folder, WEFT_NAME_MAX, name);
 	for (char *at = key; *at; at++)
 		*at = (char)tolower((unsigned char)*at);
 	return weft__store_get(weft__state_store(replica->state), (struct key){key, strlen(key)},
@@ -53,13 +51,13 @@ int weft__ca_guard_check_command(struct replica *replica, const void *data, size
 
 	/* The search spares nearly all commands the decoding. */
 	if (!weft__replica_leads(replica) || len_bytes <= sizeof head ||
-	    !memmem(data, len_bytes, NAMESPACE, sizeof NAMESPACE - 1))
+	    !memmem(data, len_bytes, ENROLLMENT_NAMESPACE, sizeof ENROLLMENT_NAMESPACE - 1))
 		return 0;
 	memcpy(&head, data, sizeof head);
 	command = pb__command__unpack(weft__scratch_reset(&replica->scratch), len_bytes - sizeof head,
 				      (const uint8_t *)data + sizeof head);
 	if (!command || command->what_case != PB__COMMAND__WHAT_TRANSACTION || !command->transaction->n_operations ||
-	    strcmp(command->transaction->ns, NAMESPACE) != 0)
+	    strcmp(command->transaction->ns, ENROLLMENT_NAMESPACE) != 0)
 		return 0;
 	member = weft__raft_membership_find(weft__replica_membership(replica), head.member);
 	session = command->session ? weft__session_find(replica->state, command->session) : NULL;

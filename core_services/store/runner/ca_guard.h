@@ -8,6 +8,8 @@
 
 #include "runner/replica.h"
 
+#define ENROLLMENT_NAMESPACE "weft.enrollment" /* services/enrollment/records.h describes its keys */
+
 /* Whether weft.enrollment has that key. The folder ends with a slash, or is "". */
 bool weft__ca_guard_has_record(const struct replica *replica, const char *folder, const char *name);
 /* Whether the cluster is from `weft init`. */

@@ -55,7 +55,18 @@ void weft__leading_change(struct replica *replica, const struct roles_change *ch
 	weft_log(WEFT_LOG_INFO, "member", "%s (%016" PRIx64 ") %s", member->name, member->id, change->why);
 }
 
-static bool consider(struct peer *peer, const struct cluster_roster *roster, struct roles_change *change)
+static bool admit(struct replica *replica, const struct cluster_roster *roster, const struct raft_member *said,
+		  struct roles_change *change)
+{
+	if (!weft__roles_admit(roster, said, change))
+		return false;
+	if (!change->removes && !weft__raft_membership_find(roster->membership, said->id))
+		weft__roster_restore_role(replica, &change->member);
+	return true;
+}
+
+static bool consider(struct replica *replica, struct peer *peer, const struct cluster_roster *roster,
+		     struct roles_change *change)
 {
 	if (weft__roles_is_mirror(roster->membership, peer->name, peer->mirror_threshold)) {
 		peer->applies = false; /* the answer to its next greeting says so */
@@ -64,7 +75,7 @@ static bool consider(struct peer *peer, const struct cluster_roster *roster, str
 	if (peer->was_admitted && !weft__raft_membership_find(roster->membership, peer->said.id)) {
 		change->why = RUNNER_REMOVED;
 		change->refusal = REFUSAL_REMOVED;
-	} else if (weft__roles_admit(roster, &peer->said, change)) {
+	} else if (admit(replica, roster, &peer->said, change)) {
 		peer->hindrance = NULL;
 		peer->refusal = REFUSAL_NONE;
 		return true;
@@ -111,8 +122,7 @@ static void end_reservation(const struct replica *replica, struct raft_member *m
 }
 
 /* Moves the most suitable mirror into Raft's list, where it is promoted like any learner. */
-static bool recruit_mirror(const struct replica *replica, const struct cluster_roster *roster,
-			   struct roles_change *change)
+static bool recruit_mirror(struct replica *replica, const struct cluster_roster *roster, struct roles_change *change)
 {
 	const struct mirror_record *record, *best = NULL;
 
@@ -124,7 +134,7 @@ static bool recruit_mirror(const struct replica *replica, const struct cluster_r
 		    !weft__roles_named(roster->membership, record->member.name) &&
 		    (!best || (!roster->guards_votes && record->member.priority > best->member.priority)))
 			best = record;
-	return best && weft__roles_admit(roster, &best->member, change);
+	return best && admit(replica, roster, &best->member, change);
 }
 
 static bool next_change(struct replica *replica, const struct cluster_roster *roster, struct roles_change *change)
@@ -134,7 +144,7 @@ static bool next_change(struct replica *replica, const struct cluster_roster *ro
 		return true;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
 		if (make_way(PEER_OF(at), roster, change) ||
-		    (PEER_OF(at)->applies && consider(PEER_OF(at), roster, change)))
+		    (PEER_OF(at)->applies && consider(replica, PEER_OF(at), roster, change)))
 			return true;
 	return weft__roles_balance(roster, change) || recruit_mirror(replica, roster, change);
 }
@@ -152,7 +162,7 @@ static void admit_newcomers(struct replica *replica, struct cluster_roster *rost
 	weft__raft_membership_copy(next, roster->membership);
 	roster->membership = next;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
-		if (!PEER_OF(at)->applies || !consider(PEER_OF(at), roster, &change) ||
+		if (!PEER_OF(at)->applies || !consider(replica, PEER_OF(at), roster, &change) ||
 		    weft__raft_membership_find(next, change.member.id))
 			continue;
 		weft__replica_assert_change(replica, &change);

@@ -3,6 +3,7 @@
  * Freeing space can take some first: a worker must start, register and claim a task before it can delete it. Such commands may
  * use a reserve above the quota. The leader decides and marks them in the log, so all members apply them alike.
  */
+#include "runner/ca_guard.h"
 #include "runner/runner.h"
 #include "state/command.h"
 #include "state/store.h"
@@ -71,7 +72,7 @@ static bool is_entitled(const Pb__Command *command, bool is_half_free)
 		return command->what_case == PB__COMMAND__WHAT_REGISTRY &&
 		       (is_half_free || is_essential(command->registry));
 	if (strcmp(txn->ns, WEFT_TOPOLOGY_NAMESPACE) == 0 || strcmp(txn->ns, WEFT_SERVICE_NAMESPACE) == 0 ||
-	    strcmp(txn->ns, RECORDINGS_NAMESPACE) == 0)
+	    strcmp(txn->ns, RECORDINGS_NAMESPACE) == 0 || strcmp(txn->ns, ENROLLMENT_NAMESPACE) == 0)
 		return true;
 	if (!has_prefix(txn->ns, WORK_NAMESPACES))
 		return false;

@@ -3,6 +3,7 @@
 #include "runner/ca_guard.h"
 #include "runner/runner.h"
 
+#include <ctype.h>
 #include <search.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +12,8 @@
 #include <weft_internal/roster_keys.h>
 
 #define MIRRORS_PREFIX ROSTER_NAMESPACE "/" ROSTER_MIRRORS_FOLDER
-#define HOSTS_PREFIX "weft.enrollment/hosts/"
+#define HOSTS_PREFIX ENROLLMENT_NAMESPACE "/hosts/"
+#define ROLES_FOLDER "roles/"
 #define REMOVED_PREFIX "weft/access/removed/" /* by `weft raft remove` */
 
 static int compare_names(const void *a, const void *b)
@@ -61,6 +63,33 @@ const char *weft__roster_address(struct replica *replica, const char *name, char
 bool weft__roster_has_left(const struct replica *replica, const char *name)
 {
 	return weft__ca_guard_has_record(replica, "left/", name) && !weft__ca_guard_has_record(replica, "hosts/", name);
+}
+
+int weft__member_assigned_role(const struct weft_member *member, const char *name)
+{
+	const struct raft_membership *membership = weft__replica_membership(&member->replica);
+
+	for (unsigned int i = 0; membership && i < membership->count; i++)
+		if (strcasecmp(membership->members[i].name, name) == 0)
+			return (int)((membership->members[i].flags & ROLE_GIVEN_MASK) >> ROLE_GIVEN_SHIFT);
+	return -WEFT_ENOENT;
+}
+
+void weft__roster_restore_role(struct replica *replica, struct raft_member *newcomer)
+{
+	char path[sizeof ROLES_FOLDER + WEFT_NAME_MAX], buffer[64];
+	struct weft_config_entry entry;
+
+	snprintf(path, sizeof path, ROLES_FOLDER "%.*s", WEFT_NAME_MAX, newcomer->name);
+	for (char *at = path; *at; at++)
+		*at = (char)tolower((unsigned char)*at);
+	if (weft_member_config_get(WEFT_CONTAINER_OF(replica, struct weft_member, replica), ENROLLMENT_NAMESPACE, path,
+				   buffer, sizeof buffer, &entry) < 0 ||
+	    entry.value.type != WEFT_VALUE_STRING)
+		return;
+	for (unsigned int role = WEFT_MEMBER_LEARNER; role <= WEFT_MEMBER_CLIENT; role++)
+		if (strcmp(entry.value.string, weft_member_role_name(role)) == 0)
+			newcomer->flags |= role << ROLE_GIVEN_SHIFT;
 }
 
 void weft__roster_visit_unheard(struct replica *replica, roster_visit_fn *visit, void *user)

@@ -291,6 +291,8 @@ const char *weft__roster_address(struct replica *replica, const char *name, char
 bool weft__roster_has_left(const struct replica *replica, const char *name);
 /* On the leader: the hosts that are in the roster, but neither in Raft nor in its table of mirrors. An address may be "". */
 void weft__roster_visit_unheard(struct replica *replica, roster_visit_fn *visit, void *user);
+/* Assigns the role that the host had when it was last in Raft's list, which a recovery empties. */
+void weft__roster_restore_role(struct replica *replica, struct raft_member *newcomer);
 
 /* chunks.c */
 /* Of RAFT_SEND_CHUNK. */

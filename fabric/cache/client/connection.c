@@ -244,7 +244,7 @@ static void reconnect(struct weft_cache *cache)
 				 "waiting for the cache: weftd or its other holder has gone");
 		wait_for(cache, -1, 0,
 			 (int)weft__backoff_next(&mean_ms, RECONNECT_MIN_MS, RECONNECT_MAX_MS,
-						 (uintptr_t)cache + tries));
+						 (uint64_t)getpid() << 32 | tries));
 	} while (!is_closing(cache) && find_holder(cache, WEFT_NEVER) < 0);
 }
 
