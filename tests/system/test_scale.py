@@ -2,7 +2,9 @@
 """A large cluster of real members. With -s it prints what each step costs a member; MEMBERS sets another size."""
 import contextlib
 import json
+import itertools
 import os
+import signal
 import statistics
 import time
 
@@ -10,6 +12,7 @@ import pytest
 
 from cluster import Cluster, all_alive, states
 from harness import LargeNetwork, eventually
+from rack import seconds_until_serving
 from scale_helpers import (COUNT_HANDSHAKES, await_no_handshakes, await_ready, cpu_s, handshakes, memory_bytes, packets,
                            start_on_one_cpu)
 from topic_helpers import numbers, subscribe
@@ -48,6 +51,13 @@ def await_view(observers, expected):
         eventually(lambda: states(host) == expected, f"{host.name} sees all members", PATIENCE)
 
 
+def start_in_waves(cluster, hosts):
+    for at in range(0, len(hosts), WAVE):
+        for host in hosts[at:at + WAVE]:
+            start_on_one_cpu(cluster, host)
+        await_ready(hosts[at:at + WAVE], PATIENCE)
+
+
 def top(host):
     return json.loads(host.run("weft", "top", "--json", "-n", 1, "--timeout", "20s").stdout)
 
@@ -57,10 +67,7 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
     first, observers = hosts[0], hosts[::MEMBERS // 4]
     origin = hosts[3]  # no voter, because a host gets only its share of the CPU however much it has to do
     with step(cluster, f"start of {MEMBERS}"):
-        for at in range(0, MEMBERS, WAVE):
-            for host in hosts[at:at + WAVE]:
-                start_on_one_cpu(cluster, host)
-            await_ready(hosts[at:at + WAVE], PATIENCE)
+        start_in_waves(cluster, hosts)
         await_view(observers, all_alive(hosts))
     await_no_handshakes(hosts, IDLE_S / 2, PATIENCE)
     with step(cluster, "idle"):
@@ -101,3 +108,35 @@ def test_a_large_cluster_forms_serves_and_survives_the_loss_of_a_tenth(cluster):
     survivors[-1].run("weft", "config", "set", "--timeout", "30s", "scale/key", "value")
     assert "value" in first.run("weft", "config", "get", "--timeout", "30s", "scale/key").stdout
     assert cluster.running() == survivors
+
+
+def starve(hosts, seconds):
+    """One member runs at a time, for a slice that may end before a handshake does."""
+    end = time.monotonic() + seconds
+    try:
+        for host in hosts:
+            host.member.popen.send_signal(signal.SIGSTOP)
+        for host in itertools.takewhile(lambda _: time.monotonic() < end, itertools.cycle(hosts)):
+            host.member.popen.send_signal(signal.SIGCONT)
+            time.sleep(0.005)
+            host.member.popen.send_signal(signal.SIGSTOP)
+    finally:
+        for host in hosts:
+            host.member.popen.send_signal(signal.SIGCONT)
+
+
+if not IS_VIRTUAL:  # test_rack.py starves hosts under virtual time
+    def test_real_members_settle_after_a_minute_without_enough_cpu_time(cluster):
+        hosts = cluster.create(MEMBERS, *COUNT_HANDSHAKES)
+        start_in_waves(cluster, hosts)
+        await_no_handshakes(hosts, IDLE_S / 4, PATIENCE)
+        with step(cluster, "starvation"):
+            starve(hosts, 60)
+        with step(cluster, "until all serve"):
+            seconds_until_serving(hosts)
+        with step(cluster, "until the handshakes have ended"):
+            await_view(hosts[::MEMBERS // 4], all_alive(hosts))
+            await_no_handshakes(hosts, IDLE_S / 4, PATIENCE)
+        with step(cluster, "idle"):
+            time.sleep(IDLE_S / 4)
+        assert cluster.running() == hosts
