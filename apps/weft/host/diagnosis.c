@@ -77,6 +77,15 @@ static const char *recovery_of(const json_t *reply, uint64_t group)
 	return message_text(json_object_get(reply, "recovered"), key);
 }
 
+/* A server of version 0.3.0 names no cluster, and may have founded a second one by mistake. */
+static bool names_other_cluster(struct enrollment_client client, uint64_t group)
+{
+	client.group = group;
+	client.has_met_other = false;
+	(void)enrollment_call(&client, json_pack("{ss}", "type", "status"), NULL);
+	return client.has_met_other;
+}
+
 /*
  * Voters that return after a recovery can have a leader of their own, so the first answer is not enough. Returns
  * -ENROLLMENT_EREMOVED if another one does not know this host, or else 0.
@@ -90,7 +99,8 @@ static int look_for_recovery(const struct enrollment_client *all, struct diagnos
 
 		one.servers = (struct servers){1, {all->servers.addresses[i]}};
 		one.group = 0;
-		if (enrollment_call(&one, json_pack("{ss}", "type", "status"), &reply) == -ENROLLMENT_EREMOVED) {
+		if (enrollment_call(&one, json_pack("{ss}", "type", "status"), &reply) == -ENROLLMENT_EREMOVED &&
+		    names_other_cluster(one, found->group)) {
 			snprintf(
 				found->text, sizeof found->text,
 				"there are two clusters, and the one at %s has removed this host; unless its recovery was a mistake",

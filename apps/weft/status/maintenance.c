@@ -150,10 +150,9 @@ static const char *restart_risk(const struct maintenance *maintenance, const str
 		bool is_ready_voter = at->role == WEFT_MEMBER_VOTER &&
 				      (at->health == WEFT_RAFT_WELL || at->health == WEFT_RAFT_DISK_SLOW);
 
-		/* It may still need replicated data or blobs that only the other host has. A starting mirror lags. */
+		/* It may still need replicated data or blobs that only the other host has. */
 		if (!is_named && (at->health == WEFT_RAFT_STARTING || at->health == WEFT_RAFT_RESTORING ||
-				  at->health == WEFT_RAFT_DRAINING ||
-				  (at->role == WEFT_MEMBER_MIRROR && at->health == WEFT_RAFT_LAGGING))) {
+				  at->health == WEFT_RAFT_DRAINING)) {
 			snprintf(text, REASON_BYTES, "%s is %s", at->name, weft_raft_health_name(at->health));
 			return text;
 		}

@@ -202,10 +202,12 @@ static void snapshots_that_fail_are_tried_ever_more_seldom(void)
 	start_small();
 	group.members[3].store_fails = true;
 	leave_behind(3, 50);
-	group_run((1 + 2 + 4 + 8 + 16 + 1) * TIMEOUT);
-	CU_ASSERT_EQUAL(group.members[3].snapshots_begun, 6);
+	group_run((1 + 2 + 4 + 8 + 16) * TIMEOUT * 3 / 4 - TIMEOUT); /* each pause has a jitter of a quarter */
+	CU_ASSERT_EQUAL(group.members[3].snapshots_begun, 5);
+	group_run((1 + 2 + 4 + 8 + 16) * TIMEOUT / 2 + 2 * TIMEOUT);
+	CU_ASSERT(group.members[3].snapshots_begun == 6 || group.members[3].snapshots_begun == 7);
 	group.members[3].store_fails = false;
-	group_run(16 * TIMEOUT);
+	group_run(21 * TIMEOUT);
 	CU_ASSERT(has_all(3));
 }
 
