@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 weft_layer(weft_fabric USES weft_drivers weft_numa weft_base
            HEADERS access.h channel.h error_info.h mesh.h node.h overlay.h overlay_sim.h receive.h region.h request.h send.h
-                   capacity.h linger.h links.h simulation.h stall.h topic.h sampler.h trace.h tracestate.h version.h weft.h)
+                   linger.h links.h simulation.h stall.h topic.h sampler.h trace.h tracestate.h version.h weft.h)
 target_sources(weft_fabric PRIVATE
                wire/control.c
                context/address_table.c context/connecting.c context/context.c context/memory.c context/node_core.c

@@ -5,9 +5,9 @@
 #include "path/queues.h"
 #include "wire/meta.h"
 
-#include <weft/capacity.h>
+#include <weft_internal/sender_capacity.h>
 
-int weft_sender_room(const struct weft_sender *sender, uint64_t partition_key, uint64_t *room_bytes)
+int weft__sender_room(const struct weft_sender *sender, uint64_t partition_key, uint64_t *room_bytes)
 {
 	const struct weft__tx_lane *lane = &sender->lanes[partition_key % sender->lane_count];
 	bool has_room;
@@ -24,7 +24,7 @@ int weft_sender_room(const struct weft_sender *sender, uint64_t partition_key, u
 	return 0;
 }
 
-size_t weft_sender_stripe_bytes(const struct weft_sender *sender)
+size_t weft__sender_stripe_bytes(const struct weft_sender *sender)
 {
 	WEFT__ASSERT_OWNER(sender->context);
 	return sender->status == 0 && sender->path && weft__link_ends_with_acks(sender->link)

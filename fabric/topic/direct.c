@@ -7,7 +7,7 @@
 #include "topic/bridge.h"
 
 #include <stdio.h>
-#include <weft/capacity.h>
+#include <weft_internal/sender_capacity.h>
 
 #define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
 #define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
@@ -292,12 +292,12 @@ static struct topic_link_state link_state(const struct topic_route *route)
 {
 	const struct direct_link *link = find_link(route);
 	struct topic_link_state state = {0};
-	int rc = link && link->sender ? weft_sender_room(link->sender, route->lane, &state.room_bytes) : -WEFT_EAGAIN;
+	int rc = link && link->sender ? weft__sender_room(link->sender, route->lane, &state.room_bytes) : -WEFT_EAGAIN;
 
 	if (rc < 0)
 		return (struct topic_link_state){.backlog = rc == -WEFT_ENOTSUP ? TOPIC_BACKLOG_UNKNOWN
 										: TOPIC_NO_BACKLOG};
-	state.striped_bytes = (uint32_t)weft_sender_stripe_bytes(link->sender);
+	state.striped_bytes = (uint32_t)weft__sender_stripe_bytes(link->sender);
 	state.busy_percent = busy_percent(TOPIC_SHARD(link->host->table->endpoint));
 	state.backlog = weft_sender_has_unsent(link->sender) ? TOPIC_BACKLOG : TOPIC_NO_BACKLOG;
 	return state;

@@ -7,7 +7,6 @@
 #include <cstring>
 #include <string>
 #include <unistd.h>
-#include <weft/capacity.h>
 #include <weft/linger.h>
 #include <weft/links.h>
 #include <weft/remap.h>
@@ -175,8 +174,6 @@ void open_sender()
 	REQUIRE(weft_sender_wait(sender, WEFT_NEVER) == 0 && weft_inject_max(sender) > 0);
 	REQUIRE(weft_sender_cipher(sender) == nullptr);
 	REQUIRE(weft_sender_stranger(sender) == nullptr && !weft_sender_has_unsent(sender));
-	uint64_t room_bytes = 0;
-	REQUIRE(weft_sender_room(sender, 0, &room_bytes) == -WEFT_ENOTSUP && weft_sender_stripe_bytes(sender) == 0);
 	REQUIRE(weft_sender_peer(sender) == std::string(weft_node_name(far.node)) &&
 		weft_sender_user(sender) == &sender);
 }
