@@ -145,7 +145,7 @@ int data_workers_open(const struct setup *setup, const struct cores *cores, stru
 		}
 		workers[all->count] = data->worker;
 	}
-	weft__node_stripe_over(node, workers, all->count);
+	weft__node_stripe_over(node, workers, all->count, weft_cpuset_count(&cores->allowed));
 	*out = all;
 	return 0;
 }

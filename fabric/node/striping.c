@@ -206,7 +206,8 @@ static int disable_ports(void *argument)
 	return 0;
 }
 
-void weft__node_stripe_over(struct weft_node *node, struct weft_worker *const *workers, unsigned int count)
+void weft__node_stripe_over(struct weft_node *node, struct weft_worker *const *workers, unsigned int count,
+			    unsigned int cpu_count)
 {
 	WEFT_ASSERT(!node->striped_count && count <= WEFT__WORKERS_MAX);
 	if (count < 2 || node->core.opts.stripe_workers || node->striping.width > 1)
@@ -217,6 +218,7 @@ void weft__node_stripe_over(struct weft_node *node, struct weft_worker *const *w
 	node->striping.width = MIN(count, WEFT__STRIPES_MAX);
 	node->striping.allows = is_not_bulk;
 	node->striping.is_opportunistic = true;
+	node->striping.is_oversubscribed = count > cpu_count;
 	for (unsigned int i = 0; i < count; i++)
 		weft_work_call(workers[i], enable_ports, node->striped[i]);
 }

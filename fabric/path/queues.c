@@ -54,7 +54,7 @@ uint32_t weft__path_striped_bytes(struct weft_path *base)
 	const struct weft__striping *node = weft__path_port(path)->stripes.node;
 	unsigned int width = weft__stripes_width(path);
 
-	if (!node || !(path->peer_features & WEFT__FEATURE_STRIPES))
+	if (!node || node->is_oversubscribed || !(path->peer_features & WEFT__FEATURE_STRIPES))
 		return 0;
 	return (uint32_t)((width > 1 ? width : node->width) * WEFT__STRIPE_MIN_BYTES);
 }

@@ -22,7 +22,7 @@ bool weft__path_send_queues(struct weft_path *path, enum weft_class class_, uint
 			    struct weft__send_queues *out);
 /* Whether the stream has a message in reserve, and its congestion window needs more than span_ns for what is pending. */
 bool weft__path_is_busy_for(struct weft_path *path, enum weft_class class_, uint64_t meta, uint64_t span_ns);
-/* The length from which the path stripes a message; 0: it stripes none. */
+/* As weft__sender_stripe_bytes. */
 uint32_t weft__path_striped_bytes(struct weft_path *path);
 /* Whether a large message of the stream has begun to arrive, and is not delivered yet. */
 bool weft__path_is_receiving(struct weft_path *path, enum weft_class class_, uint64_t meta);

@@ -25,6 +25,7 @@ struct weft__striping {
 	/* Whether messages of that stream may be striped. NULL: all may. Thread: the path's worker. */
 	bool (*allows)(const struct weft_path *path, uint8_t stream, bool is_outgoing);
 	bool is_opportunistic;   /* nobody has asked for it, so a fallback is no warning */
+	bool is_oversubscribed;  /* its workers outnumber their CPUs */
 	pthread_mutex_t lock;    /* guards groups */
 	struct weft_list groups; /* that subflows can join */
 };
