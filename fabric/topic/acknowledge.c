@@ -107,6 +107,7 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	flags |= route.peer->transport->send_packet ? TOPIC_ACK_RELAYS : 0;
 	flags |= ack->uses_trees ? TOPIC_ACK_IN_TREES : 0;
 	flags |= weft__topic_is_scalable(stream) ? TOPIC_ACK_SCALABLE : 0;
+	flags |= weft__topic_absorbs_bursts(core, stream) ? TOPIC_ACK_ABSORBS : 0;
 	flags |= core->is_incomplete && route.peer->zone == TOPIC_ZONE_HOSTS ? TOPIC_ACK_INCOMPLETE : 0;
 	flags |= stream->end && ack->acked > stream->end && has_unreached_host(stream, true) ? TOPIC_ACK_UNREACHED : 0;
 	weft__encode_uint(&out, stream->ack.urgency == TOPIC_ACK_SEEK ? stream->next : 0, 8);
@@ -312,6 +313,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->is_offer_due |= seek && stream->end && topic_is_bridge(peer); /* it may have dropped the end */
 	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
 	reader->is_scalable = fields.flags & TOPIC_ACK_SCALABLE;
+	reader->absorbs_bursts = fields.flags & TOPIC_ACK_ABSORBS;
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
 	if (peer->member && fields.data_worker)

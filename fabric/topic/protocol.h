@@ -166,7 +166,10 @@ void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);
 
 /* Whether all hops to its blocking subscribers can scale their queues. */
 bool weft__topic_is_scalable(const struct topic_stream *stream);
-void weft__topic_scale(struct topic_core *core, struct topic_stream *stream);
+/* Sets TOPIC_OFFER_SCALED or _BURSTY for the rest of the stream, and tells the readers. */
+void weft__topic_scale(struct topic_core *core, struct topic_stream *stream, uint8_t flags);
+/* Whether this hop and the later ones know TOPIC_OFFER_BURSTY. The origin tells its publisher so only if the stream is bursty. */
+bool weft__topic_absorbs_bursts(const struct topic_core *core, const struct topic_stream *stream);
 /* Unacknowledged messages fill its queue's unscaled limits. */
 void weft__topic_scaling_sample(struct topic_core *core, struct topic_stream *stream);
 /* Whether it has no room, if all that it holds is unacknowledged. */
@@ -415,8 +418,13 @@ static inline bool topic_continue_burst(struct topic_stream *stream, const void 
 	uint32_t entry_bytes = TOPIC_LENGTH_BYTES + (uint32_t)len_bytes;
 
 	if (stream->publish.burst <= TOPIC_BURST_MESSAGES || len_bytes > TOPIC_SMALL_MAX_BYTES ||
-	    entry_bytes > queue->room_bytes || stream->traces || queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES ||
+	    entry_bytes > queue->room_bytes || stream->traces ||
 	    topic_queue_at(queue, queue->count - 1)->count == TOPIC_BLOCK_MESSAGES)
+		return false;
+	/* Only a scaled window has more than TOPIC_QUEUE_MESSAGES. */
+	if (queue->small_bytes >= TOPIC_QUEUE_SMALL_BYTES &&
+	    (queue->messages <= TOPIC_QUEUE_MESSAGES ||
+	     queue->small_bytes >= TOPIC_QUEUE_SCALE * TOPIC_QUEUE_SMALL_BYTES))
 		return false;
 	if (queue->messages == TOPIC_QUEUE_MESSAGES) {
 		if (queue->first >= stream->hold || queue->first + 1 == topic_block_end(topic_queue_at(queue, 0)))

@@ -21,6 +21,8 @@
 #define TOPIC_QUEUE_LARGE 128u
 #define TOPIC_QUEUE_LARGE_BYTES ((size_t)16 << 20)
 #define TOPIC_QUEUE_SCALE 4u /* see scaling.c */
+#define TOPIC_QUEUE_SCALED_BLOCKS (TOPIC_QUEUE_SCALE * TOPIC_QUEUE_LARGE)
+#define TOPIC_QUEUE_SCALED_MESSAGES (TOPIC_QUEUE_SCALED_BLOCKS * TOPIC_BLOCK_MESSAGES)
 
 /* Heap memory for one or more blocks. What has been written to it stays unchanged for as long as it is shared. */
 struct topic_buffer {
@@ -144,7 +146,7 @@ static inline struct topic_block *topic_queue_at(const struct topic_queue *queue
 
 static inline bool topic_queue_is_full_at(const struct topic_queue *queue, uint32_t scale)
 {
-	return queue->messages >= TOPIC_QUEUE_MESSAGES ||
+	return queue->messages >= (scale > 1 ? TOPIC_QUEUE_SCALED_MESSAGES : TOPIC_QUEUE_MESSAGES) ||
 	       queue->small_bytes >= scale * TOPIC_QUEUE_SMALL_BYTES + queue->slack_bytes ||
 	       queue->large >= scale * TOPIC_QUEUE_LARGE || queue->large_bytes >= TOPIC_QUEUE_LARGE_BYTES;
 }

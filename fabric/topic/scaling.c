@@ -3,6 +3,10 @@
  * Window scaling. A publisher's queue is also its end-to-end window, and is smaller than the bandwidth-delay product of a fast
  * network. Once other hosts acknowledge a full queue quickly, every hop allows more unacknowledged messages. Histories, and
  * streams with slow subscribers, keep the unscaled limits.
+ *
+ * An aggregate can exceed the unscaled limits, so the origin marks a stream as bursty before it sends one. The publisher's scaled
+ * window then counts blocks instead of messages, and the later hops keep a scaled queue of what has just arrived even for readers
+ * that drop.
  */
 #include "topic/protocol.h"
 
@@ -16,11 +20,26 @@ bool weft__topic_is_scalable(const struct topic_stream *stream)
 	return true;
 }
 
-void weft__topic_scale(struct topic_core *core, struct topic_stream *stream)
+bool weft__topic_absorbs_bursts(const struct topic_core *core, const struct topic_stream *stream)
 {
-	if (stream->flags & TOPIC_OFFER_SCALED)
+	bool is_from_host = stream->zone == TOPIC_ZONE_HOSTS;
+
+	if (core->is_bridge && !is_from_host && !(stream->flags & TOPIC_OFFER_BURSTY))
+		return false;
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+
+		if (reader->peer && (reader->is_blocking || is_from_host) && !reader->absorbs_bursts)
+			return false;
+	}
+	return true;
+}
+
+void weft__topic_scale(struct topic_core *core, struct topic_stream *stream, uint8_t flags)
+{
+	if (!(flags & ~stream->flags))
 		return;
-	stream->flags |= TOPIC_OFFER_SCALED;
+	stream->flags |= flags;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		TOPIC_READER(at)->is_offer_due = true;
 	topic_touch(core, stream);
@@ -52,7 +71,7 @@ void weft__topic_scaling_sample(struct topic_core *core, struct topic_stream *st
 		return;
 	if (stream->scaling.end && (waits_for_commit(core, stream) ||
 				    (core->now_ns - stream->scaling.full_ns < DRAIN_NS && waits_for_network(stream))))
-		weft__topic_scale(core, stream);
+		weft__topic_scale(core, stream, TOPIC_OFFER_SCALED);
 	stream->scaling = (struct topic_stream_scaling){stream->next, core->now_ns};
 }
 
@@ -65,10 +84,34 @@ static bool has_offered(const struct topic_stream *stream)
 	return true;
 }
 
+/*
+ * More messages only add delay unless weftd aggregates them. They would also overwrite their trace contexts, and exceed the history
+ * that a restarted recorder asks for.
+ */
+static bool counts_blocks(const struct topic_stream *stream)
+{
+	bool has_bridge = false;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+
+		if (!reader->peer || !reader->is_blocking)
+			continue;
+		if (!reader->absorbs_bursts || reader->is_required || reader->has_primary)
+			return false;
+		has_bridge |= topic_is_bridge(reader->peer);
+	}
+	return has_bridge && !stream->traces && !stream->recording.matches;
+}
+
 bool weft__topic_window_is_full(const struct topic_stream *stream)
 {
-	bool is_scaled = stream->flags & TOPIC_OFFER_SCALED &&
-			 (stream->zone != TOPIC_ZONE_NONE || (weft__topic_is_scalable(stream) && has_offered(stream)));
+	const struct topic_queue *queue = &stream->queue;
+	bool is_scaled = stream->flags & TOPIC_OFFER_SCALED;
 
-	return topic_queue_is_full_at(&stream->queue, is_scaled ? TOPIC_QUEUE_SCALE : 1);
+	if (is_scaled && stream->zone == TOPIC_ZONE_NONE)
+		is_scaled = weft__topic_is_scalable(stream) && has_offered(stream) &&
+			    (queue->messages < TOPIC_QUEUE_MESSAGES ||
+			     (queue->count < TOPIC_QUEUE_SCALED_BLOCKS && counts_blocks(stream)));
+	return topic_queue_is_full_at(queue, is_scaled ? TOPIC_QUEUE_SCALE : 1);
 }

@@ -38,6 +38,7 @@
 #define TOPIC_OFFER_LAZY 4u                         /* the publisher asks when it waits for an acknowledgement */
 #define TOPIC_OFFER_CLOSED 8u                       /* the publisher has closed, even if the end is withheld */
 #define TOPIC_OFFER_SCALED 16u                      /* see scaling.c */
+#define TOPIC_OFFER_BURSTY 32u                      /* it may arrive in aggregates: see scaling.c */
 #define TOPIC_ACK_BLOCKS 1u                         /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
@@ -45,6 +46,7 @@
 #define TOPIC_ACK_SCALABLE 16u /* this hop and the later ones know TOPIC_OFFER_SCALED */
 #define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes aggregates and slices of any length */
 #define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
+#define TOPIC_ACK_ABSORBS 128u /* see weft__topic_absorbs_bursts */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
@@ -73,6 +75,8 @@
 #define TOPIC_BURST_MESSAGES 16u /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
+#define TOPIC_QUEUEING_DEPTH_MIN 64u   /* subscribers that keep fewer messages want none to queue on the way */
+#define TOPIC_BURST_PERIOD_NS UINT64_C(3000000) /* a burst is absorbed for one to three of these */
 
 /* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */
 enum topic_frame_type {
@@ -224,6 +228,12 @@ struct topic_reader_tree {
 	uint64_t resume_bytes; /* if it drops and is outside: what the trees must have carried before it is sent more */
 };
 
+/* aggregate.c: how fast a host that drops is sent the stream. */
+struct topic_reader_rate {
+	uint64_t sent_bytes, since_ns; /* of the current sample */
+	bool is_fast;                  /* in the last one */
+};
+
 struct topic_reader {
 	struct weft_list link;
 	struct topic_stream *stream;
@@ -264,7 +274,7 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
-	bool has_answered, accepts_blocks, is_scalable;
+	bool has_answered, accepts_blocks, is_scalable, absorbs_bursts;
 	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
 	uint8_t data_worker;                                                             /* as in topic_route */
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
@@ -275,6 +285,7 @@ struct topic_reader {
 	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_reader_tree tree;
+	struct topic_reader_rate rate;
 };
 
 struct topic_position {

@@ -145,8 +145,9 @@ def test_a_heavy_stream_goes_down_trees_and_outlasts_its_relays(cluster, program
 
 
 @pytest.mark.parametrize("size, messages", [
-    (8 << 20, 2), *(pytest.param(size, (128 << 20) // size, marks=pytest.mark.full) for size in (1 << 10, 16 << 10))])
+    (8 << 20, 2), *(pytest.param(size, (128 << 20) // size, marks=pytest.mark.full) for size in (64, 1 << 10, 16 << 10))])
 def test_a_stream_is_striped_over_the_data_workers(cluster, program, size, messages):
+    """Short messages are striped only by a busy worker, so their cases need a machine that lets the publisher run."""
     first, second = cluster.up(2, *PATIENT, "--data-workers", 2, voters=1)
     load = Load(program, first, second, 1, size)
 
@@ -162,6 +163,22 @@ def test_a_stream_is_striped_over_the_data_workers(cluster, program, size, messa
 
     eventually(is_striped)
     cluster.stop(first)  # with its subflows open
+
+
+def test_a_data_worker_sends_a_block_in_one_gso_batch(cluster, program):
+    first, second = cluster.up(2, *PATIENT, "--data-workers", 1, voters=1)
+    load, count = Load(program, first, second, 1, 16 << 10), 512
+
+    def sent():
+        """veth counts a batch as one packet."""
+        return json.loads(first.run("ip", "-j", "-s", "link", "show", "eth0").stdout)[0]["stats64"]["tx"]["packets"]
+
+    def batches_per_block():
+        before = sent()
+        load.send(count)
+        return (sent() - before) / count
+
+    eventually(lambda: batches_per_block() < 1.75)  # a first packet of another length would make it at least 2
 
 
 def shared_memory(process):

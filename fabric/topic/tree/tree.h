@@ -113,7 +113,7 @@ struct topic_trees {
 	uint64_t id;
 	enum topic_trees_state state;
 	struct topic_reader
-		source; /* the position in the queue; it is on no list, and has no peer. It blocks if all members do */
+		source; /* the position in the queue; it is on no list, and has no peer. It blocks if any member does */
 	struct topic_forwarder forwarders[TOPIC_TREES];
 	uint64_t tree_bytes[TOPIC_TREES];
 	uint64_t sent, arrived;                     /* packets */

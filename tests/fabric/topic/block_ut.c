@@ -208,7 +208,7 @@ static unsigned int fill_window(size_t len_bytes, bool is_scaled, bool has_old_h
 	CU_ASSERT_EQUAL_FATAL(weft__topic_publisher_open(core, "b", &own), 0);
 	step(500);
 	if (is_scaled) /* this network is too slow to cause it */
-		weft__topic_scale(core, own);
+		weft__topic_scale(core, own, TOPIC_OFFER_SCALED);
 	for (unsigned int i = 0; i < 1000; i++) {
 		struct weft_loan *loan = NULL;
 

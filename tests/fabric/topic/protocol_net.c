@@ -135,6 +135,7 @@ static int send_packet(const struct topic_route *route, uint64_t tag, uint64_t w
 		return -WEFT_EAGAIN;
 	link->data_bytes += data.iov_len;
 	net.tree_bytes += weft__topic_stream_find(net.cores[link->from], tag) ? 0 : data.iov_len;
+	link->striped_bytes += data.iov_len >= net.link_state.striped_bytes ? data.iov_len : 0;
 	link->aggregates += word == TOPIC_AGGREGATE_WORD;
 	if (is_faulty(link))
 		return 0;

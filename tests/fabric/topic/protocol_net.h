@@ -28,6 +28,7 @@ struct net_link {
 	unsigned int delay_steps; /* that each frame spends on it at least */
 	uint64_t data_bytes;      /* that were sent on it, without broadcasts */
 	unsigned int aggregates;
+	uint64_t striped_bytes; /* of data_bytes, in packets that are long enough to be striped */
 };
 
 struct net {

@@ -7,7 +7,7 @@
 #define TRACED_EVERY 125
 
 struct sink sinks[2 * NET_HOSTS_MAX];
-unsigned int sink_count, large_every;
+unsigned int sink_count, large_every, fixed_bytes;
 struct topic_stream *stream;
 uint64_t seed, published, published_bytes;
 
@@ -15,6 +15,8 @@ static size_t length_of(uint64_t sequence)
 {
 	uint64_t hash = weft_hash_u64(sequence);
 
+	if (fixed_bytes)
+		return fixed_bytes;
 	if (sequence % large_every == 0)
 		return TOPIC_SMALL_MAX_BYTES + 1 + hash % 150000;
 	return hash % (sequence % 64 ? 40 : TOPIC_SMALL_MAX_BYTES + 1);
@@ -57,7 +59,8 @@ static void check_trace(const struct weft_topic_message *message)
 	const struct weft_trace_context expected = trace_of(message->sequence);
 
 	CU_ASSERT_FATAL(message->trace ? memcmp(message->trace, &expected, sizeof expected) == 0
-				       : message->sequence % TRACED_EVERY || net.fault_rate > 0 || net.has_had_faults);
+				       : message->sequence % TRACED_EVERY || fixed_bytes || net.fault_rate > 0 ||
+						 net.has_had_faults);
 }
 
 static void check(struct sink *sink, const struct weft_topic_message *message)
@@ -109,7 +112,7 @@ bool try_publish(void)
 	published_bytes += len_bytes;
 	if (loan)
 		memcpy(weft_loan_data(loan), content_of(published), len_bytes);
-	if (published % TRACED_EVERY == 0)
+	if (published % TRACED_EVERY == 0 && !fixed_bytes)
 		weft__topic_trace_keep(stream, published, (struct weft_trace_context[]){trace_of(published)});
 	weft__topic_publish(core, stream, content_of(published), len_bytes, loan);
 	return true;
@@ -136,6 +139,7 @@ void open_world(unsigned int hosts, uint64_t run)
 	sink_count = 0;
 	published = published_bytes = 0;
 	large_every = 1000;
+	fixed_bytes = 0;
 	for (unsigned int host = 0; host < hosts; host++)
 		add_sink(host, 0, 0);
 	step(20);

@@ -21,6 +21,7 @@ struct sink {
 
 extern struct sink sinks[2 * NET_HOSTS_MAX];
 extern unsigned int sink_count, large_every;
+extern unsigned int fixed_bytes; /* not 0: all messages have this length, and no trace context */
 extern struct topic_stream *stream;
 extern uint64_t seed, published, published_bytes;
 

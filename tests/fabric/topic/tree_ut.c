@@ -354,8 +354,12 @@ static void publish_large(size_t len_bytes, unsigned int steps)
 	weft__topic_publish(core, stream, weft_loan_data(loan), len_bytes, loan);
 	while (steps--) {
 		step(1);
-		for (struct sink *sink = sinks; sink < sinks + sink_count; sink++)
-			sink->received += weft__topic_take(net.cores[sink->node], &sink->subscription) != NULL;
+		for (struct sink *sink = sinks; sink < sinks + sink_count; sink++) {
+			const struct weft_topic_message *message = weft__topic_take(net.cores[sink->node],
+										    &sink->subscription);
+
+			sink->received += message && message->len_bytes == len_bytes;
+		}
 	}
 }
 
@@ -377,6 +381,35 @@ static void large_messages_take_trees_only_if_they_keep_coming(void)
 	close_world();
 }
 
+static void slices_are_long_enough_to_be_striped_over_all_workers(void)
+{
+	for (uint32_t workers = 4; workers <= 8; workers++) {
+		const struct net_link *links = net.links[0];
+		uint64_t striped_bytes = 0;
+
+		begin(4, ALL_HOSTS, 0);
+		net.link_state.striped_bytes = workers * (128u << 10);
+		for (unsigned int host = 0; host < 4; host++)
+			sinks[host].pace = 0;
+		for (unsigned int i = 0; i < 20 && !net.tree_bytes; i++)
+			publish_large(1 << 20, 20);
+		publish_large(TOPIC_SMALL_MAX_BYTES + 1, 50);
+		for (unsigned int host = 1; host < 4; host++) {
+			striped_bytes -= links[host].striped_bytes;
+			sinks[host].received = 0;
+		}
+		publish_large(4 << 20, 50);
+		for (unsigned int host = 1; host < 4; host++) {
+			striped_bytes += links[host].striped_bytes;
+			CU_ASSERT(sinks[host].received == 1);
+		}
+		CU_ASSERT(striped_bytes >= 3 << 20 && striped_bytes <= 4 << 20); /* all but the first and the last */
+		while (sink_count)
+			remove_sink(sink_count - 1);
+		close_world();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -394,6 +427,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(dropping_hosts_outside_the_trees_keep_up_beside_a_distant_member),
 		SUITE_CASE(a_distant_host_is_not_taken_for_a_slow_one),
 		SUITE_CASE(large_messages_take_trees_only_if_they_keep_coming),
+		SUITE_CASE(slices_are_long_enough_to_be_striped_over_all_workers),
 	};
 
 	seed = suite_seed();
