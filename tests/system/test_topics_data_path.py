@@ -145,7 +145,8 @@ def test_a_heavy_stream_goes_down_trees_and_outlasts_its_relays(cluster, program
 
 
 @pytest.mark.parametrize("size, messages", [
-    (8 << 20, 2), *(pytest.param(size, (128 << 20) // size, marks=pytest.mark.full) for size in (64, 1 << 10, 16 << 10))])
+    (8 << 20, 2),
+    *(pytest.param(size, (128 << 20) // size, marks=pytest.mark.full) for size in (64, 1 << 10, 16 << 10))])
 def test_a_stream_is_striped_over_the_data_workers(cluster, program, size, messages):
     """Short messages are striped only by a busy worker, so their cases need a machine that lets the publisher run."""
     first, second = cluster.up(2, *PATIENT, "--data-workers", 2, voters=1)
