@@ -22,7 +22,7 @@
 #define TOPIC_QUEUE_LARGE_BYTES ((size_t)16 << 20)
 #define TOPIC_QUEUE_SCALE 4u /* see scaling.c */
 #define TOPIC_QUEUE_SCALED_BLOCKS (TOPIC_QUEUE_SCALE * TOPIC_QUEUE_LARGE)
-#define TOPIC_QUEUE_SCALED_MESSAGES (TOPIC_QUEUE_SCALED_BLOCKS * TOPIC_BLOCK_MESSAGES)
+#define TOPIC_QUEUE_SCALED_MESSAGES ((uint64_t)TOPIC_QUEUE_SCALE * TOPIC_QUEUE_LARGE * TOPIC_BLOCK_MESSAGES)
 
 /* Heap memory for one or more blocks. What has been written to it stays unchanged for as long as it is shared. */
 struct topic_buffer {

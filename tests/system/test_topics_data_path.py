@@ -166,6 +166,7 @@ def test_a_stream_is_striped_over_the_data_workers(cluster, program, size, messa
     cluster.stop(first)  # with its subflows open
 
 
+@pytest.mark.full
 def test_a_data_worker_sends_a_block_in_one_gso_batch(cluster, program):
     first, second = cluster.up(2, *PATIENT, "--data-workers", 1, voters=1)
     load, count = Load(program, first, second, 1, 16 << 10), 512

@@ -29,5 +29,5 @@ weft_unit_test(tree_ut fabric SOURCES protocol_net.c protocol_world.c LABELS seq
 target_include_directories(tree_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(bottleneck_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
 target_include_directories(bottleneck_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
-weft_unit_test(aggregate_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
+weft_unit_test(aggregate_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential simulation)
 target_include_directories(aggregate_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
