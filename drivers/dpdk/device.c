@@ -109,12 +109,12 @@ static void write_devargs(const char *device, bool jumbo, char *out, size_t size
 static int find(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
-	char devargs[SPEC_DEVICE_MAX + 64];
 	unsigned long mtu;
 	int rc = weft__dpdk_read_mtu(&mtu);
 
 	if (rc < 0)
 		return rc;
+	write_devargs(net->spec.device, mtu > RTE_ETHER_MTU, device->devargs, sizeof device->devargs);
 	if (weft__dpdk_find_port(net->spec.device, &device->id))
 		return 0;
 	rc = weft__interface_is_free(net->spec.device);
@@ -122,9 +122,8 @@ static int find(struct dpdk_net *net)
 		rc = weft__dpdk_socket_clear(net->spec.device);
 	if (rc < 0)
 		return rc;
-	write_devargs(net->spec.device, mtu > RTE_ETHER_MTU, devargs, sizeof devargs);
 	weft__dpdk_clear_last_error();
-	rc = weft__dpdk_probe(devargs);
+	rc = weft__dpdk_probe(device->devargs);
 	if (rc < 0)
 		return weft__dpdk_no_device(net->spec.device, UNAVAILABLE, rc);
 	if (!weft__dpdk_find_port(net->spec.device, &device->id))
@@ -227,6 +226,7 @@ static int open_found(struct dpdk_net *net)
 	if (rc < 0)
 		return rc;
 	weft__dpdk_read_mac(net);
+	weft__dpdk_watch_removal(device);
 	rc = weft__dpdk_link_start(net);
 	/* A client whose server is absent is started again later. */
 	if (rc < 0 && !device->restarts)

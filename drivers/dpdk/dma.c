@@ -10,6 +10,7 @@
 
 #include <pthread.h>
 #include <rte_dev.h>
+#include <rte_errno.h>
 #include <rte_memory.h>
 #include <unistd.h>
 #include <weft/log.h>
@@ -18,16 +19,25 @@ enum mapping { UNMAPPED, WANTED, MAPPED, REFUSED };
 
 /* DPDK knows a segment once for the process, and all NICs of vfio share their mappings: the last user ends them. */
 static struct use {
-	const char *base;
-	const struct rte_device *alone; /* NULL: for those of vfio */
+	char *base;
+	size_t len_bytes;
+	const void *alone; /* see owner_of */
 	unsigned int count;
 } uses[RTE_MAX_MEMSEG_LISTS];
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
+/* NULL for the NICs of vfio. A detached NIC's address may be reused. */
+static const void *owner_of(const struct dpdk_memory *memory)
+{
+	if (!memory->maps_alone)
+		return NULL;
+	return memory->is_detached ? (const void *)memory : memory->nic;
+}
+
 /* The one that there is, or one without users; NULL: there are too many. */
 static struct use *use_of(const struct dpdk_memory *memory, const struct weft_segment *segment)
 {
-	const struct rte_device *alone = memory->maps_alone ? memory->nic : NULL;
+	const void *alone = owner_of(memory);
 	struct use *spare = NULL;
 
 	for (size_t i = 0; i < RTE_DIM(uses); i++) {
@@ -37,7 +47,7 @@ static struct use *use_of(const struct dpdk_memory *memory, const struct weft_se
 			return &uses[i];
 	}
 	if (spare)
-		*spare = (struct use){.base = segment->base, .alone = alone};
+		*spare = (struct use){.base = segment->base, .len_bytes = segment->len_bytes, .alone = alone};
 	return spare;
 }
 
@@ -62,9 +72,11 @@ static void dma_unmap(const struct dpdk_memory *memory, const struct weft_segmen
 {
 	uintptr_t at = (uintptr_t)segment->base;
 
-	if (memory->is_replugged)
+	/* An empty container refuses the unmap. Unless this is the error, DPDK keeps the mapping for the next NIC. */
+	rte_errno = ENODEV;
+	if (memory->is_replugged || (memory->is_detached && !memory->maps_alone))
 		rte_vfio_container_dma_unmap(RTE_VFIO_DEFAULT_CONTAINER_FD, at, at, segment->len_bytes);
-	else
+	else if (!memory->is_detached)
 		rte_dev_dma_unmap(memory->nic, segment->base, at, segment->len_bytes);
 }
 
@@ -89,7 +101,7 @@ bool weft__dpdk_map(const struct dpdk_memory *memory, const struct weft_segment 
 
 	pthread_mutex_lock(&lock);
 	use = use_of(memory, segment);
-	mapped = use && (use->count || map_first(memory, segment));
+	mapped = use && (use->count || (!memory->is_detached && map_first(memory, segment)));
 	if (mapped)
 		use->count++;
 	pthread_mutex_unlock(&lock);
@@ -108,6 +120,33 @@ void weft__dpdk_unmap(const struct dpdk_memory *memory, const struct weft_segmen
 			rte_extmem_unregister(segment->base, segment->len_bytes);
 	}
 	pthread_mutex_unlock(&lock);
+}
+
+void weft__dpdk_dma_detach(struct dpdk_memory *memory)
+{
+	pthread_mutex_lock(&lock);
+	for (size_t i = 0; memory->maps_alone && i < RTE_DIM(uses); i++)
+		if (uses[i].alone == memory->nic)
+			uses[i].alone = memory;
+	memory->is_detached = true;
+	pthread_mutex_unlock(&lock);
+}
+
+/* DPDK's probe has restored those of vfio. */
+bool weft__dpdk_dma_attach(struct dpdk_memory *memory, struct rte_device *nic)
+{
+	bool is_mapped = true;
+
+	pthread_mutex_lock(&lock);
+	for (struct use *use = uses; use < uses + RTE_DIM(uses); use++)
+		if (use->count && use->alone == memory) {
+			use->alone = nic;
+			is_mapped &= rte_dev_dma_map(nic, use->base, (uintptr_t)use->base, use->len_bytes) == 0;
+		}
+	memory->nic = nic;
+	memory->is_detached = false;
+	pthread_mutex_unlock(&lock);
+	return is_mapped;
 }
 
 /* ---- those of the arena ---- */

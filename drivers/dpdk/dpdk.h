@@ -53,6 +53,12 @@ struct dpdk_queue_lock {
 	_Atomic uint64_t polled_ns; /* when its own worker last polled it, roughly */
 };
 
+enum dpdk_presence {
+	DPDK_PRESENT,
+	DPDK_REMOVED, /* its reset releases it, and probes until it is back */
+	DPDK_LOST,    /* removed, and weft cannot open it again */
+};
+
 struct dpdk_device {
 	uint16_t id;
 	bool probed;   /* by us, so we remove it */
@@ -71,6 +77,8 @@ struct dpdk_device {
 	bool is_unplugged;                             /* a reset has removed its port: see hotplug.c. The runner's */
 	int vfio_fd;                                   /* while it is unplugged; -1: it is not of vfio */
 	char pci[RTE_DEV_NAME_MAX_LEN];                /* the name of that descriptor's device */
+	char devargs[SPEC_DEVICE_MAX + 64];            /* for a probe */
+	enum dpdk_presence presence;                   /* the runner's */
 	uint16_t queue_count;
 	uint16_t mtu;
 	uint16_t vlan;          /* 0: none */
@@ -270,6 +278,12 @@ bool weft__dpdk_find_port(const char *device, uint16_t *id);
 int weft__dpdk_probe(const char *devargs);
 /* Closes the port, and removes its device if we have probed it. */
 void weft__dpdk_remove(struct dpdk_device *device);
+/* From now on a request of the kernel to release a NIC is noticed. */
+void weft__dpdk_watch_removal(const struct dpdk_device *device);
+/* What has become of a device that was present. Thread: runner. */
+enum dpdk_presence weft__dpdk_presence(const struct dpdk_device *device, bool is_up);
+/* Whether a probe would give it its port number again, which the net's buffers and rings go by. */
+bool weft__dpdk_would_keep_its_id(const struct dpdk_device *device);
 /* Resets a stopped device, whose port must then be configured again. After a failure, the port may be absent. Thread: runner. */
 int weft__dpdk_reset(struct dpdk_net *net);
 

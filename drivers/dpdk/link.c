@@ -196,7 +196,7 @@ static int reset(struct dpdk_net *net)
 	struct dpdk_device *device = &net->device;
 	int rc;
 
-	if (!device->memory.is_replugged)
+	if (!device->memory.is_replugged && device->presence != DPDK_REMOVED)
 		return weft__dpdk_reset(net);
 	if (!device->is_unplugged)
 		unregister_reset_callback(device);
@@ -217,7 +217,10 @@ static void log_reset(struct dpdk_net *net, int rc, bool has_new_mac)
 		weft_log(WEFT_LOG_WARN, "dpdk",
 			 "cannot read the MAC address of %.120s again: if it has changed, restart the process",
 			 net->spec.device);
-	if (rc < 0)
+	if (device->presence == DPDK_REMOVED)
+		weft_log(rc < 0 ? WEFT_LOG_DEBUG : WEFT_LOG_INFO, "dpdk", "device %.120s is %s", net->spec.device,
+			 rc < 0 ? "not back yet" : "open again");
+	else if (rc < 0)
 		weft_log(device->failed_resets == 1 ? WEFT_LOG_WARN : WEFT_LOG_DEBUG, "dpdk",
 			 "the reset of %.120s failed, and is repeated each second: %s", net->spec.device,
 			 rte_strerror(-rc));
@@ -251,6 +254,23 @@ static void recover(struct dpdk_net *net)
 	unlock_all(device);
 	device->announcements_due = ANNOUNCEMENTS;
 	log_reset(net, rc, mac != atomic_load_explicit(&net->mac, memory_order_relaxed));
+	if (rc >= 0 && device->presence == DPDK_REMOVED)
+		device->presence = DPDK_PRESENT;
+}
+
+static void check_presence(struct dpdk_net *net, bool up)
+{
+	struct dpdk_device *device = &net->device;
+
+	if (device->presence != DPDK_PRESENT)
+		return;
+	device->presence = weft__dpdk_presence(device, up);
+	if (device->presence != DPDK_PRESENT)
+		weft_log(WEFT_LOG_WARN, "dpdk", "device %.120s was removed", net->spec.device);
+	if (device->presence == DPDK_REMOVED) {
+		device->resetting = true;
+		atomic_store_explicit(&device->reset_asked, true, memory_order_relaxed);
+	}
 }
 
 static bool take_flag(_Atomic bool *flag)
@@ -304,6 +324,12 @@ static void run_watchdog(struct dpdk_net *net, bool up)
 
 static const char *problem_text(const struct dpdk_device *device)
 {
+	if (device->presence == DPDK_LOST)
+		return "was removed, and cannot be opened again: restart the process";
+	if (device->presence == DPDK_REMOVED)
+		return weft__dpdk_would_keep_its_id(device)
+			       ? "was removed, and is opened again when it is back"
+			       : "was removed, and waits for a DPDK port with a lower number: if that was closed, restart the process";
 	if (device->failed_resets >= PROBLEM_RESETS)
 		return "cannot be reset: check its physical function, or restart the process";
 	return device->keeps_mac
@@ -315,10 +341,11 @@ static void report_problem(struct dpdk_net *net)
 {
 	struct dpdk_device *device = &net->device;
 	bool had_problem = device->has_problem;
+	bool is_away = device->presence != DPDK_PRESENT || device->failed_resets >= PROBLEM_RESETS;
 	/* A healthy NIC also receives nothing if its peers are down. */
-	bool is_broken = device->failed_resets >= PROBLEM_RESETS || device->watchdog.was_stalled;
+	bool is_broken = is_away || device->watchdog.was_stalled;
 
-	device->has_problem = device->failed_resets >= PROBLEM_RESETS || device->watchdog.resets >= PROBLEM_RESETS ||
+	device->has_problem = is_away || device->watchdog.resets >= PROBLEM_RESETS ||
 			      device->watchdog.stuck_resets >= PROBLEM_RESETS;
 	if (device->has_problem)
 		weft_problem_raise(is_broken ? WEFT_PROBLEM_CRITICAL : WEFT_PROBLEM_WARNING, PROBLEM, net->spec.device,
@@ -351,7 +378,8 @@ static void check_nic(struct dpdk_net *net, bool up)
 	struct dpdk_device *device = &net->device;
 
 	atomic_store_explicit(&device->memory.paused, !up, memory_order_relaxed);
-	weft__dpdk_map_wanted(net);
+	if (device->presence != DPDK_REMOVED)
+		weft__dpdk_map_wanted(net);
 	if (up)
 		device->flushed = false;
 	else if (device->down_checks % FLUSH_CHECKS == 0 && !device->resetting)
@@ -369,6 +397,7 @@ static void check(struct weft_timer *timer, void *user)
 	recover(net);
 	up = weft__dpdk_link_is_up(device);
 	weft_timer_set(net->runner, timer, weft_clock_now(weft_worker_clock(net->runner)) + CHECK_NS);
+	check_presence(net, up);
 	log_link_state(net, up);
 	if (up && device->announcements_due)
 		announce(net);

@@ -64,6 +64,7 @@ struct dpdk_memory {
 	struct rte_device *nic; /* NULL: it is none */
 	bool maps_alone;        /* what is mapped for other NICs is not for this one */
 	bool is_replugged;      /* a reset replaces nic, so only the runner may use that: see hotplug.c */
+	bool is_detached;       /* the NIC was removed, and nic is not valid; under the lock of dma.c */
 	_Atomic bool paused;    /* the link is down: the device might keep what it got now */
 	struct weft_arena *arena;
 	unsigned int filler_percent; /* of all frames, at most */
@@ -87,6 +88,10 @@ void weft__dpdk_pool_close(struct dpdk_device *device);
 /* Lets a NIC reach a segment; false: it is refused. Slow. */
 bool weft__dpdk_map(const struct dpdk_memory *memory, const struct weft_segment *segment);
 void weft__dpdk_unmap(const struct dpdk_memory *memory, const struct weft_segment *segment);
+/* Before a removed NIC is released. Its mappings stay on record, and no new ones are made. Thread: runner. */
+void weft__dpdk_dma_detach(struct dpdk_memory *memory);
+/* Restores them for the NIC that has come back; false: one is refused. Thread: runner. */
+bool weft__dpdk_dma_attach(struct dpdk_memory *memory, struct rte_device *nic);
 /* Whether the NIC reaches this segment of the arena; if not, the runner is asked. Thread: any port's worker. */
 bool weft__dpdk_is_mapped(struct dpdk_memory *memory, uint32_t segment_id);
 /* Thread: runner. */
@@ -96,6 +101,8 @@ void weft__dpdk_unmap_arena(struct dpdk_memory *memory);
 /* ---- region.c: see weft/net.h ---- */
 int weft__dpdk_region_open(struct weft_net *net, const struct weft_driver_region *region);
 void weft__dpdk_region_close(struct weft_net *net, const struct weft_driver_region *region);
+/* Restores the read-only mappings, which the kernel drops with the last NIC of vfio; false: one is refused. */
+bool weft__dpdk_remap_read_only(void);
 /* Unmaps those that are still open, as when a switch closes before the node that uses it. */
 void weft__dpdk_unmap_regions(struct dpdk_memory *memory);
 

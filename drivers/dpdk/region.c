@@ -120,6 +120,18 @@ void weft__dpdk_region_close(struct weft_net *base, const struct weft_driver_reg
 	unmap(&((struct dpdk_net *)(void *)base)->device.memory, region->index);
 }
 
+bool weft__dpdk_remap_read_only(void)
+{
+	bool is_mapped = true;
+
+	pthread_mutex_lock(&lock);
+	for (const struct dpdk_range *range = ranges; is_mapped && range < ranges + RTE_DIM(ranges); range++)
+		if (range->count && range->container_fd >= 0)
+			is_mapped = weft__vfio_map_read_only(range->container_fd, &range->pages) || errno == EEXIST;
+	pthread_mutex_unlock(&lock);
+	return is_mapped;
+}
+
 void weft__dpdk_unmap_regions(struct dpdk_memory *memory)
 {
 	for (uint32_t i = 0; i < DPDK_REGIONS; i++)

@@ -46,3 +46,28 @@ def test_the_address_answers_ping(network, own, peer):
     host.start("weft", "share", f"dpdk:[{own}]:7000" if peer else f"dpdk:{own}:7000", env=env).expect("is shared")
     for size in 56, 1401:
         eventually(lambda: other.run("ping", "-c1", "-W1", "-s", size, own, check=False).returncode == 0)
+
+
+@pytest.mark.full
+def test_weftd_opens_an_interface_that_was_deleted_and_made_again(host, scratch):
+    def add_interface():
+        host.run("sh", "-ec", """ip link add fast type veth peer name other
+            ip address add 10.9.0.2/24 dev other; ip link set fast up; ip link set other up""")
+
+    def await_ping():
+        eventually(lambda: host.run("ping", "-c1", "-W1", "10.9.0.1", check=False).returncode == 0)
+
+    def status():
+        return host.run("weft", "status", check=False).stdout
+
+    add_interface()
+    (scratch / "weftd.yaml").write_text(SETTINGS.replace("net_null0,no-rx=1", "net_af_packet0,iface=fast,qpairs=2"))
+    host.start("weftd", "--config", scratch / "weftd.yaml", env={"WEFT_DPDK_HUGE_PAGES": "no"})
+    host.await_cluster()
+    await_ping()
+    for _ in range(2):
+        host.run("ip", "link", "delete", "fast")
+        eventually(lambda: "was removed, and is opened again when it is back" in status())
+        add_interface()
+        await_ping()
+        eventually(lambda: "was removed" not in status())

@@ -13,8 +13,10 @@
 
 #include <CUnit/Basic.h>
 #include <fcntl.h>
+#include <spawn.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
 #include <unistd.h>
 #include <weft/region.h>
 #include <weft/weft.h>
@@ -261,6 +263,36 @@ static void with_encryption_sharing_adds_one_copy_too(void)
 }
 #endif
 
+#ifdef REAL_NICS
+/* An unbind waits until its NIC is released, so the nodes are polled meanwhile. */
+static void run_for_each_nic(char *file)
+{
+	char *const command[] = {"/bin/sh", "-ec", "for i in 0 1; do echo 0000:00:1$i.0 >/sys/bus/pci/$0; done", file,
+				 NULL};
+	int status = -1;
+	pid_t child;
+
+	OK(posix_spawn(&child, *command, NULL, NULL, command, environ));
+	UNTIL(status >= 0 || waitpid(child, &status, WNOHANG) == child);
+	OK(status);
+}
+
+/* Without a NIC, the kernel drops all mappings. One region is closed and unmapped meanwhile, and must not be mapped again. */
+static void check_rebinding(struct weft_region *sealed, const void *data)
+{
+	void *other = mmap(NULL, MESSAGE_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	struct weft_region *region;
+
+	OK(weft_region_open(hosts->node, other, MESSAGE_BYTES, WEFT_REGION_SEND, &region));
+	run_for_each_nic("drivers/vfio-pci/unbind");
+	UNTIL(weft_region_close(&region) == 0);
+	munmap(other, MESSAGE_BYTES);
+	run_for_each_nic("drivers_probe");
+	await_copies(sealed, data, 0.25);
+	await_copies(NULL, NULL, 0.25);
+}
+#endif
+
 static void sealed_memory_is_not_copied(void)
 {
 	int fd = memfd_create("sealed", MFD_CLOEXEC | MFD_ALLOW_SEALING), read_only_fd;
@@ -278,6 +310,10 @@ static void sealed_memory_is_not_copied(void)
 	for (unsigned int i = 0; i < 2; i++) { /* vfio refuses a second mapping unless the first is gone */
 		OK(weft_region_open(hosts->node, data, MESSAGE_BYTES, WEFT_REGION_SEND_READ_ONLY, &region));
 		await_copies(region, data, 0.25);
+#ifdef REAL_NICS
+		if (i == 0)
+			check_rebinding(region, data);
+#endif
 		UNTIL(weft_region_close(&region) == 0);
 	}
 	close_hosts();

@@ -216,6 +216,23 @@ static void a_virtual_function_recovers_from_a_reset(void)
 	close_both();
 }
 
+static void mlx5_is_isolated_again_when_it_comes_back(void)
+{
+	uint64_t got;
+
+	use("mlx5", "dpdk4", 3);
+	open_both();
+	CU_ASSERT_TRUE(arrives(1, 100));
+	nic_remove(&nics[1]);
+	CU_ASSERT_TRUE_FATAL(NODES_UNTIL((usleep(1000), !nics[1].exists)));
+	nics[1].refused_resets = 0;
+	got = far.ports[0].got;
+	CU_ASSERT_TRUE(NODES_UNTIL((usleep(1000), node_send(route, 1, ++number, 100)) && far.ports[0].got > got));
+	CU_ASSERT_TRUE(nics[1].isolated && nics[1].rule.exists);
+	CU_ASSERT_EQUAL(far.cuts, 1);
+	close_both();
+}
+
 static void ena_recovers_when_its_watchdog_fires(void)
 {
 	use("ena", "dpdk4", 0);
@@ -313,6 +330,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_kernel_keeps_its_mtu_on_mlx5),
 		SUITE_CASE(a_virtual_function_gets_the_queues_that_it_accepts),
 		SUITE_CASE(a_virtual_function_recovers_from_a_reset),
+		SUITE_CASE(mlx5_is_isolated_again_when_it_comes_back),
 		SUITE_CASE(ena_recovers_when_its_watchdog_fires),
 		SUITE_CASE(opening_waits_for_the_link_but_not_for_ever),
 		SUITE_CASE(the_pool_covers_full_rings_and_the_caches_of_many_workers),

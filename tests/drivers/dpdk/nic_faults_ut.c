@@ -125,10 +125,9 @@ static void a_nic_that_fails_silently_is_reset(void)
 }
 
 /* Whether the driver has raised its problem: raising the same one again then changes nothing. */
-static bool is_problem_raised(void)
+static bool is_problem_raised(const char *text)
 {
-	bool is_new = weft_problem_raise(WEFT_PROBLEM_CRITICAL, "NIC", "fffe:00:00.0", WEFT_NEVER,
-					 "cannot be reset: check its physical function, or restart the process");
+	bool is_new = weft_problem_raise(WEFT_PROBLEM_CRITICAL, "NIC", "fffe:00:00.0", WEFT_NEVER, "%s", text);
 
 	if (is_new)
 		weft_problem_clear("NIC", NULL);
@@ -138,13 +137,32 @@ static bool is_problem_raised(void)
 
 static void resets_that_keep_failing_are_a_problem_until_one_succeeds(void)
 {
+	const char *text = "cannot be reset: check its physical function, or restart the process";
+
 	open_both("iavf", "1");
 	nics->refused_resets = UINT32_MAX;
 	nic_fail(nics);
-	UNTIL(is_problem_raised());
+	UNTIL(is_problem_raised(text));
 	nics->refused_resets = 0;
-	UNTIL(!is_problem_raised());
+	UNTIL(!is_problem_raised(text));
 	close_both();
+}
+
+static void a_nic_that_is_removed_is_released_and_opened_when_it_is_back(void)
+{
+	const char *text = "was removed, and is opened again when it is back";
+
+	open_both("i40e", "2");
+	nic_remove(nics);
+	UNTIL(!nics->exists && is_problem_raised(text));
+	nics->refused_resets = 0;
+	carry(100000);
+	CU_ASSERT_FALSE(is_problem_raised(text));
+	nic_remove(nics);
+	UNTIL(!nics->exists);
+	close_both();
+	nics->refused_resets = 0;
+	CU_ASSERT_FALSE(is_problem_raised(text));
 }
 
 static void a_virtual_function_recovers_from_failed_probes(void)
@@ -320,6 +338,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_new_mac_address_is_adopted),
 		SUITE_CASE(a_nic_that_fails_silently_is_reset),
 		SUITE_CASE(resets_that_keep_failing_are_a_problem_until_one_succeeds),
+		SUITE_CASE(a_nic_that_is_removed_is_released_and_opened_when_it_is_back),
 		SUITE_CASE(a_virtual_function_recovers_from_failed_probes),
 		SUITE_CASE(a_node_that_closes_without_its_port_leaves_no_callback),
 		SUITE_CASE(a_reset_that_cannot_read_the_mac_address_says_so),

@@ -2,6 +2,8 @@
 /*
  * The control path of the test PMD. The driver's module finds these functions before DPDK's.
  */
+#define ALLOW_EXPERIMENTAL_API /* rte_dev_event_callback_register, in 22.11 */
+
 #include "nic_model.h"
 
 #include <dlfcn.h>
@@ -313,6 +315,30 @@ void nic_fail(struct nic *nic)
 		report_failure(NULL, nic);
 }
 
+static rte_dev_event_cb_fn on_device_event;
+
+WEFT_API int rte_dev_event_callback_register(const char *device_name, rte_dev_event_cb_fn cb_fn, void *cb_arg)
+{
+	(void)device_name;
+	(void)cb_arg;
+	on_device_event = cb_fn;
+	return 0;
+}
+
+/* vfio asks for the device. mlx5 only loses its link, and answers the query below. */
+void nic_remove(struct nic *nic)
+{
+	nic->refused_resets = UINT32_MAX;
+	nic->failed = nic->is_removed = true;
+	if (!nic_family->bifurcated)
+		on_device_event(nic == nics ? ADDRESS "0" : ADDRESS "1", RTE_DEV_EVENT_REMOVE, NULL);
+}
+
+WEFT_API int rte_eth_dev_is_removed(uint16_t port_id)
+{
+	return nic_family->bifurcated && nic_of(port_id)->is_removed;
+}
+
 WEFT_API int rte_eth_dev_callback_register(uint16_t port_id, enum rte_eth_event_type event, rte_eth_dev_cb_fn cb_fn,
 					   void *cb_arg)
 {
@@ -409,6 +435,7 @@ WEFT_API int rte_eth_link_get_nowait(uint16_t port_id, struct rte_eth_link *link
 	struct nic *nic = nic_of(port_id);
 
 	nic->link_polls -= nic->link_polls > 0;
-	*link = (struct rte_eth_link){.link_status = nic->started && !nic->link_polls};
+	*link = (struct rte_eth_link){.link_status = nic->started && !nic->link_polls &&
+						     !(nic_family->bifurcated && nic->is_removed)};
 	return 0;
 }

@@ -53,7 +53,8 @@ struct nic {
 	unsigned int interface;
 	struct rte_ether_addr mac;
 	bool exists, configured, started, isolated, all_multicast, hashes;
-	bool failed;  /* it passes nothing until it is reset; a test may set it */
+	bool failed; /* it passes nothing until it is reset; a test may set it */
+	bool is_removed;
 	bool is_hung; /* it keeps the frames that it holds and drops new ones, until stopped; a test may set it */
 	bool keeps_a_payload; /* the next attached one, until stopped; a test may set it */
 	struct rte_mbuf *kept_payload;
@@ -82,6 +83,8 @@ extern pthread_mutex_t nic_lock; /* for all that the data path uses */
 bool nic_model_use(const char *family);
 /* The NIC stops working until it has been reset and set up again. */
 void nic_fail(struct nic *nic);
+/* The NIC goes away, as after an unbind. Probes fail until refused_resets is 0. */
+void nic_remove(struct nic *nic);
 /* An ioctl on the kernel's interface of NIC i. */
 struct ifreq;
 bool nic_ask_kernel(unsigned int i, unsigned long what, struct ifreq *request);
