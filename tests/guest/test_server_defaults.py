@@ -172,13 +172,15 @@ def replace_device_under_traffic(rack: Rack) -> None:
 
 
 def test_dedicated_workers_at_mtu_1500_outlast_their_device(tmp_path: Path) -> None:
-    """It has two hosts, because each emulates spinning CPUs and so takes a whole core."""
+    """Only the host whose device is replaced has dedicated cores, because emulating them takes a whole real one."""
     with contextlib.closing(Rack(tmp_path, has_roce=True, size=2)) as rack:
         h1, h2 = rack.hosts
         rack.on_each(add_soft_roce)
-        token = re.findall(r"weft join (\S+)", h1.run(f"weft init --dedicate-cores=2 {SLOW}"))[0]
+        token = re.findall(r"weft join (\S+)", h1.run(f"weft init {SLOW}"))[0]
         assert "CpuSpecList=" in h2.run(f"weft join --dedicate-cores=2 {token} {SLOW}")
         assert len(re.findall("cpu [1-3]  data worker", h2.run("weft info | grep ^claimed"))) == 2
+        h2.run("test $(cat /proc/$(pidof weftd)/task/*/status | grep -c ^State:.R) -ge 2", repeats=True)
+        h2.run("grep -x 1500 /sys/class/net/eth1/mtu")
         check_traffic(rack)
         replace_device_under_traffic(rack)
         with rack.crossing("a fetch over the new device", 2 * MIB):
