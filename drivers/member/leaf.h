@@ -108,6 +108,7 @@ struct leaf_net {
 	struct weft_net_address address;  /* set before the net is open */
 	uint32_t payload_least;           /* the same */
 	struct member_data_networks data; /* the same */
+	_Atomic bool is_fenced;           /* as a port last found; guards no other data */
 	uint64_t key[2];
 	/*
 	 * The longest payload for an address: its hash, with the bytes in the lower 16 bits. The runner's port learns it during the

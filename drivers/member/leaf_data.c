@@ -244,3 +244,10 @@ bool weft__data_verbs_address(struct weft_net_port *port, char text[WEFT_NET_TEX
 	weft__ip_address_write(&address, text);
 	return true;
 }
+
+bool weft__data_verbs_is_fenced(struct weft_net_port *port)
+{
+	const struct leaf_net *net = leaf_port_of(port)->net;
+
+	return net->data.is_trusted && atomic_load_explicit(&net->is_fenced, memory_order_relaxed);
+}

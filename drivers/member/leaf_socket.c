@@ -44,6 +44,7 @@ static unsigned int drop_rx(struct weft_net_port *base, struct weft_net_rx *pack
 
 static void fence(struct leaf_port *port)
 {
+	atomic_store_explicit(&port->net->is_fenced, true, memory_order_relaxed);
 	for (unsigned int kind = 0; kind < WEFT__DIRECT_KINDS; kind++) {
 		struct weft_net_port *direct = port->socket.shown.ports[kind].port;
 
@@ -84,6 +85,7 @@ void weft__leaf_socket_on_heartbeat(struct leaf_port *port)
 		}
 	}
 	socket->missed_heartbeats = 0;
+	atomic_store_explicit(&port->net->is_fenced, false, memory_order_relaxed);
 }
 
 /* ---- asking ---- */

@@ -4,6 +4,7 @@
  */
 #include "ud/ud.h"
 #include "verbs/error.h"
+#include "verbs/retry.h"
 #include "verbs/wanted.h"
 
 #include <errno.h>
@@ -173,8 +174,7 @@ enum ud_device_change weft__ud_device_change(struct ud_net *net, bool asks_port)
 	struct ibv_port_attr attr;
 	char mtu[16];
 
-	/* Soft-RoCE sends no event: its removal waits until every process has closed it. */
-	if (net->is_in_sysfs && access(net->context->device->dev_path, F_OK) < 0 && errno == ENOENT)
+	if (net->is_in_sysfs && weft__verbs_has_left_sysfs(net->context))
 		return UD_REMOVED;
 	if (!net->lid && !refresh_gid(net))
 		return ibv_query_port(net->context, net->nic_port, &attr) ? UD_REMOVED : UD_ADDRESS_LOST;

@@ -8,6 +8,7 @@
  * after all workers have answered a ping.
  */
 #include "ud/ud.h"
+#include "verbs/retry.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -19,12 +20,9 @@
 #include <weft/errors.h>
 #include <weft/log.h>
 
-#define CHECK_NS UINT64_C(2000000000) /* for the changes that have no event */
-#define RETRY_FIRST_NS UINT64_C(125000000)
-
 enum port_change { PORT_DETACH = 1, PORT_ATTACH = 2, PORT_PING = 4 };
 
-static const char *const change_texts[] = {[UD_REMOVED] = "was reset or removed",
+static const char *const change_texts[] = {[UD_REMOVED] = RDMA_REMOVED_TEXT,
 					   [UD_ADDRESS_LOST] = "has lost its address",
 					   [UD_MTU_CHANGED] = "has another MTU"};
 
@@ -34,12 +32,9 @@ static void set_state(struct ud_net *net, enum ud_device_state state)
 	net->recovery.state = state;
 }
 
-/* At a multiple of the period, so that all nets of a runner share one wake-up. */
 static void set_timer(struct ud_net *net, uint64_t period_ns)
 {
-	uint64_t now_ns = weft_clock_now(weft_worker_clock(net->runner));
-
-	weft_timer_set(net->runner, &net->recovery.timer, now_ns - now_ns % period_ns + period_ns);
+	weft__verbs_set_timer(net->runner, &net->recovery.timer, period_ns);
 }
 
 /* ---- ports ---- */
@@ -121,7 +116,7 @@ static void fail(struct ud_net *net, const char *what)
 	set_state(net, UD_DEVICE_FAILED);
 	set_cause(net, what);
 	recovery->is_change_pending = false;
-	if (recovery->retry_ns == RETRY_FIRST_NS)
+	if (recovery->retry_ns == RDMA_RETRY_FIRST_NS)
 		weft_log(WEFT_LOG_WARN, "ud", "closing the device cause %s action it is opened again when it works",
 			 recovery->cause);
 	weft_worker_remove_fd(net->runner, &recovery->watch);
@@ -267,24 +262,24 @@ static void on_timer(struct weft_timer *timer, void *user)
 
 	(void)timer;
 	if (recovery->state == UD_DEVICE_OPEN) {
-		recovery->retry_ns = RETRY_FIRST_NS;
+		recovery->retry_ns = RDMA_RETRY_FIRST_NS;
 		weft__ud_handles_sweep(net);
 		if (weft__ud_check_device(net, false)) {
 			change_ports(net, PORT_ATTACH);
-			set_timer(net, CHECK_NS);
+			set_timer(net, RDMA_CHECK_NS);
 			step(&recovery->step, 0); /* a port may have closed instead of answering */
 		}
 		return;
 	}
-	if (recovery->retry_ns == CHECK_NS)
+	if (recovery->retry_ns == RDMA_CHECK_NS)
 		name_late_worker(net);
-	if (recovery->retry_ns > RETRY_FIRST_NS && recovery->cut) /* the first attempt has failed */
+	if (recovery->retry_ns > RDMA_RETRY_FIRST_NS && recovery->cut) /* the first attempt has failed */
 		recovery->cut(recovery->user);
-	recovery->retry_ns = MIN(2 * recovery->retry_ns, CHECK_NS);
+	recovery->retry_ns = MIN(2 * recovery->retry_ns, RDMA_CHECK_NS);
 	step(&recovery->step, 0);
 	if (recovery->state == UD_DEVICE_CLOSED)
 		reopen(net);
-	set_timer(net, recovery->state == UD_DEVICE_OPEN ? CHECK_NS : recovery->retry_ns);
+	set_timer(net, recovery->state == UD_DEVICE_OPEN ? RDMA_CHECK_NS : recovery->retry_ns);
 }
 
 int weft__ud_recovery_start(struct ud_net *net)
@@ -294,9 +289,9 @@ int weft__ud_recovery_start(struct ud_net *net)
 	if (rc < 0)
 		return rc;
 	net->recovery.step.run = step;
-	net->recovery.retry_ns = RETRY_FIRST_NS;
+	net->recovery.retry_ns = RDMA_RETRY_FIRST_NS;
 	weft_timer_init(&net->recovery.timer, on_timer, net);
-	set_timer(net, CHECK_NS);
+	set_timer(net, RDMA_CHECK_NS);
 	return 0;
 }
 

@@ -14,8 +14,8 @@ endif()
 
 # Tests reach into a path to misbehave on it, so its objects are had without the module, too.
 add_library(weft_verbs_parts OBJECT auth.c device.c error.c events.c fetch.c handshake.c hello.c lend.c lifecycle.c listen.c
-                                    memory.c place.c port.c queue_pair.c receives.c region.c renew.c request.c rx.c tx.c
-                                    wanted.c)
+                                    memory.c place.c port.c queue_pair.c receives.c recovery.c region.c renew.c request.c
+                                    rx.c tx.c wanted.c)
 target_include_directories(weft_verbs_parts PUBLIC "${PROJECT_SOURCE_DIR}/drivers"
                            $<TARGET_PROPERTY:weft_drivers,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(weft_verbs_parts PUBLIC PkgConfig::VERBS Threads::Threads)

@@ -2,6 +2,7 @@
 /*
  * Devices over RDMA, and the module's table.
  */
+#include "verbs/events.h"
 #include "verbs/renew.h"
 #include "verbs/software.h"
 #include "verbs/verbs.h"
@@ -12,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <unistd.h>
 #include <weft/errors.h>
 #include <weft/log.h>
 
@@ -75,6 +77,49 @@ static void unwatch(struct verbs_device *device, struct weft_fd_watch *watched)
 {
 	if (watched->ready)
 		weft_worker_remove_fd(device->opts.runner, watched);
+	watched->ready = NULL;
+}
+
+/*
+ * The removal of a Soft-RoCE device waits until its descriptors are closed, but librdmacm keeps them until it has seen another
+ * device. It then closes them itself, so their numbers must stay in use.
+ */
+static void replace_descriptors(const struct ibv_context *context)
+{
+	int fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+
+	if (fd < 0)
+		return;
+	(void)dup3(fd, context->async_fd, O_CLOEXEC);
+	(void)dup3(fd, context->cmd_fd, O_CLOEXEC);
+	close(fd);
+}
+
+void weft__verbs_nic_close(struct verbs_device *device)
+{
+	unwatch(device, &device->handshake_watch);
+	unwatch(device, &device->channel_watch);
+	if (device->handshake_cq)
+		ibv_destroy_cq(device->handshake_cq);
+	if (device->handshake_events)
+		ibv_destroy_comp_channel(device->handshake_events);
+	weft__verbs_slots_close(&device->handshake_slots);
+	weft__verbs_regions_close(device);
+	weft__verbs_regions_move(&device->application, NULL);
+	if (device->domain)
+		ibv_dealloc_pd(device->domain);
+	if (weft__verbs_events_close(device) && device->is_software && device->recovery.is_removed)
+		replace_descriptors(device->context);
+	if (device->listener)
+		rdma_destroy_id(device->listener);
+	if (device->channel)
+		rdma_destroy_event_channel(device->channel);
+	device->handshake_cq = NULL;
+	device->handshake_events = NULL;
+	device->domain = NULL;
+	device->context = NULL;
+	device->listener = NULL;
+	device->channel = NULL;
 }
 
 static void device_close(struct weft_device **out)
@@ -90,21 +135,9 @@ static void device_close(struct weft_device **out)
 		weft__verbs_path_free(path);
 	}
 	weft_timer_cancel(device->opts.runner, &device->recheck);
-	weft__verbs_events_close(device);
-	unwatch(device, &device->handshake_watch);
-	unwatch(device, &device->channel_watch);
-	if (device->handshake_cq)
-		ibv_destroy_cq(device->handshake_cq);
-	if (device->handshake_events)
-		ibv_destroy_comp_channel(device->handshake_events);
-	weft__verbs_slots_close(&device->handshake_slots);
-	weft__verbs_regions_close(device);
-	if (device->domain)
-		ibv_dealloc_pd(device->domain);
-	if (device->listener)
-		rdma_destroy_id(device->listener);
-	if (device->channel)
-		rdma_destroy_event_channel(device->channel);
+	weft__verbs_recovery_stop(device);
+	weft__verbs_nic_close(device);
+	pthread_rwlock_destroy(&device->application.lock);
 	free(device);
 }
 
@@ -120,7 +153,24 @@ static int open_handshake_cq(struct verbs_device *device)
 	if (!device->handshake_cq)
 		return weft__verbs_error("no queue for handshakes");
 	ibv_req_notify_cq(device->handshake_cq, 0);
-	return weft__verbs_slots_open(device, &device->handshake_slots, 2 * VERBS_GREETERS);
+	return weft__verbs_slots_open(&device->handshake_slots, 2 * VERBS_GREETERS)
+		       ?: weft__verbs_slots_register(device, &device->handshake_slots);
+}
+
+int weft__verbs_nic_open(struct verbs_device *device, const char *address)
+{
+	int rc = weft__verbs_listen(device, address);
+
+	if (rc == 0)
+		rc = open_handshake_cq(device);
+	if (rc == 0)
+		rc = check_device(device);
+	if (rc == 0)
+		rc = weft__verbs_watch(device, &device->channel_watch, device->channel->fd, weft__verbs_on_channel);
+	if (rc == 0)
+		rc = weft__verbs_watch(device, &device->handshake_watch, device->handshake_events->fd,
+				       weft__verbs_on_handshake_cq);
+	return rc ?: weft__verbs_events_open(device);
 }
 
 static uint8_t by_class(uint64_t meta, enum weft_class class_)
@@ -142,26 +192,19 @@ static int device_open(const struct weft_device_opts *opts, struct weft_device *
 		device->opts.stream_of = by_class;
 	weft__put_offs_init(&device->put_offs, "verbs", opts->runner, opts->connect_timeout_ns);
 	weft_timer_init(&device->recheck, weft__verbs_recheck, device);
+	weft__verbs_recovery_init(device);
+	pthread_rwlock_init(&device->application.lock, NULL);
 	weft_list_init(&device->ports);
 	weft_list_init(&device->paths);
 	rc = weft__verbs_read_settings(&device->traffic_class);
 	if (rc == 0)
-		rc = weft__verbs_listen(device, opts->address ? opts->address : ":0");
-	if (rc == 0)
-		rc = open_handshake_cq(device);
-	if (rc == 0)
-		rc = check_device(device);
-	if (rc == 0)
-		rc = weft__verbs_watch(device, &device->channel_watch, device->channel->fd, weft__verbs_on_channel);
-	if (rc == 0)
-		rc = weft__verbs_watch(device, &device->handshake_watch, device->handshake_events->fd,
-				       weft__verbs_on_handshake_cq);
-	if (rc == 0)
-		rc = weft__verbs_events_open(device);
+		rc = weft__verbs_nic_open(device, opts->address ? opts->address : ":0");
 	if (rc < 0) {
 		device_close(&base);
 		return rc;
 	}
+	weft__verbs_regions_move(&device->application, device->domain);
+	weft__verbs_recovery_start(device);
 	if (opts->security)
 		weft_timer_set(opts->runner, &device->recheck, weft_clock_now(weft_worker_clock(opts->runner)));
 	*out = base;
@@ -176,6 +219,8 @@ static void arm(struct weft_port *base, bool on)
 	void *context;
 
 	WEFT_DASSERT(weft_worker_is_owner(port->worker));
+	if (port->is_detached)
+		return;
 	if (on) {
 		if (!port->is_watched)
 			port->is_watched = weft_worker_add_fd(port->worker, &port->events_watch) == 0;

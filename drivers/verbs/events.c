@@ -2,7 +2,7 @@
 /*
  * A NIC's asynchronous events. All devices of this process on one NIC share them, so whichever reads one passes it on.
  */
-#include "verbs/verbs.h"
+#include "verbs/events.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -88,6 +88,7 @@ static void on_async(struct weft_fd_watch *watch, uint32_t events, void *user)
 	if (errno == EIO && !(watch->events & EPOLLET)) { /* the descriptors of a removed device stay ready for ever */
 		(void)weft_worker_change_fd(device->opts.runner, watch, EPOLLIN | EPOLLET);
 		(void)weft_worker_change_fd(device->opts.runner, &device->handshake_watch, EPOLLIN | EPOLLET);
+		weft__verbs_on_removal(device);
 	}
 }
 
@@ -145,6 +146,7 @@ int weft__verbs_events_open(struct verbs_device *device)
 	/* A descriptor of our own: the runner may watch the NIC for another device already. */
 	int fd = fcntl(device->context->async_fd, F_DUPFD_CLOEXEC, 0), rc;
 
+	device->is_cut = false;
 	device->news = (struct weft_work_item){.run = run_link_change, .group = device};
 	weft_timer_init(&device->link, cut, device);
 	if (fd < 0)
@@ -160,15 +162,21 @@ int weft__verbs_events_open(struct verbs_device *device)
 	return 0;
 }
 
-void weft__verbs_events_close(struct verbs_device *device)
+bool weft__verbs_events_close(struct verbs_device *device)
 {
+	bool is_last = true;
+
 	if (!device->async_watch.ready)
-		return;
+		return false;
 	pthread_mutex_lock(&lock);
 	weft_list_remove(&device->in_devices);
+	WEFT_LIST_FOR_EACH(at, &devices)
+		is_last &= WEFT_CONTAINER_OF(at, struct verbs_device, in_devices)->context != device->context;
 	pthread_mutex_unlock(&lock);
 	weft_work_cancel(device->opts.runner, &device->news);
 	weft_timer_cancel(device->opts.runner, &device->link);
 	weft_worker_remove_fd(device->opts.runner, &device->async_watch);
 	close(device->async_watch.fd);
+	device->async_watch.ready = NULL;
+	return is_last;
 }

@@ -9,6 +9,7 @@
  *   queue pair, to the worker              <-    hello, with its queue pair
  *   first packet on the path               ->    it is up
  */
+#include "verbs/events.h"
 #include "verbs/renew.h"
 #include "verbs/verbs.h"
 
@@ -17,8 +18,6 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <weft/errors.h>
-#include <weft/log.h>
-#include <weft/problem.h>
 
 #define STEP_MS 2000
 #define HANDSHAKE_NS UINT64_C(4000000000)
@@ -97,6 +96,11 @@ int weft__verbs_dial(struct verbs_port *port, const char *to, struct verbs_path 
 		return weft_set_error(WEFT_EINVAL, "verbs: \"%.80s\" needs a host and a port", to);
 	if (weft__ip_address_is_loopback(&address))
 		return weft_set_error(WEFT_EUNREACHABLE, "verbs: no RDMA device is at %.80s", to);
+	if (device->recovery.state != VERBS_DEVICE_OPEN)
+		return weft_set_error(WEFT_EUNREACHABLE, "verbs: the RDMA device %s %s", device->recovery.name,
+				      device->recovery.cause);
+	if (weft__verbs_is_fenced(device))
+		return weft_set_error(WEFT_EUNREACHABLE, "verbs: no connections are made while weftd is silent");
 	if (weft__verbs_is_cut(device))
 		return weft_set_error(WEFT_EUNREACHABLE, "verbs: the link of device %s is down",
 				      ibv_get_device_name(device->context->device));
@@ -167,7 +171,9 @@ static void ask(struct verbs_path *path)
 static void on_connect_request(struct verbs_device *device, struct rdma_cm_id *id)
 {
 	struct rdma_conn_param parameter = parameters();
-	struct verbs_path *path = id->verbs == device->context ? weft__verbs_path_new(device, NULL) : NULL;
+	bool is_usable = id->verbs == device->context && device->recovery.state == VERBS_DEVICE_OPEN &&
+			 !weft__verbs_is_fenced(device);
+	struct verbs_path *path = is_usable ? weft__verbs_path_new(device, NULL) : NULL;
 
 	if (!path) {
 		rdma_reject(id, NULL, 0);
@@ -230,13 +236,10 @@ static void on_event(struct verbs_device *device, enum rdma_cm_event_type event,
 		weft__verbs_fail(path, -WEFT_EPEERRESET, "the peer has gone");
 		break;
 	case RDMA_CM_EVENT_DEVICE_REMOVAL:
-		weft_log(WEFT_LOG_ERROR, "verbs", "device removed");
-		if (path)
-			weft__verbs_fail(path, -WEFT_EIO, "the RDMA device was removed");
-		else
-			weft_problem_raise(WEFT_PROBLEM_WARNING, "NIC", ibv_get_device_name(device->context->device),
-					   WEFT_NEVER,
-					   "was reset or removed, and verbs does not reopen it. Restart this process");
+		if (id->verbs == device->context)
+			weft__verbs_on_removal(device);
+		else /* the address has moved to that device */
+			weft__verbs_fail(path, -WEFT_EUNREACHABLE, "the RDMA device has gone away");
 		break;
 	default:
 		break;

@@ -165,6 +165,10 @@ static void run_on_worker(struct weft_work_item *item, unsigned int what)
 	}
 	if (what & VERBS_TELL_START)
 		start(path);
+	if (what & VERBS_TELL_REMOVED)
+		weft__verbs_path_end(path, WEFT_DOWN_BROKEN, "the RDMA device has gone away");
+	if (what & VERBS_TELL_FENCED)
+		weft__verbs_path_end(path, WEFT_DOWN_BROKEN, "weftd has been silent for a minute");
 	if (what & VERBS_TELL_DIED) {
 		/* What it sent before is complete by now; a close message may be there. */
 		weft__verbs_harvest_all(port);
@@ -353,7 +357,7 @@ void weft__verbs_look(struct weft_timer *timer, void *user)
 		path->checked_posted = path->posted;
 	}
 	weft__verbs_ring(port);
-	if (port->device->is_software)
+	if (!port->is_detached && port->device->is_software)
 		weft__verbs_receives_recover(port);
 	if (!weft_list_empty(&port->paths))
 		weft_timer_set(port->worker, timer, weft_worker_now(port->worker) + CHECK_NS);

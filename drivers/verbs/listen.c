@@ -101,6 +101,8 @@ int weft__verbs_listen(struct verbs_device *device, const char *text)
 	}
 	if (rdma_listen(device->listener, BACKLOG))
 		return weft__verbs_error("cannot listen");
+	if (device->address.len_bytes) /* after the first time it is the same, and other threads read it */
+		return 0;
 	memset(&at, 0, sizeof at);
 	memcpy(&at, rdma_get_local_addr(device->listener),
 	       rdma_get_local_addr(device->listener)->sa_family == AF_INET ? sizeof at.v4 : sizeof at.v6);
@@ -125,16 +127,29 @@ static bool find_source(const struct weft_net_address *peer, union ip_sockaddr *
 	return found;
 }
 
-static bool has_nic(union ip_sockaddr *own)
+/* The device that has this address, only to be compared; NULL: none. */
+static const struct ibv_context *nic_of(union ip_sockaddr *own)
 {
+	const struct ibv_context *context;
 	struct rdma_cm_id *id;
-	bool has;
 
 	if (rdma_create_id(NULL, &id, NULL, RDMA_PS_TCP))
-		return false;
-	has = rdma_bind_addr(id, &own->any) == 0 && id->verbs;
+		return NULL;
+	context = rdma_bind_addr(id, &own->any) == 0 ? id->verbs : NULL;
 	rdma_destroy_id(id);
-	return has;
+	return context;
+}
+
+bool weft__verbs_address_has_moved(const struct verbs_device *device)
+{
+	struct weft_net_address address = device->address;
+	const struct ibv_context *context;
+	union ip_sockaddr at;
+
+	weft__ip_address_set_port(&address, 0);
+	weft__ip_address_to(&address, &at);
+	context = nic_of(&at);
+	return context && context != device->context;
 }
 
 void weft__verbs_near(const char *to, char *text)
@@ -151,6 +166,6 @@ void weft__verbs_near(const char *to, char *text)
 	weft__ip_address_split(&own, own_host);
 	weft__ip_address_split(&peer, peer_host);
 	weft__ip_address_to(&own, &at);
-	if (memcmp(own_host, peer_host, sizeof own_host) != 0 && has_nic(&at))
+	if (memcmp(own_host, peer_host, sizeof own_host) != 0 && nic_of(&at))
 		weft__ip_address_write(&own, text);
 }

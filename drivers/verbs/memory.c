@@ -15,7 +15,7 @@
 
 /* ---- slots ---- */
 
-int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slots, unsigned int count)
+int weft__verbs_slots_open(struct verbs_slots *slots, unsigned int count)
 {
 	struct weft_segment_opts opts;
 	int rc;
@@ -28,15 +28,9 @@ int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slot
 	if (rc < 0)
 		return rc;
 	slots->slots = calloc(count, sizeof *slots->slots);
-	if (!slots->slots)
-		rc = weft_set_error(WEFT_ENOMEM, "no memory for packets");
-	else
-		slots->region = weft__verbs_register(device->domain, &slots->memory, 0);
-	if (rc == 0 && !slots->region)
-		rc = weft__verbs_error("memory for packets cannot be registered");
-	if (rc < 0) {
+	if (!slots->slots) {
 		weft__verbs_slots_close(slots);
-		return rc;
+		return weft_set_error(WEFT_ENOMEM, "no memory for packets");
 	}
 	slots->count = count;
 	for (unsigned int i = 0; i < count; i++) {
@@ -48,12 +42,24 @@ int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slot
 	return 0;
 }
 
+int weft__verbs_slots_register(struct verbs_device *device, struct verbs_slots *slots)
+{
+	slots->region = weft__verbs_register(device->domain, &slots->memory, 0);
+	return slots->region ? 0 : weft__verbs_error("memory for packets cannot be registered");
+}
+
+void weft__verbs_slots_deregister(struct verbs_slots *slots)
+{
+	if (slots->region)
+		ibv_dereg_mr(slots->region);
+	slots->region = NULL;
+}
+
 void weft__verbs_slots_close(struct verbs_slots *slots)
 {
 	if (!slots->memory.base)
 		return;
-	if (slots->region)
-		ibv_dereg_mr(slots->region);
+	weft__verbs_slots_deregister(slots);
 	free(slots->slots);
 	weft_segment_close(&slots->memory);
 	*slots = (struct verbs_slots){0};
@@ -123,9 +129,11 @@ void weft__verbs_register_wanted(struct verbs_device *device)
 void weft__verbs_regions_close(struct verbs_device *device)
 {
 	for (uint32_t i = 0; i < VERBS_SEGMENTS; i++) {
-		struct ibv_mr *region = atomic_load_explicit(&device->regions[i], memory_order_relaxed);
+		struct ibv_mr *region = atomic_exchange_explicit(&device->regions[i], NULL, memory_order_relaxed);
 
 		if (region && region != &refused)
 			ibv_dereg_mr(region);
 	}
+	for (uint32_t i = 0; i < VERBS_SEGMENTS / 64; i++)
+		atomic_store_explicit(&device->wanted[i], 0, memory_order_relaxed);
 }

@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 
 #define LINGER_NS UINT64_C(300000000)
@@ -20,43 +21,93 @@ static void break_all(struct verbs_port *port)
 				     "the NIC's link is down");
 }
 
+/* On the worker, or before it runs. */
+static void attach(struct verbs_port *port)
+{
+	port->is_detached = false;
+	port->completions = port->cq_entries - (int)(port->rx_taken * VERBS_RX_SLOTS);
+	port->events_watch = (struct weft_fd_watch){.fd = port->events->fd, .events = EPOLLIN, .lazy = true};
+	weft__verbs_receives_take(port);
+}
+
+/* On the worker. All its queue pairs have been destroyed. */
+static void detach(struct verbs_port *port)
+{
+	if (port->is_watched)
+		weft_worker_remove_fd(port->worker, &port->events_watch);
+	port->is_watched = false;
+	port->is_detached = true;
+	weft__verbs_receives_reclaim(port, UINT64_MAX);
+	/* release: pairs with the acquire of find_busy_port. */
+	atomic_store_explicit(&port->is_detaching, false, memory_order_release);
+}
+
 static void woken(struct weft_work_item *item, unsigned int what)
 {
+	struct verbs_port *port = WEFT_CONTAINER_OF(item, struct verbs_port, wake);
+
 	if (what & VERBS_TELL_CUT)
-		break_all(WEFT_CONTAINER_OF(item, struct verbs_port, wake));
+		break_all(port);
+	if (what & VERBS_TELL_DETACH) /* if both are pending, this is the later one */
+		detach(port);
+	else if (what & VERBS_TELL_ATTACH)
+		attach(port);
 }
 
-static int smaller(int a, int b)
+/* Half of the completions are for what is sent. */
+static unsigned int max_rx_pieces(const struct ibv_device_attr *attr)
 {
-	return a < b ? a : b;
+	int receives = MIN(attr->max_srq_wr, (MIN(COMPLETIONS, attr->max_cqe) + 1) / 2);
+
+	return MIN(VERBS_RX_PIECES, (unsigned int)receives / VERBS_RX_SLOTS);
 }
 
-static int make_queues(struct verbs_port *port)
+int weft__verbs_queues_open(struct verbs_port *port)
 {
 	struct verbs_device *device = port->device;
 	struct ibv_srq_init_attr opts = {.attr = {.max_sge = 1}};
-	int receives;
+	unsigned int made = atomic_load_explicit(&port->rx_made, memory_order_relaxed);
+	int rc;
 
-	port->completions = smaller(COMPLETIONS, device->attr.max_cqe);
-	/* Half of them are for what is sent. */
-	receives = smaller(device->attr.max_srq_wr, (port->completions + 1) / 2);
-	port->rx_max = (unsigned int)smaller(VERBS_RX_PIECES, receives / (int)VERBS_RX_SLOTS);
+	port->cq_entries = MIN(COMPLETIONS, device->attr.max_cqe);
+	port->rx_max = max_rx_pieces(&device->attr);
+	if (port->rx_max < made)
+		return weft_set_error(WEFT_ENOSPC, "verbs: the device has shorter queues than the one before it");
 	opts.attr.max_wr = port->rx_max * VERBS_RX_SLOTS;
 
 	port->events = ibv_create_comp_channel(device->context);
 	if (port->events)
-		port->cq = ibv_create_cq(device->context, port->completions, NULL, port->events, 0);
+		port->cq = ibv_create_cq(device->context, port->cq_entries, NULL, port->events, 0);
 	if (port->cq)
 		port->srq = ibv_create_srq(device->domain, &opts);
 	if (!port->srq)
 		return weft__verbs_error("no queues for a worker");
 	fcntl(port->events->fd, F_SETFL, O_NONBLOCK);
-	return 0;
+	rc = weft__verbs_slots_register(device, &port->tx);
+	for (unsigned int i = 0; rc == 0 && i < made; i++)
+		rc = weft__verbs_slots_register(device, &port->rx[i]);
+	return rc;
+}
+
+void weft__verbs_queues_close(struct verbs_port *port)
+{
+	if (port->srq)
+		ibv_destroy_srq(port->srq);
+	if (port->cq)
+		ibv_destroy_cq(port->cq);
+	if (port->events)
+		ibv_destroy_comp_channel(port->events);
+	port->srq = NULL;
+	port->cq = NULL;
+	port->events = NULL;
+	for (unsigned int i = 0; i < VERBS_RX_PIECES; i++)
+		weft__verbs_slots_deregister(&port->rx[i]);
+	weft__verbs_slots_deregister(&port->tx);
 }
 
 static int make_tables(struct verbs_port *port)
 {
-	int rc = weft__verbs_slots_open(port->device, &port->tx, VERBS_TX_SLOTS);
+	int rc = weft__verbs_slots_open(&port->tx, VERBS_TX_SLOTS);
 
 	/* Now, as it takes long, and memory that cannot be had is better known of at once. */
 	if (rc == 0)
@@ -75,12 +126,7 @@ static int make_tables(struct verbs_port *port)
 
 static void port_free(struct verbs_port *port)
 {
-	if (port->srq)
-		ibv_destroy_srq(port->srq);
-	if (port->cq)
-		ibv_destroy_cq(port->cq);
-	if (port->events)
-		ibv_destroy_comp_channel(port->events);
+	weft__verbs_queues_close(port);
 	for (unsigned int i = 0; i < VERBS_RX_PIECES; i++)
 		weft__verbs_slots_close(&port->rx[i]);
 	weft__verbs_slots_close(&port->tx);
@@ -110,6 +156,8 @@ static void init(struct verbs_port *port, struct verbs_device *device, const str
 					.loan_head_max = VERBS_BESIDE_MAX,
 					.max_burst = VERBS_BURST};
 	port->device = device;
+	port->is_detached = true;
+	port->rx_max = max_rx_pieces(&device->attr);
 	port->worker = opts->worker;
 	port->pool = opts->pool;
 	port->loan_quota_bytes = opts->loan_quota_bytes;
@@ -126,17 +174,15 @@ int weft__verbs_port_open(struct weft_device *base, const struct weft_port_opts 
 	if (!port)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a port");
 	init(port, device, opts);
-	rc = make_queues(port);
-	if (rc == 0)
-		rc = make_tables(port);
-	if (rc == 0) {
-		weft__verbs_receives_take(port);
-		port->events_watch = (struct weft_fd_watch){.fd = port->events->fd, .events = EPOLLIN, .lazy = true};
-	}
+	rc = make_tables(port);
+	if (rc == 0 && device->recovery.state == VERBS_DEVICE_OPEN)
+		rc = weft__verbs_queues_open(port);
 	if (rc < 0) {
 		port_free(port);
 		return rc;
 	}
+	if (port->srq)
+		attach(port);
 	weft_list_push_back(&device->ports, &port->in_device);
 	*out = &port->base;
 	return 0;

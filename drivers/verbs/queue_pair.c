@@ -2,6 +2,7 @@
 /*
  * The queue pair of a path: made, joined with the peer's, and destroyed; on the runner.
  */
+#include "verbs/events.h"
 #include "verbs/receives.h"
 #include "verbs/renew.h"
 #include "verbs/resources.h"

@@ -21,7 +21,11 @@ int weft__verbs_receives_make(struct verbs_port *port)
 	if (made == port->rx_max)
 		return weft_set_error(WEFT_ENOSPC, "verbs: a worker has %u peers, which is its device's limit",
 				      port->promises);
-	rc = weft__verbs_slots_open(port->device, &port->rx[made], VERBS_RX_SLOTS);
+	rc = weft__verbs_slots_open(&port->rx[made], VERBS_RX_SLOTS);
+	if (rc == 0 && port->srq)
+		rc = weft__verbs_slots_register(port->device, &port->rx[made]);
+	if (rc < 0)
+		weft__verbs_slots_close(&port->rx[made]);
 	/* release: pairs with the acquire of weft__verbs_receives_take. */
 	if (rc == 0)
 		atomic_store_explicit(&port->rx_made, made + 1, memory_order_release);
@@ -71,7 +75,7 @@ void weft__verbs_refill(struct verbs_port *port)
 	struct ibv_sge pieces[VERBS_BURST];
 	struct weft_list *first;
 
-	if (port->unfilled_count < REFILL_FROM)
+	if (port->unfilled_count < REFILL_FROM || port->is_detached)
 		return;
 	port->unfilled_count = 0;
 	while (!weft_list_empty(&port->unfilled)) {
@@ -95,6 +99,18 @@ void weft__verbs_refill(struct verbs_port *port)
 	}
 }
 
+void weft__verbs_receives_reclaim(struct verbs_port *port, uint64_t before)
+{
+	for (unsigned int i = 0; i < port->rx_taken * VERBS_RX_SLOTS; i++) {
+		struct verbs_slot *slot = weft__verbs_receive_slot(port, (uint16_t)i);
+
+		if (slot->sequence && slot->sequence < before) {
+			slot->sequence = 0;
+			weft__verbs_slot_empty(port, slot);
+		}
+	}
+}
+
 /*
  * Newer kernels' Soft-RoCE does not flush the receive request of a queue pair that fails in mid-message. It consumes requests in
  * order, so one that is older than the last completion of every live queue pair is lost.
@@ -111,14 +127,7 @@ void weft__verbs_receives_recover(struct verbs_port *port)
 	}
 	if (oldest == UINT64_MAX)
 		return;
-	for (unsigned int i = 0; i < port->rx_taken * VERBS_RX_SLOTS; i++) {
-		struct verbs_slot *slot = weft__verbs_receive_slot(port, (uint16_t)i);
-
-		if (slot->sequence && slot->sequence < oldest) {
-			slot->sequence = 0;
-			weft__verbs_slot_empty(port, slot);
-		}
-	}
+	weft__verbs_receives_reclaim(port, oldest);
 	weft__verbs_refill(port);
 }
 

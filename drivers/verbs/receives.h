@@ -23,6 +23,8 @@ void weft__verbs_slot_empty(struct verbs_port *port, struct verbs_slot *slot);
 void weft__verbs_slot_put(struct verbs_port *port, struct verbs_slot *slot);
 /* Gives slots back to the device. */
 void weft__verbs_refill(struct verbs_port *port);
+/* Takes back the slots whose receive requests have a lower sequence, and will never complete. */
+void weft__verbs_receives_reclaim(struct verbs_port *port, uint64_t before);
 /* Recovers the slots that Soft-RoCE has consumed without a completion. */
 void weft__verbs_receives_recover(struct verbs_port *port);
 

@@ -9,6 +9,9 @@
 #include "verbs/verbs.h"
 #include "verbs/wanted.h"
 
+#include <errno.h>
+#include <weft/errors.h>
+#include <weft/log.h>
 #include <weft/random.h>
 
 #define RANDOM_ADDRESS_MASK UINT64_C(0x3fffffffffe00000) /* keeps the offset in a huge page */
@@ -21,7 +24,7 @@ static struct verbs_device *device_of(struct weft_device *base)
 static struct ibv_mr *register_at(struct verbs_device *device, const struct weft_driver_region *region,
 				  uint64_t address_shift, unsigned int access)
 {
-	return ibv_reg_mr_iova(device->domain, (void *)(uintptr_t)region->data, region->len_bytes,
+	return ibv_reg_mr_iova(device->application.domain, (void *)(uintptr_t)region->data, region->len_bytes,
 			       (uintptr_t)region->data + address_shift, access | weft__verbs_ordering());
 }
 
@@ -67,26 +70,8 @@ static int open_receive(struct verbs_device *device, const struct weft_driver_re
 	return 0;
 }
 
-int weft__verbs_region_open(struct weft_device *base, const struct weft_driver_region *region)
+static void deregister_region(struct verbs_regions *regions, struct verbs_region *own)
 {
-	struct verbs_device *device = device_of(base);
-	struct verbs_region *own = &device->application.at[region->index];
-	int rc;
-
-	WEFT_ASSERT(region->index < WEFT_BUF_REGIONS && !own->send && !own->receive);
-	rc = region->sends ? open_send(device, region, own) : 0;
-	if (rc == 0 && region->receives)
-		rc = open_receive(device, region, own);
-	if (rc < 0)
-		weft__verbs_region_close(base, region);
-	return rc;
-}
-
-void weft__verbs_region_close(struct weft_device *base, const struct weft_driver_region *region)
-{
-	struct verbs_regions *regions = &device_of(base)->application;
-	struct verbs_region *own = &regions->at[region->index];
-
 	if (own->receive) {
 		publish(own, 0, 0, 0);
 		regions->receive_count--;
@@ -98,10 +83,73 @@ void weft__verbs_region_close(struct weft_device *base, const struct weft_driver
 	own->send = own->receive = NULL;
 }
 
+/* Without a device, or with one whose removal the runner is about to notice, this is left to weft__verbs_regions_move. */
+static int register_region(struct verbs_device *device, struct verbs_region *own)
+{
+	const struct ibv_pd *domain = device->application.domain;
+	bool is_removed;
+	int rc;
+
+	if (!domain)
+		return 0;
+	rc = own->wanted.sends ? open_send(device, &own->wanted, own) : 0;
+	if (rc == 0 && own->wanted.receives)
+		rc = open_receive(device, &own->wanted, own);
+	if (rc == 0)
+		return 0;
+	is_removed = errno == EIO;
+	deregister_region(&device->application, own);
+	return is_removed ? 0 : rc;
+}
+
+int weft__verbs_region_open(struct weft_device *base, const struct weft_driver_region *region)
+{
+	struct verbs_device *device = device_of(base);
+	struct verbs_region *own = &device->application.at[region->index];
+	int rc;
+
+	pthread_rwlock_rdlock(&device->application.lock);
+	WEFT_ASSERT(region->index < WEFT_BUF_REGIONS && !own->send && !own->receive);
+	own->wanted = *region;
+	rc = register_region(device, own);
+	if (rc < 0)
+		own->wanted.data = NULL;
+	pthread_rwlock_unlock(&device->application.lock);
+	return rc;
+}
+
+void weft__verbs_region_close(struct weft_device *base, const struct weft_driver_region *region)
+{
+	struct verbs_regions *regions = &device_of(base)->application;
+
+	pthread_rwlock_rdlock(&regions->lock);
+	deregister_region(regions, &regions->at[region->index]);
+	regions->at[region->index].wanted.data = NULL;
+	pthread_rwlock_unlock(&regions->lock);
+}
+
+void weft__verbs_regions_move(struct verbs_regions *regions, struct ibv_pd *domain)
+{
+	pthread_rwlock_wrlock(&regions->lock);
+	regions->domain = domain;
+	for (struct verbs_region *own = regions->at; own < regions->at + WEFT_BUF_REGIONS; own++) {
+		if (!own->wanted.data)
+			continue;
+		deregister_region(regions, own);
+		if (register_region(WEFT_CONTAINER_OF(regions, struct verbs_device, application), own) < 0)
+			weft_log(WEFT_LOG_WARN, "verbs",
+				 "a region cannot be registered again cause %s action its payloads are copied",
+				 weft_last_error());
+	}
+	pthread_rwlock_unlock(&regions->lock);
+}
+
 bool weft__verbs_can_lend(const struct weft_path *base, const struct weft_buf *buf)
 {
 	const struct verbs_path *path = WEFT_CONTAINER_OF(base, const struct verbs_path, base);
-	const struct verbs_region *region = weft__verbs_region_of(&path->device->application, buf);
+	const struct verbs_region *region = path->port->is_detached
+						    ? NULL
+						    : weft__verbs_region_of(&path->device->application, buf);
 
 	return region && (region->has_windows || path->mine.no_windows || path->theirs.reads_regions);
 }

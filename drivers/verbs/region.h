@@ -6,10 +6,12 @@
 #define VERBS_REGION_H
 
 #include <infiniband/verbs.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <weft/driver.h>
 
 struct verbs_region {
+	struct weft_driver_region wanted; /* no data: it is not open */
 	/* A worker reads these only for a loan of the region, which keeps it open. */
 	struct ibv_mr *send, *receive; /* NULL: not for that; they may be the same */
 	bool has_windows;              /* else peers read by the key of send, */
@@ -21,6 +23,8 @@ struct verbs_region {
 };
 
 struct verbs_regions {
+	pthread_rwlock_t lock; /* held for writing while the domain changes */
+	struct ibv_pd *domain; /* NULL: the device is away */
 	_Atomic unsigned int receive_count;
 	_Atomic unsigned int search_count; /* no region at this index or above has ever received */
 	struct verbs_region at[WEFT_BUF_REGIONS];
@@ -30,6 +34,9 @@ struct verbs_regions {
 int weft__verbs_region_open(struct weft_device *device, const struct weft_driver_region *region);
 void weft__verbs_region_close(struct weft_device *device, const struct weft_driver_region *region);
 bool weft__verbs_can_lend(const struct weft_path *path, const struct weft_buf *buf);
+
+/* Deregisters all regions, and registers them with this domain unless it is NULL. All ports are detached. Thread: runner. */
+void weft__verbs_regions_move(struct verbs_regions *regions, struct ibv_pd *domain);
 
 /* The region for sending that a buffer lies in; NULL: it is in the arena, or not registered. */
 static inline const struct verbs_region *weft__verbs_region_of(const struct verbs_regions *regions,

@@ -143,6 +143,10 @@ void weft__verbs_recheck(struct weft_timer *timer, void *user)
 
 		if (!is_running(path))
 			continue;
+		if (weft__verbs_is_fenced(device)) {
+			weft_work_post(path->port->worker, &path->to_worker, VERBS_TELL_FENCED);
+			continue;
+		}
 		if (weft__session_recheck(path->auth.session) && !path->auth.untrusted_ns)
 			path->auth.untrusted_ns = now_ns + UNTRUSTED_NS;
 		if (path->auth.untrusted_ns ? now_ns < path->auth.untrusted_ns

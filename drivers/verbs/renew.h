@@ -12,6 +12,11 @@ static inline uint64_t weft__verbs_now(const struct verbs_device *device)
 	return weft_clock_now(weft_worker_clock(device->opts.runner));
 }
 
+static inline bool weft__verbs_is_fenced(const struct verbs_device *device)
+{
+	return device->opts.security && atomic_load_explicit(&device->opts.security->is_fenced, memory_order_relaxed);
+}
+
 /* Checks peers against the current credentials, and renews or closes their paths. */
 void weft__verbs_recheck(struct weft_timer *timer, void *device);
 /* Writes the hello that names the path. -WEFT_EACCES: the handshake was not with that path's peer. */

@@ -274,7 +274,7 @@ static void on_received(struct verbs_port *port, const struct ibv_wc *done)
 static bool harvest(struct verbs_port *port)
 {
 	struct ibv_wc done[VERBS_BURST];
-	int count = ibv_poll_cq(port->cq, VERBS_BURST, done);
+	int count = WEFT_UNLIKELY(port->is_detached) ? 0 : ibv_poll_cq(port->cq, VERBS_BURST, done);
 
 	for (int i = 0; i < count; i++)
 		if (done[i].wr_id & VERBS_RECEIVED)
@@ -294,6 +294,6 @@ void weft__verbs_harvest(struct verbs_port *port)
 void weft__verbs_harvest_all(struct verbs_port *port)
 {
 	/* No more than there can have been: peers may send as fast as this reads. */
-	for (int left = port->cq->cqe; left > 0 && harvest(port); left -= (int)VERBS_BURST)
+	for (int left = port->is_detached ? 0 : port->cq->cqe; left > 0 && harvest(port); left -= (int)VERBS_BURST)
 		;
 }

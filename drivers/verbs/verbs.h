@@ -18,6 +18,7 @@
 #include "ip/address.h"
 #include "verbs/error.h"
 #include "verbs/place.h"
+#include "verbs/recovery.h"
 #include "verbs/region.h"
 #include "verbs/wire.h"
 
@@ -83,6 +84,7 @@ struct verbs_device {
 	struct weft_fd_watch channel_watch;
 	struct rdma_cm_id *listener;
 	struct ibv_context *context;
+	struct verbs_recovery recovery;
 	/* What the NIC tells: events.c. */
 	struct weft_fd_watch async_watch;
 	struct weft_list in_devices;
@@ -155,6 +157,8 @@ enum verbs_to_worker {
 	VERBS_TELL_DIED = 1 << 2,      /* the peer has gone without a word */
 	VERBS_TELL_DRAIN = 1 << 3,     /* nothing more will complete: take what has */
 	VERBS_TELL_DESTROYED = 1 << 4, /* no device accesses its buffers any more */
+	VERBS_TELL_REMOVED = 1 << 5,   /* its device has gone away */
+	VERBS_TELL_FENCED = 1 << 6,    /* revocations of its peer would be missed */
 };
 enum verbs_to_runner {
 	VERBS_TELL_STARTED = 1 << 0,
@@ -167,7 +171,7 @@ enum verbs_to_runner {
 };
 /* What a device is told, and then its ports. */
 enum verbs_to_device { VERBS_TELL_LINK_UP = 1 << 0, VERBS_TELL_LINK_DOWN = 1 << 1 };
-enum verbs_to_port { VERBS_TELL_AWAKE = 1 << 0, VERBS_TELL_CUT = 1 << 1 };
+enum verbs_to_port { VERBS_TELL_AWAKE = 1, VERBS_TELL_CUT = 2, VERBS_TELL_ATTACH = 4, VERBS_TELL_DETACH = 8 };
 
 struct verbs_path {
 	struct weft_path base;
@@ -265,8 +269,11 @@ struct verbs_port {
 	uint64_t loan_quota_bytes;
 	struct ibv_comp_channel *events;
 	struct weft_fd_watch events_watch;
-	bool is_watched; /* from the first sleep on, since the port may open while its worker runs */
+	bool is_watched;           /* from the first sleep on, since the port may open while its worker runs */
+	bool is_detached;          /* the queues and the registrations of the slots are the runner's: see recovery.c */
+	_Atomic bool is_detaching; /* the runner has asked for that */
 	struct ibv_cq *cq;
+	int cq_entries;
 	int completions; /* that it has room for, beside those of all that is in flight */
 	struct ibv_srq *srq;
 	uint64_t receives_posted;
@@ -321,7 +328,9 @@ static inline void weft__verbs_note(struct weft_list *list, struct weft_list *li
 
 /* ---- memory.c: registered memory ---- */
 
-int weft__verbs_slots_open(struct verbs_device *device, struct verbs_slots *slots, unsigned int count);
+int weft__verbs_slots_open(struct verbs_slots *slots, unsigned int count);
+int weft__verbs_slots_register(struct verbs_device *device, struct verbs_slots *slots);
+void weft__verbs_slots_deregister(struct verbs_slots *slots);
 void weft__verbs_slots_close(struct verbs_slots *slots);
 /* That of a segment; NULL: it is being registered. What cannot be ends the path. Thread: the port's worker. */
 struct ibv_mr *weft__verbs_region(struct verbs_path *path, uint32_t segment_id);
@@ -332,15 +341,6 @@ void weft__verbs_regions_close(struct verbs_device *device);
 /* ---- device.c ---- */
 /* The runner watches a descriptor, which will not block any more. */
 int weft__verbs_watch(struct verbs_device *device, struct weft_fd_watch *watched, int fd, weft_fd_fn *ready);
-
-/* ---- events.c: what the NIC tells. Thread: runner ---- */
-int weft__verbs_events_open(struct verbs_device *device);
-void weft__verbs_events_close(struct verbs_device *device);
-/* Whether the link has been down for so long that nobody should wait for it. */
-bool weft__verbs_is_cut(struct verbs_device *device);
-/* From now on the path hears of the last receive that its queue pair used: VERBS_TELL_LAST; and no more. */
-void weft__verbs_events_await(struct verbs_path *path);
-void weft__verbs_events_forget(struct verbs_path *path);
 
 /* ---- listen.c ---- */
 /* -WEFT_ENODEV, -WEFT_EADDRINUSE, -WEFT_EINVAL. Thread: init. */

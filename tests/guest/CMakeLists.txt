@@ -40,6 +40,8 @@ if(TARGET weft_verbs)
   weft_guest_test(rdma -n 1 -r -t 240 -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weft_cli> -w $<TARGET_FILE:rdma_routes_ut>
                   -w "${CMAKE_CURRENT_SOURCE_DIR}/rdma_check" --each
                   $<TARGET_FILE:registration_ut> "${module} rdma_routes_ut" "${module} rdma_check")
+  weft_guest_test(rdma_removal -n 1 -r -t 280 -f $<TARGET_FILE:weft_verbs> -w $<TARGET_FILE:weft_cli>
+                  -w "${CMAKE_CURRENT_SOURCE_DIR}/removal_check" --each "${module} removal_check")
   weft_guest_program(rdma_place_ut fabric weft_test_pair)
   target_sources(rdma_place_ut PRIVATE ../fabric/channel/region_fixture.c)
   target_include_directories(rdma_place_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
@@ -96,6 +98,8 @@ if(TARGET weft_ud AND TARGET weft_verbs)
       target_link_libraries(echo_load PRIVATE weft::weft weft::control)
       weft_guest_test(rdma_programs -f $<TARGET_FILE:weft_secure> ${guest} -w $<TARGET_FILE:echo_load>
                       -w "${CMAKE_CURRENT_SOURCE_DIR}/programs_check" --each "${module} programs_check")
+      weft_guest_test(rdma_programs_fencing -f $<TARGET_FILE:weft_secure> ${guest} -w $<TARGET_FILE:echo_load>
+                      -w "${CMAKE_CURRENT_SOURCE_DIR}/programs_check" --each "${module} programs_check fencing")
     endif()
   endif()
   if(TARGET weft_fi)

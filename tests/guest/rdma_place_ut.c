@@ -11,8 +11,11 @@
 #include "suite.h"
 
 #include <fcntl.h>
+#include <spawn.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #define TAKERS 2u
@@ -215,6 +218,26 @@ static void a_message_whose_path_breaks_comes_once_to_the_same_place(void)
 
 /* ---- sealed memory ---- */
 
+/* The removal waits for both nodes, so it runs beside them. */
+static void regions_are_registered_again_with_devices_that_come_back(void)
+{
+	static char *const command[] = {"/bin/sh", "/run/make-rdma", "anew", NULL};
+	int status = -1;
+	pid_t child;
+
+	setenv("WEFT_PEER_TIMEOUT", "60s", 1);
+	begin(FIXTURE_TWO_PATHS, false);
+	unsetenv("WEFT_PEER_TIMEOUT");
+	CU_ASSERT_EQUAL_FATAL(posix_spawn(&child, *command, NULL, NULL, command, environ), 0);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, status >= 0 || waitpid(child, &status, WNOHANG) == child));
+	CU_ASSERT_EQUAL_FATAL(status, 0);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, pair.sender->path));
+	send_loan(pair.sender, source_wrap(&source), WEFT_ZERO_COPY);
+	expect(0);
+	CU_ASSERT_EQUAL(stats_of(pair.near).copied_bytes + stats_of(pair.far).copied_bytes, 0);
+	end();
+}
+
 static void a_memfd_is_filled_then_sealed_then_registered_for_sending(void)
 {
 	int fd = memfd_create("blob", MFD_CLOEXEC | MFD_ALLOW_SEALING);
@@ -256,6 +279,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_sender_that_vanishes_ends_what_was_placed),
 		SUITE_CASE(a_receiver_that_closes_ends_what_was_placed),
 		SUITE_CASE(a_message_whose_path_breaks_comes_once_to_the_same_place),
+		SUITE_CASE(regions_are_registered_again_with_devices_that_come_back),
 		SUITE_CASE(a_memfd_is_filled_then_sealed_then_registered_for_sending),
 	};
 

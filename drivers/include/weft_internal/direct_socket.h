@@ -74,6 +74,8 @@ struct weft_net_address weft__direct_socket_address(const struct weft_net_addres
 struct weft_net_address weft__data_port_address(const struct in6_addr *ip, uint16_t number);
 /* Writes "IP:0" if the member of that port lets programs listen on verbs there. Thread: any. */
 bool weft__data_verbs_address(struct weft_net_port *port, char text[WEFT_NET_TEXT_MAX]);
+/* Whether that member allows verbs, and has been silent for so long that the direct ports are fenced. Thread: any. */
+bool weft__data_verbs_is_fenced(struct weft_net_port *port);
 /* Raises the problem, here and at the member, for a few seconds. Borrows. Thread: the worker of the leaf's port. */
 void weft__direct_socket_report(struct weft__direct_socket *socket, enum weft__relay_cause cause,
 				const struct weft_net_address *peer);

@@ -25,6 +25,8 @@ struct weft__security {
 	bool certificates;                         /* else shared keys */
 	_Atomic bool allow_plaintext, allow_verbs; /* an import may change them */
 	_Atomic bool is_withdrawn;                 /* imported credentials are void, so no peer is accepted */
+	/* The member that sends revocations has been silent, so verbs carries nothing. An older libweft has zero padding here. */
+	_Atomic bool is_fenced;
 	/* Copies the node's name out of a hello; false: it is malformed. */
 	bool (*node_of)(const struct weft_hello *hello, char name[WEFT__SESSION_NODE_MAX + 1]);
 	_Atomic unsigned int

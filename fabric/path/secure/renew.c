@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/errors.h>
+#include <weft_internal/direct_socket.h>
 
 #define UNTRUSTED_NS UINT64_C(5000000000) /* for a peer to show credentials that are accepted */
 #define QUERY_INTERVAL_NS UINT64_C(100000000)
@@ -221,6 +222,9 @@ static void on_timer(struct weft_timer *timer, void *user)
 	struct weft__path_device *device = user;
 
 	weft__security_poll(device->opts.security, weft__device_now(device));
+	if (device->opts.security->is_imported && weft__direct_socket_of(device->listener))
+		atomic_store_explicit(&device->opts.security->is_fenced, weft__data_verbs_is_fenced(device->listener),
+				      memory_order_relaxed);
 	weft__half_open_expire(device, weft__device_now(device));
 	weft_timer_set(device->opts.runner, timer, weft__device_now(device) + WEFT__SESSION_POLL_NS);
 	check_all(device);
