@@ -157,7 +157,7 @@ static void a_nic_that_is_removed_is_released_and_opened_when_it_is_back(void)
 	UNTIL(!nics->exists && is_problem_raised(text));
 	nics->refused_resets = 0;
 	carry(100000);
-	CU_ASSERT_FALSE(is_problem_raised(text));
+	UNTIL(!is_problem_raised(text)); /* the runner clears it after it has started the NIC */
 	nic_remove(nics);
 	UNTIL(!nics->exists);
 	close_both();
