@@ -267,6 +267,16 @@ static inline void shm_tx_prefetch(const struct shm_tx *tx, uint32_t begin, uint
 		weft__prefetch_for_write(&tx->units[(begin + tx->ahead + i) & tx->mask]);
 }
 
+/* Requests the first two lines of the message that ends at end; its stores would request them later, and one after the other. */
+static inline void shm_tx_request_lines(const struct shm_tx *tx, uint32_t end)
+{
+	const struct shm_unit *first = &tx->units[tx->tail & tx->mask];
+
+	weft__prefetch_for_write(first);
+	if (end - tx->tail > SHM_LINE_UNITS)
+		weft__prefetch_for_write(first + SHM_LINE_UNITS);
+}
+
 /* Publishes the message at tail, whose data is where shm_tx_begin said. */
 static inline __attribute__((always_inline)) void shm_tx_commit(struct shm_tx *tx, unsigned char *data, uint32_t tail,
 								uint32_t end, enum shm_kind kind, uint64_t meta,

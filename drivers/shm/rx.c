@@ -379,6 +379,8 @@ static __attribute__((noinline)) unsigned int found_nothing(struct shm_port *por
 	struct shm_rx *normal = &path->rx[WEFT_CLASS_NORMAL];
 	unsigned int count;
 
+	/* The header behind the expected message is read before that is delivered, so a miss there would delay the reply. */
+	__builtin_prefetch(&normal->units[(normal->head + path->expected_units) & normal->mask], 0, 3);
 	publish_head(normal, normal->mask / 4);
 	path->empty_looks += SHM_LOOKS;
 	if (WEFT_UNLIKELY(path->empty_looks > path->empty_limit))
@@ -396,17 +398,37 @@ static __attribute__((noinline)) unsigned int found_more(struct shm_port *port, 
 							 struct shm_path *path, uint64_t start, unsigned int count)
 {
 	port->burst = count;
+	path->expected_units = 0;
 	count = drain(path, &path->rx[WEFT_CLASS_NORMAL], start, frames + count, SHM_BURST - count);
 	port->stats.rx_frames += count;
 	return port->burst;
+}
+
+/*
+ * If we have sent since the peer's last message, the two sides take turns: we will probably reply to this one, and get another
+ * of its size. Only then are lines prefetched that the peer polls or has yet to write, because that would slow a stream down.
+ */
+static inline void prepare_reply(struct shm_path *path, uint64_t start)
+{
+	const struct shm_tx *tx = &path->tx[WEFT_CLASS_NORMAL];
+
+	if (tx->tail == path->tail_at_rx) {
+		path->expected_units = 0;
+		return;
+	}
+	weft__prefetch_for_write(&tx->units[tx->tail & tx->mask]);
+	path->tail_at_rx = tx->tail;
+	path->expected_units = shm_start_units(start);
 }
 
 static __attribute__((noinline)) unsigned int found_one(struct shm_port *port, struct weft_rx_frame *frames,
 							struct shm_path *path, uint64_t start,
 							const struct shm_unit *header, uint32_t index)
 {
-	int more = take_alone(path, port, header, index, &start, port->scratch[0], frames);
+	int more;
 
+	prepare_reply(path, start);
+	more = take_alone(path, port, header, index, &start, port->scratch[0], frames);
 	path->empty_looks = 0;
 	if (WEFT_UNLIKELY(more < 0))
 		return found_more(port, frames, path, start, 0);
@@ -429,6 +451,8 @@ static inline unsigned int poll_one(struct shm_port *port, struct weft_rx_frame 
 		if (shm_rx_ready(&ring, start))
 			return found_one(port, frames, path, start, &ring.units[ring.head & ring.mask],
 					 ring.head & ring.mask);
+		/* If a message of two lines is expected, this polls the second, so that both arrive together. */
+		__builtin_prefetch(&ring.units[(ring.head + path->expected_units / 2) & ring.mask], 0, 3);
 	}
 	return found_nothing(port, frames, path);
 }

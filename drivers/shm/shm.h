@@ -147,6 +147,8 @@ struct shm_path {
 	uint32_t rung_epoch;
 	uint32_t empty_looks; /* in a row; beyond the limit the path is quiet, or ends */
 	uint32_t empty_limit;
+	uint32_t tail_at_rx;     /* of our normal ring, when the peer's last message was found */
+	uint32_t expected_units; /* of the peer's next message, while the two sides take turns; otherwise 0 */
 	enum shm_path_state state;
 	bool busy;     /* on the list of paths that are looked at each turn */
 	bool dirty;    /* on the list of paths to flush */

@@ -208,6 +208,7 @@ static inline __attribute__((always_inline)) bool put_direct(struct shm_path *pa
 
 	if (WEFT_UNLIKELY(!shm_tx_within(tx, end)))
 		return false;
+	shm_tx_request_lines(tx, end);
 	to = shm_tx_begin(tx, end);
 	shm_copy_lines(to, head, head_len, data, len_bytes);
 	shm_tx_commit(tx, to, tail, end, SHM_INLINE, meta, head_len + len_bytes);

@@ -107,12 +107,48 @@ static void all_who_send_are_heard_alike(void)
 	}
 }
 
+/* The first peer sends count messages of two lines, one by one. Returns how many a single poll receives. */
+static unsigned int receive_unbatched(unsigned int count)
+{
+	struct weft_rx_frame frames[SHM_BURST];
+	struct shm_tx *tx = &peers[0].tx;
+
+	for (unsigned int i = 0; i < count; i++) {
+		uint32_t end = shm_tx_end(tx->tail, 64);
+
+		memset(shm_tx_begin(tx, end), 0, 64);
+		shm_tx_finish(tx, end, SHM_INLINE, 0, 64);
+	}
+	return shm_port_rx(&port.base, frames, SHM_BURST);
+}
+
+static void unwritten_lines_are_prefetched_only_while_both_sides_send(void)
+{
+	static struct shm_unit replies[UNITS];
+	struct shm_path *path = &peers[0].path;
+	struct shm_tx *tx = &path->tx[WEFT_CLASS_NORMAL];
+
+	set_up(1, false, false);
+	shm_tx_ring(tx, replies, UNITS / SHM_LINE_UNITS);
+	for (unsigned int count = 1; count <= 3; count++) {
+		shm_tx_finish(tx, shm_tx_end(tx->tail, 0), SHM_INLINE, 0, 0);
+		CU_ASSERT_EQUAL(receive_unbatched(1), 1);
+		CU_ASSERT_EQUAL(receive_unbatched(0), 0);
+		CU_ASSERT_EQUAL(path->expected_units, 2 * SHM_LINE_UNITS);
+		if (count == 3) /* a burst ends the prefetching even after a reply */
+			shm_tx_finish(tx, shm_tx_end(tx->tail, 0), SHM_INLINE, 0, 0);
+		CU_ASSERT_EQUAL(receive_unbatched(count), count);
+		CU_ASSERT_EQUAL(path->expected_units, 0);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(who_was_quiet_is_heard_however_many_send),
 		SUITE_CASE(who_was_quiet_is_heard_however_much_one_sends),
 		SUITE_CASE(all_who_send_are_heard_alike),
+		SUITE_CASE(unwritten_lines_are_prefetched_only_while_both_sides_send),
 	};
 
 	return suite_main("turns of shm", cases, SUITE_COUNT(cases), argc, argv);
