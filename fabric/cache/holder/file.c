@@ -232,6 +232,11 @@ static int hash_chunk(struct pool_job *job, uint64_t index)
 	return hash_part(job, index, 1);
 }
 
+static int hash_pair(struct pool_job *job, uint64_t index)
+{
+	return hash_part(job, index * 2, 2);
+}
+
 static int hash_batch(struct pool_job *job, uint64_t index)
 {
 	return hash_part(job, index * CACHE_HASH_LANES, CACHE_HASH_LANES);
@@ -239,7 +244,11 @@ static int hash_batch(struct pool_job *job, uint64_t index)
 
 static int split_hashing(struct pool_job *job, uint64_t count)
 {
-	if (weft__multi_hash_lanes() == 1 || count < CACHE_HASH_LANES / 4)
+	unsigned int lanes = weft__multi_hash_lanes();
+
+	if (lanes == 2)
+		return pool_job_split(job, hash_pair, howmany(count, 2));
+	if (lanes == 1 || count < CACHE_HASH_LANES / 4)
 		return pool_job_split(job, hash_chunk, count);
 	return pool_job_split(job, hash_batch, howmany(count, CACHE_HASH_LANES));
 }
