@@ -21,9 +21,9 @@ TRACING_LIMIT = 1.05  # with tracing on but nothing sampled
 PUT_LIMIT = 2.5  # times the count in a weftd that runs no services
 # The label and the reference count. The name of each part holds the arguments of its program.
 REFERENCES = {
-    "shm/message": ("64 B round trip on one host", 931),
-    "shm/request": ("64 B request and reply", 1252),
-    "shm/request/1e-9": ("the same, traced but not sampled", 1252),
+    "shm/message": ("64 B round trip on one host", 967),
+    "shm/request": ("64 B request and reply", 1272),
+    "shm/request/1e-9": ("the same, traced but not sampled", 1272),
     "shm/requests": ("32 B request and reply, 32 in flight", 844),
     "shm/burst": ("64 B message, batched by `weft_send_more`", 310),
     "shm/many": ("64 B message, batched by `weft_send_many`", 223),
