@@ -24,7 +24,7 @@ REFERENCES = {
     "shm/message": ("64 B round trip on one host", 967),
     "shm/request": ("64 B request and reply", 1272),
     "shm/request/1e-9": ("the same, traced but not sampled", 1272),
-    "shm/requests": ("32 B request and reply, 32 in flight", 844),
+    "shm/requests": ("32 B request and reply, 32 in flight", 845),
     "shm/burst": ("64 B message, batched by `weft_send_more`", 310),
     "shm/many": ("64 B message, batched by `weft_send_many`", 223),
     "udp/message": ("64 B round trip over udp", 3632),
