@@ -3,6 +3,7 @@
  * Clients and a real holder, which runs on another thread of this process.
  */
 #include "client/client.h"
+#include "common/multi_hash.h"
 #include "holder/remote.h"
 #include "seed.h"
 #include "suite.h"
@@ -429,6 +430,27 @@ static void a_fetched_blob_is_not_evicted_before_its_get_maps_it(void)
 	CU_ASSERT_EQUAL(fetch.rival_status, -WEFT_ENOSPC);
 }
 
+static void a_holder_that_hashes_pairs_computes_the_same_ids(void)
+{
+	static const struct cache_hash_times pairs_are_fastest = {.one_ns = 700, .pair_ns = 700, .batch_ns = 9000};
+	static const size_t sizes[] = {MIB - 1, MIB, MIB + 1, 2 * MIB, 3 * MIB - 1, 3 * MIB, 4 * MIB + 1, 5 * MIB};
+	bool is_usable = weft__multi_hash_assume(&pairs_are_fastest);
+
+	CU_ASSERT_EQUAL(weft__multi_hash_lanes(), is_usable ? 2 : 1);
+	set_up();
+	for (size_t i = 0; i < SUITE_COUNT(sizes); i++) {
+		struct weft_blob_id id = put(i, sizes[i]), expected;
+		struct cache_digest digests[BUDGET / MIB];
+
+		for (uint64_t chunk = 0; chunk < cache_chunk_count(sizes[i]); chunk++)
+			weft__cache_digest(pattern + i + chunk * MIB, cache_chunk_bytes(sizes[i], chunk),
+					   &digests[chunk]);
+		CU_ASSERT(weft__cache_id_of_digests(sizes[i], digests, &expected) == 0 &&
+			  cache_id_equal(&id, &expected));
+	}
+	tear_down();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -443,6 +465,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(names_change_by_compare_and_set),
 		SUITE_CASE(a_restarted_holder_recovers_mapped_blobs_and_fails_writers),
 		SUITE_CASE(threads_share_a_connection_while_blobs_are_evicted_and_removed),
+		SUITE_CASE(a_holder_that_hashes_pairs_computes_the_same_ids),
 	};
 	struct weft_random random;
 	char cluster[48];
