@@ -18,18 +18,7 @@ enum { FAULTY_STEPS = 6000, CALM_STEPS = 12000, STEP_NS = 10000000 };
 #define CHECK(condition) ((condition) ? (void)0 : fail(#condition, __LINE__))
 #define FOR_EACH_RECORDER(each) for (struct node *each = world.nodes; (each) < world.nodes + world.count; (each)++)
 
-static struct {
-	uint64_t seed, random, now_ns, last_id;
-	uint64_t commit, base, least_copies;
-	bool is_faulty, may_lose_all, has_lost_all;
-	unsigned int count, packet_count, record_count, acknowledged[PUBLISHERS];
-	struct replica_config store, backup;
-	struct node nodes[NODES];
-	struct packet packets[PACKETS];
-	struct record records[OFFSETS];
-	uint16_t committed[OFFSETS];
-	uint16_t offsets[PUBLISHERS][OFFSETS]; /* after each committed message */
-} world;
+static struct world world;
 
 static uint64_t total_messages, total_elections, total_repairs, total_unclean, total_restores;
 
@@ -53,9 +42,19 @@ static bool strikes(unsigned int one_in)
 
 /* ---- the network, the disks and the store ---- */
 
+static void destroy_block(struct node *node, uint64_t at)
+{
+	unsigned int others = 0;
+
+	FOR_EACH_RECORDER(other)
+		others += other != node && other->blocks[at] == node->blocks[at];
+	world.records[node->blocks[at]].is_destroyed |= !others;
+	node->blocks[at] = 0;
+}
+
 static void post(struct packet packet)
 {
-	packet.due_ns = world.now_ns + (uint64_t)STEP_NS * (strikes(packet.kind == PROPOSAL ? 3 : 30) ? draw(300) : 0);
+	packet.due_ns += world.now_ns + (uint64_t)STEP_NS * (strikes(packet.kind == PROPOSAL ? 3 : 30) ? draw(300) : 0);
 	if (world.packet_count < PACKETS && !strikes(20))
 		world.packets[world.packet_count++] = packet;
 }
@@ -83,10 +82,14 @@ static bool read_range(void *user, uint64_t recorder, struct replica_range *rang
 
 static void send_range(void *user, uint64_t recorder, const struct replica_range *range)
 {
-	const struct node *from = user;
+	struct node *from = user;
 	struct packet packet = {RANGE, .to = recorder, .range = *range};
 
 	memcpy(packet.blocks, from->blocks + range->first, (range->to - range->first) * sizeof *packet.blocks);
+	if (world.seed % 3 == 0 && range->first < range->to && strikes(3)) { /* the copy in flight may be the last */
+		destroy_block(from, range->to - 1);
+		packet.due_ns = (uint64_t)STEP_NS * draw(100);
+	}
 	FOR_EACH_RECORDER(to)
 		if (to->id == recorder && to->side == from->side && !from->has_lost_power)
 			post(packet);
@@ -217,6 +220,8 @@ static void learn_commit(uint64_t at, uint16_t block)
 	if (at < world.base)
 		return;
 	CHECK(!*offset || is_reported(MIN(*offset - 1u, at)));         /* once */
+	if (*offset && *offset > world.base)
+		world.is_repeated[MIN(*offset - 1u, at)] = true;
 	CHECK(offset[-1] <= at || world.base || record->is_destroyed); /* in order */
 	*offset = (uint16_t)(at + 1);
 }
@@ -232,7 +237,7 @@ static void check(const struct node *node)
 
 		if (block && !world.committed[at])
 			learn_commit(at, block);
-		CHECK(!node->blocks[at] || node->blocks[at] == world.committed[at]);
+		CHECK(!node->blocks[at] || (node->blocks[at] == world.committed[at] && !world.is_repeated[at]));
 	}
 	world.commit = MAX(world.commit, replica->log.commit);
 	for (uint64_t at = world.commit - MIN(world.commit, RETAINED - 1); at < world.commit; at++)
@@ -282,9 +287,10 @@ static void take_message(struct node *node)
 
 	if (node->led_epoch != node->replica.log.config.view.epoch) {
 		scan(node);
-		if (weft__replication_lacks_progress(&node->replica))
+		if (!weft__replication_end_recovery(&node->replica))
 			return;
 		memset(node->taken, 0, sizeof node->taken);
+		node->led_epoch = node->replica.log.config.view.epoch;
 	}
 	acknowledge(node, publisher);
 	sequence = world.acknowledged[publisher] + 1;
@@ -304,7 +310,6 @@ static void take_message(struct node *node)
 		node->progress[publisher] = sequence;
 	}
 	node->taken[publisher] = sequence;
-	node->led_epoch = node->replica.log.config.view.epoch;
 }
 
 static void deliver(struct node *node)
@@ -360,16 +365,6 @@ static void step(struct node *node, bool publishes)
 }
 
 /* ---- faults ---- */
-
-static void destroy_block(struct node *node, uint64_t at)
-{
-	unsigned int others = 0;
-
-	FOR_EACH_RECORDER(other)
-		others += other != node && other->blocks[at] == node->blocks[at];
-	world.records[node->blocks[at]].is_destroyed |= !others;
-	node->blocks[at] = 0;
-}
 
 /* The operator forgets the recorder, and starts one with an empty disk. */
 static void replace_disk(struct node *node)

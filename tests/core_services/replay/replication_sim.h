@@ -37,4 +37,18 @@ struct packet {
 	uint16_t blocks[RANGE_BLOCKS];
 };
 
+struct world {
+	uint64_t seed, random, now_ns, last_id;
+	uint64_t commit, base, least_copies;
+	bool is_faulty, may_lose_all, has_lost_all;
+	unsigned int count, packet_count, record_count, acknowledged[PUBLISHERS];
+	struct replica_config store, backup;
+	struct node nodes[NODES];
+	struct packet packets[PACKETS];
+	struct record records[OFFSETS];
+	uint16_t committed[OFFSETS];
+	uint16_t offsets[PUBLISHERS][OFFSETS]; /* after each committed message */
+	bool is_repeated[OFFSETS];             /* its message is recorded again, so the block must not reappear */
+};
+
 #endif

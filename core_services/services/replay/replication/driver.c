@@ -209,7 +209,7 @@ static void take_over(struct weft_recorder *recorder)
 	struct replica_driver *driver = &recorder->driver;
 
 	/* It could not recognize duplicates yet. */
-	if (driver->publishers_end < driver->replica.log.commit || weft__replication_lacks_progress(&driver->replica))
+	if (driver->publishers_end < driver->replica.log.commit || !weft__replication_end_recovery(&driver->replica))
 		return;
 	driver->led_epoch = driver->replica.config.view.epoch;
 	recorder->source.log.before_sync = forward;

@@ -76,9 +76,12 @@ void weft__replication_configure(struct log_replica *replica, const struct repli
 	}
 	replica->config = *config;
 	replica->proposal.epoch = replica->propose_ns = 0;
-	REPLICA_FOR_EACH_PEER(peer, replica)
-		if (!replica_is_listed(config->recorders, peer->status.recorder))
+	REPLICA_FOR_EACH_PEER(peer, replica) {
+		if (peer->status.recorder && !replica_is_listed(config->recorders, peer->status.recorder)) {
 			*peer = (struct replica_peer){0};
+			replica->tracked_epoch = 0;
+		}
+	}
 	for (size_t i = 0; i < REPLICAS_MAX && config->recorders[i]; i++)
 		if (config->recorders[i] != replica->recorder && !weft__replication_peer(replica, config->recorders[i]))
 			weft__replication_peer(replica, 0)->status.recorder = config->recorders[i];
@@ -124,14 +127,19 @@ static void enter_epoch(struct log_replica *replica)
 	if (replica->config.cluster == replica->log.config.cluster &&
 	    replica->config.version < replica->log.config.version)
 		return;
-	if (view->epoch != replica->log.config.view.epoch) /* after a failed save, it enters the same epoch again */
+	if (view->epoch != replica->log.config.view.epoch) { /* after a failed save, it enters the same epoch again */
 		replica->forwarded_end = 0;
+		replica->tracked_epoch = view->epoch;
+		REPLICA_FOR_EACH_PEER(peer, replica)
+			memset(peer->sent, 0, sizeof peer->sent);
+	}
 	if (!reconcile(replica))
 		return;
 	if (leads && replica->log.end < view->base &&
 	    !weft__replication_note_write(replica, replica->ops->set_end(replica->user, view->base, view->base)))
 		return;
 	replica->role = leads ? REPLICA_PRIMARY : REPLICA_BACKUP;
+	replica->is_recovering = leads;
 	replica->inherited_end = replica->log.end;
 	memset(replica->status.fetches, 0, sizeof replica->status.fetches);
 	for (size_t i = 0; i < replica->hole_count; i++) {
@@ -200,7 +208,8 @@ static void update_status(struct log_replica *replica)
 	status->recorder = replica->recorder;
 	status->incarnation = replica->incarnation;
 	status->flags = (weft__replication_has_primary(replica) ? REPLICA_HAS_PRIMARY : 0) |
-			(replica->is_disk_failing ? REPLICA_DISK_FAILING : 0);
+			(replica->is_disk_failing ? REPLICA_DISK_FAILING : 0) |
+			(replica_leads(replica) && replica->is_recovering ? REPLICA_RECOVERING : 0);
 	status->epoch = replica->role == REPLICA_DETACHED ? 0 : replica->config.view.epoch;
 	status->saved_epoch = replica->log.config.view.epoch;
 	status->saved_version = replica->log.config.version;

@@ -65,6 +65,7 @@ struct replica_fetch {
 #define REPLICA_HAS_PRIMARY 1u /* in the flags of a status */
 #define REPLICA_DISK_FAILING 2u
 #define REPLICA_TAKES_REDIRECTS 4u /* the owner adds it */
+#define REPLICA_RECOVERING 8u      /* a new primary, which will record a message again if all lack its block */
 
 /* Goes to all other replicas, and serves as heartbeat, acknowledgement, request and vote. */
 struct replica_status {
@@ -111,6 +112,9 @@ struct replica_peer {
 	uint64_t heard_ns;            /* 0: it is not running */
 	uint64_t goal, caught_up_ns;  /* where the primary's log ended when the peer last reached its goal */
 	uint64_t answered[REPLICA_FETCH_KINDS];
+	struct replica_span {
+		uint64_t start, end;
+	} sent[REPLICA_FETCH_KINDS]; /* covers the blocks that answers in this epoch have sent to it */
 };
 
 struct replica_hole {
@@ -134,6 +138,8 @@ struct log_replica {
 	struct replica_status status, sent;
 	struct replica_hole *holes;
 	size_t hole_count;
+	bool is_recovering;     /* a primary, until weft__replication_end_recovery succeeds */
+	uint64_t tracked_epoch; /* in which the peers' spans cover all that was sent: no restart, and no peer removed */
 	uint64_t inherited_end; /* of a primary's log when it took over */
 	uint64_t forwarded_end; /* of the last block that a primary sent before it was durable here */
 	uint64_t lacked_end;    /* of the holes that it could not fill because its log ended before them */
@@ -168,8 +174,11 @@ void weft__replication_fini(struct log_replica *replica);
 /* That part of the log cannot be read. Returns whether a running replica may still supply some of it. */
 bool weft__replication_add_hole(struct log_replica *replica, uint64_t start, uint64_t end);
 bool weft__replication_is_repairing(const struct log_replica *replica);
-/* Whether another replica may fill a hole after the checkpoint. A new primary waits, or it could record messages twice. */
-bool weft__replication_lacks_progress(const struct log_replica *replica);
+/*
+ * A new primary takes messages once this has returned true. Until then a hole after the checkpoint may still be filled, from
+ * another replica or by a block in flight, so it could record messages twice.
+ */
+bool weft__replication_end_recovery(struct log_replica *replica);
 /* Call it after a linearizable read of the config. Once is_current, all earlier commits lie below log.commit. */
 void weft__replication_probe(struct log_replica *replica);
 bool weft__replication_is_current(const struct log_replica *replica);
@@ -180,9 +189,12 @@ unsigned int weft__replication_running(const struct log_replica *replica);
 /* Between the files of the state machine. */
 struct replica_peer *weft__replication_peer(struct log_replica *replica, uint64_t recorder);
 void weft__replication_create_view(struct log_replica *replica);
+void weft__replication_begin_election(struct log_replica *replica);
 void weft__replication_elect(struct log_replica *replica);
 void weft__replication_lead(struct log_replica *replica);
 void weft__replication_transfer(struct log_replica *replica);
+/* Whether blocks of that part may still be in flight from here, or have reached a peer after it said that it lacks them. */
+bool weft__replication_may_have_sent(const struct log_replica *replica, uint64_t start, uint64_t end);
 bool weft__replication_note_write(struct log_replica *replica, bool has_succeeded);
 
 /* The view of a store that was restored may be out of date, so it counts as none. */

@@ -113,10 +113,34 @@ void weft__replication_receive_range(struct log_replica *replica, const struct r
 	}
 }
 
+bool weft__replication_may_have_sent(const struct log_replica *replica, uint64_t start, uint64_t end)
+{
+	REPLICA_FOR_EACH_PEER(peer, replica)
+		for (size_t kind = 0; kind < REPLICA_FETCH_KINDS; kind++)
+			if (MAX(start, peer->sent[kind].start) < MIN(end, peer->sent[kind].end))
+				return true;
+	return replica->tracked_epoch != replica->config.view.epoch;
+}
+
+/* A recovering primary takes the answers that all lack a block as final. Only a new epoch stops a copy that is in flight. */
+static bool may_deny(struct log_replica *replica, const struct replica_peer *peer, const struct replica_range *range)
+{
+	if (!(peer->status.flags & REPLICA_RECOVERING))
+		return true;
+	if (replica->config.version < peer->status.saved_version) /* it may still take blocks from a removed recorder */
+		return false;
+	if (!weft__replication_may_have_sent(replica, range->from, range->first))
+		return true;
+	if (!replica->proposal.epoch)
+		weft__replication_begin_election(replica);
+	return false;
+}
+
 static void answer(struct log_replica *replica, struct replica_peer *peer, enum replica_fetch_kind kind)
 {
 	const struct replica_fetch *fetch = &peer->status.fetches[kind];
 	struct replica_range range = {replica->recorder, replica->config.view.epoch, kind, .from = fetch->from};
+	struct replica_span *sent = &peer->sent[kind];
 	uint64_t limit = kind == REPLICA_FETCH_TAIL ? replica->log.end : fetch->limit;
 
 	if (fetch->source != replica->recorder || fetch->serial == peer->answered[kind] || fetch->from >= limit ||
@@ -127,6 +151,11 @@ static void answer(struct log_replica *replica, struct replica_peer *peer, enum 
 	    (weft__replication_add_hole(replica, range.from, range.first) ||
 	     range.first > MAX(replica->log.commit, replica->inherited_end)))
 		return;
+	if (range.first > range.from && !may_deny(replica, peer, &range))
+		return;
+	if (range.first < range.to)
+		*sent = (struct replica_span){sent->end ? MIN(sent->start, range.first) : range.first,
+					      MAX(sent->end, range.to)};
 	if (range.first > replica->log.end) /* those blocks may still be on their way here */
 		replica->lacked_end = MAX(replica->lacked_end, range.first);
 	peer->answered[kind] = fetch->serial;

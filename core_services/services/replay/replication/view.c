@@ -19,7 +19,7 @@ static uint64_t count_of(const uint64_t ids[REPLICAS_MAX])
 }
 
 /* An epoch without a primary fences the last one: a replica that has entered it accepts no more blocks. */
-static void propose_election(struct log_replica *replica)
+void weft__replication_begin_election(struct log_replica *replica)
 {
 	replica->proposal = replica->config.view;
 	replica->proposal.epoch++;
@@ -139,7 +139,7 @@ void weft__replication_elect(struct log_replica *replica)
 	if (!has_quorum && voters < count_of(config->recorders))
 		return;
 	if (view->incarnation)
-		propose_election(replica);
+		weft__replication_begin_election(replica);
 	else if (is_best && (voters == weft__replication_running(replica) ||
 			     replica->now_ns >= replica->epoch_ns + REPLICA_LAG_NS))
 		propose_self(replica, has_quorum || replica_is_listed(config->recorders, view->primary));
@@ -208,17 +208,35 @@ static void review_in_sync(struct log_replica *replica)
 			replica->proposal = view;
 	} else if (replica->is_disk_failing && writable_backups >= config->copies &&
 		   replica->log.commit == replica->log.end) {
-		propose_election(replica);
+		weft__replication_begin_election(replica);
 	}
 }
 
-bool weft__replication_lacks_progress(const struct log_replica *replica)
+static bool is_lacked_by_all(const struct log_replica *replica, const struct replica_hole *hole)
 {
-	for (size_t i = 0; i < replica->hole_count; i++)
-		for (size_t j = 0; j < REPLICAS_MAX && replica->holes[i].end > replica->checkpoint; j++)
-			if (replica->peers[j].status.recorder && !(replica->holes[i].lacking & 1u << j))
-				return true;
-	return false;
+	for (size_t i = 0; i < REPLICAS_MAX; i++)
+		if (replica->peers[i].status.recorder && !(hole->lacking & 1u << i))
+			return false;
+	return true;
+}
+
+bool weft__replication_end_recovery(struct log_replica *replica)
+{
+	bool needs_fence = false;
+
+	for (size_t i = 0; i < replica->hole_count; i++) {
+		const struct replica_hole *hole = &replica->holes[i];
+
+		if (hole->end <= replica->checkpoint)
+			continue;
+		if (!is_lacked_by_all(replica, hole))
+			return false;
+		needs_fence |= weft__replication_may_have_sent(replica, hole->start, hole->end);
+	}
+	if (needs_fence && !replica->proposal.epoch)
+		weft__replication_begin_election(replica);
+	replica->is_recovering = needs_fence;
+	return !needs_fence;
 }
 
 void weft__replication_lead(struct log_replica *replica)
@@ -232,9 +250,9 @@ void weft__replication_lead(struct log_replica *replica)
 	/* A block that is damaged before its commit cannot be copied. Publishers send it again to the next primary. */
 	for (size_t i = 0; i < replica->hole_count && !next->epoch; i++)
 		if (replica->holes[i].end > MAX(replica->log.commit, replica->inherited_end))
-			propose_election(replica);
+			weft__replication_begin_election(replica);
 	/* Backups may have a block that this log lacks, and no other may take its offset in this epoch. */
 	if (replica->forwarded_end > replica->log.end && !next->epoch)
-		propose_election(replica);
+		weft__replication_begin_election(replica);
 	review_in_sync(replica);
 }
