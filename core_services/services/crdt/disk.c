@@ -60,7 +60,10 @@ static int append(struct pool_job *job)
 			end += ((const struct crdt_record *)(const void *)(frame->data + end))->size;
 		rc = weft__append_log_write(&disk->log, frame->data + start, end - start, 0);
 	}
-	return rc ?: weft__append_log_commit(&disk->log, true);
+	rc = rc ?: weft__append_log_commit(&disk->log, true);
+	if (rc == 0 && disk->log.seal.fd >= 0)
+		(void)weft__file_sync(&disk->log.seal);
+	return rc;
 }
 
 static int replace(struct pool_job *job)

@@ -14,6 +14,7 @@
 /* A member's directory has a file of this name too, so that neither takes the other's for an empty one. */
 #define IDENTITY_NAME "identity"
 #define SEAL_NAME "log"
+#define SEAL_SYNC_NS REPLAY_SECOND_NS
 
 static int add_segment(struct recording *log, uint64_t start, uint64_t end)
 {
@@ -174,7 +175,20 @@ static int append(struct recording *log, const struct recording_block *blocks, s
 	log->segments[log->count - 1].end = log->end = log->writing.end;
 	log->written_ns = replay_now();
 	log->write_ns = log->written_ns - began_ns;
+	log->seal_due_ns = log->seal_due_ns ?: log->written_ns + SEAL_SYNC_NS;
 	return 0;
+}
+
+void weft__recording_sync_seal(struct recording *log, uint64_t now_ns)
+{
+	struct file seal = {&log->dir, -1, SEAL_NAME ".seal"};
+
+	if (!log->seal_due_ns || now_ns < log->seal_due_ns)
+		return;
+	log->seal_due_ns = 0; /* after an error, the next append writes it again */
+	if (weft__file_open(&seal, O_WRONLY) == 0)
+		(void)weft__file_sync(&seal);
+	weft__file_close(&seal);
 }
 
 int weft__recording_insert_segment(struct recording *log, uint64_t start)
@@ -458,6 +472,7 @@ int weft__recording_recover(struct recording *log, recording_block_fn *each, voi
 
 void weft__recording_close(struct recording *log)
 {
+	weft__recording_sync_seal(log, WEFT_NEVER);
 	weft__append_log_close(&log->writing);
 	weft__append_log_close(&log->reading);
 	weft__directory_close(&log->dir);

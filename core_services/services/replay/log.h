@@ -49,6 +49,7 @@ struct recording {
 	struct replay_completion completion;
 	struct replay_place content_end; /* after the last record or hole that a replay would deliver or report */
 	uint64_t write_ns, written_ns;   /* how long the last append took, and when it ended */
+	uint64_t seal_due_ns;            /* when the seal has to be synced; 0: it is durable */
 	struct append_log writing;       /* the last segment; not open after a start or an error */
 	struct append_log reading;
 	void (*before_sync)(struct recording *log, const struct recording_block *block); /* of an append; may be NULL */
@@ -100,6 +101,8 @@ int weft__recording_append(struct recording *log, struct replay_input records, u
 /* The same for consecutive blocks of another replica, which continue the log or lie in a hole. */
 int weft__recording_copy(struct recording *log, const struct recording_block *blocks, size_t count,
 			 bool starts_segment);
+/* If it is due by then. A sync before each acknowledgement would double a commit's delay. */
+void weft__recording_sync_seal(struct recording *log, uint64_t now_ns);
 /* Durably truncates the log, or extends it with a hole. */
 int weft__recording_set_end(struct recording *log, uint64_t end);
 /* Creates an empty segment where the log has none. */

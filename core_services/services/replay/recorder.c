@@ -230,10 +230,11 @@ int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns)
 
 	if (recorder->error)
 		return weft_set_error(-recorder->error, "%s", recorder->why);
-	do
+	do {
+		weft__recording_sync_seal(&recorder->source.log, replay_now());
 		rc = (recorder->state.form == LOG_REPLICATED ? weft__replication_driver_step : step)(recorder,
 												     deadline_ns);
-	while (rc == 0 && replay_now() < deadline_ns);
+	} while (rc == 0 && replay_now() < deadline_ns);
 	if (rc < 0 && rc != -WEFT_EACCES) {
 		recorder->error = rc;
 		snprintf(recorder->why, sizeof recorder->why, "%s", weft_last_error());

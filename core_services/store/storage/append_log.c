@@ -75,7 +75,7 @@ int weft__append_log_write(struct append_log *log, const void *data, size_t len_
 	return 0;
 }
 
-/* The seal is not synced, and errors do not count: one that is behind only takes the latest damage for a torn write. */
+/* A seal that is behind takes the latest damage for a torn write, so the log's user syncs it. Errors do not count. */
 static void move_seal(struct append_log *log)
 {
 	struct append_seal seal = {.salt = log->salt, .end = log->end};

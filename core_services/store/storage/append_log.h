@@ -62,7 +62,7 @@ WEFT_API void weft__append_log_close(struct append_log *log);
 
 /* After an error in either, the log is as it was at the last commit. */
 WEFT_API int weft__append_log_write(struct append_log *log, const void *data, size_t len_bytes, uint64_t time_ns);
-/* Syncs if asked to, and moves the seal. -WEFT_ENOENT: the file was deleted or replaced. */
+/* Syncs the blocks if asked to, and moves the seal without a sync. -WEFT_ENOENT: the file was deleted or replaced. */
 WEFT_API int weft__append_log_commit(struct append_log *log, bool syncs);
 /* Writes a block in the place of a damaged or missing one. The caller syncs the file. */
 int weft__append_log_overwrite(struct append_log *log, uint64_t position, const void *data, size_t len_bytes,
