@@ -12,28 +12,22 @@ static void evict(struct replay_block_cache *cache)
 {
 	struct replay_cached_block *oldest = entry_at(cache, 0);
 
-	cache->len_bytes -= oldest->block.records.left_bytes;
+	cache->len_bytes -= oldest->size_bytes;
 	free(oldest->data);
 	oldest->data = NULL;
 	cache->first++;
 	cache->count--;
 }
 
-/* Without memory, the block is read again. */
-static void insert(struct replay_block_cache *cache, struct recording_block block, uint64_t correction_ns)
+/* Takes the buffer into which the block was read. */
+static void insert(struct replay_block_cache *cache, struct append_log *from, struct recording_block block)
 {
-	size_t len_bytes = block.records.left_bytes;
-	char *data;
-
-	while (cache->count == BLOCK_CACHE_ENTRIES || cache->len_bytes + len_bytes > CACHE_BYTES)
+	while (cache->count == BLOCK_CACHE_ENTRIES || cache->len_bytes + from->buffer_bytes > CACHE_BYTES)
 		evict(cache);
-	data = malloc(len_bytes);
-	if (!data)
-		return;
-	block.records.next = memcpy(data, block.records.next, len_bytes);
-	block.time_ns -= correction_ns;
-	*entry_at(cache, cache->count++) = (struct replay_cached_block){block, data};
-	cache->len_bytes += len_bytes;
+	*entry_at(cache, cache->count++) = (struct replay_cached_block){block, from->buffer, from->buffer_bytes};
+	cache->len_bytes += from->buffer_bytes;
+	from->buffer = NULL;
+	from->buffer_bytes = 0;
 }
 
 int weft__block_cache_read(struct replay_block_cache *cache, struct recording *log, uint64_t position,
@@ -53,14 +47,15 @@ int weft__block_cache_read(struct replay_block_cache *cache, struct recording *l
 		}
 	}
 	rc = weft__recording_read(log, position, out);
-	if (rc == 0 && out->position == position && out->end <= recording_commit(log) && out->records.left_bytes &&
-	    out->records.left_bytes <= CACHE_BYTES)
-		insert(cache, *out, correction_ns);
+	if (rc == 0 && out->position == position && out->end <= recording_commit(log) && 
+	    out->records.left_bytes > cache->min_bytes && log->reading.buffer_bytes <= CACHE_BYTES)
+		insert(cache, &log->reading,
+		       (struct recording_block){position, out->end, out->time_ns - correction_ns, out->records});
 	return rc;
 }
 
-void weft__block_cache_clear(struct replay_block_cache *cache)
+void weft__block_cache_trim(struct replay_block_cache *cache, unsigned int count)
 {
-	while (cache->count)
+	while (cache->count > count)
 		evict(cache);
 }

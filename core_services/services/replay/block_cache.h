@@ -14,14 +14,17 @@ struct replay_block_cache {
 	struct replay_cached_block {
 		struct recording_block block; /* with its time uncorrected */
 		char *data;
+		size_t size_bytes;
 	} entries[BLOCK_CACHE_ENTRIES];
 	unsigned int first, count;
 	size_t len_bytes;
+	size_t min_bytes; /* the owner sets it: only longer blocks are kept */
 };
 
 /* As weft__recording_read. cache may be NULL. */
 int weft__block_cache_read(struct replay_block_cache *cache, struct recording *log, uint64_t position,
 			   struct recording_block *out);
-void weft__block_cache_clear(struct replay_block_cache *cache);
+/* Keeps at most that many blocks. */
+void weft__block_cache_trim(struct replay_block_cache *cache, unsigned int count);
 
 #endif

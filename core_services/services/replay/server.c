@@ -203,13 +203,13 @@ static int fetch(struct replay_server *server, struct replay_client *client, uin
 
 	if (source->log.shared.id && client->began_ns <= server->complete_ns)
 		request.flags |= REPLAY_FOLLOWS; /* the replica is behind only for replays that began later */
-	if (server->client_count >= MANY_CLIENTS) {
-		/* A changeover gives the positions of a legacy log another meaning. */
-		source->cache = source == server->source && (source->log.shared.id || !source->log.recording)
-					? &server->cache
-					: NULL;
+	/* A changeover gives the positions of a legacy log another meaning. */
+	if (source == server->source && (source->log.shared.id || !source->log.recording))
+		source->cache = &server->cache;
+	/* Even one replay needs a block again if that takes several replies. */
+	server->cache.min_bytes = server->client_count >= MANY_CLIENTS ? 0 : REPLAY_REPLY_BYTES;
+	if (server->client_count >= MANY_CLIENTS)
 		source->deadline_ns = deadline_ns;
-	}
 	rc = weft__fetch(source, &request, &client->position, &server->reply);
 	source->cache = NULL;
 	source->deadline_ns = 0;
@@ -316,7 +316,7 @@ bool weft__replay_server_poll(struct replay_server *server, bool serves_replays)
 			close_client(server, client);
 	}
 	if (server->client_count < MANY_CLIENTS)
-		weft__block_cache_clear(&server->cache);
+		weft__block_cache_trim(&server->cache, server->client_count);
 	return server->due_count != 0;
 }
 
@@ -324,7 +324,7 @@ void weft__replay_server_close(struct replay_server *server)
 {
 	WEFT_LIST_FOR_EACH(at, &server->clients)
 		close_client(server, CLIENT(at));
-	weft__block_cache_clear(&server->cache);
+	weft__block_cache_trim(&server->cache, 0);
 	free(server->reply.data);
 	server->reply = (struct replay_buffer){0};
 }

@@ -9,7 +9,6 @@
 #include <sys/param.h>
 #include <weft/log.h>
 
-#define BLOCK_BYTES (UINT64_C(896) << 10)
 #define POLL_NS UINT64_C(2000000) /* while it waits for the store or for memory, which cannot wake it */
 #define ELECTION_POLL_NS UINT64_C(25000000)
 #define SILENCE_NS (4 * REPLAY_SECOND_NS) /* after which replays are served without a primary's confirmation */
@@ -119,14 +118,22 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 						 recorder->messages};
 	const struct replay_buffer *batch = &recorder->batch.records;
 	bool is_taking = recorder->messages && !batch->len_bytes && replica_may_append(&recorder->driver.replica);
-	uint64_t block_bytes = is_taking ? MIN(BLOCK_BYTES, recorder->segment_bytes) : UINT64_MAX;
+	const struct commit_window *window = &recorder->driver.window;
+	uint64_t block_bytes = is_taking ? MIN(commit_window_bytes(window), recorder->segment_bytes) : UINT64_MAX;
+	uint64_t first_ns = 0;
 	int rc = 0;
 
 	for (int i = 0; rc == 0 && i < RECORDER_TAKEN_PER_STEP && batch->len_bytes < block_bytes; i++) {
 		const struct weft_topic_message *message;
+		uint64_t linger_ns = weft__commit_window_linger_ns(window, batch->len_bytes, recorder->source.log.write_ns);
+		uint64_t wake_ns = i ? 0 : deadline_ns;
 		unsigned int index;
 
-		rc = weft_subscriber_next_any(subscribers, MESSAGES + is_taking, i ? 0 : deadline_ns, &index, &message);
+		if (is_taking && batch->len_bytes && linger_ns) {
+			first_ns = first_ns ?: replay_now();
+			wake_ns = first_ns + linger_ns;
+		}
+		rc = weft_subscriber_next_any(subscribers, MESSAGES + is_taking, wake_ns, &index, &message);
 		if (rc < 0)
 			break;
 		if (index == REQUESTS)
@@ -193,10 +200,13 @@ static void poll_replica(struct weft_recorder *recorder)
 
 	weft__replication_set_time(replica, replay_now());
 	weft__replication_poll(replica);
-	if (recorder->driver.led_epoch && !replica_leads(replica))
+	if (recorder->driver.led_epoch && !replica_leads(replica)) {
 		step_down(recorder);
-	else if (replica->log.commit > commit)
+	} else if (replica->log.commit > commit) {
+		weft__commit_window_update(&recorder->driver.window, recorder->batch.records.len_bytes,
+					   replay_now() - recorder->source.log.written_ns);
 		weft__batch_clear(&recorder->batch);
+	}
 }
 
 static bool is_indexed(const struct replica_driver *driver)

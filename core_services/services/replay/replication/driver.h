@@ -5,7 +5,7 @@
 #ifndef WEFT_REPLAY_DRIVER_H
 #define WEFT_REPLAY_DRIVER_H
 
-#include "replay/log.h"
+#include "replay/replication/window.h"
 
 struct replica_driver {
 	struct log_replica replica;
@@ -13,6 +13,7 @@ struct replica_driver {
 	uint64_t publishers_end; /* of the blocks in the publishers' progress, which a reindex keeps */
 	bool needs_reindex;      /* a hole that the indexes have skipped is gone */
 	uint64_t led_epoch;      /* the epoch in which it has taken messages as the primary, or 0 */
+	struct commit_window window;
 	/* A replay is served once the log is known to have all that was committed when the replay began. */
 	enum { READ_IDLE, READ_SYNC_DUE, READ_SYNCING, READ_SYNCED, READ_PROBING } read;
 	uint64_t read_ns, started_ns;
