@@ -102,6 +102,8 @@ uint64_t weft__recorder_clock_expired(const struct recorder_clock *clock, const 
 {
 	uint64_t before = 0;
 
+	if (log->unchecked_end)
+		return 0;
 	for (size_t i = 0; max_age_ns && i < log->count && is_expired(clock, &log->segments[i], max_age_ns); i++)
 		before = log->segments[i].end;
 	return before;

@@ -3,17 +3,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <sys/param.h>
 #include <unistd.h>
 #include <weft/hash.h>
-#include <weft/log.h>
 #include <weft/random.h>
 
 /* A member's directory has a file of this name too, so that neither takes the other's for an empty one. */
 #define IDENTITY_NAME "identity"
-#define SEAL_NAME "log"
 #define SEAL_SYNC_NS REPLAY_SECOND_NS
 
 static int add_segment(struct recording *log, uint64_t start, uint64_t end)
@@ -54,8 +51,7 @@ struct replay_place weft__recording_content_before(const struct recording_block 
 	return (struct replay_place){block->position, 0};
 }
 
-/* Applies what the block says of the log itself. */
-static void note_block(struct recording *log, const struct recording_block *block)
+void weft__recording_note_block(struct recording *log, const struct recording_block *block)
 {
 	struct recording_segment *segment = &log->segments[segment_at(log, block->position)];
 	struct replay_input in = block->records;
@@ -85,20 +81,14 @@ static void note_block(struct recording *log, const struct recording_block *bloc
 	}
 }
 
-/* Makes `to` the segment's file. */
-static int open_segment(struct recording *log, struct append_log *to, struct recording_segment segment, int flags)
+int weft__recording_open_segment(struct recording *log, struct append_log *to, struct recording_segment segment, int flags)
 {
 	weft__append_log_close(to);
-	*to = weft__append_log(weft__file(&log->dir, FILE_SEGMENT, segment.start), SEAL_NAME);
+	*to = weft__append_log(weft__file(&log->dir, FILE_SEGMENT, segment.start), RECORDING_SEAL_NAME);
 	to->salt = log->dir.salt;
 	to->start = segment.start;
 	to->committed = to->end = segment.end;
 	return weft__file_open(&to->file, flags);
-}
-
-static struct recording_block view_of(const struct append_block *block)
-{
-	return (struct recording_block){block->position, block->end, block->time_ns, {block->data, block->len_bytes}};
 }
 
 int weft__recording_read(struct recording *log, uint64_t position, struct recording_block *out)
@@ -108,14 +98,14 @@ int weft__recording_read(struct recording *log, uint64_t position, struct record
 		struct append_block block;
 		int rc = log->reading.file.fd >= 0 && log->reading.start == segment->start
 				 ? 0
-				 : open_segment(log, &log->reading, *segment, O_RDONLY);
+				 : weft__recording_open_segment(log, &log->reading, *segment, O_RDONLY);
 
 		log->reading.end = segment->end;
 		rc = rc ?: weft__append_log_read(&log->reading, position, &block);
 		if (rc < 0 && rc != -WEFT_ENOENT)
 			return rc;
 		if (rc == 0 && block.position < segment->end) {
-			*out = view_of(&block);
+			*out = recording_block_of(&block);
 			out->time_ns += segment->correction_ns;
 			return 0;
 		}
@@ -148,7 +138,7 @@ uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns)
 
 static int start_segment(struct recording *log)
 {
-	int rc = open_segment(log, &log->writing, (struct recording_segment){.start = log->end, .end = log->end},
+	int rc = weft__recording_open_segment(log, &log->writing, (struct recording_segment){.start = log->end, .end = log->end},
 			      O_WRONLY | O_CREAT | O_TRUNC);
 
 	if (rc == 0 && (!log->count || log->segments[log->count - 1].start != log->end))
@@ -181,7 +171,7 @@ static int append(struct recording *log, const struct recording_block *blocks, s
 
 void weft__recording_sync_seal(struct recording *log, uint64_t now_ns)
 {
-	struct file seal = {&log->dir, -1, SEAL_NAME ".seal"};
+	struct file seal = {&log->dir, -1, RECORDING_SEAL_NAME ".seal"};
 
 	if (!log->seal_due_ns || now_ns < log->seal_due_ns)
 		return;
@@ -219,7 +209,7 @@ static int fill(struct recording *log, const struct recording_block *block, bool
 		else
 			rc = weft__recording_insert_segment(log, block->position);
 	}
-	rc = rc ?: open_segment(log, &target, log->segments[i], O_WRONLY | O_CREAT);
+	rc = rc ?: weft__recording_open_segment(log, &target, log->segments[i], O_WRONLY | O_CREAT);
 	rc = rc
 		     ?: weft__append_log_overwrite(&target, block->position, block->records.next,
 						   block->records.left_bytes, block->time_ns);
@@ -238,7 +228,7 @@ int weft__recording_copy(struct recording *log, const struct recording_block *bl
 
 	for (size_t i = 0; rc == 0 && i < count; i++)
 		if (is_tail || (rc = fill(log, &blocks[i], i + 1 == count, starts_segment && i == 0)) == 0)
-			note_block(log, &blocks[i]);
+			weft__recording_note_block(log, &blocks[i]);
 	return rc;
 }
 
@@ -273,7 +263,7 @@ int weft__recording_set_end(struct recording *log, uint64_t end)
 	last = &log->segments[log->count - 1];
 	log->end = last->end = end;
 	last->valid_end = MIN(last->valid_end, end);
-	rc = open_segment(log, &log->writing, *last, O_WRONLY | O_CREAT)
+	rc = weft__recording_open_segment(log, &log->writing, *last, O_WRONLY | O_CREAT)
 		     ?: weft__append_log_truncate(&log->writing, end);
 	/* A seal that is too high after a power failure would bring the truncated part back as a hole. */
 	rc = rc ?: weft__file_sync(&log->writing.seal) ?: weft__directory_sync(&log->dir);
@@ -311,13 +301,6 @@ static int note_file(enum file_kind kind, uint64_t number, void *user)
 	rc = weft__file_open(&file, O_RDONLY) ?: weft__file_size(&file, &size_bytes);
 	weft__file_close(&file);
 	return rc ?: add_segment(log, number, number + size_bytes);
-}
-
-static int compare_segments(const void *a, const void *b)
-{
-	const struct recording_segment *first = a, *second = b;
-
-	return (first->start > second->start) - (first->start < second->start);
 }
 
 int weft__recording_save_identity(struct recording *log, uint64_t recording)
@@ -383,90 +366,6 @@ int weft__recording_open(struct recording *log, const char *path)
 		return weft_set_error(WEFT_EBUSY, "%s is in use: give each recorder a directory of its own", path);
 	rc = rc ?: weft__directory_list(&log->dir, note_file, log) ?: load_identity(log);
 	log->id = weft_siphash((uint64_t[]){log->dir.salt, 0}, "id", 2) ?: 1;
-	return rc;
-}
-
-struct log_recovery {
-	struct recording *log;
-	recording_block_fn *each;
-	void *user;
-	uint64_t valid_end;
-};
-
-static void note_damage(struct recording *log, uint64_t start, uint64_t end)
-{
-	if (start >= end)
-		return;
-	log->loss_end = end;
-	log->loss_reason = recording_loss_reason(log, start, end);
-	if (log->loss_reason == WEFT_REPLAY_LOSS_LOG)
-		weft_log(WEFT_LOG_ERROR, "recorder",
-			 "%s is damaged from position %" PRIu64 " to %" PRIu64 "; replays report the loss%s",
-			 log->dir.path, start, end,
-			 log->version == RECORDING_VERSION ? " unless another recorder has that part" : "");
-}
-
-static int recover_block(const struct append_block *read, void *user)
-{
-	struct log_recovery *recovery = user;
-	const struct recording_block block = view_of(read);
-
-	note_damage(recovery->log, recovery->valid_end, block.position);
-	if (block.position != recovery->valid_end || block.position == recording_start(recovery->log))
-		recovery->log->content_end = weft__recording_content_before(&block);
-	note_block(recovery->log, &block);
-	recovery->valid_end = block.end;
-	return recovery->each(&block, recovery->user);
-}
-
-/* It syncs even without a torn write: a killed recorder may have left a block that can be read but is not durable. */
-static int cut_tail(struct recording *log, const struct append_scan *scan, uint64_t sealed_end)
-{
-	struct recording_segment *last = &log->segments[log->count - 1];
-	uint64_t committed = sealed_end == APPEND_UNSEALED ? last->end : MAX(sealed_end, scan->valid_end);
-
-	if (scan->is_torn)
-		weft_log(WEFT_LOG_WARN, "recorder", "%s/%s ends with an incomplete block, which is truncated",
-			 log->dir.path, log->reading.file.name);
-	log->end = committed;
-	if (committed > last->end) /* the seal must stay, since it alone tells of the missing part */
-		return weft__file_sync(&log->reading.file);
-	last->end = committed;
-	return weft__append_log_truncate(&log->reading, committed);
-}
-
-int weft__recording_recover(struct recording *log, recording_block_fn *each, void *user)
-{
-	struct log_recovery recovery = {log, each, user, 0};
-	struct append_log sealed = weft__append_log(weft__file(&log->dir, FILE_SEGMENT, 0), SEAL_NAME);
-	struct append_scan scan;
-	uint64_t sealed_end;
-	int rc = 0;
-
-	sealed.salt = log->dir.salt;
-	sealed_end = weft__append_log_sealed_end(&sealed);
-	if (!log->count) {
-		log->end = sealed_end == APPEND_UNSEALED ? 0 : sealed_end;
-		log->content_end.block = log->end;
-		return 0;
-	}
-	qsort(log->segments, log->count, sizeof *log->segments, compare_segments);
-	log->content_end.block = recovery.valid_end = recording_start(log);
-	for (size_t i = 0; rc == 0 && i < log->count; i++) {
-		struct recording_segment *segment = &log->segments[i];
-
-		if (i + 1 < log->count) /* a segment replaces a failed write at the end of the one before */
-			segment->end = MIN(segment->end, segment[1].start);
-		rc = open_segment(log, &log->reading, *segment, i + 1 < log->count ? O_RDONLY : O_RDWR);
-		rc = rc
-			     ?: weft__append_log_scan(&log->reading, segment->start, sealed_end, recover_block,
-						      &recovery, &scan);
-	}
-	rc = rc ?: cut_tail(log, &scan, sealed_end);
-	note_damage(log, recovery.valid_end, rc == 0 ? log->end : 0);
-	if (recovery.valid_end < log->end)
-		log->content_end = (struct replay_place){log->end, 0};
-	weft__append_log_close(&log->reading);
 	return rc;
 }
 

@@ -12,6 +12,7 @@
 
 #define RECORDING_VERSION_PRIVATE 2 /* of a log that is not replicated */
 #define RECORDING_VERSION 3
+#define RECORDING_SEAL_NAME "log"
 #define RECORDING_IDENTITY_MAGIC 0x52544657u /* "WFTR" */
 
 struct recording_identity {
@@ -44,6 +45,7 @@ struct recording {
 	uint64_t end;
 	struct replica_identity shared; /* of a replicated log; else zeros */
 	uint64_t uncommitted_bytes;     /* at its end; replays do not see them */
+	uint64_t unchecked_end;         /* not 0: recovery has skipped the segments before it, so their times are unknown */
 	uint64_t loss_end, loss_reason; /* of the last damage or NOTE_LOSS; 0: none */
 	uint64_t downtime_end;          /* of the last block with NOTE_DOWNTIME */
 	struct replay_completion completion;
@@ -64,6 +66,10 @@ int weft__recording_save_identity(struct recording *log, uint64_t recording);
 int weft__recording_save_version(struct recording *log, uint64_t recording, uint64_t version);
 /* Once, before the functions below. Calls each for every intact block, with its time uncorrected. */
 int weft__recording_recover(struct recording *log, recording_block_fn *each, void *user);
+/* The same, but it begins at the last full checkpoint before the offset `commit`, if there is one, and sets unchecked_end. */
+int weft__recording_recover_tail(struct recording *log, uint64_t commit, recording_block_fn *each, void *user);
+/* Takes the first intact block from that position on, of those that recovery has skipped. Its time is uncorrected. */
+void weft__recording_check_block(struct recording *log, uint64_t position, const struct recording_block *block);
 void weft__recording_close(struct recording *log);
 
 static inline uint64_t recording_start(const struct recording *log)
@@ -117,5 +123,17 @@ const struct recording_segment *weft__recording_segment(const struct recording *
 uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns);
 /* Deletes segments, but not the last, while the log exceeds max_bytes or they end at or before that position. */
 void weft__recording_trim(struct recording *log, uint64_t max_bytes, uint64_t before);
+
+/* Between log.c and log_recovery.c. */
+/* Applies what the block says of the log itself. */
+void weft__recording_note_block(struct recording *log, const struct recording_block *block);
+/* Makes `to` the segment's file. */
+int weft__recording_open_segment(struct recording *log, struct append_log *to, struct recording_segment segment,
+				 int flags);
+
+static inline struct recording_block recording_block_of(const struct append_block *block)
+{
+	return (struct recording_block){block->position, block->end, block->time_ns, {block->data, block->len_bytes}};
+}
 
 #endif

@@ -73,6 +73,7 @@ enum replay_note_kind {
 	NOTE_MARK,
 	NOTE_RECORDING,   /* begins a reply */
 	NOTE_CONTENT_END, /* in a segment's first block: the log's content_end before that block */
+	NOTE_FULL_CHECKPOINT, /* the block lists all publishers since log_start, and no gap or downtime is open */
 };
 
 struct replay_note {
@@ -87,6 +88,7 @@ struct replay_note {
 				uint64_t age_ns;    /* in a reply to a recorder: by the sender's uptime. 0: unknown */
 			};
 		} time;
+		uint64_t log_start;
 		uint64_t reason; /* an enum weft_replay_loss */
 		struct {
 			uint64_t recording;                 /* the hash of its name, or 0 */

@@ -59,6 +59,7 @@ static int add_checkpoint(struct weft_recorder *recorder)
 {
 	const struct recording *log = &recorder->source.log;
 	struct recorder_batch *batch = &recorder->batch;
+	uint64_t publishers_max = recorder->segment_bytes / 128;
 	int rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_CLOCK, .epoch = recorder->source.clock.epoch});
 
 	if (rc == 0)
@@ -66,7 +67,11 @@ static int add_checkpoint(struct weft_recorder *recorder)
 					  &(struct replay_note){NOTE_CONTENT_END, .content_end = log->content_end});
 	if (rc == 0 && log->completion.before)
 		rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_COMPLETE, .completion = log->completion});
-	return rc ?: weft__batch_add_checkpoint(batch, recorder->segment_bytes / 128);
+	if (rc == 0 && recorder->state.form == LOG_REPLICATED && batch->publishers.by_id.count <= publishers_max &&
+	    !recorder->source.gaps.by_publisher.count && !recording_is_incomplete(log))
+		rc = weft__batch_add_note(batch,
+					  &(struct replay_note){NOTE_FULL_CHECKPOINT, .log_start = recording_start(log)});
+	return rc ?: weft__batch_add_checkpoint(batch, publishers_max);
 }
 
 bool weft__recorder_is_segment_full(const struct weft_recorder *recorder, uint64_t len_bytes, uint64_t time_ns)

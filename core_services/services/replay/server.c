@@ -252,13 +252,20 @@ static void serve(struct replay_server *server, struct replay_client *client, ui
 	weft__replay_clear(out);
 }
 
+/* Whether the answer depends on the latest messages, or on the times of old segments. */
+static bool needs_indexes(const struct replay_query *query)
+{
+	return query->last || query->since_ns || query->position.since_ns ||
+	       query->position.place.block < query->position.last_before;
+}
+
 static bool may_serve(const struct replay_server *server, const struct replay_client *client)
 {
 	const struct replay_source *source = client->source;
 
 	if (server->is_repairing && client->request.query.last && !client->request.query.position.recorder)
 		return false;
-	if (!may_take(server, &client->request))
+	if (!may_take(server, &client->request) || (source->log.unchecked_end && needs_indexes(&client->request.query)))
 		return false;
 	if (source->is_behind && source->log.shared.id)
 		return client->began_ns <= server->complete_ns || client->request.recorder == source->log.id ||

@@ -82,13 +82,27 @@ static int index_block(const struct recording_block *block, void *user)
 	struct weft_recorder *recorder = user;
 	struct replica_driver *driver = &recorder->driver;
 	bool is_level = driver->publishers_end == driver->indexed_end;
-	int rc = scan_block(recorder, block, &driver->indexed_end);
+	int rc;
 
+	weft__recording_check_block(&recorder->source.log, driver->indexed_end, block);
+	rc = scan_block(recorder, block, &driver->indexed_end);
 	if (is_level)
 		driver->publishers_end = driver->indexed_end;
 	if (rc < 0 || block->position >= driver->replica.log.commit)
 		return rc;
 	return weft__latest_add(&recorder->source.latest, &recorder->source.log, block);
+}
+
+/* The index of latest messages needs the blocks in order, so it waits for the part that recovery has skipped. */
+static int recover_block(const struct recording_block *block, void *user)
+{
+	struct weft_recorder *recorder = user;
+	struct replica_driver *driver = &recorder->driver;
+
+	if (!recorder->source.log.unchecked_end)
+		return index_block(block, user);
+	driver->publishers_end = MAX(driver->publishers_end, recorder->source.log.unchecked_end);
+	return scan_block(recorder, block, &driver->publishers_end);
 }
 
 static void note_bounds(struct weft_recorder *recorder)
@@ -105,7 +119,7 @@ int weft__replication_disk_recover(struct weft_recorder *recorder)
 	int rc;
 
 	recorder->source.on_damage = on_damage;
-	rc = weft__recording_recover(log, index_block, recorder);
+	rc = weft__recording_recover_tail(log, saved->commit, recover_block, recorder);
 	if (rc == 0 && (log->end < saved->commit || !log->count))
 		rc = weft__recording_set_end(log, MAX(log->end, saved->commit));
 	if (rc == 0 && saved->start < MIN(recording_start(log), saved->commit)) {
@@ -219,6 +233,10 @@ int weft__replication_disk_apply(struct weft_recorder *recorder)
 			     ?: scan_block(recorder, &block, &driver->publishers_end);
 	while (rc == 0 && driver->indexed_end < replica->commit && replay_now() < deadline_ns)
 		rc = read_block(log, driver->indexed_end, &block) ?: index_block(&block, recorder);
+	if (log->unchecked_end && driver->indexed_end >= replica->commit) {
+		log->unchecked_end = 0;
+		weft__recorder_clock_correct(&recorder->source.clock, log);
+	}
 	/* It needs no sync: a commit offset that is too low only makes replays wait for the next primary. */
 	if (replica->commit != saved->commit || replica->start != saved->start)
 		(void)weft__state_file_save(&recorder->state, log, LOG_REPLICATED, replica, false);

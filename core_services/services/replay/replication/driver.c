@@ -291,6 +291,15 @@ static void confirm_reads(struct weft_recorder *recorder)
 	server->is_backup = !replica_leads(&driver->replica) && weft__replication_has_primary(&driver->replica);
 }
 
+/* While the older segments are checked, the server itself holds back the replays that need them indexed. */
+static bool serves_replays(const struct weft_recorder *recorder)
+{
+	const struct replica_driver *driver = &recorder->driver;
+
+	return recorder->source.log.unchecked_end ? driver->publishers_end == driver->replica.log.commit
+						  : is_indexed(driver);
+}
+
 static void spread_reads(struct weft_recorder *recorder)
 {
 	const struct log_replica *replica = &recorder->driver.replica;
@@ -403,7 +412,7 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 	confirm_reads(recorder);
 	recorder->server.is_repairing = weft__replication_is_repairing(&driver->replica);
 	spread_reads(recorder);
-	recorder->has_more = weft__replay_server_poll(&recorder->server, is_indexed(driver)) || !is_indexed(driver);
+	recorder->has_more = weft__replay_server_poll(&recorder->server, serves_replays(recorder)) || !is_indexed(driver);
 	weft__changeover_trim(recorder);
 	report(recorder);
 	return rc;

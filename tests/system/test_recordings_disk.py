@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: Apache-2.0
+"""When a recorder reads and syncs its files (docs/internals/replay.md)."""
+import os
+import sys
+
+import pytest
+
+from harness import BUILD, eventually
+from replay_helpers import drain, join, record, store
+from topic_helpers import numbers
+
+pytestmark = pytest.mark.full
+
+
+def preloading(program, name):
+    return {"LD_PRELOAD": str(program(name, "-shared", "-fPIC", "-U_FORTIFY_SOURCE")),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+
+
+def produce(host, first, last, topic="t.a"):
+    host.run("weft", "pub", "--producer", "p", "--first-sequence", first, topic, input=numbers(last, first))
+
+
+def test_a_recorder_serves_before_it_has_checked_its_older_segments(cluster, scratch, program):
+    host, = cluster.up(1)
+    options = "--max-age", "1d"
+    recorder = join(host, *options, directory="log")
+    produce(host, 1, 1, "t.old")
+    host.run(sys.executable, "-c", """if True:
+        import weft
+        with weft.Node() as node, node.publisher("t.blocks") as publisher:
+            for _ in range(3000):  # which take two minutes to check
+                publisher.publish(b"block")
+                publisher.flush()
+        """, env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    assert recorder.stop() == 0
+    recorder = join(host, *options, directory="log")  # which begins a segment
+    produce(host, 1, 2)
+    before = drain(host, "--cursor", "cursor")
+    recorder.kill()
+    first = scratch / "log/000000000000.wal"
+    stored = first.read_bytes()
+    first.write_bytes(stored[:-8] + b"damaged!")
+    (scratch / "hold").touch()
+    recorder = host.start("weft", "topics", "record", "t.>", "--dir", "log", "--name", "orders", *options,
+                          env=preloading(program, "held_segment"))
+    produce(host, 1, 1, "t.old")
+    produce(host, 1, 3)
+    assert drain(host, "--cursor", "cursor") == "3\n"
+    latest = host.start("weft", "sub", "--from", "last", "--count", 1, "t.old")
+    assert "damaged" not in recorder.stderr and not recorder.stdout
+    (scratch / "hold").unlink()
+    recorder.expect("is damaged")
+    recorder.expect(" as recorder ")
+    assert latest.wait() == 0 and latest.stdout == "1\n"
+    first.write_bytes(stored)
+    assert bool(drain(host) == before + "3\n")
+
+
+def test_a_gap_in_an_older_segment_can_be_filled_right_after_a_start(cluster):
+    host, = cluster.up(1)
+    for number in 3, 4:
+        recorder = join(host, directory="log")
+        produce(host, number, number)
+        assert recorder.stop() == 0
+    join(host, directory="log")
+    produce(host, 1, 4)
+    assert drain(host) == numbers(4)
+
+
+def test_the_seals_of_a_recorder_and_of_replicated_data_are_synced(host, scratch, program):
+    def is_synced(path):
+        return (path.parent.with_suffix(".synced") / str(path.stat().st_ino)).exists()
+    for name in "log", "data":
+        (scratch / f"{name}.synced").mkdir()
+    env = preloading(program, "record_syncs")
+    host.weftd("--founders", 1, "--data-dir", "data", env={**env, "SYNCED_DIR": str(scratch / "data")}).expect("ready")
+    host.run("weft", "state", "set", "zone", "east")
+    record(host, env={**env, "SYNCED_DIR": str(scratch / "log")})
+    store(host, "t.a", "1\n")
+    for path in scratch / "log/log.seal", scratch / "data/replicated-data.seal":
+        eventually(lambda: path.exists() and is_synced(path))
