@@ -320,7 +320,9 @@ static void replay_jetstream(void)
 /* A shared consumer would keep no order. So each has its own, and acknowledges a whole batch at once. */
 static void *consume_jetstream(void *index)
 {
-	jsSubOptions opts = {.Config = {.DeliverPolicy = -1, .AckPolicy = js_AckAll, .ReplayPolicy = -1,
+	jsSubOptions opts = {.Config = {.DeliverPolicy = -1,
+					.AckPolicy = js_AckAll,
+					.ReplayPolicy = -1,
 					.MaxAckPending = (int64_t)count}};
 	natsSubscription *subscription;
 	char name[16], filter[64];
@@ -337,7 +339,8 @@ static void *consume_jetstream(void *index)
 		natsMsgList list;
 
 		check_nats(natsSubscription_Fetch(&list, subscription,
-						  left < FETCH_MESSAGES ? (int)left : FETCH_MESSAGES, TIMEOUT_MS, NULL));
+						  left < FETCH_MESSAGES ? (int)left : FETCH_MESSAGES, TIMEOUT_MS,
+						  NULL));
 		for (int i = 0; i < list.Count; i++)
 			handle(natsMsg_GetData(list.Msgs[i]), (size_t)natsMsg_GetDataLength(list.Msgs[i]));
 		left -= (uint64_t)list.Count;
@@ -359,9 +362,12 @@ static void run_step(const char *name, bool is_weft)
 	static const struct {
 		const char *name;
 		void (*run[2])(void);
-	} steps[] = {{"recorded", {record_jetstream, record_weft}}, {"replayed", {replay_jetstream, replay_weft}},
-		     {"spread", {spread_jetstream, spread_weft}},   {"shared", {share_jetstream, share_weft}},
-		     {"caught-up", {NULL, catch_up}},               {"flushed", {NULL, flush}}};
+	} steps[] = {{"recorded", {record_jetstream, record_weft}},
+		     {"replayed", {replay_jetstream, replay_weft}},
+		     {"spread", {spread_jetstream, spread_weft}},
+		     {"shared", {share_jetstream, share_weft}},
+		     {"caught-up", {NULL, catch_up}},
+		     {"flushed", {NULL, flush}}};
 
 	for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
 		if (strcmp(name, steps[i].name) == 0 && steps[i].run[is_weft]) {

@@ -6,6 +6,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from datetime import datetime, timezone
 
 import pytest
 
@@ -97,12 +98,55 @@ def test_a_failing_message_is_named_holds_up_only_its_partition_and_can_be_skipp
     assert host.run(*GROUPS, "ls").stdout.splitlines()[1].split()[:6] == ["g", "t.>", "orders", "1", "16", "1"]
     eventually(lambda: [each["value"] for each in ask(host, "stats", "weft_consumer_lag_bytes").get("series", [])]
                == [stuck["lag_bytes"]])
+    eventually(lambda: ask(host, "stats", "weft_consumer_lag_updates_total").get("series"))
     host.run(*GROUPS, "skip", "g", stuck["partition"])
     eventually(lambda: show(host)["lag_bytes"] == 0)
     assert host.run(*GROUPS, "delete", "g", check=False).returncode == 4
     assert member.stdout == "t.a 1\nt.b 1\nt.a 3\n"
     host.run(*GROUPS, "reset", "g", "start")
     eventually(lambda: member.stdout.count("t.b 1") == 2)
+
+
+@pytest.mark.full
+def test_failing_messages_in_a_row_can_be_skipped(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", "1\nbad\nbad\n4\n")
+    member = host.start(*MEMBER, "--count", 2, "--", "grep", "-v", "bad")
+    for sequence in 2, 3:
+        stuck, = eventually(lambda: [each for each in show(host)["partitions"]
+                                     if each["failure"] and each["failure"]["sequence"] == sequence])
+        host.run(*GROUPS, "skip", "g", stuck["partition"])
+    assert member.wait() == 0 and member.stdout == "1\n4\n"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("signal_number", [signal.SIGTERM, signal.SIGKILL])
+def test_a_member_takes_its_handlers_processes_along_and_leaves_the_message(cluster, scratch, signal_number):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", "1\n")
+    member = host.start(*MEMBER, "--", "sh", "-c", "trap 'exit 0' TERM; flock lock sh -c 'echo held; sleep 600' & wait")
+    member.expect("held")
+    os.kill(member.pid, signal_number)
+    member.wait()
+    eventually(lambda: host.run("flock", "-n", "lock", "true", check=False).returncode == 0)
+    assert host.run(*MEMBER, "--count", 1).stdout == "1\n"
+
+
+@pytest.mark.full
+def test_a_python_member_that_outlasts_its_session_is_warned(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", numbers(2))
+    done = host.run(sys.executable, "-c", """if True:
+        import time, weft
+        with weft.Consumer("g", "t.>", session_timeout=3) as consumer:
+            consumer.receive()
+            time.sleep(3.1)
+            consumer.receive()
+        """, env={"PYTHONPATH": str(BUILD / "apps/bindings/python")}, check=False)
+    assert "longer than its session_timeout" in done.stderr
 
 
 def test_a_group_gets_the_messages_that_fill_a_gap_behind_its_position(cluster):
@@ -117,12 +161,15 @@ def test_a_group_gets_the_messages_that_fill_a_gap_behind_its_position(cluster):
     follower.expect("t.a 5")
     before = host.run(*MEMBER, "--count", 3)
     assert before.stdout == "1\n4\n5\n" and "missed messages 2 to 3" in before.stderr
+    between = datetime.now(timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     produce(1, 6)
     after = host.run(*MEMBER, "--count", 3)
     assert after.stdout == "2\n3\n6\n" and "missed" not in after.stderr
     assert follower.wait() == 0 and follower.stdout.replace("t.a ", "") == before.stdout + after.stdout
     assert host.run("weft", "sub", "t.>", "--group", "new", "--count", 6).stdout == before.stdout + after.stdout
     assert drain(host) == numbers(6)
+    host.run(*GROUPS, "reset", "g", between)
+    assert host.run(*MEMBER, "--count", 1).stdout == "2\n"
 
 
 def test_a_handler_is_stopped_when_its_partition_is_taken_away(cluster):
@@ -169,6 +216,10 @@ def test_a_group_reports_what_has_expired_and_follows_a_new_log(cluster):
     store(host, "t.a", numbers(20000))
     late = host.run(*MEMBER, "--count", 1)
     assert "deleted" in late.stderr and int(late.stdout) > 18000
+    for when in "start", "1h":
+        host.run(*GROUPS, "reset", "g", when)
+        assert 0 < show(host)["lag_bytes"] <= 64 << 10
+        assert "deleted" in host.run(*MEMBER, "--count", 1).stderr
     assert recorder.stop() == 0
     host.run("weft", "topics", "recordings", "end", "orders")
     join(host, directory="new")

@@ -42,6 +42,10 @@ def test_a_replay_reads_the_oldest_recording_or_says_what_it_may_lack(cluster, i
         warning, = both.stderr.splitlines()
         assert both.stdout == numbers(2) and "from the recording orders, but audit also covers it" in warning
     assert drain(near, "--recording", "audit") == "2\n"
+    drain(near, "--recording", "audit", "--cursor", "cursor")
+    assert drain(near, "--recording", "audit", "--cursor", "cursor") == ""
+    assert "another log" in near.run("weft", "sub", "--until-caught-up", "--recording", "orders", "--cursor", "cursor",
+                                     "t.>").stderr
     wide = near.run("weft", "sub", "--until-caught-up", "*.a")
     assert wide.stdout == "2\n" and "orders may have earlier messages" in wide.stderr
     assert near.run("weft", "sub", "--until-caught-up", "u.*").stderr == ""

@@ -57,8 +57,18 @@ static char **make_environment(const struct weft_topic_message *message, char va
 	return all;
 }
 
-/* Returns the process id, or -1 with errno. The handler dies with this process, or it would run beside the next owner's. */
-static pid_t spawn(char **command, char **environment, int input_fd)
+/* When the last copy of one end closes, the kernel signals the owner of the other. */
+static bool arm_lifeline(const int lifeline[2])
+{
+	for (int i = 0; i < 2; i++)
+		if (fcntl(lifeline[i], F_SETOWN, -getpgrp()) < 0 || fcntl(lifeline[i], F_SETSIG, SIGKILL) < 0 ||
+		    fcntl(lifeline[i], F_SETFL, O_ASYNC) < 0)
+			return false;
+	return true;
+}
+
+/* Returns the process id, or -1 with errno. Its process group dies with this process, or it would run beside the next owner's. */
+static pid_t spawn(char **command, char **environment, const int lifeline[2], int input_fd)
 {
 	pid_t parent = getpid(), pid;
 	int report[2], error;
@@ -67,7 +77,8 @@ static pid_t spawn(char **command, char **environment, int input_fd)
 		return -1;
 	pid = fork();
 	if (pid == 0) {
-		if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent && dup2(input_fd, STDIN_FILENO) >= 0)
+		if (setpgid(0, 0) == 0 && arm_lifeline(lifeline) && prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 &&
+		    getppid() == parent && dup2(input_fd, STDIN_FILENO) >= 0)
 			execvpe(command[0], command, environment);
 		error = errno;
 		(void)!write(report[1], &error, sizeof error);
@@ -93,7 +104,7 @@ static int await_handler(const struct sub_group *group, pid_t pid)
 
 	while (waitpid(pid, &status, WNOHANG) == 0) {
 		if ((stream_interrupted || !weft__consumer_has_unacked(group->consumer)) && !is_signalled)
-			is_signalled = kill(pid, SIGTERM) == 0;
+			is_signalled = kill(-pid, SIGTERM) == 0;
 		if (poll(&exited, 1, exited.fd < 0 ? 1 : HANDLER_POLL_MS) == 0)
 			stay_in_group(group);
 	}
@@ -105,26 +116,29 @@ static int await_handler(const struct sub_group *group, pid_t pid)
 static int handle(struct sub_group *group, const struct weft_topic_message *message)
 {
 	char variables[VARIABLES][VARIABLE_BYTES], **environment = make_environment(message, variables);
-	int fd = memfd_create("message", MFD_CLOEXEC), status;
-	bool is_ready = environment && fd >= 0 &&
+	int fd = memfd_create("message", MFD_CLOEXEC), lifeline[2] = {-1, -1}, status;
+	bool is_ready = environment && fd >= 0 && pipe2(lifeline, O_CLOEXEC) == 0 &&
 			pwrite(fd, message->data, message->len_bytes, 0) == (ssize_t)message->len_bytes;
-	pid_t pid = is_ready ? spawn(group->command, environment, fd) : -1;
+	pid_t pid = is_ready ? spawn(group->command, environment, lifeline, fd) : -1;
 	int rc = pid < 0 ? weft_set_error(WEFT_EIO, "cannot run %s: %s", group->command[0], strerror(errno)) : 0;
 
 	free(environment);
 	if (fd >= 0)
 		close(fd);
-	if (pid < 0)
+	status = pid < 0 ? -1 : await_handler(group, pid);
+	if (lifeline[0] >= 0) {
+		fcntl(lifeline[0], F_SETFL, 0); /* what the handler has left in the background may go on */
+		close(lifeline[1]);
+		close(lifeline[0]);
+	}
+	/* The next owner repeats the message. A handler that was signalled may exit with 0 without having finished. */
+	if (pid < 0 || stream_interrupted || !weft__consumer_has_unacked(group->consumer))
 		return rc;
-	status = await_handler(group, pid);
-	if (!weft__consumer_has_unacked(group->consumer)) /* the next owner repeats the message */
-		return 0;
 	if (status == 0) {
 		weft_consumer_ack(group->consumer);
 		group->count--;
-	}
-	if (status == 0 || stream_interrupted)
 		return 0;
+	}
 	fprintf(stderr,
 		"weft sub: %s: message %" PRIu64 " of publisher %016" PRIx64
 		" failed with %s %d, and will be retried: see `weft topics groups show %s`\n",

@@ -18,6 +18,7 @@ struct groups_command {
 	const char *arguments[2];
 	struct weft_topics *topics;
 	struct consumer_group group;
+	uint64_t log_start; /* as of the last position that was located */
 };
 
 static error_t parse(int key, char *arg, struct argp_state *state)
@@ -50,7 +51,7 @@ static int locate(struct groups_command *command, uint64_t since_ns, struct cons
 	rc = command->topics ? 0 : weft_topics_open(NULL, NULL, &opts, &command->topics);
 	return rc
 		       ?: weft__consumer_group_locate(command->topics, &command->group, since_ns,
-						      cluster_deadline(&command->cluster), out);
+						      cluster_deadline(&command->cluster), out, &command->log_start);
 }
 
 static json_t *describe_failure(const struct consumer_partition *partition)
@@ -89,7 +90,7 @@ static json_t *describe(struct groups_command *command, const char *name)
 								 instance.member, "pid", (json_int_t)instance.pid));
 	for (unsigned int i = 0; i < group->partition_count; i++) {
 		const struct consumer_partition *partition = &group->partitions[i];
-		uint64_t lag_bytes = consumer_lag_bytes(partition->position, end);
+		uint64_t lag_bytes = consumer_lag_bytes(partition->position, command->log_start, end);
 		json_t *failure = describe_failure(partition);
 
 		max_bytes = MAX(max_bytes, lag_bytes);

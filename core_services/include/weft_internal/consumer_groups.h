@@ -45,9 +45,11 @@ struct consumer_group {
 /* Reads the group linearizably. -WEFT_EINVAL, -WEFT_ENOENT, -WEFT_EVERSION, and the errors of weft_control_sync. */
 WEFT_API int weft__consumer_group_load(struct weft_control *control, const char *name, uint64_t deadline_ns,
 				       struct consumer_group *out);
-/* Asks the recorders for the position of a time, or with UINT64_MAX of the log's end. Errors as weft_consumer_open. */
+/* Asks the recorders for the position of a time, or with UINT64_MAX of the log's end and, unless log_start is NULL, of its
+ * start. Errors as weft_consumer_open. */
 WEFT_API int weft__consumer_group_locate(struct weft_topics *topics, const struct consumer_group *group,
-					 uint64_t since_ns, uint64_t deadline_ns, struct consumer_position *out);
+					 uint64_t since_ns, uint64_t deadline_ns, struct consumer_position *out,
+					 uint64_t *log_start);
 /* Moves all partitions and fences their owners. It creates a group whose revision is 0. Errors of weft_config_commit. */
 WEFT_API int weft__consumer_group_reset(struct weft_control *control, struct consumer_group *group,
 					struct consumer_position position, uint64_t deadline_ns);
@@ -68,10 +70,12 @@ static inline bool consumer_is_member(const struct consumer_group *group, uint64
 	return false;
 }
 
-static inline uint64_t consumer_lag_bytes(struct consumer_position position, struct consumer_position end)
+static inline uint64_t consumer_lag_bytes(struct consumer_position position, uint64_t log_start,
+					  struct consumer_position end)
 {
 	uint64_t passed = position.log == end.log ? position.block + (uint32_t)position.offset : 0;
 
+	passed = passed > log_start ? passed : log_start;
 	return end.block > passed ? end.block - passed : 0;
 }
 

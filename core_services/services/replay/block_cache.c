@@ -47,7 +47,7 @@ int weft__block_cache_read(struct replay_block_cache *cache, struct recording *l
 		}
 	}
 	rc = weft__recording_read(log, position, out);
-	if (rc == 0 && out->position == position && out->end <= recording_commit(log) && 
+	if (rc == 0 && out->position == position && out->end <= recording_commit(log) &&
 	    out->records.left_bytes > cache->min_bytes && log->reading.buffer_bytes <= CACHE_BYTES)
 		insert(cache, &log->reading,
 		       (struct recording_block){position, out->end, out->time_ns - correction_ns, out->records});

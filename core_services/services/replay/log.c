@@ -81,7 +81,8 @@ void weft__recording_note_block(struct recording *log, const struct recording_bl
 	}
 }
 
-int weft__recording_open_segment(struct recording *log, struct append_log *to, struct recording_segment segment, int flags)
+int weft__recording_open_segment(struct recording *log, struct append_log *to, struct recording_segment segment,
+				 int flags)
 {
 	weft__append_log_close(to);
 	*to = weft__append_log(weft__file(&log->dir, FILE_SEGMENT, segment.start), RECORDING_SEAL_NAME);
@@ -138,8 +139,9 @@ uint64_t weft__recording_seek(const struct recording *log, uint64_t time_ns)
 
 static int start_segment(struct recording *log)
 {
-	int rc = weft__recording_open_segment(log, &log->writing, (struct recording_segment){.start = log->end, .end = log->end},
-			      O_WRONLY | O_CREAT | O_TRUNC);
+	int rc = weft__recording_open_segment(log, &log->writing,
+					      (struct recording_segment){.start = log->end, .end = log->end},
+					      O_WRONLY | O_CREAT | O_TRUNC);
 
 	if (rc == 0 && (!log->count || log->segments[log->count - 1].start != log->end))
 		rc = add_segment(log, log->end, log->end);

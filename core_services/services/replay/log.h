@@ -45,7 +45,7 @@ struct recording {
 	uint64_t end;
 	struct replica_identity shared; /* of a replicated log; else zeros */
 	uint64_t uncommitted_bytes;     /* at its end; replays do not see them */
-	uint64_t unchecked_end;         /* not 0: recovery has skipped the segments before it, so their times are unknown */
+	uint64_t unchecked_end; /* not 0: recovery has skipped the segments before it, so their times are unknown */
 	uint64_t loss_end, loss_reason; /* of the last damage or NOTE_LOSS; 0: none */
 	uint64_t downtime_end;          /* of the last block with NOTE_DOWNTIME */
 	struct replay_completion completion;

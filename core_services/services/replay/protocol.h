@@ -71,9 +71,10 @@ enum replay_note_kind {
 	NOTE_DOWNTIME, /* the same, until the other recorders have filled the gap */
 	NOTE_COMPLETE, /* they have filled the downtimes before a position */
 	NOTE_MARK,
-	NOTE_RECORDING,   /* begins a reply */
-	NOTE_CONTENT_END, /* in a segment's first block: the log's content_end before that block */
+	NOTE_RECORDING,       /* begins a reply */
+	NOTE_CONTENT_END,     /* in a segment's first block: the log's content_end before that block */
 	NOTE_FULL_CHECKPOINT, /* the block lists all publishers since log_start, and no gap or downtime is open */
+	NOTE_LOG_START,       /* in a reply to a replay that starts at the end */
 };
 
 struct replay_note {

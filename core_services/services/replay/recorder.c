@@ -69,8 +69,8 @@ static int add_checkpoint(struct weft_recorder *recorder)
 		rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_COMPLETE, .completion = log->completion});
 	if (rc == 0 && recorder->state.form == LOG_REPLICATED && batch->publishers.by_id.count <= publishers_max &&
 	    !recorder->source.gaps.by_publisher.count && !recording_is_incomplete(log))
-		rc = weft__batch_add_note(batch,
-					  &(struct replay_note){NOTE_FULL_CHECKPOINT, .log_start = recording_start(log)});
+		rc = weft__batch_add_note(batch, &(struct replay_note){NOTE_FULL_CHECKPOINT,
+								       .log_start = recording_start(log)});
 	return rc ?: weft__batch_add_checkpoint(batch, publishers_max);
 }
 

@@ -42,7 +42,8 @@ struct weft_replay {
 	bool is_joined, has_hold_expired;
 
 	struct weft_topic_message message;
-	struct replay_place message_end;
+	struct replay_place message_start, message_end;
+	uint64_t log_start;
 	bool needs_replicated;
 	uint64_t time_ns;
 };
@@ -169,6 +170,7 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 			"a consumer group needs a replicated log: run `weft upgrade finish`, and start all recorders");
 	if (answer.next.recorder != cursor->position.recorder && weft__cursor_switch(cursor, &answer) < 0)
 		return -WEFT_ENOMEM;
+	weft__selection_check_name(&replay->selection, answer.recording);
 	cursor->recording = cursor->recording ?: answer.recording;
 	cursor->is_replicated = answer.is_replicated;
 	cursor->changeover = answer.changeover;
@@ -242,6 +244,8 @@ static int pass_recorded(struct weft_replay *replay)
 
 	if (record->note.kind == NOTE_TIME)
 		replay->recorded_ns = record->note.time.wall_ns;
+	else if (record->note.kind == NOTE_LOG_START)
+		replay->log_start = record->note.log_start;
 	else if (record->note.kind == NOTE_MARK)
 		weft__cursor_add_mark(cursor, &record->note.mark);
 	else if (record->type != REPLAY_NOTE && record->type != REPLAY_LATE &&
@@ -315,6 +319,7 @@ static int take(struct weft_replay *replay, const struct weft_topic_message *fro
 	if (!progress && is_live && from->sequence > 1)
 		progress = PROGRESS_AT_START;
 	replay->message = weft__sequences_due(progress, from);
+	replay->message_start = cursor->position.place;
 	replay->time_ns = is_live ? weft__replay_wall_ns() : replay->recorded_ns;
 	progress = progress_after(&replay->message);
 	is_whole = progress == progress_after(from);
@@ -342,7 +347,7 @@ int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const str
 			return rc;
 		if (replay->is_report_due) {
 			replay->is_report_due = false;
-			replay->message_end = replay->cursor.position.place;
+			replay->message_start = replay->message_end = replay->cursor.position.place;
 			*out = &replay->message;
 			return 0;
 		}
@@ -391,6 +396,16 @@ struct consumer_position weft__replay_message_end(const struct weft_replay *repl
 					  replay->message_end.offset};
 }
 
+uint64_t weft__replay_block_before(const struct weft_replay *replay)
+{
+	return replay->message_start.block;
+}
+
+uint64_t weft__replay_log_start(const struct weft_replay *replay)
+{
+	return replay->log_start;
+}
+
 struct consumer_position weft__replay_position(const struct weft_replay *replay)
 {
 	const struct replay_position *position = &replay->cursor.position;
@@ -421,6 +436,7 @@ static int start(struct weft_replay *replay, const char *pattern, const struct r
 	request->flags = opts->until_caught_up ? 0 : REPLAY_FOLLOWS;
 	replay->reader.pinned = opts->cursor ? 0 : opts->recorder;
 	request->recording = opts->cursor ? 0 : weft__recording_hash(opts->recording);
+	replay->selection.overridden = opts->cursor ? weft__recording_hash(opts->recording) : 0;
 	if (scope) {
 		replay->needs_replicated = true;
 		request->recording = cursor->recording = scope->recording;

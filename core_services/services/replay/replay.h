@@ -23,5 +23,9 @@ int weft__replay_open(struct weft_topics *topics, const char *pattern, const str
 struct consumer_position weft__replay_message_end(const struct weft_replay *replay);
 /* Before the next message. Its log is 0 until a recorder has answered. */
 struct consumer_position weft__replay_position(const struct weft_replay *replay);
+/* Where the log was read up to before that message, so that a replay from there repeats a report of a missing part. */
+uint64_t weft__replay_block_before(const struct weft_replay *replay);
+/* Only a replay that starts at the time UINT64_MAX learns it; otherwise 0. */
+uint64_t weft__replay_log_start(const struct weft_replay *replay);
 
 #endif

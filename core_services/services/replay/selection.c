@@ -115,3 +115,12 @@ int weft__selection_find(struct weft_topics *topics, const char *pattern, const 
 	snprintf(name, WEFT_NAME_MAX + 1, "%s", wanted ?: search.name);
 	return 0;
 }
+
+void weft__selection_check_name(struct replay_selection *selection, uint64_t recording)
+{
+	if (selection->overridden && selection->overridden != recording)
+		weft_log(
+			WEFT_LOG_WARN, "fallback",
+			"the cursor is from another log, which is replayed instead of the given recording: delete the cursor to change over");
+	selection->overridden = 0;
+}

@@ -9,6 +9,7 @@
 #include "replay/reader.h"
 
 struct replay_selection {
+	uint64_t overridden;   /* the hash of the name that was given beside a cursor, or 0 */
 	unsigned int retries;  /* of the request, counted from 1 at the first rejected answer */
 	unsigned int unlisted; /* consecutive checks that have not found the recording */
 	bool has_warned;
@@ -29,5 +30,7 @@ int weft__selection_find(struct weft_topics *topics, const char *pattern, const 
 /* Call it about once a second. Returns true once each time that the recording ends. */
 bool weft__selection_has_ended(struct replay_selection *selection, struct weft_topics *topics, const char *pattern,
 			       uint64_t recording);
+/* Warns once if a cursor has led to another recording than the one that was named. */
+void weft__selection_check_name(struct replay_selection *selection, uint64_t recording);
 
 #endif

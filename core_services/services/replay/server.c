@@ -231,6 +231,9 @@ static void serve(struct replay_server *server, struct replay_client *client, ui
 
 	if (rc == 0 && client->request.flags & REPLAY_NOTES)
 		rc = weft__fetch_add_note(out, client->position.place, &first);
+	if (rc == 0 && client->request.flags & REPLAY_NOTES && reply.query.since_ns == UINT64_MAX)
+		rc = weft__fetch_add_note(out, client->position.place,
+					  &(struct replay_note){NOTE_LOG_START, .log_start = recording_start(log)});
 	empty_bytes = out->len_bytes;
 	if (rc == 0 && (client->source == server->source || !first.is_replicated))
 		rc = fetch(server, client, deadline_ns);

@@ -2,6 +2,7 @@
 weft_unit_test(recording_ut core_services LABELS sequential)
 target_compile_definitions(recording_ut PRIVATE GOLDEN="${CMAKE_CURRENT_SOURCE_DIR}/golden-1")
 weft_unit_test(consumer_sim core_services LABELS simulation sequential)
+weft_unit_test(assignment_ut core_services LABELS sequential)
 weft_unit_test(cursor_ut core_services LABELS sequential)
 weft_unit_test(window_ut core_services LABELS sequential)
 

@@ -188,7 +188,8 @@ static void handle(struct simulated_member *member, struct simulated_message *me
 		message->is_seen = true;
 	} else {
 		weft__assignment_reject(&member->state, message->partition,
-					&(struct consumer_failure){.end = member->replay}, sim.step * STEP_NS);
+					&(struct consumer_failure){.end = member->replay}, sim.step * STEP_NS,
+					sim.step * STEP_NS);
 		release_messages(member, message->partition, false);
 	}
 }

@@ -219,7 +219,7 @@ static void learn_commit(uint64_t at, uint16_t block)
 	world.committed[at] = block;
 	if (at < world.base)
 		return;
-	CHECK(!*offset || is_reported(MIN(*offset - 1u, at)));         /* once */
+	CHECK(!*offset || is_reported(MIN(*offset - 1u, at))); /* once */
 	if (*offset && *offset > world.base)
 		world.is_repeated[MIN(*offset - 1u, at)] = true;
 	CHECK(offset[-1] <= at || world.base || record->is_destroyed); /* in order */

@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import os
 import threading
+import time
+import warnings
 from collections.abc import AsyncIterator, Iterator
 from datetime import datetime
 from typing import Any, Literal
@@ -35,6 +37,7 @@ class Consumer(Resource):
         self._is_closing = self._is_busy = False
         self._pointer, self._out = ffi.new("struct weft_consumer **"), ffi.new("struct weft_topic_message **")
         check(lib.weft_consumer_open(encode(group), encode(pattern), opts, deadline(timeout), self._pointer))
+        self._session_timeout, self._polled = session_timeout or 30, time.monotonic()
         close_at_exit(self, self.close)
 
     @contextlib.contextmanager
@@ -54,6 +57,11 @@ class Consumer(Resource):
                 if self._is_closing:
                     self.close()
 
+    def _warn_of_pause(self) -> None:
+        if time.monotonic() - self._polled > self._session_timeout:
+            warnings.warn("weft: a consumer has made no call for longer than its session_timeout, so its messages "
+                          "may be repeated: raise that, or call commit() during long work", RuntimeWarning, 3)
+
     def close(self) -> None:
         """Stores the acknowledgements, and leaves the group. Calls that wait raise ClosedError."""
         if os.getpid() != self._pid:
@@ -67,9 +75,11 @@ class Consumer(Resource):
     def receive(self, *, timeout: float | None = None) -> TopicMessage:
         """Waits for the next message of this member's partitions."""
         end = deadline(timeout)
+        self._warn_of_pause()
         while True:
             with self._entered() as consumer:
                 status = lib.weft_consumer_next(consumer, min(end, deadline(_SLICE_S)), self._out)
+                self._polled = time.monotonic()
                 if status != -lib.WEFT_ETIMEDOUT or deadline(0) >= end:
                     check(status)
                     return _copy(self._out[0])
@@ -100,6 +110,7 @@ class Consumer(Resource):
         while True:
             with self._entered() as consumer:
                 status = lib.weft_consumer_commit(consumer, min(end, deadline(_SLICE_S)))
+                self._polled = time.monotonic()
                 if status != -lib.WEFT_ETIMEDOUT or deadline(0) >= end:
                     return check(status)
 

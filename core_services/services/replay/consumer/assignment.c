@@ -87,8 +87,8 @@ void weft__assignment_update(struct consumer_assignment *member, uint64_t now_ns
 		if (has_reached(stored->position, own->handled))
 			own->handled = (struct consumer_position){0};
 		if (own->state == ASSIGNED_NO ||
-		    (own->state == ASSIGNED_PAUSED &&
-		     (now_ns >= own->resume_ns || is_equal(stored->skipped, own->failure.end))))
+		    (own->state == ASSIGNED_PAUSED && !(member->unacked & bit(i)) &&
+		     (now_ns >= MAX(own->resume_ns, member->retry_ns) || is_equal(stored->skipped, own->failure.end))))
 			set_state(member, i, ASSIGNED_ACTIVE);
 		if (own->state != ASSIGNED_REVOKING && ++kept > share)
 			set_state(member, i, ASSIGNED_REVOKING);
@@ -213,15 +213,21 @@ void weft__assignment_advance(struct consumer_assignment *member, struct consume
 bool weft__assignment_take(struct consumer_assignment *member, unsigned int partition, struct consumer_position end)
 {
 	struct assigned_partition *own = &member->partitions[partition];
-	bool is_due = member->reading & bit(partition) && !has_reached(own->delivered, end) &&
-		      !is_equal(member->group.partitions[partition].skipped, end);
+	bool is_new = member->reading & bit(partition) && !has_reached(own->delivered, end);
+	bool is_skipped = is_equal(member->group.partitions[partition].skipped, end);
 
-	if (is_due) {
+	/* The store has one skipped message for a partition, so no later rejection may go back before it. */
+	if (is_new && is_skipped && member->unacked & bit(partition)) {
+		own->resume_ns = 0;
+		set_state(member, partition, ASSIGNED_PAUSED);
+	} else if (is_new && is_skipped) {
+		own->acked = own->delivered = end;
+	} else if (is_new) {
 		own->delivered = end;
 		member->unacked |= bit(partition);
 	}
 	weft__assignment_advance(member, end);
-	return is_due;
+	return is_new && !is_skipped;
 }
 
 void weft__assignment_take_report(struct consumer_assignment *member, struct consumer_position end)
@@ -241,7 +247,7 @@ void weft__assignment_ack(struct consumer_assignment *member)
 }
 
 void weft__assignment_reject(struct consumer_assignment *member, unsigned int partition,
-			     const struct consumer_failure *failure, uint64_t now_ns)
+			     const struct consumer_failure *failure, uint64_t taken_ns, uint64_t now_ns)
 {
 	struct assigned_partition *own = &member->partitions[partition];
 	uint64_t earlier = is_equal(own->failure.end, failure->end) ? own->failure.attempts : 0;
@@ -253,6 +259,9 @@ void weft__assignment_reject(struct consumer_assignment *member, unsigned int pa
 	own->failure = *failure;
 	own->failure.attempts = earlier + 1;
 	own->resume_ns = now_ns + (PAUSE_NS << MIN(earlier, PAUSE_DOUBLINGS));
+	/* The other partitions get as much time as the failures have taken, or slow ones would starve them. */
+	member->retry_ns = MIN(MAX(member->retry_ns, taken_ns) + 2 * (now_ns - taken_ns),
+			       now_ns + (PAUSE_NS << PAUSE_DOUBLINGS));
 	if (own->state == ASSIGNED_ACTIVE)
 		set_state(member, partition, ASSIGNED_PAUSED);
 }

@@ -16,7 +16,7 @@
 enum assigned_state {
 	ASSIGNED_NO,
 	ASSIGNED_ACTIVE,
-	ASSIGNED_PAUSED, /* after a rejection */
+	ASSIGNED_PAUSED, /* after a rejection, or before a skipped message until the earlier ones are acknowledged */
 	ASSIGNED_REVOKING, /* it is released once its messages are acknowledged. That is final, as the release may be in flight */
 };
 
@@ -37,6 +37,7 @@ struct consumer_assignment {
 	uint64_t reading, unacked;
 	struct consumer_position scanned; /* how far the log has been read for `reading` */
 	uint64_t commit_ns;               /* when positions are next stored */
+	uint64_t retry_ns;                /* until when retries leave the member to the other partitions */
 	bool needs_seek, was_fenced;
 };
 
@@ -57,8 +58,8 @@ bool weft__assignment_take(struct consumer_assignment *member, unsigned int part
 /* A report about all partitions is delivered. */
 void weft__assignment_take_report(struct consumer_assignment *member, struct consumer_position end);
 void weft__assignment_ack(struct consumer_assignment *member);
-/* failure describes the last message taken, apart from its attempts. */
+/* failure describes the last message taken, apart from its attempts. It was taken at taken_ns. */
 void weft__assignment_reject(struct consumer_assignment *member, unsigned int partition,
-			     const struct consumer_failure *failure, uint64_t now_ns);
+			     const struct consumer_failure *failure, uint64_t taken_ns, uint64_t now_ns);
 
 #endif

@@ -34,6 +34,7 @@ struct weft_consumer {
 	struct weft_replay *replay;            /* NULL without partitions to read */
 	const struct weft_topic_message *held; /* taken from the replay, and due after `report` */
 	const struct weft_topic_message *last; /* that can be rejected */
+	uint64_t last_ns;                      /* when it was taken, up to POLL_NS too early */
 	struct weft_topic_message report;
 	struct consumer_lag lag;
 	struct consumer_assignment member;
@@ -240,9 +241,11 @@ int weft_consumer_next(struct weft_consumer *consumer, uint64_t deadline_ns, con
 {
 	consumer->last = NULL;
 	for (;;) {
-		int rc = replay_now() >= consumer->poll_ns ? poll_store(consumer, 0) : 0;
+		uint64_t now_ns = replay_now();
+		int rc = now_ns >= consumer->poll_ns ? poll_store(consumer, 0) : 0;
 		uint64_t wake_ns = MIN(deadline_ns, consumer->poll_ns);
 
+		consumer->last_ns = now_ns;
 		if (rc < 0 || (consumer->member.needs_seek && (rc = seek(consumer)) < 0))
 			return rc;
 		/* A member that cannot read the store may have been replaced, so it delivers nothing. */
@@ -283,7 +286,8 @@ int weft_consumer_reject(struct weft_consumer *consumer)
 					    .publisher = message->publisher,
 					    .sequence = message->sequence};
 	snprintf(failure.topic, sizeof failure.topic, "%s", message->topic);
-	weft__assignment_reject(&consumer->member, partition_of(consumer, message), &failure, replay_now());
+	weft__assignment_reject(&consumer->member, partition_of(consumer, message), &failure, consumer->last_ns,
+				replay_now());
 	consumer->last = NULL;
 	return 0;
 }
@@ -329,7 +333,7 @@ static int create_group(struct weft_consumer *consumer, const char *pattern, con
 					      "weftd has not listed its recordings in time: see `weft status`");
 		weft_worker_turn(weft_control_worker(consumer->control), replay_now() + POLL_NS);
 	}
-	rc = rc ?: weft__consumer_group_locate(consumer->topics, group, opts->since_ns, deadline_ns, &start);
+	rc = rc ?: weft__consumer_group_locate(consumer->topics, group, opts->since_ns, deadline_ns, &start, NULL);
 	rc = rc ?: weft__consumer_group_reset(consumer->control, group, start, deadline_ns);
 	return rc == -WEFT_ECONFLICT ? 0 : rc; /* another member was first */
 }

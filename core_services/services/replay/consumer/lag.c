@@ -11,28 +11,37 @@ static int open_probe(struct weft_topics *topics, const struct consumer_group *g
 		      struct weft_replay **out)
 {
 	const struct weft_replay_opts opts = {.size = sizeof opts, .since_ns = since_ns, .until_caught_up = true};
+	/* With partitions it gets late messages in the order of the log, as members do. */
+	const struct replay_scope scope = {group->recording, .partitions = {group->partition_count, UINT64_MAX}};
 
-	return weft__replay_open(topics, group->pattern, &opts, &(struct replay_scope){.recording = group->recording},
-				 out);
+	return weft__replay_open(topics, group->pattern, &opts, &scope, out);
 }
 
-/* Gives the start of the first block with a message, or else the end of the log. */
+/* A report without a time is about the recorder, and has no position. */
+static bool is_in_log(const struct weft_replay *probe, const struct weft_topic_message *message)
+{
+	return message->publisher || (message->sequence <= WEFT_REPLAY_LOSS_DOWNTIME && weft_replay_time(probe));
+}
+
+/* Gives the position before the first block with a message or the first loss, or else the end of the log. */
 static int await_probe(struct weft_replay *probe, uint64_t deadline_ns, struct consumer_position *out)
 {
 	const struct weft_topic_message *message = NULL;
 	int rc;
 
-	while ((rc = weft_replay_next(probe, deadline_ns, &message)) == 0 && !message->publisher)
+	while ((rc = weft_replay_next(probe, deadline_ns, &message)) == 0 && !is_in_log(probe, message))
 		continue;
 	if (rc != 0 && rc != -WEFT_ECLOSED)
 		return rc;
 	*out = rc == 0 ? weft__replay_message_end(probe) : weft__replay_position(probe);
+	if (rc == 0 && !message->publisher && !out->offset)
+		out->block = weft__replay_block_before(probe);
 	out->offset = 0;
 	return 0;
 }
 
 int weft__consumer_group_locate(struct weft_topics *topics, const struct consumer_group *group, uint64_t since_ns,
-				uint64_t deadline_ns, struct consumer_position *out)
+				uint64_t deadline_ns, struct consumer_position *out, uint64_t *log_start)
 {
 	struct weft_replay *probe = NULL;
 	char why[512];
@@ -40,6 +49,8 @@ int weft__consumer_group_locate(struct weft_topics *topics, const struct consume
 
 	if (rc == 0 && !since_ns) /* only the log's id was needed */
 		out->block = 0;
+	if (rc == 0 && log_start)
+		*log_start = weft__replay_log_start(probe);
 	snprintf(why, sizeof why, "%s", weft_last_error());
 	weft_replay_close(&probe);
 	return rc < 0 ? weft_set_error(-rc, "%s", why) : 0;
@@ -50,12 +61,16 @@ static void set_metric(struct consumer_lag *lag, const struct consumer_group *gr
 	const struct weft_label label = {"group", group->ns + strlen(CONSUMER_NAMESPACES)};
 	const struct weft_metric_opts opts = {sizeof opts, "weft_consumer_lag_bytes", .label_count = 1,
 					      .labels = &label};
-	uint64_t lag_bytes = 0;
+	const struct weft_metric_opts counter = {sizeof counter, "weft_consumer_lag_updates_total",
+						 .type = WEFT_METRIC_COUNTER, .label_count = 1, .labels = &label};
+	uint64_t lag_bytes = 0, start = weft__replay_log_start(lag->probe);
 
 	for (unsigned int i = 0; i < group->partition_count; i++)
-		lag_bytes = MAX(lag_bytes, consumer_lag_bytes(group->partitions[i].position, end));
+		lag_bytes = MAX(lag_bytes, consumer_lag_bytes(group->partitions[i].position, start, end));
 	if (lag->metric || weft_metric_open(&opts, &lag->metric) == 0)
 		weft_metric_set(lag->metric, (int64_t)lag_bytes);
+	if (lag->updates || weft_metric_open(&counter, &lag->updates) == 0)
+		weft_metric_add(lag->updates, 1);
 }
 
 void weft__consumer_lag_poll(struct consumer_lag *lag, struct weft_topics *topics, const struct consumer_group *group)
@@ -78,4 +93,5 @@ void weft__consumer_lag_close(struct consumer_lag *lag)
 {
 	weft_replay_close(&lag->probe);
 	weft_metric_close(&lag->metric);
+	weft_metric_close(&lag->updates);
 }

@@ -11,6 +11,7 @@
 /* Begins as zeros. */
 struct consumer_lag {
 	struct weft_metric *metric;
+	struct weft_metric *updates; /* stands still while the member hangs, or no recorder answers */
 	struct weft_replay *probe;
 	uint64_t probe_ns;
 };

@@ -125,7 +125,8 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 
 	for (int i = 0; rc == 0 && i < RECORDER_TAKEN_PER_STEP && batch->len_bytes < block_bytes; i++) {
 		const struct weft_topic_message *message;
-		uint64_t linger_ns = weft__commit_window_linger_ns(window, batch->len_bytes, recorder->source.log.write_ns);
+		uint64_t linger_ns = weft__commit_window_linger_ns(window, batch->len_bytes,
+								   recorder->source.log.write_ns);
 		uint64_t wake_ns = i ? 0 : deadline_ns;
 		unsigned int index;
 
@@ -412,7 +413,8 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 	confirm_reads(recorder);
 	recorder->server.is_repairing = weft__replication_is_repairing(&driver->replica);
 	spread_reads(recorder);
-	recorder->has_more = weft__replay_server_poll(&recorder->server, serves_replays(recorder)) || !is_indexed(driver);
+	recorder->has_more = weft__replay_server_poll(&recorder->server, serves_replays(recorder)) ||
+			     !is_indexed(driver);
 	weft__changeover_trim(recorder);
 	report(recorder);
 	return rc;

@@ -3,8 +3,9 @@
 
 #include <sys/param.h>
 
-#define DELAY_MAX_NS (REPLICA_LAG_NS / 8) /* on a slow network, a larger batch would cost backups their place in the in-sync set */
-#define BULK_BYTES (UINT64_C(256) << 10)  /* a smaller batch does not show that publishers wait for their windows */
+#define DELAY_MAX_NS \
+	(REPLICA_LAG_NS / 8) /* on a slow network, a larger batch would cost backups their place in the in-sync set */
+#define BULK_BYTES (UINT64_C(256) << 10) /* a smaller batch does not show that publishers wait for their windows */
 
 /* Publishers refill their windows after a commit. Without a wait, every other sync would carry only their first messages. */
 uint64_t weft__commit_window_linger_ns(const struct commit_window *window, uint64_t len_bytes, uint64_t write_ns)
