@@ -29,7 +29,7 @@ def test_a_recorder_serves_before_it_has_checked_its_older_segments(cluster, scr
     host.run(sys.executable, "-c", """if True:
         import weft
         with weft.Node() as node, node.publisher("t.blocks") as publisher:
-            for _ in range(3000):  # which take two minutes to check
+            for _ in range(400):  # which take 80 s to check
                 publisher.publish(b"block")
                 publisher.flush()
         """, env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
@@ -74,9 +74,10 @@ def test_the_seals_of_a_recorder_and_of_replicated_data_are_synced(host, scratch
     for name in "log", "data":
         (scratch / f"{name}.synced").mkdir()
     env = preloading(program, "record_syncs")
-    host.weftd("--founders", 1, "--data-dir", "data", env={**env, "SYNCED_DIR": str(scratch / "data")}).expect("ready")
+    host.weftd("--founders", 1, "--data-dir", scratch / "data",
+               env={**env, "SYNCED_DIR": str(scratch / "data")}).expect("is ready")
     host.run("weft", "state", "set", "zone", "east")
-    record(host, env={**env, "SYNCED_DIR": str(scratch / "log")})
+    record(host, directory=scratch / "log", env={**env, "SYNCED_DIR": str(scratch / "log")})
     store(host, "t.a", "1\n")
     for path in scratch / "log/log.seal", scratch / "data/replicated-data.seal":
         eventually(lambda: path.exists() and is_synced(path))
