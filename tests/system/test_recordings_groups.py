@@ -98,7 +98,6 @@ def test_a_failing_message_is_named_holds_up_only_its_partition_and_can_be_skipp
     assert host.run(*GROUPS, "ls").stdout.splitlines()[1].split()[:6] == ["g", "t.>", "orders", "1", "16", "1"]
     eventually(lambda: [each["value"] for each in ask(host, "stats", "weft_consumer_lag_bytes").get("series", [])]
                == [stuck["lag_bytes"]])
-    eventually(lambda: ask(host, "stats", "weft_consumer_lag_updates_total").get("series"))
     host.run(*GROUPS, "skip", "g", stuck["partition"])
     eventually(lambda: show(host)["lag_bytes"] == 0)
     assert host.run(*GROUPS, "delete", "g", check=False).returncode == 4
@@ -113,6 +112,7 @@ def test_failing_messages_in_a_row_can_be_skipped(cluster):
     join(host)
     store(host, "t.a", "1\nbad\nbad\n4\n")
     member = host.start(*MEMBER, "--count", 2, "--", "grep", "-v", "bad")
+    eventually(lambda: ask(host, "stats", "weft_consumer_lag_updates_total").get("series"))
     for sequence in 2, 3:
         stuck, = eventually(lambda: [each for each in show(host)["partitions"]
                                      if each["failure"] and each["failure"]["sequence"] == sequence])
