@@ -300,9 +300,11 @@ static int open_replay(struct sub *sub, struct weft_topics *topics)
 	int rc = sub->output.path ? cursor_output_load(&sub->output, "without one", &cursor) : 0;
 
 	sub->replay_opts.cursor = cursor;
-	if (cursor) /* it overrides the name, so only the pattern and the cursor can be invalid */
-		sub->replay_opts.recording = NULL;
 	rc = rc ?: weft_replay_open(topics, sub->pattern, &sub->replay_opts, &sub->replay);
+	if (rc == -WEFT_EINVAL && cursor && sub->replay_opts.recording) { /* a cursor overrides even an invalid name */
+		sub->replay_opts.recording = NULL;
+		rc = weft_replay_open(topics, sub->pattern, &sub->replay_opts, &sub->replay);
+	}
 	if (rc == -WEFT_EINVAL && cursor && weft__is_replay_pattern(sub->pattern, WEFT_REPLAY_PATTERN_MAX))
 		rc = weft_set_error(WEFT_EIO, "%s holds no cursor: remove it to start without one", sub->output.path);
 	free(cursor);
