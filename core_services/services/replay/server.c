@@ -203,13 +203,13 @@ static int fetch(struct replay_server *server, struct replay_client *client, uin
 
 	if (source->log.shared.id && client->began_ns <= server->complete_ns)
 		request.flags |= REPLAY_FOLLOWS; /* the replica is behind only for replays that began later */
-	if (server->client_count >= MANY_CLIENTS) {
-		/* A changeover gives the positions of a legacy log another meaning. */
-		source->cache = source == server->source && (source->log.shared.id || !source->log.recording)
-					? &server->cache
-					: NULL;
+	/* A changeover gives the positions of a legacy log another meaning. */
+	if (source == server->source && (source->log.shared.id || !source->log.recording))
+		source->cache = &server->cache;
+	/* Even one replay needs a block again if that takes several replies. */
+	server->cache.min_bytes = server->client_count >= MANY_CLIENTS ? 0 : REPLAY_REPLY_BYTES;
+	if (server->client_count >= MANY_CLIENTS)
 		source->deadline_ns = deadline_ns;
-	}
 	rc = weft__fetch(source, &request, &client->position, &server->reply);
 	source->cache = NULL;
 	source->deadline_ns = 0;
@@ -231,6 +231,9 @@ static void serve(struct replay_server *server, struct replay_client *client, ui
 
 	if (rc == 0 && client->request.flags & REPLAY_NOTES)
 		rc = weft__fetch_add_note(out, client->position.place, &first);
+	if (rc == 0 && client->request.flags & REPLAY_NOTES && reply.query.since_ns == UINT64_MAX)
+		rc = weft__fetch_add_note(out, client->position.place,
+					  &(struct replay_note){NOTE_LOG_START, .log_start = recording_start(log)});
 	empty_bytes = out->len_bytes;
 	if (rc == 0 && (client->source == server->source || !first.is_replicated))
 		rc = fetch(server, client, deadline_ns);
@@ -252,13 +255,20 @@ static void serve(struct replay_server *server, struct replay_client *client, ui
 	weft__replay_clear(out);
 }
 
+/* Whether the answer depends on the latest messages, or on the times of old segments. */
+static bool needs_indexes(const struct replay_query *query)
+{
+	return query->last || query->since_ns || query->position.since_ns ||
+	       query->position.place.block < query->position.last_before;
+}
+
 static bool may_serve(const struct replay_server *server, const struct replay_client *client)
 {
 	const struct replay_source *source = client->source;
 
 	if (server->is_repairing && client->request.query.last && !client->request.query.position.recorder)
 		return false;
-	if (!may_take(server, &client->request))
+	if (!may_take(server, &client->request) || (source->log.unchecked_end && needs_indexes(&client->request.query)))
 		return false;
 	if (source->is_behind && source->log.shared.id)
 		return client->began_ns <= server->complete_ns || client->request.recorder == source->log.id ||
@@ -316,7 +326,7 @@ bool weft__replay_server_poll(struct replay_server *server, bool serves_replays)
 			close_client(server, client);
 	}
 	if (server->client_count < MANY_CLIENTS)
-		weft__block_cache_clear(&server->cache);
+		weft__block_cache_trim(&server->cache, server->client_count);
 	return server->due_count != 0;
 }
 
@@ -324,7 +334,7 @@ void weft__replay_server_close(struct replay_server *server)
 {
 	WEFT_LIST_FOR_EACH(at, &server->clients)
 		close_client(server, CLIENT(at));
-	weft__block_cache_clear(&server->cache);
+	weft__block_cache_trim(&server->cache, 0);
 	free(server->reply.data);
 	server->reply = (struct replay_buffer){0};
 }
