@@ -240,6 +240,7 @@ const char *weft_require_name(enum weft_require bit)
 /* What the machine, or the system, does not have. */
 static void look_for_lacks(struct weft_node *node)
 {
+	size_t sparse_bytes = node->core.opts.flags & WEFT__NODE_LAZY_MEMORY ? WEFT__SPARSE_DATA_BYTES : 0;
 	struct weft_worker_stats worker;
 	struct weft_arena_stats arena;
 	struct weft_clock_info clock;
@@ -250,7 +251,7 @@ static void look_for_lacks(struct weft_node *node)
 	if (!worker.membarrier)
 		weft__node_degrade(&node->core, WEFT_REQUIRE_SLEEP,
 				   "no membarrier: a sleeping worker may notice a message only after its back-stop");
-	if (arena.small_bytes > WEFT__SMALL_CONTROL_BYTES)
+	if (arena.small_bytes > WEFT__SMALL_CONTROL_BYTES + sparse_bytes)
 		weft__node_degrade(
 			&node->core, WEFT_REQUIRE_HUGE_PAGES,
 			"shareable memory is on 4 KiB pages: reserve huge pages (vm.nr_hugepages), or Linux 6.1");

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/opts.h>
+#include <weft_internal/small_arena.h>
 
 #define MIB ((size_t)1 << 20)
 #define ARENA_MAX_BYTES ((size_t)1 << 46)
@@ -111,7 +112,7 @@ static int reserve(struct weft_arena *arena, size_t len_bytes, uint32_t *segment
 			      len_bytes, total_bytes, arena->opts.max_bytes);
 }
 
-static int open_segment(struct weft_arena *arena, size_t len_bytes, int numa_node, struct weft_segment *out)
+static int open_segment(struct weft_arena *arena, size_t len_bytes, int numa_node, struct arena_segment *entry)
 {
 	struct weft_segment_opts opts;
 	int rc;
@@ -124,7 +125,8 @@ static int open_segment(struct weft_arena *arena, size_t len_bytes, int numa_nod
 	rc = reserve(arena, len_bytes, &opts.segment_id);
 	if (rc)
 		return rc;
-	rc = weft_segment_open(&opts, out);
+	rc = entry->is_sparse ? weft__mem_segment_open_sparse(&opts, &entry->segment)
+			      : weft_segment_open(&opts, &entry->segment);
 	if (!rc)
 		return 0;
 	weft__arena_unref_id(arena, opts.segment_id);
@@ -153,7 +155,9 @@ int weft__mem_arena_add(struct weft_arena *arena, size_t len_bytes, int numa_nod
 		}
 		entry->lines_taken[0] = 1; /* the segment's header */
 	}
-	rc = open_segment(arena, len_bytes, numa_node, &entry->segment);
+	entry->is_sparse = arena->starts_small && !control && len_bytes <= WEFT__SPARSE_DATA_BYTES &&
+			   arena->opts.pages == WEFT_PAGES_AUTO;
+	rc = open_segment(arena, len_bytes, numa_node, entry);
 	if (rc)
 		goto free_lines;
 	pthread_mutex_lock(&arena->lock);

@@ -22,6 +22,7 @@ struct arena_segment {
 	size_t line_count;
 	size_t carved_bytes;
 	uint64_t pins;
+	bool is_sparse; /* its pages come on first use, until it is pinned */
 };
 
 struct weft_arena {
@@ -31,9 +32,14 @@ struct weft_arena {
 	uint32_t last_id;
 	size_t total_bytes;
 	struct weft_list retired, watches;
+	bool starts_small;          /* constant after weft__arena_start_small */
 	uint32_t reused_id_count;   /* constant; 0 with private pages, which no driver shares */
 	_Atomic uint32_t id_refs[]; /* of the segment itself, and of drivers; needs no lock */
 };
+
+/* As weft_segment_open, but with small pages that come on first use. Peers refuse the segment until it is populated. */
+int weft__mem_segment_open_sparse(const struct weft_segment_opts *opts, struct weft_segment *out);
+int weft__mem_segment_populate(const struct weft_segment *segment);
 
 /*
  * Adds a segment; control: with a map of lines. Without the lock: it is only taken for moments, so that nobody waits

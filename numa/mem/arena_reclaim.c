@@ -3,6 +3,8 @@
  * Closing an arena's segments while it is in use, and reusing their ids.
  */
 #include <weft/assert.h>
+#include <weft/errors.h>
+#include <weft/log.h>
 
 #include "mem/arena_private.h"
 
@@ -35,15 +37,35 @@ uint32_t weft__mem_arena_new_id(struct weft_arena *arena)
 	return id;
 }
 
+/* After a failure, peers refuse the segment, and the next pin tries again. */
+static void populate_pinned(struct weft_arena *arena, struct arena_segment *entry)
+{
+	struct weft_error_scope scope;
+
+	weft_error_scope_begin(&scope);
+	if (weft__mem_segment_populate(&entry->segment) == 0) {
+		pthread_mutex_lock(&arena->lock);
+		entry->is_sparse = false;
+		pthread_mutex_unlock(&arena->lock);
+	} else {
+		weft_log(WEFT_LOG_ERROR, "node", "cannot share memory: %s", weft_last_error());
+	}
+	weft_error_scope_end(&scope, 0);
+}
+
 const struct weft_segment *weft__arena_pin(struct weft_arena *arena, uint32_t segment_id)
 {
 	struct arena_segment *entry;
+	bool is_sparse;
 
 	pthread_mutex_lock(&arena->lock);
 	entry = weft__mem_arena_find(arena, segment_id);
 	if (entry)
 		entry->pins++;
+	is_sparse = entry && entry->is_sparse;
 	pthread_mutex_unlock(&arena->lock);
+	if (is_sparse)
+		populate_pinned(arena, entry);
 	return entry ? &entry->segment : NULL;
 }
 

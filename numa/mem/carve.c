@@ -101,6 +101,7 @@ int weft__arena_start_small(struct weft_arena *arena)
 {
 	struct arena_segment *entry;
 
+	arena->starts_small = true;
 	return weft__mem_arena_add(arena, WEFT__SMALL_CONTROL_BYTES, arena->opts.numa_node, true, &entry);
 }
 

@@ -6,6 +6,7 @@
 #include <weft/os.h>
 #include <weft/segment.h>
 
+#include "mem/arena_private.h"
 #include "mem/map_private.h"
 
 #include <errno.h>
@@ -132,7 +133,7 @@ static int allocate_bound(const struct weft_segment *segment)
 	return rc;
 }
 
-static int populate(const struct weft_segment *segment)
+int weft__mem_segment_populate(const struct weft_segment *segment)
 {
 	bool bound = segment->pages == WEFT_PAGES_HUGETLB && segment->numa_node >= 0;
 
@@ -172,7 +173,7 @@ static int seal(const struct weft_segment_opts *opts, struct weft_segment *segme
 }
 
 /* pages is SMALL, COLLAPSE or HUGETLB here. */
-static int make(const struct weft_segment_opts *opts, enum weft_pages pages, struct weft_segment *out)
+static int make(const struct weft_segment_opts *opts, enum weft_pages pages, bool is_sparse, struct weft_segment *out)
 {
 	bool hugetlb = pages == WEFT_PAGES_HUGETLB;
 	struct weft_segment segment = {
@@ -202,14 +203,15 @@ static int make(const struct weft_segment_opts *opts, enum weft_pages pages, str
 	}
 	/* Bound before the first page is there, and populated before the first byte is touched. */
 	rc = bind_node(&segment);
-	if (!rc)
-		rc = populate(&segment);
+	if (!rc && !is_sparse)
+		rc = weft__mem_segment_populate(&segment);
 	if (rc)
 		goto unmap;
 	if (pages == WEFT_PAGES_COLLAPSE)
 		collapse(&segment);
 	/* Saves page faults later; kernels before 5.14 do not know it. */
-	(void)madvise(segment.base, segment.len_bytes, WEFT_MADV_POPULATE_WRITE);
+	if (!is_sparse)
+		(void)madvise(segment.base, segment.len_bytes, WEFT_MADV_POPULATE_WRITE);
 	rc = seal(opts, &segment);
 	if (rc)
 		goto unmap;
@@ -229,7 +231,7 @@ static bool try_hugetlb(const struct weft_segment_opts *opts, struct weft_segmen
 	bool made;
 
 	weft_error_scope_begin(&scope);
-	made = make(opts, WEFT_PAGES_HUGETLB, out) == 0;
+	made = make(opts, WEFT_PAGES_HUGETLB, false, out) == 0;
 	weft_error_scope_end(&scope, 0); /* the caller goes on with other pages */
 	return made;
 }
@@ -268,7 +270,12 @@ int weft_segment_open(const struct weft_segment_opts *given, struct weft_segment
 			return 0;
 		pages = WEFT_PAGES_COLLAPSE;
 	}
-	return make(opts, pages, out);
+	return make(opts, pages, false, out);
+}
+
+int weft__mem_segment_open_sparse(const struct weft_segment_opts *opts, struct weft_segment *out)
+{
+	return check_opts(opts) ?: make(opts, WEFT_PAGES_SMALL, true, out);
 }
 
 void weft_segment_close(struct weft_segment *segment)

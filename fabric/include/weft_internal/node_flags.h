@@ -10,7 +10,7 @@
 
 /* A link opens at the peer's last address, and moves to an earlier one once that answers. So a dead network delays nobody. */
 #define WEFT__NODE_LAST_ADDRESS_FIRST (UINT64_C(1) << 33)
-/* A worker's tables get their pages on first use, and the rings' segment comes with the first link on this host. */
+/* A worker's tables and first buffers get their pages on first use, and the rings' segment comes with the first link on this host. */
 #define WEFT__NODE_LAZY_MEMORY (UINT64_C(1) << 34)
 
 #endif

@@ -15,6 +15,7 @@
 #include <weft/arena.h>
 #include <weft/errors.h>
 #include <weft/random.h>
+#include <weft_internal/small_arena.h>
 
 #define KIB ((size_t)1 << 10)
 #define MIB ((size_t)1 << 20)
@@ -270,12 +271,39 @@ static void each_step_of_an_arena_can_fail_without_a_trace(void)
 	}
 }
 
+static void a_small_arenas_first_buffers_take_memory_when_they_are_used_or_pinned(void)
+{
+	const struct weft_segment *first, *second;
+	struct weft_arena *arena = NULL;
+	struct weft_mapping mapping;
+
+	CU_ASSERT_EQUAL_FATAL(weft_arena_open(NULL, &arena), 0);
+	CU_ASSERT_EQUAL(weft__arena_start_small(arena), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_arena_grow(arena, MIB, &first), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_arena_grow(arena, MIB + 1, &second), 0);
+	CU_ASSERT_EQUAL_FATAL(weft_mapping_open(second->fd, 0, second->segment_id, 4 * MIB, &mapping), 0);
+	weft_mapping_close(&mapping);
+	first->base[MIB] = 7;
+	/* A kernel that always gives shared memory huge pages has populated it with the header. */
+	if (weft_mapping_open(first->fd, 0, first->segment_id, 4 * MIB, &mapping) == 0)
+		weft_mapping_close(&mapping);
+	else
+		CU_ASSERT_PTR_NOT_NULL(strstr(weft_last_error(), "not populated"));
+	CU_ASSERT_EQUAL(first->pages, WEFT_PAGES_SMALL);
+	CU_ASSERT_PTR_EQUAL(weft_arena_segment(arena, first->segment_id), first);
+	CU_ASSERT_EQUAL_FATAL(weft_mapping_open(first->fd, 0, first->segment_id, 4 * MIB, &mapping), 0);
+	CU_ASSERT(mapping.base[MIB] == 7 && mapping.base[2 * MIB - 1] == 0);
+	weft_mapping_close(&mapping);
+	weft_arena_close(&arena);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(an_arena_takes_no_memory_until_it_is_asked),
 		SUITE_CASE(growing_gives_room_for_the_payload_after_the_first_block),
 		SUITE_CASE(the_quota_is_kept),
+		SUITE_CASE(a_small_arenas_first_buffers_take_memory_when_they_are_used_or_pinned),
 		SUITE_CASE(carvings_are_zeroed_and_aligned_and_their_place_is_used_again),
 		SUITE_CASE(carvings_larger_than_a_control_segment_get_their_own),
 		SUITE_CASE(random_carvings_never_overlap),
