@@ -256,6 +256,15 @@ static void slow_down(struct weft__path_device *device, const struct weft_net_ad
 	}
 }
 
+/* The back-off from a slow listener can last as long as a cookie, and then each retransmission would carry an expired one. */
+static void use_cookie_in_time(struct weft__connect_attempt *attempt)
+{
+	uint64_t latest_ns = weft__device_now(attempt->device) + WEFT__COOKIE_LIFE_NS / 2;
+
+	if (!attempt->hold_ns && attempt->timer.deadline_ns > latest_ns)
+		weft_timer_set(attempt->device->opts.runner, &attempt->timer, latest_ns);
+}
+
 /* A slow listener answers each retransmission with another cookie, so only the first one is answered at once. */
 static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__handshake *reply)
 {
@@ -267,6 +276,7 @@ static void on_cookie(struct weft__connect_attempt *attempt, const struct weft__
 	memcpy(attempt->handshake.cookie, reply->cookie, WEFT__COOKIE_BYTES);
 	if (!is_first) {
 		slow_down(attempt->device, &attempt->route->to, attempt->first_step_ns);
+		use_cookie_in_time(attempt);
 		return;
 	}
 	attempt->first_step_ns = step_took_ns(attempt);

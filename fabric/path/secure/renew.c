@@ -4,7 +4,7 @@
  * by the secret binding of its session. It gives both ends the peer's current identity, so that credentials rotate without
  * interrupting traffic. And it says reliably whether the peer still has the path, which a reset cannot.
  */
-#include "path/device.h"
+#include "path/handshake/attempt.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +15,7 @@
 #define RECHECK_BATCH 16u /* each may verify a certificate chain, and the runner has other work */
 #define RECHECK_PAUSE_NS UINT64_C(1000000)
 
-/* An answer is one of these, then the name of the node that gives it. */
+/* An answer is one of these, then the name of the node that gives it. Without the name, it decides nothing. */
 enum { UNKNOWN_PATH, RENEWED };
 
 static struct weft__path_keys *keys_at(struct weft_list *link)
@@ -126,16 +126,28 @@ void weft__renewal_query(const struct weft__path_keys *keys, struct weft_hello *
  * Only the path's other end answers, or a peer could reflect our query and have our credentials taken for its own. In constant
  * time, since the binding is secret.
  */
-static bool is_queried(const struct weft__path_keys *keys, const struct weft_hello *query)
+static bool is_queried(const struct weft__session *session, const struct weft_hello *query)
 {
 	unsigned char difference = 0;
 
 	if (query->len_bytes != WEFT__SESSION_BINDING_BYTES + 1 ||
-	    query->bytes[WEFT__SESSION_BINDING_BYTES] != !keys->session->is_server)
+	    query->bytes[WEFT__SESSION_BINDING_BYTES] != !session->is_server)
 		return false;
 	for (unsigned int i = 0; i < WEFT__SESSION_BINDING_BYTES; i++)
-		difference |= keys->session->binding[i] ^ query->bytes[i];
+		difference |= session->binding[i] ^ query->bytes[i];
 	return !difference;
+}
+
+/* The listener has the path as soon as it has our last flight, although its reply may be lost or late. */
+static bool awaits_accept(struct weft__path_device *device, const struct weft_hello *query)
+{
+	WEFT_LIST_FOR_EACH(at, &device->connects) {
+		struct weft__session *session = WEFT_CONTAINER_OF(at, struct weft__connect_attempt, link)->session;
+
+		if (session && weft__session_is_done(session) && is_queried(session, query))
+			return true;
+	}
+	return false;
 }
 
 void weft__renewal_answer(struct weft__path_device *device, struct weft__session *session,
@@ -145,11 +157,12 @@ void weft__renewal_answer(struct weft__path_device *device, struct weft__session
 
 	answer->bytes[0] = UNKNOWN_PATH;
 	memcpy(answer->bytes + 1, device->opts.name, name_bytes);
-	answer->len_bytes = (uint16_t)(1 + name_bytes);
+	answer->len_bytes = (uint16_t)(awaits_accept(device, query) ? 1 : 1 + name_bytes);
 	WEFT_LIST_FOR_EACH(at, &device->secure.keys) {
 		struct weft__path_keys *keys = keys_at(at);
 
-		if (is_queried(keys, query) && !is_released(keys) && weft__is_same_peer(keys->session, session)) {
+		if (is_queried(keys->session, query) && !is_released(keys) &&
+		    weft__is_same_peer(keys->session, session)) {
 			take_identity(keys, session);
 			answer->bytes[0] = RENEWED;
 		}

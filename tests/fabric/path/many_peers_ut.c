@@ -16,6 +16,7 @@ static struct {
 	uint64_t flags;
 	const char *security;
 	const char *dead, *behind_firewall; /* the hosts that get no packets, and no connect requests */
+	const char *never_accepted;         /* the host that gets no accept */
 	struct packet last_connect;
 	unsigned int packets, client_hellos, server_hellos, key_shares;
 } job;
@@ -46,6 +47,8 @@ static enum fate count(struct packet *packet)
 		return DROP;
 	if (weft__handshake_read(packet->bytes, packet->len_bytes, &message) < 0)
 		return PASS;
+	if (message.form == WEFT__FORM_ACCEPT && job.never_accepted && is_to(packet, job.never_accepted))
+		return DROP;
 	if (message.form == WEFT__FORM_CONNECT)
 		job.last_connect = *packet;
 	if (message.form == WEFT__FORM_TLS && !message.piece.offset) {
@@ -227,6 +230,42 @@ static void simultaneous_opens_survive_a_faulty_network(void)
 	}
 }
 
+static void a_connector_that_has_backed_off_uses_its_cookie_in_time(void)
+{
+	struct weft_sim *network;
+
+	open_ranks(2, 0);
+	network = weft_simulation_network(test.simulation);
+	OK(weft_sim_clog(network, name_of(0), name_of(1), true));
+	open_sender(0, 1);
+	pass(WEFT__COOKIE_LIFE_NS + SECOND);
+	job.dead = name_of(1); /* until the cookies have expired */
+	OK(weft_sim_clog(network, name_of(0), name_of(1), false));
+	pass(WEFT__COOKIE_LIFE_NS + MS);
+	job.dead = NULL;
+	pass(2 * TIMEOUT_NS);
+	OK(weft_sender_status(job.senders[0][1]));
+	carry_on_all();
+	close_ranks();
+}
+
+static void a_reset_does_not_end_a_path_whose_accept_is_late(void)
+{
+	open_ranks(2, 0);
+	job.never_accepted = name_of(0);
+	open_sender(0, 1);
+	pass(10 * MS);
+	open_sender(1, 0);
+	weft__keys_on_reset(path_of(&job.ranks[1]));
+	pass(SECOND);
+	CU_ASSERT_EQUAL(test.lost, 0);
+	job.never_accepted = NULL;
+	pass(TIMEOUT_NS);
+	OK(weft_sender_status(job.senders[1][0]));
+	carry_on_all();
+	close_ranks();
+}
+
 static void a_pair_connects_if_only_one_end_can_be_called(void)
 {
 	for (unsigned int blocked = 0; blocked < 2; blocked++) {
@@ -338,6 +377,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_pair_makes_one_handshake_whenever_its_ends_begin),
 		SUITE_CASE(a_repeated_connect_request_does_not_make_both_ends_yield),
 		SUITE_CASE(simultaneous_opens_survive_a_faulty_network),
+		SUITE_CASE(a_connector_that_has_backed_off_uses_its_cookie_in_time),
+		SUITE_CASE(a_reset_does_not_end_a_path_whose_accept_is_late),
 		SUITE_CASE(a_pair_connects_if_only_one_end_can_be_called),
 		SUITE_CASE(forward_secrecy_stays_unless_both_ends_give_it_up),
 		SUITE_CASE(a_rank_with_another_key_is_refused),
