@@ -165,6 +165,12 @@ class Group:
         for host in range(count):
             self.ip(host, "link set lo up", f"addr add {address_of(host)}/24 dev eth0", "link set eth0 up", *neighbours)
 
+    def use_cubic(self) -> None:
+        """For peers that take the machine's congestion control. BBR's pacing would cost them much CPU time here."""
+        hosts = self.namespaces.keys() - {SWITCH}
+        for host in hosts:
+            self.ip(host, *(f"route replace {address_of(to)} dev eth0 congctl cubic" for to in hosts))
+
     def limit_rate(self, host: int, device: str, mbit_per_second: int) -> None:
         self.run("tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit_per_second}mbit",
                  "burst", "128k", "latency", "20ms", host=host)

@@ -56,8 +56,8 @@ def run_alone(method: Method, system: System, job: Job, counts_copies: bool = Tr
             group.env["LD_PRELOAD"] = str(method.programs.copy_counter())
         if job.network == "dpdk":  # af_packet has no segmentation offload, so the peer gets none either
             for host in range(FOUNDERS):
-                group.ip(host, "link set eth0 gso_max_segs 1",  # which stalls BBR
-                         *(f"route add {address_of(to)} dev eth0 congctl cubic" for to in range(FOUNDERS)))
+                group.ip(host, "link set eth0 gso_max_segs 1")  # which stalls BBR
+            group.use_cubic()
         if job.load == "one-core":
             os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
         system(group, method.programs, job)

@@ -104,4 +104,5 @@ def weft_mpi(group: Group, programs: Programs, job: Job) -> None:
 
 
 def open_mpi(group: Group, programs: Programs, job: Job) -> None:
+    group.use_cubic()
     start_ranks(group, programs, job, {"OMPI_MCA_pml": "ob1", "OMPI_MCA_btl": "self,vader,tcp"})

@@ -171,5 +171,6 @@ def measure(run: Run) -> None:
 
     with Group(run.build) as group:
         group.add_hosts(2)
+        group.use_cubic()
         bench_at = functools.cache(functools.partial(Bench, run, group))
         run.repeat(lambda part: measure_part(*part.split("/")))

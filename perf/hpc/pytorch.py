@@ -33,6 +33,7 @@ def measure(run: Run) -> None:
         raise RuntimeError(f"PyTorch is not installed: run ctest --test-dir {run.build} -R install_pytorch")
     with Group(run.build) as group:
         group.add_hosts(2)
+        group.use_cubic()
         local, remote = (start_ranks(group, python, "pytorch_rank.py", hosts) for hosts in (1, 2))
         models = start_ranks(group, python, "pytorch_steps.py", 2)
         expect(local + remote + models, "ready")
