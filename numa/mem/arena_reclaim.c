@@ -4,7 +4,6 @@
  */
 #include <weft/assert.h>
 #include <weft/errors.h>
-#include <weft/log.h>
 
 #include "mem/arena_private.h"
 
@@ -47,8 +46,6 @@ static void populate_pinned(struct weft_arena *arena, struct arena_segment *entr
 		pthread_mutex_lock(&arena->lock);
 		entry->is_sparse = false;
 		pthread_mutex_unlock(&arena->lock);
-	} else {
-		weft_log(WEFT_LOG_ERROR, "node", "cannot share memory: %s", weft_last_error());
 	}
 	weft_error_scope_end(&scope, 0);
 }
