@@ -84,6 +84,11 @@ static unsigned int direct_rx(struct weft_net_port *base, struct weft_net_rx *pa
 	return count;
 }
 
+uint32_t weft__direct_rx_capacity_bytes(const struct leaf_port *port)
+{
+	return port->queue->capacity.share_bytes;
+}
+
 static void direct_reap(struct weft_net_port *base)
 {
 	struct weft_net_port *nic = leaf_port_of(base)->queue->card;

@@ -90,6 +90,7 @@ struct leaf_port {
 	int64_t waiting_adjust_bytes; /* see weft__leaf_count_waiting */
 	struct leaf_rx rx;
 	uint16_t relay_delay_us; /* of the last packet received */
+	uint16_t capacity_kib;   /* the same */
 	struct weft_net_stats stats;
 	struct leaf_socket socket;
 	struct leaf_data data;
@@ -176,6 +177,7 @@ int weft__direct_port_open(struct leaf_net *net, const struct weft_net_port_opts
 void weft__direct_port_close(struct leaf_port *port);
 unsigned int weft__direct_reserve(struct leaf_port *port, const struct weft_net_tx *first, const uint32_t *lens,
 				  void **buffers, unsigned int count);
+uint32_t weft__direct_rx_capacity_bytes(const struct leaf_port *port);
 unsigned int weft__direct_commit(struct leaf_port *port, const struct weft_net_tx *first);
 /* Application memory is registered with the NIC that direct ports use. */
 int weft__direct_region_open(struct weft_net *net, const struct weft_driver_region *region);

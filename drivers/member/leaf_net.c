@@ -235,6 +235,13 @@ static uint64_t relay_delay_ns(struct weft_net_port *port)
 	return leaf_port_of(port)->relay_delay_us * UINT64_C(1000);
 }
 
+static uint32_t rx_capacity_bytes(struct weft_net_port *base)
+{
+	const struct leaf_port *port = leaf_port_of(base);
+
+	return port->queue ? weft__direct_rx_capacity_bytes(port) : port->capacity_kib * 1024u;
+}
+
 static bool is_rx_shared(struct weft_net_port *port)
 {
 	return leaf_port_of(port)->rx.is_shared;
@@ -271,6 +278,7 @@ const struct weft_net_driver weft__member_driver = {
 	.route_spread = weft__leaf_route_spread,
 	.relay_delay_ns = relay_delay_ns,
 	.is_rx_shared = is_rx_shared,
+	.rx_capacity_bytes = rx_capacity_bytes,
 	.reserve = weft__leaf_reserve,
 	.commit = weft__leaf_commit,
 	.region_open = weft__direct_region_open,

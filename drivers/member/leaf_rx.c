@@ -62,6 +62,7 @@ static bool read_frame(struct leaf_port *port, unsigned char **to, struct weft_n
 		if (len_bytes < sizeof rx->ends)
 			break;
 		port->relay_delay_us = meta.delay_us;
+		port->capacity_kib = meta.capacity_kib;
 		memcpy(&rx->ends, bytes, sizeof rx->ends);
 		return meta.kind == MEMBER_PACKET &&
 		       take_packet(port, bytes + sizeof rx->ends, len_bytes - sizeof rx->ends, meta.ecn, to, packet);

@@ -109,6 +109,7 @@ struct member_meta {
 		uint16_t route;
 		uint16_t room_bytes;
 		uint16_t features;
+		uint16_t capacity_kib; /* of a packet to a leaf: its port's rx capacity; 0: unknown */
 	};
 	union {
 		uint16_t

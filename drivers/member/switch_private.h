@@ -40,6 +40,11 @@ struct switch_counts {
 	uint64_t tx_packets, tx_bytes, rx_packets, rx_bytes, rx_dropped, tx_dropped;
 };
 
+/* What one port has received in a period; see switch_capacity.c. */
+struct switch_rx_load {
+	uint64_t period, bytes;
+};
+
 /* A port of a leaf. Its queue's. */
 struct switch_line {
 	struct weft_path *path;
@@ -54,6 +59,7 @@ struct switch_line {
 	struct weft_net_route **routes;
 	uint32_t route_capacity;
 	struct switch_counts counts;
+	struct switch_rx_load rx_load;
 	struct member_parts parts;
 	struct weft_rx_frame payloads; /* that wait for their headers, if loan_data is set */
 	unsigned int loan_count;       /* of struct switch_loan */
@@ -90,6 +96,15 @@ struct switch_direct {
 	bool is_waiting;   /* it was refused for the leaves' batch, and has sent nothing since */
 	unsigned int skipped_turns;
 	struct switch_counts counts;
+	struct switch_rx_load rx_load;
+};
+
+/* See switch_capacity.c. */
+struct switch_capacity {
+	uint64_t period;
+	unsigned int receivers, last_receivers; /* of bulk, in that period and the one before */
+	uint32_t share_bytes;                   /* of the NIC's queue, for each; 0: unknown */
+	uint16_t leaf_kib;                      /* the same, within what a connection holds */
 };
 
 /* See switch_pacing.c. A round ends when a burst is returned. */
@@ -128,6 +143,7 @@ struct weft_switch_queue {
 	struct switch_direct direct;
 	struct switch_handoff handoff;
 	struct switch_pacing pacing;
+	struct switch_capacity capacity;
 	struct switch_queue_counts {
 		uint64_t copies, copied_bytes, handoffs, rx_dropped;
 	} counts;
@@ -212,6 +228,10 @@ extern const struct weft_device_events weft__switch_events;
 /* The connection of the runner of the leaf with that name; NULL: there is none. Thread: the first queue's. */
 struct switch_line *weft__switch_listener(struct weft_switch *sw, const char *name);
 void weft__switch_leave_ended(struct weft_switch_queue *queue);
+
+/* ---- switch_capacity.c ---- */
+/* Counts bytes that one of the queue's ports receives, and updates queue->capacity. */
+void weft__switch_count_load(struct weft_switch_queue *queue, struct switch_rx_load *load, uint64_t len_bytes);
 
 /* ---- switch_loans.c ---- */
 /* Makes a buffer of connection->payloads; its last put returns the loan. *is_for_nic: the NIC may keep references. Gives. */

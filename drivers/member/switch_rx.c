@@ -50,6 +50,7 @@ static void count_received(struct switch_line *line, const struct weft_net_rx *p
 
 	line->counts.rx_packets += count;
 	line->counts.rx_bytes += len_bytes;
+	weft__switch_count_load(line->queue, &line->rx_load, len_bytes);
 	line->queue->counts.copies += is_copied ? count : 0;
 	line->queue->counts.copied_bytes += is_copied ? len_bytes : 0;
 }
@@ -59,7 +60,10 @@ void weft__switch_hand_over(struct switch_line *line, const struct weft_net_rx *
 	struct member_ends ends = {packet->from, packet->to};
 	struct weft_net_piece pieces[] = {{.data = &ends, .len_bytes = sizeof ends},
 					  {.data = packet->data, .len_bytes = packet->len_bytes}};
-	struct member_meta meta = {.kind = MEMBER_PACKET, .ecn = packet->ecn, .delay_us = line->queue->delay_us};
+	struct member_meta meta = {.kind = MEMBER_PACKET,
+				   .ecn = packet->ecn,
+				   .capacity_kib = line->queue->capacity.leaf_kib,
+				   .delay_us = line->queue->delay_us};
 
 	if (packet->len_bytes <= MEMBER_TAKES_BYTES &&
 	    weft__member_put(line->path, line->queue->pool, meta, pieces, 2) == 0)
@@ -107,7 +111,9 @@ static void forward_burst(struct switch_line *line, const struct weft_net_rx *pa
 	uint32_t len_bytes = (count - 1) * packets[0].len_bytes + packets[count - 1].len_bytes;
 	struct weft_buf *buf = len_bytes >= LEND_MIN_BYTES ? buffer_of(queue->card, packets, count) : NULL;
 	struct member_ends ends = {packets[0].from, packets[0].to};
-	struct member_meta meta = {.kind = MEMBER_BURST_ENDS, .delay_us = queue->delay_us};
+	struct member_meta meta = {.kind = MEMBER_BURST_ENDS,
+				   .capacity_kib = queue->capacity.leaf_kib,
+				   .delay_us = queue->delay_us};
 	struct weft_net_piece pieces[MEMBER_BURST] = {{.data = &ends, .len_bytes = sizeof ends}};
 	int rc = weft__member_put(line->path, NULL, meta, pieces, 1);
 
@@ -200,6 +206,7 @@ unsigned int weft__switch_from_network(struct weft_switch_queue *queue, struct w
 				       unsigned int *direct_count)
 {
 	unsigned int count = receive(queue, packets, MIN(max, MEMBER_BURST)), kept = 0;
+	uint64_t kept_bytes = 0;
 	size_t wants_bytes;
 
 	for (unsigned int i = 0; i < count;) {
@@ -207,13 +214,17 @@ unsigned int weft__switch_from_network(struct weft_switch_queue *queue, struct w
 			i += dispatch(queue, &packets[i], count - i);
 			continue;
 		}
-		queue->direct.counts.rx_bytes += packets[i].len_bytes;
+		kept_bytes += packets[i].len_bytes;
 		if (kept != i)
 			packets[kept] = packets[i];
 		kept++;
 		i++;
 	}
-	queue->direct.counts.rx_packets += kept;
+	if (kept) {
+		queue->direct.counts.rx_packets += kept;
+		queue->direct.counts.rx_bytes += kept_bytes;
+		weft__switch_count_load(queue, &queue->direct.rx_load, kept_bytes);
+	}
 	*direct_count = kept;
 	wants_bytes = count ? weft_pool_wants(queue->pool) : 0;
 	if (wants_bytes && queue->sw->opts.more_memory)

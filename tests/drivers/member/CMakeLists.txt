@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-foreach(name bursts_ut leaf_net_ut member_ut pacing_ut strange_leaf_ut)
+foreach(name bursts_ut leaf_net_ut member_ut pacing_ut strange_leaf_ut switch_capacity_ut)
   weft_unit_test(${name} drivers SOURCES hub.c)
   target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/drivers")
 endforeach()

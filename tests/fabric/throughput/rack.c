@@ -65,13 +65,16 @@ struct weft_worker *rack_attach(unsigned int host, const char *name)
 	return rack.workers[rack.worker_count++];
 }
 
-/* The simulator's own settings are dpdk's. A socket holds 1,472 bytes for each 2,304 of its buffer, and ud posts 1,024 receives. */
+/*
+ * The simulator's own settings are dpdk's. A socket holds 1,472 bytes for each 2,304 of its buffer, ud posts 1,024 receives, and a
+ * shared NIC lends a worker 2 MiB.
+ */
 static void set_driver(const char *name)
 {
 	static const struct {
 		const char *name, *driver;
 		uint32_t rx_capacity_bytes, rx_buffer_bytes;
-	} drivers[] = {{"member", "member", 0, 0},
+	} drivers[] = {{"member", "member", 2 * MIB / 16 * 15, 2 * MIB},
 		       {"ud", "ud", 768 * 1024, 1024 * 1024},
 		       {"udp", "udp", 8 * MIB / 8 * 5, 8 * MIB / 2304 * 1472},
 		       {"udp-stock", "udp", 2 * 212992 / 8 * 5, 2 * 212992 / 2304 * 1472}};
