@@ -27,6 +27,8 @@
  */
 #define WAITING_BYTES 262144u
 #define WAITING_MIN_BYTES 524288u
+#define LOSSY_SHARE 128u /* losing one packet in so many shrinks the budget, */
+#define LOSSY_RTTS 4u    /* to this many bandwidth-delay products */
 #define ASKED_A_ROUND 4u
 #define WEIGHT 0.25
 #define UNLIMITED UINT32_MAX
@@ -60,7 +62,12 @@ static uint64_t capacity_of(const struct weft__path *path)
 	return driver->rx_capacity_bytes(path->net) ?: UNLIMITED;
 }
 
-/* ---- RTT samples, for networks without ECN ---- */
+static bool is_contended(const struct weft__path *path)
+{
+	return weft__path_port(path)->budget.senders.receiving > 1 || path->source->senders.receiving > 1;
+}
+
+/* ---- RTT samples and losses, for networks without ECN ---- */
 
 /* Estimates the queue from the queueing delay and the last round's arrival rate. */
 static uint64_t queue_of(const struct weft__path_port *port, const struct weft__path *path)
@@ -91,6 +98,21 @@ static void time_round_trip(struct weft__path *path)
 	port->budget.round_long += port->budget.timed_long && port->budget.other_long;
 }
 
+/* A shallow buffer drops packets before it shows a queue, and then only grants keep the shares equal. */
+static void count_gap(const struct weft__path *path)
+{
+	struct weft__port_budget *budget = &weft__path_port(path)->budget;
+	const struct weft__ranges *ranges = &path->ack.received;
+
+	if (ranges->count < 2 || ranges->at[0].first != ranges->at[0].last)
+		return;
+	if (!path->budget.granted_bytes || ranges->capacity > WEFT__RANGES_MAX)
+		return; /* no grant has caused the gap, or the path reorders */
+	if (budget->gap_source && budget->gap_source != path->source)
+		budget->round_lost += (uint32_t)smaller(ranges->at[0].first - ranges->at[1].last - 1, WEFT__TX_BURST);
+	budget->gap_source = path->source;
+}
+
 /* ---- rounds ---- */
 
 /* The other hosts' signals expire with the round. */
@@ -101,8 +123,8 @@ static void begin_round(struct weft__path_port *port)
 	port->budget.span_bytes = port->budget.round_bytes;
 	port->budget.round++;
 	port->budget.asked_bytes = port->budget.round_timed = port->budget.round_long = 0;
-	port->budget.round_bytes = port->budget.round_packets = port->budget.round_marked = 0;
-	port->budget.last_source = port->budget.timed_source = NULL;
+	port->budget.round_bytes = port->budget.round_packets = port->budget.round_marked = port->budget.round_lost = 0;
+	port->budget.last_source = port->budget.timed_source = port->budget.gap_source = NULL;
 	port->budget.last_marked = port->budget.other_marked = port->budget.has_other = false;
 	port->budget.timed_long = port->budget.other_long = false;
 }
@@ -127,6 +149,8 @@ static __attribute__((noinline)) void adapt(struct weft__path *path)
 	struct weft__path_port *port = weft__path_port(path);
 	uint64_t product_bytes = bandwidth_delay_product(path);
 	uint64_t least_bytes = smaller(port->budget.bytes, floor_of(&port->budget, product_bytes));
+	uint64_t excess_bytes = above(port->budget.bytes, MAX(LOSSY_RTTS * product_bytes, WAITING_MIN_BYTES));
+	bool is_lossy = port->budget.round_lost > port->budget.round_packets / LOSSY_SHARE;
 	double share = port->budget.round_packets ? (double)port->budget.round_marked / port->budget.round_packets : 0;
 
 	port->budget.marked_share += (share - port->budget.marked_share) * WEIGHT;
@@ -135,6 +159,8 @@ static __attribute__((noinline)) void adapt(struct weft__path *path)
 	else if (port->budget.round_long * 2 > port->budget.round_timed)
 		port->budget.bytes -= smaller(smaller(port->budget.bytes, port->budget.queue_bytes) / 4,
 					      above(port->budget.bytes, WAITING_MIN_BYTES));
+	else if (is_lossy && port->budget.was_lossy && excess_bytes)
+		port->budget.bytes -= smaller(port->budget.bytes / 4, excess_bytes);
 	else
 		port->budget.bytes += port->budget.bytes / 16 + MORE_BYTES;
 	port->budget.bytes = MAX(port->budget.bytes, least_bytes);
@@ -142,6 +168,10 @@ static __attribute__((noinline)) void adapt(struct weft__path *path)
 		port->budget.bytes = BUDGET_MIN_BYTES;
 	port->budget.bytes = smaller(port->budget.bytes, smaller(MAX(ROUND_RTTS * product_bytes, BUDGET_FIRST_BYTES),
 								 WEFT__BUDGET_MAX_BYTES));
+	/* A grant takes a round trip, so the capacity is the limit if nearly all that may be granted arrives in that time. */
+	if (path->incoming.receiving_count && product_bytes > capacity_of(path) / 32 * 7 * (is_contended(path) ? 3 : 4))
+		weft__log_capacity_limit(path, capacity_of(path));
+	port->budget.was_lossy = is_lossy;
 	begin_round(port);
 }
 
@@ -155,6 +185,7 @@ __attribute__((noinline)) void weft__budget_on_packet(struct weft__path *path, u
 		port->budget.last_source = path->source;
 	}
 	time_round_trip(path);
+	count_gap(path);
 	port->budget.last_marked = marked;
 	port->budget.round_bytes += len_bytes;
 	port->budget.round_packets += port->budget.has_other;
@@ -304,11 +335,6 @@ bool weft__budget_is_short(const struct weft__path_port *port, uint64_t bytes)
 	return expected_beside(port, NULL) + bytes > port->budget.bytes;
 }
 
-static bool is_contended(const struct weft__path *path)
-{
-	return weft__path_port(path)->budget.senders.receiving > 1 || path->source->senders.receiving > 1;
-}
-
 static uint64_t capacity_held(const struct weft__path_source *source)
 {
 	return source->expected_bytes - source->exempt_bytes;
@@ -345,6 +371,13 @@ static uint64_t host_capacity_left(const struct weft__path *path)
 bool weft__budget_can_hold(const struct weft__incoming *incoming, uint64_t bytes)
 {
 	return bytes <= capacity_left(incoming->path, NULL);
+}
+
+uint64_t weft__budget_spare(const struct weft__path *path)
+{
+	const struct weft__port_budget *budget = &weft__path_port(path)->budget;
+
+	return above(smaller(budget->bytes, capacity_of(path)) / 4, budget->expected_bytes);
 }
 
 bool weft__budget_is_capped(const struct weft__path *path)

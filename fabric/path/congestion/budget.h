@@ -44,6 +44,10 @@ struct weft__port_budget {
 	bool timed_long, other_long;
 	uint32_t round_timed, round_long;
 	const struct weft__path_source *timed_source;
+	/* Packets that are missing in this round, counted only if the previous gap was another host's. */
+	uint32_t round_lost;
+	bool was_lossy; /* the previous round; one alone may include a pause, which hides the rate */
+	const struct weft__path_source *gap_source;
 	uint64_t queue_bytes; /* by the last sample */
 	uint64_t asked_bytes; /* round_bytes when a sample was last requested */
 	/* The unscheduled bytes of the messages that have begun since the port was last empty, at backlog_from_ns. */
@@ -73,6 +77,8 @@ bool weft__budget_is_short(const struct weft__path_port *port, uint64_t bytes);
 bool weft__budget_is_capped(const struct weft__path *path);
 /* Whether the message's port could hold so much more, beside what it expects. */
 bool weft__budget_can_hold(const struct weft__incoming *incoming, uint64_t bytes);
+/* How much more the port can expect while it is still lightly loaded. */
+uint64_t weft__budget_spare(const struct weft__path *path);
 /* How much more it may be granted. */
 uint64_t weft__budget_left(const struct weft__incoming *incoming);
 /* The smallest grant that is worth a packet. */

@@ -133,6 +133,16 @@ static void count_turn(struct weft__outgoing *outgoing, uint32_t len_bytes)
 		weft_list_push_back(&outgoing->path->outgoing.ready[stream->class_], &stream->in_ready);
 }
 
+/* A delayed ACK would leave the path idle. After a loss it would also cause a needless tail loss probe, which delays the next. */
+static bool end_needs_ack_now(const struct weft__path *path, enum weft_class class_)
+{
+	if (!weft__outgoing_ready(path, class_))
+		return path->admission.awaits_ack ||
+		       (path->outgoing.count == 1 && weft__recovery_has_lost_recently(&path->recovery));
+	return path->admission.awaits_ack &&
+	       path->tx.bytes_since_ack_now >= weft__admission_allowance(path) / ACKS_A_WINDOW;
+}
+
 /* Out of line: inlined behind the other cases, compilers treat it as cold and optimise for size. */
 __attribute__((noinline, flatten)) struct weft__unit *weft__outgoing_next(struct weft__path *path,
 									  enum weft_class class_)
@@ -149,10 +159,7 @@ __attribute__((noinline, flatten)) struct weft__unit *weft__outgoing_next(struct
 		count_turn(outgoing, unit->chunk_len_bytes);
 	else if (outgoing->sent_bytes < outgoing->granted_bytes)
 		weft__outgoing_make_ready(outgoing);
-	/* A delayed ACK would leave the path idle. */
-	if (outgoing->sent_bytes == outgoing->total_bytes && path->admission.awaits_ack &&
-	    (!weft__outgoing_ready(path, class_) ||
-	     path->tx.bytes_since_ack_now >= weft__admission_allowance(path) / ACKS_A_WINDOW)) {
+	if (outgoing->sent_bytes == outgoing->total_bytes && end_needs_ack_now(path, class_)) {
 		path->tx.wants_ack_now = true;
 		path->tx.bytes_since_ack_now = 0;
 	}

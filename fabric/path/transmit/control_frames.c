@@ -7,6 +7,8 @@
 
 #include "path/transmit/packetize.h"
 
+#include <stdatomic.h>
+
 bool weft__path_ping(struct weft__path *path)
 {
 	unsigned char *to = weft__control_frame_reserve(path, WEFT__FRAME_HEADER);
@@ -115,6 +117,18 @@ void weft__log_mtu_too_small(const struct weft_net_driver *driver, const struct 
 		 "the MTU towards %s is below the minimum of %s action the path is closed; raise the MTU of "
 		 "every link on the route",
 		 text, for_old_peer ? "1228 bytes for its older version of weft" : "604 bytes");
+}
+
+void weft__log_capacity_limit(const struct weft__path *path, uint64_t capacity_bytes)
+{
+	static atomic_flag is_logged = ATOMIC_FLAG_INIT;
+
+	if (!atomic_flag_test_and_set_explicit(&is_logged, memory_order_relaxed))
+		weft_log(WEFT_LOG_WARN, "path",
+			 "the receive queue limits the throughput over %s: capacity_bytes %u rtt_us %u action use more "
+			 "workers, a larger MTU with RDMA, or a larger net.core.rmem_max with udp",
+			 path->net->driver->name, (unsigned int)capacity_bytes,
+			 (unsigned int)(path->recovery.min_rtt_ns / 1000));
 }
 
 void weft__path_probe_mtu(struct weft__path *path)

@@ -21,5 +21,7 @@ void weft__path_request_ack(struct weft__path *path);
 void weft__path_probe_mtu(struct weft__path *path);
 void weft__log_mtu_too_small(const struct weft_net_driver *driver, const struct weft_net_address *to,
 			     bool for_old_peer);
+/* Logs once per process that a receive queue of this capacity limits the throughput. */
+void weft__log_capacity_limit(const struct weft__path *path, uint64_t capacity_bytes);
 
 #endif

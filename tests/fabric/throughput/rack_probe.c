@@ -18,6 +18,14 @@ static const struct rack_workload *const workloads[] = {&rack_channel, &rack_pla
 static const char *const patterns[] = {
 	[RACK_FAN_IN] = "in", [RACK_FAN_OUT] = "out", [RACK_ALL_TO_ALL] = "all", [RACK_ACROSS_SPINE] = "spine"};
 
+/* The nodes close with messages in flight, and warn of that. */
+static void log_until_over(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level, (void)user;
+	if (!rack.is_over)
+		(void)fprintf(stderr, "%s: %s\n", component, line);
+}
+
 int main(int argc, char **argv)
 {
 	struct rack_case c = {.driver = argc > 12 ? argv[12] : "dpdk", .sizes_file = argc > 16 ? argv[16] : NULL};
@@ -37,6 +45,7 @@ int main(int argc, char **argv)
 		*numbers[i] = (unsigned int)strtoul(argv[3 + i], NULL, 0);
 	for (size_t i = 0; argc > 12 && i < sizeof optional / sizeof *optional; i++)
 		*optional[i] = (unsigned int)strtoul(argv[13 + i], NULL, 0);
+	weft_log_set_sink(log_until_over, WEFT_LOG_WARN, NULL);
 	result = rack_run(&c, strtoull(argv[11], NULL, 0));
 	printf("{\"gbits\": %.2f, \"slowest\": %.2f, \"wrong\": %" PRIu64 ", \"refused\": %" PRIu64
 	       ", \"dropped\": %" PRIu64 ", \"retransmitted\": %" PRIu64 ", \"queue_bytes\": %" PRIu64
