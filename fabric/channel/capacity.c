@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "channel/sender.h"
 #include "link/pending.h"
+#include "path/congestion/reply_grants.h"
 #include "path/path.h"
 #include "path/queues.h"
 #include "wire/meta.h"
@@ -30,4 +31,11 @@ size_t weft_sender_stripe_bytes(const struct weft_sender *sender)
 	return sender->status == 0 && sender->path && weft__link_ends_with_acks(sender->link)
 		       ? weft__path_striped_bytes(sender->path)
 		       : 0;
+}
+
+void weft_sender_expect_reply(struct weft_sender *sender, size_t len_bytes)
+{
+	WEFT__ASSERT_OWNER(sender->context);
+	if (sender->status == 0 && sender->path && weft__link_ends_with_acks(sender->link))
+		weft__path_grant_reply(sender->path, len_bytes);
 }

@@ -15,12 +15,14 @@
 #include "context/op.h"
 #include "link/flush.h"
 #include "link/upcalls.h"
+#include "path/limits.h"
 #include "trace/error_chain.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <weft/assert.h>
+#include <weft/capacity.h>
 
 #define NO_SLOT UINT32_MAX
 
@@ -68,6 +70,8 @@ static inline __attribute__((always_inline)) struct weft_op *take_slot(struct we
 	op->as.request.generation = generation;
 	if (!sender->requests_out++)
 		weft_list_push_back(&requests->senders, &sender->in_requesters);
+	if (WEFT_UNLIKELY(sender->reply_bytes > WEFT__UNSCHEDULED_BYTES))
+		weft_sender_expect_reply(sender, sender->reply_bytes);
 	return op;
 }
 
@@ -345,7 +349,7 @@ static inline __attribute__((always_inline)) void answer(struct weft__link *link
 
 	/* Field by field: to clear all of it first takes longer than all the rest here. */
 	rx.data = frame->loan_data ? frame->loan_data : data;
-	rx.len_bytes = frame->loan_data ? frame->loan_len_bytes : len_bytes;
+	rx.len_bytes = sender->reply_bytes = frame->loan_data ? frame->loan_len_bytes : len_bytes;
 	rx.tag = rx.immediate = 0;
 	rx.has_header = rx.is_request = false;
 	rx.peer = link->peer_node;

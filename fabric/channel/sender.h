@@ -51,6 +51,7 @@ struct weft_sender {
 	struct weft__unsent *unsent;              /* see unsent.c; NULL: no request is queued */
 	struct weft__transfer_time *request_time; /* see link_overload.c; NULL until its path has had a queue */
 	uint32_t request_free, requests_out;
+	size_t reply_bytes;           /* the length of the last reply */
 	struct weft__tx_lane lanes[]; /* lane_count */
 };
 

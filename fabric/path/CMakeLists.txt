@@ -15,4 +15,4 @@ target_sources(weft_fabric PRIVATE
                receive/reorder.c receive/series.c receive/shared.c receive/spill.c
                recovery/mtu.c recovery/recovery.c recovery/rtt.c recovery/sent.c recovery/window.c
                congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c
-               congestion/credit.c congestion/flight.c congestion/queue.c congestion/yield.c)
+               congestion/credit.c congestion/flight.c congestion/queue.c congestion/reply_grants.c congestion/yield.c)

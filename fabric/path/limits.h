@@ -46,6 +46,7 @@
 #define WEFT__LONG_RTT_NS 500000u              /* from which a path is taken to leave the data centre */
 #define WEFT__LITTLE_BYTES 128u                /* frames up to this length are copied next to the packet header */
 #define WEFT__UNSCHEDULED_BYTES 65536u
+#define WEFT__REPLY_GRANT_BYTES 262144u    /* of one message, its unscheduled bytes included */
 #define WEFT__BUDGET_MAX_BYTES (64u << 20) /* in flight towards a port */
 #define WEFT__WINDOW_BYTES (8u << 20)      /* granted beyond what is missing first */
 #define WEFT__LARGE_MAX_BYTES (UINT64_C(1) << 30)

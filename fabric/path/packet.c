@@ -268,7 +268,7 @@ static uint32_t frame_len(enum weft__frame_kind kind, uint32_t len_bytes)
 		[WEFT__FRAME_LARGE] = WEFT__LARGE_HEADER,  [WEFT__FRAME_CHUNK] = WEFT__CHUNK_HEADER,
 		[WEFT__FRAME_GRANT] = WEFT__GRANT_BYTES,   [WEFT__FRAME_CLOSE] = WEFT__FRAME_HEADER,
 		[WEFT__FRAME_ALLOW] = WEFT__ALLOW_BYTES,   [WEFT__FRAME_CREDIT] = WEFT__ALLOW_BYTES,
-		[WEFT__FRAME_RETURN] = WEFT__FRAME_HEADER,
+		[WEFT__FRAME_RETURN] = WEFT__FRAME_HEADER, [WEFT__FRAME_REPLY_GRANT] = WEFT__FRAME_HEADER,
 	};
 
 	switch (kind) {
@@ -284,6 +284,7 @@ static uint32_t frame_len(enum weft__frame_kind kind, uint32_t len_bytes)
 	case WEFT__FRAME_ALLOW:
 	case WEFT__FRAME_CREDIT:
 	case WEFT__FRAME_RETURN:
+	case WEFT__FRAME_REPLY_GRANT:
 		return len_bytes ? 0 : headers[kind]; /* they carry nothing */
 	case WEFT__FRAME_SUBFLOWS:
 	case WEFT__FRAME_SPLIT:

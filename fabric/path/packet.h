@@ -54,11 +54,13 @@ enum weft__feature {
 	WEFT__FEATURE_STRIPES = 1 << 11,     /* it has workers for subflows (stripe/striping.h) */
 	WEFT__FEATURE_DATA_NETWORKS = 1 << 12, /* it replies to route probes for data networks */
 	WEFT__FEATURE_SHARED_LINK = 1 << 13,   /* either end may make this handshake (secure/simultaneous.c) */
+	WEFT__FEATURE_REPLY_GRANTS = 1 << 14,  /* it reads REPLY_GRANT frames (reply_grants.h) */
 };
 #define WEFT__FEATURE_MODES (WEFT__FEATURE_KEY | WEFT__FEATURE_CERTIFICATES)
-#define WEFT__FEATURES                                                                                            \
-	(WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE | WEFT__FEATURE_MIGRATION | \
-	 WEFT__FEATURE_SOURCE_PORTS | WEFT__FEATURE_CREDIT | WEFT__FEATURE_CHUNK_AAD | WEFT__FEATURE_DATA_NETWORKS)
+#define WEFT__FEATURES                                                                                               \
+	(WEFT__FEATURE_FRAGMENTS | WEFT__FEATURE_LONG_PATHS | WEFT__FEATURE_KEEPALIVE | WEFT__FEATURE_MIGRATION |    \
+	 WEFT__FEATURE_SOURCE_PORTS | WEFT__FEATURE_CREDIT | WEFT__FEATURE_CHUNK_AAD | WEFT__FEATURE_DATA_NETWORKS | \
+	 WEFT__FEATURE_REPLY_GRANTS)
 
 struct weft__packet_header {
 	uint16_t steer;
@@ -76,13 +78,14 @@ enum weft__frame_kind {
 	WEFT__FRAME_CHUNK,    /* some of its bytes */
 	WEFT__FRAME_GRANT,    /* receiver: bytes of that message up to there may come */
 	WEFT__FRAME_ACK,
-	WEFT__FRAME_CLOSE,    /* nothing more will come or be taken */
-	WEFT__FRAME_ALLOW,    /* receiver: so much of large messages may come without a grant */
-	WEFT__FRAME_CREDIT,   /* the same, and how many of them may begin */
-	WEFT__FRAME_RETURN,   /* sender: gives up unused credit */
-	WEFT__FRAME_SUBFLOWS, /* listener: subflows may join with this token */
-	WEFT__FRAME_SPLIT,    /* receiver: send the other stripes of that message on the subflows */
-	WEFT__FRAME_COMPLETE, /* receiver: they have all arrived */
+	WEFT__FRAME_CLOSE,       /* nothing more will come or be taken */
+	WEFT__FRAME_ALLOW,       /* receiver: so much of large messages may come without a grant */
+	WEFT__FRAME_CREDIT,      /* the same, and how many of them may begin */
+	WEFT__FRAME_RETURN,      /* sender: gives up unused credit */
+	WEFT__FRAME_SUBFLOWS,    /* listener: subflows may join with this token */
+	WEFT__FRAME_SPLIT,       /* receiver: send the other stripes of that message on the subflows */
+	WEFT__FRAME_COMPLETE,    /* receiver: they have all arrived */
+	WEFT__FRAME_REPLY_GRANT, /* receiver: more of the next large messages may come without a GRANT */
 };
 
 /* Of all kinds: the first 8 bytes. */
@@ -102,7 +105,7 @@ struct weft__frame {
 	uint8_t stream;
 	uint8_t class_;
 	bool wants;        /* LARGE, CHUNK: no more of it may be sent before it is granted. CREDIT: asks for a RETURN */
-	uint32_t sequence; /* in the stream; of CLOSE: the reason; of RETURN: all credit returned so far */
+	uint32_t sequence; /* in the stream; of CLOSE: the reason; of RETURN and REPLY_GRANT: the total so far */
 	uint32_t len_bytes;
 	union {
 		uint64_t meta;

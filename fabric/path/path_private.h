@@ -13,6 +13,7 @@
 #include "path/congestion/credit.h"
 #include "path/congestion/flight.h"
 #include "path/congestion/grants.h"
+#include "path/congestion/reply_grants.h"
 #include "path/congestion/yield.h"
 #include "path/fast_path.h"
 #include "path/flow.h"
@@ -76,6 +77,7 @@ struct weft__path {
 	struct weft__path_incoming incoming;
 	struct weft__path_admission admission;
 	struct weft__path_credit credit;
+	struct weft__path_reply_grants reply_grants;
 	struct weft__path_reassembly reassembly;
 	struct weft__path_handshake handshake;
 	struct weft__path_keepalive keepalive;
@@ -113,6 +115,7 @@ struct weft__path_port {
 	struct weft__port_outgoing outgoing;
 	struct weft__port_incoming incoming;
 	struct weft__port_credit credit;
+	struct weft__port_reply_grants reply_grants;
 	struct weft__port_reassembly reassembly;
 	struct weft__port_reset reset;
 	struct weft__port_flow flow;

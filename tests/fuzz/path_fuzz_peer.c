@@ -242,6 +242,8 @@ static void put_plain(struct saying *saying, struct fuzz_input *in)
 
 	if (to && what >> 4 == 0xe)
 		weft__plain_write(to, WEFT__FRAME_RETURN, 3u << 2 * (what & 15));
+	else if (to && what >> 4 == 0xd)
+		weft__plain_write(to, WEFT__FRAME_REPLY_GRANT, 3u << 2 * (what & 15));
 	else if (to)
 		weft__plain_write(to, what < 0xf0 ? WEFT__FRAME_PING : WEFT__FRAME_CLOSE, what);
 }

@@ -6,6 +6,7 @@
 #include "transport.h"
 
 #include <sched.h>
+#include <weft/capacity.h>
 
 #define LOCAL_CHUNK (64u << 10)
 
@@ -193,6 +194,8 @@ void wompi_read(struct wompi_peer *peer, void *to, uint64_t address, uint32_t ke
 	reading->registration = register_buffer(peer, to, len_bytes, WEFT_REGION_RECEIVE);
 	reading->id = wompi_number(WOMPI_READINGS, reading);
 	request.id = (uint32_t)reading->id;
+	if (peer->is_remote && wompi_is_clear(&peer->queues[WOMPI_ORDERED]))
+		weft_sender_expect_reply(peer->queues[WOMPI_ORDERED].sender, len_bytes);
 	wompi_send_copy(peer, &request, sizeof request, false);
 	wompi_leave();
 }

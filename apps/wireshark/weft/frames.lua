@@ -11,7 +11,7 @@ local GRAIN, LARGE_MAX, BESIDE_MAX, ALLOWANCE_MAX, RANGES_MAX = 64, UInt64(10737
 local LANES, STREAMS = 64, 130
 local PING, MESSAGE, LARGE, CHUNK, GRANT, ACK, CLOSE, ALLOWANCE = 1, 2, 3, 4, 5, 6, 7, 8
 local PATH_CREDIT, RETURN, PATH_CREDIT_MAX = 9, 10, 67108864
-local SUBFLOWS, SPLIT, COMPLETE = 11, 12, 13
+local SUBFLOWS, SPLIT, COMPLETE, REPLY_GRANT = 11, 12, 13, 14
 local REQUEST, REPLY, LANE_OPEN, CREDIT = 2, 3, 4, 8 -- of messages
 
 local function u64(range)
@@ -148,14 +148,15 @@ readers[RETURN] = function(_, _, _, _, head)
 	return "return " .. head.sequence
 end
 
-for kind, name in pairs({[SUBFLOWS] = "subflows", [SPLIT] = "split", [COMPLETE] = "complete"}) do
+for kind, name in pairs({[SUBFLOWS] = "subflows", [SPLIT] = "split", [COMPLETE] = "complete",
+	[REPLY_GRANT] = "reply grant"}) do
 	readers[kind] = function(_, _, _, _, head)
 		return name .. " " .. head.sequence
 	end
 end
 
 local fixed_len = {[PING] = 8, [MESSAGE] = 16, [LARGE] = 24, [CHUNK] = 24, [GRANT] = 16, [CLOSE] = 8, [ALLOWANCE] = 16,
-	[PATH_CREDIT] = 16, [RETURN] = 8, [SUBFLOWS] = 16, [SPLIT] = 16, [COMPLETE] = 16}
+	[PATH_CREDIT] = 16, [RETURN] = 8, [SUBFLOWS] = 16, [SPLIT] = 16, [COMPLETE] = 16, [REPLY_GRANT] = 8}
 
 -- How long a frame is by its head, padding not counted; nil and why: no frame is.
 local function frame_len(kind, len)

@@ -8,7 +8,7 @@ names.forms = {[0] = "Path", "Knock", "Cookie", "Accept", "Refuse", "Reset", "Fr
 names.refusals = {[0] = "none", "malformed handshake", "different modes", "wrong key", "unknown CA", "certificate expired",
 	"certificate not yet valid", "certificate revoked", "wrong name", "bad certificate", "not a member"}
 names.kinds = {"Ping", "Message", "Large", "Chunk", "Grant", "Acknowledgement", "Close", "Allowance",
-	"Path credit", "Return", "Subflows", "Split", "Complete"}
+	"Path credit", "Return", "Subflows", "Split", "Complete", "Reply grant"}
 names.metas = {"data", "request", "reply", "lane open", "lane close", "lane waiting", "lane reset", "credit", "idle ask",
 	"idle yes", "idle no", "idle off", "idle close", "resume", "resume done", "leave", "lane closed", "lane ask", "lane has",
 	"back ask", "back yes", "back no", "series", "trace", "cancel"}

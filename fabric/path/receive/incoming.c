@@ -83,8 +83,10 @@ static struct weft__incoming *begin(struct weft__path *path, const struct weft__
 	weft__reassembly_reserve(incoming);
 	weft__budget_expect(incoming, first_bytes);
 	weft__credit_update(path, frame->total_bytes);
-	if (first_bytes < incoming->total_bytes)
+	if (first_bytes < incoming->total_bytes) {
+		weft__reply_grants_on_begin(incoming);
 		weft__grants_request(incoming);
+	}
 	return incoming;
 }
 
@@ -204,8 +206,8 @@ static int take_chunk(struct weft__incoming *incoming, const struct weft__frame 
 	uint64_t at = frame->offset_bytes > incoming->base_bytes ? frame->offset_bytes : incoming->base_bytes;
 
 	if (frame->total_bytes != incoming->total_bytes || frame->offset_bytes % WEFT__GRAIN_BYTES ||
-	    end < frame->offset_bytes || end > incoming->granted_bytes || !frame->len_bytes ||
-	    (frame->len_bytes % WEFT__GRAIN_BYTES && end != incoming->total_bytes)) {
+	    end < frame->offset_bytes || (end > incoming->granted_bytes && end > weft__reply_grants_limit(incoming)) ||
+	    !frame->len_bytes || (frame->len_bytes % WEFT__GRAIN_BYTES && end != incoming->total_bytes)) {
 		weft__path_violation(incoming->path,
 				     "a chunk beyond its message or its grant, or not aligned to 64 bytes");
 		return -WEFT_EPROTO;
@@ -214,6 +216,11 @@ static int take_chunk(struct weft__incoming *incoming, const struct weft__frame 
 		return 1; /* a duplicate */
 	if (!weft__reassembly_reserve_unscheduled(incoming))
 		return 0;
+	if (end > incoming->granted_bytes) {
+		if (!weft__reassembly_extend(incoming, weft__reply_grants_limit(incoming)))
+			return 0;
+		incoming->granted_bytes = weft__reply_grants_limit(incoming);
+	}
 	store(incoming, at, end, frame->data + (at - frame->offset_bytes));
 	mark(incoming, frame->offset_bytes, frame->len_bytes);
 	return 1;

@@ -55,8 +55,8 @@ struct weft__incoming {
 	bool early;                                /* its buffer counts in early_bytes */
 	uint64_t room_bytes;                       /* counted against the quota */
 	unsigned char head[WEFT__HEAD_BESIDE_MAX]; /* weft_tx_frame.head */
-	/* The start of a window, for the bytes that need no grant. The last word stays 0, and ends a search. */
-	uint64_t first_bits[WEFT__UNSCHEDULED_BYTES / WEFT__GRAIN_BYTES / 64 + 1];
+	/* The start of a window, for the bytes that need no GRANT frame. The last word stays 0, and ends a search. */
+	uint64_t first_bits[WEFT__REPLY_GRANT_BYTES / WEFT__GRAIN_BYTES / 64 + 1];
 };
 
 struct weft__path_incoming {

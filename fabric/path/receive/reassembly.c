@@ -127,10 +127,19 @@ static bool take_buffer(struct weft__incoming *incoming, uint64_t len_bytes, str
 	return false;
 }
 
+static void replace_buffer(struct weft__incoming *incoming, struct weft_buf *buf)
+{
+	if (incoming->buf && !incoming->target)
+		memcpy(buf->data, incoming->buf->data, incoming->room_bytes);
+	if (incoming->buf)
+		weft_buf_put(incoming->buf);
+	incoming->buf = buf;
+}
+
 static void is_early_no_more(struct weft__incoming *incoming)
 {
 	if (incoming->early)
-		incoming->path->reassembly.early_bytes -= (uint32_t)first_bytes(incoming);
+		incoming->path->reassembly.early_bytes -= (uint32_t)incoming->room_bytes;
 	incoming->early = false;
 }
 
@@ -200,11 +209,7 @@ static bool reserve(struct weft__incoming *incoming)
 			return false;
 		if (needs_window)
 			take_window(incoming);
-		if (incoming->buf && !incoming->target)
-			memcpy(buf->data, incoming->buf->data, first_bytes(incoming));
-		if (incoming->buf)
-			weft_buf_put(incoming->buf);
-		incoming->buf = buf;
+		replace_buffer(incoming, buf);
 	}
 	is_early_no_more(incoming);
 	/* Thousands of short messages may wait here, so their unused capacity counts too. */
@@ -253,23 +258,35 @@ static bool may_wait_here(const struct weft__incoming *incoming, uint64_t bytes)
 	       (!host_bytes || path->source->bytes + bytes <= host_bytes);
 }
 
-bool weft__reassembly_reserve_unscheduled(struct weft__incoming *incoming)
+/* Gives a waiting message a buffer for its first bytes, in place of a shorter one. */
+static bool reserve_early(struct weft__incoming *incoming, uint64_t bytes)
 {
 	struct weft__path *path = incoming->path;
-	uint64_t bytes = first_bytes(incoming);
+	uint64_t more_bytes = bytes - incoming->room_bytes;
+	struct weft_buf *buf = NULL;
 
-	if (incoming->buf)
-		return true;
-	if (!incoming->over && !may_wait_here(incoming, bytes) && !is_awaited(incoming))
+	if (!incoming->over && !may_wait_here(incoming, more_bytes) && !is_awaited(incoming))
 		return false;
-	if (!take_buffer(incoming, bytes, &incoming->buf))
-		incoming->buf = weft__path_has_credit(path) ? weft__spill_get(weft__path_port(path), bytes) : NULL;
-	if (!incoming->buf)
+	if (!take_buffer(incoming, bytes, &buf))
+		buf = weft__path_has_credit(path) ? weft__spill_get(weft__path_port(path), bytes) : NULL;
+	if (!buf)
 		return false;
-	path->reassembly.early_bytes += (uint32_t)bytes;
+	replace_buffer(incoming, buf);
+	path->reassembly.early_bytes += (uint32_t)more_bytes;
 	incoming->early = true;
 	count(incoming, bytes);
 	return true;
+}
+
+bool weft__reassembly_reserve_unscheduled(struct weft__incoming *incoming)
+{
+	return incoming->buf || reserve_early(incoming, first_bytes(incoming));
+}
+
+bool weft__reassembly_extend(struct weft__incoming *incoming, uint64_t bytes)
+{
+	WEFT_DASSERT(incoming->buf && bytes <= WEFT__REPLY_GRANT_BYTES);
+	return incoming->room_bytes >= bytes || reserve_early(incoming, bytes);
 }
 
 void weft__reassembly_retry(struct weft__path_port *port)

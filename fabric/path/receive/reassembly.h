@@ -37,6 +37,8 @@ struct weft__port_reassembly {
 void weft__reassembly_reserve(struct weft__incoming *incoming);
 /* Gets a buffer for at least the bytes that need no grant; false: they must be retransmitted. */
 bool weft__reassembly_reserve_unscheduled(struct weft__incoming *incoming);
+/* After that: makes its buffer hold so many bytes, which have come by a reply grant. False: there is no memory. */
+bool weft__reassembly_extend(struct weft__incoming *incoming, uint64_t bytes);
 /* Tries again for the messages that wait. */
 void weft__reassembly_retry(struct weft__path_port *port);
 /* No more chunks are expected. */

@@ -138,6 +138,7 @@ static enum outcome take_frame(struct weft__path *path, const struct weft__frame
 		return path->state != WEFT__PATH_ENDED ? TAKEN : BROKEN;
 	case WEFT__FRAME_ALLOW:
 	case WEFT__FRAME_CREDIT:
+	case WEFT__FRAME_REPLY_GRANT:
 		weft__admission_on_frame(path, frame);
 		return path->state != WEFT__PATH_ENDED ? TAKEN : BROKEN;
 	case WEFT__FRAME_SUBFLOWS:

@@ -176,6 +176,10 @@ void weft__admission_on_frame(struct weft__path *path, const struct weft__frame 
 {
 	bool is_credit = frame->kind == WEFT__FRAME_CREDIT;
 
+	if (frame->kind == WEFT__FRAME_REPLY_GRANT) {
+		weft__reply_grants_on_frame(path, frame->sequence);
+		return;
+	}
 	if (frame->offset_bytes > (is_credit ? WEFT__BUDGET_MAX_BYTES : WEFT__UNSCHEDULED_BYTES)) {
 		weft__path_violation(path, "an allowance above the maximum");
 		return;

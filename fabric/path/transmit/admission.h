@@ -26,7 +26,7 @@ void weft__admission_run(struct weft__path *path);
 uint32_t weft__initial_allowance(const struct weft__path *path);
 /* The bytes that may be unacknowledged without a grant. */
 uint32_t weft__admission_allowance(const struct weft__path *path);
-/* Handles an ALLOW or CREDIT frame. It may end the path. */
+/* Handles an ALLOW, CREDIT or REPLY_GRANT frame. It may end the path. */
 void weft__admission_on_frame(struct weft__path *path, const struct weft__frame *frame);
 
 #endif

@@ -210,7 +210,9 @@ void weft__outgoing_begin(struct weft__outgoing *outgoing)
 
 	WEFT_DASSERT(outgoing->state == WEFT__OUTGOING_QUEUED && stream->queued.next == &outgoing->link);
 	outgoing->state = WEFT__OUTGOING_BEGUN;
-	outgoing->granted_bytes = outgoing->unscheduled_bytes;
+	outgoing->granted_bytes = outgoing->unscheduled_bytes == WEFT__UNSCHEDULED_BYTES
+					  ? weft__reply_grants_use(path, outgoing->total_bytes)
+					  : outgoing->unscheduled_bytes;
 	count_queued(outgoing, -1);
 	stream->begun_count++;
 	stream->unacked_bytes += outgoing->total_bytes;

@@ -175,6 +175,7 @@ void open_sender()
 	REQUIRE(weft_sender_wait(sender, WEFT_NEVER) == 0 && weft_inject_max(sender) > 0);
 	REQUIRE(weft_sender_cipher(sender) == nullptr);
 	REQUIRE(weft_sender_stranger(sender) == nullptr && !weft_sender_has_unsent(sender));
+	weft_sender_expect_reply(sender, 1 << 20);
 	uint64_t room_bytes = 0;
 	REQUIRE(weft_sender_room(sender, 0, &room_bytes) == -WEFT_ENOTSUP && weft_sender_stripe_bytes(sender) == 0);
 	REQUIRE(weft_sender_peer(sender) == std::string(weft_node_name(far.node)) &&

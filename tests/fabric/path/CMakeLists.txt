@@ -67,7 +67,7 @@ weft_simulated_tests(sequential accepted_ut budget_ut grants_ut hostile_peer_ut 
                      stopped_ut versions_ut path_credit_ut)
 
 if(TARGET weft_secure)
-  foreach(name ciphers_ut encryption_ut fairness_ut keepalive_ut many_peers_ut no_memory_ut)
+  foreach(name ciphers_ut encryption_ut fairness_ut keepalive_ut many_peers_ut no_memory_ut reply_grants_ut)
     weft_unit_test(${name} fabric SOURCES encrypted_nodes.c LABELS sequential)
     target_include_directories(${name} PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
     set_target_properties(${name} PROPERTIES ENABLE_EXPORTS ON)

@@ -146,8 +146,9 @@ static bool frame_is_golden(const struct weft__frame *frame, const struct weft__
 
 static void frames_are_written_and_read_as_they_were(void)
 {
-	static const char *const names[] = {"ping",  "message", "large",  "chunk",    "grant", "ack",     "close",
-					    "allow", "credit",  "return", "subflows", "split", "complete"};
+	static const char *const names[] = {"ping",     "message", "large",    "chunk",      "grant",
+					    "ack",      "close",   "allow",    "credit",     "return",
+					    "subflows", "split",   "complete", "reply-grant"};
 	static const struct weft__frame frames[] = {
 		{.kind = WEFT__FRAME_PING},
 		{.kind = WEFT__FRAME_MESSAGE, WITH_DATA, .class_ = WEFT_CLASS_NORMAL, .meta = META},
@@ -167,6 +168,7 @@ static void frames_are_written_and_read_as_they_were(void)
 		{.kind = WEFT__FRAME_SUBFLOWS, .stream = 7, .sequence = 42, .offset_bytes = META},
 		{.kind = WEFT__FRAME_SPLIT, .stream = 7, .sequence = 42, .offset_bytes = UINT64_C(3) << 32 | 5},
 		{.kind = WEFT__FRAME_COMPLETE, .stream = 7, .sequence = 42, .offset_bytes = 131072},
+		{.kind = WEFT__FRAME_REPLY_GRANT, .sequence = 131072},
 	};
 	static const struct weft__ack ack = {
 		.delay_ns = 25000, .range_count = 2, .ranges = {{90, 100}, {65, 70}}, .ce_count = 3, .has_ecn = true};

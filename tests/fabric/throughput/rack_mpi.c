@@ -10,6 +10,7 @@
 
 #include <string.h>
 #include <weft/assert.h>
+#include <weft/capacity.h>
 
 #define PENDING_SENDS 64u /* calls of MPI_Isend that are not complete */
 
@@ -129,6 +130,7 @@ static void on_message(struct weft_rx *rx, void *user)
 	state = flow->user;
 	if (message.step == ANNOUNCE) {
 		state->due[READ]++;
+		weft_sender_expect_reply(state->reverse, rack.c->size);
 		send_steps(flow, state->reverse, READ);
 		return;
 	}

@@ -56,9 +56,9 @@ GROUPS = [
     cases(0.9, workload="cache", rtt_us=[10, 100], size=MIB)
     + cases(0.9, workload="cache", pattern=["in", "out"], peers=16, rtt_us=100, size=MIB),
     cases(0.9, workload="mpi", peers=[1, 16], rtt_us=[10, 100], size=[KIB, 65535, 65536, 4 * MIB]),
-    # A rendezvous takes three round trips, so 64 pending MPI sends of 66,000 B cannot fill this link.
+    # A rendezvous takes two round trips, so 64 pending MPI sends of 66,000 B cannot fill this link.
     cases(0.75, workload="mpi", gbits=400, rtt_us=100, size=[16 * KIB, MIB])
-    + cases(0.25, workload="mpi", gbits=400, rtt_us=100, size=66000)
+    + cases(0.4, workload="mpi", gbits=400, rtt_us=100, size=66000)
     + cases(0.75, workload="topic", gbits=400, rtt_us=100, size=[16 * KIB, 66000, MIB])
     + cases(0.75, workload="cache", gbits=400, rtt_us=[10, 100], size=MIB),
 ]
@@ -73,8 +73,8 @@ SITUATIONS = {
     "heavy-tailed-sizes": (dict(workload="heavy-tail", pattern="all", peers=7, gbits=25, rtt_us=10, span_us=12000), {},
                            dict(p99=40)),
     "incast-of-replies": (dict(workload="gather", peers=64, size=32 * KIB, buffer_kib=1024, span_us=30000), {},
-                          dict(mean=500)),
-    "shallow-buffers": (dict(peers=16, buffer_kib=256, span_us=12000), dict(gbits=90, slowest=0.15), {}),
+                          dict(mean=252)),
+    "shallow-buffers": (dict(peers=16, buffer_kib=256, span_us=12000), dict(gbits=90, slowest=0.5), {}),
     "urgent-beside-own-stream": (dict(workload="urgent", peers=2, size=64 * KIB, span_us=16000),
                                  dict(gbits=90, slowest=0.25), dict(p99=100)),
     "packet-spraying": (dict(spray_us=50), dict(gbits=70), {}),
@@ -130,6 +130,15 @@ def test_every_case_fills_the_link(case):
 @pytest.mark.parametrize("situation", SITUATIONS)
 def test_a_loaded_network_with_one_driver(situation):
     check_situation(situation, random.Random(f"{SEED} {situation}").choice(DRIVERS))
+
+
+@pytest.mark.parametrize("rtt_us, warnings", [(50, 0), (100, 1)])
+def test_a_receive_queue_that_limits_the_rate_is_logged_once(rtt_us, warnings, capfd):
+    if not (BUILD / "libweft-ud.so").exists():
+        pytest.skip("this build has no ud driver")
+    result = simulate("channel", "in", 1, 100, rtt_us, 1500, MIB, 4096, 0, 0, SEED, "ud", 0, 0, 3000)
+    assert (result["gbits"] < 90) == bool(warnings)
+    assert capfd.readouterr().err.count("the receive queue limits the throughput") == warnings
 
 
 @pytest.mark.full
