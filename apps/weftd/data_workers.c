@@ -122,6 +122,16 @@ static void stop(struct data_worker *data)
 	detach(data);
 }
 
+/* Workers may be pinned to isolated CPUs, which are outside the affinity mask. */
+static unsigned int count_cpus(const struct cores *cores)
+{
+	struct weft_cpuset cpus = cores->allowed;
+
+	for (unsigned int i = 0; cores->is_pinned && i < cores->placed_count; i++)
+		weft_cpuset_add(&cpus, cores_worker(cores, i)->cpu);
+	return weft_cpuset_count(&cpus);
+}
+
 int data_workers_open(const struct setup *setup, const struct cores *cores, struct weft_node *node,
 		      struct weft_worker **workers, struct data_workers **out)
 {
@@ -145,7 +155,7 @@ int data_workers_open(const struct setup *setup, const struct cores *cores, stru
 		}
 		workers[all->count] = data->worker;
 	}
-	weft__node_stripe_over(node, workers, all->count, weft_cpuset_count(&cores->allowed));
+	weft__node_stripe_over(node, workers, all->count, count_cpus(cores));
 	*out = all;
 	return 0;
 }
