@@ -66,26 +66,34 @@ static bool holds_two(const struct topic_stream *stream, uint64_t scale, uint64_
 {
 	uint64_t mean_bytes = topic_mean_message_bytes(&stream->queue);
 	uint64_t queue_bytes = mean_bytes > TOPIC_SMALL_MAX_BYTES
-				       ? scale * TOPIC_QUEUE_LARGE * mean_bytes
+				       ? topic_min(scale * TOPIC_QUEUE_LARGE, messages) * mean_bytes
 				       : topic_min(scale * TOPIC_QUEUE_SMALL_BYTES,
 						   messages * (TOPIC_LENGTH_BYTES + mean_bytes));
 
 	return queue_bytes >= 2 * aggregate_bytes;
 }
 
-/* On a slow link, aggregates would keep a host that drops from the newest messages. */
-static bool takes_aggregates(const struct topic_core *core, struct topic_reader *reader)
+/*
+ * A subscriber that drops keeps only its depth, even of what arrives at once. On a slow link, aggregates would also keep it from
+ * the newest messages.
+ */
+static bool takes_aggregates(const struct topic_core *core, struct topic_reader *reader, uint32_t aggregate_bytes)
 {
+	const struct topic_stream *stream = reader->stream;
 	struct topic_reader_rate *rate = &reader->rate;
 	uint64_t elapsed_ns = core->now_ns - rate->since_ns;
 
 	if (!reader->peer) /* the trees exclude slow members */
-		return reader->absorbs_bursts;
-	if (elapsed_ns >= RATE_SAMPLE_NS)
-		*rate = (struct topic_reader_rate){.since_ns = core->now_ns,
-						   .is_fast = reader->absorbs_bursts &&
-							      topic_tolerates_queueing(reader) &&
-							      rate->sent_bytes * FAST_NS_PER_BYTE >= elapsed_ns};
+		return reader->absorbs_bursts &&
+		       (!reader->depth || holds_two(stream, TOPIC_QUEUE_SCALE, reader->depth, aggregate_bytes));
+	if (elapsed_ns >= RATE_SAMPLE_NS) {
+		bool is_fast = reader->absorbs_bursts && topic_tolerates_queueing(reader) &&
+			       rate->sent_bytes * FAST_NS_PER_BYTE >= elapsed_ns &&
+			       holds_two(stream, TOPIC_QUEUE_SCALE, reader->depth ?: TOPIC_QUEUE_MESSAGES,
+					 aggregate_bytes);
+
+		*rate = (struct topic_reader_rate){.since_ns = core->now_ns, .is_fast = is_fast};
+	}
 	return reader->is_blocking || rate->is_fast;
 }
 
@@ -95,7 +103,8 @@ static bool wants_striping(struct topic_core *core, struct topic_reader *reader,
 	struct topic_stream *stream = reader->stream;
 	const struct topic_queue *queue = &stream->queue;
 
-	if (!link.striped_bytes || !takes_aggregates(core, reader) || link.busy_percent < STRIPING_PERCENT ||
+	if (!link.striped_bytes || !takes_aggregates(core, reader, link.striped_bytes) ||
+	    link.busy_percent < STRIPING_PERCENT ||
 	    !holds_two(stream, TOPIC_QUEUE_SCALE, stream->traces ? TOPIC_QUEUE_MESSAGES : TOPIC_QUEUE_SCALED_MESSAGES,
 		       link.striped_bytes))
 		return false;

@@ -6,7 +6,7 @@
  *
  * An aggregate can exceed the unscaled limits, so the origin marks a stream as bursty before it sends one. The publisher's scaled
  * window then counts blocks instead of messages, and the later hops keep a scaled queue of what has just arrived even for readers
- * that drop.
+ * that drop. A subscriber still gets no more than its depth.
  */
 #include "topic/protocol.h"
 
@@ -22,7 +22,7 @@ bool weft__topic_is_scalable(const struct topic_stream *stream)
 
 bool weft__topic_absorbs_bursts(const struct topic_core *core, const struct topic_stream *stream)
 {
-	bool is_from_host = stream->zone == TOPIC_ZONE_HOSTS;
+	bool is_from_host = stream->zone == TOPIC_ZONE_HOSTS, has_blocking = false, has_dropping = false;
 
 	if (core->is_bridge && !is_from_host && !(stream->flags & TOPIC_OFFER_BURSTY))
 		return false;
@@ -31,8 +31,11 @@ bool weft__topic_absorbs_bursts(const struct topic_core *core, const struct topi
 
 		if (reader->peer && (reader->is_blocking || is_from_host) && !reader->absorbs_bursts)
 			return false;
+		has_blocking |= reader->is_blocking;
+		has_dropping |= !reader->is_blocking;
 	}
-	return true;
+	/* The origin takes such a host for one that blocks, and would send more at once than its other subscribers keep. */
+	return !(has_blocking && has_dropping && (is_from_host || !core->is_bridge));
 }
 
 void weft__topic_scale(struct topic_core *core, struct topic_stream *stream, uint8_t flags)

@@ -211,7 +211,7 @@ static inline bool topic_has_priority(const struct topic_stream *stream)
 	return stream->flags & TOPIC_OFFER_PRIORITY;
 }
 
-/* The first message that has arrived too recently to be dropped for a reader's depth; UINT64_MAX: there is none. */
+/* The first message that has arrived too recently for a hop to drop it; UINT64_MAX: there is none. */
 static inline uint64_t topic_burst_first(const struct topic_core *core, const struct topic_stream *stream)
 {
 	const struct topic_stream_receive *receive = &stream->receive;

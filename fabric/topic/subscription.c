@@ -179,7 +179,7 @@ static void hand_over(struct topic_reader *reader, const struct topic_block *blo
 }
 
 /* Fills in the subscription's message. False: the reader only skipped history that is no longer kept. */
-static bool read_next(const struct topic_core *core, struct topic_reader *reader)
+static bool read_next(struct topic_reader *reader)
 {
 	struct topic_subscription *subscription = reader->subscription;
 	struct weft_topic_message *message = &subscription->message;
@@ -188,11 +188,8 @@ static bool read_next(const struct topic_core *core, struct topic_reader *reader
 	uint64_t wanted = reader->cursor;
 	const struct topic_block *block;
 
-	if (subscription->depth && queue->messages > subscription->depth) {
-		uint64_t burst = topic_tolerates_queueing(reader) ? topic_burst_first(core, stream) : UINT64_MAX;
-
-		wanted = topic_max(wanted, topic_min(burst, weft__topic_queue_newest(queue, subscription->depth)));
-	}
+	if (subscription->depth && queue->messages > subscription->depth)
+		wanted = topic_max(wanted, weft__topic_queue_newest(queue, subscription->depth));
 	block = topic_queue_find(queue, &wanted, &reader->bookmark);
 	*message = (struct weft_topic_message){.topic = subscription->topic,
 					       .publisher = stream->id,
@@ -240,7 +237,7 @@ static __attribute__((noinline)) const struct weft_topic_message *take_any(struc
 			memcpy(subscription->topic, stream->topic, strlen(stream->topic) + 1);
 		subscription->topic_of = stream->id;
 		topic_touch(core, stream);
-		has_message = read_next(core, reader);
+		has_message = read_next(reader);
 		if (reader->cursor != cursor && (!has_message || subscription->message.missed))
 			reader->gapless_from = reader->cursor;
 		/* The application never sees skipped history, so it would not acknowledge it. */

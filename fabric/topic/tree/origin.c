@@ -196,6 +196,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 	trees->throttled_hosts = 0;
 	trees->source.is_blocking = false;
 	trees->source.absorbs_bursts = true;
+	trees->source.depth = 0;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
 
@@ -205,6 +206,10 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			is_outdated |= !is_eligible(core, reader);
 			trees->source.is_blocking |= reader->is_blocking;
 			trees->source.absorbs_bursts &= reader->is_blocking || reader->absorbs_bursts;
+			if (!reader->is_blocking)
+				trees->source.depth = (unsigned int)topic_min(trees->source.depth
+										      ?: TOPIC_QUEUE_MESSAGES,
+									      reader->depth ?: TOPIC_QUEUE_MESSAGES);
 		} else if (trees->count < TOPIC_TREE_MEMBERS_MAX && is_eligible(core, reader)) {
 			reader->tree.role = TOPIC_AWAITING_TREES;
 			is_outdated = true;

@@ -112,8 +112,11 @@ struct topic_packet_sizing {
 struct topic_trees {
 	uint64_t id;
 	enum topic_trees_state state;
-	struct topic_reader
-		source; /* the position in the queue; it is on no list, and has no peer. It blocks if any member does */
+	/*
+	 * The position in the queue; it is on no list, and has no peer. It blocks if any member does, and has the least depth of those
+	 * that drop.
+	 */
+	struct topic_reader source;
 	struct topic_forwarder forwarders[TOPIC_TREES];
 	uint64_t tree_bytes[TOPIC_TREES];
 	uint64_t sent, arrived;                     /* packets */

@@ -47,7 +47,7 @@ static void the_window_of_an_aggregated_stream_counts_bytes_and_blocks(void)
 
 static void other_streams_keep_their_limit_on_messages(void)
 {
-	enum { ONE_WORKER, IDLE_WORKER, TOO_SHORT, REQUIRED, TRACED, REASONS };
+	enum { ONE_WORKER, IDLE_WORKER, TOO_SHORT, REQUIRED, TRACED, BESIDE_DROPPING, REASONS };
 
 	for (int reason = 0; reason < REASONS; reason++) {
 		begin_stream(2, reason == TOO_SHORT ? 1 : 64, 0);
@@ -60,6 +60,8 @@ static void other_streams_keep_their_limit_on_messages(void)
 						 TOPIC_DEMAND_REQUIRED);
 		if (reason == TRACED)
 			weft__topic_trace_keep(stream, 0, &(struct weft_trace_context){0});
+		if (reason == BESIDE_DROPPING)
+			add_sink(1, WEFT_TOPIC_HISTORY_MAX, 0)->pace = UINT32_MAX;
 		step(300);
 		CU_ASSERT_EQUAL(fill_window(), TOPIC_QUEUE_MESSAGES);
 	}
@@ -107,10 +109,10 @@ static uint64_t striped_percent(unsigned int bytes_per_step)
 
 static void hosts_get_aggregates_whether_they_block_or_drop_and_miss_nothing(void)
 {
-	static const unsigned int sizes[] = {64, 1000, 16384};
+	static const unsigned int sizes[] = {64, 256, 1000, 1000, 16384, 16384};
 
-	for (unsigned int i = 0; i < 2 * SUITE_COUNT(sizes); i++) {
-		begin_stream(2, sizes[i / 2], i % 2 ? WEFT_TOPIC_HISTORY_MAX : 0);
+	for (unsigned int i = 0; i < SUITE_COUNT(sizes); i++) {
+		begin_stream(2, sizes[i], i % 2 ? WEFT_TOPIC_HISTORY_MAX : 0);
 		set_delays(3); /* so single blocks carry 1.4 Gb/s to a host that drops */
 		CU_ASSERT(striped_percent(i % 2 ? 250000 : 1000000) >= 33 && !sinks[0].missed);
 		close_world();
@@ -119,16 +121,26 @@ static void hosts_get_aggregates_whether_they_block_or_drop_and_miss_nothing(voi
 
 static void aggregates_go_down_trees_to_hosts_that_drop(void)
 {
-	begin_stream(4, 64, TOPIC_QUEUEING_DEPTH_MIN);
+	begin_stream(4, 256, WEFT_TOPIC_HISTORY_MAX);
 	set_delays(2);
 	net.link_state.striped_bytes = STRIPED_BYTES;
 	CU_ASSERT(striped_percent(250000) >= 50 && trees() && !sinks[0].missed);
 	close_world();
 }
 
+static void no_aggregate_exceeds_the_depth_of_a_host_that_drops(void)
+{
+	for (unsigned int hosts = 2; hosts <= 4; hosts += 2) { /* without and with trees */
+		begin_stream(hosts, 64, WEFT_TOPIC_HISTORY_MAX);
+		set_delays(2);
+		CU_ASSERT(striped_percent(250000) == 0 && (trees() != NULL) == (hosts == 4));
+		close_world();
+	}
+}
+
 static void an_overloaded_origin_aggregates_across_gaps(void)
 {
-	begin_stream(2, 64, WEFT_TOPIC_HISTORY_MAX);
+	begin_stream(2, 256, WEFT_TOPIC_HISTORY_MAX);
 	set_delays(3);
 	publish_steadily(5000, 60); /* more than the publisher keeps, so no run of messages fills an aggregate */
 	net.links[0][1].aggregates = 0;
@@ -147,33 +159,28 @@ static void a_host_that_drops_gets_no_aggregates_on_a_slow_link(void)
 	close_world();
 }
 
-static void a_burst_exceeds_a_subscribers_depth_only_briefly(void)
+static void a_subscriber_keeps_only_its_depth_of_a_burst(void)
 {
-	enum { DEPTH = 100, BURST = 3000 };
-
-	for (unsigned int i = 0; i < 3; i++) {
-		unsigned int depth = i == 2 ? 1 : DEPTH;
-
+	for (unsigned int depth = 1; depth <= 100; depth += 99) {
 		begin_stream(2, 64, depth);
 		add_sink(1, 0, 0); /* so that the origin skips nothing */
 		set_delays(1);
 		weft__topic_scale(net.cores[NET_BRIDGE(0)], stream_at(0), TOPIC_OFFER_BURSTY);
 		sinks[0].pace = 0;
 		step(300);
-		publish_steadily(BURST, 1);
-		while (!sinks[1].received)
+		publish_steadily(3000, 1);
+		for (unsigned int i = 0; i < 100 && sinks[1].received < published; i++)
 			step(1);
-		step(i == 1 ? 9 : 1);
 		sinks[0].pace = UINT32_MAX;
 		close_world();
-		CU_ASSERT_EQUAL(sinks[0].received, i == 0 ? BURST : depth);
+		CU_ASSERT_EQUAL(sinks[0].received, depth);
 	}
 }
 
 static void nothing_is_lost_or_unreported_on_a_faulty_network(void)
 {
 	for (unsigned int hosts = 3; hosts <= 4; hosts++) { /* without and with trees */
-		begin_stream(hosts, 32, 0);
+		begin_stream(hosts, hosts == 3 ? 32 : 256, 0);
 		remove_sink(hosts - 2);
 		add_sink(hosts - 1, WEFT_TOPIC_HISTORY_MAX, 0)->pace = 3000;
 		set_distance(0, 2);
@@ -196,9 +203,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_released_subscriber_keeps_the_limit_on_messages),
 		SUITE_CASE(hosts_get_aggregates_whether_they_block_or_drop_and_miss_nothing),
 		SUITE_CASE(aggregates_go_down_trees_to_hosts_that_drop),
+		SUITE_CASE(no_aggregate_exceeds_the_depth_of_a_host_that_drops),
 		SUITE_CASE(an_overloaded_origin_aggregates_across_gaps),
 		SUITE_CASE(a_host_that_drops_gets_no_aggregates_on_a_slow_link),
-		SUITE_CASE(a_burst_exceeds_a_subscribers_depth_only_briefly),
+		SUITE_CASE(a_subscriber_keeps_only_its_depth_of_a_burst),
 		SUITE_CASE(nothing_is_lost_or_unreported_on_a_faulty_network),
 	};
 
