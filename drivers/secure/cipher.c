@@ -45,15 +45,11 @@ static IMB_MGR *manager;
 
 static void ipsec_mb_init(void)
 {
-	static IMB_MGR functions;
-	IMB_MGR *whole = (imb_get_feature_flags() & IMB_CPUFLAGS_SSE) == IMB_CPUFLAGS_SSE ? alloc_mb_mgr(0) : NULL;
-
-	if (!whole)
+	if ((imb_get_feature_flags() & IMB_CPUFLAGS_SSE) != IMB_CPUFLAGS_SSE)
 		return;
-	init_mb_mgr_auto(whole, NULL);
-	functions = *whole;
-	free_mb_mgr(whole); /* most of its 200 KB are for the job API */
-	manager = &functions;
+	manager = alloc_mb_mgr(0);
+	if (manager)
+		init_mb_mgr_auto(manager, NULL);
 }
 
 static void ipsec_mb_seal(struct weft__cipher *cipher, const uint8_t *nonce, const void *header, size_t header_len,

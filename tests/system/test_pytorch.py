@@ -116,11 +116,11 @@ def main(rank):
             assert tensor == 2
         return
     try:
-        work = dist.all_reduce(first, group=group, async_op=True)
+        dist.all_reduce(first, group=group, async_op=True)
         next(iter(()))
     except StopIteration:
         dist.destroy_process_group(group)
-    assert work.wait() and first == 2
+    assert first == 2
     dist.all_reduce(second, async_op=True)
 if __name__ == "__main__":
     ranks = [multiprocessing.get_context(method).Process(target=main, args=(rank,))
@@ -196,8 +196,7 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
 
 
 @pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1),
-                                              ("exception_with_pending_collective", 1),
-                                              ("exception_before_destroy", 1)])
+                                              ("exception_with_pending_collective", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
     assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
 

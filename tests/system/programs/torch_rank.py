@@ -467,13 +467,6 @@ def exception_with_pending_collective():
         dist.recv(values(1), 1)
 
 
-def exception_before_destroy():
-    try:
-        exception_with_pending_collective()
-    finally:
-        dist.destroy_process_group()
-
-
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

@@ -33,7 +33,6 @@ class Communicator:
         self._messages: deque[MessageWork] = deque()
         self._changed = threading.Condition()  # guards the three above, and the end of self.job
         self._running = threading.Lock()  # held during an operation
-        self._closing = threading.Lock()  # held while the job closes
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
         self._bootstrap = _bootstrap_frame()
         _communicators.add(self)
@@ -134,37 +133,21 @@ class Communicator:
         if (self._queue or self._running.locked()) and self._bootstrap and _has_failed(self._bootstrap):
             self.abort()
 
-    def _refuse_operations(self) -> None:
-        with self._changed:
-            self._closed = True
-            self._changed.notify()
-
     def close(self) -> None:
         """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
         if self not in _communicators:
             return
-        self._refuse_operations()
+        with self._changed:
+            self._closed = True
+            self._changed.notify()
         if self.thread:
             self.thread.join()
-        with self._closing:
-            with self._running, self._changed:
-                job, self.job = self.job, None
-            if job:
-                self._close_job()
-                self._release_messages(len(self._messages))
-                _communicators.discard(self)
-
-    def shutdown(self) -> None:
-        """While an exception is handled, only the exit shows whether the rank fails. So collectives go on till then."""
-        if self in _communicators and self._queue and _is_failure(sys.exception()):
-            self._refuse_operations()
-            threading.Thread(target=self.close, name="weft-close", daemon=True).start()
-        else:
-            self.close()
-
-
-def _is_failure(error: BaseException | None) -> bool:
-    return bool(error.code) if isinstance(error, SystemExit) else error is not None
+        with self._running, self._changed:
+            job, self.job = self.job, None
+        if job:
+            self._close_job()
+            self._release_messages(len(self._messages))
+            _communicators.discard(self)
 
 
 def _bootstrap_frame() -> FrameType | None:
@@ -183,7 +166,7 @@ def _has_failed(bootstrap: FrameType) -> bool:
     error = sys.exception()
     if error is None or not error.__traceback__ or error.__traceback__.tb_frame is not bootstrap:
         return False  # a forked child inherits the exception that its parent was handling
-    return _is_failure(error)
+    return bool(error.code) if isinstance(error, SystemExit) else True
 
 
 def _close_all() -> None:

@@ -42,7 +42,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         self._communicator.timeout = timeout
 
     def shutdown(self) -> None:
-        self._communicator.shutdown()
+        self._communicator.close()
 
     def abort(self) -> None:
         self._communicator.abort()
