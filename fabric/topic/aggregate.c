@@ -3,8 +3,6 @@
 
 #define ENTRY_HEADER_BYTES 12u /* a block's word and length */
 #define DELAY_MAX_NS UINT64_C(1000000)
-#define RATE_SAMPLE_NS UINT64_C(10000000)
-#define FAST_NS_PER_BYTE 8u /* 1 Gb/s */
 #define STRIPING_PERCENT \
 	25u /* a worker that is less busy does not share its work, which would cost more CPU time in all */
 
@@ -14,14 +12,9 @@ struct aggregate_span {
 	size_t len_bytes;      /* as an aggregate */
 };
 
-/*
- * The blocks that are shorter than limit_bytes, until they reach that length together. A trace context needs a frame in between,
- * and so does a gap that may be a blocking subscriber's loss. Other gaps are frequent while the worker is overloaded.
- */
-static struct aggregate_span span_from(const struct topic_reader *reader, uint32_t first, size_t limit_bytes)
+/* The blocks that are shorter than limit_bytes, until they reach that length together. A trace context needs a frame in between. */
+static struct aggregate_span span_from(const struct topic_stream *stream, uint32_t first, size_t limit_bytes)
 {
-	const struct topic_stream *stream = reader->stream;
-	bool may_skip = !reader->is_blocking && !reader->owed;
 	const struct topic_queue *queue = &stream->queue;
 	struct aggregate_span span = {.first = first};
 
@@ -29,7 +22,7 @@ static struct aggregate_span span_from(const struct topic_reader *reader, uint32
 		const struct topic_block *block = topic_queue_at(queue, i);
 
 		if (ENTRY_HEADER_BYTES + block->len_bytes >= limit_bytes || topic_trace_of(stream, block->sequence) ||
-		    (i > first && !may_skip && block->sequence != topic_block_end(topic_queue_at(queue, i - 1))))
+		    (i > first && block->sequence != topic_block_end(topic_queue_at(queue, i - 1))))
 			break;
 		span.count++;
 		span.len_bytes += ENTRY_HEADER_BYTES + block->len_bytes;
@@ -74,37 +67,15 @@ static bool holds_two(const struct topic_stream *stream, uint64_t scale, uint64_
 }
 
 /*
- * A subscriber that drops keeps only its depth, even of what arrives at once. On a slow link, aggregates would also keep it from
- * the newest messages.
+ * Marks the stream as bursty once half of an unscaled queue is in use. A host that drops gets no aggregates: one can exceed its
+ * subscribers' depth, and the copies make an overloaded host miss more.
  */
-static bool takes_aggregates(const struct topic_core *core, struct topic_reader *reader, uint32_t aggregate_bytes)
-{
-	const struct topic_stream *stream = reader->stream;
-	struct topic_reader_rate *rate = &reader->rate;
-	uint64_t elapsed_ns = core->now_ns - rate->since_ns;
-
-	if (!reader->peer) /* the trees exclude slow members */
-		return reader->absorbs_bursts &&
-		       (!reader->depth || holds_two(stream, TOPIC_QUEUE_SCALE, reader->depth, aggregate_bytes));
-	if (elapsed_ns >= RATE_SAMPLE_NS) {
-		bool is_fast = reader->absorbs_bursts && topic_tolerates_queueing(reader) &&
-			       rate->sent_bytes * FAST_NS_PER_BYTE >= elapsed_ns &&
-			       holds_two(stream, TOPIC_QUEUE_SCALE, reader->depth ?: TOPIC_QUEUE_MESSAGES,
-					 aggregate_bytes);
-
-		*rate = (struct topic_reader_rate){.since_ns = core->now_ns, .is_fast = is_fast};
-	}
-	return reader->is_blocking || rate->is_fast;
-}
-
-/* Marks the stream as bursty once half of an unscaled queue is in use. */
-static bool wants_striping(struct topic_core *core, struct topic_reader *reader, struct topic_link_state link)
+static bool wants_striping(struct topic_core *core, const struct topic_reader *reader, struct topic_link_state link)
 {
 	struct topic_stream *stream = reader->stream;
 	const struct topic_queue *queue = &stream->queue;
 
-	if (!link.striped_bytes || !takes_aggregates(core, reader, link.striped_bytes) ||
-	    link.busy_percent < STRIPING_PERCENT ||
+	if (!link.striped_bytes || !reader->is_blocking || link.busy_percent < STRIPING_PERCENT ||
 	    !holds_two(stream, TOPIC_QUEUE_SCALE, stream->traces ? TOPIC_QUEUE_MESSAGES : TOPIC_QUEUE_SCALED_MESSAGES,
 		       link.striped_bytes))
 		return false;
@@ -114,9 +85,8 @@ static bool wants_striping(struct topic_core *core, struct topic_reader *reader,
 			weft__topic_scale(core, stream, TOPIC_OFFER_BURSTY);
 		return false;
 	}
-	/* A reader that blocks has the publisher's window, and only the queue shows whether that counts blocks. */
-	return !reader->is_blocking ||
-	       holds_two(stream, stream->flags & TOPIC_OFFER_SCALED ? TOPIC_QUEUE_SCALE : 1,
+	/* Only the queue shows whether the publisher's window counts blocks. */
+	return holds_two(stream, stream->flags & TOPIC_OFFER_SCALED ? TOPIC_QUEUE_SCALE : 1,
 			 queue->messages > TOPIC_QUEUE_MESSAGES ? TOPIC_QUEUE_SCALED_MESSAGES : TOPIC_QUEUE_MESSAGES,
 			 link.striped_bytes);
 }
@@ -150,7 +120,7 @@ struct topic_aggregate weft__topic_aggregate(struct topic_core *core, struct top
 	block = topic_queue_find(queue, &sequence, &reader->bookmark);
 	if (!block || sequence != reader->cursor || sequence != block->sequence)
 		return (struct topic_aggregate){0};
-	span = span_from(reader, reader->bookmark.number - queue->head, link.striped_bytes);
+	span = span_from(reader->stream, reader->bookmark.number - queue->head, link.striped_bytes);
 	is_whole = span.len_bytes >= link.striped_bytes;
 	if (is_whole && span.len_bytes <= link.room_bytes) {
 		reader->delayed_until_ns = 0;
@@ -161,35 +131,20 @@ struct topic_aggregate weft__topic_aggregate(struct topic_core *core, struct top
 					.lacks_room = is_whole};
 }
 
-static void receive_gap(struct topic_core *core, struct topic_peer *peer, const struct topic_header *gap, uint64_t end)
-{
-	uint8_t body[8];
-	struct weft__encoder out = WEFT__ENCODER(body);
-
-	weft__encode_uint(&out, end, sizeof body);
-	weft__topic_receive_body(core, peer, gap, &(struct weft__decoder){body, sizeof body, false});
-}
-
 /* The blocks are copied out, because a subscriber that kept one in place would keep the whole aggregate's memory. */
 void weft__topic_aggregate_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, struct iovec data)
 {
 	struct weft__decoder in = {data.iov_base, data.iov_len, false};
-	uint64_t next = UINT64_MAX;
 
 	while (in.left_bytes && !in.failed) {
 		uint64_t word = weft__decode_uint(&in, 8);
 		size_t len_bytes = weft__decode_uint(&in, 4);
 		const void *bytes = weft__decode_bytes(&in, len_bytes);
-		uint64_t sequence = word % TOPIC_SEQUENCE_MAX;
 
 		in.failed |= (word & TOPIC_SLICE_WORD) != 0;
-		if (in.failed)
-			break;
-		if (sequence > next)
-			receive_gap(core, peer, &(struct topic_header){id, next, TOPIC_GAP}, sequence);
-		weft__topic_receive_block(core, peer, id, word, (struct iovec){(void *)(uintptr_t)bytes, len_bytes},
-					  NULL);
-		next = sequence + topic_max(word >> TOPIC_TYPE_SHIFT, 1);
+		if (!in.failed)
+			weft__topic_receive_block(core, peer, id, word,
+						  (struct iovec){(void *)(uintptr_t)bytes, len_bytes}, NULL);
 	}
 	core->malformed += in.failed;
 }

@@ -177,16 +177,6 @@ static bool receive_gap(struct topic_core *core, struct topic_stream *stream, ui
 	return true;
 }
 
-/* See topic_burst_first. */
-static void start_period(const struct topic_core *core, struct topic_stream *stream)
-{
-	bool follows = core->now_ns - stream->receive.period_ns < 2 * TOPIC_BURST_PERIOD_NS;
-
-	stream->receive.previous_first = follows ? stream->receive.period_first : stream->next;
-	stream->receive.period_first = stream->next;
-	stream->receive.period_ns = core->now_ns;
-}
-
 static struct topic_stream *stream_from(struct topic_core *core, const struct topic_peer *peer, uint64_t id,
 					size_t len_bytes)
 {
@@ -200,8 +190,6 @@ static struct topic_stream *stream_from(struct topic_core *core, const struct to
 		stream->receive.pace = core->now_ns - stream->receive.arrived_ns >= TOPIC_LAZY_DELAY_NS ? TOPIC_LONE
 													: TOPIC_BUSY;
 	stream->receive.arrived_ns = core->now_ns;
-	if (stream->flags & TOPIC_OFFER_BURSTY && core->now_ns - stream->receive.period_ns >= TOPIC_BURST_PERIOD_NS)
-		start_period(core, stream);
 	topic_count_frame(stream, len_bytes);
 	topic_touch(core, stream);
 	return stream;

@@ -5,8 +5,7 @@
  * streams with slow subscribers, keep the unscaled limits.
  *
  * An aggregate can exceed the unscaled limits, so the origin marks a stream as bursty before it sends one. The publisher's scaled
- * window then counts blocks instead of messages, and the later hops keep a scaled queue of what has just arrived even for readers
- * that drop. A subscriber still gets no more than its depth.
+ * window then counts blocks instead of messages, if all later hops take that.
  */
 #include "topic/protocol.h"
 

@@ -268,8 +268,6 @@ bool weft__topic_stream_make_room(struct topic_core *core, struct topic_stream *
 			weft__topic_scaling_sample(core, stream);
 			return !weft__topic_window_is_full(stream);
 		}
-		if (end > topic_burst_first(core, stream) && !topic_queue_is_full_at(queue, TOPIC_QUEUE_SCALE))
-			return true;
 		stream->floor = topic_min(end, stream->hold);
 		weft__topic_queue_trim(queue, stream->floor);
 	}

@@ -74,9 +74,7 @@ struct topic_stream_receive {
 		TOPIC_LONE,  /* no other frame is likely to share its acknowledgement */
 		TOPIC_QUIET, /* it was the first, or so long that buffers are not worth keeping */
 	} pace;
-	uint64_t arrived_ns; /* of the last frame */
-	/* Of a bursty stream: when the last period with arrivals began, its first message, and that of the period before. */
-	uint64_t period_ns, period_first, previous_first;
+	uint64_t arrived_ns;        /* of the last frame */
 	struct weft_loan *assembly; /* the message at next, of which assembled bytes have come */
 	uint32_t assembled;
 	uint32_t wanted_bytes;            /* of a buffer that could not be had */
@@ -209,25 +207,6 @@ static inline uint64_t topic_head(const struct topic_stream *stream)
 static inline bool topic_has_priority(const struct topic_stream *stream)
 {
 	return stream->flags & TOPIC_OFFER_PRIORITY;
-}
-
-/* The first message that has arrived too recently for a hop to drop it; UINT64_MAX: there is none. */
-static inline uint64_t topic_burst_first(const struct topic_core *core, const struct topic_stream *stream)
-{
-	const struct topic_stream_receive *receive = &stream->receive;
-	uint64_t age_ns = core->now_ns - receive->period_ns;
-
-	/* A longer queue would overwrite its trace contexts. */
-	if (!receive->period_ns || age_ns >= 2 * TOPIC_BURST_PERIOD_NS ||
-	    (stream->traces && stream->queue.messages >= TOPIC_QUEUE_MESSAGES))
-		return UINT64_MAX;
-	return age_ns < TOPIC_BURST_PERIOD_NS ? receive->previous_first : receive->period_first;
-}
-
-/* Whether its subscribers would rather have messages a little late than lose them. */
-static inline bool topic_tolerates_queueing(const struct topic_reader *reader)
-{
-	return reader->is_blocking || !reader->depth || reader->depth >= TOPIC_QUEUEING_DEPTH_MIN;
 }
 
 /* Whether its messages go down trees, as far as this hop knows. */

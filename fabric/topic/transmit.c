@@ -24,7 +24,6 @@ static void advance_by(struct topic_reader *reader, const struct topic_step *ste
 	weft__topic_step_take(reader, step);
 	reader->unacked_frames++;
 	reader->unacked_bytes += len_bytes;
-	reader->rate.sent_bytes += len_bytes;
 	reader->peer->window.unacked_bytes += len_bytes;
 }
 
@@ -111,10 +110,11 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 {
 	const struct topic_transport *transport = reader->peer->transport;
 	const struct topic_route route = topic_route_to(reader);
-	uint64_t first = topic_min(reader->stream->next - topic_min(reader->depth, reader->stream->next),
-				   reader->rate.is_fast ? topic_burst_first(core, reader->stream) : UINT64_MAX);
-	bool skips = reader->is_congested && is_conflated(reader) && !reader->partial && first > reader->cursor;
-	struct topic_step step = skips ? weft__topic_step_gap(core, reader->stream, reader->cursor, first)
+	uint64_t next = reader->stream->next;
+	bool skips = reader->is_congested && is_conflated(reader) && !reader->partial &&
+		     next - reader->cursor > reader->depth;
+	struct topic_step step = skips ? weft__topic_step_gap(core, reader->stream, reader->cursor,
+							      next - reader->depth)
 				       : weft__topic_step_next(core, reader, may_lend(core, reader->peer));
 
 	if (step.lacks_memory || (reader->stream->traces && weft__topic_trace_send(reader, transport->send) < 0) ||
@@ -148,7 +148,6 @@ static bool send_aggregate(struct topic_core *core, struct topic_reader *reader,
 		return false;
 	topic_count_lent(core, reader, (int32_t)(1 + data.iov_len / TOPIC_LENT_UNIT_BYTES));
 	advance_by(reader, &(struct topic_step){.cursor = aggregate.end}, data.iov_len);
-	reader->unacked_frames += TOPIC_LOSSY_WINDOW_FRAMES / 4; /* so a host that drops has four in flight */
 	return true;
 }
 

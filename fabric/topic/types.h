@@ -75,8 +75,6 @@
 #define TOPIC_BURST_MESSAGES 16u /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
-#define TOPIC_QUEUEING_DEPTH_MIN 64u   /* subscribers that keep fewer messages want none to queue on the way */
-#define TOPIC_BURST_PERIOD_NS UINT64_C(3000000) /* a burst is absorbed for one to three of these */
 
 /* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */
 enum topic_frame_type {
@@ -228,12 +226,6 @@ struct topic_reader_tree {
 	uint64_t resume_bytes; /* if it drops and is outside: what the trees must have carried before it is sent more */
 };
 
-/* aggregate.c: how fast a host that drops is sent the stream. */
-struct topic_reader_rate {
-	uint64_t sent_bytes, since_ns; /* of the current sample */
-	bool is_fast;                  /* in the last one */
-};
-
 struct topic_reader {
 	struct weft_list link;
 	struct topic_stream *stream;
@@ -285,7 +277,6 @@ struct topic_reader {
 	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_reader_tree tree;
-	struct topic_reader_rate rate;
 };
 
 struct topic_position {

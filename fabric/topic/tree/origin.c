@@ -6,6 +6,7 @@
 
 #include <weft/hash.h>
 
+#define DEPTH_MIN 64u /* subscribers that keep fewer messages want none to queue on the way */
 #define BACKOFF_MIN_NS UINT64_C(100000000)
 #define BACKOFF_MAX_NS UINT64_C(64000000000)
 
@@ -20,7 +21,7 @@ static bool is_eligible(const struct topic_core *core, const struct topic_reader
 {
 	return reader->tree.is_supported && core->now_ns >= reader->tree.excluded_until_ns &&
 	       weft__topic_member_is_sound(reader) && !reader->is_closing && !reader->is_overrun &&
-	       !reader->owed_downstream && topic_tolerates_queueing(reader) &&
+	       !reader->owed_downstream && (reader->is_blocking || !reader->depth || reader->depth >= DEPTH_MIN) &&
 	       topic_has_direct_link(reader->peer, reader->data_worker);
 }
 
@@ -194,9 +195,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			    trees->source.cursor >= stream->next);
 
 	trees->throttled_hosts = 0;
-	trees->source.is_blocking = false;
-	trees->source.absorbs_bursts = true;
-	trees->source.depth = 0;
+	trees->source.is_blocking = true;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
 
@@ -204,12 +203,7 @@ static void review(struct topic_core *core, struct topic_stream *stream)
 			if (!weft__topic_member_is_sound(reader))
 				trees->state = TOPIC_TREES_BROKEN;
 			is_outdated |= !is_eligible(core, reader);
-			trees->source.is_blocking |= reader->is_blocking;
-			trees->source.absorbs_bursts &= reader->is_blocking || reader->absorbs_bursts;
-			if (!reader->is_blocking)
-				trees->source.depth = (unsigned int)topic_min(trees->source.depth
-										      ?: TOPIC_QUEUE_MESSAGES,
-									      reader->depth ?: TOPIC_QUEUE_MESSAGES);
+			trees->source.is_blocking &= reader->is_blocking;
 		} else if (trees->count < TOPIC_TREE_MEMBERS_MAX && is_eligible(core, reader)) {
 			reader->tree.role = TOPIC_AWAITING_TREES;
 			is_outdated = true;

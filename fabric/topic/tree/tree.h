@@ -112,11 +112,8 @@ struct topic_packet_sizing {
 struct topic_trees {
 	uint64_t id;
 	enum topic_trees_state state;
-	/*
-	 * The position in the queue; it is on no list, and has no peer. It blocks if any member does, and has the least depth of those
-	 * that drop.
-	 */
-	struct topic_reader source;
+	struct topic_reader
+		source; /* the position in the queue; it is on no list, and has no peer. It blocks if all members do */
 	struct topic_forwarder forwarders[TOPIC_TREES];
 	uint64_t tree_bytes[TOPIC_TREES];
 	uint64_t sent, arrived;                     /* packets */

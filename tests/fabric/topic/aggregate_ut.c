@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Aggregates that exceed an unscaled queue: the publisher's window for them, and hosts that drop.
+ * Aggregates that exceed an unscaled queue: the publisher's window for them, and the hosts that get them.
  */
 #include "suite.h"
 #include "tree_world.h"
@@ -107,56 +107,26 @@ static uint64_t striped_percent(unsigned int bytes_per_step)
 	return 100 * striped_bytes / data_bytes;
 }
 
-static void hosts_get_aggregates_whether_they_block_or_drop_and_miss_nothing(void)
+static void a_host_that_blocks_gets_aggregates_of_any_size_of_message(void)
 {
-	static const unsigned int sizes[] = {64, 256, 1000, 1000, 16384, 16384};
+	static const unsigned int sizes[] = {64, 1000, 16384};
 
 	for (unsigned int i = 0; i < SUITE_COUNT(sizes); i++) {
-		begin_stream(2, sizes[i], i % 2 ? WEFT_TOPIC_HISTORY_MAX : 0);
-		set_delays(3); /* so single blocks carry 1.4 Gb/s to a host that drops */
-		CU_ASSERT(striped_percent(i % 2 ? 250000 : 1000000) >= 33 && !sinks[0].missed);
+		begin_stream(2, sizes[i], 0);
+		set_delays(3);
+		CU_ASSERT(striped_percent(1000000) >= 33 && !sinks[0].missed);
 		close_world();
 	}
 }
 
-static void aggregates_go_down_trees_to_hosts_that_drop(void)
-{
-	begin_stream(4, 256, WEFT_TOPIC_HISTORY_MAX);
-	set_delays(2);
-	net.link_state.striped_bytes = STRIPED_BYTES;
-	CU_ASSERT(striped_percent(250000) >= 50 && trees() && !sinks[0].missed);
-	close_world();
-}
-
-static void no_aggregate_exceeds_the_depth_of_a_host_that_drops(void)
+static void hosts_that_drop_get_no_aggregates(void)
 {
 	for (unsigned int hosts = 2; hosts <= 4; hosts += 2) { /* without and with trees */
-		begin_stream(hosts, 64, WEFT_TOPIC_HISTORY_MAX);
+		begin_stream(hosts, 1000, WEFT_TOPIC_HISTORY_MAX);
 		set_delays(2);
 		CU_ASSERT(striped_percent(250000) == 0 && (trees() != NULL) == (hosts == 4));
 		close_world();
 	}
-}
-
-static void an_overloaded_origin_aggregates_across_gaps(void)
-{
-	begin_stream(2, 256, WEFT_TOPIC_HISTORY_MAX);
-	set_delays(3);
-	publish_steadily(5000, 60); /* more than the publisher keeps, so no run of messages fills an aggregate */
-	net.links[0][1].aggregates = 0;
-	publish_steadily(5000, 30);
-	CU_ASSERT(net.links[0][1].aggregates >= 5 && sinks[0].missed);
-	close_world();
-}
-
-static void a_host_that_drops_gets_no_aggregates_on_a_slow_link(void)
-{
-	begin_stream(2, 1000, WEFT_TOPIC_HISTORY_MAX);
-	set_delays(1);
-	net.steps_per_frame = 1;
-	publish_steadily(250, 100);
-	CU_ASSERT(!net.links[0][1].aggregates && sinks[0].missed);
-	close_world();
 }
 
 static void a_subscriber_keeps_only_its_depth_of_a_burst(void)
@@ -180,9 +150,11 @@ static void a_subscriber_keeps_only_its_depth_of_a_burst(void)
 static void nothing_is_lost_or_unreported_on_a_faulty_network(void)
 {
 	for (unsigned int hosts = 3; hosts <= 4; hosts++) { /* without and with trees */
-		begin_stream(hosts, hosts == 3 ? 32 : 256, 0);
-		remove_sink(hosts - 2);
-		add_sink(hosts - 1, WEFT_TOPIC_HISTORY_MAX, 0)->pace = 3000;
+		begin_stream(hosts, 32, 0);
+		if (hosts == 3) {
+			remove_sink(1);
+			add_sink(2, WEFT_TOPIC_HISTORY_MAX, 0)->pace = 3000;
+		}
 		set_distance(0, 2);
 		publish_steadily(6000, 40);
 		net.fault_rate = 0.01;
@@ -201,11 +173,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_window_of_an_aggregated_stream_counts_bytes_and_blocks),
 		SUITE_CASE(other_streams_keep_their_limit_on_messages),
 		SUITE_CASE(a_released_subscriber_keeps_the_limit_on_messages),
-		SUITE_CASE(hosts_get_aggregates_whether_they_block_or_drop_and_miss_nothing),
-		SUITE_CASE(aggregates_go_down_trees_to_hosts_that_drop),
-		SUITE_CASE(no_aggregate_exceeds_the_depth_of_a_host_that_drops),
-		SUITE_CASE(an_overloaded_origin_aggregates_across_gaps),
-		SUITE_CASE(a_host_that_drops_gets_no_aggregates_on_a_slow_link),
+		SUITE_CASE(a_host_that_blocks_gets_aggregates_of_any_size_of_message),
+		SUITE_CASE(hosts_that_drop_get_no_aggregates),
 		SUITE_CASE(a_subscriber_keeps_only_its_depth_of_a_burst),
 		SUITE_CASE(nothing_is_lost_or_unreported_on_a_faulty_network),
 	};

@@ -106,14 +106,14 @@ static void small_messages_that_a_slow_network_limits_take_trees_and_keep_them(v
 	CU_ASSERT(all_got_everything());
 }
 
-static void a_busy_worker_aggregates_for_upgraded_hosts(void)
+static void a_busy_worker_aggregates_for_upgraded_hosts_that_block(void)
 {
 	const struct net_link *links = net.links[0];
 
 	begin(4, 0x7, 1);
 	remove_sink(3);
 	remove_sink(2);
-	add_sink(2, TOPIC_QUEUEING_DEPTH_MIN - 1, 0);
+	add_sink(2, WEFT_TOPIC_HISTORY_MAX, 0);
 	add_sink(3, 0, 0);
 	step(20);
 	net.link_state.busy_percent = 10;
@@ -167,7 +167,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_stream_that_a_slow_link_limits_keeps_its_trees_until_it_slows_down),
 		SUITE_CASE(waiting_to_fill_an_aggregate_is_not_congestion),
 		SUITE_CASE(small_messages_that_a_slow_network_limits_take_trees_and_keep_them),
-		SUITE_CASE(a_busy_worker_aggregates_for_upgraded_hosts),
+		SUITE_CASE(a_busy_worker_aggregates_for_upgraded_hosts_that_block),
 		SUITE_CASE(aggregates_go_down_trees),
 		SUITE_CASE(a_malformed_aggregate_is_dropped),
 	};
