@@ -112,6 +112,7 @@ def test_failing_messages_in_a_row_can_be_skipped(cluster):
     join(host)
     store(host, "t.a", "1\nbad\nbad\n4\n")
     member = host.start(*MEMBER, "--count", 2, "--", "grep", "-v", "bad")
+    # `show` fails until the member has created the group, which this series proves.
     eventually(lambda: ask(host, "stats", "weft_consumer_lag_updates_total").get("series"))
     for sequence in 2, 3:
         stuck, = eventually(lambda: [each for each in show(host)["partitions"]
@@ -132,6 +133,20 @@ def test_a_member_takes_its_handlers_processes_along_and_leaves_the_message(clus
     member.wait()
     eventually(lambda: host.run("flock", "-n", "lock", "true", check=False).returncode == 0)
     assert host.run(*MEMBER, "--count", 1).stdout == "1\n"
+
+
+@pytest.mark.full
+def test_neither_a_terminal_nor_a_stopped_handler_hangs_a_member(cluster):
+    host, = cluster.up(1)
+    join(host)
+    store(host, "t.a", numbers(2))
+    on_terminal = sys.executable, "-c", "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)"
+    assert "refused" in host.run(*on_terminal, *MEMBER, "--count", 1, "--",
+                                 "sh", "-c", "cat /dev/tty || echo refused", input="").stdout
+    member = host.start(*MEMBER, "--", "sh", "-c", "sh -c 'kill -STOP $PPID; echo stopped'; sleep 600")
+    member.expect("stopped")
+    assert member.stop() == 0
+    assert host.run(*MEMBER, "--count", 1).stdout == "2\n"
 
 
 @pytest.mark.full

@@ -77,7 +77,8 @@ static pid_t spawn(char **command, char **environment, const int lifeline[2], in
 		return -1;
 	pid = fork();
 	if (pid == 0) {
-		if (setpgid(0, 0) == 0 && arm_lifeline(lifeline) && prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 &&
+		/* A background process group in the terminal's session would be stopped when it uses the terminal. */
+		if (setsid() >= 0 && arm_lifeline(lifeline) && prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 &&
 		    getppid() == parent && dup2(input_fd, STDIN_FILENO) >= 0)
 			execvpe(command[0], command, environment);
 		error = errno;
@@ -104,7 +105,7 @@ static int await_handler(const struct sub_group *group, pid_t pid)
 
 	while (waitpid(pid, &status, WNOHANG) == 0) {
 		if ((stream_interrupted || !weft__consumer_has_unacked(group->consumer)) && !is_signalled)
-			is_signalled = kill(-pid, SIGTERM) == 0;
+			is_signalled = kill(-pid, SIGTERM) == 0 && kill(-pid, SIGCONT) == 0;
 		if (poll(&exited, 1, exited.fd < 0 ? 1 : HANDLER_POLL_MS) == 0)
 			stay_in_group(group);
 	}
