@@ -465,7 +465,8 @@ static void run(uint64_t seed)
 	}
 	for (world.is_faulty = true; steps < FAULTY_STEPS; steps++) {
 		disturb(&world.nodes[draw(world.count)]);
-		step(&world.nodes[draw(world.count)], true);
+		/* A real log never grows by as much as an unclean election skips. */
+		step(&world.nodes[draw(world.count)], world.commit + RETAINED < world.base + REPLICA_JUMP);
 	}
 	world.is_faulty = false;
 	goal = world.acknowledged[0] + 3;
