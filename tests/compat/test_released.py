@@ -302,6 +302,29 @@ def test_a_log_a_cursor_and_a_group_survive_a_rollback(versions, cluster):
         assert recorder.stop() == 0
 
 
+@pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
+def test_released_recorders_and_replays_take_the_large_blocks_of_a_new_primary(versions, cluster):
+    def record(version, directory):
+        recorder = host.start(*version.weft, "topics", "record", "t.>", "--dir", directory, "--name", "orders")
+        recorder.expect(" as recorder ")
+        return recorder
+
+    def has_all(version):
+        done = host.run(*version.weft, "sub", "--until-caught-up", "t.>")
+        return (done.stdout, done.stderr) == (text, "")
+
+    host, = cluster.up(1)
+    old, new = versions["old"], versions["new"]
+    text = "".join(numbers(100) + letter * (7 << 19) + "\n" for letter in "abc")  # as long as a full batch
+    primary, backup = record(new, "first"), record(old, "second")
+    host.run("weft", "pub", "t.a", input=text)
+    assert has_all(old) and primary.stop() == 0
+    assert has_all(new) and backup.stop() == 0
+    record(old, "first")
+    record(new, "second")
+    assert has_all(old)
+
+
 @ONLY_0_3
 def test_a_released_recording_changes_over_and_serves_released_programs(versions, cluster):
     old, new, name = versions["old"], versions["new"], "n" * 64
