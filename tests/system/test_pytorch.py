@@ -137,6 +137,11 @@ def test_a_rank_that_does_not_fail_waits_for_its_pending_collectives(host, env):
     assert done.stdout == "[0, 0]\n", done.stderr
 
 
+def test_destroying_a_group_during_an_exception_logs_it_and_then_waits(hosts, env):
+    ranks = start_ranks(hosts, env, "destroy_during_exception")
+    assert passed(ranks) == [(0, 1)] * 2 and "KeyError: 'a mistake in the program'" in ranks[1].stderr
+
+
 UNSAFE_CACHE = """
 import os, pathlib, weft_torch._extension as extension
 def error():

@@ -2,6 +2,7 @@
 """A rank for test_pytorch.py: `torch_rank.py SCENARIO...`. It never imports weft, and prints "passed" at its end."""
 import contextlib
 import itertools
+import logging
 import os
 import signal
 import sys
@@ -465,6 +466,22 @@ def exception_with_pending_collective():
         raise KeyError("a mistake in the program")
     with raises(dist.DistBackendError, "rank 1 on "):
         dist.recv(values(1), 1)
+
+
+def destroy_during_exception():
+    """Rank 0 joins the collective only after rank 1 has logged its exception."""
+    group, tensor = dist.new_group(), torch.ones(1)
+    if rank == 0:
+        dist.barrier(gloo)
+        dist.all_reduce(tensor, group=group)
+    else:
+        logging.getLogger("weft_torch").addFilter(lambda record: dist.barrier(gloo) or True)
+        try:
+            dist.all_reduce(tensor, group=group, async_op=True)
+            raise KeyError("a mistake in the program")
+        except KeyError:
+            dist.destroy_process_group(group)
+    assert tensor == 2
 
 
 dist.init_process_group(BACKEND)

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The job of one process group: the order of its operations, the thread for asynchronous ones, and its end."""
+import logging
 import os
 import sys
 import threading
@@ -148,6 +149,13 @@ class Communicator:
             self._close_job()
             self._release_messages(len(self._messages))
             _communicators.discard(self)
+
+    def shutdown(self) -> None:
+        """The program may recover and read its results, so this waits. If it fails, its traceback must not wait."""
+        if self in _communicators and self._queue and isinstance(error := sys.exception(), Exception):
+            logging.getLogger(__package__).warning(
+                "weft: destroy_process_group waits for pending collectives during this exception:", exc_info=error)
+        self.close()
 
 
 def _bootstrap_frame() -> FrameType | None:

@@ -42,7 +42,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         self._communicator.timeout = timeout
 
     def shutdown(self) -> None:
-        self._communicator.close()
+        self._communicator.shutdown()
 
     def abort(self) -> None:
         self._communicator.abort()
