@@ -197,6 +197,12 @@ static bool may_bind(struct weft_node *node, int numa)
 	return false;
 }
 
+/* Such an arena begins on 4 KiB pages, which would hide a lack of huge ones. */
+static bool starts_small(const struct weft_node *node)
+{
+	return node->core.opts.flags & WEFT__NODE_LAZY_MEMORY && !(node->core.opts.require & WEFT_REQUIRE_HUGE_PAGES);
+}
+
 int weft__node_open_memory(struct weft_node *node)
 {
 	int numa = node->threads[0].numa;
@@ -214,8 +220,7 @@ int weft__node_open_memory(struct weft_node *node)
 	opts.pages = node->core.simulation ? WEFT_PAGES_PRIVATE : node->core.opts.pages;
 	opts.numa_node = node->threads[0].numa;
 	rc = weft_arena_open(&opts, &node->core.arena);
-	return rc == 0 && node->core.opts.flags & WEFT__NODE_LAZY_MEMORY ? weft__arena_start_small(node->core.arena)
-									 : rc;
+	return rc == 0 && starts_small(node) ? weft__arena_start_small(node->core.arena) : rc;
 }
 
 const char *weft_require_name(enum weft_require bit)
@@ -240,7 +245,7 @@ const char *weft_require_name(enum weft_require bit)
 /* What the machine, or the system, does not have. */
 static void look_for_lacks(struct weft_node *node)
 {
-	size_t sparse_bytes = node->core.opts.flags & WEFT__NODE_LAZY_MEMORY ? WEFT__SPARSE_DATA_BYTES : 0;
+	size_t sparse_bytes = starts_small(node) ? WEFT__SPARSE_DATA_BYTES : 0;
 	struct weft_worker_stats worker;
 	struct weft_arena_stats arena;
 	struct weft_clock_info clock;

@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 #include <weft/log.h>
 #include <weft/weft.h>
+#include <weft_internal/node_flags.h>
 
 static bool small_buffers; /* of sockets that are opened from now on */
 
@@ -134,6 +135,19 @@ static void what_networks_could_not_have_is_in_the_list_once(void)
 	weft_log_set_sink(NULL, WEFT_LOG_WARN, NULL);
 }
 
+static void lazy_memory_does_not_hide_a_lack_of_required_huge_pages(void)
+{
+	struct weft_node *node = NULL;
+	struct weft_node_opts opts;
+
+	weft_node_opts_init(&opts, sizeof opts);
+	opts.flags |= WEFT__NODE_LAZY_MEMORY;
+	opts.pages = WEFT_PAGES_SMALL;
+	opts.require = WEFT_REQUIRE_HUGE_PAGES;
+	CU_ASSERT_EQUAL(weft_node_open(&opts, &node), -WEFT_EDEGRADED);
+	weft_node_close(&node);
+}
+
 static void each_requirement_has_a_name_and_nothing_else_has(void)
 {
 	CU_ASSERT_STRING_EQUAL(weft_require_name(WEFT_REQUIRE_HUGE_PAGES), "huge-pages");
@@ -188,6 +202,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(requiring_it_is_an_error_that_names_it_and_why),
 		SUITE_CASE(requiring_what_can_be_had_changes_nothing),
 		SUITE_CASE(what_networks_could_not_have_is_in_the_list_once),
+		SUITE_CASE(lazy_memory_does_not_hide_a_lack_of_required_huge_pages),
 		SUITE_CASE(each_requirement_has_a_name_and_nothing_else_has),
 		SUITE_CASE(what_is_waived_is_listed_without_a_warning_and_can_still_be_required),
 	};
