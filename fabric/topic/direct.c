@@ -7,7 +7,8 @@
 #include "topic/bridge.h"
 
 #include <stdio.h>
-#include <weft/capacity.h>
+#include <weft_internal/backoff.h>
+#include <weft_internal/sender_capacity.h>
 
 #define MESSAGE_MAX_BYTES ((size_t)4 << 20) /* a larger one goes in fragments, so that it does not hold up its lane */
 #define CONNECT_NS UINT64_C(500000000)      /* how long frames wait for a new link */
@@ -66,8 +67,7 @@ static void close_sender(struct direct_link *link)
 static void fail(struct direct_link *link, uint64_t now_ns)
 {
 	close_sender(link);
-	link->backoff_ns = topic_min(topic_max(2 * link->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
-	link->retry_ns = now_ns + link->backoff_ns;
+	link->retry_ns = now_ns + weft__backoff_next(&link->backoff_ns, BACKOFF_MIN_NS, BACKOFF_MAX_NS, now_ns);
 }
 
 static void on_sender_event(struct weft_sender *sender, enum weft_sender_event event, int cause, void *user)
@@ -292,12 +292,12 @@ static struct topic_link_state link_state(const struct topic_route *route)
 {
 	const struct direct_link *link = find_link(route);
 	struct topic_link_state state = {0};
-	int rc = link && link->sender ? weft_sender_room(link->sender, route->lane, &state.room_bytes) : -WEFT_EAGAIN;
+	int rc = link && link->sender ? weft__sender_room(link->sender, route->lane, &state.room_bytes) : -WEFT_EAGAIN;
 
 	if (rc < 0)
 		return (struct topic_link_state){.backlog = rc == -WEFT_ENOTSUP ? TOPIC_BACKLOG_UNKNOWN
 										: TOPIC_NO_BACKLOG};
-	state.striped_bytes = (uint32_t)weft_sender_stripe_bytes(link->sender);
+	state.striped_bytes = (uint32_t)weft__sender_stripe_bytes(link->sender);
 	state.busy_percent = busy_percent(TOPIC_SHARD(link->host->table->endpoint));
 	state.backlog = weft_sender_has_unsent(link->sender) ? TOPIC_BACKLOG : TOPIC_NO_BACKLOG;
 	return state;
