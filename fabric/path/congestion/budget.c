@@ -168,8 +168,12 @@ static __attribute__((noinline)) void adapt(struct weft__path *path)
 		port->budget.bytes = BUDGET_MIN_BYTES;
 	port->budget.bytes = smaller(port->budget.bytes, smaller(MAX(ROUND_RTTS * product_bytes, BUDGET_FIRST_BYTES),
 								 WEFT__BUDGET_MAX_BYTES));
-	/* A grant takes a round trip, so the capacity is the limit if nearly all that may be granted arrives in that time. */
-	if (path->incoming.receiving_count && product_bytes > capacity_of(path) / 32 * 7 * (is_contended(path) ? 3 : 4))
+	/*
+	 * A grant takes a round trip, so the capacity is the limit if nearly all that may be granted arrives in that time. A long RTT
+	 * is either a busy host's first sample, or will soon exempt its path.
+	 */
+	if (path->incoming.receiving_count && path->recovery.min_rtt_ns < WEFT__LONG_RTT_NS &&
+	    product_bytes > capacity_of(path) / 32 * 7 * (is_contended(path) ? 3 : 4))
 		weft__log_capacity_limit(path, capacity_of(path));
 	port->budget.was_lossy = is_lossy;
 	begin_round(port);
