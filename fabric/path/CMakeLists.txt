@@ -14,5 +14,5 @@ target_sources(weft_fabric PRIVATE
                receive/ack.c receive/direct.c receive/incoming.c receive/ranges.c receive/reassembly.c receive/receive.c
                receive/reorder.c receive/series.c receive/shared.c receive/spill.c
                recovery/mtu.c recovery/recovery.c recovery/rtt.c recovery/sent.c recovery/window.c
-               congestion/budget.c congestion/congestion.c congestion/cubic.c congestion/grants.c
+               congestion/budget.c congestion/budget_shares.c congestion/congestion.c congestion/cubic.c congestion/grants.c
                congestion/credit.c congestion/flight.c congestion/queue.c congestion/reply_grants.c congestion/yield.c)
