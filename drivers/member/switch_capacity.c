@@ -18,7 +18,7 @@ static void divide(struct weft_switch_queue *queue)
 	uint32_t nic_bytes = driver->rx_capacity_bytes ? driver->rx_capacity_bytes(queue->card) : 0;
 	unsigned int receivers = MAX(MAX(capacity->receivers, capacity->last_receivers), 1);
 	/* A connection has half of its leaf's quota, and headers take a sixteenth of that. */
-	uint64_t leaf_bytes = queue->sw->opts.leaf_quota_bytes / 32 * 15 ?: UINT64_MAX;
+	uint64_t quota_bytes = queue->sw->opts.leaf_quota_bytes / 32 * 15, leaf_bytes = quota_bytes ?: UINT64_MAX;
 
 	capacity->share_bytes = MAX(nic_bytes / receivers, MIN(nic_bytes, SHARE_MIN_BYTES));
 	if (nic_bytes)
