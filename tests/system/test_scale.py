@@ -132,11 +132,12 @@ if not IS_VIRTUAL:  # test_rack.py starves hosts under virtual time
         await_no_handshakes(hosts, IDLE_S / 4, PATIENCE)
         with step(cluster, "starvation"):
             starve(hosts, 60)
-        with step(cluster, "until all serve"):
-            seconds_until_serving(hosts)
         with step(cluster, "until the handshakes have ended"):
-            await_view(hosts[::MEMBERS // 4], all_alive(hosts))
             await_no_handshakes(hosts, IDLE_S / 4, PATIENCE)
+        with step(cluster, "a read on each host"):
+            for host in hosts:  # readers that retry on all hosts at once would saturate the machine themselves
+                seconds_until_serving([host])
+        await_view(hosts[::MEMBERS // 4], all_alive(hosts))
         with step(cluster, "idle"):
             time.sleep(IDLE_S / 4)
         assert cluster.running() == hosts
