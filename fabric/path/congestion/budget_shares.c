@@ -229,11 +229,12 @@ uint64_t weft__budget_step(const struct weft__incoming *incoming)
 
 /* ---- the allowance ---- */
 
+/* At least 1, since the sender that asks is among them. */
 static uint32_t count_of(const struct weft__senders *senders)
 {
 	uint32_t count = senders->in_round > senders->in_last ? senders->in_round : senders->in_last;
 
-	return senders->receiving > count ? senders->receiving : count;
+	return MAX(senders->receiving, count) ?: 1;
 }
 
 static void go_to_round(struct weft__senders *senders, uint32_t round)
