@@ -55,6 +55,8 @@ static int make_durable(struct weft_cache_cluster *cluster, const struct accepte
 			continue;
 		if (weft__holder_keep(cluster->holder, &keep) < 0)
 			return -WEFT_ENOSPC;
+		/* Rounds in progress, here and elsewhere, still count the origin's copy. */
+		PIN_OF(at)->lease_end_ns = weft_worker_renew_now(cluster->worker) + PIN_LEASE_NS;
 		is_pinned = true;
 	}
 	if (push->pinning_host && !weft__holder_count_plain_pins(cluster->holder, 0))

@@ -3,6 +3,7 @@
  * When hosts release a version or apply a removal, under crashes and partitions that the seed chooses.
  */
 #include "cache_world.h"
+#include "transfer/pins.h"
 
 #define ROUNDS 12
 #define BLOBS 4
@@ -310,6 +311,45 @@ static void a_version_is_released_only_when_the_next_has_all_its_copies(void)
 	}
 }
 
+/* ---- hand-overs ---- */
+
+static unsigned int leaving;
+
+static void another_host_keeps_the_blob(void)
+{
+	bool is_kept = false;
+
+	for (unsigned int i = 0; i < CACHES; i++) {
+		const struct cache_keep keep = pin_keep(PIN_OF(caches.of[i].cluster->pins.next));
+
+		is_kept |= i != leaving && weft__holder_find_keep(caches.of[i].holder, &keep);
+	}
+	CU_ASSERT_TRUE_FATAL(is_kept);
+}
+
+/* The others have heard that the first-ranked host keeps the only wanted copy, and are about to give theirs up. */
+static void a_copy_that_was_handed_over_is_not_surplus(void)
+{
+	for (uint64_t delay_ns = 300 * MS; delay_ns < SECOND; delay_ns += 300 * MS) {
+		open_caches();
+		caches.pin = (struct weft_cache_cluster_pin){.label = "model", .copies = 1};
+		for (unsigned int i = 0; i < CACHES; i++)
+			caches.pin.id = put(i, 0, false);
+		for (unsigned int i = 0; i < CACHES; i++)
+			read_store(&caches.of[i]);
+		pass(delay_ns);
+		for (leaving = 0; PIN_OF(caches.of[leaving].cluster->pins.next)->rank;)
+			CU_ASSERT_TRUE_FATAL(++leaving < CACHES);
+		weft__pins_wake(caches.of[(leaving + 1) % CACHES].cluster);
+		weft__pins_wake(caches.of[(leaving + 2) % CACHES].cluster);
+		pass(delay_ns);
+		UNTIL(10 * SECOND, weft_cache_cluster_hand_over(caches.of[leaving].cluster, NULL, 0) == 0);
+		caches.check = another_host_keeps_the_blob;
+		pass(15 * SECOND);
+		close_caches();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -321,6 +361,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_late_witness_does_not_remove_a_later_put),
 		SUITE_CASE(a_put_from_an_earlier_boot_yields_only_to_a_removal_in_this_one),
 		SUITE_CASE(a_version_is_released_only_when_the_next_has_all_its_copies),
+		SUITE_CASE(a_copy_that_was_handed_over_is_not_surplus),
 	};
 
 	return suite_main("cache_durability", cases, SUITE_COUNT(cases), argc, argv);
