@@ -8,9 +8,9 @@ more=-j$((2 * $(nproc)))
 ci_labels='ci|consumer|fuzz|guest|lint|simulation'
 nic_tests='igb_cluster|nic_setup_and_drivers'
 server_tests='guest_downloads|test_server_defaults_full'
-# These take about a minute with the sanitizer, so --ci runs them without it.
-slow_with_asan='overload_ut|striping_ut'
-slow_with_tsan=cache_durability_ut
+# These take half a minute or more with the sanitizer, so --ci runs them without it.
+slow_with_asan='(keepalive|many_peers|nic_faults|no_memory|overload|service|striping|tree)_ut'
+slow_with_tsan='(bridge|cache_durability|cache_tiers)_ut|path_conformance_udp'
 
 # A phase is a preset, what to build there (- for nothing), and the arguments of ctest.
 declare -A phases=(

@@ -11,7 +11,7 @@ add_test(NAME partition_as_nobody_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/as_n
 set_tests_properties(partition_as_nobody_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;once;full"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 # Hundreds of commands. COST: seconds, about: the longest begin first.
-set_tests_properties(usage_test PROPERTIES TIMEOUT 600 COST 150 LABELS "apps;ci;once")
+set_tests_properties(usage_test PROPERTIES TIMEOUT 600 COST 150 LABELS "apps;full;once")
 set_tests_properties(stream_test PROPERTIES COST 30)
 set_tests_properties(completion_test PROPERTIES LABELS "apps;once")
 # hwloc's plugins, where they are installed, keep memory of their own after they are unloaded.
@@ -58,7 +58,7 @@ add_executable(wireshark_packets wireshark_packets.c)
 target_link_libraries(wireshark_packets PRIVATE ${WEFT_TEST_LAYERS_fabric} Threads::Threads)
 target_include_directories(wireshark_packets PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 add_test(NAME wireshark_test COMMAND "${CMAKE_CURRENT_SOURCE_DIR}/wireshark_test" "$<TARGET_FILE:wireshark_packets>")
-set_tests_properties(wireshark_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;ci;once"
+set_tests_properties(wireshark_test PROPERTIES TIMEOUT 300 SKIP_RETURN_CODE 77 LABELS "apps;full;once"
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 
 # Measures, so nothing else is to run beside it.
