@@ -77,18 +77,22 @@ def cost_us(run: Run, group: Group, client: Process, work: str) -> float:
     return cpu_us(group, client, work, count)
 
 
-def measure_carriers(run: Run, group: Group, clients: list[Process]) -> None:
+def measure_carriers(run: Run, group: Group, clients: list[Process]) -> dict[str, float]:
+    """Returns the cost of each kind of work over TCP."""
+    over_tcp = {}
     for label, work, of_tcp, of_tls in (("`GenServer.call`", "GenServer.call", 1.1, 0.8),
                                         ("Mnesia transaction", "transaction", 1.2, 0.9), ("`send`", "send", 0.333, 1),
                                         ("64 concurrent callers", "callers", None, 0.7),
                                         ("`send` of 1 MiB", "large", 1.5, None)):
         tcp, tls, weft = (cost_us(run, group, client, work) for client in clients)
+        over_tcp[work] = tcp
         for peer, theirs, most in ("TCP", tcp, of_tcp), ("TLS", tls, of_tls):
             run.add("erlang", label, "µs", {WEFT: weft, peer: theirs}, variant=f"against {peer}", at_most=most)
+    return over_tcp
 
 
-def measure_foundation(run: Run, group: Group, clients: dict[str, Process]) -> None:
-    theirs = {work: cost_us(run, group, clients["tcp"], work) for work in ("GenServer.call", "send")}
+def measure_foundation(run: Run, group: Group, clients: dict[str, Process], over_tcp: dict[str, float]) -> None:
+    theirs = over_tcp or {work: cost_us(run, group, clients["tcp"], work) for work in ("GenServer.call", "send")}
     for label, variant, client, work, peer, most in (
             ("`Messages.call`", "TCP distribution", "tcp", "Messages.call", "GenServer.call", 1.3),
             ("`Messages.call`", "weft's carrier", "weft", "Messages.call", "GenServer.call", 1.3),
@@ -120,10 +124,9 @@ def measure(run: Run) -> None:
         carriers = start_carriers(plain) if "carriers" in run.parts else []
         foundation = start_foundation(cluster) if "foundation" in run.parts else {}
         for _ in run.rounds():
-            if carriers:
-                measure_carriers(run, plain, carriers)
+            over_tcp = measure_carriers(run, plain, carriers) if carriers else {}
             if foundation:
-                measure_foundation(run, cluster, foundation)
+                measure_foundation(run, cluster, foundation, over_tcp)
     if "mesh" in run.parts:
         count = 3 if run.is_smoke else MESH_NODES
         run.add("erlang", f"{count} nodes form a mesh", "ms",

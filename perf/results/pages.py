@@ -22,19 +22,34 @@ from .rows import WEFT, Results, Row
 PAGE = Path("docs/reference/performance.md")
 BLOCK = re.compile(r"^(<!-- perf/publish: ([^\n]+) -->\n).*?(<!-- end -->)", re.DOTALL | re.MULTILINE)
 UNMEASURED = "This has not been measured."
-# The README's rows: the table, the row's title there, and where it was measured.
-README_ROWS = [
-    ("udp", "64 B request and reply", "between hosts"),
-    ("udp", "1 MiB throughput", "between hosts"),
-    ("udp", "cache fetch throughput", "between hosts"),
-    ("topics", "64 B topic rate to 3 hosts", "between hosts"),
-    ("udp", "8 B MPI round trip", "between hosts"),
-    ("udp", "1 MiB MPI throughput", "between hosts"),
-    ("host latency", "64 B round trip, p50", "pinned"),
-    ("host rates", "64 B message rate, unbatched", "pinned"),
-    ("host throughput", "1 MiB throughput (copied)", "pinned"),
-    ("locks", "lock and unlock", "three members"),
-]
+MPI_THROUGHPUT = "udp", "1 MiB MPI throughput"
+# The README's rows by their table and title: a label, and how weft and the peer wait for work.
+README_ROWS = {
+    ("open loop", "p50 at 10,000/s (polling)"): ("64 B request at 10,000/s, p50", "both poll"),
+    ("open loop", "p50 at 100/s"): ("64 B request at 100/s, p50", "both block"),
+    ("udp", "1 MiB throughput"): ("1 MiB throughput", "only weft polls"),
+    ("udp", "cache fetch throughput"): ("cache fetch throughput", "only weft polls"),
+    ("topics", "16 KiB topic rate to 8 hosts, on links of 100 Mb/s"):
+        ("fan-out of a topic to 8 hosts, on links of 100 Mb/s", "only weft polls"),
+    MPI_THROUGHPUT: ("1 MiB MPI throughput", "both poll"),
+    ("mpi two-hosts", "LAMMPS melt (encrypted components)"): ("a whole LAMMPS run", "both poll"),
+    ("host latency", "64 B round trip, p50"): ("one host: 64 B round trip, p50", "both poll"),
+    ("host rates", "64 B message rate, unbatched"): ("one host: 64 B message rate, unbatched", "both poll"),
+    ("locks", "lock and unlock"): ("one host, three members: lock and unlock", "only weft polls"),
+}
+# The README has each of these sentences while weft is behind in its row.
+README_LOSSES = {
+    ("open loop", "server CPU at 1,000/s"):
+        "At 1,000 requests a second, a server keeps polling, and takes {} times the CPU time of one that blocks.",
+    MPI_THROUGHPUT: "Open MPI's TCP carries large messages {} times as fast.",
+    ("mpi two-hosts", "16 KiB round trip (encrypted components)"):
+        "An MPI round trip of 16 KiB takes {} times as long as over TCP.",
+    ("pytorch", "25 MiB allreduce (two hosts, encrypted)"):
+        "PyTorch's allreduce of 25 MiB takes {} times as long as with Gloo, which does not encrypt.",
+    ("erlang", "`send` of 1 MiB (against TCP)"):
+        "An Erlang message of 1 MiB takes {} times the CPU time that it takes over unencrypted TCP.",
+    ("jobs", "memory per rank"): "A rank of a native job needs {} times the memory of one under Open MPI.",
+}
 
 
 class Pages:
@@ -61,18 +76,20 @@ class Pages:
         return [name for name, result in self.results.items() if any(row in result.rows for row in rows)]
 
     def origin(self, names: Iterable[str]) -> str:
-        """One sentence, and one more for the benchmarks of each other commit or machine."""
-        groups: dict[tuple[str, str], list[str]] = {}
+        """A list item for each machine, which has the dates and commits of its benchmarks."""
+        machines: dict[str, dict[str, list[str]]] = {}
         for name in names:
             result = self.results[name]
             build = f"on {result.date} with a {result.build_type} build of commit `{result.commit}`"
-            groups.setdefault((build, result.machine), []).append(f"`{name}`")
-        text = first_machine = ""
-        for (build, machine), members in sorted(groups.items(), key=lambda group: -len(group[1])):
-            subject = f" The results of {', '.join(members)}" if text else "The results"
-            text += f"{subject} were measured {build}" + f", on {machine}" * (machine != first_machine) + "."
-            first_machine = first_machine or machine
-        return text
+            machines.setdefault(result.machine, {}).setdefault(build, []).append(f"`{name}`")
+        lines = []
+        for machine, builds in machines.items():
+            runs = "; ".join(f"{', '.join(members)} {build}" for build, members in builds.items())
+            lines.append(f"- On {machine}, these benchmarks ran: {runs}.")
+        return "\n".join(lines)
+
+    def find(self, key: tuple[str, str]) -> list[Row]:
+        return [row for row in self.rows if (row.table, row.title) == key]
 
     def behind(self, page: Path) -> str:
         sections: dict[str, list[str]] = {}
@@ -88,24 +105,30 @@ class Pages:
                   for name, result in self.results.items() if result.errors]
         return "\n".join(lines) or "No peer was ahead."
 
-    def readme(self, page: Path) -> str:
-        chosen = [(row, where) for table, title, where in README_ROWS for row in self.rows
-                  if (row.table, row.title) == (table, title)]
-        losses = sorted((row for row in self.rows if row.is_behind),
-                        key=lambda row: -max(row.ratio or 1, 1 / (row.ratio or 1)))
-        worst: dict[str, Row] = {}
-        for loss in losses:
-            worst.setdefault(self.link(loss.table, page), loss)
-        largest = [f"{section} ({row.label}, against {row.peer})" for section, row in worst.items()][:3]
-        has_failures = any(result.errors for result in self.results.values())
+    def cpu_note(self) -> str:
+        """What the CPU that measured the MPI throughput means for that row."""
+        names = self.benchmarks_of(self.find(MPI_THROUGHPUT))
+        if not names:
+            return ""
+        lacks_vaes = "no VAES" in self.results[names[0]].machine
+        return ("Throughput between hosts depends on the CPU, because weft encrypts in software. The MPI throughput is "
+                + ("from a CPU without VAES instructions, on which encryption is slower." if lacks_vaes else
+                   "lower on a CPU without VAES instructions, and unencrypted TCP can then be well ahead."))
+
+    def readme(self) -> str:
+        chosen = [(row, *text) for key, text in README_ROWS.items() for row in self.find(key)]
+        machines = sorted({self.results[name].machine for name in self.benchmarks_of([row for row, *_ in chosen])})
+        losses = [f"- {sentence.format(f'{max(row.ratio, 1 / row.ratio):.1f}')}" for key, sentence in README_LOSSES.items()
+                  for row in self.find(key) if row.is_behind and row.ratio]
         compared = sum(bool(row.peer) and not row.is_baseline for row in self.rows)
-        return "\n\n".join([
-            self.origin(self.benchmarks_of([row for row, _ in chosen])),
-            tables.by_row([replace(row, label=f"{where}: {row.label}") for row, where in chosen]),
-            f"weft is behind in {len(losses)} of the manual's {compared} comparisons.\n"
-            + "Some benchmarks failed, so these results are incomplete.\n" * has_failures
-            + f"The largest differences are in {'; '.join(largest)}.\n" * bool(largest)
-            + f"The performance page has [the full list]({PAGE}#where-weft-is-behind)."])
+        paragraphs = [
+            tables.by_row([replace(row, label=f"{label} ({mode})", variant="") for row, label, mode in chosen]),
+            f"The rows were measured on {', or on '.join(machines)}.\n{self.cpu_note()}".strip(),
+            f"weft is behind in {sum(row.is_behind for row in self.rows)} of the manual's {compared} comparisons, "
+            f"which [the performance page]({PAGE}#where-weft-is-behind) lists." + " These are among them:" * bool(losses),
+            "\n".join(losses),
+            "Some benchmarks failed, so these results are incomplete." * any(each.errors for each in self.results.values())]
+        return "\n\n".join(filter(None, paragraphs))
 
     def caption(self, rows: list[Row]) -> str:
         counts = sorted({len(row.counted(name)) for row in rows for name in (WEFT, row.peer) if name})
@@ -121,7 +144,7 @@ class Pages:
             packages = {package for result in self.results.values() for package in result.peers.split(", ")}
             return f"The peers' Debian packages are {', '.join(sorted(packages))}."
         if name in ("behind", "readme"):
-            return self.behind(page) if name == "behind" else self.readme(page)
+            return self.behind(page) if name == "behind" else self.readme()
         if not (rows := [row for row in self.rows if row.table == name]):
             return UNMEASURED
         if options[:1] == ("plot",):
@@ -160,6 +183,6 @@ class Pages:
         for page, text in self.texts.items():
             if UNMEASURED in text:
                 yield f"{page}:1: a block has no results"
-        for table, title, _ in README_ROWS:
-            if not any((row.table, row.title) == (table, title) for row in self.rows):
+        for table, title in README_ROWS | README_LOSSES:
+            if not self.find((table, title)):
                 yield f"README.md:1: the row '{title}' has no result"

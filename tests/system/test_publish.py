@@ -37,14 +37,22 @@ def root(scratch):
             ("README.md", ["readme"]):
         (scratch / page).write_text("# Top\n" + "".join(f"<!-- perf/publish: {name} -->\n<!-- end -->\n"
                                                         for name in blocks))
-    store(scratch, row("64 B request and reply", "µs", {"weft": [10, 22, 30], "TLS": [20, 40, 19], "gRPC": [50]}))
+    store(scratch, row("1 MiB throughput", "µs", {"weft": [10, 22, 30], "TLS": [20, 40, 19], "gRPC": [50]}))
     publish(scratch, "--render")
     return scratch
 
 
 def test_both_pages_show_the_ratio_of_medians_to_the_best_peer(root):
-    for page in PAGE, "README.md":
-        assert "64 B request and reply | 22 µs | 20 µs | **1.10x** † |" in (root / page).read_text()
+    for page, label in (PAGE, "1 MiB throughput"), ("README.md", "1 MiB throughput (only weft polls)"):
+        assert f"{label} | 22 µs | 20 µs | **1.10x** † |" in (root / page).read_text()
+
+
+@pytest.mark.parametrize("ours, machine", [(40, "a machine (no VAES)"), (160, "a machine")])
+def test_the_readmes_sentences_follow_the_results_and_the_cpu(root, ours, machine):
+    store(root, row("1 MiB MPI throughput", "MB/s", {"weft": [ours], "Open MPI": [100]}), machine=machine)
+    publish(root, "--render")
+    text = (root / "README.md").read_text()
+    assert ("carries large messages 2.5 times as fast" in text) == (ours < 100) == ("is from a CPU without VAES" in text)
 
 
 def test_the_list_has_every_loss_and_failure_but_no_win_or_baseline(root):
