@@ -278,6 +278,21 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 	return 0;
 }
 
+/* The mark of a clean shutdown tells the next weftd that nothing is missing, so it must not reach the disk before the rest. */
+static int mark_clean(struct event_disk *disk)
+{
+	int rc = 0;
+
+	for (struct class_files *files = disk->files; rc == 0 && files < disk->files + EVENT_CLASSES; files++) {
+		rc = weft__dirty_files_sync(&files->file.dirty, &disk->dir);
+		if (rc == 0 && files->file.log.seal.fd >= 0)
+			rc = weft__file_sync(&files->file.log.seal);
+	}
+	return rc
+		       ?: weft__event_file_append(&disk->files[EVENT_CLASS_WEFT].file,
+						  &(struct event_frame){.previous = disk->store->restarted});
+}
+
 void weft__event_disk_close(struct event_disk **disk_ptr)
 {
 	struct event_disk *disk = *disk_ptr;
@@ -291,9 +306,8 @@ void weft__event_disk_close(struct event_disk **disk_ptr)
 	weft_timer_cancel(disk->worker, &disk->retry);
 	while (rc == 0 && copy_frames(disk))
 		rc = write_frames(disk);
-	if (rc == 0 && disk->copied == disk->store->last)
-		rc = weft__event_file_append(&disk->files[EVENT_CLASS_WEFT].file,
-					     &(struct event_frame){.previous = disk->store->restarted});
+	if (rc == 0 && disk->copied == disk->store->last && disk->sync.state == SYNC_IDLE)
+		rc = mark_clean(disk);
 	set_error(disk, rc < 0 ? weft_last_error() : "");
 	free_disk(disk);
 	*disk_ptr = NULL;

@@ -131,16 +131,13 @@ static int close_subscription(void *object, const struct port_request *r)
 	return 0;
 }
 
-/* types, earliest time. It reads the stores from their start, so that nothing is missed while it connects to the hosts. */
+/* types, and a time that only older port programs use: a filter by time would hide the events of a host whose clock is slow. */
 static int subscribe_to_events(const struct port_request *r)
 {
 	bool is_json = strcmp(r->operation, "watch_json") == 0;
-	struct weft_event_filter filter = {.size = sizeof filter,
-					   .types = r->arg[0],
-					   .since_ns = strtoull(r->arg[1], NULL, 10)};
+	struct weft_event_filter filter = {.size = sizeof filter, .types = r->arg[0]};
 	struct weft_event_subscription_opts opts = {.size = sizeof opts,
 						    .filter = &filter,
-						    .cursor = "0",
 						    .on_event = is_json ? on_json_event : on_event,
 						    .on_gap = on_gap,
 						    .user = r->id};

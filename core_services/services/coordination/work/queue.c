@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft/assert.h>
+#include <weft/log.h>
 #include <weft/opts.h>
 
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
@@ -69,6 +70,22 @@ static int open_metrics(struct weft_task_queue *queue)
 	return rc;
 }
 
+/* False: weftd cannot take it yet. It is a batch of its own, so that rules which deny its type cost no other event. */
+static bool report_dropped(struct weft_task_queue *queue)
+{
+	char text[128];
+	struct weft_event event = {.type = "work.dropped", .correlation = queue->name, .data = text};
+
+	if (!queue->dropped_count)
+		return true;
+	event.len_bytes = (size_t)snprintf(text, sizeof text, "queue %s dropped %" PRIu64 " events", queue->name,
+					   queue->dropped_count);
+	if (weft_events_emit(queue->events, &event, 1, 0, NULL) == -WEFT_EAGAIN)
+		return false;
+	queue->dropped_count = 0;
+	return true;
+}
+
 static void emit_unsent(struct weft_timer *timer, void *user)
 {
 	struct weft_task_queue *queue = user;
@@ -81,7 +98,7 @@ static void emit_unsent(struct weft_timer *timer, void *user)
 	}
 	if (weft_events_emit(queue->events, batch, queue->unsent_count, 0, NULL) != -WEFT_EAGAIN)
 		queue->unsent_count = 0;
-	else if (queue->unsent_count)
+	if (queue->unsent_count || !report_dropped(queue))
 		weft_timer_set(queue->worker, timer, weft_worker_now(queue->worker) + TASK_RETRY_NS);
 }
 
@@ -131,6 +148,12 @@ void weft_task_queue_close(struct weft_task_queue **queue_ptr)
 	weft__task_backlog_close(queue);
 	if (queue->channel)
 		weft_channel_close(&queue->channel);
+	if (queue->unsent_count || queue->dropped_count)
+		emit_unsent(&queue->emit_timer, queue);
+	if (queue->unsent_count || queue->dropped_count)
+		weft_log(WEFT_LOG_ERROR, "work",
+			 "queue %s: %" PRIu64 " events are lost, because weftd has not taken them", queue->name,
+			 queue->unsent_count + queue->dropped_count);
 	weft_timer_cancel(queue->worker, &queue->emit_timer);
 	weft_events_close(&queue->events);
 	for (int i = 0; i < TASK_METRIC_COUNT; i++)
@@ -177,8 +200,10 @@ void weft__task_report(struct weft_task_queue *queue, enum task_metric what, con
 	struct task_event *event = &queue->unsent[queue->unsent_count];
 
 	weft_metric_add(queue->metrics[what], 1);
-	if (queue->unsent_count == TASK_EVENTS_MAX) /* no task waits for its event */
+	if (queue->unsent_count == TASK_EVENTS_MAX) { /* no task waits for its event */
+		queue->dropped_count++;
 		return;
+	}
 	queue->unsent_count++;
 	event->type = what == TASKS_DEAD ? "work.dead" : "work.failed";
 	snprintf(event->id, sizeof event->id, "%016" PRIx64, task->id);

@@ -87,6 +87,7 @@ struct weft_task_queue {
 	struct weft_events *events;
 	struct task_event unsent[TASK_EVENTS_MAX];
 	unsigned int unsent_count;
+	uint64_t dropped_count; /* events that did not fit in unsent, and that no work.dropped has reported yet */
 	struct weft_timer emit_timer;
 	struct weft_metric *metrics[TASK_METRIC_COUNT];
 	struct task_backlog backlog;

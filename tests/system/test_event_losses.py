@@ -1,0 +1,86 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Events are delivered or reported as lost, also with a slow clock, a failing disk or an absent weftd."""
+import json
+import signal
+import struct
+import subprocess
+
+import pytest
+
+from clock_helpers import SteppedClock
+from harness import BUILD, eventually
+from sync_helpers import trace_syncs
+from tracing_helpers import ALL
+
+TIMEOUT = "--timeout", "60s"
+UNSENT_MAX = 16  # TASK_EVENTS_MAX
+
+
+def start(host, *options, **keywords):
+    member = host.weftd("--founders", 1, *options, **keywords)
+    member.expect("is serving")
+    return member
+
+
+def events(host, *arguments):
+    return [json.loads(line) for line in host.run("weft", "events", *arguments, "--json", check=False).stdout.splitlines()]
+
+
+def port_request(*strings):
+    """A request to Foundation's port program (apps/bindings/foundation/c_src/bridge.h)."""
+    body = b"".join(struct.pack(">I", len(string)) + string.encode() + b"\0" for string in strings)
+    return struct.pack(">I", len(body)) + body
+
+
+def test_foundation_gets_the_events_of_a_host_with_a_slow_clock(host, scratch):
+    clock = SteppedClock(host.directory)
+    clock.step(host, -600)
+    start(host, env=clock.env(host))
+    replies = scratch / "replies"
+    port = host.start("sh", "-c", 'exec "$0" "" "" >"$1"', BUILD / "apps/bindings/foundation/c_src/weft-foundation-port",
+                      replies, stdin=subprocess.PIPE)
+    port.popen.stdin.write(port_request("1", "watch_events", "0", "foundation.*", host.run("date", "+%s%N").stdout.strip()))
+    port.popen.stdin.flush()
+    eventually(lambda: replies.exists() and b"ok" in replies.read_bytes(), "the subscription")
+    host.run("weft", "events", "emit", "foundation.job", "behind the times", *TIMEOUT, env=clock.env(host))
+    eventually(lambda: b"behind the times" in replies.read_bytes(), "the event")
+    port.popen.stdin.close()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("fails", [False, True], ids=["synced", "sync fails"])
+def test_a_shutdown_is_clean_only_if_all_events_are_synced(host, program, scratch, fails):
+    tail = "tail", "job", "--cursor", "cursor", "--from-start", "--count", 1
+    member = start(host, "--event-dir", "events")
+    host.run("weft", "events", "emit", "job", "before", *TIMEOUT)
+    assert events(host, *tail)[0]["data"] == "before"
+    host.run(program("spans"), "flush", 3, "unsynced", env=ALL)
+    tracer = trace_syncs(host, member, scratch / "events", *["--inject=fsync:error=EIO"] * fails)
+    member.stop()
+    tracer.expect("spans.log>")
+    start(host, "--event-dir", "events")
+    host.run("weft", "events", "emit", "job", "after", *TIMEOUT)
+    assert [event.get("data") for event in events(host, *tail)] == [None] * fails + ["after"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("returns", [True, False], ids=["weftd returns", "the worker ends first"])
+def test_a_work_queue_reports_the_events_that_it_drops(host, scratch, returns):
+    count = UNSENT_MAX + 8
+    member = start(host, "--data-dir", "data")
+    # The first task succeeds, since its reply tells the submitter of the slots.
+    worker = host.start("weft", "work", "serve", "q", "--slots", count, "--", "sh", "-c",
+                        '[ "$(cat)" = 0 ] && exit; echo >>started; until [ -e go ]; do sleep 0.2; done; exit 1')
+    worker.expect("serving q")
+    host.start("sh", "-c", f"seq 0 {count} | weft work submit q --lines --fast --retry-delay 1h")
+    eventually(lambda: (scratch / "started").exists() and (scratch / "started").stat().st_size == count, "all tasks")
+    member.stop(signal.SIGKILL)
+    (scratch / "go").touch()
+    eventually(lambda: worker.stderr.count("exit status 1") == count, "all failures")
+    if returns:
+        start(host, "--data-dir", "data")
+        eventually(lambda: "queue q dropped 8 events" in [event["data"] for event in events(host, "query", "work.dropped")])
+        assert len(events(host, "query", "work.failed")) == UNSENT_MAX
+    else:
+        worker.stop()
+        assert f"queue q: {count} events are lost" in worker.stderr
