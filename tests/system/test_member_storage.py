@@ -76,6 +76,35 @@ def test_a_full_quota_shows_and_clears(host, remedy):
     member.expect("info member the quota has room again")
 
 
+@pytest.mark.full
+def test_a_fragmented_store_refuses_what_would_make_it_grow(host):
+    def put(sizes, *options):
+        text = "".join(f"{key}: {'x' * size}\n" for key, size in sizes.items())
+        return host.run("weft", "config", "import", "-", "--batch", "--timeout", "60s", *options, input=text, check=False)
+
+    options = "--founders", 1, "--data-dir", "data"
+    member = host.weftd(*options)
+    host.await_cluster()
+    host.run("weft", "config", "limits", "--keep", "1K")
+    scattered = {f"k{number:02}-small": 100 for number in range(40)}
+    assert put({**scattered, **{f"k{number:02}-large": 400000 for number in range(40)}}).returncode == 0
+    assert put(scattered, "--prune", "--force").returncode == 0
+    for number in range(3):  # the history releases the deleted values during later commands
+        assert takes(host, "turn", number)
+    assert put({"huge": 900000}).returncode == 0
+    host.run("weft", "config", "limits", "--quota", "4M")
+
+    refused = put({"second": 900000})
+    assert refused.returncode != 0 and "is fragmented" in refused.stderr
+    assert host.run("weft", "config", "get", "second", check=False).returncode == 3
+    assert put({"fits": 300000}).returncode == 0
+    host.run("weft", "raft", "snapshot", "--timeout", "60s")
+    assert member.stop() == 0
+    host.weftd(*options)
+    host.await_cluster()
+    assert put({"second": 900000}).returncode == 0
+
+
 @pytest.mark.ci
 def test_a_member_serves_while_it_cannot_store_a_snapshot_and_stores_it_later(host, scratch):
     options = "--founders", 1, "--data-dir", "data"

@@ -232,6 +232,12 @@ bool weft__store_is_full(const struct store *store)
 	return store->committed_bytes + (store->wanted_bytes ?: 1) > store->usage.quota_bytes;
 }
 
+bool weft__store_is_fragmented(const struct store *store, size_t len_bytes)
+{
+	return weft__heap_unusable_bytes(&store->heap, STORE_OVERHEAD_BYTES + len_bytes) >
+	       store->usage.quota_bytes + store->usage.history_bytes + HEAP_QUARANTINE_BYTES;
+}
+
 static void undo(struct store *store, struct version *version)
 {
 	const struct version *older = store_older(store, version);

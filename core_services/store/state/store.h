@@ -90,6 +90,11 @@ struct store_usage {
 };
 
 struct store_usage weft__store_usage(const struct store *store);
+/*
+ * Whether new data of len_bytes would make the memory grow, although more of it is free than the quota and the history may use.
+ * Members differ in this, so no command may depend on it.
+ */
+bool weft__store_is_fragmented(const struct store *store, size_t len_bytes);
 /* Whether the quota is used up, or has refused a change that would still not fit. For operators: it is in no snapshot. */
 bool weft__store_is_full(const struct store *store);
 

@@ -46,6 +46,7 @@ static void add_free(struct heap *heap, uint32_t place, uint32_t size)
 	if (heap->bins[bin])
 		block_at(heap, heap->bins[bin])->prev = place;
 	heap->bins[bin] = place;
+	heap->free_size += size;
 	heap->filled[bin / 64] |= UINT64_C(1) << bin % 64;
 }
 
@@ -63,6 +64,7 @@ static uint32_t remove_free(struct heap *heap, uint32_t place)
 		heap->bins[bin] = block->next;
 	if (!heap->bins[bin])
 		heap->filled[bin / 64] &= ~(UINT64_C(1) << bin % 64);
+	heap->free_size -= block->size;
 	return block->size;
 }
 
@@ -87,9 +89,19 @@ int weft__heap_open(struct heap *heap, bool shared)
 	return weft__region_open(&heap->region, shared);
 }
 
+static uint32_t size_for(size_t len_bytes)
+{
+	return (uint32_t)((HEAD_BYTES + len_bytes + UNIT_BYTES - 1) / UNIT_BYTES);
+}
+
+uint64_t weft__heap_unusable_bytes(const struct heap *heap, size_t len_bytes)
+{
+	return find_free(heap, size_for(len_bytes)) ? 0 : (uint64_t)heap->free_size * UNIT_BYTES;
+}
+
 void *weft__heap_take(struct heap *heap, size_t len_bytes)
 {
-	uint32_t size = (uint32_t)((HEAD_BYTES + len_bytes + UNIT_BYTES - 1) / UNIT_BYTES);
+	uint32_t size = size_for(len_bytes);
 	uint32_t place = find_free(heap, size);
 
 	if (place) {

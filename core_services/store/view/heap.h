@@ -14,7 +14,8 @@
 /* Places and sizes are in units of 16 bytes; place 0 is none. */
 struct heap {
 	struct region region;
-	uint32_t top; /* nothing is in use from here on */
+	uint32_t top;       /* nothing is in use from here on */
+	uint32_t free_size; /* of all blocks in bins */
 	struct {
 		uint32_t first, last, size;
 	} quarantine;
@@ -28,6 +29,9 @@ int weft__heap_open(struct heap *heap, bool shared);
 void *weft__heap_take(struct heap *heap, size_t len_bytes);
 /* What a read that begins now cannot reach. */
 void weft__heap_give(struct heap *heap, void *taken);
+
+/* The free bytes below the top if none of those blocks holds len_bytes, and otherwise 0. */
+uint64_t weft__heap_unusable_bytes(const struct heap *heap, size_t len_bytes);
 
 static inline void *heap_at(const struct heap *heap, uint64_t offset)
 {

@@ -5,7 +5,10 @@
 #include "runner/front/front_private.h"
 #include "state/plain_put.h"
 
+#include <sys/param.h>
 #include <unistd.h>
+
+#define SMALL_VALUE_BYTES 1024u
 
 static void answer_with(struct guest *guest, uint64_t number, const ProtobufCMessage *message)
 {
@@ -23,6 +26,21 @@ static void pass_on(int status, const void *data, size_t len_bytes, void *user)
 	weft__ticket_end(ticket);
 }
 
+static void refuse(struct front_ticket *ticket, int status)
+{
+	Pb__Result result = PB__RESULT__INIT;
+
+	if (status != -WEFT_EQUOTA) {
+		pass_on(status, weft_last_error(), status == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
+		return;
+	}
+	/* As a command's result, because only that can say which quota. */
+	result.code = WEFT_EQUOTA;
+	result.sentence = (char *)weft_last_error();
+	answer_with(ticket->guest, ticket->number, &result.base);
+	weft__ticket_end(ticket);
+}
+
 static void on_barrier(int status, const void *data, size_t len_bytes, void *user)
 {
 	struct front_ticket *ticket = user;
@@ -37,13 +55,8 @@ static void on_barrier(int status, const void *data, size_t len_bytes, void *use
 	weft__ticket_end(ticket);
 }
 
-/* The very bytes that pass go into the log. */
-static int admit_command(struct guest *guest, const uint8_t *body, size_t len_bytes)
+static int admit_command(struct guest *guest, const Pb__Command *command)
 {
-	struct plain_put room;
-	const Pb__Command *command = weft__plain_put_unpack(body, len_bytes, &room)
-					     ?: pb__command__unpack(weft__scratch_reset(&guest->front->scratch),
-								    len_bytes, body);
 	int rc;
 
 	if (!command)
@@ -63,10 +76,74 @@ static int admit_command(struct guest *guest, const uint8_t *body, size_t len_by
 	return rc;
 }
 
+/* Deletions and small values always pass, so that services keep working and the gaps can be joined. */
+static bool needs_defragmenting(const struct front *front, const Pb__Command *command, size_t len_bytes)
+{
+	size_t largest_bytes = 0;
+
+	if (len_bytes <= SMALL_VALUE_BYTES || command->what_case != PB__COMMAND__WHAT_TRANSACTION)
+		return false;
+	for (size_t i = 0; i < command->transaction->n_operations; i++) {
+		const Pb__Operation *operation = command->transaction->operations[i];
+
+		largest_bytes = MAX(largest_bytes, operation->value.len);
+	}
+	return largest_bytes > SMALL_VALUE_BYTES && weft__store_is_fragmented(front_store(front), largest_bytes);
+}
+
+/* The empty command is invalid, unless the session has the result of an earlier copy of the refused one. */
+static void on_refusal_confirmed(int status, const void *data, size_t len_bytes, void *user)
+{
+	struct front_ticket *ticket = user;
+	struct front *front = ticket->guest->front;
+	Pb__Result *result = status < 0 ? NULL : pb__result__unpack(NULL, len_bytes, data);
+	bool is_refused = result && result->code == WEFT_EINVAL;
+
+	pb__result__free_unpacked(result, NULL);
+	if (!is_refused) {
+		pass_on(status, data, len_bytes, ticket);
+		return;
+	}
+	refuse(ticket,
+	       weft_set_error(
+		       WEFT_EQUOTA,
+		       "the store's memory on member %s is fragmented: delete keys, or run `weft raft snapshot` and restart weftd on each host",
+		       weft_node_name(front->node)));
+}
+
+/* Another member may have accepted a copy of the command. So an empty one uses up its sequence number, and tells the outcome. */
+static int confirm_refusal(struct front_ticket *ticket, const Pb__Command *command)
+{
+	Pb__Command empty = PB__COMMAND__INIT;
+	uint8_t body[64];
+
+	empty.session = command->session;
+	empty.sequence = command->sequence;
+	empty.unanswered = command->unanswered;
+	return weft__replica_propose(ticket->guest->front->replica, body, pb__command__pack(&empty, body),
+				     on_refusal_confirmed, ticket);
+}
+
+/* The very bytes that pass go into the log. */
+static int propose(struct front_ticket *ticket, const uint8_t *body, size_t len_bytes)
+{
+	struct front *front = ticket->guest->front;
+	struct plain_put room;
+	const Pb__Command *command = weft__plain_put_unpack(body, len_bytes, &room)
+					     ?: pb__command__unpack(weft__scratch_reset(&front->scratch), len_bytes,
+								    body);
+	int rc = admit_command(ticket->guest, command);
+
+	if (rc < 0)
+		return rc;
+	if (needs_defragmenting(front, command, len_bytes))
+		return confirm_refusal(ticket, command);
+	return weft__replica_propose(front->replica, body, len_bytes, pass_on, ticket);
+}
+
 static int ask_replica(struct front_ticket *ticket, const struct frame *frame, const uint8_t *body)
 {
 	struct replica *replica = ticket->guest->front->replica;
-	int rc;
 
 	if (frame->kind == FRAME_BARRIER)
 		return weft__guest_authorize_read(ticket->guest, FRAME_BARRIER,
@@ -75,23 +152,7 @@ static int ask_replica(struct front_ticket *ticket, const struct frame *frame, c
 	if (frame->kind == FRAME_ADMIN)
 		return weft__guest_authorize_admin(ticket->guest, body, frame->len_bytes)
 			       ?: weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
-	rc = admit_command(ticket->guest, body, frame->len_bytes);
-	return rc < 0 ? rc : weft__replica_propose(replica, body, frame->len_bytes, pass_on, ticket);
-}
-
-static void refuse(struct front_ticket *ticket, int status)
-{
-	Pb__Result result = PB__RESULT__INIT;
-
-	if (status != -WEFT_EQUOTA) {
-		pass_on(status, weft_last_error(), status == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
-		return;
-	}
-	/* As a command's result, because only that can say which quota. */
-	result.code = WEFT_EQUOTA;
-	result.sentence = (char *)weft_last_error();
-	answer_with(ticket->guest, ticket->number, &result.base);
-	weft__ticket_end(ticket);
+	return propose(ticket, body, frame->len_bytes);
 }
 
 static void call(struct guest *guest, const struct frame *frame, const uint8_t *body)
