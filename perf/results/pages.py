@@ -118,16 +118,18 @@ class Pages:
     def readme(self) -> str:
         chosen = [(row, *text) for key, text in README_ROWS.items() for row in self.find(key)]
         machines = sorted({self.results[name].machine for name in self.benchmarks_of([row for row, *_ in chosen])})
-        losses = [f"- {sentence.format(f'{max(row.ratio, 1 / row.ratio):.1f}')}" for key, sentence in README_LOSSES.items()
-                  for row in self.find(key) if row.is_behind and row.ratio]
+        losses = [f"- {sentence.format(f'{max(row.ratio, 1 / row.ratio):.1f}')}"
+                  for key, sentence in README_LOSSES.items() for row in self.find(key) if row.is_behind and row.ratio]
+        has_failures = any(result.errors for result in self.results.values())
         compared = sum(bool(row.peer) and not row.is_baseline for row in self.rows)
         paragraphs = [
             tables.by_row([replace(row, label=f"{label} ({mode})", variant="") for row, label, mode in chosen]),
             f"The rows were measured on {', or on '.join(machines)}.\n{self.cpu_note()}".strip(),
             f"weft is behind in {sum(row.is_behind for row in self.rows)} of the manual's {compared} comparisons, "
-            f"which [the performance page]({PAGE}#where-weft-is-behind) lists." + " These are among them:" * bool(losses),
+            f"which [the performance page]({PAGE}#where-weft-is-behind) lists."
+            + " These are among them:" * bool(losses),
             "\n".join(losses),
-            "Some benchmarks failed, so these results are incomplete." * any(each.errors for each in self.results.values())]
+            "Some benchmarks failed, so these results are incomplete." * has_failures]
         return "\n\n".join(filter(None, paragraphs))
 
     def caption(self, rows: list[Row]) -> str:

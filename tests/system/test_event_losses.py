@@ -4,6 +4,7 @@ import json
 import signal
 import struct
 import subprocess
+import time
 
 import pytest
 
@@ -13,6 +14,7 @@ from sync_helpers import trace_syncs
 from tracing_helpers import ALL
 
 TIMEOUT = "--timeout", "60s"
+PORT_PROGRAM = BUILD / "apps/bindings/foundation/c_src/weft-foundation-port"
 UNSENT_MAX = 16  # TASK_EVENTS_MAX
 
 
@@ -23,7 +25,8 @@ def start(host, *options, **keywords):
 
 
 def events(host, *arguments):
-    return [json.loads(line) for line in host.run("weft", "events", *arguments, "--json", check=False).stdout.splitlines()]
+    output = host.run("weft", "events", *arguments, "--json", check=False).stdout
+    return [json.loads(line) for line in output.splitlines()]
 
 
 def port_request(*strings):
@@ -37,9 +40,8 @@ def test_foundation_gets_the_events_of_a_host_with_a_slow_clock(host, scratch):
     clock.step(host, -600)
     start(host, env=clock.env(host))
     replies = scratch / "replies"
-    port = host.start("sh", "-c", 'exec "$0" "" "" >"$1"', BUILD / "apps/bindings/foundation/c_src/weft-foundation-port",
-                      replies, stdin=subprocess.PIPE)
-    port.popen.stdin.write(port_request("1", "watch_events", "0", "foundation.*", host.run("date", "+%s%N").stdout.strip()))
+    port = host.start("sh", "-c", 'exec "$0" "" "" >"$1"', PORT_PROGRAM, replies, stdin=subprocess.PIPE)
+    port.popen.stdin.write(port_request("1", "watch_events", "0", "foundation.*", str(time.time_ns())))
     port.popen.stdin.flush()
     eventually(lambda: replies.exists() and b"ok" in replies.read_bytes(), "the subscription")
     host.run("weft", "events", "emit", "foundation.job", "behind the times", *TIMEOUT, env=clock.env(host))
@@ -79,7 +81,8 @@ def test_a_work_queue_reports_the_events_that_it_drops(host, scratch, returns):
     eventually(lambda: worker.stderr.count("exit status 1") == count, "all failures")
     if returns:
         start(host, "--data-dir", "data")
-        eventually(lambda: "queue q dropped 8 events" in [event["data"] for event in events(host, "query", "work.dropped")])
+        report, = eventually(lambda: events(host, "query", "work.dropped"), "the report")
+        assert report["data"] == "queue q dropped 8 events"
         assert len(events(host, "query", "work.failed")) == UNSENT_MAX
     else:
         worker.stop()

@@ -80,7 +80,8 @@ def test_a_full_quota_shows_and_clears(host, remedy):
 def test_a_fragmented_store_refuses_what_would_make_it_grow(host):
     def put(sizes, *options):
         text = "".join(f"{key}: {'x' * size}\n" for key, size in sizes.items())
-        return host.run("weft", "config", "import", "-", "--batch", "--timeout", "60s", *options, input=text, check=False)
+        return host.run("weft", "config", "import", "-", "--batch", "--timeout", "60s", *options, input=text,
+                        check=False)
 
     options = "--founders", 1, "--data-dir", "data"
     member = host.weftd(*options)

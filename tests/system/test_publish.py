@@ -52,7 +52,8 @@ def test_the_readmes_sentences_follow_the_results_and_the_cpu(root, ours, machin
     store(root, row("1 MiB MPI throughput", "MB/s", {"weft": [ours], "Open MPI": [100]}), machine=machine)
     publish(root, "--render")
     text = (root / "README.md").read_text()
-    assert ("carries large messages 2.5 times as fast" in text) == (ours < 100) == ("is from a CPU without VAES" in text)
+    assert ("carries large messages 2.5 times as fast" in text) == (ours < 100)
+    assert ("is from a CPU without VAES" in text) == ("no VAES" in machine)
 
 
 def test_the_list_has_every_loss_and_failure_but_no_win_or_baseline(root):
