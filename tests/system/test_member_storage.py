@@ -78,14 +78,19 @@ def test_a_full_quota_shows_and_clears(host, remedy):
 
 @pytest.mark.full
 def test_a_fragmented_store_refuses_what_would_make_it_grow(host):
-    def put(sizes, *options):
+    def put(sizes, *options, member="m1"):
         text = "".join(f"{key}: {'x' * size}\n" for key, size in sizes.items())
-        return host.run("weft", "config", "import", "-", "--batch", "--timeout", "60s", *options, input=text,
-                        check=False)
+        return host.run("weft", "config", "import", "-", "--batch", "--timeout", "60s", "--member", member, *options,
+                        input=text, check=False)
 
-    options = "--founders", 1, "--data-dir", "data"
-    member = host.weftd(*options)
-    host.await_cluster()
+    def get(key, member):
+        return host.run("weft", "config", "get", key, "--member", member, "--timeout", "60s", check=False)
+
+    def start(name):
+        return host.weftd("--name", name, "--founders", 3, "--data-dir", name, "--discovery", "static m1 m2 m3")
+
+    members = {name: start(name) for name in ("m1", "m2", "m3")}
+    eventually(lambda: status(host).get("failure_tolerance") == 1)
     host.run("weft", "config", "limits", "--keep", "1K")
     scattered = {f"k{number:02}-small": 100 for number in range(40)}
     assert put({**scattered, **{f"k{number:02}-large": 400000 for number in range(40)}}).returncode == 0
@@ -97,13 +102,17 @@ def test_a_fragmented_store_refuses_what_would_make_it_grow(host):
 
     refused = put({"second": 900000})
     assert refused.returncode != 0 and "is fragmented" in refused.stderr
-    assert host.run("weft", "config", "get", "second", check=False).returncode == 3
+    assert [get("second", name).returncode for name in members] == [3, 3, 3]
     assert put({"fits": 300000}).returncode == 0
-    host.run("weft", "raft", "snapshot", "--timeout", "60s")
-    assert member.stop() == 0
-    host.weftd(*options)
-    host.await_cluster()
+    host.run("weft", "raft", "snapshot", "--member", "m1", "--timeout", "60s")
+    assert members["m1"].stop() == 0
+    start("m1")
+    eventually(lambda: get("fits", "m1").returncode == 0)
+
+    # The other members are still fragmented, but they apply what m1 has accepted.
+    assert "is fragmented" in put({"second": 900000}, member="m2").stderr
     assert put({"second": 900000}).returncode == 0
+    assert [get("second", name).stdout.count("x") for name in members] == [900000] * 3
 
 
 @pytest.mark.ci

@@ -3,7 +3,7 @@
  * Freeing space can take some first: a worker must start, register and claim a task before it can delete it. Such commands may
  * use a reserve above the quota. The leader decides and marks them in the log, so all members apply them alike.
  */
-#include "runner/ca_guard.h"
+#include "runner/reserve_policy.h"
 #include "runner/runner.h"
 #include "state/command.h"
 #include "state/store.h"
@@ -11,15 +11,10 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include <weft/members.h>
-#include <weft/service.h>
-#include <weft_internal/replay_topics.h>
 
 #define RESERVE_MIN_BYTES (UINT64_C(1) << 20)
-#define RESERVE_SHARE 16                      /* the reserve is this fraction of the quota */
-#define UNAPPLIED_BYTES (UINT64_C(1) << 20)   /* allowance for the entries before the command */
-#define COMMAND_MAX_BYTES ((size_t)256 << 10) /* a claim rewrites its task */
-#define WORK_NAMESPACES "work."
+#define RESERVE_SHARE 16                    /* the reserve is this fraction of the quota */
+#define UNAPPLIED_BYTES (UINT64_C(1) << 20) /* allowance for the entries before the command */
 
 static uint64_t reserve_bytes(struct store_usage usage)
 {
@@ -52,37 +47,6 @@ static bool is_supported(const struct replica *replica)
 	return true;
 }
 
-static bool has_prefix(const char *text, const char *prefix)
-{
-	return strncmp(text, prefix, strlen(prefix)) == 0;
-}
-
-/* Other registrations get only half of the reserve, so that they cannot keep workers and supervisors from starting. */
-static bool is_essential(const Pb__RegistryCommand *command)
-{
-	return command->what != PB__REGISTRY_COMMAND__WHAT__REGISTER || has_prefix(command->name, WORK_NAMESPACES) ||
-	       has_prefix(command->name, WEFT_SERVICE_NAMESPACE "/");
-}
-
-static bool is_entitled(const Pb__Command *command, bool is_half_free)
-{
-	const Pb__Transaction *txn = command->transaction;
-
-	if (command->what_case != PB__COMMAND__WHAT_TRANSACTION)
-		return command->what_case == PB__COMMAND__WHAT_REGISTRY &&
-		       (is_half_free || is_essential(command->registry));
-	if (strcmp(txn->ns, WEFT_TOPOLOGY_NAMESPACE) == 0 || strcmp(txn->ns, WEFT_SERVICE_NAMESPACE) == 0 ||
-	    strcmp(txn->ns, RECORDINGS_NAMESPACE) == 0 || strcmp(txn->ns, ENROLLMENT_NAMESPACE) == 0)
-		return true;
-	if (!has_prefix(txn->ns, WORK_NAMESPACES))
-		return false;
-	/* A claim has a lease, and a result or a requeue deletes a key. A submission does neither. */
-	for (size_t i = 0; i < txn->n_operations; i++)
-		if (txn->operations[i]->lease || txn->operations[i]->what == PB__OPERATION__WHAT__DELETE)
-			return true;
-	return false;
-}
-
 void *weft__reserve_amend(const void *command, size_t *len_bytes, void *user)
 {
 	const size_t head_bytes = sizeof(struct command_head);
@@ -92,13 +56,13 @@ void *weft__reserve_amend(const void *command, size_t *len_bytes, void *user)
 	uint8_t *amended = NULL;
 	bool is_half_free;
 
-	if (!is_available(replica, usage) || *len_bytes < head_bytes || *len_bytes > COMMAND_MAX_BYTES)
+	if (!is_available(replica, usage) || *len_bytes < head_bytes || *len_bytes > RESERVE_COMMAND_MAX_BYTES)
 		return NULL;
 	is_half_free = usage.used_bytes < replica->reserve.base_bytes + reserve_bytes(usage) / 2;
 	mark.version = COMMAND_VERSION_RESERVE;
 	mark.uses_reserve = true;
 	message = pb__command__unpack(NULL, *len_bytes - head_bytes, (const uint8_t *)command + head_bytes);
-	if (message && is_entitled(message, is_half_free) && is_supported(replica))
+	if (message && weft__reserve_is_entitled(message, is_half_free) && is_supported(replica))
 		amended = malloc(*len_bytes + pb__command__get_packed_size(&mark));
 	pb__command__free_unpacked(message, NULL);
 	if (amended) /* concatenated protobuf messages merge */

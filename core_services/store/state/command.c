@@ -33,7 +33,7 @@ static int dispatch(struct state_command *command, const Pb__Command *message)
 	const struct command_handler *handler = weft__command_handler(message);
 
 	if (!handler)
-		return weft_set_error(WEFT_EINVAL, "the command's operation is unknown");
+		return weft_set_error(WEFT_EINVAL, COMMAND_UNKNOWN_MESSAGE);
 	if (handler->origin == (command->session ? COMMAND_FROM_MEMBER : COMMAND_FROM_SESSION))
 		return weft_set_error(WEFT_EINVAL, "this command takes %s session", command->session ? "no" : "a");
 	return handler->apply(command, message);

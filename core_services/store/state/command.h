@@ -13,6 +13,8 @@
 #define COMMAND_VERSION 0u
 #define COMMAND_VERSION_RESERVE 1u           /* valid only in the log, and with uses_reserve */
 #define COMMAND_RESULT_MAX_BYTES (64u << 10) /* packed */
+/* Every release answers an empty command with this, and runner/front/requests.c relies on that. */
+#define COMMAND_UNKNOWN_MESSAGE "the command's operation is unknown"
 
 /*
  * Who carries one out returns 0, and what it wrote to the store becomes the next revision; or an error with a sentence, which go into

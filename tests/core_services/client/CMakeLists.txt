@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-weft_unit_test(client_front_ut core_services SOURCES rig.c calls.c guests.c misuse.c registrations.c watches.c stand_in.c)
+weft_unit_test(client_front_ut core_services SOURCES rig.c calls.c fragmentation.c guests.c misuse.c registrations.c watches.c stand_in.c)
 weft_unit_test(client_config_ut core_services)
 weft_unit_test(client_failover_ut core_services LABELS once)
 weft_unit_test(client_kernel_ut core_services LABELS once)

@@ -45,6 +45,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_forgotten_prefix_or_an_unknown_flag_deletes_nothing),
 		SUITE_CASE(a_keeper_says_at_once_that_its_cluster_is_gone),
 		SUITE_CASE(a_member_without_a_leader_is_asked_for_a_session_once),
+		SUITE_CASE(a_retry_has_the_first_result_whichever_member_is_fragmented),
+		SUITE_CASE(a_fragmented_member_accepts_small_values_and_repairs),
 	};
 	int status;
 

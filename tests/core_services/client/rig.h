@@ -43,6 +43,9 @@ void threads_read_while_the_view_is_replaced(void);
 void another_cluster_of_the_same_name_is_not_used(void);
 void a_keeper_says_when_its_lease_is_in_doubt(void);
 void what_finds_no_memory_leaves_nothing(void);
+/* fragmentation.c */
+void a_retry_has_the_first_result_whichever_member_is_fragmented(void);
+void a_fragmented_member_accepts_small_values_and_repairs(void);
 /* guests.c */
 void a_member_of_another_version_is_refused(void);
 void a_member_that_welcomes_but_cannot_be_reached_is_passed_over(void);

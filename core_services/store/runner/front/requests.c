@@ -3,6 +3,8 @@
  * What a guest asks for, checked and handed to whom it concerns.
  */
 #include "runner/front/front_private.h"
+#include "runner/reserve_policy.h"
+#include "state/command.h"
 #include "state/plain_put.h"
 
 #include <sys/param.h>
@@ -76,39 +78,36 @@ static int admit_command(struct guest *guest, const Pb__Command *command)
 	return rc;
 }
 
-/* Deletions and small values always pass, so that services keep working and the gaps can be joined. */
-static bool needs_defragmenting(const struct front *front, const Pb__Command *command, size_t len_bytes)
+/*
+ * The size of the largest value if fragmentation can refuse the command, and otherwise 0. Deletions, small values and commands
+ * that may use the reserve always pass, so that services keep working, queues drain and hosts can be added or removed.
+ */
+static size_t refusable_bytes(const Pb__Command *command, size_t len_bytes)
 {
 	size_t largest_bytes = 0;
 
-	if (len_bytes <= SMALL_VALUE_BYTES || command->what_case != PB__COMMAND__WHAT_TRANSACTION)
-		return false;
-	for (size_t i = 0; i < command->transaction->n_operations; i++) {
-		const Pb__Operation *operation = command->transaction->operations[i];
-
-		largest_bytes = MAX(largest_bytes, operation->value.len);
-	}
-	return largest_bytes > SMALL_VALUE_BYTES && weft__store_is_fragmented(front_store(front), largest_bytes);
+	if (len_bytes <= SMALL_VALUE_BYTES || command->what_case != PB__COMMAND__WHAT_TRANSACTION ||
+	    (len_bytes <= RESERVE_COMMAND_MAX_BYTES && weft__reserve_is_entitled(command, true)))
+		return 0;
+	for (size_t i = 0; i < command->transaction->n_operations; i++)
+		largest_bytes = MAX(largest_bytes, command->transaction->operations[i]->value.len);
+	return largest_bytes > SMALL_VALUE_BYTES ? largest_bytes : 0;
 }
 
-/* The empty command is invalid, unless the session has the result of an earlier copy of the refused one. */
-static void on_refusal_confirmed(int status, const void *data, size_t len_bytes, void *user)
+/* A transaction gets an empty command's result only if this member or another has refused a copy of it. */
+static void on_refusable_result(int status, const void *data, size_t len_bytes, void *user)
 {
-	struct front_ticket *ticket = user;
-	struct front *front = ticket->guest->front;
-	Pb__Result *result = status < 0 ? NULL : pb__result__unpack(NULL, len_bytes, data);
-	bool is_refused = result && result->code == WEFT_EINVAL;
+	bool may_have_message = status >= 0 && len_bytes >= strlen(COMMAND_UNKNOWN_MESSAGE); /* a success is shorter */
+	Pb__Result *result = may_have_message ? pb__result__unpack(NULL, len_bytes, data) : NULL;
+	bool is_refused = result && result->code == WEFT_EINVAL &&
+			  strcmp(result->sentence, COMMAND_UNKNOWN_MESSAGE) == 0;
 
 	pb__result__free_unpacked(result, NULL);
-	if (!is_refused) {
-		pass_on(status, data, len_bytes, ticket);
-		return;
-	}
-	refuse(ticket,
-	       weft_set_error(
-		       WEFT_EQUOTA,
-		       "the store's memory on member %s is fragmented: delete keys, or run `weft raft snapshot` and restart weftd on each host",
-		       weft_node_name(front->node)));
+	if (is_refused)
+		refuse(user, weft_set_error(WEFT_EQUOTA, "the store's memory is fragmented: delete keys, or run "
+							 "`weft raft snapshot` and restart weftd on each host"));
+	else
+		pass_on(status, data, len_bytes, user);
 }
 
 /* Another member may have accepted a copy of the command. So an empty one uses up its sequence number, and tells the outcome. */
@@ -121,7 +120,7 @@ static int confirm_refusal(struct front_ticket *ticket, const Pb__Command *comma
 	empty.sequence = command->sequence;
 	empty.unanswered = command->unanswered;
 	return weft__replica_propose(ticket->guest->front->replica, body, pb__command__pack(&empty, body),
-				     on_refusal_confirmed, ticket);
+				     on_refusable_result, ticket);
 }
 
 /* The very bytes that pass go into the log. */
@@ -133,12 +132,15 @@ static int propose(struct front_ticket *ticket, const uint8_t *body, size_t len_
 					     ?: pb__command__unpack(weft__scratch_reset(&front->scratch), len_bytes,
 								    body);
 	int rc = admit_command(ticket->guest, command);
+	size_t value_bytes;
 
 	if (rc < 0)
 		return rc;
-	if (needs_defragmenting(front, command, len_bytes))
+	value_bytes = refusable_bytes(command, len_bytes);
+	if (value_bytes && weft__store_is_fragmented(front_store(front), value_bytes))
 		return confirm_refusal(ticket, command);
-	return weft__replica_propose(front->replica, body, len_bytes, pass_on, ticket);
+	return weft__replica_propose(front->replica, body, len_bytes, value_bytes ? on_refusable_result : pass_on,
+				     ticket);
 }
 
 static int ask_replica(struct front_ticket *ticket, const struct frame *frame, const uint8_t *body)
