@@ -5,6 +5,7 @@ import signal
 import struct
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -66,17 +67,41 @@ def test_a_shutdown_is_clean_only_if_all_events_are_synced(host, program, scratc
 
 
 @pytest.mark.full
+def test_a_shutdown_during_a_sync_is_clean(host, program, scratch):
+    tail = "tail", "job", "--cursor", "cursor", "--from-start", "--count", 1
+    member = start(host, "--event-dir", "events")
+    host.run("weft", "events", "emit", "job", "before", *TIMEOUT)
+    assert events(host, *tail)[0]["data"] == "before"
+    tracer = trace_syncs(host, member, scratch / "events", "--inject=fsync:delay_exit=2s:when=1")
+    flusher = host.start(program("event_user"), "other", 1, 16)
+    tracer.expect("fsync")
+    flusher.stop(signal.SIGKILL)
+    assert member.stop() == 0
+    start(host, "--event-dir", "events")
+    host.run("weft", "events", "emit", "job", "after", *TIMEOUT)
+    assert [event.get("data") for event in events(host, *tail)] == ["after"]
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("returns", [True, False], ids=["weftd returns", "the worker ends first"])
 def test_a_work_queue_reports_the_events_that_it_drops(host, scratch, returns):
     count = UNSENT_MAX + 8
     member = start(host, "--data-dir", "data")
     # The first task succeeds, since its reply tells the submitter of the slots.
-    worker = host.start("weft", "work", "serve", "q", "--slots", count, "--", "sh", "-c",
-                        '[ "$(cat)" = 0 ] && exit; echo >>started; until [ -e go ]; do sleep 0.2; done; exit 1')
+    worker = host.start("weft", "work", "serve", "q", "--slots", count + 1, "--", "sh", "-c", """
+        n=$(cat)
+        [ $n = 0 ] && exit
+        [ $n = 1 ] && echo $$ >pid
+        echo >>started
+        until [ -e go ]; do [ $n = 1 ] && [ -e killed ] && exit; sleep 0.2; done
+        exit 1""")
     worker.expect("serving q")
-    host.start("sh", "-c", f"seq 0 {count} | weft work submit q --lines --fast --retry-delay 1h")
-    eventually(lambda: (scratch / "started").exists() and (scratch / "started").stat().st_size == count, "all tasks")
+    host.start("sh", "-c", f"seq 0 {count + 1} | weft work submit q --lines --fast --retry-delay 1h")
+    eventually(lambda: (scratch / "started").exists() and (scratch / "started").stat().st_size > count, "all tasks")
     member.stop(signal.SIGKILL)
+    # Once the worker has reaped the second task, it has also seen weftd's end, and hands it no more events.
+    (scratch / "killed").touch()
+    eventually(lambda: not Path("/proc", (scratch / "pid").read_text().strip()).exists(), "the worker's next turn")
     (scratch / "go").touch()
     eventually(lambda: worker.stderr.count("exit status 1") == count, "all failures")
     if returns:

@@ -78,6 +78,7 @@ static int sync_step(struct pool_job *job)
 	for (int i = 0; i < EVENT_CLASSES; i++) {
 		rc = rc ?: weft__dirty_files_sync(&disk->sync.files[i], &disk->dir);
 		weft__dirty_files_close(&disk->sync.files[i]);
+		disk->sync.files[i] = NO_DIRTY_FILES;
 	}
 	return rc;
 }
@@ -92,8 +93,10 @@ static void on_synced(struct pool_job *job, int status)
 {
 	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, sync.job);
 
-	if (disk->is_closing)
+	if (disk->is_closing) { /* mark_clean syncs the files of a cancelled job */
+		disk->sync.state = status < 0 && status != -WEFT_ECANCELED ? SYNC_FAILED : SYNC_IDLE;
 		return;
+	}
 	disk->sync.state = status < 0 ? SYNC_FAILED : SYNC_IDLE;
 	if (status < 0) {
 		snprintf(disk->sync.error, sizeof disk->sync.error, "%s", weft_last_error());
@@ -283,10 +286,13 @@ static int mark_clean(struct event_disk *disk)
 {
 	int rc = 0;
 
-	for (struct class_files *files = disk->files; rc == 0 && files < disk->files + EVENT_CLASSES; files++) {
-		rc = weft__dirty_files_sync(&files->file.dirty, &disk->dir);
-		if (rc == 0 && files->file.log.seal.fd >= 0)
-			rc = weft__file_sync(&files->file.log.seal);
+	for (int i = 0; rc == 0 && i < EVENT_CLASSES; i++) {
+		const struct event_file *file = &disk->files[i].file;
+
+		rc = weft__dirty_files_sync(&disk->sync.files[i], &disk->dir)
+			     ?: weft__dirty_files_sync(&file->dirty, &disk->dir);
+		if (rc == 0 && file->log.seal.fd >= 0)
+			rc = weft__file_sync(&file->log.seal);
 	}
 	return rc
 		       ?: weft__event_file_append(&disk->files[EVENT_CLASS_WEFT].file,
