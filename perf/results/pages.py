@@ -40,10 +40,10 @@ README_ROWS = {
 # The README has each of these sentences while weft is behind in its row.
 README_LOSSES = {
     ("open loop", "server CPU at 1,000/s"):
-        "At 1,000 requests a second, a server keeps polling, and takes {} times the CPU time of one that blocks.",
+        "At 1,000 requests a second, a weft server polls, and takes {} times the CPU time of a blocking TLS server.",
     MPI_THROUGHPUT: "Open MPI's TCP carries large messages {} times as fast.",
     ("mpi two-hosts", "16 KiB round trip (encrypted components)"):
-        "An MPI round trip of 16 KiB takes {} times as long as over TCP.",
+        "An MPI round trip of 16 KiB takes {} times as long as over unencrypted TCP.",
     ("pytorch", "25 MiB allreduce (two hosts, encrypted)"):
         "PyTorch's allreduce of 25 MiB takes {} times as long as with Gloo, which does not encrypt.",
     ("erlang", "`send` of 1 MiB (against TCP)"):
@@ -111,9 +111,10 @@ class Pages:
         if not names:
             return ""
         lacks_vaes = "no VAES" in self.results[names[0]].machine
-        return ("Throughput between hosts depends on the CPU, because weft encrypts in software. The MPI throughput is "
-                + ("from a CPU without VAES instructions, on which encryption is slower." if lacks_vaes else
-                   "lower on a CPU without VAES instructions, and unencrypted TCP can then be well ahead."))
+        return ("Throughput between hosts depends on the CPU, because weft encrypts in software, and on TCP's "
+                "congestion control. "
+                + ("The MPI throughput is from a CPU without VAES instructions, on which encryption is slower."
+                   if lacks_vaes else f"On other machines [Open MPI can be well ahead]({PAGE}#mpi-between-hosts)."))
 
     def readme(self) -> str:
         chosen = [(row, *text) for key, text in README_ROWS.items() for row in self.find(key)]
