@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Outages on a rack. Times are virtual, so they do not depend on the machine's load. With -s it prints them."""
 import json
+import os
 import random
 import time
 
@@ -15,6 +16,8 @@ from seeds import SEED
 from virtual_time import starved
 
 pytestmark = pytest.mark.virtual
+
+POWER_CUTS, ABSENCES = (int(os.environ.get(name, 1)) for name in ("POWER_CUTS", "ABSENCES"))
 
 
 class Service(Application):
@@ -70,16 +73,22 @@ def test_healthy_hosts_lose_nothing_when_a_third_fails_with_the_leader(rack):
 
 
 def test_all_serve_again_after_a_power_cut_and_after_a_minute_without_voters(rack):
+    """Each outage has its own seed, for its length and for the order in which the hosts start."""
     hosts = rack.up(RACK_SIZE)
-    for host in hosts:
-        host.member.popen.kill()
-    time.sleep(10)
-    for host in hosts:
-        rack.start(host)
-    print(f"\nafter a power cut, all serve in {seconds_until_serving(hosts):.1f} s")
-    with rack.cut_off(rack.with_role("voter")):
-        time.sleep(60)
-    print(f"after the voters' return, all serve in {seconds_until_serving(hosts):.1f} s")
+    for seed in range(SEED, SEED + POWER_CUTS):
+        draw = random.Random(seed)
+        for host in hosts:
+            host.member.popen.kill()
+        time.sleep(draw.uniform(1, 20))
+        began = time.monotonic()
+        for host in draw.sample(hosts, len(hosts)):
+            rack.start(host)
+        seconds_until_serving(hosts)
+        print(f"\nseed {seed}: after a power cut, all serve in {time.monotonic() - began:.1f} s", flush=True)
+    for seed in range(SEED, SEED + ABSENCES):
+        with rack.cut_off(rack.with_role("voter")):
+            time.sleep(random.Random(seed).uniform(60, 65))
+        print(f"\nseed {seed}: after the voters' return, all serve in {seconds_until_serving(hosts):.1f} s", flush=True)
     assert rack.running() == hosts
 
 

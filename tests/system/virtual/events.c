@@ -67,15 +67,27 @@ static uint64_t ready_ns(const struct timer *timer)
 	return MAX(thread->busy_until_ns, shared->hosts[thread->host].busy_until_ns);
 }
 
-static int expire_timerfd(const struct timer *timer)
+static int open_timerfd(const struct timer *timer)
 {
 	int process = (int)syscall(SYS_pidfd_open, timer->pid, 0);
 	int fd = (int)syscall(SYS_pidfd_getfd, process, timer->target, 0);
-	int rc = ioctl(fd, TFD_IOC_SET_TICKS, &(uint64_t){1});
+
+	close(process);
+	return fd;
+}
+
+static int expire_timerfd(const struct timer *timer)
+{
+	int fd = open_timerfd(timer), rc = ioctl(fd, TFD_IOC_SET_TICKS, &(uint64_t){1});
 
 	close(fd);
-	close(process);
 	return rc;
+}
+
+/* A killed process leaves its timers in the queue, and the clock must not jump to one, such as weftd's renewal in 60 days. */
+static bool is_orphaned(const struct timer *timer)
+{
+	return timer->kind == TIMER_FD && close(open_timerfd(timer)) < 0;
 }
 
 /* The thread that it wakes preempts the timekeeper. Fails if the timer's owner is gone. */
@@ -121,6 +133,10 @@ bool events_run_next(void)
 
 		if (ready_ns(timer) > next.at_ns) {
 			queue(next.timer, ready_ns(timer));
+			continue;
+		}
+		if (next.at_ns > shared->now_ns + SECOND_NS && is_orphaned(timer)) {
+			queue(next.timer, NEVER);
 			continue;
 		}
 		shared->now_ns = MAX(shared->now_ns, next.at_ns);
