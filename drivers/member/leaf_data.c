@@ -14,6 +14,7 @@
 #include <weft/log.h>
 #include <weft/problem.h>
 #include <weft/random.h>
+#include <weft_internal/backoff.h>
 #include <weft_internal/nic_route.h>
 
 #define V4_OFFSET 12 /* in a mapped address */
@@ -106,15 +107,18 @@ static int open_at_free_port(struct leaf_port *port, enum weft__direct_kind kind
 
 static void note_failure(struct leaf_port *port)
 {
+	uint64_t now_ns = weft_clock_now(weft_worker_clock(port->net->runner));
+
 	pthread_mutex_lock(&port->net->lock);
 	snprintf(port->data.error, sizeof port->data.error, "%s", weft_last_error());
 	pthread_mutex_unlock(&port->net->lock);
-	if (port->data.retry_ns == RETRY_MIN_NS)
+	if (!port->data.retry_ns)
 		weft_log(WEFT_LOG_WARN, "member",
 			 "a data network does not open cause %s action the worker uses a slower one, and tries again",
 			 weft_last_error());
-	weft_timer_set(port->net->runner, &port->data.retry,
-		       weft_clock_now(weft_worker_clock(port->net->runner)) + port->data.retry_ns);
+	if (!weft_timer_is_set(&port->data.retry))
+		weft_timer_set(port->net->runner, &port->data.retry,
+			       now_ns + weft__backoff_next(&port->data.retry_ns, RETRY_MIN_NS, RETRY_MAX_NS, now_ns));
 }
 
 /* Returns a bit for each kind that it has opened. */
@@ -157,7 +161,6 @@ static void on_retry(struct weft_timer *timer, void *user)
 	unsigned int kinds;
 
 	(void)timer;
-	port->data.retry_ns = MIN(2 * port->data.retry_ns, RETRY_MAX_NS);
 	kinds = open_missing(port);
 	note_rdma_state(port);
 	if (kinds)
@@ -167,7 +170,7 @@ static void on_retry(struct weft_timer *timer, void *user)
 void weft__leaf_data_open(struct leaf_port *port)
 {
 	port->socket.shown.fastest = member_fastest_kind(&port->net->data);
-	port->data = (struct leaf_data){.handover.run = on_handover, .retry_ns = RETRY_MIN_NS};
+	port->data = (struct leaf_data){.handover.run = on_handover};
 	weft_timer_init(&port->data.retry, on_retry, port);
 	add_to_socket(port, open_missing(port));
 }

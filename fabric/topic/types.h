@@ -6,6 +6,7 @@
 #define WEFT_TOPIC_TYPES_H
 
 #include "overlay/codec.h"
+#include "overlay/membership.h"
 #include "overlay/message_log.h"
 #include "topic/index.h"
 #include "topic/queue.h"
@@ -60,7 +61,8 @@
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
 #define TOPIC_HEARTBEAT_NS UINT64_C(200000000)
-#define TOPIC_MANY_HOSTS 16u /* from which a host saves on links and heartbeats */
+/* From this size on, a host saves on links and heartbeats. It is below the overlay's, since each data worker has its own links. */
+#define TOPIC_MANY_HOSTS (OVERLAY_SMALL_MEMBERS / 2)
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */

@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 #include <sys/param.h>
+#include <weft_internal/backoff.h>
 
 #define INTERVAL_MIN_NS (50 * CRDT_MS) /* doubles while nothing is amiss, as in Trickle (RFC 6206) */
 #define INTERVAL_MAX_NS (1000 * CRDT_MS)
@@ -460,20 +461,22 @@ void weft__crdt_sync(struct crdt_replica *replica, uint64_t peer, enum crdt_dire
 static uint64_t tick_sync(struct crdt_replica *replica)
 {
 	struct crdt_sync *sync = &replica->sync;
+	uint64_t pause_ns = SYNC_TIMEOUT_MIN_NS;
 
 	if (!sync->peer || sync->is_done)
 		return WEFT_NEVER;
 	if (replica->time.now_ns < sync->retry_ns)
 		return sync->retry_ns;
 	if (sync->direction == CRDT_CATCH_UP) {
-		sync->timeout_ns = MIN(MAX(2 * sync->timeout_ns, SYNC_TIMEOUT_MIN_NS), SYNC_TIMEOUT_MAX_NS);
+		pause_ns = weft__backoff_next(&sync->timeout_ns, SYNC_TIMEOUT_MIN_NS, SYNC_TIMEOUT_MAX_NS,
+					      replica->id + replica->time.now_ns);
 		send_pull(replica, sync->peer);
 	} else { /* a wrong digest makes the peer pull even if it lacks nothing */
 		sync->timeout_ns = SYNC_TIMEOUT_MIN_NS;
 		replica->out.header = (struct crdt_header){.tag = ~digest(replica)};
 		transmit(replica, sync->peer, &replica->out, CRDT_DIGEST_REPLY, 0);
 	}
-	return sync->retry_ns = replica->time.now_ns + sync->timeout_ns;
+	return sync->retry_ns = replica->time.now_ns + pause_ns;
 }
 
 uint64_t weft__crdt_tick(struct crdt_replica *replica)

@@ -6,18 +6,20 @@
 
 #include <string.h>
 #include <sys/param.h>
+#include <weft_internal/backoff.h>
 
-uint64_t weft__chain_backoff_ns(struct weft__chain *chain, unsigned int failures)
+uint64_t weft__chain_backoff_ns(struct weft__chain *chain, uint64_t *mean_ns)
 {
-	uint64_t most_ns = MIN(WEFT__BACKOFF_FIRST_NS << MIN(failures, 30), chain->backoff_max_ns);
-
-	return most_ns - weft_random_below(&chain->random, most_ns / 2 + 1);
+	/* The jitter adds up to a quarter, and the limits are those of the whole pause. */
+	return weft__backoff_next(mean_ns, WEFT__BACKOFF_FIRST_NS / 5 * 4, MAX(chain->backoff_max_ns / 5 * 4, 1),
+				  weft_random_next(&chain->random));
 }
 
 void weft__chain_start(struct weft__chain *chain, unsigned int count, uint64_t now_ns)
 {
 	chain->count = count;
-	chain->at = chain->rounds = 0;
+	chain->at = 0;
+	chain->pause_mean_ns = 0;
 	chain->due_ns = count ? now_ns : UINT64_MAX;
 	memset(chain->fresh_until_ns, 0, sizeof chain->fresh_until_ns);
 }
@@ -25,7 +27,7 @@ void weft__chain_start(struct weft__chain *chain, unsigned int count, uint64_t n
 static void go_on(struct weft__chain *chain, uint64_t when_ns)
 {
 	chain->at = (chain->at + 1) % chain->count;
-	chain->due_ns = when_ns + (chain->at ? 0 : weft__chain_backoff_ns(chain, chain->rounds++));
+	chain->due_ns = when_ns + (chain->at ? 0 : weft__chain_backoff_ns(chain, &chain->pause_mean_ns));
 }
 
 int weft__chain_next(struct weft__chain *chain, uint64_t now_ns)

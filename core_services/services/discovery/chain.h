@@ -16,8 +16,8 @@ struct weft__chain {
 	uint64_t patience_ns, backoff_max_ns;
 	struct weft_random random;
 	unsigned int count, at; /* of sources; the one whose turn is next */
-	unsigned int rounds;
-	uint64_t due_ns; /* UINT64_MAX: never */
+	uint64_t pause_mean_ns; /* between rounds */
+	uint64_t due_ns;        /* UINT64_MAX: never */
 	uint64_t fresh_until_ns[WEFT_DISCOVERY_SOURCES_MAX];
 };
 
@@ -29,7 +29,7 @@ int weft__chain_next(struct weft__chain *chain, uint64_t now_ns);
 void weft__chain_found(struct weft__chain *chain, uint64_t ttl_ns, uint64_t now_ns);
 void weft__chain_missed(struct weft__chain *chain, uint64_t now_ns);
 
-/* Exponential back-off, of which the second half is drawn by lot: machines that start together do not ask together. */
-uint64_t weft__chain_backoff_ns(struct weft__chain *chain, unsigned int failures);
+/* weft__backoff_next within the chain's limits. */
+uint64_t weft__chain_backoff_ns(struct weft__chain *chain, uint64_t *mean_ns);
 
 #endif

@@ -60,12 +60,13 @@ static void announce(struct weft__finder *finder, struct weft__seed_source *sour
 	int rc = source->kind->announce(source, &finder->who, &again_ns);
 
 	if (rc < 0) {
-		tell_failure(source, "not announced", rc, standing->announce_failures);
-		again_ns = weft__chain_backoff_ns(&finder->chain, standing->announce_failures++);
+		tell_failure(source, "not announced", rc, standing->announce_failures++);
+		again_ns = weft__chain_backoff_ns(&finder->chain, &standing->announce_mean_ns);
 	} else if (standing->announce_failures || !standing->announce_ns) {
 		weft_log(WEFT_LOG_INFO, "discovery", "announced source %s %s", source->kind->name, source->targets[0]);
 		weft_problem_clear("discovery", source->targets[0]);
 		standing->announce_failures = 0;
+		standing->announce_mean_ns = 0;
 	}
 	standing->announce_ns = now_ns() + again_ns;
 }

@@ -12,6 +12,7 @@
 struct weft__standing {
 	uint64_t announce_ns;                         /* when that is due */
 	unsigned int announce_failures, ask_failures; /* in a row */
+	uint64_t announce_mean_ns;                    /* of the backoff after those failures */
 	unsigned int seed_count;                      /* that was logged last */
 };
 

@@ -5,6 +5,7 @@
 #include "overlay/membership/state.h"
 
 #include <stdio.h>
+#include <weft_internal/backoff.h>
 
 #define SEEDS_MAX 256
 #define REMEMBERED_MAX 32
@@ -95,13 +96,13 @@ bool weft__membership_locate(const struct weft__membership *m, uint64_t id, stru
 
 static void try_seed(struct weft__membership *m, struct weft__member_contact *seed)
 {
-	uint64_t wait_ns = m->interval_ns / 2 << (seed->attempts < 8 ? seed->attempts++ : 8);
-
+	seed->attempts += seed->attempts < 2;
 	seed->has_joined = is_live(entry_of(m, seed->id));
 	/* A seed that has pinged this member is in the table, but their tables have yet to be compared. */
 	if (seed->has_joined && seed->attempts > 1)
 		return;
-	seed->retry_ns = now_of(m) + (wait_ns < RECONNECT_NS ? wait_ns : RECONNECT_NS);
+	seed->retry_ns = now_of(m) + weft__backoff_next(&seed->retry_mean_ns, m->interval_ns / 2, RECONNECT_NS,
+							seed->id + now_of(m));
 	if (!seed->has_joined)
 		m->dialled = *seed;
 	weft__heartbeat_join(m, seed->id);

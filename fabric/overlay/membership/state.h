@@ -93,7 +93,7 @@ struct weft__member_contact {
 	char name[WEFT_NAME_MAX + 1], addresses[PROFILE_TEXT_MAX + 1];
 	bool is_seed, has_joined;
 	unsigned int attempts;
-	uint64_t retry_ns;
+	uint64_t retry_ns, retry_mean_ns;
 };
 
 /* The search for a nearer neighbour. */
