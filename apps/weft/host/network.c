@@ -248,12 +248,12 @@ int network_reserve(const struct host_network *network, int *udp_fd)
 	return 0;
 }
 
-int network_check_udp(const struct host_network *network, int udp_fd, const char *seed)
+int network_check_udp(const struct host_network *network, int udp_fd, const char *seed, bool is_probed)
 {
 	/* An encrypted packet for a port that no process has, which a shared NIC answers with a reset (docs/internals/wire.md). */
 	static const uint8_t probe[64] = {[1] = 127, [2] = 0x20, [3] = 1, [15] = 1};
 	char own[ADDRESS_TEXT_BYTES], other[ADDRESS_TEXT_BYTES], reply[RESET_BYTES + 1];
-	bool is_reachable = false, has_answered;
+	bool is_reachable = !is_probed, has_answered;
 	union ip_address member = {.v6 = {0}};
 
 	has_answered = !strchr(seed, ':') ||

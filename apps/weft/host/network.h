@@ -31,8 +31,8 @@ int network_choose_cores(const struct host_network *network, struct polling_core
 bool network_is_same_nic(const struct host_network *network, const union ip_address *old);
 /* Checks that both ports are free. Gives a socket on the UDP port, or -1 with bypass. */
 int network_reserve(const struct host_network *network, int *udp_fd);
-/* Checks that the probes of a server have arrived at that socket, and that the member at `seed` answers it. */
-int network_check_udp(const struct host_network *network, int udp_fd, const char *seed);
+/* Checks that the member at `seed` answers that socket, and with is_probed, that the probes of a server have arrived there. */
+int network_check_udp(const struct host_network *network, int udp_fd, const char *seed, bool is_probed);
 /* The lines of weftd.yaml, and "udp:10.0.0.1:7000 on eth0". Both return out. */
 const char *network_settings(const struct host_network *network, char out[NETWORK_SETTINGS_BYTES]);
 const char *network_describe(const struct host_network *network, char out[NETWORK_SETTINGS_BYTES]);

@@ -145,7 +145,8 @@ static int dry_run(struct join *join)
 	rc = rc ?: servers_parse(message_text(reply, "servers"), &join->token.servers);
 	if (rc == 0 && udp_fd >= 0)
 		rc = network_check_udp(&join->network, udp_fd,
-				       json_string_value(json_array_get(json_object_get(reply, "seeds"), 0)) ?: "");
+				       json_string_value(json_array_get(json_object_get(reply, "seeds"), 0)) ?: "",
+				       true);
 	if (udp_fd >= 0)
 		close(udp_fd);
 	json_decref(request);

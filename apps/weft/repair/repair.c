@@ -5,6 +5,7 @@
 #include "raft/raft.h"
 
 #include <string.h>
+#include <unistd.h>
 
 enum { OPTION_DRY_RUN = 256, OPTION_DISCARD_LOG, OPTION_RECOVER, OPTION_SERVER, OPTION_DATA_DIR };
 /* The steps that can be undone come before the preflight. */
@@ -114,28 +115,71 @@ static int open_host(struct repair *repair)
 
 /* ---- planning ---- */
 
-/* A voter's TLS handshake shows that packets pass both ways, even while it has no leader. */
-static bool reaches_voter(const struct repair *repair, struct enrollment_client client, const union ip_address *source)
+/* A voter that has no leader describes no cluster, but by default its UDP address is that of its TCP port. */
+static int check_udp(const struct repair *repair, int udp_fd, const union ip_address *server, const json_t *reply)
+{
+	const char *seed = json_string_value(json_array_get(json_object_get(reply, "seeds"), 0));
+	bool is_probed = json_is_true(json_object_get(reply, "probed"));
+	char text[ADDRESS_TEXT_BYTES], guess[sizeof "udp:" + ADDRESS_TEXT_BYTES];
+	bool is_udp = repair->servers.count;
+	json_t *file = NULL, *saved;
+	size_t i;
+
+	snprintf(guess, sizeof guess, "udp:%s", ip_address_format(server, text));
+	(void)cluster_file_read(repair->install.tls_dir, &file);
+	json_array_foreach(json_object_get(file, "seeds"), i, saved)
+		is_udp |= strcmp(strchrnul(json_string_value(saved) ?: "", ':'), strchr(guess, ':')) == 0;
+	json_decref(file);
+	if (!seed)
+		seed = is_udp ? guess : "";
+	return network_check_udp(&repair->network, udp_fd, seed, is_probed);
+}
+
+/*
+ * A voter's TLS handshake shows that TCP passes, even while it has no leader. Members talk UDP, which is checked too if udp_fd is a
+ * socket. Returns 1 if a voter passes, 0 if none answers, or the error of the last check.
+ */
+static int reach_voter(const struct repair *repair, struct enrollment_client client, const union ip_address *source,
+		       int udp_fd)
 {
 	const struct servers all = repair->servers.count ? repair->servers : client.servers;
+	char message[WEFT_ERROR_BYTES] = "";
+	int rc = 0;
 
-	for (unsigned int i = 0; i < all.count && !client.is_ca_current; i++) {
+	for (unsigned int i = 0; i < all.count && rc <= 0; i++) {
+		json_t *reply = NULL;
+
+		if (ip_address_is_same_host(&all.addresses[i], &repair->install.enrollment))
+			continue;
 		client.servers = (struct servers){1, {all.addresses[i]}};
 		client.source = *source;
-		if (!ip_address_is_same_host(&all.addresses[i], &repair->install.enrollment))
-			(void)enrollment_call(&client, json_pack("{ss}", "type", "status"), NULL);
+		client.is_ca_current = false;
+		(void)enrollment_call(&client,
+				      json_pack("{ss si}", "type", "status", "port",
+						udp_fd < 0 ? 0 : (int)repair->install.port),
+				      &reply);
+		if (client.is_ca_current) {
+			rc = udp_fd < 0 ? 1 : check_udp(repair, udp_fd, &all.addresses[i], reply) ?: 1;
+			snprintf(message, sizeof message, "%s", weft_last_error());
+		}
+		json_decref(reply);
 	}
-	return client.is_ca_current;
+	return rc < 0 ? weft_set_error(-rc, "nothing was changed, because %s", message) : rc;
 }
 
 /* If all voters are down or have moved, nobody can confirm the address. It is then kept only if it is no guess. */
 static int check_address(const struct repair *repair, const struct enrollment_client *client, bool is_asked)
 {
 	const struct host_network *network = &repair->network;
+	int udp_fd = -1, rc;
 
-	if (reaches_voter(repair, *client, &network->kernel))
-		return 0;
-	if (repair->found.has_leader && reaches_voter(repair, *client, &(union ip_address){.v6 = {0}}))
+	(void)network_reserve(network, &udp_fd); /* weftd itself may have the ports, and otherwise fails to start */
+	rc = reach_voter(repair, *client, &network->kernel, udp_fd);
+	if (udp_fd >= 0)
+		close(udp_fd);
+	if (rc != 0)
+		return rc < 0 ? rc : 0;
+	if (repair->found.has_leader && reach_voter(repair, *client, &(union ip_address){.v6 = {0}}, -1) > 0)
 		return weft_set_error(
 			WEFT_EUNREACHABLE,
 			"nothing was changed, because the voters answer this host, but not at %s on %s: choose another with --nic",

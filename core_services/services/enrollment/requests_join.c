@@ -31,7 +31,7 @@ int enrollment_read_csr(const char *text, EVP_PKEY **out)
 	return 0;
 }
 
-/* Lets the new host see whether its UDP port is open. It goes only to the address that has shown the token. */
+/* Lets the caller see whether its UDP port is open. It goes only to the address that has shown a token or a certificate. */
 static void probe_port(const struct enrollment_call *call)
 {
 	int64_t port = message_number(call->message, "port");
@@ -249,6 +249,10 @@ int handle_status(struct enrollment_call *call)
 	if (*leaving && strcasecmp(leaving, call->caller) != 0 && call_check_voter(call) < 0)
 		return -WEFT_EACCES;
 	rc = describe_cluster(call) ?: describe_caller(call);
+	if (rc == 0 && message_number(call->message, "port")) {
+		probe_port(call);
+		rc = call_reply(call, "probed", json_true());
+	}
 	if (rc == 0 && json_is_true(json_object_get(call->message, "wait")) && !has_heard_caller(call))
 		return weft_set_error(WEFT_ETIMEDOUT, "the cluster has not heard from the weftd of %s", call->caller);
 	return rc ?: *leaving ? describe_needs(call, leaving) : 0;
