@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """`weft repair` and `weft leave` check their result, and leave the host as it was if they refuse."""
+import contextlib
 import json
 import os
 import re
 import shutil
 import signal
+from collections.abc import Iterator
 from pathlib import Path
 from subprocess import CompletedProcess
 
@@ -41,6 +43,14 @@ def under_systemd(host: Host, *command: str) -> CompletedProcess[str]:
 
 def unit(host: Host) -> set[str]:
     return {state for state in ("enabled", "active") if (host.directory / state).exists()}
+
+
+@contextlib.contextmanager
+def blocked_udp(host: Host, match: str = "") -> Iterator[None]:
+    chain = f"type filter hook input priority 0; {match} ip protocol udp drop;"
+    host.run("nft", f"table ip block {{ chain c {{ {chain} }}; }}")
+    yield
+    host.run("nft", "delete table ip block")
 
 
 def test_repair_fails_and_changes_nothing_while_weftd_cannot_start(cluster: Cluster) -> None:
@@ -105,6 +115,34 @@ def test_a_host_does_not_move_to_a_nic_that_reaches_no_voter(cluster: Cluster) -
     assert "to 192.168.9.2" in weft(h2, *forced, "--dry-run").stdout and settings(h2).read_text() == before
 
 
+@pytest.mark.full
+def test_a_host_does_not_move_to_an_address_whose_udp_is_blocked(cluster: Cluster) -> None:
+    hosts = h1, h2 = cluster.up(2, voters=1)
+    cluster.stop(h2)
+    before = settings(h2).read_text()
+    readdress(h2, "10.77.0.102")
+    with blocked_udp(h1):
+        assert "on the way there" in weft(h2, "repair", status=5).stderr
+    with blocked_udp(h2, "udp sport != 7000"):  # like a stateful firewall, it lets the replies in
+        assert "on the way to this host" in weft(h2, "repair", status=5).stderr
+    assert settings(h2).read_text() == before
+    weft(h2, "repair")
+    cluster.start(h2)
+    await_healthy(hosts)
+
+
+@pytest.mark.full
+def test_udp_is_checked_with_a_voter_that_has_no_leader(cluster: Cluster) -> None:
+    hosts = h1, h2, h3 = cluster.up(3)
+    await_healthy(hosts)
+    for host in h2, h3:
+        cluster.kill(host)
+    readdress(h3, "10.77.0.103")
+    with blocked_udp(h1):
+        assert "on the way there" in weft(h3, "repair", *BRIEF, status=5).stderr
+    weft(h3, "repair", *BRIEF)
+
+
 def kill_and_sort_by_log(cluster: Cluster, data_dirs: dict[Host, Path]) -> list[Host]:
     """The host with the newest log comes last."""
     def position(host: Host) -> tuple[int, int]:
@@ -117,26 +155,37 @@ def kill_and_sort_by_log(cluster: Cluster, data_dirs: dict[Host, Path]) -> list[
     return sorted(data_dirs, key=position)
 
 
+def refuses_writes(host: Host) -> bool:
+    return host.run("weft", "config", "set", "key", "split", "--timeout", "2s", check=False).returncode != 0
+
+
+def undo_fencing(cluster: Cluster, hosts: list[Host], pattern: str) -> None:
+    for host in hosts:
+        cluster.kill(host)
+        for marker in path_of(host, "data_dir").glob(pattern):
+            marker.unlink()
+    for host in hosts:
+        cluster.start(host)
+
+
 @pytest.mark.full
-def test_a_mistaken_recovery_does_not_stop_the_majority_even_after_its_restart(cluster: Cluster) -> None:
+def test_a_mistaken_recovery_stops_the_majority_and_can_be_undone(cluster: Cluster) -> None:
     hosts = h1, h2, h3 = cluster.up(3)
     await_healthy(hosts)
     eventually(lambda: h3.address in (path_of(h1, "tls_dir") / "servers").read_text())
     cluster.kill(h3)
+    succeed(h1, "config", "set", "key", "kept")
     h3.run("weft", "raft", "recover", "--yes", path_of(h3, "data_dir"))
     cluster.start(h3)
     succeed(h3, "config", "set", "key", "lost")
-    eventually(lambda: "runs a second cluster" in h1.member.stderr + h2.member.stderr)
-    succeed(h1, "config", "set", "key", "kept")
+    for host in h1, h2:
+        await_hindrance(host, "left out of a recovery")
+        assert refuses_writes(host)
     assert "to keep this host's history" in weft(h1, "repair", status=4).stderr
 
-    for host in hosts:
-        cluster.kill(host)
-    cluster.start(h3)
-    cluster.start(h1).expect("runs a second cluster")
-    cluster.start(h2)
-    succeed(h1, "config", "set", "other", 1)
     cluster.stop(h3)
+    undo_fencing(cluster, [h1, h2], "superseded-*")
+    succeed(h1, "config", "set", "other", 1)
     weft(h3, "repair", "--discard-log", "--server", path_of(h1, "enrollment"))
     cluster.start(h3)
     await_healthy(hosts)
@@ -195,23 +244,71 @@ def test_a_recovery_with_a_full_quota_keeps_assigned_roles(cluster: Cluster) -> 
     assert not any((path_of(host, "tls_dir") / "ca.key").exists() for host in clients)
 
 
-@pytest.mark.full
-def test_repair_fails_on_voters_that_a_recovered_cluster_has_removed(cluster: Cluster) -> None:
+def recover_and_remove_the_others(cluster: Cluster) -> list[Host]:
+    """Only the last host runs afterwards."""
     hosts = first, second, recovered = cluster.up(3)
     await_healthy(hosts)
     eventually(lambda: all(each.address in (path_of(host, "tls_dir") / "servers").read_text()
                            for host in hosts for each in hosts))
+    succeed(first, "config", "set", "key", "old")
     for host in hosts:
         cluster.kill(host)
     weft(recovered, "repair", "--recover", *BRIEF)
     cluster.start(recovered)
-    recovered.await_cluster()
+    succeed(recovered, "config", "set", "key", "new")
     for host in first, second:
         weft(recovered, "leave", host.name, "--force")
+    return hosts
+
+
+@pytest.mark.full
+def test_removed_voters_stop_when_they_reach_the_recovered_cluster_and_that_can_be_undone(cluster: Cluster) -> None:
+    hosts = first, second, recovered = recover_and_remove_the_others(cluster)
+    with blocked_udp(recovered):
+        for host in first, second:
+            cluster.start(host)
+        succeed(first, "config", "set", "other", 1)
+        assert json.loads(weft(first, "repair", "--json", status=4).stdout)["fault"] == "removed"
     for host in first, second:
-        cluster.start(host)
-    first.await_cluster()
-    assert json.loads(weft(first, "repair", "--json", status=4).stdout)["fault"] == "removed"
+        await_hindrance(host, "is revoked")
+        assert refuses_writes(host)
+    assert "weft leave --force" in weft(first, "repair", status=4).stdout
+    assert succeed(recovered, "config", "get", "key") == "new\n"
+
+    for host in hosts:
+        cluster.kill(host)
+    assert "delete revoked-*" in weft(second, "repair", status=4).stdout
+    for host in first, second:
+        cluster.start(host).expect("is revoked")
+    assert refuses_writes(first)
+
+    weft(recovered, "leave", "--force")
+    undo_fencing(cluster, [first, second], "revoked-*")
+    assert succeed(first, "config", "get", "key") == "old\n"
+    weft(first, "leave", recovered.name, "--force")
+    cluster.start(recovered)
+    await_healthy(hosts)
+    assert succeed(recovered, "config", "get", "other") == "1\n"
+
+
+@pytest.mark.full
+def test_revoked_voters_that_were_set_up_by_hand_stop_until_they_have_new_certificates(cluster: Cluster) -> None:
+    hosts = first, second, recovered = cluster.up(3, security="tls")
+    await_healthy(hosts)
+    for host in hosts:
+        cluster.kill(host)
+    recovered.run("weft", "raft", "recover", "--yes", "h3-data")
+    for host in first, second:
+        cluster.pki("revoke", f"{host.name}/tls.crt", "--ca", "ca")
+    shutil.copy(cluster.directory / "ca/ca.crl", cluster.directory / "h3")
+    cluster.start(recovered).expect("is serving")
+    for host in first, second:
+        cluster.start(host).expect("is revoked")
+    assert refuses_writes(first)
+    cluster.stop(recovered)
+    for host in first, second:
+        cluster.pki("issue", host.name, "--member", "--ca", "ca", "--out", host.name)
+    succeed(first, "config", "set", "key", 1)
 
 
 @pytest.mark.full
@@ -226,7 +323,7 @@ def test_a_recovery_by_hand_fences_an_old_voter(cluster: Cluster) -> None:
 
 
 @pytest.mark.full
-def test_a_recovered_learner_and_its_old_copy_fence_nobody(cluster: Cluster) -> None:
+def test_a_recovered_learner_fences_the_only_voter_and_its_old_copy_fences_nobody(cluster: Cluster) -> None:
     h1, h2 = cluster.up(2, voters=1, security="key")
     for host in h1, h2:
         cluster.kill(host)
@@ -234,8 +331,8 @@ def test_a_recovered_learner_and_its_old_copy_fence_nobody(cluster: Cluster) -> 
     copy = shutil.copytree(data, cluster.directory / "copy")
     h2.run("weft", "raft", "recover", "--yes", data)
     cluster.start(h2)
-    cluster.start(h1).expect("runs a second cluster")
-    succeed(h1, "config", "set", "key", 0)
+    cluster.start(h1).expect("left out of a recovery")
+    assert refuses_writes(h1)
     cluster.kill(h1)
     cluster.founders = [h2]
     h3 = cluster.join("--role", "voter")

@@ -116,11 +116,11 @@ static int look_for_recovery(const struct enrollment_client *all, struct diagnos
 	return 0;
 }
 
-static bool is_superseded(const struct install *install, const struct diagnosis *found)
+static bool has_marker(const struct install *install, const struct diagnosis *found, const char *prefix)
 {
 	char name[32];
 
-	snprintf(name, sizeof name, SUPERSEDED_FILE_FORMAT, found->group);
+	snprintf(name, sizeof name, MARKER_FILE_FORMAT, prefix, found->group);
 	return found->log && file_exists(install->data_dir, name);
 }
 
@@ -242,7 +242,7 @@ static void classify(const struct install *install, struct diagnosis *found)
 	const json_t *has_majority = json_object_get(found->reply, "has_majority_without");
 
 	/* A leader that answers while this host is stopped has a majority without it. */
-	found->is_log_redundant = found->reply && !is_superseded(install, found) &&
+	found->is_log_redundant = found->reply && !has_marker(install, found, MARKER_SUPERSEDED) &&
 				  (!found->is_running || json_is_true(has_majority));
 	if (found->fault == FAULT_REMOVED)
 		conclude(found, FAULT_REMOVED, "%s: run `weft leave` here, and then `weft join`", found->text);
@@ -256,7 +256,12 @@ static void classify(const struct install *install, struct diagnosis *found)
 		found->fault = FAULT_REFUSED;
 	else if (is_other_cluster(found))
 		compare_with_recovery(found);
-	else if (is_superseded(install, found))
+	else if (has_marker(install, found, MARKER_REVOKED))
+		conclude(
+			found, FAULT_REMOVED,
+			"this host's certificate is revoked: run `weft leave --force` here, and then `weft join`; if a mistaken recovery has removed it, stop the recovered hosts, delete revoked-* in %s, and restart weftd",
+			install->data_dir);
+	else if (has_marker(install, found, MARKER_SUPERSEDED))
 		conclude(found, FAULT_OTHER_CLUSTER, "the cluster was recovered without this host%s",
 			 install->is_member ? ", and none of its voters answers: name one with --server" : "");
 	else if (has_bad_log(install, found) &&

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An empty file in the data directory says that a recovery has superseded the cluster with that id. Not installed. */
+/* Empty files in the data directory, which keep a member of the cluster with that id offline. Not installed. */
 #ifndef WEFT_INTERNAL_SUPERSEDED_H
 #define WEFT_INTERNAL_SUPERSEDED_H
 
 #include <inttypes.h>
 
-#define SUPERSEDED_FILE_FORMAT "superseded-%016" PRIx64
+#define MARKER_FILE_FORMAT "%s-%016" PRIx64
+#define MARKER_SUPERSEDED "superseded" /* the cluster was recovered without the member */
+#define MARKER_REVOKED "revoked"       /* the certificate of this voter is revoked */
 
 #endif

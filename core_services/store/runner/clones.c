@@ -22,18 +22,24 @@
 
 static void set_state(struct replica *replica, enum clone_state state)
 {
-	WEFT_ASSERT(replica->clone.state != CLONE_REFUSED);
+	WEFT_ASSERT(replica->clone.state != CLONE_REFUSED && replica->clone.state != CLONE_REVOKED);
 	replica->clone.state = state;
 	weft_sender_close(&replica->clone.probe);
 	replica->peers.is_offline = state != CLONE_NONE;
 	weft__joining_hurry(replica);
 }
 
-void weft__replica_stay_offline(struct replica *replica, const char *reason)
+void weft__replica_go_offline(struct replica *replica, enum clone_state state, const char *reason)
 {
-	set_state(replica, CLONE_REFUSED);
+	set_state(replica, state);
 	replica->joining.hindrance[0] = 0;
 	weft__joining_hindered(replica, "%s", reason);
+}
+
+void weft__replica_go_online(struct replica *replica)
+{
+	set_state(replica, CLONE_NONE);
+	replica->joining.hindrance[0] = 0;
 }
 
 void weft__clone_check_start(struct replica *replica)
@@ -42,7 +48,7 @@ void weft__clone_check_start(struct replica *replica)
 	const struct raft_member *own = membership ? weft__raft_membership_find(membership, replica->self.id) : NULL;
 	struct weft_sender_opts opts = {.size = sizeof opts, .wait_for_peer = true};
 
-	if (weft__superseded_restore(replica) || !own || !*own->address ||
+	if (replica->clone.state == CLONE_REVOKED || weft__superseded_restore(replica) || !own || !*own->address ||
 	    strcmp(own->address, replica->self.address) == 0)
 		return;
 	set_state(replica, CLONE_CHECKING);
@@ -58,7 +64,7 @@ bool weft__clone_review(struct replica *replica, uint64_t now_ns)
 	struct clone_check *check = &replica->clone;
 
 	if (check->state == CLONE_CHECKING && weft_sender_status(check->probe) == 0)
-		weft__replica_stay_offline(replica, "it " CLONE_ADVICE);
+		weft__replica_go_offline(replica, CLONE_REFUSED, "it " CLONE_ADVICE);
 	else if (check->state == CLONE_CHECKING && (now_ns >= check->deadline_ns || weft_sender_stranger(check->probe)))
 		set_state(replica, CLONE_NONE);
 	if (check->state != CLONE_NONE)
@@ -142,7 +148,7 @@ bool weft__clone_admits_greeting(struct replica *replica, const char *name, cons
 	Pb__Greeting refusal = PB__GREETING__INIT;
 
 	if (greeting->is_answer && weft__greeting_refusal(greeting) == REFUSAL_CLONE) {
-		weft__replica_stay_offline(replica, "it " CLONE_ADVICE);
+		weft__replica_go_offline(replica, CLONE_REFUSED, "it " CLONE_ADVICE);
 		return false;
 	}
 	/* The newcomer has answered a probe, so the link leads to it. */

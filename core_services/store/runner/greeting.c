@@ -235,8 +235,8 @@ static size_t contacts_wanted(const struct replica *replica, const Pb__Greeting 
 		return 0;
 	if (replica->mirroring.is_mirror)
 		return greeting->is_answer ? 1 : 0; /* a root of 0.3.0 without a leader greets its children */
-	if (replica->status.term > 1 && weft__peers_are_many(&replica->peers)) /* it also tries the voters and seeds */
-		return NEWCOMER_CONTACTS;
+	if (replica->status.term > 1)
+		return NEWCOMER_CONTACTS; /* it also tries the voters and seeds */
 	return replica->opts.founders || replica->joining.was_admitted ? CONTACTS_MAX : NEWCOMER_CONTACTS;
 }
 
@@ -252,7 +252,6 @@ static void note(struct replica *replica, struct peer *peer, const Pb__Greeting 
 	peer->format = greeting->format;
 	peer->is_founder = greeting->backs != 0;
 	peer->mirror_threshold = greeting->mirror_threshold;
-	replica->peers.cluster_size = MAX(replica->peers.cluster_size, MAX(greeting->peer_count, 1));
 	weft__peer_locate(peer, greeting->address);
 	for (size_t i = 0; i < MIN(greeting->n_contacts, contacts_wanted(replica, greeting)); i++) {
 		struct peer *contact = weft__peers_want(&replica->peers, greeting->contacts[i]->name, false);

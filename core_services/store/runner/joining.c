@@ -18,11 +18,12 @@
 #define FIRST_SEED_NS (500 * RUNNER_MS) /* for which one seed is asked alone */
 #define SEEDS_FIRST 4u
 #define SEEDS_DOUBLE_NS (750 * RUNNER_MS)
-#define NEWCOMER_NS (20 * RUNNER_MS) /* between two greetings to newcomers, however many wait */
+#define NEWCOMER_PAUSE_MIN_NS (50 * RUNNER_MS)
+#define NEWCOMER_PAUSE_MAX_NS (4000 * RUNNER_MS)
 #define SLOW_NAME_NS \
 	(3000 * RUNNER_MS) /* a seed that starts late answers sooner, or the attempt would have timed out */
-#define BACKOFF_RTTS 32
-#define BACKOFF_MAX_NS (60000 * RUNNER_MS)
+#define ABSENCE_MIN_NS (4000 * RUNNER_MS)
+#define ABSENCE_MAX_NS (32000 * RUNNER_MS)
 #define BACKOFFS_MAX 5 /* so that a slow network cannot keep a member out */
 #define HINDERED_NS (3000 * RUNNER_MS)
 
@@ -53,7 +54,7 @@ bool weft__replica_is_removed(const struct replica *replica)
 void weft__joining_hurry(struct replica *replica)
 {
 	replica->joining.greet_ns = 0;
-	replica->joining.pause_ns = PAUSE_MIN_NS;
+	replica->joining.pause_mean_ns = 0;
 	weft__review_soon(replica);
 }
 
@@ -131,21 +132,24 @@ bool weft__joining_ignores(const struct replica *replica, const struct peer *pee
 	return !replica->mirroring.is_mirror && weft_worker_now(replica->worker) > peer->expires_ns;
 }
 
+static bool is_newcomer(const struct peer *peer)
+{
+	return peer->greeted_ns && !peer->is_founder && !peer->was_admitted && !peer->id;
+}
+
 /*
  * Only founders are in a race. Others wait for each answer before they ask again, and once they hear a leader they ask nobody else,
  * so that a crowd of newcomers leaves the few members that admit them time to do it.
  */
 static bool is_worth_greeting(const struct replica *replica, const struct peer *peer, uint64_t now_ns)
 {
-	bool is_newcomer = peer->greeted_ns && !peer->is_founder && !peer->was_admitted && !peer->id;
-	bool races = replica->opts.founders && !(replica->status.term > 1 && weft__peers_are_many(&replica->peers));
+	bool races = replica->opts.founders && replica->status.term <= 1;
 
 	if (weft__joining_ignores(replica, peer))
 		return false;
-	if (is_newcomer && now_ns < peer->asked_ns + replica->peers.count * NEWCOMER_NS)
+	if (is_newcomer(peer) && now_ns < peer->asked_ns + peer->pause_ns)
 		return false;
-	if (!races &&
-	    (weft__peer_owes_reply(peer) || now_ns < peer->asked_ns + weft__peers_backoff_ns(&replica->peers)))
+	if (!races && weft__peer_owes_reply(peer))
 		return false;
 	if (races || now_ns >= peer->asked_ns + PAUSE_MAX_NS)
 		return true;
@@ -154,28 +158,34 @@ static bool is_worth_greeting(const struct replica *replica, const struct peer *
 	return peer->greeted_ns >= peer->asked_ns && (peer->is_founder || peer->was_admitted || !peer->greeted_ns);
 }
 
+static void greet_peers(struct replica *replica, uint64_t now_ns)
+{
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
+		struct peer *peer = PEER_OF(at);
+
+		if (!is_worth_greeting(replica, peer, now_ns))
+			continue;
+		peer->asked_ns = now_ns;
+		if (is_newcomer(peer))
+			peer->pause_ns = weft__backoff_next(&peer->pause_mean_ns, NEWCOMER_PAUSE_MIN_NS,
+							    NEWCOMER_PAUSE_MAX_NS, peer->said.id + now_ns);
+		weft__greet(replica, peer);
+	}
+}
+
 /* Discovery may give every host all others as seeds, and each costs a link. A founder must ask them all; others start with one. */
 static unsigned int seed_limit(const struct replica *replica, uint64_t now_ns)
 {
-	uint64_t waited_ns = now_ns -
-			     MIN(replica->joining.settled_ns + weft__peers_backoff_ns(&replica->peers), now_ns);
+	uint64_t waited_ns = now_ns - MIN(replica->joining.settled_ns + weft__peers_slack_ns(&replica->peers), now_ns);
 
 	if (replica->opts.founders)
 		return SEEDS_MAX;
 	return waited_ns < FIRST_SEED_NS ? 1 : SEEDS_FIRST << MIN(waited_ns / SEEDS_DOUBLE_NS, 8);
 }
 
-static bool withdraw(struct replica *replica, uint64_t until_ns, uint64_t random)
-{
-	replica->peers.is_slow = false;
-	replica->joining.settled_ns = replica->joining.resume_ns = until_ns;
-	weft__seeds_withdraw(&replica->joining.seeds, &replica->peers, random);
-	return true;
-}
-
 /*
- * Hosts that start together would take the CPU that the voters need to elect a leader and admit them. So a newcomer that gets slow
- * answers closes its links and returns at a random time. Silence is no reason for that: the seeds may just start later.
+ * Hosts that start together would take the CPU that the voters need to elect a leader and admit them. So a newcomer whose first
+ * handshake is slow closes its links and returns later. Silence is no reason for that: the seeds may just start later.
  */
 bool weft__joining_backs_off(struct replica *replica)
 {
@@ -188,19 +198,15 @@ bool weft__joining_backs_off(struct replica *replica)
 		return false;
 	if (now_ns < joining->resume_ns)
 		return true;
-	if (weft__peers_are_few(peers))
+	if (name_ns < SLOW_NAME_NS || joining->backoffs == BACKOFFS_MAX)
 		return false;
-	if (joining->backoffs == BACKOFFS_MAX)
-		return false;
-	/* A slow reply may precede the first greeting, which tells whether the cluster is small. */
-	if (name_ns < SLOW_NAME_NS && !(peers->is_slow && peers->cluster_size))
-		return false;
-	pause_ns = random %
-		   (1 + MIN(BACKOFF_RTTS * MAX(peers->rtt_ns, name_ns / 3) << joining->backoffs, BACKOFF_MAX_NS));
+	pause_ns = weft__backoff_next(&joining->absence_mean_ns, ABSENCE_MIN_NS, ABSENCE_MAX_NS, random);
 	weft_log(WEFT_LOG_INFO, "member", "%s waits for %u ms, because its seeds are overloaded", replica->self.name,
 		 (unsigned int)(pause_ns / RUNNER_MS));
 	joining->backoffs++;
-	return withdraw(replica, now_ns + pause_ns, random);
+	joining->settled_ns = joining->resume_ns = now_ns + pause_ns;
+	weft__seeds_withdraw(&joining->seeds, peers, random);
+	return true;
 }
 
 void weft__joining_review(struct replica *replica, uint64_t now_ns)
@@ -228,7 +234,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 
 		joining->settled_ns = joining->hindered_ns = now_ns;
 		joining->greet_ns = now_ns + PAUSE_MAX_NS;
-		replica->peers.rtt_ns = replica->peers.last_rtt_ns = 0; /* or its backoff could outlast the next turn */
+		replica->peers.rtt_ns = replica->peers.last_rtt_ns = 0; /* or its slack could outlast the next turn */
 		weft__seeds_withdraw(&joining->seeds, &replica->peers, random);
 		joining->seeds.first = (unsigned int)(random % SEEDS_MAX); /* a turn may not reach them all */
 		return;
@@ -246,14 +252,8 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	}
 	if (now_ns < joining->greet_ns)
 		return;
-	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
-		if (!is_worth_greeting(replica, PEER_OF(at), now_ns))
-			continue;
-		PEER_OF(at)->asked_ns = now_ns;
-		weft__greet(replica, PEER_OF(at));
-	}
+	greet_peers(replica, now_ns);
 	weft__own_name_check(replica);
-	joining->greet_ns = now_ns + weft__jitter_ns(joining->pause_ns, replica->self.id + now_ns);
-	if (joining->pause_ns < PAUSE_MAX_NS)
-		joining->pause_ns += joining->pause_ns / 4;
+	joining->greet_ns = now_ns + weft__backoff_next(&joining->pause_mean_ns, PAUSE_MIN_NS, PAUSE_MAX_NS,
+							replica->self.id + now_ns);
 }

@@ -19,10 +19,8 @@
 #define UNUSED_LINK_NS UINT64_C(8000000000) /* or a seed would keep a link to every host that it has admitted */
 #define TRIED_NS UINT64_C(3000000000)
 #define BY_NAME_NS UINT64_C(1000000000) /* then the address is tried too */
-#define SLOW_RTT_NS UINT64_C(200000000)
-#define FEW_PEERS_MAX 12u
-#define BACKOFF_RTTS 16
-#define BACKOFF_MAX_NS UINT64_C(5000000000)
+#define SLACK_RTTS 16
+#define SLACK_MAX_NS UINT64_C(5000000000)
 #define WAITING_MAX_BYTES (8u << 20)
 #define PARCEL_COST_BYTES 4096 /* so that one who stands still is not kept hours of heartbeats */
 #define PULSE_MAX_BYTES 256
@@ -146,13 +144,13 @@ static bool is_connected(const struct peer *peer)
 	return false;
 }
 
-/* The probe is a second handshake. In a large cluster, silence more likely means that the peer has too many already. */
+/* The probe is a second handshake. Between mirrors, silence more likely means that the peer has too many already. */
 static uint64_t probe_delay_ns(const struct peer *peer)
 {
-	bool is_patient = peer->has_mirror_lanes && !peer->id && weft__peers_are_many(peer->peers);
+	bool is_patient = peer->has_mirror_lanes && !peer->id;
 
 	return (peer->by_address ? TRIED_NS : BY_NAME_NS) +
-	       (is_patient ? BACKOFF_MAX_NS : weft__peers_backoff_ns(peer->peers));
+	       (is_patient ? SLACK_MAX_NS : weft__peers_slack_ns(peer->peers));
 }
 
 /*
@@ -189,19 +187,9 @@ void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns)
 	peers->last_rtt_ns = rtt_ns;
 }
 
-bool weft__peers_are_few(const struct peers *peers)
+uint64_t weft__peers_slack_ns(const struct peers *peers)
 {
-	return peers->cluster_size && peers->cluster_size <= FEW_PEERS_MAX;
-}
-
-bool weft__peers_are_many(const struct peers *peers)
-{
-	return peers->cluster_size > FEW_PEERS_MAX;
-}
-
-uint64_t weft__peers_backoff_ns(const struct peers *peers)
-{
-	return weft__peers_are_few(peers) ? 0 : MIN(BACKOFF_RTTS * peers->rtt_ns, BACKOFF_MAX_NS);
+	return MIN(SLACK_RTTS * peers->rtt_ns, SLACK_MAX_NS);
 }
 
 void weft__peers_check_links(struct peers *peers)
@@ -380,7 +368,6 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	peer = weft__peers_named(peers, reply->peer);
 	if (peer && peer->request_ns) {
 		weft__peers_note_rtt(peers, weft_worker_now(peers->worker) - peer->request_ns);
-		peers->is_slow = peers->rtt_ns >= SLOW_RTT_NS;
 		peer->request_ns = 0;
 	}
 	deliver(peers, reply);

@@ -65,9 +65,10 @@ struct peer {
 		returning_voter; /* its new id, while this leader has given it the role voter only to reserve its vote */
 	bool is_removed;         /* by this leader, and not admitted since */
 
-	uint64_t asked_ns;   /* when the periodic greeting last went to it */
-	uint64_t request_ns; /* when the request that awaits its reply was sent; 0: none does */
-	uint64_t heard_ns;   /* by raft, as a member */
+	uint64_t asked_ns;                /* when the periodic greeting last went to it */
+	uint64_t pause_ns, pause_mean_ns; /* until the next one, while it is a newcomer */
+	uint64_t request_ns;              /* when the request that awaits its reply was sent; 0: none does */
+	uint64_t heard_ns;                /* by raft, as a member */
 	struct namesake namesakes[PEER_NAMESAKES_MAX];
 	struct peer_process process;
 };
@@ -90,8 +91,6 @@ struct peers {
 	uint64_t next_warning_ns;
 	/* How busy the cluster is: the round trip of the latest request to any peer, and the lesser of the latest two. */
 	uint64_t last_rtt_ns, rtt_ns;
-	bool is_slow;              /* set by each reply, if rtt_ns means overload */
-	unsigned int cluster_size; /* the highest peer count in any greeting; 0: none has come */
 	struct weft_list all;
 	unsigned int count;
 	struct weft_rx *rx;   /* the message that is being received, unless it is a reply */
@@ -117,12 +116,8 @@ void weft__peers_prune(struct peers *peers);
 /* Call it periodically: connects by address to those whose names lead to no member. */
 void weft__peers_check_links(struct peers *peers);
 void weft__peers_note_rtt(struct peers *peers, uint64_t rtt_ns);
-/* Whether the cluster is known to be too small to overload its seeds. Slow replies then mean distance or a stall. */
-bool weft__peers_are_few(const struct peers *peers);
-/* Neither holds before the first greeting. */
-bool weft__peers_are_many(const struct peers *peers);
-/* How much longer to wait before a retry, so that a busy cluster gets less work. Negligible while replies are prompt. */
-uint64_t weft__peers_backoff_ns(const struct peers *peers);
+/* What a timeout adds for the round trip before it begins another handshake. Negligible while replies are prompt. */
+uint64_t weft__peers_slack_ns(const struct peers *peers);
 
 /* Where it says that it is. */
 void weft__peer_locate(struct peer *peer, const char *address);

@@ -26,7 +26,9 @@ static int ask(struct replica *replica, enum pending_queue queue, size_t len_byt
 
 	if (replica->failed)
 		return weft_set_error(WEFT_ECLOSED, "member %s is ending", replica->self.name);
-	if (queue != PENDING_ADMIN && !replica->current && !weft__replica_leads(replica))
+	/* The only voter leads even while it is offline, and would commit. */
+	if (queue != PENDING_ADMIN &&
+	    (replica->peers.is_offline || (!replica->current && !weft__replica_leads(replica))))
 		return weft_set_error(WEFT_EUNREACHABLE,
 				      "member %s hears no leader, or is behind it: see `weft raft status`",
 				      replica->self.name);

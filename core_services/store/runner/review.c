@@ -75,6 +75,8 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	bool was_current = replica->current, has_new_leader, has_lease;
 
 	weft__raft_status(replica->raft, &replica->status);
+	if (!was_current) /* the check takes a lock, so a member that serves leaves it to the periodic review */
+		weft__superseded_check_certificate(replica);
 	/* Heartbeats that have waited for us prove nothing: only a read that begins now does. */
 	if (has_stood_still(replica)) {
 		weft_log(WEFT_LOG_WARN, "member", "%s has stalled for %" PRIu64 " ms: give it a core of its own",
@@ -87,14 +89,13 @@ void weft__review_status(struct replica *replica, uint64_t now_ns)
 	replica->current = (replica->mirroring.is_mirror ? has_lease : keeps_up(replica, now_ns)) &&
 			   !replica->doubt_ticket && !replica->peers.is_offline &&
 			   weft__member_lease_holds(replica, replica->status_ns);
-	replica->has_served |= replica->current;
 	has_new_leader = status->leader && (status->leader != before.leader || status->term != before.term);
 	if (has_new_leader) {
 		weft_log(WEFT_LOG_INFO, "member", "%s: the leader of term %" PRIu64 " is %s", replica->self.name,
 			 status->term, weft__post_name(replica, status->leader));
 		weft__requests_repeat(replica);
 	}
-	if (was_current && !replica->current && !replica->doubt_ticket)
+	if (was_current && !replica->current && !replica->doubt_ticket && !replica->peers.is_offline)
 		weft_log(WEFT_LOG_WARN, "member", "%s %s: it refuses all but stale reads; see `weft raft status`",
 			 replica->self.name, why_not_current(replica));
 	else if (!was_current && replica->current)
@@ -207,6 +208,7 @@ void weft__review(struct weft_timer *timer, void *user)
 	replica->wall_offset_ns = (uint64_t)wall.tv_sec * 1000 * RUNNER_MS + (uint64_t)wall.tv_nsec - now_ns;
 	weft__requests_review(replica, now_ns);
 	if (replica->raft) {
+		weft__superseded_check_certificate(replica);
 		weft__review_status(replica, now_ns);
 		weft__replica_assert_invariants(replica);
 		now_ns = weft_worker_now(replica->worker);

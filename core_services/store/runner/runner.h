@@ -31,7 +31,14 @@
 #define RUNNER_CLONE "has a copy of the data directory of a running member: empty it, and choose another name"
 
 struct clone_check {
-	enum clone_state { CLONE_NONE, CLONE_CHECKING, CLONE_REFUSED } state;
+	/* The member is offline in all states but the first. */
+	enum clone_state {
+		CLONE_NONE,
+		CLONE_CHECKING,
+		CLONE_SUSPENDED, /* a voter, while its certificate is revoked */
+		CLONE_REVOKED,   /* the same for good */
+		CLONE_REFUSED,   /* for good, and it leaves the overlay too */
+	} state;
 	struct weft_sender *probe; /* while it checks: to its own name at its previous address */
 	uint64_t deadline_ns;
 };
@@ -43,8 +50,9 @@ struct joining {
 	uint64_t settled_ns; /* when it last needed no seeds, or began */
 	uint64_t hold_ns;    /* no cluster is begun before: one has been heard of */
 	uint64_t greet_ns;   /* when all are greeted next */
-	uint64_t pause_ns;
+	uint64_t pause_mean_ns;
 	uint64_t resume_ns; /* until then it leaves overloaded seeds alone */
+	uint64_t absence_mean_ns;
 	unsigned int backoffs;
 	bool was_admitted;
 	bool is_removed;       /* a leader has said so, and it has not served since */
@@ -152,9 +160,7 @@ struct replica {
 	uint8_t trouble; /* weft_raft_health, or RAFT_STARTING */
 	bool current, drained, failed;
 	bool has_refused_newer;
-	bool has_served;           /* since this process started */
-	bool has_heard_old_leader; /* of the cluster that this one was recovered from */
-	bool quota_is_full;        /* as last logged */
+	bool quota_is_full; /* as last logged */
 	struct {
 		uint64_t base_bytes;  /* where it begins */
 		uint64_t quota_bytes; /* for which that was chosen */
@@ -325,8 +331,9 @@ const struct namesake *weft__namesakes_heir(const struct peer *peer, uint64_t no
 /* clones.c */
 /* Once Raft is started. Keeps a member that has a new address offline until it has checked the previous one. */
 void weft__clone_check_start(struct replica *replica);
-/* The member neither votes nor serves until it restarts, and gives that reason. */
-void weft__replica_stay_offline(struct replica *replica, const char *reason);
+/* The member neither votes nor serves, and gives that reason. Only CLONE_SUSPENDED ends before a restart. */
+void weft__replica_go_offline(struct replica *replica, enum clone_state state, const char *reason);
+void weft__replica_go_online(struct replica *replica);
 /* Whether the member is offline. */
 bool weft__clone_review(struct replica *replica, uint64_t now_ns);
 /*
@@ -340,9 +347,11 @@ bool weft__clone_admits_greeting(struct replica *replica, const char *name, cons
 /* superseded.c */
 /* For a Raft message that was refused: tells its sender if this cluster was recovered from that one's. */
 void weft__superseded_notify(struct replica *replica, const char *name, const void *data, size_t len_bytes);
-/* Returns whether the notice is valid. The member may be offline afterwards. */
+/* Returns whether the notice is valid, and the member has gone offline. */
 bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice);
-/* Returns whether the member stays offline, because of a notice before its restart. */
+/* Takes a voter offline if its certificate is revoked. Needs raft. */
+void weft__superseded_check_certificate(struct replica *replica);
+/* Returns whether the member stays offline, because of what it heard before its restart. */
 bool weft__superseded_restore(struct replica *replica);
 
 /* own_name.c */

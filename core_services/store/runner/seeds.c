@@ -115,7 +115,7 @@ static bool sow(struct seed *seed, struct peers *peers, unsigned int index)
 
 	seed->has_answered = false;
 	if (answered)
-		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS + weft__peers_backoff_ns(peers);
+		seed->again_ns = weft_worker_now(peers->worker) + ASK_AGAIN_NS + weft__peers_slack_ns(peers);
 	if (strcmp(seed->name, weft_node_name(peers->node)) == 0)
 		return true;
 	peer = weft__peers_want(peers, seed->name, false);

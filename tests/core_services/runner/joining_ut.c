@@ -129,34 +129,24 @@ static void nobody_is_elected_until_all_founders_have_entered_and_one_may_start_
 	OK(system(removal));
 }
 
-static void turn_for(struct replica *replica, uint64_t span_ns)
-{
-	for (uint64_t end_ns = in_ms(0) + span_ns; in_ms(0) < end_ns;)
-		weft_worker_turn(replica->worker, end_ns);
-}
-
-/* How often a newcomer backs off from a seed that takes 250 ms to answer, and has that many other peers. */
-static unsigned int count_backoffs(unsigned int other_peers)
+/* How often a newcomer that has backed off so often does it again, if its seed seems to take that long to tell its name. */
+static unsigned int count_backoffs(uint64_t handshake_ns, unsigned int earlier)
 {
 	struct replica *seed, *newcomer;
 	unsigned int backoffs;
-	char name[48];
 
 	prepare(1, NULL);
+	founders[0].node.listen = founders[1].node.listen = "udp:127.0.0.1:0";
 	founders[1].opts.founders = 0;
 	seed = start(0, 1);
 	UNTIL(seed->current);
-	newcomer = start(1, 1);
-	for (int i = 0; i < 40 && !newcomer->status.leader && !newcomer->joining.backoffs; i++) {
-		for (unsigned int peer = 0; peer < other_peers; peer++) {
-			snprintf(name, sizeof name, "%s-%u", founders[0].name, peer);
-			HOLDS(weft__peers_want(&seed->peers, name, false));
-		}
-		turn_for(seed, 250 * MS);
-		turn_for(newcomer, 20 * MS);
-		newcomer->peers.rtt_ns = 0; /* skips the pause between greetings */
-	}
-	backoffs = newcomer->joining.backoffs;
+	newcomer = start(1, 0);
+	newcomer->joining.backoffs = earlier;
+	OK(weft_member_seed(founders[1].member, seed->self.address));
+	UNTIL(newcomer->joining.seeds.all[0].probe);
+	newcomer->joining.seeds.all[0].probe_ns -= handshake_ns;
+	UNTIL(newcomer->current || newcomer->joining.backoffs > earlier);
+	backoffs = newcomer->joining.backoffs - earlier;
 	newcomer->joining.resume_ns = 0; /* skips the wait */
 	weft__joining_hurry(newcomer);
 	UNTIL(newcomer->current);
@@ -165,27 +155,12 @@ static unsigned int count_backoffs(unsigned int other_peers)
 	return backoffs;
 }
 
-static void a_newcomer_backs_off_from_a_slow_seed_only_if_that_has_many_peers(void)
+static void a_slow_handshake_makes_a_newcomer_back_off_five_times_at_most(void)
 {
-	IS(count_backoffs(0), 0);
-	IS(count_backoffs(16), 1);
-}
-
-static void slow_seeds_make_a_newcomer_wait_five_times_at_most(void)
-{
-	struct replica *newcomer;
-	unsigned int waits = 0;
-
-	prepare(0, NULL);
-	newcomer = start(0, 0);
-	newcomer->peers.cluster_size = 100;
-	for (int i = 0; i < 10; i++) {
-		newcomer->peers.is_slow = true;
-		newcomer->joining.resume_ns = 0; /* skips the wait */
-		waits += weft__joining_backs_off(newcomer);
-	}
-	IS(waits, 5);
-	weft_member_close(&founders[0].member);
+	IS(count_backoffs(250 * MS, 0), 0);
+	IS(count_backoffs(3000 * MS, 0), 1);
+	IS(count_backoffs(3000 * MS, 4), 1);
+	IS(count_backoffs(3000 * MS, 5), 0);
 }
 
 static void a_member_that_knows_its_cluster_neither_founds_nor_joins_another(void)
@@ -213,8 +188,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_founder_waits_a_while_for_seeds_that_are_looked_up_or_silent),
 		SUITE_CASE(nobody_is_elected_until_all_founders_have_entered_and_one_may_start_again),
-		SUITE_CASE(a_newcomer_backs_off_from_a_slow_seed_only_if_that_has_many_peers),
-		SUITE_CASE(slow_seeds_make_a_newcomer_wait_five_times_at_most),
+		SUITE_CASE(a_slow_handshake_makes_a_newcomer_back_off_five_times_at_most),
 		SUITE_CASE(a_member_that_knows_its_cluster_neither_founds_nor_joins_another),
 	};
 
