@@ -115,24 +115,40 @@ static int open_host(struct repair *repair)
 
 /* ---- planning ---- */
 
-/* A voter that has no leader describes no cluster, but by default its UDP address is that of its TCP port. */
-static int check_udp(const struct repair *repair, int udp_fd, const union ip_address *server, const json_t *reply)
+/* Whether the saved seeds show that all these voters use their TCP port's address for UDP too, which those with bypass do not. */
+static bool has_default_addresses(const struct repair *repair, const struct servers *voters)
 {
-	const char *seed = json_string_value(json_array_get(json_object_get(reply, "seeds"), 0));
-	bool is_probed = json_is_true(json_object_get(reply, "probed"));
-	char text[ADDRESS_TEXT_BYTES], guess[sizeof "udp:" + ADDRESS_TEXT_BYTES];
-	bool is_udp = repair->servers.count;
+	char text[ADDRESS_TEXT_BYTES];
+	unsigned int matches = 0;
 	json_t *file = NULL, *saved;
 	size_t i;
 
-	snprintf(guess, sizeof guess, "udp:%s", ip_address_format(server, text));
 	(void)cluster_file_read(repair->install.tls_dir, &file);
-	json_array_foreach(json_object_get(file, "seeds"), i, saved)
-		is_udp |= strcmp(strchrnul(json_string_value(saved) ?: "", ':'), strchr(guess, ':')) == 0;
+	json_array_foreach(json_object_get(file, "seeds"), i, saved) {
+		const char *address = strchr(json_string_value(saved) ?: "", ':');
+
+		for (unsigned int j = 0; address && j < voters->count; j++)
+			matches += strcmp(address + 1, ip_address_format(&voters->addresses[j], text)) == 0;
+	}
 	json_decref(file);
-	if (!seed)
-		seed = is_udp ? guess : "";
-	return network_check_udp(&repair->network, udp_fd, seed, is_probed);
+	return matches && matches >= voters->count;
+}
+
+/* A voter that has no leader names no seed, and one that has just moved may still name its previous address. */
+static int check_udp(const struct repair *repair, int udp_fd, const union ip_address *server, const json_t *reply,
+		     bool is_default)
+{
+	const char *seed = json_string_value(json_array_get(json_object_get(reply, "seeds"), 0));
+	char text[ADDRESS_TEXT_BYTES], guess[sizeof "udp:" + ADDRESS_TEXT_BYTES];
+	int rc = network_check_udp(&repair->network, udp_fd, "", json_is_true(json_object_get(reply, "probed")));
+
+	if (rc < 0 || (!seed && !is_default))
+		return rc;
+	snprintf(guess, sizeof guess, "udp:%s", ip_address_format(server, text));
+	rc = network_check_udp(&repair->network, udp_fd, seed ?: guess, false);
+	if (rc < 0 && is_default && seed && !strstr(seed, text))
+		rc = network_check_udp(&repair->network, udp_fd, guess, false);
+	return rc;
 }
 
 /*
@@ -142,7 +158,7 @@ static int check_udp(const struct repair *repair, int udp_fd, const union ip_add
 static int reach_voter(const struct repair *repair, struct enrollment_client client, const union ip_address *source,
 		       int udp_fd)
 {
-	const struct servers all = repair->servers.count ? repair->servers : client.servers;
+	const struct servers all = repair->servers.count ? repair->servers : client.servers, saved = client.servers;
 	char message[WEFT_ERROR_BYTES] = "";
 	int rc = 0;
 
@@ -159,7 +175,10 @@ static int reach_voter(const struct repair *repair, struct enrollment_client cli
 						udp_fd < 0 ? 0 : (int)repair->install.port),
 				      &reply);
 		if (client.is_ca_current) {
-			rc = udp_fd < 0 ? 1 : check_udp(repair, udp_fd, &all.addresses[i], reply) ?: 1;
+			bool is_default = has_default_addresses(repair,
+								repair->servers.count ? &saved : &client.servers);
+
+			rc = udp_fd < 0 ? 1 : check_udp(repair, udp_fd, &all.addresses[i], reply, is_default) ?: 1;
 			snprintf(message, sizeof message, "%s", weft_last_error());
 		}
 		json_decref(reply);
