@@ -135,11 +135,20 @@ def test_a_host_does_not_move_to_an_address_whose_udp_is_blocked(cluster: Cluste
 def test_udp_is_checked_with_a_voter_that_has_no_leader(cluster: Cluster) -> None:
     hosts = h1, h2, h3 = cluster.up(3)
     await_healthy(hosts)
+    eventually(lambda: all(each.address in (path_of(h3, "tls_dir") / name).read_text()
+                           for each in hosts for name in ("servers", "cluster")))
     for host in h2, h3:
         cluster.kill(host)
     readdress(h3, "10.77.0.103")
     with blocked_udp(h1):
         assert "on the way there" in weft(h3, "repair", *BRIEF, status=5).stderr
+        named = "repair", "--server", f"{h1.address}:7000", "--dry-run", *BRIEF
+        assert "on the way there" in weft(h3, *named, status=5).stderr
+        saved = path_of(h3, "tls_dir") / "cluster"
+        text = saved.read_text()
+        saved.write_text(text.replace(f":{h1.address}:", ":10.77.0.201:"))  # as if h1 used kernel bypass
+        assert "to 10.77.0.103" in weft(h3, *named).stdout
+        saved.write_text(text)
     weft(h3, "repair", *BRIEF)
 
 
@@ -277,6 +286,8 @@ def test_removed_voters_stop_when_they_reach_the_recovered_cluster_and_that_can_
 
     for host in hosts:
         cluster.kill(host)
+    group = json.loads((path_of(first, "tls_dir") / "cluster").read_text())["group"]
+    assert (path_of(first, "data_dir") / f"revoked-{group}").read_bytes() == b""  # the name is the stored format
     assert "delete revoked-*" in weft(second, "repair", status=4).stdout
     for host in first, second:
         cluster.start(host).expect("is revoked")
@@ -309,6 +320,28 @@ def test_revoked_voters_that_were_set_up_by_hand_stop_until_they_have_new_certif
     for host in first, second:
         cluster.pki("issue", host.name, "--member", "--ca", "ca", "--out", host.name)
     succeed(first, "config", "set", "key", 1)
+
+
+@pytest.mark.full
+def test_a_voter_that_has_given_up_enrollment_serves_again_with_a_new_certificate(cluster: Cluster) -> None:
+    host, = cluster.up(1)
+    tls, ca = path_of(host, "tls_dir"), cluster.directory / "offline"
+    cluster.stop(host)
+    settings(host).write_text(re.sub("^enrollment: .*\n", "", settings(host).read_text(), flags=re.MULTILINE))
+    shutil.copytree(tls, ca)
+    (tls / "ca.key").unlink()
+    cluster.start(host)
+    succeed(host, "config", "delete", "-n", "weft.enrollment", f"servers/{host.name}")
+
+    cluster.pki("revoke", tls / "tls.crt", "--ca", ca)
+    shutil.copy(ca / "ca.crl", tls)
+    await_hindrance(host, "is revoked")
+    assert refuses_writes(host)
+    cluster.pki("issue", host.name, "--member", "--ca", ca, "--out", tls)
+    succeed(host, "config", "set", "key", 1)
+    cluster.stop(host)
+    cluster.start(host)
+    succeed(host, "config", "set", "key", 2)
 
 
 @pytest.mark.full

@@ -83,7 +83,10 @@ bool weft__superseded_receive(struct replica *replica, const char *name, const P
 	return true;
 }
 
-/* A host from `weft join` is revoked for good. One that was set up by hand may get a new certificate while it runs. */
+/*
+ * A voter that enrolls hosts is revoked for good. Where certificates are issued by hand, even in a cluster from `weft init`, a CRL
+ * may arrive before the new certificate, or a later one may lift a hold.
+ */
 void weft__superseded_check_certificate(struct replica *replica)
 {
 	const struct raft_member *own = weft__raft_membership_find(weft__replica_membership(replica), replica->self.id);
@@ -92,7 +95,7 @@ void weft__superseded_check_certificate(struct replica *replica)
 	if (replica->clone.state != CLONE_NONE && replica->clone.state != CLONE_SUSPENDED)
 		return;
 	is_revoked = own && own->voter && weft_node_is_revoked(replica->node);
-	if (is_revoked && weft__ca_guard_is_on(replica)) {
+	if (is_revoked && weft__ca_guard_has_record(replica, "servers/", replica->self.name)) {
 		weft__replica_go_offline(replica, CLONE_REVOKED, REVOKED_ADVICE);
 		save_marker(replica, MARKER_REVOKED);
 	} else if (is_revoked && replica->clone.state == CLONE_NONE) {
