@@ -142,6 +142,11 @@ def test_destroying_a_group_during_an_exception_logs_it_and_then_waits(hosts, en
     assert passed(ranks) == [(0, 1)] * 2 and "KeyError: 'a mistake in the program'" in ranks[1].stderr
 
 
+def test_destroying_a_group_during_an_exception_aborts_a_collective_that_no_rank_joins(hosts, env):
+    ranks = start_ranks(hosts, env, "restart_after_exception")
+    assert passed(ranks) == [(0, 1)] * 2 and "aborts pending collectives" in ranks[1].stderr
+
+
 UNSAFE_CACHE = """
 import os, pathlib, weft_torch._extension as extension
 def error():
@@ -201,7 +206,8 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
 
 
 @pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1),
-                                              ("exception_with_pending_collective", 1)])
+                                              ("exception_with_pending_collective", 1), ("exception_before_destroy", 1),
+                                              ("exception_before_destroy_at_exit", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
     assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
 

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A rank for test_pytorch.py: `torch_rank.py SCENARIO...`. It never imports weft, and prints "passed" at its end."""
+import atexit
 import contextlib
 import itertools
 import logging
@@ -254,6 +255,7 @@ def timeouts():
 
 def changed_timeout():
     group = dist.new_group(timeout=timedelta(hours=1))
+    dist.distributed_c10d._set_pg_timeout(timedelta(hours=1), group)  # it only warns, as for any other backend
     dist.barrier()
     if rank == 0:
         group.set_timeout(SHORT)
@@ -468,6 +470,37 @@ def exception_with_pending_collective():
         dist.recv(values(1), 1)
 
 
+def exception_before_destroy():
+    try:
+        exception_with_pending_collective()
+    finally:
+        dist.destroy_process_group()
+
+
+def exception_before_destroy_at_exit():
+    atexit.register(dist.destroy_process_group)
+    exception_with_pending_collective()
+
+
+def restart_after_exception():
+    """Rank 0 waits for a message that rank 1 never sends. Both then form a new group."""
+    group = dist.new_group()
+    try:
+        if rank == 0:
+            dist.recv(values(1), 1, group=group)
+        work = dist.all_reduce(values(1), group=group, async_op=True)
+        raise KeyError("a mistake in the program")
+    except (KeyError, dist.DistBackendError) as error:
+        assert isinstance(error, KeyError) == (rank == 1)
+        dist.destroy_process_group(group)
+    if rank == 1:
+        with raises(dist.DistBackendError, "rank 1 on "):
+            work.wait()
+    dist.all_reduce(tensor := torch.ones(1), group=dist.new_group())
+    assert tensor == 2
+
+
+@mock.patch("weft_torch._communicator._GRACE_S", 600)
 def destroy_during_exception():
     """Rank 0 joins the collective only after rank 1 has logged its exception."""
     group, tensor = dist.new_group(), torch.ones(1)

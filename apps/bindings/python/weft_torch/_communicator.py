@@ -4,6 +4,7 @@ import logging
 import os
 import sys
 import threading
+import time
 from collections import deque
 from collections.abc import Callable
 from datetime import timedelta
@@ -17,6 +18,7 @@ from ._tensors import Tensor, check_dense, pointer
 from ._work import CollectiveWork, FinishedWork, MessageWork, Work, backend_error
 
 Operation = Callable[[], None]
+_GRACE_S = 5  # for pending collectives, if their group is destroyed during an exception
 _communicators: set["Communicator"] = set()
 os.register_at_fork(after_in_child=_communicators.clear)
 
@@ -129,10 +131,26 @@ class Communicator:
             if self.job and self in _communicators:
                 lib.weft_job_abort(self.job)
 
-    def abort_if_child_failed(self) -> None:
+    def _is_busy(self) -> bool:
+        return self in _communicators and (bool(self._queue) or self._running.locked())
+
+    def abort_if_rank_failed(self) -> None:
         """The other ranks may never join a pending collective, because they wait for this one."""
-        if (self._queue or self._running.locked()) and self._bootstrap and _has_failed(self._bootstrap):
+        if _has_uncaught_exception() or (self._is_busy() and self._bootstrap and _has_failed(self._bootstrap)):
             self.abort()
+
+    def _abort_after_grace_time(self, error: BaseException) -> None:
+        """One exception has one deadline, however many groups are destroyed during it."""
+        deadline = vars(error).setdefault("_weft_deadline", time.monotonic() + _GRACE_S)
+        log = logging.getLogger(__package__)
+        log.warning("weft: destroy_process_group waits up to %d s for pending collectives during this exception:",
+                    _GRACE_S, exc_info=error)
+        while self._is_busy():
+            if time.monotonic() >= deadline:
+                log.warning("weft: destroy_process_group aborts pending collectives, whose outputs are undefined")
+                self.abort()
+                return
+            time.sleep(0.01)
 
     def close(self) -> None:
         """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
@@ -151,11 +169,18 @@ class Communicator:
             _communicators.discard(self)
 
     def shutdown(self) -> None:
-        """The program may recover and read its results, so this waits. If it fails, its traceback must not wait."""
-        if self in _communicators and self._queue and isinstance(error := sys.exception(), Exception):
-            logging.getLogger(__package__).warning(
-                "weft: destroy_process_group waits for pending collectives during this exception:", exc_info=error)
+        """During an exception, nothing shows yet whether the rank fails, or recovers and reads its results."""
+        if self._is_busy() and (error := sys.exception()) is not None and _is_failure(error):
+            self._abort_after_grace_time(error)
+        elif self._is_busy():
+            self.abort_if_rank_failed()  # in an exit handler of the program
         self.close()
+
+
+def _is_failure(error: BaseException) -> bool:
+    if isinstance(error, SystemExit):
+        return bool(error.code)
+    return not isinstance(error, (StopIteration, StopAsyncIteration, GeneratorExit))
 
 
 def _bootstrap_frame() -> FrameType | None:
@@ -177,14 +202,14 @@ def _has_failed(bootstrap: FrameType) -> bool:
     return bool(error.code) if isinstance(error, SystemExit) else True
 
 
-def _close_all() -> None:
+def _has_uncaught_exception() -> bool:
     # Test runners and the interactive prompt also record exceptions, which they have caught.
     trace = getattr(sys, "last_traceback", None)
-    is_uncaught = trace and not trace.tb_frame.f_back and not hasattr(sys, "ps1")
+    return bool(trace and not trace.tb_frame.f_back and not hasattr(sys, "ps1"))
+
+
+def _close_all() -> None:
     for communicator in list(_communicators):
-        if is_uncaught:
-            communicator.abort()
-        else:
-            communicator.abort_if_child_failed()
+        communicator.abort_if_rank_failed()
     for communicator in list(_communicators):
         communicator.close()

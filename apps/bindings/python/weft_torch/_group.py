@@ -18,6 +18,7 @@ Tensors = list[Tensor]
 @uncompiled_methods
 class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
     """Either the process group itself, or what backend.cpp forwards to. Groups never wait for each other."""
+    supports_splitting = False
 
     def __init__(self, store: Any, rank: int, size: int, timeout: timedelta) -> None:
         super().__init__(rank, size)
@@ -37,6 +38,10 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
     @property
     def _device_types(self) -> list[Any]:
         return [torch.device("cpu")]
+
+    def _get_backend(self, device: Any) -> Any:
+        """PyTorch's Python code expects a backend for each of the device types."""
+        return self if device.type == "cpu" else super()._get_backend(device)
 
     def set_timeout(self, timeout: timedelta) -> None:
         self._communicator.timeout = timeout
