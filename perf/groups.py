@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import resource
 import signal
 import subprocess
 import tempfile
@@ -17,6 +18,7 @@ FOUNDERS = 3
 SWITCH = 253  # the host that connects the others
 TIMEOUT_SECONDS = 120
 MIB = 1 << 20
+NOBODY = 65534
 CORES = min(os.sched_getaffinity(0)), max(os.sched_getaffinity(0))  # for a pinned pair of processes
 
 Env = Mapping[str, str]
@@ -170,6 +172,17 @@ class Group:
         hosts = self.namespaces.keys() - {SWITCH}
         for host in hosts:
             self.ip(host, *(f"route replace {address_of(to)} dev eth0 congctl cubic" for to in hosts))
+
+    def ordinary_user(self, *capabilities: str) -> list[str]:
+        """The words that run a command with stock limits and as the user nobody, who gets the group's directory."""
+        memlock_bytes = min(8 * MIB, resource.getrlimit(resource.RLIMIT_MEMLOCK)[1] % 2**64)  # no limit is -1
+        limits = ["prlimit", "--nofile=1024:", f"--memlock={memlock_bytes}:"]
+        if Path("/proc/self/uid_map").read_text().split()[2:] == ["1"]:  # an ordinary user has started the benchmark
+            return limits
+        os.chown(self.directory, NOBODY, NOBODY)
+        kept = ",".join(f"+{name}" for name in ("dac_read_search", *capabilities))  # the build may be private
+        return [*limits, "setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", f"--inh-caps={kept}",
+                f"--ambient-caps={kept}", "env", f"HOME={self.directory}"]
 
     def limit_rate(self, host: int, device: str, mbit_per_second: int) -> None:
         self.run("tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit_per_second}mbit",

@@ -14,6 +14,9 @@ from runner import UNPUBLISHED, WEFT, Run
 Settings = dict[str, str]
 PARTS = ("one-host/messages", "one-host/start",
          "two-hosts/messages", "two-hosts/start", "two-hosts/memory", "two-hosts/applications", "two-hosts/solver")
+# The launcher needs these to enter the other host, and the ranks drop them.
+LAUNCHER_CAPABILITIES = "sys_admin", "sys_ptrace"
+UNPRIVILEGED = "setpriv", "--inh-caps=" + ",".join(f"-{name}" for name in LAUNCHER_CAPABILITIES)
 RANKS = 4, 16, 32
 CAVITY = Path("/usr/share/doc/openfoam-examples/examples/incompressible/icoFoam/cavity/cavity")
 # The labels and units of what each workload returns.
@@ -65,8 +68,9 @@ class Bench:
         self.variants: dict[str, Settings] = {}
         for path in run.options.path or ["components", "provider"]:
             for security, option in [("", "key")] if self.is_local else [("encrypted ", "key"), ("plain ", "none")]:
-                settings = json.loads(group.run("weft", "mpi-env", "--json", "--stats", f"--mpi={self.launcher}",
-                                                f"--security={option}", *["--provider"] * (path == "provider"), host=0))
+                settings = json.loads(group.run(*group.ordinary_user(), "weft", "mpi-env", "--json", "--stats",
+                                                f"--mpi={self.launcher}", f"--security={option}",
+                                                *["--provider"] * (path == "provider"), host=0))
                 if path == "provider" or "OMPI_MCA_mca_base_component_path" in settings:
                     self.variants[security + path] = settings
                 elif not prefix:
@@ -76,8 +80,8 @@ class Bench:
         """Returns the job's output and its wall time."""
         options = [] if self.is_mpich else [*self.group.mpirun()[1:], "--bind-to", "none", "--oversubscribe"]
         start = time.monotonic()
-        output = self.group.run("sh", "-c", 'exec "$@" 2>&1', "-", self.launcher, *options, *arguments, host=0,
-                                env=settings)
+        output = self.group.run(*self.group.ordinary_user(*LAUNCHER_CAPABILITIES), "sh", "-c", 'exec "$@" 2>&1', "-",
+                                self.launcher, *options, *arguments, host=0, env=settings)
         if "FI_WEFT_STATS" in settings and "weft-fi: node" not in output:
             raise RuntimeError(f"the job did not use weft: {output}")
         return output, time.monotonic() - start
@@ -92,7 +96,7 @@ class Bench:
                       "-hosts", f"h0,{address_of(1)}"]
         for core, host in zip(CORES, ("h0", "h0" if self.is_local else address_of(1))):
             words += [*([] if self.is_mpich else ["-H", host]), "-n", 1, "-wdir", self.group.directory,
-                      "taskset", "-c", core, *command, ":"]
+                      *UNPRIVILEGED, "taskset", "-c", core, *command, ":"]
         return self.launch(settings, *words[:-1])
 
     def messages(self, settings: Settings) -> list[float]:
@@ -106,7 +110,7 @@ class Bench:
         if settings is self.own:  # its ranks on one host would otherwise use TCP
             settings = {**settings, "OMPI_MCA_btl": "self,vader,tcp"}
         return [numbers(self.launch(settings, "-H", f"h0:{ranks // 2},{address_of(1)}:{ranks // 2}", "-n", ranks,
-                                    self.program, "alltoall")[0])[0]
+                                    *UNPRIVILEGED, self.program, "alltoall")[0])[0]
                 for ranks in (RANKS[:1] if self.run.is_smoke else RANKS)]
 
     def solver(self, settings: Settings) -> list[float]:

@@ -10,13 +10,16 @@ LARGE_TARGETS = {"one host": 0.7, "two hosts, plain": 1.2}
 SMALL_TARGET = 0.4
 # The model, the steps in a round, and the target.
 STEPS = {"DDP training step": ("ddp", 5, 0.9), "tensor-parallel inference step": ("tensor-parallel", 100, 0.5)}
+# Otherwise glibc returns one model's gradients to the kernel in each step, and its backend pays for the page faults.
+MALLOC = {"MALLOC_TRIM_THRESHOLD_": str(1024 * MIB), "MALLOC_MMAP_THRESHOLD_": str(32 * MIB)}
 
 
 def start_ranks(group: Group, python: Path, program: str, hosts: int) -> list[Process]:
     """The ranks are not pinned, because Gloo's threads would then compete for one core."""
     env = {"PYTHONPATH": f"{group.build}/apps/bindings/python", "GLOO_SOCKET_IFNAME": "eth0", "OMP_NUM_THREADS": "1"}
-    return [group.start(python, Path(__file__).with_name(program), group.directory / f"{program}{hosts}.store", rank,
-                        host=rank % hosts, env=env) for rank in range(2)]
+    command = *group.ordinary_user(), python, Path(__file__).with_name(program)
+    return [group.start(*command, group.directory / f"{program}{hosts}.store", rank, host=rank % hosts,
+                        env=env | MALLOC) for rank in range(2)]
 
 
 def mean_us(ranks: list[Process], name: str, work: object, count: int) -> float:
