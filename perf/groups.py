@@ -180,9 +180,10 @@ class Group:
         if Path("/proc/self/uid_map").read_text().split()[2:] == ["1"]:  # an ordinary user has started the benchmark
             return limits
         os.chown(self.directory, NOBODY, NOBODY)
-        kept = ",".join(f"+{name}" for name in ("dac_read_search", *capabilities))  # the build may be private
+        # The build may be in a private directory. The secure bit lets access() use the capability too.
+        kept = ",".join(f"+{name}" for name in ("dac_read_search", *capabilities))
         return [*limits, "setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", f"--inh-caps={kept}",
-                f"--ambient-caps={kept}", "env", f"HOME={self.directory}"]
+                f"--ambient-caps={kept}", "--securebits=+no_setuid_fixup", "env", f"HOME={self.directory}"]
 
     def limit_rate(self, host: int, device: str, mbit_per_second: int) -> None:
         self.run("tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit_per_second}mbit",
