@@ -482,6 +482,48 @@ def exception_before_destroy_at_exit():
     exception_with_pending_collective()
 
 
+def exit_with_pending_collective():
+    try:
+        exception_with_pending_collective()
+    except KeyError:
+        sys.exit(4)
+
+
+def exit_before_destroy():
+    try:
+        exit_with_pending_collective()
+    finally:
+        dist.destroy_process_group()
+
+
+@mock.patch("weft_torch._communicator._GRACE_S", 0)
+def destroy_within_older_exception():
+    """The group's whole life is within the handler, and rank 0 is late."""
+    try:
+        raise ImportError("an optional module")
+    except ImportError:
+        group = dist.new_group()
+        time.sleep(rank == 0)
+        dist.all_reduce(tensor := torch.ones(1), group=group, async_op=True)
+        dist.destroy_process_group(group)
+    assert tensor == 2
+
+
+def healthy_exit_with_pending_collective():
+    """Rank 0 is later than a failing rank would wait."""
+    mock.patch("weft_torch._communicator._GRACE_S", 0).start()
+    if rank == 1:
+        try:
+            sys.exit(1)
+        except SystemExit as error:
+            assert error.code == 1
+        dist.all_reduce(torch.ones(1), async_op=True)
+        sys.exit(0)
+    time.sleep(1)
+    dist.all_reduce(tensor := torch.ones(1))
+    assert tensor == 2
+
+
 def restart_after_exception():
     """Rank 0 waits for a message that rank 1 never sends. Both then form a new group."""
     group = dist.new_group()
@@ -492,8 +534,10 @@ def restart_after_exception():
         raise KeyError("a mistake in the program")
     except (KeyError, dist.DistBackendError) as error:
         assert isinstance(error, KeyError) == (rank == 1)
-        dist.destroy_process_group(group)
+        with raises(dist.DistBackendError, "outputs are undefined") if rank == 1 else contextlib.nullcontext():
+            dist.destroy_process_group(group)
     if rank == 1:
+        dist.destroy_process_group(group)
         with raises(dist.DistBackendError, "rank 1 on "):
             work.wait()
     dist.all_reduce(tensor := torch.ones(1), group=dist.new_group())

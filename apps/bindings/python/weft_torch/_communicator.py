@@ -8,17 +8,18 @@ import time
 from collections import deque
 from collections.abc import Callable
 from datetime import timedelta
-from types import FrameType
+from math import inf
 from typing import Any
 
 from weft._base import at_exit, close_at_exit, lib
 
+from ._failure import bootstrap_frame, failing_exit, has_failed, has_uncaught_exception, is_failure, watch_exit_status
 from ._rendezvous import nanoseconds, open_job
 from ._tensors import Tensor, check_dense, pointer
 from ._work import CollectiveWork, FinishedWork, MessageWork, Work, backend_error
 
 Operation = Callable[[], None]
-_GRACE_S = 5  # for pending collectives, if their group is destroyed during an exception
+_GRACE_S = 5  # for pending collectives, during an exception or sys.exit with a status other than 0
 _communicators: set["Communicator"] = set()
 os.register_at_fork(after_in_child=_communicators.clear)
 
@@ -37,7 +38,11 @@ class Communicator:
         self._changed = threading.Condition()  # guards the three above, and the end of self.job
         self._running = threading.Lock()  # held during an operation
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
-        self._bootstrap = _bootstrap_frame()
+        self._bootstrap = bootstrap_frame()
+        self._opened_at = time.monotonic()
+        if (error := sys.exception()) is not None:  # the group is part of a recovery, or a fork has inherited this
+            vars(error).setdefault("_weft_handled_at", self._opened_at)
+        watch_exit_status()
         _communicators.add(self)
         if _close_all not in at_exit:
             close_at_exit(_close_all, _close_all)
@@ -136,21 +141,19 @@ class Communicator:
 
     def abort_if_rank_failed(self) -> None:
         """The other ranks may never join a pending collective, because they wait for this one."""
-        if _has_uncaught_exception() or (self._is_busy() and self._bootstrap and _has_failed(self._bootstrap)):
+        if has_uncaught_exception() or (self._is_busy() and self._bootstrap and has_failed(self._bootstrap)):
             self.abort()
+        elif error := failing_exit():
+            self._abort_after_grace_time(error)
 
-    def _abort_after_grace_time(self, error: BaseException) -> None:
-        """One exception has one deadline, however many groups are destroyed during it."""
-        deadline = vars(error).setdefault("_weft_deadline", time.monotonic() + _GRACE_S)
-        log = logging.getLogger(__package__)
-        log.warning("weft: destroy_process_group waits up to %d s for pending collectives during this exception:",
-                    _GRACE_S, exc_info=error)
+    def _abort_after_grace_time(self, error: BaseException) -> bool:
+        """Returns whether it had to abort. One exception has one deadline, however many groups wait during it."""
         while self._is_busy():
-            if time.monotonic() >= deadline:
-                log.warning("weft: destroy_process_group aborts pending collectives, whose outputs are undefined")
+            if time.monotonic() >= vars(error).setdefault("_weft_deadline", time.monotonic() + _GRACE_S):
                 self.abort()
-                return
+                return True
             time.sleep(0.01)
+        return False
 
     def close(self) -> None:
         """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
@@ -170,42 +173,21 @@ class Communicator:
 
     def shutdown(self) -> None:
         """During an exception, nothing shows yet whether the rank fails, or recovers and reads its results."""
-        if self._is_busy() and (error := sys.exception()) is not None and _is_failure(error):
-            self._abort_after_grace_time(error)
-        elif self._is_busy():
+        error = sys.exception()
+        if not self._is_busy():
+            self.close()
+        elif error is None or not is_failure(error) or vars(error).get("_weft_handled_at", inf) <= self._opened_at:
             self.abort_if_rank_failed()  # in an exit handler of the program
-        self.close()
-
-
-def _is_failure(error: BaseException) -> bool:
-    if isinstance(error, SystemExit):
-        return bool(error.code)
-    return not isinstance(error, (StopIteration, StopAsyncIteration, GeneratorExit))
-
-
-def _bootstrap_frame() -> FrameType | None:
-    """In a child of multiprocessing, the frame that calls the target. Nothing else has the child's exit status."""
-    frame = sys._current_frames().get(threading.main_thread().ident or 0)
-    wanted = "multiprocessing.process", "_bootstrap"
-    while frame and (frame.f_globals.get("__name__"), frame.f_code.co_name) != wanted:
-        frame = frame.f_back
-    return frame
-
-
-def _has_failed(bootstrap: FrameType) -> bool:
-    """Exit handlers run after that frame has returned, or in older Pythons in its `finally` block."""
-    if "exitcode" in bootstrap.f_locals:
-        return bool(bootstrap.f_locals["exitcode"])
-    error = sys.exception()
-    if error is None or not error.__traceback__ or error.__traceback__.tb_frame is not bootstrap:
-        return False  # a forked child inherits the exception that its parent was handling
-    return bool(error.code) if isinstance(error, SystemExit) else True
-
-
-def _has_uncaught_exception() -> bool:
-    # Test runners and the interactive prompt also record exceptions, which they have caught.
-    trace = getattr(sys, "last_traceback", None)
-    return bool(trace and not trace.tb_frame.f_back and not hasattr(sys, "ps1"))
+            self.close()
+        else:
+            logging.getLogger(__package__).warning(
+                "weft: destroy_process_group waits up to %d s for pending collectives during this exception:",
+                _GRACE_S, exc_info=error)
+            has_aborted = self._abort_after_grace_time(error)
+            self.close()
+            # A normal return would let the program read unfinished outputs. sys.exit keeps its status.
+            if has_aborted and not isinstance(error, SystemExit):
+                raise backend_error("pending collectives were aborted during an exception: their outputs are undefined")
 
 
 def _close_all() -> None:
