@@ -31,7 +31,7 @@ def described(text):
 def test_ranks_find_each_other_through_the_launcher(host, app, launcher, name):
     if not shutil.which(launcher[0], path=host.env["PATH"]):
         pytest.skip(f"{launcher[0]} is not installed")
-    ranks = described(host.run(*launcher, 3, app, "describe").stdout)
+    ranks = described(host.run(*launcher, 3, app, "describe", env={"TMPDIR": str(host.directory)}).stdout)
     assert [(rank["rank"], rank["local"]) for rank in ranks] == [(f"{i}/3", f"{i}/3") for i in range(3)]
     assert {(rank["host"], rank["name"], rank["launcher"], rank["address"]) for rank in ranks} == {
         ("0/1", "h0", name, "-")}

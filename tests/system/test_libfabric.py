@@ -298,7 +298,8 @@ def test_an_eager_message_crosses_the_kernel_in_one_gso_send(network, scenes):
 def test_a_job_on_one_host_can_spawn_on_another(network, scenes, path):
     hosts = network.host(), network.host()
     printed = mpi_env(hosts[0], "--mpirun", "--stats", *path).stdout
-    done = hosts[0].run(*mpirun(hosts, "-n", 1, scenes, "spawn", options=printed.split()))
+    done = hosts[0].run(*mpirun(hosts, "-n", 1, scenes, "spawn", options=printed.split()),
+                        env={"TMPDIR": str(hosts[0].directory)})
     assert done.stdout.count("done") == 2 and counters(done.stderr)["network_peers"] == 2
 
 
@@ -308,7 +309,7 @@ def test_every_program_of_an_mpmd_job_gets_the_settings(network, scenes, path, s
     printed = mpi_env(hosts[0], "--mpirun", "--stats", *path).stdout
     start = shlex.join(map(str, mpirun(hosts)))
     command = f"{start} $OPTIONS -x OWN=1 -n 1 {scenes} 1 : -n 1 {scenes} 1"
-    done = hosts[0].run("sh", "-c", shell.format(command), env={"OPTIONS": printed})
+    done = hosts[0].run("sh", "-c", shell.format(command), env={"OPTIONS": printed, "TMPDIR": str(hosts[0].directory)})
     assert done.stdout.count("done") == 2 and counters(done.stderr)["network_peers"] == 2
 
 
