@@ -40,8 +40,8 @@ class Communicator:
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
         self._bootstrap = bootstrap_frame()
         self._opened_at = time.monotonic()
-        if (error := sys.exception()) is not None:  # the group is part of a recovery, or a fork has inherited this
-            vars(error).setdefault("_weft_handled_at", self._opened_at)
+        if (handled := sys.exception()) is not None:  # the group is part of a recovery, or a fork has inherited this
+            vars(handled).setdefault("_weft_handled_at", self._opened_at)
         watch_exit_status()
         _communicators.add(self)
         if _close_all not in at_exit:
