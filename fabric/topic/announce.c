@@ -297,6 +297,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
 	flags |= core->is_starting && !is_host ? TOPIC_STATUS_STARTING : 0;
 	flags |= core->is_bridge && core->recordings && !is_host ? TOPIC_STATUS_RECORDINGS : 0;
+	flags |= core->list.is_stale && !is_host ? TOPIC_STATUS_STALE : 0;
 	flags |= core->authorize && !is_host ? TOPIC_STATUS_RULES : 0;
 	if (!is_due && (!peer->announce.flags ||
 			((flags | TOPIC_STATUS_KNOWN) == peer->announce.flags && digest == peer->announce.digest)))

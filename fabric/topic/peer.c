@@ -128,6 +128,8 @@ static void suspend(struct topic_core *core, struct topic_peer *peer, enum topic
 	weft__topic_peer_set_state(peer, contact, topic_is_recovering(peer) ? TOPIC_RECOVERING : TOPIC_RECOVERED);
 	peer->liveness.missed_heartbeats = 0;
 	core->is_interest_due = true;
+	if (topic_is_bridge(peer) && !core->is_bridge)
+		weft__topic_confirmation_update(core, false);
 	weft__topic_interests_refresh(core, peer);
 }
 
@@ -248,8 +250,9 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 {
 	uint64_t flags = weft__decode_uint(in, 1), grace_ns = weft__decode_uint(in, 8);
 	uint64_t startup_ns = flags & TOPIC_STATUS_STARTING ? weft__decode_uint(in, 8) : 0;
+	bool has_list = core->recordings && (core->recordings->count || core->recordings->source == TOPIC_FROM_WEFTD);
 	/* The list of a weftd that is starting may be older than ours. */
-	bool has_recordings = flags & TOPIC_STATUS_RECORDINGS && !(flags & TOPIC_STATUS_STARTING && core->recordings);
+	bool has_recordings = flags & TOPIC_STATUS_RECORDINGS && !(flags & TOPIC_STATUS_STARTING && has_list);
 
 	if (in->failed || (has_recordings && topic_is_bridge(peer) && !core->is_bridge &&
 			   !weft__topic_recordings_receive(core, in, TOPIC_FROM_WEFTD)))
@@ -260,8 +263,11 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 	peer->status.startup_deadline_ns = topic_after(core->now_ns, startup_ns);
 	peer->status.version = version;
 	peer->status.digest = digest;
-	if (topic_is_bridge(peer) && !core->is_bridge)
+	if (topic_is_bridge(peer) && !core->is_bridge) {
 		peer->liveness.grace_ns = grace_ns;
+		weft__topic_confirmation_update(core, has_recordings &&
+							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
+	}
 	if (flags & TOPIC_STATUS_QUERY)
 		topic_request(core, peer, TOPIC_DUE_STATUS);
 	weft__topic_peer_review(core, peer);

@@ -3,6 +3,7 @@
  * A publisher as named recordings see it: its lasting identity, and whether they have its messages.
  */
 #include "topic/connection.h"
+#include "topic/recordings_file.h"
 #include "topic/session.h"
 
 #include <weft/hash.h>
@@ -47,15 +48,20 @@ static bool awaits_list(const struct topic_endpoint *endpoint)
 
 static bool awaits_recorders(const struct weft_publisher *publisher)
 {
+	struct topic_core *core = &publisher->topics->endpoint.core;
+
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		if (awaits_recorders(WEFT_CONTAINER_OF(at, struct weft_publisher, link)))
 			return true;
+	weft__topic_confirmation_begin(core, publisher->stream);
 	return topic_awaits_recorders(publisher->stream) ||
+	       (topic_is_confirming(publisher->stream) && core->list.asked_ns) ||
 	       (publisher->stream->next > 1 && awaits_list(&publisher->topics->endpoint));
 }
 
 bool weft_publisher_awaits_recorders(struct weft_publisher *publisher)
 {
 	topic_enter(publisher->topics);
+	weft__topic_recordings_load(&publisher->topics->endpoint);
 	return topic_leave(publisher->topics, awaits_recorders(publisher));
 }

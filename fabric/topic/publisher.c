@@ -86,7 +86,7 @@ static bool is_delivered(const void *argument)
 		if (!is_delivered(CHILD(at)))
 			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream) &&
-	       !topic_awaits_recorders(publisher->stream) && !topic_awaits_check(publisher->stream);
+	       !topic_awaits_recorders(publisher->stream) && !topic_awaits_check(publisher->stream) && !topic_is_confirming(publisher->stream);
 }
 
 /* Sets the last error after a wait has timed out. */
@@ -111,6 +111,8 @@ static int check_delivery(const struct topic_stream *stream, bool is_owed)
 			WEFT_EUNREACHABLE,
 			"topic \"%s\": no subscriber got the messages, and weftd does not answer whether it allows them: check weftd, and publish them again",
 			stream->topic);
+	if (topic_is_unconfirmed(stream))
+		return weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNCONFIRMED_TEXT, stream->topic);
 	return is_owed ? weft_set_error(WEFT_EUNREACHABLE, "topic \"%s\": " TOPIC_UNDELIVERED_TEXT, stream->topic) : 0;
 }
 
@@ -121,6 +123,7 @@ static void end(struct weft_publisher *publisher)
 	if (publisher->stream->end)
 		return;
 	weft__topic_check_begin(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream);
+	weft__topic_confirmation_begin(&publisher->topics->endpoint.core, publisher->stream);
 	weft__topic_stream_end(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream,
 			       publisher->stream->next);
 }
@@ -415,7 +418,7 @@ static bool is_flushed(const void *argument)
 		if (!is_flushed(CHILD(at)))
 			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, stream) && !stream->publish.burst &&
-	       !topic_awaits_recorders(stream) && !topic_awaits_check(stream);
+	       !topic_awaits_recorders(stream) && !topic_awaits_check(stream) && !topic_is_confirming(stream);
 }
 
 /* Each loss counts once, or a host that was removed would fail all flushes. Our own weftd counts for as long as it is away. */
@@ -432,8 +435,10 @@ static bool take_loss(struct topic_stream *stream)
 
 static void begin_flush(struct topic_core *core, struct topic_stream *stream)
 {
-	if (!stream->publish.is_flushing) /* or a flush that is repeated without a timeout would never end */
+	if (!stream->publish.is_flushing) { /* or a flush that is repeated without a timeout would never end */
 		weft__topic_check_begin(core, stream);
+		weft__topic_confirmation_begin(core, stream);
+	}
 	stream->publish.is_flushing = true;
 	weft__topic_stream_flush(core, stream, stream->next);
 }
@@ -452,6 +457,7 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 	struct topic_core *core = &publisher->topics->endpoint.core;
 	int rc;
 
+	weft_worker_renew_now(core->worker);
 	weft__topic_recordings_load(&publisher->topics->endpoint);
 	begin_flush(core, publisher->stream);
 	WEFT_LIST_FOR_EACH(at, &publisher->children)

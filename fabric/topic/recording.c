@@ -252,12 +252,14 @@ bool weft__topic_recording_explain(const struct topic_core *core, const struct t
 			"topic \"%s\": fewer than %u recorders of the recording %s have all messages; start them%s",
 			stream->topic, slowest->copies, slowest->name,
 			core->recordings->source == TOPIC_FROM_FILE ? SAVED_LIST_ADVICE : "");
-	return slowest;
+	else if (topic_is_confirming(stream))
+		weft_set_error(WEFT_ETIMEDOUT, "topic \"%s\": " TOPIC_UNCONFIRMED_TEXT, stream->topic);
+	return slowest || topic_is_confirming(stream);
 }
 
 /* ---- the list ---- */
 
-/* What was published before the first list needs its copies too. Messages that are no longer kept cannot get them. */
+/* What was published without a current list needs its copies too. Messages that are no longer kept cannot get them. */
 static void match_from_start(struct topic_core *core, struct topic_stream *stream)
 {
 	bool was_recorded = stream->recording.matches;
@@ -265,15 +267,14 @@ static void match_from_start(struct topic_core *core, struct topic_stream *strea
 	weft__topic_recording_match(core, stream);
 	if (was_recorded || !stream->recording.matches)
 		return;
-	stream->recording.end = stream->floor;
-	stream->owed = topic_max(stream->owed, stream->floor - 1);
+	stream->recording.end = topic_max(stream->floor, stream->confirmation.end);
+	if (stream->floor > stream->confirmation.end)
+		stream->owed = topic_max(stream->owed, stream->floor - 1);
 }
 
 /* Takes the list. */
 static int adopt(struct topic_core *core, struct topic_recordings *list)
 {
-	bool is_first = !core->recordings || core->recordings->source == TOPIC_FROM_FILE;
-
 	for (struct topic_recording *at = list->items; at < list->items + list->count; at++) {
 		at->hash = weft__recording_hash(at->name);
 		list->replicated |= (uint64_t)weft__is_replicated_name(at->name) << (at - list->items);
@@ -293,8 +294,10 @@ static int adopt(struct topic_core *core, struct topic_recordings *list)
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 
-		(is_first && stream->zone == TOPIC_ZONE_NONE ? match_from_start : weft__topic_recording_match)(core,
-													       stream);
+		if (stream->zone == TOPIC_ZONE_NONE && (!core->list.is_current || topic_is_confirming(stream)))
+			match_from_start(core, stream);
+		else
+			weft__topic_recording_match(core, stream);
 		if (stream->upstream && stream->recording.matches)
 			weft__topic_stream_match(core, stream);
 	}

@@ -13,6 +13,9 @@
 
 #define TOPIC_RECEIPTS_MAX 64u                        /* of a stream */
 #define TOPIC_RECORDERS_WAIT_NS UINT64_C(30000000000) /* for a recording that has too few recorders */
+#define TOPIC_UNCONFIRMED_TEXT \
+	"a new recording may lack the messages, because this host's weftd is down or has no leader: see `weft status`, " \
+	"and publish them again; if the cluster is gone, delete /var/tmp/weft-recordings-*"
 
 struct topic_receipt {
 	uint64_t recording, recorder;
@@ -46,6 +49,12 @@ bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decode
 				    enum topic_recordings_source source);
 /* Empties a list that came from the file. */
 void weft__topic_recordings_drop_saved(struct topic_core *core, enum topic_recordings_source source);
+
+/* confirmation.c. A flush or close begins it, and the stream's polls continue it. */
+void weft__topic_confirmation_begin(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream *stream);
+/* A session's bridge has sent a status, or is away. */
+void weft__topic_confirmation_update(struct topic_core *core, bool is_current);
 
 /* announce.c: tells a bridge's sessions that the list has changed. */
 void weft__topic_announce_recordings(struct topic_core *core);

@@ -15,7 +15,7 @@ int weft__topic_recordings_save(struct topic_endpoint *endpoint)
 	struct weft__encoder content = WEFT__ENCODER(buffer);
 	int rc = 0;
 
-	if (endpoint->core.recordings->count) {
+	if (endpoint->core.recordings->count || endpoint->core.list.is_saved) {
 		weft__encode_bytes(&content, SIGNATURE, SIGNATURE_BYTES);
 		weft__topic_recordings_encode(&endpoint->core, &content);
 	}
@@ -53,17 +53,23 @@ void weft__topic_recordings_load(struct topic_endpoint *endpoint)
 {
 	struct topic_core *core = topic_endpoint_core(endpoint);
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
+	bool is_from_weftd = core->recordings && core->recordings->source == TOPIC_FROM_WEFTD;
 	uint8_t *buffer;
 	char path[SAVED_RECORDINGS_PATH_BYTES];
 	ssize_t len;
 	int fd;
 
-	if ((core->recordings && core->recordings->source == TOPIC_FROM_WEFTD) || core->now_ns < endpoint->reload_ns)
+	if ((is_from_weftd && !core->has_lost_bridge) || core->now_ns < endpoint->reload_ns)
 		return;
 	endpoint->reload_ns = core->now_ns + RELOAD_NS;
 	fd = weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
+	core->list.is_saved = fd >= 0;
 	if (fd < 0) {
 		weft__topic_recordings_drop_saved(core, TOPIC_FROM_FILE);
+		return;
+	}
+	if (is_from_weftd) {
+		close(fd);
 		return;
 	}
 	buffer = malloc(FILE_BYTES); /* a callback may be reading the endpoint's own */

@@ -127,6 +127,13 @@ struct topic_stream_recording {
 	struct topic_receipts *past; /* of readers that have closed; may be NULL */
 };
 
+/* confirmation.c: whether a stream that is published here is known to have no recording. */
+struct topic_stream_confirmation {
+	enum { TOPIC_CONFIRMED, TOPIC_CONFIRMING, TOPIC_UNCONFIRMED } state;
+	uint64_t end;      /* the messages below need no copies of a recording that the session learns of later */
+	uint64_t began_ns; /* of the flush or close */
+};
+
 /* memory.c */
 struct topic_stream_budget {
 	struct weft_list link;
@@ -192,6 +199,7 @@ struct topic_stream {
 	struct topic_stream_scaling scaling;
 	struct topic_stream_blocking blocking;
 	struct topic_stream_recording recording;
+	struct topic_stream_confirmation confirmation;
 	struct topic_stream_budget budget;
 	struct topic_stream_heap heap;
 	struct topic_stream_fan_out fan_out;
@@ -223,6 +231,17 @@ static inline bool topic_uses_trees(const struct topic_stream *stream)
 static inline bool topic_awaits_check(const struct topic_stream *stream)
 {
 	return stream->check == TOPIC_CHECK_DUE || stream->check == TOPIC_CHECK_SENT;
+}
+
+static inline bool topic_is_confirming(const struct topic_stream *stream)
+{
+	return stream->confirmation.state == TOPIC_CONFIRMING;
+}
+
+/* Whether it has messages that an unknown recording may lack. */
+static inline bool topic_is_unconfirmed(const struct topic_stream *stream)
+{
+	return stream->confirmation.state == TOPIC_UNCONFIRMED && !stream->recording.matches;
 }
 
 /* Whether it has messages that weftd may have denied. */

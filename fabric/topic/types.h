@@ -55,6 +55,7 @@
 #define TOPIC_STATUS_STARTING 8u
 #define TOPIC_STATUS_RECORDINGS 16u
 #define TOPIC_STATUS_RULES 32u    /* the bridge has access rules, and answers TOPIC_CHECK */
+#define TOPIC_STATUS_STALE 64u    /* its weftd is out of touch with the store, so its list may lack a recording */
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
@@ -357,6 +358,15 @@ struct topic_primaries {
 	uint64_t sessions[WEFT_RECORDINGS_MAX];
 };
 
+/* How far the list of recordings can be trusted: see confirmation.c. */
+struct topic_list_state {
+	bool is_stale;         /* of a bridge: see TOPIC_STATUS_STALE */
+	bool is_saved;         /* the host has the file, and so belongs to a cluster. A bridge: it saves an empty list too */
+	bool is_current;       /* as the bridge's last status has said, at confirmed_ns */
+	uint64_t confirmed_ns;
+	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -393,6 +403,7 @@ struct topic_core {
 	uint64_t full_since_ns, full_ns; /* the first and last offer in a row that found no room; WEFT_NEVER: none */
 	uint64_t quiet_until_ns;         /* about that */
 	struct topic_recordings *recordings; /* NULL: not known yet */
+	struct topic_list_state list;
 	uint64_t session_id;                 /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

@@ -21,6 +21,12 @@ static void apply(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	pthread_mutex_lock(&recordings->lock);
+	weft__topic_bridge_set_store(recordings->bridge, recordings->is_enrolled, recordings->is_current);
+	if (!recordings->is_list_due) {
+		pthread_mutex_unlock(&recordings->lock);
+		return;
+	}
+	recordings->is_list_due = false;
 	for (unsigned int i = 0; i < list->count; i++) {
 		items[i] = (struct weft_recording){list->items[i].name, list->items[i].pattern, list->items[i].copies};
 		primaries[i] = list->items[i].primary;
@@ -45,13 +51,15 @@ void recordings_init(struct daemon_recordings *recordings)
 }
 
 void recordings_attach(struct daemon_recordings *recordings, struct weft_worker *worker,
-		       struct weft_topic_bridge *bridge)
+		       struct weft_topic_bridge *bridge, bool is_enrolled)
 {
 	pthread_mutex_lock(&recordings->lock);
 	weft_work_cancel(worker, &recordings->change);
 	recordings->worker = worker;
 	recordings->bridge = bridge;
 	recordings->is_applied = false;
+	recordings->is_enrolled = is_enrolled;
+	recordings->is_list_due = true;
 	if (bridge)
 		weft_work_post(worker, &recordings->change, 1);
 	pthread_mutex_unlock(&recordings->lock);
@@ -124,23 +132,28 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)
 {
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
+	bool is_current = weft_member_phase(member) == WEFT_MEMBER_SERVING;
 	/* Until it first serves, the member has an old state. For a new session, that is better than none. */
-	bool is_known = recordings->is_known || weft_member_phase(member) == WEFT_MEMBER_SERVING;
+	bool is_known = recordings->is_known || is_current;
 	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	bool is_due = is_known != recordings->is_known || now_ns >= recordings->save_ns;
 	struct recording_list list;
 
-	if (!is_due && revision == recordings->revision)
+	if (!is_due && revision == recordings->revision && is_current == recordings->is_current)
 		return;
 	recordings->revision = revision;
 	read_list(member, &list);
-	if (!is_due && list.count == recordings->list.count &&
-	    memcmp(list.items, recordings->list.items, list.count * sizeof *list.items) == 0)
+	is_due |= list.count != recordings->list.count ||
+		  memcmp(list.items, recordings->list.items, list.count * sizeof *list.items) != 0;
+	if (!is_due && is_current == recordings->is_current)
 		return;
-	recordings->save_ns = now_ns + SAVE_NS;
+	if (is_due)
+		recordings->save_ns = now_ns + SAVE_NS;
 	pthread_mutex_lock(&recordings->lock);
 	recordings->list = list;
 	recordings->is_known = is_known;
+	recordings->is_current = is_current;
+	recordings->is_list_due |= is_due;
 	if (recordings->bridge)
 		weft_work_post(recordings->worker, &recordings->change, 1);
 	pthread_mutex_unlock(&recordings->lock);

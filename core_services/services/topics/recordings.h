@@ -25,9 +25,11 @@ struct daemon_recordings {
 	uint64_t revision, save_ns; /* the runner's: that it has read, and when to pass it on again */
 
 	pthread_mutex_t
-		lock; /* of the rest; only the runner changes list and is_known, and only the overlay is_applied */
+		lock; /* of the rest; only the runner changes list, is_known and is_current, and only the overlay is_applied */
 	struct recording_list list;
-	bool is_known, is_applied;
+	bool is_known, is_applied, is_enrolled;
+	bool is_current;  /* the member serves */
+	bool is_list_due; /* for the bridge, which also saves it */
 	struct weft_worker *worker;
 	struct weft_topic_bridge *bridge;
 	struct weft_work_item change;
@@ -39,6 +41,6 @@ void recordings_init(struct daemon_recordings *recordings);
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member);
 /* bridge is NULL before it is closed. Thread: the overlay's. */
 void recordings_attach(struct daemon_recordings *recordings, struct weft_worker *worker,
-		       struct weft_topic_bridge *bridge);
+		       struct weft_topic_bridge *bridge, bool is_enrolled);
 
 #endif

@@ -57,7 +57,9 @@ static int open_bridge(struct weftd_service *service)
 	authorize_topics(service);
 	if (rc == 0)
 		weft_topic_bridge_set_ready(topics->bridge, topics->is_ready);
-	recordings_attach(&topics->recordings, context->worker, topics->bridge);
+	/* The host that founds the cluster has no id for it at its first start. */
+	recordings_attach(&topics->recordings, context->worker, topics->bridge,
+			  config->member->group || config->enrollment_address);
 	return rc;
 }
 
@@ -90,7 +92,7 @@ static void close_bridge(struct weftd_service *service)
 {
 	struct daemon_topics *topics = service->state;
 
-	recordings_attach(&topics->recordings, service->context->worker, NULL);
+	recordings_attach(&topics->recordings, service->context->worker, NULL, false);
 	weft_topic_bridge_close(&topics->bridge);
 }
 

@@ -39,6 +39,11 @@ WEFT_API bool weft__topics_recordings(struct weft_topics *topics,
 /* Makes the bridge ignore primaries whose sessions do not have one of these ids. Unused entries are 0. Thread: the bridge's. */
 WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
 					       const uint64_t sessions[WEFT_RECORDINGS_MAX]);
+/*
+ * is_enrolled: the host stays in its cluster while weftd is down, so an empty list of recordings is saved too. is_current: the list
+ * follows the store. Thread: the bridge's.
+ */
+WEFT_API void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool is_enrolled, bool is_current);
 
 /* Stands for a named recording in frames and files. 0 for NULL, and never otherwise. */
 static inline uint64_t weft__recording_hash(const char *name)

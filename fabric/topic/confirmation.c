@@ -1,0 +1,94 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A host that is out of touch with the store may not know a new recording. So messages that match no recording and have no
+ * subscriber count as flushed only once weftd has confirmed the list. Subscribers exempt a stream, because topics must work
+ * without the store. They do not exempt a producer's, which expects a recording.
+ */
+#include "topic/protocol.h"
+
+#include <weft_internal/replay_topics.h>
+
+#define LEASE_NS UINT64_C(100000000) /* of a status. Creating a recording waits for longer than this */
+
+static struct topic_peer *find_bridge(const struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_is_bridge(TOPIC_PEER(at)))
+			return TOPIC_PEER(at);
+	return NULL;
+}
+
+static bool needs_confirmation(const struct topic_stream *stream)
+{
+	return stream->next > topic_max(stream->confirmation.end, 1) && !stream->recording.matches &&
+	       (!stream->readers_opened || stream->producer.id) && !weft__is_replay_topic(stream->topic);
+}
+
+/* Whether the cluster may have had a recording at that time which the list lacks. */
+static bool may_lack_recording(const struct topic_core *core, const struct topic_peer *bridge, uint64_t time_ns)
+{
+	if (!bridge || (topic_is_away(bridge) && !topic_is_silent(bridge)))
+		return core->list.is_saved;
+	if (core->list.is_current)
+		return time_ns >= core->list.confirmed_ns + LEASE_NS;
+	if (bridge->status.flags &&
+	    !topic_says(bridge, TOPIC_STATUS_RECORDINGS | TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE))
+		return false; /* this version has no recordings */
+	return core->recordings || topic_says(bridge, TOPIC_STATUS_STALE);
+}
+
+/* The grace time counts for the whole session, so that each further flush in a long outage fails at once. */
+void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream *stream)
+{
+	struct topic_stream_confirmation *part = &stream->confirmation;
+	struct topic_peer *bridge;
+	uint64_t deadline_ns;
+
+	if (!needs_confirmation(stream)) {
+		part->state = TOPIC_CONFIRMED;
+		return;
+	}
+	bridge = find_bridge(core);
+	if (!may_lack_recording(core, bridge, part->began_ns)) {
+		if (!topic_is_awaited(core, stream)) /* or a weftd may yet be found */
+			*part = (struct topic_stream_confirmation){TOPIC_CONFIRMED, .end = stream->next};
+		return;
+	}
+	if (!core->list.asked_ns) {
+		core->list.asked_ns = core->now_ns ?: 1;
+		if (bridge && core->list.is_current)
+			topic_request(core, bridge, TOPIC_DUE_PROBE);
+	}
+	deadline_ns = topic_after(core->list.asked_ns, topic_max(TOPIC_FIRST_ANSWER_NS,
+								 bridge ? bridge->liveness.grace_ns : core->grace_ns));
+	if (core->now_ns >= deadline_ns)
+		part->state = TOPIC_UNCONFIRMED;
+	else
+		topic_wake_at(core, stream, deadline_ns);
+}
+
+void weft__topic_confirmation_begin(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->confirmation.state == TOPIC_CONFIRMING)
+		return;
+	stream->confirmation.state = TOPIC_CONFIRMING;
+	stream->confirmation.began_ns = core->now_ns;
+	weft__topic_confirmation_poll(core, stream);
+	if (stream->confirmation.state == TOPIC_CONFIRMING)
+		topic_touch(core, stream);
+}
+
+void weft__topic_confirmation_update(struct topic_core *core, bool is_current)
+{
+	if (core->list.is_current && !is_current)
+		WEFT_LIST_FOR_EACH(at, &core->streams)
+			if (!needs_confirmation(TOPIC_STREAM(at)))
+				TOPIC_STREAM(at)->confirmation.end = TOPIC_STREAM(at)->next;
+	core->list.is_current = is_current;
+	if (core->list.asked_ns)
+		weft__topic_writable(core);
+	if (is_current) {
+		core->list.confirmed_ns = core->now_ns;
+		core->list.asked_ns = 0;
+	}
+}
