@@ -103,6 +103,7 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	const struct topic_route route = {stream->upstream, stream->offer.data_worker, 0, topic_has_priority(stream)};
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
 	unsigned int flags = TOPIC_ACK_BLOCKS | ack->refusal;
+	bool is_adaptable = weft__topic_is_adaptable(stream);
 
 	flags |= route.peer->transport->send_packet ? TOPIC_ACK_RELAYS : 0;
 	flags |= ack->uses_trees ? TOPIC_ACK_IN_TREES : 0;
@@ -120,8 +121,10 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_text(&out, blocker->host);
 	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, core->data_worker, 1);
-	if (ack->receipts_hash)
+	if (ack->receipts_hash || is_adaptable)
 		weft__topic_receipts_encode(stream, &out);
+	if (is_adaptable)
+		weft__encode_uint(&out, TOPIC_ACK_ADAPTS, 1);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -327,6 +330,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.blocker;
 	weft__topic_receipts_receive(reader, in);
+	reader->is_adaptable = in->left_bytes && weft__decode_uint(in, 1) & TOPIC_ACK_ADAPTS;
 	reader->unacked_frames = 0;
 	if (peer->window.unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
 		weft__topic_writable(core);

@@ -141,7 +141,7 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	is_flush = offer.flush_end > stream->publish.flush_end; /* and not a heartbeat, which wants an answer at once */
 	stream->flags = (uint8_t)((stream->flags & ~TOPIC_OFFER_LAZY) |
 				  (offer.flags & (TOPIC_OFFER_LAZY | TOPIC_OFFER_CLOSED)));
-	weft__topic_scale(core, stream, offer.flags & (TOPIC_OFFER_SCALED | TOPIC_OFFER_BURSTY));
+	weft__topic_scale(core, stream, offer.flags & (TOPIC_OFFER_SCALED | TOPIC_OFFER_BURSTY | TOPIC_OFFER_ADAPTIVE));
 	stream->offer.data_worker = offer.data_worker;
 	/* An offer can overtake the session's status, but old sessions also send no head. */
 	stream->offer.is_from_old_session = core->is_bridge && topic_is_old_session(peer) && !offer.head;

@@ -166,7 +166,11 @@ void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);
 
 /* Whether all hops to its blocking subscribers can scale their queues. */
 bool weft__topic_is_scalable(const struct topic_stream *stream);
-/* Sets TOPIC_OFFER_SCALED or _BURSTY for the rest of the stream, and tells the readers. */
+/* Whether this hop and all those to its blocking subscribers have had TOPIC_OFFER_ADAPTIVE, and know it. */
+bool weft__topic_is_adaptable(const struct topic_stream *stream);
+/* A recording has committed that many more of its messages. */
+void weft__topic_scaling_adapt(struct topic_core *core, struct topic_stream *stream, uint64_t count);
+/* Sets TOPIC_OFFER_SCALED, _BURSTY or _ADAPTIVE for the rest of the stream, and tells the readers. */
 void weft__topic_scale(struct topic_core *core, struct topic_stream *stream, uint8_t flags);
 /* Whether this hop and the later ones know TOPIC_OFFER_BURSTY. The origin tells its publisher so only if the stream is bursty. */
 bool weft__topic_absorbs_bursts(const struct topic_core *core, const struct topic_stream *stream);

@@ -113,7 +113,7 @@ static void remove_storage(struct topic_queue *queue, struct topic_block *block)
 
 void weft__topic_queue_push(struct topic_queue *queue, const struct topic_block *block)
 {
-	WEFT_DASSERT(queue->count < queue->capacity && !topic_queue_is_full_at(queue, TOPIC_QUEUE_SCALE));
+	WEFT_DASSERT(queue->count < queue->capacity && !topic_queue_is_full_at(queue, TOPIC_QUEUE_SCALE_MAX));
 	if (!queue->count)
 		queue->first = block->sequence;
 	*topic_queue_at(queue, queue->count++) = *block;

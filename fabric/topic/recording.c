@@ -76,9 +76,8 @@ void weft__topic_receipts_encode(const struct topic_stream *stream, struct weft_
 	struct topic_receipt all[TOPIC_RECEIPTS_MAX];
 	unsigned int count = collect(stream, all);
 
+	weft__encode_uint(out, count, 1);
 	for (unsigned int i = 0; i < count; i++) {
-		if (i == 0)
-			weft__encode_uint(out, count, 1);
 		weft__encode_uint(out, all[i].recording, 8);
 		weft__encode_uint(out, all[i].recorder, 8);
 		weft__encode_uint(out, all[i].first, 8);
@@ -220,6 +219,8 @@ void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *st
 
 	part->end = topic_min(topic_max(least_covered(core, stream, true, &slowest), before), topic_head(stream));
 	part->since_ns = part->end > before ? 0 : part->since_ns;
+	if (part->end > before)
+		weft__topic_scaling_adapt(core, stream, part->end - before);
 	has_recorders = least_covered(core, stream, false, &slowest) != 0;
 	WEFT_ASSERT(slowest);
 	if (part->state == TOPIC_RECORDED && has_timed_out(core, stream, has_recorders)) {

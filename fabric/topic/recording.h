@@ -67,7 +67,7 @@ void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *st
 /* Sets the last error for a wait that has timed out, and returns true, if the stream waits for a recording. */
 bool weft__topic_recording_explain(const struct topic_core *core, const struct topic_stream *stream);
 
-/* The receipts of the stream's readers, for an acknowledgement. Both write nothing, or 0, if there are none. */
+/* The receipts of the stream's readers, for an acknowledgement. The hash is 0 if there are none. */
 uint64_t weft__topic_receipts_hash(const struct topic_stream *stream);
 void weft__topic_receipts_encode(const struct topic_stream *stream, struct weft__encoder *out);
 /* From the rest of an acknowledgement. */

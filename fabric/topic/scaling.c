@@ -6,15 +6,29 @@
  *
  * An aggregate can exceed the unscaled limits, so the origin marks a stream as bursty before it sends one. The publisher's scaled
  * window then counts blocks instead of messages, if all later hops take that.
+ *
+ * One commit of a recording acknowledges what the stream has sent during a commit's delay, which is its bandwidth-delay product.
+ * An adaptive window is a multiple of that. Publishers that share a primary share its blocks, so their windows stay small.
  */
 #include "topic/protocol.h"
 
 #define DRAIN_NS UINT64_C(2000000) /* TOPIC_QUEUE_SMALL_BYTES at 2 Gb/s, which one data worker reaches */
+#define WINDOW_COMMITS 3u          /* one is being synced, one is queued, and the third lets the window grow */
 
 bool weft__topic_is_scalable(const struct topic_stream *stream)
 {
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		if (TOPIC_READER(at)->peer && TOPIC_READER(at)->is_blocking && !TOPIC_READER(at)->is_scalable)
+			return false;
+	return true;
+}
+
+bool weft__topic_is_adaptable(const struct topic_stream *stream)
+{
+	if (!(stream->flags & TOPIC_OFFER_ADAPTIVE))
+		return false;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->peer && TOPIC_READER(at)->is_blocking && !TOPIC_READER(at)->is_adaptable)
 			return false;
 	return true;
 }
@@ -74,7 +88,25 @@ void weft__topic_scaling_sample(struct topic_core *core, struct topic_stream *st
 	if (stream->scaling.end && (waits_for_commit(core, stream) ||
 				    (core->now_ns - stream->scaling.full_ns < DRAIN_NS && waits_for_network(stream))))
 		weft__topic_scale(core, stream, TOPIC_OFFER_SCALED);
-	stream->scaling = (struct topic_stream_scaling){stream->next, core->now_ns};
+	stream->scaling.end = stream->next;
+	stream->scaling.full_ns = core->now_ns;
+}
+
+/* It shrinks slowly, since one commit may be acknowledged in parts. */
+void weft__topic_scaling_adapt(struct topic_core *core, struct topic_stream *stream, uint64_t count)
+{
+	const struct topic_queue *queue = &stream->queue;
+	uint64_t scale;
+
+	if (stream->zone != TOPIC_ZONE_NONE || !(stream->flags & TOPIC_OFFER_SCALED) || !queue->messages ||
+	    !(stream->recording.matches & core->recordings->replicated))
+		return;
+	scale = WINDOW_COMMITS * topic_min(count, queue->messages) * queue->small_bytes / queue->messages /
+		TOPIC_QUEUE_SMALL_BYTES;
+	scale = topic_max(scale, topic_max(stream->scaling.scale, TOPIC_QUEUE_SCALE + 1) - 1);
+	stream->scaling.scale = (uint32_t)topic_min(scale, TOPIC_QUEUE_SCALE_MAX);
+	if (scale > TOPIC_QUEUE_SCALE)
+		weft__topic_scale(core, stream, TOPIC_OFFER_ADAPTIVE);
 }
 
 /* A hop that has not had the offer would drop what exceeds its limits, and ask for it again. */
@@ -106,6 +138,15 @@ static bool counts_blocks(const struct topic_stream *stream)
 	return has_bridge && !stream->traces && !stream->recording.matches;
 }
 
+/* Only the publisher knows the size of an adaptive window, so the other hops allow the largest. */
+static uint32_t scale_of(const struct topic_stream *stream)
+{
+	if (stream->zone != TOPIC_ZONE_NONE)
+		return stream->flags & TOPIC_OFFER_ADAPTIVE ? TOPIC_QUEUE_SCALE_MAX : TOPIC_QUEUE_SCALE;
+	return stream->recording.matches && weft__topic_is_adaptable(stream) ? stream->scaling.scale
+									     : TOPIC_QUEUE_SCALE;
+}
+
 bool weft__topic_window_is_full(const struct topic_stream *stream)
 {
 	const struct topic_queue *queue = &stream->queue;
@@ -115,5 +156,5 @@ bool weft__topic_window_is_full(const struct topic_stream *stream)
 		is_scaled = weft__topic_is_scalable(stream) && has_offered(stream) &&
 			    (queue->messages < TOPIC_QUEUE_MESSAGES ||
 			     (queue->count < TOPIC_QUEUE_SCALED_BLOCKS && counts_blocks(stream)));
-	return topic_queue_is_full_at(queue, is_scaled ? TOPIC_QUEUE_SCALE : 1);
+	return topic_queue_is_full_at(queue, is_scaled ? scale_of(stream) : 1);
 }

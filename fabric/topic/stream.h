@@ -104,6 +104,7 @@ struct topic_stream_ack {
 /* scaling.c */
 struct topic_stream_scaling {
 	uint64_t end, full_ns; /* of the full queue that is being timed; end 0: none */
+	uint32_t scale;        /* of a publisher's adaptive window; 0: it has none */
 };
 
 /* blocking.c */
@@ -182,7 +183,7 @@ struct topic_stream {
 	struct topic_producer producer;
 	uint64_t block_limit_ns; /* 0: none */
 	uint32_t history;        /* as in weft_publisher_opts */
-	uint8_t flags;           /* TOPIC_OFFER_PRIORITY, _LAZY, _CLOSED, _SCALED and _BURSTY */
+	uint8_t flags;           /* TOPIC_OFFER_PRIORITY, _LAZY, _CLOSED, _SCALED, _BURSTY and _ADAPTIVE */
 	uint8_t lane;
 
 	enum topic_stream_state state;

@@ -39,6 +39,7 @@
 #define TOPIC_OFFER_CLOSED 8u                       /* the publisher has closed, even if the end is withheld */
 #define TOPIC_OFFER_SCALED 16u                      /* see scaling.c */
 #define TOPIC_OFFER_BURSTY 32u                      /* it may arrive in aggregates: see scaling.c */
+#define TOPIC_OFFER_ADAPTIVE 64u                    /* its scaled window follows the commits: see scaling.c */
 #define TOPIC_ACK_BLOCKS 1u                         /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
@@ -47,6 +48,7 @@
 #define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes aggregates and slices of any length */
 #define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
 #define TOPIC_ACK_ABSORBS 128u /* see weft__topic_absorbs_bursts */
+#define TOPIC_ACK_ADAPTS 1u    /* in the flags after the receipts: see weft__topic_is_adaptable */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
@@ -267,7 +269,7 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
-	bool has_answered, accepts_blocks, is_scalable, absorbs_bursts;
+	bool has_answered, accepts_blocks, is_scalable, is_adaptable, absorbs_bursts;
 	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
 	uint8_t data_worker;                                                             /* as in topic_route */
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
