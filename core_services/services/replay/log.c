@@ -168,6 +168,8 @@ static int append(struct recording *log, const struct recording_block *blocks, s
 	log->written_ns = replay_now();
 	log->write_ns = log->written_ns - began_ns;
 	log->seal_due_ns = log->seal_due_ns ?: log->written_ns + SEAL_SYNC_NS;
+	if (append_log_ends_with_page(&log->writing)) /* or damage to this block could pass for a torn write */
+		weft__recording_sync_seal(log, WEFT_NEVER);
 	return 0;
 }
 

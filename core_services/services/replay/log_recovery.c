@@ -60,13 +60,19 @@ static int recover_block(const struct append_block *read, void *user)
 	return recovery->each(&block, recovery->user);
 }
 
-/* It syncs even without a torn write: a killed recorder may have left a block that can be read but is not durable. */
+/*
+ * The seal may be behind, so a damaged block after it counts as committed, unless the file ends within it. This syncs even
+ * without a torn write: a killed recorder may have left a block that can be read but is not durable.
+ */
 static int cut_tail(struct recording *log, const struct append_scan *scan, uint64_t sealed_end)
 {
 	struct recording_segment *last = &log->segments[log->count - 1];
 	uint64_t committed = sealed_end == APPEND_UNSEALED ? last->end : MAX(sealed_end, scan->valid_end);
+	int rc = weft__append_log_written_end(&log->reading, committed, &committed);
 
-	if (scan->is_torn)
+	if (rc < 0)
+		return rc;
+	if (committed < last->end)
 		weft_log(WEFT_LOG_WARN, "recorder", "%s/%s ends with an incomplete block, which is truncated",
 			 log->dir.path, log->reading.file.name);
 	log->end = committed;

@@ -201,6 +201,30 @@ uint64_t weft__append_log_sealed_end(const struct append_log *log)
 	return read_seal(log, &seal) && seal.salt == log->salt ? seal.end : APPEND_UNSEALED;
 }
 
+int weft__append_log_written_end(const struct append_log *log, uint64_t position, uint64_t *out)
+{
+	struct append_header header;
+	uint64_t end = position;
+
+	while (position + sizeof header <= log->end) {
+		int rc = read_header(log, position, &header);
+
+		if (rc == 0 && header.salt == log->salt) {
+			end = position;
+			position += sizeof header + header.len_bytes;
+			end = position <= log->end ? position : end;
+			continue;
+		}
+		if ((rc < 0 && rc != -WEFT_EPROTO) || (rc = find_header(log, &position)) < 0)
+			return rc;
+		/* A header and its data are two writes. */
+		if (position >= log->end && log->end > end + sizeof header && !append_log_ends_with_page(log))
+			end = log->end;
+	}
+	*out = end;
+	return 0;
+}
+
 int weft__append_log_scan(struct append_log *log, uint64_t position, uint64_t sealed_end, append_block_fn *each,
 			  void *user, struct append_scan *out)
 {

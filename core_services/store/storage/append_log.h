@@ -56,6 +56,12 @@ struct append_scan {
 
 typedef int append_block_fn(const struct append_block *block, void *user);
 
+/* A file grows page by page, so a write that a power failure has cut short can end there. */
+static inline bool append_log_ends_with_page(const struct append_log *log)
+{
+	return (log->end - log->start) % 4096 == 0;
+}
+
 /* An empty log whose files are not open. The seal's name is `name` with ".seal". */
 WEFT_API struct append_log weft__append_log(struct file file, const char *name);
 WEFT_API void weft__append_log_close(struct append_log *log);
@@ -74,6 +80,11 @@ WEFT_API int weft__append_log_truncate(struct append_log *log, uint64_t position
 WEFT_API int weft__append_log_read(struct append_log *log, uint64_t position, struct append_block *out);
 /* How far the seal says that the log was committed, or APPEND_UNSEALED. */
 WEFT_API uint64_t weft__append_log_sealed_end(const struct append_log *log);
+/*
+ * Where the blocks after that position end that were written in full, intact or not. A power failure can leave the seal before such
+ * a block although it was committed. Only the seal tells of a last block without a header if append_log_ends_with_page.
+ */
+int weft__append_log_written_end(const struct append_log *log, uint64_t position, uint64_t *out);
 /* Calls each for the intact blocks from that position on, and changes nothing. */
 WEFT_API int weft__append_log_scan(struct append_log *log, uint64_t position, uint64_t sealed_end,
 				   append_block_fn *each, void *user, struct append_scan *out);
