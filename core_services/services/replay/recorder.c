@@ -373,6 +373,7 @@ static void free_recorder(struct weft_recorder *recorder)
 	weft__recorder_peers_close(&recorder->peers);
 	weft__replication_link_close(&recorder->link);
 	weft__membership_close(&recorder->membership);
+	weft__consumer_lag_close(&recorder->lag);
 	weft__replay_server_close(&recorder->server);
 	weft__changeover_close(recorder);
 	weft__replication_fini(&recorder->driver.replica);

@@ -6,6 +6,7 @@
 #define WEFT_REPLAY_RECORDER_H
 
 #include "replay/clone.h"
+#include "replay/consumer/lag.h"
 #include "replay/legacy/changeover.h"
 #include "replay/legacy/peers.h"
 #include "replay/membership.h"
@@ -28,6 +29,7 @@ struct weft_recorder {
 	struct recorder_peers peers;
 	struct recorder_changeover changeover;
 	struct recorder_clone_check clone;
+	struct consumer_lag lag;
 	char *path; /* of the directory; absolute */
 	uint64_t max_bytes, max_age_ns, segment_bytes;
 	uint64_t retry_ns; /* not 0 while the disk fails */

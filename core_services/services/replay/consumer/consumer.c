@@ -3,7 +3,6 @@
  * Connects the state machine of assignment.h to the store and to a replay.
  */
 #include "replay/consumer/assignment.h"
-#include "replay/consumer/lag.h"
 #include "replay/consumer/store.h"
 #include "replay/replay.h"
 #include "replay/selection.h"
@@ -36,7 +35,6 @@ struct weft_consumer {
 	const struct weft_topic_message *last; /* that can be rejected */
 	uint64_t last_ns;                      /* when it was taken, up to POLL_NS too early */
 	struct weft_topic_message report;
-	struct consumer_lag lag;
 	struct consumer_assignment member;
 	struct consumer_partition changes[CONSUMER_PARTITIONS_MAX];
 	struct consumer_txn txn;
@@ -119,10 +117,6 @@ static int follow_group(struct weft_consumer *consumer)
 
 	weft__assignment_update(member, replay_now());
 	consumer->is_current = consumer_is_member(&member->group, member->token);
-	if (consumer->is_current && member->group.members[0] == member->token)
-		weft__consumer_lag_poll(&consumer->lag, consumer->topics, &member->group);
-	else
-		weft__consumer_lag_close(&consumer->lag);
 	if (consumer->is_current)
 		return consumer->is_committing ? 0 : propose(consumer);
 	if (consumer->is_closing)
@@ -363,7 +357,6 @@ static int free_consumer(struct weft_consumer *consumer, int rc)
 	char why[512];
 
 	snprintf(why, sizeof why, "%s", weft_last_error());
-	weft__consumer_lag_close(&consumer->lag);
 	weft_replay_close(&consumer->replay);
 	weft_config_keeper_close(&consumer->keeper);
 	if (consumer->is_current) /* otherwise it expires */

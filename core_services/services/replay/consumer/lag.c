@@ -1,97 +1,130 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/consumer/lag.h"
 
-#include "replay/replay.h"
+#include "client/client.h"
+#include "replay/consumer/store.h"
 
 #include <sys/param.h>
+#include <weft/metrics.h>
 
-#define PROBE_NS (2 * REPLAY_SECOND_NS)
+#define SCAN_NS (2 * REPLAY_SECOND_NS)
+#define SCAN_TIMEOUT_NS (30 * REPLAY_SECOND_NS)
 
-static int open_probe(struct weft_topics *topics, const struct consumer_group *group, uint64_t since_ns,
-		      struct weft_replay **out)
+struct group_gauge {
+	struct group_gauge *next;
+	struct weft_metric *metric;
+	uint64_t lag_bytes; /* of the partitions that this scan has read */
+	char name[CONSUMER_NAME_MAX + 1];
+};
+
+/* Removes the gauges from *from on, up to that one. */
+static void remove_gauges(struct group_gauge **from, const struct group_gauge *kept)
 {
-	const struct weft_replay_opts opts = {.size = sizeof opts, .since_ns = since_ns, .until_caught_up = true};
-	/* With partitions it gets late messages in the order of the log, as members do. */
-	const struct replay_scope scope = {group->recording, .partitions = {group->partition_count, UINT64_MAX}};
+	while (*from != kept) {
+		struct group_gauge *gauge = *from;
 
-	return weft__replay_open(topics, group->pattern, &opts, &scope, out);
+		*from = gauge->next;
+		weft_metric_close(&gauge->metric);
+		free(gauge);
+	}
 }
 
-/* A report without a time is about the recorder, and has no position. */
-static bool is_in_log(const struct weft_replay *probe, const struct weft_topic_message *message)
+/* The gauges that the scan has passed over are those of deleted groups. NULL without memory. */
+static struct group_gauge *enter_group(struct consumer_lag *lag, const char *name)
 {
-	return message->publisher || (message->sequence <= WEFT_REPLAY_LOSS_DOWNTIME && weft_replay_time(probe));
+	struct group_gauge *gauge = *lag->next;
+
+	while (gauge && strcmp(gauge->name, name) != 0)
+		gauge = gauge->next;
+	if (gauge) {
+		remove_gauges(lag->next, gauge);
+	} else if ((gauge = calloc(1, sizeof *gauge))) {
+		stpcpy(gauge->name, name);
+		gauge->next = *lag->next;
+		*lag->next = gauge;
+	} else {
+		return NULL;
+	}
+	gauge->lag_bytes = 0;
+	lag->next = &gauge->next;
+	return gauge;
 }
 
-/* Gives the position before the first block with a message or the first loss, or else the end of the log. */
-static int await_probe(struct weft_replay *probe, uint64_t deadline_ns, struct consumer_position *out)
+static bool decode_text(const Pb__Change *change, char text[CONSUMER_VALUE_BYTES])
 {
-	const struct weft_topic_message *message = NULL;
-	int rc;
+	struct weft_value value;
 
-	while ((rc = weft_replay_next(probe, deadline_ns, &message)) == 0 && !is_in_log(probe, message))
-		continue;
-	if (rc != 0 && rc != -WEFT_ECLOSED)
-		return rc;
-	*out = rc == 0 ? weft__replay_message_end(probe) : weft__replay_position(probe);
-	if (rc == 0 && !message->publisher && !out->offset)
-		out->block = weft__replay_block_before(probe);
-	out->offset = 0;
+	if (weft_value_decode(change->value.data, change->value.len, &value) < 0 || value.type != WEFT_VALUE_BYTES ||
+	    value.len_bytes >= CONSUMER_VALUE_BYTES)
+		return false;
+	*(char *)mempcpy(text, value.bytes, value.len_bytes) = '\0';
+	return true;
+}
+
+/* Keys come in order, so a group's definition precedes its partitions. */
+static int on_key(const Pb__Change *change, uint64_t as_of, void *user)
+{
+	struct consumer_lag *lag = user;
+	const struct recording *log = lag->log;
+	const char *key = change->key + 1 + strlen(CONSUMER_NAMESPACES), *path = strchr(key, '/');
+	char name[CONSUMER_NAME_MAX + 1], text[CONSUMER_VALUE_BYTES];
+	struct consumer_partition partition;
+	struct consumer_group group;
+
+	(void)as_of;
+	if (!log || !path || path - key > CONSUMER_NAME_MAX || !decode_text(change, text))
+		return 0;
+	*(char *)mempcpy(name, key, (size_t)(path++ - key)) = '\0';
+	if (strcmp(path, CONSUMER_DEFINITION_PATH) == 0 && weft__consumer_definition_decode(text, &group) &&
+	    group.recording == log->recording) {
+		lag->current = enter_group(lag, name);
+	} else if (lag->current && strcmp(lag->current->name, name) == 0 &&
+		   weft__consumer_partition_decode(text, &partition)) {
+		const struct consumer_position end = {log->shared.id, .block = recording_commit(log)};
+
+		lag->current->lag_bytes = MAX(lag->current->lag_bytes,
+					      consumer_lag_bytes(partition.position, recording_start(log), end));
+	}
 	return 0;
 }
 
-int weft__consumer_group_locate(struct weft_topics *topics, const struct consumer_group *group, uint64_t since_ns,
-				uint64_t deadline_ns, struct consumer_position *out, uint64_t *log_start)
+/* After an error the series end, since no value is better than one that stands still. */
+static void on_end(int status, uint64_t as_of, void *user)
 {
-	struct weft_replay *probe = NULL;
-	char why[512];
-	int rc = open_probe(topics, group, since_ns ?: UINT64_MAX, &probe) ?: await_probe(probe, deadline_ns, out);
+	struct consumer_lag *lag = user;
 
-	if (rc == 0 && !since_ns) /* only the log's id was needed */
-		out->block = 0;
-	if (rc == 0 && log_start)
-		*log_start = weft__replay_log_start(probe);
-	snprintf(why, sizeof why, "%s", weft_last_error());
-	weft_replay_close(&probe);
-	return rc < 0 ? weft_set_error(-rc, "%s", why) : 0;
+	(void)as_of;
+	remove_gauges(status == 0 && lag->log ? lag->next : &lag->gauges, NULL);
+	lag->next = NULL;
+	lag->current = NULL;
+	for (struct group_gauge *gauge = lag->gauges; gauge; gauge = gauge->next) {
+		const struct weft_label label = {"group", gauge->name};
+		const struct weft_metric_opts opts = {sizeof opts, "weft_consumer_lag_bytes", .label_count = 1,
+						      .labels = &label};
+
+		if (gauge->metric || weft_metric_open(&opts, &gauge->metric) == 0)
+			weft_metric_set(gauge->metric, (int64_t)gauge->lag_bytes);
+	}
 }
 
-static void set_metric(struct consumer_lag *lag, const struct consumer_group *group, struct consumer_position end)
+void weft__consumer_lag_poll(struct consumer_lag *lag, struct weft_control *control, const struct recording *log)
 {
-	const struct weft_label label = {"group", group->ns + strlen(CONSUMER_NAMESPACES)};
-	const struct weft_metric_opts opts = {sizeof opts, "weft_consumer_lag_bytes", .label_count = 1,
-					      .labels = &label};
-	const struct weft_metric_opts counter = {sizeof counter, "weft_consumer_lag_updates_total",
-						 .type = WEFT_METRIC_COUNTER, .label_count = 1, .labels = &label};
-	uint64_t lag_bytes = 0, start = weft__replay_log_start(lag->probe);
+	char prefix[1 + sizeof CONSUMER_NAMESPACES] = {KEY_CONFIG};
+	struct client_scan scan = {.how = WEFT_CONFIG_STALE, .each = on_key, .end = on_end, .user = lag};
 
-	for (unsigned int i = 0; i < group->partition_count; i++)
-		lag_bytes = MAX(lag_bytes, consumer_lag_bytes(group->partitions[i].position, start, end));
-	if (lag->metric || weft_metric_open(&opts, &lag->metric) == 0)
-		weft_metric_set(lag->metric, (int64_t)lag_bytes);
-	if (lag->updates || weft_metric_open(&counter, &lag->updates) == 0)
-		weft_metric_add(lag->updates, 1);
-}
-
-void weft__consumer_lag_poll(struct consumer_lag *lag, struct weft_topics *topics, const struct consumer_group *group)
-{
-	struct consumer_position end = {0};
-	int rc;
-
-	if (replay_now() < lag->probe_ns)
+	lag->log = log;
+	if (!log && !lag->next)
+		remove_gauges(&lag->gauges, NULL);
+	if (!log || lag->next || replay_now() < lag->scan_ns)
 		return;
-	rc = (lag->probe ? 0 : open_probe(topics, group, UINT64_MAX, &lag->probe)) ?: await_probe(lag->probe, 0, &end);
-	if (rc == -WEFT_ETIMEDOUT)
-		return;
-	if (rc == 0)
-		set_metric(lag, group, end);
-	weft_replay_close(&lag->probe);
-	lag->probe_ns = replay_now() + PROBE_NS;
+	scan.prefix = (struct key){prefix, (size_t)(stpcpy(prefix + 1, CONSUMER_NAMESPACES) - prefix)};
+	lag->scan_ns = replay_now() + SCAN_NS;
+	lag->next = &lag->gauges;
+	if (weft__client_scan(control, &scan, replay_now() + SCAN_TIMEOUT_NS) < 0)
+		on_end(-WEFT_EAGAIN, 0, lag);
 }
 
 void weft__consumer_lag_close(struct consumer_lag *lag)
 {
-	weft_replay_close(&lag->probe);
-	weft_metric_close(&lag->metric);
-	weft_metric_close(&lag->updates);
+	remove_gauges(&lag->gauges, NULL);
 }

@@ -1,23 +1,27 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The metric of a group's lag. Its oldest member keeps it, by asking the recorders for the end of the log.
+ * The metrics of the lag of a recording's consumer groups. Its primary keeps them, because it knows the end of the log, and
+ * runs even if a group's members hang or are gone.
  */
 #ifndef WEFT_REPLAY_CONSUMER_LAG_H
 #define WEFT_REPLAY_CONSUMER_LAG_H
 
-#include <weft/metrics.h>
-#include <weft_internal/consumer_groups.h>
+#include "replay/log.h"
+
+#include <weft/control.h>
 
 /* Begins as zeros. */
 struct consumer_lag {
-	struct weft_metric *metric;
-	struct weft_metric *updates; /* stands still while the member hangs, or no recorder answers */
-	struct weft_replay *probe;
-	uint64_t probe_ns;
+	const struct recording *log; /* NULL: this recorder is not the primary */
+	struct group_gauge *gauges;  /* a list, in the order of the scan */
+	struct group_gauge **next;   /* where the scan's next group belongs; NULL: no scan is running */
+	struct group_gauge *current; /* whose keys the scan is at, or NULL */
+	uint64_t scan_ns;            /* when the next is due */
 };
 
-void weft__consumer_lag_poll(struct consumer_lag *lag, struct weft_topics *topics, const struct consumer_group *group);
-/* It can be polled again afterwards. */
+/* Keeps log, which is NULL unless this recorder is the primary. The store's answers arrive in the turns of control. */
+void weft__consumer_lag_poll(struct consumer_lag *lag, struct weft_control *control, const struct recording *log);
+/* After control is closed. */
 void weft__consumer_lag_close(struct consumer_lag *lag);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include <weft/registry.h>
 
-#define DEFINITION_PATH "group"
 #define PARTITION_PATH "partitions/%u"
 #define FORMAT_VERSION 1
 #define NUMBER "%016" PRIx64 " " /* of fixed width, so that a commit needs no more of the store's quota */
@@ -139,7 +138,7 @@ int weft__consumer_group_refresh(struct weft_control *control, struct consumer_g
 		group->partitions[i].revision = rc == 0 ? revision : 0;
 	}
 	/* The members are read after the partitions, or a new owner could be taken for a dead one. */
-	rc = rc ?: read_members(control, group) ?: read_key(control, group, DEFINITION_PATH, text, &revision);
+	rc = rc ?: read_members(control, group) ?: read_key(control, group, CONSUMER_DEFINITION_PATH, text, &revision);
 	return rc == 0 && revision != group->revision ? not_found(group) : rc;
 }
 
@@ -157,7 +156,7 @@ int weft__consumer_group_load(struct weft_control *control, const char *name, ui
 	stpcpy(stpcpy(stpcpy(out->registry_name, CONSUMER_NAMESPACES), name), "/members");
 	do {
 		rc = weft_control_sync(control, deadline_ns)
-			     ?: read_key(control, out, DEFINITION_PATH, text, &out->revision);
+			     ?: read_key(control, out, CONSUMER_DEFINITION_PATH, text, &out->revision);
 		if (rc == 0)
 			rc = weft__consumer_definition_decode(text, out) ? weft__consumer_group_refresh(control, out)
 									 : malformed(out);
@@ -191,13 +190,13 @@ int weft__consumer_group_reset(struct weft_control *control, struct consumer_gro
 	for (unsigned int i = 0; i < group->partition_count; i++)
 		group->partitions[i] = (struct consumer_partition){.position = position};
 	weft__consumer_txn_init(&change, group, group->partitions, UINT64_MAX);
-	change.compares[0] = (struct weft_config_compare){WEFT_CONFIG_IF_REVISION, DEFINITION_PATH,
+	change.compares[0] = (struct weft_config_compare){WEFT_CONFIG_IF_REVISION, CONSUMER_DEFINITION_PATH,
 							  .revision = group->revision};
 	change.txn.compare_count = 1;
 	if (!group->revision) {
 		snprintf(text, sizeof text, NUMBER NUMBER NUMBER "%s %s", (uint64_t)FORMAT_VERSION,
 			 (uint64_t)group->partition_count, group->recording, group->recording_name, group->pattern);
-		change.ops[change.txn.op_count++] = (struct weft_config_op){WEFT_CONFIG_SET, DEFINITION_PATH,
+		change.ops[change.txn.op_count++] = (struct weft_config_op){WEFT_CONFIG_SET, CONSUMER_DEFINITION_PATH,
 									    .value = weft_value_bytes(text,
 												      strlen(text))};
 	}
@@ -228,7 +227,7 @@ int weft__consumer_group_skip(struct weft_control *control, struct consumer_grou
 
 int weft__consumer_group_delete(struct weft_control *control, const struct consumer_group *group, uint64_t deadline_ns)
 {
-	const struct weft_config_compare same = {WEFT_CONFIG_IF_REVISION, DEFINITION_PATH, .revision = group->revision};
+	const struct weft_config_compare same = {WEFT_CONFIG_IF_REVISION, CONSUMER_DEFINITION_PATH, .revision = group->revision};
 	const struct weft_config_op all = {WEFT_CONFIG_DELETE_PREFIX, .path = ""};
 
 	if (group->member_count)

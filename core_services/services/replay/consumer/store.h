@@ -9,6 +9,7 @@
 #include <weft/config.h>
 #include <weft_internal/consumer_groups.h>
 
+#define CONSUMER_DEFINITION_PATH "group"
 #define CONSUMER_MEMBER_PATH "members/%" PRIu64
 #define CONSUMER_PATH_BYTES 32
 #define CONSUMER_VALUE_BYTES 512

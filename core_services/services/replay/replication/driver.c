@@ -416,6 +416,7 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 	recorder->has_more = weft__replay_server_poll(&recorder->server, serves_replays(recorder)) ||
 			     !is_indexed(driver);
 	weft__changeover_trim(recorder);
+	weft__consumer_lag_poll(&recorder->lag, recorder->membership.control, driver->led_epoch ? &source->log : NULL);
 	report(recorder);
 	return rc;
 }
