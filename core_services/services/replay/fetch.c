@@ -355,6 +355,18 @@ static int add_record(struct replay_fetch *fetch, const struct block_reader *rea
 	return add_entry(fetch, record->message, time_of(reader), reader->after);
 }
 
+/* A long block takes several replies, which need not decode it from the start. */
+static void resume(struct block_reader *reader, const struct replay_bookmark *bookmark, struct replay_place place)
+{
+	if (!bookmark || bookmark->place.block != reader->block->position || place.block != bookmark->place.block ||
+	    bookmark->place.offset > MIN((uint32_t)place.offset, reader->in.left_bytes))
+		return;
+	reader->in.next += bookmark->place.offset;
+	reader->in.left_bytes -= bookmark->place.offset;
+	reader->after = bookmark->place;
+	reader->fetched = bookmark->fetched;
+}
+
 static int add_block(struct replay_fetch *fetch, const struct recording_block *block)
 {
 	struct block_reader reader = read_block(fetch, block);
@@ -374,9 +386,13 @@ static int add_block(struct replay_fetch *fetch, const struct recording_block *b
 	if (block->position != from)
 		rc = add_loss(fetch, recording_loss_reason(&source->log, from, block->position), block->time_ns,
 			      (struct replay_place){block->position, 0});
-	while (rc == 0 && next_record(&reader))
+	resume(&reader, source->bookmark, fetch->position->place);
+	while (rc == 0 && next_record(&reader)) {
+		if (source->bookmark && reader.before.offset == (uint32_t)fetch->position->place.offset)
+			*source->bookmark = (struct replay_bookmark){reader.before, reader.fetched};
 		if (reader.after.offset > (uint32_t)fetch->position->place.offset && !is_too_old(fetch, &reader))
 			rc = add_record(fetch, &reader);
+	}
 	return rc;
 }
 

@@ -10,6 +10,12 @@
 #include "replay/gaps.h"
 #include "replay/latest.h"
 
+/* Where a replay's last reply ended within a block. Unlike the offset in a request, it is known to be the start of a record. */
+struct replay_bookmark {
+	struct replay_place place;
+	struct replay_time fetched; /* in the last NOTE_TIME up to there */
+};
+
 /* A log with its indexes. */
 struct replay_source {
 	struct recording log;
@@ -17,6 +23,7 @@ struct replay_source {
 	struct gap_index gaps;
 	struct recorder_clock clock;
 	struct replay_block_cache *cache; /* during a fetch; may be NULL */
+	struct replay_bookmark *bookmark; /* likewise */
 	uint64_t deadline_ns;             /* of a fetch, which reads at least one block; 0: none */
 	bool is_behind;                   /* publishers have gone on without it, and the log cannot say so yet */
 	/* Of a replicated log: told of a part that cannot be read. True: it may yet be repaired, so the replay waits. */

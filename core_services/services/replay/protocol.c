@@ -197,17 +197,23 @@ const char *weft__replay_topic(const char *prefix, const struct replay_query *qu
 	return topic;
 }
 
+/* Tokens are short, so one pass over their bytes is faster than the string functions. */
 bool weft__replay_covers(const char *pattern, const char *other)
 {
 	while (*pattern != '>') {
-		size_t len = strcspn(pattern, "."), other_len = strcspn(other, ".");
+		bool is_wildcard = *pattern == '*';
 
-		if (*pattern == '*' ? *other == '>' : len != other_len || memcmp(pattern, other, len) != 0)
+		if (is_wildcard && *other == '>')
 			return false;
-		if (!pattern[len] || !other[other_len])
-			return pattern[len] == other[other_len];
-		pattern += len + 1;
-		other += other_len + 1;
+		for (; *pattern && *pattern != '.'; pattern++)
+			if (!is_wildcard && *pattern != *other++)
+				return false;
+		while (is_wildcard && *other && *other != '.')
+			other++;
+		if (*pattern != *other || !*pattern)
+			return *pattern == *other;
+		pattern++;
+		other++;
 	}
 	return true;
 }

@@ -19,6 +19,7 @@ struct replay_client {
 	struct replay_request request;
 	struct replay_source *source;
 	struct replay_position position; /* how far the log has been searched for it */
+	struct replay_bookmark bookmark;
 	uint64_t began_ns, heard_ns;
 	bool is_pending, is_repeated, is_started;
 };
@@ -204,14 +205,17 @@ static int fetch(struct replay_server *server, struct replay_client *client, uin
 	if (source->log.shared.id && client->began_ns <= server->complete_ns)
 		request.flags |= REPLAY_FOLLOWS; /* the replica is behind only for replays that began later */
 	/* A changeover gives the positions of a legacy log another meaning. */
-	if (source == server->source && (source->log.shared.id || !source->log.recording))
+	if (source == server->source && (source->log.shared.id || !source->log.recording)) {
 		source->cache = &server->cache;
+		source->bookmark = &client->bookmark;
+	}
 	/* Even one replay needs a block again if that takes several replies. */
 	server->cache.min_bytes = server->client_count >= MANY_CLIENTS ? 0 : REPLAY_REPLY_BYTES;
 	if (server->client_count >= MANY_CLIENTS)
 		source->deadline_ns = deadline_ns;
 	rc = weft__fetch(source, &request, &client->position, &server->reply);
 	source->cache = NULL;
+	source->bookmark = NULL;
 	source->deadline_ns = 0;
 	return rc;
 }
