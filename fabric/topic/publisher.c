@@ -86,7 +86,8 @@ static bool is_delivered(const void *argument)
 		if (!is_delivered(CHILD(at)))
 			return false;
 	return !topic_is_awaited(&publisher->topics->endpoint.core, publisher->stream) &&
-	       !topic_awaits_recorders(publisher->stream) && !topic_awaits_check(publisher->stream) && !topic_is_confirming(publisher->stream);
+	       !topic_awaits_recorders(publisher->stream) && !topic_awaits_check(publisher->stream) &&
+	       !topic_is_confirming(publisher->stream);
 }
 
 /* Sets the last error after a wait has timed out. */

@@ -20,7 +20,7 @@
 #define TOPIC_QUEUE_SMALL_BYTES (512u << 10)
 #define TOPIC_QUEUE_LARGE 128u
 #define TOPIC_QUEUE_LARGE_BYTES ((size_t)16 << 20)
-#define TOPIC_QUEUE_SCALE 4u /* see scaling.c */
+#define TOPIC_QUEUE_SCALE 4u      /* see scaling.c */
 #define TOPIC_QUEUE_SCALE_MAX 32u /* of the bytes of small messages: what TOPIC_QUEUE_MESSAGES of them can have */
 #define TOPIC_QUEUE_SCALED_BLOCKS (TOPIC_QUEUE_SCALE * TOPIC_QUEUE_LARGE)
 #define TOPIC_QUEUE_SCALED_MESSAGES ((uint64_t)TOPIC_QUEUE_SCALE * TOPIC_QUEUE_LARGE * TOPIC_BLOCK_MESSAGES)
@@ -149,7 +149,8 @@ static inline bool topic_queue_is_full_at(const struct topic_queue *queue, uint3
 {
 	return queue->messages >= (scale > 1 ? TOPIC_QUEUE_SCALED_MESSAGES : TOPIC_QUEUE_MESSAGES) ||
 	       queue->small_bytes >= scale * TOPIC_QUEUE_SMALL_BYTES + queue->slack_bytes ||
-	       queue->large >= (scale > 1 ? TOPIC_QUEUE_SCALED_BLOCKS : TOPIC_QUEUE_LARGE) || queue->large_bytes >= TOPIC_QUEUE_LARGE_BYTES;
+	       queue->large >= (scale > 1 ? TOPIC_QUEUE_SCALED_BLOCKS : TOPIC_QUEUE_LARGE) ||
+	       queue->large_bytes >= TOPIC_QUEUE_LARGE_BYTES;
 }
 
 static inline bool topic_queue_is_full(const struct topic_queue *queue)

@@ -374,9 +374,9 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 			weft__topic_check_poll(core, stream);
 		if (topic_is_confirming(stream))
 			weft__topic_confirmation_poll(core, stream);
-		if (topic_awaits_check(stream) || topic_is_confirming(stream) || stream->state == TOPIC_STREAM_PUBLISHING ||
-		    !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream) ||
-		    topic_awaits_recorders(stream))
+		if (topic_awaits_check(stream) || topic_is_confirming(stream) ||
+		    stream->state == TOPIC_STREAM_PUBLISHING || !weft_list_empty(&stream->readers) ||
+		    topic_is_awaited(core, stream) || topic_awaits_recorders(stream))
 			return;
 		core->has_undelivered |= (stream->owed || topic_is_unchecked(stream) || topic_is_unconfirmed(stream)) &&
 					 stream->state != TOPIC_STREAM_FAILED;

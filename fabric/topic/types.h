@@ -362,9 +362,9 @@ struct topic_primaries {
 
 /* How far the list of recordings can be trusted: see confirmation.c. */
 struct topic_list_state {
-	bool is_stale;         /* of a bridge: see TOPIC_STATUS_STALE */
-	bool is_saved;         /* the host has the file, and so belongs to a cluster. A bridge: it saves an empty list too */
-	bool is_current;       /* as the bridge's last status has said, at confirmed_ns */
+	bool is_stale;   /* of a bridge: see TOPIC_STATUS_STALE */
+	bool is_saved;   /* the host has the file. Of a bridge: it saves an empty list too */
+	bool is_current; /* as the bridge's last status has said, at confirmed_ns */
 	uint64_t confirmed_ns;
 	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
 };
@@ -406,7 +406,7 @@ struct topic_core {
 	uint64_t quiet_until_ns;         /* about that */
 	struct topic_recordings *recordings; /* NULL: not known yet */
 	struct topic_list_state list;
-	uint64_t session_id;                 /* tells this session from an earlier one on its node */
+	uint64_t session_id; /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

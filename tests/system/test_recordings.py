@@ -4,12 +4,13 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 
 import pytest
 
 from clock_helpers import SteppedClock
 from cluster import ask
-from harness import SOURCE, eventually
+from harness import BUILD, SOURCE, eventually
 from replay_helpers import drain, join, record, reopen_upgrade, store
 from topic_helpers import numbers, publish, subscribe
 
@@ -197,6 +198,7 @@ def test_a_weftd_that_is_not_ready_holds_publishers_to_the_recordings_on_its_dis
         done = first.run("weft", "pub", "--timeout", "2s", "t.a", input="1\n", check=False)
         return done.returncode == 5 and "recording" in done.stderr
     eventually(needs_copies)
+    subscribe(first, "other")
     assert first.run("weft", "pub", "other", input="1\n").returncode == 0
 
 
@@ -293,23 +295,55 @@ def saved_files(host):
     return set(host.run("find", "/var/tmp", "-name", "weft-recordings-*").stdout.split())
 
 
+def saved_bytes(host):
+    return sum(map(int, host.run("find", "/var/tmp", "-name", "weft-recordings-*", "-printf", "%s ").stdout.split()))
+
+
 def test_a_publisher_needs_its_copies_while_its_weftd_is_down(cluster):
     first, second = cluster.up(2, voters=1)
-    before = saved_files(second)
     join(first, "--copies", 1)
     store(second, "t.a", "1\n")
     cluster.kill(second)
     assert is_refused(second)
+    local = subscribe(second, "other", "--count", 1)
     second.run("weft", "pub", "other", input="1\n")
+    assert local.wait() == 0
     assert not is_refused(cluster.add()), "it has never had a weftd"
     waiting = publish(second, "t.a")
     waiting.finish(2, 3)
     cluster.start(second)
     assert waiting.wait() == 0 and drain(first) == numbers(3)
+    with_recording = saved_bytes(second)
     first.run("weft", "topics", "recordings", "end", "orders")
-    eventually(lambda: saved_files(second) == before)
-    cluster.kill(second)
-    assert not is_refused(second)
+    eventually(lambda: second.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False).returncode == 0
+               and saved_bytes(second) < with_recording)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("outage", ["down", "cut off"])
+def test_a_host_that_has_missed_the_creation_of_a_recording_reports_no_success(cluster, network, outage):
+    first, second = cluster.up(2, "--grace", "5s", voters=1)
+    if outage == "down":
+        cluster.kill(second)
+    else:
+        network.block((first, second))
+        eventually(lambda: second.run("weft", "config", "ls", "--timeout", "1s", check=False).returncode)
+    join(first)
+    python = second.start(sys.executable, "-c", """if True:
+        import weft
+        publisher = weft.Node().publisher("t.b")
+        publisher.publish(b"lost")
+        publisher.close()""", env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    refused = second.run("weft", "pub", "t.a", input="lost\n", check=False)
+    assert refused.returncode == 1 and python.wait() == 1 and "may lack the messages" in python.stderr
+    waiting = publish(second, "t.a")
+    waiting.send(1, 3)
+    network.block()
+    if outage == "down":
+        cluster.start(second)
+    store(second, "t.c", "back\n")
+    waiting.finish(4, 4)
+    assert waiting.wait() == 0 and drain(first).replace("back\n", "") == numbers(4)
 
 
 @pytest.mark.full

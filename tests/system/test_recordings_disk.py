@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """When a recorder reads and syncs its files (docs/internals/replay.md)."""
 import os
+import signal
 import sys
 
 import pytest
@@ -66,6 +67,30 @@ def test_a_gap_in_an_older_segment_can_be_filled_right_after_a_start(cluster):
     join(host, directory="log")
     produce(host, 1, 4)
     assert drain(host) == numbers(4)
+
+
+@pytest.mark.parametrize("recorders", [1, 2])
+def test_damage_beyond_an_unsynced_seal_is_repaired_or_reported(cluster, scratch, recorders):
+    host, = cluster.up(1)
+    names = "ab"[:recorders]
+    running = [join(host, "--copies", recorders, directory=name) for name in names]
+    produce(host, 1, 1)
+    unsynced = {path: path.read_bytes() for name in names for path in (scratch / name / "log.seal",
+                                                                       scratch / name / "replica")}
+    produce(host, 2, 2)
+    for recorder in running:
+        recorder.popen.send_signal(signal.SIGSTOP)
+    for recorder in running:
+        recorder.kill()
+    for path, content in unsynced.items():
+        path.write_bytes(content)
+    last = max((scratch / "a").glob("*.wal"))
+    last.write_bytes(last.read_bytes()[:-8] + b"damaged!")
+    for name in names:
+        host.start("weft", "topics", "record", "t.>", "--dir", name, "--name", "orders")
+    produce(host, 1, 1, "t.b")
+    replayed = host.run("weft", "sub", "--until-caught-up", "t.a")
+    assert (replayed.stdout, "damaged" in replayed.stderr) == (("1\n2\n", False) if recorders > 1 else ("1\n", True))
 
 
 def test_the_seals_of_a_recorder_and_of_replicated_data_are_synced(host, scratch, program):

@@ -25,6 +25,10 @@ def show(host):
     return json.loads(host.run(*GROUPS, "show", "g", "--json").stdout)
 
 
+def lag_metrics(host):
+    return [each["value"] for each in ask(host, "stats", "weft_consumer_lag_bytes").get("series", [])]
+
+
 def await_owners(host, count):
     def balanced():
         owners = [each["owner"] for each in show(host)["partitions"]]
@@ -96,8 +100,7 @@ def test_a_failing_message_is_named_holds_up_only_its_partition_and_can_be_skipp
     assert stuck["failure"].items() >= {"topic": "t.a", "sequence": 2}.items() and "message 2" in member.stderr
     assert "t.a" in host.run(*GROUPS, "show", "g").stdout
     assert host.run(*GROUPS, "ls").stdout.splitlines()[1].split()[:6] == ["g", "t.>", "orders", "1", "16", "1"]
-    eventually(lambda: [each["value"] for each in ask(host, "stats", "weft_consumer_lag_bytes").get("series", [])]
-               == [stuck["lag_bytes"]])
+    eventually(lambda: lag_metrics(host) == [stuck["lag_bytes"]])
     host.run(*GROUPS, "skip", "g", stuck["partition"])
     eventually(lambda: show(host)["lag_bytes"] == 0)
     assert host.run(*GROUPS, "delete", "g", check=False).returncode == 4
@@ -107,13 +110,26 @@ def test_a_failing_message_is_named_holds_up_only_its_partition_and_can_be_skipp
 
 
 @pytest.mark.full
+def test_the_lag_metric_outlasts_the_members_and_the_primary_and_ends_with_the_group(cluster):
+    host, = cluster.up(1)
+    primary, _ = (join(host, directory=name) for name in "ab")
+    member = subscribe(host, "t.>", "--group", "g")
+    eventually(lambda: lag_metrics(host) == [0])
+    for fault in lambda: member.popen.send_signal(signal.SIGSTOP), member.kill, primary.kill:
+        fault()
+        store(host, "t.a", numbers(100))
+        eventually(lambda: lag_metrics(host) == [show(host)["lag_bytes"]] != [0])
+    host.run(*GROUPS, "delete", "g")
+    eventually(lambda: not lag_metrics(host))
+
+
+@pytest.mark.full
 def test_failing_messages_in_a_row_can_be_skipped(cluster):
     host, = cluster.up(1)
     join(host)
     store(host, "t.a", "1\nbad\nbad\n4\n")
     member = host.start(*MEMBER, "--count", 2, "--", "grep", "-v", "bad")
-    # `show` fails until the member has created the group, which this series proves.
-    eventually(lambda: ask(host, "stats", "weft_consumer_lag_updates_total").get("series"))
+    eventually(lambda: host.run(*GROUPS, "show", "g", check=False).returncode == 0)
     for sequence in 2, 3:
         stuck, = eventually(lambda: [each for each in show(host)["partitions"]
                                      if each["failure"] and each["failure"]["sequence"] == sequence])

@@ -155,6 +155,7 @@ def test_a_publisher_waits_for_a_weftd_that_is_starting(cluster):
 @pytest.mark.full
 def test_a_publisher_warns_if_weftd_is_not_ready_within_the_grace_time(cluster):
     host, voter, _ = restart_alone(cluster, "1s")
+    subscribe(host, "t")
     eventually(lambda: "weftd is not ready" in host.run("weft", "pub", "t", input="1\n").stderr)
     voter.member.popen.send_signal(signal.SIGCONT)
 

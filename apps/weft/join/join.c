@@ -205,8 +205,8 @@ static void save_recordings(const struct join *join, const json_t *list)
 	for (const json_t *item; count < WEFT_RECORDINGS_MAX && (item = json_array_get(list, count)); count++)
 		recordings[count] = (struct weft_recording){message_text(item, "name"), message_text(item, "pattern"),
 							    (unsigned int)message_number(item, "copies")};
-	if (weft__saved_recordings_create(join->cluster, join->install.name, join->install.runtime_dir,
-						   recordings, count) < 0)
+	if (weft__saved_recordings_create(join->cluster, join->install.name, join->install.runtime_dir, recordings,
+					  count) < 0)
 		fprintf(stderr, "weft join: publishers will not know the recordings until weftd is ready: %s\n",
 			weft_last_error());
 }

@@ -21,7 +21,8 @@ static void apply(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	pthread_mutex_lock(&recordings->lock);
-	weft__topic_bridge_set_store(recordings->bridge, recordings->is_enrolled, recordings->is_current);
+	weft__topic_bridge_set_store(recordings->bridge, recordings->is_enrolled && recordings->has_peers,
+				     recordings->is_current);
 	if (!recordings->is_list_due) {
 		pthread_mutex_unlock(&recordings->lock);
 		return;
@@ -129,6 +130,14 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 				   RECORDINGS_NAMESPACE);
 }
 
+static void note_peer(const char *name, const char *address, bool has_overlay, void *has_peers)
+{
+	(void)name;
+	(void)address;
+	(void)has_overlay;
+	*(bool *)has_peers = true;
+}
+
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)
 {
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
@@ -138,7 +147,10 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	bool is_due = is_known != recordings->is_known || now_ns >= recordings->save_ns;
 	struct recording_list list;
+	bool has_peers = false;
 
+	weft_member_peers(member, note_peer, &has_peers);
+	is_due |= has_peers != recordings->has_peers;
 	if (!is_due && revision == recordings->revision && is_current == recordings->is_current)
 		return;
 	recordings->revision = revision;
@@ -153,6 +165,7 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 	recordings->list = list;
 	recordings->is_known = is_known;
 	recordings->is_current = is_current;
+	recordings->has_peers = has_peers;
 	recordings->is_list_due |= is_due;
 	if (recordings->bridge)
 		weft_work_post(recordings->worker, &recordings->change, 1);

@@ -25,10 +25,11 @@ struct daemon_recordings {
 	uint64_t revision, save_ns; /* the runner's: that it has read, and when to pass it on again */
 
 	pthread_mutex_t
-		lock; /* of the rest; only the runner changes list, is_known and is_current, and only the overlay is_applied */
+		lock; /* of the rest; only the runner changes list, is_known, is_current and has_peers, and only the overlay is_applied */
 	struct recording_list list;
 	bool is_known, is_applied, is_enrolled;
 	bool is_current;  /* the member serves */
+	bool has_peers;   /* Raft has other members, which can create a recording while this one is down */
 	bool is_list_due; /* for the bridge, which also saves it */
 	struct weft_worker *worker;
 	struct weft_topic_bridge *bridge;

@@ -4,6 +4,7 @@ target_compile_definitions(recording_ut PRIVATE GOLDEN="${CMAKE_CURRENT_SOURCE_D
 weft_unit_test(consumer_sim core_services LABELS simulation sequential)
 weft_unit_test(assignment_ut core_services LABELS sequential)
 weft_unit_test(cursor_ut core_services LABELS sequential)
+weft_unit_test(seal_ut core_services LABELS sequential)
 weft_unit_test(window_ut core_services LABELS sequential)
 
 # It compiles the state machine itself, with small limits.

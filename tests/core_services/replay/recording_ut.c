@@ -160,7 +160,10 @@ static const char *fetch(struct replay_query query)
 	const char *text;
 
 	snprintf(whole, sizeof whole, "%s", fetch_all((struct replay_request){.query = query}));
+	CU_ASSERT_STRING_EQUAL(fetch_all((struct replay_request){.query = query, .max_bytes = 1}), whole);
+	source.bookmark = &(struct replay_bookmark){0};
 	text = fetch_all((struct replay_request){.query = query, .max_bytes = 1});
+	source.bookmark = NULL;
 	CU_ASSERT_STRING_EQUAL(text, whole);
 	return text;
 }

@@ -266,11 +266,163 @@ static void the_window_scales_when_commits_limit_it(void)
 	name = "r";
 }
 
+static uint64_t fill_window(void)
+{
+	uint64_t before = published;
+
+	while (try_publish())
+		continue;
+	return published - before;
+}
+
+/* Each commit takes all that has arrived, as with a slow disk. */
+static void begin_slow_commits(void)
+{
+	name = "r" RECORDING_REPLICATED;
+	begin(0, 1);
+	fixed_bytes = 2048;
+	for (unsigned int i = 0; i < sink_count; i++)
+		sinks[i].pace = TOPIC_QUEUE_MESSAGES;
+	set_running(1, true);
+	for (unsigned int commits = 0; commits < 5; commits++) {
+		is_hung[1] = true;
+		fill_window();
+		record(1000);
+		is_hung[1] = false;
+		record(200);
+	}
+}
+
+static void end_slow_commits(void)
+{
+	CU_ASSERT(close_within(STEPS_MAX) && have_copies(1, published + 1, 1));
+	end(false);
+	name = "r";
+}
+
+static void the_window_follows_the_size_of_commits(void)
+{
+	begin_slow_commits();
+	CU_ASSERT_EQUAL(fill_window(), TOPIC_QUEUE_MESSAGES);
+	record(1000);
+	for (unsigned int commits = 0; commits < TOPIC_QUEUE_SCALE_MAX; commits++) {
+		publish(1);
+		record(300);
+	}
+	CU_ASSERT(fill_window() <= TOPIC_QUEUE_SCALE * TOPIC_QUEUE_SMALL_BYTES / fixed_bytes);
+	end_slow_commits();
+}
+
+static void a_new_primary_gets_all_of_the_largest_window(void)
+{
+	begin_slow_commits();
+	is_hung[1] = true;
+	CU_ASSERT_EQUAL(fill_window(), TOPIC_QUEUE_MESSAGES);
+	record(1000);
+	set_running(1, false);
+	is_hung[1] = false;
+	set_running(2, true);
+	end_slow_commits();
+}
+
+static void the_window_stays_fixed_beside_a_hop_that_cannot_adapt(void)
+{
+	begin_slow_commits();
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		TOPIC_READER(at)->is_adaptable = false;
+	CU_ASSERT_EQUAL(fill_window(), TOPIC_QUEUE_SCALE * TOPIC_QUEUE_SMALL_BYTES / fixed_bytes);
+	end_slow_commits();
+}
+
+static void set_stale(bool is_stale)
+{
+	net.cores[NET_BRIDGE(0)]->list.is_stale = is_stale;
+	net.cores[NET_BRIDGE(0)]->is_interest_due = true;
+	step(20);
+}
+
+/* Publishes on a topic without subscribers, and begins a flush. */
+static struct topic_stream *flush_unheard(void)
+{
+	struct topic_core *core = net.cores[NET_PUBLISHER];
+	struct topic_stream *unheard;
+
+	CU_ASSERT_FATAL(weft__topic_publisher_open(core, "unheard", &unheard) == 0);
+	CU_ASSERT(weft__topic_publish(core, unheard, "1", 1, NULL) == 0);
+	weft__topic_confirmation_begin(core, unheard);
+	return unheard;
+}
+
+static void a_flush_without_subscribers_needs_a_current_list(void)
+{
+	enum { CURRENT, RETURNING, STALE, STOPPED, EXITED, CASES };
+
+	for (unsigned int weftd = CURRENT; weftd < CASES; weftd++) {
+		struct topic_stream *unheard;
+
+		begin(0, 0);
+		publish(1);
+		net.cores[NET_PUBLISHER]->list.is_saved = true;
+		set_stale(weftd == RETURNING || weftd == STALE);
+		step(200);
+		net.is_stopped[NET_BRIDGE(0)] = weftd == STOPPED;
+		if (weftd == EXITED)
+			net_kill(NET_BRIDGE(0));
+		unheard = flush_unheard();
+		step(GRACE_STEPS / 2);
+		CU_ASSERT(topic_is_confirming(unheard) == (weftd != CURRENT));
+		if (weftd == RETURNING)
+			set_stale(false);
+		step(GRACE_STEPS);
+		CU_ASSERT(!topic_is_confirming(unheard) && topic_is_unconfirmed(unheard) == (weftd >= STALE));
+		weft__topic_publisher_close(net.cores[NET_PUBLISHER], unheard);
+		net.is_stopped[NET_BRIDGE(0)] = false;
+		if (weftd == EXITED)
+			net_start(NET_BRIDGE(0));
+		CU_ASSERT(close_within(STEPS_MAX));
+		end(weftd >= STALE);
+	}
+}
+
+static void subscribers_exempt_a_stream_from_that_unless_it_has_a_producer(void)
+{
+	for (uint64_t producer = 0; producer < 2; producer++) {
+		begin(0, 0);
+		set_stale(true);
+		publish(1);
+		step(100);
+		stream->producer.id = producer;
+		weft__topic_confirmation_begin(net.cores[NET_PUBLISHER], stream);
+		CU_ASSERT(close_within(2 * GRACE_STEPS));
+		end(producer != 0);
+	}
+}
+
+static void a_recording_from_an_outage_covers_the_messages_of_that_outage(void)
+{
+	begin(0, 0);
+	publish(10000);
+	set_stale(true);
+	publish(100);
+	set_copies(1);
+	set_stale(false);
+	CU_ASSERT(!close_within(1000));
+	set_running(1, true);
+	CU_ASSERT(close_within(2000) && have_copies(10001, published + 1, 1));
+	end(false);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(every_message_gets_its_copies_while_recorders_come_and_go),
 		SUITE_CASE(the_window_scales_when_commits_limit_it),
+		SUITE_CASE(the_window_follows_the_size_of_commits),
+		SUITE_CASE(a_new_primary_gets_all_of_the_largest_window),
+		SUITE_CASE(the_window_stays_fixed_beside_a_hop_that_cannot_adapt),
+		SUITE_CASE(a_flush_without_subscribers_needs_a_current_list),
+		SUITE_CASE(subscribers_exempt_a_stream_from_that_unless_it_has_a_producer),
+		SUITE_CASE(a_recording_from_an_outage_covers_the_messages_of_that_outage),
 		SUITE_CASE(a_closed_publisher_waits_for_recorders_that_start_later),
 		SUITE_CASE(without_recorders_it_waits_once_and_then_fails),
 		SUITE_CASE(the_first_list_covers_the_messages_before_it),

@@ -227,7 +227,8 @@ int weft__consumer_group_skip(struct weft_control *control, struct consumer_grou
 
 int weft__consumer_group_delete(struct weft_control *control, const struct consumer_group *group, uint64_t deadline_ns)
 {
-	const struct weft_config_compare same = {WEFT_CONFIG_IF_REVISION, CONSUMER_DEFINITION_PATH, .revision = group->revision};
+	const struct weft_config_compare same = {WEFT_CONFIG_IF_REVISION, CONSUMER_DEFINITION_PATH,
+						 .revision = group->revision};
 	const struct weft_config_op all = {WEFT_CONFIG_DELETE_PREFIX, .path = ""};
 
 	if (group->member_count)
