@@ -348,6 +348,33 @@ static void poll_trees(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_trees_poll(core, stream);
 }
 
+/* Frees the stream once it has closed and is delivered. */
+static void poll_published(struct topic_core *core, struct topic_stream *stream)
+{
+	weft__topic_report_blocking(core, stream);
+	if (topic_awaits_check(stream))
+		weft__topic_check_poll(core, stream);
+	if (topic_is_confirming(stream))
+		weft__topic_confirmation_poll(core, stream);
+	if (topic_awaits_check(stream) || topic_is_confirming(stream) || stream->state == TOPIC_STREAM_PUBLISHING ||
+	    !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream) || topic_awaits_recorders(stream))
+		return;
+	core->has_undelivered |= (stream->owed || topic_is_unchecked(stream) || topic_is_unconfirmed(stream)) &&
+				 stream->state != TOPIC_STREAM_FAILED;
+	core->has_denied |= (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED) &&
+			    stream->state != TOPIC_STREAM_FAILED;
+	if (stream->obstacle == TOPIC_UNREACHED && !stream->owed)
+		weft_log(
+			WEFT_LOG_WARN, "fallback",
+			"a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
+			stream->topic);
+	if (topic_is_unconfirmed(stream) && stream->state != TOPIC_STREAM_FAILED)
+		weft_log(WEFT_LOG_WARN, "topic", "cannot confirm topic %s: %s", stream->topic, TOPIC_UNCONFIRMED_TEXT);
+	if (core->on_finished)
+		core->on_finished(core, stream);
+	stream_close(core, stream);
+}
+
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	weft_list_remove(&stream->in_waiting); /* whatever it still waits for puts it back */
@@ -369,27 +396,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		if (TOPIC_READER(at)->subscription)
 			weft__topic_subscription_poll(core, TOPIC_READER(at));
 	if (stream->zone == TOPIC_ZONE_NONE) {
-		weft__topic_report_blocking(core, stream);
-		if (topic_awaits_check(stream))
-			weft__topic_check_poll(core, stream);
-		if (topic_is_confirming(stream))
-			weft__topic_confirmation_poll(core, stream);
-		if (topic_awaits_check(stream) || topic_is_confirming(stream) ||
-		    stream->state == TOPIC_STREAM_PUBLISHING || !weft_list_empty(&stream->readers) ||
-		    topic_is_awaited(core, stream) || topic_awaits_recorders(stream))
-			return;
-		core->has_undelivered |= (stream->owed || topic_is_unchecked(stream) || topic_is_unconfirmed(stream)) &&
-					 stream->state != TOPIC_STREAM_FAILED;
-		core->has_denied |= (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED) &&
-				    stream->state != TOPIC_STREAM_FAILED;
-		if (stream->obstacle == TOPIC_UNREACHED && !stream->owed)
-			weft_log(
-				WEFT_LOG_WARN, "fallback",
-				"a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
-				stream->topic);
-		if (core->on_finished)
-			core->on_finished(core, stream);
-		stream_close(core, stream);
+		poll_published(core, stream);
 		return;
 	}
 	weft__topic_stream_trim(stream, weft__topic_stream_acked(stream, false));

@@ -295,12 +295,9 @@ def saved_files(host):
     return set(host.run("find", "/var/tmp", "-name", "weft-recordings-*").stdout.split())
 
 
-def saved_bytes(host):
-    return sum(map(int, host.run("find", "/var/tmp", "-name", "weft-recordings-*", "-printf", "%s ").stdout.split()))
-
-
 def test_a_publisher_needs_its_copies_while_its_weftd_is_down(cluster):
     first, second = cluster.up(2, voters=1)
+    before = saved_files(second)
     join(first, "--copies", 1)
     store(second, "t.a", "1\n")
     cluster.kill(second)
@@ -313,10 +310,12 @@ def test_a_publisher_needs_its_copies_while_its_weftd_is_down(cluster):
     waiting.finish(2, 3)
     cluster.start(second)
     assert waiting.wait() == 0 and drain(first) == numbers(3)
-    with_recording = saved_bytes(second)
     first.run("weft", "topics", "recordings", "end", "orders")
-    eventually(lambda: second.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False).returncode == 0
-               and saved_bytes(second) < with_recording)
+    eventually(lambda: not any(b"orders" in second.run("cat", path, text=False, check=False).stdout
+                               for path in saved_files(second) - before))
+    cluster.kill(second)
+    subscribe(second, "t.a")
+    assert not is_refused(second)
 
 
 @pytest.mark.full
@@ -335,7 +334,8 @@ def test_a_host_that_has_missed_the_creation_of_a_recording_reports_no_success(c
         publisher.publish(b"lost")
         publisher.close()""", env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
     refused = second.run("weft", "pub", "t.a", input="lost\n", check=False)
-    assert refused.returncode == 1 and python.wait() == 1 and "may lack the messages" in python.stderr
+    assert refused.returncode == python.wait() == 1
+    assert "may lack the messages" in refused.stderr and "may lack the messages" in python.stderr
     waiting = publish(second, "t.a")
     waiting.send(1, 3)
     network.block()
@@ -359,7 +359,8 @@ def test_the_saved_recordings_have_a_stable_format_and_only_trusted_owners(clust
     cluster.kill(host)
     for path in files:
         host.run("truncate", "--size", 12, path)
-    assert "is damaged" in host.run("weft", "pub", "t.a", input="1\n").stderr
+    unknown = host.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False)
+    assert unknown.returncode != 0 and "is damaged" in unknown.stderr
     if not has_other_users():
         return
     for path in files:
