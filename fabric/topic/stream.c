@@ -369,7 +369,8 @@ static void poll_published(struct topic_core *core, struct topic_stream *stream)
 			"a weftd has not confirmed topic %s, so subscribers on other hosts may miss it without a report",
 			stream->topic);
 	if (topic_is_unconfirmed(stream) && stream->state != TOPIC_STREAM_FAILED)
-		weft_log(WEFT_LOG_WARN, "topic", "cannot confirm topic %s: %s", stream->topic, TOPIC_UNCONFIRMED_TEXT);
+		weft_log(WEFT_LOG_WARN, "fallback", "cannot confirm topic %s: %s", stream->topic,
+			 TOPIC_UNCONFIRMED_TEXT);
 	if (core->on_finished)
 		core->on_finished(core, stream);
 	stream_close(core, stream);

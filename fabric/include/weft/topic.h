@@ -135,7 +135,8 @@ WEFT_API int weft_publisher_open(struct weft_topics *topics, const char *topic, 
  * recording (weft/replay.h) it also waits until enough recorders have the messages, and returns -WEFT_EUNREACHABLE if
  * too few run for 30 s. -WEFT_EACCES: weftd's rules deny the topic, and the publisher has a subscriber that needs weftd,
  * or has had none. One that has had none gets -WEFT_EUNREACHABLE if a weftd that may have rules does not answer within
- * grace_ns. Thread: session.
+ * grace_ns, or if weftd is down or has no leader for that long, since a new recording may lack its messages. The latter also
+ * applies to a producer with subscribers. Thread: session.
  */
 WEFT_API int weft_publisher_close(struct weft_publisher **publisher);
 

@@ -200,8 +200,6 @@
 #define WEFT__OTHER_METRICS(X) \
 	X(OTHER, consumer_lag, "weft_consumer_lag_bytes", "", \
 	  "Size of the log after the position of a consumer group's slowest partition.") \
-	X(OTHER, consumer_lag_updates, "weft_consumer_lag_updates_total", "", \
-	  "Times that a member has updated its group's lag.") \
 	X(OTHER, supervisor_processes, "weft_supervisor_processes", "", \
 	  "Supervised processes that are running.") \
 	X(OTHER, supervisor_starts, "weft_supervisor_starts_total", "", \
