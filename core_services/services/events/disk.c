@@ -78,6 +78,7 @@ static int sync_step(struct pool_job *job)
 	for (int i = 0; i < EVENT_CLASSES; i++) {
 		rc = rc ?: weft__dirty_files_sync(&disk->sync.files[i], &disk->dir);
 		weft__dirty_files_close(&disk->sync.files[i]);
+		disk->sync.files[i] = NO_DIRTY_FILES;
 	}
 	return rc;
 }
@@ -92,8 +93,10 @@ static void on_synced(struct pool_job *job, int status)
 {
 	struct event_disk *disk = WEFT_CONTAINER_OF(job, struct event_disk, sync.job);
 
-	if (disk->is_closing)
+	if (disk->is_closing) { /* mark_clean syncs the files of a cancelled job */
+		disk->sync.state = status < 0 && status != -WEFT_ECANCELED ? SYNC_FAILED : SYNC_IDLE;
 		return;
+	}
 	disk->sync.state = status < 0 ? SYNC_FAILED : SYNC_IDLE;
 	if (status < 0) {
 		snprintf(disk->sync.error, sizeof disk->sync.error, "%s", weft_last_error());
@@ -278,6 +281,24 @@ int weft__event_disk_open(const char *dir, struct event_store *store, struct wef
 	return 0;
 }
 
+/* The mark of a clean shutdown tells the next weftd that nothing is missing, so it must not reach the disk before the rest. */
+static int mark_clean(struct event_disk *disk)
+{
+	int rc = 0;
+
+	for (int i = 0; rc == 0 && i < EVENT_CLASSES; i++) {
+		const struct event_file *file = &disk->files[i].file;
+
+		rc = weft__dirty_files_sync(&disk->sync.files[i], &disk->dir)
+			     ?: weft__dirty_files_sync(&file->dirty, &disk->dir);
+		if (rc == 0 && file->log.seal.fd >= 0)
+			rc = weft__file_sync(&file->log.seal);
+	}
+	return rc
+		       ?: weft__event_file_append(&disk->files[EVENT_CLASS_WEFT].file,
+						  &(struct event_frame){.previous = disk->store->restarted});
+}
+
 void weft__event_disk_close(struct event_disk **disk_ptr)
 {
 	struct event_disk *disk = *disk_ptr;
@@ -291,9 +312,8 @@ void weft__event_disk_close(struct event_disk **disk_ptr)
 	weft_timer_cancel(disk->worker, &disk->retry);
 	while (rc == 0 && copy_frames(disk))
 		rc = write_frames(disk);
-	if (rc == 0 && disk->copied == disk->store->last)
-		rc = weft__event_file_append(&disk->files[EVENT_CLASS_WEFT].file,
-					     &(struct event_frame){.previous = disk->store->restarted});
+	if (rc == 0 && disk->copied == disk->store->last && disk->sync.state == SYNC_IDLE)
+		rc = mark_clean(disk);
 	set_error(disk, rc < 0 ? weft_last_error() : "");
 	free_disk(disk);
 	*disk_ptr = NULL;

@@ -3,9 +3,14 @@
  * What a guest asks for, checked and handed to whom it concerns.
  */
 #include "runner/front/front_private.h"
+#include "runner/reserve_policy.h"
+#include "state/command.h"
 #include "state/plain_put.h"
 
+#include <sys/param.h>
 #include <unistd.h>
+
+#define SMALL_VALUE_BYTES 1024u
 
 static void answer_with(struct guest *guest, uint64_t number, const ProtobufCMessage *message)
 {
@@ -23,6 +28,21 @@ static void pass_on(int status, const void *data, size_t len_bytes, void *user)
 	weft__ticket_end(ticket);
 }
 
+static void refuse(struct front_ticket *ticket, int status)
+{
+	Pb__Result result = PB__RESULT__INIT;
+
+	if (status != -WEFT_EQUOTA) {
+		pass_on(status, weft_last_error(), status == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
+		return;
+	}
+	/* As a command's result, because only that can say which quota. */
+	result.code = WEFT_EQUOTA;
+	result.sentence = (char *)weft_last_error();
+	answer_with(ticket->guest, ticket->number, &result.base);
+	weft__ticket_end(ticket);
+}
+
 static void on_barrier(int status, const void *data, size_t len_bytes, void *user)
 {
 	struct front_ticket *ticket = user;
@@ -37,13 +57,8 @@ static void on_barrier(int status, const void *data, size_t len_bytes, void *use
 	weft__ticket_end(ticket);
 }
 
-/* The very bytes that pass go into the log. */
-static int admit_command(struct guest *guest, const uint8_t *body, size_t len_bytes)
+static int admit_command(struct guest *guest, const Pb__Command *command)
 {
-	struct plain_put room;
-	const Pb__Command *command = weft__plain_put_unpack(body, len_bytes, &room)
-					     ?: pb__command__unpack(weft__scratch_reset(&guest->front->scratch),
-								    len_bytes, body);
 	int rc;
 
 	if (!command)
@@ -63,10 +78,74 @@ static int admit_command(struct guest *guest, const uint8_t *body, size_t len_by
 	return rc;
 }
 
+/*
+ * The size of the largest value if fragmentation can refuse the command, and otherwise 0. Deletions, small values and commands
+ * that may use the reserve always pass, so that services keep working, queues drain and hosts can be added or removed.
+ */
+static size_t refusable_bytes(const Pb__Command *command, size_t len_bytes)
+{
+	size_t largest_bytes = 0;
+
+	if (len_bytes <= SMALL_VALUE_BYTES || command->what_case != PB__COMMAND__WHAT_TRANSACTION ||
+	    (len_bytes <= RESERVE_COMMAND_MAX_BYTES && weft__reserve_is_entitled(command, true)))
+		return 0;
+	for (size_t i = 0; i < command->transaction->n_operations; i++)
+		largest_bytes = MAX(largest_bytes, command->transaction->operations[i]->value.len);
+	return largest_bytes > SMALL_VALUE_BYTES ? largest_bytes : 0;
+}
+
+/* A transaction gets an empty command's result only if this member or another has refused a copy of it. */
+static void on_refusable_result(int status, const void *data, size_t len_bytes, void *user)
+{
+	bool may_have_message = status >= 0 && len_bytes >= strlen(COMMAND_UNKNOWN_MESSAGE); /* a success is shorter */
+	Pb__Result *result = may_have_message ? pb__result__unpack(NULL, len_bytes, data) : NULL;
+	bool is_refused = result && result->code == WEFT_EINVAL &&
+			  strcmp(result->sentence, COMMAND_UNKNOWN_MESSAGE) == 0;
+
+	pb__result__free_unpacked(result, NULL);
+	if (is_refused)
+		refuse(user, weft_set_error(WEFT_EQUOTA, "the store's memory is fragmented: delete keys, or run "
+							 "`weft raft snapshot` and restart weftd on each host"));
+	else
+		pass_on(status, data, len_bytes, user);
+}
+
+/* Another member may have accepted a copy of the command. So an empty one uses up its sequence number, and tells the outcome. */
+static int confirm_refusal(struct front_ticket *ticket, const Pb__Command *command)
+{
+	Pb__Command empty = PB__COMMAND__INIT;
+	uint8_t body[64];
+
+	empty.session = command->session;
+	empty.sequence = command->sequence;
+	empty.unanswered = command->unanswered;
+	return weft__replica_propose(ticket->guest->front->replica, body, pb__command__pack(&empty, body),
+				     on_refusable_result, ticket);
+}
+
+/* The very bytes that pass go into the log. */
+static int propose(struct front_ticket *ticket, const uint8_t *body, size_t len_bytes)
+{
+	struct front *front = ticket->guest->front;
+	struct plain_put room;
+	const Pb__Command *command = weft__plain_put_unpack(body, len_bytes, &room)
+					     ?: pb__command__unpack(weft__scratch_reset(&front->scratch), len_bytes,
+								    body);
+	int rc = admit_command(ticket->guest, command);
+	size_t value_bytes;
+
+	if (rc < 0)
+		return rc;
+	value_bytes = refusable_bytes(command, len_bytes);
+	if (value_bytes && weft__store_is_fragmented(front_store(front), value_bytes))
+		return confirm_refusal(ticket, command);
+	return weft__replica_propose(front->replica, body, len_bytes, value_bytes ? on_refusable_result : pass_on,
+				     ticket);
+}
+
 static int ask_replica(struct front_ticket *ticket, const struct frame *frame, const uint8_t *body)
 {
 	struct replica *replica = ticket->guest->front->replica;
-	int rc;
 
 	if (frame->kind == FRAME_BARRIER)
 		return weft__guest_authorize_read(ticket->guest, FRAME_BARRIER,
@@ -75,23 +154,7 @@ static int ask_replica(struct front_ticket *ticket, const struct frame *frame, c
 	if (frame->kind == FRAME_ADMIN)
 		return weft__guest_authorize_admin(ticket->guest, body, frame->len_bytes)
 			       ?: weft__replica_admin(replica, body, frame->len_bytes, pass_on, ticket);
-	rc = admit_command(ticket->guest, body, frame->len_bytes);
-	return rc < 0 ? rc : weft__replica_propose(replica, body, frame->len_bytes, pass_on, ticket);
-}
-
-static void refuse(struct front_ticket *ticket, int status)
-{
-	Pb__Result result = PB__RESULT__INIT;
-
-	if (status != -WEFT_EQUOTA) {
-		pass_on(status, weft_last_error(), status == -WEFT_EACCES ? strlen(weft_last_error()) : 0, ticket);
-		return;
-	}
-	/* As a command's result, because only that can say which quota. */
-	result.code = WEFT_EQUOTA;
-	result.sentence = (char *)weft_last_error();
-	answer_with(ticket->guest, ticket->number, &result.base);
-	weft__ticket_end(ticket);
+	return propose(ticket, body, frame->len_bytes);
 }
 
 static void call(struct guest *guest, const struct frame *frame, const uint8_t *body)
