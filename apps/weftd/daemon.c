@@ -19,6 +19,7 @@
 #include <unistd.h>
 #include <weft/log.h>
 #include <weft_internal/make_directory.h>
+#include <weft_internal/saved_recordings.h>
 
 #define REPORT_AGAIN_NS UINT64_C(50000000)
 #define READY_AGAIN_NS UINT64_C(1000000000)
@@ -297,6 +298,20 @@ static int open_member_without_log(struct daemon *daemon)
 	return weft_member_open(&opts, &daemon->member);
 }
 
+/* Without the overlay, no topic reaches a recording, and nothing would update the list that `weft join` or an earlier run has saved. */
+static void delete_saved_recordings(const struct setup *setup)
+{
+	const char *cluster = setup->member.cluster, *dir = setup->node.runtime_dir ?: "";
+	char path[SAVED_RECORDINGS_PATH_BYTES];
+	int fd = weft__saved_recordings_open(weft__topic_domain_id(cluster, setup->node.name), dir, NULL, 0, path);
+
+	if (fd < 0) /* a list for the programs that name no member is then another member's */
+		return;
+	close(fd);
+	if (weft__saved_recordings_delete(cluster, setup->node.name, dir) < 0)
+		weft_log(WEFT_LOG_WARN, "topic", "%s", weft_last_error());
+}
+
 int daemon_run(const struct origins *origins, struct setup *setup, struct cores *cores, bool is_preflight)
 {
 	struct daemon daemon = {.origins = origins, .setup = setup, .remark = ""};
@@ -328,6 +343,8 @@ int daemon_run(const struct origins *origins, struct setup *setup, struct cores 
 		rc = stored_rules_init(&daemon.stored_rules, &daemon.access, daemon.member, setup->member.data_dir);
 	if (rc == 0 && setup->has_overlay)
 		rc = overlay_open(setup, cores, daemon.member, &daemon.overlay);
+	if (rc == 0 && !setup->has_overlay && !is_preflight)
+		delete_saved_recordings(setup);
 	if (rc == 0 && setup->http.ss_family != AF_UNSPEC)
 		rc = http_open(setup, daemon.member, &daemon.http);
 	if (rc == 0 && !is_preflight)

@@ -376,11 +376,11 @@ void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge, const ui
 		weft_work_call(bridge->shards[i].endpoint.worker, set_shard_primaries, &bridge->shards[i]);
 }
 
-void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool saves_empty, bool is_current)
+void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_peers, bool is_current)
 {
 	struct topic_core *core = &bridge->endpoint.core;
 
-	core->list.is_saved = saves_empty;
+	core->list.is_saved = has_peers;
 	core->list.is_stale = !is_current;
 	core->is_interest_due = true;
 }

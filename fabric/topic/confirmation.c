@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A host that is out of touch with the store may not know a new recording. So messages that match no recording and have no
- * subscriber count as flushed only once weftd has confirmed the list. Subscribers exempt a stream, because topics must work
- * without the store. They do not exempt a producer's, which expects a recording.
+ * subscriber count as flushed only once weftd has confirmed the list. Subscribers exempt a stream, because topics must go on
+ * working without the store. They do not exempt a producer's, which expects a recording, or any on a host that has never served.
  */
 #include "topic/protocol.h"
 
@@ -18,10 +18,12 @@ static struct topic_peer *find_bridge(const struct topic_core *core)
 	return NULL;
 }
 
-static bool needs_confirmation(const struct topic_stream *stream)
+static bool needs_confirmation(const struct topic_core *core, const struct topic_stream *stream)
 {
-	return stream->next > topic_max(stream->confirmation.end, 1) && !stream->recording.matches &&
-	       (!stream->readers_opened || stream->producer.id) && !weft__is_replay_topic(stream->topic);
+	bool is_exempt = stream->readers_opened && !stream->producer.id && !core->list.has_just_joined;
+
+	return stream->next > topic_max(stream->confirmation.end, 1) && !stream->recording.matches && !is_exempt &&
+	       !weft__is_replay_topic(stream->topic);
 }
 
 /* Whether the cluster may have had a recording at that time which the list lacks. */
@@ -44,7 +46,7 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 	struct topic_peer *bridge;
 	uint64_t deadline_ns;
 
-	if (!needs_confirmation(stream)) {
+	if (!needs_confirmation(core, stream)) {
 		part->state = TOPIC_CONFIRMED;
 		return;
 	}
@@ -82,7 +84,7 @@ void weft__topic_confirmation_update(struct topic_core *core, bool is_current)
 {
 	if (core->list.is_current && !is_current)
 		WEFT_LIST_FOR_EACH(at, &core->streams)
-			if (!needs_confirmation(TOPIC_STREAM(at)))
+			if (!needs_confirmation(core, TOPIC_STREAM(at)))
 				TOPIC_STREAM(at)->confirmation.end = TOPIC_STREAM(at)->next;
 	core->list.is_current = is_current;
 	if (core->list.asked_ns)
@@ -90,5 +92,6 @@ void weft__topic_confirmation_update(struct topic_core *core, bool is_current)
 	if (is_current) {
 		core->list.confirmed_ns = core->now_ns;
 		core->list.asked_ns = 0;
+		core->list.has_just_joined = false;
 	}
 }

@@ -1,16 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/recordings_file.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 #include <weft_internal/saved_recordings.h>
 
 #define SIGNATURE "WFTRECS\1" /* the last byte is the version */
 #define SIGNATURE_BYTES 8u
-#define FILE_BYTES (SIGNATURE_BYTES + 1 + WEFT_RECORDINGS_MAX * (3 + WEFT_NAME_MAX + WEFT_TOPIC_NAME_MAX))
+#define USERS_MAX 256u
+#define FILE_BYTES \
+	(SIGNATURE_BYTES + 2 + WEFT_RECORDINGS_MAX * (3 + WEFT_NAME_MAX + WEFT_TOPIC_NAME_MAX) + 4 * USERS_MAX)
 #define RELOAD_NS UINT64_C(1000000000)
+
+/* The optional flags after the list. The users whom weftd admits follow them, unless it may admit any. */
+enum { HAS_PEERS = 1, HAS_JUST_JOINED = 2 };
 
 int weft__topic_recordings_save(struct topic_endpoint *endpoint)
 {
+	const struct topic_domain *own = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
 	uint8_t buffer[FILE_BYTES];
 	struct weft__encoder content = WEFT__ENCODER(buffer);
 	int rc = 0;
@@ -18,6 +25,11 @@ int weft__topic_recordings_save(struct topic_endpoint *endpoint)
 	if (endpoint->core.recordings->count || endpoint->core.list.is_saved) {
 		weft__encode_bytes(&content, SIGNATURE, SIGNATURE_BYTES);
 		weft__topic_recordings_encode(&endpoint->core, &content);
+	}
+	if (endpoint->core.list.is_saved) {
+		weft__encode_uint(&content, HAS_PEERS, 1);
+		for (unsigned int i = 0; own->uid_count <= USERS_MAX && i < own->uid_count; i++)
+			weft__encode_uint(&content, own->uids[i], 4);
 	}
 	WEFT_ASSERT(!content.failed);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
@@ -44,9 +56,58 @@ int weft__saved_recordings_create(const char *cluster, const char *member, const
 					      "a recording has an invalid name, pattern or number of copies");
 		weft__topic_recording_encode(at, &content);
 	}
+	weft__encode_uint(&content, HAS_PEERS | HAS_JUST_JOINED, 1);
 	return weft__saved_recordings_write(weft__topic_domain_id(cluster, member), dir, buffer, content.len_bytes)
 		       ?: weft__saved_recordings_write(weft__topic_domain_id(cluster, ""), dir, buffer,
 						       content.len_bytes);
+}
+
+/* Whether this session and the weftd that owns the file admit each other's user. */
+static bool has_access(const struct topic_domain *domain, uid_t owner, struct weft__decoder *users)
+{
+	bool admits = false, is_admitted = !users->left_bytes;
+
+	for (unsigned int i = 0; i < domain->uid_count; i++)
+		admits |= domain->uids[i] == owner;
+	while (users->left_bytes >= 4)
+		is_admitted |= weft__decode_uint(users, 4) == geteuid();
+	/* weftd makes such a directory only for a user whom it admits, whose id may differ in a container. */
+	return *domain->user_dir.path || (admits && is_admitted);
+}
+
+/* No recorder can get the messages of a session that has no access to weftd, so it has nothing to confirm. */
+static unsigned int read_flags(const struct topic_domain *domain, uid_t owner, struct weft__decoder in)
+{
+	unsigned int flags;
+
+	for (uint64_t left = weft__decode_uint(&in, 1); left; left--) {
+		weft__decode_uint(&in, 1);
+		weft__decode_bytes(&in, weft__decode_uint(&in, 1));
+		weft__decode_bytes(&in, weft__decode_uint(&in, 1));
+	}
+	flags = (unsigned int)weft__decode_uint(&in, 1);
+	return !in.failed && has_access(domain, owner, &in) ? flags : 0;
+}
+
+/* Returns false if the file is damaged. */
+static bool read_file(struct topic_core *core, const struct topic_domain *domain, int fd, bool takes_list)
+{
+	uint8_t *buffer = malloc(FILE_BYTES); /* a callback may be reading the endpoint's own */
+	ssize_t len = buffer ? read(fd, buffer, FILE_BYTES) : -1;
+	struct stat file;
+	bool is_valid = len >= (ssize_t)SIGNATURE_BYTES && memcmp(buffer, SIGNATURE, SIGNATURE_BYTES) == 0 &&
+			fstat(fd, &file) == 0;
+
+	if (is_valid) {
+		struct weft__decoder in = {buffer + SIGNATURE_BYTES, (size_t)len - SIGNATURE_BYTES, false};
+		unsigned int flags = read_flags(domain, file.st_uid, in);
+
+		core->list.is_saved = flags & HAS_PEERS;
+		core->list.has_just_joined = flags & HAS_JUST_JOINED && !core->list.confirmed_ns;
+		is_valid = !takes_list || weft__topic_recordings_receive(core, &in, TOPIC_FROM_FILE);
+	}
+	free(buffer);
+	return is_valid;
 }
 
 void weft__topic_recordings_load(struct topic_endpoint *endpoint)
@@ -54,35 +115,22 @@ void weft__topic_recordings_load(struct topic_endpoint *endpoint)
 	struct topic_core *core = topic_endpoint_core(endpoint);
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
 	bool is_from_weftd = core->recordings && core->recordings->source == TOPIC_FROM_WEFTD;
-	uint8_t *buffer;
 	char path[SAVED_RECORDINGS_PATH_BYTES];
-	ssize_t len;
 	int fd;
 
 	if ((is_from_weftd && !core->has_lost_bridge) || core->now_ns < endpoint->reload_ns)
 		return;
 	endpoint->reload_ns = core->now_ns + RELOAD_NS;
 	fd = weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
-	core->list.is_saved = fd >= 0;
+	core->list.is_saved = core->list.has_just_joined = false;
 	if (fd < 0) {
 		weft__topic_recordings_drop_saved(core, TOPIC_FROM_FILE);
 		return;
 	}
-	if (is_from_weftd) {
-		close(fd);
-		return;
-	}
-	buffer = malloc(FILE_BYTES); /* a callback may be reading the endpoint's own */
-	len = buffer ? read(fd, buffer, FILE_BYTES) : -1;
-	close(fd);
-	if (len < (ssize_t)SIGNATURE_BYTES || memcmp(buffer, SIGNATURE, SIGNATURE_BYTES) != 0 ||
-	    !weft__topic_recordings_receive(core,
-					    &(struct weft__decoder){buffer + SIGNATURE_BYTES,
-								    (size_t)len - SIGNATURE_BYTES, false},
-					    TOPIC_FROM_FILE)) {
+	if (!read_file(core, domain, fd, !is_from_weftd)) {
 		weft_log(WEFT_LOG_WARN, "fallback",
 			 "%s is damaged or of a newer version, so only weftd knows the recordings", path);
 		endpoint->reload_ns = WEFT_NEVER;
 	}
-	free(buffer);
+	close(fd);
 }

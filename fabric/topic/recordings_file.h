@@ -10,7 +10,7 @@
 
 /* Writes a bridge's list, or removes the files if that is empty and need not be saved. Returns the system's error. */
 int weft__topic_recordings_save(struct topic_endpoint *endpoint);
-/* Gives a session the saved list, unless a bridge has told it one, and notes whether the file exists. It reads at most once a second. */
+/* Gives a session the saved list, unless a bridge has told it one, and the flags after it. It reads at most once a second. */
 void weft__topic_recordings_load(struct topic_endpoint *endpoint);
 
 #endif

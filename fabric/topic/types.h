@@ -364,9 +364,10 @@ struct topic_primaries {
 
 /* How far the list of recordings can be trusted: see confirmation.c. */
 struct topic_list_state {
-	bool is_stale;   /* of a bridge: see TOPIC_STATUS_STALE */
-	bool is_saved;   /* the host has the file. Of a bridge: it saves an empty list too */
-	bool is_current; /* as the bridge's last status has said, at confirmed_ns */
+	bool is_stale; /* of a bridge: see TOPIC_STATUS_STALE */
+	bool is_saved; /* the file says that other hosts can create a recording for this session. Of a bridge: it writes that */
+	bool has_just_joined; /* the host has had no current list yet */
+	bool is_current;      /* as the bridge's last status has said, at confirmed_ns */
 	uint64_t confirmed_ns;
 	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
 };

@@ -347,6 +347,24 @@ def test_a_host_that_has_missed_the_creation_of_a_recording_reports_no_success(c
 
 
 @pytest.mark.full
+def test_a_publisher_that_no_recording_can_reach_needs_no_current_list(cluster):
+    first, second = cluster.up(2, voters=1)
+
+    def succeeds(host, *wrapper):
+        return host.run(*wrapper, "weft", "pub", "--timeout", "3s", "t.a", input="1\n", check=False).returncode == 0
+    stranger = "setpriv", "--reuid", 65534, "--regid", 65534, "--clear-groups"
+    assert not has_other_users() or succeeds(second, *stranger)
+    cluster.kill(second)
+    assert not succeeds(second)
+    assert not has_other_users() or succeeds(second, *stranger)
+    cluster.start(second, "--overlay", "off")
+    second.await_cluster()
+    assert succeeds(second)
+    cluster.kill(second)
+    assert succeeds(second)
+
+
+@pytest.mark.full
 def test_the_saved_recordings_have_a_stable_format_and_only_trusted_owners(cluster):
     host, = cluster.up(1)
     before = saved_files(host)
@@ -359,8 +377,7 @@ def test_the_saved_recordings_have_a_stable_format_and_only_trusted_owners(clust
     cluster.kill(host)
     for path in files:
         host.run("truncate", "--size", 12, path)
-    unknown = host.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False)
-    assert unknown.returncode != 0 and "is damaged" in unknown.stderr
+    assert "is damaged" in host.run("weft", "pub", "t.a", input="1\n").stderr
     if not has_other_users():
         return
     for path in files:

@@ -194,4 +194,5 @@ def test_copies_are_needed_on_a_host_that_has_just_joined_and_should_not_share_a
     refused = new.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False)
     assert refused.returncode == 5 and "recording" in refused.stderr
     subscribe(new, "other")
-    new.run("weft", "pub", "other", input="1\n")
+    unconfirmed = new.run("weft", "pub", "--timeout", "1s", "other", input="1\n", check=False)
+    assert unconfirmed.returncode == 5 and "may lack the messages" in unconfirmed.stderr

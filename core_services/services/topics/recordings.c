@@ -21,7 +21,9 @@ static void apply(struct weft_work_item *item, unsigned int events)
 
 	(void)events;
 	pthread_mutex_lock(&recordings->lock);
-	weft__topic_bridge_set_store(recordings->bridge, recordings->is_enrolled && recordings->has_peers,
+	/* No command deletes the saved list of a cluster that was set up by hand, so an empty one is not saved there. */
+	weft__topic_bridge_set_store(recordings->bridge,
+				     recordings->has_peers && (recordings->is_enrolled || list->count),
 				     recordings->is_current);
 	if (!recordings->is_list_due) {
 		pthread_mutex_unlock(&recordings->lock);
@@ -130,12 +132,12 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 				   RECORDINGS_NAMESPACE);
 }
 
+/* Members without a network, such as those of `weft up`, stop with this host. */
 static void note_peer(const char *name, const char *address, bool has_overlay, void *has_peers)
 {
 	(void)name;
-	(void)address;
 	(void)has_overlay;
-	*(bool *)has_peers = true;
+	*(bool *)has_peers |= *address != '\0';
 }
 
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)

@@ -29,7 +29,7 @@ struct daemon_recordings {
 	struct recording_list list;
 	bool is_known, is_applied, is_enrolled;
 	bool is_current;  /* the member serves */
-	bool has_peers;   /* Raft has other members, which can create a recording while this one is down */
+	bool has_peers;   /* Raft has members on other hosts, which can create a recording while this one is down */
 	bool is_list_due; /* for the bridge, which also saves it */
 	struct weft_worker *worker;
 	struct weft_topic_bridge *bridge;

@@ -40,10 +40,10 @@ WEFT_API bool weft__topics_recordings(struct weft_topics *topics,
 WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
 					       const uint64_t sessions[WEFT_RECORDINGS_MAX]);
 /*
- * saves_empty: other hosts can create a recording while weftd is down, so an empty list is saved too. is_current: the list follows
+ * has_peers: other hosts can create a recording while weftd is down, which the saved list then says. is_current: the list follows
  * the store. Thread: the bridge's.
  */
-WEFT_API void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool saves_empty, bool is_current);
+WEFT_API void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_peers, bool is_current);
 
 /* Stands for a named recording in frames and files. 0 for NULL, and never otherwise. */
 static inline uint64_t weft__recording_hash(const char *name)
