@@ -13,21 +13,24 @@ static void evict(struct replay_block_cache *cache)
 	struct replay_cached_block *oldest = entry_at(cache, 0);
 
 	cache->len_bytes -= oldest->size_bytes;
-	free(oldest->data);
+	free(cache->spare);
+	cache->spare = oldest->data;
+	cache->spare_bytes = oldest->size_bytes;
 	oldest->data = NULL;
 	cache->first++;
 	cache->count--;
 }
 
-/* Takes the buffer into which the block was read. */
+/* Takes the buffer into which the block was read, and gives an evicted one for it, which needs no page faults. */
 static void insert(struct replay_block_cache *cache, struct append_log *from, struct recording_block block)
 {
 	while (cache->count == BLOCK_CACHE_ENTRIES || cache->len_bytes + from->buffer_bytes > CACHE_BYTES)
 		evict(cache);
 	*entry_at(cache, cache->count++) = (struct replay_cached_block){block, from->buffer, from->buffer_bytes};
 	cache->len_bytes += from->buffer_bytes;
-	from->buffer = NULL;
-	from->buffer_bytes = 0;
+	from->buffer = cache->spare;
+	from->buffer_bytes = cache->spare ? cache->spare_bytes : 0;
+	cache->spare = NULL;
 }
 
 int weft__block_cache_read(struct replay_block_cache *cache, struct recording *log, uint64_t position,
@@ -58,4 +61,8 @@ void weft__block_cache_trim(struct replay_block_cache *cache, unsigned int count
 {
 	while (cache->count > count)
 		evict(cache);
+	if (count)
+		return;
+	free(cache->spare);
+	cache->spare = NULL;
 }

@@ -18,6 +18,8 @@ struct replay_block_cache {
 	} entries[BLOCK_CACHE_ENTRIES];
 	unsigned int first, count;
 	size_t len_bytes;
+	char *spare; /* the buffer of the block that was evicted last, or NULL */
+	size_t spare_bytes;
 	size_t min_bytes; /* the owner sets it: only longer blocks are kept */
 };
 

@@ -140,9 +140,12 @@ static int read_block(struct append_log *log, uint64_t position, struct append_b
 		return rc ?: -WEFT_EPROTO;
 	if (header.len_bytes >= log->buffer_bytes ||
 	    log->buffer_bytes > MAX(KEPT_BYTES, 2 * (size_t)header.len_bytes)) {
+		/* The next block may be a little longer, and a new buffer takes a fault for each page. */
+		size_t size_bytes = (size_t)header.len_bytes + header.len_bytes / 8 + 1;
+
 		free(log->buffer);
-		log->buffer = malloc((size_t)header.len_bytes + 1);
-		log->buffer_bytes = log->buffer ? (size_t)header.len_bytes + 1 : 0;
+		log->buffer = malloc(size_bytes);
+		log->buffer_bytes = log->buffer ? size_bytes : 0;
 	}
 	if (!log->buffer)
 		return weft_set_error(WEFT_ENOMEM, "no memory to read %s/%s", log->file.dir->path, log->file.name);
