@@ -208,6 +208,7 @@ int weft__append_log_written_end(const struct append_log *log, uint64_t position
 {
 	struct append_header header;
 	uint64_t end = position;
+	bool is_torn = append_log_ends_with_page(log);
 
 	while (position + sizeof header <= log->end) {
 		int rc = read_header(log, position, &header);
@@ -218,10 +219,15 @@ int weft__append_log_written_end(const struct append_log *log, uint64_t position
 			end = position <= log->end ? position : end;
 			continue;
 		}
-		if ((rc < 0 && rc != -WEFT_EPROTO) || (rc = find_header(log, &position)) < 0)
+		if (rc < 0 && rc != -WEFT_EPROTO)
+			return rc;
+		/* Another block's intact header is old data, which a file shows if it has grown without its write. */
+		is_torn |= position == end &&
+			   weft__stamp_check(&header, sizeof header, APPEND_BLOCK_MAGIC, sizeof header) == 0;
+		if ((rc = find_header(log, &position)) < 0)
 			return rc;
 		/* A header and its data are two writes. */
-		if (position >= log->end && log->end > end + sizeof header && !append_log_ends_with_page(log))
+		if (position >= log->end && log->end > end + sizeof header && !is_torn)
 			end = log->end;
 	}
 	*out = end;
