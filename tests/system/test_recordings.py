@@ -357,7 +357,7 @@ def test_a_publisher_that_no_recording_can_reach_needs_no_current_list(cluster):
     cluster.kill(second)
     assert not succeeds(second)
     assert not has_other_users() or succeeds(second, *stranger)
-    cluster.start(second, "--overlay", "off")
+    cluster.start(second, "--overlay", "off", "--enrollment=")
     second.await_cluster()
     assert succeeds(second)
     cluster.kill(second)
