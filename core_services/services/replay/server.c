@@ -329,8 +329,8 @@ bool weft__replay_server_poll(struct replay_server *server, bool serves_replays)
 		else if (now_ns >= client->heard_ns + IDLE_NS)
 			close_client(server, client);
 	}
-	if (server->client_count < MANY_CLIENTS)
-		weft__block_cache_trim(&server->cache, server->client_count);
+	if (server->client_count < MANY_CLIENTS) /* the members of a group drift apart, and still share blocks */
+		weft__block_cache_trim(&server->cache, server->client_count * (server->client_count > 1 ? 2 : 1));
 	return server->due_count != 0;
 }
 
