@@ -13,6 +13,9 @@
 
 #define TOPIC_RECEIPTS_MAX 64u                        /* of a stream */
 #define TOPIC_RECORDERS_WAIT_NS UINT64_C(30000000000) /* for a recording that has too few recorders */
+#define TOPIC_UNCONFIRMED_TEXT                                                                                           \
+	"a new recording may lack the messages, because this host's weftd is down or has no leader: see `weft status`, " \
+	"and publish them again; if the cluster is gone, delete /var/tmp/weft-recordings-*"
 
 struct topic_receipt {
 	uint64_t recording, recorder;
@@ -47,6 +50,12 @@ bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decode
 /* Empties a list that came from the file. */
 void weft__topic_recordings_drop_saved(struct topic_core *core, enum topic_recordings_source source);
 
+/* confirmation.c. A flush or close begins it, and the stream's polls continue it. */
+void weft__topic_confirmation_begin(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream *stream);
+/* A session's bridge has sent a status, or is away. */
+void weft__topic_confirmation_update(struct topic_core *core, bool is_current);
+
 /* announce.c: tells a bridge's sessions that the list has changed. */
 void weft__topic_announce_recordings(struct topic_core *core);
 /* interest.c: makes a bridge ignore the other sessions that claim to be primaries. */
@@ -58,7 +67,7 @@ void weft__topic_recording_poll(struct topic_core *core, struct topic_stream *st
 /* Sets the last error for a wait that has timed out, and returns true, if the stream waits for a recording. */
 bool weft__topic_recording_explain(const struct topic_core *core, const struct topic_stream *stream);
 
-/* The receipts of the stream's readers, for an acknowledgement. Both write nothing, or 0, if there are none. */
+/* The receipts of the stream's readers, for an acknowledgement. The hash is 0 if there are none. */
 uint64_t weft__topic_receipts_hash(const struct topic_stream *stream);
 void weft__topic_receipts_encode(const struct topic_stream *stream, struct weft__encoder *out);
 /* From the rest of an acknowledgement. */

@@ -40,6 +40,7 @@
 #define TOPIC_OFFER_CLOSED 8u                       /* the publisher has closed, even if the end is withheld */
 #define TOPIC_OFFER_SCALED 16u                      /* see scaling.c */
 #define TOPIC_OFFER_BURSTY 32u                      /* it may arrive in aggregates: see scaling.c */
+#define TOPIC_OFFER_ADAPTIVE 64u                    /* its scaled window follows the commits: see scaling.c */
 #define TOPIC_ACK_BLOCKS 1u                         /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
 #define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
@@ -48,6 +49,7 @@
 #define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes aggregates and slices of any length */
 #define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
 #define TOPIC_ACK_ABSORBS 128u /* see weft__topic_absorbs_bursts */
+#define TOPIC_ACK_ADAPTS 1u    /* in the flags after the receipts: see weft__topic_is_adaptable */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
 #define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
@@ -56,6 +58,7 @@
 #define TOPIC_STATUS_STARTING 8u
 #define TOPIC_STATUS_RECORDINGS 16u
 #define TOPIC_STATUS_RULES 32u    /* the bridge has access rules, and answers TOPIC_CHECK */
+#define TOPIC_STATUS_STALE 64u    /* its weftd is out of touch with the store, so its list may lack a recording */
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
@@ -268,7 +271,7 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing;
-	bool has_answered, accepts_blocks, is_scalable, absorbs_bursts;
+	bool has_answered, accepts_blocks, is_scalable, is_adaptable, absorbs_bursts;
 	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
 	uint8_t data_worker;                                                             /* as in topic_route */
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
@@ -359,6 +362,16 @@ struct topic_primaries {
 	uint64_t sessions[WEFT_RECORDINGS_MAX];
 };
 
+/* How far the list of recordings can be trusted: see confirmation.c. */
+struct topic_list_state {
+	bool is_stale; /* of a bridge: see TOPIC_STATUS_STALE */
+	bool is_saved; /* the file says that other hosts can create a recording for this session. Of a bridge: it writes that */
+	bool has_just_joined; /* the host has had no current list yet */
+	bool is_current;      /* as the bridge's last status has said, at confirmed_ns */
+	uint64_t confirmed_ns;
+	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -395,7 +408,8 @@ struct topic_core {
 	uint64_t full_since_ns, full_ns; /* the first and last offer in a row that found no room; WEFT_NEVER: none */
 	uint64_t quiet_until_ns;         /* about that */
 	struct topic_recordings *recordings; /* NULL: not known yet */
-	uint64_t session_id;                 /* tells this session from an earlier one on its node */
+	struct topic_list_state list;
+	uint64_t session_id; /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

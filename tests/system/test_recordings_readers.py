@@ -193,4 +193,6 @@ def test_copies_are_needed_on_a_host_that_has_just_joined_and_should_not_share_a
     cluster.start(new, weftd=("true",))
     refused = new.run("weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False)
     assert refused.returncode == 5 and "recording" in refused.stderr
-    new.run("weft", "pub", "other", input="1\n")
+    subscribe(new, "other")
+    unconfirmed = new.run("weft", "pub", "--timeout", "1s", "other", input="1\n", check=False)
+    assert unconfirmed.returncode == 5 and "may lack the messages" in unconfirmed.stderr

@@ -140,9 +140,12 @@ static int read_block(struct append_log *log, uint64_t position, struct append_b
 		return rc ?: -WEFT_EPROTO;
 	if (header.len_bytes >= log->buffer_bytes ||
 	    log->buffer_bytes > MAX(KEPT_BYTES, 2 * (size_t)header.len_bytes)) {
+		/* The next block may be a little longer, and a new buffer takes a fault for each page. */
+		size_t size_bytes = (size_t)header.len_bytes + header.len_bytes / 8 + 1;
+
 		free(log->buffer);
-		log->buffer = malloc((size_t)header.len_bytes + 1);
-		log->buffer_bytes = log->buffer ? (size_t)header.len_bytes + 1 : 0;
+		log->buffer = malloc(size_bytes);
+		log->buffer_bytes = log->buffer ? size_bytes : 0;
 	}
 	if (!log->buffer)
 		return weft_set_error(WEFT_ENOMEM, "no memory to read %s/%s", log->file.dir->path, log->file.name);
@@ -199,6 +202,36 @@ uint64_t weft__append_log_sealed_end(const struct append_log *log)
 	struct append_seal seal;
 
 	return read_seal(log, &seal) && seal.salt == log->salt ? seal.end : APPEND_UNSEALED;
+}
+
+int weft__append_log_written_end(const struct append_log *log, uint64_t position, uint64_t *out)
+{
+	struct append_header header;
+	uint64_t end = position;
+	bool is_torn = append_log_ends_with_page(log);
+
+	while (position + sizeof header <= log->end) {
+		int rc = read_header(log, position, &header);
+
+		if (rc == 0 && header.salt == log->salt) {
+			end = position;
+			position += sizeof header + header.len_bytes;
+			end = position <= log->end ? position : end;
+			continue;
+		}
+		if (rc < 0 && rc != -WEFT_EPROTO)
+			return rc;
+		/* Another block's intact header is old data, which a file shows if it has grown without its write. */
+		is_torn |= position == end &&
+			   weft__stamp_check(&header, sizeof header, APPEND_BLOCK_MAGIC, sizeof header) == 0;
+		if ((rc = find_header(log, &position)) < 0)
+			return rc;
+		/* A header and its data are two writes. */
+		if (position >= log->end && log->end > end + sizeof header && !is_torn)
+			end = log->end;
+	}
+	*out = end;
+	return 0;
 }
 
 int weft__append_log_scan(struct append_log *log, uint64_t position, uint64_t sealed_end, append_block_fn *each,
