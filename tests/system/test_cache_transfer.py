@@ -6,7 +6,7 @@ from cache_helpers import MIB, PATIENT, assert_gets, cache, counter, limit, put,
 from cluster import NEEDS_DPDK, ask
 from harness import eventually
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.full
 
 
 def transport_bytes(host, kind):
@@ -72,7 +72,6 @@ def test_gets_share_their_chunks_after_a_pause(cluster, scratch):
     assert counter(origin, "served_bytes") <= 1.2 * 32 * MIB
 
 
-@pytest.mark.full
 def test_a_large_broadcast_to_few_hosts_follows_a_chain(cluster, scratch):
     origin, *others = cluster.up(5, *PATIENT, voters=1)
     path = random_file(scratch, 16 * MIB)
@@ -122,7 +121,6 @@ def test_hosts_without_a_direct_link_exchange_blobs_through_a_relay(cluster, net
     eventually(is_direct_again)
 
 
-@pytest.mark.full
 def test_opposite_relayed_broadcasts_outlast_the_limit_on_unanswered_pushes(cluster, network, scratch):
     _, source, target = cluster.up(3, *PATIENT, "--topology", "static:h1+h2,h1+h3", voters=1)
     network.block((source, target))

@@ -32,7 +32,7 @@ from cluster import Cluster
 from harness import BUILD, SOURCE, Network, eventually
 from seeds import SEED
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.full
 PORT = 9470
 MONITORING = SOURCE / "apps/weftd/monitoring"
 HOSTILE = "<img src=x onerror=document.title=1>\"'\x1b[2J\x9b\n\\"
@@ -231,7 +231,6 @@ def test_hostile_text_stays_text_in_the_page_and_the_terminal(cluster, browser):
     assert any(line.startswith("MEMBER") for line in screen)
 
 
-@pytest.mark.full
 def test_the_page_shows_advice_and_the_progress_of_a_rollout(cluster, browser):
     h1 = cluster.hosts[0]
     for path, value in (("adaptive/rollout", "off"), ("adaptive/interval_ms", 200), ("rollout/key", "shop/batch"),
