@@ -54,7 +54,7 @@ struct weft__congestion {
 	uint32_t packet_bytes; /* the largest packet */
 	bool undoable;
 	bool is_underused;          /* set by the caller: the queue is empty, so the window may grow faster */
-	uint16_t unqueued_permille; /* set by the caller: of the window, at an ECN mark; 0 at other events */
+	uint16_t unqueued_permille; /* set by the caller: of the window, what a backoff should leave; 0: unknown */
 	uint64_t seen_ns;           /* the last acknowledgement */
 	struct weft__congestion_point at, before;
 };

@@ -11,9 +11,11 @@
 #include <time.h>
 
 #define PERIOD_MIN_NS (UINT64_C(1) << 26)
-#define SLOW_START_EVENTS 3u /* it overshoots by a factor of two, and each event takes off 30 % */
-#define STALL_KEPT 16u       /* times its own length */
-#define PERIOD_RTTS 16u      /* a drain costs about one */
+#define SLOW_START_EVENTS 3u  /* it overshoots by a factor of two, and each event takes off 30 % */
+#define STALL_KEPT 16u        /* times its own length */
+#define EVEN_PERCENT 55u      /* of the RTT, what the other flows cause: up to this the path has its share, */
+#define FEW_FLOWS_PERCENT 69u /* and below this they are one or two */
+#define PERIOD_RTTS 16u       /* a drain costs about one */
 
 /*
  * Without urgent traffic the queue may be longer, which keeps the receiver busy. A host that polls rarely frees a window at a
@@ -64,6 +66,20 @@ bool weft__queue_is_empty(const struct weft__recovery *recovery)
 	       queue->smoothed_ns < MIN(queue->congested_ns / 2, recovery->min_rtt_ns / 8);
 }
 
+/*
+ * A lone TCP flow refills its own place in a full buffer at once, so tail drop hits this path about twice as often. Several take
+ * each other's places, and lose as often. So a path backs off half as far, but only while its share shows that few flows compete.
+ */
+uint16_t weft__queue_unqueued_permille(const struct weft__recovery *recovery, bool by_mark)
+{
+	const struct weft__queue_estimate *queue = &recovery->queue;
+	uint64_t cross_percent = 100 * queue->drained_rtt_ns / MAX(recovery->latest_rtt_ns, 1);
+
+	if (by_mark)
+		return queue->latest_ns ? (uint16_t)(1000 * recovery->min_rtt_ns / recovery->latest_rtt_ns) : 0;
+	return queue->cross_ns && cross_percent > EVEN_PERCENT && cross_percent < FEW_FLOWS_PERCENT ? 1000 : 0;
+}
+
 uint64_t weft__queue_phase_ns(const struct weft_clock *clock)
 {
 	struct timespec day;
@@ -86,6 +102,25 @@ static bool has_period_begun(struct weft__recovery *recovery, uint64_t now_ns)
 }
 
 /*
+ * TCP's window falls by 30 % at a loss and then grows back. An estimate that followed it down would take that growth for the
+ * path's own queue, so it sinks slowly, unless most of the queue has gone.
+ */
+static void estimate_cross_traffic(struct weft__recovery *recovery)
+{
+	struct weft__queue_estimate *queue = &recovery->queue;
+	uint64_t rtt_ns = recovery->latest_rtt_ns, left_ns = rtt_ns - recovery->min_rtt_ns;
+	uint64_t kept_ns = rtt_ns > queue->drained_rtt_ns / 2 ? queue->drained_rtt_ns / 16 * 15 : 0;
+
+	/* One sample may have met a stall, or another path's last burst, so the previous one has to support it. */
+	queue->cross_ns = MIN(left_ns, queue->left_ns + queue->left_ns / 2);
+	if (kept_ns > recovery->min_rtt_ns + queue->cross_ns + weft__rtt_jitter_ns(recovery))
+		queue->cross_ns = kept_ns - recovery->min_rtt_ns;
+	queue->drained_rtt_ns = recovery->min_rtt_ns + queue->cross_ns;
+	left_ns = MAX(left_ns, queue->cross_ns);
+	queue->left_ns = left_ns > weft__rtt_jitter_ns(recovery) ? left_ns : 0;
+}
+
+/*
  * The host delay stays in the sample: hosts sleep during a drain, so its bound would hide the queue. A path that has backed off
  * doubles its window if it has less than a third of the link. Its share is the part of the RTT that the drain has removed; min_rtt
  * cannot tell, as a latecomer has never seen the queue empty.
@@ -94,13 +129,10 @@ static void end_drain(struct weft__recovery *recovery)
 {
 	struct weft__queue_estimate *queue = &recovery->queue;
 	struct weft__congestion_point *at = &recovery->congestion.at;
-	uint64_t left_ns = recovery->latest_rtt_ns - recovery->min_rtt_ns;
 
-	/* One sample may have met a stall, or another path's last burst, so the previous one has to support it. */
-	queue->cross_ns = MIN(left_ns, queue->left_ns + queue->left_ns / 2);
-	queue->left_ns = left_ns > weft__rtt_jitter_ns(recovery) ? left_ns : 0;
+	estimate_cross_traffic(recovery);
 	if (queue->catch_ups && queue->cross_ns &&
-	    recovery->min_rtt_ns + queue->cross_ns > recovery->smoothed_rtt_ns / 3 * 2) {
+	    MIN(queue->drained_rtt_ns, recovery->latest_rtt_ns) > recovery->smoothed_rtt_ns / 3 * 2) {
 		at->slow_start_until_bytes = MAX(at->slow_start_until_bytes, 2 * at->window_bytes);
 		at->epoch_ns = 0;
 	}

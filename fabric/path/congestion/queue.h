@@ -21,6 +21,7 @@ struct weft__queue_estimate {
 	uint64_t least_ns;              /* the recent minimum */
 	uint64_t cross_ns;              /* the part that other flows cause */
 	uint64_t left_ns;               /* what remained when the path last drained its own packets */
+	uint64_t drained_rtt_ns;        /* the minimum RTT and cross_ns at the last drain */
 	uint64_t stall_ns, stall_at_ns; /* the longest recent wait for a poll, and when it was seen */
 	uint64_t checked_ns;            /* the last sample that could have started a drain */
 	uint64_t phase_ns;              /* set by the caller: added to the time, it gives a clock that hosts share */
@@ -37,6 +38,8 @@ void weft__queue_sample(struct weft__recovery *recovery, uint64_t now_ns, uint64
 /* A packet has waited so long for a poll of either host. */
 void weft__queue_note_stall(struct weft__recovery *recovery, uint64_t now_ns, uint64_t delay_ns);
 bool weft__queue_is_standing(const struct weft__recovery *recovery);
+/* For the congestion controller: the part of the window that a congestion event leaves; 0: unknown. */
+uint16_t weft__queue_unqueued_permille(const struct weft__recovery *recovery, bool by_mark);
 /* Whether the queue that caused the last congestion event has gone, and the link probably idles. */
 bool weft__queue_is_empty(const struct weft__recovery *recovery);
 

@@ -142,9 +142,7 @@ static void congested(struct weft__recovery *recovery, uint64_t now_ns, uint64_t
 	struct weft__congestion *congestion = &recovery->congestion;
 	uint64_t start_ns = congestion->at.recovery_start_ns;
 
-	congestion->unqueued_permille = by_mark && recovery->queue.latest_ns
-						? (uint16_t)(1000 * recovery->min_rtt_ns / recovery->latest_rtt_ns)
-						: 0;
+	congestion->unqueued_permille = weft__queue_unqueued_permille(recovery, by_mark);
 	congestion->control->congested(congestion, now_ns, sent_ns);
 	if (congestion->at.recovery_start_ns == start_ns)
 		return;

@@ -169,6 +169,42 @@ static void a_latecomer_to_a_full_buffer_catches_up(void)
 	close_world();
 }
 
+/* A path in a full buffer of 20 ms, whose drains have left these RTTs. */
+static struct weft__recovery after_drains(const unsigned int *rtts_ms, unsigned int count)
+{
+	struct weft__recovery recovery = {.min_rtt_ns = MS, .smoothed_rtt_ns = 20 * MS};
+
+	for (unsigned int i = 0; i < count; i++) {
+		recovery.queue.drain_from = 1;
+		recovery.latest_rtt_ns = rtts_ms[i] * MS;
+		weft__queue_sample(&recovery, 0, 1, recovery.latest_rtt_ns, 0);
+	}
+	recovery.latest_rtt_ns = 20 * MS;
+	recovery.queue.least_ns = 19 * MS;
+	recovery.bytes_in_flight = 200000;
+	return recovery;
+}
+
+static void only_a_path_that_is_behind_a_few_flows_backs_off_gently(void)
+{
+	static const unsigned int cross_ms[] = {1, 10, 13, 16};
+
+	for (unsigned int i = 0; i < SUITE_COUNT(cross_ms); i++) {
+		struct weft__recovery recovery = after_drains((unsigned int[]){cross_ms[i], cross_ms[i]}, 2);
+
+		CU_ASSERT_EQUAL(weft__queue_unqueued_permille(&recovery, false) > 0, cross_ms[i] == 13);
+	}
+}
+
+static void a_flow_that_backs_off_still_counts_until_it_has_gone(void)
+{
+	struct weft__recovery backed_off = after_drains((unsigned int[]){13, 13, 9}, 3);
+	struct weft__recovery gone = after_drains((unsigned int[]){13, 13, 1}, 3);
+
+	CU_ASSERT_FALSE(weft__queue_is_standing(&backed_off));
+	CU_ASSERT_TRUE(weft__queue_is_standing(&gone));
+}
+
 static void paths_do_not_take_each_other_for_cross_traffic(void)
 {
 	uint64_t queued_bytes;
@@ -228,6 +264,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_pause_leaves_the_rtt_and_the_throughput_alone),
 		SUITE_CASE(a_flow_that_fills_the_buffer_gets_only_its_share),
 		SUITE_CASE(a_latecomer_to_a_full_buffer_catches_up),
+		SUITE_CASE(only_a_path_that_is_behind_a_few_flows_backs_off_gently),
+		SUITE_CASE(a_flow_that_backs_off_still_counts_until_it_has_gone),
 		SUITE_CASE(paths_do_not_take_each_other_for_cross_traffic),
 		SUITE_CASE(heartbeats_do_not_throttle_bulk),
 		SUITE_CASE(heartbeats_throttle_bulk_that_delays_them_on_a_slow_link),
