@@ -19,4 +19,5 @@ set_tests_properties(storage_commands_test PROPERTIES TIMEOUT 120 LABELS "apps;o
                      ENVIRONMENT "BIN=${PROJECT_BINARY_DIR}/apps")
 weft_unit_test(storage_pace_ut core_services LABELS sequential)
 weft_unit_test(storage_zeros_ut core_services SOURCES story.c)
+weft_unit_test(storage_tail_ut core_services SOURCES story.c)
 weft_unit_test(storage_verify_ut core_services SOURCES story.c)
