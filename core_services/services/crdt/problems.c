@@ -29,4 +29,8 @@ void weft__crdt_problems_update(struct crdt_problems *raised, const struct crdt_
 			       "from this host are denied by access rules, and stay in its copy"))
 		weft_log(WEFT_LOG_WARN, "access", "the rules deny replicated data from this host");
 	raised->denials = replica->denials;
+	if (raised->doubtful_shares != replica->doubtful_shares)
+		weft_problem_raise(WEFT_PROBLEM_WARNING, "state", "counters", WEFT_PROBLEM_RECENT_NS,
+				   "may include removed amounts: weftd's log names them");
+	raised->doubtful_shares = replica->doubtful_shares;
 }

@@ -10,7 +10,7 @@
 /* What is raised now. Zero it. */
 struct crdt_problems {
 	bool is_almost_full, has_overflow;
-	uint64_t denials; /* the replica's, when they were last reported */
+	uint64_t denials, doubtful_shares; /* the replica's, when they were last reported */
 };
 
 void weft__crdt_problems_update(struct crdt_problems *raised, const struct crdt_replica *replica);

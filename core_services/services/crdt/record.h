@@ -18,6 +18,11 @@
 #define CRDT_WRITTEN_HERE 2u /* under whatever name the host had */
 /* Marks a removal without text on disk as the record of a removed share: see compensation.h. Older versions read it as a removal. */
 #define CRDT_REMOVED_SHARE 4u
+#define CRDT_REMOVED_ELSEWHERE 8u /* beside that flag: another host has removed the share */
+
+/* The top two bits of a share's id. Version 0.1.0 never folds so late an epoch, and the constant of versions up to 0.4.0 has others. */
+#define CRDT_SHARE_ID_TAG UINT64_C(2)
+#define CRDT_SHARE_SEQ_MAX (UINT64_C(1) << 61) /* so that peers accept a compensation's `last` */
 
 /* Identifies one write. Each weftd process is a new replica, and numbers its writes from 1. */
 struct crdt_dot {
@@ -27,6 +32,7 @@ struct crdt_dot {
 /*
  * An entry, which is the value of one write; or a removal of the dots from dot.seq to last. A removal with text is a tombstone: it
  * covers one dot, and names the object and the host that removed it. Older versions read it as a removal, and skip the text.
+ * The tombstone of another replica's share of a counter has the share's amount, and its id as value.
  */
 struct crdt_record {
 	struct crdt_dot dot;
@@ -65,6 +71,18 @@ static inline const char *crdt_host(const struct crdt_record *entry)
 static inline const char *crdt_value(const struct crdt_record *entry)
 {
 	return crdt_host(entry) + strlen(crdt_host(entry)) + 1;
+}
+
+/* The id of the share whose removal the record reports, or 0. Without text, a removal has it in its epoch. */
+static inline uint64_t crdt_removed_share_id(const struct crdt_record *record)
+{
+	uint64_t id = crdt_has_author(record) ? 0 : record->epoch;
+
+	if (record->type != CRDT_REMOVAL || record->dot.seq != record->last || record->last > CRDT_SHARE_SEQ_MAX)
+		return 0;
+	if (crdt_has_author(record) && record->value_bytes == sizeof id)
+		memcpy(&id, crdt_value(record), sizeof id);
+	return id >> 62 == CRDT_SHARE_ID_TAG ? id : 0;
 }
 
 /* Checks the item and writes it as an entry without a dot. A name may end with *. -WEFT_EINVAL, -WEFT_EMSGSIZE. */

@@ -6,6 +6,7 @@
 #include "crdt/replica.h"
 
 #include "crdt/compensation.h"
+#include "crdt/message.h"
 #include "crdt/tombstones.h"
 
 #include <stdlib.h>
@@ -29,7 +30,8 @@
 #define TAG_IS_STARTING (UINT64_C(1) << 60)
 /* Set in every pull. A peer that keeps tombstones clears it in its page. */
 #define TAG_LACKS_TOMBSTONES (UINT64_C(1) << 59)
-#define TAG_FLAGS (TAG_WANTS_EXPIRED | TAG_IS_DISCARDING | TAG_WANTS_STATUS | TAG_IS_STARTING | TAG_LACKS_TOMBSTONES)
+#define TAG_WANTS_REMOVED_SHARES (UINT64_C(1) << 58) /* they follow the last origin's removals */
+#define TAG_FLAGS (~UINT64_C(0) << 58)
 /* The tag of an empty delta, which older peers ignore: the sender has denied some of the receiver's records. */
 #define TAG_DENIAL 1
 /* In a digest's cursor, which older peers ignore: the sender's state includes removals that nobody else may have accepted. */
@@ -41,25 +43,6 @@ static void transmit(struct crdt_replica *replica, uint64_t to, struct crdt_mess
 	message->header.version = CRDT_VERSION;
 	message->header.kind = kind;
 	replica->send(to, message, sizeof message->header + body_bytes, replica->user);
-}
-
-static bool append(struct crdt_message *message, size_t *body_bytes, const void *data, size_t len_bytes)
-{
-	if (len_bytes > sizeof message->body - *body_bytes)
-		return false;
-	memcpy(message->body + *body_bytes, data, len_bytes);
-	*body_bytes += len_bytes;
-	return true;
-}
-
-static bool append_record(struct crdt_message *message, size_t *body_bytes, const struct crdt_record *record)
-{
-	if (!append(message, body_bytes, record, record->size))
-		return false;
-	/* This field concerns only the host that stores the record. */
-	memset(message->body + *body_bytes - record->size + offsetof(struct crdt_record, conflicts), 0,
-	       sizeof record->conflicts);
-	return true;
 }
 
 /* ---- deltas ---- */
@@ -79,7 +62,7 @@ static int join(struct crdt_replica *replica, const struct crdt_record *record)
 	bool has_confirmed = false;
 	int rc;
 
-	if (!crdt_has_author(record) && record->conflicts == CRDT_REMOVED_SHARE) {
+	if (!crdt_has_author(record) && record->conflicts & CRDT_REMOVED_SHARE) {
 		rc = weft__crdt_add_removed_share(store, record);
 	} else if (record->type == CRDT_REMOVAL && crdt_is_own(replica, record)) {
 		rc = weft__crdt_join_tombstone(store, record);
@@ -116,7 +99,7 @@ int weft__crdt_commit(struct crdt_replica *replica, struct crdt_record *record)
 		record->last += record->dot.seq;
 	}
 	rc = join(replica, record);
-	while (rc == 0 && !is_held && !append_record(&replica->delta, &replica->delta_bytes, record))
+	while (rc == 0 && !is_held && !crdt_append_record(&replica->delta, &replica->delta_bytes, record))
 		flush_delta(replica);
 	if (replica->store.tombstones >= CRDT_TOMBSTONES_HOLD / 8) /* so that a busy host gets them confirmed in time */
 		weft__crdt_expedite(replica);
@@ -153,7 +136,10 @@ static int merge(struct crdt_replica *replica, uint64_t from, const char *record
 			record = memcpy(&copy, record, record->size);
 			copy.record.conflicts = 0;
 		}
-		if (join(replica, from ? record : weft__crdt_restore(replica, record, &copy)) < 0)
+		if (from && replica->in.header.kind == CRDT_PAGE)
+			weft__crdt_check_late_entry(replica, record);
+		if ((from && weft__crdt_learn_removal(replica, record) < 0) ||
+		    join(replica, from ? record : weft__crdt_restore(replica, record, &copy)) < 0)
 			return -WEFT_ENOMEM;
 		if (from)
 			(void)weft__crdt_compensate(replica, record); /* or the next round does */
@@ -200,6 +186,11 @@ static void send_digest(struct crdt_replica *replica, uint64_t to, enum crdt_kin
 	transmit(replica, to, &replica->out, kind, 0);
 }
 
+static bool is_syncing(const struct crdt_replica *replica, enum crdt_direction direction)
+{
+	return replica->sync.peer && !replica->sync.is_done && replica->sync.direction == direction;
+}
+
 /* An origin whose summary does not fit is sent in full. One with tombstones gets a wrong hash, so that the page confirms them. */
 static void send_pull(struct crdt_replica *replica, uint64_t to)
 {
@@ -212,20 +203,16 @@ static void send_pull(struct crdt_replica *replica, uint64_t to)
 					       weft__crdt_origin_hash(origin) + origin->tombstones.count};
 
 		if (replica->store.origins.count <= SUMMARIES_MAX || !is_expired(replica, origin))
-			append(&replica->out, &body_bytes, &summary, sizeof summary);
+			crdt_append(&replica->out, &body_bytes, &summary, sizeof summary);
 	}
 	replica->pull.deadline_ns = replica->time.now_ns + PULL_TIMEOUT_NS;
 	replica->out.header = (struct crdt_header){.tag = replica->pull.tag, .cursor = replica->pull.cursor};
 	if (!replica->has_caught_up || replica->store.origins.count <= SUMMARIES_MAX)
 		replica->out.header.tag |= TAG_WANTS_EXPIRED;
 	replica->out.header.tag |= TAG_WANTS_STATUS | TAG_LACKS_TOMBSTONES |
-				   (replica->is_discarding ? TAG_IS_DISCARDING : 0);
+				   (replica->is_discarding ? TAG_IS_DISCARDING : 0) |
+				   (is_syncing(replica, CRDT_CATCH_UP) ? TAG_WANTS_REMOVED_SHARES : 0);
 	transmit(replica, to, &replica->out, CRDT_PULL, body_bytes);
-}
-
-static bool is_syncing(const struct crdt_replica *replica, enum crdt_direction direction)
-{
-	return replica->sync.peer && !replica->sync.is_done && replica->sync.direction == direction;
 }
 
 static void on_denial(struct crdt_replica *replica, uint64_t from)
@@ -244,7 +231,7 @@ static bool add_to_page(struct crdt_replica *replica, uint64_t to, size_t *body_
 		on_denial(replica, to);
 		return true;
 	}
-	return append_record(&replica->out, body_bytes, record);
+	return crdt_append_record(&replica->out, body_bytes, record);
 }
 
 /* Adds the origin's records from the cursor on. False: the page is full. */
@@ -338,6 +325,8 @@ static void on_pull(struct crdt_replica *replica, uint64_t from, size_t summary_
 				cursor->dot = (struct crdt_dot){origin->replica, 0};
 			has_room = fill_page(replica, from, &body_bytes, origin, theirs ? theirs->prefix : 0);
 		}
+		if (has_room && cursor->phase == CRDT_REMOVALS && replica->in.header.tag & TAG_WANTS_REMOVED_SHARES)
+			has_room = weft__crdt_page_removed_shares(replica, &body_bytes);
 		if (has_room)
 			*cursor = (struct crdt_cursor){.phase = cursor->phase + 1};
 	}

@@ -103,6 +103,8 @@ struct crdt_replica {
 	uint64_t scanned_changes;              /* when conflicts were counted */
 	uint64_t conflicts, repairs, rejected; /* for metrics */
 	uint64_t denials;                      /* of its records, by peers or by its own check */
+	uint64_t doubtful_shares;              /* see weft__crdt_check_late_entry */
+	uint64_t compensate_ns;                /* from when it compensates for other hosts; 0: nothing is due */
 	size_t overflows;                      /* counters whose sum is out of range */
 	struct {
 		uint64_t tag, deadline_ns;

@@ -166,6 +166,7 @@ static int join_entry(struct crdt_store *store, struct crdt_origin *origin, cons
 	insert(&origin->entries, weft__crdt_seek_seq(origin, entry->dot.seq), entry);
 	insert(&store->entries, position_of(store, entry), entry);
 	origin->entries_hash += weft_hash_u64(entry->dot.seq);
+	origin->written_ns = MAX(origin->written_ns, entry->time_ns);
 	store->bytes += entry->size;
 	return 1;
 }
@@ -280,9 +281,12 @@ bool weft__crdt_confirm(struct crdt_store *store, const struct crdt_record *remo
 bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_record *record)
 {
 	const struct crdt_origin *origin = weft__crdt_origin(store, record->dot.replica);
-	uint64_t seq = record->dot.seq;
+	uint64_t seq = record->dot.seq, share_id = crdt_removed_share_id(record);
+	const struct crdt_record *removed = share_id ? weft__crdt_removed_share(store, share_id) : NULL;
 	size_t i = origin ? lower_bound(&origin->seen, range_is_before, &seq) : 0;
 
+	if (share_id && (!removed || removed->dot.seq < seq)) /* it would subtract from a later version */
+		return false;
 	if (!origin || i == origin->seen.count || ((const struct crdt_range *)origin->seen.at[i])->first > seq)
 		return false;
 	return record->type != CRDT_REMOVAL || (!has_dot(&origin->entries, seq) && !has_dot(&origin->tombstones, seq));
@@ -306,6 +310,11 @@ const struct crdt_record *weft__crdt_removed_share(const struct crdt_store *stor
 	return find_removed_share(&store->removed_shares, epoch);
 }
 
+size_t weft__crdt_seek_removed_share(const struct crdt_store *store, uint64_t epoch)
+{
+	return lower_bound(&store->removed_shares, epoch_is_before, &epoch);
+}
+
 static int compare_newest_first(const void *a, const void *b)
 {
 	return COMPARE((*(struct crdt_record *const *)b)->time_ns, (*(struct crdt_record *const *)a)->time_ns);
@@ -317,13 +326,16 @@ static int compare_epochs(const void *a, const void *b)
 }
 
 /* In batches, because it sorts twice. */
-static void forget_oldest_shares(struct crdt_index *shares)
+static void forget_oldest_shares(struct crdt_store *store)
 {
+	struct crdt_index *shares = &store->removed_shares;
+
 	if (shares->count < CRDT_REMOVED_SHARES_MIN + CRDT_REMOVED_SHARES_MIN / 8)
 		return;
 	qsort(shares->at, shares->count, sizeof *shares->at, compare_newest_first);
 	while (shares->count > CRDT_REMOVED_SHARES_MIN)
 		free(shares->at[--shares->count]);
+	store->oldest_removed_ns = ((const struct crdt_record *)shares->at[shares->count - 1])->time_ns;
 	qsort(shares->at, shares->count, sizeof *shares->at, compare_epochs);
 }
 
@@ -337,11 +349,13 @@ int weft__crdt_add_removed_share(struct crdt_store *store, const struct crdt_rec
 			*copy = *removed;
 		return 0;
 	}
-	forget_oldest_shares(shares);
+	forget_oldest_shares(store);
 	copy = reserve(shares) ? malloc(sizeof *copy) : NULL;
 	if (!copy)
 		return weft_set_error(WEFT_ENOMEM, "no memory for replicated data");
 	*copy = *removed;
+	if (!shares->count || copy->time_ns < store->oldest_removed_ns)
+		store->oldest_removed_ns = copy->time_ns;
 	insert(shares, lower_bound(shares, epoch_is_before, &copy->epoch), copy);
 	return 0;
 }

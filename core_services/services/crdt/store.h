@@ -28,7 +28,9 @@ struct crdt_range {
 struct crdt_origin {
 	uint64_t replica;
 	uint64_t changed_ns;          /* the latest write or removal of one of its dots */
+	uint64_t written_ns;          /* the latest write, as far as this process has seen its entry */
 	uint64_t entries_hash;        /* a sum, so the order of joins does not matter */
+	uint64_t late_until_ns;       /* monotonic: see weft__crdt_check_late_entry */
 	struct crdt_index seen;       /* of struct crdt_range, with gaps between them */
 	struct crdt_index entries;    /* by seq */
 	struct crdt_index tombstones; /* by seq; this host's removals of these dots */
@@ -39,10 +41,11 @@ struct crdt_store {
 	struct crdt_index origins;        /* by replica */
 	struct crdt_index entries;        /* by name, type, key and dot */
 	struct crdt_index spares;         /* memory for the tombstones of the write in progress */
-	struct crdt_index removed_shares; /* by epoch; this host's, which are not replicated */
+	struct crdt_index removed_shares; /* by epoch; they are in no digest */
 	size_t bytes;                     /* of the entries */
 	size_t tombstones;                /* of all origins */
 	uint64_t changes;
+	uint64_t oldest_removed_ns; /* of removed_shares; it may be too early until some are forgotten */
 };
 
 /* record has a valid dot. It has no effect after -WEFT_ENOMEM. */
@@ -61,6 +64,8 @@ bool weft__crdt_has_accepted(const struct crdt_store *store, const struct crdt_r
 int weft__crdt_add_removed_share(struct crdt_store *store, const struct crdt_record *removed);
 /* NULL: it remembers no removal of that share. */
 const struct crdt_record *weft__crdt_removed_share(const struct crdt_store *store, uint64_t epoch);
+/* The index of the first removed share from that epoch on. */
+size_t weft__crdt_seek_removed_share(const struct crdt_store *store, uint64_t epoch);
 void weft__crdt_store_fini(struct crdt_store *store);
 
 /* NULL: the store has nothing of that replica. */

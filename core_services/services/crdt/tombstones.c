@@ -6,9 +6,16 @@
 /* The file also has tombstones that peers sent, so `conflicts` marks this host's own, whatever its name is later. */
 static int encode(const struct crdt_replica *replica, const struct crdt_record *removed, union crdt_record_buffer *out)
 {
-	const struct weft_state_item item = {removed->text, "", .host = replica->host, .conflicts = 1};
-	int rc = weft__crdt_encode(&item, out);
+	struct weft_state_item item = {removed->text, "", .host = replica->host, .conflicts = 1};
+	uint64_t share_id = crdt_is_foreign_share(replica, removed) ? removed->epoch : crdt_removed_share_id(removed);
+	int rc;
 
+	if (share_id) {
+		item.value = &share_id;
+		item.len_bytes = sizeof share_id;
+		item.count = removed->amount;
+	}
+	rc = weft__crdt_encode(&item, out);
 	out->record.dot = removed->dot;
 	out->record.last = removed->dot.seq;
 	return rc;
@@ -31,6 +38,8 @@ int weft__crdt_reserve_removal(struct crdt_replica *replica, const struct crdt_r
 {
 	size_t size = (sizeof *entry + strlen(entry->text) + strlen(replica->host) + 3 + 8) / 8 * 8; /* as encoded */
 
+	if (crdt_is_foreign_share(replica, entry))
+		size += sizeof entry->epoch;
 	return weft__crdt_reserve_tombstone(&replica->store, entry->dot.replica, size);
 }
 

@@ -18,6 +18,14 @@ static inline bool crdt_is_own(const struct crdt_replica *replica, const struct 
 	return crdt_has_author(record) && strcmp(crdt_host(record), replica->host) == 0;
 }
 
+/* Whether it is a share of a counter that another replica may still increment: see compensation.h. */
+static inline bool crdt_is_foreign_share(const struct crdt_replica *replica, const struct crdt_record *record)
+{
+	return record->type == WEFT_STATE_COUNTER && record->epoch >> 62 == CRDT_SHARE_ID_TAG &&
+	       record->last == record->dot.seq && record->last <= CRDT_SHARE_SEQ_MAX &&
+	       record->dot.replica != replica->id;
+}
+
 /* Commits the removal of one of the store's entries. -WEFT_ENOMEM. */
 int weft__crdt_commit_removal(struct crdt_replica *replica, const struct crdt_record *entry);
 /* Allocates the memory for one such call, in addition to earlier ones for the same object. -WEFT_ENOMEM. */

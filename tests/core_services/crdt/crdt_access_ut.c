@@ -448,9 +448,27 @@ static void a_stored_tombstone_is_kept_only_by_its_author(void)
 	free(frame.data);
 }
 
+static void a_denied_removal_of_a_counter_subtracts_nothing(void)
+{
+	begin(suite_seed());
+	increment(1, 1000);
+	heal();
+	apply_rules_without_edge();
+	CU_ASSERT_EQUAL(weft__crdt_remove(at(EDGE), "counter", ""), 0);
+	increment(1, 1);
+	run(10);
+	net.side[EDGE] = 0;
+	run(300);
+	rules[EDGE] = WITH_RULES;
+	weft__crdt_sync(at(4), EDGE + 1, CRDT_CATCH_UP);
+	run(1500);
+	assert_on_others("counter", "1001");
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
+		SUITE_CASE(a_denied_removal_of_a_counter_subtracts_nothing),
 		SUITE_CASE(denied_changes_stay_on_their_host_and_permitted_removals_reach_all),
 		SUITE_CASE(a_host_that_has_the_rules_withholds_its_denied_changes_from_one_that_lacks_them),
 		SUITE_CASE(two_denied_hosts_do_not_confirm_each_others_removals),

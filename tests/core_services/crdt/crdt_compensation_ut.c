@@ -133,6 +133,119 @@ static void the_remover_may_restart(void)
 	}
 }
 
+#define DELAY_STEPS 1300 /* the longest delay of a compensation for another host, and the rounds around it */
+
+static void catch_up(unsigned int host, unsigned int peer)
+{
+	weft__crdt_sync(at(host), peer + 1, CRDT_CATCH_UP);
+	for (unsigned int i = 0; i < 1000 && !replicas[host].sync.is_done; i++)
+		run(1);
+	CU_ASSERT_TRUE_FATAL(replicas[host].sync.is_done);
+}
+
+static void expect_after_the_delay(const char *value, size_t entry_count)
+{
+	heal();
+	run(2 * DELAY_STEPS); /* a second one removes duplicates */
+	expect(value, entry_count);
+}
+
+static void the_remover_may_lose_its_disk(void)
+{
+	start_at_1000();
+	remove_counter(2);
+	increment(0, 1);
+	run(10);
+	restart(2);
+	expect_after_the_delay("1", 2);
+}
+
+static void the_writer_compensates_if_only_it_has_seen_the_removal(void)
+{
+	start_at_1000();
+	net.side[1] = 0;
+	increment(0, 1);
+	run(10);
+	net.side[0] = net.side[2] = 2;
+	remove_counter(2);
+	weft__crdt_tick(at(2));
+	restart(2);
+	run(1);
+	expect_after_the_delay("1", 2);
+}
+
+static void all_who_have_seen_the_removal_may_lose_their_disks_in_turn(void)
+{
+	start_at_1000();
+	remove_counter(2);
+	increment(0, 1);
+	run(10);
+	for (unsigned int host = 2; host < HOSTS; host++) {
+		restart(host);
+		catch_up(host, host == 3 ? 2 : 3);
+	}
+	expect_after_the_delay("1", 2);
+}
+
+static void others_leave_the_compensation_to_a_remover_that_is_there(void)
+{
+	start_at_1000();
+	remove_counter(2);
+	increment(0, 1);
+	run(10);
+	expect_after_the_delay("1", 2);
+	for (unsigned int host = 1; host < HOSTS; host++) {
+		CU_ASSERT_EQUAL(weft__crdt_origin(&replicas[0].store, replicas[host].id) != NULL, host == 2);
+		CU_ASSERT_EQUAL(replicas[host].compensate_ns, 0);
+	}
+}
+
+static void removed_shares_fill_several_pages_of_a_hand_over_that_ends(void)
+{
+	const size_t count = 2 * (CRDT_MESSAGE_MAX / sizeof(struct crdt_record));
+
+	reset(suite_seed());
+	for (size_t i = 0; i < count; i++) {
+		increment(0, 1);
+		for (unsigned int step = 0; step < 1000 && !replicas[1].store.entries.count; step++)
+			run(1);
+		remove_counter(1);
+		for (unsigned int step = 0; step < 1000 && replicas[0].store.entries.count; step++)
+			run(1);
+	}
+	heal();
+	restart(3);
+	weft__crdt_sync(at(2), 3 + 1, CRDT_HAND_OVER);
+	catch_up(3, 2);
+	CU_ASSERT_TRUE(replicas[2].sync.is_done);
+	CU_ASSERT_EQUAL(replicas[3].store.removed_shares.count, count);
+}
+
+static void forget_removed_shares(unsigned int host)
+{
+	struct crdt_record removed = {.time_ns = at(host)->time.wall_ns};
+
+	for (; removed.epoch <= CRDT_REMOVED_SHARES_MIN + CRDT_REMOVED_SHARES_MIN / 8; removed.epoch++)
+		CU_ASSERT_EQUAL_FATAL(weft__crdt_add_removed_share(&replicas[host].store, &removed), 0);
+}
+
+static void a_share_that_outlasts_the_memory_of_its_removal_is_reported(void)
+{
+	start_at_1000();
+	net.side[1] = net.side[3] = net.side[4] = 2;
+	remove_counter(2);
+	increment(0, 1);
+	run(10);
+	forget_removed_shares(2);
+	increment(3, 5); /* late too, but this replica has had no share to remove */
+	run(10);
+	net.side[2] = 2;
+	run(300);
+	CU_ASSERT_EQUAL(replicas[2].doubtful_shares, 0);
+	heal();
+	CU_ASSERT_EQUAL(replicas[2].doubtful_shares, 1);
+}
+
 /* Such a host gives all its shares one epoch, so a later share may as well be a new one. */
 static void a_share_of_an_older_version_is_not_compensated(void)
 {
@@ -194,6 +307,12 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_compensation_ends_with_its_share),
 		SUITE_CASE(a_busy_counter_is_reset_again_and_again),
 		SUITE_CASE(the_remover_may_restart),
+		SUITE_CASE(the_remover_may_lose_its_disk),
+		SUITE_CASE(the_writer_compensates_if_only_it_has_seen_the_removal),
+		SUITE_CASE(all_who_have_seen_the_removal_may_lose_their_disks_in_turn),
+		SUITE_CASE(others_leave_the_compensation_to_a_remover_that_is_there),
+		SUITE_CASE(removed_shares_fill_several_pages_of_a_hand_over_that_ends),
+		SUITE_CASE(a_share_that_outlasts_the_memory_of_its_removal_is_reported),
 		SUITE_CASE(a_share_of_an_older_version_is_not_compensated),
 		SUITE_CASE(a_stored_removed_share_is_loaded_and_saved),
 		SUITE_CASE(the_latest_removed_shares_are_remembered),
