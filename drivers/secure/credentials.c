@@ -11,6 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 #include <weft/errors.h>
+#include <weft/hash.h>
 #include <weft/log.h>
 #include <weft/problem.h>
 
@@ -91,6 +92,13 @@ static enum weft__refusal check_own_name(const char *name, const struct weft__sn
 	return weft__check_name(&self.identity, name);
 }
 
+static uint64_t hash_files(const struct weft__credentials_text *source)
+{
+	return (weft_hash_u64(weft_hash_string(source->text[WEFT__PART_CERT] ?: "")) +
+		weft_hash_string(source->text[WEFT__PART_CRL] ?: "")) |
+	       1;
+}
+
 static int open_snapshot(const struct weft__credentials *credentials, struct weft__credentials_text *source,
 			 struct weft__snapshot **out)
 {
@@ -98,6 +106,8 @@ static int open_snapshot(const struct weft__credentials *credentials, struct wef
 
 	source->imported = credentials->imported;
 	result = weft__snapshot_open(source, credentials->member, out);
+	if (result == 0)
+		(*out)->files_hash = hash_files(&(*out)->source);
 	if (result == 0 && credentials->name[0] && !(*out)->own_refusal)
 		(*out)->own_refusal = check_own_name(credentials->name, *out);
 	return result;
@@ -316,6 +326,15 @@ bool weft__credentials_are_revoked(struct weft__credentials *credentials)
 
 	weft__snapshot_release(snapshot);
 	return is_revoked;
+}
+
+uint64_t weft__credentials_hash(struct weft__credentials *credentials)
+{
+	struct weft__snapshot *snapshot = weft__credentials_snapshot(credentials);
+	uint64_t hash = snapshot->files_hash;
+
+	weft__snapshot_release(snapshot);
+	return hash;
 }
 
 void weft__credentials_identity(struct weft__credentials *credentials, struct weft__identity *out)

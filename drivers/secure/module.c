@@ -66,6 +66,7 @@ static const struct weft__secure table = {
 	.tls_set_policy = weft__tls_set_policy,
 	.tls_aead = weft__tls_aead,
 	.tls_allow_psk_only = weft__tls_allow_psk_only,
+	.credentials_hash = weft__credentials_hash,
 };
 
 extern WEFT_API const struct weft__secure_module weft_secure_module;

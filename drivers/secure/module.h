@@ -23,6 +23,7 @@ struct weft__snapshot {
 	bool member;
 	struct weft__identity own;
 	enum weft__refusal own_refusal; /* what a peer with the same files would say to us */
+	uint64_t files_hash;            /* see credentials_hash */
 	SSL_CTX *context;
 	struct weft__key_file *keys; /* NULL with certificates */
 	STACK_OF(X509) * chain;      /* ours, the leaf first */
@@ -68,6 +69,7 @@ void weft__credentials_identity(struct weft__credentials *credentials, struct we
 void weft__credentials_key_hint(struct weft__credentials *credentials, uint8_t out[WEFT__SECURE_KEY_ID_BYTES]);
 int weft__credentials_import_crls(struct weft__credentials *credentials, const char *text);
 bool weft__credentials_are_revoked(struct weft__credentials *credentials);
+uint64_t weft__credentials_hash(struct weft__credentials *credentials);
 
 /* ---- crls.c ---- */
 

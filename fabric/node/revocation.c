@@ -7,6 +7,7 @@
 
 #include <stdatomic.h>
 #include <weft/clock.h>
+#include <weft_internal/credentials_hash.h>
 
 #define REFUSAL_VALID_NS UINT64_C(30000000000) /* not for ever, since a later CRL may lift a hold */
 
@@ -58,4 +59,13 @@ bool weft_node_is_revoked(struct weft_node *node)
 		    atomic_load_explicit(&security->reloads, memory_order_relaxed))
 		return true;
 	return security->module->is_revoked(security->credentials);
+}
+
+uint64_t weft__node_credentials_hash(struct weft_node *node)
+{
+	struct weft__security *security = &node->security.shared;
+
+	if (!node->security.is_set || !security->certificates)
+		return 0;
+	return security->module->credentials_hash(security->credentials);
 }

@@ -318,6 +318,10 @@ def test_revoked_voters_that_were_set_up_by_hand_stop_until_they_have_new_certif
     assert refuses_writes(first)
     cluster.stop(recovered)
     for host in first, second:
+        cluster.kill(host)
+        cluster.start(host).expect("is revoked")
+    assert refuses_writes(first)
+    for host in first, second:
         cluster.pki("issue", host.name, "--member", "--ca", "ca", "--out", host.name)
     succeed(first, "config", "set", "key", 1)
 
@@ -335,7 +339,7 @@ def test_a_voter_that_has_given_up_enrollment_serves_again_with_a_new_certificat
 
     cluster.pki("revoke", tls / "tls.crt", "--ca", ca)
     shutil.copy(ca / "ca.crl", tls)
-    await_hindrance(host, "is revoked")
+    await_hindrance(host, "its certificate is revoked")
     assert refuses_writes(host)
     cluster.pki("issue", host.name, "--member", "--ca", ca, "--out", tls)
     succeed(host, "config", "set", "key", 1)

@@ -7,6 +7,7 @@
 
 #define MARKER_FILE_FORMAT "%s-%016" PRIx64
 #define MARKER_SUPERSEDED "superseded" /* the cluster was recovered without the member */
-#define MARKER_REVOKED "revoked"       /* the certificate of this voter is revoked */
+#define MARKER_REVOKED "revoked" /* this voter's certificate is revoked; the id may be a hash of its credentials */
+#define MARKER_FORKED "forked"   /* the member has founded the cluster although one existed */
 
 #endif

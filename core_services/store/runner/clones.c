@@ -48,8 +48,8 @@ void weft__clone_check_start(struct replica *replica)
 	const struct raft_member *own = membership ? weft__raft_membership_find(membership, replica->self.id) : NULL;
 	struct weft_sender_opts opts = {.size = sizeof opts, .wait_for_peer = true};
 
-	if (replica->clone.state == CLONE_REVOKED || weft__superseded_restore(replica) || !own || !*own->address ||
-	    strcmp(own->address, replica->self.address) == 0)
+	if (replica->clone.state == CLONE_REVOKED || weft__fork_restore(replica) || weft__superseded_restore(replica) ||
+	    !own || !*own->address || strcmp(own->address, replica->self.address) == 0)
 		return;
 	set_state(replica, CLONE_CHECKING);
 	opts.addresses = own->address;

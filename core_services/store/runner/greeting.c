@@ -339,10 +339,12 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	peer->greeted_ns = now_ns;
 	if (misfit) {
 		turn_away(replica, peer, greeting, misfit);
+		weft__fork_hear_greeting(replica, peer, message);
 		return;
 	}
 	note(replica, peer, greeting);
 	peer->has_group = message->group != 0;
+	peer->foreign_role = FOREIGN_NONE;
 	if (!replica->raft) {
 		hear_as_new(replica, peer, message, peer->greeted_ns);
 	} else if (message->group && !greeting->is_answer) {

@@ -222,7 +222,8 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 		joining->hindrance[0] = 0;
 	if (is_over) {
 		joining->settled_ns = now_ns;
-		weft__seeds_rest(&joining->seeds);
+		if (!weft__fork_review(replica, now_ns))
+			weft__seeds_rest(&joining->seeds);
 		return;
 	}
 	if (weft__joining_backs_off(replica)) {
@@ -244,11 +245,11 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&
 	    (heard_all || now_ns > joining->began_ns + SEEDS_NS)) {
 		begin_cluster(replica);
-		/* A lone founder cannot tell its first start from a lost disk. */
+		joining->has_heard_seeds = replica->raft && heard_all;
 		if (replica->raft && replica->opts.founders == 1 && !heard_all)
 			weft_log(
 				WEFT_LOG_WARN, "member",
-				"founded a cluster although seeds have not answered: if they have one, remove the setting founders and run `weft repair --discard-log` here, which drops the changes made here");
+				"founded a cluster although seeds have not answered: it will stop if they turn out to have one");
 	}
 	if (now_ns < joining->greet_ns)
 		return;

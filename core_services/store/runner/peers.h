@@ -69,6 +69,8 @@ struct peer {
 	uint64_t pause_ns, pause_mean_ns; /* until the next one, while it is a newcomer */
 	uint64_t request_ns;              /* when the request that awaits its reply was sent; 0: none does */
 	uint64_t heard_ns;                /* by raft, as a member */
+	/* In another cluster, from which it has sent Raft's messages: see fork.c. */
+	enum { FOREIGN_NONE, FOREIGN_MEMBER, FOREIGN_LEADER } foreign_role;
 	struct namesake namesakes[PEER_NAMESAKES_MAX];
 	struct peer_process process;
 };

@@ -112,8 +112,10 @@ static bool receive_raft(struct replica *replica, const char *name, const void *
 			replica->self.name, name);
 		replica->failed = true;
 	}
-	if (rc == -WEFT_EPROTO)
+	if (rc == -WEFT_EPROTO) {
 		weft__superseded_notify(replica, name, data, len_bytes);
+		weft__fork_hear_raft(replica, name, data, len_bytes);
+	}
 	if (rc < 0)
 		return rc != -WEFT_EPROTO && rc != -WEFT_EVERSION;
 	replica->received_bytes += len_bytes;

@@ -8,16 +8,15 @@
 #include "raft/message.h"
 #include "runner/ca_guard.h"
 #include "runner/runner.h"
-#include "storage/directory.h"
 
-#include <fcntl.h>
 #include <stdio.h>
-#include <unistd.h>
+#include <weft_internal/credentials_hash.h>
 #include <weft_internal/superseded.h>
 
 #define ADVICE \
 	"it was left out of a recovery: run `weft repair`; if that recovery was a mistake, delete superseded-* in data_dir"
 #define REVOKED_ADVICE "its certificate is revoked: run `weft repair`"
+#define SUSPENDED_ADVICE "its certificate is revoked: issue a new one"
 
 /* Only a cluster from `weft init` records that. */
 static bool was_recovered_from(const struct replica *replica, uint64_t group)
@@ -50,28 +49,6 @@ void weft__superseded_notify(struct replica *replica, const char *name, const vo
 		weft__post_talk(replica, peer, &notice);
 }
 
-/* Looks for the file, or creates it. */
-static int open_marker(const struct replica *replica, const char *prefix, bool creates)
-{
-	struct directory dir;
-	struct file file = {.dir = &dir, .fd = -1};
-	int rc = weft__directory_open(&dir, replica->opts.data_dir);
-
-	snprintf(file.name, sizeof file.name, MARKER_FILE_FORMAT, prefix, replica->raft_opts.group);
-	rc = rc ?: weft__file_open(&file, creates ? O_WRONLY | O_CREAT : O_RDONLY);
-	if (rc == 0 && creates)
-		rc = weft__directory_sync(&dir);
-	weft__file_close(&file);
-	weft__directory_close(&dir);
-	return rc;
-}
-
-static void save_marker(const struct replica *replica, const char *prefix)
-{
-	if (replica->opts.data_dir && open_marker(replica, prefix, true) < 0)
-		weft_log(WEFT_LOG_WARN, "member", "%s; do not restart weftd before `weft repair`", weft_last_error());
-}
-
 bool weft__superseded_receive(struct replica *replica, const char *name, const Pb__PeerMessage *notice)
 {
 	if (!replica->raft || notice->superseded_group != replica->raft_opts.group ||
@@ -79,40 +56,56 @@ bool weft__superseded_receive(struct replica *replica, const char *name, const P
 	    !weft__roles_named(weft__replica_membership(replica), name))
 		return false;
 	weft__replica_go_offline(replica, CLONE_REFUSED, ADVICE);
-	save_marker(replica, MARKER_SUPERSEDED);
+	weft__marker_save(replica, MARKER_SUPERSEDED, replica->raft_opts.group);
 	return true;
+}
+
+static void suspend(struct replica *replica, uint64_t credentials_hash)
+{
+	replica->clone.revoked_hash = credentials_hash;
+	if (replica->clone.state != CLONE_SUSPENDED)
+		weft__replica_go_offline(replica, CLONE_SUSPENDED, SUSPENDED_ADVICE);
 }
 
 /*
  * A voter that enrolls hosts is revoked for good. Where certificates are issued by hand, even in a cluster from `weft init`, a CRL
- * may arrive before the new certificate, or a later one may lift a hold.
+ * may arrive before the new certificate, or a later one may lift a hold. Such a voter stays offline until its files change: a node
+ * forgets a peer's refusal and imported CRLs, and the peers that know better may be out of reach by then.
  */
 void weft__superseded_check_certificate(struct replica *replica)
 {
 	const struct raft_member *own = weft__raft_membership_find(weft__replica_membership(replica), replica->self.id);
+	uint64_t hash;
 	bool is_revoked;
 
 	if (replica->clone.state != CLONE_NONE && replica->clone.state != CLONE_SUSPENDED)
 		return;
+	hash = weft__node_credentials_hash(replica->node); /* first, or a new certificate could get the verdict */
 	is_revoked = own && own->voter && weft_node_is_revoked(replica->node);
 	if (is_revoked && weft__ca_guard_has_record(replica, "servers/", replica->self.name)) {
 		weft__replica_go_offline(replica, CLONE_REVOKED, REVOKED_ADVICE);
-		save_marker(replica, MARKER_REVOKED);
-	} else if (is_revoked && replica->clone.state == CLONE_NONE) {
-		weft__replica_go_offline(replica, CLONE_SUSPENDED, "its certificate is revoked: issue a new one");
-	} else if (!is_revoked && replica->clone.state == CLONE_SUSPENDED) {
+		weft__marker_save(replica, MARKER_REVOKED, replica->raft_opts.group);
+	} else if (is_revoked) {
+		if (hash != replica->clone.revoked_hash)
+			weft__marker_save(replica, MARKER_REVOKED, hash);
+		suspend(replica, hash);
+	} else if (replica->clone.state == CLONE_SUSPENDED && hash != replica->clone.revoked_hash) {
 		weft__replica_go_online(replica);
 	}
 }
 
 bool weft__superseded_restore(struct replica *replica)
 {
-	if (!replica->raft || !replica->opts.data_dir)
+	uint64_t hash = weft__node_credentials_hash(replica->node);
+
+	if (!replica->raft)
 		return false;
-	if (open_marker(replica, MARKER_SUPERSEDED, false) == 0)
+	if (weft__marker_exists(replica, MARKER_SUPERSEDED, replica->raft_opts.group))
 		weft__replica_go_offline(replica, CLONE_REFUSED, ADVICE);
-	else if (open_marker(replica, MARKER_REVOKED, false) == 0)
+	else if (weft__marker_exists(replica, MARKER_REVOKED, replica->raft_opts.group))
 		weft__replica_go_offline(replica, CLONE_REVOKED, REVOKED_ADVICE);
+	else if (hash && weft__marker_exists(replica, MARKER_REVOKED, hash))
+		suspend(replica, hash);
 	else
 		return false;
 	return true;

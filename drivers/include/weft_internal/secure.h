@@ -190,6 +190,9 @@ struct weft__secure {
 
 	/* Before the first step: with a shared key, skips the Diffie-Hellman exchange if the peer allows that too. */
 	void (*tls_allow_psk_only)(struct weft__tls *tls);
+
+	/* A hash of the certificate and CRL files in use, which is never 0. Imported CRLs do not count. */
+	uint64_t (*credentials_hash)(struct weft__credentials *credentials);
 };
 
 /* What the module exports as weft_secure_module. */
