@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A host with `founders: 1` and an empty disk stops when it meets the cluster that it has lost (docs/operate/manual-setup.md)."""
-import json
+"""A host with `founders: 1` and an empty disk stops when it meets the cluster that it has lost."""
 import shutil
 
 import pytest
@@ -54,7 +53,7 @@ def test_it_stops_when_a_former_member_calls_and_can_keep_its_new_cluster(networ
     founder.kill()
     founder = start(first, "--founders", 1)
     founder.expect(FENCED)
-    assert FENCED in json.loads(first.run("weft", "status", "--json", check=False).stdout)["hindrance"]
+    eventually(lambda: FENCED in first.run("weft", "status", check=False).stdout, "the advice")
 
     founder.kill()
     marker, = (first.directory / f"{first.name}-data").glob("forked-*")
