@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Where a log ends, and whether it is whole up to there. A record is written only when the one before it is durable. So one
- * that is not whole has been damaged if a later one is found. The last may have been torn, in whatever order its sectors landed.
- * But it was written over zeros, so then one of its sectors is still zeros, or beyond the end of the file.
+ * that is not whole was torn if no later one is found, in whatever order its sectors landed, and has been damaged otherwise.
  */
 #include "storage/scan.h"
 
@@ -12,12 +11,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
 #include <weft/errors.h>
-
-#define SECTOR_BYTES ((size_t)512)
-
-static const char zeros[WAL_BLOCK_BYTES];
 
 struct cursor {
 	struct file file;
@@ -183,35 +177,10 @@ static int place_segment(struct scan *scan, struct scan_segment *segment, uint64
 	return rc == -WEFT_EPROTO ? 0 : rc;
 }
 
-/* The cursor is where the next record would begin. A record that is whole has been read before, or is an older copy. */
-static int check_torn(struct scan *scan, const struct cursor *at)
-{
-	struct cursor next = *at;
-	size_t used_bytes = SECTOR_BYTES;
-	char sector[SECTOR_BYTES];
-	int rc = read_record(scan, &next);
-
-	if (rc != -WEFT_EPROTO)
-		return rc;
-	if (at->offset_bytes + WAL_BLOCK_BYTES > at->size_bytes)
-		return 0;
-	if (check_head(scan->record) == 0)
-		used_bytes = sizeof *scan->record + scan->record->len_bytes;
-	if (at->offset_bytes + roundup(used_bytes, WAL_BLOCK_BYTES) > at->size_bytes)
-		return 0;
-	for (size_t done = 0; done < used_bytes; done += SECTOR_BYTES) {
-		size_t len_bytes = MIN(SECTOR_BYTES, used_bytes - done);
-
-		rc = weft__file_read(&at->file, sector, len_bytes, at->offset_bytes + done);
-		if (rc < 0 || memcmp(sector, zeros, len_bytes) == 0)
-			return rc;
-	}
-	return weft__file_damaged(&at->file, "the last record, at byte %" PRIu64 ", is altered", at->offset_bytes);
-}
-
 /* Behind the last record there may be parts of the next, where that would begin, and nothing newer. */
 static int check_rest(struct scan *scan, const struct scan_segment *segment)
 {
+	static const char zeros[WAL_BLOCK_BYTES];
 	const struct record_head *head = scan->record;
 	struct cursor at;
 	int rc = cursor_open(&at, scan, segment);
@@ -226,8 +195,6 @@ static int check_rest(struct scan *scan, const struct scan_segment *segment)
 		    head->sequence > scan->last.sequence + (offset == at.offset_bytes))
 			rc = not_whole(&at);
 	}
-	if (rc == 0 && scan->torn && !scan->is_new)
-		rc = check_torn(scan, &at);
 	weft__file_close(&at.file);
 	return rc;
 }

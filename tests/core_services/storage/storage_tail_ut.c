@@ -51,20 +51,16 @@ static void opens_with(uint64_t last_index)
 	weft_storage_report_free(&report);
 }
 
-static void an_altered_byte_in_any_sector_is_refused(void)
+/* Not every record is written over zeros, and not every device writes a sector atomically. */
+static void stale_bytes_in_any_sector_are_a_torn_write(void)
 {
-	struct storage *storage;
-
 	for (size_t offset_bytes = 0; offset_bytes < USED_BYTES;
 	     offset_bytes += offset_bytes < 100 ? 50 : SECTOR_BYTES) {
 		crash_after_a_write();
 		opens_with(1);
 		overwrite(offset_bytes, "??", 2);
-		MUST(weft__storage_open(&(struct storage_opts){.dir = "dir"}, &storage) == -WEFT_EIO);
-		MUST(strstr(weft_last_error(), "the last record, at byte 4096, is altered"));
+		opens_with(0);
 	}
-	MUST(truncate(SEGMENT, WAL_BLOCK_BYTES) == 0); /* as weft-raft(1) advises for the only copy */
-	opens_with(0);
 }
 
 static void a_sector_that_has_not_landed_is_a_torn_write(void)
@@ -84,7 +80,7 @@ static void a_sector_that_has_not_landed_is_a_torn_write(void)
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
-		SUITE_CASE(an_altered_byte_in_any_sector_is_refused),
+		SUITE_CASE(stale_bytes_in_any_sector_are_a_torn_write),
 		SUITE_CASE(a_sector_that_has_not_landed_is_a_torn_write),
 	};
 
