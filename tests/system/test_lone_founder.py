@@ -116,3 +116,17 @@ def test_a_stranger_with_a_wrong_seed_does_not_stop_it(network: Network) -> None
     start(second, seed=third)  # it has no leader, so it asks its seed
     founder.expect(f"refuses {second.name}, which belongs to another cluster")
     assert takes(third, "after")
+
+
+@pytest.mark.full
+def test_an_established_cluster_is_not_stopped_by_a_seed_that_has_founded_another(network: Network) -> None:
+    first, second = network.host(), network.host()
+    founder = start(first, "--founders", 1, seed=second)
+    assert takes(first, "before")
+    founder.kill()
+    other = start(second, "--founders", 1, seed=first)
+    assert takes(second, "new")
+    founder = start(first, "--founders", 1, seed=second)
+    other.expect(FENCED)
+    founder.expect(f"refuses {second.name}, which belongs to another cluster")
+    assert takes(first, "after")

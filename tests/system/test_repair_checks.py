@@ -324,6 +324,7 @@ def test_revoked_voters_that_were_set_up_by_hand_stop_until_they_have_new_certif
     for host in first, second:
         cluster.pki("issue", host.name, "--member", "--ca", "ca", "--out", host.name)
     succeed(first, "config", "set", "key", 1)
+    assert not list(cluster.directory.glob("h[12]-data/revoked-*"))  # or a return to earlier files would stop them
 
 
 @pytest.mark.full

@@ -3,7 +3,8 @@
  * A lone founder cannot tell a lost disk from its first start, and a first start must not wait for hosts that come later. So it
  * founds a cluster, and fences itself if it then meets another of the same name that a seed belongs to, or that lists it as a member.
  * Any other stranger proves nothing. Once members have joined, the new cluster is probably intended, so a host that returns with an
- * old disk only causes the problem that every refused peer raises.
+ * old disk only causes the problem that every refused peer raises. After a restart, the other cluster may as well be the newer or an
+ * abandoned one, so the founder then stops only for a leader that still counts it as a member.
  */
 #include "raft/message.h"
 #include "runner/runner.h"
@@ -53,9 +54,10 @@ void weft__fork_hear_raft(struct replica *replica, const char *name, const void 
 /* Without a disk it was meant to lose its state, so only a cluster that still serves is a reason to stop. */
 static bool proves_fork(const struct replica *replica, const struct peer *peer)
 {
-	if (!replica->opts.data_dir)
+	if (!replica->opts.data_dir || replica->joining.founded == FOUNDED_EARLIER)
 		return peer->foreign_role == FOREIGN_LEADER;
-	return peer->foreign_role != FOREIGN_NONE || is_seed(replica, peer);
+	return peer->foreign_role != FOREIGN_NONE ||
+	       (replica->joining.founded == FOUNDED_SEEDS_SILENT && is_seed(replica, peer));
 }
 
 static void fence(struct replica *replica)
@@ -65,30 +67,51 @@ static void fence(struct replica *replica)
 			   "has founded a second cluster, and is offline: see `weft status` there");
 }
 
-void weft__fork_hear_greeting(struct replica *replica, const struct peer *peer, const Pb__PeerMessage *message)
+static bool fence_if_forked(struct replica *replica, const struct peer *peer)
 {
-	if (!is_lone_founder(replica) || !message->group || message->group == replica->raft_opts.group ||
-	    strcmp(message->cluster, replica->opts.cluster) != 0 || !proves_fork(replica, peer))
-		return;
+	if (!peer->has_other_group || !is_lone_founder(replica) || !proves_fork(replica, peer))
+		return false;
 	weft_log(WEFT_LOG_ERROR, "member",
 		 "%s stops, because %s belongs to another cluster named %s, which lacks the changes made here",
 		 replica->self.name, peer->name, replica->opts.cluster);
 	fence(replica);
 	weft__marker_save(replica, MARKER_FORKED, replica->raft_opts.group);
+	return true;
+}
+
+void weft__fork_hear_greeting(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message)
+{
+	peer->has_other_group = replica->raft && message->group && message->group != replica->raft_opts.group &&
+				strcmp(message->cluster, replica->opts.cluster) == 0;
+	(void)fence_if_forked(replica, peer);
+}
+
+/* Returns whether some have yet to answer. A seed may have greeted before its address was known to lead to it. */
+static bool ask_seeds(struct replica *replica)
+{
+	struct joining *joining = &replica->joining;
+
+	(void)weft__seeds_collect(&joining->seeds, &replica->peers);
+	WEFT_LIST_FOR_EACH(at, &replica->peers.all)
+		if (fence_if_forked(replica, PEER_OF(at)))
+			return false;
+	if (weft__seeds_sow(&joining->seeds, &replica->peers, SEEDS_MAX) &&
+	    (joining->seeds.count || !replica->opts.expects_seeds))
+		joining->founded = FOUNDED_SEEDS_HEARD;
+	return joining->founded == FOUNDED_SEEDS_SILENT;
 }
 
 bool weft__fork_review(struct replica *replica, uint64_t now_ns)
 {
-	struct joining *joining = &replica->joining;
-	bool asks_seeds = !joining->has_heard_seeds && is_lone_founder(replica);
+	bool asks_seeds;
 
 	if (!weft__joining_is_founder(replica))
 		return false;
-	if (asks_seeds) {
-		(void)weft__seeds_collect(&joining->seeds, &replica->peers);
-		joining->has_heard_seeds = weft__seeds_sow(&joining->seeds, &replica->peers, SEEDS_MAX) &&
-					   (joining->seeds.count || !replica->opts.expects_seeds);
-	}
+	if (!is_lone_founder(replica)) /* for good, since a member that leaves may found a cluster of its own */
+		replica->joining.founded = FOUNDED_EARLIER;
+	asks_seeds = replica->joining.founded == FOUNDED_SEEDS_SILENT && replica->opts.data_dir && ask_seeds(replica);
+	if (replica->peers.is_offline)
+		return false;
 	WEFT_LIST_FOR_EACH(at, &replica->peers.all) {
 		struct peer *peer = PEER_OF(at);
 		bool has_answered = peer->asked_ns && peer->greeted_ns >= peer->asked_ns;

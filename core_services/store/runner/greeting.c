@@ -345,6 +345,7 @@ void weft__greeting_receive(struct replica *replica, const char *name, const Pb_
 	note(replica, peer, greeting);
 	peer->has_group = message->group != 0;
 	peer->foreign_role = FOREIGN_NONE;
+	peer->has_other_group = false;
 	if (!replica->raft) {
 		hear_as_new(replica, peer, message, peer->greeted_ns);
 	} else if (message->group && !greeting->is_answer) {

@@ -245,7 +245,8 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	if (!replica->raft && weft__founding_tick(&joining->founding, now_ns) && now_ns >= joining->hold_ns &&
 	    (heard_all || now_ns > joining->began_ns + SEEDS_NS)) {
 		begin_cluster(replica);
-		joining->has_heard_seeds = replica->raft && heard_all;
+		if (replica->raft && replica->opts.founders == 1)
+			joining->founded = heard_all ? FOUNDED_SEEDS_HEARD : FOUNDED_SEEDS_SILENT;
 		if (replica->raft && replica->opts.founders == 1 && !heard_all)
 			weft_log(
 				WEFT_LOG_WARN, "member",

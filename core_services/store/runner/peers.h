@@ -71,6 +71,7 @@ struct peer {
 	uint64_t heard_ns;                /* by raft, as a member */
 	/* In another cluster, from which it has sent Raft's messages: see fork.c. */
 	enum { FOREIGN_NONE, FOREIGN_MEMBER, FOREIGN_LEADER } foreign_role;
+	bool has_other_group; /* its last greeting came from another cluster with the same name */
 	struct namesake namesakes[PEER_NAMESAKES_MAX];
 	struct peer_process process;
 };

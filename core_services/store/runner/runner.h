@@ -41,7 +41,7 @@ struct clone_check {
 	} state;
 	struct weft_sender *probe; /* while it checks: to its own name at its previous address */
 	uint64_t deadline_ns;
-	uint64_t revoked_hash; /* of the credentials with which it was last suspended */
+	uint64_t revoked_hash; /* of the credentials with which it was suspended; 0: they have changed */
 };
 
 struct joining {
@@ -55,7 +55,8 @@ struct joining {
 	uint64_t resume_ns; /* until then it leaves overloaded seeds alone */
 	uint64_t absence_mean_ns;
 	unsigned int backoffs;
-	bool has_heard_seeds; /* all have answered a lone founder: see fork.c */
+	/* What a lone founder knows about the cluster that this process has founded: see fork.c. */
+	enum { FOUNDED_EARLIER, FOUNDED_SEEDS_SILENT, FOUNDED_SEEDS_HEARD } founded;
 	bool was_admitted;
 	bool is_removed;       /* a leader has said so, and it has not served since */
 	bool is_duplicate;     /* it has been told so, and tells each later leader */
@@ -360,7 +361,7 @@ bool weft__superseded_restore(struct replica *replica);
 /* For a Raft message that was refused: notes that its sender may belong to an earlier cluster of this founder. */
 void weft__fork_hear_raft(struct replica *replica, const char *name, const void *data, size_t len_bytes);
 /* For a greeting that does not fit: fences a lone founder if it shows that the cluster existed already. */
-void weft__fork_hear_greeting(struct replica *replica, const struct peer *peer, const Pb__PeerMessage *message);
+void weft__fork_hear_greeting(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message);
 /* Greets those who may know of such a cluster. Returns whether it still needs the seeds. */
 bool weft__fork_review(struct replica *replica, uint64_t now_ns);
 /* Returns whether the member stays offline, because it was fenced before its restart. */
@@ -369,6 +370,7 @@ bool weft__fork_restore(struct replica *replica);
 /* markers.c. The prefixes are in weft_internal/superseded.h. Without a data directory, no marker exists. */
 bool weft__marker_exists(const struct replica *replica, const char *prefix, uint64_t id);
 void weft__marker_save(const struct replica *replica, const char *prefix, uint64_t id);
+void weft__marker_remove(const struct replica *replica, const char *prefix, uint64_t id);
 
 /* own_name.c */
 /* Reports seeds that lead to another member with this one's name, here and to that member. With each round of greetings. */

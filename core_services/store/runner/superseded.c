@@ -16,7 +16,8 @@
 #define ADVICE \
 	"it was left out of a recovery: run `weft repair`; if that recovery was a mistake, delete superseded-* in data_dir"
 #define REVOKED_ADVICE "its certificate is revoked: run `weft repair`"
-#define SUSPENDED_ADVICE "its certificate is revoked: issue a new one"
+#define SUSPENDED_ADVICE \
+	"its certificate is revoked: issue a new one; if it is not, delete revoked-* in data_dir, and restart"
 
 /* Only a cluster from `weft init` records that. */
 static bool was_recovered_from(const struct replica *replica, uint64_t group)
@@ -63,8 +64,7 @@ bool weft__superseded_receive(struct replica *replica, const char *name, const P
 static void suspend(struct replica *replica, uint64_t credentials_hash)
 {
 	replica->clone.revoked_hash = credentials_hash;
-	if (replica->clone.state != CLONE_SUSPENDED)
-		weft__replica_go_offline(replica, CLONE_SUSPENDED, SUSPENDED_ADVICE);
+	weft__replica_go_offline(replica, CLONE_SUSPENDED, SUSPENDED_ADVICE);
 }
 
 /*
@@ -81,15 +81,18 @@ void weft__superseded_check_certificate(struct replica *replica)
 	if (replica->clone.state != CLONE_NONE && replica->clone.state != CLONE_SUSPENDED)
 		return;
 	hash = weft__node_credentials_hash(replica->node); /* first, or a new certificate could get the verdict */
+	if (replica->clone.revoked_hash && hash != replica->clone.revoked_hash) { /* the old files may come back */
+		weft__marker_remove(replica, MARKER_REVOKED, replica->clone.revoked_hash);
+		replica->clone.revoked_hash = 0;
+	}
 	is_revoked = own && own->voter && weft_node_is_revoked(replica->node);
 	if (is_revoked && weft__ca_guard_has_record(replica, "servers/", replica->self.name)) {
 		weft__replica_go_offline(replica, CLONE_REVOKED, REVOKED_ADVICE);
 		weft__marker_save(replica, MARKER_REVOKED, replica->raft_opts.group);
-	} else if (is_revoked) {
-		if (hash != replica->clone.revoked_hash)
-			weft__marker_save(replica, MARKER_REVOKED, hash);
+	} else if (is_revoked && replica->clone.state == CLONE_NONE) {
+		weft__marker_save(replica, MARKER_REVOKED, hash);
 		suspend(replica, hash);
-	} else if (replica->clone.state == CLONE_SUSPENDED && hash != replica->clone.revoked_hash) {
+	} else if (!is_revoked && replica->clone.state == CLONE_SUSPENDED && !replica->clone.revoked_hash) {
 		weft__replica_go_online(replica);
 	}
 }
