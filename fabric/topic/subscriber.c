@@ -13,6 +13,9 @@
 #define MESSAGES_PER_TURN 256u
 /* A blocking open waits this long at most for publishers to learn of it. Only a stopped process takes longer. */
 #define ANNOUNCE_NS UINT64_C(200000000)
+#define UNACKED_READER(at) WEFT_CONTAINER_OF(at, struct topic_reader, in_unacked)
+
+_Static_assert(sizeof((struct topic_reader *)0)->positions == SUBSCRIBER_POSITIONS_MAX * sizeof(uint64_t), "one each");
 
 void weft_subscriber_opts_init(struct weft_subscriber_opts *opts, size_t size)
 {
@@ -319,22 +322,44 @@ int weft_subscriber_keep(struct weft_subscriber *subscriber, struct weft_loan **
 	return 0;
 }
 
+static void acknowledge(struct weft_subscriber *subscriber, struct topic_reader *reader, uint64_t end)
+{
+	if (reader->acked != end)
+		topic_touch(&subscriber->topics->endpoint.core, reader->stream);
+	reader->acked = end;
+	/* A run does not enlist the last message's reader again. */
+	if (end == reader->cursor && reader->stream->id != subscriber->subscription.message.publisher)
+		weft_list_remove(&reader->in_unacked);
+}
+
 void weft_subscriber_ack(struct weft_subscriber *subscriber)
 {
-	struct weft_topics *topics = subscriber->topics;
+	topic_enter(subscriber->topics);
+	WEFT_LIST_FOR_EACH(at, &subscriber->subscription.unacked)
+		acknowledge(subscriber, UNACKED_READER(at), UNACKED_READER(at)->cursor);
+	topic_leave(subscriber->topics, 0);
+}
 
-	topic_enter(topics);
+void weft__subscriber_save_position(struct weft_subscriber *subscriber, unsigned int index)
+{
+	WEFT_ASSERT(index < SUBSCRIBER_POSITIONS_MAX);
+	topic_enter(subscriber->topics);
+	WEFT_LIST_FOR_EACH(at, &subscriber->subscription.unacked)
+		UNACKED_READER(at)->positions[index] = UNACKED_READER(at)->cursor;
+	topic_leave(subscriber->topics, 0);
+}
+
+/* A reader that was not listed when the position was saved has an older value there, which is acknowledged already. */
+void weft__subscriber_ack_position(struct weft_subscriber *subscriber, unsigned int index)
+{
+	WEFT_ASSERT(index < SUBSCRIBER_POSITIONS_MAX);
+	topic_enter(subscriber->topics);
 	WEFT_LIST_FOR_EACH(at, &subscriber->subscription.unacked) {
-		struct topic_reader *reader = WEFT_CONTAINER_OF(at, struct topic_reader, in_unacked);
+		struct topic_reader *reader = UNACKED_READER(at);
 
-		if (reader->acked != reader->cursor)
-			topic_touch(&topics->endpoint.core, reader->stream);
-		reader->acked = reader->cursor;
-		if (reader->stream->id !=
-		    subscriber->subscription.message.publisher) /* a run does not enlist it again */
-			weft_list_remove(at);
+		acknowledge(subscriber, reader, topic_max(reader->acked, reader->positions[index]));
 	}
-	topic_leave(topics, 0);
+	topic_leave(subscriber->topics, 0);
 }
 
 void weft__subscriber_set_replicas(struct weft_subscriber *subscriber, unsigned int copies, unsigned int replicas)

@@ -250,6 +250,7 @@ struct topic_reader {
 	struct weft_list in_subscription, in_ready, in_unacked;
 	uint64_t lag;          /* its share of the subscription's */
 	uint64_t gapless_from; /* it has taken every message from here to cursor */
+	uint64_t positions[4]; /* values of cursor, for weft__subscriber_ack_position */
 	bool is_loss_reported;
 	bool is_doubt_due; /* it has yet to report that it may have missed earlier messages */
 

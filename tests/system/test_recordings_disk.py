@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from harness import BUILD, eventually
-from replay_helpers import drain, join, record, store
+from replay_helpers import begin_recording, drain, join, record, store
 from topic_helpers import numbers
 
 pytestmark = pytest.mark.full
@@ -91,6 +91,30 @@ def test_damage_beyond_an_unsynced_seal_is_repaired_or_reported(cluster, scratch
     produce(host, 1, 1, "t.b")
     replayed = host.run("weft", "sub", "--until-caught-up", "t.a")
     assert (replayed.stdout, "damaged" in replayed.stderr) == (("1\n2\n", False) if recorders > 1 else ("1\n", True))
+
+
+def test_messages_are_recorded_again_if_the_first_of_several_uncommitted_blocks_is_damaged(cluster, scratch):
+    host, = cluster.up(1)
+    disk = scratch / "disk"
+    host.run("mount", "--mkdir", "-t", "tmpfs", "-o", "size=128m", "none", disk)
+    primary = join(host, "--copies", 2, directory="log")
+    backup = join(host, directory=disk / "log")
+    lines = [f"<{number}>{'x' * 4_000_000}\n" for number in range(11)]  # each fills a block
+    store(host, "t.a", "".join(lines[:8]))
+    host.run("sh", "-c", f"cat /dev/zero >{disk}/filler", check=False)
+    (scratch / "input").write_text("".join(lines[8:]))
+    publisher = host.start("sh", "-c", "exec weft pub t.a <input")
+    segment = max((scratch / "log").glob("*.wal"))
+    eventually(lambda: b"<9>" in segment.read_bytes())
+    assert publisher.popen.poll() is None
+    primary.kill()
+    with segment.open("r+b") as file:
+        os.pwrite(file.fileno(), b"damaged", segment.read_bytes().index(b"<8>"))
+    host.run("rm", disk / "filler")
+    begin_recording(host).expect(" as recorder ")
+    assert publisher.wait() == 0
+    for recorder in primary, backup:
+        assert bool(drain(host, "--recorder", recorder.id) == "".join(lines))
 
 
 def test_the_seals_of_a_recorder_and_of_replicated_data_are_synced(host, scratch, program):

@@ -87,6 +87,15 @@ int weft__batch_recover(struct recorder_batch *batch, const struct replay_record
 	return note_gap(batch, message, block) ?: advance(batch, message->publisher, progress_after(message), block);
 }
 
+void weft__batch_swap(struct recorder_batch *batch, struct replay_buffer *records)
+{
+	struct replay_buffer own = batch->records;
+
+	batch->records = *records;
+	batch->fetched = (struct replay_time){0};
+	*records = own;
+}
+
 void weft__batch_roll_back(struct recorder_batch *batch, uint64_t block)
 {
 	struct replay_input in = {batch->records.data, batch->records.len_bytes};

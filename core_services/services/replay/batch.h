@@ -24,7 +24,9 @@ int weft__batch_add_note(struct recorder_batch *batch, const struct replay_note 
 int weft__batch_add_checkpoint(struct recorder_batch *batch, uint64_t count);
 /* Learns a record that the log has in that block. Doing so again changes nothing. */
 int weft__batch_recover(struct recorder_batch *batch, const struct replay_record *record, uint64_t block);
-/* The records, whose block is at that position, may never be committed. Their messages no longer count as duplicates. */
+/* Exchanges its records with those, which have no NOTE_TIME. */
+void weft__batch_swap(struct recorder_batch *batch, struct replay_buffer *records);
+/* The log from that position on, and the records, may never be committed. The latter no longer count as duplicates. */
 void weft__batch_roll_back(struct recorder_batch *batch, uint64_t block);
 /* The records are durable. */
 void weft__batch_clear(struct recorder_batch *batch);

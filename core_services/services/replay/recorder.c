@@ -376,7 +376,7 @@ static void free_recorder(struct weft_recorder *recorder)
 	weft__consumer_lag_close(&recorder->lag);
 	weft__replay_server_close(&recorder->server);
 	weft__changeover_close(recorder);
-	weft__replication_fini(&recorder->driver.replica);
+	weft__replication_driver_fini(&recorder->driver);
 	weft__file_close(&recorder->state.file);
 	free(recorder->path);
 	weft_topics_close(&recorder->server.topics);

@@ -21,6 +21,7 @@
 #define RECORDING_REPLICATED " (replicated)"
 #define REPLAY_WILDCARD '+'
 #define RECORDINGS_NAMESPACE "weft.recordings" /* of the configuration; docs/internals/replay.md has its values */
+#define SUBSCRIBER_POSITIONS_MAX 4u
 
 /*
  * For a primary, which subscribes with a weft__replicated_name. What it acknowledges counts as `copies` copies, and it counts as
@@ -28,6 +29,10 @@
  */
 WEFT_API void weft__subscriber_set_replicas(struct weft_subscriber *subscriber, unsigned int copies,
 					    unsigned int replicas);
+/* With manual_ack: saves how far the subscriber has read, under an index below SUBSCRIBER_POSITIONS_MAX. Thread: session. */
+WEFT_API void weft__subscriber_save_position(struct weft_subscriber *subscriber, unsigned int index);
+/* Acknowledges what lies before that position. Do so before the index is used again. Thread: session. */
+WEFT_API void weft__subscriber_ack_position(struct weft_subscriber *subscriber, unsigned int index);
 /* The session's random id, which is odd. Thread: any. */
 WEFT_API uint64_t weft__topics_id(const struct weft_topics *topics);
 /*

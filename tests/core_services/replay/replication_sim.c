@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Runs the replicas of a named recording under a virtual clock, with kills, power loss, partitions, lost, damaged and failing
- * disks, retention, changes of the copies and restores of the store. A block is one message and takes one offset.
- * The guarantees are checked after each step. Arguments: the number of seeds, and the first.
+ * Runs the replicas of a named recording under a virtual clock, with kills, power loss, torn writes, partitions, lost, damaged
+ * and failing disks, retention, changes of the copies and restores of the store. A block is one message and takes one
+ * offset. The guarantees are checked after each step. Arguments: the number of seeds, and the first.
  */
 #include "replication_sim.h"
 #include "seed.h"
@@ -13,186 +13,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { FAULTY_STEPS = 6000, CALM_STEPS = 12000, STEP_NS = 10000000 };
-
-#define CHECK(condition) ((condition) ? (void)0 : fail(#condition, __LINE__))
-#define FOR_EACH_RECORDER(each) for (struct node *each = world.nodes; (each) < world.nodes + world.count; (each)++)
-
-static struct world world;
-
-static uint64_t total_messages, total_elections, total_repairs, total_unclean, total_restores;
-
-static void fail(const char *condition, int line)
-{
-	printf("seed %" PRIu64 " at %" PRIu64 " ms, line %d: violated: %s\n", world.seed, world.now_ns / 1000000, line,
-	       condition);
-	exit(1);
-}
-
-static unsigned int draw(uint64_t bound)
-{
-	world.random = world.random * UINT64_C(6364136223846793005) + 1;
-	return (unsigned int)((world.random >> 33) % bound);
-}
-
-static bool strikes(unsigned int one_in)
-{
-	return world.is_faulty && draw(one_in) == 0;
-}
-
-/* ---- the network, the disks and the store ---- */
-
-static void destroy_block(struct node *node, uint64_t at)
-{
-	unsigned int others = 0;
-
-	FOR_EACH_RECORDER(other)
-		others += other != node && other->blocks[at] == node->blocks[at];
-	world.records[node->blocks[at]].is_destroyed |= !others;
-	node->blocks[at] = 0;
-}
-
-static void post(struct packet packet)
-{
-	packet.due_ns += world.now_ns + (uint64_t)STEP_NS * (strikes(packet.kind == PROPOSAL ? 3 : 30) ? draw(300) : 0);
-	if (world.packet_count < PACKETS && !strikes(20))
-		world.packets[world.packet_count++] = packet;
-}
-
-static void broadcast(void *user, const struct replica_status *status)
-{
-	const struct node *from = user;
-
-	FOR_EACH_RECORDER(to)
-		if (to != from && to->side == from->side && !from->has_lost_power)
-			post((struct packet){STATUS, .to = to->id, .status = *status});
-}
-
-static bool read_range(void *user, uint64_t recorder, struct replica_range *range, uint64_t limit)
-{
-	const struct node *node = user;
-
-	(void)recorder;
-	for (range->first = range->from; range->first < limit && !node->blocks[range->first];)
-		range->first++;
-	for (range->to = range->first; range->to < MIN(limit, range->first + RANGE_BLOCKS) && node->blocks[range->to];)
-		range->to++;
-	return true;
-}
-
-static void send_range(void *user, uint64_t recorder, const struct replica_range *range)
-{
-	struct node *from = user;
-	struct packet packet = {RANGE, .to = recorder, .range = *range};
-
-	memcpy(packet.blocks, from->blocks + range->first, (range->to - range->first) * sizeof *packet.blocks);
-	if (world.seed % 3 == 0 && range->first < range->to && strikes(3)) { /* the copy in flight may be the last */
-		destroy_block(from, range->to - 1);
-		packet.due_ns = (uint64_t)STEP_NS * draw(100);
-	}
-	FOR_EACH_RECORDER(to)
-		if (to->id == recorder && to->side == from->side && !from->has_lost_power)
-			post(packet);
-}
-
-static bool forward_block(void *user, uint64_t recorder, const struct replica_range *range, const void *block)
-{
-	const struct node *from = user;
-
-	FOR_EACH_RECORDER(to)
-		if (to->id == recorder && to->side == from->side)
-			post((struct packet){RANGE, .to = recorder, .range = *range,
-					     .blocks = {*(const uint16_t *)block}});
-	return true;
-}
-
-/* The power may fail before any write, and so between any two. */
-static bool may_write(struct node *node)
-{
-	node->has_lost_power |= strikes(400);
-	return !node->has_lost_power && !node->has_bad_disk;
-}
-
-static bool write_range(void *user, const struct replica_range *range, const void *blocks)
-{
-	struct node *node = user;
-
-	for (uint64_t at = range->first; at < range->to; at++) {
-		if (!may_write(node))
-			return false;
-		node->blocks[at] = ((const uint16_t *)blocks)[at - range->first];
-		node->replica.log.end = node->end = MAX(node->end, at + 1);
-		if (world.records[node->blocks[at]].is_checkpoint)
-			node->replica.checkpoint = MAX(node->replica.checkpoint, at);
-	}
-	total_repairs += range->kind == REPLICA_FETCH_HOLE;
-	return true;
-}
-
-/* As a recorder reads its log at a start. */
-static void scan(struct node *node)
-{
-	memset(node->progress, 0, sizeof node->progress);
-	node->replica.checkpoint = 0;
-	for (uint64_t at = node->start, intact_end = at; at <= node->end; at++) {
-		const struct record *record = &world.records[node->blocks[at]];
-
-		node->scanned[at] = node->blocks[at];
-		if (!node->blocks[at] && at < node->end)
-			continue;
-		weft__replication_add_hole(&node->replica, intact_end, at);
-		intact_end = at + 1;
-		node->progress[record->publisher] = MAX(node->progress[record->publisher], record->sequence);
-		for (size_t i = 0; record->is_checkpoint && i < PUBLISHERS; i++)
-			node->progress[i] = MAX(node->progress[i], record->progress[i]);
-		node->replica.checkpoint = record->is_checkpoint ? at : node->replica.checkpoint;
-	}
-}
-
-static bool set_end(void *user, uint64_t start, uint64_t end)
-{
-	struct node *node = user;
-
-	if (!may_write(node))
-		return false;
-	CHECK(end < OFFSETS - 1);
-	for (uint64_t at = end; at < node->end; at++)
-		node->blocks[at] = 0;
-	node->replica.log.start = node->start = node->end ? MIN(node->start, end) : start;
-	node->replica.log.end = node->end = end;
-	scan(node);
-	return true;
-}
-
-static bool save(void *user, const struct replica_log *log)
-{
-	struct node *node = user;
-
-	if (!may_write(node))
-		return false;
-	node->saved = *log;
-	return true;
-}
-
-static void propose(void *user, const struct replica_view *view)
-{
-	const struct node *node = user;
-
-	if (!node->lacks_store && !node->has_lost_power)
-		post((struct packet){PROPOSAL, .version = node->replica.config.version, .view = *view});
-}
-
-static void swap_view(const struct replica_view *view)
-{
-	if (view->base > world.base) { /* replays will report a loss */
-		CHECK(world.has_lost_all);
-		world.base = view->base;
-		total_unclean++;
-	}
-	total_elections += view->incarnation && view->epoch != world.store.view.epoch;
-	world.store.view = *view;
-	world.store.version++;
-}
+enum { FAULTY_STEPS = 6000, CALM_STEPS = 12000 };
 
 /* ---- checks ---- */
 
@@ -211,6 +32,15 @@ static bool is_reported(uint64_t at)
 	return at < world.base || world.records[world.committed[at]].is_destroyed;
 }
 
+/* A message that was never committed passes for a duplicate only if a disk has failed, and a quorum of its copies is bad. */
+static bool is_beyond_repair(unsigned int publisher, unsigned int sequence)
+{
+	const struct message_faults *faults = &world.faults[publisher][sequence];
+
+	return !world.is_serial && faults->damaged &&
+	       faults->damaged + faults->torn >= (world.has_had_one_copy ? 1 : 2);
+}
+
 static void learn_commit(uint64_t at, uint16_t block)
 {
 	const struct record *record = &world.records[block];
@@ -226,6 +56,12 @@ static void learn_commit(uint64_t at, uint16_t block)
 	*offset = (uint16_t)(at + 1);
 }
 
+/* The store and all disks that knew of this commit are lost, so nothing tells that an earlier block there was replaced. */
+static bool is_forgotten(uint64_t at)
+{
+	return at < world.restored_base && !holders_of(at, NULL);
+}
+
 static void check(const struct node *node)
 {
 	const struct log_replica *replica = &node->replica;
@@ -237,7 +73,8 @@ static void check(const struct node *node)
 
 		if (block && !world.committed[at])
 			learn_commit(at, block);
-		CHECK(!node->blocks[at] || (node->blocks[at] == world.committed[at] && !world.is_repeated[at]));
+		CHECK(!node->blocks[at] ||
+		      (node->blocks[at] == world.committed[at] ? !world.is_repeated[at] : is_forgotten(at)));
 	}
 	world.commit = MAX(world.commit, replica->log.commit);
 	for (uint64_t at = world.commit - MIN(world.commit, RETAINED - 1); at < world.commit; at++)
@@ -254,10 +91,8 @@ static void check(const struct node *node)
 
 static void start(struct node *node)
 {
-	static const struct replica_ops ops = {broadcast, read_range, send_range, write_range, set_end, save, propose};
-
 	weft__replication_fini(&node->replica);
-	node->replica = (struct log_replica){&ops, node, node->id, ++world.last_id << 40, .log = node->saved};
+	node->replica = (struct log_replica){&model_ops, node, node->id, ++world.last_id << 40, .log = node->saved};
 	node->replica.log.start = node->start;
 	node->replica.log.end = node->end;
 	node->is_up = true;
@@ -265,25 +100,64 @@ static void start(struct node *node)
 	scan(node);
 }
 
-static void acknowledge(struct node *node, unsigned int publisher)
+/* A backup may have the only intact copy, and not know yet that it is committed. */
+static bool is_stored(unsigned int publisher, unsigned int sequence, uint64_t commit)
 {
-	unsigned int sequence = node->taken[publisher], reached = 0;
-	uint64_t end = world.offsets[publisher][sequence];
-
-	if (sequence <= world.acknowledged[publisher] || strikes(3))
-		return;
-	FOR_EACH_RECORDER(other)
-		reached += other->end >= end;
-	CHECK(reached >= world.least_copies);
-	world.acknowledged[publisher] = sequence;
-	total_messages++;
+	FOR_EACH_RECORDER(node)
+		for (uint64_t at = node->start; at < MIN(node->end, commit); at++)
+			if (faults_of(node->blocks[at]) == &world.faults[publisher][sequence])
+				return true;
+	return false;
 }
 
-/* A publisher sends its first unacknowledged message to every replica that believes itself the primary. */
+static bool acknowledge(struct node *node, unsigned int publisher)
+{
+	unsigned int sequence = world.acknowledged[publisher] + 1, reached = 0;
+	uint64_t end = world.offsets[publisher][sequence];
+
+	if (sequence > node->taken[publisher] || node->due[publisher][sequence % WINDOW] > node->replica.log.commit ||
+	    strikes(3))
+		return false;
+	CHECK(end || world.base || is_stored(publisher, sequence, node->replica.log.commit) ||
+	      is_beyond_repair(publisher, sequence));
+	FOR_EACH_RECORDER(other)
+		reached += other->end >= end && !(end && other->is_torn[end - 1] && other != node &&
+						  !world.faults[publisher][sequence].damaged);
+	CHECK(reached >= world.least_copies);
+	world.acknowledged[publisher] = sequence;
+	totals.messages++;
+	return true;
+}
+
+static bool append(struct node *node, unsigned int publisher, unsigned int sequence)
+{
+	const uint16_t block = (uint16_t)(world.record_count + 1);
+	const struct replica_range range = {.first = node->end, .to = node->end + 1};
+	const struct replica_view *view = &node->replica.config.view;
+	struct record *record = &world.records[block];
+
+	if (!replica_may_append(&node->replica) && (node->end - node->replica.log.commit >= REPLICA_PIPELINE_MAX ||
+						    !weft__replication_may_pipeline(&node->replica)))
+		return false;
+	totals.pipelined += node->end > node->replica.log.commit;
+	*record = (struct record){publisher, sequence, .is_checkpoint = node->end % SEGMENT == 0};
+	memcpy(record->progress, node->progress, sizeof record->progress);
+	for (size_t i = 0; i < REPLICAS_MAX && view->in_sync[i]; i++) /* a lost disk counts as a damaged copy */
+		faults_of(block)->damaged += !replica_is_listed(world.store.recorders, view->in_sync[i]);
+	weft__replication_forward(&node->replica, range.to, forward_block, &block);
+	node->replica.is_disk_failing = !write_range(node, &range, &block);
+	world.record_count += node->replica.forwarded_end == range.to || node->end == range.to;
+	if (node->replica.is_disk_failing)
+		return false;
+	node->scanned[range.first] = block;
+	node->progress[publisher] = sequence;
+	return true;
+}
+
+/* A publisher sends its unacknowledged messages to every replica that believes itself the primary. */
 static void take_message(struct node *node)
 {
 	unsigned int publisher = draw(PUBLISHERS), sequence;
-	struct record *record = &world.records[world.record_count + 1];
 
 	if (node->led_epoch != node->replica.log.config.view.epoch) {
 		scan(node);
@@ -292,24 +166,14 @@ static void take_message(struct node *node)
 		memset(node->taken, 0, sizeof node->taken);
 		node->led_epoch = node->replica.log.config.view.epoch;
 	}
-	acknowledge(node, publisher);
-	sequence = world.acknowledged[publisher] + 1;
-	if (sequence > node->progress[publisher]) {
-		*record = (struct record){publisher, sequence, .is_checkpoint = node->end % SEGMENT == 0};
-		memcpy(record->progress, node->progress, sizeof record->progress);
-		weft__replication_forward(&node->replica, node->end + 1, forward_block,
-					  &(uint16_t){(uint16_t)(world.record_count + 1)});
-		node->replica.is_disk_failing = !write_range(node,
-							     &(struct replica_range){.first = node->end,
-										     .to = node->end + 1},
-							     &(uint16_t){(uint16_t)(world.record_count + 1)});
-		world.record_count += node->replica.forwarded_end > node->end; /* only backups have the record */
-		if (node->replica.is_disk_failing)
-			return;
-		node->scanned[node->end - 1] = (uint16_t)++world.record_count;
-		node->progress[publisher] = sequence;
-	}
+	while (acknowledge(node, publisher))
+		continue;
+	sequence = MAX(world.acknowledged[publisher], world.is_serial ? 0 : node->taken[publisher]) + 1;
+	if (sequence > world.acknowledged[publisher] + WINDOW ||
+	    (sequence > node->progress[publisher] && !append(node, publisher, sequence)))
+		return;
 	node->taken[publisher] = sequence;
+	node->due[publisher][sequence % WINDOW] = node->end;
 }
 
 static void deliver(struct node *node)
@@ -336,6 +200,7 @@ static void deliver(struct node *node)
 static void step(struct node *node, bool publishes)
 {
 	struct log_replica *replica = &node->replica;
+	bool is_leading;
 
 	weft__replication_set_time(replica, world.now_ns += STEP_NS);
 	if (node->is_up && !node->lacks_store && !strikes(2)) {
@@ -349,7 +214,8 @@ static void step(struct node *node, bool publishes)
 	deliver(node);
 	if (!node->is_up)
 		return;
-	if (publishes && replica_may_append(replica) && !node->has_lost_power)
+	is_leading = replica_leads(replica) && node->led_epoch == replica->log.config.view.epoch;
+	if (publishes && (replica_may_append(replica) || (is_leading && !world.is_serial)) && !node->has_lost_power)
 		take_message(node);
 	weft__replication_poll(replica);
 	check(node);
@@ -380,6 +246,10 @@ static void replace_disk(struct node *node)
 	world.least_copies = 0;
 	for (uint64_t at = node->start; at < node->end; at++)
 		destroy_block(node, at);
+	for (size_t i = 0; i < PUBLISHERS; i++) /* nobody can tell which uncommitted messages it had */
+		for (unsigned int j = 1; j <= WINDOW; j++)
+			world.faults[i][world.acknowledged[i] + j].damaged++;
+	memset(node->is_torn, 0, sizeof node->is_torn);
 	node->start = node->end = 0;
 	node->saved = (struct replica_log){0};
 	world.store.recorders[node - world.nodes] = node->id = ++world.last_id;
@@ -398,7 +268,7 @@ static void restore_store(void)
 		world.has_lost_all |= !node->saved.config.version ||
 				      memcmp(node->saved.config.recorders, world.store.recorders,
 					     sizeof world.store.recorders) != 0;
-	total_restores++;
+	totals.restores++;
 }
 
 static void disturb(struct node *node)
@@ -419,6 +289,11 @@ static void disturb(struct node *node)
 	node->has_bad_disk = node->has_bad_disk ? draw(40) != 0 : strikes(1000);
 	if (strikes(400) && node->end > node->start)
 		destroy_block(node, node->end - 1 - draw(draw(2) ? 2 : RETAINED) % (node->end - node->start));
+	/* The first of several uncommitted blocks is damaged, and the power fails. */
+	if (!world.is_serial && node->end > node->replica.log.commit + 1 && strikes(100)) {
+		destroy_block(node, node->replica.log.commit);
+		node->is_up = false;
+	}
 	if (world.seed % 2 && strikes(1000))
 		replace_disk(node);
 	/* Nothing could tell of an unclean election once the store and all its voters have lost it. */
@@ -429,6 +304,7 @@ static void disturb(struct node *node)
 	if (strikes(1500)) {
 		world.store.copies = 1 + draw(world.count);
 		world.least_copies = MIN(world.least_copies, world.store.copies);
+		world.has_had_one_copy |= world.store.copies == 1;
 		world.store.version++;
 	}
 }
@@ -458,6 +334,8 @@ static void run(uint64_t seed)
 	world.count = 2 + draw(NODES - 1);
 	world.may_lose_all = draw(2);
 	world.least_copies = 1 + draw(world.count - 1);
+	world.has_had_one_copy = world.least_copies == 1;
+	world.is_serial = seed % 5 == 4;
 	world.store = (struct replica_config){1, 1, world.least_copies, .view.epoch = 1};
 	FOR_EACH_RECORDER(node) {
 		world.store.recorders[node - world.nodes] = node->id = ++world.last_id;
@@ -475,9 +353,9 @@ static void run(uint64_t seed)
 		disturb(&world.nodes[steps % world.count]);
 		step(&world.nodes[steps % world.count], world.acknowledged[0] < goal);
 	}
-	for (size_t i = 0; i < PUBLISHERS; i++)
+	for (unsigned int i = 0; i < PUBLISHERS; i++)
 		for (unsigned int sequence = 1; sequence <= world.acknowledged[i]; sequence++)
-			CHECK(world.offsets[i][sequence] || world.base);
+			CHECK(world.offsets[i][sequence] || world.base || is_beyond_repair(i, sequence));
 	FOR_EACH_RECORDER(node)
 		weft__replication_fini(&node->replica);
 }
@@ -489,8 +367,9 @@ int main(int argc, char **argv)
 
 	for (uint64_t seed = first; seed < first + count; seed++)
 		run(seed);
-	printf("%" PRIu64 " messages, %" PRIu64 " elections (%" PRIu64 " unclean), %" PRIu64 " repairs, %" PRIu64
-	       " restores\n",
-	       total_messages, total_elections, total_unclean, total_repairs, total_restores);
+	printf("%" PRIu64 " messages (%" PRIu64 " pipelined), %" PRIu64 " elections (%" PRIu64 " unclean), %" PRIu64
+	       " torn blocks, %" PRIu64 " repairs, %" PRIu64 " restores\n",
+	       totals.messages, totals.pipelined, totals.elections, totals.unclean, totals.torn, totals.repairs,
+	       totals.restores);
 	return 0;
 }

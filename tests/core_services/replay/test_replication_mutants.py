@@ -26,6 +26,10 @@ MISTAKES = {
     "oldest-view-is-restored": ("a->saved_epoch > b->saved_epoch", "a->saved_epoch < b->saved_epoch"),
     "in-sync-set-is-not-saved": ("replica_is_newer(&replica->config, &log->config)", "false"),
     "forwarded-block-is-replaced": ("replica->forwarded_end = end;", ""),
+    "damage-is-not-truncated": ("is_clean ? usable_end(replica) :", "false ? 0 :"),
+    "damage-is-passed-on": ("weft__replication_may_truncate(replica, range.first)", "false"),
+    "committed-damage-is-truncated": ("commit_bound(replica, end) : end", "replica->log.commit : end"),
+    "torn-block-counts-as-a-copy": ("peer->status.flags & REPLICA_DAMAGED_TAIL", "false"),
     "stale-read": ("replica->read_end = UINT64_MAX;", ""),
 }
 
@@ -39,6 +43,7 @@ def test_the_simulation_finds(mistake, tmp_path):
     subprocess.run(["cc", "-O1", "-D_GNU_SOURCE", "-DREPLICA_HISTORY_MAX=3", "-DREPLICA_JUMP=1024", f"-I{SERVICES}",
                     f"-I{SOURCE}/numa/base/include", f"-I{SOURCE}/tests/support",
                     SOURCE / "tests/core_services/replay/replication_sim.c",
+                    SOURCE / "tests/core_services/replay/replication_model.c",
                     "mutant.c", BUILD / "libweft.so", f"-Wl,-rpath,{BUILD}"], cwd=tmp_path, check=True)
     done = subprocess.run([tmp_path / "a.out", "3000"], capture_output=True, text=True)
     print(done.stdout)

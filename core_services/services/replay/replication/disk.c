@@ -111,6 +111,19 @@ static void note_bounds(struct weft_recorder *recorder)
 	recorder->driver.replica.log.end = recorder->source.log.end;
 }
 
+/* The indexes find only the holes below the commit offset. */
+static int find_uncommitted_holes(struct weft_recorder *recorder)
+{
+	struct recording *log = &recorder->source.log;
+	struct recording_block block = {.end = recorder->driver.replica.log.commit};
+	int rc = 0;
+
+	for (uint64_t at = block.end; rc == 0 && at < MIN(log->loss_end, log->end); at = block.end)
+		if ((rc = read_block(log, at, &block)) == 0)
+			on_damage(&recorder->source, at, block.position);
+	return rc;
+}
+
 /* The state file tells of segments that have vanished at either end. They become holes. */
 int weft__replication_disk_recover(struct weft_recorder *recorder)
 {
@@ -129,7 +142,7 @@ int weft__replication_disk_recover(struct weft_recorder *recorder)
 	}
 	note_bounds(recorder);
 	weft__recorder_clock_correct(&recorder->source.clock, log);
-	return rc;
+	return rc ?: find_uncommitted_holes(recorder);
 }
 
 /* A range stays within one segment, so that only its first block can be a checkpoint. */
@@ -149,6 +162,7 @@ bool weft__replication_disk_read(void *user, uint64_t to, struct replica_range *
 			return false;
 		range->to = block.end;
 		if (range->to == limit || range->to - range->first >= 4 * REPLAY_REPLY_BYTES ||
+		    (range->kind == REPLICA_FETCH_TAIL && range->to > recorder->driver.replica.log.commit) ||
 		    read_block(log, range->to, &block) < 0)
 			break;
 	}

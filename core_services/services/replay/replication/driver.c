@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Only the primary subscribes. It appends the messages that have arrived as one block, and acknowledges them once that is
- * committed.
+ * committed. It collects the next block meanwhile.
  */
 #include "replay/recorder.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <sys/param.h>
 #include <weft/log.h>
 
 #define POLL_NS UINT64_C(2000000) /* while it waits for the store or for memory, which cannot wake it */
 #define ELECTION_POLL_NS UINT64_C(25000000)
 #define SILENCE_NS (4 * REPLAY_SECOND_NS) /* after which replays are served without a primary's confirmation */
+
+_Static_assert(REPLICA_PIPELINE_MAX <= SUBSCRIBER_POSITIONS_MAX, "each uncommitted block has a saved position");
 
 static void broadcast(void *user, const struct replica_status *status)
 {
@@ -86,7 +89,20 @@ int weft__replication_driver_start(struct weft_recorder *recorder)
 	return rc;
 }
 
+void weft__replication_driver_fini(struct replica_driver *driver)
+{
+	weft__replication_fini(&driver->replica);
+	for (size_t i = 0; i < REPLICA_PIPELINE_MAX; i++)
+		free(driver->uncommitted[i].data);
+}
+
 /* ---- receiving ---- */
+
+static bool is_batch_full(const struct weft_recorder *recorder)
+{
+	return recorder->batch.records.len_bytes >=
+	       MIN(commit_window_bytes(&recorder->driver.window), recorder->segment_bytes);
+}
 
 static int receive_status(struct weft_recorder *recorder, const struct weft_topic_message *message)
 {
@@ -102,35 +118,39 @@ static int receive_status(struct weft_recorder *recorder, const struct weft_topi
 	return rc;
 }
 
-static void receive_blocks(struct weft_recorder *recorder, const struct weft_topic_message *message)
+/* Returns whether a range was complete. */
+static bool receive_blocks(struct weft_recorder *recorder, const struct weft_topic_message *message)
 {
 	struct recording_block blocks[LINK_BLOCKS_MAX];
 	struct replica_range range;
 
-	if (weft__replication_link_receive_blocks(&recorder->link, message, &range, blocks))
-		weft__replication_receive_range(&recorder->driver.replica, &range, blocks);
+	if (!weft__replication_link_receive_blocks(&recorder->link, message, &range, blocks))
+		return false;
+	weft__replication_receive_range(&recorder->driver.replica, &range, blocks);
+	return true;
 }
 
+/* Ends early after a range, and after a status that may commit a block, so that acknowledgements do not wait. */
 static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
 	enum { REQUESTS, STATUSES, BLOCKS, MESSAGES };
 	struct weft_subscriber *subscribers[] = {recorder->requests, recorder->link.statuses, recorder->link.blocks,
 						 recorder->messages};
 	const struct replay_buffer *batch = &recorder->batch.records;
-	bool is_taking = recorder->messages && !batch->len_bytes && replica_may_append(&recorder->driver.replica);
 	const struct commit_window *window = &recorder->driver.window;
-	uint64_t block_bytes = is_taking ? MIN(commit_window_bytes(window), recorder->segment_bytes) : UINT64_MAX;
+	bool is_taking = recorder->messages && !is_batch_full(recorder) && !(recorder->retry_ns && batch->len_bytes);
+	bool is_due = false;
 	uint64_t first_ns = 0;
 	int rc = 0;
 
-	for (int i = 0; rc == 0 && i < RECORDER_TAKEN_PER_STEP && batch->len_bytes < block_bytes; i++) {
+	for (int i = 0; rc == 0 && i < RECORDER_TAKEN_PER_STEP && !is_due; i++) {
 		const struct weft_topic_message *message;
 		uint64_t linger_ns = weft__commit_window_linger_ns(window, batch->len_bytes,
 								   recorder->source.log.write_ns);
 		uint64_t wake_ns = i ? 0 : deadline_ns;
 		unsigned int index;
 
-		if (is_taking && batch->len_bytes && linger_ns) {
+		if (is_taking && batch->len_bytes && linger_ns && !window->count) {
 			first_ns = first_ns ?: replay_now();
 			wake_ns = first_ns + linger_ns;
 		}
@@ -142,10 +162,11 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 		else if (index == STATUSES)
 			rc = receive_status(recorder, message);
 		else if (index == BLOCKS)
-			receive_blocks(recorder, message);
+			is_due = receive_blocks(recorder, message);
 		else if (message->missed !=
 			 WEFT_TOPIC_MISSED_UNKNOWN) /* a publisher that is out of reach keeps its messages */
 			rc = weft__batch_add(&recorder->batch, message, (struct replay_time){0});
+		is_due |= (index == STATUSES && window->count) || (is_taking && is_batch_full(recorder));
 	}
 	return rc == -WEFT_ETIMEDOUT ? 0 : rc;
 }
@@ -167,10 +188,20 @@ static void forward(struct recording *log, const struct recording_block *block)
 {
 	struct weft_recorder *recorder = WEFT_CONTAINER_OF(log, struct weft_recorder, source.log);
 
-	if (!replica_may_append(&recorder->driver.replica)) /* a backup is copying */
+	if (!replica_leads(&recorder->driver.replica)) /* a backup is copying */
 		return;
 	weft__replication_forward(&recorder->driver.replica, block->end, send_block, block);
 	(void)weft__replication_link_flush(&recorder->link);
+}
+
+static bool may_append(const struct weft_recorder *recorder)
+{
+	const struct replica_driver *driver = &recorder->driver;
+
+	if (!driver->led_epoch || !commit_window_has_room(&driver->window) || replay_now() < recorder->retry_ns)
+		return false;
+	return replica_may_append(&driver->replica) ||
+	       (is_batch_full(recorder) && weft__replication_may_pipeline(&driver->replica));
 }
 
 /* needs_block: even an empty one. */
@@ -178,36 +209,53 @@ static void append(struct weft_recorder *recorder, bool needs_block)
 {
 	struct replica_driver *driver = &recorder->driver;
 	struct recording_block block;
+	unsigned int index;
 
-	if (!driver->led_epoch || !replica_may_append(&driver->replica) || replay_now() < recorder->retry_ns ||
+	if (!may_append(recorder) ||
 	    !(recorder->batch.records.len_bytes || (recorder->messages && (needs_block || recorder->retry_ns))) ||
 	    !weft__recorder_note_write(recorder, weft__recorder_write_batch(recorder, &block)))
 		return;
 	driver->replica.log.end = block.end;
+	index = weft__commit_window_push(&driver->window,
+					 (struct window_block){block.end, recorder->batch.records.len_bytes,
+							       recorder->source.log.written_ns});
+	weft__batch_swap(&recorder->batch, &driver->uncommitted[index]);
+	if (recorder->messages)
+		weft__subscriber_save_position(recorder->messages, index);
 }
 
 static void step_down(struct weft_recorder *recorder)
 {
+	struct replica_driver *driver = &recorder->driver;
+
 	weft_subscriber_close(&recorder->messages);
-	weft__batch_roll_back(&recorder->batch, recorder->driver.replica.log.commit);
-	recorder->driver.led_epoch = 0;
+	weft__batch_roll_back(&recorder->batch, driver->replica.log.commit);
+	for (size_t i = 0; i < REPLICA_PIPELINE_MAX; i++) {
+		weft__batch_swap(&recorder->batch, &driver->uncommitted[i]);
+		weft__batch_roll_back(&recorder->batch, driver->replica.log.commit);
+	}
+	driver->led_epoch = driver->window.count = 0;
 }
 
-/* The primary keeps the batch until its block is committed, so that it can roll it back. */
-static void poll_replica(struct weft_recorder *recorder)
+/* Returns whether it has acknowledged a block to the publishers. */
+static bool poll_replica(struct weft_recorder *recorder)
 {
-	struct log_replica *replica = &recorder->driver.replica;
-	uint64_t commit = replica->log.commit;
+	struct replica_driver *driver = &recorder->driver;
+	unsigned int count = driver->window.count;
+	int index;
 
-	weft__replication_set_time(replica, replay_now());
-	weft__replication_poll(replica);
-	if (recorder->driver.led_epoch && !replica_leads(replica)) {
+	weft__replication_set_time(&driver->replica, replay_now());
+	weft__replication_poll(&driver->replica);
+	if (driver->led_epoch && !replica_leads(&driver->replica)) {
 		step_down(recorder);
-	} else if (replica->log.commit > commit) {
-		weft__commit_window_update(&recorder->driver.window, recorder->batch.records.len_bytes,
-					   replay_now() - recorder->source.log.written_ns);
-		weft__batch_clear(&recorder->batch);
+		return false;
 	}
+	while ((index = weft__commit_window_pop(&driver->window, driver->replica.log.commit, replay_now())) >= 0) {
+		weft__replay_clear(&driver->uncommitted[index]);
+		if (recorder->messages)
+			weft__subscriber_ack_position(recorder->messages, (unsigned int)index);
+	}
+	return driver->window.count < count;
 }
 
 static bool is_indexed(const struct replica_driver *driver)
@@ -352,15 +400,15 @@ static uint64_t next_wake(const struct weft_recorder *recorder)
 {
 	const struct replica_driver *driver = &recorder->driver;
 	const struct log_replica *replica = &driver->replica;
-	bool expects_view = replica->config.version && !weft__replication_has_primary(replica) &&
-			    driver->warn_ns != WEFT_NEVER;
+	bool expects_change = replica->config.version && !weft__replication_has_primary(replica) &&
+			      driver->warn_ns != WEFT_NEVER;
 
-	if (recorder->has_more)
+	if (recorder->has_more || (recorder->batch.records.len_bytes && may_append(recorder)))
 		return 0;
 	if (recorder->membership.is_swapping || driver->is_sending ||
 	    (driver->read == READ_SYNCING && !recorder->source.is_behind))
 		return replay_now() + POLL_NS;
-	return expects_view ? replay_now() + ELECTION_POLL_NS : replica->heartbeat_ns;
+	return expects_change ? replay_now() + ELECTION_POLL_NS : replica->heartbeat_ns;
 }
 
 static int follow_store(struct weft_recorder *recorder)
@@ -399,8 +447,9 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 
 	if (rc < 0 || (rc = follow_store(recorder)) < 0)
 		return rc;
-	append(recorder,
-	       has_stepped || (expired && expired == source->log.end)); /* a segment expires only with a successor */
+	/* Acknowledgements go out before the next sync. A segment expires only with a successor. */
+	if (!driver->window.count || !poll_replica(recorder))
+		append(recorder, has_stepped || (expired && expired == source->log.end));
 	poll_replica(recorder);
 	if (driver->replica.role == REPLICA_DIVERGED)
 		return weft__recording_refuse_private(recorder->membership.name);

@@ -14,6 +14,7 @@ struct replica_driver {
 	bool needs_reindex;      /* a hole that the indexes have skipped is gone */
 	uint64_t led_epoch;      /* the epoch in which it has taken messages as the primary, or 0 */
 	struct commit_window window;
+	struct replay_buffer uncommitted[REPLICA_PIPELINE_MAX]; /* the records of its blocks, to roll them back */
 	/* A replay is served once the log is known to have all that was committed when the replay began. */
 	enum { READ_IDLE, READ_SYNC_DUE, READ_SYNCING, READ_SYNCED, READ_PROBING } read;
 	uint64_t read_ns, started_ns;
@@ -25,6 +26,7 @@ struct replica_driver {
 /* Listens for a moment. -WEFT_EEXIST: a running recorder has the same id. */
 int weft__replication_driver_check_clone(struct weft_recorder *recorder);
 int weft__replication_driver_start(struct weft_recorder *recorder);
+void weft__replication_driver_fini(struct replica_driver *driver);
 /* Errors as weft_recorder_run. */
 int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadline_ns);
 

@@ -159,6 +159,13 @@ int weft__recorder_offsets_listen(const char *cluster, const char *member, uint6
 
 /* ---- blocks ---- */
 
+static bool is_repeated(const struct link_peer *peer, const struct replica_range *range)
+{
+	uint64_t sent_from = peer->sent_from[range->kind];
+
+	return range->kind == REPLICA_FETCH_TAIL ? range->from < sent_from : range->from + 1 == sent_from;
+}
+
 struct link_peer *weft__replication_link_begin(struct replica_link *link, uint64_t recorder,
 					       const struct replica_range *range)
 {
@@ -172,7 +179,7 @@ struct link_peer *weft__replication_link_begin(struct replica_link *link, uint64
 	    weft_publisher_open(link->topics, topic_of(link, REPLAY_BLOCKS, recorder, topic), &opts, &peer->blocks) < 0)
 		return NULL;
 	/* On a slow network, a fetch is repeated before its answer has arrived. */
-	if (peer->sent_from[range->kind] == range->from + 1 && weft_publisher_flush(peer->blocks, 0) == -WEFT_ETIMEDOUT)
+	if (is_repeated(peer, range) && weft_publisher_flush(peer->blocks, 0) == -WEFT_ETIMEDOUT)
 		return NULL;
 	weft__replay_clear(&peer->out);
 	return weft__replay_extend(&peer->out, sizeof peer->sending) ? peer : NULL;

@@ -130,8 +130,11 @@ static void enter_epoch(struct log_replica *replica)
 	if (view->epoch != replica->log.config.view.epoch) { /* after a failed save, it enters the same epoch again */
 		replica->forwarded_end = 0;
 		replica->tracked_epoch = view->epoch;
-		REPLICA_FOR_EACH_PEER(peer, replica)
+		REPLICA_FOR_EACH_PEER(peer, replica) {
 			memset(peer->sent, 0, sizeof peer->sent);
+			peer->answered[REPLICA_FETCH_TAIL] = 0;
+			peer->pipeline = (struct replica_pipeline){0};
+		}
 	}
 	if (!reconcile(replica))
 		return;
@@ -207,7 +210,8 @@ static void update_status(struct log_replica *replica)
 
 	status->recorder = replica->recorder;
 	status->incarnation = replica->incarnation;
-	status->flags = (weft__replication_has_primary(replica) ? REPLICA_HAS_PRIMARY : 0) |
+	status->flags = REPLICA_PIPELINING | (weft__replication_has_primary(replica) ? REPLICA_HAS_PRIMARY : 0) |
+			(weft__replication_has_damaged_tail(replica) ? REPLICA_DAMAGED_TAIL : 0) |
 			(replica->is_disk_failing ? REPLICA_DISK_FAILING : 0) |
 			(replica_leads(replica) && replica->is_recovering ? REPLICA_RECOVERING : 0);
 	status->epoch = replica->role == REPLICA_DETACHED ? 0 : replica->config.view.epoch;

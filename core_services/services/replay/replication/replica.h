@@ -5,6 +5,10 @@
  *
  *   - The logs of all replicas that have entered an epoch are prefixes of one log, apart from their holes.
  *   - At least `quorum` members of the in-sync set have reached each committed offset.
+ *
+ * Several blocks can be uncommitted. If one were lost and the next intact, a new primary would take the lost messages for
+ * duplicates. So a replica syncs an uncommitted block before it writes the next, and an election truncates the log at damage that
+ * cannot have been committed.
  */
 #ifndef WEFT_REPLAY_REPLICA_H
 #define WEFT_REPLAY_REPLICA_H
@@ -14,7 +18,8 @@
 #include <stdint.h>
 
 #define REPLICAS_MAX 8
-#ifndef REPLICA_HISTORY_MAX /* the simulation lowers these two */
+#define REPLICA_PIPELINE_MAX 4u /* uncommitted blocks of a primary, and unacknowledged ranges for each backup */
+#ifndef REPLICA_HISTORY_MAX     /* the simulation lowers these two */
 #define REPLICA_HISTORY_MAX 12
 #define REPLICA_JUMP (UINT64_C(1) << 46) /* offsets that an unclean election skips, so that none is used twice */
 #endif
@@ -66,6 +71,8 @@ struct replica_fetch {
 #define REPLICA_DISK_FAILING 2u
 #define REPLICA_TAKES_REDIRECTS 4u /* the owner adds it */
 #define REPLICA_RECOVERING 8u      /* a new primary, which will record a message again if all lack its block */
+#define REPLICA_PIPELINING 16u     /* it can recover a log with several uncommitted blocks */
+#define REPLICA_DAMAGED_TAIL 32u   /* a backup, whose end is no acknowledgement until it has asked for a torn block */
 
 /* Goes to all other replicas, and serves as heartbeat, acknowledgement, request and vote. */
 struct replica_status {
@@ -88,7 +95,10 @@ struct replica_range {
 /* Those that return bool say whether they succeeded. Changes to the log are durable when they return. */
 struct replica_ops {
 	void (*broadcast)(void *user, const struct replica_status *status);
-	/* Reads consecutive intact blocks below limit, and sets first and to. Both are limit if there are none. */
+	/*
+	 * Reads consecutive intact blocks below limit, and sets first and to. Both are limit if there are none. A range of the tail
+	 * ends with its first uncommitted block, because its receiver syncs it once.
+	 */
 	bool (*read)(void *user, uint64_t recorder, struct replica_range *range, uint64_t limit);
 	/* Sends the blocks that were just read. */
 	void (*send)(void *user, uint64_t recorder, const struct replica_range *range);
@@ -115,6 +125,10 @@ struct replica_peer {
 	struct replica_span {
 		uint64_t start, end;
 	} sent[REPLICA_FETCH_KINDS]; /* covers the blocks that answers in this epoch have sent to it */
+	struct replica_pipeline {
+		uint64_t asked, next;                /* where its last fetch of the tail began, and what to send next */
+		uint64_t ends[REPLICA_PIPELINE_MAX]; /* of the ranges that were sent last */
+	} pipeline;
 };
 
 struct replica_hole {
@@ -166,6 +180,8 @@ void weft__replication_forward(struct log_replica *replica, uint64_t end,
 			       bool (*send)(void *user, uint64_t recorder, const struct replica_range *range,
 					    const void *block),
 			       const void *block);
+/* Whether a primary may append a block although earlier ones are uncommitted. */
+bool weft__replication_may_pipeline(const struct log_replica *replica);
 /* That process has ended, so nobody needs to wait for its timeout. */
 void weft__replication_peer_exited(struct log_replica *replica, uint64_t incarnation);
 void weft__replication_poll(struct log_replica *replica);
@@ -195,6 +211,9 @@ void weft__replication_lead(struct log_replica *replica);
 void weft__replication_transfer(struct log_replica *replica);
 /* Whether blocks of that part may still be in flight from here, or have reached a peer after it said that it lacks them. */
 bool weft__replication_may_have_sent(const struct log_replica *replica, uint64_t start, uint64_t end);
+/* Whether a primary must not send the block at that offset, which follows a hole, since an election may still truncate both. */
+bool weft__replication_may_truncate(struct log_replica *replica, uint64_t offset);
+bool weft__replication_has_damaged_tail(struct log_replica *replica);
 bool weft__replication_note_write(struct log_replica *replica, bool has_succeeded);
 
 /* The view of a store that was restored may be out of date, so it counts as none. */
@@ -213,7 +232,7 @@ static inline bool replica_leads(const struct log_replica *replica)
 	return replica->role == REPLICA_PRIMARY;
 }
 
-/* Whether the owner may acknowledge what it has appended, and append more. */
+/* Whether the owner may acknowledge all that it has appended, and append more. */
 static inline bool replica_may_append(const struct log_replica *replica)
 {
 	return replica->role == REPLICA_PRIMARY && replica->log.commit == replica->log.end &&

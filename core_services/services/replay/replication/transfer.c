@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Copying blocks. A backup fetches the tail of the log from the primary, and any replica fills its holes from any other.
+ * The primary sends the tail ahead of the fetches. A backup drops a range that does not continue its log, and repeats its fetch.
  */
 #include "replay/replication/replica.h"
 
@@ -65,6 +66,27 @@ bool weft__replication_is_repairing(const struct log_replica *replica)
 	return false;
 }
 
+/* A backup's hole above its commit offset, if the primary may have those blocks. A write that was torn leaves one. */
+static const struct replica_hole *tail_damage(struct log_replica *replica)
+{
+	const struct replica_view *view = &replica->config.view;
+	const struct replica_peer *primary = view->incarnation ? weft__replication_peer(replica, view->primary) : NULL;
+
+	for (size_t i = 0; primary && i < replica->hole_count; i++) {
+		const struct replica_hole *hole = &replica->holes[i];
+
+		if (MAX(hole->start, replica->log.commit) < hole->end &&
+		    !(hole->lacking & 1u << (primary - replica->peers)))
+			return hole;
+	}
+	return NULL;
+}
+
+bool weft__replication_has_damaged_tail(struct log_replica *replica)
+{
+	return tail_damage(replica);
+}
+
 static bool write_blocks(struct log_replica *replica, const struct replica_range *range, const void *blocks)
 {
 	if (range->first == range->to)
@@ -98,7 +120,7 @@ void weft__replication_receive_range(struct log_replica *replica, const struct r
 	    range->epoch != replica->config.view.epoch || range->from > range->first || range->first > range->to)
 		return;
 	if (range->kind == REPLICA_FETCH_TAIL) {
-		if (replica->role != REPLICA_BACKUP || range->from != replica->log.end)
+		if (replica->role != REPLICA_BACKUP || range->from != replica->log.end || tail_damage(replica))
 			return;
 		if (skip_to(replica, peer, range->first) && write_blocks(replica, range, blocks))
 			replica->status.repairs += range->first < MIN(range->to, replica->lacked_end);
@@ -136,30 +158,65 @@ static bool may_deny(struct log_replica *replica, const struct replica_peer *pee
 	return false;
 }
 
-static void answer(struct log_replica *replica, struct replica_peer *peer, enum replica_fetch_kind kind)
+/* Returns the end of the range that it has sent, or 0. */
+static uint64_t supply(struct log_replica *replica, struct replica_peer *peer, enum replica_fetch_kind kind,
+		       uint64_t from, uint64_t limit)
 {
-	const struct replica_fetch *fetch = &peer->status.fetches[kind];
-	struct replica_range range = {replica->recorder, replica->config.view.epoch, kind, .from = fetch->from};
+	struct replica_range range = {replica->recorder, replica->config.view.epoch, kind, .from = from};
 	struct replica_span *sent = &peer->sent[kind];
-	uint64_t limit = kind == REPLICA_FETCH_TAIL ? replica->log.end : fetch->limit;
 
-	if (fetch->source != replica->recorder || fetch->serial == peer->answered[kind] || fetch->from >= limit ||
-	    (kind == REPLICA_FETCH_TAIL && !replica_leads(replica)) ||
-	    !replica->ops->read(replica->user, peer->status.recorder, &range, limit))
-		return;
+	if (from >= limit || !replica->ops->read(replica->user, peer->status.recorder, &range, limit))
+		return 0;
 	if (kind == REPLICA_FETCH_TAIL && range.first > range.from &&
 	    (weft__replication_add_hole(replica, range.from, range.first) ||
-	     range.first > MAX(replica->log.commit, replica->inherited_end)))
-		return;
+	     range.first > MAX(replica->log.commit, replica->inherited_end) ||
+	     weft__replication_may_truncate(replica, range.first)))
+		return 0;
 	if (range.first > range.from && !may_deny(replica, peer, &range))
-		return;
+		return 0;
 	if (range.first < range.to)
 		*sent = (struct replica_span){sent->end ? MIN(sent->start, range.first) : range.first,
 					      MAX(sent->end, range.to)};
 	if (range.first > replica->log.end) /* those blocks may still be on their way here */
 		replica->lacked_end = MAX(replica->lacked_end, range.first);
-	peer->answered[kind] = fetch->serial;
 	replica->ops->send(replica->user, peer->status.recorder, &range);
+	return range.to;
+}
+
+/* Takes note of a backup's fetch. Returns the entry for the end of the next range, or NULL if the backup can take none now. */
+static uint64_t *pipeline_entry(const struct log_replica *replica, struct replica_peer *peer)
+{
+	const struct replica_fetch *fetch = &peer->status.fetches[REPLICA_FETCH_TAIL];
+	struct replica_pipeline *pipeline = &peer->pipeline;
+	/* During recovery, ranges on both sides of a hole cause an election, even if the backup takes none of them. */
+	size_t depth = peer->status.flags & REPLICA_PIPELINING && !replica->is_recovering ? REPLICA_PIPELINE_MAX : 1;
+
+	if (!replica_leads(replica) || !replica_shares_epoch(replica, peer) || !replica_is_running(replica, peer) ||
+	    fetch->source != replica->recorder)
+		return NULL;
+	if (fetch->serial != peer->answered[REPLICA_FETCH_TAIL]) {
+		/* A fetch without progress means that a range was lost. */
+		if (fetch->from <= pipeline->asked || fetch->from >= pipeline->next)
+			*pipeline = (struct replica_pipeline){.next = fetch->from};
+		pipeline->asked = fetch->from;
+		peer->answered[REPLICA_FETCH_TAIL] = fetch->serial;
+	}
+	for (size_t i = 0; i < depth; i++)
+		if (pipeline->ends[i] <= pipeline->asked)
+			return &pipeline->ends[i];
+	return NULL;
+}
+
+static void answer(struct log_replica *replica, struct replica_peer *peer)
+{
+	const struct replica_fetch *hole = &peer->status.fetches[REPLICA_FETCH_HOLE];
+	uint64_t *entry = pipeline_entry(replica, peer), end;
+
+	if (hole->source == replica->recorder && hole->serial != peer->answered[REPLICA_FETCH_HOLE] &&
+	    supply(replica, peer, REPLICA_FETCH_HOLE, hole->from, hole->limit))
+		peer->answered[REPLICA_FETCH_HOLE] = hole->serial;
+	if (entry && (end = supply(replica, peer, REPLICA_FETCH_TAIL, peer->pipeline.next, replica->log.end)))
+		*entry = peer->pipeline.next = end;
 }
 
 void weft__replication_forward(struct log_replica *replica, uint64_t end,
@@ -173,12 +230,11 @@ void weft__replication_forward(struct log_replica *replica, uint64_t end,
 	if (replica->is_disk_failing) /* or each retry would cause an election */
 		return;
 	REPLICA_FOR_EACH_PEER(peer, replica) {
-		const struct replica_fetch *fetch = &peer->status.fetches[REPLICA_FETCH_TAIL];
+		uint64_t *entry = pipeline_entry(replica, peer);
 
-		if (replica_shares_epoch(replica, peer) && replica_is_running(replica, peer) &&
-		    fetch->source == replica->recorder && fetch->from == range.from &&
+		if (entry && peer->pipeline.next == range.from &&
 		    send(replica->user, peer->status.recorder, &range, block)) {
-			peer->answered[REPLICA_FETCH_TAIL] = fetch->serial;
+			*entry = peer->pipeline.next = end;
 			replica->forwarded_end = end;
 		}
 	}
@@ -204,14 +260,12 @@ void weft__replication_transfer(struct log_replica *replica)
 {
 	const struct replica_view *view = &replica->config.view;
 	const struct replica_peer *primary = view->incarnation ? weft__replication_peer(replica, view->primary) : NULL;
+	const struct replica_hole *damage;
 	struct replica_fetch repair = {0};
 
-	REPLICA_FOR_EACH_PEER(peer, replica) {
-		if (replica_shares_epoch(replica, peer) && replica_is_running(replica, peer)) {
-			answer(replica, peer, REPLICA_FETCH_HOLE);
-			answer(replica, peer, REPLICA_FETCH_TAIL);
-		}
-	}
+	REPLICA_FOR_EACH_PEER(peer, replica)
+		if (replica_shares_epoch(replica, peer) && replica_is_running(replica, peer))
+			answer(replica, peer);
 	for (size_t i = replica->hole_count; i-- > 0;) {
 		struct replica_hole *hole = &replica->holes[i];
 
@@ -221,6 +275,9 @@ void weft__replication_transfer(struct log_replica *replica)
 		else if (source_for(replica, hole))
 			repair = (struct replica_fetch){source_for(replica, hole), 0, hole->start, hole->end};
 	}
+	damage = tail_damage(replica);
+	if (damage && replica_is_running(replica, primary)) /* commits may wait for it */
+		repair = (struct replica_fetch){view->primary, 0, damage->start, damage->end};
 	ask(replica, REPLICA_FETCH_HOLE, repair, repair.source);
 	if (primary)
 		ask(replica, REPLICA_FETCH_TAIL, (struct replica_fetch){view->primary, .from = replica->log.end},

@@ -90,9 +90,61 @@ static bool is_better(const struct replica_status *a, const struct replica_statu
 	return a->start != b->start ? a->start < b->start : a->recorder < b->recorder;
 }
 
+/* The highest offset that so many of the ends reach. */
+static uint64_t nth_highest(const uint64_t ends[REPLICAS_MAX], uint64_t needed)
+{
+	uint64_t best = 0;
+
+	for (size_t i = 0; i < REPLICAS_MAX; i++) {
+		uint64_t count = 0;
+
+		for (size_t j = 0; j < REPLICAS_MAX; j++)
+			count += ends[j] >= ends[i];
+		if (count >= needed)
+			best = MAX(best, ends[i]);
+	}
+	return best;
+}
+
+/* The highest offset that can have been committed, if the listed replicas that are not in this epoch have reached absent_end. */
+static uint64_t commit_bound(struct log_replica *replica, uint64_t absent_end)
+{
+	const struct replica_view *view = &replica->config.view;
+	uint64_t ends[REPLICAS_MAX] = {0};
+
+	for (size_t i = 0; i < REPLICAS_MAX && view->in_sync[i]; i++) {
+		const struct replica_peer *peer = weft__replication_peer(replica, view->in_sync[i]);
+
+		if (!peer) /* this replica, or a forgotten one, which may have had everything */
+			ends[i] = replica->log.end;
+		else
+			ends[i] = replica_shares_epoch(replica, peer) ? peer->status.end : absent_end;
+	}
+	return MAX(nth_highest(ends, view->quorum), replica->log.commit);
+}
+
+bool weft__replication_may_truncate(struct log_replica *replica, uint64_t offset)
+{
+	return offset < replica->log.end && offset > commit_bound(replica, 0);
+}
+
+/* Where the log has to end, so that no block follows a hole that is known to be uncommitted. */
+static uint64_t usable_end(struct log_replica *replica)
+{
+	uint64_t end = replica->log.end, bound = replica->hole_count ? commit_bound(replica, end) : end;
+
+	for (size_t i = 0; i < replica->hole_count; i++) {
+		const struct replica_hole *hole = &replica->holes[i];
+
+		if (MAX(hole->start, bound) < hole->end && hole->end < replica->log.end)
+			end = MIN(end, MAX(hole->start, bound));
+	}
+	return end;
+}
+
 static void propose_self(struct log_replica *replica, bool is_clean)
 {
-	const struct replica_log *log = &replica->log;
+	uint64_t end = is_clean ? usable_end(replica) : replica->log.end;
 	struct replica_view *view = &replica->proposal;
 	size_t count = 0;
 
@@ -103,17 +155,17 @@ static void propose_self(struct log_replica *replica, bool is_clean)
 	if (!is_clean) {
 		memcpy(view->in_sync, (uint64_t[REPLICAS_MAX]){replica->recorder}, sizeof view->in_sync);
 		view->quorum = 1;
-		view->base = MAX(view->base, log->end) + REPLICA_JUMP;
+		view->base = MAX(view->base, end) + REPLICA_JUMP;
 	}
 	/* An election supersedes the earlier ones that began at the same offset or a later one. */
-	while (count < REPLICA_HISTORY_MAX && view->history[count].epoch && view->history[count].start < log->end)
+	while (count < REPLICA_HISTORY_MAX && view->history[count].epoch && view->history[count].start < end)
 		count++;
 	if (count == REPLICA_HISTORY_MAX) {
 		view->oldest_epoch = view->history[0].epoch;
 		memmove(view->history, view->history + 1, --count * sizeof *view->history);
 	}
 	memset(view->history + count, 0, (REPLICA_HISTORY_MAX - count) * sizeof *view->history);
-	view->history[count] = (struct replica_election){view->epoch, log->end};
+	view->history[count] = (struct replica_election){view->epoch, end};
 }
 
 /* While the view has a primary this is a pre-vote, so that a backup that cannot win disturbs nobody. */
@@ -145,28 +197,50 @@ void weft__replication_elect(struct log_replica *replica)
 		propose_self(replica, has_quorum || replica_is_listed(config->recorders, view->primary));
 }
 
+/* A torn block of the primary is no copy while a backup may still supply it. */
+static uint64_t intact_end(const struct log_replica *replica)
+{
+	uint64_t end = replica->log.end;
+
+	for (size_t at = 0; at < replica->hole_count; at++) {
+		const struct replica_hole *hole = &replica->holes[at];
+		uint64_t start = MAX(hole->start, replica->log.commit);
+
+		for (size_t i = 0; start < hole->end && i < REPLICAS_MAX; i++)
+			if (replica_shares_epoch(replica, &replica->peers[i]) && replica->peers[i].status.end > start &&
+			    !(hole->lacking & 1u << i))
+				end = MIN(end, start);
+	}
+	return end;
+}
+
 /* The highest offset that so many members of the view's in-sync set have reached. */
 static uint64_t reached_by(struct log_replica *replica, const struct replica_view *view, uint64_t needed)
 {
-	uint64_t ends[REPLICAS_MAX] = {0}, best = 0;
+	uint64_t ends[REPLICAS_MAX] = {0};
 
 	for (size_t i = 0; i < REPLICAS_MAX && view->in_sync[i]; i++) {
 		const struct replica_peer *peer = weft__replication_peer(replica, view->in_sync[i]);
 
 		if (view->in_sync[i] == replica->recorder)
-			ends[i] = replica->log.end;
+			ends[i] = intact_end(replica);
 		else if (peer && replica_shares_epoch(replica, peer))
-			ends[i] = MIN(peer->status.end, replica->log.end);
+			ends[i] = MIN(peer->status.flags & REPLICA_DAMAGED_TAIL ? peer->status.commit
+										: peer->status.end,
+				      replica->log.end);
 	}
-	for (size_t i = 0; i < REPLICAS_MAX; i++) {
-		uint64_t count = 0;
+	return nth_highest(ends, needed);
+}
 
-		for (size_t j = 0; j < REPLICAS_MAX; j++)
-			count += ends[j] >= ends[i];
-		if (count >= needed)
-			best = MAX(best, ends[i]);
-	}
-	return best;
+/* Any listed replica may win the next election. With a smaller quorum, it could not tell that a damaged block is uncommitted. */
+bool weft__replication_may_pipeline(const struct log_replica *replica)
+{
+	REPLICA_FOR_EACH_PEER(peer, replica)
+		if (peer->status.recorder && !(peer->status.flags & REPLICA_PIPELINING))
+			return false;
+	return replica_leads(replica) && !replica->is_recovering && !replica->is_disk_failing &&
+	       replica->forwarded_end <= replica->log.end &&
+	       replica->config.view.quorum >= MAX(replica->config.copies, 2);
 }
 
 static bool keeps_up(struct log_replica *replica, struct replica_peer *peer)
@@ -251,6 +325,8 @@ void weft__replication_lead(struct log_replica *replica)
 	for (size_t i = 0; i < replica->hole_count && !next->epoch; i++)
 		if (replica->holes[i].end > MAX(replica->log.commit, replica->inherited_end))
 			weft__replication_begin_election(replica);
+	if (usable_end(replica) < replica->log.end && !weft__replication_is_repairing(replica) && !next->epoch)
+		weft__replication_begin_election(replica);
 	/* Backups may have a block that this log lacks, and no other may take its offset in this epoch. */
 	if (replica->forwarded_end > replica->log.end && !next->epoch)
 		weft__replication_begin_election(replica);
