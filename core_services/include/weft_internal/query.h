@@ -7,7 +7,8 @@
  *     {"op": "query", "kind": KIND, "request": ANY, "local": false, "timeout_ns": 2000000000}     (at most 4 KiB)
  * and gets the result:
  *     {"answer": ANY or null, "answered": COUNT, "missing": [NAME, ...]}
- * Only "op" and "kind" are required. "local" asks this member alone, and "to": NAME that member alone.
+ * Only "op" and "kind" are required. "local" asks this member alone, and "to": NAME that member alone. With "roster": true,
+ * "missing" names exactly the hosts of the roster that have not answered, including those that have stopped gracefully.
  */
 #ifndef WEFT_INTERNAL_QUERY_H
 #define WEFT_INTERNAL_QUERY_H

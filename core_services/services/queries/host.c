@@ -7,6 +7,9 @@
  *     checks                       for {"check": {"host", "uid", "grant", "write"}}, from that host: see rules_explain
  *     faults, format               for {"health": true}: see health.h; and the newest stored format that it knows
  *     rollback_obstacles           for {"rollback": true}: which of this host's files and settings version 0.2.0 refuses
+ *
+ * For {"recording": REVISION}, the answer is empty. A host counts as missing until its publishers know the recording that was
+ * created at that revision.
  */
 #include "queries/host.h"
 
@@ -20,9 +23,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <weft/clock.h>
 #include <weft_internal/health.h>
 #include <weft_internal/query.h>
 #include <weft_internal/upgrade.h>
+
+#define SESSION_LEASE_NS UINT64_C(120000000) /* a session trusts its list of recordings for 100 ms */
 
 /* weftd cannot see a stopped recorder's directory, or a manifest that is only on disk. So it remembers them in empty files. */
 enum marker { MARKER_RECORDER, MARKER_SPARSE_FILE, MARKER_COUNT };
@@ -81,6 +87,22 @@ void host_note_recorder(void *host)
 void host_note_sparse_file(void *host)
 {
 	mark(host, MARKER_SPARSE_FILE);
+}
+
+void host_note_recording(struct host_query_sources *host, uint64_t created)
+{
+	if (created == atomic_load_explicit(&host->recording, memory_order_relaxed))
+		return;
+	atomic_store_explicit(&host->recording_ns, weft_clock_now(weft_clock_real()), memory_order_relaxed);
+	atomic_store_explicit(&host->recording, created, memory_order_release); /* pairs with knows_recording */
+}
+
+static bool knows_recording(const struct host_query_sources *host, uint64_t created)
+{
+	/* The first load pairs with host_note_recording. */
+	return atomic_load_explicit(&host->recording, memory_order_acquire) >= created &&
+	       weft_clock_now(weft_clock_real()) >=
+		       atomic_load_explicit(&host->recording_ns, memory_order_relaxed) + SESSION_LEASE_NS;
 }
 
 /* Each append log has a seal, and version 0.2.0 opens none of them. */
@@ -152,8 +174,11 @@ static json_t *answer(const json_t *request, void *user)
 {
 	const struct host_query_sources *host = user;
 	struct access *access = host->access;
+	json_int_t created = json_integer_value(json_object_get(request, "recording"));
 	json_t *own;
 
+	if (created)
+		return knows_recording(host, (uint64_t)created) ? json_object() : NULL;
 	pthread_mutex_lock(&access->lock);
 	own = json_pack("{sI sb sI so*}", "rules_hash", (json_int_t)access->enforced_hash, "has_rules_file",
 			access->sets.file != NULL, "uid", (json_int_t)access->own_uid, "checks",

@@ -37,7 +37,7 @@ struct query {
 	void *user;
 
 	struct weft_list branches; /* that have not replied */
-	bool awaits_self, is_merging, covers_roster;
+	bool awaits_self, is_merging, covers_roster, names_only_roster;
 	json_t *answers, *missing; /* the latter has ids */
 	json_int_t answered;
 };
@@ -140,6 +140,38 @@ static json_t *names_of(const struct weft_mesh *mesh, const json_t *ids, bool co
 	return names;
 }
 
+static bool has_id(const json_t *ids, uint64_t id)
+{
+	for (size_t i = 0; i < json_array_size(ids); i++)
+		if (id_at(ids, i) == id)
+			return true;
+	return false;
+}
+
+struct missing_hosts {
+	const json_t *ids;
+	json_t *names;
+};
+
+static void append_if_missing(const struct weft_mesh_host *host, void *user)
+{
+	const struct missing_hosts *missing = user;
+
+	if (has_id(missing->ids, host->id))
+		json_array_append_new(missing->names, json_string(host->name));
+}
+
+static json_t *missing_names(const struct query *query)
+{
+	struct missing_hosts missing = {query->missing, NULL};
+
+	if (!query->names_only_roster)
+		return names_of(query->queries->mesh, query->missing, query->covers_roster);
+	missing.names = json_array();
+	weft_mesh_roster(query->queries->mesh, append_if_missing, &missing);
+	return missing.names;
+}
+
 static void lose_branches(struct query *query)
 {
 	WEFT_LIST_FOR_EACH(at, &query->branches)
@@ -171,8 +203,7 @@ static void finish(struct query *query)
 			 ? query->kind->merge(query->request, query->answers, query->kind->user)
 			 : json_incref(json_array_get(query->answers, 0));
 	result = json_pack("{so? sI so}", "answer", answer, "answered", query->answered, "missing",
-			   query->done ? names_of(queries->mesh, query->missing, query->covers_roster)
-				       : json_incref(query->missing));
+			   query->done ? missing_names(query) : json_incref(query->missing));
 	weft_list_remove(&query->link);
 	weft_timer_cancel(queries->worker, &query->timer);
 	queries->running_count--;
@@ -322,6 +353,15 @@ static void add_target(const struct weft_overlay_member *member, void *user)
 		json_array_append_new(targets->by_state[member->state], id_json(member->id));
 }
 
+static void add_unasked(const struct weft_mesh_host *host, void *user)
+{
+	const struct query_targets *targets = user;
+
+	if (host->id != targets->self && !has_id(targets->by_state[WEFT_OVERLAY_ALIVE], host->id) &&
+	    !has_id(targets->by_state[WEFT_OVERLAY_SUSPECT], host->id))
+		json_array_append_new(targets->by_state[WEFT_OVERLAY_DEAD], id_json(host->id));
+}
+
 int query_start(struct queries *queries, json_t *json, query_done_fn *done, void *user)
 {
 	struct query_targets targets;
@@ -340,6 +380,9 @@ int query_start(struct queries *queries, json_t *json, query_done_fn *done, void
 	query->covers_roster = !targets.only && !json_is_true(json_object_get(json, "local"));
 	if (query->covers_roster || targets.only)
 		weft_mesh_members(queries->mesh, add_target, &targets);
+	query->names_only_roster = query->covers_roster && json_is_true(json_object_get(json, "roster"));
+	if (query->names_only_roster)
+		weft_mesh_roster(queries->mesh, add_unasked, &targets);
 	query->awaits_self = !targets.only || targets.has_self;
 	/* Two levels, as far as the fanout allows. */
 	while (query->fanout < FANOUT_MAX && query->fanout * query->fanout < json_array_size(alive))

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/recordings.h"
 
-#include "replay/replication/config.h"
+#include "replay/creation.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -199,9 +199,8 @@ static int try_change(struct weft_control *control, const struct recording_chang
 {
 	const struct weft_config_range all = {RECORDINGS_NAMESPACE, "", 0, WEFT_CONFIG_LINEARIZABLE};
 	struct weft_config_compare compare = {.test = WEFT_CONFIG_IF_UNCHANGED, .path = ""};
-	char path[VIEW_PATH_BYTES];
-	struct weft_config_op ops[] = {{WEFT_CONFIG_SET, .path = change->name},
-				       {WEFT_CONFIG_SET, .path = weft__view_path(change->name, path)}};
+	char path[VIEW_PATH_BYTES], pending[VIEW_PATH_BYTES];
+	struct weft_config_op ops[3] = {{WEFT_CONFIG_SET, .path = change->name}};
 	struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, ops, 1, 0};
 	struct recording_search search = {.change = change};
 	struct weft_value *value = NULL, *view = NULL;
@@ -211,7 +210,13 @@ static int try_change(struct weft_control *control, const struct recording_chang
 	if (rc == 0 && (!search.value || !weft_value_equal(value, search.value))) {
 		ops[0].value = *value;
 		if (view)
-			ops[txn.op_count++].value = *view;
+			ops[txn.op_count++] = (struct weft_config_op){WEFT_CONFIG_SET,
+								      weft__view_path(change->name, path),
+								      .value = *view};
+		if (!search.value)
+			ops[txn.op_count++] = (struct weft_config_op){WEFT_CONFIG_SET,
+								      recording_pending_path(change->name, pending),
+								      .value = weft_value_boolean(true)};
 		rc = weft_config_commit(control, &txn, deadline_ns, NULL);
 		rc = rc == -WEFT_ECONFLICT ? RETRY : rc;
 		if (rc == 0 && (!search.value || change->sets_copies))
@@ -237,8 +242,9 @@ int weft_recording_set(struct weft_control *control, const char *name, const cha
 		       uint64_t deadline_ns)
 {
 	const struct recording_change change = {name, pattern, copies, .may_create = true, .sets_copies = true};
+	int rc = weft__replay_check_pattern(pattern) ?: weft__recording_change(control, &change, deadline_ns);
 
-	return weft__replay_check_pattern(pattern) ?: weft__recording_change(control, &change, deadline_ns);
+	return rc ?: weft__recording_creation_wait(control, name, deadline_ns);
 }
 
 int weft_recording_forget(struct weft_control *control, const char *name, uint64_t recorder, uint64_t deadline_ns)
@@ -251,10 +257,11 @@ int weft_recording_forget(struct weft_control *control, const char *name, uint64
 
 int weft_recording_end(struct weft_control *control, const char *name, uint64_t deadline_ns)
 {
-	char path[VIEW_PATH_BYTES];
+	char path[VIEW_PATH_BYTES], pending[VIEW_PATH_BYTES];
 	const struct weft_config_op ops[] = {{WEFT_CONFIG_DELETE, .path = name},
+					     {WEFT_CONFIG_DELETE, .path = recording_pending_path(name ?: "", pending)},
 					     {WEFT_CONFIG_DELETE, .path = weft__view_path(name ?: "", path)}};
-	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, NULL, 0, ops, 2, 0};
+	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, NULL, 0, ops, 3, 0};
 	struct weft_config_result result;
 	int rc = weft__recording_check(name, 1) ?: weft_config_commit(control, &txn, deadline_ns, &result);
 

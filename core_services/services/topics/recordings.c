@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "recordings.h"
 
+#include "queries/host.h"
+
 #include <stdlib.h>
 #include <weft/config.h>
 #include <weft/problem.h>
@@ -10,6 +12,19 @@
 #define PREFIX RECORDINGS_NAMESPACE "/"
 #define KEY_BYTES 2048                  /* holds any key, or the search would not advance */
 #define SAVE_NS UINT64_C(3600000000000) /* or a cleaner of /var/tmp would take the saved list for unused */
+
+static void set_newest_applied(struct daemon_recordings *recordings, uint64_t created)
+{
+	recordings->newest_applied = created;
+	if (recordings->host_query)
+		host_note_recording(recordings->host_query, created);
+}
+
+void recordings_set_ready(struct daemon_recordings *recordings, struct host_query_sources *host_query)
+{
+	recordings->host_query = host_query;
+	set_newest_applied(recordings, recordings->newest_applied);
+}
 
 static void apply(struct weft_work_item *item, unsigned int events)
 {
@@ -38,6 +53,7 @@ static void apply(struct weft_work_item *item, unsigned int events)
 		weft__topic_bridge_set_primaries(recordings->bridge, primaries);
 	if (recordings->is_known || list->count)
 		rc = weft_topic_bridge_set_recordings(recordings->bridge, items, list->count);
+	set_newest_applied(recordings, rc == 0 && list->count ? list->items[list->count - 1].created : 0);
 	recordings->is_applied = recordings->is_known;
 	pthread_mutex_unlock(&recordings->lock);
 	if (rc < 0)
@@ -60,6 +76,7 @@ void recordings_attach(struct daemon_recordings *recordings, struct weft_worker 
 	weft_work_cancel(worker, &recordings->change);
 	recordings->worker = worker;
 	recordings->bridge = bridge;
+	set_newest_applied(recordings, 0);
 	recordings->is_applied = false;
 	recordings->is_enrolled = is_enrolled;
 	recordings->is_list_due = true;

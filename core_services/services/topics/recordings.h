@@ -9,6 +9,8 @@
 #include <weft/member.h>
 #include <weft/topic.h>
 
+struct host_query_sources;
+
 struct recording_copy {
 	char name[WEFT_NAME_MAX + 1], pattern[WEFT_TOPIC_NAME_MAX + 1];
 	unsigned int copies;
@@ -34,12 +36,18 @@ struct daemon_recordings {
 	struct weft_worker *worker;
 	struct weft_topic_bridge *bridge;
 	struct weft_work_item change;
+
+	/* The overlay's. */
+	struct host_query_sources *host_query; /* NULL until the bridge is ready, since sessions ignore its list */
+	uint64_t newest_applied;               /* the revision that created the newest recording in the bridge's list */
 };
 
 /* Into zeros. */
 void recordings_init(struct daemon_recordings *recordings);
 /* Looks for changes. Thread: the runner. */
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member);
+/* The bridge is ready. Keeps host_query. Thread: the overlay's. */
+void recordings_set_ready(struct daemon_recordings *recordings, struct host_query_sources *host_query);
 /* bridge is NULL before it is closed. Thread: the overlay's. */
 void recordings_attach(struct daemon_recordings *recordings, struct weft_worker *worker,
 		       struct weft_topic_bridge *bridge, bool is_enrolled);

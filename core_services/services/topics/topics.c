@@ -79,6 +79,7 @@ static void release_publishers(struct weftd_service *service)
 	topics->is_ready = true;
 	if (topics->bridge)
 		weft_topic_bridge_set_ready(topics->bridge, true);
+	recordings_set_ready(&topics->recordings, service->context->host_query);
 }
 
 static bool hand_over_topics(struct weftd_service *service)
